@@ -27,7 +27,7 @@ import (
 
 // UI is "ui".
 var UI = &base.Command{
-	Name: "ui", Synopsis: "Open the web console", Args: "[JOB|NODE|ALLOCATION]", MaxArgs: 1,
+	Name: "ui", Synopsis: "Open the web console", Args: "[APP|JOB|NODE|ALLOCATION]", MaxArgs: 1,
 	Long: `Opens the console in your browser, already logged in, and stays until Ctrl-C. ` +
 		`The browser talks to a port on 127.0.0.1, and the command passes its requests on to the agent with your token and certificates. ` +
 		`So there is no certificate warning, and the browser never sees your token. Choose the browser with $BROWSER.
@@ -121,13 +121,17 @@ func checkAccess(ctx context.Context, client *api.Client) error {
 	return nil
 }
 
-// pageOf returns the console's path for the job, node or allocation in args.
+// pageOf returns the console's path for the app, job, node or allocation in args.
 func pageOf(ctx context.Context, o *base.IO, args []string) (string, error) {
 	if len(args) == 0 {
 		return "/ui/", nil
 	}
 	absent := func(err error) bool {
 		return model.CodeOf(err) == model.CodeNotFound || model.CodeOf(err) == model.CodeDenied
+	}
+	// Any error shows again below, unless it only means that there is no such app.
+	if app, _, err := o.Client.Apps().Status(ctx, args[0], nil); err == nil && app.Name == args[0] {
+		return "/ui/apps/" + url.PathEscape(app.Name) + "@" + url.PathEscape(app.Namespace), nil
 	}
 	job, err := o.Job(ctx, args[0])
 	if err == nil {
@@ -150,7 +154,7 @@ func pageOf(ctx context.Context, o *base.IO, args []string) (string, error) {
 	if !absent(err) {
 		return "", err
 	}
-	return "", model.Errorf(model.CodeNotFound, "no job, node or allocation that you may see is called %q", args[0])
+	return "", model.Errorf(model.CodeNotFound, "no app, job, node or allocation that you may see is called %q", args[0])
 }
 
 // lines signals each line of the input. Its goroutine may stay blocked in a read until the process ends.

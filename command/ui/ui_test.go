@@ -52,6 +52,8 @@ func (s *session) agent(w http.ResponseWriter, r *http.Request) {
 	switch r.URL.Path {
 	case "/v1/acl/permissions":
 		fmt.Fprint(w, `{"Management":true}`)
+	case "/v1/app/shop/status":
+		fmt.Fprint(w, `{"Name":"shop","Namespace":"team"}`)
 	case "/v1/job/a/b":
 		fmt.Fprint(w, `{"ID":"a/b","Namespace":"team"}`)
 	case "/v1/acl/token/self":
@@ -162,6 +164,12 @@ func TestOnlyTheOwnBrowserUsesThePort(t *testing.T) {
 	fmt.Fprintln(s.enter)
 	s.readAddress()
 	s.logIn(200)
+}
+
+func TestPageOfApp(t *testing.T) {
+	if got := start(t, "shop").address.Path; got != "/ui/apps/shop@team" {
+		t.Errorf("the page is %s", got)
+	}
 }
 
 func TestStreamsAndOutages(t *testing.T) {

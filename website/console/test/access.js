@@ -31,7 +31,9 @@ async function offersNoWrite() {
 
   const page = await open('/jobs/hello@default', SecretID);
   await see(page, 'Rolling out version');
-  const writes = page.locator('[data-write], main a[href^="/ui/run"], main a[href$="/terminal"], main a[href="/ui/join"]');
+  const writes = page.locator(
+    '[data-write], main a[href^="/ui/run"], main a[href$="/terminal"], main a[href*="/shell"], main a[href="/ui/join"]',
+  );
   for (const path of [...(await allViews()), '/jobs/waits@default/why']) {
     await visit(page, path);
     assert.deepEqual(await writes.allTextContents(), [], path);
@@ -90,7 +92,7 @@ async function singleSignOn() {
   await page.goto(`${agent}/ui/jobs?q=picky`);
   await press(page, 'Log in with sso');
   await see(page, '(OIDC-sso)');
-  await see(page, '1 application');
+  await see(page, '1 job');
   assert.equal(page.url(), `${agent}/ui/jobs?q=picky`);
 }
 

@@ -1,9 +1,7 @@
-// The everyday changes to an application, made in forms by a teammate who was invited as a developer.
+// The everyday changes to an app, made in forms by a teammate who was invited as a developer.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdtempSync } from 'node:fs';
-import { get } from 'node:http';
 import { it } from 'node:test';
 import {
   agent,
@@ -13,29 +11,23 @@ import {
   find,
   follow,
   image,
+  isLive,
   newPage,
   open,
   press,
   running,
   see,
+  serves,
   steppeUI,
   submit,
   until,
 } from './harness.js';
-import { visit } from './views.js';
+import { assertPlainWords, visit } from './views.js';
 
 const server = `sh -c 'test "$MODE" = bad && echo no such mode && exit 1; echo "$MODE $KEY" >/index.html; httpd -h /; trap exit TERM; sleep 9999 & wait'`;
 const secret = 'correct-horse "${a}" {{b}}\nsecond line';
 let developer;
 
-function serves(host, text) {
-  return until(`${host} says ${text}`, async () => {
-    const [response] = await once(get('http://127.0.0.1/', { headers: { host } }), 'response');
-    return Buffer.concat(await response.toArray()).toString() === `${text}\n`;
-  });
-}
-
-const isLive = (page, number) => see(page, `Release v${number},`);
 const released = (app) => until(`${app} is live`, async () => (await api(`/v1/app/${app}/releases`))[0].Status === 'live');
 
 async function invite(owner, role) {
@@ -82,7 +74,7 @@ async function addTeammates() {
 }
 
 async function changeSettings() {
-  const page = await open('/run', developer);
+  const page = await open('/run?from=image', developer);
   await page.getByText('More options').click();
   await fill(page, {
     Name: 'blog',
@@ -118,11 +110,12 @@ async function changeSettings() {
 }
 
 async function failAndRollBack() {
-  const page = await open('/jobs/blog@default/variables', developer);
+  const page = await open('/jobs/blog@default/variables', developer); // an address of earlier versions
   await press(page, 'Set a variable');
   await submit(page, 'Save and release', { Name: 'MODE', Value: 'bad' });
   await see(page, 'Release v5 failed, and v4 still serves');
-  await follow(page, 'Read its output');
+  await assertPlainWords(page);
+  await page.getByText('Output of v5').click();
   await see(page.getByRole('log'), 'no such mode');
 
   await find(page, 'scale blog', 'Scale blog');
@@ -163,14 +156,14 @@ function loadStandIn(name) {
 async function addDatabaseAndCron() {
   const Image = 'localhost/database:17';
   loadStandIn(Image);
-  const page = await open('/jobs/blog@default/data', developer);
+  const page = await open('/apps/blog@default/data', developer);
   // The cluster has no registry, so the database gets the stand-in.
   await page.route('**/v1/databases*', (route) =>
     route.continue({ postData: route.request().postData() ? { ...route.request().postDataJSON(), Image } : undefined }),
   );
   await press(page, 'Add a database');
   await confirm(page, 'Create');
-  await see(page, 'The data of blog-db');
+  await see(page.getByRole('list', { name: 'Databases' }), 'blog-db');
   await isLive(page, 7);
   await press(page, 'Detach');
   await confirm(page, 'Detach');
@@ -178,18 +171,30 @@ async function addDatabaseAndCron() {
   await see(page, 'None is attached');
   await press(page, 'Add a database');
   await page.getByRole('combobox', { name: 'Database' }).selectOption('blog-db');
-  await confirm(page, 'Attach');
+  await page.getByLabel('Also give its parts').check();
+  await submit(page, 'Attach', { Variable: 'BLOG_URL' });
   await isLive(page, 9);
   await follow(page, 'Variables');
-  await see(page.getByRole('row', { name: /DATABASE_URL/ }), 'secret');
+  await see(page.getByRole('row', { name: /BLOG_URL/ }), 'secret');
+  await see(page, 'PGHOST');
 
   await find(page, 'cron', 'Schedule a command in blog');
   await submit(page, 'Add', { Command: 'echo "good night"' });
   await see(page, 'echo good night');
   assert.deepEqual((await api('/v1/app/blog')).Crons[0].Command, ['echo', 'good night']);
   await press(page, 'Schedule a command');
-  await submit(page, 'Add', { Command: 'echo $MODE && exit 3' });
-  await see(page, '/bin/sh -c echo $MODE && exit 3');
+  await submit(page, 'Add', { Command: 'echo $MODE && exit 3', 'Limit in minutes': '5' });
+  const entry = page.getByRole('listitem').filter({ hasText: 'echo $MODE && exit 3' });
+  await see(entry, 'for at most 5 min');
+  await press(entry, 'Run now');
+  await see(entry, 'exit code 3');
+  await entry.getByText('Output').first().click();
+  await see(entry.getByRole('log'), 'slow');
+
+  await visit(page, '/apps?q=blog');
+  await see(page, /^1 app$/); // its database, its scheduled commands and their runs have no rows
+  await follow(page, 'blog');
+  await page.getByRole('link', { name: /^blog .* uses blog-db$/ }).waitFor();
 }
 
 async function changeAProject() {
@@ -207,8 +212,9 @@ async function changeAProject() {
   await released('wiki');
 
   await visit(page, '/projects/wiki@default');
-  await press(page, 'Edit');
-  await page.getByRole('dialog').getByRole('combobox').selectOption('index');
+  await page.waitForURL('**/ui/apps/wiki@default');
+  await follow(page, 'Settings');
+  await press(page.locator('section', { has: page.getByRole('heading', { name: 'index' }) }), 'Edit');
   await submit(page, 'Save and release', { 'Memory in MB': '96' });
   await released('wiki');
   const edited = (await api('/v1/app/wiki')).Services.find(({ Name }) => Name === 'index');
@@ -225,13 +231,15 @@ async function changeAProject() {
   await serves('wiki.localhost', 'wiki k');
 
   await press(page, 'Delete');
-  await see(page.getByRole('dialog'), 'job pages');
+  await page.getByLabel('Keep its databases and volumes').check();
+  await see(page.getByRole('list', { name: 'What stays' }), 'volume');
+  await see(page.getByRole('list', { name: 'What goes' }), 'pages');
   await confirm(page, 'Delete');
+  await see(page, 'wiki is in the trash');
   assert.deepEqual(
     (await api('/v1/standing/jobs')).filter((job) => job.Set === 'wiki'),
     [],
   );
-  assert.equal((await api('/v1/trash?prefix=pages')).length, 1);
   assert.ok((await api('/v1/volumes?type=host')).some((volume) => volume.Name === 'wiki_words'));
 }
 
@@ -240,5 +248,5 @@ export function apps() {
   it('sets a variable, a secret and a domain', changeSettings);
   it('shows why a release failed, and rolls back without losing the count', failAndRollBack);
   it('adds a database and a scheduled command', addDatabaseAndCron);
-  it('edits, stops, starts and deletes a project', changeAProject);
+  it('edits, stops, starts and deletes a Compose app', changeAProject);
 }

@@ -41,8 +41,8 @@ async function backUpAndRestore() {
       .nth(4),
     /just now|ago/,
   );
-  await visit(page, '/projects/shop@team/data');
-  await follow(page, 'Backups and restore');
+  await visit(page, '/apps/shop@team/data');
+  await follow(page, 'Its backups');
   await press(page, 'Restore');
   await see(page.getByRole('dialog'), 'db #1 stops for the swap');
   await see(page.getByRole('dialog'), 'set aside');

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { createServer } from 'node:http';
+import { createServer, get } from 'node:http';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { chromium } from 'playwright-core';
@@ -51,6 +51,14 @@ export async function running(job) {
   const all = await api(`/v1/standing/allocations?job=${encodeURIComponent(job)}`);
   return all.filter((instance) => instance.ClientStatus === 'running' && instance.DesiredStatus === 'run');
 }
+
+/** request asks the ingress of this machine for the first page of a host. */
+export async function request(host, auth) {
+  const [response] = await once(get('http://127.0.0.1/', { headers: { host }, auth }), 'response');
+  return { statusCode: response.statusCode, headers: response.headers, body: Buffer.concat(await response.toArray()).toString() };
+}
+
+export const serves = (host, text) => until(`${host} says ${text}`, async () => (await request(host)).body === `${text}\n`);
 
 /** listen starts a server on this machine, and returns its address. */
 export async function listen(handler) {
@@ -117,6 +125,7 @@ export const button = (within, name) => within.getByRole('button', { name, exact
 export const press = (within, name) => button(within, name).first().click();
 export const follow = (within, name) => within.getByRole('link', { name, exact: true }).first().click();
 export const see = (within, text) => within.getByText(text).filter({ visible: true }).first().waitFor();
+export const isLive = (page, number) => see(page, `Release v${number},`);
 
 /** confirm presses a button of the open dialog, and waits until that has closed. */
 export async function confirm(page, name) {

@@ -38,6 +38,8 @@ async function runAnImage() {
   await see(page, 'Nothing runs yet');
   assert.doesNotMatch(page.url(), /ott=/);
   await follow(page, 'Run something');
+  await see(page, 'With or without a Dockerfile');
+  await follow(page, 'An image');
   await page.getByLabel('Name', { exact: true }).fill('hello');
   await page.getByLabel('Host name', { exact: true }).fill('hello.localhost');
   await page.getByLabel('Its port in the container').fill('80');
@@ -47,7 +49,7 @@ async function runAnImage() {
   await page.getByLabel('Image').fill(image);
   await see(page, '1 to start');
   await press(page, 'Run');
-  await page.waitForURL('**/ui/jobs/hello@default');
+  await page.waitForURL('**/ui/apps/hello@default');
   await see(page, /^1 running/);
   await answers(page, 'good-morning');
 
@@ -64,9 +66,8 @@ async function runAnImage() {
 }
 
 async function scaleUpdateAndRollBack() {
-  const page = await open('/jobs/hello@default');
+  const page = await open('/apps/hello@default/settings');
   const { Source } = await api('/v1/job/hello/submission?version=0');
-  await press(page, 'Edit');
   await follow(page, 'edit its file');
   const quick = Source.replace(/update \{[^}]*\}/g, '').replace(
     /group "hello" \{/,
@@ -89,6 +90,7 @@ async function scaleUpdateAndRollBack() {
   await see(page, /^2 running/);
   await rolledOut(page, 2, 2);
 
+  await follow(page, 'the app hello');
   await follow(page, 'Releases');
   await follow(page, 'Compare versions');
   await press(page.getByRole('listitem').filter({ hasText: 'Version 0' }), 'Roll back');
@@ -116,7 +118,7 @@ async function applyARemedy() {
       }
     }
   }`);
-  await see(page, '1 instance of 1 cannot be placed');
+  await see(page, 'No node can run its instance');
   await follow(page, 'Find out why');
   await see(page, 'Ruled out by ${meta.rack} = r9');
   await see(page, '2 nodes, such as n');

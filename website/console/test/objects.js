@@ -40,7 +40,7 @@ async function followObjects() {
   await page.goBack();
   await page.getByRole('combobox', { name: 'Kind' }).selectOption('Deployment');
   await see(page, /^1 object$/);
-  await page.getByTitle('Application site').click();
+  await page.getByTitle('Job site').click();
   await follow(page, 'Deployment site');
   await see(page, `"note": "${markup}"`);
 }

@@ -7,7 +7,7 @@ async function agentRestarts() {
   const direct = await open('/jobs');
   const proxied = await newPage();
   await proxied.goto(await steppeUI());
-  await follow(proxied, 'Applications');
+  await follow(proxied, 'Apps');
   await see(direct, 'picky');
   await see(proxied, 'picky');
 

@@ -23,7 +23,7 @@ async function markupStaysText() {
   const [instance] = await until('it runs', async () => (await running(id)).length > 0 && running(id));
   await api(`/v1/client/metadata?node_id=${instance.NodeID}`, { Meta: { note: markup } });
 
-  const page = await open('/jobs');
+  const page = await open('/apps');
   async function isText(within = page) {
     await see(within, markup);
     await settled(page);
@@ -31,6 +31,8 @@ async function markupStaysText() {
   }
   await isText();
   await follow(page, id);
+  await isText(page.getByRole('list', { name: 'Processes' }));
+  await follow(page, 'Details');
   await isText(page.getByRole('definition'));
   assert.equal(await page.title(), `${id} · Steppe`);
   await page.reload();

@@ -18,10 +18,12 @@ export async function allViews() {
   const [run] = await api('/v1/backup/runs');
   const tabs = (path, ...names) => [path, ...names.map((name) => `${path}/${name}`)];
   return [
-    ...['/', '/alerts', '/jobs', '/run', '/run?edit=hello', '/jobs/greet@default', '/allocations'],
+    ...['/', '/alerts', '/apps', '/jobs', '/run', '/run?edit=hello', '/jobs/greet@default', '/allocations'],
     ...tabs('/jobs/hello@default', 'logs', 'timeline', 'why', 'versions', 'definition'),
-    ...tabs('/projects/shop@team', 'logs', 'timeline', 'variables', 'data'),
-    ...tabs('/jobs/blog@default', 'releases', 'variables', 'domains', 'data'),
+    ...tabs('/apps/shop@team', 'variables'),
+    ...tabs('/apps/mine@default', 'logs', 'releases', 'variables', 'domains', 'data', 'previews', 'settings'),
+    '/jobs/mine@default',
+    ...tabs('/apps/blog@default', 'releases', 'data', 'cron'),
     ...tabs(`/allocations/${instance.ID}`, 'files', 'terminal'),
     ...['/routes', '/services', '/services/api@team', '/storage', '/variables', '/variables/var/shop%2Fdb@default'],
     ...['/objects', '/objects/Deployment.apps/site@default', '/objects/Secret/key@default', '/jobs/site@default'],
@@ -33,18 +35,19 @@ export async function allViews() {
       `/clients/${instance.NodeID}/timeline`,
       '/audit?action=job',
     ],
-    ...['/namespaces', '/quotas', '/tokens', '/trash', '/builds', '/operations', '/run?from=code'],
+    ...['/namespaces', '/quotas', '/tokens', '/trash', '/builds', '/operations', '/run?from=image'],
   ];
 }
 
 const forms = [
-  '/projects/shop@team?do=edit',
-  '/jobs/blog@default/variables?do=secret',
+  '/apps/mine@default/settings?do=edit',
+  '/apps/blog@default/variables?do=secret',
   '/routes?do=domain',
   '/tokens?do=teammate',
-  '/jobs/blog@default/releases?do=rollback',
+  '/apps/blog@default/releases?do=rollback',
   '/images?do=registry',
-  '/projects/shop@team?do=delete',
+  '/apps/mine@default?do=delete',
+  '/apps/mine@default/data?do=restore',
 ];
 
 /** visit goes to a view as a link would, which is quicker than loading the page again. */
@@ -54,6 +57,13 @@ export async function visit(page, path) {
     dispatchEvent(new PopStateEvent('popstate'));
   }, `/ui${path}`);
   await settled(page);
+}
+
+/** assertPlainWords fails if a view uses a word of the scheduler. On the way to and through an app's page, users need none. */
+export async function assertPlainWords(page) {
+  const text = await page.locator('main').textContent(); // also what is folded
+  const [found] = /.{0,60}(\b(digest|project|group|alloc(ation)?|eval(uation)?)s?\b|sha256).{0,60}/is.exec(text) ?? [];
+  assert.ok(!found, `${page.url()} says: ${found}`);
 }
 
 async function check(look) {
@@ -69,7 +79,14 @@ async function check(look) {
     }
     const text = await page.locator('main').innerText();
     assert.doesNotMatch(text, /Could not (load|find|draw)|could not draw|No such page|correct-horse/, path);
-    assert.doesNotMatch(text, /\w\[\d+\]|steppe\/(sets|projects)\/|\b0\.\d+ MHz/, `${path} shows an internal name`);
+    assert.doesNotMatch(
+      text,
+      /\w\[\d+\]|steppe\/(sets|projects)\/|\b0\.\d+ MHz|localhost\S+@sha256|\.anonymous_/,
+      `${path} shows an internal name`,
+    );
+    if (/^\/(apps|run$|$)/.test(path)) {
+      await assertPlainWords(page).catch((error) => findings.push(error.message));
+    }
     if (await page.evaluate(() => document.documentElement.scrollWidth > innerWidth)) {
       findings.push(`${path} is wider than the window`);
     }

@@ -29,14 +29,13 @@ async function applyFiles() {
   assert.ok(await button(page, 'Apply').isDisabled());
   await upload('api.env', Buffer.from('MODE=test\n'));
   await press(page, 'Apply');
-  await page.waitForURL('**/ui/projects/shop@team');
+  await page.waitForURL('**/ui/apps/shop@team');
   await page.getByRole('link', { name: /^api running.* uses db$/ }).waitFor();
-  await page.getByRole('link', { name: /^db running.* uses shop_orders$/ }).waitFor();
+  await page.getByRole('link', { name: /^db running.* uses \/data$/ }).waitFor();
 
   await page.getByRole('link', { name: /^api running/ }).click();
   await page.getByRole('heading', { name: 'api', level: 1 }).waitFor();
-  await press(page, 'Edit');
-  await follow(page, 'edit its file');
+  await follow(page, 'Edit');
   await see(page, 'Nothing would change');
   await visit(page, '/run?from=files');
   await see(page, 'Start from'); // and not the files again, in another namespace
@@ -44,7 +43,7 @@ async function applyFiles() {
 
 // A browser has six HTTP connections to a host for all of them.
 async function manyWindows() {
-  const first = await open('/jobs/hello@default/logs');
+  const first = await open('/apps/hello@default/logs');
   for (let i = 0; i < 3; i++) {
     const page = await first.context().newPage();
     await page.goto(first.url());

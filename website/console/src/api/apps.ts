@@ -1,5 +1,8 @@
-// Applications as their owners see them: settings, releases and databases.
-import { path, url } from './client';
+// Apps as their owners see them: settings, releases and databases.
+import type { Build, Source as Repository } from './builds';
+import { path, url, type Params } from './client';
+import type { InstanceRow, JobRow, Standing } from './cluster';
+import type { Operation } from './operations';
 
 export type Source = 'file' | 'setting' | 'database';
 
@@ -8,21 +11,46 @@ export interface EnvVariable {
   Value: string;
   Secret: boolean;
   Source: Source;
+  Build?: boolean;
+  Database?: string;
+}
+
+export interface Domain {
+  Host: string;
+  Source: Source;
+  Redirect?: string;
+  User?: string;
+  Compress?: boolean;
+}
+
+/** DomainRules that are left out stay as they are, and an empty text ends one. */
+export interface DomainRules {
+  Redirect?: string;
+  Login?: string;
+  Compress?: boolean;
 }
 
 export interface Service {
   Name: string;
   Job: string;
+  Group: string;
+  Task: string;
+  /** Process is its name in the Procfile. */
+  Process?: string;
   Main: boolean;
   Image: string;
   Count: number;
   CPU: number;
   MemoryMB: number;
   ReleaseCommand?: string;
+  Start?: string;
+  Health?: string;
+  Port?: number;
+  StopTimeout?: number;
   Set: string[] | null;
   Variables: EnvVariable[] | null;
-  Domains: { Host: string; Source: Source }[] | null;
-  Volumes: { Name: string; Path: string }[] | null;
+  Domains: Domain[] | null;
+  Volumes: { Name: string; Path: string; Source?: Source }[] | null;
 }
 
 export interface Cron {
@@ -32,7 +60,12 @@ export interface Cron {
   Command: string[];
   Job: string;
   Service: string;
-  Stopped?: boolean;
+  Timeout?: number;
+}
+
+export interface CronStatus extends Cron {
+  Next: number[] | null;
+  Runs: { Job: string; AllocID?: string; Status: string; Cause?: string; StartTime: number; EndTime: number }[] | null;
 }
 
 export interface Database {
@@ -47,12 +80,68 @@ export interface Database {
 export interface App {
   Namespace: string;
   Name: string;
-  Project: boolean;
-  /** Locked says why the application takes no settings. */
+  /** Waiting is set until a release has taken its settings. */
+  Waiting?: boolean;
+  /** Locked says why the app takes no settings. */
   Locked?: string;
   Services: Service[] | null;
-  Crons: Cron[] | null;
   Databases: Database[] | null;
+  PreviewVariables?: EnvVariable[];
+}
+
+export interface AppRow {
+  Namespace: string;
+  Name: string;
+  /** Kind is empty until it has jobs. */
+  Kind: '' | 'code' | 'files' | 'job' | 'database';
+  Standing: Standing;
+  Wanted: number;
+  Running: number;
+  URLs: string[] | null;
+  Source: string;
+  Release: number;
+  Jobs: string[] | null;
+  Databases: string[] | null;
+  Previews: number;
+  ChangeTime: number;
+}
+
+export interface Process {
+  Name: string;
+  Service: string;
+  Job: JobRow;
+  Group: string;
+  Standing: Standing;
+  Wanted: number;
+  Running: number;
+  Instances: InstanceRow[] | null;
+}
+
+export interface AppStatus extends AppRow {
+  Settings: App;
+  Repository: Repository | null;
+  Build: Build | null;
+  Live: Release | null;
+  Newest: Release | null;
+  Processes: Process[] | null;
+  DatabaseStandings: Record<string, Standing> | null;
+  Regions: string[] | null;
+  /** PreviewOf is set for a preview, and is the namespace of the app itself. */
+  PreviewOf?: string;
+}
+
+export interface Belonging {
+  Kind: string;
+  Name: string;
+  Note?: string;
+}
+
+export interface RemovalPlan {
+  Goes: Belonging[] | null;
+  Stays: Belonging[] | null;
+  Expect: string[] | null;
+  /** Operation is missing in a dry run. */
+  Operation: Operation;
 }
 
 export interface Change {
@@ -60,11 +149,22 @@ export interface Change {
   Env?: Record<string, string>;
   Secrets?: Record<string, string>;
   UnsetEnv?: string[];
+  EnvFile?: string;
+  Plain?: boolean;
+  Build?: boolean;
+  Previews?: boolean;
+  AddVolumes?: string[];
+  RemoveVolumes?: string[];
   AddDomains?: string[];
   RemoveDomains?: string[];
+  DomainRules?: DomainRules;
   DomainPort?: number;
   Image?: string;
   ReleaseCommand?: string;
+  Start?: string;
+  Health?: string;
+  Port?: number;
+  StopTimeout?: number;
   CPU?: number;
   MemoryMB?: number;
   Count?: number;
@@ -86,17 +186,24 @@ export interface Release {
   FailedTask: string;
   Serving: number;
   NoBackup?: boolean;
+  Commit?: string;
+  WatchedUntil?: number;
+  /** Withdrawn is set if it failed after it went live. Dropped are the settings that went with it. */
+  Withdrawn?: boolean;
+  Dropped?: string[];
 }
 
 export interface Result {
   Release: Release | null;
+  /** Stored is set if the change waits for a deploy. */
+  Stored?: boolean;
   Notes: string[] | null;
   Warnings: string[] | null;
 }
 
 export type AppName = Pick<App, 'Name' | 'Namespace'>;
 
-/** appURL is the address of an application in the API, or of one of its parts such as "releases". */
-export function appURL({ Name, Namespace }: AppName, part = ''): string {
-  return url(path`/v1/app/${Name}` + (part && `/${part}`), { namespace: Namespace });
+/** appURL is the address of an app in the API, or of one of its parts such as "releases". */
+export function appURL({ Name, Namespace }: AppName, part = '', params: Params = {}): string {
+  return url(path`/v1/app/${Name}` + (part && `/${part}`), { namespace: Namespace, ...params });
 }

@@ -131,6 +131,14 @@ export interface JobRestorePlan {
   Warnings?: string[];
 }
 
+export interface AppRestorePlan extends JobRestorePlan {
+  At: number;
+  /** Release is the number of the release that comes back, or 0. */
+  Release: number;
+  Notes?: string[];
+  Expect: string[];
+}
+
 export interface Release {
   /** At is the time of the backup that a standby cluster starts from. */
   At?: number;

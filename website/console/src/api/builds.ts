@@ -1,4 +1,4 @@
-// Builds of images, and the repositories from which applications are deployed.
+// Builds of images, and the repositories from which apps are deployed.
 
 export interface Build {
   Namespace: string;
@@ -14,7 +14,9 @@ export interface Build {
 
 export interface Branch {
   Name: string;
+  Namespace: string;
   Commit: string;
+  Deployed: string;
   Status: string;
   Reason: string;
   URLs: string[] | null;
@@ -25,7 +27,12 @@ export interface Source {
   Namespace: string;
   App: string;
   Repository: string;
+  Dir: string;
   Watch: boolean;
+  Databases: string[] | null;
+  Domains: string[] | null;
+  MaxPreviews: number;
+  LeftOut: number;
   Main: Branch;
   Previews: Branch[] | null;
   DeployKey: string;

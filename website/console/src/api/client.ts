@@ -65,6 +65,8 @@ export interface Options {
   secret?: string;
   /** noBackup has a release that the request begins run its release command without a backup. */
   noBackup?: boolean;
+  /** noWatch has that release go live and stay live, whatever it answers. */
+  noWatch?: boolean;
 }
 
 /** costs has the milliseconds that the agent has spent on the requests with a signal. */
@@ -72,7 +74,7 @@ export const costs = new WeakMap<AbortSignal, number>();
 
 /** request returns a successful response with its body unread, and throws an ApiError otherwise. */
 export async function request(address: string, options: Options = {}): Promise<Response> {
-  const { method, body, signal, secret = token(), noBackup } = options;
+  const { method, body, signal, secret = token(), noBackup, noWatch } = options;
   let response: Response;
   try {
     response = await fetch(inRegion(address), {
@@ -80,7 +82,11 @@ export async function request(address: string, options: Options = {}): Promise<R
       signal,
       cache: 'no-store',
       body: body === undefined || body instanceof Blob ? body : JSON.stringify(body),
-      headers: { ...(secret ? { 'X-Nomad-Token': secret } : {}), ...(noBackup ? { 'X-Steppe-No-Backup': 'true' } : {}) },
+      headers: {
+        ...(secret ? { 'X-Nomad-Token': secret } : {}),
+        ...(noBackup ? { 'X-Steppe-No-Backup': 'true' } : {}),
+        ...(noWatch ? { 'X-Steppe-No-Watch': 'true' } : {}),
+      },
     });
   } catch {
     // A plan or a simulation is a PUT that changes nothing. Only those can be cancelled.

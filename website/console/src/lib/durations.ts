@@ -1,5 +1,6 @@
 // Durations in nanoseconds, as the API takes them.
 
-export const minute = 60e9;
+export const second = 1e9;
+export const minute = 60 * second;
 export const hour = 60 * minute;
 export const day = 24 * hour;

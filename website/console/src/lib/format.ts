@@ -65,12 +65,35 @@ export function instanceName(name: string): string {
   return job ? `${job === group ? job : `${job} ${group}`} #${Number(index) + 1}` : name;
 }
 
-/** withInstanceNames applies instanceName to a message of the servers, but not to the output of a task that may follow it. */
-export function withInstanceNames(text: string): string {
-  return text.replace(
-    /(?<=^|(?:" of|instance|stopped at|:) )\S+\.\S+\[\d+\](?=: | keeps failing| ran out| is down| needs volume)/,
-    instanceName,
-  );
+/** shortImage leaves out a digest of 64 digits, as the servers do in the list of apps. */
+export function shortImage(image: string): string {
+  const [name = '', digest] = image.split('@sha256:');
+  if (!digest || /:[^/]*$/.test(name)) {
+    return name;
+  }
+  return name.startsWith('localhost/') ? name.replace('localhost/', 'code of ') : `${name}@${digest.slice(0, 12)}`;
+}
+
+/** volumeName turns "shop_shop.anonymous_app_media[0]", which was made for an image's VOLUME, into "/app/media of shop #1". */
+export function volumeName(name: string): string {
+  const [, owner = '', path, index] = /^(.+)\.anonymous(_.*?)(?:\[(\d+)\])?$/.exec(name) ?? [];
+  const instance = index ? ` #${Number(index) + 1}` : '';
+  return path ? `${path.replaceAll('_', '/')} of ${owner.replace(/^(.+)_(?=\1)/, '')}${instance}` : name;
+}
+
+/** readable gives the instances, images and volumes in a message of the servers the names that they have here. */
+export function readable(text: string): string {
+  // A command that the message suggests, and the output of a task, stay as they are.
+  const end = text.search(/\bsteppe |, stderr: |$/);
+  const words = text
+    .slice(0, end)
+    .replace(/[\w./:-]+@sha256:[0-9a-f]{64}/g, shortImage)
+    .replace(/[\w.-]+\.anonymous_[\w.-]*\w(\[\d+\])?/g, volumeName)
+    .replace(
+      /(?<=^|(?:" of|instance|stopped at|:) )\S+\.\S+\[\d+\](?=: | keeps failing| ran out| is down| needs volume)/,
+      instanceName,
+    );
+  return words + text.slice(end);
 }
 
 /** duration takes nanoseconds. */

@@ -30,9 +30,9 @@ function withTab(address: string, tab: string): string {
 export const minuteSpan = 10;
 
 export const links = {
+  apps: '/ui/apps',
+  app: (namespace: string, name: string, tab = '') => withTab(path`/ui/apps/${name}@${namespace}`, tab),
   job: (namespace: string, id: string, tab = '') => withTab(path`/ui/jobs/${id}@${namespace}`, tab),
-  project: (namespace: string, set: string, tab = '') =>
-    withTab(path`/ui/projects/${projectOf(namespace, set)}@${namespace}`, tab),
   instance: (id: string, tab = '') => withTab(path`/ui/allocations/${id}`, tab),
   node: (id: string, tab = '') => withTab(path`/ui/clients/${id}`, tab),
   service: (namespace: string, name: string) => path`/ui/services/${name}@${namespace}`,

@@ -1,5 +1,6 @@
 // The queries that several views make. Each takes a function for its parameters, which returns false to read nothing.
 import { createContext } from 'svelte';
+import type { AppRow } from '../api/apps';
 import { url, type Params } from '../api/client';
 import type { Alert, InstanceRow, JobRow, NodeRow, RouteList } from '../api/cluster';
 import { query, type Query, type QueryOptions } from './query.svelte';
@@ -16,6 +17,11 @@ function list<T>(route: string, scope: Scope, allowed: () => boolean, options: Q
     const params = allowed() && scope();
     return params && url(route, params);
   }, options);
+}
+
+export function appRows(): Query<AppRow[]> {
+  const busy = (rows: AppRow[]) => rows.some(({ Standing }) => Standing.Word === 'releasing');
+  return list('/v1/apps', everywhere, mayReadJobs, { topics: ['Job', 'Allocation', 'Deployment', 'Evaluation'], busy });
 }
 
 export function jobRows(scope = everywhere): Query<JobRow[]> {

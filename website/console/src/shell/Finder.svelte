@@ -1,9 +1,9 @@
-<!-- @component Jumps to a view, an application or a node by its name, or to the form of an action. -->
+<!-- @component Jumps to a view, an app or a node by its name, or to the form of an action. -->
 <script lang="ts">
-  import { Boxes, HardDrive, Zap } from 'lucide';
+  import { Boxes, HardDrive, Layers, Zap } from 'lucide';
   import { matcher } from '../lib/format';
-  import { links, projectOf } from '../lib/links';
-  import { jobRows, nodeRows } from '../lib/lists';
+  import { links } from '../lib/links';
+  import { appRows, nodeRows } from '../lib/lists';
   import { router } from '../lib/router.svelte';
   import Dialog from '../ui/Dialog.svelte';
   import Icon from '../ui/Icon.svelte';
@@ -15,22 +15,33 @@
   let selected = $state(0);
   const mostShown = 9;
   const id = $props.id();
-  const jobs = jobRows();
+  const apps = appRows();
   const nodes = nodeRows();
 
-  // The application whose page is open comes first.
+  // The app whose page is open comes first.
   const subjects = $derived.by((): Subject[] => {
-    const all = (jobs.data ?? []).flatMap((job) => [
-      ...(job.Set
-        ? [{ label: projectOf(job.Namespace, job.Set), note: job.Namespace, href: links.project(job.Namespace, job.Set) }]
-        : []),
-      { label: job.ID, note: job.Namespace, href: links.job(job.Namespace, job.ID), job },
-    ]);
+    const all = (apps.data ?? []).map((app) => ({
+      label: app.Name,
+      note: app.Namespace,
+      href: links.app(app.Namespace, app.Name),
+      app,
+    }));
     const open = all.filter(({ href }) => `${router.path}/`.startsWith(`${href}/`));
     return [...new Map([...open, ...all].map((subject) => [subject.href, subject])).values()];
   });
+  // Several apps may share a database.
+  const parts = $derived(
+    new Map(
+      (apps.data ?? []).flatMap(({ Namespace, Name, Jobs, Databases }) =>
+        [...(Jobs ?? []), ...(Databases ?? [])]
+          .filter((job) => job !== Name)
+          .map((job) => [links.job(Namespace, job), { label: job, note: `part of ${Name}` }]),
+      ),
+    ),
+  );
   const targets = $derived([
     ...subjects.map((subject) => ({ ...subject, icon: Boxes })),
+    ...[...parts].map(([href, part]) => ({ ...part, href, icon: Layers })),
     ...(nodes.data ?? []).map((node) => ({ label: node.Name, note: node.Address, icon: HardDrive, href: links.node(node.ID) })),
     ...sections().map((section) => ({ label: section.label, note: '', icon: section.icon, href: `/ui/${section.id}` })),
   ]);

@@ -14,6 +14,7 @@ import {
   HardDrive,
   History,
   KeyRound,
+  Layers,
   LayoutDashboard,
   ListChecks,
   LockKeyhole,
@@ -44,8 +45,7 @@ export function sections(): Section[] {
   const variables = Object.values(session.permissions?.Variables ?? {}).some((has) => has?.includes('list'));
   const all: [group: string, id: string, label: string, icon: IconNode, allowed: boolean][] = [
     ['', '', 'Overview', LayoutDashboard, true],
-    ['', 'jobs', 'Applications', Boxes, jobs],
-    ['', 'builds', 'Builds', Hammer, jobs],
+    ['', 'apps', 'Apps', Boxes, jobs],
     ['', 'routes', 'Routes', Globe, jobs],
     ['', 'backups', 'Backups', Archive, session.mayOn('Operator', 'read')],
     ['', 'alerts', 'Alerts', Bell, jobs || nodes],
@@ -61,6 +61,8 @@ export function sections(): Section[] {
     ['Access', 'namespaces', 'Namespaces', FolderTree, jobs],
     ['Access', 'quotas', 'Quotas', Gauge, session.mayOn('Quota', 'read')],
     ['Inventory', 'operations', 'Operations', ListChecks, jobs],
+    ['Inventory', 'builds', 'Builds', Hammer, jobs],
+    ['Inventory', 'jobs', 'Jobs', Layers, jobs],
     ['Inventory', 'allocations', 'Instances', Box, jobs],
     ['Inventory', 'services', 'Services', Network, jobs],
     ['Inventory', 'storage', 'Volumes', Database, anywhere('host-volume-read', 'csi-list-volume')],

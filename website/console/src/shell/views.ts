@@ -1,7 +1,9 @@
 // Which view an address leads to. Frame shows the overview without this module.
 import type { Component } from 'svelte';
-import { parseScoped } from '../lib/links';
+import { links, parseScoped } from '../lib/links';
 import Alerts from '../pages/alerts/Alerts.svelte';
+import AppPage from '../pages/apps/AppPage.svelte';
+import Apps from '../pages/apps/Apps.svelte';
 import Backups from '../pages/backups/Backups.svelte';
 import Builds from '../pages/builds/Builds.svelte';
 import Images from '../pages/images/Images.svelte';
@@ -19,7 +21,6 @@ import ObjectPage from '../pages/objects/ObjectPage.svelte';
 import Objects from '../pages/objects/Objects.svelte';
 import Operations from '../pages/operations/Operations.svelte';
 import Overview from '../pages/overview/Overview.svelte';
-import Project from '../pages/projects/Project.svelte';
 import Routes from '../pages/routes/Routes.svelte';
 import Run from '../pages/run/Run.svelte';
 import Service from '../pages/services/Service.svelte';
@@ -35,6 +36,7 @@ import Variables from '../pages/variables/Variables.svelte';
 import VolumePage from '../pages/volumes/VolumePage.svelte';
 import Volumes from '../pages/volumes/Volumes.svelte';
 import WhatIf from '../pages/whatif/WhatIf.svelte';
+import Moved from './Moved.svelte';
 import NotFound from './NotFound.svelte';
 
 export { default as HoldBanner } from '../pages/backups/HoldBanner.svelte';
@@ -58,8 +60,9 @@ const plain: Record<string, [section: string, component: Component]> = {
   timeline: ['timeline', TimelinePage],
   operations: ['operations', Operations],
   audit: ['audit', Audit],
+  apps: ['apps', Apps],
   jobs: ['jobs', Jobs],
-  run: ['jobs', Run],
+  run: ['apps', Run],
   evaluations: ['jobs', Evaluation],
   allocations: ['allocations', Instances],
   builds: ['builds', Builds],
@@ -85,11 +88,15 @@ const plain: Record<string, [section: string, component: Component]> = {
 /** viewOf takes the segments below /ui. namespace is for addresses that have it as a parameter. */
 export function viewOf([first = '', ...rest]: string[], namespace: string): View {
   const [id = '', tab = ''] = rest;
+  if (first === 'apps' && id) {
+    return view(first, AppPage, { ...parseScoped(id, namespace), tab });
+  }
   if (first === 'jobs' && id) {
-    return id === 'run' ? view('jobs', Run, {}) : view('jobs', Job, { ...jobOf(rest, namespace) });
+    return id === 'run' ? view('apps', Run, {}) : view('jobs', Job, { ...jobOf(rest, namespace) });
   }
   if (first === 'projects' && id) {
-    return view('jobs', Project, { ...parseScoped(id, namespace), tab });
+    const app = parseScoped(id, namespace);
+    return view('apps', Moved, { to: links.app(app.namespace, app.name, tab) });
   }
   if (first === 'allocations' && id) {
     return view(first, Instance, { id, tab });

@@ -1,4 +1,4 @@
-<!-- @component A link to an application. Anything but an http or https address is shown as text. -->
+<!-- @component A link to an app. Anything but an http or https address is shown as text. -->
 <script lang="ts">
   import { ArrowUpRight } from 'lucide';
   import Icon from './Icon.svelte';

@@ -58,7 +58,7 @@
   columns={[
     { title: 'Instance', value: (row) => row.Name, cell: name },
     { title: 'Status', value: (row) => row.Standing.Word, cell: status },
-    { title: 'Application', value: (row) => row.JobID, cell: job, width: 150, wide: true, hidden: of === 'job' },
+    { title: 'Job', value: (row) => row.JobID, cell: job, width: 150, wide: true, hidden: of === 'job' },
     { title: 'Node', value: (row) => row.NodeName, cell: node, width: 120, wide: true, hidden: of === 'node' },
     {
       title: 'CPU',

@@ -3,7 +3,7 @@
   import type { Silence } from '../../api/alerts';
   import { put, url } from '../../api/client';
   import type { Alert } from '../../api/cluster';
-  import { duration, sentence, withInstanceNames } from '../../lib/format';
+  import { duration, readable, sentence } from '../../lib/format';
   import { links } from '../../lib/links';
   import { session } from '../../lib/session.svelte';
   import Action from '../../ui/Action.svelte';
@@ -69,7 +69,7 @@
             {/if}
           </span>
         </div>
-        <p class={{ muted: alert.EndedAt }}>{sentence(withInstanceNames(alert.Cause))}</p>
+        <p class={{ muted: alert.EndedAt }}>{sentence(readable(alert.Cause))}</p>
       </div>
       <Button label="What happened" icon={History} small href={momentOf(alert)} />
       {#if !alert.EndedAt && maySilence(alert)}

@@ -28,7 +28,7 @@
   );
 </script>
 
-<Page title="Alerts" lead="Steppe watches its applications, machines and certificates without any setup.">
+<Page title="Alerts" lead="Steppe watches its apps, machines and certificates without any setup.">
   {#if allowed}
     <Card title="Firing" flush>
       <Loaded query={alerts} what="the alerts">

@@ -1,37 +1,79 @@
-<!-- @component Its children choose what the domain leads to. -->
+<!-- @component Adds a domain, or changes the rules of one that exists. Its children choose what a new one leads to. -->
 <script lang="ts">
-  import { Plus } from 'lucide';
+  import { Pencil, Plus } from 'lucide';
   import type { Snippet } from 'svelte';
-  import type { AppName } from '../../api/apps';
+  import type { AppName, Domain, DomainRules } from '../../api/apps';
   import Action from '../../ui/Action.svelte';
   import Field from '../../ui/Field.svelte';
-  import { change } from './app';
+  import { change, verbatim } from './app';
 
-  let { app, service, small, children }: { app: AppName; service?: string; small?: boolean; children: Snippet } = $props();
-  const blank = () => ({ host: '', port: null as number | null });
+  interface Props {
+    app: AppName;
+    service?: string;
+    small?: boolean;
+    existing?: Domain;
+    children?: Snippet;
+  }
+
+  let { app, service, small, existing, children }: Props = $props();
+  const before = $derived({ Host: '', Redirect: '', User: '', Compress: false, ...existing });
+  const blank = () => ({ ...before, password: '', port: null as number | null });
   let form = $state(blank());
+  const user = $derived(form.User.trim());
+  const look = $derived(
+    existing
+      ? { label: `Change ${existing.Host}`, icon: Pencil, iconOnly: true, confirm: 'Save' }
+      : { label: 'Add a domain', icon: Plus, opens: 'domain', confirm: 'Add' },
+  );
 
-  function add(): Promise<string> {
-    const host = form.host.trim().replace(/^https?:\/\/|\/$/gi, ''); // people paste it from the address bar
-    return change(app, { Service: service, AddDomains: [host], DomainPort: form.port ?? 0 });
+  // A rule that is left out stays as it is, which keeps a password that this page does not know.
+  function changedRules(): DomainRules | undefined {
+    const rules = {
+      ...(form.Redirect !== before.Redirect && { Redirect: form.Redirect.trim() }),
+      ...((user !== before.User || form.password !== '') && { Login: user && `${user}:${form.password}` }),
+      ...(form.Compress !== before.Compress && { Compress: form.Compress }),
+    };
+    return Object.keys(rules).length > 0 ? rules : undefined;
+  }
+
+  function save(): Promise<string> {
+    const host = form.Host.trim().replace(/^https?:\/\/|\/$/gi, ''); // people paste it from the address bar
+    return change(app, { Service: service, AddDomains: [host], DomainPort: form.port ?? 0, DomainRules: changedRules() });
   }
 </script>
 
-<Action
-  label="Add a domain"
-  icon={Plus}
-  kind={small ? 'plain' : 'primary'}
-  {small}
-  opens="domain"
-  confirm="Add"
-  onopen={() => (form = blank())}
-  run={add}
->
-  <Field label="Host name" hint="At your DNS provider, point it to the public address of one or more nodes.">
-    <input required placeholder="shop.example.com" spellcheck="false" autocapitalize="off" bind:value={form.host} />
+<Action {...look} kind={small ? 'plain' : 'primary'} {small} onopen={() => (form = blank())} run={save}>
+  {#if !existing}
+    <Field label="Host name" hint="At your DNS provider, point it to the public address of one or more nodes.">
+      <input required placeholder="shop.example.com" {...verbatim} bind:value={form.Host} />
+    </Field>
+    {@render children?.()}
+    <Field label="Port in the container" hint="Needed only if the app has no port yet, or several.">
+      <input type="number" min="1" max="65535" bind:value={form.port} />
+    </Field>
+  {/if}
+  <Field label="Redirect to" hint="A host name or a URL, to which all visitors are sent.">
+    <input placeholder="No redirect" {...verbatim} bind:value={form.Redirect} />
   </Field>
-  {@render children()}
-  <Field label="Port in the container" hint="Needed only if the application has no port yet, or several.">
-    <input type="number" min="1" max="65535" bind:value={form.port} />
-  </Field>
+  <div class="columns" style:--column="140px">
+    <Field label="User">
+      <input
+        placeholder="No login"
+        pattern="[^:]*[^:\s][^:]*"
+        required={form.password !== ''}
+        {...verbatim}
+        bind:value={form.User}
+      />
+    </Field>
+    <Field label="Password">
+      <input
+        type="password"
+        autocomplete="new-password"
+        placeholder={user && user === before.User ? 'As it is' : ''}
+        required={user !== '' && user !== before.User}
+        bind:value={form.password}
+      />
+    </Field>
+  </div>
+  <Field label="Compress its answers" inline><input type="checkbox" bind:checked={form.Compress} /></Field>
 </Action>

@@ -13,5 +13,5 @@
 
 <Action label="Delete" kind="danger" small title="Delete the database {name}?" run={start}>
   {#if users.length > 0}<p>It is first detached from {users.join(', ')}, in a release without its address.</p>{/if}
-  <p>The database goes to the trash with its data and its password. Bringing back its job there brings back all three.</p>
+  <p>The database goes to the trash with its data and its password. You can bring it back from there.</p>
 </Action>

@@ -1,5 +1,6 @@
 <script lang="ts">
   import { Globe, Trash2 } from 'lucide';
+  import type { App } from '../../api/apps';
   import { sentence } from '../../lib/format';
   import { routeList } from '../../lib/lists';
   import Action from '../../ui/Action.svelte';
@@ -11,11 +12,11 @@
   import { stateOf } from '../routes/state';
   import AddDomain from './AddDomain.svelte';
   import ServiceChoice from './ServiceChoice.svelte';
-  import { change, mainOf, mayChange, sources, type Shown } from './app';
+  import { change, mayChange, nameOf } from './app';
 
-  let { app, services }: Shown = $props();
-  let chosen = $state<string>();
-  const service = $derived(chosen ?? mainOf(services)?.Name ?? '');
+  let { app }: { app: App } = $props();
+  let service = $state('');
+  const services = $derived(app.Services ?? []);
   const list = routeList(() => ({ namespace: app.Namespace }));
   const routes = $derived((list.data?.Routes ?? []).filter((route) => services.some(({ Job }) => Job === route.JobID)));
   const domains = $derived(services.flatMap((owner) => (owner.Domains ?? []).map((domain) => ({ ...domain, owner }))));
@@ -24,33 +25,42 @@
 <Card title="Domains" flush>
   {#snippet actions()}
     {#if mayChange(app)}<AddDomain {app} {service} small>
-        <ServiceChoice {services} bind:value={() => service, (name) => (chosen = name)} />
+        <ServiceChoice {app} bind:value={service} />
       </AddDomain>{/if}
   {/snippet}
   <ul class="list">
-    {#each domains as { Host, Source, owner }, i (i)}
+    {#each domains as { owner, ...domain }, i (i)}
+      {const { Host, Source, Redirect, User, Compress } = $derived(domain)}
+      {const target = $derived(owner.Main ? '' : owner.Name)}
       {const route = $derived(routes.find((each) => each.Host === Host && each.JobID === owner.Job))}
       {const standing = $derived(route && stateOf(route))}
-      <li class="row">
-        <div class="grow">
+      <li class="row apart">
+        <div>
           <ExternalLink href={route?.URL || Host || 'Any host'} />
-          <p class="small muted">To {owner.Name}, from {sources[Source].toLowerCase()}</p>
+          <p class="small muted">
+            {Redirect ? `Redirects to ${Redirect}` : `To ${nameOf(owner)}`}{User ? `, with a password for ${User}` : ''}{Compress
+              ? ', compressed'
+              : ''}
+          </p>
           {#if standing?.problem}<p>{sentence(standing.problem)}</p>{/if}
         </div>
-        {#if Source === 'setting' && mayChange(app)}
-          <Action
-            label="Remove {Host}"
-            icon={Trash2}
-            kind="danger"
-            small
-            iconOnly
-            confirm="Remove"
-            run={() => change(app, { Service: owner.Name, RemoveDomains: [Host] })}
-          >
-            <p>{owner.Name} no longer answers at this address.</p>
-          </Action>
-        {/if}
-        {#if standing}<Status word={standing.word} tone={standing.tone} />{/if}
+        <div class="row">
+          {#if standing}<Status word={standing.word} tone={standing.tone} />{/if}
+          {#if Host && mayChange(app)}<AddDomain {app} service={target} small existing={domain} />{/if}
+          {#if Source === 'setting' && mayChange(app)}
+            <Action
+              label="Remove {Host}"
+              icon={Trash2}
+              kind="danger"
+              small
+              iconOnly
+              confirm="Remove"
+              run={() => change(app, { Service: target, RemoveDomains: [Host] })}
+            >
+              <p>{app.Name} no longer answers at this address.</p>
+            </Action>
+          {/if}
+        </div>
       </li>
     {:else}
       <li><Empty icon={Globe} title="It has no domain">With one, every node serves it, also with HTTPS.</Empty></li>

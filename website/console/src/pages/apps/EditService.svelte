@@ -1,67 +1,103 @@
-<!-- @component Changes a service's image, size and release command. Its children lead to the files, for everything else. -->
+<!-- @component Changes how one process runs. -->
 <script lang="ts">
   import { Pencil } from 'lucide';
-  import type { Snippet } from 'svelte';
-  import type { Change, Service } from '../../api/apps';
+  import type { App, Change, Service } from '../../api/apps';
+  import { second } from '../../lib/durations';
+  import { shortImage } from '../../lib/format';
   import Action from '../../ui/Action.svelte';
   import Field from '../../ui/Field.svelte';
   import NoBackup from './NoBackup.svelte';
-  import ServiceChoice from './ServiceChoice.svelte';
-  import { change, mainOf, type Shown } from './app';
+  import { change, mainOf, nameOf, saveLabel, verbatim } from './app';
 
-  let { app, services, children }: Shown & { children: Snippet } = $props();
-  const settings = { Image: 'image', Count: 'count', MemoryMB: 'memory', CPU: 'cpu', ReleaseCommand: 'release' } as const;
-  const fields = Object.keys(settings) as (keyof typeof settings)[];
-  let before = $state.raw<Service>();
+  let { app, service }: { app: App; service: Service } = $props();
+  const settings = {
+    Image: 'image',
+    Start: 'start',
+    ReleaseCommand: 'release',
+    Health: 'health',
+    Port: 'port',
+    Count: 'count',
+    MemoryMB: 'memory',
+    CPU: 'cpu',
+    StopTimeout: 'stop-timeout',
+  } as const;
+  type Name = keyof typeof settings;
+  const fields = Object.keys(settings) as Name[];
+  let before = $state.raw<Change>({});
   let form = $state<Change>({});
   let noBackup = $state(false);
-  // Only these become settings, so the files go on deciding the rest.
-  const edited = $derived(fields.filter((field) => (form[field] ?? '') !== (before?.[field] ?? '')));
-  const isNeeded = (field: keyof typeof settings) => Boolean(before?.[field]) && !before?.Set?.includes(settings[field]);
-  const plain = { spellcheck: false, autocapitalize: 'off' } as const;
+  // Only these become settings, so the source goes on deciding the rest.
+  const edited = $derived(fields.filter((field) => (form[field] ?? '') !== (before[field] ?? '')));
+  const isSet = (field: Name) => service.Set?.includes(settings[field]);
+  const isNeeded = (field: Name) => Boolean(before[field]) && !isSet(field);
 
-  function choose(name?: string): void {
-    before = services.find((service) => service.Name === name) ?? mainOf(services);
+  function reset(): void {
+    const shown = {
+      ...service,
+      Image: shortImage(service.Image),
+      StopTimeout: service.StopTimeout && service.StopTimeout / second,
+    };
+    before = Object.fromEntries(fields.filter((field) => !app.Waiting || isSet(field)).map((field) => [field, shown[field]]));
     form = { ...before };
     noBackup = false;
   }
 
+  function valueOf(field: Name): string | number {
+    const value = form[field] ?? '';
+    if (typeof value === 'string') {
+      return value.trim();
+    }
+    return field === 'StopTimeout' ? Math.round(value * second) : value;
+  }
+
   function save(): Promise<string> {
-    const values = { ...form, Image: form.Image?.trim(), ReleaseCommand: form.ReleaseCommand?.trim() };
-    const emptied = edited.filter((field) => (values[field] ?? '') === '');
-    const set = edited.filter((field) => !emptied.includes(field)).map((field) => [field, values[field]]);
-    const name = before?.Main ? undefined : before?.Name; // the main service's new image also goes to its workers
-    return change(app, { ...Object.fromEntries(set), Service: name, Unset: emptied.map((field) => settings[field]) }, noBackup);
+    const set = edited.filter((field) => valueOf(field) !== '').map((field) => [field, valueOf(field)]);
+    const Unset = edited.filter((field) => valueOf(field) === '').map((field) => settings[field]);
+    const name = service.Main ? undefined : service.Name; // the main service's new image also goes to its workers
+    return change(app, { ...Object.fromEntries(set), Service: name, Unset }, noBackup);
   }
 </script>
+
+{#snippet text(field: 'Image' | 'Start' | 'ReleaseCommand' | 'Health', placeholder = '')}
+  <input class="mono" {placeholder} required={isNeeded(field)} {...verbatim} bind:value={form[field]} />
+{/snippet}
+
+{#snippet number(field: 'Port' | 'Count' | 'MemoryMB' | 'CPU' | 'StopTimeout', least = 1)}
+  <input
+    type="number"
+    min={Math.min(least, before[field] ?? least)}
+    step={field === 'StopTimeout' ? 'any' : 1}
+    required={isNeeded(field)}
+    bind:value={form[field]}
+  />
+{/snippet}
 
 <Action
   label="Edit"
   icon={Pencil}
-  opens="edit"
-  title="Edit {before?.Name}"
-  confirm="Save and release"
+  small
+  opens={service.Name === mainOf(app)?.Name ? 'edit' : undefined}
+  title="Edit {nameOf(service)}"
+  confirm={saveLabel(app)}
   ready={edited.length > 0}
-  onopen={choose}
+  onopen={reset}
   run={save}
 >
-  <ServiceChoice {services} bind:value={() => before?.Name ?? '', choose} />
-  {#if before?.Image}<Field label="Image"><input required={isNeeded('Image')} {...plain} bind:value={form.Image} /></Field>{/if}
-  <div class="columns" style:--column="110px">
-    <Field label="Instances"><input type="number" min="0" required={isNeeded('Count')} bind:value={form.Count} /></Field>
-    <Field label="Memory in MB">
-      <input type="number" min={before?.MemoryMB && 1} required={isNeeded('MemoryMB')} bind:value={form.MemoryMB} />
-    </Field>
-    <Field label="CPU in MHz">
-      <input type="number" min={before?.CPU && 1} required={isNeeded('CPU')} bind:value={form.CPU} />
-    </Field>
-  </div>
-  <Field label="Release command" hint="It runs once before each new image, to migrate a database for example.">
-    <input class="mono" required={isNeeded('ReleaseCommand')} {...plain} bind:value={form.ReleaseCommand} />
+  {#if before.Image && (!service.Process || isSet('Image'))}<Field label="Image">{@render text('Image')}</Field>{/if}
+  <Field label="Start command">{@render text('Start', 'That of its source')}</Field>
+  <Field label="Release command" hint="It runs once before new code starts, to migrate a database for example.">
+    {@render text('ReleaseCommand')}
   </Field>
+  <Field label="Health path" hint="An instance gets requests once this answers, such as /up.">{@render text('Health')}</Field>
+  <div class="columns" style:--column="120px">
+    <Field label="Instances">{@render number('Count', 0)}</Field>
+    <Field label="Memory in MB">{@render number('MemoryMB')}</Field>
+    <Field label="CPU in MHz">{@render number('CPU')}</Field>
+    <Field label="Port">{@render number('Port')}</Field>
+    <Field label="Seconds to stop">{@render number('StopTimeout')}</Field>
+  </div>
   {#if form.ReleaseCommand && edited.includes('Image')}<NoBackup bind:checked={noBackup} />{/if}
-  {#if before?.Set?.length}
-    <p class="small muted">Changed since it was deployed: {before.Set.join(', ')}. Empty a field to take that back.</p>
+  {#if service.Set?.length}
+    <p class="small muted">Set by you: {service.Set.join(', ')}. Empty a field to take that back.</p>
   {/if}
-  <p class="muted">{@render children()}</p>
 </Action>

@@ -1,24 +1,30 @@
-<!-- @component The variables and secrets that an application's services get. -->
+<!-- @component The variables and secrets of an app, or those of its previews. -->
 <script lang="ts">
   import { LockKeyhole, Trash2 } from 'lucide';
-  import type { EnvVariable, Service } from '../../api/apps';
+  import type { App, EnvVariable } from '../../api/apps';
   import Action from '../../ui/Action.svelte';
   import Card from '../../ui/Card.svelte';
   import Empty from '../../ui/Empty.svelte';
   import Status from '../../ui/Status.svelte';
   import Table from '../../ui/Table.svelte';
   import SetVariable from './SetVariable.svelte';
-  import { change, choicesOf, mayChange, sources, type Shown } from './app';
+  import { change, gather, mayChange, sources, type Owned } from './app';
 
-  type Row = EnvVariable & { service: Service };
+  type Row = Owned<EnvVariable>;
 
-  let { app, services }: Shown = $props();
-  const rows = $derived(services.flatMap((service) => (service.Variables ?? []).map((variable) => ({ ...variable, service }))));
+  let { app, previews }: { app: App; previews?: boolean } = $props();
+  const title = $derived(previews ? 'Variables of previews' : 'Variables');
+  const rows: Row[] = $derived(
+    previews
+      ? (app.PreviewVariables ?? []).map((variable) => ({ ...variable, service: '', users: [] }))
+      : gather(app, (service) => service.Variables),
+  );
 </script>
 
 {#snippet name(row: Row)}
-  {#if services.length > 1}<span class="muted">{row.service.Name}</span>{/if}
   <span class="mono" title={row.Name}>{row.Name}</span>
+  {#if !previews && row.users.length !== app.Services?.length}<span class="muted">in {row.users.join(', ')}</span>{/if}
+  {#if row.Build}<Status word="build" plain />{/if}
 {/snippet}
 {#snippet value(row: Row)}
   {#if row.Secret}<Status word="secret" plain />{:else}<span class="mono" title={row.Value}>{row.Value}</span>{/if}
@@ -32,37 +38,43 @@
       small
       iconOnly
       confirm="Unset"
-      run={() => change(app, { Service: row.service.Name, UnsetEnv: [row.Name] })}
+      run={() => change(app, { Service: row.service, UnsetEnv: [row.Name], Previews: previews })}
     >
-      <p>
-        {row.service.Name} gets a new release without this setting. If it was deployed with a value for {row.Name}, that applies
-        again.
-      </p>
+      <p>This setting ends. If the app's source has a value for {row.Name}, that applies again.</p>
     </Action>
   {/if}
-  {#if row.Source !== 'database'}<SetVariable {app} services={[row.service]} secret={row.Secret} existing={row} />{/if}
+  {#if row.Source !== 'database'}<SetVariable {app} {previews} kind={row.Secret ? 'secret' : 'variable'} existing={row} />{/if}
 {/snippet}
 
-<Card title="Variables" flush>
+<Card {title} flush>
   {#snippet actions()}
     {#if mayChange(app)}
-      <SetVariable {app} services={choicesOf({ app, services })} secret />
-      <SetVariable {app} services={choicesOf({ app, services })} secret={false} />
+      {#each ['file', 'secret', 'variable'] as const as kind (kind)}<SetVariable {app} {previews} {kind} />{/each}
     {/if}
   {/snippet}
   <Table
-    label="Variables"
+    label={title}
     {rows}
-    key={(row) => `${row.service.Job} ${row.service.Name} ${row.Name}`}
+    key={(row) => `${row.service} ${row.Name}`}
+    sortBy="Name"
     columns={[
       { title: 'Name', value: (row) => row.Name, cell: name },
       { title: 'Value', cell: value },
-      { title: 'From', value: (row) => sources[row.Source], width: 150, muted: true, wide: true },
+      {
+        title: 'From',
+        value: (row) => row.Database ?? sources[row.Source],
+        width: 150,
+        muted: true,
+        wide: true,
+        hidden: previews,
+      },
       { title: 'Actions', cell: buttons, width: 92, right: true, untitled: true, hidden: !mayChange(app) },
     ]}
   >
     {#snippet empty()}
-      <Empty icon={LockKeyhole} title="It has no variables">What you set here stays through later deployments.</Empty>
+      <Empty icon={LockKeyhole} title={previews ? 'Previews have no variables' : 'It has no variables'}>
+        {previews ? 'Each preview gets these, and none of the app’s own.' : 'What you set here stays through later deploys.'}
+      </Empty>
     {/snippet}
   </Table>
 </Card>

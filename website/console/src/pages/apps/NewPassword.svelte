@@ -12,5 +12,5 @@
 </script>
 
 <Action label="New password" small title="Give {name} a new password?" confirm="Change it" run={start}>
-  <p>The database restarts, and then its applications restart with the new address. They cannot connect for those seconds.</p>
+  <p>The database restarts, and then its apps restart with the new address. They cannot connect for those seconds.</p>
 </Action>

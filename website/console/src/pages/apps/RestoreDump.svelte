@@ -55,7 +55,7 @@
       <Field label="Dump" hint="Keep this page open until it is uploaded."><input type="file" bind:files /></Field>
     {/if}
     {#if choice === 'dump' && engine === 'postgres'}
-      <Field label="Let the applications own tables with row-level security, which spares an owner" inline>
+      <Field label="Let the apps own tables with row-level security, which spares an owner" inline>
         <input type="checkbox" bind:checked={consents} />
       </Field>
     {:else if choice === 'undo' && engine === 'mariadb'}
@@ -64,7 +64,7 @@
       </Field>
     {/if}
     {#if choice !== 'discard'}
-      <p>The present data is set aside, and the connections of applications end once.</p>
+      <p>The present data is set aside, and the connections of apps end once.</p>
     {/if}
   </Action>
 {/if}

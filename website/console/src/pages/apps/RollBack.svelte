@@ -4,7 +4,7 @@
   import { appURL, type App, type Result } from '../../api/apps';
   import { put } from '../../api/client';
   import { dryRun } from '../../lib/dryrun';
-  import { sentence } from '../../lib/format';
+  import { readable, sentence } from '../../lib/format';
   import Action from '../../ui/Action.svelte';
   import DryRun from '../../ui/DryRun.svelte';
   import Notice from '../../ui/Notice.svelte';
@@ -34,8 +34,8 @@
 >
   <DryRun query={plan}>
     {#snippet children({ Notes, Warnings })}
-      {#each Notes ?? [] as note, i (i)}<p>{sentence(note)}</p>{/each}
-      {#each Warnings ?? [] as warning, i (i)}<Notice tone="warn">{sentence(warning)}</Notice>{/each}
+      {#each Notes ?? [] as note, i (i)}<p>{sentence(readable(note))}</p>{/each}
+      {#each Warnings ?? [] as warning, i (i)}<Notice tone="warn">{sentence(readable(warning))}</Notice>{/each}
     {/snippet}
   </DryRun>
 </Action>

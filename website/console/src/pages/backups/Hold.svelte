@@ -42,8 +42,8 @@
     run={release}
   >
     <p>
-      Its applications start with their real secrets, and it sends alerts and orders certificates. Join all its machines first:
-      the old nodes are given up. It also takes over the records of connected DNS zones, and claims the floating address.
+      Its apps start with their real secrets, and it sends alerts and orders certificates. Join all its machines first: the old
+      nodes are given up. It also takes over the records of connected DNS zones, and claims the floating address.
     </p>
     {#if recovery}
       {#if !status.Config?.Settings.Disabled}
@@ -60,8 +60,7 @@
           {#if At}<p>It starts from the backup of {stamp(At)}.</p>{/if}
           {#if Newer}
             <Notice tone="bad" title="The original cluster may still run">
-              It {At ? 'began' : 'made'} a newer backup on {stamp(Newer)}. If it runs, both clusters will run the same
-              applications.
+              It {At ? 'began' : 'made'} a newer backup on {stamp(Newer)}. If it runs, both clusters will run the same apps.
             </Notice>
           {/if}
           {#each [...(Notes ?? []), ...(Warnings ?? [])] as warning (warning)}<Notice tone="warn">{warning}</Notice>{/each}
@@ -73,7 +72,7 @@
 
 {#if recovery?.ReleasedAt}
   <Notice tone="busy" title="This cluster is released, and waits for its data">
-    Applications start once the included paths and static volumes are back.
+    Apps start once the included paths and static volumes are back.
   </Notice>
 {:else if follows(status)}
   <Notice tone="warn" title="This is a standby cluster" actions={session.management ? button : undefined}>

@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { BackupStatus, Uncovered } from '../../api/backups';
   import { put, url } from '../../api/client';
-  import { count, sentence } from '../../lib/format';
+  import { count, sentence, volumeName } from '../../lib/format';
   import { nodeRows } from '../../lib/lists';
   import { session } from '../../lib/session.svelte';
   import Action from '../../ui/Action.svelte';
@@ -49,7 +49,7 @@
       {#each all.slice(0, shown) as data (JSON.stringify(data))}
         <li class="row">
           <div class="text">
-            <strong>{data.Name}</strong>
+            <strong>{volumeName(data.Name)}</strong>
             <InNamespace namespace={data.Namespace} />
             <p class="muted small">{sentence(data.Kind)}{data.NodeName ? ` on ${data.NodeName}` : ''}</p>
           </div>

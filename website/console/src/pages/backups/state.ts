@@ -62,7 +62,7 @@ export function standingOf(volume: SavedVolume): Standing {
   }
   if (Restore?.Phase === 'missing') {
     const cause = Restore.Job ? `The restore of ${Restore.Job} has failed` : 'It is in no backup';
-    return { word: 'closed', tone: 'warn', detail: `${cause}, so its applications wait.` };
+    return { word: 'closed', tone: 'warn', detail: `${cause}, so its apps wait.` };
   }
   if (isPending(Restore)) {
     return {

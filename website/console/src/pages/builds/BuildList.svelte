@@ -10,7 +10,7 @@
   import Loaded from '../../ui/Loaded.svelte';
   import Status from '../../ui/Status.svelte';
   import Time from '../../ui/Time.svelte';
-  import BuildLog from './BuildLog.svelte';
+  import FoldedLog from '../instances/FoldedLog.svelte';
 
   let { namespace, most }: { namespace: string; most: number } = $props();
   const builds = query<Build[]>(() => url('/v1/builds', { namespace }), { topics: ['Job'], busy: (all) => all.some(isAtWork) });
@@ -28,7 +28,7 @@
         {#each all.slice(0, most) as build (build.Namespace + build.ID)}
           <li class="stack tight">
             <div class="row">
-              <strong class="grow truncate">{build.Name}</strong>
+              <strong class="grow truncate">{build.Name.replace(/^localhost\/(.+):built$/, '$1')}</strong>
               <Status word={build.Status} tone={isAtWork(build) ? 'busy' : undefined} />
               {#if isAtWork(build) && session.may(build.Namespace, 'submit-job')}
                 <Action label="Cancel" small run={() => cancel(build)} />
@@ -39,7 +39,7 @@
               {#if build.EndTime}· {duration(build.EndTime - build.CreateTime)}{/if}
             </p>
             {#if build.Reason}<p>{build.Reason}</p>{/if}
-            <BuildLog id={build.AllocID} namespace={build.Namespace} task="build" />
+            <FoldedLog label="Log" id={build.AllocID} namespace={build.Namespace} task="build" />
           </li>
         {:else}
           <li class="muted">Nothing has been built yet.</li>

@@ -1,10 +1,10 @@
 <!-- @component Deploys source code from a folder or a repository. -->
 <script lang="ts">
-  import type { ApplyResult, UploadedFile } from '../../api/apply';
+  import type { ApplyResult } from '../../api/apply';
   import type { Release } from '../../api/apps';
   import type { Connected } from '../../api/builds';
   import { path, put, url } from '../../api/client';
-  import { base64 } from '../../lib/base64';
+  import { readable } from '../../lib/format';
   import { links } from '../../lib/links';
   import { query } from '../../lib/query.svelte';
   import { router } from '../../lib/router.svelte';
@@ -18,13 +18,19 @@
   import NoBackup from '../apps/NoBackup.svelte';
   import ReleaseNews from '../apps/ReleaseNews.svelte';
   import { isActive } from '../apps/app';
-  import { listOf, maxUploadBytes, varsOf } from '../run/draft.svelte';
+  import { listOf, varsOf } from '../run/draft.svelte';
   import BuildList from './BuildList.svelte';
+  import { deployFolder, problemsOf, usualPreviews } from './deploy';
 
   let { namespace }: { namespace: string } = $props();
-  const maxFiles = 500;
-  const usualPreviews = 5;
-  const form = $state({ from: 'folder', name: '', domains: '', database: '', vars: '', previews: false });
+  const form = $state({
+    from: router.param('from') === 'git' ? 'git' : 'folder',
+    name: router.param('name'),
+    domains: '',
+    database: '',
+    vars: '',
+    previews: false,
+  });
   const git = $state({ Repository: '', Branch: '', Dir: '', Token: '', Watch: true });
   let noBackup = $state(false);
   let folder = $state<FileList>();
@@ -49,40 +55,22 @@
   });
   const release = $derived(releases.data?.find((each) => each.Number === result?.Release?.Number) ?? result?.Release);
 
-  async function read(file: File): Promise<UploadedFile> {
-    const bytes = new Uint8Array(await file.arrayBuffer());
-    // A browser does not tell a file's mode.
-    const Executable = String.fromCharCode(...bytes.slice(0, 2)) === '#!';
-    return { Name: file.webkitRelativePath.replace(/^.*?\//, ''), Base64: base64(bytes), Executable };
-  }
-
   async function upload(): Promise<undefined> {
-    const files = [...(folder ?? [])].filter(
-      (file) => !/\/(\.git|node_modules|\.?venv|__pycache__)\//.test(file.webkitRelativePath),
-    );
-    if (files.length > maxFiles || files.reduce((sum, file) => sum + file.size, 0) > maxUploadBytes) {
-      throw new Error(`This folder has more than ${maxFiles} files or 6 MiB. Deploy its repository, or use steppe deploy.`);
-    }
     result = undefined;
-    const Files = await Promise.all(files.map(read));
-    result = await put<ApplyResult>(
-      url('/v1/apply', { namespace }),
-      {
-        Files,
-        Set: name,
-        Vars: varsOf(form.vars),
-        Deploy: settings,
-      },
-      { noBackup },
-    );
+    result = await deployFolder({ Name: name, Namespace: namespace }, folder, { ...settings, Vars: varsOf(form.vars), noBackup });
     noBackup = false;
   }
 
   async function connect(): Promise<undefined> {
-    const request = { ...git, ...settings, MaxPreviews: form.previews && git.Watch ? usualPreviews : undefined };
+    const request = {
+      ...git,
+      ...settings,
+      Env: varsOf(form.vars),
+      MaxPreviews: form.previews && git.Watch ? usualPreviews : undefined,
+    };
     hook = await put<Connected>(url(path`/v1/app/${name}/git`, { namespace }), request);
     if (!git.Watch) {
-      router.go('/ui/builds');
+      router.go(links.app(namespace, name));
     }
   }
 </script>
@@ -101,9 +89,6 @@
         <Field label="Folder" hint="With or without a Dockerfile. Keep this page open until it is built.">
           <input type="file" webkitdirectory bind:files={folder} />
         </Field>
-        <Field label="Variables" hint="One name=value on each line. Those that look secret are encrypted.">
-          <textarea rows="2" spellcheck="false" bind:value={form.vars}></textarea>
-        </Field>
         <NoBackup bind:checked={noBackup} />
       {:else}
         <Field label="Repository"><input placeholder="git@github.com:acme/shop.git" bind:value={git.Repository} /></Field>
@@ -119,8 +104,11 @@
           </Field>
         {/if}
       {/if}
-      <Field label="Name" hint="An application of this name is updated.">
+      <Field label="Name" hint="An app of this name is updated, and keeps its settings.">
         <input placeholder={name} bind:value={form.name} />
+      </Field>
+      <Field label="Variables" hint="One name=value on each line, without quotes. Those that look secret are encrypted.">
+        <textarea rows="2" spellcheck="false" bind:value={form.vars}></textarea>
       </Field>
       <Field label="Domain"><input placeholder="shop.example.com" bind:value={form.domains} /></Field>
       <Field label="Database">
@@ -132,16 +120,14 @@
     </div>
   </Card>
   <div class="stack">
-    {#each result?.Problems ?? [] as { File, Line, Message }, i (i)}
-      <Notice tone="bad" alert>{File && `${File}:${Line}: `}{Message}</Notice>
-    {/each}
+    {#each problemsOf(result) as problem, i (i)}<Notice tone="bad" alert>{problem}</Notice>{/each}
     <ReleaseNews {release} {namespace} />
     {#if result?.Applied && (!release || release.Status === 'live')}
       <Notice tone="good" title={release ? `v${release.Number} is live` : 'There is no new release'}>
-        <a href={links.project(namespace, result.Set)}>Go to {result.Set}</a>
+        <a href={links.app(namespace, result.Set)}>Go to {result.Set}</a>
       </Notice>
     {/if}
-    {#if result?.Warnings}<Code text={result.Warnings.map(({ Message }) => Message).join('\n')} />{/if}
+    {#if result?.Warnings}<Code text={result.Warnings.map(({ Message }) => readable(Message)).join('\n')} />{/if}
     <BuildList {namespace} most={5} />
   </div>
 </div>
@@ -151,6 +137,6 @@
     title="The secret of the webhook"
     text={hook.HookSecret}
     hint="Steppe polls the repository. For instant releases, also give it a webhook with this secret, to {hook.HookPath} on any agent."
-    onclose={() => router.go('/ui/builds')}
+    onclose={() => router.go(links.app(namespace, name))}
   />
 {/if}

@@ -42,7 +42,7 @@
   onopen={() => (reference = '')}
   run={pull}
 >
-  <Field label="Image" hint="An application starts sooner if its image is there already.">
+  <Field label="Image" hint="An app starts sooner if its image is there already.">
     <input required spellcheck="false" autocapitalize="off" placeholder="nginx:1" bind:value={reference} />
   </Field>
   {#if progress}<p class="muted" role="status">{progress}</p>{/if}

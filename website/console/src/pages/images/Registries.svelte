@@ -53,7 +53,7 @@
         <input placeholder="docker.io" spellcheck="false" autocapitalize="off" bind:value={form.registry} />
       </Field>
       <Field label="User"><input required autocomplete="off" autocapitalize="off" bind:value={form.username} /></Field>
-      <Field label="Password or token" hint="It is stored encrypted. Applications of all namespaces pull with it.">
+      <Field label="Password or token" hint="It is stored encrypted. Apps of all namespaces pull with it.">
         <input type="password" required autocomplete="new-password" bind:value={form.password} />
       </Field>
     </Action>

@@ -60,7 +60,7 @@
     <p>
       This instance stops for good, and a new one takes its place{allocation.Job?.Type.startsWith('sys')
         ? ''
-        : ', perhaps on another node'}. To run fewer instances, scale the application instead.
+        : ', perhaps on another node'}. To run fewer instances, scale the app instead.
     </p>
   </Action>
 {/if}

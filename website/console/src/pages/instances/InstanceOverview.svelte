@@ -117,7 +117,7 @@
     <Card title="Details">
       <Facts
         facts={[
-          ['Application', `${row.JobID}, version ${row.JobVersion}`, links.job(namespace, row.JobID)],
+          ['Job', `${row.JobID}, version ${row.JobVersion}`, links.job(namespace, row.JobID)],
           ['Group', row.TaskGroup],
           ['Namespace', namespace],
           ['Node', row.NodeName, session.mayOn('Node', 'read') ? links.node(row.NodeID) : undefined],

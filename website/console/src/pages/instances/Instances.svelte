@@ -27,7 +27,7 @@
   const rows = $derived(narrowed(all, filters, (row) => [nameOf(row), row.ID, row.NodeName]));
 </script>
 
-<Page title="Instances" lead="The running copies of your applications, each on one node.">
+<Page title="Instances" lead="The running copies of your apps, each on one node.">
   <FilterBar search="Search by name or id" {all} {filters} summary={count(rows.length, 'instance')}>
     <Switch param="ended" label="Include ended" />
   </FilterBar>
@@ -40,7 +40,7 @@
             <NoMatch noun="instance" />
           {:else}
             <Empty icon={Box} title="No instance is running">
-              <p>Instances appear here as soon as an application is placed on a node.</p>
+              <p>Instances appear here as soon as an app is placed on a node.</p>
               <Code text="steppe run -d nginx" />
             </Empty>
           {/if}

@@ -128,7 +128,7 @@
   }
 
   .lines {
-    height: max(320px, 100dvh - 290px);
+    height: var(--log-height, max(320px, 100dvh - 290px));
     padding: var(--s2) 0;
     line-height: 1.65;
     outline-offset: -2px;

@@ -1,6 +1,7 @@
 <!-- @component The live output of one instance, or of several merged by time. -->
 <script lang="ts">
   import { ScrollText } from 'lucide';
+  import type { Snippet } from 'svelte';
   import { path, url } from '../../api/client';
   import type { InstanceRow } from '../../api/cluster';
   import { isLive, tasksOf, type Allocation } from '../../api/instances';
@@ -18,7 +19,8 @@
   import LogLines from './LogLines.svelte';
   import { Log, wholeLog, type Source } from './output.svelte';
 
-  let { instances }: { instances: InstanceRow[] } = $props();
+  /** choice is a filter of the page's own, which chooses the instances. */
+  let { instances, choice }: { instances: InstanceRow[]; choice?: Snippet } = $props();
   // Each is a connection, and an agent limits those of one address.
   const mostStreams = 10;
   let hidden = $state(document.hidden);
@@ -78,10 +80,12 @@
 <svelte:document onvisibilitychange={() => (hidden = document.hidden)} />
 
 {#if instances.length === 0}
+  {#if choice}<div class="row">{@render choice()}</div>{/if}
   <Card><Empty icon={ScrollText} title="No logs yet"><p>Output appears here once an instance has started.</p></Empty></Card>
 {:else}
   <div class="row">
     <SearchBox label="Search the log" />
+    {@render choice?.()}
     {#if instances.length > 1}
       <select aria-label="Instance" bind:value={() => chosen?.ID ?? '', (instance) => router.setParams({ instance })}>
         <option value="">All instances</option>
@@ -90,7 +94,7 @@
         {/each}
       </select>
     {/if}
-    {#if tasks.length > 1}
+    {#if tasks.length > mainTasks.size}
       <select
         aria-label="Task"
         bind:value={() => task || (mainTasks.size > 1 ? '' : tasks[0]), (name) => router.setParams({ task: name })}

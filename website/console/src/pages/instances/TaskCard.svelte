@@ -3,7 +3,7 @@
   import type { InstanceRow } from '../../api/cluster';
   import type { Allocation, Task } from '../../api/instances';
   import { printable } from '../../lib/bytes';
-  import { count, megabytes, megahertz } from '../../lib/format';
+  import { count, megabytes, megahertz, shortImage } from '../../lib/format';
   import { links } from '../../lib/links';
   import { session } from '../../lib/session.svelte';
   import Button from '../../ui/Button.svelte';
@@ -17,7 +17,7 @@
   const reserved = $derived(allocation.AllocatedResources?.Tasks?.[task.Name]);
   const word = $derived(state?.Failed ? 'failed' : state?.State === 'dead' ? 'ended' : (state?.State ?? 'pending'));
   const summary = $derived([
-    typeof task.Config?.image === 'string' ? task.Config.image : task.Driver,
+    typeof task.Config?.image === 'string' ? shortImage(task.Config.image) : task.Driver,
     task.Lifecycle && (task.Lifecycle.Sidecar ? 'sidecar' : task.Lifecycle.Hook),
     reserved && `${megahertz(reserved.Cpu.CpuShares)} and ${megabytes(reserved.Memory.MemoryMB)} reserved`,
     state?.Restarts && count(state.Restarts, 'restart'),

@@ -15,7 +15,7 @@
   const best = $derived(Math.max(0.01, ...scores.map((score) => score.Final)));
 
   const drawbacks: Record<string, string> = {
-    'job-anti-affinity': 'already ran this application',
+    'job-anti-affinity': 'already ran this app',
     'node-reschedule-penalty': 'it had failed there',
     'node-affinity': 'the job would rather avoid it',
     'allocation-spread': 'less evenly spread',

@@ -1,7 +1,7 @@
-<!-- @component Where a job is reached: its routes, or else the published ports of one instance. -->
+<!-- @component Where an app or a job is reached: its routes, or else the published ports of one instance. -->
 <script lang="ts">
   import { path } from '../../api/client';
-  import type { InstanceRow, Route } from '../../api/cluster';
+  import type { InstanceRow } from '../../api/cluster';
   import { query } from '../../lib/query.svelte';
   import ExternalLink from '../../ui/ExternalLink.svelte';
 
@@ -10,12 +10,11 @@
     NetworkStatus: { Address: string; Direct?: boolean } | null;
   }
 
-  let { routes, instances }: { routes: Route[] | undefined; instances: InstanceRow[] } = $props();
+  let { urls, instances }: { urls: string[] | undefined; instances: InstanceRow[] } = $props();
   const mostShown = 5;
   const webPorts = [80, 3000, 5000, 8000, 8080, 8081, 8888, 9000];
-  const urls = $derived([...new Set(routes?.map((route) => route.URL))].filter(Boolean));
   const running = $derived(instances.find((instance) => instance.ClientStatus === 'running'));
-  const allocation = query<Allocation>(() => routes && urls.length === 0 && running && path`/v1/allocation/${running.ID}`);
+  const allocation = query<Allocation>(() => urls?.length === 0 && running && path`/v1/allocation/${running.ID}`);
 
   const ports = $derived(
     (allocation.data?.AllocatedResources?.Shared.Ports ?? []).map((port) => {
@@ -26,7 +25,7 @@
       return webPorts.includes(inside) || /^(http|web|ui)$/.test(port.Label) ? `http://${address}` : address;
     }),
   );
-  const all = $derived([...new Set([...urls, ...ports])]);
+  const all = $derived([...new Set([...(urls ?? []), ...ports])]);
 </script>
 
 {#each all.slice(0, mostShown) as address (address)}<ExternalLink href={address} />{/each}

@@ -27,7 +27,7 @@
     <Loaded query={found} what="the evaluation">
       <Empty title="The cluster has no evaluation {id}">
         <p>
-          Evaluations are forgotten after a while. The tab Why of <a href="/ui/jobs">an application</a> explains its placement now.
+          Evaluations are forgotten after a while. The tab Why of <a href="/ui/jobs">an app</a> explains its placement now.
         </p>
       </Empty>
     </Loaded>

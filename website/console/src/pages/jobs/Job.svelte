@@ -6,6 +6,7 @@
   import { links, projectOf } from '../../lib/links';
   import { instanceRows, routeList } from '../../lib/lists';
   import { query } from '../../lib/query.svelte';
+  import { router } from '../../lib/router.svelte';
   import { session } from '../../lib/session.svelte';
   import Button from '../../ui/Button.svelte';
   import Loaded from '../../ui/Loaded.svelte';
@@ -13,12 +14,6 @@
   import Page from '../../ui/Page.svelte';
   import Status from '../../ui/Status.svelte';
   import Tabs, { type Tab } from '../../ui/Tabs.svelte';
-  import Time from '../../ui/Time.svelte';
-  import AppTab from '../apps/AppTab.svelte';
-  import Crons from '../apps/Crons.svelte';
-  import ReleaseNews from '../apps/ReleaseNews.svelte';
-  import RollBack from '../apps/RollBack.svelte';
-  import { appTabs, isActive, mayChange, readApp } from '../apps/app';
   import Story from '../timeline/Story.svelte';
   import Why from '../why/Why.svelte';
   import Addresses from './Addresses.svelte';
@@ -51,34 +46,29 @@
   });
   const state = $derived(row && stateOf(row));
   const ownRoutes = $derived(routes.data && (routes.data.Routes ?? []));
-  // Launches, scheduled commands and release commands have no settings of their own.
-  const isApp = $derived(!row?.ParentID && !job.data?.Meta?.['steppe.app']);
-  const { app, releases } = readApp(() =>
-    row && isApp ? { Namespace: namespace, Name: projectOf(namespace, row.Set) || name } : undefined,
-  );
-  const services = $derived((app.data?.Services ?? []).filter((service) => service.Job === name));
-  const shown = $derived(app.data && services.length > 0 ? { app: app.data, services } : undefined);
-  const liveRelease = $derived(releases.data?.find((release) => release.Status === 'live'));
-  const hasEarlier = $derived(
-    releases.data?.some((release) => release.Status === 'replaced' || (liveRelease && isActive(release))),
-  );
+  const appName = $derived(row && (job.data?.Meta?.['steppe.app'] || projectOf(namespace, row.Set) || row.ParentID || name));
 
   const tabs: Tab[] = $derived([
     { id: '', label: 'Overview' },
     { id: 'logs', label: 'Logs', hidden: !session.may(namespace, 'read-logs', 'read-fs') || (row && isTemplate(row)) },
     { id: 'timeline', label: 'Timeline' },
-    ...(isApp ? appTabs : []),
     { id: 'why', label: 'Why', hidden: row && isTemplate(row) },
-    { id: 'versions', label: 'Versions', hidden: isApp && !app.error && tab !== 'versions' },
+    { id: 'versions', label: 'Versions' },
     { id: 'definition', label: 'Definition' },
   ]);
   // Nomad's addresses name further tabs. All but one of them are parts of the overview.
   const current = $derived(tab === 'evaluations' ? 'why' : (tabs.find((t) => t.id === tab && !t.hidden)?.id ?? ''));
   const trail = $derived([
-    { label: 'Applications', href: '/ui/jobs' },
-    ...(row?.Set ? [{ label: projectOf(namespace, row.Set), href: links.project(namespace, row.Set) }] : []),
+    { label: 'Jobs', href: '/ui/jobs' },
     ...(row?.ParentID ? [{ label: row.ParentID, href: links.job(namespace, row.ParentID) }] : []),
   ]);
+
+  // These were tabs of a job, and are now those of its app.
+  $effect(() => {
+    if (appName && ['releases', 'variables', 'domains', 'data'].includes(tab)) {
+      router.replace(links.app(namespace, appName, tab) + location.search);
+    }
+  });
 </script>
 
 <Page title={name} {trail}>
@@ -88,16 +78,16 @@
   {/snippet}
   {#snippet details()}
     {#if row}
-      <Addresses routes={ownRoutes} instances={instances.data ?? []} />
+      <Addresses urls={ownRoutes?.map((route) => route.URL).filter(Boolean)} instances={instances.data ?? []} />
       {#if hasInstances(row)}<span>
           {row.Running}{row.Running < row.Wanted ? ` of ${row.Wanted}` : ''} running
         </span>{/if}
-      {#if liveRelease}<span>Release v{liveRelease.Number}, <Time at={liveRelease.CreateTime} /></span>{/if}
+      {#if appName}<p>A job of <a href={links.app(namespace, appName)}>the app {appName}</a></p>{/if}
       {#if source}<p>Converted from <a href={links.object(source)}>{source.Kind} {source.Name}</a></p>{/if}
     {/if}
   {/snippet}
   {#snippet actions()}
-    {#if job.data && row}<JobActions job={job.data} {row} {shown} instances={instances.data ?? []} />{/if}
+    {#if job.data && row}<JobActions job={job.data} {row} instances={instances.data ?? []} />{/if}
   {/snippet}
 
   <Loaded query={job} what="the job {name}">
@@ -108,12 +98,8 @@
             <Notice tone={state.tone}>
               {state.detail}
               {#snippet actions()}
-                {#if state.needsAttention && current !== 'releases' && app.data && mayChange(app.data)}
-                  {#if hasEarlier}
-                    <RollBack app={app.data} />
-                  {:else if row.Version > 0}
-                    <Button label="Roll back" small href={links.job(namespace, name, 'versions')} />
-                  {/if}
+                {#if state.needsAttention && row.Version > 0 && current !== 'versions' && session.may(namespace, 'submit-job')}
+                  <Button label="Roll back" small href={links.job(namespace, name, 'versions')} />
                 {/if}
                 {#if row.Unplaced > 0}
                   <Button label="Find out why" small href={links.job(namespace, name, 'why')} />
@@ -123,7 +109,6 @@
               {/snippet}
             </Notice>
           {/if}
-          <ReleaseNews release={releases.data?.[0]} {namespace} />
           <Tabs {tabs} {current} href={(id) => links.job(namespace, name, id)} />
           {#if deployment.data && ['', 'versions'].includes(current)}<Rollout job={data} deployment={deployment.data} />{/if}
           {#if current === 'logs'}
@@ -136,12 +121,12 @@
             <Versions job={data} />
           {:else if current === 'definition'}
             <Definition job={data} />
-          {:else if current}
-            <AppTab tab={current} {app} {releases} job={name} />
           {:else}
-            {#if data.Multiregion && isApp}<Regions job={data} names={data.Multiregion.Regions.map((each) => each.Name)} />{/if}
+            {#if data.Multiregion && !row.ParentID && !data.Meta?.['steppe.app']}<Regions
+                job={data}
+                names={data.Multiregion.Regions.map((each) => each.Name)}
+              />{/if}
             <Summary job={data} {row} {instances} hasRoutes={(ownRoutes ?? []).length > 0} />
-            {#if shown && !shown.app.Locked && data.Type === 'service'}<Crons {...shown} />{/if}
           {/if}
         {/if}
       </Loaded>

@@ -1,51 +1,28 @@
 <!-- @component The buttons of a job's page. -->
 <script lang="ts">
-  import { Pencil, Play, RotateCw, Square, Trash2 } from 'lucide';
-  import { messageOf, put, remove } from '../../api/client';
+  import { Pencil, Play, Square, Trash2 } from 'lucide';
+  import { put, remove } from '../../api/client';
   import type { InstanceRow, JobRow } from '../../api/cluster';
   import { jobURL, type Job } from '../../api/jobs';
-  import { count, instanceName } from '../../lib/format';
   import { links } from '../../lib/links';
   import { router } from '../../lib/router.svelte';
   import { session } from '../../lib/session.svelte';
   import Action from '../../ui/Action.svelte';
   import Button from '../../ui/Button.svelte';
-  import Notice from '../../ui/Notice.svelte';
-  import EditService from '../apps/EditService.svelte';
-  import ShellButton from '../apps/ShellButton.svelte';
-  import { mayChange, type Shown } from '../apps/app';
   import Dispatch from './Dispatch.svelte';
+  import Restart from './Restart.svelte';
   import Scale from './Scale.svelte';
-  import { restart, start } from './operations';
+  import ShellButton from './ShellButton.svelte';
+  import { start } from './operations';
   import { isTemplate } from './state';
 
-  let { job, row, instances, shown }: { job: Job; row: JobRow; instances: InstanceRow[]; shown?: Shown } = $props();
-  let progress = $state('');
+  let { job, row, instances }: { job: Job; row: JobRow; instances: InstanceRow[] } = $props();
 
   const may = (...capabilities: string[]) => session.may(job.Namespace, ...capabilities);
   const fullName = $derived(job.Namespace === 'default' ? job.ID : `${job.ID} in ${job.Namespace}`);
   const editor = $derived(links.run({ edit: job.ID, namespace: job.Namespace }));
   const hasEnded = $derived(job.Stop || ['complete', 'failed'].includes(row.Standing.Word));
   const hasInstances = $derived(!hasEnded && !isTemplate(row));
-  const running = $derived(
-    instances.filter((instance) => instance.ClientStatus === 'running' && instance.DesiredStatus === 'run'),
-  );
-
-  async function restartAll(): Promise<string> {
-    const all = running;
-    const id = job.ID;
-    for (const [i, instance] of all.entries()) {
-      progress = `Restarting ${instanceName(instance.Name)} (${i + 1} of ${all.length})`;
-      try {
-        await restart(instance);
-      } catch (error) {
-        throw new Error(`${messageOf(error)}. Restarted before it: ${i}. Left alone: ${all.length - i - 1}.`, { cause: error });
-      } finally {
-        progress = '';
-      }
-    }
-    return `Restarted ${count(all.length, 'instance')} of ${id}.`;
-  }
 
   async function launch(): Promise<string> {
     await put(jobURL(job, 'periodic/force'));
@@ -70,8 +47,6 @@
   }
 </script>
 
-<svelte:window onbeforeunload={(event) => progress && event.preventDefault()} />
-
 {#if isTemplate(row) && !job.Stop}
   {#if job.ParameterizedJob && may('dispatch-job')}
     <Dispatch {job} parameters={job.ParameterizedJob} />
@@ -86,18 +61,8 @@
 {#if hasInstances && !job.Type.startsWith('sys') && may('scale-job', 'submit-job')}
   <Scale {job} />
 {/if}
-{#if ((hasInstances && running.length > 0) || progress) && may('alloc-lifecycle')}
-  <Action label="Restart" opens="restart" icon={RotateCw} title="Restart {fullName}?" run={restartAll}>
-    <p>
-      Its running instances restart on their nodes, one after the other. If one does not come back, the rest are left alone. Keep
-      this tab open until it is done.
-    </p>
-    {#if progress}<Notice tone="busy">{progress}</Notice>{/if}
-  </Action>
-{/if}
-{#if shown && mayChange(shown.app)}
-  <EditService {...shown}>For anything else, <a href={editor}>edit its file</a>.</EditService>
-{:else if !job.ParentID && may('submit-job', 'register-job')}
+{#if hasInstances && may('alloc-lifecycle')}<Restart name={fullName} {instances} opens="restart" />{/if}
+{#if !job.ParentID && may('submit-job', 'register-job')}
   <Button label="Edit" icon={Pencil} href={editor} />
 {/if}
 {#if !job.Stop && row.Standing.Word !== 'complete' && may('submit-job', 'deregister-job')}

@@ -4,7 +4,7 @@
   import { url } from '../../api/client';
   import type { JobRow } from '../../api/cluster';
   import { total, type GroupUsage, type Metric } from '../../api/usage';
-  import { bytes, megahertz, none } from '../../lib/format';
+  import { bytes, megahertz, none, shortImage } from '../../lib/format';
   import { links, projectOf } from '../../lib/links';
   import { routeList } from '../../lib/lists';
   import { query } from '../../lib/query.svelte';
@@ -16,15 +16,13 @@
 
   interface Props {
     rows: JobRow[];
-    /** brief leaves out the columns that the overview has no room for. */
-    brief?: boolean;
     /** launches are the children of one job, which have no address or usage of their own. */
     launches?: boolean;
     sortBy?: string;
     empty?: Snippet;
   }
 
-  let { rows, brief, launches, sortBy, empty }: Props = $props();
+  let { rows, launches, sortBy, empty }: Props = $props();
   const routes = routeList(() => !launches && { namespace: '*' }, true);
   const usage = query<GroupUsage[]>(() => !launches && url('/v1/usage/groups', { namespace: '*', since: '1m', points: 1 }), {
     minor: true,
@@ -58,12 +56,12 @@
     <ExternalLink href={all[0].URL} />
     {#if all.length > 1}+{all.length - 1}{/if}
   {:else}
-    <span title={job.Images?.join(', ')}>{job.Images?.join(', ')}</span>
+    <span title={job.Images?.join(', ')}>{job.Images?.map(shortImage).join(', ')}</span>
   {/if}
 {/snippet}
 
-{#snippet project(job: JobRow)}
-  {#if job.Set}<a href={links.project(job.Namespace, job.Set)}>{projectOf(job.Namespace, job.Set)}</a>{/if}
+{#snippet app(job: JobRow)}
+  {#if job.Set}<a href={links.app(job.Namespace, projectOf(job.Namespace, job.Set))}>{projectOf(job.Namespace, job.Set)}</a>{/if}
 {/snippet}
 
 {#snippet changed(job: JobRow)}
@@ -71,7 +69,7 @@
 {/snippet}
 
 <Table
-  label="Applications"
+  label="Jobs"
   {rows}
   {key}
   {sortBy}
@@ -83,12 +81,12 @@
     { title: 'Address or image', cell: address, muted: true, wide: true, hidden: launches },
     { title: 'Cause', text: (job) => job.Standing.Cause, muted: true, wide: true, hidden: !launches },
     {
-      title: 'Project',
+      title: 'App',
       value: (job) => job.Set,
-      cell: project,
+      cell: app,
       width: 110,
       wide: true,
-      hidden: brief || !rows.some((job) => job.Set),
+      hidden: !rows.some((job) => job.Set),
     },
     {
       title: 'CPU',
@@ -97,7 +95,7 @@
       width: 92,
       right: true,
       wide: true,
-      hidden: brief || launches,
+      hidden: launches,
     },
     {
       title: 'Memory',
@@ -116,7 +114,6 @@
       right: true,
       muted: true,
       wide: true,
-      hidden: brief,
     },
   ]}
 />

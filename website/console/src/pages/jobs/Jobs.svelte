@@ -25,23 +25,23 @@
   const filters: ListFilter<JobRow>[] = [
     { ...byStatus, of: statusesOf },
     { param: 'kind', label: 'Kind', all: 'Any kind', of: kindOf },
-    { param: 'project', label: 'Project', all: 'Any project', of: (job) => job.Set },
+    { param: 'project', label: 'App', all: 'Any app', of: (job) => job.Set },
     byNamespace,
   ];
   const rows = $derived(narrowed(all, filters, (job) => [job.ID, job.Name, job.Set, ...(job.Images ?? [])]));
 </script>
 
-<Page title="Applications" lead="Every job of the cluster: services, scheduled work and one-off tasks.">
+<Page title="Jobs" lead="What the scheduler runs: the processes of apps, their databases, scheduled commands and builds.">
   {#snippet actions()}<RunButton />{/snippet}
 
-  <FilterBar search="Search by name or image" {all} {filters} summary={count(rows.length, 'application')} />
+  <FilterBar search="Search by name or image" {all} {filters} summary={count(rows.length, 'job')} />
 
   <Card flush>
-    <Loaded query={jobs} what="the applications">
+    <Loaded query={jobs} what="the jobs">
       <JobTable {rows} sortBy="Name">
         {#snippet empty()}
           {#if all.length > 0}
-            <NoMatch noun="application" />
+            <NoMatch noun="job" />
           {:else}
             <Empty icon={Boxes} title="Nothing runs yet">
               <p>Run an image, a Compose file, Kubernetes manifests or a job file.</p>

@@ -1,7 +1,7 @@
 <!-- @component What registering a job would do: to its instances, and to its settings. -->
 <script lang="ts">
   import type { PlacementFailure, Plan } from '../../api/jobs';
-  import { count, sentence, withInstanceNames } from '../../lib/format';
+  import { count, readable, sentence } from '../../lib/format';
   import Notice from '../../ui/Notice.svelte';
   import DiffView from './DiffView.svelte';
 
@@ -54,8 +54,8 @@
       tone={failure.Waits ? 'neutral' : 'warn'}
       title="{count(failure.CoalescedFailures + 1, 'instance')} of {name} would wait"
     >
-      {#each reasons(failure) as reason, i (i)}<p>{withInstanceNames(sentence(reason))}</p>{/each}
-      {#if failure.Remedies?.[0]}<p>What would help: {withInstanceNames(failure.Remedies[0])}</p>{/if}
+      {#each reasons(failure) as reason, i (i)}<p>{readable(sentence(reason))}</p>{/each}
+      {#if failure.Remedies?.[0]}<p>What would help: {readable(failure.Remedies[0])}</p>{/if}
     </Notice>
   {/each}
   {#if plan.Warnings}<Notice tone="warn">{plan.Warnings}</Notice>{/if}

@@ -1,6 +1,6 @@
 // What the lists say about a job, beyond the status word of the servers.
 import type { JobRow, Route } from '../../api/cluster';
-import { count, sentence, withInstanceNames } from '../../lib/format';
+import { count, readable, sentence } from '../../lib/format';
 import { toneOf, type Tone } from '../../lib/tone';
 
 export interface JobState {
@@ -29,7 +29,7 @@ export function kindOf(job: JobRow): string {
 
 export function stateOf(job: JobRow): JobState {
   const word = job.Standing.Word;
-  const cause = withInstanceNames(job.Standing.Cause);
+  const cause = readable(job.Standing.Cause);
   const tone = toneOf(word);
   const isUnplaced = job.Unplaced > 0 && !job.Stop;
   // A word with a remark, such as "running (1 of 3 restarting)", is too long for a list.

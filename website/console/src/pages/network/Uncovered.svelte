@@ -1,4 +1,4 @@
-<!-- @component The nodes and applications that have no address in the network. -->
+<!-- @component The nodes and apps that have no address in the network. -->
 <script lang="ts">
   import { ShieldCheck } from 'lucide';
   import type { Network } from '../../api/network';

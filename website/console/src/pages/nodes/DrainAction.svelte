@@ -36,7 +36,7 @@
   </Field>
   <Field
     label="Move its volumes too"
-    hint="Each is copied while its application runs, which then stops for a few seconds. For a reboot, let them stay."
+    hint="Each is copied while its app runs, which then stops for a few seconds. For a reboot, let them stay."
     inline
   >
     <input type="checkbox" bind:checked={moveVolumes} />

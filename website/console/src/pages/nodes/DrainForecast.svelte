@@ -4,7 +4,7 @@
   import type { Fate, Forecast, Outcome } from '../../api/insight';
   import { isLive } from '../../api/instances';
   import type { NodeAllocation } from '../../api/nodes';
-  import { count, instanceName, sentence, withInstanceNames } from '../../lib/format';
+  import { count, instanceName, readable, sentence } from '../../lib/format';
   import { query } from '../../lib/query.svelte';
   import Loaded from '../../ui/Loaded.svelte';
   import Notice from '../../ui/Notice.svelte';
@@ -64,7 +64,7 @@
 
   function advice({ JobID, Remedies }: Outcome): string {
     const remedy = Remedies?.find(({ Steps }) => !Steps?.some((step) => step.Nodes?.includes(id)));
-    return remedy ? `For ${JobID}: ${withInstanceNames(remedy.Text)}.` : `No other node can take ${JobID}.`;
+    return remedy ? `For ${JobID}: ${readable(remedy.Text)}.` : `No other node can take ${JobID}.`;
   }
 </script>
 
@@ -78,7 +78,7 @@
       </Notice>
     {:else if followers.length > 0}
       <Notice title="{count(moving + followers.length, 'instance')} would move">
-        A volume waits until another node has room for its application.
+        A volume waits until another node has room for its app.
       </Notice>
     {:else}
       <Notice

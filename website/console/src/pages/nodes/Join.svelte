@@ -64,7 +64,7 @@
             : 'Right for most machines.'}
         >
           <select bind:value={() => role, (to) => router.setParams({ role: to })}>
-            <option value="client">Client: runs applications</option>
+            <option value="client">Client: runs apps</option>
             <option value="server">Server: also keeps the cluster’s state</option>
           </select>
         </Field>

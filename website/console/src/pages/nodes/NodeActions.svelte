@@ -34,7 +34,7 @@
   <Action label="Purge" icon={Trash2} kind="danger" title="Purge {row.Name}?" run={purge}>
     <p>The cluster forgets this node and locks it out. All its instances are replaced, even those that were waiting for it.</p>
     <Notice tone="warn">
-      Make sure that the machine is off. Applications that need one of its volumes wait until the data is on another node.
+      Make sure that the machine is off. Apps that need one of its volumes wait until the data is on another node.
     </Notice>
   </Action>
 {/if}

@@ -65,7 +65,7 @@
   />
 {/snippet}
 
-<Page title="Nodes" lead="The machines that run your applications. Light bars show what is reserved, solid ones what is in use.">
+<Page title="Nodes" lead="The machines that run your apps. Light bars show what is reserved, solid ones what is in use.">
   {#snippet actions()}<JoinButton />{/snippet}
 
   {#if allowed}
@@ -98,7 +98,7 @@
               <NoMatch noun="node" />
             {:else}
               <Empty icon={HardDrive} title="No node has joined">
-                <p>Applications need a node to run on. This prints the line to run on a new machine:</p>
+                <p>Apps need a node to run on. This prints the line to run on a new machine:</p>
                 <Code text="steppe join-token create" />
               </Empty>
             {/if}

@@ -4,7 +4,7 @@ import { links } from '../../lib/links';
 /** resultOf returns the job or variable that an object has become. */
 export function resultOf({ Namespace, Job, Variable }: ObjectRow): { noun: string; name: string; href: string } | undefined {
   if (Job) {
-    return { noun: 'Application', name: Job, href: links.job(Namespace, Job) };
+    return { noun: 'Job', name: Job, href: links.job(Namespace, Job) };
   }
   return Variable ? { noun: 'Variable', name: Variable, href: links.variable(Namespace, Variable) } : undefined;
 }

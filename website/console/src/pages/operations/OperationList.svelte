@@ -2,7 +2,7 @@
 <script lang="ts">
   import { path, remove, url } from '../../api/client';
   import { isActive, type Operation } from '../../api/operations';
-  import { sentence } from '../../lib/format';
+  import { readable, sentence } from '../../lib/format';
   import { query } from '../../lib/query.svelte';
   import { session } from '../../lib/session.svelte';
   import Action from '../../ui/Action.svelte';
@@ -34,7 +34,7 @@
       {#each shown as each (each.ID)}
         <li class="stack tight">
           <div class="row">
-            <strong class="truncate">{each.Kind} {each.Subject}</strong>
+            <strong class="truncate">{each.Kind} {readable(each.Subject)}</strong>
             <span class="grow muted">
               {#if !about && each.Namespace}in {each.Namespace},{/if}
               <Time at={each.CreateTime} />
@@ -47,7 +47,7 @@
               </Action>
             {/if}
           </div>
-          {#each each.Log ?? [] as line (line)}<p>{line}</p>{/each}
+          {#each each.Log ?? [] as line, i (i)}<p>{readable(line)}</p>{/each}
           {#if isActive(each)}<p class="muted">{sentence(each.Progress ?? `at the step ${each.Step}`)}</p>{/if}
           {#if each.Failure}<Notice tone={each.Status === 'failed' ? 'bad' : 'warn'}>{sentence(each.Failure)}</Notice>{/if}
         </li>

@@ -1,8 +1,9 @@
-<!-- @component What is wrong and why: jobs and nodes with a problem, and the alerts that are about neither. -->
+<!-- @component What is wrong and why: apps and nodes with a problem, and the alerts that are about neither. -->
 <script lang="ts">
   import { Bell } from 'lucide';
-  import type { Alert, JobRow, NodeRow } from '../../api/cluster';
-  import { sentence, withInstanceNames } from '../../lib/format';
+  import type { AppRow } from '../../api/apps';
+  import type { Alert, NodeRow } from '../../api/cluster';
+  import { readable, sentence } from '../../lib/format';
   import { links } from '../../lib/links';
   import type { Query } from '../../lib/query.svelte';
   import { toneOf, type Tone } from '../../lib/tone';
@@ -13,10 +14,11 @@
   import Notice from '../../ui/Notice.svelte';
   import Status from '../../ui/Status.svelte';
   import Time from '../../ui/Time.svelte';
-  import { keyOf, stateOf } from '../jobs/state';
+  import { needsAttention } from '../apps/app';
+  import { keyOf } from '../jobs/state';
 
   interface Item {
-    /** about is the same for a job or node and its alerts. */
+    /** about is the same for an app or node and its alerts. */
     about: string;
     name: string;
     namespace?: string;
@@ -28,17 +30,22 @@
     alert?: Alert;
   }
 
-  let { jobs, nodes, alerts }: { jobs: JobRow[]; nodes: NodeRow[]; alerts: Query<Alert[]> } = $props();
+  let { apps, nodes, alerts }: { apps: AppRow[]; nodes: NodeRow[]; alerts: Query<Alert[]> } = $props();
   const mostShown = 6;
   const urgency: Tone[] = ['bad', 'warn', 'busy', 'neutral', 'good'];
 
-  function ofJob(job: JobRow): Item[] {
-    const { word, tone, detail, needsAttention } = stateOf(job);
-    const href = links.job(job.Namespace, job.ID, job.Unplaced > 0 ? 'why' : '');
-    const action = job.Unplaced > 0 ? 'Find out why' : word === 'canary' ? 'Review' : 'Open';
-    return needsAttention
-      ? [{ about: keyOf(job.Namespace, job.ID), name: job.ID, namespace: job.Namespace, word, tone, detail, href, action }]
-      : [];
+  function ofApp({ Namespace, Name, Standing, Jobs }: AppRow): Item {
+    const unplaced = Standing.Word === 'waiting' && Jobs?.length === 1 && Jobs[0];
+    return {
+      about: keyOf(Namespace, Name),
+      name: Name,
+      namespace: Namespace,
+      word: Standing.Word,
+      tone: toneOf(Standing.Word),
+      detail: sentence(readable(Standing.Cause)),
+      href: unplaced ? links.job(Namespace, unplaced, 'why') : links.app(Namespace, Name),
+      action: unplaced ? 'Find out why' : 'Open',
+    };
   }
 
   function ofNode({ ID, Name, Standing, Drain }: NodeRow): Item[] {
@@ -56,9 +63,15 @@
   }
 
   const items = $derived.by(() => {
-    const all = new Map([...jobs.flatMap(ofJob), ...nodes.flatMap(ofNode)].map((item) => [item.about, item]));
+    const troubled = apps.filter(needsAttention);
+    const owners = new Map(
+      troubled.flatMap(({ Namespace, Name, Jobs }) =>
+        [Name, ...(Jobs ?? [])].map((job) => [keyOf(Namespace, job), keyOf(Namespace, Name)]),
+      ),
+    );
+    const all = new Map([...troubled.map(ofApp), ...nodes.flatMap(ofNode)].map((item) => [item.about, item]));
     for (const alert of (alerts.data ?? []).filter((alert) => !alert.SilencedUntil)) {
-      const item = all.get(alert.JobID ? keyOf(alert.Namespace ?? '', alert.JobID) : (alert.NodeID ?? ''));
+      const item = all.get((alert.JobID ? owners.get(keyOf(alert.Namespace ?? '', alert.JobID)) : alert.NodeID) ?? '');
       const tone = toneOf(alert.Severity);
       if (item && !item.alert) {
         item.alert = alert;
@@ -70,7 +83,7 @@
           name: sentence(Subject),
           word: Severity,
           tone,
-          detail: sentence(withInstanceNames(Cause)),
+          detail: sentence(readable(Cause)),
           href: '/ui/alerts',
           action: 'Open',
           alert,
@@ -106,14 +119,14 @@
       {#if items.length > mostShown}
         <li>
           <p class="muted">
-            And {items.length - mostShown} more, among the <a href="/ui/jobs?status=needs+attention">applications</a> and the
+            And {items.length - mostShown} more, among the <a href="/ui/apps?status=needs+attention">apps</a> and the
             <a href="/ui/alerts">alerts</a>.
           </p>
         </li>
       {/if}
     </ul>
   </Card>
-{:else if jobs.length > 0 && alerts.data && !alerts.stale}
+{:else if apps.length > 0 && alerts.data && !alerts.stale}
   <Notice tone="good">Nothing needs your attention.</Notice>
 {/if}
 

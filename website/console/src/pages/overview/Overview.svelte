@@ -1,47 +1,45 @@
 <script lang="ts">
+  import type { AppRow } from '../../api/apps';
   import { url } from '../../api/client';
   import type { NodeRow } from '../../api/cluster';
   import { total, type RouteUsage } from '../../api/usage';
   import { count, none, perSecond } from '../../lib/format';
-  import { allAlerts, jobRows, nodeRows } from '../../lib/lists';
+  import { allAlerts, appRows, nodeRows } from '../../lib/lists';
   import { query } from '../../lib/query.svelte';
   import { session } from '../../lib/session.svelte';
   import Card from '../../ui/Card.svelte';
   import Empty from '../../ui/Empty.svelte';
   import Loaded from '../../ui/Loaded.svelte';
   import Page from '../../ui/Page.svelte';
-  import JobTable from '../jobs/JobTable.svelte';
+  import AppTable from '../apps/AppTable.svelte';
+  import { needsAttention } from '../apps/app';
   import RunButton from '../jobs/RunButton.svelte';
-  import { isTemplate, stateOf } from '../jobs/state';
   import Attention from './Attention.svelte';
   import Capacity from './Capacity.svelte';
   import Figure from './Figure.svelte';
   import Welcome from './Welcome.svelte';
 
-  const mostJobs = 6;
-  const jobs = jobRows();
+  const mostApps = 6;
+  const apps = appRows();
   const nodes = nodeRows();
   const alerts = allAlerts();
   const seesJobs = $derived(session.namespaces('read-job').length > 0);
   const seesNodes = $derived(session.mayOn('Node', 'read'));
   const traffic = query<RouteUsage[]>(() => seesJobs && url('/v1/usage/routes', { namespace: '*', since: '1m', points: 1 }));
 
-  const all = $derived(jobs.data ?? []);
-  const active = $derived(all.filter((job) => !job.Stop && job.Standing.Word !== 'complete'));
-  const troubled = $derived(all.filter((job) => stateOf(job).needsAttention).length);
-  const running = $derived(all.reduce((sum, job) => sum + job.Running, 0));
-  const missing = $derived(
-    active
-      .filter((job) => !isTemplate(job) && job.Standing.Word !== 'idle')
-      .reduce((sum, job) => sum + Math.max(0, job.Wanted - job.Running), 0),
-  );
+  const all = $derived(apps.data ?? []);
+  const hasEnded = (app: AppRow) => ['stopped', 'complete'].includes(app.Standing.Word);
+  const active = $derived(all.filter((app) => !hasEnded(app)));
+  const troubled = $derived(all.filter(needsAttention).length);
+  const running = $derived(all.reduce((sum, app) => sum + app.Running, 0));
+  const missing = $derived(active.reduce((sum, app) => sum + Math.max(0, app.Wanted - app.Running), 0));
   const isReady = (node: NodeRow) => node.Status === 'ready';
   const down = $derived(nodes.data?.filter((node) => !isReady(node)).length ?? 0);
   const sums = $derived((traffic.stale ? [] : (traffic.data ?? [])).filter((route) => !route.Address).map((route) => route.Now));
   const requests = $derived(total(sums, 'Requests'));
   const errors = $derived(total(sums, 'Errors') ?? 0);
   const recent = $derived(
-    all.toSorted((a, b) => Number(a.Stop) - Number(b.Stop) || b.SubmitTime - a.SubmitTime).slice(0, mostJobs),
+    all.toSorted((a, b) => Number(hasEnded(a)) - Number(hasEnded(b)) || b.ChangeTime - a.ChangeTime).slice(0, mostApps),
   );
 </script>
 
@@ -52,14 +50,14 @@
     <div class="columns figures">
       {#if seesJobs}
         <Figure
-          label="Applications"
-          href="/ui/jobs"
+          label="Apps"
+          href="/ui/apps"
           value={active.length}
           bad={troubled > 0}
           note={troubled > 0 ? count(troubled, 'needs attention', 'need attention') : 'All are well'}
         />
         <Figure
-          label="Instances running"
+          label="Instances of apps"
           href="/ui/allocations"
           value={running}
           bad={missing > 0}
@@ -87,11 +85,11 @@
 
   <div class={['parts', { split: seesNodes && all.length > 0 }]}>
     <div class="stack">
-      <Attention jobs={all} nodes={nodes.data ?? []} {alerts} />
+      <Attention apps={all} nodes={nodes.data ?? []} {alerts} />
       {#if all.length > 0}
         <Card title="Recently changed" flush>
-          {#snippet actions()}<a class="small" href="/ui/jobs">All {count(all.length, 'application')}</a>{/snippet}
-          <JobTable rows={recent} brief />
+          {#snippet actions()}<a class="small" href="/ui/apps">All {count(all.length, 'app')}</a>{/snippet}
+          <AppTable rows={recent} brief />
         </Card>
       {/if}
     </div>
@@ -102,12 +100,12 @@
 <Page title="Overview">
   {#snippet actions()}<RunButton />{/snippet}
   {#if seesJobs}
-    <Loaded query={jobs} what="the applications">{@render cluster()}</Loaded>
+    <Loaded query={apps} what="the apps">{@render cluster()}</Loaded>
   {:else if seesNodes}
     {@render cluster()}
   {:else}
     <Card>
-      <Empty title="Your token may see neither applications nor nodes">Ask whoever made it for a policy that allows more.</Empty>
+      <Empty title="Your token may see neither apps nor nodes">Ask whoever made it for a policy that allows more.</Empty>
     </Card>
   {/if}
 </Page>

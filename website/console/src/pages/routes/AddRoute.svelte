@@ -18,7 +18,7 @@
 
 {#if services.length > 0}
   <AddDomain app={{ Namespace, Name: job?.Set ? projectOf(Namespace, job.Set) : (job?.ID ?? '') }} service={job?.Set && job.ID}>
-    <Field label="Application">
+    <Field label="App">
       <select required bind:value={chosen}>
         {#each services as { Namespace, ID } (keyOf(Namespace, ID))}
           <option value={keyOf(Namespace, ID)}>{Namespace === 'default' ? ID : `${ID} in ${Namespace}`}</option>

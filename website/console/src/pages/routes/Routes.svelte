@@ -54,11 +54,11 @@
 {/snippet}
 {#snippet status(route: Route)}<Status word={stateOf(route).word} tone={stateOf(route).tone} />{/snippet}
 {#snippet job(route: Route)}
-  <a href={links.job(route.Namespace, route.JobID)}>{route.JobID}</a>
+  <a href={links.job(route.Namespace, route.JobID, 'domains')}>{route.JobID}</a>
   <InNamespace namespace={route.Namespace} />
 {/snippet}
 
-<Page title="Routes" lead="The addresses at which your applications are reached from outside.">
+<Page title="Routes" lead="The addresses at which your apps are reached from outside.">
   {#snippet actions()}
     {#if session.mayOn('Operator', 'write')}<CertificateSettings />{/if}
     <AddRoute />
@@ -77,7 +77,7 @@
         {troubled.length - mostNotices} more have a problem: search for a route to see its own.
       </p>{/if}
 
-    <FilterBar search="Search by address or application" {all} {filters} summary={count(rows.length, 'route')} />
+    <FilterBar search="Search by address or app" {all} {filters} summary={count(rows.length, 'route')} />
     <Card flush>
       <Loaded query={routes} what="the routes">
         <Table
@@ -88,7 +88,7 @@
           columns={[
             { title: 'Address', value: addressOf, cell: address },
             { title: 'Status', value: (route) => stateOf(route).word, cell: status, width: 130 },
-            { title: 'Application', value: (route) => route.JobID, cell: job, wide: true },
+            { title: 'App', value: (route) => route.JobID, cell: job, wide: true },
             {
               title: 'Ready',
               value: (route) => route.Ready,
@@ -127,8 +127,8 @@
             {#if all.length > 0}
               <NoMatch noun="route" />
             {:else}
-              <Empty icon={Globe} title="No application has a route">
-                <p>A <a href={links.manual('ingress')}>route</a> leads a domain to an application, with HTTPS.</p>
+              <Empty icon={Globe} title="No app has a route">
+                <p>A <a href={links.manual('ingress')}>route</a> leads a domain to an app, with HTTPS.</p>
                 <Code text="steppe run -d -domain web.localhost nginx" />
               </Empty>
             {/if}

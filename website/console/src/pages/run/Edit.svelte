@@ -44,7 +44,7 @@
 <Page
   title="Edit {id}"
   trail={[
-    { label: 'Applications', href: '/ui/jobs' },
+    { label: 'Jobs', href: '/ui/jobs' },
     { label: id, href: links.job(namespace, id) },
   ]}
 >

@@ -11,7 +11,7 @@
 <Card>
   <Field label="Image"><input placeholder="nginx:1.27" {...plain} bind:value={draft.image} /></Field>
   <div class="columns">
-    <Field label="Name" hint="An application of that name is replaced.">
+    <Field label="Name" hint="An app of that name is replaced.">
       <input placeholder="After the image" {...plain} bind:value={draft.name} />
     </Field>
     <Field label="Instances"><input type="number" min="1" bind:value={draft.count} /></Field>
@@ -25,7 +25,7 @@
   <Field label="Published ports" hint="The machine's port, then the container's. Separate several with commas.">
     <input placeholder="8080:80" {...plain} bind:value={draft.ports} />
   </Field>
-  <Field label="Environment" hint="One NAME=value on each line. Whoever may see the application can read them.">
+  <Field label="Environment" hint="One NAME=value on each line. Whoever may see the app can read them.">
     <textarea rows="3" {...plain} bind:value={draft.env}></textarea>
   </Field>
   <Field label="Secrets" hint="Written in the same way, and stored encrypted.">
@@ -41,7 +41,7 @@
       <Field label="Memory limit"><input placeholder="512m" {...plain} bind:value={draft.memory} /></Field>
       <Field
         label="Volumes"
-        hint="One on each line. A volume is made on first use, and outlives the application. Each VOLUME of the image gets one too."
+        hint="One on each line. A volume is made on first use, and outlives the app. Each VOLUME of the image gets one too."
       >
         <textarea rows="2" placeholder="data:/var/lib/data" {...plain} bind:value={draft.volumes}></textarea>
       </Field>

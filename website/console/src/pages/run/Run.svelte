@@ -15,15 +15,14 @@
   const allowed = $derived(session.namespaces('submit-job', 'register-job'));
   const namespace = $derived(router.param('namespace') || (allowed.includes('default') ? 'default' : (allowed[0] ?? '')));
   const edit = $derived(router.param('edit'));
-  // Nomad's address /ui/jobs/run is its editor.
-  const from = $derived(
-    router.segments[0] === 'jobs' ? 'files' : (['files', 'code'].find((id) => id === router.param('from')) ?? ''),
-  );
   const tabs = [
-    { id: '', label: 'An image' },
-    { id: 'code', label: 'Your code' },
+    { id: '', label: 'Your code' },
+    { id: 'image', label: 'An image' },
     { id: 'files', label: 'Compose, Kubernetes or job files' },
   ];
+  // Nomad's address /ui/jobs/run is its editor.
+  const asked = $derived(router.segments[0] === 'jobs' ? 'files' : router.param('from') || (router.param('image') && 'image'));
+  const from = $derived(tabs.find(({ id }) => id === asked)?.id ?? '');
 
   drafts.image.image ||= router.param('image');
   drafts.image.ports ||= router.param('port');
@@ -37,7 +36,7 @@
 {:else if edit}
   {#key `${edit}@${namespace}`}<Edit id={edit} {namespace} />{/key}
 {:else}
-  <Page title="Run something" trail={[{ label: 'Applications', href: '/ui/jobs' }]}>
+  <Page title="Run something" trail={[{ label: 'Apps', href: links.apps }]}>
     {#snippet actions()}
       {#if allowed.length > 1}
         <label class="row">
@@ -50,10 +49,10 @@
     {/snippet}
     <Tabs {tabs} current={from} href={(id) => links.run({ from: id, namespace: router.param('namespace') })} />
     {#key `${from} ${namespace}`}
-      {#if from === 'code'}
+      {#if !from}
         <DeployForm {namespace} />
       {:else}
-        <Workbench draft={from ? drafts.files : drafts.image} {namespace} />
+        <Workbench draft={from === 'files' ? drafts.files : drafts.image} {namespace} />
       {/if}
     {/key}
   </Page>

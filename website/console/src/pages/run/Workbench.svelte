@@ -5,7 +5,7 @@
   import type { ApplyResult } from '../../api/apply';
   import { messageOf, put, url } from '../../api/client';
   import { count, sentence } from '../../lib/format';
-  import { links } from '../../lib/links';
+  import { links, projectOf } from '../../lib/links';
   import { live } from '../../lib/live.svelte';
   import { router } from '../../lib/router.svelte';
   import Action from '../../ui/Action.svelte';
@@ -97,11 +97,15 @@
           : 'Nothing was changed. See the plan for the cause.',
       );
     }
-    const [first, second] = (applied.Steps ?? []).filter((step) => step.Kind === 'job' && step.Verb !== 'remove');
+    const [first] = (applied.Steps ?? []).filter((step) => step.Kind === 'job' && step.Verb !== 'remove');
     if (!first) {
-      router.go('/ui/jobs');
+      router.go(links.apps);
     } else {
-      router.go(second && applied.Set ? links.project(first.Namespace, applied.Set) : links.job(first.Namespace, first.Name));
+      router.go(
+        editing
+          ? links.job(first.Namespace, first.Name)
+          : links.app(first.Namespace, projectOf(first.Namespace, applied.Set ?? '') || first.Name),
+      );
     }
     drafts.forget(applying);
     return `Applied ${count(done.length, 'change')}.`;

@@ -102,7 +102,7 @@ export class FilesDraft {
   async upload(chosen: File[]): Promise<void> {
     const wanted = chosen.filter((file) => !/(^|\/)(\.git|node_modules)\//.test(file.webkitRelativePath));
     if (wanted.reduce((sum, file) => sum + file.size, 0) > maxUploadBytes) {
-      throw new Error('These files have more than 6 MiB. Choose only those that describe the application, or use steppe apply.');
+      throw new Error('These files have more than 6 MiB. Choose only those that describe the app, or use steppe apply.');
     }
     const added: UploadedFile[] = [];
     for (const file of wanted) {

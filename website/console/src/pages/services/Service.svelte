@@ -83,7 +83,7 @@
           </Table>
         </Card>
       {:else}
-        <Empty icon={SearchX} title="There is no such service"><p>Its application may have been stopped.</p></Empty>
+        <Empty icon={SearchX} title="There is no such service"><p>Its app may have been stopped.</p></Empty>
       {/if}
     </Loaded>
   {:else}

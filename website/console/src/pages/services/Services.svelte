@@ -37,7 +37,7 @@
   {#each service.Jobs ?? [] as job, i (i)}{i > 0 ? ', ' : ''}<a href={links.job(service.Namespace, job)}>{job}</a>{/each}
 {/snippet}
 
-<Page title="Services" lead="The names by which your applications reach each other.">
+<Page title="Services" lead="The names by which your apps reach each other.">
   {#if allowed}
     <FilterBar search="Search by name or address" {all} {filters} summary={count(rows.length, 'service')} />
     <Card flush>
@@ -56,7 +56,7 @@
               text: (service) => `${service.Ready}/${service.Instances?.length ?? 0}`,
               width: 76,
             },
-            { title: 'Application', value: (service) => service.Jobs?.[0], cell: jobs, wide: true },
+            { title: 'Job', value: (service) => service.Jobs?.[0], cell: jobs, wide: true },
             { title: 'Address', value: (service) => service.Address || none, width: 150, muted: true, wide: true },
             {
               title: 'Ports',
@@ -74,7 +74,7 @@
             {:else}
               <Empty icon={Network} title="There are no services">
                 <p>
-                  A <a href={links.manual('services')}>service</a> is a name in DNS that leads to the healthy instances of an application.
+                  A <a href={links.manual('services')}>service</a> is a name in DNS that leads to the healthy instances of an app.
                 </p>
                 <Code text="steppe run -d -name web nginx" />
               </Empty>

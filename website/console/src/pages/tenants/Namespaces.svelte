@@ -75,12 +75,12 @@
       confirm="Delete"
       run={() => destroy(namespace)}
     >
-      <p>A namespace can be deleted once its applications are stopped, and its volumes and variables are gone.</p>
+      <p>A namespace can be deleted once its apps are stopped, and its volumes and variables are gone.</p>
     </Action>
   {/if}
 {/snippet}
 
-<Page title="Namespaces" lead="They keep the applications, variables and permissions of teams or stages apart.">
+<Page title="Namespaces" lead="They keep the apps, variables and permissions of teams or stages apart.">
   {#snippet actions()}
     {#if session.management}
       <Action label="New namespace" icon={Plus} kind="primary" confirm="Create" onopen={() => (form = { ...blank })} run={create}>
@@ -120,7 +120,7 @@
             hidden: !all.some((each) => each.Quota),
           },
           { title: 'Rules', value: rulesOf, muted: true, wide: true, hidden: !all.some(rulesOf) },
-          { title: 'Applications', value: jobsIn, width: 116, right: true },
+          { title: 'Jobs', value: jobsIn, width: 116, right: true },
           { title: 'Actions', cell: buttons, width: 60, right: true, untitled: true, hidden: !session.management },
         ]}
       >

@@ -52,7 +52,7 @@
   const rows = $derived(narrowed(all, [], (quota) => [quota.Name, quota.Description, ...quota.namespaces]));
 </script>
 
-<Page title="Quotas" lead="Limits on what the applications of a namespace may reserve and store.">
+<Page title="Quotas" lead="Limits on what the apps of a namespace may reserve and store.">
   {#if allowed}
     {#if all.length > 0}<FilterBar
         search="Search by name or namespace"

@@ -1,7 +1,7 @@
 // Events as sentences, and as marks in charts.
 import { url } from '../../api/client';
 import type { Scope, Timeline, TimelineEvent } from '../../api/timeline';
-import { instanceName, sentence } from '../../lib/format';
+import { instanceName, readable, sentence } from '../../lib/format';
 import { links } from '../../lib/links';
 import { query } from '../../lib/query.svelte';
 import type { Past } from '../../ui/Chart.svelte';
@@ -10,7 +10,7 @@ import { period } from '../../ui/Period.svelte';
 /** told numbers instances as the rest of the console does. */
 export function told({ Subject, Text, AllocID }: TimelineEvent): string {
   const subject = AllocID ? Subject.replace(/\[(\d+)\]/, (_, index) => ` #${Number(index) + 1}`) : sentence(Subject);
-  return `${subject} ${Text.replace(/\S+\.\S+\[\d+\]/g, instanceName)}`;
+  return readable(`${subject} ${Text}`).replace(/\S+\.\S+\[\d+\]/g, instanceName);
 }
 
 let format: Intl.DateTimeFormat | undefined;

@@ -5,8 +5,8 @@ import { sharedAddress } from '../../lib/address';
 import { toasts } from '../../lib/toasts.svelte';
 
 export const roles = {
-  viewer: 'Sees applications, their logs and the machines. Changes nothing, and reads no secret.',
-  developer: 'Deploys, changes and restores applications, opens shells and reads secrets. Cannot change machines or access.',
+  viewer: 'Sees apps, their logs and the machines. Changes nothing, and reads no secret.',
+  developer: 'Deploys, changes and restores apps, opens shells and reads secrets. Cannot change machines or access.',
   administrator: 'May do everything, also add and remove people.',
 };
 

@@ -3,7 +3,7 @@
   import { put, remove } from '../../api/client';
   import { trashURL, type Restored, type TrashEntry } from '../../api/trash';
   import { byNamespace, narrowed, type ListFilter } from '../../lib/filters';
-  import { count } from '../../lib/format';
+  import { count, volumeName } from '../../lib/format';
   import { query } from '../../lib/query.svelte';
   import { router } from '../../lib/router.svelte';
   import { session } from '../../lib/session.svelte';
@@ -20,7 +20,13 @@
   import Time from '../../ui/Time.svelte';
   import { namespacesFor } from '../variables/access';
 
-  const nouns: Record<string, string> = { job: 'Application', variable: 'Variable', volume: 'Volume', namespace: 'Namespace' };
+  const nouns: Record<string, string> = {
+    app: 'App',
+    job: 'Job',
+    variable: 'Variable',
+    volume: 'Volume',
+    namespace: 'Namespace',
+  };
   const kindOf = (entry: TrashEntry) => entry.ObjectKey?.Kind ?? nouns[entry.Kind] ?? entry.Kind;
   const entries = query<TrashEntry[]>(() => '/v1/trash?namespace=*', { topics: ['Job', 'Variable'] });
   const filters: ListFilter<TrashEntry>[] = [{ param: 'kind', label: 'Kind', all: 'All kinds', of: kindOf }, byNamespace];
@@ -53,7 +59,7 @@
 </script>
 
 {#snippet name(entry: TrashEntry)}
-  <strong title={entry.Name}>{entry.Name}</strong>
+  <strong title={entry.Name}>{volumeName(entry.Name)}</strong>
   {#if entry.Collected}<span class="muted">finished</span>{/if}
   {#if entry.NodeName}<span class="muted">on {entry.NodeName}</span>{/if}
 {/snippet}
@@ -63,7 +69,8 @@
   {#if may(entry, 'write', 'register-job', 'host-volume-create')}
     <Action label="Bring back {entry.Name}" icon={Undo2} small iconOnly confirm="Bring back" run={() => undo(entry)}>
       <p>
-        It comes back with {entry.Kind === 'volume' ? 'its data' : count(entry.Versions, 'version')}.
+        It comes back with {{ volume: 'its data', app: 'its settings, releases and data' }[entry.Kind] ??
+          count(entry.Versions, 'version')}.
         {#if entry.Kind === 'job'}If it was running, it starts again. If you have deleted its volumes, bring those back first.{/if}
       </p>
     </Action>
@@ -72,17 +79,14 @@
     <Action label="Erase {entry.Name}" icon={Trash2} kind="danger" small iconOnly confirm="Erase" run={() => erase(entry)}>
       <p>
         {#if entry.Kind === 'namespace'}Everything that was deleted in it is erased too.{/if}
-        {#if entry.Kind === 'volume'}All its data is destroyed.{/if}
+        {#if ['volume', 'app'].includes(entry.Kind)}All its data is destroyed.{/if}
         This cannot be undone.
       </p>
     </Action>
   {/if}
 {/snippet}
 
-<Page
-  title="Trash"
-  lead="Deleted applications, variables, volumes, namespaces and Kubernetes objects, which you can still bring back."
->
+<Page title="Trash" lead="Deleted apps, variables, volumes, namespaces and Kubernetes objects, which you can still bring back.">
   {#each notes as note, i (i)}<Notice tone="warn">{note}</Notice>{/each}
   <FilterBar search="Search by name" {all} {filters} summary={count(rows.length, 'item')}>
     {#if entries.data?.some(isOwn)}<Switch param="own" label="Include Steppe’s own" />{/if}

@@ -78,9 +78,7 @@
         onopen={() => (deleting = stub?.ModifyIndex)}
         run={destroy}
       >
-        <p>
-          Its values go to the trash, still encrypted. Applications that need them cannot start until the variable is there again.
-        </p>
+        <p>Its values go to the trash, still encrypted. Apps that need them cannot start until the variable is there again.</p>
       </Action>
     {/if}
   {/snippet}
@@ -113,7 +111,7 @@
         <Empty icon={LockKeyhole} title={may('read') ? 'The values are hidden' : 'Your token may not read the values'}>
           <p>
             {may('read') ? 'They are not sent to this browser until you ask for them.' : ''}
-            See <a href={links.manual('variables')}>how applications read them</a>.
+            See <a href={links.manual('variables')}>how apps read them</a>.
           </p>
         </Empty>
       {/if}

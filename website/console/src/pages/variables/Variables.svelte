@@ -40,7 +40,7 @@
 
 <Page
   title={prefix ? `Variables below ${prefix}` : 'Variables'}
-  lead="The encrypted store that templates read. To give an application a variable or a secret, use its own tab Variables."
+  lead="The encrypted store that templates read. To give an app a variable or a secret, use its own tab Variables."
   trail={prefix ? [{ label: 'Variables', href: '/ui/variables' }] : []}
 >
   {#snippet actions()}

@@ -21,7 +21,7 @@
 
 {#snippet open()}
   <Action label="Open it as it is" small title="Open {saved.Name} without a restore?" run={skip}>
-    <p>It opens with what {host?.NodeName} has at {host?.HostPath}. If that is nothing, its applications start without data.</p>
+    <p>It opens with what {host?.NodeName} has at {host?.HostPath}. If that is nothing, its apps start without data.</p>
   </Action>
 {/snippet}
 

@@ -1,7 +1,7 @@
 <!-- @component What restoring the volumes of a job together would do. -->
 <script lang="ts">
   import type { JobRestorePlan } from '../../api/backups';
-  import { bytes } from '../../lib/format';
+  import { bytes, volumeName } from '../../lib/format';
   import Notice from '../../ui/Notice.svelte';
   import { stamp } from '../backups/state';
   import RestoreWarnings from './RestoreWarnings.svelte';
@@ -12,7 +12,9 @@
 <Notice tone="warn" title="These volumes are restored together">
   {#each plan.Volumes as { Volume, Restore, LostNodeName } (Volume.ID)}
     <p>
-      {Volume.Name} on {Volume.NodeName} gets the backup of {stamp(Restore.Point.At)}, with {bytes(Restore.Point.Size)}.
+      {volumeName(Volume.Name)} on {Volume.NodeName} gets the backup of {stamp(Restore.Point.At)}, with {bytes(
+        Restore.Point.Size,
+      )}.
       {#if LostNodeName}What was written on {LostNodeName} since then is given up.{/if}
     </p>
   {/each}

@@ -17,8 +17,8 @@
 
 <Action label="Move" icon={ArrowRightLeft} title="Move {host.Name} off {host.NodeName}?" onopen={() => (node = '')} run={move}>
   <p>
-    Steppe copies the volume while its applications run. They then stop for the last changes, and start on the new node. Other
-    volumes that they use move too.
+    Steppe copies the volume while its apps run. They then stop for the last changes, and start on the new node. Other volumes
+    that they use move too.
   </p>
   <p class="muted">If anything fails before the switch, they run on where they are.</p>
   <NodeChoice bind:value={node} except={host.NodeID} unchosen="The one that suits best" />

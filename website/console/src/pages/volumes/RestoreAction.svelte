@@ -4,7 +4,7 @@
   import { isLive } from '../../api/instances';
   import type { HostVolume } from '../../api/volumes';
   import { dryRun } from '../../lib/dryrun';
-  import { bytes, count, instanceName } from '../../lib/format';
+  import { bytes, count, instanceName, volumeName } from '../../lib/format';
   import { router } from '../../lib/router.svelte';
   import { session } from '../../lib/session.svelte';
   import Action from '../../ui/Action.svelte';
@@ -66,14 +66,14 @@
     if (Volume.ID !== saved.ID) {
       router.go(pageOf(Volume));
     }
-    return `The restore of ${Volume.Name} has begun.`;
+    return `The restore of ${volumeName(Volume.Name)} has begun.`;
   }
 </script>
 
 <Action
   label="Restore"
   small
-  title="Restore {saved.Name}?"
+  title="Restore {volumeName(saved.Name)}?"
   confirm={jobRequest ? 'Restore them all' : plan.data?.Replaces ? 'Replace its data' : 'Restore'}
   ready={shown.data !== undefined && !shown.stale}
   onopen={begin}
@@ -113,10 +113,10 @@
         {/if}
         {#if LostNodeName}
           <Notice tone="warn" title="What was written on {LostNodeName} since then is given up">
-            The volume and its applications go to {Volume.NodeName}. If {LostNodeName} returns, its data is set aside.
+            The volume and its apps go to {Volume.NodeName}. If {LostNodeName} returns, its data is set aside.
           </Notice>
         {:else if Replaces}
-          <Notice tone="warn" title="This replaces the data of {Volume.Name} on {Volume.NodeName}">
+          <Notice tone="warn" title="This replaces the data of {volumeName(Volume.Name)} on {Volume.NodeName}">
             <p>
               {#if users.length > 0}
                 Once the backup is fetched, {users.join(', ')}
@@ -128,7 +128,9 @@
             </p>
           </Notice>
         {:else}
-          <Notice>{Volume.Name} gets this backup on {Volume.NodeName}. Nothing stops, and no data is replaced.</Notice>
+          <Notice>
+            {volumeName(Volume.Name)} gets this backup on {Volume.NodeName}. Nothing stops, and no data is replaced.
+          </Notice>
         {/if}
       {/snippet}
     </DryRun>

@@ -2,7 +2,7 @@
   import type { SavedVolume } from '../../api/backups';
   import { ApiError, get, remove, url } from '../../api/client';
   import type { HostVolume, StoredVolume } from '../../api/volumes';
-  import { count, sentence } from '../../lib/format';
+  import { count, sentence, volumeName } from '../../lib/format';
   import { links } from '../../lib/links';
   import { query } from '../../lib/query.svelte';
   import { session } from '../../lib/session.svelte';
@@ -90,7 +90,7 @@
   }
 </script>
 
-<Page title={named?.Name ?? 'Volume'} trail={[{ label: 'Volumes', href: links.volumes() }]}>
+<Page title={volumeName(named?.Name ?? 'Volume')} trail={[{ label: 'Volumes', href: links.volumes() }]}>
   {#snippet badges()}
     {#if volume}<Status {...stateOf(volume)} />{:else if named}<Status word="deleted" />{/if}
     <InNamespace namespace={named?.Namespace} />

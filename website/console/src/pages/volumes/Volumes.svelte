@@ -1,7 +1,7 @@
 <script lang="ts">
   import { Database } from 'lucide';
   import { byNamespace, narrowed, type ListFilter } from '../../lib/filters';
-  import { bytes, count, none } from '../../lib/format';
+  import { bytes, count, none, volumeName } from '../../lib/format';
   import { links } from '../../lib/links';
   import { query } from '../../lib/query.svelte';
   import Card from '../../ui/Card.svelte';
@@ -31,7 +31,7 @@
     byNamespace,
   ];
   const all = $derived(volumes.data ?? []);
-  const rows = $derived(narrowed(all, filters, (volume) => [volume.Name, volume.ID, volume.place]));
+  const rows = $derived(narrowed(all, filters, (volume) => [volume.Name, volumeName(volume.Name), volume.ID, volume.place]));
 </script>
 
 {#snippet name(volume: Volume)}<VolumeLink {volume} />{/snippet}
@@ -91,7 +91,7 @@
               <NoMatch noun="volume" />
             {:else}
               <Empty icon={Database} title="There are no volumes">
-                <p>A <a href={links.manual('volumes')}>volume</a> is made when an application first asks for it.</p>
+                <p>A <a href={links.manual('volumes')}>volume</a> is made when an app first asks for it.</p>
                 <Code text="steppe run -d -v data:/data redis" />
               </Empty>
             {/if}

@@ -73,6 +73,9 @@ export function hostVolumes(busy = () => false): Query<HostVolume[]> {
   return query(() => hostReaders().length > 0 && url('/v1/volumes', { type: 'host', namespace: '*' }), { busy });
 }
 
+/** sourceOf is the same for the volumes that the instances of one process each have for themselves. */
+export const sourceOf = (name: string) => name.replace(/\[\d+\]$/, '');
+
 export const isManaged = (host: HostVolume) => host.PluginID === 'mkdir';
 export const isBackedUp = (host: HostVolume) => host.Policy?.Backup ?? isManaged(host);
 export const isUnderWay = (move: Move | undefined) => move?.Phase === 'copying' || move?.Phase === 'stopping';

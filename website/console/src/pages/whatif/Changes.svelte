@@ -24,7 +24,7 @@
 
 <Card>
   <div class="columns">
-    <Field label="Scale an application">
+    <Field label="Scale an app">
       <select bind:value={() => router.param('job'), (job) => router.setParams({ job, group: '', count: '' })}>
         <option value="">None</option>
         {#each scalable as { ID, Namespace } (`${ID}@${Namespace}`)}

@@ -28,7 +28,7 @@
   {rows}
   key={(group) => JSON.stringify([group.Namespace, group.JobID, group.Group])}
   columns={[
-    { title: 'Application', value: (group) => group.JobID, cell: name },
+    { title: 'Job', value: (group) => group.JobID, cell: name },
     { title: 'What happens', cell: effect },
     {
       title: 'Placed',

@@ -2,7 +2,7 @@
   import { HardDrive, RotateCcw } from 'lucide';
   import { put } from '../../api/client';
   import type { Forecast } from '../../api/insight';
-  import { sentence, withInstanceNames } from '../../lib/format';
+  import { readable, sentence } from '../../lib/format';
   import { links } from '../../lib/links';
   import { instanceRows, nodeRows } from '../../lib/lists';
   import { query } from '../../lib/query.svelte';
@@ -27,10 +27,7 @@
   const helped = $derived((forecast.data?.Groups ?? []).filter((group) => group.Pending > group.Waited && group.Remedies));
 </script>
 
-<Page
-  title="What if"
-  lead="Take a node away or grow an application. The scheduler runs on a copy of the cluster, and nothing changes."
->
+<Page title="What if" lead="Take a node away or grow an app. The scheduler runs on a copy of the cluster, and nothing changes.">
   {#snippet actions()}
     {#if asked}<Button label="Start over" icon={RotateCcw} href={links.whatIf()} />{/if}
   {/snippet}
@@ -60,13 +57,13 @@
             <Card title="What would help" flush>
               <ul class="list">
                 {#each helped as group, i (i)}
-                  <li><strong>{group.JobID}:</strong> {withInstanceNames(group.Remedies?.[0]?.Text ?? '')}</li>
+                  <li><strong>{group.JobID}:</strong> {readable(group.Remedies?.[0]?.Text ?? '')}</li>
                 {/each}
               </ul>
             </Card>
           {/if}
           {#if forecast.data?.Groups?.length}
-            <Card title="Applications that change" flush><Outcomes forecast={forecast.data} /></Card>
+            <Card title="Apps that change" flush><Outcomes forecast={forecast.data} /></Card>
           {/if}
         {/if}
       {/snippet}

@@ -3,7 +3,7 @@
   import { path, url } from '../../api/client';
   import type { Choice, Explanation, GroupExplanation } from '../../api/insight';
   import type { Job } from '../../api/jobs';
-  import { count, instanceName, sentence, withInstanceNames } from '../../lib/format';
+  import { count, instanceName, readable, sentence } from '../../lib/format';
   import { links } from '../../lib/links';
   import { query } from '../../lib/query.svelte';
   import Card from '../../ui/Card.svelte';
@@ -54,7 +54,7 @@
             tone={group.Missing > 0 ? 'warn' : 'good'}
           />
         {/snippet}
-        {#each group.Waits ?? [] as text, i (i)}<Notice tone="warn">{withInstanceNames(sentence(text))}</Notice>{/each}
+        {#each group.Waits ?? [] as text, i (i)}<Notice tone="warn">{readable(sentence(text))}</Notice>{/each}
         {#if group.Missing === 0}<p class="muted">If it needed one more instance, this is how the nodes would stand:</p>{/if}
         <NodePicture {group} />
       </Card>
@@ -64,7 +64,7 @@
             {#each group.Remedies as remedy (JSON.stringify(remedy))}
               <li class="row">
                 <span class="text">
-                  {withInstanceNames(sentence(remedy.Text))}
+                  {readable(sentence(remedy.Text))}
                   {#if !remedy.Tried}<Status word="not tested" tone="neutral" plain />{/if}
                 </span>
                 <RemedyButton {job} {remedy} />

@@ -48,9 +48,9 @@
           <span class="row head">
             <span class="muted"><Icon icon={box.icon} /></span>
             <strong class="grow truncate" title={box.title}>{box.title}</strong>
-            {#if box.status}<Status word={box.status.word} tone={box.status.tone} />{/if}
+            {#if box.status}<Status word={box.status} />{/if}
           </span>
-          {#each box.lines as line, j (j)}<span class="small muted truncate" title={line}>{line}</span>{/each}
+          <span class="small muted truncate" title={box.line}>{box.line}</span>
           {#if box.uses.length > 0}<span class="unseen">uses {box.uses.map((id) => titles.get(id)).join(', ')}</span>{/if}
         </a>
       {/each}
