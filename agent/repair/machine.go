@@ -140,6 +140,9 @@ func (m Machine) agents() []leftover.Process {
 	return leftover.Processes(func(p leftover.Process) bool { return p.Is("agent") && p.Holds(lock) })
 }
 
+// CheckOwn refuses to work on a machine whose processes are those of another installation.
+func (m Machine) CheckOwn() error { return leftover.CheckNoChroot() }
+
 // Running tells whether the agent runs.
 func (m Machine) Running() bool { return len(m.agents()) > 0 }
 

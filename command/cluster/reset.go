@@ -69,6 +69,9 @@ func (r *reset) Run(ctx context.Context, o *base.IO, _ []string) error {
 		return err
 	}
 	m := repair.Machine{Config: r.cfg}
+	if err := m.CheckOwn(); err != nil {
+		return refuse("%w", err)
+	}
 	if err := r.guard(ctx, o, m); err != nil {
 		return err
 	}

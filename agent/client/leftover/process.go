@@ -2,6 +2,7 @@ package leftover
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -63,6 +64,26 @@ func (p Process) Holds(path string) bool {
 		target, _ := os.Readlink(p.path("fd/" + f.Name()))
 		return subpath.Within(strings.TrimSuffix(target, " (deleted)"), path)
 	})
+}
+
+// sharesRoot reports whether the process has our root directory, or nothing else is known.
+func (p Process) sharesRoot() bool {
+	ours, _ := os.Stat("/")
+	theirs, err := os.Stat(p.path("root"))
+	return err != nil || os.SameFile(ours, theirs)
+}
+
+// CheckNoChroot refuses to clean up from within a chroot while an agent runs outside of it. Their directories have the same
+// paths, so its tasks and links would be taken for ours.
+func CheckNoChroot() error {
+	if (Process{Process: &os.Process{Pid: 1}}).sharesRoot() {
+		return nil
+	}
+	if outside := Processes(func(p Process) bool { return (p.Is("agent") || p.Is("__shim")) && !p.sharesRoot() }); len(outside) > 0 {
+		return fmt.Errorf("this is a chroot, and Steppe runs outside of it as process %d, which this would stop: only delete the chroot's files",
+			outside[0].Pid)
+	}
+	return nil
 }
 
 // status returns the state and the parent of the process; "" once it is gone.
