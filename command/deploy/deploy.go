@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/command/region"
 	"github.com/steppe-project/steppe/engine/apply"
 	"github.com/steppe-project/steppe/engine/deploy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -129,6 +130,9 @@ func (d *deployer) spread(ctx context.Context, o *base.IO) error {
 		}
 		return err
 	})
+	for _, name := range seq.SortedKeys(results) {
+		warnOfMissingSettings(ctx, o, name, results[name].Set)
+	}
 	if d.json {
 		return errors.Join(err, o.PrintJSON(results))
 	}

@@ -104,7 +104,8 @@ func (s *scope) env(c *instructions.EnvCommand) (err error) {
 		}
 		s.setArg(pair.name, pair.value, pair.secret)
 		if _, running := s.options.Variables[pair.name]; !running {
-			s.warn(fmt.Sprintf("%s is made from the secret %s, so it is not stored in the image: if the running app needs it, set it there", pair.name, pair.secret))
+			s.warn(fmt.Sprintf("%s is made from the secret %s, so it is not stored in the image: if the running app needs it, set it there",
+				pair.name, pair.secret))
 		}
 	}
 	return nil

@@ -8,7 +8,8 @@ import (
 )
 
 func withVariables(text string) (*Plan, error) {
-	return New([]byte("ARG TOKEN\nFROM scratch AS first\nENV PATH=/\n"+text), Options{Args: map[string]string{"GIVEN": "argument"}, Variables: map[string]Variable{
+	const head = "ARG TOKEN\nFROM scratch AS first\nENV PATH=/\n"
+	return New([]byte(head+text), Options{Args: map[string]string{"GIVEN": "argument"}, Variables: map[string]Variable{
 		"VITE_A": {Value: "public", Always: true}, "MODE": {Value: "fast"}, "GIVEN": {Value: "variable"}, "TOKEN": {Value: "planted", Secret: true},
 	}})
 }
@@ -35,7 +36,9 @@ func TestVariablesReachRun(t *testing.T) {
 }
 
 func TestSecretIsStoredNowhere(t *testing.T) {
-	for _, text := range []string{"LABEL a=$A", "WORKDIR /$A", "USER $A", "ENV $A=1", "EXPOSE $A", "COPY <<E /f\n$A\nE", "ADD https://$A@example.test/a /", "FROM $TOKEN"} {
+	for _, text := range []string{
+		"LABEL a=$A", "WORKDIR /$A", "USER $A", "ENV $A=1", "EXPOSE $A", "COPY <<E /f\n$A\nE", "ADD https://$A@example.test/a /", "FROM $TOKEN",
+	} {
 		_, err := withVariables("ARG TOKEN\nENV A=$TOKEN\n" + text)
 		if got := fmt.Sprint(err); !strings.Contains(got, "TOKEN is one of the app's secrets") || strings.Contains(got, "planted") {
 			t.Errorf("%q: got %s", text, got)

@@ -167,8 +167,8 @@ func (t *Target) Main() (Unit, error) {
 	if len(units) == 0 {
 		units = Units(t.Jobs...)
 		routed := seq.Select(units, func(u Unit) bool { return u.Group.HasRoutes() && u.Task == MainTask(u.Group) })
-		if web := seq.Select(units, func(u Unit) bool { return u.Process() == WebProcess }); len(routed) != 1 {
-			routed = web
+		if len(routed) != 1 {
+			routed = seq.Select(units, func(u Unit) bool { return u.Process() == WebProcess })
 		}
 		lasting := seq.Select(units, func(u Unit) bool { return u.Job.Type != model.JobTypeBatch })
 		if len(routed) == 1 {

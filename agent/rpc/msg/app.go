@@ -15,7 +15,9 @@ var (
 	AppChange = rpc.Method[AppChangeRequest, AppChangeResponse]{Name: "App.Change", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
 	AppCreate = rpc.Method[NameRequest, AppChangeResponse]{Name: "App.Create", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
 	// AppValues also needs the permission to read the variables that hold the secrets.
-	AppValues = rpc.Method[AppValuesRequest, AppValuesResponse]{Name: "App.Values", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.SubmitJob).Audited()}
+	AppValues = rpc.Method[AppValuesRequest, AppValuesResponse]{
+		Name: "App.Values", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.SubmitJob).Audited(),
+	}
 
 	DatabaseList   = rpc.Method[StatusRequest, DatabasesResponse]{Name: "Database.List", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
 	DatabaseCreate = rpc.Method[DatabaseRequest, DatabaseResponse]{Name: "Database.Create", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}

@@ -79,7 +79,8 @@ func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.Ob
 	}
 	snap = h.cfg.Store.Snapshot()
 	stale := &msg.ObjectsWriteResponse{WriteMeta: msg.WriteMeta{Index: snap.Index()}, Stale: true}
-	if write.Stale(snap) || appChanged(snap, r.App) || slices.ContainsFunc(r.Jobs, func(j msg.JobRegisterRequest) bool { return jobChanged(snap, &j, r.Purge) }) {
+	outdated := func(j msg.JobRegisterRequest) bool { return jobChanged(snap, &j, r.Purge) }
+	if write.Stale(snap) || appChanged(snap, r.App) || slices.ContainsFunc(r.Jobs, outdated) {
 		return nil, stale, nil
 	}
 	for _, n := range r.Namespaces {

@@ -70,7 +70,7 @@ var rules = []rule{
 			"drivers/network/vip", "drivers/network/tunnel", "drivers/network/dns",
 			"drivers/network/resolvconf", "drivers/storage/tree", "drivers/storage/untar", "internal/idrange", "internal/thread", "internal/wake"},
 		why: "drivers know their contract and the OS, not the house and not one another"},
-	{pkgs: "api/...", only: []string{"model", "api", "internal/textfile", "internal/hclmeter", "internal/hcltree", "internal/dockerfile"},
+	{pkgs: "api/...", only: []string{"model", "api", "internal/textfile", "internal/hclmeter", "internal/hcltree", "internal/dockerfile", "internal/envfile"},
 		ban: []string{"github.com/hashicorp/go-memdb", "google.golang.org/grpc"}, why: "the public SDK speaks model over HTTP"},
 	{pkgs: "internal/...", only: []string{"model", "internal"}, why: "it holds small libraries; what uses the API or drivers belongs in engine"},
 	{pkgs: "internal/subpath", only: []string{"-"}, ban: []string{"os", "io", "path/filepath"}, why: "the pure core imports it"},

@@ -16,7 +16,7 @@ var errorTranslators = map[string]string{
 	"agent/gossip/join.go":          "memberlist",
 	"agent/render/parse.go":         "the parser of text/template",
 	"agent/render/render.go":        "the interpreter of text/template",
-	"api/convert/compose/env.go":    "dotenv",
+	"internal/envfile/envfile.go":   "dotenv",
 	"api/convert/yaml.go":           "yaml",
 	"command/base/flags.go":         "flag",
 	"drivers/entry/errors.go":       "libcontainer",

@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -109,6 +110,10 @@ func (d *draft) takeWaiting(ctx context.Context, from apps.Unit) error {
 		}
 	}
 	d.warnOfOpenHosts(units[0])
+	if d.intent.Deploy == nil { // the files may have the app's name by chance
+		d.note("%s gets what was set for the app %s: %s.", units[0].Name(), d.app.App,
+			strings.Join(seq.Abridge(seq.Map(from.Settings(), apps.Describe), 10), ", "))
+	}
 	return nil
 }
 

@@ -41,14 +41,16 @@ func (d *draft) readSecret(ctx context.Context, u apps.Unit, s *model.Setting) (
 // storedSecret decrypts a secret, whoever asks. The service may be in another namespace.
 func (d *draft) storedSecret(ctx context.Context, u apps.Unit, s *model.Setting) (string, error) {
 	path := u.SecretsPath(s.Database != "")
-	if sealed := d.snap.Variable(u.Job.Namespace, path); sealed != nil {
+	sealed := d.snap.Variable(u.Job.Namespace, path)
+	if sealed != nil && d.opened[sealed] == nil {
 		v, err := d.Secrets.Open(ctx, sealed)
 		if err != nil {
 			return "", err
 		}
-		if value, stored := v.Items[s.Name]; stored {
-			return value, nil
-		}
+		d.opened[sealed] = v.Items
+	}
+	if value, stored := d.opened[sealed][s.Name]; stored {
+		return value, nil
 	}
 	return "", conflict("the value of the secret %s is gone: set it again, or bring it back with steppe undo %s",
 		s.Name, hint.InNamespace(u.Job.Namespace, "var "+path))

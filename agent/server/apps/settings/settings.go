@@ -89,6 +89,8 @@ type draft struct {
 	reasons []string
 	force   bool // data in anonymous volumes may be lost
 	result  apps.Result
+	// opened has the items of the variables that secrets were copied from.
+	opened map[*model.SealedVariable]map[string]string
 	// role is set if app has a job of the record, in place of its own.
 	role string
 	// deploys is set if the draft completes a deploy. Otherwise built names the changed variables that builds get.
@@ -101,7 +103,7 @@ func (h *Handlers) newDraft(ctx context.Context, o msg.WriteOptions) (*draft, er
 		return nil, err
 	}
 	d := &draft{Handlers: h, snap: h.Store.Snapshot(), namespace: o.RequestNamespace(), values: map[string]map[string]string{}}
-	d.write.WriteOptions = o
+	d.write.WriteOptions, d.opened = o, map[*model.SealedVariable]map[string]string{}
 	return d, fsm.Gate(feature.Apps, d.snap.FeatureLevel())
 }
 

@@ -1,0 +1,51 @@
+package deploy
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/apps"
+)
+
+// warnOfMissingSettings names what an app has been given in the agent's region, and lacks in one that it has come to later.
+func warnOfMissingSettings(ctx context.Context, o *base.IO, region, name string) {
+	home, _, err := o.Client.Apps().Get(ctx, name, nil)
+	if err != nil { // it need not run here
+		return
+	}
+	there, _, err := o.Client.WithRegion(region).Apps().Get(ctx, name, nil)
+	if err != nil { // the rollout has said why
+		return
+	}
+	has := settingsOf(there)
+	if missing := seq.Select(settingsOf(home), func(s string) bool { return !slices.Contains(has, s) }); len(missing) > 0 {
+		o.Say("%s in %s, %s lacks these settings: %s. If it needs them, repeat their commands with -region %[2]s.",
+			o.Paint(base.Yellow, "Warning:"), base.Clean(region), base.Clean(name), base.Clean(strings.Join(seq.Abridge(missing, 20), ", ")))
+	}
+}
+
+// settingsOf names an app's settings, apart from the counts, which are each region's own.
+func settingsOf(app *apps.App) (names []string) {
+	for _, s := range app.Services {
+		names = append(names, seq.Select(s.Set, func(kind string) bool { return kind != apps.KindCount && kind != apps.KindAutoscale })...)
+		for _, v := range seq.Select(s.Variables, func(v apps.Variable) bool { return v.Source != apps.FromFile }) {
+			names = append(names, v.Name)
+		}
+		for _, v := range seq.Select(s.Volumes, func(v apps.Volume) bool { return v.Source == apps.FromSetting }) {
+			names = append(names, "volume "+v.Path)
+		}
+		for _, d := range s.Domains {
+			if d.Source == apps.FromSetting {
+				names = append(names, d.Host)
+			}
+			if d.User != "" {
+				names = append(names, "a password for visitors")
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
