@@ -78,7 +78,7 @@ func (c *creating) Run(ctx context.Context, o *base.IO, args []string) (err erro
 		o.Say("The database stays. To try again: steppe db attach %s %s", here(o, d.Name), base.Clean(c.request.For))
 		return err
 	}
-	if out.Release != nil || c.detach {
+	if out.Release != nil || out.Stored || c.detach { // the app's release waits for the database
 		return nil
 	}
 	return follow.Job(ctx, o, d.Name, d.Namespace, out.EvalID, false)

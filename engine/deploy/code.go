@@ -44,7 +44,7 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 	if err := cmp.Or(err, r.checkName(ctx, processes), r.checkWatch(ctx, r.Name)); err != nil {
 		return nil, err
 	}
-	if err := r.checkStart(processes); err != nil {
+	if err := cmp.Or(r.checkStart(processes), r.checkVolumes()); err != nil {
 		return nil, err
 	}
 	port, err := r.chosenPort()
@@ -97,18 +97,6 @@ func (r *run) convertServices(ctx context.Context, services map[string]fields) (
 	r.noteImageVolumes(bundle)
 	bundle.SetOrigin(r.Name)
 	return bundle, nil
-}
-
-// noteImageVolumes says what a VOLUME means that the web process has for the first time.
-func (r *run) noteImageVolumes(b *apply.Bundle) {
-	for _, u := range seq.Select(apps.Units(b.Parsed()...), func(u apps.Unit) bool { return u.Process() == web }) {
-		for _, m := range u.Task.VolumeMounts {
-			if !slices.ContainsFunc(r.web().Volumes, func(v apps.Volume) bool { return v.Path == m.Destination }) {
-				r.say("  %-9s %s: each instance has its own, so a release stops the old one first. For uploads, share one: steppe set %s -volume %[2]s",
-					"volume", m.Destination, r.Name)
-			}
-		}
-	}
 }
 
 // jobOf returns the ID of a process's job. The web process has the app's name.

@@ -49,6 +49,8 @@ type scope struct {
 	values map[string]string // of ARG
 	// secrets maps the names in values to the secret that each is made from, if any.
 	secrets map[string]string
+	// withheld has the lines of the ENV instructions that are not stored, because of a secret.
+	withheld map[string]int
 	// hiding has the names whose ARG came after their ENV. As in BuildKit, the later one counts, though not in the image.
 	hiding map[string]bool
 	ownCmd bool
@@ -76,6 +78,9 @@ func New(text []byte, o Options) (*Plan, error) {
 	}
 	target, err := p.planStage(f.target)
 	if err != nil {
+		return nil, err
+	}
+	if err := target.checkWithheld(); err != nil {
 		return nil, err
 	}
 	p.plan.Config = target.image
@@ -118,6 +123,7 @@ func (p *planner) planStage(i int) (*scope, error) {
 		s.setEnv("PATH", defaultPath)
 	}
 	s.values, s.secrets, s.hiding = maps.Clone(base.values), maps.Clone(base.secrets), maps.Clone(base.hiding)
+	s.withheld = maps.Clone(base.withheld)
 	s.addVariables()
 	for _, trigger := range base.image.Config.OnBuild {
 		if err := s.trigger(trigger); err != nil {

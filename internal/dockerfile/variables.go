@@ -2,6 +2,7 @@ package dockerfile
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/moby/buildkit/frontend/dockerfile/instructions"
@@ -100,12 +101,21 @@ func (s *scope) env(c *instructions.EnvCommand) (err error) {
 	for _, pair := range pairs {
 		if pair.secret == "" {
 			s.setEnv(pair.name, pair.value)
+			delete(s.withheld, pair.name)
 			continue
 		}
 		s.setArg(pair.name, pair.value, pair.secret)
-		if _, running := s.options.Variables[pair.name]; !running {
-			s.warn(fmt.Sprintf("%s is made from the secret %s, so it is not stored in the image: if the running app needs it, set it there",
-				pair.name, pair.secret))
+		put(&s.withheld, pair.name, s.line)
+	}
+	return nil
+}
+
+// checkWithheld refuses an image that would lack an ENV which is made from a secret, unless the running app gets that variable anyway.
+func (s *scope) checkWithheld() error {
+	for _, name := range slices.Sorted(maps.Keys(s.withheld)) {
+		if _, given := s.options.Variables[name]; !given {
+			return s.at(s.withheld[name], fmt.Errorf("ENV %s would store the secret %s in the image: give the app %[1]s itself with steppe env set -build, "+
+				"or write ARG if only the build needs it. If %[2]s is no secret, set it again with -plain", name, s.secrets[name]))
 		}
 	}
 	return nil
@@ -116,5 +126,5 @@ func (s *scope) checkNoSecret() error {
 	if s.usedSecret == "" {
 		return nil
 	}
-	return fmt.Errorf("%s is one of the app's secrets, which only RUN may use: if it is no secret, unset it and set it with -plain", s.usedSecret)
+	return fmt.Errorf("%s is one of the app's secrets, which only RUN may use: if it is no secret, set it again with -plain", s.usedSecret)
 }

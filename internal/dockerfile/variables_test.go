@@ -20,7 +20,7 @@ func TestVariablesReachRun(t *testing.T) {
 		"ARG MODE=slow GIVEN":             "[PATH=/ GIVEN=argument MODE=fast VITE_A=public]",
 		"ENV VITE_A=own":                  "[PATH=/ VITE_A=own]",
 		"ARG TOKEN\nENV TOKEN=$TOKEN A=1": "[PATH=/ A=1 TOKEN=planted VITE_A=public]",
-		"ARG TOKEN\nARG A=x$TOKEN\nFROM first\nENV B=$A": "[PATH=/ A=xplanted B=xplanted TOKEN=planted VITE_A=public]",
+		"ARG TOKEN\nARG A=x$TOKEN\nFROM first\nENV MODE=$A": "[PATH=/ A=xplanted MODE=xplanted TOKEN=planted VITE_A=public]",
 	} {
 		p, err := withVariables(text + "\nRUN x")
 		if err != nil {
@@ -43,6 +43,16 @@ func TestSecretIsStoredNowhere(t *testing.T) {
 		if got := fmt.Sprint(err); !strings.Contains(got, "TOKEN is one of the app's secrets") || strings.Contains(got, "planted") {
 			t.Errorf("%q: got %s", text, got)
 		}
+	}
+}
+
+func TestImageLacksNoVariable(t *testing.T) {
+	const salted = "ARG TOKEN\nENV SALT=$TOKEN\n"
+	if _, err := withVariables(salted + "FROM first"); !strings.Contains(fmt.Sprint(err), "Dockerfile:5: ENV SALT would store the secret TOKEN") {
+		t.Errorf("got %v", err)
+	}
+	if _, err := withVariables(salted + "FROM scratch\nCOPY --from=first / /"); err != nil {
+		t.Errorf("in an earlier stage: %v", err)
 	}
 }
 

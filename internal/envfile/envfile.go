@@ -74,7 +74,7 @@ func Parse(lines []string, known map[string]string) (values map[string]string, u
 // ParseAlone reads a file that may refer only to its own earlier lines. It refuses what Compose would leave out or take for empty.
 func ParseAlone(data []byte) (map[string]string, error) {
 	if len(data) > MaxBytes || bytes.Count(data, []byte("$")) > maxDollars {
-		return nil, fmt.Errorf("which may have %d KiB and %d dollar signs, has more: divide it", MaxBytes>>10, maxDollars)
+		return nil, fmt.Errorf("as a whole: it has more than %d KiB or %d dollar signs, so divide it", MaxBytes>>10, maxDollars)
 	}
 	lines, err := Lines(data)
 	if err != nil {
@@ -108,7 +108,7 @@ func ParseAlone(data []byte) (map[string]string, error) {
 	case fault != nil:
 		return nil, fault
 	case err == nil && len(values) == 0:
-		return nil, errors.New("which needs lines such as NAME=value, has none")
+		return nil, errors.New("as a whole: it has none of the lines NAME=value")
 	}
 	return values, err
 }

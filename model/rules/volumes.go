@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"path"
+	"slices"
 
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model"
@@ -100,6 +101,11 @@ func (c *checker) hostVolume(p model.Path, g *model.TaskGroup, v *model.VolumeRe
 	}
 }
 
+// sharedOnPurpose reports whether a command has given the job a volume for all of its instances.
+func (c *checker) sharedOnPurpose() bool {
+	return slices.ContainsFunc(c.job.Settings, func(s *model.Setting) bool { return s != nil && s.Kind == model.SettingVolume })
+}
+
 // weakVolumes warns about volume settings that protect data less than they appear to.
 func (c *checker) weakVolumes(p model.Path, g *model.TaskGroup) {
 	several := g.Count > 1 || g.Update != nil && g.Update.Canary > 0
@@ -108,7 +114,7 @@ func (c *checker) weakVolumes(p model.Path, g *model.TaskGroup) {
 		case shared && v.IsCSI() && (g.Count > 1 || c.job.OnEveryNode()) && model.HasOneWriter(v.AccessMode):
 			c.add(p, fmt.Sprintf("only one instance of group %q can run, because volume %q allows one writer", g.Name, v.Source),
 				"per_alloc = true gives each its own, and the access_mode "+model.AccessMultiNodeMultiWriter+" lets them share one")
-		case shared && !v.IsCSI() && several && v.Create && v.AccessMode != model.AccessMultiWriter:
+		case shared && !v.IsCSI() && several && v.Create && v.AccessMode != model.AccessMultiWriter && !c.sharedOnPurpose():
 			c.add(p, fmt.Sprintf("all instances of group %q share volume %q, and run on its node", g.Name, v.Source),
 				"a volume block with per_alloc = true gives each its own")
 		}

@@ -287,7 +287,7 @@ func (r *Runner) awaitPort(s *service, spec *serviceSpec) {
 		if others := spec.port.Listeners(); len(others) > 0 {
 			why += ", only on " + strings.Join(seq.Abridge(others, 3), ", ") + ": have the program listen there, or change the port"
 		}
-		if why != said {
+		if why != said && !spec.port.Open() { // it may have opened since
 			closed := &model.CheckState{Name: "port", Status: model.CheckCritical, Output: why, Since: due.UnixNano(), Unmet: true}
 			r.postWhile(s.ctx, func() { r.seePort(s, closed, "waits: "+why) })
 		}

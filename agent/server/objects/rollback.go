@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/repos"
 )
 
 func (h *Handlers) rollback(ctx context.Context, r *msg.RollbackRequest) (*msg.RollbackResponse, error) {
@@ -118,7 +119,7 @@ func (h *Handlers) chooseRollback(ctx context.Context, snap *state.Snapshot, his
 		if eligible {
 			newest = cmp.Or(r.Restores, newest)
 		}
-		if r.Number != number && (number != 0 || !eligible || r == history.Present) {
+		if r.Number != number && (number != 0 || !eligible || r == history.Present || wasRebuilt(history.Records[i:])) {
 			continue
 		}
 		plan, err := h.planRollback(ctx, snap, history.Jobs, history.Records[i:])
@@ -137,6 +138,16 @@ func (h *Handlers) chooseRollback(ctx context.Context, snap *state.Snapshot, his
 	}
 	return nil, model.Errorf(model.CodeConflict, "%q has no earlier release with other code or variables for a service that runs: "+
 		"see steppe releases %[1]s", app)
+}
+
+// wasRebuilt reports whether the first of some releases has only set a variable, with which its repository then built the same commit.
+// The two are one change.
+func wasRebuilt(since []*apps.Record) bool {
+	r, repository := since[0], (&repos.Source{App: since[0].App}).Actor()
+	if len(since) == 1 || r.Commit == "" || r.Author == repository || r.Restores != 0 {
+		return false
+	}
+	return since[1].WasLive() && since[1].Author == repository && since[1].Commit == r.Commit
 }
 
 // planRollback plans the return to the first of some releases.

@@ -54,7 +54,7 @@ func (b *build) checkLayers(ctx context.Context) error {
 			name, err := findSecret(path, secrets, buffer)
 			if name != "" {
 				return fmt.Errorf("the image would have the secret %s in %s: remove that file in the RUN that writes it, or write it in a stage that is "+
-					"not the last. If it is no secret, unset it and set it with -plain", name, strings.TrimPrefix(path, root))
+					"not the last. If it is no secret, set it again with -plain", name, strings.TrimPrefix(path, root))
 			}
 			return err
 		})

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -23,11 +24,23 @@ func (c *Change) Unmounted() (warnings []string) {
 		for _, name := range mounted(was) {
 			if !slices.Contains(kept, name) {
 				warnings = append(warnings, fmt.Sprintf("%s no longer mounts the volume %s. Its data is kept, but what %[1]s now writes to that path "+
-					"ends with the instance, unless another volume is there. If that is a mistake: steppe rollback %[3]s", job.ID, name, c.App))
+					"ends with the instance, unless another volume is there. If that is a mistake: steppe %[3]s", job.ID, name, remount(was, name)))
 			}
 		}
 	}
 	return seq.Abridge(warnings, 5)
+}
+
+// remount returns the command that mounts a volume of a job's earlier version again. A rollback leaves shared volumes as they are.
+func remount(was *model.Job, volume string) string {
+	for _, u := range apps.Units(was) {
+		for _, s := range u.Settings() {
+			if r := u.VolumeAt(s.Name); s.Kind == apps.KindVolume && r != nil && r.Source == volume {
+				return "set " + apps.NameOf(was) + " -volume " + hint.Word(s.Name)
+			}
+		}
+	}
+	return "rollback " + apps.NameOf(was)
 }
 
 // mounted names a job's volumes, with only the first of those that exist for each instance, so that the count does not matter.

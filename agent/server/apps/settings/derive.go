@@ -5,9 +5,11 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state/message"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -85,6 +87,7 @@ func (h *Handlers) derive(ctx context.Context, r *msg.ObjectsWriteRequest) (*der
 	if err := d.followParent(ctx); err != nil {
 		return nil, err
 	}
+	v.warnOfLosses(record)
 	d.reasons = nil
 	if err := d.applyAsked(ctx, v.asked); err != nil {
 		return nil, err
@@ -96,6 +99,28 @@ func (h *Handlers) derive(ctx context.Context, r *msg.ObjectsWriteRequest) (*der
 		record.Waiting, record.BuildArgs, d.write.App = nil, v.asked.BuildArgs, record
 	}
 	return v, v.registerEdited(ctx)
+}
+
+// warnOfLosses names the settings that go with a process, and the variables that a build of an older command line has not had.
+func (v *derivation) warnOfLosses(record *apps.Definition) {
+	for _, u := range seq.Select(apps.Units(v.present.Jobs...), func(u apps.Unit) bool { return u.Process() != "" }) {
+		if v.stored(u.Job.ID) == nil {
+			own := seq.Map(seq.Select(u.Settings(), func(s *model.Setting) bool { return s.Own || !isShared(s.Kind) }), apps.Describe)
+			for _, cron := range seq.Select(v.present.Crons, func(cron *model.Job) bool { return cron.ActsFor.Job == u.Job.ID }) {
+				own = append(own, "cron job "+cronName(cron))
+			}
+			if len(own) > 0 {
+				v.warn("the process %s goes to the trash with its %s. If you have renamed it, set these again; steppe undo %s brings it back",
+					u.Process(), strings.Join(seq.Abridge(own, 10), ", "), hint.InNamespace(v.namespace, "job "+u.Job.ID))
+			}
+		}
+		built := func(s *model.Setting) bool {
+			return s.Build || apps.IsPublic(s.Name) || slices.Contains(record.BuildArgs, s.Name)
+		}
+		if v.intent.Deploy == nil && v.sent(u.Job.ID) != nil && slices.ContainsFunc(u.EnvSettings(), built) {
+			v.warn("this image was built WITHOUT the app's variables for builds, because the steppe command is older than the cluster: upgrade it")
+		}
+	}
 }
 
 func checkDeploy(asked *apps.Deploy) error {

@@ -33,11 +33,13 @@ func (d *draft) domains(ctx context.Context, u apps.Unit, c *apps.Change) error 
 		if port == 0 && len(u.HTTPPorts()) == 0 {
 			port = d.exposedPort(ctx, u.Image())
 		}
-		if !slices.Contains(u.Hosts(), d.written(u, host)) {
-			d.because("%s added", host)
-		}
+		isNew := !slices.Contains(u.Hosts(), d.written(u, host))
 		if err := u.AddDomain(d.written(u, host), port); err != nil {
 			return err
+		}
+		if isNew {
+			d.because("%s added", host)
+			d.settleLogin(u, host, c)
 		}
 	}
 	for _, host := range seq.Map(c.RemoveDomains, model.CanonicalHost) {
@@ -45,11 +47,29 @@ func (d *draft) domains(ctx context.Context, u apps.Unit, c *apps.Change) error 
 		if err := u.RemoveDomain(d.written(u, host)); err != nil {
 			return err
 		}
+		for _, other := range u.Hosts() {
+			if to, err := url.Parse(u.Rule(apps.KindRedirect, other)); err == nil && to.Hostname() == host && !slices.Contains(c.RemoveDomains, other) {
+				d.warn("%s still redirects to %s", other, host)
+			}
+		}
 	}
 	if c.DomainRules == nil {
 		return nil
 	}
 	return d.setRules(u, seq.Map(c.AddDomains, model.CanonicalHost), c.DomainRules)
+}
+
+// settleLogin decides on the password that a new host has taken from another. It stays if the host replaces one, or if the app is
+// open nowhere.
+func (d *draft) settleLogin(u apps.Unit, host string, c *apps.Change) {
+	public := func(host string) bool { return !strings.HasSuffix(host, ".localhost") }
+	switch s := u.Setting(apps.KindLogin, host); {
+	case s == nil || c.DomainRules != nil && c.DomainRules.Login != nil:
+	case len(c.RemoveDomains) == 0 && c.DomainPort == 0 && slices.ContainsFunc(u.OpenHosts(), public):
+		u.Unset(s)
+	default:
+		d.warn("%s asks for the same password as the app's other domains. To open it: steppe domain add %s %[1]s -user=", host, d.app.App)
+	}
 }
 
 // written returns a host as the service's job has it.

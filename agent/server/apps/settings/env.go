@@ -77,7 +77,7 @@ func (d *draft) env(ctx context.Context, units []apps.Unit, c *apps.Change) erro
 			}
 			verb = "unset"
 		}
-		d.because("%s %s", name, verb)
+		before, built := d.stateOf(ctx, units, name), len(d.built)
 		if c.Secrets[name] != "" && apps.IsPublic(name) && !d.deploys {
 			d.warn("frameworks write a variable with a name like %s into the code that every visitor gets: if it must stay secret, rename it", name)
 		}
@@ -85,6 +85,9 @@ func (d *draft) env(ctx context.Context, units []apps.Unit, c *apps.Change) erro
 			return err
 		}
 		for _, u := range units {
+			if s := u.Setting(apps.KindEnv, name); s != nil && s.Own && len(d.app.Named) == 0 && len(units) > 1 {
+				d.note("This replaces the %s that was set for %s alone.", name, u.Name())
+			}
 			if err := d.editVariable(ctx, u, name, c); err != nil {
 				return err
 			}
@@ -93,11 +96,35 @@ func (d *draft) env(ctx context.Context, units []apps.Unit, c *apps.Change) erro
 				s.Build = true
 			}
 		}
+		if slices.Equal(before, d.stateOf(ctx, units, name)) { // as most lines of a file are
+			d.built = d.built[:built]
+		} else {
+			d.because("%s %s", name, verb)
+		}
 	}
 	if len(names) > 0 {
 		d.noteShared(units)
 	}
 	return nil
+}
+
+// variableState is all that a change can alter of one service's variable.
+type variableState struct {
+	model.Setting
+	value string
+	has   bool
+}
+
+func (d *draft) stateOf(ctx context.Context, units []apps.Unit, name string) []variableState {
+	return seq.Map(units, func(u apps.Unit) variableState {
+		s := variableState{Setting: *cmp.Or(u.Setting(apps.KindEnv, name), &model.Setting{}), value: u.Task.Env[name], has: u.HasVariable(name)}
+		if value, changed := d.values[u.SecretsPath(false)][name]; changed && s.Secret {
+			s.value = value
+		} else if s.Secret {
+			s.value, _ = d.storedSecret(ctx, u, &s.Setting) // one that is gone differs from the new value
+		}
+		return s
+	})
 }
 
 func (d *draft) editVariable(ctx context.Context, u apps.Unit, name string, c *apps.Change) error {
@@ -133,16 +160,16 @@ func (d *draft) editVariable(ctx context.Context, u apps.Unit, name string, c *a
 		}
 		u.SetSecret(name, "")
 		d.secretsOf(u, false)[name] = value
-		d.note("%s looks like a secret, so it is stored encrypted, as with -secret. To store it as text, unset it and set it with -plain.", name)
-	case hidden || plain && before.Secret: // forgetting -secret must not publish a new password
+		d.note("%s looks like a secret, so it is stored encrypted, as with -secret. To store it as text, set it again with -plain.", name)
+	case hidden || plain && before.Secret && !c.Plain: // forgetting -secret must not publish a new password
 		u.SetSecret(name, "")
 		d.secretsOf(u, false)[name] = secret + value
 		if plain && !d.deploys {
-			d.note("%s stays a secret. To make it a plain variable, unset it first.", name)
+			d.note("%s stays a secret. To store it as text, give -plain.", name)
 		}
 	case plain:
 		u.SetEnv(name, value)
-	case u.UnsetEnv(name) && u.HasVariable(name):
+	case u.UnsetEnv(name) && u.HasVariable(name) && u.Process() == "":
 		d.note("%s has the file's value again. To remove that too, unset it once more.", name)
 	}
 	return nil

@@ -25,6 +25,9 @@ func (d *draft) volumes(units []apps.Unit, c *apps.Change) error {
 		if err := checkMountPath(dir); err != nil {
 			return err
 		}
+		if path.Clean(dir) == "/app" && units[0].Process() != "" && !d.force { // a deploy checks the paths of a Dockerfile
+			return conflict("a volume at /app would hide the code of later releases: keep the data in a directory such as /app/data, or give -force")
+		}
 		if err := d.addVolume(units, path.Clean(dir)); err != nil {
 			return err
 		}
@@ -92,7 +95,10 @@ func (d *draft) addVolume(units []apps.Unit, dir string) error {
 	if len(d.snap.VolumesNamed(d.namespace, name)) > 0 {
 		d.note("%s is the volume %s, with the files that it has. All instances share it, also those of two releases.", dir, name)
 	} else if d.role == "" {
-		d.note("%s is the new volume %s, which begins with the image's files. All instances share it, so they run on its node.", dir, name)
+		d.note("%s is the new volume %s, which all instances share, so they run on its node.", dir, name)
+		if !d.deploys {
+			d.note("It begins with the image's files. What the running instances have written there ends with them, as at every release so far.")
+		}
 	}
 	return d.checkOneNode(units, dir)
 }
