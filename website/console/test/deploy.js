@@ -90,7 +90,7 @@ async function deployAgainAndRestore() {
 
   await press(page, 'Restore the app');
   await see(page.getByRole('dialog'), 'The volume /media is restored');
-  await see(page.getByRole('dialog'), 'v1 come back');
+  await see(page.getByRole('dialog'), 'code and variables of v1');
   await assertPlainWords(page);
   await confirm(page, 'Restore');
   await see(page, /^done$/);

@@ -46,8 +46,8 @@ const forms = [
   '/tokens?do=teammate',
   '/apps/blog@default/releases?do=rollback',
   '/images?do=registry',
-  '/apps/mine@default?do=delete',
   '/apps/mine@default/data?do=restore',
+  '/apps/mine@default?do=delete',
 ];
 
 /** visit goes to a view as a link would, which is quicker than loading the page again. */

@@ -31,7 +31,9 @@
     if (!result.Applied) {
       throw new Error(problemsOf(result).join(' '));
     }
-    const Warnings = (result.Warnings ?? []).flatMap(({ Message }) => /^Warning: (.*)/s.exec(Message)?.[1] ?? []);
+    const Warnings = (result.Warnings ?? []).flatMap(
+      ({ Message }) => /^Warning: (?!\d+ warnings?:$)(?:\* )?(.+)/s.exec(Message)?.[1] ?? [],
+    );
     return reported({ Release: result.Release ?? null, Notes: null, Warnings });
   }
 </script>

@@ -83,10 +83,9 @@
         {#each Volumes as { Volume, Restore } (Volume.ID)}
           <p>{sentence(labelOf(Volume.Name))} is restored on {Volume.NodeName}, with {bytes(Restore.Point.Size)}.</p>
         {/each}
-        <p>{Release ? `The code and variables of v${Release} come back.` : 'Its code and variables stay.'}</p>
-        <p>It stops for the swap, and starts again. The present data is set aside for 30 days.</p>
+        {#each Notes as note, i (i)}<p>{sentence(readable(note))}</p>{/each}
+        <p>{Release ? '' : 'It stops for the swap, and starts again.'} The present data is set aside for 30 days.</p>
       </Notice>
-      {#each Notes as note, i (i)}<p>{sentence(readable(note))}</p>{/each}
       {#each Volumes as each (each.Volume.ID)}<RestoreWarnings plan={each} />{/each}
       {#each Warnings as warning, i (i)}<Notice tone="warn">{sentence(readable(warning))}</Notice>{/each}
     {/snippet}
