@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/apps/overview"
 )
 
 // SettingCommands lists the commands that show and change an app's settings.
@@ -134,7 +135,7 @@ func showServices(ctx context.Context, o *base.IO, name string) error {
 	o.Table([]string{"Service", "Image", "Count", "CPU", "Memory", "Release Command", "Settings"}, base.Rows(list, func(s apps.Service) []string {
 		o.Result("Services", s)
 		return []string{
-			s.Name, base.Dash(s.Image), strconv.Itoa(s.Count), strconv.Itoa(s.CPU) + " MHz", base.Bytes(int64(s.MemoryMB) << 20),
+			s.Name, base.Dash(overview.ShortImage(s.Image)), strconv.Itoa(s.Count), strconv.Itoa(s.CPU) + " MHz", base.Bytes(int64(s.MemoryMB) << 20),
 			base.Dash(s.ReleaseCommand), base.Dash(strings.Join(s.Set, ", ")),
 		}
 	}))

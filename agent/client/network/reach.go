@@ -182,7 +182,7 @@ func (t *Target) Dial(ctx context.Context) (*net.TCPConn, error) {
 		return t.fromOutside(address).Dial(ctx)
 	}
 	if errors.Is(first, unix.ECONNREFUSED) {
-		return nil, model.Errorf(model.CodeUnavailable, "connection refused: nothing in the allocation listens on port %d", t.Port)
+		return nil, model.Errorf(model.CodeUnavailable, "connection refused: nothing in the instance listens on port %d", t.Port)
 	}
 	return nil, model.Errorf(model.CodeUnavailable, "port %d of the allocation: %w", t.Port, first)
 }

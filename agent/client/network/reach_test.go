@@ -70,7 +70,7 @@ func TestDial(t *testing.T) {
 	port := l.Addr().(*net.TCPAddr).Port
 	_ = l.Close()
 	if _, err := (&Target{Hosts: []string{"127.0.0.1"}, Port: port}).Dial(t.Context()); err == nil ||
-		!strings.Contains(err.Error(), "connection refused: nothing in the allocation listens") {
+		!strings.Contains(err.Error(), "connection refused: nothing in the instance listens") {
 		t.Error(err)
 	}
 }

@@ -175,12 +175,30 @@ func newestRelease(h *releases.History) *apps.Release {
 	return releases.View(h.Records[len(h.Records)-1])
 }
 
+// processRow is a job's row without what every good rollout goes through: canaries that are promoted without the user, and new
+// instances whose checks do not pass yet.
+func processRow(snap *state.Snapshot, job *model.Job) standing.JobRow {
+	allocs, d := stubsOf(snap, job), newestDeployment(snap, job)
+	if d != nil && d.Active() {
+		for _, a := range allocs {
+			if a.CreateIndex >= d.CreateIndex && (a.DeploymentStatus == nil || a.DeploymentStatus.Healthy == nil) {
+				a.FailingCheck = ""
+			}
+		}
+	}
+	row := standing.NewJobRow(job, allocs, snap.JobSummary(job.Namespace, job.ID), d)
+	if row.Deployment != nil {
+		row.Deployment.AwaitsPromotion = slices.ContainsFunc(d.UnpromotedGroups(), func(g string) bool { return !d.TaskGroups[g].AutoPromote })
+	}
+	return row
+}
+
 func (p *appParts) summary(snap *state.Snapshot, history *releases.History, nodes *routing.Nodes) *overview.Summary {
 	s := &overview.Summary{Namespace: p.namespace, Name: p.name, Kind: p.kind(), Databases: p.databases(), URLs: urlsOf(snap, p.jobs, nodes)}
 	facts := overview.Facts{Release: newestRelease(history), Build: p.build, Repository: p.source}
 	var names []string
 	for _, job := range p.jobs {
-		row := jobRow(snap, job)
+		row := processRow(snap, job)
 		facts.Jobs = append(facts.Jobs, row)
 		names = append(names, seq.Map(row.Images, overview.ShortImage)...)
 		s.Jobs = append(s.Jobs, job.ID)
@@ -192,7 +210,7 @@ func (p *appParts) summary(snap *state.Snapshot, history *releases.History, node
 	}
 	for _, name := range s.Databases {
 		if job := snap.Job(p.namespace, name); job != nil {
-			facts.Databases = append(facts.Databases, jobRow(snap, job))
+			facts.Databases = append(facts.Databases, processRow(snap, job))
 		}
 	}
 	s.Standing = facts.Standing()

@@ -104,6 +104,28 @@ func TestStatusOfApp(t *testing.T) {
 	}
 }
 
+func TestGoodRolloutIsNoTrouble(t *testing.T) {
+	for want, c := range map[string]struct {
+		automatic bool
+		placedAt  uint64
+	}{overview.Releasing: {true, 5}, overview.Canary: {false, 5}, overview.Degraded: {true, 4}} {
+		txn, job := state.New().Begin(10), appJob(model.DefaultNamespace, "web", nil)
+		txn.Put(job)
+		txn.Put(&model.Deployment{
+			ID: "d", Namespace: job.Namespace, JobID: job.ID, Status: model.DeploymentRunning, CreateIndex: 5,
+			TaskGroups: map[string]*model.DeploymentState{"web": {DesiredCanaries: 1, AutoPromote: c.automatic}},
+		})
+		txn.Put(&model.Allocation{
+			ID: "a", Name: model.AllocName("web", "web", 0), Namespace: job.Namespace, JobID: job.ID, Job: job, TaskGroup: "web", CreateIndex: c.placedAt,
+			DesiredStatus: model.DesiredRun, ClientStatus: model.ClientRunning,
+			Services: []*model.AllocService{{Checks: []*model.CheckState{{Status: model.CheckCritical}}}},
+		})
+		if got := overview.OfJob(processRow(&txn.Snapshot, job)); got.Word != want {
+			t.Errorf("%+v: got %s, want %s", c, got, want)
+		}
+	}
+}
+
 func BenchmarkListApps(b *testing.B) {
 	for _, count := range []int{1000, 10000} {
 		txn := state.New().Begin(10)

@@ -67,7 +67,7 @@ func (q *Queries) statusOfApp(snap *state.Snapshot, namespace, name string) (*ov
 	}
 	for _, database := range s.Databases {
 		if job := snap.Job(namespace, database); job != nil {
-			s.DatabaseStandings[database] = overview.OfJob(jobRow(snap, job))
+			s.DatabaseStandings[database] = overview.OfJob(processRow(snap, job))
 		}
 	}
 	for _, job := range app.jobs {
@@ -83,7 +83,7 @@ func (q *Queries) statusOfApp(snap *state.Snapshot, namespace, name string) (*ov
 func processesOf(snap *state.Snapshot, app *appParts) (processes []overview.Process) {
 	target, current := &apps.Target{App: app.name, Jobs: app.jobs}, currentAllocs(snap)
 	for _, job := range app.jobs {
-		row, allocs := jobRow(snap, job), stubsOf(snap, job)
+		row, allocs := processRow(snap, job), stubsOf(snap, job)
 		slices.SortFunc(allocs, standing.CompareInstances)
 		for _, g := range job.TaskGroups {
 			service := target.Label(apps.Unit{Job: job, Group: g, Task: apps.MainTask(g)})

@@ -40,10 +40,6 @@ func newestDeployment(snap *state.Snapshot, job *model.Job) *model.Deployment {
 	return nil
 }
 
-func jobRow(snap *state.Snapshot, job *model.Job) standing.JobRow {
-	return standing.NewJobRow(job, stubsOf(snap, job), snap.JobSummary(job.Namespace, job.ID), newestDeployment(snap, job))
-}
-
 func (q *Queries) jobRows(ctx context.Context, r *msg.StandingQuery) (*msg.JobRowsResponse, error) {
 	tables := []state.Table{state.TableJobs, state.TableJobSummary, state.TableAllocs, state.TableDeployments}
 	return run(ctx, q, &r.QueryOptions, table(tables...),
@@ -53,7 +49,7 @@ func (q *Queries) jobRows(ctx context.Context, r *msg.StandingQuery) (*msg.JobRo
 				if r.JobID != "" && j.ID != r.JobID || j.ParentID != r.ParentID && (r.JobID == "" || r.ParentID != "") {
 					continue
 				}
-				resp.Rows = append(resp.Rows, jobRow(snap, j))
+				resp.Rows = append(resp.Rows, standing.NewJobRow(j, stubsOf(snap, j), snap.JobSummary(j.Namespace, j.ID), newestDeployment(snap, j)))
 			}
 			return result[msg.JobRowsResponse]{resp, tableIndex(snap, tables...), ""}, nil
 		})
