@@ -44,7 +44,7 @@
   </Action>
 {:else if !Kind}
   <Button label="Deploy your code" icon={Rocket} kind="primary" href={links.run({ namespace, name: Name })} />
-{:else if Kind === 'code' || (Kind === 'files' && Build)}
+{:else if Kind === 'code'}
   <Action {...look} opens="deploy" title="Deploy {Name} again" confirm="Deploy" onopen={reset} run={upload}>
     <Field label="Folder" hint="Its settings stay. Keep this page open until it is built.">
       <input type="file" webkitdirectory required bind:files={folder} />
@@ -58,7 +58,7 @@
     {/if}
   </Action>
 {:else if Kind === 'files'}
-  <Button {...look} href={links.run({ from: 'files', namespace, project: Name })} />
+  <Button {...look} href={links.run(Build ? { namespace, name: Name } : { from: 'files', namespace, project: Name })} />
 {:else if main?.Main && main.Image && !main.Image.includes('@') && !status.Settings.Locked}
   <Action
     {...look}

@@ -37,12 +37,14 @@
       <ol class="list">
         {#each all as release (release.Number)}
           <li class="stack tight">
-            <div class="row">
-              <h3>v{release.Number}</h3>
-              <Status word={release.Status} tone={isActive(release) ? 'busy' : undefined} />
-              {#if release.Status === 'live' && release.WatchedUntil}<Status word="watched" tone="busy" />{/if}
-              {#if release.NoBackup}<Status word="without a backup" tone="warn" />{/if}
-              <span class="grow">{readable(release.Reason)}</span>
+            <div class="row apart">
+              <div class="row">
+                <h3>v{release.Number}</h3>
+                <Status word={release.Status} tone={isActive(release) ? 'busy' : undefined} />
+                {#if release.Status === 'live' && release.WatchedUntil}<Status word="watched" tone="busy" />{/if}
+                {#if release.NoBackup}<Status word="without a backup" tone="warn" />{/if}
+                <span>{readable(release.Reason)}</span>
+              </div>
               {#if release.Status === 'replaced' && mayChange(app)}<RollBack {app} to={release.Number} />{/if}
             </div>
             <p class="small muted">
