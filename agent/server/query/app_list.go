@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -176,7 +177,7 @@ func newestRelease(h *releases.History) *apps.Release {
 }
 
 // processRow is a job's row without what every good rollout goes through: canaries that are promoted without the user, and new
-// instances whose checks do not pass yet.
+// instances whose checks do not pass yet. A process that keeps crashing is in trouble also between its crashes.
 func processRow(snap *state.Snapshot, job *model.Job) standing.JobRow {
 	allocs, d := stubsOf(snap, job), newestDeployment(snap, job)
 	if d != nil && d.Active() {
@@ -190,7 +191,29 @@ func processRow(snap *state.Snapshot, job *model.Job) standing.JobRow {
 	if row.Deployment != nil {
 		row.Deployment.AwaitsPromotion = slices.ContainsFunc(d.UnpromotedGroups(), func(g string) bool { return !d.TaskGroups[g].AutoPromote })
 	}
+	if cause := repeatedCrash(allocs, time.Now().Add(-crashWindow)); cause != "" && row.Standing.Word == model.JobStatusRunning {
+		row.Standing = standing.Standing{Word: overview.Degraded, Cause: "it keeps crashing: " + cause}
+	}
 	return row
+}
+
+// crashWindow is how long crashes count against an instance that runs again.
+const crashWindow = 5 * time.Minute
+
+// repeatedCrash returns the last cause of a running task that has crashed more than once since a time, or "".
+func repeatedCrash(allocs []*model.AllocListStub, since time.Time) string {
+	recent := func(e *model.TaskEvent) bool { return e.Time > since.UnixNano() }
+	for _, a := range allocs {
+		if !standing.Live(a) || a.DesiredStatus != model.DesiredRun {
+			continue
+		}
+		for _, task := range a.TaskStates {
+			if task != nil && task.Restarts > 1 && len(slices.Collect(seq.Filter(standing.Failures(task), recent))) > 1 {
+				return standing.LastCrash(task)
+			}
+		}
+	}
+	return ""
 }
 
 func (p *appParts) summary(snap *state.Snapshot, history *releases.History, nodes *routing.Nodes) *overview.Summary {

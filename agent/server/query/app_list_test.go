@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -122,6 +123,19 @@ func TestGoodRolloutIsNoTrouble(t *testing.T) {
 		})
 		if got := overview.OfJob(processRow(&txn.Snapshot, job)); got.Word != want {
 			t.Errorf("%+v: got %s, want %s", c, got, want)
+		}
+	}
+}
+
+func TestRepeatedCrash(t *testing.T) {
+	task := &model.TaskState{State: model.TaskRunning, Restarts: 2}
+	for _, at := range []int64{10, 20} {
+		task.Events = append(task.Events, &model.TaskEvent{Type: model.EventTerminated, ExitCode: 3, Time: at}, &model.TaskEvent{Type: model.EventStarted})
+	}
+	allocs := []*model.AllocListStub{{ClientStatus: model.ClientRunning, DesiredStatus: model.DesiredRun, TaskStates: map[string]*model.TaskState{"t": task}}}
+	for since, want := range map[int64]string{5: "exit code 3", 15: ""} {
+		if got := repeatedCrash(allocs, time.Unix(0, since)); got != want {
+			t.Errorf("since %d: got %q, want %q", since, got, want)
 		}
 	}
 }
