@@ -72,6 +72,8 @@ func (s *service) set(key string, value any) {
 
 var configReference = lazy.Regexp(`\$\$\{|%%\{|\$\{[^}]*\}`)
 
+var taskDirs = map[string]string{"${NOMAD_TASK_DIR}": "/local", "${NOMAD_SECRETS_DIR}": "/secrets"}
+
 // resolve evaluates the texts in a value of the container's config, as its node would.
 func (s *service) resolve(value any) any {
 	switch value := value.(type) {
@@ -88,6 +90,9 @@ func (s *service) resolve(value any) any {
 				return match[1:]
 			}
 			text, known := s.values.env[match[2:len(match)-1]]
+			if dir := taskDirs[match]; dir != "" {
+				return dir
+			}
 			if !known {
 				s.leave("the value of %s in %s", match, s.name)
 				return match

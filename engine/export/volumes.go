@@ -123,7 +123,7 @@ func (s *service) addFiles(binds []string) error {
 		if !rendered {
 			continue
 		}
-		own := path.Clean("/" + strings.NewReplacer("${NOMAD_TASK_DIR}", "local", "${NOMAD_SECRETS_DIR}", "secrets").Replace(t.DestPath))[1:]
+		own := path.Clean("/" + fmt.Sprint(s.resolve(t.DestPath)))[1:]
 		if err := s.writeText(dir+"/"+own, text); err != nil {
 			return err
 		}

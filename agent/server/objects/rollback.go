@@ -161,7 +161,7 @@ func (h *Handlers) planRollback(ctx context.Context, snap *state.Snapshot, jobs 
 		case apps.RunsOnce(then.Job):
 		case !slices.Contains(jobs, now):
 			note("%s has left the app since, and does not come back: see steppe undo.", then.Job.ID)
-		case now.Stop && !restores.AwaitsRelease(snap, now):
+		case now.Stop && !restores.StartsStopped(ctx):
 			note("%s is stopped, and stays as it is.", now.ID)
 		default:
 			then.Job = apps.RolledBack(then.Job, now)

@@ -68,7 +68,12 @@ func runView(snap *state.Snapshot, job *model.Job) apps.CronRun {
 	a := slices.MaxFunc(allocs, func(a, b *model.Allocation) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) })
 	status := standing.OfAlloc(standing.Stub(a))
 	run.AllocID, run.Status, run.Cause, run.StartTime = a.ID, status.Word, status.Cause, a.CreateTime
-	if a.Overran() {
+	switch {
+	case a.ClientStatus == model.ClientLost && job.Stop:
+		run.Status, run.Cause = standing.Stopped, ""
+	case a.ClientDescription == apps.CutOff: // its node need not be lost
+		run.Cause = "it was cut off"
+	case a.Overran():
 		run.Cause = "it reached its time limit of " + model.FormatDuration(job.TaskGroups[0].MaxRunDuration)
 	}
 	if a.ClientTerminal() {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -25,12 +24,9 @@ import (
 // The restore of an app that also gets an earlier release stops the app first. Otherwise the present code would start on the
 // earlier data, and might migrate it again.
 
-// stepRelease is the step that starts the app with its earlier release.
-const stepRelease = "release"
-
 // AppChange is what the restore of an app adds to a Change.
 type AppChange struct {
-	// Release is the number of the release that comes back, or 0. Stopped are the jobs that wait for it.
+	// Release is the number of the release that comes back, or 0. Stopped are the jobs that the restore stops for it.
 	Release int
 	Stopped []string
 	// Begin is the encoded fsm.BeginRestores.
@@ -44,7 +40,7 @@ func (s *Starter) appKind() operations.Kind {
 			{Name: "stop", Run: withChange(s.stopApp), Limit: startLimit},
 			{Name: "restore", Run: withChange(s.restoreData)},
 			{Name: "start", Run: s.eachDatabase(Logins.AwaitLogin), Limit: startLimit, Final: true},
-			{Name: stepRelease, Run: withChange(s.rollBack)},
+			{Name: "release", Run: withChange(s.rollBack)},
 			{Name: "apps", Run: s.eachDatabase(Logins.UpdateApps), Limit: startLimit},
 		},
 	}
@@ -60,13 +56,10 @@ func withChange(do func(context.Context, *operations.Run, *Change) error) func(c
 	}
 }
 
-// AwaitsRelease reports whether the restore of an app has stopped a job, and now needs a rollback to start it.
-func AwaitsRelease(snap *state.Snapshot, job *model.Job) bool {
-	return seq.Any(snap.OperationsIn(job.Namespace), func(o *operation.Operation) bool {
-		var c Change
-		return o.Kind == apps.OperationRestore && o.Step == stepRelease && operations.DataOf(o, &c) == nil && slices.Contains(c.App.Stopped, job.ID)
-	})
-}
+type startsKey struct{}
+
+// StartsStopped reports whether a rollback is that of a restore, and so also takes the jobs that are stopped.
+func StartsStopped(ctx context.Context) bool { return ctx.Value(startsKey{}) != nil }
 
 // releaseAt returns the release that fits the data of a time, or nil. The data fits a release from the end of its migration on.
 func releaseAt(history []*apps.Record, at int64) *apps.Record {
@@ -87,36 +80,52 @@ func (s *Starter) ChooseRelease(ctx context.Context, c *Change, keep bool, plan 
 		return err
 	}
 	history := releases.HistoryOf(snap, namespace, c.Subject)
-	lasting := seq.Select(history.Jobs, func(job *model.Job) bool { return !apps.RunsOnce(job) })
+	plan.Notes = []string{"The code and the variables are the same as then, and stay."}
 	switch then := releaseAt(history.Records, plan.At); {
 	case keep:
 		plan.Notes = []string{"The code and the variables stay as they are."}
 	case then == nil:
 		return model.Errorf(model.CodeConflict, "the history of %q has no release that was live at the time of that backup. %s", c.Subject, advice)
-	case then != history.Present && slices.ContainsFunc(lasting, func(job *model.Job) bool { return job.Stop }):
-		return model.Errorf(model.CodeConflict, "that data fits v%d, which a stopped process cannot get: start all of %q first. %s",
-			then.Number, c.Subject, advice)
 	case then != history.Present:
-		out, err := s.askRollback(ctx, namespace, c.Subject, apps.Rollback{To: then.Number, DryRun: true})
-		if err != nil {
+		if err := s.planRelease(ctx, c, history.Jobs, then, plan); err != nil {
 			return model.Errorf(model.CodeOf(err), "that data fits v%d, which cannot come back: %w. %s", then.Number, err, advice)
 		}
-		if out.Release != nil {
-			plan.Release, plan.Warnings = then.Number, append(plan.Warnings, out.Warnings...)
-			plan.Notes = append([]string{fmt.Sprintf("%s stops for the restore, and starts with the code and variables of v%d, which was live then.",
-				c.Subject, then.Number)}, out.Notes[1:]...) // the first note says that data stays
-			c.App.Release, c.App.Stopped = then.Number, seq.Map(lasting, func(job *model.Job) string { return job.ID })
-			break
-		}
-		fallthrough
-	default:
-		plan.Notes = []string{"The code and the variables are the same as then, and stay."}
 	}
 	plan.Warnings = append(plan.Warnings, c.missed(snap)...)
 	return nil
 }
 
+// planRelease plans the return to a release, unless the jobs have its code and variables.
+func (s *Starter) planRelease(ctx context.Context, c *Change, jobs []*model.Job, then *apps.Record, plan *backup.AppRestorePlan) error {
+	notes := []string{fmt.Sprintf("%s stops for the restore, and starts with the code and variables of v%d, which was live then.", c.Subject, then.Number)}
+	var running []string
+	for _, job := range seq.Select(jobs, func(job *model.Job) bool { return !apps.RunsOnce(job) }) {
+		switch had := then.Job(job.ID) != nil; {
+		case !had:
+			notes = append(notes, fmt.Sprintf("%s was added since, and stays stopped.", job.ID))
+		case job.Stop:
+			notes = append(notes, fmt.Sprintf("%s is stopped now, and starts too.", job.ID))
+		}
+		if !job.Stop {
+			running = append(running, job.ID)
+		}
+	}
+	for _, v := range then.Jobs {
+		if !apps.RunsOnce(v.Job) && !slices.ContainsFunc(jobs, func(job *model.Job) bool { return job.ID == v.Job.ID }) {
+			notes = append(notes, fmt.Sprintf("%s has left the app since, and does not come back: see steppe undo.", v.Job.ID))
+		}
+	}
+	out, err := s.askRollback(ctx, then.Namespace, then.App, apps.Rollback{To: then.Number, DryRun: true})
+	if err != nil || out.Release == nil {
+		return err
+	}
+	c.App.Release, c.App.Stopped = then.Number, running
+	plan.Release, plan.Notes, plan.Warnings = then.Number, notes, append(plan.Warnings, out.Warnings...)
+	return nil
+}
+
 func (s *Starter) askRollback(ctx context.Context, namespace, app string, r apps.Rollback) (*apps.Result, error) {
+	ctx = context.WithValue(ctx, startsKey{}, true) // both handlers run on the leader
 	out, err := msg.Rollback.Call(ctx, s.Caller, &msg.RollbackRequest{WriteOptions: msg.WriteOptions{Namespace: namespace}, Name: app, Rollback: r})
 	if err != nil {
 		return nil, err
@@ -219,7 +228,7 @@ func (s *Starter) rollBack(ctx context.Context, run *operations.Run, c *Change) 
 			return err
 		}
 	}
-	return s.startApp(ctx, run, c) // for the jobs that the earlier release did not have
+	return sayStopped(ctx, run, c)
 }
 
 // stillStopped returns those of the jobs that the restore has stopped that nobody has started or deleted since.
@@ -262,10 +271,19 @@ func (s *Starter) undoAppRestore(ctx context.Context, run *operations.Run, c *Ch
 		}
 		replaced = replaced || r != nil && (r.Swapping || r.Phase != backup.Failed)
 	}
-	stopped := c.stillStopped(snap)
-	if !replaced || len(stopped) == 0 {
-		return s.startApp(ctx, run, c)
+	if replaced {
+		return sayStopped(ctx, run, c)
 	}
-	return run.Say(ctx, "%s stays stopped, because its code may not fit the data. To start it all the same: steppe job start %s",
-		run.Subject, hint.InNamespace(run.Namespace, strings.Join(stopped, " ")))
+	return s.startApp(ctx, run, c)
+}
+
+// sayStopped names the jobs that have not got the earlier release.
+func sayStopped(ctx context.Context, run *operations.Run, c *Change) error {
+	for _, id := range c.stillStopped(run.Snapshot()) {
+		start := "steppe job start " + hint.InNamespace(run.Namespace, id)
+		if err := run.Say(ctx, "%s stays stopped, because its code may not fit the data. To start it all the same: %s", id, start); err != nil {
+			return err
+		}
+	}
+	return nil
 }
