@@ -136,7 +136,7 @@ func (f filler) text(field string) string {
 		return "default"
 	case field == "Status":
 		return model.DeploymentFailed
-	case field == "App":
+	case field == "App" || field == "Name":
 		return "app"
 	case field == "Group":
 		return "web"
