@@ -281,6 +281,7 @@ func (s *Server) registerObjects(admission admit.Config) {
 		Caller: d.RPC.Caller(), Answers: s.usage.Answers,
 	})
 	s.objects.Register(d.RPC)
+	s.objects.AddOperations(s.operations)
 }
 
 // register adds all handlers.
@@ -301,7 +302,6 @@ func (s *Server) register() {
 	s.settings = changes
 	changes.Register(srv)
 	changes.AddOperations(s.operations)
-	s.objects.AddOperations(s.operations)
 	s.restores.Logins, s.restores.Caller = changes, srv.Caller()
 	dumps.New(dumps.Config{Store: d.Store, Driver: s.operations, Node: srv.Node}).Register(srv)
 	s.git = gitwatch.New(gitwatch.Config{
