@@ -72,3 +72,16 @@ func TestRevertBringsBackValuesAndKeepsDomains(t *testing.T) {
 	s.want("the code", codeOf(s.job("web")), "b")
 	s.wantText(apps.Units(s.job("web"))[0].Hosts(), "shop.test")
 }
+
+func TestSettingNamesTheRegionsThatItsReleaseMisses(t *testing.T) {
+	s := newShop(t, 1)
+	site := web("a")
+	site.Multiregion = &model.Multiregion{Rollout: 1, Regions: []*model.MultiregionRegion{{Name: model.DefaultRegion}, {Name: "us"}}}
+	s.await(s.begin(deploy("one", site)), apps.Live)
+	for _, change := range []apps.Change{{AddCron: &apps.Cron{Schedule: "@yearly", Command: []string{"tidy"}}}, {Env: map[string]string{"A": "1"}}} {
+		out, err := msg.AppChange.Call(t.Context(), s.call, &msg.AppChangeRequest{Name: "shop", Change: change})
+		s.must(out, err)
+		s.want("the other regions", fmt.Sprint(out.Result.OtherRegions), "[us]")
+		s.wantText(out.Result.Warnings[len(out.Result.Warnings)-1], "also runs in us")
+	}
+}
