@@ -62,6 +62,8 @@ type visits struct {
 
 func (v *visits) Answers(*routing.Entry) []usage.Answers { return []usage.Answers{v.old, v.fresh} }
 
+func (v *visits) Worked(probe.Page) bool { return v.fresh.BrokenPage == "" }
+
 func (v *visits) Confirm(probe.Page, string) probe.Outcome {
 	return probe.Outcome{Done: true, Failed: v.confirmed}
 }
@@ -134,6 +136,7 @@ func TestEndsThatAreNoFaultOfARelease(t *testing.T) {
 		happen()
 		r := s.judged(2, releases.WatchTime, &visits{})
 		s.want("the end of the watch after "+name, fmt.Sprint(r.Status, " ", r.WatchedUntil), "live 0")
+		s.wantText(r.Steps, "the watch was interrupted")
 	}
 	s.exit(s.instance("queue", "b"), 1)
 	s.wantText(s.afterWatch(2, apps.Failed).Failure, "queue ended")
@@ -141,9 +144,9 @@ func TestEndsThatAreNoFaultOfARelease(t *testing.T) {
 
 func TestCrashesWithAnotherCauseLeaveARelease(t *testing.T) {
 	for excuse, happen := range map[string]func(*shop){
-		"db was down too":                func(s *shop) { s.exit(s.instance("db", "a"), 1) },
-		"the node of db does not answer": func(*shop) {}, // the test's node never does
-		"web was changed or stopped":     func(s *shop) { s.register(web("c")) },
+		"db was down too":            func(s *shop) { s.exit(s.instance("db", "a"), 1) },
+		"taking back web":            func(*shop) {}, // the database's node has reported the crash, so it is there
+		"web was changed or stopped": func(s *shop) { s.register(web("c")) },
 		"a variable that it reads has changed": func(s *shop) {
 			rotation := deploy("rotated")
 			rotation.Release = nil
@@ -164,7 +167,9 @@ func TestCrashesWithAnotherCauseLeaveARelease(t *testing.T) {
 			serving := s.instance("web", "b")
 			happen(s)
 			s.exit(serving, 1)
-			s.wantText(s.afterWatch(2, apps.Live).Steps, excuse)
+			s.until("end of the watch", func() bool { return s.release(2).WatchedUntil == 0 })
+			s.wantText(s.release(2).Steps, excuse)
+			s.want("the release is taken back", s.release(2).Withdrawn, excuse == "taking back web")
 		})
 	}
 }
@@ -218,6 +223,10 @@ func TestOnlyAJumpInErrorsTakesAReleaseBack(t *testing.T) {
 			}
 		}
 		return false
+	}
+	posts := &visits{old: usage.Answers{Instance: ids[0], All: 50}, fresh: usage.Answers{Instance: ids[1], All: 50, Errors: 30, OfOneClient: 30}}
+	for _, posts.confirmed = range []bool{false, true} {
+		s.want("a site with one client is taken back", s.judged(2, usage.Step, posts).Withdrawn, posts.confirmed)
 	}
 	for seed := range uint64(50) {
 		dice := rand.New(rand.NewPCG(seed, 0))

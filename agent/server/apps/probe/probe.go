@@ -23,9 +23,10 @@ const (
 	warmUp = time.Minute
 	// settleTime lets a node report the end of a task before it is asked whether it is there.
 	settleTime = time.Second
-	nodeTime   = 2 * time.Second
+	// nodeTime is how long a node may take to answer. A busy one is not lost.
+	nodeTime = time.Minute
 	// memory is how long an outcome is kept after the last question about it.
-	memory = time.Minute
+	memory = 2 * time.Minute
 )
 
 // Outcome is what a probe has found. The zero value means that it has no result yet.
@@ -103,6 +104,9 @@ func (p *Prober) Compare(fresh, old Page) Outcome {
 		began := time.Now()
 		for round := 1; ; round++ {
 			got := p.get(ctx, fresh)
+			if got.problem == "" {
+				p.order(goodKey(fresh), nil)
+			}
 			if !got.isError() {
 				return Outcome{Text: got.problem}
 			}
@@ -115,6 +119,15 @@ func (p *Prober) Compare(fresh, old Page) Outcome {
 			}
 		}
 	})
+}
+
+func goodKey(page Page) string { return "good " + page.key() }
+
+// Worked reports whether Compare has lately got a good answer from a page.
+func (p *Prober) Worked(page Page) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.probes[goodKey(page)] != nil
 }
 
 // Confirm fails if an instance keeps answering with a server error. Each occasion has a probe of its own.
@@ -134,6 +147,11 @@ func (p *Prober) Reach(allocID, occasion string) Outcome {
 		wake.Sleep(ctx, settleTime)
 		ctx, cancel := context.WithTimeout(ctx, nodeTime)
 		defer cancel()
-		return Outcome{Failed: p.cfg.Ping(ctx, allocID) != nil}
+		for p.cfg.Ping(ctx, allocID) != nil {
+			if !wake.Sleep(ctx, settleTime) {
+				return Outcome{Failed: true}
+			}
+		}
+		return Outcome{}
 	})
 }

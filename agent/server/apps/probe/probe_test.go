@@ -54,6 +54,9 @@ func compare(t *testing.T, fresh, old site) (out Outcome) {
 			out = p.Compare(page("fresh"), page("old"))
 			p.Start(t.Context())
 		}
+		if worked := p.Worked(page("fresh")); worked != (out.Text == "") {
+			t.Errorf("Worked = %v after %+v", worked, out)
+		}
 	})
 	return out
 }
@@ -87,6 +90,26 @@ func TestCompare(t *testing.T) {
 			t.Errorf("%s: got %+v, want %v and %q", name, got, c.failed, c.text)
 		}
 	}
+}
+
+func TestBusyNodeIsReached(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		p := New(Config{Ping: func(_ context.Context, id string) error {
+			if id == "lost" || time.Since(began) < 20*time.Second {
+				return errors.New("no answer")
+			}
+			return nil
+		}})
+		defer p.Close()
+		p.Reach("busy", "")
+		p.Reach("lost", "")
+		p.Start(t.Context())
+		time.Sleep(2 * nodeTime)
+		if busy, lost := p.Reach("busy", ""), p.Reach("lost", ""); !busy.Done || busy.Failed || !lost.Failed {
+			t.Errorf("got %+v for the busy node, and %+v for the lost one", busy, lost)
+		}
+	})
 }
 
 func TestSiteThatFailsByChancePasses(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 // Senses tell what the state does not: how instances answer. No method blocks; see probe.Prober.
 type Senses interface {
 	Compare(fresh, old probe.Page) probe.Outcome
+	Worked(page probe.Page) bool
 	Confirm(page probe.Page, occasion string) probe.Outcome
 	Reach(allocID, occasion string) probe.Outcome
 	// Answers returns what the proxies of all nodes have counted for a route.
@@ -143,12 +144,20 @@ func (p *pass) errorJump(job *model.Job, fresh, old []*model.Allocation) *failur
 		}
 		page, repeatable := pageOf(e, culprit)
 		page.Path = worst.BrokenPage
-		if ofOthers.jumps(before, certain) || repeatable && page.Path != "" && p.confirms(page) {
+		if ofOthers.jumps(before, certain) || repeatable && page.Path != "" && p.confirms(page) || p.firstPageBroke(e, fresh) {
 			return failed(job.ID, "%s answered %.0f %% of the requests for %s with a server error, and %.0f %% before the release",
 				job.ID, 100*after.errors/after.all, e.Host+e.Route.Path, 100*before.errors/before.all).blaming(culprit, page.Task)
 		}
 	}
 	return nil
+}
+
+// firstPageBroke reports whether the page fails with which a canary has passed. That tells for a site whose only client sends no plain GET.
+func (p *pass) firstPageBroke(e *routing.Entry, fresh []*model.Allocation) bool {
+	return slices.ContainsFunc(fresh, func(a *model.Allocation) bool {
+		page, found := pageOf(e, a)
+		return found && p.senses.Worked(page) && p.confirms(page)
+	})
 }
 
 // confirms reports whether the leader's own requests for a page fail. It asks anew in each third of the watch.

@@ -23,6 +23,8 @@ const (
 	crashLoop = 3
 	// crashMemory is how long before a release the crashes of a service excuse those after it.
 	crashMemory = 10 * time.Minute
+	// kept begins the last step of a release that has gone bad, and was not taken back.
+	kept = "it stays live, although "
 	// withoutWatch is the advice for a release that is judged wrongly.
 	withoutWatch = "add -no-watch to the command, or " + apps.NoWatchTag + " to a commit's first line"
 )
@@ -63,6 +65,9 @@ func (p *pass) watch() {
 	}
 	if left := time.Unix(0, p.WatchedUntil).Sub(p.now); left <= 0 || left > 2*WatchTime { // the latter, if the clock was set back
 		p.WatchedUntil = 0
+		if p.Status == apps.Live && (left < -checkGrace || slices.ContainsFunc(p.Work.Watched, p.wasInterrupted)) {
+			p.say("the watch was interrupted, as by a restart or an outage, so it may have missed a fault")
+		}
 	}
 }
 
@@ -84,7 +89,7 @@ func (p *pass) judgeLive() bool {
 				continue
 			}
 			if excuse, known := p.excuse(f, r); excuse != "" {
-				p.endWatch("%s. The release stays, and its watch has ended, because %s", f.text, excuse)
+				p.endWatch(kept+"%s; it is no longer watched, because %s", f.text, excuse)
 			} else if known {
 				p.withdraw(f, chain)
 			}
@@ -92,6 +97,23 @@ func (p *pass) judgeLive() bool {
 		}
 	}
 	return false
+}
+
+// KeptDespite returns the trouble in spite of which the watch has left a release live, or "".
+func KeptDespite(r *apps.Record) string {
+	for _, step := range r.Steps {
+		if trouble, found := strings.CutPrefix(step, kept); found {
+			return trouble
+		}
+	}
+	return ""
+}
+
+// wasInterrupted reports whether a watched job has no instance that has run all the time.
+func (p *pass) wasInterrupted(id string) bool {
+	job := p.snap.Job(p.Namespace, id)
+	steady := func(a *model.Allocation) bool { return runsSince(a, p.Work.Began) }
+	return job != nil && desired(job) > 0 && !seq.Any(p.snap.AllocsByJob(p.Namespace, id), steady)
 }
 
 func (p *pass) endWatch(format string, args ...any) {
@@ -214,10 +236,14 @@ func (p *pass) excuse(f *failure, r *apps.Record) (excuse string, known bool) {
 	known = true
 	for _, other := range seq.Select(p.backing(job), func(other *model.Job) bool { return !slices.Contains(r.Work.Watched, other.ID) }) {
 		steady := seq.Find(p.snap.AllocsByJob(other.Namespace, other.ID), func(a *model.Allocation) bool {
-			return runsSince(a, r.Work.Began) && a.FailingCheck() == ""
+			node := p.snap.Node(a.NodeID)
+			return node != nil && node.Status != model.NodeStatusDown && runsSince(a, r.Work.Began) && a.FailingCheck() == ""
 		})
 		if steady == nil {
 			return other.ID + " was down too", true
+		}
+		if steady.NodeID == p.snap.Alloc(f.alloc).NodeID { // it has just reported the failure
+			continue
 		}
 		outcome := p.senses.Reach(steady.ID, fmt.Sprint(p.App, p.Number))
 		if outcome.Done && outcome.Failed {
@@ -249,7 +275,7 @@ func (p *pass) backing(job *model.Job) []*model.Job {
 func (p *pass) withdraw(f *failure, chain []*apps.Record) {
 	back := p.snap.Release(p.Namespace, p.App, chain[len(chain)-1].Work.Previous)
 	if back == nil {
-		p.endWatch("%s. The release stays, because the one before it is no longer kept", f.text)
+		p.endWatch(kept+"%s; the release before it is no longer stored", f.text)
 		return
 	}
 	live := p.Release
@@ -261,7 +287,7 @@ func (p *pass) withdraw(f *failure, chain []*apps.Record) {
 	if p.Serving == 0 { // a step says why it cannot be taken back
 		live.Steps = p.Steps
 		p.Release = live
-		p.endWatch("the release stays, although %s", f.text)
+		p.endWatch(kept+"%s", f.text)
 		return
 	}
 	for _, r := range chain[1:] {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/server/apps/releases"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/apps"
@@ -27,7 +28,7 @@ func (p *pass) release(key string, firing []*alert.Alert) report {
 	rep := report{about: alert.Alert{Subject: "app " + app, Namespace: namespace}}
 	memory := releaseMemory
 	for _, r := range slices.Backward(history) {
-		if r.WasLive() { // a failure that was repaired at once is still reported
+		if r.WasLive() && !staysDespiteTrouble(r) { // a failure that was repaired at once is still reported
 			memory, rep.gone = 3*tick, fmt.Sprintf("v%d is live", r.Number)
 		}
 		if !p.isAlarming(r) {
@@ -46,10 +47,14 @@ func (p *pass) release(key string, firing []*alert.Alert) report {
 	return rep
 }
 
+func staysDespiteTrouble(r *apps.Record) bool {
+	return r.Status == apps.Live && releases.KeptDespite(r) != ""
+}
+
 // isAlarming reports whether a release has failed, and has written a job whose alerts are on. Those of previews are off, and
 // the record of a job that was written by itself changes no part: its deployment has its own alert.
 func (p *pass) isAlarming(r *apps.Record) bool {
-	if r.Status != apps.Failed && (r.Status != apps.TakingBack || r.Work.Cancel != "") {
+	if !staysDespiteTrouble(r) && r.Status != apps.Failed && (r.Status != apps.TakingBack || r.Work.Cancel != "") {
 		return false
 	}
 	return slices.ContainsFunc(r.Parts, func(part apps.Part) bool {
@@ -62,9 +67,12 @@ func (p *pass) isAlarming(r *apps.Record) bool {
 }
 
 func (p *pass) whyReleaseFailed(r *apps.Record) string {
+	if staysDespiteTrouble(r) {
+		return fmt.Sprintf("v%d stays live, although %s", r.Number, releases.KeptDespite(r))
+	}
 	text := fmt.Sprintf("v%d failed", r.Number)
 	if r.Serving > 0 {
-		text += fmt.Sprintf(", and the app is back at v%d", r.Serving)
+		text += fmt.Sprintf(", and the app went back to v%d", r.Serving)
 	}
 	if len(r.Dropped) > 0 {
 		text += ", without " + alert.Line(strings.Join(r.Dropped, ", "), alert.MaxText/4)

@@ -13,9 +13,10 @@ func TestAlertsOfReleases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.put(&feature.Active{Level: feature.AppRecords})
+		var steps []string
 		end := func(number int, status apps.Status) {
 			w.put(&apps.Record{Bytes: 1, Release: apps.Release{
-				Namespace: "default", App: "shop", Number: number, Status: status, EndTime: time.Now().UnixNano(),
+				Namespace: "default", App: "shop", Number: number, Status: status, Steps: steps, EndTime: time.Now().UnixNano(),
 				Parts: []apps.Part{{Job: "web", Changed: true}}, Failure: "web ended", Serving: 1, Dropped: []string{"secret KEY"},
 			}})
 		}
@@ -30,6 +31,10 @@ func TestAlertsOfReleases(t *testing.T) {
 		end(6, apps.Failed)
 		end(7, apps.Live)
 		w.after(30 * time.Second)
-		w.episodes(3, "back at v1, without secret KEY: web ended")
+		w.episodes(3, "back to v1, without secret KEY: web ended")
+
+		steps = []string{"it stays live, although web ended"}
+		end(7, apps.Live)
+		w.after(30*time.Second, "warning release_failed app shop")
 	})
 }
