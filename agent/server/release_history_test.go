@@ -73,6 +73,22 @@ func TestRevertBringsBackValuesAndKeepsDomains(t *testing.T) {
 	s.wantText(apps.Units(s.job("web"))[0].Hosts(), "shop.test")
 }
 
+func TestNewPasswordOfADatabaseIsNoRelease(t *testing.T) {
+	s := newShop(t, 1)
+	site := web("a")
+	unit := apps.Units(site)[0]
+	unit.SetSecret("DATABASE_URL", "db")
+	unit.WriteTemplate()
+	url := func(value string) []msg.VariableRequest {
+		return []msg.VariableRequest{{Path: unit.SecretsPath(true), Items: map[string]string{"DATABASE_URL": value}}}
+	}
+	first := deploy("one", site)
+	first.Variables = url("old")
+	s.want("the variables of the release", len(s.await(s.begin(first), apps.Live).Variables), 1)
+	s.begin(&msg.ObjectsWriteRequest{Variables: url("new")})
+	s.want("the history", s.history(), "[v1 live]")
+}
+
 func TestSettingNamesTheRegionsThatItsReleaseMisses(t *testing.T) {
 	s := newShop(t, 1)
 	site := web("a")

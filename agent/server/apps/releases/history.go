@@ -122,6 +122,9 @@ func (h *History) next() int {
 func (h *History) matches(snap *state.Snapshot, r *apps.Record) bool {
 	otherCode := func(job *model.Job) bool { return !apps.RunsOnce(job) && Replaces(r.Job(job.ID), job) }
 	otherValue := func(v *model.SealedVariable) bool {
+		if apps.HoldsDatabaseURLs(v.Path) { // a new password is no release, and no rollback takes it back
+			return false
+		}
 		now := snap.Variable(v.Namespace, v.Path)
 		return now == nil || now.ModifyTime != v.ModifyTime && !model.SameSecret(v.Data, now.Data) // an undo encrypts it anew, and keeps its time
 	}
