@@ -32,7 +32,9 @@
   const filters: ListFilter<TrashEntry>[] = [{ param: 'kind', label: 'Kind', all: 'All kinds', of: kindOf }, byNamespace];
   const isOwn = (entry: TrashEntry) => /^steppe\/(sets|projects)\//.test(entry.Name);
   const all = $derived((entries.data ?? []).filter((entry) => !isOwn(entry) || router.param('own')));
-  const rows = $derived(narrowed(all, filters, (entry) => [entry.Name, kindOf(entry)]));
+  // An app brings back its parts, which have rows too, so it must not get lost among them.
+  const appsFirst = (a: TrashEntry, b: TrashEntry) => Number(b.Kind === 'app') - Number(a.Kind === 'app');
+  const rows = $derived(narrowed(all, filters, (entry) => [entry.Name, kindOf(entry)]).sort(appsFirst));
   let notes = $state<string[]>([]);
 
   function may(entry: TrashEntry, onVariable: string, onJob: string, onVolume: string): boolean {
