@@ -385,6 +385,7 @@ func (s *Server) admissionIn(w *whatif.World) *admit.Handlers {
 	}
 	return admit.New(admit.Config{
 		Store: w.Store, Proposer: w, Region: s.cfg.Region, KnowsRegion: s.knowsRegion, Queries: s.cfg.Prometheus.URL != "", Now: w.Now, NewID: newID,
+		Forecast: true,
 	})
 }
 

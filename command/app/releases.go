@@ -37,13 +37,13 @@ func (l *releaseList) Run(ctx context.Context, o *base.IO, args []string) error 
 		return err
 	}
 	list = seq.Select(list, func(r *apps.Release) bool { return number == 0 || r.Number == number })
-	if len(list) == 0 {
+	if len(list) == 0 && number != 0 {
 		return model.Errorf(model.CodeNotFound, "%q has no release v%d (any more): see steppe releases %[1]s", args[0], number)
 	}
 	if done, err := o.Data(l.data, list); done {
 		return err
 	}
-	o.TableOr("", []string{"Release", "Status", "Reason", "Author", "Created"}, base.Rows(list, func(r *apps.Release) []string {
+	o.TableOr("No release yet.", []string{"Release", "Status", "Reason", "Author", "Created"}, base.Rows(list, func(r *apps.Release) []string {
 		return []string{fmt.Sprint("v", r.Number), string(r.Status), base.Dash(r.Reason), base.Dash(r.Author), base.Ago(r.CreateTime)}
 	}))
 	for _, r := range seq.Select(list, func(r *apps.Release) bool { return r.Status == apps.Live && r.WatchedUntil != 0 }) {

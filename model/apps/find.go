@@ -70,6 +70,10 @@ func (u Unit) Image() string {
 	return image
 }
 
+func (u Unit) isBuilt() bool {
+	return strings.HasPrefix(u.Image(), "localhost/") && strings.Contains(u.Image(), "@")
+}
+
 // Target is what a user's name for an app stands for.
 type Target struct {
 	App string
@@ -160,8 +164,8 @@ func (t *Target) Select(service string) error {
 	return nil
 }
 
-// Main returns the service that was named. Otherwise it is the only one, the only one with a route, the web process, or the
-// only one that keeps running.
+// Main returns the service that was named. Otherwise it is the only one, the only one with a route, the web process, the
+// only one that keeps running, or the only one that was built.
 func (t *Target) Main() (Unit, error) {
 	units := t.Named
 	if len(units) == 0 {
@@ -175,6 +179,8 @@ func (t *Target) Main() (Unit, error) {
 			units = routed
 		} else if len(lasting) == 1 {
 			units = lasting
+		} else if built := seq.Select(lasting, Unit.isBuilt); len(built) == 1 && len(routed) == 0 {
+			units = built
 		}
 	}
 	if len(units) != 1 {

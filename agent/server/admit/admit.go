@@ -32,6 +32,8 @@ type Config struct {
 	ServiceRange string
 	// Queries is true if this server is configured with a Prometheus address, which the metric queries of scaling blocks need.
 	Queries bool
+	// Forecast is set if the writes are only tried, so that a job may yet come with a release.
+	Forecast bool
 	// Now returns the time for timestamps in commands.
 	Now func() time.Time
 	// Seen, if set, is called for every node that registers, to extend its lease. It must not block.

@@ -27,7 +27,7 @@ var errRegistration = model.Errorf(model.CodeDenied, "job registration, dispatch
 // jobRegister answers the RPC. A request that keeps something of the job's present version, such as its settings, begins again if
 // another version is written in the meantime. It would otherwise take that change back.
 func (h *Handlers) jobRegister(ctx context.Context, sent *msg.JobRegisterRequest) (*msg.JobRegisterResponse, error) {
-	if err := checkWaiting(h.cfg.Store.Snapshot(), sent.Job); err != nil {
+	if err := checkWaiting(h.cfg.Store.Snapshot(), sent.Job); err != nil && !h.cfg.Forecast {
 		return nil, err
 	}
 	keeps := sent.KeepScaled || sent.KeepSettings != nil || sent.PreserveCounts || sent.PreserveResources

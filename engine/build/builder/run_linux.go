@@ -36,8 +36,8 @@ func (b *build) runKey(ctx context.Context, r *dockerfile.Run) (string, error) {
 	keyed.Proxy = nil
 	keyed.Mounts = slices.Clone(r.Mounts)
 	for i, m := range r.Mounts {
-		if _, given := b.input.Secrets[m.ID]; m.Type == dockerfile.MountSecret && m.Required && !given {
-			return "", fmt.Errorf("the secret %s is required: give it with -secret id=%[1]s,src=FILE", m.ID)
+		if _, given := b.secret(m.ID); m.Type == dockerfile.MountSecret && m.Required && !given {
+			return "", fmt.Errorf("the secret %s is required: give it with -secret id=%[1]s,src=FILE, or steppe env set -build", m.ID)
 		}
 		if m.Type != dockerfile.MountBind {
 			continue
@@ -118,7 +118,7 @@ func (s *step) addMount(ctx context.Context, m dockerfile.Mount) (err error) {
 	case dockerfile.MountScript:
 		mount.Source, err = s.memoryFile(m, []byte(m.Data))
 	case dockerfile.MountSecret:
-		secret, given := s.input.Secrets[m.ID]
+		secret, given := s.secret(m.ID)
 		if m.Env != "" && bytes.IndexByte(secret, 0) >= 0 {
 			return fmt.Errorf("the secret %s has a zero byte, which a variable cannot hold: mount it as a file", m.ID)
 		}

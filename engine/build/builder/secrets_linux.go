@@ -32,6 +32,15 @@ func (b *build) variables() map[string]dockerfile.Variable {
 	return all
 }
 
+// secret returns what a mount of the type secret gets: that of -secret, or else the app's variable of the name.
+func (b *build) secret(id string) ([]byte, bool) {
+	if data, given := b.input.Secrets[id]; given {
+		return data, true
+	}
+	v, given := b.variables()[id]
+	return []byte(v.Value), given
+}
+
 // isTelltale reports whether a file with the variable's value must have got it from the build.
 func isTelltale(v builds.Variable) bool {
 	token := len(v.Value) >= leastToken && !strings.ContainsAny(v.Value, ". ") // not a host, a URL or a title

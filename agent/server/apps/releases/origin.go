@@ -31,11 +31,11 @@ func (c *Change) identify(r *apps.Release, h *History) {
 	case h.Present != nil && sameCode:
 		r.Commit = h.Present.Commit
 	}
-	r.URL = mainURL(c.After, c.jobs)
+	r.URL = MainURL(c.After, c.jobs)
 }
 
-// mainURL returns an app's address, or "". The domain that was added first goes before those of the files, and those before generated ones.
-func mainURL(snap *state.Snapshot, jobs []*model.Job) string {
+// MainURL returns an app's address, or "". The domain that was added first goes before those of the files, and those before generated ones.
+func MainURL(snap *state.Snapshot, jobs []*model.Job) string {
 	var best *routing.Entry
 	bestRank := 0
 	for _, job := range jobs {

@@ -124,15 +124,14 @@ func (d *draft) applyChange(ctx context.Context, c *apps.Change) error {
 // buildAgain follows a committed change of the variables that builds or previews get.
 func (d *draft) buildAgain(ctx context.Context) {
 	names := strings.Join(seq.Abridge(d.built, 5), ", ")
-	switch {
-	case d.role == rolePreviews && d.result.Stored:
+	if d.role == rolePreviews && d.result.Stored || d.closed && d.result.Release != nil {
 		if count, err := d.Repositories.RenewPreviews(ctx, d.namespace, d.app.App); err != nil {
 			d.warn("the previews get this only with their next commits: %v", err)
 		} else if count > 0 {
 			d.note("Its previews are deployed again: see steppe preview list.")
 		}
-	case names == "" || d.result.Release == nil:
-	default:
+	}
+	if names != "" && d.result.Release != nil {
 		if err := d.Repositories.Rebuild(ctx, d.namespace, d.app.App); err != nil {
 			d.warn("the image of %s keeps its %s until it is built again: %v", d.app.App, names, err)
 		} else {

@@ -53,19 +53,30 @@ func (d *draft) domains(ctx context.Context, u apps.Unit, c *apps.Change) error 
 			}
 		}
 	}
-	if c.DomainRules == nil {
-		return nil
+	if c.DomainRules != nil {
+		if err := d.setRules(u, seq.Map(c.AddDomains, model.CanonicalHost), c.DomainRules); err != nil {
+			return err
+		}
 	}
-	return d.setRules(u, seq.Map(c.AddDomains, model.CanonicalHost), c.DomainRules)
+	d.closed = (c.DomainRules != nil || len(c.RemoveDomains) > 0) && !isOpen(u) && hasLogin(u)
+	return nil
+}
+
+func hasLogin(u apps.Unit) bool {
+	return slices.ContainsFunc(u.Settings(), func(s *model.Setting) bool { return s.Kind == apps.KindLogin })
+}
+
+// isOpen reports whether a service has a public host name that asks for no login.
+func isOpen(u apps.Unit) bool {
+	return slices.ContainsFunc(u.OpenHosts(), func(host string) bool { return !strings.HasSuffix(host, ".localhost") })
 }
 
 // settleLogin decides on the password that a new host has taken from another. It stays if the host replaces one, or if the app is
 // open nowhere.
 func (d *draft) settleLogin(u apps.Unit, host string, c *apps.Change) {
-	public := func(host string) bool { return !strings.HasSuffix(host, ".localhost") }
 	switch s := u.Setting(apps.KindLogin, host); {
 	case s == nil || c.DomainRules != nil && c.DomainRules.Login != nil:
-	case len(c.RemoveDomains) == 0 && c.DomainPort == 0 && slices.ContainsFunc(u.OpenHosts(), public):
+	case len(c.RemoveDomains) == 0 && c.DomainPort == 0 && isOpen(u):
 		u.Unset(s)
 	default:
 		d.warn("%s asks for the same password as the app's other domains. To open it: steppe domain add %s %[1]s -user=", host, d.app.App)
@@ -122,7 +133,7 @@ func (d *draft) warnOfOpenHosts(u apps.Unit) {
 	if i := slices.Index(open, apps.AutoHost); i >= 0 {
 		open[i] = generatedHost(d.snap, u)
 	}
-	if len(open) > 0 && slices.ContainsFunc(u.Settings(), func(s *model.Setting) bool { return s.Kind == apps.KindLogin }) {
+	if len(open) > 0 && hasLogin(u) {
 		d.warn("%s is also served WITHOUT a password, at %s: set one there too, or use steppe domain delete", u.Name(), strings.Join(open, ", "))
 	}
 }

@@ -106,6 +106,9 @@ func (d *draft) takeWaiting(ctx context.Context, from apps.Unit) error {
 	}
 	if len(from.OpenHosts()) == 0 { // its author could not protect the names that come with the release
 		for _, s := range seq.Select(others, func(s *model.Setting) bool { return s.Kind == apps.KindLogin }) {
+			if len(units[0].OpenHosts()) > 0 {
+				d.note("The app's other host names ask for the password of %s too: see steppe domain list %s.", s.Name, d.app.App)
+			}
 			units[0].KeepLogin(from, s.Name)
 		}
 	}
@@ -174,9 +177,32 @@ func (d *draft) inheritances() (list []inheritance) {
 			}
 		}
 	}
+	list = append(list, d.inheritedLogins(parent)...)
 	if job := recordOf(d.snap, parent, d.app.App).Previews; job != nil {
 		for _, s := range job.Settings {
 			list = append(list, inheritance{s, apps.Units(job)[0]})
+		}
+	}
+	return list
+}
+
+// inheritedLogins gives a preview's hosts the password of an app that is open nowhere.
+func (d *draft) inheritedLogins(parent string) (list []inheritance) {
+	app, err := apps.Of(d.snap.JobsIn(parent), d.app.App).Lead()
+	if err != nil || isOpen(app) {
+		return nil
+	}
+	login := seq.Find(slices.Values(app.Settings()), func(s *model.Setting) bool { return s.Kind == apps.KindLogin })
+	if login == nil {
+		return nil
+	}
+	closed, err := (&apps.Target{Jobs: seq.Map(d.app.Jobs, (*model.Job).Copy)}).Lead()
+	if err != nil { // followParent refuses the preview for the same reason
+		return []inheritance{{login, app}}
+	}
+	for _, host := range closed.Hosts() {
+		if closed.SetRule(apps.KindLogin, host, app.Rule(apps.KindLogin, login.Name)) == nil { // otherwise its file has a password
+			list = append(list, inheritance{closed.Setting(apps.KindLogin, host), closed})
 		}
 	}
 	return list

@@ -94,6 +94,10 @@ func postgresPassword(role, variable string) string {
 }
 
 func tunePostgres(job *model.Job, t *model.Task) {
+	if t.Env == nil {
+		t.Env = map[string]string{}
+	}
+	t.Env["PG_GRANDPARENT_PID"] = "1" // the lock file of a server that ran without an init names that process, which is no rival
 	config, script := postgresConfig, postgresLogin+postgresPassword("postgres", "POSTGRES_PASSWORD")
 	if hasOwner(job) {
 		config += postgresTLS

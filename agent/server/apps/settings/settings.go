@@ -96,6 +96,8 @@ type draft struct {
 	// deploys is set if the draft completes a deploy. Otherwise built names the changed variables that builds get.
 	deploys bool
 	built   []string
+	// closed is set if the change leaves the app with a password on all hosts, which its previews then need too.
+	closed bool
 }
 
 func (h *Handlers) newDraft(ctx context.Context, o msg.WriteOptions) (*draft, error) {

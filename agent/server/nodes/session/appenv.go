@@ -1,13 +1,15 @@
 package session
 
 import (
-	"cmp"
 	"net/url"
 	"strconv"
 
+	"github.com/steppe-project/steppe/agent/server/apps/releases"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/trash"
 )
 
 // appEnv returns what a new instance of a job is told of its app. In the job, it would replace all instances at every release.
@@ -27,11 +29,9 @@ func appEnv(snap *state.Snapshot, job *model.Job) map[string]string {
 	if r.Commit != "" {
 		env[apps.EnvCommit] = r.Commit
 	}
-	address := ""
-	for _, earlier := range snap.Releases(r.Namespace, r.App) { // a release that was only recorded afterwards has none
-		if earlier == r || earlier.Number < r.Number && earlier.WasLive() {
-			address = cmp.Or(earlier.URL, address)
-		}
+	address := r.URL
+	if address == "" { // an older server has made the release, or it was only recorded afterwards
+		address = releases.MainURL(snap, seq.Map(r.Jobs, func(v trash.JobVersion) *model.Job { return v.Job }))
 	}
 	if parsed, err := url.Parse(address); err == nil && address != "" {
 		env[apps.EnvURL], env[apps.EnvHost] = address, parsed.Hostname()
