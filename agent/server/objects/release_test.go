@@ -74,15 +74,23 @@ func TestRollbackNeedsTheImageAndTheRights(t *testing.T) {
 }
 
 func TestRollbackPinsARegistrysImage(t *testing.T) {
-	w := newWorld(t, feature.Newest)
+	t.Run("only in the registry", func(t *testing.T) { testRollbackPins(t, false) })
+	t.Run("also held under another name", func(t *testing.T) { testRollbackPins(t, true) })
+}
+
+func testRollbackPins(t *testing.T, held bool) {
+	w, reported := newWorld(t, feature.Newest), "sha256:"+strings.Repeat("a", 64)
+	if held {
+		w.Must(&fsm.PutImage{Digest: reported, Names: []string{"localhost/other:1"}, Blobs: []images.Blob{{Digest: reported}}, NodeID: "n"})
+	}
 	must(t)(nil, w.release(w.ctx, "web:1", "one"))
 	r := *w.Store.Snapshot().Release("default", "web", 1)
-	r.Parts = []apps.Part{{Job: "web", Images: map[string]string{"web:1": "sha256:reported"}}}
+	r.Parts = []apps.Part{{Job: "web", Images: map[string]string{"web:1": reported}}}
 	w.Must(&fsm.PutRelease{Release: r.Release, IfIndex: r.ModifyIndex})
 	must(t)(nil, w.release(w.ctx, "web:2", "one"))
 	must(t)(w.rollback(w.ctx, &msg.RollbackRequest{Name: "web"}))
 	job := w.Store.Snapshot().Job("default", "web")
-	if got := imagestore.Digest(w.Store.Snapshot(), &model.Allocation{Job: job, TaskGroup: "g"}, job.TaskGroups[0].Tasks[0], "n"); got != "sha256:reported" {
+	if got := imagestore.Digest(w.Store.Snapshot(), &model.Allocation{Job: job, TaskGroup: "g"}, job.TaskGroups[0].Tasks[0], "n"); got != reported {
 		t.Errorf("a new instance gets the digest %q, want the one that v1 ran", got)
 	}
 }

@@ -60,7 +60,7 @@ func Digest(snap *state.Snapshot, a *model.Allocation, t *model.Task, nodeID str
 		}
 	}
 	digest := snap.ReleasedDigest(a.Job, images.Written(a.Job, a.Job.Group(a.TaskGroup), t))
-	if digest != "" && snap.Image(digest) == nil { // a release pins a loaded image by its name, which respects the node's architecture
+	if digest != "" && !isLoadedAs(snap.Image(digest), images.Ref(a.Job, a.Job.Group(a.TaskGroup), t)) {
 		return digest
 	}
 	if n := snap.Node(nodeID); understands(n) {
@@ -69,6 +69,12 @@ func Digest(snap *state.Snapshot, a *model.Allocation, t *model.Task, nodeID str
 		}
 	}
 	return revertedDigest(snap, a, t)
+}
+
+// isLoadedAs reports whether an image, which may be nil, is the cluster's under a name. A release pins such an image by that name, which
+// respects the node's architecture. One that was pushed and is pulled by another name needs its digest.
+func isLoadedAs(img *images.Image, ref string) bool {
+	return img != nil && (ref == "" || images.IsDigest(ref) || slices.ContainsFunc(img.Names, func(n images.Name) bool { return n.Ref == ref }))
 }
 
 // revertedDigest returns the image of a registry that the newest earlier instance with the same tasks ran, if a's version is a revert.
