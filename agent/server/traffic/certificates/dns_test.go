@@ -54,7 +54,7 @@ func newZoneCluster(t *testing.T) *acmeCluster {
 
 func TestDNSChallengeIsForOwnNames(t *testing.T) {
 	c := newZoneCluster(t)
-	c.httpShut.Store(true)
+	c.shutHTTP()
 	c.alpnShut.Store(true)
 	c.route("other", model.Route{}, "login.example.com", "*.example.com")
 	c.settle()

@@ -96,6 +96,20 @@ func (c *acmeCluster) intercept(w http.ResponseWriter, r *http.Request, pebble h
 	hook(w, r, pebble)
 }
 
+// shutHTTP has the next HTTP challenge fail. Even when it is told not to, Pebble reuses one in a hundred authorizations, and asks for none.
+func (c *acmeCluster) shutHTTP() {
+	c.httpShut.Store(true)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, path := range c.paths {
+		if authz := c.authority.Store.GetAuthorizationByID(strings.TrimPrefix(path, acmetest.Authz)); authz != nil {
+			authz.Lock()
+			authz.ExpiresDate = time.Time{}
+			authz.Unlock()
+		}
+	}
+}
+
 // onNext handles the next request for a path in place of Pebble.
 func (c *acmeCluster) onNext(prefix string, hook interceptor) {
 	c.mu.Lock()
@@ -176,7 +190,7 @@ func TestRenewal(t *testing.T) {
 	if row := c.expect(shop, 1); row.RenewAt != first.RenewAt || row.CheckAt <= first.CheckAt || row.KeyIndex != first.KeyIndex {
 		t.Errorf("after asking when to renew: %+v", row)
 	}
-	c.httpShut.Store(true)
+	c.shutHTTP()
 	c.settleAt(first.RenewAt)
 	if row := c.row(shop); row.KeyIndex != first.KeyIndex || row.Problem == "" {
 		t.Errorf("after a failed renewal: %+v", row)
@@ -231,7 +245,7 @@ func TestRenewalWithoutAdvice(t *testing.T) {
 
 func TestFailedChallenge(t *testing.T) {
 	c := newACMECluster(t)
-	c.httpShut.Store(true)
+	c.shutHTTP()
 	c.alpnShut.Store(true)
 	c.publish(shop)
 	at := c.now().UnixNano()

@@ -149,7 +149,7 @@ func TestOwnCertificateStaysUntilTheOrderIsDone(t *testing.T) {
 	c.putVariable("tls", o.items())
 	c.route(model.DefaultNamespace, model.Route{Certificate: "tls"}, shop)
 	c.settle()
-	c.httpShut.Store(true)
+	c.shutHTTP()
 	c.publish(shop)
 	c.settle()
 	c.verify(shop, o.roots())
