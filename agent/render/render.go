@@ -74,6 +74,24 @@ func (t *Template) Render(in Input) (Result, error) {
 	return r.result, placed(err)
 }
 
+// oncePerPath has all reads of a variable share one copy, so that a template with a line for each item stays within its budget.
+func oncePerPath(read func(...any) (any, error)) func(...any) (any, error) {
+	known := map[string]any{}
+	return func(args ...any) (value any, err error) {
+		if len(args) != 1 {
+			return read(args...)
+		}
+		path, isText := args[0].(string)
+		if value, found := known[path]; found && isText {
+			return value, nil
+		}
+		if value, err = read(args...); err == nil && isText {
+			known[path] = value
+		}
+		return value, err
+	}
+}
+
 // bind gives a template the functions that it uses.
 func (r *run) bind(t *Template, known functions) *template.Template {
 	bound := functions{"_step": r.step, "_enter": r.enter, "_leave": r.leave, "_field": r.field}
@@ -81,6 +99,9 @@ func (r *run) bind(t *Template, known functions) *template.Template {
 		if f := known[name]; f != nil {
 			bound[name] = r.metered(f)
 		}
+	}
+	if read, ok := bound["nomadVar"].(func(...any) (any, error)); ok {
+		bound["nomadVar"] = oncePerPath(read)
 	}
 	set := template.New(rootName).Funcs(bound).Option("missingkey=zero")
 	if r.in.Strict {

@@ -2,6 +2,7 @@ package render
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"strings"
 	"testing"
@@ -51,6 +52,22 @@ func outcome(text string, strict bool) string {
 		return err.Error()
 	}
 	return r.Text + strings.Join(append(r.Missing, r.Empty...), ", ")
+}
+
+func TestLineForEachOfManyItems(t *testing.T) {
+	values, text := map[string]string{}, ""
+	for i := range 500 {
+		name := fmt.Sprint("NAME_", i)
+		values[name] = strings.Repeat("x", 100)
+		text += fmt.Sprintf("{{ with nomadVar %q }}{{ index . %q | toJSON }}{{ end }}\n", "app", name)
+	}
+	parsed, err := Parse(text, "", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r, err := parsed.Render(Input{Source: cluster{"app": values}}); err != nil || len(r.Text) != 500*103 {
+		t.Errorf("got %v, want all 500 values", err)
+	}
 }
 
 func TestLanguage(t *testing.T) {
