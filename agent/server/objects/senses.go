@@ -7,6 +7,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/allocport"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/probe"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/usage"
 )
@@ -23,7 +24,14 @@ func newSenses(cfg Config) senses {
 			return allocport.Dial(ctx, cfg.Caller, start)
 		},
 		Ping: func(ctx context.Context, allocID string) error {
-			_, err := msg.ClientAllocChecks.Call(ctx, cfg.Caller, &msg.AllocFileRequest{AllocID: allocID})
+			// The leader has no token, so this must be a call that is open to servers. Only the node itself can refuse the port.
+			conn, err := allocport.Dial(ctx, cfg.Caller, &msg.ForwardStart{AllocID: allocID, Port: "no port"})
+			if err == nil {
+				return conn.Close()
+			}
+			if code := model.CodeOf(err); code == model.CodeInvalid || code == model.CodeNotFound {
+				return nil
+			}
 			return err
 		},
 	})}

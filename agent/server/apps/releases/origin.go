@@ -32,6 +32,11 @@ func (c *Change) identify(r *apps.Release, h *History) {
 		r.Commit = h.Present.Commit
 	}
 	r.URL = MainURL(c.After, c.jobs)
+	// A health check sends the URL's host, which the app may refuse. So it changes only with a release that tries it on new instances.
+	untried := func(u apps.Unit) bool { return u.Health() != "" && !Replaces(c.was(u.Job), u.Job) }
+	if h.Present != nil && h.Present.URL != "" && slices.ContainsFunc(apps.Units(c.jobs...), untried) {
+		r.URL = h.Present.URL
+	}
 }
 
 // MainURL returns an app's address, or "". The domain that was added first goes before those of the files, and those before generated ones.

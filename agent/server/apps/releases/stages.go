@@ -72,7 +72,12 @@ func (c *Change) order() *order {
 
 // isStarting reports whether a gate is a service that has yet to become healthy, such as a new database.
 func (o *order) isStarting(job *model.Job) bool {
-	return !apps.RunsOnce(job) && (!works(o.After, job) || deploymentOf(o.After, job).Active())
+	d := deploymentOf(o.After, job)
+	// A version that has just been written, for example to admit the app, has no deployment yet.
+	unjudged := func(a *model.Allocation) bool {
+		return d == nil && !a.Terminal() && a.DeploymentID != "" && !a.Healthy()
+	}
+	return !apps.RunsOnce(job) && (!works(o.After, job) || d.Active() || seq.Any(o.After.AllocsByJob(job.Namespace, job.ID), unjudged))
 }
 
 // schedule divides the steps of a write into stages, and returns those that are committed at once.
