@@ -121,12 +121,14 @@ func headOf(ctx context.Context, dir string) string {
 
 // spread deploys in one region after the other.
 func (d *deployer) spread(ctx context.Context, o *base.IO) error {
-	results := map[string]outcome{}
+	results, home := map[string]outcome{}, o.Client
 	rollout := &region.Rollout{Only: d.regions, Namespace: cmp.Or(o.Client.Config().Namespace, model.DefaultNamespace), Detach: d.detach}
 	err := rollout.Run(ctx, o, func(ctx context.Context, o *base.IO, spread *apply.Spread) error {
 		out, err := d.release(ctx, o, spread)
 		if !spread.Rehearsing() {
 			results[o.Client.Config().Region] = out
+		} else if err == nil {
+			err = checkLogin(ctx, home, o.Client.Config().Region, out.Set)
 		}
 		return err
 	})

@@ -5,10 +5,28 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 )
+
+const loginSetting = "a password for visitors"
+
+// checkLogin refuses to bring an app that has a password in the agent's region to a new one, where it would have none.
+func checkLogin(ctx context.Context, home *api.Client, region, name string) error {
+	app, _, err := home.Apps().Get(ctx, name, nil)
+	if err != nil || !app.Waiting && app.Services[0].Process == "" || !slices.Contains(settingsOf(app), loginSetting) {
+		return nil // it need not run here, and the password of a file goes along
+	}
+	there, _, err := home.WithRegion(region).Apps().Get(ctx, name, nil)
+	if model.CodeOf(err) == model.CodeNotFound || err == nil && there.Waiting && !slices.Contains(settingsOf(there), loginSetting) {
+		return model.Errorf(model.CodeConflict, "%s would be served in %s without its password: first run steppe app create -region %[2]s %[1]s, "+
+			"and repeat its settings with -region %[2]s", name, region)
+	}
+	return err
+}
 
 // warnOfMissingSettings names what an app has been given in the agent's region, and lacks in one that it has come to later.
 func warnOfMissingSettings(ctx context.Context, o *base.IO, region, name string) {
@@ -42,7 +60,7 @@ func settingsOf(app *apps.App) (names []string) {
 				names = append(names, d.Host)
 			}
 			if d.User != "" {
-				names = append(names, "a password for visitors")
+				names = append(names, loginSetting)
 			}
 		}
 	}

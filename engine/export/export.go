@@ -56,6 +56,8 @@ type project struct {
 	// origins has the cluster's name for each of the volumes.
 	origins map[string]string
 	leftOut []string
+	// live is the live release, or nil.
+	live *apps.Release
 }
 
 // Write exports an app, and returns what the project lacks of it.
@@ -98,6 +100,7 @@ func (p *project) read(ctx context.Context) (err error) {
 	} else if err != nil && model.CodeOf(err) != model.CodeNotFound {
 		return err
 	}
+	p.live = seq.Find(slices.Values(history), func(r *apps.Release) bool { return r.Status == apps.Live })
 	for _, id := range slices.Compact(seq.Map(p.app.Services, func(s apps.Service) string { return s.Job })) {
 		if id == "" {
 			return model.Errorf(model.CodeConflict, "%s has had no release, so there is nothing to export: see steppe deploy -help", p.app.Name)

@@ -1,6 +1,7 @@
 package export
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 // manifest has what an export needs of an image's manifest, or of an index of them.
@@ -44,6 +46,8 @@ func (s *service) addImage(ctx context.Context) error {
 	}
 	if dir := s.contexts[image]; dir != "" {
 		s.out["build"] = "./" + dir
+	} else if digest := cmp.Or(s.live, &apps.Release{}).Digests(s.Job.ID)[image]; digest != "" && !strings.Contains(image, "@") {
+		s.out["image"] = image + "@" + digest // the tag may have moved on to code that does not fit the data
 	} else {
 		s.out["image"] = image
 	}
