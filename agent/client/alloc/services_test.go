@@ -89,7 +89,7 @@ func TestResolve(t *testing.T) {
 		as.Alloc.AllocatedResources.Shared.Ports = []model.PortMapping{
 			{Label: "http", Value: 21000, To: 8080, HostIP: node}, {Label: "dyn", Value: 21001, HostIP: node}, {Label: "fix", Value: 53, HostIP: node},
 		}
-		r := &Runner{deps: &Deps{Node: func() *model.Node {
+		r := &Runner{assigned: as, deps: &Deps{Node: func() *model.Node {
 			return &model.Node{Attributes: map[string]string{"unique.network.ip-address": node}}
 		}}}
 		of := r.attachRequest(buildOf(as))
