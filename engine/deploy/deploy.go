@@ -113,7 +113,7 @@ func Run(ctx context.Context, client *api.Client, o Options) (*api.ApplyResult, 
 	}
 	result := r.set.Result(err)
 	switch {
-	case err != nil || result.Release != nil:
+	case err != nil || result.Release != nil || r.Spread.Rehearsing():
 	case !slices.ContainsFunc(result.Steps, func(s api.ApplyStep) bool { return s.Verb != string(apply.VerbUnchanged) }):
 		r.say("Nothing to change in %s.", result.Set)
 		list, _, _ := client.Apps().Releases(ctx, result.Set, nil) // files need not make an app

@@ -138,7 +138,7 @@ func (d *draft) take(ctx context.Context, units []apps.Unit, from apps.Unit, s *
 		}
 		return d.domains(ctx, main, c)
 	case apps.IsRule(s.Kind):
-		return main.SetRule(s.Kind, s.Name, from.Rule(s.Kind, s.Name))
+		return main.SetRule(s.Kind, d.written(main, s.Name), from.Rule(s.Kind, s.Name))
 	case s.Kind == apps.KindStart:
 		return d.setStart(main, from.Start())
 	case s.Kind == apps.KindHealth:

@@ -145,6 +145,9 @@ func generatedHost(snap *state.Snapshot, u apps.Unit) string {
 			return e.Host
 		}
 	}
+	if domain := snap.IngressSettings().Domain; domain != "" && u.Process() != "" && slices.Contains(u.Hosts(), apps.AutoHost) {
+		return routing.GeneratedHost(domain, u.Job.Namespace, u.Job.ID) // its first release has yet to be written
+	}
 	return apps.AutoHost
 }
 
