@@ -78,8 +78,9 @@ func TestFailingReceivers(t *testing.T) {
 		w.node(model.NodeStatusReady)
 		time.Sleep(time.Hour)
 		attempts := len(w.sentTo("chat"))
+		most := 8 + int(time.Hour/(lastRetry*3/4)) // the delay doubles at first, and jitter takes up to a quarter off it
 		w.with(func() {
-			if problem := w.store.Snapshot().Receiver("chat").Problem; problem != "refused" || attempts > 20 || w.entries != 4 {
+			if problem := w.store.Snapshot().Receiver("chat").Problem; problem != "refused" || attempts > most || w.entries != 4 {
 				w.t.Errorf("problem %q after %d attempts and %d entries", problem, attempts, w.entries)
 			}
 			clear(w.answer)
