@@ -118,10 +118,9 @@ func (r *Runner) Attachments(ctx context.Context) (attach.Alloc, *attach.Result,
 	}
 }
 
-// restoreAttachments checks and repairs the network and volumes of an allocation after the agent has restarted. If
-// the allocation has ended, they are only marked for detaching.
+// restoreAttachments checks and repairs the network and volumes of an allocation after the agent has restarted,
+// unless the allocation has ended.
 func (r *Runner) restoreAttachments() {
-	r.attachments.mayExist = true
 	if r.core.Dead() {
 		return
 	}

@@ -297,6 +297,7 @@ func (r *Runner) eachPreparer(f func(preparer)) {
 
 func (r *Runner) loop(ctx context.Context) {
 	if r.haveState {
+		r.attachments.mayExist = true // before a restored task's hooks can attach
 		r.restoreServices()
 		r.restore(ctx)
 		r.restoreAttachments()
