@@ -180,12 +180,14 @@ func (e *endpoint) roundTrip(out *http.Request, body *requestBody, timeout time.
 	use := purpose{upgrade: out.Header["Upgrade"] != nil}
 	use.repeatable = isSafe(out.Method) && body == nil && !use.upgrade
 	ctx, cancel := context.WithCancelCause(out.Context()) // it ends with the client's request
-	clock := time.AfterFunc(timeout, func() { cancel(errTimeout) })
-	defer clock.Stop()
+	var clock *time.Timer
 	sent := &sends{transport: e.transport(use), repeatable: use.repeatable, http2: e.protocol == model.RouteH2C && !use.upgrade}
 	if use.repeatable && e.protocol == model.RouteHTTP {
-		sent.silence = &silenceWatch{cancel: cancel}
+		sent.silence.start(timeout, cancel)
 		defer sent.silence.stop()
+	} else {
+		clock = time.AfterFunc(timeout, func() { cancel(errTimeout) })
+		defer clock.Stop()
 	}
 	out = out.WithContext(sent.attach(ctx))
 	address := *out.URL // copy the URL, because a Transport that failed may still be reading it

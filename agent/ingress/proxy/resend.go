@@ -20,16 +20,16 @@ type sends struct {
 	transport         *http.Transport
 	repeatable, http2 bool
 	count             int
-	// silence is nil unless the request is to be watched.
-	silence *silenceWatch
+	silence           silenceWatch
+	trace             httptrace.ClientTrace
 }
 
 type sendsKey struct{}
 
 // attach returns the context for the request.
 func (s *sends) attach(ctx context.Context) context.Context {
-	trace := &httptrace.ClientTrace{GotConn: s.gotConn}
-	return context.WithValue(httptrace.WithClientTrace(ctx, trace), sendsKey{}, s)
+	s.trace.GotConn = s.gotConn
+	return context.WithValue(httptrace.WithClientTrace(ctx, &s.trace), sendsKey{}, s)
 }
 
 func (s *sends) gotConn(got httptrace.GotConnInfo) {
@@ -37,9 +37,7 @@ func (s *sends) gotConn(got httptrace.GotConnInfo) {
 	if conn, ok := got.Conn.(*tls.Conn); ok && !s.http2 {
 		s.http2 = conn.ConnectionState().NegotiatedProtocol == "h2"
 	}
-	if s.silence != nil {
-		s.silence.start(got)
-	}
+	s.silence.use(got.Conn)
 }
 
 // limitSends is a Transport's Proxy function, which is its only hook that can refuse an attempt. It never chooses a proxy.

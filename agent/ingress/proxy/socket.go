@@ -3,7 +3,6 @@ package proxy
 import (
 	"context"
 	"net"
-	"net/http/httptrace"
 	"sync"
 	"syscall"
 	"time"
@@ -69,45 +68,57 @@ func watchSilence(conn *net.TCPConn) {
 	})
 }
 
-// silenceWatch cancels a request with errSilent once its instance's machine has been silent for retrySilence.
+// silenceWatch cancels a request with errSilent once its instance's machine has been silent for retrySilence. Its timer also
+// enforces the request's timeout, which saves the usual request a second one.
 type silenceWatch struct {
 	cancel context.CancelCauseFunc
 
 	mu    sync.Mutex
-	conn  net.Conn // nil before start and after stop
-	timer *time.Timer
+	conn  net.Conn      // nil until the request has one
+	timer *time.Timer   // nil before start and after stop
+	left  time.Duration // of the timeout, when the timer was set
 }
 
-// start is called again if http.Transport repeats the request on another connection.
-func (w *silenceWatch) start(got httptrace.GotConnInfo) {
+func (w *silenceWatch) start(timeout time.Duration, cancel context.CancelCauseFunc) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.conn = got.Conn
-	if w.timer == nil {
-		w.timer = time.AfterFunc(time.Second, w.check)
-	}
+	w.cancel, w.left = cancel, timeout
+	w.timer = time.AfterFunc(min(timeout, time.Second), w.check)
+}
+
+// use is called again if http.Transport repeats the request on another connection.
+func (w *silenceWatch) use(conn net.Conn) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.conn = conn
 }
 
 func (w *silenceWatch) check() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.conn == nil {
+	if w.timer == nil {
 		return
 	}
-	if silence, _ := silenceOf(w.conn); silence >= retrySilence { // the transport reports a closed connection
+	var silence time.Duration
+	if w.conn != nil {
+		silence, _ = silenceOf(w.conn) // the transport reports a closed connection
+	}
+	w.left -= time.Second
+	switch {
+	case w.left <= 0:
+		w.cancel(errTimeout)
+	case silence >= retrySilence:
 		w.cancel(errSilent)
-		return
+	default:
+		w.timer.Reset(min(w.left, time.Second))
 	}
-	w.timer.Reset(time.Second)
 }
 
 func (w *silenceWatch) stop() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.conn = nil
-	if w.timer != nil {
-		w.timer.Stop()
-	}
+	w.timer.Stop()
+	w.timer = nil
 }
 
 // uploadConn delays the error of a write. An instance may answer and close without reading a body, and http.Transport
