@@ -55,6 +55,8 @@ type project struct {
 	contexts map[string]string
 	// origins has the cluster's name for each of the volumes.
 	origins map[string]string
+	// env has the variables of each job's main task.
+	env     map[string]map[string]string
 	leftOut []string
 	// live is the live release, or nil.
 	live *apps.Release
@@ -63,7 +65,7 @@ type project struct {
 // Write exports an app, and returns what the project lacks of it.
 func Write(ctx context.Context, client *api.Client, o Options) (leftOut []string, err error) {
 	p := &project{Options: o, client: client, services: map[string]fields{}, volumes: map[string]fields{}}
-	p.contexts, p.origins = map[string]string{}, map[string]string{}
+	p.contexts, p.origins, p.env = map[string]string{}, map[string]string{}, map[string]map[string]string{}
 	dir := filepath.Clean(o.Dir)
 	if _, err := os.Lstat(dir); err == nil {
 		return nil, model.Errorf(model.CodeInvalid, "%s exists: name a new directory", dir)
@@ -156,7 +158,11 @@ func (p *project) write(ctx context.Context) error {
 	if err := p.writeText(".gitignore", "# This directory holds secrets.\n*\n"); err != nil {
 		return err
 	}
-	return p.writeText("README.md", p.readme())
+	recipe, err := p.sourceRecipe()
+	if err != nil {
+		return err
+	}
+	return p.writeText("README.md", p.readme()+recipe)
 }
 
 func (p *project) leave(format string, args ...any) {
@@ -228,12 +234,8 @@ func (p *project) readme() string {
 	}
 	for _, c := range p.app.Crons {
 		service := plainName(c.Service)
-		add := []string{"steppe", "cron", "add", "-name", c.Name, "-time-zone", c.TimeZone}
-		if c.Timeout > 0 {
-			add = append(add, "-timeout", c.Timeout.String())
-		}
-		add = slices.Concat(add, []string{plainName(p.app.Name) + "/" + service, c.Schedule, "--"}, c.Command)
-		text += fmt.Sprintf("\n    docker compose run --rm -T --entrypoint '' %s %s\n    %s\n", service, shellLine(c.Command), shellLine(add))
+		add := cronCommand(c, plainName(p.app.Name)+"/"+service)
+		text += fmt.Sprintf("\n    docker compose run --rm -T --entrypoint '' %s %s\n    steppe %s\n", service, shellLine(c.Command), shellLine(add))
 	}
 	if len(p.leftOut) > 0 {
 		text += "\n## Not in the project\n\n- " + strings.Join(p.leftOut, "\n- ") + "\n"

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net/url"
 	"reflect"
 	"slices"
 	"strconv"
@@ -60,7 +61,27 @@ func (p *project) addService(ctx context.Context, u apps.Unit) (err error) {
 	s.set("depends_on", s.needs)
 	s.set("x-steppe", s.extension)
 	s.set("volumes", s.mounts)
+	if u.Process() != "" {
+		s.addIdentity()
+	}
+	p.env[u.Job.ID] = s.values.env
 	return p.addEnv(s.name, s.out, s.values.env)
+}
+
+// addIdentity adds what the cluster has told source code about itself, such as the host that it must allow.
+func (s *service) addIdentity() {
+	if s.live == nil {
+		return
+	}
+	told := map[string]string{apps.EnvRelease: strconv.Itoa(s.live.Number), apps.EnvCommit: s.live.Commit, apps.EnvURL: s.live.URL}
+	if address, err := url.Parse(s.live.URL); err == nil {
+		told[apps.EnvHost] = address.Hostname()
+	}
+	for name, value := range told {
+		if value != "" && s.values.env[name] == "" {
+			s.values.env[name] = value
+		}
+	}
 }
 
 // set leaves out a text, list or mapping that is empty.

@@ -111,6 +111,12 @@ func quoted(value string) string {
 
 // addEnv writes the env file of a service.
 func (p *project) addEnv(service string, s fields, env map[string]string) error {
+	file := "env/" + service + ".env"
+	s["env_file"] = file
+	return p.writeEnv(file, service, env)
+}
+
+func (p *project) writeEnv(file, service string, env map[string]string) error {
 	var text strings.Builder
 	for _, name := range seq.SortedKeys(env) {
 		if envName().MatchString(name) {
@@ -119,7 +125,5 @@ func (p *project) addEnv(service string, s fields, env map[string]string) error 
 			p.leave("the variable %q of %s, whose name an env file cannot have", name, service)
 		}
 	}
-	file := "env/" + service + ".env"
-	s["env_file"] = file
 	return p.writeText(file, text.String())
 }
