@@ -78,3 +78,26 @@ func TestBadSettingsChangeNothing(t *testing.T) {
 	}
 	s.want("the record", s.store.Snapshot().App(model.DefaultNamespace, "shop"), before)
 }
+
+// process returns a write of source code at a commit.
+func process(code, commit string) *msg.ObjectsWriteRequest {
+	site := web(code)
+	site.Meta[apps.MetaProcess] = apps.WebProcess
+	return fromFiles(deploy("one", site), apps.Deploy{Commit: commit})
+}
+
+func TestReleasesKnowWhatTheirBuildsLack(t *testing.T) {
+	s := newShop(t, 1)
+	s.await(s.begin(process("a", "aa")), apps.Live)
+	s.change(apps.Change{Env: map[string]string{"VITE_URL": "new", "OTHER": "1"}})
+	s.wantText(s.release(2).StaleBuild(), "built before VITE_URL changed")
+	s.want("what the next build lacks", s.await(s.begin(process("a with the URL", "aa")), apps.Live).StaleBuild(), "")
+	s.must(s.rollBack(0))
+	s.want("the release before a variable and its build", s.await(4, apps.Live).Restores, 1)
+
+	s.must(s.rollBack(2))
+	s.await(5, apps.Live)
+	s.change(apps.Change{Env: map[string]string{"OTHER": "2"}})
+	s.wantText(s.release(6).StaleBuild(), "VITE_URL")
+	s.want("another variable changes the build", s.release(6).ChangesBuild, false)
+}

@@ -135,11 +135,22 @@ func TestEndsThatAreNoFaultOfARelease(t *testing.T) {
 	} {
 		happen()
 		r := s.judged(2, releases.WatchTime, &visits{})
-		s.want("the end of the watch after "+name, fmt.Sprint(r.Status, " ", r.WatchedUntil), "live 0")
+		s.want("the release after "+name, r.Status, apps.Live)
+		s.want("the end of the watch after "+name, r.WatchedUntil, s.release(2).WatchedUntil+int64(releases.WatchTime))
 		s.wantText(r.Steps, "the watch was interrupted")
 	}
 	s.exit(s.instance("queue", "b"), 1)
 	s.wantText(s.afterWatch(2, apps.Failed).Failure, "queue ended")
+}
+
+func TestWatchBeginsAgainAfterAnOutage(t *testing.T) {
+	s := newShop(t, 1)
+	for _, code := range []string{"a", "b"} {
+		s.await(s.begin(deploy("one", web(code))), apps.Live)
+	}
+	for after, watched := range map[time.Duration]bool{releases.WatchTime: false, 10 * time.Minute: true, 24 * time.Hour: false} {
+		s.want(fmt.Sprint("the watch after ", after), s.judged(2, after, &visits{}).WatchedUntil != 0, watched)
+	}
 }
 
 func TestCrashesWithAnotherCauseLeaveARelease(t *testing.T) {

@@ -307,9 +307,10 @@ func (s *Server) register() {
 	s.git = gitwatch.New(gitwatch.Config{
 		Store: d.Store, Host: d.Host, Secrets: s.secrets, Region: s.cfg.Region, Now: d.Now,
 		DeleteVolume: admit.New(admission).VolumeDelete, CopyVolume: s.backups.CopyVolume, CopyDatabase: changes.CopyDatabase,
+		ProtectPreview: changes.ProtectPreview,
 	})
 	s.git.Register(srv)
-	changes.Repositories = s.git
+	changes.Redeploy = s.git.Redeploy
 	whatif.New(whatif.Config{
 		Source: s.worlds, Proposer: d.Host, Now: d.Now, Admit: s.admitIn, Region: s.cfg.Region, LeaseTTL: s.cfg.LeaseTTL, Contact: s.contact,
 		Autoscaling: s.scaler.Explain, Images: s.images, CheckSignatures: s.relay.CheckSignatures,

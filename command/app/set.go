@@ -134,8 +134,15 @@ func showServices(ctx context.Context, o *base.IO, name string) error {
 	}
 	o.Table([]string{"Service", "Image", "Count", "CPU", "Memory", "Release Command", "Settings"}, base.Rows(list, func(s apps.Service) []string {
 		o.Result("Services", s)
+		cpu, memory := "-", "-" // until the first release decides
+		if s.CPU > 0 {
+			cpu = strconv.Itoa(s.CPU) + " MHz"
+		}
+		if s.MemoryMB > 0 {
+			memory = base.Bytes(int64(s.MemoryMB) << 20)
+		}
 		return []string{
-			s.Name, base.Dash(overview.ShortImage(s.Image)), strconv.Itoa(s.Count), strconv.Itoa(s.CPU) + " MHz", base.Bytes(int64(s.MemoryMB) << 20),
+			s.Name, base.Dash(overview.ShortImage(s.Image)), strconv.Itoa(s.Count), cpu, memory,
 			base.Dash(s.ReleaseCommand), base.Dash(strings.Join(s.Set, ", ")),
 		}
 	}))

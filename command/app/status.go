@@ -108,6 +108,9 @@ func showStatus(ctx context.Context, o *base.IO, args []string, data base.DataOp
 			o.Say("Warning: %s", base.Clean(d.Name+": "+warning))
 		}
 	}
+	if stale := s.Live.StaleBuild(); stale != "" {
+		o.Say("Warning: %s", base.Clean(stale))
+	}
 	return showRegions(ctx, o, s)
 }
 
@@ -116,6 +119,8 @@ func describeSource(s *overview.Status) string {
 	switch {
 	case r == nil || r.Main.Name == "":
 		return base.Dash(s.Source)
+	case s.Live != nil && s.Live.Commit != "" && s.Live.Commit != r.Main.Commit:
+		return fmt.Sprintf("%s, runs %.7s, while %s is at %.7s", s.Source, s.Live.Commit, r.Main.Name, r.Main.Commit)
 	case r.Watch:
 		return fmt.Sprintf("%s, follows %s, now at %.7s", s.Source, r.Main.Name, r.Main.Commit)
 	}

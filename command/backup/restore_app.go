@@ -28,7 +28,7 @@ type appRestore struct {
 
 func (r *appRestore) Flags(fs *flag.FlagSet) {
 	r.at.Flag(fs)
-	fs.Func("keep", "Leave the database or volume of this `name` as it is. May be repeated.", func(name string) error {
+	fs.Func("keep", "Leave the database or volume of this `name` or path as it is. May be repeated.", func(name string) error {
 		r.request.Keep = append(r.request.Keep, name)
 		return nil
 	})
@@ -78,7 +78,7 @@ func explainAppRestore(o *base.IO, plan *backup.AppRestorePlan) {
 		p.Replaces = false // it is said once for all of them
 		new(restore).explain(o, &p)
 	}
-	o.Say("The present data is set aside, and what uses it is restarted.")
+	o.Say("The present data is set aside, and what uses it is restarted. This command can bring it back only from a backup: steppe backup run makes one.")
 	for _, note := range plan.Notes {
 		o.Say("%s", base.Clean(note))
 	}

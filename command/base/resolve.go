@@ -10,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -93,7 +94,7 @@ func (o *IO) Job(ctx context.Context, id string) (*model.Job, error) {
 	}
 	switch len(stubs) {
 	case 0:
-		return nil, notFound("job", id)
+		return o.jobOfProcess(ctx, id)
 	case 1:
 		job, _, err := o.Client.Jobs().Get(ctx, stubs[0].ID, &api.Query{Namespace: stubs[0].Namespace})
 		return job, err
@@ -107,6 +108,24 @@ func (o *IO) Job(ctx context.Context, id string) (*model.Job, error) {
 		rows = append(rows, []string{s.ID, s.Namespace, s.Type, standings[i].Word})
 	}
 	return nil, Ambiguous("job", id, rows)
+}
+
+// jobOfProcess finds the job for APP/PROCESS, unless that also runs other services.
+func (o *IO) jobOfProcess(ctx context.Context, name string) (*model.Job, error) {
+	if !strings.Contains(name, "/") {
+		return nil, notFound("job", name)
+	}
+	app, _, err := o.Client.Apps().Get(ctx, name, nil)
+	if err != nil {
+		return nil, notFound("job", name)
+	}
+	for _, s := range app.Services {
+		if s.Named && !slices.ContainsFunc(app.Services, func(other apps.Service) bool { return other.Named != (other.Job == s.Job) }) {
+			job, _, err := o.Client.Jobs().Get(ctx, s.Job, nil)
+			return job, err
+		}
+	}
+	return nil, notFound("job", name)
 }
 
 // CheckNames returns an error if the job lacks one of the groups, or those groups lack one of the tasks.

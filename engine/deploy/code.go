@@ -118,7 +118,8 @@ func (r *run) checkName(ctx context.Context, processes map[string]string) error 
 	for _, j := range jobs {
 		own := j.Meta[standing.SetMeta] != "" && apps.NameOf(&model.Job{Meta: j.Meta}) == r.Name
 		if own && j.Meta[apps.MetaProcess] == "" && !r.Force {
-			return conflict("the app %q comes from files, and this is source code: choose another -name, or replace all its jobs with -force", r.Name)
+			return conflict("the app %q comes from files, and this is source code: choose another -name, or replace all its jobs with -force. "+
+				"The code would then have none of the variables, volumes and databases in those files", r.Name)
 		}
 		if !own && j.ID == r.Name {
 			return conflict("a job named %q exists, which is not from source code: choose another -name, or remove it with steppe job delete", r.Name)

@@ -93,13 +93,10 @@ func notFound(err error) bool { return model.CodeOf(err) == model.CodeNotFound }
 
 var notInName = lazy.Regexp(`[^a-z0-9]+`)
 
-// maxName leaves room in a DNS label for the name of a process or a database.
-const maxName = 40
-
 // NameFor returns the name of an app whose directory, file or repository has the given one. It may be empty.
 func NameFor(text string) string {
 	name := notInName().ReplaceAllString(strings.ToLower(text), "-")
-	return strings.Trim(name[:min(len(name), maxName)], "-")
+	return strings.Trim(name[:min(len(name), apps.MaxName)], "-")
 }
 
 // Run deploys into the client's namespace, and returns once the release has begun. The result is never nil, and its Set is

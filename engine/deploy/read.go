@@ -139,7 +139,7 @@ func hasFiles(dir string) (found bool) {
 func (r *run) chooseName(after string) error {
 	r.Name = cmp.Or(r.Name, NameFor(after))
 	if r.Name == "" || r.Name != NameFor(r.Name) {
-		return invalid("%.60q cannot name an app: give a -name of up to %d lower-case letters, digits and single hyphens", cmp.Or(r.Name, after), maxName)
+		return invalid("%.60q cannot name an app: give a -name of up to %d lower-case letters, digits and single hyphens", cmp.Or(r.Name, after), apps.MaxName)
 	}
 	return nil
 }

@@ -1,6 +1,11 @@
 package apps
 
-import "github.com/steppe-project/steppe/model"
+import (
+	"slices"
+
+	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/model"
+)
 
 //go:generate go tool msgp -file definition.go -tests=false -io=false
 
@@ -16,6 +21,32 @@ type Definition struct {
 	// CreateTime is in unix nanoseconds.
 	CreateTime  int64
 	ModifyIndex uint64
+}
+
+// MaxName leaves room in a DNS label for the name of a process or a database.
+const MaxName = 40
+
+var appName = lazy.Regexp(`^[a-z0-9]+(-[a-z0-9]+)*$`)
+
+// CheckName refuses a name that a new app cannot have.
+func CheckName(name string) error {
+	if !appName().MatchString(name) || len(name) > MaxName {
+		return model.Errorf(model.CodeInvalid, "%.60q cannot name an app: use up to %d lower-case letters, digits and single hyphens", name, MaxName)
+	}
+	return nil
+}
+
+// BuildsGet reports whether the app's builds get a variable, which its user may have marked for them.
+func (d *Definition) BuildsGet(name string, marked bool) bool {
+	return marked || IsPublic(name) || slices.Contains(d.BuildArgs, name)
+}
+
+// PreviewsVersion counts the changes of the variables for previews. The record may be nil.
+func (d *Definition) PreviewsVersion() uint64 {
+	if d == nil || d.Previews == nil {
+		return 0
+	}
+	return d.Previews.Version
 }
 
 // ACLScope is the name by which access control grants access to the app.

@@ -63,6 +63,8 @@ type Work struct {
 	// Previous is the release that this one has replaced, and Watched are the jobs whose faults would bring that back.
 	Previous int      `msg:",omitempty"`
 	Watched  []string `msg:",omitempty"`
+	// Repeats counts how often the watch has begun again after an interruption.
+	Repeats int `msg:",omitempty"`
 }
 
 // Stage is a part of a release that is written in one log entry. Its commands have passed admission with their author's rights.

@@ -777,8 +777,8 @@ func (z *Stage) Msgsize() (s int) {
 func (z *Work) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(16)
-	var zb0001Mask uint16 /* 16 bits */
+	zb0001Len := uint32(17)
+	var zb0001Mask uint32 /* 17 bits */
 	_ = zb0001Mask
 	if z.Volumes == nil {
 		zb0001Len--
@@ -823,6 +823,10 @@ func (z *Work) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Watched == nil {
 		zb0001Len--
 		zb0001Mask |= 0x8000
+	}
+	if z.Repeats == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x10000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -939,6 +943,11 @@ func (z *Work) MarshalMsg(b []byte) (o []byte, err error) {
 			for za0009 := range z.Watched {
 				o = msgp.AppendString(o, z.Watched[za0009])
 			}
+		}
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
+			// string "Repeats"
+			o = append(o, 0xa7, 0x52, 0x65, 0x70, 0x65, 0x61, 0x74, 0x73)
+			o = msgp.AppendInt(o, z.Repeats)
 		}
 	}
 	return
@@ -1182,6 +1191,12 @@ func (z *Work) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Repeats":
+			z.Repeats, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Repeats")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1235,5 +1250,6 @@ func (z *Work) Msgsize() (s int) {
 	for za0009 := range z.Watched {
 		s += msgp.StringPrefixSize + len(z.Watched[za0009])
 	}
+	s += 8 + msgp.IntSize
 	return
 }

@@ -3,6 +3,8 @@ package apps
 import (
 	"fmt"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 //go:generate go tool msgp -file release.go -tests=false -io=false
@@ -65,6 +67,17 @@ type Release struct {
 	Withdrawn bool `msg:",omitempty" json:",omitempty"`
 	// Dropped describes the changes of settings that were taken back with it.
 	Dropped []string `msg:",omitempty" json:",omitempty"`
+	// Unbuilt names the variables for builds that have changed since its image was built. ChangesBuild is set if it has changed one itself.
+	Unbuilt      []string `msg:",omitempty" json:",omitempty"`
+	ChangesBuild bool     `msg:",omitempty" json:",omitempty"`
+}
+
+// StaleBuild says which variables the release's image lacks, or returns "". The release may be nil.
+func (r *Release) StaleBuild() string {
+	if r == nil || len(r.Unbuilt) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("The image of v%d was built before %s changed. The next deploy builds it again.", r.Number, strings.Join(seq.Abridge(r.Unbuilt, 5), ", "))
 }
 
 // Aftermath says in sentences what serves after a release that has not stayed live, and which settings went with it.
@@ -106,6 +119,8 @@ type Intent struct {
 	Deploy *Deploy `json:",omitempty" msg:",omitempty"`
 	// Digests has what the leader has found the tags of images to mean now. A job that runs another digest gets new instances.
 	Digests map[string]string `json:"-" msg:"-"`
+	// Unbuilt names the changed variables that builds get.
+	Unbuilt []string `json:"-" msg:"-"`
 }
 
 // Deploy is what a release brings besides its jobs.

@@ -136,8 +136,8 @@ func (z *Part) Msgsize() (s int) {
 func (z *Release) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(23)
-	var zb0001Mask uint32 /* 23 bits */
+	zb0001Len := uint32(25)
+	var zb0001Mask uint32 /* 25 bits */
 	_ = zb0001Mask
 	if z.Parts == nil {
 		zb0001Len--
@@ -170,6 +170,14 @@ func (z *Release) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Dropped == nil {
 		zb0001Len--
 		zb0001Mask |= 0x400000
+	}
+	if z.Unbuilt == nil {
+		zb0001Len--
+		zb0001Mask |= 0x800000
+	}
+	if z.ChangesBuild == false {
+		zb0001Len--
+		zb0001Mask |= 0x1000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -273,6 +281,19 @@ func (z *Release) MarshalMsg(b []byte) (o []byte, err error) {
 			for za0003 := range z.Dropped {
 				o = msgp.AppendString(o, z.Dropped[za0003])
 			}
+		}
+		if (zb0001Mask & 0x800000) == 0 { // if not omitted
+			// string "Unbuilt"
+			o = append(o, 0xa7, 0x55, 0x6e, 0x62, 0x75, 0x69, 0x6c, 0x74)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Unbuilt)))
+			for za0004 := range z.Unbuilt {
+				o = msgp.AppendString(o, z.Unbuilt[za0004])
+			}
+		}
+		if (zb0001Mask & 0x1000000) == 0 { // if not omitted
+			// string "ChangesBuild"
+			o = append(o, 0xac, 0x43, 0x68, 0x61, 0x6e, 0x67, 0x65, 0x73, 0x42, 0x75, 0x69, 0x6c, 0x64)
+			o = msgp.AppendBool(o, z.ChangesBuild)
 		}
 	}
 	return
@@ -477,6 +498,31 @@ func (z *Release) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Unbuilt":
+			var zb0006 uint32
+			zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Unbuilt")
+				return
+			}
+			if cap(z.Unbuilt) >= int(zb0006) {
+				z.Unbuilt = (z.Unbuilt)[:zb0006]
+			} else {
+				z.Unbuilt = make([]string, zb0006)
+			}
+			for za0004 := range z.Unbuilt {
+				z.Unbuilt[za0004], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Unbuilt", za0004)
+					return
+				}
+			}
+		case "ChangesBuild":
+			z.ChangesBuild, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ChangesBuild")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -503,6 +549,11 @@ func (z *Release) Msgsize() (s int) {
 	for za0003 := range z.Dropped {
 		s += msgp.StringPrefixSize + len(z.Dropped[za0003])
 	}
+	s += 8 + msgp.ArrayHeaderSize
+	for za0004 := range z.Unbuilt {
+		s += msgp.StringPrefixSize + len(z.Unbuilt[za0004])
+	}
+	s += 13 + msgp.BoolSize
 	return
 }
 

@@ -9,52 +9,79 @@ import (
 // MarshalMsg implements msgp.Marshaler
 func (z *Branch) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 14
-	// string "Name"
-	o = append(o, 0x8e, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
-	o = msgp.AppendString(o, z.Name)
-	// string "Namespace"
-	o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
-	o = msgp.AppendString(o, z.Namespace)
-	// string "Commit"
-	o = append(o, 0xa6, 0x43, 0x6f, 0x6d, 0x6d, 0x69, 0x74)
-	o = msgp.AppendString(o, z.Commit)
-	// string "Status"
-	o = append(o, 0xa6, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
-	o = msgp.AppendString(o, z.Status)
-	// string "Reason"
-	o = append(o, 0xa6, 0x52, 0x65, 0x61, 0x73, 0x6f, 0x6e)
-	o = msgp.AppendString(o, z.Reason)
-	// string "Deployed"
-	o = append(o, 0xa8, 0x44, 0x65, 0x70, 0x6c, 0x6f, 0x79, 0x65, 0x64)
-	o = msgp.AppendString(o, z.Deployed)
-	// string "URLs"
-	o = append(o, 0xa4, 0x55, 0x52, 0x4c, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.URLs)))
-	for za0001 := range z.URLs {
-		o = msgp.AppendString(o, z.URLs[za0001])
+	// check for omitted fields
+	zb0001Len := uint32(16)
+	var zb0001Mask uint16 /* 16 bits */
+	_ = zb0001Mask
+	if z.BuildChange == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x4000
 	}
-	// string "Job"
-	o = append(o, 0xa3, 0x4a, 0x6f, 0x62)
-	o = msgp.AppendString(o, z.Job)
-	// string "AllocID"
-	o = append(o, 0xa7, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x49, 0x44)
-	o = msgp.AppendString(o, z.AllocID)
-	// string "JobIndex"
-	o = append(o, 0xa8, 0x4a, 0x6f, 0x62, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.JobIndex)
-	// string "Attempts"
-	o = append(o, 0xa8, 0x41, 0x74, 0x74, 0x65, 0x6d, 0x70, 0x74, 0x73)
-	o = msgp.AppendInt(o, z.Attempts)
-	// string "Asked"
-	o = append(o, 0xa5, 0x41, 0x73, 0x6b, 0x65, 0x64)
-	o = msgp.AppendBool(o, z.Asked)
-	// string "SeenTime"
-	o = append(o, 0xa8, 0x53, 0x65, 0x65, 0x6e, 0x54, 0x69, 0x6d, 0x65)
-	o = msgp.AppendInt64(o, z.SeenTime)
-	// string "StartTime"
-	o = append(o, 0xa9, 0x53, 0x74, 0x61, 0x72, 0x74, 0x54, 0x69, 0x6d, 0x65)
-	o = msgp.AppendInt64(o, z.StartTime)
+	if z.Variables == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x8000
+	}
+	// variable map header, size zb0001Len
+	o = msgp.AppendMapHeader(o, zb0001Len)
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		// string "Namespace"
+		o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+		o = msgp.AppendString(o, z.Namespace)
+		// string "Commit"
+		o = append(o, 0xa6, 0x43, 0x6f, 0x6d, 0x6d, 0x69, 0x74)
+		o = msgp.AppendString(o, z.Commit)
+		// string "Status"
+		o = append(o, 0xa6, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
+		o = msgp.AppendString(o, z.Status)
+		// string "Reason"
+		o = append(o, 0xa6, 0x52, 0x65, 0x61, 0x73, 0x6f, 0x6e)
+		o = msgp.AppendString(o, z.Reason)
+		// string "Deployed"
+		o = append(o, 0xa8, 0x44, 0x65, 0x70, 0x6c, 0x6f, 0x79, 0x65, 0x64)
+		o = msgp.AppendString(o, z.Deployed)
+		// string "URLs"
+		o = append(o, 0xa4, 0x55, 0x52, 0x4c, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.URLs)))
+		for za0001 := range z.URLs {
+			o = msgp.AppendString(o, z.URLs[za0001])
+		}
+		// string "Job"
+		o = append(o, 0xa3, 0x4a, 0x6f, 0x62)
+		o = msgp.AppendString(o, z.Job)
+		// string "AllocID"
+		o = append(o, 0xa7, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x49, 0x44)
+		o = msgp.AppendString(o, z.AllocID)
+		// string "JobIndex"
+		o = append(o, 0xa8, 0x4a, 0x6f, 0x62, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.JobIndex)
+		// string "Attempts"
+		o = append(o, 0xa8, 0x41, 0x74, 0x74, 0x65, 0x6d, 0x70, 0x74, 0x73)
+		o = msgp.AppendInt(o, z.Attempts)
+		// string "Asked"
+		o = append(o, 0xa5, 0x41, 0x73, 0x6b, 0x65, 0x64)
+		o = msgp.AppendBool(o, z.Asked)
+		// string "SeenTime"
+		o = append(o, 0xa8, 0x53, 0x65, 0x65, 0x6e, 0x54, 0x69, 0x6d, 0x65)
+		o = msgp.AppendInt64(o, z.SeenTime)
+		// string "StartTime"
+		o = append(o, 0xa9, 0x53, 0x74, 0x61, 0x72, 0x74, 0x54, 0x69, 0x6d, 0x65)
+		o = msgp.AppendInt64(o, z.StartTime)
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+			// string "BuildChange"
+			o = append(o, 0xab, 0x42, 0x75, 0x69, 0x6c, 0x64, 0x43, 0x68, 0x61, 0x6e, 0x67, 0x65)
+			o = msgp.AppendInt(o, z.BuildChange)
+		}
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+			// string "Variables"
+			o = append(o, 0xa9, 0x56, 0x61, 0x72, 0x69, 0x61, 0x62, 0x6c, 0x65, 0x73)
+			o = msgp.AppendUint64(o, z.Variables)
+		}
+	}
 	return
 }
 
@@ -173,6 +200,18 @@ func (z *Branch) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "StartTime")
 				return
 			}
+		case "BuildChange":
+			z.BuildChange, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "BuildChange")
+				return
+			}
+		case "Variables":
+			z.Variables, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Variables")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -187,11 +226,11 @@ func (z *Branch) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Branch) Msgsize() (s int) {
-	s = 1 + 5 + msgp.StringPrefixSize + len(z.Name) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 7 + msgp.StringPrefixSize + len(z.Commit) + 7 + msgp.StringPrefixSize + len(z.Status) + 7 + msgp.StringPrefixSize + len(z.Reason) + 9 + msgp.StringPrefixSize + len(z.Deployed) + 5 + msgp.ArrayHeaderSize
+	s = 3 + 5 + msgp.StringPrefixSize + len(z.Name) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 7 + msgp.StringPrefixSize + len(z.Commit) + 7 + msgp.StringPrefixSize + len(z.Status) + 7 + msgp.StringPrefixSize + len(z.Reason) + 9 + msgp.StringPrefixSize + len(z.Deployed) + 5 + msgp.ArrayHeaderSize
 	for za0001 := range z.URLs {
 		s += msgp.StringPrefixSize + len(z.URLs[za0001])
 	}
-	s += 4 + msgp.StringPrefixSize + len(z.Job) + 8 + msgp.StringPrefixSize + len(z.AllocID) + 9 + msgp.Uint64Size + 9 + msgp.IntSize + 6 + msgp.BoolSize + 9 + msgp.Int64Size + 10 + msgp.Int64Size
+	s += 4 + msgp.StringPrefixSize + len(z.Job) + 8 + msgp.StringPrefixSize + len(z.AllocID) + 9 + msgp.Uint64Size + 9 + msgp.IntSize + 6 + msgp.BoolSize + 9 + msgp.Int64Size + 10 + msgp.Int64Size + 12 + msgp.IntSize + 10 + msgp.Uint64Size
 	return
 }
 

@@ -86,6 +86,10 @@ type Branch struct {
 	Asked bool `json:"-"`
 	// SeenTime is when Commit was found, and StartTime when the last attempt began, in unix nanoseconds.
 	SeenTime, StartTime int64
+	// BuildChange is the last release with new variables for builds that the branch has answered, and Variables is the version of
+	// the app's variables for previews that it has asked for.
+	BuildChange int    `json:"-" msg:",omitempty"`
+	Variables   uint64 `json:"-" msg:",omitempty"`
 }
 
 // Ended reports whether nothing more happens until the next commit.

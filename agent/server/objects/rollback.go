@@ -15,11 +15,11 @@ import (
 	"github.com/steppe-project/steppe/agent/server/storage/restores"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/repos"
 )
 
 func (h *Handlers) rollback(ctx context.Context, r *msg.RollbackRequest) (*msg.RollbackResponse, error) {
@@ -59,7 +59,7 @@ func (h *Handlers) rollback(ctx context.Context, r *msg.RollbackRequest) (*msg.R
 	case out.Release == nil && plan.target != nil:
 		plan.notes[0] = fmt.Sprintf("Nothing changes: what runs has the %s.", plan.reason)
 	}
-	result := apps.Result{Release: out.Release, Notes: plan.notes, Warnings: append(plan.losses, out.Warnings...)}
+	result := apps.Result{Release: out.Release, Notes: plan.notes, Warnings: slices.Concat(plan.losses, plan.warnings, out.Warnings)}
 	return &msg.RollbackResponse{WriteMeta: out.WriteMeta, Result: result}, nil
 }
 
@@ -88,6 +88,8 @@ type rollbackPlan struct {
 	write  msg.ObjectsWriteRequest
 	reason string
 	notes  []string
+	// warnings name what will differ from the release, or from its variables.
+	warnings []string
 	// differs is set if the release has other code or variables than what runs.
 	differs bool
 	// losses say what the release would run without, although that stays. It then comes back only by its number.
@@ -140,14 +142,14 @@ func (h *Handlers) chooseRollback(ctx context.Context, snap *state.Snapshot, his
 		"see steppe releases %[1]s", app)
 }
 
-// wasRebuilt reports whether the first of some releases has only set a variable, with which its repository then built the same commit.
-// The two are one change.
+// wasRebuilt reports whether the first of some releases has set a variable, with which the next has built the same commit. The two
+// are one change.
 func wasRebuilt(since []*apps.Record) bool {
-	r, repository := since[0], (&repos.Source{App: since[0].App}).Actor()
-	if len(since) == 1 || r.Commit == "" || r.Author == repository || r.Restores != 0 {
+	if len(since) == 1 || !since[0].ChangesBuild || since[0].Commit == "" {
 		return false
 	}
-	return since[1].WasLive() && since[1].Author == repository && since[1].Commit == r.Commit
+	next := since[1]
+	return next.WasLive() && next.Commit == since[0].Commit && len(next.Unbuilt) == 0 && next.Restores == 0
 }
 
 // planRollback plans the return to the first of some releases.
@@ -155,12 +157,16 @@ func (h *Handlers) planRollback(ctx context.Context, snap *state.Snapshot, jobs 
 	to := since[0]
 	p := &rollbackPlan{target: to, reason: fmt.Sprintf("code and variables of v%d", to.Number)}
 	note := func(format string, args ...any) { p.notes = append(p.notes, fmt.Sprintf(format, args...)) }
+	warn := func(format string, args ...any) { p.warnings = append(p.warnings, fmt.Sprintf(format, args...)) }
+	if stale := to.StaleBuild(); stale != "" {
+		warn("%s", stale)
+	}
 	note("This brings back the %s. Counts, domains and data stay as they are, and no migration is run or undone.", p.reason)
 	for _, then := range to.Jobs {
 		switch now := snap.Job(to.Namespace, then.Job.ID); {
 		case apps.RunsOnce(then.Job):
 		case !slices.Contains(jobs, now):
-			note("%s has left the app since, and does not come back: see steppe undo.", then.Job.ID)
+			warn("%s has left the app since, and does not come back. To get it: steppe undo %s", then.Job.ID, hint.InNamespace(to.Namespace, "job "+then.Job.ID))
 		case now.Stop && !restores.StartsStopped(ctx):
 			note("%s is stopped, and stays as it is.", now.ID)
 		default:
@@ -178,8 +184,8 @@ func (h *Handlers) planRollback(ctx context.Context, snap *state.Snapshot, jobs 
 		}
 	}
 	for _, job := range jobs {
-		if len(to.Jobs) > 0 && to.Job(job.ID) == nil && !apps.RunsOnce(job) {
-			note("%s was added since, and stays.", job.ID)
+		if len(to.Jobs) > 0 && to.Job(job.ID) == nil && !apps.RunsOnce(job) && !job.Stop && !restores.StartsStopped(ctx) {
+			warn("%s was added since, and stays with its present code. To end it: steppe job stop %s", job.ID, hint.InNamespace(to.Namespace, job.ID))
 		}
 	}
 	values := apps.FirstValues(since)

@@ -184,6 +184,8 @@ func TestGit(t *testing.T) {
 		return nil
 	})
 
+	s.protectedPreview()
+
 	t.Log("the watch ends with its token")
 	token := strings.Fields(s.cli("acl", "token", "create", "-type", "management", "-t", "{{.SecretID}} {{.AccessorID}}"))
 	s.cli(append(watch, "-detach", "-token", token[0])...)
@@ -224,6 +226,28 @@ func (s *gitShop) previewServes(page string) {
 		defer resp.Body.Close()
 		if got := string(must(io.ReadAll(resp.Body))); got != page {
 			return fmt.Errorf("it serves %q", got)
+		}
+		return nil
+	})
+}
+
+// protectedPreview shows that a preview gets its app's password although its branch no longer builds.
+func (s *gitShop) protectedPreview() {
+	s.sh("git -C web checkout -qb fix")
+	s.pushed(s.commit("ENV VERSION=private", ""))
+	s.cli("git", "logs", "web", "fix")
+	s.previewServes("private test")
+	s.pushed(s.commit("COPY missing /", ""))
+	closing := &apps.Change{AddDomains: []string{"web.test"}, DomainRules: &apps.DomainRules{Login: new("team:open sesame")}}
+	must(s.nodes[0].API.Apps().Change(short(), "web", closing, nil))
+	s.Await("the preview asks for the password", Patience, func() error {
+		resp, err := s.visitor(s.nodes[0], nil, false).Get("http://fix--web.test/")
+		if err != nil {
+			return err
+		}
+		resp.Body.Close()
+		if resp.StatusCode != http.StatusUnauthorized {
+			return fmt.Errorf("it answers %s", resp.Status)
 		}
 		return nil
 	})

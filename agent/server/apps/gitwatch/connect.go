@@ -18,7 +18,6 @@ import (
 	"github.com/steppe-project/steppe/agent/server/security/auth"
 	"github.com/steppe-project/steppe/engine/git"
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
@@ -28,10 +27,7 @@ import (
 const (
 	maxSources      = 100 // of a namespace
 	maxRequestBytes = 64 << 10
-	maxAppName      = 40
 )
-
-var appName = lazy.Regexp(`^[a-z0-9]+(-[a-z0-9]+)*$`)
 
 // connect stores nothing unless the repository can be read, or only lacks the deploy key.
 func (h *Handlers) connect(ctx context.Context, req *msg.GitRequest) (*repos.Connected, error) {
@@ -108,8 +104,8 @@ func checkRequest(snap *state.Snapshot, s *repos.Source, r *repos.Request) error
 		return model.Errorf(model.CodeNotFound, "namespace %q not found", s.Namespace)
 	case repos.OwnerOf(snap.Namespace(s.Namespace)) != "":
 		return invalid("namespace %q is a preview's, and goes with its branch: choose another", s.Namespace)
-	case !appName().MatchString(s.App) || len(s.App) > maxAppName:
-		return invalid("%.60q cannot name an app: give a -name of up to %d lower-case letters, digits and single hyphens", s.App, maxAppName)
+	case apps.CheckName(s.App) != nil:
+		return invalid("%.60q cannot name an app: give a -name of up to %d lower-case letters, digits and single hyphens", s.App, apps.MaxName)
 	case !fs.ValidPath(path.Clean(r.Dir)) || !fs.ValidPath(path.Clean(r.Dockerfile)):
 		return invalid("-dir and -f are paths from the top of the repository, such as services/web")
 	case s.Repository != "" && cmp.Or(r.Repository, s.Repository) != s.Repository:

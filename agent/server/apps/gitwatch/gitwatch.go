@@ -3,7 +3,7 @@
 // Invariants:
 //   - A server only lists branches. A batch job fetches and deploys a commit, with the rights of identity.Deployer.
 //   - A branch has at most one such job, which is written in the same log entry as its record.
-//   - A commit is deployed once, so a rollback holds until the next.
+//   - A commit is deployed once, and again only for new variables of builds or previews. So a rollback holds until the next.
 //   - A preview's namespace that no source lists is deleted. Only a complete list of branches ends a preview.
 package gitwatch
 
@@ -44,6 +44,8 @@ type Config struct {
 	CopyVolume func(ctx context.Context, namespace, name, into, as string) error
 	// CopyDatabase starts a database like another one, with a password of its own.
 	CopyDatabase func(ctx context.Context, like *model.Job, namespace, app string, restore func(from, to string) error) error
+	// ProtectPreview gives a preview the password of its app.
+	ProtectPreview func(ctx context.Context, namespace, app string) error
 }
 
 // Handlers answers the calls about repositories.
@@ -80,6 +82,11 @@ func (h *Handlers) LeaderTasks() []loop.Task {
 		Failure: "the namespace of a preview is not deleted yet",
 	}, {
 		Run: h.inherit, Tables: []state.Table{state.TableNamespaces}, Failure: "a preview does not have the rules of its app's namespace yet",
+	}, {
+		Run: h.protectPreviews, Tables: []state.Table{state.TableReleases}, Interval: pollInterval, MaxBackoff: 10 * time.Second,
+		Failure: "a preview does not have the password of its app yet",
+	}, {
+		Run: h.redeployAll, Tables: []state.Table{state.TableReleases, state.TableApps}, Failure: "an app is not built with its new variables yet",
 	}}
 }
 
@@ -166,6 +173,7 @@ func (c *change) want(b *repos.Branch, commit string) {
 	c.stop(b)
 	*b = repos.Branch{
 		Name: b.Name, Namespace: b.Namespace, Deployed: b.Deployed, URLs: b.URLs, Commit: commit, Status: repos.Waiting, SeenTime: c.now.UnixNano(),
+		BuildChange: lastBuildChange(c.snap, b, c.App), Variables: c.snap.App(c.Namespace, c.App).PreviewsVersion(),
 	}
 }
 

@@ -229,3 +229,34 @@ func TestSyncLeavesADeletedAppToUndo(t *testing.T) {
 	c.snap = log.Store.Snapshot()
 	wantError(t, c.checkDeleted(), "steppe undo -namespace default job shop")
 }
+
+func TestNewVariablesAreDeployedFromTheStateAlone(t *testing.T) {
+	_, log, c := newChange()
+	log.Must(&fsm.FeatureLevel{Level: feature.AppRecords})
+	found := heads("main=a fix=b")
+	c.record(found)
+	expect := func(want string) {
+		t.Helper()
+		for _, b := range c.Branches() {
+			b.Status = repos.Deployed
+		}
+		c.snap = log.Store.Snapshot()
+		c.catchUp(found.Heads)
+		again := seq.Select(c.Branches(), func(b *repos.Branch) bool { return !b.Ended() || c.isBehind(b) })
+		if got := strings.Join(seq.Map(again, func(b *repos.Branch) string { return b.Name }), " "); got != want {
+			t.Errorf("%q is deployed again, want %q", got, want)
+		}
+	}
+	release := func(number int, commit string) {
+		log.Must(&fsm.PutRelease{Release: apps.Release{Namespace: "default", App: "shop", Number: number, Status: apps.Live, Commit: commit, ChangesBuild: true}})
+	}
+	record := apps.Definition{Namespace: "default", Name: "shop", Previews: apps.StandIn("default", "shop", "previews")}
+	record.Previews.Version = 1
+	log.Must(&fsm.PutApp{App: record})
+	expect("fix")
+	release(2, "a")
+	expect("main")
+	expect("")
+	release(3, "rolled back")
+	expect("")
+}

@@ -100,7 +100,7 @@ func databasesOf(snap *state.Snapshot, s *repos.Source) []*model.Job {
 }
 
 func jobsOf(snap *state.Snapshot, s *repos.Source) []*model.Job {
-	return append(apps.Of(snap.JobsIn(s.Namespace), s.App).Jobs, snap.App(s.Namespace, s.App).WaitingJobs()...)
+	return apps.Of(snap.JobsAndWaiting(s.Namespace), s.App).Jobs
 }
 
 // databaseOption returns the -db with which a preview gets its own database in the same variables as the app.
@@ -193,6 +193,19 @@ func (h *Handlers) inherit(ctx context.Context) (err error) {
 				failure = h.propose(ctx, &fsm.UpsertNamespace{Namespace: next})
 			}
 			err = errors.Join(err, failure)
+		}
+	}
+	return err
+}
+
+// protectPreviews closes the previews of the apps that ask for a password on all hosts.
+func (h *Handlers) protectPreviews(ctx context.Context) (err error) {
+	snap := h.Store.Snapshot()
+	for s := range snap.Sources(state.Range{}) {
+		// The leader acts with its own rights, because the token that connected the repository may be gone.
+		author := &repos.Source{App: s.App, Managed: true}
+		for _, b := range s.Previews {
+			err = errors.Join(err, h.ProtectPreview(rpc.WithPrincipal(ctx, identity.Deployer(snap, author, b.Namespace)), b.Namespace, s.App))
 		}
 	}
 	return err

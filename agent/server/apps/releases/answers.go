@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/server/apps/probe"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -98,6 +99,29 @@ func (p *pass) compare(job *model.Job, d *model.Deployment, group string) (passe
 		}
 	}
 	return passed, nil
+}
+
+// triedFirstPage reports whether source code that replaces nothing has been asked for a page. With nothing to go back to, an error
+// is only a warning, and a slow answer is not awaited.
+func (p *pass) triedFirstPage() bool {
+	job := p.snap.Job(p.Namespace, p.App)
+	if !p.Work.Watch || len(p.Work.Working) > 0 || job == nil || job.Meta[apps.MetaProcess] == "" {
+		return true
+	}
+	a := seq.Find(p.snap.AllocsByJob(job.Namespace, job.ID), func(a *model.Allocation) bool { return a.Healthy() && !a.Terminal() })
+	if a == nil {
+		return true
+	}
+	for e := range p.snap.RoutesOfJob(job.Namespace, job.ID) {
+		if page, serves := pageOf(e, a); serves {
+			outcome := p.senses.Confirm(page, "first")
+			if outcome.Done && outcome.Failed {
+				p.say("WARNING: at GET %s, %s %s: see steppe logs %s", page.Path, job.ID, outcome.Text, hint.InNamespace(job.Namespace, job.ID))
+			}
+			return outcome.Done || p.now.Sub(a.DeploymentStatus.Timestamp) > checkGrace
+		}
+	}
+	return true
 }
 
 // sample is a number of answers, and of the server errors among them.

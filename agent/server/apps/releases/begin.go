@@ -110,7 +110,7 @@ func (c *Change) isRead(path string) bool {
 // Empty reports whether the write leaves the app without jobs, or changes neither a job nor a variable that the app reads.
 func (c *Change) Empty() bool {
 	ofJob := func(prior apps.Prior) bool { return prior.Table == string(state.TableJobs) }
-	return len(c.jobs) == 0 || len(c.paths) == 0 && !slices.ContainsFunc(c.priors, ofJob) && !slices.ContainsFunc(c.jobs, c.writes)
+	return len(c.jobs) == 0 || len(c.paths) == 0 && !slices.ContainsFunc(c.priors, ofJob) && !slices.ContainsFunc(c.jobs, c.writes) && !c.rebuilds()
 }
 
 // isGate reports whether the other jobs wait for one that runs once. That also holds for a migration that a setting changes.
@@ -323,6 +323,8 @@ func (c *Change) summary() string {
 		return listed(changed) + " changed"
 	case len(c.paths) > 0:
 		return "new variables"
+	case c.rebuilds() && len(c.priors) == 0:
+		return "built again, with the same result"
 	}
 	return "services removed"
 }

@@ -53,7 +53,7 @@ func Next(snap *state.Snapshot, r *apps.Record, now time.Time, cancel string, se
 	default:
 		p.watch()
 	}
-	moved := p.Status != r.Status || len(p.Work.Stages) != len(r.Work.Stages)
+	moved := p.Status != r.Status || len(p.Work.Stages) != len(r.Work.Stages) || p.Work.Repeats != r.Work.Repeats
 	if !moved && len(p.commands) == 0 && len(p.Steps) == len(r.Steps) && p.WatchedUntil == r.WatchedUntil {
 		return nil
 	}
@@ -98,6 +98,7 @@ func (p *pass) step() {
 	case !done:
 	case p.Status == apps.TakingBack:
 		p.Status = ending(p.Work)
+	case p.Status == apps.Starting && !p.triedFirstPage():
 	case p.Status == apps.Starting:
 		p.noteMigration()
 		p.goLive()

@@ -15,7 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-// identify gives a new release the commit and the URL that its instances are told.
+// identify gives a new release the commit and the URL that its instances are told, and the variables that its image lacks.
 func (c *Change) identify(r *apps.Release, h *History) {
 	if c.Before.FeatureLevel() < feature.AppRecords {
 		return
@@ -27,9 +27,13 @@ func (c *Change) identify(r *apps.Release, h *History) {
 	case c.Deploy != nil:
 		r.Commit = c.Deploy.Commit
 	case c.Target != nil:
-		r.Commit = c.Target.Commit
+		r.Commit, r.Unbuilt = c.Target.Commit, c.Target.Unbuilt
 	case h.Present != nil && sameCode:
-		r.Commit = h.Present.Commit
+		r.Commit, r.Unbuilt = h.Present.Commit, h.Present.Unbuilt
+	}
+	if len(c.Unbuilt) > 0 {
+		names := slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.Unbuilt, c.Unbuilt))))
+		r.Unbuilt, r.ChangesBuild = names[:min(len(names), apps.MaxSettings)], true
 	}
 	r.URL = MainURL(c.After, c.jobs)
 	// A health check sends the URL's host, which the app may refuse. So it changes only with a release that tries it on new instances.
@@ -37,6 +41,15 @@ func (c *Change) identify(r *apps.Release, h *History) {
 	if h.Present != nil && h.Present.URL != "" && slices.ContainsFunc(apps.Units(c.jobs...), untried) {
 		r.URL = h.Present.URL
 	}
+}
+
+// rebuilds reports whether the write is the deploy that a variable for builds has waited for. That counts even if the image is the same.
+func (c *Change) rebuilds() bool {
+	if c.Deploy == nil {
+		return false
+	}
+	present := HistoryOf(c.Before, c.Namespace, c.App).Present
+	return present != nil && len(present.Unbuilt) > 0
 }
 
 // MainURL returns an app's address, or "". The domain that was added first goes before those of the files, and those before generated ones.

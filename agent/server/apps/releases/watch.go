@@ -23,6 +23,9 @@ const (
 	crashLoop = 3
 	// crashMemory is how long before a release the crashes of a service excuse those after it.
 	crashMemory = 10 * time.Minute
+	// An interrupted watch begins again up to maxRepeats times. After maxOutage, as in a restored cluster, too much else may have changed.
+	maxRepeats = 5
+	maxOutage  = time.Hour
 	// kept begins the last step of a release that has gone bad, and was not taken back.
 	kept = "it stays live, although "
 	// withoutWatch is the advice for a release that is judged wrongly.
@@ -66,9 +69,20 @@ func (p *pass) watch() {
 	if left := time.Unix(0, p.WatchedUntil).Sub(p.now); left <= 0 || left > 2*WatchTime { // the latter, if the clock was set back
 		p.WatchedUntil = 0
 		if p.Status == apps.Live && (left < -checkGrace || slices.ContainsFunc(p.Work.Watched, p.wasInterrupted)) {
-			p.say("the watch was interrupted, as by a restart or an outage, so it may have missed a fault")
+			p.repeatWatch(-left)
 		}
 	}
+}
+
+// repeatWatch follows a minute in which an outage or a restart may have hidden a fault.
+func (p *pass) repeatWatch(overdue time.Duration) {
+	if p.Work.Repeats == maxRepeats || overdue > maxOutage {
+		p.say("the watch has ended without an undisturbed minute, so it may have missed a fault")
+		return
+	}
+	p.say("the watch was interrupted, as by a restart or an outage, and begins again")
+	p.Work.Repeats++
+	p.WatchedUntil = p.now.Add(WatchTime).UnixNano()
 }
 
 // judgeLive reports whether it has found something that ends the watch, or soon will.
@@ -182,7 +196,7 @@ func (p *pass) crashes(job *model.Job, fresh, old []*model.Allocation) *failure 
 	for _, e := range exits {
 		loops := len(seq.Select(exits, func(other exit) bool { return other.alloc.Name == e.alloc.Name && other.task == e.task })) >= crashLoop
 		if loops && len(before) == 0 || e.isCrash() && 2*len(crashed) >= desired(job) {
-			after := time.Duration(e.Time - p.Work.Began).Round(time.Second)
+			after := time.Duration(e.Time - cmp.Or(p.EndTime, p.Work.Began)).Round(time.Second)
 			return failed(job.ID, "%s %s, %v after v%d went live", job.ID, endedWith(e.TaskEvent), after, p.Number).blaming(e.alloc, e.task)
 		}
 	}
@@ -229,7 +243,7 @@ func (p *pass) excuse(f *failure, r *apps.Record) (excuse string, known bool) {
 		}
 	}
 	for v := range p.snap.Variables(state.Range{Namespace: p.Namespace}) {
-		if v.ModifyTime > p.Work.Began && apps.Reads(job, v.Path) {
+		if v.ModifyTime > cmp.Or(p.EndTime, p.Work.Began) && apps.Reads(job, v.Path) {
 			return "a variable that it reads has changed since", true
 		}
 	}

@@ -121,18 +121,19 @@ func (d *draft) applyChange(ctx context.Context, c *apps.Change) error {
 	return d.release(ctx, c.Reason)
 }
 
-// buildAgain follows a committed change of the variables that builds or previews get.
+// buildAgain says what follows a committed change of the variables that builds or previews get.
 func (d *draft) buildAgain(ctx context.Context) {
-	names := strings.Join(seq.Abridge(d.built, 5), ", ")
-	if d.role == rolePreviews && d.result.Stored || d.closed && d.result.Release != nil {
-		if count, err := d.Repositories.RenewPreviews(ctx, d.namespace, d.app.App); err != nil {
-			d.warn("the previews get this only with their next commits: %v", err)
-		} else if count > 0 {
-			d.note("Its previews are deployed again: see steppe preview list.")
-		}
-	}
-	if names != "" && d.result.Release != nil {
-		if err := d.Repositories.Rebuild(ctx, d.namespace, d.app.App); err != nil {
+	source := d.snap.Source(cmp.Or(parentOf(d.snap, d.namespace, d.app.App), d.namespace), d.app.App)
+	names := strings.Join(seq.Abridge(d.intent.Unbuilt, 5), ", ")
+	switch {
+	case d.role == rolePreviews && d.result.Stored && source != nil && len(source.Previews) > 0:
+		_ = d.Redeploy(ctx, d.namespace, d.app.App) // the leader tries again
+		d.note("Its previews are deployed again: see steppe preview list.")
+	case names == "" || d.result.Release == nil:
+	case source == nil || !d.hasRecords():
+		d.warn("the image of %s keeps its %s until it is built again: run steppe deploy in its directory", d.app.App, names)
+	default:
+		if err := d.Redeploy(ctx, d.namespace, d.app.App); err != nil {
 			d.warn("the image of %s keeps its %s until it is built again: %v", d.app.App, names, err)
 		} else {
 			d.note("Builds get %s, so the commit is built again, and another release follows: see steppe git logs %s.", names, d.app.App)

@@ -114,9 +114,7 @@ func (v *derivation) warnOfLosses(record *apps.Definition) {
 					u.Process(), strings.Join(seq.Abridge(own, 10), ", "), hint.InNamespace(v.namespace, "job "+u.Job.ID))
 			}
 		}
-		built := func(s *model.Setting) bool {
-			return s.Build || apps.IsPublic(s.Name) || slices.Contains(record.BuildArgs, s.Name)
-		}
+		built := func(s *model.Setting) bool { return record.BuildsGet(s.Name, s.Build) }
 		if v.intent.Deploy == nil && v.sent(u.Job.ID) != nil && slices.ContainsFunc(u.EnvSettings(), built) {
 			v.warn("this image was built WITHOUT the app's variables for builds, because the steppe command is older than the cluster: upgrade it")
 		}

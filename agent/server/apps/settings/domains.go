@@ -58,7 +58,6 @@ func (d *draft) domains(ctx context.Context, u apps.Unit, c *apps.Change) error 
 			return err
 		}
 	}
-	d.closed = (c.DomainRules != nil || len(c.RemoveDomains) > 0) && !isOpen(u) && hasLogin(u)
 	return nil
 }
 
@@ -182,6 +181,11 @@ func (d *draft) checkHost(u apps.Unit, host string) error {
 	}
 	if d.deploys || slices.Contains(u.Hosts(), host) { // another app may serve other paths of it
 		return nil
+	}
+	ns := d.snap.Namespace(d.namespace)
+	generated := host == apps.AutoHost || host == routing.GeneratedHost(d.snap.IngressSettings().Domain, d.namespace, d.app.App)
+	if d.role != "" && !generated && ns != nil && ns.HostViolation(host) != "" { // admission would say so only at the first deploy
+		return invalid("%s", ns.HostViolation(host))
 	}
 	for e := range d.snap.RoutesOfHost(host) {
 		if job := d.snap.Job(e.Namespace, e.JobID); job != nil && e.Namespace == d.namespace && apps.NameOf(job) != d.app.App {

@@ -47,8 +47,8 @@ func (d *draft) noteBuild(u apps.Unit, name string, marks bool) error {
 	switch {
 	case d.role != "" || d.deploys:
 	case u.Process() != "" && u == lead:
-		if marked || apps.IsPublic(name) || slices.Contains(recordOf(d.snap, d.namespace, d.app.App).BuildArgs, name) {
-			d.built = append(d.built, name)
+		if recordOf(d.snap, d.namespace, d.app.App).BuildsGet(name, marked) {
+			d.intent.Unbuilt = append(d.intent.Unbuilt, name)
 		}
 	case marks:
 		return invalid("-build is for a whole app from source code, and %s is none: a Compose file gives its builds variables under args", u.Name())
@@ -77,7 +77,7 @@ func (d *draft) env(ctx context.Context, units []apps.Unit, c *apps.Change) erro
 			}
 			verb = "unset"
 		}
-		before, built := d.stateOf(ctx, units, name), len(d.built)
+		before, built := d.stateOf(ctx, units, name), len(d.intent.Unbuilt)
 		if c.Secrets[name] != "" && apps.IsPublic(name) && !d.deploys {
 			d.warn("frameworks write a variable with a name like %s into the code that every visitor gets: if it must stay secret, rename it", name)
 		}
@@ -97,7 +97,7 @@ func (d *draft) env(ctx context.Context, units []apps.Unit, c *apps.Change) erro
 			}
 		}
 		if slices.Equal(before, d.stateOf(ctx, units, name)) { // as most lines of a file are
-			d.built = d.built[:built]
+			d.intent.Unbuilt = d.intent.Unbuilt[:built]
 		} else {
 			d.because("%s %s", name, verb)
 		}

@@ -1,7 +1,6 @@
 package settings
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -12,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 )
 
-// This file passes settings on: from an app's record to its first jobs, from its processes to a new one, and from an app to its previews.
+// This file passes settings on: from an app's record to its first jobs, and from its processes to a new one.
 
 // isShared reports whether a kind of setting goes to all the services that run an app's image, and not only to the main one.
 func isShared(kind string) bool {
@@ -155,92 +154,6 @@ func (d *draft) take(ctx context.Context, units []apps.Unit, from apps.Unit, s *
 	for _, u := range units {
 		if err := d.adopt(ctx, u, from, s); err != nil {
 			return err
-		}
-	}
-	return nil
-}
-
-// inheritance is a setting that a preview gets.
-type inheritance struct {
-	*model.Setting
-	from apps.Unit
-}
-
-// inheritances returns what a preview gets from its app: the variables for previews, and the settings without which its code would not run.
-func (d *draft) inheritances() (list []inheritance) {
-	parent := parentOf(d.snap, d.namespace, d.app.App)
-	if lead, err := apps.Of(d.snap.JobsIn(parent), d.app.App).Lead(); err == nil {
-		needed := []string{apps.KindStart, apps.KindHealth, apps.KindPort, apps.KindStopTimeout, apps.KindVolume, apps.KindRelease}
-		for _, s := range lead.Settings() {
-			if slices.Contains(needed, s.Kind) || s.Kind == apps.KindEnv && s.Name == apps.EnvPort && !s.Secret {
-				list = append(list, inheritance{s, lead})
-			}
-		}
-	}
-	list = append(list, d.inheritedLogins(parent)...)
-	if job := recordOf(d.snap, parent, d.app.App).Previews; job != nil {
-		for _, s := range job.Settings {
-			list = append(list, inheritance{s, apps.Units(job)[0]})
-		}
-	}
-	return list
-}
-
-// inheritedLogins gives a preview's hosts the password of an app that is open nowhere.
-func (d *draft) inheritedLogins(parent string) (list []inheritance) {
-	app, err := apps.Of(d.snap.JobsIn(parent), d.app.App).Lead()
-	if err != nil || isOpen(app) {
-		return nil
-	}
-	login := seq.Find(slices.Values(app.Settings()), func(s *model.Setting) bool { return s.Kind == apps.KindLogin })
-	if login == nil {
-		return nil
-	}
-	closed, err := (&apps.Target{Jobs: seq.Map(d.app.Jobs, (*model.Job).Copy)}).Lead()
-	if err != nil { // followParent refuses the preview for the same reason
-		return []inheritance{{login, app}}
-	}
-	for _, host := range closed.Hosts() {
-		if closed.SetRule(apps.KindLogin, host, app.Rule(apps.KindLogin, login.Name)) == nil { // otherwise its file has a password
-			list = append(list, inheritance{closed.Setting(apps.KindLogin, host), closed})
-		}
-	}
-	return list
-}
-
-// followParent brings what a preview has from its app up to date. What was set in the preview itself stays.
-func (d *draft) followParent(ctx context.Context) error {
-	if parentOf(d.snap, d.namespace, d.app.App) == "" || !d.hasRecords() {
-		return nil
-	}
-	wanted := d.inheritances()
-	for _, u := range apps.Units(d.app.Jobs...) {
-		for _, s := range u.Settings() {
-			if s.Inherited && !slices.ContainsFunc(wanted, func(w inheritance) bool { return w.Kind == s.Kind && w.Name == s.Name }) {
-				d.secretsOf(u, false)
-				u.Unset(s)
-			}
-		}
-	}
-	if len(wanted) == 0 {
-		return nil
-	}
-	all, err := d.services()
-	if err != nil {
-		return err
-	}
-	for _, w := range wanted {
-		units := seq.Select(all, func(u apps.Unit) bool {
-			return cmp.Or(u.Setting(w.Kind, w.Name), &model.Setting{Inherited: true}).Inherited && (isShared(w.Kind) || u == all[0])
-		})
-		if len(units) == 0 {
-			continue
-		}
-		if err := d.take(ctx, units, w.from, w.Setting); err != nil {
-			return model.Errorf(model.CodeOf(err), "the %s, which the preview gets from its app: %w", apps.Describe(w.Setting), err)
-		}
-		for _, u := range units {
-			cmp.Or(u.Setting(w.Kind, w.Name), &model.Setting{}).Inherited = true
 		}
 	}
 	return nil

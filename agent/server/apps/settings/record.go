@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/fsm/state/message"
-	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
@@ -23,11 +22,6 @@ const (
 	roleWaiting  = "waiting"
 	rolePreviews = "previews"
 )
-
-// maxAppName leaves room in a DNS label for the name of a process or a database.
-const maxAppName = 40
-
-var appName = lazy.Regexp(`^[a-z0-9]+(-[a-z0-9]+)*$`)
 
 // recordOf returns a copy of an app's record, which is empty if none is stored.
 func recordOf(snap *state.Snapshot, namespace, app string) *apps.Definition {
@@ -64,8 +58,8 @@ func parentOf(snap *state.Snapshot, namespace, app string) string {
 }
 
 func (h *Handlers) create(ctx context.Context, r *msg.NameRequest) (*msg.AppChangeResponse, error) {
-	if !appName().MatchString(r.Name) || len(r.Name) > maxAppName {
-		return nil, invalid("%.60q cannot name an app: use up to %d lower-case letters, digits and single hyphens", r.Name, maxAppName)
+	if err := apps.CheckName(r.Name); err != nil {
+		return nil, err
 	}
 	return h.commit(ctx, r.WriteOptions, r.Name, func(d *draft) error {
 		if err := fsm.Gate(feature.AppRecords, d.snap.FeatureLevel()); err != nil {
@@ -127,6 +121,7 @@ func (d *draft) storeStandIn(ctx context.Context) error {
 	if record.Waiting == nil { // only a release ends the wait
 		record.Waiting = waitingJob(d.snap, d.namespace, d.app.App)
 	}
+	job.Version++
 	*slot, d.write.App, d.result.Stored = job, record, true
 	switch {
 	case d.write.DryRun:

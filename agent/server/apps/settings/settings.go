@@ -41,11 +41,8 @@ type Handlers struct {
 	Caller rpc.Caller
 	// Node returns a caller for a node.
 	Node func(id string) rpc.Caller
-	// Repositories deploys commits again.
-	Repositories interface {
-		Rebuild(ctx context.Context, namespace, app string) error
-		RenewPreviews(ctx context.Context, namespace, app string) (int, error)
-	}
+	// Redeploy starts at once the deploys that an app's settings call for. The leader would find them by itself.
+	Redeploy func(ctx context.Context, namespace, app string) error
 
 	driver *operations.Driver
 }
@@ -93,11 +90,8 @@ type draft struct {
 	opened map[*model.SealedVariable]map[string]string
 	// role is set if app has a job of the record, in place of its own.
 	role string
-	// deploys is set if the draft completes a deploy. Otherwise built names the changed variables that builds get.
+	// deploys is set if the draft completes a deploy.
 	deploys bool
-	built   []string
-	// closed is set if the change leaves the app with a password on all hosts, which its previews then need too.
-	closed bool
 }
 
 func (h *Handlers) newDraft(ctx context.Context, o msg.WriteOptions) (*draft, error) {

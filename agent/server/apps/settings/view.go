@@ -92,7 +92,7 @@ func addRecord(snap *state.Snapshot, app *apps.App, waiting bool) {
 	}
 	markBuilt := func(list []apps.Variable) {
 		for i, v := range list {
-			list[i].Build = v.Source != apps.FromFile && (v.Build || apps.IsPublic(v.Name) || slices.Contains(record.BuildArgs, v.Name))
+			list[i].Build = v.Source != apps.FromFile && record.BuildsGet(v.Name, v.Build)
 		}
 	}
 	markBuilt(app.PreviewVariables)

@@ -86,6 +86,6 @@ func InApp(snap *state.Snapshot, app string, job *model.Job) bool {
 	if job.Meta[apps.MetaDatabase] == "" || apps.NameOf(job) != job.ID {
 		return apps.NameOf(job) == app
 	}
-	own := append(apps.Of(snap.JobsIn(job.Namespace), app).Jobs, snap.App(job.Namespace, app).WaitingJobs()...)
+	own := apps.Of(snap.JobsAndWaiting(job.Namespace), app).Jobs
 	return slices.Contains(append(apps.DatabasesOf(own...), app+"-db", app+"-cache"), job.ID)
 }

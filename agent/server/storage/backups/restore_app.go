@@ -83,7 +83,11 @@ func (a *appRestore) findData() error {
 		return err
 	}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(a.in.Keep))) {
-		named := func(q *restoreRequest) bool { return q.sources[0].Name == name || a.nameOf(q.sources[0].Name) == name }
+		named := func(q *restoreRequest) bool {
+			volume := q.sources[0].Name
+			mounts := func(u apps.Unit) bool { return u.VolumeAt(name) != nil && u.VolumeAt(name).SourceFor(0) == volume }
+			return volume == name || a.nameOf(volume) == name || slices.ContainsFunc(apps.Units(jobs...), mounts)
+		}
 		if !slices.ContainsFunc(a.volumes, named) {
 			return invalid("-keep %.100q is none of the databases and volumes that would be restored: see steppe app status %s", name, a.Job)
 		}

@@ -110,11 +110,6 @@ func (s *Starter) planRelease(ctx context.Context, c *Change, jobs []*model.Job,
 			running = append(running, job.ID)
 		}
 	}
-	for _, v := range then.Jobs {
-		if !apps.RunsOnce(v.Job) && !slices.ContainsFunc(jobs, func(job *model.Job) bool { return job.ID == v.Job.ID }) {
-			notes = append(notes, fmt.Sprintf("%s has left the app since, and does not come back: see steppe undo.", v.Job.ID))
-		}
-	}
 	out, err := s.askRollback(ctx, then.Namespace, then.App, apps.Rollback{To: then.Number, DryRun: true})
 	if err != nil || out.Release == nil {
 		return err

@@ -191,6 +191,8 @@ export interface Release {
   /** Withdrawn is set if it failed after it went live. Dropped are the settings that went with it. */
   Withdrawn?: boolean;
   Dropped?: string[];
+  /** Unbuilt names the variables for builds that have changed since its image was built. */
+  Unbuilt?: string[];
 }
 
 export interface Result {

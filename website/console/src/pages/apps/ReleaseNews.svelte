@@ -9,6 +9,8 @@
 
   let { release, namespace }: { release: Release | undefined; namespace: string } = $props();
 
+  const warning = 'WARNING: ';
+
   function outcome({ Number, Serving, Withdrawn }: Release): string {
     const [verb, serves] = Withdrawn ? ['was taken back', 'serves again'] : ['failed', 'still serves'];
     return `Release v${Number} ${verb}${Serving ? `, and v${Serving} ${serves}` : ''}`;
@@ -30,4 +32,14 @@
     {#if release.Dropped}<p>Dropped with it: {readable(release.Dropped.join(', '))}.</p>{/if}
   </Notice>
   <FoldedLog label="Output of v{release.Number}" id={release.FailedAlloc} {namespace} task={release.FailedTask} />
+{/if}
+{#if release?.Status === 'live'}
+  {#each release.Steps?.filter((step) => step.startsWith(warning)) ?? [] as step (step)}
+    <Notice tone="warn">{sentence(readable(step.slice(warning.length)))}</Notice>
+  {/each}
+  {#if release.Unbuilt}
+    <Notice tone="warn">
+      v{release.Number} was built before {release.Unbuilt.join(', ')} changed. The next deploy builds it again.
+    </Notice>
+  {/if}
 {/if}
