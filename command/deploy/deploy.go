@@ -57,6 +57,7 @@ func (d *deployer) Flags(fs *flag.FlagSet) {
 	fs.Var(&d.env, "e", "A `variable` KEY=value, or KEY for the value it has here. Can be repeated.")
 	fs.Var((*base.Strings)(&o.EnvFiles), "env-file", "A `file` of KEY=value lines, which are stored encrypted. It is read like Compose's .env, "+
 		"so put single quotes around a value with $ or #.")
+	fs.StringVar(&o.Start, "start", "", "The shell `command` that starts source code, in place of a guess or of the project's own. It stays as a setting.")
 	fs.StringVar(&o.Reason, "reason", "", "A `text` for the list of releases.")
 	fs.BoolVar(&o.Prune, "prune", false, "Remove the app's jobs, variables and network policies that its files no longer have.")
 	fs.BoolVar(&o.Force, "force", false, "Go on where a refusal says that this option would.")

@@ -165,7 +165,7 @@ func (c *commitRun) deploy(ctx context.Context) (err error) {
 	s := c.Source
 	o := Options{
 		Path: cmp.Or(s.Dir, "."), Name: s.App, Domains: s.Domains, Databases: s.Databases, Env: c.Credentials.Env, Prune: s.Prune,
-		Dockerfile: s.Dockerfile, Say: c.say, Log: c.log, preview: c.Branch.Namespace != s.Namespace,
+		Dockerfile: s.Dockerfile, Start: c.Credentials.Start, Say: c.say, Log: c.log, preview: c.Branch.Namespace != s.Namespace,
 	}
 	o.Build.Input.Target, o.Build.Request.MemoryMB = s.Target, s.MemoryMB
 	if o.Reason, err = c.fetch(ctx); err != nil {

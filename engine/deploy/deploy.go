@@ -49,6 +49,10 @@ type Options struct {
 	Prune, Force bool
 	// Dockerfile, if set, makes the directory count as source code.
 	Dockerfile string
+	// Start becomes the start command of source code.
+	Start string
+	// Top, if set, is the highest directory that may be the root of Path's workspace. The default is the top of its git checkout.
+	Top string
 	// Build has the options of all builds. Its Say and Log are not used.
 	Build remote.Options
 	// Say gets each line of the progress, which must be escaped for a terminal. Log gets the output of builds.
@@ -103,7 +107,7 @@ func NameFor(text string) string {
 // the app's name. If nothing changes, it has a Release only if the app's last one is in progress, or has failed with none serving.
 func Run(ctx context.Context, client *api.Client, o Options) (*api.ApplyResult, error) {
 	r := &run{Options: o, client: client, namespace: cmp.Or(client.Config().Namespace, model.DefaultNamespace)}
-	r.asked = apps.Deploy{Commit: o.Commit, Force: o.Force}
+	r.asked = apps.Deploy{Commit: o.Commit, Force: o.Force, Start: o.Start}
 	err := r.deploy(ctx)
 	if r.set == nil {
 		return &api.ApplyResult{Set: r.Name, Problems: []api.FileMessage{{Message: err.Error()}}}, err

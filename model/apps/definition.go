@@ -38,7 +38,7 @@ func CheckName(name string) error {
 
 // BuildsGet reports whether the app's builds get a variable, which its user may have marked for them.
 func (d *Definition) BuildsGet(name string, marked bool) bool {
-	return marked || IsPublic(name) || slices.Contains(d.BuildArgs, name)
+	return marked || IsPublic(name) || IsBuildSetting(name) || slices.Contains(d.BuildArgs, name)
 }
 
 // PreviewsVersion counts the changes of the variables for previews. The record may be nil.

@@ -25,6 +25,16 @@ const (
 	EnvBeforeStart = "STEPPE_BEFORE_START"
 )
 
+// The variables that overrule what a build without a Dockerfile would guess. As variables, they wait for a first release, build
+// a repository again, and follow a rollback.
+const (
+	EnvBuildCommand = "STEPPE_BUILD_COMMAND"
+	EnvBuildOutput  = "STEPPE_BUILD_OUTPUT"
+)
+
+// IsBuildSetting reports whether a variable is one of those.
+func IsBuildSetting(name string) bool { return name == EnvBuildCommand || name == EnvBuildOutput }
+
 // WebProcess is the process of a Procfile that serves HTTP.
 const WebProcess = "web"
 
@@ -33,14 +43,34 @@ const BeforeStart = `eval "$` + EnvBeforeStart + `" && `
 
 const healthCheck = "health-path"
 
-var compound = lazy.Regexp(`[;&|(\n]|^\w+=|^(exec|exit|eval|cd|command|export|\.|:)( |$)`)
+// shellText matches words of a shell command, without operators, comments and substitutions.
+const shellText = `(?:[^;&|()#\n\\'"\x60]|'[^']*'|"[^"\\]*"|>&\d)`
 
-// WithExec has a simple command replace its shell, which would not pass signals on.
-func WithExec(command string) string {
+var (
+	// lastCommand splits a sequence of simple commands before the name of its last program.
+	lastCommand = lazy.Regexp(`^((?:` + shellText + `+(?:&&|;))*\s*(?:\w+=(?:[^\s;&|()\\'"\x60]|'[^']*'|"[^"\\]*")*\s+)*)(` + shellText + `+)$`)
+	needsShell  = lazy.Regexp(`^(\w+=|(exec|exit|eval|cd|command|export|wait|fi|done|time|source|[.:!}]|)(\s|$))`)
+	compound    = lazy.Regexp(`[;&|(\n]`)
+)
+
+// splitLast returns a command's last simple one, and what precedes it. last is empty if the shell has to stay.
+func splitLast(command string) (before, last string) {
+	if m := lastCommand().FindStringSubmatch(command); m != nil && !strings.Contains(m[1], "trap ") {
+		return m[1], m[2]
+	}
 	if compound().MatchString(command) {
+		return command, ""
+	}
+	return "", command
+}
+
+// WithExec has the last program of a command replace its shell, which would not pass signals on.
+func WithExec(command string) string {
+	before, last := splitLast(command)
+	if needsShell().MatchString(last) {
 		return command
 	}
-	return "exec " + command
+	return before + "exec " + last
 }
 
 // Process returns the unit's name in the Procfile, or "" if it is not from source code.
@@ -85,7 +115,8 @@ func (u Unit) Start() string {
 		return ""
 	}
 	command := strings.TrimPrefix(plainText(fmt.Sprint(words[len(words)-1])), BeforeStart)
-	if bare := strings.TrimPrefix(command, "exec "); WithExec(bare) == command {
+	before, last := splitLast(command)
+	if bare := before + strings.TrimPrefix(last, "exec "); WithExec(bare) == command {
 		return bare
 	}
 	return command
@@ -184,6 +215,9 @@ func (u Unit) Health() string {
 	}
 	return ""
 }
+
+// DefaultHealth gives a unit a health path as a part of its file, which a setting overrules.
+func (u Unit) DefaultHealth(path string) { u.putHealth(path) }
 
 func (u Unit) putHealth(path string) {
 	for _, s := range u.Group.EachService {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -161,6 +162,17 @@ func TestVolumeNames(t *testing.T) {
 func TestBuiltinsStayInTheShell(t *testing.T) {
 	for command, want := range map[string]string{"exit 0": "exit 0", ". ./run": ". ./run", "./run": "exec ./run", "exiter": "exec exiter"} {
 		if got := WithExec(command); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestLastProgramReplacesItsShell(t *testing.T) {
+	for _, text := range []string{ // a caret marks the place of exec
+		`^node a.js`, `migrate && ^serve --port $PORT`, `cd web; A=1 B="x y" ^serve 2>&1`, `^sh -c 'a; b'`, `^serve "a && b"`, `^a\ b`,
+		`a | tee log`, `a & b`, `a || b`, `exec a`, `A=1`, `a;`, `a; `, `while :; do a; done`, `if a; then b; fi`, `trap 'c' EXIT; a`, `a # b; c`, `a $(b; c)`,
+	} {
+		if got, want := WithExec(strings.ReplaceAll(text, "^", "")), strings.ReplaceAll(text, "^", "exec "); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

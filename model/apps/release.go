@@ -133,13 +133,16 @@ type Deploy struct {
 	Env, Secrets map[string]string `json:",omitempty"`
 	Domains      []string          `json:",omitempty"`
 	Force        bool              `json:",omitempty"`
+	// Start and Volumes become settings too.
+	Start   string   `json:",omitempty"`
+	Volumes []string `json:",omitempty"`
 	// Databases maps the names of existing databases to how they are attached. For is not used.
 	Databases map[string]Attachment `json:",omitempty"`
 }
 
 // HasSettings reports whether the deploy, which may be nil, asks for settings.
 func (d *Deploy) HasSettings() bool {
-	return d != nil && len(d.Env)+len(d.Secrets)+len(d.Domains)+len(d.Databases) > 0
+	return d != nil && len(d.Env)+len(d.Secrets)+len(d.Domains)+len(d.Databases)+len(d.Start)+len(d.Volumes) > 0
 }
 
 // Rollback asks for the code and variables of an earlier release.

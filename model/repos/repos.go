@@ -138,6 +138,8 @@ type Request struct {
 	// Env and the content of EnvFile become settings of source code. For a Compose file, they are kept for every deploy.
 	Env     map[string]string
 	EnvFile []byte
+	// Start becomes the start command of source code.
+	Start string `json:",omitempty"`
 	// Token is for an https address, as TOKEN or USER:TOKEN.
 	Token string
 	// NewHostKey accepts the key that the SSH server has now.
@@ -161,6 +163,7 @@ type Credentials struct {
 	KeySeed           []byte
 	Env               map[string]string
 	EnvFile           []byte
+	Start             string `json:",omitempty"`
 }
 
 // Order tells a task what to deploy.

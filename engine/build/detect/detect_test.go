@@ -29,7 +29,7 @@ func TestProjects(t *testing.T) {
 		"requirements.txt=flask|app.py=app = Flask(__name__)":                  "pip install --no-cache-dir gunicorn|exec gunicorn",
 		`package.json={"scripts":{"start":"gulp watch"}}|index.html`:           "Static site",
 		"uv.lock|app/main.py=api = FastAPI()":                                  "uv sync|--port $PORT app.main:api",
-		"requirements.txt|Procfile=\ufeff# x\r\nweb:a && b \"c\" \r\n":         `"-c","a && b \"c\""]`,
+		"requirements.txt|Procfile=\ufeff# x\r\nweb:a && b \"c\" \r\n":         `"-c","a && exec b \"c\""]`,
 		"requirements.txt|main.py|Procfile=worker: w":                          " . ./\nCMD|exec w",
 		"requirements.txt|Procfile=web: a\nweb: b":                             "Procfile:2: web is there twice",
 		"requirements.txt|Procfile=python a.py":                                "Procfile:1: write a name",

@@ -238,7 +238,7 @@ func (h *Handlers) order(ctx context.Context, _ *msg.GitRequest) (*repos.Order, 
 		out.Credentials, err = h.open(ctx, c.Source)
 		out.Credentials.HookSecret = ""
 		if b != &c.Main {
-			out.Credentials.Env, out.Credentials.EnvFile = nil, nil
+			out.Credentials.Env, out.Credentials.EnvFile, out.Credentials.Start = nil, nil, ""
 			out.Source.Domains, out.Source.Prune = nil, true
 			out.Source.Databases = seq.Map(databasesOf(c.snap, c.Source), func(job *model.Job) string { return databaseOption(c.snap, c.Source, job) })
 		}
@@ -279,7 +279,7 @@ func (h *Handlers) report(ctx context.Context, r *msg.GitRequest) (*msg.Empty, e
 		if err != nil || !o.Settled {
 			return err
 		}
-		login.Env, login.EnvFile = nil, nil
+		login.Env, login.EnvFile, login.Start = nil, nil, ""
 		return h.seal(ctx, c.Source, login)
 	})
 }

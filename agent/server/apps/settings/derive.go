@@ -133,7 +133,7 @@ func checkDeploy(asked *apps.Deploy) error {
 }
 
 func changeOf(asked *apps.Deploy) *apps.Change {
-	return &apps.Change{Env: asked.Env, Secrets: asked.Secrets, AddDomains: asked.Domains}
+	return &apps.Change{Env: asked.Env, Secrets: asked.Secrets, AddDomains: asked.Domains, Start: asked.Start, AddVolumes: asked.Volumes}
 }
 
 // gather fills the draft with the jobs that the app has after the write, each with the settings that it keeps.
@@ -213,6 +213,12 @@ func (d *draft) applyAsked(ctx context.Context, asked *apps.Deploy) error {
 		if err := d.attach(ctx, &apps.NewDatabase{Engine: engine, Name: name, Attachment: asked.Databases[name]}); err != nil {
 			return err
 		}
+	}
+	if err := d.process(units, changeOf(asked)); err != nil {
+		return err
+	}
+	if err := d.volumes(units, changeOf(asked)); err != nil {
+		return err
 	}
 	return d.domains(ctx, units[0], changeOf(asked))
 }

@@ -28,7 +28,7 @@ func withEnvFile(c apps.Change) (*apps.Change, error) {
 		_, inSecrets := c.Secrets[name]
 		switch {
 		case inEnv || inSecrets:
-		case c.Plain || value == "" || apps.IsPublic(name):
+		case c.Plain || value == "" || apps.IsPublic(name) || apps.IsBuildSetting(name):
 			plain[name] = value
 		default:
 			secret[name] = value
@@ -50,7 +50,7 @@ func (d *draft) noteBuild(u apps.Unit, name string, marks bool) error {
 		if recordOf(d.snap, d.namespace, d.app.App).BuildsGet(name, marked) {
 			d.intent.Unbuilt = append(d.intent.Unbuilt, name)
 		}
-	case marks:
+	case marks, apps.IsBuildSetting(name):
 		return invalid("-build is for a whole app from source code, and %s is none: a Compose file gives its builds variables under args", u.Name())
 	case apps.IsPublic(name) && strings.HasPrefix(u.Image(), "localhost/"):
 		d.warn("frameworks read %s when they are built, and the build of %s does not get it", name, u.Name())
