@@ -135,3 +135,13 @@ func (e *Error) Error() string { return fmt.Sprintf("%s:%d: %v", e.Name, e.Line,
 
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
+
+// Entrypoint returns the ENTRYPOINT that a Dockerfile sets itself, without that of a base image. It returns nil for a file with mistakes.
+func Entrypoint(text []byte, o Options) []string {
+	o.Outline, o.Image = true, func(string) (*v1.ConfigFile, error) { return &v1.ConfigFile{}, nil }
+	plan, err := New(text, o)
+	if err != nil {
+		return nil
+	}
+	return plan.Config.Config.Entrypoint
+}

@@ -2,7 +2,24 @@
 // app.json, render.yaml, railway.json, railway.toml or fly.toml.
 package platform
 
-import "io/fs"
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"reflect"
+	"slices"
+
+	"github.com/steppe-project/steppe/internal/textfile"
+)
+
+const (
+	maxBytes     = 256 << 10
+	maxValues    = 10_000
+	maxDepth     = 32
+	maxProcesses = 32
+)
 
 // Settings is what such a file says about building and running the project.
 type Settings struct {
@@ -10,7 +27,7 @@ type Settings struct {
 	Build      string            // a shell command; Render's includes the installation
 	Processes  map[string]string // shell commands as in a Procfile: "web", "release" and workers
 	Health     string            // the path of the health check
-	Port       int
+	Port       int               // also from the variable PORT, which Env never has
 	Static     bool
 	Output     string // the directory of a static site, clean and relative
 	Dockerfile string // clean and relative, if the file names one
@@ -32,8 +49,65 @@ type Database struct {
 	Parts    bool   // asks for PGHOST and its like
 }
 
+// formats begins with the files that can say the most.
+var formats = []struct {
+	file  string
+	parse func(*reader, []byte) *node
+	read  func(*reader, *node)
+}{
+	{"render.yaml", (*reader).parseYAML, (*reader).render},
+	{"fly.toml", (*reader).parseTOML, (*reader).fly},
+	{"railway.toml", (*reader).parseTOML, (*reader).railway},
+	{"railway.json", (*reader).parseJSON, (*reader).railway},
+	{"app.json", (*reader).parseJSON, (*reader).heroku},
+}
+
 // Read returns what the project's file says. Without a file the result is empty, never nil.
-// Of several files one is used, and LeftOut names the others.
+// Of several files the first that sets anything is used, and LeftOut names the others.
 func Read(files fs.FS) (*Settings, error) {
-	return &Settings{}, nil
+	var result Settings
+	var leftOut []string
+	for _, format := range formats {
+		text, err := load(files, format.file)
+		switch {
+		case errors.Is(err, fs.ErrNotExist), err == nil && format.file == "app.json" && !isHerokus(textfile.Decode(text)):
+			continue
+		case !reflect.DeepEqual(result, Settings{File: result.File}):
+			leftOut = append(leftOut, fmt.Sprintf("%s:1: the whole file, because %s is used", format.file, result.File))
+			continue
+		case err != nil:
+			return nil, err
+		case len(text) > maxBytes:
+			return nil, fmt.Errorf("%s:1: the file is larger than %d KiB: shorten it", format.file, maxBytes>>10)
+		}
+		r := &reader{Settings: Settings{File: format.file}, files: files}
+		root := format.parse(r, r.decode(text))
+		if r.err == nil {
+			format.read(r, root)
+			r.leaveUnread(root, "")
+		}
+		if r.err != nil {
+			return nil, r.err
+		}
+		result = r.Settings
+		slices.SortFunc(r.notes, func(a, b note) int { return cmp.Or(a.line-b.line, cmp.Compare(a.text, b.text)) })
+		for _, n := range slices.Compact(r.notes) {
+			leftOut = append(leftOut, fmt.Sprintf("%s:%d: %s", r.File, n.line, n.text))
+		}
+	}
+	result.LeftOut = leftOut
+	return &result, nil
+}
+
+// load reads at most one byte beyond the limit.
+func load(files fs.FS, name string) ([]byte, error) {
+	if info, err := fs.Stat(files, name); err == nil && !info.Mode().IsRegular() {
+		return nil, fs.ErrNotExist
+	}
+	f, err := files.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, maxBytes+1))
 }
