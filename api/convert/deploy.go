@@ -12,6 +12,8 @@ type Build struct {
 	NoCache                     bool
 	// SecretFiles have the project's variables and secrets.
 	SecretFiles []string
+	// Bases maps names of images in the Dockerfile to the images that they stand for, such as those of other services.
+	Bases map[string]string
 }
 
 // Built is the outcome of a Build. Without an Image, the user has to load one.

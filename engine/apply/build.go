@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/engine/build/remote"
+	"github.com/steppe-project/steppe/internal/dockerfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/images"
@@ -73,6 +74,11 @@ func (s *Set) buildService(ctx context.Context, b convert.Build) (none convert.B
 	o.SecretFiles = slices.Concat(o.SecretFiles, b.SecretFiles)
 	o.Input.NoCache = o.Input.NoCache || b.NoCache
 	o.Request.Arch = cmp.Or(b.Arch, o.Request.Arch)
+	if len(b.Bases) > 0 { // their digests become part of the text, so a new base makes a new build
+		if p.Dockerfile, err = dockerfile.Rebase(p.Dockerfile, b.Target, b.Args, b.Bases); err != nil {
+			return none, model.Errorf(model.CodeInvalid, "%w", err)
+		}
+	}
 	repository, _, _ := strings.Cut(b.Image, ":")
 	return s.Build(ctx, p, repository, o)
 }

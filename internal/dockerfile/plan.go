@@ -42,6 +42,7 @@ type Plan struct {
 	// Config is the new image's, without its layers, history and time.
 	Config   v1.ConfigFile
 	Warnings []string
+	Uses     []Use
 }
 
 // Stage is a root file system: an image, or steps on top of another stage or of an empty directory.

@@ -170,16 +170,18 @@ func (p *planner) base(i, line int) (*scope, error) {
 	if name == "scratch" {
 		return &scope{index: NoStage}, nil
 	}
-	return p.planImage(name, line)
+	return p.planImage(Use{Image: name, line: line, before: `(?:^|\s)`, written: p.stages[i].BaseName})
 }
 
-func (p *planner) planImage(name string, line int) (*scope, error) {
+func (p *planner) planImage(use Use) (*scope, error) {
+	name := use.Image
+	p.plan.Uses = append(p.plan.Uses, use)
 	if p.images[name] == nil {
 		config, err := p.options.Image(name)
 		if err != nil {
 			return nil, err
 		}
-		p.images[name] = p.finish(&scope{stage: Stage{Image: name, Line: line, Base: NoStage}, image: *config})
+		p.images[name] = p.finish(&scope{stage: Stage{Image: name, Line: use.line, Base: NoStage}, image: *config})
 	}
 	return p.images[name], nil
 }
@@ -201,7 +203,7 @@ func (s *scope) from(name string) (int, error) {
 	var other *scope
 	if i != NoStage {
 		other, err = s.planStage(i)
-	} else if other, err = s.planImage(name, s.line); err != nil {
+	} else if other, err = s.planImage(Use{Image: name, line: s.line, before: `(?i:from)=["']?`, written: name}); err != nil {
 		err = fmt.Errorf("%s is not a stage, so it was taken for an image: %w", name, err)
 	}
 	if err != nil {

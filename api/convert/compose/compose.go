@@ -234,7 +234,7 @@ func (s *service) announce() {
 		s.p.writers[s.p.Volumes[v.Source].Name] += s.GetScale()
 	}
 	if s.Build != nil {
-		s.p.built[strings.TrimSuffix(cmp.Or(s.Image, s.p.Name+"-"+s.Name), ":latest")] = s.image()
+		s.p.built[strings.TrimSuffix(s.dockerName(), ":latest")] = s.image()
 	}
 }
 

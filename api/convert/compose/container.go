@@ -52,8 +52,8 @@ func (s *service) build() {
 		s.note("build", mapped, "the image is built on the cluster")
 		return
 	}
-	if b.DockerfileInline != "" || len(b.Secrets) > 0 || b.NoCache {
-		s.note("build", differs, "the printed command lacks dockerfile_inline, secrets and no_cache: add their flags")
+	if b.DockerfileInline != "" || len(b.Secrets) > 0 || b.NoCache || len(b.AdditionalContexts) > 0 {
+		s.note("build", differs, "the printed command lacks dockerfile_inline, secrets, no_cache and additional_contexts: add their flags")
 	}
 	words := []string{"docker", "build", "-t", s.image()}
 	if file := cmp.Or(b.Dockerfile, "Dockerfile"); file != "Dockerfile" {

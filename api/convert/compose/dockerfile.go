@@ -9,52 +9,120 @@ import (
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
-	v1 "github.com/google/go-containerregistry/pkg/v1"
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/dockerfile"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/images"
 )
 
 var commentLine = lazy.Regexp(`(?m)^\s*#.*\n`)
 
-// buildImages has the services' images built. Services with the same build section share one.
+// builder has a project's images built, each after those that it is made from.
+type builder struct {
+	p           *project
+	secretFiles []string
+	// byRequest lets services with the same build section share an image.
+	byRequest, byService map[string]convert.Built
+}
+
 func (p *project) buildImages(services []*service) error {
-	done := map[string]convert.Built{}
-	secretFiles := slices.Clone(p.options.EnvFiles)
+	b := &builder{p: p, secretFiles: slices.Clone(p.options.EnvFiles), byRequest: map[string]convert.Built{}, byService: map[string]convert.Built{}}
 	for _, secret := range p.Secrets {
-		secretFiles = append(secretFiles, secret.File)
+		b.secretFiles = append(b.secretFiles, secret.File)
 	}
 	for _, s := range p.AllServices() {
-		secretFiles = append(secretFiles, seq.Map(s.EnvFiles, func(f types.EnvFile) string { return f.Path })...)
+		b.secretFiles = append(b.secretFiles, seq.Map(s.EnvFiles, func(f types.EnvFile) string { return f.Path })...)
 	}
 	for _, s := range services {
-		if p.options.Build == nil || s.Build == nil || !filepath.IsAbs(s.Build.Context) { // or it is a repository
-			continue
-		}
-		b := s.buildRequest()
-		key := fmt.Sprintf("%#v", b)
-		if done[key].Image == "" {
-			b.Image, b.SecretFiles = s.image(), secretFiles
-			built, err := p.options.Build(b)
-			if err != nil {
-				return fmt.Errorf("%s: %w", s.at("build"), err)
-			}
-			done[key] = built
-		}
-		s.builtImage = done[key].Image
-		if arch := done[key].Arch; arch != "" {
-			s.Platform = "linux/" + arch
+		if err := b.build(s, nil); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
+// build builds a service once. waiting is the chain of services that has led to it.
+func (b *builder) build(s *service, waiting []string) error {
+	if _, done := b.byService[s.Name]; done || b.p.options.Build == nil || s.Build == nil || !filepath.IsAbs(s.Build.Context) { // or it is a repository
+		return nil
+	}
+	if i := slices.Index(waiting, s.Name); i >= 0 {
+		return fmt.Errorf("%s: these services are built from each other: %s -> %s; give one of them another base image",
+			s.at("build"), strings.Join(waiting[i:], " -> "), s.Name)
+	}
+	request := s.buildRequest()
+	for _, use := range readDockerfile(s.Build).uses {
+		base, image := s.baseNamed(use.Image)
+		if base != nil {
+			if err := b.build(base, append(waiting, s.Name)); err != nil {
+				return err
+			}
+			image = cmp.Or(b.byService[base.Name].Image, base.image())
+			request.Arch = cmp.Or(request.Arch, b.byService[base.Name].Arch)
+		}
+		if image != "" {
+			request.Bases[use.Image] = image
+		}
+	}
+	s.noteUnusedContexts(request.Bases)
+	key := fmt.Sprintf("%#v", request)
+	built := b.byRequest[key]
+	if built.Image == "" {
+		request.Image, request.SecretFiles = s.image(), b.secretFiles
+		var err error
+		if built, err = b.p.options.Build(request); err != nil {
+			return fmt.Errorf("%s: %w", s.at("build"), err)
+		}
+	}
+	b.byRequest[key], b.byService[s.Name], s.builtImage = built, built, built.Image
+	if built.Arch != "" {
+		s.Platform = "linux/" + built.Arch
+	}
+	return nil
+}
+
+func sameImage(a, b string) bool { return a == b || images.Canonical(a) == images.Canonical(b) }
+
+// dockerName is the name that Docker Compose gives to the image that it builds for a service.
+func (s *service) dockerName() string { return cmp.Or(s.Image, s.p.Name+"-"+s.Name) }
+
+// baseNamed returns the service or the other image that a name in the service's Dockerfile stands for, if any.
+func (s *service) baseNamed(name string) (base *service, image string) {
+	for _, key := range keys(s.Build.AdditionalContexts) {
+		switch kind, target, _ := strings.Cut(s.Build.AdditionalContexts[key], ":"); {
+		case !sameImage(key, name):
+		case kind == "service": // it may be in a profile that does not run
+			return cmp.Or(s.p.services[target], &service{ServiceConfig: s.p.AllServices()[target], p: s.p}), ""
+		case kind == "docker-image":
+			image = strings.TrimPrefix(target, "//")
+		}
+	}
+	name = cmp.Or(image, name)
+	if sameImage(name, s.dockerName()) { // it extends the registry's image of its own name
+		return nil, image
+	}
+	for _, key := range keys(s.p.services) {
+		if other := s.p.services[key]; other.Build != nil && sameImage(name, other.dockerName()) {
+			return other, ""
+		}
+	}
+	return nil, image
+}
+
+func (s *service) noteUnusedContexts(bases map[string]string) {
+	for name := range s.Build.AdditionalContexts {
+		if !slices.ContainsFunc(keys(bases), func(base string) bool { return sameImage(base, name) }) {
+			s.note("build.additional_contexts", differs, "the build does without %s: only service: and docker-image:// work, in the place of an image", name)
+		}
+	}
+}
+
 func (s *service) buildRequest() convert.Build {
 	c := s.Build
 	b := convert.Build{
-		Context: s.p.shown(c.Context), Inline: c.DockerfileInline, Target: c.Target, NoCache: c.NoCache,
+		Context: s.p.shown(c.Context), Inline: c.DockerfileInline, Target: c.Target, NoCache: c.NoCache, Bases: map[string]string{},
 		Args: c.Args.ToMapping(), Secrets: map[string][]byte{}, Arch: archNames.Replace(strings.Split(s.Platform+"/", "/")[1]),
 	}
 	if c.Dockerfile != "Dockerfile" {
@@ -84,6 +152,7 @@ func dockerfileOf(b *types.BuildConfig) string {
 type stage struct {
 	copies [][2]string // a local path, and its place in the image
 	health *types.HealthCheckConfig
+	uses   []dockerfile.Use
 }
 
 // readDockerfile describes a build's target, without its base images. A faulty file yields an empty stage, and the build reports it.
@@ -93,12 +162,11 @@ func readDockerfile(b *types.BuildConfig) *stage {
 		return s
 	}
 	data, _ := readFile(dockerfileOf(b), maxCarried)
-	plan, err := dockerfile.New([]byte(cmp.Or(b.DockerfileInline, string(data))), dockerfile.Options{
-		Target: b.Target, Args: b.Args.ToMapping(), Outline: true, Image: func(string) (*v1.ConfigFile, error) { return &v1.ConfigFile{}, nil },
-	})
+	plan, err := dockerfile.Outline([]byte(cmp.Or(b.DockerfileInline, string(data))), b.Target, b.Args.ToMapping())
 	if err != nil {
 		return s
 	}
+	s.uses = plan.Uses
 	for i := len(plan.Stages) - 1; i != dockerfile.NoStage; i = plan.Stages[i].Base {
 		for _, step := range plan.Stages[i].Steps {
 			if c := step.Copy; c != nil && c.From == dockerfile.NoStage {

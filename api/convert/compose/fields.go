@@ -26,7 +26,7 @@ var rules = []rule{
 		environment expose extends extra_hosts group_add hostname image init ipc label_file labels links logging.driver mem_limit mem_reservation
 		network_mode networks.*.aliases oom_score_adj pid pids_limit platform ports privileged profiles pull_policy read_only restart runtime scale
 		secrets security_opt shm_size stdin_open stop_grace_period stop_signal sysctls tmpfs tty ulimits user userns_mode uts working_dir
-		build.context build.dockerfile build.target build.args build.dockerfile_inline build.secrets build.no_cache
+		build.context build.dockerfile build.target build.args build.dockerfile_inline build.secrets build.no_cache build.additional_contexts
 		depends_on.*.condition depends_on.*.required
 		healthcheck.test healthcheck.interval healthcheck.timeout healthcheck.retries healthcheck.start_period healthcheck.disable
 		volumes.*.type volumes.*.source volumes.*.target volumes.*.read_only volumes.*.tmpfs volumes.*.bind.create_host_path volumes.*.bind.propagation
