@@ -13,6 +13,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -42,6 +43,7 @@ const (
 	maxCommitFiles = 100_000
 	maxCommitBytes = 1 << 30
 	fetchTime      = 5 * time.Minute
+	dialTime       = 15 * time.Second
 )
 
 // commitRun deploys the head of one branch.
@@ -50,12 +52,14 @@ type commitRun struct {
 	client  *api.Client
 	log     io.Writer
 	outcome repos.Outcome
+	ranges  []string // of the cluster
 }
 
 // ServeCommit is the main function of the task that deploys a commit. A repository's files can name any path of the
 // task's container, so its token and the repository's login are only in its memory.
 func ServeCommit(log io.Writer) error {
 	client, err := api.New(api.Config{Address: "unix:///secrets/api.sock", Token: os.Getenv("NOMAD_TOKEN")})
+	c := &commitRun{log: log, ranges: strings.Fields(os.Getenv(git.EnvRanges))}
 	os.Clearenv()
 	// This gives /proc/self/environ, which still has the token, to root.
 	if err != nil {
@@ -67,7 +71,6 @@ func ServeCommit(log io.Writer) error {
 	debug.SetMemoryLimit(repos.TaskMemoryMB << 20 * 3 / 4)
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM, unix.SIGINT)
 	defer stop()
-	c := &commitRun{log: log}
 	err = patiently(ctx, func() (err error) {
 		c.Order, err = client.Git().Order(ctx)
 		return err
@@ -135,13 +138,16 @@ func (c *commitRun) fetch(ctx context.Context) (string, error) {
 		return "", err
 	}
 	origin.Login, origin.HostKey = c.Credentials, c.Source.HostKey
+	// A commit names further servers. Even a preview's is fetched in the app's namespace, whose services it must not reach.
+	origin.Dialer.Control = func(_, address string, _ syscall.RawConn) error { return git.CheckAddress(address, c.ranges) }
+	origin.Dialer.Timeout = dialTime
 	c.say(fmt.Sprintf("Fetching %s of %s", c.Branch.Name, c.Source.Repository))
 	needed := c.Source.Dir
 	if filepath.Ext(needed) != "" { // a file needs those beside it
 		needed = strings.TrimSuffix(filepath.Dir(needed), ".")
 	}
 	commit, err := origin.Fetch(ctx, git.Checkout{
-		Branch: c.Branch.Name, Into: ".", Needed: needed, MaxFiles: maxCommitFiles, MaxBytes: maxCommitBytes, Timeout: fetchTime,
+		Branch: c.Branch.Name, Into: ".", Needed: needed, MaxFiles: maxCommitFiles, MaxBytes: maxCommitBytes, Timeout: fetchTime, Say: c.say,
 	})
 	c.outcome.Commit = commit.ID
 	if err != nil {
@@ -164,7 +170,7 @@ func (c *commitRun) deploy(ctx context.Context) (err error) {
 	defer os.RemoveAll(checkoutDir)
 	s := c.Source
 	o := Options{
-		Path: cmp.Or(s.Dir, "."), Name: s.App, Domains: s.Domains, Databases: s.Databases, Env: c.Credentials.Env, Prune: s.Prune,
+		Path: cmp.Or(s.Dir, "."), Top: checkoutDir, Name: s.App, Domains: s.Domains, Databases: s.Databases, Env: c.Credentials.Env, Prune: s.Prune,
 		Dockerfile: s.Dockerfile, Start: c.Credentials.Start, Say: c.say, Log: c.log, preview: c.Branch.Namespace != s.Namespace,
 	}
 	o.Build.Input.Target, o.Build.Request.MemoryMB = s.Target, s.MemoryMB

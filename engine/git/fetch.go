@@ -26,19 +26,23 @@ import (
 const (
 	// maxHeldBytes limits what must be in memory as a whole: a directory, or a file that is sent as its difference from another.
 	maxHeldBytes = 32 << 20
-	lfsPointer   = "version https://git-lfs.github.com/spec/"
+	// spareTime is for all the parts that are not known to be needed.
+	spareTime = time.Minute
 )
 
 var errDamaged = errors.New("the server has sent an incomplete or damaged commit")
 
-// Checkout says what to fetch. All limits are required.
+// Checkout says what to fetch. All limits are required, and count submodules and files in LFS too.
 type Checkout struct {
+	// Branch may also be a TagChoice.
 	Branch string
 	// Into is an empty directory. Needed is the path in it that must be complete, or "" for all.
 	Into, Needed string
 	// MaxFiles also counts directories and links.
 	MaxFiles, MaxBytes int64
 	Timeout            time.Duration
+	// Say is told of each submodule and file in LFS that is fetched or left out.
+	Say func(text string)
 }
 
 // Commit is what a checkout has found.
@@ -53,15 +57,35 @@ type object struct {
 // fetch keeps the objects in a file, so that its memory does not grow with their size.
 type fetch struct {
 	Checkout
-	root    *os.Root
-	spool   *os.File
-	objects map[plumbing.Hash]object
-	spooled int64
+	root       *os.Root
+	spool      *os.File
+	objects    map[plumbing.Hash]object
+	spooled    int64
+	origin     *Remote
+	written    extent
+	submodules int
+	// parts are yet to be fetched, by whether they are needed.
+	parts map[bool][]part
+}
+
+// part is a submodule, or some files in LFS.
+type part struct {
+	what  string
+	fetch func(context.Context) error
+}
+
+// module is the repository or one of its submodules, at a directory of the checkout.
+type module struct {
+	*fetch
+	remote   *Remote
+	dir      string
+	tree     object
+	pointers map[bool][]lfsFile // by whether they are needed
 }
 
 // Fetch writes the files at the head of a branch, without history.
 func (r *Remote) Fetch(ctx context.Context, c Checkout) (commit Commit, err error) {
-	f := &fetch{Checkout: c, objects: map[plumbing.Hash]object{}}
+	f := &fetch{Checkout: c, objects: map[plumbing.Hash]object{}, origin: r, parts: map[bool][]part{}}
 	if f.root, err = os.OpenRoot(c.Into); err != nil {
 		return commit, err
 	}
@@ -71,37 +95,64 @@ func (r *Remote) Fetch(ctx context.Context, c Checkout) (commit Commit, err erro
 	}
 	defer f.root.Remove(".git")
 	defer f.spool.Close()
+	deadline := time.Now().Add(c.Timeout)
 	err = within(ctx, c.Timeout, func(ctx context.Context) error {
 		s, err := r.open(ctx)
-		if err == nil {
-			commit.ID, err = s.Head(c.Branch)
-		}
 		if err != nil {
 			return err
 		}
-		return f.download(s, commit.ID)
+		head, err := s.Head(c.Branch)
+		if err != nil {
+			return err
+		}
+		commit.ID = head.Commit
+		return f.download(s, true, head.Object)
 	})
 	if err != nil {
 		return commit, err
 	}
-	text, err := f.read(f.objects[plumbing.NewHash(commit.ID)])
-	if err != nil {
+	if commit.Subject, err = f.writeCommit(r, "", plumbing.NewHash(commit.ID)); err != nil {
 		return commit, err
 	}
-	tree, _, _ := strings.Cut(strings.TrimPrefix(string(text), "tree "), "\n")
-	_, message, _ := strings.Cut(string(text), "\n\n")
-	commit.Subject, _, _ = strings.Cut(message, "\n")
-	top := f.objects[plumbing.NewHash(tree)]
-	if _, err := f.measure(top, map[object]extent{}); err != nil {
+	if err := f.fetchParts(ctx, true, time.Until(deadline)); err != nil {
 		return commit, err
 	}
-	return commit, f.writeTree("", top)
+	// A workspace or a Compose file may use more than its own directory. That gets what is left of the limits.
+	return commit, f.fetchParts(ctx, false, min(spareTime, time.Until(deadline)))
 }
 
-func (f *fetch) download(s *session, commit string) error {
+func (f *fetch) postpone(needed bool, what string, fetch func(context.Context) error) {
+	f.parts[needed] = append(f.parts[needed], part{what, fetch})
+}
+
+func (f *fetch) fetchParts(ctx context.Context, needed bool, limit time.Duration) error {
+	deadline := time.Now().Add(limit)
+	for i := 0; i < len(f.parts[needed]) && ctx.Err() == nil; i++ { // a submodule adds its own
+		p := f.parts[needed][i]
+		f.Say("Fetching " + p.what)
+		switch err := within(ctx, max(0, time.Until(deadline).Round(time.Second)), p.fetch); {
+		case err != nil && needed:
+			return fmt.Errorf("%s: %w", p.what, err)
+		case err != nil:
+			f.Say(fmt.Sprintf("Warning: going on without %s, outside %s: %v", p.what, f.Needed, err))
+		}
+	}
+	return ctx.Err()
+}
+
+// download gets objects with all that they refer to. If shallow is set, that leaves out their history.
+func (f *fetch) download(s *session, shallow bool, ids ...string) error {
 	var request bytes.Buffer
-	want := "want " + commit + s.acks + " side-band-64k shallow no-progress\n"
-	_ = pktline.NewEncoder(&request).EncodeString(want, "deepen 1\n", pktline.FlushString, "done\n")
+	encoder := pktline.NewEncoder(&request)
+	capabilities := s.acks + " side-band-64k shallow no-progress"
+	for _, id := range ids {
+		_ = encoder.EncodeString("want " + id + capabilities + "\n")
+		capabilities = ""
+	}
+	if shallow {
+		_ = encoder.EncodeString("deepen 1\n")
+	}
+	_ = encoder.EncodeString(pktline.FlushString, "done\n")
 	answer, err := s.ask(request.Bytes())
 	if err != nil {
 		return err
@@ -126,7 +177,7 @@ func (f *fetch) unpack(pack *packfile.Scanner) error {
 	if err != nil {
 		return err
 	}
-	if int64(count) > f.MaxFiles {
+	if int64(count)+int64(len(f.objects)) > f.MaxFiles {
 		return f.tooLarge()
 	}
 	deltas := map[plumbing.Hash][]object{} // by their base
@@ -167,7 +218,7 @@ func (f *fetch) store(kind plumbing.ObjectType, size int64, write func(io.Writer
 		return plumbing.ZeroHash, f.tooLarge()
 	}
 	hash := plumbing.NewHasher(kind, size)
-	if n, err := write(io.MultiWriter(f.spool, hash)); err != nil || n != size {
+	if n, err := write(io.MultiWriter(io.NewOffsetWriter(f.spool, f.spooled), hash)); err != nil || n != size {
 		return plumbing.ZeroHash, cmp.Or(err, errDamaged)
 	}
 	id := hash.Sum()
@@ -213,7 +264,7 @@ func (f *fetch) patch(base, delta object) (id plumbing.Hash, err error) {
 }
 
 // eachEntry visits a directory, whose entries are a mode, a space, a name, a zero byte and a hash.
-func (f *fetch) eachEntry(tree object, visit func(name string, mode filemode.FileMode, o object) error) error {
+func (f *fetch) eachEntry(tree object, visit func(name string, mode filemode.FileMode, id plumbing.Hash) error) error {
 	entries, err := f.read(tree)
 	for err == nil && len(entries) > 0 {
 		head, rest, _ := bytes.Cut(entries, []byte{0})
@@ -222,7 +273,7 @@ func (f *fetch) eachEntry(tree object, visit func(name string, mode filemode.Fil
 		if unknown != nil || len(rest) < len(plumbing.ZeroHash) || strings.Contains(name, "/") {
 			return errDamaged
 		}
-		err = visit(name, mode, f.objects[plumbing.Hash(rest)])
+		err = visit(name, mode, plumbing.Hash(rest))
 		entries = rest[len(plumbing.ZeroHash):]
 	}
 	return err
@@ -238,13 +289,14 @@ func (f *fetch) measure(tree object, known map[object]extent) (extent, error) {
 	if measured {
 		return sum, nil
 	}
-	err := f.eachEntry(tree, func(_ string, mode filemode.FileMode, o object) (err error) {
+	err := f.eachEntry(tree, func(_ string, mode filemode.FileMode, id plumbing.Hash) (err error) {
 		var inside extent
+		o := f.objects[id]
 		if mode == filemode.Dir {
 			inside, err = f.measure(o, known)
 		}
 		sum = extent{sum.files + inside.files + 1, sum.bytes + inside.bytes + o.size}
-		if err == nil && (sum.files > f.MaxFiles || sum.bytes > f.MaxBytes) {
+		if err == nil && (f.written.files+sum.files > f.MaxFiles || f.written.bytes+sum.bytes > f.MaxBytes) {
 			return f.tooLarge()
 		}
 		return err
@@ -253,35 +305,84 @@ func (f *fetch) measure(tree object, known map[object]extent) (extent, error) {
 	return sum, err
 }
 
-func (f *fetch) writeTree(dir string, tree object) error {
-	return f.eachEntry(tree, func(name string, mode filemode.FileMode, o object) error {
-		return f.write(path.Join(dir, name), mode, o)
+// writeCommit writes the files that a commit itself has, and postpones the others.
+func (f *fetch) writeCommit(from *Remote, dir string, id plumbing.Hash) (subject string, err error) {
+	text, err := f.read(f.objects[id])
+	if err != nil {
+		return "", err
+	}
+	tree, _, _ := strings.Cut(strings.TrimPrefix(string(text), "tree "), "\n")
+	_, message, _ := strings.Cut(string(text), "\n\n")
+	subject, _, _ = strings.Cut(message, "\n")
+	m := &module{fetch: f, remote: from, dir: dir, tree: f.objects[plumbing.NewHash(tree)], pointers: map[bool][]lfsFile{}}
+	size, err := f.measure(m.tree, map[object]extent{})
+	if err != nil {
+		return "", err
+	}
+	f.written = extent{f.written.files + size.files, f.written.bytes + size.bytes}
+	if err := m.writeTree(dir, m.tree); err != nil {
+		return "", err
+	}
+	m.postponeLFS()
+	return subject, nil
+}
+
+// config reads a file at the module's top, if it has one. It takes that from the commit, and so follows no link.
+func (m *module) config(file string) (c config, err error) {
+	err = m.eachEntry(m.tree, func(name string, _ filemode.FileMode, id plumbing.Hash) error {
+		if name != file {
+			return nil
+		}
+		if m.objects[id].size > maxConfigBytes {
+			return invalid("%s is larger than %d KiB", file, maxConfigBytes>>10)
+		}
+		data, err := m.read(m.objects[id])
+		c = parseConfig(data)
+		return err
+	})
+	return c, err
+}
+
+func (m *module) writeTree(dir string, tree object) error {
+	return m.eachEntry(tree, func(name string, mode filemode.FileMode, id plumbing.Hash) error {
+		return m.write(path.Join(dir, name), mode, id)
 	})
 }
 
-// write replaces nothing.
-func (f *fetch) write(name string, mode filemode.FileMode, o object) error {
-	needed := f.Needed == "" || subpath.Within(name, f.Needed) || subpath.Within(f.Needed, name)
-	start, err := f.read(object{kind: o.kind, at: o.at, size: min(o.size, 4096)})
+// write replaces nothing, and never writes a pointer of LFS.
+func (m *module) write(name string, mode filemode.FileMode, id plumbing.Hash) error {
+	o := m.objects[id]
+	needed := m.Needed == "" || subpath.Within(name, m.Needed) || subpath.Within(m.Needed, name)
+	start, err := m.read(object{kind: o.kind, at: o.at, size: min(o.size, 4096)})
 	switch {
-	case needed && (mode == filemode.Submodule || bytes.HasPrefix(start, []byte(lfsPointer))):
-		return invalid("%q is a submodule or in Git LFS, and those are not fetched: commit the files themselves, or run steppe deploy in a checkout", name)
 	case mode == filemode.Submodule:
-		return nil
+		m.postpone(needed, fmt.Sprintf("the submodule %q", name), func(ctx context.Context) error { return m.submodule(ctx, name, id) })
+		return m.root.Mkdir(name, 0o755)
 	case err != nil:
 		return fmt.Errorf("%q: %w", name, err)
 	case mode == filemode.Symlink:
-		return f.root.Symlink(string(start), name)
+		return m.root.Symlink(string(start), name)
 	case mode == filemode.Dir:
-		if err := f.root.Mkdir(name, 0o755); err != nil {
+		if err := m.root.Mkdir(name, 0o755); err != nil {
 			return err
 		}
-		return f.writeTree(name, o)
+		return m.writeTree(name, o)
+	case bytes.HasPrefix(start, []byte(lfsPointer)):
+		m.pointers[needed] = append(m.pointers[needed], readPointer(name, mode, start))
+		return nil
 	}
+	return m.create(name, mode, io.NewSectionReader(m.spool, o.at, o.size))
+}
+
+// create leaves no incomplete file.
+func (f *fetch) create(name string, mode filemode.FileMode, content io.Reader) error {
 	file, err := f.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644|os.FileMode(mode&0o111))
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(file, io.NewSectionReader(f.spool, o.at, o.size))
-	return errors.Join(err, file.Close())
+	_, err = io.Copy(file, content)
+	if err := errors.Join(err, file.Close()); err != nil {
+		return errors.Join(err, f.root.Remove(name))
+	}
+	return nil
 }

@@ -53,7 +53,7 @@ func repository(t *testing.T, script string) (r *Remote, dir string) {
 }
 
 func checkout(t *testing.T) Checkout {
-	return Checkout{Branch: "trunk", Into: t.TempDir(), MaxFiles: 30, MaxBytes: 1 << 20, Timeout: time.Minute}
+	return Checkout{Branch: "trunk", Into: t.TempDir(), MaxFiles: 30, MaxBytes: 1 << 20, Timeout: time.Minute, Say: func(string) {}}
 }
 
 func wantError(t *testing.T, err error, want string) {
@@ -87,8 +87,8 @@ func TestRefusedCommits(t *testing.T) {
 		"seq 300000 >a":                   "more than 30 files or 1.0 MiB",
 		"seq 90000 | tee a b >c":          "more than 30 files or 1.0 MiB",
 		"touch $(seq 40)":                 "more than 30 files",
-		"echo " + lfsPointer + "v1 >logo": `"logo" is a submodule or in Git LFS`,
-		"git clone -q . theme":            `"theme" is a submodule`,
+		"echo " + lfsPointer + "v1 >logo": `the pointer of "logo" is damaged`,
+		"git clone -q . theme":            `the submodule "theme": .gitmodules has no url`,
 		"git branch -m other; touch a":    `no branch "trunk": name one of fix/a, other`,
 	} {
 		r, _ := repository(t, script)

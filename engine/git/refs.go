@@ -20,28 +20,37 @@ const (
 	listTime     = 20 * time.Second
 	maxListBytes = 32 << 20 // tags and pull requests count too
 	maxBranches  = 10_000
+	maxTags      = 50_000
 	maxNameBytes = 255
 )
 
-// Refs are the branches of a repository.
+// Refs are the branches and tags of a repository.
 type Refs struct {
-	// Heads maps their names to their commits.
+	// Heads maps the branches to their commits.
 	Heads   map[string]string
 	Default string
+	// Tags is incomplete if it has more than maxTags, which must not keep a branch from being deployed.
+	Tags map[string]Ref
 	// acks is the way of acknowledging commits that the server offers, if any. Azure's refuses a client that takes none.
 	acks string
 }
 
-// Head returns a branch's commit.
-func (r *Refs) Head(branch string) (string, error) {
-	switch {
+// Head looks up a branch, or the tag of a TagChoice.
+func (r *Refs) Head(name string) (Ref, error) {
+	tag := strings.TrimPrefix(strings.TrimPrefix(name, "refs/"), "tags/")
+	switch choice, isTag := ParseTagChoice(name); {
+	case isTag:
+		found, err := r.Highest(cmp.Or(choice.Tag, choice.Pattern))
+		return r.Tags[found.Tag], err
+	case r.Heads[name] != "":
+		return Ref{r.Heads[name], r.Heads[name]}, nil
+	case r.Tags[tag].Commit != "" || strings.Contains(tag, "*"):
+		return Ref{}, invalid("the repository has no branch %.100q: for tags, write '%s%.100s'", name, tagPrefix, tag)
 	case len(r.Heads) == 0:
-		return "", invalid("the repository is empty: push a branch")
-	case r.Heads[branch] == "":
-		return "", invalid("the repository has no branch %.100q: name one of %s",
-			cmp.Or(branch, "HEAD"), strings.Join(seq.Abridge(seq.SortedKeys(r.Heads), 5), ", "))
+		return Ref{}, invalid("the repository is empty: push a branch")
 	}
-	return r.Heads[branch], nil
+	return Ref{}, invalid("the repository has no branch %.100q: name one of %s",
+		cmp.Or(name, "HEAD"), strings.Join(seq.Abridge(seq.SortedKeys(r.Heads), 5), ", "))
 }
 
 // invalid marks a failure that another attempt would repeat.
@@ -65,8 +74,18 @@ func (r *Remote) List(ctx context.Context) (refs *Refs, err error) {
 	return refs, err
 }
 
+// addTag reads a line of the list. That of an annotated tag is followed by one with its commit.
+func (r *Refs) addTag(line string) {
+	id, name, _ := strings.Cut(line, " refs/tags/")
+	name = strings.TrimSuffix(name, "^{}")
+	if plumbing.IsHash(id) && len(name) <= maxNameBytes && len(r.Tags) <= maxTags {
+		id = strings.Clone(id)
+		r.Tags[strings.Clone(name)] = Ref{Object: cmp.Or(r.Tags[name].Object, id), Commit: id}
+	}
+}
+
 func readRefs(from io.Reader) (*Refs, error) {
-	refs := &Refs{Heads: map[string]string{}}
+	refs := &Refs{Heads: map[string]string{}, Tags: map[string]Ref{}}
 	limited := &io.LimitedReader{R: from, N: maxListBytes}
 	lines := pktline.NewScanner(limited)
 	for lines.Scan() && len(refs.Heads) <= maxBranches {
@@ -84,6 +103,8 @@ func readRefs(from io.Reader) (*Refs, error) {
 			return refs, nil
 		case strings.HasPrefix(line, "# service="): // over HTTP, this and an empty line come first
 			lines.Scan()
+		case strings.Contains(line, " refs/tags/"):
+			refs.addTag(line)
 		case !isBranch || name == "" || len(name) > maxNameBytes:
 		case !plumbing.IsHash(commit):
 			return nil, invalid("the repository does not name its commits by SHA-1, and no other format is supported")

@@ -1,5 +1,5 @@
-// Package git lists the branches of a remote repository, and fetches the files of one commit. It needs no git program,
-// reads no configuration, and bounds everything that a server can send.
+// Package git lists the branches and tags of a remote repository, and fetches the files of one commit, with its submodules and
+// files in LFS. It needs no git program, reads no configuration of the machine, and bounds everything that a server can send.
 package git
 
 import (
@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/ed25519"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -109,6 +110,22 @@ func (r *Remote) open(ctx context.Context) (*session, error) {
 	}}, err
 }
 
+// authorization returns the header for the token, if there is one.
+func (r *Remote) authorization() map[string]string {
+	login := r.Login.Token
+	if login == "" {
+		return nil
+	}
+	if !strings.Contains(login, ":") {
+		login = "x-access-token:" + login
+	}
+	return map[string]string{"Authorization": "Basic " + base64.StdEncoding.EncodeToString([]byte(login))}
+}
+
+func (r *Remote) transport() *http.Transport {
+	return &http.Transport{DialContext: r.Dialer.DialContext, DisableKeepAlives: true, MaxResponseHeaderBytes: 1 << 16, TLSHandshakeTimeout: listTime}
+}
+
 // call never shows the body of a failure, which may come from a server that the user could not ask directly.
 func (r *Remote) call(ctx context.Context, method, address string, body []byte) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, address, bytes.NewReader(body))
@@ -117,13 +134,11 @@ func (r *Remote) call(ctx context.Context, method, address string, body []byte) 
 	}
 	req.Header.Set("User-Agent", "git/steppe") // some servers recognize clients by the prefix
 	req.Header.Set("Content-Type", "application/x-git-upload-pack-request")
-	if user, password, both := strings.Cut(r.Login.Token, ":"); both {
-		req.SetBasicAuth(user, password)
-	} else if user != "" {
-		req.SetBasicAuth("x-access-token", user)
+	for name, value := range r.authorization() {
+		req.Header.Set(name, value)
 	}
 	client := http.Client{
-		Transport: &http.Transport{DialContext: r.Dialer.DialContext, DisableKeepAlives: true, MaxResponseHeaderBytes: 1 << 16, TLSHandshakeTimeout: listTime},
+		Transport: r.transport(),
 		CheckRedirect: func(next *http.Request, via []*http.Request) error {
 			if next.URL.Scheme != r.URL.Scheme || next.URL.Host != r.URL.Host || len(via) > maxRedirects {
 				return fmt.Errorf("the server redirects to %s://%s: give the repository's present address", next.URL.Scheme, next.URL.Host)
@@ -197,7 +212,19 @@ func (r *Remote) login(ctx context.Context) (*ssh.Client, error) {
 	return ssh.NewClient(c, channels, requests), nil
 }
 
-func (r *Remote) openSSH(ctx context.Context) (*session, error) {
+// process is a program that runs on an SSH server.
+type process struct {
+	in              io.Writer
+	out, complaints io.Reader
+}
+
+func (p *process) complaint() string {
+	said, _ := io.ReadAll(io.LimitReader(p.complaints, maxComplaint))
+	return string(bytes.TrimSpace(said))
+}
+
+// start runs a command, in which %s stands for the repository's path.
+func (r *Remote) start(ctx context.Context, command string) (*process, error) {
 	client, err := r.login(ctx)
 	if err != nil {
 		return nil, err
@@ -213,19 +240,23 @@ func (r *Remote) openSSH(ctx context.Context) (*session, error) {
 	if strings.HasPrefix(path, "/~") {
 		path = path[1:]
 	}
-	if err := s.Start("git-upload-pack '" + path + "'"); err != nil {
+	return &process{in, out, complaints}, s.Start(strings.Replace(command, "%s", path, 1))
+}
+
+func (r *Remote) openSSH(ctx context.Context) (*session, error) {
+	p, err := r.start(ctx, "git-upload-pack '%s'")
+	if err != nil {
 		return nil, err
 	}
-	refs, err := readRefs(out)
+	refs, err := readRefs(p.out)
 	if errors.Is(err, io.ErrUnexpectedEOF) {
-		said, _ := io.ReadAll(io.LimitReader(complaints, maxComplaint))
-		if len(said) > 0 { // some servers accept any key, and refuse only here
-			err = fmt.Errorf("%w: %s", ErrRefused, bytes.TrimSpace(said))
+		if said := p.complaint(); said != "" { // some servers accept any key, and refuse only here
+			err = fmt.Errorf("%w: %s", ErrRefused, said)
 		}
 	}
 	return &session{refs, func(request []byte) (io.Reader, error) {
-		_, err := in.Write(request)
-		return out, err
+		_, err := p.in.Write(request)
+		return p.out, err
 	}}, err
 }
 

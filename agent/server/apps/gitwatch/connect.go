@@ -53,6 +53,9 @@ func (h *Handlers) connect(ctx context.Context, req *msg.GitRequest) (*repos.Con
 		return nil, err
 	}
 	found := h.list(ctx, trial, login)
+	if found.err == nil {
+		_, found.err = found.advance(&trial.Main)
+	}
 	if found.err != nil && (!errors.Is(found.err, git.ErrRefused) || login.KeySeed == nil) {
 		return nil, invalid("%s: %v", trial.Repository, found.err)
 	}
@@ -217,6 +220,9 @@ func (h *Handlers) sync(ctx context.Context, r *msg.GitRequest) (*repos.Connecte
 		b := c.Branch(r.Branch)
 		if b == nil {
 			return noPreview(c.Source, r.Branch)
+		}
+		if c.Problem != "" && b == &c.Main {
+			return conflict("%s: %s", c.Repository, c.Problem)
 		}
 		if err := c.checkDeleted(); err != nil && b == &c.Main {
 			return err

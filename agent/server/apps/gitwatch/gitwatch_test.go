@@ -260,3 +260,29 @@ func TestNewVariablesAreDeployedFromTheStateAlone(t *testing.T) {
 	release(3, "rolled back")
 	expect("")
 }
+
+func TestDeletedTagDoesNotRollBack(t *testing.T) {
+	_, _, c := newChange()
+	c.Main.Name = "tag:v*"
+	for _, step := range []struct{ tags, deployed, want, problem string }{
+		{"v1 v2", "", "v2", ""},
+		{"v1", "v2", "v2", "the tag v2 is deleted"},
+		{"", "v2", "v2", "no tag"},
+		{"v1 v3", "v2", "v3", ""},
+		{"v3 v40", "v3", "v40", ""},
+		{"v3", "v3", "v3", ""}, // v40 never went live
+	} {
+		push := "with:" + strings.ReplaceAll(step.tags, " ", "")
+		found := heads("main=" + push)
+		found.Tags = map[string]git.Ref{}
+		for name := range strings.FieldsSeq(step.tags) {
+			found.Tags[name] = git.Ref{Commit: name}
+		}
+		c.Main.Deployed = step.deployed
+		c.record(found)
+		told := strings.HasPrefix(c.Problem, step.problem) && (c.Problem == "") == (step.problem == "")
+		if !told || c.Main.Commit != step.want || c.Main.Name != "tag:v* ("+step.want+")" || len(c.Previews) != 1 || c.Previews[0].Commit != push {
+			t.Errorf("%+v: got %+v", step, c.Source)
+		}
+	}
+}

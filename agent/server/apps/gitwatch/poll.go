@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"path"
@@ -20,10 +21,12 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/engine/git"
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 )
 
@@ -89,11 +92,36 @@ func (h *Handlers) hook(ctx context.Context, r *msg.GitHookRequest) (*msg.Empty,
 	return &msg.Empty{}, nil
 }
 
-// listing is the result of checking a repository. Without an error, it has the app's own branch.
+// listing is the result of checking a repository. Without an error, it has the app's own branch, unless the app follows tags.
 type listing struct {
 	*git.Refs
 	hostKey string
 	err     error
+}
+
+// advance returns the name that the app's branch gets, which has the highest tag if it follows tags. An error says why it stays.
+func (l listing) advance(b *repos.Branch) (string, error) {
+	last, followsTags := git.ParseTagChoice(b.Name)
+	if !followsTags {
+		return b.Name, nil
+	}
+	next, err := l.Highest(last.Pattern)
+	if err != nil {
+		return b.Name, err
+	}
+	if next.Below(last) && b.Deployed != "" && l.Tags[next.Tag].Commit != b.Deployed {
+		return b.Name, fmt.Errorf("the tag %s is deleted, and the app does not go back by itself: push a higher one, or deploy %s by giving '%s' again",
+			last.Tag, next.Tag, git.TagChoice{Pattern: last.Pattern})
+	}
+	return next.String(), nil
+}
+
+// headsWith returns the commits of all branches. The app's own is among them even if it is a tag.
+func (l listing) headsWith(main *repos.Branch) map[string]string {
+	heads := maps.Clone(l.Heads)
+	head, _ := l.Head(main.Name) // a deleted tag has no commit
+	heads[main.Name] = head.Commit
+	return heads
 }
 
 // poll checks a repository, and lets edit record the result.
@@ -131,6 +159,10 @@ func (h *Handlers) list(ctx context.Context, s *repos.Source, login repos.Creden
 	}
 	defer release()
 	snap := h.Store.Snapshot()
+	_, followsTags := git.ParseTagChoice(s.Main.Name)
+	if err := fsm.Gate(feature.AppRecords, snap.FeatureLevel()); err != nil && followsTags {
+		return listing{err: err}
+	}
 	trusted := s.Managed || snap.ACLSettings() == nil
 	if ns := snap.Namespace(s.Namespace); ns != nil && !trusted && ns.BackendViolation(remote.URL.Hostname()) != "" {
 		return listing{err: errors.New(ns.BackendViolation(remote.URL.Hostname()))}
@@ -138,42 +170,50 @@ func (h *Handlers) list(ctx context.Context, s *repos.Source, login repos.Creden
 	remote.Login, remote.HostKey = login, s.HostKey
 	remote.Dialer.Control = func(_, address string, _ syscall.RawConn) error { return checkAddress(snap, address, trusted) }
 	refs, err := remote.List(ctx)
-	if err == nil {
+	if err == nil && !followsTags {
 		_, err = refs.Head(cmp.Or(s.Main.Name, refs.Default))
 	}
 	return listing{refs, remote.HostKey, err}
 }
 
-// checkAddress keeps the leader, for which no network policy holds, from what a task could not reach. It sees the address
-// that a name has resolved to.
-func checkAddress(snap *state.Snapshot, address string, trusted bool) error {
-	to, _ := netip.ParseAddrPort(address)
-	ip := to.Addr().Unmap().WithZone("")
-	var ranges []string
-	machines := []string{snap.IngressSettings().Floating()}
+// clusterRanges returns the addresses of services and containers.
+func clusterRanges(snap *state.Snapshot) (ranges []string) {
+	var whole netip.Prefix
 	if services := snap.ServiceNetwork(); services != nil {
 		ranges = append(ranges, services.Range)
 	}
 	if mesh := snap.MeshConfig(); mesh != nil {
 		ranges = append(ranges, mesh.Range)
+		whole, _ = netip.ParsePrefix(mesh.Range)
 	}
+	for n := range snap.Nodes(state.Range{}) {
+		subnet, err := netip.ParsePrefix(n.Attributes["network.bridge.subnet"])
+		if covered := whole.Contains(subnet.Addr()) && whole.Bits() <= subnet.Bits(); err == nil && !covered {
+			ranges = append(ranges, subnet.String())
+		}
+	}
+	slices.Sort(ranges)
+	return slices.Compact(ranges)
+}
+
+// checkAddress keeps the leader, for which no network policy holds, from what a task could not reach. It sees the address
+// that a name has resolved to.
+func checkAddress(snap *state.Snapshot, address string, trusted bool) error {
+	if err := git.CheckAddress(address, clusterRanges(snap)); err != nil {
+		return err
+	}
+	to, _ := netip.ParseAddrPort(address)
+	ip := to.Addr().Unmap().WithZone("")
+	machines := []string{snap.IngressSettings().Floating()}
 	for n := range snap.Nodes(state.Range{}) {
 		host, _, _ := net.SplitHostPort(n.HTTPAddr)
 		machines = append(machines, host, n.Attributes[model.AttrAddress])
-		ranges = append(ranges, n.Attributes["network.bridge.subnet"])
 	}
 	own, err := net.InterfaceAddrs()
 	for _, a := range own {
 		machines = append(machines, path.Dir(a.String())) // without the length of its prefix
 	}
-	inside := slices.ContainsFunc(ranges, func(text string) bool {
-		r, _ := netip.ParsePrefix(text)
-		return r.Contains(ip)
-	})
-	switch {
-	case inside || !ip.IsGlobalUnicast():
-		return fmt.Errorf("%s is a local address, or one inside the cluster's network: give the address that other machines use", ip)
-	case !trusted && slices.Contains(machines, ip.String()) && !slices.Contains([]uint16{22, 80, 443}, to.Port()):
+	if !trusted && slices.Contains(machines, ip.String()) && !slices.Contains([]uint16{22, 80, 443}, to.Port()) {
 		return errors.New("on the cluster's own machines, ports other than 22, 80 and 443 need a management token")
 	}
 	return err
@@ -190,11 +230,18 @@ func (c *change) record(found listing) {
 		return
 	}
 	c.Main.Name = cmp.Or(c.Main.Name, found.Default)
-	c.choosePreviews(found.Heads)
+	name, held := found.advance(&c.Main)
+	c.Main.Name = name
+	heads := found.headsWith(&c.Main)
+	c.choosePreviews(heads)
 	for _, b := range c.Branches() {
+		if b == &c.Main && held != nil {
+			c.Problem = alert.Line(held.Error(), maxReason)
+			continue
+		}
 		lost := b.Status == repos.Deployed && c.snap.Namespace(b.Namespace) == nil // a restore can take a preview away
-		if lost || b.Reason == c.stoppedReason() && c.appRuns() || b.Commit != found.Heads[b.Name] {
-			c.want(b, found.Heads[b.Name])
+		if lost || b.Reason == c.stoppedReason() && c.appRuns() || b.Commit != heads[b.Name] {
+			c.want(b, heads[b.Name])
 		}
 	}
 }

@@ -51,7 +51,7 @@ func (h *Handlers) redeploy(ctx context.Context, s *repos.Source) error {
 	}
 	_, err := h.poll(ctx, s, func(c *change, found listing) error {
 		if found.err == nil {
-			c.catchUp(found.Heads)
+			c.catchUp(found.headsWith(&c.Main))
 		}
 		return found.err
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/security/identity"
+	"github.com/steppe-project/steppe/engine/git"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/retry"
@@ -161,7 +162,11 @@ func (h *Handlers) jobOf(c *change) *model.Job {
 	job.Priority = model.MinPriority
 	job.SubmitTime = c.now.UnixNano()
 	job.Meta = map[string]string{alert.MetaAlerts: alert.Off}
-	job.Constraints = []*model.Constraint{{LTarget: "${attr." + model.AttrLevel + "}", Operand: ">=", RTarget: fmt.Sprint(int(feature.Apps))}}
+	level := feature.Apps
+	if _, followsTags := git.ParseTagChoice(c.Main.Name); followsTags {
+		level = feature.AppRecords
+	}
+	job.Constraints = []*model.Constraint{{LTarget: "${attr." + model.AttrLevel + "}", Operand: ">=", RTarget: fmt.Sprint(int(level))}}
 	g := model.NewTaskGroup(job)
 	g.Name = repos.Task
 	g.RestartPolicy.Attempts = 0
@@ -171,6 +176,7 @@ func (h *Handlers) jobOf(c *change) *model.Job {
 	t.Resources.CPU, t.Resources.MemoryMB = 20, repos.TaskMemoryMB
 	t.LogConfig.MaxFiles = 2
 	t.Identity = &model.WorkloadIdentity{Env: true}
+	t.Env = map[string]string{git.EnvRanges: strings.Join(clusterRanges(c.snap), " ")}
 	t.Config = map[string]any{"image": "localhost/steppe", "deployer": true}
 	g.Tasks = []*model.Task{t}
 	job.TaskGroups = []*model.TaskGroup{g}
