@@ -40,6 +40,9 @@ func (s *Source) Key() string { return s.Namespace + "/" + s.App }
 
 // PreviewNamespace returns the name of the namespace for a branch.
 func (s *Source) PreviewNamespace(branch string) string {
+	if len(branch) == 2 { // a host name with hyphens in its third and fourth place is reserved, and gets no certificate
+		branch += "-"
+	}
 	name := previewPrefix + slug(branch, 20) + "--" + slug(s.App, 16)
 	if s.Namespace != model.DefaultNamespace {
 		name += "--" + slug(s.Namespace, 10)
