@@ -305,9 +305,8 @@ func (s *Server) register() {
 	s.restores.Logins, s.restores.Caller = changes, srv.Caller()
 	dumps.New(dumps.Config{Store: d.Store, Driver: s.operations, Node: srv.Node}).Register(srv)
 	s.git = gitwatch.New(gitwatch.Config{
-		Store: d.Store, Host: d.Host, Secrets: s.secrets, Region: s.cfg.Region, Now: d.Now,
+		Store: d.Store, Host: d.Host, Secrets: s.secrets, Region: s.cfg.Region, Now: d.Now, ProtectPreview: changes.ProtectPreview,
 		DeleteVolume: admit.New(admission).VolumeDelete, CopyVolume: s.backups.CopyVolume, CopyDatabase: changes.CopyDatabase,
-		ProtectPreview: changes.ProtectPreview,
 	})
 	s.git.Register(srv)
 	changes.Redeploy = s.git.Redeploy

@@ -85,6 +85,8 @@ type setting struct {
 	flags  *flag.FlagSet
 	memory string
 	count  int
+	// build and output are stored as variables.
+	build, output string
 }
 
 func (s *setting) Flags(fs *flag.FlagSet) {
@@ -96,17 +98,20 @@ func (s *setting) Flags(fs *flag.FlagSet) {
 	fs.IntVar(&s.count, "count", 0, "The `number` of instances.")
 	fs.StringVar(&s.change.ReleaseCommand, "release", "", "A shell `command`, such as a migration, that runs once in each new image.")
 	fs.StringVar(&s.change.Start, "start", "", "The shell `command` that starts the service, in place of the image's or the Procfile's.")
+	fs.StringVar(&s.build, "build", "", "The shell `command` that builds source code without a Dockerfile.")
+	fs.StringVar(&s.output, "output", "", "The `directory` of such a build that is served as a static site.")
 	fs.StringVar(&s.change.Health, "health", "", "A `path`, such as /up, that an instance must answer without an error to get requests.")
 	fs.IntVar(&s.change.Port, "port", 0, "The `port` at which the service listens. Its routes, checks and PORT follow.")
 	fs.DurationVar(&s.change.StopTimeout, "stop-timeout", 0, "The `time` that an instance has to stop before it is killed, such as 25s.")
 	fs.Var((*base.Strings)(&s.change.AddVolumes), "volume", "Keep this `directory` in a volume that all instances and cron jobs share. May be repeated.")
 	fs.Var((*base.Strings)(&s.change.RemoveVolumes), "remove-volume", "Stop mounting the volume at this `directory`. It keeps its files. May be repeated.")
 	fs.Var((*base.Strings)(&s.change.Unset), "unset",
-		"Go back to the file's value of a `setting`: image, memory, cpu, count, autoscale, release, start, health, port or stop-timeout. May be repeated.")
+		"Go back to the file's value of a `setting`: image, memory, cpu, count, autoscale, release, start, build, output, health, port or stop-timeout. "+
+			"May be repeated.")
 }
 
 func (s *setting) Run(ctx context.Context, o *base.IO, args []string) (err error) {
-	options := []string{"image", "memory", "cpu", "count", "release", "start", "health", "port", "stop-timeout", "volume", "remove-volume", "unset"}
+	options := []string{"image", "memory", "cpu", "count", "release", "start", "build", "output", "health", "port", "stop-timeout", "volume", "remove-volume", "unset"}
 	given := seq.Select(options, func(name string) bool { return base.Given(s.flags, name) })
 	if len(given) == 0 {
 		return showServices(ctx, o, args[0])
@@ -124,7 +129,24 @@ func (s *setting) Run(ctx context.Context, o *base.IO, args []string) (err error
 			return err
 		}
 	}
+	s.asVariable("build", apps.EnvBuildCommand, s.build)
+	s.asVariable("output", apps.EnvBuildOutput, s.output)
 	return s.send(ctx, o, args[0])
+}
+
+// asVariable sets or unsets the variable that stands for an option.
+func (s *setting) asVariable(option, name, value string) {
+	c := &s.change
+	if i := slices.Index(c.Unset, option); i >= 0 {
+		c.Unset, c.UnsetEnv = slices.Delete(c.Unset, i, i+1), append(c.UnsetEnv, name)
+	}
+	if value == "" {
+		return
+	}
+	if c.Env == nil {
+		c.Env = map[string]string{}
+	}
+	c.Env[name], c.Plain = value, true
 }
 
 func showServices(ctx context.Context, o *base.IO, name string) error {
@@ -153,6 +175,9 @@ func showServices(ctx context.Context, o *base.IO, name string) error {
 		}
 		for _, kind := range seq.Select(s.Set, func(kind string) bool { return values[kind] != "" }) {
 			rows = append(rows, []string{s.Name, kind, values[kind]})
+		}
+		for _, v := range seq.Select(s.Variables, func(v apps.Variable) bool { return s.Main && apps.IsBuildSetting(v.Name) }) {
+			rows = append(rows, []string{s.Name, map[string]string{apps.EnvBuildCommand: "build", apps.EnvBuildOutput: "output"}[v.Name], v.Value})
 		}
 		for _, v := range seq.Select(s.Volumes, func(v apps.Volume) bool { return v.Source == apps.FromSetting }) {
 			rows = append(rows, []string{s.Name, apps.KindVolume, v.Path})

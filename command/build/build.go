@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/engine/apply"
+	"github.com/steppe-project/steppe/engine/build/detect"
 	"github.com/steppe-project/steppe/engine/build/remote"
 	"github.com/steppe-project/steppe/internal/dockerfile"
 	"github.com/steppe-project/steppe/model"
@@ -28,7 +29,7 @@ const maxSecretBytes = 512 << 10
 var Build = &base.Command{
 	Name: "build", Synopsis: "Build a container image on the cluster", Args: "[DIRECTORY]", MaxArgs: 1,
 	Long: "Uploads the files that have changed, builds the Dockerfile on a node, and prints the image's digest. Jobs of the same namespace " +
-		"can then use the image by its name. Without a Dockerfile, Steppe writes one for a static site, Node, Python, Go or Ruby.\n" +
+		"can then use the image by its name. Without a Dockerfile, Steppe writes one for the project's language and framework.\n" +
 		"Ctrl-C cancels the build. See also steppe build list, steppe build logs and steppe build cancel.",
 	Example: "steppe build -t web .\nsteppe build -t web -build-arg MODE=production -secret id=npmrc,src=../npmrc .\n" +
 		"steppe build -t registry.example.com/team/web:v2 -push .\nsteppe build -print",
@@ -47,12 +48,17 @@ type Options struct {
 	file, target, memory, arch string
 	args, secrets              base.Strings
 	noCache                    bool
+	// Guesses overrule those of a recipe.
+	Guesses detect.Options
 }
 
 // Flags registers the options.
 func (b *Options) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&b.file, "f", "", "The Dockerfile, or - to read that `file` from standard input. Default: the one in the directory.")
 	fs.StringVar(&b.target, "target", "", "The `stage` to build. Default: the last.")
+	fs.StringVar(&b.Guesses.Start, "start", "", "The shell `command` that starts source code, in place of a guess or of the project's own.")
+	fs.StringVar(&b.Guesses.Build, "build", "", "Without a Dockerfile, the shell `command` that builds the code once its dependencies are installed.")
+	fs.StringVar(&b.Guesses.Output, "output", "", "Without a Dockerfile, serve this `directory` as a static site after the build.")
 	fs.Var(&b.args, "build-arg", "Set an ARG, as `NAME=VALUE`, or as NAME to take it from the environment. Can be repeated.")
 	fs.Var(&b.secrets, "secret", "Give a `secret` to RUN --mount=type=secret, as id=ID,src=FILE or id=ID,env=VARIABLE. Can be repeated.")
 	fs.BoolVar(&b.noCache, "no-cache", false, "Run every step again, and ask registries for newer base images.")
@@ -74,6 +80,15 @@ func (b *build) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
+	written := project.File == "" && project.Detected != nil
+	if !written && b.Guesses != (detect.Options{}) {
+		return model.Errorf(model.CodeInvalid, "-start, -build and -output have no effect on a Dockerfile: write them into that")
+	}
+	if written {
+		for _, note := range project.Detected.Notes {
+			o.Say("%s", base.Clean(note))
+		}
+	}
 	if b.print {
 		if done, err := o.Data(b.data, map[string]string{"Dockerfile": string(project.Dockerfile)}); done {
 			return err
@@ -84,7 +99,7 @@ func (b *build) Run(ctx context.Context, o *base.IO, args []string) error {
 	if len(b.names) > 1 || b.push && len(b.names) == 0 {
 		return model.Errorf(model.CodeInvalid, "give one name with -t; another build for a second name takes every step from the cache")
 	}
-	dir, err := filepath.Abs(project.Dir)
+	dir, err := filepath.Abs(append(args, ".")[0])
 	if err != nil {
 		return err
 	}
@@ -96,7 +111,7 @@ func (b *build) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	if project.Detected != nil {
+	if written {
 		o.Say("%s. See the Dockerfile: steppe build -print", base.Clean(project.Detected.String()))
 	}
 	built, err := project.Build(ctx, o.Client, options)
@@ -116,7 +131,7 @@ func (b *Options) File() string { return b.file }
 // Open returns a directory with the Dockerfile that the options choose.
 func (b *Options) Open(o *base.IO, dir string) (*remote.Project, error) {
 	if b.file != "-" {
-		return remote.Open(dir, b.file)
+		return remote.OpenWith(dir, remote.Choices{File: b.file, Options: b.Guesses})
 	}
 	text, err := o.ReadFile(b.file, dockerfile.MaxBytes)
 	return &remote.Project{Dir: dir, Dockerfile: text}, err

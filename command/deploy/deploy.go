@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"maps"
 	"os"
 	"os/exec"
 	"slices"
@@ -20,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/engine/deploy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 // Deploy is "deploy".
@@ -29,7 +31,7 @@ var Deploy = &base.Command{
 		"A Procfile names its web process, its release command and its workers. If the build or the release fails, the old one serves on.\n" +
 		"Compose, job and Kubernetes files are applied instead. So is the URL of a Compose file, which may be one of Coolify's templates.\n" +
 		"The cluster fetches a git repository itself, and with -watch deploys every push. See also steppe git and steppe preview.\n" +
-		"Domains, databases and the variables of source code are settings, so later deploys keep them.",
+		"Domains, databases, and the variables, -start, -build and -output of source code are settings, so later deploys keep them.",
 	Example: "steppe deploy\nsteppe deploy -db postgres -domain shop.example.com -env-file .env.production\nsteppe deploy -regions eu,us\n" +
 		"steppe deploy https://example.com/templates/umami.yaml\nsteppe deploy git@git.example.com:acme/shop -watch main -previews",
 	New: func() base.Runner { return &deployer{} },
@@ -57,7 +59,6 @@ func (d *deployer) Flags(fs *flag.FlagSet) {
 	fs.Var(&d.env, "e", "A `variable` KEY=value, or KEY for the value it has here. Can be repeated.")
 	fs.Var((*base.Strings)(&o.EnvFiles), "env-file", "A `file` of KEY=value lines, which are stored encrypted. It is read like Compose's .env, "+
 		"so put single quotes around a value with $ or #.")
-	fs.StringVar(&o.Start, "start", "", "The shell `command` that starts source code, in place of a guess or of the project's own. It stays as a setting.")
 	fs.StringVar(&o.Reason, "reason", "", "A `text` for the list of releases.")
 	fs.BoolVar(&o.Prune, "prune", false, "Remove the app's jobs, variables and network policies that its files no longer have.")
 	fs.BoolVar(&o.Force, "force", false, "Go on where a refusal says that this option would.")
@@ -146,7 +147,8 @@ func (d *deployer) spread(ctx context.Context, o *base.IO) error {
 func (d *deployer) read(o *base.IO, path string) (err error) {
 	in := &d.options
 	in.Path, in.Dockerfile = path, d.build.File()
-	in.Env = map[string]string{}
+	in.Start, in.Env = d.build.Guesses.Start, map[string]string{apps.EnvBuildCommand: d.build.Guesses.Build, apps.EnvBuildOutput: d.build.Guesses.Output}
+	maps.DeleteFunc(in.Env, func(_, value string) bool { return value == "" })
 	for _, text := range d.env {
 		key, value, given := strings.Cut(text, "=")
 		if !given {

@@ -43,8 +43,8 @@ type repository struct {
 
 func (r *repository) flags(fs *flag.FlagSet) {
 	r.fs = fs
-	fs.StringVar(&r.watch, "watch", "", "Deploy this `branch` of the repository, now and after every push.")
-	fs.StringVar(&r.request.Branch, "branch", "", "Deploy this `branch` of the repository once. Default: its default branch.")
+	fs.StringVar(&r.watch, "watch", "", "Deploy this `branch` of the repository, now and after every push. tag:v* follows the highest version among such tags.")
+	fs.StringVar(&r.request.Branch, "branch", "", "Deploy this `branch` of the repository once, or with tag:NAME a tag. Default: its default branch.")
 	fs.StringVar(&r.request.Dir, "dir", "", "The app's directory or file, as a `path` in the repository.")
 	fs.StringVar(&r.tokenFile, "git-token-file", "", "A `file` with TOKEN or USER:TOKEN for a private repository over https, or - for standard input.")
 	fs.BoolVar(&r.request.NewHostKey, "new-host-key", false, "Accept that the repository's SSH server has another key now.")

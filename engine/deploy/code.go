@@ -8,13 +8,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/engine/apply"
-	"github.com/steppe-project/steppe/engine/build/detect"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -40,8 +40,8 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 	if err := r.chooseName(filepath.Base(dir)); err != nil {
 		return nil, err
 	}
-	processes, err := detect.Procfile(os.DirFS(dir))
-	if err := cmp.Or(err, r.checkName(ctx, processes), r.checkWatch(ctx, r.Name)); err != nil {
+	processes := r.code.App.Processes
+	if err := cmp.Or(r.checkName(ctx, processes), r.checkWatch(ctx, r.Name)); err != nil {
 		return nil, err
 	}
 	if err := cmp.Or(r.checkStart(processes), r.checkVolumes()); err != nil {
@@ -54,10 +54,9 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 	if r.rules, _, err = r.client.Namespaces().Get(ctx, r.namespace, nil); err != nil {
 		return nil, err
 	}
-	if r.code.Detected != nil {
-		r.say("%s: %s. See the Dockerfile: steppe build -print", r.Name, r.code.Detected)
-	} else {
-		r.say("%s: %s", r.Name, r.code.File)
+	r.describeCode()
+	if err := r.meetNeeds(ctx); err != nil {
+		return nil, err
 	}
 	r.Build.SettingFiles = r.EnvFiles
 	if r.code.Site != nil {
@@ -82,6 +81,30 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 	return r.convertServices(ctx, services)
 }
 
+// describeCode begins the summary.
+func (r *run) describeCode() {
+	if r.code.File == "" {
+		r.say("%s: %s. See the Dockerfile: steppe build -print", r.Name, r.code.Detected)
+		for _, note := range r.code.Detected.Notes {
+			r.say("  %s", note)
+		}
+		return
+	}
+	r.say("%s: %s", r.Name, strings.TrimSuffix(r.code.File+", "+r.code.App.Platform.File, ", "))
+	for _, name := range []string{apps.EnvBuildCommand, apps.EnvBuildOutput} {
+		if r.has(name) {
+			r.say("Warning: -build and -output have no effect on a Dockerfile. To remove that: steppe env unset %s %s", r.Name, name)
+		}
+	}
+}
+
+// imageStarts reports whether the image's own command is the web process. That also holds for a Procfile which names a program
+// without its path, as buildpacks allow, if the Dockerfile starts the same one.
+func (r *run) imageStarts(command string) bool {
+	own := strings.Fields(startCommand(string(r.code.Dockerfile)))
+	return r.code.File == "" || len(own) == 1 && strings.HasSuffix(own[0], "/"+command)
+}
+
 func (r *run) convertServices(ctx context.Context, services map[string]fields) (*apply.Bundle, error) {
 	text, err := yaml.Marshal(fields{"services": services})
 	if err != nil {
@@ -93,6 +116,9 @@ func (r *run) convertServices(ctx context.Context, services map[string]fields) (
 	}
 	for _, job := range bundle.Parsed() {
 		r.rules.DropRights(job)
+		if path := r.code.App.Platform.Health; path != "" && job.ID == r.Name {
+			apps.Units(job)[0].DefaultHealth(path)
+		}
 	}
 	r.noteImageVolumes(bundle)
 	bundle.SetOrigin(r.Name)
@@ -161,17 +187,20 @@ func (r *run) createApp(ctx context.Context) {
 // services returns a Compose service for each process.
 func (r *run) services(processes map[string]string, image convert.Built, port int) (map[string]fields, error) {
 	names := seq.Select(seq.SortedKeys(processes), func(name string) bool { return name != web && name != release })
-	if processes[web]+r.web().Start != "" || len(names) == 0 || len(image.Ports) > 0 {
+	if processes[web]+r.start() != "" || len(names) == 0 || len(image.Ports) > 0 {
 		names = slices.Insert(names, 0, web)
 	}
 	services := map[string]fields{}
 	for i, name := range names {
-		extension := fields{}
+		extension, environment := fields{}, fields{}
+		for name, value := range r.code.App.Platform.Env {
+			environment[name] = value
+		}
 		s := fields{
-			"image": image.Image, "platform": "linux/" + image.Arch, "restart": "always",
+			"environment": environment, "image": image.Image, "platform": "linux/" + image.Arch, "restart": "always",
 			"deploy": fields{"labels": fields{apps.MetaProcess: name}}, "x-steppe": extension,
 		}
-		if command := processes[name]; command != "" && (name != web || r.code.Detected == nil) { // a written Dockerfile has it as CMD
+		if command := processes[name]; command != "" && (name != web || !r.imageStarts(command)) {
 			command = apps.WithExec(command)
 			if name == web && bytes.Contains(r.code.Dockerfile, []byte(apps.EnvBeforeStart)) { // it began as a written one
 				command = apps.BeforeStart + command
@@ -201,10 +230,12 @@ func (r *run) serve(s fields, exposed []int, chosen int) int {
 	if slices.Contains(exposed, routing.DefaultHTTPPort) {
 		port = routing.DefaultHTTPPort
 	}
-	if chosen == 0 && len(exposed) != 1 && r.code.Site == nil {
+	if said := cmp.Or(r.code.App.Platform.Port, r.ownPort(exposed)); said != 0 {
+		port = said
+	} else if chosen == 0 && len(exposed) != 1 && r.code.Site == nil {
 		r.say("  %-9s %d, as a guess. If the app does not listen at $PORT, deploy with -e PORT=NUMBER", "port", port)
 	}
-	s["environment"] = fields{apps.EnvPort: port}
+	s["environment"].(fields)[apps.EnvPort] = port
 	if file, err := filepath.Abs(r.code.File); err == nil && r.code.File != "" { // for its HEALTHCHECK
 		s["build"] = fields{"dockerfile": file, "target": r.Build.Input.Target, "args": r.Build.Input.Args}
 	}
@@ -212,6 +243,22 @@ func (r *run) serve(s fields, exposed []int, chosen int) int {
 		port = cmp.Or(chosen, port)
 	}
 	s["expose"] = []int{port}
+	return port
+}
+
+// ownPort returns the only port that the Dockerfile's last stage exposes itself, which goes before those of its base image, or 0.
+// An app keeps the port at which it has worked.
+func (r *run) ownPort(exposed []int) int {
+	stages := stageLine().Split(string(r.code.Dockerfile), -1)
+	lines := exposeLine().FindAllStringSubmatch(stages[len(stages)-1], -1)
+	if len(lines) != 1 {
+		return 0
+	}
+	port, _ := strconv.Atoi(lines[0][1]) // 0 for a list
+	works := r.web().Job != "" && r.web().Port != port && slices.Contains(exposed, r.web().Port)
+	if works || port == routing.DefaultHTTPSPort || !slices.Contains(exposed, port) {
+		return 0
+	}
 	return port
 }
 

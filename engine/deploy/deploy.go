@@ -83,6 +83,8 @@ type run struct {
 	// before is the app that source code at Path would update, and asked is what its release brings besides the jobs.
 	before *apps.App
 	asked  apps.Deploy
+	// inherited has those of a preview's variables from its app that have been looked up.
+	inherited []apps.Variable
 }
 
 func invalid(format string, args ...any) error {
@@ -245,6 +247,9 @@ func (r *run) report(b *apply.Bundle) error {
 	}
 	if len(r.Env) > 0 && len(b.Sources[convert.Compose]) == 0 {
 		return invalid("-e and -env-file are for source code and Compose files: for job files, use steppe apply -var")
+	}
+	if r.Env[apps.EnvBuildCommand]+r.Env[apps.EnvBuildOutput]+r.Start != "" {
+		return invalid("-start, -build and -output are for source code: write them into these files")
 	}
 	return b.CheckJobFiles()
 }

@@ -37,7 +37,7 @@ func TestKindOfDirectory(t *testing.T) {
 		"Procfile docker-compose.dev.yml": "Procfile is source code", "main.py docker-compose.yml": "files",
 		"pom.xml compose.yml": "pom.xml is source code", "pom.xml docker-compose.yaml": "files",
 		"index.html docker-compose.yml backup.sql": "backup.sql (a dump",
-		"README.md": "there is no Dockerfile", "Cargo.toml compose.yaml": "a project with Cargo.toml",
+		"README.md": "there is no Dockerfile", "Cargo.toml compose.yaml": "this is a Rust project",
 	} {
 		r := &run{Options: Options{Path: t.TempDir()}}
 		for name := range strings.FieldsSeq(names) {

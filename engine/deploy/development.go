@@ -29,9 +29,10 @@ var (
 	// buildsAnything matches a Compose file that builds the whole directory, or whose builds cannot be told from its text.
 	buildsAnything = lazy.Regexp(`(?m)^include\s*:|\bextends\s*:\s*(\{.*|\n.*|\n.*\n.*)\bfile\s*:|` +
 		`\b(build|context)["']?\s*:[ \t]*["']?(\.\.?/?["']?\s*([,}]|$)|\.\./|[$*&])|\bbuild\s*:\s*(args|target|<<)\s*:`)
-	usedPath  = lazy.Regexp(`\b(?:build|context)["']?\s*:[ \t]*["']?([\w./-]+)|(\./[\w./-]+)`)
-	stageLine = lazy.Regexp(`(?im)^\s*FROM\s`)
-	startLine = lazy.Regexp(`(?im)^\s*(?:CMD|ENTRYPOINT)\s+(.*)$`)
+	usedPath   = lazy.Regexp(`\b(?:build|context)["']?\s*:[ \t]*["']?([\w./-]+)|(\./[\w./-]+)`)
+	stageLine  = lazy.Regexp(`(?im)^\s*FROM\s`)
+	exposeLine = lazy.Regexp(`(?im)^\s*EXPOSE\s+(.*?)(?:/tcp)?\s*$`)
+	startLine  = lazy.Regexp(`(?im)^\s*(?:CMD|ENTRYPOINT)\s+(.*)$`)
 )
 
 // checkNoCode refuses to run Compose files in place of source code, none of which they build or mount.
@@ -108,9 +109,9 @@ func (r *run) checkProject(bundle *apply.Bundle) error {
 func (r *run) checkStart(processes map[string]string) error {
 	dir := os.DirFS(r.Path)
 	server := detect.DevelopmentServer(dir, processes[web])
-	if start := r.web().Start; start != "" {
+	if start := r.start(); start != "" {
 		server = detect.DevelopmentServer(dir, start)
-	} else if r.code.Detected != nil {
+	} else if r.code.File == "" {
 		server = r.code.Detected.Development
 	} else if processes[web] == "" && r.Build.Input.Target == "" {
 		if own := detect.DevelopmentServer(dir, startCommand(string(r.code.Dockerfile))); own != "" {
@@ -119,7 +120,7 @@ func (r *run) checkStart(processes map[string]string) error {
 	}
 	if server != "" && !r.Force {
 		return invalid("the app would start %q, a server for development, which may show drafts, source code or a debugger to visitors. "+
-			"Add a build script to package.json, or write the command for production into a Procfile, after web: . To run it anyway: -force", server)
+			"Add a build script to package.json, or give the command for production with -start, or in a Procfile. To run it anyway: -force", server)
 	}
 	return nil
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/steppe-project/steppe/engine/build/detect"
 	"github.com/steppe-project/steppe/engine/build/remote"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -32,6 +33,9 @@ const downloadTimeout = time.Minute
 
 var (
 	fileURL = lazy.Regexp(`(?i)^https?://[^?#]+\.ya?ml([?#]|$)`)
+	// appliedName and appliedText match a job file, a Compose file or a manifest.
+	appliedName = lazy.Regexp(`\.(hcl|nomad|ya?ml|json)$`)
+	appliedText = lazy.Regexp(`(?m)^\s*job\s|^services\s*:|\bapiVersion"?\s*:|"TaskGroups"`)
 	// mayBuild matches a Compose file that builds an image, or includes one that may.
 	mayBuild = lazy.Regexp(`(?m)^[^#\n]*\b(build|include|extends)["']?\s*:`)
 )
@@ -90,13 +94,43 @@ func (r *run) web() apps.Service {
 	return apps.Service{}
 }
 
+// start returns the start command that is a setting, or becomes one.
+func (r *run) start() string { return cmp.Or(r.Start, r.web().Start) }
+
+// checkSeveralApps refuses the top of a repository whose source code is in its directories, unless it has files to apply.
+func (r *run) checkSeveralApps() error {
+	dir := os.DirFS(r.Path)
+	for _, pattern := range []string{"*", "[^.]*/*", "[^.]*/*/*"} {
+		names, _ := fs.Glob(dir, pattern) // the patterns are valid
+		for _, name := range seq.Select(names, appliedName().MatchString) {
+			text, _ := apply.ReadSource(nil, filepath.Join(r.Path, name), convert.MaxSourceBytes) // apply reports a failure
+			if appliedText().Match(text) {
+				return nil
+			}
+		}
+	}
+	dirs := slices.Compact(slices.Sorted(slices.Values(seq.Map(detect.Manifests(dir), path.Dir))))
+	if len(dirs) == 0 || dirs[0] == "." {
+		return nil
+	}
+	return invalid("the source code here is in %s. Deploy each app from its directory, as in steppe deploy %s, or from git with -dir",
+		strings.Join(seq.Abridge(dirs, 10), ", "), filepath.Join(r.Path, dirs[0]))
+}
+
 // findCode sets r.code if the directory is source code. A Compose file beside code is usually for development unless it builds that.
 func (r *run) findCode(ctx context.Context) error {
 	info, err := os.Stat(r.Path)
 	if err != nil {
 		return invalid("%w: give a directory, a repository, or the URL of a Compose file that ends in .yaml or .yml", err)
 	}
-	code, err := remote.OpenApp(r.Path, r.Dockerfile, r.web().Start)
+	if err := r.inherit(ctx, apps.EnvBuildCommand, apps.EnvBuildOutput); err != nil {
+		return err
+	}
+	choices := remote.Choices{File: r.Dockerfile, Top: r.Top}
+	choices.Start = r.start()
+	choices.Build, _ = r.value(apps.EnvBuildCommand)
+	choices.Output, _ = r.value(apps.EnvBuildOutput)
+	code, err := remote.OpenApp(r.Path, choices)
 	files := apply.ComposeFiles(r.Path)
 	builds := slices.ContainsFunc(files, func(name string) bool {
 		text, _ := apply.ReadSource(nil, name, convert.MaxSourceBytes) // apply reports a failure
@@ -106,12 +140,14 @@ func (r *run) findCode(ctx context.Context) error {
 	case r.Dockerfile != "" || r.Build.Input.Target != "":
 	case !info.IsDir():
 		return nil
+	case unknown && len(files) == 0 && r.checkSeveralApps() != nil:
+		return r.checkSeveralApps()
 	case builds, unknown && hasFiles(r.Path):
 		return r.checkNoCode()
 	case len(files) == 0:
 	case err != nil:
 		return invalid("%w. To run %s, which builds nothing: steppe deploy %[2]s", err, files[0])
-	case code.Detected != nil && code.Detected.Kind == detect.StaticSite: // the Compose file is likely to mount it
+	case code.File == "" && code.Detected.Kind == detect.StaticSite: // the Compose file is likely to mount it
 		if err := r.checkNoCode(); err != nil {
 			return err
 		}

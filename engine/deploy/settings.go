@@ -31,7 +31,7 @@ func (r *run) app(ctx context.Context, name string) (*apps.App, error) {
 
 // isSecret reports whether a variable that comes with the deploy is stored encrypted.
 func (r *run) isSecret(name string) bool {
-	return name != apps.EnvPort && (r.fromFiles[name] != "" && !apps.IsPublic(name) || apps.LooksSecret(name, r.Env[name]))
+	return name != apps.EnvPort && !apps.IsBuildSetting(name) && (r.fromFiles[name] != "" && !apps.IsPublic(name) || apps.LooksSecret(name, r.Env[name]))
 }
 
 // addSettings asks the release for the domains, variables and databases of the options. The leader adds them to the jobs.
@@ -41,7 +41,7 @@ func (r *run) addSettings(ctx context.Context, b *apply.Bundle) error {
 		maps.DeleteFunc(r.asked.Env, func(name, _ string) bool { return r.isSecret(name) })
 		maps.DeleteFunc(r.asked.Secrets, func(name, _ string) bool { return !r.isSecret(name) })
 	}
-	if len(r.Domains)+len(r.Databases) == 0 {
+	if len(r.Domains)+len(r.databases) == 0 {
 		return nil
 	}
 	main, err := (&apps.Target{Jobs: b.Parsed()}).Lead()
@@ -101,6 +101,11 @@ func (r *run) addBuildVariables(ctx context.Context) (err error) {
 		return err
 	}
 	all := map[string]builds.Variable{}
+	for name, value := range r.code.App.Platform.Env {
+		if apps.IsPublic(name) || slices.Contains(r.asked.BuildArgs, name) {
+			all[name] = builds.Variable{Name: name, Value: value, Always: apps.IsPublic(name)}
+		}
+	}
 	if r.before.Name != "" && (r.before.Waiting || r.before.Services[0].Process != "") {
 		stored, err := r.client.Apps().BuildValues(ctx, r.Name, r.asked.BuildArgs, nil)
 		if err != nil {

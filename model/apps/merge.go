@@ -93,6 +93,7 @@ func ending(s *model.Setting, old Unit, job *model.Job, keep *Keep) string {
 		return "a deploy brings the file's image"
 	case s.Kind == KindCount && keep.ResetCounts:
 		return "the counts are reset"
+	case sent.Process() != "" && (variable || s.Kind == KindHealth): // the file of another platform only has defaults
 	case variable && slices.Contains(keep.Except, s.Name):
 		return "the files have a new value"
 	case s.Kind == KindEnv && value == "" && (s.Secret || old.get(s) != ""): // moving a password out of the file must not lose it

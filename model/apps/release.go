@@ -77,7 +77,8 @@ func (r *Release) StaleBuild() string {
 	if r == nil || len(r.Unbuilt) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("The image of v%d was built before %s changed. The next deploy builds it again.", r.Number, strings.Join(seq.Abridge(r.Unbuilt, 5), ", "))
+	names := strings.Join(seq.Abridge(r.Unbuilt, 5), ", ")
+	return fmt.Sprintf("The image of v%d was built before %s changed. The next deploy builds it again.", r.Number, names)
 }
 
 // Aftermath says in sentences what serves after a release that has not stayed live, and which settings went with it.

@@ -166,7 +166,8 @@ func (h *Handlers) planRollback(ctx context.Context, snap *state.Snapshot, jobs 
 		switch now := snap.Job(to.Namespace, then.Job.ID); {
 		case apps.RunsOnce(then.Job):
 		case !slices.Contains(jobs, now):
-			warn("%s has left the app since, and does not come back. To get it: steppe undo %s", then.Job.ID, hint.InNamespace(to.Namespace, "job "+then.Job.ID))
+			warn("%s has left the app since, and does not come back. To get it: steppe undo %s",
+				then.Job.ID, hint.InNamespace(to.Namespace, "job "+then.Job.ID))
 		case now.Stop && !restores.StartsStopped(ctx):
 			note("%s is stopped, and stays as it is.", now.ID)
 		default:

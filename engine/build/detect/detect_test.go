@@ -11,24 +11,41 @@ import (
 	"github.com/steppe-project/steppe/internal/dockerfile"
 )
 
+func filesOf(list string) fstest.MapFS {
+	dir := fstest.MapFS{}
+	for file := range strings.SplitSeq(list, "|") {
+		name, text, _ := strings.Cut(file, "=")
+		dir[name] = &fstest.MapFile{Data: []byte(text)}
+	}
+	return dir
+}
+
+func checkSyntax(t *testing.T, text string) {
+	t.Helper()
+	empty := func(string) (*v1.ConfigFile, error) { return new(v1.ConfigFile), nil }
+	if plan, err := dockerfile.New([]byte(text), dockerfile.Options{Image: empty}); err != nil || len(plan.Warnings) > 0 {
+		t.Errorf("the plan is %+v (%v) for\n%s", plan, err, text)
+	}
+}
+
 func TestProjects(t *testing.T) {
 	// The files are NAME=TEXT, and a bar separates them, as it does the wanted parts of the result.
 	for files, want := range map[string]string{
 		"public/index.html":                                                    "Static site|public /site",
 		"index.html|package.json={}":                                           "Static site",
 		"index.html|Procfile=web: python a.py":                                 "there is no Dockerfile",
-		"composer.json|package.json={}":                                        "composer.json needs a Dockerfile",
-		"package.json={":                                                       "package.json: unexpected end",
+		"composer.json|package.json={}":                                        "this is a PHP project",
+		"package.json={":                                                       "package.json:1: unexpected end",
 		"package.json={}":                                                      "add a Procfile",
 		"package.json={}|server.js|package-lock.json|.nvmrc=v20":               "node:20-slim|package-lock.json ./|npm ci|exec node server.js|PORT=8080",
-		`package.json={"scripts":{"start":"x","prepare":"y"}}|yarn.lock`:       " . ./\nRUN --mount|exec yarn start",
+		`package.json={"scripts":{"start":"x","prepare":"y"}}|yarn.lock`:       " . ./\nRUN yarn run prepare|exec x",
 		`package.json={"scripts":{"start":"vite","build":"x"}}|pnpm-lock.yaml`: "pnpm run build|FROM nginx",
 		"package.json={}|requirements.txt|Procfile=web: node a":                "Node (package.json, Procfile)",
-		"requirements.txt=Gunicorn\npsycopg2==2|shop/wsgi.py|package.json":     "python:3.13\n|:$PORT shop.wsgi|package.json is not used",
+		"requirements.txt=Gunicorn\npsycopg2==2|shop/wsgi.py|package.json":     "python:3.13 |shop.wsgi|package.json is not used",
 		`package.json={"main":"a b;c.js"}|a b;c.js`:                            "node 'a b;c.js'",
-		"requirements.txt=flask|app.py=app = Flask(__name__)":                  "pip install --no-cache-dir gunicorn|exec gunicorn",
+		"requirements.txt=flask|app.py=app = Flask(__name__)":                  "pip install gunicorn|exec gunicorn",
 		`package.json={"scripts":{"start":"gulp watch"}}|index.html`:           "Static site",
-		"uv.lock|app/main.py=api = FastAPI()":                                  "uv sync|--port $PORT app.main:api",
+		"uv.lock|app/main.py=api = FastAPI()":                                  "uv sync|uv pip install uvicorn|app.main:api",
 		"requirements.txt|Procfile=\ufeff# x\r\nweb:a && b \"c\" \r\n":         `"-c","a && exec b \"c\""]`,
 		"requirements.txt|main.py|Procfile=worker: w":                          " . ./\nCMD|exec w",
 		"requirements.txt|Procfile=web: a\nweb: b":                             "Procfile:2: web is there twice",
@@ -40,19 +57,11 @@ func TestProjects(t *testing.T) {
 
 		`package.json={"scripts":{"start":"npx @11ty/eleventy --serve --quiet","build":"x"}}`: "FROM nginx",
 	} {
-		dir := fstest.MapFS{}
-		for file := range strings.SplitSeq(files, "|") {
-			name, text, _ := strings.Cut(file, "=")
-			dir[name] = &fstest.MapFile{Data: []byte(text)}
-		}
-		r, err := Project(dir)
+		r, err := Project(filesOf(files), Options{})
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = r.String() + r.Dockerfile
-			empty := func(string) (*v1.ConfigFile, error) { return new(v1.ConfigFile), nil }
-			if plan, err := dockerfile.New([]byte(r.Dockerfile), dockerfile.Options{Image: empty}); err != nil || len(plan.Warnings) > 0 {
-				t.Errorf("%q: the plan is %+v (%v)", files, plan, err)
-			}
+			checkSyntax(t, r.Dockerfile)
 		}
 		for part := range strings.SplitSeq(want, "|") {
 			if !strings.Contains(got, part) {
@@ -62,13 +71,27 @@ func TestProjects(t *testing.T) {
 	}
 }
 
-func TestTag(t *testing.T) {
-	for requirement, want := range map[string]string{
-		"": "3.13", "python-3.11.4\n": "3.11.4", ">=3.9": "3.13", ">=3.14": "3.14", ">=3.10.2,<3.12": "3.10", "^3.8 || ^3.11": "3.11", "3.12.x": "3.12",
-		"<3.13, >=3.11": "3.11",
+func TestVersions(t *testing.T) {
+	for files, want := range map[string]string{
+		".nvmrc=lts/iron\r\n": "Node 20 from .nvmrc", ".nvmrc=\ufeff# 18 is too old\nv22.1.0": "Node 22.1.0", ".tool-versions=ruby 3.1\nnodejs 20.3.1": "Node 20.3.1",
+		`package.json={"engines":{"node":">=18 <25"}}`: "Node 24 from", `package.json={"engines":{"node":"<23"}}`: "Node 22",
+		`package.json={"engines":{"node":"~20.11.0"}}`: "Node 20.11 ", `package.json={"engines":{"node":"21.x"}}`: "Node 21 ",
+		"requirements.txt|.python-version=shop2": `Python 3.13 by default[Warning: "shop2"`, "requirements.txt|runtime.txt=python-3.11.4": "Python 3.11.4",
+		"pyproject.toml=[tool.mypy]\npython_version='3.8'\n[project]\nrequires-python='>=3.9,<4.0'": "Python 3.13 from",
+		"pyproject.toml=project.requires-python='<3.12'":                                            "Python 3.11", "pyproject.toml=project.requires-python='~=3.10.2'": "Python 3.10 ",
+		"pyproject.toml=project.requires-python='~=3.10'": "Python 3.13", "pyproject.toml=project.requires-python='==3.12.*'": "Python 3.12",
+		"pyproject.toml=project.requires-python='>3.13'": "Python 3.13", "pyproject.toml=\n[project": "line 2",
+		"Gemfile=ruby '~> 3.2.0'": "Ruby 3.2 ", "Gemfile=ruby '>= 3.1', '< 3.4'": "Ruby 3.3", "Gemfile|.ruby-version=ruby-3.3.1": "Ruby 3.3.1",
+		`composer.json={"require":{"php":"~8.1"}}`: "PHP 8.4", `composer.json={"require":{"php":"~8.1.0"}}`: "PHP 8.1",
+		"pom.xml=<java.version>1.8</java.version>": "Java 8", "build.gradle.kts=jvmToolchain(17)": "Java 17",
 	} {
-		if got := tag(requirement, "3.13"); got != want {
-			t.Errorf("%q gives %s, want %s", requirement, got, want)
+		r, err := Project(filesOf("package.json={}|Procfile=web: ./serve|"+files), Options{})
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = r.String() + fmt.Sprint(r.Notes)
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("%q gives %s, want %s", files, got, want)
 		}
 	}
 }

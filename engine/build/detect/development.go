@@ -42,9 +42,9 @@ var (
 
 // DevelopmentServer returns the part of a shell command that starts a server for development, or "". It follows the project's scripts.
 func DevelopmentServer(files fs.FS, command string) string {
-	p := &project{files: files}
+	p := newProject(files, Options{})
 	var pkg struct{ Scripts map[string]string }
-	_ = json.Unmarshal([]byte(p.read("package.json")), &pkg) // Project reports a mistake in it
+	_ = json.Unmarshal([]byte(p.Read("package.json")), &pkg) // Project reports a mistake in it
 	if conditional().MatchString(command) {
 		return ""
 	}
@@ -58,11 +58,16 @@ func DevelopmentServer(files fs.FS, command string) string {
 			parts, followed = append(parts, separator().Split(script, -1)...), followed+1
 		case developmentServer().MatchString(part) && !strings.Contains(part, " build"):
 			return part
-		case debugger().MatchString(p.read(captured(pythonScript().FindStringSubmatch(part)))):
+		case debugger().MatchString(p.Read(captured(pythonScript().FindStringSubmatch(part)))):
 			return part + " (with debug=True)"
 		}
 	}
 	return ""
+}
+
+// Manifests returns those files of SourceCode that describe a project.
+func Manifests(files fs.FS) []string {
+	return slices.DeleteFunc(SourceCode(files), func(name string) bool { return !manifest().MatchString(path.Base(name)) })
 }
 
 // SourceCode returns the files that show a directory to hold source code, whether or not Project knows its kind.

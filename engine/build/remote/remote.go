@@ -14,8 +14,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -41,18 +39,6 @@ const (
 	keyRounds     = 200_000
 )
 
-// Project is a directory and its Dockerfile.
-type Project struct {
-	Dir string
-	// File is the path of the Dockerfile, if that is a file.
-	File       string
-	Dockerfile []byte
-	// Detected is set if the directory has no Dockerfile, and one was written for it.
-	Detected *detect.Result
-	// Site is set for a static site.
-	Site *source.Site
-}
-
 // Options are the settings of a build. The project fills in the Key of the request, and the Dockerfile and File of the input.
 type Options struct {
 	Request builds.Request
@@ -62,37 +48,6 @@ type Options struct {
 	// Say gets lines about the progress, and Log what the build prints. Both are required.
 	Say func(format string, args ...any)
 	Log io.Writer
-}
-
-// Open reads a Dockerfile. If file is empty, it takes the directory's Dockerfile or Containerfile, or else writes one.
-func Open(dir, file string) (*Project, error) { return OpenApp(dir, file, "") }
-
-// OpenApp is Open for an app that may have a start command.
-func OpenApp(dir, file, start string) (*Project, error) {
-	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-		return nil, model.Errorf(model.CodeInvalid, "%s is not a directory: give the one that has the files to build", dir)
-	}
-	p := &Project{Dir: dir, File: file}
-	for _, name := range []string{"Dockerfile", "dockerfile", "Containerfile"} {
-		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil && p.File == "" {
-			p.File = filepath.Join(dir, name)
-		}
-	}
-	if p.File == "" {
-		detected, err := detect.Starting(os.DirFS(dir), start)
-		if err != nil {
-			return nil, err
-		}
-		return &Project{Dir: dir, Dockerfile: []byte(detected.Dockerfile), Detected: detected, Site: detected.Site}, nil
-	}
-	f, err := os.Open(p.File)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	p.Dockerfile, err = io.ReadAll(io.LimitReader(f, dockerfile.MaxBytes+1)) // the parser names the limit
-	p.Site = detect.SiteOf(os.DirFS(dir), p.Dockerfile)
-	return p, err
 }
 
 // Build returns once the cluster holds the image. If ctx ends first, it cancels the build. After a failure it also returns the
@@ -154,8 +109,8 @@ func (p *Project) prepare(ctx context.Context, o *Options) ([]byte, *source.Cont
 	in.Dockerfile = p.Dockerfile
 	in.File = cmp.Or(p.File, "Dockerfile")
 	scan := source.Options{Dockerfile: p.File, CacheDir: source.CacheDir(), Secrets: o.SecretFiles, Settings: o.SettingFiles, Site: p.Site}
-	if p.Detected != nil {
-		in.File = "the Dockerfile of steppe build -print"
+	if p.Detected != nil && detect.IsMarked(p.Dockerfile) {
+		in.File = cmp.Or(p.File, "the Dockerfile of steppe build -print")
 		scan.Ignore = p.Detected.Ignore
 	}
 	if err := dockerfile.Check(in.Dockerfile, dockerfile.Options{Name: in.File, Target: in.Target, Args: in.Args}); err != nil {

@@ -152,7 +152,7 @@ func (d *draft) editVariable(ctx context.Context, u apps.Unit, name string, c *a
 	switch {
 	case isPort && (plain || hidden): // the routes show it anyway, and must follow it
 		u.SetEnv(name, secret+value)
-	case plain && !before.Secret && !c.Plain && apps.LooksSecret(name, value):
+	case plain && !before.Secret && !c.Plain && !apps.IsBuildSetting(name) && apps.LooksSecret(name, value):
 		if err := canHaveSecrets(ctx, u, u.SecretsPath(false)); err != nil {
 			d.warn("%s looks like a secret, but is stored as text, which everybody who may read the job sees. It cannot be encrypted: %v", name, err)
 			u.SetEnv(name, value)

@@ -1,0 +1,32 @@
+name: .NET
+order: 60
+when: '{{and (.Has "*.sln" "*.slnx" "*.??proj" "src/*/*.??proj") (.Part "projects" | match `.+` | .Use)}}'
+programs: dotnet
+version:
+  known: ["10.0", "9.0", "8.0"]
+  tool: dotnet
+  numbers: 2
+  ranges:
+    - {file: '*.??proj', match: &target '<TargetFrameworks?>net(?:coreapp)?(\d+\.\d)'}
+    - {file: '*/*.??proj', match: *target}
+    - {file: '*/*/*.??proj', match: *target}
+    - {file: Directory.Build.props, match: *target}
+ignore: '**/bin **/obj .vs'
+settings: '{{.Code "Program.?s" "*/Program.?s" "*/*/Program.?s"}}'
+example: dotnet bin/publish/App.dll
+projects: |
+  {{range or (.Containing `Sdk\.Web"` "*.??proj" "*/*.??proj" "*/*/*.??proj") (.Containing `Sdk\.Worker"|>Exe<` "*.??proj" "*/*.??proj" "*/*/*.??proj")}}
+  {{if not (match `(?i)tests?[./]` .)}}{{.}}{{end}}
+  {{end}}
+# Each is published where Heroku has it, so that its Procfiles work.
+build: |
+  {{if .Has ".config/dotnet-tools.json"}}dotnet tool restore{{end}}
+  {{range .Part "projects" | lines}}
+  dotnet publish {{.}} --configuration Release -p:PublishDir=bin/publish/
+  {{end}}
+start: |
+  {{$all := .Part "projects" | lines}}
+  {{if eq (len $all) 1}}{{with index $all 0}}
+  cd {{dir .}}/bin/publish && dotnet {{or ($.Code . | match `<AssemblyName>([\w.-]+)<`) (base . | replace `\...proj$` "")}}.dll
+  {{end}}{{end}}
+before-start: export ASPNETCORE_URLS="${ASPNETCORE_URLS:-http://+:$PORT}"

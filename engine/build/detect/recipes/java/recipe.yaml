@@ -1,0 +1,39 @@
+name: Java
+order: 50
+when: '{{.Use "pom.xml" "build.gradle" "build.gradle.kts" "settings.gradle" "settings.gradle.kts"}}'
+programs: java
+version:
+  known: ["21", "17", "25", "11", "8"]
+  tool: java
+  numbers: 1
+  own: [{file: system.properties, match: '^java\.runtime\.version *= *(?:1\.)?(\d+)'}, {file: .java-version, match: '(?:\b1\.)?(\d+)'},
+        {file: .sdkmanrc, match: '^java=(\d+)'}]
+  ranges:
+    - {file: pom.xml, match: '<(?:java\.version|maven\.compiler\.(?:release|target)|release)>(?:1\.)?(\d+)'}
+    - {file: build.gradle*, match: '(?:JavaLanguageVersion\.of\(|jvmToolchain\(|sourceCompatibility\W+(?:JavaVersion\.VERSION_)?(?:1[._])?)(\d+)'}
+manifest: '{{if .Has "pom.xml"}}{{.Code "pom.xml" "*/pom.xml"}}{{else}}{{.Code "build.gradle*" "*/build.gradle*"}}{{end}}'
+ignore: target */target build */build .gradle
+example: java -jar target/app.jar
+task: '{{if .Part "manifest" | match `task\W+stage\b|register\W+stage\b`}}stage{{else if .Part "script"}}installDist{{else}}assemble{{end}}'
+script: '{{and (not (.Has "pom.xml")) (.Part "manifest" | match `^\s*application\b|["'']application["'']|ktor`)}}'
+build: |
+  {{if .Has "pom.xml"}}mvn --batch-mode --no-transfer-progress -DskipTests package
+  {{else if .Has "gradle/wrapper/gradle-wrapper.jar"}}java -cp gradle/wrapper/gradle-wrapper.jar org.gradle.wrapper.GradleWrapperMain --no-daemon {{.Part "task"}}
+  {{else}}gradle --no-daemon {{.Part "task"}}
+  {{end}}
+# The largest archive is the one with the dependencies.
+after-build: |
+  {{if .Web}}
+  {{else if .Part "script"}}RUN ln -s "$(ls -d build/install/*/bin/* */build/install/*/bin/* 2>/dev/null | head -1)" start
+  {{else}}RUN ln -s "$(ls -S target/*.[jw]ar */target/*.[jw]ar build/libs/*.[jw]ar */build/libs/*.[jw]ar 2>/dev/null | head -1)" app.jar
+  {{end}}
+start: |
+  {{if .Part "script"}}./start
+  {{else if .Part "manifest" | match `quarkus`}}java -Dquarkus.http.port=$PORT -jar {{if .Has "pom.xml"}}target{{else}}build{{end}}/quarkus-app/quarkus-run.jar
+  {{else if .Part "manifest" | match `(?i)main-?class`}}java -jar app.jar
+  {{end}}
+# JDBC has its own form of a URL.
+before-start: |
+  if [ -n "$DATABASE_URL" ] && [ -z "$JDBC_DATABASE_URL" ]; then
+    export JDBC_DATABASE_URL="$(echo "$DATABASE_URL" | sed -E 's|^postgres:|postgresql:|; s|^(\w+)://([^:]*):([^@]*)@([^?]*)\??|jdbc:\1://\4?user=\2\&password=\3\&|')"
+  fi

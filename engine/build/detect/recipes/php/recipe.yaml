@@ -1,0 +1,39 @@
+name: PHP
+order: 40
+when: '{{.Use "composer.json" "index.php" "public/index.php"}}'
+programs: php|\S*heroku-php-\w+
+version:
+  known: ["8.4", "8.3", "8.5", "8.2", "8.1", "8.0", "7.4"]
+  tool: php
+  numbers: 2
+  own: [{file: .php-version}]
+  ranges: [{file: composer.json, keys: [require, php], pessimistic: true}]
+dependencies: '{{.Value "composer.json" "require"}}'
+ignore: '{{if .Has "composer.json"}}vendor auth.json{{end}}'
+example: php worker.php
+has-assets: '{{or (.Script "build") (.Script "production")}}'
+build: '{{if .Part "has-assets"}}{{.Manager}} run {{if .Script "build"}}build{{else}}production{{end}}{{end}}'
+root: |
+  {{$heroku := match `heroku-php-\w+(?: +-\w +\S+)* +/?([\w./-]+)\s*$` .Web}}
+  {{$index := .Has "public/index.php" "web/index.php" "index.php" "public_html/index.php" "www/index.php" "htdocs/index.php" "webroot/index.php"}}
+  {{or $heroku (and $index (dir $index)) | .Directory}}
+start: '{{if .Part "root"}}serve-php{{end}}'
+replace: '\S*heroku-php-\w+[^;&|]* => serve-php'
+public-types: php|html?|css|m?js|map|wasm|svg|png|jpe?g|gif|webp|avif|ico|woff2?|[ot]tf|eot|pdf|mp[34]|webm|ogg|webmanifest
+notes: |
+  {{with match `heroku-php-.* -[CcFi] +(\S+)` .Web}}Warning: {{.}} is not used, because Apache serves the app with its .htaccess{{end}}
+  {{if eq (.Part "root") "."}}only pages, scripts, styles, fonts and media are served; in a directory named public, all files would be{{end}}
+
+# The image lacks these extensions. Plain PHP seldom declares the drivers of its database.
+drivers: '{{.Code "*.php" "*/*.php" | replace `["''](mysql|pgsql):` " pdo_$1 " | replace `\bpg_connect` " pgsql " | matches `\b(mysqli|pdo_mysql|pdo_pgsql|pgsql)`}}'
+extensions: |
+  {{$locked := replace `"(?:require-dev|suggest|provide|replace|conflict)": *\{[^}]*\}|"packages-dev"(?s:.*)` "" (.Read "composer.lock")}}
+  {{$wanted := print (.Part "drivers") (print (.Part "dependencies") $locked | matches `\bext-(\w+)`)}}
+  {{range matches `\b(?:bcmath|bz2|calendar|exif|gd|gettext|gmp|intl|mysqli|pcntl|pdo_mysql|pdo_pgsql|pgsql|soap|sockets|xsl|zip)\b` $wanted}} {{.}}{{end}}
+pecl: '{{range .Part "dependencies" | matches `^ext-(redis|apcu)$`}} {{.}}{{end}}'
+libraries: |
+  {{if .Has "composer.json"}}unzip git{{end}}
+  {{- range .Part "extensions" | fields}}
+    {{- if match "pgsql" .}} libpq-dev{{else if eq . "gd"}} libpng-dev libjpeg-dev libwebp-dev libfreetype-dev{{else if eq . "intl"}} libicu-dev
+    {{- else if eq . "soap"}} libxml2-dev{{else if eq . "xsl"}} libxslt1-dev{{else if match "^(?:bz2|gmp|zip)$" .}} lib{{.}}-dev{{end}}
+  {{- end}}

@@ -1,0 +1,10 @@
+name: Symfony
+when: '{{and (.Uses "symfony/framework-bundle") (.Has "bin/console")}}'
+# Its .env has only defaults, and it does not start without that file.
+ignore: vendor auth.json var .env.local.php config/secrets/*/*.decrypt.private.php !.env
+drivers: '{{if .Uses "doctrine/doctrine-bundle"}}pdo_pgsql pdo_mysql{{end}} {{if .Uses "symfony/intl"}}intl{{end}}'
+environment: ENV APP_ENV=prod
+after-build: '{{if .Uses "symfony/asset-mapper"}}RUN php bin/console asset-map:compile{{end}}'
+secrets: APP_SECRET=hex
+migration: |
+  {{if .Uses "doctrine/doctrine-migrations-bundle"}}php bin/console doctrine:migrations:migrate --no-interaction --allow-no-migration{{end}}

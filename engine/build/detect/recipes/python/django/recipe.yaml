@@ -1,0 +1,50 @@
+name: Django
+when: '{{or (and (.Uses "django") (.Has "manage.py" "*/manage.py" "*/wsgi.py")) (and (.Uses "gunicorn") (.Has "*/wsgi.py"))}}'
+manage: '{{.Has "manage.py" "*/manage.py" | match `^[\w./-]+$`}}'
+home: '{{.Part "manage" | replace `manage\.py$` ""}}'
+settings: '{{.Code (print (.Part "home") "*/settings.py") (print (.Part "home") "*/settings/*.py")}}'
+start: |
+  {{$async := and (.Uses "uvicorn" "daphne" "hypercorn") (not (.Uses "gunicorn")) (.Has (print (.Part "home") "*/asgi.py"))}}
+  {{$kind := "wsgi"}}{{if $async}}{{$kind = "asgi"}}{{end}}
+  {{with .Has (print (.Part "home") "*/" $kind ".py")}}
+  {{with $.Part "home"}}cd {{.}} && {{end}}{{$.Part $kind}} {{print (dir . | base) "." $kind ":application" | word}}
+  {{end}}
+# The settings need variables that the build lacks.
+before-start: |
+  {{.Inherited "before-start"}}
+  {{if and (.Part "manage") (.Uses "whitenoise" "django-heroku" "django-on-heroku") (not (match "collectstatic" .Web))}}
+  python {{.Part "manage"}} collectstatic --noinput
+  {{end}}
+migration: '{{with .Part "manage"}}python {{.}} migrate --noinput{{end}}'
+database: |
+  {{if .Part "settings" | match `environ\[.PGHOST`}}postgres,parts
+  {{else if .Part "settings" | match `environ\[.DATABASE_URL|env\.db(?:_url)?\((?:.DATABASE_URL.)?\)`}}postgres
+  {{end}}
+secrets: |
+  {{range .Part "settings" | matches `^\s*SECRET_KEY *=[^'"\n]*[(\[]\s*["']([A-Z_]*SECRET[A-Z_]*)["']`}}
+  {{.}}=hex
+  {{end}}
+# Only the app's own hosts lead to it, so Django need not check them.
+variables: |
+  {{.Inherited "variables"}}
+  {{with .Part "settings" | match `^ALLOWED_HOSTS *= *(?:os\.|env|config|getenv)[^'"\n]*\s*["']([A-Z_]*HOSTS)["']`}}{{.}}=*{{end}}
+  {{with .Part "settings" | match `^DEBUG *=[^'"\n]*["']([A-Z_]*DEBUG)["'].*(?:True|!= *.False)`}}{{.}}=False{{end}}
+hosts: |
+  {{$lines := .Part "settings" | matches `.*ALLOWED_HOSTS.*`}}
+  {{if eq (len $lines) 1}}{{with index $lines 0 | match `^ALLOWED_HOSTS *= *(\[(?: *["'][^"']*["'] *,?)* *\]) *$`}}
+  {{if not (or (match `\*` .) ($.Part "settings" | match `heroku\.settings|import \*`))}}
+  {{range matches `["']([^"']*)["']` .}}
+  {{.}}
+  {{else}}
+  .localhost
+  {{end}}
+  {{end}}
+  {{end}}{{end}}
+notes: |
+  {{$lines := .Part "settings" | matches `^\s*DEBUG *=.*\S`}}
+  {{if and (eq (len $lines) 1) (match `= *True$` (index $lines 0))}}
+  Warning: its settings have DEBUG = True, so an error shows code and settings to visitors
+  {{end}}
+  {{if and (.Part "settings" | match `backends\.sqlite3`) (not (.Part "settings" | match `(?i)database_url|postgres|mysql|heroku`))}}
+  Warning: it keeps its data in SQLite, which ends with each release unless the file is in a volume: see steppe set -volume
+  {{end}}

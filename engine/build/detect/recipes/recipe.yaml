@@ -1,0 +1,39 @@
+# The parts that all recipes share.
+
+# It follows each FROM, so that nothing runs as root. All base images have this user.
+user: |
+  USER 65534:65534
+  ENV HOME=/home/app
+  WORKDIR $HOME
+  WORKDIR /app
+
+run-build: '{{with .Build}}RUN {{shell .}}{{end}}'
+
+# It ends a stage that is named build.
+finish: |
+  {{if .Output}}
+  RUN for d in {{.Output}}; do [ ! -f $d/index.html ] || exec mv $d $HOME/site; done; \
+      echo "the build made no index.html in {{.Output}}: name its directory with -output, or a server's command with -start" >&2; exit 1
+  {{.Borrow "static" "server" | replace "FALLBACK" (.Part "fallback")}}
+  COPY --chmod=755 --from=build $HOME/site /site
+  {{else}}
+  {{.Ending}}
+  {{end}}
+fallback: =404
+entry: '{{or (.Has "package.json") (index .Evidence 0 | base)}}'
+served: |
+  public
+  static
+  {{.ChosenOutput}}
+
+# Code for another platform often takes that one's variable as the sign that it is in production.
+variables: |
+  {{if match `["'.]DYNO\b` (.Part "settings")}}DYNO=web.1{{end}}
+  {{if match `["'.]RENDER\b` (.Part "settings")}}RENDER=true{{end}}
+before-start: |
+  {{range matches `\b(RENDER_EXTERNAL_HOSTNAME|RAILWAY_PUBLIC_DOMAIN|PHX_HOST)\b` (.Part "settings")}}
+  : ${ {{- .}}:=$STEPPE_APP_HOST}; export {{.}}
+  {{end}}
+
+# It follows the user part of a language whose app has JavaScript to build.
+assets: '{{if .Part "has-assets"}}{{.Borrow "node" "toolchain"}}{{end}}'

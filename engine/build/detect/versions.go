@@ -1,0 +1,126 @@
+package detect
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/Masterminds/semver/v3"
+
+	"github.com/steppe-project/steppe/internal/lazy"
+)
+
+// versionRules say where a language's version is written.
+type versionRules struct {
+	// Known are the series to choose from for a range, the preferred ones first.
+	Known []string
+	// Tool matches its names in .tool-versions and mise.toml, and Variable is its variable on other platforms.
+	Tool, Variable string
+	// Own are the files that only name a version, and Ranges the manifests, which count last.
+	Own, Ranges []versionSource
+	// Aliases maps names to versions.
+	Aliases map[string]string
+	// Numbers is how many of a version's numbers the tags of images have at most. The default is three.
+	Numbers int
+}
+
+// versionSource is a value under some keys, a match of an expression, or else a file's first line.
+type versionSource struct {
+	File, Match string
+	Keys        []string
+	// Pessimistic is set if ~1.2 allows 1.3, as ~> and ~= always do.
+	Pessimistic bool
+}
+
+var (
+	exactVersion = lazy.Regexp(`^(?:(?:c?python|ruby|temurin|openjdk|zulu|corretto|extended)[-_@]|v|=+ *)?(\d+(?:\.\d+){0,2})(?:-?p\d+|-otp-\d+|\+.*)?$`)
+	anyVersion   = lazy.Regexp(`\d+(\.\d+){0,2}`)
+	pessimistic  = lazy.Regexp(`~[>=]\s*(\d+(?:\.\d+)?)([^.\d]|$)`)
+	// partial matches an exclusion that Python's rules complete with zeros, where npm's would take the whole series.
+	partial = lazy.Regexp(`>\s*(\d+\.\d+)([^.\d]|$)`)
+)
+
+// Version returns the tag of the language's image, and adds it to the summary.
+func (p *project) Version() string {
+	language := p.recipe
+	for language.Version == nil {
+		language = language.parent
+	}
+	version, from := p.chooseVersion(language.Name, language.Version)
+	version = leading(version, cmp.Or(language.Version.Numbers, 3))
+	addOnce(&p.Versions, fmt.Sprint(language.Name, " ", version, " ", from))
+	return version
+}
+
+func (p *project) chooseVersion(language string, rules *versionRules) (version, from string) {
+	known := slices.Concat(p.list("preferred-version"), rules.Known)
+	managers := []versionSource{
+		{File: ".tool-versions", Match: `^(?:` + rules.Tool + `)\s+(\S+)`},
+		{File: "*mise.toml", Match: `^(?:` + rules.Tool + `)\s*=.*?["'](.*?)["']`},
+	}
+	if version := rules.resolve(p.Platform.Env[rules.Variable], versionSource{}, known); version != "" {
+		return version, "from " + p.Platform.File
+	}
+	for _, s := range slices.Concat(rules.Own, managers, rules.Ranges) {
+		for _, file := range p.Files(s.File, "/"+s.File) {
+			text := p.versionText(file, s)
+			if version := rules.resolve(text, s, known); version != "" {
+				return version, "from " + p.path(file)
+			}
+			if text != "" {
+				p.note("Warning: %.40q in %s is no version of %s that can be chosen, so it is not used", text, p.path(file), language)
+			}
+		}
+	}
+	if known[0] != rules.Known[0] {
+		return known[0], "for its older dependencies"
+	}
+	return known[0], "by default"
+}
+
+func (p *project) versionText(file string, s versionSource) string {
+	if len(s.Keys) > 0 {
+		return strings.TrimSpace(p.Value(file, s.Keys...))
+	}
+	return strings.TrimSpace(firstMatch(cmp.Or(s.Match, `\S.*`), p.Code(file)))
+}
+
+// resolve returns the version for a requirement, or "". A series stands for its newest release.
+func (rules *versionRules) resolve(text string, s versionSource, known []string) string {
+	if text == "" {
+		return ""
+	}
+	text = cmp.Or(rules.Aliases[strings.ToLower(text)], text)
+	if exact := captured(exactVersion().FindStringSubmatch(text)); exact != "" {
+		return exact
+	}
+	allowed, err := semver.NewConstraint(asNPMRange(text, s))
+	if err != nil {
+		return ""
+	}
+	candidates := slices.Clone(known)
+	for _, named := range slices.Backward(anyVersion().FindAllString(text, -1)) {
+		candidates = append(candidates, leading(named, 1), leading(named, 2), named)
+	}
+	for _, candidate := range candidates {
+		if newest, err := semver.NewVersion(leading(candidate+".999.999", 3)); err == nil && allowed.Check(newest) {
+			return candidate
+		}
+	}
+	return ""
+}
+
+// asNPMRange translates the ranges of Python, Bundler, Composer and Mix.
+func asNPMRange(text string, s versionSource) string {
+	if s.Pessimistic {
+		text = strings.ReplaceAll(text, "~", "~>")
+	}
+	text = partial().ReplaceAllString(pessimistic().ReplaceAllString(text, "^$1$2"), ">$1.0$2")
+	return strings.NewReplacer("~=", "~", "===", "=", "==", "=", " or ", "||", " and ", ",", "||", "||", "|", "||", `"`, "", "'", "").Replace(text)
+}
+
+func leading(version string, count int) string {
+	numbers := strings.Split(version, ".")
+	return strings.Join(numbers[:min(count, len(numbers))], ".")
+}

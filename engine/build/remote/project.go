@@ -1,0 +1,117 @@
+package remote
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/steppe-project/steppe/engine/build/detect"
+	"github.com/steppe-project/steppe/engine/build/platform"
+	"github.com/steppe-project/steppe/engine/build/source"
+	"github.com/steppe-project/steppe/internal/dockerfile"
+	"github.com/steppe-project/steppe/model"
+)
+
+// maxPackageDepth is how far below the top of its workspace a package may be.
+const maxPackageDepth = 4
+
+// Project is a directory and its Dockerfile.
+type Project struct {
+	// Dir is the context of the build. For a package of a workspace, that is the whole workspace.
+	Dir string
+	// File is the path of the Dockerfile, if that is a file.
+	File       string
+	Dockerfile []byte
+	// Detected is set if the Dockerfile is one that Steppe has written, now or earlier.
+	Detected *detect.Result
+	// App says how the project runs. OpenApp always sets it.
+	App *detect.Result
+	// Site is set for a static site.
+	Site *source.Site
+}
+
+// Choices are what a user has said about a project.
+type Choices struct {
+	detect.Options
+	// File is the Dockerfile. Top, if set, is the highest directory that may be the top of a workspace.
+	File, Top string
+}
+
+// Open reads a Dockerfile. If file is empty, it takes the directory's Dockerfile or Containerfile, or else writes one.
+func Open(dir, file string) (*Project, error) { return OpenWith(dir, Choices{File: file}) }
+
+// OpenWith is Open with further choices.
+func OpenWith(dir string, c Choices) (p *Project, err error) {
+	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
+		return nil, model.Errorf(model.CodeInvalid, "%s is not a directory: give the one that has the files to build", dir)
+	}
+	p = &Project{Dir: dir, File: c.File}
+	if err := p.readDockerfile(); err != nil {
+		return nil, err
+	}
+	if p.File != "" && !detect.IsWritten(p.Dockerfile) {
+		return p, nil
+	}
+	if p.File == "" || detect.IsMarked(p.Dockerfile) {
+		p.Dir, c.Package = findWorkspace(dir, c.Top)
+	}
+	switch p.Detected, err = detect.Project(os.DirFS(p.Dir), c.Options); {
+	case err != nil && p.File == "":
+		return nil, err
+	case err != nil: // its owner has taken it further than a recipe goes
+		return p, nil
+	case p.File == "":
+		p.Dockerfile = []byte(p.Detected.Dockerfile)
+	}
+	p.App, p.Site = p.Detected, p.Detected.Site
+	return p, nil
+}
+
+// OpenApp is OpenWith for a deploy, which also reads the Procfile and the file of another platform beside a Dockerfile.
+func OpenApp(dir string, c Choices) (*Project, error) {
+	if said, err := platform.Read(os.DirFS(dir)); err == nil && c.File == "" && said.Dockerfile != "" { // an error is reported below
+		c.File = filepath.Join(dir, said.Dockerfile)
+	}
+	p, err := OpenWith(dir, c)
+	if err == nil && p.App == nil {
+		p.App, err = detect.Describe(os.DirFS(dir))
+	}
+	return p, err
+}
+
+func (p *Project) readDockerfile() error {
+	for _, name := range []string{"Dockerfile", "dockerfile", "Containerfile"} {
+		if _, err := os.Lstat(filepath.Join(p.Dir, name)); err == nil && p.File == "" {
+			p.File = filepath.Join(p.Dir, name)
+		}
+	}
+	if p.File == "" {
+		return nil
+	}
+	f, err := os.Open(p.File)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	p.Dockerfile, err = io.ReadAll(io.LimitReader(f, dockerfile.MaxBytes+1)) // the parser names the limit
+	return err
+}
+
+// findWorkspace returns the top of the workspace that lists a directory, and its path from there. It does not leave a git checkout.
+func findWorkspace(dir, highest string) (top, member string) {
+	own, err := filepath.Abs(dir)
+	if err != nil {
+		return dir, ""
+	}
+	top = own
+	for range maxPackageDepth {
+		if _, err := os.Lstat(filepath.Join(top, ".git")); err == nil || top == highest {
+			break
+		}
+		member, top = filepath.Join(filepath.Base(top), member), filepath.Dir(top)
+		if detect.InWorkspace(os.DirFS(top), filepath.ToSlash(member)) {
+			return top, filepath.ToSlash(member)
+		}
+	}
+	return dir, ""
+}
