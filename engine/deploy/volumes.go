@@ -4,8 +4,6 @@ import (
 	"path"
 	"slices"
 
-	v1 "github.com/google/go-containerregistry/pkg/v1"
-
 	"github.com/steppe-project/steppe/engine/apply"
 	"github.com/steppe-project/steppe/internal/dockerfile"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -33,9 +31,7 @@ func (r *run) checkVolumes() error {
 
 // copiedPaths returns the targets of COPY and ADD in the image, and its working directory, as far as they show without the base image.
 func (r *run) copiedPaths() (paths []string, workDir string) {
-	plan, err := dockerfile.New(r.code.Dockerfile, dockerfile.Options{
-		Target: r.Build.Input.Target, Args: r.Build.Input.Args, Outline: true, Image: func(string) (*v1.ConfigFile, error) { return &v1.ConfigFile{}, nil },
-	})
+	plan, err := dockerfile.Outline(r.code.Dockerfile, r.Build.Input.Target, r.Build.Input.Args)
 	if err != nil { // the build reports it
 		return nil, ""
 	}

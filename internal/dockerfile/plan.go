@@ -139,8 +139,7 @@ func (e *Error) Unwrap() error { return e.Err }
 
 // Entrypoint returns the ENTRYPOINT that a Dockerfile sets itself, without that of a base image. It returns nil for a file with mistakes.
 func Entrypoint(text []byte, o Options) []string {
-	o.Outline, o.Image = true, func(string) (*v1.ConfigFile, error) { return &v1.ConfigFile{}, nil }
-	plan, err := New(text, o)
+	plan, err := Outline(text, o.Target, o.Args)
 	if err != nil {
 		return nil
 	}

@@ -28,6 +28,11 @@
   let noBackup = $state(false);
   // Only these become settings, so the source goes on deciding the rest.
   const edited = $derived(fields.filter((field) => (form[field] ?? '') !== (before[field] ?? '')));
+  // The settings of a build are variables.
+  const buildLabels = { STEPPE_BUILD_COMMAND: 'Build command', STEPPE_BUILD_OUTPUT: 'Directory of a static site' };
+  let build = $state<Record<string, string>>({});
+  const stored = (name: string) => service.Variables?.find((variable) => variable.Name === name)?.Value ?? '';
+  const rebuilt = $derived(Object.entries(build).filter(([name, value]) => value !== stored(name)));
   const isSet = (field: Name) => service.Set?.includes(settings[field]);
   const isNeeded = (field: Name) => Boolean(before[field]) && !isSet(field);
 
@@ -39,6 +44,7 @@
     };
     before = Object.fromEntries(fields.filter((field) => !app.Waiting || isSet(field)).map((field) => [field, shown[field]]));
     form = { ...before };
+    build = Object.fromEntries(Object.keys(buildLabels).map((name) => [name, stored(name)]));
     noBackup = false;
   }
 
@@ -54,7 +60,9 @@
     const set = edited.filter((field) => valueOf(field) !== '').map((field) => [field, valueOf(field)]);
     const Unset = edited.filter((field) => valueOf(field) === '').map((field) => settings[field]);
     const name = service.Main ? undefined : service.Name; // the main service's new image also goes to its workers
-    return change(app, { ...Object.fromEntries(set), Service: name, Unset }, noBackup);
+    const Env = Object.fromEntries(rebuilt.filter(([, value]) => value));
+    const UnsetEnv = rebuilt.filter(([, value]) => !value).map(([variable]) => variable);
+    return change(app, { ...Object.fromEntries(set), Service: name, Unset, Env, UnsetEnv }, noBackup);
   }
 </script>
 
@@ -79,7 +87,7 @@
   opens={service.Name === mainOf(app)?.Name ? 'edit' : undefined}
   title="Edit {nameOf(service)}"
   confirm={saveLabel(app)}
-  ready={edited.length > 0}
+  ready={edited.length + rebuilt.length > 0}
   onopen={reset}
   run={save}
 >
@@ -89,6 +97,11 @@
     {@render text('ReleaseCommand')}
   </Field>
   <Field label="Health path" hint="An instance gets requests once this answers, such as /up.">{@render text('Health')}</Field>
+  {#if service.Main && (service.Process || app.Waiting)}
+    {#each Object.entries(buildLabels) as [name, label] (name)}
+      <Field {label}><input class="mono" placeholder="Only without a Dockerfile" {...verbatim} bind:value={build[name]} /></Field>
+    {/each}
+  {/if}
   <div class="columns" style:--column="120px">
     <Field label="Instances">{@render number('Count', 0)}</Field>
     <Field label="Memory in MB">{@render number('MemoryMB')}</Field>
