@@ -111,7 +111,9 @@ func (s *setting) Flags(fs *flag.FlagSet) {
 }
 
 func (s *setting) Run(ctx context.Context, o *base.IO, args []string) (err error) {
-	options := []string{"image", "memory", "cpu", "count", "release", "start", "build", "output", "health", "port", "stop-timeout", "volume", "remove-volume", "unset"}
+	options := []string{
+		"image", "memory", "cpu", "count", "release", "start", "build", "output", "health", "port", "stop-timeout", "volume", "remove-volume", "unset",
+	}
 	given := seq.Select(options, func(name string) bool { return base.Given(s.flags, name) })
 	if len(given) == 0 {
 		return showServices(ctx, o, args[0])

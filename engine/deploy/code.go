@@ -72,6 +72,9 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 		o.Build = func(convert.Build) (convert.Built, error) { return image, nil }
 	})
 	if image, err = r.set.Build(ctx, r.code, "localhost/"+r.Name, r.Build); err != nil {
+		if r.code.File == "" && ctx.Err() == nil && len(r.code.App.Versions) > 0 {
+			r.say("The build had %s. If it needs another version, name that in a file .tool-versions.", strings.Join(r.code.App.Versions, " and "))
+		}
 		return nil, err
 	}
 	services, err := r.services(processes, image, port)

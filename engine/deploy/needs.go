@@ -150,7 +150,11 @@ func (r *run) checkNeeds() error {
 	var lacks []string
 	required := app.Platform.Required
 	if want, err := apps.ParseDatabase(app.Database); err == nil && app.Database != "" && !r.hasDatabase(want) {
-		lacks = append(lacks, fmt.Sprintf("It needs a database: add -db %s, or -e %s=URL for one of your own.", want.Engine, cmp.Or(want.Variable, "DATABASE_URL")))
+		own := cmp.Or(want.Variable, "DATABASE_URL") + "=URL"
+		if want.Parts {
+			own = "PGHOST=HOST and its like"
+		}
+		lacks = append(lacks, fmt.Sprintf("It needs a database: add -db %s, or -e %s for one of your own.", want.Engine, own))
 	}
 	for _, d := range r.databases {
 		variable := cmp.Or(d.Variable, map[bool]string{true: "REDIS_URL", false: "DATABASE_URL"}[d.Engine == valkey])

@@ -73,7 +73,7 @@ func (b *build) execute(ctx context.Context) (*dockerfile.Plan, error) {
 		for _, step := range planned.Steps {
 			done++
 			if err := b.step(ctx, &s, step, fmt.Sprintf("[%d/%d] %.200s", done, len(all), step.Text)); err != nil {
-				return nil, &dockerfile.Error{Name: file, Line: step.Line, Err: fmt.Errorf("%.80s: %w", step.Text, b.explain(ctx, err))}
+				return nil, &dockerfile.Error{Name: file, Line: step.Line, Err: fmt.Errorf("%.200s: %w", step.Text, b.explain(ctx, err))}
 			}
 		}
 		b.stages = append(b.stages, s)

@@ -73,12 +73,15 @@ func TestProjects(t *testing.T) {
 
 func TestVersions(t *testing.T) {
 	for files, want := range map[string]string{
-		".nvmrc=lts/iron\r\n": "Node 20 from .nvmrc", ".nvmrc=\ufeff# 18 is too old\nv22.1.0": "Node 22.1.0", ".tool-versions=ruby 3.1\nnodejs 20.3.1": "Node 20.3.1",
+		".nvmrc=lts/iron\r\n": "Node 20 from .nvmrc", ".nvmrc=\ufeff# 18 is too old\nv22.1.0": "Node 22.1.0",
+
+		".tool-versions=ruby 3.1\nnodejs 20.3.1":       "Node 20.3.1",
 		`package.json={"engines":{"node":">=18 <25"}}`: "Node 24 from", `package.json={"engines":{"node":"<23"}}`: "Node 22",
 		`package.json={"engines":{"node":"~20.11.0"}}`: "Node 20.11 ", `package.json={"engines":{"node":"21.x"}}`: "Node 21 ",
 		"requirements.txt|.python-version=shop2": `Python 3.13 by default[Warning: "shop2"`, "requirements.txt|runtime.txt=python-3.11.4": "Python 3.11.4",
 		"pyproject.toml=[tool.mypy]\npython_version='3.8'\n[project]\nrequires-python='>=3.9,<4.0'": "Python 3.13 from",
-		"pyproject.toml=project.requires-python='<3.12'":                                            "Python 3.11", "pyproject.toml=project.requires-python='~=3.10.2'": "Python 3.10 ",
+
+		"pyproject.toml=project.requires-python='<3.12'": "Python 3.11", "pyproject.toml=project.requires-python='~=3.10.2'": "Python 3.10 ",
 		"pyproject.toml=project.requires-python='~=3.10'": "Python 3.13", "pyproject.toml=project.requires-python='==3.12.*'": "Python 3.12",
 		"pyproject.toml=project.requires-python='>3.13'": "Python 3.13", "pyproject.toml=\n[project": "line 2",
 		"Gemfile=ruby '~> 3.2.0'": "Ruby 3.2 ", "Gemfile=ruby '>= 3.1', '< 3.4'": "Ruby 3.3", "Gemfile|.ruby-version=ruby-3.3.1": "Ruby 3.3.1",

@@ -27,7 +27,8 @@ func (p *project) Packages() (dirs []string) {
 		pattern, excluded := strings.CutPrefix(pattern, "!")
 		for _, depth := range []string{"*", "*/*", "*/*/*"} {
 			for _, file := range p.Files(path.Join("/", strings.Replace(pattern, "**", depth, 1), "package.json")) {
-				if dir := path.Dir(file)[1:]; excluded {
+				dir := path.Dir(file)[1:]
+				if excluded {
 					dirs = slices.DeleteFunc(dirs, func(other string) bool { return other == dir })
 				} else if plainPath().MatchString(dir) {
 					addOnce(&dirs, dir)
@@ -84,7 +85,9 @@ func (p *project) OnlyApp() string {
 func (p *project) Script(name string) string { return p.Value("package.json", "scripts", name) }
 
 // IsDevelopment reports whether a command starts a server for development.
-func (p *project) IsDevelopment(command string) bool { return DevelopmentServer(p.sub(), command) != "" }
+func (p *project) IsDevelopment(command string) bool {
+	return DevelopmentServer(p.sub(), command) != ""
+}
 
 // Lock returns the name of the lock file, or "". Of several, the one of the declared package manager counts.
 func (p *project) Lock() string {

@@ -13,6 +13,8 @@ version:
     - {file: Directory.Build.props, match: *target}
 ignore: '**/bin **/obj .vs'
 settings: '{{.Code "Program.?s" "*/Program.?s" "*/*/Program.?s"}}'
+# These images have a user of their own, who owns /home/app.
+user: '{{.Inherited "user" | replace "/home/app" "/home/nobody"}}'
 example: dotnet bin/publish/App.dll
 projects: |
   {{range or (.Containing `Sdk\.Web"` "*.??proj" "*/*.??proj" "*/*/*.??proj") (.Containing `Sdk\.Worker"|>Exe<` "*.??proj" "*/*.??proj" "*/*/*.??proj")}}

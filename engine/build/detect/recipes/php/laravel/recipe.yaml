@@ -5,7 +5,6 @@ drivers: pdo_pgsql pdo_mysql pcntl
 environment: ENV APP_ENV=production APP_DEBUG=false LOG_CHANNEL=stderr
 # It holds for every process, also for the release command and cron jobs.
 prepend: |
-  <?php
   (function () {
       $url = (string) getenv('DATABASE_URL');
       $defaults = ['APP_URL' => getenv('STEPPE_APP_URL'), 'DB_URL' => $url, 'DB_CONNECTION' => $url ? ($url[0] === 'p' ? 'pgsql' : 'mysql') : ''];
