@@ -248,7 +248,9 @@ func TestNewVariablesAreDeployedFromTheStateAlone(t *testing.T) {
 		}
 	}
 	release := func(number int, commit string) {
-		log.Must(&fsm.PutRelease{Release: apps.Release{Namespace: "default", App: "shop", Number: number, Status: apps.Live, Commit: commit, ChangesBuild: true}})
+		log.Must(&fsm.PutRelease{Release: apps.Release{
+			Namespace: "default", App: "shop", Number: number, Status: apps.Live, Commit: commit, ChangesBuild: true,
+		}})
 	}
 	record := apps.Definition{Namespace: "default", Name: "shop", Previews: apps.StandIn("default", "shop", "previews")}
 	record.Previews.Version = 1

@@ -110,7 +110,7 @@ func (l listing) advance(b *repos.Branch) (string, error) {
 		return b.Name, err
 	}
 	if next.Below(last) && b.Deployed != "" && l.Tags[next.Tag].Commit != b.Deployed {
-		return b.Name, fmt.Errorf("the tag %s is deleted, and the app does not go back by itself: push a higher one, or deploy %s by giving '%s' again",
+		return b.Name, fmt.Errorf("the tag %s is deleted, and the app stays: push a higher one, or go back to %s with steppe deploy REPOSITORY -watch '%s'",
 			last.Tag, next.Tag, git.TagChoice{Pattern: last.Pattern})
 	}
 	return next.String(), nil
