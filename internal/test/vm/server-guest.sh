@@ -111,7 +111,7 @@ steppe operator snapshot save backup.snap
 steppe var key export variables.key
 steppe reset -yes -force
 dpkg -i steppe_*.deb # an upgrade must not start the agent again
-[ "$(systemctl is-active steppe)" = inactive ]
+if systemctl --quiet is-active steppe; then false; fi
 nothing_is_left
 steppe init >init.out
 steppe operator snapshot restore -key variables.key backup.snap
