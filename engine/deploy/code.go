@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/engine/apply"
+	"github.com/steppe-project/steppe/engine/build/detect"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -55,6 +56,9 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 		return nil, err
 	}
 	r.describeCode()
+	for _, note := range r.code.App.Notes {
+		r.say("  %s", note)
+	}
 	if err := r.meetNeeds(ctx); err != nil {
 		return nil, err
 	}
@@ -72,8 +76,9 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 		o.Build = func(convert.Build) (convert.Built, error) { return image, nil }
 	})
 	if image, err = r.set.Build(ctx, r.code, "localhost/"+r.Name, r.Build); err != nil {
-		if r.code.File == "" && ctx.Err() == nil && len(r.code.App.Versions) > 0 {
-			r.say("The build had %s. If it needs another version, name that in a file .tool-versions.", strings.Join(r.code.App.Versions, " and "))
+		guessed := seq.Select(r.code.App.Versions, func(text string) bool { return strings.HasSuffix(text, detect.ByDefault) })
+		if r.code.File == "" && len(guessed) > 0 && strings.Contains(err.Error(), ": RUN ") {
+			r.say("The build had %s. If it needs another version, name that in a file .tool-versions.", strings.Join(guessed, " and "))
 		}
 		return nil, err
 	}
@@ -88,9 +93,6 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 func (r *run) describeCode() {
 	if r.code.File == "" {
 		r.say("%s: %s. See the Dockerfile: steppe build -print", r.Name, r.code.Detected)
-		for _, note := range r.code.Detected.Notes {
-			r.say("  %s", note)
-		}
 		return
 	}
 	r.say("%s: %s", r.Name, strings.TrimSuffix(r.code.File+", "+r.code.App.Platform.File, ", "))

@@ -74,6 +74,9 @@ func (r *run) meetNeeds(ctx context.Context) error {
 	} else if missing := r.missing(slices.Concat(app.Platform.Generated, app.Platform.Required)); missing != "" {
 		r.say("Warning: %s asks for %s, which the app lacks: see steppe env set", app.Platform.File, missing)
 	}
+	if app.UsesSQLite && !r.hasDatabase(apps.NewDatabase{}) && len(r.web().Volumes)+len(r.asked.Volumes) == 0 {
+		r.say("Warning: it seems to keep data in SQLite, which ends with each release. Add -db, or keep the file in a volume: see steppe set -volume")
+	}
 	r.chooseMigration()
 	return nil
 }

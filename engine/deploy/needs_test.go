@@ -67,6 +67,19 @@ func TestOnlyANewAppIsEquipped(t *testing.T) {
 	}
 }
 
+func TestDataInSQLiteGetsAWarning(t *testing.T) {
+	for variable, want := range map[string]bool{"MODE": true, "DATABASE_URL": false} {
+		r, said := runOn(t, "Gemfile=gem 'sqlite3'|bin/rails|Dockerfile=FROM x"), ""
+		r.Env[variable], r.Say = "set", func(text string) { said += text }
+		if err := r.findCode(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if err := r.meetNeeds(t.Context()); err != nil || strings.Contains(said, "SQLite") != want {
+			t.Errorf("with %s: got %q, %v", variable, said, err)
+		}
+	}
+}
+
 func TestPackageIsBuiltWithItsWorkspace(t *testing.T) {
 	const files = `package.json={"workspaces": ["apps/*"]}|apps/web/package.json={"scripts": {"start": "node a.js"}}`
 	for more, whole := range map[string]bool{"README": true, "apps/.git": false, "apps/web/yarn.lock": false, "apps/web/Dockerfile=FROM x": false} {

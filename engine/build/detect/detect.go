@@ -62,6 +62,8 @@ type Needs struct {
 	Variables, Secrets []string
 	// Database is the argument of a -db without which the app cannot work, and Migration the usual release command for one.
 	Database, Migration string
+	// UsesSQLite is set if the app keeps its data in a file unless it has a database.
+	UsesSQLite bool
 	// Hosts, if any, are the only ones that the code answers for. One that begins with a dot stands for a whole domain.
 	Hosts []string
 }
@@ -98,7 +100,7 @@ func Describe(files fs.FS) (*Result, error) {
 		p.Processes = p.procfile()
 	}
 	if p.chooseRecipe() {
-		p.Secrets = p.list("secrets")
+		p.Secrets, p.UsesSQLite = p.list("secrets"), p.Part("sqlite") != ""
 	}
 	return &p.Result, nil
 }
@@ -168,6 +170,7 @@ func (p *project) readProcesses() {
 
 func (p *project) readNeeds() {
 	p.Needs = Needs{Variables: p.list("variables"), Secrets: p.list("secrets"), Database: p.Part("database"), Hosts: p.list("hosts")}
+	p.UsesSQLite = p.Part("sqlite") != ""
 	if !migration().MatchString(p.Command()) {
 		p.Migration = p.Part("migration")
 	}

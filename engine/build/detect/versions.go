@@ -11,6 +11,9 @@ import (
 	"github.com/steppe-project/steppe/internal/lazy"
 )
 
+// ByDefault ends the description of a version that the project does not name.
+const ByDefault = "by default"
+
 // versionRules say where a language's version is written.
 type versionRules struct {
 	// Known are the series to choose from for a range, the preferred ones first.
@@ -76,7 +79,7 @@ func (p *project) chooseVersion(language string, rules *versionRules) (version, 
 	if known[0] != rules.Known[0] {
 		return known[0], "for its older dependencies"
 	}
-	return known[0], "by default"
+	return known[0], ByDefault
 }
 
 func (p *project) versionText(file string, s versionSource) string {

@@ -60,6 +60,7 @@ database: |
   {{else if eq $provider "mysql"}}mariadb{{if ne . "DATABASE_URL"}},variable={{.}}{{end}}
   {{end}}
   {{end}}
+sqlite: '{{or (.Uses "sqlite3" "better-sqlite3") (match `provider *= *"sqlite` (.Code "prisma/*.prisma"))}}'
 migration: |
   {{if and (.Uses "prisma") (.Has "prisma/migrations")}}prisma migrate deploy
   {{else if match `^drizzle-kit migrate` (.Script "db:migrate")}}{{.Script "db:migrate"}}

@@ -34,6 +34,7 @@ ignore: .venv venv **/__pycache__
 has-assets: '{{and (.Has "package.json") (match `\b(?:npm|yarn|pnpm|npx) ` .Build)}}'
 example: gunicorn --bind :$PORT app:app
 settings: '{{.Code "*.py" "app/*.py"}}'
+sqlite: '{{.Part "settings" | match `sqlite:/|backends\.sqlite3|sqlite3\.connect`}}'
 
 # The first file that makes the framework's app, and that app as a server names it.
 app-file: |

@@ -22,5 +22,8 @@ start: |
   {{end}}
 # The standalone server listens only at the address of HOSTNAME.
 before-start: '{{if .Part "standalone"}}export HOSTNAME=0.0.0.0{{end}}'
-notes: '{{with .Part "example-variables"}}.env.example names {{.}}: give those that the app needs with -e{{end}}'
+notes: |
+  {{with .Part "example-variables" | replace `\b(?:\w*AUTH_SECRET|(?:DATABASE|POSTGRES)_URL)\b ?` ""}}
+  give those of .env.example's variables that the app needs with -e: {{.}}
+  {{end}}
 port: '{{or (match `next start.* (?:-p|--port)[ =](\d+)` (.Script "start")) (.Inherited "port")}}'

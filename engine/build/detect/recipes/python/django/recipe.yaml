@@ -45,6 +45,3 @@ notes: |
   {{if and (eq (len $lines) 1) (match `= *True$` (index $lines 0))}}
   Warning: its settings have DEBUG = True, so an error shows code and settings to visitors
   {{end}}
-  {{if and (.Part "settings" | match `backends\.sqlite3`) (not (.Part "settings" | match `(?i)database_url|postgres|mysql|heroku`))}}
-  Warning: it keeps its data in SQLite, which ends with each release unless the file is in a volume: see steppe set -volume
-  {{end}}

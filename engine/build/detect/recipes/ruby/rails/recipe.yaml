@@ -8,7 +8,4 @@ start: bundle exec rails server --binding 0.0.0.0 --port $PORT
 secrets: SECRET_KEY_BASE=hex
 database: '{{if .Uses "pg"}}postgres{{else if .Uses "mysql2" "trilogy"}}mariadb{{end}}'
 migration: '{{if .Has "config/database.yml"}}bundle exec rails db:migrate{{end}}'
-notes: |
-  {{if and (.Uses "sqlite3") (not (.Part "database"))}}
-  Warning: it keeps its data in SQLite, which ends with each release unless the file is in a volume: see steppe set -volume
-  {{end}}
+sqlite: '{{and (.Uses "sqlite3") (not (.Part "database"))}}'
