@@ -55,6 +55,7 @@ var logRules = map[string]logRule{
 	"failed to get previous log":                 {level: slog.LevelDebug, cause: raft.ErrLogNotFound},
 	"failed to get log":                          {level: slog.LevelDebug, cause: raft.ErrLogNotFound},
 	"skipping application of old log":            {level: slog.LevelDebug},
+	"found temporary snapshot":                   {level: slog.LevelDebug}, // one that is being written
 }
 
 // Accept implements hclog.SinkAdapter.
