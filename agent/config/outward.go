@@ -12,9 +12,9 @@ import (
 )
 
 // innerLinks matches the names of network interfaces that lead only to this machine's own containers and virtual machines, such
-// as the bridges of Steppe and Docker.
-var innerLinks = lazy.Regexp(
-	`^(steppe\d+|stsvc-.*|docker\d+|docker_gwbridge|br-[0-9a-f]{12}|podman\d+|cni\d+|cni-podman\d+|nomad|virbr\d+|lx[cd]br\d+|incusbr\d+)$`)
+// as the bridges of Steppe and Docker, or to the cluster's through its tunnel.
+var innerLinks = lazy.Regexp(`^(steppe\d+|stsvc-.*|stwg-.*|st[0-9a-f]{8}|` +
+	`docker\d+|docker_gwbridge|br-[0-9a-f]{12}|podman\d+|cni\d+|cni-podman\d+|nomad|virbr\d+|lx[cd]br\d+|incusbr\d+)$`)
 
 // IsInnerLink reports whether a network interface leads only to this machine's own containers or virtual machines.
 func IsInnerLink(name string) bool {

@@ -26,3 +26,11 @@ func TestOutward(t *testing.T) {
 		t.Errorf("%v, want %s", got, want)
 	}
 }
+
+func TestLinksOfTasksLeadToNoOtherMachine(t *testing.T) {
+	for name, want := range map[string]bool{"stac1a4002": true, "stwg-1": true, "stsvc-1": true, "storage0": false} {
+		if got := IsInnerLink(name); got != want {
+			t.Errorf("%s: got %t", name, got)
+		}
+	}
+}
