@@ -126,7 +126,9 @@ func (p *project) render(r *recipe, name string) string {
 	return ""
 }
 
-func (p *project) list(name string) []string { return seq.Map(nonEmptyLines(p.Part(name)), strings.TrimSpace) }
+func (p *project) list(name string) []string {
+	return seq.Map(nonEmptyLines(p.Part(name)), strings.TrimSpace)
+}
 
 func nonEmptyLines(text string) []string {
 	return seq.Select(strings.Split(text, "\n"), func(line string) bool { return strings.TrimSpace(line) != "" })
