@@ -15,7 +15,6 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/engine/apply"
-	"github.com/steppe-project/steppe/engine/build/detect"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -76,10 +75,6 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 		o.Build = func(convert.Build) (convert.Built, error) { return image, nil }
 	})
 	if image, err = r.set.Build(ctx, r.code, "localhost/"+r.Name, r.Build); err != nil {
-		guessed := seq.Select(r.code.App.Versions, func(text string) bool { return strings.HasSuffix(text, detect.ByDefault) })
-		if r.code.File == "" && len(guessed) > 0 && strings.Contains(err.Error(), ": RUN ") {
-			r.say("The build had %s. If it needs another version, name that in a file .tool-versions.", strings.Join(guessed, " and "))
-		}
 		return nil, err
 	}
 	services, err := r.services(processes, image, port)

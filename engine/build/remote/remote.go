@@ -87,6 +87,13 @@ func (p *Project) Build(ctx context.Context, c *api.Client, o Options) (*builds.
 	if f.unread != nil {
 		o.Say("Warning: %v", f.unread)
 	}
+	if f.build.Status == builds.Failed && p.File == "" && p.Detected != nil {
+		for _, version := range p.Detected.Versions {
+			if strings.HasSuffix(version, detect.ByDefault) {
+				o.Say("The build had %s. If it needs another version, name that in a file .tool-versions.", version)
+			}
+		}
+	}
 	return f.build, f.outcome()
 }
 
