@@ -148,6 +148,7 @@ func (c *commitRun) fetch(ctx context.Context) (string, error) {
 	}
 	commit, err := origin.Fetch(ctx, git.Checkout{
 		Branch: c.Branch.Name, Into: ".", Needed: needed, MaxFiles: maxCommitFiles, MaxBytes: maxCommitBytes, Timeout: fetchTime, Say: c.say,
+		Untrusted: c.Branch.Namespace != c.Source.Namespace,
 	})
 	c.outcome.Commit = commit.ID
 	if err != nil {

@@ -41,6 +41,8 @@ type Checkout struct {
 	// MaxFiles also counts directories and links.
 	MaxFiles, MaxBytes int64
 	Timeout            time.Duration
+	// Untrusted keeps the login from the other repositories that the commit names. A token may open more than its author can read.
+	Untrusted bool
 	// Say is told of each submodule and file in LFS that is fetched or left out.
 	Say func(text string)
 }

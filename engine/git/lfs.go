@@ -76,7 +76,7 @@ func (m *module) lfsServer(ctx context.Context) (server link, err error) {
 		if r, err = r.resolve(address); err != nil {
 			return server, fmt.Errorf("the url in .lfsconfig: %w", err)
 		}
-		if sameServer(r.URL, m.origin.URL) && r.Login.Token == "" {
+		if sameServer(r.URL, m.origin.URL) && r.Login.Token == "" && !m.Untrusted {
 			r = m.origin.sibling(r.URL.Path)
 		}
 		server.Href = r.URL.String()

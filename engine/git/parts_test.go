@@ -212,3 +212,13 @@ func TestHighestTag(t *testing.T) {
 	_, err := refs.Head("tags/v*")
 	wantError(t, err, "write 'tag:v*'")
 }
+
+func TestUntrustedCommitGetsOnlyPublicSubmodules(t *testing.T) {
+	const library = "new lib; echo code >file; save; new app; large logo red; "
+	c := checkout(t)
+	c.Untrusted = true
+	_, err := newForge(t, library+"pin lib x ../lib; save").private.Fetch(t.Context(), c)
+	wantError(t, err, "a preview gets only public submodules")
+	c.Into = t.TempDir()
+	wantFiles(t, newForge(t, library+"pin lib x $PUBLIC/lib; save").private, c, map[string]string{"x/file": "code", "logo": "red"})
+}

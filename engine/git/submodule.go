@@ -128,8 +128,12 @@ func (m *module) submodule(ctx context.Context, name string, commit plumbing.Has
 	if err != nil {
 		return fmt.Errorf("its url in .gitmodules: %w", err)
 	}
+	ways, advice := m.origin.waysTo(written), "if the app does not need it, give it update = none in .gitmodules"
+	if m.Untrusted {
+		ways, advice = ways[len(ways)-1:], "a preview gets only public submodules: "+advice
+	}
 	var first error
-	for _, remote := range m.origin.waysTo(written) {
+	for _, remote := range ways {
 		err := m.downloadPinned(ctx, remote, commit)
 		if err == nil {
 			_, err = m.writeCommit(remote, name, commit)
@@ -139,7 +143,7 @@ func (m *module) submodule(ctx context.Context, name string, commit plumbing.Has
 			first = fmt.Errorf("%s: %w", remote.URL, err)
 		}
 	}
-	return fmt.Errorf("%w; if the app does not need it, give it update = none in .gitmodules", first)
+	return fmt.Errorf("%w; %s", first, advice)
 }
 
 func (f *fetch) downloadPinned(ctx context.Context, r *Remote, commit plumbing.Hash) error {
