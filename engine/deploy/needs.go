@@ -95,7 +95,7 @@ func (r *run) equip(ctx context.Context) error {
 	}
 	for _, d := range app.Platform.Databases {
 		want := apps.NewDatabase{Engine: d.Engine, Attachment: apps.Attachment{Variable: d.Variable, Parts: d.Parts}}
-		if !r.hasDatabase(want) {
+		if !r.supply(want) {
 			r.databases = append(r.databases, want)
 		}
 	}
@@ -134,17 +134,24 @@ func (r *run) generateKey(name, format string) {
 	r.say("  %-9s %s. If the app's data or sessions come from elsewhere, set the key that it had there", "generated", name)
 }
 
-// hasDatabase reports whether the app has a database of this sort, or is about to get one. One that -db asks for gets its variables.
+func variableOf(d apps.NewDatabase) string { return cmp.Or(d.Variable, apps.UsualVariable(d.Engine)) }
+
+// coming returns the index of the SQL database, or of the cache, that this deploy brings, or -1.
+func (r *run) coming(like apps.NewDatabase) int {
+	return slices.IndexFunc(r.databases, func(d apps.NewDatabase) bool { return (d.Engine == valkey) == (like.Engine == valkey) })
+}
+
+// hasDatabase reports whether the app has a database of this sort, or is about to get one.
 func (r *run) hasDatabase(want apps.NewDatabase) bool {
-	isCache := want.Engine == valkey
-	if i := slices.IndexFunc(r.databases, func(d apps.NewDatabase) bool { return d.Engine == valkey == isCache }); i >= 0 {
+	return r.coming(want) >= 0 || r.has(variableOf(want)) || want.Engine != valkey && slices.ContainsFunc(otherDatabase, r.has)
+}
+
+// supply gives a database of -db the variables that the code reads, and reports whether the app has what it wants.
+func (r *run) supply(want apps.NewDatabase) bool {
+	if i := r.coming(want); i >= 0 {
 		r.databases[i].Attachment = cmp.Or(r.databases[i].Attachment, want.Attachment)
-		return true
 	}
-	if isCache {
-		return r.has(cmp.Or(want.Variable, "REDIS_URL"))
-	}
-	return r.has(want.Variable) || slices.ContainsFunc(otherDatabase, r.has)
+	return r.hasDatabase(want)
 }
 
 // checkNeeds names all that a new app lacks, so that its second deploy works.
@@ -152,16 +159,15 @@ func (r *run) checkNeeds() error {
 	app := r.code.App
 	var lacks []string
 	required := app.Platform.Required
-	if want, err := apps.ParseDatabase(app.Database); err == nil && app.Database != "" && !r.hasDatabase(want) {
-		own := cmp.Or(want.Variable, "DATABASE_URL") + "=URL"
+	if want, err := apps.ParseDatabase(app.Database); err == nil && app.Database != "" && !r.supply(want) {
+		own := variableOf(want) + "=URL"
 		if want.Parts {
 			own = "PGHOST=HOST and its like"
 		}
 		lacks = append(lacks, fmt.Sprintf("It needs a database: add -db %s, or -e %s for one of your own.", want.Engine, own))
 	}
 	for _, d := range r.databases {
-		variable := cmp.Or(d.Variable, map[bool]string{true: "REDIS_URL", false: "DATABASE_URL"}[d.Engine == valkey])
-		required = seq.Select(required, func(name string) bool { return name != variable })
+		required = seq.Select(required, func(name string) bool { return name != variableOf(d) })
 	}
 	if missing := r.missing(required); missing != "" {
 		lacks = append(lacks, fmt.Sprintf("%s asks for %s: add -e NAME=VALUE for each, if need be with an empty value.", app.Platform.File, missing))
@@ -196,7 +202,7 @@ func (r *run) chooseMigration() {
 	case gets && !had || had && r.isNew():
 		app.Processes[release] = app.Migration
 		r.say("  %-9s %s", "release", app.Migration)
-	case had || r.has("DATABASE_URL"):
+	case had || slices.ContainsFunc(otherDatabase, r.has):
 		r.say("No migration runs. To have one before each release: steppe set %s -release '%s'", r.Name, app.Migration)
 	}
 }

@@ -64,3 +64,10 @@ func Abridge(texts []string, limit int) []string {
 	}
 	return append(texts[:limit:limit], fmt.Sprintf("and %d more", len(texts)-limit))
 }
+
+// AddOnce appends an item to a list that lacks it.
+func AddOnce[T comparable](list *[]T, item T) {
+	if !slices.Contains(*list, item) {
+		*list = append(*list, item)
+	}
+}

@@ -67,6 +67,11 @@ type Database struct {
 	Warnings []string
 }
 
+// UsualVariable returns the variable that gets the URL of a database unless another is named, or "" for no engine.
+func UsualVariable(engine string) string {
+	return map[string]string{"postgres": "DATABASE_URL", "mariadb": "DATABASE_URL", "valkey": "REDIS_URL"}[engine]
+}
+
 // PasswordMark stands for the password in a Database's URL.
 const PasswordMark = "PASSWORD"
 

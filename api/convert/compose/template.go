@@ -13,6 +13,7 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
 )
 
@@ -43,12 +44,6 @@ type siteRoute struct{ service, site, port, path string }
 func field(n *yaml.Node, name string) *yaml.Node {
 	_, value := child(n, name)
 	return cmp.Or(value, &yaml.Node{})
-}
-
-func addOnce(list *[]string, text string) {
-	if !slices.Contains(*list, text) {
-		*list = append(*list, text)
-	}
 }
 
 // ensure returns the mapping under a key, which it adds if that is missing.
@@ -98,7 +93,7 @@ func (p *project) readTemplate(source convert.Source, root *yaml.Node) bool {
 			}
 		}
 		for _, name := range templateName().FindAllString(n.Value, -1) {
-			addOnce(&c.Names, name)
+			seq.AddOnce(&c.Names, name)
 		}
 		for _, match := range defaultValue().FindAllStringSubmatch(strings.ReplaceAll(n.Value, "$$", ""), -1) {
 			c.defaults[match[1]] = cmp.Or(c.defaults[match[1]], match[2])
@@ -135,7 +130,7 @@ func (c *coolify) readSites(service string, environment *yaml.Node) {
 
 // addRoute keeps the first route for a site and a path, unless only a later one has a port.
 func (c *coolify) addRoute(r siteRoute) {
-	addOnce(&c.Sites, r.site)
+	seq.AddOnce(&c.Sites, r.site)
 	if i := slices.IndexFunc(c.routes, func(o siteRoute) bool { return o.site == r.site && o.path == r.path }); i < 0 {
 		c.routes = append(c.routes, r)
 	} else if c.routes[i].port == "" && r.port != "" {

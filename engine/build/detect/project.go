@@ -55,12 +55,8 @@ func (p *project) fail(format string, args ...any) {
 	p.err = cmp.Or(p.err, fmt.Errorf(format, args...))
 }
 
-func (p *project) note(format string, args ...any) { addOnce(&p.Notes, fmt.Sprintf(format, args...)) }
-
-func addOnce(list *[]string, text string) {
-	if !slices.Contains(*list, text) {
-		*list = append(*list, text)
-	}
+func (p *project) note(format string, args ...any) {
+	seq.AddOnce(&p.Notes, fmt.Sprintf(format, args...))
 }
 
 func (p *project) path(name string) string {
@@ -100,7 +96,7 @@ func (p *project) Has(patterns ...string) string { return cmp.Or(p.Files(pattern
 func (p *project) Use(patterns ...string) string {
 	name := p.Has(patterns...)
 	if name != "" {
-		addOnce(&p.Evidence, p.path(name))
+		seq.AddOnce(&p.Evidence, p.path(name))
 	}
 	return name
 }

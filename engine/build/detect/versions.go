@@ -9,6 +9,7 @@ import (
 	"github.com/Masterminds/semver/v3"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // ByDefault ends the description of a version that the project does not name.
@@ -52,7 +53,7 @@ func (p *project) Version() string {
 	}
 	version, from := p.chooseVersion(language.Name, language.Version)
 	version = leading(version, cmp.Or(language.Version.Numbers, 3))
-	addOnce(&p.Versions, fmt.Sprint(language.Name, " ", version, " ", from))
+	seq.AddOnce(&p.Versions, fmt.Sprint(language.Name, " ", version, " ", from))
 	return version
 }
 

@@ -31,7 +31,7 @@ func (p *project) Packages() (dirs []string) {
 				if excluded {
 					dirs = slices.DeleteFunc(dirs, func(other string) bool { return other == dir })
 				} else if plainPath().MatchString(dir) {
-					addOnce(&dirs, dir)
+					seq.AddOnce(&dirs, dir)
 				}
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 var (
@@ -16,11 +17,11 @@ var (
 )
 
 var addons = map[string]Database{
-	"heroku-postgresql": {Engine: "postgres", Variable: "DATABASE_URL"},
+	"heroku-postgresql": {Engine: "postgres", Variable: apps.UsualVariable("postgres")},
 	"jawsdb":            {Engine: "mariadb", Variable: "JAWSDB_URL"},
 	"jawsdb-maria":      {Engine: "mariadb", Variable: "JAWSDB_MARIA_URL"},
 	"cleardb":           {Engine: "mariadb", Variable: "CLEARDB_DATABASE_URL"},
-	"heroku-redis":      {Engine: "valkey", Variable: "REDIS_URL"},
+	"heroku-redis":      {Engine: "valkey", Variable: apps.UsualVariable("valkey")},
 	"rediscloud":        {Engine: "valkey", Variable: "REDISCLOUD_URL"},
 	"redistogo":         {Engine: "valkey", Variable: "REDISTOGO_URL"},
 	"openredis":         {Engine: "valkey", Variable: "OPENREDIS_URL"},

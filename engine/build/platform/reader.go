@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 var (
@@ -204,10 +205,7 @@ func (r *reader) database(engine, source string) *Database {
 
 // giveURL names the variable for a database's URL, unless there is one already.
 func (r *reader) giveURL(d *Database, name string) bool {
-	usual := "DATABASE_URL"
-	if d.Engine == "valkey" {
-		usual = "REDIS_URL"
-	}
+	usual := apps.UsualVariable(d.Engine)
 	if d.Variable != "" || r.wired[usual] == d.Engine {
 		return false
 	}

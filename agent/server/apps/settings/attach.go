@@ -74,7 +74,7 @@ func (d *draft) engineOf(name string) (string, error) {
 
 func (d *draft) attach(ctx context.Context, r *apps.NewDatabase) error {
 	e := engines[r.Engine]
-	name := cmp.Or(r.Variable, e.variable)
+	name := cmp.Or(r.Variable, apps.UsualVariable(r.Engine))
 	units, err := d.services()
 	if err := cmp.Or(err, apps.CheckEnv(name, "")); err != nil {
 		return err

@@ -24,8 +24,8 @@ type engine struct {
 	port, memoryMB int
 	// suffix follows an app's name in that of its database.
 	suffix string
-	// variable receives url, in which the user, the password, the host, the port and the database are filled in.
-	variable, url string
+	// url is filled in with the user, the password, the host, the port and the database.
+	url string
 	// parts maps the variables that the engine's clients read to the parts of that URL.
 	parts map[string]string
 	// password and superuser name the environment variables with the passwords of the apps and of the superuser.
@@ -43,21 +43,21 @@ type engine struct {
 var engines = map[string]engine{
 	"postgres": {
 		image: "postgres", version: "17", port: 5432, memoryMB: 512, suffix: "-db",
-		variable: "DATABASE_URL", url: "postgresql://%s:%s@%s:%d/%s?sslmode=disable", // the only mode that all usual clients take alike
+		url:      "postgresql://%s:%s@%s:%d/%s?sslmode=disable", // the only mode that all usual clients take alike
 		parts:    map[string]string{"PGHOST": "host", "PGPORT": "port", "PGUSER": "user", "PGPASSWORD": "password", "PGDATABASE": "name"},
 		password: "APP_PASSWORD", superuser: "POSTGRES_PASSWORD", user: "postgres",
 		check: "pg_isready -h 127.0.0.1 -U postgres", prepare: preparePostgres, tune: tunePostgres,
 	},
 	"mariadb": {
 		image: "mariadb", version: "11.4", port: 3306, memoryMB: 512, suffix: "-db",
-		variable: "DATABASE_URL", url: "mysql://%s:%s@%s:%d/%s",
+		url:      "mysql://%s:%s@%s:%d/%s",
 		parts:    map[string]string{"MYSQL_HOST": "host", "MYSQL_PORT": "port", "MYSQL_USER": "user", "MYSQL_PASSWORD": "password", "MYSQL_DATABASE": "name"},
 		password: "MARIADB_PASSWORD", superuser: "MARIADB_ROOT_PASSWORD", user: "mysql",
 		check: `MYSQL_PWD="$MARIADB_PASSWORD" mariadb-admin -h 127.0.0.1 -u app ping`, prepare: prepareMariaDB, tune: tuneMariaDB,
 	},
 	"valkey": {
 		image: "valkey/valkey", version: "8", port: 6379, memoryMB: 256, suffix: "-cache",
-		variable: "REDIS_URL", url: "redis://%s:%s@%s:%d%s",
+		url:      "redis://%s:%s@%s:%d%s",
 		parts:    map[string]string{"REDIS_HOST": "host", "REDIS_PORT": "port", "REDIS_USER": "user", "REDIS_PASSWORD": "password"},
 		password: "REDISCLI_AUTH", user: "999",
 		check: "valkey-cli ping | grep PONG", prepare: prepareValkey, tune: tuneValkey,
@@ -118,7 +118,7 @@ func tuneValkey(job *model.Job, t *model.Task) {
 }
 
 // UsualVariable returns the variable that usually gets a database's URL, or "" for another job.
-func UsualVariable(job *model.Job) string { return engines[job.Meta[apps.MetaDatabase]].variable }
+func UsualVariable(job *model.Job) string { return apps.UsualVariable(job.Meta[apps.MetaDatabase]) }
 
 // passwordPath is the variable with a database's password. Like the volume, it stays when the job is deleted.
 func passwordPath(name string) string { return acl.JobVariables + "/" + name }

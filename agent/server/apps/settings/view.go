@@ -255,7 +255,7 @@ func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) 
 	g := job.TaskGroups[0]
 	d := apps.Database{Namespace: job.Namespace, Name: job.ID, Engine: job.Meta[apps.MetaDatabase], Version: job.Meta[metaVersion]}
 	if e, known := engines[d.Engine]; known {
-		d.Variable, d.URL = e.variable, e.urlOf(job, apps.PasswordMark)
+		d.Variable, d.URL = UsualVariable(job), e.urlOf(job, apps.PasswordMark)
 	}
 	for _, r := range g.VolumeRequests() {
 		d.Volume = r.Source
