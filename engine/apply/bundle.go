@@ -58,12 +58,13 @@ func IsBundle(input *io.Reader, path string) bool {
 	} else if !hasEnding(path, ".hcl", ".nomad") {
 		data, _ = ReadSource(nil, path, convert.MaxSourceBytes)
 	}
-	return convert.Recognize(data) != "" || hasEnding(path, ".yaml", ".yml") && !isJobFile(data)
+	return convert.Recognize(data) != "" || hasEnding(path, ".yaml", ".yml") && !IsJobFile(data)
 }
 
 var jobKey = lazy.Regexp(`(?m)^\s*job[ "][^:]*\{|"(job|Job|TaskGroups)"\s*:\s*[{\[]`)
 
-func isJobFile(data []byte) bool { return jobKey().Match(textfile.Decode(data)) }
+// IsJobFile reports whether a text describes a job, in HCL or JSON.
+func IsJobFile(data []byte) bool { return jobKey().Match(textfile.Decode(data)) }
 
 // ComposeFiles returns the files that Compose reads in a directory, in its order.
 func ComposeFiles(dir string) []string {
@@ -226,7 +227,7 @@ func (b *Bundle) add(o *Session, files *FileOptions, path string, named bool) er
 	case format != "":
 		b.Sources[format] = append(b.Sources[format], source)
 		return nil
-	case isJobFile(data) || hasEnding(path, ".nomad", ".nomad.hcl", ".steppe.hcl") || named && hasEnding(path, ".hcl"):
+	case IsJobFile(data) || hasEnding(path, ".nomad", ".nomad.hcl", ".steppe.hcl") || named && hasEnding(path, ".hcl"):
 		l, err := files.decode(path, source.Data)
 		if err == nil {
 			l.inNamespace(o)

@@ -198,7 +198,7 @@ func (r *run) services(processes map[string]string, image convert.Built, port in
 		}
 		s := fields{
 			"environment": environment, "image": image.Image, "platform": "linux/" + image.Arch, "restart": "always",
-			"deploy": fields{"labels": fields{apps.MetaProcess: name}}, "x-steppe": extension,
+			"deploy": fields{"labels": r.labels(name)}, "x-steppe": extension,
 		}
 		if command := processes[name]; command != "" && (name != web || !r.imageStarts(command)) {
 			command = apps.WithExec(command)
@@ -221,6 +221,13 @@ func (r *run) services(processes map[string]string, image convert.Built, port in
 		services[id] = s
 	}
 	return services, nil
+}
+
+func (r *run) labels(process string) fields {
+	if r.predatesPlatformFiles {
+		return fields{apps.MetaProcess: process}
+	}
+	return fields{apps.MetaProcess: process, metaPlatformFiles: "true"}
 }
 
 // serve makes a service the web process, and returns its port. A chosen port stays out of the file's PORT, because a new

@@ -83,6 +83,8 @@ type run struct {
 	// before is the app that source code at Path would update, and asked is what its release brings besides the jobs.
 	before *apps.App
 	asked  apps.Deploy
+	// predatesPlatformFiles is set if that app comes from a version that read no files of other platforms.
+	predatesPlatformFiles bool
 	// inherited has those of a preview's variables from its app that have been looked up.
 	inherited []apps.Variable
 }

@@ -44,6 +44,7 @@ func TestOnlyANewAppIsEquipped(t *testing.T) {
 		{files: rails + addon, before: released, want: "key 0, databases 0, migrates false"},
 		{files: rails + "|Dockerfile=FROM x", want: "key 64, databases 0"},
 		{files: "requirements.txt=django|a/wsgi.py|a/settings.py=ALLOWED_HOSTS = ['a.test']", want: "add shop.localhost there"},
+		{files: "api/go.mod|site/package.json={}|render.yaml=services: []|.gitlab-ci.yml=include: a", want: "the source code here is in api, site"},
 		{files: "api/go.mod|site/package.json={}|site/tsconfig.json={/**/}", want: "the source code here is in api, site"},
 	} {
 		r := runOn(t, c.files)
@@ -93,6 +94,31 @@ func TestPackageIsBuiltWithItsWorkspace(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(r.Path, "Dockerfile"), r.code.Dockerfile, 0o600); err != nil {
 				t.Fatal(err)
 			}
+		}
+	}
+}
+
+func TestOlderAppKeepsIgnoringItsPlatformFile(t *testing.T) {
+	for _, c := range []struct {
+		older        bool
+		choice, want string
+	}{
+		{want: "exec node old.js"},
+		{older: true, want: "railway.json is not read"},
+		{older: true, want: "exec node server.js"},
+		{older: true, choice: "use", want: "exec node old.js"},
+		{choice: "ignore", want: "exec node server.js"},
+		{choice: "no", want: "write use or ignore"},
+	} {
+		r, got := runOn(t, `package.json={}|server.js|railway.json={"deploy": {"startCommand": "node old.js"}}`), ""
+		r.predatesPlatformFiles, r.Env[envPlatformFile], r.Say = c.older, c.choice, func(text string) { got += text }
+		if err := r.findCode(t.Context()); err != nil {
+			got = err.Error()
+		} else {
+			got += string(r.code.Dockerfile)
+		}
+		if !strings.Contains(got, c.want) || (r.labels(web)[metaPlatformFiles] == nil) != c.older {
+			t.Errorf("%+v: got %s", c, got)
 		}
 	}
 }

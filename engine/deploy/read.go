@@ -21,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/engine/apply"
 	"github.com/steppe-project/steppe/engine/build/detect"
+	"github.com/steppe-project/steppe/engine/build/platform"
 	"github.com/steppe-project/steppe/engine/build/remote"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -29,13 +30,18 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 )
 
-const downloadTimeout = time.Minute
+const (
+	downloadTimeout = time.Minute
+	// envPlatformFile is the variable that says whether to use or to ignore the file of another platform.
+	envPlatformFile = "STEPPE_PLATFORM_FILE"
+	// metaPlatformFiles marks the jobs of an app whose first deploy looked for such a file.
+	metaPlatformFiles = "steppe.platform-files"
+)
 
 var (
 	fileURL = lazy.Regexp(`(?i)^https?://[^?#]+\.ya?ml([?#]|$)`)
-	// appliedName and appliedText match a job file, a Compose file or a manifest.
+	// appliedName matches what may be a job file, a Compose file or a manifest.
 	appliedName = lazy.Regexp(`\.(hcl|nomad|ya?ml|json)$`)
-	appliedText = lazy.Regexp(`(?m)^\s*job\s|^services\s*:|\bapiVersion"?\s*:|"TaskGroups"`)
 	// mayBuild matches a Compose file that builds an image, or includes one that may.
 	mayBuild = lazy.Regexp(`(?m)^[^#\n]*\b(build|include|extends)["']?\s*:`)
 )
@@ -57,6 +63,9 @@ func (r *run) read(ctx context.Context) (*apply.Bundle, error) {
 	if r.code != nil {
 		return r.readCode(ctx)
 	}
+	if err := r.checkUnbuilt(ctx); err != nil {
+		return nil, err
+	}
 	r.newSet(func(o *convert.Options) { r.offerValues(ctx, o) })
 	bundle, err := r.set.Read(ctx, []string{r.Path})
 	if err != nil {
@@ -65,11 +74,37 @@ func (r *run) read(ctx context.Context) (*apply.Bundle, error) {
 	return bundle, r.checkProject(bundle)
 }
 
+// checkUnbuilt converts a Compose project without its builds, so that it is not refused only after them.
+func (r *run) checkUnbuilt(ctx context.Context) error {
+	if r.Force || !slices.ContainsFunc(append(apply.ComposeFiles(r.Path), r.Path), hasBuilds) {
+		return nil
+	}
+	trial := *r // a template takes its domains from it
+	options := trial.setOptions(func(o *convert.Options) {
+		trial.offerValues(ctx, o)
+		o.Build = func(b convert.Build) (convert.Built, error) { return convert.Built{Image: b.Image}, nil }
+	})
+	options.DryRun = true
+	r.set = apply.NewSet(&apply.Session{Client: r.client, Note: func(string) {}, Warn: func(string) {}}, options)
+	bundle, err := r.set.Read(ctx, []string{r.Path})
+	if err != nil {
+		return err
+	}
+	if err := r.checkProject(bundle); err != nil || bundle.Count(convert.Refused) == 0 {
+		return err
+	}
+	return r.report(bundle)
+}
+
 func (r *run) newSet(conversion func(*convert.Options)) {
-	r.set = apply.NewSet(&apply.Session{Client: r.client, Note: r.Say, Warn: r.warn, Log: r.Log, Spread: r.Spread}, apply.Options{
+	r.set = apply.NewSet(&apply.Session{Client: r.client, Note: r.Say, Warn: r.warn, Log: r.Log, Spread: r.Spread}, r.setOptions(conversion))
+}
+
+func (r *run) setOptions(conversion func(*convert.Options)) apply.Options {
+	return apply.Options{
 		Set: r.Name, Project: r.Name, Reason: r.Reason, Prune: r.Prune || r.code != nil, Force: r.Force, EnvFiles: r.EnvFiles,
 		Register: api.Register{KeepScaled: true}, Build: r.Build, Conversion: conversion, KeepMounts: !r.preview, Deploy: &r.asked,
-	})
+	}
 }
 
 // findApp reads the app that the directory would update if it is source code, because its start command bears on that.
@@ -81,7 +116,28 @@ func (r *run) findApp(ctx context.Context) error {
 	if model.CodeOf(err) == model.CodeDenied { // files may be for another namespace, and source code is refused later
 		r.before, err = &apps.App{}, nil
 	}
+	if err != nil || r.before == nil || r.isNew() || r.before.Services[0].Process == "" {
+		return err
+	}
+	job, _, err := r.client.Jobs().Get(ctx, r.before.Services[0].Job, nil)
+	r.predatesPlatformFiles = err == nil && job.Meta[metaPlatformFiles] == ""
 	return err
+}
+
+// ignoresPlatform reports whether the file of another platform is passed over. An app that has worked without its file may have
+// left that behind long ago.
+func (r *run) ignoresPlatform() (bool, error) {
+	switch choice, _ := r.value(envPlatformFile); choice {
+	case "":
+		if file := platform.Find(os.DirFS(r.Path)); file != "" && r.predatesPlatformFiles {
+			r.say("%s is not read, because the app was released without it. To change that: -e %s=use", file, envPlatformFile)
+		}
+		return r.predatesPlatformFiles, nil
+	case "use", "ignore":
+		return choice == "ignore", nil
+	default:
+		return false, invalid("%s=%.20q: write use or ignore", envPlatformFile, choice)
+	}
 }
 
 // web returns the settings of that app's web process, which are empty if it has none.
@@ -100,11 +156,12 @@ func (r *run) start() string { return cmp.Or(r.Start, r.web().Start) }
 // checkSeveralApps refuses the top of a repository whose source code is in its directories, unless it has files to apply.
 func (r *run) checkSeveralApps() error {
 	dir := os.DirFS(r.Path)
-	for _, pattern := range []string{"*", "[^.]*/*", "[^.]*/*/*"} {
+	for _, pattern := range []string{"[^.]*", "[^.]*/[^.]*", "[^.]*/*/[^.]*"} {
 		names, _ := fs.Glob(dir, pattern) // the patterns are valid
 		for _, name := range seq.Select(names, appliedName().MatchString) {
 			text, _ := apply.ReadSource(nil, filepath.Join(r.Path, name), convert.MaxSourceBytes) // apply reports a failure
-			if appliedText().Match(text) {
+			// Render's file has services too.
+			if path.Base(name) != "render.yaml" && convert.Recognize(text) != "" || apply.IsJobFile(text) {
 				return nil
 			}
 		}
@@ -123,26 +180,29 @@ func (r *run) findCode(ctx context.Context) error {
 	if err != nil {
 		return invalid("%w: give a directory, a repository, or the URL of a Compose file that ends in .yaml or .yml", err)
 	}
-	if err := r.inherit(ctx, apps.EnvBuildCommand, apps.EnvBuildOutput); err != nil {
+	if err := r.inherit(ctx, apps.EnvBuildCommand, apps.EnvBuildOutput, envPlatformFile); err != nil {
 		return err
 	}
 	choices := remote.Choices{File: r.Dockerfile, Top: r.Top}
 	choices.Start = r.start()
 	choices.Build, _ = r.value(apps.EnvBuildCommand)
 	choices.Output, _ = r.value(apps.EnvBuildOutput)
+	if choices.IgnorePlatform, err = r.ignoresPlatform(); err != nil {
+		return err
+	}
 	code, err := remote.OpenApp(r.Path, choices)
 	files := apply.ComposeFiles(r.Path)
-	builds := slices.ContainsFunc(files, func(name string) bool {
-		text, _ := apply.ReadSource(nil, name, convert.MaxSourceBytes) // apply reports a failure
-		return mayBuild().Match(text)
-	})
-	switch unknown := errors.Is(err, detect.ErrUnknown); {
+	unknown := errors.Is(err, detect.ErrUnknown)
+	if unknown && len(files) == 0 && r.Build.Input.Target == "" {
+		if err := r.checkSeveralApps(); err != nil {
+			return err
+		}
+	}
+	switch {
 	case r.Dockerfile != "" || r.Build.Input.Target != "":
 	case !info.IsDir():
 		return nil
-	case unknown && len(files) == 0 && r.checkSeveralApps() != nil:
-		return r.checkSeveralApps()
-	case builds, unknown && hasFiles(r.Path):
+	case slices.ContainsFunc(files, hasBuilds), unknown && hasFiles(r.Path):
 		return r.checkNoCode()
 	case len(files) == 0:
 	case err != nil:
@@ -157,6 +217,11 @@ func (r *run) findCode(ctx context.Context) error {
 	}
 	r.code = code
 	return err
+}
+
+func hasBuilds(composeFile string) bool {
+	text, _ := apply.ReadSource(nil, composeFile, convert.MaxSourceBytes) // apply reports a failure
+	return mayBuild().Match(text)
 }
 
 // hasFiles reports whether a directory has anything that apply would read.

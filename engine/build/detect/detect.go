@@ -33,6 +33,9 @@ type Options struct {
 	Package string
 	// Start and Build are shell commands. Output is the directory of a static site.
 	Start, Build, Output string
+	// IgnorePlatform passes over the file of another platform. Said is what that file says in the app's directory, if it has been read.
+	IgnorePlatform bool
+	Said           *platform.Settings
 }
 
 // Result says how to build and run a project.
@@ -89,8 +92,8 @@ func Project(files fs.FS, o Options) (*Result, error) {
 }
 
 // Describe is Project for one that has its own Dockerfile. Only a mistake in its Procfile or its platform's file is an error.
-func Describe(files fs.FS) (*Result, error) {
-	p := newProject(files, Options{})
+func Describe(files fs.FS, o Options) (*Result, error) {
+	p := newProject(files, Options{IgnorePlatform: o.IgnorePlatform, Said: o.Said})
 	p.readProcesses()
 	if p.err != nil {
 		return nil, p.err
@@ -122,7 +125,7 @@ func write(files fs.FS, o Options) (*Result, error) {
 		return nil, cmp.Or(p.err, ErrUnknown)
 	}
 	if app := p.Part("package"); app != "" && p.err == nil {
-		o.Package = app
+		o.Package, o.Said = app, nil
 		return write(files, o)
 	}
 	if why := p.Part("refuse"); why != "" {
@@ -152,15 +155,13 @@ func write(files fs.FS, o Options) (*Result, error) {
 
 // readProcesses lets the user's command go before the Procfile, and that before the platform's file.
 func (p *project) readProcesses() {
-	p.Processes = p.procfile()
-	settings, err := platform.Read(p.sub())
-	if err != nil {
-		p.fail("%w", err)
-		return
+	if p.Said == nil && !p.IgnorePlatform {
+		p.Said, p.err = platform.Read(p.sub())
 	}
-	p.Platform = settings
-	p.Use(settings.File)
-	for name, command := range settings.Processes {
+	p.Processes = p.procfile()
+	p.Platform = cmp.Or(p.Said, p.Platform)
+	p.Use(p.Platform.File)
+	for name, command := range p.Platform.Processes {
 		p.Processes[name] = cmp.Or(p.Processes[name], command)
 	}
 	if p.Start != "" {

@@ -99,6 +99,16 @@ func Read(files fs.FS) (*Settings, error) {
 	return &result, nil
 }
 
+// Find returns the name of the first such file without judging its content, or "".
+func Find(files fs.FS) string {
+	for _, format := range formats {
+		if text, err := load(files, format.file); err == nil && (format.file != "app.json" || isHerokus(textfile.Decode(text))) {
+			return format.file
+		}
+	}
+	return ""
+}
+
 // load reads at most one byte beyond the limit.
 func load(files fs.FS, name string) ([]byte, error) {
 	if info, err := fs.Stat(files, name); err == nil && !info.Mode().IsRegular() {

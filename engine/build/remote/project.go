@@ -69,12 +69,15 @@ func OpenWith(dir string, c Choices) (p *Project, err error) {
 
 // OpenApp is OpenWith for a deploy, which also reads the Procfile and the file of another platform beside a Dockerfile.
 func OpenApp(dir string, c Choices) (*Project, error) {
-	if said, err := platform.Read(os.DirFS(dir)); err == nil && c.File == "" && said.Dockerfile != "" { // an error is reported below
-		c.File = filepath.Join(dir, said.Dockerfile)
+	if !c.IgnorePlatform {
+		c.Said, _ = platform.Read(os.DirFS(dir)) // an error is reported below
+	}
+	if c.Said != nil && c.File == "" && c.Said.Dockerfile != "" {
+		c.File = filepath.Join(dir, c.Said.Dockerfile)
 	}
 	p, err := OpenWith(dir, c)
 	if err == nil && p.App == nil {
-		p.App, err = detect.Describe(os.DirFS(dir))
+		p.App, err = detect.Describe(os.DirFS(dir), c.Options)
 	}
 	return p, err
 }
