@@ -137,7 +137,7 @@ func routes() string {
 		"- **`Server-Timing`** in a JSON answer says how many milliseconds the agent took, including any wait of a blocking query.\n" +
 		"- **Errors** are plain text. The header `X-Steppe-Error-Code` names the kind: " +
 		"`invalid`, `not_found`, `conflict`, `denied`, `unavailable`, `not_leader` or `internal`.\n" +
-		"- **Web pages** of another origin can neither read nor write, unless you [trust that origin](security.md#web-pages).\n" +
+		"- **Web pages** of another origin can neither read nor write, unless you [trust that origin](trust.md#web-pages).\n" +
 		"- **A slash in a job's id** may be plain or `%2F`. It must be `%2F` where the id ends like a route, as `team/summary` does.\n" +
 		"- **Stopping an unknown job**, or forcing an unknown or living member to leave, succeeds; with `?strict=true` it is an error.\n" +
 		"- **`NodeLimitForFeasibilityChecks`** of the scheduler configuration is stored but has no effect, because the scheduler scores every node.\n\n" +

@@ -71,13 +71,13 @@ func TestWritingReplacesStalePages(t *testing.T) {
 }
 
 func TestFeatureLevelsAreListed(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(docs, "upgrade.md"))
+	page, err := os.ReadFile(filepath.Join(docs, "versions.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, f := range feature.All() {
 		if row := fmt.Sprintf("| %d | %s | ", f.Level, f.Name); !strings.Contains(string(page), row) {
-			t.Errorf("upgrade.md has no row %q", row)
+			t.Errorf("versions.md has no row %q", row)
 		}
 	}
 }
