@@ -79,7 +79,7 @@ func Tree() []*base.Command {
 		cluster.TokenCreate, cluster.TokenList, cluster.TokenRevoke, cluster.Secure, cluster.CertificateList, cluster.CertificateRevoke,
 		cluster.Rotate, server.Members, server.Join, server.Leave, server.ForceLeave,
 		operator.RaftList, operator.RaftRemove, operator.RaftTransfer, operator.SnapshotSave, operator.SnapshotRestore,
-		operator.SnapshotInspect, operator.SnapshotVerify, operator.SnapshotRelease, operator.SchedulerGet, operator.SchedulerSet,
+		operator.SnapshotInspect, operator.SnapshotVerify, operator.SnapshotResume, operator.SchedulerGet, operator.SchedulerSet,
 		operator.Rebalance, operator.BrakeStatus, operator.BrakeRelease, operator.AutopilotGet, operator.AutopilotSet,
 		operator.AutopilotHealth, operator.FeatureList, operator.FeatureActivate, operator.API, operator.KeyGenerate,
 		operator.KeyList, operator.KeyInstall, operator.KeyUse, operator.KeyRemove,

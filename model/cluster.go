@@ -29,7 +29,7 @@ type SchedulerConfiguration struct {
 
 // RestoreHoldText explains SchedulerConfiguration.RestoreHold to operators.
 const RestoreHoldText = "scheduling is on hold, because the state was restored from a snapshot of another cluster: " +
-	"nothing is placed, launched or given up until you run: steppe operator snapshot release"
+	"nothing is placed, launched or given up until you run: steppe operator snapshot resume"
 
 // MassLossConfig configures the mass-loss brake, which slows the replacement of allocations when many nodes vanish
 // together. A zero field means the default; see BrakeSettings.

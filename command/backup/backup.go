@@ -17,7 +17,7 @@ const pollEvery = 200 * time.Millisecond
 func Commands() []*base.Command {
 	return []*base.Command{
 		initCommand, setCommand, enableCommand, disableCommand, includeCommand, excludeCommand,
-		statusCommand, listCommand, runCommand, cancelCommand, verifyCommand, restoreCommand, jobRestoreCommand, appRestoreCommand, releaseCommand,
+		statusCommand, listCommand, runCommand, cancelCommand, verifyCommand, restoreCommand, jobRestoreCommand, appRestoreCommand, resumeCommand,
 	}
 }
 

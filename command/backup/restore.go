@@ -206,32 +206,32 @@ func reportRestore(o *base.IO, plan *backup.RestorePlan, r *backup.Restore) erro
 	return nil
 }
 
-var releaseCommand = &base.Command{
-	Name: "backup release", Synopsis: "Start a cluster that was restored from a backup",
+var resumeCommand = &base.Command{
+	Name: "backup resume", Synopsis: "Start a cluster that was restored from a backup",
 	Long: `A cluster made by steppe init -restore runs nothing and writes no backups until this command. Join its other machines first.
 The cluster takes the address of the backups over, so that the original makes no more backups if it still runs. ` +
 		`Volumes whose node has no namesake go to other nodes, the old nodes are forgotten, and each job starts as soon as its volumes are back. ` +
 		`The command asks first if the address has a newer backup than the restored one, if some data is not in the backup, ` +
 		`or if DNS records or a floating address would move.
 A standby cluster first takes the newest backup, and then stops following. After steppe backup disable it starts with the data that it has.`,
-	Example: "steppe backup release",
-	New:     func() base.Runner { return &Release{} },
+	Example: "steppe backup resume",
+	New:     func() base.Runner { return &Resume{} },
 }
 
-// Release is "backup release".
-type Release struct {
+// Resume is "backup resume".
+type Resume struct {
 	Yes    bool
 	detach bool
 }
 
 // Flags implements base.Runner.
-func (r *Release) Flags(fs *flag.FlagSet) {
+func (r *Resume) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&r.Yes, "yes", false, "Do not ask.")
 	fs.BoolVar(&r.detach, "detach", false, "Do not wait for the volumes. steppe backup status shows the progress.")
 }
 
 // Run implements base.Runner.
-func (r *Release) Run(ctx context.Context, o *base.IO, _ []string) error {
+func (r *Resume) Run(ctx context.Context, o *base.IO, _ []string) error {
 	plan, err := o.Client.Backups().Release(ctx, backup.Release{DryRun: true})
 	if err != nil {
 		return err
@@ -272,7 +272,7 @@ func (r *Release) Run(ctx context.Context, o *base.IO, _ []string) error {
 			o.Say("%s", base.Clean(w))
 		}
 	}
-	o.Say("Released. Each job starts as soon as its volumes are back.")
+	o.Say("Resumed. Each job starts as soon as its volumes are back.")
 	if r.detach {
 		return nil
 	}
@@ -282,7 +282,7 @@ func (r *Release) Run(ctx context.Context, o *base.IO, _ []string) error {
 // awaitRecovery waits until the volumes are restored, or the leader can make no more progress on them.
 func awaitRecovery(ctx context.Context, o *base.IO, warned bool) error {
 	var pending []*backup.Volume
-	// A volume may still show a problem from before the release. Wait this many polls, so that the leader can recheck it first.
+	// A volume may still show a problem from the time of the hold. Wait this many polls, so that the leader can recheck it first.
 	const patience = 15
 	stuckFor := 0
 	err := follow(ctx, o, func(ctx context.Context) ([]*backup.Volume, bool, error) {

@@ -251,7 +251,7 @@ var disableCommand = &base.Command{
 	New: base.Plain(func(ctx context.Context, o *base.IO, _ []string) error {
 		c, err := o.Client.Backups().Change(ctx, &backup.Change{Disabled: new(true)})
 		if err == nil && c.Follows() {
-			o.Say("The standby takes no new backups, and steppe backup release starts it with the data that it has. To follow again: steppe backup enable")
+			o.Say("The standby takes no new backups, and steppe backup resume starts it with the data that it has. To follow again: steppe backup enable")
 		} else if err == nil {
 			o.Say("Backups are off. Those that were made are kept. To turn them on: steppe backup enable")
 		}

@@ -43,7 +43,7 @@ var statusCommand = &base.Command{
 		}
 		if s.Config.Follows() {
 			o.Fields("Standby of", s.Config.Destination.String(), "Data of", when(s.DataAt), "Last looked", when(s.LookedAt),
-				"On hold", "no job runs and no backup is made until you run: steppe backup release")
+				"On hold", "no job runs and no backup is made until you run: steppe backup resume")
 		} else {
 			o.Fields(slices.Concat(settingFields(s.Config), outcomeFields(s))...)
 		}
@@ -147,9 +147,9 @@ func outcomeFields(s *backup.Status) []string {
 	}
 	switch {
 	case s.OnHold && c.Recovering() && c.Recovery.ReleasedAt != 0:
-		fields = append(fields, "On hold", "released; jobs start once the registered and static volumes are back")
+		fields = append(fields, "On hold", "resumed; jobs start once the registered and static volumes are back")
 	case s.OnHold && c.Recovering():
-		fields = append(fields, "On hold", "no job runs and no backup is made until you run: steppe backup release")
+		fields = append(fields, "On hold", "no job runs and no backup is made until you run: steppe backup resume")
 	case s.OnHold:
 		fields = append(fields, "On hold", model.RestoreHoldText)
 	}

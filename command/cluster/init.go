@@ -39,7 +39,7 @@ The command refuses to change a machine that already has an agent; see steppe re
 		`The exception is the agent that the package starts: if you have not changed its configuration, that is replaced, and its jobs are kept. ` +
 		`If the command fails, run it again.
 With -restore, the new cluster gets the jobs, variables, tokens and volumes of a backup, whose key the command asks for. ` +
-		`It is on hold until you run steppe backup release. With -follow it is a standby, which restores each new backup until then.
+		`It is on hold until you run steppe backup resume. With -follow it is a standby, which restores each new backup until then.
 If you give a FILE or -short, or run it without root and without options, it acts as steppe job init and writes an example job.`,
 	Example: "sudo steppe init\nsudo steppe init -email ops@example.com\nsudo steppe init -advertise 10.0.0.1 -client=false\n" +
 		"sudo -E steppe init -restore s3://backups/production\nsudo -E steppe init -restore s3://backups/production -follow",
@@ -60,7 +60,7 @@ func (c *initCmd) Flags(fs *flag.FlagSet) {
 		"Have Let's Encrypt issue certificates for routes, with this contact `address`. You thereby agree to its terms. Failures raise alerts, not mail.")
 	c.network.Flags(fs)
 	c.recovery.Flags(fs)
-	fs.BoolVar(&c.recovery.follow, "follow", false, "With -restore, make a standby cluster: it restores each new backup until you release it.")
+	fs.BoolVar(&c.recovery.follow, "follow", false, "With -restore, make a standby cluster: it restores each new backup until you resume it.")
 	c.example.Flags(fs)
 	fs.Lookup("short").Usage = base.Unlisted
 }

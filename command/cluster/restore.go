@@ -126,13 +126,13 @@ func (r *recovery) sayNext(o *base.IO) {
 		o.Say("\nThe cluster is a standby: it restores each new backup, runs nothing and writes no backups. Next:")
 		o.Say("  - Join its other machines now. One that has the name of a node of the original gets that node's volumes.")
 		o.Say("  - See the age of its data: steppe backup status")
-		o.Say("  - When the original is lost: steppe backup release")
+		o.Say("  - When the original is lost: steppe backup resume")
 		return
 	}
 	o.Say("\nThe cluster is on hold: it runs nothing and writes no backups. Its old tokens work too. Next:")
 	o.Say("  - Join the other machines. One that has the name of an old node gets that node's volumes at once.")
 	o.Say("  - See which volumes are back: steppe backup status")
-	o.Say("  - Start the jobs, unless this is a drill: steppe backup release")
+	o.Say("  - Start the jobs, unless this is a drill: steppe backup resume")
 }
 
 // load restores the backed-up state into a new cluster, and has the cluster fetch the volumes' data.

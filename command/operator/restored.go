@@ -49,14 +49,14 @@ func sayNextSteps(ctx context.Context, o *base.IO, otherTokens bool) {
 	config, _, err := o.Client.Cluster().SchedulerConfig(ctx)
 	if model.CodeOf(err) == model.CodeDenied { // older servers do not keep the operator's token across a restore
 		o.Say("The snapshot's tokens have replaced yours: set STEPPE_TOKEN to one of them. " +
-			"If the snapshot is of another cluster, nothing is scheduled until you run: steppe operator snapshot release")
+			"If the snapshot is of another cluster, nothing is scheduled until you run: steppe operator snapshot resume")
 		return
 	}
 	if otherTokens && o.Client.Config().Token != "" {
 		o.Say("Your token still works. All other tokens are those of the snapshot.")
 	}
 	if err != nil {
-		o.Say("If the snapshot is of another cluster, nothing is scheduled until you run: steppe operator snapshot release")
+		o.Say("If the snapshot is of another cluster, nothing is scheduled until you run: steppe operator snapshot resume")
 		return
 	}
 	if config == nil || !config.RestoreHold {
@@ -69,7 +69,7 @@ func sayNextSteps(ctx context.Context, o *base.IO, otherTokens bool) {
 		o.Say("    A job whose volume has no data waits; it does not start empty.")
 	}
 	o.Say("  - Stop the jobs that must not run here: steppe job stop JOB")
-	o.Say("  - Start scheduling: steppe operator snapshot release")
+	o.Say("  - Start scheduling: steppe operator snapshot resume")
 }
 
 // settle assigns restored volumes to the nodes that have their data, and purges the snapshot's nodes whose names now belong to new machines.

@@ -71,7 +71,7 @@ var SnapshotRestore = &base.Command{
 	Long: `First lists what the restore undoes, and asks if there is a terminal. To get a single job or variable back, use steppe undo instead.
 Jobs, variables and settings return to the snapshot, and tasks that it does not have are stopped. Volumes and loaded images stay as they are now.
 So do tokens and policies, unless the snapshot is another cluster's. Then yours is the only present token that stays valid,
-and scheduling is paused until you run steppe operator snapshot release.`,
+and scheduling is paused until you run steppe operator snapshot resume.`,
 	Example: "steppe operator snapshot restore backup.snap",
 	New:     func() base.Runner { return &snapshotRestore{} },
 }
@@ -124,25 +124,25 @@ func (s *snapshotRestore) Run(ctx context.Context, o *base.IO, args []string) er
 	})
 }
 
-// SnapshotRelease is "operator snapshot release".
-var SnapshotRelease = &base.Command{
-	Name: "operator snapshot release", Synopsis: "Start scheduling after another cluster's snapshot was restored",
+// SnapshotResume is "operator snapshot resume".
+var SnapshotResume = &base.Command{
+	Name: "operator snapshot resume", Synopsis: "Start scheduling after another cluster's snapshot was restored",
 	Long: "Assigns each volume to the node that its data was copied to, and resumes scheduling. " +
 		"Nodes in the snapshot that have not connected are marked down, their work is placed elsewhere, and periodic jobs start launching. " +
-		"Before you run this, stop any jobs that must not run in this cluster. After steppe init -restore, the command does what steppe backup release does.",
-	Example: "steppe operator snapshot release",
-	New:     func() base.Runner { return &release{} },
+		"Before you run this, stop any jobs that must not run in this cluster. After steppe init -restore, the command does what steppe backup resume does.",
+	Example: "steppe operator snapshot resume",
+	New:     func() base.Runner { return &resume{} },
 }
 
-type release struct{ yes bool }
+type resume struct{ yes bool }
 
-func (r *release) Flags(fs *flag.FlagSet) {
+func (r *resume) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&r.yes, "yes", false, "Do not ask, even if DNS records or a floating address would move to this cluster.")
 }
 
-func (r *release) Run(ctx context.Context, o *base.IO, _ []string) error {
+func (r *resume) Run(ctx context.Context, o *base.IO, _ []string) error {
 	if s, err := o.Client.Backups().Status(ctx); err == nil && s.OnHold && s.Config.Recovering() {
-		return (&backup.Release{Yes: r.yes}).Run(ctx, o, nil)
+		return (&backup.Resume{Yes: r.yes}).Run(ctx, o, nil)
 	}
 	if config, _, err := o.Client.Cluster().SchedulerConfig(ctx); err == nil && config != nil && config.RestoreHold {
 		takes, err := o.SayTakeover(ctx)
@@ -158,7 +158,7 @@ func (r *release) Run(ctx context.Context, o *base.IO, _ []string) error {
 	}
 	released, err := o.Client.Cluster().ReleaseSnapshot(ctx)
 	if released {
-		o.Say("Released: scheduling goes on")
+		o.Say("Resumed: scheduling goes on")
 	} else if err == nil {
 		o.Say("Scheduling was not on hold; nothing was changed")
 	}

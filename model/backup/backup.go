@@ -81,7 +81,7 @@ func (c *Config) CheckOwnsVolumes() error {
 	if !c.Follows() {
 		return nil
 	}
-	return model.Errorf(model.CodeConflict, "this is a standby cluster, whose volumes are copies: change them in the original, or after steppe backup release")
+	return model.Errorf(model.CodeConflict, "this is a standby cluster, whose volumes are copies: change them in the original, or after steppe backup resume")
 }
 
 // HoldText tells operators why scheduling is on hold, and how to resume it. c may be nil.
@@ -91,11 +91,11 @@ func (c *Config) HoldText() string {
 	case !c.Recovering():
 		return model.RestoreHoldText
 	case c.Follows():
-		return "scheduling is on hold, because this is a standby cluster: no job runs, and the next backup undoes changes, until you run: steppe backup release"
+		return "scheduling is on hold, because this is a standby cluster: no job runs, and the next backup undoes changes, until you run: steppe backup resume"
 	case c.Recovery.ReleasedAt == 0:
-		return held + "no job runs, whatever the old nodes have last reported, until you run: steppe backup release"
+		return held + "no job runs, whatever the old nodes have last reported, until you run: steppe backup resume"
 	}
-	return held + "it is released, and jobs start once the registered and static volumes are back: see steppe backup status"
+	return held + "it is resumed, and jobs start once the registered and static volumes are back: see steppe backup status"
 }
 
 // IsListedAs reports whether until is the last nanosecond of the second that contains at. Lists show backup times in whole seconds.

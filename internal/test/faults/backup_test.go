@@ -124,8 +124,8 @@ func TestClusterIsRestored(t *testing.T) {
 	}
 
 	t.Log("the release takes the address over")
-	next.says(next.server, false, "newer backup", "operator", "snapshot", "release")
-	next.says(next.server, true, "All volumes are back", "backup", "release", "-yes")
+	next.says(next.server, false, "newer backup", "operator", "snapshot", "resume")
+	next.says(next.server, true, "All volumes are back", "backup", "resume", "-yes")
 	old.says(old.server, false, "another cluster", "backup", "run")
 	for _, a := range old.all {
 		old.kill(a)

@@ -249,11 +249,11 @@ func (d *door) restoresElsewhere() {
 	other.Start()
 	d.Await("the copy is ready", Patience, func() error { return other.Nodes(1) })
 	other.succeeds("operator", "snapshot", "restore", "-key", key, snapshot)
-	if out, err := other.CLI("operator", "snapshot", "release"); err == nil || !strings.Contains(out, "dns disconnect example.com") {
+	if out, err := other.CLI("operator", "snapshot", "resume"); err == nil || !strings.Contains(out, "dns disconnect example.com") {
 		d.t.Errorf("got %v, %s, want a question about the records", err, out)
 	}
 	d.resolves(shopHost, dns.TypeA, d.nodes[0].Addr, d.nodes[1].Addr)
-	other.succeeds("operator", "snapshot", "release", "-yes")
+	other.succeeds("operator", "snapshot", "resume", "-yes")
 	d.resolves(shopHost, dns.TypeA, other.Addr)
 	other.succeeds("dns", "disconnect", "example.com")
 	d.resolves(shopHost, dns.TypeA, other.Addr)

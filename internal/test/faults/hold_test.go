@@ -35,10 +35,10 @@ func (a *Agent) children() (out []*model.JobListStub) {
 }
 
 // TestRestoredElsewhere: another cluster's snapshot is on hold, also after a second restore
-// and a restart, until it is released. The cluster's own is not.
+// and a restart, until it is resumed. The cluster's own is not.
 func TestRestoredElsewhere(t *testing.T) {
 	t.Parallel()
-	const release = "steppe operator snapshot release"
+	const resume = "steppe operator snapshot resume"
 	s, there := single(t)
 	origin := s.Agent("origin", serverOnly)
 	origin.Start()
@@ -50,11 +50,11 @@ func TestRestoredElsewhere(t *testing.T) {
 	file := filepath.Join(s.Dir(), "saved.snap")
 	origin.succeeds("operator", "snapshot", "save", file)
 	restore := []string{"operator", "snapshot", "restore", file}
-	if out := origin.succeeds(restore...); strings.Contains(out, release) {
+	if out := origin.succeeds(restore...); strings.Contains(out, resume) {
 		t.Errorf("the cluster's own snapshot: %s", out)
 	}
 	for _, args := range [][]string{restore, restore, {"status"}, {"job", "status", "web"}, {"node", "status"}, {"explain", "web"}} {
-		if out, _ := there.CLI(args...); !strings.Contains(out, release) {
+		if out, _ := there.CLI(args...); !strings.Contains(out, resume) {
 			t.Errorf("%v: %s", args, out)
 		}
 	}
@@ -76,7 +76,7 @@ func TestRestoredElsewhere(t *testing.T) {
 	if allocs, err := there.Allocs("web"); err != nil || len(allocs) > 0 || len(there.children()) != saved {
 		t.Errorf("on hold: %d allocations, %d launches: %v", len(allocs), len(there.children())-saved, err)
 	}
-	there.succeeds("operator", "snapshot", "release")
+	there.succeeds("operator", "snapshot", "resume")
 	there.AwaitRunning("web", 1)
 	launches(there, 1)
 	there.AwaitGone("tick", "web")

@@ -141,7 +141,7 @@ func restoreShop(t *testing.T, old, next *machines, other *Agent, port string) {
 		t.Fatal("the app has survived its machine")
 	}
 	next.init(next.all[slices.Index(old.all, other)], "-restore", bucket, "-key-file", keyFile)
-	must(next.server.CLI("backup", "release", "-yes"))
+	must(next.server.CLI("backup", "resume", "-yes"))
 	next.Await("the app serves again", Patience, func() error {
 		if err := servesPage(port); err != nil {
 			why, _ := next.server.CLI("explain", "shop")

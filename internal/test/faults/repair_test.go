@@ -186,10 +186,10 @@ func (r *repairs) losesTheServer(t *testing.T) {
 	r.machine = r.Agent("successor", "")
 	r.machine.Name = oldMachine.Name
 	r.join(join.Client)
-	r.says(old, true, "snapshot release", "operator", "snapshot", "restore", snapshot)
+	r.says(old, true, "snapshot resume", "operator", "snapshot", "restore", snapshot)
 	must(0, exec.Command("cp", "-a", filepath.Join(oldMachine.DataDir, "host_volumes"), r.machine.DataDir).Run())
 	r.Await("the new node is in the restored state", Patience, func() error { return old.Nodes(2) })
-	r.says(old, true, "Volume rows is on node", "operator", "snapshot", "release")
+	r.says(old, true, "Volume rows is on node", "operator", "snapshot", "resume")
 	r.holds(1)
 }
 

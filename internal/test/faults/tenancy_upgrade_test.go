@@ -39,7 +39,7 @@ func TestRightsAfterUpgrade(t *testing.T) {
 
 	if hasBackups {
 		next.init(next.all[0], "-restore", bucket, "-key-file", keyFile)
-		next.server.succeeds("backup", "release", "-yes")
+		next.server.succeeds("backup", "resume", "-yes")
 		next.keepsTeamsApart(tokens)
 		next.holds(2)
 	}

@@ -66,7 +66,7 @@ step "the machine is wiped, and comes back from the backup"
 steppe uninstall -yes -force -volumes
 if grep btrfs /proc/mounts; then false; fi
 steppe init -restore /srv/backups >restore.out
-steppe backup release -yes
+steppe backup resume -yes
 for volume in plain sized; do goes_on $volume; done
 [ "$(inside sized cat /data/note)" = kept ]
 inside sized grep ' /data btrfs ' /proc/mounts

@@ -115,7 +115,7 @@ if systemctl --quiet is-active steppe; then false; fi
 nothing_is_left
 steppe init >init.out
 steppe operator snapshot restore -key variables.key backup.snap
-steppe operator snapshot release
+steppe operator snapshot resume
 eventually has_orders
 eventually route_answers
 

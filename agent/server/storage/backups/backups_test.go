@@ -270,7 +270,7 @@ func TestRecoveryOnFewerMachines(t *testing.T) {
 		t.Errorf("the restored cluster has %d alerts, %+v and %+v", snap.Count(state.TableAlerts), c.Saving, snap.BackupVolume("db").Last())
 	}
 	_, err := w.requestRun(w.ctx(), nil)
-	failsWith(t, err, "steppe backup release")
+	failsWith(t, err, "steppe backup resume")
 	old.after(aDay)
 	before := stored(address)
 	closed := func(ids ...string) {
@@ -301,7 +301,7 @@ func TestRecoveryOnFewerMachines(t *testing.T) {
 		strings.Join(out.Result.Warnings, ""), "-skip cache") {
 		t.Errorf("the release does not name the volume without a backup: %q", out.Result.Warnings)
 	}
-	if _, err = w.requestRun(w.ctx(), nil); err == nil || strings.Contains(err.Error(), "backup release") {
+	if _, err = w.requestRun(w.ctx(), nil); err == nil || strings.Contains(err.Error(), "backup resume") {
 		t.Errorf("a run between the release and the start: %v", err)
 	}
 	if !old.after(aDay).Displaced {

@@ -128,7 +128,7 @@ func (h *Handlers) caughtUp(ctx context.Context) (*state.Snapshot, error) {
 		return snap, err
 	}
 	if err := h.refresh(ctx, c); err != nil {
-		return nil, conflict("the newest backup cannot be taken: %v. To release the cluster with its data of %s, run steppe backup disable first",
+		return nil, conflict("the newest backup cannot be taken: %v. To resume the cluster with its data of %s, run steppe backup disable first",
 			err, day(dataAt(snap)))
 	}
 	return h.current(ctx)

@@ -158,7 +158,7 @@ func (r *restorer) placeVolume(ctx context.Context, v *model.HostVolume, heir *m
 		next.Problem = fmt.Sprintf("it waits for a node called %s in node pool %q, and goes to another one after %s",
 			v.NodeName, v.NodePool, day(snap.BackupConfig().Recovery.Following.Since+int64(joinTime)))
 	case heir == nil && !released:
-		next.Problem = fmt.Sprintf("it waits for a node called %s in node pool %q, or for steppe backup release", v.NodeName, v.NodePool)
+		next.Problem = fmt.Sprintf("it waits for a node called %s in node pool %q, or for steppe backup resume", v.NodeName, v.NodePool)
 	case heir == nil:
 		next.Problem = fmt.Sprintf("node pool %q has no node: join one, or run %s",
 			v.NodePool, command("volume restore", v.Namespace, "-node", "NODE", nameOf(snap, v)))

@@ -84,7 +84,7 @@ func (h *Handlers) Release(ctx context.Context, r *msg.BackupReleaseRequest) (*m
 	out := &msg.BackupReleaseResponse{WriteMeta: msg.WriteMeta{Index: snap.Index()}, Result: backup.ReleaseResult{Held: held}}
 	switch {
 	case held && !c.Recovering():
-		return nil, conflict("this cluster was restored from a snapshot and not from a backup: run steppe operator snapshot release")
+		return nil, conflict("this cluster was restored from a snapshot and not from a backup: run steppe operator snapshot resume")
 	case !held || c.Recovery.ReleasedAt != 0:
 		return out, nil
 	}
@@ -92,7 +92,7 @@ func (h *Handlers) Release(ctx context.Context, r *msg.BackupReleaseRequest) (*m
 	if c.Follows() {
 		out.Result.At, out.Result.Warnings = c.Recovery.At, append(h.standbyWarnings(snap), out.Result.Warnings...)
 		if len(out.Result.Warnings) > 0 && !r.Release.DryRun && !r.Release.Force {
-			return nil, conflict("%s The cluster is still on hold: steppe backup release asks whether to go on", out.Result.Warnings[0])
+			return nil, conflict("%s The cluster is still on hold: steppe backup resume asks whether to go on", out.Result.Warnings[0])
 		}
 	} else {
 		out.Result.Notes = olderVolumes(snap)
@@ -122,7 +122,7 @@ func (h *Handlers) Release(ctx context.Context, r *msg.BackupReleaseRequest) (*m
 
 // takeOver makes a restored cluster the owner of its backup destination.
 func (h *Handlers) takeOver(ctx context.Context, c *backup.Config, r backup.Release, result *backup.ReleaseResult) error {
-	const instead = "To release the cluster without taking the address over, run steppe backup disable first"
+	const instead = "To resume the cluster without taking the address over, run steppe backup disable first"
 	s, err := h.open(ctx, c)
 	var runs []*engine.Run
 	if err == nil {
@@ -139,7 +139,7 @@ func (h *Handlers) takeOver(ctx context.Context, c *backup.Config, r backup.Rele
 		return nil
 	case result.Newer != 0 && !r.Force:
 		return conflict("%s has a backup of %s, which is newer than the restored one, so the original cluster may still run. "+
-			"Nothing was changed: steppe backup release asks whether to go on", s.at, day(result.Newer))
+			"Nothing was changed: steppe backup resume asks whether to go on", s.at, day(result.Newer))
 	}
 	if err := h.claim(ctx, s); err != nil {
 		return conflict("%s: %v. If the credentials are read-only, replace them with steppe backup set -credentials. %s", s.at, err, instead)

@@ -60,7 +60,7 @@ func (a *appRestore) check() error {
 		return err
 	}
 	if a.snap.SchedulerConfig().RestoreHold {
-		return conflict("the cluster is on hold, so no release can start: use steppe job restore, or first steppe backup release")
+		return conflict("the cluster is on hold, so no release can start: use steppe job restore, or first steppe backup resume")
 	}
 	return fsm.Gate(feature.AppRecords, a.snap.FeatureLevel())
 }

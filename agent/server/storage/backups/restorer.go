@@ -296,7 +296,7 @@ func (r *restorer) prepare(ctx context.Context, c *backup.Config, t *target) err
 	return nil
 }
 
-var errAwaitsRelease = errors.New("its path may be in use, so it is only replaced after steppe backup release")
+var errAwaitsRelease = errors.New("its path may be in use, so it is only replaced after steppe backup resume")
 
 // checkUnused keeps a restore drill from overwriting files that Steppe does not own. On a shared file system they may belong to
 // the original cluster.
