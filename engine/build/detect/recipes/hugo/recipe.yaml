@@ -16,9 +16,18 @@ version:
   tool: hugo|hugo-extended
   variable: HUGO_VERSION
   own: [{file: netlify.toml, match: 'HUGO_VERSION *= *["''](.+?)["'']'}]
-# Hugo has images since 0.136.
-tag: '{{if eq .Version "latest"}}latest{{else if match `^0\.(?:\d\d|1[0-2]\d|13[0-5])\b` .Version}}v0.136.5{{else}}v{{.Version}}{{end}}'
-notes: '{{if ne (.Part "tag" | replace "^v" "") .Version}}Warning: there is no image of that Hugo, so {{.Part "tag"}} is used{{end}}'
+# A site that names no version gets one of the last that had what its templates use.
+preferred-version: |
+  {{$templates := .Code "layouts/*/*.html" "layouts/*.html" "themes/*/layouts/*/*.html" "themes/*/layouts/*.html" "themes/*/layouts/*/*/*.html"}}
+  {{if match `\{\{[^}]*(?:\.Hugo\.|\.RSSLink\b)` $templates}}0.92.2
+  {{else if match `[Ss]ite\.(?:DisqusShortname|GoogleAnalytics|IsServer|Author|Social)\b|google_analytics_async|resources\.ToCSS|\bgetJSON\b` $templates}}0.123.8
+  {{end}}
+# Hugo has images since 0.136. Earlier releases are archives, whose names changed with 0.103.
+archive: |
+  {{if match `^0\.(?:\d\d|1[0-2]\d|13[0-5])\b` .Version}}
+  {{$version := .Version | replace `^0\.\d+$` "$0.0"}}
+  v{{$version}}/hugo_extended_{{$version}}_{{if match `^0\.(?:\d\d|10[0-2])\.` $version}}Linux-64bit{{else}}linux-$TARGETARCH{{end}}.tar.gz
+  {{end}}
 ignore: public resources/_gen .hugo_build.lock
 entry: '{{.Part "config"}}'
 served: static
