@@ -56,6 +56,14 @@ func TestProjects(t *testing.T) {
 		"Gemfile=ruby '3.3.1'|bin/rails|app/assets/a":                          "ruby:3.3.1|assets:precompile|rails server",
 
 		`package.json={"scripts":{"start":"npx @11ty/eleventy --serve --quiet","build":"x"}}`: "FROM nginx",
+
+		`package.json={"scripts":{"start":"bun a.ts"}}|pnpm-lock.yaml`:  "allow_all_builds=true|npm install -g bun|pnpm install",
+		`package.json={"engines":{"pnpm":"^9.1"}}|server.js`:            "pnpm@9\n|pnpm install",
+		`package.json={"dependencies":{"a":"file:../a"}}|server.js`:     " . ./\nRUN --mount",
+		`package.json={"scripts":{"heroku-prebuild":"x"}}|server.js`:    " . ./\nRUN npm run heroku-prebuild\nRUN --mount",
+		"requirements.txt=python-fasthtml|main.py=app, rt = fast_app()": "uvicorn|main:app",
+		"hugo.toml|netlify.toml=HUGO_VERSION = '0.98'":                  "/v0.98.0/hugo_extended_0.98.0_Linux-64bit.tar.gz",
+		"hugo.toml|netlify.toml=HUGO_VERSION = '0.140.2'":               "hugo:v0.140.2 AS",
 	} {
 		r, err := Project(filesOf(files), Options{})
 		got := fmt.Sprint(err)

@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/engine/build/platform"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/internal/textfile"
 )
 
@@ -201,6 +202,21 @@ func (p *project) Directory(name string) string {
 		p.fail("%.80q cannot be used as a directory: write a path inside the project, of letters, digits and . _ -", name)
 	}
 	return name
+}
+
+// Local returns the paths of dependencies that lie in the project, from the top of its workspace. They are written in a directory.
+// If one of them has the app's own code, or cannot be a word of a Dockerfile, the result is only the top.
+func (p *project) Local(dir string, written []string) (paths []string) {
+	for _, name := range written {
+		name = path.Join(dir, name)
+		if !plainPath().MatchString(name) || !fs.ValidPath(name) || name == "." || subpath.Within(p.path("."), name) {
+			return []string{"."}
+		}
+		if p.Has("/"+name) != "" {
+			paths = append(paths, name)
+		}
+	}
+	return paths
 }
 
 // firstMatch returns the first group that is not empty in the first match, or the whole match of an expression without groups.

@@ -104,7 +104,8 @@ func (p *project) Manager() string {
 }
 
 func (p *project) declaredManager() string {
-	return firstMatch(`^(npm|pnpm|yarn|bun)@`, p.Value("/package.json", "packageManager"))
+	engine := firstMatch(`^(pnpm|yarn|bun)$`, p.Value("/package.json", "engines"))
+	return cmp.Or(firstMatch(`^(npm|pnpm|yarn|bun)@`, p.Value("/package.json", "packageManager")), engine)
 }
 
 func managerOf(file string) string { return cmp.Or(firstMatch(`pnpm|yarn|bun`, file), "npm") }

@@ -51,6 +51,14 @@ port: |
   {{match `\.listen\(\s*(?:\{[^}]*port:\s*)?(\d{2,5})\b|^(?:const|let|var) (?i:port) *= *(\d{2,5});?$` (.Part "settings")}}
   {{end}}
 
+# The URL of Steppe's PostgreSQL has a query, to which code that appends its own would add a second question mark.
+before-start: |
+  {{.Inherited "before-start"}}
+  {{$code := .Code "db.*s" "*/db.*s" "*/*/db.*s" "db/*.*s" "*/db/*.*s" "*/*/db/*.*s" "database.*s" "*/database.*s"}}
+  {{range print $code (.Part "settings") | matches `env\.([A-Z_]+_URL)!?(?:\}|\s*\+\s*["'\x60])\?\w+=`}}
+  export {{.}}="${ {{- .}}%[?]sslmode=disable}"
+  {{end}}
+
 example-variables: '{{range matches `^([A-Z][A-Z0-9_]*)=` (.Code ".env.example" "/.env.example")}} {{.}}{{end}}'
 database-variable: '{{or (match `\burl *= *env\("(\w+)"` (.Code "prisma/*.prisma")) (.Part "example-variables" | match `\b(?:DATABASE|POSTGRES)_URL\b`)}}'
 database: |
@@ -77,11 +85,16 @@ image: |
 
 manager: |
   {{$pinned := .Value "/package.json" "packageManager" | match (print "^" .Manager `@([\d.]+)`)}}
+  {{$series := .Value "/package.json" "engines" .Manager | match `^[~^=v]?(\d+)(?:\.[\dx*]+)*$`}}
   {{$lock := and .Lock (.Use (print "/" .Lock) | .Read)}}
   ARG NPM_CONFIG_REGISTRY
   ENV NPM_CONFIG_PREFIX=$HOME PATH=$HOME/bin:$PATH
   {{if eq .Manager "pnpm"}}
-  RUN npm install -g pnpm@{{or $pinned (and (match `^lockfileVersion: '?6` $lock) "8") (and (match `^lockfileVersion: '?5` $lock) "7") "10"}}
+  RUN npm install -g pnpm@{{or $pinned $series (and (match `^lockfileVersion: '?6` $lock) "8") (and (match `^lockfileVersion: '?5` $lock) "7") "10"}}
+  {{/* A project that lists no scripts for pnpm 10 to run expects all, as with earlier versions. */}}
+  {{if not (or $pinned $series (match `BuiltDependencies|allowBuilds` (print (.Read "/package.json") (.Read "/pnpm-workspace.yaml"))))}}
+  ARG npm_config_dangerously_allow_all_builds=true
+  {{end}}
   {{else if eq .Manager "bun"}}
   RUN npm install -g bun{{with $pinned}}@{{.}}{{end}}
   {{else if and (eq .Manager "yarn") (match `^[2-9]` $pinned)}}
@@ -89,6 +102,7 @@ manager: |
   {{else if eq .Manager "yarn"}}
   RUN mkdir -p $HOME/.cache && (command -v yarn || npm install -g yarn@1)
   {{end}}
+  {{if and (ne .Manager "bun") (print .Web ";" (.Script "start") ";" (.Script "build") | match `(?:^|[;&] *)bunx? `)}}RUN npm install -g bun{{end}}
 
 install-command: |
   {{$frozen := and .Lock " --frozen-lockfile"}}
@@ -107,14 +121,22 @@ run-hooks: |
   {{range .Part "hooks" | lines}}
   RUN {{if not (match `^\. ` .)}}cd {{index (fields .) 0}} && {{end}}{{$.Manager}} run {{index (fields .) 1}}
   {{end}}
+# Dependencies that lie in the project. They may have such dependencies themselves, which are not followed.
+local: |
+  {{range $dir := .Directories}}{{range $.Read (print "/" $dir "/package.json") | matches `"(?:file|link|portal):([^"]+)"` | $.Local $dir}}
+  {{if $.Code (print "/" . "/package.json") | match `"(?:file|link|portal):`}}.{{else}}{{.}}{{end}}
+  {{end}}{{end}}
 install: |
   {{.Part "manager"}}
   {{$manifests := ""}}{{range .Directories}}{{$manifests = print $manifests ($.Read (print "/" . "/package.json"))}}{{end}}
-  {{if or (match `"(?:file|link|portal):|"preinstall"` (replace `"preinstall".*only-allow` "" $manifests)) (.Has "/binding.gyp")}}
+  {{$prebuild := .Value "/package.json" "scripts" "heroku-prebuild"}}
+  {{if or $prebuild (match `"preinstall"` (replace `"preinstall".*only-allow` "" $manifests)) (.Has "/binding.gyp") (.Part "local" | match `^\.$`)}}
   COPY --chown=65534 . ./
+  {{if $prebuild}}RUN npm run heroku-prebuild{{end}}
   {{else}}
   COPY --chown=65534 --parents package.json .npmrc*{{with .Lock}} {{.}}{{end}}
     {{- range .Files "/pnpm-workspace.yaml" "/.pnpmfile.cjs" "/.yarnrc" "/.yarnrc.yml" "/.yarn" "/bunfig.toml" "/patches"}} {{base .}}*{{end}}
+    {{- range .Part "local" | lines}} {{.}}{{end}}
     {{- range .Packages}} {{.}}/package.json*{{if $.Value (print "/" . "/package.json") "bin"}} {{.}}*{{end}}{{end}} ./
   {{end}}
   {{range .Part "hooks" | lines}}

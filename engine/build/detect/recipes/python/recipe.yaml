@@ -7,6 +7,7 @@ version:
   tool: python
   variable: PYTHON_VERSION
   own: [{file: .python-version}, {file: runtime.txt}]
+  aliases: {latest: "3.14"}
   ranges:
     - {file: Pipfile, keys: [requires, python_full_version]}
     - {file: Pipfile, keys: [requires, python_version]}
@@ -32,6 +33,8 @@ dependencies: |
   {{end}}
 ignore: .venv venv **/__pycache__
 has-assets: '{{and (.Has "package.json") (match `\b(?:npm|yarn|pnpm|npx) ` .Build)}}'
+# Heroku runs this hook.
+build: '{{if .Has "bin/post_compile"}}bash bin/post_compile{{end}}'
 example: gunicorn --bind :$PORT app:app
 settings: '{{.Code "*.py" "app/*.py"}}'
 sqlite: '{{.Part "settings" | match `sqlite:/|backends\.sqlite3|sqlite3\.connect`}}'
@@ -56,16 +59,29 @@ asgi: |
   {{else if .Uses "daphne"}}daphne --bind 0.0.0.0 --port $PORT --proxy-headers
   {{else}}granian --interface asgi --host 0.0.0.0 --port $PORT
   {{end}}
-start: '{{if not .Processes}}{{with .Has "main.py" "app.py" "server.py" "app/main.py"}}python {{.}}{{end}}{{end}}'
+start: '{{if not .Processes}}{{with .Has "main.py" "app.py" "server.py" "app/main.py" "start.py"}}python {{.}}{{end}}{{end}}'
 missing-server: '{{if not .Output}}{{with match `(?:^|&& |; )(gunicorn|uvicorn) ` .Command}}{{if not ($.Uses .)}}{{.}}{{end}}{{end}}{{end}}'
 
-needs-source: |
-  {{$plain := replace `^\s*-[rc] +(?:\./)?(?:requirements|constraints)[\w./-]*\.txt` "" (.Code "requirements.txt")}}
+# The dependencies that lie in the project, or a dot if the installation needs all of it. A line that names only the project is left for later.
+local: |
   {{if eq (.Part "lock") "requirements.txt"}}
-  {{or (match `^\s*(?:-[rc]|--requirement|--constraint)` $plain) (.Part "packages" | match `^\s*(?:-[ef]|--editable|--find-links|\.|[\w-]+/)|file:|\.whl`)}}
-  {{else}}{{match `[{,] *(?:path|file) *=|file:` (.Code "pyproject.toml" "Pipfile")}}
+  {{$own := .Code "requirements.txt" | replace (.Part "itself") ""}}
+  {{$all := $own}}{{range .Part "includes" | lines}}{{$all = print $all ($.Code .)}}{{end}}
+  {{$plain := replace `^\s*-[rc] +(?:\./)?(?:requirements|constraints)[\w./-]*\.txt` "" $own}}
+  {{if or (match `^\s*(?:-[rc]|--requirement|--constraint)` $plain) (match `^\s*(?:-f|--find-links)[ =]+[^h]|file:` $all)}}.{{end}}
+  {{range $all | matches `^\s*(?:(?:-e|--editable)[ =]*)?(\.[^\s\[;]*|\w[\w-]*/[^\s\[;]*|[\w.+-]+\.whl)|^\s*(?:-e|--editable)[ =]+([\w-]+)\s*$` | .Local "."}}
+  {{.}}
   {{end}}
+  {{else}}
+  {{$all := .Code "pyproject.toml" "Pipfile"}}
+  {{if match `file:` $all}}.{{end}}
+  {{range $all | replace `^(?:license|readme) *=.*` "" | matches `[{,] *(?:path|file) *= *["']([^"':]+)["']` | .Local "."}}
+  {{.}}
+  {{end}}
+  {{end}}
+itself: '^ *(-e +|--editable +)?\./?(\[.*\])? *$'
+needs-source: '{{.Part "local" | match `^\.$`}}'
 # Some dependencies need a compiler, git or a library, which the slim image lacks.
 needs-tools: |
   {{$binary := .Part "packages" | match `psycopg(?:[-_]|\[.*)binary`}}
-  {{or (.Part "needs-source") (.Uses "psycopg2" "mysqlclient" "uwsgi") (and (not $binary) (.Uses "psycopg")) (.Part "packages" | match `git\+|git"? ?[=:]`)}}
+  {{or (.Part "local") (.Uses "psycopg2" "mysqlclient" "uwsgi") (and (not $binary) (.Uses "psycopg")) (.Part "packages" | match `git\+|git"? ?[=:]`)}}

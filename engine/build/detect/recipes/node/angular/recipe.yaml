@@ -7,4 +7,8 @@ output: |
   {{if not (.Part "start")}}
   {{with match `"outputPath"\s*:\s*(?:\{\s*"base"\s*:\s*)?"(.+?)"` (.Read "angular.json") | .Directory}}{{.}}/browser {{.}} {{end}}dist/*/browser dist/*
   {{end}}
-before-start: ': ${NG_ALLOWED_HOSTS:=$STEPPE_APP_HOST}; export NG_ALLOWED_HOSTS'
+# At a header that it does not trust, Angular leaves the rendering to the browser.
+after-build: '{{if not .Output}}ENV NG_TRUST_PROXY_HEADERS=x-forwarded-for,x-forwarded-host,x-forwarded-port,x-forwarded-proto{{end}}'
+before-start: |
+  {{.Inherited "before-start"}}
+  : ${NG_ALLOWED_HOSTS:=$STEPPE_APP_HOST}; export NG_ALLOWED_HOSTS

@@ -13,3 +13,11 @@ directory: '{{or (.Part "config" | match `\boutDir\s*:\s*["''](.+?)["'']`) "dist
 start: '{{or (.Part "start-script") (and (eq (.Part "adapter") "node") (print "node " (.Part "directory") "/server/entry.mjs"))}}'
 output: '{{if not (.Part "start")}}{{.Part "directory"}}{{if .Part "adapter"}} .vercel/output/static{{end}}{{end}}'
 fallback: =404
+# Astro believes the ingress's headers only for the domains in its configuration, and otherwise refuses forms behind HTTPS.
+before-build: |
+  {{if and (eq (.Part "adapter") "node") (not (.Part "config" | match `allowedDomains`))}}
+  {{with .Has "astro.config.*" | match `^astro\.config\.(m?[jt]s)$`}}
+  RUN mv astro.config.{{.}} astro.own.config.{{.}} && echo 'import own from "./astro.own.config.{{.}}"; \
+      export default {...own, security: {...own.security, allowedDomains: [{}]}};' >astro.config.mjs
+  {{end}}
+  {{end}}

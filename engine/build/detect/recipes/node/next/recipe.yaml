@@ -21,7 +21,9 @@ start: |
   {{else}}{{or (.Part "start-script") "next start"}}
   {{end}}
 # The standalone server listens only at the address of HOSTNAME.
-before-start: '{{if .Part "standalone"}}export HOSTNAME=0.0.0.0{{end}}'
+before-start: |
+  {{.Inherited "before-start"}}
+  {{if .Part "standalone"}}export HOSTNAME=0.0.0.0{{end}}
 notes: |
   {{with .Part "example-variables" | replace `\b(?:\w*AUTH_SECRET|(?:DATABASE|POSTGRES)_URL)\b ?` ""}}
   give those of .env.example's variables that the app needs with -e: {{.}}

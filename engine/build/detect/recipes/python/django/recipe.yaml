@@ -12,8 +12,8 @@ start: |
 # The settings need variables that the build lacks.
 before-start: |
   {{.Inherited "before-start"}}
-  {{if and (.Part "manage") (.Uses "whitenoise" "django-heroku" "django-on-heroku") (not (match "collectstatic" .Web))}}
-  python {{.Part "manage"}} collectstatic --noinput
+  {{if and (.Part "manage") (.Uses "whitenoise" "servestatic" "dj-static" "django-heroku" "django-on-heroku") (not (match "collectstatic" .Web))}}
+  [ "${DISABLE_COLLECTSTATIC:-0}" != 0 ] || python {{.Part "manage"}} collectstatic --noinput
   {{end}}
 migration: '{{with .Part "manage"}}python {{.}} migrate --noinput{{end}}'
 database: |
