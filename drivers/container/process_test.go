@@ -84,6 +84,36 @@ func TestStop(t *testing.T) {
 	}
 }
 
+// TestStopReachesOrphans: a shell ends on SIGTERM, and its child gets that signal once, and its time.
+func TestStopReachesOrphans(t *testing.T) {
+	d := newDriver(t, nil)
+	c := task(t, d, sh(`sh -c 'trap "echo term; n=20" TERM; echo ready; n=-1; while [ $n != 0 ]; do n=$((n-1)); usleep 10000; done; echo finished'; :`,
+		"init", true))
+	startReady(t, d, c)
+	if err := d.StopTask(t.Context(), c.ID, time.Hour, ""); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "its last words", func() bool { return strings.Contains(output(c), "finished") })
+	if got := output(c); got != "ready\nterm\nfinished\n" {
+		t.Errorf("%q", got)
+	}
+
+	deaf := task(t, d, sh(`sh -c 'trap "" TERM; echo ready; sleep 1000'; :`, "init", true))
+	startReady(t, d, deaf)
+	if err := d.StopTask(t.Context(), deaf.ID, 100*time.Millisecond, ""); err != nil {
+		t.Fatal(err)
+	}
+	if e := wait(t, d, deaf.ID); e.ExitCode != 143 {
+		t.Errorf("%+v", e)
+	}
+	// Without a stop there is no deadline, so nothing waits.
+	crashed := task(t, d, sh(`trap "" TERM; sleep 1000 & exit 3`, "init", true))
+	start(t, d, crashed)
+	if e := wait(t, d, crashed.ID); e.ExitCode != 3 {
+		t.Errorf("%+v", e)
+	}
+}
+
 // TestWaitingIsSeen: a program inside sigwait has the signal neither blocked nor caught.
 func TestWaitingIsSeen(t *testing.T) {
 	d := newDriver(t, nil)

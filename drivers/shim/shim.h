@@ -186,6 +186,7 @@ void logs_main(int argc, char **argv);
 
 /* shim_kill.c */
 int kill_stragglers(const char *cgroup_dir);
+int terminate_orphans(pid_t init);
 
 /* shim_record.c */
 int record_reserve(const char *dir, const char *name);

@@ -13,9 +13,17 @@
 
 static char text[8 << 10];
 
-/* SIGKILL to every pid listed in a file of white-space separated numbers; the
+/* An action on a process. It returns 0 if the process exists. */
+typedef int (*action)(pid_t);
+
+static int kill_now(pid_t pid)
+{
+	return kill(pid, SIGKILL);
+}
+
+/* Acts on every pid listed in a file of white-space separated numbers; the
  * shim itself is never in such a list. Returns how many, -1 if unreadable. */
-static int kill_listed(int dir, const char *path)
+static int each_listed(int dir, const char *path, action act)
 {
 	int fd = openat(dir, path, O_RDONLY | O_CLOEXEC);
 	if (fd < 0)
@@ -33,12 +41,12 @@ static int kill_listed(int dir, const char *path)
 				pid = pid * 10 + (text[i] - '0');
 				continue;
 			}
-			if (pid > 1 && pid != getpid() && kill(pid, SIGKILL) == 0)
+			if (pid > 1 && pid != getpid() && act(pid) == 0)
 				count++;
 			pid = 0;
 		}
 	}
-	if (pid > 1 && pid != getpid() && kill(pid, SIGKILL) == 0)
+	if (pid > 1 && pid != getpid() && act(pid) == 0)
 		count++;
 	close(fd);
 	return count;
@@ -64,7 +72,7 @@ static int kill_subtree(int parent, const char *name, int depth)
 	int dir = depth > MAX_DEPTH ? -1 : openat(parent, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (dir < 0)
 		return 0;
-	int count = kill_listed(dir, "cgroup.procs");
+	int count = each_listed(dir, "cgroup.procs", kill_now);
 	if (count < 0) /* a threaded cgroup lists no processes */
 		count = 0;
 	for (long n; (n = syscall(SYS_getdents64, dir, entries, sizeof entries)) > 0;) {
@@ -117,7 +125,7 @@ static pid_t parent_of(const char *pid)
 }
 
 /* For kernels without /proc/<pid>/task/<tid>/children. */
-static int kill_children_by_scan(void)
+static int each_child_by_scan(pid_t parent, action act)
 {
 	static char entries[8 << 10];
 	int count = 0, fd = open("/proc", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -130,9 +138,9 @@ static int kill_children_by_scan(void)
 		for (long at = 0; at < n;) {
 			struct dirent64_raw *d = (struct dirent64_raw *)(entries + at);
 			at += d->len;
-			if (d->name[0] < '1' || d->name[0] > '9' || parent_of(d->name) != getpid())
+			if (d->name[0] < '1' || d->name[0] > '9' || parent_of(d->name) != parent)
 				continue;
-			if (kill((pid_t)strtol(d->name, NULL, 10), SIGKILL) == 0)
+			if (act((pid_t)strtol(d->name, NULL, 10)) == 0)
 				count++;
 		}
 	}
@@ -140,18 +148,46 @@ static int kill_children_by_scan(void)
 	return count;
 }
 
+/* Acts on the children of a process that has one thread. Returns how many. */
+static int each_child(pid_t parent, action act)
+{
+	char path[64];
+	size_t at = put_str(path, 0, sizeof path, "/proc/");
+	at = put_num(path, at, sizeof path, (uint64_t)parent);
+	at = put_str(path, at, sizeof path, "/task/");
+	at = put_num(path, at, sizeof path, (uint64_t)parent);
+	put_str(path, at, sizeof path, "/children");
+	int children = each_listed(AT_FDCWD, path, act);
+	return children < 0 ? each_child_by_scan(parent, act) : children;
+}
+
 /* Kills all that can be found now. Grandchildren become children as their
  * parents die, so the caller repeats this until nobody is left. Returns how
  * many were found. */
 int kill_stragglers(const char *cgroup_dir)
 {
-	char path[64];
 	int in_group = cgroup_dir[0] ? kill_cgroup(cgroup_dir) : 0;
-	size_t at = put_str(path, 0, sizeof path, "/proc/self/task/");
-	at = put_num(path, at, sizeof path, (uint64_t)getpid());
-	put_str(path, at, sizeof path, "/children");
-	int children = kill_listed(AT_FDCWD, path);
-	if (children < 0)
-		children = kill_children_by_scan();
+	int children = each_child(getpid(), kill_now);
 	return children > in_group ? children : in_group;
+}
+
+/* Sends SIGTERM only once to each process, because many take a second one as the order to exit
+ * at once. */
+static int terminate_once(pid_t pid)
+{
+	static pid_t told[64];
+	for (size_t i = 0; i < sizeof told / sizeof told[0] && told[i] != pid; i++) {
+		if (told[i] == 0) {
+			told[i] = pid;
+			return kill(pid, SIGTERM);
+		}
+	}
+	return kill(pid, 0);
+}
+
+/* Asks the orphans that a container's init process has adopted to end. Returns how many are
+ * left. */
+int terminate_orphans(pid_t init)
+{
+	return each_child(init, terminate_once);
 }

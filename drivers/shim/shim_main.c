@@ -27,6 +27,7 @@ static struct {
 	int relay, terminal, input;                              /* likewise */
 	int logging;
 	pid_t task, launcher, init;
+	int stopping; /* see Task.Stop */
 	int ended, wait_status, childless, stragglers;
 	int64_t ended_ms, alone_ms;
 	char line[2048]; /* of the launcher's report */
@@ -75,11 +76,21 @@ static void report_started(pid_t pid)
 
 static void task_ended(int status)
 {
-	if (shim.init > 0) /* kills the whole PID namespace at once */
+	if (shim.init > 0 && !shim.stopping) /* kills the whole PID namespace at once */
 		kill(shim.init, SIGKILL);
 	shim.ended = 1;
 	shim.wait_status = status;
 	shim.ended_ms = now_ms();
+}
+
+/* Stops waiting for the orphans of a task that is being stopped. */
+static void end_grace(void)
+{
+	if (shim.stopping && shim.ended) {
+		shim.stopping = 0;
+		task_ended(shim.wait_status);
+	}
+	shim.stopping = 0;
 }
 
 /* A child that ended before the launcher named the task may be the task. */
@@ -108,6 +119,10 @@ static void reap(void)
 			close(shim.input);
 			shim.input = -1;
 		}
+		if (info.ssi_signo == SIGUSR2 && !shim.ended)
+			shim.stopping = 1;
+		if (info.ssi_signo == SIGALRM)
+			end_grace();
 	}
 	while ((pid = waitpid(-1, &status, WNOHANG | __WALL)) > 0) {
 		if (pid == shim.launcher)
@@ -166,6 +181,9 @@ static void launcher_report(void)
  * exit. */
 static int finished(void)
 {
+	if (shim.stopping && shim.init > 0 && terminate_orphans(shim.init) > 0)
+		return 0;
+	end_grace();
 	int64_t now = now_ms();
 	int drained = logs[0].pipe < 0 && logs[1].pipe < 0;
 	int found = kill_stragglers(config.kill_dir);
@@ -357,6 +375,8 @@ static void shim_main(void)
 	sigemptyset(&wanted);
 	sigaddset(&wanted, SIGCHLD);
 	sigaddset(&wanted, SIGUSR1);
+	sigaddset(&wanted, SIGUSR2);
+	sigaddset(&wanted, SIGALRM);
 	signal(SIGCHLD, SIG_DFL);
 	shim.signals = signalfd(-1, &wanted, SFD_CLOEXEC | SFD_NONBLOCK);
 	if (shim.signals < 0 || config_read(&config, shim.report) < 0)

@@ -98,9 +98,27 @@ func (t *Task) Signal(sig syscall.Signal) error {
 	return err
 }
 
+// Stop is Signal for the signal that asks a task to end. A shell or npm exits on it, and leaves the app behind. So if the task has
+// an init process, the shim then sends SIGTERM to the orphans, and waits for them until Kill.
+func (t *Task) Stop(sig syscall.Signal) error {
+	t.signalShim(unix.SIGUSR2)
+	return t.Signal(sig)
+}
+
+// signalShim does nothing if the shim has exited. Those of older versions leave these signals blocked.
+func (t *Task) signalShim(sig syscall.Signal) {
+	if t.pidfd == nil {
+		return
+	}
+	if conn, err := t.pidfd.SyscallConn(); err == nil {
+		_ = conn.Control(func(fd uintptr) { _ = unix.PidfdSendSignal(int(fd), sig, nil, 0) })
+	}
+}
+
 // Kill ends the task and all its descendants and waits until they are gone and
 // the exit is recorded.
 func (t *Task) Kill(ctx context.Context) error {
+	t.signalShim(unix.SIGALRM) // ends the wait of Stop
 	for wait := 20 * time.Millisecond; ; wait = 200 * time.Millisecond {
 		// The shim kills the descendants once the main process is dead. If that takes too long, the whole cgroup
 		// is killed as well.

@@ -46,7 +46,7 @@ func (s *Set) StopTask(ctx context.Context, id string, timeout time.Duration, si
 		s.Emit(t.Config, fmt.Sprintf("Killed at once, because process 1 does not handle %s; with init = true the signal would end it", signal))
 		return t.kill(ctx)
 	}
-	if err := t.Shim.Signal(sig); err != nil && !errors.Is(err, shim.ErrExited) {
+	if err := t.Shim.Stop(sig); err != nil && !errors.Is(err, shim.ErrExited) {
 		return fmt.Errorf("signal the task: %w", err)
 	}
 	select {
