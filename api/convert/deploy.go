@@ -20,6 +20,8 @@ type Build struct {
 type Built struct {
 	Image, Arch string
 	Ports       []int
+	// Config is the image's configuration as JSON, if that was asked for.
+	Config []byte
 }
 
 // Template is what a Compose file in the style of Coolify's templates asks for.

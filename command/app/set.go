@@ -23,7 +23,7 @@ func SettingCommands() []*base.Command {
 }
 
 const aboutSettings = "\n\nThe change is a release, which is taken back if it crashes. It stays through later runs of the app's files, " +
-	"until they change the same value. APP is a project, a job, or APP/SERVICE."
+	"until they change the same value. APP is an app, a job, or APP/SERVICE."
 
 // changing is embedded in the commands that make a release.
 type changing struct {
@@ -85,8 +85,8 @@ type setting struct {
 	flags  *flag.FlagSet
 	memory string
 	count  int
-	// build and output are stored as variables.
-	build, output string
+	// These are stored as variables.
+	build, output, builder string
 }
 
 func (s *setting) Flags(fs *flag.FlagSet) {
@@ -100,19 +100,21 @@ func (s *setting) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&s.change.Start, "start", "", "The shell `command` that starts the service, in place of the image's or the Procfile's.")
 	fs.StringVar(&s.build, "build", "", "The shell `command` that builds source code without a Dockerfile.")
 	fs.StringVar(&s.output, "output", "", "The `directory` of such a build that is served as a static site.")
+	fs.StringVar(&s.builder, "builder", "", "Build the source code with the Cloud Native Buildpacks of this `image`.")
 	fs.StringVar(&s.change.Health, "health", "", "A `path`, such as /up, that an instance must answer without an error to get requests.")
 	fs.IntVar(&s.change.Port, "port", 0, "The `port` at which the service listens. Its routes, checks and PORT follow.")
 	fs.DurationVar(&s.change.StopTimeout, "stop-timeout", 0, "The `time` that an instance has to stop before it is killed, such as 25s.")
 	fs.Var((*base.Strings)(&s.change.AddVolumes), "volume", "Keep this `directory` in a volume that all instances and cron jobs share. May be repeated.")
 	fs.Var((*base.Strings)(&s.change.RemoveVolumes), "remove-volume", "Stop mounting the volume at this `directory`. It keeps its files. May be repeated.")
 	fs.Var((*base.Strings)(&s.change.Unset), "unset",
-		"Go back to the file's value of a `setting`: image, memory, cpu, count, autoscale, release, start, build, output, health, port or stop-timeout. "+
-			"May be repeated.")
+		"Go back to the file's value of a `setting`: image, memory, cpu, count, autoscale, release, start, build, output, builder, health, port or "+
+			"stop-timeout. May be repeated.")
 }
 
 func (s *setting) Run(ctx context.Context, o *base.IO, args []string) (err error) {
 	options := []string{
-		"image", "memory", "cpu", "count", "release", "start", "build", "output", "health", "port", "stop-timeout", "volume", "remove-volume", "unset",
+		"image", "memory", "cpu", "count", "release", "start", "build", "output", "builder", "health", "port", "stop-timeout",
+		"volume", "remove-volume", "unset",
 	}
 	given := seq.Select(options, func(name string) bool { return base.Given(s.flags, name) })
 	if len(given) == 0 {
@@ -133,6 +135,7 @@ func (s *setting) Run(ctx context.Context, o *base.IO, args []string) (err error
 	}
 	s.asVariable("build", apps.EnvBuildCommand, s.build)
 	s.asVariable("output", apps.EnvBuildOutput, s.output)
+	s.asVariable("builder", apps.EnvBuilder, s.builder)
 	return s.send(ctx, o, args[0])
 }
 
@@ -150,6 +153,8 @@ func (s *setting) asVariable(option, name, value string) {
 	}
 	c.Env[name], c.Plain = value, true
 }
+
+var buildOptions = map[string]string{apps.EnvBuildCommand: "build", apps.EnvBuildOutput: "output", apps.EnvBuilder: "builder"}
 
 func showServices(ctx context.Context, o *base.IO, name string) error {
 	list, err := services(ctx, o, name)
@@ -179,7 +184,7 @@ func showServices(ctx context.Context, o *base.IO, name string) error {
 			rows = append(rows, []string{s.Name, kind, values[kind]})
 		}
 		for _, v := range seq.Select(s.Variables, func(v apps.Variable) bool { return s.Main && apps.IsBuildSetting(v.Name) }) {
-			rows = append(rows, []string{s.Name, map[string]string{apps.EnvBuildCommand: "build", apps.EnvBuildOutput: "output"}[v.Name], v.Value})
+			rows = append(rows, []string{s.Name, buildOptions[v.Name], v.Value})
 		}
 		for _, v := range seq.Select(s.Volumes, func(v apps.Volume) bool { return v.Source == apps.FromSetting }) {
 			rows = append(rows, []string{s.Name, apps.KindVolume, v.Path})

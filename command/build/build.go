@@ -50,6 +50,8 @@ type Options struct {
 	noCache                    bool
 	// Guesses overrule those of a recipe.
 	Guesses detect.Options
+	// Builder is an image of Cloud Native Buildpacks.
+	Builder string
 }
 
 // Flags registers the options.
@@ -59,6 +61,8 @@ func (b *Options) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&b.Guesses.Start, "start", "", "The shell `command` that starts source code, in place of a guess or of the project's own.")
 	fs.StringVar(&b.Guesses.Build, "build", "", "Without a Dockerfile, the shell `command` that builds the code once its dependencies are installed.")
 	fs.StringVar(&b.Guesses.Output, "output", "", "Without a Dockerfile, serve this `directory` as a static site after the build.")
+	fs.StringVar(&b.Builder, "builder", "", "Build with the Cloud Native Buildpacks of this `image`, such as heroku/builder:24. "+
+		"Default: the one in project.toml, unless there is a Dockerfile or this is none.")
 	fs.Var(&b.args, "build-arg", "Set an ARG, as `NAME=VALUE`, or as NAME to take it from the environment. Can be repeated.")
 	fs.Var(&b.secrets, "secret", "Give a `secret` to RUN --mount=type=secret, as id=ID,src=FILE or id=ID,env=VARIABLE. Can be repeated.")
 	fs.BoolVar(&b.noCache, "no-cache", false, "Run every step again, and ask registries for newer base images.")
@@ -81,6 +85,9 @@ func (b *build) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	written := project.File == "" && project.Detected != nil
+	if project.Buildpacks != nil && (b.print || b.Guesses != (detect.Options{})) {
+		return model.Errorf(model.CodeInvalid, "-print, -start, -build and -output are not for buildpacks: to build without those, give -builder none")
+	}
 	if !written && b.Guesses != (detect.Options{}) {
 		return model.Errorf(model.CodeInvalid, "-start, -build and -output have no effect on a Dockerfile: write them into that")
 	}
@@ -114,6 +121,11 @@ func (b *build) Run(ctx context.Context, o *base.IO, args []string) error {
 	if written {
 		o.Say("%s. See the Dockerfile: steppe build -print", base.Clean(project.Detected.String()))
 	}
+	if d := project.Buildpacks; d != nil {
+		for _, text := range d.LeftOut {
+			o.Say("Left out: %s", base.Clean(text))
+		}
+	}
 	built, err := project.Build(ctx, o.Client, options)
 	if built == nil {
 		return err
@@ -131,7 +143,10 @@ func (b *Options) File() string { return b.file }
 // Open returns a directory with the Dockerfile that the options choose.
 func (b *Options) Open(o *base.IO, dir string) (*remote.Project, error) {
 	if b.file != "-" {
-		return remote.OpenWith(dir, remote.Choices{File: b.file, Options: b.Guesses})
+		return remote.OpenWith(dir, remote.Choices{File: b.file, Options: b.Guesses, Builder: b.Builder})
+	}
+	if b.Builder != "" {
+		return nil, model.Errorf(model.CodeInvalid, "a build has either a Dockerfile or a builder: leave out -f or -builder")
 	}
 	text, err := o.ReadFile(b.file, dockerfile.MaxBytes)
 	return &remote.Project{Dir: dir, Dockerfile: text}, err

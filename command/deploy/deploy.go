@@ -31,7 +31,7 @@ var Deploy = &base.Command{
 		"A Procfile names its web process, its release command and its workers. If the build or the release fails, the old one serves on.\n" +
 		"Compose, job and Kubernetes files are applied instead. So is the URL of a Compose file, which may be one of Coolify's templates.\n" +
 		"The cluster fetches a git repository itself, and with -watch deploys every push. See also steppe git and steppe preview.\n" +
-		"Domains, databases, and the variables, -start, -build and -output of source code are settings, so later deploys keep them.",
+		"Domains, databases, and the variables, -start, -build, -output and -builder of source code are settings, so later deploys keep them.",
 	Example: "steppe deploy\nsteppe deploy -db postgres -domain shop.example.com -env-file .env.production\nsteppe deploy -regions eu,us\n" +
 		"steppe deploy https://example.com/templates/umami.yaml\nsteppe deploy git@git.example.com:acme/shop -watch main -previews",
 	New: func() base.Runner { return &deployer{} },
@@ -147,7 +147,8 @@ func (d *deployer) spread(ctx context.Context, o *base.IO) error {
 func (d *deployer) read(o *base.IO, path string) (err error) {
 	in := &d.options
 	in.Path, in.Dockerfile = path, d.build.File()
-	in.Start, in.Env = d.build.Guesses.Start, map[string]string{apps.EnvBuildCommand: d.build.Guesses.Build, apps.EnvBuildOutput: d.build.Guesses.Output}
+	in.Start = d.build.Guesses.Start
+	in.Env = map[string]string{apps.EnvBuildCommand: d.build.Guesses.Build, apps.EnvBuildOutput: d.build.Guesses.Output, apps.EnvBuilder: d.build.Builder}
 	maps.DeleteFunc(in.Env, func(_, value string) bool { return value == "" })
 	for _, text := range d.env {
 		key, value, given := strings.Cut(text, "=")

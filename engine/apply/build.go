@@ -49,6 +49,13 @@ func (s *Set) build(ctx context.Context, p *remote.Project, repository string, o
 	if err != nil && !s.options.DryRun {
 		return built, fmt.Errorf("the ports and volumes of %s cannot be read: %w", b.Name, err)
 	}
+	if p.App == nil || p.Detected != nil || s.options.DryRun { // only a deploy asks how an image starts, unless a recipe has made it
+		return built, nil
+	}
+	built.Config, err = remote.Config(ctx, s.o.Client, built.Image)
+	if err != nil && (p.Buildpacks != nil || !notFound(err)) { // older servers do not tell
+		return built, fmt.Errorf("the configuration of %s cannot be read: %w", b.Name, err)
+	}
 	return built, nil
 }
 

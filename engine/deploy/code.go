@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/engine/apply"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -26,6 +28,11 @@ import (
 const (
 	web, release = apps.WebProcess, "release"
 	usualPort    = 8080
+)
+
+var (
+	wrapper = lazy.Regexp(`^(\S*entrypoint\S* )?(\S*/)?((ba|da|a)?sh|npm|npx|yarn|pnpm) `)
+	ownInit = lazy.Regexp(`(^|[\s/])(init|my_init|s6-svscan|systemd)(\s|$)`)
 )
 
 // fields is a mapping of a Compose file.
@@ -77,6 +84,9 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 	if image, err = r.set.Build(ctx, r.code, "localhost/"+r.Name, r.Build); err != nil {
 		return nil, err
 	}
+	if err := r.readImage(ctx, image.Config, processes); err != nil {
+		return nil, err
+	}
 	services, err := r.services(processes, image, port)
 	if err != nil {
 		return nil, err
@@ -84,16 +94,33 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 	return r.convertServices(ctx, services)
 }
 
+// readImage finds out from an image's configuration how it starts.
+func (r *run) readImage(ctx context.Context, config []byte, processes map[string]string) error {
+	if len(config) > 0 {
+		if err := json.Unmarshal(config, &r.image); err != nil {
+			return err
+		}
+	}
+	if r.code.Buildpacks == nil {
+		return nil
+	}
+	return r.readProcessTypes(ctx, processes)
+}
+
 // describeCode begins the summary.
 func (r *run) describeCode() {
-	if r.code.File == "" {
+	how := r.code.File
+	if d := r.code.Buildpacks; d != nil {
+		how = "the buildpacks of " + d.Builder
+	}
+	if how == "" {
 		r.say("%s: %s. See the Dockerfile: steppe build -print", r.Name, r.code.Detected)
 		return
 	}
-	r.say("%s: %s", r.Name, strings.TrimSuffix(r.code.File+", "+r.code.App.Platform.File, ", "))
+	r.say("%s: %s", r.Name, strings.TrimSuffix(how+", "+r.code.App.Platform.File, ", "))
 	for _, name := range []string{apps.EnvBuildCommand, apps.EnvBuildOutput} {
 		if r.has(name) {
-			r.say("Warning: -build and -output have no effect on a Dockerfile. To remove that: steppe env unset %s %s", r.Name, name)
+			r.say("Warning: -build and -output have no effect on %s. To remove that: steppe env unset %s %s", how, r.Name, name)
 		}
 	}
 }
@@ -102,7 +129,7 @@ func (r *run) describeCode() {
 // without its path, as buildpacks allow, if the Dockerfile starts the same one.
 func (r *run) imageStarts(command string) bool {
 	own := strings.Fields(startCommand(string(r.code.Dockerfile)))
-	return r.code.File == "" || len(own) == 1 && strings.HasSuffix(own[0], "/"+command)
+	return r.code.File == "" && r.code.Buildpacks == nil || len(own) == 1 && strings.HasSuffix(own[0], "/"+command)
 }
 
 func (r *run) convertServices(ctx context.Context, services map[string]fields) (*apply.Bundle, error) {
@@ -200,14 +227,7 @@ func (r *run) services(processes map[string]string, image convert.Built, port in
 			"environment": environment, "image": image.Image, "platform": "linux/" + image.Arch, "restart": "always",
 			"deploy": fields{"labels": r.labels(name)}, "x-steppe": extension,
 		}
-		if command := processes[name]; command != "" && (name != web || !r.imageStarts(command)) {
-			command = apps.WithExec(command)
-			if name == web && bytes.Contains(r.code.Dockerfile, []byte(apps.EnvBeforeStart)) { // it began as a written one
-				command = apps.BeforeStart + command
-			}
-			s["entrypoint"] = []string{"/bin/sh", "-c", command}
-		}
-		s["init"] = s["entrypoint"] != nil || r.code.Detected != nil // an image's own init may insist on being process 1
+		r.setCommand(s, name, processes[name])
 		if i == 0 && processes[release] != "" {
 			extension[release] = processes[release]
 		}
@@ -221,6 +241,30 @@ func (r *run) services(processes map[string]string, image convert.Built, port in
 		services[id] = s
 	}
 	return services, nil
+}
+
+// setCommand says how the service of a process starts.
+func (r *run) setCommand(s fields, name, command string) {
+	if t, found := r.processTypes[name]; found {
+		s["entrypoint"] = []string{t.entrypoint}
+		if t.stopped {
+			s["deploy"].(fields)["replicas"] = 0
+		}
+	} else if command != "" && (name != web || !r.imageStarts(command)) {
+		command = apps.WithExec(command)
+		if name == web && bytes.Contains(r.code.Dockerfile, []byte(apps.EnvBeforeStart)) { // it began as a written one
+			command = apps.BeforeStart + command
+		}
+		s["entrypoint"] = []string{"/bin/sh", "-c", command}
+	}
+	// An image's own init may insist on being process 1.
+	s["init"] = s["entrypoint"] != nil || r.code.Detected != nil || r.startsInWrapper()
+}
+
+// startsInWrapper reports whether the image starts a shell or a package manager, which keeps SIGTERM from the app as process 1.
+func (r *run) startsInWrapper() bool {
+	command := strings.Join(slices.Concat(r.image.Config.Entrypoint, r.image.Config.Cmd), " ")
+	return wrapper().MatchString(command) && !ownInit().MatchString(command)
 }
 
 func (r *run) labels(process string) fields {

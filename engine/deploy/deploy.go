@@ -19,6 +19,8 @@ import (
 	"slices"
 	"strings"
 
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/api/convert/compose"
@@ -80,6 +82,10 @@ type run struct {
 	fromFiles map[string]string  // the values of EnvFiles
 	generated generated
 	databases []apps.NewDatabase
+	// image is the configuration of the built image. It is empty if a recipe has made that.
+	image v1.ConfigFile
+	// processTypes has those processes that start as buildpacks have defined them.
+	processTypes map[string]processType
 	// before is the app that source code at Path would update, and asked is what its release brings besides the jobs.
 	before *apps.App
 	asked  apps.Deploy
@@ -250,8 +256,8 @@ func (r *run) report(b *apply.Bundle) error {
 	if len(r.Env) > 0 && len(b.Sources[convert.Compose]) == 0 {
 		return invalid("-e and -env-file are for source code and Compose files: for job files, use steppe apply -var")
 	}
-	if r.Env[apps.EnvBuildCommand]+r.Env[apps.EnvBuildOutput]+r.Start != "" {
-		return invalid("-start, -build and -output are for source code: write them into these files")
+	if r.Env[apps.EnvBuildCommand]+r.Env[apps.EnvBuildOutput]+r.Env[apps.EnvBuilder]+r.Start != "" {
+		return invalid("-start, -build, -output and -builder are for source code: write them into these files")
 	}
 	return b.CheckJobFiles()
 }

@@ -111,7 +111,7 @@ func (r *run) checkStart(processes map[string]string) error {
 	server := detect.DevelopmentServer(dir, processes[web])
 	if start := r.start(); start != "" {
 		server = detect.DevelopmentServer(dir, start)
-	} else if r.code.File == "" {
+	} else if r.code.File == "" && r.code.Detected != nil {
 		server = r.code.Detected.Development
 	} else if processes[web] == "" && r.Build.Input.Target == "" {
 		if own := detect.DevelopmentServer(dir, startCommand(string(r.code.Dockerfile))); own != "" {

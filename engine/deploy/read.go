@@ -180,13 +180,14 @@ func (r *run) findCode(ctx context.Context) error {
 	if err != nil {
 		return invalid("%w: give a directory, a repository, or the URL of a Compose file that ends in .yaml or .yml", err)
 	}
-	if err := r.inherit(ctx, apps.EnvBuildCommand, apps.EnvBuildOutput, envPlatformFile); err != nil {
+	if err := r.inherit(ctx, apps.EnvBuildCommand, apps.EnvBuildOutput, apps.EnvBuilder, envPlatformFile); err != nil {
 		return err
 	}
 	choices := remote.Choices{File: r.Dockerfile, Top: r.Top}
 	choices.Start = r.start()
 	choices.Build, _ = r.value(apps.EnvBuildCommand)
 	choices.Output, _ = r.value(apps.EnvBuildOutput)
+	choices.Builder, _ = r.value(apps.EnvBuilder)
 	if choices.IgnorePlatform, err = r.ignoresPlatform(); err != nil {
 		return err
 	}
@@ -199,7 +200,7 @@ func (r *run) findCode(ctx context.Context) error {
 		}
 	}
 	switch {
-	case r.Dockerfile != "" || r.Build.Input.Target != "":
+	case r.Dockerfile != "" || r.Build.Input.Target != "" || choices.Builder != "" && choices.Builder != remote.NoBuilder:
 	case !info.IsDir():
 		return nil
 	case slices.ContainsFunc(files, hasBuilds), unknown && hasFiles(r.Path):
@@ -207,7 +208,7 @@ func (r *run) findCode(ctx context.Context) error {
 	case len(files) == 0:
 	case err != nil:
 		return invalid("%w. To run %s, which builds nothing: steppe deploy %[2]s", err, files[0])
-	case code.File == "" && code.Detected.Kind == detect.StaticSite: // the Compose file is likely to mount it
+	case code.File == "" && code.Site != nil && code.App.Kind == detect.StaticSite: // the Compose file is likely to mount it
 		if err := r.checkNoCode(); err != nil {
 			return err
 		}

@@ -97,7 +97,9 @@ func (r *run) addDatabase(ctx context.Context, app *apps.App, want apps.NewDatab
 // addBuildVariables gives the build of source code the app's public and marked variables, and those that its Dockerfile declares.
 func (r *run) addBuildVariables(ctx context.Context) (err error) {
 	in := &r.Build.Input
-	if r.asked.BuildArgs, err = dockerfile.Arguments(r.code.Dockerfile, dockerfile.Options{Name: r.code.File, Target: in.Target}); err != nil {
+	if r.code.Buildpacks != nil {
+		r.asked.BuildArgs = r.buildpackVariables()
+	} else if r.asked.BuildArgs, err = dockerfile.Arguments(r.code.Dockerfile, dockerfile.Options{Name: r.code.File, Target: in.Target}); err != nil {
 		return err
 	}
 	all := map[string]builds.Variable{}

@@ -27,6 +27,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/builds"
 )
 
 // Options say what is exported, and where to.
@@ -53,6 +54,8 @@ type project struct {
 	volumes  map[string]fields
 	// contexts has the directory of each image that was asked for, or "" if a registry has it.
 	contexts map[string]string
+	// imageEnv and serviceEnv have the variables of each saved image, by its name and by the services that run it.
+	imageEnv, serviceEnv map[string][]string
 	// origins has the cluster's name for each of the volumes.
 	origins map[string]string
 	// env has the variables of each job's main task.
@@ -65,6 +68,7 @@ type project struct {
 // Write exports an app, and returns what the project lacks of it.
 func Write(ctx context.Context, client *api.Client, o Options) (leftOut []string, err error) {
 	p := &project{Options: o, client: client, services: map[string]fields{}, volumes: map[string]fields{}}
+	p.imageEnv, p.serviceEnv = map[string][]string{}, map[string][]string{}
 	p.contexts, p.origins, p.env = map[string]string{}, map[string]string{}, map[string]map[string]string{}
 	dir := filepath.Clean(o.Dir)
 	if _, err := os.Lstat(dir); err == nil {
@@ -235,7 +239,8 @@ func (p *project) readme() string {
 	for _, c := range p.app.Crons {
 		service := plainName(c.Service)
 		add := cronCommand(c, plainName(p.app.Name)+"/"+service)
-		text += fmt.Sprintf("\n    docker compose run --rm -T --entrypoint '' %s %s\n    steppe %s\n", service, shellLine(c.Command), shellLine(add))
+		command := builds.Launched(p.serviceEnv[service], c.Command)
+		text += fmt.Sprintf("\n    docker compose run --rm -T --entrypoint '' %s %s\n    steppe %s\n", service, shellLine(command), shellLine(add))
 	}
 	if len(p.leftOut) > 0 {
 		text += "\n## Not in the project\n\n- " + strings.Join(p.leftOut, "\n- ") + "\n"

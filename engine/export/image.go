@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/builds"
 )
 
 // manifest has what an export needs of an image's manifest, or of an index of them.
@@ -46,12 +47,21 @@ func (s *service) addImage(ctx context.Context) error {
 	}
 	if dir := s.contexts[image]; dir != "" {
 		s.out["build"] = "./" + dir
+		s.addLauncher(s.imageEnv[image])
 	} else if digest := cmp.Or(s.live, &apps.Release{}).Digests(s.Job.ID)[image]; digest != "" && !strings.Contains(image, "@") {
 		s.out["image"] = image + "@" + digest // the tag may have moved on to code that does not fit the data
 	} else {
 		s.out["image"] = image
 	}
 	return nil
+}
+
+// addLauncher does what a node does for the commands in an image of buildpacks.
+func (s *service) addLauncher(env []string) {
+	s.serviceEnv[s.name] = env
+	if words, _ := s.out["entrypoint"].([]any); len(words) > 0 {
+		s.out["entrypoint"] = builds.Launched(env, seq.Map(words, func(word any) string { return fmt.Sprint(word) }))
+	}
 }
 
 // saveImage writes the files of an image that the cluster has built or loaded, and returns a Dockerfile that makes it again.
@@ -72,6 +82,7 @@ func (p *project) saveImage(ctx context.Context, image, dir string) (dockerfile 
 	if err != nil {
 		return "", fmt.Errorf("its image: %w", err)
 	}
+	p.imageEnv[image] = config.Config.Env
 	return p.dockerfileOf(&config), nil
 }
 

@@ -30,10 +30,13 @@ const (
 const (
 	EnvBuildCommand = "STEPPE_BUILD_COMMAND"
 	EnvBuildOutput  = "STEPPE_BUILD_OUTPUT"
+	EnvBuilder      = "STEPPE_BUILDER"
 )
 
 // IsBuildSetting reports whether a variable is one of those.
-func IsBuildSetting(name string) bool { return name == EnvBuildCommand || name == EnvBuildOutput }
+func IsBuildSetting(name string) bool {
+	return name == EnvBuildCommand || name == EnvBuildOutput || name == EnvBuilder
+}
 
 // WebProcess is the process of a Procfile that serves HTTP.
 const WebProcess = "web"

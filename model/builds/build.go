@@ -82,6 +82,8 @@ type Input struct {
 	// Dockerfile is the file's content, and File its name in messages.
 	Dockerfile []byte
 	File       string
+	// Buildpacks, if set, takes the place of the Dockerfile.
+	Buildpacks *Buildpacks `json:",omitempty"`
 	Target     string
 	Args       map[string]string
 	Secrets    map[string][]byte
@@ -108,4 +110,6 @@ type Receipt struct {
 	Wanted []byte
 	// Variables counts those of the Input that the build has understood. Older nodes ignore them.
 	Variables int `json:",omitempty"`
+	// Buildpacks is set if the build has understood that field of the Input.
+	Buildpacks bool `json:",omitempty"`
 }

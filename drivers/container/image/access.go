@@ -162,7 +162,7 @@ func (s *Store) verify(ctx context.Context, l layerSource, key string, done *ato
 	}
 	defer blob.Close()
 	defer context.AfterFunc(ctx, func() { blob.Close() })()
-	in, err := decompress(&countingReader{in: blob, sum: sha256.New(), done: done})
+	in, err := Decompress(&countingReader{in: blob, sum: sha256.New(), done: done})
 	if err != nil {
 		return err
 	}

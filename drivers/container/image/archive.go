@@ -142,7 +142,7 @@ func (e entry) String() string {
 
 // openArchive extracts an archive to dir. It cannot be streamed, because its files may come in any order.
 func openArchive(ctx context.Context, dir string, in io.Reader, budget *diskBudget) (*archive, error) {
-	plain, err := decompress(in)
+	plain, err := Decompress(in)
 	if err != nil {
 		return nil, err
 	}

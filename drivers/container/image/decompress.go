@@ -16,9 +16,9 @@ const (
 	maxZstdWindow = 128 << 20 // the default limit of the zstd command
 )
 
-// decompress decompresses in. It detects the compression from the content, because media types are often wrong. It
+// Decompress decompresses in. It detects the compression from the content, because media types are often wrong. It
 // reads in to the end, so that a hash computed while reading covers all of it.
-func decompress(in io.Reader) (io.ReadCloser, error) {
+func Decompress(in io.Reader) (io.ReadCloser, error) {
 	b := bufio.NewReaderSize(in, packedBuffer)
 	head, err := b.Peek(6)
 	if err != nil && !errors.Is(err, io.EOF) {

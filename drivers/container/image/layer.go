@@ -155,7 +155,7 @@ func (s *Store) unpack(ctx context.Context, files string, p layerSource, done *a
 	}
 	defer blob.Close()
 	packed, plain := sha256.New(), sha256.New()
-	in, err := decompress(&countingReader{in: blob, sum: packed, done: done})
+	in, err := Decompress(&countingReader{in: blob, sum: packed, done: done})
 	if err != nil {
 		cancel()
 		return nil, fmt.Errorf("layer %s: %w", short(p.diff), err)

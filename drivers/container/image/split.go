@@ -131,7 +131,7 @@ func (s *Staged) addUncompressed(ctx context.Context, l layerSource) error {
 	if f, ok := packed.(*os.File); ok && s.link(f.Name(), blob) == nil {
 		return nil // it is not compressed
 	}
-	plain, err := decompress(packed)
+	plain, err := Decompress(packed)
 	if err != nil {
 		return err
 	}

@@ -1,5 +1,6 @@
 // Package builder is the process of a build. The container driver starts it as a task, with mounts and a network of its own.
 // It reads the Dockerfile, copies files, and runs each RUN as the container that the task would have been.
+// The lifecycle of a buildpacks builder runs as one such container.
 //
 // The agent's connection carries JSON: a Setup, and then each Call and its Answer. Two uploads carry a user's bytes: a
 // builds.Input with the context's manifest, and then the files.
@@ -141,6 +142,18 @@ func (b *build) run(ctx context.Context) (_ *Result, err error) {
 	if err := b.receive(ctx); err != nil {
 		return nil, b.explain(ctx, err)
 	}
+	makeImage := b.buildDockerfile
+	if b.input.Buildpacks != nil {
+		makeImage = b.buildWithBuildpacks
+	}
+	result, err := makeImage(ctx)
+	if err != nil || !b.Build.Push {
+		return result, err
+	}
+	return result, b.explain(ctx, b.push(ctx, result))
+}
+
+func (b *build) buildDockerfile(ctx context.Context) (*Result, error) {
 	plan, err := b.execute(ctx)
 	if err != nil {
 		return nil, err
@@ -149,9 +162,6 @@ func (b *build) run(ctx context.Context) (_ *Result, err error) {
 		return nil, err
 	}
 	result, err := b.export(ctx, plan)
-	if err == nil && b.Build.Push {
-		err = b.push(ctx, result)
-	}
 	return result, b.explain(ctx, err)
 }
 
@@ -197,7 +207,7 @@ func (b *build) upload(ctx context.Context, read func(io.Reader) (wanted []byte,
 	if answer.Wanted, err = read(bufio.NewReaderSize(impatient{ctx, conn}, 256<<10)); err != nil {
 		answer.Error = b.explain(ctx, err).Error()
 	}
-	answer.Variables = len(b.input.Variables)
+	answer.Variables, answer.Buildpacks = len(b.input.Variables), b.input.Buildpacks != nil
 	return errors.Join(err, json.NewEncoder(conn).Encode(answer))
 }
 

@@ -50,11 +50,15 @@ func (b *build) export(ctx context.Context, plan *dockerfile.Plan) (*Result, err
 	if len(blobs) == 0 {
 		return nil, errors.New("the image would have no files: COPY some, or begin with FROM an image")
 	}
+	return b.writeImage(plan.Config, blobs)
+}
+
+// writeImage writes an image's manifest and configuration to a new directory, and links its layers there.
+func (b *build) writeImage(config v1.ConfigFile, blobs []blob) (*Result, error) {
 	dir, err := os.MkdirTemp(b.scratch, "")
 	if err != nil {
 		return nil, err
 	}
-	config := plan.Config
 	config.RootFS = v1.RootFS{Type: "layers"}
 	// The annotation gives each namespace's image its own digest, and so its own record.
 	manifest := v1.Manifest{SchemaVersion: 2, MediaType: types.OCIManifestSchema1, Annotations: map[string]string{image.AnnotationNamespace: b.Build.Namespace}}

@@ -251,7 +251,13 @@ func (s *step) run(ctx context.Context) error {
 		return fmt.Errorf("out of memory: the build has %d MB; give it more with -memory", s.Build.MemoryMB)
 	}
 	if exit.Code != 0 {
-		return fmt.Errorf("exit code %d", exit.Code)
+		return exitError(exit.Code)
 	}
 	return task.Remove()
 }
+
+// exitError is the exit code of a step that has failed.
+type exitError int
+
+// Error implements error.
+func (e exitError) Error() string { return fmt.Sprint("exit code ", int(e)) }

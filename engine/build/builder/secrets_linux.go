@@ -1,6 +1,7 @@
 package builder
 
 import (
+	"archive/tar"
 	"bytes"
 	"context"
 	"errors"
@@ -23,6 +24,8 @@ const (
 	leastPassword = 10
 	leastToken    = 16
 )
+
+const searchBytes = 16 * apps.MaxValueBytes
 
 func (b *build) variables() map[string]dockerfile.Variable {
 	all := map[string]dockerfile.Variable{}
@@ -53,14 +56,19 @@ func (b *build) checkLayers(ctx context.Context) error {
 	if len(secrets) == 0 {
 		return nil
 	}
-	buffer := make([]byte, 16*apps.MaxValueBytes)
+	buffer := make([]byte, searchBytes)
 	for _, layer := range b.stages[len(b.stages)-1].layers {
 		root := upper(layer.Dir)
 		err := filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 			if err != nil || !entry.Type().IsRegular() {
 				return errors.Join(err, context.Cause(ctx))
 			}
-			name, err := findSecret(path, secrets, buffer)
+			f, err := os.Open(path)
+			if err != nil {
+				return err
+			}
+			defer f.Close()
+			name, err := findSecret(f, secrets, buffer)
 			if name != "" {
 				return fmt.Errorf("the image would have the secret %s in %s: remove that file in the RUN that writes it, or write it in a stage that is "+
 					"not the last. If it is no secret, set it again with -plain", name, strings.TrimPrefix(path, root))
@@ -74,21 +82,35 @@ func (b *build) checkLayers(ctx context.Context) error {
 	return nil
 }
 
-// findSecret returns the name of a secret that a file contains, or "".
-func findSecret(path string, secrets []builds.Variable, buffer []byte) (string, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return "", err
+// checkArchive is checkLayers for a layer that buildpacks have made.
+func checkArchive(layer io.Reader, secrets []builds.Variable) error {
+	buffer := make([]byte, searchBytes)
+	for archive := tar.NewReader(layer); ; {
+		header, err := archive.Next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		name, err := findSecret(archive, secrets, buffer)
+		if name != "" {
+			return fmt.Errorf("it would have the secret %s in %.200q. If that is no secret, set it again with -plain", name, header.Name)
+		} else if err != nil {
+			return err
+		}
 	}
-	defer f.Close()
-	for offset := int64(0); ; offset += int64(len(buffer) - apps.MaxValueBytes) { // the reads overlap by the longest value
-		n, err := f.ReadAt(buffer, offset)
+}
+
+// findSecret returns the name of a secret that a file contains, or "".
+func findSecret(file io.Reader, secrets []builds.Variable, buffer []byte) (string, error) {
+	for kept := 0; ; kept = copy(buffer, buffer[len(buffer)-apps.MaxValueBytes:]) { // the reads overlap by the longest value
+		n, err := io.ReadFull(file, buffer[kept:])
 		for _, v := range secrets {
-			if bytes.Contains(buffer[:n], []byte(v.Value)) {
+			if bytes.Contains(buffer[:kept+n], []byte(v.Value)) {
 				return v.Name, nil
 			}
 		}
-		if errors.Is(err, io.EOF) {
+		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 			return "", nil
 		} else if err != nil {
 			return "", err

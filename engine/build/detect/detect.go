@@ -20,6 +20,9 @@ import (
 // mark begins a Dockerfile of this package.
 const mark = "# Written by Steppe. With this line, it uploads the same files as without a Dockerfile.\n"
 
+// siteConfig is in each of them that serves a static site.
+const siteConfig = "COPY <<'END' /etc/nginx/site.conf"
+
 // ErrUnknown says that a directory has no source code of a known kind.
 var ErrUnknown = errors.New("there is no Dockerfile, and no file to write one from, such as package.json, requirements.txt, go.mod or pom.xml; " +
 	"a static site has an index.html and no Procfile")
@@ -102,8 +105,10 @@ func Describe(files fs.FS, o Options) (*Result, error) {
 		said.LeftOut = append(said.LeftOut, "render.yaml: its commands, which are not meant for the image of the Dockerfile")
 		p.Processes = p.procfile()
 	}
+	p.Ignore = []string{"**/node_modules"}
 	if p.chooseRecipe() {
 		p.Secrets, p.UsesSQLite = p.list("secrets"), p.Part("sqlite") != ""
+		p.Ignore = append(strings.Fields(p.Part("ignore")), p.Ignore...)
 	}
 	return &p.Result, nil
 }
@@ -115,7 +120,7 @@ func IsMarked(dockerfile []byte) bool {
 
 // IsWritten reports whether a Dockerfile began as one of this package. Those of 0.3.0 show that only if they serve a site.
 func IsWritten(dockerfile []byte) bool {
-	return IsMarked(dockerfile) || bytes.Contains(dockerfile, []byte("COPY <<'END' /etc/nginx/site.conf"))
+	return IsMarked(dockerfile) || bytes.Contains(dockerfile, []byte(siteConfig))
 }
 
 func write(files fs.FS, o Options) (*Result, error) {

@@ -1,15 +1,13 @@
 // Package platform reads what a project has written down for another platform:
-// app.json, render.yaml, railway.json, railway.toml or fly.toml.
+// app.json, render.yaml, railway.json, railway.toml or fly.toml, and the project.toml of buildpacks.
 package platform
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"reflect"
-	"slices"
 
 	"github.com/steppe-project/steppe/internal/textfile"
 )
@@ -90,10 +88,7 @@ func Read(files fs.FS) (*Settings, error) {
 			return nil, r.err
 		}
 		result = r.Settings
-		slices.SortFunc(r.notes, func(a, b note) int { return cmp.Or(a.line-b.line, cmp.Compare(a.text, b.text)) })
-		for _, n := range slices.Compact(r.notes) {
-			leftOut = append(leftOut, fmt.Sprintf("%s:%d: %s", r.File, n.line, n.text))
-		}
+		leftOut = append(leftOut, r.leftOut()...)
 	}
 	result.LeftOut = leftOut
 	return &result, nil

@@ -25,11 +25,11 @@ const (
 
 // follower follows one build.
 type follower struct {
-	variables int // in the input
-	client    *api.Client
-	build     *builds.Build
-	say       func(format string, args ...any)
-	log       io.Writer
+	input  *builds.Input // nil unless this is the build's author
+	client *api.Client
+	build  *builds.Build
+	say    func(format string, args ...any)
+	log    io.Writer
 	// unread says why the log is incomplete.
 	unread error
 }

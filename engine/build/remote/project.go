@@ -24,6 +24,8 @@ type Project struct {
 	Dockerfile []byte
 	// Detected is set if the Dockerfile is one that Steppe has written, now or earlier.
 	Detected *detect.Result
+	// Buildpacks is set if those take the place of a Dockerfile.
+	Buildpacks *platform.Descriptor
 	// App says how the project runs. OpenApp always sets it.
 	App *detect.Result
 	// Site is set for a static site.
@@ -35,6 +37,8 @@ type Choices struct {
 	detect.Options
 	// File is the Dockerfile. Top, if set, is the highest directory that may be the top of a workspace.
 	File, Top string
+	// Builder is an image of Cloud Native Buildpacks, or NoBuilder.
+	Builder string
 }
 
 // Open reads a Dockerfile. If file is empty, it takes the directory's Dockerfile or Containerfile, or else writes one.
@@ -49,19 +53,22 @@ func OpenWith(dir string, c Choices) (p *Project, err error) {
 	if err := p.readDockerfile(); err != nil {
 		return nil, err
 	}
-	if p.File != "" && !detect.IsWritten(p.Dockerfile) {
+	if err := p.chooseBuildpacks(c); err != nil {
+		return nil, err
+	}
+	if p.Buildpacks != nil || p.File != "" && !detect.IsWritten(p.Dockerfile) {
 		return p, nil
 	}
 	if p.File == "" || detect.IsMarked(p.Dockerfile) {
 		p.Dir, c.Package = findWorkspace(dir, c.Top)
 	}
-	switch p.Detected, err = detect.Project(os.DirFS(p.Dir), c.Options); {
-	case err != nil && p.File == "":
-		return nil, err
-	case err != nil: // its owner has taken it further than a recipe goes
-		return p, nil
-	case p.File == "":
+	if p.File != "" {
+		p.Detected, err = detect.Saved(os.DirFS(p.Dir), c.Options, p.Dockerfile)
+	} else if p.Detected, err = detect.Project(os.DirFS(p.Dir), c.Options); err == nil {
 		p.Dockerfile = []byte(p.Detected.Dockerfile)
+	}
+	if err != nil {
+		return nil, err
 	}
 	p.App, p.Site = p.Detected, p.Detected.Site
 	return p, nil
@@ -72,7 +79,7 @@ func OpenApp(dir string, c Choices) (*Project, error) {
 	if !c.IgnorePlatform {
 		c.Said, _ = platform.Read(os.DirFS(dir)) // an error is reported below
 	}
-	if c.Said != nil && c.File == "" && c.Said.Dockerfile != "" {
+	if c.Said != nil && c.File == "" && c.Said.Dockerfile != "" && (c.Builder == "" || c.Builder == NoBuilder) {
 		c.File = filepath.Join(dir, c.Said.Dockerfile)
 	}
 	p, err := OpenWith(dir, c)

@@ -73,7 +73,7 @@ func (p *Project) Build(ctx context.Context, c *api.Client, o Options) (*builds.
 		o.Say("%s is up to date", b.Name)
 		return b, nil
 	}
-	f := &follower{client: c, build: b, say: o.Say, log: o.Log, variables: len(o.Input.Variables)}
+	f := &follower{client: c, build: b, say: o.Say, log: o.Log, input: &o.Input}
 	if err := f.drive(ctx, input, files); err != nil {
 		soon, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 		defer cancel()
@@ -120,7 +120,11 @@ func (p *Project) prepare(ctx context.Context, o *Options) ([]byte, *source.Cont
 		in.File = cmp.Or(p.File, "the Dockerfile of steppe build -print")
 		scan.Ignore = p.Detected.Ignore
 	}
-	if err := dockerfile.Check(in.Dockerfile, dockerfile.Options{Name: in.File, Target: in.Target, Args: in.Args}); err != nil {
+	if d := p.Buildpacks; d != nil {
+		in.Buildpacks = &d.Buildpacks
+		scan.Ignore, scan.Include, scan.Exclude = p.App.Ignore, d.Include, d.Exclude
+	}
+	if err := check(in); err != nil {
 		return nil, nil, err
 	}
 	input, err := json.Marshal(in)
@@ -135,6 +139,10 @@ func (p *Project) prepare(ctx context.Context, o *Options) ([]byte, *source.Cont
 	if !in.NoCache {
 		o.Request.Key = fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", files.Digest, in.Dockerfile, in.Target, in.Args)))
 	}
+	if !in.NoCache && in.Buildpacks != nil {
+		asked, _ := json.Marshal(in.Buildpacks) // it is a part of the input
+		o.Request.Key = fmt.Sprintf("%x", sha256.Sum256(append(asked, o.Request.Key...)))
+	}
 	if !in.NoCache && len(in.Variables) > 0 { // whoever may list builds sees the key, so guessing a secret must be slow
 		key, err := pbkdf2.Key(sha256.New, fmt.Sprintf("%#v", in.Variables), []byte(o.Request.Key), keyRounds, sha256.Size)
 		if err != nil {
@@ -143,6 +151,16 @@ func (p *Project) prepare(ctx context.Context, o *Options) ([]byte, *source.Cont
 		o.Request.Key = fmt.Sprintf("%x", key)
 	}
 	return input, files, nil
+}
+
+func check(in *builds.Input) error {
+	switch {
+	case in.Buildpacks == nil:
+		return dockerfile.Check(in.Dockerfile, dockerfile.Options{Name: in.File, Target: in.Target, Args: in.Args})
+	case in.Target != "" || len(in.Secrets) > 0:
+		return model.Errorf(model.CodeInvalid, "-target and -secret are for a Dockerfile: give buildpacks a secret with steppe env set -build")
+	}
+	return nil
 }
 
 // drive takes a build from its start to its end.
@@ -169,7 +187,10 @@ func (f *follower) upload(ctx context.Context, input []byte, files *source.Conte
 	if err != nil {
 		return err
 	}
-	if receipt.Variables != f.variables {
+	if receipt.Buildpacks != (f.input.Buildpacks != nil) {
+		return fmt.Errorf("the agent of %s, or the one that was asked, is too old to build with buildpacks: upgrade it", f.build.NodeName)
+	}
+	if receipt.Variables != len(f.input.Variables) {
 		return fmt.Errorf("the agent of %s, or the one that was asked, is too old to give a build the app's variables: upgrade it", f.build.NodeName)
 	}
 	count, size := files.Size(receipt.Wanted)

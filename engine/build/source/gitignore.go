@@ -38,8 +38,12 @@ func (list gitPatterns) with(file string, depth int) (gitPatterns, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return list, nil
 	}
+	return list.withLines(strings.Split(string(text), "\n"), depth), err
+}
+
+func (list gitPatterns) withLines(lines []string, depth int) gitPatterns {
 	list = slices.Clip(list)
-	for line := range strings.Lines(string(text)) {
+	for _, line := range lines {
 		line = strings.TrimRight(line, " \r\n")
 		if line == "" || line[0] == '#' {
 			continue
@@ -56,7 +60,18 @@ func (list gitPatterns) with(file string, depth int) (gitPatterns, error) {
 		p.elements = strings.Split(classes.Replace(strings.TrimPrefix(line, "/")), "/")
 		list = append(list, p)
 	}
-	return list, err
+	return list
+}
+
+// covers reports whether a path or one of its parents matches.
+func (list gitPatterns) covers(name string, isDir bool) bool {
+	names := strings.Split(name, "/")
+	for n := 1; n <= len(names); n++ {
+		if list.excluding(names[:n], isDir || n < len(names)) >= 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // excluding returns the index of the pattern because of which git ignores a path, or -1. It does not look at the path's parents.

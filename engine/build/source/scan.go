@@ -32,6 +32,8 @@ type Options struct {
 	Dockerfile string
 	// Ignore has patterns that come before those of .dockerignore.
 	Ignore []string
+	// Exclude and Include have patterns as in .gitignore. With Include, only the files that it matches are uploaded.
+	Exclude, Include []string
 	// Secrets are files that stay out. Those of Settings must do so by a rule, because later builds are not told of them.
 	Secrets, Settings []string
 	// Site is set for a static site.
@@ -63,6 +65,7 @@ type scanner struct {
 	buffer               []byte
 
 	secrets, settings []string
+	exclude, include  gitPatterns
 }
 
 // Scan lists and hashes a build context. It follows no link below dir.
@@ -78,6 +81,7 @@ func Scan(ctx context.Context, dir string, o Options) (*Context, error) {
 	c := &Context{dir: dir, Manifest: append([]byte(magic), 0, 0, 0, 0)}
 	s := &scanner{Context: c, rules: r, cache: openCache(o.CacheDir, dir), buffer: make([]byte, bufferBytes)}
 	s.secrets, s.settings = namesIn(dir, o.Secrets), namesIn(dir, o.Settings)
+	s.exclude, s.include = gitPatterns{}.withLines(o.Exclude, 0), gitPatterns{}.withLines(o.Include, 0)
 	if s.site, err = newSiteScanner(dir, o.Site); err != nil {
 		return nil, err
 	}
@@ -105,7 +109,7 @@ func (s *scanner) walk(ctx context.Context, dir string, parent patternmatcher.Ma
 		return err
 	}
 	defer s.site.leave()
-	if patterns := len(s.ignored.Patterns()) + s.site.patterns(); patterns > manyPatterns {
+	if patterns := len(s.ignored.Patterns()) + s.site.patterns() + len(s.exclude) + len(s.include); patterns > manyPatterns {
 		s.comparisons += patterns * len(children)
 		if s.comparisons > maxComparisons {
 			return fmt.Errorf("%d patterns of files to ignore are too many for so many files: use at most %d, by naming directories or with *",
@@ -127,6 +131,10 @@ func (s *scanner) visit(ctx context.Context, name string, d fs.DirEntry, parent 
 	ignored, matches, err := s.ignored.MatchesUsingParentResults(name, parent)
 	if err != nil || ignored && !(d.IsDir() && s.reachesInto(name)) {
 		return err
+	}
+	included := len(s.include) == 0 || s.include.covers(name, d.IsDir())
+	if !included && !d.IsDir() || len(s.exclude) > 0 && s.exclude.excluding(strings.Split(name, "/"), d.IsDir()) >= 0 {
+		return nil
 	}
 	keep := d.Type()&(fs.ModeSocket|fs.ModeDevice|fs.ModeNamedPipe) == 0
 	switch {
@@ -153,7 +161,7 @@ func (s *scanner) visit(ctx context.Context, name string, d fs.DirEntry, parent 
 		return err
 	}
 	err = s.walk(ctx, name, matches)
-	if ignored && s.entries == entries+1 { // no ! line has matched inside
+	if (ignored || !included) && s.entries == entries+1 { // no pattern has let in anything inside
 		s.Manifest, s.entries = s.Manifest[:length], entries
 	}
 	return err

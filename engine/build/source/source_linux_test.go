@@ -169,3 +169,22 @@ func TestSecretsStayOut(t *testing.T) {
 		t.Errorf("got %v, want a refusal of conf/live", err)
 	}
 }
+
+func TestIncludeAndExclude(t *testing.T) {
+	dir := write(t.TempDir(), "x", "a.md", "docs/b.md", "src/c.go", "src/docs", "src/.env")
+	for want, o := range map[string]Options{
+		"a.md src src/c.go src/docs":  {Exclude: []string{"docs/"}},
+		"docs docs/b.md src src/docs": {Exclude: []string{"*.md", "!b.md", "*.go"}},
+		"src src/c.go":                {Include: []string{"*.go"}},
+		"src src/c.go src/docs":       {Include: []string{"/src/"}},
+	} {
+		var names []string
+		must(0, eachEntry(bytes.NewReader(must(Scan(t.Context(), dir, o)).Manifest), func(_ int, e *entry) error {
+			names = append(names, e.path)
+			return nil
+		}))
+		if got := strings.Join(names, " "); got != want {
+			t.Errorf("%+v keeps %q, want %q", o, got, want)
+		}
+	}
+}

@@ -29,7 +29,11 @@
   // Only these become settings, so the source goes on deciding the rest.
   const edited = $derived(fields.filter((field) => (form[field] ?? '') !== (before[field] ?? '')));
   // The settings of a build are variables.
-  const buildLabels = { STEPPE_BUILD_COMMAND: 'Build command', STEPPE_BUILD_OUTPUT: 'Directory of a static site' };
+  const buildLabels = {
+    STEPPE_BUILD_COMMAND: 'Build command',
+    STEPPE_BUILD_OUTPUT: 'Directory of a static site',
+    STEPPE_BUILDER: 'Builder image, for buildpacks',
+  };
   let build = $state<Record<string, string>>({});
   const stored = (name: string) => service.Variables?.find((variable) => variable.Name === name)?.Value ?? '';
   const rebuilt = $derived(Object.entries(build).filter(([name, value]) => value !== stored(name)));
