@@ -93,7 +93,7 @@ test-cgroup2: setup ## run the drivers' tests on cgroup v2, in User-Mode-Linux
 race: setup ## run all tests with the race detector
 	$(GO) test -race -timeout 40m ./...
 
-bench: build ## measure, and write the table of bench/README.md (PARTS="agent raft": only these)
+bench: build ## measure, and write the tables in bench/ (PARTS="agent raft": only these)
 	@./bench/run.sh $(PARTS)
 
 sim: setup ## simulate SEEDS clusters (default 1000), the first of them FROM; a failing seed is printed with its replay

@@ -1,6 +1,6 @@
 //go:build linux
 
-// Command backupbench times the backup of a volume, compares it with restic, and prints a table. See bench/README.md.
+// Command backupbench times the backup of a volume, compares it with restic, and prints a table. See bench/method.md.
 package main
 
 import (

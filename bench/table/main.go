@@ -1,5 +1,5 @@
-// Command table runs benchmarks and writes their figures into bench/README.md. bench/run.sh starts it. If a benchmark fails,
-// its old rows stay in the file and the command fails.
+// Command table runs benchmarks and writes their figures into bench/results.md, and ten of them into bench/README.md.
+// bench/run.sh starts it. If a benchmark fails, its old rows stay and the command fails.
 package main
 
 import (
@@ -14,17 +14,22 @@ import (
 	"strings"
 )
 
+// busyLoad is the load for each core above which figures say more about the machine than about Steppe. The build that precedes
+// a run leaves a load of about one.
+const busyLoad = 2
+
 type runner struct {
-	file, commit, machine string
-	quick                 bool
-	out                   io.Writer
+	results, readme, machine string
+	load                     float64 // for each core
+	quick                    bool
+	out                      io.Writer
 }
 
 func main() {
-	r := runner{file: "bench/README.md", out: os.Stdout}
+	r := runner{results: "bench/results.md", readme: "bench/README.md", out: os.Stdout}
 	flag.BoolVar(&r.quick, "quick", false, "measure less, and write nothing")
-	flag.StringVar(&r.commit, "commit", "unknown", "the commit that is measured")
 	flag.StringVar(&r.machine, "machine", "unknown", "the machine that measures")
+	flag.Float64Var(&r.load, "load", 0, "the machine's load for each core")
 	flag.Parse()
 	if err := r.run(parts, flag.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
@@ -42,6 +47,9 @@ func (r runner) run(all []part, names []string) error {
 		if !slices.Contains(known, name) {
 			return fmt.Errorf("no part %q: the parts are %s", name, strings.Join(known, " "))
 		}
+	}
+	if r.load > busyLoad && !r.quick {
+		return fmt.Errorf("the machine is busy, with a load of %.1f for each core: wait until it is quiet, or give -quick", r.load)
 	}
 	var errs []error
 	for _, p := range all {
@@ -80,7 +88,7 @@ func (r runner) measure(p part) error {
 			return fmt.Errorf("%s: %w", command, err)
 		}
 	}
-	rows, err := p.render(output.String(), r.commit, r.machine)
+	rows, err := p.render(output.String(), r.machine)
 	if err != nil {
 		return err
 	}
@@ -88,9 +96,22 @@ func (r runner) measure(p part) error {
 	if r.quick {
 		return nil
 	}
-	page, err := os.ReadFile(r.file)
+	return r.write(p, rows)
+}
+
+// write puts a part's rows into the results, and brings the README's headlines up to date.
+func (r runner) write(p part, rows string) error {
+	page, err := os.ReadFile(r.results)
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(r.file, []byte(p.replace(string(page), rows)), 0o644)
+	readme, err := os.ReadFile(r.readme)
+	if err != nil {
+		return err
+	}
+	results := p.replace(string(page), rows)
+	if err := os.WriteFile(r.results, []byte(results), 0o644); err != nil {
+		return err
+	}
+	return os.WriteFile(r.readme, []byte(withHeadlines(string(readme), results)), 0o644)
 }

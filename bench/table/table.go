@@ -92,9 +92,9 @@ func (r row) judge(v float64) (target, verdict string) {
 }
 
 // render makes the part's heading and rows from the output of its commands.
-func (p part) render(output, commit, machine string) (string, error) {
+func (p part) render(output, machine string) (string, error) {
 	var b strings.Builder
-	fmt.Fprintf(&b, "| **%s** (%s) | | | | |\n", p.name, machine)
+	fmt.Fprintf(&b, "| **%s** (%s) | | | |\n", p.name, machine)
 	for _, r := range p.rows {
 		v, err := r.value(output)
 		figure := r.format(v)
@@ -107,7 +107,7 @@ func (p part) render(output, commit, machine string) (string, error) {
 		if v < 0 {
 			return "", fmt.Errorf("%s: %s is below zero, so it is noise: measure again on a quiet machine", r.name, figure)
 		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", r.name, figure, target, verdict, commit)
+		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", r.name, figure, target, verdict)
 	}
 	return b.String(), nil
 }

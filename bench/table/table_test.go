@@ -76,37 +76,50 @@ func TestSampleOutput(t *testing.T) {
 
 func TestFigureThatMayBeMissing(t *testing.T) {
 	p := part{name: "p", rows: []row{{name: "peer", most: 1, find: "peer #", without: "not installed"}}}
-	if got, err := p.render("", "c", "m"); err != nil || !strings.HasSuffix(got, "| peer | not installed | ≤ 1 |  | c |\n") {
+	if got, err := p.render("", "m"); err != nil || !strings.HasSuffix(got, "| peer | not installed | ≤ 1 |  |\n") {
 		t.Errorf("got %q, %v", got, err)
 	}
 }
 
 func TestNegativeFigureIsRefused(t *testing.T) {
 	p := part{name: "p", rows: []row{{name: "cost", most: 5, find: "cost #"}}}
-	if got, err := p.render("cost -2.3", "c", "m"); err == nil || !strings.Contains(err.Error(), "cost: -2.3 is below zero") {
+	if got, err := p.render("cost -2.3", "m"); err == nil || !strings.Contains(err.Error(), "cost: -2.3 is below zero") {
 		t.Errorf("got %q, %v", got, err)
 	}
 }
 
 func TestPageHasEveryRow(t *testing.T) {
-	page := read(t, "../README.md")
+	page := read(t, "../results.md")
 	for _, p := range parts {
+		if strings.Contains(page, "| **"+p.name+"** (not measured") {
+			continue
+		}
 		pattern := `^.*\n`
 		for _, r := range p.rows {
 			target, _ := r.judge(0)
 			pattern += regexp.QuoteMeta("| "+r.name+" |") + `[^|]+` + regexp.QuoteMeta("| "+target+" |") + `.*\n`
 		}
 		if !regexp.MustCompile(pattern + "$").MatchString(p.section().FindString(page)) {
-			t.Errorf("bench/README.md has other rows or targets: run make bench PARTS=%s", p.name)
+			t.Errorf("bench/results.md has other rows or targets: run make bench PARTS=%s", p.name)
 		}
+	}
+}
+
+func TestHeadlinesFollowTheResults(t *testing.T) {
+	readme, results := read(t, "../README.md"), read(t, "../results.md")
+	if want := withHeadlines(readme, results); readme != want || strings.Contains(readme, "not measured") {
+		t.Errorf("bench/README.md lacks a figure, or differs from what the results give:\n%s", want)
+	}
+	if got := withHeadlines(readme, ""); strings.Count(got, "| not measured |") != len(headlines) {
+		t.Errorf("without results, old figures remain:\n%s", got)
 	}
 }
 
 func TestRun(t *testing.T) {
 	const (
-		oldA  = "| **a** (old) | | | | |\n| time | 1 | | | c0 |\n"
-		oldB  = "| **fails** (old) | | | | |\n| time | 2 | | | c0 |\n"
-		fresh = " (m) | | | | |\n| time | 7 | ≤ 7 | met | c1 |\n| rate | 7 | ≥ 8 | **missed** | c1 |\n"
+		oldA  = "| **a** (old) | | | |\n| time | 1 | | |\n"
+		oldB  = "| **fails** (old) | | | |\n| time | 2 | | |\n"
+		fresh = " (m) | | | |\n| time | 7 | ≤ 7 | met |\n| rate | 7 | ≥ 8 | **missed** |\n"
 	)
 	rows := []row{{name: "time", find: "got #", most: 7}, {name: "rate", find: "got #", least: 8}}
 	all := []part{
@@ -118,23 +131,29 @@ func TestRun(t *testing.T) {
 	for _, c := range []struct {
 		names         string
 		quick, failed bool
+		load          float64
 		want          string
 	}{
 		{names: "a", want: "| **a**" + fresh + oldB},
 		{names: "a", quick: true, want: oldA + oldB},
+		{names: "a", load: 3, failed: true, want: oldA + oldB},
+		{names: "a", load: 3, quick: true, want: oldA + oldB},
 		{names: "a typo", failed: true, want: oldA + oldB},
 		{names: "fails", failed: true, want: oldA + oldB},
 		{names: "", failed: true, want: "| **a**" + fresh + oldB + "| **new**" + fresh},
 	} {
-		r := runner{file: filepath.Join(t.TempDir(), "page"), commit: "c1", machine: "m", quick: c.quick, out: io.Discard}
-		if err := os.WriteFile(r.file, []byte(oldA+oldB), 0o644); err != nil {
-			t.Fatal(err)
+		dir := t.TempDir()
+		r := runner{results: filepath.Join(dir, "results"), readme: filepath.Join(dir, "readme"), machine: "m", load: c.load, quick: c.quick, out: io.Discard}
+		for _, file := range []string{r.results, r.readme} {
+			if err := os.WriteFile(file, []byte(oldA+oldB), 0o644); err != nil {
+				t.Fatal(err)
+			}
 		}
 		err := r.run(all, strings.Fields(c.names))
 		if (err != nil) != c.failed || errors.Is(err, errNoFigure) != (c.names == "") {
 			t.Errorf("parts %q: error %v", c.names, err)
 		}
-		if got := read(t, r.file); got != c.want {
+		if got := read(t, r.results); got != c.want {
 			t.Errorf("parts %q: got\n%swant\n%s", c.names, got, c.want)
 		}
 	}
