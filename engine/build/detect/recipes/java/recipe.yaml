@@ -11,13 +11,18 @@ version:
   ranges:
     - {file: pom.xml, match: '<(?:java\.version|maven\.compiler\.(?:release|target)|release)>(?:1\.)?(\d+)'}
     - {file: build.gradle*, match: '(?:JavaLanguageVersion\.of\(|jvmToolchain\(|sourceCompatibility\W+(?:JavaVersion\.VERSION_)?(?:1[._])?)(\d+)'}
+# An old Gradle does not run on a new Java.
+preferred-version: |
+  {{$gradle := and (not (.Has "pom.xml")) (.Read "gradle/wrapper/gradle-wrapper.properties" | match `gradle-(\d+\.\d+)`)}}
+  {{if not $gradle}}{{else if match `^[2-4]\.` $gradle}}8{{else if match `^(?:[56]\.|7\.[0-2]$)` $gradle}}11{{else if match `^(?:7\.|8\.[0-4]$)` $gradle}}17{{end}}
 manifest: '{{if .Has "pom.xml"}}{{.Code "pom.xml" "*/pom.xml"}}{{else}}{{.Code "build.gradle*" "*/build.gradle*"}}{{end}}'
 ignore: target */target build */build .gradle
 example: java -jar target/app.jar
 task: '{{if .Part "manifest" | match `task\W+stage\b|register\W+stage\b`}}stage{{else if .Part "script"}}installDist{{else}}assemble{{end}}'
 script: '{{and (not (.Has "pom.xml")) (.Part "manifest" | match `^\s*application\b|["'']application["'']|ktor`)}}'
 build: |
-  {{if .Has "pom.xml"}}mvn --batch-mode --no-transfer-progress -DskipTests package
+  {{if .Has "pom.xml"}}mvn --batch-mode --no-transfer-progress -DskipTests
+    {{- if .Has "settings.xml"}} --settings settings.xml{{end}}{{if .Part "manifest" | match `<id>production</id>`}} -Pproduction{{end}} package
   {{else if .Has "gradle/wrapper/gradle-wrapper.jar"}}java -cp gradle/wrapper/gradle-wrapper.jar org.gradle.wrapper.GradleWrapperMain --no-daemon {{.Part "task"}}
   {{else}}gradle --no-daemon {{.Part "task"}}
   {{end}}
@@ -29,11 +34,13 @@ after-build: |
   {{end}}
 start: |
   {{if .Part "script"}}./start
-  {{else if .Part "manifest" | match `quarkus`}}java -Dquarkus.http.port=$PORT -jar {{if .Has "pom.xml"}}target{{else}}build{{end}}/quarkus-app/quarkus-run.jar
-  {{else if .Part "manifest" | match `(?i)main-?class`}}java -jar app.jar
+  {{else if .Part "manifest" | match `(?i)main-?class`}}java $JAVA_OPTS -jar app.jar
   {{end}}
-# JDBC has its own form of a URL.
+# JDBC has its own form of a URL. Of a memory limit, Java would use only a quarter for its heap.
 before-start: |
   if [ -n "$DATABASE_URL" ] && [ -z "$JDBC_DATABASE_URL" ]; then
     export JDBC_DATABASE_URL="$(echo "$DATABASE_URL" | sed -E 's|^postgres:|postgresql:|; s|^(\w+)://([^:]*):([^@]*)@([^?]*)\??|jdbc:\1://\4?user=\2\&password=\3\&|')"
+  fi
+  if grep -qsxE '[0-9]{1,15}' /sys/fs/cgroup/memory.max /sys/fs/cgroup/memory/memory.limit_in_bytes; then
+    export JAVA_TOOL_OPTIONS="-XX:MaxRAMPercentage=70.0 $JAVA_TOOL_OPTIONS"
   fi
