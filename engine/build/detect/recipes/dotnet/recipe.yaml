@@ -11,6 +11,12 @@ version:
     - {file: '*/*.??proj', match: *target}
     - {file: '*/*/*.??proj', match: *target}
     - {file: Directory.Build.props, match: *target}
+# An image has only the newest SDK of its series, which most rules of global.json would refuse.
+pinned: '{{.Code "global.json" | match `"sdk"\s*:\s*\{[^}]*"version"\s*:\s*"(\d+\.\d)`}}'
+sdk: |
+  {{$pinned := .Part "pinned"}}
+  {{if or (gt (len $pinned) (len .Version)) (and (eq (len $pinned) (len .Version)) (gt $pinned .Version))}}{{$pinned}}{{else}}{{.Version}}{{end}}
+notes: '{{if .Part "pinned"}}the newest SDK {{.Part "sdk"}} builds it, in place of the one that global.json names{{end}}'
 ignore: '**/bin **/obj .vs'
 settings: '{{.Code "Program.?s" "*/Program.?s" "*/*/Program.?s"}}'
 # These images have a user of their own, who owns /home/app.
