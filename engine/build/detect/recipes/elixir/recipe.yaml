@@ -6,6 +6,7 @@ version:
   known: ["1.18", "1.19", "1.17", "1.16", "1.15", "1.14"]
   tool: elixir
   variable: ELIXIR_VERSION
+  own: [{file: .elixir-version}, {file: elixir_buildpack.config, match: '^elixir_version=v?([\d.]+)'}]
   ranges: [{file: mix.exs, match: '\belixir: *"(.+?)"'}]
 dependencies: '{{range matches `\{:(\w+),` (.Code "mix.exs" "apps/*/mix.exs")}} {{.}}{{end}}'
 ignore: _build deps .elixir_ls

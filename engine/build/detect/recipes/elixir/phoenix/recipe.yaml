@@ -8,7 +8,14 @@ tools: |
   RUN npm install --no-audit --no-fund --prefix assets
   {{end}}
   {{if match `"assets\.setup"` (.Code "mix.exs")}}RUN mix assets.setup{{end}}
-build: mix compile{{if match `"assets\.deploy"` (.Code "mix.exs")}} && mix assets.deploy{{end}}
+# Before version 1.6, Phoenix left its assets to npm.
+build: |
+  mix compile
+  {{- if match `"assets\.deploy"` (.Code "mix.exs")}} && mix assets.deploy
+  {{- else}}
+    {{- if .Value "assets/package.json" "scripts" "deploy"}} && npm run deploy --prefix assets{{end}}
+    {{- if .Part "settings" | match `cache_static_manifest`}} && mix phx.digest{{end}}
+  {{- end}}
 start: mix phx.server --no-compile
 before-start: |
   {{.Inherited "before-start"}}
