@@ -17,6 +17,8 @@ prepend: |
   })();
 before-build: RUN mkdir -p bootstrap/cache storage/logs storage/app/public storage/framework/cache storage/framework/sessions storage/framework/views
 after-build: RUN ln -sfn ../storage/app/public public/storage
+# What it caches depends on the app's variables, which the build lacks. An app whose routes cannot be cached works all the same.
+start: php artisan optimize; serve-php
 secrets: APP_KEY=base64
 # Since version 11, its sessions are in the database.
 database: '{{if match `SESSION_DRIVER.,\s*.database` (.Code "config/session.php")}}postgres{{end}}'

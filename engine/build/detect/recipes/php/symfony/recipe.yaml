@@ -8,3 +8,7 @@ after-build: '{{if .Uses "symfony/asset-mapper"}}RUN php bin/console asset-map:c
 secrets: APP_SECRET=hex
 migration: |
   {{if .Uses "doctrine/doctrine-migrations-bundle"}}php bin/console doctrine:migrations:migrate --no-interaction --allow-no-migration{{end}}
+database: |
+  {{if and (.Uses "doctrine/doctrine-bundle") (.Has "migrations/*.php")}}
+  {{.Code ".env" | match `^DATABASE_URL="?(postgres|mysql)\w*://.*@(?:127\.0\.0\.1|localhost)\b` | replace "mysql" "mariadb"}}
+  {{end}}
