@@ -96,9 +96,9 @@
         {#if live.leaderless}
           <p>
             Too many servers are down, or this machine is cut off from them. Tasks keep running, but nothing can change. See <a
-              href={links.manual('repair')}
+              href={links.manual('recover')}
             >
-              Repairs
+              Get it back
             </a>.
           </p>
         {:else}

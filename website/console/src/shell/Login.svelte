@@ -81,7 +81,7 @@
   <div class="stack tight">
     <p class="muted">Where the command line works, this opens the console already logged in:</p>
     <Code text="steppe ui" />
-    <p class="muted small">The manual explains <a href={links.manual('access-control')}>tokens and single sign-on</a>.</p>
+    <p class="muted small">The manual explains <a href={links.manual('teams')}>tokens and single sign-on</a>.</p>
   </div>
 </main>
 

@@ -19,7 +19,7 @@
   const missing = $derived(status.Volumes.filter((volume) => isPending(volume.Restore)).length);
   const plan = dryRun<Release>(() => asking && recovery !== undefined && ['/v1/backup/release', {}]);
 
-  async function release(): Promise<string> {
+  async function resume(): Promise<string> {
     if (recovery) {
       // Force covers only what the dialog has warned of.
       const { At, Newer, Warnings } = plan.data ?? {};
@@ -27,19 +27,19 @@
     } else {
       await put('/v1/operator/snapshot/release');
     }
-    return 'The cluster is released.';
+    return 'The cluster is resumed.';
   }
 </script>
 
 {#snippet button()}
   <Action
-    label="Release"
+    label="Resume"
     icon={Play}
-    title="Release this cluster?"
+    title="Resume this cluster?"
     ready={!recovery || (plan.data !== undefined && !plan.stale)}
     onopen={() => (asking = true)}
     onclose={() => (asking = false)}
-    run={release}
+    run={resume}
   >
     <p>
       Its apps start with their real secrets, and it sends alerts and orders certificates. Join all its machines first: the old
@@ -48,7 +48,7 @@
     {#if recovery}
       {#if !status.Config?.Settings.Disabled}
         <p>
-          It takes the address of the backups over, so the original cluster can make no more. Do not release <a
+          It takes the address of the backups over, so the original cluster can make no more. Do not resume <a
             href="{links.manual('backups')}#a-drill"
           >
             a drill
@@ -71,12 +71,12 @@
 {/snippet}
 
 {#if recovery?.ReleasedAt}
-  <Notice tone="busy" title="This cluster is released, and waits for its data">
+  <Notice tone="busy" title="This cluster is resumed, and waits for its data">
     Apps start once the included paths and static volumes are back.
   </Notice>
 {:else if follows(status)}
   <Notice tone="warn" title="This is a standby cluster" actions={session.management ? button : undefined}>
-    It has the data of {stamp(status.DataAt ?? 0)}, and shows instances as they were then. It starts nothing until it is released,
+    It has the data of {stamp(status.DataAt ?? 0)}, and shows instances as they were then. It starts nothing until it is resumed,
     and the next backup undoes changes.
   </Notice>
 {:else}
@@ -84,8 +84,8 @@
     <p>
       It was restored from {recovery ? `the backup of ${stamp(recovery.At)}` : "another cluster's snapshot"}, and shows instances
       as they were then. It starts nothing and makes no backups until {session.management
-        ? 'you release it'
-        : 'somebody with a management token releases it'}.
+        ? 'you resume it'
+        : 'somebody with a management token resumes it'}.
       {#if missing > 0}<a href="/ui/backups">{count(missing, 'volume is', 'volumes are')} not back yet.</a>{/if}
     </p>
   </Notice>
