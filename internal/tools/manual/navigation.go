@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	// entry is a heading of the overview, or a link from one of its tables to a page.
+	// entry is a heading of the overview, or a link from one of its lists to a page.
 	entry = regexp.MustCompile(`(?m)^##+ (.*)$|\]\(([\w/-]+\.md)\)`)
 	title = regexp.MustCompile(`(?m)^# (.*)$`)
 )
@@ -28,6 +28,10 @@ func navigation(dir string, made map[string]string) (string, error) {
 	b.WriteString(generated + "- [Overview](/README.md)\n")
 	for _, m := range entry.FindAllStringSubmatch("## "+sections, -1) {
 		heading, name := m[1], m[2]
+		if strings.HasPrefix(m[0], "###") { // a subject within a part
+			fmt.Fprintf(&b, "  - **%s**\n", heading)
+			continue
+		}
 		if heading != "" {
 			fmt.Fprintf(&b, "- **%s**\n", heading)
 			continue
