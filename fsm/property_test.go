@@ -554,7 +554,7 @@ func (d draw) start(t *testing.T) *machine {
 func checkHistory(t *rapid.T, a *machine, area func(draw) fsm.Body, writes map[state.Table]int) {
 	b := a.restored()
 	snap, sub := a.Store().Subscribe()
-	fed := snap.Dump()
+	fed, created := snap.Dump(), map[string]uint64{}
 	for i := range rapid.IntRange(8, 40).Draw(t, "entries") {
 		cmds := draw{t}.entry(area)
 		outA, outB := a.applyCommands(cmds...), b.applyCommands(cmds...)
@@ -570,7 +570,7 @@ func checkHistory(t *rapid.T, a *machine, area func(draw) fsm.Body, writes map[s
 			t.Fatalf("states differ after entry %d (%d)", i, cmds[0].Kind)
 		}
 		replay(t, sub, fed, writes)
-		checkState(t, a.snap())
+		checkState(t, a.snap(), reusedDeployments(a.snap(), created)...)
 		checkMesh(t, a.snap())
 	}
 	for table, rows := range a.snap().Dump() {
@@ -628,9 +628,22 @@ func replay(t *rapid.T, sub *state.Subscription, tables map[state.Table]map[stri
 	}
 }
 
+// reusedDeployments returns those that have the ID of a deleted one, whose allocations they never counted. Real IDs are unique, but a
+// history draws from three. created has the index at which each ID was first seen.
+func reusedDeployments(s *state.Snapshot, created map[string]uint64) (ids []string) {
+	for d := range s.Deployments(state.Range{}) {
+		if created[d.ID] == 0 {
+			created[d.ID] = d.CreateIndex
+		} else if created[d.ID] != d.CreateIndex {
+			ids = append(ids, d.ID)
+		}
+	}
+	return ids
+}
+
 // checkDeployments checks that an active deployment's counts match its allocations, and that a job has at most one
 // active deployment, for its newest version.
-func checkDeployments(t *rapid.T, s *state.Snapshot) {
+func checkDeployments(t *rapid.T, s *state.Snapshot, reused []string) {
 	active := map[string]string{}
 	for d := range s.Deployments(state.Range{}) {
 		if !d.Active() {
@@ -641,6 +654,9 @@ func checkDeployments(t *rapid.T, s *state.Snapshot) {
 			t.Fatalf("deployments %s and %s of job %s (%+v) go on", active[key], d.ID, key, job)
 		} else {
 			active[key] = d.ID
+		}
+		if slices.Contains(reused, d.ID) {
+			continue
 		}
 		live, healthy := map[string]int{}, map[string]int{}
 		for a := range s.AllocsByDeployment(d.ID) {
@@ -661,7 +677,7 @@ func checkDeployments(t *rapid.T, s *state.Snapshot) {
 	}
 }
 
-func checkState(t *rapid.T, s *state.Snapshot) {
+func checkState(t *rapid.T, s *state.Snapshot, reused ...string) {
 	allocs := slices.Collect(s.Allocs(state.Range{}))
 	evals := slices.Collect(s.Evals(state.Range{}))
 	for j := range s.Jobs(state.Range{}) {
@@ -693,7 +709,7 @@ func checkState(t *rapid.T, s *state.Snapshot) {
 			t.Fatalf("allocation %s is not what its id leads to, or has the wrong job", a.ID)
 		}
 	}
-	checkDeployments(t, s)
+	checkDeployments(t, s, reused)
 	total := 0
 	for _, status := range []string{model.EvalBlocked, model.EvalPending, model.EvalComplete, model.EvalFailed, model.EvalCancelled} {
 		for e := range s.EvalsByStatus(status) {

@@ -430,6 +430,8 @@ func (s *story) complete() {
 				}
 			case a.NextAllocation == "" && a.DesiredStatus == model.DesiredRun:
 				held[a.Index()] = true // completed, or failed for good
+			case j.Type == model.JobTypeBatch && a.ClientStatus == model.ClientComplete && a.DesiredStatus == model.DesiredRun:
+				held[a.Index()] = true // it did its work while it was disconnected, so its replacement was stopped
 			}
 		}
 		if j.Stop {
