@@ -6,6 +6,9 @@
 // changes one file, the site cannot be out of date, and the agent links no Markdown library and keeps nothing in memory. The
 // drawback is that reading needs JavaScript; without it, /docs/NAME.md is plain text.
 //
+// docs/moved.txt has a line "OLD NEW" or "OLD NEW#HEADING" for each page that was renamed or merged into another. The agent,
+// site.js and site/build.sh follow it, so that old addresses keep working.
+//
 // make docs copies the same files to dist/docs, for any static host.
 package website
 
@@ -69,7 +72,7 @@ func read(name string) ([]byte, bool) {
 }
 
 // redirect redirects /docs/NAME to that page. It passes the name in the query string, where site.js reads it, because a
-// fragment in the redirect would replace the #HEADING of /docs/NAME#HEADING.
+// fragment in the redirect would replace the #HEADING of /docs/NAME#HEADING. It also redirects the old addresses of pages.
 func redirect(w http.ResponseWriter, r *http.Request, name string) {
 	for _, page := range []string{name, name + "/index"} {
 		if _, err := fs.Stat(files, "docs/"+page+".md"); err == nil {
@@ -77,7 +80,29 @@ func redirect(w http.ResponseWriter, r *http.Request, name string) {
 			return
 		}
 	}
+	old, plain := strings.CutSuffix(name, ".md")
+	if to, ok := moved()[old]; ok {
+		target := "?page=" + to
+		if plain {
+			page, _, _ := strings.Cut(to, "#")
+			target = page + ".md"
+		}
+		http.Redirect(w, r, Prefix+target, http.StatusFound)
+		return
+	}
 	http.Error(w, "the manual has no such page: its overview is at "+Prefix, http.StatusNotFound)
+}
+
+// moved maps the old name of each page to its new name, which may end in #HEADING.
+func moved() map[string]string {
+	list, _ := read("moved.txt")
+	pages := map[string]string{}
+	for line := range strings.Lines(string(list)) {
+		if names := strings.Fields(line); len(names) == 2 {
+			pages[names[0]] = names[1]
+		}
+	}
+	return pages
 }
 
 // contentType returns a file's media type. It avoids package mime, whose results depend on the machine and whose tables stay in memory.

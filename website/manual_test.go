@@ -4,6 +4,7 @@ import (
 	"io/fs"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -32,6 +33,10 @@ func TestAddresses(t *testing.T) {
 		{"/docs/ingress", 302, "Location", "/docs/?page=ingress"},
 		{"/docs/drivers/docker/", 302, "Location", "/docs/?page=drivers/docker"},
 		{"/docs/cli", 302, "Location", "/docs/?page=cli/index"},
+		{"/docs/top", 302, "Location", "/docs/?page=command-line#watching-in-a-terminal"},
+		{"/docs/top.md", 302, "Location", "/docs/command-line.md"},
+		{"/docs/moved.txt", 200, "Content-Type", "text/plain"},
+		{"/docs/nothing.md", 404, "Content-Type", "text/plain"},
 		{"/docs/nothing", 404, "Content-Type", "text/plain"},
 		{"/docs/lib", 404, "Content-Type", "text/plain"},
 		{"/docs/%2e%2e/site/site.js", 404, "Content-Type", "text/plain"},
@@ -42,6 +47,24 @@ func TestAddresses(t *testing.T) {
 		}
 		if !strings.HasPrefix(w.Header().Get("Content-Security-Policy"), "default-src 'none'") {
 			t.Errorf("%s has no content policy", c.target)
+		}
+	}
+}
+
+func TestPublishedPagesLeadSomewhere(t *testing.T) {
+	list, err := os.ReadFile("testdata/published.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, names, _ := strings.Cut(string(list), "\n")
+	for name := range strings.FieldsSeq(names) {
+		text := get(Prefix + name + ".md")
+		if text.Code == http.StatusFound {
+			text = get(text.Header().Get("Location"))
+		}
+		page, _, _ := strings.Cut(strings.TrimPrefix(get(Prefix+name).Header().Get("Location"), Prefix+"?page="), "#")
+		if text.Code != http.StatusOK || get(Prefix+page+".md").Code != http.StatusOK {
+			t.Errorf("the page %s is gone: add a line to docs/moved.txt that names the page with its subject", name)
 		}
 	}
 }

@@ -33,4 +33,9 @@ rm -rf lib ../../dist/docs
 mkdir -p lib ../../dist/docs
 cp "$lib"/* lib
 cp -r ../docs/. index.html ./*.js ./*.css lib ../../dist/docs
+# A static host cannot redirect, so the old name of a page gets a file that points to the new one.
+while read -r old new; do
+  page=${new%%#*}
+  printf '# Moved\n\nThis subject is now in [%s.md](/%s.md%s).\n' "$page" "$page" "${new#"$page"}" >"../../dist/docs/$old.md"
+done <../docs/moved.txt
 echo "The site is in dist/docs. Any static web server can serve it, and every agent does at /docs."

@@ -13,6 +13,21 @@ if (page) {
   history.replaceState(null, "", "#/README");
 }
 
+// moved.txt has a line "OLD NEW" or "OLD NEW#HEADING" for each page that was renamed or merged into another.
+const moved = fetch("moved.txt")
+  .then((response) => response.text())
+  .catch(() => "")
+  .then((text) => new Map(text.split("\n").map((line) => line.trim().split(/\s+/))));
+
+async function followMove() {
+  const pages = await moved;
+  const [, name, query] = location.hash.match(/^#\/([\w/-]+)(?:\.md)?(\?.*)?$/) ?? [];
+  const [to, heading] = pages.get(name)?.split("#") ?? [];
+  if (to) location.replace(`#/${to}${heading ? `?id=${heading}` : (query ?? "")}`);
+}
+addEventListener("hashchange", followMove);
+followMove();
+
 // fixLinks leads the links to other files than pages to those files, and the links that leave the manual to the repository.
 function fixLinks(markdown) {
   return markdown
@@ -39,6 +54,10 @@ function simplifyToggle() {
 
 function finishPage() {
   document.title = `${document.querySelector("#main h1")?.textContent} - Steppe manual`;
+  // The navigation is longer than a screen.
+  const sidebar = document.querySelector(".sidebar");
+  const current = sidebar.querySelector(".sidebar-nav li.active > a")?.getBoundingClientRect();
+  if (current && (current.top < 0 || current.bottom > innerHeight)) sidebar.scrollTop += current.top - innerHeight / 3;
   for (const table of document.querySelectorAll("#main table")) {
     if (table.scrollWidth > table.clientWidth) table.tabIndex = 0; // so that the keyboard can scroll it
   }
