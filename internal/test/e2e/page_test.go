@@ -17,9 +17,9 @@ var (
 	// pageBlock is a file that the reader is told to save, or a terminal session.
 	pageBlock = regexp.MustCompile("(?ms)as `([\\w./]+)`:\n\n```\\w+\n(.*?)^```$|^```console\n(.*?)^```$")
 	// varying is what differs between two runs: ids, times, addresses, versions, free memory, and which instance answers.
-	varying = regexp.MustCompile(`\b[0-9a-f]{8}\b|\d+\.\d\ds|Up .*?(second|minute)s?|\d+\.\d+\.\d+[\w.+-]*(\]:\d+)?|to \d+ MB|web\[\d\]`)
+	varying = regexp.MustCompile(`\b[0-9a-f]{8}\b|\d+\.\d\ds|Up .*?(second|minute)s?|\d+\.\d+\.\d+[\w.+-]*(\]:\d+)?|to \d+ MB|\S+ ago|web\[\d\]`)
 	// reading commands may be repeated, because routes and logs follow a job with a small delay.
-	reading = regexp.MustCompile(`^(curl|steppe (ps|logs|node status))\b`)
+	reading = regexp.MustCompile(`^(curl|steppe (ps|logs|node list|app status))\b`)
 )
 
 // cmdBusybox writes an image in which the guest program stands in for busybox's httpd.
@@ -27,6 +27,30 @@ func cmdBusybox(ts *testscript.TestScript, neg bool, args []string) {
 	usage(ts, neg, args, 2, "busybox ARCHIVE IMAGE")
 	ts.Check(os.Symlink(filepath.Join(filepath.Dir(binary), "guest"), ts.MkAbs("httpd")))
 	ts.Check(faults.WriteImage(ts.MkAbs(args[0]), args[1], ts.MkAbs("httpd")))
+}
+
+// cmdCheckout copies an example to where a reader's checkout has it.
+func cmdCheckout(ts *testscript.TestScript, neg bool, args []string) {
+	usage(ts, neg, args, 1, "checkout DIR")
+	ts.Check(os.CopyFS(ts.MkAbs(args[0]), os.DirFS(filepath.Join("../../..", args[0]))))
+}
+
+// cmdReadme runs the commands that the README gives for the second terminal. Each must succeed.
+func cmdReadme(ts *testscript.TestScript, neg bool, args []string) {
+	usage(ts, neg, args, 0, "readme")
+	text, err := os.ReadFile("../../../README.md")
+	ts.Check(err)
+	commands := regexp.MustCompile(`(?m)^    ((?:steppe|curl) .*)`).FindAllStringSubmatch(string(text), -1)
+	if len(commands) == 0 {
+		ts.Fatalf("the README has no commands")
+	}
+	for _, m := range commands {
+		for deadline := time.Now().Add(patience); ts.Exec("sh", "-c", m[1]) != nil; time.Sleep(pollEvery) {
+			if !reading.MatchString(m[1]) || time.Now().After(deadline) {
+				ts.Fatalf("the README's command fails: %s", m[1])
+			}
+		}
+	}
 }
 
 // cmdPage follows a page of the manual as its reader would, and compares what each command prints with the page.
