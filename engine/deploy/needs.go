@@ -16,7 +16,10 @@ import (
 // made only for a new app: later, a new key would lock its users out, and what its owner has removed would come back.
 
 // otherDatabase are the variables that show an app to have a database of its own choice.
-var otherDatabase = []string{"DATABASE_URL", "DB_URL", "DB_HOST", "DB_CONNECTION", "PGHOST", "DATABASE_HOST", "POSTGRES_HOST", "MYSQL_HOST"}
+var otherDatabase = []string{
+	"DATABASE_URL", "DB_URL", "DB_HOST", "DB_CONNECTION", "PGHOST", "DATABASE_HOST", "POSTGRES_HOST", "MYSQL_HOST",
+	"JDBC_DATABASE_URL", "SPRING_DATASOURCE_URL",
+}
 
 const (
 	valkey     = "valkey"

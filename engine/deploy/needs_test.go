@@ -39,6 +39,7 @@ func TestOnlyANewAppIsEquipped(t *testing.T) {
 		{files: rails, want: "add -db postgres"},
 		{files: rails + addon, want: "key 64, databases 1, migrates true"},
 		{files: rails + addon, variable: "DATABASE_URL", want: "key 64, databases 0, migrates false"},
+		{files: rails, variable: "JDBC_DATABASE_URL", want: "databases 0"},
 		{files: rails + addon, variable: "RAILS_MASTER_KEY", want: "key 0,"},
 		{files: rails + addon, variable: "SECRET_KEY_BASE", want: "key 3,"},
 		{files: rails + addon, before: released, want: "key 0, databases 0, migrates false"},
@@ -119,6 +120,19 @@ func TestOlderAppKeepsIgnoringItsPlatformFile(t *testing.T) {
 		}
 		if !strings.Contains(got, c.want) || (r.labels(web)[metaPlatformFiles] == nil) != c.older {
 			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
+func TestDockerfileThatHerokuDoesNotBuild(t *testing.T) {
+	for files, used := range map[string]bool{
+		"heroku.yml=build: {languages: [go]}|go.mod=module a|main.go=package main":           false,
+		"heroku.yml=build: {docker: {web: Dockerfile}}|go.mod=module a|main.go=package main": true,
+		"heroku.yml=build: {languages: [scala]}":                                             true,
+	} {
+		r := runOn(t, files+"|Dockerfile=FROM own")
+		if err := r.findCode(t.Context()); err != nil || (string(r.code.Dockerfile) == "FROM own") != used {
+			t.Errorf("%s: got %+v, %v", files, r.code, err)
 		}
 	}
 }

@@ -2,11 +2,15 @@ package platform
 
 import (
 	"encoding/json"
+	"io/fs"
 	"path"
 	"slices"
 	"strings"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model/apps"
 )
 
@@ -126,4 +130,14 @@ func (r *reader) buildpacks(all []*node) {
 			r.leave(n, "the buildpack %s", label(name(n)))
 		}
 	}
+}
+
+// SkipsDockerfile reports whether a heroku.yml has the project built without Docker, so that its Dockerfile serves something else.
+func SkipsDockerfile(files fs.FS) bool {
+	var manifest struct{ Build map[string]any }
+	text, err := load(files, "heroku.yml")
+	if err != nil || yaml.Unmarshal(textfile.Decode(text), &manifest) != nil {
+		return false
+	}
+	return manifest.Build["docker"] == nil && manifest.Build["languages"] != nil
 }

@@ -56,6 +56,9 @@ func OpenWith(dir string, c Choices) (p *Project, err error) {
 	if err := p.chooseBuildpacks(c); err != nil {
 		return nil, err
 	}
+	if p.Buildpacks == nil && p.passOverDockerfile(c) {
+		return p, nil
+	}
 	if p.Buildpacks != nil || p.File != "" && !detect.IsWritten(p.Dockerfile) {
 		return p, nil
 	}
@@ -87,6 +90,20 @@ func OpenApp(dir string, c Choices) (*Project, error) {
 		p.App, err = detect.Describe(os.DirFS(dir), c.Options)
 	}
 	return p, err
+}
+
+// passOverDockerfile takes a recipe in the place of a Dockerfile that the project's platform does not build, if one fits.
+func (p *Project) passOverDockerfile(c Choices) bool {
+	if p.File == "" || c.File != "" || c.IgnorePlatform || detect.IsWritten(p.Dockerfile) || !platform.SkipsDockerfile(os.DirFS(p.Dir)) {
+		return false
+	}
+	found, err := detect.Project(os.DirFS(p.Dir), c.Options)
+	if err != nil {
+		return false
+	}
+	found.Notes = append(found.Notes, "its Dockerfile is not used, because heroku.yml builds without it. To use it: -f "+filepath.Base(p.File))
+	p.File, p.Dockerfile, p.Detected, p.App, p.Site = "", []byte(found.Dockerfile), found, found, found.Site
+	return true
 }
 
 func (p *Project) readDockerfile() error {
