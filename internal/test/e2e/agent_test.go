@@ -229,12 +229,16 @@ func (a *agent) signal(sig syscall.Signal) error {
 		return err
 	}
 	a.crashed = sig != syscall.SIGINT
+	limit := patience
+	if os.Getenv(toolchainsVar) != "" { // a dev agent deletes its images, and these have a gigabyte of small files
+		limit = scriptTime
+	}
 	select {
 	case <-a.done:
-	case <-time.After(patience):
+	case <-time.After(limit):
 		_ = a.cmd.Process.Kill() // the error is told already
 		<-a.done
-		return fmt.Errorf("the agent did not end within %v:\n%s", patience, a.log.tail())
+		return fmt.Errorf("the agent did not end within %v:\n%s", limit, a.log.tail())
 	}
 	if sig == syscall.SIGINT && !a.cmd.ProcessState.Success() {
 		return fmt.Errorf("the agent ended with %v:\n%s", a.cmd.ProcessState, a.log.tail())

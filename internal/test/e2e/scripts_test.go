@@ -46,7 +46,7 @@ func TestScriptsAlone(t *testing.T) {
 // toolchainsVar names the directory that toolchains.sh has filled.
 const toolchainsVar = "STEPPE_TOOLCHAINS"
 
-// These compare builds with buildah's, and build projects with real toolchains.
+// These compare builds with those of other tools.
 func TestBuildScripts(t *testing.T) {
 	if os.Getenv(toolchainsVar) == "" || os.Getenv(apartVar) == "" {
 		t.Skip("make accept runs it, as root")
@@ -98,7 +98,7 @@ func runScript(t *testing.T, file string, dev bool) {
 	if err := os.WriteFile(filepath.Join(dir, filepath.Base(file)), []byte(before), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	params := testscript.Params{Dir: dir, RequireUniqueNames: true, Cmds: commands(), Setup: setup(dev), Condition: condition}
+	params := testscript.Params{Dir: dir, RequireUniqueNames: true, Cmds: languageCommands(commands()), Setup: setup(dev), Condition: condition}
 	if !found && os.Getenv(toolchainsVar) == "" && os.Getenv(aloneVar) != "" { // in a shared process, the wait for a turn would count too
 		params.Deadline = time.Now().Add(scriptTime)
 	}
