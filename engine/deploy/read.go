@@ -93,6 +93,8 @@ func (r *run) checkUnbuilt(ctx context.Context) error {
 	if err := r.checkProject(bundle); err != nil || bundle.Count(convert.Refused) == 0 {
 		return err
 	}
+	// Other notes may come from the lack of images.
+	bundle.Notes = seq.Select(bundle.Notes, func(n convert.Note) bool { return n.Verdict == convert.Refused })
 	return r.report(bundle)
 }
 
