@@ -85,7 +85,7 @@ make_nginx() {
 
 make_hugo() {
   from_debian
-  from_conda /usr/local hugo
+  from_conda /usr/local hugo nodejs=24
   config='"Entrypoint": ["hugo"]' save ghcr.io/gohugoio/hugo:latest
 }
 
