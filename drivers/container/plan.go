@@ -295,7 +295,7 @@ func (d *Driver) prepareExec(task *tasks.Task, v *tasks.ExecRequest) (session.Co
 	}
 	spec.Env, spec.Cwd = append(spec.Env, tasks.Env(v.Config)...), cmp.Or(v.WorkDir, spec.Cwd)
 	spec.Args = builds.Launched(spec.Env, v.Command)
-	if len(spec.Args) > len(v.Command) && v.WorkDir != "" { // the launcher changes to this directory
+	if !slices.Equal(spec.Args, v.Command) && v.WorkDir != "" { // the launcher changes to this directory
 		spec.Env = append(spec.Env, "CNB_APP_DIR="+v.WorkDir)
 	}
 	return oci.Inside(task, spec, v.User)

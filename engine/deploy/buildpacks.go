@@ -26,7 +26,7 @@ type processType struct {
 func (r *run) buildpackVariables() []string {
 	names := slices.Concat(seq.SortedKeys(r.Env), seq.Map(r.web().Variables, func(v apps.Variable) string { return v.Name }))
 	names = slices.Concat(names, seq.SortedKeys(r.code.App.Platform.Env))
-	names = seq.Select(names, func(name string) bool { return strings.HasPrefix(name, "BP_") || strings.HasPrefix(name, "BPE_") })
+	names = append(seq.Select(names, apps.IsForBuildpacks), apps.EnvBuilder)
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
@@ -39,7 +39,13 @@ func (r *run) readProcessTypes(ctx context.Context, processes map[string]string)
 	if len(types) > maxProcessTypes {
 		return invalid("the buildpacks have made more than %d process types", maxProcessTypes)
 	}
+	if r.code.App.OnlyWorkers { // the buildpack's web process would be a second copy of a worker
+		types = slices.DeleteFunc(types, func(p buildpack.Process) bool { return p.Type == web })
+	}
 	r.processTypes = addProcessTypes(processes, types)
+	if t, found := r.processTypes[release]; found {
+		processes[release] = t.entrypoint
+	}
 	if r.start() == "" && !slices.ContainsFunc(seq.SortedKeys(processes), func(name string) bool { return name != release && !r.processTypes[name].stopped }) {
 		return invalid("the buildpacks name no process to start: give -start COMMAND, or add a Procfile with that after web:")
 	}
@@ -66,6 +72,11 @@ func addProcessTypes(processes map[string]string, types []buildpack.Process) map
 	found := map[string]processType{}
 	for i, p := range types {
 		name := strings.ToLower(p.Type)
+		for own := range named { // Heroku's buildpack changes underscores to hyphens
+			if NameFor(own) == NameFor(name) && named[name] == "" {
+				name = own
+			}
+		}
 		switch {
 		case i == main:
 			name = web

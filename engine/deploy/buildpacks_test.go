@@ -26,6 +26,7 @@ func TestProcessTypes(t *testing.T) {
 		{texts{}, []buildpack.Process{process("shop*", "shop"), process("reset", "reset"), process("mail-worker", "mail")},
 			"map[mail-worker:mail reset:reset web:shop] map[mail-worker:{mail-worker false} reset:{reset true} web:{shop false}]"},
 		{texts{"clock": "tick"}, []buildpack.Process{process("Clock*+", "bash -c tick")}, "map[clock:tick] map[clock:{Clock false}]"},
+		{texts{"a_b": "tick"}, []buildpack.Process{process("a-b+", "bash -c tick")}, "map[a_b:tick] map[a_b:{a-b false}]"},
 		{texts{"web": "own"}, []buildpack.Process{process("web*", "guess"), process("release", "migrate")},
 			"map[release:migrate web:own] map[release:{release false}]"},
 	} {

@@ -2,6 +2,7 @@ package apps
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
@@ -38,7 +39,13 @@ func CheckName(name string) error {
 
 // BuildsGet reports whether the app's builds get a variable, which its user may have marked for them.
 func (d *Definition) BuildsGet(name string, marked bool) bool {
-	return marked || IsPublic(name) || IsBuildSetting(name) || slices.Contains(d.BuildArgs, name)
+	return marked || IsPublic(name) || IsBuildSetting(name) || slices.Contains(d.BuildArgs, name) ||
+		IsForBuildpacks(name) && slices.Contains(d.BuildArgs, EnvBuilder)
+}
+
+// IsForBuildpacks reports whether a variable configures buildpacks. An app that is built with those has EnvBuilder among its BuildArgs.
+func IsForBuildpacks(name string) bool {
+	return strings.HasPrefix(name, "BP_") || strings.HasPrefix(name, "BPE_")
 }
 
 // PreviewsVersion counts the changes of the variables for previews. The record may be nil.

@@ -9,10 +9,12 @@ import (
 	"path/filepath"
 	"slices"
 
+	securejoin "github.com/cyphar/filepath-securejoin"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 
 	"github.com/steppe-project/steppe/engine/build/buildpack"
 	"github.com/steppe-project/steppe/engine/build/cache"
+	"github.com/steppe-project/steppe/engine/build/files"
 	"github.com/steppe-project/steppe/internal/dockerfile"
 	"github.com/steppe-project/steppe/model/builds"
 )
@@ -21,7 +23,7 @@ import (
 func (b *build) buildWithBuildpacks(ctx context.Context) (_ *Result, err error) {
 	defer func() { err = b.explain(ctx, err) }()
 	name := b.input.Buildpacks.Builder
-	config, err := b.fetchBase(ctx, name)
+	config, err := b.fetchNewest(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -38,7 +40,7 @@ func (b *build) buildWithBuildpacks(ctx context.Context) (_ *Result, err error) 
 	defer kept.Close()
 	previous := filepath.Join(kept.Dir, "previous")
 	request := b.buildpackRequest(ctx, key)
-	base, err := b.addRunImage(ctx, builder.RunImages, &request)
+	run, err := b.addRunImage(ctx, builder.RunImages, &request)
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +55,21 @@ func (b *build) buildWithBuildpacks(ctx context.Context) (_ *Result, err error) 
 	if err != nil {
 		return nil, err
 	}
-	return b.takeExport(ctx, output, base, previous)
+	return b.takeExport(ctx, output, run, previous)
+}
+
+// fetchNewest asks the registry at each build, as pack does, because security updates come under the same tag. If that does not
+// answer, the node's copy is used.
+func (b *build) fetchNewest(ctx context.Context, name string) (*v1.ConfigFile, error) {
+	config, failure := b.fetchBase(ctx, name, true)
+	if failure == nil || b.input.NoCache {
+		return config, failure
+	}
+	config, err := b.fetchBase(ctx, name, false)
+	if err == nil {
+		fmt.Println("Warning: the node's copy may be outdated:", failure)
+	}
+	return config, err
 }
 
 func (b *build) addStage(s stage) int {
@@ -71,34 +87,48 @@ func (b *build) buildpackRequest(ctx context.Context, cacheID string) buildpack.
 	return buildpack.Request{
 		Buildpacks: b.input.Buildpacks, Variables: variables, PreviousStage: dockerfile.NoStage, CacheID: cacheID, NoCache: b.input.NoCache,
 		Package: func(image string) (int, *v1.ConfigFile, error) {
-			config, err := b.fetchBase(ctx, image)
+			config, err := b.fetchNewest(ctx, image)
 			return b.addStage(b.bases[image]), config, err
 		},
 	}
 }
 
-// addRunImage fetches the first of an image's names that can be had, and returns its layers. Its layout has none, since the lifecycle
-// would only copy them.
-func (b *build) addRunImage(ctx context.Context, names []string, r *buildpack.Request) (layers []blob, failures error) {
+// addRunImage fetches the first of an image's names that can be had. Its layout has no layers, which the lifecycle would only copy.
+func (b *build) addRunImage(ctx context.Context, names []string, r *buildpack.Request) (run stage, failures error) {
 	for _, name := range names {
-		config, err := b.fetchBase(ctx, name)
+		config, err := b.fetchNewest(ctx, name)
 		if err != nil {
 			failures = errors.Join(failures, err)
 			continue
 		}
-		layers = b.bases[name].base
-		if len(layers) == 0 {
-			return nil, fmt.Errorf("the builder's run image %s has no files", name)
+		run = b.bases[name]
+		if len(run.base) == 0 {
+			return run, fmt.Errorf("the builder's run image %s has no files", name)
 		}
-		written, err := b.writeImage(*config, layers)
+		written, err := b.writeImage(*config, run.base)
 		if err != nil {
-			return nil, err
+			return run, err
 		}
 		layout := filepath.Join(b.scratch, "run-image")
 		r.RunStage = b.addStage(stage{dirs: []string{layout}})
-		return layers, writeLayout(layout, written, layers)
+		return run, writeLayout(layout, written, run.base)
 	}
-	return nil, fmt.Errorf("the builder's run image: %w", failures)
+	return run, fmt.Errorf("the builder's run image: %w", failures)
+}
+
+// launchMode returns the value of builds.EnvLauncher for a run image.
+func (b *build) launchMode(run stage) (string, error) {
+	root, err := b.mount(run.dirs, "")
+	if err != nil {
+		return "", err
+	}
+	for _, shell := range []string{builds.LaunchInBash, builds.LaunchInSh} {
+		file, _ := securejoin.SecureJoin(root, "/bin/"+shell) // "" for a loop of links
+		if _, err := os.Stat(file); err == nil {
+			return shell, nil
+		}
+	}
+	return builds.LaunchDirectly, nil
 }
 
 // runLifecycle returns the directory that has the container's changes.
@@ -112,6 +142,17 @@ func (b *build) runLifecycle(ctx context.Context, s stage, plan *buildpack.Plan)
 	if err != nil {
 		return "", err
 	}
+	// The source code goes among the container's own changes, because a directory of a lower layer cannot be renamed.
+	if err := os.Mkdir(upper(dir), 0o755); err != nil {
+		return "", err
+	}
+	from, err := b.source(dockerfile.NoStage)
+	if err != nil {
+		return "", err
+	}
+	if err := files.Copy(ctx, from, plan.Source, upper(dir)); err != nil {
+		return "", err
+	}
 	err = b.runStep(ctx, &s, plan.Lifecycle, dir)
 	if code, failed := errors.AsType[exitError](err); failed {
 		return "", errors.New(buildpack.Explain(int(code)))
@@ -123,12 +164,16 @@ func (b *build) runLifecycle(ctx context.Context, s stage, plan *buildpack.Plan)
 }
 
 // takeExport makes the lifecycle's image the build's result, and the previous image of the next build.
-func (b *build) takeExport(ctx context.Context, changes string, base []blob, previous string) (*Result, error) {
-	config, layers, err := b.readLayout(ctx, changes, base, previous)
+func (b *build) takeExport(ctx context.Context, changes string, run stage, previous string) (*Result, error) {
+	config, layers, err := b.readLayout(ctx, changes, run.base, previous)
 	if err != nil {
 		return nil, fmt.Errorf("the image that the lifecycle has exported: %w", err)
 	}
-	config.Config.Env = append(slices.Clip(config.Config.Env), builds.EnvLauncher+"="+builds.Launcher)
+	mode, err := b.launchMode(run)
+	if err != nil {
+		return nil, err
+	}
+	config.Config.Env = append(slices.Clip(config.Config.Env), builds.EnvLauncher+"="+mode)
 	result, err := b.writeImage(*config, layers)
 	if err != nil {
 		return nil, err
@@ -136,5 +181,5 @@ func (b *build) takeExport(ctx context.Context, changes string, base []blob, pre
 	if err := os.RemoveAll(previous); err != nil {
 		return nil, err
 	}
-	return result, writeLayout(previous, result, base)
+	return result, writeLayout(previous, result, run.base)
 }

@@ -110,6 +110,9 @@ func (b *build) readLayout(ctx context.Context, changes string, base []blob, pre
 	if err != nil {
 		return nil, nil, err
 	}
+	if err := b.checkConfig(config); err != nil {
+		return nil, nil, err
+	}
 	ids := config.RootFS.DiffIDs
 	isBase := func(l blob, id v1.Hash) bool { return l.DiffID == id }
 	if len(ids) != len(manifest.Layers) || len(ids) > maxLayers || len(ids) < len(base) || !slices.EqualFunc(base, ids[:len(base)], isBase) {

@@ -43,13 +43,14 @@ func TestExportIsChecked(t *testing.T) {
 	const secret = "0123456789abcdefghij"
 	base, other := layerWith(t, "base"), layerWith(t, "another team's")
 	for want, c := range map[string]struct {
-		text    string
-		diffID  v1.Hash
-		replace func(file string) error
-		noBase  bool
+		text, label string
+		diffID      v1.Hash
+		replace     func(file string) error
+		noBase      bool
 	}{
 		"":                            {},
 		"the secret TOKEN":            {text: strings.Repeat("x", searchBytes-5) + secret},
+		"in the label":                {label: secret},
 		"another diff ID":             {diffID: other.DiffID},
 		"another digest":              {replace: func(file string) error { return os.Link(other.file, file) }},
 		"escapes":                     {replace: func(file string) error { return os.Symlink(other.file, file) }},
@@ -66,14 +67,16 @@ func TestExportIsChecked(t *testing.T) {
 		}
 		changes := t.TempDir()
 		layout := filepath.Join(changes, buildpack.OutputDir)
-		written, err := b.writeImage(v1.ConfigFile{}, layers)
+		written, err := b.writeImage(v1.ConfigFile{Config: v1.Config{Labels: map[string]string{"a": c.label}}}, layers)
 		succeed(t, err)
 		succeed(t, writeLayout(layout, written, layers[:1]))
-		if file := blobPath(layout, layers[1].Digest); c.replace != nil {
+		if c.replace != nil {
+			file := blobPath(layout, layers[1].Digest)
 			succeed(t, os.Remove(file), c.replace(file))
 		}
 		_, got, err := b.readLayout(t.Context(), changes, []blob{base}, t.TempDir())
-		if want == "" && (err != nil || len(got) != 2 || got[1].Digest != layers[1].Digest) || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
+		isWhole := err == nil && len(got) == 2 && got[1].Digest == layers[1].Digest
+		if want == "" && !isWhole || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("got %v, %v; want %q", got, err, want)
 		}
 	}

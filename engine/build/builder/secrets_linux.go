@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +12,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
 
 	"github.com/steppe-project/steppe/internal/dockerfile"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -77,6 +80,19 @@ func (b *build) checkLayers(ctx context.Context) error {
 		})
 		if err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// checkConfig looks for secrets in an image's labels, which have what buildpacks have noted about their layers, as JSON.
+func (b *build) checkConfig(config *v1.ConfigFile) error {
+	for _, v := range seq.Select(b.input.Variables, isTelltale) {
+		quoted, _ := json.Marshal(v.Value) // a string always encodes
+		for name, text := range config.Config.Labels {
+			if strings.Contains(text, v.Value) || strings.Contains(text, string(quoted[1:len(quoted)-1])) {
+				return fmt.Errorf("it would have the secret %s in the label %.100q. If that is no secret, set it again with -plain", v.Name, name)
+			}
 		}
 	}
 	return nil

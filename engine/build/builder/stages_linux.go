@@ -49,7 +49,7 @@ func (b *build) execute(ctx context.Context) (*dockerfile.Plan, error) {
 	plan, err := dockerfile.New(b.input.Dockerfile, dockerfile.Options{
 		Name: file, Target: b.input.Target, Args: b.input.Args, Variables: b.variables(),
 		Image: func(name string) (*v1.ConfigFile, error) {
-			config, err := b.fetchBase(ctx, name)
+			config, err := b.fetchBase(ctx, name, b.input.NoCache)
 			return config, b.explain(ctx, err)
 		},
 	})
@@ -91,8 +91,8 @@ func (b *build) unusedSecrets(steps []dockerfile.Step) (warnings []string) {
 	return warnings
 }
 
-// fetchBase gets an image from the agent, which applies the namespace's rules.
-func (b *build) fetchBase(ctx context.Context, name string) (*v1.ConfigFile, error) {
+// fetchBase gets an image from the agent, which applies the namespace's rules. With fresh, it asks the registry for a newer one.
+func (b *build) fetchBase(ctx context.Context, name string, fresh bool) (*v1.ConfigFile, error) {
 	fmt.Println("FROM", name)
 	e, err := b.cache.Take(ctx, cache.Key(b.Tenant, "base", name))
 	if err != nil {
@@ -103,7 +103,7 @@ func (b *build) fetchBase(ctx context.Context, name string) (*v1.ConfigFile, err
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	if err := b.agent.Encode(Call{Base: &BaseCall{Name: name, Dir: dir, Fresh: b.input.NoCache}}); err != nil {
+	if err := b.agent.Encode(Call{Base: &BaseCall{Name: name, Dir: dir, Fresh: fresh}}); err != nil {
 		return nil, err
 	}
 	select {

@@ -120,6 +120,14 @@ func (b *Builder) number(variable string) (uint32, error) {
 	return 0, fmt.Errorf("%s is no builder, because its variable %s is not a number", b.name, variable)
 }
 
+// withVersion completes a member of the builder's order, whose label may leave out a buildpack's only version.
+func (b *Builder) withVersion(m member) member {
+	if has := b.versions[m.ID]; m.Version == "" && len(has) > 0 {
+		m.Version = has[0]
+	}
+	return m
+}
+
 // version returns that of one of the builder's buildpacks.
 func (b *Builder) version(want builds.Buildpack) (string, error) {
 	switch has := b.versions[want.ID]; {

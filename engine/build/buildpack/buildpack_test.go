@@ -20,7 +20,7 @@ const metadata = `{"stack": {"runImage": {"image": "run", "mirrors": ["mirror"]}
 func builderImage(changed map[string]string) *v1.ConfigFile {
 	labels := map[string]string{
 		"io.buildpacks.builder.metadata": metadata,
-		"io.buildpacks.buildpack.order":  `[{"group": [{"id": "a/node", "version": "1", "optional": true}]}, {"group": [{"id": "a/go", "version": "2"}]}]`,
+		"io.buildpacks.buildpack.order":  `[{"group": [{"id": "a/node", "optional": true}]}, {"group": [{"id": "a/go", "version": "2"}]}]`,
 	}
 	maps.Copy(labels, changed)
 	return &v1.ConfigFile{Config: v1.Config{Labels: labels, Env: []string{"CNB_USER_ID=1001", "CNB_GROUP_ID=1000"}}}

@@ -62,16 +62,20 @@ type Request struct {
 	Package func(image string) (stage int, config *v1.ConfigFile, err error)
 }
 
-// Plan has the steps that go on top of the builder's image. Lifecycle comes last, and leaves its result in OutputDir.
+// Plan has the steps that go on top of the builder's image. Lifecycle runs after them on a copy of Source, and leaves its result in OutputDir.
 type Plan struct {
 	Steps     []dockerfile.Step
+	Source    *dockerfile.Copy
 	Lifecycle *dockerfile.Run
 }
 
 type planner struct {
 	*Builder
 	Request
-	run *dockerfile.Run
+	run   *dockerfile.Run
+	steps []dockerfile.Step
+	// excluded has the directories of buildpacks that are no part of the app.
+	excluded []string
 }
 
 // Plan returns the steps of a build.
@@ -100,13 +104,11 @@ func (b *Builder) Plan(r Request) (*Plan, error) {
 		return nil, err
 	}
 	p.run.Args = append(p.run.Args, "steppe.invalid/app:new")
-	plan := &Plan{Lifecycle: p.run}
-	for _, dir := range []string{"/layers", OutputDir, AppDir} {
-		plan.Steps = append(plan.Steps, dockerfile.Step{Text: "Making " + dir, Mkdir: &dockerfile.Mkdir{Path: dir, User: user}})
+	for _, dir := range []string{"/layers", OutputDir} {
+		p.steps = append(p.steps, dockerfile.Step{Text: "Making " + dir, Mkdir: &dockerfile.Mkdir{Path: dir, User: user}})
 	}
-	source := &dockerfile.Copy{From: dockerfile.NoStage, Sources: []string{"."}, Dest: AppDir + "/", Chown: user}
-	plan.Steps = append(plan.Steps, dockerfile.Step{Text: "Copying the source code", Copy: source})
-	return plan, nil
+	source := &dockerfile.Copy{From: dockerfile.NoStage, Sources: []string{"."}, Dest: AppDir + "/", Chown: user, Exclude: p.excluded}
+	return &Plan{Steps: p.steps, Source: source, Lifecycle: p.run}, nil
 }
 
 func (p *planner) bind(stage int, source, target string) {
@@ -135,7 +137,7 @@ func (p *planner) addOrder() error {
 	order := []group{{members}}
 	if len(p.Group) == 0 {
 		order = seq.Map(p.order, func(g group) group {
-			return group{slices.Concat(members[:len(p.Pre)], g.Members, members[len(p.Pre):])}
+			return group{slices.Concat(members[:len(p.Pre)], seq.Map(g.Members, p.withVersion), members[len(p.Pre):])}
 		})
 	}
 	text, err := toml.Marshal(map[string]any{"order": order})
@@ -160,7 +162,12 @@ func (p *planner) addBuildpack(b builds.Buildpack) (m member, err error) {
 		return m, err
 	}
 	if b.Script == nil {
-		p.bind(dockerfile.NoStage, b.Dir, dir)
+		// Its scripts may have lost their mode, as in a checkout on Windows.
+		files := &dockerfile.Copy{From: dockerfile.NoStage, Sources: []string{b.Dir}, Dest: dir + "/", Chmod: "755"}
+		p.steps = append(p.steps, dockerfile.Step{Text: "Copying the buildpack " + m.ID, Copy: files})
+		if b.Excluded {
+			p.excluded = append(p.excluded, b.Dir)
+		}
 		return m, nil
 	}
 	text, err := toml.Marshal(map[string]any{"api": b.Script.API, "buildpack": m, "stacks": []map[string]string{{"id": "*"}}})

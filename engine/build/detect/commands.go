@@ -30,10 +30,14 @@ var (
 	intricate = lazy.Regexp(`(?m)^\s*(if|for|while|case|function)\b|<<|\\$|[(\x60]|["'].*(&&|;).*["']`)
 	migration = lazy.Regexp(`manage\.py migrate|prisma (migrate deploy|db push)|drizzle-kit (migrate|push)|\b(rails|rake) db:(migrate|prepare)|` +
 		`artisan migrate|ecto\.migrate|flask db upgrade|alembic upgrade|knex migrate:latest|sequelize\S* db:migrate|doctrine:migrations:migrate`)
+	seeding = lazy.Regexp(`\bseed\b|manage\.py (loaddata|createsuperuser|createcachetable)|fixtures:load`)
 	// routine matches the steps of another platform's build that every recipe has in its own way.
 	routine = lazy.Regexp(`^(set -.*|corepack .*|yarn( --\S+)*|(npm|yarn|pnpm|bun) (ci|i|install)( --\S+)*|(poetry|pipenv|bundle|composer) install.*|` +
 		`uv sync.*|(python3? -m )?pip3? install (-r requirements\.txt|(-U|--upgrade) pip)|.*manage\.py collectstatic.*|.* assets:(precompile|clean))$`)
 	shellScript = lazy.Regexp(`^(?:(?:ba)?sh +)?(?:\./)?([\w/-]+\.sh)$`)
+	simpleLine  = lazy.Regexp(`^\w[^;&|\\<>(\x60]*$`)
+	blockStart  = lazy.Regexp(`(^|;)\s*(if|for|while|until|case)\s|\{$`)
+	blockEnd    = lazy.Regexp(`(^|;)\s*(fi|done|esac|\})(\s|;|$)`)
 	commentLine = lazy.Regexp(`(?m)(^|\s)#.*$`)
 )
 
@@ -121,18 +125,55 @@ func (p *project) steps(command string, budget *int) (list []string) {
 	return list
 }
 
-// withoutMigrations moves the migrations of a build to the release, because a build cannot reach the database.
+// withoutMigrations moves the migrations of a build to the release, because a build cannot reach the database. It drops other
+// steps only until the build changes its directory, since the recipe has done nothing there.
 func (p *project) withoutMigrations(command string, drop func(string) bool) string {
 	if intricate().MatchString(command) {
 		return command
 	}
-	steps := p.steps(command, new(10*maxScripts))
-	migrations := strings.Join(seq.Select(steps, migration().MatchString), " && ")
-	if migrations != "" && p.Processes[release] == "" && p.Output() == "" {
+	var kept, moved []string
+	elsewhere := false
+	isMoved := func(step string) bool {
+		found := migration().MatchString(step) || len(moved) > 0 && seeding().MatchString(step)
+		if found {
+			moved = append(moved, step)
+		}
+		return found
+	}
+	for _, step := range p.steps(command, new(10*maxScripts)) {
+		elsewhere = strings.HasPrefix(step, "cd ") && step != "cd .." || elsewhere && step != "cd .."
+		if file := captured(shellScript().FindStringSubmatch(step)); file != "" {
+			kept = append(kept, p.withoutLines(file, func(line string) bool { return isMoved(line) || drop(line) })+step)
+		} else if !isMoved(step) && (elsewhere && !strings.Contains(step, "collectstatic") || !drop(step)) {
+			kept = append(kept, step)
+		}
+	}
+	if migrations := strings.Join(moved, " && "); migrations != "" && p.Processes[release] == "" && p.Output() == "" {
 		p.Processes[release] = migrations
 		p.note("%q runs as the release command, and not in the build", migrations)
 	}
-	return strings.Join(slices.DeleteFunc(steps, func(step string) bool { return migration().MatchString(step) || drop(step) }), " && ")
+	return strings.Join(kept, " && ")
+}
+
+// withoutLines returns a command that empties some unconditional lines of a script which cannot be taken apart, and && after it.
+func (p *project) withoutLines(file string, unwanted func(line string) bool) string {
+	var edits []string
+	depth, continued := 0, false
+	for i, line := range strings.Split(p.Read(file), "\n") {
+		line = strings.TrimRight(commentLine().ReplaceAllString(line, ""), " \t\r")
+		if strings.HasPrefix(line, "cd ") {
+			break
+		}
+		depth += len(blockStart().FindAllString(line, -1)) - len(blockEnd().FindAllString(line, -1))
+		if depth == 0 && !continued && simpleLine().MatchString(line) && !strings.HasPrefix(line, "set ") && unwanted(line) {
+			edits = append(edits, fmt.Sprint(i+1, "s/.*/:/"))
+		}
+		continued = strings.HasSuffix(line, `\`)
+	}
+	if len(edits) == 0 {
+		return ""
+	}
+	return "sed -i '" + strings.Join(edits, ";") + "' " + file + " && "
 }
 
 // Build returns the user's build command, or else that of the platform's file, or else the recipe's. It may be empty.
@@ -146,15 +187,26 @@ func (p *project) Build() string {
 	return p.withoutMigrations(p.Part("build"), func(string) bool { return false })
 }
 
+// isWorker reports whether a worker has a command already, as a chat bot does whose start script is in its Procfile.
+func (p *project) isWorker(command string) bool {
+	plain := func(command string) string { return strings.ReplaceAll(p.adapt(command), " ./", " ") }
+	return command != "" && slices.ContainsFunc(seq.SortedKeys(p.Processes), func(name string) bool {
+		return name != release && plain(p.Processes[name]) == plain(command)
+	})
+}
+
 // Command returns the image's CMD: the web process, or else the recipe's guess, or else a worker.
 func (p *project) Command() string {
 	command := p.Web()
-	if command == "" {
+	if command == "" && !p.isWorker(p.Part("start")) {
 		command = p.Part("start")
+		if command != "" && slices.ContainsFunc(seq.SortedKeys(p.Processes), func(name string) bool { return name != release }) {
+			p.note("no web process is named, so %q is one. If the app has only workers, end it with steppe set -count 0", p.adapt(command))
+		}
 	}
 	for _, name := range seq.SortedKeys(p.Processes) {
 		if command == "" && name != release {
-			command, p.onlyWorkers = p.Processes[name], true
+			command, p.OnlyWorkers = p.Processes[name], true
 		}
 	}
 	if command == "" {
@@ -173,7 +225,7 @@ func (p *project) Ending() (lines string) {
 		lines = "COPY <<'END' /etc/before-start.sh\n" + before + "\nEND\nENV " + apps.EnvBeforeStart + `=". /etc/before-start.sh"` + "\n"
 		command = apps.BeforeStart + command
 	}
-	if !p.onlyWorkers {
+	if !p.OnlyWorkers {
 		port := cmp.Or(p.Part("port"), "8080")
 		if p.Platform.Port != 0 {
 			port = fmt.Sprint(p.Platform.Port)

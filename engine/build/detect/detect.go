@@ -25,7 +25,7 @@ const siteConfig = "COPY <<'END' /etc/nginx/site.conf"
 
 // ErrUnknown says that a directory has no source code of a known kind.
 var ErrUnknown = errors.New("there is no Dockerfile, and no file to write one from, such as package.json, requirements.txt, go.mod or pom.xml; " +
-	"a static site has an index.html and no Procfile")
+	"a static site has an index.html and no Procfile; for another language, give -builder and an image of buildpacks")
 
 // StaticSite is the Kind of files that are served as they are.
 const StaticSite = "Static site"
@@ -55,6 +55,8 @@ type Result struct {
 	Site *source.Site
 	// Development is the start command, if that is a server which is meant for development.
 	Development string
+	// OnlyWorkers is set if the project has no web process.
+	OnlyWorkers bool
 	// Processes has the shell commands of the Procfile and of the platform's file.
 	Processes map[string]string
 	// Platform is never nil.
@@ -109,6 +111,7 @@ func Describe(files fs.FS, o Options) (*Result, error) {
 	if p.chooseRecipe() {
 		p.Secrets, p.UsesSQLite = p.list("secrets"), p.Part("sqlite") != ""
 		p.Ignore = append(strings.Fields(p.Part("ignore")), p.Ignore...)
+		p.OnlyWorkers = p.Web() == "" && p.isWorker(p.Part("start"))
 	}
 	return &p.Result, nil
 }

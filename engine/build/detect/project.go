@@ -44,7 +44,6 @@ type project struct {
 	recipe, rendering *recipe
 	texts             map[string]string
 	documents         map[string]any
-	onlyWorkers       bool
 	err               error // the first
 }
 

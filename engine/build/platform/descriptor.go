@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model/builds"
 )
@@ -20,10 +21,11 @@ const DescriptorFile = "project.toml"
 var (
 	// descriptorKey tells such a file from those of other tools that have its name, such as Julia's.
 	descriptorKey = lazy.Regexp(`buildpacks|schema-version|(?m)^\s*\[+\s*build\s*[].]`)
-	registryName  = lazy.Regexp(`^[\w.-]+/[\w.-]+(@\d[\w.+-]*)?$`)
+	// imageName matches what cannot be a buildpack's ID, because it has a tag, a digest or a registry.
+	imageName = lazy.Regexp(`:|^[\w-]+\.[\w.-]+/.+/`)
 
 	// usualBuilders are for a descriptor that names buildpacks of these makers, and no builder.
-	usualBuilders = map[string]string{"heroku": "heroku/builder:24", "paketo-buildpacks": "paketobuildpacks/builder-jammy-base"}
+	usualBuilders = map[string]string{"heroku": "heroku/builder:24", "paketobuildpacks": "paketobuildpacks/builder-jammy-base"}
 )
 
 // Descriptor is what a project.toml says.
@@ -41,7 +43,7 @@ func (d *Descriptor) AsksForBuildpacks() bool {
 	return d.Builder != "" || len(d.Pre)+len(d.Group)+len(d.Post) > 0
 }
 
-// ReadDescriptor reads the schemas 0.1 and 0.2. Without a descriptor the result is empty, never nil.
+// ReadDescriptor reads the schemas 0.1 to 0.3. Without a descriptor the result is empty, never nil.
 func ReadDescriptor(files fs.FS) (*Descriptor, error) {
 	d := new(Descriptor)
 	text, err := load(files, DescriptorFile)
@@ -51,7 +53,8 @@ func ReadDescriptor(files fs.FS) (*Descriptor, error) {
 		return nil, err
 	}
 	r := &reader{Settings: Settings{File: DescriptorFile}, files: files}
-	if root := r.parseSmallTOML(text); r.err == nil {
+	root := r.parseSmallTOML(text)
+	if r.err == nil {
 		r.descriptor(root, d)
 	}
 	d.LeftOut = r.leftOut()
@@ -67,12 +70,15 @@ func (r *reader) parseSmallTOML(text []byte) *node {
 }
 
 func (r *reader) descriptor(root *node, d *Descriptor) {
-	if version := root.get("_").get("schema-version"); !slices.Contains([]string{"", "0.1", "0.2"}, version.text()) {
-		r.fail(version.line, `schema-version must be "0.2"`)
+	if version := root.get("_").get("schema-version"); !slices.Contains([]string{"", "0.1", "0.2", "0.3"}, version.text()) {
+		r.fail(version.line, `schema-version must be "0.2" or "0.3"`)
 	}
 	table, prefix := root.get("io").get("buildpacks"), "io.buildpacks."
 	if table.kind == absent {
 		table, prefix = root.get("build"), "build."
+	}
+	if older := root.get("build"); table != older {
+		r.leave(older, "build, which schema 0.2 calls io.buildpacks")
 	}
 	table.ignore("schema-version")
 	d.Include, d.Exclude = table.get("include").texts(), table.get("exclude").texts()
@@ -82,21 +88,26 @@ func (r *reader) descriptor(root *node, d *Descriptor) {
 	d.Pre = r.group(table.get("pre").get("group"))
 	d.Group = r.group(table.get("group").or(table.get("buildpacks")))
 	d.Post = r.group(table.get("post").get("group"))
+	if i := slices.IndexFunc(d.Group, func(b builds.Buildpack) bool { return b.ID == "from=builder" }); i >= 0 { // stands for its groups
+		d.Pre, d.Group, d.Post = slices.Concat(d.Pre, d.Group[:i]), nil, slices.Concat(d.Group[i+1:], d.Post)
+	}
 	variables := table.get("env")
 	if prefix != "build." {
 		variables = table.get("build").get("env").or(variables.get("build")) // the second is an earlier spelling
 	}
-	for _, v := range variables.items() {
+	for _, v := range seq.Select(variables.items(), isForProduction) {
 		value := v.get("value")
-		value.is(scalar)
+		if value.is(scalar) && value.isFloat {
+			r.fail(value.line, "put the value in quotes")
+		}
 		if name := v.get("name").text(); r.isNew(v, name) {
 			put(&d.Env, name, value.value)
 		}
 	}
 	d.Builder = table.get("builder").text()
 	for _, b := range slices.Concat(d.Group, d.Pre, d.Post) {
-		maker, _, _ := strings.Cut(b.ID, "/")
-		d.Builder = cmp.Or(d.Builder, usualBuilders[maker])
+		maker := path.Base(path.Dir(b.ID + b.Image))
+		d.Builder = cmp.Or(d.Builder, usualBuilders[strings.ReplaceAll(maker, "-", "")])
 	}
 	if !root.get("com").get("heroku").get("buildpacks").empty() { // such as the Debian packages that the app needs
 		d.Builder = cmp.Or(d.Builder, usualBuilders["heroku"])
@@ -104,8 +115,14 @@ func (r *reader) descriptor(root *node, d *Descriptor) {
 	r.leaveUnread(table, prefix) // the other tables are for buildpacks and people
 }
 
+func isForProduction(n *node) bool {
+	only := n.get("exec-env").texts()
+	n.settled = len(only) > 0 && !slices.Contains(only, "production") && !slices.Contains(only, "*")
+	return !n.settled
+}
+
 func (r *reader) group(list *node) (all []builds.Buildpack) {
-	for _, n := range list.items() {
+	for _, n := range seq.Select(list.items(), isForProduction) {
 		b := builds.Buildpack{ID: n.get("id").text(), Version: n.get("version").text()}
 		switch script, uri := n.get("script"), n.get("uri"); {
 		case !script.empty():
@@ -139,19 +156,19 @@ func (r *reader) locate(n *node, version string) builds.Buildpack {
 	if description, err := load(r.files, path.Join(dir, "buildpack.toml")); err == nil {
 		own := &reader{Settings: Settings{File: path.Join(dir, "buildpack.toml")}}
 		b := builds.Buildpack{Dir: dir}
-		if root := own.parseSmallTOML(description); own.err == nil {
+		root := own.parseSmallTOML(description)
+		if own.err == nil {
 			b.ID, b.Version = root.get("buildpack").get("id").text(), root.get("buildpack").get("version").text()
 		}
 		r.err = cmp.Or(r.err, own.err)
 		return b
 	}
 	id := strings.NewReplacer("urn:cnb:builder:", "", "urn:cnb:registry:", "", "from=builder:", "").Replace(text)
-	first, _, _ := strings.Cut(id, "/")
 	switch {
 	case strings.Contains(text, "://"), strings.HasPrefix(text, "."), path.IsAbs(text), slices.Contains([]string{".tgz", ".cnb", ".gz"}, path.Ext(text)):
 		r.fail(n.line, "%s must name a buildpack of the builder, an image as in docker://IMAGE, or a directory of the project with a buildpack.toml", n.key)
-	case n.key == "uri" && id == text && !registryName().MatchString(id) && strings.ContainsAny(first, ".:"):
-		return builds.Buildpack{Image: text}
+	case imageName().MatchString(id):
+		return builds.Buildpack{Image: id}
 	}
 	id, pinned, _ := strings.Cut(id, "@")
 	return builds.Buildpack{ID: id, Version: cmp.Or(pinned, version)}

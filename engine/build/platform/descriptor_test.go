@@ -28,6 +28,12 @@ func TestDescriptor(t *testing.T) {
 		"[build]\nbuilder = 'b'\ninclude = ['*.go']\nbuildpacks = [{id = 'a/b', version = 'latest'}]\nenv = [{name = 'BP_N', value = 17}]": {
 			Buildpacks: builds.Buildpacks{Builder: "b", Group: group{{ID: "a/b"}}, Env: texts{"BP_N": "17"}}, Include: []string{"*.go"},
 		},
+		"[io.buildpacks]\ngroup = [{uri = 'team/a:1'}, {uri = 'from=builder'}, {id = 'example.test/team/b'}, {id = 'google.go.build'}]": {
+			Buildpacks: builds.Buildpacks{Pre: group{{Image: "team/a:1"}}, Post: group{{Image: "example.test/team/b"}, {ID: "google.go.build"}}},
+		},
+		"[_]\nschema-version = '0.3'\n[io.buildpacks]\ngroup = [{id = 'a/test', exec-env = ['test']}, {id = 'a/b', exec-env = ['production']}]": {
+			Buildpacks: builds.Buildpacks{Group: group{{ID: "a/b"}}},
+		},
 		`[io.buildpacks]
 		buidler = "misspelt"
 		pre.group = [{uri = "./own"}, {uri = "docker://example.test/a:1"}, {uri = "example.test/team/b"}]
@@ -56,9 +62,10 @@ b"""}`: {
 
 func TestDescriptorMistakesNameTheirLine(t *testing.T) {
 	for text, want := range map[string]string{
-		"[_]\nschema-version = '0.3'":                                   "project.toml:2: schema-version",
+		"[_]\nschema-version = '0.9'":                                   "project.toml:2: schema-version",
 		"[io.buildpacks]\nbuilder = “a”":                                "project.toml:2: the line has typographic quotes",
 		"[io.buildpacks]\ninclude = ['a']\nexclude = ['b']":             "project.toml:3: include and exclude",
+		"[[io.buildpacks.build.env]]\nname = 'A'\nvalue = 3.10":         "project.toml:3: put the value in quotes",
 		"[[io.buildpacks.group]]\nversion = '1'":                        "project.toml:1: a buildpack needs an id",
 		"[[io.buildpacks.group]]\nuri = 'https://example.test/a.tgz'":   "project.toml:2: uri must name",
 		"[[io.buildpacks.group]]\nuri = '../outside'":                   "project.toml:2: uri must name",

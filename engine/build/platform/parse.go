@@ -245,6 +245,7 @@ func (r *reader) fromTOML(value any, path toml.Key, line int, lines map[string][
 		}
 	default:
 		n.kind, n.value = scalar, fmt.Sprint(value)
+		_, n.isFloat = value.(float64)
 	}
 	return n
 }

@@ -26,7 +26,7 @@ var runtimes = map[string]string{
 
 // counterparts says what to use in place of a key that is left out.
 var counterparts = map[string]string{
-	"domains": "steppe domain add", "domain": "steppe domain add", "disk": "steppe set -volume",
+	"builder": "steppe deploy -builder", "domains": "steppe domain add", "domain": "steppe domain add", "disk": "steppe set -volume",
 	"numInstances": "steppe set -count", "numReplicas": "steppe set -count", "quantity": "steppe set -count", "cron": "steppe cron add",
 	"kill_timeout": "steppe set -stop-timeout", "drainingSeconds": "steppe set -stop-timeout", "maxShutdownDelaySeconds": "steppe set -stop-timeout",
 }

@@ -25,6 +25,7 @@ type node struct {
 	line     int
 	value    string
 	children []*node
+	isFloat  bool // its value may differ from what was written, as 3.1 from 3.10
 	asked    bool
 	settled  bool // nothing inside it is left to report
 }

@@ -8,7 +8,9 @@ import (
 
 	"github.com/steppe-project/steppe/engine/build/detect"
 	"github.com/steppe-project/steppe/engine/build/platform"
+	"github.com/steppe-project/steppe/engine/build/source"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/builds"
 )
 
 // NoBuilder is the choice of a builder that passes over a project.toml.
@@ -16,15 +18,17 @@ const NoBuilder = "none"
 
 // chooseBuildpacks sets p.Buildpacks if the user asks for them, or a project without a Dockerfile does.
 func (p *Project) chooseBuildpacks(c Choices) error {
-	if c.Builder == NoBuilder || c.Builder == "" && p.File != "" {
+	given := c.Builder != "" && c.Builder != NoBuilder
+	if !given && p.File != "" && !detect.IsMarked(p.Dockerfile) {
 		return nil
 	}
-	if c.File != "" {
+	if given && c.File != "" {
 		return model.Errorf(model.CodeInvalid, "a build has either a Dockerfile or a builder: leave out -f, or give -builder %s", NoBuilder)
 	}
 	files := os.DirFS(p.Dir)
 	d, err := platform.ReadDescriptor(files)
-	if err != nil || c.Builder == "" && !d.AsksForBuildpacks() {
+	if err != nil || !given && (c.Builder == NoBuilder || p.File != "" || !d.AsksForBuildpacks()) {
+		p.unused = d
 		return err
 	}
 	if d.Builder = cmp.Or(c.Builder, d.Builder); d.Builder == "" {
@@ -40,4 +44,18 @@ func (p *Project) chooseBuildpacks(c Choices) error {
 		p.App.Platform.LeftOut = append(p.App.Platform.LeftOut, d.LeftOut...)
 	}
 	return err
+}
+
+// selectFiles applies the lists of project.toml. The project's own buildpacks are uploaded despite them.
+func (p *Project) selectFiles(scan *source.Options) {
+	d := p.Buildpacks
+	scan.Selection, scan.Buildpacks = source.Select(d.Include, d.Exclude), true
+	if len(d.Include) == 0 {
+		scan.Ignore = p.App.Ignore
+	}
+	for _, list := range [][]builds.Buildpack{d.Pre, d.Group, d.Post} {
+		for i, b := range list {
+			list[i].Excluded = b.Dir != "" && b.Dir != "." && scan.Selection.Keep(b.Dir)
+		}
+	}
 }

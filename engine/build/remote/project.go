@@ -30,6 +30,9 @@ type Project struct {
 	App *detect.Result
 	// Site is set for a static site.
 	Site *source.Site
+
+	// unused is the project.toml of a project that a recipe builds. Its lists of files still count.
+	unused *platform.Descriptor
 }
 
 // Choices are what a user has said about a project.
@@ -74,6 +77,12 @@ func OpenWith(dir string, c Choices) (p *Project, err error) {
 		return nil, err
 	}
 	p.App, p.Site = p.Detected, p.Detected.Site
+	if p.Dir != dir { // its patterns are not meant for the whole workspace
+		p.unused = nil
+	}
+	if p.unused != nil && len(p.unused.Env) > 0 {
+		p.App.Notes = append(p.App.Notes, "the variables in "+platform.DescriptorFile+" are for buildpacks, which need -builder IMAGE")
+	}
 	return p, nil
 }
 

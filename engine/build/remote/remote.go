@@ -122,7 +122,9 @@ func (p *Project) prepare(ctx context.Context, o *Options) ([]byte, *source.Cont
 	}
 	if d := p.Buildpacks; d != nil {
 		in.Buildpacks = &d.Buildpacks
-		scan.Ignore, scan.Include, scan.Exclude = p.App.Ignore, d.Include, d.Exclude
+		p.selectFiles(&scan)
+	} else if p.unused != nil {
+		scan.Selection = source.Select(p.unused.Include, p.unused.Exclude)
 	}
 	if err := check(in); err != nil {
 		return nil, nil, err

@@ -63,17 +63,6 @@ func (list gitPatterns) withLines(lines []string, depth int) gitPatterns {
 	return list
 }
 
-// covers reports whether a path or one of its parents matches.
-func (list gitPatterns) covers(name string, isDir bool) bool {
-	names := strings.Split(name, "/")
-	for n := 1; n <= len(names); n++ {
-		if list.excluding(names[:n], isDir || n < len(names)) >= 0 {
-			return true
-		}
-	}
-	return false
-}
-
 // excluding returns the index of the pattern because of which git ignores a path, or -1. It does not look at the path's parents.
 func (list gitPatterns) excluding(names []string, isDir bool) int {
 	for i, p := range slices.Backward(list) {

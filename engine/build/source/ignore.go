@@ -61,12 +61,19 @@ type rules struct {
 }
 
 func readRules(dir string, o Options) (*rules, error) {
+	if o.Buildpacks && o.Selection.patterns() > 0 {
+		return newRules(o.Ignore)
+	}
 	names := []string{filepath.Join(dir, ".dockerignore"), filepath.Join(dir, ".containerignore")}
 	if o.Dockerfile != "" {
 		names = slices.Insert(names, 0, o.Dockerfile+".dockerignore")
 	}
 	for _, name := range names {
 		patterns, err := readPatterns(name)
+		if err == nil && o.Buildpacks && slices.ContainsFunc(patterns, func(p string) bool { return strings.Trim(p, "*/") == "" }) {
+			return nil, fmt.Errorf("%s leaves out all but what a Dockerfile needs, and buildpacks need the whole project. "+
+				"Remove it, or give project.toml a list to include or exclude, which then counts instead", name)
+		}
 		if err == nil {
 			return newRules(slices.Concat(o.Ignore, patterns))
 		}

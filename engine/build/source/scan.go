@@ -32,8 +32,9 @@ type Options struct {
 	Dockerfile string
 	// Ignore has patterns that come before those of .dockerignore.
 	Ignore []string
-	// Exclude and Include have patterns as in .gitignore. With Include, only the files that it matches are uploaded.
-	Exclude, Include []string
+	// Selection has the lists of a project.toml. For Buildpacks, they take the place of .dockerignore.
+	Selection  *Selection
+	Buildpacks bool
 	// Secrets are files that stay out. Those of Settings must do so by a rule, because later builds are not told of them.
 	Secrets, Settings []string
 	// Site is set for a static site.
@@ -65,7 +66,7 @@ type scanner struct {
 	buffer               []byte
 
 	secrets, settings []string
-	exclude, include  gitPatterns
+	selection         *Selection
 }
 
 // Scan lists and hashes a build context. It follows no link below dir.
@@ -81,7 +82,7 @@ func Scan(ctx context.Context, dir string, o Options) (*Context, error) {
 	c := &Context{dir: dir, Manifest: append([]byte(magic), 0, 0, 0, 0)}
 	s := &scanner{Context: c, rules: r, cache: openCache(o.CacheDir, dir), buffer: make([]byte, bufferBytes)}
 	s.secrets, s.settings = namesIn(dir, o.Secrets), namesIn(dir, o.Settings)
-	s.exclude, s.include = gitPatterns{}.withLines(o.Exclude, 0), gitPatterns{}.withLines(o.Include, 0)
+	s.selection = o.Selection
 	if s.site, err = newSiteScanner(dir, o.Site); err != nil {
 		return nil, err
 	}
@@ -109,7 +110,7 @@ func (s *scanner) walk(ctx context.Context, dir string, parent patternmatcher.Ma
 		return err
 	}
 	defer s.site.leave()
-	if patterns := len(s.ignored.Patterns()) + s.site.patterns() + len(s.exclude) + len(s.include); patterns > manyPatterns {
+	if patterns := len(s.ignored.Patterns()) + s.site.patterns() + s.selection.patterns(); patterns > manyPatterns {
 		s.comparisons += patterns * len(children)
 		if s.comparisons > maxComparisons {
 			return fmt.Errorf("%d patterns of files to ignore are too many for so many files: use at most %d, by naming directories or with *",
@@ -132,8 +133,8 @@ func (s *scanner) visit(ctx context.Context, name string, d fs.DirEntry, parent 
 	if err != nil || ignored && !(d.IsDir() && s.reachesInto(name)) {
 		return err
 	}
-	included := len(s.include) == 0 || s.include.covers(name, d.IsDir())
-	if !included && !d.IsDir() || len(s.exclude) > 0 && s.exclude.excluding(strings.Split(name, "/"), d.IsDir()) >= 0 {
+	chosen, enter := s.selection.judge(name, d.IsDir())
+	if !enter {
 		return nil
 	}
 	keep := d.Type()&(fs.ModeSocket|fs.ModeDevice|fs.ModeNamedPipe) == 0
@@ -161,7 +162,7 @@ func (s *scanner) visit(ctx context.Context, name string, d fs.DirEntry, parent 
 		return err
 	}
 	err = s.walk(ctx, name, matches)
-	if (ignored || !included) && s.entries == entries+1 { // no pattern has let in anything inside
+	if (ignored || !chosen) && s.entries == entries+1 { // no pattern has let in anything inside
 		s.Manifest, s.entries = s.Manifest[:length], entries
 	}
 	return err

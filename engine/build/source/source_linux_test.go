@@ -170,21 +170,31 @@ func TestSecretsStayOut(t *testing.T) {
 	}
 }
 
-func TestIncludeAndExclude(t *testing.T) {
-	dir := write(t.TempDir(), "x", "a.md", "docs/b.md", "src/c.go", "src/docs", "src/.env")
-	for want, o := range map[string]Options{
-		"a.md src src/c.go src/docs":  {Exclude: []string{"docs/"}},
-		"docs docs/b.md src src/docs": {Exclude: []string{"*.md", "!b.md", "*.go"}},
-		"src src/c.go":                {Include: []string{"*.go"}},
-		"src src/c.go src/docs":       {Include: []string{"/src/"}},
+func TestSelection(t *testing.T) {
+	dir := write(t.TempDir(), "x", "a.md", "docs/b.md", "docs/pack/c", "src/c.go", "src/docs", "src/.env")
+	write(dir, "*\n!a.md", ".dockerignore")
+	if _, err := Scan(t.Context(), dir, Options{Buildpacks: true}); err == nil || !strings.Contains(err.Error(), "the whole project") {
+		t.Errorf("a list of what a Dockerfile needs: %v", err)
+	}
+	keeping := Select(nil, []string{"docs/", "src"})
+	if !keeping.Keep("docs/pack") {
+		t.Error("the buildpack is not excluded")
+	}
+	for want, selection := range map[string]*Selection{
+		"a.md src src/c.go src/docs":      Select(nil, []string{"docs/"}),
+		"docs docs/b.md":                  Select(nil, []string{"*", "!b.md"}),
+		"src src/c.go":                    Select([]string{"*.go"}, nil),
+		"src src/docs":                    Select([]string{"/src/", "!*.go"}, nil),
+		"a.md docs docs/pack docs/pack/c": keeping,
 	} {
 		var names []string
-		must(0, eachEntry(bytes.NewReader(must(Scan(t.Context(), dir, o)).Manifest), func(_ int, e *entry) error {
+		c := must(Scan(t.Context(), dir, Options{Selection: selection, Buildpacks: true, Ignore: []string{".dockerignore"}}))
+		must(0, eachEntry(bytes.NewReader(c.Manifest), func(_ int, e *entry) error {
 			names = append(names, e.path)
 			return nil
 		}))
 		if got := strings.Join(names, " "); got != want {
-			t.Errorf("%+v keeps %q, want %q", o, got, want)
+			t.Errorf("%+v keeps %q, want %q", selection, got, want)
 		}
 	}
 }
