@@ -136,3 +136,24 @@ func TestDockerfileThatHerokuDoesNotBuild(t *testing.T) {
 		}
 	}
 }
+
+func TestPlatformGoesBeforeCompose(t *testing.T) {
+	const both = "Dockerfile=FROM a|compose.yaml=services: {a: {build: .}}"
+	fromFiles := &apps.App{Name: "shop", Services: []apps.Service{{Job: "a"}}}
+	for _, c := range []struct {
+		files  string
+		before *apps.App
+		isCode bool
+	}{
+		{both, &apps.App{}, false},
+		{both + "|Procfile=web: serve", &apps.App{}, true},
+		{both + "|fly.toml=[env]\nA = 'b'", &apps.App{}, true},
+		{both + "|Procfile=web: serve", fromFiles, false},
+	} {
+		r := runOn(t, c.files)
+		r.before = c.before
+		if err := r.findCode(t.Context()); err != nil || (r.code != nil) != c.isCode {
+			t.Errorf("%+v: got %+v, %v", c, r.code, err)
+		}
+	}
+}

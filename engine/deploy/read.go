@@ -17,6 +17,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/compose-spec/compose-go/v2/loader"
+
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/engine/apply"
@@ -42,6 +44,7 @@ var (
 	fileURL = lazy.Regexp(`(?i)^https?://[^?#]+\.ya?ml([?#]|$)`)
 	// appliedName matches what may be a job file, a Compose file or a manifest.
 	appliedName = lazy.Regexp(`\.(hcl|nomad|ya?ml|json)$`)
+	projectName = lazy.Regexp(`(?m)^name\s*:\s*["']?([\w-]+)`)
 	// mayBuild matches a Compose file that builds an image, or includes one that may.
 	mayBuild = lazy.Regexp(`(?m)^[^#\n]*\b(build|include|extends)["']?\s*:`)
 )
@@ -205,6 +208,8 @@ func (r *run) findCode(ctx context.Context) error {
 	case r.Dockerfile != "" || r.Build.Input.Target != "" || choices.Builder != "" && choices.Builder != remote.NoBuilder:
 	case !info.IsDir():
 		return nil
+	case len(files) > 0 && err == nil && r.isForPlatform(ctx, code, files[0]):
+		r.say("%s is taken to be for development, because the project also says how to run on a platform. To run it instead: steppe deploy %[1]s", files[0])
 	case slices.ContainsFunc(files, hasBuilds), unknown && hasFiles(r.Path):
 		return r.checkNoCode()
 	case len(files) == 0:
@@ -220,6 +225,29 @@ func (r *run) findCode(ctx context.Context) error {
 	}
 	r.code = code
 	return err
+}
+
+// isForPlatform reports whether a Procfile or another platform's file goes before a Compose file that builds. An app that runs from
+// that file stays with it.
+func (r *run) isForPlatform(ctx context.Context, code *remote.Project, composeFile string) bool {
+	if code.App.Platform.File == "" && code.App.Processes[web] == "" && code.Buildpacks == nil || !hasBuilds(composeFile) {
+		return false
+	}
+	fromFiles := func(app *apps.App) bool {
+		return app != nil && !app.Waiting && len(app.Services) > 0 && app.Services[0].Process == ""
+	}
+	text, _ := apply.ReadSource(nil, composeFile, convert.MaxSourceBytes) // apply reports a failure
+	absolute, _ := filepath.Abs(composeFile)                              // it has been found
+	name := loader.NormalizeProjectName(filepath.Base(filepath.Dir(absolute)))
+	if m := projectName().FindSubmatch(text); m != nil {
+		name = string(m[1])
+	}
+	if r.Name == "" {
+		if app, err := r.app(ctx, name); err != nil || fromFiles(app) {
+			return false
+		}
+	}
+	return !fromFiles(r.before)
 }
 
 func hasBuilds(composeFile string) bool {

@@ -60,6 +60,15 @@ var formats = []struct {
 	{"app.json", (*reader).parseJSON, (*reader).heroku},
 }
 
+const overrule = "Give its commands with -start and -build, and for its system packages start from steppe build -print"
+
+// unread are the files of other platforms that change an app there, and not here.
+var unread = []struct{ file, advice string }{
+	{"Aptfile", "To install its packages, start from steppe build -print"},
+	{"heroku.yml", "Write its commands into a Procfile"},
+	{"nixpacks.toml", overrule}, {"nixpacks.json", overrule}, {"railpack.json", overrule},
+}
+
 // Read returns what the project's file says. Without a file the result is empty, never nil.
 // Of several files the first that sets anything is used, and LeftOut names the others.
 func Read(files fs.FS) (*Settings, error) {
@@ -89,6 +98,11 @@ func Read(files fs.FS) (*Settings, error) {
 		}
 		result = r.Settings
 		leftOut = append(leftOut, r.leftOut()...)
+	}
+	for _, other := range unread {
+		if _, err := fs.Stat(files, other.file); err == nil {
+			leftOut = append(leftOut, other.file+":1: the whole file. "+other.advice)
+		}
 	}
 	result.LeftOut = leftOut
 	return &result, nil

@@ -161,3 +161,7 @@ func FuzzRead(f *testing.F) {
 		}
 	})
 }
+
+func TestUnreadFilesAreNamed(t *testing.T) {
+	expect(t, texts{"Aptfile": "ffmpeg"}, Settings{LeftOut: []string{"Aptfile:1: the whole file. To install its packages, start from steppe build -print"}})
+}

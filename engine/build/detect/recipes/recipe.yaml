@@ -36,4 +36,9 @@ before-start: |
   {{end}}
 
 # It follows the user part of a language whose app has JavaScript to build.
-assets: '{{if .Part "has-assets"}}{{.Borrow "node" "toolchain"}}{{end}}'
+assets: |
+  {{if .Part "has-assets"}}{{.Borrow "node" "toolchain"}}
+  {{else if match `\b(?:npm|npx) ` .Build}}
+  COPY --from=node:24-slim /usr/local /opt/node
+  ENV PATH=$PATH:/opt/node/bin
+  {{end}}

@@ -21,6 +21,7 @@ ignore: '**/bin **/obj .vs'
 settings: '{{.Code "Program.?s" "*/Program.?s" "*/*/Program.?s"}}'
 # These images have a user of their own, who owns /home/app.
 user: '{{.Inherited "user" | replace "/home/app" "/home/nobody"}}'
+sqlite: '{{.Containing `(?i)\.sqlite"` "*.??proj" "*/*.??proj" "*/*/*.??proj" | len | lt 0}}'
 example: dotnet bin/publish/App.dll
 projects: |
   {{range or (.Containing `Sdk\.Web"` "*.??proj" "*/*.??proj" "*/*/*.??proj") (.Containing `Sdk\.Worker"|>Exe<` "*.??proj" "*/*.??proj" "*/*/*.??proj")}}

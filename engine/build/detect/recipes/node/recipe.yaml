@@ -40,6 +40,9 @@ start: |
   {{else if .Part "main"}}{{if and (eq .Manager "bun") (.Part "main" | match `\.ts$`)}}bun{{else}}node{{end}} {{.Part "main" | word}}
   {{end}}
 build: '{{if .Script "heroku-postbuild"}}{{.Manager}} run heroku-postbuild{{else if .Script "build"}}{{.Manager}} run build{{end}}'
+# A build that installs the packages of another directory needs their devDependencies too.
+installs-more: |
+  {{match `\b(?:npm|yarn|pnpm)\b[^;&|]* (?:install|ci|i)\b|\byarn *(?:&&|;)` (print .Build ";" (.Script "build") ";" (.Script "heroku-postbuild"))}}
 output: |
   {{if and (not (.Part "start")) (or (.Script "build") .Options.Build) (not (.Part "is-server"))}}dist dist/*/browser build out _site public{{end}}
 is-server: '{{and (not (.Has "index.html" "*/index.html")) (or (.Part "server-library") (match `^tsc[^&]*$` (.Script "build")))}}'
@@ -48,7 +51,7 @@ fallback: /index.html
 settings: '{{.Code "server.*s" "app.*s" "index.*s" "main.*s" "bin/www" "src/server.*s" "src/app.*s" "src/index.*s" "src/main.*s"}}'
 port: |
   {{if not (match `env(\.|\[.)PORT\b|\bPORT\b.*\} *= *process\.env|get\w*(<\w+>)?\(.PORT` (.Part "settings"))}}
-  {{match `\.listen\(\s*(?:\{[^}]*port:\s*)?(\d{2,5})\b|^(?:const|let|var) (?i:port) *= *(\d{2,5});?$` (.Part "settings")}}
+  {{match `\.listen\(\s*(?:\{[^}]*port:\s*)?(\d{2,5})\b|\bserve\(\s*\{[^}]*port:\s*(\d{2,5})\b|^(?:const|let|var) (?i:port) *= *(\d{2,5});?$` (.Part "settings")}}
   {{end}}
 
 # The URL of Steppe's PostgreSQL has a query, to which code that appends its own would add a second question mark.
@@ -60,7 +63,9 @@ before-start: |
   {{end}}
 
 example-variables: '{{range matches `^([A-Z][A-Z0-9_]*)=` (.Code ".env.example" "/.env.example")}} {{.}}{{end}}'
-database-variable: '{{or (match `\burl *= *env\("(\w+)"` (.Code "prisma/*.prisma")) (.Part "example-variables" | match `\b(?:DATABASE|POSTGRES)_URL\b`)}}'
+database-variable: |
+  {{or (match `\burl *= *env\("(\w+)"` (.Code "prisma/*.prisma")) (.Part "example-variables" | match `\b(?:DATABASE|POSTGRES)_URL\b`)
+    (.Part "settings" | match `env\.(DATABASE_URL)\b`)}}
 database: |
   {{$provider := match `provider *= *"(postgres|mysql)` (.Code "prisma/*.prisma")}}
   {{with .Part "database-variable"}}
@@ -106,10 +111,13 @@ manager: |
 
 install-command: |
   {{$frozen := and .Lock " --frozen-lockfile"}}
+  {{$own := print .Platform.Build ";" .Options.Build | match (print .Manager `(?: ci| i| install)?((?: --[\w-]+)+)`)}}
+  {{$flags := ""}}{{range matches ` --(?:legacy-peer-deps|force|ignore-scripts|ignore-engines)\b` $own}}{{$flags = print $flags .}}{{end}}
+  {{$frozen = print $frozen $flags}}
   {{if eq .Manager "pnpm"}}RUN --mount=type=cache,uid=65534,target=/cache/pnpm pnpm install{{$frozen}} --store-dir /cache/pnpm
   {{else if eq .Manager "yarn"}}RUN --mount=type=cache,uid=65534,target=/home/app/.cache/yarn yarn install{{$frozen}}
   {{else if eq .Manager "bun"}}RUN --mount=type=cache,uid=65534,target=/cache/bun BUN_INSTALL_CACHE_DIR=/cache/bun bun install{{$frozen}}
-  {{else}}RUN --mount=type=cache,uid=65534,target=/home/app/.npm npm {{if .Lock}}ci{{else}}install{{end}} --no-audit --no-fund
+  {{else}}RUN --mount=type=cache,uid=65534,target=/home/app/.npm npm {{if .Lock}}ci{{else}}install{{end}} --no-audit --no-fund{{$flags}}
   {{end}}
 
 # The project's own hooks need its source. They run later, so that a change of that installs nothing again.
@@ -143,6 +151,11 @@ install: |
   RUN npm pkg delete scripts.{{index (fields .) 1}} --prefix {{index (fields .) 0}}
   {{end}}
   {{.Part "install-command"}}
+  {{/* Webpack 4 hashes with MD4, which Node has turned off since version 17. */}}
+  {{$lock := and .Lock (.Read (print "/" .Lock))}}
+  {{if and (not (match `^1[0-6]` .Version)) (match `^    "node_modules/webpack": \{\s*"version": "4\.|^"?webpack@.*\s+version:? "?4\.` $lock)}}
+  ARG NODE_OPTIONS=--openssl-legacy-provider
+  {{end}}
 
 toolchain: |
   {{$_ := .Use "package.json"}}

@@ -4,7 +4,11 @@ when: '{{and (not .Processes) (.Part "entry" | .Use)}}'
 entry: '{{with .ChosenOutput}}{{.}}/index.html{{else}}{{.Has "index.html" "public/index.html" "dist/index.html" "_site/index.html"}}{{end}}'
 output: '{{.Part "entry" | dir}}'
 served: '{{.Part "output"}}'
-refuse: '{{if .Options.Build}}-build needs the tools of a language, and this directory has only a static site: add a package.json or a Dockerfile{{end}}'
+refuse: |
+  {{if .Options.Build}}-build needs the tools of a language, and this directory has only a static site: add a package.json or a Dockerfile
+  {{else if or (.Part "entry" | .Read | match `\A---\r?\n`) (and (eq (.Part "output") ".") (.Has "_layouts" "_posts" "_drafts"))}}
+  this is the source of a site that must be built first, and it would be published with its drafts. For Jekyll, add a Gemfile with gem "jekyll"
+  {{end}}
 
 # A file counts as hashed only if its name or its directory leaves no doubt, because browsers never ask for it again.
 server: |

@@ -5,6 +5,7 @@ ignore: vendor auth.json var .env.local.php config/secrets/*/*.decrypt.private.p
 drivers: '{{if .Uses "doctrine/doctrine-bundle"}}pdo_pgsql pdo_mysql{{end}} {{if .Uses "symfony/intl"}}intl{{end}}'
 environment: ENV APP_ENV=prod
 after-build: '{{if .Uses "symfony/asset-mapper"}}RUN php bin/console asset-map:compile{{end}}'
+sqlite: '{{.Code ".env" | match `^DATABASE_URL="?sqlite`}}'
 secrets: APP_SECRET=hex
 migration: |
   {{if .Uses "doctrine/doctrine-migrations-bundle"}}php bin/console doctrine:migrations:migrate --no-interaction --allow-no-migration{{end}}
