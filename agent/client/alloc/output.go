@@ -114,14 +114,18 @@ func (r *Runner) outputTail(ctx context.Context, task, stream string, since time
 // colorCodes matches terminal escape sequences, which some programs write even into pipes.
 var colorCodes = lazy.Regexp(`\x1b\[[0-9;?]*[A-Za-z]`)
 
-// lastLines returns the last non-empty lines of a text, each shortened.
+var stackFrame = lazy.Regexp(`^at .*(:\d+\)?|\))( \{)?$`)
+
+// lastLines returns the last non-empty lines of a text, each shortened. Of a stack trace, it keeps the first frame.
 func lastLines(text string) string {
 	var lines []string
 	for line := range strings.FieldsFuncSeq(colorCodes().ReplaceAllString(text, ""), func(r rune) bool { return r == '\n' || r == '\r' }) {
 		if line = strings.Join(strings.Fields(line), " "); len(line) > tailLineBytes {
 			line = line[:tailLineBytes/2] + "..." + line[len(line)-tailLineBytes/2:]
 		}
-		if line != "" {
+		// Node and Java print the stack after the error, which it would push out.
+		isFurtherFrame := len(lines) > 0 && stackFrame().MatchString(line) && stackFrame().MatchString(lines[len(lines)-1])
+		if line != "" && !isFurtherFrame {
 			lines = append(lines, strings.ToValidUTF8(line, "?"))
 		}
 	}

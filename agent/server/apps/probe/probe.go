@@ -34,6 +34,8 @@ type Outcome struct {
 	Done, Failed bool
 	// Text describes the instance's bad answer, or why there is none. It is empty after a good one.
 	Text string
+	// Rejected is set by Confirm for the status 400, with which frameworks answer for a host that they do not know.
+	Rejected bool
 }
 
 // Config is what a Prober needs.
@@ -135,7 +137,7 @@ func (p *Prober) Confirm(page Page, occasion string) Outcome {
 	return p.order(fmt.Sprint("confirm ", page.key(), occasion), func(ctx context.Context) Outcome {
 		for round := 1; ; round++ {
 			if got := p.get(ctx, page); !got.isError() || round == rounds || !wake.Sleep(ctx, pause) {
-				return Outcome{Failed: got.isError(), Text: got.problem}
+				return Outcome{Failed: got.isError(), Text: got.problem, Rejected: got.status == http.StatusBadRequest}
 			}
 		}
 	})

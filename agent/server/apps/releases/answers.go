@@ -117,6 +117,8 @@ func (p *pass) triedFirstPage() bool {
 			outcome := p.senses.Confirm(page, "first")
 			if outcome.Done && outcome.Failed {
 				p.say("WARNING: at GET %s, %s %s: see steppe logs %s", page.Path, job.ID, outcome.Text, hint.InNamespace(job.Namespace, job.ID))
+			} else if outcome.Done && outcome.Rejected {
+				p.say("WARNING: at GET %s, %s answers 400: its code may not allow the host %s", page.Path, job.ID, page.Host)
 			}
 			return outcome.Done || p.now.Sub(a.DeploymentStatus.Timestamp) > checkGrace
 		}
