@@ -158,7 +158,7 @@ func (x *tx) requireAddresses(next, before *model.Job) error {
 	for _, name := range next.ServiceNames() {
 		if x.ServiceAddress(next.Namespace, name, "") == nil && !slices.Contains(had, name) {
 			return model.Errorf(model.CodeConflict, "service %q "+string(errtext.NoAddress)+": the range %s is used up; "+
-				"widen service_range on the servers, or purge jobs whose services are not needed (steppe job stop -purge)", name, network.Range)
+				"widen service_range on the servers, or delete jobs whose services are not needed (steppe job delete)", name, network.Range)
 		}
 	}
 	return nil

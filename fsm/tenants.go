@@ -146,7 +146,8 @@ func (c *DeleteNamespace) apply(x *tx) (result, error) {
 	}
 	for a := range x.Allocs(state.Range{Namespace: c.Name}) {
 		if !a.ClientTerminal() {
-			return nil, model.Errorf(model.CodeConflict, "namespace %q has live allocations, such as %s", c.Name, a.ID)
+			// Terraform's provider for Nomad tries again only after these words.
+			return nil, model.Errorf(model.CodeConflict, "namespace %q has non-terminal allocations, such as %s", c.Name, a.ID)
 		}
 	}
 	if err := x.dropNamespacePolicies(c.Name); err != nil {

@@ -82,7 +82,7 @@ func (x *tx) makeRoom(namespace string, added []*trash.Item) error {
 		largest := slices.MaxFunc(added, func(a, b *trash.Item) int { return a.Bytes - b.Bytes })
 		return model.Errorf(model.CodeConflict,
 			"nothing was deleted, because it could not be undone: it has %.1f MiB, and the trash of a namespace holds %d MiB. "+
-				"The largest part is the %s. Delete less at once, or erase it with -forever of steppe job stop -purge, "+
+				"The largest part is the %s. Delete less at once, or erase it with -forever of steppe job delete, "+
 				"var purge or namespace delete (?forever=true)",
 			float64(needed)/(1<<20), trash.MaxBytes>>20, largest.Label())
 	}

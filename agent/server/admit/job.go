@@ -201,7 +201,7 @@ func checkStopped(snap *state.Snapshot, job *model.Job) error {
 	}
 	if stopped := snap.StoppedJobs(job.Namespace); stopped >= maxStoppedJobs {
 		return model.Errorf(model.CodeConflict, "namespace %q has %d stopped jobs, and takes no new job while it has %d or more: "+
-			"delete those that are not needed with steppe job stop -purge -namespace %[1]s JOB", job.Namespace, stopped, maxStoppedJobs)
+			"delete those that are not needed with steppe job delete -namespace %[1]s JOB", job.Namespace, stopped, maxStoppedJobs)
 	}
 	return nil
 }

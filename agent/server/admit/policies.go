@@ -84,7 +84,7 @@ func removal(snap *state.Snapshot, p *policy.Policy) string {
 	case !p.Derived() || job.Group(p.Subject.Group) == nil:
 		return fmt.Sprintf("steppe network policy delete -namespace %s %s", p.Namespace, p.Name)
 	case job.Stop:
-		return fmt.Sprintf("its job is stopped, and keeps it for the next start: steppe job stop -purge -namespace %s %s", p.Namespace, job.ID)
+		return fmt.Sprintf("its job is stopped, and keeps it for the next start: steppe job delete -namespace %s %s", p.Namespace, job.ID)
 	}
 	return "run its job without the network_policy block"
 }

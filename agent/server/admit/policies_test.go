@@ -34,7 +34,7 @@ func TestAdmissionOfPolicies(t *testing.T) {
 	}
 	expectRefusal(t, s.setMesh(t, mesh.Config{Mode: mesh.Off}), `"job/web/g" in namespace "default": run its job without`)
 	s.Must(&fsm.DeregisterJob{Namespace: "default", ID: "web"})
-	expectRefusal(t, s.setMesh(t, mesh.Config{Mode: mesh.Off}), "steppe job stop -purge -namespace default web")
+	expectRefusal(t, s.setMesh(t, mesh.Config{Mode: mesh.Off}), "steppe job delete -namespace default web")
 	s.Must(&fsm.DeregisterJob{Namespace: "default", ID: "web", Purge: true})
 	expectRefusal(t, s.setMesh(t, mesh.Config{Mode: mesh.Off}), "")
 }

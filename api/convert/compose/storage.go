@@ -106,7 +106,7 @@ func (s *service) declareVolumes() {
 		case isNFS(v):
 			s.p.note(s.p.at("volumes", mount.Source, "driver_opts"), refused,
 				"driver_opts: %s is a host volume, which may hold data: give the NFS volume another name, "+
-					"or remove its jobs with steppe stop -purge and the volume with steppe volume delete", v.Name)
+					"or remove its jobs with steppe job delete and the volume with steppe volume delete", v.Name)
 		case len(v.DriverOpts) > 0:
 			s.p.note(s.p.at("volumes", mount.Source, "driver_opts"), refused, "driver_opts: %s", noVolumeDrivers)
 		case v.Driver != "" && v.Driver != "local":

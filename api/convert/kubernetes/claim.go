@@ -106,7 +106,7 @@ func (d *document) keepData(c *claim) {
 	case have == nil && stored.Host && want != nil:
 		d.note(c.line("storageClassName"), differs,
 			"the claim stays the host volume %q, which exists and may hold data. To change to an empty CSI or NFS volume, "+
-				"remove its jobs with steppe stop -purge, and the volume with steppe volume delete", c.source)
+				"remove its jobs with steppe job delete, and the volume with steppe volume delete", c.source)
 		c.backing = nil
 	case have == nil, want == nil && stored.Host:
 	case want == nil && (c.class() == "" && !c.perAlloc || have.PluginID == model.NFSPlugin):

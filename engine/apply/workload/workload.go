@@ -60,7 +60,7 @@ func Decide(w *kubernetes.Workload, now State, edit *Edit) (d Decision, err erro
 		err = d.follow(w, now)
 	case edit.Whole:
 	case now.Row == nil && now.Job != nil && !now.Job.Stop:
-		err = model.Errorf(model.CodeConflict, "a job %q exists that is no %s: choose another name, or remove it with steppe job stop -purge",
+		err = model.Errorf(model.CodeConflict, "a job %q exists that is no %s: choose another name, or remove it with steppe job delete",
 			now.Job.ID, w.Kind)
 	case w.Waiting == "" && now.Row != nil && now.Row.Waiting == "" && now.Job != nil:
 		d.update(w, now, edit)
