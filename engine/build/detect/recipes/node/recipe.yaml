@@ -73,6 +73,10 @@ database: |
   {{else if eq $provider "mysql"}}mariadb{{if ne . "DATABASE_URL"}},variable={{.}}{{end}}
   {{end}}
   {{end}}
+notes: |
+  {{range .Directories}}{{if $.Value (print "/" . "/package.json") "dependencies" "@vercel/postgres"}}
+  Warning: @vercel/postgres connects only to Neon's databases, and not to one of -db: give the URL of yours with -e
+  {{end}}{{end}}
 sqlite: '{{or (.Uses "sqlite3" "better-sqlite3") (match `provider *= *"sqlite` (.Code "prisma/*.prisma"))}}'
 migration: |
   {{if and (.Uses "prisma") (.Has "prisma/migrations")}}prisma migrate deploy

@@ -25,6 +25,7 @@ before-start: |
   {{.Inherited "before-start"}}
   {{if .Part "standalone"}}export HOSTNAME=0.0.0.0{{end}}
 notes: |
+  {{.Inherited "notes"}}
   {{with .Part "example-variables" | replace `\b(?:\w*AUTH_SECRET|(?:DATABASE|POSTGRES)_URL)\b ?` ""}}
   give those of .env.example's variables that the app needs with -e: {{.}}
   {{end}}

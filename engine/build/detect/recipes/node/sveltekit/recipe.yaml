@@ -13,6 +13,8 @@ before-build: |
   RUN sed -i 's|@sveltejs/adapter-{{.}}|/app/node_modules/.adapter/node_modules/@sveltejs/adapter-node/index.js|' *.config.*
   {{end}}
   {{.Part "build-variables"}}
-notes: '{{with .Part "hosted"}}it is built with adapter-node in the place of adapter-{{.}}{{end}}'
+notes: |
+  {{.Inherited "notes"}}
+  {{with .Part "hosted"}}it is built with adapter-node in the place of adapter-{{.}}{{end}}
 after-build: '{{if not .Output}}ENV PROTOCOL_HEADER=x-forwarded-proto ADDRESS_HEADER=x-real-ip{{end}}'
 start: '{{or (.Part "start-script") (print "node " (.Part "directory"))}}'
