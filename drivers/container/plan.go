@@ -20,8 +20,8 @@ import (
 	"github.com/steppe-project/steppe/drivers/shim/settings"
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/model/builds"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/plugins"
 )
 

@@ -74,3 +74,15 @@ func TestWrappersGetAnInit(t *testing.T) {
 		}
 	}
 }
+
+func TestBuildpacksKeepThePlatformsCommands(t *testing.T) {
+	r := runOn(t, "main.cob|Procfile=console: bash|render.yaml=services: [{type: web, runtime: node, buildCommand: make, startCommand: serve}]")
+	r.Env[apps.EnvBuilder] = "builder"
+	if err := r.findCode(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	app := r.code.App
+	if got := fmt.Sprint(app.Processes, app.Platform.LeftOut); !strings.HasPrefix(got, "map[web:serve] [render.yaml: its build command") {
+		t.Errorf("got %s", got)
+	}
+}

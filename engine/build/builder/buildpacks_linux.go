@@ -2,6 +2,7 @@ package builder
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"maps"
@@ -17,6 +18,12 @@ import (
 	"github.com/steppe-project/steppe/engine/build/files"
 	"github.com/steppe-project/steppe/internal/dockerfile"
 	"github.com/steppe-project/steppe/model/builds"
+)
+
+// The files of an app's entry in the cache.
+const (
+	previousImage = "previous"
+	cacheName     = "cache-id"
 )
 
 // buildWithBuildpacks runs a builder's lifecycle, and takes over the image that it has exported.
@@ -38,8 +45,38 @@ func (b *build) buildWithBuildpacks(ctx context.Context) (_ *Result, err error) 
 		return nil, err
 	}
 	defer kept.Close()
-	previous := filepath.Join(kept.Dir, "previous")
-	request := b.buildpackRequest(ctx, key)
+	result, err := b.runBuilder(ctx, builder, kept.Dir)
+	if code, failed := errors.AsType[exitError](err); failed && buildpack.IsCacheFault(int(code)) {
+		fmt.Println("The cache cannot be read, so the build begins again without it")
+		if err := errors.Join(os.RemoveAll(filepath.Join(kept.Dir, previousImage)), os.Remove(filepath.Join(kept.Dir, cacheName))); err != nil {
+			return nil, err
+		}
+		result, err = b.runBuilder(ctx, builder, kept.Dir)
+	}
+	if code, failed := errors.AsType[exitError](err); failed {
+		return nil, errors.New(buildpack.Explain(int(code)))
+	}
+	return result, err
+}
+
+// cacheID returns the name of the lifecycle's cache mount. A new name gives an empty cache, and the old one expires.
+func cacheID(kept string) (string, error) {
+	file := filepath.Join(kept, cacheName)
+	if id, err := os.ReadFile(file); err == nil && len(id) > 0 {
+		return string(id), nil
+	}
+	id := rand.Text()
+	return id, os.WriteFile(file, []byte(id), 0o600)
+}
+
+// runBuilder builds with what a directory has kept of the app's previous build.
+func (b *build) runBuilder(ctx context.Context, builder *buildpack.Builder, kept string) (*Result, error) {
+	id, err := cacheID(kept)
+	if err != nil {
+		return nil, err
+	}
+	previous := filepath.Join(kept, previousImage)
+	request := b.buildpackRequest(ctx, id)
 	run, err := b.addRunImage(ctx, builder.RunImages, &request)
 	if err != nil {
 		return nil, err
@@ -51,7 +88,7 @@ func (b *build) buildWithBuildpacks(ctx context.Context) (_ *Result, err error) 
 	if err != nil {
 		return nil, err
 	}
-	output, err := b.runLifecycle(ctx, b.bases[name], plan)
+	output, err := b.runLifecycle(ctx, b.bases[b.input.Buildpacks.Builder], plan)
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +146,7 @@ func (b *build) addRunImage(ctx context.Context, names []string, r *buildpack.Re
 		if err != nil {
 			return run, err
 		}
-		layout := filepath.Join(b.scratch, "run-image")
+		layout := written.Dir + ".layout"
 		r.RunStage = b.addStage(stage{dirs: []string{layout}})
 		return run, writeLayout(layout, written, run.base)
 	}
@@ -154,9 +191,6 @@ func (b *build) runLifecycle(ctx context.Context, s stage, plan *buildpack.Plan)
 		return "", err
 	}
 	err = b.runStep(ctx, &s, plan.Lifecycle, dir)
-	if code, failed := errors.AsType[exitError](err); failed {
-		return "", errors.New(buildpack.Explain(int(code)))
-	}
 	if err == nil && b.diskIsFull() { // a buildpack may have ignored a write that failed
 		err = errDiskFull
 	}

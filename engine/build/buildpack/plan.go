@@ -49,6 +49,9 @@ func Explain(code int) string {
 	return cmp.Or(exitCodes[code], fmt.Sprintf("the lifecycle has failed with exit code %d: see the log", code))
 }
 
+// IsCacheFault reports whether an exit code comes from the phases that read the previous image and the cache.
+func IsCacheFault(code int) bool { return code >= 30 && code < 50 }
+
 // Request has the inputs of a plan. Its stages are indexes, as in dockerfile.Mount.
 type Request struct {
 	*builds.Buildpacks

@@ -61,6 +61,8 @@ func (p *project) procfile() map[string]string {
 			p.fail("Procfile:%d: %s is there twice: remove one, or join the commands with &&", i+1, m[1])
 		case len(processes) == maxProcesses:
 			p.fail("Procfile:%d: there are more than %d processes", i+1, maxProcesses)
+		case m[1] == "console" || m[1] == "rake": // on Heroku, these are shortcuts for heroku run
+			p.note("the Procfile's %s is not started: use steppe exec", m[1])
 		default:
 			processes[strings.ToLower(m[1])] = m[2]
 		}

@@ -39,6 +39,8 @@ type Options struct {
 	// IgnorePlatform passes over the file of another platform. Said is what that file says in the app's directory, if it has been read.
 	IgnorePlatform bool
 	Said           *platform.Settings
+	// Buildpacks is set if those build the project, whose image then suits the commands of any platform.
+	Buildpacks bool
 }
 
 // Result says how to build and run a project.
@@ -103,7 +105,7 @@ func Describe(files fs.FS, o Options) (*Result, error) {
 	if p.err != nil {
 		return nil, p.err
 	}
-	if said := p.Platform; said.File == "render.yaml" && said.Runtime != "" && len(said.Processes) > 0 {
+	if said := p.Platform; said.File == "render.yaml" && said.Runtime != "" && len(said.Processes) > 0 && !o.Buildpacks {
 		said.LeftOut = append(said.LeftOut, "render.yaml: its commands, which are not meant for the image of the Dockerfile")
 		p.Processes = p.procfile()
 	}

@@ -2,6 +2,7 @@ package detect
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"testing/fstest"
 )
@@ -23,6 +24,16 @@ func TestSavedSiteKeepsItsPrivateFilesOut(t *testing.T) {
 		saved, err := Saved(files, Options{}, []byte(printed.Dockerfile))
 		if err != nil || saved.Site == nil || !slices.Contains(saved.Site.Served, "www") || !slices.Contains(saved.Ignore, "**/node_modules") {
 			t.Errorf("%s: got %+v, %v", name, saved, err)
+		}
+	}
+}
+
+func TestBuiltSiteUsesItsPageForErrors(t *testing.T) {
+	for dependency, want := range map[string]string{"webpack": "$uri/ =404;", "react": "$uri/ /index.html;"} {
+		manifest := `{"scripts": {"build": "make"}, "dependencies": {"` + dependency + `": "*"}}`
+		r, err := Project(fstest.MapFS{"package.json": {Data: []byte(manifest)}, "index.html": {}, "404.html": {}}, Options{})
+		if err != nil || !strings.Contains(r.Dockerfile, want) {
+			t.Errorf("%s: got %+v, %v", dependency, r, err)
 		}
 	}
 }

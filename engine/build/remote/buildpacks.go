@@ -39,11 +39,16 @@ func (p *Project) chooseBuildpacks(c Choices) error {
 		return model.Errorf(model.CodeInvalid, "%.100q cannot be a builder: name an image, such as heroku/builder:24", d.Builder)
 	}
 	p.File, p.Dockerfile, p.Buildpacks = "", nil, d
-	p.App, err = detect.Describe(files, c.Options)
-	if err == nil {
-		p.App.Platform.LeftOut = append(p.App.Platform.LeftOut, d.LeftOut...)
+	c.Buildpacks = true
+	if p.App, err = detect.Describe(files, c.Options); err != nil {
+		return err
 	}
-	return err
+	said := p.App.Platform
+	said.LeftOut = append(said.LeftOut, d.LeftOut...)
+	if said.Build != "" {
+		said.LeftOut = append(said.LeftOut, said.File+": its build command, with any migration in it, because the buildpacks build the app")
+	}
+	return nil
 }
 
 // selectFiles applies the lists of project.toml. The project's own buildpacks are uploaded despite them.

@@ -46,7 +46,8 @@ installs-more: |
 output: |
   {{if and (not (.Part "start")) (or (.Script "build") .Options.Build) (not (.Part "is-server"))}}dist dist/*/browser build out _site public{{end}}
 is-server: '{{and (not (.Has "index.html" "*/index.html")) (or (.Part "server-library") (match `^tsc[^&]*$` (.Script "build")))}}'
-fallback: /index.html
+# A single-page app gets its index for any path. Another site has its own page for errors.
+fallback: '{{if and (.Has "404.html" "src/404.html" "public/404.html") (not (.Uses "react" "vue" "svelte" "preact" "solid-js"))}}=404{{else}}/index.html{{end}}'
 
 settings: '{{.Code "server.*s" "app.*s" "index.*s" "main.*s" "bin/www" "src/server.*s" "src/app.*s" "src/index.*s" "src/main.*s"}}'
 port: |
