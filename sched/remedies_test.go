@@ -26,7 +26,7 @@ var (
 )
 
 // HoldText implements advice.State.
-func (*world) HoldText() string { return model.RestoreHoldText }
+func (*world) HoldText() string { return model.SnapshotHoldText }
 
 // AllNodes implements advice.State.
 func (w *world) AllNodes() []*model.Node {

@@ -151,7 +151,7 @@ func outcomeFields(s *backup.Status) []string {
 	case s.OnHold && c.Recovering():
 		fields = append(fields, "On hold", "no job runs and no backup is made until you run: steppe backup resume")
 	case s.OnHold:
-		fields = append(fields, "On hold", model.RestoreHoldText)
+		fields = append(fields, "On hold", model.SnapshotHoldText)
 	}
 	return fields
 }

@@ -26,7 +26,7 @@ func (o *IO) SayHold(ctx context.Context) {
 	if !o.OnHold(ctx) {
 		return
 	}
-	text := model.RestoreHoldText
+	text := model.SnapshotHoldText
 	if s, err := o.Client.Backups().Status(ctx); err == nil {
 		text = s.Config.HoldText()
 	}

@@ -62,7 +62,7 @@ func sayNextSteps(ctx context.Context, o *base.IO, otherTokens bool) {
 	if config == nil || !config.RestoreHold {
 		return
 	}
-	o.Say("Note: %s\n\nNext:", model.RestoreHoldText)
+	o.Say("Note: %s\n\nNext:", model.SnapshotHoldText)
 	o.Say("  - Add the other machines: steppe join-token create")
 	if volumes, _, _ := o.Client.Volumes().List(ctx, &api.Query{Namespace: model.AllNamespaces}); len(volumes) > 0 {
 		o.Say("  - Copy host_volumes from your backup into the data directory of the machines that shall have the volumes (%d).", len(volumes))

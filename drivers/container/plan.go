@@ -19,8 +19,8 @@ import (
 	"github.com/steppe-project/steppe/drivers/shim/session"
 	"github.com/steppe-project/steppe/drivers/shim/settings"
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
+	"github.com/steppe-project/steppe/internal/cnb"
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/model/builds"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -131,7 +131,7 @@ func (p *planner) make(d *Driver) error {
 			Volumes: map[string]string{}, Anonymous: map[string]entry.Anonymous{},
 		},
 	}
-	p.spec.Args = builds.Launched(p.spec.Env, args)
+	p.spec.Args = cnb.Launched(p.spec.Env, args)
 	oci.Network(cfg, p.network())
 	for _, step := range []func() error{
 		p.setPrivileges, p.setAppArmor, p.files, p.terminationLog, p.joinGroupIPC, p.joinProcesses, p.mount, p.fsGroup, p.ulimits, p.mapUsers,
@@ -294,7 +294,7 @@ func (d *Driver) prepareExec(task *tasks.Task, v *tasks.ExecRequest) (session.Co
 		return nil, err
 	}
 	spec.Env, spec.Cwd = append(spec.Env, tasks.Env(v.Config)...), cmp.Or(v.WorkDir, spec.Cwd)
-	spec.Args = builds.Launched(spec.Env, v.Command)
+	spec.Args = cnb.Launched(spec.Env, v.Command)
 	if !slices.Equal(spec.Args, v.Command) && v.WorkDir != "" { // the launcher changes to this directory
 		spec.Env = append(spec.Env, "CNB_APP_DIR="+v.WorkDir)
 	}

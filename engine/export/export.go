@@ -23,11 +23,11 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/cnb"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/builds"
 )
 
 // Options say what is exported, and where to.
@@ -239,7 +239,7 @@ func (p *project) readme() string {
 	for _, c := range p.app.Crons {
 		service := plainName(c.Service)
 		add := cronCommand(c, plainName(p.app.Name)+"/"+service)
-		command := builds.Launched(p.serviceEnv[service], c.Command)
+		command := cnb.Launched(p.serviceEnv[service], c.Command)
 		text += fmt.Sprintf("\n    docker compose run --rm -T --entrypoint '' %s %s\n    steppe %s\n", service, shellLine(command), shellLine(add))
 	}
 	if len(p.leftOut) > 0 {

@@ -10,10 +10,10 @@ import (
 	"path"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/cnb"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/builds"
 )
 
 // manifest has what an export needs of an image's manifest, or of an index of them.
@@ -60,7 +60,7 @@ func (s *service) addImage(ctx context.Context) error {
 func (s *service) addLauncher(env []string) {
 	s.serviceEnv[s.name] = env
 	if words, _ := s.out["entrypoint"].([]any); len(words) > 0 {
-		s.out["entrypoint"] = builds.Launched(env, seq.Map(words, func(word any) string { return fmt.Sprint(word) }))
+		s.out["entrypoint"] = cnb.Launched(env, seq.Map(words, func(word any) string { return fmt.Sprint(word) }))
 	}
 }
 

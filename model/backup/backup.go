@@ -89,7 +89,7 @@ func (c *Config) HoldText() string {
 	const held = "scheduling is on hold, because the cluster was restored from a backup: "
 	switch {
 	case !c.Recovering():
-		return model.RestoreHoldText
+		return model.SnapshotHoldText
 	case c.Follows():
 		return "scheduling is on hold, because this is a standby cluster: no job runs, and the next backup undoes changes, until you run: steppe backup resume"
 	case c.Recovery.ReleasedAt == 0:

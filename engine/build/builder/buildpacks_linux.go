@@ -16,8 +16,8 @@ import (
 	"github.com/steppe-project/steppe/engine/build/buildpack"
 	"github.com/steppe-project/steppe/engine/build/cache"
 	"github.com/steppe-project/steppe/engine/build/files"
+	"github.com/steppe-project/steppe/internal/cnb"
 	"github.com/steppe-project/steppe/internal/dockerfile"
-	"github.com/steppe-project/steppe/model/builds"
 )
 
 // The files of an app's entry in the cache.
@@ -153,19 +153,19 @@ func (b *build) addRunImage(ctx context.Context, names []string, r *buildpack.Re
 	return run, fmt.Errorf("the builder's run image: %w", failures)
 }
 
-// launchMode returns the value of builds.EnvLauncher for a run image.
+// launchMode returns the value of cnb.EnvLauncher for a run image.
 func (b *build) launchMode(run stage) (string, error) {
 	root, err := b.mount(run.dirs, "")
 	if err != nil {
 		return "", err
 	}
-	for _, shell := range []string{builds.LaunchInBash, builds.LaunchInSh} {
+	for _, shell := range []string{cnb.LaunchInBash, cnb.LaunchInSh} {
 		file, _ := securejoin.SecureJoin(root, "/bin/"+shell) // "" for a loop of links
 		if _, err := os.Stat(file); err == nil {
 			return shell, nil
 		}
 	}
-	return builds.LaunchDirectly, nil
+	return cnb.LaunchDirectly, nil
 }
 
 // runLifecycle returns the directory that has the container's changes.
@@ -207,7 +207,7 @@ func (b *build) takeExport(ctx context.Context, changes string, run stage, previ
 	if err != nil {
 		return nil, err
 	}
-	config.Config.Env = append(slices.Clip(config.Config.Env), builds.EnvLauncher+"="+mode)
+	config.Config.Env = append(slices.Clip(config.Config.Env), cnb.EnvLauncher+"="+mode)
 	result, err := b.writeImage(*config, layers)
 	if err != nil {
 		return nil, err

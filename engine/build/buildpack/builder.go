@@ -8,6 +8,7 @@ package buildpack
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -72,7 +73,7 @@ func ReadBuilder(name string, config *v1.ConfigFile) (*Builder, error) {
 	}
 	b := &Builder{name: name, env: config.Config.Env, versions: map[string][]string{}}
 	var extensions []group
-	err := cmp.Or(readLabel(name, config, "io.buildpacks.builder.metadata", &label), readLabel(name, config, "io.buildpacks.buildpack.order", &b.order),
+	err := errors.Join(readLabel(name, config, "io.buildpacks.builder.metadata", &label), readLabel(name, config, "io.buildpacks.buildpack.order", &b.order),
 		readLabel(name, config, "io.buildpacks.buildpack.order-extensions", &extensions))
 	switch {
 	case err != nil:

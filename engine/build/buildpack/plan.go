@@ -2,6 +2,7 @@ package buildpack
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -188,7 +189,7 @@ func (p *planner) addPackage(image string) (main member, err error) {
 		return main, err
 	}
 	var all map[string]map[string]struct{}
-	if err := cmp.Or(readLabel(image, config, "io.buildpacks.buildpackage.metadata", &main),
+	if err := errors.Join(readLabel(image, config, "io.buildpacks.buildpackage.metadata", &main),
 		readLabel(image, config, "io.buildpacks.buildpack.layers", &all)); err != nil {
 		return main, err
 	}
