@@ -87,7 +87,7 @@ func TestStop(t *testing.T) {
 // TestStopReachesOrphans: a shell ends on SIGTERM, and its child gets that signal once, and its time.
 func TestStopReachesOrphans(t *testing.T) {
 	d := newDriver(t, nil)
-	c := task(t, d, sh(`sh -c 'trap "echo term; n=20" TERM; echo ready; n=-1; while [ $n != 0 ]; do n=$((n-1)); sleep 0.01; done; echo finished'; :`,
+	c := task(t, d, sh(`sh -c 'n=-1; trap "echo term; n=20" TERM; echo ready; while [ $n != 0 ]; do n=$((n-1)); sleep 0.01; done; echo finished'; :`,
 		"init", true))
 	startReady(t, d, c)
 	if err := d.StopTask(t.Context(), c.ID, time.Hour, ""); err != nil {
