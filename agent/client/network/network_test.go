@@ -228,8 +228,10 @@ func TestPlace(t *testing.T) {
 	if again, err := findPlace(base, "/var/lib/b"); err != nil || again.Dir != second.Dir {
 		t.Errorf("%+v %v", again, err)
 	}
-	if err := os.WriteFile(filepath.Join(first.Dir, "common.json"), nil, 0o600); err != nil {
-		t.Fatal(err)
+	for _, name := range []string{"common.json", "new-123"} { // the plugin was writing the second when it was stopped
+		if err := os.WriteFile(filepath.Join(first.Dir, name), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
 	}
 	if err := first.Leave(); err != nil {
 		t.Fatal(err)

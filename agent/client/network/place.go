@@ -33,6 +33,7 @@ type Place struct {
 	Bridge, Subnet string
 
 	lock *os.File // a shared lock on Dir, held while the agent runs
+	base string   // the directory of all slots, once the agent has claimed one of them
 }
 
 // FindPlace returns the slot (directory, bridge name and subnet) that is reserved on this machine for the agent with the given
@@ -64,7 +65,7 @@ func findPlace(base, stateDir string) (*Place, error) {
 		case err != nil:
 			return nil, fmt.Errorf("folder for networks: %w", err)
 		case owner == stateDir:
-			return p, p.claim(stateDir)
+			return p, p.claim(base, stateDir)
 		default:
 			if _, err := os.Stat(owner); errors.Is(err, fs.ErrNotExist) {
 				orphans = append(orphans, p)
@@ -79,7 +80,7 @@ func findPlace(base, stateDir string) (*Place, error) {
 	if free == nil {
 		return nil, fmt.Errorf("%d agents of this machine have networks already: remove those that are gone from %s", maxPlaces, base)
 	}
-	return free, free.claim(stateDir)
+	return free, free.claim(base, stateDir)
 }
 
 func lockDir(dir string, how int) (*os.File, error) {
@@ -110,7 +111,8 @@ func place(dir string, n int) *Place {
 }
 
 // claim reserves the slot for this agent.
-func (p *Place) claim(stateDir string) error {
+func (p *Place) claim(base, stateDir string) error {
+	p.base = base
 	err := os.MkdirAll(p.Dir, 0o711)
 	if err == nil {
 		err = os.WriteFile(filepath.Join(p.Dir, ownerFile), []byte(stateDir+"\n"), 0o644)
@@ -133,13 +135,21 @@ func (p *Place) Close() {
 }
 
 // Leave frees the agent's bridge name and subnet for reuse, once the agent and its networks are permanently gone. It fails if
-// records of a network remain.
+// records of a network remain. The plugin's other files go, also one that it was writing when it was stopped.
 func (p *Place) Leave() error {
 	defer p.Close()
-	for _, name := range []string{"records", "namespaces", "common.json", "services.json", "lease.json", "policy.json", "turn", cniDir, ownerFile, "."} {
+	for _, name := range []string{"records", "namespaces", cniDir} {
 		if err := os.Remove(filepath.Join(p.Dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	return nil
+	// Once the owner's file is gone, another agent may claim the slot. So none chooses one until the directory is gone too.
+	if p.base != "" {
+		turn, err := lockDir(p.base, unix.LOCK_EX)
+		if err != nil {
+			return err
+		}
+		defer turn.Close()
+	}
+	return os.RemoveAll(p.Dir)
 }
