@@ -31,6 +31,7 @@ func (c *PutBackupConfig) apply(x *tx) (result, error) {
 		for _, v := range slices.Collect(x.BackupVolumes()) {
 			x.Delete(v)
 		}
+		deleteAll(x.Txn, x.BackupLogs())
 	}
 	next.ModifyIndex = x.index
 	x.Put(&next)
@@ -172,6 +173,8 @@ type AdvanceRestore struct {
 	Swapping, BeforeSwap bool `msg:",omitempty"`
 	// HostPath is where the node put the restored data, and SetAside is where it moved the previous data.
 	HostPath, SetAside string `msg:",omitempty"`
+	// Reaches is the time of the data, if a log was applied to its end.
+	Reaches int64 `msg:",omitempty"`
 	// Evals are for the jobs that have waited for the volume.
 	Evals []*model.Evaluation `msg:",omitempty"`
 }
@@ -186,6 +189,7 @@ func (c *AdvanceRestore) apply(x *tx) (result, error) {
 	}
 	next := *saved.Restore
 	next.Phase, next.Problem, next.SetAside, next.Swapping = c.Phase, c.Problem, c.SetAside, c.Swapping
+	next.Reaches = max(next.Reaches, c.Reaches)
 	if !next.Pending() {
 		next.Ended = x.time
 	}
@@ -235,6 +239,8 @@ type BeginRecovery struct {
 	Config backup.Config
 	Points map[string]backup.Point
 	Static []model.HostVolume `msg:",omitempty"`
+	// WithLogs brings databases forward to the last commit that was shipped.
+	WithLogs bool `msg:",omitempty"`
 }
 
 func (c *BeginRecovery) apart() string { return "backup config" }
@@ -257,6 +263,7 @@ func (c *BeginRecovery) apply(x *tx) (result, error) {
 	for _, copies := range slices.Collect(x.AllVolumeCopies()) {
 		x.Delete(copies) // the copies are on the old cluster's nodes
 	}
+	x.forgetReplicas()
 	for _, v := range slices.Collect(x.Volumes(state.Range{})) {
 		if v.State != model.VolumeReady {
 			x.Delete(v) // it was being deleted
@@ -268,6 +275,9 @@ func (c *BeginRecovery) apply(x *tx) (result, error) {
 		r := &backup.Restore{ID: c.Config.Recovery.RunID, Phase: backup.Missing, Source: v.ID, LostNodeID: v.NodeID, Unplaced: true, Began: x.time}
 		if point, ok := c.Points[v.ID]; ok {
 			r.Phase, r.Point = backup.Waiting, point
+		}
+		if c.WithLogs && r.Point.Base != nil {
+			r.Until = backup.EndOfLog
 		}
 		x.putRestore(v.ID, r)
 	}
@@ -294,6 +304,9 @@ func (c *EndRecovery) apply(x *tx) (result, error) {
 	x.Put(&config)
 	scheduler.RestoreHold, scheduler.ModifyIndex = false, x.index
 	x.Put(&scheduler)
+	if f := now.Recovery.Following; f != nil && !f.AsIs {
+		x.catchUpDatabases()
+	}
 	_, err := (&DeregisterNodes{NodeIDs: c.NodeIDs, Evals: c.Evals}).apply(x)
 	return nil, err
 }

@@ -214,6 +214,71 @@ func (z *AddDebugTasks) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *AddReplica) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "Pair"
+	o = append(o, 0x82, 0xa4, 0x50, 0x61, 0x69, 0x72)
+	o, err = z.Pair.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Pair")
+		return
+	}
+	// string "NodeID"
+	o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+	o = msgp.AppendString(o, z.NodeID)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *AddReplica) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Pair":
+			bts, err = z.Pair.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Pair")
+				return
+			}
+		case "NodeID":
+			z.NodeID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeID")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *AddReplica) Msgsize() (s int) {
+	s = 1 + 5 + z.Pair.Msgsize() + 7 + msgp.StringPrefixSize + len(z.NodeID)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *AdvanceMove) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 6
@@ -314,8 +379,8 @@ func (z *AdvanceMove) Msgsize() (s int) {
 func (z *AdvanceRestore) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(11)
+	var zb0001Mask uint16 /* 11 bits */
 	_ = zb0001Mask
 	if z.NodeID == "" {
 		zb0001Len--
@@ -325,9 +390,13 @@ func (z *AdvanceRestore) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x10
 	}
-	if z.Evals == nil {
+	if z.Reaches == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x200
+	}
+	if z.Evals == nil {
+		zb0001Len--
+		zb0001Mask |= 0x400
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -375,6 +444,11 @@ func (z *AdvanceRestore) MarshalMsg(b []byte) (o []byte, err error) {
 		o = append(o, 0xa8, 0x53, 0x65, 0x74, 0x41, 0x73, 0x69, 0x64, 0x65)
 		o = msgp.AppendString(o, z.SetAside)
 		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "Reaches"
+			o = append(o, 0xa7, 0x52, 0x65, 0x61, 0x63, 0x68, 0x65, 0x73)
+			o = msgp.AppendInt64(o, z.Reaches)
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "Evals"
 			o = append(o, 0xa5, 0x45, 0x76, 0x61, 0x6c, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Evals)))
@@ -501,6 +575,12 @@ func (z *AdvanceRestore) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "SetAside")
 				return
 			}
+		case "Reaches":
+			z.Reaches, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Reaches")
+				return
+			}
 		case "Evals":
 			var zb0003 uint32
 			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
@@ -545,7 +625,7 @@ func (z *AdvanceRestore) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *AdvanceRestore) Msgsize() (s int) {
-	s = 1 + 7 + 1 + 3 + msgp.StringPrefixSize + len(z.Volume.ID) + 7 + msgp.StringPrefixSize + len(z.Volume.NodeID) + 6 + msgp.Uint64Size + 10 + msgp.StringPrefixSize + len(z.RestoreID) + 6 + msgp.StringPrefixSize + len(z.Phase) + 7 + msgp.StringPrefixSize + len(z.NodeID) + 8 + msgp.StringPrefixSize + len(z.Problem) + 9 + msgp.BoolSize + 11 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.HostPath) + 9 + msgp.StringPrefixSize + len(z.SetAside) + 6 + msgp.ArrayHeaderSize
+	s = 1 + 7 + 1 + 3 + msgp.StringPrefixSize + len(z.Volume.ID) + 7 + msgp.StringPrefixSize + len(z.Volume.NodeID) + 6 + msgp.Uint64Size + 10 + msgp.StringPrefixSize + len(z.RestoreID) + 6 + msgp.StringPrefixSize + len(z.Phase) + 7 + msgp.StringPrefixSize + len(z.NodeID) + 8 + msgp.StringPrefixSize + len(z.Problem) + 9 + msgp.BoolSize + 11 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.HostPath) + 9 + msgp.StringPrefixSize + len(z.SetAside) + 8 + msgp.Int64Size + 6 + msgp.ArrayHeaderSize
 	for za0001 := range z.Evals {
 		if z.Evals[za0001] == nil {
 			s += msgp.NilSize
@@ -1421,12 +1501,16 @@ func (z *BeginOperation) Msgsize() (s int) {
 func (z *BeginRecovery) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(3)
-	var zb0001Mask uint8 /* 3 bits */
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
 	_ = zb0001Mask
 	if z.Static == nil {
 		zb0001Len--
 		zb0001Mask |= 0x4
+	}
+	if z.WithLogs == false {
+		zb0001Len--
+		zb0001Mask |= 0x8
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1462,6 +1546,11 @@ func (z *BeginRecovery) MarshalMsg(b []byte) (o []byte, err error) {
 					return
 				}
 			}
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "WithLogs"
+			o = append(o, 0xa8, 0x57, 0x69, 0x74, 0x68, 0x4c, 0x6f, 0x67, 0x73)
+			o = msgp.AppendBool(o, z.WithLogs)
 		}
 	}
 	return
@@ -1538,6 +1627,12 @@ func (z *BeginRecovery) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "WithLogs":
+			z.WithLogs, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "WithLogs")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1563,6 +1658,7 @@ func (z *BeginRecovery) Msgsize() (s int) {
 	for za0003 := range z.Static {
 		s += z.Static[za0003].Msgsize()
 	}
+	s += 9 + msgp.BoolSize
 	return
 }
 
@@ -3136,6 +3232,76 @@ func (z *DeleteNodePool) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z DeleteNodePool) Msgsize() (s int) {
 	s = 1 + 5 + msgp.StringPrefixSize + len(z.Name)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z DeletePair) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 3
+	// string "Namespace"
+	o = append(o, 0x83, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+	o = msgp.AppendString(o, z.Namespace)
+	// string "Name"
+	o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.Name)
+	// string "ModifyIndex"
+	o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+	o = msgp.AppendUint64(o, z.ModifyIndex)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *DeletePair) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Namespace":
+			z.Namespace, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Namespace")
+				return
+			}
+		case "Name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		case "ModifyIndex":
+			z.ModifyIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ModifyIndex")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z DeletePair) Msgsize() (s int) {
+	s = 1 + 10 + msgp.StringPrefixSize + len(z.Namespace) + 5 + msgp.StringPrefixSize + len(z.Name) + 12 + msgp.Uint64Size
 	return
 }
 
@@ -7670,6 +7836,62 @@ func (z *PutNetworkPolicy) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *PutPair) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 1
+	// string "Pair"
+	o = append(o, 0x81, 0xa4, 0x50, 0x61, 0x69, 0x72)
+	o, err = z.Pair.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Pair")
+		return
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *PutPair) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Pair":
+			bts, err = z.Pair.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Pair")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *PutPair) Msgsize() (s int) {
+	s = 1 + 5 + z.Pair.Msgsize()
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *PutReceiver) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
@@ -8776,6 +8998,175 @@ func (z *RecordBackups) Msgsize() (s int) {
 	s += 14 + msgp.ArrayHeaderSize
 	for za0004 := range z.RemoveVolumes {
 		s += msgp.StringPrefixSize + len(z.RemoveVolumes[za0004])
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *RecordLogs) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
+	_ = zb0001Mask
+	if z.Logs == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	if z.Remove == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.Wanted == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "ConfigIndex"
+		o = append(o, 0xab, 0x43, 0x6f, 0x6e, 0x66, 0x69, 0x67, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.ConfigIndex)
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Logs"
+			o = append(o, 0xa4, 0x4c, 0x6f, 0x67, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Logs)))
+			for za0001 := range z.Logs {
+				o, err = z.Logs[za0001].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Logs", za0001)
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Remove"
+			o = append(o, 0xa6, 0x52, 0x65, 0x6d, 0x6f, 0x76, 0x65)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Remove)))
+			for za0002 := range z.Remove {
+				o = msgp.AppendString(o, z.Remove[za0002])
+			}
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Wanted"
+			o = append(o, 0xa6, 0x57, 0x61, 0x6e, 0x74, 0x65, 0x64)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Wanted)))
+			for za0003 := range z.Wanted {
+				o = msgp.AppendString(o, z.Wanted[za0003])
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *RecordLogs) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "ConfigIndex":
+			z.ConfigIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ConfigIndex")
+				return
+			}
+		case "Logs":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Logs")
+				return
+			}
+			if cap(z.Logs) >= int(zb0002) {
+				z.Logs = (z.Logs)[:zb0002]
+			} else {
+				z.Logs = make([]backup.Log, zb0002)
+			}
+			for za0001 := range z.Logs {
+				bts, err = z.Logs[za0001].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Logs", za0001)
+					return
+				}
+			}
+		case "Remove":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Remove")
+				return
+			}
+			if cap(z.Remove) >= int(zb0003) {
+				z.Remove = (z.Remove)[:zb0003]
+			} else {
+				z.Remove = make([]string, zb0003)
+			}
+			for za0002 := range z.Remove {
+				z.Remove[za0002], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Remove", za0002)
+					return
+				}
+			}
+		case "Wanted":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Wanted")
+				return
+			}
+			if cap(z.Wanted) >= int(zb0004) {
+				z.Wanted = (z.Wanted)[:zb0004]
+			} else {
+				z.Wanted = make([]string, zb0004)
+			}
+			for za0003 := range z.Wanted {
+				z.Wanted[za0003], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Wanted", za0003)
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *RecordLogs) Msgsize() (s int) {
+	s = 1 + 12 + msgp.Uint64Size + 5 + msgp.ArrayHeaderSize
+	for za0001 := range z.Logs {
+		s += z.Logs[za0001].Msgsize()
+	}
+	s += 7 + msgp.ArrayHeaderSize
+	for za0002 := range z.Remove {
+		s += msgp.StringPrefixSize + len(z.Remove[za0002])
+	}
+	s += 7 + msgp.ArrayHeaderSize
+	for za0003 := range z.Wanted {
+		s += msgp.StringPrefixSize + len(z.Wanted[za0003])
 	}
 	return
 }

@@ -105,6 +105,7 @@ func (x *tx) run(c *Command) Outcome {
 			err = x.deriveBindings(x.Changes()[mark:])
 		}
 		if err == nil {
+			x.dissolvePairs(x.Changes()[mark:])
 			x.deriveRegistrations(x.Changes()[mark:])
 			x.dropOutlivedPolicies(x.Changes()[mark:])
 			x.dropOutlivedRecords(x.Changes()[mark:])

@@ -228,4 +228,9 @@ var kinds = map[Kind]kind{
 
 	400: {new(TrashVolume), nil, feature.Operations, Frees},
 	401: {new(MoveTrashedVolume), nil, feature.Operations, Tracks},
+
+	410: {new(PutPair), nil, feature.Postgres, Frees}, // a server's full disk must not keep a database from failing over
+	411: {new(AddReplica), nil, feature.Postgres, Tracks},
+	412: {new(DeletePair), nil, feature.Postgres, Frees},
+	413: {new(RecordLogs), nil, feature.Postgres, Tracks},
 }

@@ -23,6 +23,7 @@ import (
 func (x *tx) dropLeftovers(namespace string) {
 	x.dropNamespaceBuilds(namespace)
 	deleteAll(x.Txn, x.OperationsIn(namespace))
+	x.dropDatabaseRecords(namespace)
 	if x.FeatureLevel() < feature.Regions {
 		return
 	}

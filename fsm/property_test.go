@@ -491,6 +491,7 @@ var areas = map[string]func(draw) fsm.Body{
 	"certificates": draw.certificate,
 	"config":       draw.settings,
 	"copies":       func(d draw) fsm.Body { return d.copies("v1") },
+	"databases":    draw.replicating,
 	"deployments":  draw.rollout,
 	"images":       draw.imaging,
 	"jobs":         draw.body,

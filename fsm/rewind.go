@@ -84,6 +84,7 @@ func (w Rewind) Merge(scratch *state.Store) error {
 		for _, id := range r.jobsWithVolumes() {
 			r.keepInstances(id)
 		}
+		r.dissolvePairs(r.Changes())
 		r.endRuns()
 		r.bindAll()
 		r.deriveRegistrations(r.Changes())
@@ -219,9 +220,9 @@ func (r *rewinder) keepAddressBlocks() {
 
 // keepVolumes keeps the running cluster's volume records, with the namespaces and nodes that they refer to.
 func (r *rewinder) keepVolumes() error {
-	r.carry(state.TableVolumes, state.TableVolumeCopies, state.TableCSIVolumes, state.TableAttachments)
+	r.carry(state.TableVolumes, state.TableVolumeCopies, state.TableCSIVolumes, state.TableAttachments, state.TablePairs)
 	if r.past && r.Live.BackupConfig() != nil {
-		r.carry(state.TableBackupConfig, state.TableBackupRuns, state.TableBackupVolumes)
+		r.carry(state.TableBackupConfig, state.TableBackupRuns, state.TableBackupVolumes, state.TableBackupLogs)
 	}
 	for v := range r.Live.Volumes(state.Range{}) {
 		saved := r.saved.Volume(v.ID)

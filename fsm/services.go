@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/replica"
 )
 
 // reportedServices returns the services to store on an allocation from its node's report.
@@ -52,6 +54,12 @@ func (x *tx) deriveRegistrations(changes []state.Change) {
 			if serves(before) != serves(after) || serves(after) && before.Datacenter != after.Datacenter {
 				x.registerNode(c.Key)
 			}
+		case state.TablePairs:
+			before, after := state.Rows[replica.Pair](c)
+			p := cmp.Or(after, before)
+			for _, a := range slices.Collect(x.AllocsByJob(p.Namespace, p.Name)) {
+				x.register(a, a)
+			}
 		}
 	}
 }
@@ -77,7 +85,7 @@ func (x *tx) registerNode(id string) {
 // state, a. Either may be nil.
 func (x *tx) register(before, a *model.Allocation) {
 	var listed []*model.AllocService
-	if a != nil && !a.Terminal() && a.ClientStatus != model.ClientUnknown {
+	if a != nil && !a.Terminal() && a.ClientStatus != model.ClientUnknown && x.MayServe(a) {
 		node := x.Node(a.NodeID)
 		for _, s := range a.Services {
 			if serves(node) && !s.Deleted && a.Pod.Lists(s) {
@@ -104,6 +112,7 @@ func (x *tx) putRegistration(a *model.Allocation, node *model.Node, s *model.All
 		Meta: s.Meta, TaggedAddresses: s.TaggedAddresses, Note: s.Note, CreateIndex: x.index, ModifyIndex: x.index,
 	}
 	next.Canary = a.IsCanary() && x.FeatureLevel() >= feature.Ingress
+	next.Route.Sole = x.Pair(a.Namespace, a.JobID) != nil
 	if now := x.Registration(a.Namespace, s.Name, s.ID); now != nil {
 		if sameRegistration(now, next) {
 			return

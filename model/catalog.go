@@ -78,6 +78,8 @@ type ServiceRoute struct {
 	Headless    bool   `msg:",omitempty" json:",omitempty"`
 	PreferLocal bool   `msg:",omitempty" json:",omitempty"`
 	NodePort    int    `msg:",omitempty" json:",omitempty"`
+	// Sole is set by the servers for a database's primary. Connections to the service that lead to another instance are reset.
+	Sole bool `msg:",omitempty" json:",omitempty"`
 }
 
 // CheckState is a check's last change of status. Results that do not change the status are not sent to the servers.

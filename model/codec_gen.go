@@ -29653,8 +29653,8 @@ func (z *ServiceRegistration) Msgsize() (s int) {
 func (z *ServiceRoute) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(8)
-	var zb0001Mask uint8 /* 8 bits */
+	zb0001Len := uint32(9)
+	var zb0001Mask uint16 /* 9 bits */
 	_ = zb0001Mask
 	if z.Instance == "" {
 		zb0001Len--
@@ -29671,6 +29671,10 @@ func (z *ServiceRoute) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.NodePort == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x80
+	}
+	if z.Sole == false {
+		zb0001Len--
+		zb0001Mask |= 0x100
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -29708,6 +29712,11 @@ func (z *ServiceRoute) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "NodePort"
 			o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x50, 0x6f, 0x72, 0x74)
 			o = msgp.AppendInt(o, z.NodePort)
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "Sole"
+			o = append(o, 0xa4, 0x53, 0x6f, 0x6c, 0x65)
+			o = msgp.AppendBool(o, z.Sole)
 		}
 	}
 	return
@@ -29779,6 +29788,12 @@ func (z *ServiceRoute) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "NodePort")
 				return
 			}
+		case "Sole":
+			z.Sole, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Sole")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -29793,7 +29808,7 @@ func (z *ServiceRoute) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *ServiceRoute) Msgsize() (s int) {
-	s = 1 + 12 + msgp.IntSize + 6 + msgp.StringPrefixSize + len(z.Local) + 7 + msgp.StringPrefixSize + len(z.Remote) + 7 + msgp.IntSize + 9 + msgp.StringPrefixSize + len(z.Instance) + 9 + msgp.BoolSize + 12 + msgp.BoolSize + 9 + msgp.IntSize
+	s = 1 + 12 + msgp.IntSize + 6 + msgp.StringPrefixSize + len(z.Local) + 7 + msgp.StringPrefixSize + len(z.Remote) + 7 + msgp.IntSize + 9 + msgp.StringPrefixSize + len(z.Instance) + 9 + msgp.BoolSize + 12 + msgp.BoolSize + 9 + msgp.IntSize + 5 + msgp.BoolSize
 	return
 }
 

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/steppe-project/steppe/agent/client/taskexec"
 	"github.com/steppe-project/steppe/agent/client/volume"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -72,7 +71,7 @@ func (c *Client) deleteVolume(ctx context.Context, v *model.HostVolume) error {
 // assembleCopier creates the copier of volumes, once the allocations are known.
 func (c *Client) assembleCopier() {
 	c.copier = &volume.Copier{
-		Dir: c.cfg.VolumesDir, Static: c.cfg.HostVolumes, Attacher: c.volumes, Exec: c.runInTask, Logger: c.log,
+		Dir: c.cfg.VolumesDir, Static: c.cfg.HostVolumes, Attacher: c.volumes, Exec: c.runInTask, Converse: c.converse, Logger: c.log,
 		Allocations: func() (all []volume.Allocation) {
 			for _, r := range c.allocs.All() {
 				all = append(all, r)
@@ -81,30 +80,6 @@ func (c *Client) assembleCopier() {
 		},
 	}
 	c.copier.Recover()
-}
-
-// runInTask implements volume.Copier.Exec.
-func (c *Client) runInTask(ctx context.Context, allocID, task string, command []string, output func([]byte)) (exitCode int, err error) {
-	r, err := c.allocs.Get(allocID)
-	if err != nil {
-		return 0, err
-	}
-	live, err := runningTask(ctx, r, task)
-	if err != nil {
-		return 0, err
-	}
-	d, err := r.Driver(ctx, *live)
-	if err != nil {
-		return 0, err
-	}
-	noInput := func() (*msg.ExecInput, error) { return nil, io.EOF }
-	err = taskexec.Run(ctx, d, live.ID, &msg.ExecStart{Command: command}, noInput, func(out *msg.ExecOutput) error {
-		output(out.Stdout)
-		output(out.Stderr)
-		exitCode = out.ExitCode
-		return nil
-	})
-	return exitCode, err
 }
 
 // diskPartBytes is the size of the messages in which an ephemeral disk is sent.

@@ -3,6 +3,7 @@ package state
 import (
 	"iter"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/backup"
 )
 
@@ -11,6 +12,7 @@ const (
 	TableBackupConfig  Table = "backup_config"
 	TableBackupRuns    Table = "backup_runs"
 	TableBackupVolumes Table = "backup_volumes"
+	TableBackupLogs    Table = "backup_logs"
 )
 
 const backupConfigKey = "config"
@@ -19,6 +21,7 @@ var (
 	backupConfigSchema = declare(keyed(TableBackupConfig, 67, func(*backup.Config) string { return backupConfigKey }).called("backups"))
 	backupRunSchema    = declare(keyed(TableBackupRuns, 68, func(r *backup.Run) string { return r.ID }))
 	backupVolumeSchema = declare(keyed(TableBackupVolumes, 69, func(v *backup.Volume) string { return v.ID }))
+	backupLogSchema    = declare(keyed(TableBackupLogs, 95, func(l *backup.Log) string { return l.ID }))
 )
 
 // BackupConfig returns the configuration of backups, or nil if they are not set up.
@@ -35,3 +38,14 @@ func (s *Snapshot) BackupVolume(id string) *backup.Volume { return backupVolumeS
 
 // BackupVolumes yields the backups of all volumes, including deleted ones, by ID.
 func (s *Snapshot) BackupVolumes() iter.Seq[*backup.Volume] { return backupVolumeSchema.all(s) }
+
+// BackupLog returns a database's shipped log, or nil.
+func (s *Snapshot) BackupLog(id string) *backup.Log { return backupLogSchema.get(s, id) }
+
+// BackupLogs yields the logs of all databases, including deleted ones, oldest first.
+func (s *Snapshot) BackupLogs() iter.Seq[*backup.Log] { return backupLogSchema.all(s) }
+
+// OpenLog returns the log that a database writes to, or nil.
+func (s *Snapshot) OpenLog(namespace, name string) *backup.Log {
+	return seq.Find(s.BackupLogs(), func(l *backup.Log) bool { return l.Source != nil && l.Namespace == namespace && l.Name == name })
+}

@@ -41,6 +41,10 @@ const (
 	BackupUnverified = "backup_verification_failed"
 	StandbyBehind    = "standby_behind"
 	StandbyPromoted  = "standby_promoted"
+	ReplicaMissing   = "replica_missing"
+	ReplicaPromoted  = "replica_promoted"
+	DatabaseLogGap   = "database_log_gap"
+	TrialFailed      = "trial_restore_failed"
 	InstanceDown     = "instance_down"
 	RouteErrors      = "route_errors"
 	NoCertificate    = "certificate_missing"
@@ -62,7 +66,7 @@ var Kinds = []string{
 	OutOfMemory, CrashLoop, Unplaced, DeploymentFailed, RunFailed, NoInstances, NodeDown, ServerDown, DiskFull, TunnelDown, ClockWrong, CertificateEnds,
 	BackupFailed, BackupOverdue, BackupUnverified, StandbyBehind, StandbyPromoted,
 	InstanceDown, RouteErrors, NoCertificate, RenewalFailed, LogsStuck, LogsLost, CommitFailed, RepositoryDown, HostDown, DNSFailing, FloatingDown,
-	CopiesStale, TrashFull, ReleaseFailed,
+	CopiesStale, TrashFull, ReleaseFailed, ReplicaMissing, ReplicaPromoted, DatabaseLogGap, TrialFailed,
 }
 
 // A node has the attribute AttrLogsStuck while its log destination is not accepting some logs, and AttrLogsLost for a few

@@ -171,6 +171,8 @@ type Change struct {
 
 	// Renew restarts an outdated database with what it lacks.
 	Renew bool `json:",omitempty" msg:",omitempty"`
+	// Replica gives a PostgreSQL database a replica, or removes that.
+	Replica *bool `json:",omitempty" msg:",omitempty"`
 
 	AddCron    *Cron
 	RemoveCron string

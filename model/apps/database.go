@@ -1,9 +1,13 @@
 package apps
 
 import (
+	"path"
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/backup"
+	"github.com/steppe-project/steppe/model/operation"
+	"github.com/steppe-project/steppe/model/replica"
 )
 
 // MetaOwner is the meta key of the user who owns a database of the same name, and as whom apps log in. Without it, they have the
@@ -12,6 +16,30 @@ const MetaOwner = "steppe.database.owner"
 
 // MetaTuned marks the job of a database that has an init, follows its memory, and sets its passwords at each start.
 const MetaTuned = "steppe.database.tuned"
+
+// MetaVersion is the meta key of the version whose format a database's files have.
+const MetaVersion = "steppe.database.version"
+
+// IsPostgres reports whether a job, which may be nil, is a PostgreSQL database.
+func IsPostgres(job *model.Job) bool {
+	return job != nil && job.Meta[MetaDatabase] == "postgres" && len(job.TaskGroups) > 0 && MainTask(job.TaskGroups[0]) != nil
+}
+
+// Replicated reports whether a job, which may be nil, is a database that is to have a replica.
+func Replicated(job *model.Job) bool {
+	return IsPostgres(job) && MainTask(job.TaskGroups[0]).Env[replica.Env] != ""
+}
+
+// DataDir returns the data directory of PostgreSQL within its volume, or "" if the job was edited to have it elsewhere.
+func DataDir(job *model.Job) string {
+	t := MainTask(job.TaskGroups[0])
+	for _, m := range t.VolumeMounts {
+		if dir, within := strings.CutPrefix(t.Env["PGDATA"]+"/", m.Destination+"/"); within {
+			return path.Clean(dir)
+		}
+	}
+	return ""
+}
 
 // Outdated reports whether a job is a database that gains something at its next restart.
 func Outdated(job *model.Job) bool {
@@ -42,11 +70,8 @@ func LoginOf(job *model.Job) (user, database string) {
 func DataPaths(job *model.Job) []string {
 	switch job.Meta[MetaDatabase] {
 	case "postgres":
-		t := MainTask(job.TaskGroups[0])
-		for _, m := range t.VolumeMounts {
-			if dir, within := strings.CutPrefix(t.Env["PGDATA"]+"/", m.Destination+"/"); within {
-				return []string{dir + "PG_VERSION"}
-			}
+		if dir := DataDir(job); dir != "" {
+			return []string{path.Join(dir, "PG_VERSION")}
 		}
 	case "mariadb":
 		return []string{"ibdata1"}
@@ -65,6 +90,50 @@ type Database struct {
 	Apps []string
 	// Warnings say what puts its data at risk, such as a lack of backups.
 	Warnings []string
+	// AllocID is the instance that apps reach, if one runs.
+	AllocID string `json:",omitempty" msg:",omitempty"`
+	// Windows are the times to which it can be restored, oldest first. Check is its last trial restore.
+	Windows []backup.Window `json:",omitempty" msg:",omitempty"`
+	Check   *backup.Check   `json:",omitempty" msg:",omitempty"`
+	// Replication is set if it is to have a replica.
+	Replication *Replication `json:",omitempty" msg:",omitempty"`
+}
+
+// Replication describes a database's primary and replica.
+type Replication struct {
+	// Primary and Replica are the names of their nodes, or empty.
+	Primary, Replica string
+	// InSync is set if the replica has every commit, and so can take over. Otherwise Problem says why not.
+	InSync   bool
+	Problem  string            `json:",omitempty" msg:",omitempty"`
+	Takeover *replica.Takeover `json:",omitempty" msg:",omitempty"`
+}
+
+// TimeRestore asks for a PostgreSQL database as it was at one instant.
+type TimeRestore struct {
+	// At is that instant. Or else Before names the release, as v12 or APP/v12, before whose beginning it lies.
+	At     int64  `json:",omitempty" msg:",omitempty"`
+	Before string `json:",omitempty" msg:",omitempty"`
+	// Name is that of the new database. With Replace there is none, and the database itself goes back.
+	Name    string `json:",omitempty" msg:",omitempty"`
+	Replace bool   `json:",omitempty" msg:",omitempty"`
+	DryRun  bool   `json:",omitempty" msg:",omitempty"`
+}
+
+// TimeRestorePlan says what a TimeRestore does.
+type TimeRestorePlan struct {
+	// Name is the database that gets the data of the time At, from the backup of BackupAt and the log since.
+	Name         string
+	At, BackupAt int64
+	Warnings     []string `json:",omitempty" msg:",omitempty"`
+	// Operation is nil in a dry run.
+	Operation *operation.Operation `json:",omitempty" msg:",omitempty"`
+}
+
+// Switch asks that a database's replica becomes its primary.
+type Switch struct {
+	// Force promotes a replica that may lack commits, if the primary does not answer.
+	Force bool `json:",omitempty" msg:",omitempty"`
 }
 
 // UsualVariable returns the variable that gets the URL of a database unless another is named, or "" for no engine.
@@ -84,6 +153,8 @@ type NewDatabase struct {
 	MemoryMB int
 	// SizeMB limits the volume. Without it, the volume has a size only if a quota demands one.
 	SizeMB int `json:",omitempty" msg:",omitempty"`
+	// Replica keeps a second PostgreSQL server on another machine, which has every commit and takes over.
+	Replica bool `json:",omitempty" msg:",omitempty"`
 	Attachment
 }
 

@@ -803,8 +803,8 @@ func (z *Following) Msgsize() (s int) {
 func (z *Point) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(11)
-	var zb0001Mask uint16 /* 11 bits */
+	zb0001Len := uint32(12)
+	var zb0001Mask uint16 /* 12 bits */
 	_ = zb0001Mask
 	if z.Set == "" {
 		zb0001Len--
@@ -829,6 +829,10 @@ func (z *Point) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Content == "" {
 		zb0001Len--
 		zb0001Mask |= 0x400
+	}
+	if z.Base == nil {
+		zb0001Len--
+		zb0001Mask |= 0x800
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -879,6 +883,19 @@ func (z *Point) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Content"
 			o = append(o, 0xa7, 0x43, 0x6f, 0x6e, 0x74, 0x65, 0x6e, 0x74)
 			o = msgp.AppendString(o, z.Content)
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "Base"
+			o = append(o, 0xa4, 0x42, 0x61, 0x73, 0x65)
+			if z.Base == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Base.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Base")
+					return
+				}
+			}
 		}
 	}
 	return
@@ -968,6 +985,23 @@ func (z *Point) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Content")
 				return
 			}
+		case "Base":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Base = nil
+			} else {
+				if z.Base == nil {
+					z.Base = new(LogBase)
+				}
+				bts, err = z.Base.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Base")
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -982,7 +1016,12 @@ func (z *Point) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Point) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 3 + msgp.Int64Size + 6 + msgp.Int64Size + 5 + msgp.Int64Size + 7 + msgp.Int64Size + 4 + msgp.StringPrefixSize + len(z.Set) + 7 + msgp.DurationSize + 6 + msgp.StringPrefixSize + len(z.RunID) + 13 + msgp.StringPrefixSize + len(z.OtherCluster) + 8 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Content)
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 3 + msgp.Int64Size + 6 + msgp.Int64Size + 5 + msgp.Int64Size + 7 + msgp.Int64Size + 4 + msgp.StringPrefixSize + len(z.Set) + 7 + msgp.DurationSize + 6 + msgp.StringPrefixSize + len(z.RunID) + 13 + msgp.StringPrefixSize + len(z.OtherCluster) + 8 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Content) + 5
+	if z.Base == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Base.Msgsize()
+	}
 	return
 }
 
@@ -1199,47 +1238,55 @@ func (z *Recovery) Msgsize() (s int) {
 func (z *Restore) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(14)
-	var zb0001Mask uint16 /* 14 bits */
+	zb0001Len := uint32(16)
+	var zb0001Mask uint16 /* 16 bits */
 	_ = zb0001Mask
 	if z.Job == "" {
 		zb0001Len--
 		zb0001Mask |= 0x4
 	}
-	if z.LostNodeID == "" {
+	if z.Until == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x20
 	}
-	if z.Unplaced == false {
+	if z.Reaches == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.Earlier == nil {
+	if z.LostNodeID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
-	if z.EarlierNodeID == "" {
+	if z.Unplaced == false {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
-	if z.Problem == "" {
+	if z.Earlier == nil {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.Swapping == false {
+	if z.EarlierNodeID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.SetAside == "" {
+	if z.Problem == "" {
 		zb0001Len--
 		zb0001Mask |= 0x800
 	}
-	if z.Ended == 0 {
+	if z.Swapping == false {
+		zb0001Len--
+		zb0001Mask |= 0x1000
+	}
+	if z.SetAside == "" {
 		zb0001Len--
 		zb0001Mask |= 0x2000
 	}
+	if z.Ended == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x8000
+	}
 	// variable map header, size zb0001Len
-	o = append(o, 0x80|uint8(zb0001Len))
+	o = msgp.AppendMapHeader(o, zb0001Len)
 
 	// skip if no fields are to be emitted
 	if zb0001Len != 0 {
@@ -1265,16 +1312,26 @@ func (z *Restore) MarshalMsg(b []byte) (o []byte, err error) {
 			return
 		}
 		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "Until"
+			o = append(o, 0xa5, 0x55, 0x6e, 0x74, 0x69, 0x6c)
+			o = msgp.AppendInt64(o, z.Until)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "Reaches"
+			o = append(o, 0xa7, 0x52, 0x65, 0x61, 0x63, 0x68, 0x65, 0x73)
+			o = msgp.AppendInt64(o, z.Reaches)
+		}
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
 			// string "LostNodeID"
 			o = append(o, 0xaa, 0x4c, 0x6f, 0x73, 0x74, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
 			o = msgp.AppendString(o, z.LostNodeID)
 		}
-		if (zb0001Mask & 0x40) == 0 { // if not omitted
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
 			// string "Unplaced"
 			o = append(o, 0xa8, 0x55, 0x6e, 0x70, 0x6c, 0x61, 0x63, 0x65, 0x64)
 			o = msgp.AppendBool(o, z.Unplaced)
 		}
-		if (zb0001Mask & 0x80) == 0 { // if not omitted
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "Earlier"
 			o = append(o, 0xa7, 0x45, 0x61, 0x72, 0x6c, 0x69, 0x65, 0x72)
 			if z.Earlier == nil {
@@ -1287,22 +1344,22 @@ func (z *Restore) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x100) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "EarlierNodeID"
 			o = append(o, 0xad, 0x45, 0x61, 0x72, 0x6c, 0x69, 0x65, 0x72, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
 			o = msgp.AppendString(o, z.EarlierNodeID)
 		}
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "Problem"
 			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
 			o = msgp.AppendString(o, z.Problem)
 		}
-		if (zb0001Mask & 0x400) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "Swapping"
 			o = append(o, 0xa8, 0x53, 0x77, 0x61, 0x70, 0x70, 0x69, 0x6e, 0x67)
 			o = msgp.AppendBool(o, z.Swapping)
 		}
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "SetAside"
 			o = append(o, 0xa8, 0x53, 0x65, 0x74, 0x41, 0x73, 0x69, 0x64, 0x65)
 			o = msgp.AppendString(o, z.SetAside)
@@ -1310,7 +1367,7 @@ func (z *Restore) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "Began"
 		o = append(o, 0xa5, 0x42, 0x65, 0x67, 0x61, 0x6e)
 		o = msgp.AppendInt64(o, z.Began)
-		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
 			// string "Ended"
 			o = append(o, 0xa5, 0x45, 0x6e, 0x64, 0x65, 0x64)
 			o = msgp.AppendInt64(o, z.Ended)
@@ -1365,6 +1422,18 @@ func (z *Restore) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			bts, err = z.Point.UnmarshalMsg(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Point")
+				return
+			}
+		case "Until":
+			z.Until, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Until")
+				return
+			}
+		case "Reaches":
+			z.Reaches, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Reaches")
 				return
 			}
 		case "LostNodeID":
@@ -1446,7 +1515,7 @@ func (z *Restore) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Restore) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 6 + msgp.StringPrefixSize + len(z.Phase) + 4 + msgp.StringPrefixSize + len(z.Job) + 7 + msgp.StringPrefixSize + len(z.Source) + 6 + z.Point.Msgsize() + 11 + msgp.StringPrefixSize + len(z.LostNodeID) + 9 + msgp.BoolSize + 8
+	s = 3 + 3 + msgp.StringPrefixSize + len(z.ID) + 6 + msgp.StringPrefixSize + len(z.Phase) + 4 + msgp.StringPrefixSize + len(z.Job) + 7 + msgp.StringPrefixSize + len(z.Source) + 6 + z.Point.Msgsize() + 6 + msgp.Int64Size + 8 + msgp.Int64Size + 11 + msgp.StringPrefixSize + len(z.LostNodeID) + 9 + msgp.BoolSize + 8
 	if z.Earlier == nil {
 		s += msgp.NilSize
 	} else {

@@ -163,6 +163,8 @@ type Point struct {
 	Damaged bool `msg:",omitempty" json:",omitempty"`
 	// Content is set in the restores of a standby cluster. Backups of one volume with the same Content have the same files.
 	Content string `msg:",omitempty" json:"-"`
+	// Base is set for a backup of PostgreSQL that its log continues.
+	Base *LogBase `msg:",omitempty" json:"-"`
 }
 
 // Volume lists the backups of a volume. After the volume is deleted, this record stays for as long as its backups are kept.
@@ -201,6 +203,10 @@ type Restore struct {
 	// Source is the ID of the volume that Point is a backup of.
 	Source string
 	Point  Point
+	// Until is set if a database's log is applied to Point. It is the time of the last commit that is wanted, or EndOfLog. Reaches
+	// is the time that the data then has, as far as it is known.
+	Until   int64 `msg:",omitempty" json:"-"`
+	Reaches int64 `msg:",omitempty" json:",omitempty"`
 	// LostNodeID is the node that had the volume, and is set during a Recovery. Unplaced is set until the volume has a new node.
 	LostNodeID string `msg:",omitempty" json:",omitempty"`
 	Unplaced   bool   `msg:",omitempty" json:",omitempty"`

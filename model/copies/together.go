@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -117,6 +118,9 @@ func Together(s State, v *model.HostVolume) *Set {
 func (set *Set) addUser(u User, v *model.HostVolume) {
 	if u.Job.OnEveryNode() {
 		set.Obstacle = fmt.Sprintf("volume %q belongs to the %s job %q, which has one on each node", v.Name, u.Job.Type, u.Job.ID)
+	}
+	if slices.ContainsFunc(u.Group.Tasks, func(t *model.Task) bool { return t.Env[replica.Env] != "" }) {
+		set.Obstacle = fmt.Sprintf("volume %q belongs to the database %s, which has a replica: use steppe db switch, or drain the node", v.Name, u.Job.ID)
 	}
 	if !slices.Contains(set.Users, u) {
 		set.Users = append(set.Users, u)

@@ -176,10 +176,13 @@ const (
 	// AppRecords gives apps a record and more kinds of setting, and watches a release after it is live. Older servers have no
 	// table of apps, and would drop the new fields.
 	AppRecords Level = 54
+	// Postgres ships the logs of PostgreSQL databases, and gives them replicas. Older servers have no tables for these, and would
+	// lead apps to a replica.
+	Postgres Level = 55
 )
 
 // Newest is the highest level that this binary supports.
-const Newest = AppRecords
+const Newest = Postgres
 
 // Description says what a feature level enables.
 type Description struct {
@@ -247,6 +250,7 @@ func All() []Description {
 		{Operations, "operations", "The leader drives restores, new passwords and reboots, and deleted volumes go to the trash."},
 		{Gates, "gates", "Namespaces have an ID that rights refer to, and their rules hold for every write of a job."},
 		{AppRecords, "app-records", "Apps exist before their first release and take more settings, and a live release is watched."},
+		{Postgres, "postgres", "PostgreSQL can be restored to a second, have a replica, and be upgraded."},
 	}
 }
 

@@ -3,6 +3,7 @@ package volume
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -15,26 +16,29 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/drivers/storage/archive"
 	"github.com/steppe-project/steppe/drivers/storage/backup"
+	"github.com/steppe-project/steppe/drivers/storage/postgres"
 	"github.com/steppe-project/steppe/drivers/storage/tree"
 	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/model"
 )
 
-// repositoryOn returns a client for the backup repository that the server provides over a stream.
-func repositoryOn(start *msg.CopyStart, conn *msg.CopyConn) (*backup.Repository, error) {
+// storeOn returns a client for the store that the server provides over a stream. It hides Close, because the stream is still needed
+// to send the result.
+func storeOn(conn *msg.CopyConn) backup.Store { return backup.Remote(struct{ io.ReadWriter }{conn}) }
+
+func repositoryIn(store backup.Store, start *msg.CopyStart) (*backup.Repository, error) {
 	key, err := backup.KeyFrom(start.Key)
 	if err != nil {
 		return nil, err
 	}
-	// Hide Close, because the stream is still needed to send the result. It is closed when the operation ends.
-	return backup.NewRepository(backup.Remote(struct{ io.ReadWriter }{conn}), key), nil
+	return backup.NewRepository(store, key), nil
 }
 
 // backUp handles msg.CopyBackup.
 func (c *Copier) backUp(ctx context.Context, start *msg.CopyStart, conn *msg.CopyConn) (*msg.CopyResult, error) {
 	defer debug.FreeOSMemory() // free the buffers now; an idle agent would keep them for minutes
 	v := &start.Volume
-	repository, err := repositoryOn(start, conn)
+	repository, err := repositoryIn(storeOn(conn), start)
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +54,26 @@ func (c *Copier) backUp(ctx context.Context, start *msg.CopyStart, conn *msg.Cop
 	if err != nil {
 		return nil, err
 	}
-	others := c.setOf(start)
+	if err := durable.MkdirAll(c.Dir, 0o711); err != nil {
+		return nil, err
+	}
+	var result *msg.CopyResult
+	if start.Server != nil {
+		result, err = c.backUpPostgres(ctx, start, path, repository, reporter(conn))
+	}
+	if start.Server == nil || errors.Is(err, postgres.ErrNotServing) {
+		result, err = c.backUpInstant(ctx, start, repository, reporter(conn))
+	}
+	if err != nil {
+		return nil, err
+	}
+	result.Warnings = slices.Concat(c.noteSource(v, from, result.Files), skipped, result.Warnings)
+	return result, nil
+}
+
+// backUpInstant saves a volume as of one instant, together with the others of its set.
+func (c *Copier) backUpInstant(ctx context.Context, start *msg.CopyStart, to *backup.Repository, progress backup.Progress) (*msg.CopyResult, error) {
+	v, others := &start.Volume, c.setOf(start)
 	if _, err := others.agree(ctx, false); err != nil { // wait for the other volumes' before_backup commands, which may write here
 		return nil, err
 	}
@@ -58,13 +81,10 @@ func (c *Copier) backUp(ctx context.Context, start *msg.CopyStart, conn *msg.Cop
 	if err != nil {
 		return nil, err
 	}
-	if err := durable.MkdirAll(c.Dir, 0o711); err != nil {
-		return nil, err
-	}
 	var instant *Instant
 	defer func() { c.closeInstant(instant) }()
-	info, err := repository.Save(ctx, backup.Input{
-		Live: live, Scratch: c.Dir, Progress: reporter(conn),
+	info, err := to.Save(ctx, backup.Input{
+		Live: live, Scratch: c.Dir, Progress: progress,
 		Quiet: func(known tree.Listing) (_ tree.Source, _ time.Time, err error) {
 			c.closeInstant(instant)
 			instant, err = c.quietWith(ctx, others, v, known)
@@ -78,8 +98,7 @@ func (c *Copier) backUp(ctx context.Context, start *msg.CopyStart, conn *msg.Cop
 		return nil, err
 	}
 	return &msg.CopyResult{
-		BackupID: info.ID, Files: info.Files, Size: info.Size, Transferred: info.Stored,
-		At: info.At, Paused: int64(instant.Paused), Warnings: slices.Concat(c.noteSource(v, from, info.Files), skipped, instant.Warnings()),
+		BackupID: info.ID, Files: info.Files, Size: info.Size, Transferred: info.Stored, At: info.At, Paused: int64(instant.Paused), Warnings: instant.Warnings(),
 	}, nil
 }
 
@@ -96,17 +115,27 @@ func (c *Copier) closeInstant(instant *Instant) {
 // restore handles msg.CopyRestore. If the backup is damaged, the volume's data is left unchanged.
 func (c *Copier) restore(ctx context.Context, start *msg.CopyStart, conn *msg.CopyConn) (*msg.CopyResult, error) {
 	defer debug.FreeOSMemory()
-	repository, err := repositoryOn(start, conn)
+	store := storeOn(conn)
+	repository, err := repositoryIn(store, start)
 	if err != nil {
 		return nil, err
 	}
 	restored := &backup.Restored{Info: backup.Info{ID: start.BackupID}}
 	r := &replacement{Copier: c, volume: &start.Volume, backupID: start.BackupID, set: c.setOf(start), resumable: true, disposable: start.Disposable}
+	if start.Log != nil { // what an attempt has left fits only the same request
+		r.backupID += fmt.Sprint(" until ", start.Log.Until)
+	}
+	var reached int64
 	r.fill = func(dir string) (err error) {
 		options := backup.RestoreOptions{Progress: reporter(conn), MarkDamage: true, Resume: true, Room: roomFor(r.volume, dir)}
 		restored, err = repository.Extract(ctx, start.BackupID, dir, options)
 		if err != nil {
 			return explainFull(err)
+		}
+		if start.Log != nil {
+			if reached, err = replayLog(ctx, start, store, dir); err != nil {
+				return err
+			}
 		}
 		return conn.AwaitConsent() // wait for the go-ahead, in case the restore was canceled meanwhile
 	}
@@ -118,7 +147,7 @@ func (c *Copier) restore(ctx context.Context, start *msg.CopyStart, conn *msg.Co
 	if err != nil {
 		return nil, err
 	}
-	result.BackupID, result.At = restored.ID, restored.At
+	result.BackupID, result.At = restored.ID, max(restored.At, reached)
 	result.Files, result.Size = restored.Files, restored.Size
 	unnoted := c.noteSource(&start.Volume, source{Mount: mountOf(withoutLinks(result.HostPath))}, restored.Files)
 	result.Warnings = append(restored.Warnings, unnoted...)

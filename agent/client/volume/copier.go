@@ -2,6 +2,7 @@ package volume
 
 import (
 	"context"
+	"io"
 	"log/slog"
 	"sync"
 	"time"
@@ -37,8 +38,10 @@ type Copier struct {
 	// Allocations lists the node's allocations.
 	Allocations func() []Allocation
 	// Exec runs a command in a task, and passes on its output.
-	Exec   func(ctx context.Context, allocID, task string, command []string, output func([]byte)) (exitCode int, err error)
-	Logger *slog.Logger
+	Exec func(ctx context.Context, allocID, task string, command []string, output func([]byte)) (exitCode int, err error)
+	// Converse runs a command in a task with an input, and fails unless it succeeds.
+	Converse func(ctx context.Context, allocID, task string, command []string, in io.Reader, out io.Writer) error
+	Logger   *slog.Logger
 
 	locks keylock.Set[string]
 	// pausing allows one pause of tasks at a time. Otherwise the end of one pause would unfreeze tasks that another still needs frozen.

@@ -86,6 +86,20 @@ type CopyStart struct {
 	// Tag and Earlier are for CopySwap and CopyEarlier.
 	Tag     string `msg:",omitempty"`
 	Earlier string `msg:",omitempty"`
+	// Server is for CopyBackup, and Log for CopyRestore. Both need a node at feature.Postgres.
+	Server *CopyServer `msg:",omitempty"`
+	Log    *CopyLog    `msg:",omitempty"`
+}
+
+// CopyServer names the PostgreSQL server that runs on a volume, and its data directory within that.
+type CopyServer struct{ AllocID, Task, Dir string }
+
+// CopyLog asks that a database's log is applied to its backup. Key decrypts the log. See postgres.Replay for the other fields.
+type CopyLog struct {
+	Key       []byte
+	Dir       string
+	From, End uint64
+	Until     int64
 }
 
 // CopyProgress counts the bytes of files that an operation has dealt with. Size is 0 if it is not known.
@@ -106,6 +120,9 @@ type CopyResult struct {
 	SetAside string `msg:",omitempty"`
 	// Earlier has the paths that CopyEarlier lists, the oldest first.
 	Earlier []string `msg:",omitempty"`
+	// LogEnd and Timeline are set for a backup of a CopyServer that was not paused. They say where the backup's log ends.
+	LogEnd   uint64 `msg:",omitempty"`
+	Timeline uint32 `msg:",omitempty"`
 	// Warnings names what was left out, such as a mount inside the volume.
 	Warnings []string `msg:",omitempty"`
 }

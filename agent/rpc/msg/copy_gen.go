@@ -7,6 +7,94 @@ import (
 )
 
 // MarshalMsg implements msgp.Marshaler
+func (z *CopyLog) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 5
+	// string "Key"
+	o = append(o, 0x85, 0xa3, 0x4b, 0x65, 0x79)
+	o = msgp.AppendBytes(o, z.Key)
+	// string "Dir"
+	o = append(o, 0xa3, 0x44, 0x69, 0x72)
+	o = msgp.AppendString(o, z.Dir)
+	// string "From"
+	o = append(o, 0xa4, 0x46, 0x72, 0x6f, 0x6d)
+	o = msgp.AppendUint64(o, z.From)
+	// string "End"
+	o = append(o, 0xa3, 0x45, 0x6e, 0x64)
+	o = msgp.AppendUint64(o, z.End)
+	// string "Until"
+	o = append(o, 0xa5, 0x55, 0x6e, 0x74, 0x69, 0x6c)
+	o = msgp.AppendInt64(o, z.Until)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CopyLog) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Key":
+			z.Key, bts, err = msgp.ReadBytesBytes(bts, z.Key)
+			if err != nil {
+				err = msgp.WrapError(err, "Key")
+				return
+			}
+		case "Dir":
+			z.Dir, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Dir")
+				return
+			}
+		case "From":
+			z.From, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "From")
+				return
+			}
+		case "End":
+			z.End, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "End")
+				return
+			}
+		case "Until":
+			z.Until, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Until")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *CopyLog) Msgsize() (s int) {
+	s = 1 + 4 + msgp.BytesPrefixSize + len(z.Key) + 4 + msgp.StringPrefixSize + len(z.Dir) + 5 + msgp.Uint64Size + 4 + msgp.Uint64Size + 6 + msgp.Int64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *CopyMessage) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
@@ -303,8 +391,8 @@ func (z CopyProgress) Msgsize() (s int) {
 func (z *CopyResult) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(12)
+	var zb0001Mask uint16 /* 12 bits */
 	_ = zb0001Mask
 	if z.At == 0 {
 		zb0001Len--
@@ -330,9 +418,17 @@ func (z *CopyResult) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
-	if z.Warnings == nil {
+	if z.LogEnd == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x200
+	}
+	if z.Timeline == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x400
+	}
+	if z.Warnings == nil {
+		zb0001Len--
+		zb0001Mask |= 0x800
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -382,6 +478,16 @@ func (z *CopyResult) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "LogEnd"
+			o = append(o, 0xa6, 0x4c, 0x6f, 0x67, 0x45, 0x6e, 0x64)
+			o = msgp.AppendUint64(o, z.LogEnd)
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "Timeline"
+			o = append(o, 0xa8, 0x54, 0x69, 0x6d, 0x65, 0x6c, 0x69, 0x6e, 0x65)
+			o = msgp.AppendUint32(o, z.Timeline)
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "Warnings"
 			o = append(o, 0xa8, 0x57, 0x61, 0x72, 0x6e, 0x69, 0x6e, 0x67, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Warnings)))
@@ -478,6 +584,18 @@ func (z *CopyResult) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "LogEnd":
+			z.LogEnd, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "LogEnd")
+				return
+			}
+		case "Timeline":
+			z.Timeline, bts, err = msgp.ReadUint32Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Timeline")
+				return
+			}
 		case "Warnings":
 			var zb0003 uint32
 			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
@@ -515,7 +633,7 @@ func (z *CopyResult) Msgsize() (s int) {
 	for za0001 := range z.Earlier {
 		s += msgp.StringPrefixSize + len(z.Earlier[za0001])
 	}
-	s += 9 + msgp.ArrayHeaderSize
+	s += 7 + msgp.Uint64Size + 9 + msgp.Uint32Size + 9 + msgp.ArrayHeaderSize
 	for za0002 := range z.Warnings {
 		s += msgp.StringPrefixSize + len(z.Warnings[za0002])
 	}
@@ -523,11 +641,81 @@ func (z *CopyResult) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z CopyServer) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 3
+	// string "AllocID"
+	o = append(o, 0x83, 0xa7, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x49, 0x44)
+	o = msgp.AppendString(o, z.AllocID)
+	// string "Task"
+	o = append(o, 0xa4, 0x54, 0x61, 0x73, 0x6b)
+	o = msgp.AppendString(o, z.Task)
+	// string "Dir"
+	o = append(o, 0xa3, 0x44, 0x69, 0x72)
+	o = msgp.AppendString(o, z.Dir)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CopyServer) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "AllocID":
+			z.AllocID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AllocID")
+				return
+			}
+		case "Task":
+			z.Task, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Task")
+				return
+			}
+		case "Dir":
+			z.Dir, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Dir")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z CopyServer) Msgsize() (s int) {
+	s = 1 + 8 + msgp.StringPrefixSize + len(z.AllocID) + 5 + msgp.StringPrefixSize + len(z.Task) + 4 + msgp.StringPrefixSize + len(z.Dir)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(14)
-	var zb0001Mask uint16 /* 14 bits */
+	zb0001Len := uint32(16)
+	var zb0001Mask uint16 /* 16 bits */
 	_ = zb0001Mask
 	if z.Set == "" {
 		zb0001Len--
@@ -573,8 +761,16 @@ func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x2000
 	}
+	if z.Server == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4000
+	}
+	if z.Log == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8000
+	}
 	// variable map header, size zb0001Len
-	o = append(o, 0x80|uint8(zb0001Len))
+	o = msgp.AppendMapHeader(o, zb0001Len)
 
 	// skip if no fields are to be emitted
 	if zb0001Len != 0 {
@@ -645,6 +841,37 @@ func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Earlier"
 			o = append(o, 0xa7, 0x45, 0x61, 0x72, 0x6c, 0x69, 0x65, 0x72)
 			o = msgp.AppendString(o, z.Earlier)
+		}
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+			// string "Server"
+			o = append(o, 0xa6, 0x53, 0x65, 0x72, 0x76, 0x65, 0x72)
+			if z.Server == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				// map header, size 3
+				// string "AllocID"
+				o = append(o, 0x83, 0xa7, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x49, 0x44)
+				o = msgp.AppendString(o, z.Server.AllocID)
+				// string "Task"
+				o = append(o, 0xa4, 0x54, 0x61, 0x73, 0x6b)
+				o = msgp.AppendString(o, z.Server.Task)
+				// string "Dir"
+				o = append(o, 0xa3, 0x44, 0x69, 0x72)
+				o = msgp.AppendString(o, z.Server.Dir)
+			}
+		}
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+			// string "Log"
+			o = append(o, 0xa3, 0x4c, 0x6f, 0x67)
+			if z.Log == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Log.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Log")
+					return
+				}
+			}
 		}
 	}
 	return
@@ -752,6 +979,75 @@ func (z *CopyStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Earlier")
 				return
 			}
+		case "Server":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Server = nil
+			} else {
+				if z.Server == nil {
+					z.Server = new(CopyServer)
+				}
+				var zb0002 uint32
+				zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Server")
+					return
+				}
+				for zb0002 > 0 {
+					zb0002--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Server")
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "AllocID":
+						z.Server.AllocID, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Server", "AllocID")
+							return
+						}
+					case "Task":
+						z.Server.Task, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Server", "Task")
+							return
+						}
+					case "Dir":
+						z.Server.Dir, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Server", "Dir")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Server")
+							return
+						}
+					}
+				}
+			}
+		case "Log":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Log = nil
+			} else {
+				if z.Log == nil {
+					z.Log = new(CopyLog)
+				}
+				bts, err = z.Log.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Log")
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -766,6 +1062,17 @@ func (z *CopyStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *CopyStart) Msgsize() (s int) {
-	s = 1 + 7 + msgp.StringPrefixSize + len(z.NodeID) + 3 + msgp.StringPrefixSize + len(z.Op) + 7 + z.Volume.Msgsize() + 4 + msgp.StringPrefixSize + len(z.Set) + 8 + msgp.IntSize + 5 + msgp.StringPrefixSize + len(z.Mode) + 9 + msgp.BoolSize + 9 + msgp.BoolSize + 4 + msgp.BytesPrefixSize + len(z.Key) + 9 + msgp.StringPrefixSize + len(z.BackupID) + 11 + msgp.BoolSize + 6 + msgp.IntSize + 4 + msgp.StringPrefixSize + len(z.Tag) + 8 + msgp.StringPrefixSize + len(z.Earlier)
+	s = 3 + 7 + msgp.StringPrefixSize + len(z.NodeID) + 3 + msgp.StringPrefixSize + len(z.Op) + 7 + z.Volume.Msgsize() + 4 + msgp.StringPrefixSize + len(z.Set) + 8 + msgp.IntSize + 5 + msgp.StringPrefixSize + len(z.Mode) + 9 + msgp.BoolSize + 9 + msgp.BoolSize + 4 + msgp.BytesPrefixSize + len(z.Key) + 9 + msgp.StringPrefixSize + len(z.BackupID) + 11 + msgp.BoolSize + 6 + msgp.IntSize + 4 + msgp.StringPrefixSize + len(z.Tag) + 8 + msgp.StringPrefixSize + len(z.Earlier) + 7
+	if z.Server == nil {
+		s += msgp.NilSize
+	} else {
+		s += 1 + 8 + msgp.StringPrefixSize + len(z.Server.AllocID) + 5 + msgp.StringPrefixSize + len(z.Server.Task) + 4 + msgp.StringPrefixSize + len(z.Server.Dir)
+	}
+	s += 4
+	if z.Log == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Log.Msgsize()
+	}
 	return
 }

@@ -91,11 +91,14 @@ type pass struct {
 	*saver
 	source tree.Source
 	live   bool // the tree may change meanwhile
-	base   *spool
-	next   *spool
-	idle   []*worker
-	queue  []queued
-	done   int64
+	// online is set if what was read counts although the tree changes. keepsKnown is set if no file that base has is read again.
+	online, keepsKnown bool
+
+	base  *spool
+	next  *spool
+	idle  []*worker
+	queue []queued
+	done  int64
 }
 
 func (p *pass) run(ctx context.Context) (_ *spool, err error) {
@@ -137,7 +140,7 @@ func (p *pass) run(ctx context.Context) (_ *spool, err error) {
 func (p *pass) add(ctx context.Context, e *tree.Entry, old spooled) error {
 	switch {
 	case !e.HasData() || e.Size == 0:
-	case e.Unchanged(old.Entry):
+	case e.Unchanged(old.Entry), p.keepsKnown && old.Entry != nil:
 		for b, err := range p.base.blocksIn(old.from, old.to) {
 			if err == nil {
 				err = p.enqueue(ctx, queued{record: record{block: b}})
@@ -148,6 +151,9 @@ func (p *pass) add(ctx context.Context, e *tree.Entry, old spooled) error {
 		}
 	default:
 		err := p.read(ctx, e, p.base.blockCursor(old.from, old.to))
+		if p.online && errors.As(err, new(changedError)) {
+			return nil
+		}
 		if p.live && errors.As(err, new(changedError)) {
 			incomplete := *e
 			incomplete.Version = tree.Version{}
@@ -201,9 +207,12 @@ func (p *pass) read(ctx context.Context, e *tree.Entry, oldBlocks *blockCursor) 
 		}
 		w := p.idle[len(p.idle)-1]
 		w.data = w.data[:min(blockBytes, e.Size-offset)]
-		if _, err := f.ReadAt(w.data, offset); errors.Is(err, io.EOF) {
+		switch n, err := f.ReadAt(w.data, offset); {
+		case errors.Is(err, io.EOF) && p.online:
+			clear(w.data[n:])
+		case errors.Is(err, io.EOF):
 			return changedError(e.Path)
-		} else if err != nil {
+		case err != nil:
 			return err
 		}
 		p.report(p.done + offset)

@@ -26,6 +26,8 @@ type Input struct {
 	// Quiet returns a consistent view of the tree, and the time of that view. Save opens only the files that may have changed
 	// since known. If Save has to start over, it calls Quiet again and no longer uses the earlier tree.
 	Quiet func(known tree.Listing) (tree.Source, time.Time, error)
+	// Online, if set, is read in place of the two.
+	Online Online
 	// Scratch is a directory with room for the list of files.
 	Scratch  string
 	Progress Progress
@@ -90,24 +92,33 @@ func (r *Repository) save(ctx context.Context, in Input) (*Info, error) {
 	if err != nil {
 		return nil, err
 	}
-	workers := newWorkers(r.key)
-	if in.Live != nil {
-		base, err = (&pass{saver: s, source: in.Live, live: true, base: base, idle: slices.Clone(workers)}).run(ctx)
-		if err != nil {
-			return nil, err
-		}
-		defer base.close()
+	workers, read := newWorkers(r.key), s.readQuiet
+	if in.Online != nil {
+		read = s.readOnline
 	}
-	quiet, at, err := in.Quiet(base.listing)
-	if err != nil {
-		return nil, err
-	}
-	final, err := (&pass{saver: s, source: quiet, base: base, idle: workers}).run(ctx)
+	final, at, err := read(ctx, base, workers)
 	if err != nil {
 		return nil, err
 	}
 	defer final.close()
 	return s.publish(ctx, final, workers[0].sealer, Info{ID: nextID(ids), At: at.UnixNano()})
+}
+
+// readQuiet returns the manifest of the tree that Input.Quiet gives, and its time.
+func (s *saver) readQuiet(ctx context.Context, base *spool, workers []*worker) (_ *spool, _ time.Time, err error) {
+	if s.Live != nil {
+		base, err = (&pass{saver: s, source: s.Live, live: true, base: base, idle: slices.Clone(workers)}).run(ctx)
+		if err != nil {
+			return nil, time.Time{}, err
+		}
+		defer base.close()
+	}
+	quiet, at, err := s.Quiet(base.listing)
+	if err != nil {
+		return nil, time.Time{}, err
+	}
+	final, err := (&pass{saver: s, source: quiet, base: base, idle: workers}).run(ctx)
+	return final, at, err
 }
 
 // nextID returns an id that sorts last, even if the clock has been set back.

@@ -101,6 +101,15 @@ type RunVolume struct {
 	// Set is the same for volumes that were saved at the same point in time. Paused is how long their tasks were paused for that.
 	Set    string        `json:",omitempty"`
 	Paused time.Duration `json:",omitempty"`
+	// Base is set if a log continues the backup.
+	Base *Base `json:",omitempty"`
+}
+
+// Base says from where a database's log continues a backup, and in which of its directories the server's data is.
+type Base struct {
+	LogID    string
+	Position uint64
+	Dir      string
 }
 
 const idLayout = "20060102T150405Z"

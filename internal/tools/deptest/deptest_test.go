@@ -52,6 +52,8 @@ var rules = []rule{
 		why: "it runs inside the agent, and reads a share's name as admission does"},
 	{pkgs: "drivers/storage/backup", only: []string{"drivers/storage/tree", "internal/durable", "internal/textfile"},
 		why: "backups are read where there is no cluster"},
+	{pkgs: "drivers/storage/postgres", only: []string{"drivers/storage/backup", "drivers/storage/tree", "internal/postgres"},
+		why: "it knows a server's files, and nothing of volumes"},
 	{pkgs: "drivers/storage/mirror", only: []string{"drivers/storage/tree", "internal/durable"}, why: "it copies trees, and knows nothing of volumes"},
 	{pkgs: "drivers/storage/btrfs", only: []string{"drivers/storage/tree", "internal/durable", "internal/keylock"},
 		why: "it runs inside the agent, and knows only files and mounts"},
@@ -64,7 +66,7 @@ var rules = []rule{
 	{pkgs: "drivers/device/...", only: []string{"plugins", "model/devicename"}, why: "devices have the names that job files use"},
 	{pkgs: "drivers/...",
 		but: "drivers/storage/archive drivers/storage/mirror drivers/storage/btrfs drivers/storage/host drivers/storage/backup " +
-			"drivers/cri drivers/network/cni drivers/storage/csi drivers/storage/nfs drivers/device/cdi drivers/device/kubelet",
+			"drivers/storage/postgres drivers/cri drivers/network/cni drivers/storage/csi drivers/storage/nfs drivers/device/cdi drivers/device/kubelet",
 		only: []string{"plugins", "model/tenancy/footprint", "model/images/signing", "internal/keylock", "internal/netns", "internal/durable", "internal/ipnet",
 			"internal/peercred", "internal/sockpath", "drivers/shim", "drivers/entry", "drivers/oci", "drivers/container/image", "drivers/network/firewall",
 			"drivers/network/vip", "drivers/network/tunnel", "drivers/network/dns",

@@ -14,7 +14,7 @@ import (
 // its own, and is empty unless restore, which is for Postgres, fills its volume.
 func (h *Handlers) CopyDatabase(ctx context.Context, like *model.Job, namespace, app string, restore func(from, to string) error) error {
 	e, known := engines[like.Meta[apps.MetaDatabase]]
-	want := apps.NewDatabase{Engine: like.Meta[apps.MetaDatabase], Version: like.Meta[metaVersion], Name: app + e.suffix, Image: serverOf(like).Image()}
+	want := apps.NewDatabase{Engine: like.Meta[apps.MetaDatabase], Version: like.Meta[apps.MetaVersion], Name: app + e.suffix, Image: serverOf(like).Image()}
 	if !known || h.Store.Snapshot().Job(namespace, want.Name) != nil {
 		return nil
 	}

@@ -246,7 +246,7 @@ func sameTag(a, b string) bool {
 
 // checkDatabaseChange refuses the settings that would put a database's data at risk.
 func checkDatabaseChange(u apps.Unit, c *apps.Change) error {
-	engine, version := u.Job.Meta[apps.MetaDatabase], u.Job.Meta[metaVersion]
+	engine, version := u.Job.Meta[apps.MetaDatabase], u.Job.Meta[apps.MetaVersion]
 	switch {
 	case engine == "" && c.Renew:
 		return invalid("%s is no database, so it cannot be renewed", u.Name())

@@ -15,9 +15,6 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
-// metaVersion is the meta key of the version whose format a database's files have.
-const metaVersion = "steppe.database.version"
-
 // engine describes the official image of a database.
 type engine struct {
 	image, version string
@@ -184,7 +181,7 @@ func addArgs(t *model.Task, server string, options ...any) {
 func (e engine) job(namespace string, r *apps.NewDatabase, owned bool) *model.Job {
 	job := model.NewJob(model.JobTypeService)
 	job.Namespace, job.ID = namespace, r.Name
-	job.Meta = map[string]string{apps.MetaDatabase: r.Engine, metaVersion: r.Version}
+	job.Meta = map[string]string{apps.MetaDatabase: r.Engine, apps.MetaVersion: r.Version}
 	if owned {
 		job.Meta[apps.MetaOwner] = "app"
 	}

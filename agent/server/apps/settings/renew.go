@@ -32,7 +32,7 @@ const (
 func completeItems(job *model.Job, have map[string]string) (items map[string]string, err error) {
 	items = map[string]string{}
 	maps.Copy(items, have)
-	items[itemFormat] = job.Meta[apps.MetaDatabase] + " " + job.Meta[metaVersion]
+	items[itemFormat] = job.Meta[apps.MetaDatabase] + " " + job.Meta[apps.MetaVersion]
 	for _, name := range []string{itemPassword, superuserItem(job)} {
 		if items[name] == "" {
 			items[name] = rand.Text()

@@ -245,7 +245,7 @@ func shortcomings(snap *state.Snapshot, job *model.Job) (warnings []string) {
 	if job.Meta[apps.MetaDatabase] == "postgres" && !hasOwner(job) {
 		addOnce(&warnings, "its apps log in as the superuser, and it was made without TLS or a demand for checksums. For these, copy it to a new one: "+
 			"steppe db create postgres %s, and then db dump, db restore and db attach",
-			hint.InNamespace(job.Namespace, "-name NEW -version "+job.Meta[metaVersion]))
+			hint.InNamespace(job.Namespace, "-name NEW -version "+job.Meta[apps.MetaVersion]))
 	}
 	return warnings
 }
@@ -253,7 +253,7 @@ func shortcomings(snap *state.Snapshot, job *model.Job) (warnings []string) {
 // DatabaseView describes a database's job.
 func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) apps.Database {
 	g := job.TaskGroups[0]
-	d := apps.Database{Namespace: job.Namespace, Name: job.ID, Engine: job.Meta[apps.MetaDatabase], Version: job.Meta[metaVersion]}
+	d := apps.Database{Namespace: job.Namespace, Name: job.ID, Engine: job.Meta[apps.MetaDatabase], Version: job.Meta[apps.MetaVersion]}
 	if e, known := engines[d.Engine]; known {
 		d.Variable, d.URL = UsualVariable(job), e.urlOf(job, apps.PasswordMark)
 	}

@@ -1,0 +1,72 @@
+package state
+
+import (
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/backup"
+	"github.com/steppe-project/steppe/model/replica"
+)
+
+// TablePairs holds the records of the databases that have a replica.
+const TablePairs Table = "pairs"
+
+var pairSchema = declare(keyed(TablePairs, 94, func(p *replica.Pair) string { return replica.Key(p.Namespace, p.Name) }))
+
+// Pair returns the record of a database with a replica, or nil.
+func (s *Snapshot) Pair(namespace, name string) *replica.Pair {
+	return pairSchema.get(s, replica.Key(namespace, name))
+}
+
+// Pairs yields the records of all databases with a replica.
+func (s *Snapshot) Pairs() iter.Seq[*replica.Pair] { return pairSchema.all(s) }
+
+// MayServe reports whether an allocation's services may be listed. Those of a database's replica may not.
+func (s *Snapshot) MayServe(a *model.Allocation) bool {
+	p := s.Pair(a.Namespace, a.JobID)
+	return p == nil || slices.ContainsFunc(a.Volumes, func(c *model.VolumeClaim) bool { return p.Serves(c.ID) })
+}
+
+// DatabaseServer returns the running instance of a database that its apps reach, or nil.
+func (s *Snapshot) DatabaseServer(namespace, name string) *model.Allocation {
+	return seq.Find(s.AllocsByJob(namespace, name), func(a *model.Allocation) bool {
+		return a.ClientStatus == model.ClientRunning && a.DesiredStatus == model.DesiredRun && s.MayServe(a)
+	})
+}
+
+// IsSpare reports whether a volume belongs to a database's replica, or to a former primary. Backups and restores pass it over.
+func (s *Snapshot) IsSpare(v *model.HostVolume) bool {
+	return seq.Any(s.Pairs(), func(p *replica.Pair) bool { return p.IsSpare(v.ID) })
+}
+
+// DatabaseOn returns the PostgreSQL database whose data a volume has, or nil.
+func (s *Snapshot) DatabaseOn(v *model.HostVolume) *model.Job {
+	name, named := strings.CutSuffix(v.Name, apps.DataSuffix)
+	if job := s.Job(v.Namespace, name); named && apps.IsPostgres(job) {
+		return job
+	}
+	return nil
+}
+
+// BackupsOfDatabase returns the records of the backups of all volumes that a database has had.
+func (s *Snapshot) BackupsOfDatabase(namespace, name string) []*backup.Volume {
+	return slices.Collect(seq.Filter(s.BackupVolumes(), func(v *backup.Volume) bool {
+		if v.Namespace != namespace || v.Name != name+apps.DataSuffix {
+			return false
+		}
+		return s.Volume(v.ID) != nil || v.Record != nil && s.Namespace(namespace).Owns(v.NamespaceID, v.Record.CreateIndex)
+	}))
+}
+
+// RestoreWindows returns the times to which a database can be restored, oldest first.
+func (s *Snapshot) RestoreWindows(namespace, name string) []backup.Window {
+	var points []backup.Point
+	for _, v := range s.BackupsOfDatabase(namespace, name) {
+		points = append(points, v.Points...)
+	}
+	return backup.Windows(points, s.BackupLog)
+}

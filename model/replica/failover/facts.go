@@ -1,0 +1,117 @@
+// Package failover decides what becomes of a database's primary and replica. It is a pure loop: the leader and the simulator give it
+// the record and what the members report, and carry out its decisions. Package replica has the rules that make it safe. Times only
+// decide how soon it acts.
+//
+// Example:
+//
+//	var loop failover.Loop
+//	decision := loop.Step(now, pair, &facts)
+package failover
+
+import (
+	"time"
+
+	"github.com/steppe-project/steppe/model/replica"
+)
+
+// State is what a member's container does.
+type State string
+
+// The states.
+const (
+	Silent   State = ""         // it has not reported lately
+	Waiting  State = "waiting"  // for an order to start
+	Copying  State = "copying"  // the primary's data
+	Starting State = "starting" // or stopping: the server does not answer
+	Standby  State = "standby"
+	Primary  State = "primary"
+)
+
+// Report is what a member has last said of itself. Positions are log sequence numbers.
+type Report struct {
+	State State
+	// Token is new with each start of the container. Data is as in replica.Member, and empty if the volume has none.
+	Token, Data string
+	// Position is how far a server has the log on disk. For a member that is Waiting, it is that of the last record of a server that
+	// was shut down in good order, and otherwise 0.
+	Position uint64
+	// Ready is set once the member passes its health check.
+	Ready bool
+	// Failure says why the last copy has failed.
+	Failure string
+
+	// These are about a primary. WaitsFor names the replica for which commits wait, and Slot those for which it keeps the log.
+	WaitsFor, Slot string
+	SlotLost       bool
+	// Confirmed is how far the replica has the log, or 0 if it does not stream. Fork is where the last promotion happened.
+	Confirmed, Fork uint64
+
+	// These are about a standby. Quiet is the time since the primary's last message.
+	Streams bool
+	Quiet   time.Duration
+}
+
+// Side is all that is known of a member.
+type Side struct {
+	Report
+	Node string
+	// Deleted is set if its volume no longer exists, and Lost if its node counts as down.
+	Deleted, Lost bool
+	// Stopping is set if its instance was told to end, and Draining if its node is being emptied.
+	Stopping, Draining bool
+}
+
+// Facts are the inputs of a step.
+type Facts struct {
+	Primary, Replica Side
+	// Wanted is set if the job asks for a replica. Stopped is set if it is not to run.
+	Wanted, Stopped bool
+	// Restoring is set while a restore may replace the primary's data. Successor is a volume that has taken a deleted one's name.
+	Restoring bool
+	Successor string
+	// Rebooting is set while drained nodes are expected back soon.
+	Rebooting bool
+	// Joined is the version of the record for which an order to Join has last succeeded.
+	Joined uint64
+	// Unplaced says why the last search for a replica's node has failed.
+	Unplaced string
+}
+
+// Action is what an Order asks for.
+type Action string
+
+// The actions. Those up to Stop are for the primary.
+const (
+	// Lead starts or promotes a server, has it keep the log for Slot alone, and makes commits wait for that or not.
+	Lead Action = "lead"
+	// Join is Lead with waiting. It succeeds once the replica has everything that was committed before commits waited.
+	Join Action = "join"
+	// Prepare sets the passwords, and then makes the server Ready.
+	Prepare Action = "prepare"
+	// Stop shuts the server down in good order, and starts its container again.
+	Stop Action = "stop"
+	// Copy fills an empty volume from the primary, and then does as Follow.
+	Copy Action = "copy"
+	// Follow starts the server as the primary's standby.
+	Follow Action = "follow"
+	// Approve makes a standby Ready, so that a rollout goes on.
+	Approve Action = "approve"
+)
+
+// Order is a command for a member, or none if Action is empty. It must be sent only if the record still had Version after the
+// member had reported Token.
+type Order struct {
+	Action  Action
+	Token   string
+	Version uint64
+	Slot    string
+	Waits   bool
+}
+
+// Decision is the outcome of a step. Either the record changes, or the rest holds.
+type Decision struct {
+	Next             *replica.Pair
+	Primary, Replica Order
+	// Place asks for a new replica on some node, in place of the present one.
+	Place bool
+}

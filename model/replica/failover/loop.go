@@ -1,0 +1,268 @@
+package failover
+
+import (
+	"time"
+
+	"github.com/steppe-project/steppe/model/replica"
+)
+
+const (
+	// silenceLimit is how long a member may be out of touch with the other before that goes on without it. A standby asks its primary
+	// for a sign of life every three seconds.
+	silenceLimit = 5 * time.Second
+	// doubtLimit is how long something that two reports may show by chance must last.
+	doubtLimit = 2 * time.Second
+	// lostLimit lets a replica's machine reboot. stuckLimit is for one that answers, but does not stream.
+	lostLimit  = 3 * time.Minute
+	stuckLimit = 10 * time.Minute
+	// switchLimit ends a planned switch whose primary does not stop.
+	switchLimit = 5 * time.Minute
+	// copyPause lies between a failed copy and the next.
+	copyPause = 2 * time.Second
+	// joinBytes is how close a replica must be before commits wait for it.
+	joinBytes = 16 << 20
+)
+
+// timer measures for how long a condition has held.
+type timer struct {
+	since time.Time
+	held  time.Duration
+}
+
+func (t *timer) track(now time.Time, holds bool) {
+	if !holds || t.since.IsZero() {
+		t.since = now
+	}
+	t.held = now.Sub(t.since)
+}
+
+// Loop has the timers of one pair. A new leader begins with the zero value.
+type Loop struct {
+	slot      string
+	confirmed uint64
+	problem   string
+
+	// unheard is about what the replica hears of the primary, and stalled about what the primary hears of the replica.
+	down, unheard, stalled, ahead   timer
+	away, stuck, waiting, switching timer
+	sameProblem                     timer
+}
+
+// step is one call of Loop.Step.
+type step struct {
+	*Loop
+	*Facts
+	now  time.Time
+	pair *replica.Pair
+}
+
+// Step decides what to do about a pair. It is to be called a few times a second.
+func (l *Loop) Step(now time.Time, p *replica.Pair, f *Facts) Decision {
+	if l.slot != p.Slot { // the members have changed
+		*l = Loop{slot: p.Slot}
+	}
+	s := &step{Loop: l, Facts: f, now: now, pair: p}
+	s.track()
+	for _, rule := range []func() *replica.Pair{s.identify, s.takeOver, s.goAlone, s.retire, s.join, s.planSwitch, s.describe} {
+		if next := rule(); next != nil {
+			return Decision{Next: next}
+		}
+	}
+	return Decision{Primary: s.orderPrimary(), Replica: s.orderReplica(), Place: s.needsNode()}
+}
+
+func (s *step) track() {
+	primary, standby := &s.Primary, &s.Replica
+	s.down.track(s.now, !s.leads() && !s.Stopped)
+	if standby.State == Standby && standby.Streams {
+		s.unheard.since = s.now.Add(-standby.Quiet)
+	}
+	s.unheard.track(s.now, standby.State == Standby)
+	behind := primary.Confirmed == 0 || primary.Confirmed == s.confirmed && primary.Confirmed < primary.Position
+	s.stalled.track(s.now, s.leads() && behind && s.pair.Mode != replica.Alone)
+	s.confirmed = primary.Confirmed
+	s.ahead.track(s.now, s.replicaIsAhead())
+	s.away.track(s.now, s.leads() && standby.State == Silent && primary.Confirmed == 0)
+	s.stuck.track(s.now, s.leads() && standby.State != Copying && primary.Confirmed == 0)
+	s.waiting.track(s.now, standby.State == Waiting)
+	s.switching.track(s.now, s.pair.Switching)
+	problem := s.diagnose()
+	s.sameProblem.track(s.now, problem == s.problem)
+	s.problem = problem
+}
+
+// leads reports whether the primary is known to take writes.
+func (s *step) leads() bool { return s.Primary.State == Primary }
+
+// replicaIsAhead reports whether the primary has lost log that it had sent, as on a disk that only pretends to flush.
+func (s *step) replicaIsAhead() bool {
+	return s.leads() && s.Replica.State == Standby && !s.Replica.Streams && s.Replica.Position > s.Primary.Position
+}
+
+// canTakeOver reports whether the replica has every acknowledged commit, and can be promoted now.
+func (s *step) canTakeOver() bool {
+	r := &s.Replica
+	return s.pair.Mode == replica.InSync && r.State == Standby && r.Data == s.pair.Replica.Data && !r.Stopping && !r.Lost && !s.Stopped && !s.Restoring
+}
+
+// identify notices that a volume has other data than the record says, or is gone.
+func (s *step) identify() *replica.Pair {
+	p, next := s.pair, *s.pair
+	switch data := s.Primary.Data; {
+	case s.Primary.Deleted && s.Successor != "":
+		next = *p.WithoutReplica(true)
+		next.Primary, next.Promoting = replica.Member{VolumeID: s.Successor}, false
+	case p.Primary.Data == "" && data != "" && s.leads():
+		next.Primary.Data = data
+	case p.Primary.Data != "" && data != "" && data != p.Primary.Data: // it was restored, so the replica has what came before
+		next = *p.WithoutReplica(true)
+		next.Primary.Data = data
+	case p.Replica.VolumeID != "" && s.Replica.Deleted:
+		next = *p.WithoutReplica(false)
+	case s.Replica.State != Silent && s.Replica.Data != p.Replica.Data:
+		next.Replica.Data, next.Mode, next.Switching = s.Replica.Data, replica.Alone, false
+	case p.Promoting && s.leads():
+		next.Promoting = false
+	default:
+		return nil
+	}
+	return &next
+}
+
+// takeOver promotes the replica.
+func (s *step) takeOver() *replica.Pair {
+	if !s.canTakeOver() {
+		return nil
+	}
+	t := replica.Takeover{At: s.now.UnixNano(), From: s.Primary.Node, To: s.Replica.Node}
+	switch {
+	case s.Primary.Deleted:
+		t.Cause = "the primary's volume was deleted"
+	case s.Primary.Lost:
+		t.Cause = "the primary's node was lost"
+	case s.ahead.held >= doubtLimit:
+		t.Cause = "the primary had lost a part of its log"
+	case s.pair.Switching && !s.leads() && s.Primary.State != Silent && !s.Replica.Streams,
+		s.pair.Switching && s.Primary.Stopping && !s.Replica.Streams:
+		return s.pair.Promoted(t) // a server that shuts down first sends all of its log, so it can follow later
+	case s.down.held >= doubtLimit && s.unheard.held >= silenceLimit:
+		t.Cause = "the primary did not answer"
+	default:
+		return nil
+	}
+	return s.pair.Promoted(t).WithoutReplica(true)
+}
+
+// goAlone lets the primary commit without the replica.
+func (s *step) goAlone() *replica.Pair {
+	p := s.pair
+	ignores := p.Mode == replica.InSync && s.Primary.WaitsFor != p.Slot // a superuser has changed the setting
+	leaves := s.Replica.Stopping && !s.Stopped && !s.Primary.Stopping
+	lacks := s.leads() && !s.replicaIsAhead() && (ignores || leaves || s.stalled.held >= silenceLimit)
+	if p.Mode == replica.Alone || !lacks && !s.Restoring {
+		return nil
+	}
+	next := *p
+	next.Mode, next.Switching = replica.Alone, false
+	return &next
+}
+
+// retire gives up a replica that can never follow the primary. There is no rewinding: its data is set aside, and copied afresh.
+func (s *step) retire() *replica.Pair {
+	r := &s.Replica
+	switch {
+	case s.pair.Mode != replica.Alone || s.pair.Replica.VolumeID == "" || !s.leads():
+		return nil
+	case r.State == Primary, r.State == Waiting && r.Data != "" && !s.canFollow():
+		return s.pair.WithoutReplica(true)
+	case s.Primary.SlotLost && s.Primary.Slot == s.pair.Slot:
+		return s.pair.WithoutReplica(false)
+	}
+	return nil
+}
+
+// canFollow reports whether a former primary has ended its log before the present one was promoted.
+func (s *step) canFollow() bool {
+	return s.Replica.Position != 0 && s.Replica.Position < s.Primary.Fork
+}
+
+// join makes commits wait for a replica that has caught up, and then records that it has them all.
+func (s *step) join() *replica.Pair {
+	p, next := s.pair, *s.pair
+	streams := s.leads() && s.Primary.Slot == p.Slot && s.Primary.Confirmed != 0 && s.Replica.State == Standby && !s.Replica.Stopping
+	switch {
+	case p.Replica.VolumeID == "" || !streams || s.Restoring:
+		return nil
+	case p.Mode == replica.Alone && s.Primary.Confirmed+joinBytes >= s.Primary.Position:
+		next.Mode = replica.Joining
+	case p.Mode == replica.Joining && s.Joined == p.ModifyIndex && s.Primary.WaitsFor == p.Slot:
+		next.Mode, next.Problem = replica.InSync, ""
+	default:
+		return nil
+	}
+	return &next
+}
+
+// planSwitch hands the primary's role over before its instance or its node goes away.
+func (s *step) planSwitch() *replica.Pair {
+	next := *s.pair
+	switch {
+	case next.Switching && (!s.canTakeOver() && s.Replica.State != Silent || s.switching.held >= switchLimit):
+		next.Switching = false
+	case !next.Switching && s.canTakeOver() && (s.Primary.Stopping || s.Primary.Draining && !s.Replica.Draining && s.Replica.Streams):
+		next.Switching = true
+	default:
+		return nil
+	}
+	return &next
+}
+
+// describe records a problem that lasts. It leaves a joining pair alone, because a new version would make it begin again.
+func (s *step) describe() *replica.Pair {
+	if s.problem == s.pair.Problem || s.sameProblem.held < doubtLimit || s.pair.Mode == replica.Joining {
+		return nil
+	}
+	next := *s.pair
+	next.Problem = s.problem
+	return &next
+}
+
+func (s *step) diagnose() string {
+	p, r := s.pair, &s.Replica
+	switch {
+	case s.Stopped || !s.Wanted:
+		return ""
+	case s.Primary.Deleted:
+		return "the primary's volume was deleted"
+	case s.Primary.State == Waiting && s.Primary.Data == "" && p.Primary.Data != "":
+		return "the primary's volume on node " + s.Primary.Node + " has lost its data"
+	case !s.leads():
+		return "the primary on node " + s.Primary.Node + " does not answer"
+	case p.Mode == replica.InSync:
+		return ""
+	case s.Restoring:
+		return "the database is being restored"
+	case p.Replica.VolumeID == "" && s.Unplaced != "":
+		return s.Unplaced
+	case p.Replica.VolumeID == "":
+		return "a replica is being made"
+	case r.Failure != "":
+		return "the replica on node " + r.Node + " cannot copy the data: " + r.Failure
+	case r.State == Copying:
+		return "the replica on node " + r.Node + " copies the data"
+	case r.State != Standby:
+		return "the replica on node " + r.Node + " does not answer"
+	case s.Primary.Confirmed == 0:
+		return "the replica on node " + r.Node + " does not reach the primary"
+	}
+	return "the replica on node " + r.Node + " catches up"
+}
+
+// needsNode reports whether a new replica is to be made. That needs a primary to copy from.
+func (s *step) needsNode() bool {
+	if !s.Wanted || s.Stopped || s.Restoring || !s.leads() || !s.Primary.Ready || s.pair.Switching {
+		return false
+	}
+	evicted := s.Replica.Draining && !s.Rebooting
+	return s.pair.Replica.VolumeID == "" || evicted || s.away.held >= lostLimit || s.stuck.held >= stuckLimit
+}
