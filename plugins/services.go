@@ -142,4 +142,7 @@ type Endpoint struct {
 	Direct bool
 	// Alias is the address that other machines use for the instance. It is set if Target is valid only on this machine.
 	Alias netip.Addr
+	// Sole is true if the instance has replaced all others, as a database's primary has. TCP connections to the service's Address
+	// that lead to another instance must be reset, even if this one is not ready.
+	Sole bool
 }

@@ -91,7 +91,7 @@ func toEndpoint(e plugins.Endpoint) *network.Endpoint {
 	return &network.Endpoint{
 		Port: int32Of(e.Port), Target: addressText(e.Target), Announced: addressText(e.Announced), NodePort: int32Of(e.NodePort),
 		Local: e.Local, Ready: e.Ready, Weight: int32Of(e.Weight), Instance: e.Instance, Tags: e.Tags, Direct: e.Direct,
-		Alias: addressText(e.Alias),
+		Alias: addressText(e.Alias), Sole: e.Sole,
 	}
 }
 
@@ -99,6 +99,6 @@ func fromEndpoint(p *network.Endpoint) plugins.Endpoint {
 	return plugins.Endpoint{
 		Port: int(p.GetPort()), Target: fromAddrPort(p.GetTarget()), Announced: fromAddrPort(p.GetAnnounced()), NodePort: int(p.GetNodePort()),
 		Local: p.GetLocal(), Ready: p.GetReady(), Weight: int(p.GetWeight()), Instance: p.GetInstance(), Tags: filled(p.GetTags()), Direct: p.GetDirect(),
-		Alias: fromAddr(p.GetAlias()),
+		Alias: fromAddr(p.GetAlias()), Sole: p.GetSole(),
 	}
 }

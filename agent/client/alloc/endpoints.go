@@ -8,9 +8,11 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
-// Endpoints returns this node's service instances as they were last reported, sorted by id.
+// Endpoints returns this node's service instances as they were last reported, sorted by id. Both members of a database
+// with a replica are marked Sole, because only the servers know which of them is.
 func (s *Set) Endpoints() []*msg.CatalogEndpoint {
 	var out []*msg.CatalogEndpoint
 	for _, r := range s.All() {
@@ -22,9 +24,11 @@ func (s *Set) Endpoints() []*msg.CatalogEndpoint {
 			if !a.Pod.Lists(service) {
 				continue
 			}
+			route := service.Route
+			route.Sole = apps.Replicated(r.Assigned().Job)
 			out = append(out, &msg.CatalogEndpoint{
 				Namespace: a.Namespace, Name: service.Name, ID: service.ID, NodeID: a.NodeID,
-				Address: service.Address, Port: service.Port, Route: service.Route, Ready: check.Ready(service.Status), Tags: service.Tags,
+				Address: service.Address, Port: service.Port, Route: route, Ready: check.Ready(service.Status), Tags: service.Tags,
 				JobID: a.JobID, Canary: a.IsCanary(),
 			})
 		}

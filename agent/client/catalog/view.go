@@ -178,7 +178,7 @@ func nameOf(e *msg.CatalogEndpoint) plugins.ServiceName {
 }
 
 // endpoints returns a service's endpoints. While there is no leader, those on this node come from its own tasks
-// instead of the catalogue.
+// instead of the catalogue. But a node never lists a database's replica or former primary by itself.
 func (v *view) endpoints(name plugins.ServiceName, s *service) map[string]*msg.CatalogEndpoint {
 	if v.local == nil {
 		return s.endpoints
@@ -186,7 +186,7 @@ func (v *view) endpoints(name plugins.ServiceName, s *service) map[string]*msg.C
 	out := maps.Clone(s.endpoints)
 	maps.DeleteFunc(out, func(_ string, e *msg.CatalogEndpoint) bool { return e.NodeID == v.self })
 	for _, e := range v.local.own {
-		if nameOf(e) == name {
+		if nameOf(e) == name && (!e.Route.Sole || s.endpoints[e.ID] != nil) {
 			out[e.ID] = e
 		}
 	}
@@ -207,6 +207,7 @@ func (v *view) describe(name plugins.ServiceName, s *service) *plugins.Service {
 		to := plugins.Endpoint{
 			Port: e.Route.VirtualPort, Local: e.NodeID == v.self, Weight: e.Route.Weight, Instance: e.Route.Instance, Tags: e.Tags,
 			Ready: (e.Ready || e.Failover) && v.rank(e) == best[e.Route.VirtualPort], NodePort: e.Route.NodePort,
+			Sole: e.Route.Sole && !v.restored, // the file may be older than the last failover
 		}
 		if e.NodeID == "" && slices.Contains(e.Tags, model.TagAlias) {
 			to.Tags = []string{plugins.AliasTag + e.Address}

@@ -99,15 +99,16 @@ func New(dir string) *Driver {
 	}
 	rules := firewall.New()
 	log := serve.Logger(Name)
-	return &Driver{
+	d := &Driver{
 		files: files{dir}, log: log, firewall: rules, sweeper: sweeper{firewall: rules, log: log},
 		networks: map[string]*network{}, byAddress: map[netip.Addr]*record{}, changed: make(chan struct{}),
 		trials: trials{probeTime: probeTime}, mesh: mesh{tunnel: tunnel.New(dir, log)},
 		services: services{
-			balancer: vip.New(dir, log), names: dns.NewNames(), unsaved: make(chan struct{}, 1), all: map[plugins.ServiceName]*plugins.Service{},
-			nodePorts: map[int]*nodePort{},
+			names: dns.NewNames(), unsaved: make(chan struct{}, 1), all: map[plugins.ServiceName]*plugins.Service{}, nodePorts: map[int]*nodePort{},
 		},
 	}
+	d.services.balancer = vip.New(dir, log, d.clients)
+	return d
 }
 
 // PluginInfo implements plugins.Base.

@@ -167,6 +167,18 @@ func (d *Driver) balance(changed []*plugins.Service, removed []plugins.ServiceNa
 	return s.balancer.Sync(rules, changed, removed)
 }
 
+// clients lists the networks whose tasks can connect to services.
+func (d *Driver) clients() (all []vip.Client) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for id, n := range d.networks {
+		if r := n.record; r != nil && !r.Isolated {
+			all = append(all, vip.Client{Path: d.files.namespace(id), Translates: len(r.Upstreams) > 0})
+		}
+	}
+	return all
+}
+
 func (s *services) stopServer() {
 	if s.server != nil {
 		s.server.Close()

@@ -19,6 +19,7 @@ type staleFlows struct {
 	balancer *Balancer
 	keys     map[netip.AddrPort]bool
 	ranges   map[netip.Prefix]bool
+	sole     bool // also reset the connections that do not lead to their service's Sole instance
 }
 
 func addrPort(ip net.IP, port uint16) netip.AddrPort {
@@ -102,6 +103,12 @@ func (b *Balancer) deleteFlows() {
 		b.mu.Unlock()
 		if stale == nil {
 			return
+		}
+		if stale.sole {
+			b.resetConnections()
+		}
+		if len(stale.keys)+len(stale.ranges) == 0 {
+			continue
 		}
 		_, err := netlink.ConntrackDeleteFilters(netlink.ConntrackTable, unix.AF_INET, stale)
 		if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) && !errors.Is(err, unix.ENOENT) {

@@ -1,7 +1,7 @@
 // Package vip balances the virtual addresses of services in the kernel, for the machine and
 // for the containers on one bridge.
 //
-//	b := vip.New(dir, log)
+//	b := vip.New(dir, log, clients)
 //	err := b.Sync(config, changed, removed)
 //	repaired, err := b.Reconcile() // every second
 //
@@ -9,7 +9,8 @@
 //   - An update touches only the map elements of the changed services, in one transaction.
 //   - The service range is routed to a link without ports, so its packets never leave the machine, even without
 //     rules. With the rules in place, a connection that has no target is refused.
-//   - Established TCP connections keep their target. UDP flows move away from a target that was removed.
+//   - Established TCP connections keep their target, unless another instance is Sole: then they are reset. UDP flows move away
+//     from a target that was removed.
 //   - Each agent on a machine has its own table and link. The host's own connections use the table of the agent
 //     that received an update last.
 package vip
@@ -23,6 +24,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
 	"github.com/steppe-project/steppe/plugins"
@@ -32,6 +34,8 @@ import (
 type Balancer struct {
 	log  *slog.Logger
 	link string
+	// clients is called without mu.
+	clients func() []Client
 
 	mu     sync.Mutex
 	table  *firewall.Services
@@ -50,18 +54,22 @@ type Balancer struct {
 	sticky    map[plugins.ServiceName]bool
 	sources   map[plugins.ServiceName]map[uint16][]netip.Prefix
 	noHash    bool
+	// sole has the services with a Sole instance, and resets the times at which their connections are looked at next.
+	sole       map[plugins.ServiceName]soleInstance
+	resets     []time.Time
+	resetError string // the last one that was logged; only deleteFlows uses it
 
 	stale    *staleFlows // the conntrack entries to delete in the next batch
 	sweeping bool
 	sweeps   sync.WaitGroup
 }
 
-// New returns the balancer for the agent whose networks are kept in dir. It does not change the kernel's state.
-func New(dir string, log *slog.Logger) *Balancer {
+// New returns the balancer for the agent whose networks are kept in dir, and are listed by clients. It does not change the kernel's state.
+func New(dir string, log *slog.Logger, clients func() []Client) *Balancer {
 	id := fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(dir)))
 	return &Balancer{
 		log: log, link: firewall.ServicesLink + id, table: firewall.NewServices(id), sticky: map[plugins.ServiceName]bool{},
-		sources: map[plugins.ServiceName]map[uint16][]netip.Prefix{},
+		sources: map[plugins.ServiceName]map[uint16][]netip.Prefix{}, clients: clients, sole: map[plugins.ServiceName]soleInstance{},
 		planned: map[plugins.ServiceName]firewall.Slots{}, slots: firewall.Slots{}, owners: map[netip.AddrPort]plugins.ServiceName{},
 	}
 }
@@ -100,6 +108,7 @@ func (b *Balancer) Sync(config firewall.ServicesConfig, services []*plugins.Serv
 	}
 	b.markSticky()
 	b.markSources()
+	b.markSole(services, removed)
 	repaired, err := b.apply(touched)
 	for _, words := range repaired {
 		b.log.Warn("repaired a network", "what", words)
@@ -235,6 +244,10 @@ func (b *Balancer) apply(touched map[netip.AddrPort]bool) ([]string, error) {
 		b.installed = true
 		b.sweepAll()
 	}
+	if len(b.resets) > 0 && !time.Now().Before(b.resets[0]) {
+		b.resets = b.resets[1:]
+		b.sweep(func(s *staleFlows) { s.sole = true })
+	}
 	return repaired, err
 }
 
@@ -247,6 +260,7 @@ func (b *Balancer) Remove() error {
 	clear(b.planned)
 	clear(b.slots)
 	clear(b.owners)
+	clear(b.sole)
 	if err := b.table.Remove(); err != nil {
 		return err
 	}

@@ -919,6 +919,7 @@ type Endpoint struct {
 	NodePort      int32                  `protobuf:"varint,9,opt,name=node_port,json=nodePort,proto3" json:"node_port,omitempty"`
 	Direct        bool                   `protobuf:"varint,10,opt,name=direct,proto3" json:"direct,omitempty"`
 	Alias         string                 `protobuf:"bytes,11,opt,name=alias,proto3" json:"alias,omitempty"`
+	Sole          bool                   `protobuf:"varint,12,opt,name=sole,proto3" json:"sole,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1028,6 +1029,13 @@ func (x *Endpoint) GetAlias() string {
 		return x.Alias
 	}
 	return ""
+}
+
+func (x *Endpoint) GetSole() bool {
+	if x != nil {
+		return x.Sole
+	}
+	return false
 }
 
 type SyncServicesResponse struct {
@@ -2034,7 +2042,7 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\x06unused\x18\a \x01(\bR\x06unused\x1a<\n" +
 	"\x0eInstancesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x93\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa7\x02\n" +
 	"\bEndpoint\x12\x12\n" +
 	"\x04port\x18\x01 \x01(\x05R\x04port\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\tR\x06target\x12\x1c\n" +
@@ -2047,7 +2055,8 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\tnode_port\x18\t \x01(\x05R\bnodePort\x12\x16\n" +
 	"\x06direct\x18\n" +
 	" \x01(\bR\x06direct\x12\x14\n" +
-	"\x05alias\x18\v \x01(\tR\x05alias\"\x16\n" +
+	"\x05alias\x18\v \x01(\tR\x05alias\x12\x12\n" +
+	"\x04sole\x18\f \x01(\bR\x04sole\"\x16\n" +
 	"\x14SyncServicesResponse\"\xb9\x02\n" +
 	"\n" +
 	"MeshUpdate\x12\x14\n" +
