@@ -38,6 +38,18 @@ case $engine in
     config='"Cmd": ["postgres"], "StopSignal": "SIGINT"'
     env="\"PATH=$path:/usr/lib/postgresql/$major/bin\", \"PG_MAJOR=$major\", \"PGDATA=$volume\", \"LANG=en_US.utf8\""
     ;;
+  postgres18)
+    unpack
+    prefix=/usr/lib/postgresql/18
+    micromamba create -qy -p "$work/root$prefix" --relocate-prefix "$prefix" --always-copy -c conda-forge postgresql=18
+    rm -rf "root$prefix"/{conda-meta,include,man,lib/{*.a,bitcode,llvmjit*},share/{doc,gtk-doc,info,locale,man,terminfo}}
+    echo "listen_addresses = '*'" >>"root$prefix/share/postgresql.conf.sample"
+    echo "unix_socket_directories = '/var/run/postgresql, /tmp'" >>"root$prefix/share/postgresql.conf.sample" # its clients look in /tmp
+    ln -s C.utf8 root/usr/lib/locale/en_US.utf8
+    user=postgres home=/var/lib/postgresql volume=/var/lib/postgresql own=run/postgresql port=5432
+    config='"Cmd": ["postgres"], "StopSignal": "SIGINT"'
+    env="\"PATH=$path:$prefix/bin\", \"PG_MAJOR=18\", \"PGDATA=$volume/18/docker\", \"LANG=en_US.utf8\""
+    ;;
   mariadb)
     unpack mariadb-server-core mariadb-client-core mariadb-client
     mkdir -p root/etc/mysql/conf.d

@@ -1,5 +1,6 @@
 // Package dbimages makes images of the real PostgreSQL, MariaDB and Valkey for tests, from the distribution's packages.
-// Where the distribution has no Valkey, Redis answers to its names.
+// Where the distribution has no Valkey, Redis answers to its names. The engine postgres18 is PostgreSQL 18 from conda-forge. It needs
+// micromamba, so only the tests of make accept may use it.
 //
 // The images keep the contracts of the official ones: the same paths and variables, and an entrypoint that starts as root and
 // changes to user 999, or starts as that user. The packages are only unpacked, so nothing is installed or started on the machine.
@@ -12,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -23,15 +25,15 @@ var sources embed.FS
 // are downloaded there.
 const OutsideVar = "STEPPE_TEST_OUTSIDE"
 
-// Name returns the name of the image of an engine: postgres, mariadb or valkey. Its tag is no version, so db create needs -version
-// where the version matters.
+// Name returns the name of the image of an engine: postgres, postgres18, mariadb or valkey. Its tag is no version, so db create needs
+// -version where the version matters.
 func Name(engine string) string { return "localhost/" + engine + ":test" }
 
 // Archive returns the path of a file for steppe image load. The first call for an engine builds it in the user's cache directory.
 func Archive(engine string) (string, error) {
-	entrypoint, err := sources.ReadFile("entrypoints/" + engine + ".sh")
+	entrypoint, err := sources.ReadFile("entrypoints/" + strings.TrimSuffix(engine, "18") + ".sh")
 	if err != nil {
-		return "", fmt.Errorf("there is no image of %q: choose postgres, mariadb or valkey", engine)
+		return "", fmt.Errorf("there is no image of %q: choose postgres, postgres18, mariadb or valkey", engine)
 	}
 	build, err := sources.ReadFile("build.sh")
 	if err != nil {
