@@ -142,7 +142,7 @@ func (s *Server) table() []Route {
 		s.trashRoutes(),
 		s.dumpRoutes(),
 		s.buildRoutes(),
-		s.operationRoutes(),
+		s.operationRoutes(), s.postgresRoutes(),
 		s.gitRoutes(),
 		s.releaseRoutes(),
 		s.operatorRoutes(), s.keyringRoutes(), s.signingRoutes(), s.whatIfRoutes(), s.deploymentRoutes(), s.serviceRoutes(),

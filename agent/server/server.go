@@ -42,7 +42,9 @@ import (
 	"github.com/steppe-project/steppe/agent/server/admit"
 	"github.com/steppe-project/steppe/agent/server/apps/dumps"
 	"github.com/steppe-project/steppe/agent/server/apps/gitwatch"
+	"github.com/steppe-project/steppe/agent/server/apps/replicas"
 	"github.com/steppe-project/steppe/agent/server/apps/settings"
+	"github.com/steppe-project/steppe/agent/server/apps/timerestore"
 	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/features"
 	"github.com/steppe-project/steppe/agent/server/federation"
@@ -143,6 +145,8 @@ type Server struct {
 	rotations *rotate.Handlers
 	objects   *objects.Handlers
 	settings  *settings.Handlers
+	replicas  *replicas.Keeper
+	pasts     *timerestore.Handlers
 	signer    *identity.Signer
 	watches   *watch.Handlers
 	logins    *registrylogin.Handlers
@@ -297,13 +301,14 @@ func (s *Server) register() {
 	admit.New(admission).Register(srv)
 	changes := &settings.Handlers{
 		Store: d.Store, ReadIndex: d.Host.ReadIndex, Secrets: s.secrets, Write: s.objects.Write, Images: s.images, Caller: srv.Caller(),
-		Region: s.cfg.Region, Node: srv.Node,
+		Region: s.cfg.Region, Node: srv.Node, Servers: func() int { return len(s.otherServers()) + 1 },
 	}
 	s.settings = changes
 	changes.Register(srv)
 	changes.AddOperations(s.operations)
 	s.restores.Logins, s.restores.Caller = changes, srv.Caller()
 	dumps.New(dumps.Config{Store: d.Store, Driver: s.operations, Node: srv.Node}).Register(srv)
+	s.servePostgres(srv)
 	s.git = gitwatch.New(gitwatch.Config{
 		Store: d.Store, Host: d.Host, Secrets: s.secrets, Region: s.cfg.Region, Now: d.Now, ProtectPreview: changes.ProtectPreview,
 		DeleteVolume: admit.New(admission).VolumeDelete, CopyVolume: s.backups.CopyVolume, CopyDatabase: changes.CopyDatabase,

@@ -98,6 +98,8 @@ func (s *Server) leaderTasks() []loop.Task {
 		s.alerts.LeaderTask(),
 		s.newTimeline().LeaderTask(),
 		s.mover.LeaderTask(),
+		s.replicas.LeaderTask(),
+		s.pasts.LeaderTask(),
 		s.builds.LeaderTask(),
 		s.operations.LeaderTask(),
 		s.objects.MigrationTask(),

@@ -85,6 +85,8 @@ type setting struct {
 	flags  *flag.FlagSet
 	memory string
 	count  int
+	// replica and noReplica are for a database.
+	replica, noReplica bool
 	// These are stored as variables.
 	build, output, builder string
 }
@@ -96,6 +98,8 @@ func (s *setting) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&s.memory, "memory", "", "The `amount` of memory that each instance reserves and may use, such as 512m or 2g.")
 	fs.IntVar(&s.change.CPU, "cpu", 0, "The processor share of each instance, in `MHz`.")
 	fs.IntVar(&s.count, "count", 0, "The `number` of instances.")
+	fs.BoolVar(&s.replica, "replica", false, "Give a PostgreSQL database a second server on another machine, which has every commit and takes over.")
+	fs.BoolVar(&s.noReplica, "no-replica", false, "Remove a database's replica.")
 	fs.StringVar(&s.change.ReleaseCommand, "release", "", "A shell `command`, such as a migration, that runs once in each new image.")
 	fs.StringVar(&s.change.Start, "start", "", "The shell `command` that starts the service, in place of the image's or the Procfile's.")
 	fs.StringVar(&s.build, "build", "", "The shell `command` that builds source code without a Dockerfile.")
@@ -114,19 +118,24 @@ func (s *setting) Flags(fs *flag.FlagSet) {
 func (s *setting) Run(ctx context.Context, o *base.IO, args []string) (err error) {
 	options := []string{
 		"image", "memory", "cpu", "count", "release", "start", "build", "output", "builder", "health", "port", "stop-timeout",
-		"volume", "remove-volume", "unset",
+		"volume", "remove-volume", "unset", "replica", "no-replica",
 	}
 	given := seq.Select(options, func(name string) bool { return base.Given(s.flags, name) })
 	if len(given) == 0 {
 		return showServices(ctx, o, args[0])
 	}
 	for _, name := range given {
-		if f := s.flags.Lookup(name); name != "count" && f.Value.String() == f.DefValue {
+		if f := s.flags.Lookup(name); name != "count" && name != "replica" && f.Value.String() == f.DefValue {
 			return model.Errorf(model.CodeInvalid, "-%s cannot be %q: give a value, or go back to the file's with -unset", name, f.DefValue)
 		}
 	}
 	if slices.Contains(given, "count") {
 		s.change.Count = &s.count
+	}
+	if s.replica && s.noReplica {
+		return model.Errorf(model.CodeInvalid, "give either -replica or -no-replica")
+	} else if s.noReplica || slices.Contains(given, "replica") {
+		s.change.Replica = &s.replica
 	}
 	if s.memory != "" {
 		if s.change.MemoryMB, err = apply.Megabytes("-memory", s.memory); err != nil {

@@ -76,7 +76,7 @@ func (r *restore) Run(ctx context.Context, o *base.IO, args []string) error {
 		}
 	}
 	r.DryRun = false
-	if !r.Skip {
+	if !r.Skip && plan.Restore.Reaches == 0 {
 		r.PointID = plan.Restore.Point.ID // pin the confirmed backup: a newer one may have been made during the prompt
 	}
 	// Ctrl-C must not abandon the request, or the restore could begin after the attempt to cancel it.
@@ -152,6 +152,9 @@ func (r *restore) explain(o *base.IO, plan *backup.RestorePlan) {
 		return
 	}
 	o.Say("Volume %s on node %s gets the backup of %s, which has %s.", name, node, when(plan.Restore.Point.At), base.Bytes(plan.Restore.Point.Size))
+	if plan.Restore.Reaches != 0 {
+		o.Say("Its log then brings the database to %s.", when(plan.Restore.Reaches))
+	}
 	if other := plan.Restore.Point.OtherCluster; other != "" {
 		o.Say("That backup was made by %s.", anotherCluster(other))
 	}

@@ -42,8 +42,16 @@ func find(ctx context.Context, o *base.IO, name string) (*instance, error) {
 	if err != nil {
 		return nil, err
 	}
+	isPrimary := func(string) bool { return true }
+	if apps.Replicated(job) {
+		d, err := lookUp(ctx, o, name)
+		if err != nil {
+			return nil, err
+		}
+		isPrimary = func(id string) bool { return id == d.AllocID }
+	}
 	a := seq.Find(slices.Values(all), func(a *model.AllocListStub) bool {
-		return a.ClientStatus == model.ClientRunning && a.DesiredStatus == model.DesiredRun
+		return a.ClientStatus == model.ClientRunning && a.DesiredStatus == model.DesiredRun && isPrimary(a.ID)
 	})
 	if a == nil {
 		return nil, model.Errorf(model.CodeConflict, "%s is not running: see steppe explain %s", name, here(o, name))

@@ -3,6 +3,7 @@
 package db
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"strings"
@@ -15,7 +16,7 @@ import (
 
 // Commands lists the commands of this package.
 func Commands() []*base.Command {
-	return []*base.Command{create, remove, addExtension, listExtensions, attach, detach, list, shell, dump, restore, password}
+	return []*base.Command{create, remove, addExtension, listExtensions, attach, detach, list, shell, dump, restore, verify, switchOver, password}
 }
 
 var create = &base.Command{
@@ -50,6 +51,7 @@ func (c *creating) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&c.request.Image, "image", "", "An `image` that works like the engine's official one, such as one with extensions.")
 	fs.StringVar(&c.memory, "memory", "", "The `amount` of memory. Default: 512m, or 256m for valkey.")
 	fs.StringVar(&c.size, "size", "", "The `amount` to which the volume is limited, such as 10g. Default: no limit, unless a quota demands one.")
+	fs.BoolVar(&c.request.Replica, "replica", false, "Keep a second PostgreSQL server on another machine, which has every commit and takes over.")
 	fs.BoolVar(&c.request.Force, "force", false, forceUsage)
 	fs.BoolVar(&c.detach, "detach", false, detachUsage)
 }
@@ -73,9 +75,14 @@ func (c *creating) Run(ctx context.Context, o *base.IO, args []string) (err erro
 	d := &out.Database
 	o.Result("Databases", d)
 	o.Say("%s is %s %s, with its data in the volume %s.", d.Name, d.Engine, d.Version, d.Volume)
-	defer warn(o, d) // last, where it is read
+	defer func() { warn(o, d) }() // last, where it is read
 	if err := follow.Change(ctx, o, &out.Result, c.detach); err != nil {
 		o.Say("The database stays. To try again: steppe db attach %s %s", here(o, d.Name), base.Clean(c.request.For))
+		return err
+	}
+	if c.request.Replica && !c.detach {
+		now, err := awaitReplica(ctx, o, d.Name)
+		d = cmp.Or(now, d)
 		return err
 	}
 	if out.Release != nil || out.Stored || c.detach { // the app's release waits for the database
@@ -142,7 +149,8 @@ func (a *attaching) Run(ctx context.Context, o *base.IO, args []string) error {
 
 var list = &base.Command{
 	Name: "db list", Synopsis: "List databases, their apps, and what puts their data at risk",
-	Long:    "Lists the jobs that steppe db create has made, and says what they lack, such as a backup or a network policy.",
+	Long: "Lists the jobs that steppe db create has made, with the nodes of their primaries and replicas, and the times to which they can be restored. " +
+		"It says what they lack, such as a backup or a network policy.",
 	Example: "steppe db list",
 	New:     base.WithData(listDatabases),
 }
@@ -156,10 +164,13 @@ func listDatabases(ctx context.Context, o *base.IO, _ []string, data base.DataOp
 		return err
 	}
 	rows := base.Rows(all, func(d *apps.Database) []string {
-		return []string{o.Name(d.Namespace, d.Name), d.Engine, d.Version, d.Volume, base.Dash(strings.Join(d.Apps, ", "))}
+		return []string{o.Name(d.Namespace, d.Name), d.Engine, d.Version, d.Volume, base.Dash(strings.Join(d.Apps, ", ")),
+			replicaColumn(d.Replication), windowColumn(d.Windows)}
 	})
-	o.TableOr("No databases. To start one: steppe db create postgres -for APP", []string{"Name", "Engine", "Version", "Volume", "Apps"}, rows)
+	o.TableOr("No databases. To start one: steppe db create postgres -for APP",
+		[]string{"Name", "Engine", "Version", "Volume", "Apps", "Replica", "Restorable"}, rows)
 	for _, d := range all {
+		sayChecked(o, d)
 		warn(o, d)
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/command/follow"
 	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/operation"
 )
 
@@ -20,19 +21,24 @@ import (
 const uploadAttempts = 10
 
 var restore = &base.Command{
-	Name: "db restore", Synopsis: "Replace a database's content with a dump", Args: "DB [FILE]", MinArgs: 1, MaxArgs: 2, StopsSlowly: true,
+	Name: "db restore", Synopsis: "Restore a database from a dump, or to an instant", Args: "DB [FILE]", MinArgs: 1, MaxArgs: 2, StopsSlowly: true,
 	Long: "Reads a dump of steppe db dump or of the engine's own program, also one compressed with gzip, from FILE or standard input. " +
 		"It is loaded beside the present data, and takes its place only if that succeeds. The earlier data is set aside. " +
-		"Ctrl-C cancels. To go back to a backup instead, use steppe job restore.",
-	Example: "steppe db restore shop-db shop.dump\nsteppe db restore -undo shop-db",
+		"Ctrl-C cancels.\n\nWith -at, it makes a new PostgreSQL database with the data of that instant, from the backups and their log. " +
+		"For a backup of another engine, use steppe job restore.",
+	Example: "steppe db restore shop-db -at '2026-12-29 11:59:30' -name shop-noon\nsteppe db restore shop-db shop.dump\nsteppe db restore -undo shop-db",
 	New:     func() base.Runner { return &restoring{} },
 }
 
-type restoring struct{ yes, detach, undo, all, discard, asOwner bool }
+type restoring struct {
+	yes, detach, undo, all, discard, asOwner bool
+	past                                     apps.TimeRestore
+}
 
 func (r *restoring) Flags(fs *flag.FlagSet) {
+	r.timeFlags(fs)
 	fs.BoolVar(&r.yes, "yes", false, "Do not ask.")
-	fs.BoolVar(&r.detach, "detach", false, "Return once the dump is uploaded.")
+	fs.BoolVar(&r.detach, "detach", false, "Return once the dump is uploaded, or the restore has begun.")
 	fs.BoolVar(&r.undo, "undo", false, "Bring back the data from before the last restore, and set the present data aside.")
 	fs.BoolVar(&r.discard, "discard", false, "Remove the data that restores have set aside.")
 	fs.BoolVar(&r.all, "all", false, "With -undo, let MariaDB's accounts and other databases go back too.")
@@ -42,6 +48,9 @@ func (r *restoring) Flags(fs *flag.FlagSet) {
 
 func (r *restoring) Run(ctx context.Context, o *base.IO, args []string) error {
 	name, path := args[0], fileOf(args)
+	if r.past != (apps.TimeRestore{}) {
+		return r.toInstant(ctx, o, args)
+	}
 	if r.all && !r.undo || r.asOwner && (r.undo || r.discard) {
 		return model.Errorf(model.CodeInvalid, "-all goes only with -undo, and -as-owner only with a dump")
 	}

@@ -101,7 +101,7 @@ func runsOf(changes []Change) (runs []run, set tableSet) {
 		if next := i + 1; next == len(changes) || changes[next].Table != changes[i].Table {
 			table := tableBits[changes[i].Table]
 			runs = append(runs, run{table, changes[first:next:next]})
-			set = set | table
+			set = set.union(table)
 			first = next
 		}
 	}
@@ -109,15 +109,19 @@ func runsOf(changes []Change) (runs []run, set tableSet) {
 }
 
 // tableSet is a set of tables. Each has the bit that tableBits names.
-type tableSet uint64
+type tableSet [2]uint64
+
+func (a tableSet) union(b tableSet) tableSet { return tableSet{a[0] | b[0], a[1] | b[1]} }
+
+func (a tableSet) overlaps(b tableSet) bool { return a[0]&b[0]|a[1]&b[1] != 0 }
 
 func newTableSet(tables []Table) tableSet {
 	if len(tables) == 0 {
-		return ^tableSet(0)
+		return tableSet{^uint64(0), ^uint64(0)}
 	}
 	var set tableSet
 	for _, t := range tables {
-		set |= tableBits[t]
+		set = set.union(tableBits[t])
 	}
 	return set
 }
@@ -139,7 +143,7 @@ func (f *feed) append(index uint64, changes []Change, publish func()) {
 	f.bytes += churn.Total()
 	f.churn = Churn{f.churn.Replaced + churn.Replaced, f.churn.Deleted + churn.Deleted}
 	for sub := range f.subs {
-		if sub.tables&set != 0 {
+		if sub.tables.overlaps(set) {
 			sub.signal()
 		} else if sub.next == at {
 			sub.next++ // skip the entry, so that unrelated tables cannot make the subscriber lag
@@ -282,7 +286,7 @@ func (sub *Subscription) poll(limit int) ([]Change, error) {
 	var out []Change
 	for sub.next < f.start+uint64(len(f.batches)) {
 		b := &f.batches[sub.next-f.start]
-		if b.tables&sub.tables != 0 {
+		if b.tables.overlaps(sub.tables) {
 			if len(out) > 0 && len(out)+len(b.changes) > limit {
 				sub.signal()
 				return out, nil
@@ -297,12 +301,12 @@ func (sub *Subscription) poll(limit int) ([]Change, error) {
 // pick appends those changes in the batch that affect the subscribed tables. If the result is one contiguous range, it shares
 // the batch's slice instead of copying it.
 func (sub *Subscription) pick(out []Change, b *batch) []Change {
-	if len(out) == 0 && b.tables&^sub.tables == 0 {
+	if len(out) == 0 && sub.tables.union(b.tables) == sub.tables {
 		return b.changes[:len(b.changes):len(b.changes)]
 	}
 	for _, r := range b.runs {
 		switch {
-		case r.table&sub.tables == 0:
+		case !r.table.overlaps(sub.tables):
 		case len(out) == 0:
 			out = r.changes
 		default:

@@ -15,7 +15,7 @@ import (
 // TablePairs holds the records of the databases that have a replica.
 const TablePairs Table = "pairs"
 
-var pairSchema = declare(keyed(TablePairs, 94, func(p *replica.Pair) string { return replica.Key(p.Namespace, p.Name) }))
+var pairSchema = declare(keyed(TablePairs, 96, func(p *replica.Pair) string { return replica.Key(p.Namespace, p.Name) }))
 
 // Pair returns the record of a database with a replica, or nil.
 func (s *Snapshot) Pair(namespace, name string) *replica.Pair {

@@ -17,8 +17,8 @@ const (
 	// maxIndexes is the largest number of indexes that a table has.
 	maxIndexes = 6
 	// maxSections bounds section numbers and ordinals. No stored format depends on it, so it can be raised, but every log entry
-	// copies 24 bytes per section. The current value leaves one section for each unused bit of tableSet.
-	maxSections = 95
+	// copies 24 bytes per section. A tableSet has room for 128.
+	maxSections = 100
 	// lastBaseSection is the highest snapshot section number that all server versions know. Later sections are left out of the
 	// state hash and snapshots until they are used, so that older servers compute the same hash.
 	lastBaseSection = 25
@@ -145,11 +145,9 @@ func addSection(sec *section, part string) {
 	if _, known := ordinals[sec.table]; !known {
 		tableNames[sec.number], ordinals[sec.table] = sec.table, int(sec.number)
 	}
-	if tableBits[sec.table] == 0 {
-		bit := tableSet(1) << len(tableBits)
-		if bit == 0 {
-			panic(fmt.Sprintf("state: tableSet has no bit left for table %s", sec.table))
-		}
+	if _, known := tableBits[sec.table]; !known {
+		var bit tableSet
+		bit[len(tableBits)/64] = 1 << (len(tableBits) % 64)
 		tableBits[sec.table] = bit
 	}
 	if part != "" {

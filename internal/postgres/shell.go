@@ -21,7 +21,8 @@ const MeasureDisk = "\\set disk `stat -f -c '%a %b %S' \"$PGDATA\"`\n" +
 
 // LimitSlots is for psql, and follows MeasureDisk. Unless a user has set a limit, it keeps replication slots from filling the disk.
 // It reads the volume's own limit in MB, or 0, from the variable quota.
-const LimitSlots = `SELECT format('ALTER SYSTEM SET max_slot_wal_keep_size = %s', greatest(128, least(:size / 10 >> 20, :free / 2 >> 20, nullif(:quota, 0) / 10))),
+const LimitSlots = `SELECT format('ALTER SYSTEM SET max_slot_wal_keep_size = %s',
+    greatest(128, least(:size / 10 >> 20, :free / 2 >> 20, nullif(:quota, 0) / 10))),
   'DO $$BEGIN PERFORM pg_reload_conf(); END$$' WHERE current_setting('max_slot_wal_keep_size') = '-1' \gexec
 `
 

@@ -98,7 +98,8 @@ func (c *Copier) backUpInstant(ctx context.Context, start *msg.CopyStart, to *ba
 		return nil, err
 	}
 	return &msg.CopyResult{
-		BackupID: info.ID, Files: info.Files, Size: info.Size, Transferred: info.Stored, At: info.At, Paused: int64(instant.Paused), Warnings: instant.Warnings(),
+		BackupID: info.ID, Files: info.Files, Size: info.Size, Transferred: info.Stored, At: info.At,
+		Paused: int64(instant.Paused), Warnings: instant.Warnings(),
 	}, nil
 }
 

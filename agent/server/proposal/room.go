@@ -41,6 +41,8 @@ func growing(body fsm.Body) (namespaces []string, bytes bool) {
 		return []string{c.Item.Namespace}, true
 	case *fsm.BeginRestore:
 		return []string{c.Volume.Namespace}, false
+	case *fsm.AddReplica:
+		return []string{c.Pair.Namespace}, false
 	case *fsm.BeginRestores:
 		return seq.Map(c.Restores, func(r fsm.BeginRestore) string { return r.Volume.Namespace }), false
 	}
@@ -88,7 +90,7 @@ func writesVolume(body fsm.Body) bool {
 
 func addsVolumes(body fsm.Body) bool {
 	switch body.(type) {
-	case *fsm.BeginRestore, *fsm.BeginRestores:
+	case *fsm.BeginRestore, *fsm.BeginRestores, *fsm.AddReplica:
 		return true
 	}
 	return writesVolume(body)

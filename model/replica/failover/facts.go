@@ -39,6 +39,8 @@ type Report struct {
 	Ready bool
 	// Failure says why the last copy has failed.
 	Failure string
+	// Settings is a digest of what a superuser has configured.
+	Settings string
 
 	// These are about a primary. WaitsFor names the replica for which commits wait, and Slot those for which it keeps the log.
 	WaitsFor, Slot string
@@ -46,15 +48,18 @@ type Report struct {
 	// Confirmed is how far the replica has the log, or 0 if it does not stream. Fork is where the last promotion happened.
 	Confirmed, Fork uint64
 
-	// These are about a standby. Quiet is the time since the primary's last message.
-	Streams bool
-	Quiet   time.Duration
+	// These are about a standby. Quiet is the time since the primary's last message. Paused is set if it cannot replay the log
+	// before a restart, because the primary allows more connections or locks.
+	Streams, Paused bool
+	Quiet           time.Duration
 }
 
 // Side is all that is known of a member.
 type Side struct {
 	Report
 	Node string
+	// Refusal is the error of its last order.
+	Refusal string
 	// Deleted is set if its volume no longer exists, and Lost if its node counts as down.
 	Deleted, Lost bool
 	// Stopping is set if its instance was told to end, and Draining if its node is being emptied.
@@ -80,7 +85,7 @@ type Facts struct {
 // Action is what an Order asks for.
 type Action string
 
-// The actions. Those up to Stop are for the primary.
+// The actions.
 const (
 	// Lead starts or promotes a server, has it keep the log for Slot alone, and makes commits wait for that or not.
 	Lead Action = "lead"
@@ -96,6 +101,8 @@ const (
 	Follow Action = "follow"
 	// Approve makes a standby Ready, so that a rollout goes on.
 	Approve Action = "approve"
+	// Mirror gives a standby the primary's settings.
+	Mirror Action = "mirror"
 )
 
 // Order is a command for a member, or none if Action is empty. It must be sent only if the record still had Version after the

@@ -121,7 +121,7 @@ func (s *step) identify() *replica.Pair {
 		next = *p.WithoutReplica(false)
 	case s.Replica.State != Silent && s.Replica.Data != p.Replica.Data:
 		next.Replica.Data, next.Mode, next.Switching = s.Replica.Data, replica.Alone, false
-	case p.Promoting && s.leads():
+	case p.Promoting && (s.leads() || !s.Wanted):
 		next.Promoting = false
 	default:
 		return nil
@@ -142,8 +142,7 @@ func (s *step) takeOver() *replica.Pair {
 		t.Cause = "the primary's node was lost"
 	case s.ahead.held >= doubtLimit:
 		t.Cause = "the primary had lost a part of its log"
-	case s.pair.Switching && !s.leads() && s.Primary.State != Silent && !s.Replica.Streams,
-		s.pair.Switching && s.Primary.Stopping && !s.Replica.Streams:
+	case s.pair.Switching && !s.leads() && !s.Replica.Streams:
 		return s.pair.Promoted(t) // a server that shuts down first sends all of its log, so it can follow later
 	case s.down.held >= doubtLimit && s.unheard.held >= silenceLimit:
 		t.Cause = "the primary did not answer"
@@ -175,7 +174,7 @@ func (s *step) retire() *replica.Pair {
 		return nil
 	case r.State == Primary, r.State == Waiting && r.Data != "" && !s.canFollow():
 		return s.pair.WithoutReplica(true)
-	case s.Primary.SlotLost && s.Primary.Slot == s.pair.Slot:
+	case s.Primary.SlotLost && s.Primary.Slot == s.pair.Slot, r.State == Starting && s.stuck.held >= stuckLimit:
 		return s.pair.WithoutReplica(false)
 	}
 	return nil
@@ -236,6 +235,8 @@ func (s *step) diagnose() string {
 		return "the primary's volume was deleted"
 	case s.Primary.State == Waiting && s.Primary.Data == "" && p.Primary.Data != "":
 		return "the primary's volume on node " + s.Primary.Node + " has lost its data"
+	case s.Primary.Refusal != "" && (!s.Primary.Ready || p.Mode != replica.InSync):
+		return "the primary on node " + s.Primary.Node + " reports: " + s.Primary.Refusal
 	case !s.leads():
 		return "the primary on node " + s.Primary.Node + " does not answer"
 	case p.Mode == replica.InSync:

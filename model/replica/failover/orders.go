@@ -44,6 +44,10 @@ func (s *step) orderReplica() Order {
 		return s.order(Follow, m)
 	case m.State == Standby && p.Mode == replica.InSync && m.Streams && !m.Ready:
 		return s.order(Approve, m)
+	case m.State == Standby && s.leads() && m.Settings != s.Primary.Settings:
+		return s.order(Mirror, m)
+	case m.State == Standby && s.leads() && m.Paused:
+		return s.order(Stop, m)
 	}
 	return Order{}
 }

@@ -45,14 +45,12 @@ func (h *Handlers) containerOf(snap *state.Snapshot, namespace, name string) (*c
 	}
 	group := job.TaskGroups[0]
 	c := &container{job: job, task: apps.MainTask(group)}
-	c.alloc = seq.Find(snap.AllocsByJob(namespace, name), func(a *model.Allocation) bool {
-		return a.ClientStatus == model.ClientRunning && a.DesiredStatus == model.DesiredRun
-	})
+	c.alloc = snap.DatabaseServer(namespace, name)
 	for _, m := range c.task.VolumeMounts {
 		if request := group.Volumes[m.Volume]; request != nil && request.Source == name+apps.DataSuffix {
 			c.mount = m.Destination
 			c.volume = seq.Find(slices.Values(snap.VolumesNamed(namespace, request.Source)), func(v *model.HostVolume) bool {
-				return c.alloc == nil || v.NodeID == c.alloc.NodeID
+				return !snap.IsSpare(v) && (c.alloc == nil || v.NodeID == c.alloc.NodeID)
 			})
 		}
 	}

@@ -199,7 +199,7 @@ func (p *pass) backedUp(late bool) (bool, *failure) {
 	for _, id := range seq.SortedKeys(p.Work.Volumes) {
 		v, saved := p.snap.Volume(id), cmp.Or(p.snap.BackupVolume(id), &backup.Volume{})
 		switch ended := c.Saving.Started >= p.CreateTime; {
-		case v == nil || !v.BackedUp():
+		case v == nil || !v.BackedUp() || p.snap.IsSpare(v):
 		case ended && saved.Problem == "" && lastBackup(p.snap, id) != p.Work.Volumes[id]:
 			if last := saved.Last(); last != nil {
 				p.say("to go back to this data: steppe volume restore -namespace %s -at %s %s", v.Namespace, last.RunID, v.Name)
@@ -317,7 +317,7 @@ func (p *pass) backUpAgain(jobs []*model.Job) {
 		}
 	}
 	for _, v := range volumes {
-		if v != nil && v.BackedUp() && !slices.Contains(p.migrated, v.ID) {
+		if v != nil && v.BackedUp() && !p.snap.IsSpare(v) && !slices.Contains(p.migrated, v.ID) {
 			p.migrated = append(p.migrated, v.ID)
 			p.say("a backup of volume %s follows, with the migrated data", v.Name)
 		}

@@ -194,7 +194,7 @@ func (o *order) askForBackup(p *pass) {
 			if o.Before.CSIVolume(o.Namespace, name) != nil {
 				p.say("volume %s is not backed up first: see steppe backup status", name)
 			}
-			for _, v := range o.Before.VolumesNamed(o.Namespace, name) {
+			for _, v := range slices.DeleteFunc(slices.Clone(o.Before.VolumesNamed(o.Namespace, name)), o.Before.IsSpare) {
 				if c == nil || c.Settings.Disabled || !v.BackedUp() || v.State != model.VolumeReady {
 					p.say("volume %s is not backed up first: see steppe backup status", name)
 					continue

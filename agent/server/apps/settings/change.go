@@ -35,7 +35,8 @@ func setsOne(c *apps.Change) bool {
 
 // setsMore reports whether a change has other settings than variables.
 func setsMore(c *apps.Change) bool {
-	return setsOne(c) || len(c.AddVolumes)+len(c.RemoveVolumes)+len(c.Unset) > 0 || c.Image+c.ReleaseCommand != "" || c.StopTimeout != 0 || c.Renew
+	return setsOne(c) || len(c.AddVolumes)+len(c.RemoveVolumes)+len(c.Unset) > 0 || c.Image+c.ReleaseCommand != "" || c.StopTimeout != 0 || c.Renew ||
+		c.Replica != nil
 }
 
 func checkSize(c *apps.Change) error {

@@ -62,6 +62,11 @@ func (h *Handlers) createDatabase(ctx context.Context, r *msg.DatabaseRequest) (
 			return nil, err
 		}
 		d.renew(e, job)
+		if want.Replica {
+			if err := d.setReplica(job, true); err != nil {
+				return nil, err
+			}
+		}
 		if err := d.pinImage(ctx, serverOf(job), false); err != nil { // before a volume is tied to the version
 			return nil, invalid("no database was made, because %v", err)
 		}
@@ -250,10 +255,12 @@ func checkDatabaseChange(u apps.Unit, c *apps.Change) error {
 	switch {
 	case engine == "" && c.Renew:
 		return invalid("%s is no database, so it cannot be renewed", u.Name())
+	case engine == "" && c.Replica != nil:
+		return invalid("%s is no database, so it cannot have a replica. For more instances, give -count", u.Name())
 	case engine == "":
 		return nil
 	case c.Count != nil || len(c.AddDomains) > 0 || c.ReleaseCommand != "":
-		return invalid("%s is a database: it has one instance, and neither domains nor a release command", u.Name())
+		return invalid("%s is a database: it has no count, domains or release command. For a second server, give -replica", u.Name())
 	case c.Start+c.Health != "" || c.Port != 0 || len(c.AddVolumes) > 0:
 		return invalid("%s is a database: its command, check, port and volume are those of its engine", u.Name())
 	case c.Image != "" && !sameTag(c.Image, u.Image()) && imageVersion(engine, c.Image) != imageVersion(engine, ":"+version):

@@ -64,7 +64,7 @@ func (h *Handlers) extensions(ctx context.Context, namespace, name, add string) 
 	task := serverOf(job).Task.Name
 	a := seq.Find(snap.AllocsByJob(namespace, name), func(a *model.Allocation) bool {
 		state := a.TaskStates[task]
-		return !a.Terminal() && state != nil && state.State == model.TaskRunning && !state.Warming
+		return !a.Terminal() && snap.MayServe(a) && state != nil && state.State == model.TaskRunning && !state.Warming
 	})
 	if a == nil {
 		return nil, conflict("%s does not run: see steppe explain %s", name, hint.InNamespace(namespace, name))

@@ -45,7 +45,7 @@ func (h *Handlers) AwaitLogin(ctx context.Context, run *operations.Run, name str
 	task, explain := serverOf(job).Task.Name, "see steppe explain "+hint.InNamespace(job.Namespace, name)
 	a := seq.Find(snap.AllocsByJob(job.Namespace, name), func(a *model.Allocation) bool {
 		state := a.TaskStates[task]
-		return !a.Terminal() && a.Job.Meta[apps.MetaTuned] != "" && state != nil && state.State == model.TaskRunning && !state.Warming
+		return !a.Terminal() && snap.MayServe(a) && a.Job.Meta[apps.MetaTuned] != "" && state != nil && state.State == model.TaskRunning && !state.Warming
 	})
 	if a == nil {
 		return operations.Wait("waiting for %s to start: %s", name, explain)

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/server/apps/replicas"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -41,11 +42,13 @@ ssl_key_file = '/secrets/server.key'
 `
 
 // postgresLogin waits for the server, and defines sql. It asks over TCP, on which the entrypoint's temporary server does not
-// listen. The official image trusts the socket, and other data gets that rule, because its password may be any.
+// listen. The official image trusts the socket, and other data gets that rule, because its password may be any. Its commits do not
+// wait for a replica, which may need the new password in order to connect.
 const postgresLogin = `set -e
 until pg_isready -q -h 127.0.0.1 -U postgres || [ $? = 127 ]; do sleep 0.2; done
 export PGOPTIONS='-c log_statement=none -c log_min_error_statement=panic -c log_min_duration_statement=-1
-  -c track_activities=off -c pg_stat_statements.track_utility=off -c default_transaction_read_only=off -c client_min_messages=error'
+  -c track_activities=off -c pg_stat_statements.track_utility=off -c default_transaction_read_only=off -c client_min_messages=error
+  -c synchronous_commit=local'
 { read -r server; read -r _; read -r _; read -r _; read -r socket; } <"$PGDATA/postmaster.pid"
 sql() { psql -XqwAt -h "$socket" -U postgres -d postgres -v ON_ERROR_STOP=1 -v VERBOSITY=terse "$@"; }
 if ! sql -c '' 2>/dev/null; then
@@ -93,15 +96,23 @@ func postgresPassword(role, variable string) string {
 	return fmt.Sprintf("sql <<'END'\n\\set password `printf %%s \"$%s\"`\nALTER ROLE %s LOGIN PASSWORD :'password';\nEND\n", variable, role)
 }
 
+// postgresHook returns what runs after each start of the server.
+func postgresHook(job *model.Job) *model.TaskHook {
+	script := replicas.HookGuard + postgresLogin + postgresPassword("postgres", "POSTGRES_PASSWORD")
+	if hasOwner(job) {
+		script += postgresOwner + postgresPassword("app", "APP_PASSWORD")
+	}
+	return &model.TaskHook{Command: "/bin/sh", Args: []string{"-c", script + replicas.HookCleanup}}
+}
+
 func tunePostgres(job *model.Job, t *model.Task) {
 	if t.Env == nil {
 		t.Env = map[string]string{}
 	}
 	t.Env["PG_GRANDPARENT_PID"] = "1" // the lock file of a server that ran without an init names that process, which is no rival
-	config, script := postgresConfig, postgresLogin+postgresPassword("postgres", "POSTGRES_PASSWORD")
+	config := postgresConfig
 	if hasOwner(job) {
 		config += postgresTLS
-		script += postgresOwner + postgresPassword("app", "APP_PASSWORD")
 		t.User = "postgres" // the server refuses a key that belongs to another user
 		t.Env["POSTGRES_DB"], t.Env["POSTGRES_INITDB_ARGS"] = "app", "--data-checksums --auth-host=scram-sha-256"
 		addTemplate(job, t, "secrets/server.crt", "{{ $v."+itemCertificate+" }}")
@@ -111,7 +122,7 @@ func tunePostgres(job *model.Job, t *model.Task) {
 	addArgs(t, "postgres", "-c", "config_file=/secrets/postgresql.conf")
 	mounts, _ := t.Config["tmpfs"].([]any)
 	t.Config["tmpfs"] = append(mounts, "/var/run/postgresql:size=1m,mode=1777") // not every image has the socket's directory
-	t.PostStart = &model.TaskHook{Command: "/bin/sh", Args: []string{"-c", script}}
+	t.PostStart = postgresHook(job)
 
 	g := job.TaskGroups[0] // previews had a task that set the password
 	g.Tasks = slices.DeleteFunc(g.Tasks, func(other *model.Task) bool { return other.Name == "password" && other.Lifecycle != nil })

@@ -154,6 +154,11 @@ func (d *draft) settleDatabase(ctx context.Context, u apps.Unit, c *apps.Change)
 	if err := d.checkVariant(u); err != nil {
 		return err
 	}
+	if c.Replica != nil {
+		if err := d.setReplica(u.Job, *c.Replica); err != nil {
+			return err
+		}
+	}
 	if c.Image != "" || slices.Contains(c.Unset, apps.KindImage) {
 		return d.pinImage(ctx, u, !isPinned(u.Image()))
 	}

@@ -41,6 +41,8 @@ type Handlers struct {
 	Caller rpc.Caller
 	// Node returns a caller for a node.
 	Node func(id string) rpc.Caller
+	// Servers counts the cluster's servers. It may be nil.
+	Servers func() int
 	// Redeploy starts at once the deploys that an app's settings call for. The leader would find them by itself.
 	Redeploy func(ctx context.Context, namespace, app string) error
 

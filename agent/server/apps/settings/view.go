@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/server/apps/replicas"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
@@ -260,6 +261,7 @@ func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) 
 	for _, r := range g.VolumeRequests() {
 		d.Volume = r.Source
 	}
+	d.AllocID, d.Replication = cmp.Or(snap.DatabaseServer(job.Namespace, job.ID), &model.Allocation{}).ID, replicas.Describe(snap, job)
 	for other := range snap.JobsIn(job.Namespace) {
 		if slices.Contains(apps.DatabasesOf(other), job.ID) {
 			addOnce(&d.Apps, "%s", apps.NameOf(other))
@@ -278,17 +280,21 @@ func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) 
 		return d
 	}
 	d.Warnings = append(d.Warnings, shortcomings(snap, job)...)
+	if r := d.Replication; r != nil && r.Problem != "" && !job.Stop {
+		addOnce(&d.Warnings, "its replica CANNOT TAKE OVER, because %s", r.Problem)
+	}
+	describeLog(snap, job, &d)
 	if snap.BackupConfig() == nil {
 		addOnce(&d.Warnings, "it is NOT BACKED UP, because the cluster has no backups: see steppe backup init -help")
 	}
 	for _, v := range snap.VolumesNamed(job.Namespace, d.Volume) {
 		switch saved := snap.BackupVolume(v.ID); {
-		case snap.BackupConfig() == nil:
+		case snap.BackupConfig() == nil || snap.IsSpare(v):
 		case !v.BackedUp():
 			addOnce(&d.Warnings, "it is NOT BACKED UP, because its volume is left out: steppe backup include %s", v.Name)
 		case saved != nil && saved.Problem != "":
 			addOnce(&d.Warnings, "its last backup FAILED: see steppe backup status")
-		case saved == nil || len(saved.Points) == 0:
+		case (saved == nil || len(saved.Points) == 0) && len(d.Windows) == 0:
 			addOnce(&d.Warnings, "it has no backup yet: steppe backup run makes the first one now")
 		}
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/replica"
 )
 
 const (
@@ -120,6 +121,9 @@ func interruptions(snap *state.Snapshot, m msg.RebootMachine, force bool) (notes
 			return nil, fmt.Errorf("the standby of %s could take over without its last writes: first move its volume with steppe volume promote", name)
 		case g.DisruptionBudget != nil && g.DisruptionBudget.Keeps(g.Count) >= g.Count && !force:
 			return nil, fmt.Errorf("%s cannot move, and its disruption_budget allows no interruption: change that, or give -force", name)
+		case cmp.Or(snap.Pair(a.Namespace, a.JobID), &replica.Pair{}).Mode == replica.InSync:
+			notes = append(notes, fmt.Sprintf("The database %s goes on without its server on %s, and has one copy meanwhile.", qualified(a.Namespace, a.JobID), m.Name))
+			continue
 		case a.Job.Meta[apps.MetaDatabase] != "":
 			name = "The " + a.Job.Meta[apps.MetaDatabase] + " database " + qualified(a.Namespace, a.JobID)
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/usage"
@@ -139,7 +140,8 @@ func (r *Rules) RunsOnHold() {}
 func (r *Rules) Reads() []state.Table {
 	return []state.Table{state.TableJobs, state.TableAllocs, state.TableEvals, state.TableDeployments,
 		state.TableNodes, state.TableCertificates, state.TableAlerts,
-		state.TableBackupConfig, state.TableBackupVolumes, state.TableVolumeCopies, state.TableSources, state.TableReleases}
+		state.TableBackupConfig, state.TableBackupVolumes, state.TableVolumeCopies, state.TableSources, state.TableReleases,
+		state.TablePairs, state.TableBackupLogs}
 }
 
 // Reset implements loop.Component.
@@ -162,6 +164,12 @@ func (r *Rules) Reset(snap *state.Snapshot) {
 	}
 	for c := range snap.AllVolumeCopies() {
 		r.note(c)
+	}
+	for p := range snap.Pairs() {
+		r.note(p)
+	}
+	for l := range snap.BackupLogs() {
+		r.note(l)
 	}
 	for s := range snap.Sources(state.Range{}) {
 		r.note(s)
@@ -209,6 +217,10 @@ func (r *Rules) note(row any) {
 		r.touch(backupKey)
 	case *backup.Volume:
 		r.touch(backupKey + row.Namespace)
+	case *replica.Pair:
+		r.touch(databaseKey + row.Namespace + "/" + row.Name)
+	case *backup.Log:
+		r.touch(databaseKey + row.Namespace + "/" + row.Name)
 	case *repos.Source:
 		r.touch(sourceKey + row.Key())
 	case *apps.Record:
@@ -322,6 +334,8 @@ func (r *Rules) look(p *pass, key string) {
 		rep = p.door(name)
 	case standbyKey:
 		rep = p.standby(name)
+	case databaseKey:
+		rep = p.database(name)
 	case sourceKey:
 		rep = p.source(name)
 	case releaseKey:

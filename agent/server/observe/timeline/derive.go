@@ -25,6 +25,7 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/operation"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/model/rotation"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/sets"
@@ -77,6 +78,8 @@ func (d *deriver) change(c *state.Change) {
 		d.release(state.Rows[apps.Record](c))
 	case state.TableOperations:
 		d.operation(state.Rows[operation.Operation](c))
+	case state.TablePairs:
+		d.pair(state.Rows[replica.Pair](c))
 	case state.TableNodes:
 		d.node(state.Rows[model.Node](c))
 	case state.TableAlerts:
@@ -224,6 +227,9 @@ func (d *deriver) restore(before, after *backup.Volume) {
 	known := before != nil && before.Restore != nil && before.Restore.ID == r.ID
 	e := ofVolume(after.Namespace, after.Name)
 	from := "the backup of " + time.Unix(0, r.Point.At).UTC().Format("2006-01-02 15:04 MST")
+	if r.Until != 0 {
+		from += " and its log"
+	}
 	switch {
 	case known && before.Restore.Phase == r.Phase:
 	case r.Phase == backup.Restored:

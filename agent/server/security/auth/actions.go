@@ -24,6 +24,7 @@ var commands = map[string]string{
 	"Join.Admit": "join", "Join.CreateToken": "join-token create", "Join.WithdrawToken": "join-token revoke", "Join.Revoke": "certificate revoke",
 	"Mesh.Set": "network set", "Rotation.Begin": "rotate", "Trash.Undo": "undo", "Variables.Read": "var get", "Variables.Delete": "var purge",
 	"Namespace.Upsert": "namespace apply", "NodePool.Upsert": "node pool apply", "Quota.Upsert": "quota apply",
+	"Database.RestoreAt": "db restore -at", "Database.Verify": "db verify", "Database.Switch": "db switch",
 	"Database.Restore": "db restore", "Database.Upload": "db restore upload",
 	"Operator.IngressSet": "ingress set", "NetworkPolicy.Put": "network policy apply",
 }

@@ -17,6 +17,7 @@
 //     A restore in place is never repeated, because tasks may have written since.
 //   - A standby cluster takes the state of a run in one step, which closes the volumes whose backup has changed. They keep
 //     their earlier data until the new data is whole, and open with it only after an operator has agreed.
+//   - A backup of PostgreSQL names a log only once that log is stored past the backup's end, without a break.
 //   - A node only swaps data once the state says so. A restore that has ended before that has replaced nothing.
 //
 // Example:
@@ -102,13 +103,18 @@ type Handlers struct {
 	// refreshing is held while a standby cluster takes a run. lookedAt is when it last listed the runs.
 	refreshing keylock.Set[struct{}]
 	lookedAt   atomic.Int64
+	// shipping has a lock for each database, recordingLogs one for each log, and shipments bounds how many store pieces at once.
+	shipping      keylock.Set[model.NamespacedID]
+	recordingLogs keylock.Set[string]
+	shipments     *keylock.Pool
+
 	// unsureUntil is set from the start of a term until the leader knows who owns the destination.
 	unsureUntil atomic.Pointer[time.Time]
 }
 
 // New makes the handlers.
 func New(cfg Config) *Handlers {
-	return &Handlers{cfg: cfg, writer: proposal.Writer{Store: cfg.Store, Proposer: cfg.Host}}
+	return &Handlers{cfg: cfg, writer: proposal.Writer{Store: cfg.Store, Proposer: cfg.Host}, shipments: keylock.NewPool(parallelShipments)}
 }
 
 // Register adds the handlers to srv.

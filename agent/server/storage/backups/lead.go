@@ -24,7 +24,11 @@ func (h *Handlers) LeaderTasks() []loop.Task {
 	restoring.Close = r.running.Wait
 	saving := h.task(h.saveIfDue, "cannot record the outcome of a backup")
 	saving.Tables = append(saving.Tables, state.TableReleases, state.TableRotation)
+	adopting := h.task(h.adoptLogs, "cannot list the logs of databases in the backups")
+	adopting.Tables = append(adopting.Tables, state.TableBackupVolumes)
 	return []loop.Task{
+		adopting,
+		h.shippingTask(),
 		restoring,
 		saving,
 		h.task(h.verifyIfDue, "cannot record the outcome of a verification of backups"),

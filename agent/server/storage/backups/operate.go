@@ -25,7 +25,10 @@ const silenceLimit = 65 * time.Minute
 type part struct {
 	start      *msg.CopyStart
 	repository string
-	result     *msg.CopyResult
+	// logID names the log that a restore applies. base is set if a log continues a backup.
+	logID  string
+	base   *engine.Base
+	result *msg.CopyResult
 }
 
 // operation has nodes back up or restore some volumes at the same time. It fails as a whole.
@@ -124,7 +127,11 @@ func (o *operation) runPart(ctx context.Context, p *part, consent func() error) 
 		o.silence.Reset(silenceLimit)
 		o.progress.Store(v.ID, &backup.Progress{Doing: o.doing, Done: p.Done, Size: p.Size})
 	}
-	err = engine.Serve(ctx, servedStore{o.site.StoreOf(p.repository), o}, conn)
+	store := o.site.StoreOf(p.repository)
+	if p.logID != "" {
+		store = o.site.StoreWithLog(p.repository, p.logID)
+	}
+	err = engine.Serve(ctx, servedStore{store, o}, conn)
 	if err == nil && o.consent != nil {
 		if err := consent(); err != nil {
 			return nil, err

@@ -44,7 +44,7 @@ func (r *run) prune(ctx context.Context, known []*engine.Run, own *engine.Run) (
 			return append(kept, runs[i:]...), err
 		}
 	}
-	return kept, errors.Join(r.pruneRepositories(ctx, kept), r.pruneImages(ctx, kept))
+	return kept, errors.Join(r.pruneRepositories(ctx, kept), r.pruneImages(ctx, kept), r.pruneLogs(ctx, kept, settings.Keep))
 }
 
 // retained returns the IDs of the runs to keep. The retention is applied once to the whole runs, and once for each volume to these

@@ -103,6 +103,9 @@ func (h *Handlers) pointOf(run *engine.Run, v engine.RunVolume) backup.Point {
 	if h.keeping() {
 		p.Set, p.Paused = v.Set, v.Paused
 	}
+	if b := v.Base; b != nil && h.cfg.Store.Snapshot().FeatureLevel() >= feature.Postgres {
+		p.Base = &backup.LogBase{LogID: b.LogID, Position: b.Position, Dir: b.Dir}
+	}
 	return p
 }
 
@@ -155,10 +158,11 @@ func (h *Handlers) volumeRecords(snap *state.Snapshot, runs []*engine.Run, outco
 	for id, r := range rows {
 		slices.Reverse(r.Points)
 		v := snap.Volume(id)
-		if v != nil {
+		spare := v != nil && snap.IsSpare(v) // a former primary's backups stay those of its database
+		if v != nil && !spare {
 			r.Namespace, r.Name, r.NodeName, r.Record = v.Namespace, v.Name, v.NodeName, v
 		}
-		if v == nil || !v.BackedUp() {
+		if v == nil || !v.BackedUp() || spare {
 			r.Problem, r.Damage = "", ""
 		}
 	}

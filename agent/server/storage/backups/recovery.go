@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 // beginRecovery starts restoring a backup run's volumes, after the cluster has restored that run's state. It only reads the
@@ -46,7 +47,8 @@ func (h *Handlers) beginRecovery(ctx context.Context, next backup.Config, in *ba
 	}
 	h.recoverFrom(&next, run)
 	return h.install(ctx, next, runs, func(c backup.Config) fsm.Body {
-		return &fsm.BeginRecovery{Config: c, Points: h.pointsOf(run), Static: staticInUse(snap)}
+		withLogs := run == runs[len(runs)-1] && snap.FeatureLevel() >= feature.Postgres // an older run was chosen for its time
+		return &fsm.BeginRecovery{Config: c, Points: h.pointsOf(run), Static: staticInUse(snap), WithLogs: withLogs}
 	})
 }
 
@@ -150,7 +152,7 @@ func (h *Handlers) takeOver(ctx context.Context, c *backup.Config, r backup.Rele
 // olderVolumes names the volumes that come back with data from before the restored run.
 func olderVolumes(snap *state.Snapshot) (out []string) {
 	for v, r := range copiedVolumes(snap) {
-		if r.Phase != backup.Skipped && isBehind(r.Point.At, snap.BackupConfig().Recovery.At) {
+		if r.Phase != backup.Skipped && r.Until == 0 && isBehind(r.Point.At, snap.BackupConfig().Recovery.At) {
 			out = append(out, fmt.Sprintf("Volume %s of namespace %s has its data of %s, which is older than the jobs and variables.",
 				v.Name, v.Namespace, day(r.Point.At)))
 		}

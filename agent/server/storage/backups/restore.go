@@ -41,6 +41,9 @@ type restoreRequest struct {
 	sources []*backup.Volume
 	// runID is set if the request resolves to a specific backup run.
 	runID string
+	// instant is the time up to which a database's log is to be applied, if any. newest is set if the request names no backup or time.
+	instant int64
+	newest  bool
 }
 
 // requestRestore records a restore, which the leader's restorer then carries out.
@@ -118,7 +121,7 @@ func (h *Handlers) checkReadable(ctx context.Context, snap *state.Snapshot, plan
 func changeOf(kind, subject string, command fsm.Body, plans ...backup.RestorePlan) restores.Change {
 	c := restores.Change{Kind: kind, Subject: subject, ID: plans[0].Restore.ID, Command: command}
 	for _, p := range plans {
-		c.Volumes = append(c.Volumes, restores.Of(p.Volume, p.Restore.Point.At))
+		c.Volumes = append(c.Volumes, restores.Of(p.Volume, p.Restore.DataAt()))
 		c.Abandons = c.Abandons || p.LostNodeName != ""
 	}
 	return c
@@ -203,7 +206,7 @@ func (q *restoreRequest) find() error {
 	if len(found) == 0 {
 		return model.Errorf(model.CodeNotFound, "no volume %.128q, and no backup of one: see steppe backup list -volumes", q.Volume)
 	}
-	exists := func(v *backup.Volume) bool { return q.snap.Volume(v.ID) != nil }
+	exists := func(v *backup.Volume) bool { return q.snap.Volume(v.ID) != nil && !q.snap.IsSpare(q.snap.Volume(v.ID)) }
 	named := found
 	if _, _, isPath := nodeAndPath(q.Volume); !isPath { // do not look up a host path by name: that would match it on other nodes too
 		named = matching(q.who, q.snap, q.namespace, found[0].Name)
@@ -224,6 +227,7 @@ func (q *restoreRequest) find() error {
 		q.live = q.snap.Volume(live[0].ID)
 	}
 	q.sources = append(slices.Clip(q.sources), deleted...)
+	q.noteTime()
 	return nil
 }
 
@@ -250,7 +254,7 @@ func (q *restoreRequest) choose() (source *backup.Volume, point backup.Point, er
 	admits := q.admission()
 	var oldest int64
 	for _, v := range q.sources {
-		if source != nil && q.snap.Volume(source.ID) != nil {
+		if source != nil && q.snap.Volume(source.ID) != nil && !q.ofPair() {
 			break
 		}
 		for _, p := range v.Points {
@@ -298,6 +302,7 @@ func (h *Handlers) planRestore(q *restoreRequest, plan *backup.RestorePlan) (fsm
 	}
 	plan.Volume = new(v.MovedTo(n))
 	plan.Restore = backup.Restore{ID: proposal.RandomID(), Phase: backup.Waiting, Source: source.ID, Point: point}
+	q.addLog(plan)
 	if q.snap.FeatureLevel() < feature.Operations {
 		plan.EarlierPassword = q.databaseWithLaterPassword(&v, point.At)
 	}
@@ -321,9 +326,9 @@ func (q *restoreRequest) databaseWithLaterPassword(v *model.HostVolume, at int64
 func (q *restoreRequest) newVolume(source *backup.Volume) (v model.HostVolume, err error) {
 	v = *cmp.Or(q.snap.Volume(source.ID), source.Record,
 		&model.HostVolume{ID: source.ID, Namespace: source.Namespace, Name: source.Name, PluginID: model.VolumePlugin})
-	v.State, v.KeptBy, v.CreateIndex, v.ModifyIndex = model.VolumeReady, nil, 0, 0
+	v.Name, v.State, v.KeptBy, v.CreateIndex, v.ModifyIndex = source.Name, model.VolumeReady, nil, 0, 0
 	v.Epoch++
-	if v.Managed() && q.snap.TrashedVolume(v.ID) != nil { // the directory of that ID has the data that is in the trash
+	if v.Managed() && (q.snap.TrashedVolume(v.ID) != nil || q.snap.Volume(v.ID) != nil) { // the directory of that ID has other data
 		v.ID = proposal.RandomID()
 	}
 	switch {

@@ -41,6 +41,7 @@ func (h *Handlers) requestAppRestore(ctx context.Context, r *msg.AppRestoreReque
 	if err != nil {
 		return nil, err
 	}
+	a.checkLogs()
 	out := &backup.AppRestorePlan{JobRestorePlan: a.plan, At: a.timeOfData()}
 	change := changeOf(apps.OperationRestore, r.Name, body, a.plan.Volumes...)
 	if err := h.cfg.Restores.ChooseRelease(ctx, &change, a.in.KeepRelease, out); err != nil {
@@ -165,11 +166,23 @@ func (q *restoreRequest) hasBackup() bool {
 
 // timeOfData prefers the time of a database's backup, because that decides which migrations the data has.
 func (a *appRestore) timeOfData() int64 {
-	at := a.plan.Volumes[0].Restore.Point.At
+	at := a.plan.Volumes[0].Restore.DataAt()
 	for _, p := range a.plan.Volumes {
 		if a.nameOf(p.Volume.Name) != p.Volume.Name {
-			at = p.Restore.Point.At
+			at = p.Restore.DataAt()
 		}
 	}
 	return at
+}
+
+// checkLogs warns if a database's log takes it past the backups of the app's other volumes.
+func (a *appRestore) checkLogs() {
+	for _, p := range a.plan.Volumes {
+		for _, other := range a.plan.Volumes {
+			if p.Restore.Until != 0 && other.Restore.Until == 0 {
+				a.warn("%s gets its data of %s, but %s has no log, and gets its backup of %s.",
+					a.nameOf(p.Volume.Name), day(p.Restore.DataAt()), a.nameOf(other.Volume.Name), day(other.Restore.DataAt()))
+			}
+		}
+	}
 }

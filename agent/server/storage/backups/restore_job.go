@@ -177,7 +177,7 @@ func (j *jobRestore) written(job *model.Job) (live []*model.HostVolume, deleted 
 	}
 	for names := range writtenNames(job) {
 		for _, name := range names {
-			named := j.snap.VolumesNamed(j.namespace, name)
+			named := slices.DeleteFunc(slices.Clone(j.snap.VolumesNamed(j.namespace, name)), j.snap.IsSpare)
 			switch {
 			case len(named) > 0:
 				take(named)
@@ -228,7 +228,7 @@ func (j *jobRestore) chooseRun() {
 		return
 	}
 	for _, q := range j.volumes {
-		q.runID, q.PointID, q.At = runID, runID, 0
+		q.runID, q.PointID, q.At, q.instant = runID, runID, 0, 0
 	}
 }
 

@@ -225,6 +225,9 @@ func (r *restorer) ending(t *target, failure error) fsm.AdvanceRestore {
 		end.Phase = backup.Waiting
 	case t.result != nil:
 		end = fsm.AdvanceRestore{Phase: backup.Restored, HostPath: t.result.HostPath, SetAside: t.result.SetAside, Evals: r.systemEvals(snap, t.volume)}
+		if t.logID != "" {
+			end.Reaches = t.result.At
+		}
 	case model.CodeOf(failure) == model.CodeUnavailable && now != nil && now.Restore != nil:
 		end.Problem = whatIsLeft(end.Problem, now.Restore)
 	}
@@ -253,6 +256,9 @@ func (r *restorer) restore(ctx context.Context, c *backup.Config, targets []*tar
 	if op.site, err = r.openToRead(ctx, c); err != nil {
 		return err
 	}
+	for _, t := range seq.Select(targets, func(t *target) bool { return t.row.Restore.Until != 0 }) {
+		t.logID, t.start.Log = t.row.Restore.Point.Base.LogID, logRequest(r.cfg.Store.Snapshot(), op.site, t.row.Restore)
+	}
 	return op.run(ctx)
 }
 
@@ -272,6 +278,9 @@ func (r *restorer) prepare(ctx context.Context, c *backup.Config, t *target) err
 	snap, v, restore := r.cfg.Store.Snapshot(), t.volume, t.row.Restore
 	if !r.presence(snap)(snap.Node(v.NodeID)) {
 		return model.Errorf(model.CodeUnavailable, "its node %s does not answer", v.NodeName)
+	}
+	if restore.Until != 0 && !knowsLogs(snap.Node(v.NodeID)) {
+		return conflict("its node %s needs a newer agent to apply the database's log", v.NodeName)
 	}
 	t.start = &msg.CopyStart{Op: msg.CopyRestore, Volume: withPresentPath(snap, *v), BackupID: restore.Point.ID}
 	t.repository = engine.VolumeRepository(restore.Source)

@@ -44,7 +44,7 @@ const (
 // included returns the volumes that a backup run saves.
 func included(snap *state.Snapshot) []*model.HostVolume {
 	return slices.Collect(seq.Filter(snap.Volumes(state.Range{}), func(v *model.HostVolume) bool {
-		return v.BackedUp() && v.State == model.VolumeReady
+		return v.BackedUp() && v.State == model.VolumeReady && !snap.IsSpare(v)
 	}))
 }
 
@@ -214,6 +214,7 @@ type outcome struct {
 	tried  bool
 	result *msg.CopyResult
 	set    string
+	base   *engine.Base
 	err    error
 }
 

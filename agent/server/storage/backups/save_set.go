@@ -82,7 +82,7 @@ func (r *run) saveSet(ctx context.Context, set []*model.HostVolume) []*outcome {
 	}
 	apart := slices.ContainsFunc(parts, func(p *part) bool { return p.result.At != parts[0].result.At })
 	return seq.Map(parts, func(p *part) *outcome {
-		o := &outcome{volume: &p.start.Volume, tried: true, result: p.result, set: p.start.Set}
+		o := &outcome{volume: &p.start.Volume, tried: true, result: p.result, set: p.start.Set, base: p.base}
 		if apart {
 			o.set = ""
 			o.result.Warnings = slices.Insert(o.result.Warnings, 0,
@@ -122,6 +122,10 @@ func (r *run) saveInTurn(ctx context.Context, set []*model.HostVolume) ([]*part,
 	if err := r.mayWrite(ctx, op.site, r.config); err != nil {
 		return nil, err
 	}
+	logID := ""
+	if len(op.parts) == 1 {
+		logID = r.prepareBase(ctx, op.parts[0])
+	}
 	if err := op.run(ctx); err != nil {
 		r.full.CompareAndSwap(false, op.full.Load())
 		return nil, err
@@ -134,6 +138,7 @@ func (r *run) saveInTurn(ctx context.Context, set []*model.HostVolume) ([]*part,
 		if err := checkStored(ctx, op.site, v, p.result.BackupID); err != nil {
 			return nil, err
 		}
+		p.base = r.linkBase(ctx, p, logID)
 	}
 	return op.parts, nil
 }
@@ -197,7 +202,7 @@ func (r *run) describe() []engine.RunVolume {
 		entry.Stored, entry.Earlier = 0, entry.BackupID != ""
 		if o.result != nil {
 			entry = engine.RunVolume{BackupID: o.result.BackupID, At: o.result.At, Files: o.result.Files, Size: o.result.Size, Stored: o.result.Transferred}
-			entry.Set, entry.Paused = o.set, time.Duration(o.result.Paused)
+			entry.Set, entry.Paused, entry.Base = o.set, time.Duration(o.result.Paused), o.base
 		}
 		entry.ID, entry.Namespace, entry.Name = v.ID, v.Namespace, v.Name
 		entry.NodeID, entry.NodeName, entry.HostPath = v.NodeID, v.NodeName, v.HostPath

@@ -2,6 +2,7 @@ package mover
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -150,4 +151,14 @@ func (m *Mover) choose(basis *fleet.Basis, set *copies.Set, preferred, avoid str
 		}
 	}
 	return nil, best
+}
+
+// OtherNode returns the best node that could have a copy of a volume and run its jobs, or why there is none.
+func (m *Mover) OtherNode(ctx context.Context, v *model.HostVolume) (n *model.Node, why string, err error) {
+	basis, err := m.cfg.Basis(ctx)
+	if err != nil {
+		return nil, "", err
+	}
+	n, why = m.choose(basis, copies.Together(basis.Snapshot, v), "", "")
+	return n, why, nil
 }

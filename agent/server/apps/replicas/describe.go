@@ -1,0 +1,24 @@
+package replicas
+
+import (
+	"cmp"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/replica"
+)
+
+// Describe returns the state of a database's replica, or nil if it is to have none.
+func Describe(snap *state.Snapshot, job *model.Job) *apps.Replication {
+	if !apps.Replicated(job) {
+		return nil
+	}
+	p := cmp.Or(snap.Pair(job.Namespace, job.ID), &replica.Pair{})
+	nodeOf := func(m replica.Member) string { return cmp.Or(snap.Volume(m.VolumeID), &model.HostVolume{}).NodeName }
+	r := &apps.Replication{Primary: nodeOf(p.Primary), Replica: nodeOf(p.Replica), InSync: p.Mode == replica.InSync, Problem: p.Problem, Takeover: p.Takeover}
+	if !r.InSync && r.Problem == "" {
+		r.Problem = "the replica is not in sync yet"
+	}
+	return r
+}

@@ -1,0 +1,62 @@
+# Starts a PostgreSQL server that is one of a pair. A standby starts at once, and anything else waits for the leader's order.
+set -e
+run=/var/run/postgresql/steppe
+rm -rf $run
+mkdir -m 755 $run
+mkfifo $run/orders
+exec 3<>$run/orders
+printf "include '/secrets/postgresql.conf'\ninclude 'role.conf'\n" >$run/postgresql.conf
+: >$run/role.conf
+chmod 644 $run/*.conf
+echo 0 >$run/version
+echo waiting >$run/state
+announce() { [ -e $run/token ] || { cat /proc/sys/kernel/random/uuid >$run/token.new && mv $run/token.new $run/token; }; }
+
+# The service's name always leads to the primary.
+export PGPASSWORD="$POSTGRES_PASSWORD"
+primary="host=$STEPPE_REPLICATED user=postgres connect_timeout=3 keepalives_idle=10 keepalives_interval=5 tcp_user_timeout=60000"
+
+# The server ignores the content of standby.signal, and removes the file when it is promoted.
+mark() { echo "$2" >"$1/standby.new" && sync "$1/standby.new" && mv "$1/standby.new" "$1/standby.signal" && sync "$1"; }
+
+copy() {
+  rm -rf "$PGDATA.copy" && mkdir -p "$PGDATA.copy" && chmod 700 "$PGDATA.copy" &&
+    pg_basebackup -w -d "$primary" -D "$PGDATA.copy" --slot "$1" --checkpoint fast --no-manifest && mark "$PGDATA.copy" "$1" &&
+    { [ ! -d "$PGDATA" ] || rmdir "$PGDATA"; } && mv "$PGDATA.copy" "$PGDATA" && sync "$PGDATA/.."
+}
+
+while [ ! -s "$PGDATA/standby.signal" ]; do
+  announce
+  echo 'steppe: waiting for the leader to say whether this server is the primary'
+  read -r order slot <&3
+  case $order in
+    lead) break ;;
+    follow)
+      rm -rf "$PGDATA"/pg_replslot/steppe_replica_*
+      mark "$PGDATA" "$slot"
+      ;;
+    copy)
+      echo 'steppe: copying the data of the primary'
+      if ! copy "$slot" 2>$run/said; then
+        cat $run/said >&2
+        head -n 1 $run/said >$run/failure
+        rm -rf "$PGDATA.copy"
+        echo waiting >$run/state
+      fi
+      ;;
+  esac
+done
+
+if [ -s "$PGDATA/standby.signal" ]; then
+  read -r slot <"$PGDATA/standby.signal"
+  cat >$run/role.conf <<END
+primary_conninfo = '$primary application_name=$slot options=''-c wal_sender_timeout=10s'''
+primary_slot_name = '$slot'
+wal_receiver_timeout = 6s
+wal_retrieve_retry_interval = 250ms
+END
+fi
+echo starting >$run/state
+announce
+entrypoint=$(command -v docker-entrypoint.sh || echo /docker-entrypoint.sh)
+exec "$entrypoint" "$@" -c config_file=$run/postgresql.conf -c hot_standby=on 3<&-

@@ -1,0 +1,103 @@
+// Package replicas has the leader look after each PostgreSQL database that has a replica. Package failover decides. This package
+// gathers the facts, writes the record, and carries out the orders, through commands in the members' containers.
+//
+// Both members are instances of one job, on two volumes of one name. Each container begins with member.sh, which lets only a
+// standby start by itself.
+//
+// Example:
+//
+//	keeper := replicas.New(cfg)
+//	keeper.Register(srv)
+//	loop.RunTasks(term, state, log, keeper.LeaderTask())
+package replicas
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/loop"
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/feature"
+)
+
+// lookPause is the least time between two searches for databases.
+const lookPause = 200 * time.Millisecond
+
+// Config is what a Keeper needs.
+type Config struct {
+	Store  *state.Store
+	Host   operations.Host
+	Driver *operations.Driver
+	// Node returns a caller for a node, and Caller reaches this server's other handlers.
+	Node   func(id string) rpc.Caller
+	Caller rpc.Caller
+	// Place returns another node that could have a volume and run its job, or says why there is none.
+	Place  func(ctx context.Context, v *model.HostVolume) (n *model.Node, why string, err error)
+	Now    func() time.Time
+	Logger *slog.Logger
+}
+
+// Keeper answers the calls about replicas, and does the leader's work.
+type Keeper struct {
+	cfg    Config
+	writer proposal.Writer
+	// tended has a *tender for each database that has a goroutine, by its model.NamespacedID.
+	tended sync.Map
+}
+
+// New makes a Keeper, and adds its kind of operation to the driver.
+func New(cfg Config) *Keeper {
+	k := &Keeper{cfg: cfg, writer: proposal.Writer{Store: cfg.Store, Proposer: cfg.Host}}
+	cfg.Driver.Add(k.switchKind())
+	return k
+}
+
+// Register adds the handlers to srv.
+func (k *Keeper) Register(srv *rpc.Server) { rpc.Handle(srv, msg.DatabaseSwitch, k.startSwitch) }
+
+// LeaderTask returns the task that gives each pair a goroutine during one term.
+func (k *Keeper) LeaderTask() loop.Task {
+	var running sync.WaitGroup
+	ended := make(chan struct{}, 1)
+	run := func(ctx context.Context) error {
+		for _, id := range pairs(k.cfg.Store.Snapshot()) {
+			t := newTender(k, id)
+			if _, has := k.tended.LoadOrStore(id, t); has {
+				continue
+			}
+			running.Go(func() {
+				defer wake.Signal(ended)
+				defer k.tended.Delete(id)
+				t.run(rpc.AsLeader(ctx, "steppe"))
+			})
+		}
+		wake.Sleep(ctx, lookPause)
+		return nil
+	}
+	return loop.Task{Run: run, Tables: []state.Table{state.TableJobs, state.TableVolumes, state.TablePairs}, Wake: ended, Close: running.Wait}
+}
+
+// pairs returns the databases that have a record, or need one. Some may be named twice.
+func pairs(snap *state.Snapshot) (ids []model.NamespacedID) {
+	if snap.FeatureLevel() < feature.Postgres {
+		return nil
+	}
+	for p := range snap.Pairs() {
+		ids = append(ids, model.NamespacedID{Namespace: p.Namespace, ID: p.Name})
+	}
+	for v := range snap.Volumes(state.Range{}) {
+		if job := snap.DatabaseOn(v); apps.Replicated(job) {
+			ids = append(ids, model.NamespacedID{Namespace: job.Namespace, ID: job.ID})
+		}
+	}
+	return ids
+}

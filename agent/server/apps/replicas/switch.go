@@ -1,0 +1,136 @@
+package replicas
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/internal/hint"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/operation"
+	"github.com/steppe-project/steppe/model/replica"
+	"github.com/steppe-project/steppe/model/replica/failover"
+)
+
+const kindSwitch = "db switch"
+
+// switching is the data of the operation.
+type switching struct {
+	// From is the primary's volume at its start.
+	From   string
+	Forced bool
+}
+
+func (k *Keeper) switchKind() operations.Kind {
+	const limit = 10 * time.Minute
+	return operations.Kind{Name: kindSwitch, Needs: msg.DatabaseSwitch.Needs, Steps: []operations.Step{
+		{Name: "switch", Run: k.awaitSwitch, Final: true, Limit: limit},
+		{Name: "follow", Run: awaitReplica, Limit: limit},
+	}}
+}
+
+func (k *Keeper) startSwitch(ctx context.Context, r *msg.SwitchRequest) (*msg.OperationResponse, error) {
+	if _, err := k.cfg.Host.ReadIndex(ctx); err != nil {
+		return nil, err
+	}
+	snap, namespace := k.cfg.Store.Snapshot(), r.RequestNamespace()
+	if first := operations.StartedBy(snap, r.RequestID); first != nil {
+		return &msg.OperationResponse{Operation: first}, nil
+	}
+	job, p := snap.Job(namespace, r.Name), snap.Pair(namespace, r.Name)
+	switch {
+	case job == nil || job.Meta[apps.MetaDatabase] == "":
+		return nil, model.Errorf(model.CodeNotFound, "no database is named %.100q: see steppe db list", r.Name)
+	case p == nil || !apps.Replicated(job):
+		return nil, model.Errorf(model.CodeConflict, "%s has no replica: steppe set -replica %s", r.Name, hint.InNamespace(namespace, r.Name))
+	case job.Stop:
+		return nil, model.Errorf(model.CodeConflict, "%s is stopped", r.Name)
+	}
+	start := operations.Request{
+		Kind: kindSwitch, Namespace: namespace, Subject: r.Name, RequestID: r.RequestID, Holds: []string{operation.HoldJob(r.Name)},
+		Data: switching{From: p.Primary.VolumeID, Forced: p.Mode != replica.InSync},
+	}
+	if p.Mode != replica.InSync {
+		next, err := k.force(ctx, p, r.Switch.Force)
+		if err != nil {
+			return nil, err
+		}
+		start.With = &fsm.PutPair{Pair: *next}
+		start.Replaces = func(*operation.Operation) bool { return true } // they wait for a primary that is gone
+	}
+	op, err := k.cfg.Driver.Start(ctx, start)
+	return &msg.OperationResponse{Operation: op}, err
+}
+
+// force returns the record with a replica promoted that may lack commits, or refuses that.
+func (k *Keeper) force(ctx context.Context, p *replica.Pair, agreed bool) (*replica.Pair, error) {
+	var f *failover.Facts
+	if t, ok := k.tended.Load(model.NamespacedID{Namespace: p.Namespace, ID: p.Name}); ok {
+		f = t.(*tender).facts.Load()
+	}
+	since := time.Unix(0, p.Since).UTC().Format("2006-01-02 15:04:05 UTC")
+	switch {
+	case f == nil:
+		return nil, model.Errorf(model.CodeUnavailable, "the leader has not heard from the servers of %s yet", p.Name)
+	case f.Primary.State == failover.Primary:
+		return nil, model.Errorf(model.CodeConflict, "the replica of %s is not in sync, and its primary serves: wait, and see steppe db list", p.Name)
+	case f.Replica.State != failover.Standby || f.Replica.Data != p.Replica.Data:
+		return nil, model.Errorf(model.CodeConflict, "%s has no replica that runs with a whole copy. To restore its backup on another node: steppe job restore %s",
+			p.Name, hint.InNamespace(p.Namespace, "-node NODE "+p.Name))
+	case !agreed:
+		return nil, model.Errorf(model.CodeConflict, "the replica of %s may lack the commits since %s. If node %s is gone for good and switched off, give -force",
+			p.Name, since, f.Primary.Node)
+	}
+	t := replica.Takeover{
+		At: k.cfg.Now().UnixNano(), From: f.Primary.Node, To: f.Replica.Node, Cause: "an operator forced it, and commits since " + since + " may be lost",
+	}
+	return p.Promoted(t).WithoutReplica(true), msg.VolumeDelete.Needs.Check(rpc.PrincipalOf(ctx), p.Namespace)
+}
+
+var errDissolved = errors.New("the database has no replica any more")
+
+func (k *Keeper) awaitSwitch(ctx context.Context, run *operations.Run) error {
+	var s switching
+	if err := run.Data(&s); err != nil {
+		return err
+	}
+	switch p := run.Snapshot().Pair(run.Namespace, run.Subject); {
+	case p == nil:
+		return errDissolved
+	case p.Primary.VolumeID != s.From && p.Takeover != nil && !p.Promoting:
+		return run.Say(ctx, "The primary of %s is on node %s.", p.Name, p.Takeover.To)
+	case p.Primary.VolumeID != s.From:
+		return operations.Wait("the replica is being promoted")
+	case p.Mode != replica.InSync:
+		return errors.New("the primary stays, because the replica is no longer in sync: see steppe db list")
+	case !p.Switching:
+		next := *p
+		next.Switching = true
+		if _, err := k.writer.Propose(ctx, "", &fsm.PutPair{Pair: next}); err != nil {
+			return operations.Wait("%v", err)
+		}
+	}
+	return operations.Wait("the primary shuts down")
+}
+
+// awaitReplica waits until the former primary follows. After a forced switch a new replica is made, which may take long.
+func awaitReplica(ctx context.Context, run *operations.Run) error {
+	var s switching
+	if err := run.Data(&s); err != nil {
+		return err
+	}
+	switch p := run.Snapshot().Pair(run.Namespace, run.Subject); {
+	case p == nil:
+		return errDissolved
+	case p.Mode == replica.InSync:
+		return run.Say(ctx, "Its replica is in sync.")
+	case s.Forced || p.Replica.VolumeID != s.From:
+		return run.Say(ctx, "It has one copy until a new replica is in sync: see steppe db list.")
+	}
+	return operations.Wait("the former primary becomes the replica")
+}

@@ -1,0 +1,98 @@
+package settings
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/steppe-project/steppe/agent/server/apps/replicas"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/hint"
+	"github.com/steppe-project/steppe/internal/postgres"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+// setReplica gives the renewed job of a database a replica, or removes that.
+func (d *draft) setReplica(job *model.Job, wanted bool) error {
+	if !apps.IsPostgres(job) {
+		return invalid("only postgres can have a replica. %s can have a standby: steppe volume set -standby %s",
+			job.ID, hint.InNamespace(d.namespace, volumeName(job.ID)))
+	}
+	if wanted == apps.Replicated(job) {
+		return nil
+	}
+	if p := d.snap.Pair(d.namespace, job.ID); !wanted && p != nil && p.Promoting {
+		return conflict("the replica of %s is taking over: wait until it serves", job.ID)
+	}
+	if !wanted {
+		replicas.Disable(job)
+		d.because("no replica")
+		d.note("%s restarts, and its replica's data is deleted.", job.ID)
+		return nil
+	}
+	if err := d.checkReplica(job); err != nil {
+		return err
+	}
+	serverOf(job).Task.PostStart = postgresHook(job)
+	replicas.Enable(job)
+	d.because("with a replica")
+	if d.Servers != nil && d.Servers() < 3 {
+		d.warn("the cluster has fewer than three servers. The replica of %s has every commit, but takes over only while all servers run, "+
+			"and commits wait if it is lost together with a server", job.ID)
+	}
+	return nil
+}
+
+// checkReplica says why a database cannot have a replica.
+func (d *draft) checkReplica(job *model.Job) error {
+	if err := fsm.Gate(feature.Postgres, d.snap.FeatureLevel()); err != nil {
+		return err
+	}
+	ns := cmp.Or(d.snap.Namespace(d.namespace), &tenancy.Namespace{})
+	pool := cmp.Or(job.NodePool, ns.Pool())
+	nodes := slices.Collect(seq.Filter(d.snap.Nodes(state.Range{}), func(n *model.Node) bool {
+		return n.Ready() && (n.NodePool == pool || pool == model.AllNodePool)
+	}))
+	volumes := d.snap.VolumesNamed(d.namespace, volumeName(job.ID))
+	switch version := job.Meta[apps.MetaVersion]; {
+	case !postgres.Supported(version):
+		return invalid("a replica needs PostgreSQL %d or later, and %s is %s: see steppe db upgrade", postgres.MinVersion, job.ID, version)
+	case len(nodes) < 2:
+		return conflict("a replica needs two machines that take work, and the node pool %s has %d: add one with steppe join", pool, len(nodes))
+	case !d.snap.MeshConfig().InUse():
+		return conflict("a replica reaches its primary over the cluster's network: turn that on with steppe network enable")
+	case serverOf(job).Task.Config["entrypoint"] != nil || slices.Contains([]string{"", "."}, apps.DataDir(job)):
+		return conflict("the job of %s was edited to have another entrypoint or data directory, so it cannot have a replica", job.ID)
+	case len(volumes) > 1 || len(volumes) == 1 && !volumes[0].Managed():
+		return conflict("a replica needs %s to be one volume that Steppe has made: see steppe volume list", volumeName(job.ID))
+	case len(volumes) == 1 && volumes[0].Policy.StandbyEvery() > 0:
+		return conflict("%s has a standby, which the replica replaces. First run: steppe volume set -standby=false %s",
+			job.ID, hint.InNamespace(d.namespace, volumes[0].Name))
+	}
+	return nil
+}
+
+// describeLog adds the times to which a database can be restored, and what endangers that.
+func describeLog(snap *state.Snapshot, job *model.Job, d *apps.Database) {
+	if !apps.IsPostgres(job) || snap.BackupConfig() == nil {
+		return
+	}
+	d.Windows = snap.RestoreWindows(job.Namespace, job.ID)
+	l := snap.OpenLog(job.Namespace, job.ID)
+	if l == nil {
+		return
+	}
+	if l.Problem != "" {
+		addOnce(&d.Warnings, "its newest commits are NOT BACKED UP, because %s", l.Problem)
+	}
+	if l.Check.At != 0 {
+		d.Check = &l.Check
+	}
+	if l.Check.Problem != "" {
+		addOnce(&d.Warnings, "its last trial restore FAILED: %s", l.Check.Problem)
+	}
+}

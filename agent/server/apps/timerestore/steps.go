@@ -1,0 +1,130 @@
+package timerestore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/apps/settings"
+	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/internal/hint"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/backup"
+)
+
+const kindRestore = "db restore -at"
+
+// progress is the data of an operation.
+type progress struct {
+	// Name is the new database, and From the one whose data of the time At it gets.
+	Name, From string
+	At         int64
+	VolumeID   string
+	Trial      bool
+}
+
+func (p *progress) clone(operationID string) settings.Clone {
+	return settings.Clone{Name: p.Name, Mark: operationID, Sealed: p.Trial}
+}
+
+func (p *progress) instant() string {
+	return time.Unix(0, p.At).UTC().Format("2006-01-02 15:04:05.999 UTC")
+}
+
+func step(do func(context.Context, *operations.Run, *progress) error) func(context.Context, *operations.Run) error {
+	return func(ctx context.Context, run *operations.Run) error {
+		var p progress
+		if err := run.Data(&p); err != nil {
+			return err
+		}
+		return do(ctx, run, &p)
+	}
+}
+
+// copySteps make the new database. A server may replay a day's log before it lets anybody in.
+func (h *Handlers) copySteps() []operations.Step {
+	return []operations.Step{
+		{Name: "fetch", Run: step(awaitData)},
+		{Name: "create", Run: step(h.create), Limit: 10 * time.Minute},
+		{Name: "recover", Run: step(h.awaitServer), Limit: 12 * time.Hour},
+	}
+}
+
+func (h *Handlers) restoreKind() operations.Kind {
+	report := func(ctx context.Context, run *operations.Run, p *progress) error {
+		return run.Say(ctx, "%s has the data of %s as of %s. To look at it: steppe db shell %s", p.Name, p.From, p.instant(), hint.InNamespace(run.Namespace, p.Name))
+	}
+	return operations.Kind{
+		Name: kindRestore, Needs: msg.DatabaseRestoreAt.Needs, Undo: step(h.erase),
+		Steps: append(h.copySteps(), operations.Step{Name: "report", Run: step(report), Final: true}),
+	}
+}
+
+// awaitData fails at the first problem, although the restorer would try again, because nothing waits for the new volume.
+func awaitData(ctx context.Context, run *operations.Run, p *progress) error {
+	row := run.Snapshot().BackupVolume(p.VolumeID)
+	switch {
+	case row == nil || row.Restore == nil:
+		return errors.New("the new volume was deleted")
+	case row.Restore.Phase == backup.Restored:
+		return run.Say(ctx, "Node %s has the backup, and the log up to %s.", row.NodeName, p.instant())
+	case row.Restore.Problem != "" || !row.Restore.Pending():
+		return fmt.Errorf("no database was made, because %s", row.Restore.Problem)
+	}
+	return operations.Wait("node %s fetches the backup and the log", row.NodeName)
+}
+
+func (h *Handlers) create(ctx context.Context, run *operations.Run, p *progress) error {
+	like := run.Snapshot().Job(run.Namespace, p.From)
+	if !apps.IsPostgres(like) {
+		return fmt.Errorf("no database was made, because %s was deleted meanwhile", p.From)
+	}
+	return h.cfg.Databases.Clone(ctx, run, like, p.clone(run.ID))
+}
+
+func (h *Handlers) awaitServer(ctx context.Context, run *operations.Run, p *progress) error {
+	const placeLimit = 10 * time.Minute
+	snap, placed := run.Snapshot(), false
+	for a := range snap.AllocsByJob(run.Namespace, p.Name) {
+		placed = true
+		for _, task := range a.TaskStates {
+			if task.Failed {
+				return fmt.Errorf("the server does not start with the restored data: see steppe logs %s", hint.InNamespace(run.Namespace, p.Name))
+			}
+		}
+	}
+	switch {
+	case !settings.IsClone(snap.Job(run.Namespace, p.Name), run.ID):
+		return fmt.Errorf("%s was deleted", p.Name)
+	case !placed && time.Since(run.Began) > placeLimit:
+		return errors.New("the node that has the restored data has no room for another server")
+	}
+	return h.cfg.Databases.AwaitLogin(ctx, run, p.Name)
+}
+
+// erase removes what the operation has made, and nothing else of that name.
+func (h *Handlers) erase(ctx context.Context, run *operations.Run, p *progress) error {
+	snap, options := run.Snapshot(), msg.WriteOptions{Namespace: run.Namespace}
+	if settings.IsClone(snap.Job(run.Namespace, p.Name), run.ID) {
+		if err := h.cfg.Databases.EraseClone(ctx, run, p.Name); err != nil {
+			return err
+		}
+	}
+	v := snap.Volume(p.VolumeID)
+	if v == nil {
+		return nil
+	}
+	for a := range snap.Claimants(v) {
+		if a.JobID == p.Name && a.ClientStatus != model.ClientUnknown {
+			return operations.Wait("waiting for %s to stop", a.Name)
+		}
+	}
+	_, err := msg.VolumeDelete.Call(ctx, h.cfg.Caller, &msg.VolumeDeleteRequest{WriteOptions: options, ID: v.ID, Force: true, Forever: true})
+	if err != nil { // its node may still be fetching
+		return operations.Wait("deleting volume %s: %v", v.Name, err)
+	}
+	return nil
+}

@@ -1,0 +1,110 @@
+package backups
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	engine "github.com/steppe-project/steppe/drivers/storage/backup"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/backup"
+)
+
+// noteTime notes which time of a database's log the request means, if any. A time that lists show for a backup means that backup.
+func (q *restoreRequest) noteTime() {
+	listed := seq.Any(q.snap.BackupRuns(), func(r *backup.Run) bool { return backup.IsListedAs(r.Started, q.At) })
+	for _, v := range q.sources {
+		listed = listed || slices.ContainsFunc(v.Points, func(p backup.Point) bool { return backup.IsListedAs(p.At, q.At) })
+	}
+	q.newest = q.PointID == "" && q.At == 0
+	if q.PointID == "" && !listed {
+		q.instant = q.At
+	}
+}
+
+// addLog makes a plan apply a database's log: up to the requested time if the log has that, or to its end if the data is lost
+// and no time was named. A restore of data that is still there is meant to go back, and so gets only its backup.
+func (q *restoreRequest) addLog(plan *backup.RestorePlan) {
+	r, lost := &plan.Restore, plan.LostNodeName != "" || q.As == "" && (q.live == nil || q.live.Closed == model.VolumeRestoring)
+	for _, v := range q.sources {
+		for _, p := range seq.Select(v.Points, func(p backup.Point) bool { return p.Base != nil && q.snap.BackupLog(p.Base.LogID).Extends(p) }) {
+			reach := q.snap.BackupLog(p.Base.LogID).Reach(p)
+			switch {
+			case p.At <= q.instant && q.instant <= reach && (r.Until == 0 || p.At > r.Point.At):
+				r.Source, r.Point, r.Until, r.Reaches = v.ID, p, q.instant, q.instant
+			case q.newest && lost && (reach > r.DataAt() || reach == r.DataAt() && p.At >= r.Point.At):
+				r.Source, r.Point, r.Until, r.Reaches = v.ID, p, backup.EndOfLog, reach
+			}
+		}
+	}
+}
+
+// logRequest returns what a node needs to apply the log of a restore.
+func logRequest(snap *state.Snapshot, s *site, r *backup.Restore) *msg.CopyLog {
+	base := r.Point.Base
+	out := &msg.CopyLog{Key: s.KeyOf(engine.LogRepository(base.LogID)).Bytes(), Dir: base.Dir, From: base.Position, Until: r.Until}
+	if l := snap.BackupLog(base.LogID); l != nil {
+		out.End = l.End
+	}
+	return out
+}
+
+// CheckTime refuses a time to which a database cannot be restored. For a recent one, it first ships the log.
+func (h *Handlers) CheckTime(ctx context.Context, job *model.Job, at int64) error {
+	if _, _, err := h.configured(ctx); err != nil {
+		return err
+	}
+	if at > h.cfg.Now().UnixNano() {
+		return invalid("%s is in the future", day(at))
+	}
+	covers := func(w backup.Window) bool { return w.From <= at && at <= w.To }
+	windows := h.cfg.Store.Snapshot().RestoreWindows(job.Namespace, job.ID)
+	if n := len(windows); n > 0 && at > windows[n-1].To {
+		_ = h.ShipLog(ctx, job.Namespace, job.ID) // the refusal below says how far the log has come
+		windows = h.cfg.Store.Snapshot().RestoreWindows(job.Namespace, job.ID)
+	}
+	switch {
+	case slices.ContainsFunc(windows, covers):
+		return nil
+	case len(windows) == 0:
+		return conflict("%s has no backup with a log yet, so it cannot be restored to an instant: see steppe db list", job.ID)
+	}
+	spans := seq.Map(windows[max(0, len(windows)-3):], func(w backup.Window) string { return fmt.Sprintf("from %s to %s", day(w.From+999_999_999), day(w.To)) })
+	return conflict("%s cannot be restored to %s, but %s. For an older backup, use steppe job restore -at", job.ID, day(at), strings.Join(spans, ", and "))
+}
+
+// PlanCopy returns the command that restores a database's data of an instant into a new volume, with the caller's rights. nodeID
+// may be empty.
+func (h *Handlers) PlanCopy(ctx context.Context, job *model.Job, at int64, as, nodeID string) (*fsm.BeginRestore, error) {
+	snap, _, err := h.configured(ctx)
+	if err != nil {
+		return nil, err
+	}
+	q := &restoreRequest{who: rpc.PrincipalOf(ctx), snap: snap, namespace: job.Namespace}
+	q.Volume, q.At, q.As, q.NodeID = job.ID+apps.DataSuffix, at, as, nodeID
+	if err := q.find(); err != nil {
+		return nil, err
+	}
+	q.instant = at
+	var plan backup.RestorePlan
+	body, err := h.planRestore(q, &plan)
+	if err != nil {
+		return nil, err
+	}
+	if plan.Restore.Until == 0 {
+		return nil, conflict("no backup of %s that you may read has a log up to %s: see steppe db list", job.ID, day(at))
+	}
+	return body.(*fsm.BeginRestore), nil
+}
+
+// ofPair reports whether the request is for a database with a replica, whose backups are of whichever volume was the primary's.
+func (q *restoreRequest) ofPair() bool {
+	return q.live != nil && q.snap.Pair(q.live.Namespace, strings.TrimSuffix(q.live.Name, apps.DataSuffix)) != nil
+}
