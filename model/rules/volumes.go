@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/copies"
 )
 
@@ -114,7 +115,7 @@ func (c *checker) weakVolumes(p model.Path, g *model.TaskGroup) {
 		case shared && v.IsCSI() && (g.Count > 1 || c.job.OnEveryNode()) && model.HasOneWriter(v.AccessMode):
 			c.add(p, fmt.Sprintf("only one instance of group %q can run, because volume %q allows one writer", g.Name, v.Source),
 				"per_alloc = true gives each its own, and the access_mode "+model.AccessMultiNodeMultiWriter+" lets them share one")
-		case shared && !v.IsCSI() && several && v.Create && v.AccessMode != model.AccessMultiWriter && !c.sharedOnPurpose():
+		case shared && !v.IsCSI() && several && v.Create && v.AccessMode != model.AccessMultiWriter && !c.sharedOnPurpose() && !apps.Replicated(c.job):
 			c.add(p, fmt.Sprintf("all instances of group %q share volume %q, and run on its node", g.Name, v.Source),
 				"a volume block with per_alloc = true gives each its own")
 		}

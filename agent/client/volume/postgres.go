@@ -21,8 +21,11 @@ func (c *Copier) backUpPostgres(ctx context.Context, start *msg.CopyStart, path 
 		return nil, postgres.ErrNotServing
 	}
 	b := &postgres.Backup{Volume: path, Dir: server.Dir, Scratch: c.Dir}
-	b.Exec = func(ctx context.Context, command []string, in io.Reader, out io.Writer) error {
-		return c.Converse(ctx, server.AllocID, server.Task, command, in, out)
+	b.Exec = func(session context.Context, command []string, in io.Reader, out io.Writer) error {
+		session, cancel := context.WithCancel(session)
+		defer cancel()
+		defer context.AfterFunc(ctx, cancel)()
+		return c.Converse(session, server.AllocID, server.Task, command, in, out)
 	}
 	defer b.Close()
 	info, err := to.Save(ctx, backup.Input{Online: b, Scratch: c.Dir, Progress: progress})

@@ -68,9 +68,9 @@ SELECT lsn, (extract(epoch FROM clock_timestamp()) * 1e6)::bigint, (SELECT setti
 `
 
 // Begin implements backup.Online.
-func (b *Backup) Begin(ctx context.Context) (tree.Source, error) {
+func (b *Backup) Begin(context.Context) (tree.Source, error) {
 	b.Close()
-	b.session = startSession(ctx, b.Exec)
+	b.session = startSession(b.Exec)
 	answer, err := b.session.ask(beginScript)
 	if err != nil || answer != "f" {
 		return nil, errors.Join(ErrNotServing, err)
@@ -111,7 +111,7 @@ func (b *Backup) Complete(context.Context) (tree.Source, time.Time, error) {
 func (b *Backup) Confirm() error {
 	answer, err := b.session.ask("SELECT wal_status FROM pg_replication_slots WHERE active_pid = pg_backend_pid();\n")
 	if err != nil || answer == "lost" {
-		return errors.Join(errors.New("the server has stopped, or has written more log during the backup than max_slot_wal_keep_size keeps"), err)
+		return errors.New("the server has stopped during the backup, or has written more log than max_slot_wal_keep_size keeps")
 	}
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 	pg "github.com/steppe-project/steppe/internal/postgres"
 )
 
-// Exec runs a command in the server's container. Its error has the command's last words.
+// Exec runs a command in the server's container, until ctx ends or the backup is cancelled. Its error has the command's last words.
 type Exec func(ctx context.Context, command []string, in io.Reader, out io.Writer) error
 
 // session is a psql that stays connected.
@@ -22,11 +22,12 @@ type session struct {
 	running sync.WaitGroup
 }
 
-func startSession(ctx context.Context, exec Exec) *session {
+func startSession(exec Exec) *session {
 	stdin, in := io.Pipe()
 	out, stdout := io.Pipe()
 	s := &session{in: in, out: bufio.NewScanner(out)}
-	ctx, s.cancel = context.WithCancel(ctx)
+	var ctx context.Context
+	ctx, s.cancel = context.WithCancel(context.Background()) // the session outlasts the reading of the files
 	s.running.Go(func() {
 		defer context.AfterFunc(ctx, func() { out.CloseWithError(ctx.Err()) })()
 		err := exec(ctx, []string{"/bin/sh", "-c", pg.Login + "exec $psql"}, stdin, stdout)
