@@ -16,6 +16,9 @@ func (s *Server) dumpRoutes() []Route {
 		put("/v1/database/{id}/earlier", "Bring back the data from before the last restore of a dump, or remove all such data. "+
 			"`all` lets MariaDB's accounts and other databases go back too.", s.undoRestore).
 			with(http.MethodDelete, s.discardEarlier),
+		put("/v1/database/{id}/upgrade", "Plan or start the operation that moves a PostgreSQL database and its apps to a new one.", s.upgradeDatabase),
+		put("/v1/database/{id}/reopen", "Start the operation that starts and opens a database that an upgrade has closed.", s.reopenDatabase),
+		put("/v1/database/{id}/import", "Plan or start the operation that copies another server's database into a PostgreSQL database.", s.importDatabase),
 	}
 }
 

@@ -16,7 +16,9 @@ import (
 
 // Commands lists the commands of this package.
 func Commands() []*base.Command {
-	return []*base.Command{create, remove, addExtension, listExtensions, attach, detach, list, shell, dump, restore, verify, switchOver, password}
+	return []*base.Command{
+		create, remove, addExtension, listExtensions, attach, detach, list, shell, dump, restore, verify, switchOver, upgrade, reopen, importing, password,
+	}
 }
 
 var create = &base.Command{

@@ -70,7 +70,7 @@ func TestPostgresStaysWithItsCLibrary(t *testing.T) {
 	w := newDatabaseWorld(t, feature.Operations)
 	w.create(t, apps.NewDatabase{Engine: "postgres", Name: "pg"})
 	_, err := msg.AppChange.Call(w.ctx, w.handlers.Caller, &msg.AppChangeRequest{Name: "pg", Change: apps.Change{Image: "postgres:17-alpine"}})
-	if err == nil || !strings.Contains(err.Error(), "steppe db dump -all pg") {
+	if err == nil || !strings.Contains(err.Error(), "steppe db upgrade -image postgres:17-alpine pg") {
 		t.Errorf("got %v, want a refusal with the way to copy the data", err)
 	}
 }

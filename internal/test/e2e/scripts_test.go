@@ -54,6 +54,17 @@ func TestBuildScripts(t *testing.T) {
 	scripts(t, "testdata/builds", false)
 }
 
+// postgres18Var is set if the image of PostgreSQL 18 may be made, which needs micromamba.
+const postgres18Var = "STEPPE_POSTGRES18"
+
+// These copy data between two versions of PostgreSQL.
+func TestPostgres18Scripts(t *testing.T) {
+	if os.Getenv(postgres18Var) == "" || os.Getenv(apartVar) == "" {
+		t.Skip("make accept runs it, as root")
+	}
+	scripts(t, "testdata/postgres18", false)
+}
+
 // scripts runs the scripts of a directory. As root, each gets a process and a network namespace of its own.
 func scripts(t *testing.T, dir string, dev bool) {
 	if file := os.Getenv(aloneVar); file != "" {

@@ -27,6 +27,7 @@ const (
 	commandKilled = "command killed"
 	leaderKilled  = "leader killed"
 	powerCut      = "power cut"
+	cancelled     = "cancelled"
 )
 
 // interruptible is an operation on the database shop-db.
@@ -41,6 +42,12 @@ type interruptible struct {
 	mayFail []string
 	// sample is the step and the fault of a short run.
 	sample [2]string
+	// onlyFor names the engine, unless the operation is for all.
+	onlyFor string
+	// cancellable has the steps at which it is also cancelled.
+	cancellable []string
+	// after, if set, makes shop-db the app's database again.
+	after func(*interrupted, *operation.Operation)
 }
 
 var interruptibles = []interruptible{
@@ -59,6 +66,17 @@ var interruptibles = []interruptible{
 			s.withNewData(func() { s.cli("db", "dump", "shop-db", file) })
 			return []string{"db", "restore", "-yes", "shop-db", file}
 		},
+	},
+	{
+		kind: "db upgrade", onlyFor: "postgres", sample: [2]string{"dump", powerCut},
+		steps:       []string{"create", "inspect", "close", "dump", "load", "check", "swap", "compare", "switch", "retire", "apps"},
+		cancellable: []string{"create", "inspect", "close", "dump", "load", "check", "swap", "compare"},
+		prepare: func(s *interrupted) []string {
+			s.successor = fmt.Sprint("next-", s.newest().CreateIndex)
+			version := s.inApp(`echo "$PG_MAJOR"`)
+			return []string{"db", "upgrade", "-yes", "-version", version, "-image", dbimages.Name("postgres"), "-name", s.successor, "shop-db"}
+		},
+		after: (*interrupted).leaveSuccessor,
 	},
 	{
 		kind: "job restore", steps: []string{"restore", "start", "apps"}, sample: [2]string{"restore", commandKilled},
@@ -122,6 +140,8 @@ type interrupted struct {
 	*upkept
 	hold   string // the file that names the step whose end is held back
 	oldURL string
+	// successor is the database that an upgrade makes.
+	successor string
 }
 
 // TestInterruptedOperations interrupts each operation. Afterwards the app can log in, and the data is wholly the old or wholly the new.
@@ -130,8 +150,9 @@ func TestInterruptedOperations(t *testing.T) {
 	s := newInterrupted(t)
 	for _, op := range interruptibles {
 		for _, step := range op.steps {
-			for _, fault := range []string{commandKilled, leaderKilled, powerCut} {
-				if !*allInterruptions && op.sample != [2]string{step, fault} {
+			for _, fault := range []string{commandKilled, leaderKilled, powerCut, cancelled} {
+				applies := (op.onlyFor == "" || op.onlyFor == *interruptEngine) && (fault != cancelled || slices.Contains(op.cancellable, step))
+				if !applies || !*allInterruptions && op.sample != [2]string{step, fault} {
 					continue
 				}
 				passed := t.Run(op.kind+"/"+step+"/"+fault, func(sub *testing.T) {
@@ -159,7 +180,11 @@ func newInterrupted(t *testing.T) *interrupted {
 		return errors.Join(err, errorIf(err != nil, out))
 	})
 	s.cli("run", "-name", "shop", "-init", "-entrypoint", "", dbimages.Name(*interruptEngine), "sleep", "9999")
-	s.cli("db", "create", *interruptEngine, "-for", "shop", "-variable", "URL", "-name", "shop-db", "-image", dbimages.Name(*interruptEngine))
+	create := []string{"db", "create", *interruptEngine, "-for", "shop", "-variable", "URL", "-name", "shop-db", "-image", dbimages.Name(*interruptEngine)}
+	if *interruptEngine == "postgres" { // an upgrade checks it
+		create = append(create, "-version", s.inApp(`echo "$PG_MAJOR"`))
+	}
+	s.cli(create...)
 	s.cli("backup", "init", "-node", s.first.Name, filepath.Join(s.dir, "backups"))
 	s.write("old")
 	return s
@@ -269,6 +294,8 @@ func (s *interrupted) interrupt(kind interruptible, step, fault string) {
 	case powerCut:
 		machine.PowerOff()
 		machine.Start()
+	case cancelled:
+		must(s.first.API.Operations().Cancel(short(), op, false))
 	}
 	s.must(os.Remove(s.hold))
 	s.Await("the operation has ended", 8*Patience, func() error {
@@ -276,7 +303,7 @@ func (s *interrupted) interrupt(kind interruptible, step, fault string) {
 		return errorIf(op.ID == "" || op.Status.Active(), fmt.Sprintf("%+v", op))
 	})
 	s.ready()
-	s.judge(kind, op, step)
+	s.judge(kind, op, step, fault)
 	if again := machine.boot - boots; kind.kind == "node reboot" && (again < 1 || again > 1 && fault != powerCut) {
 		s.t.Errorf("the machine has booted %d times", again)
 	}
@@ -309,10 +336,13 @@ func (s *interrupted) killLeader() {
 	leader.Start()
 }
 
-func (s *interrupted) judge(kind interruptible, op *operation.Operation, step string) {
-	done := op.Status == operation.Done
-	if op.Kind != kind.kind || !done && !slices.Contains(kind.mayFail, step) {
-		s.t.Fatalf("got %+v, want a %s that is done", op, kind.kind)
+func (s *interrupted) judge(kind interruptible, op *operation.Operation, step, fault string) {
+	done, status := op.Status == operation.Done, operation.Done
+	if fault == cancelled {
+		status = operation.Cancelled
+	}
+	if op.Kind != kind.kind || op.Status != status && !slices.Contains(kind.mayFail, step) {
+		s.t.Fatalf("got %+v, want a %s that is %s", op, kind.kind, status)
 	}
 	if kind.kind == "app delete" {
 		s.cli("undo", "app", "shop")
@@ -333,5 +363,28 @@ func (s *interrupted) judge(kind interruptible, op *operation.Operation, step st
 			s.t.Fatal("the earlier password still works")
 		}
 	}
+	if kind.after != nil {
+		kind.after(s, op)
+	}
 	s.write("old")
+}
+
+// leaveSuccessor checks that exactly one of the two databases is left to the app, and goes back to the old one.
+func (s *interrupted) leaveSuccessor(op *operation.Operation) {
+	done := op.Status == operation.Done
+	if url := s.inApp(`echo "$URL"`); strings.Contains(url, "@"+s.successor+":") != done {
+		s.t.Fatalf("the app has the URL %s after %+v", url, op)
+	}
+	if _, _, err := s.first.API.Jobs().Get(short(), s.successor, nil); (err == nil) != done {
+		s.t.Fatalf("reading the job %s: got %v after %+v", s.successor, err, op)
+	}
+	if done {
+		s.write("new")
+		s.cli("db", "reopen", "shop-db")
+		s.cli("db", "attach", "-variable", "URL", "shop-db", "shop")
+		s.cli("db", "delete", s.successor)
+		if got := s.inApp(clients["postgres"][1]); got != "old old" {
+			s.t.Fatalf("the old database has %q", got)
+		}
+	}
 }

@@ -99,8 +99,8 @@ type answer struct{ strings.Builder }
 
 // Write implements io.Writer.
 func (a *answer) Write(p []byte) (int, error) {
-	if a.Len()+len(p) > 1<<20 {
-		return 0, errors.New("a command in the database has answered with more than 1 MiB")
+	if a.Len()+len(p) > 16<<20 {
+		return 0, errors.New("a command in the database has answered with more than 16 MiB")
 	}
 	return a.Builder.Write(p)
 }

@@ -1,4 +1,5 @@
 // Package dumps restores a dump into a managed database, as an operation that the leader drives through commands in the database's container.
+// An upgrade and an import are restores too, of a dump that the leader has made.
 //
 // Contract and invariants:
 //
@@ -19,6 +20,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/apps/settings"
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
@@ -48,6 +50,8 @@ type Config struct {
 	Driver *operations.Driver
 	// Node returns a caller for a node.
 	Node func(id string) rpc.Caller
+	// Settings writes the jobs and variables of upgrades and imports.
+	Settings *settings.Handlers
 }
 
 // Handlers starts restores, and passes uploads on to them.
@@ -76,6 +80,9 @@ func New(cfg Config) *Handlers {
 	cfg.Driver.Add(operations.Kind{Name: kindDiscard, Needs: needs, Steps: []operations.Step{
 		{Name: "discard", Run: h.step((*restore).discard), Limit: prepareLimit},
 	}})
+	cfg.Driver.Add(h.upgradeKind())
+	cfg.Driver.Add(h.reopenKind())
+	cfg.Driver.Add(h.importKind())
 	return h
 }
 
@@ -83,6 +90,13 @@ func New(cfg Config) *Handlers {
 func (h *Handlers) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.DatabaseRestore, h.start)
 	rpc.HandleStream(srv, msg.DatabaseUpload, h.receive)
+	rpc.Handle(srv, msg.DatabaseUpgrade, h.startUpgrade)
+	rpc.Handle(srv, msg.DatabaseReopen, h.startReopen)
+	rpc.Handle(srv, msg.DatabaseImport, h.startImport)
+}
+
+func conflict(format string, args ...any) error {
+	return model.Errorf(model.CodeConflict, format, args...)
 }
 
 func (h *Handlers) start(ctx context.Context, req *msg.DatabaseRestoreRequest) (*msg.OperationResponse, error) {

@@ -85,7 +85,7 @@ func preparePostgres(ctx context.Context, r *restore) error {
 }
 
 func (r *restore) rewriter() *dumpfile.Postgres {
-	p := &dumpfile.Postgres{}
+	p := &dumpfile.Postgres{Succeeds: r.Upgrade != nil}
 	p.User, p.Database = apps.LoginOf(r.job)
 	return p
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/transfer"
 )
 
 const (
@@ -49,6 +50,11 @@ type progress struct {
 	// Since is when the server had last crashed at the swap, by its node's clock. GoesBack is set if it does not start with its new data.
 	Since    *int64 `json:",omitempty"`
 	GoesBack bool   `json:",omitempty"`
+	// Upgrade names the new database of an upgrade, which gets the dump. ClosedAt is set while the old one may be closed.
+	Upgrade  *transfer.Upgrade `json:",omitempty"`
+	ClosedAt int64             `json:",omitempty"`
+	// Census is the digest of the original's census before an upgrade or an import has dumped it.
+	Census string `json:",omitempty"`
 }
 
 // restore is one call of a step.
@@ -99,16 +105,29 @@ var engines = map[string]*engine{"postgres": &postgres, "mariadb": &mariadb, "va
 
 func (h *Handlers) step(do func(*restore, context.Context) error) func(context.Context, *operations.Run) error {
 	return func(ctx context.Context, op *operations.Run) error {
-		c, err := h.containerOf(op.Snapshot(), op.Namespace, op.Subject)
+		var p progress
+		if err := op.Data(&p); err != nil {
+			return err
+		}
+		name := op.Subject
+		if p.Upgrade != nil {
+			name = p.Upgrade.Name
+		}
+		r, err := h.restoreOf(op, name)
 		if err != nil {
 			return err
 		}
-		r := &restore{container: c, op: op, handlers: h, engine: engines[c.engineName()]}
-		if err := op.Data(&r.progress); err != nil {
-			return err
-		}
+		r.progress = p
 		return do(r, ctx)
 	}
+}
+
+func (h *Handlers) restoreOf(op *operations.Run, name string) (*restore, error) {
+	c, err := h.containerOf(op.Snapshot(), op.Namespace, name)
+	if err != nil {
+		return nil, err
+	}
+	return &restore{container: c, op: op, handlers: h, engine: engines[c.engineName()]}, nil
 }
 
 func (r *restore) save(ctx context.Context) error { return r.op.Save(ctx, r.progress) }
@@ -183,7 +202,11 @@ func (r *restore) load(ctx context.Context) error {
 	if strings.Join(size, "") != strconv.FormatInt(r.Stored, 10) {
 		return errors.New("the volume no longer has the whole upload, and nothing was changed: restore the dump again")
 	}
-	if err := r.op.Say(ctx, "Loading it beside the present data, which %s still serves.", r.job.ID); err != nil {
+	note := "Loading it beside the present data, which " + r.job.ID + " still serves."
+	if r.Upgrade != nil {
+		note = "Loading its dump into " + r.job.ID + "."
+	}
+	if err := r.say(ctx, note); err != nil {
 		return err
 	}
 	err = r.withinRoom(ctx, "the dump's data", func(ctx context.Context) error { return r.engine.load(ctx, r) })

@@ -75,7 +75,7 @@ func (r *restore) undo(ctx context.Context) error {
 		if time.Since(r.op.Began) > prepareLimit { // it may not have run before the operation either
 			return nil
 		}
-	case r.job.Stop || r.op.Step == "finish" || r.op.Kind != kindRestore: // nothing was made, or no command can run and the next restore cleans up
+	case r.job.Stop || r.op.Step == "finish" || r.op.Kind == kindUndo: // nothing was made, or no command can run and the next restore cleans up
 		return nil
 	}
 	return r.clean(ctx)

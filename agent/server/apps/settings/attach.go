@@ -119,6 +119,9 @@ func (d *draft) link(ctx context.Context, units []apps.Unit, r *apps.NewDatabase
 	if database == nil { // a new one does not exist during the rehearsal
 		database = &model.Job{ID: r.Name}
 	} else {
+		if err := d.checkOpen(database); err != nil {
+			return err
+		}
 		if v.Items["password"] == "" {
 			return conflict("the variable %s with the database's password is gone: steppe undo %s", v.Path, hint.InNamespace(d.namespace, "var "+v.Path))
 		}

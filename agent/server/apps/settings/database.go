@@ -264,8 +264,11 @@ func checkDatabaseChange(u apps.Unit, c *apps.Change) error {
 	case c.Start+c.Health != "" || c.Port != 0 || len(c.AddVolumes) > 0:
 		return invalid("%s is a database: its command, check, port and volume are those of its engine", u.Name())
 	case c.Image != "" && !sameTag(c.Image, u.Image()) && imageVersion(engine, c.Image) != imageVersion(engine, ":"+version):
-		return invalid("%s has the data of %s %s, and the image's tag does not name that version: "+
-			"to upgrade, create another database, and use steppe db dump and restore", u.Name(), engine, version)
+		cure := "create another database, and use steppe db dump and restore"
+		if engine == "postgres" {
+			cure = "use steppe db upgrade -image " + hint.Word(c.Image) + " " + hint.InNamespace(u.Job.Namespace, u.Job.ID)
+		}
+		return invalid("%s has the data of %s %s, and the image's tag does not name that version: to upgrade, %s", u.Name(), engine, version, cure)
 	}
 	names := slices.Concat(seq.SortedKeys(c.Env), seq.SortedKeys(c.Secrets), c.UnsetEnv)
 	for _, v := range u.Variables() {

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/releases"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
@@ -177,7 +178,7 @@ func (d *draft) checkVariant(u apps.Unit) error {
 	}
 	if strings.Contains(serverOf(now).Image(), "alpine") != strings.Contains(u.Image(), "alpine") {
 		return invalid("%s cannot change between an image of Alpine and another, whose server has another user and sorts text differently. "+
-			"Create a database with %s, and copy the data: steppe db dump -all %[1]s | steppe db restore -yes NEW", u.Job.ID, u.Image())
+			"To copy the data into a new database: steppe db upgrade -image %s %s", u.Job.ID, u.Image(), hint.InNamespace(d.namespace, u.Job.ID))
 	}
 	return nil
 }

@@ -279,6 +279,10 @@ func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) 
 	if repos.OwnerOf(snap.Namespace(job.Namespace)) != "" { // its data is disposable, and its namespace is closed
 		return d
 	}
+	if text := closedText(job); text != "" {
+		d.Warnings = append(d.Warnings, text)
+		return d
+	}
 	d.Warnings = append(d.Warnings, shortcomings(snap, job)...)
 	if r := d.Replication; r != nil && r.Problem != "" && !job.Stop {
 		addOnce(&d.Warnings, "its replica CANNOT TAKE OVER, because %s", r.Problem)

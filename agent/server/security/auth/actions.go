@@ -26,6 +26,7 @@ var commands = map[string]string{
 	"Namespace.Upsert": "namespace apply", "NodePool.Upsert": "node pool apply", "Quota.Upsert": "quota apply",
 	"Database.RestoreAt": "db restore -at", "Database.Verify": "db verify", "Database.Switch": "db switch",
 	"Database.Restore": "db restore", "Database.Upload": "db restore upload",
+	"Database.Upgrade": "db upgrade", "Database.Import": "db import", "Database.Reopen": "db reopen",
 	"Operator.IngressSet": "ingress set", "NetworkPolicy.Put": "network policy apply",
 }
 

@@ -46,7 +46,7 @@ func (p *Postgres) Plan(exists map[string]bool) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	plan := &Plan{User: p.User, Foreign: !p.native(main, exists), Extended: main.extended}
+	plan := &Plan{User: p.User, Foreign: !p.Succeeds && !p.native(main, exists), Extended: main.extended}
 	p.planRoles(plan, main, exists)
 	for _, d := range p.databases {
 		planned := Database{Number: d.number, Name: d.name, Owner: p.User, Options: d.options, Described: d.described}
@@ -86,6 +86,9 @@ func (d *database) counts() bool {
 
 // main returns the database of the dump that the apps are to use.
 func (p *Postgres) main() (*database, error) {
+	if p.Succeeds {
+		return p.database(p.Database), nil
+	}
 	var candidates []string
 	for _, d := range p.databases {
 		if d.counts() {
@@ -135,6 +138,7 @@ func (p *Postgres) planRoles(plan *Plan, main *database, exists map[string]bool)
 		planned := Role{Name: r.name}
 		switch {
 		case r.name == p.User:
+			planned.New = p.Succeeds && r.name != "postgres"
 		case plan.Foreign && main.isApps(r, exists[r.name]):
 			planned.Name = p.User
 			plan.Replaced = append(plan.Replaced, r.name)

@@ -20,6 +20,8 @@ const Loader = "steppe_loader"
 type Postgres struct {
 	// User and Database are those of the apps.
 	User, Database string
+	// Succeeds is set if the server takes the place of the dump's own. All names then stay, and User gets the attributes that it had.
+	Succeeds bool
 	// Shared collects the statements about roles and databases themselves, which must wait until the data is in place.
 	Shared bytes.Buffer
 

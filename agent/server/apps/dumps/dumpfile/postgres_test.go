@@ -67,6 +67,30 @@ func TestStatementsStayInTheirDatabase(t *testing.T) {
 	}
 }
 
+func TestColumnVersionsAreLeftOut(t *testing.T) {
+	const alter = "ALTER TABLE ONLY public.t ALTER COLUMN a SET "
+	for options, want := range map[string]string{
+		"(pg_attver=1);": "", "(pg_attver=1, n_distinct=2);": alter + "(n_distinct=2);", "(n_distinct=2, pg_attver=1);": alter + "(n_distinct=2);",
+		"DEFAULT ' SET (pg_attver=1);';": alter + "DEFAULT ' SET (pg_attver=1);';",
+	} {
+		if got, err := rewrite(&Postgres{}, alter+options+complete); got != want || err != nil {
+			t.Errorf("%s has become %q, want %q: %v", options, got, want, err)
+		}
+	}
+}
+
+func TestSuccessorKeepsAllNames(t *testing.T) {
+	p := &Postgres{User: "postgres", Database: "postgres", Succeeds: true}
+	const dump = "CREATE DATABASE other; ALTER DATABASE other OWNER TO keeper;\n\\connect other\nCREATE TABLE t (); ALTER TABLE t OWNER TO keeper;"
+	if _, err := rewrite(p, dump+complete); err != nil {
+		t.Fatal(err)
+	}
+	plan, err := p.Plan(map[string]bool{"postgres": true})
+	if err != nil || plan.Foreign || len(plan.Databases) != 2 || plan.Databases[1].Name != "other" || plan.Databases[1].Owner != "keeper" {
+		t.Errorf("got %+v and %v, want the database other, of keeper, beside an empty one for the apps", plan, err)
+	}
+}
+
 func TestPlan(t *testing.T) {
 	of := func(database, owner string, owners ...string) string {
 		dump := fmt.Sprintf("CREATE DATABASE %s; ALTER DATABASE %[1]s OWNER TO %s;\n\\connect %[1]s\n", database, owner)

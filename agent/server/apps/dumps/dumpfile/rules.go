@@ -83,6 +83,7 @@ var rules = []rule{
 		}
 		return s.text, nil
 	}},
+	{`ALTER (FOREIGN )?TABLE ` + skip + ` SET \([^()]*\bpg_attver=\d+[^()]*\)\s*;`, dropColumnVersion},
 	{`CREATE SCHEMA "?public"?\s*;`, func(*Postgres, *statement) (string, error) { return "CREATE SCHEMA IF NOT EXISTS public;", nil }},
 	{`CREATE SCHEMA (` + name + ` )?AUTHORIZATION (?P<owner>` + name + `)`, fill},
 	{`CREATE EXTENSION\b`, createExtension},
@@ -190,6 +191,18 @@ func leave(what string) func(*Postgres, *statement) (string, error) {
 func share(p *Postgres, s *statement) (string, error) {
 	fmt.Fprintln(&p.Shared, s.text)
 	return "", nil
+}
+
+var columnVersion = lazy.Regexp(`pg_attver=\d+, |, pg_attver=\d+`)
+
+// dropColumnVersion removes an option that some servers, such as Debian's 15.20, keep on each column for themselves. Only their own
+// pg_dump knows to leave it out, and other servers refuse it.
+func dropColumnVersion(p *Postgres, s *statement) (string, error) {
+	if !columnVersion().MatchString(s.text) {
+		return "", nil
+	}
+	s.text = columnVersion().ReplaceAllString(s.text, "")
+	return fill(p, s)
 }
 
 // shareIfNew leaves the roles that exist as they are, and so their passwords.

@@ -1,0 +1,237 @@
+package dumps
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
+	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/operation"
+	"github.com/steppe-project/steppe/model/transfer"
+)
+
+// An import is a restore whose dump the database's own container makes. The source's URL is in an encrypted variable meanwhile, and
+// reaches the container on standard input.
+
+func sourcePath(database string) string { return acl.OwnedVariables(database) + "import" }
+
+const sourceItem = "url"
+
+func (h *Handlers) importKind() operations.Kind {
+	forget := func(ctx context.Context, op *operations.Run) error {
+		return h.cfg.Settings.EraseVariable(ctx, op, sourcePath(op.Subject))
+	}
+	undo := func(ctx context.Context, op *operations.Run) error {
+		if err := forget(ctx, op); err != nil {
+			return err
+		}
+		return h.undo(ctx, op)
+	}
+	return operations.Kind{Name: transfer.KindImport, Needs: msg.DatabaseImport.Needs, Undo: undo, Steps: []operations.Step{
+		{Name: "prepare", Run: h.step((*restore).prepare), Limit: prepareLimit},
+		{Name: "dump", Run: h.step((*restore).dumpSource)},
+		{Name: "load", Run: h.step((*restore).load)},
+		{Name: "check", Run: h.step((*restore).check)},
+		{Name: "compare", Run: h.step((*restore).compareSource)},
+		{Name: "forget", Run: forget},
+		{Name: "swap", Run: h.step((*restore).swap), Final: true},
+		{Name: "finish", Run: h.step((*restore).finish), Limit: startLimit},
+	}}
+}
+
+// sourceOptions maps the parameters of a URL to the variables of PostgreSQL's clients.
+var sourceOptions = map[string]string{
+	"sslmode": "PGSSLMODE", "sslrootcert": "PGSSLROOTCERT", "sslnegotiation": "PGSSLNEGOTIATION", "channel_binding": "PGCHANNELBINDING",
+	"options": "PGOPTIONS", "connect_timeout": "PGCONNECT_TIMEOUT", "target_session_attrs": "PGTARGETSESSIONATTRS", "application_name": "PGAPPNAME",
+}
+
+// loginOf turns a URL into the input that sourceLogin reads. Its errors repeat nothing that may be a part of the password.
+func loginOf(text string) (string, error) {
+	malformed := model.Errorf(model.CodeInvalid,
+		"the source must be postgres://USER:PASSWORD@HOST:PORT/DATABASE, with characters such as @ / ? # %% in the password written as %%40 and so on")
+	u, err := url.Parse(strings.TrimSpace(text))
+	if err != nil || u.Scheme != "postgres" && u.Scheme != "postgresql" || u.User.Username() == "" || u.Hostname() == "" ||
+		strings.Contains(u.EscapedPath()+u.RawQuery, "@") || u.Fragment != "" {
+		return "", malformed
+	}
+	if address, _ := netip.ParseAddr(u.Hostname()); u.Hostname() == "localhost" || address.IsLoopback() {
+		return "", model.Errorf(model.CodeInvalid, "the source is reached from the database's container, in which %s is the database itself: "+
+			"name an address that the cluster can reach, or use steppe db restore with a dump", u.Hostname())
+	}
+	password, _ := u.User.Password()
+	values := map[string]string{
+		"PGHOST": u.Hostname(), "PGPORT": cmp.Or(u.Port(), "5432"), "PGUSER": u.User.Username(), "PGPASSWORD": password,
+		"PGDATABASE": cmp.Or(strings.TrimPrefix(u.Path, "/"), u.User.Username()), "PGCONNECT_TIMEOUT": "15", "PGAPPNAME": "steppe db import",
+	}
+	query, err := url.ParseQuery(strings.ReplaceAll(u.RawQuery, "+", "%2B")) // for PostgreSQL, a plus is no space
+	if err != nil {
+		return "", malformed
+	}
+	for _, name := range seq.SortedKeys(query) {
+		if sourceOptions[name] == "" {
+			return "", model.Errorf(model.CodeInvalid, "the source's URL has the parameter %.40q: leave it out. These are known: %s",
+				name, strings.Join(seq.SortedKeys(sourceOptions), ", "))
+		}
+		values[sourceOptions[name]] = query.Get(name)
+	}
+	var lines strings.Builder
+	for _, name := range seq.SortedKeys(values) {
+		if strings.ContainsAny(values[name], "\n\x00") {
+			return "", malformed
+		}
+		lines.WriteString(name + "=" + values[name] + "\n")
+	}
+	return lines.String() + "\n", nil
+}
+
+// sourceLogin reads variables up to an empty line.
+const sourceLogin = `while IFS= read -r setting && [ -n "$setting" ]; do export "$setting"; done
+`
+
+// source returns the asker for another server.
+func (r *restore) source(login string) asker {
+	return func(ctx context.Context, script string) ([]string, error) {
+		rows, err := r.lines(ctx, command{script: sourceLogin + "export PGCLIENTENCODING=UTF8; " + psql + " -w", in: remoteexec.Text(login + script)})
+		return rows, r.ofSource(err)
+	}
+}
+
+func (r *restore) ofSource(err error) error {
+	if exit, failed := errors.AsType[*remoteexec.ExitError](err); failed {
+		return conflict("the source cannot be read from the container of %s, so nothing was changed: %v", r.job.ID, exit)
+	}
+	return err
+}
+
+func (r *restore) storedLogin(ctx context.Context) (string, error) {
+	sealed := r.op.Snapshot().Variable(r.job.Namespace, sourcePath(r.job.ID))
+	if sealed == nil {
+		return "", fmt.Errorf("the variable %s with the source's URL was deleted, so nothing was changed", sourcePath(r.job.ID))
+	}
+	v, err := r.handlers.cfg.Settings.Secrets.Open(ctx, sealed)
+	if err != nil {
+		return "", err
+	}
+	return loginOf(v.Items[sourceItem])
+}
+
+func (h *Handlers) startImport(ctx context.Context, req *msg.ImportDatabaseRequest) (*transfer.Plan, error) {
+	snap := h.cfg.Store.Snapshot()
+	if first := operations.StartedBy(snap, req.RequestID); first != nil {
+		return &transfer.Plan{Operation: first}, nil
+	}
+	login, err := loginOf(req.Import.URL)
+	if err != nil {
+		return nil, err
+	}
+	r, err := h.enter(ctx, snap, req.RequestNamespace(), req.Name)
+	if err != nil {
+		return nil, err
+	}
+	keep, err := h.cfg.Settings.Secrets.Command(ctx, &msg.VariableRequest{
+		WriteOptions: msg.WriteOptions{Namespace: r.job.Namespace}, Path: sourcePath(req.Name), Items: map[string]string{sourceItem: req.Import.URL},
+	})
+	if err != nil {
+		return nil, err
+	}
+	plan, err := r.planImport(ctx, r.source(login))
+	if err != nil {
+		return nil, err
+	}
+	plan.Apps = apps.UsersOf(snap.JobsIn(r.job.Namespace), req.Name)
+	plan.Operation, err = h.cfg.Driver.Start(ctx, operations.Request{
+		Kind: transfer.KindImport, Namespace: r.job.Namespace, Subject: req.Name, RequestID: req.RequestID, DryRun: req.Import.DryRun, With: keep,
+		Holds: []string{operation.HoldJob(req.Name), operation.HoldVolume(r.volume.ID)}, Apps: append([]string{req.Name}, plan.Apps...),
+		Data: progress{AsOwner: req.Import.AsOwner},
+	})
+	return plan, err
+}
+
+func (r *restore) planImport(ctx context.Context, source asker) (*transfer.Plan, error) {
+	from, bytes, err := measure(ctx, source, "pg_catalog.pg_database_size(pg_catalog.current_database())")
+	if err != nil {
+		return nil, err
+	}
+	to, _, err := measure(ctx, r.within("template1"), "0")
+	if err != nil {
+		return nil, err
+	}
+	if from > to {
+		return nil, conflict("the source has PostgreSQL %d, which the pg_dump of %s, of version %d, cannot read. "+
+			"First run steppe db upgrade -version %[1]d %[4]s", from, r.job.ID, to, r.here())
+	}
+	needed, err := source(ctx, listExtensions)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.checkExtensions(ctx, needed, "Use a database whose -image has them, or drop them in the source"); err != nil {
+		return nil, err
+	}
+	room, err := r.room(ctx)
+	if err == nil && room < bytes {
+		err = r.noRoom(humanize.IBytes(uint64(bytes)) + " of data and their dump")
+	}
+	return &transfer.Plan{Name: r.job.ID, FromVersion: strconv.Itoa(from), Version: strconv.Itoa(to), Bytes: bytes, Pause: pauseFor(bytes)}, err
+}
+
+func (r *restore) dumpSource(ctx context.Context) error {
+	if r.Stored > 0 {
+		return nil
+	}
+	login, err := r.storedLogin(ctx)
+	if err != nil {
+		return err
+	}
+	before := census{}
+	if err := before.add(ctx, r.source(login), countObjects, ""); err != nil {
+		return err
+	}
+	err = r.withinRoom(ctx, "the dump", func(ctx context.Context) error {
+		// A dump that was interrupted may still write to its file.
+		const script = sourceLogin + `umask 077; rm -f "$work/dump"; exec pg_dump -w --format=custom --compress=1 --file "$work/dump"`
+		return r.ofSource(r.run(ctx, command{script: script, in: remoteexec.Text(login)}))
+	})
+	if err != nil {
+		return err
+	}
+	size, err := r.lines(ctx, command{script: `exec stat -c %s "$work/dump"`})
+	if err != nil {
+		return err
+	}
+	if r.Stored, err = strconv.ParseInt(strings.Join(size, ""), 10, 64); err != nil {
+		return fmt.Errorf("cannot tell the size of the dump: %w", err)
+	}
+	r.Archive, r.Census = true, before.digest()
+	if err := r.save(ctx); err != nil {
+		return err
+	}
+	return r.op.Say(ctx, "The source is dumped (%s).", humanize.IBytes(uint64(r.Stored)))
+}
+
+func (r *restore) compareSource(ctx context.Context) error {
+	login, err := r.storedLogin(ctx)
+	if err != nil {
+		return err
+	}
+	original, copied := census{}, census{}
+	if err := copied.add(ctx, r.within(r.scratch(r.Plan.Databases[0])), countObjects, ""); err != nil {
+		return err
+	}
+	if err := original.add(ctx, r.source(login), countObjects, ""); err != nil {
+		return err
+	}
+	return r.compare(ctx, original, copied, "Stop whatever writes to the source, and import again")
+}
