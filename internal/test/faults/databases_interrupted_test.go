@@ -168,7 +168,8 @@ func TestInterruptedOperations(t *testing.T) {
 	}
 }
 
-func newInterrupted(t *testing.T) *interrupted {
+// newInterrupted runs the commands of setUp before it makes the app.
+func newInterrupted(t *testing.T, setUp ...[]string) *interrupted {
 	image := must(dbimages.Archive(*interruptEngine))
 	s := &interrupted{hold: filepath.Join(t.TempDir(), "hold")}
 	s.upkept = newUpkeptAt(t, 3, 0, feature.Newest, "STEPPE_FAULTS_HOLD_STEP="+s.hold)
@@ -179,6 +180,9 @@ func newInterrupted(t *testing.T) *interrupted {
 		out, err := s.first.CLI("image", "load", image)
 		return errors.Join(err, errorIf(err != nil, out))
 	})
+	for _, command := range setUp {
+		s.cli(command...)
+	}
 	s.cli("run", "-name", "shop", "-init", "-entrypoint", "", dbimages.Name(*interruptEngine), "sleep", "9999")
 	create := []string{"db", "create", *interruptEngine, "-for", "shop", "-variable", "URL", "-name", "shop-db", "-image", dbimages.Name(*interruptEngine)}
 	if *interruptEngine == "postgres" { // an upgrade checks it

@@ -19,7 +19,7 @@ func TestUpgradeOfPair(t *testing.T) {
 	if !*allInterruptions {
 		t.Skip("make accept runs it")
 	}
-	s := newInterrupted(t)
+	s := newInterrupted(t, []string{"network", "enable", "-range", networkRange})
 	defer s.describeIfFailed()
 	s.cli("set", "-replica", "shop-db")
 	s.inSync("shop-db")
