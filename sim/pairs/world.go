@@ -1,0 +1,220 @@
+// Package pairs simulates a database with a replica on virtual time. The decisions are those of package failover. PostgreSQL, the
+// scripts in its containers, Raft and the network are models, in which everything may be late.
+//
+// It checks that the record's primary always has every acknowledged commit, and that the pair is in sync again once the faults end.
+//
+// Example:
+//
+//	stats, err := pairs.Run(seed)
+package pairs
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/model/replica"
+)
+
+const (
+	tick     = 100 * time.Millisecond
+	machines = 3
+	// servers stands for the leader in the matrix of links.
+	servers = machines
+
+	faultTime = 4 * time.Minute
+	// healTime is longer than the wait for a replica that is stuck.
+	healTime = 15 * time.Minute
+)
+
+// Stats counts what a run has seen.
+type Stats struct{ Commits, Failovers, Switches, Rejoins, Alone, LateOrders, Restores int }
+
+type machine struct {
+	// Each fault lasts until its time.
+	off, frozen, draining time.Time
+	// cut has the links from this machine that are down.
+	cut [machines + 1]time.Time
+	// seen is when the servers last heard from it.
+	seen time.Time
+}
+
+// commit is an acknowledged record of a log.
+type commit struct{ index, id int }
+
+type world struct {
+	Stats
+	dice  *rand.Rand
+	now   time.Time
+	count int
+	// pace bounds how many records a standby takes in a tick.
+	pace int
+
+	machines [machines + 1]machine
+	volumes  []*volume
+	pair     *replica.Pair
+	leader   *leader
+	mail     []*delivery
+	// restoring is when a restore of the primary's data is done.
+	restoring time.Time
+
+	ledger  []commit
+	failure error
+}
+
+// Run simulates one pair.
+func Run(seed uint64) (Stats, error) {
+	w := &world{dice: rand.New(rand.NewPCG(seed, 75)), now: time.Unix(1e9, 0)}
+	w.pace = 3 + w.dice.IntN(3)*w.dice.IntN(20)
+	w.volumes = []*volume{{id: w.newID()}}
+	w.pair = &replica.Pair{Primary: replica.Member{VolumeID: w.volumes[0].id}, Mode: replica.Alone, ModifyIndex: 1}
+	w.elect()
+	often := 0.002 + w.dice.Float64()*0.02
+	for end := w.now.Add(faultTime); w.now.Before(end) && w.failure == nil; w.step() {
+		if w.chance(often) || w.pair.Mode == replica.Joining && w.chance(0.03) {
+			w.fault()
+		}
+	}
+	w.machines = [machines + 1]machine{}
+	commits := w.Commits
+	for end := w.now.Add(healTime); w.failure == nil; w.step() {
+		if w.pair.Mode != replica.InSync {
+			commits = w.Commits
+		}
+		if w.Commits > commits+100 {
+			break
+		}
+		if w.now.After(end) {
+			w.fail("the pair does not recover: %+v", *w.pair)
+		}
+	}
+	return w.Stats, w.failure
+}
+
+func (w *world) chance(p float64) bool { return w.dice.Float64() < p }
+
+func (w *world) within(limit time.Duration) time.Duration {
+	return time.Duration(w.dice.Int64N(int64(limit)))
+}
+
+func (w *world) fail(format string, args ...any) {
+	if w.failure == nil {
+		w.failure = fmt.Errorf("after %v: %s", w.now.Sub(time.Unix(1e9, 0)), fmt.Sprintf(format, args...))
+	}
+}
+
+func (w *world) reaches(from, to int) bool {
+	return !w.now.Before(w.machines[from].cut[to]) && !w.now.Before(w.machines[from].off) && !w.now.Before(w.machines[to].off)
+}
+
+// talks reports whether a machine's agent exchanges messages with the leader.
+func (w *world) talks(m int) bool {
+	return w.reaches(m, servers) && w.reaches(servers, m) && !w.now.Before(w.machines[m].frozen)
+}
+
+func (w *world) volume(id string) *volume {
+	if i := slices.IndexFunc(w.volumes, func(v *volume) bool { return v.id == id }); i >= 0 {
+		return w.volumes[i]
+	}
+	return nil
+}
+
+func (w *world) step() {
+	w.now = w.now.Add(tick)
+	for m := range machines {
+		if w.talks(m) {
+			w.machines[m].seen = w.now
+		}
+	}
+	w.volumes = slices.DeleteFunc(w.volumes, func(v *volume) bool { // a former member runs on until its node learns of that
+		return v.id != w.pair.Primary.VolumeID && v.id != w.pair.Replica.VolumeID && w.talks(v.machine) && w.chance(0.02)
+	})
+	for _, v := range w.volumes {
+		switch {
+		case w.now.Before(w.machines[v.machine].off):
+		case v.server != nil:
+			w.run(v)
+		case !w.now.Before(w.machines[v.machine].frozen) && w.chance(0.2):
+			w.start(v)
+		}
+	}
+	w.restore()
+	w.deliver()
+	w.decide()
+}
+
+func (w *world) acknowledge(index, id int) {
+	w.Commits++
+	w.ledger = append(w.ledger, commit{index, id})
+	w.check(w.ledger[len(w.ledger)-1:])
+}
+
+func (w *world) check(commits []commit) {
+	primary := w.volume(w.pair.Primary.VolumeID)
+	for _, c := range commits {
+		if c.index >= len(primary.log) || primary.log[c.index] != c.id {
+			w.fail("the primary lacks the acknowledged commit %d", c.id)
+			return
+		}
+	}
+}
+
+// fault begins one fault, mostly on a member's machine. Faults overlap.
+func (w *world) fault() {
+	v := w.volumes[w.dice.IntN(len(w.volumes))]
+	m, until := &w.machines[v.machine], w.now.Add(w.within([]time.Duration{2 * time.Second, 10 * time.Second, time.Minute}[w.dice.IntN(3)]))
+	switch other := w.dice.IntN(machines + 1); w.dice.IntN(10) {
+	case 0, 1:
+		w.cutPower(v.machine, until)
+	case 2:
+		m.cut[other] = until
+	case 3:
+		w.machines[other].cut[v.machine] = until
+	case 4:
+		for i := range w.machines {
+			m.cut[i], w.machines[i].cut[v.machine] = until, until
+		}
+	case 5:
+		m.frozen = until
+	case 6:
+		w.elect()
+	case 7:
+		if v.server != nil {
+			w.shutDown(v)
+		}
+	case 8:
+		m.draining = until
+	case 9:
+		if w.restoring.IsZero() && w.chance(0.3) {
+			w.restoring = until.Add(2 * time.Second)
+		}
+	}
+}
+
+// cutPower may also lose the disk of a replica, if that is long enough after its last report.
+func (w *world) cutPower(m int, until time.Time) {
+	w.machines[m].off = until
+	for _, v := range w.volumes {
+		if v.machine != m {
+			continue
+		}
+		v.clean = v.clean && (v.server == nil || !v.server.stopping)
+		v.server = nil
+		if v.id == w.pair.Replica.VolumeID && w.leader.forgets(v) && w.chance(0.2) {
+			*v = volume{id: v.id, machine: m}
+		}
+	}
+}
+
+// restore puts earlier data in the primary's place, which gives up the commits since.
+func (w *world) restore() {
+	v := w.volume(w.pair.Primary.VolumeID)
+	if w.restoring.IsZero() || w.now.Before(w.restoring) || !w.talks(v.machine) || w.pair.Mode != replica.Alone || w.pair.Promoting {
+		return
+	}
+	w.restoring = time.Time{}
+	w.Restores++
+	*v = volume{id: v.id, machine: v.machine, data: w.newID(), log: slices.Clone(v.log[:len(v.log)/2])}
+	w.ledger = slices.DeleteFunc(w.ledger, func(c commit) bool { return c.index >= len(v.log) })
+}
