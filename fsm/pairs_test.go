@@ -1,8 +1,13 @@
 package fsm_test
 
 import (
+	"testing"
+
 	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/replica"
 )
 
@@ -18,4 +23,78 @@ func (d draw) replicating() fsm.Body {
 		return &fsm.DeletePair{Namespace: p.Namespace, Name: p.Name, ModifyIndex: p.ModifyIndex}
 	}
 	return &fsm.RecordLogs{ConfigIndex: uint64(d.count(8)), Logs: []backup.Log{{ID: d.of("a", "")}}, Remove: []string{d.of("a", "b")}}
+}
+
+// replicated has the database a, with the instances one and two on the volumes of its primary and its replica.
+func replicated(t *testing.T) (*machine, *replica.Pair) {
+	m := volumeCluster(t, func(j *model.Job, g *model.TaskGroup) {
+		j.Meta, g.Tasks[0].Env = map[string]string{apps.MetaDatabase: "postgres"}, map[string]string{replica.Env: j.ID}
+		g.Volumes = map[string]*model.VolumeRequest{"data": {Source: j.ID + apps.DataSuffix, Create: true, AccessMode: model.AccessSingleWriter}}
+	})
+	m.must(&fsm.FeatureLevel{Level: feature.Postgres})
+	m.tryPlace("one", "a", 0, 0, "")
+	primary := replica.Member{VolumeID: m.snap().VolumesNamed("default", "a-data")[0].ID}
+	m.must(&fsm.PutPair{Pair: replica.Pair{Namespace: "default", Name: "a", Primary: primary, Mode: replica.Alone}})
+	m.must(&fsm.AddReplica{Pair: *m.snap().Pair("default", "a").WithReplica("second"), NodeID: testNode(1).ID})
+	if refusal := m.tryPlace("two", "a", 1, 1, ""); refusal != "" {
+		t.Fatal(refusal)
+	}
+	for _, id := range []string{"one", "two"} {
+		m.must(reportOf(id, model.ClientRunning, &model.AllocService{ID: "s", Name: "a", Status: model.CheckPassing}))
+	}
+	synced := *m.snap().Pair("default", "a")
+	synced.Mode = replica.InSync
+	m.must(&fsm.PutPair{Pair: synced})
+	return m, m.snap().Pair("default", "a")
+}
+
+func (m *machine) listed() (ids string) {
+	for _, id := range []string{"one", "two"} {
+		if r := m.snap().Registration("default", "a", id+"-s"); r != nil && r.Route.Sole {
+			ids += id
+		}
+	}
+	return ids
+}
+
+func TestOnlyThePrimaryIsListed(t *testing.T) {
+	m, p := replicated(t)
+	if got := m.listed(); got != "one" {
+		t.Fatalf("listed: %q", got)
+	}
+	m.must(&fsm.PutPair{Pair: *p.Promoted(replica.Takeover{}).WithoutReplica(true)})
+	alone := *p
+	alone.Mode = replica.Alone
+	m.fails(model.CodeConflict, &fsm.PutPair{Pair: alone}) // the other decision has won
+	former, a := m.snap().Volume(p.Primary.VolumeID), m.snap().Alloc("one")
+	if m.listed() != "" || former.Name == "a-data" || former.BackedUp() || !a.ServerTerminal() || a.Volumes[0].Name != former.Name {
+		t.Fatalf("listed: %q; the former primary has %+v, and its instance is to %s", m.listed(), former, a.DesiredStatus)
+	}
+	serving := *m.snap().Pair("default", "a")
+	serving.Promoting = false
+	m.must(&fsm.PutPair{Pair: serving})
+	if got := m.restored().listed(); got != "two" {
+		t.Errorf("listed after the promotion: %q", got)
+	}
+}
+
+// The server of such a job does not wait for the replica, however the job came to be.
+func TestAJobWithoutAReplicaEndsThePair(t *testing.T) {
+	for name, change := range map[string]func(*model.Job) fsm.Body{
+		"edited": func(j *model.Job) fsm.Body {
+			j.TaskGroups[0].Tasks[0].Env = nil
+			return &fsm.RegisterJob{Job: j}
+		},
+		"deleted": func(*model.Job) fsm.Body { return &fsm.DeregisterJob{Namespace: "default", ID: "a", Purge: true} },
+	} {
+		m, before := replicated(t)
+		m.must(change(m.snap().Job("default", "a").Copy()))
+		p := m.snap().Pair("default", "a")
+		if p.Mode != replica.Alone || p.Replica.VolumeID != "" || len(m.snap().VolumesNamed("default", "a-data")) != 1 {
+			t.Errorf("%s: %+v", name, p)
+		}
+		again := *before
+		again.ModifyIndex = p.ModifyIndex
+		m.fails(model.CodeConflict, &fsm.PutPair{Pair: again})
+	}
 }

@@ -284,6 +284,8 @@ func (d *describer) instance(a *model.Allocation, reported *model.AllocService) 
 	case i.Deleted:
 		i.Out = "deleted"
 		note(s, problem(fmt.Sprintf("steppe alloc stop %.8s replaces it", a.ID), "the registration of %s was deleted", a.Name))
+	case row == nil && !d.snap.MayServe(a):
+		i.Out = "replica"
 	case row == nil:
 		i.Out = "unreachable"
 		note(s, d.unreachable(a))

@@ -409,4 +409,16 @@ var mutants = []mutant{
 		"return a != nil", tests("./agent/server/nodes/session")},
 	{"autoscaling makes a job version", "fsm/scaling.go", "if group.Autoscaled() {", "if false {", tests("./agent/server/control")},
 	{"missing samples scale down", "model/autoscale/decide.go", "case doubt != nil:", "case doubt != nil && false:", tests("./model/autoscale")},
+	// Replicas of databases.
+	{"commits do not wait for a replica that is away", "model/replica/failover/orders.go", "case !m.Ready:",
+		"case m.Confirmed == 0 && p.Mode == replica.InSync:\nreturn Order{Action: Lead, Token: m.Token, Version: p.ModifyIndex, Slot: p.Slot}\ncase !m.Ready:", tests("./sim/pairs")},
+	{"a primary starts without waiting for its replica", "model/replica/failover/orders.go", "Waits: s.pair.Mode != replica.Alone}",
+		"Waits: s.pair.Mode != replica.Alone && to.State != Waiting}", tests("./sim/pairs")},
+	{"a replica is in sync before it has passed the primary", "model/replica/failover/loop.go", "s.Joined == p.ModifyIndex && ", "", tests("./sim/pairs")},
+	{"a restored primary keeps its replica", "model/replica/failover/loop.go", "next = *p.WithoutReplica(true)\n\t\tnext.Primary.Data = data",
+		"next.Primary.Data = data", tests("./sim/pairs")},
+	{"a replica that is not in sync is promoted", "model/replica/failover/loop.go", "return s.pair.Mode == replica.InSync && r.State == Standby",
+		"return s.pair.Mode != replica.Alone && r.State == Standby", tests("./sim/pairs")},
+	{"a pair's record is written without a check", "fsm/pairs.go", "now != nil && now.ModifyIndex != next.ModifyIndex {", "false {", tests("./fsm")},
+	{"a late order is obeyed", "agent/server/apps/replicas/orders.go", ` && [ "$obeyed" -le "$version" ]`, "", tests("./agent/server/apps/replicas")},
 }

@@ -85,13 +85,12 @@ func (d *draft) clone(ctx context.Context, like *model.Job, c Clone) error {
 
 // EraseClone is a step of an operation. It deletes a Clone's job and passwords for good.
 func (h *Handlers) EraseClone(ctx context.Context, run *operations.Run, name string) error {
-	return h.edit(ctx, run, func(d *draft) error {
-		d.purge(name)
-		d.write.Purge[0].Forever = true
-		err := d.deletePassword(ctx, name)
-		for i := range d.write.Variables {
-			d.write.Variables[i].Forever = true
+	options := msg.WriteOptions{Namespace: run.Namespace}
+	if run.Snapshot().Variable(run.Namespace, passwordPath(name)) != nil { // first, because only the job has the mark
+		if _, err := msg.VariableDelete.Call(ctx, h.Caller, &msg.VariableRequest{WriteOptions: options, Path: passwordPath(name), Forever: true}); err != nil {
+			return err
 		}
-		return err
-	})
+	}
+	_, err := msg.JobDeregister.Call(ctx, h.Caller, &msg.JobDeregisterRequest{WriteOptions: options, JobID: name, Purge: true, Forever: true})
+	return err
 }
