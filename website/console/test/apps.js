@@ -165,6 +165,10 @@ async function addDatabaseAndCron() {
   await confirm(page, 'Create');
   await see(page.getByRole('list', { name: 'Databases' }), 'blog-db');
   await isLive(page, 7);
+  await press(page, 'Add a replica');
+  await page.getByRole('button', { name: 'Add it' }).click();
+  await see(page, /replica needs two machines/);
+  await press(page, 'Cancel');
   await press(page, 'Detach');
   await confirm(page, 'Detach');
   await isLive(page, 8);

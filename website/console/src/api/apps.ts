@@ -75,6 +75,37 @@ export interface Database {
   Volume: string;
   Apps: string[] | null;
   Warnings: string[] | null;
+  /** Windows are the times to which it can be restored, oldest first. Check is its last trial restore. */
+  Windows?: { From: number; To: number }[];
+  Check?: { At: number; Problem?: string };
+  Replication?: Replication;
+}
+
+/** Replication names the nodes of a database's two servers. */
+export interface Replication {
+  Primary: string;
+  Replica: string;
+  InSync: boolean;
+  Problem?: string;
+  Takeover?: { At: number; From: string; To: string; Cause?: string };
+}
+
+export interface TimeRestorePlan {
+  Name: string;
+  At: number;
+  BackupAt: number;
+  Warnings?: string[];
+}
+
+/** TransferPlan says what an upgrade or an import does. Pause is a guess. */
+export interface TransferPlan {
+  Name: string;
+  FromVersion: string;
+  Version: string;
+  Bytes: number;
+  Pause: number;
+  Apps: string[] | null;
+  Warnings?: string[];
 }
 
 export interface App {
@@ -168,6 +199,7 @@ export interface Change {
   CPU?: number;
   MemoryMB?: number;
   Count?: number;
+  Replica?: boolean;
   Unset?: string[];
   AddCron?: Partial<Cron>;
   RemoveCron?: string;

@@ -14,6 +14,7 @@
   import Status from '../../ui/Status.svelte';
   import DeleteDatabase from './DeleteDatabase.svelte';
   import NewPassword from './NewPassword.svelte';
+  import Postgres from './Postgres.svelte';
   import RestoreDump from './RestoreDump.svelte';
   import NoBackup from './NoBackup.svelte';
   import ServiceChoice from './ServiceChoice.svelte';
@@ -31,6 +32,7 @@
     service: '',
     variable: '',
     parts: false,
+    replica: false,
   };
   let form = $state({ ...blank });
   let noBackup = $state(false);
@@ -57,7 +59,8 @@
     }
     const { engine, name, image, memoryMB, sizeMB } = form;
     const body = { Engine: engine, Name: name.trim(), Image: image.trim(), MemoryMB: memoryMB, SizeMB: sizeMB, ...attachment };
-    return reported(await put<Result>(url('/v1/databases', scope), body, { noBackup }));
+    const Replica = engine === 'postgres' && form.replica;
+    return reported(await put<Result>(url('/v1/databases', scope), { ...body, Replica }, { noBackup }));
   }
 
   async function attach(name: string, body: { For: string; Detach?: boolean }): Promise<string> {
@@ -103,6 +106,11 @@
               <input type="number" min="1" placeholder="No limit" bind:value={form.sizeMB} />
             </Field>
           </div>
+          {#if form.engine === 'postgres'}
+            <Field label="Keep a replica on another machine, which takes over" inline>
+              <input type="checkbox" bind:checked={form.replica} />
+            </Field>
+          {/if}
         {/if}
         <Field label="Variable" hint="It gets the database's URL, with its password.">
           <input
@@ -121,6 +129,7 @@
   <ul class="list" aria-label="Databases">
     {#each shown as { Name, Engine, Version, Volume, Apps, Warnings } (Name)}
       {const standing = $derived(status.DatabaseStandings?.[Name])}
+      {const details = $derived(databases.data?.find((database) => database.Name === Name))}
       <li class="stack tight">
         <div class="row apart">
           <div class="row">
@@ -147,6 +156,11 @@
           </div>
         </div>
         {#if Name !== app.Name}{@render copies(Volume)}{/if}
+        {#if Engine === 'postgres' && details}<Postgres
+            database={details}
+            namespace={app.Namespace}
+            changes={mayChange(app)}
+          />{/if}
         {#each Warnings ?? [] as warning, i (i)}<Notice tone="warn">{sentence(warning)}</Notice>{/each}
       </li>
     {:else}

@@ -1,0 +1,37 @@
+<!-- @component Adds or removes a database's replica, or makes that the primary. -->
+<script lang="ts">
+  import type { Replication } from '../../api/apps';
+  import { path, put, url } from '../../api/client';
+  import Action from '../../ui/Action.svelte';
+  import { change } from './app';
+
+  let { name, namespace, pair }: { name: string; namespace: string; pair?: Replication } = $props();
+  const want = (Replica: boolean) => change({ Name: name, Namespace: namespace }, { Replica });
+
+  async function switchOver(): Promise<string> {
+    await put(url(path`/v1/database/${name}/switch`, { namespace }), {});
+    return `The replica of ${name} is taking over.`;
+  }
+</script>
+
+{#if !pair}
+  <Action label="Add a replica" small title="Give {name} a replica?" confirm="Add it" run={() => want(true)}>
+    <p>The database restarts once. Then each commit waits for a copy on another machine, which takes over if this one fails.</p>
+  </Action>
+{:else}
+  {#if pair.InSync}
+    <Action label="Switch over" small title="Make {pair.Replica} the primary of {name}?" run={switchOver}>
+      <p>Writes stop for a moment, and the connections of apps end once. No commit is lost.</p>
+    </Action>
+  {/if}
+  <Action
+    label="Remove the replica"
+    kind="danger"
+    small
+    title="Remove the replica of {name}?"
+    confirm="Remove it"
+    run={() => want(false)}
+  >
+    <p>The database restarts once. Nothing takes over afterwards if its machine fails.</p>
+  </Action>
+{/if}
