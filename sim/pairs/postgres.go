@@ -174,7 +174,7 @@ func (w *world) obey(v *volume, d *delivery) {
 	if s == nil || s.token != o.Token || s.version > o.Version {
 		return
 	}
-	s.version = o.Version
+	s.version, w.obeyed = o.Version, v
 	switch waiting := s.state == failover.Waiting; o.Action {
 	case failover.Lead, failover.Join:
 		w.lead(v, d)

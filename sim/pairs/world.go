@@ -58,6 +58,8 @@ type world struct {
 	mail     []*delivery
 	// restoring is when a restore of the primary's data is done.
 	restoring time.Time
+	// obeyed is the member that has accepted an order in this step.
+	obeyed *volume
 
 	ledger  []commit
 	failure error
@@ -75,6 +77,10 @@ func Run(seed uint64) (Stats, error) {
 		if w.chance(often) || w.pair.Mode == replica.Joining && w.chance(0.03) {
 			w.fault()
 		}
+		if v := w.obeyed; v != nil && w.chance(0.1) { // so that the leader never learns what the order has done
+			w.machines[v.machine].frozen = w.now.Add(w.within(20 * time.Second))
+		}
+		w.obeyed = nil
 	}
 	w.machines = [machines + 1]machine{}
 	commits := w.Commits
