@@ -127,7 +127,7 @@ func (s Step) Decode() (Body, error) {
 	switch sample.(type) {
 	case *RegisterJob, *DeregisterJob, *PutVariable, *DeleteVariable, *PutNetworkPolicy, *DeleteNetworkPolicy, *UpsertNamespace:
 	case *PutApp, *PutRelease, *SkipCanaries, *PromoteDeployment, *DeploymentStatus:
-	case *BeginRestore, *BeginRestores, *BeginMove, *SwitchVolumes, *DeleteApp: // these begin operations
+	case *BeginRestore, *BeginRestores, *BeginMove, *SwitchVolumes, *DeleteApp, *PutPair: // these begin operations
 	case *Undelete: // the parts of an app
 	default:
 		return nil, model.Errorf(model.CodeInternal, "a command of kind %d cannot be written with objects", s.Kind)

@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/replica"
+	"github.com/steppe-project/steppe/model/operation"
 )
 
 // replicating draws a change of a database's replica or log.
@@ -96,5 +97,17 @@ func TestAJobWithoutAReplicaEndsThePair(t *testing.T) {
 		again := *before
 		again.ModifyIndex = p.ModifyIndex
 		m.fails(model.CodeConflict, &fsm.PutPair{Pair: again})
+	}
+}
+
+func TestAForcedPromotionBeginsItsOperation(t *testing.T) {
+	m, p := replicated(t)
+	steps, err := fsm.Steps([]fsm.Body{&fsm.PutPair{Pair: *p.Promoted(replica.Takeover{})}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.must(&fsm.BeginOperation{Operation: operation.Operation{ID: "switch", Namespace: "default"}, Steps: steps})
+	if got := m.snap().Pair("default", "a").Primary; got != p.Replica {
+		t.Errorf("the primary is %+v", got)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 const (
@@ -282,6 +283,7 @@ const (
 	waits   = "waits until others of its group are healthy elsewhere"
 	looks   = "leaves when it has a place elsewhere"
 	bound   = "cannot leave its volume, and is stopped at the deadline: -move-volumes would take the volume along"
+	paired  = "stops once the database's other server is the primary"
 	follows = "leaves when its volume has moved"
 	spare   = ", and its disruption_budget can spare it"
 	stops   = "is being stopped"
@@ -298,6 +300,8 @@ func (w *drainWatch) state(a *model.Allocation) string {
 		return stops
 	case system && w.keeps:
 		return stays
+	case apps.Replicated(a.Job):
+		return paired
 	case !system && a.Job != nil && a.Job.Type != model.JobTypeBatch &&
 		slices.ContainsFunc(a.Volumes, func(c *model.VolumeClaim) bool { return c.ID != "" && !c.IsCSI() }):
 		if w.moves {
@@ -350,7 +354,7 @@ func (w *drainWatch) reason(ctx context.Context, allocs []*model.Allocation) {
 	asked := 0
 	for _, a := range allocs {
 		key := "reason " + a.Namespace + "/" + a.JobID + "/" + a.TaskGroup
-		if a.Terminal() || !a.Migrating() || w.said[key] != "" || w.said[a.ID] == follows {
+		if a.Terminal() || !a.Migrating() || w.said[key] != "" || w.said[a.ID] == follows || w.said[a.ID] == paired {
 			continue
 		}
 		asked++

@@ -7,6 +7,8 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
+	"github.com/steppe-project/steppe/model/replica"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 func TestWhichBackupAndLogARestoreGets(t *testing.T) {
@@ -47,6 +49,22 @@ func TestWhichBackupAndLogARestoreGets(t *testing.T) {
 	windows := backup.Windows(append(former.Points, present.Points...), store.Snapshot().BackupLog)
 	if len(windows) != 2 || windows[0] != (backup.Window{From: 30, To: 50}) || windows[1] != (backup.Window{From: 70, To: 90}) {
 		t.Errorf("the windows are %v", windows)
+	}
+}
+
+func TestAnAppIsRestoredFromABackupOfItsDatabasesFormerPrimary(t *testing.T) {
+	store := state.New()
+	x := store.Begin(1)
+	x.Put(&replica.Pair{Name: "db"})
+	x.Publish()
+	saved := func(runs ...string) *backup.Volume {
+		return &backup.Volume{Points: seq.Map(runs, func(run string) backup.Point { return backup.Point{ID: run, RunID: run, At: int64(run[0])} })}
+	}
+	database := &restoreRequest{snap: store.Snapshot(), live: &model.HostVolume{Name: "db-data"}, sources: []*backup.Volume{saved("3"), saved("2", "1")}}
+	uploads := &restoreRequest{snap: store.Snapshot(), sources: []*backup.Volume{saved("2", "1")}}
+	a := &appRestore{jobRestore: jobRestore{snap: store.Snapshot(), volumes: []*restoreRequest{database, uploads}}}
+	if err := a.chooseWholeRun(); err != nil || database.runID != "2" {
+		t.Errorf("it chooses the run %q: %v", database.runID, err)
 	}
 }
 

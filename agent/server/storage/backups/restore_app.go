@@ -136,8 +136,10 @@ func (a *appRestore) chooseWholeRun() error {
 			return model.Errorf(model.CodeOf(err), "nothing was restored, because %w", err)
 		}
 		saved[i] = map[string]backup.Point{}
-		for _, p := range slices.Backward(seq.Select(from.Points, q.admission())) {
-			saved[i][p.RunID] = p
+		for _, v := range seq.Select(q.sources, func(v *backup.Volume) bool { return v == from || q.ofPair() }) {
+			for _, p := range slices.Backward(seq.Select(v.Points, q.admission())) {
+				saved[i][p.RunID] = p
+			}
 		}
 		if last.At > newest.At {
 			newest = last
