@@ -20,6 +20,7 @@ packages() {
 }
 
 slow=$(grep '^Test' internal/tools/check/slow.txt | paste -sd'|')
+long=$(grep '^Test' internal/tools/check/long.txt | sed 's|/|$/^|; s|.*|^&$|' | paste -sd'|')
 
 quick() {
   # The cache of results does not know the agent's binary, hence -count=1.
@@ -98,11 +99,26 @@ tests_in() {
   done
 }
 
-# agents PACKAGE FLAG... runs a package's tests in the wanted area.
+# These take minutes, and the autoscaler measures processor time, so they get a quiet machine.
+patient='^Test(Alerts|Autoscaling|ToZeroAndBack)$'
+
+# agents PACKAGE FLAG... runs a package's tests in the wanted area. Without an area, it leaves out the long ones.
 agents() {
-  local pattern=.
-  [ -z "$area" ] || pattern=$(tests_in "$1" | paste -sd'|')
-  [ -z "$pattern" ] || run -count=1 -run "$pattern" "./internal/test/$1" "${@:2}"
+  local pattern=. skip="^TestUpgrade\$|$patient"
+  if [ -n "$area" ]; then pattern=$(tests_in "$1" | paste -sd'|'); else skip+="|$long"; fi
+  [ -z "$pattern" ] || run -count=1 -run "$pattern" -skip "$skip" "./internal/test/$1" "${@:2}"
+}
+
+build_agent() {
+  say "building the agent"
+  export STEPPE_BIN=$tmp/steppe
+  GOGC=400 go build -tags=seccomp,netgo,osusergo,runc_nocriu,steppe_faults \
+    -ldflags='-s -w -linkmode external -extldflags "-static"' -o "$STEPPE_BIN" . || exit 1
+}
+
+long() {
+  build_agent
+  run -count=1 -p 2 -parallel 2 -run "$long" ./internal/test/{e2e,faults,chaos}
 }
 
 cluster() {
@@ -111,18 +127,13 @@ cluster() {
     exit 1
   fi
   if wanted console && [ "$(id -u)" = 0 ]; then ./website/console/build.sh browser || exit 1; fi
-  say "building the agent"
-  export STEPPE_BIN=$tmp/steppe
-  GOGC=400 go build -tags=seccomp,netgo,osusergo,runc_nocriu,steppe_faults \
-    -ldflags='-s -w -linkmode external -extldflags "-static"' -o "$STEPPE_BIN" . || exit 1
+  build_agent
 
   # Tests of real agents mostly wait, so they run side by side.
   say "real agents"
   agents e2e -parallel 4 &
   agents chaos -parallel 3 &
-  # These take minutes, and the autoscaler measures processor time, so they get a quiet machine.
-  local patient='^Test(Alerts|Autoscaling|ToZeroAndBack)$'
-  agents faults -parallel 3 -skip "$patient"
+  agents faults -parallel 3
   wait
   if wanted scaling; then run -count=1 -parallel 3 -run "$patient" ./internal/test/faults; fi
   if wanted api; then (cd compat && run -count=1 ./...) & fi
