@@ -73,13 +73,21 @@ func newPairedMachines(t testing.TB, disks bool, initArgs ...string) *paired {
 		if i > 0 {
 			args = []string{"join", p.nodes[0].Addr, secured{server: p.nodes[0]}.token(join.Options{Role: join.Server}).Secret}
 		}
-		out := a.succeeds(append(args, "-no-start", "-name", a.Name, "-bind", a.Addr, "-config-dir", a.conf, "-data-dir", a.DataDir)...)
-		a.Start()
+		args = append(args, "-name", a.Name, "-bind", a.Addr, "-config-dir", a.conf, "-data-dir", a.DataDir)
+		var out string
+		if slices.Contains(args, "-restore") { // it starts the agent itself
+			out = a.succeeds(args...)
+		} else {
+			out = a.succeeds(append(args, "-no-start")...)
+			a.Start()
+		}
 		if i == 0 {
 			token = regexp.MustCompile(`NOMAD_TOKEN=(\S+)`).FindStringSubmatch(out)[1]
 		}
 		a.UseToken(token)
-		p.Await(a.Name+" is ready", 2*Patience, func() error { return p.nodes[0].Nodes(i + 1) })
+		if len(initArgs) == 0 { // a restored cluster still lists the original's nodes
+			p.Await(a.Name+" is ready", 2*Patience, func() error { return p.nodes[0].Nodes(i + 1) })
+		}
 	}
 	for _, a := range p.nodes[1:] {
 		p.Await(a.Name+" votes", 2*Patience, func() error { return inQuorum(a, p.nodes[0]) })
