@@ -249,6 +249,19 @@ var parts = []part{
 	}, rows: slices.Concat(
 		dumpRows("sql", "2 GB of SQL into PostgreSQL"), dumpRows("custom", "the same in the custom format"), dumpRows("mariadb", "2 GB into MariaDB"),
 	)},
+	{name: "postgres", root: true, commands: []string{
+		"internal/tools/setup/setup.sh postgresql patroni python3-etcd etcd-server pgbackrest",
+		withMakeBuild + goBench("internal/test/faults", "Postgres$", "1x") + " -postgres-turns {5,1} -postgres-seconds {15,3} -postgres-mb {2048,64}",
+	}, rows: []row{
+		{name: "power cut of the primary → writes resume, worst", unit: " s", most: 15, find: metric("Postgres/failover", "s/worst")},
+		{name: "the median, against Patroni's", unit: "×", most: 0.5,
+			find: metric("Postgres/failover", "s/cut"), per: metric("Postgres/failover", "s/patroni")},
+		{name: "writes stop in a planned switch, worst", unit: " s", most: 3, find: metric("Postgres/failover", "s/switch")},
+		{name: "pgbench with a replica", unit: "/s", find: metric("Postgres/pair", "tps")},
+		{name: "the same, against a synchronous pair that was set up by hand", unit: "×", least: 0.9, find: metric("Postgres/pair", "tps-times")},
+		{name: "2 GB restored to an instant", unit: " s", find: metric("Postgres/pair", "s/restore")},
+		{name: "the same, against pgBackRest", unit: "×", most: 1, find: metric("Postgres/pair", "restore-times")},
+	}},
 	{name: "network", root: true, commands: []string{
 		goBench("internal/test/faults", "Tunnel$", "{10x,2x}"),
 	}, rows: []row{
