@@ -24,7 +24,8 @@ func TestUpgradeOfPair(t *testing.T) {
 	s.cli("set", "-replica", "shop-db")
 	s.inSync("shop-db")
 
-	must(s.first.API.Operations().Cancel(short(), s.holdUpgrade("load"), false))
+	op := s.holdUpgrade("load")
+	must(s.first.API.Operations().Cancel(short(), op, false))
 	s.endUpgrade(operation.Cancelled)
 	s.cli("db", "switch", "shop-db")
 	s.write("new")
