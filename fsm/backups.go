@@ -249,8 +249,12 @@ func (c *BeginRecovery) apply(x *tx) (result, error) {
 	if c.Config.Recovery == nil || !x.SchedulerConfig().RestoreHold {
 		return nil, model.Errorf(model.CodeConflict, "only a cluster that has just been restored, and is on hold, can get all volumes back")
 	}
+	former := x.formerPrimaries()
 	if _, err := (&PutBackupConfig{Config: c.Config}).apply(x); err != nil {
 		return nil, err
+	}
+	for _, v := range former {
+		x.Put(v)
 	}
 	for _, v := range c.Static {
 		if _, err := (&PutVolume{Volume: v}).apply(x); err != nil {

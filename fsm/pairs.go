@@ -8,7 +8,9 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/claims"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/replica"
 )
 
@@ -155,4 +157,19 @@ func (x *tx) dropDatabaseRecords(namespace string) {
 			x.endLog(*l)
 		}
 	}
+}
+
+// formerPrimaries returns the records of the volumes that PostgreSQL databases had earlier, without their backups. A restored cluster
+// reads those from the destination, which does not say whose they are.
+func (x *tx) formerPrimaries() (rows []*backup.Volume) {
+	if x.FeatureLevel() < feature.Postgres {
+		return nil
+	}
+	for v := range x.BackupVolumes() {
+		now := x.Volume(v.ID)
+		if v.Record != nil && x.DatabaseOn(v.Record) != nil && (now == nil || x.IsSpare(now)) {
+			rows = append(rows, &backup.Volume{ID: v.ID, Namespace: v.Namespace, NamespaceID: v.NamespaceID, Name: v.Name, NodeName: v.NodeName, Record: v.Record})
+		}
+	}
+	return rows
 }

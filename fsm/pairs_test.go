@@ -8,8 +8,8 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/model/operation"
+	"github.com/steppe-project/steppe/model/replica"
 )
 
 // replicating draws a change of a database's replica or log.
@@ -109,5 +109,21 @@ func TestAForcedPromotionBeginsItsOperation(t *testing.T) {
 	m.must(&fsm.BeginOperation{Operation: operation.Operation{ID: "switch", Namespace: "default"}, Steps: steps})
 	if got := m.snap().Pair("default", "a").Primary; got != p.Replica {
 		t.Errorf("the primary is %+v", got)
+	}
+}
+
+func TestARestoredClusterKnowsTheBackupsOfFormerPrimaries(t *testing.T) {
+	m, p := replicated(t)
+	config := backup.Config{Destination: backup.Destination{Address: "/backups"}, Sealed: "key"}
+	m.must(&fsm.PutBackupConfig{Config: config})
+	v := m.snap().Volume(p.Primary.VolumeID)
+	saved := backup.Volume{ID: v.ID, Namespace: v.Namespace, Name: v.Name, Record: v}
+	m.must(&fsm.RecordBackups{ConfigIndex: m.snap().BackupConfig().CreateIndex, Volumes: []backup.Volume{saved}})
+	m.must(&fsm.PutPair{Pair: *p.Promoted(replica.Takeover{})})
+	m.must(&fsm.SchedulerConfig{Config: &model.SchedulerConfiguration{RestoreHold: true}})
+	config.Recovery, config.ModifyIndex = &backup.Recovery{}, m.snap().BackupConfig().ModifyIndex
+	m.must(&fsm.BeginRecovery{Config: config})
+	if got := m.snap().BackupsOfDatabase("default", "a"); m.snap().Volume(v.ID) != nil || len(got) != 2 {
+		t.Errorf("the database has the backups of %d volumes", len(got))
 	}
 }
