@@ -303,10 +303,9 @@ func (s *Server) register() {
 		Store: d.Store, ReadIndex: d.Host.ReadIndex, Secrets: s.secrets, Write: s.objects.Write, Images: s.images, Caller: srv.Caller(),
 		Region: s.cfg.Region, Node: srv.Node, Servers: func() int { return len(s.otherServers()) + 1 },
 	}
-	s.settings = changes
 	changes.Register(srv)
 	changes.AddOperations(s.operations)
-	s.restores.Logins, s.restores.Caller = changes, srv.Caller()
+	s.settings, s.restores.Logins, s.restores.Caller = changes, changes, srv.Caller()
 	dumps.New(dumps.Config{Store: d.Store, Driver: s.operations, Node: srv.Node, Settings: changes}).Register(srv)
 	s.servePostgres(srv)
 	s.git = gitwatch.New(gitwatch.Config{

@@ -125,7 +125,8 @@ func TestHistory(t *testing.T) {
 		t.Fatalf("%+v, %v", h, err)
 	}
 	for position, want := range map[uint64]string{
-		0x2FFFFFF: "000000010000000000000002", 0x3000000: "000000020000000000000003", 0xFFFFFFFF: "0000000200000000000000FF", 1 << 32: "000000040000000100000000",
+		0x2FFFFFF: "000000010000000000000002", 0x3000000: "000000020000000000000003",
+		0xFFFFFFFF: "0000000200000000000000FF", 1 << 32: "000000040000000100000000",
 	} {
 		if got := h.SegmentName(position, segment); got != want {
 			t.Errorf("%s is in %s, want %s", FormatPosition(position), got, want)

@@ -383,9 +383,12 @@ func (p *paired) fillDisk(a *Agent) (free func()) {
 	f := must(os.Create(filepath.Join(a.DataDir, "filler")))
 	defer f.Close()
 	for at, size := int64(0), int64(1<<30); size >= 4096; {
-		if err := unix.Fallocate(int(f.Fd()), 0, at, size); err == nil {
+		switch err := unix.Fallocate(int(f.Fd()), 0, at, size); {
+		case err == nil:
 			at += size
-		} else if size /= 2; !errors.Is(err, unix.ENOSPC) {
+		case errors.Is(err, unix.ENOSPC):
+			size /= 2
+		default:
 			p.t.Fatal(err)
 		}
 	}

@@ -411,7 +411,8 @@ var mutants = []mutant{
 	{"missing samples scale down", "model/autoscale/decide.go", "case doubt != nil:", "case doubt != nil && false:", tests("./model/autoscale")},
 	// Replicas of databases.
 	{"commits do not wait for a replica that is away", "model/replica/failover/orders.go", "case !m.Ready:",
-		"case m.Confirmed == 0 && p.Mode == replica.InSync:\nreturn Order{Action: Lead, Token: m.Token, Version: p.ModifyIndex, Slot: p.Slot}\ncase !m.Ready:", tests("./sim/pairs")},
+		"case m.Confirmed == 0 && p.Mode == replica.InSync:\nreturn Order{Action: Lead, Token: m.Token, Version: p.ModifyIndex, Slot: p.Slot}\n" +
+			"case !m.Ready:", tests("./sim/pairs")},
 	{"a primary starts without waiting for its replica", "model/replica/failover/orders.go", "Waits: s.pair.Mode != replica.Alone}",
 		"Waits: s.pair.Mode != replica.Alone && to.State != Waiting}", tests("./sim/pairs")},
 	{"a replica is in sync before it has passed the primary", "model/replica/failover/loop.go", "s.Joined == p.ModifyIndex && ", "", tests("./sim/pairs")},

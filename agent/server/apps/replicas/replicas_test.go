@@ -40,7 +40,8 @@ func TestReports(t *testing.T) {
 			State: failover.Standby, Token: "t", Data: "3/12", Position: 1 << 32, Ready: true, Streams: true, Quiet: 250 * time.Millisecond, Settings: "s",
 		},
 		"primary|t|12|0/90|f|r|t|0/80|0/68||s||a|b": {
-			State: failover.Primary, Token: "t", Data: "3/12", Position: 0x90, Slot: "r", SlotLost: true, Confirmed: 0x80, Fork: 0x68, Settings: "s", WaitsFor: "a|b",
+			State: failover.Primary, Token: "t", Data: "3/12", Position: 0x90,
+			Slot: "r", SlotLost: true, Confirmed: 0x80, Fork: 0x68, Settings: "s", WaitsFor: "a|b",
 		},
 		"": {}, "primary|t|12|0/90|f": {}, "king|t|12|0/90|f|r|t|0/80|0/68||s||": {}, "waiting|t|12|soon|": {},
 	} {

@@ -80,11 +80,11 @@ func (k *Keeper) force(ctx context.Context, p *replica.Pair, agreed bool) (*repl
 	case f.Primary.State == failover.Primary:
 		return nil, model.Errorf(model.CodeConflict, "the replica of %s is not in sync, and its primary serves: wait, and see steppe db list", p.Name)
 	case f.Replica.State != failover.Standby || f.Replica.Data != p.Replica.Data:
-		return nil, model.Errorf(model.CodeConflict, "%s has no replica that runs with a whole copy. To restore its backup on another node: steppe job restore %s",
-			p.Name, hint.InNamespace(p.Namespace, "-node NODE "+p.Name))
+		return nil, model.Errorf(model.CodeConflict, "%s has no replica that runs with a whole copy. "+
+			"To restore its backup on another node: steppe job restore %s", p.Name, hint.InNamespace(p.Namespace, "-node NODE "+p.Name))
 	case !agreed:
-		return nil, model.Errorf(model.CodeConflict, "the replica of %s may lack the commits since %s. If node %s is gone for good and switched off, give -force",
-			p.Name, since, f.Primary.Node)
+		return nil, model.Errorf(model.CodeConflict, "the replica of %s may lack the commits since %s. "+
+			"If node %s is gone for good and switched off, give -force", p.Name, since, f.Primary.Node)
 	}
 	t := replica.Takeover{
 		At: k.cfg.Now().UnixNano(), From: f.Primary.Node, To: f.Replica.Node, Cause: "an operator forced it, and commits since " + since + " may be lost",

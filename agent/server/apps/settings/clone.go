@@ -60,7 +60,8 @@ func (d *draft) clone(ctx context.Context, like *model.Job, c Clone) error {
 	}
 	e, original := engines[like.Meta[apps.MetaDatabase]], serverOf(like.Copy())
 	want := apps.NewDatabase{
-		Engine: like.Meta[apps.MetaDatabase], Version: like.Meta[apps.MetaVersion], Name: c.Name, Image: original.Image(), MemoryMB: original.Task.Resources.MemoryMB,
+		Engine: like.Meta[apps.MetaDatabase], Version: like.Meta[apps.MetaVersion], Name: c.Name,
+		Image: original.Image(), MemoryMB: original.Task.Resources.MemoryMB,
 	}
 	if c.Sealed {
 		want.MemoryMB = min(want.MemoryMB, e.memoryMB)
@@ -72,7 +73,8 @@ func (d *draft) clone(ctx context.Context, like *model.Job, c Clone) error {
 	job.Meta[metaClone], job.Priority, job.NodePool = c.Mark, like.Priority, like.NodePool
 	serverOf(job).Task.Constraints = original.Task.Constraints
 	d.renew(e, job)
-	if u := serverOf(job); c.Sealed {
+	if c.Sealed {
+		u := serverOf(job)
 		u.Group.Networks, u.Task.Services = []*model.NetworkResource{{Mode: "none"}}, nil
 	} else {
 		d.admit(job, nil)

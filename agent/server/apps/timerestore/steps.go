@@ -55,7 +55,8 @@ func (h *Handlers) copySteps() []operations.Step {
 
 func (h *Handlers) restoreKind() operations.Kind {
 	report := func(ctx context.Context, run *operations.Run, p *progress) error {
-		return run.Say(ctx, "%s has the data of %s as of %s. To look at it: steppe db shell %s", p.Name, p.From, p.instant(), hint.InNamespace(run.Namespace, p.Name))
+		return run.Say(ctx, "%s has the data of %s as of %s. To look at it: steppe db shell %s",
+			p.Name, p.From, p.instant(), hint.InNamespace(run.Namespace, p.Name))
 	}
 	return operations.Kind{
 		Name: kindRestore, Needs: msg.DatabaseRestoreAt.Needs, Undo: step(h.erase),

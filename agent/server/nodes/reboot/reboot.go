@@ -122,7 +122,8 @@ func interruptions(snap *state.Snapshot, m msg.RebootMachine, force bool) (notes
 		case g.DisruptionBudget != nil && g.DisruptionBudget.Keeps(g.Count) >= g.Count && !force:
 			return nil, fmt.Errorf("%s cannot move, and its disruption_budget allows no interruption: change that, or give -force", name)
 		case cmp.Or(snap.Pair(a.Namespace, a.JobID), &replica.Pair{}).Mode == replica.InSync:
-			notes = append(notes, fmt.Sprintf("The database %s goes on without its server on %s, and has one copy meanwhile.", qualified(a.Namespace, a.JobID), m.Name))
+			notes = append(notes, fmt.Sprintf("The database %s goes on without its server on %s, and has one copy meanwhile.",
+				qualified(a.Namespace, a.JobID), m.Name))
 			continue
 		case a.Job.Meta[apps.MetaDatabase] != "":
 			name = "The " + a.Job.Meta[apps.MetaDatabase] + " database " + qualified(a.Namespace, a.JobID)

@@ -165,7 +165,8 @@ func (s *shipment) begin(ctx context.Context) (err error) {
 	if last := s.log; last != nil {
 		next.Check = last.Check
 		if last.Through != 0 && !s.replacedSince(last.Began) {
-			next.Gap = fmt.Sprintf("its log after %s was not shipped, because the backups were out of reach for too long or its data was replaced", day(last.Through))
+			next.Gap = fmt.Sprintf("its log after %s was not shipped, because the backups were out of reach for too long or its data was replaced",
+				day(last.Through))
 		}
 	}
 	_, err = s.writer.Propose(ctx, "", &fsm.RecordLogs{ConfigIndex: s.config.CreateIndex, Logs: []backup.Log{next}})

@@ -5,10 +5,10 @@ import (
 
 	engine "github.com/steppe-project/steppe/drivers/storage/backup"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/replica"
-	"github.com/steppe-project/steppe/internal/seq"
 )
 
 func TestWhichBackupAndLogARestoreGets(t *testing.T) {
@@ -36,7 +36,8 @@ func TestWhichBackupAndLogARestoreGets(t *testing.T) {
 		"going back to the newest": {point: "paused"},
 		"after a loss":             {lost: true, point: "d", until: backup.EndOfLog, reaches: 90},
 	} {
-		q := &restoreRequest{snap: store.Snapshot(), live: &model.HostVolume{}, sources: []*backup.Volume{present, former}, instant: c.instant, newest: c.instant == 0}
+		q := &restoreRequest{snap: store.Snapshot(), live: &model.HostVolume{}, sources: []*backup.Volume{present, former}}
+		q.instant, q.newest = c.instant, c.instant == 0
 		plan := &backup.RestorePlan{Restore: backup.Restore{Point: present.Points[0]}}
 		if c.lost {
 			plan.LostNodeName = "m1"
