@@ -29,3 +29,6 @@ const LimitSlots = `SELECT format('ALTER SYSTEM SET max_slot_wal_keep_size = %s'
 // KeepSession is for psql. It keeps a server from ending a session that is idle for long.
 const KeepSession = `SELECT 'SET idle_session_timeout = 0' FROM pg_settings WHERE name = 'idle_session_timeout' \gexec
 `
+
+// ClosedMark ends the lines of pg_hba.conf and postgresql.conf that keep apps out during an upgrade.
+const ClosedMark = "# closed by steppe db upgrade"

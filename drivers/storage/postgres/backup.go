@@ -14,10 +14,12 @@
 package postgres
 
 import (
+	"bytes"
 	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -75,7 +77,7 @@ func (b *Backup) Begin(context.Context) (tree.Source, error) {
 	if err != nil || answer != "f" {
 		return nil, errors.Join(ErrNotServing, err)
 	}
-	b.live = &liveFiles{Directory: tree.Dir(b.Volume), dir: b.Dir}
+	b.live = &liveFiles{Directory: tree.Dir(b.Volume), dir: b.Dir, scratch: b.Scratch}
 	return b.live, nil
 }
 
@@ -176,8 +178,8 @@ var emptied = []string{"pg_dynshmem", "pg_notify", "pg_replslot", "pg_serial", "
 // liveFiles is a volume without the files that a backup must leave out.
 type liveFiles struct {
 	*tree.Directory
-	dir    string
-	logDir *tree.Entry
+	dir, scratch string
+	logDir       *tree.Entry
 }
 
 // Entries implements tree.Source.
@@ -217,7 +219,28 @@ func (l *liveFiles) Open(e *tree.Entry) (*os.File, error) {
 	if errors.Is(err, fs.ErrNotExist) && l.Has(e.Path) {
 		return nil, fmt.Errorf("%s was replaced while it was read", e.Path)
 	}
-	return f, err
+	isSettings := e.Path == path.Join(l.dir, "pg_hba.conf") || e.Path == path.Join(l.dir, "postgresql.conf")
+	if err != nil || !isSettings || e.Size > maxSettingsBytes {
+		return f, err
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, e.Size))
+	if err != nil {
+		return nil, err
+	}
+	return fileOf(l.scratch, reopened(text))
+}
+
+const maxSettingsBytes = 16 << 20
+
+// reopened blanks the lines with which an upgrade closes a database for a while, so that a restore admits the apps. The size stays.
+func reopened(text []byte) []byte {
+	for line := range bytes.SplitSeq(text, []byte("\n")) {
+		if bytes.HasSuffix(line, []byte(pg.ClosedMark)) {
+			copy(line, bytes.Repeat([]byte(" "), len(line)))
+		}
+	}
+	return text
 }
 
 // closingFiles are the label and the log of a backup.
@@ -245,11 +268,16 @@ func (c *closingFiles) Open(e *tree.Entry) (*os.File, error) {
 		defer root.Close()
 		return root.OpenFile(e.Path)
 	}
-	f, err := os.CreateTemp(c.scratch, labelName)
+	return fileOf(c.scratch, c.label)
+}
+
+// fileOf returns a file without a name.
+func fileOf(dir string, content []byte) (*os.File, error) {
+	f, err := os.CreateTemp(dir, "postgres")
 	if err != nil {
 		return nil, err
 	}
-	_, err = f.Write(c.label)
+	_, err = f.Write(content)
 	if err := errors.Join(err, os.Remove(f.Name())); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}

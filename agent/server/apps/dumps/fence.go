@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/operations"
+	pg "github.com/steppe-project/steppe/internal/postgres"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/operation"
@@ -16,13 +17,13 @@ import (
 )
 
 // A database is closed by rules in its pg_hba.conf. Unlike a read-only default or a limit on connections, they also hold for apps that
-// are the superuser. They are part of the data, so they outlast restarts and a restore of the cluster's state, and a dump does not
-// carry them. Nor does the log, so each member of a pair gets them. What runs inside the server, such as pg_cron, is
+// are the superuser. They are part of the data, so they outlast restarts and a restore of the cluster's state, and neither a dump nor
+// a base backup carries them. Nor does the log, so each member of a pair gets them. What runs inside the server, such as pg_cron, is
 // stopped by a read-only default, and the comparison finds whatever overrides that.
 
 // editFence defines edit, which puts marked lines before and after those of a file in the data directory, in place of earlier ones.
 const editFence = postgresLogin + `cd "$PGDATA"
-mark='# closed by steppe db upgrade'
+mark='` + pg.ClosedMark + `'
 edit() {
   cp -p "$1" "$1.steppe"
   { printf "$2"; grep -av "$mark\$" "$1"; printf "$3"; } >"$1.steppe"
