@@ -14,8 +14,14 @@ import (
 
 // replicating draws a change of a database's replica or log.
 func (d draw) replicating() fsm.Body {
-	p := replica.Pair{Namespace: "default", Name: d.of("a", "b"), Primary: replica.Member{VolumeID: d.of("a", "b")}, ModifyIndex: uint64(d.count(8))}
-	switch d.count(3) {
+	p := replica.Pair{Namespace: "default", Name: d.of("a", "b"), Primary: replica.Member{VolumeID: d.of("a", "b")}, ModifyIndex: uint64(d.count(1) * d.count(40))}
+	switch d.count(5) {
+	case 4:
+		job := testJob(p.Name, 2)
+		job.Meta, job.TaskGroups[0].Tasks[0].Env = map[string]string{apps.MetaDatabase: "postgres"}, map[string]string{replica.Env: d.of(p.Name, "")}
+		return &fsm.RegisterJob{Job: job}
+	case 5:
+		return &fsm.PutBackupConfig{Config: backup.Config{Destination: backup.Destination{Address: "/backups"}, Sealed: "key", CreateIndex: 1}}
 	case 0:
 		return &fsm.PutPair{Pair: p}
 	case 1:
@@ -23,7 +29,7 @@ func (d draw) replicating() fsm.Body {
 	case 2:
 		return &fsm.DeletePair{Namespace: p.Namespace, Name: p.Name, ModifyIndex: p.ModifyIndex}
 	}
-	return &fsm.RecordLogs{ConfigIndex: uint64(d.count(8)), Logs: []backup.Log{{ID: d.of("a", "")}}, Remove: []string{d.of("a", "b")}}
+	return &fsm.RecordLogs{ConfigIndex: uint64(1 - d.count(1)), Logs: []backup.Log{{ID: d.of("a", "")}}, Remove: []string{d.of("b", "a")}}
 }
 
 // replicated has the database a, with the instances one and two on the volumes of its primary and its replica.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/copies"
+	"github.com/steppe-project/steppe/model/replica"
 )
 
 // volumes checks a group's volume blocks, their mounts and its CSI plugins.
@@ -110,12 +110,13 @@ func (c *checker) sharedOnPurpose() bool {
 // weakVolumes warns about volume settings that protect data less than they appear to.
 func (c *checker) weakVolumes(p model.Path, g *model.TaskGroup) {
 	several := g.Count > 1 || g.Update != nil && g.Update.Canary > 0
+	paired := slices.ContainsFunc(g.Tasks, func(t *model.Task) bool { return t != nil && t.Env[replica.Env] != "" }) // each has its own
 	for _, v := range g.VolumeRequests() {
 		switch shared := !v.PerAlloc && !v.ReadOnly; {
 		case shared && v.IsCSI() && (g.Count > 1 || c.job.OnEveryNode()) && model.HasOneWriter(v.AccessMode):
 			c.add(p, fmt.Sprintf("only one instance of group %q can run, because volume %q allows one writer", g.Name, v.Source),
 				"per_alloc = true gives each its own, and the access_mode "+model.AccessMultiNodeMultiWriter+" lets them share one")
-		case shared && !v.IsCSI() && several && v.Create && v.AccessMode != model.AccessMultiWriter && !c.sharedOnPurpose() && !apps.Replicated(c.job):
+		case shared && !v.IsCSI() && several && v.Create && v.AccessMode != model.AccessMultiWriter && !c.sharedOnPurpose() && !paired:
 			c.add(p, fmt.Sprintf("all instances of group %q share volume %q, and run on its node", g.Name, v.Source),
 				"a volume block with per_alloc = true gives each its own")
 		}

@@ -76,7 +76,7 @@ func TestBadSettingsChangeNothing(t *testing.T) {
 		"variables:read":             stolen,
 		"data of postgres 17":        change(w.ctx, "pg", apps.Change{Image: "postgres:18"}),
 		"another PGDATA":             change(w.ctx, "pg", apps.Change{UnsetEnv: []string{"PGDATA"}}),
-		"one instance":               change(w.ctx, "pg", apps.Change{Count: new(2)}),
+		"has no count":               change(w.ctx, "pg", apps.Change{Count: new(2)}),
 		"not a version":              create(w.ctx, apps.NewDatabase{Engine: "valkey", Name: "x", Version: "latest"}),
 		"already uses the name":      create(w.ctx, apps.NewDatabase{Engine: "valkey", Name: "shop"}),
 		"no app, job or service":     create(w.ctx, apps.NewDatabase{Engine: "mariadb", Attachment: apps.Attachment{For: "nobody"}}),

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -100,11 +101,12 @@ func (p pool) works(t *testing.T, when string) {
 }
 
 // fails only reads, like a client that waits for the answer to a commit.
-func (p pool) fails(t *testing.T, when string, want error) {
+func (p pool) fails(t *testing.T, when string, want ...error) {
 	t.Helper()
 	for kind, c := range p {
 		limited := c.SetReadDeadline(time.Now().Add(10 * time.Second))
-		if _, err := c.Read(make([]byte, 1)); limited != nil || !errors.Is(err, want) {
+		_, err := c.Read(make([]byte, 1))
+		if limited != nil || !slices.ContainsFunc(want, func(w error) bool { return errors.Is(err, w) }) {
 			t.Errorf("%s, %s: got %v, want %v", when, kind, errors.Join(limited, err), want)
 		}
 	}
@@ -207,5 +209,5 @@ func TestSoleAfterLocalPrimary(t *testing.T) {
 		t.Fatal(err)
 	}
 	list(t, d, sole("192.0.2.2:92"))
-	p.fails(t, "after a failover", unix.ECONNABORTED)
+	p.fails(t, "after a failover", unix.ECONNABORTED, unix.ECONNRESET) // a delayed acknowledgement may draw a reset first
 }
