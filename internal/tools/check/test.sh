@@ -104,7 +104,7 @@ patient='^Test(Alerts|Autoscaling|ToZeroAndBack)$'
 
 # agents PACKAGE FLAG... runs a package's tests in the wanted area. Without an area, it leaves out the long ones.
 agents() {
-  local pattern=. skip="^TestUpgrade\$|$patient"
+  local pattern=. skip="^Test(Upgrade|Console)\$|$patient"
   if [ -n "$area" ]; then pattern=$(tests_in "$1" | paste -sd'|'); else skip+="|$long"; fi
   [ -z "$pattern" ] || run -count=1 -run "$pattern" -skip "$skip" "./internal/test/$1" "${@:2}"
 }
@@ -131,6 +131,8 @@ cluster() {
 
   # Tests of real agents mostly wait, so they run side by side.
   say "real agents"
+  # The console takes longest, so it must not be the last to begin.
+  if wanted console; then run -count=1 -run '^TestConsole$' ./internal/test/faults & fi
   agents e2e -parallel 4 &
   agents chaos -parallel 3 &
   agents faults -parallel 3

@@ -166,9 +166,8 @@ async function addDatabaseAndCron() {
   await see(page.getByRole('list', { name: 'Databases' }), 'blog-db');
   await isLive(page, 7);
   await press(page, 'Add a replica');
-  await page.getByRole('button', { name: 'Add it' }).click();
-  await see(page, /replica needs two machines/);
-  await press(page, 'Cancel');
+  await see(page, 'Give blog-db a replica?');
+  await confirm(page, 'Cancel');
   await press(page, 'Detach');
   await confirm(page, 'Detach');
   await isLive(page, 8);
