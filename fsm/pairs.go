@@ -168,7 +168,9 @@ func (x *tx) formerPrimaries() (rows []*backup.Volume) {
 	for v := range x.BackupVolumes() {
 		now := x.Volume(v.ID)
 		if v.Record != nil && x.DatabaseOn(v.Record) != nil && (now == nil || x.IsSpare(now)) {
-			rows = append(rows, &backup.Volume{ID: v.ID, Namespace: v.Namespace, NamespaceID: v.NamespaceID, Name: v.Name, NodeName: v.NodeName, Record: v.Record})
+			rows = append(rows, &backup.Volume{
+				ID: v.ID, Namespace: v.Namespace, NamespaceID: v.NamespaceID, Name: v.Name, NodeName: v.NodeName, Record: v.Record,
+			})
 		}
 	}
 	return rows

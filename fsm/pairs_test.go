@@ -14,7 +14,8 @@ import (
 
 // replicating draws a change of a database's replica or log.
 func (d draw) replicating() fsm.Body {
-	p := replica.Pair{Namespace: "default", Name: d.of("a", "b"), Primary: replica.Member{VolumeID: d.of("a", "b")}, ModifyIndex: uint64(d.count(1) * d.count(40))}
+	p := replica.Pair{Namespace: "default", Name: d.of("a", "b"), Primary: replica.Member{VolumeID: d.of("a", "b")}}
+	p.ModifyIndex = uint64(d.count(1) * d.count(40))
 	switch d.count(5) {
 	case 4:
 		job := testJob(p.Name, 2)
