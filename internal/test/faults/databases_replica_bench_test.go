@@ -108,7 +108,8 @@ func (m plainMachines) serve(a *Agent, script string) (kill func()) {
 		_ = cmd.Wait()
 	})
 	m.t.Cleanup(func() {
-		if kill(); m.t.Failed() {
+		kill()
+		if m.t.Failed() {
 			m.t.Log(m.shell(`tail -n 30 "$0"`, filepath.Join(m.home, a.Name+".log")))
 		}
 	})
