@@ -394,7 +394,7 @@ func (j *judged) restoreInstants(n int, from, to time.Time) {
 	reached := from.UnixNano()
 	for _, w := range windows {
 		excused := slices.ContainsFunc(j.spoiled, func(s backup.Window) bool { return s.From < w.From && s.To > reached })
-		if w.From > reached && !excused {
+		if w.From > reached && reached < to.UnixNano() && !excused {
 			j.t.Errorf("the windows %s lack the time from %s on, in which no disk was full", spans(windows), clockTime(time.Unix(0, reached)))
 		}
 		reached = max(reached, w.To)
