@@ -273,12 +273,11 @@ func (c *closingFiles) Open(e *tree.Entry) (*os.File, error) {
 
 // fileOf returns a file without a name.
 func fileOf(dir string, content []byte) (*os.File, error) {
-	f, err := os.CreateTemp(dir, "postgres")
+	f, err := tree.TempFile(dir)
 	if err != nil {
 		return nil, err
 	}
-	_, err = f.Write(content)
-	if err := errors.Join(err, os.Remove(f.Name())); err != nil {
+	if _, err := f.Write(content); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	return f, nil

@@ -87,12 +87,10 @@ func (d *draft) clone(ctx context.Context, like *model.Job, c Clone) error {
 
 // EraseClone is a step of an operation. It deletes a Clone's job and passwords for good.
 func (h *Handlers) EraseClone(ctx context.Context, run *operations.Run, name string) error {
-	options := msg.WriteOptions{Namespace: run.Namespace}
-	if run.Snapshot().Variable(run.Namespace, passwordPath(name)) != nil { // first, because only the job has the mark
-		if _, err := msg.VariableDelete.Call(ctx, h.Caller, &msg.VariableRequest{WriteOptions: options, Path: passwordPath(name), Forever: true}); err != nil {
-			return err
-		}
+	if err := h.EraseVariable(ctx, run, passwordPath(name)); err != nil { // first, because only the job has the mark
+		return err
 	}
+	options := msg.WriteOptions{Namespace: run.Namespace}
 	_, err := msg.JobDeregister.Call(ctx, h.Caller, &msg.JobDeregisterRequest{WriteOptions: options, JobID: name, Purge: true, Forever: true})
 	return err
 }
