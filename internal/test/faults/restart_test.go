@@ -78,7 +78,8 @@ func killOnce(t testing.TB, s *Site, a *Agent, what, id string) time.Duration {
 	}
 	if what == "drivers" || what == "both" {
 		for _, pid := range drivers {
-			if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
+			// A driver without tasks may have ended by itself since it was listed.
+			if err := syscall.Kill(pid, syscall.SIGKILL); err != nil && !errors.Is(err, syscall.ESRCH) {
 				t.Fatal(err)
 			}
 		}
