@@ -116,3 +116,38 @@ func TestTaskRunsWhenDueAndIsClosed(t *testing.T) {
 		}
 	})
 }
+
+func TestEach(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		store, start := state.New(), time.Now()
+		time.AfterFunc(time.Second, func() {
+			txn := store.Begin(1)
+			txn.Put(&tenancy.Namespace{Name: "n"})
+			txn.Publish()
+		})
+		keys := func() []string {
+			if store.Snapshot().Namespace("n") == nil {
+				return []string{"short", "short"}
+			}
+			return []string{"short", "long"}
+		}
+		events := make(chan string, 10)
+		run := func(ctx context.Context, key string) {
+			events <- fmt.Sprint(key, " at ", time.Since(start))
+			select {
+			case <-time.After(map[string]time.Duration{"short": 6 * time.Second, "long": time.Hour}[key]):
+			case <-ctx.Done():
+				time.Sleep(time.Second)
+			}
+		}
+		RunTasks(ctx, store, slog.New(slog.DiscardHandler), Each(keys, run, state.TableNamespaces))
+		events <- fmt.Sprint("end at ", time.Since(start))
+		for _, want := range []string{"short at 0s", "long at 1s", "short at 6s", "end at 11s"} {
+			if got := <-events; got != want {
+				t.Fatalf("got %s, want %s", got, want)
+			}
+		}
+	})
+}

@@ -8,6 +8,7 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/volume"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 // drainVolumes follows the host volumes that Steppe made on a draining node.
@@ -52,9 +53,13 @@ func (d *drainVolumes) tell(ctx context.Context, n *model.Node) {
 // mentionVolumes says that a drain leaves the node's volumes behind, if it has any that could move.
 func mentionVolumes(ctx context.Context, o *base.IO, n *model.Node) {
 	all, _, _ := o.Client.Volumes().List(ctx, &api.Query{Namespace: model.AllNamespaces, Params: map[string]string{"node_id": n.ID}})
+	allocs, _, _ := o.Client.Nodes().Allocations(ctx, n.ID, &api.Query{Namespace: model.AllNamespaces})
 	var names []string
 	for _, v := range all {
-		if v.Managed() {
+		hasReplica := slices.ContainsFunc(allocs, func(a *model.Allocation) bool {
+			return apps.Replicated(a.Job) && a.Namespace == v.Namespace && a.JobID+apps.DataSuffix == v.Name
+		})
+		if v.Managed() && !hasReplica {
 			names = append(names, base.Clean(o.Name(v.Namespace, v.Name)))
 		}
 	}

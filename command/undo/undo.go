@@ -10,10 +10,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/backup/source"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/follow"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
@@ -127,6 +129,10 @@ func (u *undo) Run(ctx context.Context, o *base.IO, args []string) error {
 		o.Say("What was running starts again: see steppe app status %s", base.InNamespace(out.Entry.Namespace, out.Entry.Name))
 	}
 	if out.EvalID == "" || u.detach || out.Incomplete {
+		return nil
+	}
+	if job, _, _ := o.Client.Jobs().Get(ctx, out.Entry.Name, &api.Query{Namespace: out.Entry.Namespace}); apps.Replicated(job) {
+		o.Say("It starts again, and then gets a new replica: see steppe db list") // until then, its second instance has no place
 		return nil
 	}
 	return follow.Job(ctx, o, out.Entry.Name, out.Entry.Namespace, out.EvalID, u.data.Verbose)

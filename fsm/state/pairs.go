@@ -25,6 +25,11 @@ func (s *Snapshot) Pair(namespace, name string) *replica.Pair {
 // Pairs yields the records of all databases with a replica.
 func (s *Snapshot) Pairs() iter.Seq[*replica.Pair] { return pairSchema.all(s) }
 
+// PostgresJobs yields the jobs of all PostgreSQL databases, also stopped ones.
+func (s *Snapshot) PostgresJobs() iter.Seq[*model.Job] {
+	return jobSchema.tree(s, jobsOfPostgres).Scan(nil, nil, false)
+}
+
 // MayServe reports whether an allocation's services may be listed. Those of a database's replica may not.
 func (s *Snapshot) MayServe(a *model.Allocation) bool {
 	p := s.Pair(a.Namespace, a.JobID)
@@ -60,6 +65,11 @@ func (s *Snapshot) BackupsOfDatabase(namespace, name string) []*backup.Volume {
 		}
 		return s.Volume(v.ID) != nil || v.Record != nil && s.Namespace(namespace).Owns(v.NamespaceID, v.Record.CreateIndex)
 	}))
+}
+
+// HasBase reports whether a database's log continues one of its backups.
+func (s *Snapshot) HasBase(l *backup.Log) bool {
+	return slices.ContainsFunc(s.BackupsOfDatabase(l.Namespace, l.Name), func(v *backup.Volume) bool { return slices.ContainsFunc(v.Points, l.Extends) })
 }
 
 // RestoreWindows returns the times to which a database can be restored, oldest first.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state/tree"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/trash"
@@ -57,6 +58,7 @@ const (
 	jobsByNodePort   = 3
 	jobsStopped      = 4
 	jobsWithFailover = 5
+	jobsOfPostgres   = 6
 	nodesByPool      = 1
 	evalsByCreate    = 1
 	evalsByJob       = 2
@@ -173,6 +175,7 @@ var jobSchema = declare(schema[model.Job]{
 			has:   func(j *model.Job) bool { return j.Stop && !j.IsChild() },
 		},
 		{order: func(a, b *model.Job) int { return comparePair(a.Namespace, a.ID, b.Namespace, b.ID) }, has: hasFailover},
+		{order: func(a, b *model.Job) int { return comparePair(a.Namespace, a.ID, b.Namespace, b.ID) }, has: apps.IsPostgres},
 	},
 })
 

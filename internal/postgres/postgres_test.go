@@ -72,6 +72,9 @@ func randomLog(seed uint64) (data []byte, want []Record) {
 			parts := [][]byte{{partShortData, 8}, {partOrigin, 1, 0, partLongData, 8, 0, 0, 0}}[dice.IntN(2)]
 			w.put(record(managerTransaction, []byte{commit | 0x80, commitPrepared}[dice.IntN(2)], binary.LittleEndian.AppendUint64(parts, uint64(i))))
 			r.Committed = (epoch + i) * 1000
+		case 4:
+			w.put(record(managerTransaction, []byte{prepare, abortPrepared | 0x80}[dice.IntN(2)], nil))
+			r.TwoPhase = true
 		default:
 			w.put(record(10, 0, make([]byte, dice.IntN([]int{50, 3 * PageBytes}[dice.IntN(2)]))))
 		}

@@ -26,7 +26,9 @@ const (
 	managerTransaction = 1
 	logSwitch          = 0x40
 	commit             = 0x00
+	prepare            = 0x10
 	commitPrepared     = 0x30
+	abortPrepared      = 0x40
 
 	partOrigin    = 253
 	partTopLevel  = 252
@@ -51,6 +53,8 @@ type Record struct {
 	End uint64
 	// Committed is the time of a commit, in unix nanoseconds, and 0 for other records.
 	Committed int64
+	// TwoPhase is set if it prepares a transaction, or rolls a prepared one back.
+	TwoPhase bool
 }
 
 // Reader reads the records of a log, and checks their checksums.
@@ -113,6 +117,8 @@ func (r *Reader) next() (Record, error) {
 		if record.Committed = commitTime(head[recordHeaderBytes:]); record.Committed == 0 {
 			return Record{}, r.damaged("a commit has no time")
 		}
+	case manager == managerTransaction:
+		record.TwoPhase = info&0x70 == prepare || info&0x70 == abortPrepared
 	}
 	return record, nil
 }

@@ -14,6 +14,9 @@ sql() { find_socket && $psql "$@"; }
 find_socket || true
 `
 
+// PresentPosition is an expression for how far a primary has flushed its log, or a standby has replayed it.
+const PresentPosition = `coalesce(CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_flush_lsn() END, pg_last_wal_replay_lsn())`
+
 // MeasureDisk is for psql. It sets the variables free and size to those of the data's file system, in bytes.
 const MeasureDisk = "\\set disk `stat -f -c '%a %b %S' \"$PGDATA\"`\n" +
 	`SELECT d[1] * d[3] AS free, d[2] * d[3] AS size FROM CAST(string_to_array(:'disk', ' ') AS bigint[]) AS d \gset

@@ -37,7 +37,7 @@ type Replay struct {
 	Room func(bytes int64) error
 }
 
-// Apply puts the log into a volume that has the backup, cut off before the first commit that is too late. So the server needs no
+// Apply puts the log into a volume that has the backup, cut off after the last commit that is in time. So the server needs no
 // target, and the result does not depend on who starts it. Apply can be repeated. It returns the time that the data will have.
 // The error for a log that cannot be trusted matches backup.ErrDamaged.
 func (r *Replay) Apply(ctx context.Context, volume string) (reached int64, err error) {
@@ -75,7 +75,8 @@ type fetcher struct {
 	pending int64
 }
 
-// scan returns the position at which the log is to end, and the time of the data then.
+// scan returns the position at which the log is to end, and the time of the data then. Nothing follows the last transaction that is
+// wanted, because DROP DATABASE destroys the data before it commits.
 func (f *fetcher) scan() (cut uint64, reached int64, err error) {
 	if err := f.rewind(); err != nil {
 		return 0, 0, err
@@ -93,8 +94,9 @@ func (f *fetcher) scan() (cut uint64, reached int64, err error) {
 			return 0, 0, f.missing(err)
 		case record.Committed > f.Until:
 			return cut, f.Until, nil
+		case record.Committed != 0 || record.TwoPhase:
+			cut = record.End
 		}
-		cut = record.End
 	}
 }
 

@@ -39,7 +39,7 @@ const (
 var (
 	machineFaults = []string{powerCut, powerCut, cablePulled, deaf, mute, pairParted, agentFrozen, diskFilled}
 	faultRoles    = []string{"primary", "primary", "replica", "leader"}
-	plannedWork   = []string{"switch", "rotate", "memory", "drain", "backup", "password"}
+	plannedWork   = []string{"switch", "rotate", "memory", "drain", "backup", "password", "limits"}
 )
 
 // blow is a fault of the machine that has a role when the round begins.
@@ -238,6 +238,16 @@ func (j *judged) work(kind string, primary *Agent) {
 		j.poll("the primary leaves", 2*Patience, moved)
 		j.awaitWrites(j.others(primary))
 		j.cli("node", "drain", "-disable", primary.Name)
+	case "limits": // a standby refuses to start with a lower one than its primary runs with
+		lower := fmt.Sprint(100 - j.works)
+		j.cli("db", "shell", "-admin", "shop-db", "--", "-c", "ALTER SYSTEM SET max_connections = "+lower, "-c", "SELECT pg_reload_conf()")
+		j.cli("db", "switch", "shop-db")
+		j.settle()
+		j.cli("job", "restart", "-yes", "shop-db")
+		j.poll("the primary has the lower limit", 2*Patience, func() error {
+			got := j.sql("shop-db", "SHOW max_connections")
+			return errorIf(got != lower, "max_connections is "+got)
+		})
 	case "password":
 		j.cli("db", "password", "shop-db")
 	case "rotate":

@@ -64,6 +64,8 @@ type Side struct {
 	Deleted, Lost bool
 	// Stopping is set if its instance was told to end, and Draining if its node is being emptied.
 	Stopping, Draining bool
+	// Restart is when its task was last told to restart, as by an operator or for a new password, by its own node's clock.
+	Restart int64
 }
 
 // Facts are the inputs of a step.

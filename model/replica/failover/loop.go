@@ -12,6 +12,8 @@ const (
 	silenceLimit = 5 * time.Second
 	// doubtLimit is how long something that two reports may show by chance must last.
 	doubtLimit = 2 * time.Second
+	// restartLimit is how long a primary that was told to restart may take for that. Replacing it would cost a new copy.
+	restartLimit = 30 * time.Second
 	// lostLimit lets a replica's machine reboot. stuckLimit is for one that answers, but does not stream.
 	lostLimit  = 3 * time.Minute
 	stuckLimit = 10 * time.Minute
@@ -41,6 +43,9 @@ type Loop struct {
 	slot      string
 	confirmed uint64
 	problem   string
+	// restart is the primary's last Restart, and patientUntil the end of the time that it has for that.
+	restart      int64
+	patientUntil time.Time
 
 	// unheard is about what the replica hears of the primary, and stalled about what the primary hears of the replica.
 	down, unheard, stalled, ahead   timer
@@ -59,7 +64,7 @@ type step struct {
 // Step decides what to do about a pair. It is to be called a few times a second.
 func (l *Loop) Step(now time.Time, p *replica.Pair, f *Facts) Decision {
 	if l.slot != p.Slot { // the members have changed
-		*l = Loop{slot: p.Slot}
+		*l = Loop{slot: p.Slot, restart: f.Primary.Restart}
 	}
 	s := &step{Loop: l, Facts: f, now: now, pair: p}
 	s.track()
@@ -73,6 +78,9 @@ func (l *Loop) Step(now time.Time, p *replica.Pair, f *Facts) Decision {
 
 func (s *step) track() {
 	primary, standby := &s.Primary, &s.Replica
+	if primary.Restart > s.restart {
+		s.restart, s.patientUntil = primary.Restart, s.now.Add(restartLimit)
+	}
 	s.down.track(s.now, !s.leads() && !s.Stopped)
 	if standby.State == Standby && standby.Streams {
 		s.unheard.since = s.now.Add(-standby.Quiet)
@@ -144,7 +152,7 @@ func (s *step) takeOver() *replica.Pair {
 		t.Cause = "the primary had lost a part of its log"
 	case s.pair.Switching && !s.leads() && !s.Replica.Streams:
 		return s.pair.Promoted(t) // a server that shuts down first sends all of its log, so it can follow later
-	case s.down.held >= doubtLimit && s.unheard.held >= silenceLimit:
+	case s.down.held >= doubtLimit && s.unheard.held >= silenceLimit && s.now.After(s.patientUntil):
 		t.Cause = "the primary did not answer"
 	default:
 		return nil

@@ -94,23 +94,12 @@ func (c *container) away(err error) error {
 	return operations.Wait("waiting for %s: %s", c.job.ID, err.Error())
 }
 
-// answer holds the output of a command, which comes from a tenant's image and so needs a limit.
-type answer struct{ strings.Builder }
-
-// Write implements io.Writer.
-func (a *answer) Write(p []byte) (int, error) {
-	if a.Len()+len(p) > 16<<20 {
-		return 0, errors.New("a command in the database has answered with more than 16 MiB")
-	}
-	return a.Builder.Write(p)
-}
-
 // lines runs a command, and returns the lines of its output that are not empty.
 func (c *container) lines(ctx context.Context, cmd command) ([]string, error) {
-	var out answer
+	out := remoteexec.Output{Limit: 16 << 20}
 	cmd.out = &out
 	err := c.run(ctx, cmd)
-	return strings.FieldsFunc(out.String(), func(r rune) bool { return r == '\n' }), err
+	return strings.FieldsFunc(string(out.Bytes), func(r rune) bool { return r == '\n' }), err
 }
 
 // write makes a durable file in the directory of the upload.

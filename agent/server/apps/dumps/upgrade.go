@@ -111,9 +111,10 @@ func (h *Handlers) enter(ctx context.Context, snap *state.Snapshot, namespace, n
 // serverSize is an expression for measure.
 const serverSize = `(SELECT sum(pg_database_size(oid)) FROM pg_database WHERE ` + ownDatabases + `)`
 
-// leftBehind is a query for what a dump does not carry. It leaves out the settings that are made for the log and the replica.
+// leftBehind is a query for what a dump does not carry. It leaves out the settings that are made for the log, the replica and a restore.
 const leftBehind = `SELECT 'These settings of ALTER SYSTEM do not come along: ' || string_agg(name, ', ' ORDER BY name) || '.' FROM pg_file_settings
-	WHERE sourcefile LIKE '%%/postgresql.auto.conf' AND name !~ '^(primary_|synchronous_standby_names|max_slot_wal_keep_size|steppe\.)' HAVING count(*) > 0;
+	WHERE sourcefile LIKE '%%/postgresql.auto.conf'
+	AND name !~ '^(primary_|synchronous_standby_names|max_slot_wal_keep_size|hot_standby$|restore_command|steppe\.)' HAVING count(*) > 0;
 SELECT 'These databases admit no connections, and are not copied: ' || string_agg(datname, ', ' ORDER BY datname) || '.' FROM pg_database
 	WHERE NOT datallowconn AND datname <> 'template0' HAVING count(*) > 0;
 SELECT 'These roles have MD5 passwords, which you must set again: ' || string_agg(rolname, ', ' ORDER BY rolname) || '.' FROM pg_authid

@@ -92,7 +92,7 @@ func (m *member) listen(ctx context.Context) (heard bool) {
 }
 
 func (m *member) run(ctx context.Context, script string, cmd remoteexec.Command) error {
-	cmd.Task, cmd.Args = m.task().Name, append([]string{"/bin/sh", "-c", script, "sh"}, cmd.Args...)
+	cmd.Task, cmd.Args = m.task().Name, remoteexec.Shell(script, cmd.Args...)
 	return remoteexec.Run(ctx, m.tender.cfg.Node(m.alloc.NodeID), m.alloc, cmd)
 }
 

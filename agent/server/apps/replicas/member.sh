@@ -12,9 +12,9 @@ echo 0 >$run/version
 echo waiting >$run/state
 announce() { [ -e $run/token ] || { cat /proc/sys/kernel/random/uuid >$run/token.new && mv $run/token.new $run/token; }; }
 
-# The service's name always leads to the primary.
+# The service's name always leads to the primary, through the cluster's network, which is encrypted already.
 export PGPASSWORD="$POSTGRES_PASSWORD"
-primary="host=$STEPPE_REPLICATED user=postgres connect_timeout=3 keepalives_idle=10 keepalives_interval=5 tcp_user_timeout=60000"
+primary="host=$STEPPE_REPLICATED user=postgres sslmode=disable connect_timeout=3 keepalives_idle=10 keepalives_interval=5 tcp_user_timeout=60000"
 
 # The server ignores the content of standby.signal, and removes the file when it is promoted.
 mark() { echo "$2" >"$1/standby.new" && sync "$1/standby.new" && mv "$1/standby.new" "$1/standby.signal" && sync "$1"; }
@@ -55,6 +55,15 @@ primary_slot_name = '$slot'
 wal_receiver_timeout = 6s
 wal_retrieve_retry_interval = 250ms
 END
+  # A standby does not start with lower limits than its primary runs with, which has not restarted yet if they were just lowered.
+  control=$(LC_ALL=C pg_controldata "$PGDATA") || true
+  for names in max_connections max_worker_processes max_wal_senders \
+    max_prepared_xacts:max_prepared_transactions max_locks_per_xact:max_locks_per_transaction; do
+    setting=${names#*:}
+    least=$(echo "$control" | sed -n "s/^${names%:*} setting: *//p")
+    own=$(postgres -C "$setting" -c config_file=$run/postgresql.conf) || continue
+    [ "${least:-0}" -le "$own" ] || set -- "$@" -c "$setting=$least"
+  done
 fi
 echo starting >$run/state
 announce

@@ -1,10 +1,8 @@
 package replicas
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"io"
 	"strconv"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -31,7 +29,8 @@ pass() { [ "$state" != waiting ] || { echo "$1" >$run/state; echo "$2 $slot" >$r
 `
 
 // leadScript begins with what lets commits go on, because the rest needs room on the disk. A slot that a standby makes before
-// its promotion keeps the log that the former primary needs in order to follow.
+// its promotion keeps the log that the former primary needs in order to follow. It begins at the last checkpoint, which may be
+// further back than a slot is allowed to be, and so is moved up at once.
 const leadScript = `echo "synchronous_standby_names = '$waits'" >$run/role.new
 chmod 644 $run/role.new
 mv $run/role.new $run/role.conf
@@ -41,8 +40,12 @@ rule='host replication postgres all md5'
 sql -c 'SELECT pg_reload_conf()' >/dev/null
 grep -qx "$rule" "$PGDATA/pg_hba.conf" || { printf '\n%s\n' "$rule" >>"$PGDATA/pg_hba.conf"; sync "$PGDATA/pg_hba.conf"; }
 sql -v slot="$slot" -v quota="$quota" -o /dev/null <<'END'
-SELECT pg_create_physical_replication_slot(:'slot', true) WHERE :'slot' <> '' AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = :'slot');
-SELECT pg_is_in_recovery() AS standby \gset
+SELECT pg_is_in_recovery() AS standby, :'slot' <> '' AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = :'slot') AS missing \gset
+\if :missing
+SELECT pg_create_physical_replication_slot(:'slot', true);
+SELECT pg_replication_slot_advance(slot_name, present) FROM pg_replication_slots, ` + postgres.PresentPosition + ` AS present
+  WHERE slot_name = :'slot' AND restart_lsn < present;
+\endif
 \if :standby
 \! rm -f ` + runDir + `/ready
 SELECT pg_promote(true, 600);
@@ -116,17 +119,7 @@ func (m *member) obey(ctx context.Context, o failover.Order, primary *member) er
 
 // settings returns an archive of the member's mirroredFiles.
 func (m *member) settings(ctx context.Context) (string, error) {
-	var files cappedBuffer
+	files := remoteexec.Output{Limit: 1 << 20}
 	err := m.run(ctx, `cd "$PGDATA" && exec tar cf - `+mirroredFiles, remoteexec.Command{Out: &files})
-	return files.text.String(), err
-}
-
-type cappedBuffer struct{ text bytes.Buffer }
-
-// Write implements io.Writer.
-func (b *cappedBuffer) Write(p []byte) (int, error) {
-	if b.text.Len()+len(p) > 1<<20 {
-		return 0, io.ErrShortBuffer
-	}
-	return b.text.Write(p)
+	return string(files.Bytes), err
 }

@@ -23,14 +23,10 @@ import (
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
 )
-
-// lookPause is the least time between two searches for databases.
-const lookPause = 200 * time.Millisecond
 
 // Config is what a Keeper needs.
 type Config struct {
@@ -66,36 +62,27 @@ func (k *Keeper) Register(srv *rpc.Server) { rpc.Handle(srv, msg.DatabaseSwitch,
 
 // LeaderTask returns the task that gives each pair a goroutine during one term.
 func (k *Keeper) LeaderTask() loop.Task {
-	var running sync.WaitGroup
-	ended := make(chan struct{}, 1)
-	run := func(ctx context.Context) error {
-		for _, id := range pairs(k.cfg.Store.Snapshot()) {
-			t := newTender(k, id)
-			if _, has := k.tended.LoadOrStore(id, t); has {
-				continue
-			}
-			running.Go(func() {
-				defer wake.Signal(ended)
-				defer k.tended.Delete(id)
-				t.run(rpc.AsLeader(ctx, "steppe"))
-			})
-		}
-		wake.Sleep(ctx, lookPause)
-		return nil
-	}
-	return loop.Task{Run: run, Tables: []state.Table{state.TableJobs, state.TableVolumes, state.TablePairs}, Wake: ended, Close: running.Wait}
+	return loop.Each(k.pairs, k.tend, state.TableJobs, state.TableVolumes, state.TablePairs)
+}
+
+func (k *Keeper) tend(ctx context.Context, id model.NamespacedID) {
+	t := newTender(k, id)
+	k.tended.Store(id, t)
+	defer k.tended.Delete(id)
+	t.run(rpc.AsLeader(ctx, "steppe"))
 }
 
 // pairs returns the databases that have a record, or need one. Some may be named twice.
-func pairs(snap *state.Snapshot) (ids []model.NamespacedID) {
+func (k *Keeper) pairs() (ids []model.NamespacedID) {
+	snap := k.cfg.Store.Snapshot()
 	if snap.FeatureLevel() < feature.Postgres {
 		return nil
 	}
 	for p := range snap.Pairs() {
 		ids = append(ids, model.NamespacedID{Namespace: p.Namespace, ID: p.Name})
 	}
-	for v := range snap.Volumes(state.Range{}) {
-		if job := snap.DatabaseOn(v); apps.Replicated(job) {
+	for job := range snap.PostgresJobs() {
+		if apps.Replicated(job) && len(snap.VolumesNamed(job.Namespace, job.ID+apps.DataSuffix)) > 0 {
 			ids = append(ids, model.NamespacedID{Namespace: job.Namespace, ID: job.ID})
 		}
 	}

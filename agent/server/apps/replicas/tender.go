@@ -164,8 +164,18 @@ func (t *tender) side(ctx context.Context, snap *state.Snapshot, volumeID string
 		t.members[volumeID] = m
 	}
 	s.Report, s.Refusal = m.last()
-	s.Stopping = a.ServerTerminal()
+	s.Stopping, s.Restart = a.ServerTerminal(), lastRestart(a.TaskStates[m.task().Name])
 	return s
+}
+
+// lastRestart returns when a task, which may be nil, was last told to restart, other than for a failing health check.
+func lastRestart(task *model.TaskState) (at int64) {
+	for _, e := range cmp.Or(task, &model.TaskState{}).Events {
+		if e.Type == model.EventRestartSignal && e.RestartReason == "" {
+			at = e.Time
+		}
+	}
+	return at
 }
 
 // instanceOn returns the member that has a volume, or nil. A successor waits until the one before it has ended.

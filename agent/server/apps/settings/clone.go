@@ -34,13 +34,19 @@ func (h *Handlers) CheckClone(ctx context.Context, like *model.Job, c Clone) err
 	return err
 }
 
-// Clone is a step of an operation. It writes the job and the passwords of a Clone, unless that is done.
+// IsSealed reports whether the job of a Clone has no network.
+func IsSealed(job *model.Job) bool { return len(serverOf(job).Task.Services) == 0 }
+
+// Clone is a step of an operation. It writes the job and the passwords of a Clone, unless that is done. It also unseals one.
 func (h *Handlers) Clone(ctx context.Context, run *operations.Run, like *model.Job, c Clone) error {
 	return h.edit(ctx, run, func(d *draft) error {
-		if IsClone(d.snap.Job(d.namespace, c.Name), c.Mark) {
-			return nil
+		switch job := d.snap.Job(d.namespace, c.Name); {
+		case !IsClone(job, c.Mark):
+			return d.clone(ctx, like, c)
+		case IsSealed(job) && !c.Sealed:
+			d.register(d.cloneJob(like, c))
 		}
-		return d.clone(ctx, like, c)
+		return nil
 	})
 }
 
@@ -58,6 +64,14 @@ func (d *draft) clone(ctx context.Context, like *model.Job, c Clone) error {
 	if len(v.Items) > 0 {
 		return conflict("the variable %s exists: choose another -name, or run steppe var purge %s", v.Path, hint.InNamespace(d.namespace, v.Path))
 	}
+	job := d.cloneJob(like, c)
+	d.register(job)
+	items, err := completeItems(job, nil)
+	d.store(v, items)
+	return err
+}
+
+func (d *draft) cloneJob(like *model.Job, c Clone) *model.Job {
 	e, original := engines[like.Meta[apps.MetaDatabase]], serverOf(like.Copy())
 	want := apps.NewDatabase{
 		Engine: like.Meta[apps.MetaDatabase], Version: like.Meta[apps.MetaVersion], Name: c.Name,
@@ -79,10 +93,7 @@ func (d *draft) clone(ctx context.Context, like *model.Job, c Clone) error {
 	} else {
 		d.admit(job, nil)
 	}
-	d.register(job)
-	items, err := completeItems(job, nil)
-	d.store(v, items)
-	return err
+	return job
 }
 
 // EraseClone is a step of an operation. It deletes a Clone's job and passwords for good.

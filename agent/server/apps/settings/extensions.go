@@ -1,7 +1,6 @@
 package settings
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -72,8 +71,8 @@ func (h *Handlers) extensions(ctx context.Context, namespace, name, add string) 
 	ctx, cancel := context.WithTimeout(ctx, extensionPatience)
 	defer cancel()
 	_, database := apps.LoginOf(job)
-	var listed bytes.Buffer
-	args := []string{"/bin/sh", "-c", extensionScript, "sh", database, add}
+	listed := remoteexec.Output{Limit: 1 << 20}
+	args := remoteexec.Shell(extensionScript, database, add)
 	err := remoteexec.Run(ctx, h.Node(a.NodeID), a, remoteexec.Command{Task: task, Args: args, Out: &listed})
 	if refusal, failed := errors.AsType[*remoteexec.ExitError](err); failed {
 		return nil, invalid("%s answers: %v", name, refusal)
@@ -81,7 +80,7 @@ func (h *Handlers) extensions(ctx context.Context, namespace, name, add string) 
 		return nil, err
 	}
 	out := &msg.ExtensionsResponse{}
-	err = json.Unmarshal(listed.Bytes(), &out.Extensions)
+	err = json.Unmarshal(listed.Bytes, &out.Extensions)
 	return out, err
 }
 

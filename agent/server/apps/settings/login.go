@@ -80,6 +80,6 @@ func (h *Handlers) logIn(ctx context.Context, a *model.Allocation, password stri
 	user, database := apps.LoginOf(a.Job)
 	script := `set -e; password=$(cat); [ "$password" = "$` + own + `" ] || { echo it has not restarted yet >&2; exit 1; }` + "\n" + logins[engine]
 	return remoteexec.Run(ctx, h.Node(a.NodeID), a, remoteexec.Command{
-		Task: serverOf(a.Job).Task.Name, Args: []string{"/bin/sh", "-c", script, "sh", user, database}, In: remoteexec.Text(password),
+		Task: serverOf(a.Job).Task.Name, Args: remoteexec.Shell(script, user, database), In: remoteexec.Text(password),
 	})
 }

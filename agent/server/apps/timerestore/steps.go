@@ -24,10 +24,12 @@ type progress struct {
 	At         int64
 	VolumeID   string
 	Trial      bool
+	// Subscribes is set if the original may have subscriptions.
+	Subscribes bool
 }
 
 func (p *progress) clone(operationID string) settings.Clone {
-	return settings.Clone{Name: p.Name, Mark: operationID, Sealed: p.Trial}
+	return settings.Clone{Name: p.Name, Mark: operationID, Sealed: p.Trial || p.Subscribes}
 }
 
 func (p *progress) instant() string {
@@ -60,7 +62,11 @@ func (h *Handlers) restoreKind() operations.Kind {
 	}
 	return operations.Kind{
 		Name: kindRestore, Needs: msg.DatabaseRestoreAt.Needs, Undo: step(h.erase),
-		Steps: append(h.copySteps(), operations.Step{Name: "report", Run: step(report), Final: true}),
+		Steps: append(h.copySteps(),
+			operations.Step{Name: "unsubscribe", Run: step(h.unsubscribe), Limit: 10 * time.Minute},
+			operations.Step{Name: "open", Run: step(h.open), Limit: 10 * time.Minute},
+			operations.Step{Name: "report", Run: step(report), Final: true},
+		),
 	}
 }
 

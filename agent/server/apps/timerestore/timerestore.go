@@ -108,7 +108,8 @@ func (h *Handlers) restoreAt(ctx context.Context, r *msg.TimeRestoreRequest) (*a
 	if want.Name == "" {
 		want.Name = fmt.Sprintf("%.47s-%s", job.ID, time.Unix(0, want.At).UTC().Format("20060102-150405"))
 	}
-	return h.start(ctx, job, &progress{Name: want.Name, At: want.At}, operations.Request{RequestID: r.RequestID, DryRun: want.DryRun})
+	p := &progress{Name: want.Name, At: want.At, Subscribes: !want.DryRun && h.maySubscribe(ctx, job)}
+	return h.start(ctx, job, p, operations.Request{RequestID: r.RequestID, DryRun: want.DryRun})
 }
 
 // beginningOf returns the time at which a release of one of a database's apps began, which is before its release command.

@@ -13,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/agent/server/proposal"
-	"github.com/steppe-project/steppe/agent/server/storage/backups"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/postgres"
 	"github.com/steppe-project/steppe/internal/retry"
@@ -84,8 +83,7 @@ func (h *Handlers) check(ctx context.Context, run *operations.Run, p *progress) 
 		return operations.Wait("waiting for %s to start", p.Name)
 	}
 	run.Progress("checking all tables and indexes")
-	command := remoteexec.Command{Task: apps.MainTask(a.Job.TaskGroups[0]).Name, Args: []string{"/bin/sh", "-c", checkScript}}
-	err := remoteexec.Run(ctx, h.cfg.Node(a.NodeID), a, command)
+	_, err := h.run(ctx, a, checkScript)
 	if errors.As(err, new(*remoteexec.ExitError)) {
 		return fmt.Errorf("the data of %s as of %s is damaged, or could not be checked (%v). To look into it, restore that time with steppe db restore -at",
 			p.From, p.instant(), err)
@@ -115,7 +113,7 @@ func (h *Handlers) LeaderTask() loop.Task {
 			next = time.Now().Add(time.Minute)
 			id, job := model.NamespacedID{Namespace: l.Namespace, ID: l.Name}, snap.Job(l.Namespace, l.Name)
 			pause := min(c.Settings.VerifyEvery, trialRetry)
-			if apps.IsPostgres(job) && h.cfg.Now().After(dueAt(l, c.Settings.VerifyEvery)) && time.Since(started[id]) > pause && backups.HasBase(snap, l) {
+			if apps.IsPostgres(job) && h.cfg.Now().After(dueAt(l, c.Settings.VerifyEvery)) && time.Since(started[id]) > pause && snap.HasBase(l) {
 				return h.startDue(ctx, job, func() { started[id] = time.Now() })
 			}
 		}

@@ -136,3 +136,23 @@ func Text(s string) func(io.Writer) error {
 		return err
 	}
 }
+
+// Output holds what a command prints. That comes from a tenant's image, and so needs a limit.
+type Output struct {
+	Bytes []byte
+	Limit int
+}
+
+// Write implements io.Writer.
+func (o *Output) Write(p []byte) (int, error) {
+	if len(o.Bytes)+len(p) > o.Limit {
+		return 0, fmt.Errorf("a command in the task has printed more than %d bytes", o.Limit)
+	}
+	o.Bytes = append(o.Bytes, p...)
+	return len(p), nil
+}
+
+// Shell returns the Args that run a script with arguments.
+func Shell(script string, args ...string) []string {
+	return append([]string{"/bin/sh", "-c", script, "sh"}, args...)
+}

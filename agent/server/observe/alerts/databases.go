@@ -2,7 +2,6 @@ package alerts
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -59,10 +58,7 @@ func (p *pass) replica(pair *replica.Pair, add func(finding)) {
 }
 
 func (p *pass) databaseLog(l *backup.Log, add func(finding)) {
-	hasBase := slices.ContainsFunc(p.snap.BackupsOfDatabase(l.Namespace, l.Name), func(v *backup.Volume) bool {
-		return slices.ContainsFunc(v.Points, l.Extends)
-	})
-	switch {
+	switch hasBase := p.snap.HasBase(l); {
 	case l.Problem != "":
 		add(finding{kind: alert.DatabaseLogGap, severity: alert.Critical, after: unshippedAfter, cause: "its log is not being shipped: " + l.Problem})
 	case l.Gap != "" && (p.within(l.Began, gapFor) || !hasBase):

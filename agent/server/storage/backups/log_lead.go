@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/loop"
@@ -30,34 +29,18 @@ const (
 
 // shippingTask gives each database a goroutine that ships its log during one term.
 func (h *Handlers) shippingTask() loop.Task {
-	var running sync.WaitGroup
-	var followed sync.Map
-	ended := make(chan struct{}, 1)
-	run := func(ctx context.Context) error {
-		snap := h.cfg.Store.Snapshot()
-		if snap.BackupConfig() == nil {
-			return nil
-		}
-		for _, id := range databasesWithLogs(snap) {
-			if _, has := followed.LoadOrStore(id, true); has {
-				continue
-			}
-			running.Go(func() {
-				defer wake.Signal(ended)
-				defer followed.Delete(id)
-				(&shipper{Handlers: h, id: id}).run(ctx)
-			})
-		}
-		wake.Sleep(ctx, serverLook)
-		return nil
-	}
-	return loop.Task{Run: run, Tables: []state.Table{state.TableBackupConfig, state.TableVolumes, state.TableJobs}, Wake: ended, Close: running.Wait}
+	ship := func(ctx context.Context, id model.NamespacedID) { (&shipper{Handlers: h, id: id}).run(ctx) }
+	return loop.Each(h.databasesWithLogs, ship, state.TableBackupConfig, state.TableVolumes, state.TableJobs)
 }
 
 // databasesWithLogs returns the databases that could have a log, and the deleted ones whose log is still open.
-func databasesWithLogs(snap *state.Snapshot) (ids []model.NamespacedID) {
-	for v := range snap.Volumes(state.Range{}) {
-		if job := snap.DatabaseOn(v); hasLog(snap, job) {
+func (h *Handlers) databasesWithLogs() (ids []model.NamespacedID) {
+	snap := h.cfg.Store.Snapshot()
+	if snap.BackupConfig() == nil {
+		return nil
+	}
+	for job := range snap.PostgresJobs() {
+		if hasLog(snap, job) {
 			ids = append(ids, model.NamespacedID{Namespace: job.Namespace, ID: job.ID})
 		}
 	}
@@ -189,7 +172,7 @@ func (s *shipper) askForBase(ctx context.Context, snap *state.Snapshot, l *backu
 	c := snap.BackupConfig()
 	running := s.saving.Load() || c.Wanted != nil || c.Saving.Requested > c.Saving.Served
 	askedLately := s.asked == l.ID+volume.ID && time.Since(s.askedTime) < baseEvery
-	if running || askedLately || HasBase(snap, l) && recordOf(snap, volume).Last() != nil {
+	if running || askedLately || snap.HasBase(l) && recordOf(snap, volume).Last() != nil {
 		return nil
 	}
 	s.asked, s.askedTime = l.ID+volume.ID, time.Now()

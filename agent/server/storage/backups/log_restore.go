@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -17,6 +19,29 @@ import (
 	"github.com/steppe-project/steppe/model/backup"
 )
 
+// catchUpLimit bounds the shipping that a restore waits for.
+const catchUpLimit = 10 * time.Second
+
+// catchUp ships the open logs that wanted selects. It does what it can: a plan says how far a log reaches.
+func (h *Handlers) catchUp(ctx context.Context, wanted func(*backup.Log) bool) {
+	ctx, cancel := context.WithTimeout(ctx, catchUpLimit)
+	defer cancel()
+	var shipping sync.WaitGroup
+	defer shipping.Wait()
+	for l := range h.cfg.Store.Snapshot().BackupLogs() {
+		if l.Source != nil && l.Problem == "" && wanted(l) {
+			shipping.Go(func() { _ = h.ShipLog(ctx, l.Namespace, l.Name) })
+		}
+	}
+}
+
+// stateFor returns the state in which to plan a restore to a time. If that is recent, the namespace's logs are shipped first.
+func (h *Handlers) stateFor(ctx context.Context, namespace string, at int64) (*state.Snapshot, error) {
+	h.catchUp(ctx, func(l *backup.Log) bool { return l.Namespace == namespace && l.Through < at })
+	snap, _, err := h.configured(ctx)
+	return snap, err
+}
+
 // noteTime notes which time of a database's log the request means, if any. A time that lists show for a backup means that backup.
 func (q *restoreRequest) noteTime() {
 	listed := seq.Any(q.snap.BackupRuns(), func(r *backup.Run) bool { return backup.IsListedAs(r.Started, q.At) })
@@ -27,20 +52,24 @@ func (q *restoreRequest) noteTime() {
 	if q.PointID == "" && !listed {
 		q.instant = q.At
 	}
+	if backup.IsListedAs(q.instant, q.instant) { // it stands for a whole second, and whoever names one does not want the commits within it
+		q.instant -= int64(time.Second) - 1
+	}
 }
 
-// addLog makes a plan apply a database's log: up to the requested time if the log has that, or to its end if the data is lost
+// addLog makes a plan apply a database's log: as close to the requested time as a log comes, or to its end if the data is lost
 // and no time was named. A restore of data that is still there is meant to go back, and so gets only its backup.
 func (q *restoreRequest) addLog(plan *backup.RestorePlan) {
 	r, lost := &plan.Restore, plan.LostNodeName != "" || q.As == "" && (q.live == nil || q.live.Closed == model.VolumeRestoring)
+	until := q.instant
+	if q.newest && lost {
+		until = backup.EndOfLog
+	}
 	for _, v := range q.sources {
 		for _, p := range seq.Select(v.Points, func(p backup.Point) bool { return p.Base != nil && q.snap.BackupLog(p.Base.LogID).Extends(p) }) {
-			reach := q.snap.BackupLog(p.Base.LogID).Reach(p)
-			switch {
-			case p.At <= q.instant && q.instant <= reach && (r.Until == 0 || p.At > r.Point.At):
-				r.Source, r.Point, r.Until, r.Reaches = v.ID, p, q.instant, q.instant
-			case q.newest && lost && (reach > r.DataAt() || reach == r.DataAt() && p.At >= r.Point.At):
-				r.Source, r.Point, r.Until, r.Reaches = v.ID, p, backup.EndOfLog, reach
+			reach := min(until, q.snap.BackupLog(p.Base.LogID).Reach(p))
+			if p.At <= until && (reach > r.DataAt() || reach == r.DataAt() && p.At >= r.Point.At) {
+				r.Source, r.Point, r.Until, r.Reaches = v.ID, p, until, reach
 			}
 		}
 	}
@@ -77,7 +106,7 @@ func (h *Handlers) CheckTime(ctx context.Context, job *model.Job, at int64) erro
 		return conflict("%s has no backup with a log yet, so it cannot be restored to an instant: see steppe db list", job.ID)
 	}
 	spans := seq.Map(windows[max(0, len(windows)-3):], func(w backup.Window) string { return fmt.Sprintf("from %s to %s", day(w.From+999_999_999), day(w.To)) })
-	return conflict("%s cannot be restored to %s, but %s. For an older backup, use steppe job restore -at", job.ID, day(at), strings.Join(spans, ", and "))
+	return conflict("%s cannot be restored to %s, but %s. For the newest data before that time, use steppe job restore -at", job.ID, day(at), strings.Join(spans, ", and "))
 }
 
 // PlanCopy returns the command that restores a database's data of an instant into a new volume, with the caller's rights. nodeID
@@ -98,7 +127,7 @@ func (h *Handlers) PlanCopy(ctx context.Context, job *model.Job, at int64, as, n
 	if err != nil {
 		return nil, err
 	}
-	if plan.Restore.Until == 0 {
+	if plan.Restore.Reaches != at {
 		return nil, conflict("no backup of %s that you may read has a log up to %s: see steppe db list", job.ID, day(at))
 	}
 	return body.(*fsm.BeginRestore), nil

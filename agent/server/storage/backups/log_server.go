@@ -36,12 +36,12 @@ const (
 `
 	// advanceSlot lets go of the log before the variable shipped.
 	advanceSlot = `SELECT pg_replication_slot_advance(slot_name, target) FROM pg_replication_slots,
-  least(:'shipped'::pg_lsn, CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END) AS target
+  least(:'shipped'::pg_lsn, ` + postgres.PresentPosition + `) AS target
   WHERE slot_name = '` + logSlot + `' AND restart_lsn < target AND wal_status <> 'lost' \g /dev/null
 `
 	// spareDisk is for a disk that something else has filled since the slot's limit was set.
 	spareDisk = postgres.MeasureDisk + `SELECT pg_drop_replication_slot(slot_name)` + ownSlot + `
-  AND CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END - restart_lsn > greatest(:free, 64 << 20) \g /dev/null
+  AND ` + postgres.PresentPosition + ` - restart_lsn > greatest(:free, 64 << 20) \g /dev/null
 `
 )
 
@@ -81,18 +81,18 @@ func (s logServer) run(ctx context.Context, script string, in string, out io.Wri
 	ctx, cancel := context.WithTimeout(rpc.AsLeader(ctx, "steppe"), commandLimit)
 	defer cancel()
 	return remoteexec.Run(ctx, s.node, s.alloc, remoteexec.Command{
-		Task: apps.MainTask(s.alloc.Job.TaskGroups[0]).Name, Args: append([]string{"/bin/sh", "-c", script, "sh"}, args...), In: remoteexec.Text(in), Out: out,
+		Task: apps.MainTask(s.alloc.Job.TaskGroups[0]).Name, Args: remoteexec.Shell(script, args...), In: remoteexec.Text(in), Out: out,
 	})
 }
 
 // sql runs a script of psql, in which shipped is the position up to which the log is no longer needed.
 func (s logServer) sql(ctx context.Context, script string, shipped uint64, quotaMB int) (string, error) {
-	out := &boundedBuffer{data: make([]byte, 0, 256), limit: 1 << 20}
+	out := &remoteexec.Output{Limit: 1 << 20}
 	err := s.run(ctx, postgres.Login+`exec $psql -v shipped="$1" -v quota="$2"`, script, out, postgres.FormatPosition(shipped), strconv.Itoa(quotaMB))
 	if exit, failed := errors.AsType[*remoteexec.ExitError](err); failed && exit.Code == 2 {
 		return "", fmt.Errorf("%w: %v", errNotServing, err)
 	}
-	return strings.TrimSpace(string(out.data)), err
+	return strings.TrimSpace(string(out.Bytes)), err
 }
 
 // status runs a script, and then asks for the position.
@@ -126,34 +126,19 @@ func (s logServer) read(ctx context.Context, history postgres.History, from, to 
 	const script = `cd "$PGDATA/pg_wal" && [ -e "$1" ] || exit 3; exec dd if="$1" bs=64k skip="$2" count="$3" 2>/dev/null`
 	const block = 64 << 10
 	first, count := from%segmentBytes/block, ((to-1)%segmentBytes-from%segmentBytes/block*block)/block+1
-	out := &boundedBuffer{data: make([]byte, 0, count*block), limit: int(count * block)}
+	out := &remoteexec.Output{Bytes: make([]byte, 0, count*block), Limit: int(count * block)}
 	err := s.run(ctx, script, "", out, history.SegmentName(from, segmentBytes), strconv.FormatUint(first, 10), strconv.FormatUint(count, 10))
 	if exit, failed := errors.AsType[*remoteexec.ExitError](err); failed && exit.Code == 3 {
 		return nil, errLogGone
 	} else if err != nil {
 		return nil, err
 	}
-	if len(out.data) < out.limit {
+	if len(out.Bytes) < out.Limit {
 		return nil, errLogGone
 	}
-	data := out.data[from%block:][:to-from]
+	data := out.Bytes[from%block:][:to-from]
 	if !postgres.CheckPages(data, from) {
 		return nil, errLogGone
 	}
 	return data, nil
-}
-
-// boundedBuffer holds the output of a command, which comes from a tenant's image and so needs a limit.
-type boundedBuffer struct {
-	data  []byte
-	limit int
-}
-
-// Write implements io.Writer.
-func (b *boundedBuffer) Write(p []byte) (int, error) {
-	if len(b.data)+len(p) > b.limit {
-		return 0, errors.New("a command in the database has answered with more than was asked for")
-	}
-	b.data = append(b.data, p...)
-	return len(p), nil
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/postgres"
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
@@ -276,11 +275,4 @@ func (h *Handlers) RecordCheck(ctx context.Context, namespace, name string, fail
 		return nil
 	}
 	return h.updateLog(ctx, l.ID, func(l *backup.Log) { l.Check = backup.Check{At: h.cfg.Now().UnixNano(), Problem: problem(failure)} })
-}
-
-// HasBase reports whether an open log continues some backup.
-func HasBase(snap *state.Snapshot, l *backup.Log) bool {
-	return seq.Any(snap.BackupVolumes(), func(v *backup.Volume) bool {
-		return v.Namespace == l.Namespace && len(seq.Select(v.Points, l.Extends)) > 0
-	})
 }

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"slices"
 	"testing"
 
 	engine "github.com/steppe-project/steppe/drivers/storage/backup"
@@ -31,14 +32,16 @@ func TestWhichBackupAndLogARestoreGets(t *testing.T) {
 		"within the first log":     {instant: 40, point: "b", until: 40, reaches: 40},
 		"before a failover":        {instant: 75, point: "c", until: 75, reaches: 75},
 		"after the newest base":    {instant: 90, point: "d", until: 90, reaches: 90},
-		"in the gap":               {instant: 60, point: "paused"},
-		"where the log was pruned": {instant: 20, point: "paused"},
+		"in the gap":               {instant: 60, point: "b", until: 60, reaches: 50},
+		"after the end of the log": {instant: 95, point: "d", until: 95, reaches: 90},
+		"where the log was pruned": {instant: 20, point: "pruned"},
 		"going back to the newest": {point: "paused"},
 		"after a loss":             {lost: true, point: "d", until: backup.EndOfLog, reaches: 90},
 	} {
 		q := &restoreRequest{snap: store.Snapshot(), live: &model.HostVolume{}, sources: []*backup.Volume{present, former}}
 		q.instant, q.newest = c.instant, c.instant == 0
-		plan := &backup.RestorePlan{Restore: backup.Restore{Point: present.Points[0]}}
+		newest := seq.Select(slices.Concat(present.Points, former.Points), func(p backup.Point) bool { return q.newest || p.At <= c.instant })[0]
+		plan := &backup.RestorePlan{Restore: backup.Restore{Point: newest}}
 		if c.lost {
 			plan.LostNodeName = "m1"
 		}

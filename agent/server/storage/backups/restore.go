@@ -48,7 +48,7 @@ type restoreRequest struct {
 
 // requestRestore records a restore, which the leader's restorer then carries out.
 func (h *Handlers) requestRestore(ctx context.Context, r *msg.BackupRestoreRequest) (*msg.BackupRestoreResponse, error) {
-	snap, _, err := h.configured(ctx)
+	snap, err := h.stateFor(ctx, r.RequestNamespace(), r.Restore.At)
 	if err != nil {
 		return nil, err
 	}

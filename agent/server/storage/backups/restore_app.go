@@ -26,7 +26,7 @@ type appRestore struct {
 }
 
 func (h *Handlers) requestAppRestore(ctx context.Context, r *msg.AppRestoreRequest) (*backup.AppRestorePlan, error) {
-	snap, _, err := h.configured(ctx)
+	snap, err := h.stateFor(ctx, r.RequestNamespace(), r.Restore.At)
 	if err != nil {
 		return nil, err
 	}

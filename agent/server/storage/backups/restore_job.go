@@ -26,7 +26,7 @@ var mayReadJob = rpc.Can(acl.Namespace, acl.ReadJob)
 // requestJobRestore records the restores of a job's volumes under one ID.
 func (h *Handlers) requestJobRestore(ctx context.Context, r *msg.BackupRestoreJobRequest) (*msg.BackupRestoreJobResponse, error) {
 	in := r.Restore
-	snap, _, err := h.configured(ctx)
+	snap, err := h.stateFor(ctx, r.RequestNamespace(), in.At)
 	j := &jobRestore{JobRestoreRequest: in, who: rpc.PrincipalOf(ctx), snap: snap, namespace: r.RequestNamespace()}
 	if err := cmp.Or(err, mayReadJob.Check(j.who, j.namespace), h.writer.Gate(&fsm.BeginRestores{})); err != nil {
 		return nil, err

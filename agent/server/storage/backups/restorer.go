@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
 )
 
@@ -239,7 +240,14 @@ func (r *restorer) restore(ctx context.Context, c *backup.Config, targets []*tar
 	r.reading.RLock()
 	defer r.reading.RUnlock()
 	op := &operation{Handlers: r.Handlers, doing: "restoring"}
-	op.consent = func() error { return r.proceed(ctx, true, targets...) }
+	op.consent = func() error {
+		r.catchUp(ctx, func(l *backup.Log) bool { // so that the data that is replaced can be restored as well
+			return slices.ContainsFunc(targets, func(t *target) bool {
+				return t.volume.Closed == "" && t.volume.Namespace == l.Namespace && t.volume.Name == l.Name+apps.DataSuffix
+			})
+		})
+		return r.proceed(ctx, true, targets...)
+	}
 	inUse := map[string][]*part{} // by node
 	for _, t := range targets {
 		if err := r.prepare(ctx, c, t); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
 )
 
@@ -34,6 +35,9 @@ func (h *Handlers) view(snap *state.Snapshot, v backup.Volume) *backup.Volume {
 	v.Record, v.Deleted = nil, now == nil
 	if now != nil {
 		v.NodeName = now.NodeName
+	}
+	if l := snap.OpenLog(v.Namespace, strings.TrimSuffix(v.Name, apps.DataSuffix)); l != nil && l.Problem != "" {
+		v.Warnings = append([]string{"its newest commits are NOT BACKED UP, because " + l.Problem}, v.Warnings...)
 	}
 	v.DamagedPoints = seq.Select(v.Points, isDamaged)
 	if p, ok := h.progress.Load(v.ID); ok {

@@ -1,0 +1,79 @@
+package timerestore
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/server/apps/settings"
+	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
+	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/internal/postgres"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+)
+
+// A copy has the subscriptions of its original. If it connected to a publisher first, it would take rows that the original then never
+// gets. So it starts without a network, and gets one when they are disabled.
+
+// disableSubscriptions prints a line for each one.
+const disableSubscriptions = postgres.Login + `databases=$(sql -c 'SELECT DISTINCT subdbid FROM pg_subscription WHERE subenabled')
+for oid in $databases; do
+  PGDATABASE=$(sql -d postgres -c "SELECT datname FROM pg_database WHERE oid = $oid")
+  sql -v oid="$oid" <<'END'
+SELECT format('ALTER SUBSCRIPTION %I DISABLE', subname), 'SELECT 1' FROM pg_subscription WHERE subenabled AND subdbid = :oid \gexec
+END
+done`
+
+// run runs a script in a database's server.
+func (h *Handlers) run(ctx context.Context, a *model.Allocation, script string) (string, error) {
+	out := remoteexec.Output{Limit: 1 << 20}
+	command := remoteexec.Command{Task: apps.MainTask(a.Job.TaskGroups[0]).Name, Args: remoteexec.Shell(script), Out: &out}
+	err := remoteexec.Run(ctx, h.cfg.Node(a.NodeID), a, command)
+	return strings.TrimSpace(string(out.Bytes)), err
+}
+
+// maySubscribe is false only if a database says that it has no subscription. That spares most copies a restart.
+func (h *Handlers) maySubscribe(ctx context.Context, job *model.Job) bool {
+	a := h.cfg.Store.Snapshot().DatabaseServer(job.Namespace, job.ID)
+	if a == nil {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(rpc.AsLeader(ctx, "steppe"), 5*time.Second)
+	defer cancel()
+	count, err := h.run(ctx, a, postgres.Login+`exec $psql -c 'SELECT count(*) FROM pg_subscription'`)
+	return err != nil || count != "0"
+}
+
+func (h *Handlers) unsubscribe(ctx context.Context, run *operations.Run, p *progress) error {
+	if !p.Subscribes {
+		return nil
+	}
+	a := run.Snapshot().DatabaseServer(run.Namespace, p.Name)
+	if a == nil {
+		return operations.Wait("waiting for %s to start", p.Name)
+	}
+	disabled, err := h.run(ctx, a, disableSubscriptions)
+	if err != nil || disabled == "" {
+		return err
+	}
+	return run.Say(ctx, "The subscriptions of %s are disabled, so that it takes no rows away from %s.", p.Name, p.From)
+}
+
+// open gives a network to a copy that lacks one.
+func (h *Handlers) open(ctx context.Context, run *operations.Run, p *progress) error {
+	if !p.Subscribes {
+		return nil
+	}
+	p.Subscribes = false
+	if err := h.create(ctx, run, p); err != nil {
+		return err
+	}
+	for a := range run.Snapshot().AllocsByJob(run.Namespace, p.Name) {
+		if !a.ClientTerminal() && settings.IsSealed(a.Job) {
+			return operations.Wait("waiting for %s to restart with a network", p.Name)
+		}
+	}
+	return h.awaitServer(ctx, run, p)
+}

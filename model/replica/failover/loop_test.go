@@ -1,0 +1,40 @@
+package failover
+
+import (
+	"testing"
+	"time"
+
+	"github.com/steppe-project/steppe/model/replica"
+)
+
+// takeover returns how long after its last report a silent primary is replaced.
+func takeover(change func(*Facts)) time.Duration {
+	p := &replica.Pair{Mode: replica.InSync, Slot: "s", Primary: replica.Member{VolumeID: "a"}, Replica: replica.Member{VolumeID: "b"}}
+	f := &Facts{Wanted: true, Primary: Side{Restart: 1}, Replica: Side{Report: Report{State: Standby, Streams: true}}}
+	var loop Loop
+	start := time.Now()
+	loop.Step(start, p, f)
+	f.Replica.Streams = false
+	change(f)
+	for passed := time.Second; passed < time.Hour; passed += time.Second {
+		if next := loop.Step(start.Add(passed), p, f).Next; next != nil && next.Takeover != nil {
+			return passed
+		}
+	}
+	return time.Hour
+}
+
+func TestAPrimaryThatWasToldToRestartGetsTime(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*Facts)
+		want   time.Duration
+	}{
+		"it has failed":            {func(*Facts) {}, 5 * time.Second},
+		"it restarts":              {func(f *Facts) { f.Primary.Restart = 2 }, 32 * time.Second},
+		"its node is lost as well": {func(f *Facts) { f.Primary.Restart, f.Primary.Lost = 2, true }, time.Second},
+	} {
+		if got := takeover(c.change); got != c.want {
+			t.Errorf("%s: the replica takes over after %v, want %v", name, got, c.want)
+		}
+	}
+}
