@@ -17,6 +17,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 var (
@@ -38,8 +40,8 @@ func BenchmarkPostgres(b *testing.B) {
 	})
 	b.Run("pair", func(b *testing.B) {
 		for b.Loop() {
-			p, own := newPaired(b, false), newHandMade(b)
-			compareThroughput(b, p, own)
+			p, own := newPaired(b, false), newHandMade(newPlainMachines(b))
+			compareThroughput(b, p, own, newHandMade(own.inApps(p)))
 			compareRestores(b, p, own)
 		}
 	})
@@ -68,21 +70,35 @@ func steppeStops(b *testing.B) (cuts, switches []float64) {
 type plainMachines struct {
 	*shop
 	home string
+	// networks has the file of each machine's network namespace.
+	networks map[*Agent]string
 }
 
 func newPlainMachines(b *testing.B) plainMachines {
-	m := plainMachines{shop: &shop{Site: NewSite(b, Namespaces)}}
+	m := plainMachines{shop: &shop{Site: NewSite(b, Namespaces)}, networks: map[*Agent]string{}}
 	for i := range 3 {
-		m.nodes = append(m.nodes, m.Agent(fmt.Sprint("p", i+1), ""))
+		a := m.Agent(fmt.Sprint("p", i+1), "")
+		m.nodes, m.networks[a] = append(m.nodes, a), "/run/netns/"+m.space(a.Name)
 	}
 	m.home = filepath.Join(m.dir, "postgres")
 	m.shell(`install -d -o postgres "$0"`, m.home)
 	return m
 }
 
+// inApps returns machines that have the networks of the app's instances, and so reach each other as a database of Steppe does.
+func (m plainMachines) inApps(p *paired) plainMachines {
+	m.shop, m.networks = &shop{Site: m.Site}, map[*Agent]string{}
+	for _, c := range seq.Select(p.containers(), func(c container) bool { return c.isApp }) {
+		route := m.shell(`nsenter --target "$0" --net ip -4 -o address show scope global`, c.pid)
+		a := &Agent{Name: "in-" + c.machine.Name, Addr: regexp.MustCompile(`inet ([\d.]+)`).FindStringSubmatch(route)[1]}
+		m.nodes, m.networks[a] = append(m.nodes, a), "/proc/"+c.pid+"/ns/net"
+	}
+	return m
+}
+
 // on returns a command that runs a script on a machine. Whatever it starts ends with it.
 func (m plainMachines) on(a *Agent, script string) *exec.Cmd {
-	cmd := exec.Command("nsenter", "--net=/run/netns/"+m.space(a.Name), "unshare", "--pid", "--kill-child", "--mount-proc", "--ipc",
+	cmd := exec.Command("nsenter", "--net="+m.networks[a], "unshare", "--pid", "--kill-child", "--mount-proc", "--ipc",
 		"sh", "-c", `mount -t tmpfs tmpfs /dev/shm; setpriv --reuid postgres --regid postgres --clear-groups sh -ec "$0"; exit`, script)
 	cmd.Dir = m.home
 	cmd.Env = []string{"PATH=" + postgresPath(), "HOME=" + m.home, "LANG=C.UTF-8", "PGPASSWORD=secret", "NAME=" + a.Name, "ADDR=" + a.Addr,
@@ -179,7 +195,7 @@ func patroniStops(b *testing.B) (cuts []float64) {
 	defer cancel()
 	client.Go(func() {
 		rows.keepWriting(ctx, "app", func() *exec.Cmd {
-			cmd := exec.Command("nsenter", "--net=/run/netns/"+m.space(m.nodes[2].Name), "psql", url)
+			cmd := exec.Command("nsenter", "--net="+m.networks[m.nodes[2]], "psql", url)
 			cmd.Env = []string{"PATH=" + postgresPath(), "PGPASSWORD=secret"}
 			return cmd
 		})
@@ -215,7 +231,7 @@ const handMadePrimary = `echo secret >password; initdb -k -U postgres --pwfile p
 printf 'host %s all all scram-sha-256\n' all replication >>$NAME/pg_hba.conf
 cat >>$NAME/postgresql.conf <<END
 listen_addresses = '*'
-unix_socket_directories = '$HOME'
+unix_socket_directories = '$HOME/$NAME'
 shared_buffers = 128MB
 effective_cache_size = 384MB
 synchronous_standby_names = '*'
@@ -224,8 +240,8 @@ archive_command = 'true'
 END
 postgres -D $NAME`
 
-func newHandMade(b *testing.B) handMade {
-	m := handMade{plainMachines: newPlainMachines(b)}
+func newHandMade(on plainMachines) handMade {
+	m := handMade{plainMachines: on}
 	m.url = "host=" + m.nodes[0].Addr + " user=postgres"
 	m.serve(m.nodes[0], handMadePrimary)
 	m.answers(m.url, "SELECT 1", "1")
@@ -243,26 +259,31 @@ func (p *paired) thirdMachine() *Agent {
 	return p.nodes[slices.IndexFunc(p.nodes, func(a *Agent) bool { return a != primary && a != replica })]
 }
 
-func compareThroughput(b *testing.B, p *paired, own handMade) {
+// compareThroughput has two peers, because the tunnel's cost depends on the kernel: one on the machines' own network, and one on the cluster's.
+func compareThroughput(b *testing.B, p *paired, direct, tunneled handMade) {
 	client := p.thirdMachine()
-	both := func(args string) (ours, theirs string) {
+	each := func(args string) []string {
 		syscall.Sync()
-		ours = p.inApp(client, strings.Fields("pgbench "+args)...)
-		syscall.Sync()
-		return ours, own.do(own.nodes[2], fmt.Sprintf("pgbench %s '%s'", args, own.url))
+		outputs := []string{p.inApp(client, strings.Fields("pgbench "+args)...)}
+		for _, own := range []handMade{direct, tunneled} {
+			syscall.Sync()
+			outputs = append(outputs, own.do(own.nodes[2], fmt.Sprintf("pgbench %s '%s'", args, own.url)))
+		}
+		return outputs
 	}
 	rate := func(out string) float64 {
 		return must(strconv.ParseFloat(regexp.MustCompile(`tps = ([\d.]+)`).FindStringSubmatch(out)[1], 64))
 	}
-	both("-i -q -I dtGvp -s 10")
-	var rates, ratios []float64
+	each("-i -q -I dtGvp -s 10")
+	var ours, toDirect, toTunneled []float64
 	for range *postgresTurns {
-		ours, theirs := both(fmt.Sprint("-c 8 -T ", *postgresLoad))
-		rates, ratios = append(rates, rate(ours)), append(ratios, rate(ours)/rate(theirs))
+		rates := seq.Map(each(fmt.Sprint("-c 8 -T ", *postgresLoad)), rate)
+		ours, toDirect, toTunneled = append(ours, rates[0]), append(toDirect, rates[0]/rates[1]), append(toTunneled, rates[0]/rates[2])
 	}
-	both("-i -I d")
-	b.ReportMetric(middle(rates), "tps")
-	b.ReportMetric(middle(ratios), "tps-times")
+	each("-i -I d")
+	b.ReportMetric(middle(ours), "tps")
+	b.ReportMetric(middle(toDirect), "tps-direct")
+	b.ReportMetric(middle(toTunneled), "tps-tunneled")
 }
 
 const (
@@ -280,10 +301,10 @@ lock-path=$HOME
 log-level-file=off
 [db]
 pg1-path=$HOME/$NAME
-pg1-socket-path=$HOME
+pg1-socket-path=$HOME/$NAME
 END
 pgbackrest --stanza=db stanza-create
-psql -h $HOME -c "ALTER SYSTEM SET archive_command = 'pgbackrest --stanza=db archive-push %%p'" -c 'SELECT pg_reload_conf()'
+psql -h $HOME/$NAME -c "ALTER SYSTEM SET archive_command = 'pgbackrest --stanza=db archive-push %%p'" -c 'SELECT pg_reload_conf()'
 pgbackrest --stanza=db backup`
 	backRestRestore = `pgbackrest --stanza=db restore --pg1-path=$HOME/$NAME --type=time --target='%s' --target-action=promote --archive-mode=off
 pg_ctl -D $NAME -o "-k '' -c synchronous_standby_names=" -l $NAME.log -t 900 -w start >/dev/null
