@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"flag"
+	"net/url"
 	"os"
 	"strings"
 
@@ -120,11 +121,20 @@ func (i *importer) Run(ctx context.Context, o *base.IO, args []string) (err erro
 		return o.Client.Apps().ImportDatabase(ctx, args[0], i.request, nil)
 	}
 	return i.run(ctx, o, request, func(p *transfer.Plan) {
-		o.Say("This copies the source (PostgreSQL %s, %s) into %s (PostgreSQL %s), whose present data is set aside.",
-			p.FromVersion, sizeOf(p), p.Name, p.Version)
+		o.Say("This copies %s (PostgreSQL %s, %s) into %s (PostgreSQL %s), whose present data is set aside.",
+			sourceName(i.request.URL), p.FromVersion, sizeOf(p), p.Name, p.Version)
 		o.Say("Steppe cannot stop the source. Stop whatever writes to it: a write during the copy fails the import, and a later one is not copied.")
 		o.Say("So writes must stop for the whole copy. "+pauseIsAGuess, p.Pause)
 	})
+}
+
+// sourceName describes the database of a URL, without the password.
+func sourceName(text string) string {
+	u, err := url.Parse(strings.TrimSpace(text))
+	if err != nil {
+		return "the source"
+	}
+	return base.Clean("the database " + cmp.Or(strings.TrimPrefix(u.Path, "/"), u.User.Username()) + " of " + u.Host)
 }
 
 func (i *importer) source(ctx context.Context, o *base.IO, args []string) (string, error) {

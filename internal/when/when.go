@@ -45,9 +45,12 @@ func parse(text string, now time.Time) (time.Time, bool) {
 		return now.Add(-d), true
 	}
 	dated := strings.Replace(strings.ToUpper(text), " ", "T", 1)
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly} {
-		if t, err := time.ParseInLocation(layout, dated, now.Location()); err == nil {
-			return t, true
+	dated = strings.NewReplacer(" UTC", "Z", " GMT", "Z", " +", "+", " -", "-").Replace(dated) // as in logs, and as databases print it
+	for _, layout := range []string{"2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly} {
+		for _, zone := range []string{"", "Z07:00", "Z0700", "Z07"} {
+			if t, err := time.ParseInLocation(layout+zone, dated, now.Location()); err == nil {
+				return t, true
+			}
 		}
 	}
 	name, clock, _ := strings.Cut(lower, " ")

@@ -54,8 +54,8 @@ func ParseMoment(text string, now time.Time) (Moment, error) {
 			return Moment{Until: t.Add(l.span - time.Nanosecond)}, nil
 		}
 	}
-	if t, err := when.Parse(text, now); err == nil && strings.Contains(text, ":") { // a time of day, as steppe db restore reads it
-		return Moment{Until: t.Truncate(time.Second).Add(time.Second - time.Nanosecond)}, nil
+	if t, err := when.Parse(text, now); err == nil && strings.Contains(text, ":") { // the other times that steppe db restore reads
+		return ParseMoment(t.Format(time.RFC3339Nano), now)
 	}
 	return Moment{}, model.Errorf(model.CodeInvalid,
 		`write a time such as 2026-12-26, "2026-12-26 14:00" or 2026-12-26T14:00:00Z, an age such as 3h or 2d, or the id of a backup`)

@@ -79,6 +79,16 @@ var interruptibles = []interruptible{
 		after: (*interrupted).leaveSuccessor,
 	},
 	{
+		kind: "db import", onlyFor: "postgres", steps: []string{"prepare", "dump", "load", "check", "compare", "forget", "swap", "finish"},
+		replaces: true, mayFail: []string{"prepare", "dump", "check", "compare"}, // a power cut also strikes the source
+		prepare: func(s *interrupted) []string {
+			source := strings.Replace(s.inApp(`echo "$URL"`), "/app?", "/source?", 1)
+			s.inApp(`psql "$URL" -qc 'drop database if exists source with (force)' -c 'create database source'`)
+			s.inApp(`URL=$2; `+clients["postgres"][0], "new", source)
+			return []string{"db", "import", "-yes", "shop-db", source}
+		},
+	},
+	{
 		kind: "job restore", steps: []string{"restore", "start", "apps"}, sample: [2]string{"restore", commandKilled},
 		replaces: true, mayFail: []string{"restore"},
 		prepare: func(s *interrupted) []string {

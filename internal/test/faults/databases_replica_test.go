@@ -153,6 +153,36 @@ func TestReplicaClusterLoss(t *testing.T) {
 	j.settle()
 }
 
+// TestReplicaRestoredInPlace takes a pair back to a time at which it allowed more connections than its backup does.
+func TestReplicaRestoredInPlace(t *testing.T) {
+	if *lossRestores == 0 {
+		t.Skip("needs -loss-restores")
+	}
+	j, _, stop := newJudged(t, filepath.Join(t.TempDir(), "backups"))
+	j.limitConnections(150)
+	primary, _ := j.settle()
+	at := time.Now()
+	j.awaitWrites(j.others(primary))
+	stop()
+	j.cli("db", "restore", "shop-db", "-at", at.Format(time.RFC3339Nano), "-replace", "-yes")
+	j.must(j.ledger.exactlyAt(j.sql("shop-db", "SELECT id FROM ledger"), at, at))
+	j.thirdMachine() // it waits for the new replica
+}
+
+// limitConnections changes a setting that a standby must not have lower than its primary runs with.
+func (j *judged) limitConnections(limit int) {
+	j.cli("db", "shell", "-admin", "shop-db", "--", "-c", fmt.Sprint("ALTER SYSTEM SET max_connections = ", limit), "-c", "SELECT pg_reload_conf()")
+	if limit < 100 {
+		j.cli("db", "switch", "shop-db")
+		j.settle()
+	}
+	j.cli("job", "restart", "-yes", "shop-db")
+	j.poll("the primary has the new limit", 2*Patience, func() error {
+		got := j.sql("shop-db", "SHOW max_connections")
+		return errorIf(got != fmt.Sprint(limit), "max_connections is "+got)
+	})
+}
+
 // draw returns a round. The first three are those of a short run.
 func (j *judged) draw(n int) (r replicaRound) {
 	if n < 3 {
@@ -238,16 +268,8 @@ func (j *judged) work(kind string, primary *Agent) {
 		j.poll("the primary leaves", 2*Patience, moved)
 		j.awaitWrites(j.others(primary))
 		j.cli("node", "drain", "-disable", primary.Name)
-	case "limits": // a standby refuses to start with a lower one than its primary runs with
-		lower := fmt.Sprint(100 - j.works)
-		j.cli("db", "shell", "-admin", "shop-db", "--", "-c", "ALTER SYSTEM SET max_connections = "+lower, "-c", "SELECT pg_reload_conf()")
-		j.cli("db", "switch", "shop-db")
-		j.settle()
-		j.cli("job", "restart", "-yes", "shop-db")
-		j.poll("the primary has the lower limit", 2*Patience, func() error {
-			got := j.sql("shop-db", "SHOW max_connections")
-			return errorIf(got != lower, "max_connections is "+got)
-		})
+	case "limits":
+		j.limitConnections(100 - j.works)
 	case "password":
 		j.cli("db", "password", "shop-db")
 	case "rotate":

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
 	"github.com/steppe-project/steppe/agent/server/operations"
 	pg "github.com/steppe-project/steppe/internal/postgres"
 	"github.com/steppe-project/steppe/model"
@@ -64,6 +65,25 @@ func (r *restore) eachServer(ctx context.Context, script string) error {
 		}
 	}
 	return r.ifDisconnected(failure)
+}
+
+// copyLoginRules gives the new database those of the old one, which a dump lacks. Otherwise it might admit whom the old one refuses.
+func (u *upgrade) copyLoginRules(ctx context.Context) error {
+	for _, file := range []string{"pg_ident.conf", "pg_hba.conf"} {
+		rules, err := u.old.lines(ctx, command{script: `exec cat "$PGDATA/$1"`, args: []string{file}})
+		if err != nil {
+			return err
+		}
+		const replace = `cd "$PGDATA"; cp -p "$1" "$1.steppe"; cat >"$1.steppe"; sync "$1.steppe"; mv "$1.steppe" "$1"; sync .`
+		if err := u.run(ctx, command{script: replace, args: []string{file}, in: remoteexec.Text(strings.Join(rules, "\n") + "\n")}); err != nil {
+			return err
+		}
+	}
+	wrong, err := u.sql(ctx, "SELECT error FROM pg_hba_file_rules WHERE error IS NOT NULL;\nSELECT pg_reload_conf() \\g /dev/null")
+	if err == nil && len(wrong) > 0 {
+		err = conflict("the new server does not accept the pg_hba.conf of %s, so nothing was changed: %s", u.old.job.ID, wrong[0])
+	}
+	return err
 }
 
 // awaitReplica waits until the database's replica, if it is to have one, has every commit.

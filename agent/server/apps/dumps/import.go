@@ -233,5 +233,36 @@ func (r *restore) compareSource(ctx context.Context) error {
 	if err := original.add(ctx, r.source(login), countObjects, ""); err != nil {
 		return err
 	}
-	return r.compare(ctx, original, copied, "Stop whatever writes to the source, and import again")
+	if err := r.compare(ctx, original, copied, "Stop whatever writes to the source, and import again"); err != nil {
+		return err
+	}
+	return r.copyRoleSettings(ctx, r.source(login))
+}
+
+// ownSettings lists what ALTER ROLE has set for the role that logs in, in hexadecimal. It leaves out what only a superuser may set.
+const ownSettings = `SELECT pg_catalog.encode(pg_catalog.convert_to(s, 'UTF8'), 'hex')
+FROM pg_catalog.pg_db_role_setting, pg_catalog.unnest(setconfig) s, pg_catalog.lower(pg_catalog.split_part(s, '=', 1)) n
+WHERE setdatabase = 0 AND setrole = (SELECT oid FROM pg_catalog.pg_roles WHERE rolname = session_user)
+AND (n LIKE '%.%' OR n IN (SELECT pg_catalog.lower(name) FROM pg_catalog.pg_settings WHERE context = 'user'))`
+
+// addRoleSetting writes the catalog, because a setting is already in the form that is stored, and ALTER ROLE would quote a list again.
+// What the dump has set for the role in this database stays, as it wins in the source.
+const addRoleSetting = `SELECT d.oid AS db, r.oid AS role, convert_from(decode(%s, 'hex'), 'UTF8') AS added
+FROM pg_database d, pg_roles r WHERE datname = %s AND rolname = %s \gset
+BEGIN;
+INSERT INTO pg_db_role_setting SELECT :db, :role, '{}' WHERE NOT EXISTS (SELECT FROM pg_db_role_setting WHERE (setdatabase, setrole) = (:db, :role));
+UPDATE pg_db_role_setting SET setconfig = setconfig || :'added'::text WHERE (setdatabase, setrole) = (:db, :role)
+AND NOT EXISTS (SELECT FROM unnest(setconfig) s WHERE split_part(s, '=', 1) = split_part(:'added', '=', 1));
+COMMIT`
+
+// copyRoleSettings gives the apps the search_path, the time zone and so on that they had with the source's URL. A dump lacks them.
+func (r *restore) copyRoleSettings(ctx context.Context, source asker) error {
+	settings, err := source(ctx, ownSettings)
+	user, _ := apps.LoginOf(r.job)
+	for _, s := range settings {
+		if err == nil {
+			_, err = r.sql(ctx, addRoleSetting, literal(s), literal(r.scratch(r.Plan.Databases[0])), literal(user))
+		}
+	}
+	return err
 }

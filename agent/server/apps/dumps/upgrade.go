@@ -115,6 +115,11 @@ const serverSize = `(SELECT sum(pg_database_size(oid)) FROM pg_database WHERE ` 
 const leftBehind = `SELECT 'These settings of ALTER SYSTEM do not come along: ' || string_agg(name, ', ' ORDER BY name) || '.' FROM pg_file_settings
 	WHERE sourcefile LIKE '%%/postgresql.auto.conf'
 	AND name !~ '^(primary_|synchronous_standby_names|max_slot_wal_keep_size|hot_standby$|restore_command|steppe\.)' HAVING count(*) > 0;
+SELECT 'These settings of ALTER ROLE ALL do not come along: ' || string_agg(split_part(s, '=', 1), ', ') || '.' FROM pg_db_role_setting, unnest(setconfig) s
+	WHERE (setdatabase, setrole) = (0, 0) HAVING count(*) > 0;
+SELECT 'These replication slots do not come along: ' || string_agg(slot_name, ', ' ORDER BY slot_name) || '.' FROM pg_replication_slots
+	WHERE slot_type = 'physical' AND slot_name !~ '^steppe_' AND NOT temporary HAVING count(*) > 0;
+SELECT 'Prepared transactions will fail the upgrade unless they have ended by then. There are ' || count(*) || '.' FROM pg_prepared_xacts HAVING count(*) > 0;
 SELECT 'These databases admit no connections, and are not copied: ' || string_agg(datname, ', ' ORDER BY datname) || '.' FROM pg_database
 	WHERE NOT datallowconn AND datname <> 'template0' HAVING count(*) > 0;
 SELECT 'These roles have MD5 passwords, which you must set again: ' || string_agg(rolname, ', ' ORDER BY rolname) || '.' FROM pg_authid
@@ -190,6 +195,9 @@ func (u *upgrade) inspect(ctx context.Context) error {
 		return err
 	}
 	if err := u.checkRoom(ctx, bytes); err != nil {
+		return err
+	}
+	if err := u.copyLoginRules(ctx); err != nil {
 		return err
 	}
 	if u.old.job.Meta[apps.MetaTuned] == "" { // without an init, it would take an interrupted dump for a crash, and empty its unlogged tables

@@ -55,6 +55,7 @@ primary_slot_name = '$slot'
 wal_receiver_timeout = 6s
 wal_retrieve_retry_interval = 250ms
 END
+  set -- "$@" -c hot_standby=on # a restore turns it off, which the primary needs in order to replay a log whatever its limits are
   # A standby does not start with lower limits than its primary runs with, which has not restarted yet if they were just lowered.
   control=$(LC_ALL=C pg_controldata "$PGDATA") || true
   for names in max_connections max_worker_processes max_wal_senders \
@@ -68,4 +69,4 @@ fi
 echo starting >$run/state
 announce
 entrypoint=$(command -v docker-entrypoint.sh || echo /docker-entrypoint.sh)
-exec "$entrypoint" "$@" -c config_file=$run/postgresql.conf -c hot_standby=on 3<&-
+exec "$entrypoint" "$@" -c config_file=$run/postgresql.conf 3<&-
