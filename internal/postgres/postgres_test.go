@@ -8,6 +8,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"reflect"
+	"strings"
 	"testing"
 )
 
@@ -72,6 +73,9 @@ func randomLog(seed uint64) (data []byte, want []Record) {
 			parts := [][]byte{{partShortData, 8}, {partOrigin, 1, 0, partLongData, 8, 0, 0, 0}}[dice.IntN(2)]
 			w.put(record(managerTransaction, []byte{commit | 0x80, commitPrepared}[dice.IntN(2)], binary.LittleEndian.AppendUint64(parts, uint64(i))))
 			r.Committed = (epoch + i) * 1000
+		case 5:
+			r.Tablespace = strings.Repeat("/dir", 1+dice.IntN(60))
+			w.put(record(managerTablespace, createTablespace, append([]byte{partShortData, 0, 1, 2, 3, 4}, r.Tablespace+"\x00"...)))
 		case 4:
 			w.put(record(managerTransaction, []byte{prepare, abortPrepared | 0x80}[dice.IntN(2)], nil))
 			r.TwoPhase = true

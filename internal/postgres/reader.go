@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"strings"
 	"time"
 )
 
@@ -24,7 +25,9 @@ const (
 
 	managerLog         = 0
 	managerTransaction = 1
+	managerTablespace  = 5
 	logSwitch          = 0x40
+	createTablespace   = 0x00
 	commit             = 0x00
 	prepare            = 0x10
 	commitPrepared     = 0x30
@@ -35,8 +38,9 @@ const (
 	partShortData = 255
 	partLongData  = 254
 
-	// keptBytes of a record are enough to reach the time of a commit.
+	// keptBytes of a record are enough to reach the time of a commit, and pathBytes more for the path of a tablespace.
 	keptBytes = 64
+	pathBytes = 1024
 )
 
 // epoch is the zero of PostgreSQL's timestamps, in unix microseconds.
@@ -55,6 +59,8 @@ type Record struct {
 	Committed int64
 	// TwoPhase is set if it prepares a transaction, or rolls a prepared one back.
 	TwoPhase bool
+	// Tablespace is the directory of one that it creates.
+	Tablespace string
 }
 
 // Reader reads the records of a log, and checks their checksums.
@@ -89,14 +95,18 @@ func (r *Reader) next() (Record, error) {
 	}
 	r.at = r.skipTo
 	var kept [keptBytes]byte
-	head := kept[:0]
-	keep := func(part []byte) { head = append(head, part[:min(len(part), keptBytes-len(head))]...) }
+	head, limit := kept[:0], keptBytes
+	keep := func(part []byte) { head = append(head, part[:min(len(part), limit-len(head))]...) }
 	if err := r.read(recordHeaderBytes, true, keep); err != nil {
 		return Record{}, err
 	}
 	length, sum := binary.LittleEndian.Uint32(head), uint32(0)
 	if length < recordHeaderBytes {
 		return Record{}, r.damaged("a record is too short")
+	}
+	info, manager := head[16], head[17]
+	if manager == managerTablespace {
+		limit += pathBytes
 	}
 	err := r.read(int(length-recordHeaderBytes), false, func(part []byte) {
 		keep(part)
@@ -110,13 +120,16 @@ func (r *Reader) next() (Record, error) {
 	}
 	record := Record{End: roundUp(r.at, alignment)}
 	r.skipTo = record.End
-	switch info, manager := head[16], head[17]; {
+	switch data := mainData(head[recordHeaderBytes:]); {
 	case manager == managerLog && info&0xF0 == logSwitch:
 		r.skipTo = roundUp(r.at, r.segmentBytes)
 	case manager == managerTransaction && (info&0x70 == commit || info&0x70 == commitPrepared):
-		if record.Committed = commitTime(head[recordHeaderBytes:]); record.Committed == 0 {
+		if len(data) < 8 {
 			return Record{}, r.damaged("a commit has no time")
 		}
+		record.Committed = (int64(binary.LittleEndian.Uint64(data)) + epoch) * int64(time.Microsecond)
+	case manager == managerTablespace && info&0xF0 == createTablespace && len(data) > 4:
+		record.Tablespace, _, _ = strings.Cut(string(data[4:]), "\x00") // after its OID
 	case manager == managerTransaction:
 		record.TwoPhase = info&0x70 == prepare || info&0x70 == abortPrepared
 	}
@@ -171,19 +184,22 @@ func (r *Reader) damaged(how string) error {
 	return fmt.Errorf("the log is %w at %s: %s", ErrDamaged, FormatPosition(r.at), how)
 }
 
-// commitTime finds the time with which the data of a commit's record begins, or returns 0.
-func commitTime(body []byte) int64 {
+// mainData returns the data of a record that refers to no blocks, or nil.
+func mainData(body []byte) []byte {
 	for len(body) > 0 {
-		size := map[byte]int{partOrigin: 3, partTopLevel: 5, partShortData: 2, partLongData: 5}[body[0]]
-		if size == 0 || len(body) < size+8 {
-			return 0
+		size := int(partBytes[body[0]])
+		if size == 0 || len(body) < size {
+			return nil
 		}
 		if body[0] == partShortData || body[0] == partLongData {
-			return (int64(binary.LittleEndian.Uint64(body[size:])) + epoch) * int64(time.Microsecond)
+			return body[size:]
 		}
 		body = body[size:]
 	}
-	return 0
+	return nil
 }
+
+// partBytes has the sizes of the headers that may come before that data.
+var partBytes = [256]uint8{partOrigin: 3, partTopLevel: 5, partShortData: 2, partLongData: 5}
 
 func roundUp(position, unit uint64) uint64 { return (position + unit - 1) / unit * unit }

@@ -49,7 +49,8 @@ func replayLog(ctx context.Context, start *msg.CopyStart, store backup.Store, di
 		return 0, err
 	}
 	r := &postgres.Replay{
-		Log: backup.NewLog(backup.Sub(store, backup.ServedLog), key), Dir: l.Dir, From: l.From, Until: l.Until, End: l.End, Room: roomFor(&start.Volume, dir),
+		Log: backup.NewLog(backup.Sub(store, backup.ServedLog), key), Room: roomFor(&start.Volume, dir),
+		Mount: l.Mount, Dir: l.Dir, From: l.From, Until: l.Until, End: l.End,
 	}
 	reached, err := r.Apply(ctx, dir)
 	if errors.Is(err, backup.ErrDamaged) {

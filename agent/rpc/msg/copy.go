@@ -96,10 +96,10 @@ type CopyServer struct{ AllocID, Task, Dir string }
 
 // CopyLog asks that a database's log is applied to its backup. Key decrypts the log. See postgres.Replay for the other fields.
 type CopyLog struct {
-	Key       []byte
-	Dir       string
-	From, End uint64
-	Until     int64
+	Key        []byte
+	Mount, Dir string
+	From, End  uint64
+	Until      int64
 }
 
 // CopyProgress counts the bytes of files that an operation has dealt with. Size is 0 if it is not known.

@@ -9,10 +9,13 @@ import (
 // MarshalMsg implements msgp.Marshaler
 func (z *CopyLog) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 5
+	// map header, size 6
 	// string "Key"
-	o = append(o, 0x85, 0xa3, 0x4b, 0x65, 0x79)
+	o = append(o, 0x86, 0xa3, 0x4b, 0x65, 0x79)
 	o = msgp.AppendBytes(o, z.Key)
+	// string "Mount"
+	o = append(o, 0xa5, 0x4d, 0x6f, 0x75, 0x6e, 0x74)
+	o = msgp.AppendString(o, z.Mount)
 	// string "Dir"
 	o = append(o, 0xa3, 0x44, 0x69, 0x72)
 	o = msgp.AppendString(o, z.Dir)
@@ -50,6 +53,12 @@ func (z *CopyLog) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			z.Key, bts, err = msgp.ReadBytesBytes(bts, z.Key)
 			if err != nil {
 				err = msgp.WrapError(err, "Key")
+				return
+			}
+		case "Mount":
+			z.Mount, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Mount")
 				return
 			}
 		case "Dir":
@@ -90,7 +99,7 @@ func (z *CopyLog) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *CopyLog) Msgsize() (s int) {
-	s = 1 + 4 + msgp.BytesPrefixSize + len(z.Key) + 4 + msgp.StringPrefixSize + len(z.Dir) + 5 + msgp.Uint64Size + 4 + msgp.Uint64Size + 6 + msgp.Int64Size
+	s = 1 + 4 + msgp.BytesPrefixSize + len(z.Key) + 6 + msgp.StringPrefixSize + len(z.Mount) + 4 + msgp.StringPrefixSize + len(z.Dir) + 5 + msgp.Uint64Size + 4 + msgp.Uint64Size + 6 + msgp.Int64Size
 	return
 }
 

@@ -30,6 +30,8 @@ type Replay struct {
 	// Dir is the data directory within the volume, and From the end of the backup's own log.
 	Dir  string
 	From uint64
+	// Mount is where the server has the volume.
+	Mount string
 	// Until is the time of the last commit that is wanted, in unix nanoseconds. Unless a later one comes first, the log must reach End.
 	Until int64
 	End   uint64
@@ -55,6 +57,13 @@ func (r *Replay) Apply(ctx context.Context, volume string) (reached int64, err e
 	if err != nil {
 		return 0, in.explain(err)
 	}
+	for _, dir := range in.tablespaces {
+		if within, ok := strings.CutPrefix(dir, r.Mount+"/"); ok && r.Mount != "" {
+			if err := d.makeDir(volume, within); err != nil {
+				return 0, err
+			}
+		}
+	}
 	if err := d.finish(in.header.History.Until(cut), cut, in.header.SegmentBytes); err != nil {
 		return 0, err
 	}
@@ -73,6 +82,8 @@ type fetcher struct {
 	unread  []byte
 	through int64
 	pending int64
+	// tablespaces has the directories of those that the log creates.
+	tablespaces []string
 }
 
 // scan returns the position at which the log is to end, and the time of the data then. Nothing follows the last transaction that is
@@ -96,6 +107,8 @@ func (f *fetcher) scan() (cut uint64, reached int64, err error) {
 			return cut, f.Until, nil
 		case record.Committed != 0 || record.TwoPhase:
 			cut = record.End
+		case record.Tablespace != "":
+			f.tablespaces = append(f.tablespaces, record.Tablespace)
 		}
 	}
 }
@@ -234,6 +247,26 @@ func (d *dataDir) open(name string, flags int) (*os.File, error) {
 		}
 	}
 	return f, err
+}
+
+// makeDir makes a directory of the volume for the server's user, with its parents. The server expects that of a tablespace to exist.
+func (d *dataDir) makeDir(volume, dir string) error {
+	top, err := os.OpenRoot(volume)
+	if err != nil {
+		return err
+	}
+	defer top.Close()
+	made := ""
+	for name := range strings.SplitSeq(dir, "/") {
+		made = path.Join(made, name)
+		if err = top.Mkdir(made, 0o700); err == nil {
+			err = top.Lchown(made, d.uid, d.gid)
+		}
+		if err != nil && !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+	}
+	return nil
 }
 
 func (d *dataDir) write(data []byte, position, segmentBytes uint64) (err error) {

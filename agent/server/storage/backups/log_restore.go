@@ -81,6 +81,9 @@ func logRequest(snap *state.Snapshot, s *site, r *backup.Restore) *msg.CopyLog {
 	out := &msg.CopyLog{Key: s.KeyOf(engine.LogRepository(base.LogID)).Bytes(), Dir: base.Dir, From: base.Position, Until: r.Until}
 	if l := snap.BackupLog(base.LogID); l != nil {
 		out.End = l.End
+		if job := snap.Job(l.Namespace, l.Name); apps.IsPostgres(job) {
+			out.Mount = strings.TrimSuffix(apps.MainTask(job.TaskGroups[0]).Env["PGDATA"], "/"+base.Dir)
+		}
 	}
 	return out
 }
