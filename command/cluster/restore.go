@@ -138,6 +138,7 @@ func (r *recovery) sayNext(o *base.IO) {
 // load restores the backed-up state into a new cluster, and has the cluster fetch the volumes' data.
 func (r *recovery) load(ctx context.Context, c *api.Client) error {
 	setup := &backup.Setup{Address: r.opened.Address, Access: backups.AccessOf(r.opened.S3), Key: r.opened.Key.String(), RunID: r.run.ID}
+	setup.WithoutLogs = r.at != source.Moment{}
 	if r.follow { // the leader takes the first backup as it does all later ones
 		setup.RunID, setup.Follow = "", true
 		_, err := c.Backups().Setup(ctx, setup)

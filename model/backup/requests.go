@@ -40,6 +40,8 @@ type Setup struct {
 	TakeOver bool `json:",omitempty"`
 	// RunID is set only after the cluster's state was restored from that run, so that its volumes are restored too.
 	RunID string `json:",omitempty"`
+	// WithoutLogs stops databases at that run, even if it is the newest. Otherwise their logs then bring them to their last commits.
+	WithoutLogs bool `json:",omitempty"`
 	// Follow makes a new cluster a standby: it is put on hold, and restores the newest backup at the destination and each later one.
 	Follow bool `json:",omitempty"`
 }

@@ -52,6 +52,8 @@ type Backup struct {
 
 	session *session
 	live    *liveFiles
+	// outside names the tablespaces that are not in the volume.
+	outside string
 }
 
 // The temporary slot keeps the log until it is read. If the slot passes its limit, the server ends the session.
@@ -115,11 +117,22 @@ func (b *Backup) Confirm() error {
 	if err != nil || answer == "lost" {
 		return errors.New("the server has stopped during the backup, or has written more log than max_slot_wal_keep_size keeps")
 	}
-	return nil
+	b.outside, err = b.session.ask(fmt.Sprintf(outsideScript, len(strings.TrimSuffix("/"+b.Dir, "/."))))
+	return err
 }
 
+// outsideScript finds the volume's mount point by cutting a number of characters off the data directory.
+const outsideScript = `SELECT left(string_agg(spcname, ', '), 200) FROM pg_tablespace, pg_tablespace_location(oid) AS dir, current_setting('data_directory') AS data
+WHERE dir LIKE '/%%' AND NOT starts_with(dir, left(data, length(data) - %d) || '/');
+`
+
 // Warnings names what the backup lacks.
-func (b *Backup) Warnings() []string { return b.live.Warnings() }
+func (b *Backup) Warnings() []string {
+	if b.outside == "" {
+		return b.live.Warnings()
+	}
+	return append([]string{"these tablespaces lie outside the volume, and are NOT BACKED UP: " + b.outside}, b.live.Warnings()...)
+}
 
 // Close ends the session with the server.
 func (b *Backup) Close() {

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -342,6 +343,18 @@ func (p *paired) inApp(on *Agent, args ...string) (out string) {
 		return errors.New("the app does not run on " + on.Name)
 	})
 	return out
+}
+
+// hangServer stops the main process of a machine's database, if it has one. Its sessions go on, and so does the replication.
+func (p *paired) hangServer(a *Agent) (resume func()) {
+	servers := seq.Select(p.containers(), func(c container) bool { return !c.isApp && c.machine == a })
+	signal := func(sig syscall.Signal) {
+		for _, c := range seq.Select(p.containers(), func(c container) bool { return slices.Contains(servers, c) }) {
+			_ = syscall.Kill(must(strconv.Atoi(c.pid)), sig) // it may have ended
+		}
+	}
+	signal(syscall.SIGSTOP)
+	return func() { signal(syscall.SIGCONT) }
 }
 
 func diskOf(a *Agent) string { return a.DataDir + ".img" }

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -22,7 +23,7 @@ var (
 	replicaRounds   = flag.Int("replica-rounds", 3, "the rounds of faults in TestReplicaRounds")
 	replicaRestores = flag.Int("replica-restores", 1, "the restores to an instant in TestReplicaRounds")
 	replicaSeed     = flag.Uint64("replica-seed", 1, "the seed of the rounds and of the instants; 0 draws one")
-	replicaOnly     = flag.String("replica-only", "", "play only rounds whose description has this text")
+	replicaOnly     = flag.String("replica-only", "", "play only rounds whose description matches this regular expression")
 	lossRestores    = flag.Int("loss-restores", 0, "the restores to an instant in TestReplicaClusterLoss, which needs at least one")
 )
 
@@ -34,10 +35,11 @@ const (
 	pairParted  = "partition from the other member"
 	agentFrozen = "frozen agent"
 	diskFilled  = "full disk"
+	serverHung  = "hung server"
 )
 
 var (
-	machineFaults = []string{powerCut, powerCut, cablePulled, deaf, mute, pairParted, agentFrozen, diskFilled}
+	machineFaults = []string{powerCut, powerCut, cablePulled, deaf, mute, pairParted, agentFrozen, diskFilled, serverHung}
 	faultRoles    = []string{"primary", "primary", "replica", "leader"}
 	plannedWork   = []string{"switch", "rotate", "memory", "drain", "backup", "password", "limits"}
 )
@@ -103,7 +105,7 @@ func TestReplicaRounds(t *testing.T) {
 	j, _, stop := newJudged(t, filepath.Join(t.TempDir(), "backups"))
 	began := time.Now()
 	for n, played := 0, 0; played < *replicaRounds; n++ {
-		if r := j.draw(n); strings.Contains(r.String(), *replicaOnly) {
+		if r := j.draw(n); regexp.MustCompile(*replicaOnly).MatchString(r.String()) {
 			played++
 			j.play(played, r)
 		}
@@ -245,13 +247,7 @@ func (j *judged) hasAllRows() {
 
 // work does what an operator plans.
 func (j *judged) work(kind string, primary *Agent) {
-	moved := func() error {
-		db, err := j.database("shop-db")
-		if err != nil {
-			return err
-		}
-		return errorIf(db.Replication.Primary == primary.Name, "the primary is still on "+primary.Name)
-	}
+	moved := func() error { return j.movedFrom(primary) }
 	switch kind {
 	case "switch":
 		j.cli("db", "switch", "shop-db")
@@ -277,6 +273,14 @@ func (j *judged) work(kind string, primary *Agent) {
 	case "backup":
 		j.cli("backup", "run")
 	}
+}
+
+func (j *judged) movedFrom(primary *Agent) error {
+	db, err := j.database("shop-db")
+	if err != nil {
+		return err
+	}
+	return errorIf(db.Replication.Primary == primary.Name, "the primary is still on "+primary.Name)
 }
 
 func (j *judged) others(than ...*Agent) []*Agent {
@@ -314,6 +318,9 @@ func (j *judged) disturb(r replicaRound, roles map[string]*Agent) {
 		if fault == pairParted {
 			hit = []*Agent{roles["primary"], roles["replica"]}
 		}
+		if fault == serverHung && hit[0] == roles["primary"] { // the apps' sessions go on, but nobody else gets in
+			j.poll("the replica takes over", 4*Patience, func() error { return j.movedFrom(hit[0]) })
+		}
 		j.awaitWrites(j.others(hit...))
 	}
 	for _, heal := range heals {
@@ -334,6 +341,8 @@ func (j *judged) strike(fault string, a *Agent, roles map[string]*Agent) (heal f
 	case agentFrozen:
 		a.Freeze()
 		return a.Thaw
+	case serverHung:
+		return j.hangServer(a)
 	case cablePulled:
 		j.Cut(a)
 		return func() { j.Heal(a) }

@@ -64,6 +64,8 @@ type Side struct {
 	Deleted, Lost bool
 	// Stopping is set if its instance was told to end, and Draining if its node is being emptied.
 	Stopping, Draining bool
+	// Unhealthy is set while its health check fails, so that apps are not led to it.
+	Unhealthy bool
 	// Restart is when its task was last told to restart, as by an operator or for a new password, by its own node's clock.
 	Restart int64
 }

@@ -14,6 +14,8 @@ const (
 	doubtLimit = 2 * time.Second
 	// restartLimit is how long a primary that was told to restart may take for that. Replacing it would cost a new copy.
 	restartLimit = 30 * time.Second
+	// hungLimit is for a primary that still sends its log, but fails its health check.
+	hungLimit = 30 * time.Second
 	// lostLimit lets a replica's machine reboot. stuckLimit is for one that answers, but does not stream.
 	lostLimit  = 3 * time.Minute
 	stuckLimit = 10 * time.Minute
@@ -50,7 +52,7 @@ type Loop struct {
 	// unheard is about what the replica hears of the primary, and stalled about what the primary hears of the replica.
 	down, unheard, stalled, ahead   timer
 	away, stuck, waiting, switching timer
-	sameProblem                     timer
+	hung, sameProblem               timer
 }
 
 // step is one call of Loop.Step.
@@ -89,6 +91,7 @@ func (s *step) track() {
 	behind := primary.Confirmed == 0 || primary.Confirmed == s.confirmed && primary.Confirmed < primary.Position
 	s.stalled.track(s.now, s.leads() && behind && s.pair.Mode != replica.Alone)
 	s.confirmed = primary.Confirmed
+	s.hung.track(s.now, primary.Unhealthy && !standby.Unhealthy && standby.Streams && !s.pair.Switching && s.now.After(s.patientUntil))
 	s.ahead.track(s.now, s.replicaIsAhead())
 	s.away.track(s.now, s.leads() && standby.State == Silent && primary.Confirmed == 0)
 	s.stuck.track(s.now, s.leads() && standby.State != Copying && primary.Confirmed == 0)
@@ -154,6 +157,8 @@ func (s *step) takeOver() *replica.Pair {
 		return s.pair.Promoted(t) // a server that shuts down first sends all of its log, so it can follow later
 	case s.down.held >= doubtLimit && s.unheard.held >= silenceLimit && s.now.After(s.patientUntil):
 		t.Cause = "the primary did not answer"
+	case s.hung.held >= hungLimit:
+		t.Cause = "the primary admitted no connections"
 	default:
 		return nil
 	}

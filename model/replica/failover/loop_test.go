@@ -24,13 +24,15 @@ func takeover(change func(*Facts)) time.Duration {
 	return time.Hour
 }
 
-func TestAPrimaryThatWasToldToRestartGetsTime(t *testing.T) {
+func TestWhenASilentPrimaryIsReplaced(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Facts)
 		want   time.Duration
 	}{
 		"it has failed":            {func(*Facts) {}, 5 * time.Second},
 		"it restarts":              {func(f *Facts) { f.Primary.Restart = 2 }, 32 * time.Second},
+		"it still sends its log":   {func(f *Facts) { f.Replica.Streams = true }, time.Hour},
+		"it hangs":                 {func(f *Facts) { f.Replica.Streams, f.Primary.Unhealthy = true, true }, 30 * time.Second},
 		"its node is lost as well": {func(f *Facts) { f.Primary.Restart, f.Primary.Lost = 2, true }, time.Second},
 	} {
 		if got := takeover(c.change); got != c.want {

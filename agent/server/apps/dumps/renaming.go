@@ -95,6 +95,8 @@ func setVariable(name, value string) string {
 	return fmt.Sprintf("SELECT %s AS %s \\gset\n", literal(value), identifier(name))
 }
 
+const swapAttempts = 4
+
 func (k renaming) swap(ctx context.Context, r *restore) error {
 	source, before := r.Earlier, restoreRoles
 	if source == "" {
@@ -111,21 +113,27 @@ func (k renaming) swap(ctx context.Context, r *restore) error {
 	}
 
 	// A rename keeps new sessions out, and waits a while for the others. These can only be ended from outside its transaction.
+	// On a busy machine, the session that does so may come too late for the first attempt.
 	renaming, stop := context.WithCancel(ctx)
 	var ending sync.WaitGroup
 	defer ending.Wait()
 	defer stop()
 	ending.Go(func() {
 		const end = `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datid = ANY (%s::oid[])
-			AND EXISTS (SELECT FROM pg_locks WHERE classid = 'pg_database'::regclass AND objid = datid AND mode = 'AccessExclusiveLock')`
+			AND EXISTS (SELECT FROM pg_locks WHERE classid = 'pg_database'::regclass AND objid = datid AND mode = 'AccessExclusiveLock') \watch 0.02`
 		for ; renaming.Err() == nil; wake.Sleep(renaming, 20*time.Millisecond) {
-			_, _ = r.sql(ctx, end, literal("{"+strings.Join(pending, ",")+"}")) // if this keeps failing, so does the rename
+			_, _ = r.sql(renaming, "\\o /dev/null\n"+end, literal("{"+strings.Join(pending, ",")+"}")) // if this keeps failing, so does the rename
 		}
 	})
-	err = r.run(ctx, command{
-		script: postgresLogin + `cd "$data"; ` + psql + ` -o /dev/null`,
-		in:     remoteexec.Text(variables + "BEGIN;\n" + before + exchange + "COMMIT;\n"),
-	})
+	for range swapAttempts {
+		err = r.run(ctx, command{
+			script: postgresLogin + `cd "$data"; ` + psql + ` -o /dev/null`,
+			in:     remoteexec.Text(variables + "BEGIN;\n" + before + exchange + "COMMIT;\n"),
+		})
+		if err == nil || !strings.Contains(err.Error(), "is being accessed by other users") {
+			break
+		}
+	}
 	if errors.As(r.ifDisconnected(err), new(*remoteexec.ExitError)) {
 		return fmt.Errorf("the data could not be put in place, and nothing was changed: %w", err)
 	}

@@ -165,6 +165,7 @@ func (t *tender) side(ctx context.Context, snap *state.Snapshot, volumeID string
 	}
 	s.Report, s.Refusal = m.last()
 	s.Stopping, s.Restart = a.ServerTerminal(), lastRestart(a.TaskStates[m.task().Name])
+	s.Unhealthy = slices.ContainsFunc(a.Services, func(service *model.AllocService) bool { return service.Status == model.CheckCritical })
 	return s
 }
 

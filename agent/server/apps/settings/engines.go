@@ -43,7 +43,7 @@ var engines = map[string]engine{
 		url:      "postgresql://%s:%s@%s:%d/%s?sslmode=disable", // the only mode that all usual clients take alike
 		parts:    map[string]string{"PGHOST": "host", "PGPORT": "port", "PGUSER": "user", "PGPASSWORD": "password", "PGDATABASE": "name"},
 		password: "APP_PASSWORD", superuser: "POSTGRES_PASSWORD", user: "postgres",
-		check: "pg_isready -h 127.0.0.1 -U postgres", prepare: preparePostgres, tune: tunePostgres,
+		check: "pg_isready -t 10 -h 127.0.0.1 -U postgres", prepare: preparePostgres, tune: tunePostgres,
 	},
 	"mariadb": {
 		image: "mariadb", version: "11.4", port: 3306, memoryMB: 512, suffix: "-db",
@@ -211,7 +211,7 @@ func (e engine) job(namespace string, r *apps.NewDatabase, owned bool) *model.Jo
 	t.VolumeMounts = []*model.VolumeMount{{Volume: "data", Destination: e.prepare(t, r.Version), PropagationMode: "private"}}
 	check := &model.ServiceCheck{
 		Name: "ready", Type: "script", Command: "/bin/sh", Args: []string{"-c", e.check + " || exit 2"}, // 1 would be a mere warning
-		Interval: 5 * time.Second, Timeout: 5 * time.Second, FailuresBeforeCritical: 3,
+		Interval: 5 * time.Second, Timeout: 15 * time.Second, FailuresBeforeCritical: 3, // a slow server is better than none
 	}
 	t.Services = []*model.Service{{Name: r.Name, PortLabel: strconv.Itoa(e.port), VirtualPort: e.port, Checks: []*model.ServiceCheck{check}}}
 

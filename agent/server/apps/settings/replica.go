@@ -76,6 +76,13 @@ func (d *draft) checkReplica(job *model.Job) error {
 	return nil
 }
 
+func replicaWarning(r *apps.Replication) string {
+	if r.InSync {
+		return r.Problem
+	}
+	return "its replica CANNOT TAKE OVER, because " + r.Problem
+}
+
 // describeLog adds the times to which a database can be restored, and what endangers that.
 func describeLog(snap *state.Snapshot, job *model.Job, d *apps.Database) {
 	if !apps.IsPostgres(job) || snap.BackupConfig() == nil {
@@ -88,6 +95,9 @@ func describeLog(snap *state.Snapshot, job *model.Job, d *apps.Database) {
 	}
 	if l.Problem != "" {
 		addOnce(&d.Warnings, "its newest commits are NOT BACKED UP, because %s", l.Problem)
+	}
+	if len(d.Windows) > 0 && !snap.HasBase(l) {
+		addOnce(&d.Warnings, "its present data can be restored only after the next backup, which begins by itself")
 	}
 	if l.Check.At != 0 {
 		d.Check = &l.Check

@@ -285,7 +285,7 @@ func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) 
 	}
 	d.Warnings = append(d.Warnings, shortcomings(snap, job)...)
 	if r := d.Replication; r != nil && r.Problem != "" && !job.Stop {
-		addOnce(&d.Warnings, "its replica CANNOT TAKE OVER, because %s", r.Problem)
+		addOnce(&d.Warnings, "%s", replicaWarning(r))
 	}
 	describeLog(snap, job, &d)
 	if snap.BackupConfig() == nil {

@@ -9,7 +9,7 @@
 //     healthy with them (see trials).
 //   - Queues exist in the leader's memory only. After an election, nodes claim the turns that they held.
 //   - An instance that fails with changed variables stops their rollout. Restarts for changed services go on.
-//   - A database's new password reaches all instances at once.
+//   - A database's new password reaches all instances at once, of its apps and of a pair.
 //
 // Example:
 //
@@ -136,7 +136,7 @@ func (h *Handlers) restartTurn(ctx context.Context, st *rpc.Stream[msg.Empty, ms
 		limit = u.MaxParallel
 	}
 	snap := h.store.Snapshot()
-	if r.Change && isLockedOut(snap, a.Job) {
+	if r.Change && (isLockedOut(snap, a.Job) || apps.Replicated(a.Job)) { // a replica that went first could never log in to its primary
 		limit = 0
 	}
 	var delay time.Duration

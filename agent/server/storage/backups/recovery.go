@@ -47,7 +47,7 @@ func (h *Handlers) beginRecovery(ctx context.Context, next backup.Config, in *ba
 	}
 	h.recoverFrom(&next, run)
 	return h.install(ctx, next, runs, func(c backup.Config) fsm.Body {
-		withLogs := run == runs[len(runs)-1] && snap.FeatureLevel() >= feature.Postgres // an older run was chosen for its time
+		withLogs := run == runs[len(runs)-1] && !in.WithoutLogs && snap.FeatureLevel() >= feature.Postgres
 		return &fsm.BeginRecovery{Config: c, Points: h.pointsOf(run), Static: staticInUse(snap), WithLogs: withLogs}
 	})
 }
