@@ -5,7 +5,6 @@ import (
 	"sync"
 
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/internal/wake"
 )
 
 // Each returns a Task that keeps one goroutine with run for each key. keys is asked after one of the tables has changed, and after a
@@ -20,9 +19,12 @@ func Each[K comparable](keys func() []K, run func(ctx context.Context, key K), t
 				continue
 			}
 			running.Go(func() {
-				defer wake.Signal(ended)
-				defer started.Delete(key)
 				run(ctx, key)
+				started.Delete(key)
+				select {
+				case ended <- struct{}{}:
+				default: // the task will look anyway
+				}
 			})
 		}
 		return nil

@@ -122,7 +122,8 @@ func (b *Backup) Confirm() error {
 }
 
 // outsideScript finds the volume's mount point by cutting a number of characters off the data directory.
-const outsideScript = `SELECT left(string_agg(spcname, ', '), 200) FROM pg_tablespace, pg_tablespace_location(oid) AS dir, current_setting('data_directory') AS data
+const outsideScript = `SELECT left(string_agg(spcname, ', '), 200)
+FROM pg_tablespace, pg_tablespace_location(oid) AS dir, current_setting('data_directory') AS data
 WHERE dir LIKE '/%%' AND NOT starts_with(dir, left(data, length(data) - %d) || '/');
 `
 

@@ -319,12 +319,14 @@ func compareRestores(b *testing.B, p *paired, own handMade) {
 		p.inApp(client, "psql", "-c", sql)
 		own.do(own.nodes[2], fmt.Sprintf("psql '%s' -c %q", own.url, sql))
 	}
-	both(fmt.Sprintf("CREATE TABLE marks (id int); CREATE TABLE t AS SELECT g AS id, "+
+	both(fmt.Sprintf("CREATE TABLE marks (id int); CREATE TABLE t WITH (autovacuum_enabled = off) AS SELECT g AS id, "+
 		"(SELECT string_agg(md5(g || '-' || n), '') FROM generate_series(1, 8) n) || repeat('x', 730) AS v FROM generate_series(1, %d) g", *postgresMB<<10))
 	j := &judged{paired: p}
 	j.cli("backup", "init", "-node", client.Name, filepath.Join(p.dir, "backups"))
-	j.eventually("backup", "run")
-	j.windowsUntil(time.Time{})
+	j.poll("the first backup", 20*Patience, func() error {
+		db, err := j.database("shop-db")
+		return errors.Join(err, errorIf(err == nil && len(db.Windows) == 0, "it is under way"))
+	})
 	own.do(own.nodes[0], fmt.Sprintf(backRestSetUp, runtime.NumCPU()))
 	both("INSERT INTO marks VALUES (1)")
 	at := time.Now()

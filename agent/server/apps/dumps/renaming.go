@@ -10,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/server/apps/dumps/dumpfile"
 	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 )
@@ -97,6 +98,9 @@ func setVariable(name, value string) string {
 
 const swapAttempts = 4
 
+// stillInUse is PostgreSQL's refusal to rename a database that has sessions.
+const stillInUse errtext.Phrase = "is being accessed by other users"
+
 func (k renaming) swap(ctx context.Context, r *restore) error {
 	source, before := r.Earlier, restoreRoles
 	if source == "" {
@@ -130,7 +134,7 @@ func (k renaming) swap(ctx context.Context, r *restore) error {
 			script: postgresLogin + `cd "$data"; ` + psql + ` -o /dev/null`,
 			in:     remoteexec.Text(variables + "BEGIN;\n" + before + exchange + "COMMIT;\n"),
 		})
-		if err == nil || !strings.Contains(err.Error(), "is being accessed by other users") {
+		if !stillInUse.In(err) {
 			break
 		}
 	}

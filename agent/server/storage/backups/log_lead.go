@@ -134,8 +134,8 @@ func (s *shipper) round(ctx context.Context, snap *state.Snapshot, job *model.Jo
 func (s *shipper) ship(ctx context.Context, volume *model.HostVolume) (time.Duration, error) {
 	began := time.Now()
 	var err error
-	for more := true; more && err == nil; {
-		more, err = s.shipSome(ctx, s.id, shipEvery*3/2)
+	for more, goal := true, new(logGoal); more && err == nil; {
+		more, err = s.shipSome(ctx, s.id, goal, shipEvery*3/2)
 		s.tendReplica(ctx)
 	}
 	snap := s.cfg.Store.Snapshot()

@@ -109,7 +109,8 @@ func (h *Handlers) CheckTime(ctx context.Context, job *model.Job, at int64) erro
 		return conflict("%s has no backup with a log yet, so it cannot be restored to an instant: see steppe db list", job.ID)
 	}
 	spans := seq.Map(windows[max(0, len(windows)-3):], func(w backup.Window) string { return fmt.Sprintf("from %s to %s", day(w.From+999_999_999), day(w.To)) })
-	return conflict("%s cannot be restored to %s, but %s. For the newest data before that time, use steppe job restore -at", job.ID, day(at), strings.Join(spans, ", and "))
+	return conflict("%s cannot be restored to %s, but %s. For the newest data before that time, use steppe job restore -at",
+		job.ID, day(at), strings.Join(spans, ", and "))
 }
 
 // PlanCopy returns the command that restores a database's data of an instant into a new volume, with the caller's rights. nodeID

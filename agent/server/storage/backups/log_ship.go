@@ -59,13 +59,22 @@ type shipment struct {
 	// log is a copy of the open log's record, or nil.
 	log  *backup.Log
 	site *site
+	goal *logGoal
+}
+
+// logGoal is a position that has all commits before a time. It is kept across shipments, so that a log which stays behind a busy
+// server still gains time.
+type logGoal struct {
+	logID    string
+	position uint64
+	at       int64
 }
 
 // ShipLog ships what a database has committed so far. It does nothing for one whose log is not shipped.
 func (h *Handlers) ShipLog(ctx context.Context, namespace, name string) error {
 	id, began := model.NamespacedID{Namespace: namespace, ID: name}, h.cfg.Now().UnixNano()
-	for {
-		more, err := h.shipSome(ctx, id, 0)
+	for goal := new(logGoal); ; {
+		more, err := h.shipSome(ctx, id, goal, 0)
 		if l := h.cfg.Store.Snapshot().OpenLog(namespace, name); !more || err != nil || l != nil && l.Through > began {
 			return err
 		}
@@ -73,7 +82,7 @@ func (h *Handlers) ShipLog(ctx context.Context, namespace, name string) error {
 }
 
 // shipSome runs one shipment, and reports whether there is more. If nothing was written, it records the time only after idle.
-func (h *Handlers) shipSome(ctx context.Context, id model.NamespacedID, idle time.Duration) (more bool, err error) {
+func (h *Handlers) shipSome(ctx context.Context, id model.NamespacedID, goal *logGoal, idle time.Duration) (more bool, err error) {
 	unlock, err := h.shipping.Lock(ctx, id)
 	if err != nil {
 		return false, err
@@ -85,7 +94,7 @@ func (h *Handlers) shipSome(ctx context.Context, id model.NamespacedID, idle tim
 	if err != nil {
 		return false, err
 	}
-	s := &shipment{Handlers: h, config: c, volume: shippedVolume(snap, snap.Job(id.Namespace, id.ID))}
+	s := &shipment{Handlers: h, config: c, goal: goal, volume: shippedVolume(snap, snap.Job(id.Namespace, id.ID))}
 	a := snap.DatabaseServer(id.Namespace, id.ID)
 	if s.volume == nil || snap.SchedulerConfig().RestoreHold {
 		return false, nil
@@ -112,13 +121,24 @@ func (s *shipment) run(ctx context.Context, idle time.Duration) (more bool, err 
 	if errors.Is(err, errLogGone) && s.log.End > s.log.Start { // a log that cannot even begin would be begun for ever
 		return true, errors.Join(s.record(ctx), s.begin(ctx))
 	}
-	if s.log.End >= s.status.flushed {
-		s.log.Through = max(s.log.Through, s.status.now)
-	}
+	s.goal.advance(s.log, s.status)
 	if s.log.End > before.End || err == nil && (before.Problem != "" || s.log.Through-before.Through > int64(idle)) {
 		err = errors.Join(err, s.record(ctx))
 	}
 	return s.log.End < s.status.safe, err
+}
+
+// advance notes up to which time a log has all commits, and sets the next goal once this one is reached.
+func (g *logGoal) advance(l *backup.Log, status logStatus) {
+	if g.logID == l.ID && l.End >= g.position {
+		l.Through = max(l.Through, g.at)
+	}
+	if l.End >= status.flushed {
+		l.Through = max(l.Through, status.now)
+	}
+	if g.logID != l.ID || l.End >= g.position {
+		*g = logGoal{logID: l.ID, position: status.flushed, at: status.now}
+	}
 }
 
 // shippedUpTo returns the position before which a log, which may be nil, needs nothing. Its last page tells whether a server continues it.

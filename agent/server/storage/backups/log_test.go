@@ -86,3 +86,14 @@ func TestALogIsKeptBackToTheBaseBeforeTheHorizon(t *testing.T) {
 		t.Errorf("another log has the base %+v", got)
 	}
 }
+
+func TestALogThatStaysBehindGainsTime(t *testing.T) {
+	l, goal := &backup.Log{ID: "a"}, new(logGoal)
+	for i, want := range []int64{0, 0, 1, 1, 3} {
+		l.End += 100
+		goal.advance(l, logStatus{now: int64(i + 1), flushed: l.End + 150})
+		if l.Through != want {
+			t.Errorf("after shipment %d the log reaches the time %d, want %d", i+1, l.Through, want)
+		}
+	}
+}
