@@ -39,7 +39,7 @@ func TestSampleOutput(t *testing.T) {
 			"0.5×; 0.75×; 5 ms",
 		"copies":     "20; 400 ms; 3,000 ms; 4,000 ms; 6,000 ms; 9,000 ms",
 		"dumps":      "1.1×; 40 MB; 80 MB; 1.2×; 41 MB; 81 MB; 1.3×; 42 MB; 82 MB",
-		"postgres":   "7 s; 0.2×; 1.5 s; 900/s; 0.95×; 20 s; 0.8×",
+		"postgres":   "7 s; 0.2×; 1.5 s; 900/s; 0.95×; 0.92×; 20 s; 0.8×",
 		"network":    "10 Gbit/s; 2 Gbit/s; 0.2 ms; 0.95×; 300 ms",
 		"policy":     "100 ms; 200 ms; 60 kB; 500 kB; 1×; 10 ms; 80 ms; 8×",
 		"kubernetes": "120 ms; 300 ms; 600 ms; 3 ms; 1.5×; 20 ms",
