@@ -196,7 +196,7 @@ func TestClientDiskFull(t *testing.T) {
 	server.AwaitGone("before", "after")
 }
 
-// tellsOfSpace checks that a job's allocation failed for want of space, and says so.
+// tellsOfSpace checks that a job's allocation failed for want of space, or was not placed for that, and says so.
 func (a *Agent) tellsOfSpace(job string) error {
 	allocs, _, err := a.API.Jobs().Allocations(short(), job, true, nil)
 	if err != nil {
@@ -214,8 +214,9 @@ func (a *Agent) tellsOfSpace(job string) error {
 		}
 		err = errors.Join(err, fmt.Errorf("%s: %s: %s", x.ID, x.ClientStatus, text))
 	}
-	if err == nil {
-		err = errors.New("no allocation")
+	if err == nil { // the node has noticed its disk first, and takes no work
+		out, _ := a.CLI("explain", job) // the output has the error
+		return errorIf(!strings.Contains(out, "free space there"), out)
 	}
 	return err
 }
