@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -19,6 +20,9 @@ const (
 	sessionTime = 3 * time.Minute
 	// answerTime is how long before its caller's deadline a probe stops, so that it can still return partial results.
 	answerTime = 500 * time.Millisecond
+	// headStart is how long one of two peers without a session lets the other begin the handshake. A test of the network starts
+	// on all nodes at once, and WireGuard drops two handshakes that cross, and retries both 5 s later, when they may cross again.
+	headStart = 700 * time.Millisecond
 	// remeasureAfter is how long a path's MTU is trusted.
 	remeasureAfter = 10 * time.Minute
 )
@@ -38,7 +42,13 @@ func (t *Tunnel) Probe(ctx context.Context, ids []string, beacon string) []plugi
 		defer cancel()
 	}
 	results := make([]result, len(ids))
-	inParallel(ids, func(i int, id string) { results[i] = t.probe(ctx, id, beacon) })
+	late := time.Now().Add(headStart)
+	inParallel(ids, func(i int, id string) {
+		if t.yieldsTo(id) {
+			wake.Sleep(ctx, time.Until(late))
+		}
+		results[i] = t.probe(ctx, id, beacon)
+	})
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var failure error
@@ -50,6 +60,14 @@ func (t *Tunnel) Probe(ctx context.Context, ids []string, beacon string) []plugi
 		links[i] = t.describe(id, results[i], failure)
 	}
 	return links
+}
+
+// yieldsTo reports whether a peer gets the headStart, which is the case for one of each pair that has no session.
+func (t *Tunnel) yieldsTo(id string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.peers[id]
+	return p != nil && !t.inUse(p) && NodeAddress(p.Blocks).Less(NodeAddress(t.settings.Blocks))
 }
 
 // result is the outcome of a probe. roundTrip is 0 if the peer does not answer, and problem is set if its cause is known.
