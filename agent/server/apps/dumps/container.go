@@ -82,7 +82,7 @@ func (c *container) run(ctx context.Context, cmd command) error {
 		return c.away(errors.New("it is not running"))
 	}
 	script := "set -e; data=$1 work=$2; shift 2\n" + cmd.script
-	args := slices.Concat([]string{"/bin/sh", "-c", script, "sh", c.mount, path.Join(c.mount, workName)}, cmd.args)
+	args := append(remoteexec.Shell(script, c.mount, path.Join(c.mount, workName)), cmd.args...)
 	return remoteexec.Run(ctx, c.node, c.alloc, remoteexec.Command{Task: c.task.Name, Args: args, In: cmd.in, Out: cmd.out})
 }
 

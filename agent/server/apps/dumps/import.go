@@ -3,6 +3,7 @@ package dumps
 import (
 	"cmp"
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -239,11 +240,11 @@ func (r *restore) compareSource(ctx context.Context) error {
 	return r.copyRoleSettings(ctx, r.source(login))
 }
 
-// ownSettings lists what ALTER ROLE has set for the role that logs in, in hexadecimal. It leaves out what only a superuser may set.
-const ownSettings = `SELECT pg_catalog.encode(pg_catalog.convert_to(s, 'UTF8'), 'hex')
+// ownSettings lists what ALTER ROLE has set for the role that logs in, in hexadecimal. A "+" in front marks what any user may set.
+const ownSettings = `SELECT CASE WHEN n LIKE '%.%' OR n IN (SELECT pg_catalog.lower(name) FROM pg_catalog.pg_settings WHERE context = 'user')
+  THEN '+' ELSE '' END || pg_catalog.encode(pg_catalog.convert_to(s, 'UTF8'), 'hex')
 FROM pg_catalog.pg_db_role_setting, pg_catalog.unnest(setconfig) s, pg_catalog.lower(pg_catalog.split_part(s, '=', 1)) n
-WHERE setdatabase = 0 AND setrole = (SELECT oid FROM pg_catalog.pg_roles WHERE rolname = session_user)
-AND (n LIKE '%.%' OR n IN (SELECT pg_catalog.lower(name) FROM pg_catalog.pg_settings WHERE context = 'user'))`
+WHERE setdatabase = 0 AND setrole = (SELECT oid FROM pg_catalog.pg_roles WHERE rolname = session_user)`
 
 // addRoleSetting writes the catalog, because a setting is already in the form that is stored, and ALTER ROLE would quote a list again.
 // What the dump has set for the role in this database stays, as it wins in the source.
@@ -253,16 +254,34 @@ BEGIN;
 INSERT INTO pg_db_role_setting SELECT :db, :role, '{}' WHERE NOT EXISTS (SELECT FROM pg_db_role_setting WHERE (setdatabase, setrole) = (:db, :role));
 UPDATE pg_db_role_setting SET setconfig = setconfig || :'added'::text WHERE (setdatabase, setrole) = (:db, :role)
 AND NOT EXISTS (SELECT FROM unnest(setconfig) s WHERE split_part(s, '=', 1) = split_part(:'added', '=', 1));
-COMMIT`
+COMMIT;
+`
 
 // copyRoleSettings gives the apps the search_path, the time zone and so on that they had with the source's URL. A dump lacks them.
+// The source is somebody else's server, so it does not get to set what only a superuser may.
 func (r *restore) copyRoleSettings(ctx context.Context, source asker) error {
 	settings, err := source(ctx, ownSettings)
-	user, _ := apps.LoginOf(r.job)
-	for _, s := range settings {
-		if err == nil {
-			_, err = r.sql(ctx, addRoleSetting, literal(s), literal(r.scratch(r.Plan.Databases[0])), literal(user))
-		}
+	if err != nil || len(settings) == 0 {
+		return err
 	}
-	return err
+	user, _ := apps.LoginOf(r.job)
+	var script strings.Builder
+	var leftOut []string
+	for _, row := range settings {
+		if setting, allowed := strings.CutPrefix(row, "+"); allowed {
+			fmt.Fprintf(&script, addRoleSetting, literal(setting), literal(r.scratch(r.Plan.Databases[0])), literal(user))
+			continue
+		}
+		setting, err := hex.DecodeString(row)
+		if err != nil {
+			return fmt.Errorf("the source lists the settings of its role in an unknown form: %w", err)
+		}
+		name, _, _ := strings.Cut(string(setting), "=")
+		leftOut = append(leftOut, fmt.Sprintf("%.64q", name))
+	}
+	if _, err := r.sql(ctx, "%s", script.String()); err != nil || len(leftOut) == 0 {
+		return err
+	}
+	return r.op.Say(ctx, "These settings of the source's role need a superuser, and are not copied: %.500s. To set them: steppe db shell -admin %s",
+		strings.Join(leftOut, ", "), r.here())
 }
