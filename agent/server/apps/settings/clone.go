@@ -20,6 +20,8 @@ type Clone struct {
 	Mark string
 	// Sealed takes its network away, so that its subscriptions and scheduled jobs reach nothing.
 	Sealed bool
+	// Small gives it at most the default memory.
+	Small bool
 }
 
 // IsClone reports whether a job, which may be nil, was made for a Clone with a mark.
@@ -77,7 +79,7 @@ func (d *draft) cloneJob(like *model.Job, c Clone) *model.Job {
 		Engine: like.Meta[apps.MetaDatabase], Version: like.Meta[apps.MetaVersion], Name: c.Name,
 		Image: original.Image(), MemoryMB: original.Task.Resources.MemoryMB,
 	}
-	if c.Sealed {
+	if c.Small {
 		want.MemoryMB = min(want.MemoryMB, e.memoryMB)
 	}
 	for _, volume := range d.snap.VolumesNamed(d.namespace, volumeName(like.ID)) {

@@ -24,12 +24,11 @@ type progress struct {
 	At         int64
 	VolumeID   string
 	Trial      bool
-	// Subscribes is set if the original may have subscriptions.
-	Subscribes bool
 }
 
+// clone describes the new database as it is in the end.
 func (p *progress) clone(operationID string) settings.Clone {
-	return settings.Clone{Name: p.Name, Mark: operationID, Sealed: p.Trial || p.Subscribes}
+	return settings.Clone{Name: p.Name, Mark: operationID, Sealed: p.Trial, Small: p.Trial}
 }
 
 func (p *progress) instant() string {
@@ -85,11 +84,17 @@ func awaitData(ctx context.Context, run *operations.Run, p *progress) error {
 }
 
 func (h *Handlers) create(ctx context.Context, run *operations.Run, p *progress) error {
+	c := p.clone(run.ID)
+	c.Sealed = true
+	return h.write(ctx, run, p, c)
+}
+
+func (h *Handlers) write(ctx context.Context, run *operations.Run, p *progress, c settings.Clone) error {
 	like := run.Snapshot().Job(run.Namespace, p.From)
 	if !apps.IsPostgres(like) {
 		return fmt.Errorf("no database was made, because %s was deleted meanwhile", p.From)
 	}
-	return h.cfg.Databases.Clone(ctx, run, like, p.clone(run.ID))
+	return h.cfg.Databases.Clone(ctx, run, like, c)
 }
 
 func (h *Handlers) awaitServer(ctx context.Context, run *operations.Run, p *progress) error {

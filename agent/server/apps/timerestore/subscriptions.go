@@ -3,9 +3,7 @@ package timerestore
 import (
 	"context"
 	"strings"
-	"time"
 
-	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/server/apps/settings"
 	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
 	"github.com/steppe-project/steppe/agent/server/operations"
@@ -14,8 +12,8 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 )
 
-// A copy has the subscriptions of its original. If it connected to a publisher first, it would take rows that the original then never
-// gets. So it starts without a network, and gets one when they are disabled.
+// A copy has the subscriptions that its original had at the time, whatever became of them. If it connected to a publisher, it would
+// take rows that the rightful subscriber then never gets. So every copy starts without a network, and gets one when they are disabled.
 
 // disableSubscriptions prints a line for each one.
 const disableSubscriptions = postgres.Login + `databases=$(sql -c 'SELECT DISTINCT subdbid FROM pg_subscription WHERE subenabled')
@@ -34,22 +32,7 @@ func (h *Handlers) run(ctx context.Context, a *model.Allocation, script string) 
 	return strings.TrimSpace(string(out.Bytes)), err
 }
 
-// maySubscribe is false only if a database says that it has no subscription. That spares most copies a restart.
-func (h *Handlers) maySubscribe(ctx context.Context, job *model.Job) bool {
-	a := h.cfg.Store.Snapshot().DatabaseServer(job.Namespace, job.ID)
-	if a == nil {
-		return true
-	}
-	ctx, cancel := context.WithTimeout(rpc.AsLeader(ctx, "steppe"), 5*time.Second)
-	defer cancel()
-	count, err := h.run(ctx, a, postgres.Login+`exec $psql -c 'SELECT count(*) FROM pg_subscription'`)
-	return err != nil || count != "0"
-}
-
 func (h *Handlers) unsubscribe(ctx context.Context, run *operations.Run, p *progress) error {
-	if !p.Subscribes {
-		return nil
-	}
 	a := run.Snapshot().DatabaseServer(run.Namespace, p.Name)
 	if a == nil {
 		return operations.Wait("waiting for %s to start", p.Name)
@@ -58,16 +41,12 @@ func (h *Handlers) unsubscribe(ctx context.Context, run *operations.Run, p *prog
 	if err != nil || disabled == "" {
 		return err
 	}
-	return run.Say(ctx, "The subscriptions of %s are disabled, so that it takes no rows away from %s.", p.Name, p.From)
+	return run.Say(ctx, "The subscriptions of %s are disabled, so that it takes no rows away from another subscriber.", p.Name)
 }
 
-// open gives a network to a copy that lacks one.
+// open gives the copy its network.
 func (h *Handlers) open(ctx context.Context, run *operations.Run, p *progress) error {
-	if !p.Subscribes {
-		return nil
-	}
-	p.Subscribes = false
-	if err := h.create(ctx, run, p); err != nil {
+	if err := h.write(ctx, run, p, p.clone(run.ID)); err != nil {
 		return err
 	}
 	for a := range run.Snapshot().AllocsByJob(run.Namespace, p.Name) {

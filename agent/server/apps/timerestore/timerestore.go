@@ -108,7 +108,7 @@ func (h *Handlers) restoreAt(ctx context.Context, r *msg.TimeRestoreRequest) (*a
 	if want.Name == "" {
 		want.Name = fmt.Sprintf("%.47s-%s", job.ID, time.Unix(0, want.At).UTC().Format("20060102-150405"))
 	}
-	p := &progress{Name: want.Name, At: want.At, Subscribes: !want.DryRun && h.maySubscribe(ctx, job)}
+	p := &progress{Name: want.Name, At: want.At}
 	return h.start(ctx, job, p, operations.Request{RequestID: r.RequestID, DryRun: want.DryRun})
 }
 
