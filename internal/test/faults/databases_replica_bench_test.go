@@ -72,6 +72,8 @@ type plainMachines struct {
 	home string
 	// networks has the file of each machine's network namespace.
 	networks map[*Agent]string
+	// cgroup has the servers, as a service manager's would. Without it, each of their processes would weigh as much as all tasks of Steppe.
+	cgroup string
 }
 
 func newPlainMachines(b *testing.B) plainMachines {
@@ -82,6 +84,8 @@ func newPlainMachines(b *testing.B) plainMachines {
 	}
 	m.home = filepath.Join(m.dir, "postgres")
 	m.shell(`install -d -o postgres "$0"`, m.home)
+	m.cgroup = m.shell(`cd /sys/fs/cgroup; [ ! -d cpu ] || cd cpu; mktemp -d "$PWD/peers.XXXXXX"`)
+	b.Cleanup(func() { m.poll("the peers have ended", Patience, func() error { return os.Remove(m.cgroup) }) })
 	return m
 }
 
@@ -118,6 +122,7 @@ func (m plainMachines) do(a *Agent, script string) string {
 // serve runs a script until kill is called.
 func (m plainMachines) serve(a *Agent, script string) (kill func()) {
 	cmd := m.on(a, "exec >>$NAME.log 2>&1; "+script)
+	cmd.Path, cmd.Args = "/bin/sh", append([]string{"sh", "-ec", `echo $$ >"$0/cgroup.procs"; exec "$@"`, m.cgroup}, cmd.Args...)
 	m.must(cmd.Start())
 	kill = sync.OnceFunc(func() {
 		_ = cmd.Process.Kill() // it may have failed, which the log tells
@@ -329,6 +334,7 @@ func compareRestores(b *testing.B, p *paired, own handMade) {
 	})
 	own.do(own.nodes[0], fmt.Sprintf(backRestSetUp, runtime.NumCPU()))
 	both("INSERT INTO marks VALUES (1)")
+	time.Sleep(time.Second) // pgBackRest takes only a backup that ended in an earlier second
 	at := time.Now()
 	both("INSERT INTO marks VALUES (2)")
 	own.do(own.nodes[0], "pgbackrest --stanza=db check") // it archives the last segment

@@ -41,7 +41,7 @@ const (
 var (
 	machineFaults = []string{powerCut, powerCut, cablePulled, deaf, mute, pairParted, agentFrozen, diskFilled, serverHung}
 	faultRoles    = []string{"primary", "primary", "replica", "leader"}
-	plannedWork   = []string{"switch", "rotate", "memory", "drain", "backup", "password", "limits"}
+	plannedWork   = []string{"switch", "demand TLS", "rotate", "memory", "drain", "backup", "password", "limits"}
 )
 
 // blow is a fault of the machine that has a role when the round begins.
@@ -185,6 +185,18 @@ func (j *judged) limitConnections(limit int) {
 	})
 }
 
+// demandTLS has the primary refuse replication in the clear, and waits until the replica has connected again.
+func (j *judged) demandTLS() {
+	j.cli("db", "shell", "-admin", "shop-db", "--", "-c", `\! sed -i '1i hostnossl replication all all reject' "$PGDATA/pg_hba.conf"`,
+		"-c", "SELECT pg_reload_conf()")
+	j.poll("the replica uses TLS", 2*Patience, func() error {
+		const streams = " FROM pg_stat_replication JOIN pg_stat_ssl USING (pid) WHERE client_addr IS NOT NULL AND "
+		out := j.cli("db", "shell", "-admin", "shop-db", "--", "-At", "-c", "SELECT pg_terminate_backend(pid)"+streams+"NOT ssl",
+			"-c", "SELECT 'encrypted'"+streams+"ssl")
+		return errorIf(!strings.Contains(out, "encrypted"), out)
+	})
+}
+
 // draw returns a round. The first three are those of a short run.
 func (j *judged) draw(n int) (r replicaRound) {
 	if n < 3 {
@@ -266,6 +278,8 @@ func (j *judged) work(kind string, primary *Agent) {
 		j.cli("node", "drain", "-disable", primary.Name)
 	case "limits":
 		j.limitConnections(100 - j.works)
+	case "demand TLS":
+		j.demandTLS()
 	case "password":
 		j.cli("db", "password", "shop-db")
 	case "rotate":

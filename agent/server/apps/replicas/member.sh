@@ -13,8 +13,9 @@ echo waiting >$run/state
 announce() { [ -e $run/token ] || { cat /proc/sys/kernel/random/uuid >$run/token.new && mv $run/token.new $run/token; }; }
 
 # The service's name always leads to the primary, through the cluster's network, which is encrypted already.
+# So TLS is used only if pg_hba.conf demands it.
 export PGPASSWORD="$POSTGRES_PASSWORD"
-primary="host=$STEPPE_REPLICATED user=postgres sslmode=disable connect_timeout=3 keepalives_idle=10 keepalives_interval=5 tcp_user_timeout=60000"
+primary="host=$STEPPE_REPLICATED user=postgres sslmode=allow connect_timeout=3 keepalives_idle=10 keepalives_interval=5 tcp_user_timeout=60000"
 
 # The server ignores the content of standby.signal, and removes the file when it is promoted.
 mark() { echo "$2" >"$1/standby.new" && sync "$1/standby.new" && mv "$1/standby.new" "$1/standby.signal" && sync "$1"; }
