@@ -21,6 +21,10 @@ const (
 	stuckLimit = 10 * time.Minute
 	// switchLimit ends a planned switch whose primary does not stop.
 	switchLimit = 5 * time.Minute
+	// reportLag is the time within which a member reports a change. mirrorLimit is how long a planned switch waits for the
+	// replica to get the primary's settings.
+	reportLag   = 500 * time.Millisecond
+	mirrorLimit = 30 * time.Second
 	// copyPause lies between a failed copy and the next.
 	copyPause = 2 * time.Second
 	// joinBytes is how close a replica must be before commits wait for it.

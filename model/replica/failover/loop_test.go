@@ -40,3 +40,25 @@ func TestWhenASilentPrimaryIsReplaced(t *testing.T) {
 		}
 	}
 }
+
+func TestASwitchWaitsForTheSettings(t *testing.T) {
+	p := &replica.Pair{Mode: replica.InSync, Slot: "s", Switching: true, Primary: replica.Member{VolumeID: "a"}, Replica: replica.Member{VolumeID: "b"}}
+	f := &Facts{
+		Wanted:  true,
+		Primary: Side{Report: Report{State: Primary, Ready: true, Slot: "s", WaitsFor: "s", Position: 1, Confirmed: 1, Settings: "old"}},
+		Replica: Side{Report: Report{State: Standby, Ready: true, Streams: true, Settings: "old"}},
+	}
+	var loop Loop
+	now := time.Now()
+	want := func(when string, primary, standby Action) {
+		if d := loop.Step(now, p, f); d.Primary.Action != primary || d.Replica.Action != standby {
+			t.Errorf("%s: got %+v, want the orders %q and %q", when, d, primary, standby)
+		}
+		now = now.Add(time.Second)
+	}
+	want("before a change can have been reported", "", "")
+	f.Primary.Settings = "new"
+	want("while they differ", "", Mirror)
+	f.Replica.Settings = "new"
+	want("once they have arrived", Stop, "")
+}

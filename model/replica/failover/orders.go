@@ -28,10 +28,15 @@ func (s *step) orderPrimary() Order {
 		return s.order(Lead, m)
 	case !m.Ready:
 		return s.order(Prepare, m)
-	case p.Switching:
+	case p.Switching && s.settingsArrived():
 		return s.order(Stop, m)
 	}
 	return Order{}
+}
+
+// settingsArrived reports whether the replica has the primary's settings, which it would otherwise replace with older ones.
+func (s *step) settingsArrived() bool {
+	return s.switching.held >= reportLag && s.Replica.Settings == s.Primary.Settings || s.switching.held >= mirrorLimit
 }
 
 func (s *step) orderReplica() Order {
