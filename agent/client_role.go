@@ -198,6 +198,7 @@ func (a *Agent) clientConfig() (client.Config, error) {
 	}
 	if a.srv != nil {
 		conf.ServerReserve = a.srv.host.ReleasedReserve
+		conf.OtherServers = (*httpAgent)(a).Servers // its own server may be cut off from the leader
 	}
 	conf.ChrootEnv = cl.ChrootEnv
 	conf.Bridge = client.Bridge{

@@ -246,7 +246,7 @@ func (c *Client) assemble(ctx context.Context) error {
 	c.host = stats.NewHost(cfg.AllocDir, facts.Resources.Cpu.CpuShares)
 	c.session = session.New(session.Config{
 		Servers: cfg.Servers, Node: c.description.Node, Reports: c.reports, Apply: c.applyAssignment, Confirmed: c.allocs.Confirmed, Guarded: cfg.Guarded,
-		Catalog: c.catalog, Lease: c.lease, Handlers: cfg.Handlers, Registered: c.registered, Logger: c.log,
+		Others: cfg.OtherServers, Catalog: c.catalog, Lease: c.lease, Handlers: cfg.Handlers, Registered: c.registered, Logger: c.log,
 	})
 	c.handle(cfg.Handlers)
 	return c.assembleShipper()

@@ -45,6 +45,8 @@ type Config struct {
 	HTTPAddr string
 	TLS      bool
 
+	// OtherServers, if set, returns the servers to try when none of Servers will do.
+	OtherServers func() []string
 	// Servers are the servers to open a session with. Handlers gets the client's RPC handlers, which servers call
 	// through the node's tunnel.
 	Servers  session.Servers

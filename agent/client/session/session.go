@@ -82,6 +82,8 @@ type Servers interface {
 // Config holds the dependencies of a Session.
 type Config struct {
 	Servers Servers
+	// Others, if set, returns servers that are tried only after those of Servers.
+	Others func() []string
 	// Node returns the node's current description, including its secret. changed is closed when there is a newer
 	// one.
 	Node func() (node *model.Node, changed <-chan struct{})
@@ -134,7 +136,11 @@ func (s *Session) Servers() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all := slices.Clone(s.cfg.Servers.Addrs())
-	for _, addr := range s.learned {
+	more := s.learned
+	if s.cfg.Others != nil {
+		more = slices.Concat(more, s.cfg.Others())
+	}
+	for _, addr := range more {
 		if !slices.Contains(all, addr) {
 			all = append(all, addr)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -429,6 +430,14 @@ func TestPace(t *testing.T) {
 type first struct{ known }
 
 func (f first) Addrs() []string { return f.known[:1].Addrs() }
+
+func TestServersOfGossipAreKnownBesideTheNodesOwn(t *testing.T) {
+	s := New(Config{Servers: known{newServer("own")}, Others: func() []string { return []string{"own", "leader", "third"} }})
+	s.setServer("own", []string{"own", "leader"}) // all that there were at the registration
+	if got, want := s.Servers(), []string{"own", "leader", "third"}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
 
 // TestRefused: refused registrations are repeated with growing pauses.
 func TestRefused(t *testing.T) {
