@@ -47,6 +47,7 @@ const (
 	NotSupported    Phrase = "not support"
 	NodePortsClosed Phrase = "closed node ports: "
 	NoImage         Phrase = "the image is not on this machine"
+	MachineBooted   Phrase = "its machine went down, and has booted again"
 	NodeRanShort    Phrase = "out of memory: the node ran short"
 	Unsigned        Phrase = "the namespace runs only signed images"
 	LastMirror      Phrase = "its last mirror:"

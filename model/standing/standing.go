@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
@@ -122,6 +123,11 @@ func Failures(st *model.TaskState) iter.Seq[*model.TaskEvent] {
 			}
 		}
 	}
+}
+
+// Crashes is Failures without those in which the task only went down with its machine.
+func Crashes(st *model.TaskState) iter.Seq[*model.TaskEvent] {
+	return seq.Filter(Failures(st), func(e *model.TaskEvent) bool { return !errtext.MachineBooted.InText(e.Message) })
 }
 
 // LastCrash returns why a restarted task's previous run ended, or "" if it was asked to stop.

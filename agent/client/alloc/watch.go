@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/db"
 	"github.com/steppe-project/steppe/agent/client/driverset"
 	"github.com/steppe-project/steppe/agent/client/task"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
@@ -147,6 +148,9 @@ func (f *follower) vanished(ctx context.Context, d *driverset.Driver, why error)
 		f.r.log.Warn("cannot destroy a lost task", "task", f.name, "error", err)
 	}
 	f.r.sweep(f.name)
+	if f.r.deps.Boot && f.in.restored {
+		return task.Observed{Kind: task.Vanished, Err: string(errtext.MachineBooted)}
+	}
 	return task.Observed{Kind: task.Vanished, Err: fmt.Sprintf("task could not be found again: %v", why)}
 }
 

@@ -208,7 +208,7 @@ func repeatedCrash(allocs []*model.AllocListStub, since time.Time) string {
 			continue
 		}
 		for _, task := range a.TaskStates {
-			if task != nil && task.Restarts > 1 && len(slices.Collect(seq.Filter(standing.Failures(task), recent))) > 1 {
+			if task != nil && task.Restarts > 1 && len(slices.Collect(seq.Filter(standing.Crashes(task), recent))) > 1 {
 				return standing.LastCrash(task)
 			}
 		}

@@ -114,7 +114,7 @@ func (p *pass) crashesOf(a *model.Allocation) crashes {
 			continue
 		}
 		recent := 0
-		for e := range standing.Failures(st) {
+		for e := range standing.Crashes(st) {
 			if p.within(e.Time, loopWindow) {
 				recent++
 			}

@@ -128,6 +128,8 @@ func TestOutageOfAllServersIsAGap(t *testing.T) {
 	if want := []timeline.Gap{{From: hour(6).UnixNano() + 1, To: hour(8).UnixNano(), Reason: reasonOutage}}; !slices.Equal(gaps, want) {
 		t.Errorf("got the gaps %v (%v), want %v", gaps, err, want)
 	}
+	w.wantGap(hour(7), reasonOutage)
+	w.wantState(1, 3)
 }
 
 func TestMissedEntriesAreAGap(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/internal/timelog"
@@ -53,6 +54,9 @@ func (r *Recorder) stateAt(ctx context.Context, t int64) (*state.Store, *timelin
 	if oldest := now.Add(-r.cfg.MaxAge).UnixNano(); t < oldest {
 		return nil, &timeline.Gap{To: oldest, Reason: reasonExpired}, nil
 	}
+	if outage := r.outageAt(ctx, t); outage != nil {
+		return nil, outage, nil
+	}
 	s := &r.scratch
 	s.used = time.Now()
 	if s.store != nil && s.time == t {
@@ -64,6 +68,20 @@ func (r *Recorder) stateAt(ctx context.Context, t int64) (*state.Store, *timelin
 		s.time, s.store = t, store
 	}
 	return store, gap, err
+}
+
+// outageAt returns the time around t in which this server was down and nothing happened, or nil. Unless another server was up, the
+// rows of such a time only repeat the moment before it. The timeline shows the same gaps.
+func (r *Recorder) outageAt(ctx context.Context, t int64) *timeline.Gap {
+	for _, g := range gapsOf(r.notes.Gaps(at(t), at(t))) {
+		if g.Reason != reasonDown || t < g.From || t > g.To || time.Duration(g.To-g.From) < minOutage {
+			continue
+		}
+		if _, err := r.ownEvents(ctx, msg.HistoryRange{From: g.From, To: g.To}, func([]byte) error { return errEnough }); err == nil {
+			return &timeline.Gap{From: g.From, To: g.To, Reason: reasonOutage}
+		}
+	}
+	return nil
 }
 
 // build finds the checkpoint before a time, and applies the rows after it. If the checkpoint is damaged, the one before may do.

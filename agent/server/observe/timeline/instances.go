@@ -160,6 +160,8 @@ func failureText(a *model.Allocation, task, inTask string, e *model.TaskEvent) s
 		return because("had to be restarted"+inTask, e.RestartReason)
 	case e.Type != model.EventTerminated:
 		return because("could not start"+inTask, e.DisplayMessage)
+	case errtext.MachineBooted.InText(e.Message):
+		return "went down with its machine, which has booted again"
 	case errtext.NodeRanShort.InText(e.Message):
 		return because("was killed"+inTask, e.Message)
 	case e.Details["oom_killed"] == "true":
