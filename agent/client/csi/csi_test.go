@@ -112,6 +112,30 @@ func TestRecordsOfAnEarlierBootHoldNothing(t *testing.T) {
 	}
 }
 
+func TestMountOfAnEarlierBootIsUndoneBeforeTheNext(t *testing.T) {
+	n, stopPlugin := attachedNode(t, model.AccessWriter)
+	n.mount("a")
+	stopPlugin()
+	must(t, unmountIn(n.cfg.Dir, 0))
+	n.cfg.BootID = "second"
+	n.restart()
+	done := n.mountLater(t.Context(), "a")
+	n.awaitReport("the plugin is not healthy")
+	n.startPlugin("p1")
+	must(t, <-done)
+	n.wantCalls("Stage Publish Unpublish Unstage Stage Publish")
+}
+
+func TestStagingThatCannotBeUndoneServesTheSuccessor(t *testing.T) {
+	n, _ := attachedNode(t, model.AccessWriter)
+	n.mount("a")
+	n.fault("NodeUnstageVolume", "fail")
+	n.end("a")
+	if mounted, err := isMounted(n.mount("b")); !mounted {
+		t.Errorf("it is not mounted for the successor: %v", err)
+	}
+}
+
 func TestMountWaitsForAPluginThatHasCrashed(t *testing.T) {
 	n, stopPlugin := attachedNode(t, model.AccessWriter)
 	n.fault("NodePublishVolume", "crash-after")

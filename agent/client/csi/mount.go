@@ -276,11 +276,16 @@ func (t *mounting) record(grant *msg.CSIGrantResponse, e *endpoint) (first bool,
 	if options := cmp.Or(grant.Attachment.MountOptions, grant.Volume.MountOptions); options != nil {
 		want.FSType = options.FSType
 	}
+	t.undoEarlierBoot()
 	// Clean up old mounts first: a plugin may refuse a second target path, and can stage a volume with only one set of options.
 	err = m.clean(v, func(id string, u *user) bool {
 		return id != t.AllocID && u.abandoned() || !u.Ready && u.Begun && v.identity != want
 	})
-	if err != nil && (v.identity != want || !model.SpansNodes(want.AccessMode)) {
+	m.mu.Lock()
+	published := v.begun()
+	m.mu.Unlock()
+	// A staging that could not be undone serves the next user with the same settings.
+	if err != nil && (v.identity != want || published && !model.SpansNodes(want.AccessMode)) {
 		return false, model.Errorf(model.CodeUnavailable, "an earlier mount on this node is not undone yet: %v", err)
 	}
 	first = true
@@ -303,6 +308,17 @@ func (t *mounting) record(grant *msg.CSIGrantResponse, e *endpoint) (first bool,
 		t.u.Begun = true
 		t.u.ReadOnly = t.Claim.ReadOnly
 	})
+}
+
+// undoEarlierBoot unpublishes what was mounted before the machine booted. A plugin that counts publications would otherwise count
+// a path twice, and then never unstage the volume. It does not hold up the mount, which most plugins make without it.
+func (t *mounting) undoEarlierBoot() {
+	if !t.v.stale {
+		return
+	}
+	if err := t.m.clean(t.v, func(_ string, u *user) bool { return !u.Ready }); err != nil {
+		t.m.cfg.Logger.Warn("cannot undo the mounts of a CSI volume from before the boot", "volume", t.v.ID, "error", err)
+	}
 }
 
 // publish has the plugin mount the volume at the target path, and verifies that it did. Otherwise the task would silently write

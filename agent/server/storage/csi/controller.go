@@ -1,6 +1,7 @@
 package csi
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -21,24 +22,37 @@ type controller struct {
 	pluginID string
 	nodeID   string
 	can      *model.CSIControllerInfo
+	// site is the topology beyond which it may know nothing, or nil.
+	site *model.CSITopology
 }
 
-// findController returns a healthy controller of a plugin. It prefers the one on the given node, and then one on a
-// node that reaches v, because a plugin for local disks only knows those of its own node. v may be nil.
+// controllerOn returns a node's controller of a plugin, which the node must have, or why that cannot be called.
+func controllerOn(n *model.Node, pluginID string) (c *controller, problem string) {
+	switch info := n.ControllerPlugin(pluginID); {
+	case n.Status != model.NodeStatusReady:
+		return nil, "its node " + n.Name + " is " + n.Status
+	case !info.Healthy || info.ControllerInfo == nil:
+		return nil, "on node " + n.Name + ": " + info.HealthDescription
+	default:
+		return &controller{pluginID: pluginID, nodeID: n.ID, can: info.ControllerInfo, site: siteOf(n, pluginID)}, ""
+	}
+}
+
+// findController returns a healthy controller of a plugin, but none whose site does not reach v. It prefers the one on the given
+// node, and then one on a node that reaches v. v may be nil.
 func findController(snap *state.Snapshot, pluginID string, v *model.CSIVolume, nodeID string) (*controller, error) {
 	var best *controller
 	bestRank := 0
 	problem := "none runs under this id: check the id, or start a job with a csi_plugin block of type controller or monolith"
-	for n := range snap.Nodes(state.Range{}) {
-		info := n.ControllerPlugin(pluginID)
-		switch {
-		case info == nil:
+	own := "" // the problem of a controller that may have v
+	for n := range seq.Filter(snap.Nodes(state.Range{}), func(n *model.Node) bool { return n.ControllerPlugin(pluginID) != nil }) {
+		if site := siteOf(n, pluginID); site != nil && v != nil && !v.Reaches(site) {
+			problem = "none runs where the volume is"
 			continue
-		case n.Status != model.NodeStatusReady:
-			problem = "its node " + n.Name + " is " + n.Status
-			continue
-		case !info.Healthy || info.ControllerInfo == nil:
-			problem = "on node " + n.Name + ": " + info.HealthDescription
+		}
+		c, why := controllerOn(n, pluginID)
+		if c == nil {
+			own = why
 			continue
 		}
 		rank := 1
@@ -49,12 +63,11 @@ func findController(snap *state.Snapshot, pluginID string, v *model.CSIVolume, n
 			rank = 3
 		}
 		if rank > bestRank {
-			best = &controller{pluginID: pluginID, nodeID: n.ID, can: info.ControllerInfo}
-			bestRank = rank
+			best, bestRank = c, rank
 		}
 	}
 	if best == nil {
-		return nil, model.Errorf(model.CodeConflict, "plugin %.128q has no healthy controller (%s); see steppe plugin status", pluginID, problem)
+		return nil, model.Errorf(model.CodeConflict, "plugin %.128q has no healthy controller (%s); see steppe plugin status", pluginID, cmp.Or(own, problem))
 	}
 	return best, nil
 }

@@ -12,9 +12,6 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
-// maxSnapshotPages bounds the search for a snapshot in a plugin's list.
-const maxSnapshotPages = 100
-
 // holdings holds the external IDs of a plugin's volumes, split into the caller's own and those of others.
 type holdings struct{ own, foreign []string }
 
@@ -86,7 +83,7 @@ func (h *Handlers) checkSnapshot(ctx context.Context, snap *state.Snapshot, name
 	}
 	q := &msg.CSIExternalQuery{PluginID: s.PluginID, Secrets: s.Secrets}
 	q.Namespace = namespace
-	for range maxSnapshotPages {
+	for range maxPages {
 		page, err := h.listSnapshots(ctx, q)
 		if err != nil {
 			return model.Errorf(model.CodeOf(err), "the owner of snapshot %q cannot be checked, so only an operator can use it: %w", s.ID, err)

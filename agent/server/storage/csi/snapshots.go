@@ -26,14 +26,20 @@ func (h *Handlers) list(ctx context.Context, r *msg.CSIExternalQuery, m nodeMeth
 		return nil, model.Errorf(model.CodeInvalid, "plugin_id is required, and per_page must not be negative")
 	}
 	snap := h.cfg.Store.Snapshot()
-	c, err := findController(snap, r.PluginID, nil, "")
+	all, err := sites(snap, r.PluginID, nil)
 	if err == nil {
-		err = check(c)
+		err = check(all[0])
 	}
 	if err != nil {
 		return nil, err
 	}
-	out, err := h.callController(ctx, c, m, msg.ClientCSIRequest{Snapshot: &model.CSISnapshot{Secrets: r.Secrets}, PerPage: r.PerPage, NextToken: r.NextToken})
+	page := msg.ClientCSIRequest{Snapshot: &model.CSISnapshot{Secrets: r.Secrets}, PerPage: r.PerPage, NextToken: r.NextToken}
+	var out *msg.ClientCSIResponse
+	if len(all) == 1 {
+		out, err = h.callController(ctx, all[0], m, page)
+	} else {
+		out, err = h.listAll(ctx, all, m, page)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -112,13 +118,19 @@ func (h *Handlers) deleteSnapshot(ctx context.Context, r *msg.CSISnapshotRequest
 		return nil, model.Errorf(model.CodeInvalid, "plugin_id and snapshot_id are required")
 	}
 	snap := h.cfg.Store.Snapshot()
-	c, err := snapshotController(snap, r.Snapshot.PluginID, nil)
+	if _, err := snapshotController(snap, r.Snapshot.PluginID, nil); err != nil {
+		return nil, err
+	}
+	all, err := sites(snap, r.Snapshot.PluginID, nil)
 	if err != nil {
 		return nil, err
 	}
 	if err := h.checkSnapshot(ctx, snap, r.RequestNamespace(), &r.Snapshot); err != nil {
 		return nil, err
 	}
-	_, err = h.callController(ctx, c, msg.ClientCSIDeleteSnapshot, msg.ClientCSIRequest{Snapshot: &r.Snapshot})
+	err = askAll(all, func(_ int, c *controller) error {
+		_, err := h.callController(ctx, c, msg.ClientCSIDeleteSnapshot, msg.ClientCSIRequest{Snapshot: new(r.Snapshot)})
+		return err
+	})
 	return &msg.CSISnapshotResponse{WriteMeta: msg.WriteMeta{Index: snap.Index()}}, err
 }

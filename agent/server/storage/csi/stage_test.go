@@ -1,6 +1,7 @@
 package csi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched"
@@ -45,6 +47,8 @@ type stage struct {
 	broken   map[string]bool              // methods that fail
 	created  *model.CSIVolume
 	grown    []string
+	// disks, if set, has for each node the snapshots and volumes that only its controller knows.
+	disks map[string][]string
 }
 
 // plainSecrets seals by moving the one secret of a volume.
@@ -113,6 +117,7 @@ func (s *stage) register(name string, change func(*model.Node)) {
 		NodeInfo: &model.CSINodeInfo{ID: name, AccessibleTopology: &model.CSITopology{Segments: map[string]string{"zone": name}}},
 		ControllerInfo: &model.CSIControllerInfo{
 			SupportsCreateDelete: true, SupportsAttachDetach: true, SupportsExpand: true, SupportsClone: true, SupportsListSnapshots: true,
+			SupportsCreateDeleteSnapshot: true,
 		},
 	}
 	n := &model.Node{
@@ -148,12 +153,24 @@ func (s *stage) nodeServer(name string) rpc.Caller {
 	serve(msg.ClientCSIValidate, nothing)
 	serve(msg.ClientCSIDelete, nothing)
 	serve(msg.ClientCSICreate, func(r *msg.ClientCSIRequest, out *msg.ClientCSIResponse) error {
+		if source := cmp.Or(r.Volume.CloneID, r.Volume.SnapshotID); s.disks != nil && source != "" && !slices.Contains(s.disks[name], source) {
+			return model.Errorf(model.CodeNotFound, "%s is not on node %s", source, name)
+		}
 		s.created = new(*r.Volume)
 		out.Volume = &model.CSIVolume{ExternalID: "ext-" + r.Volume.ID, Capacity: r.Volume.RequestedCapacityMin, Topologies: requiredTopologies(r.Volume)}
 		return nil
 	})
 	serve(msg.ClientCSISnapshots, func(_ *msg.ClientCSIRequest, out *msg.ClientCSIResponse) error {
 		out.Snapshots = []*model.CSISnapshot{{ID: "of-data", ExternalSourceVolumeID: "ext-data"}, {ID: "of-own", ExternalSourceVolumeID: "ext-own"}}
+		if s.disks != nil {
+			out.Snapshots = seq.Map(s.disks[name], func(id string) *model.CSISnapshot { return &model.CSISnapshot{ID: id} })
+		}
+		return nil
+	})
+	serve(msg.ClientCSIDeleteSnapshot, func(r *msg.ClientCSIRequest, _ *msg.ClientCSIResponse) error {
+		if s.disks != nil {
+			s.disks[name] = slices.DeleteFunc(s.disks[name], func(id string) bool { return id == r.Snapshot.ID })
+		}
 		return nil
 	})
 	serve(msg.ClientCSIExpand, func(r *msg.ClientCSIRequest, out *msg.ClientCSIResponse) error {

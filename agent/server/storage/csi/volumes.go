@@ -122,21 +122,23 @@ func (h *Handlers) createNew(ctx context.Context, v *model.CSIVolume) error {
 	if seq.Any(snap.CSIVolumes(state.Range{}), func(o *model.CSIVolume) bool { return o.PluginID == v.PluginID && o.Name == v.Name }) {
 		return model.Errorf(model.CodeConflict, "plugin %s has a volume with the name %q already: give volume %q another name", v.PluginID, v.Name, v.ID)
 	}
+	cluster := snap.ClusterMetadata()
+	if cluster == nil {
+		return model.Errorf(model.CodeUnavailable, "the cluster has no ID yet")
+	}
+	name := diskName(cluster.ClusterID, v)
 	if source := snap.CSIVolume(v.Namespace, v.CloneID); source != nil && source.PluginID == v.PluginID {
 		v.CloneID = source.ExternalID
+		return h.provisionCopy(ctx, v, source, name)
+	}
+	if v.CloneID != "" || v.SnapshotID != "" {
+		return h.provisionCopy(ctx, v, nil, name)
 	}
 	c, err := findController(snap, v.PluginID, &model.CSIVolume{Topologies: requiredTopologies(v)}, "")
 	if err != nil {
 		return err
 	}
-	if err := c.require(v.CloneID == "" || c.can.SupportsClone, "clone volumes"); err != nil {
-		return err
-	}
-	cluster := snap.ClusterMetadata()
-	if cluster == nil {
-		return model.Errorf(model.CodeUnavailable, "the cluster has no ID yet")
-	}
-	return h.provision(ctx, c, v, diskName(cluster.ClusterID, v))
+	return h.provision(ctx, c, v, name)
 }
 
 // diskName returns the name under which a plugin makes a volume. No other cluster or namespace gets the same one, but
@@ -318,11 +320,14 @@ func (h *Handlers) delete(ctx context.Context, r *msg.CSIVolumeIDRequest) (*msg.
 // destroy closes a volume to new claims, and has its plugin remove the data.
 func (h *Handlers) destroy(ctx context.Context, v *model.CSIVolume, secrets map[string]string) error {
 	const forget = "steppe volume deregister forgets the volume and leaves its data"
-	c, err := findController(h.cfg.Store.Snapshot(), v.PluginID, v, "")
-	if err != nil {
-		return err
+	all, missing := sites(h.cfg.Store.Snapshot(), v.PluginID, v)
+	if len(all) > 0 && len(v.Topologies) > 0 { // any site that reaches it will do. A volume without a topology may be at any
+		all, missing = all[:1], nil
 	}
-	if err := c.require(c.can.SupportsCreateDelete, "delete volumes: "+forget); err != nil {
+	if missing != nil {
+		return model.Errorf(model.CodeConflict, "%v. Nothing was deleted; %s", missing, forget)
+	}
+	if err := all[0].require(all[0].can.SupportsCreateDelete, "delete volumes: "+forget); err != nil {
 		return err
 	}
 	opened, err := h.open(ctx, *v)
@@ -333,7 +338,11 @@ func (h *Handlers) destroy(ctx context.Context, v *model.CSIVolume, secrets map[
 	if _, err := h.writer.Propose(ctx, "", &fsm.DeleteCSIVolume{Namespace: v.Namespace, ID: v.ID, Begin: true}); err != nil {
 		return err
 	}
-	if _, err := h.callController(ctx, c, msg.ClientCSIDelete, msg.ClientCSIRequest{Volume: opened}); err != nil {
+	err = askAll(all, func(_ int, c *controller) error {
+		_, err := h.callController(ctx, c, msg.ClientCSIDelete, msg.ClientCSIRequest{Volume: opened})
+		return err
+	})
+	if err != nil {
 		return model.Errorf(model.CodeConflict, "%v: delete it again; %s", err, forget)
 	}
 	return nil
