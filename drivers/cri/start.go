@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	api "k8s.io/cri-api/pkg/apis/runtime/v1"
 
@@ -26,6 +27,9 @@ const (
 	exitFile = "exit"      // the runtime's reason for the container's end, which the follower has seen
 	stageDir = "fs"
 )
+
+// launchTimeout bounds the start of a pod and its container. It is that of the kubelet for a sandbox.
+const launchTimeout = 4 * time.Minute
 
 // runDir returns the directory of one run of a task. It is not the shim's, which is removed without regard to mounts.
 func runDir(c *plugins.TaskConfig) string {
@@ -91,7 +95,7 @@ func (d *Driver) start(ctx context.Context, c *plugins.TaskConfig, f *container.
 	if err != nil {
 		return err
 	}
-	config.Image = &api.ImageSpec{Image: name}
+	config.Image = &api.ImageSpec{Image: name, UserSpecifiedImage: name} // CRI-O checks its signature policy against the latter
 	id, err := d.launch(ctx, d.podOf(c, f, handler, runtime.systemd), config)
 	if err != nil {
 		return err
@@ -165,6 +169,13 @@ func (d *Driver) stage(c *plugins.TaskConfig, f *container.Foreign, dir string) 
 
 // launch starts a container in a pod, and returns its ID.
 func (d *Driver) launch(ctx context.Context, p *pod, config *api.ContainerConfig) (id string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, launchTimeout)
+	defer cancel()
+	defer func() {
+		if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			err = plugins.Recoverable(fmt.Errorf("%w. It has not answered for %v: see its log, and check the shim of its handler", err, launchTimeout))
+		}
+	}()
 	if network := p.config.Labels[labelNetwork]; network != "" {
 		settle, lending := podnet.Lend(network)
 		if lending != nil {
