@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/loss"
 )
 
 // Allocations is the API for allocations.
@@ -203,6 +204,11 @@ func (n Nodes) SetMeta(ctx context.Context, id string, change map[string]*string
 // Purge forgets a node.
 func (n Nodes) Purge(ctx context.Context, id string) error {
 	return n.c.write(ctx, "/v1/node/"+esc(id)+"/purge", nil, nil)
+}
+
+// Lost removes a machine that is gone for good and brings its data back, or in a dry run only says how. machine is a name or an ID.
+func (n Nodes) Lost(ctx context.Context, machine string, r *loss.Request) (*loss.Plan, error) {
+	return put[loss.Plan](ctx, n.c, "/v1/node/"+esc(machine)+"/lost", nil, r)
 }
 
 // Evaluations is the API for evaluations.

@@ -64,7 +64,7 @@ func Tree() []*base.Command {
 		alloc.Status, alloc.Checks, alloc.Logs, alloc.Stop, alloc.Restart, alloc.Signal, alloc.FS, alloc.Exec, alloc.Action, alloc.Forward,
 		image.List, image.Pull, image.Prune, image.Load, image.Remove, deploy.Deploy, build.Build, build.List, build.Logs, build.Cancel,
 		deploy.GitList, deploy.GitStatus, deploy.GitLogs, deploy.GitSync, deploy.GitDelete, deploy.PreviewList, deploy.PreviewDelete,
-		node.Status, node.Eligibility, node.Drain, node.Purge, node.Config, node.MetaRead, node.MetaApply,
+		node.Status, node.Eligibility, node.Drain, node.Lost, node.Purge, node.Config, node.MetaRead, node.MetaApply,
 		nodepool.Apply, nodepool.Delete, nodepool.Info, nodepool.Init, nodepool.Jobs, nodepool.List, nodepool.Nodes,
 		namespace.Apply, namespace.Delete, namespace.Inspect, namespace.List, namespace.Status,
 		quota.Apply, quota.Delete, quota.Init, quota.Inspect, quota.List, quota.Status,

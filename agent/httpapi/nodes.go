@@ -17,6 +17,7 @@ func (s *Server) nodeRoutes() []Route {
 		put("/v1/node/{id}/eligibility", "Open or close a node for new work.", s.nodeEligibility),
 		put("/v1/node/{id}/drain", "Drain a node, or cancel a drain.", s.nodeDrain),
 		put("/v1/node/{id}/purge", "Forget a node.", s.purgeNode),
+		put("/v1/node/{id}/lost", "Start the operation that removes a dead machine and brings its data back, or only plan it. Its name will do.", s.loseNode),
 		put("/v1/node/{id}/evaluate", "Create evaluations for the jobs on a node.", s.evaluateNode),
 		get("/v1/node/pool/{name}/nodes", "List the nodes of a pool.", s.poolNodes),
 		get("/v1/node/pool/{name}/jobs", "List the jobs of a pool.", s.poolJobs),
@@ -198,6 +199,14 @@ func (s *Server) purgeNode(q *request) (any, error) {
 	}
 	out, err := msg.NodePurge.Call(q.r.Context(), q.servers(), &msg.NodeWriteRequest{WriteOptions: q.writeOptions(), NodeID: id})
 	return q.nodeWritten(out, err)
+}
+
+func (s *Server) loseNode(q *request) (any, error) {
+	r := &msg.NodeLostRequest{WriteOptions: q.writeOptions(), Machine: q.r.PathValue("id")}
+	if err := q.body(&r.Request, true); err != nil {
+		return nil, err
+	}
+	return msg.NodeLost.Call(q.r.Context(), q.servers(), r)
 }
 
 func (s *Server) evaluateNode(q *request) (any, error) {

@@ -307,7 +307,7 @@ func (s *Server) register() {
 	changes.AddOperations(s.operations)
 	s.settings, s.restores.Logins, s.restores.Caller = changes, changes, srv.Caller()
 	dumps.New(dumps.Config{Store: d.Store, Driver: s.operations, Node: srv.Node, Settings: changes}).Register(srv)
-	s.servePostgres(srv)
+	s.serveData(srv)
 	s.git = gitwatch.New(gitwatch.Config{
 		Store: d.Store, Host: d.Host, Secrets: s.secrets, Region: s.cfg.Region, Now: d.Now, ProtectPreview: changes.ProtectPreview,
 		DeleteVolume: admit.New(admission).VolumeDelete, CopyVolume: s.backups.CopyVolume, CopyDatabase: changes.CopyDatabase,

@@ -14,7 +14,8 @@ var Purge = &base.Command{
 	Name: "node delete", Synopsis: "Forget a node that is gone for good", Args: "NODE", MinArgs: 1, MaxArgs: 1,
 	Long: "Declares that nothing runs on the node any more. All of its allocations are replaced, " +
 		"including those that were waiting for the node to come back. A CSI volume that allows one writer or one node may still need steppe volume detach. " +
-		"Its host volumes stay registered, and jobs that need them wait. You cannot purge a node that is ready, because it would register again at once.",
+		"Its host volumes stay registered, and jobs that need them wait: steppe node lost also brings those back. " +
+		"You cannot purge a node that is ready, because it would register again at once.",
 	Example: "steppe node delete node-3",
 	New:     base.Plain(purge),
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/nodes/reboot"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -123,7 +124,7 @@ func (t *tender) gather(ctx context.Context, snap *state.Snapshot, job *model.Jo
 	f := &failover.Facts{
 		Primary: t.side(ctx, snap, p.Primary.VolumeID), Replica: t.side(ctx, snap, p.Replica.VolumeID),
 		Wanted: apps.Replicated(job), Stopped: job == nil || job.Stop, Unplaced: t.unplaced,
-		Rebooting: seq.Any(snap.OperationsIn(""), func(o *operation.Operation) bool { return o.Status.Active() }), // reboots are the only kind
+		Rebooting: seq.Any(snap.OperationsIn(""), func(o *operation.Operation) bool { return o.Status.Active() && o.Kind == reboot.Kind }),
 	}
 	if row := snap.BackupVolume(p.Primary.VolumeID); row != nil {
 		f.Restoring = row.Restore.Pending()

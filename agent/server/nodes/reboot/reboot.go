@@ -26,8 +26,10 @@ import (
 	"github.com/steppe-project/steppe/model/replica"
 )
 
+// Kind is that of the operation.
+const Kind = "node reboot"
+
 const (
-	kind         = "node reboot"
 	drainMessage = "steppe node reboot"
 	// answerPatience bounds one call of an agent, which first reads its whole binary.
 	answerPatience = 15 * time.Second
@@ -51,7 +53,7 @@ type Handlers struct{ cfg Config }
 // New makes the handlers, and adds their kind of operation to the driver.
 func New(cfg Config) *Handlers {
 	h := &Handlers{cfg: cfg}
-	cfg.Driver.Add(operations.Kind{Name: kind, Undo: h.step((*turn).undo), Steps: []operations.Step{
+	cfg.Driver.Add(operations.Kind{Name: Kind, Undo: h.step((*turn).undo), Steps: []operations.Step{
 		{Name: "check", Run: h.step((*turn).check)},
 		{Name: "drain", Run: h.step((*turn).drain)},
 		{Name: "stop", Run: h.step((*turn).stop)},
@@ -68,7 +70,7 @@ func (h *Handlers) Start(ctx context.Context, r *msg.RebootRequest) (*msg.Reboot
 		return nil, model.Errorf(model.CodeInvalid, "a reboot needs machines and a positive timeout")
 	}
 	request := operations.Request{
-		Kind: kind, Subject: strings.Join(seq.Abridge(namesOf(r.Machines), 5), " "), Holds: []string{"machines"}, Author: r.Author,
+		Kind: Kind, Subject: strings.Join(seq.Abridge(namesOf(r.Machines), 5), " "), Holds: []string{"machines"}, Author: r.Author,
 		Data: progress{Left: r.Machines, Force: r.Force, Timeout: r.Timeout}, RequestID: r.RequestID, DryRun: true,
 	}
 	op, err := h.cfg.Driver.Start(ctx, request)

@@ -16,7 +16,9 @@ import (
 
 const (
 	downAfter = time.Minute
-	// plannedAfter replaces downAfter for a machine whose agent was stopped on purpose, so that a reboot raises no alert.
+	// lostAfter is for a whole machine. With the time that it takes to notice the loss, the alert comes within 30 s.
+	lostAfter = 15 * time.Second
+	// plannedAfter replaces lostAfter for a machine whose agent was stopped on purpose, so that a reboot raises no alert.
 	plannedAfter = 15 * time.Minute
 	// diskAfter is how long a disk problem must last before an alert fires. It is short, because a disk that fills up may soon
 	// keep the leader from writing the alert.
@@ -65,7 +67,7 @@ func (p *pass) machine(id string, firing []*alert.Alert) report {
 	case server.Down:
 		rep.findings = append(rep.findings, finding{
 			kind: alert.ServerDown, severity: alert.Critical, after: after, holdsOnly: firingOf(firing, alert.NodeDown) != nil,
-			cause: "it does not answer the other servers" + p.standbyHint(id), next: "steppe operator autopilot health",
+			cause: "it does not answer the other servers" + lostHint(id), next: "steppe operator autopilot health",
 		})
 		hold(alert.NodeDown)
 	case a != nil && (lost || !serves && p.within(a.StartedAt, removedHold)):
@@ -73,7 +75,7 @@ func (p *pass) machine(id string, firing []*alert.Alert) report {
 	case lost:
 		rep.findings = append(rep.findings, finding{
 			kind: alert.NodeDown, severity: alert.Critical, after: after, holdsOnly: retired,
-			cause: fmt.Sprintf("it is %s: %s", node.Status, cmp.Or(node.StatusDescription, "its agent does not answer")) + p.standbyHint(id),
+			cause: fmt.Sprintf("it is %s: %s", node.Status, cmp.Or(node.StatusDescription, "its agent does not answer")) + lostHint(id),
 			next:  nodeStatus(node),
 		})
 	case node == nil && !serves:
@@ -99,6 +101,11 @@ func (p *pass) machine(id string, firing []*alert.Alert) report {
 	return rep
 }
 
+// lostHint ends the cause of a dead machine's alert. It has the machine's ID, because names need not be unique.
+func lostHint(id string) string {
+	return ". If it is gone for good, this brings its data back: steppe node lost " + word(id[:min(len(id), shortID)])
+}
+
 // isLost reports whether the servers have given up on a node, which may be nil.
 func isLost(n *model.Node) bool {
 	return n != nil && (n.Status == model.NodeStatusDown || n.Status == model.NodeStatusDisconnected)
@@ -109,7 +116,7 @@ func patienceFor(n *model.Node) time.Duration {
 	if n != nil && (n.SchedulingEligibility == model.NodeIneligible || n.Attributes[model.AttrRestartGrace] != "") {
 		return plannedAfter
 	}
-	return downAfter
+	return lostAfter
 }
 
 // shippedLogs finds problems with a node's log shipping. The node may be nil.

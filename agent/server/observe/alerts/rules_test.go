@@ -153,8 +153,8 @@ func TestOrdinaryLifeRaisesNothing(t *testing.T) {
 func TestMachines(t *testing.T) {
 	story(t, "a node that comes and goes is one alert", func(w *world) {
 		w.put(newNode("n1", model.NodeStatusDown))
-		w.after(50 * time.Second)
-		w.after(20*time.Second, "critical node_down node n1")
+		w.after(10 * time.Second)
+		w.after(15*time.Second, "critical node_down node n1")
 		for range 5 {
 			w.put(newNode("n1", model.NodeStatusReady))
 			time.Sleep(30 * time.Second)

@@ -74,16 +74,6 @@ func (p *pass) withStandby(nodeID string) []*model.HostVolume {
 	return p.standbys[nodeID]
 }
 
-// standbyHint returns a hint about standbys, to append to the cause in a machine-down alert. It names no volume, because
-// readers of that alert may have no access to the volume's namespace.
-func (p *pass) standbyHint(nodeID string) string {
-	count := len(p.withStandby(nodeID))
-	if count == 0 {
-		return ""
-	}
-	return fmt.Sprintf(". Another node has a standby for %d of its volumes: see steppe volume list -namespace '*' and steppe volume promote", count)
-}
-
 // noteStranded looks among an allocation's volumes for one whose node is lost, and that has a standby copy on another node.
 func (l *jobLook) noteStranded(a *model.Allocation) {
 	if len(a.Volumes) == 0 || !isLost(l.snap.Node(a.NodeID)) {

@@ -63,7 +63,7 @@ func TestStatefulInstanceOnADeadMachine(t *testing.T) {
 			w.put(newNode("n1", model.NodeStatusDown)) // its allocation still counts as running
 			w.after(70*time.Second, want...)
 			w.episodes(2, "its node n1 is down. Volume data has a standby on node n2; next: steppe volume promote -dry-run data")
-			w.episodes(2, "a standby for 1 of its volumes")
+			w.episodes(2, "steppe node lost "+node.ID[:8])
 			w.put(node)
 			w.after(2 * time.Minute)
 		})

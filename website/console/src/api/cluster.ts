@@ -121,3 +121,12 @@ export interface RouteList {
   ACME: boolean;
   Authority?: string;
 }
+
+/** LossPlan says what becomes of the data of a machine that is gone. */
+export interface LossPlan {
+  NodeName: string;
+  Notes: string[];
+  Warnings: string[] | null;
+  /** Expect makes the servers refuse another plan than this one. */
+  Expect: string;
+}

@@ -6,6 +6,7 @@
   import Action from '../../ui/Action.svelte';
   import Notice from '../../ui/Notice.svelte';
   import DrainAction from './DrainAction.svelte';
+  import LostAction from './LostAction.svelte';
 
   let { row }: { row: NodeRow } = $props();
 
@@ -31,6 +32,7 @@
   {#if row.Status === 'ready'}<DrainAction {row} />{/if}
 {/if}
 {#if row.Status === 'down' || row.Status === 'disconnected'}
+  <LostAction {row} />
   <Action label="Purge" icon={Trash2} kind="danger" title="Purge {row.Name}?" run={purge}>
     <p>The cluster forgets this node and locks it out. All its instances are replaced, even those that were waiting for it.</p>
     <Notice tone="warn">

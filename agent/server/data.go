@@ -4,10 +4,12 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/server/apps/replicas"
 	"github.com/steppe-project/steppe/agent/server/apps/timerestore"
+	"github.com/steppe-project/steppe/agent/server/nodes/lost"
 )
 
-// servePostgres sets up what looks after the replicas of PostgreSQL databases, and restores them to an instant.
-func (s *Server) servePostgres(srv *rpc.Server) {
+// serveData sets up what looks after the replicas of PostgreSQL databases, restores them to an instant, and brings the data of a
+// lost machine back.
+func (s *Server) serveData(srv *rpc.Server) {
 	d := s.deps
 	s.replicas = replicas.New(replicas.Config{
 		Store: d.Store, Host: d.Host, Driver: s.operations, Node: srv.Node, Caller: srv.Caller(), Place: s.mover.OtherNode, Now: d.Now, Logger: d.Logger,
@@ -18,4 +20,8 @@ func (s *Server) servePostgres(srv *rpc.Server) {
 		Backups: s.backups, Databases: s.settings,
 	})
 	s.pasts.Register(srv)
+	lost.New(lost.Config{
+		Store: d.Store, Raft: d.Host, Driver: s.operations, Backups: s.backups, Caller: srv.Caller(), Place: s.mover.OtherNode,
+		Members: d.Members, Dismiss: d.Dismiss,
+	}).Register(srv)
 }

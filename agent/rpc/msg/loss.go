@@ -1,0 +1,16 @@
+package msg
+
+import (
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model/loss"
+)
+
+// NodeLost replaces data in every namespace, and may remove a server.
+var NodeLost = rpc.Method[NodeLostRequest, loss.Plan]{Name: "Node.Lost", Forward: rpc.Leader, Keyed: true, Needs: rpc.Management}
+
+// NodeLostRequest declares a machine lost. Machine is its name, its ID or the beginning of that.
+type NodeLostRequest struct {
+	WriteOptions
+	Machine string
+	Request loss.Request
+}

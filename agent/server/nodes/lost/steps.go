@@ -1,0 +1,224 @@
+package lost
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/hint"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/loss"
+	"github.com/steppe-project/steppe/model/operation"
+)
+
+const (
+	// beginPatience is how long a promotion or a restore may fail to begin for a passing cause, such as an election.
+	beginPatience = time.Minute
+	// startPatience is how long the jobs may take to run once they have their data.
+	startPatience = 3 * time.Minute
+)
+
+// step gives a step the plan, in which the steps note what goes wrong.
+func step(do func(context.Context, *operations.Run, *loss.Plan) error) func(context.Context, *operations.Run) error {
+	return func(ctx context.Context, run *operations.Run) error {
+		var p loss.Plan
+		if err := run.Data(&p); err != nil {
+			return err
+		}
+		return do(ctx, run, &p)
+	}
+}
+
+// remove comes first, because the volumes of a node that may return are not given to others at once.
+func (h *Handlers) remove(ctx context.Context, run *operations.Run, p *loss.Plan) error {
+	if err := h.checkGone(run.Snapshot(), p.NodeID, p.NodeName); err != nil {
+		return err
+	}
+	h.cfg.Dismiss(p.NodeID)
+	if h.isServer(p.NodeID) {
+		if err := h.cfg.Raft.RemoveServer(ctx, p.NodeID); err != nil {
+			return operations.Wait("removing the server: %v", err)
+		}
+	}
+	if run.Snapshot().Node(p.NodeID) != nil {
+		if _, err := msg.NodePurge.Call(ctx, h.cfg.Caller, &msg.NodeWriteRequest{NodeID: p.NodeID}); err != nil {
+			return err
+		}
+	}
+	return run.Say(ctx, "%s is removed from the cluster.", p.NodeName)
+}
+
+// remains reports whether the lost node still has some of the volumes. For a database with a replica, only the primary's counts.
+func remains(snap *state.Snapshot, p *loss.Plan, d loss.Data) bool {
+	return slices.ContainsFunc(d.Volumes, func(named loss.Volume) bool {
+		v := snap.Volume(named.ID)
+		return v != nil && v.NodeID == p.NodeID && !snap.IsSpare(v)
+	})
+}
+
+// begin starts all promotions and restores, so that they run side by side. One that fails does not hold up the others.
+func (h *Handlers) begin(ctx context.Context, run *operations.Run, p *loss.Plan) (waiting error) {
+	for i, d := range p.Data {
+		if d.Problem != "" || isAutomatic(d) || !remains(run.Snapshot(), p, d) {
+			continue
+		}
+		switch err := h.bringBack(ctx, run, p, d); {
+		case err == nil:
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case model.CodeOf(err) == model.CodeUnavailable && time.Since(run.Began) < beginPatience:
+			waiting = operations.Wait("%s: %v", volumeNames(d), err)
+		default:
+			p.Data[i].Problem = err.Error()
+			if err := run.Save(ctx, p); err != nil {
+				return err
+			}
+		}
+	}
+	return waiting
+}
+
+func (h *Handlers) bringBack(ctx context.Context, run *operations.Run, p *loss.Plan, d loss.Data) (err error) {
+	snap, options := run.Snapshot(), msg.WriteOptions{Namespace: d.Namespace}
+	if err := h.checkGone(snap, p.NodeID, p.NodeName); err != nil { // a server's machine can come back by itself, with newer data
+		return fmt.Errorf("%s has come back, and keeps it", p.NodeName)
+	}
+	switch d.Source {
+	case loss.Replica:
+		_, err = msg.DatabaseSwitch.Call(ctx, h.cfg.Caller, &msg.SwitchRequest{WriteOptions: options, Name: d.Jobs[0], Switch: apps.Switch{Force: true}})
+	case loss.Standby:
+		_, err = h.promote(ctx, d, false)
+	case loss.Backup:
+		_, err = h.restore(ctx, snap, d, false)
+	case loss.Empty:
+		for _, v := range seq.Select(d.Volumes, func(v loss.Volume) bool { return snap.Volume(v.ID) != nil }) {
+			if _, err := msg.VolumeDelete.Call(ctx, h.cfg.Caller, &msg.VolumeDeleteRequest{WriteOptions: options, ID: v.ID, Force: true}); err != nil {
+				return err
+			}
+		}
+	}
+	return err
+}
+
+// childOf returns the operation that brings some data back, or nil. It is found by what it holds, because a leader may be lost
+// between starting it and noting that.
+func childOf(run *operations.Run, d loss.Data) (newest *operation.Operation) {
+	hold := operation.HoldVolume(d.Volumes[0].ID)
+	if d.Source == loss.Replica {
+		hold = operation.HoldJob(d.Jobs[0])
+	}
+	for op := range run.Snapshot().OperationsIn(d.Namespace) {
+		if op.CreateIndex > run.CreateIndex && slices.Contains(op.Holds, hold) {
+			newest = op
+		}
+	}
+	return newest
+}
+
+func awaitData(ctx context.Context, run *operations.Run, p *loss.Plan) (waiting error) {
+	for i, d := range p.Data {
+		switch child := childOf(run, d); {
+		case d.Problem != "":
+			continue
+		case child != nil && child.Status.Active():
+			waiting = operations.Wait("%s: %s", child.Name(), child.Progress)
+			continue
+		case child != nil && child.Status != operation.Done:
+			p.Data[i].Problem = child.Name() + " has ended: " + child.Failure
+		case !remains(run.Snapshot(), p, d):
+			continue
+		case time.Since(run.Began) < startPatience:
+			waiting = operations.Wait("waiting for the replica of %s to take over", volumeNames(d))
+			continue
+		default:
+			p.Data[i].Problem = "its replica has not taken over: see steppe db list"
+		}
+		if err := run.Save(ctx, p); err != nil {
+			return err
+		}
+	}
+	return waiting
+}
+
+// notRunning returns the services that have got their data, and still lack an instance that works.
+func notRunning(snap *state.Snapshot, p *loss.Plan) (jobs []*model.Job) {
+	blocked := map[model.NamespacedID]bool{}
+	for _, d := range seq.Select(p.Data, func(d loss.Data) bool { return d.Problem != "" }) {
+		for _, id := range d.Jobs {
+			blocked[model.NamespacedID{Namespace: d.Namespace, ID: id}] = true
+		}
+	}
+	for _, d := range p.Data {
+		for _, id := range d.Jobs {
+			job := snap.Job(d.Namespace, id)
+			if job != nil && !blocked[model.NamespacedID{Namespace: d.Namespace, ID: id}] && !runs(snap, job, p.NodeID) && !slices.Contains(jobs, job) {
+				jobs = append(jobs, job)
+			}
+		}
+	}
+	return jobs
+}
+
+// runs reports whether a job has all the instances that it wants, on other nodes than one. A database works without its replica.
+func runs(snap *state.Snapshot, job *model.Job, except string) bool {
+	if job.Stop || job.Type != model.JobTypeService {
+		return true
+	}
+	working := map[string]int{}
+	for a := range snap.AllocsByJob(job.Namespace, job.ID) {
+		if a.NodeID != except && !a.Terminal() && a.ClientStatus == model.ClientRunning && a.FailingCheck() == "" && snap.MayServe(a) {
+			working[a.TaskGroup]++
+		}
+	}
+	if apps.Replicated(job) {
+		return len(working) > 0
+	}
+	return !slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return working[g.Name] < g.Count })
+}
+
+func awaitApps(_ context.Context, run *operations.Run, p *loss.Plan) error {
+	if jobs := notRunning(run.Snapshot(), p); len(jobs) > 0 && time.Since(run.Began) < startPatience {
+		return operations.Wait("waiting for %s to start", qualified(jobs[0].Namespace, jobs[0].ID))
+	}
+	return nil
+}
+
+// report says what was lost, and fails if anything is left to do.
+func (h *Handlers) report(ctx context.Context, run *operations.Run, p *loss.Plan) error {
+	snap := run.Snapshot()
+	var lines, left []string
+	for _, d := range p.Data {
+		lines = append(lines, outcome(snap, p, d))
+		if child := childOf(run, d); child != nil {
+			lines = append(lines, seq.Select(child.Log, func(line string) bool { return strings.HasPrefix(line, "Warning: ") })...)
+		}
+		if d.Problem != "" {
+			left = append(left, volumeNames(d))
+		}
+	}
+	stuck := notRunning(snap, p)
+	for _, job := range stuck {
+		lines = append(lines, fmt.Sprintf("%s has its data, but does not run: see steppe explain %s",
+			qualified(job.Namespace, job.ID), hint.InNamespace(job.Namespace, job.ID)))
+	}
+	for _, line := range slices.Concat(lines, attachments(snap, p), h.seatAdvice(p)) {
+		if err := run.Say(ctx, "%s", line); err != nil {
+			return err
+		}
+	}
+	switch {
+	case len(left) > 0:
+		return fmt.Errorf("some data is not back: %s. Remove the causes, and run steppe node lost %s again",
+			strings.Join(seq.Abridge(left, 5), "; "), p.NodeName)
+	case len(stuck) > 0:
+		return fmt.Errorf("the data is back, but %d of its jobs do not run", len(stuck))
+	}
+	return nil
+}

@@ -1,0 +1,169 @@
+package lost
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/storage/restores"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/hint"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/backup"
+	"github.com/steppe-project/steppe/model/copies"
+	"github.com/steppe-project/steppe/model/loss"
+	"github.com/steppe-project/steppe/model/replica"
+)
+
+// survey says how the volumes of a node come back.
+func (h *Handlers) survey(ctx context.Context, snap *state.Snapshot, nodeID string, empty bool) (all []loss.Data, err error) {
+	seen := map[string]bool{}
+	for v := range snap.Volumes(state.Range{}) {
+		if v.NodeID != nodeID || v.State != model.VolumeReady || seen[v.ID] {
+			continue
+		}
+		set := copies.Together(snap, v)
+		for _, member := range set.Volumes {
+			seen[member.ID] = true
+		}
+		if !slices.ContainsFunc(set.Users, func(u copies.User) bool { return u.Job.OnEveryNode() }) { // the other nodes have their own
+			all = append(all, h.choose(ctx, snap, set, empty)...)
+		}
+	}
+	slices.SortFunc(all, func(a, b loss.Data) int {
+		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Volumes[0].Name, b.Volumes[0].Name))
+	})
+	return all, ctx.Err()
+}
+
+// choose returns the newest copy of a set that can be used. If backups have only a part of the set, the rest is a second item.
+func (h *Handlers) choose(ctx context.Context, snap *state.Snapshot, set *copies.Set, empty bool) []loss.Data {
+	live, pair := dataOf(snap, set, set.Volumes), pairOf(snap, set.Volumes[0])
+	switch {
+	case pair != nil:
+		live = ofReplica(snap, pair, live)
+	case set.Obstacle != "":
+		live.Problem = fmt.Sprintf("it is a path of that machine. If it has a backup, name its new node: steppe %s", restoreCommand(live))
+		return []loss.Data{live}
+	default:
+		live = h.ofStandby(ctx, snap, live)
+	}
+	if isAutomatic(live) {
+		return []loss.Data{live}
+	}
+	saved := seq.Select(set.Volumes, func(v *model.HostVolume) bool { return h.cfg.Backups.HasBackup(ctx, v) })
+	var items []loss.Data
+	if len(saved) > 0 {
+		items = append(items, h.ofBackup(ctx, snap, dataOf(snap, set, saved)))
+	}
+	if live.Source != "" && (len(saved) < len(set.Volumes) || live.At >= items[0].At) {
+		return []loss.Data{live}
+	}
+	if rest := seq.Select(set.Volumes, func(v *model.HostVolume) bool { return !slices.Contains(saved, v) }); len(rest) > 0 {
+		d := dataOf(snap, set, rest)
+		switch {
+		case live.Problem != "": // a copy that is out of reach may come back, so it is not given up
+			d.Problem = live.Problem
+		case empty:
+			d.Source = loss.Empty
+		default:
+			d.Problem = "it has no replica, standby or backup. With -empty, its jobs start without that data"
+		}
+		items = append(items, d)
+	}
+	return items
+}
+
+// dataOf describes some volumes of a set.
+func dataOf(snap *state.Snapshot, set *copies.Set, volumes []*model.HostVolume) loss.Data {
+	d := loss.Data{Namespace: volumes[0].Namespace, Jobs: set.Jobs()}
+	d.Apps = seq.Map(set.Users, func(u copies.User) string { return apps.NameOf(u.Job) })
+	for _, v := range volumes {
+		d.Volumes = append(d.Volumes, loss.Volume{ID: v.ID, Name: v.Name})
+		d.Apps = append(d.Apps, restores.UsersOf(snap, v.Namespace, v.Name)...)
+	}
+	d.Apps = slices.Compact(slices.Sorted(slices.Values(d.Apps)))
+	return d
+}
+
+func restoreCommand(d loss.Data) string {
+	if len(d.Jobs) > 0 {
+		return "job restore " + hint.InNamespace(d.Namespace, "-node NODE "+d.Jobs[0])
+	}
+	return "volume restore " + hint.InNamespace(d.Namespace, fmt.Sprintf("-node NODE %.8s", d.Volumes[0].ID))
+}
+
+// pairOf returns the database with a replica to which a volume belongs, or nil.
+func pairOf(snap *state.Snapshot, v *model.HostVolume) *replica.Pair {
+	return seq.Find(snap.Pairs(), func(p *replica.Pair) bool { return p.Primary.VolumeID == v.ID || p.IsSpare(v.ID) })
+}
+
+func ofReplica(snap *state.Snapshot, p *replica.Pair, d loss.Data) loss.Data {
+	d.Jobs = []string{p.Name}
+	other := cmp.Or(snap.Volume(p.Replica.VolumeID), &model.HostVolume{})
+	switch n := snap.Node(other.NodeID); {
+	case p.Primary.VolumeID != d.Volumes[0].ID:
+		d.Source = loss.Replica
+	case p.Replica.Data == "":
+	case n == nil || n.Status != model.NodeStatusReady:
+		d.Problem = "its replica is on node " + other.NodeName + ", which is down too"
+	case p.Mode == replica.InSync:
+		d.Source = loss.Replica
+	default:
+		d.Source, d.At = loss.Replica, p.Since
+	}
+	return d
+}
+
+func (h *Handlers) ofStandby(ctx context.Context, snap *state.Snapshot, d loss.Data) loss.Data {
+	if s := snap.VolumeCopies(d.Volumes[0].ID).Standby; s == nil || s.At == 0 {
+		return d
+	}
+	p, err := h.promote(ctx, d, true)
+	if err != nil {
+		d.Problem = err.Error()
+		return d
+	}
+	d.Source, d.At = loss.Standby, p.At
+	return d
+}
+
+func (h *Handlers) promote(ctx context.Context, d loss.Data, dryRun bool) (*copies.Promotion, error) {
+	r := &msg.VolumePromoteRequest{WriteOptions: msg.WriteOptions{Namespace: d.Namespace}, ID: d.Volumes[0].ID, DryRun: dryRun, AcceptLoss: true}
+	out, err := msg.VolumePromote.Call(ctx, h.cfg.Caller, r)
+	if err != nil {
+		return nil, err
+	}
+	return &out.Promotion, nil
+}
+
+func (h *Handlers) ofBackup(ctx context.Context, snap *state.Snapshot, d loss.Data) loss.Data {
+	plan, err := h.restore(ctx, snap, d, true)
+	if err != nil {
+		d.Problem = err.Error()
+		return d
+	}
+	d.Source, d.At = loss.Backup, slices.Min(seq.Map(plan.Volumes, func(p backup.RestorePlan) int64 { return p.Restore.DataAt() }))
+	return d
+}
+
+func (h *Handlers) restore(ctx context.Context, snap *state.Snapshot, d loss.Data, dryRun bool) (*backup.JobRestorePlan, error) {
+	volumes := seq.Map(d.Volumes, func(v loss.Volume) *model.HostVolume { return snap.Volume(v.ID) })
+	if slices.Contains(volumes, nil) {
+		return nil, model.Errorf(model.CodeConflict, "one of %s was deleted", volumeNames(d))
+	}
+	n, why, err := h.cfg.Place(ctx, volumes[0])
+	if err != nil {
+		return nil, err
+	}
+	if n == nil {
+		return nil, model.Errorf(model.CodeConflict, "it has a backup, but %s", why)
+	}
+	job := cmp.Or(strings.Join(d.Jobs[:min(len(d.Jobs), 1)], ""), volumes[0].Name)
+	return h.cfg.Backups.RestoreLost(ctx, volumes, backup.JobRestoreRequest{Job: job, NodeID: n.ID, DryRun: dryRun})
+}

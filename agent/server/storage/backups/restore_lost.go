@@ -1,0 +1,42 @@
+package backups
+
+import (
+	"context"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/server/storage/restores"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/backup"
+)
+
+// HasBackup reports whether a restore of a volume would find a backup, which may be of an earlier volume with its name.
+func (h *Handlers) HasBackup(ctx context.Context, v *model.HostVolume) bool {
+	q := &restoreRequest{who: rpc.PrincipalOf(ctx), snap: h.cfg.Store.Snapshot(), namespace: v.Namespace}
+	q.Volume = v.ID
+	return q.find() == nil && q.hasBackup()
+}
+
+// RestoreLost restores volumes of a lost node together, from their newest backups and logs. r names the job and the new node.
+func (h *Handlers) RestoreLost(ctx context.Context, volumes []*model.HostVolume, r backup.JobRestoreRequest) (*backup.JobRestorePlan, error) {
+	snap, _, err := h.configured(ctx)
+	if err != nil {
+		return nil, err
+	}
+	j := &jobRestore{JobRestoreRequest: r, who: rpc.PrincipalOf(ctx), snap: snap, namespace: volumes[0].Namespace}
+	for _, v := range volumes {
+		q := &restoreRequest{who: j.who, snap: snap, namespace: j.namespace}
+		q.Volume = v.ID
+		if err := q.find(); err != nil {
+			return nil, err
+		}
+		j.volumes = append(j.volumes, q)
+	}
+	body, err := h.planTogether(ctx, j)
+	if err != nil {
+		return nil, err
+	}
+	change := changeOf(restores.JobRestore, r.Job, body, j.plan.Volumes...)
+	change.DryRun = r.DryRun
+	j.plan.Operation, err = h.cfg.Restores.Begin(ctx, change)
+	return &j.plan, err
+}

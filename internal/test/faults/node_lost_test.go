@@ -1,0 +1,133 @@
+package faults
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/steppe-project/steppe/internal/test/dbimages"
+)
+
+// keeperJob has a volume, with further settings, and a shell to look at it.
+const keeperJob = `job "%[1]s" {
+  group "%[1]s" {
+    update { min_healthy_time = "100ms" }
+    volume "data" {
+      source = "%[1]s-data"
+      create = true
+      %[3]s
+    }
+    task "%[1]s" {
+      driver = "docker"
+      config {
+        image      = %[2]q
+        entrypoint = ["sleep", "999999"]
+        init       = true
+        tmpfs      = ["/var/lib/postgresql/data"]
+      }
+      volume_mount {
+        volume      = "data"
+        destination = "/data"
+      }
+      env = { MARK }
+    }
+  }
+}`
+
+// newCrowded returns a cluster in which m2 has all data. files has a standby that is newer than its backup, wiki has only a backup,
+// cache has no copy, and the log of shop-db has a row that its backup lacks.
+func newCrowded(t *testing.T) *paired {
+	image, archive := dbimages.Name("postgres"), must(dbimages.Archive("postgres"))
+	p := newPairedMachines(t, false)
+	p.eventually("image", "load", archive)
+	others := func(option string) {
+		p.cli("node", "eligibility", option, "m1")
+		p.cli("node", "eligibility", option, "m3")
+	}
+	write := func(job, text string) { p.eventually("exec", job, "sh", "-c", "echo "+text+" >/data/file; sync") }
+	others("-disable")
+	for job, settings := range map[string]string{"files": "standby = true\nstandby_interval = \"5s\"", "wiki": "", "cache": "backup = false"} {
+		p.run(fmt.Sprintf(keeperJob, job, image, settings))
+	}
+	p.cli("db", "create", "postgres", "-name", "shop-db", "-image", image)
+	p.sql("shop-db", "CREATE TABLE t AS SELECT 'saved' AS v")
+	for _, job := range []string{"files", "wiki", "cache"} {
+		write(job, "saved")
+	}
+	others("-enable")
+	p.cli("backup", "init", "-node", "m1", filepath.Join(p.dir, "backups"))
+	p.eventually("backup", "run")
+	write("files", "later")
+	p.sql("shop-db", "UPDATE t SET v = 'later'")
+	written := time.Now()
+	p.cli("db", "restore", "shop-db", "-at", written.Format(time.RFC3339Nano), "-name", "shipped", "-detach") // which ships the log
+	p.cli("operation", "cancel", "shipped")
+	p.poll("the standby has the later write", 4*Patience, func() error {
+		all, _, err := p.nodes[0].API.Volumes().List(short(), nil)
+		for _, v := range all {
+			if v.Name == "files-data" && v.Standby != nil && v.Standby.At > written.UnixNano() {
+				return nil
+			}
+		}
+		return errors.Join(err, errors.New("it is older"))
+	})
+	return p
+}
+
+// prints runs a command that ends as wanted, and prints lines that match some patterns.
+func (p *paired) prints(succeeds bool, command string, patterns ...string) {
+	p.t.Helper()
+	out, err := p.nodes[0].CLI(strings.Fields(command)...)
+	if (err == nil) != succeeds {
+		p.t.Fatalf("%s: %v\n%s", command, err, out)
+	}
+	for _, pattern := range patterns {
+		if !regexp.MustCompile("(?m)" + pattern).MatchString(out) {
+			p.t.Fatalf("%s does not print %q:\n%s", command, pattern, out)
+		}
+	}
+}
+
+func TestNodeLost(t *testing.T) {
+	t.Parallel()
+	p := newCrowded(t)
+	p.prints(false, "node lost -yes m2", "m2 is alive, so nothing was changed")
+	p.prints(false, "node lost -yes m9", `knows no machine "m9"`)
+
+	p.nodes[1].PowerOff()
+	var command string
+	p.poll("an alert names the command", 4*Patience, func() error {
+		out, err := p.nodes[0].CLI("alert", "list", "-json")
+		command = regexp.MustCompile(`node lost [0-9a-f]{8}`).FindString(out)
+		return errors.Join(err, errorIf(command == "", out))
+	})
+	p.prints(true, command+" -dry-run", "loses its vote", "^files: volume files-data comes back from its standby",
+		"^wiki: volume wiki-data comes back from its backup", "cache: volume cache-data does not come back, because it has no replica")
+	p.prints(false, command+" -yes", `^files: volume files-data is on m[13], from its standby\. Writes after .* are lost: up to `,
+		`^shop-db: volume shop-db-data is on m[13], from its backup`, "Servers that vote: 2", "some data is not back: cache-data")
+	p.prints(true, "exec files cat /data/file", "^later$")
+	p.prints(true, "exec wiki cat /data/file", "^saved$")
+	if got := p.sql("shop-db", "TABLE t"); got != "later" {
+		t.Errorf("the database has %q, and not the row from its log", got)
+	}
+
+	t.Log("the machine is forgotten, but its name still leads to what is left")
+	p.prints(true, "node lost -yes -empty m2", "cache-data was given up")
+	p.prints(true, "exec cache test ! -e /data/file")
+	p.prints(false, "node lost -yes m2", "knows no machine")
+
+	t.Log("the machine returns")
+	p.nodes[1].Start()
+	p.poll("m2 is ready", 4*Patience, func() error {
+		if slices.ContainsFunc(p.containers(), func(c container) bool { return c.machine == p.nodes[1] }) {
+			t.Fatal("m2 runs the database with its old data")
+		}
+		return p.nodes[0].Nodes(3)
+	})
+	p.prints(true, "exec files cat /data/file", "^later$")
+}
