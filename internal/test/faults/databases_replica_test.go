@@ -41,7 +41,7 @@ const (
 var (
 	machineFaults = []string{powerCut, powerCut, cablePulled, deaf, mute, pairParted, agentFrozen, diskFilled, serverHung}
 	faultRoles    = []string{"primary", "primary", "replica", "leader"}
-	plannedWork   = []string{"switch", "demand TLS", "rotate", "memory", "drain", "backup", "password", "limits"}
+	plannedWork   = []string{"switch", "demand TLS", "drop the slot", "rotate", "memory", "drain", "backup", "password", "limits"}
 )
 
 // blow is a fault of the machine that has a role when the round begins.
@@ -280,6 +280,9 @@ func (j *judged) work(kind string, primary *Agent) {
 		j.limitConnections(100 - j.works)
 	case "demand TLS":
 		j.demandTLS()
+	case "drop the slot": // as after a takeover by a replica that had none yet
+		j.cli("db", "shell", "-admin", "shop-db", "--", "-c", "SELECT pg_drop_replication_slot('steppe_log')")
+		j.windowsUntil(time.Now())
 	case "password":
 		j.cli("db", "password", "shop-db")
 	case "rotate":

@@ -113,8 +113,16 @@ func (s *shipment) run(ctx context.Context, idle time.Duration) (more bool, err 
 	if err != nil {
 		return false, err
 	}
-	if l := s.log; l == nil || !s.status.hasSlot || s.status.flushed < l.End || !s.status.history.Continues(l.Source.Timeline, l.End) {
+	switch l := s.log; {
+	case l == nil || s.status.flushed < l.End || !s.status.history.Continues(l.Source.Timeline, l.End):
 		return true, s.begin(ctx)
+	case s.status.hasSlot:
+	case l.End == l.Start || s.cfg.Store.Snapshot().Pair(l.Namespace, l.Name) == nil || s.replacedSince(l.Began):
+		return true, s.begin(ctx)
+	default: // a new replica has taken over before it got its slot, and may still have what is not shipped
+		if err := s.makeSlot(ctx); err != nil {
+			return false, err
+		}
 	}
 	before := *s.log
 	err = s.shipPieces(ctx)
@@ -166,13 +174,18 @@ func (s *shipment) open(ctx context.Context) error {
 	return err
 }
 
-// begin records a new log, which starts with the server's present segment.
-func (s *shipment) begin(ctx context.Context) (err error) {
+// makeSlot gives the server a new slot.
+func (s *shipment) makeSlot(ctx context.Context) (err error) {
 	if err := s.open(ctx); err != nil { // a slot would only fill up
 		return err
 	}
 	s.status, err = s.server.status(ctx, postgres.MeasureDisk+postgres.LimitSlots+dropSlot+makeSlot, 0, s.volume.SizeMB)
-	if err != nil {
+	return err
+}
+
+// begin records a new log, which starts with the server's present segment.
+func (s *shipment) begin(ctx context.Context) (err error) {
+	if err := s.makeSlot(ctx); err != nil {
 		return err
 	}
 	now, a := s.cfg.Now(), s.server.alloc
