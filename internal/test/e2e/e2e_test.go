@@ -163,7 +163,8 @@ func exitCode(ts *testscript.TestScript, err error) int {
 func cmdUntil(ts *testscript.TestScript, neg bool, args []string) {
 	usage(ts, neg, args, 2, "until PATTERN PROGRAM ARGS...")
 	pattern := regexp.MustCompile("(?m)" + args[0])
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(pollEvery) {
+	// Scripts also wait for what takes seconds on an idle machine, such as a first backup with its images.
+	for deadline := time.Now().Add(4 * patience); time.Now().Before(deadline); time.Sleep(pollEvery) {
 		_ = ts.Exec(args[1], args[2:]...) // what it says is what counts
 		if pattern.MatchString(ts.ReadFile("stdout")) || pattern.MatchString(ts.ReadFile("stderr")) {
 			return
