@@ -84,7 +84,7 @@ func newPlainMachines(b *testing.B) plainMachines {
 	}
 	m.home = filepath.Join(m.dir, "postgres")
 	m.shell(`install -d -o postgres "$0"`, m.home)
-	m.cgroup = m.shell(`cd /sys/fs/cgroup; [ ! -d cpu ] || cd cpu; mktemp -d "$PWD/peers.XXXXXX"`)
+	m.cgroup = strings.TrimSpace(m.shell(`cd /sys/fs/cgroup; [ ! -d cpu ] || cd cpu; mktemp -d "$PWD/peers.XXXXXX"`))
 	b.Cleanup(func() { m.poll("the peers have ended", Patience, func() error { return os.Remove(m.cgroup) }) })
 	return m
 }
