@@ -600,12 +600,16 @@ func (z Retired) Msgsize() (s int) {
 func (z *Takeover) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
 	_ = zb0001Mask
 	if z.Cause == "" {
 		zb0001Len--
 		zb0001Mask |= 0x8
+	}
+	if z.LostSince == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x10
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -625,6 +629,11 @@ func (z *Takeover) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Cause"
 			o = append(o, 0xa5, 0x43, 0x61, 0x75, 0x73, 0x65)
 			o = msgp.AppendString(o, z.Cause)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "LostSince"
+			o = append(o, 0xa9, 0x4c, 0x6f, 0x73, 0x74, 0x53, 0x69, 0x6e, 0x63, 0x65)
+			o = msgp.AppendInt64(o, z.LostSince)
 		}
 	}
 	return
@@ -672,6 +681,12 @@ func (z *Takeover) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Cause")
 				return
 			}
+		case "LostSince":
+			z.LostSince, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "LostSince")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -686,6 +701,6 @@ func (z *Takeover) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Takeover) Msgsize() (s int) {
-	s = 1 + 3 + msgp.Int64Size + 5 + msgp.StringPrefixSize + len(z.From) + 3 + msgp.StringPrefixSize + len(z.To) + 6 + msgp.StringPrefixSize + len(z.Cause)
+	s = 1 + 3 + msgp.Int64Size + 5 + msgp.StringPrefixSize + len(z.From) + 3 + msgp.StringPrefixSize + len(z.To) + 6 + msgp.StringPrefixSize + len(z.Cause) + 10 + msgp.Int64Size
 	return
 }

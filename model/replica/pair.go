@@ -80,6 +80,8 @@ type Takeover struct {
 	From, To string
 	// Cause is empty if the primary was stopped in good order.
 	Cause string `msg:",omitempty" json:",omitempty"`
+	// LostSince is set if an operator has forced it. Commits after that time may be missing.
+	LostSince int64 `msg:",omitempty" json:",omitempty"`
 }
 
 // Key returns the key of a database's record.

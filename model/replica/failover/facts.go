@@ -39,8 +39,8 @@ type Report struct {
 	Ready bool
 	// Failure says why the last copy has failed.
 	Failure string
-	// Settings is a digest of what a superuser has configured.
-	Settings string
+	// Settings is a digest of what ALTER SYSTEM has set, and Rules one of pg_hba.conf. The log carries neither.
+	Settings, Rules string
 
 	// These are about a primary. WaitsFor names the replica for which commits wait, and Slot those for which it keeps the log.
 	WaitsFor, Slot string

@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/model/replica"
@@ -21,10 +22,8 @@ const (
 	stuckLimit = 10 * time.Minute
 	// switchLimit ends a planned switch whose primary does not stop.
 	switchLimit = 5 * time.Minute
-	// reportLag is the time within which a member reports a change. mirrorLimit is how long a planned switch waits for the
-	// replica to get the primary's settings.
-	reportLag   = 500 * time.Millisecond
-	mirrorLimit = 30 * time.Second
+	// reportLag is the time within which a member reports a change.
+	reportLag = 500 * time.Millisecond
 	// copyPause lies between a failed copy and the next.
 	copyPause = 2 * time.Second
 	// joinBytes is how close a replica must be before commits wait for it.
@@ -52,11 +51,13 @@ type Loop struct {
 	// restart is the primary's last Restart, and patientUntil the end of the time that it has for that.
 	restart      int64
 	patientUntil time.Time
+	// settings and rules are the last that the primary has reported.
+	settings, rules string
 
 	// unheard is about what the replica hears of the primary, and stalled about what the primary hears of the replica.
 	down, unheard, stalled, ahead   timer
 	away, stuck, waiting, switching timer
-	hung, sameProblem               timer
+	hung, sameProblem, otherRules   timer
 }
 
 // step is one call of Loop.Step.
@@ -87,6 +88,10 @@ func (s *step) track() {
 	if primary.Restart > s.restart {
 		s.restart, s.patientUntil = primary.Restart, s.now.Add(restartLimit)
 	}
+	if s.leads() {
+		s.settings, s.rules = primary.Settings, primary.Rules
+	}
+	s.otherRules.track(s.now, s.lacksRules())
 	s.down.track(s.now, !s.leads() && !s.Stopped)
 	if standby.State == Standby && standby.Streams {
 		s.unheard.since = s.now.Add(-standby.Quiet)
@@ -112,6 +117,11 @@ func (s *step) leads() bool { return s.Primary.State == Primary }
 // replicaIsAhead reports whether the primary has lost log that it had sent, as on a disk that only pretends to flush.
 func (s *step) replicaIsAhead() bool {
 	return s.leads() && s.Replica.State == Standby && !s.Replica.Streams && s.Replica.Position > s.Primary.Position
+}
+
+// lacksRules reports whether the replica might admit somebody whom the primary refuses.
+func (s *step) lacksRules() bool {
+	return s.rules != "" && s.Replica.State == Standby && s.Replica.Rules != s.rules
 }
 
 // canTakeOver reports whether the replica has every acknowledged commit, and can be promoted now.
@@ -146,10 +156,11 @@ func (s *step) identify() *replica.Pair {
 
 // takeOver promotes the replica.
 func (s *step) takeOver() *replica.Pair {
-	if !s.canTakeOver() {
+	if !s.canTakeOver() || s.lacksRules() {
 		return nil
 	}
 	t := replica.Takeover{At: s.now.UnixNano(), From: s.Primary.Node, To: s.Replica.Node}
+	lacksSettings := s.settings != "" && s.Replica.Settings != s.settings
 	switch {
 	case s.Primary.Deleted:
 		t.Cause = "the primary's volume was deleted"
@@ -158,6 +169,9 @@ func (s *step) takeOver() *replica.Pair {
 	case s.ahead.held >= doubtLimit:
 		t.Cause = "the primary had lost a part of its log"
 	case s.pair.Switching && !s.leads() && !s.Replica.Streams:
+		if lacksSettings {
+			t.Cause = "the primary was stopped" + repeatSettings
+		}
 		return s.pair.Promoted(t) // a server that shuts down first sends all of its log, so it can follow later
 	case s.down.held >= doubtLimit && s.unheard.held >= silenceLimit && s.now.After(s.patientUntil):
 		t.Cause = "the primary did not answer"
@@ -166,8 +180,13 @@ func (s *step) takeOver() *replica.Pair {
 	default:
 		return nil
 	}
+	if lacksSettings {
+		t.Cause += repeatSettings
+	}
 	return s.pair.Promoted(t).WithoutReplica(true)
 }
+
+const repeatSettings = ". Its last ALTER SYSTEM had not arrived, and must be repeated"
 
 // goAlone lets the primary commit without the replica.
 func (s *step) goAlone() *replica.Pair {
@@ -175,7 +194,7 @@ func (s *step) goAlone() *replica.Pair {
 	ignores := p.Mode == replica.InSync && s.Primary.WaitsFor != p.Slot // a superuser has changed the setting
 	leaves := s.Replica.Stopping && !s.Stopped && !s.Primary.Stopping
 	lacks := s.leads() && !s.replicaIsAhead() && (ignores || leaves || s.stalled.held >= silenceLimit)
-	if p.Mode == replica.Alone || !lacks && !s.Restoring {
+	if p.Mode == replica.Alone || !lacks && !s.Restoring && s.otherRules.held < silenceLimit {
 		return nil
 	}
 	next := *p
@@ -207,7 +226,7 @@ func (s *step) join() *replica.Pair {
 	p, next := s.pair, *s.pair
 	streams := s.leads() && s.Primary.Slot == p.Slot && s.Primary.Confirmed != 0 && s.Replica.State == Standby && !s.Replica.Stopping
 	switch {
-	case p.Replica.VolumeID == "" || !streams || s.Restoring:
+	case p.Replica.VolumeID == "" || !streams || s.Restoring || s.lacksRules():
 		return nil
 	case p.Mode == replica.Alone && s.Primary.Confirmed+joinBytes >= s.Primary.Position:
 		next.Mode = replica.Joining
@@ -254,6 +273,8 @@ func (s *step) diagnose() string {
 		return "the primary's volume on node " + s.Primary.Node + " has lost its data"
 	case s.Primary.Refusal != "" && (!s.Primary.Ready || p.Mode != replica.InSync):
 		return "the primary on node " + s.Primary.Node + " reports: " + s.Primary.Refusal
+	case !s.leads() && s.lacksRules():
+		return "the primary on node " + s.Primary.Node + " does not answer, and the replica lacks its last change of pg_hba.conf"
 	case !s.leads():
 		return "the primary on node " + s.Primary.Node + " does not answer"
 	case p.Mode == replica.InSync:
@@ -272,6 +293,8 @@ func (s *step) diagnose() string {
 		return "the replica on node " + r.Node + " does not answer"
 	case s.Primary.Confirmed == 0:
 		return "the replica on node " + r.Node + " does not reach the primary"
+	case s.lacksRules():
+		return strings.TrimSuffix("the replica on node "+r.Node+" lacks the primary's pg_hba.conf: "+r.Refusal, ": ")
 	}
 	return "the replica on node " + r.Node + " catches up"
 }

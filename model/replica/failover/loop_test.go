@@ -1,6 +1,8 @@
 package failover
 
 import (
+	"cmp"
+	"strings"
 	"testing"
 	"time"
 
@@ -61,4 +63,31 @@ func TestASwitchWaitsForTheSettings(t *testing.T) {
 	want("while they differ", "", Mirror)
 	f.Replica.Settings = "new"
 	want("once they have arrived", Stop, "")
+}
+
+func TestAPrimaryThatDiesWithAChangeOfSettings(t *testing.T) {
+	after := func(change func(*Report)) *replica.Pair {
+		p := &replica.Pair{Mode: replica.InSync, Slot: "s", Primary: replica.Member{VolumeID: "a"}, Replica: replica.Member{VolumeID: "b"}}
+		f := &Facts{
+			Wanted:  true,
+			Primary: Side{Report: Report{State: Primary, Ready: true, Slot: "s", WaitsFor: "s", Position: 1, Confirmed: 1, Settings: "old", Rules: "old"}},
+			Replica: Side{Report: Report{State: Standby, Ready: true, Settings: "old", Rules: "old"}},
+		}
+		change(&f.Primary.Report)
+		var loop Loop
+		for now, i := time.Now(), 0; i < 60 && p.Takeover == nil; now, i = now.Add(time.Second), i+1 {
+			p = cmp.Or(loop.Step(now, p, f).Next, p)
+			f.Primary = Side{Lost: true}
+		}
+		return p
+	}
+	if p := after(func(r *Report) { r.Rules = "new" }); p.Takeover != nil || p.Mode != replica.Alone || !strings.Contains(p.Problem, "pg_hba.conf") {
+		t.Errorf("a replica with the earlier pg_hba.conf must wait for an operator: %+v", p)
+	}
+	if p := after(func(r *Report) { r.Settings = "new" }); p.Takeover == nil || !strings.Contains(p.Takeover.Cause, "ALTER SYSTEM") {
+		t.Errorf("the takeover must name the missing setting: %+v", p.Takeover)
+	}
+	if p := after(func(*Report) {}); p.Takeover == nil || strings.Contains(p.Takeover.Cause, "ALTER SYSTEM") {
+		t.Errorf("nothing is missing: %+v", p.Takeover)
+	}
 }

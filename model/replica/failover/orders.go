@@ -28,15 +28,15 @@ func (s *step) orderPrimary() Order {
 		return s.order(Lead, m)
 	case !m.Ready:
 		return s.order(Prepare, m)
-	case p.Switching && s.settingsArrived():
+	case p.Switching && s.switching.held >= reportLag && s.mirrored():
 		return s.order(Stop, m)
 	}
 	return Order{}
 }
 
-// settingsArrived reports whether the replica has the primary's settings, which it would otherwise replace with older ones.
-func (s *step) settingsArrived() bool {
-	return s.switching.held >= reportLag && s.Replica.Settings == s.Primary.Settings || s.switching.held >= mirrorLimit
+// mirrored reports whether the replica has the primary's settings, which it would otherwise replace with older ones.
+func (s *step) mirrored() bool {
+	return s.Replica.Settings == s.Primary.Settings && s.Replica.Rules == s.Primary.Rules
 }
 
 func (s *step) orderReplica() Order {
@@ -49,7 +49,7 @@ func (s *step) orderReplica() Order {
 		return s.order(Follow, m)
 	case m.State == Standby && p.Mode == replica.InSync && m.Streams && !m.Ready:
 		return s.order(Approve, m)
-	case m.State == Standby && s.leads() && m.Settings != s.Primary.Settings:
+	case m.State == Standby && s.leads() && !s.mirrored():
 		return s.order(Mirror, m)
 	case m.State == Standby && s.leads() && m.Paused:
 		return s.order(Stop, m)

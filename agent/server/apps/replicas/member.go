@@ -101,7 +101,7 @@ func (m *member) task() *model.Task { return apps.MainTask(m.alloc.Job.TaskGroup
 func (m *member) note(r failover.Report) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if r.State != m.report.State || r.Streams != m.report.Streams || r.Ready != m.report.Ready {
+	if r.State != m.report.State || r.Streams != m.report.Streams || r.Ready != m.report.Ready || r.Rules != m.report.Rules {
 		wake.Signal(m.tender.news)
 	}
 	m.report, m.reported = r, time.Now()

@@ -50,7 +50,8 @@ const reportQuery = postgres.KeepSession + `PREPARE report AS SELECT CASE WHEN s
   CASE WHEN NOT standby THEN substring(pg_read_file('pg_wal/' || left(pg_walfile_name(pg_current_wal_flush_lsn()), 8) || '.history', 0, 1 << 20, true)
     FROM '\t([0-9A-F]+/[0-9A-F]+)\t[^\n]*\n*$') END,
   (SELECT (extract(epoch FROM clock_timestamp() - last_msg_receipt_time) * 1000)::bigint FROM pg_stat_wal_receiver WHERE status = 'streaming'),
-  left(encode(sha256(pg_read_binary_file('postgresql.auto.conf') || pg_read_binary_file('pg_hba.conf')), 'hex'), 16),
+  left(encode(sha256(pg_read_binary_file('postgresql.auto.conf')), 'hex'), 16),
+  left(encode(sha256(pg_read_binary_file('pg_hba.conf')), 'hex'), 16),
   CASE WHEN standby THEN pg_is_wal_replay_paused() END,
   current_setting('synchronous_standby_names')
 FROM pg_is_in_recovery() AS standby, (SELECT string_agg(slot_name, ',') AS names, bool_or(wal_status = 'lost') AS lost
@@ -59,7 +60,7 @@ EXECUTE report \watch 0.25`
 
 // parseReport reads a line of reportScript. The inode of a file tells a volume's data from what a restore puts in its place.
 func parseReport(line string, v *model.HostVolume) (r failover.Report, ok bool) {
-	const common, ofServer = 4, 9
+	const common, ofServer = 4, 10
 	fields := strings.SplitN(line, "|", common+1)
 	if len(fields) <= common {
 		return r, false
@@ -84,6 +85,6 @@ func parseReport(line string, v *model.HostVolume) (r failover.Report, ok bool) 
 	if quiet, err := strconv.ParseInt(fields[5], 10, 32); err == nil {
 		r.Streams, r.Quiet = true, time.Duration(max(quiet, 0))*time.Millisecond
 	}
-	r.Settings, r.Paused, r.WaitsFor = fields[6], fields[7] == "t", fields[8]
+	r.Settings, r.Rules, r.Paused, r.WaitsFor = fields[6], fields[7], fields[8] == "t", fields[9]
 	return r, errors.Join(errs[:]...) == nil
 }

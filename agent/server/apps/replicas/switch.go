@@ -88,6 +88,7 @@ func (k *Keeper) force(ctx context.Context, p *replica.Pair, agreed bool) (*repl
 	}
 	t := replica.Takeover{
 		At: k.cfg.Now().UnixNano(), From: f.Primary.Node, To: f.Replica.Node, Cause: "an operator forced it, and commits since " + since + " may be lost",
+		LostSince: p.Since,
 	}
 	return p.Promoted(t).WithoutReplica(true), msg.VolumeDelete.Needs.Check(rpc.PrincipalOf(ctx), p.Namespace)
 }
