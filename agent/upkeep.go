@@ -33,7 +33,7 @@ func (a *Agent) newUpkeep() {
 func (a *Agent) serveOrders() {
 	s := a.srv
 	s.orders = &orders.Relay{ID: a.id, Name: a.name, Store: s.store, Host: s.host, RPC: s.rpc, Pool: a.pool, Gossip: a.gossip, Guard: a.guard}
-	reboots := s.orders.Reboots(s.server.Operations())
+	reboots := s.orders.Reboots(s.server.Operations(), s.server.FloatsFrom)
 	rpc.Handle(s.rpc, msg.NodeReboot, func(ctx context.Context, r *msg.RebootRequest) (*msg.RebootResponse, error) {
 		if err := a.fromOwnServer(ctx); err != nil {
 			return nil, err

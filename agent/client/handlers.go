@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/alloc"
+	"github.com/steppe-project/steppe/agent/client/floating"
 	"github.com/steppe-project/steppe/agent/client/fs"
 	"github.com/steppe-project/steppe/agent/client/stats"
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -58,6 +59,7 @@ func (c *Client) handle(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ClientRekey, c.peering.Rekey)
 	rpc.Handle(srv, msg.ClientAllocRefused, c.allocRefused)
 	rpc.Handle(srv, msg.ClientFloatCheck, c.floating.Check)
+	rpc.Handle(srv, msg.ClientKnock, floating.Knock)
 	c.csi.Handle(srv)
 }
 

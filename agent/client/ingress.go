@@ -41,8 +41,10 @@ type Ingress struct {
 
 func (c *Client) assembleIngress(node msg.NodeProof) {
 	at := c.cfg.Ingress
+	ports := seq.Select([]int{at.HTTPPort, at.HTTPSPort}, func(port int) bool { return port != 0 })
 	c.floating = floating.New(floating.Config{
-		Node: node, Command: at.FloatingCommand, Unfit: c.unfitToFloat, Logger: c.log,
+		Node: node, Command: at.FloatingCommand, Unfit: c.unfitToFloat, Ports: ports, Logger: c.log,
+		Vacate: func(ctx context.Context, address netip.Addr) int { return c.proxy.Vacate(ctx, address) },
 		Servers: func() []rpc.Caller {
 			return seq.Map(slices.Sorted(slices.Values(c.session.Servers())), c.cfg.Servers.At)
 		},
@@ -59,7 +61,7 @@ func (c *Client) assembleIngress(node msg.NodeProof) {
 	bridge, _ := netip.ParsePrefix(cmp.Or(c.cfg.Bridge.Subnet, c.place.Subnet))
 	c.routes = routes.New(routes.Config{
 		Proxy: c.proxy,
-		Ports: seq.Select([]int{at.HTTPPort, at.HTTPSPort}, func(port int) bool { return port != 0 }),
+		Ports: ports,
 		File:  filepath.Join(c.cfg.StateDir, certificatesFile),
 		Secrets: func(ctx context.Context, r *msg.IngressSecretsRequest) (*msg.IngressSecretsResponse, error) {
 			r.NodeProof = node

@@ -204,6 +204,9 @@ func (s *server) answer(conn *net.UnixConn) bool {
 		r.Metrics = s.proxy.Metrics()
 		r.Age = time.Since(s.began)
 	}
+	if req.Op == opVacate && err == nil {
+		r.Left = s.proxy.Vacate(req.Address)
+	}
 	err = send(conn, r, socket)
 	if req.Op == opRetire { // retire only after replying, because the process may exit at once
 		s.endWhenDrained()
@@ -227,6 +230,10 @@ func (s *server) do(req request, received *os.File) (syscall.Conn, error) {
 		s.log.Info("closed a port", "address", req.Listener.Address)
 	case req.Op == opSocket && open:
 		return port.socket, nil
+	case req.Op == opVacate && req.Address.Is4():
+		for _, port := range s.ports {
+			port.HeedLater()
+		}
 	case req.Op == opRetire:
 		for _, port := range s.ports {
 			port.Close()

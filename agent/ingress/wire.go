@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net"
+	"net/netip"
 	"os"
 	"syscall"
 	"time"
@@ -25,6 +26,7 @@ const (
 	opSocket   = "socket" // the reply carries one of the proxy's listening sockets
 	opRetire   = "retire"
 	opMetrics  = "metrics"
+	opVacate   = "vacate"
 )
 
 type request struct {
@@ -32,6 +34,8 @@ type request struct {
 	Start    *startup `json:",omitempty"`
 	Update   *update  `json:",omitempty"`
 	Listener listener `json:",omitzero"`
+	// Address is the one to vacate.
+	Address netip.Addr `json:",omitzero"`
 }
 
 // startup configures a new process.
@@ -57,6 +61,8 @@ type reply struct {
 	Metrics   []proxy.Metrics `json:",omitempty"`
 	// Age is how long the process has run. It comes with Metrics.
 	Age time.Duration `json:",omitempty"`
+	// Left is how many connections an address that is being vacated still has.
+	Left int `json:",omitempty"`
 }
 
 // send writes one byte, which carries the socket if there is one, and then the message.

@@ -61,9 +61,9 @@ func (o *Relay) Routes(mux *http.ServeMux) {
 }
 
 // Reboots returns the operation that reboots machines in turn.
-func (o *Relay) Reboots(driver *operations.Driver) *reboot.Handlers {
+func (o *Relay) Reboots(driver *operations.Driver, floats func(nodeID string) bool) *reboot.Handlers {
 	return reboot.New(reboot.Config{
-		Store: o.Store, Driver: driver, Now: o.Host.Now, Voters: o.voters, Order: o.sendOrder,
+		Store: o.Store, Driver: driver, Now: o.Host.Now, Voters: o.voters, Order: o.sendOrder, Floats: floats,
 		Drain: func(ctx context.Context, r *msg.NodeDrainRequest) error {
 			_, err := msg.NodeDrain.Call(auth.AsRoot(ctx), o.RPC.Caller(), r)
 			return err

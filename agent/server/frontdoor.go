@@ -25,3 +25,6 @@ func (s *Server) prepareIngress(ctx context.Context, next *routing.Settings) err
 	}
 	return s.certs.SealBinding(ctx, next)
 }
+
+// FloatsFrom reports whether the floating address may still be on its way from a node to another.
+func (s *Server) FloatsFrom(nodeID string) bool { return s.door.Leaving(nodeID) }

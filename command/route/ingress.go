@@ -38,11 +38,7 @@ func ingressStatus(ctx context.Context, o *base.IO, _ []string, data base.DataOp
 	}
 	fields := settingsFields(s)
 	if s.Floating() != "" {
-		holder := "unknown, as no leader answers"
-		if now, err := o.Client.Ingress().DNS(ctx); err == nil && now.Floating != nil {
-			holder = strings.TrimSuffix(cmp.Or(now.Floating.Node, "none")+": "+now.Floating.Problem, ": ")
-		}
-		fields = append(fields, "Held By", holder)
+		fields = append(fields, holderFields(ctx, o)...)
 	}
 	if err != nil { // the token may read the settings but not the jobs, so print only the settings
 		o.Fields(fields...)
@@ -55,6 +51,25 @@ func ingressStatus(ctx context.Context, o *base.IO, _ []string, data base.DataOp
 	)...)
 	printProblems(o, nodeProblems(&all.Nodes))
 	return nil
+}
+
+func holderFields(ctx context.Context, o *base.IO) []string {
+	now, err := o.Client.Ingress().DNS(ctx)
+	if err != nil || now.Floating == nil {
+		return []string{"Held By", "unknown, as no leader answers"}
+	}
+	fields := []string{"Held By", cmp.Or(now.Floating.Node, "none")}
+	if now.Floating.Problem != "" {
+		fields = append(fields, "Problem", now.Floating.Problem)
+	}
+	return append(fields, avoidedFields(now)...)
+}
+
+func avoidedFields(s *routing.DNSStatus) (fields []string) {
+	for _, n := range s.Avoided {
+		fields = append(fields, "Avoided", n.Node+": "+n.Problem)
+	}
+	return fields
 }
 
 func settingsFields(s *routing.Settings) []string {

@@ -44,6 +44,8 @@ func (z *Zone) Contains(name string) bool {
 type DNSStatus struct {
 	Zones    []ZoneStatus
 	Floating *FloatingStatus `json:",omitempty"`
+	// Avoided are the nodes to which neither the floating address nor the records lead, because of a broken link.
+	Avoided []NodeProblem `json:",omitempty"`
 }
 
 // ZoneStatus is a zone with the result of the leader's last comparison.

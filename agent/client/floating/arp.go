@@ -59,6 +59,9 @@ type lan struct {
 	// heard is when any other machine last sent a packet, and claimed when a chosen node last searched for the address.
 	heard, claimed time.Time
 	user           net.HardwareAddr // of another machine that has the address
+	// contested is set if the address was taken although another machine has it. sought is when a machine last asked for it.
+	contested bool
+	sought    time.Time
 	// unanswered counts the neighbours that were asked since the last answer, the last of them at asked.
 	unanswered int
 	asked      time.Time
@@ -151,6 +154,8 @@ func (l *lan) read() {
 			l.user = p.SenderMAC[:]
 		} else if p.TargetIP == l.address && p.TargetMAC == chosen {
 			l.claimed = time.Now()
+		} else if p.TargetIP == l.address {
+			l.sought = time.Now()
 		}
 	}
 }

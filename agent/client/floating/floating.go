@@ -2,7 +2,7 @@
 //
 // A lease alone would take the site down with the servers. So the network has the last word:
 //
-//   - A node takes the address only if no machine answers for it by ARP.
+//   - A node takes the address only if no machine answers for it by ARP, or only a node whose ingress is dead.
 //   - A holder that hears no leader keeps the address while it hears its neighbours. It gives it up if it hears nobody, or if a
 //     node that a leader has chosen searches for it.
 //   - The address outlives the agent, as the proxy does. The next agent finds it by its label.
@@ -55,7 +55,10 @@ type Config struct {
 	// Command is the path of the user's program that moves a cloud's address here, or "".
 	Command string
 	// Unfit says why the ingress would not answer at a floating address, or returns "".
-	Unfit   func() string
+	Unfit func() string
+	// Ports are the ingress's. Vacate has it take no new connections at an address for a moment, and returns how many are left.
+	Ports   []int
+	Vacate  func(context.Context, netip.Addr) int
 	Servers func() []rpc.Caller
 	Logger  *slog.Logger
 }
@@ -170,6 +173,9 @@ type post struct {
 	orderedAt time.Time
 	// assigned is set while no other node can have run its command since this one began to.
 	assigned bool
+	// squatter is as in msg.FloatReport, and has refused connections since refusedAt.
+	squatter  string
+	refusedAt time.Time
 }
 
 // run returns when the node neither holds the address nor should compete for it.
@@ -194,7 +200,7 @@ func (p *post) report(ctx context.Context) {
 			r.Unable = err.Error()
 		}
 		p.mu.Lock()
-		r.Holds, r.Problem = p.holds, p.problem
+		r.Holds, r.Problem, r.Squatter = p.holds, p.problem, p.squatter
 		if time.Now().Before(p.restUntil) {
 			r.Unable = p.problem
 		}
@@ -228,6 +234,7 @@ func (p *post) step(ctx context.Context) {
 	p.assigned = p.assigned || assign
 	p.mu.Unlock()
 	switch {
+	case order.Gently && p.holds && !p.vacate(ctx):
 	case order.Release || !order.Take && !p.holds:
 		p.release("the leader says so")
 		p.lan.close()
@@ -272,7 +279,8 @@ func (p *post) stepOnLAN(ctx context.Context, silent time.Duration) {
 	case !p.holds:
 		p.take(ctx, silent < fresh)
 	}
-	if p.holds && time.Since(p.announced) > announceEvery {
+	// A squatter answers requests too, and an announcement overrides that.
+	if p.holds && (time.Since(p.announced) > announceEvery || p.lan.contested && p.lan.sought.After(p.announced)) {
 		p.announced = time.Now()
 		p.lan.ask(p.lan.address, p.lan.address, [6]byte{})
 	}
@@ -285,14 +293,13 @@ func (p *post) take(ctx context.Context, ordered bool) {
 		mark = chosen
 	}
 	began := time.Now()
-	if err := p.lan.search(ctx, mark); err != nil {
+	err := p.lan.search(ctx, mark)
+	p.lan.contested = err != nil && ordered && p.maySeize(ctx)
+	if err != nil && !p.lan.contested {
 		p.record(err)
 		return
 	}
-	p.mu.Lock()
-	still := p.order.Take
-	p.mu.Unlock()
-	if still && p.lan.claimed.Before(began) {
+	if p.lastOrder().Take && p.lan.claimed.Before(began) {
 		p.announced = time.Time{}
 		p.record(p.add(p.lan.link))
 	}
@@ -310,7 +317,7 @@ func (p *post) record(err error) {
 	if err == nil {
 		p.Logger.Info("this node holds the floating address", "address", p.address)
 		p.holds = true
-		p.problem = ""
+		p.problem, p.squatter, p.refusedAt = "", "", time.Time{}
 		return
 	}
 	if p.problem != err.Error() {

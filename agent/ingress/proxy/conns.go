@@ -4,8 +4,10 @@ import (
 	"container/list"
 	"crypto/tls"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -42,6 +44,8 @@ type clientConn struct {
 	headerBytes atomic.Int64
 	// fresh is set until the first request. useful is set by each request, and spares the connection from eviction once.
 	fresh, useful atomic.Bool
+	// active is set from the first byte of a request until the last response is sent.
+	active atomic.Bool
 	// done is set once net/http has let go of the connection.
 	closed, done atomic.Bool
 }
@@ -194,6 +198,12 @@ func (q *connQueue) victim(newcomer *clientConn) *clientConn {
 		q.MoveToBack(q.Front())
 	}
 	return newcomer
+}
+
+func (p *connPool) list() []*clientConn {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Collect(maps.Keys(p.places))
 }
 
 func (p *connPool) remove(c *clientConn) {

@@ -103,7 +103,7 @@ func (x *exchange) WriteHeader(status int) {
 		}
 		x.setResponseHeaders(h)
 		// Close the connection if the body was not fully read, because the rest would be mistaken for the next request.
-		if x.port.closing.Load() || x.request.ProtoMajor == 1 && x.body != nil && !x.body.complete() {
+		if x.port.closing.Load() || x.vacates() || x.request.ProtoMajor == 1 && x.body != nil && !x.body.complete() {
 			h.Set("Connection", "close")
 		}
 	}

@@ -35,6 +35,7 @@ type Port struct {
 	server   http.Server
 	closing  atomic.Bool
 	upgrades sync.WaitGroup
+	ignoring *time.Timer // see HeedLater
 
 	// open counts the connections, and fresh those that have not sent a request yet.
 	open, fresh atomic.Int64
@@ -57,6 +58,7 @@ func (p *Proxy) Serve(l net.Listener, secure bool) *Port {
 		port.server.TLSConfig = &tls.Config{GetCertificate: p.certificate, NextProtos: []string{"h2", "http/1.1", acmez.ACMETLS1Protocol}}
 		p.httpsPort.Store(int32(port.number))
 	}
+	port.heedAll()
 	p.ports.Go(port.run)
 	return port
 }
@@ -64,6 +66,7 @@ func (p *Proxy) Serve(l net.Listener, secure bool) *Port {
 // Close closes the listener at once. The port's connections end after their requests.
 func (port *Port) Close() {
 	port.closing.Store(true)
+	port.heedAll()
 	port.listener.Close()
 }
 
@@ -116,6 +119,7 @@ func (port *Port) track(conn net.Conn, state http.ConnState) {
 			port.lastActive.Store(new(time.Now()))
 		}
 	}
+	c.active.Store(state == http.StateActive)
 	if state != http.StateActive {
 		c.releaseHeaders()
 	}

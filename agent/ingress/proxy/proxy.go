@@ -28,6 +28,7 @@ type Proxy struct {
 	table atomic.Pointer[table]
 	// httpsPort is the number of the open HTTPS port, or 0 if there is none.
 	httpsPort atomic.Int32
+	vacating  atomic.Pointer[vacating]
 	unrouted  meter
 	limiter   limiter
 	passwords *passwords

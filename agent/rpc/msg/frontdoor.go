@@ -19,6 +19,8 @@ var (
 	IngressFloat = rpc.Method[FloatReport, FloatOrder]{Name: "Ingress.Float", Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
 	// ClientFloatCheck fails with invalid if the node could not hold the address in Name, and with conflict if a machine has it.
 	ClientFloatCheck = rpc.Method[NameRequest, Empty]{Name: "Client.FloatCheck", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
+	// ClientKnock asks a node which TCP addresses answer it. It sends nothing on the connections.
+	ClientKnock = rpc.Method[KnockRequest, KnockResponse]{Name: "Client.Knock", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 )
 
 // ZoneRequest connects a zone. Its Secret is plain.
@@ -42,11 +44,24 @@ type FloatReport struct {
 	Command bool
 	// Unable says why the node cannot hold the address now, and Problem why its last attempt to take it has failed.
 	Unable, Problem string
+	// Squatter is the hardware address of a machine that has the address, but refuses connections to the ingress's ports.
+	Squatter string
 }
 
 // FloatOrder answers a FloatReport. With neither Take nor Release, the node keeps the address if it has it.
 type FloatOrder struct {
 	Take, Release bool
+	// Gently lets requests finish before a release. Seize allows taking the address from the report's Squatter.
+	Gently, Seize bool
 	// Pause is added to the time until the next report.
 	Pause time.Duration
 }
+
+// KnockTimeout is how long a node waits for a connection. It leaves time to send one lost packet again.
+const KnockTimeout = 1500 * time.Millisecond
+
+// KnockRequest has IP addresses with ports.
+type KnockRequest struct{ Addresses []string }
+
+// KnockResponse sorts the addresses that have answered.
+type KnockResponse struct{ Open, Refused []string }

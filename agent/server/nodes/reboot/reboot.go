@@ -33,6 +33,8 @@ const (
 	drainMessage = "steppe node reboot"
 	// answerPatience bounds one call of an agent, which first reads its whole binary.
 	answerPatience = 15 * time.Second
+	// floatPatience is how long a reboot waits for another node to take the floating address.
+	floatPatience = 10 * time.Second
 )
 
 // Config is what Handlers needs.
@@ -44,6 +46,8 @@ type Config struct {
 	Drain func(context.Context, *msg.NodeDrainRequest) error
 	// Voters returns the servers that vote.
 	Voters func() []msg.RebootMachine
+	// Floats, if set, reports whether the floating address may still be leaving a node.
+	Floats func(nodeID string) bool
 	Now    func() time.Time
 }
 

@@ -198,6 +198,9 @@ func (t *turn) stop(ctx context.Context) error {
 	if !t.Drains {
 		return nil
 	}
+	if t.Floats != nil && t.Floats(t.m.ID) && time.Since(t.run.Began) < floatPatience {
+		return operations.Wait("the floating address has not moved")
+	}
 	n, err := t.ensureDrain(ctx, &model.DrainSpec{Deadline: -1})
 	if err == nil && n.DrainStrategy != nil {
 		return operations.Wait("its last tasks have not ended")

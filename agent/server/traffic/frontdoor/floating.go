@@ -27,7 +27,10 @@ const (
 	restartPatience = 30 * time.Second
 	// pausePerNode keeps the reports of a large cluster at a hundred a second.
 	pausePerNode = 10 * time.Millisecond
-	bestRank     = 3
+
+	// A node's rank is the sum of these. It is better to be a server, because a kubeconfig with the address trusts only those.
+	rankServer, rankStaying, rankReaching = 1, 2, 4
+	bestRank                              = rankServer + rankStaying + rankReaching
 )
 
 // election chooses the holder of one address from the nodes' reports. A new leader learns the holder from them too.
@@ -42,6 +45,8 @@ type candidate struct {
 	msg.FloatReport
 	name string
 	rank int
+	// unproven is set until the leader knows which nodes reach the instances.
+	unproven bool
 }
 
 // decide answers a node. patience is how long the holder may be silent.
@@ -56,7 +61,7 @@ func (e *election) decide(c candidate, now time.Time, patience time.Duration) ms
 	vacant := now.Sub(e.heard) > patience || h.Unable != ""
 	// A node that still has the address need not lose it, unless a command may be moving it already.
 	back := c.Holds && !h.Holds && (h.NodeID == "" || !c.Command && c.rank >= h.rank)
-	better := h.Holds && c.rank > h.rank && c.Problem == ""
+	better := h.Holds && c.rank > h.rank && c.Problem == "" && !(c.unproven && h.rank&rankStaying != 0 && h.rank&rankReaching != 0)
 	if c.NodeID == h.NodeID || c.Unable == "" && (vacant || back || better) {
 		e.holder = c
 		e.heard = now
@@ -71,15 +76,7 @@ func (d *Door) report(_ context.Context, r *msg.FloatReport) (*msg.FloatOrder, e
 	if err := identity.CheckNode(snap, r.NodeProof); err != nil {
 		return nil, err
 	}
-	n := snap.Node(r.NodeID)
-	c := candidate{FloatReport: *r, name: n.Name}
-	if staying(n) && usualPorts(n) {
-		c.rank += 2
-	}
-	servers, _ := d.cfg.Host.Servers()
-	if slices.ContainsFunc(servers, func(s consensus.Server) bool { return s.ID == n.ID }) { // a kubeconfig with the address trusts only servers
-		c.rank++
-	}
+	c := d.candidateOf(snap.Node(r.NodeID), r)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	address := snap.IngressSettings().Floating()
@@ -89,6 +86,7 @@ func (d *Door) report(_ context.Context, r *msg.FloatReport) (*msg.FloatOrder, e
 	theirs := held(snap) || yielded(snap)
 	if d.float.address != address || theirs {
 		d.float = election{address: address, heard: time.Now()}
+		d.verdict.lonely, d.settled = "", time.Now().Add(settleTime)
 	}
 	if theirs || r.Address != address {
 		return &msg.FloatOrder{Release: true}, nil
@@ -103,7 +101,10 @@ func (d *Door) report(_ context.Context, r *msg.FloatReport) (*msg.FloatOrder, e
 	if r.Command && time.Since(d.float.heard) > silence && seq.Any(snap.Nodes(state.Range{}), restarts) {
 		patience = restartPatience
 	}
+	c.unproven = time.Now().Before(d.settled)
 	order := d.float.decide(c, time.Now(), patience)
+	order.Gently = order.Release && r.Holds && !d.float.holder.Holds && r.Unable == "" && c.rank&rankReaching != 0
+	order.Seize = order.Take && r.Squatter != "" && seq.Any(snap.Nodes(state.Range{}), func(n *model.Node) bool { return hasMAC(n, r.Squatter) })
 	if order.Take && r.Holds {
 		d.float.problem = ""
 	}
@@ -111,6 +112,34 @@ func (d *Door) report(_ context.Context, r *msg.FloatReport) (*msg.FloatOrder, e
 		order.Pause = time.Duration(snap.Count(state.TableNodes)) * pausePerNode
 	}
 	return &order, nil
+}
+
+func (d *Door) candidateOf(n *model.Node, r *msg.FloatReport) candidate {
+	c := candidate{FloatReport: *r, name: n.Name}
+	if d.lastVerdict().avoided[n.ID] == "" {
+		c.rank += rankReaching
+	}
+	if staying(n) && usualPorts(n) {
+		c.rank += rankStaying
+	}
+	servers, _ := d.cfg.Host.Servers()
+	if slices.ContainsFunc(servers, func(s consensus.Server) bool { return s.ID == n.ID }) {
+		c.rank += rankServer
+	}
+	return c
+}
+
+func hasMAC(n *model.Node, mac string) bool {
+	return n.NodeResources != nil &&
+		slices.ContainsFunc(n.NodeResources.NodeNetworks, func(link *model.NodeNetworkResource) bool { return link.MacAddress == mac })
+}
+
+// Leaving reports whether the floating address may still be on its way from a node to another.
+func (d *Door) Leaving(nodeID string) bool {
+	snap := d.cfg.Store.Snapshot()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return snap.IngressSettings().Floating() != "" && len(ingressNodes(snap)) > 1 && (d.float.holder.NodeID == nodeID || !d.float.holder.Holds)
 }
 
 // floating returns nil if the cluster has no floating address.
@@ -128,6 +157,10 @@ func (d *Door) floating(snap *state.Snapshot) *routing.FloatingStatus {
 	case e.address == s.Address && e.holder.Holds && time.Since(e.heard) <= silence:
 		s.Node = e.holder.name
 		s.Problem = alert.Line(e.holder.Unable, alert.MaxText)
+		if s.Problem == "" && d.verdict.lonely == e.holder.NodeID {
+			s.Problem = "no other node reaches " + s.Address + " there. A cloud passes only the addresses that it has assigned: " +
+				"give the nodes a floating_command, or remove the address"
+		}
 	default:
 		s.Problem = alert.Line(cmp.Or(e.problem, "no node has taken it"), alert.MaxText)
 	}

@@ -6,6 +6,7 @@
 //   - The state has only the connections. Which records are the cluster's is written in the zone itself, so a new leader and
 //     a cluster from an old backup know it too.
 //   - Other records are never changed, and a name in use never loses its last address.
+//   - Clients are sent to the nodes that reach most instances. If all are equally bad, none is avoided.
 //   - A restored cluster that is on hold calls no provider, and gives the floating address to no node. Nor does a cluster
 //     whose backups were taken over by one with the same floating address.
 //
@@ -24,6 +25,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/loop"
@@ -80,6 +82,9 @@ type Door struct {
 	leading bool
 	zones   map[string]*outcome
 	float   election
+	verdict verdict
+	// settled is when the verdict can be relied on.
+	settled time.Time
 	dead    map[string]string // by host, the dead machines that it leads to
 }
 
@@ -102,7 +107,7 @@ func (d *Door) LeaderTasks() []loop.Task {
 	d.reset(true)
 	zones := loop.Continuous(d.keepZones, state.TableZones)
 	zones.Close = func() { d.reset(false) }
-	return []loop.Task{zones, d.watchHosts()}
+	return []loop.Task{zones, d.watchHosts(), loop.Continuous(d.watchLinks, state.TableZones, state.TableIngressSettings)}
 }
 
 func (d *Door) reset(leading bool) {
@@ -112,6 +117,7 @@ func (d *Door) reset(leading bool) {
 	d.zones = map[string]*outcome{}
 	d.float = election{}
 	d.dead = nil
+	d.verdict, d.settled = verdict{}, time.Now().Add(settleTime)
 }
 
 func held(snap *state.Snapshot) bool { return snap.SchedulerConfig().RestoreHold }
@@ -130,6 +136,12 @@ func (d *Door) status(ctx context.Context, _ *msg.StatusRequest) (*msg.DNSStatus
 	}
 	snap := d.cfg.Store.Snapshot()
 	out := routing.DNSStatus{Floating: d.floating(snap)}
+	avoided := d.lastVerdict().avoided
+	for _, id := range seq.SortedKeys(avoided) {
+		if n := snap.Node(id); n != nil {
+			out.Avoided = append(out.Avoided, routing.NodeProblem{Node: n.Name, Problem: avoided[id]})
+		}
+	}
 	for z := range snap.Zones() {
 		last := d.outcomeOf(z)
 		s := routing.ZoneStatus{Zone: *z, CheckedAt: last.at, Problem: last.problem}
@@ -150,7 +162,7 @@ func (d *Door) addresses(context.Context, *msg.StatusRequest) (*msg.AddressesRes
 	if held(snap) { // the stable ones lead to the original
 		return &msg.AddressesResponse{Addresses: out}, nil
 	}
-	if address := snap.IngressSettings().Floating(); address != "" {
+	if address := snap.IngressSettings().Floating(); address != "" && d.lastVerdict().lonely == "" {
 		out.Stable = []string{address}
 	}
 	for z := range snap.Zones() {

@@ -74,7 +74,7 @@ func (d *Door) keepZones(ctx context.Context) {
 		for z := range snap.Zones() {
 			k := cmp.Or(keepers[z.Name], &keeper{Door: d})
 			keepers[z.Name] = k
-			if k.busy.CompareAndSwap(false, true) {
+			if d.isSettled(snap) && k.busy.CompareAndSwap(false, true) {
 				running.Go(func() {
 					defer k.busy.Store(false)
 					k.step(ctx, snap, z, time.Now())
@@ -87,9 +87,16 @@ func (d *Door) keepZones(ctx context.Context) {
 	}
 }
 
+// isSettled reports whether the records can be written without undoing what the last leader has found out about the links.
+func (d *Door) isSettled(snap *state.Snapshot) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return time.Now().After(d.settled) || len(ingressNodes(snap)) < 2
+}
+
 // step compares the zone if that is due.
 func (k *keeper) step(ctx context.Context, snap *state.Snapshot, z *routing.Zone, now time.Time) {
-	w := wantedIn(snap, z, k.cfg.Servers())
+	w := wantedIn(snap, z, k.cfg.Servers(), k.lastVerdict())
 	if z != k.zone {
 		k.zone = z
 		k.access = nil
@@ -135,8 +142,15 @@ func (k *keeper) compare(ctx context.Context, snap *state.Snapshot, out *outcome
 		return err
 	}
 	out.listing = newListing(k.zone, snap.ClusterMetadata().CreateTime, all)
-	if err := k.apply(ctx, k.plan(out, now), out); err != nil || len(k.last.ingress) > 0 {
+	if err := k.apply(ctx, k.plan(out, now), out); err != nil {
 		return err
+	}
+	if theirs := seq.Select(seq.SortedKeys(k.last.values), out.listing.keptByAnother); len(theirs) > 0 {
+		return fmt.Errorf("another cluster keeps %s, which may not lead here. To take a name back, add the TXT record %sNAME with the text %q",
+			strings.Join(seq.Abridge(theirs, 3), ", "), markerLabel, handOver)
+	}
+	if len(k.last.ingress) > 0 {
+		return nil
 	}
 	return errors.New("no node has a working ingress and an address for this zone, so the records stay as they are: see steppe ingress status")
 }

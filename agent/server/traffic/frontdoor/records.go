@@ -76,6 +76,12 @@ func (l *listing) claim(name string) (c claim) {
 	return c
 }
 
+// keptByAnother reports whether another cluster has a name, and no user has handed it over.
+func (l *listing) keptByAnother(name string) bool {
+	c := l.claim(name)
+	return c.other && !c.given && !strings.HasPrefix(name, challengeLabel)
+}
+
 // own returns the names at which the cluster has written something.
 func (l *listing) own() (names []string) {
 	for marker := range l.byName {

@@ -89,8 +89,8 @@ func apiName(z *routing.Zone) string {
 
 func challengeName(host string) string { return challengeLabel + strings.TrimPrefix(host, "*.") }
 
-func wantedIn(snap *state.Snapshot, z *routing.Zone, servers []string) wanted {
-	w := wanted{values: map[string][]string{}, refused: map[string]string{}, ingress: ingressAddresses(snap, z.Private)}
+func wantedIn(snap *state.Snapshot, z *routing.Zone, servers []string, v verdict) wanted {
+	w := wanted{values: map[string][]string{}, refused: map[string]string{}, ingress: ingressAddresses(snap, z.Private, v)}
 	names := NamesOf(snap)
 	inZone := func(host string) bool { return z.Contains(host) && snap.ZoneOf(host) == z }
 	if inZone(names.Wildcard) {
@@ -178,14 +178,14 @@ func floatingFor(snap *state.Snapshot, private bool) []string {
 }
 
 // ingressAddresses returns where hosts should point. It goes by the nodes' status, and so obeys the brake on mass loss.
-func ingressAddresses(snap *state.Snapshot, private bool) (addresses []string) {
-	if floating := floatingFor(snap, private); floating != nil {
+func ingressAddresses(snap *state.Snapshot, private bool, v verdict) (addresses []string) {
+	if floating := floatingFor(snap, private); floating != nil && v.lonely == "" {
 		return floating
 	}
 	nodes := seq.Select(prefer(ingressNodes(snap), usualPorts), func(n *model.Node) bool {
 		return alive(n) && n.Attributes[routing.AttrProblem] == "" && addressOf(snap, n, private) != ""
 	})
-	nodes = prefer(nodes, staying)
+	nodes = prefer(prefer(nodes, func(n *model.Node) bool { return v.avoided[n.ID] == "" }), staying)
 	slices.SortStableFunc(nodes, func(a, b *model.Node) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) }) // so a new node changes least
 	for _, n := range nodes {
 		if address := addressOf(snap, n, private); len(addresses) < maxAddresses && !slices.Contains(addresses, address) {
