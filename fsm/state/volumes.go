@@ -43,6 +43,15 @@ func (s *Snapshot) VolumesNamed(namespace, name string) []*model.HostVolume {
 	return slices.Collect(volumeSchema.tree(s, volumesByName).Scan(in, nil, false))
 }
 
+// VolumesPerNode counts the volumes of each node, by its ID.
+func (s *Snapshot) VolumesPerNode() map[string]int {
+	counts := map[string]int{}
+	for v := range s.Volumes(Range{}) {
+		counts[v.NodeID]++
+	}
+	return counts
+}
+
 // NodesOffering lists the nodes that have a static volume of this name. It reads all nodes.
 func (s *Snapshot) NodesOffering(name string) []*model.Node {
 	return slices.Collect(seq.Filter(s.Nodes(Range{}), func(n *model.Node) bool { return n.HostVolumes[name] != nil }))

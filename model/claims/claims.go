@@ -80,6 +80,9 @@ type Ledger struct {
 	freed  map[string]bool
 	booked map[string][]*model.Allocation // by node
 	csi    map[string]*csiVolume          // by id
+	// perNode and shared are what Crowding has read of the state.
+	perNode map[string]int
+	shared  map[string]bool
 }
 
 // volumeSet holds all volumes with the same name. Static volumes without a record have no ID.

@@ -18,6 +18,7 @@ const (
 	scoreBinpack  = "binpack"
 	scoreSpread   = "spread"
 	scorePeers    = "job-anti-affinity"
+	scoreVolumes  = "volume-spread"
 	scorePenalty  = "node-reschedule-penalty"
 	scoreAffinity = "node-affinity"
 	scoreLane     = "allocation-spread"
@@ -116,6 +117,9 @@ func (s *Selector) meta(row int32) *model.NodeScoreMeta {
 	scores := map[string]float64{name: round(v.packing), scorePeers: round(v.peers), scorePenalty: round(v.penalty)}
 	if len(s.ask.spreads) > 0 {
 		scores[scoreLane] = round(v.spread)
+	}
+	if v.volumes != 0 {
+		scores[scoreVolumes] = round(v.volumes)
 	}
 	if s.ask.hasAffinities {
 		scores[scoreAffinity] = round(v.affinity)

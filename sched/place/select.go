@@ -18,6 +18,8 @@ type Selector struct {
 	count     float64 // the group's desired count
 	// rowsByValue lists, for each distinct_property, the candidate nodes that have each value.
 	rowsByValue []map[string][]int32
+	// volumesOn counts the volumes of each node, by its ID. It is nil unless the instance makes a new one that may go anywhere.
+	volumesOn map[string]int
 }
 
 // Select scores all nodes for a group's requirements, and returns a Selector to pick from them. While it is in use, all
@@ -48,6 +50,7 @@ func (s *Selector) Close() {
 func (s *Selector) fill() {
 	clear(s.instances)
 	s.lanes.Clear()
+	s.volumesOn = s.board.volumesToSpread(s.ask)
 	s.rowsByValue = make([]map[string][]int32, len(s.ask.distinct))
 	for i := range s.rowsByValue {
 		s.rowsByValue[i] = make(map[string][]int32)
@@ -270,6 +273,7 @@ type score struct {
 	penalty  float64 // ≤ 0: penalty for an earlier attempt that failed on the node
 	affinity float64 // from the group's affinities
 	spread   float64 // from the group's spread blocks
+	volumes  float64 // ≤ 0: what the volumes on the node take from the mean
 	final    float64
 }
 
@@ -300,6 +304,10 @@ func (s *Selector) score(row int32, avoided bool) score {
 		total = total + out.penalty
 	}
 	out.final = total / n
+	if s.volumesOn != nil && s.volumesOn[c.id[i]] > 0 {
+		out.volumes = behindEmptier(out.final, s.volumesOn[c.id[i]], s.instances[row]) - out.final
+		out.final += out.volumes
+	}
 	out.affinity = s.affinityScore(c, i)
 	return out
 }

@@ -123,3 +123,20 @@ func (b *Board) VolumeRemedies(a *Ask) []string {
 func (b *Board) PinnedByVolume(a *Ask, index int, nodeID string) bool {
 	return a.HasVolumes() && b.ledger() != nil && b.claims.Tied(&a.ForIndex(index).volumes, nodeID)
 }
+
+// volumesToSpread returns the number of volumes on each node, if an instance makes new ones and its group states no preferences of
+// its own. A volume stays where it is made, so packing would let the loss of one machine cost all data.
+func (b *Board) volumesToSpread(a *Ask) map[string]int {
+	if !a.HasVolumes() || a.mean > 0 || b.ledger() == nil {
+		return nil
+	}
+	return b.claims.Crowding(&b.indexed(a).volumes)
+}
+
+// behindEmptier maps a score between -1 and 1 to one below those of all nodes with fewer volumes. Instances of the same group
+// count more than all of these.
+func behindEmptier(score float64, volumes int, peers int32) float64 {
+	rank := float64(min(volumes, 999) + 1000*int(peers))
+	low, high := 1/(rank+1), 1/rank
+	return low + (high-low)*(score+1)/2 - 1
+}

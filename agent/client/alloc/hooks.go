@@ -16,6 +16,8 @@ import (
 const (
 	// postStartLimit bounds a post_start hook.
 	postStartLimit = time.Hour
+	// exitLag is how long after its last process the end of a task may be reported.
+	exitLag = 500 * time.Millisecond
 	// signalTime is the part of kill_timeout that a pre_stop hook must leave to the kill signal.
 	signalTime = 2 * time.Second
 )
@@ -41,6 +43,9 @@ func (w warmUp) Follow(in *instance) {
 			err = fmt.Errorf("the post_start hook failed: %w", err)
 		} else if spec.StartupCheck != nil {
 			err = r.awaitStartup(ctx, spec)
+		}
+		if err != nil { // a hook dies with its task, and may notice that first; the task's own end says more
+			wake.Sleep(ctx, exitLag)
 		}
 		if ctx.Err() != nil { // the task has ended, or the agent stops, which says nothing about the task
 			return

@@ -72,6 +72,9 @@ func (r *Runner) start(ctx context.Context, t *taskRun) {
 	})
 }
 
+// startLimit ends a start that hangs in a driver. It is long, because other people's drivers pull the image meanwhile.
+const startLimit = time.Hour
+
 // run starts the task and posts the outcome to the event loop. The context wait covers the preparation, and is cancelled when
 // the start is abandoned. The context call covers the driver call, and lives longer because interrupting StartTask is unsafe.
 func (p *startPlan) run(wait, call context.Context) {
@@ -93,10 +96,14 @@ func (p *startPlan) run(wait, call context.Context) {
 		return
 	}
 	in := &instance{id: p.id, pump: pump, ended: make(chan struct{})}
-	in.handle, in.network, err = driver.StartTask(call, p.config)
+	limited, cancel := context.WithTimeout(call, startLimit)
+	defer cancel()
+	in.handle, in.network, err = driver.StartTask(limited, p.config)
 	if err != nil {
 		in.stopLogPump(true)
-		if !isDriverError(call, driver, err) {
+		if errors.Is(limited.Err(), context.DeadlineExceeded) {
+			err = plugins.Recoverable(fmt.Errorf("the driver %s has not started the task within %v: see its log on this node", p.task.Driver, startLimit))
+		} else if !isDriverError(call, driver, err) {
 			err = plugins.Recoverable(fmt.Errorf("the driver's process ended during the start: %w", err))
 		}
 		p.abandon(call, driver)

@@ -132,7 +132,8 @@ func (l *leader) observe(changes []state.Change) {
 			l.dirty[model.NamespacedID{Namespace: row.Namespace, ID: row.VolumeID}] = true
 		case *model.Allocation:
 			before, after := state.Rows[model.Allocation](c)
-			if before == nil || after == nil || before.ServerTerminal() != after.ServerTerminal() || before.ClientTerminal() != after.ClientTerminal() {
+			if before == nil || after == nil || before.JobVersion != after.JobVersion ||
+				before.ServerTerminal() != after.ServerTerminal() || before.ClientTerminal() != after.ClientTerminal() {
 				l.markClaimed(row)
 			}
 		case *model.Node:

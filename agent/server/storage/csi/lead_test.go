@@ -217,6 +217,9 @@ func TestVolumeIsMadeOnFirstUseAndGrows(t *testing.T) {
 		s.want("once it is made", "b")
 		s.run("db", "b", sized(20))
 		s.pass(time.Second)
+		if allocs := slices.Collect(s.Store.Snapshot().AllocsByJob(model.DefaultNamespace, "db")); len(allocs) != 1 {
+			t.Errorf("the job has had %d instances", len(allocs))
+		}
 		v := s.Store.Snapshot().CSIVolume(model.DefaultNamespace, "data")
 		if v.Capacity != 20<<20 || v.Topologies[0].Segments["zone"] != "b" || v.Name == "data" || !slices.Equal(s.grown, []string{"b"}) {
 			t.Errorf("the volume is %+v, and grew on %v", v, s.grown)

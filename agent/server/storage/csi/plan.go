@@ -2,6 +2,7 @@ package csi
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -79,8 +80,8 @@ func plan(now time.Time, snap *state.Snapshot, v *model.CSIVolume, attaches bool
 		return []step{{action: doNeedAttach, volume: v}}, wake
 	}
 	p := &planner{now: now, snap: snap, volume: v}
-	if tooSmall(v) {
-		p.add(doExpand, nil)
+	if wanted := withSizeOf(users, v); tooSmall(wanted) {
+		p.steps = append(p.steps, step{action: doExpand, volume: wanted})
 	}
 	for a := range snap.CSIAttachments(v) {
 		p.advance(a, users[a.NodeID])
@@ -91,6 +92,21 @@ func plan(now time.Time, snap *state.Snapshot, v *model.CSIVolume, attaches bool
 		}
 	}
 	return p.steps, p.wake
+}
+
+// withSizeOf returns a volume, or a copy with the larger size that its users ask for since they were updated in place.
+func withSizeOf(users map[string][]user, v *model.CSIVolume) *model.CSIVolume {
+	for _, u := range slices.Concat(slices.Collect(maps.Values(users))...) {
+		g := u.alloc.Job.Group(u.alloc.TaskGroup)
+		if g == nil || g.Volumes[u.claim.Request] == nil || u.alloc.Terminal() {
+			continue
+		}
+		if size := int64(g.Volumes[u.claim.Request].SizeMB) << 20; size > v.RequestedCapacityMin {
+			v = new(*v)
+			v.RequestedCapacityMin = size
+		}
+	}
+	return v
 }
 
 func (p *planner) add(do action, a *model.CSIAttachment) {
