@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/steppe-project/steppe/model/insight"
+	"github.com/steppe-project/steppe/model/loss"
 )
 
 // Forecasts is the read-only API that explains placements and simulates changes.
@@ -42,4 +43,10 @@ func (f Forecasts) WhatIf(ctx context.Context, question *insight.Question, q *Qu
 	var out insight.Answer
 	m, err := f.c.Put(ctx, "/v1/whatif", q, question, &out)
 	return &out, m, err
+}
+
+// Losses reports what the loss of each machine would cost.
+func (f Forecasts) Losses(ctx context.Context) (*loss.Outlook, error) {
+	out, _, err := getObject[loss.Outlook](ctx, f.c, "/v1/whatif/losses", nil)
+	return out, err
 }

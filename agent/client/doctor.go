@@ -114,3 +114,6 @@ func (c *Client) publishPorts(ctx context.Context, ranges []portRange) (ports []
 	}
 	return ports, func() { listener.Close(); detach() }, nil
 }
+
+// LacksData reports whether the directory of one of the node's volumes is gone.
+func (c *Client) LacksData(v *model.HostVolume) bool { return c.volumes.Lacks(v) }

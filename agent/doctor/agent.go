@@ -88,6 +88,9 @@ func (a *Agent) Check(ctx context.Context, options msg.WriteOptions) []api.Findi
 			findings = append(findings, Found("servers", api.FindingFailed, "%s: %s", m.Meta.Name, admin.SupersededText))
 		}
 	}
+	if a.Client != nil {
+		findings = append(findings, a.checkVolumes(ctx, options.AuthToken)...)
+	}
 	if len(peers) == 0 {
 		return findings
 	}
@@ -95,7 +98,7 @@ func (a *Agent) Check(ctx context.Context, options msg.WriteOptions) []api.Findi
 	if a.Client != nil {
 		findings = append(findings, tryTunnels(ctx, a.Servers, a.ID, options.AuthToken)...)
 	}
-	return findings
+	return append(findings, a.checkLosses(ctx, options.AuthToken)...)
 }
 
 // checkPeers checks the connections to other agents. For each kind of check it returns one finding per problem, or a single

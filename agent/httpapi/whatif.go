@@ -23,6 +23,7 @@ func (s *Server) whatIfRoutes() []Route {
 		put("/v1/explain/remedy", "Return a job with the steps of a remedy applied, to be planned and registered. It writes nothing.", s.remedy),
 		get("/v1/operator/rebalance", "Tell which running services would move to better nodes, and why.", s.rebalance),
 		put("/v1/whatif", "Tell what would happen if nodes were lost, drained or added, or jobs run, scaled or stopped.", s.whatIf),
+		get("/v1/whatif/losses", "Tell what the loss of each machine would cost the apps that you may read.", s.lossOutlook),
 	}
 }
 
@@ -82,6 +83,15 @@ func (s *Server) whatIf(q *request) (any, error) {
 	q.meta(out.QueryMeta)
 	out.Answer.Warnings = append(warnings, out.Answer.Warnings...)
 	return out.Answer, nil
+}
+
+func (s *Server) lossOutlook(q *request) (any, error) {
+	out, err := msg.LossOutlook.Call(q.r.Context(), q.servers(), q.status())
+	if err != nil {
+		return nil, err
+	}
+	out.Machines = orEmpty(out.Machines)
+	return out, nil
 }
 
 // decodeWhatIf reads a what-if question. Unknown fields are errors, except inside jobs, where they

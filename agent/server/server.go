@@ -68,6 +68,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/query"
 	"github.com/steppe-project/steppe/agent/server/schedule/autoscaler"
 	"github.com/steppe-project/steppe/agent/server/schedule/idle"
+	"github.com/steppe-project/steppe/agent/server/schedule/outlook"
 	"github.com/steppe-project/steppe/agent/server/schedule/turns"
 	"github.com/steppe-project/steppe/agent/server/schedule/whatif"
 	"github.com/steppe-project/steppe/agent/server/security/access"
@@ -166,6 +167,7 @@ type Server struct {
 	queries   *autoscaler.Prometheus
 	scaler    *autoscaler.Autoscaler
 	worlds    *whatif.Source
+	outlook   *outlook.Keeper
 	metrics   *metrics
 
 	federation *federation.Handlers
@@ -314,10 +316,7 @@ func (s *Server) register() {
 	})
 	s.git.Register(srv)
 	changes.Redeploy = s.git.Redeploy
-	whatif.New(whatif.Config{
-		Source: s.worlds, Proposer: d.Host, Now: d.Now, Admit: s.admitIn, Region: s.cfg.Region, LeaseTTL: s.cfg.LeaseTTL, Contact: s.contact,
-		Autoscaling: s.scaler.Explain, Images: s.images, CheckSignatures: s.relay.CheckSignatures,
-	}).Register(srv)
+	s.serveForecasts(srv)
 	query.New(query.Config{Store: d.Store, Consensus: reader{d.Host}, Secrets: s.secrets, Leaderless: s.Leaderless, TrashRetention: s.cfg.GC.Trash}).Register(
 		srv)
 	events.New(events.Config{Store: d.Store}).Register(srv)

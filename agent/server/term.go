@@ -100,6 +100,7 @@ func (s *Server) leaderTasks() []loop.Task {
 		s.mover.LeaderTask(),
 		s.replicas.LeaderTask(),
 		s.pasts.LeaderTask(),
+		s.outlook.LeaderTask(),
 		s.builds.LeaderTask(),
 		s.operations.LeaderTask(),
 		s.objects.MigrationTask(),

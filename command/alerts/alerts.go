@@ -29,12 +29,13 @@ var listCommand = &base.Command{
 
 type list struct {
 	base.DataOptions
-	all bool
+	all, check bool
 }
 
 func (l *list) Flags(fs *flag.FlagSet) {
 	l.DataFlags(fs)
 	fs.BoolVar(&l.all, "all", false, "Also list the alerts that have ended in the last day.")
+	fs.BoolVar(&l.check, "check", false, "Exit with 1 if an alert fires, as for a monitor.")
 }
 
 func (l *list) Run(ctx context.Context, o *base.IO, _ []string) error {
@@ -42,15 +43,18 @@ func (l *list) Run(ctx context.Context, o *base.IO, _ []string) error {
 	if err != nil {
 		return err
 	}
-	if done, err := o.Data(l.DataOptions, alerts); done {
-		return err
+	done, err := o.Data(l.DataOptions, alerts)
+	if !done {
+		if len(alerts) == 0 {
+			o.Say("No alert fires.")
+		}
+		show(o, alerts, len(alerts), l.Verbose)
+		warnOfReceivers(ctx, o)
 	}
-	if len(alerts) == 0 {
-		o.Say("No alert fires.")
+	if err == nil && l.check && slices.ContainsFunc(alerts, (*alert.Alert).Fires) {
+		return &base.Exit{Code: base.ExitError}
 	}
-	show(o, alerts, len(alerts), l.Verbose)
-	warnOfReceivers(ctx, o)
-	return nil
+	return err
 }
 
 // everywhere selects all namespaces, unless the user has named one.

@@ -78,6 +78,8 @@ var setCommand = &base.Command{
 	Example: "steppe set shop -volume /app/media -health /up -start 'node dist/main.js'\n" +
 		"steppe set shop -memory 1g -image nginx:1.29\nsteppe set shop/worker -count 3\nsteppe set shop -unset memory\nsteppe set shop",
 	New: func() base.Runner { return &setting{} },
+
+	WarnsOfRisks: true,
 }
 
 type setting struct {

@@ -30,7 +30,7 @@ var Status = &base.Command{
 	Name: "app status", Synopsis: "Show the whole of an app", Args: "APP", MinArgs: 1, MaxArgs: 1,
 	Long:    "Shows its state, source and release, with its processes, databases, volumes, domains, cron jobs, previews and regions.",
 	Example: "steppe app status shop",
-	New:     base.WithData(showStatus),
+	New:     base.WithCheck(showStatus),
 }
 
 // shownInstances of each process keep the status on one screen.
@@ -78,6 +78,9 @@ func showStatus(ctx context.Context, o *base.IO, args []string, data base.DataOp
 	if err != nil {
 		return err
 	}
+	if overview.Troubled(s.Standing) {
+		o.NoteTrouble(s.Standing.String())
+	}
 	if done, err := o.Data(data, s); done {
 		return err
 	}
@@ -111,7 +114,23 @@ func showStatus(ctx context.Context, o *base.IO, args []string, data base.DataOp
 	if stale := s.Live.StaleBuild(); stale != "" {
 		o.Say("Warning: %s", base.Clean(stale))
 	}
+	showRisks(ctx, o, s)
 	return showRegions(ctx, o, s)
+}
+
+// showRisks says what the loss of a machine would cost the app.
+func showRisks(ctx context.Context, o *base.IO, s *overview.Status) {
+	var lines []string
+	for _, m := range o.Outlook(ctx).Machines {
+		for _, r := range m.Risks {
+			if r.Namespace == s.Namespace && r.App == s.Name {
+				lines = append(lines, base.RiskText(m, r))
+			}
+		}
+	}
+	for _, line := range seq.Abridge(lines, shownInstances) {
+		o.Say("%s", line)
+	}
 }
 
 func describeSource(s *overview.Status) string {

@@ -273,6 +273,8 @@ var excludeCommand = &base.Command{
 	Long:    "Its backups are kept until the retention removes them.",
 	Example: "steppe backup exclude cache",
 	New:     func() base.Runner { return &inclusion{exclude: true} },
+
+	WarnsOfRisks: true,
 }
 
 type inclusion struct {

@@ -24,13 +24,15 @@ var statusCommand = &base.Command{
 	Long: "Each piece of data that backups do not cover is listed with the command that includes it. " +
 		"In a restored cluster, the command shows which volumes are back. " +
 		"In a standby cluster it shows the age of the data. " +
-		"It exits with 1 if a backup, a verification or a restore has failed, if backups are overdue, or if the standby is not current.",
+		"It exits with 1 if a backup, a verification or a restore has failed, if backups are overdue, or if the standby is not current. " +
+		"With -check, it also fails if backups are off, or if an included volume has no good backup.",
 	Example: "steppe backup status",
-	New: base.WithData(func(ctx context.Context, o *base.IO, _ []string, data base.DataOptions) error {
+	New: base.WithCheck(func(ctx context.Context, o *base.IO, _ []string, data base.DataOptions) error {
 		s, err := o.Client.Backups().Status(ctx)
 		if err != nil {
 			return err
 		}
+		o.NoteTrouble(exposure(s))
 		if done, err := o.Data(data, s); done {
 			if err != nil {
 				return err
@@ -70,6 +72,24 @@ func problem(s *backup.Status) error {
 		return errors.New("the restore of a volume has failed")
 	}
 	return nil
+}
+
+// exposure says what is not protected although nothing has failed, or returns "".
+func exposure(s *backup.Status) string {
+	switch c := s.Config; {
+	case c == nil:
+		return "backups are not set up"
+	case c.Follows():
+		return ""
+	case c.Settings.Disabled || s.OnHold:
+		return "no backups are being made"
+	}
+	for _, v := range s.Volumes {
+		if !v.Deleted && (v.Last() == nil || v.Last().Damaged || v.Problem+v.Damage != "" || v.Restore.Pending()) {
+			return "volume " + v.Name + ": " + standing(v)
+		}
+	}
+	return ""
 }
 
 func isOverdue(s *backup.Status) bool {

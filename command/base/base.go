@@ -72,6 +72,8 @@ type Command struct {
 	// StopsSlowly marks a command that must clean up the machine after Ctrl-C, and is given the time for that. Any
 	// other command is abandoned if it has not returned within a second.
 	StopsSlowly bool
+	// WarnsOfRisks marks a command that says so if it has made the loss of a machine cost more.
+	WarnsOfRisks bool
 	// Local is set for a command that root can also run through the local agent's Unix socket. It is the API path
 	// that useLocal probes.
 	Local string
@@ -170,8 +172,13 @@ func (c *Command) execute(fs *flag.FlagSet, r Runner, o *IO, args []string) erro
 	if o.client.Stale && !c.Offline && !o.OnlyLocal && o.LacksLeader() {
 		o.Say("The cluster has no leader: this is one server's last copy, and may be out of date.")
 	}
+	warnOfRisks := func() {}
+	if c.WarnsOfRisks && !Given(fs, "detach") && !Given(fs, "dry-run") && !Given(fs, "output") {
+		warnOfRisks = o.watchRisks()
+	}
 	err := c.runInterruptibly(r, o, args)
 	if err == nil && !c.Offline && o.client.At.IsZero() {
+		warnOfRisks()
 		o.learnServers()
 	}
 	return o.explainLocal(err)

@@ -38,6 +38,8 @@ type IO struct {
 	outColor, errColor  bool
 	client              api.Config
 	reason              *flag.Flag // the command's own option for a reason, or nil
+	// trouble is the first text that NoteTrouble has got.
+	trouble string
 }
 
 // Colours of Paint.

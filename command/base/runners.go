@@ -36,6 +36,31 @@ func WithData(run func(context.Context, *IO, []string, DataOptions) error) func(
 	}
 }
 
+// WithCheck is like WithData for a command that shows a state, and adds the option -check. See IO.NoteTrouble.
+func WithCheck(run func(context.Context, *IO, []string, DataOptions) error) func() Runner {
+	return func() Runner {
+		var data DataOptions
+		var check bool
+		flags := func(fs *flag.FlagSet) {
+			data.DataFlags(fs)
+			fs.BoolVar(&check, "check", false, "Exit with 1 if something needs attention, as for a monitor.")
+		}
+		return verb{flags, func(ctx context.Context, o *IO, args []string) error {
+			if err := run(ctx, o, args, data); err != nil || !check || o.trouble == "" {
+				return err
+			}
+			return &Exit{Code: ExitError, Text: "Not ok: " + Clean(o.trouble)}
+		}}
+	}
+}
+
+// NoteTrouble makes a command fail if -check was given. An empty text does nothing.
+func (o *IO) NoteTrouble(text string) {
+	if o.trouble == "" {
+		o.trouble = text
+	}
+}
+
 // ShowCluster returns the Command.New of a command that reads one value from the cluster. It prints the value as
 // data if -json or -t is given, and otherwise with show.
 func ShowCluster[T any](read func(api.Cluster, context.Context) (T, error), show func(o *IO, value T, verbose bool)) func() Runner {

@@ -28,6 +28,8 @@ var create = &base.Command{
 		"steppe db delete moves it to the trash.",
 	Example: "steppe db create postgres -for shop\nsteppe db create postgres -name search -image pgvector/pgvector:pg17",
 	New:     func() base.Runner { return &creating{} },
+
+	WarnsOfRisks: true,
 }
 
 const (
@@ -154,13 +156,18 @@ var list = &base.Command{
 	Long: "Lists the jobs that steppe db create has made, with the nodes of their primaries and replicas, and the times to which they can be restored. " +
 		"It says what they lack, such as a backup or a network policy.",
 	Example: "steppe db list",
-	New:     base.WithData(listDatabases),
+	New:     base.WithCheck(listDatabases),
 }
 
 func listDatabases(ctx context.Context, o *base.IO, _ []string, data base.DataOptions) error {
 	all, _, err := o.Client.Apps().Databases(ctx, nil)
 	if err != nil {
 		return err
+	}
+	for _, d := range all {
+		for _, warning := range d.Warnings {
+			o.NoteTrouble(d.Name + ": " + warning)
+		}
 	}
 	if done, err := o.Data(data, all); done {
 		return err

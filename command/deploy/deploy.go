@@ -35,6 +35,8 @@ var Deploy = &base.Command{
 	Example: "steppe deploy\nsteppe deploy -db postgres -domain shop.example.com -env-file .env.production\nsteppe deploy -regions eu,us\n" +
 		"steppe deploy https://example.com/templates/umami.yaml\nsteppe deploy git@git.example.com:acme/shop -watch main -previews",
 	New: func() base.Runner { return &deployer{} },
+
+	WarnsOfRisks: true,
 }
 
 type deployer struct {

@@ -41,6 +41,8 @@ The exit codes are those of job run.`,
 	Example: "steppe apply shop/\nsteppe apply -dry-run -prune shop/\nsteppe apply compose.yaml compose.prod.yaml\n" +
 		"helm template shop | steppe apply -set shop -\nsteppe apply -regions eu,us shop/",
 	New: func() base.Runner { return &applier{} },
+
+	WarnsOfRisks: true,
 }
 
 type applier struct {

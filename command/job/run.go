@@ -28,6 +28,8 @@ Exit codes: 0 the tasks are running, or have completed in a batch job; ` +
 		`With -detach, 0 means that the job was submitted.`,
 	Example: "steppe job run web.hcl\nsteppe job run -var image=v2 -var-file prod.vars web.hcl\nsteppe job inspect web | steppe job run -",
 	New:     func() base.Runner { return &run{} },
+
+	WarnsOfRisks: true,
 }
 
 type run struct {

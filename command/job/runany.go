@@ -35,6 +35,8 @@ If the argument is a file, or - for standard input, it is read as a job file. Th
 	Example: "steppe run -p 8080:80 nginx\nsteppe run nginx -domain shop.example.com\nsteppe run -e POSTGRES_PASSWORD=x -v " +
 		"data:/var/lib/postgresql/data -m 1g postgres:17\nsteppe run -once alpine ls -l /\nsteppe run -o web.hcl nginx -p 8080:80\nsteppe run web.hcl",
 	New: func() base.Runner { return &runAny{} },
+
+	WarnsOfRisks: true,
 }
 
 type runAny struct {

@@ -19,6 +19,8 @@ var Scale = &base.Command{
 		"In an autoscaled group, the autoscaler goes on from this count.",
 	Example: "steppe job scale web 5\nsteppe job scale web servers 5",
 	New:     func() base.Runner { return &scale{} },
+
+	WarnsOfRisks: true,
 }
 
 type scale struct {

@@ -43,6 +43,8 @@ Exit codes: 0 the drain is complete or, with -detach, has begun; 1 an error occu
 	Example: "steppe node drain -enable -deadline 30m -m 'new disk' node-3\nsteppe node drain -enable -move-volumes node-3\n" +
 		"steppe node drain -enable -self\nsteppe node drain -monitor node-3\nsteppe node drain -disable node-3",
 	New: func() base.Runner { return &drain{} },
+
+	WarnsOfRisks: true,
 }
 
 type drain struct {

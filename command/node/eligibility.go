@@ -14,6 +14,8 @@ var Eligibility = &base.Command{
 	Long:    "Give -enable or -disable, and the node's name, its id or a prefix of the id, or -self. Tasks that are already on the node keep running.",
 	Example: "steppe node eligibility -disable node-3",
 	New:     func() base.Runner { return &eligibility{} },
+
+	WarnsOfRisks: true,
 }
 
 type eligibility struct{ enable, disable, self bool }

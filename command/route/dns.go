@@ -120,10 +120,14 @@ var dnsStatusCommand = &base.Command{
 	Name: "dns status", Synopsis: "Show the connected DNS zones, and where their names point",
 	Long:    "Shows what the leader last found in each zone, and why it leaves a name alone. Secrets are never shown.",
 	Example: "steppe dns status",
-	New: base.WithData(func(ctx context.Context, o *base.IO, _ []string, data base.DataOptions) error {
+	New: base.WithCheck(func(ctx context.Context, o *base.IO, _ []string, data base.DataOptions) error {
 		s, err := o.Client.Ingress().DNS(ctx)
 		if err != nil {
 			return err
+		}
+		o.NoteTrouble(cmp.Or(s.Floating, &routing.FloatingStatus{}).Problem)
+		for _, z := range s.Zones {
+			o.NoteTrouble(z.Problem)
 		}
 		if done, err := o.Data(data, s); done {
 			return err
@@ -136,6 +140,10 @@ var dnsStatusCommand = &base.Command{
 				o.Print("")
 			}
 			printZone(o, z)
+		}
+		if len(s.Avoided) > 0 {
+			o.Print("")
+			o.Fields(avoidedFields(s)...)
 		}
 		return nil
 	}),

@@ -32,6 +32,8 @@ The command follows the move. Interrupting it does not cancel the move.
 Exit codes: 0 the volume has moved or, with -detach, the move has begun; 1 it has not moved, or its job does not run there yet; 130 interrupted.`,
 	Example: "steppe volume move pgdata node-2\nsteppe volume move -cancel pgdata",
 	New:     func() base.Runner { return &move{} },
+
+	WarnsOfRisks: true,
 }
 
 type move struct{ detach, cancel bool }

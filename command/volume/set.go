@@ -25,6 +25,8 @@ To turn a setting off, write -standby=false.`,
 	Example: "steppe volume set -standby -standby-interval 10s pgdata\nsteppe volume set -backup=false cache\n" +
 		"steppe volume set -before-backup 'redis-cli SAVE' redisdata\nsteppe volume set -size 20GiB pgdata",
 	New: func() base.Runner { return &set{} },
+
+	WarnsOfRisks: true,
 }
 
 type set struct {

@@ -24,11 +24,13 @@ var WhatIf = &base.Command{
 	Long: `Simulates losing, draining or adding nodes, or running, scaling or stopping jobs. ` +
 		`It shows which instances would stop, move, start or have to wait, and why, how full the nodes would be before and after, ` +
 		`and how long it would take. You can combine several changes. The simulation runs the real scheduler on a copy of the state, and changes nothing.
+With -lose any, it says for each machine which apps would be down and what data would be lost, and exits with 2 if any would.
+
 NODES is a node's name, its id or a prefix of the id; or dc:NAME, pool:NAME or class:NAME; ` +
 		`or a comparison such as meta.rack=r1, attr.cpu.arch!=arm64 or attr.os.version>=22. ` +
 		`If you give several conditions, separated by commas without spaces, a node must meet all of them.
 Exit codes: 0 every instance would be placed, apart from those that are already waiting; 2 some would have to wait for room; 1 an error occurred.`,
-	Example: "steppe whatif -lose meta.rack=r1\nsteppe whatif -drain node7 -deadline 10m\n" +
+	Example: "steppe whatif -lose any\nsteppe whatif -lose meta.rack=r1\nsteppe whatif -drain node7 -deadline 10m\n" +
 		"steppe whatif -scale web/servers=+20 -add 3:node7\nsteppe whatif -run web.hcl -lose dc:dc2,class:c5",
 	New: func() base.Runner { return &command{} },
 }
@@ -60,6 +62,9 @@ func (c *command) Run(ctx context.Context, o *base.IO, _ []string) error {
 	q, err := c.question(o)
 	if err != nil {
 		return err
+	}
+	if slices.Contains(c.lose, anyMachine) {
+		return c.loseAny(ctx, o, q)
 	}
 	a, _, err := o.Client.Forecasts().WhatIf(ctx, q, nil)
 	if err != nil {

@@ -32,6 +32,8 @@ type Plan struct {
 	// Since is when the machine was found to be down, or 0 if that is not known.
 	Since int64
 	Data  []Data
+	// PerNode are the volumes of jobs that have one on every node, which do not come back elsewhere.
+	PerNode []Data `json:",omitempty"`
 	// Notes says the same in sentences. Warnings has those about what does not come back.
 	Notes, Warnings []string
 	Expect          string

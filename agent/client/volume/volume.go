@@ -18,6 +18,7 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -142,6 +143,15 @@ func (h *Attacher) makeIfNew(ctx context.Context, c *model.VolumeClaim) error {
 		return nil
 	}
 	return errors.Join(os.MkdirAll(h.Seen, 0o700), os.WriteFile(mark, nil, 0o600))
+}
+
+// Lacks reports whether the directory of a volume is gone. One that is made on first use may not have had one yet.
+func (h *Attacher) Lacks(v *model.HostVolume) bool {
+	path := v.HostPath
+	if v.SizeMB > 0 { // its image is mounted only on use
+		path = cmp.Or(homeOf(v.ID, v.HostPath), path)
+	}
+	return v.State == model.VolumeReady && v.Closed == "" && !exists(path) && (!v.OnFirstUse || exists(filepath.Join(h.Seen, v.ID)))
 }
 
 // allowTraversal makes the parent directory of a plugin-created volume traversable, for a non-root task that uses

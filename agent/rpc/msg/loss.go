@@ -14,3 +14,6 @@ type NodeLostRequest struct {
 	Machine string
 	Request loss.Request
 }
+
+// LossOutlook has only the apps whose jobs the caller may read, and the risks of the whole cluster if it may read nodes.
+var LossOutlook = rpc.Method[StatusRequest, loss.Outlook]{Name: "Forecast.Outlook", Forward: rpc.Leader, Idempotent: true, Needs: rpc.AnyToken.Unaudited()}

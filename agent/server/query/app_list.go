@@ -10,6 +10,8 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/releases"
+	"github.com/steppe-project/steppe/agent/server/apps/settings"
+	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -131,7 +133,7 @@ func (p *appParts) kind() overview.Kind {
 
 func (q *Queries) appList(ctx context.Context, r *msg.StatusRequest) (*msg.AppListResponse, error) {
 	return run(ctx, q, &r.QueryOptions, table(overviewTables...), func(snap *state.Snapshot) (res result[msg.AppListResponse], err error) {
-		rows := slices.Collect(masked(ctx, q, &r.QueryOptions, slices.Values(listApps(ctx, snap, namespaceOf(&r.QueryOptions), r.Prefix))))
+		rows := slices.Collect(masked(ctx, q, &r.QueryOptions, slices.Values(q.listApps(ctx, snap, namespaceOf(&r.QueryOptions), r.Prefix))))
 		res.resp, res.index = &msg.AppListResponse{}, tableIndex(snap, overviewTables...)
 		res.resp.Apps, res.next, err = pageOf(rows, &r.QueryOptions, func(s *overview.Summary) string { return s.Namespace + " " + s.Name })
 		return res, err
@@ -139,7 +141,7 @@ func (q *Queries) appList(ctx context.Context, r *msg.StatusRequest) (*msg.AppLi
 }
 
 // listApps returns the apps that the caller may read, in no order.
-func listApps(ctx context.Context, snap *state.Snapshot, namespace, prefix string) (rows []*overview.Summary) {
+func (q *Queries) listApps(ctx context.Context, snap *state.Snapshot, namespace, prefix string) (rows []*overview.Summary) {
 	index, who, nodes := indexApps(snap, namespace), rpc.PrincipalOf(ctx), ingressNodes(snap, false)
 	attached := map[model.NamespacedID]bool{}
 	for _, app := range index {
@@ -157,7 +159,7 @@ func listApps(ctx context.Context, snap *state.Snapshot, namespace, prefix strin
 			if app.released { // working one out for each of many plain jobs would take long
 				history = releases.HistoryOfJobs(snap, app.namespace, app.name, app.jobs)
 			}
-			rows = append(rows, app.summary(snap, history, &nodes))
+			rows = append(rows, app.summary(snap, q.cfg.Secrets, history, &nodes))
 		}
 	}
 	return rows
@@ -216,7 +218,7 @@ func repeatedCrash(allocs []*model.AllocListStub, since time.Time) string {
 	return ""
 }
 
-func (p *appParts) summary(snap *state.Snapshot, history *releases.History, nodes *routing.Nodes) *overview.Summary {
+func (p *appParts) summary(snap *state.Snapshot, keys *secrets.Handlers, history *releases.History, nodes *routing.Nodes) *overview.Summary {
 	s := &overview.Summary{Namespace: p.namespace, Name: p.name, Kind: p.kind(), Databases: p.databases(), URLs: urlsOf(snap, p.jobs, nodes)}
 	facts := overview.Facts{Release: newestRelease(history), Build: p.build, Repository: p.source}
 	var names []string
@@ -234,6 +236,7 @@ func (p *appParts) summary(snap *state.Snapshot, history *releases.History, node
 	for _, name := range s.Databases {
 		if job := snap.Job(p.namespace, name); job != nil {
 			facts.Databases = append(facts.Databases, processRow(snap, job))
+			facts.LockedOut = cmp.Or(facts.LockedOut, p.lockedOut(snap, keys, job))
 		}
 	}
 	s.Standing = facts.Standing()
@@ -252,6 +255,19 @@ func (p *appParts) summary(snap *state.Snapshot, history *releases.History, node
 		s.Source = strings.Join(seq.Abridge(slices.Compact(names), 3), ", ")
 	}
 	return s
+}
+
+// lockedOut says why one of the app's jobs cannot get into a database, or returns "".
+func (p *appParts) lockedOut(snap *state.Snapshot, keys *secrets.Handlers, database *model.Job) string {
+	for _, job := range p.jobs {
+		if job.Stop || !slices.Contains(apps.DatabasesOf(job), database.ID) {
+			continue
+		}
+		if obstacles := settings.Obstacles(snap, keys, database, job); len(obstacles) > 0 {
+			return "its database " + database.ID + ": " + obstacles[0]
+		}
+	}
+	return ""
 }
 
 // urlsOf returns the addresses at which jobs are served. Those that their owner has chosen come first, unless they redirect.

@@ -73,7 +73,7 @@ func TestOneRowForEachApp(t *testing.T) {
 		{"team", "", "", "wiki running"},
 		{"team", "default", "", ""},
 	} {
-		list := listApps(rpc.WithPrincipal(t.Context(), reader(c.reads)), snap, c.namespace, c.prefix)
+		list := new(Queries).listApps(rpc.WithPrincipal(t.Context(), reader(c.reads)), snap, c.namespace, c.prefix)
 		rows := seq.Map(list, func(s *overview.Summary) string { return s.Name + " " + s.Standing.Word })
 		slices.Sort(rows)
 		if got := strings.Join(rows, ", "); got != c.want {
@@ -150,7 +150,7 @@ func BenchmarkListApps(b *testing.B) {
 		}
 		b.Run(fmt.Sprint(count), func(b *testing.B) {
 			for b.Loop() {
-				listApps(rpc.WithPrincipal(b.Context(), &acl.Principal{Management: true}), &txn.Snapshot, "", "")
+				new(Queries).listApps(rpc.WithPrincipal(b.Context(), &acl.Principal{Management: true}), &txn.Snapshot, "", "")
 			}
 		})
 	}

@@ -49,7 +49,7 @@ func (q *Queries) statusOfApp(snap *state.Snapshot, namespace, name string) (*ov
 	}
 	history := releases.HistoryOfJobs(snap, namespace, app.name, app.jobs)
 	s := &overview.Status{
-		Summary: *app.summary(snap, history, new(ingressNodes(snap, false))), Settings: apps.App{Namespace: namespace, Name: app.name},
+		Summary: *app.summary(snap, q.cfg.Secrets, history, new(ingressNodes(snap, false))), Settings: apps.App{Namespace: namespace, Name: app.name},
 		Build: app.build, Newest: newestRelease(history), Processes: processesOf(snap, app), PreviewOf: previewOf(snap, namespace),
 		DatabaseStandings: map[string]standing.Standing{},
 	}

@@ -96,6 +96,10 @@ func (p *paired) prints(succeeds bool, command string, patterns ...string) {
 func TestNodeLost(t *testing.T) {
 	t.Parallel()
 	p := newCrowded(t)
+	p.prints(false, "whatif -lose any", `^without m2: files is down until you act, and loses up to \d+ minutes? of writes to files-data$`,
+		`^without m2: wiki is down until you act, .*\n  cure: steppe volume set -standby wiki-data$`, "^without m2: cache .* loses all data in cache-data$",
+		`^without m2: shop-db is down .*\n  cure: steppe set -replica shop-db$`)
+	p.prints(true, "app status wiki", "^without m2: wiki is down")
 	p.prints(false, "node lost -yes m2", "m2 is alive, so nothing was changed")
 	p.prints(false, "node lost -yes m9", `knows no machine "m9"`)
 

@@ -33,14 +33,15 @@ var (
 	})
 )
 
-func troubled(s standing.Standing) bool { return slices.Contains(troubles, s.Word) }
+// Troubled reports whether a status needs attention.
+func Troubled(s standing.Standing) bool { return slices.Contains(troubles, s.Word) }
 
 // OfJob returns the status of one of an app's jobs. Its word has no remark in brackets, which becomes a part of the cause.
 func OfJob(job standing.JobRow) standing.Standing {
 	word, remark, _ := strings.Cut(strings.TrimSuffix(job.Standing.Word, ")"), " (")
 	s := standing.Standing{Word: word, Cause: job.Standing.Cause}
 	switch {
-	case job.Unplaced > 0 && !troubled(s):
+	case job.Unplaced > 0 && !Troubled(s):
 		s = standing.Standing{Word: Waiting, Cause: fmt.Sprintf("no node can run %d of its %d instances", job.Unplaced, job.Wanted)}
 		if job.Wanted == 1 {
 			s.Cause = "no node can run its instance"
@@ -66,6 +67,8 @@ func OfJob(job standing.JobRow) standing.Standing {
 // Facts decide an app's status. Any of them may be missing.
 type Facts struct {
 	Jobs, Databases []standing.JobRow
+	// LockedOut says why the jobs cannot get into a database.
+	LockedOut string
 	// Release and Build are the newest ones.
 	Release    *apps.Release
 	Build      *builds.Build
@@ -78,7 +81,7 @@ func (f Facts) Standing() standing.Standing {
 	switch {
 	case len(f.Jobs) == 0:
 		return cmp.Or(change, standing.Standing{Word: NotDeployed})
-	case troubled(s) || s.Word == Canary:
+	case Troubled(s) || s.Word == Canary:
 		return s
 	case change.Word == Building || change.Word == Releasing:
 		return change
@@ -96,20 +99,23 @@ func (f Facts) ofProcesses() (worst standing.Standing) {
 			continue
 		}
 		worst = s
-		if len(f.Jobs) > 1 && (troubled(s) || s.Cause != "") {
+		if len(f.Jobs) > 1 && (Troubled(s) || s.Cause != "") {
 			worst.Cause = job.ID + ": " + cmp.Or(s.Cause, s.Word)
 		}
 	}
 	if !running {
 		return worst
 	}
-	if troubled(worst) {
+	if Troubled(worst) {
 		return standing.Standing{Word: Degraded, Cause: worst.Cause}
 	}
 	for _, database := range f.Databases {
-		if s := OfJob(database); troubled(s) || database.Stop {
+		if s := OfJob(database); Troubled(s) || database.Stop {
 			return standing.Standing{Word: Degraded, Cause: fmt.Sprintf("its database %s: %s", database.ID, s)}
 		}
+	}
+	if f.LockedOut != "" {
+		return standing.Standing{Word: Degraded, Cause: f.LockedOut}
 	}
 	return worst
 }

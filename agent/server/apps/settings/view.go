@@ -194,6 +194,14 @@ func volumesOf(u apps.Unit) (volumes []apps.Volume) {
 	return volumes
 }
 
+// Obstacles says what keeps a job out of a database that is attached to it.
+func Obstacles(snap *state.Snapshot, keys *secrets.Handlers, database, job *model.Job) (warnings []string) {
+	if shutsOut(database.TaskGroups[0], job) {
+		addOnce(&warnings, "its network policy shuts out %s: steppe db attach %s %s", job.ID, database.ID, apps.NameOf(job))
+	}
+	return append(warnings, oldURLs(snap, keys, database, job)...)
+}
+
 // shutsOut reports whether a database's group admits only certain jobs, and not this one.
 func shutsOut(g *model.TaskGroup, job *model.Job) bool {
 	rules := cmp.Or(g.NetworkPolicy, &model.NetworkPolicy{}).Inbound
@@ -265,10 +273,7 @@ func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) 
 	for other := range snap.JobsIn(job.Namespace) {
 		if slices.Contains(apps.DatabasesOf(other), job.ID) {
 			addOnce(&d.Apps, "%s", apps.NameOf(other))
-			if shutsOut(g, other) {
-				addOnce(&d.Warnings, "its network policy shuts out %s: steppe db attach %s %s", other.ID, job.ID, apps.NameOf(other))
-			}
-			d.Warnings = append(d.Warnings, oldURLs(snap, keys, job, other)...)
+			d.Warnings = append(d.Warnings, Obstacles(snap, keys, job, other)...)
 		}
 	}
 	for record := range snap.Apps(state.Range{Namespace: job.Namespace}) {

@@ -104,7 +104,7 @@ func (h *Handlers) start(ctx context.Context, r *msg.NodeLostRequest) (*loss.Pla
 	if _, err := h.cfg.Driver.Start(ctx, request); err != nil {
 		return nil, err
 	}
-	if plan.Data, err = h.survey(ctx, snap, plan.NodeID, r.Request.Empty); err != nil {
+	if err := h.survey(ctx, snap, plan, r.Request.Empty); err != nil {
 		return nil, err
 	}
 	plan.Expect = digest(plan)

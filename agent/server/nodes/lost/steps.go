@@ -23,6 +23,8 @@ const (
 	beginPatience = time.Minute
 	// startPatience is how long the jobs may take to run once they have their data.
 	startPatience = 3 * time.Minute
+	// mostOutcomes keeps the report within what an operation's log holds. The plan has named all volumes.
+	mostOutcomes = 140
 )
 
 // step gives a step the plan, in which the steps note what goes wrong.
@@ -190,11 +192,22 @@ func awaitApps(_ context.Context, run *operations.Run, p *loss.Plan) error {
 	return nil
 }
 
+// gravity puts the worst outcomes first.
+func gravity(d loss.Data) int {
+	switch {
+	case d.Problem != "" || d.Source == loss.Empty:
+		return 2
+	case isAutomatic(d):
+		return 0
+	}
+	return 1
+}
+
 // report says what was lost, and fails if anything is left to do.
 func (h *Handlers) report(ctx context.Context, run *operations.Run, p *loss.Plan) error {
 	snap := run.Snapshot()
 	var lines, left []string
-	for _, d := range p.Data {
+	for _, d := range slices.SortedStableFunc(slices.Values(p.Data), func(a, b loss.Data) int { return gravity(b) - gravity(a) }) {
 		lines = append(lines, outcome(snap, p, d))
 		if child := childOf(run, d); child != nil {
 			lines = append(lines, seq.Select(child.Log, func(line string) bool { return strings.HasPrefix(line, "Warning: ") })...)
@@ -203,12 +216,12 @@ func (h *Handlers) report(ctx context.Context, run *operations.Run, p *loss.Plan
 			left = append(left, volumeNames(d))
 		}
 	}
-	stuck := notRunning(snap, p)
+	stuck, others := notRunning(snap, p), slices.Concat(perNode(p), attachments(snap, p))
 	for _, job := range stuck {
-		lines = append(lines, fmt.Sprintf("%s has its data, but does not run: see steppe explain %s",
+		others = append(others, fmt.Sprintf("%s has its data, but does not run: see steppe explain %s",
 			qualified(job.Namespace, job.ID), hint.InNamespace(job.Namespace, job.ID)))
 	}
-	for _, line := range slices.Concat(lines, attachments(snap, p), h.seatAdvice(p)) {
+	for _, line := range slices.Concat(seq.Abridge(lines, mostOutcomes), seq.Abridge(others, mostOutcomes/4), h.seatAdvice(p)) {
 		if err := run.Say(ctx, "%s", line); err != nil {
 			return err
 		}

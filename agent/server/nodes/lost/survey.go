@@ -20,25 +20,27 @@ import (
 	"github.com/steppe-project/steppe/model/replica"
 )
 
-// survey says how the volumes of a node come back.
-func (h *Handlers) survey(ctx context.Context, snap *state.Snapshot, nodeID string, empty bool) (all []loss.Data, err error) {
+// survey adds to a plan how the volumes of its node come back.
+func (h *Handlers) survey(ctx context.Context, snap *state.Snapshot, p *loss.Plan, empty bool) error {
 	seen := map[string]bool{}
 	for v := range snap.Volumes(state.Range{}) {
-		if v.NodeID != nodeID || v.State != model.VolumeReady || seen[v.ID] {
+		if v.NodeID != p.NodeID || v.State != model.VolumeReady || seen[v.ID] {
 			continue
 		}
 		set := copies.Together(snap, v)
 		for _, member := range set.Volumes {
 			seen[member.ID] = true
 		}
-		if !slices.ContainsFunc(set.Users, func(u copies.User) bool { return u.Job.OnEveryNode() }) { // the other nodes have their own
-			all = append(all, h.choose(ctx, snap, set, empty)...)
+		if slices.ContainsFunc(set.Users, func(u copies.User) bool { return u.Job.OnEveryNode() }) {
+			p.PerNode = append(p.PerNode, dataOf(snap, set, set.Volumes))
+		} else {
+			p.Data = append(p.Data, h.choose(ctx, snap, set, empty)...)
 		}
 	}
-	slices.SortFunc(all, func(a, b loss.Data) int {
+	slices.SortFunc(p.Data, func(a, b loss.Data) int {
 		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Volumes[0].Name, b.Volumes[0].Name))
 	})
-	return all, ctx.Err()
+	return ctx.Err()
 }
 
 // choose returns the newest copy of a set that can be used. If backups have only a part of the set, the rest is a second item.
@@ -53,7 +55,7 @@ func (h *Handlers) choose(ctx context.Context, snap *state.Snapshot, set *copies
 	default:
 		live = h.ofStandby(ctx, snap, live)
 	}
-	if isAutomatic(live) {
+	if isAutomatic(live) || pair.IsSpare(set.Volumes[0].ID) {
 		return []loss.Data{live}
 	}
 	saved := seq.Select(set.Volumes, func(v *model.HostVolume) bool { return h.cfg.Backups.HasBackup(ctx, v) })
@@ -69,6 +71,8 @@ func (h *Handlers) choose(ctx context.Context, snap *state.Snapshot, set *copies
 		switch {
 		case live.Problem != "": // a copy that is out of reach may come back, so it is not given up
 			d.Problem = live.Problem
+		case pair != nil:
+			d.Problem = "it has no backup, and its replica has no copy yet. Delete the database, and create it again"
 		case empty:
 			d.Source = loss.Empty
 		default:
@@ -109,6 +113,9 @@ func ofReplica(snap *state.Snapshot, p *replica.Pair, d loss.Data) loss.Data {
 	switch n := snap.Node(other.NodeID); {
 	case p.Primary.VolumeID != d.Volumes[0].ID:
 		d.Source = loss.Replica
+		if p.Replica.VolumeID != d.Volumes[0].ID && p.Takeover != nil { // a former primary
+			d.At = p.Takeover.LostSince
+		}
 	case p.Replica.Data == "":
 	case n == nil || n.Status != model.NodeStatusReady:
 		d.Problem = "its replica is on node " + other.NodeName + ", which is down too"

@@ -3,6 +3,7 @@ package lost
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -33,7 +34,7 @@ func (h *Handlers) describe(snap *state.Snapshot, p *loss.Plan) {
 			p.Notes = append(p.Notes, fmt.Sprintf("%s comes back from its %s. %s", subject(d), d.Source, cost(p, d)))
 		}
 	}
-	p.Warnings = append(p.Warnings, attachments(snap, p)...)
+	p.Warnings = slices.Concat(p.Warnings, perNode(p), attachments(snap, p))
 }
 
 // outcome says what has become of some data.
@@ -83,6 +84,13 @@ func qualified(namespace, name string) string {
 		return name
 	}
 	return namespace + "/" + name
+}
+
+func perNode(p *loss.Plan) []string {
+	return seq.Map(p.PerNode, func(d loss.Data) string {
+		return fmt.Sprintf("%s does not come back, because its job has one on every node. Its backups stay. To forget it: steppe volume delete %s",
+			subject(d), hint.InNamespace(d.Namespace, fmt.Sprintf("-force %.8s", d.Volumes[0].ID)))
+	})
 }
 
 // attachments names the CSI volumes that wait for the machine to let go. Detaching one that is still written to would ruin it.

@@ -194,7 +194,7 @@ func (l *jobLook) loop(job *model.Job, a *model.Allocation) {
 		l.add(finding{kind: alert.OutOfMemory, holdsOnly: true})
 	}
 	l.add(finding{
-		kind: alert.CrashLoop, holdsOnly: count < loopCrashes,
+		kind: alert.CrashLoop, holdsOnly: count < loopCrashes, past: !down && !l.within(worst.last, outageAfter),
 		cause: fmt.Sprintf("task %q of %s keeps failing: %s", worst.task, a.Name, standing.LastCrash(culprit.TaskStates[worst.task])),
 		next:  allocStatus(culprit),
 	})
@@ -271,7 +271,8 @@ func (l *jobLook) outage(job *model.Job, g *model.TaskGroup, state *groupState) 
 	// over until an instance works.
 	for _, a := range l.firing {
 		if a.Severity == alert.Critical {
-			l.add(finding{kind: a.Kind, holdsOnly: true})
+			nodeLost := state.troubled != nil && isLost(l.snap.Node(state.troubled.NodeID))
+			l.add(finding{kind: a.Kind, holdsOnly: true, past: a.Kind == alert.CrashLoop && nodeLost})
 		}
 	}
 }

@@ -69,6 +69,8 @@ type finding struct {
 	after time.Duration
 	// holdsOnly marks a problem that is too small to begin an alert, but keeps one from ending.
 	holdsOnly bool
+	// past marks a problem that only holds its alert, and explains nothing that is wrong now.
+	past bool
 	// exact marks a problem that is a new one, with a new alert, if its cause changes.
 	exact bool
 	// event is the time of a one-off problem. If an alert has fired since then, the problem counts as reported, and raises no new one.
@@ -386,7 +388,7 @@ func (p *pass) begin(t *tracked, rep *report, firing []*alert.Alert) {
 	for _, f := range rep.findings {
 		reported := func(a *alert.Alert) bool { return f.event != 0 && a.EndedAt >= f.event }
 		early := p.snap.FeatureLevel() < feature.Sharing && slices.Contains(sharingKinds, f.kind)
-		if f.holdsOnly || early || seq.Any(p.snap.AlertsAbout(rep.about.Key), reported) {
+		if f.holdsOnly || f.past || early || seq.Any(p.snap.AlertsAbout(rep.about.Key), reported) {
 			continue
 		}
 		since := cmp.Or(t.seen[f.kind], p.now)
@@ -398,7 +400,8 @@ func (p *pass) begin(t *tracked, rep *report, firing []*alert.Alert) {
 	}
 	t.seen = seen
 	if strings.HasPrefix(rep.about.Key, jobKey) {
-		ripe = oneForJob(present, ripe, firing)
+		current := func(a *alert.Alert) bool { return rep.find(a.Kind) == nil || !rep.find(a.Kind).past }
+		ripe = oneForJob(present, ripe, seq.Select(firing, current))
 	}
 	for _, f := range ripe {
 		fires := slices.ContainsFunc(firing, func(a *alert.Alert) bool { return a.Kind == f.kind && a.Covers(f.severity) })

@@ -40,6 +40,16 @@ func TestCrashes(t *testing.T) {
 		w.after(keepEnded + collectEvery)
 		w.episodes(0, "")
 	})
+	story(t, "an outage after a crash loop has its own alert", func(w *world) {
+		job := newJob("web", model.JobTypeService, 1)
+		w.put(job)
+		a := newAlloc(job, 0, append(w.crash(job, 3, false), event(model.EventStarted))...)
+		w.put(a)
+		w.after(time.Minute, "critical crash_loop job web")
+		a.NodeID = "n1"
+		w.put(new(*a), newNode("n1", model.NodeStatusDown))
+		w.after(outageAfter+2*tick, "critical crash_loop job web", "critical no_instances job web", "critical node_down node n1")
+	})
 	story(t, "failures count across replacements", func(w *world) {
 		job := newJob("web", model.JobTypeService, 2)
 		w.put(job, newAlloc(job, 1, event(model.EventStarted)))

@@ -42,6 +42,9 @@ func (s *simulation) conclude(ctx context.Context) error {
 		s.job(id, after)
 	}
 	s.stranded(after)
+	if s.Brief {
+		return nil
+	}
 	s.warnOfImages(after.Snapshot)
 	a.Fates = len(a.Allocs)
 	a.Allocs = a.Allocs[:min(len(a.Allocs), insight.MaxFates)]

@@ -27,6 +27,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/nodes/liveness"
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 )
@@ -132,6 +133,18 @@ func (h *Handlers) whatIf(ctx context.Context, r *msg.WhatIfRequest) (*msg.WhatI
 	return &msg.WhatIfResponse{QueryMeta: h.queryMeta(answer.Index), Answer: answer}, nil
 }
 
+// Without returns the state as it would be some time after the loss of a node.
+func (h *Handlers) Without(ctx context.Context, nodeID string, after time.Duration) (*state.Snapshot, error) {
+	w, err := h.world(ctx, true)
+	if err != nil {
+		return nil, err
+	}
+	defer w.Close()
+	params := Params{Admit: h.cfg.Admit(w), Region: h.cfg.Region, LeaseTTL: h.cfg.LeaseTTL, Brief: true}
+	_, err = Ask(ctx, w, params, &insight.Question{Lose: []*insight.Selection{{Node: nodeID}}, Horizon: after})
+	return w.Store.Snapshot(), err
+}
+
 // checkQuestion refuses a what-if request that is empty or exceeds the size limits.
 func checkQuestion(q *insight.Question) error {
 	if q == nil {
@@ -177,6 +190,8 @@ type Params struct {
 	Namespace string
 	Region    string
 	LeaseTTL  time.Duration // 0 means the same default as in a real cluster
+	// Brief leaves out the advice and the warnings about images, which take longest.
+	Brief bool
 }
 
 // Ask applies the changes of a what-if request to a private copy of the state, and reports their consequences.

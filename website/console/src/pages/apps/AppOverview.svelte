@@ -8,6 +8,7 @@
   import Loaded from '../../ui/Loaded.svelte';
   import Regions from '../jobs/Regions.svelte';
   import Usage from '../jobs/Usage.svelte';
+  import Losses from '../overview/Losses.svelte';
   import Graph from './Graph.svelte';
   import Processes from './Processes.svelte';
   import Source from './Source.svelte';
@@ -46,4 +47,5 @@
       hasRoutes={Boolean(main.Domains?.length)}
     />
   {/if}
+  <Losses app={status} />
 {/if}

@@ -16,6 +16,7 @@
 
   const drawbacks: Record<string, string> = {
     'job-anti-affinity': 'already ran this app',
+    'volume-spread': 'had more volumes',
     'node-reschedule-penalty': 'it had failed there',
     'node-affinity': 'the job would rather avoid it',
     'allocation-spread': 'less evenly spread',

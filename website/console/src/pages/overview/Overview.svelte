@@ -17,6 +17,7 @@
   import Attention from './Attention.svelte';
   import Capacity from './Capacity.svelte';
   import Figure from './Figure.svelte';
+  import Losses from './Losses.svelte';
   import Welcome from './Welcome.svelte';
 
   const mostApps = 6;
@@ -91,6 +92,7 @@
           {#snippet actions()}<a class="small" href="/ui/apps">All {count(all.length, 'app')}</a>{/snippet}
           <AppTable rows={recent} brief />
         </Card>
+        <Losses />
       {/if}
     </div>
     {#if seesNodes}<Capacity {nodes} />{/if}

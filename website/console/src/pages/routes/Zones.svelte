@@ -13,6 +13,7 @@
       Names?: { Name: string; Values?: string[]; Problem?: string }[];
     }[];
     Floating?: { Address: string; Node?: string; Problem?: string };
+    Avoided?: { Node: string; Problem: string }[];
   }
 
   const dns = query<DNS>(() => '/v1/operator/dns');
@@ -24,6 +25,9 @@
 {:else if floating}
   <Card title="Floating address"><p>{floating.Address} is on {floating.Node}.</p></Card>
 {/if}
+{#each dns.data?.Avoided ?? [] as node (node.Node + node.Problem)}
+  <Notice tone="warn" title="Clients are not sent to {node.Node}">{sentence(node.Problem)}</Notice>
+{/each}
 {#each dns.data?.Zones ?? [] as zone (zone.Name)}
   {#if zone.Problem}<Notice tone="warn" title="DNS zone {zone.Name}">{sentence(zone.Problem)}</Notice>{/if}
   <Card title="DNS zone {zone.Name} ({zone.Provider})" flush>

@@ -1,0 +1,176 @@
+package whatif_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/server/schedule/outlook"
+	"github.com/steppe-project/steppe/agent/server/schedule/whatif"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/loss"
+	"github.com/steppe-project/steppe/sim/workload"
+)
+
+func (c *cluster) outlook(voters ...outlook.Server) *loss.Outlook {
+	forecasts := whatif.New(whatif.Config{Source: c.source, Proposer: c.Log, Now: c.Now, Admit: admitIn, Region: model.DefaultRegion})
+	return outlook.New(outlook.Config{
+		Store: c.Store, Without: forecasts.Without, Now: c.Now, Voters: func() []outlook.Server { return voters },
+		Place: func(context.Context, *model.HostVolume) (*model.Node, string, error) { return nil, "", nil },
+	}).Current(c.t.Context())
+}
+
+func (c *cluster) storageNodes(count int) (nodes []*model.Node) {
+	for i := range count {
+		n := workload.Node(c.dice, i+1, c.uid(), c.uid())
+		workload.AllowVolumes(n)
+		c.register(n)
+		nodes = append(nodes, n)
+	}
+	return nodes
+}
+
+// keeper is a service with one group, with a volume for each instance if keeps is set.
+func keeper(id string, count, memoryMB int, keeps bool) *model.Job {
+	job := service(id, count, memoryMB)
+	if keeps {
+		job.TaskGroups[0].Volumes = map[string]*model.VolumeRequest{"data": {Name: "data", Source: id + "-data", Create: true, PerAlloc: count > 1}}
+	}
+	return job
+}
+
+func (c *cluster) running() (jobs []string) {
+	for a := range c.Store.Snapshot().Allocs(state.Range{}) {
+		if !a.Terminal() && a.ClientStatus == model.ClientRunning && !c.Dead(a.NodeID) {
+			jobs = append(jobs, a.JobID)
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(jobs)))
+}
+
+// loseOne builds the cluster of a seed, loses one of its nodes, and counts the jobs that stay up and those that do not.
+func loseOne(t *testing.T, seed uint64, nodes, which int) (up, down int) {
+	c := start(t, seed, 1)
+	defer c.stop()
+	dice, all := rand.New(rand.NewPCG(seed, 8)), c.storageNodes(nodes)
+	for i := range 2 + dice.IntN(6) {
+		c.run(keeper(fmt.Sprint("j", i), 1+dice.IntN(2), int(all[0].NodeResources.Memory.MemoryMB)/(2+dice.IntN(8)), dice.IntN(3) == 0))
+		time.Sleep(time.Second)
+	}
+	time.Sleep(time.Minute)
+	before, lost := c.running(), all[which]
+	var risks []loss.Risk
+	for _, m := range seq.Select(c.outlook().Machines, func(m loss.Machine) bool { return m.ID == lost.ID }) {
+		risks = m.Risks
+	}
+	for v := range c.Store.Snapshot().Volumes(state.Range{}) {
+		if v.NodeID == lost.ID && !slices.ContainsFunc(risks, func(r loss.Risk) bool { return r.Harm == loss.Total && slices.Contains(r.Volumes, v.Name) }) {
+			t.Errorf("seed %d, node %d: the loss of %s was not predicted", seed, which, v.Name)
+		}
+	}
+	c.mu.Lock()
+	c.lost[lost.ID] = true
+	c.mu.Unlock()
+	time.Sleep(2 * time.Minute)
+	after := c.running()
+	for _, id := range before {
+		switch {
+		case slices.Contains(after, id):
+			up++
+		case slices.ContainsFunc(risks, func(r loss.Risk) bool { return r.App == id && r.Down }):
+			down++
+		default:
+			t.Errorf("seed %d, node %d: %s is down, but the risks were %+v", seed, which, id, risks)
+		}
+	}
+	return up, down
+}
+
+func TestWhatIsPredictedToStayUpDoes(t *testing.T) {
+	seeds, allUp, allDown := uint64(100), 0, 0
+	if testing.Short() {
+		seeds = 10
+	}
+	for seed := range seeds {
+		nodes := 2 + int(seed%3)
+		for which := range nodes {
+			synctest.Test(t, func(t *testing.T) {
+				up, down := loseOne(t, seed, nodes, which)
+				allUp, allDown = allUp+up, allDown+down
+			})
+		}
+	}
+	t.Logf("%d jobs stayed up, and %d went down as predicted", allUp, allDown)
+	if allUp == 0 || allDown == 0 {
+		t.Error("the test is idle")
+	}
+}
+
+func TestNewVolumesAreSpread(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := start(t, 1, 1)
+		defer c.stop()
+		nodes := []*model.Node{machine(1), machine(2), machine(3)}
+		for _, n := range nodes {
+			workload.AllowVolumes(n)
+			c.register(n)
+		}
+		for _, id := range []string{"a", "b", "c"} {
+			c.run(keeper(id, 1, 10, true))
+			time.Sleep(time.Second)
+		}
+		c.run(keeper("set", 3, 10, true))
+		time.Sleep(time.Minute)
+		for _, n := range nodes {
+			if got := c.Store.Snapshot().VolumesPerNode()[n.ID]; got != 2 {
+				t.Errorf("%s has %d of the 6 volumes", n.Name, got)
+			}
+		}
+	})
+}
+
+func TestTheOnlyServerIsARisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := start(t, 1, 1)
+		defer c.stop()
+		c.storageNodes(2)
+		c.run(keeper("web", 1, 10, false))
+		time.Sleep(time.Minute)
+		if got := c.outlook(outlook.Server{ID: "a"}, outlook.Server{ID: "b"}, outlook.Server{ID: "c"}); len(got.Machines) > 0 || got.Count != 5 {
+			t.Errorf("with three servers and room: %+v", got)
+		}
+		var host string
+		for a := range c.Store.Snapshot().Allocs(state.Range{}) {
+			host = a.NodeID
+		}
+		got := fmt.Sprint(c.outlook(outlook.Server{ID: host}).Machines)
+		if !strings.Contains(got, "the cluster has no leader") || !strings.Contains(got, "web is down until you act, because no leader") {
+			t.Errorf("with one server: %s", got)
+		}
+	})
+}
+
+// BenchmarkOutlook measures the two costs of the leader of 1,000 nodes with 10,000 instances: one node's simulation, and one answer.
+func BenchmarkOutlook(b *testing.B) {
+	l := newLarge(b, 1000, 100, 100)
+	forecasts := whatif.New(whatif.Config{Source: l.source, Proposer: l.Log, Now: l.Now, Admit: admitIn, Region: model.DefaultRegion})
+	b.Run("simulation", func(b *testing.B) {
+		for b.Loop() {
+			if _, err := forecasts.Without(b.Context(), machine(17).ID, 15*time.Minute); err != nil {
+				b.Fatal(err)
+			}
+		}
+	})
+	b.Run("answer", func(b *testing.B) {
+		for b.Loop() {
+			outlook.New(outlook.Config{Store: l.Store, Now: l.Now, Voters: func() []outlook.Server { return nil }}).Current(b.Context())
+		}
+	})
+}

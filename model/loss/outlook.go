@@ -1,0 +1,48 @@
+package loss
+
+// Outlook says what the loss of each machine would cost now.
+type Outlook struct {
+	// Machines has those whose loss costs something, by name. Count is the number of all.
+	Machines []Machine
+	Count    int
+	// Unknown is how many have not been simulated yet, so that a lack of room is not known. Only a large cluster has any.
+	Unknown int `json:",omitempty"`
+	// Notes hold for every machine.
+	Notes []string `json:",omitempty"`
+}
+
+// Machine is a node or a server.
+type Machine struct {
+	ID, Name string
+	Risks    []Risk
+}
+
+// Risk is what the loss of a machine costs one app, or the whole cluster if App is empty.
+type Risk struct {
+	Namespace, App string `json:",omitempty"`
+	Harm           Harm
+	// Down is set if it stays down until somebody acts.
+	Down bool
+	// Volumes lose their writes since CopiedAt, or everything if that is 0.
+	Volumes  []string `json:",omitempty"`
+	CopiedAt int64    `json:",omitempty"`
+	// Text says all this in a sentence. Cure is a command or advice that lessens the risk.
+	Text string
+	Cure string `json:",omitempty"`
+}
+
+// Harm is the kind of a Risk.
+type Harm string
+
+// The kinds of harm.
+const (
+	NoLeader  Harm = "no leader"
+	NoIngress Harm = "no ingress"
+	NoRoom    Harm = "no room"
+	NoImage   Harm = "no image"
+	// Attached is for a CSI volume that stays attached to the machine.
+	Attached Harm = "attached"
+	// Recent is the loss of the writes since the last copy, and Total that of all data.
+	Recent Harm = "recent writes"
+	Total  Harm = "all data"
+)
