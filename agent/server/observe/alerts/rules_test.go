@@ -46,8 +46,9 @@ func TestCrashes(t *testing.T) {
 		a := newAlloc(job, 0, append(w.crash(job, 3, false), event(model.EventStarted))...)
 		w.put(a)
 		w.after(time.Minute, "critical crash_loop job web")
-		a.NodeID = "n1"
-		w.put(new(*a), newNode("n1", model.NodeStatusDown))
+		n, stranded := newNode("n1", model.NodeStatusDown), *a
+		stranded.NodeID = n.ID
+		w.put(n, &stranded)
 		w.after(outageAfter+2*tick, "critical crash_loop job web", "critical no_instances job web", "critical node_down node n1")
 	})
 	story(t, "failures count across replacements", func(w *world) {
