@@ -112,6 +112,22 @@ func TestRecordsOfAnEarlierBootHoldNothing(t *testing.T) {
 	}
 }
 
+// The instance of a plugin is lost with its node, and the next one comes some time after the boot.
+func TestMountOfAnEarlierBootIsUndoneWhenThePluginReturns(t *testing.T) {
+	n, stopPlugin := attachedNode(t, model.AccessWriter)
+	n.mount("a")
+	stopPlugin()
+	must(t, unmountIn(n.cfg.Dir, 0))
+	n.cfg.BootID = "second"
+	n.restart()
+	n.end("p1")
+	n.end("a")
+	must(t, n.letGo(false))
+	n.startPlugin("p2")
+	eventually(t, "nothing is left", n.isClean)
+	n.wantCalls("Stage Publish Unpublish Unstage")
+}
+
 func TestMountOfAnEarlierBootIsUndoneBeforeTheNext(t *testing.T) {
 	n, stopPlugin := attachedNode(t, model.AccessWriter)
 	n.mount("a")

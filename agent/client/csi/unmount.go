@@ -145,7 +145,7 @@ func (m *Manager) unpublish(v *volume, allocID string) error {
 	if err := unmountIn(dir, 0); err != nil { // also removes mounts that the plugin has lost track of
 		return err
 	}
-	if err != nil && v.Staged && !v.stale { // keep the target: the plugin must unpublish it before it can unstage
+	if err != nil && v.Staged { // keep the target: the plugin must unpublish it before it can unstage
 		return cmp.Or(m.unmountStaging(v), error(errStaged))
 	}
 	if err := removeTargetDir(dir); err != nil {
@@ -183,7 +183,7 @@ func (m *Manager) unstage(v *volume) error {
 		if err := m.unmountStaging(v); err != nil {
 			return err
 		}
-		if err != nil && !v.stale {
+		if err != nil {
 			return errStaged
 		}
 		removeEmpty(at.staging(), at.targetDir(stagingName), string(at)) // before the record is dropped, so that a crash leaves no orphans
@@ -238,6 +238,10 @@ func (m *Manager) release(v *volume, pluginID string, writersOnly bool) error {
 		return model.Errorf(model.CodeConflict, "allocation %.8s still has the volume mounted", holders[i])
 	}
 	err := m.clean(v, func(_ string, u *user) bool { return !writersOnly || !u.ReadOnly })
+	// A boot has ended every use. The record stays for the plugin's return, which may remember the mount, and refuse to detach until it is undone.
+	if v.stale && errors.Is(err, errStaged) {
+		err = nil
+	}
 	if err != nil || writersOnly {
 		return err
 	}
