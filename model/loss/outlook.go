@@ -2,7 +2,7 @@ package loss
 
 // Outlook says what the loss of each machine would cost now.
 type Outlook struct {
-	// Machines has those whose loss costs something, by name. Count is the number of all.
+	// Machines has those whose loss costs something, by name. Count is the number of all, or 0 if it is hidden from the reader.
 	Machines []Machine
 	Count    int
 	// Unknown is how many have not been simulated yet, so that a lack of room is not known. Only a large cluster has any.

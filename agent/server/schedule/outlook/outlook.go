@@ -155,7 +155,7 @@ func (k *Keeper) answer(ctx context.Context, _ *msg.StatusRequest) (*loss.Outloo
 			out.Machines = append(out.Machines, m)
 		}
 	}
-	if !seesNodes {
+	if !seesNodes && out.Count > 1 {
 		out.Count, out.Notes = 0, nil
 	}
 	return &out, ctx.Err()
