@@ -7,7 +7,7 @@ import (
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
-func TestOnlyGrowingACSIVolumeIsInPlace(t *testing.T) {
+func TestOnlyTheSizeOfACSIVolumeChangesInPlace(t *testing.T) {
 	job := func(kind string, sizeMB int) *model.Job {
 		return &model.Job{TaskGroups: []*model.TaskGroup{{Name: "g", Volumes: map[string]*model.VolumeRequest{"v": {Type: kind, SizeMB: sizeMB}}}}}
 	}
@@ -15,7 +15,7 @@ func TestOnlyGrowingACSIVolumeIsInPlace(t *testing.T) {
 	if reconcile.Changed(from, job("csi", 40), "g") || from.TaskGroups[0].Volumes["v"].SizeMB != 20 {
 		t.Error("growing replaces the instances, or changes the earlier job")
 	}
-	if !reconcile.Changed(from, job("csi", 10), "g") || !reconcile.Changed(job("host", 20), job("host", 40), "g") {
-		t.Error("another change of a size is made in place")
+	if !reconcile.Changed(job("host", 20), job("host", 40), "g") {
+		t.Error("the size of a host volume changes in place")
 	}
 }

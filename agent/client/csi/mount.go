@@ -276,7 +276,9 @@ func (t *mounting) record(grant *msg.CSIGrantResponse, e *endpoint) (first bool,
 	if options := cmp.Or(grant.Attachment.MountOptions, grant.Volume.MountOptions); options != nil {
 		want.FSType = options.FSType
 	}
-	t.undoEarlierBoot()
+	if err := t.undoEarlierBoot(); err != nil {
+		return false, err
+	}
 	// Clean up old mounts first: a plugin may refuse a second target path, and can stage a volume with only one set of options.
 	err = m.clean(v, func(id string, u *user) bool {
 		return id != t.AllocID && u.abandoned() || !u.Ready && u.Begun && v.identity != want
@@ -311,14 +313,17 @@ func (t *mounting) record(grant *msg.CSIGrantResponse, e *endpoint) (first bool,
 }
 
 // undoEarlierBoot unpublishes what was mounted before the machine booted. A plugin that counts publications would otherwise count
-// a path twice, and then never unstage the volume. It does not hold up the mount, which most plugins make without it.
-func (t *mounting) undoEarlierBoot() {
+// a path twice, and then never unstage the volume. Only a plugin that is not available yet holds up the mount.
+func (t *mounting) undoEarlierBoot() error {
 	if !t.v.stale {
-		return
+		return nil
 	}
-	if err := t.m.clean(t.v, func(_ string, u *user) bool { return !u.Ready }); err != nil {
+	err := t.m.clean(t.v, func(_ string, u *user) bool { return !u.Ready })
+	if err != nil && model.CodeOf(err) != model.CodeUnavailable {
 		t.m.cfg.Logger.Warn("cannot undo the mounts of a CSI volume from before the boot", "volume", t.v.ID, "error", err)
+		return nil
 	}
+	return err
 }
 
 // publish has the plugin mount the volume at the target path, and verifies that it did. Otherwise the task would silently write

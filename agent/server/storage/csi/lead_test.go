@@ -215,6 +215,15 @@ func TestVolumeIsMadeOnFirstUseAndGrows(t *testing.T) {
 		s.locked(func() { clear(s.broken) })
 		s.pass(time.Minute)
 		s.want("once it is made", "b")
+		s.locked(func() { s.broken[msg.ClientCSIExpand.Name] = true })
+		s.run("db", "b", sized(2_000_000)) // a typing error, which the plugin refuses
+		s.pass(time.Second)
+		s.run("db", "b", sized(10))
+		s.pass(time.Minute)
+		if v := s.Store.Snapshot().CSIVolume(model.DefaultNamespace, "data"); v.Problem != "" || v.RequestedCapacityMin != 10<<20 {
+			t.Errorf("the refused size stays: %+v", v)
+		}
+		s.locked(func() { clear(s.broken) })
 		s.run("db", "b", sized(20))
 		s.pass(time.Second)
 		if allocs := slices.Collect(s.Store.Snapshot().AllocsByJob(model.DefaultNamespace, "db")); len(allocs) != 1 {

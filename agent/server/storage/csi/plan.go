@@ -39,6 +39,8 @@ type step struct {
 	attachment *model.CSIAttachment
 	// nodeID is the node whose allocation needs the volume that doCreate makes.
 	nodeID string
+	// size is the capacity that doExpand asks for.
+	size int64
 }
 
 // user is an allocation's claim on the volume.
@@ -80,8 +82,9 @@ func plan(now time.Time, snap *state.Snapshot, v *model.CSIVolume, attaches bool
 		return []step{{action: doNeedAttach, volume: v}}, wake
 	}
 	p := &planner{now: now, snap: snap, volume: v}
-	if wanted := withSizeOf(users, v); tooSmall(wanted) {
-		p.steps = append(p.steps, step{action: doExpand, volume: wanted})
+	// A size that a job asks for is stored only once it has worked, so that a later version can correct it. That also clears the problem.
+	if size := sizeWanted(users, v); v.Capacity > 0 && (v.Capacity < size || v.Problem != "") {
+		p.steps = append(p.steps, step{action: doExpand, volume: v, size: size})
 	}
 	for a := range snap.CSIAttachments(v) {
 		p.advance(a, users[a.NodeID])
@@ -94,19 +97,15 @@ func plan(now time.Time, snap *state.Snapshot, v *model.CSIVolume, attaches bool
 	return p.steps, p.wake
 }
 
-// withSizeOf returns a volume, or a copy with the larger size that its users ask for since they were updated in place.
-func withSizeOf(users map[string][]user, v *model.CSIVolume) *model.CSIVolume {
+// sizeWanted returns the least capacity that a volume needs. Its users may ask for more since they were updated in place.
+func sizeWanted(users map[string][]user, v *model.CSIVolume) int64 {
+	size := v.RequestedCapacityMin
 	for _, u := range slices.Concat(slices.Collect(maps.Values(users))...) {
-		g := u.alloc.Job.Group(u.alloc.TaskGroup)
-		if g == nil || g.Volumes[u.claim.Request] == nil || u.alloc.Terminal() {
-			continue
-		}
-		if size := int64(g.Volumes[u.claim.Request].SizeMB) << 20; size > v.RequestedCapacityMin {
-			v = new(*v)
-			v.RequestedCapacityMin = size
+		if g := u.alloc.Job.Group(u.alloc.TaskGroup); g != nil && g.Volumes[u.claim.Request] != nil && !u.alloc.Terminal() {
+			size = max(size, int64(g.Volumes[u.claim.Request].SizeMB)<<20)
 		}
 	}
-	return v
+	return size
 }
 
 func (p *planner) add(do action, a *model.CSIAttachment) {

@@ -113,7 +113,10 @@ func (h *Handlers) performOnVolume(ctx context.Context, s step) error {
 	case doCreate:
 		err = h.createNear(ctx, &v, s.nodeID)
 	case doExpand:
-		err = h.expand(ctx, &v)
+		v.RequestedCapacityMin = s.size
+		if tooSmall(&v) {
+			err = h.expand(ctx, &v)
+		}
 	default:
 		v.NeedsAttach = true
 	}
