@@ -129,6 +129,9 @@ var dnsStatusCommand = &base.Command{
 		for _, z := range s.Zones {
 			o.NoteTrouble(z.Problem)
 		}
+		for _, n := range s.Avoided {
+			o.NoteTrouble("node " + n.Node + ": " + n.Problem)
+		}
 		if done, err := o.Data(data, s); done {
 			return err
 		}

@@ -173,7 +173,7 @@ type post struct {
 	orderedAt time.Time
 	// assigned is set while no other node can have run its command since this one began to.
 	assigned bool
-	// squatter is as in msg.FloatReport, and has refused connections since refusedAt.
+	// squatter is as in msg.FloatReport, and has not served since refusedAt.
 	squatter  string
 	refusedAt time.Time
 }
@@ -237,6 +237,9 @@ func (p *post) step(ctx context.Context) {
 	case order.Gently && p.holds && !p.vacate(ctx):
 	case order.Release || !order.Take && !p.holds:
 		p.release("the leader says so")
+		p.mu.Lock()
+		p.squatter, p.refusedAt = "", time.Time{}
+		p.mu.Unlock()
 		p.lan.close()
 		p.lan = nil
 	case assign:

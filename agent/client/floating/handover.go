@@ -2,11 +2,14 @@ package floating
 
 import (
 	"context"
+	"errors"
+	"io"
+	"net"
 	"net/netip"
+	"syscall"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 )
 
@@ -14,7 +17,10 @@ const (
 	// lastPackets is the time for the end of a response to be acknowledged.
 	lastPackets = 200 * time.Millisecond
 	// deadAfter is how long another machine must refuse connections at the address. An agent restarts its proxy sooner.
-	deadAfter = 2 * time.Second
+	// hungAfter is for one that is silent, as it also is while it vacates the address.
+	deadAfter  = 2 * time.Second
+	hungAfter  = 8 * time.Second
+	answerTime = 500 * time.Millisecond
 )
 
 // vacate lets the requests at the address finish. It reports whether the leader still wants the address released.
@@ -34,22 +40,41 @@ func (p *post) lastOrder() msg.FloatOrder {
 	return p.order
 }
 
-// maySeize tests the machine that answers for the address. If its agent and proxy have died, only its kernel still has the address.
-// The leader tells such a node from a stranger.
+// maySeize tests the machine that answers for the address. If its agent and proxy have died or hang, only its kernel still has the
+// address. The leader tells such a node from a stranger.
 func (p *post) maySeize(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, 2*tick)
-	defer cancel()
-	doors := seq.Map(p.Ports, func(port int) string { return netip.AddrPortFrom(p.address, uint16(port)).String() })
-	answers, err := Knock(ctx, &msg.KnockRequest{Addresses: doors})
+	err := askProxy(ctx, netip.AddrPortFrom(p.address, uint16(p.Ports[0])))
+	patience := hungAfter
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		patience = deadAfter
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
-	case err != nil || len(answers.Refused) < len(doors) || p.lan.user == nil:
+	case err == nil || p.lan.user == nil:
 		p.squatter, p.refusedAt = "", time.Time{}
 	case p.refusedAt.IsZero():
 		p.refusedAt = time.Now()
-	case time.Since(p.refusedAt) >= deadAfter:
+	case time.Since(p.refusedAt) >= patience:
 		p.squatter = p.lan.user.String()
 	}
 	return p.squatter != "" && p.order.Seize
+}
+
+// askProxy succeeds if a process answers at an address. The request has no host, so a proxy refuses it at once, also on its TLS port.
+func askProxy(ctx context.Context, address netip.AddrPort) error {
+	deadline := time.Now().Add(answerTime)
+	conn, err := (&net.Dialer{Deadline: deadline}).DialContext(ctx, "tcp", address.String())
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	if err := conn.SetDeadline(deadline); err != nil {
+		return err
+	}
+	if _, err := io.WriteString(conn, "GET / HTTP/1.1\r\n\r\n"); err != nil {
+		return err
+	}
+	_, err = conn.Read(make([]byte, 1))
+	return err
 }

@@ -44,7 +44,7 @@ type FloatReport struct {
 	Command bool
 	// Unable says why the node cannot hold the address now, and Problem why its last attempt to take it has failed.
 	Unable, Problem string
-	// Squatter is the hardware address of a machine that has the address, but refuses connections to the ingress's ports.
+	// Squatter is the hardware address of a machine that has the address, but whose ingress does not answer.
 	Squatter string
 }
 

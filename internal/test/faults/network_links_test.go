@@ -148,20 +148,29 @@ func TestFrontDoorMovesWithoutFailures(t *testing.T) {
 	}
 }
 
-func TestFrontDoorLeavesADeadIngress(t *testing.T) {
-	s := newMall(t, 0)
-	holder := s.holders()[0]
+func (s mall) signal(a *Agent, signal syscall.Signal) {
 	for _, kind := range []string{"agent", "ingress"} {
 		for _, p := range s.processes() {
-			if p.agent == holder.Name && p.kind == kind {
-				s.must(syscall.Kill(p.pid, syscall.SIGKILL))
+			if p.agent == a.Name && p.kind == kind {
+				s.must(syscall.Kill(p.pid, signal))
 			}
 		}
 	}
+}
+
+func TestFrontDoorLeavesADeadIngress(t *testing.T) { leavesIngress(t, syscall.SIGKILL) }
+
+func TestFrontDoorLeavesAHungIngress(t *testing.T) { leavesIngress(t, syscall.SIGSTOP) }
+
+func leavesIngress(t *testing.T, signal syscall.Signal) {
+	s := newMall(t, 0)
+	holder := s.holders()[0]
+	s.signal(holder, signal)
 	all := s.nodes
 	s.nodes = slices.DeleteFunc(slices.Clone(all), func(a *Agent) bool { return a == holder })
 	t.Log("the sites answer after", s.Await("the other sites answer", Patience, s.answer))
 	s.nodes = all
+	s.signal(holder, syscall.SIGKILL)
 	holder.Start()
 	s.Await("one node has the address", 2*Patience, func() error { return errors.Join(s.answer(), errorIf(len(s.holders()) != 1, "two have")) })
 }
