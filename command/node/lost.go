@@ -36,7 +36,8 @@ func (c *declaring) Flags(fs *flag.FlagSet) {
 func (c *declaring) Run(ctx context.Context, o *base.IO, args []string) error {
 	plan, err := o.Client.Nodes().Lost(ctx, args[0], &loss.Request{Empty: c.request.Empty, DryRun: true})
 	if model.CodeOf(err) == model.CodeUnavailable {
-		return fmt.Errorf("%w\nIf most servers are gone for good, first run steppe operator raft recover on one that is left", err)
+		return fmt.Errorf("%w\nIf most servers are gone for good, first run steppe operator raft recover on one that is left. "+
+			"If none is, restore the cluster from its backup: see steppe init -help", err)
 	}
 	if err != nil {
 		return err

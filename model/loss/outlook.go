@@ -38,6 +38,7 @@ type Harm string
 const (
 	NoLeader  Harm = "no leader"
 	NoIngress Harm = "no ingress"
+	NoBackups Harm = "no backups"
 	NoRoom    Harm = "no room"
 	NoImage   Harm = "no image"
 	// Attached is for a CSI volume that stays attached to the machine.

@@ -135,3 +135,23 @@ func TestNodeLost(t *testing.T) {
 	})
 	p.prints(true, "exec files cat /data/file", "^later$")
 }
+
+func TestNodeLostWithTheBackups(t *testing.T) {
+	t.Parallel()
+	p := newPairedMachines(t, false)
+	p.eventually("image", "load", must(dbimages.Archive("postgres")))
+	p.cli("node", "eligibility", "-disable", "m1")
+	p.cli("node", "eligibility", "-disable", "m3")
+	p.run(fmt.Sprintf(keeperJob, "wiki", dbimages.Name("postgres"), ""))
+	p.eventually("exec", "wiki", "true")
+	p.cli("node", "eligibility", "-enable", "m1")
+	p.cli("backup", "init", "-node", "m2", filepath.Join(p.dir, "backups"))
+	p.eventually("backup", "run")
+	p.prints(true, "backup status -check")
+	p.prints(false, "whatif -lose any", "^without m2: all backups are lost", "^without m2: wiki .* loses all data in wiki-data")
+
+	p.nodes[1].PowerOff()
+	p.eventually("node", "lost", "-dry-run", "m2")
+	p.prints(false, "backup status -check", "the machine with its backups is down or gone")
+	p.prints(true, "node lost -yes -empty m2", "wiki-data was given up")
+}

@@ -60,8 +60,8 @@ type Side struct {
 	Node string
 	// Refusal is the error of its last order.
 	Refusal string
-	// Deleted is set if its volume no longer exists, and Lost if its node counts as down.
-	Deleted, Lost bool
+	// Deleted is set if its volume no longer exists, Lost if its node counts as down, and Removed if that has left the cluster.
+	Deleted, Lost, Removed bool
 	// Stopping is set if its instance was told to end, and Draining if its node is being emptied.
 	Stopping, Draining bool
 	// Unhealthy is set while its health check fails, so that apps are not led to it.

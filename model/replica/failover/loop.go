@@ -304,6 +304,6 @@ func (s *step) needsNode() bool {
 	if !s.Wanted || s.Stopped || s.Restoring || !s.leads() || !s.Primary.Ready || s.pair.Switching {
 		return false
 	}
-	evicted := s.Replica.Draining && !s.Rebooting
+	evicted := s.Replica.Removed || s.Replica.Draining && !s.Rebooting
 	return s.pair.Replica.VolumeID == "" || evicted || s.away.held >= lostLimit || s.stuck.held >= stuckLimit
 }

@@ -149,7 +149,7 @@ func (t *tender) side(ctx context.Context, snap *state.Snapshot, volumeID string
 	}
 	n := snap.Node(v.NodeID)
 	s.Node, s.Lost = v.NodeName, n == nil || n.Status == model.NodeStatusDown || n.Status == model.NodeStatusDisconnected
-	s.Draining = n != nil && n.DrainStrategy != nil
+	s.Removed, s.Draining = n == nil, n != nil && n.DrainStrategy != nil
 	a := instanceOn(snap, v, t.id.ID)
 	m := t.members[volumeID]
 	if m != nil && (a == nil || m.alloc.ID != a.ID) {

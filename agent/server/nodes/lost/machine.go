@@ -76,7 +76,8 @@ func (h *Handlers) checkGone(snap *state.Snapshot, id, name string) error {
 		return model.Errorf(model.CodeConflict, "the agent of %s was stopped on purpose, and its tasks may be running: "+
 			"switch the machine off, and wait until steppe node list shows it as down", name)
 	case h.member(id).Status == gossip.StatusAlive, n != nil && n.Status != model.NodeStatusDown && n.Status != model.NodeStatusDisconnected:
-		return model.Errorf(model.CodeConflict, "%s is alive, so nothing was changed. To take it out without losing data: steppe node drain %[1]s", name)
+		return model.Errorf(model.CodeConflict,
+			"%s is alive, so nothing was changed. To take it out without losing data: steppe node drain -enable -move-volumes %[1]s", name)
 	}
 	return nil
 }

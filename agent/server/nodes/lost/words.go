@@ -18,9 +18,9 @@ import (
 // describe puts a plan into sentences.
 func (h *Handlers) describe(snap *state.Snapshot, p *loss.Plan) {
 	if p.Server {
-		p.Notes = append(p.Notes, fmt.Sprintf("%s is removed from the cluster, and loses its vote as a server.", p.NodeName))
+		p.Notes = append(p.Notes, fmt.Sprintf("%s will be removed from the cluster, and loses its vote as a server.", p.NodeName))
 	} else {
-		p.Notes = append(p.Notes, fmt.Sprintf("%s is removed from the cluster.", p.NodeName))
+		p.Notes = append(p.Notes, fmt.Sprintf("%s will be removed from the cluster.", p.NodeName))
 	}
 	for _, d := range p.Data {
 		switch {
@@ -113,5 +113,6 @@ func (h *Handlers) seatAdvice(p *loss.Plan) (lines []string) {
 		lines = append(lines, fmt.Sprintf("Servers that vote: %d, so the loss of another would stop the cluster. "+
 			"Add one: steppe join-token create -role server", voters))
 	}
-	return append(lines, fmt.Sprintf("If somebody else may have its disk, replace the cluster's keys: steppe rotate -stolen %s", p.NodeID))
+	return append(lines, fmt.Sprintf("Its disk has the cluster's keys, and with them it would join again. "+
+		"Unless you erase that, replace the keys: steppe rotate -stolen %s", p.NodeID))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/claims"
 	"github.com/steppe-project/steppe/model/loss"
 	"github.com/steppe-project/steppe/model/routing"
 )
@@ -103,8 +104,16 @@ func (m *machine) assess() {
 	if m.leaderless {
 		m.Risks = append(m.Risks, loss.Risk{
 			Harm: loss.NoLeader, Down: true, Cure: addServers,
-			Text: "the cluster has no leader until you act: other machines' tasks go on, but nothing is replaced",
+			Text: "the cluster has no leader until you act, and replaces nothing",
 		})
+		m.assessFences()
+		if hasIngress(m.Node(m.ID)) && m.doors > 1 && (m.IngressSettings().Floating() != "" || m.Count(state.TableZones) > 0) {
+			text := "sites are down where the floating address or a DNS record leads to it, because only a leader moves those"
+			m.Risks = append(m.Risks, loss.Risk{Harm: loss.NoLeader, Down: true, Text: text})
+		}
+	}
+	if c := m.BackupConfig(); c != nil && c.Destination.MachineID == m.ID && m.Count(state.TableNodes) > 1 {
+		m.Risks = append(m.Risks, loss.Risk{Harm: loss.NoBackups, Text: "all backups are lost", Cure: "keep them in a bucket: steppe backup init -help"})
 	}
 	if m.doors == 1 && hasIngress(m.Node(m.ID)) && m.Count(state.TableNodes) > 1 {
 		m.Risks = append(m.Risks, loss.Risk{Harm: loss.NoIngress, Down: true, Text: "no node serves the routes", Cure: "turn the ingress on at another node"})
@@ -113,6 +122,21 @@ func (m *machine) assess() {
 	for _, g := range m.trial.groups {
 		if job := m.Job(g.job.Namespace, g.job.ID); job != nil && !job.Stop {
 			m.assessGroup(job, g)
+		}
+	}
+}
+
+// assessFences finds the groups whose instances on the other machines all stop by themselves when no leader answers.
+func (m *machine) assessFences() {
+	for job := range m.Jobs(state.Range{}) {
+		for _, g := range seq.Select(job.TaskGroups, func(g *model.TaskGroup) bool { return g.StopAfter() > 0 }) {
+			others := slices.Collect(seq.Filter(m.AllocsByJob(job.Namespace, job.ID), func(a *model.Allocation) bool {
+				return a.TaskGroup == g.Name && isLive(a) && a.NodeID != m.ID
+			}))
+			if len(others) > 0 && !slices.ContainsFunc(others, func(a *model.Allocation) bool { return claims.NeedsNoFence(a, g) }) {
+				r := loss.Risk{Harm: loss.NoLeader, Down: true}
+				m.add(job.Namespace, m.appsOf(job), r, "is down until you act, because its stop_on_client_after stops it without a leader")
+			}
 		}
 	}
 }

@@ -74,6 +74,8 @@ func (m *machine) assessSet(set *copies.Set) {
 	}
 	if r.Down {
 		text = "is down until you act, and " + text
+	} else if !m.promotes(set) && slices.ContainsFunc(set.Users, func(u copies.User) bool { return !u.Job.Stop }) {
+		text = "has an instance down until you act, and " + text
 	}
 	if why := m.trial.homeless[v.ID]; why != "" {
 		text += "; " + why
@@ -81,11 +83,15 @@ func (m *machine) assessSet(set *copies.Set) {
 	m.add(v.Namespace, names, r, text)
 }
 
+// promotes reports whether a set's standby takes over by itself.
+func (m *machine) promotes(set *copies.Set) bool {
+	v := set.Volumes[0]
+	return v.Policy != nil && v.Policy.AutoPromote && set.Unfenced() == nil && m.standbyAt(v) != 0 && !m.leaderless && m.trial.homeless[v.ID] == ""
+}
+
 // stops reports whether a group that uses a set is left without an instance, and gets none by itself.
 func (m *machine) stops(set *copies.Set) bool {
-	v := set.Volumes[0]
-	promotes := v.Policy != nil && v.Policy.AutoPromote && set.Unfenced() == nil && m.standbyAt(v) != 0 && !m.leaderless && m.trial.homeless[v.ID] == ""
-	return !promotes && slices.ContainsFunc(set.Users, func(u copies.User) bool {
+	return !m.promotes(set) && slices.ContainsFunc(set.Users, func(u copies.User) bool {
 		g := group{job: model.NamespacedID{Namespace: u.Job.Namespace, ID: u.Job.ID}, name: u.Group.Name}
 		_, others := g.count(m.Snapshot, m.ID)
 		return !u.Job.Stop && (others == 0 || apps.Replicated(u.Job))
@@ -115,9 +121,15 @@ func (m *machine) newestCopy(set *copies.Set, pair *replica.Pair) (at int64, eve
 	return at, every
 }
 
+// outlives reports whether another machine is up. An empty ID stands for a bucket.
+func (m *machine) outlives(id string) bool {
+	serves := slices.ContainsFunc(m.voters, func(s Server) bool { return s.ID == id && !s.Down })
+	return id == "" || id != m.ID && (serves || isUp(m.Node(id)))
+}
+
 // savedAt returns the time up to which backups that outlive the machine have a volume's data, or 0.
 func (m *machine) savedAt(v *model.HostVolume) int64 {
-	if c := m.BackupConfig(); c == nil || c.Destination.MachineID == m.ID {
+	if c := m.BackupConfig(); c == nil || !m.outlives(c.Destination.MachineID) {
 		return 0
 	}
 	var at int64

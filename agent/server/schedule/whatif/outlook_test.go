@@ -141,14 +141,20 @@ func TestTheOnlyServerIsARisk(t *testing.T) {
 		c := start(t, 1, 1)
 		defer c.stop()
 		c.storageNodes(2)
+		fenced := keeper("fenced", 1, 10, false)
+		fenced.TaskGroups[0].Disconnect = &model.DisconnectStrategy{StopOnClientAfter: 10 * time.Second}
+		c.run(fenced)
 		c.run(keeper("web", 1, 10, false))
 		time.Sleep(time.Minute)
 		if got := c.outlook(outlook.Server{ID: "a"}, outlook.Server{ID: "b"}, outlook.Server{ID: "c"}); len(got.Machines) > 0 || got.Count != 5 {
 			t.Errorf("with three servers and room: %+v", got)
 		}
 		var host string
-		for a := range c.Store.Snapshot().Allocs(state.Range{}) {
+		for a := range c.Store.Snapshot().AllocsByJob(model.DefaultNamespace, "web") {
 			host = a.NodeID
+		}
+		if got := fmt.Sprint(c.outlook(outlook.Server{ID: "a"}).Machines); !strings.Contains(got, "fenced is down") || strings.Contains(got, "web is") {
+			t.Errorf("with one server that runs nothing: %s", got)
 		}
 		got := fmt.Sprint(c.outlook(outlook.Server{ID: host}).Machines)
 		if !strings.Contains(got, "the cluster has no leader") || !strings.Contains(got, "web is down until you act, because no leader") {

@@ -10,7 +10,11 @@ import (
 )
 
 // HasBackup reports whether a restore of a volume would find a backup, which may be of an earlier volume with its name.
+// Backups in a directory of the volume's own machine are lost with it.
 func (h *Handlers) HasBackup(ctx context.Context, v *model.HostVolume) bool {
+	if c := h.cfg.Store.Snapshot().BackupConfig(); c != nil && c.Destination.MachineID == v.NodeID {
+		return false
+	}
 	q := &restoreRequest{who: rpc.PrincipalOf(ctx), snap: h.cfg.Store.Snapshot(), namespace: v.Namespace}
 	q.Volume = v.ID
 	return q.find() == nil && q.hasBackup()

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -76,13 +77,14 @@ func (h *Handlers) status(ctx context.Context, _ *msg.StatusRequest) (*msg.Backu
 	for _, v := range included(snap) {
 		records = append(records, recordOf(snap, v))
 	}
+	absent := h.absentDestination(snap)
 	for _, v := range records {
 		if !mayRead(who, snap, v) {
 			out.Hidden++
 			continue
 		}
 		shown := h.view(snap, *v)
-		shown.Points = shown.Points[:min(len(shown.Points), 1)]
+		shown.Points, shown.Problem = shown.Points[:min(len(shown.Points), 1)], cmp.Or(shown.Problem, absent)
 		out.Volumes = append(out.Volumes, shown)
 	}
 	slices.SortFunc(out.Volumes, byName)
@@ -90,6 +92,22 @@ func (h *Handlers) status(ctx context.Context, _ *msg.StatusRequest) (*msg.Backu
 	out.Uncovered = seq.Select(all, func(u backup.Uncovered) bool { return who.May(acl.Namespace, u.Namespace, acl.HostVolumeRead) })
 	out.Hidden += len(all) - len(out.Uncovered)
 	return &msg.BackupStatusResponse{QueryMeta: meta(snap), Status: out}, nil
+}
+
+// absentDestination says so if the backups are in a directory of a machine that is down or has left.
+func (h *Handlers) absentDestination(snap *state.Snapshot) string {
+	c := snap.BackupConfig()
+	if c == nil || c.Destination.MachineID == "" || c.Follows() {
+		return ""
+	}
+	id := c.Destination.MachineID
+	if n := snap.Node(id); n != nil && n.Status == model.NodeStatusReady {
+		return ""
+	}
+	if slices.ContainsFunc(h.cfg.Members(), func(m gossip.Member) bool { return m.ID == id && m.Status == gossip.StatusAlive }) {
+		return ""
+	}
+	return "the machine with its backups is down or gone"
 }
 
 func (h *Handlers) listRuns(ctx context.Context, _ *msg.StatusRequest) (*msg.BackupRunsResponse, error) {
