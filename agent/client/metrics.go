@@ -90,9 +90,9 @@ func (s *collection) allocations(runners []*alloc.Runner) {
 	var cpu, memory, disk int64
 	states := map[string]int{"blocked": 0, "migrating": 0, "pending": 0, "running": 0, "start": 0, "terminal": 0}
 	for _, r := range runners {
-		states[stateOf(r)]++
-		a := r.Assigned().Alloc
-		if !r.EndedAt().IsZero() || a.AllocatedResources == nil {
+		state, a := stateOf(r), r.Assigned().Alloc
+		states[state]++
+		if state == "terminal" || a.AllocatedResources == nil {
 			continue
 		}
 		disk += a.AllocatedResources.Shared.DiskMB
