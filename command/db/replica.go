@@ -80,6 +80,8 @@ func replicaColumn(r *apps.Replication) string {
 	switch {
 	case r == nil:
 		return "-"
+	case r.InSync && r.Asynchronous:
+		return base.Clean(r.Primary + " → " + r.Replica + ", asynchronous")
 	case r.InSync:
 		return base.Clean(r.Primary + " → " + r.Replica + ", in sync")
 	}

@@ -14,6 +14,10 @@ sql() { find_socket && $psql "$@"; }
 find_socket || true
 `
 
+// CommitAsOthers follows Login. The session then has the server's own setting of synchronous_commit.
+const CommitAsOthers = `PGOPTIONS="${PGOPTIONS%-c synchronous_commit=*} -c search_path=pg_catalog"
+`
+
 // PresentPosition is an expression for how far a primary has flushed its log, or a standby has replayed it.
 const PresentPosition = `coalesce(CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_flush_lsn() END, pg_last_wal_replay_lsn())`
 

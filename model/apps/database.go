@@ -103,10 +103,12 @@ type Database struct {
 type Replication struct {
 	// Primary and Replica are the names of their nodes, or empty.
 	Primary, Replica string
-	// InSync is set if the replica has every commit, and so can take over. Otherwise Problem says why not.
-	InSync   bool
-	Problem  string            `json:",omitempty" msg:",omitempty"`
-	Takeover *replica.Takeover `json:",omitempty" msg:",omitempty"`
+	// InSync is set if the replica has every commit that waits for it, and so can take over. Otherwise Problem says why not.
+	InSync bool
+	// Asynchronous is set if a setting of PostgreSQL keeps commits from waiting.
+	Asynchronous bool              `json:",omitempty" msg:",omitempty"`
+	Problem      string            `json:",omitempty" msg:",omitempty"`
+	Takeover     *replica.Takeover `json:",omitempty" msg:",omitempty"`
 }
 
 // TimeRestore asks for a PostgreSQL database as it was at one instant.

@@ -120,24 +120,28 @@ func (z Mode) Msgsize() (s int) {
 func (z *Pair) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(13)
-	var zb0001Mask uint16 /* 13 bits */
+	zb0001Len := uint32(14)
+	var zb0001Mask uint16 /* 14 bits */
 	_ = zb0001Mask
 	if z.Slot == "" {
 		zb0001Len--
 		zb0001Mask |= 0x10
 	}
-	if z.Problem == "" {
+	if z.Asynchronous == false {
 		zb0001Len--
-		zb0001Mask |= 0x200
+		zb0001Mask |= 0x100
 	}
-	if z.Retired == nil {
+	if z.Problem == "" {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.Takeover == nil {
+	if z.Retired == nil {
 		zb0001Len--
 		zb0001Mask |= 0x800
+	}
+	if z.Takeover == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -224,15 +228,20 @@ func (z *Pair) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "Promoting"
 		o = append(o, 0xa9, 0x50, 0x72, 0x6f, 0x6d, 0x6f, 0x74, 0x69, 0x6e, 0x67)
 		o = msgp.AppendBool(o, z.Promoting)
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "Asynchronous"
+			o = append(o, 0xac, 0x41, 0x73, 0x79, 0x6e, 0x63, 0x68, 0x72, 0x6f, 0x6e, 0x6f, 0x75, 0x73)
+			o = msgp.AppendBool(o, z.Asynchronous)
+		}
 		// string "Since"
 		o = append(o, 0xa5, 0x53, 0x69, 0x6e, 0x63, 0x65)
 		o = msgp.AppendInt64(o, z.Since)
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "Problem"
 			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
 			o = msgp.AppendString(o, z.Problem)
 		}
-		if (zb0001Mask & 0x400) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "Retired"
 			o = append(o, 0xa7, 0x52, 0x65, 0x74, 0x69, 0x72, 0x65, 0x64)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Retired)))
@@ -261,7 +270,7 @@ func (z *Pair) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "Takeover"
 			o = append(o, 0xa8, 0x54, 0x61, 0x6b, 0x65, 0x6f, 0x76, 0x65, 0x72)
 			if z.Takeover == nil {
@@ -409,6 +418,12 @@ func (z *Pair) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Promoting")
 				return
 			}
+		case "Asynchronous":
+			z.Asynchronous, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Asynchronous")
+				return
+			}
 		case "Since":
 			z.Since, bts, err = msgp.ReadInt64Bytes(bts)
 			if err != nil {
@@ -506,7 +521,7 @@ func (z *Pair) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Pair) Msgsize() (s int) {
-	s = 1 + 10 + msgp.StringPrefixSize + len(z.Namespace) + 5 + msgp.StringPrefixSize + len(z.Name) + 8 + 1 + 9 + msgp.StringPrefixSize + len(z.Primary.VolumeID) + 5 + msgp.StringPrefixSize + len(z.Primary.Data) + 8 + 1 + 9 + msgp.StringPrefixSize + len(z.Replica.VolumeID) + 5 + msgp.StringPrefixSize + len(z.Replica.Data) + 5 + msgp.StringPrefixSize + len(z.Slot) + 5 + msgp.StringPrefixSize + len(string(z.Mode)) + 10 + msgp.BoolSize + 10 + msgp.BoolSize + 6 + msgp.Int64Size + 8 + msgp.StringPrefixSize + len(z.Problem) + 8 + msgp.ArrayHeaderSize
+	s = 1 + 10 + msgp.StringPrefixSize + len(z.Namespace) + 5 + msgp.StringPrefixSize + len(z.Name) + 8 + 1 + 9 + msgp.StringPrefixSize + len(z.Primary.VolumeID) + 5 + msgp.StringPrefixSize + len(z.Primary.Data) + 8 + 1 + 9 + msgp.StringPrefixSize + len(z.Replica.VolumeID) + 5 + msgp.StringPrefixSize + len(z.Replica.Data) + 5 + msgp.StringPrefixSize + len(z.Slot) + 5 + msgp.StringPrefixSize + len(string(z.Mode)) + 10 + msgp.BoolSize + 10 + msgp.BoolSize + 13 + msgp.BoolSize + 6 + msgp.Int64Size + 8 + msgp.StringPrefixSize + len(z.Problem) + 8 + msgp.ArrayHeaderSize
 	for za0001 := range z.Retired {
 		s += 1 + 9 + msgp.StringPrefixSize + len(z.Retired[za0001].VolumeID) + 5 + msgp.BoolSize
 	}

@@ -47,6 +47,8 @@ type Pair struct {
 	// Switching is set while the primary is being stopped for a planned switch. Promoting is set from the choice of a new primary
 	// until that takes writes, and the service leads nowhere meanwhile.
 	Switching, Promoting bool `msg:",omitempty"`
+	// Asynchronous is set while synchronous_commit is off or local for the server, a database or a role. Rule 1 fails for their commits.
+	Asynchronous bool `msg:",omitempty"`
 	// Since is when the pair was last InSync, or came to be.
 	Since int64
 	// Problem says why it is not InSync.

@@ -39,12 +39,14 @@ type Report struct {
 	Ready bool
 	// Failure says why the last copy has failed.
 	Failure string
-	// Settings is a digest of what ALTER SYSTEM has set, and Rules one of pg_hba.conf. The log carries neither.
+	// Settings is a digest of what ALTER SYSTEM has set, and Rules one of pg_hba.conf. The log carries neither file.
 	Settings, Rules string
 
 	// These are about a primary. WaitsFor names the replica for which commits wait, and Slot those for which it keeps the log.
 	WaitsFor, Slot string
 	SlotLost       bool
+	// Asynchronous is as in replica.Pair.
+	Asynchronous bool
 	// Confirmed is how far the replica has the log, or 0 if it does not stream. Fork is where the last promotion happened.
 	Confirmed, Fork uint64
 
@@ -52,6 +54,8 @@ type Report struct {
 	// before a restart, because the primary allows more connections or locks.
 	Streams, Paused bool
 	Quiet           time.Duration
+	// Announced has the Settings and Rules that the primary has last written into its log, with a space between them.
+	Announced string
 }
 
 // Side is all that is known of a member.

@@ -51,8 +51,8 @@ type Loop struct {
 	// restart is the primary's last Restart, and patientUntil the end of the time that it has for that.
 	restart      int64
 	patientUntil time.Time
-	// settings and rules are the last that the primary has reported.
-	settings, rules string
+	// settings and rules are the last that the primary is known to have had. announced is the replica's last Announced.
+	settings, rules, announced string
 
 	// unheard is about what the replica hears of the primary, and stalled about what the primary hears of the replica.
 	down, unheard, stalled, ahead   timer
@@ -87,6 +87,10 @@ func (s *step) track() {
 	primary, standby := &s.Primary, &s.Replica
 	if primary.Restart > s.restart {
 		s.restart, s.patientUntil = primary.Restart, s.now.Add(restartLimit)
+	}
+	if standby.Announced != "" && standby.Announced != s.announced {
+		s.announced = standby.Announced
+		s.settings, s.rules, _ = strings.Cut(s.announced, " ")
 	}
 	if s.leads() {
 		s.settings, s.rules = primary.Settings, primary.Rules
@@ -183,6 +187,9 @@ func (s *step) takeOver() *replica.Pair {
 	if lacksSettings {
 		t.Cause += repeatSettings
 	}
+	if s.pair.Asynchronous {
+		t.Cause += ". The newest commits may be lost, because synchronous_commit was off or local"
+	}
 	return s.pair.Promoted(t).WithoutReplica(true)
 }
 
@@ -254,11 +261,17 @@ func (s *step) planSwitch() *replica.Pair {
 
 // describe records a problem that lasts. It leaves a joining pair alone, because a new version would make it begin again.
 func (s *step) describe() *replica.Pair {
-	if s.problem == s.pair.Problem || s.sameProblem.held < doubtLimit || s.pair.Mode == replica.Joining {
+	next := *s.pair
+	switch {
+	case next.Mode == replica.Joining:
+		return nil
+	case s.leads() && s.Primary.Asynchronous != next.Asynchronous:
+		next.Asynchronous = s.Primary.Asynchronous
+	case s.problem != next.Problem && s.sameProblem.held >= doubtLimit:
+		next.Problem = s.problem
+	default:
 		return nil
 	}
-	next := *s.pair
-	next.Problem = s.problem
 	return &next
 }
 

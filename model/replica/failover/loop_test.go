@@ -91,3 +91,21 @@ func TestAPrimaryThatDiesWithAChangeOfSettings(t *testing.T) {
 		t.Errorf("nothing is missing: %+v", p.Takeover)
 	}
 }
+
+func TestANewLeaderLearnsFromTheReplica(t *testing.T) {
+	for announced, takesOver := range map[string]bool{"": true, "old old": true, "new old": true, "old new": false} {
+		p := &replica.Pair{Mode: replica.InSync, Slot: "s", Asynchronous: true, Replica: replica.Member{VolumeID: "b"}}
+		standby := Report{State: Standby, Settings: "old", Rules: "old", Announced: announced}
+		var loop Loop
+		p = cmp.Or(loop.Step(time.Now(), p, &Facts{Wanted: true, Primary: Side{Lost: true}, Replica: Side{Report: standby}}).Next, p)
+		if (p.Takeover != nil) != takesOver {
+			t.Fatalf("after the announcement %q: %+v", announced, p)
+		}
+		if !takesOver {
+			continue
+		}
+		if cause := p.Takeover.Cause; strings.Contains(cause, "ALTER SYSTEM") != (announced == "new old") || !strings.Contains(cause, "synchronous_commit") {
+			t.Errorf("after the announcement %q, the cause is %q", announced, cause)
+		}
+	}
+}

@@ -45,7 +45,7 @@ func Enable(job *model.Job) {
 	t.Env[replica.Env] = job.ID
 	t.Config["entrypoint"] = []any{"/bin/sh", "/" + scriptPath}
 	script := model.NewTemplate()
-	script.DestPath, script.EmbeddedTmpl = scriptPath, memberScript
+	script.DestPath, script.EmbeddedTmpl = scriptPath, defineAnnouncer+memberScript
 	t.Templates = append(t.Templates, script)
 	editChecks(t, func(command string) string { return readyCheck + command })
 }

@@ -69,5 +69,6 @@ END
 fi
 echo starting >$run/state
 announce
+(announce_settings </dev/null >/dev/null 2>&1 3<&- &)
 entrypoint=$(command -v docker-entrypoint.sh || echo /docker-entrypoint.sh)
 exec "$entrypoint" "$@" -c config_file=$run/postgresql.conf 3<&-

@@ -36,15 +36,15 @@ func TestReports(t *testing.T) {
 	for line, want := range map[string]failover.Report{
 		"waiting|t|12|0/60|no | room": {State: failover.Waiting, Token: "t", Data: "3/12", Position: 0x60, Failure: "no | room"},
 		"copying|t|||":                {State: failover.Copying, Token: "t"},
-		"standby|t|12|1/0|t|||||250|s|h|f|": {
+		"standby|t|12|1/0|t|||||250|s|h|f|s i|f|": {
 			State: failover.Standby, Token: "t", Data: "3/12", Position: 1 << 32, Ready: true, Streams: true, Quiet: 250 * time.Millisecond,
-			Settings: "s", Rules: "h",
+			Settings: "s", Rules: "h", Announced: "s i",
 		},
-		"primary|t|12|0/90|f|r|t|0/80|0/68||s|||a|b": {
+		"primary|t|12|0/90|f|r|t|0/80|0/68||s||||t|a|b": {
 			State: failover.Primary, Token: "t", Data: "3/12", Position: 0x90,
-			Slot: "r", SlotLost: true, Confirmed: 0x80, Fork: 0x68, Settings: "s", WaitsFor: "a|b",
+			Slot: "r", SlotLost: true, Confirmed: 0x80, Fork: 0x68, Settings: "s", Asynchronous: true, WaitsFor: "a|b",
 		},
-		"": {}, "primary|t|12|0/90|f": {}, "king|t|12|0/90|f|r|t|0/80|0/68||s|||": {}, "waiting|t|12|soon|": {},
+		"": {}, "primary|t|12|0/90|f": {}, "king|t|12|0/90|f|r|t|0/80|0/68||s|||||": {}, "waiting|t|12|soon|": {},
 	} {
 		if got, ok := parseReport(line, &model.HostVolume{Epoch: 3}); ok != (want.State != "") || ok && got != want {
 			t.Errorf("%q gives %+v, %v", line, got, ok)
