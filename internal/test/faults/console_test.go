@@ -2,6 +2,7 @@ package faults
 
 import (
 	"bufio"
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
@@ -45,9 +46,16 @@ func TestConsole(t *testing.T) {
 	s.Await("the feature level", Patience, func() error { _, err := first.CLI("operator", "feature", "activate"); return err })
 	token := must(first.API.ACL().Bootstrap(t.Context(), "", true)).SecretID
 
+	// Chromium fails its requests when an interface changes, which happens all the time on a node, and never on the hub.
+	browser := filepath.Join(t.TempDir(), "chromium")
+	script := fmt.Sprintf("#!/bin/sh\nexec nsenter --net=/run/netns/%s %q \"$@\"\n", s.space("hub"), cmp.Or(os.Getenv("CHROMIUM"), "chromium-headless-shell"))
+	if err := os.WriteFile(browser, []byte(script), 0o755); err != nil {
+		t.Fatal(err)
+	}
 	node := exec.CommandContext(t.Context(), "nsenter", "--net=/run/netns/"+s.space(first.Name), "node", "test/all.js")
 	node.Dir = consoleDir
-	node.Env = append(os.Environ(), "STEPPE="+Binary, "STEPPE_ADDR="+first.URL(), "STEPPE_TOKEN="+token, "SCREENSHOTS="+*consoleShots, "BACKUPS="+t.TempDir())
+	node.Env = append(os.Environ(), "STEPPE="+Binary, "STEPPE_ADDR="+first.URL(), "STEPPE_TOKEN="+token, "CHROMIUM="+browser,
+		"SCREENSHOTS="+*consoleShots, "BACKUPS="+t.TempDir())
 	obey(t, node, first)
 }
 

@@ -1,9 +1,11 @@
 // The browser, the command line and the API of the cluster under test.
 import assert from 'node:assert/strict';
-import { execFileSync, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer, get } from 'node:http';
+import { connect, createServer as createTCPServer } from 'node:net';
 import { createInterface } from 'node:readline';
+import { pipeline } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { chromium } from 'playwright-core';
 
@@ -12,10 +14,32 @@ export const image = 'localhost/shell:1';
 // Other tests keep the machine busy.
 const patience = Number(process.env.PATIENCE ?? 90_000);
 
-const executablePath = execFileSync('sh', ['-c', 'command -v "${CHROMIUM:-chromium-headless-shell}"'], {
-  encoding: 'utf8',
-}).trim();
-const browser = await chromium.launch({ executablePath, args: ['--disable-gpu'], timeout: patience });
+/** relay is a SOCKS proxy by which the browser, which has a network of its own, reaches this machine's loopback address. */
+function relay(client) {
+  client.on('error', () => client.destroy());
+  client.once('data', () => {
+    client.write(Buffer.of(5, 0));
+    client.once('data', (request) => {
+      const server = connect(request.readUInt16BE(request.length - 2), '127.0.0.1');
+      client.write(Buffer.of(5, 0, 0, 1, 0, 0, 0, 0, 0, 0));
+      pipeline(client, server, client, () => server.destroy());
+    });
+  });
+}
+
+async function launch() {
+  const { hostname } = new URL(agent);
+  const proxy = createTCPServer(relay).listen(0, hostname).unref();
+  await once(proxy, 'listening');
+  const args = [
+    '--disable-gpu',
+    `--proxy-server=socks5://${hostname}:${proxy.address().port}`,
+    `--proxy-bypass-list=<-loopback>;${hostname}`,
+  ];
+  return chromium.launch({ executablePath: process.env.CHROMIUM, args, timeout: patience });
+}
+
+const browser = await launch();
 const children = [];
 const contexts = [];
 let faults = [];
