@@ -28,27 +28,32 @@ func (a *Agent) restart() {
 
 // applyExclusion checks for the files that record that the cluster has excluded this agent. It runs before the server and
 // client roles are created. If the cluster was recovered without this server, the agent continues without its server role, and
-// its node joins the recovered cluster. If the node was removed, it forgets its tasks.
+// its node joins the recovered cluster. If the node was removed, it forgets its tasks, and is no server either.
 func (a *Agent) applyExclusion() (err error) {
 	if a.cfg.Server.Enabled && admin.Marked(a.cfg.DataDir, admin.SupersededFile) {
 		if a.successor, err = a.dir.Read(admin.SupersededFile); err != nil {
 			return err
 		}
-		withoutServer := *a.cfg
-		withoutServer.Server.Enabled = false
-		a.cfg = &withoutServer
+		a.dropServerRole()
 		a.superseded = true
 		a.log.Error(admin.SupersededText)
 	}
-	if !a.cfg.Client.Enabled || !admin.Marked(a.cfg.DataDir, admin.RemovedFile) {
+	if !admin.Marked(a.cfg.DataDir, admin.RemovedFile) {
 		return nil
 	}
+	a.dropServerRole()
 	if err := (repair.Machine{Config: a.cfg}).ForgetTasks(context.Background()); err != nil {
 		return fmt.Errorf("the cluster has removed this node, and its tasks cannot be stopped: %w", err)
 	}
 	a.removed.Store(true)
 	a.log.Error(admin.RemovedText)
 	return nil
+}
+
+func (a *Agent) dropServerRole() {
+	withoutServer := *a.cfg
+	withoutServer.Server.Enabled = false
+	a.cfg = &withoutServer
 }
 
 // excluded returns why the cluster has excluded this agent, or "". It is admin.Excluded for a running agent.
@@ -94,7 +99,7 @@ func (a *Agent) restartWith(name, text string) {
 	a.restart()
 }
 
-// noteRemoval records that the leader has reported this client as removed, and restarts the agent.
+// noteRemoval records that the leader has reported this agent as removed, and restarts the agent.
 func (a *Agent) noteRemoval() {
 	if !a.removed.Swap(true) {
 		a.restartWith(admin.RemovedFile, "")

@@ -94,8 +94,8 @@ func (f *httpAgent) Health() map[string]httpapi.Health {
 		h.Warning = a.openWarning()
 		out["server"] = h
 	}
-	if a.superseded {
-		out["server"] = httpapi.Health{Message: admin.SupersededText}
+	if why := a.excluded(); a.superseded || why != "" && a.cl == nil {
+		out["server"] = httpapi.Health{Message: why}
 	}
 	if a.cl != nil {
 		h := httpapi.Health{OK: true, Message: "ok"}

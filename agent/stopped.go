@@ -38,8 +38,8 @@ func OpenStopped(cfg *config.Config) *Stopped {
 	s := &Stopped{a: &Agent{cfg: cfg}}
 	s.Fault = err
 	if _, statErr := os.Stat(filepath.Join(cfg.DataDir, "server", "raft")); statErr == nil {
-		// If the cluster was recovered without this server, the server is no longer a member.
-		s.HasLog = !admin.Marked(cfg.DataDir, admin.SupersededFile)
+		// If the cluster was recovered without this server, or has removed it, the server is no longer a member.
+		s.HasLog = admin.Excluded(cfg.DataDir) == ""
 	}
 	if err != nil {
 		return s

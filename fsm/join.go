@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"time"
@@ -92,9 +93,26 @@ func (c *JoinAgent) apply(x *tx) (result, error) {
 }
 
 // RevokeAgent revokes the certificates of a client, and takes it out of the network. No value.
-type RevokeAgent struct{ ID string }
+type RevokeAgent struct {
+	ID string
+	// Server is the name of a server that is to stay out as well. It still has the cluster's keys, until a rotation.
+	Server string `msg:",omitempty"`
+}
+
+func (c *RevokeAgent) needs() feature.Level {
+	if c.Server != "" {
+		return feature.Postgres
+	}
+	return feature.Access
+}
 
 func (c *RevokeAgent) apply(x *tx) (result, error) {
+	if c.Server != "" {
+		row := *cmp.Or(x.Joined(c.ID), &join.Agent{ID: c.ID, Name: c.Server, Role: join.Server}) // the founder has no row
+		row.Revoked = true
+		x.Put(&row)
+		leaveMesh(x.Txn, c.ID)
+	}
 	x.revoke(c.ID)
 	return nil, nil
 }

@@ -12388,8 +12388,8 @@ func (z *HostNetworkInfo) Msgsize() (s int) {
 func (z *HostVolume) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(32)
-	var zb0001Mask uint32 /* 32 bits */
+	zb0001Len := uint32(33)
+	var zb0001Mask uint64 /* 33 bits */
 	_ = zb0001Mask
 	if z.Policy == nil {
 		zb0001Len--
@@ -12423,9 +12423,13 @@ func (z *HostVolume) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x40000000
 	}
-	if z.ClaimLabels == nil {
+	if z.Problem == "" {
 		zb0001Len--
 		zb0001Mask |= 0x80000000
+	}
+	if z.ClaimLabels == nil {
+		zb0001Len--
+		zb0001Mask |= 0x100000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -12613,6 +12617,11 @@ func (z *HostVolume) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendString(o, z.BackupProblem)
 		}
 		if (zb0001Mask & 0x80000000) == 0 { // if not omitted
+			// string "Problem"
+			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
+			o = msgp.AppendString(o, z.Problem)
+		}
+		if (zb0001Mask & 0x100000000) == 0 { // if not omitted
 			// string "ClaimLabels"
 			o = append(o, 0xab, 0x43, 0x6c, 0x61, 0x69, 0x6d, 0x4c, 0x61, 0x62, 0x65, 0x6c, 0x73)
 			o = msgp.AppendMapHeader(o, uint32(len(z.ClaimLabels)))
@@ -13033,6 +13042,12 @@ func (z *HostVolume) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "BackupProblem")
 				return
 			}
+		case "Problem":
+			z.Problem, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Problem")
+				return
+			}
 		case "ClaimLabels":
 			var zb0009 uint32
 			zb0009, bts, err = msgp.ReadMapHeaderBytes(bts)
@@ -13128,7 +13143,7 @@ func (z *HostVolume) Msgsize() (s int) {
 	} else {
 		s += z.Standby.Msgsize()
 	}
-	s += 11 + msgp.Int64Size + 14 + msgp.StringPrefixSize + len(z.BackupProblem) + 12 + msgp.MapHeaderSize
+	s += 11 + msgp.Int64Size + 14 + msgp.StringPrefixSize + len(z.BackupProblem) + 8 + msgp.StringPrefixSize + len(z.Problem) + 12 + msgp.MapHeaderSize
 	if z.ClaimLabels != nil {
 		for za0007, za0008 := range z.ClaimLabels {
 			_ = za0008

@@ -32,6 +32,9 @@ const AttrDeviceProblems = "unique.steppe.device.problems"
 // AttrLogsProblem says why the logs that a node ships do not arrive, and how many lines were lost.
 const AttrLogsProblem = "unique.steppe.logs.problem"
 
+// AttrVolumesMissing has the IDs of the volumes that a node's instances use, and whose directories are gone, separated by spaces.
+const AttrVolumesMissing = "unique.steppe.volumes.missing"
+
 // AttrAddress is the attribute with the node's address on its default host network.
 const AttrAddress = "unique.network.ip-address"
 

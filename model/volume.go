@@ -90,6 +90,8 @@ type HostVolume struct {
 	Standby       *VolumeStandby `msg:",omitempty" json:",omitempty"`
 	LastBackup    int64          `msg:",omitempty" json:",omitempty"`
 	BackupProblem string         `msg:",omitempty" json:",omitempty"`
+	// Problem is only set in API responses, if the volume's directory is gone.
+	Problem string `msg:",omitempty" json:",omitempty"`
 	// ClaimLabels are those of its claim, once the StatefulSet that gave them is deleted. They need feature level Operators.
 	ClaimLabels map[string]string `msg:",omitempty" json:"-"`
 }

@@ -10,7 +10,7 @@ const (
 	// SupersededFile exists if the cluster was recovered without this server, which makes the server's state obsolete. It holds
 	// the gossip address of a server in the recovered cluster.
 	SupersededFile = "server/superseded"
-	// RemovedFile marks a client that was purged, or whose certificate was revoked.
+	// RemovedFile marks an agent that was purged or declared lost, or whose certificate was revoked.
 	RemovedFile = "removed"
 )
 
@@ -20,8 +20,9 @@ const (
 		"and no longer serves. " +
 		"To bring it back, run the line of steppe join-token create -role server on its machine. " +
 		"If you wrote its configuration yourself, run steppe reset there, and start it without bootstrap_expect"
-	RemovedText = "the cluster has removed this node: it was purged, or its certificate was revoked. Its tasks are stopped, and its volumes are kept. " +
-		"To bring it back, run the line of steppe join-token create on its machine; to clean the machine, steppe uninstall"
+	RemovedText = "the cluster has removed this node: it was purged or declared lost, or its certificate was revoked. " +
+		"Its tasks are stopped, and its volumes are kept. To bring it back, run the line of steppe join-token create on its machine; " +
+		"to clean the machine, steppe uninstall"
 )
 
 // Marked reports whether a data directory contains the named marker file.

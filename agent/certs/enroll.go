@@ -55,7 +55,7 @@ func (e *Enroller) Enroll(ctx context.Context, conn *tls.Conn) error {
 			}
 		default:
 			err = e.mayRenew(ctx, shown, g.Keys)
-			if err != nil && who.Role == join.Client && e.knows(shown) && e.hasRemoved(ctx, who.ID) {
+			if err != nil && e.knows(shown) && e.hasRemoved(ctx, who.ID) {
 				err = trust.Removed{Err: err}
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"crypto"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -92,11 +93,16 @@ func (k *Keeper) Follow(ctx context.Context, r *msg.FollowRequest) (*msg.FollowR
 
 // CatchUp fetches the keys that this server lacks from the others.
 func (k *Keeper) CatchUp(ctx context.Context) {
-	if k.Stage() != port.StageOwn {
-		return // the other servers may not have the CA yet
+	if k.Stage() != port.StageOwn { // the other servers may not have the CA yet
+		return
 	}
 	for _, addr := range k.sources() {
-		if err := k.renewAt(ctx, addr); err != nil && model.CodeOf(err) != model.CodeUnavailable {
+		err := k.renewAt(ctx, addr)
+		if errors.As(err, new(trust.Removed)) {
+			k.OnRemoval()
+			return
+		}
+		if err != nil && model.CodeOf(err) != model.CodeUnavailable {
 			k.Log.Warn("server keys were not fetched", "from", addr, "error", err)
 		}
 	}

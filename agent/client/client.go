@@ -84,6 +84,7 @@ type Client struct {
 	storage    volume.External
 	place      *network.Place // this agent's bridge, subnet and state directory
 	volumes    *volume.Attacher
+	missing    atomic.Pointer[string] // see checkVolumes
 	copier     *volume.Copier
 	held       heldImages
 	builds     buildSessions
@@ -340,6 +341,9 @@ func (c *Client) describe() {
 	if problem := c.DiskProblem(); problem != "" {
 		attrs[model.AttrDiskFull] = "1"
 		attrs[model.AttrDiskProblem] = problem
+	}
+	if ids := c.missing.Load(); ids != nil && *ids != "" {
+		attrs[model.AttrVolumesMissing] = *ids
 	}
 	c.description.drivers(infos, attrs)
 }

@@ -19,8 +19,8 @@ const (
 	diskChange = 20
 )
 
-// watchDisk keeps the disk capacity in the node's description up to date. If the disk cannot be read, the last
-// value stays.
+// watchDisk keeps the disk capacity and the missing volumes in the node's description up to date. If the disk cannot be read,
+// the last value stays.
 func (c *Client) watchDisk(ctx context.Context) error {
 	timer := time.NewTimer(diskFirst)
 	defer timer.Stop()
@@ -32,6 +32,7 @@ func (c *Client) watchDisk(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
+		c.checkVolumes()
 		d, err := fingerprint.ReadDisk(c.machine, 0)
 		if err != nil || !needsCount(d, counted, time.Since(countedAt)) {
 			continue

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/client/volume"
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -66,6 +67,28 @@ func (c *Client) deleteVolume(ctx context.Context, v *model.HostVolume) error {
 		return errors.New(v.HostPath + " is not in the present host_volumes_dir")
 	}
 	return c.volumes.Delete(ctx, v.ID)
+}
+
+// missingVolumes returns the value of model.AttrVolumesMissing.
+func (c *Client) missingVolumes() string {
+	var ids []string
+	for _, r := range c.allocs.All() {
+		for _, claim := range r.Assigned().Alloc.Volumes {
+			if r.EndedAt().IsZero() && c.volumes.LacksClaimed(claim) {
+				ids = append(ids, claim.ID)
+			}
+		}
+	}
+	slices.Sort(ids)
+	return strings.Join(slices.Compact(ids), " ")
+}
+
+// checkVolumes tells the servers when the directory of a volume has vanished or is back.
+func (c *Client) checkVolumes() {
+	if missing := c.missingVolumes(); missing != c.Node().Attributes[model.AttrVolumesMissing] {
+		c.missing.Store(&missing)
+		c.describe()
+	}
 }
 
 // assembleCopier creates the copier of volumes, once the allocations are known.

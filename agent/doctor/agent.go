@@ -88,9 +88,7 @@ func (a *Agent) Check(ctx context.Context, options msg.WriteOptions) []api.Findi
 			findings = append(findings, Found("servers", api.FindingFailed, "%s: %s", m.Meta.Name, admin.SupersededText))
 		}
 	}
-	if a.Client != nil {
-		findings = append(findings, a.checkVolumes(ctx, options.AuthToken)...)
-	}
+	findings = append(findings, a.checkVolumes(ctx, options.AuthToken)...)
 	if len(peers) == 0 {
 		return findings
 	}

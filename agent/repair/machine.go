@@ -239,8 +239,8 @@ func (m Machine) Become(id string) error {
 	return durable.WriteFile(m.path(idFile), []byte(id+"\n"), 0o600)
 }
 
-// Reinstate lets a server run again after the cluster was recovered without it.
-func (m Machine) Reinstate() error { return m.remove(admin.SupersededFile) }
+// Reinstate lets a server run again after the cluster was recovered without it, or has removed it.
+func (m Machine) Reinstate() error { return m.remove(admin.SupersededFile, admin.RemovedFile) }
 
 // Settled deletes the saved identity of the node that this machine was before a reset. Call it once the cluster has transferred
 // that node's volumes to the new node.

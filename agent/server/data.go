@@ -2,9 +2,11 @@ package server
 
 import (
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/agent/server/apps/replicas"
 	"github.com/steppe-project/steppe/agent/server/apps/timerestore"
 	"github.com/steppe-project/steppe/agent/server/nodes/lost"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 )
 
 // serveData sets up what looks after the replicas of PostgreSQL databases, restores them to an instant, and brings the data of a
@@ -23,5 +25,7 @@ func (s *Server) serveData(srv *rpc.Server) {
 	lost.New(lost.Config{
 		Store: d.Store, Raft: d.Host, Driver: s.operations, Backups: s.backups, Caller: srv.Caller(), Place: s.mover.OtherNode,
 		Members: d.Members, Dismiss: d.Dismiss,
+		Secured: func() bool { return d.Keeper != nil && d.Keeper.Stage() == port.StageOwn },
+		Writer:  proposal.Writer{Store: d.Store, Proposer: d.Host},
 	}).Register(srv)
 }

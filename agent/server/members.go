@@ -91,7 +91,7 @@ func (s *Server) knownServers() []autopilot.KnownServer {
 			}
 			m.Status = gossip.StatusLeft
 		}
-		if row := s.deps.Store.Snapshot().Joined(m.ID); row != nil && row.Revoked { // it was stolen
+		if row := s.deps.Store.Snapshot().Joined(m.ID); row != nil && row.Revoked { // it was stolen, or declared lost
 			m.Status = gossip.StatusLeft
 		}
 		self = self || m.ID == s.cfg.ID

@@ -85,6 +85,9 @@ func copyFields(v *model.HostVolume) []string {
 		size = base.Bytes(int64(v.SizeMB) << 20)
 	}
 	out := []string{"Size", size, "Last Backup", withProblem(backupCell(v), v.BackupProblem)}
+	if v.Problem != "" {
+		out = append(out, "Problem", base.Clean(v.Problem))
+	}
 	if v.Policy != nil && len(v.Policy.BeforeBackup) > 0 {
 		out = append(out, "Before Backup", strings.Join(v.Policy.BeforeBackup, " "))
 	}

@@ -48,7 +48,7 @@ func printOutlook(o *base.IO, out *loss.Outlook, verbose bool) {
 	case more > 0:
 		o.Print("and %d more machines; -verbose lists them", more)
 	case len(shown) == 0 && out.Unknown == 0:
-		o.Print("No app that you may read would stay down or lose data.")
+		o.Print("Without any one machine, %s.", loss.Harmless)
 	}
 	if out.Unknown > 0 {
 		o.Print("The leader has not yet simulated whether the instances of %d nodes would find room.", out.Unknown)

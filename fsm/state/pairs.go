@@ -48,6 +48,15 @@ func (s *Snapshot) IsSpare(v *model.HostVolume) bool {
 	return seq.Any(s.Pairs(), func(p *replica.Pair) bool { return p.IsSpare(v.ID) })
 }
 
+// PairOn returns the record of the database to which a volume belongs as a member or a former one, or nil.
+func (s *Snapshot) PairOn(v *model.HostVolume) *replica.Pair {
+	p := s.Pair(v.Namespace, strings.TrimSuffix(v.Name, apps.DataSuffix))
+	if p == nil || p.Primary.VolumeID != v.ID && !p.IsSpare(v.ID) {
+		return nil
+	}
+	return p
+}
+
 // DatabaseOn returns the PostgreSQL database whose data a volume has, or nil.
 func (s *Snapshot) DatabaseOn(v *model.HostVolume) *model.Job {
 	name, named := strings.CutSuffix(v.Name, apps.DataSuffix)

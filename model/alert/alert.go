@@ -39,6 +39,7 @@ const (
 	BackupFailed     = "backup_failed"
 	BackupOverdue    = "backup_overdue"
 	BackupUnverified = "backup_verification_failed"
+	VolumeBroken     = "volume_broken"
 	StandbyBehind    = "standby_behind"
 	StandbyPromoted  = "standby_promoted"
 	ReplicaMissing   = "replica_missing"
@@ -66,7 +67,7 @@ var Kinds = []string{
 	OutOfMemory, CrashLoop, Unplaced, DeploymentFailed, RunFailed, NoInstances, NodeDown, ServerDown, DiskFull, TunnelDown, ClockWrong, CertificateEnds,
 	BackupFailed, BackupOverdue, BackupUnverified, StandbyBehind, StandbyPromoted,
 	InstanceDown, RouteErrors, NoCertificate, RenewalFailed, LogsStuck, LogsLost, CommitFailed, RepositoryDown, HostDown, DNSFailing, FloatingDown,
-	CopiesStale, TrashFull, ReleaseFailed, ReplicaMissing, ReplicaPromoted, DatabaseLogGap, TrialFailed,
+	CopiesStale, TrashFull, ReleaseFailed, ReplicaMissing, ReplicaPromoted, DatabaseLogGap, TrialFailed, VolumeBroken,
 }
 
 // A node has the attribute AttrLogsStuck while its log destination is not accepting some logs, and AttrLogsLost for a few

@@ -52,6 +52,8 @@ type Data struct {
 	Problem string `json:",omitempty"`
 	// At is the time of the copy, or 0 if it lacks nothing.
 	At int64
+	// Asynchronous is set if it is a replica for which not all commits have waited.
+	Asynchronous bool `json:",omitempty"`
 }
 
 // Volume names a host volume.

@@ -11,6 +11,10 @@ type Outlook struct {
 	Notes []string `json:",omitempty"`
 }
 
+// Harmless says what an Outlook without Machines means.
+const Harmless = "no app that you may read would stay down, or lose data in its volumes. " +
+	"Paths of the host, and volumes that a job has on every node, are not counted"
+
 // Machine is a node or a server.
 type Machine struct {
 	ID, Name string

@@ -154,6 +154,12 @@ func (h *Attacher) Lacks(v *model.HostVolume) bool {
 	return v.State == model.VolumeReady && v.Closed == "" && !exists(path) && (!v.OnFirstUse || exists(filepath.Join(h.Seen, v.ID)))
 }
 
+// LacksClaimed is Lacks for the claim of an allocation. It passes over paths that Steppe has not made, whose file server may hang.
+func (h *Attacher) LacksClaimed(c *model.VolumeClaim) bool {
+	return !c.IsCSI() && c.ID != "" && homeOf(c.ID, c.HostPath) != "" &&
+		h.Lacks(&model.HostVolume{ID: c.ID, HostPath: c.HostPath, SizeMB: c.SizeMB, OnFirstUse: c.Make, State: model.VolumeReady})
+}
+
 // allowTraversal makes the parent directory of a plugin-created volume traversable, for a non-root task that uses
 // the host path.
 func allowTraversal(c *model.VolumeClaim) error {

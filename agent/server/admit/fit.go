@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/copies"
@@ -125,6 +126,28 @@ func sizeWarnings(submitted, job, now *model.Job) (list []string) {
 			if v.SizeMB != 0 && !v.IsCSI() && sizeIn(submitted, v.Source) == 0 && sizeIn(now, v.Source) == 0 && v.Create {
 				list = append(list, fmt.Sprintf("the quota demands a size, so the volume %s has %d MB. To enlarge it: steppe volume set -size SIZE %s",
 					v.Source, v.SizeMB, hint.InNamespace(job.Namespace, v.SourceFor(0))))
+			}
+		}
+	}
+	return list
+}
+
+// resizeWarnings says what becomes of the CSI volumes whose size a job's new version changes. now may be nil.
+func resizeWarnings(snap *state.Snapshot, job, now *model.Job) (list []string) {
+	for _, g := range job.TaskGroups {
+		if now == nil || now.Group(g.Name) == nil {
+			continue
+		}
+		for _, name := range seq.SortedKeys(g.Volumes) {
+			r, before := g.Volumes[name], now.Group(g.Name).Volumes[name]
+			v := snap.CSIVolume(job.Namespace, r.SourceFor(0))
+			switch size := int64(r.SizeMB) << 20; {
+			case !r.IsCSI() || v == nil || v.Capacity == 0 || size == 0 || before == nil || before.SizeMB == r.SizeMB:
+			case size > v.Capacity:
+				list = append(list, fmt.Sprintf("volume %q has not grown yet, and its plugin may refuse: see steppe volume status %s",
+					r.Source, hint.InNamespace(v.Namespace, hint.Word(v.ID))))
+			case size < v.Capacity && r.SizeMB < before.SizeMB:
+				list = append(list, fmt.Sprintf("volume %q keeps its %d MB, because a volume cannot shrink", r.Source, v.Capacity>>20))
 			}
 		}
 	}

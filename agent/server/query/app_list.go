@@ -225,6 +225,7 @@ func (p *appParts) summary(snap *state.Snapshot, keys *secrets.Handlers, history
 	for _, job := range p.jobs {
 		row := processRow(snap, job)
 		facts.Jobs = append(facts.Jobs, row)
+		facts.Obstacle = cmp.Or(facts.Obstacle, volumeProblem(snap, job))
 		names = append(names, seq.Map(row.Images, overview.ShortImage)...)
 		s.Jobs = append(s.Jobs, job.ID)
 		s.ChangeTime = max(s.ChangeTime, job.SubmitTime)
@@ -236,7 +237,7 @@ func (p *appParts) summary(snap *state.Snapshot, keys *secrets.Handlers, history
 	for _, name := range s.Databases {
 		if job := snap.Job(p.namespace, name); job != nil {
 			facts.Databases = append(facts.Databases, processRow(snap, job))
-			facts.LockedOut = cmp.Or(facts.LockedOut, p.lockedOut(snap, keys, job))
+			facts.Obstacle = cmp.Or(facts.Obstacle, volumeProblem(snap, job), p.lockedOut(snap, keys, job))
 		}
 	}
 	s.Standing = facts.Standing()
@@ -255,6 +256,15 @@ func (p *appParts) summary(snap *state.Snapshot, keys *secrets.Handlers, history
 		s.Source = strings.Join(seq.Abridge(slices.Compact(names), 3), ", ")
 	}
 	return s
+}
+
+func volumeProblem(snap *state.Snapshot, job *model.Job) string {
+	for a := range snap.AllocsByJob(job.Namespace, job.ID) {
+		if problem, _ := snap.VolumeProblem(a); problem != "" {
+			return problem
+		}
+	}
+	return ""
 }
 
 // lockedOut says why one of the app's jobs cannot get into a database, or returns "".

@@ -29,7 +29,8 @@ func (q *Queries) volumes(ctx context.Context, r *msg.VolumeQuery) (*msg.Volumes
 // volumeView returns the volume with its state derived from its node and, if claims is set, with the allocations
 // that use it.
 func volumeView(snap *state.Snapshot, v model.HostVolume, claims bool) *model.HostVolume {
-	if n := snap.Node(v.NodeID); n == nil || n.Status != model.NodeStatusReady {
+	v.Problem = snap.MissingData(&v)
+	if n := snap.Node(v.NodeID); n == nil || n.Status != model.NodeStatusReady || v.Problem != "" {
 		v.State = model.VolumeUnavailable
 	}
 	row := snap.VolumeCopies(v.ID)

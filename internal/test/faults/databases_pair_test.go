@@ -70,6 +70,7 @@ func newPairedMachines(t testing.TB, disks bool, initArgs ...string) *paired {
 			p.mountDisk(a)
 		}
 		a.conf, a.Env = filepath.Join(p.dir, a.Name, "conf"), []string{"XDG_CONFIG_HOME=" + filepath.Join(p.dir, a.Name, "user")}
+		a.Faults = append(a.Faults, "STEPPE_FAULTS_HOLD_STEP="+filepath.Join(p.dir, "hold"))
 		args := append([]string{"init", "-with", with}, initArgs...)
 		if i > 0 {
 			args = []string{"join", p.nodes[0].Addr, secured{server: p.nodes[0]}.token(join.Options{Role: join.Server}).Secret}

@@ -1,8 +1,11 @@
 package faults
 
 import (
+	"syscall"
+	"cmp"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -11,6 +14,8 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/test/dbimages"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/operation"
 )
 
 // keeperJob has a volume, with further settings, and a shell to look at it.
@@ -127,13 +132,40 @@ func TestNodeLost(t *testing.T) {
 
 	t.Log("the machine returns")
 	p.nodes[1].Start()
-	p.poll("m2 is ready", 4*Patience, func() error {
+	p.poll("m2 knows that it is out", 4*Patience, func() error {
 		if slices.ContainsFunc(p.containers(), func(c container) bool { return c.machine == p.nodes[1] }) {
 			t.Fatal("m2 runs the database with its old data")
 		}
-		return p.nodes[0].Nodes(3)
+		out, _ := p.nodes[1].CLI("doctor")
+		return errorIf(!strings.Contains(out, "the cluster has removed this node"), out)
 	})
+	for _, command := range []string{"node status", "operator raft list-peers", "alert list"} {
+		if out := p.cli(strings.Fields(command)...); strings.Contains(out, " m2") || strings.Contains(out, "m2.") {
+			t.Errorf("%s prints:\n%s", command, out)
+		}
+	}
 	p.prints(true, "exec files cat /data/file", "^later$")
+
+	t.Log("the directory of a volume vanishes")
+	p.prints(true, "app status -check wiki")
+	volumes, _, err := p.nodes[0].API.Volumes().List(short(), nil)
+	p.must(err)
+	for _, v := range volumes {
+		if v.Name == "wiki-data" {
+			p.must(os.RemoveAll(v.HostPath))
+		}
+	}
+	const gone = "the data of volume wiki-data is gone"
+	p.poll("an alert says so", 4*Patience, func() error {
+		out, _ := p.nodes[0].CLI("alert", "list", "-json")
+		return errorIf(!strings.Contains(out, gone), out)
+	})
+	p.prints(false, "app status -check wiki", gone)
+	p.prints(false, "doctor", gone)
+	p.prints(true, "volume status wiki-data", "unavailable", gone)
+	p.cli("volume", "restore", "-yes", "wiki-data")
+	p.eventually("app", "status", "-check", "wiki")
+	p.prints(true, "exec wiki cat /data/file", "^saved$")
 }
 
 func TestNodeLostWithTheBackups(t *testing.T) {
@@ -154,4 +186,56 @@ func TestNodeLostWithTheBackups(t *testing.T) {
 	p.eventually("node", "lost", "-dry-run", "m2")
 	p.prints(false, "backup status -check", "the machine with its backups is down or gone")
 	p.prints(true, "node lost -yes -empty m2", "wiki-data was given up")
+}
+
+// TestNodeLostInterrupted kills the leader at the end of each step, so that every step runs twice.
+func TestNodeLostInterrupted(t *testing.T) {
+	t.Parallel()
+	p := newCrowded(t)
+	p.nodes[1].PowerOff()
+	p.eventually("node", "lost", "-dry-run", "m2")
+	hold, op := filepath.Join(p.dir, "hold"), &operation.Operation{}
+	active := 0
+	await := func(what string, reached func() bool) {
+		p.poll(what, 8*Patience, func() error {
+			all, _, err := p.nodes[0].API.Operations().List(short(), nil)
+			op = cmp.Or(seq.Find(slices.Values(all), func(o *operation.Operation) bool { return o.Kind == "node lost" }), op)
+			active = len(seq.Select(all, func(o *operation.Operation) bool { return o.Status.Active() }))
+			return errors.Join(err, errorIf(!reached(), fmt.Sprintf("%+v", op)))
+		})
+	}
+	for i, step := range []string{"remove", "begin", "data", "apps", "report"} {
+		p.must(os.WriteFile(hold+".new", []byte(step), 0o600))
+		p.must(os.Rename(hold+".new", hold))
+		if i == 0 {
+			p.cli("node", "lost", "-yes", "-empty", "-detach", "m2")
+		}
+		await("the step "+step, func() bool { return op.Step == step })
+		time.Sleep(time.Second) // in which the step does its work
+		leader := must(p.nodes[0].Leader())
+		release := leader.KeepMounts()
+		leader.Signal(syscall.SIGKILL)
+		leader.Start()
+		release()
+		p.eventually("node", "eligibility", "-enable", "m1") // which needs a leader
+		await("the restores, which have a step apps too, end", func() bool { return step != "data" || active == 1 })
+	}
+	p.must(os.Remove(hold))
+	await("the operation ends", func() bool { return !op.Status.Active() })
+	if op.Status != operation.Done {
+		t.Fatalf("%+v", op)
+	}
+	p.prints(true, "exec files cat /data/file", "^later$")
+	p.prints(true, "exec wiki cat /data/file", "^saved$")
+	p.prints(true, "exec cache test ! -e /data/file")
+	if got := p.sql("shop-db", "TABLE t"); got != "later" {
+		t.Errorf("the database has %q, and not the row from its log", got)
+	}
+
+	t.Log("another server dies, which leaves no majority")
+	p.nodes[2].PowerOff()
+	p.poll("the command names the way to a majority", 4*Patience, func() error {
+		out, _ := p.nodes[0].CLI("node", "lost", "-yes", "m3")
+		return errorIf(!strings.Contains(out, "steppe operator raft recover"), out)
+	})
 }

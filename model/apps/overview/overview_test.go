@@ -25,7 +25,7 @@ func TestStanding(t *testing.T) {
 		"degraded: worker: exit code 1":        {Jobs: jobs(web, job("worker", "failed", "exit code 1", 0))},
 		"degraded: 1 of 2 unhealthy: 500":      {Jobs: jobs(job("web", "running (1 of 2 unhealthy)", "500", 2))},
 		"degraded: its database db: stopped":   {Jobs: jobs(web), Databases: jobs(job("db", "stopped", "", 0))},
-		"degraded: it has an old password":     {Jobs: jobs(web), LockedOut: "it has an old password"},
+		"degraded: it has an old password":     {Jobs: jobs(web), Obstacle: "it has an old password"},
 		"releasing: v3 is migrating":           {Jobs: jobs(web), Release: &apps.Release{Number: 3, Status: apps.Migrating}},
 		"running: v2 failed: it crashed":       {Jobs: jobs(web), Release: failed, Build: &builds.Build{Status: builds.Failed, CreateTime: 4}},
 		"failed: the last build failed: no cc": {Release: failed, Build: &builds.Build{Status: builds.Failed, Reason: "no cc", CreateTime: 6}},

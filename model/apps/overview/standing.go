@@ -67,8 +67,8 @@ func OfJob(job standing.JobRow) standing.Standing {
 // Facts decide an app's status. Any of them may be missing.
 type Facts struct {
 	Jobs, Databases []standing.JobRow
-	// LockedOut says why the jobs cannot get into a database.
-	LockedOut string
+	// Obstacle says why the jobs cannot get into a database, or what is wrong with a volume.
+	Obstacle string
 	// Release and Build are the newest ones.
 	Release    *apps.Release
 	Build      *builds.Build
@@ -114,8 +114,8 @@ func (f Facts) ofProcesses() (worst standing.Standing) {
 			return standing.Standing{Word: Degraded, Cause: fmt.Sprintf("its database %s: %s", database.ID, s)}
 		}
 	}
-	if f.LockedOut != "" {
-		return standing.Standing{Word: Degraded, Cause: f.LockedOut}
+	if f.Obstacle != "" {
+		return standing.Standing{Word: Degraded, Cause: f.Obstacle}
 	}
 	return worst
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -58,6 +59,9 @@ type Config struct {
 	// Members returns the gossip members, and Dismiss has gossip forget one.
 	Members func() []gossip.Member
 	Dismiss func(id string)
+	// Secured reports whether agents have certificates of the cluster's authority. Without one, a machine cannot be kept out.
+	Secured func() bool
+	Writer  proposal.Writer
 }
 
 // Handlers starts the operation, and has its steps.

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/join"
 	"github.com/steppe-project/steppe/model/loss"
 )
 
@@ -49,7 +50,7 @@ func (h *Handlers) find(snap *state.Snapshot, name string) (*loss.Plan, error) {
 		return nil, model.Errorf(model.CodeConflict, "several machines that are down match %.80q. Give the ID of one: %s",
 			name, strings.Join(seq.Abridge(dead, 5), ", "))
 	}
-	plan := &loss.Plan{NodeID: dead[0], NodeName: names[dead[0]], Server: h.isServer(dead[0])}
+	plan := &loss.Plan{NodeID: dead[0], NodeName: names[dead[0]], Server: h.wasServer(snap, dead[0])}
 	if n := snap.Node(plan.NodeID); n != nil {
 		plan.Since = time.Unix(n.StatusUpdatedAt, 0).UnixNano()
 	}
@@ -67,6 +68,22 @@ func (h *Handlers) member(id string) gossip.Member {
 func (h *Handlers) isServer(id string) bool {
 	servers, _ := h.cfg.Raft.Servers()
 	return slices.ContainsFunc(servers, func(s consensus.Server) bool { return s.ID == id })
+}
+
+// wasServer also knows a server that autopilot has removed meanwhile, which would join again.
+func (h *Handlers) wasServer(snap *state.Snapshot, id string) bool {
+	if row := snap.Joined(id); row != nil {
+		return row.Role == join.Server && !row.Revoked || h.isServer(id)
+	}
+	return h.isServer(id) || h.member(id).Meta.Server || h.cfg.Secured() && snap.Node(id) != nil // the founder has no row
+}
+
+// checkStillGone lets an operation go on if its machine returns too late to be admitted.
+func (h *Handlers) checkStillGone(snap *state.Snapshot, p *loss.Plan) error {
+	if row := snap.Joined(p.NodeID); row != nil && row.Revoked {
+		return nil
+	}
+	return h.checkGone(snap, p.NodeID, p.NodeName)
 }
 
 // checkGone refuses a machine that may still be at work.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -40,8 +41,13 @@ func step(do func(context.Context, *operations.Run, *loss.Plan) error) func(cont
 
 // remove comes first, because the volumes of a node that may return are not given to others at once.
 func (h *Handlers) remove(ctx context.Context, run *operations.Run, p *loss.Plan) error {
-	if err := h.checkGone(run.Snapshot(), p.NodeID, p.NodeName); err != nil {
+	if err := h.checkStillGone(run.Snapshot(), p); err != nil {
 		return err
+	}
+	if p.Server && h.cfg.Secured() {
+		if _, err := h.cfg.Writer.Propose(ctx, "", &fsm.RevokeAgent{ID: p.NodeID, Server: p.NodeName}); err != nil {
+			return operations.Wait("revoking the server: %v", err)
+		}
 	}
 	h.cfg.Dismiss(p.NodeID)
 	if h.isServer(p.NodeID) {
@@ -89,7 +95,7 @@ func (h *Handlers) begin(ctx context.Context, run *operations.Run, p *loss.Plan)
 
 func (h *Handlers) bringBack(ctx context.Context, run *operations.Run, p *loss.Plan, d loss.Data) (err error) {
 	snap, options := run.Snapshot(), msg.WriteOptions{Namespace: d.Namespace}
-	if err := h.checkGone(snap, p.NodeID, p.NodeName); err != nil { // a server's machine can come back by itself, with newer data
+	if err := h.checkStillGone(snap, p); err != nil { // it has newer data
 		return fmt.Errorf("%s has come back, and keeps it", p.NodeName)
 	}
 	switch d.Source {

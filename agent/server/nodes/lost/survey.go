@@ -45,7 +45,7 @@ func (h *Handlers) survey(ctx context.Context, snap *state.Snapshot, p *loss.Pla
 
 // choose returns the newest copy of a set that can be used. If backups have only a part of the set, the rest is a second item.
 func (h *Handlers) choose(ctx context.Context, snap *state.Snapshot, set *copies.Set, empty bool) []loss.Data {
-	live, pair := dataOf(snap, set, set.Volumes), pairOf(snap, set.Volumes[0])
+	live, pair := dataOf(snap, set, set.Volumes), snap.PairOn(set.Volumes[0])
 	switch {
 	case pair != nil:
 		live = ofReplica(snap, pair, live)
@@ -102,11 +102,6 @@ func restoreCommand(d loss.Data) string {
 	return "volume restore " + hint.InNamespace(d.Namespace, fmt.Sprintf("-node NODE %.8s", d.Volumes[0].ID))
 }
 
-// pairOf returns the database with a replica to which a volume belongs, or nil.
-func pairOf(snap *state.Snapshot, v *model.HostVolume) *replica.Pair {
-	return seq.Find(snap.Pairs(), func(p *replica.Pair) bool { return p.Primary.VolumeID == v.ID || p.IsSpare(v.ID) })
-}
-
 func ofReplica(snap *state.Snapshot, p *replica.Pair, d loss.Data) loss.Data {
 	d.Jobs = []string{p.Name}
 	other := cmp.Or(snap.Volume(p.Replica.VolumeID), &model.HostVolume{})
@@ -114,13 +109,13 @@ func ofReplica(snap *state.Snapshot, p *replica.Pair, d loss.Data) loss.Data {
 	case p.Primary.VolumeID != d.Volumes[0].ID:
 		d.Source = loss.Replica
 		if p.Replica.VolumeID != d.Volumes[0].ID && p.Takeover != nil { // a former primary
-			d.At = p.Takeover.LostSince
+			d.At, d.Asynchronous = p.Takeover.LostSince, p.Asynchronous
 		}
 	case p.Replica.Data == "":
 	case n == nil || n.Status != model.NodeStatusReady:
 		d.Problem = "its replica is on node " + other.NodeName + ", which is down too"
 	case p.Mode == replica.InSync:
-		d.Source = loss.Replica
+		d.Source, d.Asynchronous = loss.Replica, p.Asynchronous
 	default:
 		d.Source, d.At = loss.Replica, p.Since
 	}

@@ -15,6 +15,8 @@ import (
 	"github.com/steppe-project/steppe/model/standing"
 )
 
+const asynchronous = " goes on from its replica, which may lack the newest commits, because synchronous_commit is off or local."
+
 // describe puts a plan into sentences.
 func (h *Handlers) describe(snap *state.Snapshot, p *loss.Plan) {
 	if p.Server {
@@ -28,6 +30,8 @@ func (h *Handlers) describe(snap *state.Snapshot, p *loss.Plan) {
 			p.Warnings = append(p.Warnings, fmt.Sprintf("%s does not come back, because %s.", subject(d), strings.TrimSuffix(d.Problem, ".")))
 		case d.Source == loss.Empty:
 			p.Warnings = append(p.Warnings, subject(d)+" has no copy, and is given up. Its jobs start without that data.")
+		case isAutomatic(d) && d.Asynchronous:
+			p.Notes = append(p.Notes, subject(d)+asynchronous)
 		case isAutomatic(d):
 			p.Notes = append(p.Notes, subject(d)+" has every commit on another machine.")
 		default:
@@ -44,6 +48,8 @@ func outcome(snap *state.Snapshot, p *loss.Plan, d loss.Data) string {
 		return fmt.Sprintf("%s is not back, because %s.", subject(d), strings.TrimSuffix(d.Problem, "."))
 	case d.Source == loss.Empty:
 		return subject(d) + " was given up, and all its data is lost."
+	case isAutomatic(d) && d.Asynchronous:
+		return subject(d) + asynchronous
 	case isAutomatic(d):
 		return subject(d) + " has lost nothing."
 	case d.Source == loss.Replica:
@@ -113,6 +119,8 @@ func (h *Handlers) seatAdvice(p *loss.Plan) (lines []string) {
 		lines = append(lines, fmt.Sprintf("Servers that vote: %d, so the loss of another would stop the cluster. "+
 			"Add one: steppe join-token create -role server", voters))
 	}
-	return append(lines, fmt.Sprintf("Its disk has the cluster's keys, and with them it would join again. "+
-		"Unless you erase that, replace the keys: steppe rotate -stolen %s", p.NodeID))
+	if !h.cfg.Secured() {
+		return append(lines, "Erase its disk. The cluster has no authority of its own, so the machine would join again if it were started.")
+	}
+	return append(lines, "Its disk has the cluster's keys. If somebody else may get that, replace them: steppe rotate -stolen "+p.NodeID)
 }

@@ -60,6 +60,7 @@ func (l *jobLook) instances(job *model.Job, waiting []string) {
 		crashes := l.crashesOf(a)
 		l.memory(a, crashes)
 		l.noteStranded(a)
+		l.volumes(a)
 		fencing := g.ordinals != nil && !a.ClientTerminal() && isLost(l.snap.Node(a.NodeID))
 		if a.DesiredStatus != model.DesiredRun && a.ClientStatus != model.ClientLost && !fencing {
 			continue
@@ -133,6 +134,18 @@ func (p *pass) crashesOf(a *model.Allocation) crashes {
 		c.recent = max(c.recent, recent)
 	}
 	return c
+}
+
+// volumes finds a volume whose data is gone, or whose plugin keeps failing.
+func (l *jobLook) volumes(a *model.Allocation) {
+	problem, gone := l.snap.VolumeProblem(a)
+	f := finding{kind: alert.VolumeBroken, after: pluginAfter, cause: problem, next: allocStatus(a)}
+	if gone {
+		f.severity, f.after = alert.Critical, diskAfter
+	}
+	if problem != "" {
+		l.add(f)
+	}
 }
 
 // memory finds a task that the kernel has killed for lack of memory.

@@ -21,6 +21,8 @@ const (
 	unplacedAfter = 5 * time.Minute
 	// deploymentAfter is longer than outageAfter, so that a failed deployment that takes down all instances raises only one alert.
 	deploymentAfter = 90 * time.Second
+	// pluginAfter gives a storage plugin time to start, and a lost node time to be fenced.
+	pluginAfter = 2 * time.Minute
 	// failureAfter allows time for a failed run to be rescheduled before an alert is raised.
 	failureAfter = 15 * time.Second
 )
@@ -33,10 +35,12 @@ const (
 )
 
 // precedence ranks the kinds of problem that a job can have, with causes before their symptoms.
-var precedence = []string{alert.RunFailed, alert.OutOfMemory, alert.CrashLoop, alert.Unplaced, alert.DeploymentFailed, alert.InstanceDown, alert.NoInstances}
+var precedence = []string{
+	alert.VolumeBroken, alert.RunFailed, alert.OutOfMemory, alert.CrashLoop, alert.Unplaced, alert.DeploymentFailed, alert.InstanceDown, alert.NoInstances,
+}
 
 // oneForJob chooses which alert to raise for a job, if any. One fault has many symptoms, so a job gets a second alert in only
-// two cases. Either the first is a warning, and a group has since lost all its instances. Or a stateful instance is down, and
+// two cases. Either the first is a warning, and a group has since lost all its instances, or a volume its data. Or a stateful instance is down, and
 // the first is for a failed deployment, which fires until the next job version.
 func oneForJob(present, ripe []finding, firing []*alert.Alert) []finding {
 	if len(ripe) == 0 {
@@ -51,6 +55,8 @@ func oneForJob(present, ripe []finding, firing []*alert.Alert) []finding {
 		return present[:1]
 	case outage:
 		return []finding{last}
+	case ripe[0].kind == alert.VolumeBroken && ripe[0].severity == alert.Critical:
+		return ripe[:1]
 	case last.kind == alert.InstanceDown && len(firing) == 1 && firing[0].Kind == alert.DeploymentFailed:
 		return []finding{last}
 	case len(firing) > 0:

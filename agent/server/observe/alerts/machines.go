@@ -51,6 +51,9 @@ type Server struct {
 func (p *pass) machine(id string, firing []*alert.Alert) report {
 	node := p.snap.Node(id)
 	server, serves := p.servers[id]
+	if row := p.snap.Joined(id); row != nil && row.Revoked && node == nil {
+		return report{gone: "it was removed from the cluster"}
+	}
 	var rep report
 	if serves {
 		rep.about = alert.Alert{Subject: "server " + server.Name, ServerID: id}

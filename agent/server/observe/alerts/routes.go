@@ -56,8 +56,8 @@ func (r *Rules) noteErrors(rates map[usage.RouteID]usage.RouteRates) {
 	}
 }
 
-// routes checks the alert rule for a job's ingress routes. The job is given by its key in the state store.
-func (r *Rules) routes(p *pass, name string) report {
+// routes checks the alert rule for a job's ingress routes. The job is given by its key in the state store. firing may be nil.
+func (r *Rules) routes(p *pass, name string, firing *alert.Alert) report {
 	namespace, jobID, _ := strings.Cut(name, "/")
 	if gone := whyUnwatched(p.snap.Job(namespace, jobID)); gone != "" {
 		return report{gone: gone}
@@ -70,6 +70,7 @@ func (r *Rules) routes(p *pass, name string) report {
 		return rep
 	}
 	var worst finding
+	outdated := firing != nil // the route that it names has recovered
 	for id, history := range log {
 		history = append(history, answers{p.now, p.rates[id].Requests, p.rates[id].Errors})
 		first := slices.IndexFunc(history, func(a answers) bool { return a.failing() && p.now.Sub(a.at) < errorWindow })
@@ -80,11 +81,13 @@ func (r *Rules) routes(p *pass, name string) report {
 		log[id] = history[first:]
 		rep.again = tick
 		f, found := routeErrors(id, log[id])
+		outdated = outdated && !(found && strings.HasPrefix(firing.Cause, id.Address+" "))
 		if found && (worst.kind == "" || worst.holdsOnly || !f.holdsOnly && f.severity == alert.Critical) {
 			worst = f
 		}
 	}
 	if worst.kind != "" {
+		worst.exact = outdated && !worst.holdsOnly
 		rep.findings = []finding{worst}
 	}
 	return rep

@@ -1,6 +1,7 @@
 package alerts
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -79,5 +80,24 @@ func TestHostWithoutACertificateOrARenewal(t *testing.T) {
 		w.after(2*time.Minute, "warning certificate_renewal_failed host a.test")
 		put(routing.SourceACME, "")
 		w.after(2 * time.Minute)
+	})
+}
+
+func TestTheAlertNamesARouteThatStillFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		job := newJob("web", model.JobTypeService, 1)
+		w.put(job, newAlloc(job, 0, event(model.EventStarted)))
+		w.serves(10, 10)
+		w.after(70*time.Second, "critical route_errors routes of job web")
+		other := usage.RouteID{Namespace: model.DefaultNamespace, JobID: "web", Address: "blog.test/"}
+		w.with(func() { w.rates = map[usage.RouteID]usage.RouteRates{other: {Requests: 10, Errors: 10}} })
+		w.after(10*time.Minute, "critical route_errors routes of job web")
+		w.episodes(2, "")
+		for a := range w.store.Snapshot().Alerts() {
+			if a.Fires() != strings.HasPrefix(a.Cause, "blog.test/") {
+				t.Errorf("%+v", a)
+			}
+		}
 	})
 }

@@ -119,9 +119,10 @@ type Rules struct {
 	// passed maps the IDs of allocations whose checks passed and later failed to their last start time. The state records the
 	// earlier success only for allocations whose health a deployment has evaluated.
 	passed map[string]int64
-	// lost lists the nodes that were lost since the last step. They are tracked because the status of their stateful
-	// allocations changes only later.
-	lost []string
+	// lost lists the nodes that were lost, or miss a volume, since the last step. They are tracked because the status of their
+	// allocations changes only later, or never. So are the CSI volumes that have had a problem.
+	lost    []string
+	failing []model.NamespacedID
 }
 
 // Traffic returns the present rates of the routes that have requests.
@@ -143,7 +144,7 @@ func (r *Rules) Reads() []state.Table {
 	return []state.Table{state.TableJobs, state.TableAllocs, state.TableEvals, state.TableDeployments,
 		state.TableNodes, state.TableCertificates, state.TableAlerts,
 		state.TableBackupConfig, state.TableBackupVolumes, state.TableVolumeCopies, state.TableSources, state.TableReleases,
-		state.TablePairs, state.TableBackupLogs}
+		state.TablePairs, state.TableBackupLogs, state.TableCSIVolumes, state.TableAttachments}
 }
 
 // Reset implements loop.Component.
@@ -188,14 +189,44 @@ func (r *Rules) Reset(snap *state.Snapshot) {
 func (r *Rules) Observe(changes []state.Change) {
 	for i := range changes {
 		r.note(cmp.Or(changes[i].After, changes[i].Before))
-		if n, ok := changes[i].After.(*model.Node); ok && isLost(n) {
-			r.lost = append(r.lost, n.ID)
-		}
+		r.noteUsers(changes[i].After)
 		before, _ := changes[i].Before.(*model.Allocation)
 		if after, _ := changes[i].After.(*model.Allocation); before != nil && after != nil && after.FailingCheck() != "" && passes(before) {
 			r.passed[before.ID] = lastStart(before)
 		}
 	}
+}
+
+// noteUsers has the next step check the jobs that suffer with a row of the state.
+func (r *Rules) noteUsers(row any) {
+	switch row := row.(type) {
+	case *model.Node:
+		if isLost(row) || row.Attributes[model.AttrVolumesMissing] != "" {
+			r.lost = append(r.lost, row.ID)
+		}
+	case *model.CSIVolume:
+		if row.Problem != "" {
+			r.failing = append(r.failing, model.NamespacedID{Namespace: row.Namespace, ID: row.ID})
+		}
+	case *model.CSIAttachment:
+		if row.Problem != "" {
+			r.failing = append(r.failing, model.NamespacedID{Namespace: row.Namespace, ID: row.VolumeID})
+		}
+	}
+}
+
+func (r *Rules) touchUsers(snap *state.Snapshot) {
+	for _, id := range r.lost {
+		for a := range snap.AllocsByNode(id) {
+			r.note(a)
+		}
+	}
+	for _, id := range r.failing {
+		for a := range snap.CSIHolders(cmp.Or(snap.CSIVolume(id.Namespace, id.ID), &model.CSIVolume{})) {
+			r.note(a)
+		}
+	}
+	r.lost, r.failing = nil, nil
 }
 
 // note schedules a check of the subject that a row of the state belongs to.
@@ -246,12 +277,7 @@ func (r *Rules) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.T
 		return nil, r.next
 	}
 	r.next = now.Add(tick)
-	for _, id := range r.lost {
-		for a := range snap.AllocsByNode(id) {
-			r.note(a)
-		}
-	}
-	r.lost = nil
+	r.touchUsers(snap)
 	held := snap.SchedulerConfig().RestoreHold
 	if snap.FeatureLevel() < feature.Alerts || held && !snap.BackupConfig().Follows() {
 		return nil, r.next
@@ -327,7 +353,7 @@ func (r *Rules) look(p *pass, key string) {
 		}
 		rep = p.job(job.WithoutIdle(), firing)
 	case routesKey:
-		rep = r.routes(p, name)
+		rep = r.routes(p, name, firingOf(firing, alert.RouteErrors))
 	case machineKey:
 		rep = p.machine(name, firing)
 	case hostKey:

@@ -69,3 +69,24 @@ func TestStatefulInstanceOnADeadMachine(t *testing.T) {
 		})
 	}
 }
+
+func TestVolumeThatAPluginCannotGrow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		job := newJob("web", model.JobTypeService, 1)
+		a := newAlloc(job, 0, event(model.EventStarted))
+		a.Volumes = []*model.VolumeClaim{{Name: "data", PluginID: "disks"}}
+		volume := func(problem string) {
+			w.put(&model.CSIVolume{Namespace: job.Namespace, ID: "data", Jobs: []string{job.ID}, Problem: problem})
+		}
+		w.put(job, a)
+		volume("")
+		w.after(time.Hour)
+		volume("too large")
+		w.after(time.Minute)
+		w.after(2*time.Minute, "warning volume_broken job web")
+		w.episodes(1, "volume data: too large")
+		volume("")
+		w.after(2 * time.Minute)
+	})
+}

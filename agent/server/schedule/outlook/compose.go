@@ -122,6 +122,9 @@ func (m *machine) assess() {
 	for _, g := range m.trial.groups {
 		if job := m.Job(g.job.Namespace, g.job.ID); job != nil && !job.Stop {
 			m.assessGroup(job, g)
+			if g.sticky {
+				m.add(job.Namespace, m.appsOf(job), loss.Risk{Harm: loss.Total, Cure: "keep them in a volume"}, "loses the files in its sticky disk")
+			}
 		}
 	}
 }

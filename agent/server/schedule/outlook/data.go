@@ -21,15 +21,6 @@ import (
 // logLag is how far the shipped log of a database may be behind.
 const logLag = time.Minute
 
-func isOfPair(snap *state.Snapshot, v *model.HostVolume) bool { return pairOf(snap, v) != nil }
-
-func pairOf(snap *state.Snapshot, v *model.HostVolume) *replica.Pair {
-	if job := snap.DatabaseOn(v); job != nil {
-		return snap.Pair(job.Namespace, job.ID)
-	}
-	return nil
-}
-
 func (m *machine) assessData() {
 	seen := map[string]bool{}
 	for _, v := range m.volumes[m.ID] {
@@ -48,7 +39,7 @@ func (m *machine) assessData() {
 
 func (m *machine) assessSet(set *copies.Set) {
 	v := set.Volumes[0]
-	pair := pairOf(m.Snapshot, v)
+	pair := m.PairOn(v)
 	var names []string
 	for _, u := range set.Users {
 		names = append(names, m.appsOf(u.Job)...)
@@ -60,6 +51,10 @@ func (m *machine) assessSet(set *copies.Set) {
 	case pair.IsSpare(v.ID) && !(m.leaderless && pair.Mode != replica.Alone):
 		return
 	case pair != nil && pair.Mode == replica.InSync && !m.leaderless:
+		if pair.Asynchronous {
+			r := loss.Risk{Harm: loss.Recent, Volumes: set.Names(), CopiedAt: pair.Since, Cure: "set synchronous_commit to on"}
+			m.add(v.Namespace, names, r, "loses its newest commits to "+pair.Name+", which do not wait for the replica")
+		}
 		return
 	case pair != nil && (pair.Mode == replica.InSync || pair.IsSpare(v.ID)):
 		m.add(v.Namespace, names, loss.Risk{Harm: loss.NoLeader, Down: true}, "is down until you act, because the database "+pair.Name+" needs a leader")

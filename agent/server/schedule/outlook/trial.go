@@ -24,8 +24,8 @@ type group struct {
 	name string
 	// before counts its instances, others those on other nodes, and after those that it ends up with.
 	before, others, after int
-	// hasVolumes is set if its instances on the node have host volumes, and fenced if a node that is cut off stops them.
-	hasVolumes, fenced bool
+	// hasVolumes is set if its instances on the node have host volumes, and sticky if they keep their ephemeral disks.
+	hasVolumes, sticky bool
 	// attached is a CSI volume that cannot follow by itself. image says why another node could not start an instance.
 	attached, image string
 }
@@ -46,7 +46,7 @@ func (k *Keeper) try(ctx context.Context, nodeID string) (*trial, error) {
 		_, t.groups[i].after = t.groups[i].count(end, nodeID)
 	}
 	for v := range snap.Volumes(state.Range{}) {
-		if v.NodeID != nodeID || !v.Managed() || isOfPair(snap, v) {
+		if v.NodeID != nodeID || !v.Managed() || snap.PairOn(v) != nil {
 			continue
 		}
 		if _, t.homeless[v.ID], err = k.cfg.Place(ctx, v); err != nil {
@@ -77,10 +77,10 @@ func groupsOn(snap *state.Snapshot, nodeID string) (groups []group) {
 			continue
 		}
 		g.before, g.others = g.count(snap, nodeID)
-		g.fenced = spec.StopAfter() > 0
+		g.sticky = spec.EphemeralDisk != nil && spec.EphemeralDisk.Sticky
 		for _, c := range a.Volumes {
 			g.hasVolumes = g.hasVolumes || !c.IsCSI() && c.ID != ""
-			if held := snap.CSIAttachment(a.Namespace, c.Name, nodeID); c.IsCSI() && held != nil && held.Exclusive() && !g.fenced {
+			if held := snap.CSIAttachment(a.Namespace, c.Name, nodeID); c.IsCSI() && held != nil && held.Exclusive() && spec.StopAfter() == 0 {
 				g.attached = c.Name
 			}
 		}

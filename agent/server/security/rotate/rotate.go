@@ -24,6 +24,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/authority"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/agent/trust"
@@ -42,6 +43,7 @@ const maxNamed = 20
 // Keeper holds this server's keys.
 type Keeper interface {
 	Keys() trust.Keys
+	Stage() port.Stage
 	SetKeys(keys trust.Keys, serverKeys map[string][]byte) error
 	// CatchUp fetches newer keys from the other servers.
 	CatchUp(context.Context)

@@ -29,8 +29,10 @@ const (
 	pausePerNode = 10 * time.Millisecond
 
 	// A node's rank is the sum of these. It is better to be a server, because a kubeconfig with the address trusts only those.
-	rankServer, rankStaying, rankReaching = 1, 2, 4
-	bestRank                              = rankServer + rankStaying + rankReaching
+	rankServer, rankStaying, rankReaching, rankAnswering = 1, 2, 4, 8
+	bestRank                                             = rankServer + rankStaying + rankReaching + rankAnswering
+	// mostLonely is how many nodes lose the address because nobody has reached it there. After that, the fault is not theirs.
+	mostLonely = 2
 )
 
 // election chooses the holder of one address from the nodes' reports. A new leader learns the holder from them too.
@@ -39,6 +41,15 @@ type election struct {
 	holder  candidate // without a NodeID if there is none
 	heard   time.Time // from the holder
 	problem string    // the last one that a node has reported
+	lonely  []string  // the IDs of the holders at which nobody has reached the address
+}
+
+// answers reports whether the address may be expected to work at a node. lonely is from the last verdict.
+func (e *election) answers(c candidate, lonely string) bool {
+	if c.NodeID == lonely && !slices.Contains(e.lonely, lonely) && !c.Command { // a cloud need not let its own machines reach the address
+		e.lonely = append(e.lonely, lonely)
+	}
+	return len(e.lonely) > mostLonely || !slices.Contains(e.lonely, c.NodeID)
 }
 
 type candidate struct {
@@ -100,6 +111,9 @@ func (d *Door) report(_ context.Context, r *msg.FloatReport) (*msg.FloatOrder, e
 	}
 	if r.Command && time.Since(d.float.heard) > silence && seq.Any(snap.Nodes(state.Range{}), restarts) {
 		patience = restartPatience
+	}
+	if d.float.answers(c, d.verdict.lonely) {
+		c.rank += rankAnswering
 	}
 	c.unproven = time.Now().Before(d.settled)
 	order := d.float.decide(c, time.Now(), patience)

@@ -86,6 +86,7 @@ export interface Replication {
   Primary: string;
   Replica: string;
   InSync: boolean;
+  Asynchronous?: boolean;
   Problem?: string;
   Takeover?: { At: number; From: string; To: string; Cause?: string };
 }

@@ -26,6 +26,7 @@ export interface HostVolume extends StoredVolume {
   Standby?: { NodeID: string; NodeName: string; At?: number; Paused?: number; Problem?: string };
   LastBackup?: number;
   BackupProblem?: string;
+  Problem?: string;
 }
 
 export interface Move {

@@ -13,6 +13,7 @@
 
   let { database, namespace, changes }: { database: Database; namespace: string; changes: boolean } = $props();
   const { Name: name, Windows, Check, Replication: pair } = $derived(database);
+  const following = $derived(pair?.Asynchronous ? 'asynchronous' : 'in sync');
   const takeover = $derived(pair?.Takeover);
 
   async function verify(): Promise<string> {
@@ -24,7 +25,7 @@
 <Facts
   facts={[
     ['Primary', pair?.Primary],
-    ['Replica', pair ? `${pair.Replica || 'None yet'}${pair.InSync ? ', in sync' : ', cannot take over'}` : 'None'],
+    ['Replica', pair ? `${pair.Replica || 'None yet'}, ${pair.InSync ? following : 'cannot take over'}` : 'None'],
     [
       'Last takeover',
       takeover && `${stamp(takeover.At)}, from ${takeover.From} to ${takeover.To}: ${takeover.Cause ?? 'planned'}`,

@@ -109,7 +109,9 @@
         {#if !volume}
           <Notice title="This volume was deleted">It can be restored for as long as its backups are kept.</Notice>
         {/if}
-        {#if host?.State === 'unavailable' && !host.Closed}
+        {#if host?.Problem}
+          <Notice tone="bad" title="Its data is gone">{sentence(host.Problem)}</Notice>
+        {:else if host?.State === 'unavailable' && !host.Closed}
           <Notice tone="warn" title="This volume is unavailable">
             Its node {host.NodeName} is not ready, or its deletion has not ended.
             {#if host.Standby?.At}
