@@ -28,7 +28,8 @@ func (a *Agent) checkVolumes(ctx context.Context, token string) (findings []api.
 		if v.Problem != "" {
 			findings = append(findings, Found(check, api.FindingFailed, "%s", v.Problem))
 		} else if v.NodeID == a.ID && a.Client != nil && a.Client.LacksData(v) {
-			findings = append(findings, Found(check, api.FindingFailed, "the data of volume %s is gone from %s: mount its disk, or run steppe volume restore %s",
+			findings = append(findings, Found(check, api.FindingFailed,
+				"the data of volume %s is gone from %s: mount its disk, or run steppe volume restore %s",
 				v.Name, v.HostPath, hint.InNamespace(v.Namespace, hint.Word(v.Name))))
 		}
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
@@ -486,22 +485,4 @@ func collect(snap *state.Snapshot, now time.Time) []fsm.Command {
 // firingOf returns the alert of a kind, or nil.
 func firingOf(firing []*alert.Alert, kind string) *alert.Alert {
 	return seq.Find(slices.Values(firing), func(a *alert.Alert) bool { return a.Kind == kind })
-}
-
-// word shell-quotes a name if needed, so that a suggested command can be pasted.
-func word(name string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:"
-	if strings.Trim(name, plain) == "" {
-		return name
-	}
-	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
-}
-
-// command returns a CLI command to suggest for an object in a namespace.
-func command(name, namespace, argument string) string {
-	quoted := word(argument)
-	if strings.HasPrefix(argument, "-") {
-		quoted = "-- " + quoted
-	}
-	return "steppe " + name + " " + hint.InNamespace(word(namespace), quoted)
 }

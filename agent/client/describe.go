@@ -1,0 +1,36 @@
+package client
+
+import (
+	"maps"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// describe updates the node's description with the state of its drivers, networks, ingress and disks.
+func (c *Client) describe() {
+	c.describing.Lock() // so that an older state cannot overwrite a newer one
+	defer c.describing.Unlock()
+	infos, attrs := c.drivers.Infos()
+	maps.Copy(attrs, c.networks.Attributes())
+	maps.Copy(attrs, c.named.Attributes())
+	c.storage.Announce(attrs)
+	c.csi.Announce(attrs)
+	attrs[model.AttrServices] = "1"
+	attrs[model.AttrServicesSearch] = "1"
+	attrs[model.AttrPods] = "1"
+	if problem := c.catalog.Problem(); problem != "" {
+		attrs[model.AttrServicesProblem] = problem
+	}
+	c.describeIngress(attrs)
+	c.describePeering(attrs)
+	c.describeDevices(attrs)
+	c.describeShipper(attrs)
+	if problem := c.DiskProblem(); problem != "" {
+		attrs[model.AttrDiskFull] = "1"
+		attrs[model.AttrDiskProblem] = problem
+	}
+	if ids := c.missing.Load(); ids != nil && *ids != "" {
+		attrs[model.AttrVolumesMissing] = *ids
+	}
+	c.description.drivers(infos, attrs)
+}
