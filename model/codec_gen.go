@@ -30629,15 +30629,19 @@ func (z SpreadTarget) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z StatefulConfig) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *StatefulConfig) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(3)
-	var zb0001Mask uint8 /* 3 bits */
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
 	_ = zb0001Mask
 	if z.ShrinkWhenHealthy == false {
 		zb0001Len--
 		zb0001Mask |= 0x4
+	}
+	if z.OnDelete == false {
+		zb0001Len--
+		zb0001Mask |= 0x8
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -30654,6 +30658,11 @@ func (z StatefulConfig) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "ShrinkWhenHealthy"
 			o = append(o, 0xb1, 0x53, 0x68, 0x72, 0x69, 0x6e, 0x6b, 0x57, 0x68, 0x65, 0x6e, 0x48, 0x65, 0x61, 0x6c, 0x74, 0x68, 0x79)
 			o = msgp.AppendBool(o, z.ShrinkWhenHealthy)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "OnDelete"
+			o = append(o, 0xa8, 0x4f, 0x6e, 0x44, 0x65, 0x6c, 0x65, 0x74, 0x65)
+			o = msgp.AppendBool(o, z.OnDelete)
 		}
 	}
 	return
@@ -30695,6 +30704,12 @@ func (z *StatefulConfig) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "ShrinkWhenHealthy")
 				return
 			}
+		case "OnDelete":
+			z.OnDelete, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "OnDelete")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -30708,8 +30723,8 @@ func (z *StatefulConfig) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z StatefulConfig) Msgsize() (s int) {
-	s = 1 + 8 + msgp.BoolSize + 10 + msgp.IntSize + 18 + msgp.BoolSize
+func (z *StatefulConfig) Msgsize() (s int) {
+	s = 1 + 8 + msgp.BoolSize + 10 + msgp.IntSize + 18 + msgp.BoolSize + 9 + msgp.BoolSize
 	return
 }
 
@@ -32791,30 +32806,10 @@ func (z *TaskGroup) MarshalMsg(b []byte) (o []byte, err error) {
 			if z.Stateful == nil {
 				o = msgp.AppendNil(o)
 			} else {
-				// check for omitted fields
-				zb0004Len := uint32(3)
-				var zb0004Mask uint8 /* 3 bits */
-				_ = zb0004Mask
-				if z.Stateful.ShrinkWhenHealthy == false {
-					zb0004Len--
-					zb0004Mask |= 0x4
-				}
-				// variable map header, size zb0004Len
-				o = append(o, 0x80|uint8(zb0004Len))
-
-				// skip if no fields are to be emitted
-				if zb0004Len != 0 {
-					// string "Ordered"
-					o = append(o, 0xa7, 0x4f, 0x72, 0x64, 0x65, 0x72, 0x65, 0x64)
-					o = msgp.AppendBool(o, z.Stateful.Ordered)
-					// string "Partition"
-					o = append(o, 0xa9, 0x50, 0x61, 0x72, 0x74, 0x69, 0x74, 0x69, 0x6f, 0x6e)
-					o = msgp.AppendInt(o, z.Stateful.Partition)
-					if (zb0004Mask & 0x4) == 0 { // if not omitted
-						// string "ShrinkWhenHealthy"
-						o = append(o, 0xb1, 0x53, 0x68, 0x72, 0x69, 0x6e, 0x6b, 0x57, 0x68, 0x65, 0x6e, 0x48, 0x65, 0x61, 0x6c, 0x74, 0x68, 0x79)
-						o = msgp.AppendBool(o, z.Stateful.ShrinkWhenHealthy)
-					}
+				o, err = z.Stateful.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Stateful")
+					return
 				}
 			}
 		}
@@ -33372,58 +33367,23 @@ func (z *TaskGroup) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if z.Stateful == nil {
 					z.Stateful = new(StatefulConfig)
 				}
-				var zb0009 uint32
-				zb0009, bts, err = msgp.ReadMapHeaderBytes(bts)
+				bts, err = z.Stateful.UnmarshalMsg(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Stateful")
 					return
 				}
-				for zb0009 > 0 {
-					zb0009--
-					field, bts, err = msgp.ReadMapKeyZC(bts)
-					if err != nil {
-						err = msgp.WrapError(err, "Stateful")
-						return
-					}
-					switch msgp.UnsafeString(field) {
-					case "Ordered":
-						z.Stateful.Ordered, bts, err = msgp.ReadBoolBytes(bts)
-						if err != nil {
-							err = msgp.WrapError(err, "Stateful", "Ordered")
-							return
-						}
-					case "Partition":
-						z.Stateful.Partition, bts, err = msgp.ReadIntBytes(bts)
-						if err != nil {
-							err = msgp.WrapError(err, "Stateful", "Partition")
-							return
-						}
-					case "ShrinkWhenHealthy":
-						z.Stateful.ShrinkWhenHealthy, bts, err = msgp.ReadBoolBytes(bts)
-						if err != nil {
-							err = msgp.WrapError(err, "Stateful", "ShrinkWhenHealthy")
-							return
-						}
-					default:
-						bts, err = msgp.Skip(bts)
-						if err != nil {
-							err = msgp.WrapError(err, "Stateful")
-							return
-						}
-					}
-				}
 			}
 		case "Networks":
-			var zb0010 uint32
-			zb0010, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			var zb0009 uint32
+			zb0009, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Networks")
 				return
 			}
-			if cap(z.Networks) >= int(zb0010) {
-				z.Networks = (z.Networks)[:zb0010]
+			if cap(z.Networks) >= int(zb0009) {
+				z.Networks = (z.Networks)[:zb0009]
 			} else {
-				z.Networks = make([]*NetworkResource, zb0010)
+				z.Networks = make([]*NetworkResource, zb0009)
 			}
 			for za0007 := range z.Networks {
 				if msgp.IsNil(bts) {
@@ -33444,20 +33404,20 @@ func (z *TaskGroup) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				}
 			}
 		case "Meta":
-			var zb0011 uint32
-			zb0011, bts, err = msgp.ReadMapHeaderBytes(bts)
+			var zb0010 uint32
+			zb0010, bts, err = msgp.ReadMapHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Meta")
 				return
 			}
 			if z.Meta == nil {
-				z.Meta = make(map[string]string, zb0011)
+				z.Meta = make(map[string]string, zb0010)
 			} else if len(z.Meta) > 0 {
 				clear(z.Meta)
 			}
-			for zb0011 > 0 {
+			for zb0010 > 0 {
 				var za0009 string
-				zb0011--
+				zb0010--
 				var za0008 string
 				za0008, bts, err = msgp.ReadStringBytes(bts)
 				if err != nil {
@@ -33472,16 +33432,16 @@ func (z *TaskGroup) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				z.Meta[za0008] = za0009
 			}
 		case "Services":
-			var zb0012 uint32
-			zb0012, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			var zb0011 uint32
+			zb0011, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Services")
 				return
 			}
-			if cap(z.Services) >= int(zb0012) {
-				z.Services = (z.Services)[:zb0012]
+			if cap(z.Services) >= int(zb0011) {
+				z.Services = (z.Services)[:zb0011]
 			} else {
-				z.Services = make([]*Service, zb0012)
+				z.Services = make([]*Service, zb0011)
 			}
 			for za0010 := range z.Services {
 				if msgp.IsNil(bts) {
@@ -33553,14 +33513,14 @@ func (z *TaskGroup) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if z.Consul == nil {
 					z.Consul = new(Consul)
 				}
-				var zb0013 uint32
-				zb0013, bts, err = msgp.ReadMapHeaderBytes(bts)
+				var zb0012 uint32
+				zb0012, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Consul")
 					return
 				}
-				for zb0013 > 0 {
-					zb0013--
+				for zb0012 > 0 {
+					zb0012--
 					field, bts, err = msgp.ReadMapKeyZC(bts)
 					if err != nil {
 						err = msgp.WrapError(err, "Consul")
@@ -33601,16 +33561,16 @@ func (z *TaskGroup) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		case "DependsOn":
-			var zb0014 uint32
-			zb0014, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			var zb0013 uint32
+			zb0013, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "DependsOn")
 				return
 			}
-			if cap(z.DependsOn) >= int(zb0014) {
-				z.DependsOn = (z.DependsOn)[:zb0014]
+			if cap(z.DependsOn) >= int(zb0013) {
+				z.DependsOn = (z.DependsOn)[:zb0013]
 			} else {
-				z.DependsOn = make([]*Dependency, zb0014)
+				z.DependsOn = make([]*Dependency, zb0013)
 			}
 			for za0011 := range z.DependsOn {
 				if msgp.IsNil(bts) {
@@ -33648,16 +33608,16 @@ func (z *TaskGroup) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				}
 			}
 		case "PodAffinities":
-			var zb0015 uint32
-			zb0015, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			var zb0014 uint32
+			zb0014, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "PodAffinities")
 				return
 			}
-			if cap(z.PodAffinities) >= int(zb0015) {
-				z.PodAffinities = (z.PodAffinities)[:zb0015]
+			if cap(z.PodAffinities) >= int(zb0014) {
+				z.PodAffinities = (z.PodAffinities)[:zb0014]
 			} else {
-				z.PodAffinities = make([]*PodAffinity, zb0015)
+				z.PodAffinities = make([]*PodAffinity, zb0014)
 			}
 			for za0012 := range z.PodAffinities {
 				if msgp.IsNil(bts) {
@@ -33678,16 +33638,16 @@ func (z *TaskGroup) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				}
 			}
 		case "Tolerations":
-			var zb0016 uint32
-			zb0016, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			var zb0015 uint32
+			zb0015, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Tolerations")
 				return
 			}
-			if cap(z.Tolerations) >= int(zb0016) {
-				z.Tolerations = (z.Tolerations)[:zb0016]
+			if cap(z.Tolerations) >= int(zb0015) {
+				z.Tolerations = (z.Tolerations)[:zb0015]
 			} else {
-				z.Tolerations = make([]*Toleration, zb0016)
+				z.Tolerations = make([]*Toleration, zb0015)
 			}
 			for za0013 := range z.Tolerations {
 				if msgp.IsNil(bts) {
@@ -33718,14 +33678,14 @@ func (z *TaskGroup) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if z.Gang == nil {
 					z.Gang = new(GangConfig)
 				}
-				var zb0017 uint32
-				zb0017, bts, err = msgp.ReadMapHeaderBytes(bts)
+				var zb0016 uint32
+				zb0016, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Gang")
 					return
 				}
-				for zb0017 > 0 {
-					zb0017--
+				for zb0016 > 0 {
+					zb0016--
 					field, bts, err = msgp.ReadMapKeyZC(bts)
 					if err != nil {
 						err = msgp.WrapError(err, "Gang")
@@ -33758,14 +33718,14 @@ func (z *TaskGroup) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if z.DisruptionBudget == nil {
 					z.DisruptionBudget = new(Budget)
 				}
-				var zb0018 uint32
-				zb0018, bts, err = msgp.ReadMapHeaderBytes(bts)
+				var zb0017 uint32
+				zb0017, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "DisruptionBudget")
 					return
 				}
-				for zb0018 > 0 {
-					zb0018--
+				for zb0017 > 0 {
+					zb0017--
 					field, bts, err = msgp.ReadMapKeyZC(bts)
 					if err != nil {
 						err = msgp.WrapError(err, "DisruptionBudget")
@@ -33908,7 +33868,7 @@ func (z *TaskGroup) Msgsize() (s int) {
 	if z.Stateful == nil {
 		s += msgp.NilSize
 	} else {
-		s += 1 + 8 + msgp.BoolSize + 10 + msgp.IntSize + 18 + msgp.BoolSize
+		s += z.Stateful.Msgsize()
 	}
 	s += 9 + msgp.ArrayHeaderSize
 	for za0007 := range z.Networks {

@@ -14,6 +14,8 @@ func (j *Job) FeatureLevel() feature.Level {
 	switch {
 	case j == nil:
 		return feature.Base
+	case slices.ContainsFunc(j.TaskGroups, asksOnDelete):
+		return feature.Postgres
 	case slices.ContainsFunc(j.Settings, (*Setting).needsAppRecords):
 		return feature.AppRecords
 	case j.Multiregion != nil, slices.ContainsFunc(j.TaskGroups, (*TaskGroup).HasFailover):
@@ -22,9 +24,8 @@ func (j *Job) FeatureLevel() feature.Level {
 		return feature.Runtimes
 	case slices.ContainsFunc(j.TaskGroups, asksRoles), slices.ContainsFunc(j.TaskGroups, asksPodScheduling), slices.ContainsFunc(j.TaskGroups, asksPodFeatures):
 		return feature.Operators
-	case len(j.Settings) > 0 || j.ActsFor != nil:
-		return feature.Apps
-	case j.Update != nil && j.Update.Order != "", slices.ContainsFunc(j.TaskGroups, func(g *TaskGroup) bool { return g.Order() != "" }):
+	case len(j.Settings) > 0, j.ActsFor != nil, j.Update != nil && j.Update.Order != "",
+		slices.ContainsFunc(j.TaskGroups, func(g *TaskGroup) bool { return g.Order() != "" }):
 		return feature.Apps
 	case slices.ContainsFunc(j.TaskGroups, asksCompressionOrCORS):
 		return feature.Sharing
@@ -153,6 +154,8 @@ func asksRoles(g *TaskGroup) bool {
 	names := func(w *WorkloadIdentity) bool { return w != nil && w.ServiceAccount != "" }
 	return g != nil && slices.ContainsFunc(g.Tasks, func(t *Task) bool { return t != nil && (names(t.Identity) || slices.ContainsFunc(t.Identities, names)) })
 }
+
+func asksOnDelete(g *TaskGroup) bool { return g != nil && g.Stateful != nil && g.Stateful.OnDelete }
 
 // asksPodScheduling reports whether the group has a completion block, tolerations, pod affinities or shrink_when_healthy.
 func asksPodScheduling(g *TaskGroup) bool {

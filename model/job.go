@@ -221,6 +221,8 @@ type StatefulConfig struct {
 	Partition int  // updates only replace ordinals from this index on
 	// ShrinkWhenHealthy makes an ordered group keep its surplus instances while a lower one is unhealthy.
 	ShrinkWhenHealthy bool `msg:",omitempty" json:",omitempty"`
+	// OnDelete keeps updates from replacing any instance. One that is stopped or lost comes back with the newest version.
+	OnDelete bool `msg:",omitempty" json:",omitempty"`
 }
 
 // Restart modes.

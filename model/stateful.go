@@ -3,6 +3,7 @@ package model
 import (
 	"iter"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -51,11 +52,20 @@ func (a *Allocation) EndsBy(g *TaskGroup) time.Time {
 	return time.Unix(0, a.ModifyTime).UTC().Add(g.EndWithin())
 }
 
-// PartitionSpares reports whether updates skip the allocation, because its index is below the partition setting of
-// its stateful group.
+// FirstUpdated returns the lowest ordinal that updates replace. c may be nil.
+func (c *StatefulConfig) FirstUpdated() int {
+	switch {
+	case c == nil:
+		return math.MinInt
+	case c.OnDelete:
+		return math.MaxInt
+	}
+	return c.Partition
+}
+
+// PartitionSpares reports whether updates skip the allocation, because of the partition or on_delete setting of its stateful group.
 func (j *Job) PartitionSpares(a *Allocation) bool {
-	c := j.Stateful(a.TaskGroup)
-	return c != nil && a.Index() < c.Partition
+	return a.Index() < j.Stateful(a.TaskGroup).FirstUpdated()
 }
 
 // OrdinalHolder describes the allocation that still occupies an index (ordinal) of a stateful group, or returns ""
@@ -116,7 +126,7 @@ func (d *Deployment) OrdinalsComplete(job *Job, allocs iter.Seq[*Allocation]) bo
 	want := make(map[string]int)
 	for _, g := range job.TaskGroups {
 		if g.Stateful != nil && d.TaskGroups[g.Name] != nil {
-			want[g.Name] = max(0, g.Count-g.Stateful.Partition)
+			want[g.Name] = max(0, g.Count-g.Stateful.FirstUpdated())
 		}
 	}
 	if len(want) == 0 {

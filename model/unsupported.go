@@ -53,7 +53,7 @@ var supported = map[string]string{
 	"SpreadTarget":       "Value Percent",
 	"UpdateStrategy":     "Stagger MaxParallel HealthCheck MinHealthyTime HealthyDeadline ProgressDeadline Canary AutoRevert AutoPromote Order",
 	"MigrateStrategy":    "MaxParallel MinHealthyTime HealthyDeadline",
-	"StatefulConfig":     "Ordered Partition ShrinkWhenHealthy",
+	"StatefulConfig":     "Ordered Partition ShrinkWhenHealthy OnDelete",
 	"RestartPolicy":      "Interval Attempts Delay Mode RenderTemplates MaxDelay",
 	"ReschedulePolicy":   "Attempts Interval Delay DelayFunction MaxDelay Unlimited",
 	"EphemeralDisk":      "SizeMB Sticky Migrate",

@@ -578,6 +578,7 @@ func buildJob(id string, args map[string]string, input string) *model.Job {
 	}
 	if has(args, "stateful") {
 		g.Stateful = &model.StatefulConfig{Ordered: !has(args, "unordered"), Partition: number(args, "partition", 0), ShrinkWhenHealthy: has(args, "careful")}
+		g.Stateful.OnDelete = has(args, "on_delete")
 		g.Update = &model.UpdateStrategy{MaxParallel: number(args, "max_parallel", 1),
 			MinHealthyTime: wait(args, "min_healthy"), HealthyDeadline: 5 * time.Minute}
 		if g.Disconnect == nil {

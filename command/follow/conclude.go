@@ -147,6 +147,8 @@ func partitions(job *model.Job, p *rollout.Progress) string {
 	for _, g := range job.TaskGroups {
 		switch {
 		case !slices.ContainsFunc(p.Instances, func(i rollout.Instance) bool { return i.Phase == rollout.Partitioned && i.TaskGroup == g.Name }):
+		case g.Stateful.OnDelete:
+			out = append(out, fmt.Sprintf("each instance of group %q is updated when you stop it", base.Clean(g.Name)))
 		case g.Stateful.Partition >= g.Count:
 			out = append(out, fmt.Sprintf("the partition of group %q keeps all instances at their old version", base.Clean(g.Name)))
 		default:

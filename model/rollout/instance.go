@@ -37,7 +37,7 @@ func classify(v *View, a *model.AllocListStub, tries int) Instance {
 		switch {
 		case v.Job != nil && !isBatch && a.JobVersion < v.Job.Version:
 			i.Phase, i.State = Outdated, fmt.Sprintf("running version %d", a.JobVersion)
-			if c := v.Job.Stateful(a.TaskGroup); c != nil && model.AllocIndex(a.Name) < c.Partition {
+			if model.AllocIndex(a.Name) < v.Job.Stateful(a.TaskGroup).FirstUpdated() {
 				i.Phase = Partitioned
 			}
 		case st != nil && st.Restarts >= v.Restarts[a.ID+"/"+task]+maxTries:

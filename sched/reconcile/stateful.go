@@ -41,7 +41,7 @@ type ordinal struct {
 // stateful reconciles a stateful group.
 func (r *reconciler) stateful(g *model.TaskGroup, allocs []*model.Allocation) *Group {
 	out := &Group{Group: g}
-	s := &statefulGroup{rollout: r.newRollout(g), out: out, ordered: g.Stateful.Ordered, partition: g.Stateful.Partition}
+	s := &statefulGroup{rollout: r.newRollout(g), out: out, ordered: g.Stateful.Ordered, partition: g.Stateful.FirstUpdated()}
 	n := max(0, g.Count)
 	for _, a := range allocs {
 		n = max(n, a.Index()+1)
@@ -358,7 +358,7 @@ func resumes(a *model.Allocation) bool {
 // version instead, since the old one would keep failing in the same way.
 func (s *statefulGroup) keepsVersion(i int, a *model.Allocation) bool {
 	switch {
-	case s.current(a) || !s.resumable(a):
+	case s.current(a) || !s.resumable(a) || s.group.Stateful.OnDelete:
 		return false
 	case i < s.partition:
 		return true

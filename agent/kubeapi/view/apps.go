@@ -104,9 +104,12 @@ func (r *Reader) statefulSet(w *workload, s *appsv1.StatefulSet) {
 		ObservedGeneration: w.observed(), Replicas: c.replicas, ReadyReplicas: c.ready, AvailableReplicas: c.available, UpdatedReplicas: c.updated,
 		CurrentReplicas: c.byHash[current].replicas, CurrentRevision: w.revisionName(current), UpdateRevision: w.revisionName(w.revision().Hash),
 	}
+	if s.Spec.UpdateStrategy.Type == appsv1.OnDeleteStatefulSetStrategyType { // its pods keep their job version even when it is scaled
+		s.Status.UpdatedReplicas = c.byHash[w.revision().Hash].replicas
+	}
 	// Without a partition, clients detect a rollout only by comparing revisions. An update that a Service or a ConfigMap has
 	// caused does not change the revision.
-	if current == w.revision().Hash && c.updated < c.replicas {
+	if current == w.revision().Hash && s.Status.UpdatedReplicas < c.replicas {
 		s.Status.CurrentRevision = ""
 	}
 	if o := r.trouble(w, *s.Spec.Replicas); o != nil {

@@ -206,7 +206,7 @@ func TestMappedFields(t *testing.T) {
 // A valid field that Steppe cannot honour is refused, and an invalid one is an error. Both name the line and the cause.
 func TestRefusedAndInvalidFields(t *testing.T) {
 	for _, c := range []struct{ manifest, start, cause string }{
-		{inSpec("StatefulSet", "updateStrategy: {type: OnDelete}"), "# refused f:3", "write RollingUpdate"},
+		{inSpec("DaemonSet", "updateStrategy: {type: OnDelete}"), "# refused f:3", "write RollingUpdate"},
 		{inPod("activeDeadlineSeconds: 5"), "# refused f:5", "only work that ends has a time limit"},
 		{inPod("securityContext: {runAsNonRoot: true, runAsUser: 0}"), "# refused f:5", "contradicts runAsNonRoot"},
 		{inPod("securityContext: {seccompProfile: {type: Localhost}}"), "# refused f:5", "write RuntimeDefault"},

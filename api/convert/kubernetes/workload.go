@@ -223,8 +223,8 @@ func (w *workload) rollout(g *convert.Block, count int, staticPort bool) {
 	s := cmp.Or(w.spec.Strategy, w.spec.UpdateStrategy, &strategy{})
 	r := s.RollingUpdate
 	update := g.Add("update")
-	if w.oneOf(s.origin, "type", s.Type, "RollingUpdate", "Recreate", "OnDelete") == "OnDelete" {
-		w.note(s.line("type"), refused, "OnDelete: a changed job always replaces its instances: write RollingUpdate")
+	if w.oneOf(s.origin, "type", s.Type, "RollingUpdate", "Recreate", "OnDelete") == "OnDelete" && !w.stateful() {
+		w.note(s.line("type"), refused, "OnDelete: only a StatefulSet keeps its pods after a change: write RollingUpdate")
 	}
 	away := w.share(r.origin, "maxUnavailable", cmp.Or(r.MaxUnavailable, "25%"), w.count, 0)
 	surge := w.share(r.origin, "maxSurge", cmp.Or(r.MaxSurge, "25%"), w.count, 99)
@@ -268,7 +268,9 @@ func (w *workload) statefulness(b *convert.Block, s *strategy) int {
 	r := s.RollingUpdate
 	w.note(0, differs, "an instance stops when its node has not reached the servers for 30s, so that it never runs twice, "+
 		"unless a host volume without auto_promote ties it to that node")
-	if r.Partition > 0 {
+	if s.Type == "OnDelete" {
+		b.Set("on_delete", true)
+	} else if r.Partition > 0 {
 		b.Set("partition", r.Partition)
 	}
 	away := w.share(r.origin, "maxUnavailable", cmp.Or(r.MaxUnavailable, "1"), w.count, 99)
@@ -347,7 +349,11 @@ func (w *workload) periodic(b *convert.Block) {
 func (d *document) readBudget() {
 	var b budgetSpec
 	d.read(d.Spec, "spec", &b)
-	if (b.MinAvailable == "") == (b.MaxUnavailable == "") {
+	if b.MinAvailable == "" && b.MaxUnavailable == "" {
+		d.note(0, dropped, "it has neither minAvailable nor maxUnavailable, and so keeps no pod")
+		return
+	}
+	if b.MinAvailable != "" && b.MaxUnavailable != "" {
 		d.fail(b.line(""), "write either minAvailable or maxUnavailable")
 	}
 	found, names := d.selected(b.Selector)

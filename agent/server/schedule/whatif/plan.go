@@ -115,7 +115,7 @@ func replacedAllocs(snap *state.Snapshot, job *model.Job, plan *model.Plan) []*m
 	for a := range snap.AllocsByJob(job.Namespace, job.ID) {
 		goes, known := decided[a.ID]
 		if g := reconcile.Find(job, a.TaskGroup); !known && g != nil && !a.Terminal() && a.JobVersion != job.Version {
-			spared := g.Stateful != nil && (a.Index() < g.Stateful.Partition || a.Index() >= g.Count)
+			spared := g.Stateful != nil && (a.Index() < g.Stateful.FirstUpdated() || a.Index() >= g.Count)
 			goes = !spared && (rolls[g.Name] || reconcile.Changed(a.Job, job, g.Name))
 		}
 		if goes {
