@@ -42,11 +42,16 @@ func (q *request) admit(next, current kinds.Object) (kinds.Object, error) {
 	if err := q.needLevel(q.res.Level); err != nil {
 		return nil, err
 	}
+	if current == nil {
+		if err := errors.Join(q.res.CheckNew(next), q.checkPolicyCount()); err != nil {
+			return nil, err
+		}
+	}
 	s, err := q.mutated(next, current)
 	if err != nil {
 		return nil, err
 	}
-	warnings, err := q.res.Prepare(s.next, withTypeOf(s.next, current), q.subresource)
+	warnings, err := q.res.Prepare(s.next, q.withTypeOf(s.next, current), q.subresource)
 	if err != nil {
 		return nil, err
 	}
@@ -133,9 +138,9 @@ func (q *request) applyLimitRanges(pod *corev1.Pod) {
 	}
 }
 
-// hasAdmission reports whether the request may meet a webhook or a LimitRange.
+// hasAdmission reports whether the request may meet a webhook, a policy or a LimitRange.
 func (q *request) hasAdmission() bool {
-	return len(q.webhooks(webhook.Mutating))+len(q.webhooks(webhook.Validating))+len(q.limitRanges()) > 0
+	return len(q.webhooks(webhook.Mutating))+len(q.webhooks(webhook.Validating))+len(q.bindings())+len(q.limitRanges()) > 0
 }
 
 func (q *request) mutate(s *subject) error {
@@ -166,6 +171,9 @@ func (q *request) validate(s subject) error {
 				return apierrors.NewForbidden(q.res.GroupResource(), q.name, err)
 			}
 		}
+	}
+	if err := q.enforcePolicies(s); err != nil {
+		return err
 	}
 	for _, h := range q.webhooks(webhook.Validating) {
 		if err := q.consult(&h, new(s)); err != nil { // a copy, because these cannot change the object
@@ -268,26 +276,33 @@ func (q *request) optionsOf(operation string) any {
 	return options
 }
 
+// addObjects completes a result of reviewOf, and returns the new object in it. That is nil if there is none to patch.
+func (q *request) addObjects(r *webhook.Request, res *kinds.Resource, s *subject) (next kinds.Object, err error) {
+	r.Kind, r.UserInfo, r.Object, r.OldObject = r.RequestKind, q.user(), s.next, s.current
+	if r.RequestKind.Kind != res.Kind { // it is the body of a subresource
+		return nil, nil
+	}
+	r.Kind.Version = res.Version
+	if r.OldObject, err = q.inVersion(res, s.current); err != nil || s.next == nil {
+		return nil, err
+	}
+	next, err = q.inVersion(res, s.res.Effective(s.next))
+	r.Object = next
+	return next, err
+}
+
 // consult asks a webhook if it is responsible, and applies its patch to the subject.
-func (q *request) consult(h *webhook.Hook, s *subject) (err error) {
+func (q *request) consult(h *webhook.Hook, s *subject) error {
 	r, res := q.reviewOf(h, s)
 	if res == nil {
 		return nil
 	}
-	next, current, isObject := s.next, s.current, r.RequestKind.Kind == res.Kind
-	r.Kind, r.UserInfo = r.RequestKind, q.user()
-	if isObject {
-		r.Kind.Version = res.Version
-		if current, err = q.inVersion(res, current); err == nil && next != nil {
-			next, err = q.inVersion(res, s.res.Effective(next))
-		}
-	}
+	next, err := q.addObjects(&r, res, s)
 	if err != nil {
 		return err
 	}
-	r.Object, r.OldObject = next, current
 	patch, err := q.callAdmission(h, r)
-	if err != nil || len(patch) == 0 || next == nil || !isObject {
+	if err != nil || len(patch) == 0 || next == nil {
 		return err
 	}
 	patched, _, err := res.Patch(next, types.JSONPatchType, patch)
@@ -297,7 +312,7 @@ func (q *request) consult(h *webhook.Hook, s *subject) (err error) {
 	if err != nil {
 		return apierrors.NewInternalError(fmt.Errorf("the patch of the webhook %q cannot be applied: %v", h.Name, err))
 	}
-	if current == nil && res.Role == kinds.Converted {
+	if s.current == nil && res.Role == kinds.Converted {
 		defaults.Strip(patched)
 	}
 	s.next, err = q.inVersion(s.res, patched)

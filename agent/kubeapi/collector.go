@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/kubeapi/policy"
 	"github.com/steppe-project/steppe/agent/kubeapi/translate"
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/agent/kubeapi/webhook"
@@ -105,6 +106,7 @@ func (c *collector) collect() {
 			c.delete(row.Key, row.UID, "")
 		}
 	}
+	c.dropRestored()
 	for row := range c.snap.DeletedObjects() {
 		c.isolate(row.Key, func() { c.finalize(row) })
 	}
@@ -221,7 +223,7 @@ func (c *collector) try(key kube.Key, deletion func() error) bool {
 func (c *collector) stateOf(key kube.Key) refusalState {
 	s := refusalState{c.snap.ObjectBasis(key.Namespace), valueOf(c.snap.Object(key)).ModifyIndex, time.Now().Unix() / 60}
 	s.writes += valueOf(c.snap.Variable(key.Namespace, key.VariablePath())).ModifyIndex
-	for _, kind := range []string{webhook.Mutating, webhook.Validating} {
+	for _, kind := range []string{webhook.Mutating, webhook.Validating, policy.Kind, policy.BindingKind} {
 		for row := range c.snap.ObjectsOfKind(webhook.Group, kind, "") {
 			s.writes += row.ModifyIndex
 		}

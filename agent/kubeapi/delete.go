@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -16,12 +15,19 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/kubeapi/translate"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
 // contentFinalizer keeps a namespace or a CRD from being removed until the garbage collector has deleted its objects.
 const contentFinalizer = "steppe.io/content"
+
+// builtinFinalizers are those of Kubernetes' own controllers. An exported manifest may have them, and nothing here would remove them.
+var builtinFinalizers = []string{
+	"kubernetes.io/pvc-protection", "kubernetes.io/pv-protection", "kubernetes.io/pv-controller", "batch.kubernetes.io/job-tracking",
+	"service.kubernetes.io/load-balancer-cleanup", "customresourcecleanup.apiextensions.k8s.io", "external-provisioner.volume.kubernetes.io/finalizer",
+}
 
 func (q *request) delete() error {
 	body, err := q.body()
@@ -157,10 +163,7 @@ func (q *request) beginDeletion(current kinds.Object, options *metav1.DeleteOpti
 
 // finalizersFor returns the finalizers that must finish before an object is removed.
 func (q *request) finalizersFor(row *kube.Object, policy metav1.DeletionPropagation) ([]string, error) {
-	// Drop the finalizers of Kubernetes' own controllers. An exported manifest may have them, and nothing here would ever remove them.
-	finalizers := slices.DeleteFunc(slices.Clone(row.Finalizers), func(name string) bool {
-		return strings.HasPrefix(name, "kubernetes.io/") || strings.Contains(name, ".kubernetes.io/") || strings.HasSuffix(name, ".k8s.io")
-	})
+	finalizers := seq.Select(row.Finalizers, func(name string) bool { return !slices.Contains(builtinFinalizers, name) })
 	if q.is("Namespace") || q.res.Group == kinds.Extensions {
 		finalizers = append(finalizers, contentFinalizer)
 	}

@@ -29,6 +29,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/kubeapi/policy"
 	"github.com/steppe-project/steppe/agent/kubeapi/rbac"
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/agent/kubeapi/webhook"
@@ -66,6 +67,8 @@ type Front struct {
 	turns                *turns
 	definitions          decoded[*kinds.Resource]
 	mutating, validating decoded[webhook.Hook]
+	policies             decoded[*policy.Policy]
+	policyBindings       decoded[*policy.Binding]
 	hooks                webhook.Caller
 	identity             atomic.Pointer[msg.ServingCertificate] // see proxyIdentity
 	roles                rbac.Roles

@@ -192,10 +192,10 @@ func (q *request) save(verb string, next, current kinds.Object) (kinds.Object, e
 }
 
 // withTypeOf returns current, with the type of next if current is a Secret that is shown as Opaque. Plain variables and records
-// from older command lines store no type, so the Secret may really have had next's type all along.
-func withTypeOf(next, current kinds.Object) kinds.Object {
+// from older command lines store no type, so the Secret may really have had next's type all along, unless this API has written it.
+func (q *request) withTypeOf(next, current kinds.Object) kinds.Object {
 	secret, ok := current.(*corev1.Secret)
-	if !ok || secret.Type != corev1.SecretTypeOpaque {
+	if !ok || secret.Type != corev1.SecretTypeOpaque || len(valueOf(q.snap.Object(q.key())).Managers) > 0 {
 		return current
 	}
 	typed := *secret
@@ -352,6 +352,9 @@ func (q *request) translate(change translate.Change, write *msg.ObjectsWriteRequ
 
 // preview returns the response to a dry run: the object as it would look after the write. kubectl diff compares it with the live object.
 func (q *request) preview(e edit, next, current kinds.Object) (kinds.Object, error) {
+	if current == nil {
+		next = q.res.Effective(next)
+	}
 	if err := e.Row.Follow(e.old); err != nil || current == nil {
 		return next, err
 	}

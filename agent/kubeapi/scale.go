@@ -1,6 +1,7 @@
 package kubeapi
 
 import (
+	"encoding/json"
 	"net/http"
 	"strings"
 
@@ -15,7 +16,9 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/kubeapi/translate"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
 )
 
 // replicasOf returns a pointer to a workload's spec.replicas field, or nil if its kind has none.
@@ -158,7 +161,9 @@ func (q *request) setCount(workload kinds.Object, count int32) (kinds.Object, er
 	if row == nil {
 		return nil, q.viewOnly(workload)
 	}
-	if job := q.snap.Job(q.namespace, row.Job); job != nil && !job.Stop && row.Waiting == "" && !q.dryRun && !q.hasQuota() {
+	// An autoscaler rests while the manifest has no replicas, so that has to change with the count.
+	wakes := min(count, countOf(workload)) == 0 && q.hasAutoscaler()
+	if job := q.snap.Job(q.namespace, row.Job); job != nil && !job.Stop && row.Waiting == "" && !q.dryRun && !q.hasQuota() && !wakes {
 		out, err := msg.JobScale.Call(q.ctx, q.cfg.Servers, &msg.JobScaleRequest{
 			WriteOptions: q.writeOptions(), JobID: job.ID, Group: job.TaskGroups[0].Name,
 			Count: new(int64(count)), Message: "scaled through the Kubernetes API",
@@ -166,10 +171,6 @@ func (q *request) setCount(workload kinds.Object, count int32) (kinds.Object, er
 		if err == nil {
 			next.SetResourceVersion(kinds.Version(out.Index))
 			return next, q.reach(out.Index)
-		}
-		if model.CodeOf(err) == model.CodeInvalid && job.TaskGroups[0].Autoscaled() {
-			return nil, translate.Unsupported{{Field: "spec.replicas",
-				Text: err.Error() + ": change the bounds of its HorizontalPodAutoscaler, or delete that"}}
 		}
 		if model.CodeOf(err) != model.CodeInvalid || checkRights(q.snap, q.who(), access{q.res, "update", q.namespace, q.name, ""}) != nil {
 			return nil, err
@@ -181,4 +182,13 @@ func (q *request) setCount(workload kinds.Object, count int32) (kinds.Object, er
 	q.subresource = ""
 	defer func() { q.subresource = "scale" }()
 	return q.save("scale", next, workload)
+}
+
+// hasAutoscaler reports whether a HorizontalPodAutoscaler may be for the request's workload.
+func (q *request) hasAutoscaler() bool {
+	return seq.Any(q.snap.ObjectsOfKind("autoscaling", "HorizontalPodAutoscaler", q.namespace), func(row *kube.Object) bool {
+		var o autoscalingv1.HorizontalPodAutoscaler
+		_ = json.Unmarshal(row.Manifest, &o) // all versions have the target alike, and other fields may not fit
+		return o.Spec.ScaleTargetRef.Name == q.name
+	})
 }

@@ -22,6 +22,8 @@ const (
 	maxViews  = 6
 	// maxCalls limits the requests that are waiting for a webhook.
 	maxCalls = 16
+	// maxSockets limits the watches over WebSocket, each of which has a connection of its own.
+	maxSockets = 4096
 	// maxLargeSends limits how many objects above largeObjectBytes are being sent at once. Watches have a separate limit of the same size.
 	maxLargeSends    = 16
 	largeObjectBytes = 64 << 10
@@ -36,14 +38,14 @@ type turns struct {
 	// callers allows one write at a time per caller and namespace, so that one caller cannot fill the later queues.
 	callers keylock.Set[[3]string]
 	// changes serializes the writes that would invalidate one another: of one stored object, or of a namespace's converted ones.
-	changes                                       keylock.Set[kube.Key]
-	writes, leases, calls, views, answers, events *keylock.Pool
+	changes                                                keylock.Set[kube.Key]
+	writes, leases, calls, views, answers, events, sockets *keylock.Pool
 }
 
 func newTurns() *turns {
 	return &turns{
 		writes: keylock.NewPool(maxWrites), leases: keylock.NewPool(maxWrites), calls: keylock.NewPool(maxCalls), views: keylock.NewPool(maxViews),
-		answers: keylock.NewPool(maxLargeSends), events: keylock.NewPool(maxLargeSends),
+		answers: keylock.NewPool(maxLargeSends), events: keylock.NewPool(maxLargeSends), sockets: keylock.NewPool(maxSockets),
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/gorilla/websocket"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/watch"
@@ -67,15 +68,26 @@ func (q *request) watch() error {
 		return err
 	}
 	w := &watcher{request: q, selection: s, out: &output{q: q, code: http.StatusOK}}
-	if err == nil {
-		err = q.pass.Hold(func(ctx context.Context) error { return w.run(ctx, from, initial, tables) })
+	serve := func(open context.Context) {
+		if err == nil {
+			err = q.pass.Hold(func(ctx context.Context) error {
+				ctx, cancel := context.WithCancel(ctx)
+				defer cancel()
+				defer context.AfterFunc(open, cancel)()
+				return w.run(ctx, from, initial, tables)
+			})
+		}
+		if errors.Is(err, state.ErrLagged) {
+			err = apierrors.NewResourceExpired(fmt.Sprintf("too old resource version: the changes since %s are no longer kept", kinds.Version(from)))
+		}
+		if err != nil && open.Err() == nil && !errors.Is(err, errRedefined) {
+			_ = w.write(watch.Error, q.statusOf(err)) // if this write fails, the watch is ending anyway
+		}
 	}
-	if errors.Is(err, state.ErrLagged) {
-		err = apierrors.NewResourceExpired(fmt.Sprintf("too old resource version: the changes since %s are no longer kept", kinds.Version(from)))
+	if websocket.IsWebSocketUpgrade(q.r) {
+		return q.overSocket(serve)
 	}
-	if err != nil && q.ctx.Err() == nil && !errors.Is(err, errRedefined) {
-		_ = w.write(watch.Error, q.statusOf(err)) // if this write fails, the watch is ending anyway
-	}
+	serve(q.ctx)
 	return nil
 }
 

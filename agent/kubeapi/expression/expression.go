@@ -1,4 +1,5 @@
-// Package expression evaluates CEL, in which custom resources have their rules and webhooks their conditions.
+// Package expression evaluates CEL, in which custom resources have their rules, webhooks their conditions, and admission
+// policies their validations. It has Kubernetes' libraries, but for the authorizer.
 //
 // Variables have no static type, so a misspelt field is found when the expression is evaluated.
 package expression
@@ -13,7 +14,9 @@ import (
 
 	"github.com/google/cel-go/cel"
 	"github.com/google/cel-go/common/types"
+	"github.com/google/cel-go/common/types/ref"
 	"github.com/google/cel-go/ext"
+	"k8s.io/apiserver/pkg/cel/library"
 )
 
 const (
@@ -30,7 +33,8 @@ var ErrUnknown = errors.New("compilation failed")
 var environment = sync.OnceValues(func() (*cel.Env, error) {
 	options := []cel.EnvOption{
 		cel.OptionalTypes(), cel.CrossTypeNumericComparisons(true), cel.ParserExpressionSizeLimit(maxLength),
-		ext.Strings(), ext.Sets(), ext.TwoVarComprehensions(), ext.Network(),
+		ext.Strings(), ext.Sets(), ext.TwoVarComprehensions(), ext.Network(), ext.Lists(),
+		library.Lists(), library.Regex(), library.URLs(), library.Quantity(), library.Format(), library.SemverLib(library.SemverVersion(1)),
 	}
 	for _, name := range []string{"self", "oldSelf", "object", "oldObject", "request"} {
 		options = append(options, cel.Variable(name, cel.DynType))
@@ -42,6 +46,14 @@ var environment = sync.OnceValues(func() (*cel.Env, error) {
 	return withLimits(env)
 })
 
+var policyEnvironment = sync.OnceValues(func() (*cel.Env, error) {
+	env, err := environment()
+	if err != nil {
+		return nil, err
+	}
+	return env.Extend(cel.Variable("params", cel.DynType), cel.Variable("namespaceObject", cel.DynType), cel.Variable("variables", cel.DynType))
+})
+
 // Program is a compiled expression.
 type Program struct {
 	program cel.Program
@@ -50,7 +62,12 @@ type Program struct {
 }
 
 // Compile compiles an expression.
-func Compile(text string) (*Program, error) {
+func Compile(text string) (*Program, error) { return compile(environment, text) }
+
+// CompilePolicy compiles an expression of an admission policy, which has more variables.
+func CompilePolicy(text string) (*Program, error) { return compile(policyEnvironment, text) }
+
+func compile(environment func() (*cel.Env, error), text string) (*Program, error) {
 	env, err := environment()
 	if err != nil {
 		return nil, err
@@ -73,11 +90,11 @@ func Compile(text string) (*Program, error) {
 
 // Eval returns the result of a program, which must be a T.
 func Eval[T bool | string](ctx context.Context, p *Program, variables map[string]any) (result T, err error) {
-	value, _, err := p.program.ContextEval(ctx, variables)
+	value := Value(ctx, p, variables)
 	if ctx.Err() != nil {
 		return result, fmt.Errorf("the expressions take more than %s", Timeout)
 	}
-	if err != nil {
+	if err, failed := value.(error); failed {
 		return result, err
 	}
 	result, ok := value.Value().(T)
@@ -85,6 +102,18 @@ func Eval[T bool | string](ctx context.Context, p *Program, variables map[string
 		return result, fmt.Errorf("the result is a %s, and must be a %T", value.Type().TypeName(), result)
 	}
 	return result, nil
+}
+
+// Value returns the result of a program, as a variable for others. If that is an error, it fails only those that use it.
+func Value(ctx context.Context, p *Program, variables map[string]any) ref.Val {
+	if err := ctx.Err(); err != nil { // the library notices that only in loops
+		return types.WrapErr(err)
+	}
+	value, _, err := p.program.ContextEval(ctx, variables)
+	if err != nil {
+		return types.WrapErr(err)
+	}
+	return value
 }
 
 // Optional returns a value as CEL's optional, which is empty for nil.

@@ -13,8 +13,12 @@ import (
 func TestResultsAndLimits(t *testing.T) {
 	self := map[string]any{"name": "a-b", "text": strings.Repeat("x", 1<<20), "list": slices.Repeat([]any{int64(1)}, 2000)}
 	for text, want := range map[string]string{
-		`self.name.replace('-', '.').split('.').join('/') == '%s/b'.format(['a']) && self.name.indexOf('b') == 2`: "true",
-		`sets.contains(self.list, [1]) && isIP('10.0.0.1') && self.?other.orValue(true)`:                          "true",
+		`self.name.replace('-', '.').split('.').join('/') == '%s/b'.format(['a']) && self.name.indexOf('b') == 2`:                   "true",
+		`sets.contains(self.list, [1]) && isIP('10.0.0.1') && self.?other.orValue(true)`:                                            "true",
+		`quantity('1Gi').isGreaterThan(quantity('1G')) && url('https://a.test/b').getHost() == 'a.test' && self.list.sum() == 2000`: "true",
+		`self.name.find('[b-z]') == 'b' && semver('1.2.3').minor() == 2 && !format.dns1123Label().validate(self.name).hasValue()`:   "true",
+		`lists.range(1000000000).size() > 0`:                           "range|cost limit",
+		`lists.range(100000).distinct().size() > 0`:                    "too large|cost limit",
 		`self.other == 1`:                                              "no such key",
 		`self.name`:                                                    "must be a bool",
 		`self.text.replace('', self.text) != ''`:                       "too large",

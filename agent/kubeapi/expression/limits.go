@@ -20,7 +20,7 @@ const maxCallWork = 32 << 20
 // cost only after it has returned, which is too late for these.
 func withLimits(env *cel.Env) (*cel.Env, error) {
 	var options []cel.EnvOption
-	for _, name := range strings.Fields("replace join format indexOf lastIndexOf sets.contains sets.intersects sets.equivalent") {
+	for _, name := range strings.Fields("replace join format indexOf lastIndexOf sets.contains sets.intersects sets.equivalent find findAll distinct") {
 		function := env.Functions()[name]
 		bindings, err := function.Bindings()
 		if err != nil {
@@ -41,6 +41,9 @@ func withLimits(env *cel.Env) (*cel.Env, error) {
 func limited(name string, call *functions.Overload) functions.FunctionOp {
 	return func(args ...ref.Val) ref.Val {
 		work := 1
+		if name == "distinct" { // it compares all items with one another
+			work = sizeOf(args[0])
+		}
 		for _, arg := range args {
 			work *= sizeOf(arg)
 			if work > maxCallWork {
@@ -81,11 +84,14 @@ func sizeOf(value ref.Val) int {
 type costs struct{}
 
 // CallCost implements interpreter.ActualCostEstimator.
-func (costs) CallCost(_, _ string, _ []ref.Val, result ref.Val) *uint64 {
+func (costs) CallCost(function, _ string, _ []ref.Val, result ref.Val) *uint64 {
 	const bytesPerUnit = 10
 	switch result.(type) {
 	case types.String, types.Bytes:
 		return new(uint64(1 + sizeOf(result)/bytesPerUnit))
+	}
+	if function == "findAll" {
+		return new(uint64(sizeOf(result)))
 	}
 	return nil
 }

@@ -52,8 +52,8 @@ func TestDefinition(t *testing.T) {
 	}
 	has(t, must(OpenAPIV3([]*Resource{r})), `"com.example.v1.Site"`, `"minimum":1`, "ObjectMeta")
 
-	ok(t, s.put(replaced(definition, `"minimum":1`, `"x-kubernetes-validations":[{"rule":"isSemver(self)"}]`)))
-	has(t, fmt.Sprint(s.warnings), "is not checked", "isSemver")
+	ok(t, s.put(replaced(definition, `"minimum":1`, `"x-kubernetes-validations":[{"rule":"isPrime(self)"}]`)))
+	has(t, fmt.Sprint(s.warnings), "is not checked", "isPrime")
 	refused(t, s.put(replaced(definition, `"minimum":1`, `"x-kubernetes-validations":[{"rule":"self >"}]`)), 422, "compilation failed")
 	refused(t, s.merge(`{"spec":{"scope":"Cluster"}}`), 422, "spec.scope")
 	refused(t, s.merge(`{"spec":{"names":{"kind":"Page"}}}`), 422, "spec.names.kind")

@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
+	"github.com/steppe-project/steppe/agent/kubeapi/policy"
 	"github.com/steppe-project/steppe/agent/kubeapi/quota"
 	"github.com/steppe-project/steppe/agent/kubeapi/webhook"
 	"github.com/steppe-project/steppe/model/feature"
@@ -45,7 +46,10 @@ func extensionResources() []*Resource {
 	}
 	runtimes := typed[nodev1.RuntimeClass]("node.k8s.io/v1", "RuntimeClass", "runtimeclasses", Stored).clusterWide()
 	runtimes.Level = feature.Runtimes
-	return append(all, runtimes)
+	policies := typed[registrationv1.ValidatingAdmissionPolicy](hooks, policy.Kind, "validatingadmissionpolicies", Stored).clusterWide().with("status")
+	bindings := typed[registrationv1.ValidatingAdmissionPolicyBinding](hooks, policy.BindingKind, "validatingadmissionpolicybindings", Stored).clusterWide()
+	policies.Level, bindings.Level = feature.Postgres, feature.Postgres
+	return append(all, runtimes, policies, bindings)
 }
 
 // IsBuiltinGroup reports whether Steppe itself serves an API group.
@@ -87,6 +91,14 @@ func (r *Resource) checkExtension(next, current Object) (warnings []string, errs
 		for i := range hooks {
 			errs = append(errs, hooks[i].Check(field.NewPath("webhooks").Index(i))...)
 		}
+	case r.is(policy.Kind):
+		p := policy.Read(jsontree.Encode(next))
+		errs = p.Check()
+		if len(p.Spec.AuditAnnotations) > 0 {
+			warnings = append(warnings, "spec.auditAnnotations: they are not evaluated")
+		}
+	case r.is(policy.BindingKind):
+		errs = policy.CheckBinding(next.(*policy.Binding))
 	case r.is(APIServiceKind):
 		s := ReadAPIService(jsontree.Encode(next)).Spec
 		if want := s.Version + "." + s.Group; next.GetName() != want || !strings.Contains(s.Group, ".") {

@@ -62,6 +62,9 @@ func (s *slot) get() Object {
 func (s *slot) shown() string { return string(must(json.Marshal(s.get()))) }
 
 func (s *slot) store(next Object, subresource string) (err error) {
+	if err := s.CheckNew(next); err != nil && s.row == nil {
+		return err
+	}
 	if s.warnings, err = s.Prepare(next, s.get(), subresource); err != nil {
 		return err
 	}

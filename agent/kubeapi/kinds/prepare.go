@@ -16,6 +16,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/custom"
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/validate"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -49,7 +50,7 @@ func (r *Resource) Prepare(next, current Object, subresource string) (warnings [
 	}
 	errs = append(errs, faults...)
 	if current != nil && r.empty != nil {
-		errs = append(errs, forbiddenChanges(r.Effective(next), r.Effective(current))...)
+		errs = append(errs, validate.Change(r.Effective(next), r.Effective(current))...)
 	}
 	if len(errs) == 0 && r.Custom == nil {
 		warnings, errs = r.checkExtension(next, current)
@@ -60,6 +61,23 @@ func (r *Resource) Prepare(next, current Object, subresource string) (warnings [
 		return nil, apierrors.NewInvalid(r.GroupVersionKind().GroupKind(), next.GetName(), errs[:min(len(errs), maxFindings)])
 	}
 	return warnings, nil
+}
+
+// CheckNew refuses what is invalid only in a new object, as its client has written it.
+func (r *Resource) CheckNew(o Object) error {
+	errs := validate.New(o)
+	if r.Group == kube.Apps && PodTemplate(o) != nil && Selector(o) == nil { // only steppe apply derives one
+		errs = append(errs, field.Required(field.NewPath("spec", "selector"), "write matchLabels with labels of the template"))
+	}
+	if len(errs) > 0 {
+		return apierrors.NewInvalid(r.GroupVersionKind().GroupKind(), o.GetName(), errs[:min(len(errs), maxFindings)])
+	}
+	return nil
+}
+
+// CheckChange returns an error if Kubernetes would not let an object of a built-in kind become next.
+func (r *Resource) CheckChange(next, current Object) error {
+	return validate.Change(r.Effective(next), r.Effective(current)).ToAggregate()
 }
 
 // contentOf returns the tree of an object without a Go type, and otherwise nil.
@@ -143,7 +161,7 @@ func (r *Resource) faults(o Object) field.ErrorList {
 	if u, ok := o.(*unstructured.Unstructured); ok {
 		return append(errs, r.schema().Validate(u.Object)...)
 	}
-	return append(errs, faultsOf(o)...)
+	return append(errs, validate.Object(r.Effective(o))...)
 }
 
 func (r *Resource) nameRule() validation.ValidateNameFunc {

@@ -15,7 +15,11 @@ func TestInvalidObjects(t *testing.T) {
 		{"HTTPRoute", `{"metadata":{"name":"a","labels":{"a":"b c"}}}`, "metadata.labels"},
 		{"Pod", `{"metadata":{"name":"a","ownerReferences":[{"name":"b"}]}}`, "ownerReferences"},
 		{"Deployment", `{"metadata":{"name":"a"},"spec":{"template":{"metadata":{"labels":{"a":"b"}}}}}`, "spec.selector: Required"},
-		{"Job", `{"metadata":{"name":"a"},"spec":{"template":{"metadata":{"labels":{"a b":"c"}}}}}`, "spec.template.metadata.labels"},
+		{"Job", `{"metadata":{"name":"a"},"spec":{"template":{"metadata":{"labels":{"a b":"c"}},"spec":{"restartPolicy":"Never"}}}}`, "metadata.labels"},
+		{"Job", `{"metadata":{"name":"a"}}`, "restartPolicy: Required"},
+		{"Pod", `{"metadata":{"name":"a"},"spec":{"volumes":[{"name":"v","configMap":{"name":"c","defaultMode":644}}]}}`, "configMap.defaultMode"},
+		{"Pod", `{"metadata":{"name":"a"},"spec":{"containers":[{"env":[{"name":"A","value":"hunter2","valueFrom":{}}]}]}}`, "env[0].valueFrom"},
+		{"Secret", `{"metadata":{"name":"a"},"type":"kubernetes.io/dockercfg","stringData":{".dockercfg":"hunter2"}}`, "must be JSON"},
 		{"ConfigMap", `{"metadata":{"name":"a"},"data":{"k":""},"binaryData":{"k":""}}`, "binaryData has this key too"},
 		{"Secret", `{"metadata":{"name":"a"},"stringData":{"../k":"hunter2"}}`, "data[../k]"},
 		{"Secret", `{"metadata":{"name":"a"},"stringData":{"k":"` + strings.Repeat("hunter2!", 1<<17) + `x"}}`, "1048576"},
@@ -28,13 +32,17 @@ func TestInvalidObjects(t *testing.T) {
 
 func TestForbiddenChanges(t *testing.T) {
 	const template = `"spec":{"containers":[{"name":"a","image":"b"}]}`
+	const claim = `"spec":{"accessModes":["ReadWriteOnce"],"resources":{"requests":{"storage":"1Gi"}}}`
 	for _, c := range []struct{ kind, fields, allowed, forbidden, text string }{
-		{"Deployment", `"spec":{"selector":{"matchLabels":{"a":"b"}}}`, `{"spec":{"replicas":2}}`,
+		{"Deployment", `"spec":{"selector":{"matchLabels":{"a":"b"}},"template":{"metadata":{"labels":{"a":"b"}},` + template + `}}`, `{"spec":{"replicas":2}}`,
 			`{"spec":{"selector":{"matchLabels":{"c":"d"}}}}`, "spec.selector"},
-		{"Job", `"spec":{"template":{` + template + `}}`, `{"spec":{"suspend":true}}`, `{"spec":{"template":{"spec":{"hostPID":true}}}}`, "spec.template"},
+		{"Job", `"spec":{"template":{"spec":{"restartPolicy":"Never","containers":[{"name":"a","image":"b"}]}}}`, `{"spec":{"suspend":true}}`,
+			`{"spec":{"template":{"spec":{"hostPID":true}}}}`, "spec.template"},
 		{"Pod", template, `{"spec":{"containers":[{"name":"a","image":"c"}]}}`, `{"spec":{"hostname":"x"}}`, "only the images"},
-		{"PersistentVolumeClaim", `"spec":{}`, `{"spec":{"resources":{"requests":{"storage":"1Gi"}}}}`,
-			`{"spec":{"storageClassName":"x"}}`, "only resources.requests"},
+		{"PersistentVolumeClaim", claim, `{"spec":{"resources":{"requests":{"storage":"2Gi"}}}}`, `{"spec":{"storageClassName":"x"}}`, "only the size"},
+		{"PersistentVolumeClaim", claim, `{}`, `{"spec":{"resources":{"requests":{"storage":"1Mi"}}}}`, "cannot shrink"},
+		{"Service", `"spec":{"ports":[{"port":1}]}`, `{"spec":{"type":"NodePort"}}`, `{"spec":{"type":"ClusterIP","clusterIP":"None"}}`, "spec.clusterIP"},
+		{"RoleBinding", `"roleRef":{"kind":"Role","name":"a"}`, `{"subjects":[{"kind":"User","name":"u"}]}`, `{"roleRef":{"name":"b"}}`, "roleRef"},
 		{"ConfigMap", `"immutable":true`, `{"metadata":{"labels":{"a":"b"}}}`, `{"data":{"a":"b"}}`, "data: Invalid"},
 		{"Secret", `"immutable":false`, `{"immutable":true}`, `{"stringData":{"a":"hunter2"}}`, "data: Invalid"},
 		{"Secret", `"immutable":true`, `{"type":"Opaque"}`, `{"immutable":null}`, "immutable: Invalid"},

@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/defaults"
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/validate"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -121,6 +122,9 @@ func (r *Resource) manifest(next Object, old *kube.Object) (jsontree.Map, error)
 			return nil, err
 		}
 	}
+	if r.Role != Converted { // so that writing back what was read changes nothing
+		defaults.Fill(next)
+	}
 	if old == nil || r.Role != Converted {
 		return r.content(next), nil
 	}
@@ -153,7 +157,7 @@ func keepFixedSpec(next, stored Object) {
 	switch o := next.(type) {
 	case *corev1.Pod:
 		spec := stored.(*corev1.Pod).Spec.DeepCopy()
-		takeImages(spec, &o.Spec)
+		validate.TakeImages(spec, &o.Spec)
 		o.Spec = *spec
 	case *corev1.PersistentVolumeClaim:
 		spec := stored.(*corev1.PersistentVolumeClaim).Spec.DeepCopy()

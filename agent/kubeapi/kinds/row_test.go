@@ -37,7 +37,7 @@ func TestShowTightensLooseManifests(t *testing.T) {
 		{"Service", `{"metadata":{"name":"s"},"spec":{"ports":[{"port":80,"targetPort":"8080"},{"port":81,"targetPort":"8x"},{"port":82}]}}`,
 			[]string{`"targetPort":8080`, `"targetPort":"8x"`, `"targetPort":82`, `"type":"ClusterIP"`}},
 		{"Pod", `{"metadata":{"name":"p"},"spec":{"tolerations":"x","priority":"99999999999","overhead":{"cpu":"lots"},"containers":[null,{"name":"a"}]}}`,
-			[]string{`"name":"a"`, "!tolerations", "!priority"}},
+			[]string{`"name":"a"`, "!tolerations", `"priority":0`}},
 		{"Job", `{"metadata":{"name":"j"},"spec":{"parallelism":"2"}}`,
 			[]string{`"backoffLimit":6`, `"job-name":"j"`, `controller-uid":"u1"`, `!"completions"`}},
 		{"Ingress", `{"metadata":{"name":"i"},"spec":{"backend":{"serviceName":"a","servicePort":"80"},
@@ -87,7 +87,7 @@ func TestADefaultThatNoLongerFollowsIsStored(t *testing.T) {
 	ok(t, s.patch(types.JSONPatchType, `[{"op":"replace","path":"/spec/ports/0/port","value":81}]`))
 	sameManifest(t, s.row.Manifest, `{"kind":"Service","metadata":{"name":"s"},"spec":{"ports":[{"port":81,"targetPort":80}]}}`)
 
-	s = created(builtin("Job"), `{"metadata":{"name":"j"}}`)
+	s = holding(builtin("Job"), `{"kind":"Job","metadata":{"name":"j"}}`)
 	ok(t, s.merge(`{"spec":{"parallelism":3}}`))
 	sameManifest(t, s.row.Manifest, `{"kind":"Job","metadata":{"name":"j"},"spec":{"parallelism":3,"completions":1}}`)
 }
@@ -109,7 +109,7 @@ func TestOnlyMeaningfulEmptiesAreStored(t *testing.T) {
 		"NetworkPolicy": `{"kind":"NetworkPolicy","metadata":{"name":"n"},"spec":{"podSelector":{},"ingress":[{},{"from":[{"namespaceSelector":{}}]}]}}`,
 		"Service":       `{"kind":"Service","metadata":{"name":"s"},"spec":{"clusterIP":"None","type":"ClusterIP","ports":[{"port":80}]}}`,
 		"Pod": `{"kind":"Pod","metadata":{"name":"p"},` +
-			`"spec":{"containers":[{"env":[{"valueFrom":{"resourceFieldRef":{"resource":"limits.cpu"}}}]}]}}`,
+			`"spec":{"containers":[{"name":"c","image":"i","env":[{"name":"A","valueFrom":{"resourceFieldRef":{"resource":"limits.cpu"}}}]}]}}`,
 	} {
 		typed, _, err := builtin(kind).Decode("", []byte(body))
 		ok(t, err)
@@ -133,8 +133,8 @@ func TestAutoscalersSurviveVersionOne(t *testing.T) {
 	const pods = `{"type":"Pods","pods":{"metric":{"name":"m"},"target":{"type":"AverageValue","averageValue":"3"}}}`
 	v2 := builtin(autoscalerKind)
 	for _, metrics := range []string{cpu, pods, cpu + "," + pods, pods + "," + cpu} {
-		body := `{"kind":"HorizontalPodAutoscaler","metadata":{"name":"h"},"spec":{"maxReplicas":4,"behavior":{"scaleUp":{"selectPolicy":"Min"}},"metrics":[` +
-			metrics + `]}}`
+		body := `{"kind":"HorizontalPodAutoscaler","metadata":{"name":"h"},"spec":{"maxReplicas":4,"behavior":{"scaleUp":{"selectPolicy":"Min"}},` +
+			`"scaleTargetRef":{"kind":"Deployment","name":"d"},"metrics":[` + metrics + `]}}`
 		s := created(v2, body)
 		s.Resource = v2.versions[1]
 		if got := strings.Contains(s.shown(), `"targetCPUUtilizationPercentage":50`); got != strings.HasPrefix(metrics, cpu) {
@@ -147,7 +147,7 @@ func TestAutoscalersSurviveVersionOne(t *testing.T) {
 	s := holding(v2,
 		`{"metadata":{"name":"h","annotations":{"a":"b","autoscaling.alpha.kubernetes.io/behavior":"{\"ScaleUp\":{\"SelectPolicy\":\"Min\"}}"}},"spec":{}}`)
 	ok(t, s.merge(`{"metadata":{"annotations":null}}`))
-	has(t, s.shown(), `"behavior":{"scaleUp":{"selectPolicy":"Min"}}`)
+	has(t, s.shown(), `"selectPolicy":"Min"`)
 }
 
 func TestValuesStayOutOfTheManifest(t *testing.T) {

@@ -137,7 +137,7 @@ func (t *translation) run(ctx context.Context) error {
 	case t.Next == nil:
 		t.remove(old)
 		t.warnings = append(t.warnings, seq.Map(edited.Refusals, noteText)...)
-	case edited.Malformed:
+	case edited.Malformed && (t.Key.Group == kube.Gateway || t.Key.Kind == "PersistentVolume"): // package validate has found the others valid
 		return Refusal(edited.Refusals)
 	case len(edited.Refusals) > 0:
 		return Unsupported(edited.Refusals)

@@ -19,6 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/uuid"
+	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/expression"
@@ -69,14 +70,15 @@ func (h *Hook) Check(path *field.Path) field.ErrorList {
 	oneOf("failurePolicy", string(valueOf(h.FailurePolicy)), "", "Fail", "Ignore")
 	oneOf("matchPolicy", string(valueOf(h.MatchPolicy)), "", "Exact", "Equivalent")
 	oneOf("reinvocationPolicy", string(valueOf(h.ReinvocationPolicy)), "", "Never", "IfNeeded")
-	for _, r := range h.Rules {
-		oneOf("rules.scope", string(valueOf(r.Scope)), "", "*", "Cluster", "Namespaced")
-		for _, operation := range r.Operations {
-			oneOf("rules.operations", string(operation), "*", "CREATE", "UPDATE", "DELETE", "CONNECT")
-		}
+	for i := range h.Rules {
+		errs = append(errs, CheckRule(path.Child("rules").Index(i), &h.Rules[i])...)
 	}
-	if h.Name == "" {
-		errs = append(errs, field.Required(path.Child("name"), ""))
+	errs = append(errs, validation.IsFullyQualifiedName(path.Child("name"), h.Name)...)
+	if s := h.ClientConfig.Service; s != nil && s.Port != nil && len(validation.IsValidPortNum(int(*s.Port))) > 0 {
+		errs = append(errs, field.Invalid(path.Child("clientConfig", "service", "port"), *s.Port, "must be from 1 to 65535"))
+	}
+	if s := h.ClientConfig.Service; s != nil && valueOf(s.Path) != "" && !strings.HasPrefix(*s.Path, "/") {
+		errs = append(errs, field.Invalid(path.Child("clientConfig", "service", "path"), *s.Path, "must start with a '/'"))
 	}
 	if t := h.TimeoutSeconds; t != nil && (*t < 1 || *t > maxTimeoutSeconds) {
 		errs = append(errs, field.Invalid(path.Child("timeoutSeconds"), *t, fmt.Sprint("must be from 1 to ", maxTimeoutSeconds)))
@@ -90,9 +92,28 @@ func (h *Hook) Check(path *field.Path) field.ErrorList {
 		return append(errs, field.TooMany(path.Child("matchConditions"), len(h.conditions), maxConditions))
 	}
 	for i, compile := range h.conditions {
+		if name := h.MatchConditions[i].Name; len(validation.IsQualifiedName(name)) > 0 {
+			errs = append(errs, field.Invalid(path.Child("matchConditions").Index(i).Child("name"), name, "must be a qualified name"))
+		}
 		if _, err := compile(); err != nil {
 			errs = append(errs, field.Invalid(path.Child("matchConditions").Index(i), h.MatchConditions[i].Expression, err.Error()))
 		}
+	}
+	return errs
+}
+
+// CheckRule validates a rule of a webhook or a policy.
+func CheckRule(path *field.Path, r *registrationv1.RuleWithOperations) (errs field.ErrorList) {
+	if scopes := []string{"", "*", "Cluster", "Namespaced"}; !slices.Contains(scopes, string(valueOf(r.Scope))) {
+		errs = append(errs, field.NotSupported(path.Child("scope"), *r.Scope, scopes[1:]))
+	}
+	for i, operation := range r.Operations {
+		if known := []string{"*", "CREATE", "UPDATE", "DELETE", "CONNECT"}; !slices.Contains(known, string(operation)) {
+			errs = append(errs, field.NotSupported(path.Child("operations").Index(i), operation, known))
+		}
+	}
+	if min(len(r.Operations), len(r.APIGroups), len(r.APIVersions), len(r.Resources)) == 0 {
+		errs = append(errs, field.Required(path, "a rule needs operations, apiGroups, apiVersions and resources"))
 	}
 	return errs
 }

@@ -1,7 +1,6 @@
 package faults
 
 import (
-	"syscall"
 	"cmp"
 	"errors"
 	"fmt"
@@ -10,11 +9,12 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
-	"github.com/steppe-project/steppe/internal/test/dbimages"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/test/dbimages"
 	"github.com/steppe-project/steppe/model/operation"
 )
 

@@ -1,21 +1,18 @@
 // Package defaults fills in the values that Kubernetes gives to fields that a manifest leaves out, and takes them out
 // again. One description serves both directions, so they cannot disagree.
 //
-// Each default matches how Steppe's converter treats a missing field. Where that differs from Kubernetes, as for the pull
-// policy of the tag latest, the converter's value is shown.
+// They are those of Kubernetes, but for the pull policy of the tag latest, where the converter's value is shown.
 package defaults
 
 import (
 	"reflect"
 
-	registrationv1 "k8s.io/api/admissionregistration/v1"
 	appsv1 "k8s.io/api/apps/v1"
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
 	autoscalingv2 "k8s.io/api/autoscaling/v2"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
-	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
@@ -91,7 +88,9 @@ func (d direction) object(object any) {
 	case *corev1.PodTemplateSpec:
 		d.pod(&o.Spec, corev1.RestartPolicyAlways)
 	case *corev1.Pod:
-		d.pod(&o.Spec, corev1.RestartPolicyAlways)
+		d.singlePod(&o.Spec)
+	case *corev1.PodTemplate:
+		d.object(&o.Template)
 	case *corev1.ReplicationController:
 		d.replicationController(&o.Spec)
 	case *appsv1.Deployment:
@@ -122,21 +121,12 @@ func (d direction) object(object any) {
 	case *corev1.PersistentVolume:
 		pointer(d, &o.Spec.VolumeMode, corev1.PersistentVolumeFilesystem)
 		value(d, &o.Spec.PersistentVolumeReclaimPolicy, corev1.PersistentVolumeReclaimRetain)
-	case *storagev1.StorageClass:
-		pointer(d, &o.ReclaimPolicy, corev1.PersistentVolumeReclaimRetain)
-		pointer(d, &o.VolumeBindingMode, storagev1.VolumeBindingWaitForFirstConsumer)
-	case *registrationv1.MutatingWebhookConfiguration:
-		for i := range o.Webhooks {
-			d.webhook(&o.Webhooks[i].ClientConfig, &o.Webhooks[i].FailurePolicy)
-		}
-	case *registrationv1.ValidatingWebhookConfiguration:
-		for i := range o.Webhooks {
-			d.webhook(&o.Webhooks[i].ClientConfig, &o.Webhooks[i].FailurePolicy)
-		}
 	case *networkingv1.Ingress:
 		d.ingress(&o.Spec)
 	case *networkingv1.NetworkPolicy:
 		d.networkPolicy(&o.Spec)
+	default:
+		d.stored(object)
 	}
 }
 
@@ -144,6 +134,14 @@ func (d direction) service(s *corev1.ServiceSpec) {
 	if s.Type == corev1.ServiceTypeNodePort || s.Type == corev1.ServiceTypeLoadBalancer || d == strip {
 		value(d, &s.ExternalTrafficPolicy, corev1.ServiceExternalTrafficPolicyCluster)
 	}
+	if s.Type == corev1.ServiceTypeLoadBalancer || d == strip {
+		pointer(d, &s.AllocateLoadBalancerNodePorts, true)
+	}
+	nested(d, &s.SessionAffinityConfig, s.SessionAffinity == corev1.ServiceAffinityClientIP, func(c *corev1.SessionAffinityConfig) {
+		nested(d, &c.ClientIP, true, func(c *corev1.ClientIPConfig) {
+			pointer(d, &c.TimeoutSeconds, corev1.DefaultClientIPServiceAffinitySeconds)
+		})
+	})
 	value(d, &s.Type, corev1.ServiceTypeClusterIP)
 	value(d, &s.SessionAffinity, corev1.ServiceAffinityNone)
 	pointer(d, &s.InternalTrafficPolicy, corev1.ServiceInternalTrafficPolicyCluster)
@@ -188,15 +186,25 @@ func (d direction) networkPolicy(s *networkingv1.NetworkPolicySpec) {
 
 func (d direction) autoscaler(s *autoscalingv2.HorizontalPodAutoscalerSpec) {
 	pointer(d, &s.MinReplicas, 1)
+	if s.Behavior != nil && d == fill {
+		fillBehavior(s.Behavior)
+	}
 	target := autoscalingv2.MetricTarget{Type: autoscalingv2.UtilizationMetricType, AverageUtilization: new(int32(80))}
 	whole(d, &s.Metrics, []autoscalingv2.MetricSpec{{
 		Type: autoscalingv2.ResourceMetricSourceType, Resource: &autoscalingv2.ResourceMetricSource{Name: corev1.ResourceCPU, Target: target},
 	}})
 }
 
-func (d direction) webhook(client *registrationv1.WebhookClientConfig, policy **registrationv1.FailurePolicyType) {
-	pointer(d, policy, registrationv1.Fail)
-	if client.Service != nil {
-		pointer(d, &client.Service.Port, 443)
+func fillBehavior(b *autoscalingv2.HorizontalPodAutoscalerBehavior) {
+	const period = 15
+	doubling := autoscalingv2.HPAScalingPolicy{Type: autoscalingv2.PercentScalingPolicy, Value: 100, PeriodSeconds: period}
+	rules := func(r **autoscalingv2.HPAScalingRules, policies ...autoscalingv2.HPAScalingPolicy) {
+		nested(fill, r, true, func(r *autoscalingv2.HPAScalingRules) {
+			pointer(fill, &r.SelectPolicy, autoscalingv2.MaxChangePolicySelect)
+			whole(fill, &r.Policies, policies)
+		})
 	}
+	rules(&b.ScaleUp, autoscalingv2.HPAScalingPolicy{Type: autoscalingv2.PodsScalingPolicy, Value: 4, PeriodSeconds: period}, doubling)
+	rules(&b.ScaleDown, doubling)
+	pointer(fill, &b.ScaleUp.StabilizationWindowSeconds, 0)
 }

@@ -54,7 +54,10 @@ func (d direction) statefulSet(s *appsv1.StatefulSetSpec) {
 		value(d, &p.WhenScaled, appsv1.RetainPersistentVolumeClaimRetentionPolicyType)
 	})
 	for i := range s.VolumeClaimTemplates {
-		d.object(&s.VolumeClaimTemplates[i])
+		claim := &s.VolumeClaimTemplates[i]
+		d.object(claim)
+		value(d, &claim.TypeMeta, metav1.TypeMeta{APIVersion: "v1", Kind: "PersistentVolumeClaim"})
+		value(d, &claim.Status.Phase, corev1.ClaimPending)
 	}
 	d.template(&s.Template, &s.Selector)
 }
@@ -81,7 +84,13 @@ func (d direction) job(j *batchv1.Job) {
 	}
 	pointer(d, &s.CompletionMode, batchv1.NonIndexedCompletion)
 	pointer(d, &s.Suspend, false)
-	d.pod(&s.Template.Spec, corev1.RestartPolicyOnFailure)
+	pointer(d, &s.ManualSelector, false)
+	if s.PodFailurePolicy == nil {
+		pointer(d, &s.PodReplacementPolicy, batchv1.TerminatingOrFailed)
+	} else {
+		pointer(d, &s.PodReplacementPolicy, batchv1.Failed)
+	}
+	d.jobPods(s)
 	if j.UID == "" || s.ManualSelector != nil && *s.ManualSelector {
 		return
 	}
@@ -99,5 +108,17 @@ func (d direction) cronJob(s *batchv1.CronJobSpec) {
 	pointer(d, &s.Suspend, false)
 	pointer(d, &s.SuccessfulJobsHistoryLimit, 3)
 	pointer(d, &s.FailedJobsHistoryLimit, 1)
-	d.pod(&s.JobTemplate.Spec.Template.Spec, corev1.RestartPolicyOnFailure)
+	d.jobPods(&s.JobTemplate.Spec)
+}
+
+func (d direction) jobPods(s *batchv1.JobSpec) {
+	d.pod(&s.Template.Spec, corev1.RestartPolicyOnFailure)
+	if s.PodFailurePolicy == nil {
+		return
+	}
+	for _, rule := range s.PodFailurePolicy.Rules {
+		for i := range rule.OnPodConditions {
+			value(d, &rule.OnPodConditions[i].Status, corev1.ConditionTrue)
+		}
+	}
 }

@@ -1,0 +1,199 @@
+package kubeapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	registrationv1 "k8s.io/api/admissionregistration/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/expression"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
+	"github.com/steppe-project/steppe/agent/kubeapi/policy"
+	"github.com/steppe-project/steppe/agent/kubeapi/view"
+	"github.com/steppe-project/steppe/agent/kubeapi/webhook"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+func (q *request) isPolicy() bool {
+	return q.res.Group == webhook.Group && (q.res.Kind == policy.Kind || q.res.Kind == policy.BindingKind)
+}
+
+// bindings returns those of all ValidatingAdmissionPolicies. None judges policies and bindings, so a broken one can always be removed.
+func (q *request) bindings() []*policy.Binding {
+	if !q.byUser() && q.controller == "" || q.isPolicy() {
+		return nil
+	}
+	return q.policyBindings.of(q.snap.ObjectsOfKind(webhook.Group, policy.BindingKind, ""), func(row *kube.Object) []*policy.Binding {
+		return []*policy.Binding{policy.ReadBinding(row.Manifest)}
+	})
+}
+
+// checkPolicyCount refuses one more policy or binding than each write can be matched against.
+func (q *request) checkPolicyCount() error {
+	if q.isPolicy() && len(slices.Collect(q.snap.ObjectsOfKind(webhook.Group, q.res.Kind, ""))) >= policy.MaxObjects {
+		return apierrors.NewForbidden(q.res.GroupResource(), q.name, fmt.Errorf("a cluster can have %d %s", policy.MaxObjects, q.res.Plural))
+	}
+	return nil
+}
+
+// enforcePolicies evaluates the ValidatingAdmissionPolicies that match a subject. Together they have the time of one expression.
+func (q *request) enforcePolicies(s subject) error {
+	bindings := q.bindings()
+	if len(bindings) == 0 {
+		return nil
+	}
+	policies := map[string]*policy.Policy{}
+	read := func(row *kube.Object) []*policy.Policy { return []*policy.Policy{policy.Read(row.Manifest)} }
+	for _, p := range q.policies.of(q.snap.ObjectsOfKind(webhook.Group, policy.Kind, ""), read) {
+		policies[p.Name] = p
+	}
+	j := &judgement{request: q, subject: s, inputs: map[*kinds.Resource]policy.Input{}, left: expression.Timeout}
+	for _, b := range bindings {
+		if p := policies[b.Spec.PolicyName]; p != nil {
+			if err := j.enforce(p, b); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// judgement is the state of enforcePolicies.
+type judgement struct {
+	*request
+	subject subject
+	// inputs has the subject in each version in which a policy has asked for it.
+	inputs map[*kinds.Resource]policy.Input
+	left   time.Duration
+}
+
+// matches is reviewOf for the constraints of a policy or a binding.
+func (j *judgement) matches(m *registrationv1.MatchResources) (webhook.Request, *kinds.Resource) {
+	name := ""
+	if j.subject.res == j.res {
+		name = j.name
+	}
+	included, excluded := policy.Hooks(m, name)
+	if _, res := j.reviewOf(excluded, &j.subject); res != nil {
+		return webhook.Request{}, nil
+	}
+	return j.reviewOf(included, &j.subject)
+}
+
+func (j *judgement) enforce(p *policy.Policy, b *policy.Binding) error {
+	r, res := j.matches(p.Spec.MatchConstraints)
+	if _, bound := j.matches(b.Spec.MatchResources); res == nil || bound == nil {
+		return nil
+	}
+	in, err := j.inputFor(r, res)
+	if err != nil {
+		return err
+	}
+	params, err := j.paramsOf(p.Spec.ParamKind, b.Spec.ParamRef)
+	var failures []policy.Failure
+	if err != nil {
+		failures = p.Broken(fmt.Errorf("failed to configure binding: %w", err))
+	}
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(j.ctx, j.left)
+	defer cancel()
+	for _, in.Params = range params {
+		failures = append(failures, p.Evaluate(ctx, in)...)
+	}
+	j.left -= time.Since(began)
+	for _, f := range failures[:min(len(failures), maxWarnings)] {
+		if slices.Contains(b.Spec.ValidationActions, registrationv1.Audit) { // without the message, which may quote a Secret
+			j.cfg.Logger.Info("an object breaks an admission policy", "policy", p.Name, "binding", b.Name, "object", j.key().String())
+		}
+		if slices.Contains(b.Spec.ValidationActions, registrationv1.Warn) {
+			j.warn("Validation failed for ValidatingAdmissionPolicy '%s' with binding '%s': %s", p.Name, b.Name, f.Message)
+		}
+		if slices.Contains(b.Spec.ValidationActions, registrationv1.Deny) {
+			return j.denial(fmt.Sprintf("ValidatingAdmissionPolicy '%s' with binding '%s' denied request: %s", p.Name, b.Name, f.Message), f.Reason)
+		}
+	}
+	return nil
+}
+
+func (j *judgement) denial(text string, reason metav1.StatusReason) error {
+	codes := map[metav1.StatusReason]int32{
+		metav1.StatusReasonForbidden: http.StatusForbidden, metav1.StatusReasonInvalid: http.StatusUnprocessableEntity,
+		metav1.StatusReasonRequestEntityTooLarge: http.StatusRequestEntityTooLarge,
+	}
+	if j.subject.res != j.res { // Kubernetes would refuse only the workload's pods, and operators delete a workload that is called invalid
+		reason = metav1.StatusReasonForbidden
+	}
+	err := apierrors.NewForbidden(j.res.GroupResource(), j.name, errors.New(text))
+	err.ErrStatus.Reason, err.ErrStatus.Code = reason, codes[reason]
+	err.ErrStatus.Details.Causes = []metav1.StatusCause{{Message: text}}
+	return err
+}
+
+func (j *judgement) inputFor(r webhook.Request, res *kinds.Resource) (policy.Input, error) {
+	if in, known := j.inputs[res]; known {
+		return in, nil
+	}
+	if _, err := j.addObjects(&r, res, &j.subject); err != nil {
+		return policy.Input{}, err
+	}
+	in := policy.Input{Request: jsontree.At(jsontree.Clone(r))}
+	if j.namespace != "" {
+		namespace, err := j.viewOf(j.snap).Get(kinds.Lookup("", "Namespace"), view.Name{Name: j.namespace})
+		if err != nil {
+			return in, err
+		}
+		in.Namespace = jsontree.Clone(namespace)
+	}
+	j.inputs[res] = in
+	return in, nil
+}
+
+// paramsOf returns the parameters with which a policy is evaluated in turn. Without any, that is once with nil.
+func (j *judgement) paramsOf(kind *registrationv1.ParamKind, ref *registrationv1.ParamRef) (params []any, err error) {
+	if kind == nil || ref == nil {
+		return []any{nil}, nil
+	}
+	wanted := schema.FromAPIVersionAndKind(kind.APIVersion, kind.Kind)
+	res := seq.Find(slices.Values(j.resources(j.snap)), func(r *kinds.Resource) bool { return r.GroupVersionKind() == wanted })
+	if res == nil {
+		return nil, fmt.Errorf("the cluster has no kind %s in %s", kind.Kind, kind.APIVersion)
+	}
+	namespace := ref.Namespace
+	if res.Namespaced {
+		namespace = cmp.Or(namespace, j.namespace)
+	}
+	if res.Namespaced != (namespace != "") {
+		return nil, errors.New("paramRef must have a namespace if, and only if, its kind has namespaces and the object has none")
+	}
+	reader, names := j.viewOf(j.snap), []view.Name{{Namespace: namespace, Name: ref.Name}}
+	if ref.Selector != nil {
+		names = reader.Names(res, view.Query{Namespace: namespace})
+	}
+	for _, name := range names {
+		o, err := reader.Shared(res, name)
+		if err != nil {
+			return nil, err
+		}
+		if o != nil && webhook.Selects(ref.Selector, o.GetLabels()) {
+			params = append(params, jsontree.Clone(o))
+		}
+		if len(params) > policy.MaxParams {
+			return nil, fmt.Errorf("it selects more than %d parameters", policy.MaxParams)
+		}
+		reader.Trim()
+	}
+	if len(params) == 0 && valueOf(ref.ParameterNotFoundAction) != registrationv1.AllowAction {
+		return nil, errors.New("no params found for policy binding with `Deny` parameterNotFoundAction")
+	}
+	return params, nil
+}
