@@ -22,14 +22,14 @@ func TestRulesAndScaleOfACustomKind(t *testing.T) {
 
 func TestPagesAreOfOneState(t *testing.T) {
 	f := startFront(t)
-	const path = inDefault + "podtemplates"
+	const path, template = inDefault + "podtemplates", `"template":{"spec":{"containers":[{"name":"c","image":"i"}]}}`
 	for _, name := range []string{"a", "b", "c"} {
-		f.do(201, "POST "+path, `{"metadata":{"name":"`+name+`"}}`)
+		f.do(201, "POST "+path, `{"metadata":{"name":"`+name+`"},`+template+`}`)
 	}
 	first := f.do(200, "GET "+path+"?limit=2", "")
 	f.expect(first, "items.*.metadata.name", "a b")
 	f.do(200, "DELETE "+path+"/c", "")
-	f.do(201, "POST "+path, `{"metadata":{"name":"d"}}`)
+	f.do(201, "POST "+path, `{"metadata":{"name":"d"},`+template+`}`)
 	second := f.do(200, "GET "+path+"?limit=2&continue="+first.at("metadata.continue"), "")
 	f.expect(second, "items.*.metadata.name", "c")
 	f.expect(second, "metadata.resourceVersion", first.at("metadata.resourceVersion"))
@@ -86,7 +86,7 @@ func TestAutoscalerUsesAnAdapter(t *testing.T) {
 
 	f.do(201, "POST "+deploymentsPath, deployment("web", "", ""))
 	f.do(201, "POST "+scalers, `{"metadata":{"name":"web"},"spec":{"maxReplicas":5,"scaleTargetRef":{"kind":"Deployment","name":"web"},"metrics":[
-		{"type":"External","external":{"metric":{"name":"s0-queue","selector":{"matchLabels":{"a":"b"}}},"target":{"averageValue":"5"}}}]}}`)
+		{"type":"External","external":{"metric":{"name":"s0-queue","selector":{"matchLabels":{"a":"b"}}},"target":{"type":"AverageValue","averageValue":"5"}}}]}}`)
 	f.do(200, "DELETE "+services+"/v1beta1.external.metrics.k8s.io", "")
 	f.expect(f.do(200, "GET "+services, ""), "items.*.metadata.name", "v1beta1.metrics.k8s.io")
 	f.do(200, "MERGE "+deploymentsPath+"/web", `{"spec":{"minReadySeconds":5}}`)

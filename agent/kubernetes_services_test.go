@@ -50,10 +50,10 @@ func TestServicesKeepToTheRulesOfTheirNamespace(t *testing.T) {
 	}{
 		{core + "services", service("s", `"type":"NodePort","ports":[{"port":80,"nodePort":31000}]`), 403, "belongs to another namespace"},
 		{core + "services", service("s", `"type":"LoadBalancer","ports":[{"port":8080}]`), 403, "node_ports"},
-		{core + "services", service("s", `"ports":[{"port":80},{"port":81}]`), 422, "a name of its own"},
-		{core + "services", service("s", `"ports":[{"name":"a","port":80},{"name":"b","port":80}]`), 422, "listed twice"},
+		{core + "services", service("s", `"ports":[{"port":80},{"port":81}]`), 422, "each of several ports needs one"},
+		{core + "services", service("s", `"ports":[{"name":"a","port":80},{"name":"b","port":80}]`), 422, "Duplicate value"},
 		{core + "services", service("s", `"ports":[{"name":"a","port":80},{"name":"b","port":80,"protocol":"UDP","targetPort":53}]`), 403, "one targetPort"},
-		{core + "services", service("s", `"type":"ExternalName","externalName":"a b"`), 422, "host name"},
+		{core + "services", service("s", `"type":"ExternalName","externalName":"a b"`), 422, "RFC 1123"},
 		{core + "services", service("s", `"type":"NodePort","ports":[{"port":80}]`), 201, "31001"},
 		{core + "services", service("t", `"type":"NodePort","ports":[{"port":80}]`), 403, "no node port is left"},
 		{core + "endpoints", endpointsAt("198.51.100.1"), 403, "outside_backends"},

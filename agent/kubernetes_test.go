@@ -124,7 +124,10 @@ func TestReplicasOfAnAutoscaledDeployment(t *testing.T) {
 			`"minReplicas":1,"maxReplicas":6,"targetCPUUtilizationPercentage":50}`))
 	f.expect(f.do(200, "MERGE "+deploymentsPath+"/web", `{"spec":{"replicas":5}}`), "spec.replicas", "5")
 	f.mentions(f.do(200, "MERGE "+deploymentsPath+"/web", `{"spec":{"replicas":9}}`).warnings, "make it 6")
-	f.mentions(f.do(403, "MERGE "+deploymentsPath+"/web/scale", `{"spec":{"replicas":0}}`).at("message"), "HorizontalPodAutoscaler")
+	f.do(200, "MERGE "+deploymentsPath+"/web/scale", `{"spec":{"replicas":0}}`)
+	if group := f.job("web").TaskGroups[0]; group.Count != 0 {
+		t.Errorf("scaled to zero, the group has the count %d", group.Count)
+	}
 }
 
 func TestDeletedTokenSeesNoLaterObject(t *testing.T) {

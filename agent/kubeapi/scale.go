@@ -162,7 +162,7 @@ func (q *request) setCount(workload kinds.Object, count int32) (kinds.Object, er
 		return nil, q.viewOnly(workload)
 	}
 	// An autoscaler rests while the manifest has no replicas, so that has to change with the count.
-	wakes := min(count, countOf(workload)) == 0 && q.hasAutoscaler()
+	wakes := min(count, q.scaleOf(workload).Spec.Replicas) == 0 && q.hasAutoscaler()
 	if job := q.snap.Job(q.namespace, row.Job); job != nil && !job.Stop && row.Waiting == "" && !q.dryRun && !q.hasQuota() && !wakes {
 		out, err := msg.JobScale.Call(q.ctx, q.cfg.Servers, &msg.JobScaleRequest{
 			WriteOptions: q.writeOptions(), JobID: job.ID, Group: job.TaskGroups[0].Name,

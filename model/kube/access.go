@@ -48,7 +48,18 @@ func SameGrant(a, b *Object) bool {
 	same := func(x, y any) bool { return bytes.Equal(encode(x), encode(y)) }
 	// Labels decide which roles a ClusterRole is aggregated into.
 	moves := a.Key.Kind == "ClusterRole" && !same(at(first, "metadata", "labels"), at(second, "metadata", "labels"))
-	return errFirst == nil && errSecond == nil && !moves && same(content(first), content(second))
+	return errFirst == nil && errSecond == nil && !moves && same(grantOf(first), grantOf(second))
+}
+
+// grantOf returns the content of a role or binding without the apiGroup of its references. That follows from their kind, and is
+// filled in by any write: a new label must not make its writer the author of the grant.
+func grantOf(manifest map[string]any) any {
+	subjects, _ := manifest["subjects"].([]any)
+	for _, ref := range append([]any{manifest["roleRef"]}, subjects...) {
+		fields, _ := ref.(map[string]any)
+		delete(fields, "apiGroup")
+	}
+	return content(manifest)
 }
 
 // WithoutAccountsOf returns the manifest of a binding without the subjects that stand for a namespace's accounts, or nil if it has none.
