@@ -361,7 +361,9 @@ func TestElection(t *testing.T) {
 
 func TestTheAddressLeavesAHolderWhereNobodyReachesIt(t *testing.T) {
 	var e election
-	node := func(id string) candidate { return candidate{FloatReport: msg.FloatReport{NodeProof: msg.NodeProof{NodeID: id}}} }
+	node := func(id string) candidate {
+		return candidate{FloatReport: msg.FloatReport{NodeProof: msg.NodeProof{NodeID: id}}}
+	}
 	if e.answers(node("a"), "a") || e.answers(node("a"), "") || !e.answers(node("b"), "a") || e.answers(node("b"), "b") {
 		t.Errorf("a and b must stay out of favour: %v", e.lonely)
 	}
