@@ -86,7 +86,8 @@ func TestAutoscalerUsesAnAdapter(t *testing.T) {
 
 	f.do(201, "POST "+deploymentsPath, deployment("web", "", ""))
 	f.do(201, "POST "+scalers, `{"metadata":{"name":"web"},"spec":{"maxReplicas":5,"scaleTargetRef":{"kind":"Deployment","name":"web"},"metrics":[
-		{"type":"External","external":{"metric":{"name":"s0-queue","selector":{"matchLabels":{"a":"b"}}},"target":{"type":"AverageValue","averageValue":"5"}}}]}}`)
+		{"type":"External","external":{"metric":{"name":"s0-queue","selector":{"matchLabels":{"a":"b"}}},
+		"target":{"type":"AverageValue","averageValue":"5"}}}]}}`)
 	f.do(200, "DELETE "+services+"/v1beta1.external.metrics.k8s.io", "")
 	f.expect(f.do(200, "GET "+services, ""), "items.*.metadata.name", "v1beta1.metrics.k8s.io")
 	f.do(200, "MERGE "+deploymentsPath+"/web", `{"spec":{"minReadySeconds":5}}`)
