@@ -324,7 +324,7 @@ func (s *Server) register() {
 	s.relay.Register(srv)
 	operator.New(operator.Config{
 		ID: s.cfg.ID, Store: d.Store, Host: d.Host, Members: d.Members, Federated: d.Federated, Health: s.autopilot.Health, Region: s.cfg.Region,
-		Restored: s.newTimeline().Restored, Caller: srv.Caller(), Reach: s.reach,
+		Restored: s.newTimeline().Restored, Caller: srv.Caller(), Reach: s.reach, Servers: d.Host.Servers,
 		Leaving: s.autopilot.Leaving, ReleaseBackup: s.backups.Release, PlanRestore: d.PlanRestore, Take: s.objects.Take,
 	}).Register(srv)
 	(&enroll.Handlers{ID: s.cfg.ID, Addr: s.cfg.Addr, Region: s.cfg.Region, Store: d.Store, Host: d.Host, Members: d.Members,

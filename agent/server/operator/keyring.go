@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -111,7 +113,7 @@ func (h *Handlers) keyringHere(ctx context.Context, r *msg.KeyringRequest) []*ms
 	var out []*msg.KeyringMember
 	slots := make(chan struct{}, keyringAtOnce)
 	var wg sync.WaitGroup
-	for _, m := range h.cfg.Members() {
+	for _, m := range h.agents() {
 		if m.Status == gossip.StatusLeft {
 			continue
 		}
@@ -131,6 +133,33 @@ func (h *Handlers) keyringHere(ctx context.Context, r *msg.KeyringRequest) []*ms
 	}
 	wg.Wait()
 	return out
+}
+
+// agents returns the members of this region. It adds what the state and Raft know, because gossip may take many seconds to tell this
+// server of a new agent, or take one for failed that only some others cannot reach. An agent that misses a key is cut off.
+func (h *Handlers) agents() []gossip.Member {
+	byID := map[string]gossip.Member{}
+	for _, m := range h.cfg.Members() {
+		byID[m.ID] = m
+	}
+	servers, _ := h.cfg.Servers()
+	for _, s := range servers {
+		if _, known := byID[s.ID]; !known {
+			byID[s.ID] = gossip.Member{ID: s.ID, Status: gossip.StatusAlive, Meta: gossip.Meta{Name: s.Addr, Region: h.cfg.Region, Server: true, RPCAddr: s.Addr}}
+		}
+	}
+	for n := range h.cfg.Store.Snapshot().Nodes(state.Range{}) {
+		m, known := byID[n.ID]
+		if known && m.Status != gossip.StatusFailed {
+			continue
+		}
+		m.ID, m.Status, m.Meta.Name, m.Meta.Region = n.ID, gossip.StatusFailed, n.Name, h.cfg.Region
+		if n.Status == model.NodeStatusReady || n.Status == model.NodeStatusInit {
+			m.Status = gossip.StatusAlive
+		}
+		byID[n.ID] = m
+	}
+	return slices.Collect(maps.Values(byID))
 }
 
 // keyringAt sends the request to one agent, and stores the answer in entry.

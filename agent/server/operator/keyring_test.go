@@ -9,9 +9,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/memlog"
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -22,6 +25,8 @@ type fleet struct {
 	members []gossip.Member
 	keys    map[string][][]byte
 	broken  map[string]bool
+	log     *memlog.Log
+	servers []consensus.Server
 }
 
 func (f *fleet) add(id string, status gossip.Status, keys ...[]byte) {
@@ -42,7 +47,8 @@ func (f *fleet) reach(m gossip.Member) rpc.Caller {
 }
 
 func (f *fleet) handlers(regions map[string]*fleet) *Handlers {
-	cfg := Config{Region: "east", Members: func() []gossip.Member { return f.members }, Reach: f.reach}
+	cfg := Config{Region: "east", Members: func() []gossip.Member { return f.members }, Reach: f.reach, Store: f.log.Store}
+	cfg.Servers = func() ([]consensus.Server, uint64) { return f.servers, 0 }
 	cfg.Federated = func() []gossip.Member {
 		var out []gossip.Member
 		for r := range regions {
@@ -67,7 +73,23 @@ func (f *fleet) handlers(regions map[string]*fleet) *Handlers {
 	return New(cfg)
 }
 
-func newFleet() *fleet { return &fleet{keys: map[string][][]byte{}, broken: map[string]bool{}} }
+func newFleet() *fleet {
+	return &fleet{keys: map[string][][]byte{}, broken: map[string]bool{}, log: memlog.New()}
+}
+
+func TestKeyringReachesWhomGossipMisses(t *testing.T) {
+	f := newFleet()
+	f.add("s1", gossip.StatusAlive, keyA, keyB)
+	f.add("suspected", gossip.StatusFailed, keyA)
+	f.servers = []consensus.Server{{ID: "s1"}, {ID: "s2", Addr: "192.0.2.2:4647"}}
+	for id, status := range map[string]string{"new": model.NodeStatusReady, "suspected": model.NodeStatusReady, "dead": model.NodeStatusDown} {
+		f.log.Must(&fsm.RegisterNode{Node: &model.Node{ID: id, Name: id, Status: status}})
+	}
+	_, err := f.handlers(nil).keyring(t.Context(), &msg.KeyringRequest{Op: opUse, Key: keyB})
+	if want := "would be cut off: 192.0.2.2:4647.east, new.east, suspected.east:"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %q", err, want)
+	}
+}
 
 // TestKeyringOfAll: every agent of every region is asked, and who does not answer is
 // named with the reason.

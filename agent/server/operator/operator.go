@@ -45,6 +45,8 @@ type Config struct {
 	ID    string
 	Store *state.Store
 	Host  *consensus.Host
+	// Servers returns the members of Raft.
+	Servers func() ([]consensus.Server, uint64)
 	// Members returns the gossip members of this region.
 	Members func() []gossip.Member
 	// Federated returns the servers of other regions.
