@@ -22,7 +22,7 @@ import (
 
 const (
 	// patience is for what takes milliseconds on an idle machine.
-	patience = 60 * time.Second
+	patience = 2 * time.Minute
 	// pollEvery is how often a condition is looked at.
 	pollEvery = 25 * time.Millisecond
 )

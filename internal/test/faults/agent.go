@@ -17,8 +17,9 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Patience is a generous timeout for things that take milliseconds on an idle machine.
-const Patience = 30 * time.Second
+// Patience tells a hang from things that take milliseconds on an idle machine. It judges no speed: when several clusters share two
+// processors, everything takes ten times as long.
+const Patience = time.Minute
 
 // stacksBytes limits the size of the goroutine dump shown for a hung agent.
 const stacksBytes = 512 << 10
