@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/alloc"
-	"github.com/steppe-project/steppe/agent/client/floating"
 	"github.com/steppe-project/steppe/agent/client/fs"
 	"github.com/steppe-project/steppe/agent/client/stats"
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -59,7 +58,7 @@ func (c *Client) handle(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ClientRekey, c.peering.Rekey)
 	rpc.Handle(srv, msg.ClientAllocRefused, c.allocRefused)
 	rpc.Handle(srv, msg.ClientFloatCheck, c.floating.Check)
-	rpc.Handle(srv, msg.ClientKnock, floating.Knock)
+	rpc.Handle(srv, msg.ClientKnock, c.floating.Knock)
 	c.csi.Handle(srv)
 }
 

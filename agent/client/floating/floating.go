@@ -67,6 +67,7 @@ type Config struct {
 type Holder struct {
 	cfg     Config
 	changed chan struct{}
+	gateway gateway
 
 	mu     sync.Mutex
 	wanted netip.Addr

@@ -15,7 +15,7 @@ import (
 const maxKnocks = 256
 
 // Knock answers msg.ClientKnock.
-func Knock(ctx context.Context, r *msg.KnockRequest) (*msg.KnockResponse, error) {
+func (h *Holder) Knock(ctx context.Context, r *msg.KnockRequest) (*msg.KnockResponse, error) {
 	if len(r.Addresses) > maxKnocks {
 		return nil, model.Errorf(model.CodeInvalid, "at most %d addresses can be tried at once", maxKnocks)
 	}
@@ -26,8 +26,8 @@ func Knock(ctx context.Context, r *msg.KnockRequest) (*msg.KnockResponse, error)
 	for i, address := range r.Addresses {
 		knocking.Go(func() { results[i] = knock(ctx, address) })
 	}
+	out := &msg.KnockResponse{Gateway: h.gateway.try(ctx)}
 	knocking.Wait()
-	out := &msg.KnockResponse{}
 	for i, err := range results {
 		if err == nil {
 			out.Open = append(out.Open, r.Addresses[i])

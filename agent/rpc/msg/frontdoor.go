@@ -64,4 +64,14 @@ const KnockTimeout = 1500 * time.Millisecond
 type KnockRequest struct{ Addresses []string }
 
 // KnockResponse sorts the addresses that have answered.
-type KnockResponse struct{ Open, Refused []string }
+type KnockResponse struct {
+	Open, Refused []string
+	Gateway       *Gateway // nil if the node has none, or cannot try it
+}
+
+// Gateway is the router of a node's default route.
+type Gateway struct {
+	Address string
+	// Answers is about this ping, and HasAnswered about any since the agent started.
+	Answers, HasAnswered bool
+}

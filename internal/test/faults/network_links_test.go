@@ -174,3 +174,26 @@ func leavesIngress(t *testing.T, signal syscall.Signal) {
 	holder.Start()
 	s.Await("one node has the address", 2*Patience, func() error { return errors.Join(s.answer(), errorIf(len(s.holders()) != 1, "two have")) })
 }
+
+func TestFrontDoorLeavesANodeWithoutItsGateway(t *testing.T) {
+	s := newMall(t, 0)
+	leaves := func(holder *Agent) {
+		t.Log("the sites answer after", s.Await("the address has moved", Patience, func() error {
+			now := s.holders()
+			return errors.Join(s.answer(), errorIf(len(now) != 1 || now[0] == holder, "it has not"))
+		}))
+		if out := s.cli("ingress", "status"); !strings.Contains(out, "it does not reach its gateway "+subnet+"1") {
+			t.Errorf("the status does not say why %s is avoided:\n%s", holder.Name, out)
+		}
+	}
+	holder := s.holders()[0]
+	s.must(s.ip("-n", s.space(holder.Name), "route", "del", "default"))
+	leaves(holder)
+	s.must(s.ip("-n", s.space(holder.Name), "route", "add", "default", "via", subnet+"1"))
+
+	holder = s.holders()[0]
+	s.nodes = append(slices.DeleteFunc(s.nodes, func(a *Agent) bool { return a == holder }), holder) // commands go to the first
+	s.Drop(holder, &Agent{Addr: subnet + "1"})
+	leaves(holder)
+	s.Clear(holder)
+}

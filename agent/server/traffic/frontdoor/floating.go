@@ -175,6 +175,9 @@ func (d *Door) floating(snap *state.Snapshot) *routing.FloatingStatus {
 			s.Problem = "no other node reaches " + s.Address + " there. A cloud passes only the addresses that it has assigned: " +
 				"give the nodes a floating_command, or remove the address"
 		}
+		if why := d.verdict.avoided[e.holder.NodeID]; s.Problem == "" && why != "" {
+			s.Problem = alert.Line("no better node has taken it, although "+why, alert.MaxText)
+		}
 	default:
 		s.Problem = alert.Line(cmp.Or(e.problem, "no node has taken it"), alert.MaxText)
 	}

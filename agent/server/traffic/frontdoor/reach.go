@@ -83,7 +83,7 @@ type site struct {
 	address string
 }
 
-// survey is one round, in which each door tries the other doors, the nodes with instances, and the floating address.
+// survey is one round, in which each door tries the other doors, the nodes with instances, its gateway, and the floating address.
 type survey struct {
 	doors, targets []site
 	floating       site
@@ -201,10 +201,25 @@ func (s *survey) closed(door site) (closed bool) {
 	return closed && !strings.HasPrefix(door.address, ":")
 }
 
+// stranded returns the gateway that a door does not reach, while another door reaches its own. Many routers ignore pings, so silence
+// counts only if the gateway has answered before, or answers another door.
+func (s *survey) stranded(door site) (gateway string) {
+	own := s.answers[door.ID]
+	if own == nil || own.Gateway == nil || own.Gateway.Answers {
+		return ""
+	}
+	for _, a := range s.witnesses(door.ID) {
+		if g := a.Gateway; g != nil && g.Answers && (own.Gateway.HasAnswered || g.Address == own.Gateway.Address) {
+			return own.Gateway.Address
+		}
+	}
+	return ""
+}
+
 // judge avoids the doors that are worse than the best. One that has not answered stays as it was.
 func (s *survey) judge(before verdict) verdict {
 	v := verdict{avoided: map[string]string{}}
-	open := seq.Select(s.doors, func(door site) bool { return !s.closed(door) })
+	open := seq.Select(s.doors, func(door site) bool { return !s.closed(door) && s.stranded(door) == "" })
 	missed, fewest := map[string][]string{}, len(s.targets)
 	for _, door := range seq.Select(open, func(door site) bool { return s.answers[door.ID] != nil }) {
 		missed[door.ID] = s.missed(door)
@@ -212,6 +227,8 @@ func (s *survey) judge(before verdict) verdict {
 	}
 	for _, door := range s.doors {
 		switch {
+		case s.stranded(door) != "":
+			v.avoided[door.ID] = "it does not reach its gateway " + s.stranded(door)
 		case !slices.Contains(open, door):
 			v.avoided[door.ID] = "no other node reaches its ingress at " + door.address
 		case len(missed[door.ID]) > fewest:

@@ -55,3 +55,28 @@ func TestRecordsAvoidBrokenLinks(t *testing.T) {
 	w.compare()
 	w.points("shop", both)
 }
+
+func TestADoorWithoutItsGatewayIsAvoided(t *testing.T) {
+	answering := &msg.Gateway{Address: "one", Answers: true, HasAnswered: true}
+	lost := &msg.Gateway{Address: "two", HasAnswered: true}
+	for name, c := range map[string]struct {
+		a, b    *msg.Gateway
+		avoided string
+	}{
+		"both answer":                  {answering, answering, ""},
+		"it has answered before":       {lost, answering, "it does not reach its gateway two"},
+		"it answers the other door":    {&msg.Gateway{Address: "one"}, answering, "it does not reach its gateway one"},
+		"another router ignores pings": {&msg.Gateway{Address: "two"}, answering, ""},
+		"the router itself is down":    {lost, lost, ""},
+		"an older agent":               {nil, answering, ""},
+	} {
+		s := &survey{answers: map[string]*msg.KnockResponse{}}
+		for id, gateway := range map[string]*msg.Gateway{"a": c.a, "b": c.b} {
+			s.doors = append(s.doors, site{&model.Node{ID: id}, id})
+			s.answers[id] = &msg.KnockResponse{Open: []string{"a", "b"}, Gateway: gateway}
+		}
+		if v := s.judge(verdict{}); v.avoided["a"] != c.avoided || v.avoided["b"] != "" {
+			t.Errorf("%s: got %q, want %q for a", name, v.avoided, c.avoided)
+		}
+	}
+}
