@@ -287,7 +287,8 @@ func (h *Host) restore(ctx context.Context, r io.Reader, check StateReader, adop
 			return model.Errorf(model.CodeUnavailable, "the leader changed during the restore, and nothing was restored; try again")
 		}
 		sm := &raft.SnapshotMeta{Version: raft.SnapshotVersion(meta.Version), Index: meta.Index, Term: meta.Term, Size: size}
-		if err := h.raft.Restore(sm, io.NewSectionReader(state, 0, size), restoreTimeout); err != nil {
+		restore := func() error { return h.raft.Restore(sm, io.NewSectionReader(state, 0, size), restoreTimeout) }
+		if err := h.await(blockingCall(restore)); err != nil {
 			return explainChange("restore snapshot", err)
 		}
 		h.cfg.Logger.Info("restored a snapshot", "index", meta.Index, "created", meta.Created, "bytes", meta.Size)

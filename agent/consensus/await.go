@@ -73,3 +73,9 @@ func (s AutopilotRaft) DemoteVoter(id raft.ServerID, prev uint64, timeout time.D
 func (s AutopilotRaft) RemoveServer(id raft.ServerID, prev uint64, timeout time.Duration) raft.IndexFuture {
 	return bounded{s.Raft.RemoveServer(id, prev, timeout), s.host}
 }
+
+// blockingCall makes a future of a call that waits for one inside Raft.
+type blockingCall func() error
+
+// Error implements raft.Future.
+func (call blockingCall) Error() error { return call() }

@@ -51,12 +51,12 @@ type batcher struct {
 	wake     chan struct{} // has a token while the queue may be non-empty
 
 	turn    chan struct{} // a lock that gather and pause hold while they acquire slots
-	slots   chan struct{} // one token per entry given to raft
+	slots   chan struct{} // one token per burst of entries given to raft
 	flight  chan flight
 	stamped int64 // timestamp of the last entry; only gather uses it
 }
 
-// flight is an entry that has been submitted to Raft and is not applied yet.
+// flight is an entry that has been submitted to Raft and is not applied yet. One without a future ends a burst.
 type flight struct {
 	future    raft.ApplyFuture
 	proposals []*proposal
@@ -67,7 +67,7 @@ func newBatcher(apply func([]byte) raft.ApplyFuture, now func() time.Time, last 
 	return &batcher{
 		apply: apply, now: now, last: last, disk: disk, ended: ended, open: errNotLeader, hung: make(chan struct{}),
 		wake: make(chan struct{}, 1), turn: make(chan struct{}, 1),
-		slots: make(chan struct{}, maxEntriesInFlight), flight: make(chan flight, maxEntriesInFlight),
+		slots: make(chan struct{}, maxEntriesInFlight), flight: make(chan flight, maxEntriesInFlight*(maxAppendEntries+1)),
 	}
 }
 
@@ -309,19 +309,38 @@ func (b *batcher) gather(ctx context.Context) {
 			if !b.acquireSlot(ctx) {
 				return
 			}
-			batch := b.take()
-			if len(batch) == 0 || !b.send(batch) {
+			burst := b.takeBurst()
+			if len(burst) == 0 {
 				<-b.slots
-			}
-			if len(batch) == 0 {
 				break
 			}
+			for _, batch := range burst {
+				b.send(batch)
+			}
+			b.flight <- flight{}
 		}
 	}
 }
 
-// send encodes a batch and submits it to Raft. It returns false if encoding failed.
-func (b *batcher) send(batch []*proposal) bool {
+// takeBurst returns the proposals of the entries that go to Raft together. Usually that is one entry. But small commands that must
+// not share an entry can still share a sync of the log.
+func (b *batcher) takeBurst() (burst [][]*proposal) {
+	for size, more := 0, true; more && size < minParallelBytes && len(burst) < maxAppendEntries; {
+		batch := b.take()
+		if len(batch) == 0 {
+			break
+		}
+		burst, more = append(burst, batch), false
+		for _, p := range batch {
+			size += p.size
+			more = more || p.cmds[0].Apart != ""
+		}
+	}
+	return burst
+}
+
+// send encodes a batch and submits it to Raft.
+func (b *batcher) send(batch []*proposal) {
 	cmds := batch[0].cmds
 	if len(batch) > 1 {
 		cmds = nil
@@ -336,7 +355,7 @@ func (b *batcher) send(batch []*proposal) bool {
 		for _, p := range batch {
 			p.done <- result{err: err}
 		}
-		return false
+		return
 	}
 	disk := b.disk()
 	future := b.apply(data)
@@ -345,7 +364,6 @@ func (b *batcher) send(batch []*proposal) bool {
 		_ = awaitOr(future, b.ended)
 	}
 	b.flight <- flight{future, batch, disk}
-	return true
 }
 
 // stamp chooses the time of the next entry. Times increase along the log, except where an operator rewinds them.
@@ -364,8 +382,11 @@ func (b *batcher) stamp(rewinds bool) {
 // settle waits for each submitted entry and delivers the outcomes to the callers. It returns only after gather has returned.
 func (b *batcher) settle() {
 	for f := range b.flight {
+		if f.future == nil {
+			<-b.slots
+			continue
+		}
 		err := awaitOr(f.future, b.ended)
-		<-b.slots
 		var outcomes []fsm.Outcome
 		if err == nil {
 			switch r := f.future.Response().(type) {

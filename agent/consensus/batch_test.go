@@ -187,6 +187,30 @@ func TestGroupCommit(t *testing.T) {
 	}
 }
 
+func TestEntriesApartShareACommit(t *testing.T) {
+	r := &fakeRaft{}
+	inBubble(t, r, noDisk, func(t *testing.T, b *batcher) {
+		resume, _ := b.pause(t.Context())
+		var wg sync.WaitGroup
+		for i := range 20 {
+			wg.Go(func() {
+				cmd := command(fmt.Sprint(i))
+				cmd.Apart = "objects"
+				if out, err := b.propose(t.Context(), []fsm.Command{cmd}); err != nil || out[0].Value != fmt.Sprint(i) {
+					t.Errorf("%d: %v %v", i, out, err)
+				}
+			})
+		}
+		synctest.Wait()
+		began := time.Now()
+		resume()
+		wg.Wait()
+		if took := time.Since(began); took != time.Millisecond || len(r.entries) != 20 {
+			t.Errorf("%d entries took %s, want 20 in the time of one", len(r.entries), took)
+		}
+	})
+}
+
 func TestApplyFailures(t *testing.T) {
 	full := fmt.Errorf("write: %w", syscall.ENOSPC)
 	tests := []struct {

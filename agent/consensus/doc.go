@@ -6,7 +6,8 @@
 //   - What Propose acknowledged is on the disks of a majority and survives.
 //   - Waiting proposals share entries (group commit): one entry holds at most
 //     MaxEntryBytes and MaxEntryCommands; while entries are in flight the next
-//     one gathers. A lone proposal waits for nothing but its own commit.
+//     one gathers. Small entries that must stay apart share a sync instead.
+//     A lone proposal waits for nothing but its own commit.
 //   - Entry times are stamped by the leader and never go back along the log,
 //     whatever the clocks do.
 //   - Leadership.Self is true only after the machine caught up with all earlier

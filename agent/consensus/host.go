@@ -137,6 +137,7 @@ func (h *Host) start(alone, fresh bool) error {
 	rc.SnapshotThreshold = t.entriesFor(h.size())
 	rc.TrailingLogs = t.TrailingEntries
 	rc.MaxAppendEntries = maxAppendEntries
+	rc.BatchApplyCh = true // the entries of a burst wait there for one sync
 	// A removed server keeps running without a vote, so that its operator can see it and add it again.
 	rc.ShutdownOnRemove = false
 	rc.NoLegacyTelemetry = true
