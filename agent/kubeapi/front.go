@@ -72,6 +72,7 @@ type Front struct {
 	hooks                webhook.Caller
 	identity             atomic.Pointer[msg.ServingCertificate] // see proxyIdentity
 	roles                rbac.Roles
+	listed               itemCache
 }
 
 // New returns a handler for the Kubernetes API.
@@ -101,6 +102,7 @@ type request struct {
 	controller string
 	deletion   *metav1.DeleteOptions
 	holds      []*hold
+	slot       *hold // the one among them that limits the memory of writes, or nil
 	dryRun     bool
 	warnings   []string
 	// writer, if set, receives the request's writes in place of the usual RPC. The leader sets it when one of its own handlers

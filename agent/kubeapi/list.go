@@ -86,14 +86,24 @@ func (q *request) list() error {
 	out := &output{q: q, code: http.StatusOK}
 	buffer := bufio.NewWriterSize(out, 64<<10)
 	present, separator := q.beginList(buffer), ""
+	write := func(text []byte) error {
+		buffer.WriteString(separator)
+		separator = ",\n"
+		room--
+		_, err := buffer.Write(text)
+		return err
+	}
+	whole := q.form() == "" && s.fields.Empty()
 	for ; room > 0 && len(names) > 0; names = names[1:] {
-		err := q.deliver(q.turns.answers, q.item(reader, s, names[0], present), func(text []byte) error {
-			buffer.WriteString(separator)
-			separator = ",\n"
-			room--
-			_, err := buffer.Write(text)
-			return err
-		})
+		var cached *encodedItem
+		if whole {
+			cached, err = q.cachedItem(reader, names[0])
+		}
+		if err == nil && cached == nil {
+			err = q.deliver(q.turns.answers, q.item(reader, s, names[0], present), write)
+		} else if err == nil && s.labels.Matches(cached.labels) {
+			err = write(cached.text)
+		}
 		if err != nil {
 			return out.finish(err)
 		}

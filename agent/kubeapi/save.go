@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"reflect"
 	"slices"
 	"strings"
@@ -38,11 +39,7 @@ var errStale = errors.New("the state has changed")
 
 // attempt runs a change under this server's lock for the object or its namespace, and retries while it returns errStale.
 func (q *request) attempt(change func() error) error {
-	scope := q.key()
-	if q.res.Role != kinds.Stored || q.res.Group == kinds.Extensions {
-		scope = kube.Key{Namespace: q.namespace}
-	}
-	unlock, err := q.hold(func() (func(), error) { return q.turns.changes.Lock(q.ctx, scope) })
+	unlock, err := q.hold(q.lockChanges)
 	if err != nil {
 		return err
 	}
@@ -62,6 +59,35 @@ func (q *request) attempt(change func() error) error {
 		q.warnings = slices.Clone(warnings)
 	}
 	return apierrors.NewTooManyRequests("the namespace's objects keep changing: try again", 1)
+}
+
+// locksNamespace reports whether a change may bear on the other converted objects of its namespace.
+func (q *request) locksNamespace() bool {
+	return q.res.Group == kinds.Extensions || q.res.Role != kinds.Stored && !q.cfg.Store.Snapshot().UnusedStore(q.key())
+}
+
+func (q *request) lockChanges() (unlock func(), err error) {
+	changes, namespace := &q.turns.changes, kube.Key{Namespace: q.namespace}
+	switch {
+	case q.res.Role == kinds.Stored && q.res.Group != kinds.Extensions:
+		return changes.Lock(q.ctx, q.key())
+	case q.locksNamespace() || q.r == nil || q.r.Method == http.MethodDelete:
+		return changes.Lock(q.ctx, namespace)
+	}
+	// An unused ConfigMap or Secret would still make a conversion stale that runs beside it.
+	leave, err := changes.Share(q.ctx, namespace)
+	if err != nil {
+		return nil, err
+	}
+	own, err := changes.Lock(q.ctx, q.key())
+	if err != nil {
+		leave()
+		return nil, err
+	}
+	return func() {
+		own()
+		leave()
+	}, nil
 }
 
 func (q *request) needLevel(level feature.Level) error {
@@ -173,7 +199,7 @@ func (q *request) save(verb string, next, current kinds.Object) (kinds.Object, e
 	}
 	write, err := q.writeOf(verb, e, next)
 	if err == nil {
-		err = q.commit(write)
+		err = q.commitEdit(e, write)
 	}
 	if err != nil {
 		return nil, err

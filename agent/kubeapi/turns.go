@@ -1,15 +1,19 @@
 package kubeapi
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"net"
 	"net/http"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/kube"
@@ -27,6 +31,11 @@ const (
 	// maxLargeSends limits how many objects above largeObjectBytes are being sent at once. Watches have a separate limit of the same size.
 	maxLargeSends    = 16
 	largeObjectBytes = 64 << 10
+	// smallObjectBytes is the size up to which an object takes no more memory than its connection does.
+	smallObjectBytes = 16 << 10
+	// maxSmallWrites limits the small writes of one caller that run at a time, and maxStoreWrites those of a namespace's unused
+	// ConfigMaps and Secrets. They share the log's syncs.
+	maxSmallWrites, maxStoreWrites = 8, 64
 	// sendLimit is how long a client may take to read an object.
 	sendLimit = 40 * time.Second
 	// turnPatience is how long a request waits for a slot. It is long enough for a stalled reader to time out and free one.
@@ -35,7 +44,7 @@ const (
 
 // turns holds the concurrency limits and locks that a server's requests share.
 type turns struct {
-	// callers allows one write at a time per caller and namespace, so that one caller cannot fill the later queues.
+	// callers allows one large or a few small writes at a time per caller and namespace, so that one caller cannot fill the later queues.
 	callers keylock.Set[[3]string]
 	// changes serializes the writes that would invalidate one another: of one stored object, or of a namespace's converted ones.
 	changes                                                keylock.Set[kube.Key]
@@ -44,6 +53,7 @@ type turns struct {
 
 func newTurns() *turns {
 	return &turns{
+		callers: keylock.Set[[3]string]{Sharers: maxSmallWrites}, changes: keylock.Set[kube.Key]{Sharers: maxStoreWrites},
 		writes: keylock.NewPool(maxWrites), leases: keylock.NewPool(maxWrites), calls: keylock.NewPool(maxCalls), views: keylock.NewPool(maxViews),
 		answers: keylock.NewPool(maxLargeSends), events: keylock.NewPool(maxLargeSends), sockets: keylock.NewPool(maxSockets),
 	}
@@ -78,7 +88,7 @@ func (q *request) takeTurn(slots *keylock.Pool, what string) (release func(), er
 // hold is a lock or slot that a request has.
 type hold struct {
 	acquire func() (func(), error)
-	release func() // nil while the request waits for a webhook
+	release func() // nil while the request waits for a webhook or for the log
 }
 
 // hold acquires a lock or slot that outside gives up for a while. Holds are released in reverse order.
@@ -90,19 +100,61 @@ func (q *request) hold(acquire func() (func(), error)) (release func(), err erro
 	q.holds = append(q.holds, h)
 	return func() {
 		q.holds = q.holds[:len(q.holds)-1]
-		if h.release != nil {
-			h.release()
-		}
+		h.drop()
 	}, nil
+}
+
+func (h *hold) drop() {
+	if h.release != nil {
+		h.release()
+		h.release = nil
+	}
+}
+
+// regain acquires all holds anew. It must go by their order, or two requests could wait for each other.
+func (q *request) regain() (err error) {
+	for _, h := range q.holds {
+		h.drop()
+	}
+	for _, h := range q.holds {
+		if err == nil {
+			h.release, err = h.acquire()
+		}
+	}
+	return err
+}
+
+func (q *request) hasSmallBody() bool {
+	return q.r.ContentLength > 0 && q.r.ContentLength <= smallObjectBytes
+}
+
+// commitEdit is commit for the last step of a write. A small one leaves its slot to the next while it waits for the log.
+func (q *request) commitEdit(e edit, write *msg.ObjectsWriteRequest) error {
+	size := len(e.Row.Manifest) + len(e.Row.Managers) + len(e.LastApplied)
+	for _, value := range e.Values {
+		size += len(value)
+	}
+	if e.old != nil {
+		size += len(e.old.Manifest) + len(e.old.Managers) + len(e.old.Sealed)
+	}
+	if v := q.snap.Variable(q.namespace, q.key().VariablePath()); v != nil {
+		size += len(v.Data)
+	}
+	if q.slot == nil || q.locksNamespace() || !q.hasSmallBody() || size > smallObjectBytes {
+		return q.commit(write)
+	}
+	q.slot.drop()
+	err := q.commit(write)
+	if errors.Is(err, errStale) {
+		return cmp.Or(q.regain(), err)
+	}
+	return err
 }
 
 // outside calls a webhook without the request's locks and slots. A slow webhook then delays nobody else, and it can call the API itself.
 func (q *request) outside(call func() error) error {
 	for _, h := range q.holds {
-		if h.release != nil {
-			h.release()
-			h.release = nil
-		}
+		h.drop()
 	}
 	// Waiting for a slot would keep a decoded object in memory. Clients try again.
 	release, ok := q.turns.calls.TryAcquire(q.party)
@@ -110,13 +162,10 @@ func (q *request) outside(call func() error) error {
 		return apierrors.NewTooManyRequests("too many requests are waiting for webhooks: try again", 1)
 	}
 	defer release()
-	err := call()
-	for _, h := range q.holds {
-		if err == nil {
-			h.release, err = h.acquire()
-		}
+	if err := call(); err != nil {
+		return err
 	}
-	return err
+	return q.regain()
 }
 
 // dispatchWrite serves a write, and holds a slot from decoding the body until the response is sent.
@@ -127,7 +176,11 @@ func (q *request) dispatchWrite() error {
 	if q.key().IsLease() { // a controller that cannot renew its Lease for ten seconds exits
 		caller[2], slots = address+" leases", q.turns.leases
 	}
-	unlock, err := q.hold(func() (func(), error) { return q.turns.callers.Lock(q.ctx, caller) })
+	lock := q.turns.callers.Lock
+	if q.hasSmallBody() && (q.res.Role == kinds.Stored || q.key().VariablePath() != "") {
+		lock = q.turns.callers.Share
+	}
+	unlock, err := q.hold(func() (func(), error) { return lock(q.ctx, caller) })
 	if err != nil {
 		return err
 	}
@@ -137,7 +190,7 @@ func (q *request) dispatchWrite() error {
 		return err
 	}
 	defer release()
-	q.snap = q.cfg.Store.Snapshot()
+	q.snap, q.slot = q.cfg.Store.Snapshot(), q.holds[len(q.holds)-1]
 	return q.dispatch()
 }
 

@@ -299,6 +299,19 @@ var parts = []part{
 		{name: "that, against one among 10", unit: "×", most: 2, find: metric("KubernetesWrites", "times")},
 		{name: "the slowest Lease beside a write that converts 500 workloads", unit: " ms", most: 100, find: metric("KubernetesWrites", "ms/lease")},
 	}},
+	{name: "apiserver", root: true, commands: []string{
+		`[ -x bin/kubernetes/bin/etcd ] || micromamba create -q -y -p "$PWD/bin/kubernetes" -c conda-forge kubernetes-server=1.34.3 etcd`,
+		withMakeBuild + goBench("internal/test/faults", "KubernetesOriginal$", "{7x,1x}") + ` -kubernetes-bin "$PWD/bin/kubernetes/bin"`,
+	}, rows: []row{
+		{name: "ConfigMaps created by eight clients", unit: "/s", find: metric("KubernetesOriginal", "writes/steppe")},
+		{name: "that, against kube-apiserver with etcd", unit: "×", least: 2,
+			find: metric("KubernetesOriginal", "writes/steppe"), per: metric("KubernetesOriginal", "writes/original")},
+		{name: "2,000 of them listed again", unit: " ms", find: metric("KubernetesOriginal", "ms/list-steppe")},
+		{name: "that time, against kube-apiserver's", unit: "×", most: 0.5,
+			find: metric("KubernetesOriginal", "ms/list-steppe"), per: metric("KubernetesOriginal", "ms/list-original")},
+		{name: "their first list, against kube-apiserver's", unit: "×", most: 0.5,
+			find: metric("KubernetesOriginal", "ms/first-steppe"), per: metric("KubernetesOriginal", "ms/first-original")},
+	}},
 	{name: "growth", root: true, commands: []string{
 		goBench("internal/test/faults", "Growth$", "{5x,1x}"),
 	}, rows: []row{

@@ -43,6 +43,7 @@ func TestSampleOutput(t *testing.T) {
 		"network":    "10 Gbit/s; 2 Gbit/s; 0.2 ms; 0.95×; 300 ms",
 		"policy":     "100 ms; 200 ms; 60 kB; 500 kB; 1×; 10 ms; 80 ms; 8×",
 		"kubernetes": "120 ms; 300 ms; 600 ms; 3 ms; 1.5×; 20 ms",
+		"apiserver":  "2,000/s; 2.5×; 10 ms; 0.25×; 0.5×",
 		"growth":     "1×; 2×; 3×; 4×; 5×; 6×; 7×; 8×; 9×; 10×; 11×",
 		"access":     "99 %; 97 %",
 		"scheduler":  "300,000/s; 2,000,000/s",

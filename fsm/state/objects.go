@@ -1,6 +1,7 @@
 package state
 
 import (
+	"bytes"
 	"cmp"
 	"iter"
 	"strings"
@@ -20,6 +21,7 @@ const (
 	objectsOwned    = 3
 	objectsDeleted  = 4
 	objectsByChange = 5
+	objectsNaming   = 6
 )
 
 var objectSchema = declare(schema[kube.Object]{
@@ -44,6 +46,7 @@ var objectSchema = declare(schema[kube.Object]{
 			},
 			has: func(o *kube.Object) bool { return o.Key.Converted() },
 		},
+		{order: compareObjects, has: func(o *kube.Object) bool { return o.Key.Converted() && o.Key.VariablePath() == "" }},
 	},
 })
 
@@ -106,6 +109,20 @@ func (s *Snapshot) ObjectBasis(namespace string) kube.Basis {
 		return kube.Basis{Namespace: namespace, Count: s.storedIn(namespace).converted, Index: o.ModifyIndex}
 	}
 	return kube.Basis{Namespace: namespace}
+}
+
+// UnusedStore reports whether a key is that of a ConfigMap or Secret from which no job is converted. It errs on the side of false.
+func (s *Snapshot) UnusedStore(key kube.Key) bool {
+	if key.VariablePath() == "" || key.Name == kube.RootCA || key.Name == kube.DefaultAccount { // pods use these without naming them
+		return false
+	}
+	name := []byte(key.Name)
+	for o := range objectSchema.tree(s, objectsNaming).Scan(func(o *kube.Object) int { return strings.Compare(o.Key.Namespace, key.Namespace) }, nil, false) {
+		if bytes.Contains(o.Manifest, name) || strings.Contains(o.Memo[kube.MemoPaused], key.Name) {
+			return false
+		}
+	}
+	return true
 }
 
 // BindsLate reports whether new pods can be bound to their labels, Services, ConfigMaps and service accounts at run time.

@@ -5,39 +5,47 @@ package keylock
 import (
 	"context"
 	"sync"
+
+	"golang.org/x/sync/semaphore"
 )
 
 // Set has a lock for each key. Its zero value is ready for use.
 type Set[Key comparable] struct {
+	// Sharers is how many callers of Share may hold one lock at a time. The default is 1.
+	Sharers int64
+
 	mu    sync.Mutex
 	locks map[Key]*lock
 }
 
 type lock struct {
-	held  chan struct{} // a channel serves its blocked senders in order
-	users int           // number of callers that hold or wait for the lock
+	held  *semaphore.Weighted // it serves its waiters in order
+	users int                 // number of callers that hold or wait for the lock
 }
 
 // Lock acquires the lock for a key, in order of arrival, or returns ctx's error if ctx ends while waiting. An uncontended lock
 // is acquired even if ctx has already ended.
 func (s *Set[Key]) Lock(ctx context.Context, key Key) (unlock func(), err error) {
+	return s.acquire(ctx, key, max(s.Sharers, 1))
+}
+
+// Share is like Lock, but admits other callers of Share.
+func (s *Set[Key]) Share(ctx context.Context, key Key) (unlock func(), err error) {
+	return s.acquire(ctx, key, 1)
+}
+
+func (s *Set[Key]) acquire(ctx context.Context, key Key, shares int64) (unlock func(), err error) {
 	l := s.use(key, 1)
-	unlock = func() {
-		<-l.held
+	if !l.held.TryAcquire(shares) {
+		if err := l.held.Acquire(ctx, shares); err != nil {
+			s.use(key, -1)
+			return nil, err
+		}
+	}
+	return func() {
+		l.held.Release(shares)
 		s.use(key, -1)
-	}
-	select {
-	case l.held <- struct{}{}:
-		return unlock, nil
-	default:
-	}
-	select {
-	case l.held <- struct{}{}:
-		return unlock, nil
-	case <-ctx.Done():
-		s.use(key, -1)
-		return nil, ctx.Err()
-	}
+	}, nil
 }
 
 // use adjusts a key's reference count, and returns its lock.
@@ -49,7 +57,7 @@ func (s *Set[Key]) use(key Key, change int) *lock {
 	}
 	l := s.locks[key]
 	if l == nil {
-		l = &lock{held: make(chan struct{}, 1)}
+		l = &lock{held: semaphore.NewWeighted(max(s.Sharers, 1))}
 		s.locks[key] = l
 	}
 	l.users += change

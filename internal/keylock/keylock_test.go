@@ -3,6 +3,7 @@ package keylock
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,6 +27,22 @@ func TestOneHolderForEachKey(t *testing.T) {
 		time.AfterFunc(time.Millisecond, unlock)
 		if _, err := lock("a"); err != nil {
 			t.Errorf("a key that was freed meanwhile: %v", err)
+		}
+	})
+}
+
+func TestSharersAreLimitedAndExcludeALock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := Set[string]{Sharers: 2}
+		began := time.Now()
+		var got []time.Duration
+		for _, acquire := range []func(context.Context, string) (func(), error){locks.Share, locks.Share, locks.Share, locks.Lock, locks.Share} {
+			unlock, _ := acquire(t.Context(), "a")
+			got = append(got, time.Since(began)/time.Second)
+			time.AfterFunc(time.Second, unlock)
+		}
+		if want := []time.Duration{0, 0, 1, 2, 3}; !slices.Equal(got, want) {
+			t.Errorf("they got the lock after %d seconds, want %d", got, want)
 		}
 	})
 }

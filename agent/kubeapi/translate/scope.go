@@ -50,6 +50,12 @@ func forgetLinks(key uintptr) {
 // records returns the objects that the change has to be converted with, oldest first. They are from its namespace, or are
 // PersistentVolumes.
 func (t *translation) records() (records []*model.Variable) {
+	if t.State.UnusedStore(t.Key) {
+		if old := t.State.Object(t.Key); old != nil {
+			records = append(records, old.Record())
+		}
+		return records
+	}
 	var rows []*kube.Object
 	for o := range t.State.ObjectsOfKind("", "PersistentVolume", "") {
 		if o.Key.Namespace == "" && t.State.Object(kube.Key{Namespace: t.namespace, Kind: o.Key.Kind, Name: o.Key.Name}) == nil {

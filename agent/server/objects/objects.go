@@ -17,6 +17,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
@@ -61,6 +63,8 @@ type Handlers struct {
 	cfg Config
 	// turn serializes changes from their dry run to their commit, so that each dry run sees the result of the previous change.
 	turn *keylock.Pool
+	// writing is held wholly with the turn, and in part by each independent write.
+	writing *semaphore.Weighted
 	// end releases the turn lock. Only the lock's holder may use it.
 	end    func()
 	senses senses
@@ -69,7 +73,7 @@ type Handlers struct {
 
 // New makes the handlers.
 func New(cfg Config) *Handlers {
-	return &Handlers{cfg: cfg, turn: keylock.NewPool(1), senses: newSenses(cfg)}
+	return &Handlers{cfg: cfg, turn: keylock.NewPool(1), writing: semaphore.NewWeighted(maxIndependent), senses: newSenses(cfg)}
 }
 
 // Register adds the handlers to srv.
@@ -96,7 +100,14 @@ func (h *Handlers) begin(ctx context.Context) (*state.Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	h.end = end
+	if err := h.writing.Acquire(ctx, maxIndependent); err != nil {
+		end()
+		return nil, err
+	}
+	h.end = func() {
+		h.writing.Release(maxIndependent)
+		end()
+	}
 	return h.cfg.Store.Snapshot(), nil
 }
 
@@ -136,6 +147,8 @@ func (h *Handlers) route(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.
 			return nil, err
 		}
 		return h.write(ctx, h.cfg.Store.Snapshot(), r, nil)
+	case isIndependent(h.cfg.Store.Snapshot(), r):
+		return h.writeIndependent(ctx, r)
 	}
 	return h.writeInTurn(ctx, r)
 }
@@ -161,7 +174,8 @@ func (h *Handlers) writeInTurn(ctx context.Context, r *msg.ObjectsWriteRequest) 
 	return out, nil
 }
 
-// write makes a change. target is the release that a rollback returns to, or nil. The caller holds the turn lock.
+// write makes a change. target is the release that a rollback returns to, or nil. The caller holds the turn lock, unless the
+// write is independent.
 func (h *Handlers) write(ctx context.Context, snap *state.Snapshot, r *msg.ObjectsWriteRequest, target *apps.Record) (*msg.ObjectsWriteResponse, error) {
 	if done := snap.Request(r.RequestID); done != nil && r.RequestID != "" {
 		if kind := fsm.Kind(done.Kind); kind != fsm.KindWriteObjects && kind != fsm.KindDeleteObjects {
@@ -244,11 +258,19 @@ func (h *Handlers) commit(ctx context.Context, cmd fsm.Command, intent *apps.Int
 	return out, nil
 }
 
+// countParts returns how many things a request writes or deletes.
+func countParts(r *msg.ObjectsWriteRequest) int {
+	parts := len(r.Put) + len(r.Delete) + len(r.Variables) + len(r.Namespaces) + len(r.Jobs) + len(r.Purge) + len(r.Policies) + len(r.DeletePolicies)
+	if r.Set != nil || r.Release != nil || r.App != nil {
+		parts++
+	}
+	return parts + len(r.Pods) + len(r.Custom)
+}
+
 // authorize checks the caller's permissions for the objects, and for anything that a "stale" response would reveal. The rest of
 // the request is authorized during the dry run.
 func authorize(who *acl.Principal, r *msg.ObjectsWriteRequest) error {
-	parts := len(r.Put) + len(r.Delete) + len(r.Variables) + len(r.Namespaces) + len(r.Jobs) + len(r.Purge) + len(r.Policies) + len(r.DeletePolicies)
-	if parts+len(r.Pods)+len(r.Custom) == 0 && r.Set == nil && r.Release == nil && r.App == nil {
+	if countParts(r) == 0 {
 		return cmp.Or(msg.JobRegister.Needs.Check(who, r.RequestNamespace()), error(model.Errorf(model.CodeInvalid, "the request has nothing to write")))
 	}
 	var refusal error

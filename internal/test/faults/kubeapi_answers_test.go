@@ -4,11 +4,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/gorilla/websocket"
+	"golang.org/x/sync/errgroup"
 )
 
 const (
@@ -35,6 +37,7 @@ func TestKubernetesAnswers(t *testing.T) {
 	u.in("restored").dropsRestoredPods()
 	u.in("kept").keepsWhatWasWritten()
 	u.in("judged").enforcesPolicies()
+	u.in("busy").writesSideBySide()
 }
 
 // says fails unless the answer to a request has a status and a text.
@@ -131,4 +134,40 @@ func (u tenant) enforcesPolicies() {
 	create(403, "c", "64Mi", "resulted in error")
 	u.do(200, "MERGE "+bindingsPath+"/b", `{"spec":{"validationActions":["Warn"]}}`)
 	create(201, "c", "64Mi", "")
+}
+
+// writesSideBySide has many callers patch one ConfigMap and create others, while workloads are written. Each list shows the last values.
+func (u tenant) writesSideBySide() {
+	const callers, rounds = 8, 10
+	u.do(201, "POST "+configMapsPath, `{"metadata":{"name":"shared","labels":{"kind":"shared"}},"data":{"first":"old"}}`)
+	var writers errgroup.Group
+	for caller := range callers {
+		writers.Go(func() (err error) {
+			for i := range rounds {
+				name := fmt.Sprintf("own-%d-%d", caller, i)
+				err = errors.Join(err, u.try(201, "POST "+configMapsPath, `{"metadata":{"name":"`+name+`"},"data":{"a":"b"}}`),
+					u.try(200, "MERGE "+configMapsPath+"/shared", `{"data":{"`+name+`":"set"}}`))
+				if caller == 0 {
+					err = errors.Join(err, u.try(201, "POST /apis/apps/v1/namespaces/NS/deployments", fmt.Sprintf(idleDeployment, fmt.Sprint("w", i), "10Mi")))
+				}
+			}
+			return err
+		})
+	}
+	must(0, writers.Wait())
+	list := func(query string) string {
+		resp := must(u.open("GET "+configMapsPath+query, ""))
+		defer resp.Body.Close()
+		return string(must(io.ReadAll(resp.Body)))
+	}
+	for range 2 { // the second comes from the cache
+		all, shared := list(""), list("?labelSelector=kind%3Dshared")
+		if strings.Count(all, `"a":"b"`) != callers*rounds || strings.Count(shared, `:"set"`) != callers*rounds || strings.Contains(shared, `"a":"b"`) {
+			u.site.t.Fatalf("a write is missing, or the selector is ignored:\n%s\n%s", all, shared)
+		}
+	}
+	u.do(200, "PUT /v1/var/configmaps/shared?namespace=NS", `{"Items":{"first":"new"}}`)
+	if all := list(""); !strings.Contains(all, `"first":"new"`) {
+		u.site.t.Errorf("the list lacks what var put has written: %s", all)
+	}
 }
