@@ -7,7 +7,6 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 )
 
-func (c *PutVariable) needs() feature.Level    { return lockLevel(c.LockID) }
 func (c *DeleteVariable) needs() feature.Level { return lockLevel(c.LockID) }
 
 func lockLevel(id string) feature.Level {

@@ -46,6 +46,11 @@ type ObjectsResult struct {
 func (*WriteObjects) apart() string { return "objects" }
 
 func (c *WriteObjects) needs() feature.Level {
+	if slices.ContainsFunc(c.Put, func(o kube.Object) bool { return o.DeletesVolumes }) ||
+		slices.ContainsFunc(c.Pods, func(e kube.PodEdit) bool { return e.Status != nil }) ||
+		slices.ContainsFunc(c.Delete, func(r kube.Ref) bool { return r.Volume != "" && r.ModifyIndex != 0 }) {
+		return feature.Postgres
+	}
 	if len(c.Pods) > 0 || slices.ContainsFunc(c.Delete, func(r kube.Ref) bool { return r.Ending != nil || r.Volume != "" }) {
 		return feature.Operators
 	}
@@ -83,6 +88,9 @@ func (c *WriteObjects) apply(x *tx) (result, error) {
 	for i, ref := range c.Delete {
 		if err := x.discardClaim(ref); err != nil {
 			return nil, err
+		}
+		if ref.Volume != "" { // an item for the row would take the place of the one that holds the volume
+			x.deleteObject(x.Object(ref.Key))
 		}
 		x.discardObject(x.Object(ref.Key))
 		if ending[i] != nil {

@@ -37,8 +37,13 @@ func (x *tx) deriveBindings(changes []state.Change) error {
 		switch c := &changes[i]; c.Table {
 		case state.TableObjects:
 			b.followObject(state.Rows[kube.Object](c))
+			x.followClaimHolders(state.Rows[kube.Object](c))
+		case state.TableVolumes:
+			v := cmp.Or(state.Rows[model.HostVolume](c))
+			x.dropCondemnedClaim(v.Namespace, v.Name)
 		case state.TableAllocs:
 			b.followAlloc(state.Rows[model.Allocation](c))
+			x.followClaimants(state.Rows[model.Allocation](c))
 		case state.TableJobs:
 			if before, after := state.Rows[model.Job](c); after != nil && (before == nil || before.Version != after.Version) {
 				jobs = append(jobs, after)
@@ -110,12 +115,15 @@ func (b *binder) describe(a *model.Allocation) *model.AllocPod {
 		return nil
 	}
 	row := b.ObjectOfJob(a.Namespace, cmp.Or(a.Job.ParentID, a.JobID))
-	if row == nil {
+	if row == nil && (a.Pod == nil || b.FeatureLevel() < feature.Postgres) {
 		return nil
 	}
 	job := b.Job(a.Namespace, a.JobID)
 	if job == nil || job.CreateIndex != a.Job.CreateIndex {
 		return nil
+	}
+	if row == nil { // Services still select an orphan by its labels
+		return new(*a.Pod)
 	}
 	current := job.Version == a.JobVersion && job.ParentID == "" && row.Waiting == ""
 	if a.Pod != nil && !current && row.Key.Kind != "Pod" { // its template may be gone
@@ -196,9 +204,12 @@ func (x *tx) editPod(e kube.PodEdit) error {
 		return model.Errorf(model.CodeInvalid, "job %q is no Kubernetes workload: the labels of its pods are the meta in its job file", a.JobID)
 	}
 	pod := *now
-	if e.Grace != nil {
+	switch {
+	case e.Grace != nil:
 		pod.Grace = e.Grace
-	} else {
+	case e.Status != nil:
+		pod.Status, pod.Conditions, pod.EditIndex = *e.Status, kube.TrueConditions([]byte(*e.Status)), x.index
+	default:
 		inMeta := seq.Filter(maps.Keys(now.Labels), func(key string) bool {
 			_, has := a.Job.Meta[key]
 			return has

@@ -98,7 +98,7 @@ func (x *tx) discardVolumes(namespace string) error {
 	return x.trashVolumes(slices.Collect(x.Volumes(state.Range{Namespace: namespace})), trash.Ref{Kind: trash.Namespace, Name: namespace, Index: x.index})
 }
 
-// discardClaim moves the volume of a StatefulSet's claim to the trash. The claim has no row, so its item has only a name.
+// discardClaim moves the volume of a StatefulSet's claim to the trash. Its item has only a name. If it fails, it has changed nothing.
 func (x *tx) discardClaim(ref kube.Ref) error {
 	if ref.Volume == "" {
 		return nil
@@ -107,6 +107,9 @@ func (x *tx) discardClaim(ref kube.Ref) error {
 	for _, v := range volumes {
 		for a := range x.Claimants(v) {
 			return x.volumeInUse(v.Name, a)
+		}
+		if err := x.checkSettled(v); err != nil {
+			return err
 		}
 	}
 	item := state.ObjectItem(&kube.Object{Key: kube.Key{Namespace: ref.Key.Namespace, Kind: "PersistentVolumeClaim", Name: ref.Key.Name}})
@@ -117,14 +120,21 @@ func (x *tx) discardClaim(ref kube.Ref) error {
 
 func (x *tx) trashVolumes(volumes []*model.HostVolume, of trash.Ref) error {
 	for _, v := range volumes {
-		copies, n := x.VolumeCopies(v.ID), x.Node(v.NodeID)
-		if v.Closed != "" || copies.Move.Active() || copies.Standby != nil && (n == nil || !serves(n)) {
-			return model.Errorf(model.CodeConflict,
-				"volume %q is being moved or restored, or its standby may be the last copy: see steppe volume status", v.Name)
+		if err := x.checkSettled(v); err != nil {
+			return err
 		}
 		x.Delete(v)
 		x.abandonCopies(v.ID)
 		x.Put(&trash.Volume{Volume: *v, Of: of})
+	}
+	return nil
+}
+
+// checkSettled refuses a volume of which the trash would not keep the newest data.
+func (x *tx) checkSettled(v *model.HostVolume) error {
+	copies, n := x.VolumeCopies(v.ID), x.Node(v.NodeID)
+	if v.Closed != "" || copies.Move.Active() || copies.Standby != nil && (n == nil || !serves(n)) {
+		return model.Errorf(model.CodeConflict, "volume %q is being moved or restored, or its standby may be the last copy: see steppe volume status", v.Name)
 	}
 	return nil
 }

@@ -46,6 +46,14 @@ type PutVariable struct {
 
 func (c *PutVariable) apart() string { return "variable " + c.Namespace + " " + c.Path }
 
+// needs also keeps a longer path from servers that would refuse to read or delete it.
+func (c *PutVariable) needs() feature.Level {
+	if len(c.Path) > model.MaxVariablePath {
+		return feature.Postgres
+	}
+	return lockLevel(c.LockID)
+}
+
 func (c *PutVariable) apply(x *tx) (result, error) {
 	if x.Txn.Namespace(c.Namespace) == nil {
 		return nil, model.Errorf(model.CodeInvalid, "variable %q is in nonexistent namespace %q", c.Path, c.Namespace)

@@ -23,6 +23,22 @@ func (g *TaskGroup) BindsLate() bool {
 	return g != nil && slices.ContainsFunc(g.Services, func(s *Service) bool { return s != nil && s.Name == PodChecks })
 }
 
+// MetaReadinessGates is the key of a group's meta that lists the conditions which its pods need to be ready, separated by spaces.
+const MetaReadinessGates = "steppe.readiness_gates"
+
+// ReadinessGates returns the conditions of MetaReadinessGates, or nil. The group may be nil.
+func (g *TaskGroup) ReadinessGates() []string {
+	if g == nil || g.Meta[MetaReadinessGates] == "" {
+		return nil
+	}
+	return strings.Fields(g.Meta[MetaReadinessGates])
+}
+
+// ClosedGates returns those of a group's readiness gates that no controller has opened for the pod. The pod may be nil.
+func (p *AllocPod) ClosedGates(g *TaskGroup) []string {
+	return slices.DeleteFunc(g.ReadinessGates(), func(gate string) bool { return p != nil && slices.Contains(p.Conditions, gate) })
+}
+
 // AllocPod is what may change about a Kubernetes pod while it runs. Apply derives it from the workload and from the
 // namespace's Services. It is immutable.
 type AllocPod struct {
@@ -38,6 +54,10 @@ type AllocPod struct {
 	EditIndex uint64 `msg:",omitempty" json:",omitempty"`
 	// Grace, if set, replaces the kill timeouts of the tasks. A deletion sets it.
 	Grace *time.Duration `msg:",omitempty" json:",omitempty"`
+	// Status is the JSON of what controllers have added to the status of a workload's pod. Conditions has the types of the added
+	// conditions that are true, for any pod. Both need feature level Postgres.
+	Status     string   `msg:",omitempty" json:"-"`
+	Conditions []string `msg:",omitempty" json:",omitempty"`
 
 	Hostname  string    `msg:",omitempty" json:",omitempty"`
 	Subdomain string    `msg:",omitempty" json:",omitempty"`
@@ -120,6 +140,7 @@ func (p *AllocPod) Equal(o *AllocPod) bool {
 		return p == o
 	}
 	return p.Name == o.Name && p.UID == o.UID && p.EditIndex == o.EditIndex && p.Grace == o.Grace &&
+		p.Status == o.Status && slices.Equal(p.Conditions, o.Conditions) &&
 		maps.Equal(p.Labels, o.Labels) && maps.Equal(p.Annotations, o.Annotations) && slices.Equal(p.Removed, o.Removed) &&
 		p.Hostname == o.Hostname && p.Subdomain == o.Subdomain && slices.Equal(p.Ports, o.Ports) &&
 		slices.EqualFunc(p.Services, o.Services, PodService.Equal) && slices.Equal(p.Unlisted, o.Unlisted)

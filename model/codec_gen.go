@@ -1132,8 +1132,8 @@ func (z *AllocNetworkStatus) Msgsize() (s int) {
 func (z *AllocPod) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(12)
-	var zb0001Mask uint16 /* 12 bits */
+	zb0001Len := uint32(14)
+	var zb0001Mask uint16 /* 14 bits */
 	_ = zb0001Mask
 	if z.Name == "" {
 		zb0001Len--
@@ -1163,25 +1163,33 @@ func (z *AllocPod) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.Hostname == "" {
+	if z.Status == "" {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
-	if z.Subdomain == "" {
+	if z.Conditions == nil {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
-	if z.Ports == nil {
+	if z.Hostname == "" {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.Services == nil {
+	if z.Subdomain == "" {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.Unlisted == nil {
+	if z.Ports == nil {
 		zb0001Len--
 		zb0001Mask |= 0x800
+	}
+	if z.Services == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1000
+	}
+	if z.Unlisted == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1239,25 +1247,38 @@ func (z *AllocPod) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "Status"
+			o = append(o, 0xa6, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
+			o = msgp.AppendString(o, z.Status)
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "Conditions"
+			o = append(o, 0xaa, 0x43, 0x6f, 0x6e, 0x64, 0x69, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Conditions)))
+			for za0006 := range z.Conditions {
+				o = msgp.AppendString(o, z.Conditions[za0006])
+			}
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "Hostname"
 			o = append(o, 0xa8, 0x48, 0x6f, 0x73, 0x74, 0x6e, 0x61, 0x6d, 0x65)
 			o = msgp.AppendString(o, z.Hostname)
 		}
-		if (zb0001Mask & 0x100) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "Subdomain"
 			o = append(o, 0xa9, 0x53, 0x75, 0x62, 0x64, 0x6f, 0x6d, 0x61, 0x69, 0x6e)
 			o = msgp.AppendString(o, z.Subdomain)
 		}
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "Ports"
 			o = append(o, 0xa5, 0x50, 0x6f, 0x72, 0x74, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Ports)))
-			for za0006 := range z.Ports {
+			for za0007 := range z.Ports {
 				// check for omitted fields
 				zb0002Len := uint32(2)
 				var zb0002Mask uint8 /* 2 bits */
 				_ = zb0002Mask
-				if z.Ports[za0006].Name == "" {
+				if z.Ports[za0007].Name == "" {
 					zb0002Len--
 					zb0002Mask |= 0x1
 				}
@@ -1269,32 +1290,32 @@ func (z *AllocPod) MarshalMsg(b []byte) (o []byte, err error) {
 					if (zb0002Mask & 0x1) == 0 { // if not omitted
 						// string "Name"
 						o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
-						o = msgp.AppendString(o, z.Ports[za0006].Name)
+						o = msgp.AppendString(o, z.Ports[za0007].Name)
 					}
 					// string "Number"
 					o = append(o, 0xa6, 0x4e, 0x75, 0x6d, 0x62, 0x65, 0x72)
-					o = msgp.AppendInt(o, z.Ports[za0006].Number)
+					o = msgp.AppendInt(o, z.Ports[za0007].Number)
 				}
 			}
 		}
-		if (zb0001Mask & 0x400) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "Services"
 			o = append(o, 0xa8, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Services)))
-			for za0007 := range z.Services {
-				o, err = z.Services[za0007].MarshalMsg(o)
+			for za0008 := range z.Services {
+				o, err = z.Services[za0008].MarshalMsg(o)
 				if err != nil {
-					err = msgp.WrapError(err, "Services", za0007)
+					err = msgp.WrapError(err, "Services", za0008)
 					return
 				}
 			}
 		}
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "Unlisted"
 			o = append(o, 0xa8, 0x55, 0x6e, 0x6c, 0x69, 0x73, 0x74, 0x65, 0x64)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Unlisted)))
-			for za0008 := range z.Unlisted {
-				o = msgp.AppendString(o, z.Unlisted[za0008])
+			for za0009 := range z.Unlisted {
+				o = msgp.AppendString(o, z.Unlisted[za0009])
 			}
 		}
 	}
@@ -1429,6 +1450,31 @@ func (z *AllocPod) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Status":
+			z.Status, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Status")
+				return
+			}
+		case "Conditions":
+			var zb0005 uint32
+			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Conditions")
+				return
+			}
+			if cap(z.Conditions) >= int(zb0005) {
+				z.Conditions = (z.Conditions)[:zb0005]
+			} else {
+				z.Conditions = make([]string, zb0005)
+			}
+			for za0006 := range z.Conditions {
+				z.Conditions[za0006], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Conditions", za0006)
+					return
+				}
+			}
 		case "Hostname":
 			z.Hostname, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -1442,88 +1488,88 @@ func (z *AllocPod) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		case "Ports":
-			var zb0005 uint32
-			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			var zb0006 uint32
+			zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Ports")
 				return
 			}
-			if cap(z.Ports) >= int(zb0005) {
-				z.Ports = (z.Ports)[:zb0005]
+			if cap(z.Ports) >= int(zb0006) {
+				z.Ports = (z.Ports)[:zb0006]
 			} else {
-				z.Ports = make([]PodPort, zb0005)
+				z.Ports = make([]PodPort, zb0006)
 			}
-			for za0006 := range z.Ports {
-				var zb0006 uint32
-				zb0006, bts, err = msgp.ReadMapHeaderBytes(bts)
+			for za0007 := range z.Ports {
+				var zb0007 uint32
+				zb0007, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
-					err = msgp.WrapError(err, "Ports", za0006)
+					err = msgp.WrapError(err, "Ports", za0007)
 					return
 				}
-				for zb0006 > 0 {
-					zb0006--
+				for zb0007 > 0 {
+					zb0007--
 					field, bts, err = msgp.ReadMapKeyZC(bts)
 					if err != nil {
-						err = msgp.WrapError(err, "Ports", za0006)
+						err = msgp.WrapError(err, "Ports", za0007)
 						return
 					}
 					switch msgp.UnsafeString(field) {
 					case "Name":
-						z.Ports[za0006].Name, bts, err = msgp.ReadStringBytes(bts)
+						z.Ports[za0007].Name, bts, err = msgp.ReadStringBytes(bts)
 						if err != nil {
-							err = msgp.WrapError(err, "Ports", za0006, "Name")
+							err = msgp.WrapError(err, "Ports", za0007, "Name")
 							return
 						}
 					case "Number":
-						z.Ports[za0006].Number, bts, err = msgp.ReadIntBytes(bts)
+						z.Ports[za0007].Number, bts, err = msgp.ReadIntBytes(bts)
 						if err != nil {
-							err = msgp.WrapError(err, "Ports", za0006, "Number")
+							err = msgp.WrapError(err, "Ports", za0007, "Number")
 							return
 						}
 					default:
 						bts, err = msgp.Skip(bts)
 						if err != nil {
-							err = msgp.WrapError(err, "Ports", za0006)
+							err = msgp.WrapError(err, "Ports", za0007)
 							return
 						}
 					}
 				}
 			}
 		case "Services":
-			var zb0007 uint32
-			zb0007, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			var zb0008 uint32
+			zb0008, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Services")
 				return
 			}
-			if cap(z.Services) >= int(zb0007) {
-				z.Services = (z.Services)[:zb0007]
+			if cap(z.Services) >= int(zb0008) {
+				z.Services = (z.Services)[:zb0008]
 			} else {
-				z.Services = make([]PodService, zb0007)
+				z.Services = make([]PodService, zb0008)
 			}
-			for za0007 := range z.Services {
-				bts, err = z.Services[za0007].UnmarshalMsg(bts)
+			for za0008 := range z.Services {
+				bts, err = z.Services[za0008].UnmarshalMsg(bts)
 				if err != nil {
-					err = msgp.WrapError(err, "Services", za0007)
+					err = msgp.WrapError(err, "Services", za0008)
 					return
 				}
 			}
 		case "Unlisted":
-			var zb0008 uint32
-			zb0008, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			var zb0009 uint32
+			zb0009, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Unlisted")
 				return
 			}
-			if cap(z.Unlisted) >= int(zb0008) {
-				z.Unlisted = (z.Unlisted)[:zb0008]
+			if cap(z.Unlisted) >= int(zb0009) {
+				z.Unlisted = (z.Unlisted)[:zb0009]
 			} else {
-				z.Unlisted = make([]string, zb0008)
+				z.Unlisted = make([]string, zb0009)
 			}
-			for za0008 := range z.Unlisted {
-				z.Unlisted[za0008], bts, err = msgp.ReadStringBytes(bts)
+			for za0009 := range z.Unlisted {
+				z.Unlisted[za0009], bts, err = msgp.ReadStringBytes(bts)
 				if err != nil {
-					err = msgp.WrapError(err, "Unlisted", za0008)
+					err = msgp.WrapError(err, "Unlisted", za0009)
 					return
 				}
 			}
@@ -1565,17 +1611,21 @@ func (z *AllocPod) Msgsize() (s int) {
 	} else {
 		s += msgp.DurationSize
 	}
+	s += 7 + msgp.StringPrefixSize + len(z.Status) + 11 + msgp.ArrayHeaderSize
+	for za0006 := range z.Conditions {
+		s += msgp.StringPrefixSize + len(z.Conditions[za0006])
+	}
 	s += 9 + msgp.StringPrefixSize + len(z.Hostname) + 10 + msgp.StringPrefixSize + len(z.Subdomain) + 6 + msgp.ArrayHeaderSize
-	for za0006 := range z.Ports {
-		s += 1 + 5 + msgp.StringPrefixSize + len(z.Ports[za0006].Name) + 7 + msgp.IntSize
+	for za0007 := range z.Ports {
+		s += 1 + 5 + msgp.StringPrefixSize + len(z.Ports[za0007].Name) + 7 + msgp.IntSize
 	}
 	s += 9 + msgp.ArrayHeaderSize
-	for za0007 := range z.Services {
-		s += z.Services[za0007].Msgsize()
+	for za0008 := range z.Services {
+		s += z.Services[za0008].Msgsize()
 	}
 	s += 9 + msgp.ArrayHeaderSize
-	for za0008 := range z.Unlisted {
-		s += msgp.StringPrefixSize + len(z.Unlisted[za0008])
+	for za0009 := range z.Unlisted {
+		s += msgp.StringPrefixSize + len(z.Unlisted[za0009])
 	}
 	return
 }
@@ -35288,12 +35338,16 @@ func (z *Toleration) Msgsize() (s int) {
 func (z *UpdateStrategy) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(11)
+	var zb0001Mask uint16 /* 11 bits */
 	_ = zb0001Mask
 	if z.Order == "" {
 		zb0001Len--
 		zb0001Mask |= 0x200
+	}
+	if z.OnDelete == false {
+		zb0001Len--
+		zb0001Mask |= 0x400
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -35331,6 +35385,11 @@ func (z *UpdateStrategy) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Order"
 			o = append(o, 0xa5, 0x4f, 0x72, 0x64, 0x65, 0x72)
 			o = msgp.AppendString(o, z.Order)
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "OnDelete"
+			o = append(o, 0xa8, 0x4f, 0x6e, 0x44, 0x65, 0x6c, 0x65, 0x74, 0x65)
+			o = msgp.AppendBool(o, z.OnDelete)
 		}
 	}
 	return
@@ -35414,6 +35473,12 @@ func (z *UpdateStrategy) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Order")
 				return
 			}
+		case "OnDelete":
+			z.OnDelete, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "OnDelete")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -35428,7 +35493,7 @@ func (z *UpdateStrategy) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *UpdateStrategy) Msgsize() (s int) {
-	s = 1 + 8 + msgp.DurationSize + 12 + msgp.IntSize + 12 + msgp.StringPrefixSize + len(z.HealthCheck) + 15 + msgp.DurationSize + 16 + msgp.DurationSize + 17 + msgp.DurationSize + 7 + msgp.IntSize + 11 + msgp.BoolSize + 12 + msgp.BoolSize + 6 + msgp.StringPrefixSize + len(z.Order)
+	s = 1 + 8 + msgp.DurationSize + 12 + msgp.IntSize + 12 + msgp.StringPrefixSize + len(z.HealthCheck) + 15 + msgp.DurationSize + 16 + msgp.DurationSize + 17 + msgp.DurationSize + 7 + msgp.IntSize + 11 + msgp.BoolSize + 12 + msgp.BoolSize + 6 + msgp.StringPrefixSize + len(z.Order) + 9 + msgp.BoolSize
 	return
 }
 
@@ -36913,8 +36978,8 @@ func (z *VolumePolicy) Msgsize() (s int) {
 func (z *VolumeRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(21)
-	var zb0001Mask uint32 /* 21 bits */
+	zb0001Len := uint32(22)
+	var zb0001Mask uint32 /* 22 bits */
 	_ = zb0001Mask
 	if z.Create == false {
 		zb0001Len--
@@ -36940,29 +37005,33 @@ func (z *VolumeRequest) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x4000
 	}
-	if z.Backup == nil {
+	if z.CloneID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x8000
 	}
-	if z.BeforeBackup == nil {
+	if z.Backup == nil {
 		zb0001Len--
 		zb0001Mask |= 0x10000
 	}
-	if z.MaxPause == 0 {
+	if z.BeforeBackup == nil {
 		zb0001Len--
 		zb0001Mask |= 0x20000
 	}
-	if z.Standby == false {
+	if z.MaxPause == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x40000
 	}
-	if z.StandbyInterval == 0 {
+	if z.Standby == false {
 		zb0001Len--
 		zb0001Mask |= 0x80000
 	}
-	if z.AutoPromote == false {
+	if z.StandbyInterval == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x100000
+	}
+	if z.AutoPromote == false {
+		zb0001Len--
+		zb0001Mask |= 0x200000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -37044,6 +37113,11 @@ func (z *VolumeRequest) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendString(o, z.SecretsFrom)
 		}
 		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+			// string "CloneID"
+			o = append(o, 0xa7, 0x43, 0x6c, 0x6f, 0x6e, 0x65, 0x49, 0x44)
+			o = msgp.AppendString(o, z.CloneID)
+		}
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
 			// string "Backup"
 			o = append(o, 0xa6, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70)
 			if z.Backup == nil {
@@ -37052,7 +37126,7 @@ func (z *VolumeRequest) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendBool(o, *z.Backup)
 			}
 		}
-		if (zb0001Mask & 0x10000) == 0 { // if not omitted
+		if (zb0001Mask & 0x20000) == 0 { // if not omitted
 			// string "BeforeBackup"
 			o = append(o, 0xac, 0x42, 0x65, 0x66, 0x6f, 0x72, 0x65, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.BeforeBackup)))
@@ -37060,22 +37134,22 @@ func (z *VolumeRequest) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, z.BeforeBackup[za0004])
 			}
 		}
-		if (zb0001Mask & 0x20000) == 0 { // if not omitted
+		if (zb0001Mask & 0x40000) == 0 { // if not omitted
 			// string "MaxPause"
 			o = append(o, 0xa8, 0x4d, 0x61, 0x78, 0x50, 0x61, 0x75, 0x73, 0x65)
 			o = msgp.AppendDuration(o, z.MaxPause)
 		}
-		if (zb0001Mask & 0x40000) == 0 { // if not omitted
+		if (zb0001Mask & 0x80000) == 0 { // if not omitted
 			// string "Standby"
 			o = append(o, 0xa7, 0x53, 0x74, 0x61, 0x6e, 0x64, 0x62, 0x79)
 			o = msgp.AppendBool(o, z.Standby)
 		}
-		if (zb0001Mask & 0x80000) == 0 { // if not omitted
+		if (zb0001Mask & 0x100000) == 0 { // if not omitted
 			// string "StandbyInterval"
 			o = append(o, 0xaf, 0x53, 0x74, 0x61, 0x6e, 0x64, 0x62, 0x79, 0x49, 0x6e, 0x74, 0x65, 0x72, 0x76, 0x61, 0x6c)
 			o = msgp.AppendDuration(o, z.StandbyInterval)
 		}
-		if (zb0001Mask & 0x100000) == 0 { // if not omitted
+		if (zb0001Mask & 0x200000) == 0 { // if not omitted
 			// string "AutoPromote"
 			o = append(o, 0xab, 0x41, 0x75, 0x74, 0x6f, 0x50, 0x72, 0x6f, 0x6d, 0x6f, 0x74, 0x65)
 			o = msgp.AppendBool(o, z.AutoPromote)
@@ -37267,6 +37341,12 @@ func (z *VolumeRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "SecretsFrom")
 				return
 			}
+		case "CloneID":
+			z.CloneID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CloneID")
+				return
+			}
 		case "Backup":
 			if msgp.IsNil(bts) {
 				bts, err = msgp.ReadNilBytes(bts)
@@ -37357,7 +37437,7 @@ func (z *VolumeRequest) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(za0002) + msgp.StringPrefixSize + len(za0003)
 		}
 	}
-	s += 12 + msgp.StringPrefixSize + len(z.SecretsFrom) + 7
+	s += 12 + msgp.StringPrefixSize + len(z.SecretsFrom) + 8 + msgp.StringPrefixSize + len(z.CloneID) + 7
 	if z.Backup == nil {
 		s += msgp.NilSize
 	} else {

@@ -3,6 +3,7 @@ package model
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -21,6 +22,8 @@ const (
 	OperatorIsNotSet         = "is_not_set"
 	OperatorDistinctHosts    = "distinct_hosts"
 	OperatorDistinctProperty = "distinct_property"
+	// OperatorAnyOf has no attribute. Its value lists comparisons: see Alternatives.
+	OperatorAnyOf = "any_of"
 )
 
 var (
@@ -44,6 +47,8 @@ func ConstraintProblem(left, operator, right string) (fault, hint string) {
 			fault = fmt.Sprintf("distinct_hosts must be true or false, not %.40q", right)
 		}
 		return fault, ""
+	case OperatorAnyOf:
+		return alternativesProblem(left, right)
 	case OperatorDistinctProperty:
 		if n, err := strconv.ParseUint(right, 10, 31); right != "" && (err != nil || n == 0) {
 			return fmt.Sprintf("distinct_property needs a limit of at least 1, not %.40q", right), ""
@@ -81,4 +86,54 @@ func versionProblem(form *regexp.Regexp, list string) (fault, hint string) {
 		}
 	}
 	return "", ""
+}
+
+// maxAlternatives limits the comparisons of one any_of, each of which is made for every node.
+const maxAlternatives = 64
+
+// Alternatives reads the value of any_of, such as "${meta.a} is_set || ${meta.b} = x && ${meta.c} != y". A node must meet all
+// comparisons of one alternative.
+func Alternatives(text string) (all [][]*Constraint) {
+	for alternative := range strings.SplitSeq(text, "||") {
+		var comparisons []*Constraint
+		for comparison := range strings.SplitSeq(alternative, "&&") {
+			left, rest, _ := strings.Cut(strings.TrimSpace(comparison), " ")
+			operator, right, _ := strings.Cut(strings.TrimSpace(rest), " ")
+			comparisons = append(comparisons, &Constraint{LTarget: left, Operand: operator, RTarget: strings.TrimSpace(right)})
+		}
+		all = append(all, comparisons)
+	}
+	return all
+}
+
+func alternativesProblem(left, right string) (fault, hint string) {
+	const example = `such as "${meta.gpu} is_set || ${meta.rack} = a && ${node.class} != small"`
+	if left != "" {
+		return "any_of takes no attribute, because its value names them", example
+	}
+	if strings.Count(right, "||")+strings.Count(right, "&&") >= maxAlternatives {
+		return fmt.Sprintf("any_of has more than %d comparisons", maxAlternatives), "give the nodes a meta key in common"
+	}
+	for _, c := range slices.Concat(Alternatives(right)...) {
+		// Patterns are left out, because the limits on a job's size would not count them.
+		if IsDistinctOperator(c.Operand) || slices.Contains([]string{"", OperatorAnyOf, OperatorRegexp, OperatorVersion, OperatorSemver}, c.Operand) {
+			return fmt.Sprintf("any_of needs plain comparisons, and %.40q is none", strings.TrimSpace(c.LTarget+" "+c.Operand)), example
+		}
+		if fault, hint = ConstraintProblem(c.LTarget, c.Operand, c.RTarget); fault != "" {
+			return fault, hint
+		}
+	}
+	return "", ""
+}
+
+// hasAlternatives reports whether a constraint or an affinity of the job has the operator any_of.
+func (j *Job) hasAlternatives() bool {
+	in := func(constraints []*Constraint, affinities []*Affinity) bool {
+		return slices.ContainsFunc(constraints, func(c *Constraint) bool { return c != nil && c.Operand == OperatorAnyOf }) ||
+			slices.ContainsFunc(affinities, func(a *Affinity) bool { return a != nil && a.Operand == OperatorAnyOf })
+	}
+	return in(j.Constraints, j.Affinities) || slices.ContainsFunc(j.TaskGroups, func(g *TaskGroup) bool {
+		return g != nil && (in(g.Constraints, g.Affinities) ||
+			slices.ContainsFunc(g.Tasks, func(t *Task) bool { return t != nil && in(t.Constraints, t.Affinities) }))
+	})
 }

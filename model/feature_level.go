@@ -2,8 +2,10 @@ package model
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
@@ -14,7 +16,7 @@ func (j *Job) FeatureLevel() feature.Level {
 	switch {
 	case j == nil:
 		return feature.Base
-	case slices.ContainsFunc(j.TaskGroups, asksOnDelete):
+	case slices.ContainsFunc(j.TaskGroups, asksNewerPodFeatures), j.Update != nil && j.Update.OnDelete, j.hasAlternatives():
 		return feature.Postgres
 	case slices.ContainsFunc(j.Settings, (*Setting).needsAppRecords):
 		return feature.AppRecords
@@ -87,6 +89,8 @@ const AttrLevel = "steppe.feature_level"
 // NodeLevel returns the lowest AttrLevel that an agent needs to run the group correctly, or 0 if any agent can.
 func (g *TaskGroup) NodeLevel() feature.Level {
 	switch {
+	case g.ReadinessGates() != nil:
+		return feature.Postgres
 	case g.BindsLate(), asksRoles(g), asksPodFeatures(g):
 		return feature.Operators
 	case asksServiceAccount(g):
@@ -155,7 +159,22 @@ func asksRoles(g *TaskGroup) bool {
 	return g != nil && slices.ContainsFunc(g.Tasks, func(t *Task) bool { return t != nil && (names(t.Identity) || slices.ContainsFunc(t.Identities, names)) })
 }
 
-func asksOnDelete(g *TaskGroup) bool { return g != nil && g.Stateful != nil && g.Stateful.OnDelete }
+func asksNewerPodFeatures(g *TaskGroup) bool {
+	return asksOnDelete(g) || asksGatesOrDeadline(g) || asksClone(g)
+}
+
+func asksOnDelete(g *TaskGroup) bool {
+	return g != nil && (g.Stateful != nil && g.Stateful.OnDelete || g.Update != nil && g.Update.OnDelete)
+}
+
+// asksGatesOrDeadline reports whether the group is a pod with readiness gates, or one that has a time limit although it restarts.
+func asksGatesOrDeadline(g *TaskGroup) bool {
+	return g.ReadinessGates() != nil || g.BindsLate() && g.MaxRunDuration > 0 && g.Update != nil
+}
+
+func asksClone(g *TaskGroup) bool {
+	return g != nil && seq.Any(maps.Values(g.Volumes), func(v *VolumeRequest) bool { return v != nil && v.CloneID != "" })
+}
 
 // asksPodScheduling reports whether the group has a completion block, tolerations, pod affinities or shrink_when_healthy.
 func asksPodScheduling(g *TaskGroup) bool {

@@ -202,6 +202,8 @@ type UpdateStrategy struct {
 	AutoPromote      bool
 	// Order is OrderAuto, OrderStopFirst or empty. With OrderAuto, admission sets Canary and AutoPromote.
 	Order string `msg:",omitempty" json:",omitempty"`
+	// OnDelete keeps the updates of a system job from replacing any instance. One that is stopped comes back with the newest version.
+	OnDelete bool `msg:",omitempty" json:",omitempty"`
 }
 
 // MigrateStrategy says how a drain moves a group.
@@ -296,6 +298,8 @@ type VolumeRequest struct {
 	// Parameters go to the plugin that makes the volume. SecretsFrom is the path of a variable with its secrets.
 	Parameters  map[string]string `msg:",omitempty" json:",omitempty"`
 	SecretsFrom string            `msg:",omitempty" json:",omitempty"`
+	// CloneID names the namespace's CSI volume of which the new one is a copy.
+	CloneID string `msg:",omitempty" json:",omitempty"`
 	// The remaining fields set the VolumePolicy of a host volume.
 	Backup          *bool         `msg:",omitempty" json:",omitempty"`
 	BeforeBackup    []string      `msg:",omitempty" json:",omitempty"`

@@ -45,7 +45,7 @@ func (j *Job) MaxRunProblem(g *TaskGroup) (message, hint string) {
 	switch batch := j.Type == JobTypeBatch || j.Type == JobTypeSysbatch; {
 	case g.MaxRunDuration == 0:
 		return "", ""
-	case !batch:
+	case !batch && !g.BindsLate(): // a Kubernetes Pod may have a deadline and yet restart its containers
 		return "max_run_duration is for work that ends, and a " + j.Type + " job is meant to stay",
 			`delete it, or make this work a job of type = "batch" or "sysbatch"`
 	case g.MaxRunDuration < 0:

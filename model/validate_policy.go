@@ -8,6 +8,9 @@ func (v *validator) update(p Path, u *UpdateStrategy) {
 	}
 	p = p.Attr("update")
 	v.oneOf(p.Attr("health_check"), u.HealthCheck, "checks", "task_states", "manual")
+	if u.OnDelete && (v.job.Type != JobTypeSystem || u.MaxParallel != 0) {
+		v.add(p.Attr("on_delete"), "a stateful block has an on_delete of its own", "it is for a system job with max_parallel = 0")
+	}
 	v.notNegative(p.Attr("stagger"), u.Stagger)
 	v.notNegative(p.Attr("min_healthy_time"), u.MinHealthyTime)
 	if u.HealthyDeadline <= u.MinHealthyTime {

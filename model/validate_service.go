@@ -111,7 +111,9 @@ func (v *validator) check(p Path, g *TaskGroup, t *Task, s *Service, c *ServiceC
 		v.add(p.Attr("timeout"), "", "must be at least %s, but is %s", minCheck, c.Timeout)
 	}
 	v.notNegative(p.Attr("initial_delay"), c.InitialDelay)
-	v.portOf(p.Attr("port"), c.PortLabel, t, labels)
+	if s.Name != PodChecks { // as in Kubernetes, a probe of a port that no container names is valid, and never passes
+		v.portOf(p.Attr("port"), c.PortLabel, t, labels)
+	}
 	v.taskOf(p.Attr("task"), c.TaskName, g, t)
 	switch c.Type {
 	case "http":

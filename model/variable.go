@@ -113,7 +113,7 @@ func ValidateVariablePath(path string) error {
 	switch {
 	case path == "":
 		return Errorf(CodeInvalid, "missing variable path")
-	case len(path) > MaxVariablePath:
+	case len(path) > MaxVariablePath && !isKubernetesStore(parts):
 		return Errorf(CodeInvalid, "invalid path: it has %d bytes, and the limit is %d", len(path), MaxVariablePath)
 	case !variablePath().MatchString(path):
 		return Errorf(CodeInvalid, "invalid path %q: use letters, digits and - _ ~ . /", path)
@@ -123,6 +123,12 @@ func ValidateVariablePath(path string) error {
 		return nil
 	}
 	return Errorf(CodeInvalid, `invalid path %q: "nomad" is reserved, except for nomad/jobs, what is below that, and nomad/job-templates/NAME`, path)
+}
+
+// isKubernetesStore reports whether the parts of a path stand for a ConfigMap or Secret, whose name may be longer than other paths.
+func isKubernetesStore(parts []string) bool {
+	const maxName = 253
+	return len(parts) == 2 && (parts[0] == "configmaps" || parts[0] == "secrets") && len(parts[1]) <= maxName
 }
 
 // Validate rejects a variable that cannot be stored. The error never contains an item's value.

@@ -62,6 +62,8 @@ type Account struct {
 type Requester struct {
 	AccessorID, AllocID string
 	Expires             int64
+	// Secret and SecretUID name the Kubernetes Secret that holds the token, which ends with it.
+	Secret, SecretUID string
 }
 
 // AccountPrefix begins the user name of a ServiceAccount.

@@ -58,7 +58,7 @@ func (l *Ledger) csiRecord(in *Instance, r *model.VolumeRequest) *model.CSIVolum
 		v.State = model.VolumeReady
 		return v
 	}
-	v.PluginID = r.PluginID
+	v.PluginID, v.CloneID = r.PluginID, r.CloneID
 	v.State = model.VolumePending
 	v.RequestedCapabilities = []*model.CSIVolumeCapability{{
 		AccessMode: cmp.Or(r.AccessMode, model.AccessWriter), AttachmentMode: cmp.Or(r.AttachmentMode, model.AttachFileSystem),

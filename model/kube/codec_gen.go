@@ -369,8 +369,8 @@ func (z *Key) Msgsize() (s int) {
 func (z *Object) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(19)
-	var zb0001Mask uint32 /* 19 bits */
+	zb0001Len := uint32(20)
+	var zb0001Mask uint32 /* 20 bits */
 	_ = zb0001Mask
 	if z.Managers == nil {
 		zb0001Len--
@@ -416,9 +416,13 @@ func (z *Object) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x2000
 	}
+	if z.DeletesVolumes == false {
+		zb0001Len--
+		zb0001Mask |= 0x4000
+	}
 	if z.DeleteTime == 0 {
 		zb0001Len--
-		zb0001Mask |= 0x10000
+		zb0001Mask |= 0x20000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -530,13 +534,18 @@ func (z *Object) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+			// string "DeletesVolumes"
+			o = append(o, 0xae, 0x44, 0x65, 0x6c, 0x65, 0x74, 0x65, 0x73, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
+			o = msgp.AppendBool(o, z.DeletesVolumes)
+		}
 		// string "Generation"
 		o = append(o, 0xaa, 0x47, 0x65, 0x6e, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e)
 		o = msgp.AppendInt64(o, z.Generation)
 		// string "CreateTime"
 		o = append(o, 0xaa, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x54, 0x69, 0x6d, 0x65)
 		o = msgp.AppendInt64(o, z.CreateTime)
-		if (zb0001Mask & 0x10000) == 0 { // if not omitted
+		if (zb0001Mask & 0x20000) == 0 { // if not omitted
 			// string "DeleteTime"
 			o = append(o, 0xaa, 0x44, 0x65, 0x6c, 0x65, 0x74, 0x65, 0x54, 0x69, 0x6d, 0x65)
 			o = msgp.AppendInt64(o, z.DeleteTime)
@@ -736,6 +745,12 @@ func (z *Object) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "DeletesVolumes":
+			z.DeletesVolumes, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "DeletesVolumes")
+				return
+			}
 		case "Generation":
 			z.Generation, bts, err = msgp.ReadInt64Bytes(bts)
 			if err != nil {
@@ -811,7 +826,7 @@ func (z *Object) Msgsize() (s int) {
 	} else {
 		s += z.Ending.Msgsize()
 	}
-	s += 11 + msgp.Int64Size + 11 + msgp.Int64Size + 11 + msgp.Int64Size + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size
+	s += 15 + msgp.BoolSize + 11 + msgp.Int64Size + 11 + msgp.Int64Size + 11 + msgp.Int64Size + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size
 	return
 }
 
@@ -978,20 +993,24 @@ func (z *Owner) Msgsize() (s int) {
 func (z *PodEdit) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(6)
-	var zb0001Mask uint8 /* 6 bits */
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
 	_ = zb0001Mask
 	if z.Grace == nil {
 		zb0001Len--
 		zb0001Mask |= 0x4
 	}
+	if z.Status == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
 	if z.Labels == nil {
 		zb0001Len--
-		zb0001Mask |= 0x10
+		zb0001Mask |= 0x20
 	}
 	if z.Annotations == nil {
 		zb0001Len--
-		zb0001Mask |= 0x20
+		zb0001Mask |= 0x40
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1013,10 +1032,19 @@ func (z *PodEdit) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendDuration(o, *z.Grace)
 			}
 		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Status"
+			o = append(o, 0xa6, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
+			if z.Status == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o = msgp.AppendString(o, *z.Status)
+			}
+		}
 		// string "EditIndex"
 		o = append(o, 0xa9, 0x45, 0x64, 0x69, 0x74, 0x49, 0x6e, 0x64, 0x65, 0x78)
 		o = msgp.AppendUint64(o, z.EditIndex)
-		if (zb0001Mask & 0x10) == 0 { // if not omitted
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
 			// string "Labels"
 			o = append(o, 0xa6, 0x4c, 0x61, 0x62, 0x65, 0x6c, 0x73)
 			o = msgp.AppendMapHeader(o, uint32(len(z.Labels)))
@@ -1025,7 +1053,7 @@ func (z *PodEdit) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, za0002)
 			}
 		}
-		if (zb0001Mask & 0x20) == 0 { // if not omitted
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
 			// string "Annotations"
 			o = append(o, 0xab, 0x41, 0x6e, 0x6e, 0x6f, 0x74, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x73)
 			o = msgp.AppendMapHeader(o, uint32(len(z.Annotations)))
@@ -1082,6 +1110,23 @@ func (z *PodEdit) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				*z.Grace, bts, err = msgp.ReadDurationBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Grace")
+					return
+				}
+			}
+		case "Status":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Status = nil
+			} else {
+				if z.Status == nil {
+					z.Status = new(string)
+				}
+				*z.Status, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Status")
 					return
 				}
 			}
@@ -1166,6 +1211,12 @@ func (z *PodEdit) Msgsize() (s int) {
 		s += msgp.NilSize
 	} else {
 		s += msgp.DurationSize
+	}
+	s += 7
+	if z.Status == nil {
+		s += msgp.NilSize
+	} else {
+		s += msgp.StringPrefixSize + len(*z.Status)
 	}
 	s += 10 + msgp.Uint64Size + 7 + msgp.MapHeaderSize
 	if z.Labels != nil {

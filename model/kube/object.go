@@ -64,6 +64,10 @@ type Object struct {
 	// Ending is set for a deleted Pod, whose job is gone. It needs feature level Operators.
 	Ending *Ending `msg:",omitempty"`
 
+	// DeletesVolumes says that somebody who may delete host volumes has written a StatefulSet's retention policy, or has deleted one
+	// of its claims. Only then do volumes go to the trash. It needs feature level Postgres.
+	DeletesVolumes bool `msg:",omitempty"`
+
 	// Generation counts the changes of everything but metadata and status.
 	Generation int64
 	// CreateTime and DeleteTime are in Unix nanoseconds. An object with a DeleteTime waits for its finalizers.
@@ -119,10 +123,12 @@ type Ending struct {
 	Finalizers []string `msg:",omitempty"`
 }
 
-// PodEdit sets the grace period of a pod or, if Grace is nil, replaces its labels and annotations.
+// PodEdit sets the grace period or the added status of a pod. If it has neither, it replaces the pod's labels and annotations.
 type PodEdit struct {
 	Namespace, AllocID string
 	Grace              *time.Duration `msg:",omitempty"`
+	// Status is as in model.AllocPod, and needs feature level Postgres.
+	Status *string `msg:",omitempty"`
 	// EditIndex must be that of the pod.
 	EditIndex   uint64
 	Labels      map[string]string `msg:",omitempty"`

@@ -24,6 +24,8 @@ const (
 	MemoPaused = "paused_template"
 	// MemoFirstMeta has the JSON of the labels and annotations from which a Pod's job was made, if they have changed since.
 	MemoFirstMeta = "job_metadata"
+	// MemoClasses has the JSON of what a workload's PriorityClass and RuntimeClass said when its pods last changed.
+	MemoClasses = "classes"
 )
 
 const completionIndex = "batch.kubernetes.io/job-completion-index"
@@ -87,6 +89,9 @@ func (o *Object) Pods(job *model.Job, current bool) *Pods {
 		decode([]byte(o.Memo[MemoFirstMeta]), &first)
 		p.former = first.Labels
 		p.shared.Name, p.shared.UID = p.name, o.UID
+		if job.Group(job.ID).ReadinessGates() != nil { // older servers derive no conditions, and run no such job
+			p.shared.Conditions = TrueConditions(o.Status)
+		}
 		p.shared.Hostname = fmt.Sprintf("%.63s", cmp.Or(p.shared.Hostname, p.name))
 	case o.Key.Group == Batch && !m.Spec.ManualSelector.yes():
 		p.shared.Labels = overlay(o.jobLabels(job), p.shared.Labels)
@@ -154,8 +159,23 @@ func (p *Pods) Of(a *model.Allocation) model.AllocPod {
 	if p.kind != "Pod" {
 		pod.Labels, pod.Annotations = overlay(a.Pod.Labels, p.revision), a.Pod.Annotations
 		pod.Removed, pod.EditIndex = a.Pod.Removed, a.Pod.EditIndex
+		pod.Status, pod.Conditions = a.Pod.Status, a.Pod.Conditions
 	}
 	return pod
+}
+
+// TrueConditions returns the types of the conditions that are true in the JSON of a status.
+func TrueConditions(status []byte) (types []string) {
+	var s struct {
+		Conditions []struct{ Type, Status string }
+	}
+	decode(status, &s)
+	for _, c := range s.Conditions {
+		if c.Status == "True" {
+			types = append(types, c.Type)
+		}
+	}
+	return types
 }
 
 // Missing returns those of the keys that some labels lack, sorted.

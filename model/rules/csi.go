@@ -30,6 +30,8 @@ func (c *checker) csiVolume(p model.Path, v *model.VolumeRequest) {
 	switch {
 	case v.HasPluginSettings() && v.PluginID == "":
 		c.add(p, "parameters and secrets_from are for the plugin that makes the volume", "write create = true and plugin_id, or delete them")
+	case v.CloneID != "" && (v.PluginID == "" || !model.IsVolumeName(v.CloneID)):
+		c.add(p.Attr("clone_id"), "it names the volume that the plugin copies", "write create = true, plugin_id, and the id of another volume of that plugin")
 	case !v.Create && makesCSI(v):
 		c.add(p, "nfs, plugin_id and size say how a volume is made on first use", "write create = true, or delete them")
 	case !v.Create:

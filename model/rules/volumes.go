@@ -84,7 +84,7 @@ func (c *checker) hostVolume(p model.Path, g *model.TaskGroup, v *model.VolumeRe
 	if v.MountOptions != nil {
 		c.add(p.Attr("mount_options"), "a host volume has no mount options", "delete the block")
 	}
-	if v.NFS != "" || v.PluginID != "" || v.HasPluginSettings() {
+	if v.NFS != "" || v.PluginID != "" || v.CloneID != "" || v.HasPluginSettings() {
 		c.add(p, "a host volume has no nfs or plugin_id, and no parameters or secrets_from", `write type = "csi"`)
 	}
 	if v.SizeMB != 0 && !v.Create {

@@ -255,6 +255,11 @@ func addDevices(n *model.Node, job *model.Job, g *model.TaskGroup) {
 func satisfy(n *model.Node, c *model.Constraint) {
 	value := strings.TrimSpace(c.RTarget)
 	switch c.Operand {
+	case model.OperatorAnyOf:
+		for _, part := range model.Alternatives(c.RTarget)[0] {
+			satisfy(n, part)
+		}
+		return
 	case model.OperatorIsSet:
 		value = "1"
 	case model.OperatorVersion, model.OperatorSemver:

@@ -2,7 +2,9 @@ package place
 
 import (
 	"cmp"
+	"slices"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sched/place/match"
 )
@@ -13,11 +15,16 @@ type predicate struct {
 	operator    string
 	left, right operand
 	match       match.Func // precompiled if the right side is constant
+	anyOf       [][]*predicate
 }
 
 func newPredicate(c *model.Constraint) *predicate {
 	r := &predicate{text: ConstraintText(c), operator: c.Operand, left: parseOperand(c.LTarget), right: parseOperand(c.RTarget)}
-	if right, ok := r.right.constant(); ok {
+	if c.Operand == model.OperatorAnyOf {
+		for _, all := range model.Alternatives(c.RTarget) {
+			r.anyOf = append(r.anyOf, seq.Map(all, newPredicate))
+		}
+	} else if right, ok := r.right.constant(); ok {
 		r.match = match.New(c.Operand, right)
 	}
 	return r
@@ -46,6 +53,9 @@ func (r *predicate) escaped() bool { return r.left.escaped || r.right.escaped }
 func (r *predicate) met(n *model.Node, region string) bool {
 	left, hasLeft := r.left.resolve(n, region)
 	switch r.operator {
+	case model.OperatorAnyOf:
+		unmet := func(p *predicate) bool { return !p.met(n, region) }
+		return slices.ContainsFunc(r.anyOf, func(all []*predicate) bool { return !slices.ContainsFunc(all, unmet) })
 	case model.OperatorIsSet:
 		return hasLeft
 	case model.OperatorIsNotSet:

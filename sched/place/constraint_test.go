@@ -173,3 +173,26 @@ func FuzzConstraint(f *testing.F) {
 		NewBoard(fleet, Settings{}).Select(a).Next(nil)
 	})
 }
+
+func TestAnyOf(t *testing.T) {
+	n := &model.Node{Name: "n", Meta: map[string]string{"rack": "a", "disk": "ssd"}}
+	for text, want := range map[string]bool{
+		"${meta.gpu} is_set || ${meta.rack} = a":                           true,
+		"${meta.gpu} is_set || ${meta.rack} = a && ${meta.disk} != ssd":    false,
+		"${meta.rack} set_contains_any a,b && ${meta.gpu} is_not_set":      true,
+		"${node.unique.name} = other || ${meta.rack} set_contains_any b,c": false,
+	} {
+		c := &model.Constraint{Operand: model.OperatorAnyOf, RTarget: text}
+		if fault, _ := model.ConstraintProblem("", c.Operand, text); fault != "" || Meets(c, n, "global") != want {
+			t.Errorf("%s: got %q and %t, want %t", text, fault, !want, want)
+		}
+	}
+	if !newPredicate(&model.Constraint{Operand: model.OperatorAnyOf, RTarget: "${meta.a} is_set || ${node.unique.name} = n"}).escaped() {
+		t.Error("the nodes of one class would get the same answer")
+	}
+	for _, text := range []string{"", "${meta.a} is_set ||", "${meta.a} regexp x", "${meta.a} any_of x", "${meta.a} like x"} {
+		if fault, _ := model.ConstraintProblem("", model.OperatorAnyOf, text); fault == "" {
+			t.Errorf("%q is accepted", text)
+		}
+	}
+}

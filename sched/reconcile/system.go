@@ -207,7 +207,7 @@ func (f *systemGroup) keep(out *Group, a *model.Allocation) {
 		out.Ignored++
 	case !f.outdated(a):
 		out.InPlace = append(out.InPlace, a)
-	case target:
+	case target && (f.group.Update == nil || !f.group.Update.OnDelete):
 		f.old = append(f.old, a)
 		out.Nodes++
 		return

@@ -52,7 +52,8 @@ func (h *Handlers) fitDefaults(ctx context.Context, snap *state.Snapshot, job *m
 	if workload == nil && job.Meta[model.MetaSearch] == "" && job.Meta[apps.MetaDatabase] == "" && job.ActsFor == nil {
 		return
 	}
-	if r := ns.SchedulerConfiguration; r != nil && r.MaxPriority > 0 && job.Priority == model.DefaultPriority {
+	byClass := workload != nil && workload.Memo[kube.MemoClasses] != ""
+	if r := ns.SchedulerConfiguration; r != nil && r.MaxPriority > 0 && (job.Priority == model.DefaultPriority || byClass) {
 		job.Priority = min(job.Priority, r.MaxPriority)
 	}
 	limit := cmp.Or(cmp.Or(snap.Quota(ns.Quota), &tenancy.Quota{}).Limit(h.cfg.Region), &tenancy.Resources{})

@@ -285,3 +285,21 @@ func TestNothingStaysAttached(t *testing.T) {
 		t.Errorf("the volume was mounted after only %d steps", mounted)
 	}
 }
+
+func TestCopyIsMadeOnlyFromAVolumeOfTheNamespace(t *testing.T) {
+	play(t, func(s *stage) {
+		s.run("db", "b", func(_ *model.TaskGroup, r *model.VolumeRequest) {
+			r.Create, r.PluginID, r.CloneID = true, plugin, "other"
+		})
+		wantText(t, s.pass(time.Minute), `it is to be a copy of volume "other"`)
+		source := volume(model.AccessWriter)
+		source.ID, source.Name = "other", "other"
+		s.create(source)
+		s.pass(5 * time.Minute)
+		s.want("once its source exists", "b")
+		snap := s.Store.Snapshot()
+		if got, want := snap.CSIVolume(model.DefaultNamespace, "data").CloneID, snap.CSIVolume(model.DefaultNamespace, "other").ExternalID; got != want {
+			t.Errorf("got a copy of %q, want %q", got, want)
+		}
+	})
+}

@@ -151,5 +151,17 @@ func (h *Handlers) createNear(ctx context.Context, v *model.CSIVolume, nodeID st
 	if err := h.copySecrets(ctx, v); err != nil {
 		return err
 	}
+	if v.CloneID == "" {
+		return h.provision(ctx, c, v, v.Name)
+	}
+	// Only a volume of the namespace will do. The plugin would also take the ID of another team's.
+	source := snap.CSIVolume(v.Namespace, v.CloneID)
+	if source == nil || source.PluginID != v.PluginID || source.State != model.VolumeReady {
+		return fmt.Errorf("it is to be a copy of volume %q, which plugin %s has not made in this namespace", v.CloneID, v.PluginID)
+	}
+	if err := c.require(c.can.SupportsClone, "clone volumes"); err != nil {
+		return err
+	}
+	v.CloneID = source.ExternalID
 	return h.provision(ctx, c, v, v.Name)
 }
