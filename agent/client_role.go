@@ -213,7 +213,9 @@ func (a *Agent) clientConfig() (client.Config, error) {
 	if advertised, err := netip.ParseAddrPort(a.ends.Serf.Advertise); err == nil {
 		conf.ClusterAddr = advertised.Addr()
 	}
-	conf.MaxKillTimeout = config.Duration(cl.MaxKillTimeout)
+	if cl.MaxKillTimeout != "" {
+		conf.MaxKillTimeout, conf.MaxPodKillTimeout = config.Duration(cl.MaxKillTimeout), 0
+	}
 	conf.RestartGrace = config.Duration(cl.RestartGrace)
 	conf.GC.MaxAge = config.Duration(cl.GCMaxAge)
 	conf.GC.LogsMaxAge = config.Duration(cl.LogsMaxAge)

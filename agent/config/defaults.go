@@ -70,7 +70,7 @@ func Default() *Config {
 			DefaultScheduler:  &Scheduler{Algorithm: "binpack", Preemption: &Preemption{}},
 		},
 		Client: &Client{
-			NodePool: "default", MaxKillTimeout: "30s", RestartGrace: "1m", MinDynamicPort: 20000, MaxDynamicPort: 32000,
+			NodePool: "default", RestartGrace: "1m", MinDynamicPort: 20000, MaxDynamicPort: 32000,
 			GCInterval: "1m", GCMaxAge: "24h", GCMaxAllocs: 50, GCDiskUsage: 80, GCInodeUsage: 70, GCParallel: 2,
 			LogsMaxAge: "168h", LogsMaxMB: 1024,
 			ServerJoin: &ServerJoin{}, Reserved: &Reserved{}, Logs: &Logs{},

@@ -2,8 +2,10 @@ package alloc
 
 import (
 	"slices"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/client/check"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -14,6 +16,7 @@ func (v *resolver) bind(s *serviceSpec) {
 		return
 	}
 	s.Bound, s.unready = true, bound.Traffic.Unready
+	s.probed = v.of.Group.ReadinessGates() != nil && !s.unready
 	for _, block := range v.of.Group.EachService {
 		counts := slices.ContainsFunc(block.Checks, func(c *model.ServiceCheck) bool { return c.OnUpdate != "ignore" })
 		s.probed = s.probed || counts && !s.unready
@@ -25,6 +28,9 @@ func (v *resolver) bind(s *serviceSpec) {
 
 // probeStatus sums up the checks that decide whether a pod is ready.
 func (all *services) probeStatus() string {
+	if len(all.closedGates()) > 0 {
+		return model.CheckPending
+	}
 	for _, spec := range all.specs {
 		for _, c := range spec.checks {
 			switch s := all.live[spec.ID]; {
@@ -37,4 +43,20 @@ func (all *services) probeStatus() string {
 		}
 	}
 	return model.CheckPassing
+}
+
+// maxKill returns the upper limit of the kill_timeout of an allocation's tasks.
+func (d *Deps) maxKill(a *msg.AssignedAlloc) time.Duration {
+	if a.Alloc.Pod != nil || groupOf(a).BindsLate() {
+		return max(d.MaxKillTimeout, d.MaxPodKillTimeout)
+	}
+	return d.MaxKillTimeout
+}
+
+// closedGates returns the pod's readiness gates that are not open yet.
+func (all *services) closedGates() []string {
+	if all.assigned == nil {
+		return nil
+	}
+	return all.assigned.Alloc.Pod.ClosedGates(groupOf(all.assigned))
 }

@@ -218,6 +218,9 @@ func (r *Runner) checkHealth() checkHealth {
 	if all.stale || all.refused {
 		return checkHealth{failing: "the allocation's network is not ready"}
 	}
+	if closed := all.closedGates(); len(closed) > 0 {
+		return checkHealth{failing: fmt.Sprintf("no controller has set the condition %q of its readiness gate", closed[0])}
+	}
 	var h checkHealth
 	anyReady := seq.Any(maps.Values(all.live), (*service).ready)
 	for _, spec := range all.specs {

@@ -123,7 +123,7 @@ func newRunner(deps *Deps, a *msg.AssignedAlloc, records map[string]*db.TaskReco
 	if err != nil {
 		return nil, err
 	}
-	core, err := NewCore(a, deps.MaxKillTimeout)
+	core, err := NewCore(a, deps.maxKill(a))
 	if err != nil {
 		return nil, err
 	}
