@@ -58,9 +58,11 @@ type Options struct {
 	Defined func(apiVersion, kind string) bool
 	// OlderRoutes, if set, reports whether the cluster is too old to support compression and CORS on routes.
 	OlderRoutes func() bool
+	// OlderPods, if set, reports whether some servers are too old for the features of pods and claims that a job file does not hold.
+	OlderPods func() bool
 	// BindsLate, if set, reports whether the cluster binds labels, Services, ConfigMaps and service accounts to pods at run time.
 	BindsLate func() bool
-	// ClusterObjects, if set, returns the JSON of the cluster's Kubernetes objects of a kind: StorageClass, RuntimeClass, IngressClass or APIService.
+	// ClusterObjects, if set, returns the JSON of the cluster's Kubernetes objects of a kind: one of the classes, or APIService.
 	ClusterObjects func(group, kind string) [][]byte
 	// Env (as os.Environ gives it), EnvFiles, Profiles and Project are for Compose.
 	Env, EnvFiles, Profiles []string

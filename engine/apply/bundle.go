@@ -151,10 +151,13 @@ func (s *Set) read(ctx context.Context, paths []string, composed ...convert.Sour
 		Env: os.Environ(), EnvFiles: b.EnvFiles, Profiles: b.Profiles, Project: b.Project,
 	}
 	if o.Client != nil {
-		options.OlderRoutes = sync.OnceValue(func() bool {
-			features, err := o.Client.Cluster().Features(ctx) // if this is denied, the servers report unsupported features later
-			return err == nil && feature.Level(features.Active) < feature.Sharing
-		})
+		below := func(level feature.Level) func() bool {
+			return sync.OnceValue(func() bool {
+				features, err := o.Client.Cluster().Features(ctx) // if this is denied, the servers report unsupported features later
+				return err == nil && feature.Level(features.Active) < level
+			})
+		}
+		options.OlderRoutes, options.OlderPods = below(feature.Sharing), below(feature.Postgres)
 	}
 	if b.upload != nil { // use the upload's values instead of this process's environment
 		options.Env = files.Vars

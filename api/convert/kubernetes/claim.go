@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
 )
 
 // backing is the CSI or NFS volume that a PersistentVolumeClaim becomes. A claim without a backing becomes a host volume. The
@@ -42,7 +43,14 @@ type claim struct {
 	modes []string
 	// outcome says which volume the claim has become.
 	outcome string
+	// lack says what a claim that has no volume waits for.
+	lack string
 }
+
+func (c *claim) isBlock() bool { return c.VolumeMode == "Block" }
+
+// original returns what the claim is to be a copy of, or nil.
+func (c *claim) original() *dataSource { return cmp.Or(c.DataSource, c.DataSourceRef) }
 
 func (c *claim) has(mode string) bool { return slices.Contains(c.AccessModes, mode) }
 
@@ -53,6 +61,11 @@ func (d *document) readClaim(spec claimSpec, source string, perAlloc bool) *clai
 	c := &claim{claimSpec: spec, source: source, perAlloc: perAlloc}
 	for _, mode := range c.AccessModes {
 		d.oneOf(c.origin, "accessModes", mode, "ReadWriteOnce", "ReadWriteOncePod", "ReadWriteMany", "ReadOnlyMany")
+	}
+	d.oneOf(c.origin, "volumeMode", c.VolumeMode, "Filesystem", "Block")
+	if key, _ := kube.InstanceClaim(d.namespace, c.VolumeName); key.Name == source && !perAlloc {
+		d.note(0, mapped, "the claim of the StatefulSet's volume %q", c.VolumeName)
+		return c
 	}
 	if !perAlloc {
 		c.backing = d.bind(c)
@@ -65,6 +78,10 @@ func (d *document) readClaim(spec claimSpec, source string, perAlloc bool) *clai
 	}
 	asked := c.backing != nil
 	d.keepData(c)
+	d.checkPluginFields(c)
+	if c.lack != "" {
+		return c
+	}
 	if c.backing == nil {
 		delete(d.backings, source)
 		d.noteHostClaim(c, asked)
@@ -76,6 +93,47 @@ func (d *document) readClaim(spec claimSpec, source string, perAlloc bool) *clai
 	d.backings[source] = c.backing
 	d.noteSharedClaim(c)
 	return c
+}
+
+// checkPluginFields judges a claim for a device or for a copy, which only a CSI plugin can make. Without one it stays pending, as
+// in Kubernetes, and never becomes an empty directory.
+func (d *document) checkPluginFields(c *claim) {
+	from := c.original()
+	if !c.isBlock() && from == nil {
+		return
+	}
+	d.awaitsUpgrade(c.line(""), refused, "volumeMode: Block or dataSource")
+	stored := d.all.options.Existing(convert.VolumeQuery{Namespace: d.namespace, Name: c.source, PerAlloc: c.perAlloc, WantsCSI: true})
+	b, line := cmp.Or(c.backing, &backing{}), c.line("volumeMode")
+	switch {
+	case c.isBlock() && (b.NFS != "" || stored.Host):
+		d.note(line, refused, "volumeMode: the claim's volume is a directory: write Filesystem")
+	case c.isBlock() && c.backing == nil:
+		c.lack = "a storageClassName whose CSI plugin makes block devices"
+	case from == nil:
+	case !c.perAlloc && (stored.Host || stored.CSI != nil || b.Volume != ""): // a source counts only for a new volume
+		d.note(from.line(""), differs, "dataSource: the volume %q exists, and keeps its data", c.source)
+	case from.Kind != kube.ClaimKind || from.APIGroup != "" || cmp.Or(from.Namespace, d.namespace) != d.namespace:
+		d.note(from.line(""), refused, "dataSource: only a claim of the namespace is copied. For a snapshot, first make the volume %q "+
+			"with steppe volume create and snapshot_id", c.source)
+	case b.PluginID == "":
+		c.lack, line = fmt.Sprintf("a storageClassName whose CSI plugin copies the claim %q", from.Name), from.line("")
+	}
+	switch {
+	case c.lack == "":
+	case d.all.editing || d.all.options.Waits:
+		d.note(line, differs, "the claim stays Pending, and its pods wait, because it needs %s", c.lack)
+	default:
+		d.note(line, refused, "the claim needs %s", c.lack)
+	}
+}
+
+// noteKeptVolumes says that a StatefulSet's retention policy does not delete some volumes, if it asks for that.
+func (w *workload) noteKeptVolumes(which string) {
+	const field = "persistentVolumeClaimRetentionPolicy"
+	if p := w.spec.PersistentVolumeClaimRetentionPolicy; p.WhenDeleted == "Delete" || p.WhenScaled == "Delete" {
+		w.note(w.spec.line(field), dropped, "%s: %s stay until steppe volume delete", field, which)
+	}
 }
 
 // provision returns the network volume that the claim's storage class would provision, or nil.
@@ -152,7 +210,7 @@ func (d *document) noteHostClaim(c *claim, asked bool) {
 		}
 	}
 	if len(c.Resources.Requests)+len(c.Resources.Limits) > 0 {
-		d.note(c.line("resources"), differs, "resources: the volume is a directory on one node, and its size is not limited unless a quota demands that")
+		d.note(c.line("resources"), differs, "resources: "+softClaimSize)
 	}
 	if asked {
 		return
@@ -198,6 +256,9 @@ func (w *workload) claimOf(v volume) *claim {
 	name, line := v.PersistentVolumeClaim.ClaimName, v.line("persistentVolumeClaim")
 	w.checkName(line, "claimName", name)
 	if d := w.all.named[w.sibling("PersistentVolumeClaim", name)]; d != nil {
+		if key, _ := kube.InstanceClaim(w.namespace, d.claim.VolumeName); key.Name == name {
+			w.note(line, differs, "the claim %q is that of a StatefulSet's pod, and no other pod gets its data: this one has a separate volume", name)
+		}
 		// summarize a claim applied earlier, since its own notes are not shown again
 		if d.earlier && !w.earlier && (d.claim.backing != nil || d.claim.class() != "") {
 			w.note(line, mapped, "the claim is: %s", d.claim.outcome)
@@ -216,6 +277,9 @@ func (w *workload) claimOf(v volume) *claim {
 
 // declareClaim writes the volume block of a claim.
 func (w *workload) declareClaim(g *convert.Block, label string, c *claim) {
+	if c.lack != "" {
+		w.awaits(0, "the claim %q, which needs %s", c.source, c.lack)
+	}
 	b := g.Add("volume", label)
 	if c.backing == nil {
 		b.Set("type", model.VolumeTypeHost).Set("source", c.source).Set("create", true)
@@ -235,12 +299,18 @@ func (w *workload) declareClaim(g *convert.Block, label string, c *claim) {
 		if c.sizeMB > 0 {
 			b.Set("size", c.sizeMB)
 		}
-		if len(c.backing.Options) > 0 || c.backing.FSType != "" {
+		if from := c.original(); from != nil && from.Kind == kube.ClaimKind {
+			b.Set("clone_id", from.Name)
+		}
+		if !c.isBlock() && (len(c.backing.Options) > 0 || c.backing.FSType != "") {
 			b.Add("mount_options").Set("fs_type", c.backing.FSType).Set("mount_flags", c.backing.Options)
 		}
 	}
 	if c.perAlloc {
 		b.Set("per_alloc", true)
+	}
+	if c.isBlock() {
+		b.Set("attachment_mode", model.AttachBlockDevice)
 	}
 	mode := w.accessMode(c)
 	if mode != "" && c.modes != nil && !slices.Contains(c.modes, mode) {

@@ -46,6 +46,13 @@ func TestClaimsChooseTheirVolumes(t *testing.T) {
 		want     []string
 	}{
 		{none, withVolume("nfs: {server: 'fd00::1', path: /a/, readOnly: true}", ""), []string{`create = true nfs = "[fd00::1]:/a"`, `"/v" read_only = true`}},
+		{none, claimWith("storageClassName: ceph, dataSource: {kind: PersistentVolumeClaim, name: old}") + usesClaim, []string{`clone_id = "old"`}},
+		{none, claimWith("dataSource: {kind: PersistentVolumeClaim, name: old}") + usesClaim, []string{"# refused", "CSI plugin copies the claim"}},
+		{none, claimWith("storageClassName: ceph, dataSource: {kind: VolumeSnapshot, name: old}") + usesClaim, []string{"# refused", "snapshot_id"}},
+		{none, claimWith("storageClassName: ceph, volumeMode: Block") +
+			strings.NewReplacer("volumeMounts", "volumeDevices", "mountPath", "devicePath").Replace(usesClaim),
+			[]string{`attachment_mode = "block-device"`, `destination = "/v"`}},
+		{none, claimWith("storageClassName: ceph, volumeMode: Block") + usesClaim, []string{"# refused", "volumeDevices are for"}},
 		{none, withVolume("nfs: {server: nas}", ""), []string{"error f:5: Deployment web: nfs needs a server and an absolute path"}},
 		{none, claimWith("storageClassName: ceph") + usesClaim, []string{`create = true plugin_id = "ceph" size = 1024 access_mode = "single-node-writer"`}},
 		{none, claimWith("storageClassName: ceph, accessModes: [ReadWriteMany]") + usesClaim, []string{`"multi-node-multi-writer"`}},

@@ -111,7 +111,7 @@ func (t *task) scratch(m mount) {
 	case e.Medium != "":
 		t.note(line, refused, "medium: nodes offer no huge pages: write Memory, or delete it")
 	case size > 0:
-		t.note(line, differs, "sizeLimit: the limit is not enforced")
+		t.note(line, differs, "sizeLimit: "+softLimit)
 	}
 }
 

@@ -172,6 +172,7 @@ func (e *Edit) report(out *Edited, source *jsonDocument, before, after *converte
 		case old[[2]string{n.Object, n.Text}], n.Verdict == mapped:
 		case n.Verdict == refused:
 			out.Refusals = append(out.Refusals, note)
+		case IsGeneral(note.Text) && slices.ContainsFunc(out.Warnings, func(w FieldNote) bool { return w.Text == note.Text }):
 		case n.Verdict == differs || strings.HasPrefix(note.Field, "spec.") && !keptByAPI(note.Field):
 			out.Warnings = append(out.Warnings, note)
 		}

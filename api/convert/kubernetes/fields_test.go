@@ -64,6 +64,7 @@ var mappedFields = map[string][]fieldCase{
 		{inPod("initContainers: [{name: i, image: i}]"), `lifecycle { hook = "prestart" }`},
 		{inPod("initContainers: [{name: i, image: i, restartPolicy: Always}]"), `lifecycle { hook = "prestart" sidecar = true }`},
 		{inPod("automountServiceAccountToken: true"), `identity { kubernetes = true }`},
+		{inPod("hostname: www, subdomain: a, setHostnameAsFQDN: true"), `hostname = "www.a.default.svc.cluster.local"`},
 		{inPod("hostname: www"), `hostname = "www"`},
 		{inPod("hostAliases: [{ip: 192.0.2.1, hostnames: [a, b]}]"), `extra_hosts = ["a:192.0.2.1", "b:192.0.2.1"]`},
 	},
@@ -93,6 +94,7 @@ var mappedFields = map[string][]fieldCase{
 	},
 	"resources": {
 		{inContainer("resources: {requests: {cpu: 0.5, memory: 1.5Gi}}"), "cpu = 500 memory = 1536"},
+		{inPod("resources: {requests: {cpu: 300m, memory: 100Mi}, limits: {memory: 1Gi}}"), "memory_hard_limit = 1024 } resources { cpu = 300 memory = 100 }"},
 		{inContainer("resources: {requests: {memory: 1G}}"), "memory = 954"},
 		{inContainer("resources: {requests: {memory: 128Mi}, limits: {memory: 256Mi}}"), "memory_hard_limit = 256"},
 		{inContainer("resources: {limits: {cpu: 2, memory: 256Mi}}"), "cpu = 2000 memory = 256"},
@@ -126,6 +128,9 @@ var mappedFields = map[string][]fieldCase{
 		{inContainer("livenessProbe: {tcpSocket: {port: 1}}, startupProbe: {tcpSocket: {port: 1}, failureThreshold: 30}"), `grace = "5m`},
 	},
 	"storage": {
+		{withVolume("ephemeral: {volumeClaimTemplate: {spec: {accessModes: [ReadWriteOnce]}}}", ""), `volumes = ["../alloc/data/v:/v"]`},
+		{withVolume("hostPath: {path: /mnt, type: Directory}", "mountPropagation: Bidirectional"), `bind_options { propagation = "rshared" }`},
+		{withVolume("hostPath: {path: /mnt}", "mountPropagation: Bidirectional"), `"/mnt:/v:rshared"`},
 		{withVolume("emptyDir: {}", "readOnly: true"), `volumes = ["../alloc/data/v:/v:ro"]`},
 		{withVolume("emptyDir: {medium: Memory, sizeLimit: 1Mi}", ""), "tmpfs_options { size = 1048576 }"},
 		{withVolume("persistentVolumeClaim: {claimName: pg}", ""), `source = "pg" create = true access_mode = "single-node-single-writer"`},
@@ -141,6 +146,10 @@ var mappedFields = map[string][]fieldCase{
 		{"{kind: PersistentVolumeClaim, metadata: {name: p}, spec: {accessModes: [ReadWriteMany]}}", "all pods that use the volume run on its node"},
 	},
 	"placement": {
+		{onNodes("{matchExpressions: [{key: a, operator: Exists}]}, {}, {matchExpressions: [{key: b, operator: NotIn, values: [x, z]}]}"),
+			`operator = "any_of" value = "${meta.a} is_set || ${meta.b} != x && ${meta.b} != z"`},
+		{inPod("priorityClassName: system-node-critical"), "priority = 100"},
+		{inPod("priorityClassName: spare") + "{kind: PriorityClass, metadata: {name: spare}, value: -10}", "priority = 37"},
 		{inPod("nodeName: n1"), `attribute = "${node.unique.name}" value = "n1"`},
 		{inPod("nodeSelector: {disk: ssd}"), `attribute = "${meta.disk}" value = "ssd"`},
 		{inPod("nodeSelector: {kubernetes.io/arch: arm64}"), `attribute = "${attr.cpu.arch}" value = "arm64"`},
@@ -159,6 +168,7 @@ var mappedFields = map[string][]fieldCase{
 		{inSpec("Deployment", "minReadySeconds: 20"), `min_healthy_time = "20s"`},
 		{inSpec("Deployment", "progressDeadlineSeconds: 45"), `progress_deadline = "45s"`},
 		{inSpec("DaemonSet", "updateStrategy: {rollingUpdate: {maxUnavailable: 3}}"), "max_parallel = 3"},
+		{inSpec("DaemonSet", "updateStrategy: {type: OnDelete}"), "max_parallel = 0 on_delete = true"},
 		{inSpec("StatefulSet", "podManagementPolicy: Parallel"), "ordered = false"},
 		{inSpec("StatefulSet", "replicas: 3, updateStrategy: {rollingUpdate: {partition: 2}}"), "partition = 2"},
 		{withBudget("minAvailable: 2"), `min_available = "2"`},
@@ -176,6 +186,8 @@ var mappedFields = map[string][]fieldCase{
 		{inJob("suspend: true", "Never"), "count = 0"},
 		{inCronJob("schedule: '0 3 * * *', timeZone: Europe/Berlin"), `crons = ["0 3 * * *"] time_zone = "Europe/Berlin"`},
 		{inCronJob("schedule: '@midnight', concurrencyPolicy: Forbid"), `crons = ["@daily"] prohibit_overlap = true`},
+		{inCronJob("schedule: '@every 15m'"), `crons = ["*/15 * * * *"]`},
+		{inCronJob("schedule: '@every 6h'"), `crons = ["0 */6 * * *"]`},
 		{inCronJob("schedule: '@hourly', suspend: true"), "enabled = false"},
 		{inCronJob("schedule: '@hourly', startingDeadlineSeconds: 60"), `catch_up = "skip"`},
 	},
@@ -187,6 +199,7 @@ var mappedFields = map[string][]fieldCase{
 		{withService("clusterIP: 10.96.0.9, ports: [{port: 80}]"), "the service gets another address"},
 		{withService("trafficDistribution: PreferSameNode, ports: [{port: 80}]"), "prefer_local = true"},
 		{inContainer("ports: [{containerPort: 80, hostPort: 8080}]"), "static = 8080"},
+		{inContainer("ports: [{containerPort: 80, hostPort: 8080, hostIP: 127.0.0.1}]"), `host_network = "loopback"`},
 	},
 }
 
@@ -206,13 +219,16 @@ func TestMappedFields(t *testing.T) {
 // A valid field that Steppe cannot honour is refused, and an invalid one is an error. Both name the line and the cause.
 func TestRefusedAndInvalidFields(t *testing.T) {
 	for _, c := range []struct{ manifest, start, cause string }{
-		{inSpec("DaemonSet", "updateStrategy: {type: OnDelete}"), "# refused f:3", "write RollingUpdate"},
+		{inPod("readinessGates: [{conditionType: a}]"), "# refused f:5", "apply the manifest"},
+		{inPod("schedulingGates: [{name: a}]"), "# refused f:5", "only for a Pod"},
+		{inContainer("ports: [{containerPort: 1, hostPort: 1, hostIP: 192.0.2.1}]"), "# refused f:6", "write 127.0.0.1"},
+		{withVolume("emptyDir: {}", "mountPropagation: Bidirectional"), "# refused f:6", "only a hostPath"},
+		{withVolume("ephemeral: {volumeClaimTemplate: {spec: {volumeMode: Block}}}", ""), "# refused f:5", "write a claim of its own"},
 		{inPod("activeDeadlineSeconds: 5"), "# refused f:5", "only work that ends has a time limit"},
 		{inPod("securityContext: {runAsNonRoot: true, runAsUser: 0}"), "# refused f:5", "contradicts runAsNonRoot"},
 		{inPod("securityContext: {seccompProfile: {type: Localhost}}"), "# refused f:5", "write RuntimeDefault"},
 		{inPod("affinity: {podAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: a}]}}"),
 			"# refused f:5", "put the containers in one pod"},
-		{onNodes("{matchExpressions: [{key: a, operator: Exists}]}, {matchExpressions: [{key: b, operator: Exists}]}"), "# refused f:5", "write one term"},
 		{withVolume("hostPath: {path: /var/run/docker.sock}", ""), "# refused f:5", "no container runtime's socket"},
 		{withVolume("emptyDir: {medium: HugePages}", ""), "# refused f:5", "delete medium"},
 		{inContainer("resources: {limits: {memroy: 1Gi}}"), "# refused f:6", `did you mean "memory"?`},

@@ -28,6 +28,9 @@ type form struct {
 	firstMeta *podMeta
 	// pausedTemplate, if set, is the JSON of the pod template that a paused Deployment runs.
 	pausedTemplate string
+	// terms are from the pod's classes. keepsTerms is set if they are those of the stored object, whose pods stay.
+	terms      classTerms
+	keepsTerms bool
 }
 
 type podMeta struct{ Labels, Annotations labels }
@@ -37,9 +40,21 @@ func (d *document) late() bool { return d.isLate || !d.staysEarly && d.all.binds
 
 func (c *converter) bindsLate() bool { return c.options.BindsLate != nil && c.options.BindsLate() }
 
+// awaitsUpgrade reports whether an older server may still become the leader, and notes that with a verdict. Such a one would pass over a field.
+func (d *document) awaitsUpgrade(line int, verdict convert.Verdict, field string) bool {
+	older := d.all.options.OlderPods != nil && d.all.options.OlderPods()
+	if older {
+		d.note(line, verdict, "%s: it works once all servers are upgraded: see steppe operator feature list", field)
+	}
+	return older
+}
+
 func (f *form) recallForm(items map[string]string) error {
 	f.isLate, f.pausedTemplate = items[kube.MemoLate] != "", items[kube.MemoPaused]
 	f.staysEarly = items[RecordJob] != "" && !f.isLate
+	if err := json.Unmarshal([]byte(cmp.Or(items[kube.MemoClasses], "{}")), &f.terms); err != nil {
+		return err
+	}
 	return json.Unmarshal([]byte(cmp.Or(items[kube.MemoFirstMeta], "null")), &f.firstMeta)
 }
 
@@ -49,6 +64,9 @@ func (d *document) memoForm(items map[string]string, structured map[string]any) 
 	}
 	if d.pausedTemplate != "" {
 		items[kube.MemoPaused] = d.pausedTemplate
+	}
+	if !d.terms.isZero() {
+		structured[kube.MemoClasses] = d.terms
 	}
 	if d.firstMeta != nil {
 		structured[kube.MemoFirstMeta] = d.firstMeta
@@ -77,6 +95,7 @@ func (d *document) succeed(last *document) {
 		same = d.keepFirstMeta(last)
 	}
 	d.staysEarly = same && !d.isLate
+	d.terms, d.keepsTerms = last.terms, same
 }
 
 // containersGist returns the part of a workload's spec whose change replaces its pods.

@@ -157,3 +157,15 @@ func TestScopeDoesNotGrowWithTheNamespace(t *testing.T) {
 		}
 	}
 }
+
+func TestOlderServersWouldPassOverSomeFields(t *testing.T) {
+	o := convert.Options{Waits: true, BindsLate: func() bool { return true }, OlderPods: func() bool { return true }}
+	for _, text := range []string{
+		inCronJob("schedule: '@daily', concurrencyPolicy: Replace"), inPod("priorityClassName: system-node-critical"), claimWith("volumeMode: Block"),
+		"{kind: Pod, metadata: {name: p}, spec: {schedulingGates: [{name: a}], containers: [{name: c, image: i}]}}",
+	} {
+		if got := outcomeWith(t, text, o); !strings.Contains(got, "once all servers are upgraded") || strings.Contains(got, "priority =") {
+			t.Errorf("%s\ngot %s", text, got)
+		}
+	}
+}

@@ -64,9 +64,9 @@ type converter struct {
 	jobs        map[identity]bool
 	published   map[int]bool // the nodes' ports that Services have taken
 	classes     map[string]*storageClass
-	// runtimeClasses and ingressClasses are those of the files.
-	runtimeClasses, ingressClasses []*yaml.Node
-	persistent                     []*persistentVolume
+	// podClasses and ingressClasses are those of the files. The first has RuntimeClasses and PriorityClasses.
+	podClasses, ingressClasses []*yaml.Node
+	persistent                 []*persistentVolume
 	routeSet
 }
 
@@ -198,8 +198,8 @@ func (c *converter) collect(file string, n *yaml.Node, kind string) {
 		d.fail(0, "the document has no kind: write one such as kind: Deployment, or check the indentation; a chart needs helm template first")
 	case c.options.Defined != nil && d.Kind+"."+group == kube.DefinitionKind:
 		c.definitions = append(c.definitions, d)
-	case d.Kind == runtimeClassKind && !slices.Contains(c.runtimeClasses, n):
-		c.runtimeClasses = append(c.runtimeClasses, n)
+	case (d.Kind == runtimeClassKind || d.Kind == priorityClassKind) && !slices.Contains(c.podClasses, n):
+		c.podClasses = append(c.podClasses, n)
 		c.collect(file, n, d.Kind) // it is also stored, or noted
 	case d.Kind == "IngressClass" && !slices.Contains(c.ingressClasses, n):
 		c.ingressClasses = append(c.ingressClasses, n)

@@ -33,9 +33,13 @@ func (w *workload) always(restart *convert.Block) {
 // stopping converts the grace period and the preStop hook. A hook that sleeps does not count towards max_kill_timeout.
 func (t *task) stopping() {
 	grace := valueOr(t.pod.TerminationGracePeriodSeconds, defaultGraceSeconds)
-	if grace > defaultGraceSeconds {
+	limit := seconds(defaultGraceSeconds)
+	if t.late() {
+		limit = time.Hour
+	}
+	if seconds(grace) > limit {
 		t.note(t.pod.line("terminationGracePeriodSeconds"), differs,
-			"terminationGracePeriodSeconds: a node waits at most for its max_kill_timeout, by default 30s")
+			"terminationGracePeriodSeconds: a node waits at most for its max_kill_timeout, by default %s", model.FormatDuration(limit))
 	}
 	if h := t.c.Lifecycle.PreStop; h != nil {
 		delay := h.Sleep.Seconds

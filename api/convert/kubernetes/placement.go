@@ -40,9 +40,7 @@ func (w *workload) placement(job *convert.Block) {
 		w.compare(job, "constraint", r)
 	}
 	a := w.pod.Affinity.NodeAffinity
-	for _, r := range w.anyOf(a.Required.NodeSelectorTerms) {
-		w.compare(job, "constraint", r)
-	}
+	w.anyOf(job, a.Required.NodeSelectorTerms)
 	for _, p := range a.Preferred {
 		if w.Kind == "DaemonSet" {
 			w.note(p.Preference.line(""), dropped, "preference: a DaemonSet runs on every node that fits")
@@ -67,28 +65,60 @@ func (t nodeTerm) requirements() []requirement {
 	return slices.Concat(t.MatchExpressions, t.MatchFields)
 }
 
-// anyOf merges alternative node selector terms. Constraints can express alternatives only as several values of one
-// attribute.
-func (w *workload) anyOf(terms []nodeTerm) []requirement {
-	if len(terms) == 0 {
-		return nil
+// anyOf writes the constraints for node selector terms, of which a node must meet one.
+func (w *workload) anyOf(job *convert.Block, terms []nodeTerm) {
+	if all, ok := oneTerm(terms); ok {
+		for _, r := range all {
+			w.compare(job, "constraint", r)
+		}
+		return
 	}
-	all := terms[0].requirements()
+	var alternatives []string
+	for _, t := range terms {
+		var all []string
+		for _, r := range t.requirements() {
+			for _, c := range w.comparisons(r) {
+				if strings.ContainsAny(r.Key+c.RTarget, "|& ") {
+					w.fail(r.line("key"), "%q or one of its values is no label: use letters, digits, dashes and dots", r.Key)
+				}
+				all = append(all, strings.TrimSpace(c.LTarget+" "+cmp.Or(c.Operand, "=")+" "+c.RTarget))
+			}
+		}
+		if all != nil { // an empty term matches no node
+			alternatives = append(alternatives, strings.Join(all, " && "))
+		}
+	}
+	job.Add("constraint").Set("operator", model.OperatorAnyOf).Set("value", cmp.Or(strings.Join(alternatives, " || "), nodeName+" is_not_set"))
+}
+
+// oneTerm returns requirements that say the same as the terms. There are such for one term, and for several values of one label.
+func oneTerm(terms []nodeTerm) (all []requirement, ok bool) {
+	if len(terms) == 0 {
+		return nil, true
+	}
+	all = terms[0].requirements()
 	for _, t := range terms[1:] {
 		next := t.requirements()
 		if len(all) != 1 || len(next) != 1 || all[0].Operator != "In" || next[0].Operator != "In" ||
 			cmp.Or(nodeLabels[all[0].Key], all[0].Key) != cmp.Or(nodeLabels[next[0].Key], next[0].Key) {
-			w.note(t.line(""), refused, "nodeSelectorTerms: only the first term would count: give the nodes one label, and write one term")
-			continue
+			return nil, false
 		}
 		all[0].Values = slices.Concat(all[0].Values, next[0].Values)
 	}
-	return all
+	return all, true
 }
 
 var operators = map[string]string{"NotIn": "!=", "Exists": model.OperatorIsSet, "DoesNotExist": model.OperatorIsNotSet, "Gt": ">", "Lt": "<"}
 
 func (w *workload) compare(job *convert.Block, block string, r requirement) (added []*convert.Block) {
+	for _, c := range w.comparisons(r) {
+		added = append(added, job.Add(block).Set("attribute", c.LTarget).Set("operator", c.Operand).Set("value", c.RTarget))
+	}
+	return added
+}
+
+// comparisons returns what a node must meet for a requirement. An empty operator is =.
+func (w *workload) comparisons(r requirement) (all []model.Constraint) {
 	operator, values := operators[w.oneOf(r.origin, "operator", r.Operator, "In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt")], r.Values
 	switch {
 	case strings.Contains(r.Operator, "Exist"):
@@ -102,9 +132,9 @@ func (w *workload) compare(job *convert.Block, block string, r requirement) (add
 		operator = model.OperatorIsSet
 	}
 	for _, v := range values {
-		added = append(added, job.Add(block).Set("attribute", w.attribute(r.line(r.Key), r.Key)).Set("operator", operator).Set("value", v))
+		all = append(all, model.Constraint{LTarget: w.attribute(r.line(r.Key), r.Key), Operand: operator, RTarget: v})
 	}
-	return added
+	return all
 }
 
 // reach reports whether a pod affinity term matches the workload's own pods, and whether it matches others that will not count.

@@ -111,9 +111,13 @@ func (w *workload) fillCheck(b *convert.Block, e endpoint, c container, p *probe
 	default:
 		w.fail(p.line(""), "a probe needs httpGet, tcpSocket, grpc, or exec with a command")
 	}
-	if n := cmp.Or(portNumber(port, c), portNumber(port, w.containers()...)); n == 0 && p.Exec == nil {
+	switch n := cmp.Or(portNumber(port, c), portNumber(port, w.containers()...)); {
+	case n == 0 && p.Exec == nil && p == c.ReadinessProbe && w.late() && (w.all.editing || w.earlier):
+		b.Set("port", convert.Literal(port))
+		w.note(p.line(""), differs, "the container has no port named %q, so the pod is never ready, as in Kubernetes: write the probe's port as a number", port)
+	case n == 0 && p.Exec == nil:
 		w.giveUp(p.line(""), "the container has no port named %q: write the probe's port as a number", port)
-	} else if n != 0 && n != e.target {
+	case n != 0 && n != e.target:
 		b.Set("port", strconv.Itoa(n))
 	}
 	b.Set("task", taskName(c.Name)).Set("interval", seconds(p.period())).Set("timeout", seconds(max(1, p.TimeoutSeconds)))

@@ -19,6 +19,8 @@ func TestRuntimeClassChoosesTheHandler(t *testing.T) {
 		want    string
 	}{
 		{pod + "\n---\n" + class, convert.Options{}, `runtime = "runsc"`},
+		{pod + strings.Replace(class, `"handler"`, `"scheduling": {"nodeSelector": {"a": "b"}}, "handler"`, 1), convert.Options{}, `"${meta.a}" value = "b"`},
+		{pod + strings.Replace(class, `"handler"`, `"overhead": {"podFixed": {"memory": "100Mi"}}, "handler"`, 1), convert.Options{}, "memory = 164"},
 		{pod, stored, `runtime = "runsc"`},
 		{pod, convert.Options{}, `runtime = "gvisor"`},
 	} {

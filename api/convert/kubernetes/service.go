@@ -34,7 +34,10 @@ type endpoint struct {
 }
 
 // hostPort is a port of the pod's node that leads to the pod.
-type hostPort struct{ static, target int }
+type hostPort struct {
+	static, target int
+	network        string
+}
 
 func (d *document) checkPort(in origin, key string, port int, protocol string) {
 	if port < 1 || port > model.MaxPort {
@@ -331,7 +334,7 @@ func (w *workload) ownPorts() {
 				p.HostPort = p.ContainerPort
 			}
 			if p.HostPort > 0 {
-				w.open(hostPort{p.HostPort, p.ContainerPort})
+				w.open(hostPort{p.HostPort, p.ContainerPort, w.hostNetworkOf(p)})
 			}
 		}
 	}
@@ -367,7 +370,7 @@ func (w *workload) network(g *convert.Block) {
 		n.Set("mode", "host")
 	}
 	for _, p := range w.ports {
-		b := n.Add("port", fmt.Sprint("node_", p.static)).Set("static", p.static)
+		b := n.Add("port", fmt.Sprint("node_", p.static)).Set("static", p.static).Set("host_network", p.network)
 		if !w.pod.HostNetwork {
 			b.Set("to", p.target)
 		}

@@ -20,8 +20,6 @@ const (
 	unstatedMemory = 64
 	leastMemory    = 10
 	noMemoryLimit  = -1
-
-	needsAgent = `the agent's plugin "docker" block needs `
 )
 
 // task holds the state of converting one container to a task.
@@ -131,7 +129,11 @@ func (t *task) names() {
 		t.config.Set("hostname", name)
 	}
 	if !t.pod.HostNetwork && t.subdomain() != "" {
-		hosts = []string{fmt.Sprintf("%s.%s.%s.svc.cluster.local:${NOMAD_ALLOC_IP}", name, convert.Setting(t.subdomain()), t.namespace)}
+		whole := fmt.Sprintf("%s.%s.%s.svc.cluster.local", name, convert.Setting(t.subdomain()), t.namespace)
+		hosts = []string{whole + ":${NOMAD_ALLOC_IP}"}
+		if t.pod.SetHostnameAsFQDN {
+			t.config.Set("hostname", whole)
+		}
 	}
 	for _, alias := range t.pod.HostAliases {
 		for _, name := range alias.Hostnames {
@@ -185,7 +187,7 @@ func (t *task) privileges() {
 	privileged := func(on bool, in origin, key, setting string, to any) {
 		if on {
 			t.config.Set(setting, to)
-			t.note(in.line(key), differs, "%s: %sallow_privileged = true", key, needsAgent)
+			t.needs.ask(in.line(key), key).privileged = true
 		}
 	}
 	privileged(own.Privileged, own.origin, "privileged", "privileged", true)
@@ -196,8 +198,10 @@ func (t *task) privileges() {
 	}
 	t.config.Set("cap_add", own.Capabilities.Add).Set("cap_drop", own.Capabilities.Drop)
 	for _, name := range own.Capabilities.Add {
-		if !hasWord(usualCapabilities, strings.TrimPrefix(strings.ToUpper(name), "CAP_")) {
-			t.note(own.line("capabilities"), differs, "capabilities: %s%q in allow_caps", needsAgent, strings.ToLower(name))
+		if name = strings.TrimPrefix(strings.ToUpper(name), "CAP_"); !hasWord(usualCapabilities, name) {
+			p := t.needs.ask(own.line("capabilities"), "capabilities")
+			p.capabilities = append(p.capabilities, strings.ToLower(name))
+			p.networkAdmin = p.networkAdmin || t.pod.HostNetwork && hasWord("NET_ADMIN NET_RAW ALL", name)
 		}
 	}
 	var options []string
@@ -211,9 +215,13 @@ func (t *task) privileges() {
 		t.note(p.line("type"), refused, "seccompProfile: profiles of your own are not loaded: write RuntimeDefault")
 	} else if special(p) {
 		options = append(options, "seccomp=unconfined")
+		t.needs.ask(p.line("type"), "seccompProfile").privileged = true
 	}
 	if p := cmp.Or(own.AppArmorProfile, pod.AppArmorProfile); special(p) {
 		options = append(options, "apparmor="+convert.Setting(cmp.Or(p.LocalhostProfile, "unconfined")))
+		if p.LocalhostProfile == "" {
+			t.needs.ask(p.line("type"), "appArmorProfile").privileged = true
+		}
 	}
 	t.config.Set("security_opt", options).Set("sysctl", t.sysctls())
 }
@@ -260,14 +268,22 @@ func (d *document) amounts(r resources, name string, unit float64) (request, lim
 func (t *task) resources() {
 	r, b := t.c.Resources, t.block.Add("resources")
 	cpu, cpuLimit := t.amounts(r, "cpu", 1e-3)
-	if cpu > 0 {
-		b.Set("cpu", cpu)
+	var overhead classTerms // the first container carries that of the pod's runtime
+	if t.c.Name == t.pod.Containers[0].Name {
+		overhead = t.terms
+	}
+	if cpu+overhead.CPU > 0 {
+		b.Set("cpu", cpu+overhead.CPU)
 	}
 	if cpuLimit > 0 {
-		t.note(r.lineOf("limits", "cpu"), differs, "limits.cpu: the container has its share, and may use idle processor time beyond it")
+		t.note(r.lineOf("limits", "cpu"), differs, "limits.cpu: "+softCPULimit)
 	}
 	memory, limit := t.amounts(r, "memory", mebibyte)
 	memory = max(leastMemory, cmp.Or(memory, min(limit, unstatedMemory), unstatedMemory))
+	memory += overhead.MemoryMB
+	if limit > 0 {
+		limit += overhead.MemoryMB
+	}
 	b.Set("memory", memory)
 	switch {
 	case limit == 0 || limit > memory:

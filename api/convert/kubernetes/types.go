@@ -45,6 +45,8 @@ type workloadSpec struct {
 	ProgressDeadlineSeconds int       `of:"Deployment"`
 	UpdateStrategy          *strategy `of:"StatefulSet DaemonSet"`
 
+	PersistentVolumeClaimRetentionPolicy struct{ WhenDeleted, WhenScaled string } `of:"StatefulSet"`
+
 	ServiceName, PodManagementPolicy string          `of:"StatefulSet"`
 	VolumeClaimTemplates             []claimTemplate `of:"StatefulSet"`
 
@@ -91,7 +93,11 @@ type podSpec struct {
 	Volumes                                      []volume
 	RestartPolicy, Hostname, Subdomain, NodeName string
 	ServiceAccountName, ServiceAccount           string
-	RuntimeClassName                             string
+	RuntimeClassName, PriorityClassName          string
+	SetHostnameAsFQDN                            bool
+	ReadinessGates                               []struct{ ConditionType string }
+	SchedulingGates                              []struct{ Name string }
+	Resources                                    resources
 	TerminationGracePeriodSeconds                *int
 	ActiveDeadlineSeconds                        int
 	AutomountServiceAccountToken                 *bool
@@ -133,6 +139,7 @@ type container struct {
 	EnvFrom               []envSource
 	Resources             resources
 	VolumeMounts          []volumeMount
+	VolumeDevices         []volumeDevice
 	SecurityContext       containerSecurity
 	Lifecycle             lifecycle
 
@@ -141,7 +148,7 @@ type container struct {
 
 type containerPort struct {
 	origin
-	Name, Protocol          string
+	Name, Protocol, HostIP  string
 	ContainerPort, HostPort int
 }
 
@@ -255,7 +262,13 @@ type containerSecurity struct {
 type volumeMount struct {
 	origin
 	Name, MountPath, SubPath, SubPathExpr string
+	MountPropagation                      string
 	ReadOnly                              bool
+}
+
+type volumeDevice struct {
+	origin
+	Name, DevicePath string
 }
 
 type volume struct {
@@ -267,6 +280,7 @@ type volume struct {
 		DefaultMode *int
 		Sources     []projection
 	}
+	Ephemeral             *struct{ VolumeClaimTemplate claimTemplate }
 	NFS                   *nfsSource `key:"nfs"`
 	PersistentVolumeClaim *struct {
 		ClaimName string
@@ -304,11 +318,19 @@ type claimTemplate struct {
 
 type claimSpec struct {
 	origin
-	AccessModes      []string
-	StorageClassName *string
-	VolumeName       string
-	Selector         *selector
-	Resources        resources
+	AccessModes            []string
+	StorageClassName       *string
+	VolumeName, VolumeMode string
+	Selector               *selector
+	Resources              resources
+
+	DataSource, DataSourceRef *dataSource
+}
+
+type dataSource struct {
+	origin
+	APIGroup              string `key:"apiGroup"`
+	Kind, Name, Namespace string
 }
 
 // volumeSpec is the spec of a PersistentVolume.

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
 )
 
 const defaultMode = 0o644
@@ -22,7 +23,10 @@ type mount struct {
 	claim  string // the label of the group's volume block
 	// subPathEnv, if set, is the environment variable that has the subPath.
 	subPathEnv string
+	device     bool // it is one of volumeDevices
 }
+
+func (m mount) shares() bool { return m.MountPropagation == "Bidirectional" }
 
 // within reports whether a path is dir or lies below it. If dir is "", every path is within it.
 func within(name, dir string) bool { return dir == "" || subpath.Within(name, dir) }
@@ -48,6 +52,8 @@ func (w *workload) volumes(g *convert.Block) map[string][]mount {
 		named[v.Name] = v
 		if w.uses(v.Name) == 0 {
 			w.note(v.line("name"), dropped, "no container mounts the volume %q", v.Name)
+		} else if v.Ephemeral != nil {
+			w.checkEphemeral(v)
 		}
 	}
 	for _, c := range w.spec.VolumeClaimTemplates {
@@ -55,6 +61,9 @@ func (w *workload) volumes(g *convert.Block) map[string][]mount {
 		w.dropMetadata(c.Metadata, true)
 		named[c.Metadata.Name] = volume{}
 		own[c.Metadata.Name] = w.readClaim(c.Spec, c.Metadata.Name+"-"+w.name, true)
+		if own[c.Metadata.Name].backing != nil {
+			w.noteKeptVolumes("the trash cannot keep CSI volumes, so they")
+		}
 	}
 	mounts := map[string][]mount{}
 	disk := 0
@@ -62,14 +71,14 @@ func (w *workload) volumes(g *convert.Block) map[string][]mount {
 		request, limit := w.amounts(c.Resources, "ephemeral-storage", mebibyte)
 		disk += request
 		if limit > 0 {
-			w.note(c.Resources.lineOf("limits", "ephemeral-storage"), differs, "limits.ephemeral-storage: the limit is not enforced")
+			w.note(c.Resources.lineOf("limits", "ephemeral-storage"), differs, "limits.ephemeral-storage: "+softLimit)
 		}
-		for _, given := range c.VolumeMounts {
+		for i, given := range c.mountsAndDevices() {
 			v, found := named[given.Name]
 			if !found {
 				w.fail(given.line("name"), "the pod has no volume %q: %s", given.Name, suggest(given.Name, keys(named), "add it to volumes"))
 			}
-			m := mount{volumeMount: given, volume: v}
+			m := mount{volumeMount: given, volume: v, device: i >= len(c.VolumeMounts)}
 			m.MountPath, m.SubPath = path.Clean("/"+m.MountPath), w.relative(m.line("subPath"), "subPath", m.SubPath)
 			if m.MountPath == "/" || strings.Contains(m.MountPath+m.SubPath, ":") {
 				w.giveUp(m.line("mountPath"), "mountPath must be a path such as /data, without a colon")
@@ -81,6 +90,7 @@ func (w *workload) volumes(g *convert.Block) map[string][]mount {
 			if own[m.Name] != nil || v.PersistentVolumeClaim != nil || v.NFS != nil {
 				w.declare(g, &m, own[m.Name], written)
 			}
+			w.checkMount(m, own[m.Name])
 			mounts[c.Name] = append(mounts[c.Name], m)
 		}
 	}
@@ -90,9 +100,46 @@ func (w *workload) volumes(g *convert.Block) map[string][]mount {
 	return mounts
 }
 
+func (c container) mountsAndDevices() []volumeMount {
+	all := slices.Clip(c.VolumeMounts)
+	for _, d := range c.VolumeDevices {
+		all = append(all, volumeMount{origin: d.origin, Name: d.Name, MountPath: d.DevicePath})
+	}
+	return all
+}
+
+// checkMount compares a mount with the kind of its volume. template is as for declare.
+func (w *workload) checkMount(m mount, template *claim) {
+	c := template
+	if v := m.volume.PersistentVolumeClaim; v != nil {
+		c = valueOr(w.all.named[w.sibling(kube.ClaimKind, v.ClaimName)], document{}).claim
+	}
+	if isBlock := c != nil && c.isBlock(); isBlock != m.device && !(c == nil && m.volume.PersistentVolumeClaim != nil && w.awaitsClaim(m)) {
+		w.note(m.line("name"), refused, "volumeDevices are for claims with volumeMode: Block, and volumeMounts for all other volumes: change one")
+	}
+	w.oneOf(m.origin, "mountPropagation", m.MountPropagation, "None", "HostToContainer", "Bidirectional")
+	if m.shares() && m.volume.HostPath == nil {
+		w.note(m.line("mountPropagation"), refused, "Bidirectional: only a hostPath shares its mounts with the node: delete the line")
+	}
+}
+
+func (w *workload) awaitsClaim(m mount) bool {
+	return w.awaits(m.line("name"), "the claim %q", m.volume.PersistentVolumeClaim.ClaimName)
+}
+
+// checkEphemeral judges the claim template of an ephemeral volume. Like an emptyDir, that is a directory which ends with its pod.
+func (w *workload) checkEphemeral(v volume) {
+	c, line := &claim{claimSpec: v.Ephemeral.VolumeClaimTemplate.Spec}, v.line("ephemeral")
+	if c.isBlock() || c.original() != nil || c.VolumeName != "" || c.Selector != nil {
+		w.note(line, refused, "ephemeral: it is an empty directory, without volumeMode: Block, dataSource, volumeName or selector: write a claim of its own")
+		return
+	}
+	w.note(line, differs, "ephemeral: it is a directory on the pod's node, whatever its class and size, and no claim is shown for it")
+}
+
 func (w *workload) uses(volume string) (n int) {
 	for _, c := range w.containers() {
-		for _, m := range c.VolumeMounts {
+		for _, m := range c.mountsAndDevices() {
 			if m.Name == volume {
 				n++
 			}
@@ -150,8 +197,13 @@ func (t *task) mount(mounts []mount) {
 			continue
 		}
 		source = m.below(source) + ":" + convert.Setting(m.MountPath)
-		if m.ReadOnly {
+		switch {
+		case m.ReadOnly && m.shares():
+			source += ":ro,rshared"
+		case m.ReadOnly:
 			source += ":ro"
+		case m.shares():
+			source += ":rshared"
 		}
 		binds = append(binds, source)
 	}
@@ -165,11 +217,13 @@ func (t *task) hostPath(m mount) string {
 	if !path.IsAbs(h.Path) {
 		t.giveUp(line, "hostPath needs an absolute path")
 	}
-	if hasWord("docker.sock containerd.sock crio.sock", path.Base(h.Path)) {
+	if socket := path.Base(h.Path); socket == "containerd.sock" || socket == "crio.sock" {
+		t.note(line, differs, "hostPath: the node must have this runtime, which shows only the pods that have a runtimeClassName")
+	} else if socket == "docker.sock" {
 		t.note(line, refused, "hostPath: Steppe has no container runtime's socket: delete the volume if the application works without it")
 		return ""
 	}
-	t.note(line, differs, "hostPath: %svolumes { enabled = true }", needsAgent)
+	t.needs.ask(line, "hostPath").volumes = true
 	if path.Clean(h.Path) == "/var/lib/kubelet/device-plugins" {
 		t.note(line, differs, `hostPath: a device plugin can register only with agents that have the block plugin "kubelet" {}`)
 	}
@@ -180,8 +234,10 @@ func (t *task) hostPath(m mount) string {
 	case "FileOrCreate":
 		t.note(line, differs, "FileOrCreate: the file must exist on the node")
 	}
-	t.config.Add("mount").Set("type", "bind").Set("source", m.below(h.Path)).
-		Set("target", convert.Setting(m.MountPath)).Set("readonly", m.ReadOnly)
+	b := t.config.Add("mount").Set("type", "bind").Set("source", m.below(h.Path)).Set("target", convert.Setting(m.MountPath)).Set("readonly", m.ReadOnly)
+	if m.shares() {
+		b.Add("bind_options").Set("propagation", "rshared")
+	}
 	return ""
 }
 
@@ -220,7 +276,7 @@ func (t *task) emptyDir(m mount) string {
 	case e.Medium != "":
 		t.note(line, refused, "medium: this directory would be on the node's disk: delete medium if that is acceptable")
 	case size > 0:
-		t.note(line, differs, "sizeLimit: the limit is not enforced")
+		t.note(line, differs, "sizeLimit: "+softLimit)
 	}
 	return "../alloc/data/" + m.Name
 }

@@ -2,6 +2,7 @@ package kubernetes
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -39,6 +40,7 @@ type workload struct {
 	routes    map[endpoint][]*model.Route
 	ports     []hostPort
 	distinct  bool // no two instances share a node or zone
+	needs     permissions
 }
 
 func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
@@ -71,6 +73,9 @@ func (d *document) readWorkload() {
 	}
 	w.restart = d.oneOf(w.pod.origin, "restartPolicy", w.pod.RestartPolicy, policies...)
 	w.check()
+	w.applyClasses()
+	w.shareResources()
+	w.schedulingGates()
 	for d.job == "" && d.all.jobs[d.sibling("", w.id)] { // workloads of different kinds may share a name, but job IDs must be unique
 		w.id += "-" + strings.ToLower(d.Kind)
 	}
@@ -164,6 +169,9 @@ func (w *workload) write() {
 	} else if w.Kind == "DaemonSet" {
 		job.Set("type", model.JobTypeSystem)
 	}
+	if w.terms.Priority != 0 {
+		job.Set("priority", w.terms.Priority)
+	}
 	job.Set("meta", literals(w.jobMeta()))
 	if w.Kind == "CronJob" {
 		w.periodic(job.Add("periodic"))
@@ -171,6 +179,7 @@ func (w *workload) write() {
 	w.placement(job)
 	w.ownPorts()
 	w.group(job.Add("group", w.id), w.count)
+	w.notePermissions()
 	w.all.result.Jobs = append(w.all.result.Jobs, &convert.Job{Namespace: w.namespace, ID: w.id, From: w.place, HCL: job.Bytes(), Earlier: job.Earlier})
 }
 
@@ -183,7 +192,9 @@ func (w *workload) group(g *convert.Block, count int) {
 	} else {
 		w.rollout(g, count, len(w.ports) > 0)
 		w.always(g.Add("restart"))
-		if w.pod.ActiveDeadlineSeconds > 0 {
+		if w.pod.ActiveDeadlineSeconds > 0 && w.Kind == "Pod" && w.late() {
+			g.Set("max_run_duration", seconds(w.pod.ActiveDeadlineSeconds))
+		} else if w.pod.ActiveDeadlineSeconds > 0 {
 			w.note(w.pod.line("activeDeadlineSeconds"), refused, "activeDeadlineSeconds: only work that ends has a time limit: write restartPolicy: OnFailure")
 		}
 	}
@@ -193,6 +204,7 @@ func (w *workload) group(g *convert.Block, count int) {
 	if w.scaler != nil {
 		w.scaler.write(g.Add("scaling"))
 	}
+	w.readinessGates(g)
 	w.tolerations(g)
 	w.podAffinities(g)
 	w.network(g)
@@ -224,7 +236,11 @@ func (w *workload) rollout(g *convert.Block, count int, staticPort bool) {
 	r := s.RollingUpdate
 	update := g.Add("update")
 	if w.oneOf(s.origin, "type", s.Type, "RollingUpdate", "Recreate", "OnDelete") == "OnDelete" && !w.stateful() {
-		w.note(s.line("type"), refused, "OnDelete: only a StatefulSet keeps its pods after a change: write RollingUpdate")
+		if w.Kind != "DaemonSet" {
+			w.fail(s.line("type"), "OnDelete: only a StatefulSet or a DaemonSet keeps its pods after a change: write RollingUpdate")
+		}
+		update.Set("max_parallel", 0).Set("on_delete", true)
+		return
 	}
 	away := w.share(r.origin, "maxUnavailable", cmp.Or(r.MaxUnavailable, "25%"), w.count, 0)
 	surge := w.share(r.origin, "maxSurge", cmp.Or(r.MaxSurge, "25%"), w.count, 99)
@@ -266,8 +282,10 @@ func (w *workload) rollout(g *convert.Block, count int, staticPort bool) {
 // statefulness fills the stateful block, and returns how many instances are updated at a time.
 func (w *workload) statefulness(b *convert.Block, s *strategy) int {
 	r := s.RollingUpdate
-	w.note(0, differs, "an instance stops when its node has not reached the servers for 30s, so that it never runs twice, "+
-		"unless a host volume without auto_promote ties it to that node")
+	w.note(0, differs, stopsWhenCutOff)
+	if !w.all.bindsLate() { // otherwise apply follows the stored policy
+		w.noteKeptVolumes("volumes")
+	}
 	if s.Type == "OnDelete" {
 		b.Set("on_delete", true)
 	} else if r.Partition > 0 {
@@ -330,12 +348,19 @@ func (w *workload) periodic(b *convert.Block) {
 	if len(strings.Fields(schedule)) != 5 && !strings.HasPrefix(schedule, "@") {
 		w.giveUp(s.line("schedule"), `schedule needs five fields, as in "0 3 * * *"`)
 	}
-	b.Set("crons", []string{strings.NewReplacer("@midnight", "@daily", "@annually", "@yearly", "?", "*").Replace(schedule)}).Set("time_zone", zone)
-	if w.oneOf(s.origin, "concurrencyPolicy", s.ConcurrencyPolicy, "Allow", "Forbid", "Replace") != "Allow" {
-		b.Set("prohibit_overlap", true)
+	if period, ok := strings.CutPrefix(schedule, "@every "); ok {
+		schedule = w.every(period)
 	}
-	if s.ConcurrencyPolicy == "Replace" {
-		w.note(s.line("concurrencyPolicy"), refused, "Replace: no run is stopped for the next: write Forbid, with activeDeadlineSeconds for the job")
+	b.Set("crons", []string{strings.NewReplacer("@midnight", "@daily", "@annually", "@yearly", "?", "*").Replace(schedule)}).Set("time_zone", zone)
+	switch w.oneOf(s.origin, "concurrencyPolicy", s.ConcurrencyPolicy, "Allow", "Forbid", "Replace") {
+	case "Forbid":
+		b.Set("prohibit_overlap", true)
+	case "Replace": // the leader deletes the earlier runs of a stored CronJob
+		w.awaitsUpgrade(s.line("concurrencyPolicy"), refused, "Replace")
+		if !w.all.bindsLate() {
+			b.Set("prohibit_overlap", true)
+			w.note(s.line("concurrencyPolicy"), refused, "Replace: a job file stops no run for the next: apply the manifest, or write Forbid")
+		}
 	}
 	if s.Suspend {
 		b.Set("enabled", false)
@@ -344,6 +369,26 @@ func (w *workload) periodic(b *convert.Block) {
 		b.Set("catch_up", "skip")
 		w.note(s.line("startingDeadlineSeconds"), differs, "startingDeadlineSeconds: a run is skipped when it is more than a minute late")
 	}
+}
+
+// every returns the cron expression for a period that divides an hour or a day.
+func (w *workload) every(text string) string {
+	period, err := time.ParseDuration(strings.TrimSpace(text))
+	line := w.cron.line("schedule")
+	w.note(line, differs, "@every: the periods count from midnight, and not from the CronJob's creation")
+	switch {
+	case err != nil:
+		w.fail(line, "@every needs a duration such as 15m")
+	case period == 24*time.Hour:
+		return "@daily"
+	case period > 0 && period%time.Hour == 0 && 24*time.Hour%period == 0:
+		return fmt.Sprintf("0 */%d * * *", period/time.Hour)
+	case period > 0 && period%time.Minute == 0 && time.Hour%period == 0:
+		return fmt.Sprintf("*/%d * * * *", period/time.Minute)
+	default:
+		w.giveUp(line, "@every %s: write whole minutes that divide an hour, hours that divide a day, or five fields", text)
+	}
+	return "@daily"
 }
 
 func (d *document) readBudget() {

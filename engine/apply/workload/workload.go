@@ -10,9 +10,12 @@
 package workload
 
 import (
+	"bytes"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/api/convert/kubernetes"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/rollout"
@@ -59,7 +62,7 @@ func Decide(w *kubernetes.Workload, now State, edit *Edit) (d Decision, err erro
 	case edit == nil:
 		err = d.follow(w, now)
 	case edit.Whole:
-	case now.Row == nil && now.Job != nil && !now.Job.Stop:
+	case now.Row == nil && now.Job != nil && !now.Job.Stop && !isOrphan(now.Job, w.Kind):
 		err = model.Errorf(model.CodeConflict, "a job %q exists that is no %s: choose another name, or remove it with steppe job delete",
 			now.Job.ID, w.Kind)
 	case w.Waiting == "" && now.Row != nil && now.Row.Waiting == "" && now.Job != nil:
@@ -67,6 +70,20 @@ func Decide(w *kubernetes.Workload, now State, edit *Edit) (d Decision, err erro
 	}
 	return d, err
 }
+
+// isOrphan reports whether a job without a workload was left behind by one of a kind. Only the converter writes the late form.
+func isOrphan(job *model.Job, kind string) bool {
+	g := job.Group(job.ID)
+	if !g.BindsLate() || rollout.IsBatch(job) || kind == "Pod" || strings.HasSuffix(kind, "Job") {
+		return false
+	}
+	return (g.Stateful != nil) == (kind == "StatefulSet") && (job.Type == model.JobTypeSystem) == (kind == "DaemonSet")
+}
+
+var deadlineOrSpace = lazy.Regexp(`max_run_duration += .*|\s`)
+
+// withoutDeadline returns a job file's text without the one setting of a Pod that changes while it runs.
+func withoutDeadline(file []byte) []byte { return deadlineOrSpace().ReplaceAll(file, nil) }
 
 // follow fills in the decision for a workload that is itself unchanged, but is affected by changes to other objects.
 func (d *Decision) follow(w *kubernetes.Workload, now State) error {
@@ -102,7 +119,7 @@ func (d *Decision) update(w *kubernetes.Workload, now State, edit *Edit) {
 		}
 	case !job.Stop && finished(job):
 		*d = Decision{Warning: "it has finished, and is not run again: delete it, and create it anew"}
-	case w.Kind == "Pod" && !finished(job) && !edit.SamePods:
+	case w.Kind == "Pod" && !finished(job) && !edit.SamePods && (w.Before == nil || !bytes.Equal(withoutDeadline(w.Before.HCL), withoutDeadline(w.After.HCL))):
 		d.Warning = "its containers restart for this change"
 	}
 }
