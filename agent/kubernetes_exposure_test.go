@@ -102,6 +102,6 @@ func TestStatefulSetKeepsItsClaims(t *testing.T) {
 	for _, change := range []string{claims("other"), `"volumeClaimTemplates":null`, `"serviceName":"x"`, `"podManagementPolicy":"Parallel"`} {
 		f.mentions(f.do(422, "MERGE "+sets+"/db", `{"spec":{`+change+`}}`).at("message"), "updates to statefulset spec")
 	}
-	lacking := f.do(403, "MERGE "+sets+"/db", `{"spec":{"template":{"spec":{"readinessGates":[{"conditionType":"example.test/ready"}]}}}}`)
-	f.mentions(lacking.at("message"), "readinessGates")
+	lacking := f.do(403, "MERGE "+sets+"/db", `{"spec":{"template":{"spec":{"schedulingGates":[{"name":"example.test/queue"}]}}}}`)
+	f.mentions(lacking.at("message"), "schedulingGates")
 }

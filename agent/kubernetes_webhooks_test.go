@@ -52,12 +52,19 @@ func TestWebhooksChangeAndRefusePods(t *testing.T) {
 		return fmt.Sprintf(`"allowed":%t,"status":{"code":403,"message":"no sidecar"}`, r.at("object.spec.containers.*.name") == "c side")
 	}), `,"matchConditions":[{"name":"c","expression":"object.metadata.labels.app != 'exempt'"}]`)
 
-	f.mentions(f.do(201, "POST "+deploymentsPath, deployment("web", "", "")).warnings, "part of its template")
-	f.do(200, "MERGE "+deploymentsPath+"/web", `{"spec":{"replicas":3}}`)
-	f.do(200, "MERGE "+deploymentsPath+"/web", `{"spec":{"template":{"metadata":{"annotations":{"restarted":"now"}}}}}`)
-	if tasks := f.job("web").TaskGroups[0].Tasks; len(tasks) != 2 {
-		t.Errorf("the job has %d tasks, want 2", len(tasks))
+	f.do(201, "POST "+deploymentsPath, deployment("web", "", ""))
+	version := f.job("web").Version
+	f.expect(f.do(200, "PUT "+deploymentsPath+"/web", deployment("web", "", "")), "metadata.generation", "1")
+	if got := f.job("web").Version; got != version {
+		t.Errorf("the same manifest has made version %d of the job", got)
 	}
+	for _, change := range []string{`"replicas":3`, `"template":{"metadata":{"annotations":{"restarted":"now"}}}`} {
+		shown := f.do(200, "MERGE "+deploymentsPath+"/web", `{"spec":{`+change+`}}`)
+		if tasks := f.job("web").TaskGroups[0].Tasks; len(tasks) != 2 || strings.Contains(shown.text(), "proxy:1") {
+			t.Errorf("the job has %d tasks, want 2, and no sidecar in %s", len(tasks), shown.text())
+		}
+	}
+	f.expect(f.do(200, "GET /apis/apps/v1/namespaces/default/replicasets", ""), "items.*.spec.template.spec.containers.*.name", "c c")
 	f.mentions(f.do(403, "POST "+deploymentsPath, deployment("other", "", "")).at("message"), "h.example.com", "no sidecar")
 	f.do(201, "POST "+deploymentsPath, deployment("exempt", "", ""))
 

@@ -1,6 +1,7 @@
 package kubeapi
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -19,13 +20,11 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/defaults"
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 	"github.com/steppe-project/steppe/agent/kubeapi/quota"
+	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/agent/kubeapi/webhook"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/kube"
 )
-
-// injectedAnnotation records on a workload what webhooks have changed in its template; see webhook.Changes.
-const injectedAnnotation = "steppe.io/injected"
 
 // subject is an operation that admission webhooks are asked about. next is nil for a deletion, and current for a creation.
 type subject struct {
@@ -80,7 +79,7 @@ func (q *request) admitTemplate(s subject) error {
 	}
 	injected := ""
 	if q.r != nil {
-		injected = cmp.Or(s.current, s.next).GetAnnotations()[injectedAnnotation]
+		injected = s.next.GetAnnotations()[view.InjectedAnnotation] // from withInjected, or from an export by an older release
 	}
 	if injected == "" && !q.hasAdmission() {
 		return nil
@@ -94,7 +93,6 @@ func (q *request) admitTemplate(s subject) error {
 	pod.ObjectMeta = metav1.ObjectMeta{GenerateName: q.name + "-", Namespace: q.namespace, Labels: template.Labels, Annotations: template.Annotations}
 	pod.Spec = template.Spec
 	clean := withoutInjected(pod, injected)
-	q.applyLimitRanges(clean)
 	created := subject{res: pods, operation: "CREATE", next: clean.DeepCopy()}
 	if err := q.mutate(&created); err != nil {
 		return err
@@ -104,9 +102,34 @@ func (q *request) admitTemplate(s subject) error {
 	if !equality.Semantic.DeepEqual(pods.Effective(pod), result) {
 		pod = created.next.(*corev1.Pod)
 		template.Labels, template.Annotations, template.Spec = pod.Labels, pod.Annotations, pod.Spec
-		q.warn("a LimitRange or a webhook has changed its pods, and the changes are now part of its template")
 	}
 	return q.validate(created)
+}
+
+// withInjected returns the request's object as it is stored: a workload with the changes of webhooks, which clients do not see. If
+// next leaves the template as it was shown, it gets these too. next and current may be nil.
+func (q *request) withInjected(next, current kinds.Object) kinds.Object {
+	row := q.snap.Object(q.key())
+	if row == nil || kinds.PodTemplate(current) == nil || !bytes.Contains(row.Manifest, []byte(view.InjectedAnnotation)) {
+		return current
+	}
+	stored, err := q.res.Show(row)
+	if err != nil || stored.GetAnnotations()[view.InjectedAnnotation] == "" {
+		return current
+	}
+	inject := func(o kinds.Object) kinds.Object {
+		*kinds.PodTemplate(o) = *kinds.PodTemplate(stored).DeepCopy()
+		o.SetAnnotations(labels.Merge(o.GetAnnotations(), labels.Set{view.InjectedAnnotation: stored.GetAnnotations()[view.InjectedAnnotation]}))
+		return o
+	}
+	if kinds.PodTemplate(next) != nil {
+		// Undoing a change may leave a field without its default.
+		same := equality.Semantic.DeepEqual(kinds.PodTemplate(q.res.Effective(next)), kinds.PodTemplate(q.res.Effective(current)))
+		if same || q.subresource == "status" {
+			inject(next)
+		}
+	}
+	return inject(kinds.Copy(current))
 }
 
 // withoutInjected returns a copy of a pod without the earlier changes of webhooks, which do not expect to see their own output.
@@ -120,14 +143,14 @@ func withoutInjected(pod *corev1.Pod, injected string) *corev1.Pod {
 	return clean
 }
 
-// noteInjected sets or removes a workload's injectedAnnotation. A plan's objects cannot be changed.
+// noteInjected sets or removes a workload's view.InjectedAnnotation. A plan's objects cannot be changed.
 func (q *request) noteInjected(workload kinds.Object, changes string) {
 	if q.r == nil {
 		return
 	}
-	annotations := labels.Merge(workload.GetAnnotations(), labels.Set{injectedAnnotation: changes})
+	annotations := labels.Merge(workload.GetAnnotations(), labels.Set{view.InjectedAnnotation: changes})
 	if changes == "" {
-		delete(annotations, injectedAnnotation)
+		delete(annotations, view.InjectedAnnotation)
 	}
 	workload.SetAnnotations(annotations)
 }

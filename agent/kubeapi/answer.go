@@ -36,6 +36,9 @@ func (q *request) begin(code int) {
 	header.Set("X-Content-Type-Options", "nosniff")
 	header.Set("Cache-Control", "no-cache, private")
 	warnings := slices.Compact(q.warnings)
+	if code < http.StatusMultipleChoices && !q.dryRun {
+		warnings = slices.DeleteFunc(warnings, q.repeats)
+	}
 	if more := len(warnings) - maxWarnings; more > 0 {
 		warnings = append(warnings[:maxWarnings], fmt.Sprintf("%d more warnings are left out", more))
 	}

@@ -1,6 +1,7 @@
 package kubeapi
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -33,6 +34,9 @@ const eventLifetime = time.Hour
 // collectorTurn limits the time that one collector pass spends on a namespace. The next pass deletes the rest.
 const collectorTurn = time.Second
 
+// claimPoll is the time between two looks at a deleted claim that a pod still uses.
+const claimPoll = 2 * time.Second
+
 // refusal records the state in which an object's deletion was refused. The deletion is not retried until that state changes.
 type refusal struct {
 	state  refusalState
@@ -63,6 +67,8 @@ type collector struct {
 	spent    map[string]time.Duration // time spent deleting, by namespace
 	// refused holds the objects that were not deleted, because of a webhook, or because that would switch a job to a different volume.
 	refused map[kube.Key]refusal
+	// due is when to look again at a claim that waits for a pod, whose end changes no object.
+	due time.Time
 }
 
 // CollectorTask deletes objects whose owners are gone, the content of namespaces and CRDs that are being deleted, and old
@@ -70,7 +76,8 @@ type collector struct {
 // exploiting those.
 func (f *Front) CollectorTask(asRoot func(context.Context) context.Context) loop.Task {
 	refused := map[kube.Key]refusal{}
-	var trimmed time.Time
+	var trimmed, due time.Time
+	restored := restoredSeen{}
 	return loop.Task{
 		Run: func(ctx context.Context) error {
 			c := &collector{Front: f, ctx: asRoot(ctx), snap: f.cfg.Store.Snapshot(), spent: map[string]time.Duration{}, refused: refused}
@@ -79,14 +86,17 @@ func (f *Front) CollectorTask(asRoot func(context.Context) context.Context) loop
 			})
 			if c.snap.Count(state.TableObjects) > 0 {
 				c.collect()
+				c.dropRestored(restored)
 			}
+			due = c.due
 			if time.Since(trimmed) > time.Minute/2 { // not at every write, because it reads each launch's allocations
 				trimmed = time.Now()
 				c.trimHistories()
 			}
 			return errors.Join(c.failures...)
 		},
-		Tables:     []state.Table{state.TableObjects},
+		Tables:     []state.Table{state.TableObjects, state.TableLaunches},
+		Due:        func() time.Time { return due },
 		Interval:   time.Minute, // poll for expired events, and for owners that are not stored, such as pods
 		MaxBackoff: time.Second,
 		Failure:    "a Kubernetes object cannot be deleted yet",
@@ -106,7 +116,11 @@ func (c *collector) collect() {
 			c.delete(row.Key, row.UID, "")
 		}
 	}
-	c.dropRestored()
+	for row := range c.snap.ObjectsOfKind(kube.Batch, "CronJob", "") {
+		if bytes.Contains(row.Manifest, []byte(`"Replace"`)) {
+			c.deleteLaunches(row, (*view.Reader).Replaced)
+		}
+	}
 	for row := range c.snap.DeletedObjects() {
 		c.isolate(row.Key, func() { c.finalize(row) })
 	}
@@ -126,12 +140,17 @@ func (c *collector) isolate(key kube.Key, work func()) {
 // trimHistories deletes the finished Jobs that CronJobs do not keep.
 func (c *collector) trimHistories() {
 	for row := range c.snap.ObjectsOfKind(kube.Batch, "CronJob", "") {
-		c.isolate(row.Key, func() {
-			for _, job := range c.requestFor(row.Key).viewOf(c.snap).BeyondHistory(row) {
-				c.delete(kube.Key{Group: kube.Batch, Kind: "Job", Namespace: job.Namespace, Name: job.Name}, "", "")
-			}
-		})
+		c.deleteLaunches(row, (*view.Reader).BeyondHistory)
 	}
+}
+
+// deleteLaunches deletes some Jobs of a CronJob.
+func (c *collector) deleteLaunches(row *kube.Object, which func(*view.Reader, *kube.Object) []view.Name) {
+	c.isolate(row.Key, func() {
+		for _, job := range which(c.requestFor(row.Key).viewOf(c.snap), row) {
+			c.delete(kube.Key{Group: kube.Batch, Kind: "Job", Namespace: job.Namespace, Name: job.Name}, "", "")
+		}
+	})
 }
 
 // keeps reports whether an owner still exists and keeps its dependent from being collected. An owner of an unknown kind is assumed to exist.
@@ -242,7 +261,13 @@ func (c *collector) finalize(row *kube.Object) {
 			blocks := func(o kube.Owner) bool { return o.UID == row.UID && valueOf(o.BlockDeletion) }
 			return !slices.ContainsFunc(c.release(row, false), func(d *kube.Object) bool { return d.DeleteTime == 0 || slices.ContainsFunc(d.Owners, blocks) })
 		case metav1.FinalizerOrphanDependents:
-			return len(c.release(row, true)) == 0
+			return len(c.release(row, true)) == 0 && (row.Job == "" || len(row.Finalizers) == 1) // remove keeps a job only if it sees this one
+		case kube.ClaimProtection:
+			held := isClaimInUse(c.snap, row)
+			if held {
+				c.due = time.Now().Add(claimPoll)
+			}
+			return !held && !row.DeletesVolumes // apply removes such a claim, with its volume
 		case contentFinalizer:
 			left := c.empty(row)
 			next.Waiting = c.heldBy(row, left)

@@ -25,7 +25,7 @@ const contentFinalizer = "steppe.io/content"
 
 // builtinFinalizers are those of Kubernetes' own controllers. An exported manifest may have them, and nothing here would remove them.
 var builtinFinalizers = []string{
-	"kubernetes.io/pvc-protection", "kubernetes.io/pv-protection", "kubernetes.io/pv-controller", "batch.kubernetes.io/job-tracking",
+	kube.ClaimProtection, "kubernetes.io/pv-protection", "kubernetes.io/pv-controller", "batch.kubernetes.io/job-tracking",
 	"service.kubernetes.io/load-balancer-cleanup", "customresourcecleanup.apiextensions.k8s.io", "external-provisioner.volume.kubernetes.io/finalizer",
 }
 
@@ -138,6 +138,8 @@ func (q *request) beginDeletion(current kinds.Object, options *metav1.DeleteOpti
 		return true, nil
 	case q.is("Pod") && (row == nil || q.snap.FeatureLevel() >= feature.Operators):
 		return false, q.deletePod(current.(*corev1.Pod), options)
+	case q.takesVolume(current):
+		return q.deleteInstanceClaim(current, row, options)
 	case row == nil && q.key().VariablePath() != "":
 		return true, q.remove()
 	case q.is("Namespace"):
@@ -154,10 +156,13 @@ func (q *request) beginDeletion(current kinds.Object, options *metav1.DeleteOpti
 	if next.Finalizers, err = q.finalizersFor(row, valueOf(options.PropagationPolicy)); err != nil {
 		return false, err
 	}
+	next.DeleteTime = time.Now().UnixNano()
+	if q.snap.FeatureLevel() >= feature.Postgres && isClaimInUse(q.snap, &next) {
+		next.Finalizers = append(next.Finalizers, kube.ClaimProtection)
+	}
 	if len(next.Finalizers) == 0 {
 		return !q.is("Pod"), q.remove() // for a pod, clients expect the deleted object rather than a Status
 	}
-	next.DeleteTime = time.Now().UnixNano()
 	return false, q.putRow("delete", next)
 }
 
@@ -173,13 +178,30 @@ func (q *request) finalizersFor(row *kube.Object, policy metav1.DeletionPropagat
 		finalizers = append(finalizers, metav1.FinalizerDeleteDependents)
 	case metav1.DeletePropagationOrphan:
 		if row.Job != "" && !q.is("Pod") {
-			return nil, translate.Unsupported{{Field: "propagationPolicy", Text: "pods cannot outlive their " + q.res.Kind + ": leave out --cascade=orphan"}}
+			if why := q.orphanObstacle(row); why != "" {
+				return nil, translate.Unsupported{{Field: "propagationPolicy", Text: why}}
+			}
+			q.warn("its pods go on as the job %q, with their routes, until a %s of this name takes them over or steppe job delete ends them",
+				row.Job, q.res.Kind)
 		}
 		finalizers = append(finalizers, metav1.FinalizerOrphanDependents)
 	default:
 		return nil, apierrors.NewBadRequest("propagationPolicy must be Background, Foreground or Orphan")
 	}
 	return finalizers, nil
+}
+
+// orphanObstacle says why a workload's job cannot outlive it, or returns "".
+func (q *request) orphanObstacle(row *kube.Object) string {
+	switch job := q.snap.Job(row.Key.Namespace, row.Job); {
+	case row.Key.Group == kube.Batch || q.is("Pod"):
+		return "pods cannot outlive their " + q.res.Kind + ": leave out --cascade=orphan"
+	case q.snap.FeatureLevel() < feature.Postgres:
+		return "pods can outlive their workload once all servers are upgraded: see steppe operator feature list"
+	case job != nil && !job.Group(job.ID).BindsLate():
+		return "its job is from an older release or from a job file, and no workload could take it over: first run kubectl rollout restart"
+	}
+	return ""
 }
 
 // putRow saves a change to an object's stored record, such as its finalizers, that leaves the manifest as it is.
@@ -192,8 +214,10 @@ func (q *request) putRow(verb string, row kube.Object) error {
 // remove deletes the request's object, together with the job or other resource that it was converted to.
 func (q *request) remove() error {
 	write, key := q.newWrite("delete"), q.key()
+	change := translate.Change{Key: key}
 	if row := q.snap.Object(key); row != nil {
 		write.Delete = []kube.Ref{{Key: key, ModifyIndex: row.ModifyIndex, Ending: row.Ending}}
+		change.Orphans = row.Job != "" && slices.Contains(row.Finalizers, metav1.FinalizerOrphanDependents) && q.orphanObstacle(row) == ""
 	}
 	if row := q.snap.Object(kube.Key{Namespace: q.namespace, Kind: "Endpoints", Name: q.name}); row != nil && q.is("Service") && len(row.Finalizers) == 0 {
 		write.Delete = append(write.Delete, kube.Ref{Key: row.Key, ModifyIndex: row.ModifyIndex})
@@ -202,7 +226,7 @@ func (q *request) remove() error {
 		write.Variables = q.variableWrite(nil)
 	}
 	if key.Converted() {
-		if err := q.translate(translate.Change{Key: key}, write); err != nil {
+		if err := q.translate(change, write); err != nil {
 			return err
 		}
 	}

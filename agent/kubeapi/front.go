@@ -72,6 +72,7 @@ type Front struct {
 	hooks                webhook.Caller
 	identity             atomic.Pointer[msg.ServingCertificate] // see proxyIdentity
 	roles                rbac.Roles
+	told                 recentWarnings
 }
 
 // New returns a handler for the Kubernetes API.
@@ -228,6 +229,8 @@ func (q *request) viewConfig() view.Config {
 		OpenText:     func(owner, text string) (string, error) { return q.cfg.Secrets.OpenText(q.ctx, owner, text) },
 		Resources:    func() []*kinds.Resource { return q.resources(q.cfg.Store.Snapshot()) },
 		Convert:      q.convertRow,
+		// Helm refuses to install an object that exists already, and the chart of metrics-server has this one.
+		HidesLocalAPI: q.r != nil && strings.HasPrefix(q.r.UserAgent(), "Helm/"),
 	}
 }
 

@@ -94,6 +94,7 @@ func (q *request) admitRow(row *kube.Object, plan *msg.ObjectsWriteRequest) erro
 	case row.Manifest == nil:
 		return q.admitDeletion(current)
 	}
+	current = q.withInjected(nil, current) // a file that lacks those changes must meet the webhooks again
 	next, err := q.res.Show(row)
 	if err != nil {
 		return err

@@ -20,8 +20,8 @@ import (
 // maxGrace keeps a grace period from overflowing.
 const maxGrace = 365 * 24 * 60 * 60
 
-// relabel saves the pod of a workload, of which only labels and annotations can change.
-func (q *request) relabel(next, current kinds.Object) (kinds.Object, error) {
+// editPod saves the pod of a workload, of which only labels, annotations and a controller's additions to the status can change.
+func (q *request) editPod(next, current kinds.Object) (kinds.Object, error) {
 	if err := q.needLevel(feature.Operators); err != nil {
 		return nil, err
 	}
@@ -33,6 +33,9 @@ func (q *request) relabel(next, current kinds.Object) (kinds.Object, error) {
 	next, err := q.admit(next, current)
 	if err != nil {
 		return nil, err
+	}
+	if q.subresource == "status" {
+		return q.editPodStatus(edit, next, current)
 	}
 	pod, was := next.(*corev1.Pod), current.(*corev1.Pod)
 	if len(pod.Finalizers) > 0 || !equality.Semantic.DeepEqual([]any{pod.Spec, pod.OwnerReferences}, []any{was.Spec, was.OwnerReferences}) {
@@ -51,6 +54,23 @@ func (q *request) relabel(next, current kinds.Object) (kinds.Object, error) {
 		}
 	}
 	edit.Labels, edit.Annotations = pod.Labels, pod.Annotations
+	return q.commitPod(edit, next)
+}
+
+// editPodStatus saves the conditions of controllers, by which they open readiness gates.
+func (q *request) editPodStatus(edit kube.PodEdit, next, current kinds.Object) (kinds.Object, error) {
+	if err := q.needLevel(feature.Postgres); err != nil {
+		return nil, err
+	}
+	added, err := q.addedStatus(next)
+	if err != nil || string(added) == valueOf(q.snap.Alloc(edit.AllocID).Pod).Status {
+		return current, err
+	}
+	edit.Status = new(string(added))
+	return q.commitPod(edit, next)
+}
+
+func (q *request) commitPod(edit kube.PodEdit, next kinds.Object) (kinds.Object, error) {
 	write := q.newWrite("update")
 	write.Pods = []kube.PodEdit{edit}
 	if err := q.commit(write); err != nil || q.dryRun {

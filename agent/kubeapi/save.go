@@ -121,9 +121,6 @@ func (q *request) warnOfEffects(next, current kinds.Object) {
 	if q.res.Role == kinds.Inert && current == nil {
 		q.warn("%s", q.res.NoEffect)
 	}
-	if secret, ok := next.(*corev1.Secret); ok && secret.Type == corev1.SecretTypeServiceAccountToken && current == nil {
-		q.warn("type: no token is put into it; kubectl create token makes one")
-	}
 }
 
 // save stores an object, and returns it as clients see it then. current is nil for a new one.
@@ -137,18 +134,29 @@ func (q *request) save(verb string, next, current kinds.Object) (kinds.Object, e
 	if q.subresource == ephemeralContainers {
 		return q.addContainers(next.(*corev1.Pod), current.(*corev1.Pod))
 	}
-	if q.is("Pod") && current != nil && q.subresource == "" && q.snap.Object(q.key()) == nil {
-		return q.relabel(next, current)
+	if q.is("Pod") && current != nil && q.snap.Object(q.key()) == nil {
+		return q.editPod(next, current)
 	}
 	if err := q.checkWritable(current); err != nil {
 		return nil, err
 	}
+	saved, err := q.store(verb, next, q.withInjected(next, current))
+	return view.WithoutInjected(saved), err
+}
+
+// store is save for an object that has a row, or gets one.
+func (q *request) store(verb string, next, current kinds.Object) (kinds.Object, error) {
 	next, err := q.admit(next, current)
 	if err != nil {
 		return nil, err
 	}
 	q.warnOfEffects(next, current)
+	uid, err := q.fillToken(next, current)
+	if err != nil {
+		return nil, err
+	}
 	e, err := q.editOf(kinds.Copy(next), current)
+	e.Row.UID = cmp.Or(e.Row.UID, uid)
 	if err == nil {
 		err = q.checkOwners(e, current)
 	}
@@ -172,6 +180,9 @@ func (q *request) save(verb string, next, current kinds.Object) (kinds.Object, e
 		return current, err
 	}
 	write, err := q.writeOf(verb, e, next)
+	if err == nil {
+		err = q.growVolume(next, current)
+	}
 	if err == nil {
 		err = q.commit(write)
 	}
@@ -206,7 +217,8 @@ func (q *request) withTypeOf(next, current kinds.Object) kinds.Object {
 // checkWritable refuses writes to derived objects, and new objects where they cannot be created.
 func (q *request) checkWritable(current kinds.Object) error {
 	key := q.key()
-	adoptable := q.res.Group == kinds.Registration || key.VariablePath() != "" || q.is("Namespace") || q.is("ServiceAccount")
+	adoptable := q.res.Group == kinds.Registration || key.VariablePath() != "" || q.is("Namespace") || q.is("ServiceAccount") ||
+		view.InstanceVolume(current) != "" && q.snap.FeatureLevel() >= feature.Postgres
 	if q.res.Role == kinds.Derived || current != nil && q.snap.Object(key) == nil && !adoptable {
 		return q.viewOnly(current)
 	}
@@ -216,9 +228,9 @@ func (q *request) checkWritable(current kinds.Object) error {
 	if current != nil {
 		return nil
 	}
-	if over := len(key.VariablePath()) - model.MaxVariablePath; over > 0 {
+	if over := len(key.VariablePath()) - model.MaxVariablePath; over > 0 && q.snap.FeatureLevel() < feature.Postgres {
 		return translate.Unsupported{{Field: "metadata.name",
-			Text: fmt.Sprintf("must be no more than %d characters, to fit the path of its variable", len(q.name)-over)}}
+			Text: fmt.Sprintf("must be no more than %d characters until all servers are upgraded", len(q.name)-over)}}
 	}
 	if q.res.Namespaced && !q.hasNamespace() && q.writer == nil { // not checked for a `steppe apply` plan, which may create the namespace
 		return apierrors.NewNotFound(schema.GroupResource{Resource: "namespaces"}, q.namespace)
@@ -240,7 +252,7 @@ func (q *request) checkNotTerminating() error {
 func (q *request) viewOnly(current kinds.Object) error {
 	text := fmt.Sprintf("%s show Steppe's own state, and cannot be written", q.res.Plural)
 	if claim, ok := current.(*corev1.PersistentVolumeClaim); ok {
-		text = fmt.Sprintf("it is only a view of a StatefulSet's volume: steppe volume delete -namespace %s '%s' deletes that with its data",
+		text = fmt.Sprintf("it stands for a StatefulSet's volume: steppe volume delete -namespace %s '%s' deletes that with its data",
 			q.namespace, claim.Spec.VolumeName)
 	} else if q.res.Kind == "Endpoints" || q.res.Kind == "EndpointSlice" {
 		text = "it follows its Service: change the pods' labels, or write Endpoints for a Service without a selector"

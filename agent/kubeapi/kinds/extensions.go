@@ -34,8 +34,7 @@ func extensionResources() []*Resource {
 		untyped(Registration+"/v1", APIServiceKind, "apiservices", Stored).clusterWide(),
 		untyped("certificates.k8s.io/v1", "CertificateSigningRequest", "certificatesigningrequests csr", Inert).clusterWide().
 			because("nothing signs it: steppe acl token create gives a user access"),
-		typed[schedulingv1.PriorityClass]("scheduling.k8s.io/v1", "PriorityClass", "priorityclasses pc", Inert).clusterWide().
-			because("its pods have the default priority; a job file can set another"),
+		typed[schedulingv1.PriorityClass]("scheduling.k8s.io/v1", "PriorityClass", "priorityclasses pc", Stored).clusterWide(),
 		typed[storagev1.CSIDriver](storage, "CSIDriver", "csidrivers", Inert).clusterWide().because("a CSI plugin is a job with a csi_plugin block"),
 		typed[storagev1.StorageClass](storage, "StorageClass", "storageclasses sc", Stored).clusterWide(),
 		typed[storagev1.VolumeAttachment](storage, "VolumeAttachment", "volumeattachments", Inert).clusterWide().with("status").
@@ -96,6 +95,10 @@ func (r *Resource) checkExtension(next, current Object) (warnings []string, errs
 		errs = p.Check()
 		if len(p.Spec.AuditAnnotations) > 0 {
 			warnings = append(warnings, "spec.auditAnnotations: they are not evaluated")
+		}
+	case r.is("PriorityClass"):
+		if next.(*schedulingv1.PriorityClass).GlobalDefault {
+			warnings = append(warnings, "globalDefault: only the pods that name the class get its priority")
 		}
 	case r.is(policy.BindingKind):
 		errs = policy.CheckBinding(next.(*policy.Binding))

@@ -38,7 +38,7 @@ func TestForbiddenChanges(t *testing.T) {
 			`{"spec":{"selector":{"matchLabels":{"c":"d"}}}}`, "spec.selector"},
 		{"Job", `"spec":{"template":{"spec":{"restartPolicy":"Never","containers":[{"name":"a","image":"b"}]}}}`, `{"spec":{"suspend":true}}`,
 			`{"spec":{"template":{"spec":{"hostPID":true}}}}`, "spec.template"},
-		{"Pod", template, `{"spec":{"containers":[{"name":"a","image":"c"}]}}`, `{"spec":{"hostname":"x"}}`, "only the images"},
+		{"Pod", template, `{"spec":{"containers":[{"name":"a","image":"c"}]}}`, `{"spec":{"hostname":"x"}}`, "only change its images"},
 		{"PersistentVolumeClaim", claim, `{"spec":{"resources":{"requests":{"storage":"2Gi"}}}}`, `{"spec":{"storageClassName":"x"}}`, "only the size"},
 		{"PersistentVolumeClaim", claim, `{}`, `{"spec":{"resources":{"requests":{"storage":"1Mi"}}}}`, "cannot shrink"},
 		{"Service", `"spec":{"ports":[{"port":1}]}`, `{"spec":{"type":"NodePort"}}`, `{"spec":{"type":"ClusterIP","clusterIP":"None"}}`, "spec.clusterIP"},

@@ -157,7 +157,7 @@ func keepFixedSpec(next, stored Object) {
 	switch o := next.(type) {
 	case *corev1.Pod:
 		spec := stored.(*corev1.Pod).Spec.DeepCopy()
-		validate.TakeImages(spec, &o.Spec)
+		validate.TakeChanges(spec, &o.Spec)
 		o.Spec = *spec
 	case *corev1.PersistentVolumeClaim:
 		spec := stored.(*corev1.PersistentVolumeClaim).Spec.DeepCopy()

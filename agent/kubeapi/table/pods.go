@@ -36,7 +36,21 @@ func podCells(p *corev1.Pod, now time.Time) []any {
 	if p.DeletionTimestamp != nil {
 		word = "Terminating"
 	}
-	return []any{ratio(ready, total), word, restarts(counted, now), cmp.Or(p.Status.PodIP, none), cmp.Or(p.Spec.NodeName, none), none, none}
+	return []any{ratio(ready, total), word, restarts(counted, now), cmp.Or(p.Status.PodIP, none), cmp.Or(p.Spec.NodeName, none), none, openGates(p)}
+}
+
+// openGates returns how many of a pod's readiness gates are open.
+func openGates(p *corev1.Pod) string {
+	if len(p.Spec.ReadinessGates) == 0 {
+		return none
+	}
+	open := 0
+	for _, c := range p.Status.Conditions {
+		if c.Status == corev1.ConditionTrue && slices.Contains(p.Spec.ReadinessGates, corev1.PodReadinessGate{ConditionType: c.Type}) {
+			open++
+		}
+	}
+	return ratio(open, len(p.Spec.ReadinessGates))
 }
 
 func ratio[T int | int32](some, all T) string {

@@ -33,6 +33,7 @@ func (f *facts) options() convert.Options {
 	return convert.Options{
 		Namespace: f.namespace, Exposed: f.exposed, Plugins: sync.OnceValue(f.plugins),
 		OlderRoutes: func() bool { return f.State.FeatureLevel() < feature.Sharing },
+		OlderPods:   func() bool { return f.State.FeatureLevel() < feature.Postgres },
 		BindsLate:   sync.OnceValue(f.State.BindsLate),
 		ClusterObjects: func(group, kind string) [][]byte {
 			return seq.Map(slices.Collect(f.State.ObjectsOfKind(group, kind, "")), func(o *kube.Object) []byte { return o.Manifest })

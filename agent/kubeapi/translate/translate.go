@@ -58,6 +58,8 @@ type Change struct {
 	Source []byte
 	// Rescales is set if the client has changed the number of replicas. Otherwise a job keeps its count.
 	Rescales bool
+	// Orphans keeps the job of a workload that is deleted.
+	Orphans bool
 	// Revived is the former job of a deleted workload that is being restored. The new job keeps its count, and stays in the
 	// same `steppe apply` set.
 	Revived *model.Job
@@ -74,6 +76,9 @@ type Refusal []kubernetes.FieldNote
 
 // Error lists the reasons.
 func (r Refusal) Error() string { return strings.Join(seq.Map(r, noteText), "; ") }
+
+// IsGeneral reports whether a warning describes Steppe rather than its object.
+func IsGeneral(warning string) bool { return kubernetes.IsGeneral(warning) }
 
 func noteText(n kubernetes.FieldNote) string { return strings.TrimPrefix(n.Field+": "+n.Text, ": ") }
 
@@ -185,6 +190,7 @@ func (t *translation) remove(old *kube.Object) {
 	options := msg.WriteOptions{Namespace: t.namespace}
 	switch {
 	case t.Key.VariablePath() != "": // never purge a job for a ConfigMap or Secret, which needs no job permission
+	case t.Orphans:
 	case old != nil && old.Job != "" && t.State.Job(t.namespace, old.Job) != nil:
 		t.request.Purge = append(t.request.Purge, msg.JobDeregisterRequest{WriteOptions: options, JobID: old.Job, Purge: true})
 		for launch := range t.State.JobsByParent(t.namespace, old.Job) {

@@ -131,6 +131,9 @@ func (r *Reader) daemonSet(w *workload, s *appsv1.DaemonSet) {
 	if d := r.rollout(w); d != nil && d.Status == model.DeploymentSuccessful {
 		s.Status.UpdatedNumberScheduled = c.replicas // ineligible nodes keep their old pods, so count those as updated
 	}
+	if s.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType {
+		s.Status.UpdatedNumberScheduled = c.byHash[w.revision().Hash].replicas
+	}
 	if o := r.trouble(w, want); o != nil {
 		s.Status.Conditions = []appsv1.DaemonSetCondition{{
 			Type: "Progressing", Status: corev1.ConditionFalse, Reason: o.reason, Message: o.message, LastTransitionTime: at(o.since),

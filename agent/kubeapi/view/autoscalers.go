@@ -68,6 +68,9 @@ func (r *Reader) autoscalerStatus(a *autoscalingv2.HorizontalPodAutoscaler) (s a
 		})
 	}
 	target := a.Spec.ScaleTargetRef
+	if ScalesCustomKind(target) { // the leader's task adds the status
+		return s, 0
+	}
 	var w *workload
 	if i := slices.IndexFunc(workloadKinds[:], func(kind string) bool { return strings.EqualFold(kind, target.Kind) }); i >= 0 {
 		w = r.workload(workloadKinds[i], Name{a.Namespace, target.Name})
@@ -95,6 +98,12 @@ func (r *Reader) autoscalerStatus(a *autoscalingv2.HorizontalPodAutoscaler) (s a
 		}
 	}
 	return s, c.index
+}
+
+// ScalesCustomKind reports whether an autoscaler's target is of a kind that a CustomResourceDefinition has added.
+func ScalesCustomKind(target autoscalingv2.CrossVersionObjectReference) bool {
+	group, _, _ := strings.Cut(target.APIVersion, "/")
+	return strings.Contains(group, ".")
 }
 
 // decision returns the autoscaler's latest decision for a workload, or nil.

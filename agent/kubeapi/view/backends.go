@@ -81,7 +81,7 @@ func apiServiceSource() source {
 func (r *Reader) apiService(res *kinds.Resource, name Name) (kinds.Object, error) {
 	stored, err := r.stored(res, name)
 	o, found := stored.(*unstructured.Unstructured)
-	if !found && name.Name != localAPI {
+	if !found && (name.Name != localAPI || r.cfg.HidesLocalAPI) {
 		return nil, err
 	} else if !found {
 		o = made(res, name, uidOf(localAPI), 0, 1).(*unstructured.Unstructured)

@@ -60,6 +60,7 @@ func (r *Reader) census(w *workload) *census {
 
 func (c *census) count(o *origin, a *model.Allocation) {
 	ready, since := o.ready(a)
+	ready = ready && len(a.Pod.ClosedGates(o.group)) == 0
 	one := counts{replicas: 1}
 	if ready {
 		one.ready = 1

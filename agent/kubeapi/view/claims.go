@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -15,7 +16,7 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-const claimKind = "PersistentVolumeClaim"
+const claimKind = kube.ClaimKind
 
 func claimSource() source {
 	own := completed((*Reader).claim)
@@ -36,9 +37,11 @@ func claimSource() source {
 				e.after.listInstanceClaims(Query{Namespace: set.Key.Namespace}, names)
 			}
 			for v := range changed[model.HostVolume](e, state.TableVolumes) {
+				names.add(v.Namespace, v.Name)
 				names.addInstanceClaim(v.Namespace, v.Name)
 			}
 			for v := range changed[model.CSIVolume](e, state.TableCSIVolumes) {
+				names.add(v.Namespace, v.ID)
 				names.addInstanceClaim(v.Namespace, v.ID)
 			}
 		},
@@ -54,18 +57,42 @@ func (r *Reader) listInstanceClaims(q Query, names *nameSet) {
 	}
 }
 
-// claim shows a PersistentVolumeClaim as always bound. Its volume is created on first use, and Helm would otherwise wait for
-// claims that nothing uses yet.
+// claim shows a PersistentVolumeClaim as bound from the start. Its volume is created on first use, and Helm would otherwise wait
+// for claims that nothing uses yet.
 func (r *Reader) claim(c *corev1.PersistentVolumeClaim) {
+	if r.lacksPlugin(c) {
+		c.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimPending}
+		return
+	}
 	c.Spec.VolumeName = cmp.Or(r.boundVolume(c), c.Name)
 	c.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, AccessModes: c.Spec.AccessModes, Capacity: c.Spec.Resources.Requests}
+}
+
+// lacksPlugin reports whether a stored claim asks for a device or a copy, and has no CSI plugin to make that.
+func (r *Reader) lacksPlugin(c *corev1.PersistentVolumeClaim) bool {
+	isBlock := c.Spec.VolumeMode != nil && *c.Spec.VolumeMode == corev1.PersistentVolumeBlock
+	row := r.snap.Object(kube.Key{Namespace: c.Namespace, Kind: claimKind, Name: c.Name})
+	if row == nil || !isBlock && c.Spec.DataSource == nil && c.Spec.DataSourceRef == nil || InstanceVolume(c) != "" {
+		return false
+	}
+	return row.Memo[kube.MemoVolumes] == "" && len(r.snap.VolumesNamed(c.Namespace, c.Name)) == 0 && r.snap.CSIVolume(c.Namespace, c.Name) == nil
+}
+
+// InstanceVolume returns the volume of a StatefulSet's instance that a claim stands for, and "" for any other object.
+func InstanceVolume(o kinds.Object) string {
+	if c, ok := o.(*corev1.PersistentVolumeClaim); ok {
+		if key, _ := kube.InstanceClaim(c.Namespace, c.Spec.VolumeName); key.Name == c.Name {
+			return c.Spec.VolumeName
+		}
+	}
+	return ""
 }
 
 // addInstanceClaim adds the PersistentVolumeClaim name for a per-instance volume, such as data-web-0 for the volume
 // data-web[0]. It ignores a volume whose name has no index.
 func (s *nameSet) addInstanceClaim(namespace, volume string) {
-	if i := model.AllocIndex(volume); i >= 0 {
-		s.add(namespace, volume[:strings.LastIndexByte(volume, '[')]+"-"+strconv.Itoa(i))
+	if key, ok := kube.InstanceClaim(namespace, volume); ok {
+		s.add(namespace, key.Name)
 	}
 }
 
@@ -92,17 +119,31 @@ func (r *Reader) instanceClaim(res *kinds.Resource, name Name) kinds.Object {
 	} else {
 		return nil
 	}
-	for set := range r.snap.ObjectsOfKind(kube.Apps, "StatefulSet", name.Namespace) {
-		if labels := set.ClaimLabels(volume); labels != nil {
-			c.Labels = labels
-		}
-	}
 	c.Spec.VolumeName = volume
 	c.Spec.VolumeMode = new(corev1.PersistentVolumeFilesystem)
 	c.Spec.AccessModes = []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce}
-	if size > 0 {
+	for set := range r.snap.ObjectsOfKind(kube.Apps, "StatefulSet", name.Namespace) {
+		if strings.HasSuffix(source, "-"+set.Key.Name) {
+			r.fillFromSet(c, set, strings.TrimSuffix(source, "-"+set.Key.Name))
+		}
+	}
+	if size > 0 && c.Spec.Resources.Requests.Storage().Value() < size {
 		c.Spec.Resources.Requests = corev1.ResourceList{corev1.ResourceStorage: *resource.NewQuantity(size, resource.BinarySI)}
 	}
 	r.claim(c)
 	return c
+}
+
+// fillFromSet gives an instance's claim what a StatefulSet's template of a name says, if there is one.
+func (r *Reader) fillFromSet(c *corev1.PersistentVolumeClaim, set *kube.Object, template string) {
+	for _, t := range r.manifest(set).(*appsv1.StatefulSet).Spec.VolumeClaimTemplates {
+		if t.Name != template {
+			continue
+		}
+		c.Labels, c.Annotations, c.Spec.Resources = set.ClaimLabels(c.Spec.VolumeName), t.Annotations, t.Spec.Resources
+		c.Spec.StorageClassName, c.Spec.VolumeMode = cmp.Or(t.Spec.StorageClassName, c.Spec.StorageClassName), cmp.Or(t.Spec.VolumeMode, c.Spec.VolumeMode)
+		if len(t.Spec.AccessModes) > 0 {
+			c.Spec.AccessModes = t.Spec.AccessModes
+		}
+	}
 }

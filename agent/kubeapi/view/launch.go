@@ -43,3 +43,17 @@ func (r *Reader) BeyondHistory(row *kube.Object) []Name {
 	}
 	return excess
 }
+
+// Replaced returns the unfinished Jobs of a CronJob with concurrencyPolicy Replace that a later one has replaced.
+func (r *Reader) Replaced(row *kube.Object) (names []Name) {
+	if r.manifest(row).(*batchv1.CronJob).Spec.ConcurrencyPolicy != batchv1.ReplaceConcurrent {
+		return nil
+	}
+	launches := r.launches(r.workloadOf(row))
+	for _, launch := range launches[:max(0, len(launches)-1)] {
+		if launch.job.Status != model.JobStatusDead {
+			names = append(names, launch.name)
+		}
+	}
+	return names
+}

@@ -6,12 +6,14 @@ import (
 	"math"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/autoscale"
 	"github.com/steppe-project/steppe/model/usage"
 )
 
@@ -105,4 +107,33 @@ func (r *Reader) instances(job Name) (map[string]*usage.Instance, error) {
 	}
 	put(&r.podUsage, job, byAlloc)
 	return byAlloc, nil
+}
+
+// Sample returns a pod's use of processor or memory, for an autoscaler. The metric's Task is the name of a container, or "" for all.
+func (r *Reader) Sample(pod *corev1.Pod, m *model.ScalingMetric, now time.Time) autoscale.Sample {
+	a := r.Alloc(Name{pod.Namespace, pod.Name})
+	if a == nil {
+		return autoscale.Sample{State: autoscale.Unready}
+	}
+	o := r.origin(a)
+	switch ready, since := o.ready(a); {
+	case !ready:
+		return autoscale.Sample{State: autoscale.Unready}
+	case now.Sub(time.Unix(0, since)) < autoscale.Lag:
+		return autoscale.Sample{State: autoscale.Starting}
+	}
+	instances, _ := r.instances(Name{a.Namespace, cmp.Or(o.job.ParentID, a.JobID)}) // without an answer, the sample is missing
+	figure, unit := usage.CPU, 1.0
+	if m.Name == model.MetricMemory {
+		figure, unit = usage.Memory, mebibyte
+	}
+	sample := autoscale.Sample{State: autoscale.Missing}
+	for task, figures := range cmp.Or(instances[a.ID], &usage.Instance{}).Tasks {
+		used, measured := figures[figure.String()]
+		if measured && (m.Name == model.MetricCPU || m.Name == model.MetricMemory) && cmp.Or(m.Task, containerName(task)) == containerName(task) {
+			sample.State, sample.Value = autoscale.Measured, sample.Value+used/unit
+			sample.Requested += float64(requested(o.group, corev1.ResourceName(m.Name), task))
+		}
+	}
+	return sample
 }

@@ -308,6 +308,9 @@ func (r *Reader) barePod(w *workload, a *model.Allocation) *corev1.Pod {
 			Type: corev1.PodScheduled, Status: corev1.ConditionFalse, LastTransitionTime: at(o.since), Message: o.message,
 			Reason: choose(o.reason == reasonUnplaced, corev1.PodReasonUnschedulable, o.reason),
 		}}
+		if len(pod.Spec.SchedulingGates) > 0 {
+			pod.Status.Conditions[0].Reason = corev1.PodReasonSchedulingGated
+		}
 		dependsOn(pod, o.index)
 	}
 	return pod

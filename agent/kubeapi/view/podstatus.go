@@ -132,6 +132,10 @@ func (o *origin) podConditions(a *model.Allocation, incomplete []string) []corev
 	}
 	containers := ready
 	containers.Type = corev1.ContainersReady
+	if closed := a.Pod.ClosedGates(o.group); len(closed) > 0 && ready.Status == corev1.ConditionTrue {
+		ready.Status, ready.LastTransitionTime = corev1.ConditionFalse, created
+		ready.Reason, ready.Message = "ReadinessGatesNotReady", fmt.Sprintf("the condition of the readiness gate %q is not True", closed[0])
+	}
 	initialized := corev1.PodCondition{Type: corev1.PodInitialized, Status: truth(incomplete == nil), LastTransitionTime: created}
 	if incomplete != nil {
 		initialized.Reason, initialized.Message = "ContainersNotInitialized", fmt.Sprint("containers with incomplete status: ", incomplete)

@@ -54,6 +54,7 @@ func (r *Reader) revisionOf(res *kinds.Resource, kind string, name Name) (kinds.
 	annotations := with(r.manifest(w.row).GetAnnotations())
 	delete(annotations, corev1.LastAppliedConfigAnnotation)
 	delete(annotations, causeAnnotation)
+	delete(annotations, InjectedAnnotation)
 	if newest.Cause != "" {
 		annotations[causeAnnotation] = newest.Cause
 	}
@@ -161,7 +162,7 @@ func (r *Reader) controllerRevision(res *kinds.Resource, name Name) (kinds.Objec
 
 // shownTemplate returns the template of a revision as the caller may see it.
 func (r *Reader) shownTemplate(w *workload, revision *kube.Revision) *corev1.PodTemplateSpec {
-	t := r.templateOf(w, revision)
+	t := undone(r.templateOf(w, revision), r.manifest(w.row).GetAnnotations()[InjectedAnnotation])
 	if r.cfg.HidesSecrets == nil || !r.cfg.HidesSecrets(w.row.Key.Namespace) || revision.Hash == w.revision().Hash {
 		return t
 	}

@@ -32,7 +32,11 @@ func Strip(res *kinds.Resource, next, shown, stored kinds.Object) {
 		restore(&o.Spec.NodeName, shown.(*corev1.Pod).Spec.NodeName, stored.(*corev1.Pod).Spec.NodeName)
 		restore(&o.Spec.EphemeralContainers, shown.(*corev1.Pod).Spec.EphemeralContainers, stored.(*corev1.Pod).Spec.EphemeralContainers)
 	case *corev1.PersistentVolumeClaim:
-		restore(&o.Spec.VolumeName, shown.(*corev1.PersistentVolumeClaim).Spec.VolumeName, stored.(*corev1.PersistentVolumeClaim).Spec.VolumeName)
+		if volume := InstanceVolume(shown); volume != "" { // it ties the stored claim to its volume
+			o.Spec.VolumeName = volume
+		} else {
+			restore(&o.Spec.VolumeName, shown.(*corev1.PersistentVolumeClaim).Spec.VolumeName, stored.(*corev1.PersistentVolumeClaim).Spec.VolumeName)
+		}
 	case *corev1.Service:
 		stripService(&o.Spec, &shown.(*corev1.Service).Spec, &stored.(*corev1.Service).Spec)
 	}

@@ -59,6 +59,8 @@ type Config struct {
 	Mask func(*state.Snapshot, *model.Allocation) *model.Allocation
 	// HidesSecrets, if set, reports whether the caller must not see the plain values that a workload has since moved to Secrets.
 	HidesSecrets func(namespace string) bool
+	// HidesLocalAPI leaves out the APIService of Steppe's own metrics, unless one is stored in its place.
+	HidesLocalAPI bool
 	// Resources, if set, lists the built-in and the custom resources.
 	Resources func() []*kinds.Resource
 	// Convert, if set, returns a row in the version of a resource that has a conversion webhook.
@@ -230,12 +232,18 @@ func (r *Reader) Shared(res *kinds.Resource, name Name) (kinds.Object, error) {
 	if row := r.snap.Object(res.Key(name.Namespace, name.Name)); o != nil && row != nil && row.Status != nil {
 		return res.WithStatus(o, row.Status)
 	}
+	if _, isPod := o.(*corev1.Pod); isPod {
+		if a := r.Alloc(name); a != nil && a.Pod != nil && a.Pod.Status != "" {
+			return res.WithStatus(o, []byte(a.Pod.Status))
+		}
+	}
 	return o, err
 }
 
 // Observed is Shared without what controllers have added to a derived status.
 func (r *Reader) Observed(res *kinds.Resource, name Name) (kinds.Object, error) {
-	return sourceOf(res).get(r, res, name)
+	o, err := sourceOf(res).get(r, res, name)
+	return WithoutInjected(o), err
 }
 
 // List returns the objects for all of a query's names. As with Shared, callers must not change them.

@@ -5,7 +5,6 @@ import (
 	"strconv"
 	"strings"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -188,21 +187,10 @@ func (r *Reader) template(w *workload) *corev1.PodTemplateSpec {
 	if w.kind == "Job" {
 		return &r.writtenJob(w).Spec.Template
 	}
-	switch o := r.manifest(w.row).(type) {
-	case *appsv1.Deployment:
-		return &o.Spec.Template
-	case *appsv1.StatefulSet:
-		return &o.Spec.Template
-	case *appsv1.DaemonSet:
-		return &o.Spec.Template
-	case *appsv1.ReplicaSet:
-		return &o.Spec.Template
-	case *corev1.ReplicationController:
-		return cmp.Or(o.Spec.Template, &corev1.PodTemplateSpec{})
-	case *corev1.Pod:
-		return &corev1.PodTemplateSpec{ObjectMeta: o.ObjectMeta, Spec: o.Spec}
+	if pod, ok := r.manifest(w.row).(*corev1.Pod); ok {
+		return &corev1.PodTemplateSpec{ObjectMeta: pod.ObjectMeta, Spec: pod.Spec}
 	}
-	return &corev1.PodTemplateSpec{}
+	return cmp.Or(kinds.PodTemplate(r.manifest(w.row)), &corev1.PodTemplateSpec{})
 }
 
 // templateOf returns the pod template of a revision, which the caller must not change. If that cannot be read, it has

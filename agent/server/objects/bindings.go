@@ -2,6 +2,7 @@ package objects
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -32,6 +33,35 @@ func checkPodEdit(who *acl.Principal, e kube.PodEdit) error {
 		return nil
 	}
 	return msg.CheckObject(who, key, acl.Destroy)
+}
+
+// markDeletion is the gate for kube.Object.DeletesVolumes, on which apply acts without anybody's token. A policy that is as it was
+// keeps its mark, so one that an older release stored without effect deletes nothing.
+func markDeletion(who *acl.Principal, snap *state.Snapshot, next *kube.Object) error {
+	switch old, policy := snap.Object(next.Key), next.Retention(); {
+	case policy.Deletes() && policy.Equal(old.Retention()):
+		next.DeletesVolumes = old.DeletesVolumes
+	case policy.Deletes():
+		next.DeletesVolumes = snap.FeatureLevel() >= feature.Postgres && msg.VolumeDelete.Needs.Check(who, next.Key.Namespace) == nil
+	case next.InstanceVolume() == "":
+		next.DeletesVolumes = false
+	case old != nil && old.DeletesVolumes:
+		next.DeletesVolumes, next.DeleteTime = true, old.DeleteTime
+	case next.DeletesVolumes:
+		return msg.VolumeDelete.Needs.Check(who, next.Key.Namespace)
+	}
+	return nil
+}
+
+// retentionWarnings names the StatefulSets whose retention policy has no effect.
+func retentionWarnings(written []kube.Object) (warnings []string) {
+	for i := range written {
+		if o := &written[i]; !o.DeletesVolumes && o.DeleteTime == 0 && o.Retention().Deletes() {
+			warnings = append(warnings, fmt.Sprintf("the volumes of the StatefulSet %q stay, despite its persistentVolumeClaimRetentionPolicy: "+
+				"once all servers are upgraded, write Retain and then Delete with a token that has host-volume-delete", o.Key.Name))
+		}
+	}
+	return warnings
 }
 
 // rehearseBindings dry-runs a write that changes Services, pods or volumes, which only apply can refuse.

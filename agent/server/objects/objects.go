@@ -321,6 +321,9 @@ func (h *Handlers) row(ctx context.Context, snap *state.Snapshot, put *msg.Objec
 	} else if put.Overwrite {
 		next.ModifyIndex = 0
 	}
+	if err := markDeletion(rpc.PrincipalOf(ctx), snap, &next); err != nil {
+		return nil, err
+	}
 	next.Ceiling = ceilingOf(rpc.PrincipalOf(ctx), snap, put)
 	if put.LastApplied != "" {
 		seal, err := h.cfg.Secrets.Sealer(ctx)

@@ -114,7 +114,7 @@ func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.Ob
 		}
 	}
 	write.Steps = stage.steps
-	out.Index, out.Warnings = snap.Index(), append(warnings, out.Warnings...)
+	out.Index, out.Warnings = snap.Index(), slices.Concat(warnings, out.Warnings, retentionWarnings(write.Put))
 	if err := checkNamespaces(stage.machine.Store().Snapshot(), write.Put); err != nil {
 		return write, out, err
 	}

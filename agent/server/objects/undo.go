@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
@@ -290,8 +291,13 @@ func remarks(snap *state.Snapshot, command *fsm.Undelete) (notes []string) {
 	job := command.Register.Job
 	if missing := missingVolumes(snap, job); len(missing) > 0 {
 		remedy := "steppe volume restore"
-		if seq.Any(snap.VolumesInTrash(job.Namespace), func(v *trash.Volume) bool { return v.Of.Kind == trash.HostVolume && v.Of.Name == missing[0] }) {
-			remedy = "steppe undo " + hint.InNamespace(job.Namespace, "volume "+missing[0])
+		claim, _ := kube.InstanceClaim(job.Namespace, missing[0])
+		for v := range snap.VolumesInTrash(job.Namespace) {
+			if v.Of.Kind == trash.HostVolume && v.Of.Name == missing[0] {
+				remedy = "steppe undo " + hint.InNamespace(job.Namespace, "volume "+missing[0])
+			} else if v.Of.Kind == trash.KindOf(claim) && v.Of.Name == claim.Name {
+				remedy = "steppe undo " + hint.InNamespace(job.Namespace, strings.ToLower(claim.Kind)+" "+claim.Name) + ", likewise for its other claims"
+			}
 		}
 		return []string{fmt.Sprintf("it is stopped, because it would start with an empty volume in place of %s. "+
 			"Get the data back with %s, and then run: steppe job start %s", strings.Join(missing, ", "), remedy, hint.InNamespace(job.Namespace, job.ID))}

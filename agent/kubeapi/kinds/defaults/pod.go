@@ -121,5 +121,7 @@ func (d direction) volume(v *corev1.VolumeSource) {
 		}
 	case v.HostPath != nil:
 		pointer(d, &v.HostPath.Type, corev1.HostPathUnset)
+	case v.Ephemeral != nil && v.Ephemeral.VolumeClaimTemplate != nil:
+		pointer(d, &v.Ephemeral.VolumeClaimTemplate.Spec.VolumeMode, corev1.PersistentVolumeFilesystem)
 	}
 }

@@ -1,6 +1,8 @@
 package validate
 
 import (
+	"slices"
+
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -12,6 +14,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
@@ -48,12 +51,12 @@ func Change(next, current any) field.ErrorList {
 		spec.jobChange(o, current.(*batchv1.Job))
 	case *corev1.Pod:
 		old := current.(*corev1.Pod)
-		TakeImages(&old.Spec, &o.Spec)
+		TakeChanges(&old.Spec, &o.Spec)
 		keepAssigned(&o.Spec.NodeName, old.Spec.NodeName)
 		if o.Spec.EphemeralContainers == nil {
 			o.Spec.EphemeralContainers = old.Spec.EphemeralContainers
 		}
-		spec.fixed(o.Spec, old.Spec, "only the images of a pod can change: delete it and create it again")
+		spec.fixed(o.Spec, old.Spec, "a pod can only change its images, shorten activeDeadlineSeconds and lose schedulingGates: delete it and create it again")
 	case *corev1.PersistentVolumeClaim:
 		old := current.(*corev1.PersistentVolumeClaim)
 		spec.at("resources", "requests", "storage").forbid(o.Spec.Resources.Requests.Storage().Cmp(*old.Spec.Resources.Requests.Storage()) < 0,
@@ -166,8 +169,19 @@ func keepAssigned[T comparable](field *T, assigned T) {
 	}
 }
 
-// TakeImages copies the one thing of a pod that can change.
-func TakeImages(to, from *corev1.PodSpec) {
+// TakeChanges copies what may change in a pod.
+func TakeChanges(to, from *corev1.PodSpec) {
+	if d := from.ActiveDeadlineSeconds; d != nil && (to.ActiveDeadlineSeconds == nil || *d <= *to.ActiveDeadlineSeconds) {
+		to.ActiveDeadlineSeconds = d
+	}
+	if len(to.SchedulingGates) > 0 { // a queue chooses its nodes before it opens the gate
+		if labels.SelectorFromValidatedSet(to.NodeSelector).Matches(labels.Set(from.NodeSelector)) {
+			to.NodeSelector = from.NodeSelector
+		}
+		if !slices.ContainsFunc(from.SchedulingGates, func(g corev1.PodSchedulingGate) bool { return !slices.Contains(to.SchedulingGates, g) }) {
+			to.SchedulingGates = from.SchedulingGates
+		}
+	}
 	for i := range min(len(to.Containers), len(from.Containers)) {
 		to.Containers[i].Image = from.Containers[i].Image
 	}

@@ -44,6 +44,10 @@ func (c checker) pod(s *corev1.PodSpec, claims []corev1.PersistentVolumeClaim) {
 	c.at("readinessGates").each(len(s.ReadinessGates), func(c checker, i int) {
 		c.at("conditionType").text(string(s.ReadinessGates[i].ConditionType), validation.IsQualifiedName)
 	})
+	c.at("schedulingGates").each(len(s.SchedulingGates), func(c checker, i int) { c.text(s.SchedulingGates[i].Name, validation.IsQualifiedName) })
+	if s.Resources != nil {
+		c.at("resources").resources(s.Resources)
+	}
 	if s.OS != nil {
 		oneOf(c.at("os", "name"), s.OS.Name, corev1.Linux, corev1.Windows)
 	}

@@ -32,6 +32,9 @@ func (c checker) volume(v *corev1.VolumeSource) {
 	if s := v.PersistentVolumeClaim; s != nil {
 		c.at("persistentVolumeClaim", "claimName").require(s.ClaimName != "", "")
 	}
+	if s := v.Ephemeral; s != nil {
+		c.at("ephemeral", "volumeClaimTemplate").ephemeralClaim(s.VolumeClaimTemplate)
+	}
 	if s := v.ConfigMap; s != nil {
 		c.at("configMap", "name").require(s.Name != "", "")
 		c.at("configMap").keyFiles(s.Items, s.DefaultMode)
@@ -99,6 +102,15 @@ func (c checker) fieldFiles(items []corev1.DownwardAPIVolumeFile, mode *int32) {
 		c.at("resourceFieldRef").resourceRef(item.ResourceFieldRef)
 		c.at("resourceFieldRef", "containerName").require(item.ResourceFieldRef == nil || item.ResourceFieldRef.ContainerName != "", "")
 	})
+}
+
+func (c checker) ephemeralClaim(t *corev1.PersistentVolumeClaimTemplate) {
+	c.require(t != nil, "")
+	if t != nil {
+		c.at("metadata", "name").forbid(t.Name != "", "cannot be set")
+		c.at("metadata").metadata(&t.ObjectMeta)
+		c.at("spec").claim(&t.Spec)
+	}
 }
 
 func (c checker) claim(s *corev1.PersistentVolumeClaimSpec) {

@@ -39,6 +39,9 @@ type accountClaims struct {
 	// It is for the namespace with NamespaceID, and also ends with the allocation whose token asked for it.
 	NamespaceID    string `json:"namespace_id,omitempty"`
 	RequesterAlloc string `json:"requester_allocation,omitempty"`
+	// The token of a Secret ends with that.
+	Secret    string `json:"secret_name,omitempty"`
+	SecretUID string `json:"secret_uid,omitempty"`
 	// A delegation has only these: the encoded principal that it stands for, while the secret Parent is valid.
 	Acting []byte `json:"acting,omitempty"`
 	Parent string `json:"parent,omitempty"`
@@ -70,6 +73,8 @@ func (c *accountClaims) principal(snap *state.Snapshot, tokenID string) (*acl.Pr
 		return nil, refused(fmt.Sprintf("is of the ServiceAccount %q, which does not exist in namespace %q", account.Name, account.Namespace))
 	case c.Index != 0 && (created > c.Index || ns != nil && account.Name == kube.DefaultAccount && !ns.Owns(c.NamespaceID, c.Index)):
 		return nil, refused("is of a ServiceAccount that was deleted")
+	case c.Secret != "" && cmp.Or(snap.Object(kube.Key{Namespace: c.Namespace, Kind: "Secret", Name: c.Secret}), &kube.Object{}).UID != c.SecretUID:
+		return nil, refused(fmt.Sprintf("is of the Secret %q, which was deleted", c.Secret))
 	case ended(c.AllocID):
 		return nil, refused("belongs to an allocation that has ended")
 	case ended(c.RequesterAlloc):
@@ -126,6 +131,7 @@ func (s *Signer) Request(ctx context.Context, a acl.Account, audiences []string,
 	c := claimsOf(a, jwt.Claims{ID: rand.Text(), Issuer: s.Issuer, Audience: audiences, IssuedAt: now, NotBefore: now, Expiry: jwt.NewNumericDate(expires)})
 	c.Account.Index, c.Account.NamespaceID = snap.Index(), snap.NamespaceID(a.Namespace)
 	c.Account.Requester, c.Account.RequesterAlloc = by.AccessorID, by.AllocID
+	c.Account.Secret, c.Account.SecretUID = by.Secret, by.SecretUID
 	return s.sign(ctx, ActiveKey(snap), c)
 }
 
