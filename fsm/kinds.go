@@ -166,6 +166,7 @@ var kinds = map[Kind]kind{
 	161: {new(TagRoutes), nil, feature.Ingress, Tracks},
 	162: {new(PutZone), nil, feature.Upkeep, Tracks},
 	163: {new(DeleteZone), nil, feature.Upkeep, Frees},
+	164: {new(GatewayRoutes), nil, feature.Postgres, Frees}, // a full disk must not keep a deleted route open
 
 	175: {new(SetIdle), nil, feature.Autoscaling, Tracks},
 

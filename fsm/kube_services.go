@@ -75,7 +75,7 @@ func (b *binder) readService(namespace, name string, before *kube.Service) *kube
 	}
 	var exposure kube.Exposure
 	if s.Published() && b.FeatureLevel() >= feature.Gates {
-		exposure = row.Exposure()
+		exposure = row.Exposure(b.Txn.IngressSettings().ServedClasses()...)
 	}
 	preview := repos.OwnerOf(b.Namespace(namespace)) != "" // it leaves the nodes' ports to production, as its jobs do
 	if s.Published() && (preview || exposure.Private != "") {

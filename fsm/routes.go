@@ -1,9 +1,11 @@
 package fsm
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -22,6 +24,9 @@ type IngressSettings struct {
 func (c *IngressSettings) apart() string { return "ingress" }
 
 func (c *IngressSettings) needs() feature.Level {
+	if c.Settings.Classes != nil {
+		return feature.Postgres
+	}
 	if c.Settings.FloatingAddress != nil || c.Settings.Binding != nil {
 		return feature.Upkeep
 	}
@@ -43,7 +48,16 @@ func (c *IngressSettings) apply(x *tx) (result, error) {
 	if next.Binding != nil && next.Binding.ID == "" {
 		next.Binding = nil
 	}
+	next.Classes = cmp.Or(next.Classes, now.Classes)
+	if len(next.ServedClasses()) == 0 {
+		next.Classes = nil
+	}
 	x.Put(&next)
+	if !slices.Equal(next.ServedClasses(), now.ServedClasses()) {
+		if err := x.followClasses(); err != nil {
+			return nil, err
+		}
+	}
 	if next.Domain != now.Domain || next.Tags != now.Tags {
 		for _, job := range jobsOf(slices.Collect(x.Routes())) {
 			x.deriveRoutes(job.Namespace, job.ID)
@@ -51,6 +65,41 @@ func (c *IngressSettings) apply(x *tx) (result, error) {
 		x.retryConflicts()
 	}
 	return &ConfigResult{Updated: true}, nil
+}
+
+// followClasses opens and closes the LoadBalancers that have a class. It fails if one cannot get its port.
+func (x *tx) followClasses() error {
+	b := &binder{tx: x}
+	for _, o := range slices.Collect(x.ObjectsOfKind("", "Service", "")) {
+		if bytes.Contains(o.Manifest, []byte("loadBalancerClass")) {
+			b.deriveService(o.Key.Namespace, o.Key.Name)
+		}
+		if b.refusal != nil {
+			return fmt.Errorf("classes: in namespace %q, %w", o.Key.Namespace, b.refusal)
+		}
+	}
+	return nil
+}
+
+// GatewayRoutes replaces the routes that the leader has derived from an HTTPRoute or GRPCRoute. ID is its routing.ObjectID. No value.
+type GatewayRoutes struct {
+	Namespace, ID string
+	Entries       []*routing.Entry
+}
+
+func (c *GatewayRoutes) apply(x *tx) (result, error) {
+	incomplete := func(e *routing.Entry) bool { return e == nil || e.Route == nil || e.Gateway == nil || e.Host == "" }
+	if !strings.Contains(c.ID, " ") || slices.ContainsFunc(c.Entries, incomplete) {
+		return nil, model.Errorf(model.CodeInvalid, "a route of Gateway API needs an object, a host, a route and a rule")
+	}
+	entries := c.Entries
+	if x.Namespace(c.Namespace) == nil {
+		entries = nil
+	}
+	if x.putEntries(c.Namespace, c.ID, entries) {
+		x.retryConflicts()
+	}
+	return nil, nil
 }
 
 // TagRoutes replaces the routes that the leader has parsed from a job's tags. Apply does not parse tags itself: it must behave
@@ -95,6 +144,9 @@ func (x *tx) updateRoutes(job *model.Job) {
 // deriveRoutes rewrites a job's routes, and reports whether anything changed. Routes from tags are kept until the leader has
 // parsed the tags again, so that no request fails during an update.
 func (x *tx) deriveRoutes(namespace, id string) bool {
+	if stored := slices.Collect(x.RoutesOfJob(namespace, id)); len(stored) > 0 && stored[0].Gateway != nil {
+		return x.putEntries(namespace, id, seq.Map(stored, (*routing.Entry).AsWritten))
+	}
 	return x.putRoutes(namespace, id, TaggedRoutes(&x.Snapshot, namespace, id))
 }
 
@@ -112,7 +164,7 @@ func jobsOf(entries []*routing.Entry) []model.NamespacedID {
 }
 
 // putRoutes stores the routes from a job's route blocks, followed by those from its service tags (tagged), and reports whether
-// anything changed. It writes only rows that differ, because every write is sent to every node.
+// anything changed.
 func (x *tx) putRoutes(namespace, id string, tagged []*routing.Entry) (changed bool) {
 	var entries []*routing.Entry
 	job := x.Job(namespace, id)
@@ -122,20 +174,28 @@ func (x *tx) putRoutes(namespace, id string, tagged []*routing.Entry) (changed b
 			entries = append(entries, tagged...)
 		}
 	}
-	before := slices.Collect(x.RoutesOfJob(namespace, id))
 	byHost := map[string][]*routing.Entry{}
-	for _, e := range before {
+	for e := range x.RoutesOfJob(namespace, id) {
 		byHost[e.AsWritten().Host] = append(byHost[e.AsWritten().Host], e)
 	}
 	var targets map[routing.Target]bool
 	if len(entries) > 0 {
 		targets = routing.TargetsOf(job)
 	}
-	for i, e := range entries {
+	for _, e := range entries {
 		targets[routing.Target{Service: e.Service, Port: e.Port}] = true // a route from a tag may name a target that the job no longer has
 		e.Inherit(byHost[e.Host], targets)
-		e.Namespace, e.JobID, e.Number = namespace, id, i
 		e.SetIdleGroup(job)
+	}
+	return x.putEntries(namespace, id, entries)
+}
+
+// putEntries replaces the routes of a job or object, and reports whether anything changed. It writes only rows that differ, because
+// every write is sent to every node.
+func (x *tx) putEntries(namespace, id string, entries []*routing.Entry) (changed bool) {
+	before := slices.Collect(x.RoutesOfJob(namespace, id))
+	for i, e := range entries {
+		e.Namespace, e.JobID, e.Number = namespace, id, i
 		x.completeRoute(e)
 		if i >= len(before) || !before[i].Equal(e) {
 			x.Put(e)
@@ -194,6 +254,8 @@ func (x *tx) routeConflict(e *routing.Entry) string {
 		case other.Namespace != e.Namespace:
 			return fmt.Sprintf("%s belongs to another namespace: choose another host, or ask an operator", e.Host)
 		case sameJob && other.Number >= e.Number: // it is about to be replaced
+		case e.Collides(other) && other.Gateway != nil:
+			return fmt.Sprintf("%s%s is already a route of the %s: choose another path, or remove that rule", e.Host, e.Route.Path, other.JobID)
 		case e.Collides(other):
 			return fmt.Sprintf("%s%s is already a route of service %q of job %q: choose another path, remove that route, or give both a weight",
 				e.Host, e.Route.Path, other.Service, other.JobID)

@@ -139,7 +139,14 @@ func (d draw) route() *model.Route {
 
 func (d draw) routing(s *state.Snapshot) fsm.Body {
 	ns, job := d.of("default", "other"), d.job()
-	switch d.count(6) {
+	switch d.count(7) {
+	case 4:
+		c := &fsm.GatewayRoutes{Namespace: ns, ID: routing.ObjectID("HTTPRoute", job)}
+		for range d.count(2) {
+			host := d.of("*.a.com", "a.com", "x.a.com")
+			c.Entries = append(c.Entries, &routing.Entry{Host: host, Route: at("", d.of("/", "/x")), Gateway: &routing.GatewayRule{}})
+		}
+		return c
 	case 0:
 		return &fsm.DeregisterJob{Namespace: ns, ID: job, Purge: d.yes()}
 	case 1:
@@ -184,6 +191,9 @@ func TestHostsHaveOneOwner(t *testing.T) {
 				clashes := slices.ContainsFunc(served, func(o *routing.Entry) bool { return o != e && clash(e, o) })
 				if e.Host != "" && clashes == e.Served() {
 					rt.Fatalf("%+v: clashes is %v, with %s", e, clashes, servedRoutes(a.snap()))
+				}
+				if e.Gateway != nil {
+					continue
 				}
 				if !routing.Publishes(a.snap().Job(e.Namespace, e.JobID)) {
 					rt.Fatalf("%+v outlives its job", e)

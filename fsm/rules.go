@@ -177,22 +177,49 @@ func HostViolations(snap *state.Snapshot, ns *tenancy.Namespace, job *model.Job)
 	if len(entries) == 0 && !tags.Uses(job) {
 		return nil
 	}
-	owners := slices.Collect(seq.Filter(snap.Namespaces(state.Range{}), func(n *tenancy.Namespace) bool {
-		return n.Capabilities != nil && len(n.Capabilities.RouteHosts) > 0
-	}))
+	owners := HostOwnersOf(snap)
 	if len(owners) > 0 && tags.Uses(job) {
 		tagged, _ := tags.Entries(job, snap.Middlewares(job.Namespace))
 		entries = append(entries, tagged...)
 	}
 	for _, e := range entries {
-		own := ns.Reservation(e.Host)
-		switch violation := ns.HostViolation(e.Host); {
-		case e.Host == "", violation != "" && e.Origin == "":
-		case violation != "":
+		if e.Host == "" || e.Origin == "" && ns.HostViolation(e.Host) != "" {
+			continue
+		}
+		if violation := owners.Violation(ns, e); violation != "" {
 			list = append(list, fmt.Sprintf("service %q: %s", e.Service, violation))
-		case slices.ContainsFunc(owners, func(n *tenancy.Namespace) bool { return n.Reservation(e.Host) > own }):
-			list = append(list, fmt.Sprintf("service %q: %s is reserved for another namespace: choose another host, or ask an operator", e.Service, e.Host))
 		}
 	}
 	return slices.Compact(list)
+}
+
+//msgp:ignore HostOwners
+
+// HostOwners are the namespaces that have route_hosts.
+type HostOwners []*tenancy.Namespace
+
+// HostOwnersOf finds the HostOwners of a state.
+func HostOwnersOf(snap *state.Snapshot) HostOwners {
+	return slices.Collect(seq.Filter(snap.Namespaces(state.Range{}), func(n *tenancy.Namespace) bool {
+		return n.Capabilities != nil && len(n.Capabilities.RouteHosts) > 0
+	}))
+}
+
+// Violation says why a namespace may not have the host of a route, or returns "".
+func (owners HostOwners) Violation(ns *tenancy.Namespace, e *routing.Entry) string {
+	if violation := ns.HostViolation(e.Host); violation != "" {
+		return violation
+	}
+	for _, owner := range owners {
+		hosts := []string{e.Host}
+		if e.Gateway != nil && strings.HasPrefix(e.Host, "*.") { // it stands for any number of labels
+			hosts = append(hosts, seq.Select(owner.Capabilities.RouteHosts, func(host string) bool {
+				return strings.HasSuffix(strings.ToLower(host), e.Host[1:])
+			})...)
+		}
+		if slices.ContainsFunc(hosts, func(host string) bool { return owner.Reservation(host) > ns.Reservation(host) }) {
+			return e.Host + " is reserved for another namespace: choose another host, or ask an operator"
+		}
+	}
+	return ""
 }

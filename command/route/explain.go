@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -104,7 +105,10 @@ func explain(all *routing.List, u *url.URL) *Explanation {
 	}
 	served := routing.InForce(entries)
 	e := &Explanation{URL: u.Redacted()}
-	match, err := routing.NewMatcher(served).Match(host, cmp.Or(u.EscapedPath(), "/"), func(string) string { return "" })
+	match, err := routing.NewMatcher(served).Match(host, cmp.Or(u.EscapedPath(), "/"), func(key string) string {
+		value, _ := routing.RequestValue(key, http.MethodGet, u.Scheme, u.Query().Get)
+		return value
+	})
 	e.Routes = seq.Map(match.Entries, func(entry *routing.Entry) *routing.Status { return statuses[entry] })
 	relevant := *all
 	relevant.Routes = e.Routes

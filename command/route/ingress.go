@@ -80,11 +80,15 @@ func settingsFields(s *routing.Settings) []string {
 	if s.Binding != nil && s.Binding.ID != "" {
 		certificates += ", with the account binding " + s.Binding.ID
 	}
-	return []string{
+	fields := []string{
 		"Certificates", certificates, "Domain", base.Dash(s.Domain), "Routes From Tags", base.YesNo(s.Tags),
 		"Trusted Proxies", base.Dash(strings.Join(s.TrustedProxies, ", ")), "Access Log", base.YesNo(s.AccessLog),
 		"Floating Address", base.Dash(s.Floating()),
 	}
+	if classes := s.ServedClasses(); len(classes) > 0 {
+		fields = append(fields, "Other Classes Served", strings.Join(classes, ", "))
+	}
+	return fields
 }
 
 var ingressSetCommand = &base.Command{
@@ -131,6 +135,11 @@ func (c *ingressSet) Flags(fs *flag.FlagSet) {
 		s.FloatingAddress = &v
 		c.floats = v != ""
 	})
+	text("classes", "The `names` of other controllers' IngressClasses, GatewayClasses and loadBalancerClasses, separated by commas, "+
+		"that Steppe serves to everybody in their place.",
+		func(s *routing.Settings, v string) {
+			s.Classes = new(append([]string{}, strings.Fields(strings.ReplaceAll(v, ",", " "))...))
+		})
 	text("eab-id", "The key `ID` of an external account binding, for an authority that needs one.",
 		func(s *routing.Settings, v string) { s.Binding = &routing.Binding{ID: v} })
 	fs.StringVar(&c.keyFile, "eab-key-file", "", "The `file` with the HMAC key of that binding; - is standard input.")

@@ -61,6 +61,9 @@ func awaitsCertificate(s *routing.Status) bool {
 }
 
 func target(s *routing.Status) string {
+	if s.Gateway != nil {
+		return gatewayTarget(&s.Entry)
+	}
 	if s.Route.Redirect != nil {
 		return "redirect to " + s.Route.Redirect.To
 	}
@@ -70,11 +73,25 @@ func target(s *routing.Status) string {
 	return s.Service + ":" + s.Port
 }
 
+func gatewayTarget(e *routing.Entry) string {
+	switch rule := e.Gateway; {
+	case rule.Status != 0:
+		return fmt.Sprint("status ", rule.Status)
+	case e.Route.Redirect != nil && rule.RedirectScheme != "":
+		return "redirect to " + rule.RedirectScheme + "://" + cmp.Or(rule.RedirectHost, e.Host) + e.Route.Redirect.To
+	case e.Route.Redirect != nil:
+		return "redirect to " + rule.RedirectHost + e.Route.Redirect.To
+	case rule.ServiceNamespace != "":
+		return fmt.Sprintf("%s.%s:%d", e.Service, rule.ServiceNamespace, rule.ServicePort)
+	}
+	return fmt.Sprintf("%s:%d", e.Service, e.Gateway.ServicePort)
+}
+
 func readiness(s *routing.Status) string {
 	switch {
 	case !s.Served():
 		return "not served"
-	case s.Route.Redirect != nil:
+	case s.Route.Redirect != nil, s.Fails() != 0:
 		return "-"
 	case s.Idle:
 		return "idle"
@@ -106,7 +123,7 @@ func access(s *routing.Status) string {
 	if len(words) == 0 {
 		words = append(words, public)
 	}
-	if len(s.Route.MatchHeaders) > 0 {
+	if slices.ContainsFunc(seq.SortedKeys(s.Route.MatchHeaders), func(key string) bool { return key != routing.MatchScheme }) { // the URL shows that
 		words = append(words, "by header")
 	}
 	return strings.Join(words, ", ")
@@ -143,7 +160,9 @@ func problems(all *routing.List) []string {
 			add("%s of job %q is not served: %s", cmp.Or(s.Origin, "The route "+s.Host+s.Route.Path), s.JobID, s.Problem)
 			continue
 		}
-		if s.Foreign > 0 {
+		if s.Gateway != nil && s.Ready == 0 && s.Route.Redirect == nil {
+			add("A rule of the %s has no valid backend that is ready. See: kubectl describe -n %s %[1]s", s.JobID, s.Namespace)
+		} else if s.Foreign > 0 {
 			add("Service %q has an address that belongs to another namespace, where a route cannot lead: change the service's address or port", s.Service)
 		} else if s.Ready == 0 && s.IdleGroup != "" {
 			if !s.Idle {

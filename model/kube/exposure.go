@@ -21,6 +21,10 @@ const (
 	DefaultIngressClass = "ingressclass.kubernetes.io/is-default-class"
 	// MemoForeign says why Steppe does not serve an Ingress.
 	MemoForeign = "foreign"
+	// MemoInPlace names the class of an Ingress that Steppe serves only because the ingress's settings list that class.
+	MemoInPlace = "in_place"
+	// MemoDefined marks a Gateway or HTTPRoute that was written under Gateway API's own definition, and is not part of a job.
+	MemoDefined = "defined"
 	// MaxSourceRanges limits the ranges of one Service, each of which is a rule on every node.
 	MaxSourceRanges = 64
 )
@@ -36,8 +40,9 @@ type Exposure struct {
 // IsOwnClass reports whether a class or the name of a controller means Steppe.
 func IsOwnClass(name string) bool { return name == "steppe" || strings.HasPrefix(name, "steppe.io/") }
 
-// ExposureOf judges the type, annotations, loadBalancerClass and loadBalancerSourceRanges of a Service.
-func ExposureOf(kind string, annotations map[string]string, class string, ranges []string) (e Exposure) {
+// ExposureOf judges the type, annotations, loadBalancerClass and loadBalancerSourceRanges of a Service. served are the classes
+// that Steppe serves in the place of their controllers.
+func ExposureOf(kind string, annotations map[string]string, class string, ranges []string, served ...string) (e Exposure) {
 	if kind != "LoadBalancer" && kind != "NodePort" {
 		return e
 	}
@@ -52,7 +57,7 @@ func ExposureOf(kind string, annotations map[string]string, class string, ranges
 	case public != "":
 		e.Private = PublicAnnotation
 	case kind != "LoadBalancer":
-	case class != "" && !IsOwnClass(class):
+	case class != "" && !IsOwnClass(class) && !slices.Contains(served, class):
 		e.Private = "loadBalancerClass"
 	default:
 		e.Private = internalAnnotation(annotations)
@@ -88,8 +93,8 @@ func internalAnnotation(annotations map[string]string) string {
 	return ""
 }
 
-// Exposure reads the manifest of a Service.
-func (o *Object) Exposure() Exposure {
+// Exposure reads the manifest of a Service. See ExposureOf.
+func (o *Object) Exposure(served ...string) Exposure {
 	var m struct {
 		Metadata objectMeta
 		Spec     struct {
@@ -98,7 +103,7 @@ func (o *Object) Exposure() Exposure {
 		}
 	}
 	decode(o.Manifest, &m)
-	return ExposureOf(m.Spec.Type, m.Metadata.Annotations, m.Spec.LoadBalancerClass, m.Spec.LoadBalancerSourceRanges)
+	return ExposureOf(m.Spec.Type, m.Metadata.Annotations, m.Spec.LoadBalancerClass, m.Spec.LoadBalancerSourceRanges, served...)
 }
 
 // Tags returns the tags that make nodes enforce the ranges. One that cannot be read admits nobody.

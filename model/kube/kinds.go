@@ -35,6 +35,15 @@ func (k Key) Converted() bool {
 	return ok && group == k.Group
 }
 
+// Converted is like Key.Converted, but false for an object with MemoDefined.
+func (o *Object) Converted() bool { return o.Key.Converted() && o.Memo[MemoDefined] == "" }
+
+// GatewayDefinition returns the key of the CustomResourceDefinition of a kind of Gateway API.
+func GatewayDefinition(kind string) Key {
+	plural := strings.Replace(strings.ToLower(kind)+"s", "classs", "classes", 1)
+	return Key{Group: "apiextensions.k8s.io", Kind: "CustomResourceDefinition", Name: plural + "." + Gateway}
+}
+
 // IsLease reports whether the object is a Lease, with which controllers elect a leader.
 func (k Key) IsLease() bool { return k.Group == "coordination.k8s.io" && k.Kind == "Lease" }
 

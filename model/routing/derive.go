@@ -40,7 +40,7 @@ func Blocks(j *model.Job) []*Entry {
 // AsWritten returns the entry as the job declared it, without the fields that the state machine fills in. Its Host is empty if
 // the job names none.
 func (e *Entry) AsWritten() *Entry {
-	out := &Entry{Service: e.Service, Port: e.Port, Host: e.Host, Route: e.Route, Origin: e.Origin, Problem: e.Problem}
+	out := &Entry{Service: e.Service, Port: e.Port, Host: e.Host, Route: e.Route, Origin: e.Origin, Problem: e.Problem, Gateway: e.Gateway}
 	if e.Generated {
 		out.Host = ""
 	}
@@ -63,6 +63,9 @@ func GeneratedHost(domain, namespace, service string) string {
 // Collides reports whether two routes of one host conflict: they match the same requests, and cannot split that traffic between them.
 func (e *Entry) Collides(other *Entry) bool {
 	a, b := e.Route, other.Route
+	if e.Gateway != nil || other.Gateway != nil { // weights divide requests only within one rule
+		return e.JobID != other.JobID && matchAlike(a, b)
+	}
 	if !matchAlike(a, b) || a.Weight > 0 && b.Weight > 0 {
 		return false
 	}

@@ -41,6 +41,31 @@ type Entry struct {
 	// is running, so the proxy makes a request wait whenever there is no instance.
 	IdleGroup string        `msg:",omitempty" json:",omitempty"`
 	IdleTime  time.Duration `msg:",omitempty" json:",omitempty"`
+	// Gateway is set if the entry comes from an HTTPRoute or GRPCRoute. There is no job then, and JobID is an ObjectID.
+	// It needs feature level Postgres.
+	Gateway *GatewayRule `msg:",omitempty" json:",omitempty"`
+}
+
+// GatewayRule has what a rule of Gateway API can say and a route block cannot.
+type GatewayRule struct {
+	// Age is the CreateIndex of the object.
+	Age uint64
+	// ServicePort is the service's virtual port. ServiceNamespace is empty for the entry's own.
+	ServicePort      int    `msg:",omitempty" json:",omitempty"`
+	ServiceNamespace string `msg:",omitempty" json:",omitempty"`
+	// CertificateNamespace has the variable of Route.Certificate. It is empty for the entry's own.
+	CertificateNamespace string `msg:",omitempty" json:",omitempty"`
+	// Status, unless 0, is the answer to every request, as for a backend that does not exist.
+	Status int `msg:",omitempty" json:",omitempty"`
+	// AddToRequest and AddToResponse are values to append to headers.
+	AddToRequest  map[string]string `msg:",omitempty" json:",omitempty"`
+	AddToResponse map[string]string `msg:",omitempty" json:",omitempty"`
+	// WholePath makes Route.Rewrite replace the whole path, and not only the prefix.
+	WholePath bool `msg:",omitempty" json:",omitempty"`
+	// These replace parts of the request's URL in a redirect, whose Route.Redirect has only the path.
+	RedirectScheme string `msg:",omitempty" json:",omitempty"`
+	RedirectHost   string `msg:",omitempty" json:",omitempty"`
+	RedirectPort   int    `msg:",omitempty" json:",omitempty"`
 }
 
 // Target is a port of a service.

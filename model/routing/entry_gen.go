@@ -11,8 +11,8 @@ import (
 func (z *Entry) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(15)
-	var zb0001Mask uint16 /* 15 bits */
+	zb0001Len := uint32(16)
+	var zb0001Mask uint16 /* 16 bits */
 	_ = zb0001Mask
 	if z.Earlier == nil {
 		zb0001Len--
@@ -46,8 +46,12 @@ func (z *Entry) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x4000
 	}
+	if z.Gateway == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8000
+	}
 	// variable map header, size zb0001Len
-	o = append(o, 0x80|uint8(zb0001Len))
+	o = msgp.AppendMapHeader(o, zb0001Len)
 
 	// skip if no fields are to be emitted
 	if zb0001Len != 0 {
@@ -128,6 +132,19 @@ func (z *Entry) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "IdleTime"
 			o = append(o, 0xa8, 0x49, 0x64, 0x6c, 0x65, 0x54, 0x69, 0x6d, 0x65)
 			o = msgp.AppendDuration(o, z.IdleTime)
+		}
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+			// string "Gateway"
+			o = append(o, 0xa7, 0x47, 0x61, 0x74, 0x65, 0x77, 0x61, 0x79)
+			if z.Gateway == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Gateway.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Gateway")
+					return
+				}
+			}
 		}
 	}
 	return
@@ -294,6 +311,23 @@ func (z *Entry) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "IdleTime")
 				return
 			}
+		case "Gateway":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Gateway = nil
+			} else {
+				if z.Gateway == nil {
+					z.Gateway = new(GatewayRule)
+				}
+				bts, err = z.Gateway.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Gateway")
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -308,7 +342,7 @@ func (z *Entry) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Entry) Msgsize() (s int) {
-	s = 1 + 10 + msgp.StringPrefixSize + len(z.Namespace) + 6 + msgp.StringPrefixSize + len(z.JobID) + 7 + msgp.IntSize + 8 + msgp.StringPrefixSize + len(z.Service) + 5 + msgp.StringPrefixSize + len(z.Port) + 8 + msgp.ArrayHeaderSize
+	s = 3 + 10 + msgp.StringPrefixSize + len(z.Namespace) + 6 + msgp.StringPrefixSize + len(z.JobID) + 7 + msgp.IntSize + 8 + msgp.StringPrefixSize + len(z.Service) + 5 + msgp.StringPrefixSize + len(z.Port) + 8 + msgp.ArrayHeaderSize
 	for za0001 := range z.Earlier {
 		s += 1 + 8 + msgp.StringPrefixSize + len(z.Earlier[za0001].Service) + 5 + msgp.StringPrefixSize + len(z.Earlier[za0001].Port)
 	}
@@ -318,7 +352,289 @@ func (z *Entry) Msgsize() (s int) {
 	} else {
 		s += z.Route.Msgsize()
 	}
-	s += 7 + msgp.StringPrefixSize + len(z.Origin) + 8 + msgp.StringPrefixSize + len(z.Problem) + 9 + msgp.BoolSize + 11 + msgp.Uint64Size + 10 + msgp.StringPrefixSize + len(z.IdleGroup) + 9 + msgp.DurationSize
+	s += 7 + msgp.StringPrefixSize + len(z.Origin) + 8 + msgp.StringPrefixSize + len(z.Problem) + 9 + msgp.BoolSize + 11 + msgp.Uint64Size + 10 + msgp.StringPrefixSize + len(z.IdleGroup) + 9 + msgp.DurationSize + 8
+	if z.Gateway == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Gateway.Msgsize()
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *GatewayRule) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(11)
+	var zb0001Mask uint16 /* 11 bits */
+	_ = zb0001Mask
+	if z.ServicePort == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	if z.ServiceNamespace == "" {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.CertificateNamespace == "" {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	if z.Status == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	if z.AddToRequest == nil {
+		zb0001Len--
+		zb0001Mask |= 0x20
+	}
+	if z.AddToResponse == nil {
+		zb0001Len--
+		zb0001Mask |= 0x40
+	}
+	if z.WholePath == false {
+		zb0001Len--
+		zb0001Mask |= 0x80
+	}
+	if z.RedirectScheme == "" {
+		zb0001Len--
+		zb0001Mask |= 0x100
+	}
+	if z.RedirectHost == "" {
+		zb0001Len--
+		zb0001Mask |= 0x200
+	}
+	if z.RedirectPort == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x400
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Age"
+		o = append(o, 0xa3, 0x41, 0x67, 0x65)
+		o = msgp.AppendUint64(o, z.Age)
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "ServicePort"
+			o = append(o, 0xab, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x50, 0x6f, 0x72, 0x74)
+			o = msgp.AppendInt(o, z.ServicePort)
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "ServiceNamespace"
+			o = append(o, 0xb0, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+			o = msgp.AppendString(o, z.ServiceNamespace)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "CertificateNamespace"
+			o = append(o, 0xb4, 0x43, 0x65, 0x72, 0x74, 0x69, 0x66, 0x69, 0x63, 0x61, 0x74, 0x65, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+			o = msgp.AppendString(o, z.CertificateNamespace)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Status"
+			o = append(o, 0xa6, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
+			o = msgp.AppendInt(o, z.Status)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "AddToRequest"
+			o = append(o, 0xac, 0x41, 0x64, 0x64, 0x54, 0x6f, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74)
+			o = msgp.AppendMapHeader(o, uint32(len(z.AddToRequest)))
+			for za0001, za0002 := range z.AddToRequest {
+				o = msgp.AppendString(o, za0001)
+				o = msgp.AppendString(o, za0002)
+			}
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "AddToResponse"
+			o = append(o, 0xad, 0x41, 0x64, 0x64, 0x54, 0x6f, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65)
+			o = msgp.AppendMapHeader(o, uint32(len(z.AddToResponse)))
+			for za0003, za0004 := range z.AddToResponse {
+				o = msgp.AppendString(o, za0003)
+				o = msgp.AppendString(o, za0004)
+			}
+		}
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "WholePath"
+			o = append(o, 0xa9, 0x57, 0x68, 0x6f, 0x6c, 0x65, 0x50, 0x61, 0x74, 0x68)
+			o = msgp.AppendBool(o, z.WholePath)
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "RedirectScheme"
+			o = append(o, 0xae, 0x52, 0x65, 0x64, 0x69, 0x72, 0x65, 0x63, 0x74, 0x53, 0x63, 0x68, 0x65, 0x6d, 0x65)
+			o = msgp.AppendString(o, z.RedirectScheme)
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "RedirectHost"
+			o = append(o, 0xac, 0x52, 0x65, 0x64, 0x69, 0x72, 0x65, 0x63, 0x74, 0x48, 0x6f, 0x73, 0x74)
+			o = msgp.AppendString(o, z.RedirectHost)
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "RedirectPort"
+			o = append(o, 0xac, 0x52, 0x65, 0x64, 0x69, 0x72, 0x65, 0x63, 0x74, 0x50, 0x6f, 0x72, 0x74)
+			o = msgp.AppendInt(o, z.RedirectPort)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *GatewayRule) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Age":
+			z.Age, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Age")
+				return
+			}
+		case "ServicePort":
+			z.ServicePort, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ServicePort")
+				return
+			}
+		case "ServiceNamespace":
+			z.ServiceNamespace, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ServiceNamespace")
+				return
+			}
+		case "CertificateNamespace":
+			z.CertificateNamespace, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CertificateNamespace")
+				return
+			}
+		case "Status":
+			z.Status, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Status")
+				return
+			}
+		case "AddToRequest":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AddToRequest")
+				return
+			}
+			if z.AddToRequest == nil {
+				z.AddToRequest = make(map[string]string, zb0002)
+			} else if len(z.AddToRequest) > 0 {
+				clear(z.AddToRequest)
+			}
+			for zb0002 > 0 {
+				var za0002 string
+				zb0002--
+				var za0001 string
+				za0001, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "AddToRequest")
+					return
+				}
+				za0002, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "AddToRequest", za0001)
+					return
+				}
+				z.AddToRequest[za0001] = za0002
+			}
+		case "AddToResponse":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AddToResponse")
+				return
+			}
+			if z.AddToResponse == nil {
+				z.AddToResponse = make(map[string]string, zb0003)
+			} else if len(z.AddToResponse) > 0 {
+				clear(z.AddToResponse)
+			}
+			for zb0003 > 0 {
+				var za0004 string
+				zb0003--
+				var za0003 string
+				za0003, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "AddToResponse")
+					return
+				}
+				za0004, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "AddToResponse", za0003)
+					return
+				}
+				z.AddToResponse[za0003] = za0004
+			}
+		case "WholePath":
+			z.WholePath, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "WholePath")
+				return
+			}
+		case "RedirectScheme":
+			z.RedirectScheme, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RedirectScheme")
+				return
+			}
+		case "RedirectHost":
+			z.RedirectHost, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RedirectHost")
+				return
+			}
+		case "RedirectPort":
+			z.RedirectPort, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RedirectPort")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *GatewayRule) Msgsize() (s int) {
+	s = 1 + 4 + msgp.Uint64Size + 12 + msgp.IntSize + 17 + msgp.StringPrefixSize + len(z.ServiceNamespace) + 21 + msgp.StringPrefixSize + len(z.CertificateNamespace) + 7 + msgp.IntSize + 13 + msgp.MapHeaderSize
+	if z.AddToRequest != nil {
+		for za0001, za0002 := range z.AddToRequest {
+			_ = za0002
+			s += msgp.StringPrefixSize + len(za0001) + msgp.StringPrefixSize + len(za0002)
+		}
+	}
+	s += 14 + msgp.MapHeaderSize
+	if z.AddToResponse != nil {
+		for za0003, za0004 := range z.AddToResponse {
+			_ = za0004
+			s += msgp.StringPrefixSize + len(za0003) + msgp.StringPrefixSize + len(za0004)
+		}
+	}
+	s += 10 + msgp.BoolSize + 15 + msgp.StringPrefixSize + len(z.RedirectScheme) + 13 + msgp.StringPrefixSize + len(z.RedirectHost) + 13 + msgp.IntSize
 	return
 }
 

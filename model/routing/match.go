@@ -21,7 +21,9 @@ var (
 type Matcher struct {
 	names     map[string]*site
 	wildcards map[string]*site // keyed by the domain after "*."
-	anyHost   *site
+	// deep has the wildcards of Gateway API again, which also stand for several labels.
+	deep    map[string]*site
+	anyHost *site
 }
 
 // site holds the routes of one host.
@@ -41,41 +43,50 @@ type node struct {
 	exact, prefix variants
 }
 
-// variants are the routes of one path, sorted so that those that require the most headers come first.
+// variants are the routes of one path, sorted so that the most specific come first.
 type variants []*variant
 
 // variant holds the routes of one path that match on the same header names, keyed by the header values.
 type variant struct {
 	names    []string // sorted, in lower case
+	rank     int      // see specificity
 	byValues map[string][]*Entry
 }
 
 // NewMatcher builds a Matcher for the active routes, as returned by InForce.
 func NewMatcher(entries []*Entry) *Matcher {
-	m := &Matcher{names: map[string]*site{}, wildcards: map[string]*site{}}
+	m := &Matcher{names: map[string]*site{}, wildcards: map[string]*site{}, deep: map[string]*site{}}
 	for _, e := range entries {
-		sites, key := m.names, e.Host
-		if parent, found := strings.CutPrefix(e.Host, "*."); found {
-			sites, key = m.wildcards, parent
+		parent, wildcard := strings.CutPrefix(e.Host, "*.")
+		if !wildcard {
+			addToSite(m.names, e.Host, e)
+			continue
 		}
-		if sites[key] == nil {
-			sites[key] = &site{namespace: e.Namespace}
+		addToSite(m.wildcards, parent, e)
+		if e.Gateway != nil {
+			addToSite(m.deep, parent, e)
 		}
-		s := sites[key]
-		s.guarded = s.guarded || guarded(e)
-		s.noteRestriction(e)
-		s.paths.add(routeSegments(e.Route), e)
-		s.folded.add(fold(routeSegments(e.Route)), e)
 	}
 	m.anyHost = m.names[model.AnyHost]
 	return m
+}
+
+func addToSite(sites map[string]*site, key string, e *Entry) {
+	if sites[key] == nil {
+		sites[key] = &site{namespace: e.Namespace}
+	}
+	s := sites[key]
+	s.guarded = s.guarded || guarded(e)
+	s.noteRestriction(e)
+	s.paths.add(routeSegments(e.Route), e)
+	s.folded.add(fold(routeSegments(e.Route)), e)
 }
 
 func guarded(e *Entry) bool { return e.Route.Guarded() }
 
 // restricts reports whether the route imposes a restriction that a client might try to bypass.
 func restricts(e *Entry) bool {
-	return guarded(e) || e.Route.RateLimit != nil || e.Route.MaxBodyBytes > 0
+	return guarded(e) || e.Fails() != 0 || e.Route.RateLimit != nil || e.Route.MaxBodyBytes > 0
 }
 
 func (s *site) noteRestriction(e *Entry) {
@@ -120,10 +131,10 @@ func (list *variants) add(e *Entry) {
 	}
 	names := seq.SortedKeys(wanted)
 	i, found := slices.BinarySearchFunc(*list, names, func(v *variant, names []string) int {
-		return cmp.Or(len(names)-len(v.names), slices.Compare(v.names, names))
+		return cmp.Or(specificity(names)-v.rank, slices.Compare(v.names, names))
 	})
 	if !found {
-		*list = slices.Insert(*list, i, &variant{names: names, byValues: map[string][]*Entry{}})
+		*list = slices.Insert(*list, i, &variant{names: names, rank: specificity(names), byValues: map[string][]*Entry{}})
 	}
 	v := (*list)[i]
 	key := v.values(func(name string) string { return wanted[name] })
@@ -149,13 +160,16 @@ func (v *variant) values(header func(string) string) string {
 	return key
 }
 
-func (list variants) find(header func(string) string) []*Entry {
-	for _, v := range list {
-		if entries := v.byValues[v.values(header)]; entries != nil {
-			return entries
+func (list variants) find(header func(string) string) (best []*Entry) {
+	for i, v := range list {
+		if best != nil && v.rank < list[i-1].rank {
+			break
+		}
+		if entries := v.byValues[v.values(header)]; entries != nil && (best == nil || entries[0].precedes(best[0])) {
+			best = entries
 		}
 	}
-	return nil
+	return best
 }
 
 // find returns the best routes for decoded segments, and how many of the segments they match.
@@ -207,12 +221,19 @@ func (m *Matcher) Match(host, path string, header func(name string) string) (Mat
 	return Match{Entries: entries, Path: path, Rest: skipSegments(path, depth)}, nil
 }
 
+// Serves reports whether any route is for a host.
+func (m *Matcher) Serves(host string) bool { return m.sites(host) != levels{} }
+
 // levels are the sites that can match a host, most specific first. Some may be nil.
-type levels [3]*site
+type levels [4]*site
 
 func (m *Matcher) sites(host string) levels {
 	_, parent, _ := strings.Cut(host, ".")
-	sites := levels{m.names[host], m.wildcards[parent], m.anyHost}
+	sites := levels{m.names[host], m.wildcards[parent], nil, m.anyHost}
+	for len(m.deep) > 0 && parent != "" && sites[2] == nil {
+		_, parent, _ = strings.Cut(parent, ".")
+		sites[2] = m.deep[parent]
+	}
 	owner := cmp.Or(sites[:]...)
 	for i, s := range sites {
 		if s != nil && s.namespace != owner.namespace {

@@ -17,6 +17,8 @@ const (
 	maxTrustedProxies = 1000
 	maxDirectoryCA    = 64 << 10
 	maxEmail          = 254
+	maxClasses        = 64
+	maxClassName      = 317 // a domain, a slash and a name
 )
 
 // Attributes of a node whose ingress is enabled.
@@ -50,6 +52,9 @@ type Settings struct {
 	// so that a program which does not know them cannot remove them. An empty value removes it.
 	FloatingAddress *string  `msg:",omitempty" json:",omitempty"`
 	Binding         *Binding `msg:",omitempty" json:",omitempty"`
+	// Classes names the IngressClasses, GatewayClasses and loadBalancerClasses of other controllers that Steppe serves in their
+	// place. A write without it keeps the stored list. It needs feature level Postgres.
+	Classes *[]string `msg:",omitempty" json:",omitempty"`
 
 	ModifyIndex uint64
 }
@@ -72,6 +77,14 @@ func (s *Settings) Floating() string {
 	return *s.FloatingAddress
 }
 
+// ServedClasses returns the list of Classes.
+func (s *Settings) ServedClasses() []string {
+	if s.Classes == nil {
+		return nil
+	}
+	return *s.Classes
+}
+
 // DirectoryURL returns the URL of the ACME directory.
 func (s *Settings) DirectoryURL() string { return cmp.Or(s.Directory, LetsEncrypt) }
 
@@ -82,7 +95,7 @@ func (s *Settings) Canonicalize() {
 
 // Validate returns an error (CodeInvalid) if canonical settings cannot be used.
 func (s *Settings) Validate() error {
-	if err := errors.Join(s.checkDomain(), CheckEmail(s.Email), s.checkDirectory(), s.checkProxies()); err != nil {
+	if err := errors.Join(s.checkDomain(), CheckEmail(s.Email), s.checkDirectory(), s.checkProxies(), s.checkClasses()); err != nil {
 		return model.Errorf(model.CodeInvalid, "%v", err)
 	}
 	return nil
@@ -132,6 +145,18 @@ func (s *Settings) checkProxies() error {
 	for _, text := range s.TrustedProxies {
 		if _, err := model.ParseAddressRange(text); err != nil {
 			return fmt.Errorf("trusted proxies: %w", err)
+		}
+	}
+	return nil
+}
+
+func (s *Settings) checkClasses() error {
+	if n := len(s.ServedClasses()); n > maxClasses {
+		return fmt.Errorf("classes: there are %d, and the limit is %d", n, maxClasses)
+	}
+	for _, name := range s.ServedClasses() {
+		if !model.PlainName(name, maxClassName, "._-/") {
+			return fmt.Errorf("classes: %.80q is not the name of a class, such as nginx", name)
 		}
 	}
 	return nil

@@ -71,8 +71,8 @@ func (z Binding) Msgsize() (s int) {
 func (z *Settings) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(11)
+	var zb0001Mask uint16 /* 11 bits */
 	_ = zb0001Mask
 	if z.FloatingAddress == nil {
 		zb0001Len--
@@ -81,6 +81,10 @@ func (z *Settings) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Binding == nil {
 		zb0001Len--
 		zb0001Mask |= 0x100
+	}
+	if z.Classes == nil {
+		zb0001Len--
+		zb0001Mask |= 0x200
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -133,6 +137,18 @@ func (z *Settings) MarshalMsg(b []byte) (o []byte, err error) {
 				// string "Key"
 				o = append(o, 0xa3, 0x4b, 0x65, 0x79)
 				o = msgp.AppendString(o, z.Binding.Key)
+			}
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "Classes"
+			o = append(o, 0xa7, 0x43, 0x6c, 0x61, 0x73, 0x73, 0x65, 0x73)
+			if z.Classes == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o = msgp.AppendArrayHeader(o, uint32(len(*z.Classes)))
+				for za0002 := range *z.Classes {
+					o = msgp.AppendString(o, (*z.Classes)[za0002])
+				}
 			}
 		}
 		// string "ModifyIndex"
@@ -278,6 +294,36 @@ func (z *Settings) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "Classes":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Classes = nil
+			} else {
+				if z.Classes == nil {
+					z.Classes = new([]string)
+				}
+				var zb0004 uint32
+				zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Classes")
+					return
+				}
+				if cap(*z.Classes) >= int(zb0004) {
+					*z.Classes = (*z.Classes)[:zb0004]
+				} else {
+					*z.Classes = make([]string, zb0004)
+				}
+				for za0002 := range *z.Classes {
+					(*z.Classes)[za0002], bts, err = msgp.ReadStringBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Classes", za0002)
+						return
+					}
+				}
+			}
 		case "ModifyIndex":
 			z.ModifyIndex, bts, err = msgp.ReadUint64Bytes(bts)
 			if err != nil {
@@ -313,6 +359,15 @@ func (z *Settings) Msgsize() (s int) {
 		s += msgp.NilSize
 	} else {
 		s += 1 + 3 + msgp.StringPrefixSize + len(z.Binding.ID) + 4 + msgp.StringPrefixSize + len(z.Binding.Key)
+	}
+	s += 8
+	if z.Classes == nil {
+		s += msgp.NilSize
+	} else {
+		s += msgp.ArrayHeaderSize
+		for za0002 := range *z.Classes {
+			s += msgp.StringPrefixSize + len((*z.Classes)[za0002])
+		}
 	}
 	s += 12 + msgp.Uint64Size
 	return

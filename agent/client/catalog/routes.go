@@ -125,7 +125,7 @@ func (v *view) routedServices(entries []*routing.Entry, known map[string]*routin
 	}
 	for _, e := range entries {
 		for _, name := range e.Services() {
-			add(e.Namespace, name)
+			add(e.ServiceNamespace(), name)
 		}
 		if auth := e.Route.ForwardAuth; auth != nil {
 			if name, _ := auth.Service(); name != "" {

@@ -206,7 +206,7 @@ func (x *exchange) split(entries []*routing.Entry) *route {
 		if cookie := x.stickyCookie(r); cookie != "" && r.instances.has(cookie) {
 			return r
 		}
-		if r.Redirect != nil || r.instances.has("") {
+		if r.Redirect != nil || e.Fails() != 0 || r.instances.has("") {
 			usable = append(usable, r)
 		}
 	}

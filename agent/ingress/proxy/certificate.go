@@ -79,7 +79,7 @@ func (p *Proxy) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error
 	if local, err := netip.ParseAddrPort(hello.Conn.LocalAddr().String()); host == "" && err == nil {
 		host = plain(local.Addr()).String() // clients send no SNI name when they connect to an IP address
 	}
-	if c := t.certificateOf(host); c != nil {
+	if c := t.handshakeCertificate(host); c != nil {
 		return &c.Certificate, nil
 	}
 	return nil, fmt.Errorf("%q has no certificate", host)

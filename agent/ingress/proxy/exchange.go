@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"strings"
 	"time"
 
@@ -21,6 +22,7 @@ const statusClientGone = 499
 type exchange struct {
 	http.ResponseWriter
 	request *http.Request
+	query   url.Values // parsed only if a route matches on it
 	proxy   *Proxy
 	port    *Port
 	table   *table
@@ -126,6 +128,9 @@ func (x *exchange) setResponseHeaders(h http.Header) {
 		} else {
 			h.Set(name, value)
 		}
+	}
+	if rule := x.route.entry.Gateway; rule != nil {
+		appendHeaders(h, rule.AddToResponse)
 	}
 	// A Vary header that the route sets must not replace the values that the ingress has added, or caches would serve wrong responses.
 	if x.route.CORS != nil {

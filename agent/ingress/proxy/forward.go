@@ -64,7 +64,10 @@ func (x *exchange) rewrite(p *httputil.ProxyRequest) {
 	r, out := x.route, p.Out
 	x.setForwarded(out.Header)
 	path := x.match.Path
-	if r.StripPrefix {
+	rule := r.entry.Gateway
+	if rule != nil && rule.WholePath {
+		path = escapePath(r.Rewrite)
+	} else if r.StripPrefix {
 		path = cmp.Or(x.match.Rest, "/")
 		if prefix := strings.TrimSuffix(r.Path, "/"); prefix != "" {
 			out.Header.Set(forwardedPrefix, joinPath(p.In.Header.Get(forwardedPrefix), escapePath(prefix)))
@@ -74,7 +77,7 @@ func (x *exchange) rewrite(p *httputil.ProxyRequest) {
 	}
 	decoded, _ := url.PathUnescape(path) // net/http has checked the encoding
 	// Pass the query on unchanged. ReverseProxy would drop parameters that Go cannot parse, which is unnecessary because no
-	// route depends on the query.
+	// access rule depends on the query.
 	*out.URL = url.URL{Path: decoded, RawPath: path, RawQuery: p.In.URL.RawQuery, ForceQuery: p.In.URL.ForceQuery}
 	if r.ForwardAuth != nil {
 		for _, name := range r.ForwardAuth.CopyHeaders {
@@ -90,6 +93,9 @@ func (x *exchange) rewrite(p *httputil.ProxyRequest) {
 		default:
 			replaceHeader(out.Header, name, value)
 		}
+	}
+	if rule != nil {
+		appendHeaders(out.Header, rule.AddToRequest)
 	}
 	x.markPass(out.Header)
 	if out.Body != nil {

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/routing"
 )
 
 const (
@@ -102,10 +103,16 @@ func (x *exchange) findRoute() bool {
 	if x.route.Closed != "" {
 		return x.refuse(http.StatusServiceUnavailable, "This address is closed. On the cluster, steppe explain URL says why.")
 	}
+	if status := x.route.entry.Fails(); status != 0 {
+		return x.refuse(status, "The route has no valid backend. On the cluster, the status of its HTTPRoute or GRPCRoute says why.")
+	}
 	return true
 }
 
 func (x *exchange) headerValue(name string) string {
+	if value, ok := routing.RequestValue(name, x.request.Method, x.scheme, x.queryValue); ok {
+		return value
+	}
 	if name == "host" {
 		return x.request.Host
 	}
@@ -195,6 +202,9 @@ func (x *exchange) checkPassword() bool {
 }
 
 func (x *exchange) redirectTarget() string {
+	if rule := x.route.entry.Gateway; rule != nil {
+		return x.gatewayTarget(rule)
+	}
 	r := x.route.Redirect
 	if r.DropPath {
 		return r.To

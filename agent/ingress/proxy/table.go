@@ -24,6 +24,7 @@ type table struct {
 	meters       map[Labels]*meter
 	endpoints    map[target]*endpoint
 	certificates map[string]*certificate
+	listeners    map[string]*certificate // see listenerCertificates
 	// accounts holds the parsed user lists. Routes that take their users from the same Steppe variable share one entry.
 	accounts map[*routing.Users]accounts
 	// replaced is closed when a newer table replaces this one.
@@ -89,6 +90,7 @@ func (p *Proxy) compile(old *table, t *routing.Table) *table {
 	if !slices.Equal(old.Entries, t.Entries) {
 		next.matcher = routing.NewMatcher(t.Entries)
 	}
+	next.listeners = listenerCertificates(t.Entries, next.certificates)
 	c := compiler{p, old, next}
 	for _, e := range t.Entries { // unchanged routes first, so that no new route inherits their runtime state
 		if r := old.routes[e]; r != nil && r.sources == c.sourcesOf(r) && len(e.Earlier) == 0 {
@@ -118,7 +120,7 @@ func (c compiler) add(r *route) {
 // sourcesOf looks up the data that a route depends on in the new routing table.
 func (c compiler) sourcesOf(r *route) sources {
 	e := r.entry
-	s := sources{service: c.next.Services[routing.Key(e.Namespace, e.Service)]}
+	s := sources{service: c.next.Services[routing.Key(e.ServiceNamespace(), e.Service)]}
 	if r.ForwardAuth != nil {
 		name, _ := r.ForwardAuth.Service()
 		s.authService = c.next.Services[routing.Key(e.Namespace, name)]
@@ -180,8 +182,8 @@ func (c compiler) instancesOf(r *route) []candidate {
 	}
 	var list []candidate
 	for _, name := range r.entry.Services() {
-		for _, in := range cmp.Or(c.next.Services[routing.Key(r.entry.Namespace, name)], &routing.Service{}).Instances {
-			if r.entry.Selects(in.ID, in.JobID) {
+		for _, in := range cmp.Or(c.next.Services[routing.Key(r.entry.ServiceNamespace(), name)], &routing.Service{}).Instances {
+			if r.entry.LeadsTo(in.ID, in.JobID, in.VirtualPort) {
 				to := target{address: in.Address.String(), protocol: cmp.Or(r.Protocol, model.RouteHTTP), serverName: r.TLSServerName}
 				list = append(list, candidate{in, c.endpoint(r, to)})
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/routing/tags"
 )
@@ -21,6 +22,9 @@ func (h *Handlers) ingressSet(ctx context.Context, r *msg.IngressSettingsRequest
 	cmd := &fsm.IngressSettings{Settings: r.Settings, CAS: r.CAS}
 	cmd.Settings.Canonicalize()
 	if err := cmp.Or(cmd.Settings.Validate(), fsm.Gate(fsm.Needs(cmd), h.cfg.Store.Snapshot().FeatureLevel())); err != nil {
+		return nil, err
+	}
+	if err := h.checkClasses(cmd); err != nil {
 		return nil, err
 	}
 	if h.cfg.PrepareIngress != nil {
@@ -33,6 +37,30 @@ func (h *Handlers) ingressSet(ctx context.Context, r *msg.IngressSettingsRequest
 		return nil, err
 	}
 	return &msg.CASResponse{WriteMeta: msg.WriteMeta{Index: out.Index}, Updated: out.Value.(*fsm.ConfigResult).Updated}, nil
+}
+
+// checkClasses refuses a list of classes that would open a LoadBalancer at a port which it could not have if it were written now,
+// such as that of the routes.
+func (h *Handlers) checkClasses(settings *fsm.IngressSettings) error {
+	before := h.cfg.Store.Snapshot()
+	if len(settings.Settings.ServedClasses()) == 0 {
+		return nil
+	}
+	cmd, err := fsm.NewCommand(settings)
+	if err != nil {
+		return err
+	}
+	fork := h.cfg.Store.Fork(before)
+	fsm.NewAt(fork, fork.MaxLevel()).Apply(fsm.Entry{Index: before.Index() + 1, Commands: []fsm.Command{cmd}}) // a refusal is repeated for the proposal
+	for s := range fork.Snapshot().PublishedServices() {
+		if before.KubeService(s.Namespace, s.Name) == s {
+			continue
+		}
+		if _, err := CheckService(before, fork.Snapshot(), &kube.Object{Key: kube.Key{Namespace: s.Namespace, Kind: "Service", Name: s.Name}}); err != nil {
+			return fmt.Errorf("classes: the Service %q in namespace %q cannot be opened: %w", s.Name, s.Namespace, err)
+		}
+	}
+	return nil
 }
 
 // checkIngressPorts refuses a job that newly asks for a port on which the ingress serves routes. A job that had the port first

@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -119,4 +120,22 @@ func settled(s *stage) *control.TagRoutes {
 	k := control.NewTagRoutes()
 	k.Reset(s.Store.Snapshot())
 	return k
+}
+
+func TestClassesLeaveTheIngressItsPorts(t *testing.T) {
+	s := newStage()
+	s.Must(&fsm.FeatureLevel{Level: feature.Newest})
+	node := goodNode()
+	node.Status, node.Attributes = model.NodeStatusReady, map[string]string{routing.AttrHTTPPort: "80"}
+	s.Must(&fsm.RegisterNode{Node: node})
+	entry := &routing.Entry{Host: "a.com", Route: &model.Route{}, Gateway: &routing.GatewayRule{}}
+	s.Must(&fsm.GatewayRoutes{Namespace: "default", ID: routing.ObjectID("HTTPRoute", "r"), Entries: []*routing.Entry{entry}})
+	for class, port := range map[string]int{"db": 5432, "proxy": 80} {
+		manifest := fmt.Appendf(nil, `{"spec":{"type":"LoadBalancer","loadBalancerClass":%q,"ports":[{"port":%d}]}}`, class, port)
+		s.Must(&fsm.WriteObjects{Put: []kube.Object{{Key: kube.Key{Namespace: "default", Kind: "Service", Name: class}, Manifest: manifest}}})
+		_, err := msg.IngressSet.Call(t.Context(), s.call, &msg.IngressSettingsRequest{Settings: routing.Settings{Classes: &[]string{class}}})
+		if open := s.Store.Snapshot().KubeService("default", class).Published(); open != (port != 80) || open != (err == nil) {
+			t.Errorf("port %d: open is %v: %v", port, open, err)
+		}
+	}
 }

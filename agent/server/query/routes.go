@@ -56,12 +56,12 @@ func (q *Queries) routeList(ctx context.Context, r *msg.RouteQuery) (*msg.RouteL
 func routeStatus(snap *state.Snapshot, e *routing.Entry, nodes *routing.Nodes, owners func() *routing.Owners) *routing.Status {
 	s := &routing.Status{Entry: *e, Idle: snap.Idle(e.Namespace, e.JobID, e.IdleGroup)}
 	for _, name := range e.Services() {
-		for r := range snap.Registrations(e.Namespace, name) {
-			if !e.Selects(r.ID, r.JobID) {
+		for r := range snap.Registrations(e.ServiceNamespace(), name) {
+			if !e.LeadsTo(r.ID, r.JobID, r.Route.VirtualPort) {
 				continue
 			}
 			s.Instances++
-			if at, _ := netip.ParseAddrPort(r.Route.Local); claimed(snap, r) && owners().Foreign(e.Namespace, at) {
+			if at, _ := netip.ParseAddrPort(r.Route.Local); claimed(snap, r) && owners().Foreign(e.ServiceNamespace(), at) {
 				s.Foreign++
 				continue
 			}
@@ -83,6 +83,9 @@ func routeStatus(snap *state.Snapshot, e *routing.Entry, nodes *routing.Nodes, o
 	}
 	s.Certificate = certificateOf(snap, e)
 	s.URL = nodes.URL(e, s.Certificate)
+	if e.Route.MatchHeaders[routing.MatchScheme] == "https" {
+		s.URL = nodes.URL(&routing.Entry{Host: e.Host, Route: &model.Route{Path: e.Route.Path, HTTPS: model.HTTPSRequired}}, nil)
+	}
 	return s
 }
 

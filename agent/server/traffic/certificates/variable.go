@@ -37,7 +37,7 @@ func (p *pass) fromVariable(ctx context.Context, row *routing.Certificate, w wis
 	}
 	if err != nil {
 		row.Problem = fmt.Sprintf("variable %q: %v. Store a valid pair with: steppe var put -force -namespace %s %s cert=@CHAIN.pem key=@KEY.pem",
-			w.variable, err, w.namespace, w.variable)
+			w.variable, err, w.keeper, w.variable)
 		return nil
 	}
 	row.Problem = ""
@@ -62,7 +62,7 @@ func (p *pass) fromVariable(ctx context.Context, row *routing.Certificate, w wis
 
 // readVariable parses each version of a variable once, however many hosts use it.
 func (p *pass) readVariable(ctx context.Context, w wish) (*pair, error) {
-	sealed := p.snap.Variable(w.namespace, w.variable)
+	sealed := p.snap.Variable(w.keeper, w.variable)
 	if sealed == nil {
 		return nil, errors.New("it does not exist")
 	}

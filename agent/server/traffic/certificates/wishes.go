@@ -16,6 +16,8 @@ type wish struct {
 	namespace string
 	// variable is the first certificate variable that a route names. ignored is a conflicting one named by another route.
 	variable, ignored string
+	// keeper is the namespace of variable, which a Gateway may lend to the routes of others.
+	keeper string
 	// dns is set if the host may use the dns-01 challenge, and shared if it gets the certificate of its wildcard.
 	dns, shared bool
 }
@@ -31,7 +33,7 @@ func wishes(snap *state.Snapshot, now time.Time) map[string]wish {
 		w.namespace = e.Namespace
 		named := e.Route.Certificate
 		if w.variable == "" {
-			w.variable = named
+			w.variable, w.keeper = named, e.CertificateNamespace()
 		} else if named != "" && named != w.variable {
 			w.ignored = named
 		}
