@@ -138,7 +138,9 @@ func (a *Agent) newServer() error {
 	s.server, err = server.New(a.serverConfig(), server.Deps{
 		Store: s.store, Host: s.host, RPC: s.rpc, Tunnels: s.tunnels, Pool: a.pool, Members: a.members, Federated: a.federated, Forget: a.forget,
 		Logger: a.log, Metrics: a.registry, Guard: a.guard,
-		LeaderTasks: func() []loop.Task { return []loop.Task{front.CollectorTask(auth.AsRoot), front.TaintTask(auth.AsRoot)} },
+		LeaderTasks: func() []loop.Task {
+			return []loop.Task{front.CollectorTask(auth.AsRoot), front.TaintTask(auth.AsRoot), front.ClassTask(auth.AsRoot)}
+		},
 		PlanRestore: restorer.Plan, Wall: wall, Keeper: &a.cert, Dismiss: func(id string) { a.gossip.Dismiss(id, true) },
 		Front: func() objects.Front { return front }, ReadAudit: a.guard.ReadAudit,
 	})

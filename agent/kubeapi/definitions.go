@@ -34,6 +34,9 @@ func (q *request) checkDefinition(row *kube.Object) error {
 	if err := q.needLevel(feature.Operators); err != nil && own.Custom.Webhook != nil {
 		return err
 	}
+	if err := q.needLevel(feature.Postgres); err != nil && own.Group == kube.Gateway {
+		return err
+	}
 	if other := q.resourceOf(q.snap, own.Group, own.Kind); other != nil && other.Plural != own.Plural {
 		return translate.Unsupported{{Field: "spec.names.kind", Text: fmt.Sprintf("%s.%s has the kind %s already", other.Plural, other.Group, own.Kind)}}
 	}

@@ -201,7 +201,7 @@ func (q *request) remove() error {
 	if key.VariablePath() != "" {
 		write.Variables = q.variableWrite(nil)
 	}
-	if key.Converted() {
+	if key.Converted() && valueOf(q.snap.Object(key)).Memo[kube.MemoDefined] == "" {
 		if err := q.translate(translate.Change{Key: key}, write); err != nil {
 			return err
 		}

@@ -83,6 +83,9 @@ func (q *request) admitRow(row *kube.Object, plan *msg.ObjectsWriteRequest) erro
 	if err := q.checkNotTerminating(); err != nil && row.Manifest != nil {
 		return err
 	}
+	if err := q.checkConversion(row); err != nil {
+		return err
+	}
 	stateful := q.res.Kind == "StatefulSet" && q.res.Group == kube.Apps && row.Manifest != nil
 	if !stateful && !q.hasAdmission() {
 		return nil

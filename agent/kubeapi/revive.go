@@ -20,7 +20,8 @@ import (
 // changes that creating the object would cause. withValues is the snapshot now plus the item's variable.
 func (f *Front) Revive(ctx context.Context, now, withValues *state.Snapshot, item *trash.Item, write *msg.ObjectsWriteRequest) ([]string, error) {
 	key := *item.ObjectKey
-	if f.resourceOf(now, key.Group, key.Kind) == nil && !key.Converted() {
+	res, defined := f.resourceOf(now, key.Group, key.Kind), valueOf(item.Object).Memo[kube.MemoDefined] != ""
+	if res == nil && !key.Converted() || defined && (res == nil || res.Custom == nil) {
 		return nil, model.Errorf(model.CodeConflict, "the kind %s of %s is not defined: first bring back its CustomResourceDefinition", key.Kind, key.Group)
 	}
 	c := &collector{Front: f, ctx: ctx, snap: now}
@@ -50,7 +51,7 @@ func (q *request) revive(row *kube.Object, withValues *state.Snapshot, item *tra
 	if q.res.Group == kinds.Extensions {
 		return q.checkDefinition(row)
 	}
-	if !row.Key.Converted() || item.Object == nil && item.Variable == nil {
+	if !row.Converted() || item.Object == nil && item.Variable == nil {
 		return nil
 	}
 	if item.Object == nil { // a variable with no Kubernetes object affects only workloads that wait for it

@@ -324,7 +324,10 @@ func (q *request) writeOf(verb string, e edit, next kinds.Object) (*msg.ObjectsW
 	case q.res.Group == kinds.Extensions:
 		err = q.checkDefinition(&e.Row)
 	}
-	if err == nil && key.Converted() {
+	if q.isRedefined() {
+		q.warnOfClass(&e.Row)
+		err = q.writeRedefined(&e, change, write)
+	} else if err == nil && key.Converted() {
 		err = q.translate(change, write)
 	}
 	write.Put = append(write.Put, msg.ObjectPut{Object: e.Row, LastApplied: e.LastApplied, Grants: e.grants})

@@ -83,18 +83,19 @@ func (d *decoded[T]) of(rows iter.Seq[*kube.Object], read func(*kube.Object) []T
 // resources returns the built-in and the custom resources of a state.
 func (f *Front) resources(snap *state.Snapshot) []*kinds.Resource {
 	rows := snap.ObjectsOfKind(kinds.Extensions, kinds.DefinitionKind, "")
-	return slices.Concat(kinds.Builtin(), f.definitions.of(rows, func(row *kube.Object) []*kinds.Resource {
+	defined := f.definitions.of(rows, func(row *kube.Object) []*kinds.Resource {
 		defined, err := kinds.Defined(row)
 		if err != nil {
 			f.cfg.Logger.Warn("a CustomResourceDefinition cannot be served", "name", row.Key.Name, "error", err)
 		}
 		return defined
-	}))
+	})
+	return append(withoutRedefined(kinds.Builtin(), defined), defined...)
 }
 
 // resourceOf returns the preferred version of a kind, or nil.
 func (f *Front) resourceOf(snap *state.Snapshot, group, kind string) *kinds.Resource {
-	if r := kinds.Lookup(group, kind); r != nil {
+	if r := kinds.Lookup(group, kind); r != nil && group != kube.Gateway {
 		return r
 	}
 	for _, r := range f.resources(snap) {
@@ -108,7 +109,7 @@ func (f *Front) resourceOf(snap *state.Snapshot, group, kind string) *kinds.Reso
 // resolve returns the resource that the path names, or nil.
 func (q *request) resolve() *kinds.Resource {
 	all := kinds.Builtin()
-	if !kinds.IsBuiltinGroup(q.group) {
+	if !kinds.IsBuiltinGroup(q.group) || q.group == kube.Gateway {
 		all = q.resources(q.snap)
 	}
 	for _, r := range all {

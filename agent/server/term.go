@@ -21,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/schedule/prepull"
 	"github.com/steppe-project/steppe/agent/server/schedule/worker"
 	"github.com/steppe-project/steppe/agent/server/storage/imagestore"
+	"github.com/steppe-project/steppe/agent/server/traffic/gateway"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/images"
 )
@@ -94,6 +95,7 @@ func (s *Server) leaderTasks() []loop.Task {
 		s.rotations.LeaderTask(),
 		s.idle.LeaderTask(),
 		s.certs.LeaderTask(),
+		gateway.LeaderTask(gateway.Config{Writer: proposal.Writer{Store: s.deps.Store, Proposer: s.deps.Host}, Open: s.secrets.Open, Now: s.deps.Now}),
 		s.volumes.LeaderTask(),
 		s.alerts.LeaderTask(),
 		s.newTimeline().LeaderTask(),

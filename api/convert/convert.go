@@ -62,6 +62,9 @@ type Options struct {
 	BindsLate func() bool
 	// ClusterObjects, if set, returns the JSON of the cluster's Kubernetes objects of a kind: StorageClass, RuntimeClass, IngressClass or APIService.
 	ClusterObjects func(group, kind string) [][]byte
+	// ServedClasses, if set, returns the classes of other controllers that Steppe serves in their place. If the caller may
+	// not read them, known is false, and each Ingress stays as it is served.
+	ServedClasses func() (classes []string, known bool)
 	// Env (as os.Environ gives it), EnvFiles, Profiles and Project are for Compose.
 	Env, EnvFiles, Profiles []string
 	Project                 string

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"slices"
+	"sync"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
@@ -131,6 +132,7 @@ func (s *Set) manifests(ctx context.Context, sources []convert.Source, o convert
 	if s.objects.commits {
 		o.Waits = true
 		o.ClusterObjects = s.clusterObjects(ctx)
+		o.ServedClasses = sync.OnceValues(func() ([]string, bool) { return s.servedClasses(ctx) })
 		o.BindsLate = func() bool { return s.objects.bindsLate }
 		o.Defined = func(apiVersion, kind string) bool { return s.isDefined(ctx, apiVersion, kind) }
 	}

@@ -79,6 +79,15 @@ func (s *Set) clusterObjects(ctx context.Context) func(group, kind string) [][]b
 	}
 }
 
+// servedClasses is for convert.Options.ServedClasses. If they cannot be read, the leader opens their Ingresses a little later.
+func (s *Set) servedClasses(ctx context.Context) (classes []string, known bool) {
+	settings, err := s.o.Client.Ingress().Settings(ctx)
+	if err != nil {
+		return nil, false
+	}
+	return settings.ServedClasses(), true
+}
+
 // addCustom adds the steps for CustomResourceDefinitions and custom resources. Only the leader knows their schemas, so a dry
 // run there determines what changes.
 func (s *Set) addCustom(ctx context.Context) error {

@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/quota"
 	"github.com/steppe-project/steppe/agent/kubeapi/webhook"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/kube"
 )
 
 // APIServiceKind is the kind that hands a group and version to another program.
@@ -120,7 +121,7 @@ func (r *Resource) checkExtension(next, current Object) (warnings []string, errs
 func checkGroup(group string, annotations map[string]string) field.ErrorList {
 	path, dotted := field.NewPath("spec", "group"), "."+group
 	switch {
-	case IsBuiltinGroup(group):
+	case IsBuiltinGroup(group) && group != kube.Gateway:
 		return field.ErrorList{field.Invalid(path, group, "the group is reserved, because Steppe serves it: leave this definition out")}
 	case annotations["api-approved.kubernetes.io"] == "" && (strings.HasSuffix(dotted, ".k8s.io") || strings.HasSuffix(dotted, ".kubernetes.io")):
 		return field.ErrorList{field.Invalid(path, group, "the groups under k8s.io and kubernetes.io are reserved: use a domain of your own")}

@@ -120,15 +120,16 @@ func (r *Resource) from(object jsontree.Map) (Object, error) {
 		o := r.empty()
 		return o, jsontree.Into(object, o)
 	}
-	if r.Custom != nil {
-		r.schema().Prune(object)
-	} else if r.Group == kube.Gateway {
+	if r.Group == kube.Gateway && (r.Custom == nil || r.Key("", "").Converted()) { // it may be older than its definition
 		var meta metav1.ObjectMeta
 		if err := jsontree.Into(jsontree.At(object, "metadata"), &meta); err != nil {
 			return nil, err
 		}
 		object["metadata"] = jsontree.Of(&meta)
 		tightenGateway(object["spec"])
+	}
+	if r.Custom != nil {
+		r.schema().Prune(object)
 	}
 	return &unstructured.Unstructured{Object: object}, nil
 }
@@ -140,6 +141,9 @@ func tightenGateway(value any) {
 	}
 	object := jsontree.At(value)
 	for key, field := range object {
+		if field != nil && (key == "labels" || key == "annotations" || key == "matchLabels" || key == "options") { // their keys are the user's
+			continue
+		}
 		text, _ := field.(string)
 		if n, ok := jsontree.Integer(text); ok && (key == "port" || key == "weight" || key == "statusCode" || key == "attempts") {
 			object[key] = n

@@ -32,8 +32,9 @@ type facts struct {
 func (f *facts) options() convert.Options {
 	return convert.Options{
 		Namespace: f.namespace, Exposed: f.exposed, Plugins: sync.OnceValue(f.plugins),
-		OlderRoutes: func() bool { return f.State.FeatureLevel() < feature.Sharing },
-		BindsLate:   sync.OnceValue(f.State.BindsLate),
+		OlderRoutes:   func() bool { return f.State.FeatureLevel() < feature.Sharing },
+		BindsLate:     sync.OnceValue(f.State.BindsLate),
+		ServedClasses: func() ([]string, bool) { return f.State.IngressSettings().ServedClasses(), true },
 		ClusterObjects: func(group, kind string) [][]byte {
 			return seq.Map(slices.Collect(f.State.ObjectsOfKind(group, kind, "")), func(o *kube.Object) []byte { return o.Manifest })
 		},

@@ -57,7 +57,7 @@ func (t *translation) records() (records []*model.Variable) {
 		}
 	}
 	for o := range t.State.ObjectsIn(t.namespace) {
-		if o.Key.Converted() && o.Ending == nil {
+		if o.Converted() && o.Ending == nil {
 			rows = append(rows, o)
 		}
 	}

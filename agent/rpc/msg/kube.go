@@ -172,7 +172,7 @@ func checkClusterObject(who *acl.Principal, key kube.Key, reads bool) error {
 		if reads && who.May(acl.Namespace, key.Name, "") {
 			return nil
 		}
-	case "apiextensions.k8s.io/CustomResourceDefinition", kube.Networking + "/IngressClass",
+	case "apiextensions.k8s.io/CustomResourceDefinition", kube.Networking + "/IngressClass", kube.Gateway + "/GatewayClass",
 		"storage.k8s.io/StorageClass", "scheduling.k8s.io/PriorityClass", "node.k8s.io/RuntimeClass", "apiregistration.k8s.io/APIService":
 		// Any caller with a token or some permission may read these cluster-scoped kinds, because clients need them to
 		// interpret the objects in their own namespace.

@@ -96,7 +96,7 @@ func (h *Handlers) rejoin(ctx context.Context, snap *state.Snapshot, command *fs
 	if v := item.Variable; v != nil && !strings.HasPrefix(v.Path, sets.Lists) {
 		change.Add = []string{prefix + v.Path}
 	}
-	if o := item.Object; o != nil && o.Key.Converted() {
+	if o := item.Object; o != nil && o.Converted() {
 		change.Add = append(change.Add, prefix+o.Record().Path)
 	} else if o != nil {
 		change.Add = []string{prefix + kube.Records + o.Key.Kind + "." + o.Key.Group + "/" + o.Key.Name}

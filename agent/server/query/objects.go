@@ -3,6 +3,7 @@ package query
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"iter"
 	"slices"
 
@@ -44,9 +45,12 @@ func objectsOf(who *acl.Principal, snap *state.Snapshot, namespace string) (*msg
 	out.Basis = new(snap.ObjectBasis(namespace))
 	for _, in := range []string{"", namespace} {
 		for o := range snap.ObjectsIn(in) {
-			if o.Key.Converted() && o.Ending == nil && msg.CheckObject(who, o.Key, acl.Read) == nil {
+			if o.Converted() && o.Ending == nil && msg.CheckObject(who, o.Key, acl.Read) == nil {
 				shown := *o
 				shown.Revisions, shown.Sealed = nil, ""
+				if o.Key.Group == kube.Gateway {
+					shown.Manifest = withoutStatus(o.Manifest)
+				}
 				out.Objects = append(out.Objects, shown)
 			}
 		}
@@ -55,6 +59,17 @@ func objectsOf(who *acl.Principal, snap *state.Snapshot, namespace string) (*msg
 		return cmp.Or(cmp.Compare(a.CreateIndex, b.CreateIndex), cmp.Compare(a.CreateTime, b.CreateTime))
 	})
 	return out, nil
+}
+
+// withoutStatus removes what a controller of Gateway API has added to a manifest, which steppe apply would take for a change.
+func withoutStatus(manifest []byte) []byte {
+	var fields map[string]json.RawMessage
+	if json.Unmarshal(manifest, &fields) != nil || fields["status"] == nil {
+		return manifest
+	}
+	delete(fields, "status")
+	bare, _ := json.Marshal(fields) // it has just been decoded
+	return bare
 }
 
 func (q *Queries) objectRows(ctx context.Context, r *msg.ObjectRowsQuery) (*msg.ObjectRowsResponse, error) {

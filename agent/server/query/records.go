@@ -26,7 +26,7 @@ func withRecords(ctx context.Context, snap *state.Snapshot, r state.Range, varia
 	who, list := rpc.PrincipalOf(ctx), slices.Collect(variables)
 	for o := range snap.ObjectsIn(r.Namespace) {
 		path := kube.RecordPath(o.Key.Kind, o.Key.Name)
-		wanted := o.Key.Converted() && slices.Contains(strings.Fields(releasedKinds), o.Key.Kind) && strings.HasPrefix(path, r.Prefix) && path >= r.From.ID
+		wanted := o.Converted() && slices.Contains(strings.Fields(releasedKinds), o.Key.Kind) && strings.HasPrefix(path, r.Prefix) && path >= r.From.ID
 		if wanted && who.MayVariable(r.Namespace, path, acl.List) && snap.Variable(r.Namespace, path) == nil && mayReadRecord(who, o) {
 			v := o.Record()
 			v.Items = nil

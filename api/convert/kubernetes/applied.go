@@ -226,6 +226,7 @@ func (c *converter) readRecord(v *model.Variable) *document {
 	}
 	d.secrets = strings.Fields(v.Items[recordSecrets])
 	d.guard, d.providers, d.foreign = v.Items[recordGuard], v.Items[recordProviders], v.Items[kube.MemoForeign]
+	d.inPlace = v.Items[kube.MemoInPlace]
 	d.place.Object = d.Kind + " " + d.name
 	d.read(root, "the object", &d.object)
 	d.register()

@@ -18,7 +18,7 @@ const storedKinds = "Role ClusterRole RoleBinding ClusterRoleBinding APIService 
 // mayStore reports whether an object goes to the Kubernetes API if that serves its kind. unmapped is the kind's rule, or nil.
 func (c *converter) mayStore(group, kind string, unmapped *rule) bool {
 	switch {
-	case strings.Contains(group, ".") && !strings.HasSuffix(group, ".k8s.io"):
+	case group == gatewayGroup, strings.Contains(group, ".") && !strings.HasSuffix(group, ".k8s.io"):
 		return true
 	case hasWord(storedKinds, kind):
 		return c.options.BindsLate != nil && c.options.BindsLate()
@@ -41,8 +41,12 @@ func (c *converter) collectCustom() {
 			group, version = "", group
 		}
 		kind := d.Kind + "." + group
-		defined[kind] = defined[kind] || plainName().MatchString(group+version) && inCluster(apiVersion, d.Kind)
-		if !defined[kind] || c.derivesEndpoints(d) {
+		sign := d.Kind
+		if kindGroups[d.Kind] == gatewayGroup { // the cluster serves these two kinds even without Gateway API's definitions
+			sign = "GatewayClass"
+		}
+		defined[kind] = defined[kind] || plainName().MatchString(group+version) && inCluster(apiVersion, sign)
+		if !defined[kind] || c.derivesEndpoints(d) || group == gatewayGroup && c.wasConverted(d) {
 			c.collect(d.place.File, d.node, d.Kind)
 			continue
 		}
@@ -57,7 +61,7 @@ func (c *converter) collectCustom() {
 		if err != nil {
 			d.fail(0, "%v", err)
 		}
-		if hasWord(storedKinds, d.Kind) {
+		if hasWord(storedKinds, d.Kind) || group == gatewayGroup {
 			d.note(0, mapped, "it is stored in the Kubernetes API")
 		} else {
 			d.note(0, differs, "it is stored in the Kubernetes API, and has an effect only if you run its controller")
@@ -66,6 +70,16 @@ func (c *converter) collectCustom() {
 		c.result.Namespaces = append(c.result.Namespaces, namespace)
 		c.unknown = append(c.unknown, d)
 	}
+}
+
+// wasConverted reports whether the cluster has an object as part of its jobs. It stays so when Gateway API's definitions are installed.
+func (c *converter) wasConverted(d *document) bool {
+	if c.cluster == nil {
+		return false
+	}
+	records, err := c.cluster.Records(c.namespaceOf(d))
+	c.err = cmp.Or(c.err, err)
+	return slices.ContainsFunc(records, func(v *model.Variable) bool { return v.Path == d.recordPath() })
 }
 
 func (c *converter) namespaceOf(d *document) string {

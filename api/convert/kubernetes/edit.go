@@ -260,6 +260,9 @@ func (d *document) memo() (map[string]string, error) {
 	if d.foreign != "" {
 		items[kube.MemoForeign] = d.foreign
 	}
+	if d.inPlace != "" {
+		items[kube.MemoInPlace] = d.inPlace
+	}
 	if d.providers != "" {
 		items[recordProviders] = d.providers
 	}

@@ -2,7 +2,9 @@ package kubernetes
 
 import (
 	"cmp"
+	"fmt"
 	"net/netip"
+	"reflect"
 	"slices"
 
 	"github.com/steppe-project/steppe/model/kube"
@@ -14,7 +16,7 @@ const openAnyway = `give it the annotation ` + kube.PublicAnnotation + `: "true"
 
 // checkExposure reads whom a Service's node ports are for. found are the workloads that it selects.
 func (d *document) checkExposure(s *service, found []*workload) {
-	s.exposure = kube.ExposureOf(s.Type, d.Metadata.Annotations, s.LoadBalancerClass, s.LoadBalancerSourceRanges)
+	s.exposure = kube.ExposureOf(s.Type, d.Metadata.Annotations, s.LoadBalancerClass, s.LoadBalancerSourceRanges, d.all.servedClasses(s.LoadBalancerClass)...)
 	if why := s.exposure.Private; why != "" {
 		line := d.annotationLine(why)
 		if s.LoadBalancerClass != "" {
@@ -47,33 +49,83 @@ func (d *document) checkExposure(s *service, found []*workload) {
 // keeps its verdict, so that no write of another object opens or closes it.
 func (d *document) leaveIngress(spec ingressSpec) bool {
 	if !d.earlier {
-		switch class, public := d.ingressClass(), d.Metadata.Annotations[kube.PublicAnnotation]; {
+		class, public := d.ingressClass(), d.Metadata.Annotations[kube.PublicAnnotation]
+		name, controller := "", ""
+		if public == "" && !kube.IsOwnClass(class) {
+			name, controller = d.all.controllerOf(class)
+		}
+		switch name = cmp.Or(name, class); {
 		case public == "true", kube.IsOwnClass(class) && public == "":
 			d.foreign = ""
 		case public != "":
 			d.foreign = "it has the annotation " + kube.PublicAnnotation
+		case d.inPlace != "":
+		case slices.Contains(d.all.servedClasses(name), name):
+			d.foreign, d.inPlace = "", name
+		case controller == "", kube.IsOwnClass(controller):
+		case d.stillServed:
+			d.note(spec.line("ingressClassName"), differs, "Steppe's ingress serves it to everybody, past the controller %s, until its spec or "+
+				"annotations change. To decide now, set the annotation %s to true or false%s", controller, kube.PublicAnnotation, d.orServeClass())
 		default:
-			if name, controller := d.all.controllerOf(class); controller != "" && !kube.IsOwnClass(controller) {
-				d.foreign = "its class " + name + " belongs to the controller " + controller
-			}
+			d.foreign = "its class " + name + " belongs to the controller " + controller
 		}
 	}
 	if d.foreign != "" {
-		d.note(spec.line("ingressClassName"), differs, "Steppe's ingress does not serve it, because %s. To have it served to everybody, %s",
-			d.foreign, openAnyway)
+		d.note(spec.line("ingressClassName"), differs, "Steppe's ingress does not serve it, because %s. To have it served to everybody, %s%s",
+			d.foreign, openAnyway, d.orServeClass())
 	}
 	return d.foreign != ""
+}
+
+func (d *document) orServeClass() string {
+	if d.ingressClass() == "" || d.Metadata.Annotations[kube.PublicAnnotation] != "" {
+		return ""
+	}
+	return ", or add its class to steppe ingress set -classes"
+}
+
+// servedClasses returns the classes that Steppe serves in the place of their controllers. It spares the cluster the question for an
+// object that has no class.
+func (c *converter) servedClasses(class string) []string {
+	if class == "" || c.options.ServedClasses == nil {
+		return nil
+	}
+	classes, _ := c.options.ServedClasses()
+	return classes
+}
+
+func (c *converter) knowsClasses() (known bool) {
+	if c.options.ServedClasses != nil {
+		_, known = c.options.ServedClasses()
+	}
+	return known
 }
 
 func (d *document) ingressClass() string {
 	return cmp.Or(child(d.node, "spec", "ingressClassName").Value, d.Metadata.Annotations[classAnnotation])
 }
 
-// stayForeign keeps an Ingress closed whose IngressClass has gone, as it does while its controller is reinstalled.
+// stayForeign keeps an Ingress closed whose IngressClass has gone, as it does while its controller is reinstalled. It also closes
+// one whose class may be private, unless leaveIngress finds that the cluster still serves that class.
 func (d *document) stayForeign(last *document) {
-	if last.foreign != "" && last.Metadata.Annotations[kube.PublicAnnotation] == "" && d.ingressClass() == last.ingressClass() {
+	switch {
+	case last.Metadata.Annotations[kube.PublicAnnotation] != "" || d.ingressClass() != last.ingressClass():
+	case last.inPlace != "" && !d.all.knowsClasses():
+		d.inPlace = last.inPlace
+	case last.inPlace != "" && !hasWord(publicClasses, last.inPlace):
+		d.foreign = "the cluster no longer serves its class " + last.inPlace
+	default:
 		d.foreign = last.foreign
+		public := d.ingressClass() == "" || hasWord(publicClasses, d.ingressClass())
+		d.stillServed = d.Kind == "Ingress" && last.foreign+last.inPlace == "" && public && reflect.DeepEqual(d.routeGist(), last.routeGist())
 	}
+}
+
+// routeGist returns what decides about the routes of an Ingress, for comparisons.
+func (d *document) routeGist() []any {
+	annotations := merged(d.Metadata.Annotations)
+	delete(annotations, lastApplied)
+	return []any{gist(plainData(child(d.node, "spec"))), fmt.Sprint(annotations)}
 }
 
 // controllerOf finds an IngressClass in the files or the cluster. The name "" means the default one.

@@ -113,7 +113,7 @@ func (d *document) checkClass(spec ingressSpec) {
 	}
 	switch {
 	case d.Metadata.Annotations[kube.PublicAnnotation] == "true":
-	case class != "" && !hasWord(publicClasses, class):
+	case class != "" && d.inPlace == "" && !hasWord(publicClasses, class):
 		d.note(line, refused, "the class %q may be that of a private controller, and %s", class, remedy)
 	case class == "alb" && d.Metadata.Annotations["alb.ingress.kubernetes.io/scheme"] != "internet-facing":
 		d.note(line, refused, "a load balancer of the class alb is internal unless its scheme is internet-facing, and %s", remedy)

@@ -90,12 +90,14 @@ type document struct {
 	secrets   []string            // TLS Secrets that were not in the input, but found as cluster variables
 	guard     string              // a refused object that restricted access to this object's routes
 	foreign   string              // see kube.MemoForeign
+	inPlace   string              // see kube.MemoInPlace
 	providers string              // see recordProviders
 	backings  map[string]*backing // the CSI and NFS volumes of its claims, by their names
 
-	keptLabels labels   // if not nil, used in the job instead of the workload's own labels
-	awaited    []string // the missing objects, keys or ports that it waits for
-	lacking    bool     // some part of the object was refused
+	stillServed bool     // it is an Ingress that Steppe serves, and that is written again without a change
+	keptLabels  labels   // if not nil, used in the job instead of the workload's own labels
+	awaited     []string // the missing objects, keys or ports that it waits for
+	lacking     bool     // some part of the object was refused
 
 	// These fields are set only for an object that was applied earlier.
 	stored    []byte // its manifest
