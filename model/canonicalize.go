@@ -38,6 +38,9 @@ func (g *TaskGroup) canonicalize(j *Job) {
 	inherit(&g.ReschedulePolicy, defaults.ReschedulePolicy)
 	inherit(&g.EphemeralDisk, defaults.EphemeralDisk)
 	inherit(&g.Update, defaults.Update)
+	if j.Update != nil && j.Update.OnDelete { // JSON leaves out a false value, so a group could not keep an exception
+		g.Update.OnDelete = true
+	}
 	inherit(&g.Migrate, defaults.Migrate)
 	inherit(&g.DisruptionBudget, j.DisruptionBudget)
 	canonicalTargets(g.Constraints, g.Affinities)
