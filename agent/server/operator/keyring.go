@@ -145,7 +145,8 @@ func (h *Handlers) agents() []gossip.Member {
 	servers, _ := h.cfg.Servers()
 	for _, s := range servers {
 		if _, known := byID[s.ID]; !known {
-			byID[s.ID] = gossip.Member{ID: s.ID, Status: gossip.StatusAlive, Meta: gossip.Meta{Name: s.Addr, Region: h.cfg.Region, Server: true, RPCAddr: s.Addr}}
+			meta := gossip.Meta{Name: s.Addr, Region: h.cfg.Region, Server: true, RPCAddr: s.Addr}
+			byID[s.ID] = gossip.Member{ID: s.ID, Status: gossip.StatusAlive, Meta: meta}
 		}
 	}
 	for n := range h.cfg.Store.Snapshot().Nodes(state.Range{}) {
