@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 )
@@ -170,4 +171,10 @@ func widget(metadata string, size int) string {
 func ownedBy(owner reply) string {
 	return fmt.Sprintf(`"ownerReferences":[{"apiVersion":%q,"kind":%q,"name":%q,"uid":%q}]`,
 		owner.at("apiVersion"), owner.at("kind"), owner.at("metadata.name"), owner.at("metadata.uid"))
+}
+
+func (f front) propose(bodies ...fsm.Body) {
+	for _, body := range bodies {
+		must(0, must(f.srv.host.Propose(f.t.Context(), must(fsm.NewCommand(body))))[0].Err)
+	}
 }

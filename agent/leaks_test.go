@@ -38,12 +38,6 @@ func (x *tenant) words() []string {
 	return []string{x.name, x.content, x.secret, x.alloc.ID, x.alloc.EvalID, x.alloc.DeploymentID, x.volume}
 }
 
-func (f front) propose(bodies ...fsm.Body) {
-	for _, body := range bodies {
-		must(0, must(f.srv.host.Propose(f.t.Context(), must(fsm.NewCommand(body))))[0].Err)
-	}
-}
-
 // plant fills a namespace with one thing of each kind, and its trash with some.
 func (f front) plant(namespace, team string, number int) *tenant {
 	x := &tenant{namespace: namespace, name: team + "name", content: team + "content", secret: team + "secret"}
