@@ -133,9 +133,9 @@ cluster() {
   say "real agents"
   # The console takes longest, so it must not be the last to begin.
   if wanted console; then run -count=1 -run '^TestConsole$' ./internal/test/faults & fi
-  agents e2e -parallel 4 &
+  agents e2e -parallel 3 &
   # More clusters at once would end no sooner, and starve one another.
-  agents faults -parallel 3
+  agents faults -parallel 2
   agents chaos -parallel 3
   wait
   if wanted scaling; then run -count=1 -parallel 3 -run "$patient" ./internal/test/faults; fi
