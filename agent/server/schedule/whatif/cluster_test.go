@@ -82,8 +82,10 @@ func start(t testing.TB, seed uint64, workers int) *cluster {
 	plans := planner.New(planner.Config{View: view, Proposer: c.Log, Logger: quiet})
 	work := worker.New(worker.Config{Count: workers, Evals: evals, View: view, Planner: plans, Proposer: c.Log, Now: c.Now, Logger: quiet})
 	runner := loop.New(loop.Config{Source: c.Store, Proposer: c.Log, Clock: clock{}, Logger: quiet})
+	_, allocs := c.Store.Subscribe(state.TableAllocs) // a goroutine might begin only after the first placements
 	for _, run := range []func(context.Context) error{
-		view.Run, plans.Run, work.Run, c.renew, c.react,
+		view.Run, plans.Run, work.Run, c.renew,
+		func(ctx context.Context) error { return c.react(ctx, allocs) },
 		func(ctx context.Context) error {
 			return runner.Run(ctx, broker.NewQueue(evals), leases, control.NewNodeEvals(), control.NewDrainer(),
 				control.NewDependencies(), control.NewDeployments(), control.NewOrdinals())
@@ -136,8 +138,7 @@ func (c *cluster) renew(ctx context.Context) error {
 }
 
 // react has the nodes do what they are told.
-func (c *cluster) react(ctx context.Context) error {
-	_, sub := c.Store.Subscribe(state.TableAllocs)
+func (c *cluster) react(ctx context.Context, sub *state.Subscription) error {
 	defer sub.Close()
 	for {
 		changes, err := sub.Next(ctx)
