@@ -64,7 +64,8 @@ type Agent struct {
 	srv         *serverRole // nil unless the agent is a server
 	cl          *clientRole // nil unless the agent is a client
 	httpLn      net.Listener
-	httpTLSConf *tls.Config // nil without TLS
+	httpTLSConf *tls.Config      // nil without TLS
+	kubelet     *httpapi.Kubelet // nil unless client.kubelet_metrics is set
 
 	leave      chan struct{} // closed when the agent is to leave for good
 	leaving    atomic.Bool
@@ -190,6 +191,9 @@ func (a *Agent) release() error {
 	if a.httpLn != nil {
 		errs = append(errs, a.httpLn.Close())
 	}
+	if a.kubelet != nil {
+		errs = append(errs, a.kubelet.Listener.Close())
+	}
 	if a.srv != nil && a.srv.host != nil {
 		errs = append(errs, a.srv.host.Close())
 	}
@@ -273,7 +277,7 @@ func (a *Agent) httpPart() *lifecycle.Part {
 			Servers: a.servers(), Agent: (*httpAgent)(a), ID: a.id, Region: a.cfg.Region, Gatherer: a.registry, Guard: a.guard,
 			Logger: a.log.With("component", "http"), Headers: a.cfg.HTTPHeaders, Debug: a.cfg.EnableDebug,
 			TLS: a.httpTLSConf, OwnTLS: a.cert.OwnTLS, MaxConnsPerIP: conns, Issuer: a.cfg.Server.OIDCIssuer, Doctor: a.doctor.Check,
-			Kubernetes: a.kubernetes(),
+			Kubernetes: a.kubernetes(), Kubelet: a.kubelet,
 		}
 		if a.cl != nil {
 			conf.Local, conf.TaskConns = a.cl, a.cl.conns

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -133,6 +134,9 @@ func (a *Agent) newClient() error {
 	} else if other != "" {
 		return a.copied(other)
 	}
+	if err := a.openKubeletPort(); err != nil {
+		return err
+	}
 	conf, err := a.clientConfig()
 	if err != nil {
 		return err
@@ -190,6 +194,7 @@ func (a *Agent) clientConfig() (client.Config, error) {
 	conf.Artifacts = artifactConfig(cl.Artifact)
 	conf.Ingress = ingressConfig(a.cfg)
 	conf.Logs = logReceiver(cl.Logs)
+	conf.Kubelet.Metrics, conf.Kubelet.Logs = cl.KubeletMetrics, cl.KubeletLogs
 	conf.IdentityEpoch = a.cert.IdentityEpoch
 	conf.Guarded = a.guarded.Set
 	conf.Peer = func(id string) (bool, uint64) {
@@ -241,6 +246,9 @@ func setResources(conf *client.Config, cfg *config.Config) {
 	conf.NodeMaxAllocs = cl.NodeMaxAllocs
 	r := cl.Reserved
 	conf.Reserved = client.Reserved{MHz: r.CPU, Cores: r.Cores, MemoryMB: r.Memory, DiskMB: r.Disk, Ports: r.ReservedPorts}
+	if cl.KubeletMetrics { // a task that published this port would get the tokens of scrapes
+		conf.Reserved.Ports = strings.TrimPrefix(r.ReservedPorts+","+strconv.Itoa(msg.KubeletPort), ",")
+	}
 	for _, n := range cl.HostNetworks {
 		conf.HostNetworks = append(conf.HostNetworks,
 			&model.HostNetworkInfo{Name: n.Name, CIDR: n.CIDR, Interface: n.Interface, ReservedPorts: n.ReservedPorts})

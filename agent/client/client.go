@@ -96,6 +96,7 @@ type Client struct {
 	routes     *routes.Manager
 	floating   *floating.Holder
 	shipper    *logship.Shipper // nil if no log receiver is configured
+	podLogs    *logship.Shipper // nil without Kubelet.Logs
 	watcher    *watch.Watcher
 	allocs     *alloc.Set
 	reports    *report.Queue
@@ -353,10 +354,9 @@ func (c *Client) Run(ctx context.Context) error {
 	allocs := newLayer(base)
 	talk := newLayer(base)
 	state.run(c.store.Run, stop)
-	drivers.run(c.drivers.Run, stop)
-	drivers.run(c.networks.Run, stop)
-	drivers.run(c.devices.Run, stop)
-	drivers.run(c.runCSI, stop)
+	for _, run := range []func(context.Context) error{c.drivers.Run, c.networks.Run, c.devices.Run, c.runCSI} {
+		drivers.run(run, stop)
+	}
 	for _, p := range c.named {
 		drivers.run(p.Run, stop)
 	}
@@ -377,7 +377,9 @@ func (c *Client) Run(ctx context.Context) error {
 	talk.run(c.routes.Run, stop)
 	talk.run(c.floating.Run, stop)
 	talk.run(c.waker.Run, stop)
-	talk.run(c.runShipper, stop)
+	for _, shipper := range c.shippers() {
+		talk.run(shipper.Run, stop)
+	}
 	talk.run(c.watcher.Run, stop)
 	talk.run(c.gate.Run, stop)
 	<-ctx.Done()
@@ -394,7 +396,7 @@ func (c *Client) Run(ctx context.Context) error {
 	c.tasks.Close()
 	errs = append(errs, allocs.end())
 	if forGood {
-		errs = append(errs, c.catalog.Clear(base), c.guard.Clear(base), c.peering.Clear(base), c.removeIngress(base))
+		errs = append(errs, c.catalog.Clear(base), c.guard.Clear(base), c.peering.Clear(base), c.removeIngress(base), c.removePodLogs())
 	}
 	idle := c.idleNetworks(base, forGood)
 	errs = append(errs, drivers.end())

@@ -72,6 +72,8 @@ type Config struct {
 	Ingress      Ingress
 	// Logs receives the output of all tasks, if it has a URL.
 	Logs logship.Receiver
+	// Kubelet says what the node offers to monitoring that was written for Kubernetes.
+	Kubelet struct{ Metrics, Logs bool }
 	// CNIConfigDir holds the conflists, and CNIPath lists the directories of the CNI programs.
 	CNIConfigDir string
 	CNIPath      []string

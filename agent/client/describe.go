@@ -3,6 +3,7 @@ package client
 import (
 	"maps"
 
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -20,6 +21,9 @@ func (c *Client) describe() {
 	attrs[model.AttrPods] = "1"
 	if problem := c.catalog.Problem(); problem != "" {
 		attrs[model.AttrServicesProblem] = problem
+	}
+	if c.cfg.Kubelet.Metrics {
+		attrs[msg.AttrKubeletMetrics] = "1"
 	}
 	c.describeIngress(attrs)
 	c.describePeering(attrs)

@@ -34,6 +34,7 @@ func (c *Client) handle(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ClientAllocRestart, c.allocRestart)
 	rpc.Handle(srv, msg.ClientAllocSignal, c.allocSignal)
 	rpc.Handle(srv, msg.ClientStats, c.hostStats)
+	rpc.Handle(srv, msg.ClientKubeletMetrics, c.kubeletMetrics)
 	rpc.Handle(srv, msg.ClientGC, c.collect)
 	rpc.Handle(srv, msg.ClientMeta, c.nodeMeta)
 	rpc.HandleStream(srv, msg.ClientExec, c.exec)

@@ -286,6 +286,9 @@ type Client struct {
 	NoHostUUID      bool   `hcl:"no_host_uuid,optional"`
 	CgroupParent    string `hcl:"cgroup_parent,optional"`
 	PublishMetrics  bool   `hcl:"publish_allocation_metrics,optional"`
+	// KubeletMetrics serves container metrics at a kubelet's port, and KubeletLogs copies logs to a kubelet's files in /var/log.
+	KubeletMetrics bool `hcl:"kubelet_metrics,optional"`
+	KubeletLogs    bool `hcl:"kubelet_logs,optional"`
 
 	ChrootEnv map[string]string `hcl:"chroot_env,optional"`
 

@@ -16,7 +16,7 @@ import (
 func isKubernetes(r *http.Request) bool {
 	first, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	switch first {
-	case "api", "apis", "version", "openapi", "healthz", "livez", "readyz":
+	case "api", "apis", "version", "openapi", "healthz", "livez", "readyz", "metrics":
 		return true
 	}
 	return false

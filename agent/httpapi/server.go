@@ -87,6 +87,8 @@ type Config struct {
 	MaxConnsPerIP int
 	// TaskConns delivers the connections that tasks make to their API sockets. It may be nil. If it is set, Guard must be set too.
 	TaskConns <-chan net.Conn
+	// Kubelet is nil unless the node serves container metrics at the kubelet's port.
+	Kubelet *Kubelet
 }
 
 // Server is the HTTP side of an agent.
@@ -167,6 +169,9 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 		g.Go(func() error {
 			return s.listen(ctx, taskListener{s.cfg.TaskConns, make(chan struct{})}, http.HandlerFunc(s.serveTask), nil)
 		})
+	}
+	if k := s.cfg.Kubelet; k != nil {
+		g.Go(func() error { return s.listen(ctx, k.Listener, http.HandlerFunc(s.serveKubelet), k.TLS) })
 	}
 	handler := s.handler
 	if own := s.cfg.OwnTLS; own != nil && s.cfg.TLS == nil {

@@ -52,7 +52,7 @@ func checkRights(snap *state.Snapshot, who *acl.Principal, a access) error {
 	switch {
 	case who.Management || isSelfReview(a.res):
 		return nil
-	case a.verb == "impersonate" && !a.res.Namespaced, a.subresource == "proxy" && !a.res.Namespaced:
+	case a.verb == "impersonate" && !a.res.Namespaced, (a.subresource == "proxy" || a.subresource == nodeMetrics) && !a.res.Namespaced:
 		return rpc.Denied(who, "a management token")
 	case a.res.Namespaced && a.namespace == "":
 		return checkAnywhere(snap, who, a)

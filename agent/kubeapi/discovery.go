@@ -59,6 +59,8 @@ func (q *request) serveDiscovery() error {
 	aggregated := aggregatedVersions(q.snap)
 	groups := groupsOf(slices.Concat(all, aggregated))
 	switch i := slices.IndexFunc(groups, func(g metav1.APIGroup) bool { return g.Name == q.group }); {
+	case path == "metrics":
+		return q.serveOwnMetrics()
 	case strings.HasPrefix(path, "openapi/"):
 		return q.serveOpenAPI(all, strings.TrimPrefix(path, "openapi/"))
 	case (path == "api" || path == "apis") && len(aggregated) == 0 && strings.Contains(q.r.Header.Get("Accept"), wholeDiscovery):

@@ -268,7 +268,12 @@ func (q *request) serveSubresource() error {
 	case "scale":
 		return q.scale()
 	case "proxy":
+		if q.is("Node") {
+			return q.proxyNode()
+		}
 		return q.proxy()
+	case nodeMetrics:
+		return q.permitScrape()
 	case "token":
 		return q.requestToken()
 	case ephemeralContainers:

@@ -56,6 +56,7 @@ func (q *request) checkGrant(e edit) (grants bool, err error) {
 		q.warn("it was stored without effect, and takes effect now")
 	}
 	q.warnOfSubjects(o)
+	q.warnOfClosedKubelets(o)
 	return true, nil
 }
 

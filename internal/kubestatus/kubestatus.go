@@ -7,6 +7,9 @@ import (
 	"net/http"
 )
 
+// MetricsType is the content type of a page of metrics, in Prometheus' text format.
+const MetricsType = "text/plain; version=0.0.4; charset=utf-8"
+
 // Write sends an HTTP error response in the form of a Kubernetes Status object.
 func Write(w http.ResponseWriter, code int, message string) {
 	w.Header().Set("Content-Type", "application/json")

@@ -30,6 +30,8 @@ type Line struct {
 	// apart, so that sorting by time keeps their order.
 	Time int64
 	Text []byte
+	// Partial is set if the line was cut at MaxLine, and goes on in the next.
+	Partial bool
 }
 
 // LinesRequest asks for the lines after a cursor.
@@ -146,6 +148,7 @@ func (l *lineReader) consume() {
 		}
 		l.text = append(l.text, l.take(room)...)
 		l.emit(l.at)
+		l.out.Lines[len(l.out.Lines)-1].Partial = true
 	}
 }
 

@@ -1,4 +1,4 @@
-// Package logship sends the output of all tasks of a node to one receiver: syslog, Loki or OTLP.
+// Package logship sends the output of all tasks of a node to one receiver: syslog, Loki, OTLP, or the files that a kubelet has.
 //
 // The log files that the shims write are the only queue. The shipper tails them, and saves the offset up to which the receiver
 // has confirmed each stream. After any failure it resumes from those offsets.
@@ -45,6 +45,8 @@ type Receiver struct {
 // Task is a task whose output is shipped.
 type Task struct {
 	Namespace, Job, Group, Name, Alloc string
+	// Pod, PodUID and Container are its names in Kubernetes. They are needed only with Config.PodDir.
+	Pod, PodUID, Container string
 	// Dir is the allocation's directory.
 	Dir string
 	// FileBytes is the size at which its log files rotate.
@@ -56,8 +58,10 @@ type Task struct {
 // Config configures a Shipper.
 type Config struct {
 	Receiver Receiver
+	// PodDir, if set, takes the place of the Receiver. The lines go to the files of pods in that directory, as a kubelet has them in /var/log.
+	PodDir string
 	// Node is the node's name.
-	Node string
+	Node, NodeID string
 	// File stores the offset up to which the receiver has confirmed each stream.
 	File string
 	// Tasks lists the tasks whose files are on the node, whether they run or have ended.

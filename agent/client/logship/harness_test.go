@@ -25,6 +25,7 @@ type node struct {
 	t        *testing.T
 	dir      string
 	receiver Receiver
+	podDir   string
 	timing   timing
 
 	mu    sync.Mutex
@@ -71,7 +72,10 @@ func (n *node) write(job, file, data string) {
 	must(n.t, err)
 	must(n.t, f.Close())
 	if !slices.ContainsFunc(n.tasks, func(t Task) bool { return t.Job == job }) {
-		n.tasks = append(n.tasks, Task{Namespace: "ns", Job: job, Group: "g", Name: "t", Alloc: "id-" + job, Dir: filepath.Join(n.dir, job), FileBytes: 100})
+		n.tasks = append(n.tasks, Task{
+			Namespace: "ns", Job: job, Group: "g", Name: "t", Alloc: "id-" + job, Dir: filepath.Join(n.dir, job), FileBytes: 100,
+			Pod: job + "-0", PodUID: "uid", Container: "t",
+		})
 	}
 }
 
@@ -85,7 +89,8 @@ func (n *node) change(edit func([]Task) []Task) {
 // start runs a shipper until stop is called or the test ends.
 func (n *node) start() (s *Shipper, stop func()) {
 	s, err := newShipper(Config{
-		Receiver: n.receiver, Node: "n1", File: filepath.Join(n.dir, "offsets"), ProblemChanged: func() {}, Logger: slog.New(slog.NewTextHandler(n, nil)),
+		Receiver: n.receiver, PodDir: n.podDir, Node: "n1", NodeID: "id", File: filepath.Join(n.dir, "offsets"),
+		ProblemChanged: func() {}, Logger: slog.New(slog.NewTextHandler(n, nil)),
 		Tasks: func() []Task {
 			n.mu.Lock()
 			defer n.mu.Unlock()

@@ -186,7 +186,7 @@ func halve(batch []chunk) (first, second []chunk) {
 	}
 	c := batch[0]
 	half := len(c.lines) / 2
-	return []chunk{{c.labels, c.lines[:half], c.fallback}}, []chunk{{c.labels, c.lines[half:], c.fallback}}
+	return []chunk{{c.labels, c.lines[:half], c.fallback, c.task}}, []chunk{{c.labels, c.lines[half:], c.fallback, c.task}}
 }
 
 func (p *poster) request(ctx context.Context, batch []chunk) (*http.Request, error) {

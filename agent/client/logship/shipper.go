@@ -28,6 +28,9 @@ type Shipper struct {
 	cfg    Config
 	timing timing
 	sink   sink
+	// files is the sink, if that writes the files of pods. unswept is set once a task has left the node, until its files have gone too.
+	files   *podFiles
+	unswept bool
 	// receiver names the receiver without the parts of its URL that may be secret.
 	receiver string
 	warnings ratelog.Lines
@@ -67,6 +70,10 @@ type mark struct {
 func New(cfg Config) (*Shipper, error) { return newShipper(cfg, defaultTiming) }
 
 func newShipper(cfg Config, t timing) (*Shipper, error) {
+	if cfg.PodDir != "" {
+		files := newPodFiles(cfg.PodDir, cfg.NodeID)
+		return &Shipper{cfg: cfg, timing: t, sink: files, files: files, unswept: true, receiver: cfg.PodDir, streams: map[streamID]*stream{}}, nil
+	}
 	out, err := newSink(cfg.Receiver, t)
 	if err != nil {
 		return nil, err
@@ -84,6 +91,7 @@ func (s *Shipper) Run(ctx context.Context) error {
 	s.load()
 	s.survey()
 	for ctx.Err() == nil {
+		s.sweep()
 		batch := s.gather()
 		if len(s.pending) > 0 {
 			s.deliver(ctx, batch)
@@ -98,6 +106,16 @@ func (s *Shipper) Run(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+func (s *Shipper) sweep() {
+	if s.files == nil || !s.unswept {
+		return
+	}
+	s.unswept = false
+	if err := s.files.sweep(s.cfg.Tasks()); err != nil {
+		s.warnings.Log(s.cfg.Logger, slog.LevelWarn, "sweep", "cannot remove the log files of former pods", "error", err)
+	}
 }
 
 // gather reads the next batch, and adds it to the pending ones unless it is empty.
@@ -131,7 +149,7 @@ func (s *Shipper) gather() []chunk {
 		if alone {
 			room = 0
 		}
-		batch = append(batch, chunk{st.labels, read.Lines, st.fallback})
+		batch = append(batch, chunk{st.labels, read.Lines, st.fallback, st.task})
 		marks = append(marks, mark{st, read.From, read.To, len(read.Lines)})
 		served = append(served, st)
 		return true

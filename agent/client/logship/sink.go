@@ -26,6 +26,7 @@ type chunk struct {
 	lines  []fs.Line
 	// fallback selects the protocol's alternative encoding: the allocation as a label for Loki, and JSON for OTLP.
 	fallback bool
+	task     Task
 }
 
 // receipt is the outcome of a call to send.

@@ -84,7 +84,7 @@ func (s *Shipper) survey() {
 		case !st.present:
 			s.skipTo(st, st.End, lostCollected)
 			delete(s.streams, st.streamID)
-			s.unsaved = true
+			s.unsaved, s.unswept = true, true
 			return true
 		case st.Confirmed.File < st.oldest:
 			s.skipTo(st, fs.Cursor{File: st.oldest}, lostRotated)

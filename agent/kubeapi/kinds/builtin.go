@@ -121,7 +121,7 @@ func coreResources() []*Resource {
 		typed[corev1.Endpoints]("v1", "Endpoints", "endpoints ep", Stored),
 		typed[corev1.Event]("v1", "Event", "events ev", Stored),
 		typed[corev1.Namespace]("v1", "Namespace", "namespaces ns", Converted).clusterWide(),
-		typed[corev1.Node]("v1", "Node", "nodes no", Derived).clusterWide(),
+		typed[corev1.Node]("v1", "Node", "nodes no", Derived).clusterWide().with("proxy"),
 		typed[corev1.PersistentVolume]("v1", "PersistentVolume", "persistentvolumes pv", Converted).clusterWide(),
 		typed[corev1.PersistentVolumeClaim]("v1", "PersistentVolumeClaim", "persistentvolumeclaims pvc", Converted),
 		typed[corev1.Pod]("v1", "Pod", "pods po", Converted).inAll().with("attach", "ephemeralcontainers", "eviction", "exec", "log", "portforward", "proxy"),

@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/autoscale"
 	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/podname"
 )
 
 // leaderPatience is the timeout for fetching an autoscaler's metric readings from the leader. After it, the status is shown without them.
@@ -183,7 +184,9 @@ func requested(g *model.TaskGroup, name corev1.ResourceName, task string) (sum i
 
 // otherReading finds a metric's reading under the name that the converter gave it, or else uses the ingress's request rate.
 func otherReading(readings []*autoscale.MetricStatus, name string, target autoscalingv2.MetricTarget) *autoscalingv2.MetricValueStatus {
-	plain := func(name string) string { return strings.TrimSuffix(sanitize(name, "", len(name)), "-per-second") }
+	plain := func(name string) string {
+		return strings.TrimSuffix(podname.Sanitize(name, "", len(name)), "-per-second")
+	}
 	i := slices.IndexFunc(readings, func(m *autoscale.MetricStatus) bool { return plain(m.Name) == plain(name) })
 	if i < 0 {
 		i = slices.IndexFunc(readings, func(m *autoscale.MetricStatus) bool { return m.Name == model.MetricRequests })

@@ -99,7 +99,7 @@ func (r *Reader) backendFacts(id string) []any {
 	}
 	o, pod := r.origin(a), cmp.Or(a.Pod, &model.AllocPod{})
 	spec := &r.basePod(o).Spec
-	return []any{o.podReference(a), o.ordinal, r.podIP(a), r.hostOf(a).name, pod.Hostname, pod.Subdomain, spec.Containers, spec.InitContainers}
+	return []any{o.podReference(a), o.names.Ordinal, r.podIP(a), r.hostOf(a).name, pod.Hostname, pod.Subdomain, spec.Containers, spec.InitContainers}
 }
 
 // backends returns a Service's instances from the service catalogue, ordered by address. It also returns the highest Raft index among them.
@@ -122,7 +122,7 @@ func (r *Reader) backends(s *corev1.Service) (backends []*backend, index uint64)
 func (r *Reader) backend(s *corev1.Service, a *model.Allocation) *backend {
 	o := r.origin(a)
 	b := &backend{pod: o.podReference(a), ip: r.podIP(a), node: r.hostOf(a).name, ready: true}
-	if o.ordinal && s.Spec.ClusterIP == corev1.ClusterIPNone {
+	if o.names.Ordinal && s.Spec.ClusterIP == corev1.ClusterIPNone {
 		b.hostname = b.pod.Name
 	} else if a.Pod != nil && a.Pod.Subdomain == s.Name {
 		b.hostname = a.Pod.Hostname

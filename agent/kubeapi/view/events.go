@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/podname"
 )
 
 // A derived event is named SUBJECT.HASH, after its pod, workload or node. It exists as long as the row that it is derived from.
@@ -142,9 +143,9 @@ func (r *Reader) podEvents(a *model.Allocation) []*corev1.Event {
 			continue
 		}
 		container := pod
-		container.FieldPath = "spec.containers{" + containerName(task) + "}"
+		container.FieldPath = "spec.containers{" + podname.Container(task) + "}"
 		if t := taskOf(o.group, task); t != nil && t.Lifecycle != nil && t.Lifecycle.Hook == model.HookPrestart {
-			container.FieldPath = "spec.initContainers{" + containerName(task) + "}"
+			container.FieldPath = "spec.initContainers{" + podname.Container(task) + "}"
 		}
 		for _, e := range a.TaskStates[task].Events {
 			if reason, warning := taskReason(e); reason != "" {

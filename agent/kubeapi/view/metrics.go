@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/autoscale"
+	"github.com/steppe-project/steppe/model/podname"
 	"github.com/steppe-project/steppe/model/usage"
 )
 
@@ -81,7 +82,7 @@ func (r *Reader) podMetrics(res *kinds.Resource, name Name) (kinds.Object, error
 	o := measurement(res, name, r.podNamed(name).Labels, in.Time)
 	var containers []any
 	for _, task := range seq.SortedKeys(in.Tasks) {
-		containers = append(containers, map[string]any{"name": containerName(task), "usage": usageOf(in.Tasks[task])})
+		containers = append(containers, map[string]any{"name": podname.Container(task), "usage": usageOf(in.Tasks[task])})
 	}
 	o.Object["containers"] = containers
 	return o, nil
@@ -130,7 +131,7 @@ func (r *Reader) Sample(pod *corev1.Pod, m *model.ScalingMetric, now time.Time) 
 	sample := autoscale.Sample{State: autoscale.Missing}
 	for task, figures := range cmp.Or(instances[a.ID], &usage.Instance{}).Tasks {
 		used, measured := figures[figure.String()]
-		if measured && (m.Name == model.MetricCPU || m.Name == model.MetricMemory) && cmp.Or(m.Task, containerName(task)) == containerName(task) {
+		if measured && (m.Name == model.MetricCPU || m.Name == model.MetricMemory) && cmp.Or(m.Task, podname.Container(task)) == podname.Container(task) {
 			sample.State, sample.Value = autoscale.Measured, sample.Value+used/unit
 			sample.Requested += float64(requested(o.group, corev1.ResourceName(m.Name), task))
 		}

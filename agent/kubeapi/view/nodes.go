@@ -12,9 +12,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/devicename"
+	"github.com/steppe-project/steppe/model/podname"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -41,7 +43,7 @@ func (r *Reader) names() *nodeNames {
 	for _, n := range nodes {
 		name := cmp.Or(inPath.Replace(n.Name), n.ID)
 		for names.ids[name] != "" {
-			name += "-" + n.ID[:min(len(n.ID), shortID)]
+			name += "-" + n.ID[:min(len(n.ID), podname.ShortID)]
 		}
 		names.byID[n.ID], names.ids[name] = name, n.ID
 	}
@@ -150,6 +152,9 @@ func (r *Reader) node(res *kinds.Resource, name Name) (kinds.Object, error) {
 		s.Capacity = nodeResources(n, have.Cpu.CpuShares, have.Memory.MemoryMB, have.Disk.DiskMB)
 		cpu, memory, disk := n.Allocatable()
 		s.Allocatable = nodeResources(n, cpu, memory, disk)
+	}
+	if attr[msg.AttrKubeletMetrics] != "" {
+		s.DaemonEndpoints.KubeletEndpoint.Port = msg.KubeletPort
 	}
 	s.Conditions = nodeConditions(n)
 	s.NodeInfo = corev1.NodeSystemInfo{

@@ -3,7 +3,6 @@ package view
 import (
 	"cmp"
 	"slices"
-	"strconv"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -13,16 +12,8 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/podname"
 	"github.com/steppe-project/steppe/model/rollout"
-)
-
-const (
-	// shortID is how much of an allocation's ID is in its pod's name.
-	shortID = 8
-	// maxPrefix limits the prefix of a pod's name, so that it fits in a host name together with the short ID. The converter
-	// truncates at the same length.
-	maxPrefix = 54
-	maxLabel  = 63
 )
 
 // origin holds the data that is shared by all allocations of one group of one job version.
@@ -34,9 +25,7 @@ type origin struct {
 	present  *model.Job
 	owner    *workload
 	revision *kube.Revision // nil if the owner has none
-	// prefix is the common start of the pods' names. If ordinal is set, each name ends with the instance's index, as in a StatefulSet.
-	prefix  string
-	ordinal bool
+	names    podname.Pattern
 	// checks maps each readiness check to its task, or to "" for a check of the group.
 	checks map[string]string
 	base   *corev1.Pod // the pod fields that all these allocations share; see basePod
@@ -68,36 +57,22 @@ func (r *Reader) origin(a *model.Allocation) *origin {
 			o.revision = choose(w.current(job), w.revision(), w.row.RevisionAt(job.JobModifyIndex))
 		}
 		o.checks = checksOf(o.group)
-		o.setPrefix()
+		o.names = podname.OfGroup(job, o.group)
+		if o.is("StatefulSet") {
+			o.names = podname.Pattern{Prefix: o.owner.name.Name, Ordinal: true}
+		}
 		return o
 	})
-}
-
-func (o *origin) setPrefix() {
-	if o.is("StatefulSet") {
-		o.prefix, o.ordinal = o.owner.name.Name, true
-		return
-	}
-	text := strings.Replace(o.job.ID, launchInfix, "-", 1)
-	if len(o.job.TaskGroups) > 1 && o.group.Name != o.job.ID {
-		text += "-" + o.group.Name
-	}
-	o.prefix = sanitize(text, ".", maxPrefix)
-	// Decide from the job itself, so that the pods of a deleted StatefulSet keep their names while they stop.
-	o.ordinal = o.group.Stateful != nil && len(o.job.TaskGroups) == 1 && o.prefix == o.job.ID
 }
 
 // is reports whether the pods are owned by a workload of the given kind.
 func (o *origin) is(kind string) bool { return o.owner != nil && o.owner.kind == kind }
 
 func (o *origin) podName(a *model.Allocation) string {
-	switch {
-	case o.is("Pod"):
+	if o.is("Pod") {
 		return o.owner.name.Name
-	case o.ordinal:
-		return o.prefix + "-" + strconv.Itoa(a.Index())
 	}
-	return o.prefix + "-" + a.ID[:min(len(a.ID), shortID)]
+	return o.names.Name(a)
 }
 
 func (o *origin) podUID(a *model.Allocation) types.UID {
@@ -153,9 +128,9 @@ func (r *Reader) findPod(name Name) (bare *workload, found *model.Allocation) {
 		return bare, r.podsOfJob(Name{name.Namespace, job})[name.Name]
 	}
 	prefix, suffix, _ := cutLast(name.Name, "-")
-	if len(suffix) == shortID {
+	if len(suffix) == podname.ShortID {
 		for a := range r.snap.Allocs(state.Range{Namespace: name.Namespace, Prefix: suffix}) {
-			if o := r.origin(a); !o.ordinal && !o.is("Pod") && o.prefix == prefix && o.shows(a) {
+			if o := r.origin(a); !o.names.Ordinal && !o.is("Pod") && o.names.Prefix == prefix && o.shows(a) {
 				found = newer(found, a)
 			}
 		}
@@ -180,7 +155,7 @@ func (r *Reader) podsOfJob(id Name) map[string]*model.Allocation {
 	return remember(&r.ordinals, id, func() map[string]*model.Allocation {
 		out := map[string]*model.Allocation{}
 		for a := range r.snap.AllocsByJob(id.Namespace, id.Name) {
-			if o := r.origin(a); (o.ordinal || o.is("Pod")) && o.shows(a) {
+			if o := r.origin(a); (o.names.Ordinal || o.is("Pod")) && o.shows(a) {
 				name := o.podName(a)
 				out[name] = newer(out[name], a)
 			}
@@ -207,15 +182,12 @@ func taskOf(g *model.TaskGroup, container string) (found *model.Task) {
 		}
 	}
 	for _, t := range g.Tasks {
-		if containerName(t.Name) == container {
+		if podname.Container(t.Name) == container {
 			return t
 		}
 	}
 	return nil
 }
-
-// containerName returns a task's container name, without the underscore that the converter adds to reserved names.
-func containerName(task string) string { return sanitize(task, "", maxLabel) }
 
 func podSource() source {
 	return source{

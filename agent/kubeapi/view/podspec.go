@@ -15,6 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/podname"
 	"github.com/steppe-project/steppe/model/rollout"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
@@ -41,7 +42,7 @@ func (r *Reader) basePod(o *origin) *corev1.Pod {
 		fillFromJob(pod, o)
 	}
 	pod.Namespace = o.job.Namespace
-	pod.GenerateName = o.prefix + "-"
+	pod.GenerateName = o.names.Prefix + "-"
 	pod.Status.QOSClass = qosClass(&pod.Spec)
 	o.base = pod
 	return pod
@@ -101,7 +102,7 @@ func fillFromJob(pod *corev1.Pod, o *origin) {
 	job := cmp.Or(o.job.ParentID, o.job.ID)
 	pod.Labels = validLabels(
 		o.job.Meta, o.group.Meta,
-		with(nil, jobLabel, strings.Trim(sanitize(job, keep, maxLabel), "-"+keep), groupLabel, strings.Trim(sanitize(o.group.Name, keep, maxLabel), "-"+keep)),
+		with(nil, jobLabel, labelValue(job, keep), groupLabel, labelValue(o.group.Name, keep)),
 		with(nil, jobLabel, job, groupLabel, o.group.Name),
 	)
 	pod.Annotations = with(nil, jobLabel, o.job.ID)
@@ -148,7 +149,7 @@ func specOf(o *origin) corev1.PodSpec {
 
 func containerOf(t *model.Task) corev1.Container {
 	image, _ := t.Config["image"].(string)
-	c := corev1.Container{Name: containerName(t.Name), Image: cmp.Or(image, t.Driver), Command: words(t.Config["entrypoint"])}
+	c := corev1.Container{Name: podname.Container(t.Name), Image: cmp.Or(image, t.Driver), Command: words(t.Config["entrypoint"])}
 	command := words(t.Config["command"])
 	if image == "" {
 		c.Command = command
@@ -208,7 +209,7 @@ func portsOf(g *model.TaskGroup, t *model.Task, first bool) []corev1.ContainerPo
 	}
 	for _, p := range g.Ports() {
 		if n := cmp.Or(max(p.To, 0), p.Value); n > 0 && (p.Task == t.Name || p.Task == "" && first) {
-			ports[n] = corev1.ContainerPort{Name: sanitize(p.Label, "", maxPortName), ContainerPort: int32(n),
+			ports[n] = corev1.ContainerPort{Name: podname.Sanitize(p.Label, "", maxPortName), ContainerPort: int32(n),
 				HostPort: int32(p.Value), Protocol: corev1.ProtocolTCP}
 		}
 	}
@@ -228,4 +229,8 @@ func qosClass(spec *corev1.PodSpec) corev1.PodQOSClass {
 		return corev1.PodQOSBestEffort
 	}
 	return choose(all, corev1.PodQOSGuaranteed, corev1.PodQOSBurstable)
+}
+
+func labelValue(text, keep string) string {
+	return strings.Trim(podname.Sanitize(text, keep, podname.MaxLabel), "-"+keep)
 }

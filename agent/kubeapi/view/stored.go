@@ -137,21 +137,6 @@ func validLabels(metas ...map[string]string) map[string]string {
 	return out
 }
 
-// sanitize converts a text to a valid Kubernetes name of at most limit bytes. Dots are preserved if keep contains a dot.
-func sanitize(text, keep string, limit int) string {
-	name := strings.Map(func(c rune) rune {
-		if c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || strings.ContainsRune(keep, c) {
-			return c
-		}
-		return '-'
-	}, strings.ToLower(text))
-	name = strings.TrimLeft(name, "-.")
-	if name = strings.TrimRight(name[:min(len(name), limit)], "-."); name == "" {
-		return "x"
-	}
-	return name
-}
-
 // cutLast splits a text around the last separator.
 func cutLast(text, separator string) (before, after string, found bool) {
 	i := strings.LastIndex(text, separator)

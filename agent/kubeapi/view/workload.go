@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/podname"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -77,7 +78,7 @@ func (r *Reader) workload(kind string, name Name) *workload {
 	if cron == nil {
 		return nil
 	}
-	return launchOf(cron.row, r.snap.Job(name.Namespace, cron.row.Job+launchInfix+slot))
+	return launchOf(cron.row, r.snap.Job(name.Namespace, cron.row.Job+podname.LaunchInfix+slot))
 }
 
 // workloadOfJob returns the Kubernetes workload that a job was converted from, or nil if the job was submitted as a job file.
@@ -91,12 +92,9 @@ func (r *Reader) workloadOfJob(id Name) *workload {
 	return nil
 }
 
-// launchInfix separates the parent job's ID from the timestamp in the ID of a periodic job's child (see model.PeriodicID).
-const launchInfix = "/periodic-"
-
 // slotOf returns the scheduled time of a periodic job's child, in Unix seconds. It returns 0 for any other job.
 func slotOf(job *model.Job) int64 {
-	slot, _ := strconv.ParseInt(strings.TrimPrefix(job.ID, job.ParentID+launchInfix), 10, 64)
+	slot, _ := strconv.ParseInt(strings.TrimPrefix(job.ID, job.ParentID+podname.LaunchInfix), 10, 64)
 	return choose(job.ID == model.PeriodicID(job.ParentID, slot), slot, 0)
 }
 

@@ -21,7 +21,25 @@ var (
 	UsageHours      = rpc.Method[UsageHoursRequest, UsageHoursResponse]{Name: "Usage.Hours", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 
 	ClientAllocUsage = rpc.Method[AllocUsageRequest, UsageResponse]{Name: "Client.AllocUsage", Idempotent: true, Needs: object(acl.ReadJob)}
+	// ClientKubeletMetrics shows the pods of all namespaces.
+	ClientKubeletMetrics = rpc.Method[KubeletMetricsRequest, KubeletMetricsResponse]{Name: "Client.KubeletMetrics", Idempotent: true, Needs: rpc.Management}
 )
+
+const (
+	// KubeletPort is where Prometheus looks for a node's container metrics.
+	KubeletPort = 10250
+	// AttrKubeletMetrics is the attribute of a node that listens there.
+	AttrKubeletMetrics = "kubelet.metrics"
+)
+
+// KubeletMetricsRequest asks a node for the page that a kubelet has at a path, such as /metrics/cadvisor.
+type KubeletMetricsRequest struct {
+	QueryOptions
+	NodeID, Path string
+}
+
+// KubeletMetricsResponse has the page, in Prometheus' text format.
+type KubeletMetricsResponse struct{ Text []byte }
 
 // UsageReportRequest carries a node's newest samples. They replace all of its earlier ones.
 type UsageReportRequest struct {

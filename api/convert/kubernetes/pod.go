@@ -32,6 +32,7 @@ type permissions struct {
 	line                              int // of the first field that needs one
 	fields, capabilities              []string
 	privileged, volumes, networkAdmin bool
+	podLogs                           bool // they look for a kubelet's log files
 }
 
 // ask records a field that needs a permission.
@@ -59,8 +60,12 @@ func (w *workload) notePermissions() {
 		names := slices.Concat(slices.Compact(slices.Sorted(slices.Values(p.capabilities))), strings.Fields(strings.ToLower(usualCapabilities)))
 		settings = append(settings, "allow_caps = ["+strings.Join(seq.Map(names, strconv.Quote), ", ")+"]")
 	}
-	w.note(p.line, differs, `for %s, the pods need nodes whose agent has: plugin "docker" { config { %s } }`,
-		strings.Join(slices.Compact(slices.Sorted(slices.Values(p.fields))), ", "), strings.Join(settings, " "))
+	client := ""
+	if p.podLogs {
+		client = " client { kubelet_logs = true }"
+	}
+	w.note(p.line, differs, `for %s, the pods need nodes whose agent has: plugin "docker" { config { %s } }%s`,
+		strings.Join(slices.Compact(slices.Sorted(slices.Values(p.fields))), ", "), strings.Join(settings, " "), client)
 }
 
 // readinessGates lists the conditions for which nodes wait before a pod gets traffic or counts as healthy.

@@ -224,6 +224,7 @@ func (t *task) hostPath(m mount) string {
 		return ""
 	}
 	t.needs.ask(line, "hostPath").volumes = true
+	t.needs.podLogs = t.needs.podLogs || slices.Contains([]string{"/var/log", "/var/log/pods", "/var/log/containers"}, path.Clean(h.Path))
 	if path.Clean(h.Path) == "/var/lib/kubelet/device-plugins" {
 		t.note(line, differs, `hostPath: a device plugin can register only with agents that have the block plugin "kubelet" {}`)
 	}

@@ -40,6 +40,8 @@ type Agent struct {
 	// Faults holds extra environment variables for the agent, which binaries built with the tag steppe_faults
 	// read.
 	Faults []string
+	// VarLog, if set, is the directory that the agent sees as /var/log.
+	VarLog string
 
 	boot int // number of simulated reboots; see PowerFails
 	// mounts, if set, is the path of the mount namespace in which the agent starts.
@@ -179,6 +181,9 @@ func (a *Agent) command(inside bool, args ...string) *exec.Cmd {
 		run = append([]string{"nsenter", "--mount=" + a.mounts, "--wd=."}, run...)
 	} else if inside && a.boot > 0 {
 		run = append([]string{"unshare", "--mount", "sh", "-ec", `mount --bind "$0" /proc/sys/kernel/random/boot_id; exec "$@"`, a.bootPath()}, run...)
+	}
+	if inside && a.VarLog != "" {
+		run = append([]string{"unshare", "--mount", "sh", "-ec", `mount --bind "$0" /var/log; exec "$@"`, a.VarLog}, run...)
 	}
 	if a.site.ResolvConf != "" {
 		run = append([]string{"unshare", "--mount", "sh", "-ec", `mount --bind "$0" /etc/resolv.conf; exec "$@"`, a.site.ResolvConf}, run...)

@@ -23,7 +23,11 @@ var (
 	conformanceCut = flag.Duration("conformance-limit", 7*time.Minute, "the time for one conformance test")
 )
 
-const kubeModule = "../../../compat/kubernetes/"
+const (
+	kubeModule = "../../../compat/kubernetes/"
+	// hostPaths lets pods mount directories of their node, as they may in Kubernetes.
+	hostPaths = "plugin \"docker\" {\n config {\n volumes { enabled = true }\n }\n}\n"
+)
 
 // kubeCluster is a cluster of steppe init and join, with access control.
 type kubeCluster struct{ repairs }
@@ -31,7 +35,7 @@ type kubeCluster struct{ repairs }
 func newKubeCluster(t *testing.T, images []string, roles ...string) *kubeCluster {
 	s := NewSite(t, Namespaces)
 	c := &kubeCluster{repairs{secured: secured{Site: s}}}
-	must(0, os.WriteFile(filepath.Join(s.dir, "with.hcl"), []byte("client {\n cpu_total_compute = 64000\n"+options+"}"), 0o600))
+	must(0, os.WriteFile(filepath.Join(s.dir, "with.hcl"), []byte("client {\n cpu_total_compute = 64000\n"+options+"}\n"+hostPaths), 0o600))
 	c.init(s.Agent("m0", ""))
 	for i, role := range roles {
 		c.machine = s.Agent(fmt.Sprint("m", i+1), "")

@@ -53,6 +53,8 @@ func (t *Routes) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ClientAllocSignal, call(t, msg.ClientAllocSignal,
 		func(r *msg.AllocSignalRequest) (string, string) { return r.AllocID, "" }))
 	rpc.Handle(srv, msg.ClientStats, call(t, msg.ClientStats, namedNode))
+	rpc.Handle(srv, msg.ClientKubeletMetrics, call(t, msg.ClientKubeletMetrics,
+		func(r *msg.KubeletMetricsRequest) (string, string) { return "", r.NodeID }))
 	rpc.Handle(srv, msg.ClientCertificate, call(t, msg.ClientCertificate, namedNode))
 	rpc.Handle(srv, msg.ClientRenew, call(t, msg.ClientRenew, namedNode))
 	rpc.Handle(srv, msg.ClientGC, call(t, msg.ClientGC,

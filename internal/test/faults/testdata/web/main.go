@@ -7,6 +7,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"log"
 	"net"
@@ -47,6 +48,7 @@ func main() {
 			}
 		}
 	}()
+	fmt.Print(os.Getenv("GREETING"))
 	handleTransfers()
 	var sick, enough atomic.Bool
 	var failed atomic.Int64
