@@ -139,3 +139,24 @@ func TestJobScaleKeepsToResourceQuotas(t *testing.T) {
 	f.do(200, "MERGE "+inDefault+"resourcequotas/q", `{"spec":{"hard":{"pods":"1"}}}`)
 	f.want(200, rootSecret, "POST /v1/job/web/scale", to(2)) // a step towards the quota
 }
+
+func TestPodNeedsItsRuntimeClass(t *testing.T) {
+	f := startFront(t)
+	const pods = "POST /api/v1/namespaces/default/pods"
+	pod := kubeObject("v1", "Pod", `"name":"p"`, `,"spec":{"runtimeClassName":"safe","containers":[{"name":"c","image":"nginx:1"}]}`)
+	f.mentions(f.do(403, pods, pod).at("message"), `RuntimeClass "safe" not found`)
+	f.do(201, "POST /apis/node.k8s.io/v1/runtimeclasses", kubeObject("node.k8s.io/v1", "RuntimeClass", `"name":"safe"`, `,"handler":"runsc"`))
+	f.do(201, pods, pod)
+}
+
+func TestContainerMetricsNeedAManagementToken(t *testing.T) {
+	f := startFront(t)
+	reader := f.as("reader", `node { policy = "write" }`+"\n"+`operator { policy = "write" }`+"\n"+`namespace "default" { policy = "write" }`)
+	for _, path := range []string{"metrics", "proxy/metrics/cadvisor"} {
+		reader.do(403, "GET /api/v1/nodes/n1/"+path, "")
+	}
+	const roles = "POST /apis/rbac.authorization.k8s.io/v1/clusterroles"
+	role := kubeObject("rbac.authorization.k8s.io/v1", "ClusterRole", `"name":"r"`, `,"rules":[{"apiGroups":[""],"resources":["nodes/metrics"],"verbs":["get"]}]`)
+	reader.do(403, roles, role)
+	f.mentions(f.do(201, roles, role).warnings, "client { kubelet_metrics = true }")
+}

@@ -39,6 +39,9 @@ func (q *request) review() error {
 	if err := q.authorize("create"); err != nil {
 		return err
 	}
+	if accepted := q.r.Header.Get("Accept"); q.form() == "Table" && !strings.Contains(accepted, ",") {
+		return failure(http.StatusNotAcceptable, metav1.StatusReasonNotAcceptable, "a review cannot be shown as a table")
+	}
 	o, err := q.decode(q.res)
 	if err != nil {
 		return err

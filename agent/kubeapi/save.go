@@ -359,6 +359,8 @@ func (q *request) writeOf(verb string, e edit, next kinds.Object) (*msg.ObjectsW
 	case q.is("Namespace"):
 		write.Namespaces = make([]*tenancy.Namespace, 1)
 		write.Namespaces[0], err = q.labelledNamespace(next)
+	case q.is("Pod") && e.old == nil:
+		err = q.checkRuntimeClass(next)
 	case q.res.Group == kinds.Extensions:
 		err = q.checkDefinition(&e.Row)
 	}

@@ -29,7 +29,11 @@ func OpenAPIV3(resources []*Resource) ([]byte, error) {
 func OpenAPIV2(resources []*Resource) ([]byte, error) {
 	schemas := openapi.Schemas{}
 	for _, r := range resources {
-		r.describe(schemas)
+		// In this version, only an object without properties may have unknown fields.
+		if s := schemas[r.describe(schemas)]; r.Custom != nil && s.Extensions[openapi.PreserveUnknown] == true {
+			s.Properties, s.Required = nil, nil
+			delete(s.Extensions, openapi.PreserveUnknown)
+		}
 	}
 	return openapi.V2JSON(schemas)
 }

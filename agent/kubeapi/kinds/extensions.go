@@ -48,8 +48,16 @@ func extensionResources() []*Resource {
 	runtimes.Level = feature.Runtimes
 	policies := typed[registrationv1.ValidatingAdmissionPolicy](hooks, policy.Kind, "validatingadmissionpolicies", Stored).clusterWide().with("status")
 	bindings := typed[registrationv1.ValidatingAdmissionPolicyBinding](hooks, policy.BindingKind, "validatingadmissionpolicybindings", Stored).clusterWide()
-	policies.Level, bindings.Level = feature.Postgres, feature.Postgres
-	return append(all, runtimes, policies, bindings)
+	const ownPlugins = "a CSI plugin tells the servers about its nodes itself: see steppe plugin status"
+	newest := []*Resource{
+		policies, bindings,
+		typed[storagev1.CSINode](storage, "CSINode", "csinodes", Inert).clusterWide().because(ownPlugins),
+		typed[storagev1.CSIStorageCapacity](storage, "CSIStorageCapacity", "csistoragecapacities", Inert).because(ownPlugins),
+	}
+	for _, r := range newest {
+		r.Level = feature.Postgres
+	}
+	return slices.Concat(all, []*Resource{runtimes}, newest)
 }
 
 // IsBuiltinGroup reports whether Steppe itself serves an API group.

@@ -25,8 +25,8 @@ var (
 
 const (
 	kubeModule = "../../../compat/kubernetes/"
-	// hostPaths lets pods mount directories of their node, as they may in Kubernetes.
-	hostPaths = "plugin \"docker\" {\n config {\n volumes { enabled = true }\n }\n}\n"
+	// permissive lets pods be privileged and mount directories of their node, as they may in Kubernetes.
+	permissive = "plugin \"docker\" {\n config {\n allow_privileged = true\n volumes { enabled = true }\n }\n}\n"
 )
 
 // kubeCluster is a cluster of steppe init and join, with access control.
@@ -35,7 +35,7 @@ type kubeCluster struct{ repairs }
 func newKubeCluster(t *testing.T, images []string, roles ...string) *kubeCluster {
 	s := NewSite(t, Namespaces)
 	c := &kubeCluster{repairs{secured: secured{Site: s}}}
-	must(0, os.WriteFile(filepath.Join(s.dir, "with.hcl"), []byte("client {\n cpu_total_compute = 64000\n"+options+"}\n"+hostPaths), 0o600))
+	must(0, os.WriteFile(filepath.Join(s.dir, "with.hcl"), []byte("client {\n cpu_total_compute = 64000\n"+options+"}\n"+permissive), 0o600))
 	c.init(s.Agent("m0", ""))
 	for i, role := range roles {
 		c.machine = s.Agent(fmt.Sprint("m", i+1), "")
