@@ -48,6 +48,7 @@ import (
 	"github.com/steppe-project/steppe/command/top"
 	"github.com/steppe-project/steppe/command/ui"
 	"github.com/steppe-project/steppe/command/undo"
+	"github.com/steppe-project/steppe/command/upgrade"
 	"github.com/steppe-project/steppe/command/variable"
 	"github.com/steppe-project/steppe/command/volume"
 	"github.com/steppe-project/steppe/command/whatif"
@@ -77,7 +78,7 @@ func Tree() []*base.Command {
 		service.List, service.Info, service.Delete, service.Renumber,
 		eval.List, eval.Status, explain.Eval, explain.Explain, whatif.WhatIf,
 		cluster.TokenCreate, cluster.TokenList, cluster.TokenRevoke, cluster.Secure, cluster.CertificateList, cluster.CertificateRevoke,
-		cluster.Rotate, server.Members, server.Join, server.Leave, server.ForceLeave,
+		cluster.Init, cluster.NodeAdd, upgrade.Upgrade, cluster.Rotate, server.Members, server.Join, server.Leave, server.ForceLeave, kubeconfig.Tunnel,
 		operator.RaftList, operator.RaftRemove, operator.RaftTransfer, operator.SnapshotSave, operator.SnapshotRestore,
 		operator.SnapshotInspect, operator.SnapshotVerify, operator.SnapshotResume, operator.SchedulerGet, operator.SchedulerSet,
 		operator.Rebalance, operator.BrakeStatus, operator.BrakeRelease, operator.AutopilotGet, operator.AutopilotSet,
@@ -128,6 +129,8 @@ func Run(args []string, in io.Reader, out, errOut io.Writer) int {
 	case "__complete":
 		completeNames(tree, in, out)
 		return base.ExitOK
+	case kubeconfig.CredentialProgram:
+		return kubeconfig.Credential.Run(args[1:], in, out, errOut)
 	case "-version", "--version", "-v":
 		args = []string{"version"}
 	case "-h", "-help", "--help":

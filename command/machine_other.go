@@ -11,7 +11,7 @@ import (
 // machineCommands returns stubs for the commands that need Linux. They only print that they are unavailable.
 func machineCommands() []*base.Command {
 	var list []*base.Command
-	for _, name := range []string{"agent", "doctor", "init", "join", "node reboot", "operator raft recover", "reset", "uninstall", "upgrade"} {
+	for _, name := range []string{"agent", "doctor", "join", "node reboot", "operator raft recover", "reset", "uninstall"} {
 		list = append(list, &base.Command{
 			Name: name, Synopsis: "Only on Linux", Long: needsLinux, Example: "ssh SERVER sudo steppe " + name,
 			Unavailable: needsLinux, Offline: true, New: base.Plain(nil),
@@ -21,7 +21,7 @@ func machineCommands() []*base.Command {
 }
 
 const needsLinux = "Agents run on Linux: run this command on the server. " +
-	"To operate a cluster from here, set STEPPE_ADDR and STEPPE_TOKEN. For an example job: steppe job init"
+	"From here, steppe init USER@HOST and steppe node add USER@HOST set machines up over SSH."
 
 // runHelper runs nothing, because only agents start helpers.
 func runHelper(string, io.Reader, io.Writer, io.Writer) (code int, ok bool) { return 0, false }

@@ -47,9 +47,9 @@ var firstScreen = []helpSection{
 	}},
 	{"Set up and operate a cluster", []helpRow{
 		{"agent", "Run an agent. To try Steppe: sudo steppe agent -dev"},
-		{"init, join", "Start a cluster on this machine; add it to one"},
+		{"init, join", "Start a cluster here or over SSH; add this machine to one"},
 		{"doctor", "Check this machine and its connections"},
-		{"node, server, region", "List, drain and remove machines; share between regions"},
+		{"node, server, region", "Add, drain and remove machines; share between regions"},
 		{"acl, login", "Tokens, policies and single sign-on"},
 		{"context, kubeconfig", "Switch between clusters; configure kubectl and Helm"},
 		{"namespace, quota", "Share a cluster between teams"},

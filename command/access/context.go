@@ -6,19 +6,21 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
+	"net"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/ssh"
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
 func contextCommands() []*base.Command {
 	list := []*base.Command{
 		{Name: "context create", Synopsis: "Give a cluster's address a name", Args: "NAME", MinArgs: 1, MaxArgs: 1, New: newRunner(editContext(true)),
-			Example: "steppe context create prod -address https://prod.example.com:4646 -ca-cert ca.pem"},
+			Example: "steppe context create prod -address https://prod.example.com:4646 -ca-cert ca.pem\nsteppe context create prod -ssh ann@a,ann@b"},
 		{Name: "context set", Synopsis: "Change a context", Args: "NAME", MinArgs: 1, MaxArgs: 1, New: newRunner(editContext(false)),
 			Example: "steppe context set prod -namespace shop"},
 		{Name: "context use", Synopsis: "Choose the context of later commands", Args: "NAME", MinArgs: 1, MaxArgs: 1, New: base.Plain(useContext),
@@ -49,6 +51,12 @@ func editContext(create bool) func(*flag.FlagSet) action {
 		e.text("client-cert", "The `file` with your certificate.", func(c *base.Context) *string { return &c.ClientCert })
 		e.text("client-key", "The `file` with the key of -client-cert.", func(c *base.Context) *string { return &c.ClientKey })
 		e.text("tls-server-name", "The `name` that the agent's certificate must carry.", func(c *base.Context) *string { return &c.ServerName })
+		machines := fs.String("ssh", "", "Reach the API through SSH, on the first of these `machines` that answers: USER@HOST, with commas between. "+
+			"Without -address, the cluster's certificate is fetched from the first. An empty value connects directly.")
+		e.on("ssh", func(c *base.Context) {
+			c.SSH = strings.FieldsFunc(*machines, func(r rune) bool { return r == ',' || r == ' ' })
+		})
+		e.then(completeSSH)
 		e.then(checkContext)
 		return func(ctx context.Context, o *base.IO, args []string) error {
 			name := args[0]
@@ -63,6 +71,8 @@ func editContext(create bool) func(*flag.FlagSet) action {
 					return fmt.Errorf("context %s exists: change it with steppe context set", name)
 				case !create && missing != nil:
 					return missing
+				case before.Unfinished:
+					return before.CheckFinished()
 				}
 				c := before
 				for _, change := range e.changes {
@@ -70,7 +80,8 @@ func editContext(create bool) func(*flag.FlagSet) action {
 						return err
 					}
 				}
-				if c.Token != "" && !before.IsAt(c.Address) {
+				// Without a pinned authority, only the machines say which cluster a context through SSH means.
+				if c.Token != "" && (!before.IsAt(c.Address) || c.CACert == "" && !slices.Equal(before.SSH, c.SSH)) {
 					o.Say("The token was for the earlier address, and is removed. Log in again: steppe login -with-token -context %s", name)
 					c.Token = ""
 				}
@@ -88,11 +99,43 @@ func editContext(create bool) func(*flag.FlagSet) action {
 	}
 }
 
+// completeSSH checks a context's machines. If it has no address, it gets that of the first machine's agent, and its authority.
+func completeSSH(ctx context.Context, _ *base.IO, c *base.Context) error {
+	for _, machine := range c.SSH {
+		if _, err := ssh.Host(machine); err != nil {
+			return err
+		}
+	}
+	if len(c.SSH) > 0 && strings.HasPrefix(c.Address, "unix:") {
+		return errors.New("-ssh needs an address with a port, and not a Unix socket")
+	}
+	if len(c.SSH) == 0 || c.Address != "" {
+		return nil
+	}
+	host, _ := ssh.Host(c.SSH[0])
+	c.Address = "https://" + net.JoinHostPort(host, "4646")
+	c.ServerName = cmp.Or(c.ServerName, "localhost") // the certificate of every agent has this name
+	if c.CACert != "" {
+		return nil
+	}
+	s, err := ssh.Open(ctx, c.SSH[0], false)
+	if err != nil {
+		return base.On(c.SSH[0], err)
+	}
+	defer s.Close()
+	authority, err := s.Run(ctx, "cat "+base.DefaultDataDir+"/cluster-ca.pem")
+	if err != nil {
+		return base.On(c.SSH[0], fmt.Errorf("the cluster's certificate cannot be read, so name it with -ca-cert: %w", err))
+	}
+	c.CACert, err = base.SaveContextAuthority(authority + "\n")
+	return err
+}
+
 // checkContext makes the file paths in a CLI context (saved connection settings) absolute, and checks that an API client can be
 // created from it.
 func checkContext(_ context.Context, _ *base.IO, c *base.Context) (err error) {
 	if c.Address == "" {
-		return errors.New("a context needs -address, such as https://prod.example.com:4646")
+		return errors.New("a context needs -address, such as https://prod.example.com:4646, or -ssh")
 	}
 	for _, file := range []*string{&c.CACert, &c.ClientCert, &c.ClientKey} {
 		if *file == "" {
@@ -117,17 +160,9 @@ func useContext(_ context.Context, o *base.IO, args []string) error {
 	})
 	if err == nil {
 		o.Say("Your commands now use context %s.", args[0])
-		warnOfEnvironment(o)
+		o.WarnOfEnvironment()
 	}
 	return err
-}
-
-func warnOfEnvironment(o *base.IO) {
-	for _, name := range []string{"STEPPE_CONTEXT", "STEPPE_ADDR", "NOMAD_ADDR", "STEPPE_TOKEN", "NOMAD_TOKEN"} {
-		if os.Getenv(name) != "" {
-			o.Say("Warning: %s is set, and overrides what steppe context use has chosen.", name)
-		}
-	}
 }
 
 func deleteContext(_ context.Context, o *base.IO, args []string) error {
@@ -169,7 +204,7 @@ func listContexts(_ context.Context, o *base.IO, _ []string, data base.DataOptio
 	if err != nil {
 		return err
 	}
-	warnOfEnvironment(o)
+	o.WarnOfEnvironment()
 	list := []shownContext{describeContext(o, all, base.NoContext)}
 	for _, name := range seq.SortedKeys(all.Named) {
 		list = append(list, describeContext(o, all, name))
@@ -178,6 +213,9 @@ func listContexts(_ context.Context, o *base.IO, _ []string, data base.DataOptio
 		return err
 	}
 	o.Table([]string{"Name", "Current", "Address", "Namespace", "Token Saved"}, base.Rows(list, func(c shownContext) []string {
+		if len(c.SSH) > 0 {
+			c.Address = "SSH to " + strings.Join(c.SSH, ",")
+		}
 		return []string{c.Name, base.YesNo(c.Current), c.Address, base.Dash(c.Namespace), base.YesNo(c.TokenSaved)}
 	}))
 	return nil
@@ -195,12 +233,13 @@ func showContext(_ context.Context, o *base.IO, args []string, data base.DataOpt
 	if _, err := all.Get(name); err != nil {
 		return err
 	}
-	warnOfEnvironment(o)
+	o.WarnOfEnvironment()
 	c := describeContext(o, all, name)
 	if done, err := o.Data(data, c); done {
 		return err
 	}
 	o.Fields("Name", c.Name, "Current", base.YesNo(c.Current), "Address", c.Address, "Namespace", base.Dash(c.Namespace), "Region", base.Dash(c.Region),
-		"CA Certificate", base.Dash(c.CACert), "Client Certificate", base.Dash(c.ClientCert), "Token Saved", base.YesNo(c.TokenSaved))
+		"CA Certificate", base.Dash(c.CACert), "Client Certificate", base.Dash(c.ClientCert), "Token Saved", base.YesNo(c.TokenSaved),
+		"SSH", base.Dash(strings.Join(c.SSH, ",")))
 	return nil
 }

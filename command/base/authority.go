@@ -38,6 +38,21 @@ func ReplaceAuthority(old, next, token string) (path string, err error) {
 	return filepath.Join(dir, name), err
 }
 
+// SaveContextAuthority writes a CA certificate for a context, and returns its path. Unlike SaveAuthority it claims no address, which
+// several clusters behind SSH may share.
+func SaveContextAuthority(pem string) (string, error) {
+	dir, err := UserDir()
+	if err != nil {
+		return "", err
+	}
+	return AlsoForSudoCaller(filepath.Join(dir, authorityFile([]byte(pem))), "", true, func(path string) error {
+		if err := os.MkdirAll(dir, 0o700); err != nil {
+			return err
+		}
+		return durable.WriteFile(path, []byte(pem), 0o644)
+	})
+}
+
 // authorityOf returns the file with the authority of an address. For this machine's cluster that is the agent's, which follows rotations.
 func (c *credentials) authorityOf(key string) string {
 	saved, agents := c.Authority[key], filepath.Join(c.DataDir, "cluster-ca.pem")

@@ -34,7 +34,7 @@ func (o *IO) AwaitAgent(ctx context.Context) { o.awaitAgent(ctx, os.DirFS("/proc
 
 func (o *IO) awaitAgent(ctx context.Context, proc fs.FS) {
 	// Wait only for the default address. With any other, an agent that is starting on this machine is probably not the one being called.
-	if address := addressKey(o.Client.Config().Address); strings.Replace(address, "https:", "http:", 1) != api.DefaultAddress {
+	if address := addressKey(o.Client.Config().Address); strings.Replace(address, "https:", "http:", 1) != api.DefaultAddress || o.Tunnel != nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, startingFor)

@@ -102,6 +102,7 @@ func (c *Command) Run(args []string, in io.Reader, out, errOut io.Writer) int {
 	errOut, flushErr := guard(errOut)
 	defer flushErr()
 	o := &IO{In: in, Out: out, Err: errOut, client: api.FromEnv()}
+	defer o.disconnect()
 	r := c.New()
 	fs := flag.NewFlagSet(c.Name, flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
@@ -159,6 +160,9 @@ func (c *Command) execute(fs *flag.FlagSet, r Runner, o *IO, args []string) erro
 	}
 	if !c.Offline {
 		if err := o.connect(fs); err != nil {
+			return err
+		}
+		if err := o.logIn(); err != nil {
 			return err
 		}
 	}

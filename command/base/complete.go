@@ -66,6 +66,10 @@ func (c *Command) Complete(args []string, prefix string) []string {
 	if err != nil {
 		return nil
 	}
+	if o.Tunnel != nil {
+		o.Tunnel.Batch.Store(true)
+		defer o.disconnect()
+	}
 	if nouns == nil {
 		nouns = c.nounsAt(len(rest))
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/steppe-project/steppe/model"
 )
@@ -23,6 +24,18 @@ type Context struct {
 	CACert, ClientCert, ClientKey, ServerName string `json:",omitempty"`
 	Token                                     string `json:",omitempty"`
 	Others                                    Others `json:",omitzero"`
+	// SSH, if set, lists the machines through which the API is reached: commands talk to the agent of the first that answers.
+	SSH []string `json:",omitempty"`
+	// Unfinished marks a context whose cluster steppe init is still founding. It has the operator's token, and no authority yet.
+	Unfinished bool `json:",omitempty"`
+}
+
+// CheckFinished returns an error if the context cannot be used yet.
+func (c Context) CheckFinished() error {
+	if !c.Unfinished {
+		return nil
+	}
+	return fmt.Errorf("the cluster of this context is not finished: run steppe init %s again, with its other machines", strings.Join(c.SSH, " "))
 }
 
 // IsAt reports whether address is that of the context.
@@ -82,6 +95,15 @@ func ChangeContexts(change func(*Contexts) error) (path string, err error) {
 	})
 }
 
+// WarnOfEnvironment names the variables that override the current context.
+func (o *IO) WarnOfEnvironment() {
+	for _, name := range []string{"STEPPE_CONTEXT", "STEPPE_ADDR", "NOMAD_ADDR", "STEPPE_TOKEN", "NOMAD_TOKEN"} {
+		if os.Getenv(name) != "" {
+			o.Say("Warning: %s is set, and overrides what steppe context use has chosen.", name)
+		}
+	}
+}
+
 // useContext fills in, from the selected CLI context, the settings that neither options nor the environment have set. The
 // context is ignored if the command connects to a different address than the context's.
 func (o *IO) useContext(fs *flag.FlagSet) error {
@@ -103,6 +125,12 @@ func (o *IO) useContext(fs *flag.FlagSet) error {
 	case elsewhere:
 		o.Say("Warning: context %s is not used, because -address, STEPPE_ADDR or NOMAD_ADDR names another address.", Clean(name))
 		return nil
+	}
+	if err := c.CheckFinished(); err != nil {
+		return err
+	}
+	if len(c.SSH) > 0 {
+		o.useTunnel(fs, c.SSH)
 	}
 	o.ContextName = name
 	cfg.Address = c.Address

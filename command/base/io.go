@@ -13,6 +13,7 @@ import (
 	"github.com/mattn/go-isatty"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/ssh"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -29,6 +30,8 @@ type IO struct {
 	OnlyLocal bool
 	// ContextName is the context that the command uses, or "".
 	ContextName string
+	// Tunnel is nil unless that context goes through SSH. An address of this machine then does not mean this machine.
+	Tunnel *ssh.Tunnel
 	// WaitsForWatch is true if a release is to be followed until it can no longer be taken back.
 	WaitsForWatch bool
 

@@ -36,7 +36,7 @@ func (o *IO) useLocal(probe string) {
 	}
 	cfg := o.Client.Config()
 	o.OnlyLocal = strings.HasPrefix(cfg.Address, "unix://") && filepath.Base(cfg.Address) == api.LocalSocket
-	if cfg.Region != "" || !isThisMachine(cfg.Address) {
+	if cfg.Region != "" || o.Tunnel != nil || !isThisMachine(cfg.Address) {
 		return
 	}
 	socket := filepath.Join(DataDir(), api.LocalSocket)

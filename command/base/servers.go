@@ -36,10 +36,10 @@ func (c Context) reaches(address string) bool {
 }
 
 // pinned returns the command's context if it trusts one authority alone. Otherwise its token could reach a stranger who has
-// the same private address in another network.
+// the same private address in another network. A tunnel has its own list of servers.
 func (o *IO) pinned(cfg api.Config) (c Context, at *url.URL) {
 	at, err := url.Parse(cfg.Address)
-	if err != nil || o.ContextName == "" || at.Scheme != "https" || cfg.TLS.CACert == "" || cfg.TLS.SkipVerify {
+	if err != nil || o.ContextName == "" || o.Tunnel != nil || at.Scheme != "https" || cfg.TLS.CACert == "" || cfg.TLS.SkipVerify {
 		return c, nil
 	}
 	all, _ := ReadContexts() // useContext has reported a damaged file

@@ -28,37 +28,20 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-// Init is "init".
-var Init = &base.Command{
-	Name: "init", Synopsis: "Start a new, secure cluster on this machine", Args: "[FILE]", MaxArgs: 1, Offline: true, StopsSlowly: true,
-	Long: `Writes the configuration, creates the cluster's keys and certificate authority, and starts an agent that is both server and client, ` +
-		`with access control and the encrypted network between nodes on. ` +
-		`It prints a management token, which is shown only this once, and the commands that join further machines. ` +
-		`Afterwards, your steppe commands on this machine work without further setup.
-The command refuses to change a machine that already has an agent; see steppe reset. ` +
-		`The exception is the agent that the package starts: if you have not changed its configuration, that is replaced, and its jobs are kept. ` +
-		`If the command fails, run it again.
-With -restore, the new cluster gets the jobs, variables, tokens and volumes of a backup, whose key the command asks for. ` +
-		`It is on hold until you run steppe backup resume. With -follow it is a standby, which restores each new backup until then.
-If you give a FILE or -short, or run it without root and without options, it acts as steppe job init and writes an example job.`,
-	Example: "sudo steppe init\nsudo steppe init -email ops@example.com\nsudo steppe init -advertise 10.0.0.1 -client=false\n" +
-		"sudo -E steppe init -restore s3://backups/production\nsudo -E steppe init -restore s3://backups/production -follow",
-	New: func() base.Runner { return &initCmd{example: job.Init.New()} },
-}
+func newInit() base.Runner { return &initCmd{example: job.Init.New()} }
 
 type initCmd struct {
 	machine
 	example  base.Runner
 	recovery recovery
 	network  firstNetwork
+	remote   overSSH
 }
 
 func (c *initCmd) Flags(fs *flag.FlagSet) {
 	c.machine.Flags(fs)
-	fs.StringVar(&c.region, "region", "global", "The region's `name`.")
-	fs.StringVar(&c.email, "email", "",
-		"Have Let's Encrypt issue certificates for routes, with this contact `address`. You thereby agree to its terms. Failures raise alerts, not mail.")
-	c.network.Flags(fs)
+	c.foundingFlags(fs, &c.network)
+	c.remote.Flags(fs)
 	c.recovery.Flags(fs)
 	fs.BoolVar(&c.recovery.follow, "follow", false, "With -restore, make a standby cluster: it restores each new backup until you resume it.")
 	c.example.Flags(fs)
@@ -76,8 +59,14 @@ func (c *initCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 		}
 	})
 	switch {
+	case namesMachines(args) && !base.Given(c.flags, "short"):
+		return c.remote.run(ctx, o, &c.options, args)
+	case len(args) > 1:
+		return refuse("-short writes one example job: give one file, or leave it out to make a cluster of machines")
 	case len(args) > 0 && net.ParseIP(args[0]) != nil:
-		return refuse("init takes the machine's address as an option: steppe init -advertise %s", args[0])
+		return refuse("init takes the machine's address as an option: steppe init -advertise %s. To set it up over SSH: steppe init root@%[1]s", args[0])
+	case len(c.given(onlyOverSSH...)) > 0:
+		return refuse("-from, -context and -servers need machines, written as USER@HOST or ssh://HOST")
 	case example && option != "":
 		return refuse("-%s is for a new cluster, which takes no argument; steppe job init writes an example job", option)
 	case !example && option == "" && os.Geteuid() != 0: // in version 0.1.0 init meant job init, which old scripts still expect
@@ -86,6 +75,19 @@ func (c *initCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 	case example:
 		return c.example.Run(ctx, o, args)
 	}
+	defer c.recovery.close()
+	if err := c.plan(ctx, o); err != nil {
+		return err
+	}
+	if c.recovery.run != nil {
+		return c.restoreCluster(ctx, o)
+	}
+	o.Say("Starting a new cluster. (For an example job file: steppe job init)")
+	return c.found(ctx, o, nil)
+}
+
+// plan checks the options and the machine, and changes nothing.
+func (c *initCmd) plan(ctx context.Context, o *base.IO) error {
 	if err := routing.CheckEmail(c.email); err != nil {
 		return refuse("-%v", err)
 	}
@@ -99,18 +101,10 @@ func (c *initCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err := c.recovery.prepare(ctx, o, &c.machine); err != nil {
 		return err
 	}
-	defer c.recovery.close()
-	if err := c.inspect("init", false); err != nil {
+	if err := c.inspect("init", false); err != nil || c.recovery.run != nil {
 		return err
 	}
-	if c.recovery.run != nil {
-		return c.restoreCluster(ctx, o)
-	}
-	if err := c.planNetwork(o); err != nil {
-		return err
-	}
-	o.Say("Starting a new cluster. (For an example job file: steppe job init)")
-	return c.found(ctx, o, nil)
+	return c.planNetwork(o)
 }
 
 // found creates a cluster with a new gossip key.
@@ -146,10 +140,10 @@ func (m *machine) createCluster(ctx context.Context, o *base.IO, keys map[string
 		if err := isOperator(ctx, c); err != nil {
 			return err
 		}
-		if err := w.invite(ctx, c); err != nil {
+		if err := m.enableACME(ctx, c); err != nil || m.guided {
 			return err
 		}
-		if err := m.enableACME(ctx, c); err != nil {
+		if err := w.invite(ctx, c); err != nil {
 			return err
 		}
 		local, _ := m.localHost()
@@ -163,6 +157,10 @@ func (m *machine) createCluster(ctx context.Context, o *base.IO, keys map[string
 	m.remember(o, w.address)
 	if err := m.afterFounding(ctx); err != nil {
 		return err
+	}
+	if m.guided {
+		m.mentionShared(o)
+		return m.finish()
 	}
 	defer report(o, problems)
 	defer m.mentionShared(o)

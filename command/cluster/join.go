@@ -130,8 +130,8 @@ func (c *joinCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err := c.inspect(fmt.Sprintf("join %s %x", t.Role, t.Pin), !c.federate); err != nil {
 		return err
 	}
-	if tasks, _ := filepath.Glob(filepath.Join(base.DefaultDataDir, "alloc", "*-*")); c.packaged && !c.federate && len(tasks) > 0 {
-		return refuse("this machine is a cluster of its own and has allocations: run steppe reset -force first, which keeps its volumes")
+	if err := c.checkIdle(); err != nil {
+		return err
 	}
 	if err := c.recovery.prepare(ctx, o, &c.machine); err != nil {
 		return err
@@ -154,6 +154,14 @@ func (c *joinCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 		return cmp.Or(ctx.Err(), err)
 	}
 	return unfinished(ctx, c.enter(ctx, o, addr, t, admitted))
+}
+
+// checkIdle refuses to end the cluster that the package has started, if that runs something.
+func (c *joinCmd) checkIdle() error {
+	if tasks, _ := filepath.Glob(filepath.Join(base.DefaultDataDir, "alloc", "*-*")); c.packaged && !c.federate && len(tasks) > 0 {
+		return refuse("this machine is a cluster of its own and has allocations: run steppe reset -force first, which keeps its volumes")
+	}
+	return nil
 }
 
 // foundRegion starts a region that shares the authority and the gossip key of the one that has granted them.

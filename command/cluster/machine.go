@@ -41,11 +41,14 @@ const (
 
 // machine is the agent that init or join sets up.
 type machine struct {
-	configDir, dataDir, with          string
-	name, region, dc, bind, advertise string
-	http, rpc, serf, wan              int
-	server, client, noStart, upgrades bool
-	email                             string // the ACME contact address; set only by init
+	options
+	configDir, bind      string
+	http, rpc, serf, wan int
+	server, noStart      bool
+	// guided is set if a command on another machine runs this one over SSH. That has the operator's token, makes the join tokens, and runs doctor.
+	guided bool
+	// findings are those of doctor on a guided client, before its agent started.
+	findings []api.Finding
 
 	key             []byte
 	shared          []byte // the text of config.SharedFile, if that is to be written
@@ -55,29 +58,20 @@ type machine struct {
 	again           bool   // the command is repeated after a failure
 	cfg             *config.Config
 	before          *config.Config // the configuration from an earlier init or join, or nil
-	flags           *flag.FlagSet
 	started         *process
 	// founded, if set, is called once the first server of a new cluster works. It has no time limit.
 	founded func(context.Context, *api.Client) error
 }
 
 func (m *machine) Flags(fs *flag.FlagSet) {
-	m.flags = fs
+	m.options.Flags(fs)
 	fs.StringVar(&m.configDir, "config-dir", "",
 		"The `directory` to write the configuration to. Default: /etc/steppe.d; without root ~/.config/steppe/agent.d.")
-	fs.StringVar(&m.dataDir, "data-dir", "", "The `directory` of the agent's state. Default: /var/lib/steppe; without root ~/.local/state/steppe.")
-	fs.StringVar(&m.with, "with", "", "A `file` with further settings, which is copied into the configuration. Machines that join get those of init.")
-	fs.StringVar(&m.name, "name", "", "The agent's `name`. Default: the host's.")
-	fs.StringVar(&m.dc, "dc", "", "The datacenter's `name`. Default: dc1.")
 	fs.StringVar(&m.bind, "bind", "", "The only IP `address` to listen on. Default: all.")
-	fs.StringVar(&m.advertise, "advertise", "",
-		"The IP `address` at which other machines reach this one. Default: the machine's first address, or for join the one that has a route to the server.")
 	fs.IntVar(&m.http, "http-port", config.DefaultHTTPPort, "The `port` of the HTTP API.")
 	fs.IntVar(&m.rpc, "rpc-port", config.DefaultRPCPort, "A server's `port` for other agents.")
 	fs.IntVar(&m.serf, "serf-port", config.DefaultSerfPort, "The `port` of gossip.")
 	fs.IntVar(&m.wan, "wan-port", config.DefaultWANPort, "A server's `port` for other regions; -1 for none.")
-	fs.BoolVar(&m.client, "client", true, "Run tasks here; -client=false makes a server that runs none.")
-	fs.BoolVar(&m.upgrades, "allow-upgrade", true, "Let root on a server replace this machine's steppe, and reboot it; -allow-upgrade=false forbids that.")
 	fs.BoolVar(&m.noStart, "no-start", false, "Write the files, but do not start the agent.")
 }
 

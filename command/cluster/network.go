@@ -5,7 +5,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"flag"
 	"fmt"
 	"net/netip"
 
@@ -19,20 +18,6 @@ import (
 // privateRanges are the ranges that init tries for the network, in this order. Many clouds and VPNs route all of
 // 10.0.0.0/8, and Docker takes its networks from 172.17.0.0 upwards. Amazon's default VPC is 172.31.0.0/16.
 var privateRanges = []string{mesh.DefaultRange, "10.176.0.0/12", "10.144.0.0/12", "172.28.0.0/15", "172.20.0.0/14", "192.168.128.0/17"}
-
-// firstNetwork is the network that init gives a new cluster.
-type firstNetwork struct {
-	on        bool
-	addresses string
-	// note says why addresses is not the default range, or is empty.
-	note string
-}
-
-func (n *firstNetwork) Flags(fs *flag.FlagSet) {
-	fs.BoolVar(&n.on, "network", true, "Turn on the encrypted network between nodes; -network=false leaves it off.")
-	fs.StringVar(&n.addresses, "network-range", "", "The network's IPv4 `range`, from /8 to /23. Default: "+
-		mesh.DefaultRange+", or another private one if this machine has a route there.")
-}
 
 // checkNetworkFlags refuses options that would have no effect.
 func (c *initCmd) checkNetworkFlags() error {

@@ -18,11 +18,18 @@ import (
 // examine runs the node's self-tests before the agent starts, because a joining machine has no token with which to
 // ask its agent afterwards.
 func (m *machine) examine(ctx context.Context) (problems []api.Finding) {
+	if m.guided && m.server { // the caller asks its agent
+		return nil
+	}
 	if c := m.cfg.Client; c.Enabled && os.Geteuid() == 0 && !m.noStart {
 		problems = doctor.Machine{
 			AllocDir: cmp.Or(c.AllocDir, filepath.Join(m.dataDir, "alloc")),
 			Network:  doctor.WithoutAgent(c.BridgeNetworkName, c.BridgeNetworkSubnet, c.DNSForwarders),
 		}.Check(ctx)
+		if m.guided {
+			m.findings = append(problems, doctor.Setup(m.cfg, m.dataDir)...)
+			return nil
+		}
 		problems = slices.DeleteFunc(problems, func(f api.Finding) bool { return f.Result != api.FindingFailed })
 	}
 	problems = append(problems, doctor.Setup(m.cfg, m.dataDir)...)

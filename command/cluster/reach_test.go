@@ -64,7 +64,7 @@ func TestHealthText(t *testing.T) {
 }
 
 func TestForeignAdvertise(t *testing.T) {
-	m := machine{advertise: "192.0.2.77", dataDir: t.TempDir(), noStart: true, cfg: config.Default()}
+	m := machine{options: options{advertise: "192.0.2.77", dataDir: t.TempDir()}, noStart: true, cfg: config.Default()}
 	m.cfg.BindAddr = "127.0.0.1"
 	var out strings.Builder
 	report(&base.IO{Err: &out}, m.examine(t.Context()))

@@ -136,7 +136,8 @@ func (d *deployer) connect(ctx context.Context, o *base.IO) error {
 	s := out.Source
 	if s.Watch {
 		address := o.Client.Config().Address
-		if u, err := url.Parse(address); err != nil || cmp.Or(u.Hostname(), "localhost") == "localhost" || net.ParseIP(u.Hostname()).IsLoopback() {
+		u, err := url.Parse(address)
+		if err != nil || o.Tunnel != nil || cmp.Or(u.Hostname(), "localhost") == "localhost" || net.ParseIP(u.Hostname()).IsLoopback() {
 			address = "on any agent that the git server can reach, at the path "
 		}
 		o.Say("Checking every minute. For instant releases, add a webhook with the secret %s:\n  %s%s", out.HookSecret, address, out.HookPath)

@@ -55,7 +55,7 @@ func (c *command) Run(ctx context.Context, o *base.IO, _ []string) error {
 	switch {
 	case err == nil && (len(c.configs) > 0 || c.dataDir != ""):
 		o.Say("The agent has checked with its own configuration; -config and -data-dir apply only when no agent runs.")
-	case err != nil && (ctx.Err() != nil || !isLocal(o.Client.Config().Address)):
+	case err != nil && (ctx.Err() != nil || o.Tunnel != nil || !isLocal(o.Client.Config().Address)):
 		return err
 	case err != nil && os.Geteuid() != 0:
 		return needsRoot(err)

@@ -21,7 +21,8 @@ var Command = &base.Command{
 		`Without those, on a machine of the cluster it has the address that the agent advertises, so that it works elsewhere too. -address names another.
 With -merge, the configuration is added to the first file of KUBECONFIG, or else to ~/.kube/config, and becomes the current context. ` +
 		`Entries of the same name are replaced, and all others stay. Under sudo, the user who called sudo gets it too.
-kubectl sends a token only over https, so the configuration uses https wherever the agent offers it.`,
+kubectl sends a token only over https, so the configuration uses https wherever the agent offers it.
+For a context that goes through SSH, it has no token and works only on this machine: kubectl runs steppe, which opens a tunnel when it is needed.`,
 	Example: "steppe kubeconfig -merge\nsteppe kubeconfig -merge -name shop -namespace shop\nsteppe kubeconfig -address https://10.0.0.1:4646",
 	New:     func() base.Runner { return &command{} },
 }
@@ -29,6 +30,7 @@ kubectl sends a token only over https, so the configuration uses https wherever 
 type command struct {
 	merge bool
 	name  string
+	port  int
 	flags *flag.FlagSet
 }
 
@@ -58,11 +60,12 @@ type cluster struct {
 }
 
 type user struct {
-	Token    string `yaml:"token,omitempty"`
-	Cert     string `yaml:"client-certificate-data,omitempty"`
-	Key      string `yaml:"client-key-data,omitempty"`
-	Username string `yaml:"username,omitempty"`
-	Password string `yaml:"password,omitempty"`
+	Token    string  `yaml:"token,omitempty"`
+	Cert     string  `yaml:"client-certificate-data,omitempty"`
+	Key      string  `yaml:"client-key-data,omitempty"`
+	Username string  `yaml:"username,omitempty"`
+	Password string  `yaml:"password,omitempty"`
+	Exec     *plugin `yaml:"exec,omitempty"`
 }
 
 type binding struct {
@@ -75,6 +78,7 @@ func (c *command) Flags(fs *flag.FlagSet) {
 	c.flags = fs
 	fs.BoolVar(&c.merge, "merge", false, "Add the configuration to your own file, and make it the current one.")
 	fs.StringVar(&c.name, "name", "steppe", "The `name` of the cluster, the user and the context.")
+	fs.IntVar(&c.port, "port", 0, "For a context that goes through SSH, "+portUsage)
 }
 
 func (c *command) Run(ctx context.Context, o *base.IO, _ []string) error {
@@ -90,7 +94,14 @@ func (c *command) Run(ctx context.Context, o *base.IO, _ []string) error {
 	if err != nil {
 		return err
 	}
-	if !base.Given(c.flags, "address") && !outlive(ctx, o, to) && !c.merge { // a printed configuration is often copied to another machine
+	switch {
+	case o.Tunnel != nil:
+		if as, err = throughTunnel(o, to, c.port); err != nil {
+			return err
+		}
+	case c.port != 0:
+		return model.Errorf(model.CodeInvalid, "-port is for a context that goes through SSH: name another port of the agent with -address")
+	case !base.Given(c.flags, "address") && !outlive(ctx, o, to) && !c.merge: // a printed configuration is often copied to another machine
 		advertise(ctx, o, to)
 	}
 	if region := o.Client.Config().Region; region != "" {

@@ -49,7 +49,7 @@ func reach(ctx context.Context, o *base.IO) (*cluster, *user, error) {
 		cfg.Address = "https://" + rest
 		cfg.TLS = o.WithSaved(cfg).TLS
 	}
-	to, err := secureCluster(ctx, strings.TrimSuffix(cfg.Address, "/"), cfg.TLS)
+	to, err := secureCluster(ctx, strings.TrimSuffix(cfg.Address, "/"), cfg)
 	switch {
 	case err == nil:
 		as, err := secureUser(cfg)
@@ -59,7 +59,7 @@ func reach(ctx context.Context, o *base.IO) (*cluster, *user, error) {
 	case may.Enabled && cfg.Token != "":
 		return nil, nil, explainPlain(address, err)
 	}
-	if _, err := probe(ctx, address, nil); err != nil {
+	if _, err := probe(ctx, address, nil, cfg.Dial); err != nil {
 		return nil, nil, err
 	}
 	return &cluster{Server: address}, &user{}, nil
@@ -86,7 +86,7 @@ func (to *cluster) move(ctx context.Context, u url.URL, host, serverName string)
 	roots := x509.NewCertPool()
 	authority, _ := base64.StdEncoding.DecodeString(to.Authority) // cannot fail: secureCluster encoded it
 	roots.AppendCertsFromPEM(authority)
-	_, err := probe(ctx, u.String(), &tls.Config{RootCAs: roots, ServerName: serverName})
+	_, err := probe(ctx, u.String(), &tls.Config{RootCAs: roots, ServerName: serverName}, nil)
 	if err == nil {
 		to.Server, to.ServerName = u.String(), serverName
 	}
@@ -134,15 +134,22 @@ func explainPlain(address string, cause error) error {
 	return fmt.Errorf(needs+"which fails: %w", cause)
 }
 
-// probe asks an address for the Kubernetes API, without a token. The result is nil for plain HTTP.
-func probe(ctx context.Context, address string, conf *tls.Config) (*tls.ConnectionState, error) {
+// dialer is the Dial of an api.Config.
+type dialer = func(ctx context.Context, network, address string) (net.Conn, error)
+
+// probe asks an address for the Kubernetes API, without a token. dial may be nil. The result is nil for plain HTTP.
+func probe(ctx context.Context, address string, conf *tls.Config, dial dialer) (*tls.ConnectionState, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address+"/version", nil)
 	if err != nil {
 		return nil, err
 	}
+	transport := &http.Transport{TLSClientConfig: conf, DialContext: dial, DisableKeepAlives: true}
+	if dial == nil {
+		transport.Proxy = http.ProxyFromEnvironment
+	}
 	client := &http.Client{
 		Timeout:       probeTimeout,
-		Transport:     &http.Transport{TLSClientConfig: conf, Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true},
+		Transport:     transport,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	resp, err := client.Do(req)
@@ -157,12 +164,13 @@ func probe(ctx context.Context, address string, conf *tls.Config) (*tls.Connecti
 }
 
 // secureCluster returns the kubeconfig cluster entry for an https address, with its CA certificate.
-func secureCluster(ctx context.Context, address string, t api.TLSConfig) (*cluster, error) {
+func secureCluster(ctx context.Context, address string, cfg api.Config) (*cluster, error) {
+	t := cfg.TLS
 	conf, err := t.Load()
 	if err != nil {
 		return nil, err
 	}
-	state, err := probe(ctx, address, conf)
+	state, err := probe(ctx, address, conf, cfg.Dial)
 	if err != nil {
 		return nil, err
 	}

@@ -1,13 +1,11 @@
-// Package upgrade has the commands that take a region's machines through an upgrade or a reboot in turn. They reach the agents
-// through root's socket on a server. An upgrade keeps no plan: what is left to do follows from what the machines report.
-// The leader drives a reboot.
+//go:build linux
+
 package upgrade
 
 import (
 	"cmp"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"slices"
@@ -42,18 +40,12 @@ type machine struct {
 
 // fleet holds the machines of the region: followers, then the leader, then clients.
 type fleet struct {
+	choice
 	o        *base.IO
-	dataDir  string
-	skip     base.Strings
 	socket   *api.Client
 	machines []*machine
 	// patience is how long a machine may be silent once the work has begun.
 	patience time.Duration
-}
-
-func (f *fleet) Flags(fs *flag.FlagSet) {
-	fs.StringVar(&f.dataDir, "data-dir", "", "The `directory` of this server's state. Default: that of steppe init or join.")
-	fs.Var(&f.skip, "skip", "Leave out the machine of this `name` or ID; may be given many times.")
 }
 
 // survey lists the machines, and asks each for its status. An agent first reads its whole binary for that, which takes a while on a slow machine.

@@ -1,3 +1,5 @@
+//go:build linux
+
 package upgrade
 
 import (
@@ -13,7 +15,7 @@ import (
 
 // An agent restarts after the last step of an upgrade, when nothing on its disk tells of that any more.
 func TestSurveyWaitsForARestartingAgent(t *testing.T) {
-	f := &fleet{dataDir: t.TempDir()}
+	f := &fleet{choice: choice{dataDir: t.TempDir()}}
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "[]") })}
 	defer server.Close()
 	time.AfterFunc(100*time.Millisecond, func() {
@@ -25,7 +27,7 @@ func TestSurveyWaitsForARestartingAgent(t *testing.T) {
 		t.Errorf("got %v, want the survey to wait for the socket", err)
 	}
 
-	f = &fleet{dataDir: filepath.Join(t.TempDir(), "none")}
+	f = &fleet{choice: choice{dataDir: filepath.Join(t.TempDir(), "none")}}
 	if err := f.survey(t.Context(), nil, time.Second); err == nil || !strings.Contains(err.Error(), "needs root on a server") {
 		t.Errorf("got %v, want a refusal on a machine without an agent", err)
 	}

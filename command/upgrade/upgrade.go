@@ -1,10 +1,11 @@
+//go:build linux
+
 package upgrade
 
 import (
 	"cmp"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -18,55 +19,21 @@ import (
 	"github.com/steppe-project/steppe/agent/upgrade"
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/binaries"
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
-// Upgrade is "upgrade".
-var Upgrade = &base.Command{
-	Name: "upgrade", Synopsis: "Upgrade all machines of the cluster, without restarting a task", Args: "[FILE...]", MaxArgs: -1, Offline: true,
-	Long: `Run it as root on a server, with a binary, tarball or package for each architecture. A file SHA256SUMS beside them is checked. ` +
-		`Every machine checks the new binary, and then they try it in turn, servers first. ` +
-		`If one does not become healthy, all return to their old binary. Once all run the new one, it is installed, and there is no way back.
-If the command is interrupted, run it again. Without a FILE it shows what each machine runs.
-Exit codes: 0 done or held; 1 refused or failed; 2 held because a machine is away.`,
-	Example: "sudo steppe upgrade steppe_*_amd64.deb steppe_*_arm64.deb\nsudo steppe upgrade -hold ./steppe\nsudo steppe upgrade -back",
-	New:     func() base.Runner { return &upgradeCmd{releases: map[string]*release{}} },
-}
-
+// upgradeCmd is an upgrade that runs on a server.
 type upgradeCmd struct {
 	fleet
 	hold, back bool
 	timeout    time.Duration
-	releases   map[string]*release // by architecture
+	releases   map[string]*binaries.File // by architecture
 }
 
-func (c *upgradeCmd) Flags(fs *flag.FlagSet) {
-	c.fleet.Flags(fs)
-	fs.BoolVar(&c.hold, "hold", false, "Stop when all machines run the new binary, and keep the way back open.")
-	fs.BoolVar(&c.back, "back", false, "Return all machines to their installed binary.")
-	fs.DurationVar(&c.timeout, "timeout", 30*time.Second, "The `duration` in which a new agent must become healthy.")
-}
-
-func (c *upgradeCmd) Run(ctx context.Context, o *base.IO, files []string) error {
-	switch {
-	case c.back && (c.hold || len(files) > 0):
-		return errors.New("-back takes neither a file nor -hold")
-	case c.hold && len(files) == 0:
-		return errors.New("-hold needs the file of the new version")
-	case c.timeout < 5*time.Second:
-		return errors.New("-timeout must be at least 5s")
-	}
-	for _, name := range files {
-		r, err := openRelease(name)
-		if err != nil {
-			return unchanged(err)
-		}
-		if other := c.releases[r.arch]; other != nil {
-			return unchanged(fmt.Errorf("%s and %s are both for %s: give one of them", other.name, name, r.arch))
-		}
-		c.releases[r.arch] = r
-		o.Say("%s is for %s, and %s.", name, r.arch, []string{"has no SHA256SUMS beside it", "matches SHA256SUMS"}[bit(r.listed)])
-	}
+// here upgrades the cluster that this machine is a server of.
+func (r *request) here(ctx context.Context, o *base.IO, files map[string]*binaries.File) error {
+	c := &upgradeCmd{fleet: fleet{choice: r.choice}, hold: r.hold, back: r.back, timeout: r.timeout, releases: files}
 	c.patience = c.timeout + 2*answerPatience
 	switch err := c.survey(ctx, o, max(c.timeout/2, answerPatience)); {
 	case err != nil:
@@ -84,8 +51,6 @@ func (c *upgradeCmd) Run(ctx context.Context, o *base.IO, files []string) error 
 	return c.forward(ctx)
 }
 
-func unchanged(err error) error { return fmt.Errorf("%w\nNothing was changed", err) }
-
 func onTrial(m *machine) bool { return m.OnTrial }
 
 func accepted(m *machine) bool { return m.Phase == upgrade.Accepted }
@@ -93,7 +58,7 @@ func accepted(m *machine) bool { return m.Phase == upgrade.Accepted }
 // installed reports whether the upgrade of a machine is complete.
 func (c *upgradeCmd) installed(m *machine) bool {
 	r := c.releases[m.Arch]
-	return r != nil && m.Digest == r.digest && !m.OnTrial
+	return r != nil && m.Digest == r.Digest && !m.OnTrial
 }
 
 func (c *upgradeCmd) forward(ctx context.Context) error {
@@ -143,13 +108,13 @@ func (c *upgradeCmd) obstacle(ctx context.Context, m *machine) error {
 		return errors.New(m.Refusal)
 	case r == nil:
 		return fmt.Errorf("it needs a file for %s, not for %s", m.Arch, strings.Join(seq.SortedKeys(c.releases), " or "))
-	case m.OnTrial && m.Digest != r.digest:
+	case m.OnTrial && m.Digest != r.Digest:
 		return fmt.Errorf("it is in the middle of an upgrade to another binary (%s): finish that, or run steppe upgrade -back", m.Version)
 	case m.OnTrial:
 		return nil
 	case !healthy(m):
 		return errors.New("it is not healthy: " + m.Trouble)
-	case m.Packaged && r.deb == nil:
+	case m.Packaged && r.Package == nil:
 		c.o.Say("Warning: %s has Steppe from the package, and dpkg will go on listing the old version.", base.Clean(m.Name))
 	}
 	return c.spare(ctx, m, 0)
@@ -175,12 +140,12 @@ func (c *upgradeCmd) stageAll(ctx context.Context, todo []*machine) error {
 
 func (c *upgradeCmd) stage(ctx context.Context, m *machine) error {
 	r := c.releases[m.Arch]
-	begin := msg.UpkeepRequest{Op: msg.UpkeepBegin, Digest: r.digest, Size: r.binary.Size(), Timeout: c.timeout}
-	files := []*io.SectionReader{r.binary}
-	if m.Packaged && r.deb != nil {
-		begin.PackageDigest = r.debDigest
-		begin.Size += r.deb.Size()
-		files = append(files, r.deb)
+	begin := msg.UpkeepRequest{Op: msg.UpkeepBegin, Digest: r.Digest, Size: r.Binary.Size(), Timeout: c.timeout}
+	files := []*io.SectionReader{r.Binary}
+	if m.Packaged && r.Package != nil {
+		begin.PackageDigest = r.WholeDigest
+		begin.Size += r.Package.Size()
+		files = append(files, r.Package)
 	}
 	if err := c.order(ctx, m, begin); err != nil {
 		return err
@@ -192,7 +157,7 @@ func (c *upgradeCmd) stage(ctx context.Context, m *machine) error {
 		files = nil
 	}
 	for _, f := range files {
-		q := &api.Query{Params: map[string]string{"agent": m.ID, "digest": r.digest, "package": strconv.FormatBool(f == r.deb)}}
+		q := &api.Query{Params: map[string]string{"agent": m.ID, "digest": r.Digest, "package": strconv.FormatBool(f == r.Package)}}
 		if err := base.Retry(ctx, c.patience, func() error {
 			resp, err := c.socket.Do(ctx, http.MethodPut, admin.MachineFilePath, q, io.NewSectionReader(f, 0, f.Size()))
 			if err != nil {
@@ -210,7 +175,7 @@ func (c *upgradeCmd) stage(ctx context.Context, m *machine) error {
 }
 
 func (c *upgradeCmd) step(ctx context.Context, m *machine, op string) error {
-	return c.order(ctx, m, msg.UpkeepRequest{Op: op, Digest: c.releases[m.Arch].digest})
+	return c.order(ctx, m, msg.UpkeepRequest{Op: op, Digest: c.releases[m.Arch].Digest})
 }
 
 // inTurn calls do for one server at a time, and then for clients in groups that begin with one and grow, until it fails.

@@ -12,7 +12,7 @@ var tarReaders = map[string]string{
 	"drivers/storage/untar/untar.go":        "the extractor",
 	"agent/consensus/archive.go":            "reads the members of a snapshot, whose names are fixed",
 	"command/operator/inspect.go":           "reads the members of a snapshot, whose names are fixed",
-	"command/upgrade/files.go":              "copies one member into a file without a name",
+	"command/binaries/file.go":              "copies one member into a temporary file",
 	"command/volume/export.go":              "checks that a stream is whole",
 	"drivers/container/image/repack.go":     "copies one archive into another",
 	"drivers/container/image/archive.go":    "stores the members of a saved image under names of its own",

@@ -1,25 +1,24 @@
-package upgrade
+package binaries
 
 import (
 	"archive/tar"
 	"bufio"
 	"cmp"
 	"compress/gzip"
+	"crypto/sha256"
 	"debug/elf"
 	"encoding/binary"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 
 	"github.com/klauspost/compress/zstd"
 	"github.com/ulikunitz/xz"
-
-	"github.com/steppe-project/steppe/agent/upgrade"
 )
 
 const (
@@ -28,45 +27,75 @@ const (
 	rpmMagic       = "\xed\xab\xee\xdb"
 )
 
-// release is the new binary for one architecture.
-type release struct {
-	name, arch, digest, debDigest string
-	// listed is set if a file SHA256SUMS has vouched for it.
-	listed bool
-	// deb is nil unless the file is a package.
-	binary, deb *io.SectionReader
+// A File has the binary for one architecture.
+type File struct {
+	Name, Arch string
+	// Digest is the SHA-256 of Binary, and WholeDigest that of the file as it was given.
+	Digest, WholeDigest string
+	// Package is nil unless the file is a Debian package.
+	Binary, Package *io.SectionReader
 }
 
-// openRelease reads a binary, a tarball or a package. Its files stay open until the process ends.
-func openRelease(name string) (_ *release, err error) {
-	r := &release{name: name}
-	if r.digest, err = upgrade.DigestOf(name); err != nil {
-		return nil, err
-	}
-	if r.listed, err = checkSums(name, r.digest); err != nil {
-		return nil, err
-	}
+// Open reads a binary, a tarball or a package, which stays open until the set is closed. It does not add the file to the set.
+func (s *Set) Open(name string) (*File, error) {
 	f, err := os.Open(name)
 	if err != nil {
 		return nil, err
 	}
+	s.closers = append(s.closers, func() { _ = f.Close() }) // it was only read
+	return s.unpack(name, f)
+}
+
+// Read is like Open for a download, which it closes.
+func (s *Set) Read(name string, content io.ReadCloser) (*File, error) {
+	defer content.Close()
+	f, err := s.spool(content)
+	if err != nil {
+		return nil, fmt.Errorf("cannot download %s: %w", name, err)
+	}
+	return s.unpack(name, f)
+}
+
+// spool copies into a temporary file.
+func (s *Set) spool(content io.Reader) (*os.File, error) {
+	f, err := os.CreateTemp("", "steppe-binary-")
+	if err != nil {
+		return nil, err
+	}
+	named := os.Remove(f.Name()) != nil // Windows removes no file that is open
+	s.closers = append(s.closers, func() {
+		_ = f.Close() // its content is not needed any more
+		if named {
+			_ = os.Remove(f.Name())
+		}
+	})
+	_, err = io.Copy(f, io.LimitReader(content, maxBinaryBytes))
+	return f, err
+}
+
+func (s *Set) unpack(name string, f *os.File) (_ *File, err error) {
+	r := &File{Name: name}
+	if r.WholeDigest, err = digestOf(f); err != nil {
+		return nil, err
+	}
+	r.Digest = r.WholeDigest
 	in := bufio.NewReader(whole(f))
 	if begins(in, rpmMagic) {
 		return nil, fmt.Errorf("%s is an RPM package: install it on one machine after the other, the servers first. "+
 			"Or give the tarball, after which rpm goes on listing the old version", name)
 	}
 	if begins(in, debMagic) {
-		r.deb, r.debDigest = whole(f), r.digest
+		r.Package = whole(f)
 		in, err = packageData(in)
 	}
 	if err == nil && !begins(in, elf.ELFMAG) {
-		if f, err = extract(in); err == nil {
-			r.digest, err = upgrade.DigestOf(fmt.Sprint("/proc/self/fd/", f.Fd()))
+		if f, err = s.extract(in); err == nil {
+			r.Digest, err = digestOf(f)
 		}
 	}
 	if err == nil {
-		r.binary = whole(f)
-		r.arch, err = architecture(r.binary)
+		r.Binary = whole(f)
+		r.Arch, err = architecture(r.Binary)
 	}
 	if errors.As(err, new(*fs.PathError)) {
 		return nil, fmt.Errorf("cannot unpack %s: %w", name, err)
@@ -74,6 +103,12 @@ func openRelease(name string) (_ *release, err error) {
 		return nil, fmt.Errorf("%s is damaged, or is not a binary, tarball or package of Steppe for Linux: %w", name, err)
 	}
 	return r, nil
+}
+
+func digestOf(f *os.File) (string, error) {
+	sum := sha256.New()
+	_, err := io.Copy(sum, whole(f))
+	return hex.EncodeToString(sum.Sum(nil)), err
 }
 
 func whole(f *os.File) *io.SectionReader {
@@ -84,25 +119,6 @@ func whole(f *os.File) *io.SectionReader {
 func begins(in *bufio.Reader, magic string) bool {
 	head, _ := in.Peek(len(magic))
 	return string(head) == magic
-}
-
-func checkSums(name, digest string) (listed bool, err error) {
-	sums := filepath.Join(filepath.Dir(name), "SHA256SUMS")
-	text, err := os.ReadFile(sums)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
-	for line := range strings.Lines(string(text)) {
-		want, file, _ := strings.Cut(strings.TrimSpace(line), " ")
-		if filepath.Base(strings.TrimLeft(file, " *")) != filepath.Base(name) {
-			continue
-		}
-		if !strings.EqualFold(want, digest) {
-			return false, fmt.Errorf("%s is damaged: its SHA-256 is not the one in %s. Fetch it again", name, sums)
-		}
-		return true, nil
-	}
-	return false, cmp.Or(err, fmt.Errorf("%s does not list %s: fetch the one of that release, or move it away", sums, filepath.Base(name)))
 }
 
 // packageData finds the archive of a package's files. See deb(5).
@@ -122,8 +138,8 @@ func packageData(in *bufio.Reader) (*bufio.Reader, error) {
 	}
 }
 
-// extract copies the binary of a tar archive into a file without a name.
-func extract(in *bufio.Reader) (_ *os.File, err error) {
+// extract copies the binary of a tar archive into a temporary file.
+func (s *Set) extract(in *bufio.Reader) (_ *os.File, err error) {
 	var plain io.Reader = in
 	switch {
 	case begins(in, "\x1f\x8b"):
@@ -144,14 +160,12 @@ func extract(in *bufio.Reader) (_ *os.File, err error) {
 		if !strings.HasSuffix("/"+h.Name, "/usr/bin/steppe") || h.Size > maxBinaryBytes {
 			continue
 		}
-		f, err := os.CreateTemp("", "steppe-upgrade-")
+		f, err := s.spool(archive)
 		if err != nil {
 			return nil, err
 		}
-		removeErr := os.Remove(f.Name())
-		_, copyErr := io.Copy(f, archive)
 		_, err = io.Copy(io.Discard, io.LimitReader(plain, maxBinaryBytes)) // the checksum of the compression comes last
-		return f, cmp.Or(removeErr, copyErr, err)
+		return f, err
 	}
 }
 
