@@ -127,6 +127,7 @@ cluster() {
     exit 1
   fi
   if wanted console && [ "$(id -u)" = 0 ]; then ./website/console/build.sh browser || exit 1; fi
+  if wanted servers && [ "$(id -u)" = 0 ]; then ./internal/tools/setup/setup.sh openssh-client openssh-server sudo || exit 1; fi
   build_agent
 
   # Tests of real agents mostly wait, so they run side by side.

@@ -38,6 +38,10 @@ if [ "$(id -u)" -ne 0 ]; then
   fi
 fi
 echo "setup: installing ${need[*]}"
+if [[ " ${need[*]} " = *" openssh-server "* ]]; then # the tests start their own, and nobody has asked for an open port
+  "${run[@]}" install -D -m 644 /dev/null /etc/ssh/sshd_not_to_be_run
+  echo "setup: this machine's own SSH server stays off until you remove /etc/ssh/sshd_not_to_be_run"
+fi
 log=$(mktemp)
 trap 'rm -f "$log"' EXIT
 if ! { "${run[@]}" apt-get update -qq && "${run[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${need[@]}"; } >"$log" 2>&1; then
