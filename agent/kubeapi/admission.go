@@ -42,7 +42,7 @@ func (q *request) admit(next, current kinds.Object) (kinds.Object, error) {
 		return nil, err
 	}
 	if current == nil {
-		if err := errors.Join(q.res.CheckNew(next), q.checkPolicyCount()); err != nil {
+		if err := q.res.CheckNew(next); err != nil {
 			return nil, err
 		}
 	}
@@ -55,6 +55,9 @@ func (q *request) admit(next, current kinds.Object) (kinds.Object, error) {
 		return nil, err
 	}
 	q.warnings = append(q.warnings, warnings...)
+	if err := q.checkPolicy(s.next, current); err != nil {
+		return nil, err
+	}
 	return s.next, q.validate(s)
 }
 

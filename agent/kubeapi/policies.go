@@ -3,9 +3,11 @@ package kubeapi
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
+	"reflect"
 	"slices"
 	"time"
 
@@ -20,6 +22,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/policy"
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/agent/kubeapi/webhook"
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -38,12 +41,71 @@ func (q *request) bindings() []*policy.Binding {
 	})
 }
 
-// checkPolicyCount refuses one more policy or binding than each write can be matched against.
-func (q *request) checkPolicyCount() error {
-	if q.isPolicy() && len(slices.Collect(q.snap.ObjectsOfKind(webhook.Group, q.res.Kind, ""))) >= policy.MaxObjects {
-		return apierrors.NewForbidden(q.res.GroupResource(), q.name, fmt.Errorf("a cluster can have %d %s", policy.MaxObjects, q.res.Plural))
+// checkPolicy refuses more policies or bindings than each write can be matched against, and one that reads what its writer may not.
+func (q *request) checkPolicy(next, current kinds.Object) error {
+	if !q.isPolicy() || q.subresource != "" {
+		return nil
+	}
+	manifest, before := jsontree.Clone(next), jsontree.Clone(current)
+	if current != nil && reflect.DeepEqual(jsontree.At(manifest, "spec"), jsontree.At(before, "spec")) {
+		return nil
+	}
+	text, err := json.Marshal(manifest)
+	if err != nil {
+		return err
+	}
+	count, size := 1, len(text)
+	for row := range q.snap.ObjectsOfKind(webhook.Group, q.res.Kind, "") {
+		if row.Key.Name != q.name {
+			count, size = count+1, size+len(row.Manifest)
+		}
+	}
+	if current == nil && count > policy.MaxObjects || size > policy.MaxBytes {
+		err = fmt.Errorf("a cluster can have %d %s, of %d MiB together: delete some", policy.MaxObjects, q.res.Plural, policy.MaxBytes>>20)
+	} else {
+		err = q.checkParams(text)
+	}
+	if err != nil {
+		return apierrors.NewForbidden(q.res.GroupResource(), q.name, err)
 	}
 	return nil
+}
+
+// checkParams requires the right to read the parameters of a policy or binding, because a message can quote them. As in Kubernetes,
+// a policy needs it for all objects of its paramKind, and a binding whose kind is not known yet needs it for all kinds.
+func (q *request) checkParams(manifest []byte) error {
+	var kind *registrationv1.ParamKind
+	a := access{verb: "get"}
+	if q.res.Kind == policy.Kind {
+		kind = policy.Read(manifest).Spec.ParamKind
+	} else if spec := policy.ReadBinding(manifest).Spec; spec.ParamRef != nil {
+		kind, a.namespace, a.name = new(registrationv1.ParamKind), spec.ParamRef.Namespace, spec.ParamRef.Name
+		if row := q.snap.Object(kube.Key{Group: webhook.Group, Kind: policy.Kind, Name: spec.PolicyName}); row != nil {
+			kind = policy.Read(row.Manifest).Spec.ParamKind
+		}
+	}
+	if kind == nil || q.subject == nil { // without roles, only a management token writes these kinds
+		return nil
+	}
+	if a.res = q.paramResource(kind); a.res == nil {
+		a.res = unserved("*", "*", a.namespace)
+	} else if !a.res.Namespaced {
+		a.namespace = ""
+	}
+	who, _, err := q.rightsOf(q.subject, a)
+	if err == nil && !who.Management && a.namespace == "" { // other rights allow a read of all namespaces if they cover one
+		err = rpc.Denied(who, "a role that a management token has granted")
+	}
+	if err != nil {
+		return fmt.Errorf("its writer must be allowed to read its parameters: %w", err)
+	}
+	return nil
+}
+
+// paramResource returns nil if the cluster has no such kind.
+func (q *request) paramResource(kind *registrationv1.ParamKind) *kinds.Resource {
+	wanted := schema.FromAPIVersionAndKind(kind.APIVersion, kind.Kind)
+	return seq.Find(slices.Values(q.resources(q.snap)), func(r *kinds.Resource) bool { return r.GroupVersionKind() == wanted })
 }
 
 // enforcePolicies evaluates the ValidatingAdmissionPolicies that match a subject. Together they have the time of one expression.
@@ -99,19 +161,21 @@ func (j *judgement) enforce(p *policy.Policy, b *policy.Binding) error {
 	if err != nil {
 		return err
 	}
-	params, err := j.paramsOf(p.Spec.ParamKind, b.Spec.ParamRef)
-	var failures []policy.Failure
-	if err != nil {
-		failures = p.Broken(fmt.Errorf("failed to configure binding: %w", err))
-	}
+	p.Compile()
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(j.ctx, j.left)
 	defer cancel()
-	for _, in.Params = range params {
+	var failures []policy.Failure
+	err = j.eachParam(ctx, p.Spec.ParamKind, b.Spec.ParamRef, func(params any) {
+		in.Params = params
 		failures = append(failures, p.Evaluate(ctx, in)...)
+		failures = failures[:min(len(failures), maxWarnings)]
+	})
+	if err != nil {
+		failures = append(failures, p.Broken(fmt.Errorf("failed to configure binding: %w", err))...)
 	}
 	j.left -= time.Since(began)
-	for _, f := range failures[:min(len(failures), maxWarnings)] {
+	for _, f := range failures {
 		if slices.Contains(b.Spec.ValidationActions, registrationv1.Audit) { // without the message, which may quote a Secret
 			j.cfg.Logger.Info("an object breaks an admission policy", "policy", p.Name, "binding", b.Name, "object", j.key().String())
 		}
@@ -158,42 +222,47 @@ func (j *judgement) inputFor(r webhook.Request, res *kinds.Resource) (policy.Inp
 	return in, nil
 }
 
-// paramsOf returns the parameters with which a policy is evaluated in turn. Without any, that is once with nil.
-func (j *judgement) paramsOf(kind *registrationv1.ParamKind, ref *registrationv1.ParamRef) (params []any, err error) {
+// eachParam passes each of a binding's parameters to use, or nil once if it has none. They may be a team's own objects, of any size
+// and number, so only one is decoded at a time, and finding them counts against the time of the expressions.
+func (j *judgement) eachParam(ctx context.Context, kind *registrationv1.ParamKind, ref *registrationv1.ParamRef, use func(any)) error {
 	if kind == nil || ref == nil {
-		return []any{nil}, nil
+		use(nil)
+		return nil
 	}
-	wanted := schema.FromAPIVersionAndKind(kind.APIVersion, kind.Kind)
-	res := seq.Find(slices.Values(j.resources(j.snap)), func(r *kinds.Resource) bool { return r.GroupVersionKind() == wanted })
+	res := j.paramResource(kind)
 	if res == nil {
-		return nil, fmt.Errorf("the cluster has no kind %s in %s", kind.Kind, kind.APIVersion)
+		return fmt.Errorf("the cluster has no kind %s in %s", kind.Kind, kind.APIVersion)
 	}
 	namespace := ref.Namespace
 	if res.Namespaced {
 		namespace = cmp.Or(namespace, j.namespace)
 	}
 	if res.Namespaced != (namespace != "") {
-		return nil, errors.New("paramRef must have a namespace if, and only if, its kind has namespaces and the object has none")
+		return errors.New("paramRef must have a namespace if, and only if, its kind has namespaces and the object has none")
 	}
 	reader, names := j.viewOf(j.snap), []view.Name{{Namespace: namespace, Name: ref.Name}}
 	if ref.Selector != nil {
 		names = reader.Names(res, view.Query{Namespace: namespace})
 	}
+	found := 0
 	for _, name := range names {
+		if ctx.Err() != nil {
+			return fmt.Errorf("the policies and their parameters take more than %s", expression.Timeout)
+		}
 		o, err := reader.Shared(res, name)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		if o != nil && webhook.Selects(ref.Selector, o.GetLabels()) {
-			params = append(params, jsontree.Clone(o))
-		}
-		if len(params) > policy.MaxParams {
-			return nil, fmt.Errorf("it selects more than %d parameters", policy.MaxParams)
+			if found++; found > policy.MaxParams {
+				return fmt.Errorf("it selects more than %d parameters", policy.MaxParams)
+			}
+			use(jsontree.Clone(o))
 		}
 		reader.Trim()
 	}
-	if len(params) == 0 && valueOf(ref.ParameterNotFoundAction) != registrationv1.AllowAction {
-		return nil, errors.New("no params found for policy binding with `Deny` parameterNotFoundAction")
+	if found == 0 && valueOf(ref.ParameterNotFoundAction) != registrationv1.AllowAction {
+		return errors.New("no params found for policy binding with `Deny` parameterNotFoundAction")
 	}
-	return params, nil
+	return nil
 }

@@ -26,8 +26,8 @@ const (
 	maxViews  = 6
 	// maxCalls limits the requests that are waiting for a webhook.
 	maxCalls = 16
-	// maxSockets limits the watches over WebSocket, each of which has a connection of its own.
-	maxSockets = 4096
+	// maxSockets limits the watches over WebSocket, each of which has a connection of its own. One that is not read holds about 300 KB.
+	maxSockets = 1024
 	// maxLargeSends limits how many objects above largeObjectBytes are being sent at once. Watches have a separate limit of the same size.
 	maxLargeSends    = 16
 	largeObjectBytes = 64 << 10

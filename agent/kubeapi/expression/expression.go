@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"weak"
 
 	"github.com/google/cel-go/cel"
 	"github.com/google/cel-go/common/types"
@@ -23,8 +24,9 @@ const (
 	// Timeout is the time for all expressions about one object.
 	Timeout = 2 * time.Second
 	// maxCost limits the work and the memory of one evaluation. It is Kubernetes' limit, in cel-go's units.
-	maxCost   = 1_000_000
-	maxLength = 16 << 10
+	maxCost     = 1_000_000
+	maxKeptCost = 2 * maxCost
+	maxLength   = 16 << 10
 )
 
 // ErrUnknown marks an expression that uses a function or variable that does not exist here, but may in Kubernetes.
@@ -56,16 +58,45 @@ var policyEnvironment = sync.OnceValues(func() (*cel.Env, error) {
 
 // Program is a compiled expression.
 type Program struct {
-	program cel.Program
+	// plan returns the form that can be run.
+	plan func() (*cel.Program, error)
 	// UsesOldSelf is set for a rule about a change.
 	UsesOldSelf bool
 }
 
 // Compile compiles an expression.
-func Compile(text string) (*Program, error) { return compile(environment, text) }
+func Compile(text string) (*Program, error) {
+	p, err := compile(environment, text)
+	if err != nil {
+		return nil, err
+	}
+	p.plan = sync.OnceValues(p.plan)
+	_, err = p.plan()
+	return p, err
+}
 
 // CompilePolicy compiles an expression of an admission policy, which has more variables.
-func CompilePolicy(text string) (*Program, error) { return compile(policyEnvironment, text) }
+// A cluster may have thousands. Each plan has its own table of all functions, of about 50 KB, so it is left to the garbage collector.
+func CompilePolicy(text string) (*Program, error) {
+	p, err := compile(policyEnvironment, text)
+	if err != nil {
+		return nil, err
+	}
+	var mu sync.Mutex
+	var last weak.Pointer[cel.Program]
+	anew := p.plan
+	p.plan = func() (plan *cel.Program, err error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if plan = last.Value(); plan == nil {
+			plan, err = anew()
+			last = weak.Make(plan)
+		}
+		return plan, err
+	}
+	_, err = p.plan()
+	return p, err
+}
 
 func compile(environment func() (*cel.Env, error), text string) (*Program, error) {
 	env, err := environment()
@@ -84,13 +115,19 @@ func compile(environment func() (*cel.Env, error), text string) (*Program, error
 	for _, reference := range checked.NativeRep().ReferenceMap() {
 		p.UsesOldSelf = p.UsesOldSelf || reference.Name == "oldSelf"
 	}
-	p.program, err = env.Program(checked, cel.CostTracking(costs{}), cel.CostLimit(maxCost), cel.InterruptCheckFrequency(1))
-	return p, err
+	p.plan = func() (*cel.Program, error) {
+		plan, err := env.Program(checked, cel.CostTracking(costs{}), cel.CostLimit(maxCost), cel.InterruptCheckFrequency(1))
+		if err != nil {
+			return nil, err
+		}
+		return &plan, nil
+	}
+	return p, nil
 }
 
 // Eval returns the result of a program, which must be a T.
 func Eval[T bool | string](ctx context.Context, p *Program, variables map[string]any) (result T, err error) {
-	value := Value(ctx, p, variables)
+	value, _ := p.run(ctx, variables)
 	if ctx.Err() != nil {
 		return result, fmt.Errorf("the expressions take more than %s", Timeout)
 	}
@@ -104,16 +141,33 @@ func Eval[T bool | string](ctx context.Context, p *Program, variables map[string
 	return result, nil
 }
 
-// Value returns the result of a program, as a variable for others. If that is an error, it fails only those that use it.
-func Value(ctx context.Context, p *Program, variables map[string]any) ref.Val {
-	if err := ctx.Err(); err != nil { // the library notices that only in loops
-		return types.WrapErr(err)
+// Keeper evaluates the expressions whose results stay in memory together, as variables for others. The zero value is ready.
+type Keeper struct{ spent uint64 }
+
+// Value returns the result of a program. If that is an error, it fails only the expressions that use it.
+func (k *Keeper) Value(ctx context.Context, p *Program, variables map[string]any) ref.Val {
+	if k.spent > maxKeptCost {
+		return types.NewErr("the variables together exceed the cost limit of %d", maxKeptCost)
 	}
-	value, _, err := p.program.ContextEval(ctx, variables)
-	if err != nil {
-		return types.WrapErr(err)
-	}
+	value, cost := p.run(ctx, variables)
+	k.spent += cost
 	return value
+}
+
+// run returns the result of a program with its cost, or an error with 0.
+func (p *Program) run(ctx context.Context, variables map[string]any) (ref.Val, uint64) {
+	if err := ctx.Err(); err != nil { // the library notices that only in loops
+		return types.WrapErr(err), 0
+	}
+	plan, err := p.plan()
+	if err != nil {
+		return types.WrapErr(err), 0
+	}
+	value, details, err := (*plan).ContextEval(ctx, variables)
+	if err != nil {
+		return types.WrapErr(err), 0
+	}
+	return value, *details.ActualCost()
 }
 
 // Optional returns a value as CEL's optional, which is empty for nil.

@@ -41,3 +41,42 @@ func TestResultsAndLimits(t *testing.T) {
 		}
 	}
 }
+
+func TestPoliciesKeepLittleMemory(t *testing.T) {
+	live := func() int {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int(stats.HeapAlloc)
+	}
+	compile := func(text string) *Program {
+		program, err := CompilePolicy(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return program
+	}
+	double, variables := compile(`object + object`), map[string]any{"object": strings.Repeat("x", 1<<20)}
+	before := live()
+	var keeper Keeper
+	var kept []any
+	for range 64 {
+		kept = append(kept, keeper.Value(t.Context(), double, variables))
+	}
+	if grown := (live() - before) >> 20; grown > 32 || !strings.Contains(fmt.Sprintf("%.99v", kept[63]), "cost limit") {
+		t.Errorf("the variables take %d MiB, and the last is %.99v", grown, kept[63])
+	}
+
+	var programs []*Program
+	before = live()
+	for range 200 {
+		programs = append(programs, compile(`object != ''`))
+	}
+	if each := (live() - before) / len(programs); each > 10<<10 {
+		t.Errorf("an idle program takes %d bytes", each)
+	}
+	if passes, err := Eval[bool](t.Context(), programs[0], variables); !passes {
+		t.Error(err)
+	}
+	runtime.KeepAlive(kept)
+}

@@ -30,6 +30,8 @@ const (
 const (
 	// MaxObjects limits the policies of a cluster, and their bindings. MaxParams limits the parameters that one binding selects.
 	MaxObjects, MaxParams = 1000, 100
+	// MaxBytes limits the JSON of a cluster's policies together. Compiled, they take many times as much.
+	MaxBytes = 4 << 20
 	// maxExpressions limits each list of expressions in a policy.
 	maxExpressions = 64
 	maxMessage     = 5 << 10
@@ -39,6 +41,7 @@ const (
 type Policy struct {
 	registrationv1.ValidatingAdmissionPolicy
 	programs sync.Map // by the expression: a func() (*expression.Program, error)
+	compiled sync.Once
 }
 
 // Binding is a ValidatingAdmissionPolicyBinding.
@@ -62,6 +65,9 @@ func (p *Policy) compile(text string) (*expression.Program, error) {
 	once, _ := p.programs.LoadOrStore(text, sync.OnceValues(func() (*expression.Program, error) { return expression.CompilePolicy(text) }))
 	return once.(func() (*expression.Program, error))()
 }
+
+// Compile does the work of first use, which must not count against the time of a request's expressions.
+func (p *Policy) Compile() { p.compiled.Do(func() { p.Check() }) }
 
 func evaluate[T bool | string](ctx context.Context, p *Policy, text string, variables map[string]any) (result T, err error) {
 	program, err := p.compile(text)
@@ -109,9 +115,10 @@ func (p *Policy) Evaluate(ctx context.Context, in Input) (failures []Failure) {
 	if own == nil {
 		return failures
 	}
+	var keeper expression.Keeper
 	for _, v := range p.Spec.Variables {
 		if program, err := p.compile(v.Expression); err == nil { // otherwise its users fail, because it is missing
-			own[v.Name] = expression.Value(ctx, program, variables)
+			own[v.Name] = keeper.Value(ctx, program, variables)
 		}
 	}
 	for _, v := range p.Spec.Validations {
