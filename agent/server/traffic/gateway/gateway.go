@@ -142,7 +142,8 @@ type pass struct {
 	gateways map[kube.Key]*gateway
 	// others are the Gateways of other controllers.
 	others   []*kube.Object
-	routes   []*route
+	routes   []*route // the oldest first, which get the hosts and the room
+	used     map[string]size
 	grants   []*object[grantSpec]
 	policies []*object[policySpec]
 	// checkSecret says why a Secret is not a certificate with its key.
@@ -154,7 +155,7 @@ type pass struct {
 func (k *keeper) read(ctx context.Context, snap *state.Snapshot) *pass {
 	p := &pass{
 		snap: snap, now: k.Now(), owners: fsm.HostOwnersOf(snap), classes: map[string]*object[classSpec]{}, gateways: map[kube.Key]*gateway{},
-		grants: objectsOf[grantSpec](snap, grantKind), policies: objectsOf[policySpec](snap, tlsPolicyKind),
+		grants: objectsOf[grantSpec](snap, grantKind), policies: objectsOf[policySpec](snap, tlsPolicyKind), used: map[string]size{},
 	}
 	known := k.secrets
 	k.secrets = map[kube.Key]secret{}
@@ -183,7 +184,9 @@ func (k *keeper) read(ctx context.Context, snap *state.Snapshot) *pass {
 			p.others = append(p.others, o.row)
 		}
 	}
-	for _, o := range slices.Concat(objectsOf[routeSpec](snap, httpKind), objectsOf[routeSpec](snap, grpcKind)) {
+	routes := slices.Concat(objectsOf[routeSpec](snap, httpKind), objectsOf[routeSpec](snap, grpcKind))
+	slices.SortStableFunc(routes, func(a, b *object[routeSpec]) int { return cmp.Compare(a.row.CreateIndex, b.row.CreateIndex) })
+	for _, o := range routes {
 		if !o.row.Converted() {
 			p.routes = append(p.routes, p.judgeRoute(o))
 		}
@@ -218,9 +221,7 @@ func (p *pass) routeCommands() (commands []*fsm.GatewayRoutes) {
 			stored[id] = append(stored[id], e.AsWritten())
 		}
 	}
-	oldestFirst := slices.Clone(p.routes)
-	slices.SortStableFunc(oldestFirst, func(a, b *route) int { return cmp.Compare(a.row.CreateIndex, b.row.CreateIndex) })
-	for _, r := range oldestFirst {
+	for _, r := range p.routes {
 		if !slices.EqualFunc(r.entries, stored[r.id()], (*routing.Entry).Equal) {
 			commands = append(commands, &fsm.GatewayRoutes{Namespace: r.row.Key.Namespace, ID: r.id().ID, Entries: r.entries})
 		}

@@ -220,3 +220,33 @@ func TestRoutesGoWithTheDefinitions(t *testing.T) {
 	c.remove(kube.GatewayDefinition(gatewayKind))
 	c.serves()
 }
+
+func TestANamespaceHasLimitedRoom(t *testing.T) {
+	// Each of these objects makes 16 routes for each rule.
+	route := func(c *cluster, name string, rules int, more string) {
+		var hosts, list []string
+		for i := range 16 {
+			hosts = append(hosts, fmt.Sprintf(`"h%d.%s.test"`, i, name))
+		}
+		for i := range rules {
+			list = append(list, fmt.Sprintf(`{"path":{"value":"/%d"}}`, i))
+		}
+		c.put("HTTPRoute shop/"+name, `{"parentRefs":[{"namespace":"default","name":"door"}],"hostnames":[`+strings.Join(hosts, ",")+`],`+
+			`"rules":[{"matches":[`+strings.Join(list, ",")+`],`+more+toWeb+`}]}`)
+	}
+	header := `"filters":[{"type":"RequestHeaderModifier","requestHeaderModifier":{"set":[{"name":"a","value":"` + strings.Repeat("x", 4000) + `"}]}}],`
+	for more, fit := range map[string]int{"": 10, header: 3} {
+		c := newCluster(t)
+		for i := range fit + 1 {
+			route(c, fmt.Sprint("r", 99-i), 62, more)
+		}
+		c.route("HTTPRoute default/r", "a.test", "{"+toWeb+"}")
+		if err := c.run(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if got, want := len(slices.Collect(c.Store.Snapshot().ServedRoutes())), fit*62*16+1; got != want {
+			t.Errorf("%d routes are served, want %d", got, want)
+		}
+		c.says(fmt.Sprint("HTTPRoute shop/r", 99-fit), "With the older objects of its namespace")
+	}
+}

@@ -18,6 +18,8 @@ type route struct {
 	parents []*parent
 	// refusal keeps all of the route from being served, and badRef one of its backends.
 	refusal, badRef problem
+	// unread is set if it was refused before its backends were looked up.
+	unread bool
 	// lacks lists what else is not served as written.
 	lacks   []string
 	entries []*routing.Entry
@@ -54,9 +56,17 @@ func (p *pass) judgeRoute(o *object[routeSpec]) *route {
 	if len(r.parents) == 0 {
 		return r
 	}
-	rules := p.readRules(r)
-	if n := len(rules) * len(sites); n > model.MaxJobRoutes {
-		r.refusal = unsupported("Its hosts, matches and backends make more than %d routes: divide it, or use a wildcard.", model.MaxJobRoutes)
+	hosts := max(1, len(sites)) // without any, its rules are still read for the status
+	if r.refusal = p.reserve(r, size{entries: hosts * r.entriesPerHost()}); r.refusal.exists() {
+		r.unread = true
+		return r
+	}
+	rules, bytes := p.readRules(r), 0
+	for _, rule := range rules {
+		bytes += len(sites) * rule.Msgsize()
+	}
+	if !r.refusal.exists() {
+		r.refusal = p.reserve(r, size{bytes: bytes})
 	}
 	if r.refusal.exists() {
 		return r
@@ -70,6 +80,35 @@ func (p *pass) judgeRoute(o *object[routeSpec]) *route {
 		}
 	}
 	return r
+}
+
+// size measures entries.
+type size struct{ entries, bytes int }
+
+// Limits of a namespace's entries. A small object can make a thousand, and every server and node keeps them all.
+const maxEntries, maxBytes = 10_000, 16 << 20
+
+// entriesPerHost is the most that the rules can make.
+func (r *route) entriesPerHost() (n int) {
+	for _, rule := range r.Spec.Rules {
+		n += max(1, len(rule.Matches)) * max(1, len(rule.BackendRefs))
+	}
+	return max(1, n)
+}
+
+// reserve counts a route's entries against its namespace, or says why there is no room.
+func (p *pass) reserve(r *route, more size) problem {
+	used := p.used[r.row.Key.Namespace]
+	used = size{used.entries + more.entries, used.bytes + more.bytes}
+	switch {
+	case more.entries > model.MaxJobRoutes:
+		return unsupported("Its hosts, matches and backends make more than %d routes: divide it, or use a wildcard.", model.MaxJobRoutes)
+	case used.entries > maxEntries || used.bytes > maxBytes:
+		return unsupported("With the older objects of its namespace, its hosts, matches and backends make more than %d routes or %d MiB: "+
+			"delete some, or use wildcards.", maxEntries, maxBytes>>20)
+	}
+	p.used[r.row.Key.Namespace] = used
+	return problem{}
 }
 
 // attach adds the listeners that take a route through one of its references, and their hosts.

@@ -254,7 +254,10 @@ func (p *pass) routeStatus(r *route, routed *state.Snapshot) tree {
 	stored, due := slices.Collect(routed.RoutesOfJob(r.id().Namespace, r.id().ID)), slices.Clone(r.parents)
 	of := func(through *parent, before []condition) parentStatus {
 		refusal, lacks := r.accepted(through, stored)
-		now := []condition{met("Accepted", refusal), met("ResolvedRefs", r.badRef)}
+		now := []condition{met("Accepted", refusal)}
+		if !r.unread {
+			now = append(now, met("ResolvedRefs", r.badRef))
+		}
 		if len(lacks) > 0 {
 			message := strings.Join(lacks[:min(len(lacks), maxLacks)], " ")
 			now = append(now, condition{Type: "PartiallyInvalid", Status: "True", Reason: "UnsupportedValue", Message: message})
