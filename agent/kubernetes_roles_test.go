@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -310,6 +311,11 @@ func TestAccountTokens(t *testing.T) {
 	vault.do(401, "GET /api", "")
 	root.expect(review(vault, `"vault"`), "status.user.username", "system:serviceaccount:shop:a")
 	root.expect(review(a, `"vault"`), "status.authenticated", "")
+	for _, account := range []string{"shop/serviceaccounts/a", "shop/serviceaccounts/default", "kube-system/serviceaccounts/default"} {
+		token := front{root.guarded, root.do(201, "POST /api/v1/namespaces/"+account+"/token", "{}").at("status.token")}
+		claims := string(must(base64.RawURLEncoding.DecodeString(strings.Split(token.secret, ".")[1])))
+		root.mentions(claims, `"aud":["`, `"uid":"`+review(token, "").at("status.user.uid")+`"`) // Vault's login needs both
+	}
 	root.expect(review(team, ""), "status.user.username", "steppe:token:team")
 	a.post(403, "authentication.k8s.io/v1", "TokenReview", "", "", "")
 	for verb, want := range map[string]string{"list": "true", "delete": "false"} {

@@ -29,6 +29,8 @@ type accountClaims struct {
 	Namespace      string `json:"namespace"`
 	ServiceAccount struct {
 		Name string `json:"name"`
+		// UID is for other verifiers. Vault compares it with that of a TokenReview.
+		UID string `json:"uid,omitempty"`
 	} `json:"serviceaccount"`
 	// The token ends with the allocation. If it names a task, it also has the ACL policies of that task.
 	AllocID string `json:"allocation,omitempty"`
@@ -103,17 +105,31 @@ func accountIndex(snap *state.Snapshot, a *acl.Account) (index uint64, exists bo
 	return 0, a.Name == kube.DefaultAccount && slices.Contains(kube.SystemNamespaces, a.Namespace)
 }
 
-func claimsOf(a acl.Account, general jwt.Claims) claims {
+// accountUID returns the UID that the Kubernetes API shows for an account, also for the default one that is not stored.
+func accountUID(snap *state.Snapshot, a acl.Account) string {
+	const kind = "ServiceAccount"
+	if row := snap.Object(kube.Key{Namespace: a.Namespace, Kind: kind, Name: a.Name}); row != nil {
+		return row.UID
+	}
+	if cluster := snap.ClusterMetadata(); cluster != nil && slices.Contains(kube.SystemNamespaces, a.Namespace) {
+		return kube.DerivedUID(kind, a.Namespace, cluster.ClusterID)
+	}
+	created, _ := accountIndex(snap, &a)
+	return kube.DerivedUID(kind, a.Namespace, created)
+}
+
+func claimsOf(snap *state.Snapshot, a acl.Account, general jwt.Claims) claims {
 	c := claims{Claims: general, Account: &accountClaims{Namespace: a.Namespace, AllocID: a.AllocID}}
-	c.Subject, c.Account.ServiceAccount.Name = a.User(), a.Name
+	c.Subject, c.Account.ServiceAccount.Name, c.Account.ServiceAccount.UID = a.User(), a.Name, accountUID(snap, a)
 	return c
 }
 
 // signForPod signs a task's claims as those of its service account.
 func (s *Signer) signForPod(ctx context.Context, task claims, w *model.WorkloadIdentity) (*msg.IdentityResponse, error) {
-	c := claimsOf(acl.Account{Namespace: task.Namespace, Name: w.ServiceAccount, AllocID: task.AllocID}, task.Claims)
+	snap := s.Store.Snapshot()
+	c := claimsOf(snap, acl.Account{Namespace: task.Namespace, Name: w.ServiceAccount, AllocID: task.AllocID}, task.Claims)
 	c.Account.Task = task.Task
-	token, err := s.sign(ctx, ActiveKey(s.Store.Snapshot()), c)
+	token, err := s.sign(ctx, ActiveKey(snap), c)
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +144,9 @@ func (s *Signer) signForPod(ctx context.Context, task claims, w *model.WorkloadI
 // Request signs a token for an account, which ends with its requester.
 func (s *Signer) Request(ctx context.Context, a acl.Account, audiences []string, expires time.Time, by acl.Requester) (string, error) {
 	snap, now := s.Store.Snapshot(), jwt.NewNumericDate(s.Now())
-	c := claimsOf(a, jwt.Claims{ID: rand.Text(), Issuer: s.Issuer, Audience: audiences, IssuedAt: now, NotBefore: now, Expiry: jwt.NewNumericDate(expires)})
+	c := claimsOf(snap, a, jwt.Claims{
+		ID: rand.Text(), Issuer: s.Issuer, Audience: audiences, IssuedAt: now, NotBefore: now, Expiry: jwt.NewNumericDate(expires),
+	})
 	c.Account.Index, c.Account.NamespaceID = snap.Index(), snap.NamespaceID(a.Namespace)
 	c.Account.Requester, c.Account.RequesterAlloc = by.AccessorID, by.AllocID
 	c.Account.Secret, c.Account.SecretUID = by.Secret, by.SecretUID

@@ -137,6 +137,12 @@ func (s *Signer) sign(ctx context.Context, k *model.SigningKey, c claims) (strin
 	if err != nil {
 		return "", err
 	}
+	if c.Account != nil && len(c.Audience) > 0 { // the library writes a single audience as a string, and Kubernetes' verifiers expect a list
+		return jwt.Signed(signer).Claims(struct {
+			claims
+			Audience []string `json:"aud"`
+		}{c, c.Audience}).Serialize()
+	}
 	return jwt.Signed(signer).Claims(c).Serialize()
 }
 
