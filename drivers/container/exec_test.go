@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/drivers/container/image"
+	"github.com/steppe-project/steppe/drivers/oci"
 	"github.com/steppe-project/steppe/drivers/shim"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -33,6 +34,32 @@ func TestExecOverrides(t *testing.T) {
 	}
 	if _, err := exec(plugins.ExecOptions{User: "absent"}, "true"); err == nil || !strings.Contains(err.Error(), `"absent"`) {
 		t.Errorf("an unknown user: %v", err)
+	}
+}
+
+func TestSeccompProfileOfTheNode(t *testing.T) {
+	if !oci.Filtered {
+		t.Skip(oci.Unfiltered)
+	}
+	d := newDriver(t, nil)
+	defer func(dir string) { seccompProfiles = dir }(seccompProfiles)
+	seccompProfiles = t.TempDir()
+	const profile = `{"defaultAction":"SCMP_ACT_ALLOW","syscalls":[{"names":["mkdir","mkdirat"],"action":"SCMP_ACT_ERRNO"}]}`
+	if err := os.WriteFile(seccompProfiles+"/p.json", []byte(profile), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const script = "mkdir /x 2>/dev/null || echo denied"
+	c := task(t, d, sh(script+"; exec sleep 1000", "security_opt", []string{"seccomp=localhost/p.json"}))
+	start(t, d, c)
+	eventually(t, "the denial", func() bool { return strings.Contains(output(c), "denied") })
+	if r, err := d.ExecTask(t.Context(), c.ID, []string{"sh", "-c", strings.Replace(script, "/x", "/y", 1)}, patience); err != nil || len(r.Stdout) == 0 {
+		t.Errorf("a command in the container does not have the profile: %+v, %v", r, err)
+	}
+	for file, want := range map[string]string{"none.json": "put the profile on every node", "../p.json": "is not supported"} {
+		c := task(t, d, sh("true", "security_opt", []string{"seccomp=localhost/" + file}))
+		if _, _, err := d.StartTask(t.Context(), c); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", file, err)
+		}
 	}
 }
 

@@ -257,7 +257,12 @@ func (p *planner) setPrivileges() error {
 	if p.t.unfiltered {
 		return nil
 	}
-	if cfg.Seccomp, err = oci.Filter(granted.Bound); err != nil {
+	if p.t.seccomp != "" {
+		cfg.Seccomp, err = oci.LoadFilter(p.t.seccomp, granted.Bound)
+	} else {
+		cfg.Seccomp, err = oci.Filter(granted.Bound)
+	}
+	if err != nil {
 		return fmt.Errorf("system call filter: %w", err)
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -36,7 +37,7 @@ type taskConfig struct {
 	readOnly bool
 
 	privileged, noNewPrivs, unfiltered bool
-	apparmor                           string
+	apparmor, seccomp                  string
 	capAdd, capDrop                    []string
 	hostPID, hostIPC, hostUTS          bool
 	hostCgroups, writableCgroups       bool
@@ -258,6 +259,10 @@ func (t *taskConfig) readDevices(b *settings.Block) error {
 	return nil
 }
 
+// seccompProfiles is where a kubelet has its profiles, and so where the tools that install them write. Any task may choose one, as
+// only root can put it there.
+var seccompProfiles = "/var/lib/kubelet/seccomp"
+
 func (t *taskConfig) readSecurity(b *settings.Block) error {
 	var errs []error
 	for _, option := range b.Strings("security_opt") {
@@ -267,6 +272,8 @@ func (t *taskConfig) readSecurity(b *settings.Block) error {
 			t.noNewPrivs = value != "false"
 		case name == "seccomp" && value == "unconfined":
 			t.unfiltered = true
+		case name == "seccomp" && strings.HasPrefix(value, "localhost/") && filepath.IsLocal(value[len("localhost/"):]):
+			t.seccomp = filepath.Join(seccompProfiles, value[len("localhost/"):])
 		case name == "apparmor":
 			t.apparmor = value
 		case name == "systempaths":
@@ -276,7 +283,7 @@ func (t *taskConfig) readSecurity(b *settings.Block) error {
 		case name == "label" && value == "disable", name == "seccomp" && value == "builtin":
 		default:
 			errs = append(errs,
-				fmt.Errorf("security_opt %q is not supported; there are no-new-privileges, seccomp=unconfined, "+
+				fmt.Errorf("security_opt %q is not supported; there are no-new-privileges, seccomp=unconfined, seccomp=localhost/<file>, "+
 					"apparmor=<profile>, systempaths=unconfined and writable-cgroups=true", option))
 		}
 	}

@@ -1,7 +1,9 @@
 package oci
 
 import (
+	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -50,6 +52,39 @@ func Filter(caps []string) (*configs.Seccomp, error) {
 	}
 	filters.Store(key, f)
 	return f, nil
+}
+
+// LoadFilter reads a seccomp profile from a file of the node. See Filter for caps.
+func LoadFilter(file string, caps []string) (*configs.Seccomp, error) {
+	if !Filtered {
+		return nil, errors.New(Unfiltered)
+	}
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, fmt.Errorf("%w: put the profile on every node that may run the task", err)
+	}
+	profile, err := seccomp.LoadProfile(string(text), &specs.Spec{Process: &specs.Process{Capabilities: &specs.LinuxCapabilities{Bounding: caps}}})
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	if profile == nil || profile.DefaultAction == "" || profile.ListenerPath != "" {
+		return nil, fmt.Errorf("%s must have a defaultAction, and no listenerPath", file)
+	}
+	f, err := specconv.SetupSeccomp(profile)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	f.ListenerMetadata = file
+	return f, nil
+}
+
+// FileOf returns the file of a profile from LoadFilter, or else "". The name is kept in a field that only a listener would read,
+// because libcontainer stores that with the container.
+func FileOf(profile *configs.Seccomp) string {
+	if profile == nil {
+		return ""
+	}
+	return profile.ListenerMetadata
 }
 
 // setupCalls are the system calls that libcontainer needs to create a container, beyond those that a task may
@@ -102,6 +137,9 @@ func stageFilter(spec *entry.Spec) error {
 	if spec.Config.Seccomp == nil || len(spec.Config.Hooks) > 0 { // hooks would inherit the early filter, but NVIDIA's must create namespaces
 		return nil
 	}
+	if FileOf(spec.Config.Seccomp) != "" { // it may have any action, and the file may change
+		return nil
+	}
 	s, err := inStages(spec.Config.Seccomp)
 	if err != nil {
 		return fmt.Errorf("system call filter: %w", err)
@@ -118,7 +156,7 @@ func loadContainer(dir string) (*libcontainer.Container, error) {
 		return nil, err
 	}
 	cfg := container.Config()
-	if cfg.Seccomp == nil || cfg.Seccomp.DefaultAction != configs.Allow || !Filtered {
+	if cfg.Seccomp == nil || cfg.Seccomp.DefaultAction != configs.Allow || FileOf(cfg.Seccomp) != "" || !Filtered {
 		return container, nil
 	}
 	whole, err := Filter(cfg.Capabilities.Bounding)
