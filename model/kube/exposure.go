@@ -25,6 +25,8 @@ const (
 	MemoInPlace = "in_place"
 	// MemoDefined marks a Gateway or HTTPRoute that was written under Gateway API's own definition, and is not part of a job.
 	MemoDefined = "defined"
+	// TagLocal keeps the connections to a node port on their node while that has a ready instance, which then sees the client's address.
+	TagLocal = "steppe-local"
 	// MaxSourceRanges limits the ranges of one Service, each of which is a rule on every node.
 	MaxSourceRanges = 64
 )
@@ -35,6 +37,8 @@ type Exposure struct {
 	Private string
 	// Ranges, unless nil, are the only clients, as written.
 	Ranges []string
+	// Local stands for externalTrafficPolicy: Local. Only Object.Exposure sets it.
+	Local bool
 }
 
 // IsOwnClass reports whether a class or the name of a controller means Steppe.
@@ -98,19 +102,24 @@ func (o *Object) Exposure(served ...string) Exposure {
 	var m struct {
 		Metadata objectMeta
 		Spec     struct {
-			Type, LoadBalancerClass  string
-			LoadBalancerSourceRanges []string
+			Type, LoadBalancerClass, ExternalTrafficPolicy string
+			LoadBalancerSourceRanges                       []string
 		}
 	}
 	decode(o.Manifest, &m)
-	return ExposureOf(m.Spec.Type, m.Metadata.Annotations, m.Spec.LoadBalancerClass, m.Spec.LoadBalancerSourceRanges, served...)
+	e := ExposureOf(m.Spec.Type, m.Metadata.Annotations, m.Spec.LoadBalancerClass, m.Spec.LoadBalancerSourceRanges, served...)
+	e.Local = m.Spec.ExternalTrafficPolicy == "Local"
+	return e
 }
 
-// Tags returns the tags that make nodes enforce the ranges. One that cannot be read admits nobody.
+// Tags returns the tags that make nodes enforce the exposure. A range that cannot be read admits nobody.
 func (e Exposure) Tags() (tags []string) {
 	for _, text := range e.Ranges[:min(len(e.Ranges), MaxSourceRanges)] {
 		block, _ := netip.ParsePrefix(text)
 		tags = append(tags, model.SourceTag(block))
+	}
+	if e.Local {
+		tags = append(tags, TagLocal)
 	}
 	return tags
 }

@@ -27,6 +27,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -304,7 +305,8 @@ func slotsOf(s *plugins.Service) firewall.Slots {
 	out := firewall.Slots{}
 	for key, group := range groups {
 		group = prefer(group, func(e plugins.Endpoint) bool { return e.Weight > 0 })
-		if s.PreferLocal {
+		keepsClient := func(e plugins.Endpoint) bool { return slices.Contains(e.Tags, kube.TagLocal) }
+		if s.PreferLocal || key.Addr().IsUnspecified() && slices.ContainsFunc(group, keepsClient) {
 			group = prefer(group, func(e plugins.Endpoint) bool { return e.Local })
 		}
 		out[key] = weigh(group)

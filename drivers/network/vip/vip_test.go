@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"testing"
 
+	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -47,5 +49,16 @@ func TestSourceRanges(t *testing.T) {
 	}}
 	if got, want := fmt.Sprint(sourcesOf(s)), "map[1:[192.0.2.0/24] 2:[]]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestLocalPolicyHoldsOnlyForNodePorts(t *testing.T) {
+	here := plugins.Endpoint{Port: 80, NodePort: 80, Ready: true, Local: true, Tags: []string{kube.TagLocal}, Target: netip.MustParseAddrPort("192.0.2.1:1")}
+	there := here
+	there.Local, there.Target = false, netip.MustParseAddrPort("192.0.2.2:1")
+	addr := netip.MustParseAddrPort("240.96.0.1:80")
+	slots := slotsOf(&plugins.Service{Address: addr.Addr(), Endpoints: []plugins.Endpoint{here, there}})
+	if got := slots[firewall.NodePort(80)]; len(got) != 1 || got[0] != here.Target || len(slots[addr]) != 2 {
+		t.Errorf("got the slots %v", slots)
 	}
 }
