@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -54,6 +55,19 @@ func TestSourceRangesReachTheRegistrations(t *testing.T) {
 	}
 }
 
+func TestKubeLocalTrafficPolicyReachesTheRegistrations(t *testing.T) {
+	f := startFront(t)
+	f.do(201, "POST "+inDefault+"services", strings.Replace(webService, `"spec":{`, `"spec":{"type":"NodePort","externalTrafficPolicy":"Local",`, 1))
+	local := func() bool {
+		return slices.Contains(f.srv.store.Snapshot().KubeService("default", "web").Sources, kube.TagLocal)
+	}
+	before := local()
+	f.do(200, "MERGE "+inDefault+"services/web", `{"spec":{"externalTrafficPolicy":"Cluster"}}`)
+	if !before || local() {
+		t.Errorf("the tag is there with Local: %t, and with Cluster: %t", before, local())
+	}
+}
+
 func TestIngressOfAnInstalledControllerIsLeftToIt(t *testing.T) {
 	f := startFront(t)
 	f.do(201, "POST "+deploymentsPath, deployment("web", "", ""))
@@ -87,6 +101,13 @@ func TestIngressOfAnInstalledControllerIsLeftToIt(t *testing.T) {
 	served("")
 	annotate("late", "true")
 	served("late.test")
+
+	t.Log("an Ingress of an unknown class waits for its controller")
+	f.mentions(f.do(201, postIngress, strings.Replace(ingress("private"), "traefik", "internal", 1)).warnings, "does not serve it")
+	f.do(200, "MERGE "+deploymentsPath+"/web", `{"spec":{"minReadySeconds":4}}`)
+	served("late.test")
+	annotate("private", "true")
+	served("late.test private.test")
 }
 
 func TestStatefulSetKeepsItsClaims(t *testing.T) {

@@ -138,6 +138,10 @@ func TestBrokenWebhooks(t *testing.T) {
 		f.register("Mutating", "*", client, `,"failurePolicy":"Ignore"`)
 		f.mentions(f.do(201, configs, config).warnings, "was skipped")
 	}
+	f.register("Mutating", "*", `{"service":{"namespace":"default","name":"starting"}}`, `,"failurePolicy":"Ignore"`)
+	if first, second := f.do(201, configs, config).warnings, f.do(201, configs, config).warnings; first == "" || second != "" {
+		t.Errorf("want one warning for a whole chart, got %q and %q", first, second)
+	}
 	f.as("operator", `operator { policy = "write" }`).do(403, "DELETE "+hookConfigurations+"mutatingwebhookconfigurations/h", "")
 }
 

@@ -6,7 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/custom"
 	"github.com/steppe-project/steppe/agent/kubeapi/translate"
+	"github.com/steppe-project/steppe/agent/kubeapi/webhook"
 )
 
 // warningPause is how long a caller is spared a general warning that it has had. It outlasts the writes of a chart.
@@ -22,11 +24,13 @@ type recentWarnings struct {
 // repeats reports whether a warning says something general that the caller has just heard about another object of the namespace.
 // Otherwise it records the warning as given.
 func (q *request) repeats(warning string) bool {
-	if !translate.IsGeneral(warning) {
+	if translate.IsGeneral(warning) {
+		path, _, _ := strings.Cut(warning, ": ")
+		warning = warning[strings.LastIndexByte(path, '.')+1:]
+	} else if !strings.Contains(warning, webhook.Skipped) && !strings.HasSuffix(warning, custom.UncheckedFormat) {
 		return false
 	}
-	path, _, _ := strings.Cut(warning, ": ")
-	key := [3]string{q.who().ID, q.namespace, warning[strings.LastIndexByte(path, '.')+1:]}
+	key := [3]string{q.who().ID, q.namespace, warning}
 	w, now := &q.told, time.Now()
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -215,7 +215,7 @@ func (c *Caller) Admit(ctx context.Context, h *Hook, r Request) (Verdict, error)
 	}
 	switch {
 	case err != nil && valueOf(h.FailurePolicy) == registrationv1.Ignore:
-		return Verdict{Warnings: []string{fmt.Sprintf("the webhook %q was skipped, as its failurePolicy allows: %v", h.Name, err)}}, nil
+		return Verdict{Warnings: []string{fmt.Sprintf("the webhook %q %s: %v", h.Name, Skipped, err)}}, nil
 	case err != nil:
 		return Verdict{}, apierrors.NewInternalError(fmt.Errorf("failed calling webhook %q: %w; repair it, or delete its configuration", h.Name, err))
 	case answer.Response.Allowed:
@@ -229,3 +229,6 @@ func (c *Caller) Admit(ctx context.Context, h *Hook, r Request) (Verdict, error)
 	status.Message = fmt.Sprintf("admission webhook %q denied the request: %s", h.Name, cmp.Or(status.Message, string(status.Reason), "it gives no reason"))
 	return *answer.Response, &apierrors.StatusError{ErrStatus: status}
 }
+
+// Skipped is part of the warning about a webhook that has failed. A chart gets one for each object while its webhook starts.
+const Skipped = "was skipped, as its failurePolicy allows"

@@ -285,7 +285,10 @@ func secretWarnings(snap *state.Snapshot, job, now *model.Job) []string {
 	}
 	plain := func(j *model.Job) (names []string) {
 		for _, u := range apps.Units(j) {
-			names = append(names, seq.Select(apps.PlainSecrets(u.Task), func(name string) bool { return u.Setting(apps.KindEnv, name) == nil })...)
+			names = append(names, seq.Select(apps.PlainSecrets(u.Task), func(name string) bool {
+				pointer := strings.HasSuffix(name, "_NAME") || strings.HasSuffix(name, "_PATH") // it says where a secret is
+				return !pointer && u.Setting(apps.KindEnv, name) == nil
+			})...)
 		}
 		return names
 	}

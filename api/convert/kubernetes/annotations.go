@@ -91,6 +91,7 @@ func (d *document) readAnnotations() *annotations {
 	o.redirect()
 	o.balancing()
 	o.cors()
+	o.snippets()
 	for _, name := range keys(o.unread) {
 		if r, _ := ruleFor(nginxRules, name); r != nil {
 			o.note(o.lineOf(name), r.verdict, "%s: %s", name, r.text)

@@ -169,7 +169,7 @@ func (e *Edit) report(out *Edited, source *jsonDocument, before, after *converte
 	for _, n := range after.result.Notes {
 		note := e.fieldNote(source, n)
 		switch {
-		case old[[2]string{n.Object, n.Text}], n.Verdict == mapped:
+		case old[[2]string{n.Object, n.Text}], n.Verdict == mapped, restatesDefault(note.Field):
 		case n.Verdict == refused:
 			out.Refusals = append(out.Refusals, note)
 		case IsGeneral(note.Text) && slices.ContainsFunc(out.Warnings, func(w FieldNote) bool { return w.Text == note.Text }):
@@ -179,10 +179,15 @@ func (e *Edit) report(out *Edited, source *jsonDocument, before, after *converte
 	}
 }
 
+// restatesDefault reports whether a field has a note only when it says what Kubernetes does anyway. Objects without it get no warning either.
+func restatesDefault(field string) bool {
+	return strings.HasSuffix(field, ".enableServiceLinks") || strings.HasSuffix(field, ".securityContext.fsGroupChangePolicy")
+}
+
 // keptByAPI reports whether a field that is not mapped to the job still works for clients of the Kubernetes API.
 func keptByAPI(field string) bool {
 	name := field[strings.LastIndexByte(field, '.')+1:]
-	return strings.Contains(field, ".metadata") || hasWord("revisionHistoryLimit serviceAccountName serviceAccount clusterIPs stdinOnce", name)
+	return strings.Contains(field, ".metadata") || hasWord("revisionHistoryLimit serviceAccountName serviceAccount clusterIPs stdinOnce appProtocol", name)
 }
 
 var lineReference = lazy.Regexp(`\bline (\d+)`)

@@ -62,6 +62,8 @@ func (d *document) leaveIngress(spec ingressSpec) bool {
 		case d.inPlace != "":
 		case slices.Contains(d.all.servedClasses(name), name):
 			d.foreign, d.inPlace = "", name
+		case controller == "" && d.all.editing && class != "" && !hasWord(publicClasses, class): // its controller may come later
+			d.foreign = "its class " + class + " may be that of a private controller"
 		case controller == "", kube.IsOwnClass(controller):
 		case d.stillServed:
 			d.note(spec.line("ingressClassName"), differs, "Steppe's ingress serves it to everybody, past the controller %s, until its spec or "+

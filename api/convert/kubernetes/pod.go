@@ -19,11 +19,13 @@ const (
 	softCPULimit  = "the container has its share, and may use idle processor time beyond it"
 	softClaimSize = "the volume is a directory on one node, and its size is not limited unless a quota demands that"
 	softLimit     = "the limit is not enforced"
+	lateRemoval   = "the servers' job_gc_threshold says when finished jobs are removed"
+	softRecreate  = "a new instance may start while an old one shuts down, unless that is a volume's only writer"
 )
 
 // IsGeneral reports whether a warning describes Steppe rather than its object, so that one for a whole chart is enough.
 func IsGeneral(warning string) bool {
-	general := []string{stopsWhenCutOff, softCPULimit, softClaimSize, softLimit}
+	general := []string{stopsWhenCutOff, softCPULimit, softClaimSize, softLimit, lateRemoval, softRecreate}
 	return slices.ContainsFunc(general, func(text string) bool { return strings.HasSuffix(warning, text) })
 }
 
@@ -48,6 +50,7 @@ func (w *workload) notePermissions() {
 		return
 	}
 	var settings []string
+	advice := ""
 	if p.privileged {
 		settings = append(settings, "allow_privileged = true")
 	} else if p.networkAdmin {
@@ -59,13 +62,14 @@ func (w *workload) notePermissions() {
 	if p.capabilities != nil { // the list replaces the usual one
 		names := slices.Concat(slices.Compact(slices.Sorted(slices.Values(p.capabilities))), strings.Fields(strings.ToLower(usualCapabilities)))
 		settings = append(settings, "allow_caps = ["+strings.Join(seq.Map(names, strconv.Quote), ", ")+"]")
+		advice = "; keep what its allow_caps has for other pods"
 	}
 	client := ""
 	if p.podLogs {
 		client = " client { kubelet_logs = true }"
 	}
-	w.note(p.line, differs, `for %s, the pods need nodes whose agent has: plugin "docker" { config { %s } }%s`,
-		strings.Join(slices.Compact(slices.Sorted(slices.Values(p.fields))), ", "), strings.Join(settings, " "), client)
+	w.note(p.line, differs, `for %s, the pods need nodes whose agent has: plugin "docker" { config { %s } }%s%s`,
+		strings.Join(slices.Compact(slices.Sorted(slices.Values(p.fields))), ", "), strings.Join(settings, " "), client, advice)
 }
 
 // readinessGates lists the conditions for which nodes wait before a pod gets traffic or counts as healthy.

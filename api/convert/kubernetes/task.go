@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"path"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -212,7 +213,11 @@ func (t *task) privileges() {
 		return p != nil && t.oneOf(p.origin, "type", p.Type, "RuntimeDefault", "Unconfined", "Localhost") != "RuntimeDefault"
 	}
 	if p := cmp.Or(own.SeccompProfile, pod.SeccompProfile); special(p) && p.Type == "Localhost" {
-		t.note(p.line("type"), refused, "seccompProfile: profiles of your own are not loaded: write RuntimeDefault")
+		if !filepath.IsLocal(p.LocalhostProfile) {
+			t.fail(p.line("localhostProfile"), "localhostProfile must be a path below the nodes' /var/lib/kubelet/seccomp, such as profiles/web.json")
+		}
+		t.awaitsUpgrade(p.line("type"), refused, "seccompProfile")
+		options = append(options, "seccomp=localhost/"+convert.Setting(p.LocalhostProfile))
 	} else if special(p) {
 		options = append(options, "seccomp=unconfined")
 		t.needs.ask(p.line("type"), "seccompProfile").privileged = true

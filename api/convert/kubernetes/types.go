@@ -405,7 +405,7 @@ type topologySpread struct {
 
 type serviceSpec struct {
 	origin
-	Type, ClusterIP, InternalTrafficPolicy, TrafficDistribution, SessionAffinity, ExternalName string
+	Type, ClusterIP, ExternalTrafficPolicy, InternalTrafficPolicy, TrafficDistribution, SessionAffinity, ExternalName string
 
 	Selector                 labels
 	Ports                    []servicePort

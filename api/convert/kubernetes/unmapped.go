@@ -47,7 +47,7 @@ var unmappedFields = map[string][]rule{
 	"namespaceSpec": {{"finalizers", dropped, recorded}},
 	"workloadSpec": {
 		{"revisionHistoryLimit=10", dropped, "the servers' job_tracked_versions says how many versions are kept"},
-		{"ttlSecondsAfterFinished", dropped, "the servers' job_gc_threshold says when finished jobs are removed"},
+		{"ttlSecondsAfterFinished", dropped, lateRemoval},
 		{"manualSelector=false templateGeneration podReplacementPolicy=TerminatingOrFailed", dropped, "the scheduler keeps track of a job's instances itself"},
 		{"ordinals", refused, "ordinals begin at 0: delete it"},
 		{"managedBy", refused, "Steppe's scheduler runs every Job: delete it"},
@@ -116,7 +116,6 @@ var unmappedFields = map[string][]rule{
 		{"clusterIPs healthCheckNodePort", dropped, recorded},
 		{"ipFamilies=IPv4 ipFamilyPolicy=SingleStack ipFamilyPolicy=PreferDualStack", refused, "services are IPv4 only: delete it"},
 		{"sessionAffinityConfig", dropped, "no client is tied to an instance for a set time"},
-		{"externalTrafficPolicy=Cluster", differs, "every node takes connections, and an instance on another node does not see the client's address"},
 		{"allocateLoadBalancerNodePorts loadBalancerIP", dropped, "every node opens the port, at its own address"},
 		{"externalIPs", refused, "write type: LoadBalancer, which opens the port on every node"},
 	},

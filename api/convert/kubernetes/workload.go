@@ -255,7 +255,7 @@ func (w *workload) rollout(g *convert.Block, count int, staticPort bool) {
 		}
 	case s.Type == "Recreate":
 		away = count
-		w.note(s.line("type"), differs, "Recreate: a new instance may start while an old one shuts down, unless that is a volume's only writer")
+		w.note(s.line("type"), differs, "Recreate: "+softRecreate)
 	default:
 		canary = away == 0 && surge > 0 && count > 0 && w.Kind == "Deployment" && !staticPort && !w.distinct && !w.hasClaims()
 	}

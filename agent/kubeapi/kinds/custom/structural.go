@@ -115,6 +115,9 @@ func (f *findings) keyword(path *field.Path, key string, value any, inAlternativ
 	}
 }
 
+// UncheckedFormat ends the warning about a format of strings that is not validated.
+const UncheckedFormat = "has no effect: write a pattern"
+
 // node checks that a schema gives the type of every field, and that its defaults are valid.
 func (f *findings) node(path *field.Path, s *Schema) {
 	switch {
@@ -130,7 +133,7 @@ func (f *findings) node(path *field.Path, s *Schema) {
 		f.listKeys(path.Child(openapi.ListKeys), s)
 	}
 	if name := s.Written.Format; s.kind() == "string" && name != "" && name != "password" && format(name) == nil {
-		f.warn(fmt.Sprintf("the format %q has no effect: write a pattern", name))
+		f.warn(fmt.Sprintf("the format %q %s", name, UncheckedFormat))
 	}
 	if s.Written.Default != nil && f.defaults <= maxDefaults {
 		f.standard(path.Child("default"), s)
