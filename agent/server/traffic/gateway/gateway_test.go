@@ -235,18 +235,22 @@ func TestANamespaceHasLimitedRoom(t *testing.T) {
 			`"rules":[{"matches":[`+strings.Join(list, ",")+`],`+more+toWeb+`}]}`)
 	}
 	header := `"filters":[{"type":"RequestHeaderModifier","requestHeaderModifier":{"set":[{"name":"a","value":"` + strings.Repeat("x", 4000) + `"}]}}],`
-	for more, fit := range map[string]int{"": 10, header: 3} {
+	for _, kind := range []struct {
+		rules, objects int
+		more           string
+	}{{62, 11, ""}, {24, 12, header}} {
 		c := newCluster(t)
-		for i := range fit + 1 {
-			route(c, fmt.Sprint("r", 99-i), 62, more)
+		route(c, "huge", 62, header)
+		for i := range kind.objects {
+			route(c, fmt.Sprint("r", 99-i), kind.rules, kind.more)
 		}
 		c.route("HTTPRoute default/r", "a.test", "{"+toWeb+"}")
 		if err := c.run(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if got, want := len(slices.Collect(c.Store.Snapshot().ServedRoutes())), fit*62*16+1; got != want {
-			t.Errorf("%d routes are served, want %d", got, want)
-		}
-		c.says(fmt.Sprint("HTTPRoute shop/r", 99-fit), "With the older objects of its namespace")
+		c.says("HTTPRoute shop/huge", "or 2 MiB")
+		c.says(fmt.Sprint("HTTPRoute shop/r", 100-kind.objects), "With the older objects of its namespace")
+		c.says("HTTPRoute shop/r99", `"reason":"Accepted"`)
+		c.says("HTTPRoute default/r", `"reason":"Accepted"`)
 	}
 }

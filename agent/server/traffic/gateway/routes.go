@@ -88,6 +88,9 @@ type size struct{ entries, bytes int }
 // Limits of a namespace's entries. A small object can make a thousand, and every server and node keeps them all.
 const maxEntries, maxBytes = 10_000, 16 << 20
 
+// maxRouteBytes limits the entries of one object, which each of its changes writes to the log.
+const maxRouteBytes = 2 << 20
+
 // entriesPerHost is the most that the rules can make.
 func (r *route) entriesPerHost() (n int) {
 	for _, rule := range r.Spec.Rules {
@@ -101,8 +104,9 @@ func (p *pass) reserve(r *route, more size) problem {
 	used := p.used[r.row.Key.Namespace]
 	used = size{used.entries + more.entries, used.bytes + more.bytes}
 	switch {
-	case more.entries > model.MaxJobRoutes:
-		return unsupported("Its hosts, matches and backends make more than %d routes: divide it, or use a wildcard.", model.MaxJobRoutes)
+	case more.entries > model.MaxJobRoutes || more.bytes > maxRouteBytes:
+		return unsupported("Its hosts, matches and backends make more than %d routes or %d MiB: divide it, or use a wildcard.",
+			model.MaxJobRoutes, maxRouteBytes>>20)
 	case used.entries > maxEntries || used.bytes > maxBytes:
 		return unsupported("With the older objects of its namespace, its hosts, matches and backends make more than %d routes or %d MiB: "+
 			"delete some, or use wildcards.", maxEntries, maxBytes>>20)
