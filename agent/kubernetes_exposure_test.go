@@ -57,7 +57,8 @@ func TestSourceRangesReachTheRegistrations(t *testing.T) {
 
 func TestKubeLocalTrafficPolicyReachesTheRegistrations(t *testing.T) {
 	f := startFront(t)
-	f.do(201, "POST "+inDefault+"services", strings.Replace(webService, `"spec":{`, `"spec":{"type":"NodePort","externalTrafficPolicy":"Local",`, 1))
+	f.do(201, "POST "+inDefault+"services", kubeObject("v1", "Service", `"name":"web"`,
+		`,"spec":{"type":"NodePort","externalTrafficPolicy":"Local","ports":[{"port":80}]}`))
 	local := func() bool {
 		return slices.Contains(f.srv.store.Snapshot().KubeService("default", "web").Sources, kube.TagLocal)
 	}

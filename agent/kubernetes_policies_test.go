@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/model/mesh"
 )
 
 const (
@@ -63,5 +66,18 @@ func TestKubeDefaultsThatAreWrittenOutGetNoWarning(t *testing.T) {
 	service := strings.Replace(webService, `"ports":[{`, `"ports":[{"appProtocol":"http",`, 1)
 	if got := f.do(201, "POST "+deploymentsPath, pod).warnings + f.do(201, "POST "+inDefault+"services", service).warnings; got != "" {
 		t.Error(got)
+	}
+}
+
+func TestKubeNetworkPoliciesBeforeTheirPodsGetOneWarning(t *testing.T) {
+	f := startFront(t)
+	f.propose(&fsm.SetMesh{Config: mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange, Port: mesh.DefaultPort}})
+	warnings := 0
+	for _, name := range []string{"a", "b"} {
+		policy := `{"metadata":{"name":"` + name + `"},"spec":{"podSelector":{},"ingress":[{"ports":[{"port":"` + name + `"}]}]}}`
+		warnings += strings.Count(f.do(201, "POST /apis/networking.k8s.io/v1/namespaces/default/networkpolicies", policy).warnings, "waits for a selected pod")
+	}
+	if warnings != 1 {
+		t.Errorf("got %d warnings", warnings)
 	}
 }

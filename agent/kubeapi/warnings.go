@@ -2,6 +2,7 @@ package kubeapi
 
 import (
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -13,6 +14,9 @@ import (
 
 // warningPause is how long a caller is spared a general warning that it has had. It outlasts the writes of a chart.
 const warningPause = time.Minute
+
+// earlyPolicy has parts of the warnings about a NetworkPolicy that lacks its pods. Helm writes policies first, so each rule would get one.
+var earlyPolicy = []string{"it waits for a selected pod with a ", "allows nothing now: no group in namespace "}
 
 // recentWarnings has the times at which this server last gave general warnings.
 type recentWarnings struct {
@@ -27,6 +31,8 @@ func (q *request) repeats(warning string) bool {
 	if translate.IsGeneral(warning) {
 		path, _, _ := strings.Cut(warning, ": ")
 		warning = warning[strings.LastIndexByte(path, '.')+1:]
+	} else if i := slices.IndexFunc(earlyPolicy, func(text string) bool { return strings.Contains(warning, text) }); i >= 0 {
+		warning = earlyPolicy[i]
 	} else if !strings.Contains(warning, webhook.Skipped) && !strings.HasSuffix(warning, custom.UncheckedFormat) {
 		return false
 	}

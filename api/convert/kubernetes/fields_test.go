@@ -227,7 +227,7 @@ func TestRefusedAndInvalidFields(t *testing.T) {
 		{withVolume("ephemeral: {volumeClaimTemplate: {spec: {volumeMode: Block}}}", ""), "# refused f:5", "write a claim of its own"},
 		{inPod("activeDeadlineSeconds: 5"), "# refused f:5", "only work that ends has a time limit"},
 		{inPod("securityContext: {runAsNonRoot: true, runAsUser: 0}"), "# refused f:5", "contradicts runAsNonRoot"},
-		{inPod("securityContext: {seccompProfile: {type: Localhost, localhostProfile: ../p.json}}"), "must be a path below"},
+		{inPod("securityContext: {seccompProfile: {type: Localhost, localhostProfile: ../p.json}}"), "error f:5", "must be a path below"},
 		{inPod("affinity: {podAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: a}]}}"),
 			"# refused f:5", "put the containers in one pod"},
 		{withVolume("hostPath: {path: /var/run/docker.sock}", ""), "# refused f:5", "no container runtime's socket"},
