@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -60,7 +59,7 @@ func TestKubeLocalTrafficPolicyReachesTheRegistrations(t *testing.T) {
 	f.do(201, "POST "+inDefault+"services", kubeObject("v1", "Service", `"name":"web"`,
 		`,"spec":{"type":"NodePort","externalTrafficPolicy":"Local","ports":[{"port":80}]}`))
 	local := func() bool {
-		return slices.Contains(f.srv.store.Snapshot().KubeService("default", "web").Sources, kube.TagLocal)
+		return slices.Contains(f.srv.store.Snapshot().KubeService("default", "web").Sources, "steppe-local")
 	}
 	before := local()
 	f.do(200, "MERGE "+inDefault+"services/web", `{"spec":{"externalTrafficPolicy":"Cluster"}}`)

@@ -254,7 +254,8 @@ func (j *judgement) eachParam(ctx context.Context, kind *registrationv1.ParamKin
 			return err
 		}
 		if o != nil && webhook.Selects(ref.Selector, o.GetLabels()) {
-			if found++; found > policy.MaxParams {
+			found++
+			if found > policy.MaxParams {
 				return fmt.Errorf("it selects more than %d parameters", policy.MaxParams)
 			}
 			use(jsontree.Clone(o))

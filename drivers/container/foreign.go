@@ -19,6 +19,8 @@ type Foreign struct {
 	Image *image.Image
 
 	Privileged, Unfiltered, HostPID, HostIPC bool
+	// SeccompFile is a profile of the node, or "" for the default.
+	SeccompFile string
 }
 
 // StartForeign is StartTask for another runtime. It plans the container with its files in dir, has run start it, and then
@@ -50,6 +52,7 @@ func (d *Driver) StartForeign(ctx context.Context, c *plugins.TaskConfig, dir st
 		}
 		return p.plan, run(&Foreign{
 			Plan: p.plan, Spec: p.spec, Image: p.image, Privileged: t.privileged, Unfiltered: t.unfiltered, HostPID: t.hostPID, HostIPC: t.hostIPC,
+			SeccompFile: t.seccomp,
 		})
 	})
 	if err != nil && used {

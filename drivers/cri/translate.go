@@ -17,7 +17,6 @@ import (
 
 	"github.com/steppe-project/steppe/drivers/container"
 	"github.com/steppe-project/steppe/drivers/entry"
-	"github.com/steppe-project/steppe/drivers/oci"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/subpath"
 )
@@ -71,8 +70,8 @@ func containerOf(f *container.Foreign) *api.ContainerConfig {
 	}
 	if f.Privileged || f.Unfiltered {
 		security.Seccomp.ProfileType = api.SecurityProfile_Unconfined
-	} else if file := oci.FileOf(cfg.Seccomp); file != "" {
-		security.Seccomp = &api.SecurityProfile{ProfileType: api.SecurityProfile_Localhost, LocalhostRef: file}
+	} else if f.SeccompFile != "" {
+		security.Seccomp = &api.SecurityProfile{ProfileType: api.SecurityProfile_Localhost, LocalhostRef: f.SeccompFile}
 	}
 	if profile := cfg.AppArmorProfile; profile != "" && profile != "unconfined" {
 		security.Apparmor = &api.SecurityProfile{ProfileType: api.SecurityProfile_Localhost, LocalhostRef: profile}

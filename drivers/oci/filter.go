@@ -78,9 +78,9 @@ func LoadFilter(file string, caps []string) (*configs.Seccomp, error) {
 	return f, nil
 }
 
-// FileOf returns the file of a profile from LoadFilter, or else "". The name is kept in a field that only a listener would read,
+// fileOf returns the file of a profile from LoadFilter, or else "". The name is kept in a field that only a listener would read,
 // because libcontainer stores that with the container.
-func FileOf(profile *configs.Seccomp) string {
+func fileOf(profile *configs.Seccomp) string {
 	if profile == nil {
 		return ""
 	}
@@ -137,7 +137,7 @@ func stageFilter(spec *entry.Spec) error {
 	if spec.Config.Seccomp == nil || len(spec.Config.Hooks) > 0 { // hooks would inherit the early filter, but NVIDIA's must create namespaces
 		return nil
 	}
-	if FileOf(spec.Config.Seccomp) != "" { // it may have any action, and the file may change
+	if fileOf(spec.Config.Seccomp) != "" { // it may have any action, and the file may change
 		return nil
 	}
 	s, err := inStages(spec.Config.Seccomp)
@@ -156,7 +156,7 @@ func loadContainer(dir string) (*libcontainer.Container, error) {
 		return nil, err
 	}
 	cfg := container.Config()
-	if cfg.Seccomp == nil || cfg.Seccomp.DefaultAction != configs.Allow || FileOf(cfg.Seccomp) != "" || !Filtered {
+	if cfg.Seccomp == nil || cfg.Seccomp.DefaultAction != configs.Allow || fileOf(cfg.Seccomp) != "" || !Filtered {
 		return container, nil
 	}
 	whole, err := Filter(cfg.Capabilities.Bounding)

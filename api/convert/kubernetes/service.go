@@ -127,7 +127,8 @@ func (d *document) checkService(s *service, found []*workload) {
 	if d.oneOf(s.origin, "internalTrafficPolicy", s.InternalTrafficPolicy, "Cluster", "Local") == "Local" {
 		d.note(s.line("internalTrafficPolicy"), differs, "internalTrafficPolicy: a node without an instance uses those of others")
 	}
-	if line := s.line("externalTrafficPolicy"); d.oneOf(s.origin, "externalTrafficPolicy", s.ExternalTrafficPolicy, "Cluster", "Local") == "Local" {
+	if d.oneOf(s.origin, "externalTrafficPolicy", s.ExternalTrafficPolicy, "Cluster", "Local") == "Local" {
+		line := s.line("externalTrafficPolicy")
 		if d.late() && !slices.ContainsFunc(found, func(w *workload) bool { return !w.late() }) {
 			d.note(line, differs, "externalTrafficPolicy: a node without a ready pod forwards connections, and the pod then sees that node's address")
 		} else {

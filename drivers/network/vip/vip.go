@@ -27,7 +27,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
-	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -276,6 +275,9 @@ func (b *Balancer) Close() error {
 	return b.table.Close()
 }
 
+// tagLocal is the servers' kube.TagLocal: a node port prefers this machine's endpoints, which see the client's address.
+const tagLocal = "steppe-local"
+
 // slotsOf computes the weighted list of targets for each address of a service.
 func slotsOf(s *plugins.Service) firewall.Slots {
 	groups := map[netip.AddrPort][]plugins.Endpoint{}
@@ -305,7 +307,7 @@ func slotsOf(s *plugins.Service) firewall.Slots {
 	out := firewall.Slots{}
 	for key, group := range groups {
 		group = prefer(group, func(e plugins.Endpoint) bool { return e.Weight > 0 })
-		keepsClient := func(e plugins.Endpoint) bool { return slices.Contains(e.Tags, kube.TagLocal) }
+		keepsClient := func(e plugins.Endpoint) bool { return slices.Contains(e.Tags, tagLocal) }
 		if s.PreferLocal || key.Addr().IsUnspecified() && slices.ContainsFunc(group, keepsClient) {
 			group = prefer(group, func(e plugins.Endpoint) bool { return e.Local })
 		}

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
-	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -53,7 +52,7 @@ func TestSourceRanges(t *testing.T) {
 }
 
 func TestLocalPolicyHoldsOnlyForNodePorts(t *testing.T) {
-	here := plugins.Endpoint{Port: 80, NodePort: 80, Ready: true, Local: true, Tags: []string{kube.TagLocal}, Target: netip.MustParseAddrPort("192.0.2.1:1")}
+	here := plugins.Endpoint{Port: 80, NodePort: 80, Ready: true, Local: true, Tags: []string{"steppe-local"}, Target: netip.MustParseAddrPort("192.0.2.1:1")}
 	there := here
 	there.Local, there.Target = false, netip.MustParseAddrPort("192.0.2.2:1")
 	addr := netip.MustParseAddrPort("240.96.0.1:80")
