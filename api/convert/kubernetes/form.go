@@ -24,7 +24,7 @@ const workloadKinds = "Deployment StatefulSet DaemonSet ReplicaSet ReplicationCo
 // leaves those to the cluster. A workload takes the late form when it is new or its pods change anyway, and then keeps it.
 type form struct {
 	isLate, staysEarly bool
-	// firstMeta, if set, has the labels and annotations with which a Pod began. Its job keeps them.
+	// firstMeta, if set, has the labels and annotations with which a Pod, or the template of a ReplicaSet, began. Its job keeps them.
 	firstMeta *podMeta
 	// pausedTemplate, if set, is the JSON of the pod template that a paused Deployment runs.
 	pausedTemplate string
@@ -93,6 +93,8 @@ func (d *document) succeed(last *document) {
 		d.inherit(last, true)
 	case d.Kind == "Pod" && same:
 		same = d.keepFirstMeta(last)
+	case hasWord("ReplicaSet ReplicationController", d.Kind) && d.isLate:
+		same = d.keepTemplateMeta(last) || same
 	}
 	d.staysEarly = same && !d.isLate
 	d.terms, d.keepsTerms = last.terms, same
@@ -109,6 +111,14 @@ func (d *document) paused() bool {
 
 func (d *document) podMeta() *podMeta {
 	m := &podMeta{merged(d.Metadata.Labels), merged(d.Metadata.Annotations)}
+	if d.Kind != "Pod" {
+		m = &podMeta{labels{}, labels{}}
+		for name, into := range map[string]labels{"labels": m.Labels, "annotations": m.Annotations} {
+			for _, p := range pairs(child(d.node, "spec", "template", "metadata", name)) {
+				into[p.key.Value] = resolve(p.value).Value
+			}
+		}
+	}
 	delete(m.Annotations, lastApplied)
 	return m
 }
@@ -124,6 +134,21 @@ func (d *document) keepFirstMeta(last *document) bool {
 		d.note(0, differs, "its containers restart for this change")
 		return false
 	}
+	return true
+}
+
+// keepTemplateMeta keeps the new labels and annotations of a ReplicaSet's template out of its job, and reports whether it could. Argo
+// Rollouts relabels a canary so. A label cannot be dropped that way, because network policies would still find it in the job.
+func (d *document) keepTemplateMeta(last *document) bool {
+	pod := func(d *document) any { return gist(plainAt(d.manifest(), "spec", "template", "spec")) }
+	first, now := cmp.Or(last.firstMeta, last.podMeta()), d.podMeta()
+	if !reflect.DeepEqual(pod(d), pod(last)) || len(kube.Missing(keys(first.Labels), now.Labels)) > 0 {
+		return false
+	}
+	if !maps.Equal(first.Labels, now.Labels) || !maps.Equal(first.Annotations, now.Annotations) {
+		d.firstMeta = first
+	}
+	d.inherit(last, true)
 	return true
 }
 
@@ -150,6 +175,9 @@ func (w *workload) holdTemplate() {
 func (w *workload) podLabels() labels {
 	if w.Kind == "Pod" {
 		return w.Metadata.Labels
+	}
+	if w.firstMeta != nil {
+		return w.podMeta().Labels
 	}
 	return w.meta.Labels
 }
