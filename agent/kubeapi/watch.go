@@ -263,7 +263,8 @@ func (w *watcher) compare(earlier, later *view.Reader, name view.Name) (events [
 	}
 	had, has := w.wants(was), w.wants(is)
 	if had && has && was.GetUID() == is.GetUID() {
-		if differ(was, is) {
+		// A new route changes only a workload's job. Without an event, a controller would retry its update with its cached version for ever.
+		if differ(was, is) || later.RewrittenSince(earlier, w.res.Key(name.Namespace, name.Name)) {
 			events = append(events, event{watch.Modified, later, name})
 		}
 		return events, nil

@@ -14,6 +14,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/kubeapi/translate"
+	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -229,20 +230,4 @@ func (q *request) checkPreconditions(current kinds.Object, uid types.UID, versio
 	return nil
 }
 
-// writtenAt returns the index of the last change to the client-writable fields of the request's object.
-func (q *request) writtenAt() (index uint64) {
-	key := q.key()
-	if row := q.snap.Object(key); row != nil {
-		index = row.ModifyIndex
-		if job := q.snap.Job(key.Namespace, row.Job); job != nil && key.Scalable() {
-			index = max(index, job.JobModifyIndex)
-		}
-	}
-	if v := q.snap.Variable(key.Namespace, key.VariablePath()); v != nil {
-		index = max(index, v.ModifyIndex)
-	}
-	if ns := q.snap.Namespace(key.Name); ns != nil && q.is("Namespace") {
-		index = max(index, ns.ModifyIndex)
-	}
-	return index
-}
+func (q *request) writtenAt() uint64 { return view.WrittenAt(q.snap, q.key()) }

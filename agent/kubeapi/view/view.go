@@ -287,3 +287,26 @@ func (s nameSet) sorted(res *kinds.Resource) []Name {
 	slices.SortFunc(s, Name.compare)
 	return slices.Compact(s)
 }
+
+// WrittenAt returns the index of the last write that may have changed an object's client-writable fields. An update that is based on
+// an earlier version is a conflict.
+func WrittenAt(snap *state.Snapshot, key kube.Key) (index uint64) {
+	if row := snap.Object(key); row != nil {
+		index = row.ModifyIndex
+		if job := snap.Job(key.Namespace, row.Job); job != nil && key.Scalable() {
+			index = max(index, job.JobModifyIndex)
+		}
+	}
+	if v := snap.Variable(key.Namespace, key.VariablePath()); v != nil {
+		index = max(index, v.ModifyIndex)
+	}
+	if ns := snap.Namespace(key.Name); ns != nil && key.Group == "" && key.Kind == "Namespace" {
+		index = max(index, ns.ModifyIndex)
+	}
+	return index
+}
+
+// RewrittenSince reports whether an object's version in an earlier state has become too old for an update.
+func (r *Reader) RewrittenSince(earlier *Reader, key kube.Key) bool {
+	return WrittenAt(r.snap, key) != WrittenAt(earlier.snap, key)
+}
