@@ -49,6 +49,7 @@ func TestClaimsGrowWhileTheirStatefulSetIsReplaced(t *testing.T) {
 
 	f.do(200, "DELETE "+setsPath+"/db?propagationPolicy=Orphan", "")
 	f.awaitGone(setsPath + "/db")
+	f.expect(f.do(200, "GET "+claim, ""), "spec.resources.requests.storage", "1Gi")
 	grown := f.do(200, "MERGE "+claim, `{"metadata":{"labels":{"tier":"gold"}},"spec":{"resources":{"requests":{"storage":"2Gi"}}}}`)
 	f.expect(grown, "status.capacity.storage", "2Gi")
 	f.expect(grown, "metadata.uid", before.at("metadata.uid"))

@@ -163,7 +163,14 @@ func (q *request) beginDeletion(current kinds.Object, options *metav1.DeleteOpti
 	if len(next.Finalizers) == 0 {
 		return !q.is("Pod"), q.remove() // for a pod, clients expect the deleted object rather than a Status
 	}
-	return false, q.putRow("delete", next)
+	write := q.newWrite("delete")
+	if slices.Contains(next.Finalizers, metav1.FinalizerOrphanDependents) {
+		if write.Put, err = q.claimsToKeep(row); err != nil {
+			return false, err
+		}
+	}
+	write.Put = append(write.Put, msg.ObjectPut{Object: next})
+	return false, q.commit(write)
 }
 
 // finalizersFor returns the finalizers that must finish before an object is removed.

@@ -40,11 +40,14 @@ func (q *request) stream() error {
 	return streams.Serve(q.w, q.r, q.cfg.Servers, q.subresource, pod)
 }
 
-// stopPod stops the allocation of a workload's pod. The scheduler places another.
+// stopPod stops the allocation of a workload's pod. The scheduler places another, unless it is an orphan.
 func (q *request) stopPod() error {
 	alloc := q.viewOf(q.snap).Alloc(q.viewName())
 	if alloc == nil {
 		return q.notFound()
+	}
+	if ended, err := q.releaseOrphan(alloc); ended || err != nil {
+		return err
 	}
 	if q.dryRun {
 		return msg.AllocStop.Needs.Check(q.who(), q.namespace)
