@@ -9,17 +9,22 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-func TestPodsOfOtherJobsCountInPlacement(t *testing.T) {
-	f := startFront(t)
-	for i := range 3 {
+// addNodes registers nodes that get pods, and never start them.
+func (f front) addNodes(count int) {
+	for i := range count {
 		n := testNode(fmt.Sprint(ownNode[:len(ownNode)-1], i))
 		n.Name = fmt.Sprint("n", i)
 		n.Drivers = map[string]*model.DriverInfo{"container": {Detected: true, Healthy: true}, "docker": {Detected: true, Healthy: true}}
 		for _, attribute := range []string{model.AttrPods, model.AttrServices, model.AttrNetwork} {
 			n.Attributes[attribute] = "1"
 		}
-		must(msg.NodeRegisterAt.Call(t.Context(), f.servers(), &msg.NodeRegisterRequest{Node: n}))
+		must(msg.NodeRegisterAt.Call(f.t.Context(), f.servers(), &msg.NodeRegisterRequest{Node: n}))
 	}
+}
+
+func TestPodsOfOtherJobsCountInPlacement(t *testing.T) {
+	f := startFront(t)
+	f.addNodes(3)
 	const term = `{"topologyKey":"kubernetes.io/hostname","labelSelector":{"matchLabels":{"app":%q}}}`
 	const required = `{"requiredDuringSchedulingIgnoredDuringExecution":[` + term + `]}`
 	const preferred = `{"preferredDuringSchedulingIgnoredDuringExecution":[{"weight":1,"podAffinityTerm":` + term + `}]}`

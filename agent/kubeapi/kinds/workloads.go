@@ -7,7 +7,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Selector returns that of a workload of the group apps, and nil for any other object.
+// Selector returns that of a workload that keeps its pods running, and nil for any other object.
 func Selector(o Object) *metav1.LabelSelector {
 	switch o := o.(type) {
 	case *appsv1.Deployment:
@@ -18,6 +18,8 @@ func Selector(o Object) *metav1.LabelSelector {
 		return o.Spec.Selector
 	case *appsv1.ReplicaSet:
 		return o.Spec.Selector
+	case *corev1.ReplicationController:
+		return &metav1.LabelSelector{MatchLabels: o.Spec.Selector}
 	}
 	return nil
 }

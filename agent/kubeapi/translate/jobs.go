@@ -1,14 +1,19 @@
 package translate
 
 import (
+	"bytes"
+	"cmp"
+	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/jobcheck"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api/convert/kubernetes"
 	"github.com/steppe-project/steppe/api/jobspec"
 	"github.com/steppe-project/steppe/engine/apply/workload"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/standing"
@@ -23,9 +28,13 @@ func (t *translation) workload(w *kubernetes.Workload) error {
 			now.Source = submitted.Text.Source
 		}
 	}
+	row := now.Row
 	var edit *workload.Edit
 	if key == t.Key {
-		edit = &workload.Edit{SamePods: t.samePods, Rescales: t.Rescales}
+		edit, row = &workload.Edit{SamePods: t.samePods, Rescales: t.Rescales}, t.Next
+	}
+	if now.Job == nil {
+		w.Waiting = cmp.Or(w.Waiting, awaitsMaker(row))
 	}
 	d, err := workload.Decide(w, now, edit)
 	if err == nil && d.File != nil {
@@ -44,6 +53,24 @@ func (t *translation) workload(w *kubernetes.Workload) error {
 		t.request.Put = append(t.request.Put, msg.ObjectPut{Object: next})
 	}
 	return nil
+}
+
+// awaitsMaker says why a Pod or ReplicaSet does not start, if it has a claim and has been restored without the workload that made it.
+// That workload starts pods of its own, which would write to the same files. It returns "" for any other object.
+func awaitsMaker(row *kube.Object) string {
+	if row.Key.Kind != "Pod" && row.Key.Kind != "ReplicaSet" || len(row.Owners) > 0 || !bytes.Contains(row.Manifest, []byte(`"claimName"`)) {
+		return ""
+	}
+	var o struct {
+		Metadata struct{ Labels map[string]string }
+	}
+	_ = json.Unmarshal(row.Manifest, &o) // without labels, no workload has made it
+	for _, key := range seq.SortedKeys(o.Metadata.Labels) {
+		if strings.HasSuffix(key, "pod-template-hash") || key == "controller-revision-hash" {
+			return "it waits for the workload that has made it, whose pods would share its claim: to run it alone, create it without the label " + key
+		}
+	}
+	return ""
 }
 
 // register parses the job file that was generated for a workload, and adds the job's registration to the write. have is the job

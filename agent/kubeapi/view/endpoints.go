@@ -20,6 +20,9 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
+// SliceController is the manager of the EndpointSlices that follow a Service's selector.
+const SliceController = "endpointslice-controller.k8s.io"
+
 // backend is a pod behind a Service.
 type backend struct {
 	pod                corev1.ObjectReference
@@ -201,7 +204,7 @@ func (r *Reader) endpointSlice(res *kinds.Resource, name Name) (kinds.Object, er
 	o := made(res, name, uid, nanos(from.CreationTimestamp.Time), 0).(*discoveryv1.EndpointSlice)
 	o.ResourceVersion = from.ResourceVersion
 	// Programs tell by these two names whether a slice follows a selector, or mirrors written Endpoints.
-	manager := choose(len(s.Spec.Selector) > 0, "endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io")
+	manager := choose(len(s.Spec.Selector) > 0, SliceController, "endpointslicemirroring-controller.k8s.io")
 	o.Labels = with(from.Labels, discoveryv1.LabelServiceName, s.Name, discoveryv1.LabelManagedBy, manager)
 	o.OwnerReferences = controlledBy("v1", "Service", s.Name, s.UID)
 	o.AddressType, o.Endpoints = discoveryv1.AddressTypeIPv4, []discoveryv1.Endpoint{}
