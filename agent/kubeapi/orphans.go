@@ -56,7 +56,8 @@ func (q *request) claimsToKeep(set *kube.Object) (rows []msg.ObjectPut, err erro
 	each := &request{Front: q.Front, ctx: q.ctx, snap: q.snap, res: kinds.Lookup("", kube.ClaimKind), target: target{namespace: q.namespace}}
 	claims, err := q.viewOf(q.snap).List(each.res, view.Query{Namespace: q.namespace})
 	for _, claim := range claims {
-		if each.name = claim.GetName(); !volumes.Covers(view.InstanceVolume(claim)) || q.snap.Object(each.key()) != nil {
+		each.name = claim.GetName()
+		if !volumes.Covers(view.InstanceVolume(claim)) || q.snap.Object(each.key()) != nil {
 			continue
 		}
 		e, err := each.editOf(kinds.Copy(claim), claim)
