@@ -208,3 +208,24 @@ func TestSecretWithALongName(t *testing.T) {
 	f.expect(f.do(201, "POST "+deploymentsPath, deployment("web", `,"envFrom":[{"secretRef":{"name":"`+name+`"}}]`, "")), "status.observedGeneration", "1")
 	f.do(200, "DELETE "+inDefault+"secrets/"+name, "")
 }
+
+// A backup job mounts the claim of a database's pod, often before that has started.
+func TestAnotherPodSharesTheClaimOfAStatefulSet(t *testing.T) {
+	f := startFront(t)
+	f.do(201, "POST "+setsPath, statefulSet("1Gi", ""))
+	volumeOf := func(name, claim string) *model.VolumeRequest {
+		f.do(201, "POST "+deploymentsPath, deployment(name, `,"volumeMounts":[{"name":"v","mountPath":"/v"}]`,
+			`,"volumes":[{"name":"v","persistentVolumeClaim":{"claimName":"`+claim+`"}}]`))
+		return f.job(name).TaskGroups[0].Volumes["v"]
+	}
+	early := volumeOf("early", "data-db-0")
+	f.firstVolume()
+	for _, v := range []*model.VolumeRequest{early, volumeOf("late", "data-db-0")} {
+		if v.Source != "data-db[0]" || v.Create {
+			t.Errorf("got %+v, want the volume of db-0", v)
+		}
+	}
+	if v := volumeOf("other", "data-web-0"); v.Source != "data-web-0" || !v.Create {
+		t.Errorf("got %+v, want a volume of its own", v)
+	}
+}

@@ -15,6 +15,8 @@ type VolumeQuery struct {
 	PerAlloc bool
 	// WantsCSI is set if the files ask for a CSI or NFS volume. The answer must then also report any existing host volume of that name.
 	WantsCSI bool
+	// Planned, with PerAlloc, also counts the volumes that a StatefulSet has yet to make.
+	Planned bool
 }
 
 // Stored describes the cluster's existing volumes with a given name. They may hold data, so a conversion never switches between

@@ -76,7 +76,7 @@ func (x *storageIndex) stored(q convert.VolumeQuery) convert.Stored {
 		name += "["
 	}
 	// Jobs also reveal static volumes, and those that the token may not list.
-	if _, found := all.byName[name]; !found && !all.hasJobs && (q.WantsCSI || all.denied) {
+	if _, found := all.byName[name]; !found && !all.hasJobs && (q.WantsCSI || q.Planned || all.denied) {
 		all.hasJobs = true
 		err := unlessAbsent(x.readJobs(q.Namespace, all))
 		x.err = cmp.Or(x.err, err)

@@ -40,7 +40,11 @@ func (f *facts) options() convert.Options {
 			return seq.Map(slices.Collect(f.State.ObjectsOfKind(group, kind, "")), func(o *kube.Object) []byte { return o.Manifest })
 		},
 		Stored: func(q convert.VolumeQuery) convert.Stored {
-			return storedVolume(f.State, q.Namespace, q.Name, q.PerAlloc)
+			stored := storedVolume(f.State, q.Namespace, q.Name, q.PerAlloc)
+			if q.Planned && stored == (convert.Stored{}) {
+				return plannedVolume(f.State, q.Namespace, q.Name)
+			}
+			return stored
 		},
 		Network: func() convert.Network {
 			if f.State.MeshConfig().InUse() {
@@ -115,4 +119,24 @@ func storedVolume(snap *state.Snapshot, namespace, name string, perAlloc bool) c
 		Host: seq.Any(snap.Volumes(all), func(v *model.HostVolume) bool { return matches(v.Name) }),
 		CSI:  seq.Find(snap.CSIVolumes(all), func(v *model.CSIVolume) bool { return matches(v.ID) }),
 	}
+}
+
+// plannedVolume returns what a StatefulSet's job will make for its instances under a name.
+func plannedVolume(snap *state.Snapshot, namespace, name string) convert.Stored {
+	for set := range snap.ObjectsOfKind(kube.Apps, "StatefulSet", namespace) {
+		job := snap.Job(namespace, set.Job)
+		if job == nil {
+			continue
+		}
+		for _, v := range job.Group(job.ID).VolumeRequests() {
+			switch {
+			case !v.PerAlloc || v.Source != name:
+			case v.IsCSI():
+				return convert.Stored{CSI: &model.CSIVolume{PluginID: v.PluginID}}
+			default:
+				return convert.Stored{Host: true}
+			}
+		}
+	}
+	return convert.Stored{}
 }

@@ -36,6 +36,8 @@ type claim struct {
 	claimSpec
 	source   string // the volume's name
 	perAlloc bool
+	// borrowed is set if the volume is that of a StatefulSet's pod, which alone may make it.
+	borrowed bool
 	backing  *backing
 	sizeMB   int
 	chosenBy *storageClass // nil unless a class has chosen a plugin
@@ -255,10 +257,10 @@ func (d *document) noteSharedClaim(c *claim) {
 func (w *workload) claimOf(v volume) *claim {
 	name, line := v.PersistentVolumeClaim.ClaimName, v.line("persistentVolumeClaim")
 	w.checkName(line, "claimName", name)
+	if c := w.instanceClaim(line, name); c != nil {
+		return c
+	}
 	if d := w.all.named[w.sibling("PersistentVolumeClaim", name)]; d != nil {
-		if key, _ := kube.InstanceClaim(w.namespace, d.claim.VolumeName); key.Name == name {
-			w.note(line, differs, "the claim %q is that of a StatefulSet's pod, and no other pod gets its data: this one has a separate volume", name)
-		}
 		// summarize a claim applied earlier, since its own notes are not shown again
 		if d.earlier && !w.earlier && (d.claim.backing != nil || d.claim.class() != "") {
 			w.note(line, mapped, "the claim is: %s", d.claim.outcome)
@@ -275,6 +277,41 @@ func (w *workload) claimOf(v volume) *claim {
 	return c
 }
 
+// instanceClaim returns the claim of a StatefulSet's pod that a name such as data-db-0 stands for, or nil.
+func (w *workload) instanceClaim(line int, name string) *claim {
+	dash := strings.LastIndexByte(name, '-')
+	source := name[:max(dash, 0)]
+	volume := source + "[" + name[dash+1:] + "]"
+	d := w.all.named[w.sibling("PersistentVolumeClaim", name)]
+	if key, _ := kube.InstanceClaim(w.namespace, volume); key.Name != name || d != nil && d.claim.VolumeName != volume {
+		return nil
+	}
+	theirs := w.all.options.Existing(convert.VolumeQuery{Namespace: w.namespace, Name: source, PerAlloc: true, Planned: true})
+	for _, o := range w.all.workloads {
+		for _, t := range o.spec.VolumeClaimTemplates {
+			if o.namespace == w.namespace && t.Metadata.Name+"-"+o.name == source && theirs == (convert.Stored{}) {
+				theirs.Host = o.provision(&claim{claimSpec: t.Spec}) == nil
+				if !theirs.Host {
+					theirs.CSI = new(model.CSIVolume)
+				}
+			}
+		}
+	}
+	if theirs == (convert.Stored{}) && d == nil {
+		return nil
+	}
+	if w.all.options.Existing(convert.VolumeQuery{Namespace: w.namespace, Name: name}) != (convert.Stored{}) {
+		w.note(line, differs, "the claim %[1]q is that of a StatefulSet's pod, but this pod has the separate volume %[1]q: delete that to share the data", name)
+		return nil
+	}
+	w.note(line, mapped, "the claim is the StatefulSet's volume %q", volume)
+	c := &claim{source: volume, borrowed: true}
+	if theirs.CSI != nil && !theirs.Host {
+		c.backing = &backing{}
+	}
+	return c
+}
+
 // declareClaim writes the volume block of a claim.
 func (w *workload) declareClaim(g *convert.Block, label string, c *claim) {
 	if c.lack != "" {
@@ -282,7 +319,11 @@ func (w *workload) declareClaim(g *convert.Block, label string, c *claim) {
 	}
 	b := g.Add("volume", label)
 	if c.backing == nil {
-		b.Set("type", model.VolumeTypeHost).Set("source", c.source).Set("create", true)
+		b.Set("type", model.VolumeTypeHost).Set("source", c.source)
+		if c.borrowed {
+			return
+		}
+		b.Set("create", true)
 		if c.perAlloc {
 			b.Set("per_alloc", true)
 		} else if w.onlyWriter(c) {
