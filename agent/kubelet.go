@@ -2,12 +2,11 @@ package agent
 
 import (
 	"context"
-	"crypto/tls"
 	"net"
 	"strconv"
 
+	"github.com/steppe-project/steppe/agent/certs"
 	"github.com/steppe-project/steppe/agent/httpapi"
-	"github.com/steppe-project/steppe/agent/rpc/authority"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 )
@@ -18,7 +17,7 @@ func (a *Agent) openKubeletPort() error {
 		return nil
 	}
 	// A kubelet's certificate is self-signed too, so the charts of Prometheus do not verify it.
-	own, err := authority.New()
+	conf, err := certs.SelfSigned()
 	if err != nil {
 		return err
 	}
@@ -28,7 +27,7 @@ func (a *Agent) openKubeletPort() error {
 		return model.Errorf(model.CodeInvalid, "client.kubelet_metrics needs the kubelet's port: free it, or remove the setting: %w", err)
 	}
 	a.kubelet = &httpapi.Kubelet{
-		Listener: l, Node: a.name, TLS: &tls.Config{Certificates: []tls.Certificate{own.Pair()}, MinVersion: tls.VersionTLS12},
+		Listener: l, Node: a.name, TLS: conf,
 		Metrics: func(ctx context.Context, path string) ([]byte, error) { return a.cl.client.KubeletMetrics(ctx, path) },
 	}
 	return nil

@@ -156,7 +156,11 @@ func TestContainerMetricsNeedAManagementToken(t *testing.T) {
 		reader.do(403, "GET /api/v1/nodes/n1/"+path, "")
 	}
 	const roles = "POST /apis/rbac.authorization.k8s.io/v1/clusterroles"
-	role := kubeObject("rbac.authorization.k8s.io/v1", "ClusterRole", `"name":"r"`, `,"rules":[{"apiGroups":[""],"resources":["nodes/metrics"],"verbs":["get"]}]`)
-	reader.do(403, roles, role)
-	f.mentions(f.do(201, roles, role).warnings, "client { kubelet_metrics = true }")
+	role := kubeObject("rbac.authorization.k8s.io/v1", "ClusterRole", `"name":"r"`,
+		`,"rules":[{"apiGroups":[""],"resources":["nodes/metrics"],"verbs":["get"]}]`)
+	f.mentions(reader.do(201, roles, role).warnings, "client { kubelet_metrics = true }")
+	f.do(201, "POST /apis/rbac.authorization.k8s.io/v1/clusterrolebindings", kubeObject("rbac.authorization.k8s.io/v1", "ClusterRoleBinding", `"name":"r"`,
+		`,"roleRef":{"kind":"ClusterRole","name":"r"},"subjects":[{"kind":"ServiceAccount","name":"default","namespace":"default"}]`))
+	account := front{f.guarded, f.do(201, "POST "+inDefault+"serviceaccounts/default/token", "{}").at("status.token")}
+	f.mentions(account.do(403, "GET /api/v1/nodes/n1/metrics", "").at("message"), "could not grant that")
 }

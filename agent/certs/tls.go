@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/rpc/authority"
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/model"
@@ -31,6 +32,15 @@ func (k *Keeper) HTTPTLS() (*tls.Config, error) {
 		MinVersion:         tls.VersionTLS12,
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return k.httpCerts.Load(), nil },
 	}, nil
+}
+
+// SelfSigned returns the settings of a listener whose callers do not verify it.
+func SelfSigned() (*tls.Config, error) {
+	own, err := authority.New()
+	if err != nil {
+		return nil, err
+	}
+	return &tls.Config{Certificates: []tls.Certificate{own.Pair()}, MinVersion: tls.VersionTLS12}, nil
 }
 
 // loadHTTP reads the HTTP listener's certificates. On failure, the previous certificates stay in use.

@@ -370,13 +370,9 @@ func (c *Client) Run(ctx context.Context) error {
 	talk.run(c.watchPressure, stop)
 	talk.run(c.sampler.Run, stop)
 	talk.run(c.runSession, stop)
-	talk.run(c.catalog.Run, stop)
-	talk.run(c.peering.Run, stop)
-	talk.run(c.peering.Watch, stop)
-	talk.run(c.guard.Run, stop)
-	talk.run(c.routes.Run, stop)
-	talk.run(c.floating.Run, stop)
-	talk.run(c.waker.Run, stop)
+	for _, run := range []func(context.Context) error{c.catalog.Run, c.peering.Run, c.peering.Watch, c.guard.Run, c.routes.Run, c.floating.Run, c.waker.Run} {
+		talk.run(run, stop)
+	}
 	for _, shipper := range c.shippers() {
 		talk.run(shipper.Run, stop)
 	}

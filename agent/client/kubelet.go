@@ -16,7 +16,8 @@ import (
 // KubeletMetrics returns a page of container metrics, by its path at a kubelet. It shows the pods of all namespaces.
 func (c *Client) KubeletMetrics(ctx context.Context, path string) ([]byte, error) {
 	n := c.Node()
-	node := kubelet.Node{Name: n.Name, Cores: int(n.NodeResources.Cpu.TotalCpuCores), MemoryBytes: n.NodeResources.Memory.MemoryMB << 20, Cgroups: cgroup.Detect()}
+	have := n.NodeResources
+	node := kubelet.Node{Name: n.Name, Cores: int(have.Cpu.TotalCpuCores), MemoryBytes: have.Memory.MemoryMB << 20, Cgroups: cgroup.Detect()}
 	for _, r := range c.allocs.All() {
 		if pod := measuredPod(ctx, r); len(pod.Containers) > 0 {
 			node.Pods = append(node.Pods, pod)

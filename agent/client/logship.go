@@ -27,7 +27,8 @@ const (
 // assembleShipper creates the log shippers that are configured: one for a receiver, and one for the kubelet's files.
 func (c *Client) assembleShipper() (err error) {
 	conf := logship.Config{Node: c.Node().Name, NodeID: c.Node().ID, Tasks: c.loggingTasks, ProblemChanged: c.describe, Logger: c.log}
-	if files := conf; c.cfg.Kubelet.Logs {
+	if c.cfg.Kubelet.Logs {
+		files := conf
 		files.PodDir, files.File = podLogDir, filepath.Join(c.cfg.StateDir, podOffsetsFile)
 		if c.podLogs, err = logship.New(files); err != nil {
 			return err

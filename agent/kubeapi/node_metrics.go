@@ -53,7 +53,8 @@ func (q *request) proxyNode() error {
 
 // serveOwnMetrics answers the scrape of the API server. All servers share its address, so their counters cannot be shown here.
 func (q *request) serveOwnMetrics() error {
-	text := "# TYPE kubernetes_build_info gauge\n" + `kubernetes_build_info{major="1",minor="` + minorVersion + `",git_version="v1.` + minorVersion + `.0"} 1` + "\n"
+	text := "# TYPE kubernetes_build_info gauge\n" +
+		`kubernetes_build_info{major="1",minor="` + minorVersion + `",git_version="v1.` + minorVersion + `.0"} 1` + "\n"
 	return q.sendDocument(kubestatus.MetricsType, []byte(text), nil)
 }
 
