@@ -215,8 +215,11 @@ func (q *request) output(ctx context.Context, sel *selection, take func(*msg.Out
 		return err
 	}
 	_ = st.CloseSend() // Recv reports a broken stream
-	for {
+	for began := false; ; began = true {
 		f, err := st.Recv()
+		if !began && model.CodeOf(err) == model.CodeNotFound && q.pod.Alloc.ClientTerminal() {
+			return q.archivedOutput(ctx, sel, take)
+		}
 		if errors.Is(err, io.EOF) {
 			return model.Errorf(model.CodeUnavailable, "the node ended the log early: its agent may be stopping")
 		}

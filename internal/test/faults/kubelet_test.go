@@ -20,6 +20,9 @@ const monitoredManifests = `{apiVersion: v1, kind: ServiceAccount, metadata: {na
 {apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, metadata: {name: scrape},
  roleRef: {kind: ClusterRole, name: scrape}, subjects: [{kind: ServiceAccount, name: prometheus, namespace: default}]}
 ---
+{apiVersion: v1, kind: Pod, metadata: {name: once}, spec: {restartPolicy: Never, containers: [{name: main, image: "` + webImage + `",
+  command: [web], env: [MARK, {name: GREETING, value: "one\ntwo\n"}]}]}}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: db}
@@ -104,6 +107,21 @@ func TestKubeletMonitoring(t *testing.T) {
 		}
 		return nil
 	})
+
+	t.Log("the logs of a pod that has ended outlast its files")
+	once := server.URL() + "/api/v1/namespaces/default/pods/once"
+	expect("GET", once, "", "", `"phase":"Succeeded"`)
+	s.Await("the files are gone", Patience, func() error {
+		expect("GET", node.URL()+"/v1/client/gc", "", "", "^200")
+		if left := must(filepath.Glob(node.VarLog + "/pods/*_once_*")); left != nil || len(must(filepath.Glob(node.DataDir+"/alloc/*-*"))) > 1 {
+			return fmt.Errorf("got %q", left)
+		}
+		return nil
+	})
+	for query, want := range map[string]string{"": "one\ntwo\n", "tailLines=1": "two\n", "tailLines=0": "", "follow=true&limitBytes=2": "on"} {
+		expect("GET", once+"/log?"+query, "", "", "^200 OK\n"+want+"$")
+	}
+
 	node.Signal(syscall.SIGTERM)
 	s.must(os.WriteFile(node.conf, []byte(strings.Replace(string(must(os.ReadFile(node.conf))), settings, "", 1)), 0o600))
 	node.Start()

@@ -28,6 +28,7 @@ import (
 const maxInFlight = 2
 
 func main() {
+	fmt.Print(os.Getenv("GREETING"))
 	if len(os.Args) == 1 { // when run as a health probe, just succeed
 		return
 	}
@@ -48,7 +49,6 @@ func main() {
 			}
 		}
 	}()
-	fmt.Print(os.Getenv("GREETING"))
 	handleTransfers()
 	var sick, enough atomic.Bool
 	var failed atomic.Int64
