@@ -16,11 +16,10 @@ const (
 	MaxLabel = 63
 	// LaunchInfix separates the parent job's ID from the timestamp in the ID of a periodic job's child (see model.PeriodicID).
 	LaunchInfix = "/periodic-"
-	// maxPrefix limits the prefix of a pod's name, so that it fits in a host name together with the short ID. The converter
-	// truncates at the same length.
-	maxPrefix = 54
-	// ownLabel has the name of a StatefulSet's pod.
-	ownLabel = "statefulset.kubernetes.io/pod-name"
+	// MaxPrefix limits the prefix of a pod's name, so that it fits in a host name together with the short ID.
+	MaxPrefix = 54
+	// Label has the name of a StatefulSet's pod.
+	Label = "statefulset.kubernetes.io/pod-name"
 )
 
 // Pattern is what the names of a group's pods share.
@@ -36,7 +35,7 @@ func OfGroup(job *model.Job, group *model.TaskGroup) Pattern {
 	if len(job.TaskGroups) > 1 && group.Name != job.ID {
 		text += "-" + group.Name
 	}
-	prefix := Sanitize(text, ".", maxPrefix)
+	prefix := Sanitize(text, ".", MaxPrefix)
 	return Pattern{prefix, group.Stateful != nil && len(job.TaskGroups) == 1 && prefix == job.ID}
 }
 
@@ -53,8 +52,8 @@ func Of(job *model.Job, group *model.TaskGroup, a *model.Allocation) (name, uid 
 	if a.Pod != nil && a.Pod.Name != "" {
 		return a.Pod.Name, a.Pod.UID
 	}
-	if a.Pod != nil && group.Stateful != nil && a.Pod.Labels[ownLabel] != "" { // the job's ID need not be the StatefulSet's name
-		return Sanitize(a.Pod.Labels[ownLabel], ".", MaxLabel), a.ID
+	if a.Pod != nil && group.Stateful != nil && a.Pod.Labels[Label] != "" { // the job's ID need not be the StatefulSet's name
+		return Sanitize(a.Pod.Labels[Label], ".", MaxLabel), a.ID
 	}
 	return OfGroup(job, group).Name(a), a.ID
 }

@@ -11,9 +11,10 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/podname"
 )
 
-const podNameLabel = "statefulset.kubernetes.io/pod-name"
+const podNameLabel = podname.Label
 
 type service struct {
 	serviceSpec

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model/devicename"
+	"github.com/steppe-project/steppe/model/podname"
 )
 
 const (
@@ -104,14 +105,13 @@ func (t *task) write(index int, mounts []mount) {
 }
 
 func (w *workload) podName() value {
-	const longest = 54 // leaves room for a suffix within the 63 characters of a host name
 	switch {
 	case w.Kind == "Pod":
 		return plain(w.name)
 	case w.Kind == "StatefulSet" || w.spec.CompletionMode == "Indexed":
 		return value{{text: w.name + "-"}, {node: "NOMAD_ALLOC_INDEX"}}
 	}
-	return value{{text: w.name[:min(len(w.name), longest)] + "-"}, {node: "NOMAD_SHORT_ALLOC_ID"}}
+	return value{{text: w.name[:min(len(w.name), podname.MaxPrefix)] + "-"}, {node: "NOMAD_SHORT_ALLOC_ID"}}
 }
 
 func (w *workload) hostname() value {
