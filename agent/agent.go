@@ -280,7 +280,7 @@ func (a *Agent) httpPart() *lifecycle.Part {
 			Kubernetes: a.kubernetes(), Kubelet: a.kubelet,
 		}
 		if a.cl != nil {
-			conf.Local, conf.TaskConns = a.cl, a.cl.conns
+			conf.Local, conf.TaskConns, conf.RegistryConns = a.cl, a.cl.conns, a.cl.registry
 		}
 		return httpapi.New(conf).Run(ctx, a.httpLn)
 	}}

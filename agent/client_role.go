@@ -37,6 +37,7 @@ type clientRole struct {
 	allocDir string
 	id       string
 	conns    chan net.Conn // carries connections from the tasks' API sockets to the HTTP API
+	registry chan net.Conn // does the same for the registry's route
 }
 
 // NodeID implements httpapi.Local.
@@ -148,8 +149,8 @@ func (a *Agent) newClient() error {
 	rpc.Handle(conf.Handlers, msg.ClientRenew, a.cert.RenewNow)
 	rpc.HandleStream(conf.Handlers, msg.ClientProbe, a.doctor.Probe)
 	rpc.HandleStream(conf.Handlers, msg.ClientBackupDir, backups.ServeDirectory)
-	role := &clientRole{handlers: conf.Handlers, allocDir: conf.AllocDir, id: a.id, conns: make(chan net.Conn)}
-	conf.TaskConns = role.conns
+	role := &clientRole{handlers: conf.Handlers, allocDir: conf.AllocDir, id: a.id, conns: make(chan net.Conn), registry: make(chan net.Conn)}
+	conf.TaskConns, conf.RegistryConns = role.conns, role.registry
 	if role.client, err = client.New(context.Background(), conf); err != nil {
 		return err
 	}

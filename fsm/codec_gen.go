@@ -7607,12 +7607,20 @@ func (z *PutFailovers) Msgsize() (s int) {
 func (z *PutImage) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(12)
+	var zb0001Mask uint16 /* 12 bits */
 	_ = zb0001Mask
 	if z.Copied == false {
 		zb0001Len--
 		zb0001Mask |= 0x200
+	}
+	if z.Repositories == nil {
+		zb0001Len--
+		zb0001Mask |= 0x400
+	}
+	if z.Pushed == nil {
+		zb0001Len--
+		zb0001Mask |= 0x800
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -7666,6 +7674,27 @@ func (z *PutImage) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Copied"
 			o = append(o, 0xa6, 0x43, 0x6f, 0x70, 0x69, 0x65, 0x64)
 			o = msgp.AppendBool(o, z.Copied)
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "Repositories"
+			o = append(o, 0xac, 0x52, 0x65, 0x70, 0x6f, 0x73, 0x69, 0x74, 0x6f, 0x72, 0x69, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Repositories)))
+			for za0005 := range z.Repositories {
+				o = msgp.AppendString(o, z.Repositories[za0005])
+			}
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "Pushed"
+			o = append(o, 0xa6, 0x50, 0x75, 0x73, 0x68, 0x65, 0x64)
+			if z.Pushed == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Pushed.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Pushed")
+					return
+				}
+			}
 		}
 	}
 	return
@@ -7801,6 +7830,42 @@ func (z *PutImage) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Copied")
 				return
 			}
+		case "Repositories":
+			var zb0006 uint32
+			zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Repositories")
+				return
+			}
+			if cap(z.Repositories) >= int(zb0006) {
+				z.Repositories = (z.Repositories)[:zb0006]
+			} else {
+				z.Repositories = make([]string, zb0006)
+			}
+			for za0005 := range z.Repositories {
+				z.Repositories[za0005], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Repositories", za0005)
+					return
+				}
+			}
+		case "Pushed":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Pushed = nil
+			} else {
+				if z.Pushed == nil {
+					z.Pushed = new(images.Pushed)
+				}
+				bts, err = z.Pushed.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Pushed")
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -7831,7 +7896,16 @@ func (z *PutImage) Msgsize() (s int) {
 	for za0004 := range z.Volumes {
 		s += msgp.StringPrefixSize + len(z.Volumes[za0004])
 	}
-	s += 7 + msgp.StringPrefixSize + len(z.NodeID) + 5 + msgp.StringPrefixSize + len(z.Arch) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 8 + msgp.StringPrefixSize + len(z.BuildID) + 7 + msgp.BoolSize
+	s += 7 + msgp.StringPrefixSize + len(z.NodeID) + 5 + msgp.StringPrefixSize + len(z.Arch) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 8 + msgp.StringPrefixSize + len(z.BuildID) + 7 + msgp.BoolSize + 13 + msgp.ArrayHeaderSize
+	for za0005 := range z.Repositories {
+		s += msgp.StringPrefixSize + len(z.Repositories[za0005])
+	}
+	s += 7
+	if z.Pushed == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Pushed.Msgsize()
+	}
 	return
 }
 

@@ -113,16 +113,16 @@ func (r *rewinder) followImages(inBackup []string) {
 	for image := range r.saved.Images() {
 		next := *image
 		next.Holders, next.Problem = nil, ""
-		if own := r.Live.Image(image.Digest); own != nil {
+		if own := r.Live.Image(image.Key()); own != nil {
 			next.Holders = own.Holders
 		}
-		if slices.Contains(inBackup, image.Digest) {
+		if slices.Contains(inBackup, image.Key()) {
 			next.SavedTo = r.BackupConfig().Destination.String()
 		}
 		r.putImage(next)
 	}
 	for own := range r.Live.Images() {
-		if r.saved.Image(own.Digest) == nil {
+		if r.saved.Image(own.Key()) == nil {
 			next := *own
 			next.Removed, next.Names, next.SavedTo = true, nil, ""
 			r.putImage(next)

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/steppe-project/steppe/model"
@@ -22,9 +23,26 @@ type PutImage struct {
 	Namespace, BuildID string `msg:",omitempty"`
 	// Copied is set for an image from another region, which no build of this one has made.
 	Copied bool `msg:",omitempty"`
+	// Repositories are set for an image that is pushed or promoted to the namespace. It gets a record of its own, and needs no name.
+	Repositories []string       `msg:",omitempty"`
+	Pushed       *images.Pushed `msg:",omitempty"`
 }
 
+// id returns the ID of the image's record, which is "" for a loaded or built image.
+func (c *PutImage) id() string {
+	if len(c.Repositories) == 0 {
+		return ""
+	}
+	return images.OwnID(c.Namespace, c.Digest)
+}
+
+// Key returns the key of the record that the command writes.
+func (c *PutImage) Key() string { return cmp.Or(c.id(), c.Digest) }
+
 func (c *PutImage) needs() feature.Level {
+	if len(c.Repositories) > 0 || c.Pushed != nil {
+		return feature.Postgres
+	}
 	if c.Copied {
 		return feature.Regions
 	}
@@ -36,30 +54,49 @@ func (c *PutImage) needs() feature.Level {
 
 func (*PutImage) apart() string { return "images" }
 
-func (c *PutImage) apply(x *tx) (result, error) {
+func (c *PutImage) check(x *tx) error {
 	malformed := slices.ContainsFunc(c.Blobs, func(b images.Blob) bool { return !images.IsDigest(b.Digest) || b.Size < 0 })
-	if malformed || !images.IsDigest(c.Digest) || len(c.Blobs) == 0 || len(c.Names) == 0 || c.NodeID == "" {
-		return nil, model.Errorf(model.CodeInvalid, "an image needs a digest, a name, blobs and a node")
+	if malformed || !images.IsDigest(c.Digest) || len(c.Blobs) == 0 || len(c.Names)+len(c.Repositories) == 0 || c.NodeID == "" {
+		return model.Errorf(model.CodeInvalid, "an image needs a digest, a name, blobs and a node")
 	}
-	if now := x.Image(c.Digest); now != nil && !now.Removed && now.Namespace != c.Namespace {
-		return nil, model.Errorf(model.CodeConflict, "the cluster holds image %.19s for another namespace: remove it first with steppe image delete", c.Digest)
+	if now := x.Image(c.Key()); now != nil && !now.Removed && now.Namespace != c.Namespace {
+		return model.Errorf(model.CodeConflict, "the cluster holds image %.19s for another namespace: remove it first with steppe image delete", c.Digest)
 	}
-	if err := x.checkBuilding(c.Namespace, c.BuildID); err != nil && c.Namespace != "" && !c.Copied {
+	switch {
+	case c.id() != "" && x.Namespace(c.Namespace) == nil:
+		return model.Errorf(model.CodeNotFound, "namespace %q not found", c.Namespace)
+	case c.id() == "" && c.Namespace != "" && !c.Copied:
+		return x.checkBuilding(c.Namespace, c.BuildID)
+	}
+	return nil
+}
+
+func (c *PutImage) apply(x *tx) (result, error) {
+	if err := c.check(x); err != nil {
 		return nil, err
 	}
+	key := c.Key()
 	for _, other := range slices.Collect(x.Images()) {
-		if other.Digest != c.Digest && other.Namespace == c.Namespace {
-			x.endNames(other, func(n images.Name) bool { return n.Arch == c.Arch && slices.Contains(c.Names, n.Ref) })
+		if other.Key() != key && other.Namespace == c.Namespace {
+			anyArch := c.Pushed != nil || other.Pushed != nil
+			x.endNames(other, func(n images.Name) bool { return (anyArch || n.Arch == c.Arch) && slices.Contains(c.Names, n.Ref) })
 		}
 	}
-	next := images.Image{Digest: c.Digest, Ports: c.Ports, Volumes: c.Volumes, CreateIndex: x.index}
-	if now := x.Image(c.Digest); now != nil {
+	next := images.Image{Digest: c.Digest, ID: c.id(), Ports: c.Ports, Volumes: c.Volumes, CreateIndex: x.index}
+	if now := x.Image(key); now != nil {
 		next = *now
 	}
+	if next.Removed || next.OrphanedAt != 0 {
+		next.Repositories = nil
+	}
+	for _, repository := range c.Repositories {
+		next.Repositories = withSorted(next.Repositories, repository)
+	}
+	next.Pushed = cmp.Or(c.Pushed, next.Pushed)
 	next.Removed = false
 	next.Namespace, next.OrphanedAt = c.Namespace, 0
 	next.LoadedAt = x.time
-	next.Holders = withHolder(next.Holders, c.NodeID)
+	next.Holders = withSorted(next.Holders, c.NodeID)
 	for _, b := range c.Blobs { // each archive of a multi-platform image may hold only some platforms
 		if !slices.Contains(next.Blobs, b) {
 			next.Blobs = append(slices.Clip(next.Blobs), b)
@@ -75,8 +112,8 @@ func (c *PutImage) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-func withHolder(holders []string, id string) []string {
-	return slices.Compact(slices.Sorted(slices.Values(append(slices.Clip(holders), id))))
+func withSorted(list []string, item string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(append(slices.Clip(list), item))))
 }
 
 func withName(names []images.Name, name images.Name) []images.Name {
@@ -121,7 +158,7 @@ func (x *tx) carryImages(to *model.Job) {
 	all := slices.Values(slices.Collect(x.Images()))
 	for img, n := range images.NamedBy(all, to) {
 		if images.Resolve(all, n.Ref, images.NextJob(to.Namespace), n.Arch) != img {
-			x.pinImage(*x.Image(img.Digest), n, to)
+			x.pinImage(*x.Image(img.Key()), n, to)
 		}
 	}
 }
@@ -131,8 +168,8 @@ func (x *tx) carryImages(to *model.Job) {
 func (x *tx) reviveImages(saved []*images.Image, to *model.Job) {
 	for img, n := range images.NamedBy(slices.Values(saved), to) {
 		next := images.Image{Digest: img.Digest, Blobs: img.Blobs, Ports: img.Ports, Volumes: img.Volumes, LoadedAt: img.LoadedAt, CreateIndex: x.index}
-		next.Namespace = img.Namespace
-		if now := x.Image(img.Digest); now != nil {
+		next.Namespace, next.ID, next.Repositories, next.Pushed = img.Namespace, img.ID, img.Repositories, img.Pushed
+		if now := x.Image(img.Key()); now != nil {
 			next = *now
 		}
 		next.Removed = false
@@ -150,6 +187,7 @@ func (x *tx) pinImage(img images.Image, n images.Name, job *model.Job) {
 // TrackImage records where an image is stored. Empty and nil fields are ignored, and the command does nothing if the digest is
 // unknown. It returns no value.
 type TrackImage struct {
+	// Digest is the record's key.
 	Digest                string
 	AddHolder, DropHolder string  `msg:",omitempty"`
 	SavedTo, Problem      *string `msg:",omitempty"`
@@ -163,7 +201,7 @@ func (c *TrackImage) apply(x *tx) (result, error) {
 	next := *now
 	next.Holders = slices.DeleteFunc(slices.Clone(now.Holders), func(id string) bool { return id == c.DropHolder })
 	if c.AddHolder != "" {
-		next.Holders = withHolder(next.Holders, c.AddHolder)
+		next.Holders = withSorted(next.Holders, c.AddHolder)
 	}
 	if len(next.Holders) == 0 {
 		next.Holders = nil // nil, as it would be after a snapshot restore
@@ -182,6 +220,7 @@ func (c *TrackImage) apply(x *tx) (result, error) {
 // have deleted their copies. It fails with not_found, and with conflict if IfIndex is set and differs from the image's
 // ModifyIndex. No value.
 type RemoveImage struct {
+	// Digest is the record's key.
 	Digest  string
 	Names   []string `msg:",omitempty"`
 	Erase   bool     `msg:",omitempty"`
@@ -203,8 +242,18 @@ func (c *RemoveImage) apply(x *tx) (result, error) {
 		next.Names = nil
 		next.SavedTo = ""
 		x.putImage(next)
+		x.releaseCompanions(now)
 	default:
 		x.endNames(now, func(n images.Name) bool { return slices.Contains(c.Names, n.Ref) })
 	}
 	return nil, nil
+}
+
+// releaseCompanions takes the tags from the signatures and attestations of a removed image, so that they are collected too.
+func (x *tx) releaseCompanions(gone *images.Image) {
+	for _, other := range slices.Collect(x.Images()) {
+		if other.Pushed != nil && other.Namespace == gone.Namespace {
+			x.endNames(other, func(n images.Name) bool { return n.Accompanies(gone.Digest) })
+		}
+	}
 }

@@ -17,7 +17,17 @@ func (d draw) imaging() fsm.Body {
 	put := &fsm.PutImage{Digest: digest, Names: names, Blobs: []images.Blob{{Digest: digest, Size: 1}}, NodeID: d.node(), Arch: d.of("amd64", "arm64")}
 	built := *put
 	built.Namespace, built.BuildID = "default", d.of("1", "2")
+	pushed := &fsm.PutImage{
+		Digest: digest, Names: names[:d.count(1)], Blobs: put.Blobs, NodeID: put.NodeID, Namespace: "default", Repositories: []string{d.of("a", "b")},
+	}
+	if d.yes() {
+		pushed.Pushed = &images.Pushed{MediaType: "manifest"}
+	}
+	if d.yes() {
+		digest = pushed.Key()
+	}
 	bodies := []fsm.Body{
+		pushed,
 		put,
 		put,
 		&built,

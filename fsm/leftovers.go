@@ -108,7 +108,7 @@ func (x *tx) dropNamespaceBuilds(namespace string) {
 			next := *img
 			next.OrphanedAt = x.index
 			x.putImage(next)
-			x.endNames(x.Image(img.Digest), func(images.Name) bool { return true })
+			x.endNames(x.Image(img.Key()), func(images.Name) bool { return true })
 		}
 	}
 }

@@ -131,6 +131,9 @@ func QuotaUsage(s *state.Snapshot, quota *tenancy.Quota) *tenancy.Usage {
 		if l.RegionLimit.LimitsStored() {
 			out.Used[l.Region].RegionLimit.SetStored(StoredUnder(s, quota.Name))
 		}
+		if quota.LimitsImages() {
+			out.Used[l.Region].RegionLimit.ImagesMB = int((ImageBytesUnder(s, quota.Name) + 1<<20 - 1) >> 20)
+		}
 		out.Jobs[l.Region] = use.Jobs
 	}
 	return out

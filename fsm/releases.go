@@ -60,7 +60,7 @@ func (c *PutRelease) apply(x *tx) (result, error) {
 	}
 	for _, part := range next.Parts {
 		for _, digest := range slices.Sorted(maps.Values(part.Images)) {
-			if x.Image(digest) != nil && !slices.Contains(next.Loaded, digest) {
+			if x.ImageIn(next.Namespace, digest) != nil && !slices.Contains(next.Loaded, digest) {
 				next.Loaded = append(slices.Clip(next.Loaded), digest)
 			}
 		}
@@ -108,7 +108,7 @@ func (x *tx) pinReleasedImages(r *apps.Record) {
 		}
 		digests := r.Digests(cmp.Or(job.Principal(), job.ID))
 		for _, name := range seq.SortedKeys(digests) {
-			img := cmp.Or(x.Image(digests[name]), &images.Image{})
+			img := cmp.Or(x.ImageIn(r.Namespace, digests[name]), &images.Image{})
 			i := slices.IndexFunc(img.Names, func(n images.Name) bool { return n.Ref == images.Canonical(name) })
 			if i >= 0 && images.Resolve(x.Images(), img.Names[i].Ref, job, img.Names[i].Arch) != img {
 				x.pinImage(*img, img.Names[i], job)

@@ -196,7 +196,7 @@ func (r *rewinder) descends() bool {
 func (r *rewinder) keepImages() {
 	r.carry(state.TableImages)
 	for image := range r.Live.Images() {
-		if saved := r.saved.Image(image.Digest); r.past && image.OrphanedAt != 0 && saved != nil && saved.OrphanedAt == 0 {
+		if saved := r.saved.Image(image.Key()); r.past && image.OrphanedAt != 0 && saved != nil && saved.OrphanedAt == 0 {
 			r.reclaimImage(*image) // the restore brings its namespace back
 		}
 		for _, id := range image.Holders {

@@ -24,7 +24,7 @@ type IngressSettings struct {
 func (c *IngressSettings) apart() string { return "ingress" }
 
 func (c *IngressSettings) needs() feature.Level {
-	if c.Settings.Classes != nil {
+	if c.Settings.Classes != nil || c.Settings.Registry != nil {
 		return feature.Postgres
 	}
 	if c.Settings.FloatingAddress != nil || c.Settings.Binding != nil {
@@ -52,7 +52,16 @@ func (c *IngressSettings) apply(x *tx) (result, error) {
 	if len(next.ServedClasses()) == 0 {
 		next.Classes = nil
 	}
+	next.Registry = cmp.Or(next.Registry, now.Registry)
+	if next.RegistryHost() == "" {
+		next.Registry = nil
+	}
 	x.Put(&next)
+	if next.RegistryHost() != now.RegistryHost() {
+		if err := x.moveRegistry(); err != nil {
+			return nil, err
+		}
+	}
 	if !slices.Equal(next.ServedClasses(), now.ServedClasses()) {
 		if err := x.followClasses(); err != nil {
 			return nil, err
@@ -65,6 +74,18 @@ func (c *IngressSettings) apply(x *tx) (result, error) {
 		x.retryConflicts()
 	}
 	return &ConfigResult{Updated: true}, nil
+}
+
+// moveRegistry gives the registry's route the host name of the settings. It fails if another route has that.
+func (x *tx) moveRegistry() error {
+	x.deriveRoutes(model.DefaultNamespace, routing.RegistryID)
+	for e := range x.RoutesOfJob(model.DefaultNamespace, routing.RegistryID) {
+		if !e.Served() {
+			return model.Errorf(model.CodeConflict, "registry: %s has routes, and the registry needs a host name to itself: choose another", e.Host)
+		}
+	}
+	x.retryConflicts()
+	return nil
 }
 
 // followClasses opens and closes the LoadBalancers that have a class. It fails if one cannot get its port.
@@ -144,6 +165,9 @@ func (x *tx) updateRoutes(job *model.Job) {
 // deriveRoutes rewrites a job's routes, and reports whether anything changed. Routes from tags are kept until the leader has
 // parsed the tags again, so that no request fails during an update.
 func (x *tx) deriveRoutes(namespace, id string) bool {
+	if id == routing.RegistryID {
+		return x.putEntries(namespace, id, x.Txn.IngressSettings().RegistryEntries())
+	}
 	if stored := slices.Collect(x.RoutesOfJob(namespace, id)); len(stored) > 0 && stored[0].Gateway != nil {
 		return x.putEntries(namespace, id, seq.Map(stored, (*routing.Entry).AsWritten))
 	}
@@ -254,6 +278,8 @@ func (x *tx) routeConflict(e *routing.Entry) string {
 		case other.Namespace != e.Namespace:
 			return fmt.Sprintf("%s belongs to another namespace: choose another host, or ask an operator", e.Host)
 		case sameJob && other.Number >= e.Number: // it is about to be replaced
+		case e.IsRegistry() || other.IsRegistry(): // a route below its path would get the tokens of its users
+			return fmt.Sprintf("%s belongs to the cluster's registry: choose another host", e.Host)
 		case e.Collides(other) && other.Gateway != nil:
 			return fmt.Sprintf("%s%s is already a route of the %s: choose another path, or remove that rule", e.Host, e.Route.Path, other.JobID)
 		case e.Collides(other):

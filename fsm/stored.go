@@ -3,6 +3,7 @@ package fsm
 import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -30,6 +31,16 @@ func StoredUnder(s *state.Snapshot, quota string) (sum tenancy.Stored) {
 		}
 	}
 	return sum
+}
+
+// ImageBytesUnder returns the size of the built and pushed images of all namespaces under a quota.
+func ImageBytesUnder(s *state.Snapshot, quota string) (bytes int64) {
+	for ns := range s.Namespaces(state.Range{}) {
+		if ns.Quota == quota {
+			bytes += images.BytesOf(s.Images(), ns.Name)
+		}
+	}
+	return bytes
 }
 
 // addPlannedVolumes adds the volumes that a job would create to planned, keyed by name.

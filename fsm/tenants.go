@@ -196,6 +196,9 @@ type UpsertQuota struct{ Quota *tenancy.Quota }
 
 // needs returns the feature level for the limits that older servers would drop.
 func (c *UpsertQuota) needs() feature.Level {
+	if c.Quota.LimitsImages() {
+		return feature.Postgres
+	}
 	if c.Quota.LimitsStored() {
 		return feature.Sharing
 	}

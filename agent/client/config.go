@@ -57,6 +57,8 @@ type Config struct {
 	IdentityEpoch func() (uint64, <-chan struct{})
 	// TaskConns receives the connections that tasks make to the HTTP API. It may be nil.
 	TaskConns chan<- net.Conn
+	// RegistryConns receives those that the ingress makes for the route of the cluster's registry. It may be nil.
+	RegistryConns chan<- net.Conn
 
 	// Options is the options map of the client block (driver.raw_exec.enable and so on). Plugins holds the plugin
 	// blocks by name. ChrootEnv lists the paths in the root of exec tasks.

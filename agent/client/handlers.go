@@ -50,6 +50,8 @@ func (c *Client) handle(srv *rpc.Server) {
 	rpc.HandleStream(srv, msg.ClientImageBlob, c.sendBlob)
 	rpc.HandleStream(srv, msg.ClientImageReceive, c.receiveImage)
 	rpc.Handle(srv, msg.ClientImagesHeld, c.listHeldImages)
+	rpc.HandleStream(srv, msg.ClientUpload, c.takeUpload)
+	rpc.Handle(srv, msg.ClientUploaded, c.listUploaded)
 	rpc.HandleStream(srv, msg.ClientBuildUpload, c.uploadToBuild)
 	rpc.Handle(srv, msg.ClientVolume, c.applyVolume)
 	rpc.Handle(srv, msg.ClientSuspension, c.allocs.AwaitSuspension)

@@ -35,6 +35,7 @@ type heldImages struct {
 	// receiving locks by image digest, so that instances which need the same image share one download.
 	receiving keylock.Set[string]
 	layers    *layers.Sharer
+	uploads   *image.Uploads
 }
 
 func (c *Client) openHeldImages(dir string) {
@@ -42,7 +43,7 @@ func (c *Client) openHeldImages(dir string) {
 	if err != nil {
 		c.log.Warn("cannot remove the rest of an interrupted transfer of an image", "error", err)
 	}
-	c.held.Holder = holder
+	c.held.Holder, c.held.uploads = holder, holder.Uploads()
 	c.held.layers = &layers.Sharer{Files: image.Shared(dir), Server: c.server, Proof: c.proof, Log: c.log}
 	c.builds.cache = cache.Cache(filepath.Join(dir, container.BuildCache))
 	c.builds.opened = make(chan *buildSession)
@@ -117,9 +118,12 @@ func (c *Client) sendBlob(_ context.Context, st *rpc.Stream[msg.ImagePart, msg.I
 		return err
 	}
 	out := bufio.NewWriterSize(msg.ImagePartWriter(st.Send), msg.ImagePartBytes)
-	if r.Shared != nil {
+	switch {
+	case r.Shared != nil:
 		err = c.held.layers.Send(out, r.Shared, r.Blob)
-	} else {
+	case r.Uploader != nil:
+		err = c.held.uploads.Copy(out, tenantKey(*r.Uploader), r.Blob)
+	default:
 		err = c.held.Copy(out, r.Digest, r.Blob)
 	}
 	if err != nil {
@@ -142,7 +146,7 @@ func (c *Client) receiveImage(ctx context.Context, st *rpc.Stream[msg.ImageWants
 		return err
 	}
 	defer unlock()
-	unpacked := c.hasUnpacked(ctx, offer)
+	unpacked := offer.Packed || c.hasUnpacked(ctx, offer)
 	if unpacked && !offer.Hold {
 		return st.Send(&msg.ImageWants{})
 	}
@@ -152,7 +156,8 @@ func (c *Client) receiveImage(ctx context.Context, st *rpc.Stream[msg.ImageWants
 	}
 	defer s.Close()
 	s.Namespace = image.Tenant{Namespace: offer.Namespace, Index: offer.NamespaceIndex}.Key()
-	if err := receiveBlobs(st, s, offer.Blobs); err != nil {
+	s.ID = offer.ID
+	if err := c.receiveBlobs(st, s, offer.Blobs); err != nil {
 		return err
 	}
 	if !unpacked {
@@ -164,7 +169,11 @@ func (c *Client) receiveImage(ctx context.Context, st *rpc.Stream[msg.ImageWants
 	if err != nil { // the image may be for another CPU architecture
 		c.log.Info("holding an image that this node cannot run now", "digest", offer.Digest, "reason", err)
 	}
-	return s.Hold()
+	if err := s.Hold(); err != nil {
+		return err
+	}
+	c.held.uploads.Remove(s.Namespace, seq.SortedKeys(s.Blobs)...)
+	return nil
 }
 
 // hasUnpacked reports whether the driver has an image, and gives it to all who may use it.
@@ -188,8 +197,8 @@ func (c *Client) hasUnpacked(ctx context.Context, offer *msg.ImageOffer) bool {
 var errSentAgain = errors.New("the blob is sent again")
 
 // receiveBlobs asks for the blobs that this node lacks, and stages them.
-func receiveBlobs(st *rpc.Stream[msg.ImageWants, msg.ImagePart], s *image.Staged, all []images.Blob) error {
-	wanted := slices.DeleteFunc(slices.Clone(all), func(b images.Blob) bool { return s.Reuse(b.Digest) })
+func (c *Client) receiveBlobs(st *rpc.Stream[msg.ImageWants, msg.ImagePart], s *image.Staged, all []images.Blob) error {
+	wanted := slices.DeleteFunc(slices.Clone(all), func(b images.Blob) bool { return c.held.uploads.Stage(s, b.Digest) || s.Reuse(b.Digest) })
 	if err := st.Send(&msg.ImageWants{Blobs: wanted}); err != nil {
 		return err
 	}

@@ -55,7 +55,7 @@ func (c *Client) assembleIngress(node msg.NodeProof) {
 	}, c.log)
 	c.proxy = ingress.New(ingress.Config{
 		Dir: filepath.Join(c.cfg.StateDir, "ingress"), Address: at.Address, HTTPPort: at.HTTPPort, HTTPSPort: at.HTTPSPort, Attached: c.cfg.Dev, Logger: c.log,
-		Want: c.waker.Want,
+		Want: c.waker.Want, Registry: c.cfg.RegistryConns,
 	})
 	address, _ := netip.ParseAddr(c.Node().Attributes[model.AttrAddress])
 	bridge, _ := netip.ParsePrefix(cmp.Or(c.cfg.Bridge.Subnet, c.place.Subnet))

@@ -30,9 +30,14 @@ func (s *Server) imageBlob(q *request) (any, error) {
 	}
 	defer st.Close()
 	_ = st.Send(&msg.ImageExportRequest{QueryOptions: q.query, Name: r.Name, Blob: img.Blobs[i]}) // if this fails, Recv returns the reason
-	part, err := st.Recv()
+	return q.relayBlob(st.Recv, func() {}, q.flushed)
+}
+
+// relayBlob calls begin once a blob can be read, and then write with its data.
+func (q *request) relayBlob(next func() (*msg.ImagePart, error), begin func(), write func([]byte) error) (any, error) {
+	part, err := next()
 	for err == nil && part.Again { // a node has failed before its first byte, and the next one is asked
-		part, err = st.Recv()
+		part, err = next()
 	}
 	if err != nil {
 		return nil, err
@@ -40,7 +45,8 @@ func (s *Server) imageBlob(q *request) (any, error) {
 	q.w.Header().Set("Content-Type", "application/octet-stream")
 	q.w.Header().Set("X-Content-Type-Options", "nosniff")
 	q.w.Header().Set(gzhttp.HeaderNoCompression, "1")
-	for ; err == nil && !part.Again && q.flushed(part.Data) == nil; part, err = st.Recv() {
+	begin()
+	for ; err == nil && !part.Again && write(part.Data) == nil; part, err = next() {
 		if part.End {
 			return nil, errDone
 		}

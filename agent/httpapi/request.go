@@ -112,6 +112,9 @@ func (q *request) token() string {
 	if t := q.r.Header.Get("X-Steppe-Token"); t != "" {
 		return t
 	}
+	if _, password, ok := q.r.BasicAuth(); ok && isRegistry(q.r) { // only there, because a browser would send it with any request
+		return strings.TrimSpace(password)
+	}
 	auth := q.r.Header.Get("Authorization")
 	if len(auth) > 7 && strings.EqualFold(auth[:7], "bearer ") {
 		return strings.TrimSpace(auth[7:])

@@ -3,7 +3,7 @@
 // Caller, which either handles them in process or sends them to a server.
 //
 // Invariants:
-//   - every route is in Server.table, with its methods and its documentation line, but for those of Kubernetes;
+//   - every route is in Server.table, with its methods and its documentation line, but for those of Kubernetes and the registry;
 //   - an error's code becomes a status and a header in one place (writeError);
 //   - a web page of another origin reads and writes nothing (checkOrigin, checkHost);
 //   - a body is bounded before it is read, a slow reader by a write deadline.
@@ -87,6 +87,8 @@ type Config struct {
 	MaxConnsPerIP int
 	// TaskConns delivers the connections that tasks make to their API sockets. It may be nil. If it is set, Guard must be set too.
 	TaskConns <-chan net.Conn
+	// RegistryConns delivers those that the ingress makes for the route of the cluster's registry, on the same terms.
+	RegistryConns <-chan net.Conn
 	// Kubelet is nil unless the node serves container metrics at the kubelet's port.
 	Kubelet *Kubelet
 }
@@ -132,6 +134,8 @@ func New(cfg Config) *Server {
 		switch {
 		case isKubernetes(r):
 			s.serveKubernetes(w, r)
+		case isRegistry(r):
+			s.serveRegistry(w, r)
 		case strings.HasPrefix(r.URL.Path, poolPrefix):
 			pools.ServeHTTP(w, r)
 		default:
@@ -168,6 +172,11 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 	if s.cfg.TaskConns != nil {
 		g.Go(func() error {
 			return s.listen(ctx, taskListener{s.cfg.TaskConns, make(chan struct{})}, http.HandlerFunc(s.serveTask), nil)
+		})
+	}
+	if s.cfg.RegistryConns != nil {
+		g.Go(func() error {
+			return s.listen(ctx, taskListener{s.cfg.RegistryConns, make(chan struct{})}, http.HandlerFunc(s.serveRegistryRoute), nil)
 		})
 	}
 	if k := s.cfg.Kubelet; k != nil {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -36,6 +37,8 @@ type Config struct {
 	// Want, if set, is called when a request arrives for a task group that may have been scaled to zero, so that it is started.
 	// It must not block.
 	Want func(routing.Group)
+	// Registry receives the connections on which the proxy sends the requests for the cluster's registry. It may be nil.
+	Registry chan<- net.Conn
 	// Program is the absolute path of the binary to run, if it is not this one.
 	Program string
 }
@@ -62,6 +65,7 @@ type Runner struct {
 	adopted      bool
 	closed       bool
 	predecessors []*process
+	registry     *registrySocket // nil unless the registry has a route
 	yield        map[int]string
 	// holders names, by port, the other program that was using the port when the proxy last tried to open it.
 	holders map[int]string
@@ -95,7 +99,11 @@ func (r *Runner) Sync(ctx context.Context, t *routing.Table, yield map[int]strin
 	}
 	r.yield = yield
 	r.handoverProblem = ""
+	unopened := r.serveRegistry(r.config.Registry != nil && slices.ContainsFunc(t.Entries, (*routing.Entry).IsRegistry))
 	err := r.serve(ctx, t)
+	if err == nil && unopened != nil {
+		err = fmt.Errorf("open the socket of the registry: %w", unopened)
+	}
 	// Also update the old proxies that are shutting down. They need the table for their last requests, and to tell which
 	// instances are draining.
 	r.eachPredecessor(ctx, func(p *process) error { return p.update(ctx, t) })
@@ -287,6 +295,7 @@ func (r *Runner) Close() {
 		p.watch.Close()
 	}
 	r.watchers.Wait()
+	_ = r.serveRegistry(false) // only opening can fail
 	r.closed = true
 	r.adopted = false
 	r.predecessors = nil

@@ -250,6 +250,7 @@ func quotaOf(name string, src []byte) (*tenancy.Quota, error) {
 				Volumes    int `hcl:"volumes,optional"`
 				VolumeSize int `hcl:"volume_size,optional"`
 				State      int `hcl:"state,optional"`
+				Images     int `hcl:"images,optional"`
 			} `hcl:"region_limit,block"`
 		} `hcl:"limit,block"`
 	}
@@ -261,6 +262,7 @@ func quotaOf(name string, src []byte) (*tenancy.Quota, error) {
 		q.Limits = append(q.Limits, &tenancy.Limit{Region: l.Region, RegionLimit: &tenancy.Resources{
 			CPU: l.Limit.CPU, Cores: l.Limit.Cores, MemoryMB: l.Limit.Memory, MemoryMaxMB: l.Limit.MemoryMax, DiskMB: l.Limit.Disk, Count: l.Limit.Count,
 			Objects: l.Limit.Objects, Variables: l.Limit.Variables, Volumes: l.Limit.Volumes, VolumeSizeMB: l.Limit.VolumeSize, StateMB: l.Limit.State,
+			ImagesMB: l.Limit.Images,
 		}})
 	}
 	return q, nil

@@ -113,7 +113,12 @@ var loadedColumns = []string{"Name", "Digest", "Size", "Held By", "In Backups", 
 
 func (l *list) loadedRow(i *images.Status) []string {
 	name := cmp.Or(strings.Join(i.Names, ", "), "formerly "+strings.Join(i.FormerNames, ", "))
-	if i.Namespace != "" {
+	if len(i.Names)+len(i.FormerNames) == 0 {
+		name = strings.Join(i.Repositories, ", ") + ", untagged"
+	}
+	if i.Pushed || len(i.Repositories) > 0 {
+		name += " (in " + i.Namespace + ")"
+	} else if i.Namespace != "" {
 		name += " (built in " + i.Namespace + ")"
 	}
 	digest, saved := i.Digest, "no"

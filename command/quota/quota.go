@@ -137,7 +137,7 @@ func show(ctx context.Context, o *base.IO, q *tenancy.Quota) error {
 	if err != nil {
 		return err
 	}
-	var rows, stored [][]string
+	var rows, stored, images [][]string
 	for _, l := range q.Limits {
 		limit := l.RegionLimit
 		used := &tenancy.Resources{}
@@ -154,10 +154,14 @@ func show(ctx context.Context, o *base.IO, q *tenancy.Quota) error {
 				share(used.VolumeSizeMB, limit.VolumeSizeMB), share(used.StateMB, limit.StateMB),
 			})
 		}
+		if limit.ImagesMB != 0 {
+			images = append(images, []string{l.Region, share(used.ImagesMB, limit.ImagesMB)})
+		}
 	}
 	o.Title("Used / Limit")
 	o.Table([]string{"Region", "CPU (MHz)", "Cores", "Memory (MB)", "Memory Max (MB)", "Disk (MB)", "Count", "Jobs"}, rows)
 	o.Section("Stored / Limit", []string{"Region", "Objects", "Variables", "Volumes", "Volume Size (MB)", "State (MB)"}, stored)
+	o.Section("Images / Limit", []string{"Region", "Built and Pushed (MB)"}, images)
 	return nil
 }
 

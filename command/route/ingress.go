@@ -85,6 +85,9 @@ func settingsFields(s *routing.Settings) []string {
 		"Trusted Proxies", base.Dash(strings.Join(s.TrustedProxies, ", ")), "Access Log", base.YesNo(s.AccessLog),
 		"Floating Address", base.Dash(s.Floating()),
 	}
+	if host := s.RegistryHost(); host != "" {
+		fields = append(fields, "Registry", host)
+	}
 	if classes := s.ServedClasses(); len(classes) > 0 {
 		fields = append(fields, "Other Classes Served", strings.Join(classes, ", "))
 	}
@@ -127,6 +130,7 @@ func (c *ingressSet) Flags(fs *flag.FlagSet) {
 	text("email", "The contact `address` of the ACME account. It turns ACME on.", func(s *routing.Settings, v string) { s.Email = v })
 	text("directory", "The `URL` of the ACME directory, if it is not Let's Encrypt's.", func(s *routing.Settings, v string) { s.Directory = v })
 	text("domain", "The `domain` below which routes without a host get a name.", func(s *routing.Settings, v string) { s.Domain = v })
+	text("registry", "The `host` name at which the cluster takes docker push.", func(s *routing.Settings, v string) { s.Registry = &v })
 	text("trusted-proxies", "The `addresses` and ranges, separated by commas, whose forwarded headers and PROXY protocol count.",
 		func(s *routing.Settings, v string) {
 			s.TrustedProxies = strings.Fields(strings.ReplaceAll(v, ",", " "))

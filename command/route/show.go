@@ -110,6 +110,9 @@ func access(s *routing.Status) string {
 	if !s.Served() {
 		return "-"
 	}
+	if s.IsRegistry() {
+		return "token"
+	}
 	var words []string
 	if len(s.Route.Allow) > 0 {
 		words = append(words, "allow list")

@@ -94,7 +94,7 @@ func (d *Driver) obtain(ctx context.Context, p *plugins.ImagePull, t *taskConfig
 		return nil, err
 	}
 	here, findErr := images.Find(r.Ref)
-	if findErr == nil && (!here.Serves(r.Tenant) || !image.Supply(conf.dataDir, here.Digest, r.BlobDir)) {
+	if findErr == nil && (!here.Serves(r.Tenant) || !image.Supply(conf.dataDir, here.Digest, r.BlobDir, r.Tenant)) {
 		findErr = image.ErrNotFound
 	}
 	// A pull by an operator, or of the tag "latest", checks the registry for a newer image. A "latest" that was

@@ -6,6 +6,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state/tree"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -60,6 +61,9 @@ func countStored[T any](x *Txn, before, after *T) {
 }
 
 func (x *Txn) addStored(row storedIn, by int) {
+	if row == (storedIn{}) {
+		return
+	}
 	sum := new(x.storedIn(row.namespace))
 	sum.converted += by * row.converted
 	sum.Add(row.Stored, by)
@@ -91,6 +95,11 @@ func weigh(row any) storedIn {
 	case *apps.Record:
 		return storedIn{namespace: r.Namespace, Stored: tenancy.Stored{Bytes: r.Bytes}}
 	case *apps.Definition:
+		return storedIn{namespace: r.Namespace, Stored: tenancy.Stored{Bytes: r.Msgsize()}}
+	case *images.Image:
+		if r.Pushed == nil { // the others are small, and few
+			return storedIn{}
+		}
 		return storedIn{namespace: r.Namespace, Stored: tenancy.Stored{Bytes: r.Msgsize()}}
 	case *Submission:
 		return storedIn{namespace: r.Namespace, Stored: tenancy.Stored{Bytes: r.Msgsize()}}

@@ -71,35 +71,47 @@ func (z Blob) Msgsize() (s int) {
 func (z *Image) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(14)
-	var zb0001Mask uint16 /* 14 bits */
+	zb0001Len := uint32(17)
+	var zb0001Mask uint32 /* 17 bits */
 	_ = zb0001Mask
-	if z.Namespace == "" {
+	if z.ID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x2
 	}
-	if z.OrphanedAt == 0 {
+	if z.Repositories == nil {
 		zb0001Len--
 		zb0001Mask |= 0x4
 	}
+	if z.Pushed == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	if z.Namespace == "" {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	if z.OrphanedAt == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x20
+	}
 	if z.Holders == nil {
-		zb0001Len--
-		zb0001Mask |= 0x80
-	}
-	if z.SavedTo == "" {
-		zb0001Len--
-		zb0001Mask |= 0x100
-	}
-	if z.Problem == "" {
-		zb0001Len--
-		zb0001Mask |= 0x200
-	}
-	if z.Removed == false {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
+	if z.SavedTo == "" {
+		zb0001Len--
+		zb0001Mask |= 0x800
+	}
+	if z.Problem == "" {
+		zb0001Len--
+		zb0001Mask |= 0x1000
+	}
+	if z.Removed == false {
+		zb0001Len--
+		zb0001Mask |= 0x2000
+	}
 	// variable map header, size zb0001Len
-	o = append(o, 0x80|uint8(zb0001Len))
+	o = msgp.AppendMapHeader(o, zb0001Len)
 
 	// skip if no fields are to be emitted
 	if zb0001Len != 0 {
@@ -107,11 +119,37 @@ func (z *Image) MarshalMsg(b []byte) (o []byte, err error) {
 		o = append(o, 0xa6, 0x44, 0x69, 0x67, 0x65, 0x73, 0x74)
 		o = msgp.AppendString(o, z.Digest)
 		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "ID"
+			o = append(o, 0xa2, 0x49, 0x44)
+			o = msgp.AppendString(o, z.ID)
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Repositories"
+			o = append(o, 0xac, 0x52, 0x65, 0x70, 0x6f, 0x73, 0x69, 0x74, 0x6f, 0x72, 0x69, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Repositories)))
+			for za0001 := range z.Repositories {
+				o = msgp.AppendString(o, z.Repositories[za0001])
+			}
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Pushed"
+			o = append(o, 0xa6, 0x50, 0x75, 0x73, 0x68, 0x65, 0x64)
+			if z.Pushed == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Pushed.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Pushed")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
 			// string "Namespace"
 			o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
 			o = msgp.AppendString(o, z.Namespace)
 		}
-		if (zb0001Mask & 0x4) == 0 { // if not omitted
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
 			// string "OrphanedAt"
 			o = append(o, 0xaa, 0x4f, 0x72, 0x70, 0x68, 0x61, 0x6e, 0x65, 0x64, 0x41, 0x74)
 			o = msgp.AppendUint64(o, z.OrphanedAt)
@@ -119,56 +157,56 @@ func (z *Image) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "Names"
 		o = append(o, 0xa5, 0x4e, 0x61, 0x6d, 0x65, 0x73)
 		o = msgp.AppendArrayHeader(o, uint32(len(z.Names)))
-		for za0001 := range z.Names {
-			o, err = z.Names[za0001].MarshalMsg(o)
+		for za0002 := range z.Names {
+			o, err = z.Names[za0002].MarshalMsg(o)
 			if err != nil {
-				err = msgp.WrapError(err, "Names", za0001)
+				err = msgp.WrapError(err, "Names", za0002)
 				return
 			}
 		}
 		// string "Blobs"
 		o = append(o, 0xa5, 0x42, 0x6c, 0x6f, 0x62, 0x73)
 		o = msgp.AppendArrayHeader(o, uint32(len(z.Blobs)))
-		for za0002 := range z.Blobs {
+		for za0003 := range z.Blobs {
 			// map header, size 2
 			// string "Digest"
 			o = append(o, 0x82, 0xa6, 0x44, 0x69, 0x67, 0x65, 0x73, 0x74)
-			o = msgp.AppendString(o, z.Blobs[za0002].Digest)
+			o = msgp.AppendString(o, z.Blobs[za0003].Digest)
 			// string "Size"
 			o = append(o, 0xa4, 0x53, 0x69, 0x7a, 0x65)
-			o = msgp.AppendInt64(o, z.Blobs[za0002].Size)
+			o = msgp.AppendInt64(o, z.Blobs[za0003].Size)
 		}
 		// string "Ports"
 		o = append(o, 0xa5, 0x50, 0x6f, 0x72, 0x74, 0x73)
 		o = msgp.AppendArrayHeader(o, uint32(len(z.Ports)))
-		for za0003 := range z.Ports {
-			o = msgp.AppendString(o, z.Ports[za0003])
+		for za0004 := range z.Ports {
+			o = msgp.AppendString(o, z.Ports[za0004])
 		}
 		// string "Volumes"
 		o = append(o, 0xa7, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
 		o = msgp.AppendArrayHeader(o, uint32(len(z.Volumes)))
-		for za0004 := range z.Volumes {
-			o = msgp.AppendString(o, z.Volumes[za0004])
+		for za0005 := range z.Volumes {
+			o = msgp.AppendString(o, z.Volumes[za0005])
 		}
-		if (zb0001Mask & 0x80) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "Holders"
 			o = append(o, 0xa7, 0x48, 0x6f, 0x6c, 0x64, 0x65, 0x72, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Holders)))
-			for za0005 := range z.Holders {
-				o = msgp.AppendString(o, z.Holders[za0005])
+			for za0006 := range z.Holders {
+				o = msgp.AppendString(o, z.Holders[za0006])
 			}
 		}
-		if (zb0001Mask & 0x100) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "SavedTo"
 			o = append(o, 0xa7, 0x53, 0x61, 0x76, 0x65, 0x64, 0x54, 0x6f)
 			o = msgp.AppendString(o, z.SavedTo)
 		}
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "Problem"
 			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
 			o = msgp.AppendString(o, z.Problem)
 		}
-		if (zb0001Mask & 0x400) == 0 { // if not omitted
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "Removed"
 			o = append(o, 0xa7, 0x52, 0x65, 0x6d, 0x6f, 0x76, 0x65, 0x64)
 			o = msgp.AppendBool(o, z.Removed)
@@ -210,6 +248,48 @@ func (z *Image) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Digest")
 				return
 			}
+		case "ID":
+			z.ID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ID")
+				return
+			}
+		case "Repositories":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Repositories")
+				return
+			}
+			if cap(z.Repositories) >= int(zb0002) {
+				z.Repositories = (z.Repositories)[:zb0002]
+			} else {
+				z.Repositories = make([]string, zb0002)
+			}
+			for za0001 := range z.Repositories {
+				z.Repositories[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Repositories", za0001)
+					return
+				}
+			}
+		case "Pushed":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Pushed = nil
+			} else {
+				if z.Pushed == nil {
+					z.Pushed = new(Pushed)
+				}
+				bts, err = z.Pushed.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Pushed")
+					return
+				}
+			}
 		case "Namespace":
 			z.Namespace, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -223,126 +303,126 @@ func (z *Image) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		case "Names":
-			var zb0002 uint32
-			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Names")
 				return
 			}
-			if cap(z.Names) >= int(zb0002) {
-				z.Names = (z.Names)[:zb0002]
+			if cap(z.Names) >= int(zb0003) {
+				z.Names = (z.Names)[:zb0003]
 			} else {
-				z.Names = make([]Name, zb0002)
+				z.Names = make([]Name, zb0003)
 			}
-			for za0001 := range z.Names {
-				bts, err = z.Names[za0001].UnmarshalMsg(bts)
+			for za0002 := range z.Names {
+				bts, err = z.Names[za0002].UnmarshalMsg(bts)
 				if err != nil {
-					err = msgp.WrapError(err, "Names", za0001)
+					err = msgp.WrapError(err, "Names", za0002)
 					return
 				}
 			}
 		case "Blobs":
-			var zb0003 uint32
-			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Blobs")
 				return
 			}
-			if cap(z.Blobs) >= int(zb0003) {
-				z.Blobs = (z.Blobs)[:zb0003]
+			if cap(z.Blobs) >= int(zb0004) {
+				z.Blobs = (z.Blobs)[:zb0004]
 			} else {
-				z.Blobs = make([]Blob, zb0003)
+				z.Blobs = make([]Blob, zb0004)
 			}
-			for za0002 := range z.Blobs {
-				var zb0004 uint32
-				zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
+			for za0003 := range z.Blobs {
+				var zb0005 uint32
+				zb0005, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
-					err = msgp.WrapError(err, "Blobs", za0002)
+					err = msgp.WrapError(err, "Blobs", za0003)
 					return
 				}
-				for zb0004 > 0 {
-					zb0004--
+				for zb0005 > 0 {
+					zb0005--
 					field, bts, err = msgp.ReadMapKeyZC(bts)
 					if err != nil {
-						err = msgp.WrapError(err, "Blobs", za0002)
+						err = msgp.WrapError(err, "Blobs", za0003)
 						return
 					}
 					switch msgp.UnsafeString(field) {
 					case "Digest":
-						z.Blobs[za0002].Digest, bts, err = msgp.ReadStringBytes(bts)
+						z.Blobs[za0003].Digest, bts, err = msgp.ReadStringBytes(bts)
 						if err != nil {
-							err = msgp.WrapError(err, "Blobs", za0002, "Digest")
+							err = msgp.WrapError(err, "Blobs", za0003, "Digest")
 							return
 						}
 					case "Size":
-						z.Blobs[za0002].Size, bts, err = msgp.ReadInt64Bytes(bts)
+						z.Blobs[za0003].Size, bts, err = msgp.ReadInt64Bytes(bts)
 						if err != nil {
-							err = msgp.WrapError(err, "Blobs", za0002, "Size")
+							err = msgp.WrapError(err, "Blobs", za0003, "Size")
 							return
 						}
 					default:
 						bts, err = msgp.Skip(bts)
 						if err != nil {
-							err = msgp.WrapError(err, "Blobs", za0002)
+							err = msgp.WrapError(err, "Blobs", za0003)
 							return
 						}
 					}
 				}
 			}
 		case "Ports":
-			var zb0005 uint32
-			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			var zb0006 uint32
+			zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Ports")
 				return
 			}
-			if cap(z.Ports) >= int(zb0005) {
-				z.Ports = (z.Ports)[:zb0005]
+			if cap(z.Ports) >= int(zb0006) {
+				z.Ports = (z.Ports)[:zb0006]
 			} else {
-				z.Ports = make([]string, zb0005)
+				z.Ports = make([]string, zb0006)
 			}
-			for za0003 := range z.Ports {
-				z.Ports[za0003], bts, err = msgp.ReadStringBytes(bts)
+			for za0004 := range z.Ports {
+				z.Ports[za0004], bts, err = msgp.ReadStringBytes(bts)
 				if err != nil {
-					err = msgp.WrapError(err, "Ports", za0003)
+					err = msgp.WrapError(err, "Ports", za0004)
 					return
 				}
 			}
 		case "Volumes":
-			var zb0006 uint32
-			zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			var zb0007 uint32
+			zb0007, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Volumes")
 				return
 			}
-			if cap(z.Volumes) >= int(zb0006) {
-				z.Volumes = (z.Volumes)[:zb0006]
+			if cap(z.Volumes) >= int(zb0007) {
+				z.Volumes = (z.Volumes)[:zb0007]
 			} else {
-				z.Volumes = make([]string, zb0006)
+				z.Volumes = make([]string, zb0007)
 			}
-			for za0004 := range z.Volumes {
-				z.Volumes[za0004], bts, err = msgp.ReadStringBytes(bts)
+			for za0005 := range z.Volumes {
+				z.Volumes[za0005], bts, err = msgp.ReadStringBytes(bts)
 				if err != nil {
-					err = msgp.WrapError(err, "Volumes", za0004)
+					err = msgp.WrapError(err, "Volumes", za0005)
 					return
 				}
 			}
 		case "Holders":
-			var zb0007 uint32
-			zb0007, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			var zb0008 uint32
+			zb0008, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Holders")
 				return
 			}
-			if cap(z.Holders) >= int(zb0007) {
-				z.Holders = (z.Holders)[:zb0007]
+			if cap(z.Holders) >= int(zb0008) {
+				z.Holders = (z.Holders)[:zb0008]
 			} else {
-				z.Holders = make([]string, zb0007)
+				z.Holders = make([]string, zb0008)
 			}
-			for za0005 := range z.Holders {
-				z.Holders[za0005], bts, err = msgp.ReadStringBytes(bts)
+			for za0006 := range z.Holders {
+				z.Holders[za0006], bts, err = msgp.ReadStringBytes(bts)
 				if err != nil {
-					err = msgp.WrapError(err, "Holders", za0005)
+					err = msgp.WrapError(err, "Holders", za0006)
 					return
 				}
 			}
@@ -396,25 +476,35 @@ func (z *Image) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Image) Msgsize() (s int) {
-	s = 1 + 7 + msgp.StringPrefixSize + len(z.Digest) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 11 + msgp.Uint64Size + 6 + msgp.ArrayHeaderSize
-	for za0001 := range z.Names {
-		s += z.Names[za0001].Msgsize()
+	s = 3 + 7 + msgp.StringPrefixSize + len(z.Digest) + 3 + msgp.StringPrefixSize + len(z.ID) + 13 + msgp.ArrayHeaderSize
+	for za0001 := range z.Repositories {
+		s += msgp.StringPrefixSize + len(z.Repositories[za0001])
+	}
+	s += 7
+	if z.Pushed == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Pushed.Msgsize()
+	}
+	s += 10 + msgp.StringPrefixSize + len(z.Namespace) + 11 + msgp.Uint64Size + 6 + msgp.ArrayHeaderSize
+	for za0002 := range z.Names {
+		s += z.Names[za0002].Msgsize()
 	}
 	s += 6 + msgp.ArrayHeaderSize
-	for za0002 := range z.Blobs {
-		s += 1 + 7 + msgp.StringPrefixSize + len(z.Blobs[za0002].Digest) + 5 + msgp.Int64Size
+	for za0003 := range z.Blobs {
+		s += 1 + 7 + msgp.StringPrefixSize + len(z.Blobs[za0003].Digest) + 5 + msgp.Int64Size
 	}
 	s += 6 + msgp.ArrayHeaderSize
-	for za0003 := range z.Ports {
-		s += msgp.StringPrefixSize + len(z.Ports[za0003])
+	for za0004 := range z.Ports {
+		s += msgp.StringPrefixSize + len(z.Ports[za0004])
 	}
 	s += 8 + msgp.ArrayHeaderSize
-	for za0004 := range z.Volumes {
-		s += msgp.StringPrefixSize + len(z.Volumes[za0004])
+	for za0005 := range z.Volumes {
+		s += msgp.StringPrefixSize + len(z.Volumes[za0005])
 	}
 	s += 8 + msgp.ArrayHeaderSize
-	for za0005 := range z.Holders {
-		s += msgp.StringPrefixSize + len(z.Holders[za0005])
+	for za0006 := range z.Holders {
+		s += msgp.StringPrefixSize + len(z.Holders[za0006])
 	}
 	s += 8 + msgp.StringPrefixSize + len(z.SavedTo) + 8 + msgp.StringPrefixSize + len(z.Problem) + 8 + msgp.BoolSize + 9 + msgp.Int64Size + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size
 	return
@@ -532,6 +622,232 @@ func (z *Name) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Name) Msgsize() (s int) {
 	s = 1 + 4 + msgp.StringPrefixSize + len(z.Ref) + 5 + msgp.StringPrefixSize + len(z.Arch) + 6 + msgp.Uint64Size + 6 + msgp.Uint64Size + 4 + msgp.StringPrefixSize + len(z.Job)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *Pushed) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
+	_ = zb0001Mask
+	if z.Signatures == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "MediaType"
+		o = append(o, 0xa9, 0x4d, 0x65, 0x64, 0x69, 0x61, 0x54, 0x79, 0x70, 0x65)
+		o = msgp.AppendString(o, z.MediaType)
+		// string "Subject"
+		o = append(o, 0xa7, 0x53, 0x75, 0x62, 0x6a, 0x65, 0x63, 0x74)
+		o = msgp.AppendString(o, z.Subject)
+		// string "Referrer"
+		o = append(o, 0xa8, 0x52, 0x65, 0x66, 0x65, 0x72, 0x72, 0x65, 0x72)
+		o = msgp.AppendString(o, z.Referrer)
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Signatures"
+			o = append(o, 0xaa, 0x53, 0x69, 0x67, 0x6e, 0x61, 0x74, 0x75, 0x72, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Signatures)))
+			for za0001 := range z.Signatures {
+				o, err = z.Signatures[za0001].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Signatures", za0001)
+					return
+				}
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Pushed) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "MediaType":
+			z.MediaType, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "MediaType")
+				return
+			}
+		case "Subject":
+			z.Subject, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Subject")
+				return
+			}
+		case "Referrer":
+			z.Referrer, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Referrer")
+				return
+			}
+		case "Signatures":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Signatures")
+				return
+			}
+			if cap(z.Signatures) >= int(zb0002) {
+				z.Signatures = (z.Signatures)[:zb0002]
+			} else {
+				z.Signatures = make([]Signature, zb0002)
+			}
+			for za0001 := range z.Signatures {
+				bts, err = z.Signatures[za0001].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Signatures", za0001)
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Pushed) Msgsize() (s int) {
+	s = 1 + 10 + msgp.StringPrefixSize + len(z.MediaType) + 8 + msgp.StringPrefixSize + len(z.Subject) + 9 + msgp.StringPrefixSize + len(z.Referrer) + 11 + msgp.ArrayHeaderSize
+	for za0001 := range z.Signatures {
+		s += z.Signatures[za0001].Msgsize()
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *Signature) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 3
+	// string "Message"
+	o = append(o, 0x83, 0xa7, 0x4d, 0x65, 0x73, 0x73, 0x61, 0x67, 0x65)
+	o = msgp.AppendBytes(o, z.Message)
+	// string "Values"
+	o = append(o, 0xa6, 0x56, 0x61, 0x6c, 0x75, 0x65, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Values)))
+	for za0001 := range z.Values {
+		o = msgp.AppendBytes(o, z.Values[za0001])
+	}
+	// string "Digests"
+	o = append(o, 0xa7, 0x44, 0x69, 0x67, 0x65, 0x73, 0x74, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Digests)))
+	for za0002 := range z.Digests {
+		o = msgp.AppendString(o, z.Digests[za0002])
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Signature) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Message":
+			z.Message, bts, err = msgp.ReadBytesBytes(bts, z.Message)
+			if err != nil {
+				err = msgp.WrapError(err, "Message")
+				return
+			}
+		case "Values":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Values")
+				return
+			}
+			if cap(z.Values) >= int(zb0002) {
+				z.Values = (z.Values)[:zb0002]
+			} else {
+				z.Values = make([][]byte, zb0002)
+			}
+			for za0001 := range z.Values {
+				z.Values[za0001], bts, err = msgp.ReadBytesBytes(bts, z.Values[za0001])
+				if err != nil {
+					err = msgp.WrapError(err, "Values", za0001)
+					return
+				}
+			}
+		case "Digests":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Digests")
+				return
+			}
+			if cap(z.Digests) >= int(zb0003) {
+				z.Digests = (z.Digests)[:zb0003]
+			} else {
+				z.Digests = make([]string, zb0003)
+			}
+			for za0002 := range z.Digests {
+				z.Digests[za0002], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Digests", za0002)
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Signature) Msgsize() (s int) {
+	s = 1 + 8 + msgp.BytesPrefixSize + len(z.Message) + 7 + msgp.ArrayHeaderSize
+	for za0001 := range z.Values {
+		s += msgp.BytesPrefixSize + len(z.Values[za0001])
+	}
+	s += 8 + msgp.ArrayHeaderSize
+	for za0002 := range z.Digests {
+		s += msgp.StringPrefixSize + len(z.Digests[za0002])
+	}
 	return
 }
 

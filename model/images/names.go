@@ -159,7 +159,11 @@ func (n Name) holdsFor(job *model.Job) bool {
 // rank orders the names that apply to a job; the lowest rank wins. Once a namespace has built an image, that hides a loaded
 // one of the same name.
 func (n Name) rank(img *Image, job *model.Job, arch string) (rank int) {
-	for _, flaw := range []bool{n.Arch != arch, n.Job == "", img.Namespace == "" || n.Since > job.JobModifyIndex} {
+	otherArch := n.Arch != arch
+	if img.Pushed != nil { // it ranks like an image that was built for the architecture
+		otherArch = arch == ""
+	}
+	for _, flaw := range []bool{otherArch, n.Job == "", img.Namespace == "" || n.Since > job.JobModifyIndex} {
 		rank <<= 1
 		if flaw {
 			rank++
@@ -241,6 +245,9 @@ func (i *Image) String() string {
 	}
 	if len(i.Names) > 0 {
 		return i.Names[0].Ref + " (" + i.Digest[:len(digestPrefix)+12] + ")"
+	}
+	if len(i.Repositories) > 0 {
+		return i.Namespace + "/" + i.Repositories[0] + "@" + i.Digest
 	}
 	return i.Digest
 }

@@ -3,8 +3,11 @@ package images
 // Status describes a loaded image to users.
 type Status struct {
 	Digest string
-	// Namespace is set for a built image, which only that namespace can use.
+	// Namespace is set for a built or pushed image, which only that namespace can use.
 	Namespace string `json:",omitempty"`
+	// Repositories are the paths below the namespace to which the image was pushed or promoted. Pushed is set if it is no build.
+	Repositories []string `json:",omitempty"`
+	Pushed       bool     `json:",omitempty"`
 	// Names are the image's current names. FormerNames are names that were removed, or taken over by an image loaded later.
 	Names, FormerNames []string
 	// Size is the bytes of its blobs, and LoadedAt is in unix nanoseconds.

@@ -13,7 +13,14 @@ const Copies = 2
 // Image is the record of a loaded image.
 type Image struct {
 	Digest string
-	// Namespace is set for a built image. Only that namespace can use it, and its names mean nothing in others.
+	// ID is set, as by OwnID, for an image that was pushed or promoted. Several namespaces can have the same such image, and each has
+	// its own record and copies. It needs feature level Postgres.
+	ID string `msg:",omitempty"`
+	// Repositories are the paths below the namespace to which such an image was pushed or promoted.
+	Repositories []string `msg:",omitempty"`
+	// Pushed is set if the image came through the registry API. It may then be any artifact, such as a signature.
+	Pushed *Pushed `msg:",omitempty"`
+	// Namespace is set for a built or pushed image. Only that namespace can use it, and its names mean nothing in others.
 	Namespace string `msg:",omitempty"`
 	// OrphanedAt is the log index at which that namespace was deleted, or 0. Only older job versions can use the image then.
 	OrphanedAt uint64 `msg:",omitempty"`
@@ -36,11 +43,28 @@ type Image struct {
 	CreateIndex, ModifyIndex uint64
 }
 
+// Pushed has what the servers need to know of a pushed manifest without reading it from a node.
+type Pushed struct {
+	MediaType string
+	// Subject is the digest of the manifest that this one refers to. Referrer is then the JSON of its entry in the list of referrers.
+	Subject, Referrer string `msg:",omitempty"`
+	// Signatures are those of cosign among its layers. A promoted image has its own.
+	Signatures []Signature `msg:",omitempty"`
+}
+
+// Signature is a message with its signatures, and the images that it vouches for.
+type Signature struct {
+	Message []byte
+	Values  [][]byte
+	Digests []string
+}
+
 // Name is a name that an image has or had.
 type Name struct {
 	// Ref is fully qualified, as by Canonical.
 	Ref string
 	// Arch is the architecture of the node to which the image was loaded. Images for different architectures can share a name.
+	// It is empty for a pushed image, which has the name on all.
 	Arch string `msg:",omitempty"`
 	// Since is the log index at which the image got the name, and Until the one at which it lost it, or 0.
 	Since uint64
@@ -59,6 +83,6 @@ type Blob struct {
 type Trust struct {
 	// Keys are public keys in PEM form, of which one must have signed the image.
 	Keys []string
-	// Digests are images that need no signature, because the cluster has built them.
+	// Digests are images that need no signature, because the cluster has built them, or the servers have checked it.
 	Digests []string
 }

@@ -55,6 +55,9 @@ type Settings struct {
 	// Classes names the IngressClasses, GatewayClasses and loadBalancerClasses of other controllers that Steppe serves in their
 	// place. A write without it keeps the stored list. It needs feature level Postgres.
 	Classes *[]string `msg:",omitempty" json:",omitempty"`
+	// Registry is the host name at which every node's ingress serves the cluster's registry. A write without it keeps the stored
+	// one. It needs feature level Postgres.
+	Registry *string `msg:",omitempty" json:",omitempty"`
 
 	ModifyIndex uint64
 }
@@ -91,11 +94,14 @@ func (s *Settings) DirectoryURL() string { return cmp.Or(s.Directory, LetsEncryp
 // Canonicalize normalizes the different ways in which users write the domain.
 func (s *Settings) Canonicalize() {
 	s.Domain = strings.TrimPrefix(strings.TrimPrefix(model.CanonicalHost(s.Domain), "*"), ".")
+	if s.Registry != nil {
+		s.Registry = new(model.CanonicalHost(*s.Registry))
+	}
 }
 
 // Validate returns an error (CodeInvalid) if canonical settings cannot be used.
 func (s *Settings) Validate() error {
-	if err := errors.Join(s.checkDomain(), CheckEmail(s.Email), s.checkDirectory(), s.checkProxies(), s.checkClasses()); err != nil {
+	if err := errors.Join(s.checkDomain(), CheckEmail(s.Email), s.checkDirectory(), s.checkProxies(), s.checkClasses(), s.checkRegistry()); err != nil {
 		return model.Errorf(model.CodeInvalid, "%v", err)
 	}
 	return nil

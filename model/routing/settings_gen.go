@@ -71,8 +71,8 @@ func (z Binding) Msgsize() (s int) {
 func (z *Settings) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(11)
-	var zb0001Mask uint16 /* 11 bits */
+	zb0001Len := uint32(12)
+	var zb0001Mask uint16 /* 12 bits */
 	_ = zb0001Mask
 	if z.FloatingAddress == nil {
 		zb0001Len--
@@ -85,6 +85,10 @@ func (z *Settings) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Classes == nil {
 		zb0001Len--
 		zb0001Mask |= 0x200
+	}
+	if z.Registry == nil {
+		zb0001Len--
+		zb0001Mask |= 0x400
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -149,6 +153,15 @@ func (z *Settings) MarshalMsg(b []byte) (o []byte, err error) {
 				for za0002 := range *z.Classes {
 					o = msgp.AppendString(o, (*z.Classes)[za0002])
 				}
+			}
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "Registry"
+			o = append(o, 0xa8, 0x52, 0x65, 0x67, 0x69, 0x73, 0x74, 0x72, 0x79)
+			if z.Registry == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o = msgp.AppendString(o, *z.Registry)
 			}
 		}
 		// string "ModifyIndex"
@@ -324,6 +337,23 @@ func (z *Settings) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "Registry":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Registry = nil
+			} else {
+				if z.Registry == nil {
+					z.Registry = new(string)
+				}
+				*z.Registry, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Registry")
+					return
+				}
+			}
 		case "ModifyIndex":
 			z.ModifyIndex, bts, err = msgp.ReadUint64Bytes(bts)
 			if err != nil {
@@ -368,6 +398,12 @@ func (z *Settings) Msgsize() (s int) {
 		for za0002 := range *z.Classes {
 			s += msgp.StringPrefixSize + len((*z.Classes)[za0002])
 		}
+	}
+	s += 9
+	if z.Registry == nil {
+		s += msgp.NilSize
+	} else {
+		s += msgp.StringPrefixSize + len(*z.Registry)
 	}
 	s += 12 + msgp.Uint64Size
 	return

@@ -1227,8 +1227,8 @@ func (z *Quota) Msgsize() (s int) {
 func (z *Resources) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(11)
-	var zb0001Mask uint16 /* 11 bits */
+	zb0001Len := uint32(12)
+	var zb0001Mask uint16 /* 12 bits */
 	_ = zb0001Mask
 	if z.Objects == 0 {
 		zb0001Len--
@@ -1249,6 +1249,10 @@ func (z *Resources) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.StateMB == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x400
+	}
+	if z.ImagesMB == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x800
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1297,6 +1301,11 @@ func (z *Resources) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "StateMB"
 			o = append(o, 0xa7, 0x53, 0x74, 0x61, 0x74, 0x65, 0x4d, 0x42)
 			o = msgp.AppendInt(o, z.StateMB)
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "ImagesMB"
+			o = append(o, 0xa8, 0x49, 0x6d, 0x61, 0x67, 0x65, 0x73, 0x4d, 0x42)
+			o = msgp.AppendInt(o, z.ImagesMB)
 		}
 	}
 	return
@@ -1386,6 +1395,12 @@ func (z *Resources) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "StateMB")
 				return
 			}
+		case "ImagesMB":
+			z.ImagesMB, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ImagesMB")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1400,7 +1415,7 @@ func (z *Resources) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Resources) Msgsize() (s int) {
-	s = 1 + 4 + msgp.IntSize + 6 + msgp.IntSize + 9 + msgp.IntSize + 12 + msgp.IntSize + 7 + msgp.IntSize + 6 + msgp.IntSize + 8 + msgp.IntSize + 10 + msgp.IntSize + 8 + msgp.IntSize + 13 + msgp.IntSize + 8 + msgp.IntSize
+	s = 1 + 4 + msgp.IntSize + 6 + msgp.IntSize + 9 + msgp.IntSize + 12 + msgp.IntSize + 7 + msgp.IntSize + 6 + msgp.IntSize + 8 + msgp.IntSize + 10 + msgp.IntSize + 8 + msgp.IntSize + 13 + msgp.IntSize + 8 + msgp.IntSize + 9 + msgp.IntSize
 	return
 }
 

@@ -89,3 +89,8 @@ func (q *Quota) CheckStored(region string, before, after Stored) error {
 func (q *Quota) LimitsStored() bool {
 	return q != nil && slices.ContainsFunc(q.Limits, func(l *Limit) bool { return l != nil && l.RegionLimit.LimitsStored() })
 }
+
+// LimitsImages reports whether the quota limits the size of images in any region. q may be nil.
+func (q *Quota) LimitsImages() bool {
+	return q != nil && slices.ContainsFunc(q.Limits, func(l *Limit) bool { return l != nil && l.RegionLimit != nil && l.RegionLimit.ImagesMB != 0 })
+}

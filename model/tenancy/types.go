@@ -121,6 +121,8 @@ type Resources struct {
 	Volumes      int `msg:",omitempty" json:",omitempty"`
 	VolumeSizeMB int `msg:",omitempty" json:",omitempty"`
 	StateMB      int `msg:",omitempty" json:",omitempty"`
+	// ImagesMB is the size of built and pushed images. It needs feature level Postgres.
+	ImagesMB int `msg:",omitempty" json:",omitempty"`
 }
 
 // Usage is how much of a quota is in use, by region.

@@ -43,9 +43,14 @@ var (
 	errSilent = errors.New("the machine does not respond")
 )
 
+// RegistrySocket is where the agent answers the requests for the cluster's registry, relative to the proxy's working directory.
+const RegistrySocket = "registry.sock"
+
 // target says where and how to connect.
 type target struct {
 	address, protocol string
+	// unix is set if address is the path of a socket.
+	unix bool
 	// serverName is the name that the instance's certificate must have. If it is empty, any certificate is accepted.
 	serverName string
 	// author is the namespace of the job that sets the address explicitly, or "" if the address is from the catalogue.
@@ -90,12 +95,18 @@ func (e *endpoint) dial(ctx context.Context, silence time.Duration) (net.Conn, e
 		dialer = net.Dialer{Timeout: handshakeTimeout, Control: e.checkResolved}
 	}
 	dialer.KeepAliveConfig = net.KeepAliveConfig{Enable: true, Idle: silence / 2, Interval: probePause, Count: maxProbes}
-	conn, err := dialer.DialContext(ctx, "tcp", e.address)
+	network := "tcp"
+	if e.unix {
+		network = "unix"
+	}
+	conn, err := dialer.DialContext(ctx, network, e.address)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errConnect, err)
 	}
 	e.failedAt.Store(nil)
-	watchSilence(conn.(*net.TCPConn))
+	if tcp, ok := conn.(*net.TCPConn); ok {
+		watchSilence(tcp)
+	}
 	return conn, nil
 }
 

@@ -180,6 +180,10 @@ func (c compiler) instancesOf(r *route) []candidate {
 	if r.Redirect != nil {
 		return nil
 	}
+	if r.entry.IsRegistry() {
+		agent := target{address: RegistrySocket, protocol: model.RouteHTTP, unix: true}
+		return []candidate{{routing.Instance{ID: routing.RegistryID, Weight: 1}, c.endpoint(r, agent)}}
+	}
 	var list []candidate
 	for _, name := range r.entry.Services() {
 		for _, in := range cmp.Or(c.next.Services[routing.Key(r.entry.ServiceNamespace(), name)], &routing.Service{}).Instances {

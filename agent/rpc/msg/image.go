@@ -111,7 +111,10 @@ type ImportedImage struct {
 
 // ImageBlobRequest asks a node that stores an image for one of its blobs.
 type ImageBlobRequest struct {
+	// Digest is the key of the image's record.
 	NodeID, Digest, Blob string
+	// Uploader is set in place of Digest to ask for a blob that is in no image yet.
+	Uploader *Uploader `msg:",omitempty"`
 	// Shared is set in place of Digest to ask for a layer that the node has just pulled.
 	Shared *LayerOrigin `msg:",omitempty"`
 }
@@ -125,6 +128,10 @@ type ImageOffer struct {
 	// Namespace is set if only that namespace may use the image. NamespaceIndex is its CreateIndex.
 	Namespace      string
 	NamespaceIndex uint64
+	// ID is that of the image's record, if it has one.
+	ID string `msg:",omitempty"`
+	// Packed has a holder keep the blobs without unpacking them. They may be no image, or one that never runs there.
+	Packed bool `msg:",omitempty"`
 }
 
 // ImageWants answers an ImageOffer with the blobs to send, in this order.

@@ -7,11 +7,13 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/traffic/frontdoor"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/routing"
@@ -23,6 +25,10 @@ func (h *Handlers) ingressSet(ctx context.Context, r *msg.IngressSettingsRequest
 	cmd.Settings.Canonicalize()
 	if err := cmp.Or(cmd.Settings.Validate(), fsm.Gate(fsm.Needs(cmd), h.cfg.Store.Snapshot().FeatureLevel())); err != nil {
 		return nil, err
+	}
+	if who := rpc.PrincipalOf(ctx); cmd.Settings.RegistryHost() != "" && who.Kind == acl.KindAnonymous && who.Management {
+		return nil, model.Errorf(model.CodeInvalid, "registry: its passwords are tokens, and this cluster has no access control. "+
+			"Turn that on, or push to the address of an agent")
 	}
 	if err := h.checkClasses(cmd); err != nil {
 		return nil, err

@@ -315,7 +315,7 @@ func removedImages(snap *state.Snapshot, saved []*images.Image) (notes []string)
 		remedy = "it is fetched from the cluster's backups. If they no longer have it, " + remedy
 	}
 	for _, img := range saved {
-		if now := snap.Image(img.Digest); now == nil || len(now.Holders) == 0 {
+		if now := snap.Image(img.Key()); now == nil || len(now.Holders) == 0 {
 			notes = append(notes, fmt.Sprintf("no node holds its image %s any more: %s", img, remedy))
 		}
 	}

@@ -37,6 +37,10 @@ func growing(body fsm.Body) (namespaces []string, bytes bool) {
 		return []string{c.Volume.Namespace}, true
 	case *fsm.PutNetworkPolicy:
 		return []string{c.Policy.Namespace}, true
+	case *fsm.PutImage:
+		if c.Pushed != nil {
+			return []string{c.Namespace}, true
+		}
 	case *fsm.Undelete:
 		return []string{c.Item.Namespace}, true
 	case *fsm.BeginRestore:

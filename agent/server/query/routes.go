@@ -77,6 +77,9 @@ func routeStatus(snap *state.Snapshot, e *routing.Entry, nodes *routing.Nodes, o
 			s.Instances = max(s.Instances, s.Ready)
 		}
 	}
+	if e.IsRegistry() {
+		s.Instances, s.Ready = nodes.Count, nodes.Count
+	}
 	if auth := e.Route.ForwardAuth; auth != nil {
 		name, _ := auth.Service()
 		s.AuthDown = name != "" && !seq.Any(snap.Registrations(e.Namespace, name), (*model.ServiceRegistration).Ready)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 )
@@ -26,6 +27,14 @@ func (t Tenant) Key() string {
 		return t.Namespace
 	}
 	return fmt.Sprint(t.Namespace, "@", t.Index)
+}
+
+// tenantOf is the inverse of Key.
+func tenantOf(key string) (t Tenant) {
+	var index string
+	t.Namespace, index, _ = strings.Cut(key, "@")
+	t.Index, _ = strconv.ParseUint(index, 10, 64) // 0 if there is none
+	return t
 }
 
 // is reports whether a key stands for the tenant. The name alone decides if either side has no index.

@@ -30,6 +30,8 @@ const (
 	annotationRef  = "org.opencontainers.image.ref.name"
 	// AnnotationNamespace names the only namespace that may use an image.
 	AnnotationNamespace = "steppe.namespace"
+	// annotationUnproven marks an image whose configuration that namespace has written. It may name the layers of another team.
+	annotationUnproven = "steppe.unproven"
 )
 
 // Load imports all images of an archive and makes them public, unless it names a namespace. The archive is the output of docker save or a
@@ -37,7 +39,7 @@ const (
 func (s *Store) Load(ctx context.Context, in io.Reader) (images []*Image, err error) {
 	err = s.withEntries(ctx, in, func(entries []entry) error {
 		for _, e := range entries {
-			img, err := s.installEntry(ctx, e, e.names, nil)
+			img, err := s.installEntry(ctx, e, e.names, e.author)
 			if err == nil {
 				img, err = s.grant(img.Digest, e.namespace)
 			}
@@ -130,7 +132,9 @@ type entry struct {
 	names     []string
 	digest    string
 	namespace string
-	read      func(ctx context.Context, machine []platform, known func(digest string) bool) (*content, error)
+	// author is set if the image may reuse only the layers that this tenant has access to.
+	author *Tenant
+	read   func(ctx context.Context, machine []platform, known func(digest string) bool) (*content, error)
 }
 
 func (e entry) String() string {
@@ -240,6 +244,10 @@ func (a *archive) entries() ([]entry, error) {
 		return nil, err
 	}
 	namespace := index.Annotations[AnnotationNamespace]
+	var author *Tenant
+	if index.Annotations[annotationUnproven] != "" {
+		author = new(tenantOf(namespace))
+	}
 	var out []entry
 	for _, d := range index.Manifests {
 		digest := d.Digest.String()
@@ -252,7 +260,7 @@ func (a *archive) entries() ([]entry, error) {
 			out[i].names = append(out[i].names, names...)
 			continue
 		}
-		out = append(out, entry{names, digest, namespace, func(ctx context.Context, machine []platform, known func(string) bool) (*content, error) {
+		out = append(out, entry{names, digest, namespace, author, func(ctx context.Context, machine []platform, known func(string) bool) (*content, error) {
 			return read(ctx, a, digest, digest, machine, known)
 		}})
 	}
@@ -312,7 +320,7 @@ func (a *archive) dockerEntries() ([]entry, error) {
 			}
 			names = append(names, n.String())
 		}
-		out = append(out, entry{names, m.Config, "", func(_ context.Context, machine []platform, _ func(string) bool) (*content, error) {
+		out = append(out, entry{names, m.Config, "", nil, func(_ context.Context, machine []platform, _ func(string) bool) (*content, error) {
 			return a.dockerContent(m.Config, m.Layers, machine)
 		}})
 	}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/steppe-project/steppe/drivers/container/image/registry"
+	"github.com/steppe-project/steppe/model/images"
 )
 
 // A built image includes the original blobs of its base, so that nodes and registries share those layers. This file keeps
@@ -97,14 +98,21 @@ func (c *content) openAll(ctx context.Context) error {
 }
 
 // Supply reports whether dir, unless it is empty, has all blobs of an image. It first adds those that are held in the directory
-// of a store, so the caller must have checked that the directory's owner may use the image.
-func Supply(store, digest, dir string) bool {
+// of a store, so the caller must have checked that the directory's owner, who may be nil, may use the image.
+func Supply(store, digest, dir string, owner *Tenant) bool {
 	if dir == "" {
 		return true
 	}
-	held, _ := os.ReadDir(filepath.Join(store, heldDir, fileOf(digest))) // most images are not held
-	for _, blob := range held {
-		_ = os.Link(filepath.Join(store, heldDir, fileOf(digest), blob.Name()), filepath.Join(dir, blob.Name())) // a missing blob shows below
+	keys := []string{digest}
+	if owner != nil {
+		keys = append(keys, images.OwnID(owner.Namespace, digest))
+	}
+	for _, key := range keys {
+		from := filepath.Join(store, heldDir, fileOf(key))
+		held, _ := os.ReadDir(from) // most images are not held
+		for _, blob := range held {
+			_ = os.Link(filepath.Join(from, blob.Name()), filepath.Join(dir, blob.Name())) // a missing blob shows below
+		}
 	}
 	c, err := blobDir{dir: dir}.describe(digest)
 	return err == nil && c.openAll(context.Background()) == nil
@@ -115,7 +123,7 @@ func (s *Store) resolveFor(ctx context.Context, src *registry.Client, n Name, p 
 	if p.blobDir == "" {
 		return s.resolve(ctx, src, src, n, s.known(p))
 	}
-	known := func(digest string) bool { return s.known(p)(digest) && Supply(s.o.Dir, digest, p.blobDir) }
+	known := func(digest string) bool { return s.known(p)(digest) && Supply(s.o.Dir, digest, p.blobDir, p.tenant) }
 	c, err := s.resolve(ctx, src, blobDir{dir: p.blobDir, upstream: src, budget: s.budget}, n, known)
 	if err != nil {
 		return nil, err
@@ -141,7 +149,7 @@ func (s *Staged) Adopt(dir string) error {
 
 // unpacked returns the blobs of a built image that the Store has as layers already. Most of each new build is among them.
 func (s *Staged) unpacked() map[string]bool {
-	if s.Namespace == "" {
+	if s.Namespace == "" || s.ID != "" {
 		return nil
 	}
 	c, err := blobDir{dir: s.dir}.describe(s.Digest)

@@ -9,7 +9,7 @@
 //	users/<boot>/<hash>  a task that uses an image; entries of earlier boots do not count
 //	tmp/<process>/       what is being unpacked
 //	held/<hash>/<hash>   the blobs of an image that this node holds for the cluster (Holder)
-//	staging/             blobs on their way there
+//	staging/             blobs on their way there, also those of pushes (Uploads)
 //	cached/<hash>        marks a loaded image that other nodes hold
 //	shared/              blobs of recent pulls, for other nodes (Shared)
 //	builds/              the cache of builds

@@ -3,6 +3,7 @@ package image
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -128,6 +129,8 @@ type Staged struct {
 	Names []string
 	// Namespace is set for a built image, which no other namespace may use. It is a Tenant.Key.
 	Namespace string
+	// ID is set if the namespace has pushed or promoted the image. Its blobs are then held under that, and not under the digest.
+	ID string
 	// Blobs has the size of each blob that has arrived, by digest.
 	Blobs map[string]int64
 
@@ -216,7 +219,11 @@ func (s *Staged) Add(blob string, in io.Reader) error {
 
 // Hold moves the blobs to their permanent location, and returns once they are on disk.
 func (s *Staged) Hold() error {
-	dir := s.holder.imageDir(s.Digest)
+	key := cmp.Or(s.ID, s.Digest)
+	if err := checkDigests(key); err != nil {
+		return err
+	}
+	dir := s.holder.imageDir(key)
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
@@ -228,13 +235,16 @@ func (s *Staged) Hold() error {
 			return err
 		}
 	}
-	return joinErrors(durable.SyncDir(dir), removeFile(cachedMark(s.holder.dir, s.Digest)))
+	return joinErrors(durable.SyncDir(dir), removeFile(cachedMark(s.holder.dir, key)))
 }
 
 // WriteArchive writes the image as a tarred OCI layout, which Store.Load reads.
 func (s *Staged) WriteArchive(w io.Writer) error {
 	root := v1.Descriptor{Digest: v1.Hash{Algorithm: "sha256", Hex: fileOf(s.Digest)}, Size: s.Blobs[s.Digest]}
 	index := v1.IndexManifest{SchemaVersion: 2, Manifests: []v1.Descriptor{root}, Annotations: map[string]string{AnnotationNamespace: s.Namespace}}
+	if s.ID != "" {
+		index.Annotations[annotationUnproven] = "true"
+	}
 	for _, name := range s.Names {
 		root.Annotations = map[string]string{annotationName: name}
 		index.Manifests = append(index.Manifests, root)

@@ -74,7 +74,7 @@ func (s *Store) Pull(ctx context.Context, r Request, report func(Progress)) (*Im
 		return nil, err
 	}
 	img, err := s.Find(n.String())
-	if err == nil && img.Serves(r.Tenant) && r.accepts(n, img) && Supply(s.o.Dir, img.Digest, r.BlobDir) {
+	if err == nil && img.Serves(r.Tenant) && r.accepts(n, img) && Supply(s.o.Dir, img.Digest, r.BlobDir, r.Tenant) {
 		if t := r.Tenant; t != nil && t.Exempt {
 			err = s.Keep(img.Digest, t.Namespace)
 		}

@@ -31,20 +31,10 @@ func Untrusted(err error) bool {
 const ErrArchive = untrusted("the namespace runs only signed images, and an image from an archive has no signature: " +
 	"push it to a registry and sign it there")
 
-// keysOf leaves out a key that only a newer server can read. That can only refuse more images.
-func keysOf(t *plugins.ImageTrust) (keys []signing.Key) {
-	for _, text := range t.Keys {
-		if key, err := signing.Parse(text); err == nil {
-			keys = append(keys, key)
-		}
-	}
-	return keys
-}
-
 // Meets reports whether the image is known to meet t, which may be nil, under a name. It asks no registry.
 func (i *Image) Meets(n Name, t *plugins.ImageTrust) bool {
 	return t == nil || slices.Contains(t.Digests, i.Digest) ||
-		slices.ContainsFunc(keysOf(t), func(k signing.Key) bool { return slices.Contains(i.signers, signedIn(n, k.ID)) })
+		slices.ContainsFunc(signing.ParseAll(t.Keys), func(k signing.Key) bool { return slices.Contains(i.signers, signedIn(n, k.ID)) })
 }
 
 // signedIn is how a record notes a signature. It counts only for its repository, where a node without the record would look for it.
@@ -53,7 +43,8 @@ func signedIn(n Name, keyID string) string { return n.repository() + " " + keyID
 // refuseLoaded explains why an image that the cluster holds cannot run.
 func refuseLoaded(ref string, img *Image) error {
 	if img.audience.Access == restricted {
-		return fmt.Errorf("image %s: %w", ref, untrusted("the cluster built it, which counts as signed only with trust_builds = true in the "+
+		return fmt.Errorf("image %s: %w", ref, untrusted("the cluster holds no signature of it by a key of the namespace. "+
+			"Sign a pushed image with cosign; a built one counts as signed only with trust_builds = true in the "+
 			"namespace's signed_images. To run a signed copy from a registry instead, set force_pull"))
 	}
 	return fmt.Errorf("image %s was loaded: %w. If that is done, remove this copy with steppe image delete", ref, ErrArchive)
@@ -69,7 +60,7 @@ func (s *Store) checkSignature(ctx context.Context, src *registry.Client, n Name
 	if img.Meets(n, t) {
 		return "", nil
 	}
-	keys := keysOf(t)
+	keys := signing.ParseAll(t.Keys)
 	why := cosign.ErrUnsigned
 	for _, digest := range slices.Compact([]string{img.Digest, cmp.Or(img.Manifest, img.Digest)}) {
 		signer, err := cosign.Verify(ctx, src, digest, keys)
@@ -108,7 +99,7 @@ func (s *Store) movedTag(ctx context.Context, src *registry.Client, n Name, t *p
 	tags, _ := src.Tags(ctx) // only for the hint
 	tags = seq.Select(tags, func(tag string) bool { return strings.HasPrefix(tag, "sha256-") && !strings.HasSuffix(tag, ".att") })
 	signed := func(tag string) bool { // the tag of a bundle may hold only attestations
-		_, err := cosign.Verify(ctx, src, strings.Replace(strings.TrimSuffix(tag, ".sig"), "-", ":", 1), keysOf(t))
+		_, err := cosign.Verify(ctx, src, strings.Replace(strings.TrimSuffix(tag, ".sig"), "-", ":", 1), signing.ParseAll(t.Keys))
 		return err == nil
 	}
 	if slices.ContainsFunc(tags[:min(len(tags), maxOtherImages)], signed) {

@@ -226,10 +226,10 @@ func Find(snap *state.Snapshot, namespace, name string) (app string, err error) 
 func CheckImages(snap *state.Snapshot, r *apps.Record, job string) error {
 	digests := r.Digests(job)
 	for _, name := range seq.SortedKeys(digests) {
-		img := cmp.Or(snap.Image(digests[name]), &images.Image{})
+		img := cmp.Or(snap.ImageIn(r.Namespace, digests[name]), &images.Image{})
 		if slices.Contains(r.Loaded, digests[name]) && (img.Removed || len(img.Holders) == 0 && img.SavedTo == "") {
 			return model.Errorf(model.CodeConflict, "the image of v%d is gone, so nothing was changed: load %s (%.19s) again with steppe image load, "+
-				"deploy that code again, or choose another release", r.Number, name, digests[name])
+				"push it or deploy that code again, or choose another release", r.Number, name, digests[name])
 		}
 	}
 	return nil

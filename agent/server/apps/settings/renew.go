@@ -117,7 +117,7 @@ func (d *draft) pin(u apps.Unit, digest string) {
 	u.Task.Config["image"] = name + "@" + digest
 	const arch = "${attr.cpu.arch}"
 	u.Task.Constraints = slices.DeleteFunc(u.Task.Constraints, func(c *model.Constraint) bool { return c.LTarget == arch })
-	if img := d.snap.Image(digest); img != nil {
+	if img := d.snap.ImageIn(d.namespace, digest); img != nil {
 		if i := slices.IndexFunc(img.Names, func(n images.Name) bool { return n.Arch != "" }); i >= 0 {
 			u.Task.Constraints = append(u.Task.Constraints, &model.Constraint{LTarget: arch, Operand: "=", RTarget: img.Names[i].Arch})
 		}

@@ -14,6 +14,7 @@
 package noderelay
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -111,6 +112,10 @@ func (t *Routes) registerImages(srv *rpc.Server) {
 		}
 		return "", r.Offer.NodeID
 	}))
+	rpc.HandleStream(srv, msg.ClientUpload, relay(t, msg.ClientUpload, func(r *msg.UploadPart) (string, string) {
+		return "", cmp.Or(r.Target, &msg.UploadTarget{}).NodeID
+	}))
+	rpc.Handle(srv, msg.ClientUploaded, call(t, msg.ClientUploaded, func(r *msg.UploadedRequest) (string, string) { return "", r.NodeID }))
 }
 
 func forwardNode(r *msg.ForwardData) (allocID, nodeID string) {

@@ -41,7 +41,7 @@ func digestOf(snap *state.Snapshot, a *model.Allocation, t *model.Task) string {
 		return imagestore.Digest(snap, a, t, a.NodeID)
 	}
 	if ran := a.TaskStates[t.Name]; ran != nil {
-		if img := snap.Image(ran.Image); img != nil && img.Namespace != "" {
+		if img := snap.ImageIn(a.Namespace, ran.Image); img != nil && img.Namespace != "" {
 			return img.Digest
 		}
 	}
@@ -58,10 +58,10 @@ func changesTrust(snap *state.Snapshot, c *state.Change) string {
 		}
 	case state.TableImages:
 		before, after := state.Rows[images.Image](c)
-		if after == nil || before != nil && len(before.Names) == len(after.Names) {
+		if after == nil || before != nil && len(before.Names) == len(after.Names) && before.LoadedAt == after.LoadedAt {
 			return ""
 		}
-		if rule := snap.Namespace(after.Namespace).SignedImages(); rule != nil && rule.TrustBuilds {
+		if rule := snap.Namespace(after.Namespace).SignedImages(); rule != nil && (rule.TrustBuilds || after.Pushed != nil) {
 			return after.Namespace
 		}
 	}

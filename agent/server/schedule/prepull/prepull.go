@@ -55,7 +55,7 @@ type Config struct {
 	// Login returns the registry login that a task of the allocation may use for an image.
 	Login func(ctx context.Context, a *model.Allocation, t *model.Task, image string) (*msg.RegistryLogin, error)
 	// Deliver copies an image that a user loaded into the cluster to a node. It does nothing for the digest of any other image.
-	Deliver func(ctx context.Context, nodeID, digest string) error
+	Deliver func(ctx context.Context, nodeID, namespace, digest string) error
 	Now     func() time.Time
 	Logger  *slog.Logger
 }
@@ -206,7 +206,7 @@ func (p *Puller) PullDigest(ctx context.Context, nodeID string, a *model.Allocat
 	if level, _ := strconv.Atoi(n.Attributes[model.AttrLevel]); feature.Level(level) < feature.Rollouts {
 		return "", nil
 	}
-	if err := p.cfg.Deliver(ctx, nodeID, digest); err != nil {
+	if err := p.cfg.Deliver(ctx, nodeID, a.Namespace, digest); err != nil {
 		return "", model.Errorf(model.CodeUnavailable, "node %s: %v", n.Name, err)
 	}
 	snap := p.cfg.Store.Snapshot()

@@ -27,6 +27,7 @@ var commands = map[string]string{
 	"Database.RestoreAt": "db restore -at", "Database.Verify": "db verify", "Database.Switch": "db switch",
 	"Database.Restore": "db restore", "Database.Upload": "db restore upload",
 	"Database.Upgrade": "db upgrade", "Database.Import": "db import", "Database.Reopen": "db reopen",
+	"Registry.Push": "image push", "Registry.Delete": "image delete", "App.Promote": "promote",
 	"Operator.IngressSet": "ingress set", "NetworkPolicy.Put": "network policy apply",
 }
 

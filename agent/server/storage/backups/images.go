@@ -51,7 +51,7 @@ func loadedImages(snap *state.Snapshot) []*images.Image {
 }
 
 func runImage(img *images.Image) engine.RunImage {
-	return engine.RunImage{Digest: img.Digest, Name: img.String(), Blobs: seq.Map(img.Blobs, func(b images.Blob) engine.Blob { return engine.Blob(b) })}
+	return engine.RunImage{Digest: img.Key(), Name: img.String(), Blobs: seq.Map(img.Blobs, func(b images.Blob) engine.Blob { return engine.Blob(b) })}
 }
 
 // saveImages uploads the blobs that the backup destination lacks, and adds the fully stored images to the run's record. An
@@ -70,14 +70,14 @@ func (r *run) saveImages(ctx context.Context, record *engine.Run) (failure error
 			}
 		}
 		savedTo := ""
-		switch now := r.cfg.Store.Snapshot().Image(img.Digest); {
+		switch now := r.cfg.Store.Snapshot().Image(img.Key()); {
 		case unsaved == nil:
 			record.Images = append(record.Images, runImage(img))
 			savedTo = r.config.Destination.String()
 		case now != nil && !now.Removed && len(now.Holders) > 0:
 			failure = cmp.Or(failure, fmt.Errorf("image %s was not saved: %w", img, unsaved))
 		}
-		unmarked := r.markImage(ctx, img.Digest, savedTo)
+		unmarked := r.markImage(ctx, img.Key(), savedTo)
 		failure = cmp.Or(failure, unmarked)
 	}
 	return failure

@@ -93,7 +93,7 @@ func (h *Handlers) base(ctx context.Context, r *msg.BuildBaseRequest) (*msg.Buil
 	}
 	ns, img := snap.Namespace(b.Namespace), imageNamed(snap, b, r.Name)
 	task := &model.Task{Driver: footprint.Container, Config: map[string]any{"image": r.Name}}
-	if why := cmp.Or(ns.ImageViolation(task), ns.HeldImageViolation(snap.Image(img.Digest))); why != "" {
+	if why := cmp.Or(ns.ImageViolation(task), ns.HeldImageViolation(snap.Image(img.Key()))); why != "" {
 		return nil, model.Errorf(model.CodeDenied, "namespace %q: %s", b.Namespace, why)
 	}
 	if img.Digest == "" {

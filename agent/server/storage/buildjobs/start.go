@@ -80,7 +80,7 @@ func (h *Handlers) Start(ctx context.Context, req *msg.BuildStartRequest) (*msg.
 		return &msg.BuildResponse{Build: done}, nil
 	}
 	node, err := preferredNode(snap, ns, r, earlier)
-	if err := cmp.Or(err, checkBytes(snap, ns)); err != nil {
+	if err := cmp.Or(err, checkBytes(snap, ns, h.Store.Limits.Region)); err != nil {
 		return nil, err
 	}
 	b := builds.Build{
@@ -143,7 +143,7 @@ func checkRoom(snap *state.Snapshot, ns *tenancy.Namespace, r *builds.Request) e
 func checkNames(snap *state.Snapshot, namespace string, r *builds.Request) error {
 	var names []string
 	for img := range snap.Images() {
-		if img.Namespace == namespace {
+		if img.Namespace == namespace && img.Pushed == nil {
 			names = append(names, img.PresentNames()...)
 		}
 	}
@@ -163,23 +163,10 @@ func checkNames(snap *state.Snapshot, namespace string, r *builds.Request) error
 	return nil
 }
 
-// checkBytes keeps the copies of one namespace's built images from taking more than half of the nodes' disks.
-func checkBytes(snap *state.Snapshot, ns *tenancy.Namespace) error {
-	var used, disks int64
-	counted := map[string]bool{}
-	for img := range seq.Filter(snap.Images(), func(img *images.Image) bool { return img.Namespace == ns.Name && !img.Removed && img.OrphanedAt == 0 }) {
-		for _, blob := range seq.Select(img.Blobs, func(b images.Blob) bool { return !counted[b.Digest] }) {
-			counted[blob.Digest] = true
-			used += blob.Size * int64(len(img.Holders))
-		}
-	}
-	for n := range snap.NodesByPool(ns.Pool()) {
-		size, _ := strconv.ParseInt(n.Attributes["unique.storage.bytestotal"], 10, 64)
-		disks += size
-	}
-	if disks > 0 && used > disks/2 {
-		return model.Errorf(model.CodeConflict, "the built images of namespace %q take %d MB, more than half of its nodes' disks: "+
-			"see steppe image list -loaded, and remove some with steppe image delete", ns.Name, used>>20)
+// checkBytes refuses a build while the namespace's images take all the room that they may.
+func checkBytes(snap *state.Snapshot, ns *tenancy.Namespace, region string) error {
+	if room, full := imagestore.Room(snap, ns, region); room <= 0 {
+		return full
 	}
 	return nil
 }

@@ -115,10 +115,15 @@ func (s *Store) put(ctx context.Context, put *fsm.PutImage) error {
 	if err := s.propose(ctx, put); err != nil {
 		return err
 	}
-	if err := s.tend(ctx, put.Digest, seq.Select(containerNodes(s.cfg.State.Snapshot()), understands), false); err != nil {
-		s.cfg.Logger.Warn("a loaded image has no second copy yet", "image", put.Names[0], "error", err)
-	}
+	s.copyNow(ctx, put.Key())
 	return nil
+}
+
+// copyNow gives a new image its second copy. If that fails, the leader keeps trying.
+func (s *Store) copyNow(ctx context.Context, key string) {
+	if err := s.tend(ctx, key, seq.Select(containerNodes(s.cfg.State.Snapshot()), understands), false); err != nil {
+		s.cfg.Logger.Warn("a loaded image has no second copy yet", "image", cmp.Or(s.cfg.State.Snapshot().Image(key), &images.Image{}).String(), "error", err)
+	}
 }
 
 func (s *Store) current(ctx context.Context) (*state.Snapshot, error) {
@@ -135,7 +140,7 @@ func (s *Store) recorded(ctx context.Context, r *msg.ImageRecordedRequest) (*msg
 	return &msg.BoolResponse{Value: snap.Image(r.Digest) != nil}, err
 }
 
-// reach returns which images a request is about: those that its namespace has built, and with a permission for nodes the loaded ones.
+// reach returns which images a request is about: those that its namespace has built or pushed, and with a permission for nodes the loaded ones.
 func reach(who *acl.Principal, namespace string, onNodes, inNamespace acl.Capability) (func(*images.Image) bool, error) {
 	denied := rpc.Can(acl.Node, onNodes).Check(who, "")
 	if denied != nil && !who.May(acl.Namespace, namespace, inNamespace) {
@@ -171,7 +176,7 @@ func (s *Store) list(ctx context.Context, r *msg.StatusRequest) (*msg.ImageListR
 	slices.SortFunc(all, func(a, b *images.Image) int { return strings.Compare(a.String(), b.String()) })
 	used := users(snap)
 	for _, img := range all {
-		out.Images = append(out.Images, status(rpc.PrincipalOf(ctx), snap, img, used[img.Digest]))
+		out.Images = append(out.Images, status(rpc.PrincipalOf(ctx), snap, img, used[img.Key()]))
 	}
 	return out, nil
 }
@@ -179,7 +184,7 @@ func (s *Store) list(ctx context.Context, r *msg.StatusRequest) (*msg.ImageListR
 func status(who *acl.Principal, snap *state.Snapshot, img *images.Image, jobs map[model.NamespacedID]bool) *images.Status {
 	out := &images.Status{
 		Digest: img.Digest, Names: img.PresentNames(), Size: img.Size(), LoadedAt: img.LoadedAt, BackedUp: IsSaved(snap, img),
-		Namespace: img.Namespace, Problem: unavailable(snap, img, nil),
+		Namespace: img.Namespace, Repositories: img.Repositories, Pushed: img.Pushed != nil, Problem: unavailable(snap, img, nil),
 	}
 	if out.Problem == "" && img.Problem != "" {
 		out.Problem = fmt.Sprintf("image %s has too few copies: %s", img, img.Problem)
@@ -216,11 +221,11 @@ func removals(snap *state.Snapshot, r *msg.ImageRemoveRequest, within func(*imag
 		switch {
 		case meant != nil && meant.Namespace != img.Namespace: // a built image hides a loaded one of the same name
 		case img.Digest == name || len(r.Name) >= shortDigest && strings.HasPrefix(img.Digest, r.Name):
-			out = append(out, &fsm.RemoveImage{Digest: img.Digest, Names: present})
+			out = append(out, &fsm.RemoveImage{Digest: img.Key(), Names: present})
 		case slices.Contains(present, name):
-			out = append(out, &fsm.RemoveImage{Digest: img.Digest, Names: []string{name}})
+			out = append(out, &fsm.RemoveImage{Digest: img.Key(), Names: []string{name}})
 		case had && len(present) == 0:
-			out = append(out, &fsm.RemoveImage{Digest: img.Digest})
+			out = append(out, &fsm.RemoveImage{Digest: img.Key()})
 		}
 	}
 	return out
@@ -261,8 +266,14 @@ func (s *Store) remove(ctx context.Context, r *msg.ImageRemoveRequest) (*msg.Ima
 		return nil, model.Errorf(model.CodeNotFound, "the cluster holds no image %.300q: see steppe image list. steppe image prune removes "+
 			"those that only nodes have", r.Name)
 	}
+	return s.removeAll(ctx, snap, list, r.Force)
+}
+
+// removeAll takes names from images, and erases those that are left with neither a name nor a user.
+func (s *Store) removeAll(ctx context.Context, snap *state.Snapshot, list []*fsm.RemoveImage, force bool) (*msg.ImageRemoveResponse, error) {
+	who := rpc.PrincipalOf(ctx)
 	for _, c := range list {
-		if err := checkUnused(who, snap, snap.Image(c.Digest), c.Names); err != nil && !r.Force {
+		if err := checkUnused(who, snap, snap.Image(c.Digest), c.Names); err != nil && !force {
 			return nil, err
 		}
 	}
@@ -270,15 +281,18 @@ func (s *Store) remove(ctx context.Context, r *msg.ImageRemoveRequest) (*msg.Ima
 	out := &msg.ImageRemoveResponse{}
 	for _, c := range list {
 		nameless := len(c.Names) == len(snap.Image(c.Digest).PresentNames())
-		c.Erase = nameless && (r.Force || used[c.Digest] == nil)
+		c.Erase = nameless && (force || used[c.Digest] == nil)
 		if err := s.propose(ctx, c); err != nil {
 			return nil, err
 		}
 		now := s.cfg.State.Snapshot()
 		out.Index = now.Index()
 		if c.Erase {
-			out.Removal.Deleted = append(out.Removal.Deleted, c.Digest)
-			s.evict(ctx, now, c.Digest)
+			gone := snap.Image(c.Digest)
+			out.Removal.Deleted = append(out.Removal.Deleted, gone.Digest)
+			if gone.ID == "" { // the leader purges the others, unless another namespace has the same
+				s.evict(ctx, now, gone.Digest)
+			}
 			continue
 		}
 		out.Removal.Kept = append(out.Removal.Kept, status(who, now, cmp.Or(now.Image(c.Digest), snap.Image(c.Digest)), used[c.Digest]))

@@ -1,12 +1,13 @@
-// Package imagestore keeps the images that belong to the cluster: it records what users load, has two nodes hold each
+// Package imagestore keeps the images that belong to the cluster: it records what users load or push, has two nodes hold each
 // image, and brings images to the nodes that need them. It also passes the layers that nodes have just pulled to other nodes.
 //
 //	holder, or else the backups ──blobs──► any server ──► node
 //
 // Contract and invariants:
 //
-//   - Only an operator's load, or a build within its namespace, makes a record or moves a name. Images that a job loaded from
-//     its own archive never leave their node.
+//   - Only an operator's load, or a build, push or promotion within its namespace, makes a record or moves a name. Images that a job
+//     loaded from its own archive never leave their node.
+//   - The registry shows a namespace only the blobs that it has uploaded itself, or that are in its own images.
 //   - A node gets a pulled layer only for a job that names the repository which it came from. If a job's credentials pulled it, the
 //     job must be of the same namespace.
 //   - A node gets an image for a task only if it runs that task, and the task names the image.
@@ -82,7 +83,11 @@ type Store struct {
 	// loading is read-locked by image loads, and write-locked while a node deletes blobs. Otherwise a node could be recorded as
 	// holding blobs that it has just deleted.
 	loading sync.RWMutex
-	// copying is locked, by digest, while the set of nodes that store an image is being changed.
+	// admitting is locked, by quota or else by namespace, from the check of an image's size until it is recorded.
+	admitting keylock.Set[string]
+	// promised holds, by key, when the registry last told a client that it need not upload a blob of an image without a name.
+	promised sync.Map
+	// copying is locked, by key, while the set of nodes that store an image is being changed.
 	copying keylock.Set[string]
 	// surveys holds, by node ID, the node's last report of the images that it stores.
 	surveys sync.Map
@@ -109,6 +114,13 @@ func (s *Store) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ImageList, s.list)
 	rpc.Handle(srv, msg.ImageRemove, s.remove)
 	rpc.Handle(srv, msg.ImageRecorded, s.recorded)
+	rpc.HandleStream(srv, msg.RegistryUpload, s.upload)
+	rpc.HandleStream(srv, msg.RegistryRead, s.readBlob)
+	rpc.Handle(srv, msg.RegistryBlob, s.findBlob)
+	rpc.Handle(srv, msg.RegistryManifest, s.findManifest)
+	rpc.Handle(srv, msg.RegistryList, s.listRepository)
+	rpc.Handle(srv, msg.RegistryPush, s.push)
+	rpc.Handle(srv, msg.RegistryDelete, s.deleteManifest)
 }
 
 // LeaderTasks returns the tasks for one term of leadership. They replace lost copies of images, garbage collect images, and

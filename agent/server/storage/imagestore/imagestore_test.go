@@ -59,7 +59,7 @@ func TestLostImageIsNamedAndFoundAgain(t *testing.T) {
 	delete(w.nodes, "a")
 	w.join("b", feature.Keeping, "amd64")
 	w.heldBy("one")
-	says(t, w.Deliver(t.Context(), "b", digestOf("one")),
+	says(t, w.Deliver(t.Context(), "b", "default", digestOf("one")),
 		"is gone, because no node holds it and no backup has it: load the same archive again with steppe image load")
 
 	w.join("repaired", feature.Keeping, "amd64").held[digestOf("one")] = "one"

@@ -28,6 +28,10 @@ const (
 	// A copy is given up after copyTimeout plus the time that it takes at slowestRate, in bytes per second.
 	copyTimeout = 10 * time.Minute
 	slowestRate = 256 << 10
+	// pushGrace is how long a push may take, and how long after it a pipeline may use the digest although the tag has moved on.
+	pushGrace = time.Hour
+	// untaggedGrace is how long a manifest that was pushed by its digest waits for an index, a subject or a job.
+	untaggedGrace = 24 * time.Hour
 )
 
 // survey is a node's last report of the images that it stores. readySince is the node's StatusUpdatedAt at that time.
@@ -44,7 +48,7 @@ func (s *Store) keep(ctx context.Context) error {
 	failure := s.collect(ctx)
 	nodes, silence := s.reachable(ctx)
 	for img := range s.cfg.State.Snapshot().Images() {
-		err := s.tend(ctx, img.Digest, nodes, true)
+		err := s.tend(ctx, img.Key(), nodes, true)
 		failure = cmp.Or(failure, err)
 	}
 	return cmp.Or(failure, silence)
@@ -55,15 +59,35 @@ func (s *Store) collect(ctx context.Context) error {
 	snap := s.cfg.State.Snapshot()
 	used := sync.OnceValue(func() map[string]map[model.NamespacedID]bool { return users(snap) })
 	for img := range snap.Images() {
-		if img.Removed || len(img.PresentNames()) > 0 || used()[img.Digest] != nil || snap.SchedulerConfig().RestoreHold {
+		if img.Removed || len(img.PresentNames()) > 0 || s.awaited(snap, img) || used()[img.Key()] != nil || snap.SchedulerConfig().RestoreHold {
 			continue
 		}
-		if err := s.propose(ctx, &fsm.RemoveImage{Digest: img.Digest, Erase: true, IfIndex: img.ModifyIndex}); err != nil {
+		if err := s.propose(ctx, &fsm.RemoveImage{Digest: img.Key(), Erase: true, IfIndex: img.ModifyIndex}); err != nil {
 			return err
 		}
 		s.cfg.Logger.Info("removing a loaded image that has lost its name, and that no version of a job needs", "image", img.String())
 	}
 	return nil
+}
+
+// awaited reports whether a pushed or promoted image that has no name may still be needed: by a client that has its digest or counts
+// on its blobs, or as a signature or attestation of another.
+func (s *Store) awaited(snap *state.Snapshot, img *images.Image) bool {
+	if img.Namespace == "" || img.OrphanedAt != 0 {
+		return false
+	}
+	if at, found := s.promised.Load(img.Key()); found && time.Since(at.(time.Time)) < pushGrace {
+		return true
+	}
+	s.promised.Delete(img.Key())
+	grace := untaggedGrace
+	if len(img.Names) > 0 {
+		grace = pushGrace
+	}
+	if img.ID != "" && time.Since(time.Unix(0, img.LoadedAt)) < grace {
+		return true
+	}
+	return img.Pushed != nil && img.Pushed.Subject != "" && holderOf(snap, img.Namespace, img.Pushed.Subject) != nil
 }
 
 // reachable returns the nodes that can store images and have reported their inventory. The error comes from a node that has not reported.
@@ -105,10 +129,10 @@ func (s *Store) survey(ctx context.Context, n *model.Node) error {
 		return err
 	}
 	for img := range before.Images() {
-		whole, listed := held.Blobs[img.Digest] >= len(img.Blobs), slices.Contains(img.Holders, n.ID)
+		whole, listed := held.Blobs[img.Key()] >= len(img.Blobs), slices.Contains(img.Holders, n.ID)
 		switch {
 		case whole && !listed:
-			err = s.propose(ctx, &fsm.TrackImage{Digest: img.Digest, AddHolder: n.ID})
+			err = s.propose(ctx, &fsm.TrackImage{Digest: img.Key(), AddHolder: n.ID})
 		case !whole && listed && !img.Removed:
 			err = s.mend(ctx, img, n)
 		}
@@ -126,7 +150,7 @@ func (s *Store) mend(ctx context.Context, img *images.Image, n *model.Node) erro
 	if s.hold(ctx, img, n) == nil {
 		return nil
 	}
-	return s.propose(ctx, &fsm.TrackImage{Digest: img.Digest, DropHolder: n.ID})
+	return s.propose(ctx, &fsm.TrackImage{Digest: img.Key(), DropHolder: n.ID})
 }
 
 // ranked orders nodes by how well they are suited to store an image. It prefers nodes that are not about to leave, then nodes
@@ -138,6 +162,10 @@ func ranked(snap *state.Snapshot, img *images.Image, nodes []*model.Node) []*mod
 			pools[n.NodePool] = true
 		}
 	}
+	spread := img.Digest
+	if img.ID != "" { // versions of an image share most layers, which a node stores once
+		spread = img.Namespace
+	}
 	ranks := make(map[*model.Node]uint64, len(nodes))
 	for _, n := range nodes {
 		var rank uint64
@@ -147,22 +175,25 @@ func ranked(snap *state.Snapshot, img *images.Image, nodes []*model.Node) []*mod
 				rank++
 			}
 		}
-		ranks[n] = rank<<32 | uint64(crc32.ChecksumIEEE([]byte(n.ID+img.Digest)))
+		ranks[n] = rank<<32 | uint64(crc32.ChecksumIEEE([]byte(n.ID+spread)))
 	}
 	return slices.SortedFunc(slices.Values(nodes), func(a, b *model.Node) int { return cmp.Compare(ranks[a], ranks[b]) })
 }
 
 // tend copies an image to the best-ranked nodes. With trim, the other holders then delete their copies.
-func (s *Store) tend(ctx context.Context, digest string, nodes []*model.Node, trim bool) error {
-	unlock, err := s.copying.Lock(ctx, digest)
+func (s *Store) tend(ctx context.Context, key string, nodes []*model.Node, trim bool) error {
+	unlock, err := s.copying.Lock(ctx, key)
 	if err != nil {
 		return err
 	}
 	defer unlock()
 	snap := s.cfg.State.Snapshot()
-	img := snap.Image(digest)
+	img := snap.Image(key)
 	if img == nil {
 		return nil
+	}
+	if img.ID != "" {
+		nodes = seq.Select(nodes, holdsPushed)
 	}
 	var chosen []*model.Node
 	var failure error
@@ -175,7 +206,7 @@ func (s *Store) tend(ctx context.Context, digest string, nodes []*model.Node, tr
 	}
 	// Only the first failure is recorded, because each write to the state triggers another check of all images.
 	if (problem == "") != (img.Problem == "") && ctx.Err() == nil {
-		untracked := s.propose(ctx, &fsm.TrackImage{Digest: digest, Problem: &problem})
+		untracked := s.propose(ctx, &fsm.TrackImage{Digest: key, Problem: &problem})
 		failure = cmp.Or(failure, untracked)
 	}
 	if trim {
@@ -216,17 +247,21 @@ func (s *Store) replicate(ctx context.Context, snap *state.Snapshot, img *images
 	return chosen, failure
 }
 
+func copyTime(img *images.Image) time.Duration {
+	return copyTimeout + time.Duration(img.Size()/slowestRate)*time.Second
+}
+
 // hold has a node verify the blobs of an image that it already has and receive the missing ones, and then records that the node
 // stores the image.
 func (s *Store) hold(ctx context.Context, img *images.Image, n *model.Node) error {
-	ctx, cancel := context.WithTimeout(ctx, copyTimeout+time.Duration(img.Size()/slowestRate)*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, copyTime(img))
 	defer cancel()
 	offer := s.offerOf(img, n)
-	offer.Hold = true
+	offer.Hold, offer.Packed = true, img.ID != ""
 	if err := s.send(ctx, s.cfg.Node(n.ID), offer, img, func(int64) {}); err != nil || slices.Contains(img.Holders, n.ID) {
 		return err
 	}
-	return s.propose(ctx, &fsm.TrackImage{Digest: img.Digest, AddHolder: n.ID})
+	return s.propose(ctx, &fsm.TrackImage{Digest: img.Key(), AddHolder: n.ID})
 }
 
 // trim removes the nodes that have left the cluster from an image's list of holders, and has nodes with a surplus copy delete
@@ -236,7 +271,7 @@ func (s *Store) trim(ctx context.Context, img *images.Image, chosen []*model.Nod
 	for _, id := range img.Holders {
 		switch n := s.cfg.State.Snapshot().Node(id); {
 		case n == nil:
-			if err := s.propose(ctx, &fsm.TrackImage{Digest: img.Digest, DropHolder: id}); err != nil {
+			if err := s.propose(ctx, &fsm.TrackImage{Digest: img.Key(), DropHolder: id}); err != nil {
 				return err
 			}
 		case isReady(n) && !slices.ContainsFunc(chosen, func(c *model.Node) bool { return c.ID == id }):
@@ -249,7 +284,7 @@ func (s *Store) trim(ctx context.Context, img *images.Image, chosen []*model.Nod
 		return nil // if an image is being loaded, this runs again once the load ends
 	}
 	defer s.loading.Unlock()
-	now := s.cfg.State.Snapshot().Image(img.Digest)
+	now := s.cfg.State.Snapshot().Image(img.Key())
 	if now == nil || now.Removed != img.Removed {
 		return nil
 	}
@@ -259,12 +294,13 @@ func (s *Store) trim(ctx context.Context, img *images.Image, chosen []*model.Nod
 		}
 	}
 	for _, id := range surplus {
-		if err := s.drop(ctx, img.Digest, id); err != nil {
+		if err := s.drop(ctx, img.Key(), id); err != nil {
 			s.surveys.Delete(id)
 			return err
 		}
 	}
-	if now.Removed && now.Namespace != "" {
+	sameDigest := func(other *images.Image) bool { return other.Digest == now.Digest && !other.Removed }
+	if now.Removed && now.Namespace != "" && !seq.Any(s.cfg.State.Snapshot().Images(), sameDigest) {
 		s.purge(ctx, now)
 	}
 	return nil
@@ -286,12 +322,12 @@ func (s *Store) purge(ctx context.Context, img *images.Image) {
 	}
 }
 
-func (s *Store) drop(ctx context.Context, digest, nodeID string) error {
+func (s *Store) drop(ctx context.Context, key, nodeID string) error {
 	if _, err := s.cfg.Host.ReadIndex(ctx); err != nil { // confirm leadership: a new leader may have chosen other nodes for the image
 		return err
 	}
-	if _, err := s.askHeld(ctx, &msg.ImagesHeldRequest{NodeID: nodeID, Drop: digest}); err != nil {
+	if _, err := s.askHeld(ctx, &msg.ImagesHeldRequest{NodeID: nodeID, Drop: key}); err != nil {
 		return err
 	}
-	return s.propose(ctx, &fsm.TrackImage{Digest: digest, DropHolder: nodeID})
+	return s.propose(ctx, &fsm.TrackImage{Digest: key, DropHolder: nodeID})
 }

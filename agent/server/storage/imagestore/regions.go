@@ -32,7 +32,8 @@ func meant(snap *state.Snapshot, namespace, name string) []*images.Image {
 // offered tells another region's leader what a name means here. Whoever may submit jobs can read those images by running them.
 func (s *Store) offered(ctx context.Context, r *msg.ImageExportRequest) (*msg.ImagesOffered, error) {
 	snap, err := s.current(ctx)
-	return &msg.ImagesOffered{Images: meant(snap, r.RequestNamespace(), r.Name)}, err
+	found := seq.Map(meant(snap, r.RequestNamespace(), r.Name), func(img *images.Image) *images.Image { return withSignatures(snap, img) })
+	return &msg.ImagesOffered{Images: found}, err
 }
 
 // export sends one blob to another region's leader.
@@ -86,6 +87,9 @@ func (s *Store) takeAll(ctx context.Context, r *msg.ImageCopyRequest, region str
 	snap := s.cfg.State.Snapshot()
 	for _, img := range lacking {
 		n := seq.Find(slices.Values(containerNodes(snap)), func(n *model.Node) bool {
+			if img.ID != "" {
+				return holdsPushed(n)
+			}
 			return understands(n) && slices.ContainsFunc(img.Names, func(name images.Name) bool { return name.Arch == archOf(n) })
 		})
 		if n == nil {
@@ -115,11 +119,11 @@ func (s *Store) take(ctx context.Context, r *msg.ImageCopyRequest, from rpc.Call
 	defer wake.Signal(s.wake)
 	defer s.loading.RUnlock()
 	names := []string{images.Canonical(r.Name)}
-	if img.Namespace != "" && len(img.PresentNames()) > 0 { // under its name, a built image is dropped when the next one comes
+	if img.ID != "" || img.Namespace != "" && len(img.PresentNames()) > 0 { // under its name, a built image is dropped when the next one comes
 		names = img.PresentNames()
 	}
 	offer := s.offerOf(img, n)
-	offer.Hold = true
+	offer.Hold, offer.Packed = true, img.ID != ""
 	if offer.Names != nil {
 		offer.Names = seq.Select(offer.Names, func(name string) bool { return name == names[0] })
 	}
@@ -130,10 +134,14 @@ func (s *Store) take(ctx context.Context, r *msg.ImageCopyRequest, from rpc.Call
 	if err != nil {
 		return err
 	}
-	return s.put(ctx, &fsm.PutImage{
+	put := &fsm.PutImage{
 		Digest: img.Digest, Names: names, Blobs: img.Blobs, Ports: img.Ports, Volumes: img.Volumes,
-		NodeID: n.ID, Arch: archOf(n), Namespace: img.Namespace, Copied: true,
-	})
+		NodeID: n.ID, Namespace: img.Namespace, Copied: true, Repositories: img.Repositories, Pushed: img.Pushed,
+	}
+	if img.ID == "" {
+		put.Arch = archOf(n)
+	}
+	return s.put(ctx, put)
 }
 
 // relayBlob passes a blob on unread: the node checks its digest.

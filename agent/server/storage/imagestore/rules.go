@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/images/signing"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
@@ -25,6 +26,9 @@ func isReady(n *model.Node) bool { return n != nil && n.Status == model.NodeStat
 
 // understands reports whether a node's agent is new enough to hold and receive images.
 func understands(n *model.Node) bool { return n != nil && levelOf(n) >= feature.Keeping }
+
+// holdsPushed reports whether it is new enough for those that were pushed or promoted.
+func holdsPushed(n *model.Node) bool { return n != nil && levelOf(n) >= feature.Postgres }
 
 func levelOf(n *model.Node) feature.Level {
 	level, _ := strconv.Atoi(n.Attributes[model.AttrLevel])
@@ -60,7 +64,7 @@ func Digest(snap *state.Snapshot, a *model.Allocation, t *model.Task, nodeID str
 		}
 	}
 	digest := snap.ReleasedDigest(a.Job, images.Written(a.Job, a.Job.Group(a.TaskGroup), t))
-	if digest != "" && !isLoadedAs(snap.Image(digest), images.Ref(a.Job, a.Job.Group(a.TaskGroup), t)) {
+	if digest != "" && !isLoadedAs(snap.ImageIn(a.Namespace, digest), images.Ref(a.Job, a.Job.Group(a.TaskGroup), t)) {
 		return digest
 	}
 	if n := snap.Node(nodeID); understands(n) {
@@ -90,7 +94,7 @@ func revertedDigest(snap *state.Snapshot, a *model.Allocation, t *model.Task) (d
 	for other := range snap.AllocsByJob(a.Namespace, a.JobID) {
 		ran := other.TaskStates[t.Name]
 		candidate := other.TaskGroup == a.TaskGroup && other.CreateIndex >= max(newest, a.Job.CreateIndex)
-		if !candidate || ran == nil || ran.Image == "" || snap.Image(ran.Image) != nil {
+		if !candidate || ran == nil || ran.Image == "" || snap.ImageIn(a.Namespace, ran.Image) != nil {
 			continue
 		}
 		if _, known := changed[other.JobVersion]; !known {
@@ -111,7 +115,7 @@ func Trust(snap *state.Snapshot, a *model.Allocation) *images.Trust {
 	}
 	trust := &images.Trust{Keys: rule.Keys}
 	g := a.Job.Group(a.TaskGroup)
-	if !rule.TrustBuilds || g == nil {
+	if g == nil {
 		return trust
 	}
 	refs := slices.Collect(images.Refs(a.Job))
@@ -123,7 +127,10 @@ func Trust(snap *state.Snapshot, a *model.Allocation) *images.Trust {
 	}
 	for img := range snap.Images() {
 		own := img.Namespace == a.Namespace && img.OrphanedAt == 0
-		if own && (named(img.Digest) || slices.ContainsFunc(img.Names, func(n images.Name) bool { return named(n.Ref) })) {
+		if !own || !named(img.Digest) && !slices.ContainsFunc(img.Names, func(n images.Name) bool { return named(n.Ref) }) {
+			continue
+		}
+		if img.Pushed == nil && rule.TrustBuilds || isSigned(snap, img, rule.Keys) {
 			trust.Digests = append(trust.Digests, img.Digest)
 		}
 	}
@@ -131,20 +138,48 @@ func Trust(snap *state.Snapshot, a *model.Allocation) *images.Trust {
 	return trust
 }
 
-// users returns, by digest, the jobs that use each image loaded into the cluster. A job counts if one of its stored versions
+// signaturesOf returns the signatures of an image that were pushed to its namespace.
+func signaturesOf(snap *state.Snapshot, img *images.Image) (found []images.Signature) {
+	for other := range snap.Images() {
+		if other.Pushed != nil && other.OwnedBy(img.Namespace) {
+			found = append(found, seq.Select(other.Pushed.Signatures, func(s images.Signature) bool { return slices.Contains(s.Digests, img.Digest) })...)
+		}
+	}
+	return found
+}
+
+func isSigned(snap *state.Snapshot, img *images.Image, keys []string) bool {
+	parsed := signing.ParseAll(keys)
+	return slices.ContainsFunc(signaturesOf(snap, img), func(s images.Signature) bool { return signing.Signature(s).Signer(parsed) >= 0 })
+}
+
+// withSignatures returns a pushed image with its signatures in its own record, for a namespace or region that gets no other.
+func withSignatures(snap *state.Snapshot, img *images.Image) *images.Image {
+	if img.Pushed == nil {
+		return img
+	}
+	out, signatures := *img, signaturesOf(snap, img)
+	out.Pushed = &images.Pushed{MediaType: img.Pushed.MediaType, Signatures: signatures[:min(len(signatures), maxSignatures)]}
+	return &out
+}
+
+// users returns, by key, the jobs that use each image loaded into the cluster. A job counts if one of its stored versions
 // or releases names the image, or one of its instances ran it.
 func users(snap *state.Snapshot) map[string]map[model.NamespacedID]bool {
 	out := map[string]map[model.NamespacedID]bool{}
-	add := func(digest, namespace, id string) {
-		if out[digest] == nil {
-			out[digest] = map[model.NamespacedID]bool{}
+	add := func(img *images.Image, namespace, id string) {
+		if img == nil {
+			return
 		}
-		out[digest][model.NamespacedID{Namespace: namespace, ID: id}] = true
+		if out[img.Key()] == nil {
+			out[img.Key()] = map[model.NamespacedID]bool{}
+		}
+		out[img.Key()][model.NamespacedID{Namespace: namespace, ID: id}] = true
 	}
 	all := slices.Values(slices.Collect(snap.Images()))
 	addVersion := func(job *model.Job) {
 		for img := range images.NamedBy(all, job) {
-			add(img.Digest, job.Namespace, job.ID)
+			add(img, job.Namespace, job.ID)
 		}
 	}
 	for job := range snap.Jobs(state.Range{}) {
@@ -155,8 +190,8 @@ func users(snap *state.Snapshot) map[string]map[model.NamespacedID]bool {
 	for release := range snap.AllReleases() {
 		for _, part := range release.Parts {
 			for _, digest := range part.Images {
-				if snap.Image(digest) != nil && release.Failure == "" {
-					add(digest, release.Namespace, part.Job)
+				if release.Failure == "" {
+					add(snap.ImageIn(release.Namespace, digest), release.Namespace, part.Job)
 				}
 			}
 		}
@@ -166,8 +201,8 @@ func users(snap *state.Snapshot) map[string]map[model.NamespacedID]bool {
 	}
 	for a := range snap.Allocs(state.Range{}) {
 		for _, t := range a.TaskStates {
-			if t.Image != "" && snap.Image(t.Image) != nil {
-				add(t.Image, a.Namespace, a.JobID)
+			if t.Image != "" {
+				add(snap.ImageIn(a.Namespace, t.Image), a.Namespace, a.JobID)
 			}
 		}
 	}
@@ -183,6 +218,10 @@ func IsSaved(snap *state.Snapshot, img *images.Image) bool {
 // Remedy says how to replace an image that is lost.
 func Remedy(img *images.Image) string {
 	switch {
+	case img.Pushed != nil:
+		return "push or promote it again"
+	case img.ID != "":
+		return "promote it again"
 	case img.Namespace == "":
 		return "load the same archive again with steppe image load, or load a new build and run a new version of the job"
 	case slices.ContainsFunc(img.Names, func(n images.Name) bool { return images.IsOfApp(n.Ref) }):
@@ -192,6 +231,9 @@ func Remedy(img *images.Image) string {
 }
 
 func describe(img *images.Image) string {
+	if img.Pushed != nil {
+		return "the pushed image " + img.String()
+	}
 	if img.Namespace != "" {
 		return "the built image " + img.String()
 	}

@@ -81,7 +81,7 @@ func needs(snap *state.Snapshot) map[string]map[need]*pull {
 				}
 				key := need{job: images.JobKey(u.Job), jobIndex: u.Job.JobModifyIndex, group: u.Group.Name, task: t.Name, digest: Digest(snap, a, t, nodeID)}
 				out[nodeID][key] = &pull{alloc: a, task: t}
-				if snap.Image(key.digest) == nil { // also pull the tag, which the job's next version will need on the node
+				if snap.ImageIn(u.Job.Namespace, key.digest) == nil { // also pull the tag, which the job's next version will need on the node
 					key.digest = ""
 					out[nodeID][key] = &pull{alloc: a, task: t}
 				}

@@ -65,13 +65,16 @@ func readFrom(ctx context.Context, open opener, blob images.Blob, consume func(i
 	return c.fault, err
 }
 
-func (s *Store) holderOpener(nodeID, digest string) opener {
+// opener reads the blobs that a request stands for from its node.
+func (s *Store) opener(r msg.ImageBlobRequest) opener {
 	return func(ctx context.Context, blob images.Blob) (io.Reader, error) {
-		st, err := msg.ClientImageBlob.Open(ctx, s.cfg.Node(nodeID))
+		st, err := msg.ClientImageBlob.Open(ctx, s.cfg.Node(r.NodeID))
 		if err != nil {
 			return nil, err
 		}
-		_ = st.Send(&msg.ImageBlobRequest{NodeID: nodeID, Digest: digest, Blob: blob.Digest}) // if this fails, Recv returns the reason
+		ask := r
+		ask.Blob = blob.Digest
+		_ = st.Send(&ask) // if this fails, Recv returns the reason
 		return &msg.PartReader{Next: func() ([]byte, error) {
 			defer time.AfterFunc(silenceLimit, st.Close).Stop()
 			part, err := st.Recv()
@@ -87,14 +90,14 @@ func (s *Store) holderOpener(nodeID, digest string) opener {
 // the next one. The nodes that store the image are tried first, and then the backups.
 func (s *Store) ReadBlob(ctx context.Context, img *images.Image, blob images.Blob, consume func(io.Reader) error) error {
 	snap := s.cfg.State.Snapshot()
-	img = cmp.Or(snap.Image(img.Digest), img) // reload: the nodes that store the image can change during a long transfer
+	img = cmp.Or(snap.Image(img.Key()), img) // reload: the nodes that store the image can change during a long transfer
 	var faults []string
 	for _, i := range rand.Perm(len(img.Holders)) {
 		n := snap.Node(img.Holders[i])
 		if !isReady(n) {
 			continue
 		}
-		fault, err := readFrom(ctx, s.holderOpener(n.ID, img.Digest), blob, consume)
+		fault, err := readFrom(ctx, s.opener(msg.ImageBlobRequest{NodeID: n.ID, Digest: img.Key()}), blob, consume)
 		if fault == nil || ctx.Err() != nil {
 			return cmp.Or(err, fault)
 		}
@@ -132,20 +135,28 @@ func nodeError(n *model.Node, err error) error {
 }
 
 // Deliver brings an image to a node, unless the image is not the cluster's or the node is too old.
-func (s *Store) Deliver(ctx context.Context, nodeID, digest string) error {
+func (s *Store) Deliver(ctx context.Context, nodeID, namespace, digest string) error {
 	snap := s.cfg.State.Snapshot()
-	img, n := snap.Image(digest), snap.Node(nodeID)
+	img, n := snap.ImageIn(namespace, digest), snap.Node(nodeID)
 	if img == nil || img.Removed || !understands(n) {
 		return nil
 	}
-	return s.send(ctx, s.cfg.ReadyNode(nodeID), s.offerOf(img, n), img, func(int64) {})
+	return s.sendTo(ctx, n, s.offerOf(img, n), img, func(int64) {})
 }
 
 // Lend brings an image with its blobs to a node that builds on it. The node's next survey finds the copy, which is then trimmed.
 func (s *Store) Lend(ctx context.Context, n *model.Node, img *images.Image) error {
 	offer := s.offerOf(img, n)
 	offer.Hold = true
-	return s.send(ctx, s.cfg.ReadyNode(n.ID), offer, img, func(int64) {})
+	return s.sendTo(ctx, n, offer, img, func(int64) {})
+}
+
+// sendTo is send for a node that will use the image.
+func (s *Store) sendTo(ctx context.Context, n *model.Node, offer *msg.ImageOffer, img *images.Image, progress func(left int64)) error {
+	if img.ID != "" && !holdsPushed(n) { // it would give the image any layer that its configuration names
+		return fmt.Errorf("node %s is too old for %s: upgrade it", n.Name, describe(img))
+	}
+	return s.send(ctx, s.cfg.ReadyNode(n.ID), offer, img, progress)
 }
 
 func (s *Store) offerOf(img *images.Image, n *model.Node) *msg.ImageOffer {
@@ -154,7 +165,7 @@ func (s *Store) offerOf(img *images.Image, n *model.Node) *msg.ImageOffer {
 		if img.OrphanedAt != 0 {
 			index = math.MaxUint64 // nobody's
 		}
-		return &msg.ImageOffer{NodeID: n.ID, Digest: img.Digest, Blobs: img.Blobs, Namespace: img.Namespace, NamespaceIndex: index}
+		return &msg.ImageOffer{NodeID: n.ID, Digest: img.Digest, ID: img.ID, Blobs: img.Blobs, Namespace: img.Namespace, NamespaceIndex: index}
 	}
 	return &msg.ImageOffer{NodeID: n.ID, Digest: img.Digest, Names: img.PresentNames(), Blobs: img.Blobs}
 }
@@ -237,7 +248,7 @@ func (s *Store) fetch(ctx context.Context, st *rpc.Stream[msg.ImageFetchReport, 
 		}
 	}
 	progress(img.Size())
-	if err := s.send(ctx, s.cfg.ReadyNode(n.ID), s.offerOf(img, n), img, progress); err != nil {
+	if err := s.sendTo(ctx, n, s.offerOf(img, n), img, progress); err != nil {
 		return model.Errorf(model.CodeUnavailable, "%v", err)
 	}
 	return nil

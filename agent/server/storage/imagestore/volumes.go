@@ -40,8 +40,8 @@ func (d *declaredVolumes) add(list []*msg.Image) {
 	}
 }
 
-func (s *Store) volumesOf(digest string) (paths []string, known bool) {
-	if img := s.cfg.State.Snapshot().Image(digest); img != nil {
+func (s *Store) volumesOf(namespace, digest string) (paths []string, known bool) {
+	if img := s.cfg.State.Snapshot().ImageIn(namespace, digest); img != nil {
 		return img.Volumes, true
 	}
 	s.declared.mu.Lock()
@@ -59,7 +59,7 @@ func (s *Store) inspect(ctx context.Context, allocs []*model.Allocation) {
 	asked := map[string]bool{}
 	for _, a := range allocs {
 		for _, t := range a.TaskStates {
-			if _, known := s.volumesOf(t.Image); known || t.Image == "" || asked[a.NodeID] {
+			if _, known := s.volumesOf(a.Namespace, t.Image); known || t.Image == "" || asked[a.NodeID] {
 				continue
 			}
 			asked[a.NodeID] = true
@@ -93,7 +93,7 @@ func (s *Store) AnonymousVolumes(ctx context.Context, allocs []*model.Allocation
 			if ran == nil || ran.Image == "" || t.Lifecycle != nil && !t.Lifecycle.Sidecar {
 				continue
 			}
-			declared, known := s.volumesOf(ran.Image)
+			declared, known := s.volumesOf(a.Namespace, ran.Image)
 			paths := images.AnonymousPaths(t, declared)
 			if !known {
 				paths = append(paths, "")

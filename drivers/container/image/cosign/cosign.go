@@ -7,10 +7,8 @@ package cosign
 
 import (
 	"context"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -20,21 +18,11 @@ import (
 )
 
 const (
-	simpleLayer      = "application/vnd.dev.cosign.simplesigning.v1+json"
-	simpleAnnotation = "dev.cosignproject.cosign/signature"
-	simpleType       = "cosign container image signature"
-
-	bundleLayer     = "application/vnd.dev.sigstore.bundle"
-	statementType   = "application/vnd.in-toto+json"
-	signedPredicate = "https://sigstore.dev/cosign/sign/v1"
-
 	predicateAnnotation = "dev.sigstore.bundle.predicateType"
 
-	// maxRequests limits the manifests and blobs that are read for one image, and maxSignatures the signatures of one bundle.
-	maxRequests   = 200
-	maxSignatures = 16
-	maxPages      = 20
-	maxBlobBytes  = 256 << 10
+	// maxRequests limits the manifests and blobs that are read for one image.
+	maxRequests = 200
+	maxPages    = 20
 )
 
 // Why an image is refused.
@@ -53,13 +41,6 @@ type descriptor struct {
 }
 
 type manifest struct{ Layers, Manifests []descriptor }
-
-// signed is a message with its signatures, and the images that it vouches for.
-type signed struct {
-	message    []byte
-	signatures [][]byte
-	digests    []string
-}
 
 // search looks for a signature of one image.
 type search struct {
@@ -130,7 +111,7 @@ func likeliestFirst(all []descriptor) []descriptor {
 		if i%2 == 0 {
 			d = all[len(all)-1-i/2]
 		}
-		if d.Annotations[predicateAnnotation] == signedPredicate {
+		if d.Annotations[predicateAnnotation] == signing.SignedPredicate {
 			claimed = append(claimed, d)
 		} else {
 			others = append(others, d)
@@ -172,12 +153,12 @@ func (s *search) walk(ctx context.Context, m manifest, top bool) error {
 func (s *search) mayRead(d descriptor) bool {
 	s.requests++
 	hex, ok := strings.CutPrefix(d.Digest, "sha256:")
-	return ok && strings.Trim(hex, "0123456789abcdef") == "" && d.Size <= maxBlobBytes && s.requests <= maxRequests
+	return ok && strings.Trim(hex, "0123456789abcdef") == "" && d.Size <= signing.MaxLayerBytes && s.requests <= maxRequests
 }
 
 // check reads a layer, if it may be a signature, and notes what it proves.
 func (s *search) check(ctx context.Context, l descriptor) error {
-	if l.MediaType != simpleLayer && !strings.HasPrefix(l.MediaType, bundleLayer) || !s.mayRead(l) {
+	if !signing.IsLayer(l.MediaType) || !s.mayRead(l) {
 		return nil
 	}
 	blob, err := s.src.Blob(ctx, l.Digest, -1)
@@ -185,80 +166,25 @@ func (s *search) check(ctx context.Context, l descriptor) error {
 		return err
 	}
 	defer blob.Close()
-	data, err := io.ReadAll(io.LimitReader(blob, maxBlobBytes))
+	data, err := io.ReadAll(io.LimitReader(blob, signing.MaxLayerBytes))
 	if err != nil {
 		return err
 	}
-	if l.MediaType == simpleLayer {
-		s.judge(parseSimple(data, l.Annotations[simpleAnnotation]))
-	} else {
-		s.judge(parseBundle(data))
-	}
+	s.judge(signing.ReadLayer(l.MediaType, l.Annotations, data))
 	return nil
 }
 
-func (s *search) judge(found *signed) {
+func (s *search) judge(found *signing.Signature) {
 	if found == nil {
 		return
 	}
-	i := slices.IndexFunc(s.keys, func(k signing.Key) bool {
-		return slices.ContainsFunc(found.signatures, func(signature []byte) bool { return k.Signed(found.message, signature) })
-	})
+	i := found.Signer(s.keys)
 	switch {
-	case !slices.Contains(found.digests, s.digest):
+	case !slices.Contains(found.Digests, s.digest):
 		s.why = ErrCopied
 	case i >= 0:
 		s.signer = s.keys[i].ID
 	case s.why == ErrUnsigned:
 		s.why = ErrWrongKey
 	}
-}
-
-// parseSimple returns nil for anything but the signature of an image.
-func parseSimple(payload []byte, signature string) *signed {
-	var p struct {
-		Critical struct {
-			Type  string
-			Image struct {
-				Digest string `json:"docker-manifest-digest"`
-			}
-		}
-	}
-	raw, err := base64.StdEncoding.DecodeString(signature)
-	if err != nil || json.Unmarshal(payload, &p) != nil || p.Critical.Type != simpleType {
-		return nil
-	}
-	return &signed{message: payload, signatures: [][]byte{raw}, digests: []string{p.Critical.Image.Digest}}
-}
-
-// parseBundle returns nil for anything but the signature of an image. An attestation, such as a report of vulnerabilities, has the
-// same form and may have the same key, but approves nothing.
-func parseBundle(data []byte) *signed {
-	var bundle struct {
-		DSSEEnvelope struct {
-			Payload     []byte
-			PayloadType string
-			Signatures  []struct{ Sig []byte }
-		}
-	}
-	var statement struct {
-		PredicateType string
-		Subject       []struct{ Digest map[string]string }
-	}
-	e := &bundle.DSSEEnvelope
-	if json.Unmarshal(data, &bundle) != nil || e.PayloadType != statementType || len(e.Signatures) > maxSignatures {
-		return nil
-	}
-	if json.Unmarshal(e.Payload, &statement) != nil || statement.PredicateType != signedPredicate {
-		return nil
-	}
-	// DSSE signs the payload together with its type.
-	out := &signed{message: fmt.Appendf(nil, "DSSEv1 %d %s %d %s", len(e.PayloadType), e.PayloadType, len(e.Payload), e.Payload)}
-	for _, s := range e.Signatures {
-		out.signatures = append(out.signatures, s.Sig)
-	}
-	for _, s := range statement.Subject {
-		out.digests = append(out.digests, "sha256:"+s.Digest["sha256"])
-	}
-	return out
 }

@@ -146,6 +146,6 @@ func TestSignatureAmongManyAttestations(t *testing.T) {
 	expect(nil, slices.Concat(signature, scans))
 	expect(nil, scans, signature)
 	expect(ErrCrowded, scans, signature, scans)
-	signature[0].Annotations = map[string]string{predicateAnnotation: signedPredicate}
+	signature[0].Annotations = map[string]string{predicateAnnotation: signing.SignedPredicate}
 	expect(nil, scans, signature, scans)
 }

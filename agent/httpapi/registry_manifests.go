@@ -1,0 +1,132 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"mime"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
+)
+
+const indexType = "application/vnd.oci.image.index.v1+json"
+
+// checkReference refuses what looks like a digest and is none.
+func (q *registryRequest) checkReference() error {
+	if strings.Contains(q.reference, ":") {
+		return checkDigest(q.reference)
+	}
+	return nil
+}
+
+func (q *registryRequest) getManifest() error {
+	if err := q.checkReference(); err != nil {
+		return err
+	}
+	m, err := msg.RegistryManifest.Call(q.r.Context(), q.servers(), q.about(q.reference))
+	if err != nil {
+		return err
+	}
+	q.w.Header().Set(digestHeader, m.Digest)
+	return q.send(m.MediaType, m.Body)
+}
+
+func (q *registryRequest) send(mediaType string, body []byte) error {
+	q.w.Header().Set("Content-Type", mediaType)
+	q.w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+	_, _ = q.w.Write(body) // fails only if the client has disconnected
+	return nil
+}
+
+func (q *registryRequest) putManifest() error {
+	if err := q.checkReference(); err != nil {
+		return err
+	}
+	body, err := io.ReadAll(http.MaxBytesReader(q.w, q.r.Body, images.MaxManifestBytes))
+	if _, large := errors.AsType[*http.MaxBytesError](err); large {
+		return &registryError{http.StatusRequestEntityTooLarge, "MANIFEST_INVALID", fmt.Sprintf("a manifest has at most %d MiB", images.MaxManifestBytes>>20)}
+	}
+	if err != nil {
+		return bad("the manifest broke off: %v", err)
+	}
+	if images.IsDigest(q.reference) && images.DigestOf(body) != q.reference {
+		return &registryError{http.StatusBadRequest, "DIGEST_INVALID", "the manifest has the digest " + images.DigestOf(body)}
+	}
+	mediaType, _, _ := mime.ParseMediaType(q.r.Header.Get("Content-Type")) // without one, the manifest's own counts
+	out, err := msg.RegistryPush.Call(q.r.Context(), q.servers(), &msg.RegistryPushRequest{
+		WriteOptions: q.writeOptions(), Host: q.r.Host, Name: q.repository, Reference: q.reference, MediaType: mediaType, Body: body,
+	})
+	if model.CodeOf(err) == model.CodeNotFound {
+		return &registryError{http.StatusBadRequest, "MANIFEST_BLOB_UNKNOWN", err.Error()}
+	}
+	if err != nil {
+		return err
+	}
+	if out.Subject != "" {
+		q.w.Header().Set("OCI-Subject", out.Subject)
+	}
+	return q.created("manifests", out.Digest)
+}
+
+func (q *registryRequest) deleteManifest() error {
+	r := &msg.RegistryDeleteRequest{WriteOptions: q.writeOptions(), Name: q.repository, Reference: q.reference}
+	_, err := msg.RegistryDelete.Call(q.r.Context(), q.servers(), r)
+	if err == nil {
+		q.w.WriteHeader(http.StatusAccepted)
+	}
+	return err
+}
+
+func (q *registryRequest) listTags() error {
+	most, err := q.number("n")
+	if err != nil {
+		return err
+	}
+	out, err := msg.RegistryList.Call(q.r.Context(), q.servers(), q.about(""))
+	if err != nil {
+		return err
+	}
+	tags := slices.DeleteFunc(out.Tags, func(tag string) bool { return tag <= q.param("last") })
+	if q.param("n") != "" && int64(len(tags)) > most {
+		if tags = tags[:most]; len(tags) > 0 {
+			q.w.Header().Set("Link", fmt.Sprintf(`<%s?n=%d&last=%s>; rel="next"`, q.pathOf("tags/list"), most, tags[most-1]))
+		}
+	}
+	q.writeJSON(map[string]any{"name": q.query.Namespace + "/" + q.repository, "tags": orEmpty(tags)})
+	return nil
+}
+
+func (q *registryRequest) listReferrers() error {
+	if err := checkDigest(q.reference); err != nil {
+		return err
+	}
+	out, err := msg.RegistryList.Call(q.r.Context(), q.servers(), q.about(q.reference))
+	if err != nil {
+		return err
+	}
+	wanted, manifests := q.param("artifactType"), []json.RawMessage{}
+	if wanted != "" {
+		q.w.Header().Set("OCI-Filters-Applied", "artifactType")
+	}
+	for _, text := range out.Referrers {
+		var entry struct{ ArtifactType string }
+		if err := json.Unmarshal([]byte(text), &entry); err != nil {
+			return err
+		}
+		if wanted == "" || entry.ArtifactType == wanted {
+			manifests = append(manifests, json.RawMessage(text))
+		}
+	}
+	body, err := json.Marshal(map[string]any{"schemaVersion": 2, "mediaType": indexType, "manifests": manifests})
+	if err != nil {
+		return err
+	}
+	return q.send(indexType, body)
+}
