@@ -53,6 +53,11 @@ func (a Apps) Rollback(ctx context.Context, name string, r *apps.Rollback, q *Qu
 	return put[apps.Result](ctx, a.c, appPath(name)+"/rollback", q, r)
 }
 
+// Promote releases the code of another app in the named one.
+func (a Apps) Promote(ctx context.Context, name string, from *apps.Promotion, q *Query) (*apps.Result, error) {
+	return put[apps.Result](ctx, a.c, appPath(name)+"/promote", q, from)
+}
+
 // Databases lists the databases of a namespace.
 func (a Apps) Databases(ctx context.Context, q *Query) ([]*apps.Database, Meta, error) {
 	return get[[]*apps.Database](ctx, a.c, "/v1/databases", q)

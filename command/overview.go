@@ -23,6 +23,7 @@ type helpRow struct {
 var firstScreen = []helpSection{
 	{"Run applications", []helpRow{
 		{"deploy, run, apply", "Run your code; an image; job, Compose or Kubernetes files"},
+		{"promote", "Release the code of staging in production"},
 		{"app", "Create, list, show, restore, export and delete apps"},
 		{"env, domain, set", "Change an app's variables; host names; image and size"},
 		{"releases, rollback", "List an app's releases; go back to an earlier one"},

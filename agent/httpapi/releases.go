@@ -9,6 +9,7 @@ func (s *Server) releaseRoutes() []Route {
 	return []Route{
 		get("/v1/app/{name}/releases", "List an app's releases, newest first.", s.listReleases),
 		put("/v1/app/{name}/rollback", "Bring back the code and variables of an earlier release, or take back the one in progress.", s.rollBack),
+		put("/v1/app/{name}/promote", "Release the images that another app runs, with this app's own settings.", s.promote),
 	}
 }
 
@@ -30,6 +31,20 @@ func (s *Server) rollBack(q *request) (any, error) {
 		return nil, err
 	}
 	out, err := msg.Rollback.Call(q.r.Context(), q.servers(), &msg.RollbackRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("name"), Rollback: body})
+	if err != nil {
+		return nil, err
+	}
+	q.index(out.Index)
+	fillRelease(out.Result.Release)
+	return out.Result, nil
+}
+
+func (s *Server) promote(q *request) (any, error) {
+	var body apps.Promotion
+	if err := q.body(&body, false); err != nil {
+		return nil, err
+	}
+	out, err := msg.AppPromote.Call(q.r.Context(), q.servers(), &msg.AppPromoteRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("name"), From: body})
 	if err != nil {
 		return nil, err
 	}

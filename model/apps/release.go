@@ -9,7 +9,7 @@ import (
 
 //go:generate go tool msgp -file release.go -tests=false -io=false
 
-//msgp:ignore Intent Deploy Rollback Result
+//msgp:ignore Intent Deploy Promotion Rollback Result
 
 // Status is the state of a release.
 type Status string
@@ -144,6 +144,15 @@ type Deploy struct {
 // HasSettings reports whether the deploy, which may be nil, asks for settings.
 func (d *Deploy) HasSettings() bool {
 	return d != nil && len(d.Env)+len(d.Secrets)+len(d.Domains)+len(d.Databases)+len(d.Start)+len(d.Volumes) > 0
+}
+
+// Promotion asks for the code that another app runs.
+type Promotion struct {
+	// Namespace and App name the app whose live release has the code.
+	Namespace, App string
+	Reason         string `json:",omitempty"`
+	// Force and DryRun are as in a Change.
+	Force, DryRun bool `json:",omitempty"`
 }
 
 // Rollback asks for the code and variables of an earlier release.

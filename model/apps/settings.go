@@ -214,6 +214,20 @@ func (u Unit) Unset(s *model.Setting) {
 	u.Job.Settings = slices.DeleteFunc(u.Job.Settings, func(other *model.Setting) bool { return other == s })
 }
 
+// TakeFromFile gives the unit the value that the file of another has for a setting without a name, as a new version of its own file
+// would. If the unit has that setting, its value stays.
+func (u Unit) TakeFromFile(from Unit, kind string) {
+	value := from.get(&model.Setting{Kind: kind})
+	if s := from.Setting(kind, ""); s != nil {
+		value = s.File
+	}
+	if s := u.Setting(kind, ""); s != nil {
+		s.File = value
+		return
+	}
+	u.put(&model.Setting{Kind: kind}, value)
+}
+
 // Describe names a setting for people, without the value of a variable.
 func Describe(s *model.Setting) string {
 	switch {

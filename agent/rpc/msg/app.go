@@ -14,6 +14,8 @@ var (
 	AppGet    = rpc.Method[IDQuery, AppResponse]{Name: "App.Get", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
 	AppChange = rpc.Method[AppChangeRequest, AppChangeResponse]{Name: "App.Change", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
 	AppCreate = rpc.Method[NameRequest, AppChangeResponse]{Name: "App.Create", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
+	// AppPromote also needs submit-job and read-job in the namespace of the other app, whose images and jobs it reads.
+	AppPromote = rpc.Method[AppPromoteRequest, AppChangeResponse]{Name: "App.Promote", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
 	// AppValues also needs the permission to read the variables that hold the secrets.
 	AppValues = rpc.Method[AppValuesRequest, AppValuesResponse]{
 		Name: "App.Values", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.SubmitJob).Audited(),
@@ -43,6 +45,13 @@ type AppChangeRequest struct {
 	WriteOptions
 	Name   string
 	Change apps.Change
+}
+
+// AppPromoteRequest releases the code of another app in the app Name.
+type AppPromoteRequest struct {
+	WriteOptions
+	Name string
+	From apps.Promotion
 }
 
 // AppValuesRequest asks for the variables in Names, or for all. With Build, it asks for those in Names and those that every build gets.

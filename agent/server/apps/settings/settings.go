@@ -53,6 +53,7 @@ type Handlers struct {
 func (h *Handlers) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.AppCreate, h.create)
 	rpc.Handle(srv, msg.AppChange, h.change)
+	rpc.Handle(srv, msg.AppPromote, h.promote)
 	rpc.Handle(srv, msg.AppValues, h.readValues)
 	rpc.Handle(srv, msg.DatabaseCreate, h.createDatabase)
 	rpc.Handle(srv, msg.DatabaseAttach, h.attachDatabase)
@@ -157,7 +158,7 @@ func (d *draft) repeat(ctx context.Context, app string) (*msg.AppChangeResponse,
 
 func (d *draft) answer(out *msg.ObjectsWriteResponse) *msg.AppChangeResponse {
 	d.result.Release = out.Release
-	d.result.Warnings = append(d.result.Warnings, out.Warnings...)
+	d.result.Notes, d.result.Warnings = append(d.result.Notes, out.Notes...), append(d.result.Warnings, out.Warnings...)
 	for _, job := range out.Jobs {
 		d.result.Warnings = append(d.result.Warnings, strings.Split(job.Warnings, "\n* ")[1:]...)
 	}

@@ -1,0 +1,104 @@
+package settings
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/hint"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/routing"
+	"github.com/steppe-project/steppe/model/standing"
+)
+
+// This file gives the target of a promotion the jobs that it lacks. They are written like those of a deploy, so Derive adds the
+// app's own settings to them.
+
+// begin makes the first release of an app. Only source code and a single container can be copied: what files say may be meant
+// for the other app alone.
+func (p *promotion) begin(ctx context.Context, name, reason string) error {
+	if err := apps.CheckName(name); err != nil {
+		return err
+	}
+	fromCode := !slices.ContainsFunc(apps.Units(p.jobs...), func(u apps.Unit) bool { return u.Process() == "" })
+	single := len(p.jobs) == 1 && len(p.main.Job.TaskGroups) == 1 && len(p.main.Group.Tasks) == 1 && setOf(p.main.Job) == ""
+	if name != p.from.App || !fromCode && !single || p.main.Job.Multiregion != nil || p.snap.Job(p.namespace, name) != nil {
+		ref, err := p.imageOf(ctx, p.main)
+		if err != nil {
+			return err
+		}
+		return conflict("%s/%s has had no release, and %s is not copied, because it has another name, or comes from files. "+
+			"Make the first release with steppe deploy or steppe run, which can use the image %s", p.namespace, name, p.source(), ref)
+	}
+	p.role, p.app = "", &apps.Target{App: name}
+	p.intent = apps.Intent{Namespace: p.namespace, App: name, Reason: reason, Guarded: true, Commands: map[string]string{}}
+	p.write.Release = &p.intent
+	for _, u := range p.code {
+		if err := p.addCopy(ctx, u); err != nil {
+			return err
+		}
+	}
+	if !fromCode {
+		p.note("%s has none of the variables, templates and domains of %s. To add some: steppe env set %[3]s NAME=VALUE, steppe domain add %[3]s HOST",
+			name, p.source(), hint.InNamespace(p.namespace, name))
+	}
+	return nil
+}
+
+// addCopy adds the job of one of the other app's services to the write, without what was set or written for that app.
+func (p *promotion) addCopy(ctx context.Context, from apps.Unit) error {
+	job := from.Job.Copy()
+	for _, s := range slices.Clone(job.Settings) {
+		if u, found := apps.UnitOf(job, s.Group, s.Task); found {
+			u.Unset(s)
+		}
+	}
+	u, _ := apps.UnitOf(job, from.Group.Name, from.Task.Name)
+	ref, err := p.imageOf(ctx, from)
+	if err != nil {
+		return err
+	}
+	u.Task.Config["image"], u.Group.Count, u.Group.Scaling, job.Settings = ref, min(u.Group.Count, 1), nil, nil
+	delete(u.Task.Config, "auth")
+	if u.Process() == "" { // a host path or a network share would be the other app's data
+		if slices.ContainsFunc(slices.Collect(maps.Values(u.Group.Volumes)), func(v *model.VolumeRequest) bool { return !v.Create || v.NFS != "" }) ||
+			u.Task.Config["volumes"] != nil || u.Task.Config["mount"] != nil || u.Task.Config["mounts"] != nil {
+			return conflict("%s mounts data that %s must not share: make the first release with steppe run, which can use the image %s",
+				p.source(), p.namespace+"/"+p.app.App, ref)
+		}
+		u.Task.Env, u.Task.Templates = nil, nil
+	}
+	for _, s := range u.Group.EachService {
+		s.Routes = p.routesOfCopy(u, s.Routes)
+	}
+	if setOf(job) != "" {
+		job.Meta[standing.SetMeta] = strings.TrimPrefix(p.namespace+"/"+p.app.App, model.DefaultNamespace+"/")
+	}
+	apps.SetRevision(job, "")
+	job.Namespace, job.Stop, job.Stable, job.Version = p.namespace, false, false, 0
+	job.CreateIndex, job.ModifyIndex, job.JobModifyIndex = 0, 0, 0
+	apps.Finish(job)
+	p.snap.Namespace(p.namespace).DropRights(job)
+	job.NodePool = "" // the namespace chooses
+	p.write.Plan, p.intent.Commands[job.ID] = true, apps.ReleaseCommand(job)
+	p.write.Jobs = append(p.write.Jobs, msg.JobRegisterRequest{WriteOptions: msg.WriteOptions{Namespace: p.namespace}, Job: job, EnforceIndex: true})
+	return nil
+}
+
+// routesOfCopy gives a web process the host name that a deploy would.
+func (p *promotion) routesOfCopy(u apps.Unit, routes []*model.Route) []*model.Route {
+	if u.Process() == "" || len(routes) == 0 {
+		return nil
+	}
+	route := &model.Route{}
+	if p.snap.IngressSettings().Domain == "" {
+		if rules := p.snap.Namespace(p.namespace).Capabilities; rules != nil && len(rules.RouteHosts) > 0 {
+			return nil
+		}
+		route.Hosts = []string{routing.GeneratedHost("localhost", p.namespace, p.app.App)}
+	}
+	return []*model.Route{route}
+}
