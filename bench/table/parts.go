@@ -244,6 +244,16 @@ var parts = []part{
 		{name: "machine off, promote → first commit, worst", unit: " ms", most: 10_000, find: metric("Promotion", "ms/up")},
 		{name: "commits lost with a standby every 10 s, worst", unit: " ms", most: 15_000, find: metric("Promotion", "ms/lost")},
 	}},
+	{name: "push", root: true, commands: []string{
+		"internal/tools/setup/setup.sh skopeo docker-registry openssl",
+		withMakeBuild + goBench("internal/test/faults", "Push$", "{3x,1x}") + " -push-mb {1024,64}",
+	}, rows: []row{
+		{name: "1 GB pushed to an agent", unit: " s", find: metric("Push", "s/agent")},
+		{name: "that, against docker-registry", unit: "×", most: 1, find: metric("Push", "s/agent"), per: metric("Push", "s/peer")},
+		{name: "the same through the registry's route", unit: "×", most: 1, find: metric("Push", "s/route"), per: metric("Push", "s/peer")},
+		{name: "the same with three machines and two copies", unit: "×", find: metric("Push", "s/three"), per: metric("Push", "s/peer")},
+		{name: "peak memory of any agent", unit: " MB", most: 150, find: metric("Push", "MB/agent")},
+	}},
 	{name: "dumps", root: true, commands: []string{
 		withMakeBuild + goBench("internal/test/faults", "Dumps$", "1x") + " -dump-mb {2048,64}",
 	}, rows: slices.Concat(

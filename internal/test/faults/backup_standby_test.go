@@ -66,7 +66,7 @@ func TestStandbyCluster(t *testing.T) {
 	next.says(next.server, false, "may still run", "backup", "resume")
 	next.says(next.server, true, "All volumes are back", "backup", "resume", "-yes")
 	next.has("m1", "row\nlast\nrow\n")
-	serveShop(next, next.all[2], "18433")
+	serveShop(next, next.all[2], "localhost/shop:1", "18433")
 	next.says(next.server, true, "state and 1 volume", "backup", "run")
 	old.server.Start()
 	awaitOutput(old.Site, old.server, "another cluster", "backup", "status")

@@ -86,7 +86,7 @@ func TestLoadedImageOutlivesAllMachines(t *testing.T) {
 		holders = append(holders, "-lose", a.Name)
 	}
 	const port = "18431" // the kernel could give one of its ephemeral ports to another test while the app is down
-	serveShop(old, other, port)
+	serveShop(old, other, "localhost/shop:1", port)
 	old.says(old.server, true, "steppe image load", append([]string{"whatif"}, holders...)...)
 	restoreShop(t, old, next, other, port)
 }
@@ -109,17 +109,17 @@ func TestBuiltImageOutlivesItsBuilder(t *testing.T) {
 	old.machine = late
 	old.join(join.Client)
 	const port = "18432"
-	serveShop(old, late, port)
+	serveShop(old, late, "localhost/shop:1", port)
 	old.all = slices.Delete(old.all, 1, 2)
 	next.all = slices.Delete(next.all, 1, 2)
 	restoreShop(t, old, next, late, port)
 }
 
-func serveShop(old *machines, other *Agent, port string) {
+func serveShop(old *machines, other *Agent, image, port string) {
 	job := old.Script("shop", model.JobTypeService, "docker", 1, "")
 	job.Constraints = []*model.Constraint{{LTarget: "${node.unique.name}", Operand: "=", RTarget: other.Name}}
 	task := job.TaskGroups[0].Tasks[0]
-	task.Config = map[string]any{"image": "localhost/shop:1", "network_mode": "host", "command": "guest", "args": []string{"page", port}}
+	task.Config = map[string]any{"image": image, "network_mode": "host", "command": "guest", "args": []string{"page", port}}
 	task.Resources.MemoryMB = 64
 	old.server.Register(job)
 	old.Await("the app serves", Patience, func() error { return servesPage(port) })
