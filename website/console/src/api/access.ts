@@ -17,7 +17,7 @@ export interface Namespace {
 }
 
 type Reserved = 'CPU' | 'Cores' | 'MemoryMB' | 'MemoryMaxMB' | 'DiskMB' | 'Count';
-type Stored = 'Objects' | 'Variables' | 'Volumes' | 'VolumeSizeMB' | 'StateMB';
+type Stored = 'Objects' | 'Variables' | 'Volumes' | 'VolumeSizeMB' | 'StateMB' | 'ImagesMB';
 export type Amounts = Record<Reserved | Stored, number | undefined>;
 
 export interface Limit {

@@ -23,6 +23,8 @@ export interface PullProgress {
 
 export interface LoadedImage {
   Digest: string;
+  Namespace?: string;
+  Repositories?: string[];
   Names: string[] | null;
   FormerNames: string[] | null;
   Size: number;

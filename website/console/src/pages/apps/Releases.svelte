@@ -8,6 +8,7 @@
   import Status from '../../ui/Status.svelte';
   import Time from '../../ui/Time.svelte';
   import FoldedLog from '../instances/FoldedLog.svelte';
+  import Promote from './Promote.svelte';
   import RollBack from './RollBack.svelte';
   import { isActive, mayChange } from './app';
 
@@ -30,7 +31,7 @@
   {#snippet actions()}
     <a class="small" href={links.app(app.Namespace, app.Name, 'timeline')}>All events</a>
     {#if job}<a class="small" href={links.job(app.Namespace, job, 'versions')}>Compare versions</a>{/if}
-    {#if mayChange(app)}<RollBack {app} />{/if}
+    {#if mayChange(app)}<Promote {app} /><RollBack {app} />{/if}
   {/snippet}
   <Loaded query={releases} what="the releases">
     {#snippet children(all)}

@@ -8,14 +8,22 @@
   import { session } from '../../lib/session.svelte';
   import Action from '../../ui/Action.svelte';
   import Card from '../../ui/Card.svelte';
+  import InNamespace from '../../ui/InNamespace.svelte';
   import Loaded from '../../ui/Loaded.svelte';
   import Notice from '../../ui/Notice.svelte';
   import Table from '../../ui/Table.svelte';
 
-  const images = query<LoadedImage[]>(() => url('/v1/images'));
+  const images = query<LoadedImage[]>(() => url('/v1/images', { namespace: '*' }));
   const rows = $derived(images.data ?? []);
 
-  const nameOf = (image: LoadedImage) => shortNames(image.Names) || `formerly ${shortNames(image.FormerNames)}`;
+  const keyOf = (image: LoadedImage) => `${image.Namespace ?? ''} ${image.Digest}`;
+  const nameOf = (image: LoadedImage) =>
+    shortNames(image.Names) ||
+    (image.FormerNames?.length
+      ? `formerly ${shortNames(image.FormerNames)}`
+      : `${image.Repositories?.join(', ') ?? ''}, untagged`);
+  const mayRemove = ({ Namespace }: LoadedImage) =>
+    Namespace ? session.may(Namespace, 'submit-job') : session.mayOn('Node', 'write');
   const holdersOf = (image: LoadedImage) =>
     image.Holders?.map((node) => (node.Status === 'ready' ? node.Name : `${node.Name} (${node.Status})`)).join(', ') ?? 'no node';
   const jobsOf = (image: LoadedImage) =>
@@ -25,7 +33,7 @@
     ].join(', ');
 
   async function remove(image: LoadedImage): Promise<string> {
-    const removal = await put<Removal>(url('/v1/images/remove'), { Name: image.Digest });
+    const removal = await put<Removal>(url('/v1/images/remove', { namespace: image.Namespace }), { Name: image.Digest });
     return removal.Deleted?.length
       ? 'The image is deleted.'
       : 'The name is removed. The image stays for earlier versions of jobs.';
@@ -33,9 +41,10 @@
 </script>
 
 {#snippet name(image: LoadedImage)}<strong title={nameOf(image)}>{nameOf(image)}</strong>
-  <span class="mono muted wide">{shortDigest(image.Digest)}</span>{/snippet}
+  <span class="mono muted wide">{shortDigest(image.Digest)}</span>
+  {#if image.Namespace}<InNamespace namespace={image.Namespace} />{/if}{/snippet}
 {#snippet buttons(image: LoadedImage)}
-  {#if image.Names?.length}
+  {#if mayRemove(image) && (image.Names?.length || image.Repositories)}
     <Action
       label="Remove {nameOf(image)} from the cluster"
       icon={Trash2}
@@ -45,13 +54,13 @@
       confirm="Remove"
       run={() => remove(image)}
     >
-      <p>To use it again, you have to load its archive again. An image that a job uses cannot be removed.</p>
+      <p>To use it again, you have to load, push or build it again. An image that a job uses cannot be removed.</p>
     </Action>
   {/if}
 {/snippet}
 
 <Loaded query={images} what="the loaded images">
-  {#each rows.filter((image) => image.Problem) as image (image.Digest)}
+  {#each rows.filter((image) => image.Problem) as image (keyOf(image))}
     <Notice tone="bad" title={nameOf(image)}><p>{image.Problem}</p></Notice>
   {/each}
   {#if rows.length > 0}
@@ -59,7 +68,7 @@
       <Table
         label="Loaded images"
         {rows}
-        key={(image) => image.Digest}
+        key={keyOf}
         sortBy="Image"
         columns={[
           { title: 'Image', value: nameOf, cell: name },
@@ -74,7 +83,7 @@
             right: true,
             wide: true,
           },
-          { title: 'Actions', cell: buttons, width: 60, right: true, untitled: true, hidden: !session.mayOn('Node', 'write') },
+          { title: 'Actions', cell: buttons, width: 60, right: true, untitled: true, hidden: !rows.some(mayRemove) },
         ]}
       />
     </Card>

@@ -29,6 +29,7 @@
   import { addressOf, stateOf } from './state';
 
   const mostNotices = 5;
+  const registryID = 'cluster registry';
   const allowed = $derived(session.namespaces('read-job').length > 0);
   const routes = routeList();
   const usage = query<RouteUsage[]>(() => allowed && url('/v1/usage/routes', { namespace: '*', since: '1m', points: 1 }));
@@ -54,8 +55,12 @@
 {/snippet}
 {#snippet status(route: Route)}<Status word={stateOf(route).word} tone={stateOf(route).tone} />{/snippet}
 {#snippet job(route: Route)}
-  <a href={links.job(route.Namespace, route.JobID, 'domains')}>{route.JobID}</a>
-  <InNamespace namespace={route.Namespace} />
+  {#if route.JobID === registryID}
+    {route.JobID}
+  {:else}
+    <a href={links.job(route.Namespace, route.JobID, 'domains')}>{route.JobID}</a>
+    <InNamespace namespace={route.Namespace} />
+  {/if}
 {/snippet}
 
 <Page title="Routes" lead="The addresses at which your apps are reached from outside.">

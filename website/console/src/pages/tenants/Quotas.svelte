@@ -31,6 +31,7 @@
     ['Volumes', 'Volumes', number],
     ['VolumeSizeMB', 'Size of volumes', megabytes],
     ['StateMB', 'Stored on servers', megabytes],
+    ['ImagesMB', 'Built and pushed images', megabytes],
   ];
 
   async function load(address: string, signal: AbortSignal): Promise<Row[]> {
