@@ -20,7 +20,7 @@ func TestServiceChangesItsType(t *testing.T) {
 	f.do(404, "GET "+inDefault+"endpoints/s", "")
 	f.do(201, "POST "+inDefault+"endpoints", endpointsAt("192.0.2.1"))
 	f.expect(f.do(200, "GET /apis/discovery.k8s.io/v1/namespaces/default/endpointslices/s", ""), "endpoints.*.addresses.*", "192.0.2.1")
-	f.mentions(f.do(200, "MERGE "+path, `{"spec":{"ports":[{"port":80,"protocol":"UDP"}]}}`).warnings, "takes TCP too")
+	f.do(200, "MERGE "+path, `{"spec":{"ports":[{"port":80,"protocol":"UDP"}]}}`)
 	alias := f.do(200, "MERGE "+path, `{"spec":{"type":"ExternalName","externalName":"db.example.com"}}`)
 	f.expect(alias, "spec.clusterIP", "")
 	f.expect(alias, "spec.ports.*.nodePort", "")

@@ -73,6 +73,9 @@ func (b *binder) readService(namespace, name string, before *kube.Service) *kube
 		b.refuse(model.CodeInvalid, s, "it has more than %d ports: use a headless Service, which leads to all", maxServicePorts)
 		s.Ports = s.Ports[:maxServicePorts]
 	}
+	for i := 0; i < len(s.Ports) && b.FeatureLevel() < feature.Postgres; i++ {
+		s.Ports[i].Protocol = ""
+	}
 	var exposure kube.Exposure
 	if s.Published() && b.FeatureLevel() >= feature.Gates {
 		exposure = row.Exposure(b.Txn.IngressSettings().ServedClasses()...)
@@ -180,7 +183,7 @@ func outsideRegistrations(s *kube.Service) (out []*model.ServiceRegistration) {
 		for _, p := range s.AppendPort(nil, to.Port, to.Target) {
 			out = append(out, &model.ServiceRegistration{
 				ID:      fmt.Sprintf("_endpoint-%s-%d-%d-%s-%d", to.Address, p.Port, p.NodePort, s.Name, to.Target),
-				Address: to.Address, Port: to.Target, Tags: append(s.Traffic.Tags(to.Hostname), s.Sources...),
+				Address: to.Address, Port: to.Target, Tags: slices.Concat(s.Traffic.Tags(to.Hostname), s.Sources, s.ProtocolTags(to.Port)),
 				Route: model.ServiceRoute{VirtualPort: p.Port, Local: at, Remote: at, Weight: 1, Headless: s.Traffic.Headless, NodePort: p.NodePort},
 			})
 		}

@@ -177,3 +177,24 @@ func TestLoadBalancerYieldsToItsOwnTeam(t *testing.T) {
 		}
 	}
 }
+
+func TestServicePortsKeepTheirProtocols(t *testing.T) {
+	const ports = `{"spec":{"selector":{"app":"db"},"ports":[{"port":80},{"port":53,"protocol":"UDP"},{"port":54},{"port":54,"protocol":"UDP"}]}}`
+	for level, want := range map[feature.Level]string{feature.Postgres - 1: "80 53 54", feature.Postgres: "80/tcp 53/udp 54/tcp/udp"} {
+		m := withPod(t, level, "Pod", &model.Service{Name: model.PodChecks})
+		m.must(m.write("default/Service/db", ports))
+		var got []string
+		for _, s := range m.restored().snap().Alloc("a").Pod.Services {
+			text := fmt.Sprint(s.Port)
+			for _, tag := range s.Tags {
+				if protocol, is := strings.CutPrefix(tag, kube.TagProtocol); is {
+					text += "/" + protocol
+				}
+			}
+			got = append(got, text)
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("at level %d: %q, want %q", level, got, want)
+		}
+	}
+}

@@ -1795,12 +1795,16 @@ func (z *Service) Msgsize() (s int) {
 func (z *ServicePort) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
 	_ = zb0001Mask
 	if z.NodePorts == nil {
 		zb0001Len--
 		zb0001Mask |= 0x8
+	}
+	if z.Protocol == "" {
+		zb0001Len--
+		zb0001Mask |= 0x10
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1823,6 +1827,11 @@ func (z *ServicePort) MarshalMsg(b []byte) (o []byte, err error) {
 			for za0001 := range z.NodePorts {
 				o = msgp.AppendInt(o, z.NodePorts[za0001])
 			}
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Protocol"
+			o = append(o, 0xa8, 0x50, 0x72, 0x6f, 0x74, 0x6f, 0x63, 0x6f, 0x6c)
+			o = msgp.AppendString(o, z.Protocol)
 		}
 	}
 	return
@@ -1883,6 +1892,12 @@ func (z *ServicePort) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Protocol":
+			z.Protocol, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Protocol")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1897,6 +1912,6 @@ func (z *ServicePort) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *ServicePort) Msgsize() (s int) {
-	s = 1 + 5 + msgp.StringPrefixSize + len(z.Name) + 7 + msgp.StringPrefixSize + len(z.Target) + 5 + msgp.IntSize + 10 + msgp.ArrayHeaderSize + (len(z.NodePorts) * (msgp.IntSize))
+	s = 1 + 5 + msgp.StringPrefixSize + len(z.Name) + 7 + msgp.StringPrefixSize + len(z.Target) + 5 + msgp.IntSize + 10 + msgp.ArrayHeaderSize + (len(z.NodePorts) * (msgp.IntSize)) + 9 + msgp.StringPrefixSize + len(z.Protocol)
 	return
 }

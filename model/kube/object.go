@@ -154,6 +154,8 @@ type ServicePort struct {
 	Name, Target string
 	Port         int
 	NodePorts    []int `msg:",omitempty"`
+	// Protocol is tcp, udp or sctp, and needs feature level Postgres. Without it the port takes TCP and UDP.
+	Protocol string `msg:",omitempty" json:",omitempty"`
 }
 
 // Backend is a written address at which a Service's Port leads to Target. If it is not Outside the cluster, it stands for the pod

@@ -57,7 +57,7 @@ func ServiceOf(o *Object) *Service {
 
 			PublishNotReadyAddresses scalar
 			Selector                 map[string]string
-			Ports                    []struct{ Name, Port, TargetPort, NodePort scalar }
+			Ports                    []struct{ Name, Port, TargetPort, NodePort, Protocol scalar }
 		}
 	}
 	decode(o.Manifest, &m)
@@ -79,7 +79,7 @@ func ServiceOf(o *Object) *Service {
 		Unready:     spec.PublishNotReadyAddresses.yes() || m.Metadata.Annotations["service.alpha.kubernetes.io/tolerate-unready-endpoints"] == "true",
 	}
 	for _, p := range spec.Ports {
-		port := ServicePort{Name: string(p.Name), Port: p.Port.port(), Target: string(p.TargetPort)}
+		port := ServicePort{Name: string(p.Name), Port: p.Port.port(), Target: string(p.TargetPort), Protocol: strings.ToLower(cmp.Or(string(p.Protocol), "tcp"))}
 		if port.Target == "" || port.Target == "0" {
 			port.Target = strconv.Itoa(port.Port)
 		}
@@ -150,10 +150,23 @@ func (s *Service) AppendAll(list []model.PodService, pod *model.AllocPod) []mode
 	return list
 }
 
-// AppendPort adds a port to those of one instance, once for each of its node ports. A port takes TCP and UDP, so it is not repeated.
+// TagProtocol is followed by a ServicePort.Protocol. A registration that has such tags takes no other protocol.
+const TagProtocol = "steppe-protocol_"
+
+// ProtocolTags returns the tags for the protocols that a port is declared for. A headless Service has none, since it filters nothing.
+func (s *Service) ProtocolTags(port int) (tags []string) {
+	for _, p := range s.Ports {
+		if p.Port == port && p.Protocol != "" && !s.Traffic.Headless {
+			tags = append(tags, TagProtocol+p.Protocol)
+		}
+	}
+	return tags
+}
+
+// AppendPort adds a port to those of one instance, once for each of its node ports. It is not repeated for a second protocol.
 func (s *Service) AppendPort(list []model.PodService, port, target int) []model.PodService {
 	nodePorts := []int{0}
-	tags := slices.Clip(s.Sources)
+	tags := slices.Concat(s.Sources, s.ProtocolTags(port))
 	for _, p := range s.Ports {
 		if p.Port == port {
 			tags = append(tags, model.TagPort+p.Name)

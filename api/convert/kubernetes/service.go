@@ -167,11 +167,6 @@ func (d *document) checkPortList(s *service) {
 		names[p.Name], targets[p.Port] = true, target
 		protocols[p.Port] += protocol
 	}
-	for _, p := range s.Ports {
-		if protocols[p.Port] == "UDP" && !s.headless() {
-			d.note(p.line("protocol"), differs, "protocol: port %d takes TCP too; a NetworkPolicy can close that", p.Port)
-		}
-	}
 }
 
 const oneTarget = "port %d takes TCP and UDP to one targetPort: give both the same"

@@ -64,7 +64,7 @@ func rewrite(offset uint32, addr netip.Addr) []expr.Any {
 // packets is rewritten to Resolver before connection tracking, and the replies are rewritten back.
 func (s *Services) addNodePorts(c *nftables.Conn, lookup []expr.Any) {
 	var disguise, pass []rule
-	balance := s.addSourceRanges(c)
+	balance := append([]rule{s.skipClosed(nodeDestination())}, s.addSourceRanges(c)...)
 	for _, proto := range protocols {
 		balance = append(balance, rule{protocol(proto), nodeDestination(), lookup})
 		disguise = append(disguise, rule{

@@ -69,6 +69,7 @@ type Services struct {
 	services, endpoints   *nftables.Set
 	nodePorts, otherPorts *nftables.Set
 	config                ServicesConfig
+	closed                map[Port]bool // see SetClosed
 	// chains holds the installed chains as read back from the kernel, for comparison.
 	chains map[string]string
 	// verified is the nftables ruleset generation in which the table was last found intact.
@@ -86,6 +87,7 @@ func servicesIn(t *nftables.Table) *Services {
 	slot := nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetService, nftables.TypeClassID)
 	return &Services{
 		table:      t,
+		closed:     map[Port]bool{},
 		services:   &nftables.Set{Table: t, ID: 1, Name: "services", IsMap: true, KeyType: pair, DataType: nftables.TypeVerdict},
 		endpoints:  &nftables.Set{Table: t, ID: 2, Name: "endpoints", IsMap: true, KeyType: slot, DataType: pair},
 		nodePorts:  &nftables.Set{Table: t, ID: 3, Name: "node-ports", KeyType: nftables.TypeInetService},
@@ -97,7 +99,10 @@ func servicesIn(t *nftables.Table) *Services {
 func (s *Services) Close() error { return s.disconnect() }
 
 // Remove removes the table, if it exists.
-func (s *Services) Remove() error { return s.removeTable(s.table) }
+func (s *Services) Remove() error {
+	clear(s.closed)
+	return s.removeTable(s.table)
+}
 
 // Install creates or replaces the table.
 func (s *Services) Install(config ServicesConfig, slots Slots) error {
@@ -109,7 +114,7 @@ func (s *Services) Install(config ServicesConfig, slots Slots) error {
 	before := s.commits
 	err = s.replaceTable(s.table, func(c *nftables.Conn, t *nftables.Table) error {
 		next := servicesIn(t)
-		next.config, next.Sticky, next.Sources = config, s.Sticky, s.Sources
+		next.config, next.Sticky, next.Sources, next.closed = config, s.Sticky, s.Sources, s.closed
 		return next.fill(c, slots)
 	})
 	if err != nil {
@@ -121,6 +126,9 @@ func (s *Services) Install(config ServicesConfig, slots Slots) error {
 // fill adds everything to an empty table.
 func (s *Services) fill(c *nftables.Conn, slots Slots) error {
 	if err := errors.Join(c.AddSet(s.services, nil), c.AddSet(s.endpoints, nil), c.AddSet(s.nodePorts, nil), c.AddSet(s.otherPorts, nil)); err != nil {
+		return err
+	}
+	if err := errors.Join(c.AddSet(s.closedSet(), nil), chunked(c.SetAddElements, s.closedSet(), closedElements(s.closed, true))); err != nil {
 		return err
 	}
 	s.addRules(c)
@@ -236,7 +244,7 @@ var beforePorts = nftables.ChainPriorityRef(*nftables.ChainPriorityNATDest - 10)
 func (s *Services) addRules(c *nftables.Conn) {
 	chain := chainsOf(c, s.table)
 	lookup := []expr.Any{&expr.Lookup{SourceRegister: first, IsDestRegSet: true, SetName: s.services.Name, SetID: s.services.ID}}
-	var balance []rule
+	balance := []rule{s.skipClosed(destination())}
 	for _, proto := range protocols {
 		port := s.config.ResolverUDP
 		if proto == unix.IPPROTO_TCP {

@@ -97,7 +97,7 @@ func (s *Services) compare(c *nftables.Conn, slots Slots) error {
 		}
 	}
 	nodePorts, otherPorts := repeated(slots, slots)
-	if !hasElements(c, s.nodePorts, nodePorts) || !hasElements(c, s.otherPorts, otherPorts) {
+	if !hasElements(c, s.nodePorts, nodePorts) || !hasElements(c, s.otherPorts, otherPorts) || !hasElements(c, s.closedSet(), closedElements(s.closed, true)) {
 		return errChanged
 	}
 	return nil

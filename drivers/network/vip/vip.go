@@ -53,6 +53,7 @@ type Balancer struct {
 	nodePorts map[uint16]plugins.ServiceName
 	sticky    map[plugins.ServiceName]bool
 	sources   map[plugins.ServiceName]map[uint16][]netip.Prefix
+	closed    map[plugins.ServiceName]map[firewall.Port]bool
 	noHash    bool
 	// sole has the services with a Sole instance, and resets the times at which their connections are looked at next.
 	sole       map[plugins.ServiceName]soleInstance
@@ -71,6 +72,7 @@ func New(dir string, log *slog.Logger, clients func() []Client) *Balancer {
 		log: log, link: firewall.ServicesLink + id, table: firewall.NewServices(id), sticky: map[plugins.ServiceName]bool{},
 		sources: map[plugins.ServiceName]map[uint16][]netip.Prefix{}, clients: clients, sole: map[plugins.ServiceName]soleInstance{},
 		planned: map[plugins.ServiceName]firewall.Slots{}, slots: firewall.Slots{}, owners: map[netip.AddrPort]plugins.ServiceName{},
+		closed: map[plugins.ServiceName]map[firewall.Port]bool{},
 	}
 }
 
@@ -93,10 +95,12 @@ func (b *Balancer) Sync(config firewall.ServicesConfig, services []*plugins.Serv
 	for _, name := range removed {
 		delete(b.sticky, name)
 		delete(b.sources, name)
+		delete(b.closed, name)
 		b.plan(name, nil, touched)
 	}
 	for _, s := range services {
 		b.plan(s.ServiceName, slotsOf(s), touched)
+		b.closed[s.ServiceName] = closedOf(s)
 		delete(b.sticky, s.ServiceName)
 		delete(b.sources, s.ServiceName)
 		if sources := sourcesOf(s); len(sources) > 0 {
@@ -225,7 +229,7 @@ func (b *Balancer) apply(touched map[netip.AddrPort]bool) ([]string, error) {
 			next[key] = targets
 		}
 	}
-	if b.installed && len(next) > 0 && b.table.Change(b.slots, next) != nil {
+	if b.closeProtocols(touched) != nil || b.installed && len(next) > 0 && b.table.Change(b.slots, next) != nil {
 		b.installed = false
 	}
 	for key, targets := range next {
@@ -261,6 +265,7 @@ func (b *Balancer) Remove() error {
 	clear(b.slots)
 	clear(b.owners)
 	clear(b.sole)
+	clear(b.closed)
 	if err := b.table.Remove(); err != nil {
 		return err
 	}
