@@ -76,7 +76,7 @@ type Upstream struct {
 // PublishedPort forwards a TCP and UDP port of the machine to a port of the network.
 type PublishedPort struct {
 	Label string
-	// HostIP is the machine's address to listen at; empty = all.
+	// HostIP is the machine's address to listen at; empty = all. The built-in bridge takes "::" for all those of IPv6.
 	HostIP   string
 	HostPort int
 	// To is the port inside; 0 = the same as HostPort.

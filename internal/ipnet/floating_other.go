@@ -6,3 +6,6 @@ import "net/netip"
 
 // Floating returns nothing, because only agents hold floating addresses.
 func Floating() []netip.Addr { return nil }
+
+// Temporary returns nothing, because only agents advertise addresses.
+func Temporary() []netip.Addr { return nil }

@@ -30,6 +30,8 @@ type network struct {
 	reserved map[netip.AddrPort]*portReservation
 	// inside are the rules that this process has installed in the namespace. It is guarded by mu alone.
 	inside firewall.Inside
+	// router is that of the bridge to which this process has last connected it.
+	router string
 	// lastError is the last error logged for the network. It is guarded by Driver.mu.
 	lastError string
 }
@@ -86,6 +88,9 @@ func (d *Driver) Attach(ctx context.Context, r *plugins.NetworkRequest) (*plugin
 	if err := d.check(r); err != nil {
 		return nil, fmt.Errorf("network %q: %w", r.ID, err)
 	}
+	if !d.ipv6.wanted.Load() && slices.ContainsFunc(r.Ports, needsIPv6) {
+		d.followIPv6(true)
+	}
 	waiting, cancel := context.WithTimeout(ctx, blockPatience)
 	defer cancel()
 	for {
@@ -134,8 +139,8 @@ func (d *Driver) check(r *plugins.NetworkRequest) error {
 		if p.HostPort < 0 || p.HostPort == 0 && (!p.MembersOnly || p.To == 0) || p.HostPort > 65535 || p.To < 0 || p.To > 65535 {
 			return fmt.Errorf("port %d to %d (%q) is not within 1 to 65535", p.HostPort, p.To, p.Label)
 		}
-		if addr, err := netip.ParseAddr(p.HostIP); p.HostIP != "" && (err != nil || !addr.Unmap().Is4() && !addr.IsUnspecified()) {
-			return fmt.Errorf("port %d (%q) is to listen at %q, which is not an IPv4 address", p.HostPort, p.Label, p.HostIP)
+		if addr, err := netip.ParseAddr(p.HostIP); p.HostIP != "" && (err != nil || !canPublish(addr.Unmap())) {
+			return fmt.Errorf("port %d (%q) is to listen at %q, which is neither an IPv4 address nor a routable IPv6 address", p.HostPort, p.Label, p.HostIP)
 		}
 		if p.HostPort == 0 {
 			if chosen[p.Label] {
@@ -156,6 +161,10 @@ func (d *Driver) check(r *plugins.NetworkRequest) error {
 		}
 	}
 	return checkUpstreams(r)
+}
+
+func canPublish(addr netip.Addr) bool {
+	return addr.Is4() || addr.IsUnspecified() || addr.IsGlobalUnicast() && addr.Zone() == ""
 }
 
 // attach creates a network, or the parts of it that are missing.
@@ -217,7 +226,7 @@ func (d *Driver) attach(n *network, r *plugins.NetworkRequest) error {
 	if !netns.Exists(d.files.namespace(n.id)) {
 		n.inside = firewall.Inside{}
 	}
-	if err := d.connect(n.id, next.Address, bridge); err != nil {
+	if err := d.connectNetwork(n, bridge); err != nil {
 		return err
 	}
 	return errors.Join(d.ruleInside(n), d.publish(n, was), d.serve())
@@ -241,6 +250,17 @@ func enterOrMake(path string) error {
 	return netns.New(path)
 }
 
+// connectNetwork is connect for a locked network.
+func (d *Driver) connectNetwork(n *network, b bridge) error {
+	if err := d.connect(n.id, n.record.Address, b); err != nil {
+		return err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	n.router = b.router
+	return nil
+}
+
 // connect creates a network's namespace if necessary and connects it to the bridge.
 func (d *Driver) connect(id string, addr netip.Addr, b bridge) error {
 	h, err := openHostNamespace()
@@ -249,9 +269,13 @@ func (d *Driver) connect(id string, addr netip.Addr, b bridge) error {
 	}
 	defer h.close()
 	path := d.files.namespace(id)
+	inUse := netns.Exists(path)
 	return netns.OnThread(func() error {
 		if err := enterOrMake(path); err != nil {
 			return err
+		}
+		if b.router != "" && inUse && declinesIPv6() {
+			b.router = ""
 		}
 		if err := firewall.LeadDockerResolver(addr); err != nil {
 			return fmt.Errorf("rules for %s: %w", plugins.DockerResolver, err)
@@ -328,12 +352,15 @@ func (d *Driver) publish(n *network, was *record) error {
 // protocols of published ports.
 var protocols = []byte{unix.IPPROTO_TCP, unix.IPPROTO_UDP}
 
-// keys returns the keys in the firewall's port map for published ports, one per protocol.
+// keys returns the keys in the firewall's port maps for published ports, one per protocol and family.
 func keys(ports []plugins.PublishedPort) []firewall.Port {
 	var out []firewall.Port
 	for _, p := range ports {
 		for _, proto := range protocols {
 			out = append(out, firewall.Port{Proto: proto, Addr: hostIP(p), Port: uint16(p.HostPort)})
+			if hostIP(p) == netip.IPv4Unspecified() {
+				out = append(out, firewall.Port{Proto: proto, Addr: netip.IPv6Unspecified(), Port: uint16(p.HostPort)})
+			}
 		}
 	}
 	return out
@@ -343,10 +370,8 @@ func keys(ports []plugins.PublishedPort) []firewall.Port {
 func elements(id string, r *record) map[firewall.Port]firewall.Target {
 	out := map[firewall.Port]firewall.Target{}
 	for _, p := range r.Ports {
-		to := cmp.Or(p.To, p.HostPort)
-		for _, proto := range protocols {
-			out[firewall.Port{Proto: proto, Addr: hostIP(p), Port: uint16(p.HostPort)}] = firewall.Target{Addr: r.Address,
-				Port: uint16(to), Network: id, MembersOnly: p.MembersOnly}
+		for _, key := range keys([]plugins.PublishedPort{p}) {
+			out[key] = firewall.Target{Addr: r.Address, Port: uint16(cmp.Or(p.To, p.HostPort)), Network: id, MembersOnly: p.MembersOnly}
 		}
 	}
 	return out
@@ -386,6 +411,7 @@ func (d *Driver) detach(n *network) error {
 	var errs []error
 	if r := n.record; r != nil && !r.Isolated {
 		errs = append(errs, d.sweeper.remove(r.Address, keys(r.Ports)))
+		d.forgetNeighbour(r.Address)
 	}
 	errs = append(errs, netns.Remove(d.files.namespace(n.id)))
 	n.releasePortsExcept(nil)

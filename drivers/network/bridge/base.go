@@ -20,6 +20,8 @@ type bridge struct {
 	sharedState
 	index, mtu int
 	hairpin    bool
+	// router is the bridge's hardware address if the networks get IPv6, and otherwise "".
+	router string
 }
 
 const forwarding = "net/ipv4/ip_forward"
@@ -46,10 +48,10 @@ func (d *Driver) setUp() error {
 	if err != nil {
 		return err
 	}
-	d.bridge = bridge{d.shared, index, mtu, c.hairpin}
+	d.bridge = bridge{sharedState: d.shared, index: index, mtu: mtu, hairpin: c.hairpin}
 	rules := rulesOf(d.shared, c)
 	rules.Mesh = d.meshRules()
-	if err := errors.Join(d.firewall.Install(rules), routeBlocks(d.bridge, rules.Mesh.Blocks)); err != nil {
+	if err := errors.Join(d.install(rules), routeBlocks(d.bridge, rules.Mesh.Blocks)); err != nil {
 		return err
 	}
 	d.installed = rules.Mesh
@@ -85,10 +87,7 @@ func (d *Driver) linkForwarding() (names []string) {
 // the plugin repairs just the default route's interface, since the operator may want to keep containers out of the other
 // networks.
 func unforwardedLinks() (remarks []string) {
-	isOff := func(name string) bool {
-		value, _ := os.ReadFile("/proc/sys/" + name) // the link may have just gone
-		return strings.TrimSpace(string(value)) == "0"
-	}
+	isOff := func(name string) bool { return readSysctl(name) == "0" }
 	if isOff(forwarding) {
 		return nil // creating the first network enables forwarding on all links
 	}
@@ -145,7 +144,7 @@ func (d *Driver) tearDown() error {
 	if d.shared.Bridge == "" || d.inUse() {
 		return nil
 	}
-	var errs []error
+	errs := []error{d.removeIPv6()} // forwarding ends before the rules that limit it
 	link, err := netlink.LinkByName(d.shared.Bridge)
 	others := err == nil && mayUse(link, d.files.dir) != nil
 	if !others {
@@ -155,7 +154,7 @@ func (d *Driver) tearDown() error {
 		errs = append(errs, netlink.LinkDel(link))
 	}
 	if err == nil && !others && !d.shared.Made {
-		errs = append(errs, routeBlocks(bridge{sharedState: d.shared, index: link.Attrs().Index}, nil))
+		errs = append(errs, routeBlocks(bridge{sharedState: d.shared, index: link.Attrs().Index}, nil), sysctl(setting6(d.shared.Bridge, "disable_ipv6"), "1"))
 	}
 	if d.shared.Forwarding && !othersForward() {
 		errs = append(errs, sysctl(forwarding, "0"))
@@ -181,7 +180,7 @@ func othersForward() bool {
 	return false
 }
 
-// inUse reports whether the bridge is needed: by a container network, a node port or the WireGuard tunnel.
+// inUse reports whether the bridge is needed: by a container network, a node port, a service with an IPv6 target or the WireGuard tunnel.
 func (d *Driver) inUse() bool { return d.isTrying() || d.hasWork() }
 
 // hasWork is like inUse but ignores the temporary network of a self-test.

@@ -10,6 +10,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/network/nat64"
 )
 
 // connections is a conntrack filter. It matches flows from or to addrs, and UDP flows to a host port in opened
@@ -18,6 +20,7 @@ type connections struct {
 	addrs  map[netip.Addr]bool
 	opened map[uint16]netip.Addr
 	local  map[netip.Addr]bool // the addresses of this machine
+	ipv6   bool                // the networks have IPv6
 }
 
 // MatchConntrackFlow implements netlink.CustomConntrackFilter. The source of a flow's reverse direction is its
@@ -27,16 +30,16 @@ func (c connections) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 		return true
 	}
 	to, opened := c.opened[f.Forward.DstPort]
-	if !opened || f.Forward.Protocol != unix.IPPROTO_UDP || f.Reverse.SrcIP.Equal(to.AsSlice()) {
+	if !opened || f.Forward.Protocol != unix.IPPROTO_UDP || networkAddr(f.Reverse.SrcIP) == to {
 		return false
 	}
 	addr, ok := netip.AddrFromSlice(f.Forward.DstIP)
 	return ok && c.local[addr.Unmap()]
 }
 
-// localAddrs are the IPv4 addresses of this machine.
+// localAddrs are the addresses of this machine.
 func localAddrs() (map[netip.Addr]bool, error) {
-	list, err := netlink.AddrList(nil, netlink.FAMILY_V4)
+	list, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		return nil, fmt.Errorf("addresses of this machine: %w", err)
 	}
@@ -49,9 +52,12 @@ func localAddrs() (map[netip.Addr]bool, error) {
 	return out, nil
 }
 
-func (c connections) has(ip net.IP) bool {
-	addr, ok := netip.AddrFromSlice(ip)
-	return ok && c.addrs[addr.Unmap()]
+func (c connections) has(ip net.IP) bool { return c.addrs[networkAddr(ip)] }
+
+// networkAddr returns the IPv4 address for any form of a network's address.
+func networkAddr(ip net.IP) netip.Addr {
+	addr, _ := netip.AddrFromSlice(ip)
+	return nat64.Extract(addr.Unmap())
 }
 
 // maxSingly is the largest number of addresses whose flows are deleted with one request each. The kernel scans the
@@ -64,24 +70,38 @@ func deleteFlows(c connections) error {
 	if count, err := os.ReadFile("/proc/sys/net/netfilter/nf_conntrack_count"); err == nil && string(count) == "0\n" {
 		return nil
 	}
-	if len(c.opened) == 0 && len(c.addrs) <= maxSingly {
-		var err error
-		for addr := range c.addrs {
-			err = errors.Join(err, deleteFlowsOf(nl.CTA_TUPLE_ORIG, addr), deleteFlowsOf(nl.CTA_TUPLE_REPLY, addr))
-		}
-		if err == nil {
-			return nil // on an error, fall back to a dump: kernels before 6.8 lack the filter
-		}
+	var families []netlink.InetFamily
+	if c.ipv6 {
+		families = append(families, unix.AF_INET6)
+	}
+	if !c.deleteSingly() {
+		families = append(families, unix.AF_INET)
+	}
+	if len(families) == 0 {
+		return nil
 	}
 	var err error
 	if c.local, err = localAddrs(); err != nil {
 		return err
 	}
-	_, err = netlink.ConntrackDeleteFilters(netlink.ConntrackTable, unix.AF_INET, c)
-	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
-		return fmt.Errorf("forgetting its connections: %w", err)
+	for _, family := range families {
+		if _, err := netlink.ConntrackDeleteFilters(netlink.ConntrackTable, family, c); err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
+			return fmt.Errorf("forgetting its connections: %w", err)
+		}
 	}
 	return nil
+}
+
+// deleteSingly deletes the flows of IPv4 without a dump, and reports whether it could. Kernels before 6.8 lack the filter.
+func (c connections) deleteSingly() bool {
+	if len(c.opened) > 0 || len(c.addrs) > maxSingly {
+		return false
+	}
+	var err error
+	for addr := range c.addrs {
+		err = errors.Join(err, deleteFlowsOf(nl.CTA_TUPLE_ORIG, addr), deleteFlowsOf(nl.CTA_TUPLE_REPLY, addr))
+	}
+	return err == nil
 }
 
 // Attributes of a conntrack delete filter, from linux/netfilter/nfnetlink_conntrack.h.

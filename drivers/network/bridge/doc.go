@@ -38,7 +38,9 @@
 // reaches the name server, the host and the uplink. The trial is repeated when another firewall changes, and for
 // as long as it fails. Its error names the command that fixes the problem.
 //
-// Ports are published only on IPv4 addresses, and containers have no IPv6. With bridge_network_hairpin_mode =
-// false, a container cannot reach its own published ports and service if the kernel passes bridged packets to
-// iptables (br_netfilter).
+// Once the machine has IPv6, each network also gets a private IPv6 address, from which it reaches other machines. Nothing can
+// connect to that address. IPv6 clients of ports, and services with IPv6 targets, go through package nat64.
+//
+// With bridge_network_hairpin_mode = false, a container cannot reach its own published ports and service if the kernel passes
+// bridged packets to iptables (br_netfilter).
 package bridge

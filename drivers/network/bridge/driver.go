@@ -44,6 +44,7 @@ type Driver struct {
 	mesh     mesh
 	policy   policy
 	kept     kept
+	ipv6     secondFamily
 
 	// base is held while the bridge, the rules and the machine's settings are made,
 	// compared or removed. It is taken before mu.
@@ -105,6 +106,7 @@ func New(dir string) *Driver {
 		trials: trials{probeTime: probeTime}, mesh: mesh{tunnel: tunnel.New(dir, log)},
 		services: services{
 			names: dns.NewNames(), unsaved: make(chan struct{}, 1), all: map[plugins.ServiceName]*plugins.Service{}, nodePorts: map[int]*nodePort{},
+			standIns: map[netip.Addr]netip.Addr{},
 		},
 	}
 	d.services.balancer = vip.New(dir, log, d.clients)

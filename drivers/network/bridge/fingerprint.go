@@ -70,6 +70,10 @@ func (d *Driver) healthy(found trialResult) *plugins.Fingerprint {
 	if found.withoutNames {
 		words = append(words, "the name server was not tried, because it starts with the first container")
 	}
+	addresses, problem := d.describeIPv6()
+	if problem != nil {
+		words = append(words, "containers and their ports have no IPv6: "+problem.Error())
+	}
 	name, subnet := c.bridge, c.subnet.String()
 	if used := d.used(); used.Bridge != "" && (used.Bridge != c.bridge || used.Subnet != c.subnet) {
 		words = append(words, fmt.Sprintf("bridge %s with %s is created once the last network of the earlier configuration is removed", name, subnet))
@@ -84,6 +88,9 @@ func (d *Driver) healthy(found trialResult) *plugins.Fingerprint {
 			"network.dns.address":         {String: new(plugins.HostResolver)},
 			"network.dns.bridge_address":  {String: new(plugins.BridgeResolver)},
 		},
+	}
+	if addresses != "" {
+		f.Attributes[attrIPv6] = plugins.Attribute{String: &addresses}
 	}
 	if found.remarks != "" {
 		f.Attributes[plugins.AttrFirewall] = plugins.Attribute{String: &found.remarks}

@@ -18,7 +18,7 @@ import (
 const lingerTime = 1900 * time.Millisecond
 
 // Serve runs the plugin's process. At shutdown it hands the networks to its successor immediately, but keeps
-// answering DNS queries while that one starts, so that no lookup fails during an upgrade.
+// answering DNS queries and translating packets while that one starts, so that none is lost during an upgrade.
 func Serve(dir string) {
 	d := New(dir)
 	d.handsOver = true

@@ -107,11 +107,21 @@ func (h *hostNamespace) join(id string, addr netip.Addr, b bridge, strict bool) 
 	if err := h.plug(id, addr, b, strict); err != nil {
 		return err
 	}
-	if err := sysctl("net/ipv6/conf/"+containerLink+"/disable_ipv6", "1"); err != nil {
+	if b.router == "" {
+		err = sysctl(setting6(containerLink, "disable_ipv6"), "1")
+	} else {
+		err = sysctl(setting6(containerLink, "addr_gen_mode"), "1") // before the link comes up, and makes an address
+	}
+	if err != nil {
 		return err
 	}
 	if err := inside.send(configureLink(index, addr, b, strict)...); err != nil {
 		return err
+	}
+	if b.router != "" {
+		if err := h.joinIPv6(inside, index, addr, b); err != nil {
+			return fmt.Errorf("IPv6: %w", err)
+		}
 	}
 	return h.settle(addr, b)
 }
@@ -138,6 +148,9 @@ func configureLink(index int, addr netip.Addr, b bridge, strict bool) []routeCha
 
 func addressRequest(index int, at netip.Prefix) routeChange {
 	header := &nl.IfAddrmsg{IfAddrmsg: unix.IfAddrmsg{Family: unix.AF_INET, Prefixlen: uint8(at.Bits()), Index: uint32(index)}}
+	if at.Addr().Is6() { // it follows from the IPv4 address, so a search for duplicates would only delay the start
+		header.Family, header.Flags = unix.AF_INET6, unix.IFA_F_NODAD
+	}
 	own := at.Addr().AsSlice()
 	r := newChange("address", unix.RTM_NEWADDR, createOrReplace, header, nl.NewRtAttr(unix.IFA_LOCAL, own))
 	if !at.IsSingleIP() {
@@ -150,7 +163,7 @@ func addressRequest(index int, at netip.Prefix) routeChange {
 // routeRequest makes a route on the link itself if gateway is not valid.
 func routeRequest(index int, to netip.Prefix, gateway netip.Addr) routeChange {
 	header := nl.NewRtMsg()
-	header.Family = unix.AF_INET
+	header.Family = uint8(nl.GetIPFamily(to.Addr().AsSlice()))
 	header.Dst_len = uint8(to.Bits())
 	r := newChange("route to "+to.String(), unix.RTM_NEWROUTE, createOrReplace, header,
 		nl.NewRtAttr(unix.RTA_DST, to.Addr().AsSlice()), numberAttr(unix.RTA_OIF, index))
@@ -316,8 +329,11 @@ func mayUse(link netlink.Link, owner string) error {
 }
 
 // uplink returns the interface of the default route, or "" if there is none.
-func uplink() string {
-	way, err := netlink.RouteGet(firewall.Outside.AsSlice())
+func uplink() string { return linkTo(firewall.Outside) }
+
+// linkTo returns the interface by which packets to another machine's address leave, or "".
+func linkTo(addr netip.Addr) string {
+	way, err := netlink.RouteGet(addr.AsSlice())
 	if err != nil || len(way) == 0 || way[0].Type != unix.RTN_UNICAST {
 		return ""
 	}
@@ -335,6 +351,9 @@ func uplinkMTU() int {
 		return maxMTU
 	}
 	mtu := maxMTU
+	if len(routes) == 0 { // the machine may have only IPv6
+		routes, _ = netlink.RouteGet(firewall.Outside6.AsSlice())
+	}
 	for _, r := range routes {
 		if link, err := netlink.LinkByIndex(r.LinkIndex); err == nil && link.Attrs().MTU > 0 {
 			mtu = min(mtu, link.Attrs().MTU)

@@ -42,6 +42,7 @@ func (d *Driver) SetConfig(_ context.Context, c *plugins.Config) error {
 			return err
 		}
 		d.loadKept(next.keptDir)
+		d.followIPv6(false)
 		d.loadServices()
 	}
 	if changed {
@@ -90,7 +91,10 @@ func (d *Driver) settings() config {
 // Close stops the driver. As after a crash, the networks remain but their port reservations are released.
 func (d *Driver) Close() error {
 	d.stopWork()
-	return errors.Join(d.services.close(), d.firewall.Close(), d.policy.table.Close())
+	d.base.Lock()
+	d.ipv6.translator.Close()
+	d.base.Unlock()
+	return errors.Join(d.services.close(), d.firewall.Close(), d.policy.table.Close(), d.policy.table6.Close())
 }
 
 // stopWork stops the background work and releases all reserved ports.

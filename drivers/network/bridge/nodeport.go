@@ -113,11 +113,34 @@ func (d *Driver) reserveNodePorts(asked bool) (opened []*plugins.Service) {
 		}
 	}
 	s.balancer.SetNodePorts(open)
+	d.openToIPv6(open)
 	// Node ports need the bridge, since setting it up also enables forwarding and opens other firewalls.
-	if need := len(open) > 0; need != s.forwards.Load() || s.forwardErr != nil {
+	if need := len(open)+len(s.standIns) > 0; need != s.forwards.Load() || s.forwardErr != nil {
 		s.forwardErr = d.forwardNodePorts(need)
 	}
 	return opened
+}
+
+// openToIPv6 passes the stand-ins to the firewall, and the node ports that admit everybody. Source ranges are of IPv4, and admit
+// no other client.
+func (d *Driver) openToIPv6(open map[uint16]plugins.ServiceName) {
+	s := &d.services
+	var ports []uint16
+	for port, name := range open {
+		isLimited := func(e plugins.Endpoint) bool {
+			if e.NodePort != int(port) {
+				return false
+			}
+			_, limited := plugins.SourceRanges(e.Tags)
+			return limited
+		}
+		if d.ipv6.wanted.Load() && !slices.ContainsFunc(s.all[name].Endpoints, isLimited) {
+			ports = append(ports, port)
+		}
+	}
+	if err := d.firewall.SetServices(ports, s.standIns); err != nil {
+		d.log.Error("cannot change the rules of IPv6 for services", "error", err) // reconcile tries again
+	}
 }
 
 func (d *Driver) forwardNodePorts(need bool) error {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
 	"github.com/steppe-project/steppe/internal/netns"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -29,6 +30,7 @@ type policy struct {
 	mu        sync.Mutex
 	update    plugins.PolicyUpdate
 	table     firewall.Policy
+	table6    firewall.Policy // in use once its field IPv6 is set
 	lastError string
 }
 
@@ -71,16 +73,34 @@ func (d *Driver) SyncPolicy(_ context.Context, u *plugins.PolicyUpdate) error {
 
 func checkPolicy(u *plugins.PolicyUpdate) error {
 	isInvalid := func(r plugins.FilterRule) bool {
-		notIPv4 := func(p netip.Prefix) bool { return !p.Addr().Is4() }
-		return r.Set < 0 || r.Set > len(u.Sets) || r.Set == 0 && notIPv4(r.Range) || slices.ContainsFunc(r.Except, notIPv4)
+		otherFamily := func(p netip.Prefix) bool { return !p.IsValid() || p.Addr().Is6() != isForIPv6(r) }
+		return r.Set < 0 || r.Set > len(u.Sets) || r.Set == 0 && !r.Range.IsValid() || slices.ContainsFunc(r.Except, otherFamily)
 	}
 	for _, g := range u.Guards {
 		rules := slices.Concat(cmp.Or(g.Inbound, &plugins.Filter{}).Rules, cmp.Or(g.Outbound, &plugins.Filter{}).Rules)
 		if !validID(g.ID) || slices.ContainsFunc(rules, isInvalid) {
-			return fmt.Errorf("guard %q has an invalid ID, or a rule with neither a known set nor an IPv4 range", g.ID)
+			return fmt.Errorf("guard %q has an invalid ID, or a rule with neither a known set nor ranges of one family", g.ID)
 		}
 	}
 	return nil
+}
+
+func isForIPv6(r plugins.FilterRule) bool { return r.Set == 0 && r.Range.Addr().Is6() }
+
+// storedPolicy is an update as its file has it. The version that an operator may go back to would enforce nothing if it found a rule
+// for IPv6, so it gets the guards without those.
+type storedPolicy struct {
+	plugins.PolicyUpdate
+	WithIPv6 []plugins.Guard `json:",omitempty"`
+}
+
+func withoutIPv6(g plugins.Guard) plugins.Guard {
+	for _, filter := range []**plugins.Filter{&g.Inbound, &g.Outbound} {
+		if *filter != nil {
+			*filter = &plugins.Filter{Rules: slices.DeleteFunc(slices.Clone((*filter).Rules), isForIPv6)}
+		}
+	}
+	return g
 }
 
 func (d *Driver) savePolicy(u *plugins.PolicyUpdate) error {
@@ -90,13 +110,18 @@ func (d *Driver) savePolicy(u *plugins.PolicyUpdate) error {
 	if err := d.files.prepare(); err != nil {
 		return err
 	}
-	return d.files.write(d.files.policy(), u)
+	return d.files.write(d.files.policy(), storedPolicy{plugins.PolicyUpdate{Guards: seq.Map(u.Guards, withoutIPv6), Sets: u.Sets}, u.Guards})
 }
 
 // loadPolicy loads the policy rules that an earlier plugin process enforced.
 func (d *Driver) loadPolicy() {
-	var u plugins.PolicyUpdate
-	if d.files.read(d.files.policy(), &u) && checkPolicy(&u) == nil {
+	var stored storedPolicy
+	found := d.files.read(d.files.policy(), &stored)
+	u := stored.PolicyUpdate
+	if stored.WithIPv6 != nil {
+		u.Guards = stored.WithIPv6
+	}
+	if found && checkPolicy(&u) == nil {
 		d.policy.update = u
 		d.policy.strict.Store(len(u.Guards) > 0)
 	}
@@ -111,7 +136,7 @@ func (d *Driver) reconnect(id string) error {
 	}
 	b, err := d.ensureUp()
 	if err == nil {
-		err = d.connect(id, n.record.Address, b)
+		err = d.connectNetwork(n, b)
 	}
 	if err != nil {
 		return fmt.Errorf("network %q: %w", id, err)
@@ -129,9 +154,28 @@ func (d *Driver) enforce() error {
 	return d.syncTable()
 }
 
+// enforceIPv6 makes the policies hold for IPv6 too, from now on.
+func (d *Driver) enforceIPv6() error {
+	p := &d.policy
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.table6.IPv6 = true
+	err := d.syncTable()
+	p.table6.IPv6 = err == nil
+	return err
+}
+
+// tables returns those that are in use. The caller holds policy.mu.
+func (p *policy) tables() []*firewall.Policy {
+	if p.table6.IPv6 {
+		return []*firewall.Policy{&p.table6, &p.table} // the second relies on the first
+	}
+	return []*firewall.Policy{&p.table}
+}
+
 // syncTable installs the policy rules (guards) that apply to an existing network. The caller holds policy.mu.
 func (d *Driver) syncTable() error {
-	config := firewall.PolicyConfig{Bridge: cmp.Or(d.used().Bridge, d.settings().bridge)}
+	config := firewall.PolicyConfig{Bridge: cmp.Or(d.used().Bridge, d.settings().bridge), Translated: d.policy.table6.IPv6}
 	if d.lease().Peers {
 		config.Tunnel = d.mesh.tunnel.Name()
 	}
@@ -148,15 +192,19 @@ func (d *Driver) syncTable() error {
 			config.Guards = append(config.Guards, firewall.Guarded{Guard: g, Addresses: own})
 		}
 	}
-	return d.policy.table.Sync(config, d.policy.update.Sets)
+	return errors.Join(seq.Map(d.policy.tables(), func(t *firewall.Policy) error { return t.Sync(config, d.policy.update.Sets) })...)
 }
 
 // Refused implements plugins.PolicyEnforcer.
 func (d *Driver) Refused(_ context.Context, guardID string) (inbound, outbound uint64, err error) {
 	d.policy.mu.Lock()
 	defer d.policy.mu.Unlock()
-	if d.policy.strict.Load() && validID(guardID) {
-		inbound, outbound = d.policy.table.Refused(guardID)
+	if !d.policy.strict.Load() || !validID(guardID) {
+		return 0, 0, nil
+	}
+	for _, t := range d.policy.tables() {
+		in, out := t.Refused(guardID)
+		inbound, outbound = inbound+in, outbound+out
 	}
 	return inbound, outbound, nil
 }
@@ -170,9 +218,12 @@ func (d *Driver) repairPolicy() (repaired []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	err := d.syncTable()
-	if err == nil {
+	for _, t := range p.tables() {
+		if err != nil {
+			break
+		}
 		var changed bool
-		if changed, err = p.table.Reconcile(); changed {
+		if changed, err = t.Reconcile(); changed {
 			repaired = []string{"the rules of network policies are gone or were changed"}
 		}
 	}

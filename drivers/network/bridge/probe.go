@@ -66,7 +66,7 @@ func (d *Driver) send(from netip.Addr, b sharedState, patience time.Duration) tr
 	unneeded := !d.isTrying() && rules.Mesh.Tunnel != "" && !hasTaskNetworks()
 	wg.Go(func() { names = unneeded || p.asks("udp4") && p.asks("tcp4") })
 	wg.Go(func() { machine = p.connects() })
-	wg.Go(func() { world = rules.Uplink == "" || p.forwards(table) })
+	wg.Go(func() { world = rules.Uplink == "" || p.forwards(table, firewall.Outside) })
 	wg.Wait()
 	if err := table.Close(); err != nil {
 		d.log.Error("cannot remove the rules of the network self-test", "error", err)
@@ -93,12 +93,43 @@ func (d *Driver) send(from netip.Addr, b sharedState, patience time.Duration) tr
 	if err != nil {
 		remarks = append(remarks, "the firewall cannot be read: "+err.Error())
 	}
+	remarks = append(remarks, d.sendIPv6(from, rules, patience)...)
 	if m := rules.Mesh; d.alone && m.Tunnel != "" { // only without an agent, which would report a conflicting route itself
 		if diversion := tunnel.Diversion(m.Blocks[0].Addr(), m.Range, b.Bridge); diversion != "" {
 			remarks = append(remarks, diversion)
 		}
 	}
 	return trialResult{remarks: strings.Join(append(remarks, unforwardedLinks()...), "; "), withoutNames: unneeded}
+}
+
+// sendIPv6 probes the path to IPv6 hosts, and returns what blocks it. That keeps no container from the node, since most need only IPv4.
+func (d *Driver) sendIPv6(from netip.Addr, rules firewall.Config, patience time.Duration) (remarks []string) {
+	d.base.Lock()
+	rules.IPv6 = d.ipv6.installed
+	d.base.Unlock()
+	d.mu.Lock()
+	n := d.networks[trialID]
+	hasIPv6 := n != nil && n.router != ""
+	d.mu.Unlock()
+	if !hasIPv6 || rules.IPv6.Uplink == "" {
+		return nil
+	}
+	table, err := d.firewall.StartProbe(address6(from), netip.AddrPort{})
+	if err != nil {
+		return []string{"IPv6 cannot be tested: " + err.Error()}
+	}
+	passes := prober{path: d.files.namespace(trialID), deadline: time.Now().Add(patience)}.forwards(table, firewall.Outside6)
+	if err := table.Close(); err != nil {
+		d.log.Error("cannot remove the rules of the network self-test", "error", err)
+	}
+	if passes {
+		return nil
+	}
+	causes, _, _ := d.firewall.Blame(rules, firewall.ThroughIPv6) // the caller reports a firewall that cannot be read
+	if len(causes) == 0 {
+		causes = []string{"look for rules of ip6tables-legacy, routing rules (ip -6 rule) or eBPF programs that affect " + rules.Bridge}
+	}
+	return append([]string{"a container does not reach IPv6 hosts"}, causes...)
 }
 
 // prober connects from a network namespace.
@@ -151,8 +182,8 @@ func (p prober) connects() bool {
 }
 
 // forwards reports whether a container's datagram is forwarded to the interface of the default route.
-func (p prober) forwards(table *firewall.Probe) bool {
-	conn, err := p.dial("udp4", firewall.Outside, probePort)
+func (p prober) forwards(table *firewall.Probe, to netip.Addr) bool {
+	conn, err := p.dial("udp", to, probePort)
 	if err != nil {
 		return false
 	}

@@ -96,6 +96,7 @@ func (d *Driver) changes() <-chan struct{} {
 // reconcile restores what other programs have removed, and describes each repair. Failures are logged, and Check
 // reports them too.
 func (d *Driver) reconcile() []string {
+	d.followIPv6(false)
 	if !d.hasWork() {
 		return nil
 	}
@@ -168,13 +169,17 @@ func (d *Driver) repairBase() []string {
 	return missing
 }
 
-// broken lists the networks that lack a port reservation or a working link. whole is the set of working links.
+// broken lists the networks that lack a port reservation, a working link or IPv6. whole is the set of working links.
 func (d *Driver) broken(whole map[string]bool) []string {
+	d.base.Lock()
+	router := d.bridge.router
+	d.base.Unlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var out []string
 	for id, n := range d.networks {
-		if r := n.record; r != nil && !r.Isolated && id != trialID && (!whole[hostLinkName(r.Address)] || len(n.reserved) < len(r.Ports)) {
+		r := n.record
+		if r != nil && !r.Isolated && id != trialID && (!whole[hostLinkName(r.Address)] || len(n.reserved) < len(r.Ports) || n.router != router) {
 			out = append(out, id)
 		}
 	}
@@ -205,10 +210,13 @@ func (d *Driver) repair(id string) (string, error) {
 		return "", err
 	}
 	link, err := netlink.LinkByName(hostLinkName(n.record.Address))
-	if err != nil || link.Attrs().MasterIndex != b.index || link.Attrs().Flags&unix.IFF_UP == 0 {
-		if err := d.connect(id, n.record.Address, b); err != nil {
+	unplugged := err != nil || link.Attrs().MasterIndex != b.index || link.Attrs().Flags&unix.IFF_UP == 0
+	if unplugged || n.router != b.router {
+		if err := d.connectNetwork(n, b); err != nil {
 			return "", err
 		}
+	}
+	if unplugged {
 		words = append(words, "its link was gone, down or off the bridge")
 	}
 	if len(words) == 0 {
@@ -258,6 +266,7 @@ func (d *Driver) differences() ([]string, error) {
 		out = append(out, fmt.Sprintf("the address or the route of bridge %s is gone", c.Bridge))
 	}
 	out = append(out, unroutedBlocks(link.Attrs().Index, d.installed.Blocks)...)
+	out = append(out, d.differencesOfIPv6(link.Attrs())...)
 	settings := settingsOf(c)
 	for _, name := range append(d.linkForwarding(), forwarding) {
 		settings[name] = "1"
@@ -273,9 +282,12 @@ func (d *Driver) differences() ([]string, error) {
 
 // settingsOf returns the sysctls for the bridge's interface.
 func settingsOf(c sharedState) map[string]string {
-	return map[string]string{
+	settings := map[string]string{
 		forwardingOf(c.Bridge):                          "1",
 		"net/ipv4/conf/" + c.Bridge + "/route_localnet": "1",
-		"net/ipv6/conf/" + c.Bridge + "/disable_ipv6":   "1",
 	}
+	if !c.IPv6 {
+		settings[setting6(c.Bridge, "disable_ipv6")] = "1"
+	}
+	return settings
 }

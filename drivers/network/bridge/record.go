@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/drivers/network/dns"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -31,6 +32,32 @@ type record struct {
 	Search     []string `json:"search,omitempty"`
 }
 
+// storedRecord is a record as its file has it. The ports at IPv6 addresses are kept apart, because the version that an operator may go
+// back to would open them at all IPv4 addresses, or crash.
+type storedRecord struct {
+	plainRecord
+	Ports6 []plugins.PublishedPort `json:"ports6,omitempty"`
+}
+
+// plainRecord is a record without its methods.
+type plainRecord record
+
+// MarshalJSON implements json.Marshaler.
+func (r *record) MarshalJSON() ([]byte, error) {
+	stored := storedRecord{plainRecord(*r), seq.Select(r.Ports, func(p plugins.PublishedPort) bool { return hostIP(p).Is6() })}
+	stored.Ports = seq.Select(r.Ports, func(p plugins.PublishedPort) bool { return hostIP(p).Is4() })
+	return json.Marshal(stored)
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (r *record) UnmarshalJSON(data []byte) error {
+	var stored storedRecord
+	err := json.Unmarshal(data, &stored)
+	*r = record(stored.plainRecord)
+	r.Ports = append(r.Ports, stored.Ports6...)
+	return err
+}
+
 // sharedState is the persisted state that all networks share. It exists as long as there is a network.
 type sharedState struct {
 	Bridge string       `json:"bridge"`
@@ -41,6 +68,9 @@ type sharedState struct {
 	Made bool `json:"made,omitempty"`
 	// Forwarding says that this plugin switched net.ipv4.ip_forward on.
 	Forwarding bool `json:"forwarding,omitempty"`
+	// IPv6 is set once the bridge has that family, and Forwarding6 if this plugin switched its forwarding on.
+	IPv6        bool `json:"ipv6,omitempty"`
+	Forwarding6 bool `json:"forwarding6,omitempty"`
 }
 
 // gateway is the bridge's own address, the first of its range.

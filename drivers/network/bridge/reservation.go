@@ -43,26 +43,29 @@ func (h *portReservation) release() {
 	unix.Close(h.udp)
 }
 
-// bind binds a socket to a port's address. The wildcard address includes IPv6 if the machine has it.
+// bind binds a socket to a port's address. The wildcard address of IPv4 includes IPv6 if the machine has it.
 func bind(p plugins.PublishedPort, kind int) (int, error) {
 	addr := hostIP(p)
-	if !addr.IsUnspecified() {
-		return bindTo(unix.AF_INET, kind, &unix.SockaddrInet4{Port: p.HostPort, Addr: addr.As4()})
+	if addr.Is6() {
+		return bindTo(unix.AF_INET6, kind, &unix.SockaddrInet6{Port: p.HostPort, Addr: addr.As16()}, true)
 	}
-	fd, err := bindTo(unix.AF_INET6, kind, &unix.SockaddrInet6{Port: p.HostPort})
+	if !addr.IsUnspecified() {
+		return bindTo(unix.AF_INET, kind, &unix.SockaddrInet4{Port: p.HostPort, Addr: addr.As4()}, false)
+	}
+	fd, err := bindTo(unix.AF_INET6, kind, &unix.SockaddrInet6{Port: p.HostPort}, false)
 	if errors.Is(err, unix.EAFNOSUPPORT) || errors.Is(err, unix.EADDRNOTAVAIL) {
-		return bindTo(unix.AF_INET, kind, &unix.SockaddrInet4{Port: p.HostPort})
+		return bindTo(unix.AF_INET, kind, &unix.SockaddrInet4{Port: p.HostPort}, false)
 	}
 	return fd, err
 }
 
-func bindTo(family, kind int, to unix.Sockaddr) (int, error) {
+func bindTo(family, kind int, to unix.Sockaddr, onlyIPv6 bool) (int, error) {
 	fd, err := unix.Socket(family, kind|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return 0, err
 	}
 	if family == unix.AF_INET6 {
-		err = unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_V6ONLY, 0)
+		err = unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_V6ONLY, map[bool]int{true: 1}[onlyIPv6])
 	}
 	if err == nil {
 		err = unix.Bind(fd, to)
@@ -96,9 +99,9 @@ func bindAfter(fd int, to unix.Sockaddr) error {
 	return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 0)
 }
 
-// hostIP is the address that a port listens at; 0.0.0.0 for all.
+// hostIP is the address that a port listens at: 0.0.0.0 for all, and :: for all those of IPv6.
 func hostIP(p plugins.PublishedPort) netip.Addr {
-	if addr, err := netip.ParseAddr(p.HostIP); err == nil && !addr.IsUnspecified() {
+	if addr, err := netip.ParseAddr(p.HostIP); err == nil {
 		return addr.Unmap()
 	}
 	return netip.IPv4Unspecified()

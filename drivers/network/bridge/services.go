@@ -14,6 +14,7 @@ import (
 
 	"github.com/steppe-project/steppe/drivers/network/dns"
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/drivers/network/nat64"
 	"github.com/steppe-project/steppe/drivers/network/vip"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -37,9 +38,10 @@ type services struct {
 	rules     firewall.ServicesConfig // the configuration last passed to the balancer
 	present   bool                    // the balancer's link or rules may exist in the kernel
 	lastError string
+	standIns  map[netip.Addr]netip.Addr // by the IPv6 address of a target
 
 	nodePorts  map[int]*nodePort
-	forwards   atomic.Bool // true while node ports are open, which need the bridge
+	forwards   atomic.Bool // true while there are open node ports or stand-ins, which need the bridge
 	forwardErr error
 }
 
@@ -90,6 +92,7 @@ func (s *services) membersAfter(u *plugins.ServiceUpdate) []netip.Addr {
 // update applies an update to the catalogue, the kernel and the DNS names. The caller holds services.mu.
 func (d *Driver) update(u *plugins.ServiceUpdate) error {
 	s := &d.services
+	s.pruneStandIns()
 	removed := u.Removed
 	if u.Full {
 		removed = slices.Collect(maps.Keys(s.all))
@@ -103,7 +106,9 @@ func (d *Driver) update(u *plugins.ServiceUpdate) error {
 	s.addresses = cmp.Or(u.Range.Masked(), s.addresses)
 	if len(s.all) == 0 {
 		s.addresses = netip.Prefix{}
+		clear(s.standIns)
 	}
+	d.assignStandIns(u.Services)
 	var err error
 	s.members = s.membersAfter(u)
 	if u.Full || len(u.Members) > 0 {
@@ -147,7 +152,8 @@ func (d *Driver) balance(changed []*plugins.Service, removed []plugins.ServiceNa
 			return err
 		}
 		server, err := dns.Listen(firewall.Resolver, dns.Config{
-			Names: s.names, Asker: d.clientNamespace, Search: d.search, Forwarders: d.forwarders, Own: d.ownForwarder, Ranges: d.ranges, Log: d.log,
+			Names: s.names, Asker: d.clientNamespace, Search: d.search, Forwarders: d.forwarders, Own: d.ownForwarder, Ranges: d.ranges,
+			LacksRoute: d.lacksRoute, Log: d.log,
 		})
 		if err != nil {
 			return err
@@ -155,7 +161,7 @@ func (d *Driver) balance(changed []*plugins.Service, removed []plugins.ServiceNa
 		s.server = server
 		changed = slices.Collect(maps.Values(s.all))
 	}
-	s.ranges.Store(&[]netip.Prefix{d.used().Subnet, s.addresses, d.lease().Range})
+	s.ranges.Store(&[]netip.Prefix{d.used().Subnet, s.addresses, d.lease().Range, nat64.StandIns})
 	rules := firewall.ServicesConfig{
 		Bridge: cmp.Or(d.used().Bridge, d.settings().bridge), Range: s.addresses, ResolverUDP: s.server.UDP, ResolverTCP: s.server.TCP,
 		BridgeOnly: idle,
@@ -164,7 +170,7 @@ func (d *Driver) balance(changed []*plugins.Service, removed []plugins.ServiceNa
 		return nil
 	}
 	s.rules = rules
-	return s.balancer.Sync(rules, changed, removed)
+	return s.balancer.Sync(rules, s.withStandIns(changed), removed)
 }
 
 // clients lists the networks whose tasks can connect to services.

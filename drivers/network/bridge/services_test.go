@@ -388,3 +388,33 @@ func TestNodePorts(t *testing.T) {
 	sibling.repairServices()
 	wants(t, other, "192.0.2.1:30001", "other 192.0.2.1")
 }
+
+// TestServiceProtocols checks that a port takes only the protocols that its tags name, and both without any.
+func TestServiceProtocols(t *testing.T) {
+	d, other := online6(t)
+	web := attach(t, d, "web")
+	suite.Greet(t, web.Path, 80, "web")
+	for _, declared := range []string{"tcp", "udp", "tcp udp", "tcp", ""} {
+		s := atNodePort(1, web.Address+":80")
+		for _, name := range strings.Fields(declared) {
+			s.Endpoints[0].Tags = append(s.Endpoints[0].Tags, "steppe-protocol_"+name)
+		}
+		offer(t, d, s)
+		run(t, "nft", "add table other; delete table other")
+		if repaired := d.repairServices(); len(repaired) > 0 {
+			t.Errorf("%q: the rules differ: %q", declared, repaired)
+		}
+		run(t, "sh", "-ec", save(t))
+		for _, way := range [][2]string{{web.Path, "240.96.0.1:80"}, {netns.Thread, "240.96.0.1:80"}, {other, "192.0.2.1:30001"}, {other, at6(here6, 30001)}} {
+			for _, network := range []string{"tcp", "udp"} {
+				open, patience := declared == "" || strings.Contains(declared, network), 10*time.Second
+				if !open {
+					patience = 100 * time.Millisecond
+				}
+				if got, err := greeting(way[0], network, way[1], patience); (err == nil) != open {
+					t.Errorf("declared for %q, %s by %q: %q, %v", declared, network, way, got, err)
+				}
+			}
+		}
+	}
+}

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/netip"
+	"slices"
 	"sync"
 
 	"github.com/vishvananda/netlink"
@@ -20,6 +22,9 @@ const (
 	frameSource = 6
 	frameType   = 12
 	ipv4Source  = 26
+	ipv6Source  = 22
+	ipv6Dest    = 38
+	ipv6End     = 54
 	arpSender   = 28
 	// shortestFrame is the length of a frame with an empty IPv4 packet. Shorter ones are dropped explicitly,
 	// because an out-of-bounds load would let them pass.
@@ -68,6 +73,29 @@ func toMachineOnly(gateway netip.Addr) []bpf.Instruction {
 	}
 }
 
+// ownIPv6Frames is a filter that passes an IPv6 frame only if it comes from the network's own addresses, and goes to a routable
+// address by way of the machine. So it allows no router advertisement, and nothing between neighbours. Other frames fall through to
+// the instructions that follow it.
+func ownIPv6Frames(addr netip.Addr, router net.HardwareAddr) []bpf.Instruction {
+	const firstLocal = 0xfe // the first byte of link-local and multicast addresses is at least this
+	drop := bpf.RetConstant{Val: uint32(netlink.TC_ACT_SHOT)}
+	checks := []bpf.Instruction{
+		bpf.LoadExtension{Num: bpf.ExtLen}, bpf.JumpIf{Cond: bpf.JumpGreaterOrEqual, Val: ipv6End, SkipTrue: 1}, drop,
+		bpf.LoadAbsolute{Off: ipv6Dest, Size: 1}, bpf.JumpIf{Cond: bpf.JumpLessThan, Val: firstLocal, SkipTrue: 1}, drop,
+	}
+	equal := func(at int, want []byte) {
+		for i := 0; i < len(want); i += 4 {
+			checks = append(checks, bpf.LoadAbsolute{Off: uint32(at + i), Size: 4},
+				bpf.JumpIf{Cond: bpf.JumpEqual, Val: binary.BigEndian.Uint32(want[i:]), SkipTrue: 1}, drop)
+		}
+	}
+	equal(frameDest, slices.Concat(router, macAddress(addr)))
+	equal(ipv6Source, address6(addr).AsSlice())
+	return slices.Concat([]bpf.Instruction{
+		bpf.LoadAbsolute{Off: frameType, Size: 2}, bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.ETH_P_IPV6, SkipTrue: uint8(len(checks) + 1)},
+	}, checks, []bpf.Instruction{bpf.RetConstant{Val: nextFilter}})
+}
+
 // groupBit marks broadcast and multicast in the first two bytes of a MAC address.
 const groupBit = 0x0100
 
@@ -83,6 +111,9 @@ func (h *hostNamespace) guard(index int, addr netip.Addr, b bridge, strict bool)
 	program := ownFrames(addr)
 	if strict {
 		program = append(toMachineOnly(b.gateway()), program...)
+	}
+	if router, err := net.ParseMAC(b.router); err == nil {
+		program = append(ownIPv6Frames(addr, router), program...)
 	}
 	err := h.socket.send(newChange("clsact", unix.RTM_NEWQDISC, unix.NLM_F_CREATE|unix.NLM_F_EXCL,
 		&nl.TcMsg{Ifindex: int32(index), Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT}, textAttr(nl.TCA_KIND, "clsact")))

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/vishvananda/netlink/nl"
@@ -21,6 +22,7 @@ import (
 type sweeper struct {
 	firewall *firewall.Table
 	log      *slog.Logger
+	ipv6     atomic.Bool // the networks have IPv6
 
 	mu      sync.Mutex
 	waiting *sweep
@@ -103,6 +105,7 @@ func (s *sweeper) serve() {
 		close(round.done)
 		// Callers do not wait for this, because the kernel scans the whole conntrack table. A port that is
 		// published again meanwhile gets another sweep.
+		round.ipv6 = s.ipv6.Load()
 		if err := deleteFlows(round.connections); err != nil {
 			s.log.Warn("UDP packets may be misrouted until their clients pause", "error", err)
 		}

@@ -50,7 +50,9 @@ type Config struct {
 	Own func(netip.Addr) *Forwarder
 	// Ranges, if set, returns the addresses of containers and services, whose reverse names are not forwarded.
 	Ranges func() []netip.Prefix
-	Log    *slog.Logger
+	// LacksRoute, if set, reports whether an IPv4 address is out of reach because the machine has only IPv6.
+	LacksRoute func(netip.Addr) bool
+	Log        *slog.Logger
 }
 
 // Server answers over UDP and TCP.
@@ -169,6 +171,9 @@ func (s *Server) answer(q *dns.Msg, from netip.Addr, network string) *dns.Msg {
 		return apex(q, zone)
 	case zone != "":
 		return found.answer(q, zone)
+	}
+	if found == nil && namespace != "" && forward == s.forward {
+		return s.reachable(forward.ask(q, from, network), q, from, network)
 	}
 	if found == nil || asksForZone(q.Question[0].Qtype) {
 		return forward.ask(q, from, network)

@@ -17,6 +17,8 @@ const (
 	ToMachine Path = iota
 	// Through is the path of packets forwarded between a container and other machines.
 	Through
+	// ThroughIPv6 is that path for IPv6.
+	ThroughIPv6
 )
 
 // hookPaths maps each netfilter hook to the paths that pass through it.
@@ -32,11 +34,19 @@ func (f *Table) Blame(r Config, path Path) (causes []string, seen bool, err erro
 	defer f.mu.Unlock()
 	chains, err := f.others()
 	sure, possible := legacyBlame(r.Bridge, path)
+	to := Outside
+	if path == ThroughIPv6 {
+		to, path = Outside6, Through
+	}
 	for _, c := range chains {
-		if !slices.Contains(hookPaths[*c.Hooknum], path) {
+		if !slices.Contains(hookPaths[*c.Hooknum], path) || !c.sees(to) {
 			continue
 		}
-		if p, filters := r.needed(c); filters && p.droppedBy(c) {
+		p, filters := r.needed(c)
+		if to.Is6() {
+			p = r.leaving6()
+		}
+		if filters && p.droppedBy(c) {
 			sure = append(sure, fmt.Sprintf("%s drops its packets: %s", c.owner(), c.remedy(r.Bridge)))
 		} else if c.dropsByPolicy() || c.table.mayDrop(c.Name, map[string]bool{}) {
 			possible = append(possible, fmt.Sprintf("%s may drop its packets: %s", c.owner(), c.remedy(r.Bridge)))
@@ -57,6 +67,7 @@ func (f *Table) Remarks(r Config) ([]string, error) {
 	out := Legacy(r.Bridge)
 	for _, c := range chains {
 		_, filters := r.needed(c)
+		filters = filters && c.sees(Outside)
 		if filters && r.closesTunnel(c) {
 			out = append(out, fmt.Sprintf("%s seems to keep other nodes from this node's containers; to let them in, %s", c.owner(), c.remedy(r.Bridge)))
 		}
@@ -85,11 +96,16 @@ func (r Config) closesTunnel(c foreignChain) bool {
 
 // ofIPTables reports whether iptables-nft has made the chain.
 func (c foreignChain) ofIPTables() bool {
-	return c.Table.Family == nftables.TableFamilyIPv4 && slices.Contains(iptablesTables, c.Table.Name) && c.Name == legacyChains[*c.Hooknum]
+	return c.iptables() != "" && slices.Contains(iptablesTables, c.Table.Name) && c.Name == legacyChains[*c.Hooknum]
+}
+
+// iptables returns the program for the chain's family, or "".
+func (c foreignChain) iptables() string {
+	return map[nftables.TableFamily]string{nftables.TableFamilyIPv4: "iptables", nftables.TableFamilyIPv6: "ip6tables"}[c.Table.Family]
 }
 
 func (c foreignChain) ofUFW() bool {
-	return c.ofIPTables() && c.jumpsTo("ufw-before-"+strings.ToLower(c.Name))
+	return c.ofIPTables() && (c.jumpsTo("ufw-before-"+strings.ToLower(c.Name)) || c.jumpsTo("ufw6-before-"+strings.ToLower(c.Name)))
 }
 
 func (c foreignChain) owner() string {
@@ -99,7 +115,7 @@ func (c foreignChain) owner() string {
 	case c.ofUFW():
 		return "ufw"
 	case c.ofIPTables():
-		return "iptables' chain " + c.Name
+		return c.iptables() + "' chain " + c.Name
 	}
 	return fmt.Sprintf("chain %s of nftables' table %s", c.Name, c.Table.Name)
 }
@@ -112,7 +128,7 @@ func (c foreignChain) remedy(bridge string) string {
 	case c.ofUFW() && hooked(c.Chain, nftables.ChainHookInput):
 		return "run ufw allow in on " + bridge
 	case c.ofIPTables():
-		return "run " + iptablesCommand("iptables", c.Table.Name, int(*c.Hooknum), bridge)
+		return "run " + iptablesCommand(c.iptables(), c.Table.Name, int(*c.Hooknum), bridge)
 	}
 	var commands, rules []string
 	for _, direction := range directions[*c.Hooknum] {

@@ -11,7 +11,7 @@
 //
 // Invariants:
 //   - A table changes in one transaction or not at all. While one is replaced, a copy stands in for it.
-//   - A published port is one element of one map.
+//   - A published port is one element of one map, in each family.
 //   - A bridge's table is named "steppe-" plus the bridge's name. Other tables are changed only to let the
 //     bridge's traffic through chains that would block it, with rules in a form that their owners can parse.
 //     Remove undoes that.

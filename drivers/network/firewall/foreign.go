@@ -9,6 +9,8 @@ import (
 	"github.com/google/nftables/expr"
 	"github.com/google/nftables/userdata"
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/network/nat64"
 )
 
 // A packet that another program's table drops is lost, even if ours accepts it. Docker and ufw set a chain's
@@ -29,10 +31,20 @@ func (r Config) container() netip.Addr { return r.gateway().Next() }
 
 func (r Config) gateway() netip.Addr { return r.Subnet.Addr().Next() }
 
+// leaving6 returns a container's packet to an IPv6 host.
+func (r Config) leaving6() packet {
+	return packet{in: r.Bridge, out: r.IPv6.Uplink, from: nat64.Embed(nat64.Containers, r.container()), to: Outside6}
+}
+
 // needed returns a packet that the chain must accept for containers to work at all, or false if there is none.
 func (r Config) needed(c foreignChain) (packet, bool) {
 	switch {
 	case !c.routed() || c.Type != nftables.ChainTypeFilter:
+	case isIPv6(c.Table) && hooked(c.Chain, nftables.ChainHookForward):
+		return r.leaving6(), r.IPv6.On
+	case isIPv6(c.Table) && hooked(c.Chain, nftables.ChainHookInput):
+		return packet{in: nat64.Link, from: nat64.Embed(nat64.Translated, r.container()), to: Outside6, translated: true, marked: true}, r.IPv6.On
+	case isIPv6(c.Table):
 	case hooked(c.Chain, nftables.ChainHookForward):
 		return packet{in: r.Bridge, out: r.Uplink, from: r.container(), to: Outside}, true
 	case hooked(c.Chain, nftables.ChainHookInput):
@@ -74,7 +86,7 @@ func (c foreignChain) jumpsTo(chain string) bool {
 // mark returns the comment that identifies our rules in other programs' chains.
 func (f *Table) mark() string { return f.table().Name }
 
-// passes returns the match expressions of the rules that accept the traffic of the bridge, the tunnel and node ports in c.
+// passes returns the match expressions of the rules that accept the traffic of the bridge, the tunnel, the translator and node ports in c.
 func (f *Table) passes(c *nftables.Chain) [][]expr.Any {
 	link := func(key expr.MetaKey, name string) []expr.Any {
 		return []expr.Any{&expr.Meta{Key: key, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: append([]byte(name), 0)}}
@@ -85,11 +97,17 @@ func (f *Table) passes(c *nftables.Chain) [][]expr.Any {
 		fromTunnel = append(fromTunnel, slices.Concat(link(expr.MetaKeyIIFNAME, tunnel), hasPassMark()))
 		toTunnel = append(toTunnel, link(expr.MetaKeyOIFNAME, tunnel))
 	}
+	if f.rules.IPv6.On {
+		fromTunnel = append(fromTunnel, slices.Concat(link(expr.MetaKeyIIFNAME, nat64.Link), hasPassMark()))
+		toTunnel = append(toTunnel, link(expr.MetaKeyOIFNAME, nat64.Link))
+	}
 	switch {
 	case hooked(c, nftables.ChainHookOutput):
 		return append(toTunnel, to)
 	case hooked(c, nftables.ChainHookForward):
 		return [][]expr.Any{hasPassMark(), from, to}
+	case isIPv6(c.Table):
+		return append(fromTunnel, slices.Concat(from, hasPassMark()))
 	}
 	names := single(destAddr, Resolver)
 	if c.Table.Family == nftables.TableFamilyINet {

@@ -86,7 +86,7 @@ func (j *Janitor) Sweep(served func(link string) bool, probed func(netip.Addr) b
 // isStale reports whether a chain identifies its table as a stale table of an agent. It is true for exactly one chain of each
 // such table. Looking for that chain avoids deleting an operator's table that has a similar name.
 func isStale(c *nftables.Chain, served func(string) bool, probed func(netip.Addr) bool) bool {
-	if c.Table.Family != nftables.TableFamilyIPv4 {
+	if c.Table.Family != nftables.TableFamilyIPv4 && !isIPv6(c.Table) {
 		return false
 	}
 	if id, ok := strings.CutPrefix(c.Table.Name, servicesPrefix); ok && c.Name == balanceChain {

@@ -71,7 +71,7 @@ func toItself(selves *nftables.Set) []expr.Any {
 
 // translate builds the nft statement "snat to ADDR" or "dnat to ADDR".
 func translate(kind expr.NATType, to netip.Addr) []expr.Any {
-	return []expr.Any{&expr.Immediate{Register: 1, Data: to.AsSlice()}, &expr.NAT{Type: kind, Family: unix.NFPROTO_IPV4, RegAddrMin: 1}}
+	return []expr.Any{&expr.Immediate{Register: 1, Data: to.AsSlice()}, &expr.NAT{Type: kind, Family: uint32(familyOf(to)), RegAddrMin: 1}}
 }
 
 // icmpType is "icmp type KIND".

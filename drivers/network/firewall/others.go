@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/fnv"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -50,9 +51,14 @@ func (c foreignChain) dropsByPolicy() bool {
 // routed reports whether the chain is in an IP family and not in the bridge family.
 func (c foreignChain) routed() bool { return c.Table.Family != nftables.TableFamilyBridge }
 
+// sees reports whether the chain gets the packets of an address's family.
+func (c foreignChain) sees(addr netip.Addr) bool {
+	return c.Table.Family == familyOf(addr) || !c.routed() || c.Table.Family == nftables.TableFamilyINet
+}
+
 // familyNames holds nft's names for the table families that see container traffic.
 var familyNames = map[nftables.TableFamily]string{
-	nftables.TableFamilyIPv4: "ip", nftables.TableFamilyINet: "inet", nftables.TableFamilyBridge: "bridge",
+	nftables.TableFamilyIPv4: "ip", nftables.TableFamilyIPv6: "ip6", nftables.TableFamilyINet: "inet", nftables.TableFamilyBridge: "bridge",
 }
 
 // readOthers reads the base chains of other programs' active tables.

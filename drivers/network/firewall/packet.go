@@ -114,12 +114,15 @@ func (p packet) load(e expr.Any) []byte {
 		}
 		return map[expr.MetaKey][]byte{
 			expr.MetaKeyIIFNAME: name(p.in), expr.MetaKeyOIFNAME: name(p.out), expr.MetaKeyMARK: number(p.marked, passMark),
-			expr.MetaKeyNFPROTO: {unix.NFPROTO_IPV4}, expr.MetaKeyL4PROTO: {p.proto},
+			expr.MetaKeyNFPROTO: {byte(familyOf(p.to))}, expr.MetaKeyL4PROTO: {p.proto},
 		}[e.Key]
 	case *expr.Ct:
 		return map[expr.CtKey][]byte{expr.CtKeySTATE: number(true, expr.CtStateBitNEW), expr.CtKeySTATUS: number(p.translated, dstNAT)}[e.Key]
 	case *expr.Payload:
-		const protocolAt = 9
+		const protocolAt, protocolAt6 = 9, 6
+		if e.Base == expr.PayloadBaseNetworkHeader && p.to.Is6() && e.Len <= 16 {
+			return map[uint32][]byte{protocolAt6: {p.proto}, sourceAddr6: p.from.AsSlice(), destAddr6: p.to.AsSlice()}[e.Offset]
+		}
 		if e.Base == expr.PayloadBaseNetworkHeader && e.Len <= 4 {
 			return map[uint32][]byte{protocolAt: {p.proto}, sourceAddr: p.from.AsSlice(), destAddr: p.to.AsSlice()}[e.Offset]
 		}

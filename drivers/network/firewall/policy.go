@@ -25,6 +25,8 @@ type PolicyConfig struct {
 	// Tunnel is "" if there is none.
 	Bridge, Tunnel string
 	Guards         []Guarded
+	// Translated is set if the machine has IPv6, and a twin of the table judges the packets of that family.
+	Translated bool
 }
 
 // Guarded is a set of policy rules (a guard) with the addresses of the networks that it applies to.
@@ -43,6 +45,9 @@ type Guarded struct {
 //
 // It is not safe for concurrent use.
 type Policy struct {
+	// IPv6 makes it the table of that family, where only the rules with an IPv6 range count: instances know each other by IPv4 alone.
+	IPv6 bool
+
 	socket
 	config PolicyConfig
 	sets   [][]netip.Addr
@@ -59,7 +64,11 @@ type Policy struct {
 func (p *Policy) Close() error { return p.disconnect() }
 
 func (p *Policy) table() *nftables.Table {
-	return &nftables.Table{Family: nftables.TableFamilyIPv4, Name: policyPrefix + p.config.Bridge}
+	t := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: policyPrefix + p.config.Bridge}
+	if p.IPv6 {
+		t.Family = nftables.TableFamilyIPv6
+	}
+	return t
 }
 
 // peerSet returns a policy table's nftables set with the given number. Numbers start at 1.
@@ -69,7 +78,7 @@ func peerSet(t *nftables.Table, n int) *nftables.Set {
 
 // Sync installs a configuration in the kernel. If no policy applies, the table is removed.
 func (p *Policy) Sync(config PolicyConfig, sets [][]netip.Addr) error {
-	if len(config.Guards) == 0 {
+	if len(config.Guards) == 0 || p.IPv6 {
 		config.Tunnel, sets = "", nil
 	}
 	was, same := p.sets, p.installed && len(p.sets) == len(sets) && reflect.DeepEqual(p.config, config)
@@ -172,7 +181,7 @@ func (p *Policy) compare(c *nftables.Conn) error {
 	if len(p.config.Guards) == 0 {
 		return nil
 	}
-	if t, err := c.ListTableOfFamily(p.table().Name, nftables.TableFamilyIPv4); err != nil || t.Flags != 0 {
+	if t, err := c.ListTableOfFamily(p.table().Name, p.table().Family); err != nil || t.Flags != 0 {
 		return errChanged // the table is dormant (disabled)
 	}
 	rules, err := c.GetRules(p.table(), &nftables.Chain{Name: stampChain})

@@ -11,6 +11,7 @@ import (
 	"github.com/google/nftables/userdata"
 	"golang.org/x/sys/unix"
 
+	"github.com/steppe-project/steppe/drivers/network/nat64"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -33,7 +34,7 @@ type direction struct {
 // directionsOf returns the outbound direction, and then the inbound one.
 func directionsOf(t *nftables.Table) [2]direction {
 	jumps := func(id uint32, name string) *nftables.Set {
-		return &nftables.Set{Table: t, ID: id, Name: name, IsMap: true, KeyType: nftables.TypeIPAddr, DataType: nftables.TypeVerdict}
+		return &nftables.Set{Table: t, ID: id, Name: name, IsMap: true, KeyType: addressType(t), DataType: nftables.TypeVerdict}
 	}
 	return [2]direction{
 		{jumps(1, "outbound"), outboundChain, func(g Guarded) *plugins.Filter { return g.Outbound }, sourceAddr, destAddr},
@@ -47,17 +48,28 @@ func (d direction) elements(guards []Guarded) []nftables.SetElement {
 		if d.filter(g) == nil {
 			continue
 		}
-		for _, addr := range g.Addresses {
+		for _, addr := range d.addresses(g) {
 			out = append(out, nftables.SetElement{Key: addr.AsSlice(), VerdictData: &expr.Verdict{Kind: expr.VerdictJump, Chain: d.chain(g.ID)}})
 		}
 	}
 	return out
 }
 
+// addresses returns those that a guard's networks have in the table's packets.
+func (d direction) addresses(g Guarded) (all []netip.Addr) {
+	if !isIPv6(d.jumps.Table) {
+		return g.Addresses
+	}
+	for _, addr := range g.Addresses {
+		all = append(all, nat64.Embed(nat64.Containers, addr), nat64.Embed(nat64.Translated, addr))
+	}
+	return all
+}
+
 // check jumps to the policy chain for a packet's address: "ip saddr vmap @outbound" or "ip daddr vmap @inbound" in nft syntax.
 func (d direction) check() rule {
 	return rule{{
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: d.own, Len: 4},
+		loadAddress(d.own, isIPv6(d.jumps.Table)),
 		&expr.Lookup{SourceRegister: 1, IsDestRegSet: true, SetName: d.jumps.Name, SetID: d.jumps.ID},
 	}}
 }
@@ -120,13 +132,19 @@ func (p *Policy) addRules(c *nftables.Conn, t *nftables.Table, counts map[string
 	if p.config.Tunnel != "" { // let established ingress connections finish after their route is removed
 		forward = append(forward, rule{ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, p.config.Tunnel), fromIngress(), established, accept})
 	}
+	input := []rule{reply, related}
+	output := []rule{{isKnownConnection(), accept}, {sentBy(0), notSentByGroup(plugins.ErrandGroup), accept}, inbound}
+	if !p.IPv6 {
+		input = append(input, rule{single(destAddr, Resolver), translated(expr.CmpOpNeq), accept})
+		output = slices.Insert(output, 0, dropRedirects(p.config.Bridge))
+	}
+	if !p.IPv6 && p.config.Translated { // the twin sees the other end's real address, but not where a node port leads
+		forward = append(forward, rule{toTranslator(), accept}, rule{fromTranslator(), translated(expr.CmpOpEq), accept})
+	}
 	chain("policy-forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter, append(forward, outbound, inbound)...)
-	chain("policy-input", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter,
-		reply, related, rule{single(destAddr, Resolver), translated(expr.CmpOpNeq), accept}, outbound)
+	chain("policy-input", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter, append(input, outbound)...)
 	// The last packets of a closed socket have no UID, so the host's own connections are checked only when they start.
-	chain("policy-output", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter,
-		dropRedirects(p.config.Bridge), rule{hasState(expr.CtStateBitESTABLISHED | expr.CtStateBitRELATED), accept},
-		rule{sentBy(0), notSentByGroup(plugins.ErrandGroup), accept}, inbound)
+	chain("policy-output", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter, output...)
 	c.AddRule(&nftables.Rule{
 		Table: t, Chain: c.AddChain(&nftables.Chain{Table: t, Name: stampChain}),
 		Exprs: verdict(expr.VerdictReturn, ""), UserData: userdata.AppendString(nil, userdata.TypeComment, p.stamp),
@@ -147,25 +165,44 @@ func (p *Policy) ingressRules(ports []uint16) (rules []rule) {
 	return rules
 }
 
+// peerOf matches the other end of a rule's connections, and reports whether the rule applies in this table.
+func (p *Policy) peerOf(r plugins.FilterRule, d direction) (peer []expr.Any, applies bool) {
+	ipv6 := r.Set == 0 && r.Range.Addr().Is6()
+	// An IPv6 client of a node port has a stand-in here. So it matches no IPv4 range, and only the IPv6 range that has everybody.
+	hasStandIns := !p.IPv6 && p.config.Translated && d.own == destAddr
+	switch {
+	case ipv6 && hasStandIns && r.Range.Bits() == 0 && len(r.Except) == 0:
+		return address(d.other, nat64.Clients), true
+	case ipv6 != p.IPv6:
+		return nil, false
+	case r.Set > 0:
+		peer = isOneOf(d.other, peerSet(d.jumps.Table, r.Set))
+	case r.Range.Bits() > 0:
+		peer = address(d.other, r.Range)
+	}
+	if hasStandIns && r.Range.Overlaps(nat64.Clients) {
+		peer = append(peer, outside(d.other, nat64.Clients)...)
+	}
+	for _, except := range r.Except {
+		peer = append(peer, outside(d.other, except)...)
+	}
+	return peer, true
+}
+
 // guardRules returns the nftables rules that enforce one set of policy rules (a guard) in one direction.
 func (p *Policy) guardRules(g Guarded, d direction, refused uint64) []rule {
 	allow := verdict(expr.VerdictReturn, "")
 	var rules []rule
-	for _, own := range g.Addresses {
+	for _, own := range inFamily(d.jumps.Table, g.Addresses) {
 		rules = append(rules, rule{single(d.other, own), allow})
 	}
 	if d.own == destAddr {
 		rules = append(rules, p.ingressRules(g.Routed)...)
 	}
 	for _, r := range d.filter(g).Rules {
-		var peer []expr.Any
-		if r.Set > 0 {
-			peer = isOneOf(d.other, peerSet(d.jumps.Table, r.Set))
-		} else if r.Range.Bits() > 0 {
-			peer = address(d.other, r.Range)
-		}
-		for _, except := range r.Except {
-			peer = append(peer, outside(d.other, except)...)
+		peer, applies := p.peerOf(r, d)
+		if !applies {
+			continue
 		}
 		if len(r.Ports) == 0 {
 			rules = append(rules, rule{peer, allow})

@@ -38,7 +38,7 @@ func ClosedPorts(link string, ports []Port) ([]string, error) {
 		closed := slices.DeleteFunc(slices.Clone(ports), func(k Port) bool {
 			v := inboundPacket{packet{in: link, to: k.Addr, proto: k.Proto}, k.Port, c, &s, map[string][2]bool{}}
 			accepted, returned := v.walk(c.Name)
-			return accepted || returned && !c.dropsByPolicy()
+			return !c.sees(k.Addr) || accepted || returned && !c.dropsByPolicy()
 		})
 		if len(closed) > 0 {
 			out = append(out, c.closes(closed))
@@ -58,7 +58,7 @@ func (c foreignChain) closes(ports []Port) string {
 		case c.ofUFW():
 			commands = append(commands, "ufw allow "+k.Name())
 		case c.ofIPTables():
-			commands = append(commands, fmt.Sprintf("iptables -t %s -I INPUT -p %s --dport %d -j ACCEPT", c.Table.Name, k.protoName(), k.Port))
+			commands = append(commands, fmt.Sprintf("%s -t %s -I INPUT -p %s --dport %d -j ACCEPT", c.iptables(), c.Table.Name, k.protoName(), k.Port))
 		default:
 			commands = append(commands, fmt.Sprintf("nft insert rule %s %s %s %s dport %d accept",
 				familyNames[c.Table.Family], c.Table.Name, c.Name, k.protoName(), k.Port))

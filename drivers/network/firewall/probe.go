@@ -6,6 +6,8 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/network/nat64"
 )
 
 // Probe is a temporary table with which one network tests the machine's firewalls with real packets, none of which
@@ -19,17 +21,20 @@ type Probe struct {
 }
 
 // StartProbe installs the temporary table for a firewall test. from is the address of the network that sends the test packets.
+// If that is of IPv6, the network sends only UDP, to Outside6.
 func (f *Table) StartProbe(from netip.Addr, listener netip.AddrPort) (*Probe, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	t := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: probePrefix + from.String()}
+	t := &nftables.Table{Family: familyOf(from), Name: probePrefix + nat64.Extract(from).String()}
 	ours := append(single(sourceAddr, from), single(destAddr, Outside)...)
 	p := &Probe{rules: f, last: &nftables.Chain{Table: t, Name: "leaving"}}
 	return p, f.run(func(c *nftables.Conn) error {
 		dropTable(c, t)
 		c.AddTable(t)
 		chain := chainsOf(c, t)
-		chain("entering", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, beforePorts, rule{ours, protocol(unix.IPPROTO_TCP), dnat(listener)})
+		if from.Is4() {
+			chain("entering", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, beforePorts, rule{ours, protocol(unix.IPPROTO_TCP), dnat(listener)})
+		}
 		chain(p.last.Name, nftables.ChainTypeFilter, nftables.ChainHookPostrouting, nftables.ChainPriorityRef(*nftables.ChainPriorityNATSource-1),
 			rule{single(sourceAddr, from), {&expr.Counter{}}, verdict(expr.VerdictDrop, "")})
 		return nil

@@ -24,11 +24,13 @@ const (
 	third  = 10
 )
 
-// Offsets in the IPv4 and transport headers.
+// Offsets in the IP and transport headers. The functions below take those of IPv4 for both families.
 const (
-	sourceAddr = 12
-	destAddr   = 16
-	destPort   = 2
+	sourceAddr6 = 8
+	destAddr6   = 24
+	sourceAddr  = 12
+	destAddr    = 16
+	destPort    = 2
 )
 
 // dstNAT is the conntrack status bit for a translated destination (IPS_DST_NAT).
@@ -46,12 +48,42 @@ func ifname(key expr.MetaKey, op expr.CmpOp, name string) []expr.Any {
 	return []expr.Any{&expr.Meta{Key: key, Register: 1}, &expr.Cmp{Op: op, Register: 1, Data: padded}}
 }
 
+// loadAddress loads sourceAddr or destAddr of a packet into register 1.
+func loadAddress(offset uint32, ipv6 bool) *expr.Payload {
+	load := &expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: net.IPv4len}
+	if ipv6 {
+		load.Offset, load.Len = sourceAddr6, net.IPv6len
+		if offset == destAddr {
+			load.Offset = destAddr6
+		}
+	}
+	return load
+}
+
+func isIPv6(t *nftables.Table) bool { return t.Family == nftables.TableFamilyIPv6 }
+
+// familyOf returns the family of the tables that see an address.
+func familyOf(addr netip.Addr) nftables.TableFamily {
+	if addr.Is6() {
+		return nftables.TableFamilyIPv6
+	}
+	return nftables.TableFamilyIPv4
+}
+
+// addressType returns the type of the addresses in a table's sets.
+func addressType(t *nftables.Table) nftables.SetDatatype {
+	if isIPv6(t) {
+		return nftables.TypeIP6Addr
+	}
+	return nftables.TypeIPAddr
+}
+
 func address(offset uint32, of netip.Prefix) []expr.Any {
-	base := of.Masked().Addr().As4()
+	load := loadAddress(offset, of.Addr().Is6())
 	return []expr.Any{
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: 4},
-		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: net.CIDRMask(of.Bits(), 32), Xor: make([]byte, 4)},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: base[:]},
+		load,
+		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: load.Len, Mask: net.CIDRMask(of.Bits(), of.Addr().BitLen()), Xor: make([]byte, load.Len)},
+		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: of.Masked().Addr().AsSlice()},
 	}
 }
 
@@ -87,24 +119,24 @@ func toMachine() []expr.Any {
 // constant loads a fixed address into the first register, as "ip daddr & 0.0.0.0 | ADDR". This detour is needed because nft has
 // no syntax for a constant in a concatenation. It works only for the concatenation's first part.
 func constant(addr netip.Addr) []expr.Any {
-	return []expr.Any{
-		&expr.Payload{DestRegister: first, Base: expr.PayloadBaseNetworkHeader, Offset: destAddr, Len: 4},
-		&expr.Bitwise{SourceRegister: first, DestRegister: first, Len: 4, Mask: make([]byte, 4), Xor: addr.AsSlice()},
-	}
+	load := loadAddress(destAddr, addr.Is6())
+	load.DestRegister = first
+	return []expr.Any{load, &expr.Bitwise{SourceRegister: first, DestRegister: first, Len: load.Len, Mask: make([]byte, load.Len), Xor: addr.AsSlice()}}
 }
 
 // dnatToPublished is "dnat to ip daddr . meta l4proto . th dport map @ports". If at is valid, it is looked up instead of the
 // packet's destination address.
 func dnatToPublished(ports *nftables.Set, at netip.Addr) []expr.Any {
-	addr := destination()[:1]
+	load := loadAddress(destAddr, isIPv6(ports.Table))
+	addr, next := []expr.Any{load}, first+load.Len/4 // the register after the address
 	if at.IsValid() {
 		addr = constant(at)
 	}
 	return append(addr,
-		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: second},
-		&expr.Payload{DestRegister: third, Base: expr.PayloadBaseTransportHeader, Offset: destPort, Len: 2},
+		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: next},
+		&expr.Payload{DestRegister: next + 1, Base: expr.PayloadBaseTransportHeader, Offset: destPort, Len: 2},
 		&expr.Lookup{SourceRegister: first, DestRegister: first, IsDestRegSet: true, SetName: ports.Name, SetID: ports.ID},
-		&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: first, RegProtoMin: second, Specified: true},
+		&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(ports.Table.Family), RegAddrMin: first, RegProtoMin: next, Specified: true},
 	)
 }
 
@@ -126,10 +158,7 @@ func toPorts(first, last uint16) []expr.Any {
 
 // single matches one address: "ip saddr ADDR" or "ip daddr ADDR" in nft syntax.
 func single(offset uint32, addr netip.Addr) []expr.Any {
-	return []expr.Any{
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: 4},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: addr.AsSlice()},
-	}
+	return []expr.Any{loadAddress(offset, addr.Is6()), &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: addr.AsSlice()}}
 }
 
 // protocol is "meta l4proto PROTO".
@@ -164,10 +193,7 @@ func snatTo(offset uint32) []expr.Any {
 
 // isOneOf is "ip saddr @SET" or "ip daddr @SET".
 func isOneOf(offset uint32, set *nftables.Set) []expr.Any {
-	return []expr.Any{
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: 4},
-		&expr.Lookup{SourceRegister: 1, SetName: set.Name, SetID: set.ID},
-	}
+	return []expr.Any{loadAddress(offset, isIPv6(set.Table)), &expr.Lookup{SourceRegister: 1, SetName: set.Name, SetID: set.ID}}
 }
 
 var (
@@ -236,6 +262,10 @@ func addRules(c *nftables.Conn, t *nftables.Table, r Config) {
 	var peers []rule
 	if m := r.Mesh; m.Tunnel != "" {
 		peers = []rule{{ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, m.Tunnel), address(destAddr, m.Range), verdict(expr.VerdictAccept, "")}}
+	}
+	if r.IPv6.On {
+		peers = append(peers, rule{fromTranslator(), verdict(expr.VerdictAccept, "")}) // the rules of IPv6 have found its published port
+		addTranslatorRules(c, t)
 	}
 	chain("unpublished", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter,
 		append(peers, rule{toBridge, notFromBridge, isNewConnection(), translated(expr.CmpOpEq), drop})...)

@@ -9,10 +9,13 @@ import (
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
+
+	"github.com/steppe-project/steppe/drivers/network/nat64"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
-// Table is the nftables table of one bridge. It holds the desired state, and replaces the kernel's table as a
-// whole if the two differ.
+// Table is the nftables table of one bridge, with its twin for IPv6. It holds the desired state, and replaces the kernel's
+// tables as a whole if they differ from that.
 type Table struct {
 	mu     sync.Mutex
 	rules  Config
@@ -20,9 +23,12 @@ type Table struct {
 	exists bool
 	// handles identifies the installed rules. verified is the last ruleset generation in which the table was found
 	// intact.
-	handles  handles
+	handles  map[nftables.TableFamily]handles
 	verified uint32
 	members  []netip.Addr // sorted
+	// nodePorts and standIns are those of SetServices.
+	nodePorts []uint16
+	standIns  map[netip.Addr]netip.Addr
 	// digest caches the hash of other programs' rules. The field digested holds the ruleset generation for which it was computed.
 	digest   uint64
 	digested uint32
@@ -45,16 +51,17 @@ type Config struct {
 	// AllowAgentPorts lets containers reach the ports of agents on this machine.
 	AllowAgentPorts bool
 	Mesh            Mesh
+	IPv6            IPv6
 }
 
-// Port is a port of the machine. An unspecified address means all of them.
+// Port is a port of the machine. An unspecified address means all those of its family.
 type Port struct {
 	Proto byte
 	Addr  netip.Addr
 	Port  uint16
 }
 
-// Target is the destination of a published port, and the network that owns it.
+// Target is the destination of a published port, and the network that owns it. The address is of IPv4 for ports of both families.
 type Target struct {
 	Addr    netip.Addr
 	Port    uint16
@@ -64,19 +71,22 @@ type Target struct {
 }
 
 // New returns a table for this process's network namespace. Install creates it in the kernel.
-func New() *Table { return &Table{ports: map[Port]Target{}} }
+func New() *Table {
+	return &Table{ports: map[Port]Target{}, handles: map[nftables.TableFamily]handles{}}
+}
 
 func (k Port) bytes() []byte {
-	a := k.Addr.As4()
-	return append([]byte{a[0], a[1], a[2], a[3], k.Proto, 0, 0, 0}, service(k.Port)...)
+	return slices.Concat(k.Addr.AsSlice(), []byte{k.Proto, 0, 0, 0}, service(k.Port))
 }
 
 // service encodes a port for a concatenated key, in which each part is padded to four bytes.
 func service(port uint16) []byte { return append(binaryutil.BigEndian.PutUint16(port), 0, 0) }
 
 func element(k Port, v Target) nftables.SetElement {
-	a := v.Addr.As4()
-	return nftables.SetElement{Key: k.bytes(), Val: append(a[:], service(v.Port)...), Comment: v.Network}
+	if k.Addr.Is6() {
+		v.Addr = nat64.Embed(nat64.Translated, v.Addr)
+	}
+	return nftables.SetElement{Key: k.bytes(), Val: append(v.Addr.AsSlice(), service(v.Port)...), Comment: v.Network}
 }
 
 const tablePrefix = "steppe-"
@@ -85,8 +95,25 @@ func (f *Table) table() *nftables.Table {
 	return &nftables.Table{Family: nftables.TableFamilyIPv4, Name: tablePrefix + f.rules.Bridge}
 }
 
+func (f *Table) table6() *nftables.Table {
+	return &nftables.Table{Family: nftables.TableFamilyIPv6, Name: f.table().Name}
+}
+
+// tables returns those that should exist.
+func (f *Table) tables() []*nftables.Table {
+	if f.rules.IPv6.On {
+		return []*nftables.Table{f.table(), f.table6()}
+	}
+	return []*nftables.Table{f.table()}
+}
+
+// inFamily returns the addresses that a table sees.
+func inFamily(t *nftables.Table, all []netip.Addr) []netip.Addr {
+	return seq.Select(all, func(a netip.Addr) bool { return familyOf(a) == t.Family })
+}
+
 func memberSet(t *nftables.Table) *nftables.Set {
-	return &nftables.Set{Table: t, ID: 3, Name: "members", KeyType: nftables.TypeIPAddr, KeyByteOrder: binaryutil.BigEndian}
+	return &nftables.Set{Table: t, ID: 3, Name: "members", KeyType: addressType(t), KeyByteOrder: binaryutil.BigEndian}
 }
 
 func portMap(t *nftables.Table, membersOnly bool) *nftables.Set {
@@ -97,8 +124,8 @@ func portMap(t *nftables.Table, membersOnly bool) *nftables.Set {
 	}
 	return &nftables.Set{
 		Table: t, ID: id, Name: name, IsMap: true, KeyByteOrder: binaryutil.BigEndian,
-		KeyType:  nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetProto, nftables.TypeInetService),
-		DataType: nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetService),
+		KeyType:  nftables.MustConcatSetType(addressType(t), nftables.TypeInetProto, nftables.TypeInetService),
+		DataType: nftables.MustConcatSetType(addressType(t), nftables.TypeInetService),
 	}
 }
 
@@ -110,28 +137,56 @@ func (f *Table) Install(r Config) error {
 	return errors.Join(f.replace(), f.addPassRules())
 }
 
-// replace swaps the whole table.
+// replace swaps the whole tables.
 func (f *Table) replace() error {
-	err := f.replaceTable(f.table(), func(c *nftables.Conn, t *nftables.Table) error {
-		if err := errors.Join(c.AddSet(portMap(t, false), nil), c.AddSet(portMap(t, true), nil), c.AddSet(memberSet(t), nil)); err != nil {
-			return err
-		}
-		addRules(c, t, f.rules)
-		if err := addMeshRules(c, t, f.rules); err != nil {
-			return err
-		}
-		return errors.Join(changePorts(t, c.SetAddElements, f.ports), chunked(c.SetAddElements, memberSet(t), membersBut(f.members, nil)))
-	})
-	if err != nil {
+	if err := f.replaceOne(f.table()); err != nil {
 		return err
 	}
-	f.exists, f.verified = true, 0
-	return f.withConn(func(c *nftables.Conn) error {
-		chains, err := c.ListChains()
-		if err == nil {
-			f.handles, err = readHandles(c, f.table(), chains)
-		}
+	f.exists = true
+	if f.rules.IPv6.On {
+		return f.replaceOne(f.table6())
+	}
+	return f.removeTable6()
+}
+
+// removeTable6 asks first, because a kernel without IPv6 would refuse the transaction.
+func (f *Table) removeTable6() error {
+	if !f.hasTable(f.table6()) {
+		return nil
+	}
+	return f.removeTable(f.table6())
+}
+
+func (f *Table) replaceOne(table *nftables.Table) error {
+	f.verified = 0
+	if err := f.replaceTable(table, f.fill); err != nil {
 		return err
+	}
+	return f.withConn(func(c *nftables.Conn) (err error) {
+		f.handles[table.Family], err = listHandles(c, table)
+		return err
+	})
+}
+
+// fill adds everything to an empty table.
+func (f *Table) fill(c *nftables.Conn, t *nftables.Table) error {
+	err := errors.Join(c.AddSet(portMap(t, false), nil), c.AddSet(portMap(t, true), nil), c.AddSet(memberSet(t), nil))
+	switch {
+	case err != nil:
+		return err
+	case isIPv6(t):
+		err = f.addRules6(c, t)
+	default:
+		addRules(c, t, f.rules)
+		err = addMeshRules(c, t, f.rules)
+	}
+	return errors.Join(err, changePorts(t, c.SetAddElements, f.ports), chunked(c.SetAddElements, memberSet(t), membersBut(inFamily(t, f.members), nil)))
+}
+
+// change edits all tables in one transaction.
+func (f *Table) change(edit func(*nftables.Conn, *nftables.Table) error) error {
+	return f.run(func(c *nftables.Conn) error {
+		return errors.Join(seq.Map(f.tables(), func(t *nftables.Table) error { return edit(c, t) })...)
 	})
 }
 
@@ -146,14 +201,16 @@ func (f *Table) Know(ports map[Port]Target) {
 func changePorts(t *nftables.Table, change func(*nftables.Set, []nftables.SetElement) error, ports map[Port]Target) error {
 	all := map[bool][]nftables.SetElement{}
 	for k, v := range ports {
-		all[v.MembersOnly] = append(all[v.MembersOnly], element(k, v))
+		if familyOf(k.Addr) == t.Family {
+			all[v.MembersOnly] = append(all[v.MembersOnly], element(k, v))
+		}
 	}
 	return errors.Join(chunked(change, portMap(t, false), all[false]), chunked(change, portMap(t, true), all[true]))
 }
 
 // SetMembers sets the addresses of the machines that may reach the ports marked MembersOnly.
 func (f *Table) SetMembers(members []netip.Addr) error {
-	next := slices.DeleteFunc(slices.Clone(members), func(a netip.Addr) bool { return !a.Is4() })
+	next := slices.DeleteFunc(slices.Clone(members), func(a netip.Addr) bool { return !a.IsValid() || a.Zone() != "" })
 	slices.SortFunc(next, netip.Addr.Compare)
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -162,9 +219,9 @@ func (f *Table) SetMembers(members []netip.Addr) error {
 	if !f.exists {
 		return nil
 	}
-	err := f.run(func(c *nftables.Conn) error {
-		set := memberSet(f.table())
-		return errors.Join(chunked(c.SetDeleteElements, set, membersBut(was, f.members)), chunked(c.SetAddElements, set, membersBut(f.members, was)))
+	err := f.change(func(c *nftables.Conn, t *nftables.Table) error {
+		gone, added := membersBut(inFamily(t, was), f.members), membersBut(inFamily(t, f.members), was)
+		return errors.Join(chunked(c.SetDeleteElements, memberSet(t), gone), chunked(c.SetAddElements, memberSet(t), added))
 	})
 	if err == nil {
 		return nil
@@ -199,8 +256,8 @@ func (f *Table) Publish(ports map[Port]Target) error {
 		}
 		f.ports[k] = v
 	}
-	err := f.run(func(c *nftables.Conn) error {
-		return errors.Join(changePorts(f.table(), c.SetDeleteElements, moved), changePorts(f.table(), c.SetAddElements, ports))
+	err := f.change(func(c *nftables.Conn, t *nftables.Table) error {
+		return errors.Join(changePorts(t, c.SetDeleteElements, moved), changePorts(t, c.SetAddElements, ports))
 	})
 	if err == nil {
 		return nil
@@ -222,7 +279,7 @@ func (f *Table) Withdraw(ports []Port) error {
 	if len(gone) == 0 || !f.exists {
 		return nil
 	}
-	if f.run(func(c *nftables.Conn) error { return changePorts(f.table(), c.SetDeleteElements, gone) }) == nil {
+	if f.change(func(c *nftables.Conn, t *nftables.Table) error { return changePorts(t, c.SetDeleteElements, gone) }) == nil {
 		return nil
 	}
 	return f.replace()
@@ -236,7 +293,7 @@ func (f *Table) Remove(bridge string) error {
 	if err := f.removePassRules(); err != nil {
 		return err
 	}
-	err := f.removeTable(f.table())
+	err := errors.Join(f.removeTable6(), f.removeTable(f.table()))
 	f.exists = f.exists && err != nil
 	return err
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/google/nftables"
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/network/nat64"
 )
 
 // handles maps each chain to the kernel's handles of its rules. A rule that was removed and added again gets a new
@@ -30,12 +32,15 @@ func (f *Table) Differences() ([]string, error) {
 		if err != nil {
 			return err
 		}
-		same, err := f.same(c, chains)
-		if err != nil {
-			return err
-		}
-		if !same {
-			out = append(out, fmt.Sprintf("the rules of table %s are gone or were changed", f.table().Name))
+		for _, t := range f.tables() {
+			same, err := f.same(c, t, chains)
+			if err != nil {
+				return err
+			}
+			if !same {
+				out = append(out, fmt.Sprintf("the rules of table %s are gone or were changed", t.Name))
+				break
+			}
 		}
 		others, err := f.readOthers(chains)
 		for _, ch := range f.unopenedChains(others) {
@@ -49,15 +54,15 @@ func (f *Table) Differences() ([]string, error) {
 	return out, err
 }
 
-// same compares the table with what was installed.
-func (f *Table) same(c *nftables.Conn, chains []*nftables.Chain) (bool, error) {
-	found, err := readHandles(c, f.table(), chains)
-	if err != nil || len(found) == 0 || !maps.EqualFunc(found, f.handles, slices.Equal) {
+// same compares a table with what was installed.
+func (f *Table) same(c *nftables.Conn, t *nftables.Table, chains []*nftables.Chain) (bool, error) {
+	found, err := readHandles(c, t, chains)
+	if err != nil || len(found) == 0 || !maps.EqualFunc(found, f.handles[t.Family], slices.Equal) {
 		return false, err
 	}
 	ports := map[Port]Target{}
 	for _, membersOnly := range []bool{false, true} {
-		elements, err := c.GetSetElements(portMap(f.table(), membersOnly))
+		elements, err := c.GetSetElements(portMap(t, membersOnly))
 		if err != nil {
 			return false, err
 		}
@@ -67,13 +72,21 @@ func (f *Table) same(c *nftables.Conn, chains []*nftables.Chain) (bool, error) {
 			ports[k] = v
 		}
 	}
-	elements, err := c.GetSetElements(memberSet(f.table()))
+	if isIPv6(t) {
+		sets, elements := f.serviceSets(t)
+		if !hasElements(c, sets[0], elements[0]) || !hasElements(c, sets[1], elements[1]) {
+			return false, nil
+		}
+	}
+	wanted := maps.Clone(f.ports)
+	maps.DeleteFunc(wanted, func(k Port, _ Target) bool { return familyOf(k.Addr) != t.Family })
+	elements, err := c.GetSetElements(memberSet(t))
 	members := make([]netip.Addr, len(elements))
 	for i, e := range elements {
 		members[i], _ = netip.AddrFromSlice(e.Key)
 	}
 	slices.SortFunc(members, netip.Addr.Compare)
-	return maps.Equal(ports, f.ports) && slices.Equal(members, f.members), err
+	return maps.Equal(ports, wanted) && slices.Equal(members, inFamily(t, f.members)), err
 }
 
 // readHandles returns the handles of a table's rules in the kernel. The result is empty if the table does not exist.
@@ -100,6 +113,10 @@ func readHandles(c *nftables.Conn, t *nftables.Table, chains []*nftables.Chain) 
 func parseElement(e nftables.SetElement) (Port, Target, bool) {
 	if len(e.Key) < 10 || len(e.Val) < 6 {
 		return Port{}, Target{}, false
+	}
+	if len(e.Key) >= 22 && len(e.Val) >= 18 {
+		k := Port{e.Key[16], netip.AddrFrom16([16]byte(e.Key)), binary.BigEndian.Uint16(e.Key[20:])}
+		return k, Target{Addr: nat64.Extract(netip.AddrFrom16([16]byte(e.Val))), Port: binary.BigEndian.Uint16(e.Val[16:]), Network: e.Comment}, true
 	}
 	addr, proto := e.Key[:4], e.Key[4:8]
 	if binary.LittleEndian.Uint32(proto) != unix.IPPROTO_TCP && binary.LittleEndian.Uint32(proto) != unix.IPPROTO_UDP {

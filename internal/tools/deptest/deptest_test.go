@@ -69,7 +69,7 @@ var rules = []rule{
 			"drivers/storage/postgres drivers/cri drivers/network/cni drivers/storage/csi drivers/storage/nfs drivers/device/cdi drivers/device/kubelet",
 		only: []string{"plugins", "model/tenancy/footprint", "model/images/signing", "internal/keylock", "internal/netns", "internal/durable", "internal/ipnet",
 			"internal/peercred", "internal/sockpath", "drivers/shim", "drivers/entry", "drivers/oci", "drivers/container/image", "drivers/network/firewall",
-			"drivers/network/vip", "drivers/network/tunnel", "drivers/network/dns",
+			"drivers/network/vip", "drivers/network/tunnel", "drivers/network/dns", "drivers/network/nat64",
 			"drivers/network/resolvconf", "drivers/storage/tree", "drivers/storage/untar", "internal/idrange", "internal/thread", "internal/wake",
 			"internal/cnb", "model/images"},
 		why: "drivers know their contract and the OS, not the house and not one another"},
