@@ -220,7 +220,8 @@ func (c *Client) assemble(ctx context.Context) error {
 	c.nets = network.NewAttacher(c.networks.Get, c.drivers.Caps)
 	c.nets.Named = c.named
 	c.nets.Created = network.Created{Dir: filepath.Join(cfg.StateDir, "driver-networks"), Driver: c.driver}
-	c.nets.Exposure = network.Exposure{Wildcard: cfg.BindWildcard, Cluster: cfg.ClusterAddr, Public: facts.Public}
+	c.nets.Exposure = network.Exposure{Wildcard: cfg.BindWildcard, Cluster: cfg.ClusterAddr, Public: facts.Public,
+		IPv6: network.ExposureIPv6(facts.Resources, cfg.NetworkInterface != "")}
 	c.watcher = watch.New(watch.Config{Node: msg.NodeProof{NodeID: id, SecretID: secret}, Server: c.server, Logger: c.log})
 	c.allocs = alloc.NewSet(alloc.Deps{
 		Devices: c.devices, CSI: c.csi, Watcher: c.watcher, RegistryLogin: atServer(c, msg.RegistryLoginGet), FetchImage: c.fetchImage,

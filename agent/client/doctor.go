@@ -45,7 +45,7 @@ func (c *Client) OpenPorts(ctx context.Context) (ports []msg.ProbePort, done fun
 		}
 	}
 	ports = []msg.ProbePort{{Addr: own.Addr().String(), Range: c.portsToOpen()}}
-	if attrs[model.AttrNetwork] == "" || !ip.Is4() {
+	if attrs[model.AttrNetwork] == "" {
 		return ports, func() { own.Close() }, nil
 	}
 	ranges := []portRange{dynamic}

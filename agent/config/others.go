@@ -51,7 +51,7 @@ var others = []other{
 	{block: "client", names: "disable_remote_exec", why: "alloc exec cannot be switched off in this version", refuse: true},
 	{block: "client", names: "drain_on_shutdown", why: "run steppe node drain before the agent is stopped", refuse: true},
 	{block: "client", names: "default_ineligible", why: "run steppe node eligibility -disable once the node is there", refuse: true},
-	{block: "client", names: "bridge_network_subnet_ipv6", why: "the bridge has IPv4 only", refuse: true},
+	{block: "client", names: "bridge_network_subnet_ipv6", why: "containers get a private IPv6 address by themselves if the machine has IPv6", refuse: true},
 	{block: "client", names: "preferred_address_family", why: "network_interface and host_network choose the addresses", refuse: true, usual: "ipv4"},
 	{block: "client.artifact", names: "gcs_timeout hg_timeout s3_timeout", why: "artifacts come by http, https, git or from local files"},
 	{block: "client.artifact", names: "filesystem_isolation_extra_paths disable_artifact_inspection",

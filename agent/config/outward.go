@@ -42,8 +42,8 @@ func OutwardIPs() []netip.Addr {
 			}
 		}
 	}
-	floating := ipnet.Floating()
-	return slices.DeleteFunc(outward(links), func(a netip.Addr) bool { return slices.Contains(floating, a) })
+	leaving := append(ipnet.Floating(), ipnet.Temporary()...)
+	return slices.DeleteFunc(outward(links), func(a netip.Addr) bool { return slices.Contains(leaving, a) })
 }
 
 // outward lists the interfaces' addresses in the kernel's order, so that an agent without an advertise block finds the same

@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/drivers/container"
 	"github.com/steppe-project/steppe/drivers/network/bridge"
+	"github.com/steppe-project/steppe/model/ipv6"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -145,6 +146,9 @@ func networks(f *plugins.Fingerprint, err error) (network, firewall api.Finding)
 			strings.TrimSuffix(f.Description, "; "+remarks)), Found("firewall", api.FindingFailed, "%s", remarks)
 	}
 	network = Found("network", api.FindingOK, "a container on %s reaches the name server and the node", f.Attributes["network.bridge.name"].Text())
+	if f.Attributes[ipv6.Attr].Text() != "" {
+		network.Message += ", and has IPv6"
+	}
 	if _, note, noted := strings.Cut(f.Description, "; "); noted {
 		network = Found("network", api.FindingWarning, "%s", note)
 	}

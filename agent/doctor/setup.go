@@ -53,7 +53,7 @@ func ports(cfg *config.Config) []api.Finding {
 	var all []firewall.Port
 	add := func(proto byte, port int, bind, advertise string) {
 		name, addr := listensAt(bind, cfg.BindAddr, advertise)
-		if addr.Is4() {
+		if addr.IsValid() {
 			link = name
 			all = append(all, firewall.Port{Proto: proto, Addr: addr, Port: uint16(port)})
 		}
@@ -81,7 +81,7 @@ func ports(cfg *config.Config) []api.Finding {
 // internet. It returns "" if the ports are open or the firewall cannot be read. Ports that are 0 are skipped.
 func ClosedToClients(address string, ports ...int) string {
 	link, addr := listensAt(address, "", "")
-	if !addr.Is4() {
+	if !addr.IsValid() {
 		return ""
 	}
 	var all []firewall.Port

@@ -5,6 +5,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -121,7 +122,7 @@ func ports(o *base.IO, a *model.Allocation) {
 			to = fmt.Sprint(p.To)
 		}
 		host, port := a.NetworkStatus.ReachedAt(p)
-		rows = append(rows, []string{p.Label, fmt.Sprintf("%s:%d", host, port), to})
+		rows = append(rows, []string{p.Label, net.JoinHostPort(host, fmt.Sprint(port)), to})
 	}
 	o.Table([]string{"Label", "Address", "To"}, rows)
 }

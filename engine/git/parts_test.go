@@ -222,3 +222,11 @@ func TestUntrustedCommitGetsOnlyPublicSubmodules(t *testing.T) {
 	c.Into = t.TempDir()
 	wantFiles(t, newForge(t, library+"pin lib x $PUBLIC/lib; save").private, c, map[string]string{"x/file": "code", "logo": "red"})
 }
+
+func TestMetadataServicesAreRefused(t *testing.T) {
+	for address, refused := range map[string]bool{"169.254.169.254:80": true, "[fd00:ec2::254]:80": true, "[64:ff9b::a9fe:a9fe]:80": true, "[2001:db8::1]:80": false} {
+		if err := CheckAddress(address, nil); (err != nil) != refused {
+			t.Errorf("%s: %v", address, err)
+		}
+	}
+}

@@ -208,7 +208,7 @@ func (v *resolver) route(out *serviceSpec, s *model.Service, need network.Need) 
 		out.Address, out.Port = cmp.Or(out.Address, at.HostIP), cmp.Or(at.HostPort, at.Port)
 	}
 	if s.AddressMode == "alloc_ipv6" && !strings.Contains(at.Address, ":") {
-		out.note("the allocation has no IPv6 address: its IPv4 address is announced")
+		out.note("nothing can connect to the allocation's IPv6 address: its IPv4 address is announced")
 	}
 	if need.Port == "" {
 		if at.Address != "" && (slices.Contains(out.Tags, plugins.TagAllPorts) || s.Headless && v.of.Pod() != nil) {

@@ -3,7 +3,6 @@ package fingerprint
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"net"
 	"net/netip"
 	"os"
@@ -13,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/ipnet"
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -42,9 +40,9 @@ func (f *Facts) network(c Config) part {
 		return part{err: fmt.Errorf("list network interfaces: %w", err)}
 	}
 	var links []link
-	floating := ipnet.Floating()
+	leaving := append(ipnet.Floating(), ipnet.Temporary()...)
 	for _, i := range interfaces {
-		if addrs, err := addresses(i, floating); err == nil && len(addrs) > 0 { // skip interfaces that have disappeared or have no address
+		if addrs, err := addresses(i, leaving); err == nil && len(addrs) > 0 { // skip interfaces that have disappeared or have no address
 			links = append(links, link{i, addrs})
 		}
 	}
@@ -90,15 +88,11 @@ func (f *Facts) describeLinks(c Config, links []link, name string) part {
 		}
 	}
 	f.addLoopback(c)
-	attrs := map[string]string{"unique.network.ip-address": own[0].Addr().String()}
-	if names := withoutIPv4(f.Resources.NodeNetworks); len(names) > 0 {
-		attrs[model.AttrWithoutIPv4] = strings.Join(names, ",")
-	}
-	return part{attrs: attrs}
+	return part{attrs: map[string]string{"unique.network.ip-address": own[0].Addr().String()}}
 }
 
 // clusterLink finds the network interface that has the agent's advertised address, unless the operator has configured an
-// interface. It ignores an IPv6 address, because services need IPv4.
+// interface. It ignores an IPv6 address, because nodes without IPv6 could not reach the ports there.
 func clusterLink(c Config, links []link) (at netip.Prefix, device string) {
 	if c.NetworkInterface != "" || c.Loopback || !c.ClusterAddr.Is4() || c.ClusterAddr.IsLoopback() {
 		return at, ""
@@ -109,18 +103,6 @@ func clusterLink(c Config, links []link) (at netip.Prefix, device string) {
 		}
 	}
 	return at, ""
-}
-
-// withoutIPv4 lists the host networks that have IPv6 addresses only.
-func withoutIPv4(networks []*model.NodeNetworkResource) []string {
-	hasIPv4 := map[string]bool{}
-	for _, n := range networks {
-		for _, a := range n.Addresses {
-			hasIPv4[a.Alias] = hasIPv4[a.Alias] || a.Family == "ipv4"
-		}
-	}
-	maps.DeleteFunc(hasIPv4, func(_ string, has bool) bool { return has })
-	return seq.SortedKeys(hasIPv4)
 }
 
 // addLoopback offers 127.0.0.1 as a host network, unless the operator has one of that name. It is added last, because
@@ -140,7 +122,7 @@ func (f *Facts) addLoopback(c Config) {
 }
 
 // addresses returns the addresses of an interface that tasks can use, IPv4 first.
-func addresses(i net.Interface, floating []netip.Addr) ([]netip.Prefix, error) {
+func addresses(i net.Interface, leaving []netip.Addr) ([]netip.Prefix, error) {
 	if i.Flags&net.FlagUp == 0 {
 		return nil, nil
 	}
@@ -152,7 +134,7 @@ func addresses(i net.Interface, floating []netip.Addr) ([]netip.Prefix, error) {
 	for _, a := range all {
 		p, err := netip.ParsePrefix(a.String())
 		switch {
-		case err != nil || p.Addr().IsLinkLocalUnicast() || slices.Contains(floating, p.Addr()):
+		case err != nil || p.Addr().IsLinkLocalUnicast() || slices.Contains(leaving, p.Addr()):
 		case p.Addr().Unmap().Is4():
 			four = append(four, p)
 		default:

@@ -52,17 +52,16 @@ func (c *compiler) filter(own *policy.Instance, d policy.Direction) *plugins.Fil
 	f := &plugins.Filter{}
 	for _, r := range rules {
 		out := plugins.FilterRule{Range: r.Range, Except: r.Except}
+		out.Ports = seq.Map(r.Ports, func(p policy.Ports) plugins.PortRange {
+			return plugins.PortRange{Protocol: protocols[p.Protocol], First: p.First, Last: p.Last}
+		})
 		switch {
 		case r.Selector != nil:
 			out.Set = c.set(r.Selector)
 		case !r.Range.IsValid():
+			f.Rules = append(f.Rules, plugins.FilterRule{Range: netip.PrefixFrom(netip.IPv6Unspecified(), 0), Ports: out.Ports})
 			out.Range = netip.PrefixFrom(netip.IPv4Unspecified(), 0)
-		case !r.Range.Addr().Is4():
-			continue // skip IPv6 ranges: allocations have only IPv4 addresses
 		}
-		out.Ports = seq.Map(r.Ports, func(p policy.Ports) plugins.PortRange {
-			return plugins.PortRange{Protocol: protocols[p.Protocol], First: p.First, Last: p.Last}
-		})
 		f.Rules = append(f.Rules, out)
 		if d == policy.Inbound && r.Range.IsValid() {
 			if nodes := c.nodes(r); nodes != 0 {

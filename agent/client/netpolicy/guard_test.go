@@ -49,7 +49,8 @@ func TestCompile(t *testing.T) {
 	if len(u.Guards) != 1 || u.Guards[0].ID != "db" || u.Guards[0].Outbound != nil {
 		t.Fatalf("%+v", u)
 	}
-	const want = "[{1 invalid Prefix [] [{6 5432 5432}]} {0 0.0.0.0/0 [] [{17 53 53}]}] [[10.208.2.2 10.208.2.9 172.26.64.2]]"
+	const want = "[{1 invalid Prefix [] [{6 5432 5432}]} {0 2001:db8::/32 [] []} {0 ::/0 [] [{17 53 53}]} {0 0.0.0.0/0 [] [{17 53 53}]}] " +
+		"[[10.208.2.2 10.208.2.9 172.26.64.2]]"
 	if got := fmt.Sprint(u.Guards[0].Inbound.Rules, u.Sets); got != want {
 		t.Errorf("%s, want %s", got, want)
 	}

@@ -16,11 +16,28 @@ type Exposure struct {
 	// If Public is valid, ports that were assigned on the address Cluster are also published on Public. Other nodes connect to
 	// Cluster, and outside clients to Public.
 	Cluster, Public netip.Addr
+	// IPv6 has the addresses of that family, or "::" for all that the machine has now or later.
+	IPv6 []netip.Addr
+}
+
+// ExposureIPv6 returns Exposure.IPv6. A node that is confined to one interface uses only the addresses of that.
+func ExposureIPv6(resources *model.NodeResources, confined bool) (all []netip.Addr) {
+	if !confined {
+		return []netip.Addr{netip.IPv6Unspecified()}
+	}
+	for _, n := range resources.NodeNetworks {
+		for _, a := range n.Addresses {
+			if addr, _ := netip.ParseAddr(a.Address); a.Alias == "default" && addr.Is6() && addr.IsGlobalUnicast() {
+				all = append(all, addr)
+			}
+		}
+	}
+	return all
 }
 
 // widen returns the ports to publish, extended to the additional addresses.
 func (e Exposure) widen(a attach.Alloc, ports []plugins.PublishedPort) []plugins.PublishedPort {
-	if !e.Wildcard && !e.Public.IsValid() {
+	if !e.Wildcard && !e.Public.IsValid() && len(e.IPv6) == 0 {
 		return ports
 	}
 	named := map[string]bool{}
@@ -35,11 +52,34 @@ func (e Exposure) widen(a attach.Alloc, ports []plugins.PublishedPort) []plugins
 			continue // the wildcard address already covers localhost
 		case e.Wildcard:
 			p.HostIP = ""
-		case p.HostIP == e.Cluster.String():
-			out = append(out, p)
-			p.HostIP = e.Public.String()
+		default:
+			out = append(out, e.spread(p, a.Group.NamedNetwork() == "")...)
+			continue
 		}
 		out = append(out, p)
+	}
+	return out
+}
+
+// spread returns a port of the default host network at all its addresses. Only the built-in bridge gets those of IPv6.
+func (e Exposure) spread(p plugins.PublishedPort, builtIn bool) []plugins.PublishedPort {
+	assigned, _ := netip.ParseAddr(p.HostIP)
+	out := []plugins.PublishedPort{p}
+	if e.Public.IsValid() && assigned == e.Cluster {
+		p.HostIP = e.Public.String()
+		out = append(out, p)
+	}
+	if !builtIn || !assigned.IsValid() || assigned.IsLoopback() || assigned.IsUnspecified() {
+		return out
+	}
+	for _, addr := range e.IPv6 {
+		switch {
+		case assigned.Is6() && addr.IsUnspecified():
+			out[0].HostIP = addr.String()
+		case addr != assigned: // a program that has the port only for IPv6 keeps it
+			p.HostIP, p.Soft = addr.String(), true
+			out = append(out, p)
+		}
 	}
 	return out
 }

@@ -29,3 +29,32 @@ func TestExposure(t *testing.T) {
 		}
 	}
 }
+
+func TestExposureOfIPv6(t *testing.T) {
+	machine := &model.NodeResources{NodeNetworks: []*model.NodeNetworkResource{{Addresses: []model.NodeNetworkAddress{
+		{Alias: "default", Address: "10.0.0.1"}, {Alias: "default", Address: "fd00::1"}, {Alias: "other", Address: "2001:db8::1"},
+	}}}}
+	for _, c := range []struct {
+		assigned, network, mode string
+		confined                bool
+		want                    string
+	}{
+		{assigned: "10.0.0.1", want: "10.0.0.1 ::? 127.0.0.1?"},
+		{assigned: "fd00::1", want: ":: 127.0.0.1?"},
+		{assigned: "10.0.0.1", confined: true, want: "10.0.0.1 fd00::1? 127.0.0.1?"},
+		{assigned: "fd00::1", confined: true, want: "fd00::1 127.0.0.1?"},
+		{assigned: "10.0.0.1", network: "private", want: "10.0.0.1 127.0.0.1?"},
+		{assigned: "10.0.0.1", mode: "cni/lan", want: "10.0.0.1 127.0.0.1?"},
+		{assigned: "127.0.0.1", want: "127.0.0.1"},
+	} {
+		a := attach.Alloc{Group: &model.TaskGroup{Networks: []*model.NetworkResource{{Mode: c.mode, DynamicPorts: []model.Port{{Label: "web", HostNetwork: c.network}}}}}}
+		e := Exposure{IPv6: ExposureIPv6(machine, c.confined)}
+		var got []string
+		for _, p := range e.widen(a, publish([]model.PortMapping{{Label: "web", HostIP: c.assigned, Value: 80}}, nil)) {
+			got = append(got, p.HostIP+map[bool]string{true: "?"}[p.Soft])
+		}
+		if strings.Join(got, " ") != c.want {
+			t.Errorf("%+v: %s", c, got)
+		}
+	}
+}

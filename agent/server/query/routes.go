@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/ipv6"
 	"github.com/steppe-project/steppe/model/regions"
 	"github.com/steppe-project/steppe/model/routing"
 )
@@ -110,7 +111,7 @@ func claimed(snap *state.Snapshot, r *model.ServiceRegistration) bool {
 func ownersOf(snap *state.Snapshot) *routing.Owners {
 	o := routing.NewOwners()
 	for n := range snap.Nodes(state.Range{}) {
-		o.AddMachine(n.Addresses())
+		o.AddMachine(ipv6.WithOthers(n))
 	}
 	for a := range snap.AllServiceAddresses() {
 		address, _ := netip.ParseAddr(a.Address)
@@ -192,7 +193,7 @@ func nodeAddresses(snap *state.Snapshot, usual [2]string) map[string]string {
 		case ports != usual:
 			reason = fmt.Sprintf("node %s has other ports, %s for HTTP and %s for HTTPS", n.Name, cmp.Or(ports[0], "none"), cmp.Or(ports[1], "none"))
 		}
-		for _, address := range append(n.Addresses(), n.Attributes[routing.AttrPublicAddress], snap.IngressSettings().Floating()) {
+		for _, address := range append(ipv6.WithOthers(n), n.Attributes[routing.AttrPublicAddress], snap.IngressSettings().Floating()) {
 			if _, known := addresses[address]; address != "" && (!known || reason == "") { // a new machine may reuse the address of the one it replaced
 				addresses[address] = reason
 			}

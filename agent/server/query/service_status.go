@@ -310,7 +310,7 @@ func (d *describer) instance(a *model.Allocation, reported *model.AllocService) 
 	case route.VirtualPort == 0:
 		note(s, problem("set port in the service block", "the service has no port in job %q, so its address leads nowhere", a.JobID))
 	case route.Local == "" && route.Remote == "":
-		note(s, problem("announce an IPv4 address and a port", "the virtual address cannot lead to %q, which %s announces", i.Address, a.Name))
+		note(s, problem("announce an IP address and a port", "the virtual address cannot lead to %q, which %s announces", i.Address, a.Name))
 	case !reachedFromOthers(d.snap, row) && d.snap.Count(state.TableNodes) > 1:
 		note(s, problem("give the service a port of the group's network block, on an address that other nodes reach", "%s is reached from node %s only",
 			a.Name, a.NodeName))

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/opencontainers/cgroups"
@@ -17,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/entry"
 	"github.com/steppe-project/steppe/drivers/network/firewall"
 	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model/ipv6"
 )
 
 const (
@@ -67,14 +69,14 @@ func (b *build) fence() error {
 		return new(net.Dialer).DialContext(ctx, network, address)
 	}}
 	var f firewall.Fence
-	for _, text := range b.Ranges {
-		if r, _ := netip.ParsePrefix(text); r.Addr().Is4() {
+	for _, text := range slices.Concat(b.Ranges, ipv6.Metadata) {
+		if r, _ := netip.ParsePrefix(text); r.IsValid() {
 			f.Ranges = append(f.Ranges, r.Masked())
 		}
 	}
 	for _, text := range b.Machines {
-		if a, _ := netip.ParseAddr(text); a.Is4() {
-			f.Machines = append(f.Machines, a)
+		if a, _ := netip.ParseAddr(text); a.IsValid() {
+			f.Machines = append(f.Machines, a.Unmap().WithZone(""))
 		}
 	}
 	return f.Install()

@@ -27,6 +27,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/ipv6"
 	"github.com/steppe-project/steppe/model/repos"
 )
 
@@ -207,7 +208,7 @@ func checkAddress(snap *state.Snapshot, address string, trusted bool) error {
 	machines := []string{snap.IngressSettings().Floating()}
 	for n := range snap.Nodes(state.Range{}) {
 		host, _, _ := net.SplitHostPort(n.HTTPAddr)
-		machines = append(machines, host, n.Attributes[model.AttrAddress])
+		machines = append(append(machines, host, n.Attributes[model.AttrAddress]), ipv6.Of(n)...)
 	}
 	own, err := net.InterfaceAddrs()
 	for _, a := range own {

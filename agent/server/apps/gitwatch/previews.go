@@ -28,6 +28,11 @@ const (
 	postgres = "postgres"
 	// linkLocal is where clouds hand out a machine's credentials.
 	linkLocal = "169.254.0.0/16"
+	// internet6 leaves out the private addresses of IPv6, among which clouds do the same.
+	internet6 = "2000::/3"
+	// translated is how a machine with only IPv6 reaches IPv4 through its provider (RFC 6052).
+	translated          = "64:ff9b::/96"
+	translatedLinkLocal = "64:ff9b::a9fe:0/112"
 	// maxDismissed bounds the record of a repository with many branches.
 	maxDismissed = 1000
 	// metaRules is the meta key of a preview's namespace that has the ModifyIndex of the namespace whose rules it has.
@@ -155,7 +160,10 @@ func (h *Handlers) preparePreview(ctx context.Context, c *change, b *repos.Branc
 	if err := checkPreviews(c.snap, c.Source); err != nil {
 		return err
 	}
-	outbound := &model.NetworkRules{Allow: []*model.NetworkRule{{Job: policy.Any}, {CIDR: "0.0.0.0/0", Except: []string{c.snap.MeshConfig().Range, linkLocal}}}}
+	outbound := &model.NetworkRules{Allow: []*model.NetworkRule{
+		{Job: policy.Any}, {CIDR: "0.0.0.0/0", Except: []string{c.snap.MeshConfig().Range, linkLocal}},
+		{CIDR: internet6}, {CIDR: translated, Except: []string{translatedLinkLocal}},
+	}}
 	steps, err := fsm.Steps([]fsm.Body{
 		&fsm.UpsertNamespace{Namespace: previewNamespace(c.snap.Namespace(c.Namespace), c.Source, b)},
 		&fsm.PutNetworkPolicy{Policy: policy.Policy{Namespace: b.Namespace, Name: "preview", Rules: model.NetworkPolicy{Outbound: outbound}}},

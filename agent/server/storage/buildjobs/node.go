@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/builds"
+	"github.com/steppe-project/steppe/model/ipv6"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
@@ -71,7 +72,7 @@ func machinesOf(snap *state.Snapshot) []string {
 	addresses := []string{snap.IngressSettings().Floating()}
 	for n := range snap.Nodes(state.Range{}) {
 		host, _, _ := net.SplitHostPort(n.HTTPAddr)
-		addresses = append(addresses, host, n.Attributes[model.AttrAddress])
+		addresses = append(append(addresses, host, n.Attributes[model.AttrAddress]), ipv6.Of(n)...)
 		if n.NodeResources == nil {
 			continue
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/ipv6"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/regions"
@@ -179,7 +180,7 @@ func (b *builder) member(id string, n *model.Node) *msg.CatalogNode {
 	}
 	row.Away = n.Status == model.NodeStatusAway
 	row.Down = b.mesh && n.Status == model.NodeStatusDown
-	row.Addresses = n.Addresses()
+	row.Addresses = ipv6.WithOthers(n)
 	return row
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/ipv6"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -94,7 +95,7 @@ func diagnoseNodes(host, challenge string, addresses []netip.Addr, nodes map[net
 func nodesByAddress(snap *state.Snapshot) map[netip.Addr]*model.Node {
 	nodes := map[netip.Addr]*model.Node{}
 	for n := range snap.Nodes(state.Range{}) {
-		for _, text := range append(n.Addresses(), n.Attributes[routing.AttrPublicAddress]) {
+		for _, text := range append(ipv6.WithOthers(n), n.Attributes[routing.AttrPublicAddress]) {
 			if address, err := netip.ParseAddr(text); err == nil && (nodes[address] == nil || n.Status == model.NodeStatusReady) {
 				nodes[address] = n
 			}

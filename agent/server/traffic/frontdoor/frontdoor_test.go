@@ -26,6 +26,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/ipv6"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -158,6 +159,30 @@ func TestRecordsFollowTheNodes(t *testing.T) {
 	w.now = w.now.Add(keepUnused)
 	w.compare()
 	says(t, w.api.records, "[]")
+}
+
+func TestRecordsOfIPv6(t *testing.T) {
+	w := newWorld(t)
+	w.route("default", "shop")
+	w.node(1, "192.0.2.1", model.NodeStatusReady, ipv6.Attr, "2001:db8::1,2001:db8::11")
+	w.node(2, "192.0.2.2", model.NodeStatusReady, ipv6.Attr, "fd00::2")
+	w.node(3, "192.168.1.3", model.NodeStatusReady, ipv6.Attr, "2001:db8::3") // behind a router
+	w.node(4, "[2001:db8::4]", model.NodeStatusReady, model.AttrAddress, "2001:db8::4", ipv6.Attr, "2001:db8::4")
+	w.compare()
+	w.points("shop", both+" 2001:db8::1 2001:db8::4")
+	says(t, w.api.records, "AAAA 2001:db8::1 ")
+
+	w.node(1, "192.0.2.1", model.NodeStatusDown, ipv6.Attr, "2001:db8::1")
+	w.compare()
+	w.points("shop", "192.0.2.2 2001:db8::4")
+
+	for id := 1; id <= maxAddresses; id++ {
+		w.node(id, fmt.Sprint("203.100.113.10", id), model.NodeStatusReady, ipv6.Attr, fmt.Sprint("2001:1db8:1111:1111:1111:1111:1111:111", id))
+	}
+	w.compare()
+	if marker := w.values(markerLabel + "shop"); len(marker) != 1 || len(marker[0]) > 255 || len(w.values("shop")) <= maxAddresses {
+		t.Errorf("the marker is %q", marker)
+	}
 }
 
 func TestOthersRecordsStay(t *testing.T) {

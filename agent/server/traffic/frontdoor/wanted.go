@@ -11,13 +11,15 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/ipv6"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
 const (
-	// maxAddresses is the most that one name gets. A marker, which lists them, has 255 bytes.
+	// maxAddresses is the most nodes that one name gets. A marker has 255 bytes, of which maxListed are left to list their addresses.
 	maxAddresses = 5
+	maxListed    = 215
 	// maxHost leaves room for the labels of a challenge and its marker.
 	maxHost        = 229
 	challengeLabel = "_acme-challenge."
@@ -140,7 +142,7 @@ func ingressNodes(snap *state.Snapshot) []*model.Node {
 }
 
 func allAddresses(n *model.Node) []string {
-	return append(n.Addresses(), n.Attributes[routing.AttrAddress], n.Attributes[routing.AttrPublicAddress])
+	return append(ipv6.WithOthers(n), n.Attributes[routing.AttrAddress], n.Attributes[routing.AttrPublicAddress])
 }
 
 // usualPorts reports whether a browser finds a node's ingress. A NAT may forward to other ports.
@@ -161,10 +163,24 @@ func addressOf(snap *state.Snapshot, n *model.Node, private bool) string {
 		choice = []string{bound}
 	}
 	for i, text := range choice {
-		// Beside an IPv4 address, one of IPv6 may be temporary or closed by the router.
+		// Beside a private IPv4 address, one of IPv6 is often closed by the router.
 		if a, _ := netip.ParseAddr(text); a.IsGlobalUnicast() && routing.PublicAddress(a) != private && (a.Is4() || i == 0) {
 			return a.String()
 		}
+	}
+	return ""
+}
+
+// ipv6Beside returns the IPv6 address that goes with a node's public IPv4 address, or "". If the operator has named the address of the
+// ingress, it has no other.
+func ipv6Beside(n *model.Node, address string) string {
+	first, _ := netip.ParseAddr(address)
+	own := ipv6.Of(n)
+	if len(own) == 0 || !first.Is4() || !routing.PublicAddress(first) || n.Attributes[routing.AttrPublicAddress]+n.Attributes[routing.AttrAddress] != "" {
+		return ""
+	}
+	if second, _ := netip.ParseAddr(own[0]); routing.PublicAddress(second) {
+		return second.String()
 	}
 	return ""
 }
@@ -187,9 +203,15 @@ func ingressAddresses(snap *state.Snapshot, private bool, v verdict) (addresses 
 	})
 	nodes = prefer(prefer(nodes, func(n *model.Node) bool { return v.avoided[n.ID] == "" }), staying)
 	slices.SortStableFunc(nodes, func(a, b *model.Node) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) }) // so a new node changes least
+	var seconds []string
 	for _, n := range nodes {
 		if address := addressOf(snap, n, private); len(addresses) < maxAddresses && !slices.Contains(addresses, address) {
-			addresses = append(addresses, address)
+			addresses, seconds = append(addresses, address), append(seconds, ipv6Beside(n, address))
+		}
+	}
+	for _, address := range seconds {
+		if address != "" && len(strings.Join(addresses, " ")+" "+address) <= maxListed {
+			seq.AddOnce(&addresses, address)
 		}
 	}
 	slices.Sort(addresses)

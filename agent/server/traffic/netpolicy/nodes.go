@@ -7,6 +7,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/ipv6"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/policy"
 )
@@ -18,7 +19,7 @@ func (v *View) nodeAt(address netip.Addr) (found *model.Node) {
 	}
 	text := address.String()
 	for n := range v.snap.Nodes(state.Range{}) {
-		if (found == nil || found.Status != model.NodeStatusReady) && slices.Contains(n.Addresses(), text) {
+		if (found == nil || found.Status != model.NodeStatusReady) && slices.Contains(ipv6.WithOthers(n), text) {
 			found = n
 		}
 	}
