@@ -27,7 +27,7 @@ const stacksBytes = 512 << 10
 // Agent is one agent of a test cluster (a Site), running or not.
 type Agent struct {
 	Name string
-	// Addr is its IP address; ports are the usual ones.
+	// Addr is its IP address as URLs write it; ports are the usual ones.
 	Addr string
 	// DataDir keeps its state over restarts.
 	DataDir string
@@ -61,10 +61,14 @@ func (s *Site) Agent(name, conf string) *Agent {
 	n := len(s.agents) + 11
 	addr := fmt.Sprintf("127.%d.%d.%d", s.second, s.third, n)
 	if s.kind == Namespaces {
-		addr = fmt.Sprintf("%s%d", subnet, n)
-		s.plug(name, addr, subnet+"1", "master", "br0")
+		addr = s.machine(n)
+		s.plug(name, addr, s.machine(1), "master", "br0")
 	}
-	return s.agentAt(name, addr, conf)
+	a := s.agentAt(name, addr, conf)
+	if s.families == Both {
+		s.GiveIPv6(a)
+	}
+	return a
 }
 
 // AgentBehindNAT is like Agent, for a machine in a network of its own that only the test can connect to. Its
@@ -73,17 +77,25 @@ func (s *Site) AgentBehindNAT(name, conf string) *Agent {
 	s.t.Helper()
 	n := len(s.agents) + 11
 	inside, outside := fmt.Sprintf("192.168.%d.", n), fmt.Sprint(subnet, 100+n)
-	s.plug(name, inside+"2", inside+"1")
+	addr, family := inside+"2", strings.NewReplacer()
+	if s.families == OnlyIPv6 {
+		inside, outside = fmt.Sprintf("fd00:%d::", n), fmt.Sprint(subnet6, 100+n)
+		addr = "[" + inside + "2]"
+		family = strings.NewReplacer("/24 dev br0", "/64 dev br0 nodad preferred_lft 0", // the test must not connect from the router's address
+			"/24", "/64 nodad", "ipv4/ip_forward", "ipv6/conf/all/forwarding", "table ip", "table ip6",
+			"; ip saddr", "; ip6 saddr", "; ip daddr", "; meta l4proto != ipv6-icmp ip6 daddr")
+	}
+	s.plug(name, addr, inside+"1")
 	const router = `ip addr add %[2]s1/24 dev v%[1]s; ip addr add %[3]s/24 dev br0; echo 1 >/proc/sys/net/ipv4/ip_forward
 		nft 'table ip %[1]s {
 			chain out { type nat hook postrouting priority 100; ip saddr %[2]s2 snat to %[3]s; }
 			chain in { type filter hook forward priority 0; oifname v%[1]s ct state new drop; }
 			chain own { type filter hook input priority 0; ip daddr %[3]s drop; }
 		}'`
-	if err := s.ip("netns", "exec", s.space("hub"), "sh", "-ec", fmt.Sprintf(router, name, inside, outside)); err != nil {
+	if err := s.ip("netns", "exec", s.space("hub"), "sh", "-ec", fmt.Sprintf(family.Replace(router), name, inside, outside)); err != nil {
 		s.t.Fatal(err)
 	}
-	return s.agentAt(name, inside+"2", conf)
+	return s.agentAt(name, addr, conf)
 }
 
 func (s *Site) agentAt(name, addr, conf string) *Agent {
@@ -113,7 +125,7 @@ func (a *Agent) Conf() string { return a.conf }
 // Configure replaces the agent's configuration; the next start reads it.
 func (a *Agent) Configure(conf string) {
 	a.site.t.Helper()
-	text := fmt.Sprintf("name = %q\nbind_addr = %q\n", a.Name, a.Addr)
+	text := fmt.Sprintf("name = %q\nbind_addr = %q\n", a.Name, a.IP())
 	if !strings.Contains(conf, "data_dir") {
 		text += fmt.Sprintf("data_dir = %q\n", a.DataDir)
 	}

@@ -107,10 +107,13 @@ func PreviousVersion() string {
 	return cmp.Or(os.Getenv("STEPPE_PREVIOUS"), FirstRelease)
 }
 
-// Previous builds the binary of PreviousVersion. It skips the test if the Git history is unavailable, as in a shallow clone or a
-// source archive.
+// Previous builds the binary of PreviousVersion, unless STEPPE_PREVIOUS_BIN names one. It skips the test if the Git history is
+// unavailable, as in a shallow clone or a source archive.
 func Previous(t testing.TB) string {
 	t.Helper()
+	if ready := os.Getenv("STEPPE_PREVIOUS_BIN"); ready != "" {
+		return ready
+	}
 	commit := PreviousVersion()
 	released, err := releases.Read(Root)
 	if err != nil {

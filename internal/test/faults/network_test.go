@@ -161,14 +161,19 @@ func TestNetwork(t *testing.T) {
 	s := newShop(t)
 	n1, n2, n3 := s.nodes[0], s.nodes[1], s.nodes[2]
 	s.deployed()
+	lan, metric, narrowed := subnet+"0/24", "0", "1328"
+	if s.families == OnlyIPv6 {
+		lan, metric, narrowed = subnet6+"/64", "1", "1312"
+	}
 	for _, a := range s.nodes { // the agents' own connections must outlast the switch with the small MTU
-		s.must(s.ip("-n", s.space(a.Name), "route", "replace", subnet+"0/24", "dev", "eth0", "advmss", "1300"))
+		s.must(s.ip("-n", s.space(a.Name), "route", "replace", lan, "dev", "eth0", "metric", metric, "advmss", "1300"))
 	}
 
-	t.Log("a range that hides the machines is refused")
-	out, err := n1.CLI("network", "enable")
-	if err == nil || !strings.Contains(out, "overlaps this machine's route to "+subnet+"0/24") {
-		t.Fatalf("%v: %s", err, out)
+	if s.families != OnlyIPv6 {
+		t.Log("a range that hides the machines is refused")
+		if out, err := n1.CLI("network", "enable"); err == nil || !strings.Contains(out, "overlaps this machine's route to "+lan) {
+			t.Fatalf("%v: %s", err, out)
+		}
 	}
 
 	t.Log("the switch fails no request and restarts no task")
@@ -211,7 +216,7 @@ func TestNetwork(t *testing.T) {
 
 	t.Log("a switch that silently drops packets above 1,400 bytes")
 	s.must(s.ip("-n", s.space("hub"), "link", "set", "v"+n3.Name, "mtu", "1400"))
-	s.status("1328")
+	s.status(narrowed)
 	download(s.mateAddress(n3) + ":8003")()
 	s.pull(n1, "", "")
 	s.must(s.ip("-n", s.space("hub"), "link", "set", "v"+n3.Name, "mtu", "1500"))

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -45,7 +46,7 @@ func TestNetworkPolicy(t *testing.T) {
 	for _, a := range s.nodes {
 		s.reaches(mate(a), "web:80", true)
 		s.reaches(probe(a), s.mateAddress(a)+":8003", true)
-		for _, to := range []string{"web:80", s.nodes[0].Addr + ":8080", fmt.Sprint(instances[0].Address, ":", instances[0].Port)} {
+		for _, to := range []string{"web:80", s.nodes[0].Addr + ":8080", net.JoinHostPort(instances[0].Address, fmt.Sprint(instances[0].Port))} {
 			s.reaches(probe(a), to, false)
 		}
 		s.Await("the route works on "+a.Name, Patience, func() error {

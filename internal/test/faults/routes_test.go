@@ -57,7 +57,7 @@ const routedJob = `job "%[1]s" {
 func (s *shop) visitor(a *Agent, roots *x509.CertPool, keepAlive bool) *http.Client {
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		_, port, _ := net.SplitHostPort(address)
-		return s.dial(ctx, network, net.JoinHostPort(a.Addr, port))
+		return s.dial(ctx, network, net.JoinHostPort(a.IP(), port))
 	}
 	transport := &http.Transport{DialContext: dial, DisableKeepAlives: !keepAlive, ForceAttemptHTTP2: true, TLSClientConfig: &tls.Config{RootCAs: roots}}
 	s.t.Cleanup(transport.CloseIdleConnections)

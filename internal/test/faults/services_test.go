@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"math/rand/v2"
+	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -113,8 +114,11 @@ func newEmptyShop(t testing.TB) *shop {
 	return s
 }
 
-// buildGuest builds a static program of testdata, and returns its path.
+// buildGuest builds a static program of testdata, and returns its path. A machine without Go names a folder of them in STEPPE_GUESTS.
 func buildGuest(t testing.TB, name string) string {
+	if ready := os.Getenv("STEPPE_GUESTS"); ready != "" {
+		return filepath.Join(ready, name)
+	}
 	program := filepath.Join(t.TempDir(), name)
 	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", program, "./testdata/"+name)
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
@@ -126,11 +130,11 @@ func buildGuest(t testing.TB, name string) string {
 
 // newClosedShop configures the machines, and starts none.
 func newClosedShop(t testing.TB) *shop {
-	s := &shop{Site: NewSite(t, Namespaces)}
+	s := &shop{Site: newSite(t, Namespaces, Families(*families))}
 	s.http = &http.Client{Transport: &http.Transport{DialContext: s.dial, DisableKeepAlives: true}}
 	s.program = buildGuest(t, "web")
 	for i := range 3 {
-		conf := fmt.Sprintf("server {\n enabled = true\n bootstrap_expect = 3\n retry_join = [%q]\n}\nclient {\n enabled = true\n%s}\n", subnet+"11", options)
+		conf := fmt.Sprintf("server {\n enabled = true\n bootstrap_expect = 3\n retry_join = [%q]\n}\nclient {\n enabled = true\n%s}\n", s.machine(11), options)
 		s.nodes = append(s.nodes, s.Agent(fmt.Sprintf("n%d", i+1), conf))
 	}
 	return s
@@ -237,7 +241,7 @@ func (s *shop) agreed(nodes []*Agent, count int) time.Duration {
 		}
 		var want []string
 		for _, r := range all {
-			if !slices.ContainsFunc(nodes, func(a *Agent) bool { return a.Addr == r.Address }) {
+			if !slices.ContainsFunc(nodes, func(a *Agent) bool { return a.IP() == r.Address }) {
 				return fmt.Errorf("the catalogue has an instance on %s", r.Address)
 			}
 			want = append(want, r.AllocID)
@@ -293,7 +297,7 @@ func (s *shop) underLoad(work func()) {
 func (s *shop) sicken() time.Duration {
 	all, err := s.instances(s.nodes[0])
 	s.must(err)
-	url := fmt.Sprintf("http://%s:%d", all[0].Address, all[0].Port)
+	url := "http://" + net.JoinHostPort(all[0].Address, fmt.Sprint(all[0].Port))
 	s.must(s.get(url+"/sick", nil))
 	took := s.agreed(s.nodes, 1)
 	s.must(s.get(url+"/well", nil))
@@ -331,7 +335,7 @@ func (s *shop) nodePorts() {
 func (s *shop) hosting() *Agent {
 	all, err := s.instances(s.nodes[0])
 	s.must(err)
-	return s.nodes[slices.IndexFunc(s.nodes, func(a *Agent) bool { return a.Addr == all[0].Address })]
+	return s.nodes[slices.IndexFunc(s.nodes, func(a *Agent) bool { return a.IP() == all[0].Address })]
 }
 
 // lose has a machine vanish, and measures until no other reaches for it.

@@ -38,14 +38,15 @@ type Site struct {
 	// ResolvConf, if set, is the file that agents and commands in namespaces see as /etc/resolv.conf.
 	ResolvConf string
 
-	t      testing.TB
-	kind   Kind
-	tag    string // unique name, used in the names of all the site's resources
-	dir    string
-	key    string // the region's encryption key
-	second byte   // the second byte of the loopback addresses
-	third  byte
-	agents []*Agent
+	t        testing.TB
+	kind     Kind
+	families Families
+	tag      string // unique name, used in the names of all the site's resources
+	dir      string
+	key      string // the region's encryption key
+	second   byte   // the second byte of the loopback addresses
+	third    byte
+	agents   []*Agent
 }
 
 // sites counts the sites of this process, so that each gets different addresses.
@@ -54,12 +55,20 @@ var sites atomic.Uint32
 // NewSite returns a site without agents, which is removed when the test ends.
 func NewSite(t testing.TB, kind Kind) *Site {
 	t.Helper()
+	return newSite(t, kind, OnlyIPv4)
+}
+
+func newSite(t testing.TB, kind Kind, families Families) *Site {
+	t.Helper()
+	if families != OnlyIPv4 && families != OnlyIPv6 && families != Both {
+		t.Fatalf("-families is 4, 6 or both, not %q", families)
+	}
 	var noise [3 + 32]byte
 	if _, err := rand.Read(noise[:]); err != nil {
 		t.Fatal(err)
 	}
 	s := &Site{
-		t: t, kind: kind, tag: "stf" + hex.EncodeToString(noise[:3]),
+		t: t, kind: kind, families: families, tag: "stf" + hex.EncodeToString(noise[:3]),
 		key:    base64.StdEncoding.EncodeToString(noise[3:]),
 		second: 64 + noise[0]%128, third: byte(sites.Add(1)),
 	}
@@ -143,6 +152,9 @@ func (s *Site) makeHub() {
 			s.t.Fatal(err)
 		}
 	}
+	if s.families != OnlyIPv4 {
+		s.addAddress("hub", "br0", subnet6+"1", "")
+	}
 }
 
 // plug creates a network namespace, links it to the hub, and applies the given settings to the hub's end of the link.
@@ -153,15 +165,14 @@ func (s *Site) plug(name, addr, gateway string, settings ...string) {
 		{"netns", "add", own},
 		{"-n", hub, "link", "add", "v" + name, "type", "veth", "peer", "name", "eth0", "netns", own},
 		append([]string{"-n", hub, "link", "set", "v" + name, "up"}, settings...),
-		{"-n", own, "addr", "add", addr + "/24", "dev", "eth0"},
 		{"-n", own, "link", "set", "eth0", "up"},
 		{"-n", own, "link", "set", "lo", "up"},
-		{"-n", own, "route", "add", "default", "via", gateway},
 	} {
 		if err := s.ip(args...); err != nil {
 			s.t.Fatal(err)
 		}
 	}
+	s.addAddress(name, "eth0", addr, gateway)
 }
 
 // Cut disconnects an agent's machine from the network.
@@ -183,7 +194,7 @@ func (s *Site) dial(ctx context.Context, network, address string) (net.Conn, err
 	if s.kind == Loopback {
 		return d.DialContext(ctx, network, address)
 	}
-	return inSpace("/run/netns/"+s.space("hub"), func() (net.Conn, error) { return d.DialContext(ctx, network, address) })
+	return inSpace("/run/netns/"+s.space("hub"), func() (net.Conn, error) { return d.DialContext(ctx, network, s.dialled(address)) })
 }
 
 // inSpace calls open on a thread in another network namespace. A socket stays in the namespace in which it was created.

@@ -1,0 +1,131 @@
+package faults
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// With -families, the tests of services, routes, policies and the tunnel run on IPv6. These two add what they do not cover.
+
+// outsider serves HTTP at the hub's IPv6 address, and returns that with the port.
+func (s *shop) outsider() string {
+	l := must(inSpace("/run/netns/"+s.space("hub"), func() (net.Listener, error) { return net.Listen("tcp6", "[::]:0") }))
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "outside") })}
+	go func() { _ = server.Serve(l) }() // it ends with Close
+	s.t.Cleanup(func() { server.Close() })
+	return fmt.Sprintf("[%s1]:%d", subnet6, l.Addr().(*net.TCPAddr).Port)
+}
+
+func (s *shop) answers(url string) {
+	s.t.Helper()
+	s.Await(url+" answers", Patience, func() error {
+		resp, err := s.http.Do(must(http.NewRequestWithContext(short(), http.MethodGet, url, nil)))
+		if err != nil {
+			return err
+		}
+		return resp.Body.Close()
+	})
+}
+
+// TestOnlyIPv6 makes a cluster with init and join, which are told no address of their own machine.
+func TestOnlyIPv6(t *testing.T) {
+	t.Parallel()
+	s := &shop{Site: newSite(t, Namespaces, OnlyIPv6), program: buildGuest(t, "web")}
+	s.http = &http.Client{Transport: &http.Transport{DialContext: s.dial, DisableKeepAlives: true}}
+	n1, n2 := s.Agent("n1", ""), s.Agent("n2", "")
+	s.nodes = []*Agent{n1, n2}
+	with := filepath.Join(s.dir, "with.hcl")
+	s.must(os.WriteFile(with, []byte("client {\n"+options+"}\n"), 0o600))
+	setUp := func(a *Agent, args ...string) string {
+		dir := filepath.Join(s.dir, a.Name)
+		a.Env = []string{"XDG_CONFIG_HOME=" + dir + "/user"}
+		return a.succeeds(append(args, "-name", a.Name, "-config-dir", dir+"/conf", "-data-dir", a.DataDir, "-with", with)...)
+	}
+	out := setUp(n1, "init")
+	n1.UseToken(regexp.MustCompile(`NOMAD_TOKEN=(\S+)`).FindStringSubmatch(out)[1])
+	line := regexp.MustCompile(`steppe (join \S+ steppe-client-\S+)`).FindStringSubmatch(out)
+	if line == nil || !strings.Contains(line[1], n1.IP()) {
+		t.Fatalf("no command joins at %s:\n%s", n1.Addr, out)
+	}
+	setUp(n2, strings.Fields(strings.ReplaceAll(line[1], "'", ""))...)
+	s.Await("both nodes are ready", 2*Patience, func() error { return n1.Nodes(2) })
+	s.must(WriteImage(s.program+".tar", webImage, s.program))
+	s.Await("both have the image", Patience, func() error {
+		_, err := n1.CLI("image", "load", s.program+".tar")
+		return err
+	})
+	s.run(mateJob)
+	s.guardWeb("mate")
+	s.isKnown(n1, n2)
+	outside := s.outsider()
+	for _, a := range s.nodes {
+		s.reaches(mate(a), outside, true)
+		s.reaches(mate(a), "web:80", true)
+	}
+	s.served(nil, "http://web.test/")
+	s.status("1 of 1")
+	if out, _ := n1.CLI("doctor"); !strings.Contains(out, "and has IPv6") || regexp.MustCompile(`(?i)fail.*(ports|network|firewall|gossip)`).MatchString(out) {
+		t.Errorf("doctor says:\n%s", out)
+	}
+}
+
+// TestIPv6AfterUpgrade checks that running tasks gain IPv6 with an upgrade, or with their machine, and that they lose it on the way back.
+func TestIPv6AfterUpgrade(t *testing.T) {
+	if !*networkUpgrade {
+		t.Skip("give -network-upgrade")
+	}
+	old := Previous(t)
+	s := newClosedShop(t)
+	for _, a := range s.nodes {
+		a.Use(old)
+	}
+	s.addAddress("hub", "br0", subnet6+"1", "")
+	early, late := s.nodes[1], s.nodes[2]
+	addresses := map[*Agent]string{early: s.GiveIPv6(early)}
+	s.open()
+	s.enable()
+	s.run(mateJob)
+	s.run(fmt.Sprintf(probeJob, s.program))
+	s.guardWeb("mate")
+	s.deployed()
+	outside := s.outsider()
+	s.reaches(mate(early), "web:80", true)
+	s.reaches(mate(early), outside, false)
+	s.mateAddress(late)
+	tasks := s.Tasks()
+
+	s.upgrade(early, late) // one server stays behind, and so does the feature level
+	addresses[late] = s.GiveIPv6(late)
+	for a, address := range addresses {
+		s.reaches(mate(a), outside, true)
+		s.answers("http://" + address + ":8003")
+	}
+
+	early.Signal(syscall.SIGTERM)
+	early.Use(old)
+	early.Start()
+	s.complete()
+	s.reaches(mate(early), outside, false)
+	s.reaches(mate(early), "web:80", true)
+	s.reaches("http://"+early.Addr+":8001", "web:80", false)
+	s.Await("the port is closed again", Patience, func() error {
+		conn, err := s.dial(short(), "tcp", addresses[early]+":8003")
+		if err == nil {
+			return errors.Join(errors.New("it is open"), conn.Close())
+		}
+		return nil
+	})
+	if now := s.Tasks(); !maps.Equal(tasks, now) {
+		t.Errorf("the tasks were %v, and are %v", tasks, now)
+	}
+}

@@ -1,0 +1,12 @@
+#!/usr/bin/env bash
+# Runs on the server of ipv6.sh.
+. ./common-guest.sh
+
+step "Linux $(uname -r): the network plugin"
+./bridge.test -test.v -test.run 'IPv6|TestServiceProtocols'
+
+step "policies, routes and the kernel's tunnel on machines with only IPv6"
+dpkg -x steppe_*.deb package
+STEPPE_BIN=$(find "$PWD/package" -type f -path '*bin/steppe') STEPPE_GUESTS=$PWD ./faults.test -test.v -test.run '^TestNetworkPolicy$' -families 6
+
+echo "vm: all passed" >/dev/ttyS0
