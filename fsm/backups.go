@@ -241,6 +241,8 @@ type BeginRecovery struct {
 	Static []model.HostVolume `msg:",omitempty"`
 	// WithLogs brings databases forward to the last commit that was shipped.
 	WithLogs bool `msg:",omitempty"`
+	// Images has the keys of the images in the backup, which were saved after its state. It needs feature level Postgres.
+	Images []string `msg:",omitempty"`
 }
 
 func (c *BeginRecovery) apart() string { return "backup config" }
@@ -268,6 +270,11 @@ func (c *BeginRecovery) apply(x *tx) (result, error) {
 		x.Delete(copies) // the copies are on the old cluster's nodes
 	}
 	x.forgetReplicas()
+	for _, key := range c.Images {
+		if _, err := (&TrackImage{Digest: key, SavedTo: new(c.Config.Destination.String())}).apply(x); err != nil {
+			return nil, err
+		}
+	}
 	for _, v := range slices.Collect(x.Volumes(state.Range{})) {
 		if v.State != model.VolumeReady {
 			x.Delete(v) // it was being deleted

@@ -1501,8 +1501,8 @@ func (z *BeginOperation) Msgsize() (s int) {
 func (z *BeginRecovery) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
 	_ = zb0001Mask
 	if z.Static == nil {
 		zb0001Len--
@@ -1511,6 +1511,10 @@ func (z *BeginRecovery) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.WithLogs == false {
 		zb0001Len--
 		zb0001Mask |= 0x8
+	}
+	if z.Images == nil {
+		zb0001Len--
+		zb0001Mask |= 0x10
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1551,6 +1555,14 @@ func (z *BeginRecovery) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "WithLogs"
 			o = append(o, 0xa8, 0x57, 0x69, 0x74, 0x68, 0x4c, 0x6f, 0x67, 0x73)
 			o = msgp.AppendBool(o, z.WithLogs)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Images"
+			o = append(o, 0xa6, 0x49, 0x6d, 0x61, 0x67, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Images)))
+			for za0004 := range z.Images {
+				o = msgp.AppendString(o, z.Images[za0004])
+			}
 		}
 	}
 	return
@@ -1633,6 +1645,25 @@ func (z *BeginRecovery) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "WithLogs")
 				return
 			}
+		case "Images":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Images")
+				return
+			}
+			if cap(z.Images) >= int(zb0004) {
+				z.Images = (z.Images)[:zb0004]
+			} else {
+				z.Images = make([]string, zb0004)
+			}
+			for za0004 := range z.Images {
+				z.Images[za0004], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Images", za0004)
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1658,7 +1689,10 @@ func (z *BeginRecovery) Msgsize() (s int) {
 	for za0003 := range z.Static {
 		s += z.Static[za0003].Msgsize()
 	}
-	s += 9 + msgp.BoolSize
+	s += 9 + msgp.BoolSize + 7 + msgp.ArrayHeaderSize
+	for za0004 := range z.Images {
+		s += msgp.StringPrefixSize + len(z.Images[za0004])
+	}
 	return
 }
 

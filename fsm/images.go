@@ -92,7 +92,13 @@ func (c *PutImage) apply(x *tx) (result, error) {
 	for _, repository := range c.Repositories {
 		next.Repositories = withSorted(next.Repositories, repository)
 	}
-	next.Pushed = cmp.Or(c.Pushed, next.Pushed)
+	if c.Pushed != nil && next.Pushed != nil && len(c.Pushed.Signatures) == 0 { // a new tag leaves the signatures that a promotion has brought
+		pushed := *c.Pushed
+		pushed.Signatures = next.Pushed.Signatures
+		next.Pushed = &pushed
+	} else {
+		next.Pushed = cmp.Or(c.Pushed, next.Pushed)
+	}
 	next.Removed = false
 	next.Namespace, next.OrphanedAt = c.Namespace, 0
 	next.LoadedAt = x.time

@@ -160,6 +160,11 @@ func (c *Client) receiveImage(ctx context.Context, st *rpc.Stream[msg.ImageWants
 	if err := c.receiveBlobs(st, s, offer.Blobs); err != nil {
 		return err
 	}
+	if !offer.Hold && offer.ID != "" { // anything can be pushed, and trying again would not change it
+		if err := s.CheckRunnable(); err != nil {
+			return model.Errorf(model.CodeConflict, "%w", err)
+		}
+	}
 	if !unpacked {
 		_, err = c.unpack(ctx, s)
 	}

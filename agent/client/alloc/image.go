@@ -93,7 +93,11 @@ func (p *startPlan) obtain(ctx context.Context, images plugins.ImageKeeper, want
 	switch {
 	case loaded != "" && unavailable == nil:
 		return images.PullImage(ctx, &want, report)
+	case model.CodeOf(unavailable) == model.CodeConflict: // it is for another architecture, or no image at all
+		return nil, unavailable
 	case loaded != "" && strings.HasPrefix(name, "localhost/"): // localhost/ images are not in any registry
+		return nil, plugins.Recoverable(unavailable)
+	case model.CodeOf(unavailable) == model.CodeInvalid: // the cluster is its registry, and it may yet be pushed
 		return nil, plugins.Recoverable(unavailable)
 	case name != "":
 		image, err = p.pullWithLogin(ctx, images, want, name, report)

@@ -147,6 +147,12 @@ func (s *Staged) Adopt(dir string) error {
 	return err
 }
 
+// CheckRunnable returns an error if the staged blobs are no container image, or none for this machine.
+func (s *Staged) CheckRunnable() error {
+	_, err := blobDir{dir: s.dir}.describe(s.Digest)
+	return err
+}
+
 // unpacked returns the blobs of a built image that the Store has as layers already. Most of each new build is among them.
 func (s *Staged) unpacked() map[string]bool {
 	if s.Namespace == "" || s.ID != "" {

@@ -141,6 +141,9 @@ func restoreShop(t *testing.T, old, next *machines, other *Agent, port string) {
 		t.Fatal("the app has survived its machine")
 	}
 	next.init(next.all[slices.Index(old.all, other)], "-restore", bucket, "-key-file", keyFile)
+	if list := must(next.server.API.Images().Loaded(short())); !list[0].BackedUp {
+		t.Errorf("the restored cluster does not know that its backup has the image: %+v", list[0])
+	}
 	must(next.server.CLI("backup", "resume", "-yes"))
 	next.Await("the app serves again", Patience, func() error {
 		if err := servesPage(port); err != nil {

@@ -185,6 +185,11 @@ func TestRegistry(t *testing.T) {
 	s.refusesBadUploads(other)
 
 	t.Log("the image runs without a login, and a promotion makes the first release of production")
+	s.server.succeeds("run", "-detach", "-namespace", "production", "-name", "typo", registryHost+"/staging/shop:1")
+	awaitOutput(s.Site, s.server, `namespace "production" has no image`, "job", "status", "-namespace", "production", "typo")
+	s.server.succeeds("job", "stop", "-purge", "-namespace", "production", "typo")
+	ci.expect(http.StatusCreated, "", "PUT", "staging/foreign/manifests/1", ci.manifest("staging/foreign", program, "one", "s390x"))
+	s.says(s.server, false, "available for linux/s390x", "run", "-namespace", "staging", "-name", "foreign", registryHost+"/staging/foreign:1")
 	s.server.succeeds("run", "-namespace", "staging", "-name", "shop", "-e", "STAGE=test", registryHost+"/staging/shop:1")
 	s.runs("staging", "shop", "one", "test")
 	s.server.succeeds("app", "create", "-namespace", "production", "shop")
@@ -204,6 +209,9 @@ func TestRegistry(t *testing.T) {
 	t.Log("production needs nothing of staging, also for a rollback")
 	s.server.succeeds("app", "delete", "-namespace", "staging", "-yes", "shop")
 	s.server.succeeds("image", "delete", "-namespace", "staging", "-force", first)
+	if list := s.server.succeeds("image", "list", "-loaded", "-namespace", "staging"); strings.Count(list, "untagged") != 4 {
+		t.Errorf("only the two later pushes should have the manifests of their architectures:\n%s", list)
+	}
 	s.server.succeeds("rollback", "-namespace", "production", "shop")
 	s.runs("production", "shop", "one", "live")
 	other.expect(http.StatusOK, "s390x", "GET", "production/shop/manifests/"+first, nil)

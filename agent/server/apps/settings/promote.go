@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -23,7 +24,6 @@ type promotion struct {
 	*draft
 	from *apps.Record
 	// main is the other app's main service. code are all its services that run the same image, or one that it has built or pushed.
-	// The rest, such as a database in its Compose file, is none of its code.
 	main apps.Unit
 	code []apps.Unit
 	jobs []*model.Job
@@ -129,18 +129,51 @@ func (p *promotion) imageOf(ctx context.Context, u apps.Unit) (ref string, err e
 	return p.copies[digest], err
 }
 
-// counterpart returns the service of the other app whose code a service gets.
-func (p *promotion) counterpart(u, main apps.Unit) (from apps.Unit, found bool) {
-	i := slices.IndexFunc(p.code, func(other apps.Unit) bool {
-		if u.Process() != "" {
-			return other.Process() == u.Process()
+// counterparts returns, for each of the app's services that gets new code, the service of the other app that has it.
+func (p *promotion) counterparts(main apps.Unit) (map[apps.Unit]apps.Unit, error) {
+	own := seq.Select(apps.Units(p.app.Jobs...), func(u apps.Unit) bool { return u.Image() != "" && locked(p.snap, u.Job) == "" })
+	pairs, byImage := map[apps.Unit]apps.Unit{}, map[string]apps.Unit{}
+	for _, u := range own {
+		from, found := namesake(apps.Units(p.jobs...), u)
+		if !found {
+			continue
 		}
-		return u != main && other.Name() == u.Name()
-	})
-	if i >= 0 {
-		return p.code[i], true
+		// A service with data, such as a database in a Compose file, is not restarted for a newer image that nobody has asked for.
+		stateless := len(u.Task.VolumeMounts) == 0 && u.Task.Config["volumes"] == nil && u.Task.Config["mount"] == nil
+		if slices.Contains(p.code, from) || stateless && images.Repository(u.Image()) == images.Repository(from.Image()) {
+			pairs[u], byImage[u.Image()] = from, from
+		} else if digest := p.digestOf(from); digest != releases.Digests(p.snap, u.Job)[images.Written(u.Job, u.Group, u.Task)] {
+			p.warn("%s keeps its image %s, and that of %s is %s. To change it: steppe set -image", u.Name(), u.Image(), p.source(), from.Image())
+		}
 	}
-	return p.main, u.Image() == main.Image()
+	if _, found := namesake(own, p.main); !found { // then only apps of one image can be matched
+		if !oneImage(own) || !oneImage(apps.Units(p.jobs...)) {
+			return nil, conflict("%s has no service %q, so it is not clear which should get that image: give it with steppe set APP/SERVICE -image",
+				p.app.App, p.main.Name())
+		}
+		byImage[main.Image()] = p.main
+	}
+	for _, u := range own {
+		if from, found := byImage[u.Image()]; found && pairs[u].Job == nil {
+			pairs[u] = from
+		}
+	}
+	return pairs, nil
+}
+
+// namesake finds the service that has the name of another, or for source code its process.
+func namesake(units []apps.Unit, of apps.Unit) (u apps.Unit, found bool) {
+	i := slices.IndexFunc(units, func(u apps.Unit) bool {
+		return u.Image() != "" && u.Process() == of.Process() && (u.Process() != "" || u.Name() == of.Name())
+	})
+	if i < 0 {
+		return u, false
+	}
+	return units[i], true
+}
+
+func oneImage(units []apps.Unit) bool {
+	return !slices.ContainsFunc(units, func(u apps.Unit) bool { return u.Image() != units[0].Image() })
 }
 
 // update releases the code in an app that has had a release.
@@ -153,27 +186,24 @@ func (p *promotion) update(ctx context.Context, reason string) error {
 	if main.Image() == "" || main.Job.Meta[apps.MetaDatabase] != "" || len(p.app.Named) > 0 {
 		return invalid("%s is not a whole app that runs an image of its code", main.Name())
 	}
-	var units, sources []apps.Unit
-	for _, u := range apps.Units(p.app.Jobs...) {
-		switch from, found := p.counterpart(u, main); {
-		case !found || u.Image() == "" || locked(p.snap, u.Job) != "":
-		case u.Job.Stop:
-			p.warn("%s is stopped, and is left as it is", u.Name())
-		default:
-			units, sources = append(units, u), append(sources, from)
-		}
+	pairs, err := p.counterparts(main)
+	if err != nil {
+		return err
 	}
-	for i, u := range units {
-		if err := p.give(ctx, u, sources[i]); err != nil {
+	for _, u := range seq.Select(apps.Units(p.app.Jobs...), func(u apps.Unit) bool { return pairs[u].Job != nil }) {
+		if u.Job.Stop {
+			p.warn("%s is stopped, and is left as it is", u.Name())
+			continue
+		}
+		if err := p.give(ctx, u, pairs[u]); err != nil {
 			return err
 		}
-	}
-	for _, u := range units {
 		p.intent.Commands[u.Job.ID] = apps.ReleaseCommand(u.Job)
 	}
 	if err := p.release(ctx, reason); err != nil {
 		return err
 	}
+	sources := slices.Collect(maps.Values(pairs))
 	for _, u := range seq.Select(p.code, func(u apps.Unit) bool { return !slices.Contains(sources, u) }) {
 		if u.Process() == "" || main.Process() == "" || p.app.App != p.from.App || p.snap.Job(p.namespace, u.Job.ID) != nil {
 			p.warn("%s has %s, which is not promoted, because %s does not run it", p.source(), u.Name(), p.app.App)
@@ -181,7 +211,16 @@ func (p *promotion) update(ctx context.Context, reason string) error {
 			return err
 		}
 	}
-	return nil
+	return p.checkLive()
+}
+
+// checkLive refuses a promotion that changes nothing, unless the code that the app has is live. A pipeline may be repeating one that failed.
+func (p *promotion) checkLive() error {
+	h := releases.HistoryOf(p.snap, p.namespace, p.app.App)
+	if len(p.write.Jobs) > 0 || h.Present != nil && h.Present == h.Live() {
+		return nil
+	}
+	return conflict("%s has that code already, but it is not live: see steppe releases %s", p.app.App, hint.InNamespace(p.namespace, p.app.App))
 }
 
 // give has a service run the image of another. The commands of a Procfile belong to that code, so they come with it.
@@ -189,6 +228,9 @@ func (p *promotion) give(ctx context.Context, u, from apps.Unit) error {
 	ref, err := p.imageOf(ctx, from)
 	if err != nil {
 		return err
+	}
+	if p.ownImage(from) == nil && p.digestOf(from) == releases.Digests(p.snap, u.Job)[images.Written(u.Job, u.Group, u.Task)] {
+		return nil // a proxy from a registry is not restarted only to get a digest into its name
 	}
 	if images.Canonical(u.Image()) != images.Canonical(ref) {
 		u.Set(apps.KindImage, ref)

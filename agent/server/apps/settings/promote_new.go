@@ -2,12 +2,14 @@ package settings
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/routing"
@@ -63,11 +65,10 @@ func (p *promotion) addCopy(ctx context.Context, from apps.Unit) error {
 	}
 	u.Task.Config["image"], u.Group.Count, u.Group.Scaling, job.Settings = ref, min(u.Group.Count, 1), nil, nil
 	delete(u.Task.Config, "auth")
-	if u.Process() == "" { // a host path or a network share would be the other app's data
-		if slices.ContainsFunc(slices.Collect(maps.Values(u.Group.Volumes)), func(v *model.VolumeRequest) bool { return !v.Create || v.NFS != "" }) ||
-			u.Task.Config["volumes"] != nil || u.Task.Config["mount"] != nil || u.Task.Config["mounts"] != nil {
-			return conflict("%s mounts data that %s must not share: make the first release with steppe run, which can use the image %s",
-				p.source(), p.namespace+"/"+p.app.App, ref)
+	if u.Process() == "" {
+		if option := ownOption(u); option != "" {
+			return conflict("%s has %s, which may be meant only for it: make the first release of %s/%s with steppe run, which can use the image %s",
+				p.source(), option, p.namespace, p.app.App, ref)
 		}
 		u.Task.Env, u.Task.Templates = nil, nil
 	}
@@ -86,6 +87,30 @@ func (p *promotion) addCopy(ctx context.Context, from apps.Unit) error {
 	p.write.Plan, p.intent.Commands[job.ID] = true, apps.ReleaseCommand(job)
 	p.write.Jobs = append(p.write.Jobs, msg.JobRegisterRequest{WriteOptions: msg.WriteOptions{Namespace: p.namespace}, Job: job, EnforceIndex: true})
 	return nil
+}
+
+// ownOption names something that a container was given beside its image, and that could lead a copy to the original's data, or
+// returns "".
+func ownOption(u apps.Unit) string {
+	for _, key := range seq.SortedKeys(u.Task.Config) {
+		if !slices.Contains([]string{"image", "ports", "init", "force_pull", "memory_hard_limit"}, key) {
+			return "the option " + key
+		}
+	}
+	for _, name := range seq.SortedKeys(u.Group.Volumes) {
+		if v := u.Group.Volumes[name]; !v.Create || v.NFS != "" {
+			return "the volume " + v.Source
+		}
+	}
+	switch {
+	case len(fsm.StaticPorts(u.Job))+len(state.NodePortsOf(u.Job)) > 0:
+		return "a fixed port"
+	case len(u.Task.Artifacts) > 0:
+		return "an artifact"
+	case apps.ReleaseCommand(u.Job) != "":
+		return "a release command"
+	}
+	return ""
 }
 
 // routesOfCopy gives a web process the host name that a deploy would.

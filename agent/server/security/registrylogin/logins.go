@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
@@ -35,7 +36,7 @@ func (h *Handlers) Login(ctx context.Context, image string) (*msg.RegistryLogin,
 		h.Refresh(ctx)
 	}
 	sealed := h.Store.Snapshot().Variable(model.DefaultNamespace, model.RegistryLoginPath(registryOf(image)))
-	if sealed == nil {
+	if sealed == nil || isOwnRegistry(h.Store.Snapshot(), registryOf(image)) {
 		return &msg.RegistryLogin{}, nil
 	}
 	v, err := h.Open(ctx, sealed)
@@ -43,6 +44,14 @@ func (h *Handlers) Login(ctx context.Context, image string) (*msg.RegistryLogin,
 		return nil, err
 	}
 	return &msg.RegistryLogin{Username: v.Items["username"], Password: v.Items["password"]}, nil
+}
+
+// isOwnRegistry reports whether a host is this cluster. What a node pulls with the cluster's login is for every namespace, so that
+// would give one team's images to all.
+func isOwnRegistry(snap *state.Snapshot, host string) bool {
+	name, _, _ := strings.Cut(host, ":")
+	return name != "" && name == snap.IngressSettings().RegistryHost() ||
+		seq.Any(snap.Nodes(state.Range{}), func(n *model.Node) bool { return n.HTTPAddr == host })
 }
 
 // LoginAhead returns the registry login for an image that a node pulls ahead of an update. The node supplies the image's name

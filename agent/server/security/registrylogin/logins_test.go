@@ -3,8 +3,12 @@ package registrylogin
 import (
 	"testing"
 
+	"github.com/steppe-project/steppe/agent/server/memlog"
 	"github.com/steppe-project/steppe/drivers/container/image"
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/routing"
 )
 
 func TestRegistryIsTheDrivers(t *testing.T) {
@@ -24,6 +28,18 @@ func TestNamesRegistry(t *testing.T) {
 	} {
 		if namesRegistry(a, &model.Task{Config: map[string]any{"image": ref}}, "a.test") != want {
 			t.Errorf("%q: not %v", ref, want)
+		}
+	}
+}
+
+func TestOwnRegistryGetsNoLogin(t *testing.T) {
+	log := memlog.New()
+	log.Must(&fsm.FeatureLevel{Level: feature.Postgres})
+	log.Must(&fsm.IngressSettings{Settings: routing.Settings{Registry: new("images.test")}})
+	log.Must(&fsm.RegisterNode{Node: &model.Node{ID: "n", HTTPAddr: "10.0.0.1:4646"}})
+	for host, want := range map[string]bool{"images.test": true, "images.test:443": true, "10.0.0.1:4646": true, "10.0.0.1:5000": false, "other.test": false} {
+		if got := isOwnRegistry(log.Store.Snapshot(), host); got != want {
+			t.Errorf("%s is the cluster: %t, want %t", host, got, want)
 		}
 	}
 }

@@ -48,7 +48,11 @@ func (h *Handlers) beginRecovery(ctx context.Context, next backup.Config, in *ba
 	h.recoverFrom(&next, run)
 	return h.install(ctx, next, runs, func(c backup.Config) fsm.Body {
 		withLogs := run == runs[len(runs)-1] && !in.WithoutLogs && snap.FeatureLevel() >= feature.Postgres
-		return &fsm.BeginRecovery{Config: c, Points: h.pointsOf(run), Static: staticInUse(snap), WithLogs: withLogs}
+		begin := &fsm.BeginRecovery{Config: c, Points: h.pointsOf(run), Static: staticInUse(snap), WithLogs: withLogs}
+		if snap.FeatureLevel() >= feature.Postgres {
+			begin.Images = seq.Map(run.Images, func(i engine.RunImage) string { return i.Digest })
+		}
+		return begin
 	})
 }
 

@@ -114,7 +114,7 @@ func TestImagesAreBoundedInBytes(t *testing.T) {
 		img := imageOf("team", fmt.Sprint(i))
 		img.Blobs = []images.Blob{{Digest: img.Digest, Size: 10}, {Digest: imageOf("", "f").Digest, Size: 30}}
 		log.Must(img)
-		if err := checkBytes(log.Store.Snapshot(), &tenancy.Namespace{Name: "team"}); (err != nil) != full {
+		if err := checkBytes(log.Store.Snapshot(), &tenancy.Namespace{Name: "team"}, "global"); (err != nil) != full {
 			t.Errorf("with %d images: got %v, want a refusal: %t", i+1, err, full)
 		}
 	}

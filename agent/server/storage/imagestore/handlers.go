@@ -223,12 +223,21 @@ func removals(snap *state.Snapshot, r *msg.ImageRemoveRequest, within func(*imag
 		case img.Digest == name || len(r.Name) >= shortDigest && strings.HasPrefix(img.Digest, r.Name):
 			out = append(out, &fsm.RemoveImage{Digest: img.Key(), Names: present})
 		case slices.Contains(present, name):
-			out = append(out, &fsm.RemoveImage{Digest: img.Key(), Names: []string{name}})
+			out = append(out, &fsm.RemoveImage{Digest: img.Key(), Names: sameTag(img, name)})
 		case had && len(present) == 0:
 			out = append(out, &fsm.RemoveImage{Digest: img.Key()})
 		}
 	}
 	return out
+}
+
+// sameTag returns a name, and for a pushed image those that differ from it only in their host.
+func sameTag(img *images.Image, name string) []string {
+	_, path, _ := strings.Cut(name, "/")
+	return seq.Select(img.PresentNames(), func(other string) bool {
+		_, otherPath, _ := strings.Cut(other, "/")
+		return other == name || img.Pushed != nil && otherPath == path
+	})
 }
 
 // checkUnused refuses to remove an image name that a job currently uses, because the job's next version would not find the image.
@@ -290,6 +299,9 @@ func (s *Store) removeAll(ctx context.Context, snap *state.Snapshot, list []*fsm
 		if c.Erase {
 			gone := snap.Image(c.Digest)
 			out.Removal.Deleted = append(out.Removal.Deleted, gone.Digest)
+			if err := s.eraseParts(ctx, gone, used); err != nil {
+				return nil, err
+			}
 			if gone.ID == "" { // the leader purges the others, unless another namespace has the same
 				s.evict(ctx, now, gone.Digest)
 			}

@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/trash"
 )
 
 const (
@@ -66,15 +67,34 @@ func (s *Store) collect(ctx context.Context) error {
 			return err
 		}
 		s.cfg.Logger.Info("removing a loaded image that has lost its name, and that no version of a job needs", "image", img.String())
+		if err := s.eraseParts(ctx, img, used()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// eraseParts removes the manifests that were pushed only to be listed in an index that is gone, so that its room is free at once.
+func (s *Store) eraseParts(ctx context.Context, index *images.Image, used map[string]map[model.NamespacedID]bool) error {
+	for img := range s.cfg.State.Snapshot().Images() {
+		if img.Pushed == nil || !img.OwnedBy(index.Namespace) || len(img.Names) > 0 || img.LoadedAt > index.LoadedAt || used[img.Key()] != nil {
+			continue
+		}
+		if _, isPart := index.Blob(img.Digest); isPart {
+			err := s.propose(ctx, &fsm.RemoveImage{Digest: img.Key(), Erase: true, IfIndex: img.ModifyIndex})
+			if err != nil && model.CodeOf(err) != model.CodeConflict { // one that has just changed is collected later
+				return err
+			}
+		}
 	}
 	return nil
 }
 
 // awaited reports whether a pushed or promoted image that has no name may still be needed: by a client that has its digest or counts
-// on its blobs, or as a signature or attestation of another.
+// on its blobs, as a signature or attestation of another, or for the undo of its namespace's deletion.
 func (s *Store) awaited(snap *state.Snapshot, img *images.Image) bool {
-	if img.Namespace == "" || img.OrphanedAt != 0 {
-		return false
+	if img.OrphanedAt != 0 { // unlike a build, a pushed image may be the only copy that anybody has
+		return img.Pushed != nil && snap.Trashed(trash.Ref{Kind: trash.Namespace, Name: img.Namespace, Index: img.OrphanedAt}) != nil
 	}
 	if at, found := s.promised.Load(img.Key()); found && time.Since(at.(time.Time)) < pushGrace {
 		return true

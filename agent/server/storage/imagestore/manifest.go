@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"maps"
 	"slices"
 
 	"github.com/steppe-project/steppe/internal/seq"
@@ -110,6 +111,8 @@ func (m *manifest) describe(blob images.Blob) (*images.Pushed, error) {
 type contents struct {
 	*registry
 	places map[string]place
+	// visited has the manifests that were read, by digest.
+	visited map[string]bool
 	// ports and volumes are from the first configuration that has any.
 	ports, volumes []string
 }
@@ -119,13 +122,14 @@ func (c *contents) add(ctx context.Context, m *manifest, depth int) error {
 	if m.Config != nil {
 		parts = append(parts, *m.Config)
 	}
-	found, err := c.locate(ctx, seq.Map(parts, func(d descriptor) string { return d.Digest })...)
+	isNew := func(d descriptor) bool { return c.places[d.Digest].blob.Digest == "" }
+	found, err := c.locate(ctx, seq.Map(seq.Select(parts, isNew), func(d descriptor) string { return d.Digest })...)
 	if err != nil {
 		return err
 	}
-	unread := seq.Select(m.Manifests, func(d descriptor) bool { return c.places[d.Digest].blob.Digest == "" })
+	maps.Copy(c.places, found)
 	for _, d := range parts {
-		switch p, has := found[d.Digest]; {
+		switch p, has := c.places[d.Digest]; {
 		case !has && len(d.URLs) > 0 && m.Config != nil && d.Digest != m.Config.Digest: // a layer that may not be distributed
 		case !images.IsDigest(d.Digest):
 			return invalid("the manifest refers to %.140q, which is no SHA-256 digest", d.Digest)
@@ -133,14 +137,12 @@ func (c *contents) add(ctx context.Context, m *manifest, depth int) error {
 			return model.Errorf(model.CodeNotFound, "the manifest refers to %s, which was not uploaded, or has expired: push again", d.Digest)
 		case p.blob.Size != d.Size:
 			return invalid("the manifest gives %s %d bytes, and it has %d", d.Digest, d.Size, p.blob.Size)
-		default:
-			c.places[d.Digest] = p
 		}
 	}
 	if len(c.places) >= maxBlobs || depth > maxNesting {
 		return invalid("the image has more than %d blobs, or more than %d levels of indexes", maxBlobs, maxNesting)
 	}
-	for _, d := range slices.CompactFunc(unread, func(a, b descriptor) bool { return a.Digest == b.Digest }) {
+	for _, d := range m.Manifests {
 		if err := c.addChild(ctx, d, depth); err != nil {
 			return err
 		}
@@ -152,6 +154,10 @@ func (c *contents) addChild(ctx context.Context, d descriptor, depth int) error 
 	if !slices.Contains([]string{ociManifest, dockerManifest, ociIndex, dockerIndex}, d.MediaType) { // BuildKit lists its cache's blobs so
 		return nil
 	}
+	if c.visited[d.Digest] {
+		return nil
+	}
+	c.visited[d.Digest] = true
 	if d.Size > images.MaxManifestBytes {
 		return invalid("the manifest %s has more than %d MiB", d.Digest, images.MaxManifestBytes>>20)
 	}

@@ -39,7 +39,7 @@ func (s *Store) push(ctx context.Context, r *msg.RegistryPushRequest) (*msg.Regi
 		if put.Names, err = g.namesFor(r); err != nil {
 			return nil, err
 		}
-		c := &contents{registry: g, places: map[string]place{}}
+		c := &contents{registry: g, places: map[string]place{}, visited: map[string]bool{}}
 		if err := c.add(ctx, m, 1); err != nil {
 			return nil, err
 		}
@@ -145,33 +145,4 @@ func (s *Store) admitInTurn(ctx context.Context, put *fsm.PutImage, prepare func
 		return model.Errorf(model.CodeUnavailable, "%v", nodeError(n, err))
 	}
 	return s.propose(ctx, put)
-}
-
-// Promote gives a namespace its own copy of an image that another has built or pushed, and returns its name there, without a digest.
-// The copy has no tag, so it stays only while a job's version uses it. The caller has checked the permissions for both namespaces.
-func (s *Store) Promote(ctx context.Context, img *images.Image, name, namespace string, dryRun bool) (string, error) {
-	host, repository, _ := strings.Cut(images.Repository(name), "/")
-	name = host + "/" + repository
-	if path, found := strings.CutPrefix(repository, img.Namespace+"/"); found && img.Pushed != nil {
-		name, repository = host+"/"+namespace+"/"+path, path
-	}
-	g, err := s.registryOf(ctx, namespace)
-	if err != nil || img.Namespace == namespace {
-		return name, err
-	}
-	if _, err := allowedNames(g.snap, g.ns, []string{name + ":latest"}); err != nil {
-		return "", err
-	}
-	put := &fsm.PutImage{
-		Digest: img.Digest, Blobs: img.Blobs, Ports: img.Ports, Volumes: img.Volumes, Repositories: []string{repository},
-		Pushed: withSignatures(g.snap, img).Pushed,
-	}
-	if dryRun {
-		return name, checkRoom(g.snap, g.ns, s.cfg.Region, put)
-	}
-	return name, s.admit(ctx, namespace, put, func(*registry) (blobSource, error) {
-		return func(blob images.Blob, consume func(io.Reader) error) error {
-			return s.ReadBlob(ctx, img, blob, consume)
-		}, nil
-	})
 }

@@ -104,3 +104,41 @@ func TestManifestsThatAreRefused(t *testing.T) {
 		says(t, err, want)
 	}
 }
+
+func TestPushedImageWaitsForTheUndoOfItsNamespace(t *testing.T) {
+	w := pushedWorld(t)
+	w.join("a", feature.Postgres, "amd64")
+	key := w.pushed("other", "shop", images.Pushed{}, "r.test/other/shop:1")
+	w.log.Must(&fsm.DeleteNamespace{Name: "other"})
+	w.keeps(map[string]bool{key: true})
+	w.log.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "other"}})
+	if holderOf(w.log.Store.Snapshot(), "other", digestOf("shop")) != nil {
+		t.Error("a new namespace of the name has the image")
+	}
+	w.log.Must(&fsm.DeleteNamespace{Name: "other", Forever: true})
+	w.keeps(map[string]bool{key: false})
+}
+
+func TestNewTagLeavesThePromotedSignatures(t *testing.T) {
+	w := pushedWorld(t)
+	key := w.pushed("default", "shop", images.Pushed{Signatures: []images.Signature{{Digests: []string{digestOf("shop")}}}})
+	w.pushed("default", "shop", images.Pushed{}, "r.test/default/shop:1")
+	if snap := w.log.Store.Snapshot(); len(signaturesOf(snap, snap.Image(key))) != 1 {
+		t.Errorf("the image has %+v", snap.Image(key).Pushed)
+	}
+}
+
+func TestForcePullFindsOnlyPushedImages(t *testing.T) {
+	w := pushedWorld(t)
+	w.join("a", feature.Postgres, "amd64")
+	w.loadOn("a", "loaded")
+	w.pushed("default", "pushed", images.Pushed{}, "r.test/default/shop:1")
+	for name, want := range map[string]string{web: "", "r.test/default/shop:1": digestOf("pushed")} {
+		job := w.run(name).Copy()
+		task := job.TaskGroups[0].Tasks[0]
+		task.Config["force_pull"] = true
+		if got := Digest(w.log.Store.Snapshot(), &model.Allocation{Namespace: "default", TaskGroup: "g", Job: job}, task, "a"); got != want {
+			t.Errorf("%s is %q, want %q", name, got, want)
+		}
+	}
+}

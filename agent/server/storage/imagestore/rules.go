@@ -43,6 +43,18 @@ func containerNodes(snap *state.Snapshot) []*model.Node {
 	}))
 }
 
+// refOf is like images.Ref, except that force_pull does not pass a pushed image by: the cluster is its registry.
+func refOf(snap *state.Snapshot, a *model.Allocation, t *model.Task) string {
+	g := a.Job.Group(a.TaskGroup)
+	if t.Config["force_pull"] == true && t.Config["builder"] != true {
+		ref := images.Canonical(images.Written(a.Job, g, t))
+		if img := images.Resolve(snap.Images(), ref, a.Job, ""); img != nil && img.ID != "" {
+			return ref
+		}
+	}
+	return images.Ref(a.Job, g, t)
+}
+
 // Digest returns the digest of the image that a task must run on a node, or "" if the node resolves the name itself. It prefers
 // the digest that instances of the same job version run, then that of its release, then the loaded image that the version names,
 // and after a revert the digest that ran before.
@@ -68,7 +80,7 @@ func Digest(snap *state.Snapshot, a *model.Allocation, t *model.Task, nodeID str
 		return digest
 	}
 	if n := snap.Node(nodeID); understands(n) {
-		if img := images.Resolve(snap.Images(), images.Ref(a.Job, a.Job.Group(a.TaskGroup), t), a.Job, archOf(n)); img != nil {
+		if img := images.Resolve(snap.Images(), refOf(snap, a, t), a.Job, archOf(n)); img != nil {
 			return img.Digest
 		}
 	}
@@ -119,6 +131,9 @@ func Trust(snap *state.Snapshot, a *model.Allocation) *images.Trust {
 		return trust
 	}
 	refs := slices.Collect(images.Refs(a.Job))
+	for _, t := range g.Tasks {
+		refs = append(refs, refOf(snap, a, t))
+	}
 	for _, d := range a.Debug {
 		refs = append(refs, images.Ref(a.Job, g, d.Task))
 	}
@@ -153,7 +168,7 @@ func isSigned(snap *state.Snapshot, img *images.Image, keys []string) bool {
 	return slices.ContainsFunc(signaturesOf(snap, img), func(s images.Signature) bool { return signing.Signature(s).Signer(parsed) >= 0 })
 }
 
-// withSignatures returns a pushed image with its signatures in its own record, for a namespace or region that gets no other.
+// withSignatures returns a pushed image with its signatures in its own record, for a namespace or region that may not get theirs.
 func withSignatures(snap *state.Snapshot, img *images.Image) *images.Image {
 	if img.Pushed == nil {
 		return img

@@ -230,11 +230,11 @@ func (s *Store) fetch(ctx context.Context, st *rpc.Stream[msg.ImageFetchReport, 
 	if err != nil {
 		return err
 	}
-	n, ref := snap.Node(r.NodeID), images.Ref(a.Job, a.Job.Group(a.TaskGroup), t)
+	n, ref := snap.Node(r.NodeID), refOf(snap, a, t)
 	img := images.Resolve(snap.Images(), images.Canonical(cmp.Or(r.Name, ref)), a.Job, archOf(n))
 	named := func(name images.Name) bool { return images.Matches(ref, name.Ref) }
 	if img == nil || !images.Matches(ref, img.Digest) && !slices.ContainsFunc(img.Names, named) {
-		return model.Errorf(model.CodeNotFound, "task %q names no loaded image", r.Task)
+		return notHeld(snap, a, t)
 	}
 	if why := snap.Namespace(a.Namespace).HeldImageViolation(img); why != "" && strings.Contains(ref, "${") { // the gate could not know it
 		return model.Errorf(model.CodeDenied, "namespace %q: %s", a.Namespace, why)
@@ -248,8 +248,22 @@ func (s *Store) fetch(ctx context.Context, st *rpc.Stream[msg.ImageFetchReport, 
 		}
 	}
 	progress(img.Size())
-	if err := s.sendTo(ctx, n, s.offerOf(img, n), img, progress); err != nil {
+	switch err := s.sendTo(ctx, n, s.offerOf(img, n), img, progress); {
+	case model.CodeOf(err) == model.CodeConflict:
+		return model.Errorf(model.CodeConflict, "%s cannot run: %v", describe(img), err)
+	case err != nil:
 		return model.Errorf(model.CodeUnavailable, "%v", err)
 	}
 	return nil
+}
+
+// notHeld returns the error for a task whose image the cluster does not hold. With CodeNotFound, the node asks the image's registry.
+// That is no use if the cluster is that registry, unless the task has a login.
+func notHeld(snap *state.Snapshot, a *model.Allocation, t *model.Task) error {
+	name := images.Written(a.Job, a.Job.Group(a.TaskGroup), t)
+	if host := snap.IngressSettings().RegistryHost(); host != "" && strings.HasPrefix(name, host+"/") && t.Config["auth"] == nil {
+		return model.Errorf(model.CodeInvalid, "namespace %q has no image %s: see steppe image list -loaded, and push or promote it there. "+
+			"For an image of several architectures, name the digest of its index", a.Namespace, name)
+	}
+	return model.Errorf(model.CodeNotFound, "task %q names no loaded image", t.Name)
 }
