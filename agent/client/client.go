@@ -182,6 +182,12 @@ func (c *Client) closeState() error {
 	return c.store.Run(ended)
 }
 
+func exposure(cfg *Config, facts *fingerprint.Facts) network.Exposure {
+	return network.Exposure{
+		Wildcard: cfg.BindWildcard, Cluster: cfg.ClusterAddr, Public: facts.Public, IPv6: network.ExposureIPv6(facts.Resources, cfg.NetworkInterface != ""),
+	}
+}
+
 // assemble creates the client's components.
 func (c *Client) assemble(ctx context.Context) error {
 	cfg := &c.cfg
@@ -220,8 +226,7 @@ func (c *Client) assemble(ctx context.Context) error {
 	c.nets = network.NewAttacher(c.networks.Get, c.drivers.Caps)
 	c.nets.Named = c.named
 	c.nets.Created = network.Created{Dir: filepath.Join(cfg.StateDir, "driver-networks"), Driver: c.driver}
-	c.nets.Exposure = network.Exposure{Wildcard: cfg.BindWildcard, Cluster: cfg.ClusterAddr, Public: facts.Public,
-		IPv6: network.ExposureIPv6(facts.Resources, cfg.NetworkInterface != "")}
+	c.nets.Exposure = exposure(cfg, facts)
 	c.watcher = watch.New(watch.Config{Node: msg.NodeProof{NodeID: id, SecretID: secret}, Server: c.server, Logger: c.log})
 	c.allocs = alloc.NewSet(alloc.Deps{
 		Devices: c.devices, CSI: c.csi, Watcher: c.watcher, RegistryLogin: atServer(c, msg.RegistryLoginGet), FetchImage: c.fetchImage,

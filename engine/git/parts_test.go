@@ -224,7 +224,9 @@ func TestUntrustedCommitGetsOnlyPublicSubmodules(t *testing.T) {
 }
 
 func TestMetadataServicesAreRefused(t *testing.T) {
-	for address, refused := range map[string]bool{"169.254.169.254:80": true, "[fd00:ec2::254]:80": true, "[64:ff9b::a9fe:a9fe]:80": true, "[2001:db8::1]:80": false} {
+	for address, refused := range map[string]bool{
+		"169.254.169.254:80": true, "[fd00:ec2::254]:80": true, "[64:ff9b::a9fe:a9fe]:80": true, "[2001:db8::1]:80": false,
+	} {
 		if err := CheckAddress(address, nil); (err != nil) != refused {
 			t.Errorf("%s: %v", address, err)
 		}

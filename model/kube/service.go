@@ -79,14 +79,14 @@ func ServiceOf(o *Object) *Service {
 		Unready:     spec.PublishNotReadyAddresses.yes() || m.Metadata.Annotations["service.alpha.kubernetes.io/tolerate-unready-endpoints"] == "true",
 	}
 	for _, p := range spec.Ports {
-		port := ServicePort{Name: string(p.Name), Port: p.Port.port(), Target: string(p.TargetPort), Protocol: strings.ToLower(cmp.Or(string(p.Protocol), "tcp"))}
-		if port.Target == "" || port.Target == "0" {
-			port.Target = strconv.Itoa(port.Port)
+		sp := ServicePort{Name: string(p.Name), Port: p.Port.port(), Target: string(p.TargetPort), Protocol: strings.ToLower(cmp.Or(string(p.Protocol), "tcp"))}
+		if sp.Target == "" || sp.Target == "0" {
+			sp.Target = strconv.Itoa(sp.Port)
 		}
 		if n := p.NodePort.port(); n != 0 && s.Published() {
-			port.NodePorts = []int{n}
+			sp.NodePorts = []int{n}
 		}
-		s.Ports = append(s.Ports, port)
+		s.Ports = append(s.Ports, sp)
 	}
 	return s
 }

@@ -47,7 +47,8 @@ func TestExposureOfIPv6(t *testing.T) {
 		{assigned: "10.0.0.1", mode: "cni/lan", want: "10.0.0.1 127.0.0.1?"},
 		{assigned: "127.0.0.1", want: "127.0.0.1"},
 	} {
-		a := attach.Alloc{Group: &model.TaskGroup{Networks: []*model.NetworkResource{{Mode: c.mode, DynamicPorts: []model.Port{{Label: "web", HostNetwork: c.network}}}}}}
+		block := &model.NetworkResource{Mode: c.mode, DynamicPorts: []model.Port{{Label: "web", HostNetwork: c.network}}}
+		a := attach.Alloc{Group: &model.TaskGroup{Networks: []*model.NetworkResource{block}}}
 		e := Exposure{IPv6: ExposureIPv6(machine, c.confined)}
 		var got []string
 		for _, p := range e.widen(a, publish([]model.PortMapping{{Label: "web", HostIP: c.assigned, Value: 80}}, nil)) {

@@ -272,7 +272,8 @@ func declinesIPv6() bool {
 
 func neighbourRequest(index int, addr netip.Addr, at net.HardwareAddr) routeChange {
 	header := &netlink.Ndmsg{Family: unix.AF_INET6, Index: uint32(index), State: netlink.NUD_PERMANENT}
-	return newChange("neighbour "+addr.String(), unix.RTM_NEWNEIGH, createOrReplace, header, bytesAttr(unix.NDA_DST, addr.AsSlice()), bytesAttr(unix.NDA_LLADDR, at))
+	return newChange("neighbour "+addr.String(), unix.RTM_NEWNEIGH, createOrReplace, header,
+		bytesAttr(unix.NDA_DST, addr.AsSlice()), bytesAttr(unix.NDA_LLADDR, at))
 }
 
 // forgetNeighbour removes what joinIPv6 has told the machine.

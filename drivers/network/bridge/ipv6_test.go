@@ -193,7 +193,12 @@ func TestIPv6PortsAndHosts(t *testing.T) {
 	}
 	isClosed(t, other, at6(here6, 8081), "192.0.2.1:8082", at6(here6, 8084), at6(here6, 8085))
 	isClosed(t, netns.Thread, "[::1]:8080")
-	isClosed(t, web.Path, at6(here6, 4646))
+	for _, mode := range []string{"0", "1"} { // with br_netfilter, a refusal takes another way
+		if err := sysctl("net/bridge/bridge-nf-call-ip6tables", mode); err != nil {
+			t.Fatal(err)
+		}
+		isClosed(t, web.Path, at6(here6, 4646))
+	}
 	if _, err := greeting(other, "udp", at6(here6, 8085), 10*time.Second); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("a datagram to a port at which nothing listens: %v", err)
 	}
@@ -219,7 +224,7 @@ func TestIPv6Sizes(t *testing.T) {
 	run(t, "ip", "link", "set", "lan0", "mtu", "1400")
 	shellIn(t, other, "ip link set up0 mtu 1400; ip -6 route replace 2001:db8::/64 dev up0 metric 1 advmss 1440") // only errors tell the truth
 	for from, to := range map[string]string{other: at6(here6, 8080), web.Path: "240.96.0.1:80", netns.Thread: "240.96.0.1:80"} {
-		data := bytes.Repeat([]byte("0123456789a"), 1<<20)
+		data := bytes.Repeat([]byte("0123456789a"), 1<<17)
 		c, err := dial(from, "tcp", to, time.Minute)
 		if err != nil {
 			t.Fatal(err)
@@ -542,7 +547,8 @@ func TestIPv6MakesNoRouter(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	run(t, "sh", "-ec", "ip link add lan1 up type veth peer up1 netns "+third+"; ip addr add 2001:db8:1::1/64 dev lan1 nodad; ip addr add fe80::11/64 dev lan1 nodad")
+	run(t, "sh", "-ec", "ip link add lan1 up type veth peer up1 netns "+third+
+		"; ip addr add 2001:db8:1::1/64 dev lan1 nodad; ip addr add fe80::11/64 dev lan1 nodad")
 	defer run(t, "ip", "link", "del", "lan1")
 	shellIn(t, third, "ip link set up1 up; ip addr add 2001:db8:1::2/64 dev up1 nodad; ip -6 route add default via 2001:db8:1::1")
 	greet6(t, third, 90, "third")

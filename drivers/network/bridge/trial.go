@@ -222,7 +222,8 @@ func Trial(ctx context.Context, name, subnet string, forwarders []netip.AddrPort
 		d.wantTrial()
 		return d.fingerprint(), nil
 	}
-	found := d.tryBeside(bridge{sharedState: sharedState{Bridge: c.bridge, Subnet: c.subnet}, index: link.Attrs().Index, mtu: link.Attrs().MTU, hairpin: c.hairpin})
+	shared := sharedState{Bridge: c.bridge, Subnet: c.subnet}
+	found := d.tryBeside(bridge{sharedState: shared, index: link.Attrs().Index, mtu: link.Attrs().MTU, hairpin: c.hairpin})
 	if found.err != nil {
 		return found.failure(), nil
 	}

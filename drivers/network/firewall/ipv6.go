@@ -122,7 +122,7 @@ func addSources6(c *nftables.Conn, t *nftables.Table) {
 			&expr.Immediate{Register: 1, Data: lowest}, &expr.Immediate{Register: 2, Data: highest},
 			&expr.NAT{Type: expr.NATTypeSourceNAT, Family: unix.NFPROTO_IPV6, RegAddrMin: 1, RegAddrMax: 2, Persistent: true},
 		}},
-		rule{address(destAddr, nat64.Private), verdict(expr.VerdictDrop, "")}, // a saved copy of this table may be loaded without the links
+		rule{address(destAddr, nat64.Translated), verdict(expr.VerdictDrop, "")}, // a saved copy of this table may be loaded without the link
 		rule{address(sourceAddr, nat64.Private), {&expr.Masq{}}})
 	// See Services.addSources.
 	chain("arriving", nftables.ChainTypeNAT, nftables.ChainHookInput, nftables.ChainPriorityNATSource, rule{fromTranslator(), protocol(unix.IPPROTO_UDP), {
@@ -137,10 +137,12 @@ func addFilters6(c *nftables.Conn, t *nftables.Table, r Config) {
 	closed := []rule{{isKnownConnection(), accept}, {translated(expr.CmpOpNeq), accept}, {address(destAddr, nat64.Private), drop}}
 	chain("unpublished-local", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter, closed...)
 	if r.IPv6.NoRouter { // other programs may have containers too, and find the switch on already
-		closed = append(closed, rule{ifname(metaInputKind, expr.CmpOpEq, "bridge"), ifname(expr.MetaKeyIIFNAME, expr.CmpOpNeq, r.IPv6.Uplink), accept}, rule{drop})
+		closed = append(closed,
+			rule{ifname(metaInputKind, expr.CmpOpEq, "bridge"), ifname(expr.MetaKeyIIFNAME, expr.CmpOpNeq, r.IPv6.Uplink), accept}, rule{drop})
 	}
 	chain("unpublished", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter, closed...)
-	chain("passing", nftables.ChainTypeFilter, nftables.ChainHookForward, beforePorts, rule{fromTranslator(), setPassMark()}, rule{toTranslator(), setPassMark()})
+	chain("passing", nftables.ChainTypeFilter, nftables.ChainHookForward, beforePorts,
+		rule{fromTranslator(), setPassMark()}, rule{toTranslator(), setPassMark()})
 	chain("services", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityRaw, rule{fromTranslator(), setPassMark()})
 	if r.AllowAgentPorts {
 		return

@@ -31,9 +31,8 @@ func closedOf(s *plugins.Service) map[firewall.Port]bool {
 			lacks := isLimited(e) && !slices.Contains(e.Tags, tag)
 			for _, at := range []firewall.Port{{Addr: s.Address, Port: uint16(e.Port)}, {Addr: netip.IPv4Unspecified(), Port: uint16(e.NodePort)}} {
 				at.Proto = proto
-				if was, seen := closed[at]; at.Port != 0 {
-					closed[at] = lacks && (was || !seen)
-				}
+				was, seen := closed[at]
+				closed[at] = at.Port != 0 && lacks && (was || !seen)
 			}
 		}
 	}

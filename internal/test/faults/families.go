@@ -41,7 +41,8 @@ func (s *Site) addAddress(name, link, addr, gateway string) {
 	addr, gateway = strings.Trim(addr, "[]"), strings.Trim(gateway, "[]")
 	steps := [][]string{{"addr", "add", addr + "/24", "dev", link}}
 	if strings.Contains(addr, ":") { // the link-local address that the kernel makes is of no use for a second or two
-		steps = [][]string{{"addr", "add", addr + "/64", "dev", link, "nodad"}, {"addr", "add", "fe80:" + addr[strings.LastIndex(addr, ":"):] + "/64", "dev", link, "nodad"}}
+		local := "fe80:" + addr[strings.LastIndex(addr, ":"):]
+		steps = [][]string{{"addr", "add", addr + "/64", "dev", link, "nodad"}, {"addr", "add", local + "/64", "dev", link, "nodad"}}
 	}
 	if gateway != "" {
 		steps = append(steps, []string{"route", "add", "default", "via", gateway})

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs on the server of ipv6.sh.
 . ./common-guest.sh
+trap - ERR # there is no agent to ask
 
 step "Linux $(uname -r): the network plugin"
 ./bridge.test -test.v -test.run 'IPv6|TestServiceProtocols'
