@@ -49,7 +49,7 @@ func TestSourceRangesReachTheRegistrations(t *testing.T) {
 	f.do(201, "POST "+inDefault+"services", service(`"192.0.2.7/24","2001:db8::/32"`))
 	f.do(201, "POST "+inDefault+"endpoints", endpointsAt("198.51.100.1"))
 	all := slices.Collect(f.srv.store.Snapshot().Registrations("default", "s"))
-	if len(all) != 1 || strings.Join(all[0].Tags, " ") != "steppe-from_192-0-2-0_24 steppe-from_none" {
+	if len(all) != 1 || strings.Join(all[0].Tags, " ") != "steppe-from_192-0-2-0_24 steppe-from_none steppe-protocol_tcp" {
 		t.Errorf("got %+v", all)
 	}
 }
