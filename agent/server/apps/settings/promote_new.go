@@ -2,6 +2,7 @@ package settings
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 
@@ -103,7 +104,7 @@ func ownOption(u apps.Unit) string {
 		}
 	}
 	switch {
-	case len(fsm.StaticPorts(u.Job))+len(state.NodePortsOf(u.Job)) > 0:
+	case len(fsm.StaticPorts(u.Job))+len(maps.Collect(state.NodePortsOf(u.Job))) > 0:
 		return "a fixed port"
 	case len(u.Task.Artifacts) > 0:
 		return "an artifact"
