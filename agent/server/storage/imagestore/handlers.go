@@ -302,7 +302,8 @@ func (s *Store) removeAll(ctx context.Context, snap *state.Snapshot, list []*fsm
 			if err := s.eraseParts(ctx, gone, used); err != nil {
 				return nil, err
 			}
-			if gone.ID == "" { // the leader purges the others, unless another namespace has the same
+			shared := func(other *images.Image) bool { return other.Digest == gone.Digest && !other.Removed }
+			if gone.ID == "" && !seq.Any(now.Images(), shared) { // otherwise another namespace may be about to start it
 				s.evict(ctx, now, gone.Digest)
 			}
 			continue

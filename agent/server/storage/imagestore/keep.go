@@ -319,8 +319,9 @@ func (s *Store) trim(ctx context.Context, img *images.Image, chosen []*model.Nod
 			return err
 		}
 	}
-	sameDigest := func(other *images.Image) bool { return other.Digest == now.Digest && !other.Removed }
-	if now.Removed && now.Namespace != "" && !seq.Any(s.cfg.State.Snapshot().Images(), sameDigest) {
+	// Nodes cache an image once. What was pushed may also have come from a registry, and a build may have been promoted.
+	promoted := func(other *images.Image) bool { return other.Digest == now.Digest && !other.Removed }
+	if now.Removed && now.Namespace != "" && now.Pushed == nil && !seq.Any(s.cfg.State.Snapshot().Images(), promoted) {
 		s.purge(ctx, now)
 	}
 	return nil
