@@ -45,7 +45,7 @@ func TestOnlyIPv6(t *testing.T) {
 	n1, n2 := s.Agent("n1", ""), s.Agent("n2", "")
 	s.nodes = []*Agent{n1, n2}
 	with := filepath.Join(s.dir, "with.hcl")
-	s.must(os.WriteFile(with, []byte("client {\n"+options+"}\n"), 0o600))
+	s.must(os.WriteFile(with, fmt.Appendf(nil, "client {\n dns_forwarders = [%q]\n%s}\n", subnet6+"1", options), 0o600))
 	setUp := func(a *Agent, args ...string) string {
 		dir := filepath.Join(s.dir, a.Name)
 		a.Env = []string{"XDG_CONFIG_HOME=" + dir + "/user"}
