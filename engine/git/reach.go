@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/steppe-project/steppe/model/ipv6"
+	"github.com/steppe-project/steppe/model"
 )
 
 // EnvRanges is the variable in which the task that fetches a commit gets the cluster's address ranges, separated by spaces.
@@ -14,7 +14,7 @@ const EnvRanges = "STEPPE_CLUSTER_RANGES"
 func CheckAddress(address string, ranges []string) error {
 	to, _ := netip.ParseAddrPort(address)
 	ip := to.Addr().Unmap().WithZone("")
-	inside := slices.ContainsFunc(slices.Concat(ranges, ipv6.Metadata), func(text string) bool {
+	inside := slices.ContainsFunc(slices.Concat(ranges, model.MetadataRanges6()), func(text string) bool {
 		r, _ := netip.ParsePrefix(text)
 		return r.Contains(ip)
 	})

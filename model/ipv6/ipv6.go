@@ -28,14 +28,3 @@ func WithOthers(n *model.Node) []string {
 	slices.Sort(all)
 	return slices.Compact(all)
 }
-
-// Metadata lists the IPv6 ranges at which clouds hand out a machine's credentials, as they all do at 169.254.169.254.
-var Metadata = []string{
-	"fe80::/10",                // OpenStack
-	"fd00:ec2::/32",            // Amazon
-	"fd20:ce::254/128",         // Google
-	"fd00:c1::a9fe:a9fe/128",   // Oracle
-	"fd00:a9fe:a9fe::1/128",    // Akamai
-	"fd00:42::42/128",          // Scaleway
-	"64:ff9b::169.254.0.0/112", // any of them through a provider's NAT64
-}

@@ -18,7 +18,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/entry"
 	"github.com/steppe-project/steppe/drivers/network/firewall"
 	"github.com/steppe-project/steppe/internal/wake"
-	"github.com/steppe-project/steppe/model/ipv6"
+	"github.com/steppe-project/steppe/model"
 )
 
 const (
@@ -69,7 +69,7 @@ func (b *build) fence() error {
 		return new(net.Dialer).DialContext(ctx, network, address)
 	}}
 	var f firewall.Fence
-	for _, text := range slices.Concat(b.Ranges, ipv6.Metadata) {
+	for _, text := range slices.Concat(b.Ranges, model.MetadataRanges6()) {
 		if r, _ := netip.ParsePrefix(text); r.IsValid() {
 			f.Ranges = append(f.Ranges, r.Masked())
 		}
