@@ -36,11 +36,14 @@ func (c *Client) takeUpload(_ context.Context, st *rpc.Stream[msg.UploadStatus, 
 		}
 		return part.Data, nil
 	}}
-	found := true
-	if r.Op == msg.UploadAppend {
+	_, found := uploads.Size(tenant, out.ID)
+	switch r.Op {
+	case msg.UploadAppend:
 		out.Size, err = uploads.Append(tenant, out.ID, image.Chunk{Data: data, Offset: r.Offset, Digest: r.Digest, Room: r.Target.Room})
-	} else if out.Size, found = uploads.Size(tenant, out.ID); r.Op == msg.UploadCancel {
+	case msg.UploadCancel:
 		uploads.Remove(tenant, out.ID)
+	default:
+		out.Size, found = uploads.Size(tenant, out.ID)
 	}
 	out.OutOfOrder, out.NoRoom = errors.Is(err, image.ErrOffset), errors.Is(err, image.ErrNoRoom)
 	switch {

@@ -52,7 +52,8 @@ func TestRegistryClients(t *testing.T) {
 	s := newRegistrySite(t, 3)
 	// The specification leaves SHA-512 and the deletion of blobs to the registry.
 	out := s.runOutside(`OCI_REGISTRY=$HOST OCI_REPO1=staging/one OCI_REPO2=staging/two OCI_USERNAME=ci OCI_PASSWORD=$TOKEN OCI_DATA_SHA512=false `+
-		`OCI_API_BLOBS_DELETE=false OCI_API_BLOBS_UPLOAD_CANCEL=true OCI_API_BLOBS_DIGEST_HEADER=true OCI_API_MANIFESTS_DIGEST_HEADER=true "$1"`, *registrySuite)
+		`OCI_API_BLOBS_DELETE=false OCI_API_BLOBS_UPLOAD_CANCEL=true OCI_API_BLOBS_DIGEST_HEADER=true OCI_API_MANIFESTS_DIGEST_HEADER=true "$1"`,
+		*registrySuite)
 	_, result, passed := strings.Cut(out, "OCI Conformance Result: Pass")
 	if !passed {
 		t.Fatal(out)

@@ -36,7 +36,8 @@ func (g *registry) manifestOf(repository, reference string) (found place, err er
 			found = place{blob, img}
 		}
 		for _, name := range namesOf(img, repository, reference) {
-			if blob, _ := img.Blob(img.Digest); name.Since > since {
+			if name.Since > since {
+				blob, _ := img.Blob(img.Digest)
 				found, since = place{blob, img}, name.Since
 			}
 		}
