@@ -312,7 +312,7 @@ func (s *Server) register() {
 	s.serveData(srv)
 	s.git = gitwatch.New(gitwatch.Config{
 		Store: d.Store, Host: d.Host, Secrets: s.secrets, Region: s.cfg.Region, Now: d.Now, ProtectPreview: changes.ProtectPreview,
-		DeleteVolume: admit.New(admission).VolumeDelete, CopyVolume: s.backups.CopyVolume, CopyDatabase: changes.CopyDatabase,
+		DeleteVolume: admit.New(admission).VolumeDelete, CopyVolume: s.backups.CopyVolume, CopyDatabase: changes.CopyDatabase, Servers: s.serverHosts,
 	})
 	s.git.Register(srv)
 	changes.Redeploy = s.git.Redeploy
@@ -336,7 +336,9 @@ func (s *Server) register() {
 	s.watches.Register(srv)
 	s.logins.Register(srv)
 	s.images.Register(srv)
-	s.builds = &buildjobs.Handlers{Store: d.Store, Host: d.Host, Images: s.images, Admit: admit.New(admission).JobRegister, Login: s.logins.Login, Now: d.Now}
+	s.builds = &buildjobs.Handlers{
+		Store: d.Store, Host: d.Host, Images: s.images, Admit: admit.New(admission).JobRegister, Login: s.logins.Login, Now: d.Now, Servers: s.serverHosts,
+	}
 	s.builds.Register(srv)
 	s.certs.Register(srv)
 	s.door.Register(srv)
@@ -463,6 +465,15 @@ func (s *Server) serverAddrs() []string {
 		}
 	}
 	return addrs
+}
+
+// serverHosts returns the addresses of the servers' machines. A server without a client is in no list of nodes.
+func (s *Server) serverHosts() []string {
+	hosts := s.serverAddrs()
+	for i, addr := range hosts {
+		hosts[i], _, _ = net.SplitHostPort(addr)
+	}
+	return hosts
 }
 
 // Secrets returns the handlers that hold the encryption key of the variables. Restoring a snapshot needs them.

@@ -38,6 +38,8 @@ type Config struct {
 	Secrets *secrets.Handlers
 	Now     func() time.Time
 	Region  string
+	// Servers returns a new list of the servers' IP addresses.
+	Servers func() []string
 	// DeleteVolume checks no permission.
 	DeleteVolume func(context.Context, *msg.VolumeDeleteRequest) (*msg.WriteMeta, error)
 	// CopyVolume restores a volume's last backup into another namespace.

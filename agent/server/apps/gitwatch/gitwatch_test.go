@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/engine/git"
 	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -29,7 +30,9 @@ func newChange() (*Handlers, *memlog.Log, *change) {
 	log := memlog.New()
 	log.Must(&fsm.FeatureLevel{Level: feature.Apps})
 	s := &repos.Source{Namespace: "default", App: "shop", Watch: true, Managed: true, MaxPreviews: 2, Main: repos.Branch{Name: "main", Namespace: "default"}}
-	return New(Config{Store: log.Store, Host: log, Region: "global", Now: time.Now}), log, &change{Source: s, snap: log.Store.Snapshot(), now: time.Now()}
+	servers := func() []string { return []string{"203.0.113.1"} }
+	h := New(Config{Store: log.Store, Host: log, Region: "global", Now: time.Now, Servers: servers})
+	return h, log, &change{Source: s, snap: log.Store.Snapshot(), now: time.Now()}
 }
 
 // heads reads a list of NAME=COMMIT.
@@ -285,6 +288,15 @@ func TestDeletedTagDoesNotRollBack(t *testing.T) {
 		told := strings.HasPrefix(c.Problem, step.problem) && (c.Problem == "") == (step.problem == "")
 		if !told || c.Main.Commit != step.want || c.Main.Name != "tag:v* ("+step.want+")" || len(c.Previews) != 1 || c.Previews[0].Commit != push {
 			t.Errorf("%+v: got %+v", step, c.Source)
+		}
+	}
+}
+
+func TestServerWithoutClientIsAMachine(t *testing.T) {
+	snap := state.New().Snapshot()
+	for address, refused := range map[string]bool{"203.0.113.1:4647": true, "203.0.113.1:443": false, "203.0.113.2:4647": false} {
+		if err := checkAddress(snap, []string{"203.0.113.1"}, address, false); (err != nil) != refused {
+			t.Errorf("%s: got %v, want a refusal: %t", address, err, refused)
 		}
 	}
 }

@@ -169,7 +169,9 @@ func (h *Handlers) list(ctx context.Context, s *repos.Source, login repos.Creden
 		return listing{err: errors.New(ns.BackendViolation(remote.URL.Hostname()))}
 	}
 	remote.Login, remote.HostKey = login, s.HostKey
-	remote.Dialer.Control = func(_, address string, _ syscall.RawConn) error { return checkAddress(snap, address, trusted) }
+	remote.Dialer.Control = func(_, address string, _ syscall.RawConn) error {
+		return checkAddress(snap, h.Servers(), address, trusted)
+	}
 	refs, err := remote.List(ctx)
 	if err == nil && !followsTags {
 		_, err = refs.Head(cmp.Or(s.Main.Name, refs.Default))
@@ -199,13 +201,13 @@ func clusterRanges(snap *state.Snapshot) (ranges []string) {
 
 // checkAddress keeps the leader, for which no network policy holds, from what a task could not reach. It sees the address
 // that a name has resolved to.
-func checkAddress(snap *state.Snapshot, address string, trusted bool) error {
+func checkAddress(snap *state.Snapshot, servers []string, address string, trusted bool) error {
 	if err := git.CheckAddress(address, clusterRanges(snap)); err != nil {
 		return err
 	}
 	to, _ := netip.ParseAddrPort(address)
 	ip := to.Addr().Unmap().WithZone("")
-	machines := []string{snap.IngressSettings().Floating()}
+	machines := append(servers, snap.IngressSettings().Floating())
 	for n := range snap.Nodes(state.Range{}) {
 		host, _, _ := net.SplitHostPort(n.HTTPAddr)
 		machines = append(append(machines, host, n.Attributes[model.AttrAddress]), ipv6.Of(n)...)

@@ -47,6 +47,8 @@ type Handlers struct {
 	// Login finds the cluster's login for the registry of an image.
 	Login func(ctx context.Context, image string) (*msg.RegistryLogin, error)
 	Now   func() time.Time
+	// Servers returns a new list of the servers' IP addresses.
+	Servers func() []string
 
 	starting keylock.Set[string] // by namespace
 }

@@ -63,13 +63,13 @@ func (h *Handlers) begin(ctx context.Context, call *msg.BuildCall) (*msg.BuildSe
 	if mesh := snap.MeshConfig(); mesh != nil {
 		out.Ranges = append(out.Ranges, mesh.Range)
 	}
-	out.Machines = machinesOf(snap)
+	out.Machines = machinesOf(snap, h.Servers())
 	return out, nil
 }
 
 // machinesOf returns the addresses of the cluster's machines. It may have empty ones.
-func machinesOf(snap *state.Snapshot) []string {
-	addresses := []string{snap.IngressSettings().Floating()}
+func machinesOf(snap *state.Snapshot, servers []string) []string {
+	addresses := append(servers, snap.IngressSettings().Floating())
 	for n := range snap.Nodes(state.Range{}) {
 		host, _, _ := net.SplitHostPort(n.HTTPAddr)
 		addresses = append(append(addresses, host, n.Attributes[model.AttrAddress]), ipv6.Of(n)...)
