@@ -165,7 +165,7 @@ func checkNames(snap *state.Snapshot, namespace string, r *builds.Request) error
 
 // checkBytes refuses a build while the namespace's images take all the room that they may.
 func checkBytes(snap *state.Snapshot, ns *tenancy.Namespace, region string) error {
-	if room, full := imagestore.Room(snap, ns, region); room <= 0 {
+	if room, full := imagestore.Room(snap, ns, region); room < 0 {
 		return full
 	}
 	return nil
