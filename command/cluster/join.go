@@ -11,8 +11,10 @@ import (
 	"io/fs"
 	"maps"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -23,6 +25,7 @@ import (
 	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/ipnet"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model/join"
 )
@@ -248,11 +251,22 @@ func routeTo(addr string) string {
 		return ""
 	}
 	defer conn.Close()
-	ip := conn.LocalAddr().(*net.UDPAddr).IP
-	if ip.IsLoopback() || ip.String() == config.OutwardIP() {
+	ip := lasting(conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap().WithZone(""), ipnet.Temporary(), config.OutwardIPs())
+	if !ip.IsValid() || ip.IsLoopback() || ip.String() == config.OutwardIP() {
 		return ""
 	}
 	return ip.String()
+}
+
+// lasting replaces a temporary IPv6 address, which the kernel soon drops, with a stable one of the same network, or with none.
+func lasting(ip netip.Addr, temporary, stable []netip.Addr) netip.Addr {
+	if !slices.Contains(temporary, ip) {
+		return ip
+	}
+	if i := slices.IndexFunc(stable, netip.PrefixFrom(ip, 64).Contains); i >= 0 {
+		return stable[i]
+	}
+	return netip.Addr{}
 }
 
 // setAside backs up the state of the single-node cluster that the OS package started.
