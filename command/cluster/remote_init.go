@@ -103,15 +103,24 @@ func (f *founding) judge(wanted string) error {
 	}
 	first := f.hosts[0]
 	f.name, f.saved = "", base.Context{}
+	var reordered error
 	for _, name := range seq.SortedKeys(all.Named) {
 		c := all.Named[name]
-		if len(c.SSH) == 0 || c.SSH[0] != first.name || wanted != "" && name != wanted {
+		if len(c.SSH) == 0 || wanted != "" && name != wanted {
 			continue
 		}
 		authority, _ := os.ReadFile(c.CACert) // without it, the context is of no cluster
-		if sameCluster(string(authority), first.Authority) || c.Unfinished && f.name == "" {
+		isMember := func(h *host) bool { return sameCluster(string(authority), h.Authority) }
+		switch {
+		case c.SSH[0] == first.name && (isMember(first) || c.Unfinished && f.name == ""):
 			f.name, f.saved = name, c
+		case c.SSH[0] != first.name && slices.ContainsFunc(f.hosts, isMember):
+			reordered = refuse("%s: it belongs to another cluster, that of context %s. To go on with that one, name %s first, or use steppe node add",
+				f.hosts[slices.IndexFunc(f.hosts, isMember)].name, name, c.SSH[0])
 		}
+	}
+	if f.name == "" && reordered != nil {
+		return reordered
 	}
 	if f.name != "" {
 		f.authority = first.Authority
