@@ -32,6 +32,9 @@ var Outside6 = netip.MustParseAddr("3fff::cb")
 
 var linkLocal6 = netip.MustParsePrefix("fe80::/10")
 
+// runtimeBridges has the beginnings of the names that container and VM runtimes give their bridges. Any other bridge may lead to a LAN.
+var runtimeBridges = []string{"docker", "br-", "podman", "cni", "nerdctl", "lxcbr", "lxdbr", "incusbr", "virbr"}
+
 // metaInputKind is NFT_META_IIFKIND.
 const metaInputKind expr.MetaKey = 26
 
@@ -136,9 +139,13 @@ func addFilters6(c *nftables.Conn, t *nftables.Table, r Config) {
 	accept, drop := verdict(expr.VerdictAccept, ""), verdict(expr.VerdictDrop, "")
 	closed := []rule{{isKnownConnection(), accept}, {translated(expr.CmpOpNeq), accept}, {address(destAddr, nat64.Private), drop}}
 	chain("unpublished-local", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter, closed...)
-	if r.IPv6.NoRouter { // other programs may have containers too, and find the switch on already
-		closed = append(closed,
-			rule{ifname(metaInputKind, expr.CmpOpEq, "bridge"), ifname(expr.MetaKeyIIFNAME, expr.CmpOpNeq, r.IPv6.Uplink), accept}, rule{drop})
+	if r.IPv6.NoRouter {
+		for _, prefix := range runtimeBridges { // other programs may have containers too, and find the switch on already
+			named := []expr.Any{&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}, &expr.Cmp{Register: 1, Data: []byte(prefix)}}
+			closed = append(closed,
+				rule{ifname(metaInputKind, expr.CmpOpEq, "bridge"), named, ifname(expr.MetaKeyIIFNAME, expr.CmpOpNeq, r.IPv6.Uplink), accept})
+		}
+		closed = append(closed, rule{ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, r.Bridge), accept}, rule{drop})
 	}
 	chain("unpublished", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter, closed...)
 	chain("passing", nftables.ChainTypeFilter, nftables.ChainHookForward, beforePorts,
