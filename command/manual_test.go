@@ -27,7 +27,10 @@ func TestTheGuidesPrintCommandsThatExist(t *testing.T) {
 		t.Run(page[1], func(t *testing.T) {
 			text := read(page[1])
 			for _, m := range block.FindAllStringSubmatch(text, -1) {
-				accepted(t, words(strings.ReplaceAll(m[1], `"`, "'")))
+				if !strings.Contains(m[1], "'") {
+					m[1] = strings.ReplaceAll(m[1], `"`, "'")
+				}
+				accepted(t, words(m[1]))
 				count++
 			}
 			// A sentence may name a command without its arguments, or only its noun.

@@ -23,10 +23,9 @@ type helpRow struct {
 var firstScreen = []helpSection{
 	{"Run applications", []helpRow{
 		{"deploy, run, apply", "Run your code; an image; job, Compose or Kubernetes files"},
-		{"promote", "Release the code of staging in production"},
 		{"app", "Create, list, show, restore, export and delete apps"},
 		{"env, domain, set", "Change an app's variables; host names; image and size"},
-		{"releases, rollback", "List an app's releases; go back to an earlier one"},
+		{"releases, rollback", "List an app's releases; go back to one (also: promote)"},
 		{"plan, validate", "Preview a change to a job; check a job file"},
 		{"stop, start, undo", "Stop jobs; start them again; bring back deleted things"},
 		{"job, cron", "Scale, restart and inspect jobs; schedule commands"},
