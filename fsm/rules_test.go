@@ -216,12 +216,14 @@ func TestNoCommandGetsPastARule(t *testing.T) {
 	kinds := slices.Sorted(maps.Keys(all))
 	f.steps = slices.DeleteFunc(slices.Clone(kinds), func(k fsm.Kind) bool { return !slices.Contains(writers, reflect.TypeOf(all[k]).String()) })
 	offenders := map[string]bool{}
+	known := []string{"*fsm.RegisterJob", "*fsm.RevertJob", "*fsm.DeploymentStatus", "*fsm.Undelete", "*fsm.WriteObjects"}
 	for _, kind := range kinds {
 		name, tries, exercised := reflect.TypeOf(all[kind]).String(), 20, false
 		if slices.Contains(writers, name) {
 			tries = 400
 		}
-		for range tries {
+		// Each new field changes the random numbers, so a known way in gets as many tries as it needs.
+		for try := 0; try < tries || slices.Contains(known, name) && !offenders[name] && try < 20*tries; try++ {
 			body := f.command(kind, 0)
 			wrote, rogue := free.jobsAfter(body, "")
 			exercised, offenders[name] = exercised || wrote, offenders[name] || rogue
@@ -238,8 +240,8 @@ func TestNoCommandGetsPastARule(t *testing.T) {
 			t.Errorf("%s can write a job, and never did: teach filler what its fields need", name)
 		}
 	}
-	for _, name := range []string{"RegisterJob", "RevertJob", "DeploymentStatus", "Undelete", "WriteObjects"} {
-		if !offenders["*fsm."+name] {
+	for _, name := range known {
+		if !offenders[name] {
 			t.Errorf("%s never brought in a rogue job, so the test proves nothing of it", name)
 		}
 	}

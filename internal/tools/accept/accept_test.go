@@ -47,7 +47,7 @@ func TestTheTable(t *testing.T) {
 			t.Errorf("%s is listed twice, or lacks its time or command", s.Name)
 		}
 	}
-	if machines, _ := choose(all, []string{"vm-*", "vm-nfs"}); len(machines) != 9 {
+	if machines, _ := choose(all, []string{"vm-*", "vm-nfs"}); len(machines) != 10 {
 		t.Errorf("%d suites of virtual machines", len(machines))
 	}
 	if _, err := choose(all, []string{"soak", "unknown"}); err == nil {
