@@ -38,6 +38,7 @@ func TestSampleOutput(t *testing.T) {
 		"backup": "14.4 s; 0.919×; 0.999×; 53.7 ms; 0.5 kB; 2.83 s; 0.76×; 10.6 s; 3.1 kB; 118 MB; 119 MB; 135 MB; 1.14×; 86.3 MB; 124 MB; " +
 			"0.5×; 0.75×; 5 ms",
 		"copies":     "20; 400 ms; 3,000 ms; 4,000 ms; 6,000 ms; 9,000 ms",
+		"push":       "4 s; 0.8×; 0.9×; 2×; 60 MB",
 		"dumps":      "1.1×; 40 MB; 80 MB; 1.2×; 41 MB; 81 MB; 1.3×; 42 MB; 82 MB",
 		"postgres":   "7 s; 0.2×; 1.5 s; 900/s; 0.95×; 0.92×; 20 s; 0.8×",
 		"network":    "10 Gbit/s; 2 Gbit/s; 0.2 ms; 0.95×; 300 ms",

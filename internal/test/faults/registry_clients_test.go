@@ -127,11 +127,14 @@ func (s *registrySite) timePush(to string) (seconds, agentMB float64) {
 func BenchmarkPush(b *testing.B) {
 	one, three := newRegistrySite(b, 1), newRegistrySite(b, 3)
 	one.runOutside(`openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=peer -keyout peer.key -out peer.pem`)
-	const peerAddress = subnet + "1:5000"
-	peer := one.outside(`exec docker-registry serve "$1"`, one.file("peer.yml", fmt.Sprintf(
+	peerAddress := one.server.Addr + ":5000"
+	// docker-registry would read REGISTRY_AUTH_FILE as a setting.
+	const serve = `exec nsenter --net="/run/netns/$1" env -u REGISTRY_AUTH_FILE docker-registry serve "$2" >peer.log 2>&1`
+	peer := one.outside(serve, one.space(one.server.Name), one.file("peer.yml", fmt.Sprintf(
 		"version: 0.1\nstorage: {filesystem: {rootdirectory: peer}}\nhttp: {addr: %q, tls: {certificate: peer.pem, key: peer.key}}\n", peerAddress)))
 	must(0, peer.Start())
 	b.Cleanup(func() { _ = peer.Wait() }) // it is killed
+	one.Await("docker-registry listens", Patience, func() error { return one.outside(`grep -q "listening on" peer.log`).Run() })
 	figures := map[string][]float64{}
 	for b.Loop() {
 		for unit, target := range map[string]struct {
