@@ -52,7 +52,7 @@ func TestKubeletMonitoring(t *testing.T) {
 	s.must(WriteImage(program+".tar", webImage, program))
 	s.must(os.WriteFile(file, []byte(strings.ReplaceAll(monitoredManifests, "MARK", fmt.Sprintf("{name: %s, value: %q}", Mark, s.tag))), 0o644))
 	awaitOutput(s.Site, server, "", "operator", "feature", "activate")
-	awaitOutput(s.Site, server, "", "image", "load", program+".tar")
+	awaitOutput(s.Site, server, webImage, "image", "load", program+".tar")
 	s.cli("apply", file)
 
 	client := &http.Client{Transport: &http.Transport{DialContext: s.dial, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
