@@ -2,7 +2,6 @@ package imagestore
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"io"
 	"slices"
@@ -131,7 +130,10 @@ func (s *Store) admitInTurn(ctx context.Context, put *fsm.PutImage, prepare func
 		return err
 	}
 	put.NodeID = n.ID
-	if err := cmp.Or(checkRoom(g.snap, g.ns, s.cfg.Region, put), s.writer.CheckRoom(put)); err != nil {
+	if err := checkRoom(g.snap, g.ns, s.cfg.Region, put); err != nil {
+		return err
+	}
+	if err := s.writer.CheckRoom(put); err != nil {
 		return err
 	}
 	offer := s.offerOf(&images.Image{Digest: put.Digest, ID: put.Key(), Namespace: put.Namespace, Blobs: put.Blobs}, n)

@@ -1,7 +1,6 @@
 package imagestore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -29,7 +28,10 @@ type registry struct {
 // registryOf returns the registry of a namespace in which the caller may submit jobs.
 func (s *Store) registryOf(ctx context.Context, namespace string) (*registry, error) {
 	snap, err := s.current(ctx)
-	if err := cmp.Or(err, fsm.Gate(feature.Postgres, snap.FeatureLevel())); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := fsm.Gate(feature.Postgres, snap.FeatureLevel()); err != nil {
 		return nil, err
 	}
 	if rpc.PrincipalOf(ctx).App != "" {
