@@ -49,12 +49,21 @@ func (p Program) Shell() string {
 	for signal, code := range p.OnSignal {
 		if code == Ignore {
 			fmt.Fprintf(&s, "trap '' %s\n", signal)
-			continue
 		}
-		fmt.Fprintf(&s, "trap 'kill $nap 2>/dev/null; exit %d' %s\n", code, signal)
 	}
+	// The children start before the handlers are set. A new child has its parent's handlers for a moment,
+	// and would swallow a signal that is meant to end it.
 	if p.Child {
 		s.WriteString("(while :; do echo tick; sleep 0.05; done) &\n")
+	}
+	if p.RunFor > 0 {
+		// Sleep in the background, so that the shell runs signal traps immediately.
+		fmt.Fprintf(&s, "sleep %.3f & nap=$!\n", p.RunFor.Seconds())
+	}
+	for signal, code := range p.OnSignal {
+		if code != Ignore {
+			fmt.Fprintf(&s, "trap 'kill $nap 2>/dev/null; exit %d' %s\n", code, signal)
+		}
 	}
 	if p.Stdout != "" {
 		fmt.Fprintf(&s, "printf %%s %s\n", quote(p.Stdout))
@@ -72,8 +81,7 @@ func (p Program) Shell() string {
 		s.WriteString("cat\n")
 	}
 	if p.RunFor > 0 {
-		// Sleep in the background, so that the shell runs signal traps immediately.
-		fmt.Fprintf(&s, "sleep %.3f & nap=$!\nwait $nap\n", p.RunFor.Seconds())
+		s.WriteString("wait $nap\n")
 	}
 	fmt.Fprintf(&s, "exit %d\n", p.ExitCode)
 	return s.String()
