@@ -39,6 +39,9 @@ type Guard struct {
 	Inbound, Outbound *Filter
 	// Routed lists the TCP ports on which Inbound accepts connections from the ingress (IngressUser) of any machine.
 	Routed []uint16
+	// Remote makes this the guard of no network here, but of instances on other machines, which have these addresses. Inbound then
+	// filters the clients that a node port forwards to them, because their own machines see only this machine's address.
+	Remote []netip.Addr
 }
 
 // Filter drops the connections that none of its rules matches.

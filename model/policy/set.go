@@ -107,3 +107,14 @@ func (s *Set) For(i *Instance, d Direction) (policies []*Policy, rules []*Rule) 
 	}
 	return policies, rules
 }
+
+// NamespacesWith returns the namespaces in which some policy has a rule for a direction that wanted accepts.
+func (s *Set) NamespacesWith(d Direction, wanted func(*Rule) bool) map[string]bool {
+	found := map[string]bool{}
+	for namespace, all := range s.byNamespace {
+		if slices.ContainsFunc(all, func(p *parsed) bool { return slices.ContainsFunc(p.rules[d], wanted) }) {
+			found[namespace] = true
+		}
+	}
+	return found
+}

@@ -13,15 +13,12 @@ func ToPolicyUpdate(u *plugins.PolicyUpdate) []*network.PolicyUpdate {
 	var parts []*network.PolicyUpdate
 	for _, g := range u.Guards {
 		routed := each(g.Routed, func(port uint16) uint32 { return uint32(port) })
-		parts = append(parts,
-			&network.PolicyUpdate{Guard: &network.Guard{Id: g.ID, Inbound: toFilter(g.Inbound), Outbound: toFilter(g.Outbound), Routed: routed}})
+		parts = append(parts, &network.PolicyUpdate{Guard: &network.Guard{
+			Id: g.ID, Inbound: toFilter(g.Inbound), Outbound: toFilter(g.Outbound), Routed: routed, Remote: packAddresses(g.Remote),
+		}})
 	}
 	for _, set := range u.Sets {
-		part := &network.PolicyUpdate{}
-		for _, addr := range set {
-			part.Set = append(part.Set, addr.AsSlice()...)
-		}
-		parts = append(parts, part)
+		parts = append(parts, &network.PolicyUpdate{Set: packAddresses(set)})
 	}
 	return parts
 }
@@ -30,16 +27,28 @@ func ToPolicyUpdate(u *plugins.PolicyUpdate) []*network.PolicyUpdate {
 func AddPolicyUpdate(u *plugins.PolicyUpdate, p *network.PolicyUpdate) {
 	if g := p.GetGuard(); g != nil {
 		routed := each(g.GetRouted(), func(port uint32) uint16 { return uint16(port) })
-		u.Guards = append(u.Guards, plugins.Guard{ID: g.GetId(), Inbound: fromFilter(g.GetInbound()), Outbound: fromFilter(g.GetOutbound()), Routed: routed})
+		u.Guards = append(u.Guards, plugins.Guard{
+			ID: g.GetId(), Inbound: fromFilter(g.GetInbound()), Outbound: fromFilter(g.GetOutbound()), Routed: routed, Remote: unpackAddresses(g.GetRemote()),
+		})
 		return
 	}
-	var set []netip.Addr
-	for bytes := range slices.Chunk(p.GetSet(), 4) {
+	u.Sets = append(u.Sets, unpackAddresses(p.GetSet()))
+}
+
+func packAddresses(all []netip.Addr) (packed []byte) {
+	for _, addr := range all {
+		packed = append(packed, addr.AsSlice()...)
+	}
+	return packed
+}
+
+func unpackAddresses(packed []byte) (all []netip.Addr) {
+	for bytes := range slices.Chunk(packed, 4) {
 		if addr, ok := netip.AddrFromSlice(bytes); ok {
-			set = append(set, addr)
+			all = append(all, addr)
 		}
 	}
-	u.Sets = append(u.Sets, set)
+	return all
 }
 
 func toFilter(f *plugins.Filter) *network.Filter {

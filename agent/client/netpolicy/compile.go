@@ -41,6 +41,7 @@ func compile(catalog *Catalog, self string, allocs []*msg.AssignedAlloc, routed 
 			c.update.Guards = append(c.update.Guards, g)
 		}
 	}
+	c.update.Guards = append(c.update.Guards, c.remoteGuards()...)
 	return &c.update
 }
 
@@ -51,25 +52,42 @@ func (c *compiler) filter(own *policy.Instance, d policy.Direction) *plugins.Fil
 	}
 	f := &plugins.Filter{}
 	for _, r := range rules {
-		out := plugins.FilterRule{Range: r.Range, Except: r.Except}
-		out.Ports = seq.Map(r.Ports, func(p policy.Ports) plugins.PortRange {
-			return plugins.PortRange{Protocol: protocols[p.Protocol], First: p.First, Last: p.Last}
-		})
-		switch {
-		case r.Selector != nil:
-			out.Set = c.set(r.Selector)
-		case !r.Range.IsValid():
-			f.Rules = append(f.Rules, plugins.FilterRule{Range: netip.PrefixFrom(netip.IPv6Unspecified(), 0), Ports: out.Ports})
-			out.Range = netip.PrefixFrom(netip.IPv4Unspecified(), 0)
+		ports := portsOf(r)
+		if r.Selector != nil {
+			f.Rules = append(f.Rules, plugins.FilterRule{Set: c.set(r.Selector), Ports: ports})
+			continue
 		}
-		f.Rules = append(f.Rules, out)
+		f.Rules = append(f.Rules, rangeRules(r)...)
 		if d == policy.Inbound && r.Range.IsValid() {
 			if nodes := c.nodes(r); nodes != 0 {
-				f.Rules = append(f.Rules, plugins.FilterRule{Set: nodes, Ports: out.Ports})
+				f.Rules = append(f.Rules, plugins.FilterRule{Set: nodes, Ports: ports})
 			}
 		}
 	}
 	return f
+}
+
+func portsOf(r *policy.Rule) []plugins.PortRange {
+	return seq.Map(r.Ports, func(p policy.Ports) plugins.PortRange {
+		return plugins.PortRange{Protocol: protocols[p.Protocol], First: p.First, Last: p.Last}
+	})
+}
+
+// rangeRules converts a rule that has no selector.
+func rangeRules(r *policy.Rule) []plugins.FilterRule {
+	if r.Range.IsValid() {
+		return []plugins.FilterRule{{Range: r.Range, Except: r.Except, Ports: portsOf(r)}}
+	}
+	return []plugins.FilterRule{
+		{Range: netip.PrefixFrom(netip.IPv6Unspecified(), 0), Ports: portsOf(r)},
+		{Range: netip.PrefixFrom(netip.IPv4Unspecified(), 0), Ports: portsOf(r)},
+	}
+}
+
+// inRange reports whether a rule has a range with an address, on whichever ports.
+func inRange(r *policy.Rule, addr netip.Addr) bool {
+	byAddress := policy.Rule{Range: r.Range, Except: r.Except}
+	return r.Range.IsValid() && byAddress.Allows(policy.End{Address: addr}, "", 0)
 }
 
 // set returns the position of the address set that holds the instances matching a selector.
@@ -97,12 +115,10 @@ func (c *compiler) nodes(r *policy.Rule) int {
 	if n, known := c.sets[key]; known {
 		return n
 	}
-	byAddress := policy.Rule{Range: r.Range, Except: r.Except}
-	matches := func(addr netip.Addr) bool { return byAddress.Allows(policy.End{Address: addr}, "", 0) }
 	var members []netip.Addr
 	for id, p := range c.Peers {
 		own, _ := netip.ParseAddr(p.Address)
-		if inside := p.NodeAddress(); id != c.self && inside.IsValid() && matches(own) && !matches(inside) {
+		if inside := p.NodeAddress(); id != c.self && inside.IsValid() && inRange(r, own) && !inRange(r, inside) {
 			members = append(members, inside)
 		}
 	}

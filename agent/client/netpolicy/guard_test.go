@@ -134,3 +134,24 @@ func TestNothingStartsUnguarded(t *testing.T) {
 		expect("after the last policy", true, 0)
 	})
 }
+
+func TestANodeJudgesTheClientsOfInstancesThatAdmitIt(t *testing.T) {
+	guarded := func(job, cidr string) *policy.Policy {
+		rules := &model.NetworkRules{Allow: []*model.NetworkRule{{Job: "web"}, {CIDR: cidr}}}
+		return &policy.Policy{Namespace: "shop", Subject: policy.Subject{Job: job}, Rules: model.NetworkPolicy{Inbound: rules}}
+	}
+	all := []*policy.Policy{guarded("private", "10.0.0.0/8"), guarded("lan", "192.0.2.0/24"), guarded("office", "198.51.100.0/24")}
+	c := &Catalog{Policies: policy.NewSet(slices.Values(all)), Peers: map[string]*mesh.Peer{
+		"1": {Address: "192.0.2.1", Blocks: []string{"10.208.1.0/24"}}, "2": {Blocks: []string{"10.208.2.0/24"}},
+	}}
+	for i, job := range []string{"private", "private", "lan", "office", "open"} {
+		c.Instances = append(c.Instances, &policy.Instance{Namespace: "shop", JobID: job, NodeID: "2", Addresses: []string{fmt.Sprint("10.208.2.", 9-i)}})
+	}
+	var got []string
+	for _, g := range compile(c, "1", nil, nil).Guards {
+		got = append(got, fmt.Sprint(g.Remote, g.Inbound.Rules))
+	}
+	if want := []string{"[10.208.2.8 10.208.2.9] [{0 10.0.0.0/8 [] []}]", "[10.208.2.7] [{0 192.0.2.0/24 [] []}]"}; !slices.Equal(got, want) {
+		t.Errorf("%q, want %q", got, want)
+	}
+}

@@ -21,7 +21,10 @@ import (
 type policy struct {
 	// syncing serializes updates. It is taken before any other lock.
 	syncing sync.Mutex
-	// strict is set while any policy applies. Networks must then send all traffic through the host, so that its firewall sees every packet.
+	// inUse is set while there is any guard, also a remote one.
+	inUse atomic.Bool
+	// strict is set while a policy applies to a network here. Networks must then send all traffic through the host, so that its firewall
+	// sees every packet.
 	strict atomic.Bool
 	// applied is the value of strict that has been applied to all networks, or nil if that is not known. It is guarded by syncing.
 	applied *bool
@@ -36,6 +39,15 @@ type policy struct {
 
 var _ plugins.PolicyEnforcer = (*Driver)(nil)
 
+// set takes an update, and returns the new value of strict.
+func (p *policy) set(u *plugins.PolicyUpdate) (strict bool) {
+	strict = slices.ContainsFunc(u.Guards, func(g plugins.Guard) bool { return len(g.Remote) == 0 })
+	p.update = *u
+	p.inUse.Store(len(u.Guards) > 0)
+	p.strict.Store(strict)
+	return strict
+}
+
 // SyncPolicy implements plugins.PolicyEnforcer.
 func (d *Driver) SyncPolicy(_ context.Context, u *plugins.PolicyUpdate) error {
 	if !isRoot() {
@@ -44,18 +56,17 @@ func (d *Driver) SyncPolicy(_ context.Context, u *plugins.PolicyUpdate) error {
 	if err := checkPolicy(u); err != nil {
 		return err
 	}
-	p, strict := &d.policy, len(u.Guards) > 0
+	p := &d.policy
 	p.syncing.Lock()
 	defer p.syncing.Unlock()
-	if !strict && !p.strict.Load() {
+	if len(u.Guards) == 0 && !p.inUse.Load() {
 		return nil
 	}
 	if err := d.savePolicy(u); err != nil {
 		return fmt.Errorf("recording the network policies: %w", err)
 	}
 	p.mu.Lock()
-	p.update = *u
-	p.strict.Store(strict)
+	strict := p.set(u)
 	err := d.syncTable()
 	p.mu.Unlock()
 	if err != nil || p.applied != nil && *p.applied == strict {
@@ -122,8 +133,7 @@ func (d *Driver) loadPolicy() {
 		u.Guards = stored.WithIPv6
 	}
 	if found && checkPolicy(&u) == nil {
-		d.policy.update = u
-		d.policy.strict.Store(len(u.Guards) > 0)
+		d.policy.set(&u)
 	}
 }
 
@@ -146,7 +156,7 @@ func (d *Driver) reconnect(id string) error {
 
 // enforce updates the firewall's policy rules for the current networks, if any policy applies.
 func (d *Driver) enforce() error {
-	if !d.policy.strict.Load() {
+	if !d.policy.inUse.Load() {
 		return nil
 	}
 	d.policy.mu.Lock()
@@ -187,7 +197,9 @@ func (d *Driver) syncTable() error {
 		}
 	}
 	for _, g := range d.policy.update.Guards {
-		if own := addresses[g.ID]; len(own) > 0 {
+		if len(g.Remote) > 0 && config.Tunnel != "" {
+			config.Guards = append(config.Guards, firewall.Guarded{Guard: g, Addresses: g.Remote})
+		} else if own := addresses[g.ID]; len(own) > 0 {
 			slices.SortFunc(own, netip.Addr.Compare)
 			config.Guards = append(config.Guards, firewall.Guarded{Guard: g, Addresses: own})
 		}

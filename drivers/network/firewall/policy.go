@@ -73,7 +73,7 @@ func (p *Policy) table() *nftables.Table {
 
 // peerSet returns a policy table's nftables set with the given number. Numbers start at 1.
 func peerSet(t *nftables.Table, n int) *nftables.Set {
-	return &nftables.Set{Table: t, ID: uint32(2 + n), Name: fmt.Sprint("set-", n), KeyType: nftables.TypeIPAddr, KeyByteOrder: binaryutil.BigEndian}
+	return &nftables.Set{Table: t, ID: uint32(3 + n), Name: fmt.Sprint("set-", n), KeyType: nftables.TypeIPAddr, KeyByteOrder: binaryutil.BigEndian}
 }
 
 // Sync installs a configuration in the kernel. If no policy applies, the table is removed.

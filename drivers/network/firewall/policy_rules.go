@@ -31,14 +31,23 @@ type direction struct {
 	own, other uint32
 }
 
-// directionsOf returns the outbound direction, and then the inbound one.
-func directionsOf(t *nftables.Table) [2]direction {
+// directionsOf returns the outbound direction, the inbound one, and the one from node ports to instances on other machines.
+func directionsOf(t *nftables.Table) [3]direction {
 	jumps := func(id uint32, name string) *nftables.Set {
 		return &nftables.Set{Table: t, ID: id, Name: name, IsMap: true, KeyType: addressType(t), DataType: nftables.TypeVerdict}
 	}
-	return [2]direction{
+	inboundIf := func(applies func(Guarded) bool) func(Guarded) *plugins.Filter {
+		return func(g Guarded) *plugins.Filter {
+			if applies(g) {
+				return g.Inbound
+			}
+			return nil
+		}
+	}
+	return [3]direction{
 		{jumps(1, "outbound"), outboundChain, func(g Guarded) *plugins.Filter { return g.Outbound }, sourceAddr, destAddr},
-		{jumps(2, "inbound"), inboundChain, func(g Guarded) *plugins.Filter { return g.Inbound }, destAddr, sourceAddr},
+		{jumps(2, "inbound"), inboundChain, inboundIf(func(g Guarded) bool { return len(g.Remote) == 0 }), destAddr, sourceAddr},
+		{jumps(3, "remote"), inboundChain, inboundIf(func(g Guarded) bool { return len(g.Remote) > 0 && !isIPv6(t) }), destAddr, sourceAddr},
 	}
 }
 
@@ -131,6 +140,9 @@ func (p *Policy) addRules(c *nftables.Conn, t *nftables.Table, counts map[string
 	forward := []rule{reply, related}
 	if p.config.Tunnel != "" { // let established ingress connections finish after their route is removed
 		forward = append(forward, rule{ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, p.config.Tunnel), fromIngress(), established, accept})
+		// What comes from the bridge or the tunnel keeps its source address, so its receiver's machine can judge it.
+		fromOutside := rule{ifname(expr.MetaKeyIIFNAME, expr.CmpOpNeq, p.config.Bridge), ifname(expr.MetaKeyIIFNAME, expr.CmpOpNeq, p.config.Tunnel)}
+		forward = append(forward, append(fromOutside, directions[2].check()...))
 	}
 	input := []rule{reply, related}
 	output := []rule{{isKnownConnection(), accept}, {sentBy(0), notSentByGroup(plugins.ErrandGroup), accept}, inbound}
@@ -193,8 +205,10 @@ func (p *Policy) peerOf(r plugins.FilterRule, d direction) (peer []expr.Any, app
 func (p *Policy) guardRules(g Guarded, d direction, refused uint64) []rule {
 	allow := verdict(expr.VerdictReturn, "")
 	var rules []rule
-	for _, own := range inFamily(d.jumps.Table, g.Addresses) {
-		rules = append(rules, rule{single(d.other, own), allow})
+	if len(g.Remote) == 0 {
+		for _, own := range inFamily(d.jumps.Table, g.Addresses) {
+			rules = append(rules, rule{single(d.other, own), allow})
+		}
 	}
 	if d.own == destAddr {
 		rules = append(rules, p.ingressRules(g.Routed)...)

@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -8,11 +9,16 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 )
 
 // guardWeb runs the service web with a route, and lets one job connect to it.
 func (s *shop) guardWeb(job string) {
-	rules := fmt.Sprintf("network_policy {\n inbound {\n allow {\n job = %q\n ports = [80]\n }\n }\n }\n service {\n route {\n host = \"web.test\"\n }", job)
+	s.admitToWeb(fmt.Sprintf("job = %q\n ports = [80]", job))
+}
+
+func (s *shop) admitToWeb(allow string) {
+	rules := fmt.Sprintf("network_policy {\n inbound {\n allow {\n %s\n }\n }\n }\n service {\n route {\n host = \"web.test\"\n }", allow)
 	s.run(strings.Replace(fmt.Sprintf(webJob, 1), "service {", rules, 1))
 }
 
@@ -70,4 +76,32 @@ func TestNetworkPolicy(t *testing.T) {
 	if now := s.Tasks(); !maps.Equal(tasks, now) {
 		t.Errorf("the tasks were %v, and are %v", tasks, now)
 	}
+
+	t.Log("a range that has the nodes does not admit those who come through a node port")
+	outsiders := func(want bool) {
+		for _, a := range s.nodes {
+			s.Await(fmt.Sprintf("a client outside reaches %s: %t", a.Name, want), Patience, func() error {
+				for range 8 { // some of them go to the instance on another node
+					ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+					request := must(http.NewRequestWithContext(ctx, http.MethodGet, "http://"+a.Addr+":8080/health", nil))
+					request.Close = true
+					resp, failure := s.http.Transport.RoundTrip(request)
+					if failure == nil {
+						failure = resp.Body.Close()
+					}
+					cancel()
+					if (failure == nil) != want {
+						return fmt.Errorf("one got %v", failure)
+					}
+				}
+				return nil
+			})
+		}
+	}
+	s.admitToWeb("ports = [80]")
+	outsiders(true)
+	s.admitToWeb(fmt.Sprintf("cidr = %q", networkRange))
+	outsiders(false)
+	s.admitToWeb("cidr = \"0.0.0.0/0\"\n}\nallow {\ncidr = \"::/0\"")
+	outsiders(true)
 }

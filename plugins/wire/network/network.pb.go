@@ -1594,11 +1594,13 @@ func (x *PolicyUpdate) GetSet() []byte {
 }
 
 type Guard struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Inbound       *Filter                `protobuf:"bytes,2,opt,name=inbound,proto3" json:"inbound,omitempty"`
-	Outbound      *Filter                `protobuf:"bytes,3,opt,name=outbound,proto3" json:"outbound,omitempty"`
-	Routed        []uint32               `protobuf:"varint,4,rep,packed,name=routed,proto3" json:"routed,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Id       string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Inbound  *Filter                `protobuf:"bytes,2,opt,name=inbound,proto3" json:"inbound,omitempty"`
+	Outbound *Filter                `protobuf:"bytes,3,opt,name=outbound,proto3" json:"outbound,omitempty"`
+	Routed   []uint32               `protobuf:"varint,4,rep,packed,name=routed,proto3" json:"routed,omitempty"`
+	// IPv4 addresses of four bytes each.
+	Remote        []byte `protobuf:"bytes,5,opt,name=remote,proto3" json:"remote,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1657,6 +1659,13 @@ func (x *Guard) GetOutbound() *Filter {
 func (x *Guard) GetRouted() []uint32 {
 	if x != nil {
 		return x.Routed
+	}
+	return nil
+}
+
+func (x *Guard) GetRemote() []byte {
+	if x != nil {
+		return x.Remote
 	}
 	return nil
 }
@@ -2106,12 +2115,13 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\aproblem\x18\a \x01(\tR\aproblem\"X\n" +
 	"\fPolicyUpdate\x126\n" +
 	"\x05guard\x18\x01 \x01(\v2 .steppe.plugins.network.v1.GuardR\x05guard\x12\x10\n" +
-	"\x03set\x18\x02 \x01(\fR\x03set\"\xab\x01\n" +
+	"\x03set\x18\x02 \x01(\fR\x03set\"\xc3\x01\n" +
 	"\x05Guard\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12;\n" +
 	"\ainbound\x18\x02 \x01(\v2!.steppe.plugins.network.v1.FilterR\ainbound\x12=\n" +
 	"\boutbound\x18\x03 \x01(\v2!.steppe.plugins.network.v1.FilterR\boutbound\x12\x16\n" +
-	"\x06routed\x18\x04 \x03(\rR\x06routed\"E\n" +
+	"\x06routed\x18\x04 \x03(\rR\x06routed\x12\x16\n" +
+	"\x06remote\x18\x05 \x01(\fR\x06remote\"E\n" +
 	"\x06Filter\x12;\n" +
 	"\x05rules\x18\x01 \x03(\v2%.steppe.plugins.network.v1.FilterRuleR\x05rules\"\x88\x01\n" +
 	"\n" +

@@ -121,19 +121,22 @@ func (x *explaining) addThrough(from, at *end, to entrance, asked policy.Ports) 
 		return
 	}
 	client := &end{End: policy.End{Address: from.Address}, name: from.name}
-	switch {
-	case to.alloc.NodeID != at.node.ID:
-		client = x.callsFrom(&end{End: at.End, name: at.name}, at.node)
-		x.note("%s is on another node, so its client is %s", to.name, at.name)
-		x.noteTunnels(client, to.end)
-	case from.Instance != nil:
+	if from.Instance != nil {
 		client.Address = x.nodeAddress(home)
-		x.note("%s sees the address of the caller's node, which only a cidr matches", to.name)
+		x.note("the port sees the address of the caller's node, which only a cidr matches")
 	}
 	c := &policy.Connection{Protocol: asked.Protocol, Port: asked.First}
 	c.From = x.judge(from, at, policy.Outbound, c)
 	c.Port = to.port
 	c.To = x.judge(to.end, client, policy.Inbound, c)
+	if to.alloc.NodeID != at.node.ID {
+		node := x.callsFrom(&end{End: at.End, name: at.name}, at.node)
+		x.note("%s is on another node, so its rules must admit both the client and %s", to.name, at.name)
+		x.noteTunnels(node, to.end)
+		if c.To.Allowed || from.node != nil && from.node.ID == at.node.ID {
+			c.To = x.judge(to.end, node, policy.Inbound, c)
+		}
+	}
 	x.keep(c)
 }
 
