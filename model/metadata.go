@@ -5,9 +5,12 @@ import (
 	"slices"
 )
 
-// MetadataRanges6 returns the IPv6 ranges at which clouds hand out a machine's credentials, as they all do at 169.254.169.254.
-func MetadataRanges6() []string {
+// MetadataRanges returns the ranges at which clouds hand out a machine's credentials.
+func MetadataRanges() []string {
 	return []string{
+		"169.254.0.0/16",           // nearly all of them
+		"100.100.100.200/32",       // Alibaba
+		"168.63.129.16/32",         // Azure's agent
 		"fe80::/10",                // OpenStack
 		"fd00:ec2::/32",            // Amazon
 		"fd20:ce::254/128",         // Google
@@ -18,6 +21,6 @@ func MetadataRanges6() []string {
 	}
 }
 
-func isMetadata6(address netip.Addr) bool {
-	return address.Is6() && slices.ContainsFunc(MetadataRanges6(), func(text string) bool { return netip.MustParsePrefix(text).Contains(address.WithZone("")) })
+func isMetadata(address netip.Addr) bool {
+	return slices.ContainsFunc(MetadataRanges(), func(text string) bool { return netip.MustParsePrefix(text).Contains(address.WithZone("")) })
 }

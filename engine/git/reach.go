@@ -14,7 +14,7 @@ const EnvRanges = "STEPPE_CLUSTER_RANGES"
 func CheckAddress(address string, ranges []string) error {
 	to, _ := netip.ParseAddrPort(address)
 	ip := to.Addr().Unmap().WithZone("")
-	inside := slices.ContainsFunc(slices.Concat(ranges, model.MetadataRanges6()), func(text string) bool {
+	inside := slices.ContainsFunc(slices.Concat(ranges, model.MetadataRanges()), func(text string) bool {
 		r, _ := netip.ParsePrefix(text)
 		return r.Contains(ip)
 	})

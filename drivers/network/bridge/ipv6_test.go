@@ -357,7 +357,7 @@ func TestIPv6ComesLater(t *testing.T) {
 	before := state(t, d.files.dir) + settings()
 	web := attach(t, d, "web", plugins.PublishedPort{Label: "http", HostIP: "::", HostPort: 8080, To: 80, Soft: true})
 	build, oldBuild := attach(t, d, "build"), attach(t, d, "old")
-	fence := firewall.Fence{Machines: []netip.Addr{netip.MustParseAddr(here6)}, Ranges: []netip.Prefix{netip.MustParsePrefix("fd00:ec2::/32")}}
+	fence := firewall.Fence{Machines: []netip.Addr{netip.MustParseAddr(here6)}, Metadata: []netip.Prefix{netip.MustParsePrefix("fd00:ec2::/32")}}
 	if err := errors.Join(suite.Within(build.Path, fence.Install), suite.Within(oldBuild.Path, fence.Install)); err != nil {
 		t.Fatal(err)
 	}

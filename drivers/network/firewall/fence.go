@@ -15,6 +15,8 @@ import (
 // another rule forbids, and it works without the cluster's network. The programs must lack net_admin and net_raw.
 type Fence struct {
 	Ranges []netip.Prefix
+	// Metadata has the ranges of clouds' metadata services, of which only the name servers can be reached.
+	Metadata []netip.Prefix
 	// Machines can be reached only at the ports of the ingress, whose routes are open to anybody.
 	Machines []netip.Addr
 }
@@ -71,6 +73,12 @@ func (f Fence) install(s *socket, t *nftables.Table) error {
 		}
 		for _, r := range ranges {
 			if familyOf(r.Addr()) == t.Family {
+				refuse(address(destAddr, r))
+			}
+		}
+		for _, r := range f.Metadata {
+			if familyOf(r.Addr()) == t.Family {
+				rules = append(rules, rule{address(destAddr, r), toPort(DNSPort), accept})
 				refuse(address(destAddr, r))
 			}
 		}

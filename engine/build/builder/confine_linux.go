@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/opencontainers/cgroups"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/steppe-project/steppe/drivers/entry"
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
@@ -68,8 +68,8 @@ func (b *build) fence() error {
 		}
 		return new(net.Dialer).DialContext(ctx, network, address)
 	}}
-	var f firewall.Fence
-	for _, text := range slices.Concat(b.Ranges, model.MetadataRanges6()) {
+	f := firewall.Fence{Metadata: seq.Map(model.MetadataRanges(), netip.MustParsePrefix)}
+	for _, text := range b.Ranges {
 		if r, _ := netip.ParsePrefix(text); r.IsValid() {
 			f.Ranges = append(f.Ranges, r.Masked())
 		}

@@ -27,7 +27,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/ipv6"
 	"github.com/steppe-project/steppe/model/repos"
 )
 
@@ -207,11 +206,7 @@ func checkAddress(snap *state.Snapshot, servers []string, address string, truste
 	}
 	to, _ := netip.ParseAddrPort(address)
 	ip := to.Addr().Unmap().WithZone("")
-	machines := append(servers, snap.IngressSettings().Floating())
-	for n := range snap.Nodes(state.Range{}) {
-		host, _, _ := net.SplitHostPort(n.HTTPAddr)
-		machines = append(append(machines, host, n.Attributes[model.AttrAddress]), ipv6.Of(n)...)
-	}
+	machines := snap.MachineAddresses(servers)
 	own, err := net.InterfaceAddrs()
 	for _, a := range own {
 		machines = append(machines, path.Dir(a.String())) // without the length of its prefix

@@ -124,7 +124,7 @@ func TestServersAndTheFloatingAddressCountAsMachines(t *testing.T) {
 	log, _ := withBuild()
 	log.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	log.Must(&fsm.IngressSettings{Settings: routing.Settings{FloatingAddress: new("192.0.2.9")}})
-	if got := machinesOf(log.Store.Snapshot(), []string{"192.0.2.1"}); !slices.Equal(got, []string{"192.0.2.1", "192.0.2.9"}) {
+	if got := log.Store.Snapshot().MachineAddresses([]string{"192.0.2.1"}); !slices.Equal(got, []string{"192.0.2.1", "192.0.2.9"}) {
 		t.Errorf("a build is kept only from %v", got)
 	}
 }

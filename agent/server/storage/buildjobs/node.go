@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net"
-	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -14,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/builds"
-	"github.com/steppe-project/steppe/model/ipv6"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
@@ -63,28 +60,8 @@ func (h *Handlers) begin(ctx context.Context, call *msg.BuildCall) (*msg.BuildSe
 	if mesh := snap.MeshConfig(); mesh != nil {
 		out.Ranges = append(out.Ranges, mesh.Range)
 	}
-	out.Machines = machinesOf(snap, h.Servers())
+	out.Machines = snap.MachineAddresses(h.Servers())
 	return out, nil
-}
-
-// machinesOf returns the addresses of the cluster's machines. It may have empty ones.
-func machinesOf(snap *state.Snapshot, servers []string) []string {
-	addresses := append(servers, snap.IngressSettings().Floating())
-	for n := range snap.Nodes(state.Range{}) {
-		host, _, _ := net.SplitHostPort(n.HTTPAddr)
-		addresses = append(append(addresses, host, n.Attributes[model.AttrAddress]), ipv6.Of(n)...)
-		if n.NodeResources == nil {
-			continue
-		}
-		for _, network := range n.NodeResources.NodeNetworks {
-			addresses = append(addresses, seq.Map(network.Addresses, func(a model.NodeNetworkAddress) string { return a.Address })...)
-		}
-	}
-	for peer := range snap.MeshPeers() {
-		addresses = append(addresses, peer.Address)
-	}
-	slices.Sort(addresses)
-	return slices.Compact(addresses)
 }
 
 func (h *Handlers) base(ctx context.Context, r *msg.BuildBaseRequest) (*msg.BuildBaseResponse, error) {
