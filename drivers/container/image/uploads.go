@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"sync"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/durable"
 )
 
 const (
@@ -191,7 +193,8 @@ func (s *Uploads) write(tenant string, u *upload, c Chunk) (err error) {
 		return err
 	}
 	defer func() { err = joinErrors(err, f.Close()) }()
-	if _, err := io.Copy(io.MultiWriter(&meter{s, tenant, u, c.Room}, s.holder.budget, f, u.sum), c.Data); err != nil {
+	to := io.MultiWriter(&meter{s, tenant, u, c.Room}, s.holder.budget, &durable.Writeback{File: f}, u.sum)
+	if _, err := io.CopyBuffer(to, c.Data, make([]byte, 256<<10)); err != nil {
 		return err
 	}
 	if got := "sha256:" + hexOf(u.sum); c.Digest != "" && got != c.Digest {
