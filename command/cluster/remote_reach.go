@@ -127,9 +127,16 @@ func (s *setup) chooseAddress(ctx context.Context, server *host, list []netip.Ad
 		}
 		reasons = append(reasons, fmt.Sprintf("from %s: %s", s.hosts[j].name, strings.Trim(faults[j][2*i]+"; "+faults[j][2*i+1], "; ")))
 	}
-	return fmt.Errorf("the other machines do not reach it:\n%s\n"+
-		"Open %d/tcp, and %d/tcp and udp, between the machines, in their firewalls and in the provider's",
-		strings.Join(reasons, "\n"), server.RPC, server.Gossip)
+	open := fmt.Sprintf("Open %d/tcp, and %d/tcp and udp, between the machines, in their firewalls and in the provider's", server.RPC, server.Gossip)
+	return fmt.Errorf("the other machines do not reach it:\n%s\n%s", strings.Join(reasons, "\n"), adviceFor(reasons, open))
+}
+
+// adviceFor returns what to do about connections that have failed. Firewalls are not the cause if none of them had a route.
+func adviceFor(faults []string, aboutFirewalls string) string {
+	if len(faults) == 0 || slices.ContainsFunc(faults, func(f string) bool { return !strings.Contains(f, "network is unreachable") }) {
+		return aboutFirewalls
+	}
+	return "There is no route to these addresses. All machines need IPv4, or all need IPv6 and servers that advertise such an address"
 }
 
 // reachServers has each new machine find a server that it reaches, given their RPC addresses.
@@ -147,7 +154,8 @@ func (s *setup) reachServers(ctx context.Context, servers []string) error {
 		}
 		i := slices.Index(faults, "")
 		if i < 0 {
-			return fmt.Errorf("it reaches no server:\n%s\nOpen that port to it, in the servers' firewalls and in the provider's", strings.Join(faults, "\n"))
+			const open = "Open that port to it, in the servers' firewalls and in the provider's"
+			return fmt.Errorf("it reaches no server:\n%s\n%s", strings.Join(faults, "\n"), adviceFor(faults, open))
 		}
 		h.order.Address = others[i]
 		return nil

@@ -22,6 +22,8 @@ import (
 const (
 	// closePatience is how long ssh gets to end by itself.
 	closePatience = time.Second
+	// loginPatience bounds the wait for a shell. It is longer than the two minutes that sshd waits for a person's answers.
+	loginPatience = 150 * time.Second
 	// sudoPatience bounds the wait for sudo, which may be asking a question that this package does not know.
 	sudoPatience = time.Minute
 	// TempPrefix begins the name of a directory of TempDir.
@@ -68,10 +70,16 @@ func Open(ctx context.Context, name string, batch bool) (*Session, error) {
 	if err := s.start(cmd); err != nil {
 		return nil, err
 	}
-	if said, err := s.Run(ctx, ":"); err != nil { // this also skips what the login prints
+	patient, cancel := context.WithTimeout(ctx, loginPatience)
+	defer cancel()
+	if said, err := s.Run(patient, ":"); err != nil { // this also skips what the login prints
 		s.Close()
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
+		}
+		if patient.Err() != nil {
+			return nil, explain(errors.New("no shell has answered. If a file such as .bashrc starts another program there, "+
+				"as with exec fish, have it do that only in interactive shells"), said)
 		}
 		return nil, explain(fmt.Errorf("ssh could not log in. Check the address, the host key and your own key with: ssh %s",
 			strings.Replace(strings.Join(d.args(), " "), "-- ", "", 1)), said)
