@@ -29,6 +29,7 @@ import (
 	"github.com/steppe-project/steppe/command/image"
 	"github.com/steppe-project/steppe/command/job"
 	"github.com/steppe-project/steppe/command/kubeconfig"
+	"github.com/steppe-project/steppe/command/mcp"
 	"github.com/steppe-project/steppe/command/namespace"
 	"github.com/steppe-project/steppe/command/network"
 	"github.com/steppe-project/steppe/command/node"
@@ -96,6 +97,8 @@ func Tree() []*base.Command {
 	list = append(list, alerts.Commands()...)
 	list = append(list, app.SettingCommands()...)
 	list = append(list, app.VerbCommands()...)
+	list = append(list, app.ForkCommands()...)
+	list = append(list, mcp.Commands()...)
 	list = append(list, db.Commands()...)
 	list = append(list, operation.Commands()...)
 	list = append(list, region.Commands()...)

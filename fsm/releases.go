@@ -118,13 +118,41 @@ func (x *tx) pinReleasedImages(r *apps.Record) {
 }
 
 func (x *tx) dropOldReleases(history []*apps.Record) {
-	size := 0
+	var dropped []*apps.Record
+	size, anchor := 0, beforeAgents(history)
 	for i, r := range slices.Backward(history) {
 		size += r.Bytes
-		if newer := len(history) - 1 - i; r.Status != apps.Live && newer >= 2 && (newer >= apps.MaxReleases || size > apps.MaxHistoryBytes) {
+		if newer := len(history) - 1 - i; r.Status != apps.Live && r != anchor && newer >= 2 && (newer >= apps.MaxReleases || size > apps.MaxHistoryBytes) {
 			x.Delete(r)
+			if anchor != nil && r.Number > anchor.Number {
+				dropped = slices.Insert(dropped, 0, r)
+			}
 		}
 	}
+	if len(dropped) == 0 {
+		return
+	}
+	// A variable is first recorded just before it changes, so a dropped release may have had the only copy of the anchor's value.
+	values := apps.FirstValues(slices.Insert(dropped, 0, anchor))
+	if len(values) > len(anchor.Variables) {
+		next := *anchor
+		next.Variables = seq.Map(seq.SortedKeys(values), func(path string) *model.SealedVariable { return values[path] })
+		x.putRelease(next)
+	}
+}
+
+// beforeAgents returns the last release of a person that was live, if agents have made releases since. A rollback to it undoes theirs.
+func beforeAgents(history []*apps.Record) *apps.Record {
+	followed := false
+	for _, r := range slices.Backward(history) {
+		if r.WasLive() && !r.ByAgent && followed {
+			return r
+		} else if r.WasLive() && !r.ByAgent {
+			break
+		}
+		followed = followed || r.ByAgent
+	}
+	return nil
 }
 
 // dropOutlivedReleases lets the releases of an app follow its jobs into the trash, and out of it.

@@ -24,7 +24,7 @@ type IngressSettings struct {
 func (c *IngressSettings) apart() string { return "ingress" }
 
 func (c *IngressSettings) needs() feature.Level {
-	if c.Settings.Classes != nil || c.Settings.Registry != nil {
+	if c.Settings.Classes != nil || c.Settings.Registry != nil || c.Settings.Login != nil {
 		return feature.Postgres
 	}
 	if c.Settings.FloatingAddress != nil || c.Settings.Binding != nil {
@@ -56,7 +56,16 @@ func (c *IngressSettings) apply(x *tx) (result, error) {
 	if next.RegistryHost() == "" {
 		next.Registry = nil
 	}
+	next.Login = cmp.Or(next.Login, now.Login)
+	if next.Login != nil && *next.Login == "" {
+		next.Login = nil
+	}
 	x.Put(&next)
+	if next.LoginHost() != now.LoginHost() {
+		if err := x.moveLoginPage(next.Login != nil); err != nil {
+			return nil, err
+		}
+	}
 	if next.RegistryHost() != now.RegistryHost() {
 		if err := x.moveRegistry(); err != nil {
 			return nil, err
@@ -168,6 +177,9 @@ func (x *tx) deriveRoutes(namespace, id string) bool {
 	if id == routing.RegistryID {
 		return x.putEntries(namespace, id, x.Txn.IngressSettings().RegistryEntries())
 	}
+	if id == routing.LoginID {
+		return x.deriveLoginPage()
+	}
 	if stored := slices.Collect(x.RoutesOfJob(namespace, id)); len(stored) > 0 && stored[0].Gateway != nil {
 		return x.putEntries(namespace, id, seq.Map(stored, (*routing.Entry).AsWritten))
 	}
@@ -230,6 +242,9 @@ func (x *tx) putEntries(namespace, id string, entries []*routing.Entry) (changed
 		x.Delete(e)
 		changed = true
 	}
+	if changed && id != routing.LoginID {
+		x.deriveLoginPage()
+	}
 	return changed
 }
 
@@ -263,12 +278,15 @@ func (x *tx) generateHost(e *routing.Entry) {
 // routeConflict says why another route keeps e from being served, or returns "". It does not name the job of another
 // namespace, which the readers of e may not be allowed to see.
 func (x *tx) routeConflict(e *routing.Entry) string {
+	if !e.IsLoginPage() && e.Host == x.Txn.IngressSettings().LoginHost() && x.FeatureLevel() >= feature.Postgres {
+		return fmt.Sprintf("%s belongs to the cluster's login page: choose another host", e.Host)
+	}
 	overlapping := x.RoutesOfHost(routing.Wildcard(e.Host))
 	if e.Host != model.AnyHost && routing.IsWildcard(e.Host) {
 		overlapping = x.RoutesBelow(e.Host)
 	}
 	for other := range overlapping {
-		if other.Namespace != e.Namespace {
+		if other.Namespace != e.Namespace && !e.IsLoginPage() && !other.IsLoginPage() {
 			return fmt.Sprintf("%s overlaps a host of another namespace: choose another host, or ask an operator", e.Host)
 		}
 	}
@@ -278,6 +296,8 @@ func (x *tx) routeConflict(e *routing.Entry) string {
 		case other.Namespace != e.Namespace:
 			return fmt.Sprintf("%s belongs to another namespace: choose another host, or ask an operator", e.Host)
 		case sameJob && other.Number >= e.Number: // it is about to be replaced
+		case e.IsLoginPage():
+			return fmt.Sprintf("%s has routes: choose another host with steppe ingress set -login", e.Host)
 		case e.IsRegistry() || other.IsRegistry(): // a route below its path would get the tokens of its users
 			return fmt.Sprintf("%s belongs to the cluster's registry: choose another host", e.Host)
 		case e.Collides(other) && other.Gateway != nil:
@@ -293,6 +313,9 @@ func (x *tx) routeConflict(e *routing.Entry) string {
 // requireRoutes refuses a job whose route blocks could not all be served.
 func (x *tx) requireRoutes(job *model.Job) error {
 	for e := range x.RoutesOfJob(job.Namespace, job.ID) {
+		if err := x.requireLoginPage(e); err != nil {
+			return err
+		}
 		if e.Origin != "" || e.Served() || e.Route.Closed != "" {
 			continue
 		}

@@ -24431,8 +24431,8 @@ func (z *RestartPolicy) Msgsize() (s int) {
 func (z *Route) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(26)
-	var zb0001Mask uint32 /* 26 bits */
+	zb0001Len := uint32(27)
+	var zb0001Mask uint32 /* 27 bits */
 	_ = zb0001Mask
 	if z.Hosts == nil {
 		zb0001Len--
@@ -24498,45 +24498,49 @@ func (z *Route) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x8000
 	}
-	if z.RateLimit == nil {
+	if z.Login == nil {
 		zb0001Len--
 		zb0001Mask |= 0x10000
 	}
-	if z.MaxBodyBytes == 0 {
+	if z.RateLimit == nil {
 		zb0001Len--
 		zb0001Mask |= 0x20000
 	}
-	if z.StickyCookie == "" {
+	if z.MaxBodyBytes == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x40000
 	}
-	if z.Canary == nil {
+	if z.StickyCookie == "" {
 		zb0001Len--
 		zb0001Mask |= 0x80000
 	}
-	if z.Protocol == "" {
+	if z.Canary == nil {
 		zb0001Len--
 		zb0001Mask |= 0x100000
 	}
-	if z.TLSServerName == "" {
+	if z.Protocol == "" {
 		zb0001Len--
 		zb0001Mask |= 0x200000
 	}
-	if z.Timeout == 0 {
+	if z.TLSServerName == "" {
 		zb0001Len--
 		zb0001Mask |= 0x400000
 	}
-	if z.Idle == 0 {
+	if z.Timeout == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x800000
 	}
-	if z.HTTPS == "" {
+	if z.Idle == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x1000000
 	}
-	if z.Certificate == "" {
+	if z.HTTPS == "" {
 		zb0001Len--
 		zb0001Mask |= 0x2000000
+	}
+	if z.Certificate == "" {
+		zb0001Len--
+		zb0001Mask |= 0x4000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -24720,6 +24724,19 @@ func (z *Route) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 		if (zb0001Mask & 0x10000) == 0 { // if not omitted
+			// string "Login"
+			o = append(o, 0xa5, 0x4c, 0x6f, 0x67, 0x69, 0x6e)
+			if z.Login == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Login.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Login")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x20000) == 0 { // if not omitted
 			// string "RateLimit"
 			o = append(o, 0xa9, 0x52, 0x61, 0x74, 0x65, 0x4c, 0x69, 0x6d, 0x69, 0x74)
 			if z.RateLimit == nil {
@@ -24758,17 +24775,17 @@ func (z *Route) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x20000) == 0 { // if not omitted
+		if (zb0001Mask & 0x40000) == 0 { // if not omitted
 			// string "MaxBodyBytes"
 			o = append(o, 0xac, 0x4d, 0x61, 0x78, 0x42, 0x6f, 0x64, 0x79, 0x42, 0x79, 0x74, 0x65, 0x73)
 			o = msgp.AppendInt64(o, z.MaxBodyBytes)
 		}
-		if (zb0001Mask & 0x40000) == 0 { // if not omitted
+		if (zb0001Mask & 0x80000) == 0 { // if not omitted
 			// string "StickyCookie"
 			o = append(o, 0xac, 0x53, 0x74, 0x69, 0x63, 0x6b, 0x79, 0x43, 0x6f, 0x6f, 0x6b, 0x69, 0x65)
 			o = msgp.AppendString(o, z.StickyCookie)
 		}
-		if (zb0001Mask & 0x80000) == 0 { // if not omitted
+		if (zb0001Mask & 0x100000) == 0 { // if not omitted
 			// string "Canary"
 			o = append(o, 0xa6, 0x43, 0x61, 0x6e, 0x61, 0x72, 0x79)
 			if z.Canary == nil {
@@ -24813,32 +24830,32 @@ func (z *Route) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x100000) == 0 { // if not omitted
+		if (zb0001Mask & 0x200000) == 0 { // if not omitted
 			// string "Protocol"
 			o = append(o, 0xa8, 0x50, 0x72, 0x6f, 0x74, 0x6f, 0x63, 0x6f, 0x6c)
 			o = msgp.AppendString(o, z.Protocol)
 		}
-		if (zb0001Mask & 0x200000) == 0 { // if not omitted
+		if (zb0001Mask & 0x400000) == 0 { // if not omitted
 			// string "TLSServerName"
 			o = append(o, 0xad, 0x54, 0x4c, 0x53, 0x53, 0x65, 0x72, 0x76, 0x65, 0x72, 0x4e, 0x61, 0x6d, 0x65)
 			o = msgp.AppendString(o, z.TLSServerName)
 		}
-		if (zb0001Mask & 0x400000) == 0 { // if not omitted
+		if (zb0001Mask & 0x800000) == 0 { // if not omitted
 			// string "Timeout"
 			o = append(o, 0xa7, 0x54, 0x69, 0x6d, 0x65, 0x6f, 0x75, 0x74)
 			o = msgp.AppendDuration(o, z.Timeout)
 		}
-		if (zb0001Mask & 0x800000) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000000) == 0 { // if not omitted
 			// string "Idle"
 			o = append(o, 0xa4, 0x49, 0x64, 0x6c, 0x65)
 			o = msgp.AppendDuration(o, z.Idle)
 		}
-		if (zb0001Mask & 0x1000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x2000000) == 0 { // if not omitted
 			// string "HTTPS"
 			o = append(o, 0xa5, 0x48, 0x54, 0x54, 0x50, 0x53)
 			o = msgp.AppendString(o, z.HTTPS)
 		}
-		if (zb0001Mask & 0x2000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x4000000) == 0 { // if not omitted
 			// string "Certificate"
 			o = append(o, 0xab, 0x43, 0x65, 0x72, 0x74, 0x69, 0x66, 0x69, 0x63, 0x61, 0x74, 0x65)
 			o = msgp.AppendString(o, z.Certificate)
@@ -25174,6 +25191,23 @@ func (z *Route) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "Login":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Login = nil
+			} else {
+				if z.Login == nil {
+					z.Login = new(RouteLogin)
+				}
+				bts, err = z.Login.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Login")
+					return
+				}
+			}
 		case "RateLimit":
 			if msgp.IsNil(bts) {
 				bts, err = msgp.ReadNilBytes(bts)
@@ -25395,6 +25429,12 @@ func (z *Route) Msgsize() (s int) {
 		for za0009 := range z.ForwardAuth.CopyHeaders {
 			s += msgp.StringPrefixSize + len(z.ForwardAuth.CopyHeaders[za0009])
 		}
+	}
+	s += 6
+	if z.Login == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Login.Msgsize()
 	}
 	s += 10
 	if z.RateLimit == nil {
@@ -25939,6 +25979,127 @@ func (z *RouteForwardAuth) Msgsize() (s int) {
 	s = 1 + 4 + msgp.StringPrefixSize + len(z.URL) + 12 + msgp.ArrayHeaderSize
 	for za0001 := range z.CopyHeaders {
 		s += msgp.StringPrefixSize + len(z.CopyHeaders[za0001])
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *RouteLogin) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(2)
+	var zb0001Mask uint8 /* 2 bits */
+	_ = zb0001Mask
+	if z.Roles == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1
+	}
+	if z.Open == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		if (zb0001Mask & 0x1) == 0 { // if not omitted
+			// string "Roles"
+			o = append(o, 0xa5, 0x52, 0x6f, 0x6c, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Roles)))
+			for za0001 := range z.Roles {
+				o = msgp.AppendString(o, z.Roles[za0001])
+			}
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Open"
+			o = append(o, 0xa4, 0x4f, 0x70, 0x65, 0x6e)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Open)))
+			for za0002 := range z.Open {
+				o = msgp.AppendString(o, z.Open[za0002])
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *RouteLogin) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Roles":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Roles")
+				return
+			}
+			if cap(z.Roles) >= int(zb0002) {
+				z.Roles = (z.Roles)[:zb0002]
+			} else {
+				z.Roles = make([]string, zb0002)
+			}
+			for za0001 := range z.Roles {
+				z.Roles[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Roles", za0001)
+					return
+				}
+			}
+		case "Open":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Open")
+				return
+			}
+			if cap(z.Open) >= int(zb0003) {
+				z.Open = (z.Open)[:zb0003]
+			} else {
+				z.Open = make([]string, zb0003)
+			}
+			for za0002 := range z.Open {
+				z.Open[za0002], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Open", za0002)
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *RouteLogin) Msgsize() (s int) {
+	s = 1 + 6 + msgp.ArrayHeaderSize
+	for za0001 := range z.Roles {
+		s += msgp.StringPrefixSize + len(z.Roles[za0001])
+	}
+	s += 5 + msgp.ArrayHeaderSize
+	for za0002 := range z.Open {
+		s += msgp.StringPrefixSize + len(z.Open[za0002])
 	}
 	return
 }

@@ -16,7 +16,7 @@ func (j *Job) FeatureLevel() feature.Level {
 	switch {
 	case j == nil:
 		return feature.Base
-	case slices.ContainsFunc(j.TaskGroups, asksNewerPodFeatures), j.Update != nil && j.Update.OnDelete, j.hasAlternatives():
+	case slices.ContainsFunc(j.TaskGroups, asksNewerPodFeatures), j.Update != nil && j.Update.OnDelete, j.hasAlternatives(), j.HasLogin():
 		return feature.Postgres
 	case slices.ContainsFunc(j.Settings, (*Setting).needsAppRecords):
 		return feature.AppRecords
@@ -119,6 +119,18 @@ func (r *Route) FeatureLevel() feature.Level {
 		return feature.Sharing
 	}
 	return feature.Ingress
+}
+
+// HasLogin reports whether a route of the job serves only teammates.
+func (j *Job) HasLogin() bool {
+	for _, g := range j.TaskGroups {
+		for _, s := range g.EachService {
+			if slices.ContainsFunc(s.Routes, func(r *Route) bool { return r != nil && r.Login != nil }) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // asksCompressionOrCORS reports whether a route of the group uses compression or CORS.

@@ -59,6 +59,7 @@ type Route struct {
 	Allow        []string          `msg:",omitempty" json:",omitempty"`
 	BasicAuth    *RouteBasicAuth   `msg:",omitempty" json:",omitempty"`
 	ForwardAuth  *RouteForwardAuth `msg:",omitempty" json:",omitempty"`
+	Login        *RouteLogin       `msg:",omitempty" json:",omitempty"`
 	RateLimit    *RouteRateLimit   `msg:",omitempty" json:",omitempty"`
 	MaxBodyBytes int64             `msg:",omitempty" json:",omitempty"`
 
@@ -122,6 +123,26 @@ type RouteForwardAuth struct {
 	CopyHeaders []string `msg:",omitempty" json:",omitempty"`
 }
 
+// RouteLogin serves only teammates: the holders of the cluster's tokens. Management tokens always pass.
+type RouteLogin struct {
+	// Roles names ACL roles or policies, of which a visitor needs one. Without any, a visitor needs read-job in the route's namespace.
+	Roles []string `msg:",omitempty" json:",omitempty"`
+	// Open lists paths that need no login, such as those of webhooks. Each is a prefix of whole segments.
+	Open []string `msg:",omitempty" json:",omitempty"`
+}
+
+// Describe says in a few words whom the login admits.
+func (l *RouteLogin) Describe() string {
+	text := "teammates"
+	if len(l.Roles) > 0 {
+		text = strings.Join(l.Roles, " or ")
+	}
+	if len(l.Open) > 0 {
+		text += ", except at " + strings.Join(l.Open, " and ")
+	}
+	return text
+}
+
 // RouteRateLimit limits the requests of each client address, on each node.
 type RouteRateLimit struct {
 	Requests int
@@ -140,8 +161,11 @@ type RouteCanary struct {
 }
 
 // Guarded reports whether the route restricts which clients may use it.
-func (r *Route) Guarded() bool {
-	return r.Closed != "" || r.BasicAuth != nil || r.ForwardAuth != nil || len(r.Allow) > 0
+func (r *Route) Guarded() bool { return r.Closed != "" || r.Authenticates() || len(r.Allow) > 0 }
+
+// Authenticates reports whether the route asks who its clients are.
+func (r *Route) Authenticates() bool {
+	return r.BasicAuth != nil || r.ForwardAuth != nil || r.Login != nil
 }
 
 // Canonicalize fills in the default path, and normalizes the host names.

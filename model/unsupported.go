@@ -86,7 +86,8 @@ var supported = map[string]string{
 	"Service": `Name Tags CanaryTags EnableTagOverride PortLabel AddressMode Address Checks CheckRestart Meta CanaryMeta
 		TaggedAddresses TaskName OnUpdate Weights Provider Connect VirtualPort Headless PreferLocal NodePort Failover Routes`,
 	"Route": `Hosts Path Exact MatchHeaders Weight StripPrefix Rewrite Redirect RequestHeaders ResponseHeaders Closed Allow BasicAuth ForwardAuth RateLimit
-		MaxBodyBytes StickyCookie Canary Protocol TLSServerName Timeout Idle HTTPS Certificate Compress CORS`,
+		MaxBodyBytes StickyCookie Canary Protocol TLSServerName Timeout Idle HTTPS Certificate Compress CORS Login`,
+	"RouteLogin":       "Roles Open",
 	"RouteCORS":        "Origins Methods Headers ExposeHeaders Credentials MaxAge",
 	"RouteRedirect":    "To DropPath Status",
 	"RouteBasicAuth":   "Realm Users Variable",

@@ -114,6 +114,7 @@ func (v *validator) route(p Path, r *Route) {
 	}
 	v.basicAuth(p.Attr("basic_auth"), r.BasicAuth)
 	v.forwardAuth(p.Attr("forward_auth"), r.ForwardAuth)
+	v.login(p.Attr("login"), r)
 	v.cors(p.Attr("cors"), r.CORS)
 	v.routeLimits(p, r)
 	v.routeBalancing(p, r)
@@ -328,6 +329,33 @@ func (v *validator) forwardAuth(p Path, a *RouteForwardAuth) {
 	}
 	for _, name := range a.CopyHeaders {
 		v.headerName(p.Attr("copy_headers"), name)
+	}
+}
+
+func (v *validator) login(p Path, r *Route) {
+	if r.Login == nil {
+		return
+	}
+	if r.HTTPS == HTTPSOff || r.HTTPS == HTTPSOptional {
+		v.add(p, "delete the attribute https", "a login works only over HTTPS")
+	}
+	// Whoever controls one of the names could otherwise have a teammate's login sent there.
+	if slices.ContainsFunc(r.Hosts, func(host string) bool { return strings.HasPrefix(host, "*") }) {
+		v.add(p, "list the hosts", "a login is for single host names, and not for wildcards")
+	}
+	if r.Login.Roles != nil && len(r.Login.Roles) == 0 {
+		v.add(p.Attr("roles"), "list roles, or delete it to admit everybody who may read the namespace", "the list is empty")
+	}
+	for _, role := range r.Login.Roles {
+		if !PlainName(role, MaxNameLength, "-_.") {
+			v.add(p.Attr("roles"), "one name in each item of the list", "%q is not the name of a role or policy", shorten(role))
+		}
+	}
+	for _, path := range r.Login.Open {
+		v.routePath(p.Attr("open"), path)
+		if path == "/" {
+			v.add(p.Attr("open"), "name a path below it, or delete the block login", "with / open, nothing needs a login")
+		}
 	}
 }
 

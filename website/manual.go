@@ -62,6 +62,19 @@ func ServeManual(w http.ResponseWriter, r *http.Request) {
 	http.ServeContent(w, r, name, time.Time{}, bytes.NewReader(content))
 }
 
+// Pages returns the Markdown of every page by its name, such as "cli/deploy".
+func Pages() map[string]string {
+	pages := map[string]string{}
+	for _, pattern := range []string{"docs/*.md", "docs/*/*.md"} {
+		names, _ := fs.Glob(files, pattern) // fails only for a malformed pattern
+		for _, name := range names {
+			content, _ := files.ReadFile(name) // embedded, so it is there
+			pages[strings.TrimSuffix(strings.TrimPrefix(name, "docs/"), ".md")] = string(content)
+		}
+	}
+	return pages
+}
+
 func read(name string) ([]byte, bool) {
 	for _, dir := range []string{"docs/", "site/"} {
 		if content, err := files.ReadFile(dir + name); err == nil {

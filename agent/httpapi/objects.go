@@ -64,25 +64,10 @@ func (s *Server) writeObjects(q *request) (any, error) {
 	if err := q.body(&body, false); err != nil {
 		return nil, err
 	}
-	if slices.Contains(body.Namespaces, nil) {
-		return nil, bad("one of Namespaces is null")
-	}
-	req := &msg.ObjectsWriteRequest{Op: "apply", Plan: true, Bases: body.Bases, Namespaces: body.Namespaces, Set: body.Set, DryRun: body.DryRun}
-	if body.Release != nil {
-		req.Release = body.Release
-		req.Release.Namespace = q.partNamespace(body.Release.Namespace)
-	}
-	if body.DryRun {
-		req.Op = "check"
-	}
-	warnings, err := q.addJobs(req, body.Jobs)
+	req, warnings, err := q.objectsRequest(&body)
 	if err != nil {
 		return nil, err
 	}
-	if err := q.addObjects(req, &body); err != nil {
-		return nil, err
-	}
-	q.addParts(req, &body)
 	req.WriteOptions = q.writeOptions() // after the jobs, which may name the region
 	nameForAudit(req)
 	out, err := msg.ObjectsWrite.Call(q.r.Context(), q.servers(), req)
@@ -104,6 +89,30 @@ func (s *Server) writeObjects(q *request) (any, error) {
 		})
 	}
 	return written, nil
+}
+
+// objectsRequest converts a body. It also returns the warnings from decoding each job.
+func (q *request) objectsRequest(body *objectsBody) (req *msg.ObjectsWriteRequest, warnings [][]string, err error) {
+	if slices.Contains(body.Namespaces, nil) {
+		return nil, nil, bad("one of Namespaces is null")
+	}
+	req = &msg.ObjectsWriteRequest{Op: "apply", Plan: true, Bases: body.Bases, Namespaces: body.Namespaces, Set: body.Set, DryRun: body.DryRun}
+	if body.Release != nil {
+		req.Release = body.Release
+		req.Release.Namespace = q.partNamespace(body.Release.Namespace)
+	}
+	if body.DryRun {
+		req.Op = "check"
+	}
+	warnings, err = q.addJobs(req, body.Jobs)
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := q.addObjects(req, body); err != nil {
+		return nil, nil, err
+	}
+	q.addParts(req, body)
+	return req, warnings, nil
 }
 
 // partNamespace returns named if it is set, or else the request's namespace, or else the default one.

@@ -10,11 +10,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/httpapi/loginpage"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/routing"
 )
 
 // This file and those beside it serve the OCI distribution API. A name's first part is a namespace, and a password is a token.
@@ -64,16 +67,19 @@ var errNoLogin = &registryError{http.StatusUnauthorized, "UNAUTHORIZED", "log in
 
 func isRegistry(r *http.Request) bool { return strings.HasPrefix(r.URL.Path+"/", registryPrefix) }
 
-// serveRegistryRoute answers the ingress. It is public, so it serves nothing but the registry, and needs a token even without
-// access control.
-func (s *Server) serveRegistryRoute(w http.ResponseWriter, r *http.Request) {
-	if !isRegistry(r) {
-		http.NotFound(w, r)
-		return
-	}
+// serveIngress answers the ingress. It is public, so it serves nothing but the login page and the registry, which needs a token even
+// without access control.
+func (s *Server) serveIngress(w http.ResponseWriter, r *http.Request) {
 	r = r.WithContext(context.WithValue(r.Context(), fromTask{}, true))
 	r.RemoteAddr = net.JoinHostPort(r.Header.Get("X-Real-Ip"), "0")
-	s.serveRegistry(w, r)
+	switch {
+	case isRegistry(r):
+		s.serveRegistry(w, r)
+	case subpath.Within(r.URL.Path, routing.LoginPrefix):
+		loginpage.Serve(s.cfg.Servers, w, r)
+	default:
+		http.NotFound(w, r)
+	}
 }
 
 func (s *Server) serveRegistry(w http.ResponseWriter, r *http.Request) {

@@ -137,6 +137,7 @@ func (s *Server) serve(r *Route) http.HandlerFunc {
 func (s *Server) table() []Route {
 	var all []Route
 	for _, part := range [][]Route{
+		s.forkRoutes(),
 		s.appRoutes(), s.jobRoutes(), s.allocRoutes(), s.nodeRoutes(), s.tenancyRoutes(), s.volumeRoutes(), s.csiRoutes(), s.aclRoutes(),
 		s.variableRoutes(), s.profileRoutes(), s.evalRoutes(), s.clientRoutes(), s.agentRoutes(), s.joinRoutes(),
 		s.trashRoutes(),

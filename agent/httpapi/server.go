@@ -87,7 +87,7 @@ type Config struct {
 	MaxConnsPerIP int
 	// TaskConns delivers the connections that tasks make to their API sockets. It may be nil. If it is set, Guard must be set too.
 	TaskConns <-chan net.Conn
-	// RegistryConns delivers those that the ingress makes for the route of the cluster's registry, on the same terms.
+	// RegistryConns delivers those that the ingress makes for the cluster's registry and login page, on the same terms.
 	RegistryConns <-chan net.Conn
 	// Kubelet is nil unless the node serves container metrics at the kubelet's port.
 	Kubelet *Kubelet
@@ -176,7 +176,7 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 	}
 	if s.cfg.RegistryConns != nil {
 		g.Go(func() error {
-			return s.listen(ctx, taskListener{s.cfg.RegistryConns, make(chan struct{})}, http.HandlerFunc(s.serveRegistryRoute), nil)
+			return s.listen(ctx, taskListener{s.cfg.RegistryConns, make(chan struct{})}, http.HandlerFunc(s.serveIngress), nil)
 		})
 	}
 	if k := s.cfg.Kubelet; k != nil {

@@ -17,8 +17,8 @@ import (
 // acceptPause is the wait after a failed accept, as when the agent has no file descriptors left.
 const acceptPause = 100 * time.Millisecond
 
-// registrySocket carries the proxy's requests for the cluster's registry to the agent. It is no port on loopback, because any
-// program could take that while the agent restarts, and would be sent the users' tokens.
+// registrySocket carries the proxy's requests for the cluster's registry and login page to the agent. It is no port on loopback,
+// because any program could take that while the agent restarts, and would be sent the users' tokens.
 type registrySocket struct {
 	stop      context.CancelFunc
 	accepting sync.WaitGroup

@@ -99,10 +99,10 @@ func (r *Runner) Sync(ctx context.Context, t *routing.Table, yield map[int]strin
 	}
 	r.yield = yield
 	r.handoverProblem = ""
-	unopened := r.serveRegistry(r.config.Registry != nil && slices.ContainsFunc(t.Entries, (*routing.Entry).IsRegistry))
+	unopened := r.serveRegistry(r.config.Registry != nil && slices.ContainsFunc(t.Entries, (*routing.Entry).LeadsToAgent))
 	err := r.serve(ctx, t)
 	if err == nil && unopened != nil {
-		err = fmt.Errorf("open the socket of the registry: %w", unopened)
+		err = fmt.Errorf("open the socket of the registry and the login page: %w", unopened)
 	}
 	// Also update the old proxies that are shutting down. They need the table for their last requests, and to tell which
 	// instances are draining.

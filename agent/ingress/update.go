@@ -26,6 +26,9 @@ type update struct {
 	// Owners replaces the proxy's table of address owners, unless KeepOwners is set.
 	Owners     *routing.Owners `json:",omitempty"`
 	KeepOwners bool            `json:",omitempty"`
+	// Logins is replaced in the same way.
+	Logins     *routing.Logins `json:",omitempty"`
+	KeepLogins bool            `json:",omitempty"`
 }
 
 // changes is the difference between two maps. A nil value keeps what the proxy has.
@@ -95,6 +98,10 @@ func (n *numbered) updateTo(t *routing.Table) (*update, *numbered) {
 	if !u.KeepOwners {
 		u.Owners = t.Owners
 	}
+	u.KeepLogins = t.Logins != nil && t.Logins == n.Logins
+	if !u.KeepLogins {
+		u.Logins = t.Logins
+	}
 	return u, next
 }
 
@@ -130,6 +137,10 @@ func (n *numbered) apply(u *update) *numbered {
 	next.Owners = u.Owners
 	if u.KeepOwners {
 		next.Owners = n.Owners
+	}
+	next.Logins = u.Logins
+	if u.KeepLogins {
+		next.Logins = n.Logins
 	}
 	return next
 }

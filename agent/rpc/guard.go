@@ -138,7 +138,10 @@ func (p *Pass) check() (err error) {
 		}
 	}
 	p.who.Store(who)
-	return p.guard.Judge(p.Context, who, p.needs, p.req)
+	if err := p.guard.Judge(p.Context, who, p.needs, p.req); err != nil {
+		return err
+	}
+	return checkUndoable(who, p.needs, p.action, p.req)
 }
 
 // Finish writes the result of an audited request to the audit log, at most once. A node skips requests that a server forwarded

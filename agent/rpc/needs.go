@@ -18,7 +18,7 @@ type Needs struct {
 	AnyOf    []acl.Capability
 	Scope    Scope
 
-	audited, unaudited, once bool
+	audited, unaudited, once, undoable bool
 }
 
 // Who is the kind of caller that a method admits.

@@ -3,6 +3,8 @@ package server
 import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/port"
+	"github.com/steppe-project/steppe/agent/server/admit"
+	"github.com/steppe-project/steppe/agent/server/apps/forks"
 	"github.com/steppe-project/steppe/agent/server/apps/replicas"
 	"github.com/steppe-project/steppe/agent/server/apps/timerestore"
 	"github.com/steppe-project/steppe/agent/server/nodes/lost"
@@ -28,4 +30,13 @@ func (s *Server) serveData(srv *rpc.Server) {
 		Secured: func() bool { return d.Keeper != nil && d.Keeper.Stage() == port.StageOwn },
 		Writer:  proposal.Writer{Store: d.Store, Proposer: d.Host},
 	}).Register(srv)
+}
+
+func (s *Server) serveForks(admission *admit.Handlers) {
+	d := s.deps
+	s.forks = forks.New(forks.Config{
+		Store: d.Store, Host: d.Host, Driver: s.operations, Node: d.RPC.Node, Caller: d.RPC.Caller(), Place: s.mover.OtherNode, Now: d.Now,
+		DeleteVolume: admission.VolumeDelete, Backups: s.backups, Settings: s.settings,
+	})
+	s.forks.Register(d.RPC)
 }

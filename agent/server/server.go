@@ -41,6 +41,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
 	"github.com/steppe-project/steppe/agent/server/apps/dumps"
+	"github.com/steppe-project/steppe/agent/server/apps/forks"
 	"github.com/steppe-project/steppe/agent/server/apps/gitwatch"
 	"github.com/steppe-project/steppe/agent/server/apps/replicas"
 	"github.com/steppe-project/steppe/agent/server/apps/settings"
@@ -75,6 +76,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/agent/server/security/registrylogin"
 	"github.com/steppe-project/steppe/agent/server/security/rotate"
+	"github.com/steppe-project/steppe/agent/server/security/routelogin"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/agent/server/storage/backups"
 	"github.com/steppe-project/steppe/agent/server/storage/buildjobs"
@@ -148,6 +150,7 @@ type Server struct {
 	settings  *settings.Handlers
 	replicas  *replicas.Keeper
 	pasts     *timerestore.Handlers
+	forks     *forks.Handlers
 	signer    *identity.Signer
 	watches   *watch.Handlers
 	logins    *registrylogin.Handlers
@@ -310,9 +313,10 @@ func (s *Server) register() {
 	s.settings, s.restores.Logins, s.restores.Caller = changes, changes, srv.Caller()
 	dumps.New(dumps.Config{Store: d.Store, Driver: s.operations, Node: srv.Node, Settings: changes}).Register(srv)
 	s.serveData(srv)
+	s.serveForks(admit.New(admission))
 	s.git = gitwatch.New(gitwatch.Config{
 		Store: d.Store, Host: d.Host, Secrets: s.secrets, Region: s.cfg.Region, Now: d.Now, ProtectPreview: changes.ProtectPreview,
-		DeleteVolume: admit.New(admission).VolumeDelete, CopyVolume: s.backups.CopyVolume, CopyDatabase: changes.CopyDatabase, Servers: s.serverHosts,
+		CopyVolume: s.backups.CopyVolume, CopyDatabase: changes.CopyDatabase, Servers: s.serverHosts,
 	})
 	s.git.Register(srv)
 	changes.Redeploy = s.git.Redeploy
@@ -331,6 +335,7 @@ func (s *Server) register() {
 		Federated: d.Federated, Reach: s.reach, Node: srv.Node}).Register(srv)
 	s.features.Register(srv)
 	s.access.Register(srv)
+	(&routelogin.Handlers{Store: d.Store, Host: d.Host, Sign: s.signer.SignPass, Now: d.Now}).Register(srv)
 	s.serveRotations()
 	s.secrets.Register(srv)
 	s.watches.Register(srv)

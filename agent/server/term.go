@@ -90,7 +90,8 @@ func (s *Server) newImageStore() *imagestore.Store {
 
 // leaderTasks is the leader's recurring work that does I/O.
 func (s *Server) leaderTasks() []loop.Task {
-	tasks := slices.Concat(s.access.LeaderTasks(), s.backups.LeaderTasks(), s.images.LeaderTasks(), s.git.LeaderTasks(), s.door.LeaderTasks(), []loop.Task{
+	tasks := slices.Concat(s.access.LeaderTasks(), s.backups.LeaderTasks(), s.images.LeaderTasks(), s.git.LeaderTasks(), s.door.LeaderTasks())
+	tasks = slices.Concat(tasks, s.forks.LeaderTasks(), []loop.Task{
 		s.secrets.LeaderTask(),
 		s.rotations.LeaderTask(),
 		s.idle.LeaderTask(),

@@ -38,6 +38,9 @@ func (b *Block) AddRoute(r *model.Route) {
 	if a := r.ForwardAuth; a != nil {
 		route.Add("forward_auth").Set("url", a.URL).Set("copy_headers", a.CopyHeaders)
 	}
+	if l := r.Login; l != nil {
+		route.Add("login").Set("roles", l.Roles).Set("open", l.Open)
+	}
 	if c := r.CORS; c != nil {
 		cors := route.Add("cors").Set("origins", c.Origins).Set("methods", c.Methods).Set("headers", c.Headers)
 		cors.Set("expose_headers", c.ExposeHeaders).setGiven("credentials", c.Credentials).setGiven("max_age", c.MaxAge)
@@ -72,6 +75,9 @@ func DescribeGuards(r *model.Route) string {
 	var guards []string
 	if r.BasicAuth != nil {
 		guards = append(guards, "a password")
+	}
+	if r.Login != nil {
+		guards = append(guards, "a login")
 	}
 	if r.ForwardAuth != nil {
 		guards = append(guards, "forward authentication")

@@ -51,6 +51,8 @@ type subject struct {
 	pid, routes int
 	// port is the HTTP port. HTTPS uses port+1.
 	port int
+	// cookie is set if its route has a login.
+	cookie string
 }
 
 func (s subject) proc() string { return fmt.Sprint("/proc/", s.pid) }
@@ -93,7 +95,7 @@ func (b *bench) run(ctx context.Context) (err error) {
 	for range b.rounds { // alternate between the proxies, so that machine load affects all alike
 		for _, kind := range []string{plain, secure, http2} {
 			for _, s := range subjects {
-				if s.routes > 1 && kind != plain {
+				if s.routes > 1 && kind != plain || s.cookie != "" && kind != secure {
 					continue
 				}
 				micros, err := b.load(ctx, s, kind)
@@ -140,7 +142,7 @@ func (b *bench) load(ctx context.Context, s subject, kind string) (float64, erro
 		url = fmt.Sprintf("http://127.0.0.1:%d/", s.port)
 	}
 	seconds := strconv.Itoa(b.seconds)
-	args := []string{"wrk", "-t1", "-c", connections, "-d", seconds, "-s", filepath.Join(b.dir, "hosts.lua"), url, "--", strconv.Itoa(s.routes)}
+	args := []string{"wrk", "-t1", "-c", connections, "-d", seconds, "-s", filepath.Join(b.dir, "hosts.lua"), url, "--", strconv.Itoa(s.routes), s.cookie}
 	done, failed := `(\d+) requests in`, `Non-2xx|Socket errors: connect [1-9]`
 	if kind == http2 {
 		args = []string{"h2load", "-c4", "-m8", "-D", seconds, "-H", ":authority: " + hostName(0), url}

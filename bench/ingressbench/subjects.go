@@ -31,7 +31,8 @@ const backend = "127.0.0.1:9000"
 const hostsScript = `
 local requests, turn = {}, 0
 function init(args)
-  for i = 1, tonumber(args[1]) do requests[i] = wrk.format(nil, nil, {Host = "app" .. (i - 1) .. ".example"}) end
+  local cookie = args[2] ~= "" and args[2] or nil
+  for i = 1, tonumber(args[1]) do requests[i] = wrk.format(nil, nil, {Host = "app" .. (i - 1) .. ".example", Cookie = cookie}) end
 end
 function request()
   turn = turn % #requests + 1
@@ -85,16 +86,20 @@ func (b *bench) startAll(ctx context.Context) ([]subject, error) {
 	if nginx.pid, err = b.start("nginx", "-p", b.dir, "-c", "proxy.conf"); err != nil {
 		return nil, err
 	}
-	if one.pid, err = b.startSteppe(ctx, one, pair); err != nil {
+	if one.pid, err = b.startSteppe(ctx, one, tableOf(one, pair)); err != nil {
 		return nil, err
 	}
 	if err := b.idleMemory(ctx, one); err != nil {
 		return nil, err
 	}
-	if many.pid, err = b.startSteppe(ctx, many, pair); err != nil {
+	if many.pid, err = b.startSteppe(ctx, many, tableOf(many, pair)); err != nil {
 		return nil, err
 	}
-	subjects := []subject{nginx, many, one}
+	guarded, err := b.startWithLogin(ctx, pair)
+	if err != nil {
+		return nil, err
+	}
+	subjects := []subject{nginx, many, one, guarded}
 	traefik.pid, err = b.start("traefik", "--entrypoints.plain.address=127.0.0.1:9020", "--entrypoints.secure.address=127.0.0.1:9021",
 		"--providers.file.filename=routes.yml", "--global.checknewversion=false", "--global.sendanonymoususage=false")
 	switch {
@@ -150,7 +155,7 @@ func (b *bench) start(name string, args ...string) (pid int, err error) {
 	return cmd.Process.Pid, nil
 }
 
-func (b *bench) startSteppe(ctx context.Context, s subject, pair *routing.KeyPair) (pid int, err error) {
+func tableOf(s subject, pair *routing.KeyPair) *routing.Table {
 	t := &routing.Table{Services: map[string]*routing.Service{}, KeyPairs: map[string]*routing.KeyPair{model.AnyHost: pair}}
 	for i := range s.routes {
 		name := fmt.Sprint("app", i)
@@ -159,6 +164,10 @@ func (b *bench) startSteppe(ctx context.Context, s subject, pair *routing.KeyPai
 		instance := routing.Instance{ID: "bench-" + name + "-http", Address: netip.MustParseAddrPort(backend), Weight: 1}
 		t.Services[routing.Key("default", name)] = &routing.Service{Instances: []routing.Instance{instance}}
 	}
+	return t
+}
+
+func (b *bench) startSteppe(ctx context.Context, s subject, t *routing.Table) (pid int, err error) {
 	runner := ingress.New(ingress.Config{
 		Dir: filepath.Join(b.dir, s.name), Address: "127.0.0.1", HTTPPort: s.port, HTTPSPort: s.port + 1,
 		Attached: true, Program: b.program, Logger: slog.New(slog.DiscardHandler),
@@ -179,6 +188,7 @@ func awaitAnswer(ctx context.Context, s subject) error {
 		return err
 	}
 	request.Host = hostName(0)
+	request.Header.Set("Cookie", s.cookie)
 	for {
 		response, err := http.DefaultClient.Do(request)
 		if err == nil {

@@ -149,6 +149,7 @@ var parts = []part{
 		isolated + "bin/ingressbench -rounds {15,1} -seconds 1",
 	}, rows: slices.Concat(ingressRows("plain"), ingressRows("TLS"), ingressRows("HTTP/2"), []row{
 		{name: "1,000 routes against one", unit: "×", most: 1.2, find: cell("plain, many routes", "µs"), per: cell("plain, Steppe", "µs")},
+		{name: "TLS behind a login, against without one", unit: "×", most: 1.2, find: cell("TLS, login", "µs"), per: cell("TLS, Steppe", "µs")},
 		{name: "idle proxy, memory", unit: " MB", most: 25, find: cell("idle memory", "MB")},
 	})},
 	{name: "idle", root: true, commands: []string{

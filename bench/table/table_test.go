@@ -29,7 +29,7 @@ func TestSampleOutput(t *testing.T) {
 		"builds":       "0.8×; 0.5×; 0.25×; 40 ms; 30 MB; 90 MB; 70 MB; 95 MB",
 		"services":     "9 µs; 40,000/s; 120 ms; 3,000 ms; 700 ms",
 		"releases":     "2,400 ms; 900 ms",
-		"ingress":      "50 µs; 2.5×; 0.5×; 60 µs; 2×; 0.4×; 90 µs; 3×; 0.6×; 1.1×; 12 MB",
+		"ingress":      "50 µs; 2.5×; 0.5×; 60 µs; 2×; 0.4×; 90 µs; 3×; 0.6×; 1.1×; 1.1×; 12 MB",
 		"idle":         "250 ms; 300 ms; 200 ms; 220 ms",
 		"usage":        "0.07 %; 4.7 MB; 82 MB",
 		"logs":         "200 ms; 1.5×; 250 ms; 1.4×; 0.16×",

@@ -15,15 +15,16 @@ var domainAdd = &base.Command{
 	Long: "If the service has a route, the new host gets its rules, such as paths and a password. " +
 		"The HOST auto is a name below the cluster's domain. For a host that the app has, the options change only what you name." + aboutSettings,
 	Example: "steppe domain add shop shop.example.com\nsteppe domain add -port 9000 shop/admin admin.example.com\n" +
-		"steppe domain add shop www.example.com -redirect example.com\nsteppe domain add shop staging.example.com -user team",
+		"steppe domain add shop www.example.com -redirect example.com\nsteppe domain add shop staging.example.com -user team\n" +
+		"steppe domain add shop admin.example.com -login -roles support -open /webhooks",
 	New: func() base.Runner { return &domainAdding{} },
 }
 
 type domainAdding struct {
 	changing
-	flags          *flag.FlagSet
-	redirect, user string
-	compress       bool
+	flags                       *flag.FlagSet
+	redirect, user, roles, open string
+	compress, login             bool
 }
 
 func (d *domainAdding) Flags(fs *flag.FlagSet) {
@@ -31,6 +32,9 @@ func (d *domainAdding) Flags(fs *flag.FlagSet) {
 	fs.IntVar(&d.change.DomainPort, "port", 0, "The `port` at which the service speaks HTTP. Default: that of its route, its only one, or 80 if it has that.")
 	fs.StringVar(&d.redirect, "redirect", "", "Send visitors on to this `host` or URL, with their path. -redirect= ends that.")
 	fs.StringVar(&d.user, "user", "", "Ask visitors for this user `name` and a password, which is read from standard input or asked for. -user= ends that.")
+	fs.BoolVar(&d.login, "login", false, "Serve only teammates, who log in with the cluster. -login=false ends that.")
+	fs.StringVar(&d.roles, "roles", "", "The `roles` or policies, separated by commas, that the login admits. Default: all who may read the namespace.")
+	fs.StringVar(&d.open, "open", "", "The `paths`, separated by commas, that need no login, such as those of webhooks.")
 	fs.BoolVar(&d.compress, "compress", false, "Compress text. -compress=false ends that.")
 	d.flags = fs
 }
@@ -42,6 +46,18 @@ func (d *domainAdding) readRules(ctx context.Context, o *base.IO) error {
 	}
 	if base.Given(d.flags, "compress") {
 		rules.Compress = &d.compress
+	}
+	if base.Given(d.flags, "login") {
+		rules.TeamOnly = &d.login
+	}
+	list := func(text string) *[]string {
+		return new(append([]string{}, strings.Fields(strings.ReplaceAll(text, ",", " "))...))
+	}
+	if base.Given(d.flags, "roles") {
+		rules.Roles = list(d.roles)
+	}
+	if base.Given(d.flags, "open") {
+		rules.Open = list(d.open)
 	}
 	if base.Given(d.flags, "user") {
 		rules.Login = new("")
@@ -129,6 +145,9 @@ func rulesOf(d apps.Domain) string {
 	}
 	if d.User != "" {
 		rules = append(rules, "password of "+d.User)
+	}
+	if d.Team != nil {
+		rules = append(rules, "login for "+d.Team.Describe())
 	}
 	if d.Compress {
 		rules = append(rules, "compressed")

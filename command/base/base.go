@@ -95,6 +95,15 @@ type Runner interface {
 	Run(ctx context.Context, o *IO, args []string) error
 }
 
+// TokenOwner is a Runner that never uses the user's token.
+type TokenOwner interface {
+	// Token returns the one that it uses instead, which is not empty.
+	Token() (string, error)
+}
+
+// MCPTokenVariable has the token of a coding agent.
+const MCPTokenVariable = "STEPPE_MCP_TOKEN"
+
 // Run parses the arguments and runs the command; it returns the exit code.
 func (c *Command) Run(args []string, in io.Reader, out, errOut io.Writer) int {
 	out, flushOut := guard(out)
@@ -157,6 +166,13 @@ func (o *IO) connect(fs *flag.FlagSet) (err error) {
 func (c *Command) execute(fs *flag.FlagSet, r Runner, o *IO, args []string) error {
 	if err := o.checkWatchFlags(fs); err != nil {
 		return err
+	}
+	if owner, ok := r.(TokenOwner); ok {
+		token, err := owner.Token()
+		if err != nil {
+			return err
+		}
+		o.client.Token = token
 	}
 	if !c.Offline {
 		if err := o.connect(fs); err != nil {

@@ -217,6 +217,7 @@ func rewrite(path string, content func() (any, error)) error {
 func WithoutSecrets(env []string) []string {
 	return slices.DeleteFunc(env, func(entry string) bool {
 		name, _, _ := strings.Cut(entry, "=")
-		return slices.Contains([]string{"STEPPE_BACKUP_KEY", "STEPPE_JOIN_TOKEN", "STEPPE_TOKEN", "NOMAD_TOKEN", "SUDO_COMMAND", "SSH_ORIGINAL_COMMAND"}, name)
+		return slices.Contains([]string{"STEPPE_BACKUP_KEY", "STEPPE_JOIN_TOKEN", "STEPPE_TOKEN", MCPTokenVariable,
+			"NOMAD_TOKEN", "SUDO_COMMAND", "SSH_ORIGINAL_COMMAND"}, name)
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -35,6 +36,9 @@ func (o *IO) useLocal(probe string) {
 		return
 	}
 	cfg := o.Client.Config()
+	if cfg.Token != "" && cfg.Token == os.Getenv(MCPTokenVariable) { // a coding agent does not get root's rights
+		return
+	}
 	o.OnlyLocal = strings.HasPrefix(cfg.Address, "unix://") && filepath.Base(cfg.Address) == api.LocalSocket
 	if cfg.Region != "" || o.Tunnel != nil || !isThisMachine(cfg.Address) {
 		return

@@ -32,20 +32,21 @@ var Deploy = &base.Command{
 		"Compose, job and Kubernetes files are applied instead. So is the URL of a Compose file, which may be one of Coolify's templates.\n" +
 		"The cluster fetches a git repository itself, and with -watch deploys every push. See also steppe git and steppe preview.\n" +
 		"Domains, databases, and the variables, -start, -build, -output and -builder of source code are settings, so later deploys keep them.",
-	Example: "steppe deploy\nsteppe deploy -db postgres -domain shop.example.com -env-file .env.production\nsteppe deploy -regions eu,us\n" +
-		"steppe deploy https://example.com/templates/umami.yaml\nsteppe deploy git@git.example.com:acme/shop -watch main -previews",
+	Example: "steppe deploy\nsteppe deploy -db postgres -domain shop.example.com -env-file .env.production\nsteppe deploy -rehearse\n" +
+		"steppe deploy -regions eu,us\nsteppe deploy https://example.com/templates/umami.yaml\nsteppe deploy git@git.example.com:acme/shop -watch main -previews",
 	New: func() base.Runner { return &deployer{} },
 
 	WarnsOfRisks: true,
 }
 
 type deployer struct {
-	options      deploy.Options
-	build        build.Options
-	repository   repository
-	env          base.Strings
-	regions      region.Names
-	detach, json bool
+	options                deploy.Options
+	build                  build.Options
+	repository             repository
+	env                    base.Strings
+	regions                region.Names
+	access                 base.ForkAccess
+	rehearse, detach, json bool
 }
 
 func (d *deployer) Flags(fs *flag.FlagSet) {
@@ -64,6 +65,10 @@ func (d *deployer) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&o.Reason, "reason", "", "A `text` for the list of releases.")
 	fs.BoolVar(&o.Prune, "prune", false, "Remove the app's jobs, variables and network policies that its files no longer have.")
 	fs.BoolVar(&o.Force, "force", false, "Go on where a refusal says that this option would.")
+	fs.BoolVar(&d.rehearse, "rehearse", false, "First run the release command and the new code on a fork of the app, and stop if that fails. "+
+		"A repository keeps this as a setting, until -rehearse=false.")
+	fs.BoolVar(&o.RehearseOnly, "rehearse-only", false, "Like -rehearse, but release nothing.")
+	d.access.Flags(fs)
 	fs.BoolVar(&d.detach, "detach", false, "Return once the release has begun.")
 	fs.BoolVar(&d.json, "json", false, "Print the steps, the release and the URLs as JSON.")
 }
@@ -82,6 +87,9 @@ func (d *deployer) Run(ctx context.Context, o *base.IO, args []string) (err erro
 	if err != nil {
 		return err
 	}
+	if err := d.readRehearsal(); err != nil {
+		return err
+	}
 	o.AwaitAgent(ctx)
 	switch {
 	case isRepository && d.regions != nil:
@@ -98,12 +106,27 @@ func (d *deployer) Run(ctx context.Context, o *base.IO, args []string) (err erro
 	return err
 }
 
+func (d *deployer) readRehearsal() error {
+	access := d.access.Value()
+	if base.Given(d.repository.fs, "rehearse") {
+		d.repository.request.Rehearse, d.repository.request.Access = &d.rehearse, access
+	}
+	switch {
+	case !d.rehearse && !d.options.RehearseOnly:
+		return d.repository.refuse("is for the fork of a rehearsal: add -rehearse", "with-secret", "with-secrets", "allow")
+	case d.options.RehearseOnly && (d.regions != nil || len(d.options.Databases) > 0):
+		return model.Errorf(model.CodeInvalid, "-rehearse-only changes nothing, so it takes neither -regions nor -db")
+	}
+	d.options.Rehearse = &access
+	return nil
+}
+
 // release deploys in the region of o, and prints the URLs unless they go into the JSON.
 func (d *deployer) release(ctx context.Context, o *base.IO, spread *apply.Spread) (out outcome, err error) {
 	options := d.options
 	options.Spread, options.Log, options.Commit = spread, o.Err, headOf(ctx, options.Path)
 	options.Say = func(text string) { o.Say("%s", base.Clean(text)) }
-	if out.ApplyResult, err = deploy.Run(ctx, o.Client, options); err == nil && !spread.Rehearsing() {
+	if out.ApplyResult, err = deploy.Run(ctx, o.Client, options); err == nil && !spread.Rehearsing() && !options.RehearseOnly {
 		err = d.follow(ctx, o, &out)
 	}
 	for _, url := range out.URLs {

@@ -34,11 +34,11 @@ const (
 
 // repository has the options that only a repository takes.
 type repository struct {
-	fs               *flag.FlagSet
-	request          repos.Request
-	watch, tokenFile string
-	previews, data   bool
-	most             int
+	fs                     *flag.FlagSet
+	request                repos.Request
+	watch, tokenFile       string
+	previews, data, public bool
+	most                   int
 }
 
 func (r *repository) flags(fs *flag.FlagSet) {
@@ -51,6 +51,7 @@ func (r *repository) flags(fs *flag.FlagSet) {
 	fs.BoolVar(&r.previews, "previews", false, "Give each other branch a preview with its own URL. -previews=false deletes them.")
 	fs.IntVar(&r.most, "max-previews", repos.DefaultPreviews, "The highest `number` of previews. Those beyond it are deleted.")
 	fs.BoolVar(&r.data, "preview-data", false, "Restore each new preview's Postgres from the app's last backup. -preview-data=false deletes the previews.")
+	fs.BoolVar(&r.public, "public-previews", false, "Serve previews to everybody, without the login for teammates. A change makes the previews anew.")
 }
 
 // refuse fails if one of the options was given.
@@ -70,10 +71,11 @@ func (r *repository) chosen(argument string) (bool, error) {
 		if err := r.refuse("is not stored with a repository: push a commit whose first line has "+apps.NoWatchTag, "no-watch"); err != nil {
 			return true, err
 		}
-		return true, r.refuse("does not work with a repository: run steppe deploy in a checkout", "build-arg", "secret", "no-cache", "arch", "reason", "force")
+		return true, r.refuse("does not work with a repository: run steppe deploy in a checkout", "build-arg", "secret", "no-cache", "arch", "reason", "force",
+			"rehearse-only")
 	}
 	return false, r.refuse("needs a repository, such as git@git.example.com:acme/shop",
-		"watch", "branch", "dir", "git-token-file", "new-host-key", "previews", "max-previews", "preview-data")
+		"watch", "branch", "dir", "git-token-file", "new-host-key", "previews", "max-previews", "preview-data", "public-previews")
 }
 
 func (r *repository) read(o *base.IO, in *deploy.Options) error {
@@ -88,6 +90,9 @@ func (r *repository) read(o *base.IO, in *deploy.Options) error {
 	q.Start = in.Start
 	if base.Given(r.fs, "prune") {
 		q.Prune = &in.Prune
+	}
+	if base.Given(r.fs, "public-previews") {
+		q.PublicPreviews = &r.public
 	}
 	if base.Given(r.fs, "preview-data") {
 		q.CopyData = &r.data

@@ -88,6 +88,9 @@ func settingsFields(s *routing.Settings) []string {
 	if host := s.RegistryHost(); host != "" {
 		fields = append(fields, "Registry", host)
 	}
+	if s.Login != nil || s.Domain != "" {
+		fields = append(fields, "Login Page", s.LoginHost())
+	}
 	if classes := s.ServedClasses(); len(classes) > 0 {
 		fields = append(fields, "Other Classes Served", strings.Join(classes, ", "))
 	}
@@ -131,6 +134,8 @@ func (c *ingressSet) Flags(fs *flag.FlagSet) {
 	text("directory", "The `URL` of the ACME directory, if it is not Let's Encrypt's.", func(s *routing.Settings, v string) { s.Directory = v })
 	text("domain", "The `domain` below which routes without a host get a name.", func(s *routing.Settings, v string) { s.Domain = v })
 	text("registry", "The `host` name at which the cluster takes docker push.", func(s *routing.Settings, v string) { s.Registry = &v })
+	text("login", "The `host` name of the page on which teammates log in to apps. Default: steppe-login below the domain.",
+		func(s *routing.Settings, v string) { s.Login = &v })
 	text("trusted-proxies", "The `addresses` and ranges, separated by commas, whose forwarded headers and PROXY protocol count.",
 		func(s *routing.Settings, v string) {
 			s.TrustedProxies = strings.Fields(strings.ReplaceAll(v, ",", " "))

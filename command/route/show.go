@@ -117,6 +117,9 @@ func access(s *routing.Status) string {
 	if len(s.Route.Allow) > 0 {
 		words = append(words, "allow list")
 	}
+	if s.Route.Login != nil {
+		words = append(words, "login")
+	}
 	if s.Route.BasicAuth != nil {
 		words = append(words, "password")
 	}
@@ -288,6 +291,9 @@ func conditions(r *model.Route) []string {
 		f.add("Basic Auth", "users in the variable "+a.Variable)
 	} else if a != nil {
 		f.add("Basic Auth", "users in the job")
+	}
+	if r.Login != nil {
+		f.add("Login", r.Login.Describe())
 	}
 	if r.ForwardAuth != nil {
 		f.add("Forward Auth", r.ForwardAuth.URL)

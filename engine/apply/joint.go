@@ -173,3 +173,17 @@ func (j *joint) send(ctx context.Context, w *api.ObjectsWrite) (*api.ObjectsWrit
 func tooLarge(err error) bool {
 	return model.CodeOf(err) == model.CodeInvalid && errtext.BodyTooLarge.Begins(err)
 }
+
+// ReleaseWrite returns the write with which CarryOut would release the app, or nil if the plan makes no release.
+func (s *Set) ReleaseWrite() *api.ObjectsWrite {
+	steps := seq.Select(s.steps, s.joins)
+	w := requestOf(steps)
+	w.Release = s.intent(steps)
+	if w.Release == nil {
+		return nil
+	}
+	return &w
+}
+
+// FromKubernetes reports whether the files have Kubernetes objects, whose changes are no releases.
+func (s *Set) FromKubernetes() bool { return s.conversion != nil }

@@ -222,6 +222,10 @@ func (s *Set) variable(ctx context.Context, v *model.Variable) error {
 	case notFound(err):
 		have = &model.Variable{}
 		action = VerbCreate
+	case model.CodeOf(err) == model.CodeDenied: // a token may write secrets that it may not read, and then cannot tell what changes
+		s.rewritten, s.replaced = append(s.rewritten, v), append(s.replaced, v)
+		s.add(action, "variable", v.Namespace, v.Path, variableWrite(v.Namespace, v.Path, v.Items, nil))
+		return nil
 	case err != nil:
 		return err
 	case maps.Equal(have.Items, v.Items):

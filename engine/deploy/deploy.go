@@ -30,6 +30,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -60,6 +61,9 @@ type Options struct {
 	// Say gets each line of the progress, which must be escaped for a terminal. Log gets the output of builds.
 	Say func(text string)
 	Log io.Writer
+	// Rehearse, if set, has the release tried on a fork first, and says what that gets. With RehearseOnly, no release follows.
+	Rehearse     *repos.ForkAccess
+	RehearseOnly bool
 	// Spread is set if the deploy goes to several regions. While it is rehearsing, nothing but the build is written.
 	Spread *apply.Spread
 
@@ -124,7 +128,7 @@ func Run(ctx context.Context, client *api.Client, o Options) (*api.ApplyResult, 
 	}
 	result := r.set.Result(err)
 	switch {
-	case err != nil || result.Release != nil || r.Spread.Rehearsing():
+	case err != nil || result.Release != nil || r.Spread.Rehearsing() || r.RehearseOnly:
 	case !slices.ContainsFunc(result.Steps, func(s api.ApplyStep) bool { return s.Verb != string(apply.VerbUnchanged) }):
 		r.say("Nothing to change in %s.", result.Set)
 		list, _, _ := client.Apps().Releases(ctx, result.Set, nil) // files need not make an app
@@ -173,6 +177,9 @@ func (r *run) deploy(ctx context.Context) error {
 		return err
 	}
 	if err := r.storeGenerated(ctx, bundle); err != nil {
+		return err
+	}
+	if err := r.rehearse(ctx); err != nil || r.RehearseOnly {
 		return err
 	}
 	for _, s := range steps {

@@ -21,6 +21,7 @@ const (
 	routesByHost     = 1
 	routesByVariable = 2
 	routesInConflict = 3
+	routesWithLogin  = 4
 )
 
 var routeSchema = declare(schema[routing.Entry]{
@@ -39,6 +40,7 @@ var routeSchema = declare(schema[routing.Entry]{
 			has: func(e *routing.Entry) bool { return e.UsersVariable() != "" },
 		},
 		{order: compareRoutes, has: func(e *routing.Entry) bool { return e.Conflict }},
+		{order: compareRoutes, has: func(e *routing.Entry) bool { return e.Served() && e.Route.Login != nil }},
 	},
 })
 
@@ -74,6 +76,19 @@ func (s *Snapshot) ServedRoutes() iter.Seq[*routing.Entry] {
 // ConflictingRoutes yields, by namespace and job, the routes that are not served because they conflict with another route.
 func (s *Snapshot) ConflictingRoutes() iter.Seq[*routing.Entry] {
 	return routeSchema.tree(s, routesInConflict).Scan(nil, nil, false)
+}
+
+// HasLogins reports whether a served route has a login.
+func (s *Snapshot) HasLogins() bool { return routeSchema.tree(s, routesWithLogin).Size() > 0 }
+
+// LoginPage returns the host name at which the login page is served, or "".
+func (s *Snapshot) LoginPage() string {
+	for e := range s.RoutesOfJob(model.DefaultNamespace, routing.LoginID) {
+		if e.Served() {
+			return e.Host
+		}
+	}
+	return ""
 }
 
 // HasRoutes reports whether nodes serve any route.

@@ -13,7 +13,9 @@ type Permissions struct {
 	// Enabled is set while access control is on. While it is off, every caller has Management.
 	Enabled, Anonymous, Management bool
 	Name, AccessorID               string
-	ExpirationTime                 *time.Time
+	// UndoableOnly is set if the caller is refused whatever could not be undone.
+	UndoableOnly   bool `json:",omitempty"`
+	ExpirationTime *time.Time
 	// Namespaces has the namespaces in which the caller has any capability.
 	Namespaces map[string][]Capability
 	// Variables has, by namespace, the capabilities that the caller has for some path.
@@ -27,7 +29,8 @@ type Permissions struct {
 func (p *Principal) Permissions(namespaces []string) *Permissions {
 	out := &Permissions{
 		Enabled: !p.Management || p.Kind != KindAnonymous, Anonymous: p.Kind == KindAnonymous, Management: p.Management, Name: p.Name,
-		Namespaces: map[string][]Capability{}, Variables: map[string][]Capability{}, Variable: []Capability{},
+		UndoableOnly: p.UndoableOnly(),
+		Namespaces:   map[string][]Capability{}, Variables: map[string][]Capability{}, Variable: []Capability{},
 		Node: p.capabilities(Node, ""), Agent: p.capabilities(Agent, ""), Operator: p.capabilities(Operator, ""),
 		Quota: p.capabilities(Quota, ""), Plugin: p.capabilities(Plugin, ""),
 	}
@@ -74,5 +77,5 @@ func (p *Principal) capabilities(resource Resource, name string) []Capability {
 func grantable(resource Resource) []Capability {
 	v := Vocabularies[resource]
 	all := slices.Concat(append(slices.Collect(maps.Values(v.Policies)), v.Capabilities)...)
-	return slices.DeleteFunc(v.Expand(all), func(c Capability) bool { return c == Deny })
+	return slices.DeleteFunc(v.Expand(all), func(c Capability) bool { return c == Deny || c == UndoableOnly })
 }

@@ -24,6 +24,9 @@ const (
 	DeleteServiceRegistration Capability = "delete-service-registration"
 )
 
+// UndoableOnly grants nothing. A token that has it, in any namespace, is refused whatever could not be undone.
+const UndoableOnly Capability = "undoable-only"
+
 // Capabilities for CSI and NFS volumes.
 const (
 	CSIListVolume     Capability = "csi-list-volume"
@@ -88,7 +91,7 @@ var Vocabularies = map[Resource]Vocabulary{
 			"deny": {Deny}, "read": words(namespaceReads), "write": words(namespaceWrites), "scale": words("scale-job" + scalingReads),
 		},
 		Capabilities: words(`deny read-services read-crashes alloc-node-exec csi-register-plugin host-volume-register host-volume-write
-			host-volume-delete sentinel-override` + namespaceWrites + submitParts),
+			host-volume-delete sentinel-override undoable-only` + namespaceWrites + submitParts),
 		implies: map[Capability][]Capability{
 			ReadJob: {ReadServices}, ReadFS: {ReadLogs}, SubmitJob: {ParseJob},
 			"host-volume-write": {HostVolumeRegister, HostVolumeDelete}, HostVolumeRegister: {HostVolumeCreate}, HostVolumeCreate: {HostVolumeRead},

@@ -109,6 +109,8 @@ type Domain struct {
 	// Redirect is where the host sends its visitors, and User is the name that goes with its password.
 	Redirect, User string `json:",omitempty"`
 	Compress       bool   `json:",omitempty"`
+	// Team is set if the host serves only teammates.
+	Team *model.RouteLogin `json:",omitempty"`
 }
 
 // DomainRules change how hosts are served. A nil field stays as it is, and an empty text ends the rule.
@@ -116,6 +118,10 @@ type DomainRules struct {
 	// Redirect is a host or a URL, and Login is USER:PASSWORD.
 	Redirect, Login *string
 	Compress        *bool
+	// TeamOnly puts the cluster's login in front of the hosts, or takes it away. Roles and Open are as in model.RouteLogin, and
+	// replace those that a host has.
+	TeamOnly    *bool     `json:",omitempty" msg:",omitempty"`
+	Roles, Open *[]string `json:",omitempty" msg:",omitempty"`
 }
 
 // Volume is a volume that a service mounts.

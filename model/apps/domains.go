@@ -53,7 +53,8 @@ func (u Unit) pattern(only string) (host, port string) {
 		for _, r := range s.Routes {
 			switch {
 			case r.Redirect != nil || cmp.Or(only, number) != number:
-			case r.Guarded() && (only != "" || u.Setting(KindLogin, hostsOf(r)[0]) == nil): // a password does not choose the port
+			case r.Guarded() && (only != "" || cmp.Or(u.Setting(KindLogin, hostsOf(r)[0]), u.Setting(KindTeam, hostsOf(r)[0])) == nil):
+				// a password does not choose the port
 				return hostsOf(r)[0], number
 			case host == "":
 				host, port = hostsOf(r)[0], number

@@ -46,6 +46,9 @@ func Merge(job, now *model.Job, keep *Keep) (notes []string) {
 		ended[why] = append(ended[why], Describe(s))
 		kept = slices.DeleteFunc(kept, func(text string) bool { return text == Describe(s) })
 	}
+	if keep != nil {
+		guardNewHosts(job, now)
+	}
 	Finish(job)
 	if keep != nil && len(kept) > 0 && job.Meta[MetaProcess] == "" { // source code has no file that could disagree
 		notes = append(notes, fmt.Sprintf("Job %q keeps what was set by command: %s.", job.ID, strings.Join(kept, ", ")))
@@ -63,12 +66,22 @@ func dropVoid(job, now *model.Job) (void []*model.Setting) {
 		if (IsRule(s.Kind) || s.Kind == KindHealth) && u.get(s) == "" {
 			u.Unset(s)
 			void = append(void, s)
-			if old, found := UnitOf(now, s.Group, s.Task); found && s.Kind == KindLogin {
+			if old, found := UnitOf(now, s.Group, s.Task); found && IsGuard(s.Kind) {
 				u.KeepLogin(old, s.Name)
 			}
 		}
 	}
 	return void
+}
+
+// guardNewHosts keeps a file's new host from opening a service whose hosts were all closed by command.
+func guardNewHosts(job, now *model.Job) {
+	for _, s := range now.Settings {
+		old, existed := UnitOf(now, s.Group, s.Task)
+		if u, found := UnitOf(job, s.Group, s.Task); found && existed && IsGuard(s.Kind) && len(old.OpenHosts()) == 0 {
+			u.KeepLogin(old, s.Name)
+		}
+	}
 }
 
 // ending says why a setting ends with the job that was sent, or returns "" if it stays.
@@ -185,12 +198,26 @@ func RolledBack(earlier, now *model.Job) *model.Job {
 	return job
 }
 
+// WithPresentHosts returns an earlier version of a job with the hosts of the present one, and with whatever guards them now.
+func WithPresentHosts(earlier, now *model.Job) *model.Job {
+	job := earlier.Copy()
+	for _, g := range now.Copy().TaskGroups {
+		if target := job.Group(g.Name); target != nil {
+			Unit{job, target, MainTask(target)}.matchHosts(Unit{now, g, MainTask(g)})
+		}
+	}
+	return job
+}
+
 // guards lists the paths of a host that ask for a login, and those that admit only some addresses.
 func (u Unit) guards(host string) (list []string) {
 	for _, s := range u.Group.EachService {
 		for _, r := range routesOf(s, host) {
 			if r.BasicAuth != nil || r.ForwardAuth != nil {
 				list = append(list, "login "+r.Path)
+			}
+			if r.Login != nil {
+				list = append(list, "teammates "+r.Path+TeamRule(r.Login))
 			}
 			if r.Closed != "" || len(r.Allow) > 0 {
 				list = append(list, "addresses "+r.Path)

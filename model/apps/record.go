@@ -15,7 +15,7 @@ import (
 // value also tells which release's variables an instance reads. Admission carries it to the job's next version.
 const MetaRevision = "steppe.revision"
 
-// Limits of an app's history. The live release and the newest two are kept whatever their size.
+// Limits of an app's history. The live release, the newest two, and the one from before an agent's are kept whatever their size.
 const (
 	MaxReleases     = 20
 	MaxHistoryBytes = 8 << 20

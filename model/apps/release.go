@@ -59,6 +59,8 @@ type Release struct {
 	Migrated int64 `msg:",omitempty" json:",omitempty"`
 	// NoBackup is set if its author chose to run the release commands without a backup.
 	NoBackup bool `msg:",omitempty" json:",omitempty"`
+	// ByAgent is set if its author may do only what can be undone.
+	ByAgent bool `msg:",omitempty" json:",omitempty"`
 	// Commit is the git commit of its code, if that is known, and URL is the app's address when the release began.
 	Commit, URL string `msg:",omitempty" json:",omitempty"`
 	// WatchedUntil is set while the release is live, and would be taken back after a crash loop or a jump in server errors.

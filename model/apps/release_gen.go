@@ -136,8 +136,8 @@ func (z *Part) Msgsize() (s int) {
 func (z *Release) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(25)
-	var zb0001Mask uint32 /* 25 bits */
+	zb0001Len := uint32(26)
+	var zb0001Mask uint32 /* 26 bits */
 	_ = zb0001Mask
 	if z.Parts == nil {
 		zb0001Len--
@@ -159,25 +159,29 @@ func (z *Release) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x20000
 	}
-	if z.WatchedUntil == 0 {
+	if z.ByAgent == false {
 		zb0001Len--
-		zb0001Mask |= 0x100000
+		zb0001Mask |= 0x40000
 	}
-	if z.Withdrawn == false {
+	if z.WatchedUntil == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x200000
 	}
-	if z.Dropped == nil {
+	if z.Withdrawn == false {
 		zb0001Len--
 		zb0001Mask |= 0x400000
 	}
-	if z.Unbuilt == nil {
+	if z.Dropped == nil {
 		zb0001Len--
 		zb0001Mask |= 0x800000
 	}
-	if z.ChangesBuild == false {
+	if z.Unbuilt == nil {
 		zb0001Len--
 		zb0001Mask |= 0x1000000
+	}
+	if z.ChangesBuild == false {
+		zb0001Len--
+		zb0001Mask |= 0x2000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -258,23 +262,28 @@ func (z *Release) MarshalMsg(b []byte) (o []byte, err error) {
 			o = append(o, 0xa8, 0x4e, 0x6f, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70)
 			o = msgp.AppendBool(o, z.NoBackup)
 		}
+		if (zb0001Mask & 0x40000) == 0 { // if not omitted
+			// string "ByAgent"
+			o = append(o, 0xa7, 0x42, 0x79, 0x41, 0x67, 0x65, 0x6e, 0x74)
+			o = msgp.AppendBool(o, z.ByAgent)
+		}
 		// string "Commit"
 		o = append(o, 0xa6, 0x43, 0x6f, 0x6d, 0x6d, 0x69, 0x74)
 		o = msgp.AppendString(o, z.Commit)
 		// string "URL"
 		o = append(o, 0xa3, 0x55, 0x52, 0x4c)
 		o = msgp.AppendString(o, z.URL)
-		if (zb0001Mask & 0x100000) == 0 { // if not omitted
+		if (zb0001Mask & 0x200000) == 0 { // if not omitted
 			// string "WatchedUntil"
 			o = append(o, 0xac, 0x57, 0x61, 0x74, 0x63, 0x68, 0x65, 0x64, 0x55, 0x6e, 0x74, 0x69, 0x6c)
 			o = msgp.AppendInt64(o, z.WatchedUntil)
 		}
-		if (zb0001Mask & 0x200000) == 0 { // if not omitted
+		if (zb0001Mask & 0x400000) == 0 { // if not omitted
 			// string "Withdrawn"
 			o = append(o, 0xa9, 0x57, 0x69, 0x74, 0x68, 0x64, 0x72, 0x61, 0x77, 0x6e)
 			o = msgp.AppendBool(o, z.Withdrawn)
 		}
-		if (zb0001Mask & 0x400000) == 0 { // if not omitted
+		if (zb0001Mask & 0x800000) == 0 { // if not omitted
 			// string "Dropped"
 			o = append(o, 0xa7, 0x44, 0x72, 0x6f, 0x70, 0x70, 0x65, 0x64)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Dropped)))
@@ -282,7 +291,7 @@ func (z *Release) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, z.Dropped[za0003])
 			}
 		}
-		if (zb0001Mask & 0x800000) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000000) == 0 { // if not omitted
 			// string "Unbuilt"
 			o = append(o, 0xa7, 0x55, 0x6e, 0x62, 0x75, 0x69, 0x6c, 0x74)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Unbuilt)))
@@ -290,7 +299,7 @@ func (z *Release) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, z.Unbuilt[za0004])
 			}
 		}
-		if (zb0001Mask & 0x1000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x2000000) == 0 { // if not omitted
 			// string "ChangesBuild"
 			o = append(o, 0xac, 0x43, 0x68, 0x61, 0x6e, 0x67, 0x65, 0x73, 0x42, 0x75, 0x69, 0x6c, 0x64)
 			o = msgp.AppendBool(o, z.ChangesBuild)
@@ -455,6 +464,12 @@ func (z *Release) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "NoBackup")
 				return
 			}
+		case "ByAgent":
+			z.ByAgent, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ByAgent")
+				return
+			}
 		case "Commit":
 			z.Commit, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -545,7 +560,7 @@ func (z *Release) Msgsize() (s int) {
 	for za0002 := range z.Steps {
 		s += msgp.StringPrefixSize + len(z.Steps[za0002])
 	}
-	s += 8 + msgp.StringPrefixSize + len(z.Failure) + 12 + msgp.StringPrefixSize + len(z.FailedAlloc) + 11 + msgp.StringPrefixSize + len(z.FailedTask) + 9 + msgp.BoolSize + 8 + msgp.IntSize + 9 + msgp.IntSize + 9 + msgp.Int64Size + 9 + msgp.BoolSize + 7 + msgp.StringPrefixSize + len(z.Commit) + 4 + msgp.StringPrefixSize + len(z.URL) + 13 + msgp.Int64Size + 10 + msgp.BoolSize + 8 + msgp.ArrayHeaderSize
+	s += 8 + msgp.StringPrefixSize + len(z.Failure) + 12 + msgp.StringPrefixSize + len(z.FailedAlloc) + 11 + msgp.StringPrefixSize + len(z.FailedTask) + 9 + msgp.BoolSize + 8 + msgp.IntSize + 9 + msgp.IntSize + 9 + msgp.Int64Size + 9 + msgp.BoolSize + 8 + msgp.BoolSize + 7 + msgp.StringPrefixSize + len(z.Commit) + 4 + msgp.StringPrefixSize + len(z.URL) + 13 + msgp.Int64Size + 10 + msgp.BoolSize + 8 + msgp.ArrayHeaderSize
 	for za0003 := range z.Dropped {
 		s += msgp.StringPrefixSize + len(z.Dropped[za0003])
 	}

@@ -1,6 +1,7 @@
 package apps
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 
@@ -14,10 +15,23 @@ const permanentRedirect = 308
 
 // IsRule reports whether a kind of setting is a rule for the host that the setting names.
 func IsRule(kind string) bool {
-	return kind == KindRedirect || kind == KindLogin || kind == KindCompress
+	return kind == KindRedirect || IsGuard(kind) || kind == KindCompress
 }
 
-// Rule returns the URL to which a host redirects, its htpasswd line, or any text if it is compressed. Without the rule, it returns "".
+// IsGuard reports whether a kind of setting is a rule that asks visitors who they are.
+func IsGuard(kind string) bool { return kind == KindLogin || kind == KindTeam }
+
+// TeamRule returns the value of a rule of KindTeam.
+func TeamRule(login *model.RouteLogin) string { return jsonText(login) }
+
+// Team returns the login of a host, or nil.
+func (u Unit) Team(host string) (login *model.RouteLogin) {
+	_ = json.Unmarshal([]byte(u.Rule(KindTeam, host)), &login) // "" is no login
+	return login
+}
+
+// Rule returns the URL to which a host redirects, its htpasswd line, its TeamRule, or any text if it is compressed. Without the rule,
+// it returns "".
 func (u Unit) Rule(kind, host string) string {
 	for _, s := range u.Group.EachService {
 		for _, r := range routesOf(s, host) {
@@ -26,6 +40,8 @@ func (u Unit) Rule(kind, host string) string {
 				return strings.TrimSuffix(r.Redirect.To, strings.TrimSuffix(r.Path, "/"))
 			case kind == KindLogin && r.BasicAuth != nil && len(r.BasicAuth.Users) > 0:
 				return r.BasicAuth.Users[0]
+			case kind == KindTeam && r.Login != nil:
+				return TeamRule(r.Login)
 			case kind == KindLogin && r.BasicAuth != nil, kind == KindCompress && r.Compress:
 				return present
 			}
@@ -69,6 +85,11 @@ func applyRule(r *model.Route, kind, value string) {
 		r.BasicAuth = nil
 	case kind == KindLogin:
 		r.BasicAuth = &model.RouteBasicAuth{Users: []string{value}}
+	case kind == KindTeam && value == "":
+		r.Login = nil
+	case kind == KindTeam:
+		r.Login = &model.RouteLogin{}
+		_ = json.Unmarshal([]byte(value), r.Login) // TeamRule has written it
 	case value == "":
 		r.Redirect = nil
 	default:
@@ -91,11 +112,13 @@ func (u Unit) OpenHosts() []string {
 	return slices.DeleteFunc(u.Hosts(), func(host string) bool { return len(u.guards(host)) > 0 || u.Rule(KindRedirect, host) != "" })
 }
 
-// KeepLogin gives the password of one of an earlier unit's hosts to the hosts that are new, so that a new name opens nothing.
+// KeepLogin gives the password and the login of one of an earlier unit's hosts to the hosts that are new, so that a new name opens nothing.
 func (u Unit) KeepLogin(old Unit, host string) {
 	for _, fresh := range u.OpenHosts() {
-		if !slices.Contains(old.Hosts(), fresh) {
-			u.put(u.Mark(KindLogin, fresh), old.Rule(KindLogin, host))
+		for _, kind := range []string{KindLogin, KindTeam} {
+			if old.Setting(kind, host) != nil && !slices.Contains(old.Hosts(), fresh) {
+				u.put(u.Mark(kind, fresh), old.Rule(kind, host))
+			}
 		}
 	}
 }

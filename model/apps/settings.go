@@ -31,6 +31,7 @@ const (
 	KindStopTimeout = "stop-timeout"
 	KindRedirect    = "redirect"
 	KindLogin       = "password"
+	KindTeam        = "login" // only teammates are served
 	KindCompress    = "compression"
 )
 
@@ -84,7 +85,7 @@ func (u Unit) get(s *model.Setting) string {
 		return strconv.Itoa(u.Port())
 	case KindStopTimeout:
 		return u.Task.KillTimeout.String()
-	case KindRedirect, KindLogin, KindCompress:
+	case KindRedirect, KindLogin, KindTeam, KindCompress:
 		return u.Rule(s.Kind, s.Name)
 	}
 	return ""
@@ -155,7 +156,7 @@ func (u Unit) put(s *model.Setting, value string) {
 		u.movePort(a)
 	case KindStopTimeout:
 		u.Task.KillTimeout, _ = time.ParseDuration(value)
-	case KindRedirect, KindLogin, KindCompress:
+	case KindRedirect, KindLogin, KindTeam, KindCompress:
 		u.putRule(s.Kind, s.Name, value)
 	}
 }

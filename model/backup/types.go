@@ -41,7 +41,7 @@ type Config struct {
 
 // Wanted is a type of its own, so that a Config stays comparable for released programs.
 type Wanted struct {
-	// Volumes has the IDs of the volumes that a release has migrated, each with the log index at which it asked.
+	// Volumes has the IDs of the volumes that a release has migrated or a fork needs, each with the log index at which it asked.
 	Volumes map[string]uint64
 }
 

@@ -176,8 +176,8 @@ const (
 	// AppRecords gives apps a record and more kinds of setting, and watches a release after it is live. Older servers have no
 	// table of apps, and would drop the new fields.
 	AppRecords Level = 54
-	// Postgres ships the logs of PostgreSQL databases, and gives them replicas. Older servers have no tables for these, and would
-	// lead apps to a replica.
+	// Postgres ships the logs of PostgreSQL databases, gives them replicas, and allows logins in routes and forks of apps. Older
+	// servers have no tables for these, would lead apps to a replica, and would serve such routes to everybody.
 	Postgres Level = 55
 )
 
@@ -250,7 +250,7 @@ func All() []Description {
 		{Operations, "operations", "The leader drives restores, new passwords and reboots, and deleted volumes go to the trash."},
 		{Gates, "gates", "Namespaces have an ID that rights refer to, and their rules hold for every write of a job."},
 		{AppRecords, "app-records", "Apps exist before their first release and take more settings, and a live release is watched."},
-		{Postgres, "postgres", "PostgreSQL can be restored to a second, have a replica, and be upgraded."},
+		{Postgres, "postgres", "PostgreSQL can be restored to a second, have a replica, and be upgraded. Apps can have a login, and forks."},
 	}
 }
 

@@ -235,105 +235,261 @@ func (z *Branch) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *Source) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *ForkAccess) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 25
-	// string "Namespace"
-	o = append(o, 0xde, 0x0, 0x19, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
-	o = msgp.AppendString(o, z.Namespace)
-	// string "App"
-	o = append(o, 0xa3, 0x41, 0x70, 0x70)
-	o = msgp.AppendString(o, z.App)
-	// string "Repository"
-	o = append(o, 0xaa, 0x52, 0x65, 0x70, 0x6f, 0x73, 0x69, 0x74, 0x6f, 0x72, 0x79)
-	o = msgp.AppendString(o, z.Repository)
-	// string "Dir"
-	o = append(o, 0xa3, 0x44, 0x69, 0x72)
-	o = msgp.AppendString(o, z.Dir)
-	// string "Dockerfile"
-	o = append(o, 0xaa, 0x44, 0x6f, 0x63, 0x6b, 0x65, 0x72, 0x66, 0x69, 0x6c, 0x65)
-	o = msgp.AppendString(o, z.Dockerfile)
-	// string "Target"
-	o = append(o, 0xa6, 0x54, 0x61, 0x72, 0x67, 0x65, 0x74)
-	o = msgp.AppendString(o, z.Target)
-	// string "MemoryMB"
-	o = append(o, 0xa8, 0x4d, 0x65, 0x6d, 0x6f, 0x72, 0x79, 0x4d, 0x42)
-	o = msgp.AppendInt(o, z.MemoryMB)
-	// string "Prune"
-	o = append(o, 0xa5, 0x50, 0x72, 0x75, 0x6e, 0x65)
-	o = msgp.AppendBool(o, z.Prune)
-	// string "Watch"
-	o = append(o, 0xa5, 0x57, 0x61, 0x74, 0x63, 0x68)
-	o = msgp.AppendBool(o, z.Watch)
-	// string "Main"
-	o = append(o, 0xa4, 0x4d, 0x61, 0x69, 0x6e)
-	o, err = z.Main.MarshalMsg(o)
-	if err != nil {
-		err = msgp.WrapError(err, "Main")
-		return
+	// check for omitted fields
+	zb0001Len := uint32(2)
+	var zb0001Mask uint8 /* 2 bits */
+	_ = zb0001Mask
+	if z.Secrets == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1
 	}
-	// string "Databases"
-	o = append(o, 0xa9, 0x44, 0x61, 0x74, 0x61, 0x62, 0x61, 0x73, 0x65, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Databases)))
-	for za0001 := range z.Databases {
-		o = msgp.AppendString(o, z.Databases[za0001])
+	if z.Allow == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2
 	}
-	// string "Domains"
-	o = append(o, 0xa7, 0x44, 0x6f, 0x6d, 0x61, 0x69, 0x6e, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Domains)))
-	for za0002 := range z.Domains {
-		o = msgp.AppendString(o, z.Domains[za0002])
-	}
-	// string "MaxPreviews"
-	o = append(o, 0xab, 0x4d, 0x61, 0x78, 0x50, 0x72, 0x65, 0x76, 0x69, 0x65, 0x77, 0x73)
-	o = msgp.AppendInt(o, z.MaxPreviews)
-	// string "CopyData"
-	o = append(o, 0xa8, 0x43, 0x6f, 0x70, 0x79, 0x44, 0x61, 0x74, 0x61)
-	o = msgp.AppendBool(o, z.CopyData)
-	// string "Previews"
-	o = append(o, 0xa8, 0x50, 0x72, 0x65, 0x76, 0x69, 0x65, 0x77, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Previews)))
-	for za0003 := range z.Previews {
-		o, err = z.Previews[za0003].MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Previews", za0003)
-			return
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		if (zb0001Mask & 0x1) == 0 { // if not omitted
+			// string "Secrets"
+			o = append(o, 0xa7, 0x53, 0x65, 0x63, 0x72, 0x65, 0x74, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Secrets)))
+			for za0001 := range z.Secrets {
+				o = msgp.AppendString(o, z.Secrets[za0001])
+			}
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Allow"
+			o = append(o, 0xa5, 0x41, 0x6c, 0x6c, 0x6f, 0x77)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Allow)))
+			for za0002 := range z.Allow {
+				o = msgp.AppendString(o, z.Allow[za0002])
+			}
 		}
 	}
-	// string "LeftOut"
-	o = append(o, 0xa7, 0x4c, 0x65, 0x66, 0x74, 0x4f, 0x75, 0x74)
-	o = msgp.AppendInt(o, z.LeftOut)
-	// string "Dismissed"
-	o = append(o, 0xa9, 0x44, 0x69, 0x73, 0x6d, 0x69, 0x73, 0x73, 0x65, 0x64)
-	o = msgp.AppendMapHeader(o, uint32(len(z.Dismissed)))
-	for za0004, za0005 := range z.Dismissed {
-		o = msgp.AppendString(o, za0004)
-		o = msgp.AppendString(o, za0005)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *ForkAccess) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
 	}
-	// string "Author"
-	o = append(o, 0xa6, 0x41, 0x75, 0x74, 0x68, 0x6f, 0x72)
-	o = msgp.AppendString(o, z.Author)
-	// string "Accessor"
-	o = append(o, 0xa8, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x6f, 0x72)
-	o = msgp.AppendString(o, z.Accessor)
-	// string "Managed"
-	o = append(o, 0xa7, 0x4d, 0x61, 0x6e, 0x61, 0x67, 0x65, 0x64)
-	o = msgp.AppendBool(o, z.Managed)
-	// string "DeployKey"
-	o = append(o, 0xa9, 0x44, 0x65, 0x70, 0x6c, 0x6f, 0x79, 0x4b, 0x65, 0x79)
-	o = msgp.AppendString(o, z.DeployKey)
-	// string "HostKey"
-	o = append(o, 0xa7, 0x48, 0x6f, 0x73, 0x74, 0x4b, 0x65, 0x79)
-	o = msgp.AppendString(o, z.HostKey)
-	// string "Sealed"
-	o = append(o, 0xa6, 0x53, 0x65, 0x61, 0x6c, 0x65, 0x64)
-	o = msgp.AppendString(o, z.Sealed)
-	// string "Problem"
-	o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
-	o = msgp.AppendString(o, z.Problem)
-	// string "ModifyIndex"
-	o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.ModifyIndex)
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Secrets":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Secrets")
+				return
+			}
+			if cap(z.Secrets) >= int(zb0002) {
+				z.Secrets = (z.Secrets)[:zb0002]
+			} else {
+				z.Secrets = make([]string, zb0002)
+			}
+			for za0001 := range z.Secrets {
+				z.Secrets[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Secrets", za0001)
+					return
+				}
+			}
+		case "Allow":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Allow")
+				return
+			}
+			if cap(z.Allow) >= int(zb0003) {
+				z.Allow = (z.Allow)[:zb0003]
+			} else {
+				z.Allow = make([]string, zb0003)
+			}
+			for za0002 := range z.Allow {
+				z.Allow[za0002], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Allow", za0002)
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *ForkAccess) Msgsize() (s int) {
+	s = 1 + 8 + msgp.ArrayHeaderSize
+	for za0001 := range z.Secrets {
+		s += msgp.StringPrefixSize + len(z.Secrets[za0001])
+	}
+	s += 6 + msgp.ArrayHeaderSize
+	for za0002 := range z.Allow {
+		s += msgp.StringPrefixSize + len(z.Allow[za0002])
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *Source) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(27)
+	var zb0001Mask uint32 /* 27 bits */
+	_ = zb0001Mask
+	if z.PublicPreviews == false {
+		zb0001Len--
+		zb0001Mask |= 0x8000
+	}
+	if z.Rehearse == nil {
+		zb0001Len--
+		zb0001Mask |= 0x10000
+	}
+	// variable map header, size zb0001Len
+	o = msgp.AppendMapHeader(o, zb0001Len)
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Namespace"
+		o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+		o = msgp.AppendString(o, z.Namespace)
+		// string "App"
+		o = append(o, 0xa3, 0x41, 0x70, 0x70)
+		o = msgp.AppendString(o, z.App)
+		// string "Repository"
+		o = append(o, 0xaa, 0x52, 0x65, 0x70, 0x6f, 0x73, 0x69, 0x74, 0x6f, 0x72, 0x79)
+		o = msgp.AppendString(o, z.Repository)
+		// string "Dir"
+		o = append(o, 0xa3, 0x44, 0x69, 0x72)
+		o = msgp.AppendString(o, z.Dir)
+		// string "Dockerfile"
+		o = append(o, 0xaa, 0x44, 0x6f, 0x63, 0x6b, 0x65, 0x72, 0x66, 0x69, 0x6c, 0x65)
+		o = msgp.AppendString(o, z.Dockerfile)
+		// string "Target"
+		o = append(o, 0xa6, 0x54, 0x61, 0x72, 0x67, 0x65, 0x74)
+		o = msgp.AppendString(o, z.Target)
+		// string "MemoryMB"
+		o = append(o, 0xa8, 0x4d, 0x65, 0x6d, 0x6f, 0x72, 0x79, 0x4d, 0x42)
+		o = msgp.AppendInt(o, z.MemoryMB)
+		// string "Prune"
+		o = append(o, 0xa5, 0x50, 0x72, 0x75, 0x6e, 0x65)
+		o = msgp.AppendBool(o, z.Prune)
+		// string "Watch"
+		o = append(o, 0xa5, 0x57, 0x61, 0x74, 0x63, 0x68)
+		o = msgp.AppendBool(o, z.Watch)
+		// string "Main"
+		o = append(o, 0xa4, 0x4d, 0x61, 0x69, 0x6e)
+		o, err = z.Main.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Main")
+			return
+		}
+		// string "Databases"
+		o = append(o, 0xa9, 0x44, 0x61, 0x74, 0x61, 0x62, 0x61, 0x73, 0x65, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Databases)))
+		for za0001 := range z.Databases {
+			o = msgp.AppendString(o, z.Databases[za0001])
+		}
+		// string "Domains"
+		o = append(o, 0xa7, 0x44, 0x6f, 0x6d, 0x61, 0x69, 0x6e, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Domains)))
+		for za0002 := range z.Domains {
+			o = msgp.AppendString(o, z.Domains[za0002])
+		}
+		// string "MaxPreviews"
+		o = append(o, 0xab, 0x4d, 0x61, 0x78, 0x50, 0x72, 0x65, 0x76, 0x69, 0x65, 0x77, 0x73)
+		o = msgp.AppendInt(o, z.MaxPreviews)
+		// string "CopyData"
+		o = append(o, 0xa8, 0x43, 0x6f, 0x70, 0x79, 0x44, 0x61, 0x74, 0x61)
+		o = msgp.AppendBool(o, z.CopyData)
+		// string "Previews"
+		o = append(o, 0xa8, 0x50, 0x72, 0x65, 0x76, 0x69, 0x65, 0x77, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Previews)))
+		for za0003 := range z.Previews {
+			o, err = z.Previews[za0003].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Previews", za0003)
+				return
+			}
+		}
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+			// string "PublicPreviews"
+			o = append(o, 0xae, 0x50, 0x75, 0x62, 0x6c, 0x69, 0x63, 0x50, 0x72, 0x65, 0x76, 0x69, 0x65, 0x77, 0x73)
+			o = msgp.AppendBool(o, z.PublicPreviews)
+		}
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
+			// string "Rehearse"
+			o = append(o, 0xa8, 0x52, 0x65, 0x68, 0x65, 0x61, 0x72, 0x73, 0x65)
+			if z.Rehearse == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Rehearse.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Rehearse")
+					return
+				}
+			}
+		}
+		// string "LeftOut"
+		o = append(o, 0xa7, 0x4c, 0x65, 0x66, 0x74, 0x4f, 0x75, 0x74)
+		o = msgp.AppendInt(o, z.LeftOut)
+		// string "Dismissed"
+		o = append(o, 0xa9, 0x44, 0x69, 0x73, 0x6d, 0x69, 0x73, 0x73, 0x65, 0x64)
+		o = msgp.AppendMapHeader(o, uint32(len(z.Dismissed)))
+		for za0004, za0005 := range z.Dismissed {
+			o = msgp.AppendString(o, za0004)
+			o = msgp.AppendString(o, za0005)
+		}
+		// string "Author"
+		o = append(o, 0xa6, 0x41, 0x75, 0x74, 0x68, 0x6f, 0x72)
+		o = msgp.AppendString(o, z.Author)
+		// string "Accessor"
+		o = append(o, 0xa8, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x6f, 0x72)
+		o = msgp.AppendString(o, z.Accessor)
+		// string "Managed"
+		o = append(o, 0xa7, 0x4d, 0x61, 0x6e, 0x61, 0x67, 0x65, 0x64)
+		o = msgp.AppendBool(o, z.Managed)
+		// string "DeployKey"
+		o = append(o, 0xa9, 0x44, 0x65, 0x70, 0x6c, 0x6f, 0x79, 0x4b, 0x65, 0x79)
+		o = msgp.AppendString(o, z.DeployKey)
+		// string "HostKey"
+		o = append(o, 0xa7, 0x48, 0x6f, 0x73, 0x74, 0x4b, 0x65, 0x79)
+		o = msgp.AppendString(o, z.HostKey)
+		// string "Sealed"
+		o = append(o, 0xa6, 0x53, 0x65, 0x61, 0x6c, 0x65, 0x64)
+		o = msgp.AppendString(o, z.Sealed)
+		// string "Problem"
+		o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
+		o = msgp.AppendString(o, z.Problem)
+		// string "ModifyIndex"
+		o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.ModifyIndex)
+	}
 	return
 }
 
@@ -484,6 +640,29 @@ func (z *Source) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "PublicPreviews":
+			z.PublicPreviews, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PublicPreviews")
+				return
+			}
+		case "Rehearse":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Rehearse = nil
+			} else {
+				if z.Rehearse == nil {
+					z.Rehearse = new(ForkAccess)
+				}
+				bts, err = z.Rehearse.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Rehearse")
+					return
+				}
+			}
 		case "LeftOut":
 			z.LeftOut, bts, err = msgp.ReadIntBytes(bts)
 			if err != nil {
@@ -591,6 +770,12 @@ func (z *Source) Msgsize() (s int) {
 	s += 12 + msgp.IntSize + 9 + msgp.BoolSize + 9 + msgp.ArrayHeaderSize
 	for za0003 := range z.Previews {
 		s += z.Previews[za0003].Msgsize()
+	}
+	s += 15 + msgp.BoolSize + 9
+	if z.Rehearse == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Rehearse.Msgsize()
 	}
 	s += 8 + msgp.IntSize + 10 + msgp.MapHeaderSize
 	if z.Dismissed != nil {

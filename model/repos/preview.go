@@ -50,9 +50,9 @@ func (s *Source) PreviewNamespace(branch string) string {
 	return name
 }
 
-// OwnerOf returns the Key of the source whose preview a namespace holds, or "". The namespace may be nil.
+// OwnerOf returns NAMESPACE/APP, the Key of a source, for the app whose preview or fork a namespace holds, or "". The namespace may be nil.
 func OwnerOf(ns *tenancy.Namespace) string {
-	if ns == nil || !strings.HasPrefix(ns.Name, previewPrefix) {
+	if ns == nil || !strings.HasPrefix(ns.Name, previewPrefix) && !strings.HasPrefix(ns.Name, ForkPrefix) {
 		return ""
 	}
 	return ns.Meta[MetaPreview]
@@ -92,13 +92,30 @@ func ForPreview(job *model.Job, ns *tenancy.Namespace, domain string) {
 			name, _ := job.ServiceName(g, t, s)
 			for _, r := range s.Routes {
 				r.Hosts = []string{previewHost(ns, append(r.Hosts, name)[0], domain)}
-				r.Certificate = ""
-				r.Weight = 0
-				if job.Type == model.JobTypeService {
-					r.Idle = min(cmp.Or(r.Idle, previewIdle), previewIdle)
-				}
+				fitRoute(r, job, ns)
 			}
 		}
+	}
+}
+
+func fitRoute(r *model.Route, job *model.Job, ns *tenancy.Namespace) {
+	r.Certificate, r.Weight = "", 0
+	fork := ForkOf(ns)
+	if job.Type == model.JobTypeService {
+		r.Idle = min(cmp.Or(r.Idle, previewIdle), previewIdle)
+	}
+	if fork != nil && fork.Name == RehearsalName { // its old code must still run when a long migration ends
+		r.Idle = 0
+	}
+	if ns.Meta[MetaLogin] == "" {
+		return
+	}
+	r.Login = new(*cmp.Or(r.Login, &model.RouteLogin{}))
+	if fork != nil { // it has production's data, and no webhook knows its address
+		r.Login.Open = nil
+	}
+	if r.HTTPS != model.HTTPSRequired {
+		r.HTTPS = ""
 	}
 }
 

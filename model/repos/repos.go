@@ -50,6 +50,10 @@ type Source struct {
 	MaxPreviews int
 	CopyData    bool
 	Previews    []Branch
+	// PublicPreviews leaves out the login that new previews get. It needs feature level Postgres.
+	PublicPreviews bool `msg:",omitempty" json:",omitempty"`
+	// Rehearse, if set, has each commit of Main tried on a fork first. It needs feature level Postgres.
+	Rehearse *ForkAccess `msg:",omitempty" json:",omitempty"`
 	// LeftOut counts the branches that have no preview.
 	LeftOut int
 	// Dismissed maps branches to the commit that gets no preview, because it is old or a user has deleted that.
@@ -67,6 +71,14 @@ type Source struct {
 	// Problem says why the last check of the repository failed.
 	Problem     string
 	ModifyIndex uint64
+}
+
+// ForkAccess says what a fork gets beside its app's code and data.
+type ForkAccess struct {
+	// Secrets names the encrypted values that it gets from production, or has "*" for all. The others are random.
+	Secrets []string `json:",omitempty" msg:",omitempty"`
+	// Allow lists what it may connect to: Internet, an address or range with an optional port, or NAMESPACE/JOB.
+	Allow []string `json:",omitempty" msg:",omitempty"`
 }
 
 // Branch is a branch that is deployed, as the app itself or as a preview.
@@ -146,8 +158,12 @@ type Request struct {
 	NewHostKey         bool
 	Databases, Domains []string
 	// MaxPreviews and CopyData need a management token.
-	MaxPreviews *int
-	CopyData    *bool
+	MaxPreviews    *int
+	CopyData       *bool
+	PublicPreviews *bool `json:",omitempty"`
+	// Rehearse turns rehearsals on or off, and Access is what their forks get.
+	Rehearse *bool      `json:",omitempty"`
+	Access   ForkAccess `json:",omitzero"`
 }
 
 // Connected answers a Request. If the source has a Problem, the repository does not accept its DeployKey yet.

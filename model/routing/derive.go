@@ -137,6 +137,10 @@ func stored(r *model.Route) *model.Route {
 		out.ForwardAuth = new(*r.ForwardAuth)
 		lists = append(lists, &out.ForwardAuth.CopyHeaders)
 	}
+	if r.Login != nil {
+		out.Login = new(*r.Login)
+		lists = append(lists, &out.Login.Roles, &out.Login.Open)
+	}
 	if r.CORS != nil {
 		out.CORS = new(*r.CORS)
 		lists = append(lists, &out.CORS.Origins, &out.CORS.Methods, &out.CORS.Headers, &out.CORS.ExposeHeaders)

@@ -58,6 +58,9 @@ type Settings struct {
 	// Registry is the host name at which every node's ingress serves the cluster's registry. A write without it keeps the stored
 	// one. It needs feature level Postgres.
 	Registry *string `msg:",omitempty" json:",omitempty"`
+	// Login is the host name of the login page, if that is not to be below Domain. A write without it keeps the stored one. It needs
+	// feature level Postgres.
+	Login *string `msg:",omitempty" json:",omitempty"`
 
 	ModifyIndex uint64
 }
@@ -97,11 +100,15 @@ func (s *Settings) Canonicalize() {
 	if s.Registry != nil {
 		s.Registry = new(model.CanonicalHost(*s.Registry))
 	}
+	if s.Login != nil {
+		s.Login = new(model.CanonicalHost(*s.Login))
+	}
 }
 
 // Validate returns an error (CodeInvalid) if canonical settings cannot be used.
 func (s *Settings) Validate() error {
-	if err := errors.Join(s.checkDomain(), CheckEmail(s.Email), s.checkDirectory(), s.checkProxies(), s.checkClasses(), s.checkRegistry()); err != nil {
+	err := errors.Join(s.checkDomain(), CheckEmail(s.Email), s.checkDirectory(), s.checkProxies(), s.checkClasses(), s.checkRegistry(), s.checkLogin())
+	if err != nil {
 		return model.Errorf(model.CodeInvalid, "%v", err)
 	}
 	return nil

@@ -71,8 +71,8 @@ func (z Binding) Msgsize() (s int) {
 func (z *Settings) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(12)
-	var zb0001Mask uint16 /* 12 bits */
+	zb0001Len := uint32(13)
+	var zb0001Mask uint16 /* 13 bits */
 	_ = zb0001Mask
 	if z.FloatingAddress == nil {
 		zb0001Len--
@@ -89,6 +89,10 @@ func (z *Settings) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Registry == nil {
 		zb0001Len--
 		zb0001Mask |= 0x400
+	}
+	if z.Login == nil {
+		zb0001Len--
+		zb0001Mask |= 0x800
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -162,6 +166,15 @@ func (z *Settings) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendNil(o)
 			} else {
 				o = msgp.AppendString(o, *z.Registry)
+			}
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "Login"
+			o = append(o, 0xa5, 0x4c, 0x6f, 0x67, 0x69, 0x6e)
+			if z.Login == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o = msgp.AppendString(o, *z.Login)
 			}
 		}
 		// string "ModifyIndex"
@@ -354,6 +367,23 @@ func (z *Settings) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Login":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Login = nil
+			} else {
+				if z.Login == nil {
+					z.Login = new(string)
+				}
+				*z.Login, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Login")
+					return
+				}
+			}
 		case "ModifyIndex":
 			z.ModifyIndex, bts, err = msgp.ReadUint64Bytes(bts)
 			if err != nil {
@@ -404,6 +434,12 @@ func (z *Settings) Msgsize() (s int) {
 		s += msgp.NilSize
 	} else {
 		s += msgp.StringPrefixSize + len(*z.Registry)
+	}
+	s += 6
+	if z.Login == nil {
+		s += msgp.NilSize
+	} else {
+		s += msgp.StringPrefixSize + len(*z.Login)
 	}
 	s += 12 + msgp.Uint64Size
 	return

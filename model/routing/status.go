@@ -89,7 +89,8 @@ func (n *Nodes) URL(e *Entry, certificate *CertificateStatus) string {
 		return ""
 	}
 	scheme, port, usual := "http", n.HTTPPort, DefaultHTTPPort
-	prefersHTTPS := certificate.Trusted() || certificate != nil && certificate.Lapsed != 0 || e.Route.HTTPS == model.HTTPSRequired || n.HTTPPort == 0
+	prefersHTTPS := certificate.Trusted() || certificate != nil && certificate.Lapsed != 0 || e.Route.HTTPS == model.HTTPSRequired || n.HTTPPort == 0 ||
+		e.Route.Login != nil && !IsLocalhost(e.Host)
 	if prefersHTTPS && n.HTTPSPort != 0 && e.Route.HTTPS != model.HTTPSOff {
 		scheme, port, usual = "https", n.HTTPSPort, DefaultHTTPSPort
 	}

@@ -27,6 +27,8 @@ type Table struct {
 	// even while its KeyPair is missing or expired.
 	Redirecting map[string]bool
 
+	// Logins is nil unless an entry has a login.
+	Logins *Logins
 	// Owners is nil unless AsksOutside is true for some entry.
 	Owners *Owners
 

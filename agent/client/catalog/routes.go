@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"reflect"
@@ -17,6 +18,7 @@ type ingressView struct {
 	entries      map[string]*routing.Entry
 	certificates map[string]*msg.CatalogCertificate
 	settings     msg.CatalogIngress
+	logins       *routing.Logins // replaced at each change; nil if no route has a login
 
 	changed   bool            // a field above has changed, so the published copy must be rebuilt
 	published *routes.Catalog // the catalogue last passed to the ingress, or nil
@@ -42,12 +44,29 @@ func (v *ingressView) apply(u *msg.CatalogUpdate) {
 	if u.Ingress != nil {
 		v.settings = *u.Ingress
 	}
-	v.changed = v.changed || len(u.Routes)+len(u.Certificates) > 0 || u.Ingress != nil
+	if u.Logins != nil {
+		v.logins = changedLogins(cmp.Or(v.logins, &routing.Logins{}), u.Logins)
+	}
+	v.changed = v.changed || len(u.Routes)+len(u.Certificates) > 0 || u.Ingress != nil || u.Logins != nil
+}
+
+func changedLogins(before *routing.Logins, change *msg.CatalogLogins) *routing.Logins {
+	next := &routing.Logins{Keys: before.Keys, Members: map[string]string{}}
+	if len(change.Keys) > 0 {
+		next.Keys = change.Keys
+	}
+	maps.Copy(next.Members, before.Members)
+	maps.Copy(next.Members, change.Members)
+	maps.DeleteFunc(next.Members, func(_, rights string) bool { return rights == "" })
+	return next
 }
 
 // addTo adds the view to a full update. ACME challenges are left out, because they will have ended by the time the saved update is read.
 func (v *ingressView) addTo(u *msg.CatalogUpdate) {
 	u.Ingress = new(v.settings)
+	if v.logins != nil {
+		u.Logins = &msg.CatalogLogins{Keys: v.logins.Keys, Members: v.logins.Members}
+	}
 	for key, e := range v.entries {
 		u.Routes = append(u.Routes, &msg.CatalogRoute{Key: key, Entry: e})
 	}
@@ -74,7 +93,7 @@ func (v *view) routes(update *plugins.ServiceUpdate) *routes.Catalog {
 		}
 		next.Entries = routing.InForce(next.Entries)
 		next.Certificates = maps.Clone(v.ingress.certificates)
-		next.Settings = v.ingress.settings
+		next.Settings, next.Logins = v.ingress.settings, v.ingress.logins
 	}
 	next.Services = v.routedServices(next.Entries, unchanged(next.Services, update))
 	if len(next.Entries) > 0 {

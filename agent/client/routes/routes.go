@@ -81,6 +81,7 @@ type Catalog struct {
 	Services     map[string]*routing.Service // as in routing.Table
 	Certificates map[string]*msg.CatalogCertificate
 	Settings     msg.CatalogIngress
+	Logins       *routing.Logins
 	// NodePorts maps the node ports of all services to their names.
 	NodePorts map[int]string
 	// Owners records who owns each address. It is nil unless a route leads to an address that is set explicitly in a job.

@@ -34,6 +34,7 @@ func (m *Manager) table(tasks map[int]TaskPort) *routing.Table {
 		Challenges:  map[string]*routing.Challenge{},
 		Redirecting: map[string]bool{},
 		AccessLog:   c.Settings.AccessLog,
+		Logins:      c.Logins,
 	}
 	owners := m.owners(tasks)
 	if slices.ContainsFunc(c.Entries, (*routing.Entry).AsksOutside) {

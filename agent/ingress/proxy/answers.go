@@ -50,7 +50,7 @@ type clientErrors struct {
 // noteAnswer counts an instance's answer to the request out.
 func (x *exchange) noteAnswer(instance string, out *http.Request, status int) {
 	page := ""
-	anonymous := out.Header["Cookie"] == nil && out.Header["Authorization"] == nil && x.route.ForwardAuth == nil
+	anonymous := out.Header["Cookie"] == nil && out.Header["Authorization"] == nil && x.route.ForwardAuth == nil && x.visitor == nil
 	if out.Method == http.MethodGet && out.URL.RawQuery == "" && anonymous && len(out.URL.RawPath) <= usage.MaxPageBytes {
 		page = out.URL.RawPath
 	}

@@ -2,7 +2,7 @@
 // nothing of agents or processes.
 //
 // A request passes these steps: ACME challenge, route, allow list, redirect to HTTPS, rate limit, CORS preflight,
-// authentication, the route's redirect, and then httputil.ReverseProxy to an instance. If the route's task group has been
+// login and other authentication, the route's redirect, and then httputil.ReverseProxy to an instance. If the route's task group has been
 // scaled to zero, the request waits in a bounded queue, with its body unread, until an instance has started.
 //
 // Invariants:

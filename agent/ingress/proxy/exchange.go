@@ -52,6 +52,10 @@ type exchange struct {
 	admitted bool
 	// queue is the route in whose queue the request waits for an instance, or nil.
 	queue *routeState
+	// ownCookies and token are what the request had for the login, which no app gets. visitor is set once it has passed one.
+	ownCookies []string
+	token      string
+	visitor    *visitor
 	// authHeaders are the headers of the authentication server's response that allowed the request.
 	authHeaders http.Header
 	wish        wish
@@ -75,6 +79,7 @@ func (port *Port) handle(w http.ResponseWriter, r *http.Request) {
 		x.body = newRequestBody(w, r, x.proxy.bodyPatience)
 	}
 	x.identifyClient()
+	x.takeOwnCookies()
 	if x.takeClientShare() && x.checkRequest() && !x.answerChallenge() {
 		for !x.dispatch() {
 			x.table = x.proxy.table.Load()

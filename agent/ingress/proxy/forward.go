@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/ingress/pass"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -52,6 +53,12 @@ func (x *exchange) forward() {
 			reverse.FlushInterval = flushDelay
 		}
 		return nil
+	}
+	if x.visitor != nil && isLasting(x.request) {
+		ctx, stop := x.whileTeammate()
+		defer stop()
+		reverse.ServeHTTP(x, x.request.WithContext(ctx))
+		return
 	}
 	reverse.ServeHTTP(x, x.request)
 }
@@ -96,6 +103,9 @@ func (x *exchange) rewrite(p *httputil.ProxyRequest) {
 	}
 	if rule != nil {
 		appendHeaders(out.Header, rule.AddToRequest)
+	}
+	if x.visitor != nil {
+		out.Header[pass.Header] = x.visitor.header
 	}
 	x.markPass(out.Header)
 	if out.Body != nil {

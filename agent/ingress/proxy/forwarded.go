@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/steppe-project/steppe/agent/ingress/pass"
 )
 
 const (
@@ -58,7 +60,7 @@ func (x *exchange) identifyClient() {
 			x.headerBytes += headerLineBytes + len(name) + len(value)
 		}
 		// A trusted proxy spells these headers with hyphens, so any other spelling comes from its client.
-		if isForwarding(name) && (!x.trusted || name != withHyphens(name) || strings.HasSuffix(name, "-Url")) {
+		if isForwarding(name) && (!x.trusted || name != withHyphens(name) || strings.HasSuffix(name, "-Url")) || sameHeader(name, pass.Header) {
 			delete(r.Header, name)
 		}
 	}

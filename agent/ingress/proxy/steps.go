@@ -58,10 +58,10 @@ func (x *exchange) checkRequest() bool {
 // dispatch finds the request's route and serves the request with it. If the route has just been replaced, it returns false and
 // writes no response.
 func (x *exchange) dispatch() bool {
-	if !x.findRoute() || !x.checkAddress() || !x.checkScheme() || !x.checkLimits() || !x.checkPreflight() {
+	if x.answerLogin() || !x.findRoute() || !x.checkAddress() || !x.checkScheme() || !x.checkLimits() || !x.checkPreflight() {
 		return true
 	}
-	if !x.takeNamespaceShare() || !x.checkPassword() || !x.askAuthServer() {
+	if !x.takeNamespaceShare() || !x.checkLogin() || !x.checkPassword() || !x.askAuthServer() {
 		return true
 	}
 	if x.route.Redirect != nil {
@@ -100,7 +100,7 @@ func (x *exchange) findRoute() bool {
 	}
 	x.route = x.split(x.match.Entries)
 	x.count(x.route.meter)
-	if x.route.Closed != "" {
+	if x.route.entry.RefusesAll() {
 		return x.refuse(http.StatusServiceUnavailable, "This address is closed. On the cluster, steppe explain URL says why.")
 	}
 	if status := x.route.entry.Fails(); status != 0 {
@@ -128,6 +128,9 @@ func (x *exchange) checkAddress() bool {
 
 func (x *exchange) checkScheme() bool {
 	mode := cmp.Or(x.route.HTTPS, model.HTTPSAuto)
+	if x.route.Login != nil && !routing.IsLocalhost(x.host) {
+		mode = model.HTTPSRequired
+	}
 	if mode == model.HTTPSOff && x.request.TLS != nil {
 		return x.refuse(http.StatusNotFound, "This address is served only by HTTP, not by HTTPS.")
 	}

@@ -27,6 +27,10 @@ type table struct {
 	listeners    map[string]*certificate // see listenerCertificates
 	// accounts holds the parsed user lists. Routes that take their users from the same Steppe variable share one entry.
 	accounts map[*routing.Users]accounts
+	// loginPage and passes are nil unless a route has a login. loginHosts has the hosts of those routes.
+	loginPage  *route
+	passes     *passes
+	loginHosts map[string]bool
 	// replaced is closed when a newer table replaces this one.
 	replaced chan struct{}
 }
@@ -102,6 +106,7 @@ func (p *Proxy) compile(old *table, t *routing.Table) *table {
 			c.add(c.route(e))
 		}
 	}
+	next.prepareLogins(old)
 	return next
 }
 
@@ -180,9 +185,9 @@ func (c compiler) instancesOf(r *route) []candidate {
 	if r.Redirect != nil {
 		return nil
 	}
-	if r.entry.IsRegistry() {
+	if r.entry.LeadsToAgent() {
 		agent := target{address: RegistrySocket, protocol: model.RouteHTTP, unix: true}
-		return []candidate{{routing.Instance{ID: routing.RegistryID, Weight: 1}, c.endpoint(r, agent)}}
+		return []candidate{{routing.Instance{ID: r.entry.JobID, Weight: 1}, c.endpoint(r, agent)}}
 	}
 	var list []candidate
 	for _, name := range r.entry.Services() {

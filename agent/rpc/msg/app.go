@@ -12,17 +12,17 @@ import (
 // Apps and their databases. The jobs, variables and volumes of a change need the permissions that they would by themselves.
 var (
 	AppGet    = rpc.Method[IDQuery, AppResponse]{Name: "App.Get", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
-	AppChange = rpc.Method[AppChangeRequest, AppChangeResponse]{Name: "App.Change", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
-	AppCreate = rpc.Method[NameRequest, AppChangeResponse]{Name: "App.Create", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
+	AppChange = rpc.Method[AppChangeRequest, AppChangeResponse]{Name: "App.Change", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob).Undoable()}
+	AppCreate = rpc.Method[NameRequest, AppChangeResponse]{Name: "App.Create", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob).Undoable()}
 	// AppPromote also needs submit-job and read-job in the namespace of the other app, whose images and jobs it reads.
 	AppPromote = rpc.Method[AppPromoteRequest, AppChangeResponse]{Name: "App.Promote", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
 	// AppValues also needs the permission to read the variables that hold the secrets.
 	AppValues = rpc.Method[AppValuesRequest, AppValuesResponse]{
-		Name: "App.Values", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.SubmitJob).Audited(),
+		Name: "App.Values", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.SubmitJob).Audited().Undoable(),
 	}
 
 	DatabaseList   = rpc.Method[StatusRequest, DatabasesResponse]{Name: "Database.List", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
-	DatabaseCreate = rpc.Method[DatabaseRequest, DatabaseResponse]{Name: "Database.Create", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
+	DatabaseCreate = rpc.Method[DatabaseRequest, DatabaseResponse]{Name: "Database.Create", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob).Undoable()}
 	DatabaseAttach = rpc.Method[DatabaseRequest, DatabaseResponse]{Name: "Database.Attach", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
 	// DatabaseDelete also needs the permissions to delete the volume and the variable.
 	DatabaseDelete = rpc.Method[DatabaseDeleteRequest, OperationResponse]{

@@ -8,12 +8,12 @@ import (
 
 // Methods with which users build images.
 var (
-	BuildStart = rpc.Method[BuildStartRequest, BuildResponse]{Name: "Build.Start", Forward: rpc.Leader, Needs: named(acl.SubmitJob)}
+	BuildStart = rpc.Method[BuildStartRequest, BuildResponse]{Name: "Build.Start", Forward: rpc.Leader, Needs: named(acl.SubmitJob).Undoable()}
 	// BuildCancel takes the build's ID as the name.
 	BuildCancel = rpc.Method[NameRequest, BuildResponse]{Name: "Build.Cancel", Forward: rpc.Leader, Needs: named(acl.SubmitJob)}
 	BuildList   = rpc.Method[StatusRequest, BuildListResponse]{Name: "Build.List", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob, acl.SubmitJob)}
 	// ClientBuildUpload passes the input or the files to a build's process.
-	ClientBuildUpload = rpc.StreamMethod[BuildPart, builds.Receipt]{Name: "Client.BuildUpload", Needs: object(acl.SubmitJob).Audited()}
+	ClientBuildUpload = rpc.StreamMethod[BuildPart, builds.Receipt]{Name: "Client.BuildUpload", Needs: object(acl.SubmitJob).Audited().Undoable()}
 )
 
 // Calls of the node that runs a build.

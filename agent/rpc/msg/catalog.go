@@ -32,6 +32,8 @@ type CatalogUpdate struct {
 	Routes       []*CatalogRoute       `msg:",omitempty"`
 	Certificates []*CatalogCertificate `msg:",omitempty"`
 	Ingress      *CatalogIngress       `msg:",omitempty"` // nil if it has not changed
+	// Logins is sent only while a route has a login.
+	Logins *CatalogLogins `msg:",omitempty"`
 
 	Mesh *mesh.Config `msg:",omitempty"` // set only with Full; nil while the cluster's overlay network is off
 	// Peers are the nodes of the cluster's overlay network. An entry without a PublicKey means that the peer was removed.
@@ -71,6 +73,14 @@ type CatalogIngress struct {
 	TrustedProxies  []string
 	AccessLog       bool
 	FloatingAddress string `msg:",omitempty"`
+}
+
+// CatalogLogins changes the node's routing.Logins.
+type CatalogLogins struct {
+	// Keys replaces all keys, unless it is empty.
+	Keys []*model.SigningKey `msg:",omitempty"`
+	// Members has an empty value for a token that is deleted.
+	Members map[string]string `msg:",omitempty"`
 }
 
 // CatalogAddress is a virtual address; an empty Address removes it.

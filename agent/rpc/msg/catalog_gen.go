@@ -3,6 +3,7 @@
 package msg
 
 import (
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/routing"
@@ -601,6 +602,163 @@ func (z *CatalogIngress) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *CatalogLogins) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(2)
+	var zb0001Mask uint8 /* 2 bits */
+	_ = zb0001Mask
+	if z.Keys == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1
+	}
+	if z.Members == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		if (zb0001Mask & 0x1) == 0 { // if not omitted
+			// string "Keys"
+			o = append(o, 0xa4, 0x4b, 0x65, 0x79, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Keys)))
+			for za0001 := range z.Keys {
+				if z.Keys[za0001] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = z.Keys[za0001].MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Keys", za0001)
+						return
+					}
+				}
+			}
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Members"
+			o = append(o, 0xa7, 0x4d, 0x65, 0x6d, 0x62, 0x65, 0x72, 0x73)
+			o = msgp.AppendMapHeader(o, uint32(len(z.Members)))
+			for za0002, za0003 := range z.Members {
+				o = msgp.AppendString(o, za0002)
+				o = msgp.AppendString(o, za0003)
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CatalogLogins) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Keys":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Keys")
+				return
+			}
+			if cap(z.Keys) >= int(zb0002) {
+				z.Keys = (z.Keys)[:zb0002]
+			} else {
+				z.Keys = make([]*model.SigningKey, zb0002)
+			}
+			for za0001 := range z.Keys {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Keys[za0001] = nil
+				} else {
+					if z.Keys[za0001] == nil {
+						z.Keys[za0001] = new(model.SigningKey)
+					}
+					bts, err = z.Keys[za0001].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Keys", za0001)
+						return
+					}
+				}
+			}
+		case "Members":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Members")
+				return
+			}
+			if z.Members == nil {
+				z.Members = make(map[string]string, zb0003)
+			} else if len(z.Members) > 0 {
+				clear(z.Members)
+			}
+			for zb0003 > 0 {
+				var za0003 string
+				zb0003--
+				var za0002 string
+				za0002, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Members")
+					return
+				}
+				za0003, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Members", za0002)
+					return
+				}
+				z.Members[za0002] = za0003
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *CatalogLogins) Msgsize() (s int) {
+	s = 1 + 5 + msgp.ArrayHeaderSize
+	for za0001 := range z.Keys {
+		if z.Keys[za0001] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Keys[za0001].Msgsize()
+		}
+	}
+	s += 8 + msgp.MapHeaderSize
+	if z.Members != nil {
+		for za0002, za0003 := range z.Members {
+			_ = za0003
+			s += msgp.StringPrefixSize + len(za0002) + msgp.StringPrefixSize + len(za0003)
+		}
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *CatalogNode) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
@@ -894,8 +1052,8 @@ func (z *CatalogRoute) Msgsize() (s int) {
 func (z *CatalogUpdate) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(15)
-	var zb0001Mask uint16 /* 15 bits */
+	zb0001Len := uint32(16)
+	var zb0001Mask uint16 /* 16 bits */
 	_ = zb0001Mask
 	if z.Full == false {
 		zb0001Len--
@@ -933,28 +1091,32 @@ func (z *CatalogUpdate) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.Mesh == nil {
+	if z.Logins == nil {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.Peers == nil {
+	if z.Mesh == nil {
 		zb0001Len--
 		zb0001Mask |= 0x800
 	}
-	if z.PolicyIndex == 0 {
+	if z.Peers == nil {
 		zb0001Len--
 		zb0001Mask |= 0x1000
 	}
-	if z.Policies == nil {
+	if z.PolicyIndex == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x2000
 	}
-	if z.Instances == nil {
+	if z.Policies == nil {
 		zb0001Len--
 		zb0001Mask |= 0x4000
 	}
+	if z.Instances == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8000
+	}
 	// variable map header, size zb0001Len
-	o = append(o, 0x80|uint8(zb0001Len))
+	o = msgp.AppendMapHeader(o, zb0001Len)
 
 	// skip if no fields are to be emitted
 	if zb0001Len != 0 {
@@ -1080,6 +1242,19 @@ func (z *CatalogUpdate) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "Logins"
+			o = append(o, 0xa6, 0x4c, 0x6f, 0x67, 0x69, 0x6e, 0x73)
+			if z.Logins == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Logins.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Logins")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "Mesh"
 			o = append(o, 0xa4, 0x4d, 0x65, 0x73, 0x68)
 			if z.Mesh == nil {
@@ -1092,7 +1267,7 @@ func (z *CatalogUpdate) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "Peers"
 			o = append(o, 0xa5, 0x50, 0x65, 0x65, 0x72, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Peers)))
@@ -1108,12 +1283,12 @@ func (z *CatalogUpdate) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "PolicyIndex"
 			o = append(o, 0xab, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
 			o = msgp.AppendUint64(o, z.PolicyIndex)
 		}
-		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
 			// string "Policies"
 			o = append(o, 0xa8, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x69, 0x65, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Policies)))
@@ -1139,7 +1314,7 @@ func (z *CatalogUpdate) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
 			// string "Instances"
 			o = append(o, 0xa9, 0x49, 0x6e, 0x73, 0x74, 0x61, 0x6e, 0x63, 0x65, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Instances)))
@@ -1408,6 +1583,23 @@ func (z *CatalogUpdate) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Logins":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Logins = nil
+			} else {
+				if z.Logins == nil {
+					z.Logins = new(CatalogLogins)
+				}
+				bts, err = z.Logins.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Logins")
+					return
+				}
+			}
 		case "Mesh":
 			if msgp.IsNil(bts) {
 				bts, err = msgp.ReadNilBytes(bts)
@@ -1575,7 +1767,7 @@ func (z *CatalogUpdate) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *CatalogUpdate) Msgsize() (s int) {
-	s = 1 + 6 + msgp.Uint64Size + 5 + msgp.BoolSize + 5 + msgp.BoolSize + 6 + msgp.StringPrefixSize + len(z.Range) + 10 + msgp.ArrayHeaderSize
+	s = 3 + 6 + msgp.Uint64Size + 5 + msgp.BoolSize + 5 + msgp.BoolSize + 6 + msgp.StringPrefixSize + len(z.Range) + 10 + msgp.ArrayHeaderSize
 	for za0001 := range z.Addresses {
 		if z.Addresses[za0001] == nil {
 			s += msgp.NilSize
@@ -1625,6 +1817,12 @@ func (z *CatalogUpdate) Msgsize() (s int) {
 		s += msgp.NilSize
 	} else {
 		s += z.Ingress.Msgsize()
+	}
+	s += 7
+	if z.Logins == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Logins.Msgsize()
 	}
 	s += 5
 	if z.Mesh == nil {

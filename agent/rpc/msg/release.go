@@ -11,7 +11,7 @@ var (
 	ReleaseList = rpc.Method[IDQuery, ReleasesResponse]{Name: "App.Releases", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
 	// Rollback also needs the permissions for writing each job and variable that it changes.
 	Rollback = rpc.Method[RollbackRequest, RollbackResponse]{Name: "App.Rollback", Forward: rpc.Leader, Keyed: true,
-		Needs: named(acl.SubmitJob, acl.RegisterJob)}
+		Needs: named(acl.SubmitJob, acl.RegisterJob).Undoable()}
 )
 
 // ReleasesResponse lists an app's releases, newest first.

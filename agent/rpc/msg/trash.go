@@ -12,7 +12,7 @@ import (
 // Methods for the trash. CheckTrash defines the permission that each item requires.
 var (
 	TrashList  = rpc.Method[StatusRequest, TrashListResponse]{Name: "Trash.List", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
-	TrashUndo  = rpc.Method[TrashRequest, TrashResponse]{Name: "Trash.Undo", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
+	TrashUndo  = rpc.Method[TrashRequest, TrashResponse]{Name: "Trash.Undo", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides.Undoable()}
 	TrashErase = rpc.Method[TrashRequest, WriteMeta]{Name: "Trash.Erase", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
 	// SnapshotTake restores a single item from a snapshot archive. The first chunk names the item.
 	SnapshotTake = rpc.StreamMethod[Chunk, TrashResponse]{Name: "Operator.SnapshotTake", Forward: rpc.Leader, Needs: rpc.Management}

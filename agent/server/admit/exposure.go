@@ -7,7 +7,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/routing/tags"
 )
@@ -91,11 +90,10 @@ func answering(m *routing.Matcher, e *routing.Entry) *routing.Entry {
 
 // lostGuard describes an access restriction that a route had and its successor lacks, or returns "". now may be nil.
 func lostGuard(was, now *routing.Entry) string {
-	signsIn := func(r *model.Route) bool { return r.BasicAuth != nil || r.ForwardAuth != nil }
 	switch {
 	case now == nil || now.Route.Guarded() || now.Route.Redirect != nil:
 		return ""
-	case signsIn(was.Route):
+	case was.Route.Authenticates():
 		return "no longer asks for authentication"
 	case len(was.Route.Allow) > 0:
 		return "no longer has an allow list"

@@ -80,6 +80,8 @@ func (p *removal) check(who *acl.Principal) error {
 		return model.Errorf(model.CodeInvalid, `an app needs one namespace, not "*"`)
 	case len(p.going) == 0 && repository == nil && p.snap.App(p.namespace, p.app) == nil:
 		return model.Errorf(model.CodeNotFound, "no app is named %.100q: see steppe app list", p.app)
+	case repos.IsFork(p.snap.Namespace(p.namespace)):
+		return model.Errorf(model.CodeInvalid, "this is a fork: use steppe fork delete")
 	case repos.OwnerOf(p.snap.Namespace(p.namespace)) != "":
 		return model.Errorf(model.CodeInvalid, "this is a preview, which its branch would make anew: use steppe preview delete")
 	}

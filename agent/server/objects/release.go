@@ -42,7 +42,7 @@ func (h *Handlers) rehearseRelease(ctx context.Context, snap *state.Snapshot, r 
 	}
 	who := rpc.PrincipalOf(ctx)
 	c := &releases.Change{Intent: *r.Release, Author: who.Label(), NoBackup: r.NoBackup, Target: target, Revision: strconv.FormatUint(snap.Index(), 10)}
-	c.NoWatch = r.NoWatch
+	c.NoWatch, c.ByAgent = r.NoWatch, who.UndoableOnly()
 	c.Reason = strings.ToValidUTF8(c.Reason[:min(len(c.Reason), maxReasonBytes)], "")
 	if err := fsm.Gate(feature.Apps, snap.FeatureLevel()); err != nil {
 		return nil, nil, err
@@ -73,6 +73,9 @@ func (h *Handlers) rehearseRelease(ctx context.Context, snap *state.Snapshot, r 
 			return write, out, err
 		}
 		out.Jobs = out.Jobs[len(out.Jobs)-sent:]
+	}
+	if what := c.Lasting(); what != "" {
+		return nil, nil, rpc.Irreversible(what)
 	}
 	if err := c.CheckDatabaseNames(); err != nil {
 		return nil, nil, err

@@ -98,6 +98,8 @@ type Request struct {
 	RequestID string
 	// With, if set, is committed together with the record.
 	With fsm.Body
+	// Steps, if there is no With, are committed in its place.
+	Steps []fsm.Step
 	// Replaces, if set, reports whether an operation that holds the same thing is abandoned, instead of being in the way.
 	Replaces func(*operation.Operation) bool
 	// DryRun only checks that nothing is in the way. The operation is then nil.
@@ -106,10 +108,11 @@ type Request struct {
 
 // StartedBy returns the operation that a request has started, or nil.
 func StartedBy(snap *state.Snapshot, requestID string) *operation.Operation {
-	return snap.Operation(idFor(requestID))
+	return snap.Operation(IDFor(requestID))
 }
 
-func idFor(requestID string) string { return proposal.ID("operation", requestID) }
+// IDFor returns the ID of the operation that a request starts.
+func IDFor(requestID string) string { return proposal.ID("operation", requestID) }
 
 // Start records an operation, whose author is the principal of ctx.
 func (d *Driver) Start(ctx context.Context, r Request) (*operation.Operation, error) {
@@ -117,7 +120,7 @@ func (d *Driver) Start(ctx context.Context, r Request) (*operation.Operation, er
 		return nil, err
 	}
 	snap := d.cfg.Store.Snapshot()
-	id := idFor(cmp.Or(r.RequestID, proposal.RandomID()))
+	id := IDFor(cmp.Or(r.RequestID, proposal.RandomID()))
 	if first := snap.Operation(id); first != nil {
 		return first, nil
 	}
@@ -159,6 +162,7 @@ func (d *Driver) command(ctx context.Context, snap *state.Snapshot, id string, r
 			begin.Replaces = append(begin.Replaces, rival.ID)
 		}
 	}
+	begin.Steps = r.Steps
 	if r.With != nil {
 		begin.Steps, err = fsm.Steps([]fsm.Body{r.With})
 	}

@@ -78,7 +78,7 @@ func routeStatus(snap *state.Snapshot, e *routing.Entry, nodes *routing.Nodes, o
 			s.Instances = max(s.Instances, s.Ready)
 		}
 	}
-	if e.IsRegistry() {
+	if e.LeadsToAgent() {
 		s.Instances, s.Ready = nodes.Count, nodes.Count
 	}
 	if auth := e.Route.ForwardAuth; auth != nil {

@@ -109,6 +109,12 @@ func (s *service) setAttributes(field string, attributes map[string]any, r *tags
 		r.Port = strconv.Itoa(number)
 		delete(attributes, "port")
 	}
+	if wanted, isBool := attributes["login"].(bool); isBool && wanted {
+		attributes["login"] = map[string]any{}
+	} else if isBool {
+		delete(attributes, "login")
+		r.Login = nil
+	}
 	if attributes["basic_auth"] != nil {
 		r.UsersFrom = strings.ReplaceAll(field, ".", "-")
 	}

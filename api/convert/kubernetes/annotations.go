@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/routing/tags"
 )
@@ -19,6 +20,8 @@ const (
 	// oldNginxPrefix is the annotation prefix that early versions of the nginx ingress controller read.
 	oldNginxPrefix  = "ingress.kubernetes.io/"
 	classAnnotation = "kubernetes.io/ingress.class"
+	// loginAnnotation puts the cluster's login in front of an Ingress. Those with its name and -roles or -open give the details.
+	loginAnnotation = "steppe.io/login"
 )
 
 // nginxRules covers the ingress-nginx annotations that have no equivalent and do not restrict access.
@@ -88,6 +91,7 @@ func (d *document) readAnnotations() *annotations {
 	o.limits()
 	o.basicAuth()
 	o.forwardAuth()
+	o.login()
 	o.redirect()
 	o.balancing()
 	o.cors()
@@ -112,7 +116,9 @@ func (o *annotations) foreign(key, value string) {
 		return strings.Contains(strings.TrimSuffix(strings.ToLower(key), "author"), word)
 	})
 	switch {
-	case key == classAnnotation, key == lastApplied:
+	case key == classAnnotation, key == lastApplied, key == loginAnnotation, key == loginAnnotation+"-roles", key == loginAnnotation+"-open":
+	case (domain == "steppe" || domain == "steppe.io") && key != kube.PublicAnnotation:
+		o.note(line, refused, "%s: it is not known: write %s, %[2]s-roles or %[2]s-open", key, loginAnnotation)
 	case strings.HasSuffix(domain, "cert-manager.io"), domain == "certmanager.k8s.io", key == "kubernetes.io/tls-acme":
 		o.issued = o.issued || strings.HasSuffix(name, "issuer") || value == "true" && name == "tls-acme"
 		o.note(line, mapped, "%s: the cluster gets the certificates, once steppe ingress set -email ADDRESS has turned that on", key)
@@ -130,6 +136,25 @@ func (o *annotations) foreign(key, value string) {
 		o.note(line, refused, "%s: it is not understood, and skipping it could drop a protection: delete it if the service is safe without it", key)
 	default:
 		o.note(o.Metadata.line("annotations"), dropped, "annotations: those of other tools have no effect")
+	}
+}
+
+func (o *annotations) login() {
+	all := o.Metadata.Annotations
+	value, given := all[loginAnnotation]
+	roles, hasRoles := all[loginAnnotation+"-roles"]
+	login := &model.RouteLogin{Roles: list(roles), Open: list(all[loginAnnotation+"-open"])}
+	switch line := o.annotationLine(loginAnnotation); {
+	case (!given || value == "false") && !hasRoles && len(login.Open) == 0:
+	case value != "true":
+		o.note(line, refused, `%s: write "true", or else delete it together with its roles and open paths`, loginAnnotation)
+	case hasRoles && len(login.Roles) == 0:
+		o.note(line, refused, "%s-roles: it is empty: list roles, or delete it", loginAnnotation)
+	default:
+		if !hasRoles {
+			login.Roles = nil
+		}
+		o.route.Login, o.route.HTTPS, o.httpsIfTLS = login, model.HTTPSAuto, model.HTTPSAuto
 	}
 }
 

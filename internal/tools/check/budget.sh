@@ -11,7 +11,7 @@ within() {
   fi
 }
 
-within "megabytes of the binary" $(($(stat -c %s "$1") / 1000000)) 135
+within "megabytes of the binary" $(($(stat -c %s "$1") / 1000000)) 139
 within "linked modules" "$(go version -m "$1" | grep -cP '^\tdep\t')" 215
 within "replaced modules" "$(go version -m "$1" | grep -cP '^\t=>\t')" 0
 exit $status

@@ -70,12 +70,12 @@ areas="api console images jobs kubernetes network scaling security servers volum
 # area_of names the area of a test file or a script. It goes by the name, so that a new file needs no entry.
 area_of() {
   case ${1##*/} in
-    *volume* | *backup* | *restore* | csi* | databases* | move* | excluded* | archives* | trash* | undo*) echo volumes ;;
+    *volume* | *backup* | *restore* | forks* | csi* | databases* | move* | excluded* | archives* | trash* | undo*) echo volumes ;;
     *image* | registry* | container*) echo images ;;
     *network* | *polic* | routes* | https* | services* | cni*) echo network ;;
     kube* | manifests* | applied*) echo kubernetes ;;
     alerts* | autoscale* | idle* | scaling* | stats*) echo scaling ;;
-    acl* | admin* | boundary* | identity* | keyring* | secure* | socket* | tenancy* | tls* | trust*) echo security ;;
+    acl* | admin* | boundary* | identity* | keyring* | login* | secure* | socket* | tenancy* | tls* | trust*) echo security ;;
     console*) echo console ;;
     openapi* | upload*) echo api ;;
     bounds* | clock* | cluster* | disk* | hold* | loss* | members* | region* | repair*) echo servers ;;

@@ -21,7 +21,7 @@ export async function allViews() {
     ...['/', '/alerts', '/apps', '/jobs', '/run', '/run?edit=hello', '/jobs/greet@default', '/allocations'],
     ...tabs('/jobs/hello@default', 'logs', 'timeline', 'why', 'versions', 'definition'),
     ...tabs('/apps/shop@team', 'variables'),
-    ...tabs('/apps/mine@default', 'logs', 'releases', 'variables', 'domains', 'data', 'previews', 'settings'),
+    ...tabs('/apps/mine@default', 'logs', 'releases', 'variables', 'domains', 'data', 'previews', 'forks', 'settings'),
     '/jobs/mine@default',
     ...tabs('/apps/blog@default', 'releases', 'data', 'cron'),
     ...tabs(`/allocations/${instance.ID}`, 'files', 'terminal'),

@@ -17,10 +17,12 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/security/auth"
 	"github.com/steppe-project/steppe/engine/git"
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 )
 
@@ -64,7 +66,8 @@ func (h *Handlers) connect(ctx context.Context, req *msg.GitRequest) (*repos.Con
 		if login.KeySeed != nil {
 			c.DeployKey = git.PublicKey(login.KeySeed)
 		}
-		c.dropPreviews(func(i int, _ *repos.Branch) bool { return i >= c.MaxPreviews || s.CopyData && !c.CopyData })
+		renewsPreviews := s.CopyData && !c.CopyData || s.PublicPreviews != c.PublicPreviews
+		c.dropPreviews(func(i int, _ *repos.Branch) bool { return i >= c.MaxPreviews || renewsPreviews })
 		c.want(&c.Main, "")
 		c.record(found)
 		c.Main.Asked = true
@@ -92,6 +95,13 @@ func merge(s *repos.Source, r *repos.Request, who *acl.Principal) {
 	s.Databases, s.Domains = r.Databases, r.Domains
 	s.MaxPreviews = *cmp.Or(r.MaxPreviews, &s.MaxPreviews)
 	s.CopyData = *cmp.Or(r.CopyData, new(s.CopyData && s.MaxPreviews > 0))
+	s.PublicPreviews = *cmp.Or(r.PublicPreviews, &s.PublicPreviews)
+	if r.Rehearse != nil {
+		s.Rehearse = nil
+		if *r.Rehearse {
+			s.Rehearse = &r.Access
+		}
+	}
 	if r.NewHostKey {
 		s.HostKey = ""
 	}
@@ -106,7 +116,7 @@ func checkRequest(snap *state.Snapshot, s *repos.Source, r *repos.Request) error
 	case snap.Namespace(s.Namespace) == nil:
 		return model.Errorf(model.CodeNotFound, "namespace %q not found", s.Namespace)
 	case repos.OwnerOf(snap.Namespace(s.Namespace)) != "":
-		return invalid("namespace %q is a preview's, and goes with its branch: choose another", s.Namespace)
+		return invalid("namespace %q is a preview's or a fork's, and goes with that: choose another", s.Namespace)
 	case apps.CheckName(s.App) != nil:
 		return invalid("%.60q cannot name an app: give a -name of up to %d lower-case letters, digits and single hyphens", s.App, apps.MaxName)
 	case !fs.ValidPath(path.Clean(r.Dir)) || !fs.ValidPath(path.Clean(r.Dockerfile)):
@@ -117,6 +127,14 @@ func checkRequest(snap *state.Snapshot, s *repos.Source, r *repos.Request) error
 		return conflict("the app %q follows the branch %s: to follow another, give it with -watch", s.App, s.Main.Name)
 	case s.Repository == "" && len(slices.Collect(snap.Sources(state.Range{Namespace: s.Namespace}))) >= maxSources:
 		return conflict("namespace %q has %d repositories: remove one with steppe git delete", s.Namespace, maxSources)
+	}
+	if r.Rehearse != nil || r.PublicPreviews != nil {
+		if err := fsm.Gate(feature.Postgres, snap.FeatureLevel()); err != nil {
+			return err
+		}
+	}
+	if _, err := r.Access.Rules(""); err != nil {
+		return err
 	}
 	return checkSize(r)
 }

@@ -4,7 +4,7 @@
 //   - A server only lists branches. A batch job fetches and deploys a commit, with the rights of identity.Deployer.
 //   - A branch has at most one such job, which is written in the same log entry as its record.
 //   - A commit is deployed once, and again only for new variables of builds or previews. So a rollback holds until the next.
-//   - A preview's namespace that no source lists is deleted. Only a complete list of branches ends a preview.
+//   - Package forks deletes a preview's namespace that no source lists. Only a complete list of branches ends a preview.
 package gitwatch
 
 import (
@@ -40,8 +40,6 @@ type Config struct {
 	Region  string
 	// Servers returns a new list of the servers' IP addresses.
 	Servers func() []string
-	// DeleteVolume checks no permission.
-	DeleteVolume func(context.Context, *msg.VolumeDeleteRequest) (*msg.WriteMeta, error)
 	// CopyVolume restores a volume's last backup into another namespace.
 	CopyVolume func(ctx context.Context, namespace, name, into, as string) error
 	// CopyDatabase starts a database like another one, with a password of its own.
@@ -80,11 +78,6 @@ func (h *Handlers) Register(srv *rpc.Server) {
 // LeaderTasks returns the tasks of one term.
 func (h *Handlers) LeaderTasks() []loop.Task {
 	return []loop.Task{h.pollTask(), h.driveTask(), {
-		Run: h.collect, Tables: []state.Table{state.TableSources, state.TableNamespaces}, MaxBackoff: 10 * time.Second,
-		Failure: "the namespace of a preview is not deleted yet",
-	}, {
-		Run: h.inherit, Tables: []state.Table{state.TableNamespaces}, Failure: "a preview does not have the rules of its app's namespace yet",
-	}, {
 		Run: h.protectPreviews, Tables: []state.Table{state.TableReleases}, Interval: pollInterval, MaxBackoff: 10 * time.Second,
 		Failure: "a preview does not have the password of its app yet",
 	}, {
@@ -156,15 +149,10 @@ func (h *Handlers) update(ctx context.Context, of *repos.Source, edit func(*chan
 	return h.Store.Snapshot().Source(of.Namespace, of.App), nil
 }
 
-func purge(job *model.Job, now time.Time) fsm.Body {
-	eval := proposal.Eval(proposal.RandomID(), model.TriggerJobDeregister, model.NamespacedID{Namespace: job.Namespace, ID: job.ID}, job, now)
-	return &fsm.DeregisterJob{Namespace: job.Namespace, ID: job.ID, Purge: true, Forever: true, Eval: eval}
-}
-
 // stop ends a branch's job, and with it the job's rights. Its allocation keeps the log.
 func (c *change) stop(b *repos.Branch) {
 	if job := c.snap.Job(c.Namespace, b.Job); job != nil {
-		c.steps = append(c.steps, purge(job, c.now))
+		c.steps = append(c.steps, proposal.Purge(job, c.now))
 		c.stopped = append(c.stopped, b.Namespace)
 	}
 	b.Job, b.JobIndex = "", 0

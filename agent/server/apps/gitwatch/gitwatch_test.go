@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -20,10 +21,10 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/builds"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/repos"
-	"github.com/steppe-project/steppe/model/tenancy"
 )
 
 func newChange() (*Handlers, *memlog.Log, *change) {
@@ -71,19 +72,19 @@ func TestPreviewsFollowBranches(t *testing.T) {
 	}
 }
 
-func TestPreviewsFollowTheRulesOfTheirNamespace(t *testing.T) {
-	h, log, c := newChange()
-	c.record(heads("main=1 fix=1"))
-	name := c.Previews[0].Namespace
+func TestOnlyNewPreviewsGetALogin(t *testing.T) {
+	_, log, c := newChange()
+	c.record(heads("main=1 old=1 new=1"))
+	old, fresh := &c.Previews[0], &c.Previews[1]
 	log.Must(&fsm.SetMesh{Config: mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange, Port: mesh.DefaultPort}})
-	log.Must(&fsm.PutSource{Source: *c.Source})
-	log.Must(&fsm.UpsertNamespace{Namespace: previewNamespace(c.snap.Namespace("default"), c.Source, &c.Previews[0])})
-	log.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "default", Capabilities: &tenancy.Capabilities{NoRoot: true}}})
-	wantError(t, h.inherit(t.Context()), "")
-	changed := log.Store.Snapshot().Namespace(name)
-	wantError(t, h.inherit(t.Context()), "")
-	if again := log.Store.Snapshot().Namespace(name); !changed.Capabilities.NoRoot || again != changed {
-		t.Errorf("got %+v, and then %+v; want no_root, written once", changed, again)
+	log.Must(&fsm.FeatureLevel{Level: feature.Postgres})
+	c.PublicPreviews = true
+	log.Must(&fsm.UpsertNamespace{Namespace: previewNamespace(log.Store.Snapshot(), c.Source, old)})
+	c.PublicPreviews = false
+	for b, want := range map[*repos.Branch]string{old: "", fresh: "on"} {
+		if got := previewNamespace(log.Store.Snapshot(), c.Source, b).Meta[repos.MetaLogin]; got != want {
+			t.Errorf("the login of %s is %q, want %q", b.Name, got, want)
+		}
 	}
 }
 
@@ -172,7 +173,7 @@ func TestPreviewTakesNothingFromProduction(t *testing.T) {
 	g.Networks = []*model.NetworkResource{{ReservedPorts: []model.Port{{Label: "http", Value: 80}}}}
 	routes := []*model.Route{{}, {Hosts: []string{"api.example.com", "b.example.com"}}}
 	g.Services = []*model.Service{{Name: "shop", NodePort: 8080, Routes: routes}}
-	ns := previewNamespace(c.snap.Namespace("default"), c.Source, &repos.Branch{Namespace: c.PreviewNamespace("fix")})
+	ns := previewNamespace(c.snap, c.Source, &repos.Branch{Namespace: c.PreviewNamespace("fix")})
 	for range 2 {
 		repos.ForPreview(job, ns, "test")
 		wantError(t, errors.Join(ns.Validate(), ns.Admits(job)), "")
@@ -297,6 +298,25 @@ func TestServerWithoutClientIsAMachine(t *testing.T) {
 	for address, refused := range map[string]bool{"203.0.113.1:4647": true, "203.0.113.1:443": false, "203.0.113.2:4647": false} {
 		if err := checkAddress(snap, []string{"203.0.113.1"}, address, false); (err != nil) != refused {
 			t.Errorf("%s: got %v, want a refusal: %t", address, err, refused)
+		}
+	}
+}
+
+func TestOnlyTheBuildsOfAPreviewWithDataReachTheInternet(t *testing.T) {
+	_, log, c := newChange()
+	c.record(heads("main=1 fix=1"))
+	log.Must(&fsm.SetMesh{Config: mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange, Port: mesh.DefaultPort}})
+	log.Must(&fsm.FeatureLevel{Level: feature.Postgres})
+	for withData, want := range map[bool]string{false: "", true: builds.Task} {
+		c.CopyData = withData
+		var open []string
+		for _, body := range confinement(log.Store.Snapshot(), previewNamespace(log.Store.Snapshot(), c.Source, &c.Previews[0]))[1:] {
+			if p := body.(*fsm.PutNetworkPolicy).Policy; slices.ContainsFunc(p.Rules.Outbound.Allow, func(r *model.NetworkRule) bool { return r.CIDR != "" }) {
+				open = append(open, p.Subject.Group)
+			}
+		}
+		if !slices.Equal(open, []string{want}) {
+			t.Errorf("with data: %v: the groups %q reach the internet, want %q", withData, open, want)
 		}
 	}
 }

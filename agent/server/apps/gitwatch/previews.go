@@ -1,16 +1,12 @@
 package gitwatch
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
-	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/settings"
 	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/fsm"
@@ -18,7 +14,8 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/builds"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -26,17 +23,8 @@ import (
 
 const (
 	postgres = "postgres"
-	// linkLocal is where clouds hand out a machine's credentials.
-	linkLocal = "169.254.0.0/16"
-	// internet6 leaves out the private addresses of IPv6, among which clouds do the same.
-	internet6 = "2000::/3"
-	// translated is how a machine with only IPv6 reaches IPv4 through its provider (RFC 6052).
-	translated          = "64:ff9b::/96"
-	translatedLinkLocal = "64:ff9b::a9fe:0/112"
 	// maxDismissed bounds the record of a repository with many branches.
 	maxDismissed = 1000
-	// metaRules is the meta key of a preview's namespace that has the ModifyIndex of the namespace whose rules it has.
-	metaRules = "steppe.preview.rules"
 )
 
 func (c *change) dropPreviews(drop func(position int, b *repos.Branch) bool) {
@@ -131,24 +119,34 @@ func databaseOption(snap *state.Snapshot, s *repos.Source, database *model.Job) 
 	return database.Meta[apps.MetaDatabase] + parts + variable
 }
 
-// previewNamespace has the quota and the rules of the app's namespace, and takes nothing from a node.
-func previewNamespace(parent *tenancy.Namespace, s *repos.Source, b *repos.Branch) *tenancy.Namespace {
-	const none = "none"
-	rules := *cmp.Or(parent.Capabilities, &tenancy.Capabilities{})
-	rules.RouteHosts = nil // admission replaces the hosts
-	rules.StaticPorts, rules.NodePorts = none, none
-	rules.OutsideBackends, rules.NFSExports = []string{none}, []string{none}
-	rules.EnabledNetworkModes = []string{model.NetworkBridge, model.NetworkNone}
-	scheduling := *cmp.Or(parent.SchedulerConfiguration, &tenancy.SchedulingRules{})
-	scheduling.MaxPriority = min(cmp.Or(scheduling.MaxPriority, model.DefaultPriority), model.DefaultPriority)
-	level := "baseline"
-	if parent.Meta[tenancy.PodSecurityEnforce] == "restricted" {
-		level = "restricted"
+// previewNamespace returns the namespace of a branch. One that exists keeps its login, or its lack of one: people have its address.
+func previewNamespace(snap *state.Snapshot, s *repos.Source, b *repos.Branch) *tenancy.Namespace {
+	meta := map[string]string{repos.MetaPreview: s.Key()}
+	now := snap.Namespace(b.Namespace)
+	for key, wanted := range map[string]bool{repos.MetaLogin: !s.PublicPreviews, metaClosed: s.CopyData} {
+		if wanted && (now == nil && snap.FeatureLevel() >= feature.Postgres || now != nil && now.Meta[key] != "") {
+			meta[key] = "on"
+		}
 	}
-	return &tenancy.Namespace{
-		Name: b.Namespace, Description: "A preview of " + s.App + ". It is deleted with its branch.", Closed: true,
-		Meta:  map[string]string{repos.MetaPreview: s.Key(), metaRules: fmt.Sprint(parent.ModifyIndex), tenancy.PodSecurityEnforce: level},
-		Quota: parent.Quota, Capabilities: &rules, NodePoolConfiguration: parent.NodePoolConfiguration, SchedulerConfiguration: &scheduling,
+	return repos.NamespaceBelow(snap.Namespace(s.Namespace), b.Namespace, "A preview of "+s.App+". It is deleted with its branch.", meta)
+}
+
+// metaClosed marks the namespace of a preview that has production's data, and so is closed like a fork's.
+const metaClosed = "steppe.preview.closed"
+
+// confinement returns the commands that make a preview's namespace with its network policies.
+func confinement(snap *state.Snapshot, ns *tenancy.Namespace) []fsm.Body {
+	outbound := func(name string, subject policy.Subject, allow ...*model.NetworkRule) fsm.Body {
+		rules := model.NetworkPolicy{Outbound: &model.NetworkRules{Allow: allow}}
+		return &fsm.PutNetworkPolicy{Policy: policy.Policy{Namespace: ns.Name, Name: name, Subject: subject, Rules: rules}}
+	}
+	own, internet := &model.NetworkRule{Job: policy.Any}, repos.InternetRules(snap.MeshConfig().Range)
+	if ns.Meta[metaClosed] == "" {
+		return []fsm.Body{&fsm.UpsertNamespace{Namespace: ns}, outbound("preview", policy.Subject{}, append([]*model.NetworkRule{own}, internet...)...)}
+	}
+	return []fsm.Body{
+		&fsm.UpsertNamespace{Namespace: ns}, outbound("preview", policy.Subject{}, own),
+		outbound("preview-builds", policy.Subject{Group: builds.Task}, internet...),
 	}
 }
 
@@ -160,14 +158,7 @@ func (h *Handlers) preparePreview(ctx context.Context, c *change, b *repos.Branc
 	if err := checkPreviews(c.snap, c.Source); err != nil {
 		return err
 	}
-	outbound := &model.NetworkRules{Allow: []*model.NetworkRule{
-		{Job: policy.Any}, {CIDR: "0.0.0.0/0", Except: []string{c.snap.MeshConfig().Range, linkLocal}},
-		{CIDR: internet6}, {CIDR: translated, Except: []string{translatedLinkLocal}},
-	}}
-	steps, err := fsm.Steps([]fsm.Body{
-		&fsm.UpsertNamespace{Namespace: previewNamespace(c.snap.Namespace(c.Namespace), c.Source, b)},
-		&fsm.PutNetworkPolicy{Policy: policy.Policy{Namespace: b.Namespace, Name: "preview", Rules: model.NetworkPolicy{Outbound: outbound}}},
-	})
+	steps, err := fsm.Steps(confinement(c.snap, previewNamespace(c.snap, c.Source, b)))
 	if err == nil {
 		err = h.propose(ctx, &fsm.WriteObjects{Steps: steps})
 	}
@@ -184,28 +175,6 @@ func (h *Handlers) preparePreview(ctx context.Context, c *change, b *repos.Branc
 	return err
 }
 
-// inherit passes a change of a namespace on to the previews of its apps.
-func (h *Handlers) inherit(ctx context.Context) (err error) {
-	snap := h.Store.Snapshot()
-	for s := range snap.Sources(state.Range{}) {
-		parent := snap.Namespace(s.Namespace)
-		for _, b := range s.Previews {
-			now := snap.Namespace(b.Namespace)
-			if parent == nil || repos.OwnerOf(now) != s.Key() || now.Meta[metaRules] == fmt.Sprint(parent.ModifyIndex) {
-				continue
-			}
-			next := previewNamespace(parent, s, &b)
-			failure := h.propose(ctx, &fsm.UpsertNamespace{Namespace: next})
-			if model.CodeOf(failure) == model.CodeConflict { // a new quota without room for the preview must not hold the rules back
-				next.Quota = now.Quota
-				failure = h.propose(ctx, &fsm.UpsertNamespace{Namespace: next})
-			}
-			err = errors.Join(err, failure)
-		}
-	}
-	return err
-}
-
 // protectPreviews closes the previews of the apps that ask for a password on all hosts.
 func (h *Handlers) protectPreviews(ctx context.Context) (err error) {
 	snap := h.Store.Snapshot()
@@ -217,56 +186,4 @@ func (h *Handlers) protectPreviews(ctx context.Context) (err error) {
 		}
 	}
 	return err
-}
-
-// collect deletes the namespaces of the previews that have ended.
-func (h *Handlers) collect(ctx context.Context) (err error) {
-	snap := h.Store.Snapshot()
-	for ns := range snap.Namespaces(state.Range{}) {
-		namespace, app, isPreview := strings.Cut(repos.OwnerOf(ns), "/")
-		if !isPreview || lists(snap.Source(namespace, app), ns.Name) {
-			continue
-		}
-		if failure := h.erase(ctx, snap, ns.Name); failure != nil {
-			err = errors.Join(err, fmt.Errorf("%s: %w", ns.Name, failure))
-		}
-	}
-	return err
-}
-
-// erase fails until the namespace's instances have stopped. Its policies stay for as long.
-func (h *Handlers) erase(ctx context.Context, snap *state.Snapshot, namespace string) (err error) {
-	all := state.Range{Namespace: namespace}
-	for job := range snap.JobsIn(namespace) {
-		if err == nil {
-			err = h.propose(ctx, purge(job, h.Now()))
-		}
-	}
-	if seq.Any(h.Store.Snapshot().Allocs(all), func(a *model.Allocation) bool { return !a.ClientTerminal() }) || err != nil {
-		return cmp.Or(err, errors.New("its instances are stopping"))
-	}
-	for v := range snap.Volumes(all) {
-		request := &msg.VolumeDeleteRequest{WriteOptions: msg.WriteOptions{Namespace: namespace}, ID: v.ID, Force: snap.Node(v.NodeID) == nil, Forever: true}
-		_, failure := h.DeleteVolume(ctx, request)
-		err = cmp.Or(err, failure)
-	}
-	for v := range snap.Variables(all) {
-		if err == nil {
-			err = h.propose(ctx, &fsm.DeleteVariable{Namespace: namespace, Path: v.Path, Forever: true})
-		}
-	}
-	for o := range snap.ObjectsIn(namespace) {
-		if err == nil {
-			err = h.propose(ctx, &fsm.WriteObjects{Delete: []kube.Ref{{Key: o.Key, ModifyIndex: o.ModifyIndex}}})
-		}
-	}
-	for p := range seq.Filter(snap.NetworkPolicies(all), func(p *policy.Policy) bool { return !p.Derived() }) {
-		if err == nil {
-			err = h.propose(ctx, &fsm.DeleteNetworkPolicy{Namespace: namespace, Name: p.Name})
-		}
-	}
-	if err != nil {
-		return err
-	}
-	return h.propose(ctx, &fsm.DeleteNamespace{Name: namespace, Forever: true})
 }

@@ -166,6 +166,9 @@ func (h *Handlers) jobOf(c *change) *model.Job {
 	if _, followsTags := git.ParseTagChoice(c.Main.Name); followsTags {
 		level = feature.AppRecords
 	}
+	if c.Rehearse != nil { // an older node would deploy without one
+		level = feature.Postgres
+	}
 	job.Constraints = []*model.Constraint{{LTarget: "${attr." + model.AttrLevel + "}", Operand: ">=", RTarget: fmt.Sprint(int(level))}}
 	g := model.NewTaskGroup(job)
 	g.Name = repos.Task
@@ -245,7 +248,7 @@ func (h *Handlers) order(ctx context.Context, _ *msg.GitRequest) (*repos.Order, 
 		out.Credentials.HookSecret = ""
 		if b != &c.Main {
 			out.Credentials.Env, out.Credentials.EnvFile, out.Credentials.Start = nil, nil, ""
-			out.Source.Domains, out.Source.Prune = nil, true
+			out.Source.Domains, out.Source.Prune, out.Source.Rehearse = nil, true, nil
 			out.Source.Databases = seq.Map(databasesOf(c.snap, c.Source), func(job *model.Job) string { return databaseOption(c.snap, c.Source, job) })
 		}
 		return err

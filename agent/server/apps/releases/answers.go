@@ -38,8 +38,8 @@ const (
 	certain, likely = 3, 1.5
 )
 
-// pageOf returns the first page of a route on an instance, if that serves the route and can answer without a login.
-func pageOf(e *routing.Entry, a *model.Allocation) (page probe.Page, found bool) {
+// PageOf returns the first page of a route on an instance, if that serves the route and can answer without a login.
+func PageOf(e *routing.Entry, a *model.Allocation) (page probe.Page, found bool) {
 	if !e.Served() || e.Route.Redirect != nil || e.Route.ForwardAuth != nil || a.Terminal() {
 		return page, false
 	}
@@ -79,8 +79,8 @@ func (p *pass) compare(job *model.Job, d *model.Deployment, group string) (passe
 	passed = true
 	asked := map[string]bool{} // a page is the same under each of its hosts
 	for e := range p.snap.RoutesOfJob(job.Namespace, job.ID) {
-		fresh, serves := pageOf(e, canary)
-		before, served := pageOf(e, old)
+		fresh, serves := PageOf(e, canary)
+		before, served := PageOf(e, old)
 		if !serves || !served || asked[fresh.Port+fresh.Path] || len(asked) == maxPages {
 			continue
 		}
@@ -113,7 +113,7 @@ func (p *pass) triedFirstPage() bool {
 		return true
 	}
 	for e := range p.snap.RoutesOfJob(job.Namespace, job.ID) {
-		if page, serves := pageOf(e, a); serves {
+		if page, serves := PageOf(e, a); serves {
 			outcome := p.senses.Confirm(page, "first")
 			if outcome.Done && outcome.Failed {
 				p.say("WARNING: at GET %s, %s %s: see steppe logs %s", page.Path, job.ID, outcome.Text, hint.InNamespace(job.Namespace, job.ID))
@@ -168,7 +168,7 @@ func (p *pass) errorJump(job *model.Job, fresh, old []*model.Allocation) *failur
 		if wasDown || !after.jumps(before, likely) {
 			continue
 		}
-		page, repeatable := pageOf(e, culprit)
+		page, repeatable := PageOf(e, culprit)
 		page.Path = worst.BrokenPage
 		if ofOthers.jumps(before, certain) || repeatable && page.Path != "" && p.confirms(page) || p.firstPageBroke(e, fresh) {
 			return failed(job.ID, "%s answered %.0f %% of the requests for %s with a server error, and %.0f %% before the release",
@@ -181,7 +181,7 @@ func (p *pass) errorJump(job *model.Job, fresh, old []*model.Allocation) *failur
 // firstPageBroke reports whether the page fails with which a canary has passed. That tells for a site whose only client sends no plain GET.
 func (p *pass) firstPageBroke(e *routing.Entry, fresh []*model.Allocation) bool {
 	return slices.ContainsFunc(fresh, func(a *model.Allocation) bool {
-		page, found := pageOf(e, a)
+		page, found := PageOf(e, a)
 		return found && p.senses.Worked(page) && p.confirms(page)
 	})
 }

@@ -22,6 +22,8 @@ import (
 type Change struct {
 	apps.Intent
 	Author string
+	// ByAgent is set if the author may do only what can be undone.
+	ByAgent bool
 	// NoBackup runs the release commands without a backup before them.
 	NoBackup bool
 	// NoWatch lets the release go live and stay live whatever it answers.
@@ -165,25 +167,35 @@ func (c *Change) CommandJobs() (jobs []*model.Job, err error) {
 		if other := c.After.Job(c.Namespace, id); other != nil && other.Principal() != job.ID {
 			return nil, model.Errorf(model.CodeConflict, "the release command of %q runs as the job %q, and another job has that name: rename one", job.ID, id)
 		}
-		g := job.TaskGroups[max(0, slices.IndexFunc(job.TaskGroups, (*model.TaskGroup).HasRoutes))]
-		if unshared := apps.UnsharedVolumes(g); len(unshared) > 0 && len(apps.DatabasesOf(job)) == 0 && !job.HasDependencies() {
+		if unshared := apps.UnsharedVolumes(commandGroup(job)); len(unshared) > 0 && len(apps.DatabasesOf(job)) == 0 && !job.HasDependencies() {
 			return nil, model.Errorf(model.CodeInvalid, "the release command of %q would run without the volume %s, which only one instance may use: "+
 				"run it when the service starts instead", job.ID, listed(unshared))
 		}
-		command := apps.Derive(job, g.Name, apps.MainTask(g).Name, id, []string{"/bin/sh", "-c", text})
-		command.TaskGroups[0].PreventRescheduleOnLost = true // on a node that is only cut off, it would run twice
-		command.TaskGroups[0].MaxRunDuration = StageLimit
+		command := CommandJob(job, text)
 		apps.SetRevision(command, c.Revision)
 		jobs = append(jobs, command)
 	}
 	return jobs, nil
 }
 
+func commandGroup(job *model.Job) *model.TaskGroup {
+	return job.TaskGroups[max(0, slices.IndexFunc(job.TaskGroups, (*model.TaskGroup).HasRoutes))]
+}
+
+// CommandJob returns the job that runs a release command for another.
+func CommandJob(job *model.Job, text string) *model.Job {
+	g := commandGroup(job)
+	command := apps.Derive(job, g.Name, apps.MainTask(g).Name, commandID(job.ID), []string{"/bin/sh", "-c", text})
+	command.TaskGroups[0].PreventRescheduleOnLost = true // on a node that is only cut off, it would run twice
+	command.TaskGroups[0].MaxRunDuration = StageLimit
+	return command
+}
+
 // Begin returns the new release, and the steps that take the place of the write's own. It refuses if another release is in the way.
 func (c *Change) Begin(steps []fsm.Step, now time.Time) (*apps.Release, []fsm.Step, error) {
 	h := HistoryOf(c.Before, c.Namespace, c.App)
 	p := &pass{Record: apps.Record{
-		Release: apps.Release{Namespace: c.Namespace, App: c.App, Number: h.next(), Author: c.Author,
+		Release: apps.Release{Namespace: c.Namespace, App: c.App, Number: h.next(), Author: c.Author, ByAgent: c.ByAgent,
 			Reason: cmp.Or(c.Reason, c.summary()), CreateTime: now.UnixNano()},
 		Work: &apps.Work{Guarded: c.Guarded, Rollback: c.Target != nil, Revision: c.Revision, Since: c.Before.Index(), Began: now.UnixNano()},
 	}}

@@ -106,6 +106,16 @@ func (h *History) Live() *apps.Record {
 	return seq.Find(slices.Values(h.Records), func(r *apps.Record) bool { return r.Status == apps.Live })
 }
 
+// At returns the release that fits the data of a time, or nil. The data fits a release from the end of its migration on.
+func (h *History) At(at int64) *apps.Record {
+	for _, r := range slices.Backward(h.Records) {
+		if r.WasLive() && cmp.Or(r.Migrated, r.EndTime, r.CreateTime) <= at {
+			return r
+		}
+	}
+	return nil
+}
+
 // Active returns the release that is in progress, or nil.
 func (h *History) Active() *apps.Record {
 	return seq.Find(slices.Values(h.Records), func(r *apps.Record) bool { return r.Status.Active() })

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/agent/server/traffic/netpolicy"
 	"github.com/steppe-project/steppe/internal/hint"
@@ -108,7 +109,11 @@ func (d *draft) attach(ctx context.Context, r *apps.NewDatabase) error {
 
 // link gives services the variables that lead to a database. parts maps their names to the parts of its URL.
 func (d *draft) link(ctx context.Context, units []apps.Unit, r *apps.NewDatabase, parts map[string]string) error {
-	if err := secrets.Authorize(ctx, d.namespace, passwordPath(r.Name), acl.Read); err != nil {
+	needed := acl.Read
+	if rpc.PrincipalOf(ctx).UndoableOnly() { // such a token gets no secret into its hands, but its apps may have theirs
+		needed = acl.Write
+	}
+	if err := secrets.Authorize(ctx, d.namespace, passwordPath(r.Name), needed); err != nil {
 		return err
 	}
 	v, err := d.variable(ctx, passwordPath(r.Name))

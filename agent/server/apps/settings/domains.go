@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"cmp"
 	"context"
 	"net/url"
 	"slices"
@@ -62,7 +63,7 @@ func (d *draft) domains(ctx context.Context, u apps.Unit, c *apps.Change) error 
 }
 
 func hasLogin(u apps.Unit) bool {
-	return slices.ContainsFunc(u.Settings(), func(s *model.Setting) bool { return s.Kind == apps.KindLogin })
+	return slices.ContainsFunc(u.Settings(), func(s *model.Setting) bool { return apps.IsGuard(s.Kind) })
 }
 
 // isOpen reports whether a service has a public host name that asks for no login.
@@ -70,16 +71,46 @@ func isOpen(u apps.Unit) bool {
 	return slices.ContainsFunc(u.OpenHosts(), func(host string) bool { return !strings.HasSuffix(host, ".localhost") })
 }
 
-// settleLogin decides on the password that a new host has taken from another. It stays if the host replaces one, or if the app is
-// open nowhere.
+// settleLogin decides on the password and the login that a new host has taken from another. They stay if the host replaces one, or
+// if the app is open nowhere.
 func (d *draft) settleLogin(u apps.Unit, host string, c *apps.Change) {
-	switch s := u.Setting(apps.KindLogin, host); {
-	case s == nil || c.DomainRules != nil && c.DomainRules.Login != nil:
-	case len(c.RemoveDomains) == 0 && c.DomainPort == 0 && isOpen(u):
-		u.Unset(s)
-	default:
-		d.warn("%s asks for the same password as the app's other domains. To open it: steppe domain add %s %[1]s -user=", host, d.app.App)
+	rules := cmp.Or(c.DomainRules, &apps.DomainRules{})
+	opens := len(c.RemoveDomains) == 0 && c.DomainPort == 0 && isOpen(u)
+	settle := func(kind, option string, given bool) {
+		switch s := u.Setting(kind, host); {
+		case s == nil || given:
+		case opens:
+			u.Unset(s)
+		default:
+			d.warn("%s asks for the same %s as the app's other domains. To open it: steppe domain add %s %[1]s %[4]s", host, kind, d.app.App, option)
+		}
 	}
+	settle(apps.KindLogin, "-user=", rules.Login != nil)
+	settle(apps.KindTeam, "-login=false", rules.TeamOnly != nil)
+}
+
+// teamRule returns a host's login after a change of its rules, or "" if it is to have none.
+func (d *draft) teamRule(now *model.RouteLogin, rules *apps.DomainRules) (string, error) {
+	detailed := rules.Roles != nil || rules.Open != nil
+	switch {
+	case rules.TeamOnly != nil && !*rules.TeamOnly && detailed, rules.TeamOnly == nil && now == nil:
+		return "", invalid("roles and open paths belong to a login: add -login")
+	case rules.TeamOnly != nil && !*rules.TeamOnly:
+		return "", nil
+	}
+	login := cmp.Or(now, &model.RouteLogin{})
+	if rules.Roles != nil {
+		login.Roles = *rules.Roles
+	}
+	if rules.Open != nil {
+		login.Open = *rules.Open
+	}
+	for _, role := range login.Roles {
+		if d.snap.ACLRoleNamed(role) == nil && d.snap.ACLPolicy(role) == nil {
+			d.warn("no role or policy is named %.60q yet: see steppe acl role list, and steppe acl policy list", role)
+		}
+	}
+	return apps.TeamRule(login), nil
 }
 
 // written returns a host as the service's job has it.
@@ -109,6 +140,11 @@ func (d *draft) setRules(u apps.Unit, hosts []string, rules *apps.DomainRules) (
 		values[apps.KindCompress] = map[bool]string{true: "on"}[*rules.Compress]
 	}
 	for _, host := range hosts {
+		if rules.TeamOnly != nil || rules.Roles != nil || rules.Open != nil {
+			if values[apps.KindTeam], err = d.teamRule(u.Team(d.written(u, host)), rules); err != nil {
+				return err
+			}
+		}
 		for _, kind := range seq.SortedKeys(values) {
 			if err := u.SetRule(kind, d.written(u, host), values[kind]); err != nil {
 				return err
@@ -120,7 +156,7 @@ func (d *draft) setRules(u apps.Unit, hosts []string, rules *apps.DomainRules) (
 			}
 		}
 	}
-	if values[apps.KindLogin] != "" || rules.Redirect != nil && *rules.Redirect == "" {
+	if values[apps.KindLogin]+values[apps.KindTeam] != "" || rules.Redirect != nil && *rules.Redirect == "" {
 		d.warnOfOpenHosts(u)
 	}
 	return nil
@@ -133,7 +169,7 @@ func (d *draft) warnOfOpenHosts(u apps.Unit) {
 		open[i] = generatedHost(d.snap, u)
 	}
 	if len(open) > 0 && hasLogin(u) {
-		d.warn("%s is also served WITHOUT a password, at %s: set one there too, or use steppe domain delete", u.Name(), strings.Join(open, ", "))
+		d.warn("%s is also served WITHOUT a password or login, at %s: set one there too, or use steppe domain delete", u.Name(), strings.Join(open, ", "))
 	}
 }
 

@@ -104,9 +104,9 @@ func (d *draft) takeWaiting(ctx context.Context, from apps.Unit) error {
 		}
 	}
 	if len(from.OpenHosts()) == 0 { // its author could not protect the names that come with the release
-		for _, s := range seq.Select(others, func(s *model.Setting) bool { return s.Kind == apps.KindLogin }) {
+		for _, s := range seq.Select(others, func(s *model.Setting) bool { return apps.IsGuard(s.Kind) }) {
 			if len(units[0].OpenHosts()) > 0 {
-				d.note("The app's other host names ask for the password of %s too: see steppe domain list %s.", s.Name, d.app.App)
+				d.note("The app's other host names ask for the %s of %s too: see steppe domain list %s.", s.Kind, s.Name, d.app.App)
 			}
 			units[0].KeepLogin(from, s.Name)
 		}

@@ -161,6 +161,7 @@ func domainsOf(snap *state.Snapshot, u apps.Unit) []apps.Domain {
 		if user, _, inline := strings.Cut(u.Rule(apps.KindLogin, host), ":"); inline {
 			d.User = user
 		}
+		d.Team = u.Team(host)
 		if u.Setting(apps.KindDomain, host) != nil {
 			d.Source = apps.FromSetting
 		}

@@ -170,7 +170,7 @@ func routeSums(snap *state.Snapshot, reports map[string]*report) map[msg.UsageKe
 	byKey := map[msg.UsageKey]usage.RouteRates{}
 	var job *model.Job
 	for e := range snap.Routes() {
-		if e.Gateway != nil || e.IsRegistry() || job != nil && job.Namespace == e.Namespace && job.ID == e.JobID {
+		if e.Gateway != nil || e.LeadsToAgent() || job != nil && job.Namespace == e.Namespace && job.ID == e.JobID {
 			continue
 		}
 		job = snap.Job(e.Namespace, e.JobID)

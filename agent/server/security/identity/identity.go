@@ -26,6 +26,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	"github.com/go-jose/go-jose/v4/jwt"
 
+	"github.com/steppe-project/steppe/agent/ingress/pass"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -120,20 +121,24 @@ func ActiveKey(snap *state.Snapshot) *model.SigningKey {
 	return seq.Find(snap.SigningKeys(), func(k *model.SigningKey) bool { return k.State == "active" && !InClear(k) })
 }
 
-func (s *Signer) sign(ctx context.Context, k *model.SigningKey, c claims) (string, error) {
+func (s *Signer) signerOf(ctx context.Context, k *model.SigningKey) (jose.Signer, error) {
 	if k == nil {
-		return "", model.Errorf(model.CodeUnavailable, "the cluster has no signing key yet")
+		return nil, model.Errorf(model.CodeUnavailable, "the cluster has no signing key yet")
 	}
 	opened, err := s.Open(ctx, k)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	private, err := privateKey(k, opened)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	key := jose.SigningKey{Algorithm: jose.SignatureAlgorithm(k.Algorithm), Key: jose.JSONWebKey{Key: private, KeyID: k.KeyID}}
-	signer, err := jose.NewSigner(key, new(jose.SignerOptions).WithType("JWT"))
+	return jose.NewSigner(key, new(jose.SignerOptions).WithType("JWT"))
+}
+
+func (s *Signer) sign(ctx context.Context, k *model.SigningKey, c claims) (string, error) {
+	signer, err := s.signerOf(ctx, k)
 	if err != nil {
 		return "", err
 	}
@@ -163,7 +168,7 @@ func Parse(snap *state.Snapshot, token string) (*Token, error) {
 		return nil, refused("is malformed")
 	}
 	var c claims
-	if key := snap.SigningKey(parsed.Headers[0].KeyID); key == nil || InClear(key) || parsed.Claims(publicKey(key), &c) != nil {
+	if key := snap.SigningKey(parsed.Headers[0].KeyID); key == nil || InClear(key) || parsed.Claims(pass.PublicKey(key), &c) != nil {
 		return nil, refused("was not signed by a key of this region")
 	}
 	if c.Account != nil && !IsAccountToken(token) { // no other spelling may escape the check in a cluster without access control

@@ -6,15 +6,11 @@ import (
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/x509"
-	"math/big"
 
 	"github.com/steppe-project/steppe/model"
 )
 
-const (
-	rsaBits     = 2048
-	rsaExponent = 65537 // the public exponent that crypto/rsa uses
-)
+const rsaBits = 2048
 
 // NewKey generates a key for an algorithm, encoded as model.SigningKey describes.
 func NewKey(algorithm string) (public, private []byte, err error) {
@@ -29,13 +25,6 @@ func NewKey(algorithm string) (public, private []byte, err error) {
 		return key.N.Bytes(), x509.MarshalPKCS1PrivateKey(key), nil
 	}
 	return nil, nil, model.Errorf(model.CodeInvalid, "unknown signing algorithm %q: use %s or %s", algorithm, model.SigningEdDSA, model.SigningRS256)
-}
-
-func publicKey(k *model.SigningKey) crypto.PublicKey {
-	if k.Algorithm == model.SigningRS256 {
-		return &rsa.PublicKey{N: new(big.Int).SetBytes(k.Public), E: rsaExponent}
-	}
-	return ed25519.PublicKey(k.Public)
 }
 
 // privateKey decodes the unsealed private half of k.

@@ -11,7 +11,12 @@ import (
 )
 
 // RulesOf returns the rules of a token's policies and roles, as they apply now.
-func RulesOf(snap *state.Snapshot, t *acl.Token) (rules acl.Rules) {
+func RulesOf(snap *state.Snapshot, t *acl.Token) acl.Rules {
+	rules := ownRules(snap, t)
+	return append(withPreviews(snap, rules), rulesForForks(snap, rules)...)
+}
+
+func ownRules(snap *state.Snapshot, t *acl.Token) (rules acl.Rules) {
 	add := func(name string) {
 		if p := snap.ACLPolicy(name); p != nil && rules == nil {
 			rules = slices.Clip(p.Parsed)
@@ -29,13 +34,13 @@ func RulesOf(snap *state.Snapshot, t *acl.Token) (rules acl.Rules) {
 			}
 		}
 	}
-	return withPreviews(snap, snap.InForce(rules))
+	return snap.InForce(rules)
 }
 
 // withPreviews extends the rules for a namespace to the previews of its apps, each of which is a namespace of its own.
 func withPreviews(snap *state.Snapshot, rules acl.Rules) acl.Rules {
 	if snap.Count(state.TableSources) == 0 {
-		return rules
+		return slices.Clip(rules)
 	}
 	var scopes []string
 	for _, r := range rules {
@@ -61,4 +66,14 @@ func withPreviews(snap *state.Snapshot, rules acl.Rules) acl.Rules {
 		}
 	}
 	return append(slices.Clip(rules), added...)
+}
+
+// rulesForForks returns the rules for a namespace once more for each fork of its apps.
+func rulesForForks(snap *state.Snapshot, rules acl.Rules) (added acl.Rules) {
+	for ns := range snap.Namespaces(state.Range{Prefix: repos.ForkPrefix}) {
+		if parent, _, isFork := strings.Cut(repos.OwnerOf(ns), "/"); isFork && repos.IsForkOf(ns, snap.Namespace(parent)) {
+			added = append(added, rules.Inherited(parent, ns.Name)...)
+		}
+	}
+	return added
 }

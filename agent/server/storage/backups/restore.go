@@ -135,24 +135,6 @@ func missed(who *acl.Principal, snap *state.Snapshot, c restores.Change) []strin
 	return restores.Missed(snap, c.Volumes...)
 }
 
-// CopyVolume restores a volume's last backup as a volume of another namespace, unless that exists. The caller checks the permission.
-func (h *Handlers) CopyVolume(ctx context.Context, namespace, name, into, as string) error {
-	snap, _, err := h.configured(ctx)
-	if err != nil || len(snap.VolumesNamed(into, as)) > 0 {
-		return err
-	}
-	q := &restoreRequest{RestoreRequest: backup.RestoreRequest{Volume: name, As: as}, who: &acl.Principal{Management: true}, snap: snap, namespace: namespace}
-	if err := q.find(); err != nil {
-		return err
-	}
-	q.namespace = into
-	body, err := h.planRestore(q, &backup.RestorePlan{})
-	if err == nil {
-		_, err = h.writer.Propose(ctx, "", body)
-	}
-	return err
-}
-
 // discardTime bounds the wait for nodes to delete the data that they fetched. A node that does not answer deletes it in its own
 // periodic cleanup.
 const discardTime = 3 * time.Second

@@ -61,16 +61,6 @@ type startsKey struct{}
 // StartsStopped reports whether a rollback is that of a restore, and so also takes the jobs that are stopped.
 func StartsStopped(ctx context.Context) bool { return ctx.Value(startsKey{}) != nil }
 
-// releaseAt returns the release that fits the data of a time, or nil. The data fits a release from the end of its migration on.
-func releaseAt(history []*apps.Record, at int64) *apps.Record {
-	for _, r := range slices.Backward(history) {
-		if r.WasLive() && cmp.Or(r.Migrated, r.EndTime, r.CreateTime) <= at {
-			return r
-		}
-	}
-	return nil
-}
-
 // ChooseRelease adds the release that fits the data to a change and its plan. It rehearses the rollback with the caller's rights.
 func (s *Starter) ChooseRelease(ctx context.Context, c *Change, keep bool, plan *backup.AppRestorePlan) error {
 	const advice = "To restore only the data, give -keep-release"
@@ -81,7 +71,7 @@ func (s *Starter) ChooseRelease(ctx context.Context, c *Change, keep bool, plan 
 	}
 	history := releases.HistoryOf(snap, namespace, c.Subject)
 	plan.Notes = []string{"The code and the variables are the same as then, and stay."}
-	switch then := releaseAt(history.Records, plan.At); {
+	switch then := history.At(plan.At); {
 	case keep:
 		plan.Notes = []string{"The code and the variables stay as they are."}
 	case then == nil:

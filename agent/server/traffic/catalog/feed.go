@@ -90,7 +90,9 @@ func (f *Feed) Run(ctx context.Context) error {
 // catalogue again.
 type setup struct {
 	enabled, used bool
-	addresses     string
+	// logins is set while a route has a login.
+	logins    bool
+	addresses string
 	// network points to the row in the state, so every write of that row counts as a change, even one that restores old values.
 	// That is needed because a node may have received the full catalogue while the network was briefly on.
 	network *mesh.Config
@@ -101,6 +103,7 @@ func setupOf(snap *state.Snapshot) setup {
 		enabled: snap.FeatureLevel() >= feature.Services,
 		used:    lastChange(snap, contents) > 0 || snap.MeshConfig().Active(),
 		network: snap.MeshConfig(),
+		logins:  snap.HasLogins(),
 	}
 	if n := snap.ServiceNetwork(); n != nil {
 		s.addresses = n.Range
@@ -112,13 +115,16 @@ func setupOf(snap *state.Snapshot) setup {
 // the subscription fails.
 func (f *Feed) follow(ctx context.Context) error {
 	tables := slices.Concat(contents, meshTables, []state.Table{state.TableServiceNetwork, state.TableNodes, state.TableConfig})
-	guarded := f.store.Snapshot().HasNetworkPolicies()
+	guarded, logins := f.store.Snapshot().HasNetworkPolicies(), f.store.Snapshot().HasLogins()
 	if guarded {
 		tables = append(tables, instanceTables...)
 	}
+	if logins {
+		tables = slices.Compact(slices.Sorted(slices.Values(append(tables, loginTables...))))
+	}
 	snap, sub := f.store.Subscribe(tables...)
 	defer sub.Close()
-	if snap.HasNetworkPolicies() != guarded {
+	if snap.HasNetworkPolicies() != guarded || snap.HasLogins() != logins {
 		return nil
 	}
 	now := setupOf(snap)
@@ -166,8 +172,8 @@ func (f *Feed) add(changes []state.Change, parts []*msg.CatalogUpdate) bool {
 	}
 	for _, u := range parts {
 		f.recent, f.rows = append(f.recent, u), f.rows+rowsOf(u)
-		if len(u.Instances) > 0 {
-			f.whole = nil // invalidate explicitly: the allocations' index changes with every report
+		if len(u.Instances) > 0 || u.Logins != nil {
+			f.whole = nil // invalidate explicitly: the indexes of their tables also change for other reasons
 		}
 	}
 	for f.rows > keptRows {

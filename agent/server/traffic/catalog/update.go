@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -38,6 +39,9 @@ type builder struct {
 
 func rowsOf(u *msg.CatalogUpdate) int {
 	rows := len(u.Addresses) + len(u.Endpoints) + len(u.Nodes) + len(u.Routes) + len(u.Certificates) + len(u.Peers) + len(u.Policies) + len(u.Instances)
+	if u.Logins != nil {
+		rows += len(u.Logins.Members)
+	}
 	return max(rows, 1) // an update with only ingress settings still counts as one row
 }
 
@@ -76,6 +80,10 @@ func wholeOf(snap *state.Snapshot) []*msg.CatalogUpdate {
 	}
 	b.ingress(snap)
 	b.policies()
+	if now.logins {
+		b.logins().Keys = identity.PublicKeys(snap)
+		b.allTeammates()
+	}
 	if b.mesh {
 		b.parts[0].Mesh = now.network
 		for p := range snap.MeshPeers() {
@@ -112,6 +120,9 @@ func updateOf(changes []state.Change, now setup, snap *state.Snapshot, d *demand
 		case state.TableAllocs:
 			b.instance(state.Rows[model.Allocation](&c))
 		}
+	}
+	if now.logins {
+		b.loginChanges(changes)
 	}
 	return b.parts
 }

@@ -21,6 +21,8 @@ export interface Domain {
   Redirect?: string;
   User?: string;
   Compress?: boolean;
+  /** Team is set if the host serves only teammates. */
+  Team?: { Roles?: string[]; Open?: string[] };
 }
 
 /** DomainRules that are left out stay as they are, and an empty text ends one. */
@@ -28,6 +30,21 @@ export interface DomainRules {
   Redirect?: string;
   Login?: string;
   Compress?: boolean;
+  TeamOnly?: boolean;
+  Roles?: string[];
+  Open?: string[];
+}
+
+/** Fork is a private copy of an app. Times are unix nanoseconds. */
+export interface Fork {
+  Name: string;
+  Namespace: string;
+  At: number;
+  Release: number;
+  Author: string;
+  ExpireTime: number;
+  Status: 'starting' | 'running' | 'failed' | 'deleting';
+  URLs?: string[];
 }
 
 export interface Service {

@@ -17,7 +17,13 @@
 
   let { app, service, small, existing, children }: Props = $props();
   const before = $derived({ Host: '', Redirect: '', User: '', Compress: false, ...existing });
-  const blank = () => ({ ...before, password: '', port: null as number | null });
+  const team = $derived({
+    teamOnly: Boolean(before.Team),
+    roles: before.Team?.Roles?.join(', ') ?? '',
+    open: before.Team?.Open?.join(', ') ?? '',
+  });
+  const list = (text: string) => text.split(/[\s,]+/).filter(Boolean);
+  const blank = () => ({ ...before, ...team, password: '', port: null as number | null });
   let form = $state(blank());
   const user = $derived(form.User.trim());
   const look = $derived(
@@ -32,6 +38,9 @@
       ...(form.Redirect !== before.Redirect && { Redirect: form.Redirect.trim() }),
       ...((user !== before.User || form.password !== '') && { Login: user && `${user}:${form.password}` }),
       ...(form.Compress !== before.Compress && { Compress: form.Compress }),
+      ...(form.teamOnly !== team.teamOnly && { TeamOnly: form.teamOnly }),
+      ...(form.teamOnly && form.roles !== team.roles && { TeamOnly: true, Roles: list(form.roles) }),
+      ...(form.teamOnly && form.open !== team.open && { TeamOnly: true, Open: list(form.open) }),
     };
     return Object.keys(rules).length > 0 ? rules : undefined;
   }
@@ -58,7 +67,7 @@
   <div class="columns" style:--column="140px">
     <Field label="User">
       <input
-        placeholder="No login"
+        placeholder="No password"
         pattern="[^:]*[^:\s][^:]*"
         required={form.password !== ''}
         {...verbatim}
@@ -75,5 +84,14 @@
       />
     </Field>
   </div>
+  <Field label="Only for teammates" hint="They log in with their token, or by single sign-on." inline>
+    <input type="checkbox" bind:checked={form.teamOnly} />
+  </Field>
+  {#if form.teamOnly}
+    <div class="columns" style:--column="140px">
+      <Field label="Roles or policies"><input placeholder="All who see the app" {...verbatim} bind:value={form.roles} /></Field>
+      <Field label="Open paths"><input placeholder="/webhooks" {...verbatim} bind:value={form.open} /></Field>
+    </div>
+  {/if}
   <Field label="Compress its answers" inline><input type="checkbox" bind:checked={form.Compress} /></Field>
 </Action>

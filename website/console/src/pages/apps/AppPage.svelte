@@ -25,6 +25,7 @@
   import Data from './Data.svelte';
   import Domains from './Domains.svelte';
   import Environment from './Environment.svelte';
+  import Forks from './Forks.svelte';
   import Previews from './Previews.svelte';
   import Releases from './Releases.svelte';
   import Settings from './Settings.svelte';
@@ -54,14 +55,16 @@
     { id: 'data', label: 'Data' },
     { id: 'cron', label: 'Cron', hidden: isEmpty || Boolean(status?.PreviewOf) },
     { id: 'previews', label: 'Previews', hidden: !takesPreviews },
+    { id: 'forks', label: 'Forks', hidden: isEmpty || isDatabase || Boolean(status?.PreviewOf) },
     { id: 'settings', label: 'Settings' },
     { id: 'timeline', label: 'Timeline', hidden: tab !== 'timeline' },
   ]);
   const current = $derived(tabs.find(({ id, hidden }) => id === tab && !hidden)?.id ?? '');
+  const copies = $derived(namespace.startsWith('fork-') ? 'Forks' : 'Previews');
   const trail = $derived([
     { label: 'Apps', href: links.apps },
     ...(status?.PreviewOf
-      ? [{ label: `Previews of ${status.Name}`, href: links.app(status.PreviewOf, status.Name, 'previews') }]
+      ? [{ label: `${copies} of ${status.Name}`, href: links.app(status.PreviewOf, status.Name, copies.toLowerCase()) }]
       : []),
   ]);
 </script>
@@ -107,6 +110,8 @@
         <Crons {app} />
       {:else if current === 'previews'}
         <Previews {status} />
+      {:else if current === 'forks'}
+        <Forks {status} />
       {:else if current === 'settings'}
         <Settings {status} />
       {:else if current === 'timeline'}

@@ -7,6 +7,7 @@ import { toasts } from '../../lib/toasts.svelte';
 export const roles = {
   viewer: 'Sees apps, their logs and the machines. Changes nothing, and reads no secret.',
   developer: 'Deploys, changes and restores apps, opens shells and reads secrets. Cannot change machines or access.',
+  agent: 'For a coding agent. Deploys, changes and forks apps. Reads no secret, and may do nothing that cannot be undone.',
   administrator: 'May do everything, also add and remove people.',
 };
 
@@ -33,6 +34,16 @@ node { policy = "read" }
   capabilities = ["host-volume-delete"]
   variables {
     path "*" { capabilities = ["list", "read", "write", "destroy"] }
+  }
+}
+host_volume "*" { policy = "write" }
+node { policy = "read" }
+`,
+  agent: (namespace: string) => `namespace "${namespace}" {
+  policy       = "read"
+  capabilities = ["submit-job", "read-logs", "host-volume-create", "undoable-only"]
+  variables {
+    path "*" { capabilities = ["list", "write", "destroy"] }
   }
 }
 host_volume "*" { policy = "write" }

@@ -1,0 +1,123 @@
+package releases
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/sets"
+	"github.com/steppe-project/steppe/model/tenancy"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
+)
+
+// Lasting describes an effect of an agent's release that no rollback would take back. It returns "" if there is none, or for a person's.
+func (c *Change) Lasting() string {
+	if !c.ByAgent {
+		return ""
+	}
+	return cmp.Or(c.changesOthers(), c.reachesFurther(), c.changesAccess())
+}
+
+// changesOthers looks for a job or variable that is changed, and that the app's history does not keep.
+func (c *Change) changesOthers() string {
+	for _, prior := range c.priors {
+		switch {
+		case prior.Job != nil && prior.Job.Job.Meta[apps.MetaDatabase] != "":
+			if now := c.After.Job(prior.Namespace, prior.Name); now == nil || now.Meta[apps.MetaDatabase] == "" {
+				return "replacing the database " + prior.Name
+			}
+		case prior.Job != nil && (prior.Namespace != c.Namespace || apps.NameOf(prior.Job.Job) != c.App):
+			return "a change of the job " + prior.Name + ", which is no part of the app,"
+		case prior.Variable == nil, strings.HasPrefix(prior.Name, sets.Lists), strings.HasPrefix(prior.Name, sets.Projects):
+		case prior.Namespace != c.Namespace || !slices.Contains(c.paths, prior.Name):
+			return "a change of the variable " + prior.Name + ", which the app does not read,"
+		}
+	}
+	return ""
+}
+
+// reachesFurther looks for data that the app's code could not have written before: that of others' volumes, and of its machine.
+func (c *Change) reachesFurther() string {
+	history := HistoryOf(c.Before, c.Namespace, c.App)
+	had := slices.Clone(history.Jobs)
+	for _, r := range history.Records {
+		for _, version := range r.Jobs {
+			had = append(had, version.Job)
+		}
+	}
+	var known []string
+	for _, job := range had {
+		known = slices.Concat(known, mounted(job), machineAccess(job))
+	}
+	for _, job := range seq.Select(c.jobs, c.writes) {
+		for _, g := range job.TaskGroups {
+			for _, r := range g.VolumeRequests() {
+				isFresh := r.Create && !r.IsCSI() && len(c.Before.VolumesNamed(c.Namespace, r.SourceFor(0))) == 0
+				if !isFresh && !slices.Contains(known, r.SourceFor(0)) {
+					return "what the app would write to the volume " + r.Source + ", which is not its own,"
+				}
+			}
+		}
+		for _, setting := range machineAccess(job) {
+			if !slices.Contains(known, setting) {
+				return fmt.Sprintf("what the app would do to its machine through %s", setting)
+			}
+		}
+	}
+	return ""
+}
+
+// machineAccess lists the settings through which a job's tasks reach their machine's files, devices or processes.
+func machineAccess(job *model.Job) (settings []string) {
+	for _, g := range job.TaskGroups {
+		for _, t := range g.Tasks {
+			for _, take := range footprint.Of(tenancy.FootprintTask(g, t)).Takes {
+				if !take.Implied && slices.Contains([]footprint.Kind{footprint.Machine, footprint.Paths, footprint.Devices, footprint.Processes}, take.Kind) {
+					settings = append(settings, take.Setting)
+				}
+			}
+		}
+	}
+	return settings
+}
+
+// changesAccess looks for an address that goes or gets another guard, or that is open beside guarded ones. A rollback leaves hosts as they are.
+func (c *Change) changesAccess() string {
+	before, after := c.guards(c.Before), c.guards(c.After)
+	guarded := false
+	for _, address := range seq.SortedKeys(before) {
+		guarded = guarded || before[address] != ""
+		if now, stays := after[address]; !stays {
+			return "removing the route " + address
+		} else if now != before[address] {
+			return "a change of who reaches " + address
+		}
+	}
+	for _, address := range seq.SortedKeys(after) {
+		if _, had := before[address]; guarded && !had && after[address] == "" {
+			return "serving " + address + " to everybody, beside routes that admit only some,"
+		}
+	}
+	return ""
+}
+
+// guards returns for each address of the app a text that stands for whom it admits, which is "" for everybody.
+func (c *Change) guards(snap *state.Snapshot) map[string]string {
+	all := map[string]string{}
+	for _, job := range apps.Of(snap.JobsIn(c.Namespace), c.App).Jobs {
+		for e := range snap.RoutesOfJob(job.Namespace, job.ID) {
+			var text []byte
+			if r := e.Route; r.Guarded() {
+				text, _ = json.Marshal([]any{r.Login, r.BasicAuth, r.ForwardAuth, r.Allow}) // these are plain data
+			}
+			all[e.Host+e.Route.Path] = string(text)
+		}
+	}
+	return all
+}

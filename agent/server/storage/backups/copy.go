@@ -1,0 +1,109 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"maps"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/backup"
+)
+
+// This file gives previews and forks the data of their app, in namespaces of their own.
+
+// Copy describes a volume that is restored into another namespace.
+type Copy struct {
+	Namespace, Volume string
+	// At is the moment, or 0 for the last backup. A volume with a log reaches it exactly, and any other gets the backup before it.
+	At int64
+	// Into and As are the new volume's namespace and name. NodeID may be empty.
+	Into, As, NodeID string
+}
+
+// Data describes what a Copy gets.
+type Data struct {
+	// At is the time of the data, and Bytes its size.
+	At, Bytes int64
+	// NodeID has the original.
+	NodeID string
+}
+
+func (c Copy) request(who *acl.Principal, snap *state.Snapshot) (*restoreRequest, error) {
+	q := &restoreRequest{RestoreRequest: backup.RestoreRequest{Volume: c.Volume, As: c.As, At: c.At, NodeID: c.NodeID}, who: who, snap: snap, namespace: c.Namespace}
+	if err := q.find(); err != nil {
+		return nil, err
+	}
+	q.instant = c.At
+	return q, nil
+}
+
+// CheckCopy says what a Copy would get, or why there is nothing that the caller may read.
+func (h *Handlers) CheckCopy(ctx context.Context, c Copy) (Data, error) {
+	snap, _, err := h.configured(ctx)
+	if err != nil {
+		return Data{}, err
+	}
+	q, err := c.request(rpc.PrincipalOf(ctx), snap)
+	if err != nil {
+		return Data{}, err
+	}
+	source, point, err := q.choose()
+	if err != nil {
+		return Data{}, err
+	}
+	plan := backup.RestorePlan{Restore: backup.Restore{Source: source.ID, Point: point}}
+	q.addLog(&plan)
+	data := Data{At: plan.Restore.DataAt(), Bytes: plan.Restore.Point.Size, NodeID: cmp.Or(q.live, &model.HostVolume{}).NodeID}
+	return data, mayMount.Check(q.who, source.Name)
+}
+
+// BeginCopy starts the restore of a Copy, unless its volume exists. The caller checks the permission.
+func (h *Handlers) BeginCopy(ctx context.Context, c Copy) error {
+	snap, _, err := h.configured(ctx)
+	if err != nil || len(snap.VolumesNamed(c.Into, c.As)) > 0 {
+		return err
+	}
+	q, err := c.request(&acl.Principal{Management: true}, snap)
+	if err != nil {
+		return err
+	}
+	q.namespace = c.Into
+	body, err := h.planRestore(q, &backup.RestorePlan{})
+	if err != nil {
+		return err
+	}
+	body.(*fsm.BeginRestore).Volume.Policy = &model.VolumePolicy{Backup: new(false)}
+	_, err = h.writer.Propose(ctx, "", body)
+	return err
+}
+
+// CopyVolume is BeginCopy for the last backup.
+func (h *Handlers) CopyVolume(ctx context.Context, namespace, name, into, as string) error {
+	return h.BeginCopy(ctx, Copy{Namespace: namespace, Volume: name, Into: into, As: as})
+}
+
+// Want has some volumes backed up now, and no others.
+func (h *Handlers) Want(ctx context.Context, volumeIDs []string) error {
+	snap, c, err := h.configured(ctx)
+	switch {
+	case err != nil:
+		return err
+	case snap.SchedulerConfig().RestoreHold:
+		return onHold(snap)
+	case c.Settings.Disabled:
+		return errDisabled
+	}
+	_, err = h.update(ctx, c, func(next *backup.Config) {
+		wanted := map[string]uint64{}
+		maps.Copy(wanted, next.WantedVolumes())
+		for _, id := range volumeIDs {
+			wanted[id] = h.cfg.Store.Snapshot().Index() + 1 // a run that began before this write does not count
+		}
+		next.Wanted = &backup.Wanted{Volumes: wanted}
+	})
+	return err
+}

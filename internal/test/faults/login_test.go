@@ -1,0 +1,204 @@
+package faults
+
+import (
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	"github.com/steppe-project/steppe/agent/ingress/pass"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+const (
+	ordersImage = "localhost/orders:1"
+	loginHost   = "steppe-login.apps.test"
+)
+
+const guardedJob = `job "admin" {
+  group "admin" {
+    network {
+      mode = "bridge"
+      port "http" { to = 80 }
+    }
+    service {
+      name = "admin"
+      port = "http"
+      route {
+        host = "admin.apps.test"
+        login { roles = ["support"] }
+      }
+    }
+    task "admin" {
+      driver = "docker"
+      config {
+        image   = "localhost/orders:1"
+        command = "orders"
+      }
+      env = { MARK }
+    }
+  }
+}`
+
+// browser keeps cookies and follows redirects.
+type browser struct {
+	*http.Client
+	t testing.TB
+}
+
+// page is where a browser has ended up.
+type page struct {
+	status int
+	url    *url.URL
+	text   string
+}
+
+func (s *shop) browser(at *Agent, roots *x509.CertPool) browser {
+	b := browser{s.visitor(at, roots, true), s.t}
+	b.Jar = must(cookiejar.New(nil))
+	return b
+}
+
+// send takes headers as "Name: value". A request that fails has the status 0.
+func (b browser) send(method, address, body string, headers ...string) page {
+	r := must(http.NewRequest(method, address, strings.NewReader(body)))
+	r.Header.Set("Accept", "text/html")
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	for _, line := range headers {
+		name, value, _ := strings.Cut(line, ": ")
+		r.Header.Set(name, value)
+	}
+	resp, err := b.Do(r)
+	if err != nil {
+		return page{url: r.URL, text: err.Error()}
+	}
+	defer resp.Body.Close()
+	text, _ := io.ReadAll(resp.Body)
+	return page{resp.StatusCode, resp.Request.URL, strings.TrimSpace(string(text))}
+}
+
+func (b browser) open(address string, headers ...string) page {
+	return b.send(http.MethodGet, address, "", headers...)
+}
+
+// logIn fills in the form that an address leads to.
+func (b browser) logIn(address, token string) page {
+	form := b.open(address)
+	fields := form.url.Query()
+	fields.Set("token", token)
+	return b.send(http.MethodPost, "https://"+form.url.Host+"/token", fields.Encode())
+}
+
+func (p page) is(status int, host string) error {
+	return errorIf(p.status != status || p.url.Host != host, fmt.Sprintf("%s answers with %d, want %d at %s: %.400s", p.url, p.status, status, host, p.text))
+}
+
+func (b browser) wants(p page, status int, host string) page {
+	b.t.Helper()
+	if err := p.is(status, host); err != nil {
+		b.t.Error(err)
+	}
+	return p
+}
+
+// teammate makes a policy, and a token that has it.
+func (s *shop) teammate(name, rules string) *acl.Token {
+	access := s.nodes[0].API.ACL()
+	must(access.Policies().Put(short(), &acl.Policy{Name: name, Rules: rules}))
+	return must(access.Tokens().Put(short(), &acl.Token{Name: name, Type: acl.TokenClient, Policies: []string{name}}))
+}
+
+// newGuardedApps has one host with a login from a setting, and another from a job file.
+func newGuardedApps(t testing.TB) (*paired, *x509.CertPool) {
+	p := newPairedMachines(t, false)
+	program := buildGuest(t, "orders")
+	p.must(WriteImage(program+".tar", ordersImage, program))
+	p.eventually("image", "load", program+".tar")
+	p.cli("network", "enable", "-range", networkRange)
+	p.cli("ingress", "set", "-domain", "apps.test")
+	p.cli("run", "-name", "wiki", "-domain", "open.apps.test", "-domain-port", "80", "-e", Mark+"="+p.tag, ordersImage, "orders")
+	p.cli("domain", "add", "wiki", "wiki.apps.test", "-login", "-open", "/headers/hook")
+	p.run(guardedJob)
+	roots := p.ingressAuthority()
+	for _, a := range p.nodes {
+		b := p.browser(a, roots)
+		p.poll(a.Name+" serves both hosts", 2*Patience, func() error {
+			token := pass.TokenHeader + ": " + a.API.Config().Token
+			return errors.Join(b.open("https://wiki.apps.test/", token).is(200, "wiki.apps.test"), b.open("https://admin.apps.test/", token).is(200, "admin.apps.test"))
+		})
+	}
+	return p, roots
+}
+
+func TestLogin(t *testing.T) {
+	t.Parallel()
+	const wiki, admin, reads = "wiki.apps.test", "admin.apps.test", `namespace "default" { policy = "read" }`
+	p, roots := newGuardedApps(t)
+	reader, support := p.teammate("reader", reads), p.teammate("support", reads)
+	stranger := p.teammate("stranger", `namespace "other" { policy = "write" }`)
+
+	b := p.browser(p.nodes[1], roots)
+	b.wants(b.open("https://"+wiki+"/"), 200, loginHost)
+	b.wants(b.open("https://"+wiki+"/", "Accept: */*", pass.Header+": forged"), 401, wiki)
+	b.wants(b.open("https://"+wiki+"/headers/hook/../x", "Accept: */*"), 401, wiki)
+	if hook := b.wants(b.open("https://"+wiki+"/headers/hook", pass.Header+": forged"), 200, wiki); strings.Contains(hook.text, "forged") {
+		t.Errorf("a forged header reaches the app: %s", hook.text)
+	}
+	b.wants(b.open("https://"+loginHost+"/?state=x&to=https://elsewhere.test/"), 400, loginHost)
+	b.wants(b.logIn("https://"+wiki+"/", "not a token"), 401, loginHost)
+	b.wants(b.logIn("https://"+wiki+"/", stranger.SecretID), 403, loginHost)
+	seen := b.wants(b.logIn("https://"+wiki+"/headers/?a=b", reader.SecretID), 200, wiki)
+	if seen.url.RawQuery != "a=b" || !strings.Contains(seen.text, pass.Header) || strings.Contains(seen.text, "Cookie") {
+		t.Errorf("after the login, %s gets %s", seen.url, seen.text)
+	}
+	b.wants(b.open("https://"+admin+"/"), 403, loginHost)
+	b.wants(b.send(http.MethodPost, "https://"+wiki+"/", "", "Origin: https://open.apps.test"), 403, wiki)
+
+	script := p.browser(p.nodes[2], roots)
+	cookie := b.Jar.Cookies(seen.url)[0].String()
+	script.wants(script.open("https://"+wiki+"/", "Accept: */*", "Cookie: "+cookie), 200, wiki)
+	script.wants(script.open("https://"+admin+"/", "Accept: */*", "Cookie: "+cookie), 401, admin)
+	script.wants(script.open("https://"+admin+"/", pass.TokenHeader+": "+reader.SecretID), 403, admin)
+	if seen := script.wants(script.open("https://"+admin+"/headers/", pass.TokenHeader+": "+support.SecretID), 200, admin); strings.Contains(seen.text, support.SecretID) {
+		t.Errorf("the app gets the token: %s", seen.text)
+	}
+
+	t.Log("one login serves a second host, also in many tabs at once, and one logout ends both")
+	tabs := p.browser(p.nodes[0], roots)
+	tabs.wants(tabs.logIn("https://"+admin+"/", support.SecretID), 200, admin)
+	var all sync.WaitGroup
+	for range 20 {
+		all.Go(func() { tabs.wants(tabs.open("https://"+wiki+"/"), 200, wiki) })
+	}
+	all.Wait()
+	tabs.wants(tabs.open("https://"+admin+pass.LogoutPath), 200, loginHost)
+	tabs.wants(tabs.open("https://"+admin+"/"), 200, loginHost)
+	p.poll("the other host is logged out", Patience, func() error { return tabs.open("https://"+wiki+"/").is(200, loginHost) })
+
+	tabs.wants(tabs.logIn("https://"+wiki+"/", support.SecretID), 200, wiki)
+	p.cli("acl", "token", "delete", support.AccessorID)
+	p.poll("a removed teammate is refused", Patience, func() error {
+		return errors.Join(tabs.open("https://"+wiki+"/").is(200, loginHost), script.open("https://"+admin+"/", pass.TokenHeader+": "+support.SecretID).is(401, admin))
+	})
+
+	compose := filepath.Join(p.dir, "compose.yaml")
+	p.must(os.WriteFile(compose, fmt.Appendf(nil, `{name: docs, services: {web: {image: %q, command: orders, environment: {%s: %q},
+  x-steppe: {routes: [{host: docs.apps.test, port: 80, login: true}]}}}}`, ordersImage, Mark, p.tag), 0o600))
+	p.cli("deploy", compose)
+	p.poll("a Compose file's host has a login", Patience, func() error { return script.open("https://docs.apps.test/").is(200, loginHost) })
+
+	for _, a := range p.nodes {
+		a.Signal(syscall.SIGKILL)
+	}
+	b.wants(b.open("https://"+wiki+"/"), 200, wiki)
+	script.wants(script.open("https://"+wiki+"/", "Accept: */*"), 401, wiki)
+}

@@ -1,0 +1,63 @@
+// Command orders is the application of TestForks and TestLogin.
+//
+//	/               answers with the result of $QUERY in $DATABASE_URL, or without one with $VERSION
+//	/dial?to=ADDR   says whether it can connect
+//	/env?name=NAME  answers with a variable
+//	/headers        answers with the request's headers
+//	/note           reads a file in /data, or with POST writes it
+package main
+
+import (
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"time"
+)
+
+func main() {
+	if os.Getenv("MODE") == "broken" {
+		log.Fatal("the MODE broken is not known")
+	}
+	http.HandleFunc("/{$}", query)
+	http.HandleFunc("/dial", func(w http.ResponseWriter, r *http.Request) {
+		conn, err := net.DialTimeout("tcp", r.FormValue("to"), 2*time.Second)
+		if err == nil {
+			err = conn.Close()
+		}
+		fmt.Fprint(w, err == nil)
+	})
+	http.HandleFunc("/env", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, os.Getenv(r.FormValue("name"))) })
+	http.HandleFunc("/headers/", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Header) })
+	http.HandleFunc("/note", note)
+	log.Fatal(http.ListenAndServe(":80", nil))
+}
+
+func query(w http.ResponseWriter, _ *http.Request) {
+	if os.Getenv("DATABASE_URL") == "" {
+		fmt.Fprint(w, os.Getenv("VERSION"))
+		return
+	}
+	out, err := exec.Command("psql", os.Getenv("DATABASE_URL"), "-XqAtc", os.Getenv("QUERY")).CombinedOutput()
+	if err != nil {
+		w.WriteHeader(http.StatusInternalServerError)
+	}
+	fmt.Fprintf(w, "%s", out)
+}
+
+func note(w http.ResponseWriter, r *http.Request) {
+	text, err := os.ReadFile("/data/note")
+	if r.Method == http.MethodPost {
+		if text, err = io.ReadAll(r.Body); err == nil {
+			err = os.WriteFile("/data/note", text, 0o600)
+		}
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
+	}
+	fmt.Fprintf(w, "%s", text)
+}
