@@ -49,6 +49,8 @@ func (o *output) String() string {
 var (
 	escapes    = lazy.Regexp(`\x1b\[[0-9;?]*[A-Za-z]|[\x00-\x08\x0b-\x1f\x7f]`)
 	privateKey = lazy.Regexp(`(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(-----END [A-Z ]*PRIVATE KEY-----|$)`)
+	// knownKeys are those of Stripe, OpenAI and Anthropic, GitHub, GitLab, Slack and Amazon, and JWTs.
+	knownKeys = lazy.Regexp(`\b(([sr]k_(live|test)_|whsec_|sk-|gh[pousr]_|github_pat_|glpat-|xox[abps]-)[\w-]{16,}|AKIA[0-9A-Z]{16}|eyJ[\w-]+\.[\w-]+\.[\w-]+)`)
 	// Each of these has what stays as its first group.
 	urlPassword   = lazy.Regexp(`(\w://[^\s:/@]*:)[^\s/@]+@`)
 	authorization = lazy.Regexp(`(?i)(\b(?:bearer|authorization"?: "?basic) )[\w.~+/=-]{8,}`)
@@ -64,6 +66,7 @@ func redact(text, token string) string {
 		text = strings.ReplaceAll(text, token, hidden)
 	}
 	text = privateKey().ReplaceAllString(text, hidden)
+	text = knownKeys().ReplaceAllString(text, hidden)
 	text = urlPassword().ReplaceAllString(text, "${1}"+hidden+"@")
 	text = authorization().ReplaceAllString(text, "${1}"+hidden)
 	return assignment().ReplaceAllString(text, "${1}"+hidden)

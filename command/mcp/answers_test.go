@@ -9,6 +9,8 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	sdk "github.com/modelcontextprotocol/go-sdk/mcp"
+
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/website"
 )
@@ -16,6 +18,7 @@ import (
 func TestRedact(t *testing.T) {
 	for text, want := range map[string]string{
 		"connecting to postgres://shop:s3cr3t@db:5432/shop":                   "connecting to postgres://shop:[hidden]@db:5432/shop",
+		"charging with sk_" + "live_0123456789abcdefgh":                       "charging with [hidden]",
 		"redis://:hunter2@cache":                                              "redis://:[hidden]@cache",
 		"STRIPE_KEY=sk_live_123456 PORT=8080":                                 "STRIPE_KEY=[hidden] PORT=8080",
 		`{"password": "correct-horse", "user": "shop"}`:                       `{"password": "[hidden]", "user": "shop"}`,
@@ -97,6 +100,23 @@ func TestSearchFindsTheRightPage(t *testing.T) {
 	for query, page := range map[string]string{"rehearse a migration": "forks", "login for teammates in front of an app": "login", "rollback": "cli/rollback"} {
 		if found := search(website.Pages(), query); !strings.Contains(found, "[page "+page+"]") || len(found) > pageBytes {
 			t.Errorf("%q does not find %s in a page:\n%s", query, page, found)
+		}
+	}
+}
+
+func TestToolsHavePlainSchemas(t *testing.T) {
+	serverEnd, clientEnd := sdk.NewInMemoryTransports()
+	if _, err := newServer(&commands{}).Connect(t.Context(), serverEnd, nil); err != nil {
+		t.Fatal(err)
+	}
+	session, err := sdk.NewClient(&sdk.Implementation{Name: "test"}, nil).Connect(t.Context(), clientEnd, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer session.Close()
+	for tool, err := range session.Tools(t.Context(), nil) {
+		if err != nil || strings.Contains(fmt.Sprint(tool.InputSchema), "null") {
+			t.Errorf("%+v: %v", tool, err)
 		}
 	}
 }

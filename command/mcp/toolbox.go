@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/jsonschema-go/jsonschema"
 	sdk "github.com/modelcontextprotocol/go-sdk/mcp"
 )
 
@@ -54,7 +55,21 @@ func add[In interface{ namespace() string }](t *toolbox, d tool, plan func(In) (
 		text := cmp.Or(strings.TrimSpace(t.redact(out.String())), "There is no output.")
 		return result(t.answers.add(text, d.fromEnd), !ok), nil, nil
 	}
-	sdk.AddTool(t.server, &sdk.Tool{Name: d.name, Description: d.about, Annotations: hints}, handle)
+	sdk.AddTool(t.server, &sdk.Tool{Name: d.name, Description: d.about, Annotations: hints, InputSchema: schemaOf[In]()}, handle)
+}
+
+// schemaOf describes an input with one type for each field. The library would add null to some, which several clients do not take.
+func schemaOf[In any]() *jsonschema.Schema {
+	schema, err := jsonschema.For[In](nil)
+	if err != nil {
+		panic(err) // the inputs are plain structs, and a test makes every tool
+	}
+	for _, field := range schema.Properties {
+		if n := len(field.Types); n > 0 {
+			field.Type, field.Types = field.Types[n-1], nil
+		}
+	}
+	return schema
 }
 
 func one(l *line) ([]*line, error) { return []*line{l}, nil }

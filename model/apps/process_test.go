@@ -177,3 +177,14 @@ func TestLastProgramReplacesItsShell(t *testing.T) {
 		}
 	}
 }
+
+func TestAFilesNewHostOpensNoClosedService(t *testing.T) {
+	now, next := webFile("a.test"), webFile("a.test", "www.a.test")
+	if err := Units(now)[0].SetRule(KindTeam, "a.test", TeamRule(&model.RouteLogin{Roles: []string{"support"}})); err != nil {
+		t.Fatal(err)
+	}
+	Merge(next, now, &Keep{})
+	if got := Units(next)[0].Team("www.a.test"); got == nil || !slices.Equal(got.Roles, []string{"support"}) {
+		t.Errorf("the new host has the login %+v", got)
+	}
+}

@@ -12,6 +12,8 @@ import (
 const (
 	// MetaLogin is set in the namespace of a preview whose routes serve only teammates.
 	MetaLogin = "steppe.preview.login"
+	// MetaClosed is set in that of a preview which has production's data, and so is closed like a fork's.
+	MetaClosed = "steppe.preview.closed"
 	// metaRules has the ModifyIndex of the namespace whose rules a preview has.
 	metaRules = "steppe.preview.rules"
 )

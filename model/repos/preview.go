@@ -113,6 +113,8 @@ func fitRoute(r *model.Route, job *model.Job, ns *tenancy.Namespace) {
 	r.Login = new(*cmp.Or(r.Login, &model.RouteLogin{}))
 	if fork != nil { // it has production's data, and no webhook knows its address
 		r.Login.Open = nil
+	} else if ns.Meta[MetaClosed] != "" { // a branch's file does not say who sees production's data
+		r.Login = &model.RouteLogin{}
 	}
 	if r.HTTPS != model.HTTPSRequired {
 		r.HTTPS = ""

@@ -53,15 +53,30 @@ func (v *visit) show(status int, title, body string) {
 	fmt.Fprintf(v.w, layout, html.EscapeString(title), body)
 }
 
+// destination returns the fields with which a form keeps the visitor's way.
+func (v *visit) destination() string {
+	if v.to == nil {
+		return ""
+	}
+	return hidden("to", v.to.String()) + hidden("state", v.state)
+}
+
+// showToken follows an invitation, whose link works only once.
+func (v *visit) showToken(secret string) {
+	v.show(http.StatusOK, "You are invited", paragraph("This is your token. Keep it in a password manager: you need it for your next login, "+
+		"and for the console.")+`<form method="post" action="/token">`+v.destination()+
+		`<input name="token" aria-label="Your token" readonly value="`+html.EscapeString(secret)+`"><button>Continue</button></form>`)
+}
+
 // showForm offers the ways to log in. problem may be empty.
 func (v *visit) showForm(status int, problem string) error {
 	methods, err := msg.ACLRead.Call(v.ctx, v.servers, &msg.ACLQuery{Noun: acl.AuthMethods})
 	if err != nil {
 		return err
 	}
-	title, destination, body := "Log in", "", ""
+	title, destination, body := "Log in", v.destination(), ""
 	if v.to != nil {
-		title, destination = "Log in to "+v.to.Hostname(), hidden("to", v.to.String())+hidden("state", v.state)
+		title = "Log in to " + v.to.Hostname()
 	}
 	if problem != "" {
 		body = alert(problem)

@@ -158,7 +158,8 @@ func (v *visit) withToken() error {
 		} else if err != nil {
 			return err
 		}
-		r.Secret = out.Row.Token.SecretID
+		v.showToken(out.Row.Token.SecretID)
+		return nil
 	}
 	return v.proceed(r)
 }
@@ -221,6 +222,9 @@ func (v *visit) finishSignOn() error {
 }
 
 func (v *visit) logOut() error {
+	if destination := v.r.Header.Get("Sec-Fetch-Dest"); destination != "" && destination != "document" {
+		return model.Errorf(model.CodeDenied, "a page of another address cannot log you out")
+	}
 	r := v.request()
 	if r.Session != "" {
 		_, err := msg.LoginEnd.Call(v.ctx, v.servers, r)

@@ -120,16 +120,23 @@ func isOpen(open []string, path string) bool {
 	return slices.ContainsFunc(open, func(prefix string) bool { return subpath.Within(plain, strings.TrimSuffix(prefix, "/")) })
 }
 
-// comesFromOtherOrigin reports whether another host's page sends a form or opens a websocket. Browsers add the cookie to that if both
-// hosts are below one domain, as a preview with anybody's code and an app may be.
+// comesFromOtherOrigin reports whether another host's page sends a form, opens a websocket, or embeds something. Browsers add the
+// cookie to that if both hosts are below one domain, as a preview with anybody's code and an app may be.
 func (x *exchange) comesFromOtherOrigin() bool {
 	r := x.request
-	origin := r.Header["Origin"]
-	if origin == nil || isSafe(r.Method) && r.Header["Upgrade"] == nil || r.Header.Get("Sec-Fetch-Site") == "same-origin" {
+	origin, site := r.Header["Origin"], r.Header.Get("Sec-Fetch-Site")
+	acts := origin != nil && (!isSafe(r.Method) || r.Header["Upgrade"] != nil)
+	if site == "same-origin" || !acts && !(site == "same-site" && isEmbedded(r)) {
 		return false
 	}
-	_, host, _ := strings.Cut(origin[0], "://")
+	_, host, _ := strings.Cut(r.Header.Get("Origin"), "://")
 	return !strings.EqualFold(host, r.Host) && (x.route.CORS == nil || !x.route.CORS.Credentials || x.allowedOrigin() == "")
+}
+
+// isEmbedded reports whether a browser asks for a part of a page, such as a script, an image or a frame.
+func isEmbedded(r *http.Request) bool {
+	destination := r.Header.Get("Sec-Fetch-Dest")
+	return destination != "" && destination != "document"
 }
 
 // urlAt returns the URL of a path on one of the cluster's hosts, at the port that the client has used.
@@ -172,6 +179,10 @@ func (x *exchange) answerLogin() bool {
 	case pass.ReturnPath:
 		x.finishLogin()
 	case pass.LogoutPath:
+		if isEmbedded(x.request) && x.request.Header.Get("Sec-Fetch-Site") != "same-origin" {
+			x.refuse(http.StatusForbidden, "A page of another address cannot log you out.")
+			break
+		}
 		x.setOwnCookie(passCookie, "", 0)
 		x.redirect(http.StatusSeeOther, x.urlAt(x.table.loginPage.entry.Host, "/logout"))
 	case pass.KeysPath:

@@ -77,6 +77,9 @@ func (h *Handlers) rehearseRelease(ctx context.Context, snap *state.Snapshot, r 
 	if what := c.Lasting(); what != "" {
 		return nil, nil, rpc.Irreversible(what)
 	}
+	if err := c.CheckLogins(); err != nil {
+		return nil, nil, err
+	}
 	if err := c.CheckDatabaseNames(); err != nil {
 		return nil, nil, err
 	}

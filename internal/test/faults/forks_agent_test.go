@@ -1,12 +1,18 @@
 package faults
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 
 	sdk "github.com/modelcontextprotocol/go-sdk/mcp"
 )
+
+func (f *forked) agentToken() string {
+	words := strings.Fields(f.cli("mcp", "token"))
+	return words[len(words)-1]
+}
 
 // codingAgent breaks and repairs the app through steppe mcp.
 func (f *forked) codingAgent(shop string) {
@@ -15,8 +21,7 @@ func (f *forked) codingAgent(shop string) {
 	file := filepath.Join(f.dir, "agent.token")
 	f.must(os.WriteFile(file, []byte(a.API.Config().Token), 0o600))
 	f.prints(false, "mcp -token-file "+file, "may do what cannot be undone")
-	words := strings.Fields(f.cli("mcp", "token"))
-	token := words[len(words)-1]
+	token := f.agentToken()
 
 	server := a.command(false, "mcp")
 	server.Dir, server.Stderr = filepath.Join(f.dir, "project"), os.Stderr
@@ -45,6 +50,9 @@ func (f *forked) codingAgent(shop string) {
 	f.answers(shop, "5")
 	call("rollback", args{"app": "shop"}, true, "")
 	f.answers(shop, "0")
+	compose := fmt.Appendf(nil, "{name: mailer, services: {web: {image: %q, environment: {%s: %q, SMTP_PASSWORD: abcDEF123456}}}}", ordersImage, Mark, f.tag)
+	f.must(os.WriteFile(filepath.Join(server.Dir, "mailer.yaml"), compose, 0o600))
+	call("deploy", args{"path": "mailer.yaml"}, true, "")
 	call("fork", args{"app": "shop", "name": "mine"}, true, "https://")
 	call("status", args{"app": "shop", "namespace": "fork-mine--shop"}, true, "shop-db")
 	call("fork", args{"app": "shop", "name": "mine", "action": "delete"}, true, "deleted")

@@ -21,13 +21,15 @@ func (f *forked) rehearsals(shop string) {
 			f.t.Errorf("the rehearsal does not say %q:\n%s", want, out)
 		}
 	}
+	f.prints(false, "deploy -rehearse "+f.project("crash later", "true"), "the new code has crashed")
 	if now := f.cli("releases", "-t", "{{len .}}", "shop"); now != releases {
 		f.t.Errorf("the app has %s releases after its rehearsals, want %s", now, releases)
 	}
 	f.answers(shop, "5")
 
-	out = f.cli("deploy", "-rehearse", f.project("SELECT count(note) FROM orders", migration("ALTER TABLE orders ADD IF NOT EXISTS note text")))
-	if !strings.Contains(out, "old code still answers") {
+	out = f.cli("deploy", "-rehearse", f.project("SELECT count(note) FROM orders", migration("ALTER TABLE orders ADD IF NOT EXISTS note text")+
+		" && "+migration("BEGIN; UPDATE orders SET total = total; SELECT pg_sleep(1); COMMIT")))
+	if !strings.Contains(out, "old code still answers") || !strings.Contains(out, "held the rows that it wrote in the table public.orders") {
 		f.t.Errorf("the rehearsal says:\n%s", out)
 	}
 	f.answers(shop, "0")

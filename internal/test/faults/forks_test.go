@@ -115,6 +115,7 @@ func TestForks(t *testing.T) {
 	f.answers(shop, "3")
 	b.wants(b.send(http.MethodPost, shop+"/note", "then"), 200, "shop.apps.test")
 	f.prints(false, "fork shop", "steppe backup init")
+	f.prints(false, "deploy -token "+f.agentToken()+" "+f.project("SELECT 1", "true"), "shop-db-data, which has no backups")
 	if *forkMB > 0 {
 		f.sql("shop-db", fmt.Sprintf("CREATE TABLE filler AS SELECT g, (SELECT string_agg(md5(g || '-' || n), '') FROM generate_series(1, 8) n) || "+
 			"repeat('x', 730) AS v FROM generate_series(1, %d) g", *forkMB<<10))

@@ -162,6 +162,10 @@ func TestLogin(t *testing.T) {
 	}
 	b.wants(b.open("https://"+admin+"/"), 403, loginHost)
 	b.wants(b.send(http.MethodPost, "https://"+wiki+"/", "", "Origin: https://open.apps.test"), 403, wiki)
+	for _, path := range []string{"/", pass.LogoutPath} {
+		b.wants(b.open("https://"+wiki+path, "Sec-Fetch-Site: same-site", "Sec-Fetch-Dest: script"), 403, wiki)
+	}
+	b.wants(b.open("https://"+wiki+"/", "Sec-Fetch-Site: same-site", "Sec-Fetch-Dest: document"), 200, wiki)
 
 	script := p.browser(p.nodes[2], roots)
 	cookie := b.Jar.Cookies(seen.url)[0].String()
@@ -190,10 +194,17 @@ func TestLogin(t *testing.T) {
 		return errors.Join(tabs.open("https://"+wiki+"/").is(200, loginHost), script.open("https://"+admin+"/", pass.TokenHeader+": "+support.SecretID).is(401, admin))
 	})
 
-	compose := filepath.Join(p.dir, "compose.yaml")
-	p.must(os.WriteFile(compose, fmt.Appendf(nil, `{name: docs, services: {web: {image: %q, command: orders, environment: {%s: %q},
-  x-steppe: {routes: [{host: docs.apps.test, port: 80, login: true}]}}}}`, ordersImage, Mark, p.tag), 0o600))
-	p.cli("deploy", compose)
+	project := func(service, login string) string {
+		file := filepath.Join(p.dir, "docs", "compose.yaml")
+		p.must(os.MkdirAll(filepath.Dir(file), 0o700))
+		p.must(os.WriteFile(file, fmt.Appendf(nil, `{name: docs, services: {%s: {image: %q, command: orders, environment: {%s: %q},
+  x-steppe: {routes: [{host: docs.apps.test, port: 80, login: %s}]}}}}`, service, ordersImage, Mark, p.tag, login), 0o600))
+		return filepath.Dir(file)
+	}
+	p.cli("deploy", project("old", "false"))
+	p.cli("domain", "add", "docs", "docs.apps.test", "-login")
+	p.prints(false, "apply -prune "+project("new", "false"), "docs.apps.test/ would be open to everybody")
+	p.cli("apply", "-prune", project("new", "true"))
 	p.poll("a Compose file's host has a login", Patience, func() error { return script.open("https://docs.apps.test/").is(200, loginHost) })
 
 	for _, a := range p.nodes {

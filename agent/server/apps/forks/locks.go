@@ -18,15 +18,17 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 )
 
-// sampleLocks prints ten times a second which tables of the database $1 are closed to reads or writes, as a lockSample. A table
-// that the migration has made itself is not visible to it.
+// sampleLocks prints ten times a second which tables of the database $1 have locks that make others wait, as a lockSample. A table
+// that the migration has made itself is not visible to it. Locks of rows are not listed, but their transaction has an ID.
 const sampleLocks = postgres.Login + `sql -d "$1" <<'END'
 SELECT json_build_object('At', extract(epoch FROM clock_timestamp()), 'Tables', (
-  SELECT json_object_agg(name, exclusive) FROM (
-    SELECT c.oid::regclass::text AS name, bool_or(l.mode = 'AccessExclusiveLock') AS exclusive
+  SELECT json_object_agg(name, strength) FROM (
+    SELECT c.oid::regclass::text AS name, max(CASE WHEN l.mode = 'AccessExclusiveLock' THEN 2 WHEN l.mode LIKE 'Row%' THEN 0 ELSE 1 END) AS strength
     FROM pg_locks l JOIN pg_class c ON c.oid = l.relation
     WHERE l.granted AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database()) AND c.relkind IN ('r', 'p', 'm')
-      AND l.mode IN ('AccessExclusiveLock', 'ExclusiveLock', 'ShareRowExclusiveLock', 'ShareLock') AND c.relpersistence <> 't'
+      AND c.relpersistence <> 't' AND c.relnamespace <> 'pg_catalog'::regnamespace
+      AND (l.mode IN ('AccessExclusiveLock', 'ExclusiveLock', 'ShareRowExclusiveLock', 'ShareLock')
+        OR l.mode IN ('RowExclusiveLock', 'RowShareLock') AND l.pid IN (SELECT pid FROM pg_locks WHERE locktype = 'transactionid' AND granted))
     GROUP BY 1 ORDER BY 1 LIMIT 200) held)) \watch 0.1
 END`
 
@@ -38,16 +40,25 @@ const (
 	maxReported    = 10
 )
 
-// lockSample has for each table whether it is closed to reads too. At is in seconds.
+// strength says what a lock holds up. Each includes those before it.
+type strength int
+
+const (
+	someRows strength = iota
+	allWrites
+	allReads
+)
+
+// lockSample has the strongest lock of each table. At is in seconds.
 type lockSample struct {
 	At     float64
-	Tables map[string]bool
+	Tables map[string]strength
 }
 
 // lock is a kind of lock on a table.
 type lock struct {
-	table   string
-	ofReads bool
+	table string
+	strength
 }
 
 // lockLog finds the longest time for which each lock was held without a break.
@@ -89,8 +100,9 @@ func (l *lockLog) Write(data []byte) (int, error) {
 
 func (l *lockLog) add(sample lockSample) {
 	held := map[lock]float64{}
-	for table, ofReads := range sample.Tables {
-		for _, k := range slices.Compact([]lock{{table, false}, {table, ofReads}}) {
+	for table, strongest := range sample.Tables {
+		for s := range min(strongest, allReads) + 1 {
+			k := lock{table, s}
 			held[k] = cmp.Or(l.since[k], sample.At)
 			if len(l.longest) < maxLocks || l.longest[k] > 0 {
 				l.longest[k] = max(l.longest[k], time.Duration((sample.At-held[k])*float64(time.Second))+sampleInterval)
@@ -108,22 +120,15 @@ func (l *lockLog) add(sample lockSample) {
 func (l *lockLog) report() (lines []string) {
 	var tables []string
 	for k := range l.longest {
-		if !k.ofReads {
+		if k.strength == someRows {
 			tables = append(tables, k.table)
 		}
 	}
 	slices.SortFunc(tables, func(a, b string) int {
-		return cmp.Or(cmp.Compare(l.longest[lock{b, false}], l.longest[lock{a, false}]), cmp.Compare(a, b))
+		return cmp.Or(cmp.Compare(l.longest[lock{b, someRows}], l.longest[lock{a, someRows}]), cmp.Compare(a, b))
 	})
 	for _, table := range tables[:min(len(tables), maxReported)] {
-		writes, reads := l.longest[lock{table, false}], l.longest[lock{table, true}]
-		text := "writes for " + seconds(writes)
-		if reads == writes {
-			text = "reads and writes for " + seconds(writes)
-		} else if reads > 0 {
-			text += ", and against reads for " + seconds(reads)
-		}
-		lines = append(lines, fmt.Sprintf("It locked the table %s of %s against %s.", table, l.database, text))
+		lines = append(lines, l.describe(table)...)
 	}
 	switch {
 	case l.broken:
@@ -132,6 +137,23 @@ func (l *lockLog) report() (lines []string) {
 		lines = append(lines, fmt.Sprintf("No table of %s was locked for as long as %s.", l.database, seconds(2*sampleInterval)))
 	case len(tables) > maxReported:
 		lines = append(lines, fmt.Sprintf("It locked %d more tables of %s for less time.", len(tables)-maxReported, l.database))
+	}
+	return lines
+}
+
+func (l *lockLog) describe(table string) (lines []string) {
+	rows, writes, reads := l.longest[lock{table, someRows}], l.longest[lock{table, allWrites}], l.longest[lock{table, allReads}]
+	text := "writes for " + seconds(writes)
+	if reads == writes {
+		text = "reads and writes for " + seconds(writes)
+	} else if reads > 0 {
+		text += ", and against reads for " + seconds(reads)
+	}
+	if writes > 0 {
+		lines = append(lines, fmt.Sprintf("It locked the table %s of %s against %s.", table, l.database, text))
+	}
+	if rows > writes {
+		lines = append(lines, fmt.Sprintf("It held the rows that it wrote in the table %s of %s for %s.", table, l.database, seconds(rows)))
 	}
 	return lines
 }

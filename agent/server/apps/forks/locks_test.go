@@ -12,11 +12,11 @@ func TestLocksAreReportedByTheirLongestSpell(t *testing.T) {
 		tables := `null`
 		switch {
 		case i < 10:
-			tables = `{"orders": true, "items": false}`
+			tables = `{"orders": 2, "items": 1, "users": 0}`
 		case i < 30:
-			tables = `{"orders": false}`
+			tables = `{"orders": 1, "users": 0}`
 		case i >= 55:
-			tables = `{"items": false}`
+			tables = `{"items": 1}`
 		}
 		line := fmt.Sprintf("{\"At\": %f, \"Tables\": %s}\n\n", 1000+float64(i)/10, tables)
 		fmt.Fprint(log, line[:7]) // output comes in any pieces
@@ -24,6 +24,7 @@ func TestLocksAreReportedByTheirLongestSpell(t *testing.T) {
 	}
 	want := []string{
 		"It locked the table orders of db against writes for 3.0 s, and against reads for 1.0 s.",
+		"It held the rows that it wrote in the table users of db for 3.0 s.",
 		"It locked the table items of db against writes for 1.0 s.",
 	}
 	if got := log.report(); !slices.Equal(got, want) {

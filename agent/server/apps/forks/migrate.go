@@ -41,12 +41,16 @@ func (h *Handlers) migrate(ctx context.Context, run *operations.Run, p *plan) er
 	if err := h.Settings.WriteInFork(ctx, &p.Fork, needed, ""); err != nil {
 		return err
 	}
-	resumed := slices.ContainsFunc(migrations, func(job *model.Job) bool { return !releases.Replaces(run.Snapshot().Job(job.Namespace, job.ID), job) })
 	locks, err := h.watchLocks(ctx, p)
 	if err != nil {
 		return err
 	}
 	defer locks.stop()
+	resumed := p.Migrating
+	p.Migrating = true
+	if err := run.Save(ctx, p); err != nil {
+		return err
+	}
 	// The scheduler keeps the order of the gates. The release commands follow one by one.
 	gates := len(p.New.Gates)
 	for _, stage := range append([][]*model.Job{migrations[:gates]}, slices.Collect(slices.Chunk(migrations[gates:], 1))...) {

@@ -35,6 +35,8 @@ type plan struct {
 	Notes []string
 	// Asked is set once the fresh backups have been asked for.
 	Asked bool
+	// Migrating is set once a leader has begun the migration, so that another knows that it has missed a part.
+	Migrating bool
 	// Answers has the statuses of the old code's pages before the migration, by their description.
 	Answers map[string]int
 }

@@ -1,6 +1,7 @@
 package forks
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -20,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
+	"github.com/steppe-project/steppe/model/standing"
 )
 
 const (
@@ -28,6 +30,8 @@ const (
 	keepFailed = time.Hour
 	// clearLimit is how long a rehearsal waits for the fork of the one before it to go.
 	clearLimit = 45 * time.Second
+	// watchTime is how long the new code must run. The real release is watched for longer.
+	watchTime = 15 * time.Second
 	// look is the pace at which a rehearsal watches the state.
 	look = 100 * time.Millisecond
 )
@@ -197,8 +201,33 @@ func (h *Handlers) startNew(ctx context.Context, run *operations.Run, p *plan) e
 	if failed != nil {
 		return fmt.Errorf("the new code does not start: %s. %s", failed.Failure, lookAt(&p.Fork, failed.FailedAlloc))
 	}
+	run.Progress("watching the new code")
+	if err := h.watchNew(ctx, p); err != nil {
+		return err
+	}
 	if broken := h.brokenPages(ctx, p, false); len(broken) > 0 {
 		return fmt.Errorf("with the new code, %s. %s", strings.Join(seq.Abridge(broken, 5), ", "), lookAt(&p.Fork, ""))
 	}
-	return run.Say(ctx, "The new code starts, and passes its checks.")
+	return run.Say(ctx, "The new code starts, passes its checks, and has not crashed in %v.", watchTime)
+}
+
+// watchNew fails if one of the new services crashes soon after its start.
+func (h *Handlers) watchNew(ctx context.Context, p *plan) error {
+	for began := time.Now(); time.Since(began) < watchTime; {
+		snap := h.Store.Snapshot()
+		for _, wanted := range seq.Select(p.New.Jobs, func(job *model.Job) bool { return !apps.RunsOnce(job) }) {
+			job := cmp.Or(snap.Job(p.Fork.Namespace, wanted.ID), wanted)
+			for a := range snap.AllocsByJob(p.Fork.Namespace, job.ID) {
+				for _, task := range a.TaskStates {
+					if a.JobVersion == job.Version && (task.Failed || task.LastRestart.After(began.Add(-watchTime))) {
+						return fmt.Errorf("the new code has crashed: %s. %s", cmp.Or(standing.LastCrash(task), job.ID+" has ended"), lookAt(&p.Fork, a.ID))
+					}
+				}
+			}
+		}
+		if !wake.Sleep(ctx, look) {
+			return ctx.Err()
+		}
+	}
+	return nil
 }

@@ -66,8 +66,7 @@ func (h *Handlers) connect(ctx context.Context, req *msg.GitRequest) (*repos.Con
 		if login.KeySeed != nil {
 			c.DeployKey = git.PublicKey(login.KeySeed)
 		}
-		renewsPreviews := s.CopyData && !c.CopyData || s.PublicPreviews != c.PublicPreviews
-		c.dropPreviews(func(i int, _ *repos.Branch) bool { return i >= c.MaxPreviews || renewsPreviews })
+		c.dropPreviews(func(i int, _ *repos.Branch) bool { return i >= c.MaxPreviews || s.CopyData && !c.CopyData })
 		c.want(&c.Main, "")
 		c.record(found)
 		c.Main.Asked = true
@@ -127,6 +126,9 @@ func checkRequest(snap *state.Snapshot, s *repos.Source, r *repos.Request) error
 		return conflict("the app %q follows the branch %s: to follow another, give it with -watch", s.App, s.Main.Name)
 	case s.Repository == "" && len(slices.Collect(snap.Sources(state.Range{Namespace: s.Namespace}))) >= maxSources:
 		return conflict("namespace %q has %d repositories: remove one with steppe git delete", s.Namespace, maxSources)
+	}
+	if r.PublicPreviews != nil && *r.PublicPreviews != s.PublicPreviews && len(s.Previews) > 0 {
+		return conflict("-public-previews changes only while %s has no previews: first delete them with steppe preview delete", s.App)
 	}
 	if r.Rehearse != nil || r.PublicPreviews != nil {
 		if err := fsm.Gate(feature.Postgres, snap.FeatureLevel()); err != nil {

@@ -123,16 +123,13 @@ func databaseOption(snap *state.Snapshot, s *repos.Source, database *model.Job) 
 func previewNamespace(snap *state.Snapshot, s *repos.Source, b *repos.Branch) *tenancy.Namespace {
 	meta := map[string]string{repos.MetaPreview: s.Key()}
 	now := snap.Namespace(b.Namespace)
-	for key, wanted := range map[string]bool{repos.MetaLogin: !s.PublicPreviews, metaClosed: s.CopyData} {
+	for key, wanted := range map[string]bool{repos.MetaLogin: !s.PublicPreviews, repos.MetaClosed: s.CopyData} {
 		if wanted && (now == nil && snap.FeatureLevel() >= feature.Postgres || now != nil && now.Meta[key] != "") {
 			meta[key] = "on"
 		}
 	}
 	return repos.NamespaceBelow(snap.Namespace(s.Namespace), b.Namespace, "A preview of "+s.App+". It is deleted with its branch.", meta)
 }
-
-// metaClosed marks the namespace of a preview that has production's data, and so is closed like a fork's.
-const metaClosed = "steppe.preview.closed"
 
 // confinement returns the commands that make a preview's namespace with its network policies.
 func confinement(snap *state.Snapshot, ns *tenancy.Namespace) []fsm.Body {
@@ -141,7 +138,7 @@ func confinement(snap *state.Snapshot, ns *tenancy.Namespace) []fsm.Body {
 		return &fsm.PutNetworkPolicy{Policy: policy.Policy{Namespace: ns.Name, Name: name, Subject: subject, Rules: rules}}
 	}
 	own, internet := &model.NetworkRule{Job: policy.Any}, repos.InternetRules(snap.MeshConfig().Range)
-	if ns.Meta[metaClosed] == "" {
+	if ns.Meta[repos.MetaClosed] == "" {
 		return []fsm.Body{&fsm.UpsertNamespace{Namespace: ns}, outbound("preview", policy.Subject{}, append([]*model.NetworkRule{own}, internet...)...)}
 	}
 	return []fsm.Body{

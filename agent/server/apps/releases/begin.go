@@ -41,6 +41,8 @@ type Change struct {
 	priors []apps.Prior
 	paths  []string // of the changed variables that the app reads
 	first  bool     // none of the app's jobs exists yet
+	// unsaved names a volume that a release command may change without a backup.
+	unsaved string
 }
 
 // Compare notes what the write changes.
@@ -225,6 +227,9 @@ func (c *Change) Begin(steps []fsm.Step, now time.Time) (*apps.Release, []fsm.St
 	}
 	c.describe(p)
 	steps = c.schedule(p, steps)
+	if err := c.checkBackedUp(); err != nil {
+		return nil, nil, err
+	}
 	if err := fsm.CheckDataIsFree(c.Before, &p.Record); err != nil { // the commit would only say that the state has changed
 		return nil, nil, err
 	}

@@ -4,13 +4,16 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/sets"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
@@ -22,6 +25,14 @@ func (c *Change) Lasting() string {
 		return ""
 	}
 	return cmp.Or(c.changesOthers(), c.reachesFurther(), c.changesAccess())
+}
+
+// checkBackedUp refuses an agent's release command whose data no backup would bring back, except in a fork.
+func (c *Change) checkBackedUp() error {
+	if !c.ByAgent || c.unsaved == "" || repos.IsFork(c.Before.Namespace(c.Namespace)) {
+		return nil
+	}
+	return rpc.Irreversible("a release command on the volume " + c.unsaved + ", which has no backups,")
 }
 
 // changesOthers looks for a job or variable that is changed, and that the app's history does not keep.
@@ -42,7 +53,7 @@ func (c *Change) changesOthers() string {
 	return ""
 }
 
-// reachesFurther looks for data that the app's code could not have written before: that of others' volumes, and of its machine.
+// reachesFurther looks for what the app's code could not reach before: other volumes, its machine, and more of the network.
 func (c *Change) reachesFurther() string {
 	history := HistoryOf(c.Before, c.Namespace, c.App)
 	had := slices.Clone(history.Jobs)
@@ -57,6 +68,10 @@ func (c *Change) reachesFurther() string {
 	}
 	for _, job := range seq.Select(c.jobs, c.writes) {
 		for _, g := range job.TaskGroups {
+			old := cmp.Or(c.was(job), &model.Job{}).Group(g.Name)
+			if old != nil && job.Meta[apps.MetaDatabase] == "" && !reflect.DeepEqual(old.NetworkPolicy, g.NetworkPolicy) {
+				return "what a change of the network policy of " + job.ID + " lets in or out"
+			}
 			for _, r := range g.VolumeRequests() {
 				isFresh := r.Create && !r.IsCSI() && len(c.Before.VolumesNamed(c.Namespace, r.SourceFor(0))) == 0
 				if !isFresh && !slices.Contains(known, r.SourceFor(0)) {

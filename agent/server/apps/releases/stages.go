@@ -189,14 +189,18 @@ func (o *order) askForBackup(p *pass) {
 	}
 	c := o.Before.BackupConfig()
 	p.Work.Volumes = map[string]string{}
+	skip := func(volume string) {
+		p.say("volume %s is not backed up first: see steppe backup status", volume)
+		o.unsaved = volume
+	}
 	for _, id := range ids {
 		for _, name := range VolumeNames(cmp.Or(o.After.Job(o.Namespace, id), &model.Job{})) {
 			if o.Before.CSIVolume(o.Namespace, name) != nil {
-				p.say("volume %s is not backed up first: see steppe backup status", name)
+				skip(name)
 			}
 			for _, v := range slices.DeleteFunc(slices.Clone(o.Before.VolumesNamed(o.Namespace, name)), o.Before.IsSpare) {
 				if c == nil || c.Settings.Disabled || !v.BackedUp() || v.State != model.VolumeReady {
-					p.say("volume %s is not backed up first: see steppe backup status", name)
+					skip(name)
 					continue
 				}
 				p.Work.Volumes[v.ID] = lastBackup(o.Before, v.ID)

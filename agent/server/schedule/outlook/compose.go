@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/claims"
 	"github.com/steppe-project/steppe/model/loss"
+	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -181,7 +182,8 @@ func (m *machine) add(namespace string, names []string, r loss.Risk, predicate s
 		if namespace != model.DefaultNamespace {
 			r.Text = namespace + "/" + r.Text
 		}
-		if !slices.ContainsFunc(m.Risks, func(other loss.Risk) bool { return other.Text == r.Text }) {
+		isCopy := repos.IsFork(m.Namespace(namespace)) // its loss costs nothing
+		if !isCopy && !slices.ContainsFunc(m.Risks, func(other loss.Risk) bool { return other.Text == r.Text }) {
 			m.Risks = append(m.Risks, r)
 		}
 	}

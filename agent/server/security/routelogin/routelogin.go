@@ -26,6 +26,9 @@ import (
 // maxState bounds what a visitor can put into a pass.
 const maxState = 64
 
+// maxRoles keeps a pass within a cookie. Of more roles, it has only those that the host's routes name.
+const maxRoles = 32
+
 // Handlers answers the calls of the login page. All fields are required.
 type Handlers struct {
 	Store *state.Store
@@ -93,6 +96,11 @@ func (h *Handlers) visit(ctx context.Context, r *msg.LoginRequest) (*msg.LoginRe
 	}
 	c := describe(snap, t, routes[0].Namespace, signed)
 	c.Audience, c.Proof.State = jwt.Audience{pass.URL(r.Host)}, r.State
+	if len(c.Roles) > maxRoles {
+		c.Roles = seq.Select(c.Roles, func(role string) bool {
+			return slices.ContainsFunc(routes, func(e *routing.Entry) bool { return slices.Contains(e.Route.Login.Roles, role) })
+		})
+	}
 	// A host that would refuse the visitor does not learn who they are either.
 	if slices.ContainsFunc(routes, func(e *routing.Entry) bool { return c.Admitted(e.Namespace, e.Route.Login) }) {
 		out.Pass, err = h.Sign(ctx, c)

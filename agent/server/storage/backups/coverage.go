@@ -21,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/backup"
+	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
@@ -142,7 +143,7 @@ func uncovered(snap *state.Snapshot) []backup.Uncovered {
 			paths[saved.Restore.LostNodeID] = append(paths[saved.Restore.LostNodeID], v.HostPath)
 		}
 		paths[node] = append(paths[node], v.HostPath)
-		if !v.BackedUp() && v.State == model.VolumeReady && !footprint.IsSystemPath(v.HostPath) {
+		if !v.BackedUp() && v.State == model.VolumeReady && !footprint.IsSystemPath(v.HostPath) && !repos.IsFork(snap.Namespace(v.Namespace)) {
 			out = append(out, uncoveredVolume(snap, v))
 		}
 	}

@@ -22,6 +22,10 @@ func main() {
 	if os.Getenv("MODE") == "broken" {
 		log.Fatal("the MODE broken is not known")
 	}
+	if os.Getenv("QUERY") == "crash later" {
+		os.Unsetenv("DATABASE_URL")
+		time.AfterFunc(8*time.Second, func() { log.Fatal("the last words") })
+	}
 	http.HandleFunc("/{$}", query)
 	http.HandleFunc("/dial", func(w http.ResponseWriter, r *http.Request) {
 		conn, err := net.DialTimeout("tcp", r.FormValue("to"), 2*time.Second)
