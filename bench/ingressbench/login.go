@@ -45,12 +45,9 @@ func (b *bench) startWithLogin(ctx context.Context, pair *routing.KeyPair) (s su
 	if s.pid, err = b.startSteppe(ctx, s, t); err != nil {
 		return s, err
 	}
-	if err := awaitAnswer(ctx, s); err != nil {
-		return s, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	if awaitAnswer(ctx, subject{port: s.port}) == nil {
+	stranger := s
+	stranger.cookie = ""
+	if _, err := b.load(ctx, stranger, secure); err == nil {
 		return s, errors.New("the route with a login admits everybody")
 	}
 	return s, nil

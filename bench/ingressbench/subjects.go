@@ -99,7 +99,7 @@ func (b *bench) startAll(ctx context.Context) ([]subject, error) {
 	if err != nil {
 		return nil, err
 	}
-	subjects := []subject{nginx, many, one, guarded}
+	subjects := []subject{nginx, many, one}
 	traefik.pid, err = b.start("traefik", "--entrypoints.plain.address=127.0.0.1:9020", "--entrypoints.secure.address=127.0.0.1:9021",
 		"--providers.file.filename=routes.yml", "--global.checknewversion=false", "--global.sendanonymoususage=false")
 	switch {
@@ -115,7 +115,7 @@ func (b *bench) startAll(ctx context.Context) ([]subject, error) {
 			return nil, err
 		}
 	}
-	return subjects, nil
+	return append(subjects, guarded), nil
 }
 
 func (b *bench) writeFiles() (*routing.KeyPair, error) {
@@ -188,7 +188,6 @@ func awaitAnswer(ctx context.Context, s subject) error {
 		return err
 	}
 	request.Host = hostName(0)
-	request.Header.Set("Cookie", s.cookie)
 	for {
 		response, err := http.DefaultClient.Do(request)
 		if err == nil {
