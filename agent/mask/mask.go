@@ -168,9 +168,9 @@ func (m *masker) readsOutput(namespace string) bool {
 }
 
 // SeesFormerSecrets reports whether a caller gets the plain values that have become secrets. Whoever may submit jobs can read
-// those anyway, and must get a job as it is.
+// those anyway, and must get a job as it is. A coding agent is shown no secret all the same.
 func SeesFormerSecrets(who *acl.Principal, namespace string) bool {
-	return who.May(acl.Namespace, namespace, acl.SubmitJob) || who.May(acl.Namespace, namespace, acl.RegisterJob)
+	return (who.May(acl.Namespace, namespace, acl.SubmitJob) || who.May(acl.Namespace, namespace, acl.RegisterJob)) && !who.UndoableOnly()
 }
 
 // job hides the values that are secrets in this version of a job or in a later one, and those that a rollback has brought back.

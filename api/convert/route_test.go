@@ -18,6 +18,7 @@ func TestRouteParsesBack(t *testing.T) {
 		Allow: []string{"::1"}, Closed: "why",
 		BasicAuth:   &model.RouteBasicAuth{Realm: "r", Users: []string{"ann:$apr1$a$b"}, Variable: "users"},
 		ForwardAuth: &model.RouteForwardAuth{URL: "http://auth", CopyHeaders: []string{"X-User"}},
+		Login:       &model.RouteLogin{Roles: []string{"support"}, Open: []string{"/x/hook"}},
 		RateLimit:   &model.RouteRateLimit{Requests: 1, Per: time.Minute, Burst: 2}, MaxBodyBytes: 1 << 33,
 		StickyCookie: "c", Canary: &model.RouteCanary{Percent: 5, Header: "X-C", Value: "v"},
 		Protocol: model.RouteHTTPS, TLSServerName: "d.test", Timeout: time.Hour, Idle: time.Minute, HTTPS: model.HTTPSRequired, Certificate: "tls",
@@ -32,7 +33,7 @@ func TestRouteParsesBack(t *testing.T) {
 			t.Errorf("%s is not covered: set it here, and write it in AddRoute", field.Name)
 		}
 	}
-	for _, want := range []*model.Route{full, {Path: "/"}, {Hosts: []string{"*"}, Path: "/", Exact: true}} {
+	for _, want := range []*model.Route{full, {Path: "/"}, {Path: "/", Login: &model.RouteLogin{}}, {Hosts: []string{"*"}, Path: "/", Exact: true}} {
 		job := NewJob("j")
 		job.Add("group", "g").Add("service").Set("name", "s").AddRoute(want)
 		f, err := jobspec.Parse("j.hcl", job.Bytes(), jobspec.Options{})

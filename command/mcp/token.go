@@ -18,7 +18,7 @@ var token = &base.Command{
 	Long: "Prints the token's secret. The role deploys apps, changes their settings, forks them, and reads their status and logs, in one " +
 		"namespace or with -namespace '*' in all. It reads no secret, and the servers refuse it whatever cannot be undone. " +
 		"The timeline shows NAME as the author of its changes. Needs a management token.",
-	Example: "steppe mcp token > ~/.config/steppe/agent.token\nsteppe mcp token -namespace staging -ttl 8h reviewer",
+	Example: "steppe mcp token\nsteppe mcp token -namespace staging -ttl 8h reviewer",
 	New:     func() base.Runner { return &issuing{} },
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/memlog"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -14,6 +15,7 @@ import (
 func TestPreviewsAndForksFollowTheRulesOfTheirNamespace(t *testing.T) {
 	log := memlog.New()
 	log.Must(&fsm.FeatureLevel{Level: feature.Postgres})
+	log.Must(&fsm.SetMesh{Config: mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange, Port: mesh.DefaultPort}})
 	h := &Handlers{Config: Config{Store: log.Store, Host: log, Now: time.Now}}
 	source := repos.Source{Namespace: "default", App: "shop", Previews: []repos.Branch{{Name: "fix", Namespace: "preview-fix--shop"}}}
 	fork := &repos.Fork{Parent: "default", App: "shop", Name: "1", ExpireTime: time.Now().Add(time.Hour).UnixNano()}
