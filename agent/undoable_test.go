@@ -149,7 +149,7 @@ func TestAgentRoleCanBeUndone(t *testing.T) {
 		{"PUT /v1/apply/commit", `{"Jobs":[{` + jobJSON("default", "web", "") + `}],` + release + `}`},
 		{"PUT /v1/apply/commit", `{"Jobs":[{` + idleApp("pruned") + `}],"Purge":[{"Namespace":"default","ID":"web"}],` + release + `}`},
 		{"PUT /v1/apply/commit", `{"Jobs":[{` + idleApp("other") + `}],"Variables":[{"Path":"others","Items":{"k":"new"}}],` + release + `}`},
-		{"PUT /v1/apply/commit", `{"Jobs":[{` + strings.Replace(idleApp("a"), `"Config":{`, `"Config":{"volumes":["others:/data"],`, 1) + `}],` + release + `}`},
+		{"PUT /v1/apply/commit", `{"Jobs":[{` + strings.Replace(idleApp("a"), `"Config":{`, `"Config":{"volumes":["others:/a"],`, 1) + `}],` + release + `}`},
 		{"PUT /v1/apply/commit", `{"Jobs":[{` + strings.Replace(idleApp("b"), `"Config":{`, `"Config":{"volumes":["/srv:/data"],`, 1) + `}],` + release + `}`},
 		{"PUT /v1/apply/commit", `{"Jobs":[{` + strings.Replace(idleApp("c"), "shop.example.com", "new.example.com", 1) + `}],` + release + `}`},
 		{"PUT /v1/var/any", `{"Items":{"k":"v"}}`},

@@ -35,7 +35,8 @@ func (x *tx) requireLoginPage(e *routing.Entry) error {
 	case e.Route.Login == nil || !e.Served():
 		return nil
 	case x.ACLSettings() == nil:
-		return model.Errorf(model.CodeConflict, "the login of %s is for teammates, and this cluster has no access control: see steppe acl bootstrap -help", e.Host)
+		return model.Errorf(model.CodeConflict,
+			"the login of %s is for teammates, and this cluster has no access control: see steppe acl bootstrap -help", e.Host)
 	case page == "":
 		return model.Errorf(model.CodeConflict, "the login of %s needs the login page, whose host name a route has: give it another, with %s", e.Host, choose)
 	case routing.IsLocalhost(page) && !routing.IsLocalhost(e.Host):

@@ -293,6 +293,14 @@ func (s *Server) registerObjects(admission admit.Config) {
 	s.objects.AddOperations(s.operations)
 }
 
+// registerAccess adds the handlers that tell who somebody is.
+func (s *Server) registerAccess() {
+	srv, d := s.deps.RPC, s.deps
+	s.access.Register(srv)
+	(&routelogin.Handlers{Store: d.Store, Host: d.Host, Sign: s.signer.SignPass, Now: d.Now}).Register(srv)
+	rpc.Handle(srv, msg.IdentitySign, s.signer.Sign)
+}
+
 // register adds all handlers.
 func (s *Server) register() {
 	srv, d := s.deps.RPC, s.deps
@@ -334,8 +342,7 @@ func (s *Server) register() {
 	(&enroll.Handlers{ID: s.cfg.ID, Addr: s.cfg.Addr, Region: s.cfg.Region, Store: d.Store, Host: d.Host, Members: d.Members,
 		Federated: d.Federated, Reach: s.reach, Node: srv.Node}).Register(srv)
 	s.features.Register(srv)
-	s.access.Register(srv)
-	(&routelogin.Handlers{Store: d.Store, Host: d.Host, Sign: s.signer.SignPass, Now: d.Now}).Register(srv)
+	s.registerAccess()
 	s.serveRotations()
 	s.secrets.Register(srv)
 	s.watches.Register(srv)
@@ -359,7 +366,6 @@ func (s *Server) register() {
 	s.history.Register(srv)
 	s.scaler.Register(srv)
 	control.NewGCHandlers(d.Store, d.Host, d.Now).Register(srv)
-	rpc.Handle(srv, msg.IdentitySign, s.signer.Sign)
 	s.hub.Register(srv)
 	s.catalog.Register(srv, s.otherServers, d.Now)
 	s.lease.Register(srv)

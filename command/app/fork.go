@@ -103,7 +103,8 @@ func listForks(ctx context.Context, o *base.IO, args []string, data base.DataOpt
 	o.TableOr("No forks. To make one: steppe fork APP", []string{"App", "Name", "Status", "Data Of", "Release", "Expires In", "Namespace", "URL"},
 		base.Rows(all, func(f *repos.Fork) []string {
 			return []string{
-				f.App, f.Name, f.Status, time.Unix(0, f.At).Format(time.DateTime), fmt.Sprint("v", f.Release), timeLeft(f), f.Namespace, strings.Join(f.URLs, " "),
+				f.App, f.Name, f.Status, time.Unix(0, f.At).Format(time.DateTime), fmt.Sprint("v", f.Release), timeLeft(f), f.Namespace,
+				strings.Join(f.URLs, " "),
 			}
 		}))
 	return nil

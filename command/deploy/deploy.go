@@ -33,7 +33,8 @@ var Deploy = &base.Command{
 		"The cluster fetches a git repository itself, and with -watch deploys every push. See also steppe git and steppe preview.\n" +
 		"Domains, databases, and the variables, -start, -build, -output and -builder of source code are settings, so later deploys keep them.",
 	Example: "steppe deploy\nsteppe deploy -db postgres -domain shop.example.com -env-file .env.production\nsteppe deploy -rehearse\n" +
-		"steppe deploy -regions eu,us\nsteppe deploy https://example.com/templates/umami.yaml\nsteppe deploy git@git.example.com:acme/shop -watch main -previews",
+		"steppe deploy -regions eu,us\nsteppe deploy https://example.com/templates/umami.yaml\n" +
+		"steppe deploy git@git.example.com:acme/shop -watch main -previews",
 	New: func() base.Runner { return &deployer{} },
 
 	WarnsOfRisks: true,

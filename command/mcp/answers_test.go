@@ -79,7 +79,8 @@ func TestAnAgentsTextIsNoOption(t *testing.T) {
 func TestCommandsGetNoOtherCredentials(t *testing.T) {
 	t.Setenv("NOMAD_TOKEN", "operator")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "operator")
-	if env := strings.Join(environment(api.Config{Token: "agent"}, ""), " "); strings.Contains(env, "operator") || !strings.Contains(env, "STEPPE_TOKEN=agent") {
+	env := strings.Join(environment(api.Config{Token: "agent"}, ""), " ")
+	if strings.Contains(env, "operator") || !strings.Contains(env, "STEPPE_TOKEN=agent") {
 		t.Errorf("the environment is %s", env)
 	}
 }

@@ -112,7 +112,7 @@ func checkToken(ctx context.Context, client *api.Client) error {
 	case err != nil:
 		return fmt.Errorf("the agent's token cannot be checked: %w", err)
 	case !rights.Enabled:
-		return model.Errorf(model.CodeDenied, "this cluster has no access control, so nothing would limit an agent: turn it on with steppe acl bootstrap -enable")
+		return model.Errorf(model.CodeDenied, "this cluster has no access control, so nothing would limit an agent: see steppe acl bootstrap -enable")
 	case !rights.UndoableOnly:
 		return model.Errorf(model.CodeDenied, "this token may do what cannot be undone, so no agent gets it: make one with steppe mcp token")
 	}

@@ -1,8 +1,8 @@
 package state
 
 import (
-	"net"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/ipv6"
@@ -13,7 +13,7 @@ import (
 func (s *Snapshot) MachineAddresses(servers []string) []string {
 	addresses := append(slices.Clone(servers), s.IngressSettings().Floating())
 	for n := range s.Nodes(Range{}) {
-		host, _, _ := net.SplitHostPort(n.HTTPAddr)
+		host := strings.Trim(n.HTTPAddr[:max(strings.LastIndex(n.HTTPAddr, ":"), 0)], "[]")
 		addresses = append(append(addresses, host, n.Attributes[model.AttrAddress]), ipv6.Of(n)...)
 		if n.NodeResources == nil {
 			continue

@@ -124,7 +124,8 @@ func (r *ForkRequest) Check() error {
 // Rules returns the outbound rules for Allow. inner is the range of the cluster's network.
 func (a *ForkAccess) Rules(inner string) (rules []*model.NetworkRule, err error) {
 	if len(a.Allow) > maxAllowed || len(strings.Join(append(a.Secrets[:len(a.Secrets):len(a.Secrets)], a.Allow...), " ")) > 4<<10 {
-		return nil, model.Errorf(model.CodeInvalid, "a fork can be allowed %d destinations, and their names and those of its secrets can have 4 KiB", maxAllowed)
+		return nil, model.Errorf(model.CodeInvalid,
+			"a fork can be allowed %d destinations, and their names and those of its secrets can have 4 KiB", maxAllowed)
 	}
 	for _, text := range a.Allow {
 		if text == Internet {
@@ -151,5 +152,5 @@ func allowedRule(text string) (*model.NetworkRule, error) {
 	if model.PlainName(namespace, model.MaxNameLength, "-") && model.PlainName(job, model.MaxNameLength, "-_.") {
 		return &model.NetworkRule{Namespace: namespace, Job: job}, nil
 	}
-	return nil, fmt.Errorf("write %s, an address such as 203.0.113.7:443, a range, or NAMESPACE/JOB. A host name can have other addresses at any time", Internet)
+	return nil, fmt.Errorf("write %s, an address such as 203.0.113.7:443, a range, or NAMESPACE/JOB. A host name's addresses can change", Internet)
 }

@@ -134,7 +134,8 @@ func (v *visit) proceed(r *msg.LoginRequest) error {
 	case v.to == nil:
 		v.show(http.StatusOK, "Logged in", paragraph("You are logged in as "+out.Name+".")+logoutLink)
 	case out.Pass == "":
-		return v.showForm(http.StatusForbidden, "You are logged in as "+out.Name+", who has no access to this address. Ask an administrator, or log in as somebody else.")
+		return v.showForm(http.StatusForbidden,
+			"You are logged in as "+out.Name+", who has no access to this address. Ask an administrator, or log in as somebody else.")
 	default:
 		to := "/" + strings.TrimLeft(v.to.RequestURI(), "/")
 		if v.to.Fragment != "" {

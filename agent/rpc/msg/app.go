@@ -22,7 +22,8 @@ var (
 	}
 
 	DatabaseList   = rpc.Method[StatusRequest, DatabasesResponse]{Name: "Database.List", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
-	DatabaseCreate = rpc.Method[DatabaseRequest, DatabaseResponse]{Name: "Database.Create", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob).Undoable()}
+	DatabaseCreate = rpc.Method[DatabaseRequest, DatabaseResponse]{Name: "Database.Create",
+		Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob).Undoable()}
 	DatabaseAttach = rpc.Method[DatabaseRequest, DatabaseResponse]{Name: "Database.Attach", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
 	// DatabaseDelete also needs the permissions to delete the volume and the variable.
 	DatabaseDelete = rpc.Method[DatabaseDeleteRequest, OperationResponse]{

@@ -9,7 +9,8 @@ import (
 // ImageInspect returns the ports and volumes that an image declares, to callers that may run the image. A server picks the
 // nodes, and asks them with ClientImageInspect.
 var (
-	ImageInspect       = rpc.Method[ImageInspectRequest, ImagesResponse]{Name: "Image.Inspect", Idempotent: true, Needs: named(acl.SubmitJob).Audited().Undoable()}
+	ImageInspect = rpc.Method[ImageInspectRequest, ImagesResponse]{Name: "Image.Inspect",
+		Idempotent: true, Needs: named(acl.SubmitJob).Audited().Undoable()}
 	ClientImageInspect = rpc.Method[ImageInspectRequest, ImagesResponse]{Name: "Client.ImageInspect", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 )
 

@@ -18,7 +18,8 @@ import (
 var (
 	// ObjectsWrite checks permissions with CheckObject for each object. The request's other parts need the same permissions as
 	// their own methods.
-	ObjectsWrite = rpc.Method[ObjectsWriteRequest, ObjectsWriteResponse]{Name: "Objects.Write", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides.Undoable()}
+	ObjectsWrite = rpc.Method[ObjectsWriteRequest, ObjectsWriteResponse]{Name: "Objects.Write",
+		Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides.Undoable()}
 	// ObjectsList lists the Kubernetes objects that the caller may read, of the kinds that Steppe converts to jobs, variables
 	// or policies. The list is empty until the cluster has activated the feature level Objects.
 	ObjectsList = rpc.Method[StatusRequest, ObjectsListResponse]{Name: "Objects.List", Forward: rpc.LeaderOrStale, Needs: rows(acl.ReadJob)}

@@ -15,7 +15,8 @@ var (
 	VariableGet     = rpc.Method[IDQuery, VariablesResponse]{Name: "Variables.Read", Forward: rpc.LeaderOrStale, Needs: readsSecret}
 	VariableList    = rpc.Method[IDQuery, VariablesResponse]{Name: "Variables.List", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
 	VariableHistory = rpc.Method[IDQuery, VariablesResponse]{Name: "Variables.History", Forward: rpc.LeaderOrStale, Needs: readsSecret}
-	VariablePut     = rpc.Method[VariableRequest, VariableResponse]{Name: "Variables.Put", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides.Undoable()}
+	VariablePut     = rpc.Method[VariableRequest, VariableResponse]{Name: "Variables.Put",
+		Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides.Undoable()}
 	VariableDelete  = rpc.Method[VariableRequest, VariableResponse]{Name: "Variables.Delete", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
 	VariableAcquire = rpc.Method[VariableRequest, VariableResponse]{Name: "Variables.AcquireLock",
 		Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}

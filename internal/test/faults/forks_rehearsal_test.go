@@ -16,7 +16,9 @@ func (f *forked) rehearsals(shop string) {
 
 	slow := migration("BEGIN; ALTER TABLE orders RENAME total TO amount; SELECT pg_sleep(10); COMMIT")
 	out := f.cli("deploy", "-rehearse-only", f.project("SELECT count(amount) FROM orders", slow))
-	for _, want := range []string{`took 1\d\.\d s`, `locked the table public.orders of shop-db against reads and writes for (9\.[5-9]|1[01]\.\d) s`, "old code FAILS"} {
+	for _, want := range []string{
+		`took 1\d\.\d s`, `locked the table public.orders of shop-db against reads and writes for (9\.[5-9]|1[01]\.\d) s`, "old code FAILS",
+	} {
 		if !regexp.MustCompile(want).MatchString(out) {
 			f.t.Errorf("the rehearsal does not say %q:\n%s", want, out)
 		}

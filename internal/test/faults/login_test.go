@@ -133,7 +133,8 @@ func newGuardedApps(t testing.TB) (*paired, *x509.CertPool) {
 		b := p.browser(a, roots)
 		p.poll(a.Name+" serves both hosts", 2*Patience, func() error {
 			token := pass.TokenHeader + ": " + a.API.Config().Token
-			return errors.Join(b.open("https://wiki.apps.test/", token).is(200, "wiki.apps.test"), b.open("https://admin.apps.test/", token).is(200, "admin.apps.test"))
+			return errors.Join(b.open("https://wiki.apps.test/", token).is(200, "wiki.apps.test"),
+				b.open("https://admin.apps.test/", token).is(200, "admin.apps.test"))
 		})
 	}
 	return p, roots
@@ -172,7 +173,8 @@ func TestLogin(t *testing.T) {
 	script.wants(script.open("https://"+wiki+"/", "Accept: */*", "Cookie: "+cookie), 200, wiki)
 	script.wants(script.open("https://"+admin+"/", "Accept: */*", "Cookie: "+cookie), 401, admin)
 	script.wants(script.open("https://"+admin+"/", pass.TokenHeader+": "+reader.SecretID), 403, admin)
-	if seen := script.wants(script.open("https://"+admin+"/headers/", pass.TokenHeader+": "+support.SecretID), 200, admin); strings.Contains(seen.text, support.SecretID) {
+	seen = script.wants(script.open("https://"+admin+"/headers/", pass.TokenHeader+": "+support.SecretID), 200, admin)
+	if strings.Contains(seen.text, support.SecretID) {
 		t.Errorf("the app gets the token: %s", seen.text)
 	}
 
@@ -191,7 +193,8 @@ func TestLogin(t *testing.T) {
 	tabs.wants(tabs.logIn("https://"+wiki+"/", support.SecretID), 200, wiki)
 	p.cli("acl", "token", "delete", support.AccessorID)
 	p.poll("a removed teammate is refused", Patience, func() error {
-		return errors.Join(tabs.open("https://"+wiki+"/").is(200, loginHost), script.open("https://"+admin+"/", pass.TokenHeader+": "+support.SecretID).is(401, admin))
+		return errors.Join(tabs.open("https://"+wiki+"/").is(200, loginHost),
+			script.open("https://"+admin+"/", pass.TokenHeader+": "+support.SecretID).is(401, admin))
 	})
 
 	project := func(service, login string) string {

@@ -76,7 +76,8 @@ func (h *Handlers) forkKind() operations.Kind {
 		if failed != nil {
 			return fmt.Errorf("v%d does not start there: %s. %s", p.Fork.Release, failed.Failure, lookAt(&p.Fork, failed.FailedAlloc))
 		}
-		return run.Say(ctx, "The fork %s runs v%d with the data of %s, in the namespace %s.", p.Fork.Name, p.Fork.Release, timeText(p.Fork.At), p.Fork.Namespace)
+		return run.Say(ctx, "The fork %s runs v%d with the data of %s, in the namespace %s.",
+			p.Fork.Name, p.Fork.Release, timeText(p.Fork.At), p.Fork.Namespace)
 	}
 	return operations.Kind{
 		Name: kindFork, Needs: msg.ForkDelete.Needs, Undo: h.undo(repos.MaxForkTTL),

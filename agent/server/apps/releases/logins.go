@@ -18,7 +18,8 @@ func (c *Change) CheckLogins() error {
 			for _, address := range seq.SortedKeys(after) {
 				if guard, had := before[address]; after[address] == "" && (guard != "" || !had) {
 					return model.Errorf(model.CodeConflict, "%s would be open to everybody, because the %s would end with the service %s: "+
-						"write it into the file, or first end it with steppe domain add %s", address, apps.Describe(s), job.ID, hint.InNamespace(c.Namespace, c.App))
+						"write it into the file, or first end it with steppe domain add %s",
+						address, apps.Describe(s), job.ID, hint.InNamespace(c.Namespace, c.App))
 				}
 			}
 		}

@@ -87,7 +87,8 @@ func (h *Handlers) visit(ctx context.Context, r *msg.LoginRequest) (*msg.LoginRe
 	if t.ExpirationTime != nil && t.ExpirationTime.Before(ends) {
 		ends = *t.ExpirationTime
 	}
-	signed := jwt.Claims{Issuer: pass.URL(r.Page), Audience: jwt.Audience{pass.URL(r.Page)}, IssuedAt: jwt.NewNumericDate(h.Now()), Expiry: jwt.NewNumericDate(ends)}
+	page := pass.URL(r.Page)
+	signed := jwt.Claims{Issuer: page, Audience: jwt.Audience{page}, IssuedAt: jwt.NewNumericDate(h.Now()), Expiry: jwt.NewNumericDate(ends)}
 	out := &msg.LoginResponse{Name: nameOf(t), Expires: ends.Unix()}
 	session := &pass.Proof{Token: t.AccessorID, Rights: revisionOf(t), Session: true, Disposable: disposable}
 	out.Session, err = h.Sign(ctx, &pass.Claims{Claims: signed, Proof: session})

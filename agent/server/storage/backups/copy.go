@@ -33,7 +33,8 @@ type Data struct {
 }
 
 func (c Copy) request(who *acl.Principal, snap *state.Snapshot) (*restoreRequest, error) {
-	q := &restoreRequest{RestoreRequest: backup.RestoreRequest{Volume: c.Volume, As: c.As, At: c.At, NodeID: c.NodeID}, who: who, snap: snap, namespace: c.Namespace}
+	asked := backup.RestoreRequest{Volume: c.Volume, As: c.As, At: c.At, NodeID: c.NodeID}
+	q := &restoreRequest{RestoreRequest: asked, who: who, snap: snap, namespace: c.Namespace}
 	if err := q.find(); err != nil {
 		return nil, err
 	}
