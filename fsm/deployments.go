@@ -140,19 +140,25 @@ func (x *tx) rollbackTarget(d *model.Deployment, revertID string) *model.Job {
 		d.StatusDescription += ": there is no stable version to go back to"
 		return nil
 	}
+	version := number(stable.Version)
+	stable, err := x.withLogins(stable, job)
+	if err != nil {
+		d.StatusDescription += ": the job does not go back, because " + err.Error()
+		return nil
+	}
 	if same, err := message.SameSpec(stable, job); err != nil || same {
 		d.StatusDescription += ": the newest stable version asks for the same, so there is nothing to go back to"
 		return nil
 	}
-	err := x.admit(stable, job)
+	err = x.admit(stable, job)
 	if err == nil && x.FeatureLevel() >= feature.Gates { // the gate would fail the whole command, and the deployment would stay active
 		err = CheckViolations(&x.Snapshot, stable, append(x.replacedBy(d), job)...)
 	}
 	if err != nil {
-		d.StatusDescription += ": the job does not go back to version " + number(stable.Version) + ": " + err.Error()
+		d.StatusDescription += ": the job does not go back to version " + version + ": " + err.Error()
 		return nil
 	}
-	d.StatusDescription += ": the job goes back to version " + number(stable.Version)
+	d.StatusDescription += ": the job goes back to version " + version
 	return stable
 }
 

@@ -75,6 +75,10 @@ func (c *RevertJob) apply(x *tx) (result, error) {
 	if x.FeatureLevel() >= feature.Apps {
 		to = apps.WithAttachments(to, now)
 	}
+	to, err := x.withLogins(to, now)
+	if err != nil {
+		return nil, err
+	}
 	if err := model.CheckJobUpdate(now, to); err != nil {
 		return nil, err
 	}
@@ -111,6 +115,14 @@ func (c *RevertJob) apply(x *tx) (result, error) {
 		return nil, err
 	}
 	return x.jobResult(next, c.Eval)
+}
+
+// withLogins keeps a job's return to an earlier version from opening a host.
+func (x *tx) withLogins(to, now *model.Job) (*model.Job, error) {
+	if x.FeatureLevel() < feature.Postgres {
+		return to, nil
+	}
+	return apps.WithLogins(to, now)
 }
 
 // rollBack writes an older job version as the newest, and creates its deployment. That has no canary phase, because

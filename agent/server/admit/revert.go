@@ -58,6 +58,9 @@ func checkRevert(snap *state.Snapshot, c *fsm.RevertJob, now, target *model.Job,
 			err = releases.CheckImages(snap, r, target.ID) // the newest such release counts
 		}
 	}
+	if host := apps.LostLogin(target, now); err == nil && host != "" && snap.FeatureLevel() >= feature.Postgres {
+		return []string{fmt.Sprintf("version %d lacks the login of %s, so the job keeps its present hosts, logins and counts", target.Version, host)}, nil
+	}
 	lost := seq.Select(now.Settings, func(s *model.Setting) bool {
 		same := func(other *model.Setting) bool {
 			return other.Kind == s.Kind && other.Name == s.Name && other.Database == s.Database

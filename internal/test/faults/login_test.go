@@ -126,6 +126,8 @@ func newGuardedApps(t testing.TB) (*paired, *x509.CertPool) {
 	p.cli("network", "enable", "-range", networkRange)
 	p.cli("ingress", "set", "-domain", "apps.test")
 	p.cli("run", "-name", "wiki", "-domain", "open.apps.test", "-domain-port", "80", "-e", Mark+"="+p.tag, ordersImage, "orders")
+	p.cli("domain", "add", "wiki", "wiki.apps.test")
+	p.cli("env", "set", "wiki", "VERSION=next")
 	p.cli("domain", "add", "wiki", "wiki.apps.test", "-login", "-open", "/headers/hook")
 	p.run(guardedJob)
 	roots := p.ingressAuthority()
@@ -196,6 +198,9 @@ func TestLogin(t *testing.T) {
 		return errors.Join(tabs.open("https://"+wiki+"/").is(200, loginHost),
 			script.open("https://"+admin+"/", pass.TokenHeader+": "+support.SecretID).is(401, admin))
 	})
+
+	p.prints(true, "job revert wiki 1", "lacks the login of wiki.apps.test")
+	script.wants(script.open("https://"+wiki+"/", "Accept: */*"), 401, wiki)
 
 	project := func(service, login string) string {
 		file := filepath.Join(p.dir, "docs", "compose.yaml")
