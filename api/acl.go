@@ -60,8 +60,17 @@ func (r ACLRows[T]) Delete(ctx context.Context, key string) error {
 
 // DeleteToken deletes a token, and returns what it leaves behind.
 func (a ACL) DeleteToken(ctx context.Context, accessor string) ([]acl.Remnant, error) {
+	return a.remove(ctx, acl.Tokens, accessor)
+}
+
+// DeleteAuthMethod deletes an auth method, and returns the tokens of people that outlive it.
+func (a ACL) DeleteAuthMethod(ctx context.Context, name string) ([]acl.Remnant, error) {
+	return a.remove(ctx, acl.AuthMethods, name)
+}
+
+func (a ACL) remove(ctx context.Context, noun acl.Noun, key string) ([]acl.Remnant, error) {
 	var out struct{ Remnants []acl.Remnant }
-	_, err := a.c.Delete(ctx, "/v1/acl/token/"+esc(accessor), nil, &out)
+	_, err := a.c.Delete(ctx, "/v1/acl/"+string(noun)+"/"+esc(key), nil, &out)
 	return out.Remnants, err
 }
 

@@ -14,7 +14,7 @@ import (
 
 func methodCommands() []*base.Command {
 	return noun[acl.AuthMethod]{
-		name: acl.AuthMethods, key: "NAME", sample: "sso", rows: api.ACL.AuthMethods, options: methodOptions,
+		name: acl.AuthMethods, key: "NAME", sample: "sso", rows: api.ACL.AuthMethods, options: methodOptions, remove: api.ACL.DeleteAuthMethod,
 		about:   "An auth method lets the users of an OIDC or JWT identity provider log in. Deleting it also deletes its binding rules.",
 		columns: []string{"Name", "Type", "Default"},
 		fields: func(m *acl.AuthMethod) []string {

@@ -47,7 +47,7 @@ type ACLDeleteRequest struct {
 // ACLDeleteResponse extends WriteMeta, which older servers answer with.
 type ACLDeleteResponse struct {
 	Index uint64
-	// Remnants is set for a token.
+	// Remnants is set for a token or an auth method.
 	Remnants []acl.Remnant `msg:",omitempty"`
 }
 

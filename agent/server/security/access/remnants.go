@@ -45,6 +45,19 @@ func (h *Handlers) remnants(ctx context.Context, snap *state.Snapshot, t *acl.To
 	return slices.Concat(list, grantsBy(snap, t, who.Rules), taskTokens(snap, who))
 }
 
+// tokensOfMethod lists the people who stay logged in to the API when their auth method is deleted.
+func (h *Handlers) tokensOfMethod(snap *state.Snapshot, method string) (list []acl.Remnant) {
+	for row := range snap.ACLRows(acl.Tokens, state.Range{}) {
+		if t := row.Token; t.Person != nil && t.Person.Method == method && !row.ExpiredAt(h.deps.Now()) {
+			list = append(list, acl.Remnant{
+				Text:    t.Person.Name + " is logged out of apps, and has a token that works with the API until it expires.",
+				Command: "steppe acl token delete " + t.AccessorID,
+			})
+		}
+	}
+	return list
+}
+
 func samePerson(a, b *acl.Person) bool {
 	return a != nil && b != nil && a.Method == b.Method && a.Subject == b.Subject && (a.Subject != "" || a.Name == b.Name)
 }

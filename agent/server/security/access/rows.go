@@ -67,6 +67,8 @@ func (h *Handlers) delete(ctx context.Context, snap *state.Snapshot, r *msg.ACLD
 	resp := &msg.ACLDeleteResponse{Index: out.Index}
 	if t := snap.ACLRow(r.Noun, r.Key).Token; t != nil {
 		resp.Remnants = h.remnants(ctx, snap, t)
+	} else if r.Noun == acl.AuthMethods {
+		resp.Remnants = h.tokensOfMethod(snap, r.Key)
 	}
 	return resp, nil
 }

@@ -78,3 +78,23 @@ func TestTokens(t *testing.T) {
 	put(key())
 	refused(token, now, "not signed")
 }
+
+func TestLoginsEndWithTheirAuthMethod(t *testing.T) {
+	token := &acl.Token{AccessorID: "t", CreateIndex: 5, Person: &acl.Person{Method: "sso"}}
+	for name, c := range map[string]struct {
+		method *acl.AuthMethod
+		valid  bool
+	}{
+		"present":   {&acl.AuthMethod{Name: "sso", CreateIndex: 4}, true},
+		"deleted":   {&acl.AuthMethod{Name: "other", CreateIndex: 4}, false},
+		"made anew": {&acl.AuthMethod{Name: "sso", CreateIndex: 6}, false},
+	} {
+		store := state.New()
+		x := store.Begin(7)
+		x.Put(c.method)
+		x.Publish()
+		if snap := store.Snapshot(); MayVisit(snap, token) != c.valid || (RightsDigest(snap, token) != "") != c.valid {
+			t.Errorf("with a method that is %s, the login is valid: %v", name, !c.valid)
+		}
+	}
+}

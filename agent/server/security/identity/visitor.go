@@ -49,8 +49,21 @@ func RolesOf(snap *state.Snapshot, t *acl.Token) (names []string) {
 	return slices.Compact(names)
 }
 
+// MayVisit reports whether a token, which may be nil, can log in to apps. One from single sign-on cannot outlive its auth method.
+func MayVisit(snap *state.Snapshot, t *acl.Token) bool {
+	if t == nil || t.Person == nil {
+		return t != nil
+	}
+	method := snap.ACLRow(acl.AuthMethods, t.Person.Method).Method
+	return method != nil && method.CreateIndex <= t.CreateIndex
+}
+
 // RightsDigest changes whenever a token gains or loses anything by which logins judge it, and when it is written anew at a logout.
+// It is "" for a token that cannot log in.
 func RightsDigest(snap *state.Snapshot, t *acl.Token) string {
+	if !MayVisit(snap, t) {
+		return ""
+	}
 	sum := sha256.Sum256(fmt.Appendf(nil, "%d %q %q %q", t.ModifyIndex, t.Type, RolesOf(snap, t), ownRules(snap, t)))
 	return fmt.Sprintf("%.8x", sum)
 }

@@ -64,7 +64,7 @@ func (h *Handlers) tokenOf(snap *state.Snapshot, r *msg.LoginRequest) (t *acl.To
 			return nil, false
 		}
 	}
-	if t == nil || (acl.Row{Token: t}).ExpiredAt(h.Now()) {
+	if !identity.MayVisit(snap, t) || (acl.Row{Token: t}).ExpiredAt(h.Now()) {
 		return nil, false
 	}
 	return t, disposable && t.Person != nil

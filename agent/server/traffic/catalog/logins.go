@@ -13,7 +13,7 @@ import (
 )
 
 // loginTables are part of the service catalogue only while a route has a login. The signing keys are in state.TableConfig.
-var loginTables = []state.Table{state.TableACLTokens, state.TableACLRoles, state.TableACLPolicies, state.TableNamespaces}
+var loginTables = []state.Table{state.TableACLTokens, state.TableACLRoles, state.TableACLPolicies, state.TableACLMethods, state.TableNamespaces}
 
 // logins returns the part of the present message that is for logins.
 func (b *builder) logins() *msg.CatalogLogins {
@@ -26,11 +26,7 @@ func (b *builder) logins() *msg.CatalogLogins {
 
 // teammate adds the rights that a token has now.
 func (b *builder) teammate(accessor string) {
-	digest := ""
-	if t := b.snap.ACLToken(accessor); t != nil {
-		digest = identity.RightsDigest(b.snap, t)
-	}
-	b.logins().Members[accessor] = digest
+	b.logins().Members[accessor] = identity.RightsDigest(b.snap, b.snap.ACLToken(accessor))
 }
 
 func (b *builder) allTeammates() {
@@ -46,7 +42,7 @@ func (b *builder) loginChanges(changes []state.Change) {
 		switch c := &changes[i]; c.Table {
 		case state.TableACLTokens:
 			b.teammate(cmp.Or(state.Rows[acl.Token](c)).AccessorID)
-		case state.TableACLRoles, state.TableACLPolicies:
+		case state.TableACLRoles, state.TableACLPolicies, state.TableACLMethods:
 			all = true
 		case state.TableNamespaces: // the rules for a deleted namespace are suspended
 			before, after := state.Rows[tenancy.Namespace](c)
