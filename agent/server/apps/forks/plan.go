@@ -133,7 +133,7 @@ func (h *Handlers) plan(ctx context.Context, snap *state.Snapshot, namespace, ap
 			return nil, err
 		}
 	}
-	return p, nil
+	return p, h.Settings.CheckPasswords(ctx, &p.Fork, &p.Old.Code, seq.Map(p.Volumes, func(v volume) string { return v.Job }))
 }
 
 // chooseCode finds the release of a moment, or for 0 the live one.

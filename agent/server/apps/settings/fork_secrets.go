@@ -7,11 +7,13 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -75,6 +77,71 @@ func (h *Handlers) CheckSecrets(ctx context.Context, f *repos.Fork, code *Code) 
 
 const allSecrets = "*"
 
+func gets(f *repos.Fork, secret string) bool {
+	return slices.Contains(f.Secrets, secret) || slices.Contains(f.Secrets, allSecrets)
+}
+
+// storedPassword matches the variables that the common images of databases read only when they make their data.
+var storedPassword = lazy.Regexp(`^(POSTGRES(QL)?_PASSWORD|(MYSQL|MARIADB)_(ROOT_)?PASSWORD|MONGO_INITDB_ROOT_PASSWORD|RABBITMQ_DEFAULT_PASS)$`)
+
+// CheckPasswords refuses a fork whose code could not log in to a database of its own file. The copied data of such a job has
+// production's password, which no stand-in replaces. withData has the IDs of the jobs whose volumes are copied.
+func (h *Handlers) CheckPasswords(ctx context.Context, f *repos.Fork, code *Code, withData []string) error {
+	var opened []*model.Variable
+	for _, sealed := range variablesOf(h.Store.Snapshot(), f, code) {
+		v, err := h.Secrets.Open(ctx, sealed)
+		if err != nil {
+			return err
+		}
+		opened = append(opened, v)
+	}
+	for _, job := range seq.Select(code.Jobs, func(job *model.Job) bool { return slices.Contains(withData, job.ID) }) {
+		if lacking := seq.Select(holdersOfPasswords(job, opened), func(name string) bool { return !gets(f, name) }); len(lacking) > 0 {
+			return invalid("the data of %s has production's password, so the fork could not log in to it: add -with-secret %s. "+
+				"A database of steppe db create gets a password of its own instead", job.ID, strings.Join(lacking, " -with-secret "))
+		}
+	}
+	return nil
+}
+
+// holdersOfPasswords returns the names of the secrets that are one of a job's stored passwords, or a URL with it.
+func holdersOfPasswords(job *model.Job, variables []*model.Variable) (names []string) {
+	var passwords []string
+	for _, v := range variables {
+		for name, value := range v.Items {
+			if value != "" && storedPassword().MatchString(name) && apps.Reads(job, v.Path) {
+				passwords = append(passwords, value)
+			}
+		}
+	}
+	for _, v := range variables {
+		for name, value := range v.Items {
+			if u := innerURL(value); u != nil {
+				value, _ = u.User.Password()
+			}
+			if slices.Contains(passwords, value) {
+				names = append(names, name)
+			}
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
+// innerURL parses the URL of a database or queue with a password, if its host is a plain name, as that of a file's service is.
+// It returns nil for any other text. The path of a web address may be a secret too.
+func innerURL(text string) *url.URL {
+	u, err := url.Parse(text)
+	if err != nil || strings.HasPrefix(u.Scheme, "http") || u.Hostname() == "" || strings.ContainsAny(u.Hostname(), ".:") {
+		return nil
+	}
+	if _, hasPassword := u.User.Password(); !hasPassword || secretOption().MatchString(u.RawQuery) {
+		return nil
+	}
+	return u
+}
+
+var secretOption = lazy.Regexp(`(?i)pass|secret|token|key`)
+
 // write adds the values that the fork lacks to the draft.
 func (s *forkSecrets) write(ctx context.Context) error {
 	wanted := map[string]map[string]string{}
@@ -85,7 +152,7 @@ func (s *forkSecrets) write(ctx context.Context) error {
 		}
 		wanted[path] = maps.Clone(v.Items)
 		for name, value := range v.Items {
-			if !slices.Contains(s.fork.Secrets, name) && !slices.Contains(s.fork.Secrets, allSecrets) {
+			if !gets(s.fork, name) {
 				wanted[path][name] = s.standIn(path, name, value)
 			}
 		}
@@ -114,11 +181,21 @@ func (s *forkSecrets) write(ctx context.Context) error {
 	return s.storeMissing(ctx, wanted)
 }
 
-// standIn returns a random value. Frameworks want at least 32 bytes, and Laravel the encoding that its key had.
+// standIn returns the replacement of a secret. The URL of another service of the app still leads there.
 func (s *forkSecrets) standIn(path, name, original string) string {
 	if _, forPreviews := s.values[path][name]; !forPreviews {
 		s.replaced[name] = true
 	}
+	if u := innerURL(original); u != nil {
+		password, _ := u.User.Password()
+		u.User = url.UserPassword(u.User.Username(), s.random(password))
+		return u.String()
+	}
+	return s.random(original)
+}
+
+// random returns the same value for the same original. Frameworks want at least 32 bytes, and Laravel the encoding that its key had.
+func (s *forkSecrets) random(original string) string {
 	random := make([]byte, 32)
 	_, _ = rand.Read(random) // it never fails
 	value := hex.EncodeToString(random)

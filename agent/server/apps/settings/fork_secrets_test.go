@@ -1,0 +1,41 @@
+package settings
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+func TestStandInsOfURLs(t *testing.T) {
+	s := &forkSecrets{draft: &draft{}, standIns: map[string]string{}, replaced: map[string]bool{}}
+	password := s.standIn("redis", "REDIS_PASSWORD", "p@ss")
+	if got, want := s.standIn("web", "REDIS_URL", "redis://:p%40ss@redis:6379/2?db=1"), "redis://:"+password+"@redis:6379/2?db=1"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+	for _, original := range []string{
+		"postgres://app:pw@db.example.com/hidden", "https://bot:pw@hooks/hidden", "mongodb://app:pw@mongo/app?tlsKeyPassword=hidden", "redis://hidden",
+	} {
+		if got := s.standIn("web", "URL", original); strings.Contains(got, "hidden") {
+			t.Errorf("%s becomes %s", original, got)
+		}
+	}
+}
+
+func TestHoldersOfPasswords(t *testing.T) {
+	variables := []*model.Variable{
+		{Path: "nomad/jobs/pg", Items: map[string]string{"POSTGRES_PASSWORD": "p@ss"}},
+		{Path: "nomad/jobs/web", Items: map[string]string{"DATABASE_URL": "postgres://wiki:p%40ss@pg/wiki", "DB_PASS": "p@ss", "STRIPE_KEY": "sk"}},
+	}
+	reader := func(id string) *model.Job {
+		template := &model.Template{EmbeddedTmpl: `{{ with nomadVar "nomad/jobs/` + id + `" }}{{ end }}`}
+		return &model.Job{ID: id, TaskGroups: []*model.TaskGroup{{Name: id, Tasks: []*model.Task{{Name: id, Templates: []*model.Template{template}}}}}}
+	}
+	if got := holdersOfPasswords(reader("pg"), variables); !slices.Equal(got, []string{"DATABASE_URL", "DB_PASS", "POSTGRES_PASSWORD"}) {
+		t.Errorf("the database needs %v", got)
+	}
+	if got := holdersOfPasswords(reader("web"), variables); len(got) > 0 {
+		t.Errorf("the uploads of the web server need %v", got)
+	}
+}
