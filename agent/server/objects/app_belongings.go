@@ -69,10 +69,8 @@ func planRemoval(snap *state.Snapshot, who *acl.Principal, r *msg.AppDeleteReque
 			p.goes("preview", b.Name, "its data is erased for good")
 		}
 	}
-	for ns := range snap.Namespaces(state.Range{Prefix: repos.ForkPrefix}) {
-		if f := repos.ForkOf(ns); f != nil && f.App == p.app && repos.IsForkOf(ns, snap.Namespace(p.namespace)) {
-			p.stays("fork", f.Name, "until it expires, or steppe fork delete")
-		}
+	for _, f := range snap.Forks(p.namespace, p.app) {
+		p.stays("fork", f.Name, "until it expires, or steppe fork delete")
 	}
 	p.Expect = slices.Concat([]string{p.app}, p.Expect, p.data.Databases, p.data.VolumeIDs)
 	return p, nil

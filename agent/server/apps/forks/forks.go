@@ -33,9 +33,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/repos"
 )
 
@@ -143,20 +141,9 @@ func (h *Handlers) create(ctx context.Context, r *msg.ForkRequest) (*msg.ForkRes
 	return h.start(ctx, p, kindFork, r.RequestID)
 }
 
-// forksOf returns the forks of an app, or with "" those of all apps in the namespace.
-func forksOf(snap *state.Snapshot, namespace, app string) (list []*repos.Fork) {
-	for ns := range seq.Filter(snap.Namespaces(state.Range{Prefix: repos.ForkPrefix}), repos.IsFork) {
-		f := repos.ForkOf(ns)
-		if (namespace == f.Parent || namespace == model.AllNamespaces) && cmp.Or(app, f.App) == f.App && repos.IsForkOf(ns, snap.Namespace(f.Parent)) {
-			list = append(list, f)
-		}
-	}
-	return list
-}
-
 // name gives a fork a namespace that is free, unless its app has too many.
 func (h *Handlers) name(snap *state.Snapshot, f *repos.Fork) error {
-	others := seq.Select(forksOf(snap, f.Parent, f.App), func(other *repos.Fork) bool { return other.Name != repos.RehearsalName && !h.expired(other) })
+	others := seq.Select(snap.Forks(f.Parent, f.App), func(other *repos.Fork) bool { return other.Name != repos.RehearsalName && !h.expired(other) })
 	if len(others) >= repos.MaxForks && f.Name != repos.RehearsalName {
 		return conflict("%s has %d forks, which is the limit: see steppe fork list %s, and delete one with steppe fork delete",
 			f.App, len(others), hint.InNamespace(f.Parent, f.App))
@@ -202,22 +189,12 @@ func confinement(snap *state.Snapshot, f *repos.Fork) ([]fsm.Step, error) {
 	if parent == nil {
 		return nil, conflict("namespace %q was deleted", f.Parent)
 	}
-	outbound := func(name string, subject policy.Subject, allow ...*model.NetworkRule) fsm.Body {
-		rules := model.NetworkPolicy{Outbound: &model.NetworkRules{Allow: allow}}
-		return &fsm.PutNetworkPolicy{Policy: policy.Policy{Namespace: f.Namespace, Name: name, Subject: subject, Rules: rules}}
-	}
-	commands := []fsm.Body{
-		&fsm.UpsertNamespace{Namespace: repos.NamespaceBelow(parent, f.Namespace, "A fork of "+f.App+". It is deleted when it expires.", f.Meta(parent))},
-		outbound("fork", policy.Subject{}, &model.NetworkRule{Job: policy.Any}),
-	}
 	allowed, err := f.Rules(snap.MeshConfig().Range)
 	if err != nil {
 		return nil, err
 	}
-	if len(allowed) > 0 { // a copied database has its original's subscriptions, and would take rows away from it
-		commands = append(commands, outbound("fork-allow", policy.Subject{Labels: "!" + apps.MetaDatabase}, allowed...))
-	}
-	return fsm.Steps(commands)
+	ns := repos.NamespaceBelow(parent, f.Namespace, "A fork of "+f.App+". It is deleted when it expires.", f.Meta(parent))
+	return fsm.Steps(proposal.ConfinedNamespace(snap, ns, allowed))
 }
 
 // expire has a fork deleted after some time, unless it goes sooner, or its name has passed to another.
@@ -242,7 +219,7 @@ func (h *Handlers) delete(ctx context.Context, r *msg.ForkRequest) (*msg.ForkRes
 		return nil, err
 	}
 	who := rpc.PrincipalOf(ctx)
-	f := seq.Find(slices.Values(forksOf(snap, r.RequestNamespace(), r.Name)), func(f *repos.Fork) bool {
+	f := seq.Find(slices.Values(snap.Forks(r.RequestNamespace(), r.Name)), func(f *repos.Fork) bool {
 		return f.Parent == r.RequestNamespace() && f.App == r.Name && f.Name == r.Fork.Name
 	})
 	switch {
@@ -257,7 +234,7 @@ func (h *Handlers) delete(ctx context.Context, r *msg.ForkRequest) (*msg.ForkRes
 func (h *Handlers) list(ctx context.Context, r *msg.IDQuery) (*msg.ForksResponse, error) {
 	snap, who := h.Store.Snapshot(), rpc.PrincipalOf(ctx)
 	out := &msg.ForksResponse{QueryMeta: msg.QueryMeta{Index: snap.Index()}}
-	for _, f := range forksOf(snap, r.RequestNamespace(), r.ID) {
+	for _, f := range snap.Forks(r.RequestNamespace(), r.ID) {
 		if who.May(acl.Namespace, f.Parent, acl.ReadJob) {
 			f.Status, f.URLs = h.statusOf(snap, f), urlsOf(snap, f)
 			out.Forks = append(out.Forks, f)

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
 	"github.com/steppe-project/steppe/agent/server/memlog"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/engine/git"
 	"github.com/steppe-project/steppe/fsm"
@@ -310,7 +311,8 @@ func TestOnlyTheBuildsOfAPreviewWithDataReachTheInternet(t *testing.T) {
 	for withData, want := range map[bool]string{false: "", true: builds.Task} {
 		c.CopyData = withData
 		var open []string
-		for _, body := range confinement(log.Store.Snapshot(), previewNamespace(log.Store.Snapshot(), c.Source, &c.Previews[0]))[1:] {
+		snap := log.Store.Snapshot()
+		for _, body := range proposal.ConfinedNamespace(snap, previewNamespace(snap, c.Source, &c.Previews[0]), nil)[1:] {
 			if p := body.(*fsm.PutNetworkPolicy).Policy; slices.ContainsFunc(p.Rules.Outbound.Allow, func(r *model.NetworkRule) bool { return r.CIDR != "" }) {
 				open = append(open, p.Subject.Group)
 			}

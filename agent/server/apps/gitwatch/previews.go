@@ -8,15 +8,14 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/server/apps/settings"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/builds"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -131,22 +130,6 @@ func previewNamespace(snap *state.Snapshot, s *repos.Source, b *repos.Branch) *t
 	return repos.NamespaceBelow(snap.Namespace(s.Namespace), b.Namespace, "A preview of "+s.App+". It is deleted with its branch.", meta)
 }
 
-// confinement returns the commands that make a preview's namespace with its network policies.
-func confinement(snap *state.Snapshot, ns *tenancy.Namespace) []fsm.Body {
-	outbound := func(name string, subject policy.Subject, allow ...*model.NetworkRule) fsm.Body {
-		rules := model.NetworkPolicy{Outbound: &model.NetworkRules{Allow: allow}}
-		return &fsm.PutNetworkPolicy{Policy: policy.Policy{Namespace: ns.Name, Name: name, Subject: subject, Rules: rules}}
-	}
-	own, internet := &model.NetworkRule{Job: policy.Any}, repos.InternetRules(snap.MeshConfig().Range)
-	if ns.Meta[repos.MetaClosed] == "" {
-		return []fsm.Body{&fsm.UpsertNamespace{Namespace: ns}, outbound("preview", policy.Subject{}, append([]*model.NetworkRule{own}, internet...)...)}
-	}
-	return []fsm.Body{
-		&fsm.UpsertNamespace{Namespace: ns}, outbound("preview", policy.Subject{}, own),
-		outbound("preview-builds", policy.Subject{Group: builds.Task}, internet...),
-	}
-}
-
 // preparePreview makes what is missing of a preview's namespace and databases.
 func (h *Handlers) preparePreview(ctx context.Context, c *change, b *repos.Branch) error {
 	if ns := c.snap.Namespace(b.Namespace); ns != nil && repos.OwnerOf(ns) != c.Key() {
@@ -155,7 +138,7 @@ func (h *Handlers) preparePreview(ctx context.Context, c *change, b *repos.Branc
 	if err := checkPreviews(c.snap, c.Source); err != nil {
 		return err
 	}
-	steps, err := fsm.Steps(confinement(c.snap, previewNamespace(c.snap, c.Source, b)))
+	steps, err := fsm.Steps(proposal.ConfinedNamespace(c.snap, previewNamespace(c.snap, c.Source, b), nil))
 	if err == nil {
 		err = h.propose(ctx, &fsm.WriteObjects{Steps: steps})
 	}

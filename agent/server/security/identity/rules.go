@@ -13,7 +13,11 @@ import (
 // RulesOf returns the rules of a token's policies and roles, as they apply now.
 func RulesOf(snap *state.Snapshot, t *acl.Token) acl.Rules {
 	rules := ownRules(snap, t)
-	return append(withPreviews(snap, rules), rulesForForks(snap, rules)...)
+	all := withPreviews(snap, rules)
+	for ns, parent := range snap.ForkNamespaces {
+		all = append(all, rules.Inherited(parent, ns.Name)...)
+	}
+	return all
 }
 
 func ownRules(snap *state.Snapshot, t *acl.Token) (rules acl.Rules) {
@@ -66,14 +70,4 @@ func withPreviews(snap *state.Snapshot, rules acl.Rules) acl.Rules {
 		}
 	}
 	return append(slices.Clip(rules), added...)
-}
-
-// rulesForForks returns the rules for a namespace once more for each fork of its apps.
-func rulesForForks(snap *state.Snapshot, rules acl.Rules) (added acl.Rules) {
-	for ns := range snap.Namespaces(state.Range{Prefix: repos.ForkPrefix}) {
-		if parent, _, isFork := strings.Cut(repos.OwnerOf(ns), "/"); isFork && repos.IsForkOf(ns, snap.Namespace(parent)) {
-			added = append(added, rules.Inherited(parent, ns.Name)...)
-		}
-	}
-	return added
 }
