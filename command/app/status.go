@@ -213,17 +213,8 @@ func volumeRows(s *overview.Status) (rows [][]string) {
 func domainRows(s *overview.Status) (rows [][]string) {
 	for _, service := range s.Settings.Services {
 		for _, d := range service.Domains {
-			var rules []string
-			if d.Redirect != "" {
-				rules = append(rules, "redirect")
-			}
-			if d.User != "" {
-				rules = append(rules, "password of "+d.User)
-			}
-			if d.Compress {
-				rules = append(rules, "compressed")
-			}
-			rows = append(rows, []string{d.Host, cmp.Or(d.Redirect, service.Process, service.Name), base.Dash(strings.Join(rules, ", "))})
+			target := cmp.Or(d.Redirect, service.Process, service.Name)
+			rows = append(rows, []string{d.Host, target, base.Dash(rulesOf(d))})
 		}
 	}
 	return rows

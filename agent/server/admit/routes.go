@@ -136,7 +136,7 @@ func routeRemarks(snap *state.Snapshot, job *model.Job) (warnings, notes []strin
 		}
 		if e.Served() && e.Origin == "" && e.Route.Guarded() && isPublished(job, e) {
 			warnings = append(warnings, fmt.Sprintf("service %q: port %q is published, and whoever reaches it there gets past the route's access rules: "+
-				"give the service the container's port number instead, or publish the port on a private host_network", e.Service, e.Port))
+				"remove it from the ports and give the service the container's port number, or publish it on a private host_network", e.Service, e.Port))
 		}
 	}
 	warnings = slices.Compact(warnings)
@@ -162,7 +162,7 @@ func routeRemarks(snap *state.Snapshot, job *model.Job) (warnings, notes []strin
 func isPublished(job *model.Job, e *routing.Entry) bool {
 	for _, g := range job.TaskGroups {
 		for _, p := range g.Ports() {
-			if p.Label == e.Port && (p.HostNetwork == "" || p.HostNetwork == "default") {
+			if (p.Label == e.Port || strconv.Itoa(cmp.Or(p.To, p.Value)) == e.Port) && (p.HostNetwork == "" || p.HostNetwork == "default") {
 				return true
 			}
 		}

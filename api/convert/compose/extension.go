@@ -32,6 +32,7 @@ func (s *service) readExtension() {
 	if value := s.Extensions[extensionField]; value != nil {
 		s.decode(extensionField, value, reflect.ValueOf(&s.extension).Elem())
 	}
+	s.refuseStrayGuards()
 	given, _ := s.Extensions[extensionField].(map[string]any)
 	if s.refusesSecret("release", given["release"]) {
 		s.extension.Release = ""
@@ -57,15 +58,6 @@ func (s *service) refusesSecret(attribute string, value any) bool {
 		}
 	}
 	return false
-}
-
-// noteStrayExtension reports Steppe's extension field at the top level of a file, where it has no effect. It reports nothing if
-// a service has the field too, because the top-level one may then be a YAML anchor.
-func (p *project) noteStrayExtension(services []*service) {
-	used := slices.ContainsFunc(services, func(s *service) bool { return s.Extensions[extensionField] != nil })
-	if p.Extensions[extensionField] != nil && !used {
-		p.note(p.at(extensionField), refused, "%s has an effect only below a service or a volume: move it there", extensionField)
-	}
 }
 
 // refuseExtension reports an invalid extension field. It also drops the service's routes, because the field may have been meant
@@ -109,11 +101,15 @@ func (s *service) setAttributes(field string, attributes map[string]any, r *tags
 		r.Port = strconv.Itoa(number)
 		delete(attributes, "port")
 	}
-	if wanted, isBool := attributes["login"].(bool); isBool && wanted {
-		attributes["login"] = map[string]any{}
-	} else if isBool {
+	switch given := attributes["login"].(type) {
+	case bool, string: // interpolation gives a string
+		var wanted bool
+		s.decode(field+".login", given, reflect.ValueOf(&wanted).Elem())
 		delete(attributes, "login")
 		r.Login = nil
+		if wanted {
+			r.Login = &model.RouteLogin{}
+		}
 	}
 	if attributes["basic_auth"] != nil {
 		r.UsersFrom = strings.ReplaceAll(field, ".", "-")

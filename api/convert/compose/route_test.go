@@ -113,6 +113,13 @@ func TestLabelsBecomeRoutes(t *testing.T) {
 		"a secret attribute":     {webService + "    x-steppe: {route: {request_headers: {A: 'b ${TOKEN}'}}}", []string{"${TOKEN} looks secret"}, served},
 		"attributes for nothing": {"\n  web: {image: a, x-steppe: {route: {timeout: 1m}}}", []string{"refused", "write routes:"}, served},
 		"outside a service":      {webService + "x-steppe: {route: {allow: '::1'}}", []string{"refused", "only below a service"}, nil},
+		"a login as text":        {webService + `    x-steppe: {route: {login: "true"}}`, []string{"login {"}, []string{"refused"}},
+		"a login that is none":   {webService + `    x-steppe: {route: {login: ""}}`, []string{"must be true or false"}, served},
+		"a mistyped extension":   {webService + "    x-Steppe: {route: {login: true}}", []string{"the host would be open"}, served},
+		"a login below deploy":   {webService + "    deploy: {x-steppe: {route: {login: true}}}", []string{"the host would be open"}, served},
+		"a login as a label":     {webService + "      - steppe.io/login=true", []string{"is for an Ingress"}, served},
+		"a login at the top":     {webService + "    x-steppe: {release: a}\nx-steppe: {route: {login: true}}", []string{"move it there"}, nil},
+
 		"other proxies": {"\n  web: {image: a, labels: {caddy: a.test}, environment: [VIRTUAL_HOST=a.test, SERVICE_FQDN_WEB], x-ports: [a.test:80/https]}",
 			[]string{"caddy is for Caddy", "VIRTUAL_HOST is for nginx-proxy", "is for Coolify", "is for Uncloud"}, served},
 

@@ -146,6 +146,9 @@ func (d *draft) setRules(u apps.Unit, hosts []string, rules *apps.DomainRules) (
 			}
 		}
 		for _, kind := range seq.SortedKeys(values) {
+			if kind == apps.KindTeam && values[kind] != "" && u.Setting(kind, d.written(u, host)) == nil && values[kind] == u.Rule(kind, d.written(u, host)) {
+				continue // it has that login from the file
+			}
 			if err := u.SetRule(kind, d.written(u, host), values[kind]); err != nil {
 				return err
 			}
