@@ -65,6 +65,9 @@ func (c *command) Run(ctx context.Context, o *base.IO, args []string) error {
 	if s := c.service(ctx, o, args[0]); s != nil {
 		return c.explainService(o, s)
 	}
+	if !c.evalOnly {
+		sayFailedDeploy(ctx, o, args[0])
+	}
 	e, err := c.ask(ctx, o, args[0])
 	if err != nil && model.CodeOf(err) == model.CodeNotFound && !c.evalOnly && strings.Contains(args[0], ".") {
 		return fmt.Errorf("%w. For a host name, give a URL: steppe explain https://%s", err, base.Clean(args[0]))

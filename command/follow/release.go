@@ -86,7 +86,8 @@ func awaitRelease(ctx context.Context, o *base.IO, r *apps.Release, shown int, w
 		}
 		now := seq.Find(slices.Values(list), func(other *apps.Release) bool { return other.Number == r.Number })
 		if now == nil {
-			return model.Errorf(model.CodeNotFound, "v%d of %q is gone: the app was deleted or restored meanwhile", r.Number, r.App)
+			return model.Errorf(model.CodeNotFound, "v%d of %q has failed before it had a job, or the app was deleted or restored: see steppe timeline %s",
+				r.Number, r.App, base.InNamespace(r.Namespace, r.App))
 		}
 		*r = *now
 	}

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	sdk "github.com/modelcontextprotocol/go-sdk/mcp"
+
+	"github.com/steppe-project/steppe/internal/test/dbimages"
 )
 
 func (f *forked) agentToken() string {
@@ -44,7 +46,7 @@ func (f *forked) codingAgent(shop string) {
 	call("set_env", args{"app": "shop/web", "set": args{"MODE": "broken"}}, false, "the MODE broken is not known")
 	call("logs", args{"app": "shop"}, true, "the MODE broken is not known")
 	call("timeline", args{"app": "shop"}, true, "agent")
-	call("explain", args{"target": "shop"}, true, "shop")
+	call("explain", args{"target": "shop"}, true, "the MODE broken is not known")
 	f.project(countOrders, "true")
 	call("deploy", args{"rehearse": true}, true, "The rehearsal has passed")
 	f.answers(shop, "5")
@@ -57,6 +59,8 @@ func (f *forked) codingAgent(shop string) {
 	call("status", args{"app": "shop", "namespace": "fork-mine--shop"}, true, "shop-db")
 	call("fork", args{"app": "shop", "name": "mine", "action": "delete"}, true, "deleted")
 	call("undo", args{}, true, "")
+	f.cli("db", "create", "postgres", "-token", token, "-name", "extra", "-image", dbimages.Name("postgres"))
+	f.cli("db", "delete", "-yes", "extra")
 	for _, command := range []string{"job stop -yes shop-db", "db shell shop-db", "app delete -yes shop", "fork -allow internet shop"} {
 		f.prints(false, command+" -token "+token, "Permission denied")
 	}
