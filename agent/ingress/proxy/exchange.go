@@ -147,6 +147,9 @@ func (x *exchange) setResponseHeaders(h http.Header) {
 }
 
 func (x *exchange) Write(data []byte) (int, error) {
+	if err := x.checkStillLoggedIn(); err != nil {
+		return 0, err
+	}
 	n, err := x.ResponseWriter.Write(data)
 	x.sent += int64(n)
 	return n, err

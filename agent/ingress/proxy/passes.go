@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"io"
 	"net/http"
 	"net/url"
@@ -139,6 +140,24 @@ func (x *exchange) holderOfToken() (v *visitor, status int) {
 	return v, http.StatusOK // the servers have just vouched for it, even if this node has not heard of the token yet
 }
 
+// hasEnded reports whether a table that is newer than a visitor's request refuses them.
+func (t *table) hasEnded(v *visitor, host string) bool {
+	return t.loginHosts[host] && !t.accepts(v, host, time.Now())
+}
+
+var errLoggedOut = errors.New("the visitor's login has ended")
+
+// checkStillLoggedIn is asked before each part of a body, because any answer can turn out to be a stream.
+func (x *exchange) checkStillLoggedIn() error {
+	if x.visitor == nil {
+		return nil
+	}
+	if t := x.proxy.table.Load(); t != x.table && t.hasEnded(x.visitor, x.host) || time.Now().After(x.visitor.Expiry.Time()) {
+		return errLoggedOut
+	}
+	return nil
+}
+
 // isLasting reports whether a request asks for a websocket or a stream of events.
 func isLasting(r *http.Request) bool {
 	return r.Header["Upgrade"] != nil || strings.Contains(r.Header.Get("Accept"), "text/event-stream")
@@ -158,7 +177,7 @@ func (x *exchange) whileTeammate() (ctx context.Context, stop func()) {
 				return
 			}
 			t = x.proxy.table.Load()
-			if t.loginHosts[host] && !t.accepts(v, host, time.Now()) {
+			if t.hasEnded(v, host) {
 				return
 			}
 		}

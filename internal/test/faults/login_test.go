@@ -193,7 +193,19 @@ func TestLogin(t *testing.T) {
 	p.poll("the other host is logged out", Patience, func() error { return tabs.open("https://"+wiki+"/").is(200, loginHost) })
 
 	tabs.wants(tabs.logIn("https://"+wiki+"/", support.SecretID), 200, wiki)
+	endless := *tabs.Client
+	endless.Timeout = 0
+	stream, ended := must(endless.Get("https://"+wiki+"/ticks")), make(chan error, 1)
+	defer stream.Body.Close()
+	go func() {
+		_, err := io.Copy(io.Discard, stream.Body)
+		ended <- err
+	}()
+	if stream.StatusCode != http.StatusOK || stream.Request.URL.Host != wiki {
+		t.Errorf("%s answers with %s", stream.Request.URL, stream.Status)
+	}
 	p.cli("acl", "token", "delete", support.AccessorID)
+	p.poll("their stream ends", Patience, func() error { return errorIf(len(ended) == 0, "it goes on") })
 	p.poll("a removed teammate is refused", Patience, func() error {
 		return errors.Join(tabs.open("https://"+wiki+"/").is(200, loginHost),
 			script.open("https://"+admin+"/", pass.TokenHeader+": "+support.SecretID).is(401, admin))

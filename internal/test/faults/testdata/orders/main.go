@@ -5,6 +5,7 @@
 //	/env?name=NAME  answers with a variable
 //	/headers        answers with the request's headers
 //	/note           reads a file in /data, or with POST writes it
+//	/ticks          answers without an end
 package main
 
 import (
@@ -15,6 +16,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"strings"
 	"time"
 )
 
@@ -37,16 +39,26 @@ func main() {
 	http.HandleFunc("/env", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, os.Getenv(r.FormValue("name"))) })
 	http.HandleFunc("/headers/", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Header) })
 	http.HandleFunc("/note", note)
+	http.HandleFunc("/ticks", func(w http.ResponseWriter, r *http.Request) {
+		for r.Context().Err() == nil && http.NewResponseController(w).Flush() == nil {
+			fmt.Fprintln(w, "tick")
+			time.Sleep(100 * time.Millisecond)
+		}
+	})
 	log.Fatal(http.ListenAndServe(":80", nil))
 }
 
-func query(w http.ResponseWriter, _ *http.Request) {
+func query(w http.ResponseWriter, r *http.Request) {
+	if only := os.Getenv("ALLOWED_HOST"); only != "" && r.Host != only {
+		http.Error(w, "invalid host", http.StatusBadRequest)
+		return
+	}
 	if os.Getenv("DATABASE_URL") == "" {
 		fmt.Fprint(w, os.Getenv("VERSION"))
 		return
 	}
 	out, err := exec.Command("psql", os.Getenv("DATABASE_URL"), "-XqAtc", os.Getenv("QUERY")).CombinedOutput()
-	if err != nil {
+	if err != nil && !strings.Contains(r.Header.Get("Accept"), "text/html") { // browsers get the error as a page, as in some real apps
 		w.WriteHeader(http.StatusInternalServerError)
 	}
 	fmt.Fprintf(w, "%s", out)
