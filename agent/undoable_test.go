@@ -55,7 +55,7 @@ var undoings = map[string]undoing{
 		prepare: []string{`PUT /v1/var/old {"Items":{"k":"v"}}`, `DELETE /v1/var/old `},
 		do:      []string{`PUT /v1/trash/variable/old `}, undo: []string{`DELETE /v1/var/old `},
 	},
-	"Database.Create": {}, "App.Values": {}, "Image.Inspect": {}, "Build.Start": {}, "Client.BuildUpload": {},
+	"Database.Create": {}, "App.Values": {}, "Image.Inspect": {}, "Image.Export": {}, "Build.Start": {}, "Client.BuildUpload": {},
 	"Fork.Create": {}, "Fork.Rehearse": {}, "Fork.Delete": {},
 }
 

@@ -22,7 +22,7 @@ var (
 	// ImageCopy has a region take an image from another one, whose leader it asks with ImageOffered and ImageExport in the user's name.
 	ImageCopy    = rpc.Method[ImageCopyRequest, BoolResponse]{Name: "Image.Copy", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.SubmitJob)}
 	ImageOffered = rpc.Method[ImageExportRequest, ImagesOffered]{Name: "Image.Offered", Forward: rpc.LeaderOrStale, Needs: named(acl.SubmitJob)}
-	ImageExport  = rpc.StreamMethod[ImageExportRequest, ImagePart]{Name: "Image.Export", Forward: rpc.Leader, Needs: named(acl.SubmitJob)}
+	ImageExport  = rpc.StreamMethod[ImageExportRequest, ImagePart]{Name: "Image.Export", Forward: rpc.Leader, Needs: named(acl.SubmitJob).Undoable()}
 
 	// ImageFetch asks a server to send a task's image to the task's node. The first progress report comes at once, and has the
 	// digest. The stream fails with CodeNotFound if the image was not uploaded to the cluster.
