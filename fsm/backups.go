@@ -7,6 +7,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
+	"github.com/steppe-project/steppe/model/repos"
 )
 
 // PutBackupConfig stores the backup configuration. It fails with conflict if ModifyIndex is stale. A CreateIndex of 0 means
@@ -276,8 +277,8 @@ func (c *BeginRecovery) apply(x *tx) (result, error) {
 		}
 	}
 	for _, v := range slices.Collect(x.Volumes(state.Range{})) {
-		if v.State != model.VolumeReady {
-			x.Delete(v) // it was being deleted
+		if v.State != model.VolumeReady || repos.IsFork(x.Txn.Namespace(v.Namespace)) {
+			x.Delete(v) // it was being deleted, or goes with its fork
 			continue
 		}
 		closed := *v
@@ -309,6 +310,7 @@ func (c *EndRecovery) apply(x *tx) (result, error) {
 	if !now.Recovering() || now.Recovery.ReleasedAt == 0 {
 		return nil, model.Errorf(model.CodeConflict, "the cluster is not waiting to resume")
 	}
+	x.expireForks()
 	config, scheduler := *now, *x.SchedulerConfig()
 	config.Recovery = new(*now.Recovery)
 	config.Recovery.ResumedAt, config.ModifyIndex = x.time, x.index

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
@@ -90,6 +91,7 @@ func (w Rewind) Merge(scratch *state.Store) error {
 		r.deriveRegistrations(r.Changes())
 		err := r.keepTrash(whole)
 		r.settleNames()
+		r.expireForks()
 		r.dropOutlivedReleases(r.Changes())
 		return err
 	})
@@ -272,6 +274,14 @@ func (r *rewinder) keepNamespace(name string) {
 		r.Put(quota)
 	}
 	_ = r.deriveClosed(ns) // the namespace stays closed even if the snapshot turns the network off
+	// A preview or fork stays confined, because its jobs can be taken out of the trash.
+	if repos.OwnerOf(ns) != "" {
+		for p := range r.Live.NetworkPolicies(state.Range{Namespace: name}) {
+			if !p.Derived() {
+				r.Put(p)
+			}
+		}
+	}
 }
 
 func (r *rewinder) keepPool(name string) {

@@ -7,6 +7,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/trash"
 )
@@ -149,6 +150,9 @@ func (c *DeleteNamespace) apply(x *tx) (result, error) {
 			// Terraform's provider for Nomad tries again only after these words.
 			return nil, model.Errorf(model.CodeConflict, "namespace %q has non-terminal allocations, such as %s", c.Name, a.ID)
 		}
+	}
+	if c.Forever && repos.OwnerOf(now) != "" && x.FeatureLevel() >= feature.Postgres { // a preview or fork is confined to its end
+		deleteAll(x.Txn, x.NetworkPolicies(state.Range{Namespace: c.Name}))
 	}
 	if err := x.dropNamespacePolicies(c.Name); err != nil {
 		return nil, err

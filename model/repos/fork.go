@@ -3,6 +3,7 @@ package repos
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/netip"
 	"strings"
 	"time"
@@ -61,6 +62,8 @@ type Fork struct {
 	// At is the moment whose data it has, and Release the number of the app's release of then.
 	At      int64
 	Release int
+	// Oldest is set if a volume has no log, and so has a backup from before At. It is the time of the oldest such backup.
+	Oldest int64 `json:",omitempty"`
 	ForkAccess
 	// Author has made it, with the token whose accessor ID is Accessor. Operation is the ID of the operation that fills it.
 	Author, Accessor, Operation string
@@ -68,6 +71,14 @@ type Fork struct {
 	// Status and URLs are set in answers.
 	Status string   `json:",omitempty"`
 	URLs   []string `json:",omitempty"`
+}
+
+// DataText says how old the fork's data is.
+func (f *Fork) DataText(timeText func(int64) string) string {
+	if f.Oldest == 0 {
+		return timeText(f.At)
+	}
+	return timeText(f.At) + ", in part of " + timeText(f.Oldest)
 }
 
 // ForkNamespace returns the name of the namespace for a fork.
@@ -106,6 +117,15 @@ func IsForkOf(ns, parent *tenancy.Namespace) bool {
 func (f *Fork) Meta(parent *tenancy.Namespace) map[string]string {
 	record, _ := json.Marshal(f) // it has only texts and numbers
 	return map[string]string{MetaPreview: f.Parent + "/" + f.App, MetaFork: string(record), metaForkParent: parent.ID, MetaLogin: "on"}
+}
+
+// Expiring returns a copy of a fork's namespace that expires at some time.
+func Expiring(ns *tenancy.Namespace, at int64) *tenancy.Namespace {
+	next, f := *ns, ForkOf(ns)
+	f.ExpireTime, next.Meta = at, maps.Clone(ns.Meta)
+	record, _ := json.Marshal(f) // it has only texts and numbers
+	next.Meta[MetaFork] = string(record)
+	return &next
 }
 
 // Check returns an error if the request is not valid.

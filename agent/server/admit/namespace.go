@@ -24,6 +24,12 @@ func (h *Handlers) namespaceDelete(ctx context.Context, r *msg.NameRequest) (*ms
 			return nil, err
 		}
 	}
+	for _, f := range h.cfg.Store.Snapshot().Forks(r.Name, "") {
+		if f.Parent == r.Name && f.ExpireTime > h.cfg.Now().UnixNano() {
+			return nil, model.Errorf(model.CodeConflict,
+				"namespace %q has forks, which no undo would bring back: delete them first (steppe fork delete -namespace %[1]s %s %s)", r.Name, f.App, f.Name)
+		}
+	}
 	out, err := h.write(ctx, r.RequestID, &fsm.DeleteNamespace{Name: r.Name, Forever: r.Forever})
 	if model.CodeOf(err) != model.CodeConflict {
 		return out, err

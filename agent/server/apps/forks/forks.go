@@ -5,7 +5,7 @@
 //   - A fork's namespace and network policy are written together with its operation, so nothing in it ever runs unconfined.
 //   - Nothing here writes to the app's own namespace, except the record of the operation.
 //   - The handlers check their caller's rights. The steps have all rights.
-//   - A namespace that has expired, or that no repository lists, is deleted with all that it has.
+//   - A namespace that has expired, or that no repository lists, is deleted with all that it has. A fork expires when it loses data.
 //
 // Package backups restores the volumes, and package settings writes the jobs.
 package forks
@@ -14,7 +14,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -202,15 +201,11 @@ func (h *Handlers) expire(ctx context.Context, of *repos.Fork, after time.Durati
 	h.writing.Lock()
 	defer h.writing.Unlock()
 	snap, at := h.Store.Snapshot(), h.Now().Add(after).UnixNano()
-	ns, parent := snap.Namespace(of.Namespace), snap.Namespace(of.Parent)
-	f := repos.ForkOf(ns)
-	if f == nil || parent == nil || f.Operation != of.Operation || f.ExpireTime <= at {
+	ns := snap.Namespace(of.Namespace)
+	if f := repos.ForkOf(ns); f == nil || f.Operation != of.Operation || f.ExpireTime <= at {
 		return nil
 	}
-	next := *ns
-	f.ExpireTime, next.Meta = at, maps.Clone(ns.Meta)
-	next.Meta[repos.MetaFork] = f.Meta(parent)[repos.MetaFork]
-	return h.propose(ctx, &fsm.UpsertNamespace{Namespace: &next})
+	return h.propose(ctx, &fsm.UpsertNamespace{Namespace: repos.Expiring(ns, at)})
 }
 
 func (h *Handlers) delete(ctx context.Context, r *msg.ForkRequest) (*msg.ForkResponse, error) {
@@ -251,8 +246,19 @@ func (h *Handlers) statusOf(snap *state.Snapshot, f *repos.Fork) string {
 		return repos.ForkStarting
 	case f.Name == repos.RehearsalName, releases.HistoryOf(snap, f.Namespace, f.App).Live() == nil:
 		return repos.ForkFailed
+	case hasDataOn(snap, f, isDown):
+		return repos.ForkFailed
 	}
 	return repos.ForkRunning
+}
+
+// hasDataOn reports whether one of a fork's volumes is on a node of some kind. The node is nil if it was removed.
+func hasDataOn(snap *state.Snapshot, f *repos.Fork, is func(*model.Node) bool) bool {
+	return seq.Any(snap.Volumes(state.Range{Namespace: f.Namespace}), func(v *model.HostVolume) bool { return v.NodeID != "" && is(snap.Node(v.NodeID)) })
+}
+
+func isDown(n *model.Node) bool {
+	return n == nil || n.Status == model.NodeStatusDown || n.Status == model.NodeStatusDisconnected
 }
 
 func urlsOf(snap *state.Snapshot, f *repos.Fork) (urls []string) {

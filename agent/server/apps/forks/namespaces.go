@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/repos"
@@ -86,7 +87,9 @@ func (h *Handlers) collect(ctx context.Context) (due time.Time, err error) {
 	snap := h.Store.Snapshot()
 	for ns := range seq.Filter(snap.Namespaces(state.Range{}), isBelowApp) {
 		if !h.hasEnded(snap, ns) {
-			if f := repos.ForkOf(ns); f != nil { // look every minute too, because the cluster's clock may step
+			if f := repos.ForkOf(ns); f != nil && hasDataOn(snap, f, func(n *model.Node) bool { return n == nil }) {
+				err = errors.Join(err, h.expire(ctx, f, 0))
+			} else if f != nil { // look every minute too, because a node may be removed, and the cluster's clock may step
 				again(min(time.Unix(0, f.ExpireTime).Sub(h.Now()), time.Minute))
 			}
 			continue
@@ -126,8 +129,9 @@ func (h *Handlers) erase(ctx context.Context, snap *state.Snapshot, namespace st
 			err = h.propose(ctx, &fsm.WriteObjects{Delete: []kube.Ref{{Key: o.Key, ModifyIndex: o.ModifyIndex}}})
 		}
 	}
+	// Newer servers drop the policies with the namespace, so that they stay if a job has appeared meanwhile, as after a restore.
 	for p := range seq.Filter(snap.NetworkPolicies(all), func(p *policy.Policy) bool { return !p.Derived() }) {
-		if err == nil { // last, when no data is left for a job that is written meanwhile
+		if err == nil && snap.FeatureLevel() < feature.Postgres {
 			err = h.propose(ctx, &fsm.DeleteNetworkPolicy{Namespace: namespace, Name: p.Name})
 		}
 	}

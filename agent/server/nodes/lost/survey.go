@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/model/copies"
 	"github.com/steppe-project/steppe/model/loss"
 	"github.com/steppe-project/steppe/model/replica"
+	"github.com/steppe-project/steppe/model/repos"
 )
 
 // survey adds to a plan how the volumes of its node come back.
@@ -25,6 +26,9 @@ func (h *Handlers) survey(ctx context.Context, snap *state.Snapshot, p *loss.Pla
 	seen := map[string]bool{}
 	for v := range snap.Volumes(state.Range{}) {
 		if v.NodeID != p.NodeID || v.State != model.VolumeReady || seen[v.ID] {
+			continue
+		}
+		if repos.IsFork(snap.Namespace(v.Namespace)) { // it is deleted once the node is removed
 			continue
 		}
 		set := copies.Together(snap, v)
