@@ -81,6 +81,8 @@ func readFork(ctx context.Context, client *api.Client, app, name string) (*repos
 	return seq.Find(slices.Values(all), func(f *repos.Fork) bool { return f.Name == name }), err
 }
 
+func localTime(at int64) string { return time.Unix(0, at).Format(time.DateTime) }
+
 func timeLeft(f *repos.Fork) string {
 	return standing.Age(max(time.Until(time.Unix(0, f.ExpireTime)), 0).Round(time.Minute))
 }
@@ -103,7 +105,7 @@ func listForks(ctx context.Context, o *base.IO, args []string, data base.DataOpt
 	o.TableOr("No forks. To make one: steppe fork APP", []string{"App", "Name", "Status", "Data Of", "Release", "Expires In", "Namespace", "URL"},
 		base.Rows(all, func(f *repos.Fork) []string {
 			return []string{
-				f.App, f.Name, f.Status, time.Unix(0, f.At).Format(time.DateTime), fmt.Sprint("v", f.Release), timeLeft(f), f.Namespace,
+				f.App, f.Name, f.Status, f.DataText(localTime), fmt.Sprint("v", f.Release), timeLeft(f), f.Namespace,
 				strings.Join(f.URLs, " "),
 			}
 		}))

@@ -63,6 +63,7 @@ func (r *run) followRehearsal(ctx context.Context, begun *operation.Operation) (
 		return !op.Status.Active()
 	})
 	if ctx.Err() != nil {
+		r.say("The rehearsal is cancelled, and nothing was released.")
 		later, stop := context.WithTimeout(context.WithoutCancel(ctx), cancelPatience)
 		defer stop()
 		_, _ = r.client.Operations().Cancel(later, begun, false) // otherwise it runs to its end, and deletes its fork then

@@ -10,7 +10,8 @@ import (
 
 var (
 	secretName  = lazy.Regexp(`(?i)pass|secret|token|credential|private|salt|(key|_pwd?|auth|dsn)(_|$)|^SERVICE_((REAL)?BASE64|HEX)_`)
-	secretValue = lazy.Regexp(`(?i):\S+@|(password|pwd|secret|token)["']?\s*[=:]|PRIVATE KEY`)
+	secretValue = lazy.Regexp(`(?i):\S+@|(password|pwd|secret|token)["']?\s*[=:]|PRIVATE KEY|` +
+		`^([sr]k_live_|whsec_|gh[pousr]_|github_pat_|glpat-|xox[abps]-)[\w-]{16,}$`) // the keys of Stripe, GitHub, GitLab and Slack
 )
 
 // LooksSecret reports whether an environment variable seems to hold a password or a key. Every way of setting a variable asks it.

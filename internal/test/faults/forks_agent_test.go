@@ -55,12 +55,16 @@ func (f *forked) codingAgent(shop string) {
 	compose := fmt.Appendf(nil, "{name: mailer, services: {web: {image: %q, environment: {%s: %q, SMTP_PASSWORD: abcDEF123456}}}}", ordersImage, Mark, f.tag)
 	f.must(os.WriteFile(filepath.Join(server.Dir, "mailer.yaml"), compose, 0o600))
 	call("deploy", args{"path": "mailer.yaml"}, true, "")
-	call("fork", args{"app": "shop", "name": "mine"}, true, "https://")
+	built := filepath.Join(server.Dir, "built")
+	f.must(os.Mkdir(built, 0o700))
+	f.must(os.WriteFile(filepath.Join(built, "Dockerfile"), fmt.Appendf(nil, "FROM %s\nENV %s=%s\n", ordersImage, Mark, f.tag), 0o600))
+	call("deploy", args{"path": "built"}, true, "is live")
+	call("fork", args{"app": "shop", "name": "mine"}, true, "refuses the fork's host name")
 	call("status", args{"app": "shop", "namespace": "fork-mine--shop"}, true, "shop-db")
 	call("fork", args{"app": "shop", "name": "mine", "action": "delete"}, true, "deleted")
 	call("undo", args{}, true, "")
 	f.cli("db", "create", "postgres", "-token", token, "-name", "extra", "-image", dbimages.Name("postgres"))
-	f.cli("db", "delete", "-yes", "extra")
+	f.cli("db", "delete", "extra")
 	for _, command := range []string{"job stop -yes shop-db", "db shell shop-db", "app delete -yes shop", "fork -allow internet shop"} {
 		f.prints(false, command+" -token "+token, "Permission denied")
 	}

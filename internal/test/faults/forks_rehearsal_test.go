@@ -8,16 +8,19 @@ import (
 func migration(sql string) string { return `psql "$$DATABASE_URL" -v ON_ERROR_STOP=1 -c '` + sql + `'` }
 
 func (f *forked) rehearsals(shop string) {
-	releases := f.cli("releases", "-t", "{{len .}}", "shop")
 	// An empty table would take this constraint.
 	f.prints(false, "deploy -rehearse "+f.project(countOrders, migration("ALTER TABLE orders ADD UNIQUE (total)")),
 		"production was not touched", "is duplicated")
 	f.prints(true, "logs -namespace fork-rehearsal--shop -since 10m shop", "is duplicated")
 
-	slow := migration("BEGIN; ALTER TABLE orders RENAME total TO amount; SELECT pg_sleep(10); COMMIT")
+	// From here on, the app refuses the host names of its forks.
+	f.cli("env", "set", "-no-watch", "shop/web", "ALLOWED_HOST=shop.apps.test")
+	releases := f.cli("releases", "-t", "{{len .}}", "shop")
+	slow := migration("BEGIN; ALTER TABLE orders RENAME total TO amount; DELETE FROM orders WHERE amount = 1; SELECT pg_sleep(10); COMMIT")
 	out := f.cli("deploy", "-rehearse-only", f.project("SELECT count(amount) FROM orders", slow))
 	for _, want := range []string{
 		`took 1\d\.\d s`, `locked the table public.orders of shop-db against reads and writes for (9\.[5-9]|1[01]\.\d) s`, "old code FAILS",
+		"public.orders of shop-db went from 5 rows to 3",
 	} {
 		if !regexp.MustCompile(want).MatchString(out) {
 			f.t.Errorf("the rehearsal does not say %q:\n%s", want, out)

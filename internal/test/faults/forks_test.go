@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/ingress/pass"
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/test/dbimages"
 )
 
@@ -74,7 +75,7 @@ func newForked(t *testing.T) *forked {
 	f.cli("deploy", "-no-backup", f.project(countOrders, "true"))
 	f.cli("db", "create", "postgres", "-no-watch", "-for", "shop/web", "-name", "shop-db", "-image", dbimages.Name("postgres"))
 	f.sql("shop-db", "CREATE TABLE orders (total int); INSERT INTO orders VALUES (1), (1), (2)")
-	f.cli("env", "set", "-secret", "shop/web", "STRIPE_KEY=production-key")
+	f.cli("env", "set", "-secret", "shop/web", "STRIPE_KEY=production-key", "COPIED_PASSWORD="+f.passwordIn("default"))
 	f.cli("cron", "add", "shop/web", "* * * * *", "true")
 	f.roots = f.ingressAuthority()
 	return f
@@ -86,6 +87,12 @@ func (f *forked) project(query, release string) string {
 	f.must(os.MkdirAll(filepath.Dir(file), 0o700))
 	f.must(os.WriteFile(file, fmt.Appendf(nil, ordersProject, Mark, f.tag, query, release), 0o600))
 	return file
+}
+
+func (f *forked) passwordIn(namespace string) string {
+	v, _, err := f.nodes[0].API.Variables().Get(short(), "nomad/jobs/shop-db", &api.Query{Namespace: namespace})
+	f.must(err)
+	return v.Items["password"]
 }
 
 func (f *forked) asAdmin() string { return pass.TokenHeader + ": " + f.nodes[0].API.Config().Token }
@@ -142,6 +149,8 @@ func TestForks(t *testing.T) {
 	if key := b.open(past+"/env?name=STRIPE_KEY", f.asAdmin()).text; key == "" || key == "production-key" {
 		t.Errorf("the fork's secret is %q", key)
 	}
+	f.answers(past+"/env?name=COPIED_PASSWORD", f.passwordIn("fork-past--shop"))
+	f.prints(true, "fork list", "in part of")
 	f.isClosed(shop, past)
 
 	now := f.fork("-name", "now", "-with-secret", "STRIPE_KEY", "-allow", f.outside[0])

@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/server/apps/releases"
 	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
@@ -31,15 +32,12 @@ func (h *Handlers) migrate(ctx context.Context, run *operations.Run, p *plan) er
 			migrations = append(migrations, releases.CommandJob(job, text))
 		}
 	}
-	// A migration may need a service that comes with the deploy, such as a queue.
-	needed := seq.Select(jobs, func(job *model.Job) bool {
-		isNeeded := func(other *model.Job) bool {
-			return slices.ContainsFunc(other.DependsOn, func(d *model.Dependency) bool { return d.Job == job.ID })
-		}
-		return run.Snapshot().Job(job.Namespace, job.ID) == nil && !apps.RunsOnce(job) && slices.ContainsFunc(jobs, isNeeded)
-	})
-	if err := h.Settings.WriteInFork(ctx, &p.Fork, needed, ""); err != nil {
+	if err := h.Settings.WriteInFork(ctx, &p.Fork, newDependencies(run.Snapshot(), jobs), ""); err != nil {
 		return err
+	}
+	var before map[string]rowCounts
+	if !p.Migrating { // otherwise another leader has begun, and the counts are not known
+		before = h.countAll(ctx, run, p)
 	}
 	locks, err := h.watchLocks(ctx, p)
 	if err != nil {
@@ -58,12 +56,27 @@ func (h *Handlers) migrate(ctx context.Context, run *operations.Run, p *plan) er
 			return err
 		}
 	}
-	for _, line := range locks.report(resumed) {
+	lines := locks.report(resumed)
+	after := h.countAll(ctx, run, p)
+	for _, database := range seq.SortedKeys(after) {
+		lines = append(lines, lostRows(database, before[database], after[database])...)
+	}
+	for _, line := range lines {
 		if err := run.Say(ctx, "%s", line); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// newDependencies returns the services that come with a deploy, and that its migration may need, such as a queue.
+func newDependencies(snap *state.Snapshot, jobs []*model.Job) []*model.Job {
+	return seq.Select(jobs, func(job *model.Job) bool {
+		isNeeded := func(other *model.Job) bool {
+			return slices.ContainsFunc(other.DependsOn, func(d *model.Dependency) bool { return d.Job == job.ID })
+		}
+		return snap.Job(job.Namespace, job.ID) == nil && !apps.RunsOnce(job) && slices.ContainsFunc(jobs, isNeeded)
+	})
 }
 
 // runStage runs some jobs to their ends, and says how long each took.

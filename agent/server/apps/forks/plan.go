@@ -144,6 +144,9 @@ func (p *plan) chooseCode(snap *state.Snapshot, at int64) error {
 	if at != 0 {
 		then = history.At(at)
 	}
+	if then == nil && at == 0 {
+		return conflict("%s has no live release: see %s", f.App, look)
+	}
 	if then == nil {
 		return conflict("the history of %s has no release that was live at %s: see %s", f.App, timeText(f.At), look)
 	}
@@ -250,6 +253,7 @@ func (h *Handlers) checkMoment(ctx context.Context, p *plan, job *model.Job, nam
 	case data.At != f.At && apps.IsPostgres(job):
 		return conflict("no backup of %s has a log up to %s: see steppe db list", job.ID, timeText(f.At))
 	case data.At != f.At:
+		f.Oldest = min(cmp.Or(f.Oldest, data.At), data.At)
 		p.note("The volume %s has no log, so it has its backup of %s.", name, timeText(data.At))
 	}
 	return nil

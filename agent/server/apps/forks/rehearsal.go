@@ -4,15 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net"
-	"net/http"
-	"slices"
 	"strings"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/rpc/allocport"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/apps/probe"
 	"github.com/steppe-project/steppe/agent/server/apps/releases"
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -20,7 +15,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/repos"
-	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -120,52 +114,18 @@ func (h *Handlers) startOld(ctx context.Context, run *operations.Run, p *plan) e
 	if failed != nil {
 		return run.Say(ctx, "Warning: v%d does not start in the fork, so it is not tried on the new schema: %s", p.Fork.Release, failed.Failure)
 	}
-	p.Answers = h.answers(ctx, p)
+	p.Answers, _ = h.answers(ctx, p)
 	if err := run.Save(ctx, p); err != nil {
 		return err
 	}
+	if pages := p.unjudged(); len(pages) > 0 {
+		err := run.Say(ctx, "Warning: these pages fail or are refused in the fork already, so they show nothing of the deploy: %s.",
+			strings.Join(seq.Abridge(pages, 5), ", "))
+		if err != nil {
+			return err
+		}
+	}
 	return run.Say(ctx, "A fork runs v%d with the data of %s.", p.Fork.Release, timeText(p.Fork.At))
-}
-
-// answers asks the fork's instances for the first page of each route, and returns the statuses by job and path. 0 is no answer.
-func (h *Handlers) answers(ctx context.Context, p *plan) map[string]int {
-	prober := probe.New(probe.Config{Dial: func(ctx context.Context, start *msg.ForwardStart) (net.Conn, error) {
-		return allocport.Dial(ctx, h.Caller, start)
-	}})
-	snap, found := h.Store.Snapshot(), map[string]int{}
-	for job := range snap.JobsIn(p.Fork.Namespace) {
-		routes := slices.Collect(snap.RoutesOfJob(job.Namespace, job.ID))
-		for a := range snap.AllocsByJob(job.Namespace, job.ID) {
-			for _, e := range routes[:min(len(routes), maxPages)] {
-				if page, serves := releases.PageOf(e, a); serves && a.JobVersion == job.Version && found[pageName(e)] == 0 {
-					found[pageName(e)], _ = prober.Ask(ctx, page)
-				}
-			}
-		}
-	}
-	return found
-}
-
-// maxPages bounds the routes of a job that are asked.
-const maxPages = 8
-
-func pageName(e *routing.Entry) string { return e.JobID + " at " + e.Route.Path }
-
-func isGood(status int) bool { return status != 0 && status < http.StatusInternalServerError }
-
-// brokenPages describes the pages that were good before the migration, and are not now. With gone, a page that no longer exists counts.
-func (h *Handlers) brokenPages(ctx context.Context, p *plan, gone bool) (broken []string) {
-	now := h.answers(ctx, p)
-	for _, page := range seq.SortedKeys(p.Answers) {
-		switch status, exists := now[page]; {
-		case !isGood(p.Answers[page]) || isGood(status) || !exists && !gone:
-		case status == 0:
-			broken = append(broken, page+" does not answer")
-		default:
-			broken = append(broken, fmt.Sprintf("%s answers with status %d instead of %d", page, status, p.Answers[page]))
-		}
-	}
-	return broken
 }
 
 // askOld says what the users would see between the migration and the start of the new code, and after a rollback.
@@ -182,7 +142,7 @@ func (h *Handlers) askOld(ctx context.Context, run *operations.Run, p *plan) err
 			}
 		}
 	}
-	asked := seq.Select(seq.SortedKeys(p.Answers), func(page string) bool { return isGood(p.Answers[page]) })
+	asked := seq.Select(seq.SortedKeys(p.Answers), func(page string) bool { return isGood(p.Answers[page]) && !refusesHost(p.Answers[page]) })
 	switch {
 	case len(broken) > 0:
 		return run.Say(ctx, "Warning: the old code FAILS on the new schema: %s. Users would see that until the new code runs, and after a rollback.",

@@ -29,7 +29,7 @@ const (
 	stepStart = "start"
 	// spareBytes is what a fork leaves free on a node's disk, beside a fifth of its own size.
 	spareBytes = 256 << 20
-	// placeLimit is how long a job of a fork may wait for a node.
+	// placeLimit is how long a job of a fork may wait for a node, and its data for one that does not answer.
 	placeLimit = 30 * time.Second
 )
 
@@ -50,8 +50,12 @@ func (h *Handlers) step(do stepFunc) func(context.Context, *operations.Run) erro
 }
 
 func (h *Handlers) checkAlive(of *repos.Fork) error {
-	if f := repos.ForkOf(h.Store.Snapshot().Namespace(of.Namespace)); f == nil || f.Operation != of.Operation || h.expired(f) {
+	snap := h.Store.Snapshot()
+	if f := repos.ForkOf(snap.Namespace(of.Namespace)); f == nil || f.Operation != of.Operation || h.expired(f) {
 		return operations.Cancellation("the fork was deleted, or has expired")
+	}
+	if hasDataOn(snap, of, isDown) {
+		return errors.New("a node that has the fork's data is down: see steppe node status, and try again")
 	}
 	return nil
 }
@@ -76,8 +80,11 @@ func (h *Handlers) forkKind() operations.Kind {
 		if failed != nil {
 			return fmt.Errorf("v%d does not start there: %s. %s", p.Fork.Release, failed.Failure, lookAt(&p.Fork, failed.FailedAlloc))
 		}
+		if err := h.warnOfPages(ctx, run, p); err != nil {
+			return err
+		}
 		return run.Say(ctx, "The fork %s runs v%d with the data of %s, in the namespace %s.",
-			p.Fork.Name, p.Fork.Release, timeText(p.Fork.At), p.Fork.Namespace)
+			p.Fork.Name, p.Fork.Release, p.Fork.DataText(timeText), p.Fork.Namespace)
 	}
 	return operations.Kind{
 		Name: kindFork, Needs: msg.ForkDelete.Needs, Undo: h.undo(repos.MaxForkTTL),
@@ -145,7 +152,7 @@ func (h *Handlers) backUp(ctx context.Context, run *operations.Run, p *plan) err
 		if c != nil && !c.Settings.Disabled && c.WantedVolumes()[v.FreshID] != 0 {
 			return operations.Wait("backing up volume %s", v.Name)
 		}
-		return fmt.Errorf("the volume %s could not be backed up: see steppe backup status, or fork an earlier time with -at", v.Name)
+		return fmt.Errorf("the volume %s could not be backed up: see steppe backup status. A fork or a rehearsal gets its data from the backups", v.Name)
 	}
 	return nil
 }
@@ -211,7 +218,7 @@ func (h *Handlers) checkDisk(ctx context.Context, n *model.Node, bytes int64) er
 	return nil
 }
 
-// awaitData fails at the first problem, although the restorer would try again.
+// awaitData gives the restorer only a short time to get over a problem, although that would go on trying.
 func awaitData(_ context.Context, run *operations.Run, p *plan) (waiting error) {
 	snap := run.Snapshot()
 	for _, v := range p.Volumes {
@@ -221,7 +228,7 @@ func awaitData(_ context.Context, run *operations.Run, p *plan) (waiting error) 
 		}
 		switch r := snap.BackupVolume(copies[0].ID).Restore; {
 		case r.Phase == backup.Restored:
-		case r.Problem != "" || !r.Pending():
+		case r.Problem != "" && time.Since(run.Began) > placeLimit || !r.Pending():
 			return fmt.Errorf("the volume %s could not be restored, because %s", v.Name, r.Problem)
 		default:
 			waiting = operations.Wait("node %s fetches volume %s", copies[0].NodeName, v.Name)

@@ -30,6 +30,8 @@ type Page struct {
 	// Path is percent-encoded, and is the one that the instance sees.
 	Host, Path string
 	Route      *model.Route
+	// AsScript asks for any type, and not first for HTML as a browser does.
+	AsScript bool
 }
 
 func (p Page) key() string {
@@ -90,6 +92,9 @@ func (p Page) request(ctx context.Context) (*http.Request, error) {
 		"User-Agent": {userAgent}, "Accept": {"text/html, */*"},
 		// A documentation address, because applications trust the loopback one. Over HTTP, many would only redirect.
 		"X-Forwarded-For": {"192.0.2.1"}, "X-Real-Ip": {"192.0.2.1"}, "X-Forwarded-Proto": {"https"}, "X-Forwarded-Host": {p.Host},
+	}
+	if p.AsScript {
+		request.Header.Set("Accept", "*/*")
 	}
 	for _, headers := range []map[string]string{p.Route.MatchHeaders, p.Route.RequestHeaders} {
 		for name, value := range headers {

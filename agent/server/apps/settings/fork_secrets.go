@@ -144,6 +144,10 @@ var secretOption = lazy.Regexp(`(?i)pass|secret|token|key`)
 
 // write adds the values that the fork lacks to the draft.
 func (s *forkSecrets) write(ctx context.Context) error {
+	passwords, err := s.databasePasswords(ctx)
+	if err != nil {
+		return err
+	}
 	wanted := map[string]map[string]string{}
 	for path, sealed := range variablesOf(s.snap, s.fork, s.code) {
 		v, err := s.Secrets.Open(ctx, sealed)
@@ -152,7 +156,9 @@ func (s *forkSecrets) write(ctx context.Context) error {
 		}
 		wanted[path] = maps.Clone(v.Items)
 		for name, value := range v.Items {
-			if !gets(s.fork, name) {
+			if own := passwords.Replace(value); own != value && (gets(s.fork, name) || s.standIns[value] == own) {
+				wanted[path][name] = own
+			} else if !gets(s.fork, name) && !isPlain(name, value) {
 				wanted[path][name] = s.standIn(path, name, value)
 			}
 		}
@@ -179,6 +185,45 @@ func (s *forkSecrets) write(ctx context.Context) error {
 		return err
 	}
 	return s.storeMissing(ctx, wanted)
+}
+
+// databasePasswords turns the passwords of the app's databases into those of the fork's, and makes these their stand-ins. Many apps
+// read no URL, so their users have copied the password into a variable.
+func (s *forkSecrets) databasePasswords(ctx context.Context) (*strings.Replacer, error) {
+	var pairs []string
+	for _, name := range apps.DatabasesOf(s.code.Jobs...) {
+		sealed := s.snap.Variable(s.fork.Parent, passwordPath(name))
+		if sealed == nil {
+			continue
+		}
+		original, err := s.Secrets.Open(ctx, sealed)
+		if err != nil {
+			return nil, err
+		}
+		own, err := s.variable(ctx, passwordPath(name))
+		if err != nil {
+			return nil, err
+		}
+		if from, to := original.Items[itemPassword], own.Items[itemPassword]; from != "" && to != "" {
+			s.standIns[from], pairs = to, append(pairs, from, to)
+		}
+	}
+	return strings.NewReplacer(pairs...), nil
+}
+
+var (
+	// plainValue matches switches, small numbers, the usual names of log levels and environments, and SQLite's URLs.
+	plainValue = lazy.Regexp(`(?i)^(|true|false|yes|no|on|off|\d{1,3}|trace|debug|info|warn(ing)?|error|prod(uction)?|staging|dev(elopment)?|test|utc|` +
+		`(sqlite3?|file):[\w./:-]+)$`)
+	// settingName matches the variables that say where or what something is, and settingWord their values.
+	settingName = lazy.Regexp(`(?i)(^|_)(name|user|username|db|database|hosts?|port|dir|path|env|level|connection|driver|client|module|tz|lang|locale)$`)
+	settingWord = lazy.Regexp(`^[\w.,/*-]{1,100}$`)
+)
+
+// isPlain reports whether a value is plainly no secret. All values of an env file are encrypted, and few programs start with a random
+// port or log level.
+func isPlain(name, value string) bool {
+	return !apps.LooksSecret(name, value) && (plainValue().MatchString(value) || settingName().MatchString(name) && settingWord().MatchString(value))
 }
 
 // standIn returns the replacement of a secret. The URL of another service of the app still leads there.

@@ -40,6 +40,7 @@ export interface Fork {
   Name: string;
   Namespace: string;
   At: number;
+  Oldest?: number;
   Release: number;
   Author: string;
   ExpireTime: number;

@@ -40,7 +40,7 @@
     {#if mayFork}
       <Action label="Make a fork" icon={GitFork} small confirm="Fork" onopen={() => (form = { ...blank })} run={create}>
         <p>It reaches neither production nor the internet, runs no cron jobs, and has random values in place of secrets.</p>
-        <Field label="Code and data of" hint="In this browser's time zone. Leave it empty for now.">
+        <Field label="Code and data of" hint="In this browser's time zone. Empty means the present.">
           <input type="datetime-local" step="1" bind:value={form.time} />
         </Field>
         <Field label="Name"><input placeholder="A number" {...verbatim} bind:value={form.name} /></Field>
@@ -75,7 +75,8 @@
           {/if}
         </div>
         <p class="small muted">
-          v{fork.Release} with the data of {stamp(fork.At)}, made by {fork.Author}. It is deleted at {stamp(fork.ExpireTime)}.
+          v{fork.Release} with the data of {stamp(fork.At)}{fork.Oldest ? `, in part of ${stamp(fork.Oldest)}` : ''}, made by {fork.Author}.
+          It is deleted at {stamp(fork.ExpireTime)}.
         </p>
         {#each fork.URLs ?? [] as href (href)}<div class="truncate"><ExternalLink {href} /></div>{/each}
       </li>
