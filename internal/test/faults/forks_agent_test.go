@@ -63,9 +63,16 @@ func (f *forked) codingAgent(shop string) {
 	call("status", args{"app": "shop", "namespace": "fork-mine--shop"}, true, "shop-db")
 	call("fork", args{"app": "shop", "name": "mine", "action": "delete"}, true, "deleted")
 	call("undo", args{}, true, "")
-	f.cli("db", "create", "postgres", "-token", token, "-name", "extra", "-image", dbimages.Name("postgres"))
-	f.cli("db", "delete", "extra")
 	for _, command := range []string{"job stop -yes shop-db", "db shell shop-db", "app delete -yes shop", "fork -allow internet shop"} {
 		f.prints(false, command+" -token "+token, "Permission denied")
+	}
+}
+
+// agentsDatabase leaves a volume in the trash.
+func (f *forked) agentsDatabase() {
+	f.cli("db", "create", "postgres", "-token", f.agentToken(), "-name", "extra", "-image", dbimages.Name("postgres"))
+	f.cli("db", "delete", "extra")
+	if out := f.cli("db", "list"); strings.Contains(out, "extra") {
+		f.t.Errorf("the agent's database stays:\n%s", out)
 	}
 }

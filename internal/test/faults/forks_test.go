@@ -175,6 +175,7 @@ func TestForks(t *testing.T) {
 	f.rehearsals(shop)
 	f.codingAgent(shop)
 	f.leavesNothing()
+	f.agentsDatabase()
 }
 
 // measured reports how long some work takes, and how the app's latency changes meanwhile.
