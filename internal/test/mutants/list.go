@@ -233,8 +233,8 @@ var mutants = []mutant{
 	// Tenancy.
 	{"a version that is gone back to is not asked of its tenancy", "fsm/versions.go", "if err := x.admit(to, now); err != nil {",
 		"if err := x.admit(to, now); err != nil && false {", tests("./fsm")},
-	{"what goes back by itself is not asked of its tenancy", "fsm/deployments.go", "err := x.admit(stable, job)",
-		"var err error", tests("./fsm")},
+	{"what goes back by itself is not asked of its tenancy", "fsm/deployments.go", "err = x.admit(stable, job)",
+		"err = nil", tests("./fsm")},
 	{"a command's jobs are not held to the rules", "fsm/fsm.go", "err = x.enforceRules(x.Changes()[mark:])", "_ = mark", tests("./fsm")},
 	{"a quota of a tenancy is not asked", "fsm/tenants.go", "if quota := x.Quota(ns.Quota); quota != nil {",
 		"if quota := x.Quota(ns.Quota); quota != nil && false {", simulator},
