@@ -187,7 +187,7 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	if err := checkIngressPorts(snap, job); err != nil {
 		return err
 	}
-	if err := cmp.Or(checkMeshPort(snap, job), checkPolicies(job)); err != nil {
+	if err := cmp.Or(checkMeshPort(snap, job), checkPolicies(job), checkLoginPorts(snap, job)); err != nil {
 		return err
 	}
 	return cmp.Or(checkUserNamespaces(snap, job), checkPlace(snap, job), checkStopped(snap, job), checkRules(ctx, snap, job))

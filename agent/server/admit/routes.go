@@ -134,7 +134,7 @@ func routeRemarks(snap *state.Snapshot, job *model.Job) (warnings, notes []strin
 			warnings = append(warnings, fmt.Sprintf("service %q: basic_auth reads the variable %q, which does not exist: steppe var put %s users=@FILE",
 				e.Service, path, path))
 		}
-		if e.Served() && e.Origin == "" && e.Route.Guarded() && isPublished(job, e) {
+		if e.Served() && e.Origin == "" && e.Route.Guarded() && isPublished(snap, job, e) {
 			warnings = append(warnings, fmt.Sprintf("service %q: port %q is published, and whoever reaches it there gets past the route's access rules: "+
 				"remove it from the ports and give the service the container's port number, or publish it on a private host_network", e.Service, e.Port))
 		}
@@ -156,16 +156,4 @@ func routeRemarks(snap *state.Snapshot, job *model.Job) (warnings, notes []strin
 		}
 	}
 	return slices.Compact(warnings), differences
-}
-
-// isPublished reports whether a route's port is open on its node's default network.
-func isPublished(job *model.Job, e *routing.Entry) bool {
-	for _, g := range job.TaskGroups {
-		for _, p := range g.Ports() {
-			if (p.Label == e.Port || strconv.Itoa(cmp.Or(p.To, p.Value)) == e.Port) && (p.HostNetwork == "" || p.HostNetwork == "default") {
-				return true
-			}
-		}
-	}
-	return false
 }

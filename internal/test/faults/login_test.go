@@ -28,11 +28,10 @@ const guardedJob = `job "admin" {
   group "admin" {
     network {
       mode = "bridge"
-      port "http" { to = 80 }
     }
     service {
       name = "admin"
-      port = "http"
+      port = "80"
       route {
         host = "admin.apps.test"
         login { roles = ["support"] }

@@ -1,0 +1,44 @@
+package admit
+
+import (
+	"testing"
+
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+func TestPublishedPortBesideALogin(t *testing.T) {
+	s := newStage()
+	s.Must(&fsm.FeatureLevel{Level: feature.Postgres})
+	s.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "closed", Closed: true}})
+	allow := func(r model.NetworkRule) func(*model.Job, *model.TaskGroup) {
+		return func(_ *model.Job, g *model.TaskGroup) {
+			g.NetworkPolicy = &model.NetworkPolicy{Inbound: &model.NetworkRules{Allow: []*model.NetworkRule{&r}}}
+		}
+	}
+	for why, c := range map[string]struct {
+		edit    func(*model.Job, *model.TaskGroup)
+		refused bool
+	}{
+		"by its label":       {func(*model.Job, *model.TaskGroup) {}, true},
+		"by its number":      {func(_ *model.Job, g *model.TaskGroup) { g.Services[0].PortLabel = "80" }, true},
+		"another port":       {func(_ *model.Job, g *model.TaskGroup) { g.Services[0].PortLabel = "81" }, false},
+		"a node port":        {func(_ *model.Job, g *model.TaskGroup) { g.Services[0].PortLabel, g.Services[0].NodePort = "81", 30081 }, true},
+		"on loopback":        {func(_ *model.Job, g *model.TaskGroup) { g.Networks[0].DynamicPorts[0].HostNetwork = "loopback" }, false},
+		"a closed namespace": {func(j *model.Job, _ *model.TaskGroup) { j.Namespace = "closed" }, false},
+		"for an office":      {allow(model.NetworkRule{CIDR: "192.0.2.0/24"}), false},
+		"for all addresses":  {allow(model.NetworkRule{CIDR: "0.0.0.0/0"}), true},
+		"for anybody":        {allow(model.NetworkRule{Ports: []string{"70-90"}}), true},
+		"only its metrics":   {allow(model.NetworkRule{Ports: []string{"9100"}}), false},
+	} {
+		job := withService("admin", &model.Service{Name: "admin", PortLabel: "http", Routes: []*model.Route{{Login: &model.RouteLogin{}}}})
+		g := job.TaskGroups[0]
+		g.Networks = []*model.NetworkResource{{Mode: model.NetworkBridge, DynamicPorts: []model.Port{{Label: "http", To: 80}}}}
+		c.edit(job, g)
+		if err := checkLoginPorts(s.Store.Snapshot(), job); c.refused != (err != nil) {
+			t.Errorf("%s: %v", why, err)
+		}
+	}
+}
