@@ -6,7 +6,9 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/backup"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 )
 
@@ -271,6 +273,7 @@ func (c *BeginRecovery) apply(x *tx) (result, error) {
 		x.Delete(copies) // the copies are on the old cluster's nodes
 	}
 	x.forgetReplicas()
+	x.endSignOns()
 	for _, key := range c.Images {
 		if _, err := (&TrackImage{Digest: key, SavedTo: new(c.Config.Destination.String())}).apply(x); err != nil {
 			return nil, err
@@ -294,6 +297,15 @@ func (c *BeginRecovery) apply(x *tx) (result, error) {
 		x.putRestore(v.ID, r)
 	}
 	return nil, nil
+}
+
+// endSignOns deletes the tokens from single sign-on. Their holders may have left since the backup, which their provider knows.
+func (x *tx) endSignOns() {
+	for _, row := range slices.Collect(x.ACLRows(acl.Tokens, state.Range{})) {
+		if row.Token.Person != nil && x.FeatureLevel() >= feature.Postgres {
+			x.Delete(row.Token)
+		}
+	}
 }
 
 // EndRecovery finishes a recovery from backup: it removes the nodes of the original cluster, and resumes scheduling. It fails

@@ -1,8 +1,11 @@
 package fsm_test
 
 import (
+	"testing"
+
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/backup"
 )
 
@@ -32,4 +35,16 @@ func (d draw) backingUp() fsm.Body {
 		&fsm.EndRecovery{NodeIDs: []string{nodeID}},
 	}
 	return bodies[d.count(len(bodies)-1)]
+}
+
+func TestARestoredClusterEndsSingleSignOns(t *testing.T) {
+	m, _ := replicated(t)
+	for name, person := range map[string]*acl.Person{"invited": nil, "signed on": {Method: "sso"}} {
+		m.must(&fsm.PutACL{Row: acl.Row{Token: &acl.Token{AccessorID: name, Digest: name, Type: acl.TokenManagement, Person: person}}})
+	}
+	m.must(&fsm.SchedulerConfig{Config: &model.SchedulerConfiguration{RestoreHold: true}})
+	m.must(&fsm.BeginRecovery{Config: backup.Config{Destination: backup.Destination{Address: "/backups"}, Sealed: "key", Recovery: &backup.Recovery{}}})
+	if m.snap().ACLToken("invited") == nil || m.snap().ACLToken("signed on") != nil {
+		t.Errorf("the tokens are %v and %v", m.snap().ACLToken("invited"), m.snap().ACLToken("signed on"))
+	}
 }

@@ -131,6 +131,7 @@ func (r *recovery) sayNext(o *base.IO) {
 	}
 	o.Say("\nThe cluster is on hold: it runs nothing and writes no backups. Its old tokens work too. Next:")
 	o.Say("  - Join the other machines. One that has the name of an old node gets that node's volumes at once.")
+	o.Say("  - Delete the tokens of those who have left since the backup: steppe acl token list")
 	o.Say("  - See which volumes are back: steppe backup status")
 	o.Say("  - Start the jobs, unless this is a drill: steppe backup resume")
 }
