@@ -62,6 +62,7 @@ func TestAllSealedFieldsAreListed(t *testing.T) {
 	plain := []string{"alert.Receiver.URL", "model.CSIVolume.Secrets", "model.Setting.Secret", "routing.Progress.OrderURL"} // they speak of another field
 	plain = append(plain, "apps.Change.EnvFile")                                                                            // a request, which is not stored
 	plain = append(plain, "repos.ForkAccess.Secrets")                                                                       // only names
+	plain = append(plain, "model.Setting.Harmless")                                                                         // a mark
 	says, listed := regexp.MustCompile(`(?i)sealed|\bencrypted`), sealedFields()
 	top, _ := filepath.Glob("../model/*.go")
 	below, _ := filepath.Glob("../model/*/*.go")

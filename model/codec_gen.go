@@ -30295,8 +30295,8 @@ func (z ServiceWeights) Msgsize() (s int) {
 func (z *Setting) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(13)
-	var zb0001Mask uint16 /* 13 bits */
+	zb0001Len := uint32(14)
+	var zb0001Mask uint16 /* 14 bits */
 	_ = zb0001Mask
 	if z.Name == "" {
 		zb0001Len--
@@ -30314,29 +30314,33 @@ func (z *Setting) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.Port == "" {
+	if z.Harmless == false {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
-	if z.PortGiven == false {
+	if z.Port == "" {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
-	if z.Own == false {
+	if z.PortGiven == false {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.Build == false {
+	if z.Own == false {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.Inherited == false {
+	if z.Build == false {
 		zb0001Len--
 		zb0001Mask |= 0x800
 	}
-	if z.Part == "" {
+	if z.Inherited == false {
 		zb0001Len--
 		zb0001Mask |= 0x1000
+	}
+	if z.Part == "" {
+		zb0001Len--
+		zb0001Mask |= 0x2000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -30373,31 +30377,36 @@ func (z *Setting) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendString(o, z.Database)
 		}
 		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "Harmless"
+			o = append(o, 0xa8, 0x48, 0x61, 0x72, 0x6d, 0x6c, 0x65, 0x73, 0x73)
+			o = msgp.AppendBool(o, z.Harmless)
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
 			// string "Port"
 			o = append(o, 0xa4, 0x50, 0x6f, 0x72, 0x74)
 			o = msgp.AppendString(o, z.Port)
 		}
-		if (zb0001Mask & 0x100) == 0 { // if not omitted
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "PortGiven"
 			o = append(o, 0xa9, 0x50, 0x6f, 0x72, 0x74, 0x47, 0x69, 0x76, 0x65, 0x6e)
 			o = msgp.AppendBool(o, z.PortGiven)
 		}
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "Own"
 			o = append(o, 0xa3, 0x4f, 0x77, 0x6e)
 			o = msgp.AppendBool(o, z.Own)
 		}
-		if (zb0001Mask & 0x400) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "Build"
 			o = append(o, 0xa5, 0x42, 0x75, 0x69, 0x6c, 0x64)
 			o = msgp.AppendBool(o, z.Build)
 		}
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "Inherited"
 			o = append(o, 0xa9, 0x49, 0x6e, 0x68, 0x65, 0x72, 0x69, 0x74, 0x65, 0x64)
 			o = msgp.AppendBool(o, z.Inherited)
 		}
-		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "Part"
 			o = append(o, 0xa4, 0x50, 0x61, 0x72, 0x74)
 			o = msgp.AppendString(o, z.Part)
@@ -30466,6 +30475,12 @@ func (z *Setting) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Database")
 				return
 			}
+		case "Harmless":
+			z.Harmless, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Harmless")
+				return
+			}
 		case "Port":
 			z.Port, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -30516,7 +30531,7 @@ func (z *Setting) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Setting) Msgsize() (s int) {
-	s = 1 + 6 + msgp.StringPrefixSize + len(z.Group) + 5 + msgp.StringPrefixSize + len(z.Task) + 5 + msgp.StringPrefixSize + len(z.Kind) + 5 + msgp.StringPrefixSize + len(z.Name) + 5 + msgp.StringPrefixSize + len(z.File) + 7 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.Database) + 5 + msgp.StringPrefixSize + len(z.Port) + 10 + msgp.BoolSize + 4 + msgp.BoolSize + 6 + msgp.BoolSize + 10 + msgp.BoolSize + 5 + msgp.StringPrefixSize + len(z.Part)
+	s = 1 + 6 + msgp.StringPrefixSize + len(z.Group) + 5 + msgp.StringPrefixSize + len(z.Task) + 5 + msgp.StringPrefixSize + len(z.Kind) + 5 + msgp.StringPrefixSize + len(z.Name) + 5 + msgp.StringPrefixSize + len(z.File) + 7 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.Database) + 9 + msgp.BoolSize + 5 + msgp.StringPrefixSize + len(z.Port) + 10 + msgp.BoolSize + 4 + msgp.BoolSize + 6 + msgp.BoolSize + 10 + msgp.BoolSize + 5 + msgp.StringPrefixSize + len(z.Part)
 	return
 }
 

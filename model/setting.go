@@ -14,6 +14,8 @@ type Setting struct {
 	// Secret marks an environment variable that is stored encrypted. Database is set if it holds a database's URL.
 	Secret   bool   `msg:",omitempty" json:",omitempty"`
 	Database string `msg:",omitempty" json:",omitempty"`
+	// Harmless marks a secret that is encrypted only because it came from an env file, such as a log level. Forks get its value.
+	Harmless bool `msg:",omitempty" json:",omitempty"`
 	// Port serves a domain. Unless PortGiven is set, it is only used while the file does not tell the port.
 	Port      string `msg:",omitempty" json:",omitempty"`
 	PortGiven bool   `msg:",omitempty" json:",omitempty"`
@@ -37,7 +39,7 @@ func (s *Setting) needsAppRecords() bool {
 	}
 	switch s.Kind {
 	case "env", "withheld", "domain", "image", "count", "cpu", "memory", "autoscale", "release":
-		return s.Own || s.Build || s.Inherited || s.Part != ""
+		return s.Own || s.Build || s.Harmless || s.Inherited || s.Part != ""
 	}
 	return true
 }

@@ -50,7 +50,7 @@ func (r *repository) flags(fs *flag.FlagSet) {
 	fs.BoolVar(&r.request.NewHostKey, "new-host-key", false, "Accept that the repository's SSH server has another key now.")
 	fs.BoolVar(&r.previews, "previews", false, "Give each other branch a preview with its own URL. -previews=false deletes them.")
 	fs.IntVar(&r.most, "max-previews", repos.DefaultPreviews, "The highest `number` of previews. Those beyond it are deleted.")
-	fs.BoolVar(&r.data, "preview-data", false, "Restore each new preview's Postgres from the app's last backup. -preview-data=false deletes the previews.")
+	fs.BoolVar(&r.data, "preview-data", false, "Give each new preview the app's databases and volumes, like a fork. -preview-data=false deletes the previews.")
 	fs.BoolVar(&r.public, "public-previews", false, "Serve previews to everybody, without the login for teammates.")
 }
 

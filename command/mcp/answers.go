@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 const (
@@ -49,8 +50,7 @@ func (o *output) String() string {
 var (
 	escapes    = lazy.Regexp(`\x1b\[[0-9;?]*[A-Za-z]|[\x00-\x08\x0b-\x1f\x7f]`)
 	privateKey = lazy.Regexp(`(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(-----END [A-Z ]*PRIVATE KEY-----|$)`)
-	// knownKeys are those of Stripe, OpenAI and Anthropic, GitHub, GitLab, Slack and Amazon, and JWTs.
-	knownKeys = lazy.Regexp(`\b(([sr]k_(live|test)_|whsec_|sk-|gh[pousr]_|github_pat_|glpat-|xox[abps]-)[\w-]{16,}|AKIA[0-9A-Z]{16}|eyJ[\w-]+\.[\w-]+\.[\w-]+)`)
+	knownKeys  = lazy.Regexp(`\b(` + apps.KnownKeys + `|eyJ[\w-]+\.[\w-]+\.[\w-]+)`) // the last is a JWT
 	// Each of these has what stays as its first group.
 	urlPassword   = lazy.Regexp(`(\w://[^\s:/@]*:)[^\s/@]+@`)
 	authorization = lazy.Regexp(`(?i)(\b(?:bearer|authorization"?: "?basic) )[\w.~+/=-]{8,}`)

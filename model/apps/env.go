@@ -63,14 +63,14 @@ func (u Unit) EnvSettings() []*model.Setting {
 // SetEnv sets an environment variable, whose value reaches the task as it is.
 func (u Unit) SetEnv(name, value string) {
 	s := u.Mark(KindEnv, name)
-	s.Secret, s.Database, s.Part = false, "", ""
+	s.Secret, s.Harmless, s.Database, s.Part = false, false, "", ""
 	u.put(s, "="+reference().ReplaceAllString(value, "$$$0"))
 }
 
 // SetSecret makes the task read an environment variable from SecretsPath. database is "" for an ordinary secret.
 func (u Unit) SetSecret(name, database string) {
 	s := u.Mark(KindEnv, name)
-	s.Secret, s.Database, s.Part = true, database, ""
+	s.Secret, s.Harmless, s.Database, s.Part = true, false, database, ""
 	u.put(s, "")
 }
 

@@ -53,6 +53,7 @@ func (u Unit) Rule(kind, host string) string {
 // SetRule gives one of the unit's hosts a value of Rule. "" ends the setting.
 func (u Unit) SetRule(kind, host, value string) error {
 	switch s := u.Setting(kind, host); {
+	case s == nil && kind == KindTeam && value == u.Rule(kind, host): // its file has that login
 	case s == nil && u.Rule(kind, host) != "":
 		return model.Errorf(model.CodeConflict, "the %s of %s comes from a route in the file of %s: change it there", kind, host, u.Name())
 	case value != "":

@@ -8,10 +8,12 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
+// KnownKeys matches the keys of Stripe, OpenAI and Anthropic, GitHub, GitLab, Slack and Amazon.
+const KnownKeys = `([sr]k_(live|test)_|whsec_|sk-|gh[pousr]_|github_pat_|glpat-|xox[abps]-)[\w-]{16,}|AKIA[0-9A-Z]{16}`
+
 var (
 	secretName  = lazy.Regexp(`(?i)pass|secret|token|credential|private|salt|(key|_pwd?|auth|dsn)(_|$)|^SERVICE_((REAL)?BASE64|HEX)_`)
-	secretValue = lazy.Regexp(`(?i):\S+@|(password|pwd|secret|token)["']?\s*[=:]|PRIVATE KEY|` +
-		`^([sr]k_live_|whsec_|gh[pousr]_|github_pat_|glpat-|xox[abps]-)[\w-]{16,}$`) // the keys of Stripe, GitHub, GitLab and Slack
+	secretValue = lazy.Regexp(`(?i):\S+@|(password|pwd|secret|token)["']?\s*[=:]|PRIVATE KEY|^(?-i:` + KnownKeys + `)$`)
 )
 
 // LooksSecret reports whether an environment variable seems to hold a password or a key. Every way of setting a variable asks it.

@@ -197,7 +197,7 @@ func (u Unit) Mark(kind, name string) *model.Setting {
 // Adopt gives the unit a setting of another, with its value. The caller copies the value of a secret.
 func (u Unit) Adopt(from Unit, s *model.Setting) {
 	own := u.Mark(s.Kind, s.Name)
-	own.Secret, own.Database, own.Part, own.Build = s.Secret, s.Database, s.Part, s.Build
+	own.Secret, own.Harmless, own.Database, own.Part, own.Build = s.Secret, s.Harmless, s.Database, s.Part, s.Build
 	u.put(own, from.get(s))
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -75,4 +76,14 @@ func (u Unit) putVolume(dir, text string) {
 		put(&u.Group.Volumes, r.Name, r)
 		u.Task.VolumeMounts = append(u.Task.VolumeMounts, &model.VolumeMount{Volume: r.Name, Destination: dir, PropagationMode: "private"})
 	}
+}
+
+// FirstVolumes returns the host volumes of a job's first instances.
+func FirstVolumes(job *model.Job) (names []string) {
+	for _, g := range job.TaskGroups {
+		for _, r := range seq.Select(g.VolumeRequests(), func(r *model.VolumeRequest) bool { return !r.IsCSI() }) {
+			names = append(names, r.SourceFor(0))
+		}
+	}
+	return names
 }

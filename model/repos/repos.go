@@ -46,7 +46,7 @@ type Source struct {
 	// Databases and Domains become settings of the app with the next deploy that succeeds.
 	Databases, Domains []string
 
-	// MaxPreviews is 0 if there are to be none. With CopyData, their databases are restored from the last backup.
+	// MaxPreviews is 0 if there are to be none. With CopyData, they begin with the data of the app, as forks do.
 	MaxPreviews int
 	CopyData    bool
 	Previews    []Branch

@@ -62,7 +62,7 @@ func (h *Handlers) deleteApp(ctx context.Context, r *msg.AppDeleteRequest) (*app
 	p.Operation, err = h.driver.Start(ctx, operations.Request{
 		Kind: apps.OperationDelete, Namespace: p.namespace, Subject: p.app, RequestID: r.RequestID, DryRun: r.Removal.DryRun, Data: p.data,
 		Holds: slices.Concat([]string{apps.Hold(p.app)}, seq.Map(p.data.Databases, operation.HoldJob), seq.Map(p.data.VolumeIDs, operation.HoldVolume)),
-		With:  &fsm.DeleteApp{Namespace: p.namespace, Name: p.app, Steps: stage.steps, Volumes: p.data.VolumeIDs},
+		With:  operations.With(&fsm.DeleteApp{Namespace: p.namespace, Name: p.app, Steps: stage.steps, Volumes: p.data.VolumeIDs}),
 	})
 	return &p.RemovalPlan, err
 }

@@ -96,14 +96,20 @@ type Request struct {
 	Data any
 	// RequestID, if set, makes a repeated request return the first one's operation.
 	RequestID string
-	// With, if set, is committed together with the record.
-	With fsm.Body
-	// Steps, if there is no With, are committed in its place.
-	Steps []fsm.Step
+	// With are committed together with the record. Only the first may need room in a quota.
+	With []fsm.Body
 	// Replaces, if set, reports whether an operation that holds the same thing is abandoned, instead of being in the way.
 	Replaces func(*operation.Operation) bool
 	// DryRun only checks that nothing is in the way. The operation is then nil.
 	DryRun bool
+}
+
+// With returns a command, which may be nil, as Request.With.
+func With(command fsm.Body) []fsm.Body {
+	if command == nil {
+		return nil
+	}
+	return []fsm.Body{command}
 }
 
 // StartedBy returns the operation that a request has started, or nil.
@@ -131,8 +137,8 @@ func (d *Driver) Start(ctx context.Context, r Request) (*operation.Operation, er
 	if err := d.writer().Gate(begin); err != nil {
 		return nil, err
 	}
-	if r.With != nil && !r.DryRun {
-		release, err := d.writer().HoldRoom(ctx, r.With)
+	if len(r.With) > 0 && !r.DryRun {
+		release, err := d.writer().HoldRoom(ctx, r.With[0])
 		if err != nil {
 			return nil, err
 		}
@@ -162,9 +168,8 @@ func (d *Driver) command(ctx context.Context, snap *state.Snapshot, id string, r
 			begin.Replaces = append(begin.Replaces, rival.ID)
 		}
 	}
-	begin.Steps = r.Steps
-	if r.With != nil {
-		begin.Steps, err = fsm.Steps([]fsm.Body{r.With})
+	if len(r.With) > 0 {
+		begin.Steps, err = fsm.Steps(r.With)
 	}
 	return begin, err
 }

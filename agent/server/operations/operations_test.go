@@ -187,7 +187,7 @@ func TestOneAtATime(t *testing.T) {
 		t.Errorf("a second operation: got %v, want a conflict", err)
 	}
 	replaces := func(*operation.Operation) bool { return true }
-	if _, err := w.start(Request{Holds: holds, Replaces: replaces, With: &fsm.BeginMove{ID: "m", NodeID: "none"}}); err == nil {
+	if _, err := w.start(Request{Holds: holds, Replaces: replaces, With: With(&fsm.BeginMove{ID: "m", NodeID: "none"})}); err == nil {
 		t.Errorf("an operation has begun although its command has failed")
 	}
 	if got := slices.Collect(w.log.Store.Snapshot().ActiveOperations()); len(got) != 1 || got[0].ID != first {

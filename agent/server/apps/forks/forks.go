@@ -171,19 +171,19 @@ func (h *Handlers) start(ctx context.Context, p *plan, kind, requestID string) (
 	}
 	requestID = cmp.Or(requestID, proposal.RandomID())
 	f.Operation = operations.IDFor(requestID)
-	steps, err := confinement(snap, f)
+	commands, err := confinement(snap, f)
 	if err != nil {
 		return nil, err
 	}
 	op, err := h.Driver.Start(ctx, operations.Request{
 		Kind: kind, Namespace: f.Parent, Subject: f.App, Holds: []string{"fork " + f.Namespace},
-		Data: p, RequestID: requestID, Steps: steps,
+		Data: p, RequestID: requestID, With: commands,
 	})
 	return &msg.ForkResponse{Fork: f, Operation: op}, err
 }
 
 // confinement returns the commands that make a fork's namespace, in which jobs reach only each other and what the user has named.
-func confinement(snap *state.Snapshot, f *repos.Fork) ([]fsm.Step, error) {
+func confinement(snap *state.Snapshot, f *repos.Fork) ([]fsm.Body, error) {
 	parent := snap.Namespace(f.Parent)
 	if parent == nil {
 		return nil, conflict("namespace %q was deleted", f.Parent)
@@ -193,7 +193,7 @@ func confinement(snap *state.Snapshot, f *repos.Fork) ([]fsm.Step, error) {
 		return nil, err
 	}
 	ns := repos.NamespaceBelow(parent, f.Namespace, "A fork of "+f.App+". It is deleted when it expires.", f.Meta(parent))
-	return fsm.Steps(proposal.ConfinedNamespace(snap, ns, allowed))
+	return proposal.ConfinedNamespace(snap, ns, allowed), nil
 }
 
 // expire has a fork deleted after some time, unless it goes sooner, or its name has passed to another.

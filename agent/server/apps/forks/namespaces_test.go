@@ -46,11 +46,13 @@ func newForkOn(t *testing.T, nodeID string) (*memlog.Log, *Handlers, *repos.Fork
 	log.Must(&fsm.FeatureLevel{Level: feature.Postgres})
 	log.Must(&fsm.SetMesh{Config: mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange, Port: mesh.DefaultPort}})
 	f := &repos.Fork{Parent: "default", App: "shop", Name: "1", Namespace: "fork-1--shop", ExpireTime: time.Now().Add(time.Hour).UnixNano()}
-	steps, err := confinement(log.Store.Snapshot(), f)
+	commands, err := confinement(log.Store.Snapshot(), f)
 	if err != nil {
 		t.Fatal(err)
 	}
-	log.Must(&fsm.WriteObjects{Steps: steps})
+	for _, command := range commands {
+		log.Must(command)
+	}
 	if nodeID != "" {
 		x := log.Store.Begin(log.Store.Snapshot().Index())
 		x.Put(&model.HostVolume{ID: "v", Namespace: f.Namespace, Name: "data", NodeID: nodeID, State: model.VolumeReady})

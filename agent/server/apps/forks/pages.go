@@ -44,9 +44,10 @@ func (h *Handlers) answers(ctx context.Context, p *plan) (found map[string]int, 
 					}
 				}
 				// Some apps show browsers their error page with status 200.
-				page.AsScript = true
-				if other, _ := prober.Ask(ctx, page); isGood(status) && other >= http.StatusInternalServerError {
-					status = other
+				if page.AsScript = true; isGood(status) {
+					if other, _ := prober.Ask(ctx, page); other >= http.StatusInternalServerError {
+						status = other
+					}
 				}
 				found[pageName(e)] = status
 			}

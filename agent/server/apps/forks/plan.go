@@ -207,7 +207,7 @@ var (
 // chooseData adds the volumes of a job to the plan. With now, those that have no log are backed up for the fork.
 func (h *Handlers) chooseData(ctx context.Context, snap *state.Snapshot, p *plan, job *model.Job, now bool) error {
 	who, f := rpc.PrincipalOf(ctx), &p.Fork
-	for _, name := range volumeNames(job) {
+	for _, name := range apps.FirstVolumes(job) {
 		if slices.ContainsFunc(p.Volumes, func(v volume) bool { return v.Name == name }) {
 			continue
 		}
@@ -257,14 +257,4 @@ func (h *Handlers) checkMoment(ctx context.Context, p *plan, job *model.Job, nam
 		p.note("The volume %s has no log, so it has its backup of %s.", name, timeText(data.At))
 	}
 	return nil
-}
-
-// volumeNames returns the host volumes of a job's first instances.
-func volumeNames(job *model.Job) (names []string) {
-	for _, g := range job.TaskGroups {
-		for _, r := range seq.Select(g.VolumeRequests(), func(r *model.VolumeRequest) bool { return !r.IsCSI() }) {
-			names = append(names, r.SourceFor(0))
-		}
-	}
-	return names
 }

@@ -12,6 +12,7 @@ func TestLostRows(t *testing.T) {
 		"Warning: it dropped or renamed the table dropped of db, which had rows.",
 		"Warning: the table shrunk of db went from 5 rows to 3.",
 		"Warning: it emptied the table truncated of db.",
+		"These tables of db are too large or too many to be checked for lost rows: huge, now huge.",
 	}
 	if got := lostRows("db", before, after); !slices.Equal(got, want) {
 		t.Errorf("got %q", got)

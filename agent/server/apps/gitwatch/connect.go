@@ -11,7 +11,6 @@ import (
 	"maps"
 	"path"
 	"slices"
-	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -173,14 +172,7 @@ func checkPreviews(snap *state.Snapshot, s *repos.Source) error {
 	case !snap.MeshConfig().InUse():
 		return conflict("previews need the cluster's network, which keeps them from production: see steppe network enable -help")
 	case s.CopyData && snap.BackupConfig() == nil:
-		return conflict("-preview-data restores a backup, and the cluster has none: see steppe backup init -help")
-	}
-	engines := slices.Clone(s.Databases)
-	for _, job := range databasesOf(snap, s) {
-		engines = append(engines, job.Meta[apps.MetaDatabase])
-	}
-	if s.CopyData && !slices.ContainsFunc(engines, func(engine string) bool { return strings.HasPrefix(engine, postgres) }) {
-		return invalid("-preview-data copies only the database of -db postgres or steppe db create postgres in DATABASE_URL, and the app has none")
+		return conflict("-preview-data restores backups, and the cluster has none: see steppe backup init -help")
 	}
 	return nil
 }

@@ -40,8 +40,8 @@ type Config struct {
 	Region  string
 	// Servers returns a new list of the servers' IP addresses.
 	Servers func() []string
-	// CopyVolume restores a volume's last backup into another namespace.
-	CopyVolume func(ctx context.Context, namespace, name, into, as string) error
+	// CopyVolume restores the newest data of a job's volume into another namespace.
+	CopyVolume func(ctx context.Context, job *model.Job, name, into, as string) error
 	// CopyDatabase starts a database like another one, with a password of its own.
 	CopyDatabase func(ctx context.Context, like *model.Job, namespace, app string, restore func(from, to string) error) error
 	// ProtectPreview gives a preview the password of its app.

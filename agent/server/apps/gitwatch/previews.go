@@ -3,6 +3,7 @@ package gitwatch
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -20,11 +21,8 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
-const (
-	postgres = "postgres"
-	// maxDismissed bounds the record of a repository with many branches.
-	maxDismissed = 1000
-)
+// maxDismissed bounds the record of a repository with many branches.
+const maxDismissed = 1000
 
 func (c *change) dropPreviews(drop func(position int, b *repos.Branch) bool) {
 	for i := len(c.Previews) - 1; i >= 0; i-- {
@@ -138,21 +136,43 @@ func (h *Handlers) preparePreview(ctx context.Context, c *change, b *repos.Branc
 	if err := checkPreviews(c.snap, c.Source); err != nil {
 		return err
 	}
-	steps, err := fsm.Steps(proposal.ConfinedNamespace(c.snap, previewNamespace(c.snap, c.Source, b), nil))
+	ns := previewNamespace(c.snap, c.Source, b)
+	steps, err := fsm.Steps(proposal.ConfinedNamespace(c.snap, ns, nil))
 	if err == nil {
 		err = h.propose(ctx, &fsm.WriteObjects{Steps: steps})
 	}
+	if err != nil {
+		return err
+	}
 	ctx = rpc.WithPrincipal(ctx, identity.Deployer(c.snap, c.Source, b.Namespace))
+	isFork := c.CopyData && ns.Meta[repos.MetaClosed] != "" // one from before previews were closed has only PostgreSQL's data
 	for _, job := range databasesOf(c.snap, c.Source) {
 		var restore func(from, to string) error
-		if c.CopyData && job.Meta[apps.MetaDatabase] == postgres {
-			restore = func(from, to string) error { return h.CopyVolume(ctx, c.Namespace, from, b.Namespace, to) }
+		if c.CopyData && apps.IsPostgres(job) || isFork && len(savedVolumes(c.snap, job)) > 0 {
+			restore = func(from, to string) error { return h.CopyVolume(ctx, job, from, b.Namespace, to) }
 		}
-		if err == nil {
-			err = h.CopyDatabase(ctx, job, b.Namespace, c.App, restore)
+		if err := h.CopyDatabase(ctx, job, b.Namespace, c.App, restore); err != nil {
+			return err
 		}
 	}
-	return err
+	if !isFork {
+		return nil
+	}
+	for _, job := range seq.Select(jobsOf(c.snap, c.Source), func(job *model.Job) bool { return !settings.StoresPassword(job) }) {
+		for _, name := range savedVolumes(c.snap, job) {
+			if err := h.CopyVolume(ctx, job, name, b.Namespace, name); err != nil {
+				return fmt.Errorf("-preview-data: %w", err)
+			}
+		}
+	}
+	return nil
+}
+
+// savedVolumes returns the volumes of a job's first instances that backups include.
+func savedVolumes(snap *state.Snapshot, job *model.Job) []string {
+	return seq.Select(apps.FirstVolumes(job), func(name string) bool {
+		return slices.ContainsFunc(snap.VolumesNamed(job.Namespace, name), func(v *model.HostVolume) bool { return v.BackedUp() && v.Managed() })
+	})
 }
 
 // protectPreviews closes the previews of the apps that ask for a password on all hosts.

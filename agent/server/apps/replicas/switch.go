@@ -60,7 +60,7 @@ func (k *Keeper) startSwitch(ctx context.Context, r *msg.SwitchRequest) (*msg.Op
 		if err != nil {
 			return nil, err
 		}
-		start.With = &fsm.PutPair{Pair: *next}
+		start.With = operations.With(&fsm.PutPair{Pair: *next})
 		start.Replaces = func(*operation.Operation) bool { return true } // they wait for a primary that is gone
 	}
 	op, err := k.cfg.Driver.Start(ctx, start)

@@ -11,7 +11,7 @@ import (
 )
 
 // CopyDatabase gives an app in another namespace a database like an existing one, unless it has one. It has passwords of
-// its own, and is empty unless restore, which is for Postgres, fills its volume.
+// its own, and is empty unless restore fills its volume.
 func (h *Handlers) CopyDatabase(ctx context.Context, like *model.Job, namespace, app string, restore func(from, to string) error) error {
 	e, known := engines[like.Meta[apps.MetaDatabase]]
 	want := apps.NewDatabase{Engine: like.Meta[apps.MetaDatabase], Version: like.Meta[apps.MetaVersion], Name: app + e.suffix, Image: serverOf(like).Image()}

@@ -115,7 +115,7 @@ func (d *draft) teamRule(now *model.RouteLogin, rules *apps.DomainRules) (string
 
 // written returns a host as the service's job has it.
 func (d *draft) written(u apps.Unit, host string) string {
-	if host == generatedHost(d.snap, u) {
+	if host == generatedHost(d.snap, u) && !slices.Contains(u.Hosts(), host) { // it may have been added before the cluster had its domain
 		return apps.AutoHost
 	}
 	return host
@@ -146,9 +146,6 @@ func (d *draft) setRules(u apps.Unit, hosts []string, rules *apps.DomainRules) (
 			}
 		}
 		for _, kind := range seq.SortedKeys(values) {
-			if kind == apps.KindTeam && values[kind] != "" && u.Setting(kind, d.written(u, host)) == nil && values[kind] == u.Rule(kind, d.written(u, host)) {
-				continue // it has that login from the file
-			}
 			if err := u.SetRule(kind, d.written(u, host), values[kind]); err != nil {
 				return err
 			}

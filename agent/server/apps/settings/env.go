@@ -164,6 +164,8 @@ func (d *draft) editVariable(ctx context.Context, u apps.Unit, name string, c *a
 	case hidden || plain && before.Secret && !c.Plain: // forgetting -secret must not publish a new password
 		u.SetSecret(name, "")
 		d.secretsOf(u, false)[name] = secret + value
+		_, isDeclared := d.declared[name]
+		u.Setting(apps.KindEnv, name).Harmless = (hidden && !isDeclared || plain && before.Harmless) && isPlain(name, secret+value) && d.hasRecords()
 		if plain && !d.deploys {
 			d.note("%s stays a secret. To store it as text, give -plain.", name)
 		}

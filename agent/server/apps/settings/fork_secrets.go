@@ -33,8 +33,8 @@ type forkSecrets struct {
 	replaced map[string]bool
 }
 
-// variablesOf returns, by path, the variables of an app's namespace that some code reads, as of its release.
-func variablesOf(snap *state.Snapshot, f *repos.Fork, code *Code) map[string]*model.SealedVariable {
+// openVariables returns the variables of an app's namespace that some code reads, as of its release. It checks no permission.
+func (h *Handlers) openVariables(ctx context.Context, snap *state.Snapshot, f *repos.Fork, code *Code) (opened []*model.Variable, err error) {
 	all := map[string]*model.SealedVariable{}
 	for v := range snap.Variables(state.Range{Namespace: f.Parent}) {
 		all[v.Path] = v
@@ -43,8 +43,14 @@ func variablesOf(snap *state.Snapshot, f *repos.Fork, code *Code) map[string]*mo
 		since := seq.Select(snap.Releases(f.Parent, f.App), func(r *apps.Record) bool { return r.Number >= code.Release })
 		maps.Copy(all, apps.FirstValues(since))
 	}
-	maps.DeleteFunc(all, func(path string, _ *model.SealedVariable) bool { return !isCopied(code, path) })
-	return all
+	for _, path := range seq.Select(seq.SortedKeys(all), func(path string) bool { return isCopied(code, path) }) {
+		v, err := h.Secrets.Open(ctx, all[path])
+		if err != nil {
+			return nil, err
+		}
+		opened = append(opened, v)
+	}
+	return opened, nil
 }
 
 // isCopied reports whether a fork needs a variable that it does not get from its own databases.
@@ -59,12 +65,12 @@ func (h *Handlers) CheckSecrets(ctx context.Context, f *repos.Fork, code *Code) 
 		return nil
 	}
 	unknown := seq.Select(f.Secrets, func(name string) bool { return name != allSecrets })
-	for path, sealed := range variablesOf(h.Store.Snapshot(), f, code) {
-		if err := secrets.Authorize(ctx, f.Parent, path, acl.Read); err != nil {
-			return err
-		}
-		v, err := h.Secrets.Open(ctx, sealed)
-		if err != nil {
+	opened, err := h.openVariables(ctx, h.Store.Snapshot(), f, code)
+	if err != nil {
+		return err
+	}
+	for _, v := range opened {
+		if err := secrets.Authorize(ctx, f.Parent, v.Path, acl.Read); err != nil {
 			return err
 		}
 		unknown = slices.DeleteFunc(unknown, func(name string) bool { return slices.Contains(seq.SortedKeys(v.Items), name) })
@@ -84,16 +90,17 @@ func gets(f *repos.Fork, secret string) bool {
 // storedPassword matches the variables that the common images of databases read only when they make their data.
 var storedPassword = lazy.Regexp(`^(POSTGRES(QL)?_PASSWORD|(MYSQL|MARIADB)_(ROOT_)?PASSWORD|MONGO_INITDB_ROOT_PASSWORD|RABBITMQ_DEFAULT_PASS)$`)
 
+// StoresPassword reports whether a job is a database of the app's own file, whose data has production's password.
+func StoresPassword(job *model.Job) bool {
+	return slices.ContainsFunc(apps.SecretNames(job), storedPassword().MatchString)
+}
+
 // CheckPasswords refuses a fork whose code could not log in to a database of its own file. The copied data of such a job has
 // production's password, which no stand-in replaces. withData has the IDs of the jobs whose volumes are copied.
 func (h *Handlers) CheckPasswords(ctx context.Context, f *repos.Fork, code *Code, withData []string) error {
-	var opened []*model.Variable
-	for _, sealed := range variablesOf(h.Store.Snapshot(), f, code) {
-		v, err := h.Secrets.Open(ctx, sealed)
-		if err != nil {
-			return err
-		}
-		opened = append(opened, v)
+	opened, err := h.openVariables(ctx, h.Store.Snapshot(), f, code)
+	if err != nil {
+		return err
 	}
 	for _, job := range seq.Select(code.Jobs, func(job *model.Job) bool { return slices.Contains(withData, job.ID) }) {
 		if lacking := seq.Select(holdersOfPasswords(job, opened), func(name string) bool { return !gets(f, name) }); len(lacking) > 0 {
@@ -148,17 +155,18 @@ func (s *forkSecrets) write(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	opened, err := s.openVariables(ctx, s.snap, s.fork, s.code)
+	if err != nil {
+		return err
+	}
 	wanted := map[string]map[string]string{}
-	for path, sealed := range variablesOf(s.snap, s.fork, s.code) {
-		v, err := s.Secrets.Open(ctx, sealed)
-		if err != nil {
-			return err
-		}
+	for _, v := range opened {
+		path := v.Path
 		wanted[path] = maps.Clone(v.Items)
 		for name, value := range v.Items {
 			if own := passwords.Replace(value); own != value && (gets(s.fork, name) || s.standIns[value] == own) {
 				wanted[path][name] = own
-			} else if !gets(s.fork, name) && !isPlain(name, value) {
+			} else if !gets(s.fork, name) && !(isFromEnvFile(s.code, path, name) && isPlain(name, value)) {
 				wanted[path][name] = s.standIn(path, name, value)
 			}
 		}
@@ -224,6 +232,16 @@ var (
 // port or log level.
 func isPlain(name, value string) bool {
 	return !apps.LooksSecret(name, value) && (plainValue().MatchString(value) || settingName().MatchString(name) && settingWord().MatchString(value))
+}
+
+// isFromEnvFile reports whether an item of a variable is a harmless setting, or in the environment of a Compose file's service.
+func isFromEnvFile(code *Code, path, name string) bool {
+	return slices.ContainsFunc(apps.Units(code.Jobs...), func(u apps.Unit) bool {
+		if path == u.SecretsPath(false) {
+			return cmp.Or(u.Setting(apps.KindEnv, name), &model.Setting{}).Harmless
+		}
+		return u.Job.Meta[model.MetaSearch] != "" && strings.HasPrefix(path+"/", "nomad/jobs/"+u.Job.ID+"/")
+	})
 }
 
 // standIn returns the replacement of a secret. The URL of another service of the app still leads there.

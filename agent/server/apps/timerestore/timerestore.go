@@ -170,7 +170,7 @@ func (h *Handlers) start(ctx context.Context, job *model.Job, p *progress, r ope
 		r.Kind, r.Subject, begin.Volume.Policy = kindTrial, job.ID, &model.VolumePolicy{Backup: new(false)}
 	}
 	p.From, p.VolumeID = job.ID, begin.Volume.ID
-	r.Namespace, r.Data, r.With = job.Namespace, p, begin
+	r.Namespace, r.Data, r.With = job.Namespace, p, operations.With(begin)
 	r.Holds = append(r.Holds, operation.HoldJob(p.Name), operation.HoldVolume(p.VolumeID))
 	op, err := h.cfg.Driver.Start(ctx, r)
 	return &apps.TimeRestorePlan{Name: p.Name, At: p.At, BackupAt: begin.Restore.Point.At, Operation: op}, err

@@ -182,7 +182,7 @@ func (m *machine) add(namespace string, names []string, r loss.Risk, predicate s
 		if namespace != model.DefaultNamespace {
 			r.Text = namespace + "/" + r.Text
 		}
-		isCopy := repos.IsFork(m.Namespace(namespace)) // its loss costs nothing
+		isCopy := repos.OwnerOf(m.Namespace(namespace)) != "" // its loss costs nothing
 		if !isCopy && !slices.ContainsFunc(m.Risks, func(other loss.Risk) bool { return other.Text == r.Text }) {
 			m.Risks = append(m.Risks, r)
 		}

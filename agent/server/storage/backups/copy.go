@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
 )
 
@@ -82,9 +83,16 @@ func (h *Handlers) BeginCopy(ctx context.Context, c Copy) error {
 	return err
 }
 
-// CopyVolume is BeginCopy for the last backup.
-func (h *Handlers) CopyVolume(ctx context.Context, namespace, name, into, as string) error {
-	return h.BeginCopy(ctx, Copy{Namespace: namespace, Volume: name, Into: into, As: as})
+// CopyVolume is BeginCopy for the newest data of a job's volume: the present if it has a log, and otherwise the last backup.
+func (h *Handlers) CopyVolume(ctx context.Context, job *model.Job, name, into, as string) error {
+	c := Copy{Namespace: job.Namespace, Volume: name, Into: into, As: as}
+	if len(h.cfg.Store.Snapshot().VolumesNamed(into, as)) > 0 {
+		return nil
+	}
+	if now := h.cfg.Now().UnixNano(); apps.IsPostgres(job) && h.CheckTime(ctx, job, now) == nil {
+		c.At = now
+	}
+	return h.BeginCopy(ctx, c)
 }
 
 // Want has some volumes backed up now, and no others.

@@ -143,7 +143,7 @@ func uncovered(snap *state.Snapshot) []backup.Uncovered {
 			paths[saved.Restore.LostNodeID] = append(paths[saved.Restore.LostNodeID], v.HostPath)
 		}
 		paths[node] = append(paths[node], v.HostPath)
-		if !v.BackedUp() && v.State == model.VolumeReady && !footprint.IsSystemPath(v.HostPath) && !repos.IsFork(snap.Namespace(v.Namespace)) {
+		if !v.BackedUp() && v.State == model.VolumeReady && !footprint.IsSystemPath(v.HostPath) && repos.OwnerOf(snap.Namespace(v.Namespace)) == "" {
 			out = append(out, uncoveredVolume(snap, v))
 		}
 	}

@@ -121,7 +121,7 @@ func (s *Starter) Begin(ctx context.Context, c Change) (*operation.Operation, er
 }
 
 func requestFor(snap *state.Snapshot, c Change) operations.Request {
-	r := operations.Request{Kind: c.Kind, Namespace: c.Volumes[0].Namespace, Subject: c.Subject, Data: c, With: c.Command, DryRun: c.DryRun}
+	r := operations.Request{Kind: c.Kind, Namespace: c.Volumes[0].Namespace, Subject: c.Subject, Data: c, With: operations.With(c.Command), DryRun: c.DryRun}
 	for _, v := range c.Volumes {
 		r.Holds = append(r.Holds, operation.HoldVolume(v.ID))
 	}

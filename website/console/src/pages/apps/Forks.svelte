@@ -16,7 +16,7 @@
   import { verbatim } from './app';
 
   let { status }: { status: AppStatus } = $props();
-  const blank = { name: '', time: '', hours: 24 };
+  const blank = { name: '', time: '', hours: 24, secrets: '' };
   let form = $state({ ...blank });
   const { Name, Namespace: namespace } = $derived(status);
   const mayFork = $derived(session.may(namespace, 'submit-job'));
@@ -25,7 +25,8 @@
 
   async function create(): Promise<string> {
     const At = form.time ? new Date(form.time).getTime() * 1e6 : 0;
-    await put(appURL(status, 'forks'), { Name: form.name.trim(), At, TTL: form.hours * 3600e9 });
+    const Secrets = form.secrets.split(/[\s,]+/).filter(Boolean);
+    await put(appURL(status, 'forks'), { Name: form.name.trim(), At, TTL: form.hours * 3600e9, Secrets });
     return `The fork of ${Name} has begun, and goes on without this page.`;
   }
 
@@ -44,6 +45,9 @@
           <input type="datetime-local" step="1" bind:value={form.time} />
         </Field>
         <Field label="Name"><input placeholder="A number" {...verbatim} bind:value={form.name} /></Field>
+        <Field label="Secrets of production" hint="The names of those that it needs, such as RAILS_MASTER_KEY.">
+          <input placeholder="None" {...verbatim} bind:value={form.secrets} />
+        </Field>
         <Field label="Hours until it is deleted">
           <input type="number" required min="1" max="720" bind:value={form.hours} />
         </Field>
