@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/copies"
 	"github.com/steppe-project/steppe/model/feature"
 )
@@ -218,4 +219,18 @@ func TestScalingAndStoppingKeepTheImage(t *testing.T) {
 	w.runs(w.job(), "a", "one")
 	w.log.Must(&fsm.DeregisterJob{Namespace: "default", ID: "shop"})
 	w.runs(w.job(), "a", "one")
+}
+
+func TestCronRunsTheImageOfTheLiveRelease(t *testing.T) {
+	w := newWorld(t, "a")
+	w.log.Must(&fsm.FeatureLevel{Level: feature.Postgres})
+	w.loadOn("a", "released")
+	job := w.run(web)
+	part := apps.Part{Job: job.ID, Version: job.Version, Images: map[string]string{web: digestOf("released")}}
+	w.log.Must(&fsm.PutRelease{Release: apps.Release{Namespace: "default", App: job.ID, Number: 1, Status: apps.Live, Parts: []apps.Part{part}}})
+	w.loadOn("a", "only pushed")
+	g := job.TaskGroups[0]
+	run := apps.Derive(job, g.Name, g.Tasks[0].Name, "shop-cron-1/periodic-1", []string{"true"})
+	run.ParentID, run.JobModifyIndex = "shop-cron-1", w.log.Store.Snapshot().Index()+1
+	w.runs(run, "a", "released")
 }

@@ -76,6 +76,9 @@ func Digest(snap *state.Snapshot, a *model.Allocation, t *model.Task, nodeID str
 		}
 	}
 	digest := snap.ReleasedDigest(a.Job, images.Written(a.Job, a.Job.Group(a.TaskGroup), t))
+	if digest != "" && a.Job.ActsFor != nil && a.Job.ParentID != "" { // a cron job's run is written when it starts, and the name may have moved
+		return successorOf(snap, images.Ref(a.Job, a.Job.Group(a.TaskGroup), t), digest, snap.Node(nodeID))
+	}
 	if digest != "" && !isLoadedAs(snap.ImageIn(a.Namespace, digest), images.Ref(a.Job, a.Job.Group(a.TaskGroup), t)) {
 		return digest
 	}
