@@ -55,6 +55,7 @@ const (
 	CommitFailed     = "commit_failed"
 	RepositoryDown   = "repository_unreadable"
 	HostDown         = "host_down"
+	LoginBypassed    = "login_bypassed"
 	DNSFailing       = "dns_failing"
 	FloatingDown     = "floating_address_down"
 	CopiesStale      = "copies_stale"
@@ -67,7 +68,7 @@ var Kinds = []string{
 	OutOfMemory, CrashLoop, Unplaced, DeploymentFailed, RunFailed, NoInstances, NodeDown, ServerDown, DiskFull, TunnelDown, ClockWrong, CertificateEnds,
 	BackupFailed, BackupOverdue, BackupUnverified, StandbyBehind, StandbyPromoted,
 	InstanceDown, RouteErrors, NoCertificate, RenewalFailed, LogsStuck, LogsLost, CommitFailed, RepositoryDown, HostDown, DNSFailing, FloatingDown,
-	CopiesStale, TrashFull, ReleaseFailed, ReplicaMissing, ReplicaPromoted, DatabaseLogGap, TrialFailed, VolumeBroken,
+	CopiesStale, TrashFull, ReleaseFailed, ReplicaMissing, ReplicaPromoted, DatabaseLogGap, TrialFailed, VolumeBroken, LoginBypassed,
 }
 
 // A node has the attribute AttrLogsStuck while its log destination is not accepting some logs, and AttrLogsLost for a few

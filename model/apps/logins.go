@@ -1,8 +1,10 @@
 package apps
 
 import (
+	"cmp"
 	"slices"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -37,4 +39,49 @@ func LostLogin(earlier, now *model.Job) string {
 		}
 	}
 	return ""
+}
+
+// ListensAt returns the number at which a group's task listens for a port's label, or the label if the node chooses the number.
+func ListensAt(g *model.TaskGroup, label string) string { return Unit{Group: g}.portNumber(label) }
+
+// Publishes reports whether a group opens a port, which is a result of ListensAt, on its node's default network.
+func Publishes(g *model.TaskGroup, port string) bool {
+	for _, s := range g.EachService {
+		if s.NodePort != 0 && ListensAt(g, s.PortLabel) == port {
+			return true
+		}
+	}
+	return slices.ContainsFunc(g.Ports(), func(p model.GroupPort) bool {
+		return ListensAt(g, p.Label) == port && cmp.Or(p.HostNetwork, "default") == "default"
+	})
+}
+
+// LoginPorts returns the ports of a group's containers to which a route with a login leads.
+func LoginPorts(g *model.TaskGroup) (ports []string) {
+	for _, s := range g.EachService {
+		if g.UsesBridge() && slices.ContainsFunc(s.Routes, func(r *model.Route) bool { return r.Login != nil }) {
+			ports = append(ports, ListensAt(g, s.PortLabel))
+		}
+	}
+	return ports
+}
+
+// hideLoginPorts keeps an earlier version of a group from publishing a port again that has got a login since.
+func hideLoginPorts(earlier, now *model.TaskGroup) {
+	for _, port := range seq.Select(LoginPorts(earlier), func(port string) bool { return !Publishes(now, port) }) {
+		for _, s := range earlier.EachService {
+			if ListensAt(earlier, s.PortLabel) == port {
+				s.NodePort = 0
+			}
+		}
+		for _, n := range earlier.Networks {
+			for _, list := range [][]model.Port{n.ReservedPorts, n.DynamicPorts} {
+				for i, p := range list {
+					if ListensAt(earlier, p.Label) == port && cmp.Or(p.HostNetwork, "default") == "default" {
+						list[i].HostNetwork = "loopback"
+					}
+				}
+			}
+		}
+	}
 }

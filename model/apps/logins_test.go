@@ -31,3 +31,20 @@ func TestEarlierVersionsKeepLogins(t *testing.T) {
 		}
 	}
 }
+
+func TestARollbackPublishesNoPortBehindALogin(t *testing.T) {
+	version := func(ports ...model.Port) *model.Job {
+		job := webFile("a.test")
+		job.TaskGroups[0].Networks = []*model.NetworkResource{{Mode: model.NetworkBridge, ReservedPorts: ports}}
+		Units(job)[0].Task.Services[0].PortLabel = "80"
+		return job
+	}
+	now := version()
+	if err := Units(now)[0].SetRule(KindTeam, "a.test", TeamRule(&model.RouteLogin{})); err != nil {
+		t.Fatal(err)
+	}
+	g := RolledBack(version(model.Port{Label: "web", Value: 8080, To: 80}, model.Port{Label: "mail", Value: 25}), now).TaskGroups[0]
+	if Publishes(g, "80") || !Publishes(g, "25") {
+		t.Errorf("the ports are %+v", g.Ports())
+	}
+}

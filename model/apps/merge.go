@@ -192,6 +192,7 @@ func RolledBack(earlier, now *model.Job) *model.Job {
 		if target := job.Group(g.Name); target != nil {
 			target.Count, target.Scaling = g.Count, g.Scaling
 			Unit{job, target, MainTask(target)}.matchHosts(Unit{now, g, MainTask(g)})
+			hideLoginPorts(target, g)
 		}
 	}
 	Finish(job)

@@ -29,7 +29,7 @@ func exposureWarnings(before, after *state.Snapshot, namespace, jobID string) []
 	matcher := routing.NewMatcher(routing.InForce(expected))
 	var warnings []string
 	for e := range before.Routes() {
-		if e.Namespace != namespace || !e.Served() && !e.Closes() {
+		if e.Namespace != namespace || e.IsLoginPage() || !e.Served() && !e.Closes() {
 			continue
 		}
 		now := answering(matcher, e)

@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/routing"
@@ -156,4 +157,24 @@ func routeRemarks(snap *state.Snapshot, job *model.Job) (warnings, notes []strin
 		}
 	}
 	return slices.Compact(warnings), differences
+}
+
+// isPublished reports whether a route's port is open to everybody at its node.
+func isPublished(snap *state.Snapshot, job *model.Job, e *routing.Entry) bool {
+	return slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return frontdoor.IsOpenAtNode(snap, job, g, apps.ListensAt(g, e.Port)) })
+}
+
+// checkLoginPorts refuses a container whose login could be bypassed. A task on its machine's network has no other way to be reached,
+// so it only gets the warning of routeRemarks.
+func checkLoginPorts(snap *state.Snapshot, job *model.Job) error {
+	for _, g := range job.TaskGroups {
+		for _, port := range apps.LoginPorts(g) {
+			if frontdoor.IsOpenAtNode(snap, job, g, port) {
+				return model.Errorf(model.CodeInvalid, "job %q has a login for port %s, but also publishes that port on its node, where anybody "+
+					"gets past the login. A route needs no published port: remove it from the ports, and give the service or the route the "+
+					"container's port number. Or publish it at 127.0.0.1, or on a private host_network", job.ID, port)
+			}
+		}
+	}
+	return nil
 }

@@ -6,12 +6,14 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
 func TestPublishedPortBesideALogin(t *testing.T) {
 	s := newStage()
 	s.Must(&fsm.FeatureLevel{Level: feature.Postgres})
+	s.Must(&fsm.SetMesh{Config: mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange, Port: mesh.DefaultPort}})
 	s.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "closed", Closed: true}})
 	allow := func(r model.NetworkRule) func(*model.Job, *model.TaskGroup) {
 		return func(_ *model.Job, g *model.TaskGroup) {
