@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -86,16 +87,51 @@ func ForPreview(job *model.Job, ns *tenancy.Namespace, domain string) {
 			}
 			n.ReservedPorts = nil
 		}
+	}
+	fitRoutes(job, ns, domain)
+}
+
+// fitRoutes replaces the hosts. Several can become one, such as shop.example.com and the app's automatic name. Of a service's routes
+// for the same requests, only one stays, and that is a guarded one if there is any. Another service gets a host of its own.
+func fitRoutes(job *model.Job, ns *tenancy.Namespace, domain string) {
+	requests := func(host string, r *model.Route) string {
+		return fmt.Sprint(host, " ", r.Path, " ", r.Exact, r.MatchHeaders)
+	}
+	owners := map[string]*model.Service{}
+	for _, g := range job.TaskGroups {
 		for t, s := range g.EachService {
-			s.NodePort = 0
-			s.Routes = slices.DeleteFunc(s.Routes, func(r *model.Route) bool { return r.Redirect != nil })
 			name, _ := job.ServiceName(g, t, s)
-			for _, r := range s.Routes {
-				r.Hosts = []string{previewHost(ns, append(r.Hosts, name)[0], domain)}
+			var kept []*model.Route
+			for _, r := range seq.Select(s.Routes, func(r *model.Route) bool { return r.Redirect == nil }) {
+				original := append(r.Hosts, name)[0]
+				host := previewHost(ns, original, domain)
+				if cmp.Or(owners[requests(host, r)], s) != s {
+					host = previewHost(ns, strings.ReplaceAll(original, ".", "-")+"-"+name, domain)
+				}
+				r.Hosts, owners[requests(host, r)] = []string{host}, s
+				same := slices.IndexFunc(kept, func(other *model.Route) bool { return requests(other.Hosts[0], other) == requests(host, r) })
+				if same < 0 {
+					kept = append(kept, r)
+				} else if strictness(r) > strictness(kept[same]) {
+					kept[same] = r
+				}
+			}
+			for _, r := range kept {
 				fitRoute(r, job, ns)
 			}
+			s.NodePort, s.Routes = 0, kept
 		}
 	}
+}
+
+func strictness(r *model.Route) int {
+	switch {
+	case r.Login != nil && len(r.Login.Roles) > 0:
+		return 2
+	case r.Guarded():
+		return 1
+	}
+	return 0
 }
 
 func fitRoute(r *model.Route, job *model.Job, ns *tenancy.Namespace) {

@@ -224,14 +224,15 @@ var (
 	plainValue = lazy.Regexp(`(?i)^(|true|false|yes|no|on|off|\d{1,3}|trace|debug|info|warn(ing)?|error|prod(uction)?|staging|dev(elopment)?|test|utc|` +
 		`(sqlite3?|file):[\w./:-]+)$`)
 	// settingName matches the variables that say where or what something is, and settingWord their values.
-	settingName = lazy.Regexp(`(?i)(^|_)(name|user|username|db|database|hosts?|port|dir|path|env|level|connection|driver|client|module|tz|lang|locale)$`)
+	settingName = lazy.Regexp(`(?i)(^(pg)?|_)(name|user|username|db|database|hosts?|port|dir|path|env|level|connection|driver|client|module|tz|lang|locale)$`)
 	settingWord = lazy.Regexp(`^[\w.,/*-]{1,100}$`)
 )
 
 // isPlain reports whether a value is plainly no secret. All values of an env file are encrypted, and few programs start with a random
 // port or log level.
 func isPlain(name, value string) bool {
-	return !apps.LooksSecret(name, value) && (plainValue().MatchString(value) || settingName().MatchString(name) && settingWord().MatchString(value))
+	isSetting := settingName().MatchString(name) && !strings.Contains(strings.ToLower(name), "hook") // a webhook's path is its secret
+	return !apps.LooksSecret(name, value) && (plainValue().MatchString(value) || isSetting && settingWord().MatchString(value))
 }
 
 // isFromEnvFile reports whether an item of a variable is a harmless setting, or in the environment of a Compose file's service.
