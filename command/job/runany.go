@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -169,6 +170,17 @@ func (r *runAny) given(names string) string {
 	return ""
 }
 
+// dropRights fits a container with -u to a strict namespace, since no option gives up capabilities.
+func (r *runAny) dropRights(ctx context.Context, o *base.IO, job *model.Job) {
+	if r.User == "" {
+		return
+	}
+	name := cmp.Or(job.Namespace, o.Client.Config().Namespace, model.DefaultNamespace)
+	if ns, _, err := o.Client.Namespaces().Get(ctx, name, nil); err == nil { // otherwise the servers say what is wrong
+		ns.DropRights(job)
+	}
+}
+
 // save writes the job file.
 func (r *runAny) save(o *base.IO) error {
 	text, err := r.HCL(r.JobName())
@@ -203,6 +215,7 @@ func (r *runAny) start(ctx context.Context, o *base.IO, images *apply.ImageIndex
 		if err != nil {
 			return err
 		}
+		r.dropRights(ctx, o, l.Job)
 		out, err := r.register(ctx, o, l)
 		if err != nil {
 			return err
