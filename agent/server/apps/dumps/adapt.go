@@ -13,14 +13,6 @@ import (
 
 // A dump of PostgreSQL relies on things that its own server had, and that it does not carry. These functions make up for them.
 
-// pg_restore loads rows with an empty search path, on which the functions of generated columns and checks may fail. So those that
-// set nothing themselves get the usual path for that time. The catalog is written directly, which fires no event trigger.
-const (
-	lentPath     = `'{"search_path=public, steppe_load"}'`
-	lendPath     = `UPDATE pg_catalog.pg_proc SET proconfig = ` + lentPath + ` WHERE proconfig IS NULL AND oid >= 16384`
-	takePathBack = `UPDATE pg_catalog.pg_proc SET proconfig = NULL WHERE proconfig = ` + lentPath
-)
-
 // keepExtensions gives the present database's extensions to a dump that creates none, as one of a single schema.
 func (r *restore) keepExtensions(ctx context.Context) error {
 	if r.Plan.Extended {

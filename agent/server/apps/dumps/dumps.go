@@ -52,6 +52,8 @@ type Config struct {
 	Node func(id string) rpc.Caller
 	// Settings writes the jobs and variables of upgrades and imports.
 	Settings *settings.Handlers
+	// BackUp has volumes backed up now.
+	BackUp func(ctx context.Context, volumeIDs []string) error
 }
 
 // Handlers starts restores, and passes uploads on to them.

@@ -237,14 +237,40 @@ func (r *restore) compareSource(ctx context.Context) error {
 	if err := r.compare(ctx, original, copied, "Stop whatever writes to the source, and import again"); err != nil {
 		return err
 	}
+	if err := r.nameMemberships(ctx, r.source(login)); err != nil {
+		return err
+	}
 	return r.copyRoleSettings(ctx, r.source(login))
 }
 
-// ownSettings lists what ALTER ROLE has set for the role that logs in, in hexadecimal. A "+" in front marks what any user may set.
-const ownSettings = `SELECT CASE WHEN n LIKE '%.%' OR n IN (SELECT pg_catalog.lower(name) FROM pg_catalog.pg_settings WHERE context = 'user')
+// ownSettings lists the settings of the role that logs in, in hexadecimal: its search path if that has a schema of its name, what ALTER
+// ROLE has set, and its time zone. A "+" in front marks what any user may set. A role is made read-only to freeze the source, so the copy
+// does not get that.
+const ownSettings = `SELECT '+' || pg_catalog.encode(pg_catalog.convert_to('search_path=' || pg_catalog.replace(pg_catalog.current_setting('search_path'),
+  '"$user"', pg_catalog.quote_ident(session_user)), 'UTF8'), 'hex') WHERE session_user = ANY (pg_catalog.current_schemas(false));
+SELECT CASE WHEN n LIKE '%.%' OR n IN (SELECT pg_catalog.lower(name) FROM pg_catalog.pg_settings WHERE context = 'user')
   THEN '+' ELSE '' END || pg_catalog.encode(pg_catalog.convert_to(s, 'UTF8'), 'hex')
 FROM pg_catalog.pg_db_role_setting, pg_catalog.unnest(setconfig) s, pg_catalog.lower(pg_catalog.split_part(s, '=', 1)) n
-WHERE setdatabase = 0 AND setrole = (SELECT oid FROM pg_catalog.pg_roles WHERE rolname = session_user)`
+WHERE setdatabase IN (0, ` + sourceDatabase + `) AND setrole = (SELECT oid FROM pg_catalog.pg_roles WHERE rolname = session_user)
+  AND n <> 'default_transaction_read_only' ORDER BY setdatabase DESC;
+SELECT '+' || pg_catalog.encode(pg_catalog.convert_to('TimeZone=' || setting, 'UTF8'), 'hex')
+FROM pg_catalog.pg_settings WHERE name = 'TimeZone' AND setting !~ '^(Etc/)?(UTC|GMT)$' AND source NOT IN ('user', 'database', 'database user')`
+
+const sourceDatabase = `(SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database())`
+
+// memberships lists who is a member of the roles that have rights or objects in the source's database.
+const memberships = `SELECT DISTINCT pg_catalog.pg_get_userbyid(member) || ' in ' || pg_catalog.pg_get_userbyid(roleid) FROM pg_catalog.pg_auth_members
+WHERE roleid IN (SELECT refobjid FROM pg_catalog.pg_shdepend WHERE dbid = ` + sourceDatabase + `) ORDER BY 1 LIMIT 100`
+
+// nameMemberships says what a dump of one database lacks. They are not copied, because a role of the same name may have more rights here.
+func (r *restore) nameMemberships(ctx context.Context, source asker) error {
+	all, err := source(ctx, memberships)
+	if err != nil || len(all) == 0 {
+		return err
+	}
+	return r.op.Say(ctx, "Warning: these memberships of the source's roles are not copied: %.1000s. To grant them: steppe db shell -admin %s",
+		strings.Join(seq.Abridge(all, 10), ", "), r.here())
+}
 
 // addRoleSetting writes the catalog, because a setting is already in the form that is stored, and ALTER ROLE would quote a list again.
 // What the dump has set for the role in this database stays, as it wins in the source.

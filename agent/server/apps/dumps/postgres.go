@@ -189,8 +189,8 @@ func loadPostgres(ctx context.Context, r *restore) error {
 		rows := command{script: unhurried + `[ ! -s rows ] || exec pg_restore --exit-on-error --no-owner --no-privileges --use-list rows --dbname "$1" dump`}
 		rows.args = []string{r.scratch(r.Plan.Databases[0])}
 		commands = []command{
-			{script: script, args: []string{"-f", "before.sql", "-c", lendPath}}, rows,
-			{script: script, args: []string{"-d", rows.args[0], "-c", takePathBack, "-f", "after.sql"}},
+			{script: script, args: []string{"-f", "before.sql"}}, rows,
+			{script: script, args: []string{"-f", "after.sql"}},
 		}
 	}
 	for _, cmd := range commands {
@@ -216,7 +216,8 @@ const handOver = `\connect %s
 SET synchronous_commit = off; SET session_replication_role = replica;
 SELECT format('ALTER TABLE %%s OWNER TO %%I', oid::regclass, %[3]s) FROM pg_class
 	WHERE relowner = '%[2]s'::regrole AND relkind IN ('r', 'p', 'v', 'm', 'f') \gexec
-REASSIGN OWNED BY %[2]s TO %[4]s; ANALYZE;`
+REASSIGN OWNED BY %[2]s TO %[4]s; ANALYZE;
+` + dumpfile.TakePathBack
 
 // createRoles makes the roles that a dump needs. They get their attributes with the swap.
 func (r *restore) createRoles(ctx context.Context) error {

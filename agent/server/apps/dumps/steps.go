@@ -237,6 +237,17 @@ func (r *restore) check(ctx context.Context) error {
 
 func (r *restore) swap(ctx context.Context) error { return r.engine.swap(ctx, r) }
 
+// backUp asks for a backup of the new data, which a restore without a time would otherwise take back.
+func (r *restore) backUp(ctx context.Context) error {
+	if c := r.op.Snapshot().BackupConfig(); c == nil || c.Settings.Disabled || !r.volume.BackedUp() {
+		return nil
+	}
+	if err := r.handlers.cfg.BackUp(ctx, []string{r.volume.ID}); err != nil {
+		return r.op.Say(ctx, "Warning: the new data has no backup yet: %v. Run steppe backup run.", err)
+	}
+	return nil
+}
+
 func (r *restore) finish(ctx context.Context) error {
 	undo := "steppe db restore -undo " + r.here()
 	err := r.clean(ctx)
@@ -267,6 +278,9 @@ func (r *restore) finish(ctx context.Context) error {
 		if err := r.engine.remove(ctx, r, all[0]); err != nil {
 			return err
 		}
+	}
+	if err := r.backUp(ctx); err != nil {
+		return err
 	}
 	done := r.job.ID + " is restored."
 	if r.Earlier != "" {

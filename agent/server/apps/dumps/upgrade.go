@@ -336,6 +336,9 @@ func (r *restore) retire(ctx context.Context) error {
 	if err := r.handlers.cfg.Settings.Retire(ctx, r.op, r.job.ID); err != nil {
 		return fmt.Errorf("the apps use %s, and %s is closed, but it could not be stopped: %w", r.job.ID, r.op.Subject, err)
 	}
+	if err := r.backUp(ctx); err != nil {
+		return err
+	}
 	closed := time.Duration(r.op.StepTime - r.ClosedAt).Round(time.Second)
 	return r.say(ctx,
 		fmt.Sprintf("%s has taken the place of %s, %v after that was closed.", r.job.ID, r.op.Subject, closed),

@@ -95,6 +95,20 @@ func (h *Handlers) CopyVolume(ctx context.Context, job *model.Job, name, into, a
 	return h.BeginCopy(ctx, c)
 }
 
+// EnsureBackup reports whether a volume has a backup. If not, it has one made, or returns why that has failed.
+func (h *Handlers) EnsureBackup(ctx context.Context, v *model.HostVolume) (ready bool, err error) {
+	snap := h.cfg.Store.Snapshot()
+	switch row := snap.BackupVolume(v.ID); {
+	case row.Last() != nil:
+		return true, nil
+	case snap.BackupConfig() != nil && snap.BackupConfig().WantedVolumes()[v.ID] != 0:
+		return false, nil
+	case row != nil && row.Problem != "":
+		return false, model.Errorf(model.CodeConflict, "the volume %s could not be backed up: see steppe backup status", v.Name)
+	}
+	return false, h.Want(ctx, []string{v.ID})
+}
+
 // Want has some volumes backed up now, and no others.
 func (h *Handlers) Want(ctx context.Context, volumeIDs []string) error {
 	snap, c, err := h.configured(ctx)

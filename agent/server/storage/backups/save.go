@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -27,6 +28,7 @@ import (
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/copies"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/transfer"
 )
 
 const (
@@ -44,7 +46,7 @@ const (
 // included returns the volumes that a backup run saves.
 func included(snap *state.Snapshot) []*model.HostVolume {
 	return slices.Collect(seq.Filter(snap.Volumes(state.Range{}), func(v *model.HostVolume) bool {
-		return v.BackedUp() && v.State == model.VolumeReady && !snap.IsSpare(v)
+		return v.BackedUp() && v.State == model.VolumeReady && !snap.IsSpare(v) && !isUnfilled(snap, v)
 	}))
 }
 
@@ -421,4 +423,14 @@ func copyKeys(from, to string) error {
 		}
 	}
 	return err
+}
+
+// isUnfilled reports whether a volume is that of a database which an upgrade is still filling. Its backup would restore no data.
+func isUnfilled(snap *state.Snapshot, v *model.HostVolume) bool {
+	job := snap.Job(v.Namespace, strings.TrimSuffix(v.Name, apps.DataSuffix))
+	if job == nil || job.Meta[transfer.MetaMadeBy] == "" {
+		return false
+	}
+	op := snap.Operation(job.Meta[transfer.MetaMadeBy])
+	return op != nil && op.Status.Active() && (!op.Final || op.Step == "switch")
 }

@@ -33,6 +33,8 @@ type Postgres struct {
 	cluster        bool
 	left           []string
 	split          *splitter
+	// lends is set while new functions are given a search path.
+	lends bool
 }
 
 type database struct {

@@ -19,6 +19,16 @@ const (
 	asLoader = " SET ROLE " + Loader + ";"
 )
 
+// A dump loads with an empty search path, and its names mean other functions and operators with any other. But the functions of its
+// generated columns, checks and indexes may rely on the usual path, so those that set nothing get that for the time of the load.
+// The catalog is written directly, which fires no event trigger. The languages 12 and 13 are internal and C.
+const (
+	lentPath = `'{"search_path=public, steppe_load"}'`
+	lendPath = `UPDATE pg_catalog.pg_proc SET proconfig = ` + lentPath + ` WHERE proconfig IS NULL AND oid >= 16384 AND prolang NOT IN (12, 13)`
+	// TakePathBack must follow the load of each database.
+	TakePathBack = `UPDATE pg_catalog.pg_proc SET proconfig = NULL WHERE proconfig = ` + lentPath
+)
+
 // rule says what becomes of a statement. The groups "role", "owner" and "database" of its pattern become variables first.
 type rule struct {
 	pattern string
@@ -43,9 +53,14 @@ var rules = []rule{
 	{`(RESET (SESSION AUTHORIZATION|ROLE|ALL)|SET SESSION AUTHORIZATION DEFAULT)\b`, func(_ *Postgres, s *statement) (string, error) {
 		return s.text + asLoader, nil
 	}},
-	{`SET SESSION AUTHORIZATION (?P<owner>'[^']+'|` + name + `)`, keep},
-	// The functions that a definition calls may rely on the usual path.
-	{`SELECT pg_catalog\.set_config\('search_path', ''`, func(*Postgres, *statement) (string, error) { return "SET search_path = public;", nil }},
+	{`SET SESSION AUTHORIZATION (?P<owner>'[^']+'|` + name + `)`, func(p *Postgres, s *statement) (string, error) {
+		p.lends = false // that needs a superuser
+		return s.text + " SET search_path = public;", nil
+	}},
+	{`SELECT pg_catalog\.set_config\('search_path', ''`, func(p *Postgres, s *statement) (string, error) {
+		p.lends = true
+		return s.text + " " + lendPath + ";", nil
+	}},
 	{`(SET|BEGIN|COMMIT|SELECT pg_catalog\.set_config)\b`, keep},
 	{`COPY ` + skip + ` FROM stdin\b`, func(p *Postgres, s *statement) (string, error) {
 		p.split.copying = true
@@ -58,6 +73,8 @@ var rules = []rule{
 		`DO\b.*((ALTER|DROP) (ROLE|USER|DATABASE)\b|dblink)|SELECT (\S+\.)?dblink`, forbid},
 	{`(CREATE|ALTER|COMMENT ON|(GRANT|REVOKE) [\w, ]+ ON) TABLESPACE\b`, leave("tablespaces")},
 	{`(CREATE|ALTER|COMMENT ON) SUBSCRIPTION\b`, leave("subscriptions")},
+	// People freeze a database like this before they move it.
+	{`ALTER DATABASE ` + name + ` SET "?default_transaction_read_only\b`, leave("settings that make a database read-only")},
 
 	{`CREATE DATABASE (?P<database>` + name + `)`, createDatabase},
 	{`ALTER DATABASE (?P<database>` + name + `) OWNER TO (?P<role>` + name + `)`, func(_ *Postgres, s *statement) (string, error) {
@@ -87,6 +104,12 @@ var rules = []rule{
 	{`CREATE SCHEMA "?public"?\s*;`, func(*Postgres, *statement) (string, error) { return "CREATE SCHEMA IF NOT EXISTS public;", nil }},
 	{`CREATE SCHEMA (` + name + ` )?AUTHORIZATION (?P<owner>` + name + `)`, fill},
 	{`CREATE EXTENSION\b`, createExtension},
+	{`CREATE (OR REPLACE )?FUNCTION\b`, func(p *Postgres, s *statement) (string, error) {
+		if p.lends && len(s.text) < maxStatementBytes && strings.HasSuffix(s.text, ";") && !parsedBody().MatchString(s.text) {
+			s.text += " " + lendPath + " AND oid = (SELECT pg_catalog.max(oid) FROM pg_catalog.pg_proc);"
+		}
+		return fill(p, s)
+	}},
 	{`CREATE (UNLOGGED )?TABLE\b`, func(p *Postgres, s *statement) (string, error) {
 		p.here().hasTables = true
 		return fill(p, s)
@@ -106,6 +129,9 @@ var patterns = sync.OnceValue(func() (all []*regexp.Regexp) {
 	}
 	return all
 })
+
+// parsedBody begins a function whose names are bound when it is created.
+var parsedBody = lazy.Regexp(`(?i)\bBEGIN\s+ATOMIC\b`)
 
 var oneName = lazy.Regexp(`'[^']+'|` + name)
 
@@ -274,6 +300,9 @@ func createDatabase(_ *Postgres, s *statement) (string, error) {
 func createExtension(p *Postgres, s *statement) (string, error) {
 	p.here().extended = true
 	s.text = AsUserIfAllowed(s.text)
+	if p.lends {
+		s.text += " " + lendPath + ";"
+	}
 	return fill(p, s)
 }
 
