@@ -40,7 +40,7 @@ func (e *exporting) Run(ctx context.Context, o *base.IO, args []string) error {
 	options := export.Options{App: args[0], Dir: append(args, filepath.Base(args[0])+"-export")[1]}
 	options.Say = func(format string, args ...any) { o.Say("%s", base.Clean(fmt.Sprintf(format, args...))) }
 	if !e.noData {
-		options.Dump = func(ctx context.Context, name string, w io.Writer) error {
+		options.Dump = func(ctx context.Context, name string, w io.Writer) ([]string, error) {
 			return db.WriteDump(ctx, o, name, e.round, w)
 		}
 		options.Archive = func(ctx context.Context, name string, w io.Writer) error { return volume.WriteArchive(ctx, o, name, w) }

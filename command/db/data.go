@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/alloc"
@@ -67,8 +68,12 @@ func (i *instance) command(script string, args ...string) api.Exec {
 
 // run runs a script, and fails unless that reports its success.
 func (i *instance) run(ctx context.Context, in io.Reader, out io.Writer, script string, args ...string) error {
+	return i.runWith(ctx, in, out, i.o.Err, script, args...)
+}
+
+func (i *instance) runWith(ctx context.Context, in io.Reader, out, errOut io.Writer, script string, args ...string) error {
 	x := i.command(script, args...)
-	x.Stdin, x.Stdout, x.Stderr = in, out, i.o.Err
+	x.Stdin, x.Stdout, x.Stderr = in, out, errOut
 	code, err := i.o.Client.Allocations().Exec(ctx, i.allocID, x)
 	if err == nil && code != 0 {
 		return fmt.Errorf("exit code %d", code)
@@ -122,13 +127,23 @@ func (d *dumping) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&d.round, "round", false, "Let MariaDB round the values of FLOAT columns to six digits. Without it, a dump that would change one is refused.")
 }
 
-// WriteDump writes what "db dump" does.
-func WriteDump(ctx context.Context, o *base.IO, name string, round bool, w io.Writer) error {
+// WriteDump writes what "db dump" does, for an export. It returns what that lacks of the database.
+func WriteDump(ctx context.Context, o *base.IO, name string, round bool, w io.Writer) (lacks []string, err error) {
 	i, err := find(ctx, o, name)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return i.run(ctx, nil, w, i.dump, strconv.FormatBool(round))
+	var said strings.Builder
+	err = i.runWith(ctx, nil, w, &said, i.unexported+i.dump, strconv.FormatBool(round))
+	for line := range strings.Lines(said.String()) {
+		if what, isLack := strings.CutPrefix(line, "The dump lacks "); isLack {
+			what, _, _ = strings.Cut(what, ". steppe db dump -all")
+			lacks = append(lacks, what)
+		} else {
+			o.Say("%s", base.Clean(strings.TrimSpace(line)))
+		}
+	}
+	return lacks, err
 }
 
 func fileOf(args []string) string {

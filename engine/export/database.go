@@ -62,7 +62,7 @@ func (p *project) addDatabase(ctx context.Context, name string) error {
 	configure(job, v, s, files)
 	if p.Dump != nil {
 		p.Say("Dumping the database %s", name)
-		if err := p.writeFile(dir+"/"+l.dump, func(w io.Writer) error { return p.Dump(ctx, name, w) }); err != nil {
+		if err := p.writeFile(dir+"/"+l.dump, func(w io.Writer) error { return p.dump(ctx, name, w) }); err != nil {
 			return err
 		}
 		files["Dockerfile"] += "COPY --chmod=755 " + l.dump + " /export/\n" // some builders give the directory that mode too
@@ -80,6 +80,14 @@ func (p *project) addDatabase(ctx context.Context, name string) error {
 	}
 	p.services[name] = s
 	return p.addEnv(name, s, v.env)
+}
+
+func (p *project) dump(ctx context.Context, name string, w io.Writer) error {
+	lacks, err := p.Dump(ctx, name, w)
+	for _, what := range lacks {
+		p.leave("%s (of %s)", what, name)
+	}
+	return err
 }
 
 // configure adds what an engine needs to a database's variables, its service and the files of its build.

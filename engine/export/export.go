@@ -34,7 +34,8 @@ import (
 type Options struct {
 	App, Dir string
 	// Dump writes the content of a database, and Archive the files of a host volume as tar. Without them, the project has no data.
-	Dump, Archive func(ctx context.Context, name string, w io.Writer) error
+	Dump    func(ctx context.Context, name string, w io.Writer) (lacks []string, err error)
+	Archive func(ctx context.Context, name string, w io.Writer) error
 	// Say reports progress.
 	Say func(format string, args ...any)
 }

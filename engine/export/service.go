@@ -235,7 +235,7 @@ func (s *service) addNetwork() {
 		case p.Value == 0:
 			ports = append(ports, fmt.Sprintf("127.0.0.1::%d", to))
 		case p.HostNetwork == "" || p.HostNetwork == "default":
-			ports = append(ports, fmt.Sprintf("%d:%d", p.Value, to))
+			ports = append(ports, fmt.Sprintf("%d:%d", p.Value, to), fmt.Sprintf("%d:%d/udp", p.Value, to)) // a node opens both
 		default:
 			ports = append(ports, fmt.Sprintf("127.0.0.1:%d:%d", p.Value, to))
 		}
