@@ -319,12 +319,12 @@ func (s *Server) register() {
 	changes.Register(srv)
 	changes.AddOperations(s.operations)
 	s.settings, s.restores.Logins, s.restores.Caller = changes, changes, srv.Caller()
-	dumps.New(dumps.Config{Store: d.Store, Driver: s.operations, Node: srv.Node, Settings: changes}).Register(srv)
+	dumps.New(dumps.Config{Store: d.Store, Driver: s.operations, Node: srv.Node, Settings: changes, BackUp: s.backups.Want}).Register(srv)
 	s.serveData(srv)
 	s.serveForks(admit.New(admission))
 	s.git = gitwatch.New(gitwatch.Config{
 		Store: d.Store, Host: d.Host, Secrets: s.secrets, Region: s.cfg.Region, Now: d.Now, ProtectPreview: changes.ProtectPreview,
-		CopyVolume: s.backups.CopyVolume, CopyDatabase: changes.CopyDatabase, Servers: s.serverHosts,
+		EnsureBackup: s.backups.EnsureBackup, CopyVolume: s.backups.CopyVolume, CopyDatabase: changes.CopyDatabase, Servers: s.serverHosts,
 	})
 	s.git.Register(srv)
 	changes.Redeploy = s.git.Redeploy

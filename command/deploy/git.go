@@ -83,7 +83,7 @@ func showSource(ctx context.Context, o *base.IO, args []string, data base.DataOp
 		"Connected by", base.Dash(s.Author), "Problem", base.Dash(s.Problem), "Commit", short(b.Commit), "Seen", base.Ago(b.SeenTime),
 		"Status", strings.TrimSuffix(b.Status+": "+b.Reason, ": "), "Last deployed", short(b.Deployed),
 		"Previews", fmt.Sprintf("%d of at most %d", len(s.Previews), s.MaxPreviews), "Preview data", base.YesNo(s.CopyData),
-		"Rehearsals", base.YesNo(s.Rehearse != nil),
+		"Public previews", base.YesNo(s.PublicPreviews), "Rehearsals", base.YesNo(s.Rehearse != nil),
 		"Deploy key", base.Dash(s.DeployKey), "Host key", base.Dash(s.HostKey))
 	if b.Status == repos.Failed {
 		o.Say("See its log with steppe git logs %s, and try it again with steppe git sync %[1]s", s.App)

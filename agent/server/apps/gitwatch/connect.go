@@ -171,6 +171,8 @@ func checkPreviews(snap *state.Snapshot, s *repos.Source) error {
 		return conflict("previews need access control, because without it the code of any branch could change production: see steppe acl bootstrap -help")
 	case !snap.MeshConfig().InUse():
 		return conflict("previews need the cluster's network, which keeps them from production: see steppe network enable -help")
+	case s.CopyData && s.PublicPreviews:
+		return invalid("previews with production's data cannot be open to everybody: give -public-previews=false, or -preview-data=false")
 	case s.CopyData && snap.BackupConfig() == nil:
 		return conflict("-preview-data restores backups, and the cluster has none: see steppe backup init -help")
 	}

@@ -42,6 +42,8 @@ type Config struct {
 	Servers func() []string
 	// CopyVolume restores the newest data of a job's volume into another namespace.
 	CopyVolume func(ctx context.Context, job *model.Job, name, into, as string) error
+	// EnsureBackup reports whether a volume has a backup, and otherwise has one made.
+	EnsureBackup func(context.Context, *model.HostVolume) (ready bool, err error)
 	// CopyDatabase starts a database like another one, with a password of its own.
 	CopyDatabase func(ctx context.Context, like *model.Job, namespace, app string, restore func(from, to string) error) error
 	// ProtectPreview gives a preview the password of its app.

@@ -155,7 +155,7 @@ func (h *Handlers) preparePreview(ctx context.Context, c *change, b *repos.Branc
 			return err
 		}
 	}
-	if !isFork {
+	if !isFork || b.Deployed != "" { // a volume that the app gets later is not copied
 		return nil
 	}
 	for _, job := range seq.Select(jobsOf(c.snap, c.Source), func(job *model.Job) bool { return !settings.StoresPassword(job) }) {
@@ -166,6 +166,26 @@ func (h *Handlers) preparePreview(ctx context.Context, c *change, b *repos.Branc
 		}
 	}
 	return nil
+}
+
+// awaitBackups reports whether each volume that a new preview copies has a backup. A new volume has none until the night.
+func (h *Handlers) awaitBackups(ctx context.Context, c *change, b *repos.Branch) (ready bool, err error) {
+	if !c.CopyData || b.Deployed != "" {
+		return true, nil
+	}
+	for _, job := range slices.Concat(databasesOf(c.snap, c.Source), jobsOf(c.snap, c.Source)) {
+		for _, name := range savedVolumes(c.snap, job) {
+			v := seq.Find(slices.Values(c.snap.VolumesNamed(job.Namespace, name)), func(v *model.HostVolume) bool { return !c.snap.IsSpare(v) })
+			if v == nil || len(c.snap.RestoreWindows(job.Namespace, job.ID)) > 0 { // a new primary has the backups of the former
+				continue
+			}
+			if ready, err := h.EnsureBackup(ctx, v); !ready {
+				b.Reason = "the volume " + name + " gets its first backup"
+				return false, err
+			}
+		}
+	}
+	return true, nil
 }
 
 // savedVolumes returns the volumes of a job's first instances that backups include.

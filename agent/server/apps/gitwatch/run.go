@@ -137,6 +137,9 @@ func (h *Handlers) start(ctx context.Context, c *change, b *repos.Branch) error 
 		return nil
 	}
 	if b != &c.Main {
+		if ready, err := h.awaitBackups(ctx, c, b); !ready {
+			return err
+		}
 		if err := h.preparePreview(ctx, c, b); err != nil {
 			return err
 		}
