@@ -178,3 +178,12 @@ func TestTheConsoleHasTheSameRole(t *testing.T) {
 		t.Error("team.ts lacks the rules of acl.AgentPolicy")
 	}
 }
+
+func TestAnAgentDeploysANewAppWithASecret(t *testing.T) {
+	f := startFront(t)
+	f.until("the feature level is active", func() bool { return f.srv.store.Snapshot().FeatureLevel() == feature.Newest })
+	f.perform(f.token("agent", acl.AgentPolicy("default")).SecretID, `PUT /v1/app/shop {}`, `PUT /v1/app/shop/settings {"Secrets":{"KEY":"first"}}`,
+		`PUT /v1/apply/commit {"Plan":true,"Jobs":[{`+strings.Replace(idleApp("first"), `{"Hosts":["shop.example.com"]}`, ``, 1)+
+			`}],"Release":{"Namespace":"default","App":"shop","Deploy":{}}}`)
+	says(t, f.belongings(), `"KEY":"first"`)
+}

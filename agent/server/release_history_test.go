@@ -8,6 +8,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/standing"
 )
 
 func (s *shop) history() string {
@@ -100,4 +101,33 @@ func TestSettingNamesTheRegionsThatItsReleaseMisses(t *testing.T) {
 		s.want("the other regions", fmt.Sprint(out.Result.OtherRegions), "[us]")
 		s.wantText(out.Result.Warnings[len(out.Result.Warnings)-1], "also runs in us")
 	}
+}
+
+func TestAStoppedProcessFollowsItsApp(t *testing.T) {
+	s := newShop(t, 2)
+	main, mail := web("a"), worker("mail", "a")
+	for process, job := range map[string]*model.Job{"web": main, "mail": mail} {
+		task := job.TaskGroups[0].Tasks[0]
+		task.Driver, task.Config = "docker", map[string]any{"image": "shop:1"}
+		job.Meta = map[string]string{standing.SetMeta: "default/shop", apps.MetaProcess: process}
+	}
+	first := s.await(s.begin(deploy("one", main, mail)), apps.Live).Number
+	s.must(msg.JobDeregister.Call(t.Context(), s.call, &msg.JobDeregisterRequest{JobID: "mail"}))
+	state := func() string {
+		return fmt.Sprint(s.job("mail").Stop, " ", s.job("mail").TaskGroups[0].Tasks[0].Env["MODE"])
+	}
+	newest := func() int { return len(s.store.Snapshot().Releases("default", "shop")) }
+
+	s.must(nil, s.set(apps.Change{Env: map[string]string{"MODE": "off"}}))
+	s.await(newest(), apps.Live)
+	s.want("the process after a setting", state(), "true off")
+
+	s.fate["web a"] = "crash"
+	s.must(nil, s.set(apps.Change{Env: map[string]string{"MODE": "broken"}}))
+	s.await(newest(), apps.Failed)
+	s.want("the process after a failed release", state(), "true off")
+
+	delete(s.fate, "web a")
+	s.wantRollback(first, "mail", "a")
+	s.want("the process after a rollback", state(), "true ")
 }

@@ -48,6 +48,7 @@ func newShop(t *testing.T, servers int) *shop {
 	s.node.NodeResources.NodeNetworks = []*model.NodeNetworkResource{{Mode: "host", Addresses: []model.NodeNetworkAddress{address}}}
 	s.node.NodeResources.MinDynamicPort, s.node.NodeResources.MaxDynamicPort = 20000, 21000
 	s.node.Attributes[model.AttrHealth], s.node.Attributes[model.AttrLevel] = model.HealthOfAllJobs, fmt.Sprint(int(feature.Newest))
+	s.node.Drivers["docker"] = &model.DriverInfo{Detected: true, Healthy: true}
 	s.join(s.node, true)
 	return s
 }

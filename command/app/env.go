@@ -37,6 +37,7 @@ func (e *envSetting) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&e.secret, "secret", false, "Store the values encrypted. The value of a NAME without one is read from standard input, or asked for.")
 	fs.BoolVar(&e.change.Plain, "plain", false, "Store the values as text, even if they look like passwords or keys.")
 	fs.Var(&e.files, "file", "A `file` of NAME=value lines, or - to paste them. Their values are stored encrypted, unless you give -plain.")
+	fs.Var((*base.Strings)(&e.change.UnsetEnv), "unset", "Remove the variable with this `name` in the same release. Can be repeated.")
 	fs.BoolVar(&e.change.Build, "build", false, "Give the variables to the app's builds too, until they are unset.")
 	fs.BoolVar(&e.change.Previews, "previews", false, previewsUsage)
 }
@@ -56,7 +57,7 @@ func (e *envSetting) readFile(o *base.IO, name string) error {
 	if _, err := envfile.ParseAlone(data); err != nil {
 		return model.Errorf(model.CodeInvalid, "%s, %v. Nothing was changed", name, err)
 	}
-	e.change.EnvFile = string(textfile.Decode(data))
+	e.change.EnvFile, e.change.Secret = string(textfile.Decode(data)), e.secret
 	return nil
 }
 

@@ -96,17 +96,14 @@ func (t *toolbox) deploy(in deployInput) ([]*line, error) {
 		when("rehearse", in.Rehearse).with("reason", in.Reason))
 }
 
-func setEnv(in envInput) (lines []*line, err error) {
-	if len(in.Set) > 0 {
-		lines = append(lines, command("env set", append([]string{in.App}, assignments(in.Set)...)...).with("reason", in.Reason))
+func setEnv(in envInput) ([]*line, error) {
+	switch {
+	case len(in.Set) > 0:
+		return one(command("env set", append([]string{in.App}, assignments(in.Set)...)...).with("unset", in.Unset...).with("reason", in.Reason))
+	case len(in.Unset) > 0:
+		return one(command("env unset", append([]string{in.App}, in.Unset...)...).with("reason", in.Reason))
 	}
-	if len(in.Unset) > 0 {
-		lines = append(lines, command("env unset", append([]string{in.App}, in.Unset...)...).with("reason", in.Reason))
-	}
-	if lines == nil {
-		return nil, errors.New("give set or unset; the tool settings shows the variables")
-	}
-	return lines, nil
+	return nil, errors.New("give set or unset; the tool settings shows the variables")
 }
 
 func configure(in configureInput) ([]*line, error) {

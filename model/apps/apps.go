@@ -152,6 +152,8 @@ type Change struct {
 	Plain bool `json:",omitempty" msg:",omitempty"`
 	// EnvFile is the text of a .env file, whose values are stored encrypted unless Plain is set. Env and Secrets override it.
 	EnvFile string `json:",omitempty" msg:",omitempty"`
+	// Secret declares the values of EnvFile secrets, so that no fork gets one unasked.
+	Secret bool `json:",omitempty" msg:",omitempty"`
 	// Build gives the variables to builds too.
 	Build bool `json:",omitempty" msg:",omitempty"`
 	// Previews changes the variables of the app's previews, instead of its own.

@@ -100,9 +100,8 @@ func (h *Handlers) register(ctx context.Context, snap *state.Snapshot, r *msg.Jo
 	if now != nil && snap.FeatureLevel() >= feature.Apps { // without it, an unchanged file would replace the instances
 		apps.SetRevision(job, cmp.Or(job.Meta[apps.MetaRevision], now.Meta[apps.MetaRevision]))
 	}
-	// The leader must start neither a database that it renews, nor an app that it leads to another database.
-	moved := now != nil && now.Stop && !slices.Equal(apps.DatabasesOf(job), apps.DatabasesOf(now))
-	stopped := r.Settled && job.Stop && (job.Meta[apps.MetaDatabase] != "" || moved)
+	// The leader must start neither a database that it renews, nor a stopped process that it gives its app's settings.
+	stopped := r.Settled && job.Stop && (job.Meta[apps.MetaDatabase] != "" || now != nil && now.Stop)
 	clearServerFields(job)
 	job.Stop = stopped
 	job.SubmitTime = h.cfg.Now().UnixNano()

@@ -168,10 +168,11 @@ func (h *Handlers) planRollback(ctx context.Context, snap *state.Snapshot, jobs 
 		case !slices.Contains(jobs, now):
 			warn("%s has left the app since, and does not come back. To get it: steppe undo %s",
 				then.Job.ID, hint.InNamespace(to.Namespace, "job "+then.Job.ID))
-		case now.Stop && !restores.StartsStopped(ctx):
+		case !slices.ContainsFunc(jobs, func(job *model.Job) bool { return !job.Stop }) && !restores.StartsStopped(ctx):
 			note("%s is stopped, and stays as it is.", now.ID)
 		default:
 			then.Job = apps.RolledBack(then.Job, now)
+			then.Job.Stop = now.Stop && !restores.StartsStopped(ctx) // it must not start with other code than the rest
 			for _, g := range now.TaskGroups {
 				if earlier := then.Job.Group(g.Name); earlier != nil && g.Order() == model.OrderAuto { // the way back must be as safe as the way here
 					earlier.Update = new(*g.Update)

@@ -305,7 +305,7 @@ func (c *Change) describe(p *pass) {
 			maps.Copy(digests, c.Digests)
 		}
 		p.Parts = append(p.Parts, apps.Part{Job: job.ID, Version: job.Version, Changed: c.writes(job), Images: imagesOf(job, digests)})
-		if c.writes(job) && (!apps.RunsOnce(job) || c.isGate(job)) && !slices.Contains(p.Work.Awaited, job.ID) {
+		if c.writes(job) && !job.Stop && (!apps.RunsOnce(job) || c.isGate(job)) && !slices.Contains(p.Work.Awaited, job.ID) {
 			p.Work.Awaited = append(p.Work.Awaited, job.ID)
 		}
 	}

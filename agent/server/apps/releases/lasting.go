@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/sets"
@@ -46,11 +47,26 @@ func (c *Change) changesOthers() string {
 		case prior.Job != nil && (prior.Namespace != c.Namespace || apps.NameOf(prior.Job.Job) != c.App):
 			return "a change of the job " + prior.Name + ", which is no part of the app,"
 		case prior.Variable == nil, strings.HasPrefix(prior.Name, sets.Lists), strings.HasPrefix(prior.Name, sets.Projects):
+		case prior.Namespace == c.Namespace && (c.movesToJobs(prior.Name) || c.leavesWithJob(prior.Name)):
 		case prior.Namespace != c.Namespace || !slices.Contains(c.paths, prior.Name):
 			return "a change of the variable " + prior.Name + ", which the app does not read,"
 		}
 	}
 	return ""
+}
+
+// movesToJobs reports whether a variable has held the secrets of an app without a release, and ends because its jobs get them.
+func (c *Change) movesToJobs(path string) bool {
+	waiting := apps.Units(c.Before.App(c.Namespace, c.App).WaitingJobs()...)
+	return c.After.Variable(c.Namespace, path) == nil &&
+		slices.ContainsFunc(waiting, func(u apps.Unit) bool { return path == u.SecretsPath(false) || path == u.SecretsPath(true) })
+}
+
+// leavesWithJob reports whether a variable belongs to a job of the app that is removed, and so goes to the trash with that.
+func (c *Change) leavesWithJob(path string) bool {
+	return c.After.Variable(c.Namespace, path) == nil && slices.ContainsFunc(apps.Of(c.Before.JobsIn(c.Namespace), c.App).Jobs, func(job *model.Job) bool {
+		return c.After.Job(c.Namespace, job.ID) == nil && strings.HasPrefix(path, acl.OwnedVariables(job.ID))
+	})
 }
 
 // reachesFurther looks for what the app's code could not reach before: other volumes, its machine, and more of the network.

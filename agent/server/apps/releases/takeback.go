@@ -241,10 +241,10 @@ func (p *pass) restoreJob(prior apps.Prior) bool {
 	job.SubmitTime = 0
 	register := &fsm.RegisterJob{Job: job, Submission: prior.Job.Source, EnforceIndex: true, Eval: p.eval(job, model.TriggerJobRegister)}
 	switch {
-	case now == nil && len(prior.Counts) > 0, now != nil && (now.Stop || apps.RunsOnce(job)):
+	case now == nil && len(prior.Counts) > 0, now != nil && (now.Stop && !job.Stop || apps.RunsOnce(job)):
 		return false // somebody else has deleted or stopped it, or its work is done
 	case now != nil:
-		register.JobModifyIndex = now.JobModifyIndex
+		register.JobModifyIndex, job.Stop = now.JobModifyIndex, job.Stop && (now.Stop || !p.wroteStopped(now))
 		keepScaling(job, now, prior.Counts)
 	case apps.RunsOnce(job): // the release has pruned it
 		job.Stop = true
@@ -258,3 +258,6 @@ func (p *pass) restoreJob(prior apps.Prior) bool {
 func CanCancel(r *apps.Record) bool {
 	return r.Status != apps.Starting || r.Work.Guarded && len(r.Work.Working) > 0
 }
+
+// wroteStopped reports whether the release has changed a job that was stopped, and left it so. If that runs, a user has started it.
+func (p *pass) wroteStopped(job *model.Job) bool { return cmp.Or(p.Job(job.ID), &model.Job{}).Stop }

@@ -159,7 +159,7 @@ func (d *draft) detach(database string) error {
 	}
 	for _, u := range units {
 		for _, s := range seq.Select(u.EnvSettings(), func(s *model.Setting) bool { return s.Database == database }) {
-			if u.Job.Stop {
+			if u.Job.Stop && (!d.hasRecords() || !slices.ContainsFunc(d.app.Jobs, isStarted)) {
 				return errStopped(u.Job)
 			}
 			u.Unset(s)
@@ -172,3 +172,5 @@ func (d *draft) detach(database string) error {
 	}
 	return nil
 }
+
+func isStarted(job *model.Job) bool { return !job.Stop }

@@ -69,6 +69,9 @@ func (h *Handlers) change(ctx context.Context, r *msg.AppChangeRequest) (*msg.Ap
 	var last *draft
 	out, err := h.commit(ctx, r.WriteOptions, r.Name, func(d *draft) error {
 		d.write.DryRun, d.force, d.declared, last = c.DryRun, c.Force, r.Change.Secrets, d
+		if c.Secret {
+			d.declared = c.Secrets
+		}
 		if err := d.open(r.Name, c.Service); err != nil {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -73,7 +74,9 @@ func (h *Handlers) CheckSecrets(ctx context.Context, f *repos.Fork, code *Code) 
 		if err := secrets.Authorize(ctx, f.Parent, v.Path, acl.Read); err != nil {
 			return err
 		}
-		unknown = slices.DeleteFunc(unknown, func(name string) bool { return slices.Contains(seq.SortedKeys(v.Items), name) })
+		unknown = slices.DeleteFunc(unknown, func(name string) bool {
+			return slices.ContainsFunc(seq.SortedKeys(v.Items), func(item string) bool { return secretName(v.Path, item) == name })
+		})
 	}
 	if len(unknown) > 0 {
 		return invalid("%s has no secret %.80q: see steppe env list %[1]s", f.App, unknown[0])
@@ -127,7 +130,7 @@ func holdersOfPasswords(job *model.Job, variables []*model.Variable) (names []st
 				value, _ = u.User.Password()
 			}
 			if slices.Contains(passwords, value) {
-				names = append(names, name)
+				names = append(names, secretName(v.Path, name))
 			}
 		}
 	}
@@ -164,9 +167,10 @@ func (s *forkSecrets) write(ctx context.Context) error {
 		path := v.Path
 		wanted[path] = maps.Clone(v.Items)
 		for name, value := range v.Items {
-			if own := passwords.Replace(value); own != value && (gets(s.fork, name) || s.standIns[value] == own) {
+			asked := gets(s.fork, secretName(path, name))
+			if own := passwords.Replace(value); own != value && (asked || s.standIns[value] == own) {
 				wanted[path][name] = own
-			} else if !gets(s.fork, name) && !(isFromEnvFile(s.code, path, name) && isPlain(name, value)) {
+			} else if !asked && !(isFromEnvFile(s.code, path, name) && isPlain(name, value)) {
 				wanted[path][name] = s.standIn(path, name, value)
 			}
 		}
@@ -232,7 +236,23 @@ var (
 // port or log level.
 func isPlain(name, value string) bool {
 	isSetting := settingName().MatchString(name) && !strings.Contains(strings.ToLower(name), "hook") // a webhook's path is its secret
-	return !apps.LooksSecret(name, value) && (plainValue().MatchString(value) || isSetting && settingWord().MatchString(value))
+	return !apps.LooksSecret(name, value) && (plainValue().MatchString(value) || isSetting && settingWord().MatchString(value) && !hasRandomWord(value))
+}
+
+// hasRandomWord reports whether a value has 12 letters and digits in a row, and some of both.
+func hasRandomWord(value string) bool {
+	words := strings.FieldsFunc(value, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
+	return slices.ContainsFunc(words, func(word string) bool {
+		return len(word) >= 12 && strings.ContainsFunc(word, unicode.IsDigit) && strings.ContainsFunc(word, unicode.IsLetter)
+	})
+}
+
+// secretName returns what users call an item of a variable. Each secret of a Compose file is a variable with one item.
+func secretName(variable, item string) string {
+	if item == "value" && strings.HasPrefix(variable, "compose/") {
+		return variable[strings.LastIndexByte(variable, '/')+1:]
+	}
+	return item
 }
 
 // isFromEnvFile reports whether an item of a variable is a harmless setting, or in the environment of a Compose file's service.
@@ -247,8 +267,8 @@ func isFromEnvFile(code *Code, path, name string) bool {
 
 // standIn returns the replacement of a secret. The URL of another service of the app still leads there.
 func (s *forkSecrets) standIn(path, name, original string) string {
-	if _, forPreviews := s.values[path][name]; !forPreviews {
-		s.replaced[name] = true
+	if !s.hasPreviewValue(path, name) {
+		s.replaced[secretName(path, name)] = true
 	}
 	if u := innerURL(original); u != nil {
 		password, _ := u.User.Password()
@@ -256,6 +276,15 @@ func (s *forkSecrets) standIn(path, name, original string) string {
 		return u.String()
 	}
 	return s.random(original)
+}
+
+// hasPreviewValue reports whether a value for previews, encrypted or not, takes the place of a secret.
+func (s *forkSecrets) hasPreviewValue(path, name string) bool {
+	_, encrypted := s.values[path][name]
+	return encrypted || s.app != nil && slices.ContainsFunc(apps.Units(s.app.Jobs...), func(u apps.Unit) bool {
+		setting := u.Setting(apps.KindEnv, name)
+		return u.SecretsPath(false) == path && setting != nil && !setting.Secret
+	})
 }
 
 // random returns the same value for the same original. Frameworks want at least 32 bytes, and Laravel the encoding that its key had.

@@ -191,10 +191,6 @@ func (p *promotion) update(ctx context.Context, reason string) error {
 		return err
 	}
 	for _, u := range seq.Select(apps.Units(p.app.Jobs...), func(u apps.Unit) bool { return pairs[u].Job != nil }) {
-		if u.Job.Stop {
-			p.warn("%s is stopped, and is left as it is", u.Name())
-			continue
-		}
 		if err := p.give(ctx, u, pairs[u]); err != nil {
 			return err
 		}

@@ -210,7 +210,7 @@ func (d *draft) services() ([]apps.Unit, error) {
 		switch {
 		case len(d.app.Named) > 0 || u == main || u.Image() == "" || u.Image() != main.Image():
 		case setOf(u.Job) != setOf(main.Job) || u.Job.Meta[apps.MetaApp] != "" || locked(d.snap, u.Job) != "":
-		case u.Job.Stop:
+		case u.Job.Stop && !d.hasRecords(): // an older leader's release would wait for it
 			d.warn("%s is stopped, and is left as it is", u.Name())
 		default:
 			units = append(units, u)
@@ -268,7 +268,9 @@ func (d *draft) release(ctx context.Context, reason string) error {
 			return err
 		}
 		d.register(job)
-		if job.Type == model.JobTypeBatch && !job.IsTemplate() {
+		if job.Stop {
+			d.note("%s is stopped. It has the change when you start it.", job.ID)
+		} else if job.Type == model.JobTypeBatch && !job.IsTemplate() {
 			d.note("The batch job %q has changed, so it runs again.", job.ID)
 		}
 	}
