@@ -30,11 +30,12 @@ const (
 )
 
 // defineAnnouncer is for memberScript. A primary writes the digests into its log, so that the replica knows what it lacks although
-// no leader has seen the change. The comment is on a tablespace that dumps leave out. The loop must never end: see postgres.Login.
+// no leader has seen the change. The comment is on a tablespace that dumps leave out. The loop must not end while the server runs
+// (see postgres.Login), but with it, because a stop waits for a container's other processes. $$ is the shell that became the server.
 const defineAnnouncer = `announce_settings() {
 trap '' HUP INT QUIT TERM
 ` + postgres.Login + defineServes + `set +e
-while :; do
+while [ -d /proc/$$ ]; do
   serves && sql <<'END'
 ` + postgres.KeepSession + `DO $$DECLARE digests text := concat_ws(' ', 'steppe', ` + settingsDigest + `, ` + rulesDigest + `);
 BEGIN
@@ -43,7 +44,7 @@ BEGIN
   END IF;
 END$$ \watch 0.1
 END
-  sleep 1
+  sleep 0.5
 done
 }
 `
