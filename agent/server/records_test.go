@@ -111,3 +111,13 @@ func TestOnlyValuesOfAFileAreHarmless(t *testing.T) {
 		s.want(setting.Name+" is harmless", setting.Harmless, setting.Name == "LOG_LEVEL")
 	}
 }
+
+func TestALoginCoversAllServicesOfItsHost(t *testing.T) {
+	s := newShop(t, 1)
+	api := web("a")
+	api.ID, api.TaskGroups[0].Services[0].Name, api.TaskGroups[0].Services[0].Routes[0].Path = "api", "api", "/api"
+	s.await(s.begin(deploy("one", web("a"), api)), apps.Live)
+	s.must(nil, s.set(apps.Change{Service: "web", AddDomains: []string{"shop.localhost"}, DomainRules: &apps.DomainRules{Login: new("team:open sesame")}}))
+	s.await(2, apps.Live)
+	s.want("the other service is guarded", s.job("api").TaskGroups[0].Services[0].Routes[0].Guarded(), true)
+}

@@ -55,7 +55,34 @@ func (d *draft) domains(ctx context.Context, u apps.Unit, c *apps.Change) error 
 		}
 	}
 	if c.DomainRules != nil {
-		if err := d.setRules(u, seq.Map(c.AddDomains, model.CanonicalHost), c.DomainRules); err != nil {
+		hosts := seq.Map(c.AddDomains, model.CanonicalHost)
+		if err := d.setRules(u, hosts, c.DomainRules); err != nil {
+			return err
+		}
+		return d.guardOthers(u, hosts, *c.DomainRules)
+	}
+	return nil
+}
+
+// guardOthers gives a host's password or login to the app's other services that serve a path of it, if lead serves the rest.
+func (d *draft) guardOthers(lead apps.Unit, hosts []string, rules apps.DomainRules) error {
+	rules.Redirect, rules.Compress = nil, nil
+	if rules == (apps.DomainRules{}) {
+		return nil
+	}
+	hosts = seq.Select(hosts, func(host string) bool {
+		return slices.ContainsFunc(routing.Blocks(lead.Job), func(e *routing.Entry) bool { return e.Host == host && e.Route.Path == "/" })
+	})
+	for _, u := range apps.Units(d.app.Jobs...) {
+		fromFile := func(host string) bool {
+			return u.Rule(apps.KindLogin, host) != "" && u.Setting(apps.KindLogin, host) == nil ||
+				u.Rule(apps.KindTeam, host) != "" && u.Setting(apps.KindTeam, host) == nil
+		}
+		shared := seq.Select(hosts, func(host string) bool { return slices.Contains(u.Hosts(), host) && !fromFile(host) })
+		if u.Group == lead.Group || u.Task != apps.MainTask(u.Group) || len(shared) == 0 {
+			continue
+		}
+		if err := d.setRules(u, shared, &rules); err != nil {
 			return err
 		}
 	}
