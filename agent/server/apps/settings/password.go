@@ -86,6 +86,7 @@ func (h *Handlers) generatePassword(ctx context.Context, run *operations.Run) er
 	if err := run.Data(&change); err != nil {
 		return err
 	}
+	var copies string
 	err := h.edit(ctx, run, func(d *draft) error {
 		job := d.snap.Job(d.namespace, run.Subject)
 		v, err := d.variable(ctx, passwordPath(run.Subject))
@@ -95,6 +96,9 @@ func (h *Handlers) generatePassword(ctx context.Context, run *operations.Run) er
 		case job == nil || len(v.Items) == 0:
 			return errors.New("the database was deleted")
 		}
+		if old := v.Items[itemPassword]; old != "" {
+			copies = d.copiesOf(ctx, job.ID, func(value string) bool { return strings.Contains(value, old) })
+		}
 		return d.rotate(ctx, job, v)
 	})
 	if retry.Transient(err) {
@@ -102,7 +106,31 @@ func (h *Handlers) generatePassword(ctx context.Context, run *operations.Run) er
 	} else if err != nil {
 		return fmt.Errorf("the password was not changed: %w", err)
 	}
+	if copies != "" {
+		if err := run.Say(ctx, "Warning: these variables have a copy of the old password, so set them anew: %s.", copies); err != nil {
+			return err
+		}
+	}
 	return run.Say(ctx, "%s has a new password, and restarts.", run.Subject)
+}
+
+// copiesOf names the variables of a database's apps into which users have copied a part of its URL, or returns "".
+func (d *draft) copiesOf(ctx context.Context, database string, isCopy func(value string) bool) string {
+	var names []string
+	for _, u := range apps.Units(slices.Collect(d.snap.JobsIn(d.namespace))...) {
+		if u.Job.Principal() != "" || !slices.Contains(apps.DatabasesOf(u.Job), database) {
+			continue
+		}
+		values := map[string]string{}
+		maps.Copy(values, u.Task.Env)
+		for _, s := range seq.Select(u.EnvSettings(), func(s *model.Setting) bool { return s.Secret && s.Database == "" }) {
+			values[s.Name], _ = d.storedSecret(ctx, u, s) // one that is gone is no copy
+		}
+		for _, name := range seq.Select(seq.SortedKeys(values), func(name string) bool { return isCopy(values[name]) }) {
+			names = append(names, name+" of "+u.Name())
+		}
+	}
+	return strings.Join(seq.Abridge(names, 10), ", ")
 }
 
 // rotate gives a database new passwords, and a job that sets them at its start.

@@ -3,7 +3,6 @@ package settings
 import (
 	"cmp"
 	"context"
-	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -40,31 +39,16 @@ func (h *Handlers) PlanSuccessor(ctx context.Context, old *model.Job, want *tran
 			return err
 		}
 		d.register(d.snap.Job(d.namespace, old.ID).Copy())
-		d.noteCopiedHost(ctx, old.ID)
+		host := regexp.MustCompile(`(^|@|//|host=)` + regexp.QuoteMeta(old.ID) + `($|[:/. ])`)
+		if copies := d.copiesOf(ctx, old.ID, host.MatchString); copies != "" {
+			d.note("These variables still name %s afterwards, so set them anew: %s.", old.ID, copies)
+		}
 		return d.moveJobs(ctx, old.ID, next, apps.PasswordMark)
 	})
 	if err != nil {
 		return nil, err
 	}
 	return out.Result.Notes, h.moveRecords(ctx, options, old.ID, next, apps.PasswordMark, true)
-}
-
-// noteCopiedHost names the variables into which users have copied a database's URL or host name, and which keep leading there.
-func (d *draft) noteCopiedHost(ctx context.Context, database string) {
-	names := regexp.MustCompile(`(^|@|//|host=)` + regexp.QuoteMeta(database) + `($|[:/. ])`)
-	for _, u := range apps.Units(slices.Collect(d.snap.JobsIn(d.namespace))...) {
-		if u.Job.Principal() != "" || !slices.Contains(apps.DatabasesOf(u.Job), database) {
-			continue
-		}
-		values := map[string]string{}
-		maps.Copy(values, u.Task.Env)
-		for _, s := range seq.Select(u.EnvSettings(), func(s *model.Setting) bool { return s.Secret && s.Database == "" }) {
-			values[s.Name], _ = d.storedSecret(ctx, u, s) // one that is gone leads nowhere
-		}
-		for _, name := range seq.Select(seq.SortedKeys(values), func(name string) bool { return names.MatchString(values[name]) }) {
-			d.note("The variable %s of %s still names %s afterwards: set it anew.", name, u.Name(), database)
-		}
-	}
 }
 
 func completeUpgrade(old *model.Job, want *transfer.Upgrade) error {
