@@ -58,7 +58,21 @@ func (s *service) addVolumes(ctx context.Context) error {
 			return fmt.Errorf("volume %s: %w", m.Source, err)
 		}
 	}
+	s.keepTogether(mounts)
 	return s.addFiles(binds)
+}
+
+// keepTogether has the loader of each of a service's volumes mount the others too. On a cluster, they are then made on one node.
+func (s *service) keepTogether(mounts []mount) {
+	names := seq.Map(seq.Select(mounts, func(m mount) bool { return m.VolumeRequest != nil }), func(m mount) string { return s.volumeName(m.SourceFor(0)) })
+	for _, name := range names {
+		loader := s.services["load-"+name]
+		for _, other := range names {
+			if has, _ := loader["volumes"].([]string); loader != nil && other != name && !slices.Contains(has, other+":/with/"+other) {
+				loader["volumes"] = append(has, other+":/with/"+other)
+			}
+		}
+	}
 }
 
 // volumeName leaves out the app's name, with which Compose begins that of a volume anyway.
