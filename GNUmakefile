@@ -108,9 +108,11 @@ mutants: setup ## plant every known mutation and see that a test or the simulato
 crash: setup ## crash a server, a client and a task's shim at every change of their files; writes internal/test/crash/matrix
 	$(GO) test ./internal/test/crash -run '^TestMatrix$$' -count=1 -timeout 2h -crash.full
 
-year: SEEDS = 10
-year: setup ## keep three applications alive through SEEDS years of events (default 10), beginning under 0.2.0; needs root
-	STEPPE_PREVIOUS=62c0bb53 $(GO) test ./internal/test/faults -run '^TestYear$$' -count=1 -v -parallel 3 -timeout 24h -year-seeds $(SEEDS) -year-from $(FROM)
+year: SEEDS = 3
+year: setup ## keep a cluster's applications alive through SEEDS years of events (default 3), beginning under 0.3.0; needs root
+	CGO_ENABLED=0 $(GO) -C compat/kubernetes build -o $(CURDIR)/bin/kubernetes/ ./operator
+	STEPPE_PREVIOUS=19ad942f $(GO) test ./internal/test/faults -run '^TestYear$$' -count=1 -v -parallel 1 -timeout 24h \
+		-year-seeds $(SEEDS) -year-from $(FROM) -kubernetes $(CURDIR)/bin/kubernetes
 
 soak: setup ## have a cluster suffer faults at random for MINUTES (default 5); needs root
 	$(GO) test ./internal/test/chaos -run '^TestSoak$$' -count=1 -v -timeout 24h -soak $(or $(MINUTES),5)m -seed $(or $(SEED),0)

@@ -54,8 +54,8 @@ spec:
 // kube returns a client of one agent for a resource such as deployments.v1.apps, in the default namespace.
 func (s *Site) kube(a *Agent, resource string) dynamic.ResourceInterface {
 	parts := append(strings.SplitN(resource, ".", 3), "")
-	all := must(dynamic.NewForConfig(&rest.Config{Host: a.URL(), Dial: s.dial, QPS: -1})).Resource(
-		schema.GroupVersionResource{Resource: parts[0], Version: parts[1], Group: parts[2]})
+	config := &rest.Config{Host: a.URL(), Dial: s.dial, QPS: -1, BearerToken: a.API.Config().Token}
+	all := must(dynamic.NewForConfig(config)).Resource(schema.GroupVersionResource{Resource: parts[0], Version: parts[1], Group: parts[2]})
 	if parts[0] == "customresourcedefinitions" {
 		return all
 	}

@@ -5,7 +5,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -47,19 +46,15 @@ func servesPage(port string) error {
 	return nil
 }
 
+const sharedGuest = "../e2e/testdata/guest"
+
 // guestProgram builds the program for a test's containers, and makes the test parallel.
 func guestProgram(t *testing.T) (program string) {
 	if os.Geteuid() != 0 {
 		t.Skip("containers need root")
 	}
 	t.Parallel()
-	program = filepath.Join(t.TempDir(), "guest")
-	build := exec.Command("go", "build", "-ldflags=-s", "-o", program, "../e2e/testdata/guest")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	return program
+	return buildProgram(t, sharedGuest)
 }
 
 // twoSites returns the guest program, a cluster of one machine, and other machines that share its bucket.

@@ -119,8 +119,12 @@ func buildGuest(t testing.TB, name string) string {
 	if ready := os.Getenv("STEPPE_GUESTS"); ready != "" {
 		return filepath.Join(ready, name)
 	}
-	program := filepath.Join(t.TempDir(), name)
-	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", program, "./testdata/"+name)
+	return buildProgram(t, "./testdata/"+name)
+}
+
+func buildProgram(t testing.TB, dir string) string {
+	program := filepath.Join(t.TempDir(), filepath.Base(dir))
+	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", program, dir)
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

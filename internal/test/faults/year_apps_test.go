@@ -138,6 +138,8 @@ func (y *year) check() {
 			}
 		}
 	}
+	y.web.check()
+	y.checkOthers()
 	for _, resource := range chartResources {
 		_, err := y.kube(y.nodes[0], resource).Get(short(), "crm", metav1.GetOptions{})
 		y.must(err)

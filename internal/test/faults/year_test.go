@@ -65,20 +65,27 @@ var yearEvents = map[string]func(*year, *app){
 	"restore from backups":  (*year).restoreJob,
 	"restore a snapshot":    (*year).restoreSnapshot,
 	"upgrade":               (*year).upgrade,
+	"push a commit":         func(y *year, _ *app) { y.web.push() },
+	"preview with data":     func(y *year, _ *app) { y.web.previewWithData() },
+	"restore to a second":   func(y *year, _ *app) { y.web.restoreToASecond() },
+	"rotate keys":           (*year).rotate,
 }
 
-// year is three machines with three applications.
+// year is three machines with three applications from files, one from git, a pushed image and an operator.
 type year struct {
 	*shop
 	rand *rand.Rand
 	apps []*app
+	web  *gitApp
+	// greetings counts the changes that the operator was given. It is 0 until that is installed.
+	greetings int
 }
 
 // TestYear checks after each event that everything which was made and not deleted is there and works. With
 // STEPPE_PREVIOUS, the applications are installed under that commit, and the year begins with an upgrade.
 func TestYear(t *testing.T) {
-	if *yearSeeds == 0 {
-		t.Skip("make accept runs it, with -year-seeds")
+	if *yearSeeds == 0 || *kubeTools == "" {
+		t.Skip("run make year")
 	}
 	first := Binary
 	if os.Getenv("STEPPE_PREVIOUS") != "" {
@@ -89,6 +96,7 @@ func TestYear(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			y := &year{shop: &shop{Site: NewSite(t, Namespaces), program: program}, rand: rand.New(rand.NewPCG(seed, 0))}
+			y.http = &http.Client{Transport: &http.Transport{DialContext: y.dial, DisableKeepAlives: true}, Timeout: Patience}
 			y.begin(first)
 			events := slices.Sorted(maps.Keys(yearEvents))
 			y.rand.Shuffle(len(events), func(i, j int) { events[i], events[j] = events[j], events[i] })
@@ -99,6 +107,8 @@ func TestYear(t *testing.T) {
 			for _, a := range y.apps {
 				y.configure(a)
 			}
+			y.web.grow()
+			y.installOthers()
 			y.check()
 			for _, event := range events {
 				a := y.apps[y.rand.IntN(len(y.apps))]
@@ -107,6 +117,7 @@ func TestYear(t *testing.T) {
 				time.Sleep(retention) // the collectors get their chance
 				y.check()
 			}
+			y.web.awaitCron()
 			y.cli("backup", "verify")
 		})
 	}
@@ -117,6 +128,7 @@ func (y *year) begin(binary string) {
 		y.addMachine(binary, subnet+"11", subnet+"12")
 	}
 	y.settled()
+	y.web = newGitApp(y)
 	y.install()
 	l := must(inSpace("/run/netns/"+y.space("hub"), func() (net.Listener, error) { return net.Listen("tcp", subnet+"1:0") }))
 	s3 := &http.Server{Handler: emptyBucket()}
@@ -135,6 +147,9 @@ func (y *year) addMachine(binary, peer, otherPeer string) {
 	a.Env = []string{"AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=secret", "AWS_REGION=here"}
 	a.Use(binary)
 	a.Start()
+	if y.web != nil {
+		y.logIn(a, y.nodes[0].API.Config().Token)
+	}
 	y.nodes = append(y.nodes, a)
 }
 
@@ -190,7 +205,7 @@ func (y *year) moveVolumes(a *app) {
 	y.cli("volume", "move", v.Name, others[y.rand.IntN(len(others))].Name)
 }
 
-// loseMachine switches an application's machine off for good, promotes the standbys, and adds a new machine.
+// loseMachine switches an application's machine off for good, declares it lost, and adds a new machine.
 func (y *year) loseMachine(a *app) {
 	name := y.volumes(a)[0].NodeName
 	victims := seq.Select(y.apps, func(a *app) bool { return y.volumes(a)[0].NodeName == name })
@@ -205,11 +220,11 @@ func (y *year) loseMachine(a *app) {
 	time.Sleep(2 * retention)
 	for _, a := range victims {
 		a.mayLoseSince(safe)
-		y.cli("volume", "promote", "-yes", y.volumes(a)[0].Name)
 	}
-	y.cli("server", "force-leave", name)
+	y.cli("node", "lost", "-yes", "-empty", name) // the preview's data has no copy
 	y.addMachine(Binary, y.nodes[0].Addr, y.nodes[1].Addr)
 	y.settled()
+	y.web.forkAnew()
 }
 
 func (y *year) restoreJob(a *app) {
@@ -237,6 +252,12 @@ func (y *year) restoreSnapshot(a *app) {
 	y.moveVolumes(a)
 	y.check()
 	y.cli("operator", "snapshot", "restore", "-yes", file)
+	y.web.forkAnew()
+}
+
+func (y *year) rotate(*app) {
+	y.cli("rotate", "variables")
+	y.cli("rotate", "network")
 }
 
 // upgrade restarts each agent from a new copy of the binary.

@@ -1,6 +1,6 @@
-// Command orders is the application of TestForks and TestLogin.
+// Command orders is the application of TestForks, TestLogin and TestYear.
 //
-//	/               answers with the result of $QUERY in $DATABASE_URL, or without one with $VERSION
+//	/               answers with the result of ?sql= or $QUERY in $DATABASE_URL, or without one with $VERSION
 //	/dial?to=ADDR   says whether it can connect
 //	/env?name=NAME  answers with a variable
 //	/headers        answers with the request's headers
@@ -9,6 +9,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"log"
@@ -57,7 +58,7 @@ func query(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, os.Getenv("VERSION"))
 		return
 	}
-	out, err := exec.Command("psql", os.Getenv("DATABASE_URL"), "-XqAtc", os.Getenv("QUERY")).CombinedOutput()
+	out, err := exec.Command("psql", os.Getenv("DATABASE_URL"), "-XqAtc", cmp.Or(r.URL.Query().Get("sql"), os.Getenv("QUERY"))).CombinedOutput()
 	if err != nil && !strings.Contains(r.Header.Get("Accept"), "text/html") { // browsers get the error as a page, as in some real apps
 		w.WriteHeader(http.StatusInternalServerError)
 	}
