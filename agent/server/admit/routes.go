@@ -172,7 +172,8 @@ func loginAbove(snap *state.Snapshot, e *routing.Entry) *routing.Entry {
 		return nil
 	}
 	return seq.Find(snap.RoutesOfHost(e.Host), func(other *routing.Entry) bool {
-		return other.JobID != e.JobID && other.Route.Login != nil && !other.Route.Exact && subpath.Within(e.Route.Path, strings.TrimSuffix(other.Route.Path, "/"))
+		return other.JobID != e.JobID && other.Route.Login != nil && !other.Route.Exact &&
+			subpath.Within(e.Route.Path, strings.TrimSuffix(other.Route.Path, "/"))
 	})
 }
 

@@ -44,7 +44,8 @@ func (h *Handlers) answers(ctx context.Context, p *plan) (found map[string]int, 
 					}
 				}
 				// Some apps show browsers their error page with status 200.
-				if page.AsScript = true; isGood(status) {
+				page.AsScript = true
+				if isGood(status) {
 					if other, _ := prober.Ask(ctx, page); other >= http.StatusInternalServerError {
 						status = other
 					}
