@@ -158,6 +158,12 @@ func reply(listener int, n notice, errno syscall.Errno) error {
 	return nil
 }
 
+// isPending reports whether the caller of an intercepted system call still waits for the reply. /proc cannot tell: a process loses its
+// memory and files before it becomes a zombie.
+func isPending(listener int, n notice) bool {
+	return ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_ID_VALID, unsafe.Pointer(&n.id)) == nil
+}
+
 func ioctl(fd int, req uintptr, arg unsafe.Pointer) error {
 	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), req, uintptr(arg)); errno != 0 {
 		return errno

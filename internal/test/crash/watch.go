@@ -151,7 +151,7 @@ func (w *watch) serve() error {
 		}
 		if err != nil {
 			// The calling process may have died while its system call was being inspected.
-			if unix.Kill(int(n.pid), 0) == nil && alive(int(n.pid)) {
+			if isPending(w.listener, n) {
 				return err
 			}
 			continue
@@ -160,13 +160,6 @@ func (w *watch) serve() error {
 			return err
 		}
 	}
-}
-
-// alive tells whether a process is neither gone nor a zombie.
-func alive(pid int) bool {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	i := strings.LastIndexByte(string(text), ')')
-	return err == nil && i > 0 && i+2 < len(text) && text[i+2] != 'Z' && text[i+2] != 'X'
 }
 
 // errGone stops watching a process that the test itself has killed.
