@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -119,5 +120,17 @@ func TestALoginCoversAllServicesOfItsHost(t *testing.T) {
 	s.await(s.begin(deploy("one", web("a"), api)), apps.Live)
 	s.must(nil, s.set(apps.Change{Service: "web", AddDomains: []string{"shop.localhost"}, DomainRules: &apps.DomainRules{Login: new("team:open sesame")}}))
 	s.await(2, apps.Live)
-	s.want("the other service is guarded", s.job("api").TaskGroups[0].Services[0].Routes[0].Guarded(), true)
+	user := func(job string) string {
+		return apps.Units(s.job(job))[0].Rule(apps.KindLogin, "shop.localhost")
+	}
+	s.want("the other service has the password", user("api") != "" && user("api") == user("web"), true)
+	for i, step := range []struct {
+		service, login string
+		shared         bool
+	}{{"web", "team:a new one", true}, {"web", "", false}, {"api", "robot:its own", false}, {"web", "team:a third", false}} {
+		s.must(nil, s.set(apps.Change{Service: step.service, AddDomains: []string{"shop.localhost"}, DomainRules: &apps.DomainRules{Login: &step.login}}))
+		s.await(3+i, apps.Live)
+		s.want(fmt.Sprint(step, ": the other service is guarded"), user("api") != "", true)
+		s.want(fmt.Sprint(step, ": they share the password"), user("api") == user("web"), step.shared)
+	}
 }

@@ -35,9 +35,19 @@ func (u Unit) Hosts() (hosts []string) {
 	return slices.Compact(hosts)
 }
 
-// portNumber returns the number at which a task listens for a port's label, or the label if the node chooses the number.
-func (u Unit) portNumber(label string) string {
-	for _, p := range u.Group.Ports() {
+// ServesRoot reports whether the unit has the route for the path / of a host.
+func (u Unit) ServesRoot(host string) bool {
+	for _, s := range u.Group.EachService {
+		if slices.ContainsFunc(routesOf(s, host), func(r *model.Route) bool { return cmp.Or(r.Path, "/") == "/" }) {
+			return true
+		}
+	}
+	return false
+}
+
+// ListensAt returns the number at which a group's task listens for a port's label, or the label if the node chooses the number.
+func ListensAt(g *model.TaskGroup, label string) string {
+	for _, p := range g.Ports() {
 		if number := cmp.Or(max(0, p.To), p.Value); p.Label == label && number > 0 {
 			return strconv.Itoa(number)
 		}
@@ -49,7 +59,7 @@ func (u Unit) portNumber(label string) string {
 // new name is no way around a password. With a port, it only considers the routes to that one.
 func (u Unit) pattern(only string) (host, port string) {
 	for _, s := range u.Group.EachService {
-		number := u.portNumber(s.PortLabel)
+		number := ListensAt(u.Group, s.PortLabel)
 		for _, r := range s.Routes {
 			switch {
 			case r.Redirect != nil || cmp.Or(only, number) != number:
@@ -71,11 +81,11 @@ func (u Unit) HTTPPorts() (ports []string) {
 	}
 	for _, s := range u.Group.EachService {
 		if s.PortLabel != "" {
-			ports = append(ports, u.portNumber(s.PortLabel))
+			ports = append(ports, ListensAt(u.Group, s.PortLabel))
 		}
 	}
 	for _, p := range u.Group.Ports() {
-		ports = append(ports, u.portNumber(p.Label))
+		ports = append(ports, ListensAt(u.Group, p.Label))
 	}
 	if usual := strconv.Itoa(routing.DefaultHTTPPort); slices.Contains(ports, usual) {
 		return []string{usual}
@@ -114,7 +124,7 @@ func (u Unit) AddDomain(host string, port int) error {
 // checkServed refuses to move a host that the unit has to another port.
 func (u Unit) checkServed(host string, port int) error {
 	for _, s := range u.Group.EachService {
-		if len(routesOf(s, host)) > 0 && (port == 0 || u.portNumber(s.PortLabel) == strconv.Itoa(port)) {
+		if len(routesOf(s, host)) > 0 && (port == 0 || ListensAt(u.Group, s.PortLabel) == strconv.Itoa(port)) {
 			return nil
 		}
 	}
@@ -178,7 +188,7 @@ func (u Unit) addHost(setting *model.Setting) {
 	}
 	for _, s := range u.Group.EachService {
 		for _, r := range routesOf(s, pattern) {
-			if !setting.PortGiven || u.portNumber(s.PortLabel) == port {
+			if !setting.PortGiven || ListensAt(u.Group, s.PortLabel) == port {
 				add(s, *r)
 			}
 		}
@@ -192,13 +202,13 @@ func (u Unit) serviceAt(port string) *model.Service {
 		name += "-" + u.Group.Name
 	}
 	for _, s := range u.Group.EachService {
-		if u.portNumber(s.PortLabel) == port {
+		if ListensAt(u.Group, s.PortLabel) == port {
 			return s
 		}
 	}
 	s := &model.Service{Name: strings.ToLower(name), PortLabel: port, Meta: map[string]string{metaAdded: KindDomain}}
 	for _, p := range u.Group.Ports() {
-		if u.portNumber(p.Label) == port {
+		if ListensAt(u.Group, p.Label) == port {
 			s.PortLabel = p.Label
 		}
 	}

@@ -41,9 +41,6 @@ func LostLogin(earlier, now *model.Job) string {
 	return ""
 }
 
-// ListensAt returns the number at which a group's task listens for a port's label, or the label if the node chooses the number.
-func ListensAt(g *model.TaskGroup, label string) string { return Unit{Group: g}.portNumber(label) }
-
 // Publishes reports whether a group opens a port, which is a result of ListensAt, on its node's default network.
 func Publishes(g *model.TaskGroup, port string) bool {
 	for _, s := range g.EachService {

@@ -244,7 +244,7 @@ func (u Unit) matchHosts(other Unit) {
 		if len(s.Routes) == 0 {
 			continue
 		}
-		port := other.portNumber(s.PortLabel)
+		port := ListensAt(other.Group, s.PortLabel)
 		if len(ports) == 1 && !u.listensAt(port) { // the earlier code has another port
 			port = ports[0]
 		}
@@ -255,7 +255,7 @@ func (u Unit) matchHosts(other Unit) {
 
 func (u Unit) listensAt(port string) bool {
 	for _, s := range u.Group.EachService {
-		if u.portNumber(s.PortLabel) == port {
+		if ListensAt(u.Group, s.PortLabel) == port {
 			return true
 		}
 	}

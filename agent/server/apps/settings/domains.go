@@ -54,36 +54,59 @@ func (d *draft) domains(ctx context.Context, u apps.Unit, c *apps.Change) error 
 			}
 		}
 	}
-	if c.DomainRules != nil {
-		hosts := seq.Map(c.AddDomains, model.CanonicalHost)
-		if err := d.setRules(u, hosts, c.DomainRules); err != nil {
-			return err
+	if c.DomainRules == nil {
+		return nil
+	}
+	hosts := seq.Map(c.AddDomains, model.CanonicalHost)
+	before := map[hostGuard]string{}
+	for _, host := range hosts {
+		if c.DomainRules.Login != nil {
+			before[hostGuard{host, apps.KindLogin}] = u.Rule(apps.KindLogin, d.written(u, host))
 		}
-		return d.guardOthers(u, hosts, *c.DomainRules)
+		if changesTeam(c.DomainRules) {
+			before[hostGuard{host, apps.KindTeam}] = u.Rule(apps.KindTeam, d.written(u, host))
+		}
+	}
+	if err := d.setRules(u, hosts, c.DomainRules); err != nil {
+		return err
+	}
+	for _, host := range hosts {
+		for _, kind := range []string{apps.KindLogin, apps.KindTeam} {
+			if was, changed := before[hostGuard{host, kind}]; changed {
+				if err := d.guardOthers(u, hostGuard{host, kind}, was); err != nil {
+					return err
+				}
+			}
+		}
 	}
 	return nil
 }
 
-// guardOthers gives a host's password or login to the app's other services that serve a path of it, if lead serves the rest.
-func (d *draft) guardOthers(lead apps.Unit, hosts []string, rules apps.DomainRules) error {
-	rules.Redirect, rules.Compress = nil, nil
-	if rules == (apps.DomainRules{}) {
+// hostGuard names the password or the login of a host.
+type hostGuard struct{ host, kind string }
+
+func changesTeam(r *apps.DomainRules) bool {
+	return r.TeamOnly != nil || r.Roles != nil || r.Open != nil
+}
+
+// guardOthers gives a host's password or login to the app's other services that serve a path of it, if lead serves the rest. They
+// follow a change of it too, from what lead had before. It never ends one, and leaves those alone that have their own.
+func (d *draft) guardOthers(lead apps.Unit, g hostGuard, before string) error {
+	if !lead.ServesRoot(d.written(lead, g.host)) {
 		return nil
 	}
-	hosts = seq.Select(hosts, func(host string) bool {
-		return slices.ContainsFunc(routing.Blocks(lead.Job), func(e *routing.Entry) bool { return e.Host == host && e.Route.Path == "/" })
-	})
+	now := lead.Rule(g.kind, d.written(lead, g.host))
 	for _, u := range apps.Units(d.app.Jobs...) {
-		fromFile := func(host string) bool {
-			return u.Rule(apps.KindLogin, host) != "" && u.Setting(apps.KindLogin, host) == nil ||
-				u.Rule(apps.KindTeam, host) != "" && u.Setting(apps.KindTeam, host) == nil
-		}
-		shared := seq.Select(hosts, func(host string) bool { return slices.Contains(u.Hosts(), host) && !fromFile(host) })
-		if u.Group == lead.Group || u.Task != apps.MainTask(u.Group) || len(shared) == 0 {
-			continue
-		}
-		if err := d.setRules(u, shared, &rules); err != nil {
-			return err
+		host := d.written(u, g.host)
+		own := u.Rule(g.kind, host)
+		switch {
+		case u.Group == lead.Group || u.Task != apps.MainTask(u.Group) || !slices.Contains(u.Hosts(), host) || own == now:
+		case now != "" && (own == "" || own == before && u.Setting(g.kind, host) != nil):
+			if err := u.SetRule(g.kind, host, now); err != nil {
+				return err
+			}
+		default:
+			d.warn("%s keeps its %s at %s. To change that too, repeat the command with -service %[1]s", u.Name(), g.kind, g.host)
 		}
 	}
 	return nil
@@ -167,7 +190,7 @@ func (d *draft) setRules(u apps.Unit, hosts []string, rules *apps.DomainRules) (
 		values[apps.KindCompress] = map[bool]string{true: "on"}[*rules.Compress]
 	}
 	for _, host := range hosts {
-		if rules.TeamOnly != nil || rules.Roles != nil || rules.Open != nil {
+		if changesTeam(rules) {
 			if values[apps.KindTeam], err = d.teamRule(u.Team(d.written(u, host)), rules); err != nil {
 				return err
 			}
