@@ -13,7 +13,7 @@ const KnownKeys = `([sr]k_(live|test)_|whsec_|sk-|gh[pousr]_|github_pat_|glpat-|
 
 var (
 	secretName  = lazy.Regexp(`(?i)pass|secret|token|credential|private|salt|(key|_pwd?|auth|dsn)(_|$)|^SERVICE_((REAL)?BASE64|HEX)_`)
-	secretValue = lazy.Regexp(`(?i):\S+@|(password|pwd|secret|token)["']?\s*[=:]|PRIVATE KEY|^(?-i:` + KnownKeys + `)$`)
+	secretValue = lazy.Regexp(`(?i):\S+@|(password|pwd|secret|token)["']?\s*[=:]|PRIVATE KEY|^(` + KnownKeys + `)$`)
 )
 
 // LooksSecret reports whether an environment variable seems to hold a password or a key. Every way of setting a variable asks it.

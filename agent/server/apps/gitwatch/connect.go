@@ -175,6 +175,8 @@ func checkPreviews(snap *state.Snapshot, s *repos.Source) error {
 		return invalid("previews with production's data cannot be open to everybody: give -public-previews=false, or -preview-data=false")
 	case s.CopyData && snap.BackupConfig() == nil:
 		return conflict("-preview-data restores backups, and the cluster has none: see steppe backup init -help")
+	case s.CopyData && lacksData(snap, s):
+		return invalid("-preview-data copies the app's databases and volumes, and it has none: give -preview-data=false")
 	}
 	return nil
 }

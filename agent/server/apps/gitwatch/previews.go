@@ -188,6 +188,13 @@ func (h *Handlers) awaitBackups(ctx context.Context, c *change, b *repos.Branch)
 	return true, nil
 }
 
+// lacksData reports whether an app that has been deployed has nothing that a preview could copy.
+func lacksData(snap *state.Snapshot, s *repos.Source) bool {
+	jobs := jobsOf(snap, s)
+	return len(jobs) > 0 && len(s.Databases)+len(databasesOf(snap, s)) == 0 &&
+		!slices.ContainsFunc(jobs, func(job *model.Job) bool { return len(apps.FirstVolumes(job)) > 0 })
+}
+
 // savedVolumes returns the volumes of a job's first instances that backups include.
 func savedVolumes(snap *state.Snapshot, job *model.Job) []string {
 	return seq.Select(apps.FirstVolumes(job), func(name string) bool {
