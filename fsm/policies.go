@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -30,8 +31,16 @@ func (c *PutNetworkPolicy) apply(x *tx) (result, error) {
 	if err := RequireNetwork(&x.Snapshot, "a network policy"); err != nil {
 		return nil, err
 	}
+	if repos.IsSealed(x.Namespace(next.Namespace)) && next.AdmitsAddresses() {
+		return nil, sealedError(next.Namespace)
+	}
 	x.putPolicy(&next)
 	return nil, nil
+}
+
+func sealedError(namespace string) error {
+	return model.Errorf(model.CodeConflict, "%s is a fork or preview with a login, and its ports would lead past that: "+
+		"it stays closed, and its network policies can admit only jobs. Use its URL, with a token for scripts", namespace)
 }
 
 // DeleteNetworkPolicy removes a network policy. It fails with not_found, and with invalid for a derived policy. A derived

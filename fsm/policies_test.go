@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -230,4 +231,17 @@ func TestPoliciesNeedTheLevelAndTheNetwork(t *testing.T) {
 	m.must(setMesh(mesh.On, mesh.DefaultRange), bodies[0])
 	m.expectRefused(t, "stays on", setMesh(mesh.Off, mesh.DefaultRange))
 	m.expectRefused(t, "stays on", setMesh(mesh.Trial, mesh.DefaultRange))
+}
+
+func TestAPreviewWithALoginStaysClosed(t *testing.T) {
+	m := policyMachine(t)
+	m.must(&fsm.FeatureLevel{Level: feature.Postgres})
+	ns := repos.NamespaceBelow(&tenancy.Namespace{}, "preview-fix--shop", "", map[string]string{repos.MetaPreview: "default/shop", repos.MetaLogin: "on"})
+	m.must(&fsm.UpsertNamespace{Namespace: ns})
+	m.must(putPolicy(ns.Name, "peers", "worker"))
+	m.expectRefused(t, "stays closed", closeNamespace(ns.Name, false))
+	for _, rule := range []*model.NetworkRule{{CIDR: "192.0.2.0/24"}, {Ports: []string{"80"}}} {
+		open := model.NetworkPolicy{Inbound: &model.NetworkRules{Allow: []*model.NetworkRule{rule}}}
+		m.expectRefused(t, "stays closed", &fsm.PutNetworkPolicy{Policy: policy.Policy{Namespace: ns.Name, Name: "open", Rules: open}})
+	}
 }

@@ -46,6 +46,8 @@ func (c *UpsertNamespace) apply(x *tx) (result, error) {
 	next.Origin, next.ID, next.Merged = "", "", nil
 	if now := x.Txn.Namespace(next.Name); now != nil && x.IsCopy(now.Origin) {
 		return nil, x.checkOwn(now.Origin, "namespace "+now.Name)
+	} else if repos.IsSealed(now) && !next.Closed {
+		return nil, sealedError(now.Name)
 	}
 	return nil, x.putNamespace(next)
 }

@@ -55,7 +55,7 @@ const (
 	CommitFailed     = "commit_failed"
 	RepositoryDown   = "repository_unreadable"
 	HostDown         = "host_down"
-	LoginBypassed    = "login_bypassed"
+	NodePortClosed   = "node_port_closed"
 	DNSFailing       = "dns_failing"
 	FloatingDown     = "floating_address_down"
 	CopiesStale      = "copies_stale"
@@ -68,7 +68,7 @@ var Kinds = []string{
 	OutOfMemory, CrashLoop, Unplaced, DeploymentFailed, RunFailed, NoInstances, NodeDown, ServerDown, DiskFull, TunnelDown, ClockWrong, CertificateEnds,
 	BackupFailed, BackupOverdue, BackupUnverified, StandbyBehind, StandbyPromoted,
 	InstanceDown, RouteErrors, NoCertificate, RenewalFailed, LogsStuck, LogsLost, CommitFailed, RepositoryDown, HostDown, DNSFailing, FloatingDown,
-	CopiesStale, TrashFull, ReleaseFailed, ReplicaMissing, ReplicaPromoted, DatabaseLogGap, TrialFailed, VolumeBroken, LoginBypassed,
+	CopiesStale, TrashFull, ReleaseFailed, ReplicaMissing, ReplicaPromoted, DatabaseLogGap, TrialFailed, VolumeBroken, NodePortClosed,
 }
 
 // A node has the attribute AttrLogsStuck while its log destination is not accepting some logs, and AttrLogsLost for a few

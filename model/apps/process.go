@@ -154,7 +154,7 @@ func (u Unit) CheckPort(port int) error {
 	if port < 1 || port > model.MaxPort {
 		return model.Errorf(model.CodeInvalid, "a port is a number from 1 to %d", model.MaxPort)
 	}
-	taken := slices.ContainsFunc(u.Group.Ports(), func(p model.GroupPort) bool { return u.portNumber(p.Label) == strconv.Itoa(port) })
+	taken := slices.ContainsFunc(u.Group.Ports(), func(p model.GroupPort) bool { return ListensAt(u.Group, p.Label) == strconv.Itoa(port) })
 	for _, s := range u.Group.EachService {
 		taken = taken || s.PortLabel == strconv.Itoa(port) && len(s.Routes)+len(s.Checks) > 0
 	}

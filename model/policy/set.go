@@ -118,3 +118,11 @@ func (s *Set) NamespacesWith(d Direction, wanted func(*Rule) bool) map[string]bo
 	}
 	return found
 }
+
+// AdmitsAddresses reports whether a valid policy has an inbound rule that selects no instances, and so lets clients outside the cluster in.
+func (p *Policy) AdmitsAddresses() bool {
+	return p.Rules.Inbound != nil && slices.ContainsFunc(p.Rules.Inbound.Allow, func(source *model.NetworkRule) bool {
+		r, _, err := ParseRule(p.Namespace, source)
+		return err != nil || r.Selector == nil
+	})
+}

@@ -39,6 +39,12 @@ func NamespaceBelow(parent *tenancy.Namespace, name, description string, meta ma
 	}
 }
 
+// IsSealed reports whether a namespace is that of a fork or preview with a login. Nothing can open it to addresses outside the cluster,
+// so its published ports do not lead past the login. The namespace may be nil.
+func IsSealed(ns *tenancy.Namespace) bool {
+	return OwnerOf(ns) != "" && ns.Closed && ns.Meta[MetaLogin] != ""
+}
+
 // HasRulesOf reports whether the namespace of a preview has the present rules of its parent.
 func HasRulesOf(ns, parent *tenancy.Namespace) bool {
 	return ns.Meta[metaRules] == fmt.Sprint(parent.ModifyIndex)

@@ -18,18 +18,19 @@ const doubtAfter = 3 * time.Second
 
 // view is the catalogue as this node knows it.
 type view struct {
-	self      string // the node's id
-	index     uint64
-	addresses netip.Prefix
-	services  map[plugins.ServiceName]*service
-	members   map[string][]string  // addresses by node
-	away      map[string]time.Time // when each node became unreachable; removed once doubtAfter has passed
-	doubtful  map[string]bool
-	ingress   ingressView
-	mesh      meshView
-	policy    policyView
-	restored  bool   // the view was loaded from disk, not received from the servers
-	local     *local // nil while a leader keeps the catalogue current
+	self       string // the node's id
+	index      uint64
+	addresses  netip.Prefix
+	services   map[plugins.ServiceName]*service
+	members    map[string][]string  // addresses by node
+	away       map[string]time.Time // when each node became unreachable; removed once doubtAfter has passed
+	doubtful   map[string]bool
+	ingress    ingressView
+	mesh       meshView
+	policy     policyView
+	loginPorts map[netip.AddrPort]bool // the targets of routes with a login
+	restored   bool                    // the view was loaded from disk, not received from the servers
+	local      *local                  // nil while a leader keeps the catalogue current
 
 	// Changes that have not been sent to the plugin yet.
 	changed        map[plugins.ServiceName]bool
@@ -131,6 +132,7 @@ func (v *view) update(full bool, now time.Time) *plugins.ServiceUpdate {
 			v.touchNode(id)
 		}
 	}
+	v.findLoginPorts()
 	if !full && !v.membersChanged && len(v.changed) == 0 {
 		return nil
 	}
@@ -206,7 +208,7 @@ func (v *view) describe(name plugins.ServiceName, s *service) *plugins.Service {
 		}
 		to := plugins.Endpoint{
 			Port: e.Route.VirtualPort, Local: e.NodeID == v.self, Weight: e.Route.Weight, Instance: e.Route.Instance, Tags: e.Tags,
-			Ready: (e.Ready || e.Failover) && v.rank(e) == best[e.Route.VirtualPort], NodePort: e.Route.NodePort,
+			Ready: (e.Ready || e.Failover) && v.rank(e) == best[e.Route.VirtualPort], NodePort: v.nodePortOf(e),
 			Sole: e.Route.Sole && !v.restored, // the file may be older than the last failover
 		}
 		if e.NodeID == "" && slices.Contains(e.Tags, model.TagAlias) {

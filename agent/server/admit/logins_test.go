@@ -7,6 +7,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
+	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -15,6 +16,8 @@ func TestPublishedPortBesideALogin(t *testing.T) {
 	s.Must(&fsm.FeatureLevel{Level: feature.Postgres})
 	s.Must(&fsm.SetMesh{Config: mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange, Port: mesh.DefaultPort}})
 	s.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "closed", Closed: true}})
+	preview := repos.NamespaceBelow(&tenancy.Namespace{}, "preview-fix--shop", "", map[string]string{repos.MetaPreview: "default/shop", repos.MetaLogin: "on"})
+	s.Must(&fsm.UpsertNamespace{Namespace: preview})
 	allow := func(r model.NetworkRule) func(*model.Job, *model.TaskGroup) {
 		return func(_ *model.Job, g *model.TaskGroup) {
 			g.NetworkPolicy = &model.NetworkPolicy{Inbound: &model.NetworkRules{Allow: []*model.NetworkRule{&r}}}
@@ -29,11 +32,9 @@ func TestPublishedPortBesideALogin(t *testing.T) {
 		"another port":       {func(_ *model.Job, g *model.TaskGroup) { g.Services[0].PortLabel = "81" }, false},
 		"a node port":        {func(_ *model.Job, g *model.TaskGroup) { g.Services[0].PortLabel, g.Services[0].NodePort = "81", 30081 }, true},
 		"on loopback":        {func(_ *model.Job, g *model.TaskGroup) { g.Networks[0].DynamicPorts[0].HostNetwork = "loopback" }, false},
-		"a closed namespace": {func(j *model.Job, _ *model.TaskGroup) { j.Namespace = "closed" }, false},
-		"for an office":      {allow(model.NetworkRule{CIDR: "192.0.2.0/24"}), false},
-		"for all addresses":  {allow(model.NetworkRule{CIDR: "0.0.0.0/0"}), true},
-		"for anybody":        {allow(model.NetworkRule{Ports: []string{"70-90"}}), true},
-		"only its metrics":   {allow(model.NetworkRule{Ports: []string{"9100"}}), false},
+		"a closed namespace": {func(j *model.Job, _ *model.TaskGroup) { j.Namespace = "closed" }, true},
+		"a preview":          {func(j *model.Job, _ *model.TaskGroup) { j.Namespace = preview.Name }, false},
+		"for an office":      {allow(model.NetworkRule{CIDR: "192.0.2.0/24"}), true},
 	} {
 		job := withService("admin", &model.Service{Name: "admin", PortLabel: "http", Routes: []*model.Route{{Login: &model.RouteLogin{}}}})
 		g := job.TaskGroups[0]

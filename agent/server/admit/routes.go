@@ -20,6 +20,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/routing/tags"
 )
@@ -177,20 +178,24 @@ func loginAbove(snap *state.Snapshot, e *routing.Entry) *routing.Entry {
 	})
 }
 
-// isPublished reports whether a route's port is open to everybody at its node.
+// isPublished reports whether a route's port is open at its node.
 func isPublished(snap *state.Snapshot, job *model.Job, e *routing.Entry) bool {
-	return slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return frontdoor.IsOpenAtNode(snap, job, g, apps.ListensAt(g, e.Port)) })
+	return !repos.IsSealed(snap.Namespace(job.Namespace)) &&
+		slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return apps.Publishes(g, apps.ListensAt(g, e.Port)) })
 }
 
-// checkLoginPorts refuses a container whose login could be bypassed. A task on its machine's network has no other way to be reached,
-// so it only gets the warning of routeRemarks.
+// checkLoginPorts refuses a container whose login could be bypassed. Network policies do not count, because they can change without the
+// job. A task on its machine's network has no other way to be reached, so it only gets the warning of routeRemarks.
 func checkLoginPorts(snap *state.Snapshot, job *model.Job) error {
+	if repos.IsSealed(snap.Namespace(job.Namespace)) {
+		return nil
+	}
 	for _, g := range job.TaskGroups {
 		for _, port := range apps.LoginPorts(g) {
-			if frontdoor.IsOpenAtNode(snap, job, g, port) {
-				return model.Errorf(model.CodeInvalid, "job %q has a login for port %s, but also publishes that port on its node, where anybody "+
+			if apps.Publishes(g, port) {
+				return model.Errorf(model.CodeInvalid, "group %q has a login for port %s, but also publishes that port on its node, where anybody "+
 					"gets past the login. A route needs no published port: remove it from the ports, and give the service or the route the "+
-					"container's port number. Or publish it at 127.0.0.1, or on a private host_network", job.ID, port)
+					"container's port number. Or publish it at 127.0.0.1, or on a private host_network", g.Name, port)
 			}
 		}
 	}

@@ -39,15 +39,15 @@ func (p *pass) door(key string) (rep report) {
 	kind, name, _ := strings.Cut(key, "/")
 	f := finding{kind: kind, severity: alert.Critical, after: downAfter, cause: p.troubles[key], next: "steppe dns status"}
 	switch kind {
-	case alert.HostDown, alert.LoginBypassed:
+	case alert.HostDown, alert.NodePortClosed:
 		rep.about.Subject = "host " + name
 		for e := range p.snap.RoutesOfHost(name) {
 			rep.about.Namespace, rep.about.JobID = e.Namespace, e.JobID
 			f.next = command("explain", e.Namespace, "http://"+name)
 			break
 		}
-		if kind == alert.LoginBypassed {
-			f.after, f.next = 0, command("status", rep.about.Namespace, rep.about.JobID)
+		if kind == alert.NodePortClosed {
+			f.severity, f.after, f.next = alert.Warning, 0, command("status", rep.about.Namespace, rep.about.JobID)
 		}
 	case alert.DNSFailing:
 		rep.about.Subject = "zone " + name

@@ -37,7 +37,7 @@ func (d *Door) Troubles(snap *state.Snapshot) map[string]string {
 	if s := d.floating(snap); s != nil && s.Problem != "" {
 		all[alert.FloatingDown+"/"+s.Address] = s.Problem
 	}
-	bypassedLogins(snap, all)
+	closedNodePorts(snap, all)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for host, addresses := range d.dead {
