@@ -127,14 +127,18 @@ func (d *dumping) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&d.round, "round", false, "Let MariaDB round the values of FLOAT columns to six digits. Without it, a dump that would change one is refused.")
 }
 
-// WriteDump writes what "db dump" does, for an export. It returns what that lacks of the database.
+// WriteDump writes a dump for an export. It returns what that lacks of the database.
 func WriteDump(ctx context.Context, o *base.IO, name string, round bool, w io.Writer) (lacks []string, err error) {
 	i, err := find(ctx, o, name)
 	if err != nil {
 		return nil, err
 	}
 	var said strings.Builder
-	err = i.runWith(ctx, nil, w, &said, i.unexported+i.dump, strconv.FormatBool(round))
+	script := i.dump
+	if i.exportsAll {
+		script = i.dumpAll
+	}
+	err = i.runWith(ctx, nil, w, &said, script, strconv.FormatBool(round))
 	for line := range strings.Lines(said.String()) {
 		if what, isLack := strings.CutPrefix(line, "The dump lacks "); isLack {
 			what, _, _ = strings.Cut(what, ". steppe db dump -all")

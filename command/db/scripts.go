@@ -8,8 +8,8 @@ type scripts struct {
 	shell, adminShell string
 	// dump and dumpAll write to standard output. dump names on standard error what only dumpAll has. If $1 is true, they may round.
 	dump, dumpAll string
-	// unexported names in the same way what the dump has, but a Compose project does not get from it.
-	unexported string
+	// exportsAll is set if an export takes dumpAll.
+	exportsAll bool
 }
 
 // prelude takes the apps' login from the arguments.
@@ -35,12 +35,7 @@ fi
 lacks "these databases" "$databases"
 lacks "the passwords, attributes and memberships of these roles" "$(list rolname "pg_roles WHERE rolname !~ '^pg_' AND rolname NOT IN ('postgres', '$user')")"
 exec pg_dump --format=custom`,
-		unexported: `ask() { psql -XAt -d "$database" -c "SELECT string_agg($1, ', ') FROM $2"; }
-lacks "the row-level security of these tables, which does not limit its superuser" "$(ask oid::regclass::text "pg_class WHERE relrowsecurity")"
-lacks "these settings of the database or its user" "$(ask "DISTINCT split_part(s, '=', 1)" "pg_db_role_setting, unnest(setconfig) s
-  WHERE setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database())) AND setrole IN (0, '\"$user\"'::regrole)")"
-`,
-		dumpAll: `exec pg_dumpall --exclude-database='steppe_load_*'`,
+		dumpAll: `exec pg_dumpall --exclude-database='steppe_load_*'`, exportsAll: true,
 	},
 	"mariadb": {
 		login: `export MYSQL_PWD="$MARIADB_PASSWORD"

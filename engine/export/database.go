@@ -20,8 +20,10 @@ type loading struct {
 
 var loadings = map[string]loading{
 	"postgres": {
-		dump: "postgres.dump", mark: `"$PGDATA/.loaded"`,
-		script: `pg_restore --username "$POSTGRES_USER" --dbname "$POSTGRES_DB" --no-owner --no-privileges --single-transaction /export/postgres.dump`,
+		// The dump has the whole server, with its roles, so that the apps stay no superusers and row-level security holds.
+		dump: "postgres.sql", mark: `"$PGDATA/.loaded"`,
+		script: `sed '1,/^CREATE ROLE postgres;$/{/^CREATE ROLE postgres;$/d;}' /export/postgres.sql |
+  psql -Xq -o /dev/null -v ON_ERROR_STOP=1 -U postgres -d postgres`,
 	},
 	"mariadb": {
 		dump: "mariadb.sql", mark: "/var/lib/mysql/.loaded",
@@ -59,7 +61,7 @@ func (p *project) addDatabase(ctx context.Context, name string) error {
 		"volumes": []string{volume + ":" + u.Task.VolumeMounts[0].Destination},
 	}
 	files := map[string]string{"Dockerfile": cmp.Or(dockerfile, "FROM "+u.Image()+"\n")}
-	configure(job, v, s, files)
+	p.configure(job, v, s, files)
 	if p.Dump != nil {
 		p.Say("Dumping the database %s", name)
 		if err := p.writeFile(dir+"/"+l.dump, func(w io.Writer) error { return p.dump(ctx, name, w) }); err != nil {
@@ -91,11 +93,15 @@ func (p *project) dump(ctx context.Context, name string, w io.Writer) error {
 }
 
 // configure adds what an engine needs to a database's variables, its service and the files of its build.
-func configure(job *model.Job, v *values, s fields, files map[string]string) {
+func (p *project) configure(job *model.Job, v *values, s fields, files map[string]string) {
 	switch job.Meta[apps.MetaDatabase] {
 	case "postgres":
-		v.env["POSTGRES_USER"], v.env["POSTGRES_DB"] = apps.LoginOf(job)
-		v.env["POSTGRES_PASSWORD"] = cmp.Or(v.env["APP_PASSWORD"], v.env["POSTGRES_PASSWORD"])
+		v.env["POSTGRES_USER"], v.env["POSTGRES_DB"] = "postgres", "postgres"
+		if p.Dump == nil { // without a dump, only the image can make the apps' login
+			v.env["POSTGRES_USER"], v.env["POSTGRES_DB"] = apps.LoginOf(job)
+			v.env["POSTGRES_PASSWORD"] = cmp.Or(v.env["APP_PASSWORD"], v.env["POSTGRES_PASSWORD"])
+			p.leave("the limits of the database's user, who is the superuser in an export without data (of %s)", job.ID)
+		}
 		delete(v.env, "APP_PASSWORD")
 		s["shm_size"], s["stop_signal"] = "256m", "SIGINT"
 		for t, text := range v.files {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -78,5 +79,17 @@ func TestGuardedHostIsNotExported(t *testing.T) {
 	s.addRoutes(routes, 80)
 	if got := fmt.Sprint(s.extension["routes"]); got != "[map[host:open.test port:80]]" || len(s.leftOut) != 1 {
 		t.Errorf("routes = %s, left out: %q; want only open.test, and a word about shop.test", got, s.leftOut)
+	}
+}
+
+func TestPostgresLoadsAllButItsOwnRole(t *testing.T) {
+	dir := t.TempDir()
+	const head, rest = "-- Roles\nCREATE ROLE app;\n", "ALTER ROLE postgres WITH LOGIN;\nCOPY t FROM stdin;\nCREATE ROLE postgres;\n"
+	if err := os.WriteFile(filepath.Join(dir, "postgres.sql"), []byte(head+"CREATE ROLE postgres;\n"+rest), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	script := "psql() { cat; }\n" + strings.ReplaceAll(loadings["postgres"].script, "/export", dir)
+	if got, err := exec.CommandContext(t.Context(), "sh", "-ec", script).Output(); err != nil || string(got) != head+rest {
+		t.Errorf("psql got %q, %v", got, err)
 	}
 }
