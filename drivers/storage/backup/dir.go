@@ -82,7 +82,7 @@ func (d dirStore) Get(ctx context.Context, name string, offset, length int64) ([
 	if length > maxObjectBytes {
 		return nil, tooLarge(file)
 	}
-	data := make([]byte, length)
+	data := newBuffer(length)[:length]
 	n, err := f.ReadAt(data, offset)
 	if errors.Is(err, syscall.EIO) { // a bad sector must not keep the other objects from being restored
 		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)

@@ -126,6 +126,7 @@ func (f *fetcher) read(ctx context.Context, sealer *sealer, s span) error {
 	if err != nil {
 		return err
 	}
+	defer recycle(sealed)
 	var data []byte
 	for _, w := range s.blocks {
 		rest := sealed[min(int64(w.offset)-s.start, int64(len(sealed))):] // the pack may be truncated

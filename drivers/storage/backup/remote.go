@@ -92,7 +92,10 @@ func readFrame(r io.Reader, buffer []byte, limit uint32) ([]byte, error) {
 	if size > limit {
 		return nil, fmt.Errorf("a message has %d bytes, and may have %d", size, limit)
 	}
-	buffer = slices.Grow(buffer[:0], int(size))[:size]
+	if cap(buffer) < int(size) {
+		buffer = newBuffer(int64(size))
+	}
+	buffer = buffer[:size]
 	_, err := io.ReadFull(r, buffer)
 	return buffer, noEOF(err)
 }
@@ -114,6 +117,7 @@ func Serve(ctx context.Context, s Store, conn io.ReadWriter) error {
 	var writing sync.Mutex
 	respond := func(req request, body []byte) error {
 		objects, data, err := answer(ctx, s, req, body)
+		defer recycle(data)
 		writing.Lock()
 		defer writing.Unlock()
 		return writeReplies(conn, req.ID, objects, data, err)

@@ -241,7 +241,7 @@ func (s *s3Store) Get(ctx context.Context, name string, offset, length int64) ([
 		}
 		defer body.Close()
 		// Leave room for the final read that returns EOF, so that the buffer never has to grow.
-		buffer := bytes.NewBuffer(make([]byte, 0, min(max(info.Size, 0), maxObjectBytes)+bytes.MinRead))
+		buffer := bytes.NewBuffer(newBuffer(min(max(info.Size, 0), maxObjectBytes) + bytes.MinRead))
 		_, err = buffer.ReadFrom(io.LimitReader(body, maxObjectBytes+1))
 		data = buffer.Bytes()
 		return err

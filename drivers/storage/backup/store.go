@@ -34,7 +34,7 @@ type Store interface {
 	// Put stores an object atomically and durably. It does not retain the data slice.
 	Put(ctx context.Context, name string, data []byte) error
 	// Get returns length bytes from offset, or fewer where the object ends. A negative length asks for all the rest.
-	// The error for a missing object is fs.ErrNotExist.
+	// The error for a missing object is fs.ErrNotExist. The data belongs to the caller.
 	Get(ctx context.Context, name string, offset, length int64) ([]byte, error)
 	// List returns the objects below a prefix, which is empty or ends with a slash, with their full names.
 	List(ctx context.Context, prefix string) ([]Object, error)
