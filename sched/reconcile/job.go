@@ -43,9 +43,7 @@ func Job(in Input) *Output {
 	system := in.Job.Type == model.JobTypeSystem || in.Job.Type == model.JobTypeSysbatch
 	for _, g := range in.Job.TaskGroups {
 		allocs := byGroup[g.Name]
-		slices.SortFunc(allocs, func(a, b *model.Allocation) int {
-			return cmp.Or(cmp.Compare(a.CreateIndex, b.CreateIndex), cmp.Compare(a.Index(), b.Index()), strings.Compare(a.ID, b.ID))
-		})
+		sortByAge(allocs)
 		switch {
 		case system:
 			r.out.Groups = append(r.out.Groups, r.system(g, allocs))
@@ -56,6 +54,26 @@ func Job(in Input) *Output {
 		}
 	}
 	return r.out
+}
+
+// sortByAge orders allocations by creation, index and ID. The keys are copied first, because a group can have 100,000 allocations, and
+// each look at one misses the cache and parses its name.
+func sortByAge(allocs []*model.Allocation) {
+	type keyed struct {
+		created uint64
+		index   int
+		alloc   *model.Allocation
+	}
+	keys := seq.Map(allocs, func(a *model.Allocation) keyed { return keyed{a.CreateIndex, a.Index(), a} })
+	slices.SortFunc(keys, func(a, b keyed) int {
+		if order := cmp.Or(cmp.Compare(a.created, b.created), cmp.Compare(a.index, b.index)); order != 0 {
+			return order
+		}
+		return strings.Compare(a.alloc.ID, b.alloc.ID)
+	})
+	for i, k := range keys {
+		allocs[i] = k.alloc
+	}
 }
 
 func (r *reconciler) byGroup() map[string][]*model.Allocation {
