@@ -29,7 +29,7 @@ func (o *IO) tryOutlook(ctx context.Context) (out *loss.Outlook, known bool) {
 
 // RiskText describes a risk, with its cure on a second line.
 func RiskText(m loss.Machine, r loss.Risk) string {
-	text := Clean("without " + m.Name + ": " + r.Text)
+	text := Clean("if " + m.Name + " is lost: " + r.Text)
 	if r.Cure != "" {
 		text += "\n  cure: " + Clean(r.Cure)
 	}

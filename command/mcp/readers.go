@@ -21,7 +21,7 @@ type logsInput struct {
 	Since string `json:"since,omitempty" jsonschema:"A time such as 15m, 2d or 'tue 03:00'. Default: 1h."`
 	Grep  string `json:"grep,omitempty" jsonschema:"Only lines that match this regular expression."`
 	Lines int    `json:"lines,omitempty" jsonschema:"How many of the last lines. Default: 100."`
-	Build bool   `json:"build,omitempty" jsonschema:"Read the output of the app's last build instead."`
+	Build bool   `json:"build,omitempty" jsonschema:"Read the output of the app's last build instead, whatever the number of lines."`
 }
 
 type timelineInput struct {

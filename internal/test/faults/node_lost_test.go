@@ -101,10 +101,10 @@ func (p *paired) prints(succeeds bool, command string, patterns ...string) {
 func TestNodeLost(t *testing.T) {
 	t.Parallel()
 	p := newCrowded(t)
-	p.prints(false, "whatif -lose any", `^without m2: files is down until you act, and loses up to \d+ minutes? of writes to files-data$`,
-		`^without m2: wiki is down until you act, .*\n  cure: steppe volume set -standby wiki-data$`, "^without m2: cache .* loses all data in cache-data$",
-		`^without m2: shop-db is down .*\n  cure: steppe set -replica shop-db$`)
-	p.prints(true, "app status wiki", "^without m2: wiki is down")
+	p.prints(false, "whatif -lose any", `^if m2 is lost: files is down until you act, and loses up to \d+ minutes? of writes to files-data$`,
+		`^if m2 is lost: wiki is down until you act, .*\n  cure: steppe volume set -standby wiki-data$`, "^if m2 is lost: cache .* loses all data in cache-data$",
+		`^if m2 is lost: shop-db is down .*\n  cure: steppe set -replica shop-db$`)
+	p.prints(true, "app status wiki", "^if m2 is lost: wiki is down")
 	p.prints(false, "node lost -yes m2", "m2 is alive, so nothing was changed")
 	p.prints(false, "node lost -yes m9", `knows no machine "m9"`)
 
@@ -180,7 +180,7 @@ func TestNodeLostWithTheBackups(t *testing.T) {
 	p.cli("backup", "init", "-node", "m2", filepath.Join(p.dir, "backups"))
 	p.eventually("backup", "run")
 	p.prints(true, "backup status -check")
-	p.prints(false, "whatif -lose any", "^without m2: all backups are lost", "^without m2: wiki .* loses all data in wiki-data")
+	p.prints(false, "whatif -lose any", "^if m2 is lost: all backups are lost", "^if m2 is lost: wiki .* loses all data in wiki-data")
 
 	p.nodes[1].PowerOff()
 	p.eventually("node", "lost", "-dry-run", "m2")
