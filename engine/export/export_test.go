@@ -93,3 +93,19 @@ func TestPostgresLoadsAllButItsOwnRole(t *testing.T) {
 		t.Errorf("psql got %q, %v", got, err)
 	}
 }
+
+func TestSourceRecipeKeepsLogins(t *testing.T) {
+	r := &recipe{}
+	r.addDomains("shop", apps.Service{Domains: []apps.Domain{
+		{Host: "admin.example.com", Source: apps.FromSetting, Team: &model.RouteLogin{Roles: []string{"support", "ops"}, Open: []string{"/hooks"}}},
+		{Host: "shop.apps.example.com", Source: apps.FromFile, Team: &model.RouteLogin{}},
+		{Host: "shop.example.com", Source: apps.FromSetting},
+	}})
+	want := `    steppe domain add shop shop.example.com
+    steppe domain add shop admin.example.com -login -roles 'support,ops' -open /hooks
+    steppe domain add shop shop.apps.example.com -login
+`
+	if got := strings.Join(r.lines, ""); got != want {
+		t.Errorf("got\n%swant\n%s", got, want)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 )
 
@@ -148,14 +149,19 @@ func (r *recipe) addSettings(target string, s apps.Service) {
 	}
 }
 
-// addDomains puts the hosts with a password last, because later ones would take it. A generated host is listed only for its password.
+// addDomains puts the hosts with a password or a login last, because later ones would take it. A generated host is listed only for those.
 func (r *recipe) addDomains(target string, s apps.Service) {
-	domains := seq.Select(s.Domains, func(d apps.Domain) bool { return d.Source == apps.FromSetting || d.User != "" })
-	slices.SortStableFunc(domains, func(a, b apps.Domain) int { return cmp.Compare(a.User, b.User) })
-	for _, d := range domains {
+	isGuarded := func(d apps.Domain) bool { return d.User != "" || d.Team != nil }
+	open := seq.Select(s.Domains, func(d apps.Domain) bool { return d.Source == apps.FromSetting && !isGuarded(d) })
+	guarded := seq.Select(s.Domains, isGuarded)
+	slices.SortStableFunc(guarded, func(a, b apps.Domain) int { return cmp.Compare(a.User, b.User) })
+	for _, d := range slices.Concat(open, guarded) {
 		add := []string{"domain", "add", target, d.Host}
 		if d.User != "" {
 			add = append(add, "-user", d.User)
+		}
+		if d.Team != nil {
+			add = append(add, loginOptions(d.Team)...)
 		}
 		if d.Redirect != "" {
 			add = append(add, "-redirect", d.Redirect)
@@ -165,6 +171,17 @@ func (r *recipe) addDomains(target string, s apps.Service) {
 		}
 		r.run(add...)
 	}
+}
+
+func loginOptions(login *model.RouteLogin) []string {
+	options := []string{"-login"}
+	if len(login.Roles) > 0 {
+		options = append(options, "-roles", strings.Join(login.Roles, ","))
+	}
+	if len(login.Open) > 0 {
+		options = append(options, "-open", strings.Join(login.Open, ","))
+	}
+	return options
 }
 
 func cronCommand(c apps.Cron, target string) []string {
