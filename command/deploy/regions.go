@@ -12,18 +12,25 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 )
 
-const loginSetting = "a password for visitors"
+// guards names the settings that ask visitors who they are, by their kinds.
+var guards = map[string]string{apps.KindLogin: "a password for visitors", apps.KindTeam: "a login for teammates"}
 
-// checkLogin refuses to bring an app that has a password in the agent's region to a new one, where it would have none.
+// checkLogin refuses to bring an app that has a password or a login in the agent's region to a new one, where it would lack that.
 func checkLogin(ctx context.Context, home *api.Client, region, name string) error {
 	app, _, err := home.Apps().Get(ctx, name, nil)
-	if err != nil || !app.Waiting && app.Services[0].Process == "" || !slices.Contains(settingsOf(app), loginSetting) {
+	if err != nil || !app.Waiting && app.Services[0].Process == "" {
 		return nil // it need not run here, and the password of a file goes along
 	}
+	kinds := seq.Select(seq.SortedKeys(guards), func(kind string) bool { return slices.Contains(settingsOf(app), guards[kind]) })
+	if len(kinds) == 0 {
+		return nil
+	}
 	there, _, err := home.WithRegion(region).Apps().Get(ctx, name, nil)
-	if model.CodeOf(err) == model.CodeNotFound || err == nil && there.Waiting && !slices.Contains(settingsOf(there), loginSetting) {
-		return model.Errorf(model.CodeConflict, "%s would be served in %s without its password: first run steppe app create -region %[2]s %[1]s, "+
-			"and repeat its settings with -region %[2]s", name, region)
+	for _, kind := range kinds {
+		if model.CodeOf(err) == model.CodeNotFound || err == nil && there.Waiting && !slices.Contains(settingsOf(there), guards[kind]) {
+			return model.Errorf(model.CodeConflict, "%s would be served in %s without its %s: first run steppe app create -region %[2]s %[1]s, "+
+				"and repeat its settings with -region %[2]s", name, region, kind)
+		}
 	}
 	return err
 }
@@ -60,7 +67,10 @@ func settingsOf(app *apps.App) (names []string) {
 				names = append(names, d.Host)
 			}
 			if d.User != "" {
-				names = append(names, loginSetting)
+				names = append(names, guards[apps.KindLogin])
+			}
+			if d.Team != nil {
+				names = append(names, guards[apps.KindTeam])
 			}
 		}
 	}
