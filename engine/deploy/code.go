@@ -300,8 +300,7 @@ func (r *run) serve(s fields, exposed []int, chosen int) int {
 // ownPort returns the only port that the Dockerfile's last stage exposes itself, which goes before those of its base image, or 0.
 // An app keeps the port at which it has worked.
 func (r *run) ownPort(exposed []int) int {
-	stages := stageLine().Split(string(r.code.Dockerfile), -1)
-	lines := exposeLine().FindAllStringSubmatch(stages[len(stages)-1], -1)
+	lines := exposeLine().FindAllStringSubmatch(lastStage(string(r.code.Dockerfile)), -1)
 	if len(lines) != 1 {
 		return 0
 	}

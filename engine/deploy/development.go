@@ -43,7 +43,7 @@ func (r *run) checkNoCode() error {
 		names, _ := fs.Glob(dir, pattern) // the patterns are valid
 		for _, name := range names {
 			file := filepath.Join(r.Path, name)
-			data, _ := apply.ReadSource(nil, file, convert.MaxSourceBytes) // apply reports a failure
+			data := peek(file)
 			if convert.Recognize(data) == convert.Compose {
 				first, text = cmp.Or(first, file), text+comment().ReplaceAllString(string(data), "")+"\n"
 			}
@@ -66,10 +66,9 @@ func (r *run) checkNoCode() error {
 // checkMountedSite refuses a Compose file that would hand the private files of a static site to a web server.
 func (r *run) checkMountedSite(ctx context.Context, site *source.Site) error {
 	file := apply.ComposeFiles(r.Path)[0]
-	text, _ := apply.ReadSource(nil, file, convert.MaxSourceBytes) // apply reports a failure
 	served := site.Served[0]
 	mounts := regexp.MustCompile(`[\s"'\[](\./)?` + regexp.QuoteMeta(served) + `/?:/`)
-	if r.Force || r.awaitTurn != nil || !mounts.Match(text) {
+	if r.Force || r.awaitTurn != nil || !mounts.Match(peek(file)) {
 		return nil
 	}
 	files, err := source.Scan(ctx, r.Path, source.Options{Site: site})
@@ -125,10 +124,14 @@ func (r *run) checkStart(processes map[string]string) error {
 	return nil
 }
 
+func lastStage(dockerfile string) string {
+	stages := stageLine().Split(dockerfile, -1)
+	return stages[len(stages)-1]
+}
+
 // startCommand returns the words of ENTRYPOINT and CMD in a Dockerfile's last stage.
 func startCommand(dockerfile string) (words string) {
-	stages := stageLine().Split(dockerfile, -1)
-	for _, m := range startLine().FindAllStringSubmatch(stages[len(stages)-1], -1) {
+	for _, m := range startLine().FindAllStringSubmatch(lastStage(dockerfile), -1) {
 		words += " " + strings.NewReplacer("[", " ", "]", " ", `"`, " ", ",", " ").Replace(m[1])
 	}
 	return words

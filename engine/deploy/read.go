@@ -164,7 +164,7 @@ func (r *run) checkSeveralApps() error {
 	for _, pattern := range []string{"[^.]*", "[^.]*/[^.]*", "[^.]*/*/[^.]*"} {
 		names, _ := fs.Glob(dir, pattern) // the patterns are valid
 		for _, name := range seq.Select(names, appliedName().MatchString) {
-			text, _ := apply.ReadSource(nil, filepath.Join(r.Path, name), convert.MaxSourceBytes) // apply reports a failure
+			text := peek(filepath.Join(r.Path, name))
 			// Render's file has services too.
 			if path.Base(name) != "render.yaml" && convert.Recognize(text) != "" || apply.IsJobFile(text) {
 				return nil
@@ -236,10 +236,9 @@ func (r *run) isForPlatform(ctx context.Context, code *remote.Project, composeFi
 	fromFiles := func(app *apps.App) bool {
 		return app != nil && !app.Waiting && len(app.Services) > 0 && app.Services[0].Process == ""
 	}
-	text, _ := apply.ReadSource(nil, composeFile, convert.MaxSourceBytes) // apply reports a failure
-	absolute, _ := filepath.Abs(composeFile)                              // it has been found
+	absolute, _ := filepath.Abs(composeFile) // it has been found
 	name := loader.NormalizeProjectName(filepath.Base(filepath.Dir(absolute)))
-	if m := projectName().FindSubmatch(text); m != nil {
+	if m := projectName().FindSubmatch(peek(composeFile)); m != nil {
 		name = string(m[1])
 	}
 	if r.Name == "" {
@@ -250,9 +249,12 @@ func (r *run) isForPlatform(ctx context.Context, code *remote.Project, composeFi
 	return !fromFiles(r.before)
 }
 
-func hasBuilds(composeFile string) bool {
-	text, _ := apply.ReadSource(nil, composeFile, convert.MaxSourceBytes) // apply reports a failure
-	return mayBuild().Match(text)
+func hasBuilds(composeFile string) bool { return mayBuild().Match(peek(composeFile)) }
+
+// peek reads a file to tell what it is. It ignores a failure, which apply reports.
+func peek(file string) []byte {
+	text, _ := apply.ReadSource(nil, file, convert.MaxSourceBytes)
+	return text
 }
 
 // hasFiles reports whether a directory has anything that apply would read.

@@ -3,7 +3,6 @@ package deploy
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
@@ -88,7 +87,7 @@ func (r *run) sayOutput(ctx context.Context, f *repos.Fork) {
 		if task.Failed {
 			lines := outcome.Output(ctx, client, &apps.Release{Namespace: f.Namespace, App: f.App, FailedAlloc: last.ID, FailedTask: name})
 			for _, line := range lines {
-				r.say("%s", strings.TrimRight(line, "\n"))
+				r.say("%s", line)
 			}
 		}
 	}

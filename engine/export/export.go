@@ -171,9 +171,7 @@ func (p *project) write(ctx context.Context) error {
 }
 
 func (p *project) leave(format string, args ...any) {
-	if text := fmt.Sprintf(format, args...); !slices.Contains(p.leftOut, text) {
-		p.leftOut = append(p.leftOut, text)
-	}
+	seq.AddOnce(&p.leftOut, fmt.Sprintf(format, args...))
 }
 
 // add gives the project a service.

@@ -61,9 +61,7 @@ func (p *project) sourceRecipe() (string, error) {
 }
 
 func (r *recipe) run(args ...string) {
-	if line := "    steppe " + shellLine(args) + "\n"; !slices.Contains(r.lines, line) {
-		r.lines = append(r.lines, line)
-	}
+	seq.AddOnce(&r.lines, "    steppe "+shellLine(args)+"\n")
 }
 
 // variablesOf returns those of a process's variables that all processes have alike, or else the others.

@@ -53,20 +53,12 @@ func ReadDescriptor(files fs.FS) (*Descriptor, error) {
 		return nil, err
 	}
 	r := &reader{Settings: Settings{File: DescriptorFile}, files: files}
-	root := r.parseSmallTOML(text)
+	root := r.parse(text, (*reader).parseTOML)
 	if r.err == nil {
 		r.descriptor(root, d)
 	}
 	d.LeftOut = r.leftOut()
 	return d, r.err
-}
-
-func (r *reader) parseSmallTOML(text []byte) *node {
-	if len(text) > maxBytes {
-		r.fail(1, "the file is larger than %d KiB: shorten it", maxBytes>>10)
-		return nil
-	}
-	return r.parseTOML(r.decode(text))
 }
 
 func (r *reader) descriptor(root *node, d *Descriptor) {
@@ -156,7 +148,7 @@ func (r *reader) locate(n *node, version string) builds.Buildpack {
 	if description, err := load(r.files, path.Join(dir, "buildpack.toml")); err == nil {
 		own := &reader{Settings: Settings{File: path.Join(dir, "buildpack.toml")}}
 		b := builds.Buildpack{Dir: dir}
-		root := own.parseSmallTOML(description)
+		root := own.parse(description, (*reader).parseTOML)
 		if own.err == nil {
 			b.ID, b.Version = root.get("buildpack").get("id").text(), root.get("buildpack").get("version").text()
 		}

@@ -25,14 +25,19 @@ var (
 	tomlToken = lazy.Regexp(`(?s)"""(?:\\.|[^\\])*?"{3,5}|'''.*?'{3,5}|"(?:\\.|[^"\\\n])*"|'[^'\n]*'|#[^\n]*|[][{}=.,\n]`)
 )
 
-func (r *reader) decode(text []byte) []byte {
+// parse checks a file's size and encoding, and reads it in a syntax. After an error, the result may be nil.
+func (r *reader) parse(text []byte, syntax func(*reader, []byte) *node) *node {
+	if len(text) > maxBytes {
+		r.fail(1, "the file is larger than %d KiB: shorten it", maxBytes>>10)
+		return nil
+	}
 	text = textfile.Decode(text)
 	for i, line := range bytes.Split(text, newline) {
 		if !utf8.Valid(line) {
 			r.fail(i+1, "save the file as UTF-8")
 		}
 	}
-	return text
+	return syntax(r, text)
 }
 
 // badSyntax takes the place of the parsers' messages, which quote values.

@@ -84,11 +84,9 @@ func Read(files fs.FS) (*Settings, error) {
 			continue
 		case err != nil:
 			return nil, err
-		case len(text) > maxBytes:
-			return nil, fmt.Errorf("%s:1: the file is larger than %d KiB: shorten it", format.file, maxBytes>>10)
 		}
 		r := &reader{Settings: Settings{File: format.file}, files: files}
-		root := format.parse(r, r.decode(text))
+		root := r.parse(text, format.parse)
 		if r.err == nil {
 			format.read(r, root)
 			r.leaveUnread(root, "")

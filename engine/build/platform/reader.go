@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/apps"
 )
 
@@ -149,8 +150,8 @@ func (r *reader) dockerfile(n *node) {
 func (r *reader) volume(n *node) {
 	if dir := path.Clean(n.text()); !path.IsAbs(dir) || dir == "/" {
 		r.fail(n.line, "%s must be an absolute path, such as /data", n.key)
-	} else if !slices.Contains(r.Volumes, dir) {
-		r.Volumes = append(r.Volumes, dir)
+	} else {
+		seq.AddOnce(&r.Volumes, dir)
 	}
 }
 
