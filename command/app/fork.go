@@ -130,10 +130,8 @@ func (c *forkDeleting) Run(ctx context.Context, o *base.IO, args []string) error
 		return err
 	}
 	looks := poll.Every(200*time.Millisecond, func(ctx context.Context) (*repos.Fork, error) { return readFork(ctx, o.Client, args[0], args[1]) })
-	began := time.Now()
-	f, err := looks.Until(ctx, func(f *repos.Fork) bool {
-		return f == nil || f.Status != repos.ForkDeleting || c.detach || time.Since(began) > time.Minute
-	})
+	looks.Timeout = time.Minute
+	f, err := looks.Until(ctx, func(f *repos.Fork) bool { return f == nil || f.Status != repos.ForkDeleting || c.detach })
 	switch {
 	case err != nil:
 		return err

@@ -28,10 +28,7 @@ type appRestore struct {
 
 func (r *appRestore) Flags(fs *flag.FlagSet) {
 	r.at.Flag(fs)
-	fs.Func("keep", "Leave the database or volume of this `name` or path as it is. May be repeated.", func(name string) error {
-		r.request.Keep = append(r.request.Keep, name)
-		return nil
-	})
+	fs.Var((*base.Strings)(&r.request.Keep), "keep", "Leave the database or volume of this `name` or path as it is. May be repeated.")
 	fs.BoolVar(&r.request.KeepRelease, "keep-release", false, "Leave the code and the variables as they are.")
 	fs.BoolVar(&r.request.Shared, "shared", false, "Also restore the databases and volumes that other apps use.")
 	fs.StringVar(&r.node, "node", "", "The `node` that gets the volumes whose own node is lost.")

@@ -8,8 +8,6 @@ import (
 	"os"
 	"strings"
 
-	"github.com/dustin/go-humanize"
-
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/follow"
 	"github.com/steppe-project/steppe/model"
@@ -61,8 +59,6 @@ func (p *planned) run(ctx context.Context, o *base.IO, request func(dryRun bool)
 
 const pauseIsAGuess = "Steppe cannot tell for how long: the size suggests about %v, and many indexes or slow disks make it longer."
 
-func sizeOf(p *transfer.Plan) string { return humanize.IBytes(uint64(p.Bytes)) }
-
 type upgrading struct {
 	planned
 	request transfer.Upgrade
@@ -82,7 +78,8 @@ func (u *upgrading) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	return u.run(ctx, o, request, func(p *transfer.Plan) {
 		old := base.Clean(args[0])
-		o.Say("This copies %s (PostgreSQL %s, %s) into the new database %s (PostgreSQL %s, %s).", old, p.FromVersion, sizeOf(p), p.Name, p.Version, p.Image)
+		o.Say("This copies %s (PostgreSQL %s, %s) into the new database %s (PostgreSQL %s, %s).",
+			old, p.FromVersion, base.Bytes(p.Bytes), p.Name, p.Version, p.Image)
 		o.Say("During the copy, nothing can read or write %s. "+pauseIsAGuess, old, p.Pause)
 		o.Say("These apps then restart with the new URL: %s. Any other client needs the host %s.",
 			base.Clean(cmp.Or(strings.Join(p.Apps, ", "), "none")), p.Name)
@@ -122,7 +119,7 @@ func (i *importer) Run(ctx context.Context, o *base.IO, args []string) (err erro
 	}
 	return i.run(ctx, o, request, func(p *transfer.Plan) {
 		o.Say("This copies %s (PostgreSQL %s, %s) into %s (PostgreSQL %s), whose present data is set aside.",
-			sourceName(i.request.URL), p.FromVersion, sizeOf(p), p.Name, p.Version)
+			sourceName(i.request.URL), p.FromVersion, base.Bytes(p.Bytes), p.Name, p.Version)
 		o.Say("Steppe cannot stop the source. Stop whatever writes to it: a write during the copy fails the import, and a later one is not copied.")
 		o.Say("So writes must stop for the whole copy. "+pauseIsAGuess, p.Pause)
 	})

@@ -69,7 +69,7 @@ func awaitRelease(ctx context.Context, o *base.IO, r *apps.Release, shown int, w
 	changes := base.Watch(o, api.Query{Namespace: r.Namespace, Wait: followWait}, func(ctx context.Context, q *api.Query) ([]*apps.Release, api.Meta, error) {
 		return o.Client.Apps().Releases(ctx, r.App, q)
 	})
-	changes.Pause, changes.OnSilence = pace, o.SaySilence(o.Say)
+	changes.Pause = pace
 	for {
 		for ; shown < len(r.Steps); shown++ {
 			o.Say("  %s", base.Clean(r.Steps[shown]))

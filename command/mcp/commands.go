@@ -15,6 +15,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // stopPatience is how long a cancelled command may take to tidy up.
@@ -55,13 +56,7 @@ type line struct {
 }
 
 func command(name string, args ...string) *line {
-	l := &line{name: name}
-	for _, arg := range args {
-		if arg != "" {
-			l.args = append(l.args, arg)
-		}
-	}
-	return l
+	return &line{name: name, args: seq.Select(args, func(arg string) bool { return arg != "" })}
 }
 
 // with adds an option once for each value that is not empty.
