@@ -24,7 +24,7 @@ import (
 func (h *Handlers) AddOperations(driver *operations.Driver) {
 	h.driver = driver
 	driver.Add(operations.Kind{Name: apps.OperationDelete, Needs: msg.AppDelete.Needs, Steps: []operations.Step{
-		{Name: "data", Run: h.trashAppData, Final: true},
+		{Name: "data", Run: operations.Decoded(h.trashAppData), Final: true},
 	}})
 }
 
@@ -88,11 +88,7 @@ func (p *removal) checkData(ctx context.Context) error {
 	return nil
 }
 
-func (h *Handlers) trashAppData(ctx context.Context, run *operations.Run) error {
-	var data appData
-	if err := run.Data(&data); err != nil {
-		return err
-	}
+func (h *Handlers) trashAppData(ctx context.Context, run *operations.Run, data *appData) error {
 	for _, id := range data.VolumeIDs {
 		if err := h.trashAppVolume(ctx, run, id); err != nil {
 			return err

@@ -52,6 +52,17 @@ func (r *Run) Snapshot() *state.Snapshot { return r.driver.cfg.Store.Snapshot() 
 // Data is DataOf for this operation.
 func (r *Run) Data(v any) error { return DataOf(&r.Operation, v) }
 
+// Decoded returns a step, or an Undo, that passes the operation's data to do.
+func Decoded[T any](do func(context.Context, *Run, *T) error) func(context.Context, *Run) error {
+	return func(ctx context.Context, run *Run) error {
+		var data T
+		if err := run.Data(&data); err != nil {
+			return err
+		}
+		return do(ctx, run, &data)
+	}
+}
+
 // Save stores data for this step's next call, and for the later steps. It must hold no secret.
 func (r *Run) Save(ctx context.Context, v any) error {
 	data, err := json.Marshal(v)
@@ -79,6 +90,16 @@ func (r *Run) Say(ctx context.Context, format string, args ...any) error {
 		o.Log, o.Progress = append(slices.Clip(o.Log), text), ""
 		return nil
 	})
+}
+
+// SayAll is Say for each of some sentences.
+func (r *Run) SayAll(ctx context.Context, sentences ...string) error {
+	for _, text := range sentences {
+		if err := r.Say(ctx, "%s", text); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Progress says how far the step is. It may be called often and from any goroutine, since only a sample of the texts is stored.

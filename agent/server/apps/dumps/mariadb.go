@@ -62,7 +62,7 @@ func storeMariaDB(ctx context.Context, r *restore, file *dumpfile.File) error {
 		notes = append(notes, "The dump's database mysql is left out, and with it the accounts of its server. "+
 			"mariadb-dump --system=users --insert-ignore carries those.")
 	}
-	return r.say(ctx, notes...)
+	return r.op.SayAll(ctx, notes...)
 }
 
 func setOf(names []string) map[string]bool {

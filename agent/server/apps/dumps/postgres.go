@@ -119,7 +119,7 @@ func (r *restore) plan(ctx context.Context, p *dumpfile.Postgres) error {
 	}
 	notes := r.Plan.Notes
 	r.Plan.Notes = nil
-	return r.say(ctx, notes...)
+	return r.op.SayAll(ctx, notes...)
 }
 
 // readArchive has pg_restore turn all of an archive but its rows into SQL, which is rewritten like any other. The rows never leave the node.

@@ -104,11 +104,7 @@ type keeper interface {
 var engines = map[string]*engine{"postgres": &postgres, "mariadb": &mariadb, "valkey": &valkey}
 
 func (h *Handlers) step(do func(*restore, context.Context) error) func(context.Context, *operations.Run) error {
-	return func(ctx context.Context, op *operations.Run) error {
-		var p progress
-		if err := op.Data(&p); err != nil {
-			return err
-		}
+	return operations.Decoded(func(ctx context.Context, op *operations.Run, p *progress) error {
 		name := op.Subject
 		if p.Upgrade != nil {
 			name = p.Upgrade.Name
@@ -117,9 +113,9 @@ func (h *Handlers) step(do func(*restore, context.Context) error) func(context.C
 		if err != nil {
 			return err
 		}
-		r.progress = p
+		r.progress = *p
 		return do(r, ctx)
-	}
+	})
 }
 
 func (h *Handlers) restoreOf(op *operations.Run, name string) (*restore, error) {
@@ -131,15 +127,6 @@ func (h *Handlers) restoreOf(op *operations.Run, name string) (*restore, error) 
 }
 
 func (r *restore) save(ctx context.Context) error { return r.op.Save(ctx, r.progress) }
-
-func (r *restore) say(ctx context.Context, notes ...string) error {
-	for _, note := range notes {
-		if err := r.op.Say(ctx, "%s", note); err != nil {
-			return err
-		}
-	}
-	return nil
-}
 
 // tag tells what this operation makes from what others have made, and its way back from its swap.
 func (r *restore) tag() string {
@@ -206,7 +193,7 @@ func (r *restore) load(ctx context.Context) error {
 	if r.Upgrade != nil {
 		note = "Loading its dump into " + r.job.ID + "."
 	}
-	if err := r.say(ctx, note); err != nil {
+	if err := r.op.SayAll(ctx, note); err != nil {
 		return err
 	}
 	err = r.withinRoom(ctx, "the dump's data", func(ctx context.Context) error { return r.engine.load(ctx, r) })
@@ -287,9 +274,9 @@ func (r *restore) finish(ctx context.Context) error {
 		done = r.job.ID + " has its earlier data again."
 	}
 	if len(all) == 0 {
-		return r.say(ctx, done)
+		return r.op.SayAll(ctx, done)
 	}
-	return r.say(ctx, fmt.Sprintf("%s What it had until now is set aside %s: %s.", done, r.engine.kept(), r.engine.where(r, all[len(all)-1])),
+	return r.op.SayAll(ctx, fmt.Sprintf("%s What it had until now is set aside %s: %s.", done, r.engine.kept(), r.engine.where(r, all[len(all)-1])),
 		"To bring that back: "+undo, "To be rid of it: steppe db restore -discard "+r.here())
 }
 

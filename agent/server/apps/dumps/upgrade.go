@@ -44,16 +44,12 @@ func (h *Handlers) upgradeKind() operations.Kind {
 			return do(&upgrade{r, old}, ctx)
 		})
 	}
-	create := func(ctx context.Context, op *operations.Run) error {
-		var p progress
-		if err := op.Data(&p); err != nil {
-			return err
-		}
+	create := func(ctx context.Context, op *operations.Run, p *progress) error {
 		return h.cfg.Settings.MakeSuccessor(ctx, op, p.Upgrade)
 	}
 	awaitApps := func(r *restore, ctx context.Context) error { return h.cfg.Settings.UpdateApps(ctx, r.op, r.job.ID) }
-	return operations.Kind{Name: transfer.KindUpgrade, Needs: msg.DatabaseUpgrade.Needs, Undo: h.undoUpgrade, Steps: []operations.Step{
-		{Name: "create", Run: create, Limit: startLimit},
+	return operations.Kind{Name: transfer.KindUpgrade, Needs: msg.DatabaseUpgrade.Needs, Undo: operations.Decoded(h.undoUpgrade), Steps: []operations.Step{
+		{Name: "create", Run: operations.Decoded(create), Limit: startLimit},
 		{Name: "inspect", Run: step((*upgrade).inspect), Limit: startLimit},
 		{Name: "close", Run: step((*upgrade).closeOld), Limit: prepareLimit},
 		{Name: "dump", Run: patient(step((*upgrade).dump))},
@@ -340,17 +336,13 @@ func (r *restore) retire(ctx context.Context) error {
 		return err
 	}
 	closed := time.Duration(r.op.StepTime - r.ClosedAt).Round(time.Second)
-	return r.say(ctx,
+	return r.op.SayAll(ctx,
 		fmt.Sprintf("%s has taken the place of %s, %v after that was closed.", r.job.ID, r.op.Subject, closed),
 		fmt.Sprintf("%s is stopped, and keeps its data. To be rid of it: steppe db delete %s", r.op.Subject, hint.InNamespace(r.job.Namespace, r.op.Subject)))
 }
 
 // undoUpgrade opens the old database and erases the new one, unless an app may have written to that.
-func (h *Handlers) undoUpgrade(ctx context.Context, op *operations.Run) error {
-	var p progress
-	if err := op.Data(&p); err != nil {
-		return err
-	}
+func (h *Handlers) undoUpgrade(ctx context.Context, op *operations.Run, p *progress) error {
 	snap := op.Snapshot()
 	if op.Final && (op.Step != "switch" || len(apps.UsersOf(snap.JobsAndWaiting(op.Namespace), p.Upgrade.Name)) > 0) {
 		return op.Say(ctx, "%s has the data, and %s stays closed.", p.Upgrade.Name, op.Subject)

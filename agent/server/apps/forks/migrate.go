@@ -61,12 +61,7 @@ func (h *Handlers) migrate(ctx context.Context, run *operations.Run, p *plan) er
 	for _, database := range seq.SortedKeys(after) {
 		lines = append(lines, lostRows(database, before[database], after[database])...)
 	}
-	for _, line := range lines {
-		if err := run.Say(ctx, "%s", line); err != nil {
-			return err
-		}
-	}
-	return nil
+	return run.SayAll(ctx, lines...)
 }
 
 // newDependencies returns the services that come with a deploy, and that its migration may need, such as a queue.

@@ -37,16 +37,12 @@ type stepFunc func(context.Context, *operations.Run, *plan) error
 
 // step gives a function the plan, and keeps it from filling a fork that is being deleted.
 func (h *Handlers) step(do stepFunc) func(context.Context, *operations.Run) error {
-	return func(ctx context.Context, run *operations.Run) error {
-		var p plan
-		if err := run.Data(&p); err != nil {
-			return err
-		}
+	return operations.Decoded(func(ctx context.Context, run *operations.Run, p *plan) error {
 		if err := h.checkAlive(&p.Fork); err != nil {
 			return err
 		}
-		return do(ctx, run, &p)
-	}
+		return do(ctx, run, p)
+	})
 }
 
 func (h *Handlers) checkAlive(of *repos.Fork) error {
@@ -94,16 +90,12 @@ func (h *Handlers) forkKind() operations.Kind {
 
 // undo deletes a fork. One in which the app's code has run stays for some time, so that its logs can be read.
 func (h *Handlers) undo(keep time.Duration) func(context.Context, *operations.Run) error {
-	return func(ctx context.Context, run *operations.Run) error {
-		var p plan
-		if err := run.Data(&p); err != nil {
-			return err
-		}
+	return operations.Decoded(func(ctx context.Context, run *operations.Run, p *plan) error {
 		if run.Cancelled || slices.ContainsFunc(h.dataSteps(), func(s operations.Step) bool { return s.Name == run.Step }) {
 			return h.expire(ctx, &p.Fork, 0)
 		}
 		return h.expire(ctx, &p.Fork, keep)
-	}
+	})
 }
 
 // lookAt says where the output of a failure is. allocID may be empty.
@@ -123,12 +115,7 @@ func (h *Handlers) check(ctx context.Context, run *operations.Run, p *plan) erro
 	if err := h.Settings.CheckFork(ctx, &p.Fork, &p.Old.Code, databases); err != nil {
 		return err
 	}
-	for _, note := range p.Notes {
-		if err := run.Say(ctx, "%s", note); err != nil {
-			return err
-		}
-	}
-	return nil
+	return run.SayAll(ctx, p.Notes...)
 }
 
 // backUp has the volumes saved that no log brings to the present.

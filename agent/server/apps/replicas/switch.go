@@ -29,8 +29,8 @@ type switching struct {
 func (k *Keeper) switchKind() operations.Kind {
 	const limit = 10 * time.Minute
 	return operations.Kind{Name: kindSwitch, Needs: msg.DatabaseSwitch.Needs, Steps: []operations.Step{
-		{Name: "switch", Run: k.awaitSwitch, Final: true, Limit: limit},
-		{Name: "follow", Run: awaitReplica, Limit: limit},
+		{Name: "switch", Run: operations.Decoded(k.awaitSwitch), Final: true, Limit: limit},
+		{Name: "follow", Run: operations.Decoded(awaitReplica), Limit: limit},
 	}}
 }
 
@@ -95,11 +95,7 @@ func (k *Keeper) force(ctx context.Context, p *replica.Pair, agreed bool) (*repl
 
 var errDissolved = errors.New("the database has no replica any more")
 
-func (k *Keeper) awaitSwitch(ctx context.Context, run *operations.Run) error {
-	var s switching
-	if err := run.Data(&s); err != nil {
-		return err
-	}
+func (k *Keeper) awaitSwitch(ctx context.Context, run *operations.Run, s *switching) error {
 	switch p := run.Snapshot().Pair(run.Namespace, run.Subject); {
 	case p == nil:
 		return errDissolved
@@ -120,11 +116,7 @@ func (k *Keeper) awaitSwitch(ctx context.Context, run *operations.Run) error {
 }
 
 // awaitReplica waits until the former primary follows. After a forced switch a new replica is made, which may take long.
-func awaitReplica(ctx context.Context, run *operations.Run) error {
-	var s switching
-	if err := run.Data(&s); err != nil {
-		return err
-	}
+func awaitReplica(ctx context.Context, run *operations.Run, s *switching) error {
 	switch p := run.Snapshot().Pair(run.Namespace, run.Subject); {
 	case p == nil:
 		return errDissolved

@@ -21,7 +21,7 @@ const kindDelete = "db delete"
 // deletionKind deletes the volume only after the job, because it is in use until the server has stopped.
 func (h *Handlers) deletionKind() operations.Kind {
 	return operations.Kind{Name: kindDelete, Needs: msg.DatabaseDelete.Needs, Steps: []operations.Step{
-		{Name: "detach", Run: h.detachApps},
+		{Name: "detach", Run: operations.Decoded(h.detachApps)},
 		{Name: "job", Run: h.trashJob, Final: true},
 		{Name: "data", Run: h.trashData},
 	}}
@@ -101,11 +101,7 @@ func (h *Handlers) detachApp(ctx context.Context, o msg.WriteOptions, database, 
 	return nil
 }
 
-func (h *Handlers) detachApps(ctx context.Context, run *operations.Run) error {
-	var plan deletion
-	if err := run.Data(&plan); err != nil {
-		return err
-	}
+func (h *Handlers) detachApps(ctx context.Context, run *operations.Run, plan *deletion) error {
 	for _, app := range plan.Users {
 		snap := run.Snapshot()
 		own := seq.Select(snap.Releases(run.Namespace, app), func(r *apps.Record) bool { return r.CreateTime >= run.CreateTime })

@@ -40,7 +40,7 @@ func (h *Handlers) AddOperations(driver *operations.Driver) {
 		return func(ctx context.Context, run *operations.Run) error { return do(ctx, run, run.Subject) }
 	}
 	driver.Add(operations.Kind{Name: kindPassword, Needs: msg.DatabasePassword.Needs, Portable: true, Steps: []operations.Step{
-		{Name: "generate", Run: h.generatePassword, Final: true},
+		{Name: "generate", Run: operations.Decoded(h.generatePassword), Final: true},
 		{Name: "restart", Run: ofSubject(h.AwaitLogin)}, // it has no limit, because the apps must get the password whenever the database returns
 		{Name: "apps", Run: ofSubject(h.UpdateApps), Limit: restartLimit},
 	}})
@@ -81,11 +81,7 @@ func (h *Handlers) changePassword(ctx context.Context, r *msg.NameRequest) (*msg
 	return &msg.OperationResponse{Operation: op}, err
 }
 
-func (h *Handlers) generatePassword(ctx context.Context, run *operations.Run) error {
-	var change passwordChange
-	if err := run.Data(&change); err != nil {
-		return err
-	}
+func (h *Handlers) generatePassword(ctx context.Context, run *operations.Run, change *passwordChange) error {
 	var copies string
 	err := h.edit(ctx, run, func(d *draft) error {
 		job := d.snap.Job(d.namespace, run.Subject)

@@ -35,22 +35,12 @@ func (p *progress) instant() string {
 	return time.Unix(0, p.At).UTC().Format("2006-01-02 15:04:05.999 UTC")
 }
 
-func step(do func(context.Context, *operations.Run, *progress) error) func(context.Context, *operations.Run) error {
-	return func(ctx context.Context, run *operations.Run) error {
-		var p progress
-		if err := run.Data(&p); err != nil {
-			return err
-		}
-		return do(ctx, run, &p)
-	}
-}
-
 // copySteps make the new database. A server may replay a day's log before it lets anybody in.
 func (h *Handlers) copySteps() []operations.Step {
 	return []operations.Step{
-		{Name: "fetch", Run: step(awaitData)},
-		{Name: "create", Run: step(h.create), Limit: 10 * time.Minute},
-		{Name: "recover", Run: step(h.awaitServer), Limit: 12 * time.Hour},
+		{Name: "fetch", Run: operations.Decoded(awaitData)},
+		{Name: "create", Run: operations.Decoded(h.create), Limit: 10 * time.Minute},
+		{Name: "recover", Run: operations.Decoded(h.awaitServer), Limit: 12 * time.Hour},
 	}
 }
 
@@ -60,11 +50,11 @@ func (h *Handlers) restoreKind() operations.Kind {
 			p.Name, p.From, p.instant(), hint.InNamespace(run.Namespace, p.Name))
 	}
 	return operations.Kind{
-		Name: kindRestore, Needs: msg.DatabaseRestoreAt.Needs, Undo: step(h.erase),
+		Name: kindRestore, Needs: msg.DatabaseRestoreAt.Needs, Undo: operations.Decoded(h.erase),
 		Steps: append(h.copySteps(),
-			operations.Step{Name: "unsubscribe", Run: step(h.unsubscribe), Limit: 10 * time.Minute},
-			operations.Step{Name: "open", Run: step(h.open), Limit: 10 * time.Minute},
-			operations.Step{Name: "report", Run: step(report), Final: true},
+			operations.Step{Name: "unsubscribe", Run: operations.Decoded(h.unsubscribe), Limit: 10 * time.Minute},
+			operations.Step{Name: "open", Run: operations.Decoded(h.open), Limit: 10 * time.Minute},
+			operations.Step{Name: "report", Run: operations.Decoded(report), Final: true},
 		),
 	}
 }

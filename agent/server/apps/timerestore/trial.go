@@ -45,9 +45,9 @@ func (h *Handlers) trialKind() operations.Kind {
 		}
 		return h.erase(ctx, run, p)
 	}
-	return operations.Kind{Name: kindTrial, Needs: msg.DatabaseVerify.Needs, Undo: step(undo), Steps: append(h.copySteps(),
-		operations.Step{Name: "check", Run: step(h.check), Limit: 12 * time.Hour},
-		operations.Step{Name: "erase", Run: step(h.erase), Final: true},
+	return operations.Kind{Name: kindTrial, Needs: msg.DatabaseVerify.Needs, Undo: operations.Decoded(undo), Steps: append(h.copySteps(),
+		operations.Step{Name: "check", Run: operations.Decoded(h.check), Limit: 12 * time.Hour},
+		operations.Step{Name: "erase", Run: operations.Decoded(h.erase), Final: true},
 	)}
 }
 
