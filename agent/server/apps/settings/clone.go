@@ -54,7 +54,7 @@ func (h *Handlers) Clone(ctx context.Context, run *operations.Run, like *model.J
 
 func (d *draft) clone(ctx context.Context, like *model.Job, c Clone) error {
 	if !plainName().MatchString(c.Name) {
-		return invalid("%.70q cannot name a database: give a -name of up to 63 lower-case letters, digits and -", c.Name)
+		return errDatabaseName(c.Name)
 	}
 	if err := d.checkName(c.Name); err != nil {
 		return err
@@ -98,8 +98,8 @@ func (d *draft) cloneJob(like *model.Job, c Clone) *model.Job {
 	return job
 }
 
-// EraseClone is a step of an operation. It deletes a Clone's job and passwords for good.
-func (h *Handlers) EraseClone(ctx context.Context, run *operations.Run, name string) error {
+// EraseDatabase is a step of an operation. It deletes for good the job and the passwords of a database that the operation has made.
+func (h *Handlers) EraseDatabase(ctx context.Context, run *operations.Run, name string) error {
 	if err := h.EraseVariable(ctx, run, passwordPath(name)); err != nil { // first, because only the job has the mark
 		return err
 	}

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -40,7 +39,7 @@ func (d *draft) removeCron(name string) error {
 	if job == nil {
 		return model.Errorf(model.CodeNotFound, "app %q has no cron job %q: see steppe cron list %[1]s", d.app.App, name)
 	}
-	d.write.Purge = append(d.write.Purge, msg.JobDeregisterRequest{WriteOptions: msg.WriteOptions{Namespace: d.namespace}, JobID: job.ID, Purge: true})
+	d.purge(job.ID)
 	d.note("Cron job %s is deleted. To bring it back: steppe undo job %s", cronName(job), job.ID)
 	return nil
 }

@@ -29,6 +29,10 @@ var (
 	postgresInTag = lazy.Regexp(`:(?:[^/:]*[_.-])?pg(\d+)[^/:]*$`)
 )
 
+func errDatabaseName(name string) error {
+	return invalid("%.70q cannot name a database: give a -name of up to 63 lower-case letters, digits and -", name)
+}
+
 func (h *Handlers) createDatabase(ctx context.Context, r *msg.DatabaseRequest) (*msg.DatabaseResponse, error) {
 	want := r.Database
 	e, known := engines[want.Engine]
@@ -43,7 +47,7 @@ func (h *Handlers) createDatabase(ctx context.Context, r *msg.DatabaseRequest) (
 	case want.Name == "" || want.Detach || want.For == "" && (want.Variable != "" || want.Parts):
 		return nil, invalid("say which app the database is for, with -for, or only give it a -name")
 	case !plainName().MatchString(want.Name):
-		return nil, invalid("%.70q cannot name a database: give a -name of up to 63 lower-case letters, digits and -", want.Name)
+		return nil, errDatabaseName(want.Name)
 	case !versionNumber().MatchString(want.Version):
 		return nil, invalid("%.40q is not a version such as %s: a tag that moves would one day start a server that cannot read the data",
 			want.Version, e.version)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
 	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -32,7 +33,7 @@ func (h *Handlers) AwaitLogin(ctx context.Context, run *operations.Run, name str
 			return err
 		}
 		password = v.Items[itemPassword]
-		return d.renewIfOld(ctx, d.snap.Job(d.namespace, name))
+		return d.renewIfOld(d.snap.Job(d.namespace, name))
 	})
 	snap := run.Snapshot()
 	job := snap.Job(run.Namespace, name)
@@ -44,8 +45,7 @@ func (h *Handlers) AwaitLogin(ctx context.Context, run *operations.Run, name str
 	}
 	task, explain := serverOf(job).Task.Name, "see steppe explain "+hint.InNamespace(job.Namespace, name)
 	a := seq.Find(snap.AllocsByJob(job.Namespace, name), func(a *model.Allocation) bool {
-		state := a.TaskStates[task]
-		return !a.Terminal() && snap.MayServe(a) && a.Job.Meta[apps.MetaTuned] != "" && state != nil && state.State == model.TaskRunning && !state.Warming
+		return isServing(snap, a, task) && a.Job.Meta[apps.MetaTuned] != ""
 	})
 	if a == nil {
 		return operations.Wait("waiting for %s to start: %s", name, explain)
@@ -56,11 +56,17 @@ func (h *Handlers) AwaitLogin(ctx context.Context, run *operations.Run, name str
 	return run.Say(ctx, "%s runs, and accepts its password.", name)
 }
 
-func (d *draft) renewIfOld(ctx context.Context, job *model.Job) error {
+// isServing reports whether apps may reach an instance of a database, and the task of its server has started.
+func isServing(snap *state.Snapshot, a *model.Allocation, task string) bool {
+	server := a.TaskStates[task]
+	return !a.Terminal() && snap.MayServe(a) && server != nil && server.State == model.TaskRunning && !server.Warming
+}
+
+func (d *draft) renewIfOld(job *model.Job) error {
 	if job == nil || job.Meta[apps.MetaTuned] != "" {
 		return nil
 	}
-	next, err := d.renewDatabase(ctx, job)
+	next, err := d.renewDatabase(job)
 	if err == nil {
 		d.register(next)
 	}

@@ -59,7 +59,7 @@ func (h *Handlers) changePassword(ctx context.Context, r *msg.NameRequest) (*msg
 	snap, namespace := h.Store.Snapshot(), r.RequestNamespace()
 	job := snap.Job(namespace, r.Name)
 	if job == nil || job.Meta[apps.MetaDatabase] == "" {
-		return nil, model.Errorf(model.CodeNotFound, "no database is named %.100q: see steppe db list", r.Name)
+		return nil, errNoDatabase(r.Name)
 	}
 	paths := []string{passwordPath(job.ID)}
 	for _, u := range urlsOf(snap, job) {
@@ -95,7 +95,7 @@ func (h *Handlers) generatePassword(ctx context.Context, run *operations.Run, ch
 		if old := v.Items[itemPassword]; old != "" {
 			copies = d.copiesOf(ctx, job.ID, func(value string) bool { return strings.Contains(value, old) })
 		}
-		return d.rotate(ctx, job, v)
+		return d.rotate(job, v)
 	})
 	if retry.Transient(err) {
 		return err
@@ -130,7 +130,7 @@ func (d *draft) copiesOf(ctx context.Context, database string, isCopy func(value
 }
 
 // rotate gives a database new passwords, and a job that sets them at its start.
-func (d *draft) rotate(ctx context.Context, job *model.Job, v *model.Variable) error {
+func (d *draft) rotate(job *model.Job, v *model.Variable) error {
 	kept := maps.Clone(v.Items)
 	for _, secret := range []string{itemPassword, itemSuperuser, itemCertificate, itemKey} {
 		delete(kept, secret)
@@ -140,7 +140,7 @@ func (d *draft) rotate(ctx context.Context, job *model.Job, v *model.Variable) e
 		return err
 	}
 	d.store(v, items)
-	return d.renewIfOld(ctx, job)
+	return d.renewIfOld(job)
 }
 
 // edit commits a step's change. One that meets somebody else's is tried again.

@@ -55,7 +55,7 @@ func isPinned(image string) bool { return strings.Contains(image, "@") }
 
 // renewDatabase returns a copy of a database's job with all that is safe for its data brought up to date, and with the user's
 // settings kept. Writing it restarts the database if anything has changed.
-func (d *draft) renewDatabase(_ context.Context, job *model.Job) (*model.Job, error) {
+func (d *draft) renewDatabase(job *model.Job) (*model.Job, error) {
 	e, known := engines[job.Meta[apps.MetaDatabase]]
 	if !known {
 		return nil, invalid("job %q is no database: see steppe db list", job.ID)

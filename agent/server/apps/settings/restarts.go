@@ -69,7 +69,7 @@ func (r *renewer) round(ctx context.Context, jobs []*model.Job) (failure error) 
 	changes := r.Store.Watch(topics...)
 	defer changes.Close()
 	for _, job := range jobs {
-		_, err := r.commit(ctx, msg.WriteOptions{Namespace: job.Namespace}, "", func(d *draft) error { return r.renewIfDue(ctx, d, job.ID) })
+		_, err := r.commit(ctx, msg.WriteOptions{Namespace: job.Namespace}, "", func(d *draft) error { return r.renewIfDue(d, job.ID) })
 		if err != nil {
 			failure = errors.Join(failure, fmt.Errorf("%s in %s: %w", job.ID, job.Namespace, err))
 		}
@@ -84,12 +84,12 @@ func (r *renewer) round(ctx context.Context, jobs []*model.Job) (failure error) 
 	return failure
 }
 
-func (r *renewer) renewIfDue(ctx context.Context, d *draft, name string) error {
+func (r *renewer) renewIfDue(d *draft, name string) error {
 	job := d.snap.Job(d.namespace, name)
 	if job == nil || !apps.Outdated(job) || !r.due(d.snap, job) {
 		return nil
 	}
-	next, err := d.renewDatabase(ctx, job)
+	next, err := d.renewDatabase(job)
 	if err != nil {
 		return err
 	}

@@ -73,7 +73,7 @@ func completeUpgrade(old *model.Job, want *transfer.Upgrade) error {
 	case want.Image == "" && official == nil:
 		return invalid("%s does not run the official image, but %s: name its like for version %s with -image", old.ID, image, want.Version)
 	case !plainName().MatchString(want.Name):
-		return invalid("%.70q cannot name a database: give a -name of up to 63 lower-case letters, digits and -", want.Name)
+		return errDatabaseName(want.Name)
 	case want.Image == "":
 		want.Image = official[1] + want.Version + official[2]
 	case tagged != "" && tagged != nextMajor && postgresInTag().MatchString(want.Image):
@@ -192,11 +192,7 @@ func (h *Handlers) EraseSuccessor(ctx context.Context, run *operations.Run, name
 			return err
 		}
 	}
-	if err := h.EraseVariable(ctx, run, passwordPath(name)); err != nil {
-		return err
-	}
-	_, err := msg.JobDeregister.Call(ctx, h.Caller, &msg.JobDeregisterRequest{WriteOptions: options, JobID: name, Purge: true, Forever: true})
-	return err
+	return h.EraseDatabase(ctx, run, name)
 }
 
 // EraseVariable deletes a variable of an operation, if it exists, and keeps it out of the trash.

@@ -111,7 +111,7 @@ func (h *Handlers) awaitServer(ctx context.Context, run *operations.Run, p *prog
 func (h *Handlers) erase(ctx context.Context, run *operations.Run, p *progress) error {
 	snap, options := run.Snapshot(), msg.WriteOptions{Namespace: run.Namespace}
 	if settings.IsClone(snap.Job(run.Namespace, p.Name), run.ID) {
-		if err := h.cfg.Databases.EraseClone(ctx, run, p.Name); err != nil {
+		if err := h.cfg.Databases.EraseDatabase(ctx, run, p.Name); err != nil {
 			return err
 		}
 	}
