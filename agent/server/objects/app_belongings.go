@@ -35,15 +35,11 @@ type removal struct {
 type appData struct{ Databases, VolumeIDs []string }
 
 func (p *removal) goes(kind, name, note string) {
-	if b := (apps.Belonging{Kind: kind, Name: name, Note: note}); !slices.Contains(p.Goes, b) {
-		p.Goes = append(p.Goes, b)
-	}
+	seq.AddOnce(&p.Goes, apps.Belonging{Kind: kind, Name: name, Note: note})
 }
 
 func (p *removal) stays(kind, name, why string) {
-	if b := (apps.Belonging{Kind: kind, Name: name, Note: why}); !slices.Contains(p.Stays, b) {
-		p.Stays = append(p.Stays, b)
-	}
+	seq.AddOnce(&p.Stays, apps.Belonging{Kind: kind, Name: name, Note: why})
 }
 
 // planRemoval finds what goes with an app. It takes only the app's exact name, and not that of a service.

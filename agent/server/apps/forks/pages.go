@@ -36,17 +36,17 @@ func (h *Handlers) answers(ctx context.Context, p *plan) (found map[string]int, 
 				if !serves || a.JobVersion != job.Version || found[pageName(e)] != 0 {
 					continue
 				}
-				status, _ := prober.Ask(ctx, page)
+				status := prober.Ask(ctx, page)
 				for i := 0; i < min(len(originals), maxPages) && refusesHost(status); i++ {
 					page.Host = strings.Replace(originals[i].Host, "*", "www", 1)
-					if other, _ := prober.Ask(ctx, page); !refusesHost(other) {
+					if other := prober.Ask(ctx, page); !refusesHost(other) {
 						status, byOtherName = other, append(byOtherName, pageName(e))
 					}
 				}
 				// Some apps show browsers their error page with status 200.
 				page.AsScript = true
 				if isGood(status) {
-					if other, _ := prober.Ask(ctx, page); other >= http.StatusInternalServerError {
+					if other := prober.Ask(ctx, page); other >= http.StatusInternalServerError {
 						status = other
 					}
 				}

@@ -182,9 +182,7 @@ func (p *plan) chooseCode(snap *state.Snapshot, at int64) error {
 }
 
 func (p *plan) note(format string, args ...any) {
-	if text := fmt.Sprintf(format, args...); !slices.Contains(p.Notes, text) {
-		p.Notes = append(p.Notes, text)
-	}
+	seq.AddOnce(&p.Notes, fmt.Sprintf(format, args...))
 }
 
 // databases returns the jobs of the app's databases.

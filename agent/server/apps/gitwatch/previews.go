@@ -57,17 +57,14 @@ func (c *change) choosePreviews(heads map[string]string) {
 			c.dismiss(name, heads[name])
 		}
 		namespace := c.PreviewNamespace(name)
+		listed := slices.ContainsFunc(c.Previews, func(b repos.Branch) bool { return b.Namespace == namespace })
 		// A namespace that exists is somebody else's, or is still being deleted.
-		if len(c.Previews) >= c.MaxPreviews || c.Dismissed[name] != "" || lists(c.Source, namespace) || c.snap.Namespace(namespace) != nil {
+		if len(c.Previews) >= c.MaxPreviews || c.Dismissed[name] != "" || listed || c.snap.Namespace(namespace) != nil {
 			c.LeftOut++
 			continue
 		}
 		c.Previews = append(c.Previews, repos.Branch{Name: name, Namespace: namespace})
 	}
-}
-
-func lists(s *repos.Source, namespace string) bool {
-	return s != nil && slices.ContainsFunc(s.Previews, func(b repos.Branch) bool { return b.Namespace == namespace })
 }
 
 // databasesOf returns the database and the cache of the app that its previews get too: those in the usual variables, or else

@@ -47,11 +47,8 @@ type answer struct {
 
 func (a answer) isError() bool { return a.status >= http.StatusInternalServerError }
 
-// Ask requests a page once, and waits for its status. That is 0 if the instance could not be asked, and problem then says why.
-func (p *Prober) Ask(ctx context.Context, page Page) (status int, problem string) {
-	got := p.get(ctx, page)
-	return got.status, got.problem
-}
+// Ask requests a page once, and waits for its status. That is 0 if the instance could not be asked.
+func (p *Prober) Ask(ctx context.Context, page Page) int { return p.get(ctx, page).status }
 
 func (p *Prober) get(ctx context.Context, page Page) answer {
 	ctx, cancel := context.WithTimeout(ctx, answerTime)

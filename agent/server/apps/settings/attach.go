@@ -130,7 +130,7 @@ func (d *draft) link(ctx context.Context, units []apps.Unit, r *apps.NewDatabase
 		if v.Items["password"] == "" {
 			return conflict("the variable %s with the database's password is gone: steppe undo %s", v.Path, hint.InNamespace(d.namespace, "var "+v.Path))
 		}
-		addOnce(&d.intent.Gates, "%s", r.Name)
+		seq.AddOnce(&d.intent.Gates, r.Name)
 	}
 	for _, u := range units {
 		switch why, _ := netpolicy.Outside(u.Group); {

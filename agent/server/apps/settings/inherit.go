@@ -79,7 +79,7 @@ func (v *derivation) share(ctx context.Context, u, lead apps.Unit, s *model.Sett
 		if _, err := v.engineOf(s.Database); err != nil {
 			return err
 		}
-		addOnce(&v.intent.Gates, "%s", s.Database)
+		seq.AddOnce(&v.intent.Gates, s.Database)
 	}
 	if err := v.adopt(ctx, u, from, s); err != nil {
 		return err

@@ -186,7 +186,7 @@ func (h *Handlers) UpdateApps(ctx context.Context, run *operations.Run, name str
 		if err := restartedWith(snap, u.job, v); err != nil {
 			return err
 		}
-		addOnce(&updated, "%s", apps.NameOf(u.job))
+		seq.AddOnce(&updated, apps.NameOf(u.job))
 	}
 	if len(updated) == 0 {
 		return nil

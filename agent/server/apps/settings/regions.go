@@ -1,9 +1,9 @@
 package settings
 
 import (
-	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/apps"
 )
 
@@ -16,8 +16,8 @@ func (d *draft) withRegions() apps.Result {
 	}
 	for _, job := range apps.Of(d.snap.JobsIn(d.namespace), app).Jobs {
 		for _, name := range job.Multiregion.Names() {
-			if name != job.Region && !slices.Contains(result.OtherRegions, name) {
-				result.OtherRegions = append(result.OtherRegions, name)
+			if name != job.Region {
+				seq.AddOnce(&result.OtherRegions, name)
 			}
 		}
 	}

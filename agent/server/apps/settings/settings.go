@@ -304,7 +304,5 @@ func (d *draft) warn(format string, args ...any) { addOnce(&d.result.Warnings, f
 func (d *draft) because(format string, args ...any) { addOnce(&d.reasons, format, args...) }
 
 func addOnce(list *[]string, format string, args ...any) {
-	if text := fmt.Sprintf(format, args...); !slices.Contains(*list, text) {
-		*list = append(*list, text)
-	}
+	seq.AddOnce(list, fmt.Sprintf(format, args...))
 }

@@ -273,13 +273,13 @@ func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) 
 	d.AllocID, d.Replication = cmp.Or(snap.DatabaseServer(job.Namespace, job.ID), &model.Allocation{}).ID, replicas.Describe(snap, job)
 	for other := range snap.JobsIn(job.Namespace) {
 		if slices.Contains(apps.DatabasesOf(other), job.ID) {
-			addOnce(&d.Apps, "%s", apps.NameOf(other))
+			seq.AddOnce(&d.Apps, apps.NameOf(other))
 			d.Warnings = append(d.Warnings, Obstacles(snap, keys, job, other)...)
 		}
 	}
 	for record := range snap.Apps(state.Range{Namespace: job.Namespace}) {
 		if slices.Contains(apps.DatabasesOf(record.WaitingJobs()...), job.ID) {
-			addOnce(&d.Apps, "%s", record.Name)
+			seq.AddOnce(&d.Apps, record.Name)
 		}
 	}
 	if repos.OwnerOf(snap.Namespace(job.Namespace)) != "" { // its data is disposable, and its namespace is closed
@@ -291,7 +291,7 @@ func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) 
 	}
 	d.Warnings = append(d.Warnings, shortcomings(snap, job)...)
 	if r := d.Replication; r != nil && r.Problem != "" && !job.Stop {
-		addOnce(&d.Warnings, "%s", replicaWarning(r))
+		seq.AddOnce(&d.Warnings, replicaWarning(r))
 	}
 	describeLog(snap, job, &d)
 	if snap.BackupConfig() == nil {

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 const (
@@ -207,9 +208,7 @@ func forbid(p *Postgres, s *statement) (string, error) {
 // leave drops the statements about something that belongs to the dump's own server.
 func leave(what string) func(*Postgres, *statement) (string, error) {
 	return func(p *Postgres, _ *statement) (string, error) {
-		if !slices.Contains(p.left, what) {
-			p.left = append(p.left, what)
-		}
+		seq.AddOnce(&p.left, what)
 		return "", nil
 	}
 }
