@@ -113,18 +113,31 @@ func (p *pass) step() {
 
 // noteMigration records the time at which the last stage with a release command has succeeded.
 func (p *pass) noteMigration() {
-	ran := func(id string) bool { return apps.RunsOnce(cmp.Or(p.snap.Job(p.Namespace, id), &model.Job{})) }
-	if p.snap.FeatureLevel() >= feature.Operations && slices.ContainsFunc(p.Work.Awaited, ran) && !slices.ContainsFunc(p.Work.Stages, hasCommand) {
+	if p.snap.FeatureLevel() >= feature.Operations && awaitsCommand(p.snap, &p.Record) && !slices.ContainsFunc(p.Work.Stages, hasCommand) {
 		p.Migrated = p.now.UnixNano()
 	}
 }
 
+// awaitsCommand reports whether the present stage of a release waits for a job that runs once.
+func awaitsCommand(snap *state.Snapshot, r *apps.Record) bool {
+	return slices.ContainsFunc(r.Work.Awaited, func(id string) bool { return apps.RunsOnce(cmp.Or(snap.Job(r.Namespace, id), &model.Job{})) })
+}
+
+// registrations returns the commands with which a stage registers jobs.
+func registrations(stage apps.Stage) (list []*fsm.RegisterJob) {
+	for _, encoded := range stage.Commands {
+		command, _ := fsm.Step(encoded).Decode() // the rehearsal has decoded it before
+		if c, ok := command.(*fsm.RegisterJob); ok {
+			list = append(list, c)
+		}
+	}
+	return list
+}
+
 // hasCommand reports whether a stage starts a job that runs once, and waits for it.
 func hasCommand(stage apps.Stage) bool {
-	return slices.ContainsFunc(stage.Commands, func(encoded apps.Command) bool {
-		command, _ := fsm.Step(encoded).Decode() // the rehearsal has decoded it before
-		c, ok := command.(*fsm.RegisterJob)
-		return ok && apps.RunsOnce(c.Job) && slices.Contains(stage.Awaited, c.Job.ID)
+	return slices.ContainsFunc(registrations(stage), func(c *fsm.RegisterJob) bool {
+		return apps.RunsOnce(c.Job) && slices.Contains(stage.Awaited, c.Job.ID)
 	})
 }
 

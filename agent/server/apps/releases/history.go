@@ -201,8 +201,7 @@ func put(r *apps.Record) *fsm.PutRelease {
 
 // Doing returns the status of a release in progress, or the services that it waits for if no command runs yet.
 func Doing(snap *state.Snapshot, r *apps.Record) string {
-	isCommand := func(id string) bool { return apps.RunsOnce(cmp.Or(snap.Job(r.Namespace, id), &model.Job{})) }
-	if r.Status == apps.Migrating && len(r.Work.Awaited) > 0 && !slices.ContainsFunc(r.Work.Awaited, isCommand) {
+	if r.Status == apps.Migrating && len(r.Work.Awaited) > 0 && !awaitsCommand(snap, r) {
 		return "waiting for " + listed(r.Work.Awaited)
 	}
 	return string(r.Status)

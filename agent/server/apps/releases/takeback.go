@@ -72,9 +72,8 @@ func (p *pass) dropped() (list []string) {
 		}
 	}
 	for _, stage := range p.Work.Stages {
-		for _, encoded := range stage.Commands {
-			command, _ := fsm.Step(encoded).Decode() // the rehearsal has decoded it before
-			if next, ok := command.(*fsm.RegisterJob); ok && next.Job.ActsFor == nil {
+		for _, next := range registrations(stage) {
+			if next.Job.ActsFor == nil {
 				list = append(list, apps.DroppedSettings(next.Job, cmp.Or(p.snap.Job(p.Namespace, next.Job.ID), next.Job))...)
 			}
 		}
@@ -98,7 +97,7 @@ func (p *pass) closePorts() {
 	if !p.Work.Guarded || !neverLive(p.snap, p.Namespace, p.App) {
 		return
 	}
-	services := seq.Select(HistoryOf(p.snap, p.Namespace, p.App).Jobs, func(job *model.Job) bool {
+	services := seq.Select(apps.Of(p.snap.JobsIn(p.Namespace), p.App).Jobs, func(job *model.Job) bool {
 		return !job.Stop && !apps.RunsOnce(job) && job.Meta[standing.SetMeta] != ""
 	})
 	if !slices.ContainsFunc(services, opensPorts) {
@@ -127,9 +126,8 @@ func (p *pass) keepSettings() {
 	if recorded || len(p.Work.Stages) == 0 || !neverLive(p.snap, p.Namespace, p.App) {
 		return
 	}
-	for _, encoded := range p.Work.Stages[len(p.Work.Stages)-1].Commands {
-		command, _ := fsm.Step(encoded).Decode() // the rehearsal has decoded it before
-		if c, ok := command.(*fsm.RegisterJob); ok && len(c.Job.Settings) > 0 {
+	for _, c := range registrations(p.Work.Stages[len(p.Work.Stages)-1]) {
+		if len(c.Job.Settings) > 0 {
 			c.Job.Stop = true
 			if p.try(append(slices.Clip(p.commands), c)) == nil {
 				p.add(c)
