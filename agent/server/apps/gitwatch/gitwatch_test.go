@@ -1,6 +1,7 @@
 package gitwatch
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"net/http/httptest"
@@ -320,5 +321,30 @@ func TestOnlyTheBuildsOfAPreviewWithDataReachTheInternet(t *testing.T) {
 		if !slices.Equal(open, []string{want}) {
 			t.Errorf("with data: %v: the groups %q reach the internet, want %q", withData, open, want)
 		}
+	}
+}
+
+func TestPreviewWaitsOnlyForBackupsThatItCopies(t *testing.T) {
+	h, log, c := newChange()
+	log.Must(&fsm.FeatureLevel{Level: feature.Newest})
+	for id, secret := range map[string]string{"web": "SECRET_KEY", "db": "POSTGRES_PASSWORD"} {
+		job := h.jobOf(c)
+		job.ID, job.Meta[apps.MetaApp] = id, "shop"
+		u := apps.Units(job)[0]
+		u.SetSecret(secret, "")
+		u.Mount("/data", id, 0)
+		log.Must(&fsm.PutVolume{Volume: model.HostVolume{ID: id, Namespace: "default", Name: id, NodeID: "n", PluginID: model.VolumePlugin}})
+		log.Must(&fsm.RegisterJob{Job: job})
+	}
+	var asked []string
+	h.EnsureBackup = func(_ context.Context, v *model.HostVolume) (bool, error) {
+		asked = append(asked, v.Name)
+		return true, nil
+	}
+	c.snap, c.CopyData = log.Store.Snapshot(), true
+	c.record(heads("main=1 fix=1"))
+	_, err := h.awaitBackups(t.Context(), c, &c.Previews[0])
+	if err != nil || !slices.Equal(asked, []string{"web"}) {
+		t.Errorf("it waits for %q (%v), want only web", asked, err)
 	}
 }

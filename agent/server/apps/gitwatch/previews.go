@@ -125,6 +125,21 @@ func previewNamespace(snap *state.Snapshot, s *repos.Source, b *repos.Branch) *t
 	return repos.NamespaceBelow(snap.Namespace(s.Namespace), b.Namespace, "A preview of "+s.App+". It is deleted with its branch.", meta)
 }
 
+// copiedJobs returns the app's databases, and its own jobs, whose data a preview gets.
+func (c *change) copiedJobs(b *repos.Branch) (databases, others []*model.Job) {
+	if !c.CopyData {
+		return nil, nil
+	}
+	isFork := previewNamespace(c.snap, c.Source, b).Meta[repos.MetaClosed] != "" // one from before previews were closed has only PostgreSQL's data
+	databases = seq.Select(databasesOf(c.snap, c.Source), func(job *model.Job) bool {
+		return apps.IsPostgres(job) || isFork && len(savedVolumes(c.snap, job)) > 0
+	})
+	if !isFork || b.Deployed != "" { // a volume that the app gets later is not copied
+		return databases, nil
+	}
+	return databases, seq.Select(jobsOf(c.snap, c.Source), func(job *model.Job) bool { return !settings.StoresPassword(job) })
+}
+
 // preparePreview makes what is missing of a preview's namespace and databases.
 func (h *Handlers) preparePreview(ctx context.Context, c *change, b *repos.Branch) error {
 	if ns := c.snap.Namespace(b.Namespace); ns != nil && repos.OwnerOf(ns) != c.Key() {
@@ -142,20 +157,17 @@ func (h *Handlers) preparePreview(ctx context.Context, c *change, b *repos.Branc
 		return err
 	}
 	ctx = rpc.WithPrincipal(ctx, identity.Deployer(c.snap, c.Source, b.Namespace))
-	isFork := c.CopyData && ns.Meta[repos.MetaClosed] != "" // one from before previews were closed has only PostgreSQL's data
+	databases, others := c.copiedJobs(b)
 	for _, job := range databasesOf(c.snap, c.Source) {
 		var restore func(from, to string) error
-		if c.CopyData && apps.IsPostgres(job) || isFork && len(savedVolumes(c.snap, job)) > 0 {
+		if slices.Contains(databases, job) {
 			restore = func(from, to string) error { return h.CopyVolume(ctx, job, from, b.Namespace, to) }
 		}
 		if err := h.CopyDatabase(ctx, job, b.Namespace, c.App, restore); err != nil {
 			return err
 		}
 	}
-	if !isFork || b.Deployed != "" { // a volume that the app gets later is not copied
-		return nil
-	}
-	for _, job := range seq.Select(jobsOf(c.snap, c.Source), func(job *model.Job) bool { return !settings.StoresPassword(job) }) {
+	for _, job := range others {
 		for _, name := range savedVolumes(c.snap, job) {
 			if err := h.CopyVolume(ctx, job, name, b.Namespace, name); err != nil {
 				return fmt.Errorf("-preview-data: %w", err)
@@ -167,10 +179,10 @@ func (h *Handlers) preparePreview(ctx context.Context, c *change, b *repos.Branc
 
 // awaitBackups reports whether each volume that a new preview copies has a backup. A new volume has none until the night.
 func (h *Handlers) awaitBackups(ctx context.Context, c *change, b *repos.Branch) (ready bool, err error) {
-	if !c.CopyData || b.Deployed != "" {
+	if b.Deployed != "" {
 		return true, nil
 	}
-	for _, job := range slices.Concat(databasesOf(c.snap, c.Source), jobsOf(c.snap, c.Source)) {
+	for _, job := range slices.Concat(c.copiedJobs(b)) {
 		for _, name := range savedVolumes(c.snap, job) {
 			v := seq.Find(slices.Values(c.snap.VolumesNamed(job.Namespace, name)), func(v *model.HostVolume) bool { return !c.snap.IsSpare(v) })
 			if v == nil || len(c.snap.RestoreWindows(job.Namespace, job.ID)) > 0 { // a new primary has the backups of the former
