@@ -65,9 +65,13 @@ func (h *Handlers) verify(ctx context.Context, r *msg.NameRequest) (*msg.Operati
 
 // startTrial restores the newest backup, with its log to the end.
 func (h *Handlers) startTrial(ctx context.Context, job *model.Job, requestID string) (*operation.Operation, error) {
-	windows := h.cfg.Store.Snapshot().RestoreWindows(job.Namespace, job.ID)
+	snap := h.cfg.Store.Snapshot()
+	windows := snap.RestoreWindows(job.Namespace, job.ID)
 	if len(windows) == 0 {
 		return nil, model.Errorf(model.CodeConflict, "%s has no backup with a log yet: see steppe db list", job.ID)
+	}
+	if l := snap.OpenLog(job.Namespace, job.ID); l != nil && !snap.HasBase(l) { // the windows are those of data that has been replaced
+		return nil, model.Errorf(model.CodeConflict, "the present data of %s has no backup yet, which begins by itself: see steppe db list", job.ID)
 	}
 	p := &progress{Name: fmt.Sprintf("%.50s-trial-%.4s", job.ID, proposal.RandomID()), At: windows[len(windows)-1].To, Trial: true}
 	plan, err := h.start(ctx, job, p, operations.Request{RequestID: requestID, Holds: []string{"trial " + job.ID}})
