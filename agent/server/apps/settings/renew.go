@@ -173,7 +173,7 @@ func (d *draft) settleDatabase(ctx context.Context, u apps.Unit, c *apps.Change)
 // differently, which silently breaks indexes.
 func (d *draft) checkVariant(u apps.Unit) error {
 	now := d.snap.Job(d.namespace, u.Job.ID)
-	if now == nil || u.Job.Meta[apps.MetaDatabase] != "postgres" || !hasOwner(u.Job) {
+	if now == nil || u.Job.Meta[apps.MetaDatabase] != "postgres" {
 		return nil
 	}
 	if strings.Contains(serverOf(now).Image(), "alpine") != strings.Contains(u.Image(), "alpine") {
