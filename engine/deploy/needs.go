@@ -77,11 +77,20 @@ func (r *run) meetNeeds(ctx context.Context) error {
 	} else if missing := r.missing(slices.Concat(app.Platform.Generated, app.Platform.Required)); missing != "" {
 		r.say("Warning: %s asks for %s, which the app lacks: see steppe env set", app.Platform.File, missing)
 	}
-	if app.UsesSQLite && !r.hasDatabase(apps.NewDatabase{}) && len(r.web().Volumes)+len(r.asked.Volumes) == 0 {
-		r.say("Warning: it seems to keep data in SQLite, which ends with each release. Add -db, or keep the file in a volume: see steppe set -volume")
-	}
+	r.warnOfSQLite()
 	r.chooseMigration()
 	return nil
+}
+
+func (r *run) warnOfSQLite() {
+	const warning = "Warning: it seems to keep data in SQLite, which ends with each release. %s, or keep the file in a volume: see steppe set -volume"
+	switch app := r.code.App; {
+	case !app.UsesSQLite || len(r.web().Volumes)+len(r.asked.Volumes) > 0:
+	case app.OnlySQLite && !r.has("DB_HOST"):
+		r.say(warning, "Its code does not seem to use DATABASE_URL, so -db is not enough: change that")
+	case !r.hasDatabase(apps.NewDatabase{}):
+		r.say(warning, "Add -db")
+	}
 }
 
 func (r *run) missing(names []string) string {

@@ -82,6 +82,19 @@ func TestDataInSQLiteGetsAWarning(t *testing.T) {
 	}
 }
 
+func TestADatabaseThatTheCodeIgnoresDoesNotEndTheWarning(t *testing.T) {
+	for settings, want := range map[string]bool{"'backends.sqlite3'": true, "env('DATABASE_URL', 'sqlite:///db')": false} {
+		r, said := runOn(t, "requirements.txt=django|manage.py|site/wsgi.py|Dockerfile=FROM x|site/settings.py="+settings), ""
+		r.Env["DATABASE_URL"], r.Say = "set", func(text string) { said += text }
+		if err := r.findCode(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if err := r.meetNeeds(t.Context()); err != nil || strings.Contains(said, "SQLite") != want {
+			t.Errorf("with %s: got %q, %v", settings, said, err)
+		}
+	}
+}
+
 func TestPackageIsBuiltWithItsWorkspace(t *testing.T) {
 	const files = `package.json={"workspaces": ["apps/*"]}|apps/web/package.json={"scripts": {"start": "node a.js"}}`
 	for more, whole := range map[string]bool{"README": true, "apps/.git": false, "apps/web/yarn.lock": false, "apps/web/Dockerfile=FROM x": false} {

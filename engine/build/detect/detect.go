@@ -74,6 +74,8 @@ type Needs struct {
 	Database, Migration string
 	// UsesSQLite is set if the app keeps its data in a file unless it has a database.
 	UsesSQLite bool
+	// OnlySQLite is set if it does so even with one, because its code would not use that.
+	OnlySQLite bool
 	// Hosts, if any, are the only ones that the code answers for. One that begins with a dot stands for a whole domain.
 	Hosts []string
 }
@@ -111,7 +113,8 @@ func Describe(files fs.FS, o Options) (*Result, error) {
 	}
 	p.Ignore = []string{"**/node_modules"}
 	if p.chooseRecipe() {
-		p.Secrets, p.UsesSQLite = p.list("secrets"), p.Part("sqlite") != ""
+		p.Secrets = p.list("secrets")
+		p.readSQLite()
 		p.Ignore = append(strings.Fields(p.Part("ignore")), p.Ignore...)
 		p.OnlyWorkers = p.Web() == "" && p.isWorker(p.Part("start"))
 	}
@@ -181,10 +184,15 @@ func (p *project) readProcesses() {
 
 func (p *project) readNeeds() {
 	p.Needs = Needs{Variables: p.list("variables"), Secrets: p.list("secrets"), Database: p.Part("database"), Hosts: p.list("hosts")}
-	p.UsesSQLite = p.Part("sqlite") != ""
+	p.readSQLite()
 	if !migration().MatchString(p.Command()) {
 		p.Migration = p.Part("migration")
 	}
+}
+
+func (p *project) readSQLite() {
+	p.UsesSQLite = p.Part("sqlite") != ""
+	p.OnlySQLite = p.UsesSQLite && p.Part("only-sqlite") != ""
 }
 
 // Output returns the directories that may have the static site after the build, as words of a shell, or "" for a server.

@@ -21,6 +21,7 @@ ignore: '**/bin **/obj .vs'
 settings: '{{.Code "Program.?s" "*/Program.?s" "*/*/Program.?s"}}'
 # These images have a user of their own, who owns /home/app.
 user: '{{.Inherited "user" | replace "/home/app" "/home/nobody"}}'
+only-sqlite: '{{.Containing `(?i)npgsql|mysql` "*.??proj" "*/*.??proj" "*/*/*.??proj" | len | eq 0}}'
 sqlite: '{{.Containing `(?i)\.sqlite"` "*.??proj" "*/*.??proj" "*/*/*.??proj" | len | lt 0}}'
 example: dotnet bin/publish/App.dll
 projects: |

@@ -79,6 +79,7 @@ notes: |
   Warning: @vercel/postgres connects only to Neon's databases, and not to one of -db: give the URL of yours with -e
   {{end}}{{end}}
 sqlite: '{{or (.Uses "sqlite3" "better-sqlite3") (match `provider *= *"sqlite` (.Code "prisma/*.prisma"))}}'
+only-sqlite: '{{not (.Uses "pg" "postgres" "pg-promise" "mysql" "mysql2" "mariadb")}}'
 migration: |
   {{if and (.Uses "prisma") (.Has "prisma/migrations")}}prisma migrate deploy
   {{else if match `^drizzle-kit migrate` (.Script "db:migrate")}}{{.Script "db:migrate"}}

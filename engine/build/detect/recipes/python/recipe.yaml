@@ -38,6 +38,7 @@ build: '{{if .Has "bin/post_compile"}}bash bin/post_compile{{end}}'
 example: gunicorn --bind :$PORT app:app
 settings: '{{.Code "*.py" "app/*.py"}}'
 sqlite: '{{.Part "settings" | match `sqlite:/|backends\.sqlite3|sqlite3\.connect`}}'
+only-sqlite: '{{not (.Part "settings" | match `DATABASE_URL|PGHOST|MYSQL_HOST|dj_database_url|env\.db`)}}'
 
 # The first file that makes the framework's app, and that app as a server names it.
 app-file: |
