@@ -18,8 +18,13 @@ var guards = map[string]string{apps.KindLogin: "a password for visitors", apps.K
 // checkLogin refuses to bring an app that has a password or a login in the agent's region to a new one, where it would lack that.
 func checkLogin(ctx context.Context, home *api.Client, region, name string) error {
 	app, _, err := home.Apps().Get(ctx, name, nil)
-	if err != nil || !app.Waiting && app.Services[0].Process == "" {
-		return nil // it need not run here, and the password of a file goes along
+	switch code := model.CodeOf(err); {
+	case code == model.CodeNotFound || code == model.CodeInvalid: // it need not run here
+		return nil
+	case err != nil:
+		return err
+	case !app.Waiting && app.Services[0].Process == "": // the password of a file goes along
+		return nil
 	}
 	kinds := seq.Select(seq.SortedKeys(guards), func(kind string) bool { return slices.Contains(settingsOf(app), guards[kind]) })
 	if len(kinds) == 0 {

@@ -64,5 +64,6 @@ func (c *declaring) Run(ctx context.Context, o *base.IO, args []string) error {
 	if c.detach {
 		return follow.Operation(ctx, o, plan.Operation, true)
 	}
-	return follow.Aftermath(ctx, o, plan.Operation)
+	o.Result("Operations", plan.Operation)
+	return follow.WatchOperation(ctx, o, plan.Operation)
 }

@@ -3,6 +3,7 @@ package deploy
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io/fs"
 	"os"
 	"path"
@@ -72,8 +73,10 @@ func (r *run) checkMountedSite(ctx context.Context, site *source.Site) error {
 		return nil
 	}
 	files, err := source.Scan(ctx, r.Path, source.Options{Site: site})
-	if err != nil {
-		return nil // it has the code of a server, which the Compose file is there to run
+	if errors.Is(err, source.ErrServerCode) {
+		return nil // the Compose file is there to run that
+	} else if err != nil {
+		return err
 	}
 	private := seq.Select(slices.Concat(files.LeftOut, files.Withheld), func(name string) bool {
 		return name != ".git" && !strings.HasPrefix(name, filepath.Base(file)) && (served == "." || subpath.Below(name, served))

@@ -2,6 +2,7 @@ package source
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -119,6 +120,9 @@ func (s *siteScanner) patterns() int {
 	return len(s.git[len(s.git)-1])
 }
 
+// ErrServerCode is in the error of a Scan of a static site that has the code of a server.
+var ErrServerCode = errors.New("the code of a server")
+
 // withhold returns why a file stays out of the site, or "". It fails for the code of a server, without which the site would not work.
 func (s *siteScanner) withhold(name string, d fs.DirEntry) (why string, err error) {
 	if s == nil {
@@ -187,9 +191,9 @@ func (s *siteScanner) judgeFile(name, served string) (why string, err error) {
 	case err != nil:
 		return "", err
 	case isServer || serverName().MatchString(base) && !(linked && path.Ext(base) == ".py"): // browsers run Python too
-		return "", fmt.Errorf("this looks like a static site, but %s is the code of a server, which would be published and not run. To run it, "+
+		return "", fmt.Errorf("this looks like a static site, but %s is %w, which would be published and not run. To run it, "+
 			"add a Dockerfile, or a Procfile and the file that lists its packages. "+
-			"Otherwise add the line %[1]s to .dockerignore, or !%[1]s to publish it", name)
+			"Otherwise add the line %[1]s to .dockerignore, or !%[1]s to publish it", name, ErrServerCode)
 	case keyName().MatchString(base) && !forBrowsers().MatchString(base) && !linked || keyText().Match(text):
 		return "it may hold secrets", nil
 	case programText().Match(text):
