@@ -120,12 +120,11 @@ func (h *Handlers) PlanCopy(ctx context.Context, job *model.Job, at int64, as, n
 	if err != nil {
 		return nil, err
 	}
-	q := &restoreRequest{who: rpc.PrincipalOf(ctx), snap: snap, namespace: job.Namespace}
-	q.Volume, q.At, q.As, q.NodeID = job.ID+apps.DataSuffix, at, as, nodeID
-	if err := q.find(); err != nil {
+	c := Copy{Namespace: job.Namespace, Volume: job.ID + apps.DataSuffix, At: at, As: as, NodeID: nodeID}
+	q, err := c.request(rpc.PrincipalOf(ctx), snap)
+	if err != nil {
 		return nil, err
 	}
-	q.instant = at
 	var plan backup.RestorePlan
 	body, err := h.planRestore(q, &plan)
 	if err != nil {

@@ -36,7 +36,7 @@ func shippedVolume(snap *state.Snapshot, job *model.Job) *model.HostVolume {
 		return nil
 	}
 	for _, v := range snap.VolumesNamed(job.Namespace, job.ID+apps.DataSuffix) {
-		if v.BackedUp() && !snap.IsSpare(v) && !isUnfilled(snap, v) {
+		if isIncluded(snap, v) {
 			return v
 		}
 	}

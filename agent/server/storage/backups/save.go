@@ -45,9 +45,22 @@ const (
 
 // included returns the volumes that a backup run saves.
 func included(snap *state.Snapshot) []*model.HostVolume {
-	return slices.Collect(seq.Filter(snap.Volumes(state.Range{}), func(v *model.HostVolume) bool {
-		return v.BackedUp() && v.State == model.VolumeReady && !snap.IsSpare(v) && !isUnfilled(snap, v)
-	}))
+	return slices.Collect(seq.Filter(snap.Volumes(state.Range{}), func(v *model.HostVolume) bool { return isIncluded(snap, v) }))
+}
+
+// isIncluded reports whether a volume is saved now, and with it the log of its database.
+func isIncluded(snap *state.Snapshot, v *model.HostVolume) bool {
+	return v.BackedUp() && v.State == model.VolumeReady && !snap.IsSpare(v) && !isUnfilled(snap, v)
+}
+
+// isUnfilled reports whether a volume is that of a database which an upgrade is still filling. Its backup would restore no data.
+func isUnfilled(snap *state.Snapshot, v *model.HostVolume) bool {
+	job := snap.Job(v.Namespace, strings.TrimSuffix(v.Name, apps.DataSuffix))
+	if job == nil || job.Meta[transfer.MetaMadeBy] == "" {
+		return false
+	}
+	op := snap.Operation(job.Meta[transfer.MetaMadeBy])
+	return op != nil && op.Status.Active() && (!op.Final || op.Step == "switch")
 }
 
 // unavailable returns why a volume cannot be read now, or nil.
@@ -423,14 +436,4 @@ func copyKeys(from, to string) error {
 		}
 	}
 	return err
-}
-
-// isUnfilled reports whether a volume is that of a database which an upgrade is still filling. Its backup would restore no data.
-func isUnfilled(snap *state.Snapshot, v *model.HostVolume) bool {
-	job := snap.Job(v.Namespace, strings.TrimSuffix(v.Name, apps.DataSuffix))
-	if job == nil || job.Meta[transfer.MetaMadeBy] == "" {
-		return false
-	}
-	op := snap.Operation(job.Meta[transfer.MetaMadeBy])
-	return op != nil && op.Status.Active() && (!op.Final || op.Step == "switch")
 }
