@@ -169,7 +169,7 @@ func (c *Change) hasBegun(snap *state.Snapshot) bool {
 func (s *Starter) restoreData(ctx context.Context, run *operations.Run, c *Change) error {
 	snap := run.Snapshot()
 	if c.hasBegun(snap) {
-		return awaitRestore(ctx, run)
+		return awaitRestore(ctx, run, c)
 	}
 	begin := new(fsm.BeginRestores)
 	if _, err := begin.UnmarshalMsg(c.App.Begin); err != nil {

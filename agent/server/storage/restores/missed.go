@@ -24,8 +24,8 @@ func writersOf(snap *state.Snapshot, v Volume) []*model.Job {
 func databasesOn(snap *state.Snapshot, volumes []Volume) (names []string) {
 	for _, v := range volumes {
 		for _, job := range writersOf(snap, v) {
-			if job.Meta[apps.MetaDatabase] != "" && !slices.Contains(names, job.ID) {
-				names = append(names, job.ID)
+			if job.Meta[apps.MetaDatabase] != "" {
+				seq.AddOnce(&names, job.ID)
 			}
 		}
 	}

@@ -25,16 +25,12 @@ func restoreOf(snap *state.Snapshot, c *Change, v Volume) *backup.Restore {
 	return nil
 }
 
-func awaitRestore(ctx context.Context, run *operations.Run) error {
-	var c Change
-	if err := run.Data(&c); err != nil {
-		return err
-	}
+func awaitRestore(ctx context.Context, run *operations.Run, c *Change) error {
 	snap := run.Snapshot()
 	var done []string
 	var waiting, skipped error
 	for i, v := range c.Volumes {
-		switch r := restoreOf(snap, &c, v); {
+		switch r := restoreOf(snap, c, v); {
 		case r == nil:
 			return fmt.Errorf("volume %s was deleted, or another restore has taken this one's place", v.Name)
 		case r.Phase == backup.Failed && r.Problem == Cancelled:
@@ -55,7 +51,7 @@ func awaitRestore(ctx context.Context, run *operations.Run) error {
 	if waiting != nil {
 		return waiting
 	}
-	if err := report(ctx, run, snap, &c, done); err != nil {
+	if err := report(ctx, run, snap, c, done); err != nil {
 		return err
 	}
 	return skipped
@@ -84,11 +80,7 @@ func (s *Starter) cancelRestore(ctx context.Context, op *operation.Operation) er
 	return refusal
 }
 
-func awaitPromotion(ctx context.Context, run *operations.Run) error {
-	var c Change
-	if err := run.Data(&c); err != nil {
-		return err
-	}
+func awaitPromotion(ctx context.Context, run *operations.Run, c *Change) error {
 	snap := run.Snapshot()
 	var done []string
 	for _, v := range c.Volumes {
@@ -106,7 +98,7 @@ func awaitPromotion(ctx context.Context, run *operations.Run) error {
 		}
 		done = append(done, fmt.Sprintf("Volume %s is on node %s", v.Name, live.NodeName))
 	}
-	return report(ctx, run, snap, &c, done)
+	return report(ctx, run, snap, c, done)
 }
 
 func (s *Starter) cancelMove(ctx context.Context, op *operation.Operation) error {
