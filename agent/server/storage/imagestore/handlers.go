@@ -88,7 +88,7 @@ func (s *Store) RecordBuilt(ctx context.Context, n *model.Node, i msg.ImportedIm
 	defer s.loading.RUnlock()
 	held, err := s.askHeld(ctx, &msg.ImagesHeldRequest{NodeID: n.ID})
 	if err != nil {
-		return model.Errorf(model.CodeUnavailable, "%v", nodeError(n, err))
+		return nodeUnavailable(n, err)
 	}
 	if held.Blobs[i.Image.Digest] < len(i.Blobs) {
 		return model.Errorf(model.CodeConflict, "the same image was being deleted meanwhile: build it again")

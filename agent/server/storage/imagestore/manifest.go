@@ -21,6 +21,8 @@ const (
 	dockerIndex    = "application/vnd.docker.distribution.manifest.list.v2+json"
 )
 
+var manifestTypes = []string{ociManifest, dockerManifest, ociIndex, dockerIndex}
+
 // Limits of what one manifest adds to the state.
 const (
 	maxBlobs         = 2000
@@ -66,18 +68,17 @@ func parseManifest(body []byte, sentAs string) (*manifest, error) {
 	if m.SchemaVersion != 2 {
 		return nil, invalid("the manifest has schemaVersion %d, and only 2 is supported", m.SchemaVersion)
 	}
-	known := []string{ociManifest, dockerManifest, ociIndex, dockerIndex}
-	if slices.Contains(known, sentAs) && m.MediaType != "" && m.MediaType != sentAs {
+	if slices.Contains(manifestTypes, sentAs) && m.MediaType != "" && m.MediaType != sentAs {
 		return nil, invalid("the manifest is of the type %.100q, and was sent as %s", m.MediaType, sentAs)
 	}
-	if m.MediaType == "" && slices.Contains(known, sentAs) {
+	if m.MediaType == "" && slices.Contains(manifestTypes, sentAs) {
 		m.MediaType = sentAs
 	} else if m.MediaType == "" && m.Config != nil {
 		m.MediaType = ociManifest
 	}
 	m.MediaType = cmp.Or(m.MediaType, ociIndex)
 	switch isIndex := m.MediaType == ociIndex || m.MediaType == dockerIndex; {
-	case !slices.Contains(known, m.MediaType):
+	case !slices.Contains(manifestTypes, m.MediaType):
 		return nil, invalid("manifests of the type %.100q are not supported", m.MediaType)
 	case isIndex && (m.Config != nil || m.Layers != nil), !isIndex && (m.Config == nil || m.Manifests != nil): // clients would disagree on it
 		return nil, invalid("an index has only manifests, and any other manifest has a config and layers")
@@ -151,7 +152,7 @@ func (c *contents) add(ctx context.Context, m *manifest, depth int) error {
 }
 
 func (c *contents) addChild(ctx context.Context, d descriptor, depth int) error {
-	if !slices.Contains([]string{ociManifest, dockerManifest, ociIndex, dockerIndex}, d.MediaType) { // BuildKit lists its cache's blobs so
+	if !slices.Contains(manifestTypes, d.MediaType) { // BuildKit lists its cache's blobs so
 		return nil
 	}
 	if c.visited[d.Digest] {

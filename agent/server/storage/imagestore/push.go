@@ -144,7 +144,7 @@ func (s *Store) admitInTurn(ctx context.Context, put *fsm.PutImage, prepare func
 		return source(blob, func(in io.Reader) error { return sendBlob(send, in) })
 	})
 	if err != nil {
-		return model.Errorf(model.CodeUnavailable, "%v", nodeError(n, err))
+		return nodeUnavailable(n, err)
 	}
 	return s.propose(ctx, put)
 }

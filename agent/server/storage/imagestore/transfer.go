@@ -135,6 +135,11 @@ func nodeError(n *model.Node, err error) error {
 	return cmp.Or(rpc.NodeFailure(n.Name, err), fmt.Errorf("node %s: %w", n.Name, err))
 }
 
+// nodeUnavailable is nodeError for a caller that should try again, whatever code the node has given.
+func nodeUnavailable(n *model.Node, err error) error {
+	return model.Errorf(model.CodeUnavailable, "%v", nodeError(n, err))
+}
+
 // Deliver brings an image to a node, unless the image is not the cluster's or the node is too old.
 func (s *Store) Deliver(ctx context.Context, nodeID, namespace, digest string) error {
 	snap := s.cfg.State.Snapshot()

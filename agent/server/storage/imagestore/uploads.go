@@ -111,7 +111,7 @@ func unreachable(n *model.Node, err error) error {
 	if slices.Contains([]model.Code{model.CodeInvalid, model.CodeNotFound, model.CodeConflict}, model.CodeOf(err)) {
 		return err
 	}
-	return model.Errorf(model.CodeUnavailable, "%v", nodeError(n, err))
+	return nodeUnavailable(n, err)
 }
 
 // holderOf returns one of a namespace's images that has a blob, or nil. It prefers one with a name, which is not about to be collected.
@@ -161,7 +161,7 @@ func (g *registry) locate(ctx context.Context, digests ...string) (map[string]pl
 	defer cancel()
 	out, err := msg.ClientUploaded.Call(ctx, g.cfg.ReadyNode(n.ID), &msg.UploadedRequest{NodeID: n.ID, Uploader: g.uploader(), Digests: others})
 	if err != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "%v", nodeError(n, err))
+		return nil, nodeUnavailable(n, err)
 	}
 	for digest, size := range out.Sizes {
 		places[digest] = place{blob: images.Blob{Digest: digest, Size: size}}
@@ -180,7 +180,7 @@ func (g *registry) read(ctx context.Context, p place, consume func(io.Reader) er
 	}
 	fault, err := readFrom(ctx, g.opener(msg.ImageBlobRequest{NodeID: n.ID, Uploader: new(g.uploader())}), p.blob, consume)
 	if fault != nil {
-		return model.Errorf(model.CodeUnavailable, "%v", nodeError(n, fault))
+		return nodeUnavailable(n, fault)
 	}
 	return err
 }
