@@ -110,14 +110,6 @@ func (v *visit) request() *msg.LoginRequest {
 	return r
 }
 
-func (v *visit) setCookie(name, value string, life time.Duration) {
-	cookie := &http.Cookie{Name: name, Value: value, Path: "/", Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode, MaxAge: -1}
-	if life >= time.Second {
-		cookie.MaxAge = int(life.Seconds())
-	}
-	http.SetCookie(v.w, cookie)
-}
-
 // proceed sends a visitor on who is known and admitted, and shows the form to any other.
 func (v *visit) proceed(r *msg.LoginRequest) error {
 	out, err := msg.LoginVisit.Call(v.ctx, v.servers, r)
@@ -129,7 +121,7 @@ func (v *visit) proceed(r *msg.LoginRequest) error {
 	case out.Name == "":
 		return v.showForm(http.StatusOK, "")
 	}
-	v.setCookie(sessionCookie, out.Session, time.Until(time.Unix(out.Expires, 0)))
+	pass.SetCookie(v.w, sessionCookie, out.Session, time.Until(time.Unix(out.Expires, 0)))
 	switch {
 	case v.to == nil:
 		v.show(http.StatusOK, "Logged in", paragraph("You are logged in as "+out.Name+".")+logoutLink)
@@ -189,7 +181,7 @@ func (v *visit) beginSignOn() error {
 	if err != nil {
 		return err
 	}
-	v.setCookie(attemptCookieOf(provider.Query().Get("state")), attempt.Encode(), attemptLife)
+	pass.SetCookie(v.w, attemptCookieOf(provider.Query().Get("state")), attempt.Encode(), attemptLife)
 	http.Redirect(v.w, v.r, out.AuthURL, http.StatusSeeOther)
 	return nil
 }
@@ -202,7 +194,7 @@ func (v *visit) finishSignOn() error {
 	if err != nil {
 		return model.Errorf(model.CodeInvalid, "this browser has not begun this login, or took too long: open the app's address again")
 	}
-	v.setCookie(cookie.Name, "", 0)
+	pass.SetCookie(v.w, cookie.Name, "", 0)
 	attempt, _ := url.ParseQuery(cookie.Value) // what is malformed fails the servers' check
 	v.to = nil
 	if err := v.setDestination(attempt.Get("to"), attempt.Get("state")); err != nil {
@@ -230,7 +222,7 @@ func (v *visit) logOut() error {
 	if r.Session != "" {
 		_, err := msg.LoginEnd.Call(v.ctx, v.servers, r)
 		if model.CodeOf(err) == model.CodeInvalid {
-			v.setCookie(sessionCookie, "", 0)
+			pass.SetCookie(v.w, sessionCookie, "", 0)
 			v.show(http.StatusOK, "Logged out here", alert("This browser is logged out, but "+err.Error()+"."))
 			return nil
 		}
@@ -238,7 +230,7 @@ func (v *visit) logOut() error {
 			return model.Errorf(model.CodeOf(err), "you are not logged out everywhere yet, so load this page again: %w", err)
 		}
 	}
-	v.setCookie(sessionCookie, "", 0)
+	pass.SetCookie(v.w, sessionCookie, "", 0)
 	v.show(http.StatusOK, "Logged out", paragraph("You are logged out."))
 	return nil
 }

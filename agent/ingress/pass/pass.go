@@ -11,6 +11,7 @@ import (
 	"crypto/rsa"
 	"errors"
 	"math/big"
+	"net/http"
 	"slices"
 	"time"
 
@@ -84,6 +85,15 @@ func (c *Claims) Admitted(namespace string, login *model.RouteLogin) bool {
 		return c.Proof.Reads
 	}
 	return slices.ContainsFunc(login.Roles, func(role string) bool { return slices.Contains(c.Roles, role) })
+}
+
+// SetCookie sets a cookie of the login page or of a host with a login. It deletes one whose life is below a second.
+func SetCookie(w http.ResponseWriter, name, value string, life time.Duration) {
+	cookie := &http.Cookie{Name: name, Value: value, Path: "/", Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode, MaxAge: -1}
+	if life >= time.Second {
+		cookie.MaxAge = int(life.Seconds())
+	}
+	http.SetCookie(w, cookie)
 }
 
 // PublicKey decodes the public half of a signing key.

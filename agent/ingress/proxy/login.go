@@ -59,11 +59,7 @@ func (x *exchange) ownCookie(prefix string) string {
 
 // setOwnCookie sets a cookie, or deletes it if its life is not above zero.
 func (x *exchange) setOwnCookie(name, value string, life time.Duration) {
-	cookie := &http.Cookie{Name: name, Value: value, Path: "/", Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode, MaxAge: -1}
-	if life >= time.Second {
-		cookie.MaxAge = int(life.Seconds())
-	}
-	http.SetCookie(x, cookie)
+	pass.SetCookie(x, name, value, life)
 	x.Header().Set("Cache-Control", "no-store")
 }
 
