@@ -126,7 +126,7 @@ func nameOf(t *acl.Token) string {
 func describe(snap *state.Snapshot, t *acl.Token, namespace string, signed jwt.Claims) *pass.Claims {
 	c := &pass.Claims{Claims: signed, Name: nameOf(t), Roles: identity.RolesOf(snap, t), Admin: t.Type == acl.TokenManagement}
 	c.Subject = t.AccessorID
-	if p := t.Person; p != nil { // each login makes a new token, and an app needs to know the person again
+	if p := t.Person; p != nil && p.Subject != "" { // each login makes a new token, and an app needs to know the person again
 		c.Subject = p.Method + ":" + p.Subject
 	}
 	who := &acl.Principal{Rules: identity.RulesOf(snap, t)}
