@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/apps/releases"
 	"github.com/steppe-project/steppe/agent/server/apps/settings"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/apps/overview"
@@ -72,9 +73,7 @@ func (q *Queries) statusOfApp(snap *state.Snapshot, namespace, name string) (*ov
 	}
 	for _, job := range app.jobs {
 		for _, region := range job.Multiregion.Names() {
-			if !slices.Contains(s.Regions, region) {
-				s.Regions = append(s.Regions, region)
-			}
+			seq.AddOnce(&s.Regions, region)
 		}
 	}
 	return s, nil

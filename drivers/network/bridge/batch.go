@@ -85,6 +85,4 @@ func linkUp(index int) *nl.IfInfomsg {
 
 func numberAttr(kind, value int) *nl.RtAttr { return nl.NewRtAttr(kind, nl.Uint32Attr(uint32(value))) }
 
-func bytesAttr(kind int, value []byte) *nl.RtAttr { return nl.NewRtAttr(kind, value) }
-
 func textAttr(kind int, value string) *nl.RtAttr { return nl.NewRtAttr(kind, nl.ZeroTerminated(value)) }

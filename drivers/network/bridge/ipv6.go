@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
@@ -273,7 +274,7 @@ func declinesIPv6() bool {
 func neighbourRequest(index int, addr netip.Addr, at net.HardwareAddr) routeChange {
 	header := &netlink.Ndmsg{Family: unix.AF_INET6, Index: uint32(index), State: netlink.NUD_PERMANENT}
 	return newChange("neighbour "+addr.String(), unix.RTM_NEWNEIGH, createOrReplace, header,
-		bytesAttr(unix.NDA_DST, addr.AsSlice()), bytesAttr(unix.NDA_LLADDR, at))
+		nl.NewRtAttr(unix.NDA_DST, addr.AsSlice()), nl.NewRtAttr(unix.NDA_LLADDR, at))
 }
 
 // forgetNeighbour removes what joinIPv6 has told the machine.

@@ -166,8 +166,8 @@ func notRunning(snap *state.Snapshot, p *loss.Plan) (jobs []*model.Job) {
 	for _, d := range p.Data {
 		for _, id := range d.Jobs {
 			job := snap.Job(d.Namespace, id)
-			if job != nil && !blocked[model.NamespacedID{Namespace: d.Namespace, ID: id}] && !runs(snap, job, p.NodeID) && !slices.Contains(jobs, job) {
-				jobs = append(jobs, job)
+			if job != nil && !blocked[model.NamespacedID{Namespace: d.Namespace, ID: id}] && !runs(snap, job, p.NodeID) {
+				seq.AddOnce(&jobs, job)
 			}
 		}
 	}

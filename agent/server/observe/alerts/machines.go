@@ -194,14 +194,13 @@ func (p *pass) certificate(host string) report {
 		rep.about.Namespace, rep.about.JobID = e.Namespace, e.JobID
 		break
 	}
-	day := func(at int64) string { return time.Unix(0, at).UTC().Format("2006-01-02 15:04 UTC") }
 	f := finding{kind: alert.CertificateEnds, severity: alert.Warning, after: expiryAfter,
 		next: command("route status", cmp.Or(rep.about.Namespace, model.DefaultNamespace), host)}
 	notice := c.NotAfter - min(int64(expiryNotice), (c.NotAfter-c.NotBefore)/expiryShare)
 	switch {
 	case c.Lapsed != 0:
 		f.severity = alert.Critical
-		f.cause = "it has had no certificate that browsers trust since " + day(c.Lapsed)
+		f.cause = "it has had no certificate that browsers trust since " + minute(c.Lapsed)
 	case !c.Trusted() && c.Problem != "":
 		f.kind = alert.NoCertificate
 		f.cause = "it has no certificate that browsers trust"
@@ -210,12 +209,12 @@ func (p *pass) certificate(host string) report {
 	case p.now.UnixNano() < notice && c.Problem != "":
 		f.kind = alert.RenewalFailed
 		f.after = renewalAfter
-		f.cause = "its certificate is valid until " + day(c.NotAfter) + ", and is not being renewed"
+		f.cause = "its certificate is valid until " + minute(c.NotAfter) + ", and is not being renewed"
 	case p.now.UnixNano() < notice:
 		rep.again = time.Duration(notice - p.now.UnixNano())
 		return rep
 	default:
-		f.cause = "its certificate expires on " + day(c.NotAfter)
+		f.cause = "its certificate expires on " + minute(c.NotAfter)
 	}
 	if c.Problem != "" {
 		f.cause += ": " + c.Problem

@@ -55,7 +55,7 @@ func (p *pass) standbyAge(v *model.HostVolume, s *model.VolumeStandby) report {
 		return rep // a first copy may be slow; a volume with no interval uses another volume's
 	case s.At != 0:
 		cause = fmt.Sprintf("its standby on node %s is of %s: %s",
-			s.NodeName, time.Unix(0, s.At).UTC().Format("2006-01-02 15:04 UTC"), cmp.Or(s.Problem, "the renewal is still under way"))
+			s.NodeName, minute(s.At), cmp.Or(s.Problem, "the renewal is still under way"))
 	}
 	rep.findings = []finding{{kind: alert.StandbyBehind, severity: alert.Warning, cause: cause, next: command("volume status", v.Namespace, v.Name)}}
 	return rep

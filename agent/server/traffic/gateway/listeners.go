@@ -114,8 +114,8 @@ func (l *listener) readKinds() {
 	for _, ref := range l.AllowedRoutes.Kinds {
 		if key := ref.key(kube.Key{Group: kube.Gateway}); key.Group != kube.Gateway || !slices.Contains(known, key.Kind) {
 			l.badKind = problemf("InvalidRouteKinds", "The listener cannot take a %s: the ingress serves HTTPRoutes and GRPCRoutes.", key.Kind)
-		} else if !slices.Contains(l.kinds, key.Kind) {
-			l.kinds = append(l.kinds, key.Kind)
+		} else {
+			seq.AddOnce(&l.kinds, key.Kind)
 		}
 	}
 }

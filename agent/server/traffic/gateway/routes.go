@@ -189,8 +189,8 @@ func (r *route) accepted(through *parent, stored []*routing.Entry) (refusal prob
 	stored = seq.Select(stored, func(e *routing.Entry) bool { return slices.Contains(through.hosts, e.Host) })
 	lacks = slices.Clone(r.lacks)
 	for _, e := range stored {
-		if !e.Served() && !slices.Contains(lacks, e.Problem+".") {
-			lacks = append(lacks, e.Problem+".")
+		if !e.Served() {
+			seq.AddOnce(&lacks, e.Problem+".")
 		}
 	}
 	if len(stored) > 0 && !slices.ContainsFunc(stored, (*routing.Entry).Served) {

@@ -24,9 +24,7 @@ func unsupported(format string, args ...any) problem {
 }
 
 func (r *route) lack(format string, args ...any) {
-	if text := fmt.Sprintf(format, args...); !slices.Contains(r.lacks, text) {
-		r.lacks = append(r.lacks, text)
-	}
+	seq.AddOnce(&r.lacks, fmt.Sprintf(format, args...))
 }
 
 // readRules returns an entry without a host for each match and backend.
