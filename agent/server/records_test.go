@@ -134,3 +134,19 @@ func TestALoginCoversAllServicesOfItsHost(t *testing.T) {
 		s.want(fmt.Sprint(step, ": they share the password"), user("api") == user("web"), step.shared)
 	}
 }
+
+func TestAFailedReleaseClaimsNoServiceThatIsGone(t *testing.T) {
+	s := newShop(t, 1)
+	s.await(s.begin(deploy("one", web("a"))), apps.Live)
+	s.fate["web-release b"] = "crash"
+	s.want("the release that serves", s.await(s.begin(withCommand(deploy("one", web("b")))), apps.Failed).Serving, 1)
+
+	s.fate["web-release c"], s.fate["web a"] = "wait", "wait"
+	third := s.begin(withCommand(deploy("one", web("c"))))
+	s.instance("web-release", "c")
+	gone := &model.AllocUpdate{ID: s.instance("web", "a").ID, ClientStatus: model.ClientFailed}
+	s.must(msg.NodeUpdateAllocs.Call(s.t.Context(), s.call,
+		&msg.NodeUpdateAllocsRequest{NodeID: s.node.ID, SecretID: s.node.SecretID, Updates: []*model.AllocUpdate{gone}}))
+	s.fate["web-release c"] = "crash"
+	s.want("the release that serves", s.await(third, apps.Failed).Serving, 0)
+}

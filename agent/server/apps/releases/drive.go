@@ -95,6 +95,7 @@ func (p *pass) step() {
 		p.Status, p.Serving = apps.Failed, 0
 	case f != nil:
 		p.fail(f)
+		p.checkServing()
 	case !done:
 	case p.Status == apps.TakingBack:
 		p.Status = ending(p.Work)

@@ -61,6 +61,18 @@ func (p *pass) fail(f *failure) {
 	}
 }
 
+// checkServing keeps a release that has ended from claiming that another serves, if what worked before it has been lost meanwhile.
+func (p *pass) checkServing() {
+	stillWorks := func(id string) bool {
+		job := p.snap.Job(p.Namespace, id)
+		return job != nil && works(p.snap, job)
+	}
+	if p.Status == apps.Failed && p.Serving > 0 && !p.Withdrawn && !slices.ContainsFunc(p.Work.Working, stillWorks) {
+		p.say("v%d stays live, but none of its instances runs", p.Serving)
+		p.Serving = 0
+	}
+}
+
 // maxDropped bounds the settings that a failed release names.
 const maxDropped = 20
 
