@@ -71,11 +71,11 @@ type Handlers struct{ cfg Config }
 func New(cfg Config) *Handlers {
 	h := &Handlers{cfg: cfg}
 	cfg.Driver.Add(operations.Kind{Name: kind, Steps: []operations.Step{
-		{Name: "remove", Run: step(h.remove), Limit: 10 * time.Minute},
-		{Name: "begin", Run: step(h.begin)},
-		{Name: "data", Run: step(awaitData)},
-		{Name: "apps", Run: step(awaitApps)},
-		{Name: "report", Run: step(h.report)},
+		{Name: "remove", Run: operations.Decoded(h.remove), Limit: 10 * time.Minute},
+		{Name: "begin", Run: operations.Decoded(h.begin)},
+		{Name: "data", Run: operations.Decoded(awaitData)},
+		{Name: "apps", Run: operations.Decoded(awaitApps)},
+		{Name: "report", Run: operations.Decoded(h.report)},
 	}})
 	return h
 }

@@ -28,17 +28,6 @@ const (
 	mostOutcomes = 140
 )
 
-// step gives a step the plan, in which the steps note what goes wrong.
-func step(do func(context.Context, *operations.Run, *loss.Plan) error) func(context.Context, *operations.Run) error {
-	return func(ctx context.Context, run *operations.Run) error {
-		var p loss.Plan
-		if err := run.Data(&p); err != nil {
-			return err
-		}
-		return do(ctx, run, &p)
-	}
-}
-
 // remove comes first, because the volumes of a node that may return are not given to others at once.
 func (h *Handlers) remove(ctx context.Context, run *operations.Run, p *loss.Plan) error {
 	if err := h.checkStillGone(run.Snapshot(), p); err != nil {

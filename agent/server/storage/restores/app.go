@@ -35,24 +35,14 @@ type AppChange struct {
 
 func (s *Starter) appKind() operations.Kind {
 	return operations.Kind{
-		Name: apps.OperationRestore, Needs: rpc.Can(acl.Namespace, acl.HostVolumeDelete), Cancel: s.cancelAppRestore, Undo: withChange(s.undoAppRestore),
+		Name: apps.OperationRestore, Needs: rpc.Can(acl.Namespace, acl.HostVolumeDelete), Cancel: s.cancelAppRestore, Undo: operations.Decoded(s.undoAppRestore),
 		Steps: []operations.Step{
-			{Name: "stop", Run: withChange(s.stopApp), Limit: startLimit},
-			{Name: "restore", Run: withChange(s.restoreData)},
+			{Name: "stop", Run: operations.Decoded(s.stopApp), Limit: startLimit},
+			{Name: "restore", Run: operations.Decoded(s.restoreData)},
 			{Name: "start", Run: s.eachDatabase(Logins.AwaitLogin), Limit: startLimit, Final: true},
-			{Name: "release", Run: withChange(s.rollBack)},
+			{Name: "release", Run: operations.Decoded(s.rollBack)},
 			{Name: "apps", Run: s.eachDatabase(Logins.UpdateApps), Limit: startLimit},
 		},
-	}
-}
-
-func withChange(do func(context.Context, *operations.Run, *Change) error) func(context.Context, *operations.Run) error {
-	return func(ctx context.Context, run *operations.Run) error {
-		var c Change
-		if err := run.Data(&c); err != nil {
-			return err
-		}
-		return do(ctx, run, &c)
 	}
 }
 

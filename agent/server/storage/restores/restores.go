@@ -64,12 +64,12 @@ func New(driver *operations.Driver, writer proposal.Writer) *Starter {
 	for _, name := range []string{JobRestore, VolumeRestore} {
 		driver.Add(operations.Kind{
 			Name: name, Needs: rpc.Can(acl.Namespace, acl.HostVolumeDelete), Cancel: s.cancelRestore,
-			Steps: append([]operations.Step{{Name: "restore", Run: withChange(awaitRestore)}}, after...),
+			Steps: append([]operations.Step{{Name: "restore", Run: operations.Decoded(awaitRestore)}}, after...),
 		})
 	}
 	driver.Add(operations.Kind{
 		Name: Promotion, Needs: msg.VolumePromote.Needs, Cancel: s.cancelMove,
-		Steps: append([]operations.Step{{Name: "promote", Run: withChange(awaitPromotion)}}, after...),
+		Steps: append([]operations.Step{{Name: "promote", Run: operations.Decoded(awaitPromotion)}}, after...),
 	})
 	driver.Add(s.appKind())
 	return s
@@ -139,7 +139,7 @@ func requestFor(snap *state.Snapshot, c Change) operations.Request {
 }
 
 func (s *Starter) eachDatabase(do func(Logins, context.Context, *operations.Run, string) error) func(context.Context, *operations.Run) error {
-	return withChange(func(ctx context.Context, run *operations.Run, c *Change) error {
+	return operations.Decoded(func(ctx context.Context, run *operations.Run, c *Change) error {
 		for _, name := range databasesOn(run.Snapshot(), c.Volumes) {
 			if err := do(s.Logins, ctx, run, name); retry.Transient(err) {
 				return err
