@@ -57,6 +57,14 @@ func (q *restoreRequest) noteTime() {
 	}
 }
 
+// hasLogToInstant reports whether a backup and its log give the data of exactly the requested instant.
+func (q *restoreRequest) hasLogToInstant() bool {
+	reaches := func(p backup.Point) bool {
+		return p.Base != nil && p.At <= q.instant && q.snap.BackupLog(p.Base.LogID).Extends(p) && q.snap.BackupLog(p.Base.LogID).Reach(p) >= q.instant
+	}
+	return slices.ContainsFunc(q.sources, func(v *backup.Volume) bool { return slices.ContainsFunc(v.Points, reaches) })
+}
+
 // addLog makes a plan apply a database's log: as close to the requested time as a log comes, or to its end if the data is lost
 // and no time was named. A restore of data that is still there is meant to go back, and so gets only its backup.
 func (q *restoreRequest) addLog(plan *backup.RestorePlan) {

@@ -97,3 +97,23 @@ func TestALogThatStaysBehindGainsTime(t *testing.T) {
 		}
 	}
 }
+
+func TestAnAppsFilesNeedNoBackupOfADatabaseWhoseLogReachesTheTime(t *testing.T) {
+	store := state.New()
+	x := store.Begin(1)
+	x.Put(&backup.Log{ID: "log", End: 900, Through: 50})
+	x.Publish()
+	for instant, want := range map[int64]string{40: "2", 60: "1"} {
+		request := func(points ...backup.Point) *restoreRequest {
+			q := &restoreRequest{snap: store.Snapshot(), sources: []*backup.Volume{{Points: points}}, instant: instant}
+			q.At = instant
+			return q
+		}
+		database := request(backup.Point{ID: "a", RunID: "1", At: 10, Base: &backup.LogBase{LogID: "log", Position: 1}})
+		uploads := request(backup.Point{ID: "c", RunID: "2", At: 20}, backup.Point{ID: "b", RunID: "1", At: 10})
+		a := &appRestore{jobRestore: jobRestore{snap: store.Snapshot(), volumes: []*restoreRequest{database, uploads}}}
+		if err := a.chooseWholeRun(); err != nil || uploads.runID != want {
+			t.Errorf("at %d the files are those of the run %q, want %q: %v", instant, uploads.runID, want, err)
+		}
+	}
+}

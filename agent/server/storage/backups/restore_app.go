@@ -123,12 +123,16 @@ func (a *appRestore) nameOf(volume string) string {
 }
 
 // chooseWholeRun selects the newest run of the requested time that has saved every volume. A run can lack some, because it
-// was made for a release, or has failed in part.
+// was made for a release or a fork, or has failed in part. It need not have a database whose log reaches the time.
 func (a *appRestore) chooseWholeRun() error {
 	a.chooseRun()
-	saved := make([]map[string]backup.Point, len(a.volumes)) // by run
+	volumes := seq.Select(a.volumes, func(q *restoreRequest) bool { return !q.hasLogToInstant() })
+	if len(volumes) == 0 {
+		return nil
+	}
+	saved := make([]map[string]backup.Point, len(volumes)) // by run
 	var newest backup.Point
-	for i, q := range a.volumes {
+	for i, q := range volumes {
 		from, last, err := q.choose()
 		if err != nil && slices.ContainsFunc(a.volumes, (*restoreRequest).hasBackup) {
 			return model.Errorf(model.CodeOf(err), "nothing was restored, because %w. To restore the rest, give -keep %s", err, a.nameOf(q.sources[0].Name))
@@ -152,7 +156,7 @@ func (a *appRestore) chooseWholeRun() error {
 		if run != newest.RunID {
 			a.warn("The later backup of %s is passed over, because it has only a part of the app's data.", day(newest.At))
 		}
-		for _, q := range a.volumes {
+		for _, q := range volumes {
 			q.runID, q.PointID, q.At = run, run, 0
 		}
 		return nil
