@@ -22,7 +22,7 @@ var exportCommand = &base.Command{
 	Long: "docker compose up runs the project, and so does steppe deploy on another cluster. The command names what Compose cannot express. " +
 		"DIR must be new, and is APP-export by default. It holds the app's secrets, so only you may read it.",
 	Example: "steppe app export shop\nsteppe app export -no-data shop ~/shop-compose",
-	New:     func() base.Runner { return &exporting{} },
+	New:     func() base.Runner { return &exporting{} }, StopsSlowly: true, // it removes what it has written, with the secrets
 }
 
 type exporting struct{ noData, round bool }
