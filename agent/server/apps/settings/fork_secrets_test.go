@@ -42,6 +42,7 @@ func TestHoldersOfPasswords(t *testing.T) {
 
 func TestPlainValues(t *testing.T) {
 	for variable, want := range map[string]bool{
+		"APP_FOLDER=/home/app/web": true, "FLASK_APP=project/__init__.py": true,
 		"WEB_CONCURRENCY=1": true, "LOG_LEVEL=info": true, "DATABASE_URL=sqlite:////data/db.sqlite3": true, "POSTGRES_USER=wiki": true, "PORT=8080": true,
 		"ADMIN_PASSWORD=test": false, "PIN=4711": false, "STRIPE=hunter": false, "API_KEY_NAME=a": false, "DB=postgres://a:b@c": false,
 		"WEBHOOK=https://hooks.example.com/T0/B0/x": false, "STRIPE_CLIENT=sk_live_51HabcdefGHIJKLMN": false,
