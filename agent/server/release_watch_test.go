@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
@@ -69,7 +70,7 @@ func (v *visits) Confirm(probe.Page, string) probe.Outcome {
 }
 
 // judged returns what the leader would make of a watched release, some time after it went live.
-func (s *shop) judged(number int, after time.Duration, v *visits) apps.Release {
+func (s *shop) judged(number int, after time.Duration, v releases.Senses) apps.Release {
 	r := s.release(number)
 	s.want("the release is watched", r.WatchedUntil != 0, true)
 	commands := releases.Next(s.store.Snapshot(), r, time.Unix(0, r.Work.Began).Add(after), "", v, func([]fsm.Body) error { return nil })
@@ -77,6 +78,42 @@ func (s *shop) judged(number int, after time.Duration, v *visits) apps.Release {
 		return r.Release
 	}
 	return commands[len(commands)-1].(*fsm.PutRelease).Release
+}
+
+// front stands in for the leader's requests to a service that has not changed.
+type front struct {
+	visits
+	before, after probe.Outcome
+}
+
+func (f *front) Confirm(_ probe.Page, occasion string) probe.Outcome {
+	if strings.HasPrefix(occasion, "before") {
+		return f.before
+	}
+	return f.after
+}
+
+func TestAServiceIsJudgedByThePageInFrontOfIt(t *testing.T) {
+	s := newShop(t, 1)
+	s.await(s.begin(deploy("one", web("a"), worker("back", "a"))), apps.Live)
+	s.await(s.begin(deploy("one", web("a"), worker("back", "b"))), apps.Live)
+	a := s.instance("web", "a")
+	s.update(&model.AllocUpdate{ID: a.ID, TaskStates: a.TaskStates, Services: []*model.AllocService{{ID: "_nomad-task-" + a.ID + "-group-web-http", Name: "web"}}})
+	good, bad := probe.Outcome{Done: true}, probe.Outcome{Done: true, Failed: true, Text: "answers with status 500"}
+	starting := probe.Outcome{Done: true, Failed: true, Starting: true, Text: "answers with status 502"}
+	for name, c := range map[string]struct {
+		before, after probe.Outcome
+		since         time.Duration
+		withdrawn     bool
+	}{
+		"it has broken":     {good, bad, 40 * time.Second, true},
+		"it works":          {good, good, 40 * time.Second, false},
+		"it was broken":     {bad, bad, 40 * time.Second, false},
+		"it has just begun": {good, bad, time.Second, false},
+		"it is starting":    {good, starting, 40 * time.Second, false},
+	} {
+		s.want(name, s.judged(2, c.since, &front{before: c.before, after: c.after}).Withdrawn, c.withdrawn)
+	}
 }
 
 func TestLateCrashTakesAReleaseBack(t *testing.T) {

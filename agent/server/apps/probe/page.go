@@ -47,6 +47,10 @@ type answer struct {
 
 func (a answer) isError() bool { return a.status >= http.StatusInternalServerError }
 
+func (a answer) isStarting() bool {
+	return a.status >= http.StatusBadGateway && a.status <= http.StatusGatewayTimeout
+}
+
 // Ask requests a page once, and waits for its status. That is 0 if the instance could not be asked.
 func (p *Prober) Ask(ctx context.Context, page Page) int { return p.get(ctx, page).status }
 

@@ -36,6 +36,8 @@ type Outcome struct {
 	Text string
 	// Rejected is set by Confirm for the status 400, with which frameworks answer for a host that they do not know.
 	Rejected bool
+	// Starting is set by Confirm for the statuses with which a web server answers while the program behind it starts.
+	Starting bool
 }
 
 // Config is what a Prober needs.
@@ -115,7 +117,7 @@ func (p *Prober) Compare(fresh, old Page) Outcome {
 			if before := p.get(ctx, old); before.problem != "" {
 				return Outcome{Text: got.problem + ", and the old instance " + before.problem}
 			}
-			starting := got.status >= http.StatusBadGateway && got.status <= http.StatusGatewayTimeout && time.Since(began) < warmUp
+			starting := got.isStarting() && time.Since(began) < warmUp
 			if round >= rounds && !starting || !wake.Sleep(ctx, pause) {
 				return Outcome{Failed: true, Text: got.problem}
 			}
@@ -137,7 +139,7 @@ func (p *Prober) Confirm(page Page, occasion string) Outcome {
 	return p.order(fmt.Sprint("confirm ", page.key(), occasion), func(ctx context.Context) Outcome {
 		for round := 1; ; round++ {
 			if got := p.get(ctx, page); !got.isError() || round == rounds || !wake.Sleep(ctx, pause) {
-				return Outcome{Failed: got.isError(), Text: got.problem, Rejected: got.status == http.StatusBadRequest}
+				return Outcome{Failed: got.isError(), Text: got.problem, Rejected: got.status == http.StatusBadRequest, Starting: got.isStarting()}
 			}
 		}
 	})

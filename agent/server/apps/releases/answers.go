@@ -102,7 +102,7 @@ func (p *pass) compare(job *model.Job, d *model.Deployment, group string) (passe
 }
 
 // triedFirstPage reports whether source code that replaces nothing has been asked for a page. With nothing to go back to, an error
-// is only a warning, and a slow answer is not awaited.
+// or silence is only a warning.
 func (p *pass) triedFirstPage() bool {
 	job := p.snap.Job(p.Namespace, p.App)
 	if !p.Work.Watch || len(p.Work.Working) > 0 || job == nil || job.Meta[apps.MetaProcess] == "" {
@@ -115,7 +115,7 @@ func (p *pass) triedFirstPage() bool {
 	for e := range p.snap.RoutesOfJob(job.Namespace, job.ID) {
 		if page, serves := PageOf(e, a); serves {
 			outcome := p.senses.Confirm(page, "first")
-			if outcome.Done && outcome.Failed {
+			if outcome.Done && outcome.Text != "" {
 				p.say("WARNING: at GET %s, %s %s: see steppe logs %s", page.Path, job.ID, outcome.Text, hint.InNamespace(job.Namespace, job.ID))
 			} else if outcome.Done && outcome.Rejected {
 				p.say("WARNING: at GET %s, %s answers 400: its code may not allow the host %s", page.Path, job.ID, page.Host)

@@ -88,6 +88,7 @@ func (p *pass) step() {
 	if p.Status == apps.Starting && p.overtaken() {
 		return
 	}
+	p.askFronts()
 	done, f := p.progress()
 	switch {
 	case f != nil && p.Status == apps.TakingBack:

@@ -150,7 +150,7 @@ func (p *pass) fault(id string) *failure {
 	if f := cmp.Or(p.crashes(job, fresh, old), p.failingChecks(job, fresh)); f != nil || p.now.UnixNano() > p.WatchedUntil {
 		return f
 	}
-	return p.errorJump(job, fresh, old)
+	return cmp.Or(p.errorJump(job, fresh, old), p.brokenFront(job, fresh))
 }
 
 // exit is an end of a task that nobody has asked for.
