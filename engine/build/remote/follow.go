@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/builds"
+	"github.com/steppe-project/steppe/model/logsearch"
 )
 
 const (
@@ -101,7 +103,28 @@ func CopyRest(ctx context.Context, c *api.Client, allocID string, request *api.O
 	if err == nil {
 		return nil
 	}
-	return CopyLog(ctx, c, allocID, request, log)
+	err = CopyLog(ctx, c, allocID, request, log)
+	if model.CodeOf(err) == model.CodeNotFound && request.Cursor == "" && copyArchive(ctx, c, allocID, request.Task, log) {
+		return nil
+	}
+	return err
+}
+
+// copyArchive copies the output of an allocation that its node has collected, as one with a full disk does at once. It reports whether
+// that was there, and complete.
+func copyArchive(ctx context.Context, c *api.Client, allocID, task string, log io.Writer) (found bool) {
+	for frame, err := range c.SearchLogs(ctx, logsearch.Query{Name: allocID, Task: task}, nil) {
+		if err != nil || len(frame.Notes) > 0 {
+			return false
+		}
+		for _, line := range frame.Lines {
+			found = true
+			if _, err := fmt.Fprintf(log, "%s\n", bytes.TrimSuffix(line.Data, []byte("\n"))); err != nil {
+				return false
+			}
+		}
+	}
+	return found
 }
 
 // Unread explains an error of CopyLog, which may be nil.
