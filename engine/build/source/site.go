@@ -31,7 +31,7 @@ var (
 	dumpName = lazy.Regexp(`(?i)\.(sql|dump|dmp|sqlite3?|db|mdb|rdb|bson|bak|backup|old|orig|save|swp|log)(-wal|-shm)?(\.(\d+|` + archives + `))*$|` +
 		`[~#]$|(^|/)(error_log|nohup\.out)$|(backup|dump).*\.(` + archives + `)$`)
 	dumpText    = lazy.Regexp(`\A(SQLite format 3|PGDMP|REDIS0|(--\s+)*-- (PostgreSQL database|MySQL|MariaDB) dump)`)
-	programName = lazy.Regexp(`(?i)\.(pyc?|rb|go|java|cs|rs|pl|exs?|inc)$|\.php[._-]`)
+	programName = lazy.Regexp(`(?i)\.(pyc?|rb|go|java|cs|rs|pl|exs?|inc)$|\.php[._-]|^(rake|cap|vagrant|guard|jenkins|make)file$`)
 	programText = lazy.Regexp(`\A\s*<\?php`)
 	// function matches the code of a hosting service's serverless functions, if its path is one of theirs.
 	function = lazy.Regexp(`(?m)^(api|(netlify/|supabase/)?(edge-)?functions)/.*\n(?s:.*)` +

@@ -66,6 +66,7 @@ func TestSiteHasNoKeyDumpOrServer(t *testing.T) {
 		{"account.json", key, "", withheld},
 		{"old/backup.sql.gz", "", "", withheld},
 		{"data", "SQLite format 3", "", withheld},
+		{"Rakefile", "task :deploy", "", withheld},
 		{"prod.env", "", "", withheld},
 		{"config.php.save", "", "", withheld},
 		{"notes", "<?php", "", withheld},
