@@ -72,6 +72,9 @@ func (c *forking) Run(ctx context.Context, o *base.IO, args []string) error {
 	for _, url := range f.URLs {
 		o.Print("%s", base.Clean(url))
 	}
+	if len(f.URLs) == 0 {
+		o.Say("It has no URL, because the app has no domain. To reach one of its ports, see steppe alloc port-forward -help")
+	}
 	return nil
 }
 
