@@ -165,8 +165,8 @@ func TestForks(t *testing.T) {
 
 	reader := f.teammate("deployer", `namespace "default" { capabilities = ["submit-job", "read-job"] }`)
 	f.prints(false, "fork shop -token "+reader.SecretID, "Permission denied")
-	for range 3 {
-		f.cli("fork", "shop", "-detach", "-ttl", "1m")
+	for _, ttl := range []string{"1h", "1h", "1m"} { // the last is left to expire
+		f.cli("fork", "shop", "-detach", "-ttl", ttl)
 	}
 	f.prints(false, "fork shop", "shop has 5 forks")
 	for _, name := range []string{"past", "now", "1", "2"} {

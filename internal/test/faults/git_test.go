@@ -148,7 +148,7 @@ func TestGit(t *testing.T) {
 	s.deployOnce()
 	roots := s.ingressAuthority()
 	s.served(roots, "https://web.test/")
-	watch := []string{"deploy", s.serveHTTP(), "-watch", "main", "-previews", "-memory", "128", "-json"}
+	watch := []string{"deploy", s.serveHTTP(), "-watch", "main", "-previews", "-public-previews", "-memory", "128", "-json"}
 	s.fails("previews need access control", watch...)
 	s.secure()
 	out := s.cli(watch...)
