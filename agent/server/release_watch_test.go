@@ -98,7 +98,8 @@ func TestAServiceIsJudgedByThePageInFrontOfIt(t *testing.T) {
 	s.await(s.begin(deploy("one", web("a"), worker("back", "a"))), apps.Live)
 	s.await(s.begin(deploy("one", web("a"), worker("back", "b"))), apps.Live)
 	a := s.instance("web", "a")
-	s.update(&model.AllocUpdate{ID: a.ID, TaskStates: a.TaskStates, Services: []*model.AllocService{{ID: "_nomad-task-" + a.ID + "-group-web-http", Name: "web"}}})
+	service := &model.AllocService{ID: "_nomad-task-" + a.ID + "-group-web-web-http", Name: "web"}
+	s.update(&model.AllocUpdate{ID: a.ID, TaskStates: a.TaskStates, Services: []*model.AllocService{service}})
 	good, bad := probe.Outcome{Done: true}, probe.Outcome{Done: true, Failed: true, Text: "answers with status 500"}
 	starting := probe.Outcome{Done: true, Failed: true, Starting: true, Text: "answers with status 502"}
 	for name, c := range map[string]struct {

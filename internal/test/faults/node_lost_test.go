@@ -102,7 +102,8 @@ func TestNodeLost(t *testing.T) {
 	t.Parallel()
 	p := newCrowded(t)
 	p.prints(false, "whatif -lose any", `^if m2 is lost: files is down until you act, and loses up to \d+ minutes? of writes to files-data$`,
-		`^if m2 is lost: wiki is down until you act, .*\n  cure: steppe volume set -standby wiki-data$`, "^if m2 is lost: cache .* loses all data in cache-data$",
+		`^if m2 is lost: wiki is down until you act, .*\n  cure: steppe volume set -standby wiki-data$`,
+		"^if m2 is lost: cache .* loses all data in cache-data$",
 		`^if m2 is lost: shop-db is down .*\n  cure: steppe set -replica shop-db$`)
 	p.prints(true, "app status wiki", "^if m2 is lost: wiki is down")
 	p.prints(false, "node lost -yes m2", "m2 is alive, so nothing was changed")

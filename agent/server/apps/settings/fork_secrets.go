@@ -228,7 +228,8 @@ var (
 	plainValue = lazy.Regexp(`(?i)^(|true|false|yes|no|on|off|\d{1,3}|trace|debug|info|warn(ing)?|error|prod(uction)?|staging|dev(elopment)?|test|utc|` +
 		`(sqlite3?|file):[\w./:-]+)$`)
 	// settingName matches the variables that say where or what something is, and settingWord their values.
-	settingName = lazy.Regexp(`(?i)(^(pg)?|_)(name|user|username|db|database|hosts?|port|dir|folder|root|path|env|level|connection|driver|client|module|app|tz|lang|locale)$`)
+	settingName = lazy.Regexp(`(?i)(^(pg)?|_)(name|user|username|db|database|hosts?|port|dir|folder|root|path|env|` +
+		`level|connection|driver|client|module|app|tz|lang|locale)$`)
 	settingWord = lazy.Regexp(`^[\w.,/*-]{1,100}$`)
 )
 

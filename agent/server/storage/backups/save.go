@@ -130,7 +130,8 @@ func (h *Handlers) saveIfDue(ctx context.Context, snap *state.Snapshot, c *backu
 		return 0, nil
 	}
 	if fault != nil || r.failed > 0 || r.unpruned != nil {
-		h.cfg.Logger.Warn("a backup has failed: see steppe backup status", "error", cmp.Or(fault, r.unpruned, fmt.Errorf("%d volumes were not saved", r.failed)))
+		cause := cmp.Or(fault, r.unpruned, fmt.Errorf("%d volumes were not saved", r.failed))
+		h.cfg.Logger.Warn("a backup has failed: see steppe backup status", "error", cause)
 	} else {
 		h.cfg.Logger.Info("made a backup", "address", c.Destination.String(), "took", h.cfg.Now().Sub(r.started).Round(time.Millisecond))
 	}

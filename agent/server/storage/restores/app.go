@@ -35,7 +35,8 @@ type AppChange struct {
 
 func (s *Starter) appKind() operations.Kind {
 	return operations.Kind{
-		Name: apps.OperationRestore, Needs: rpc.Can(acl.Namespace, acl.HostVolumeDelete), Cancel: s.cancelAppRestore, Undo: operations.Decoded(s.undoAppRestore),
+		Name: apps.OperationRestore, Needs: rpc.Can(acl.Namespace, acl.HostVolumeDelete), Cancel: s.cancelAppRestore,
+		Undo: operations.Decoded(s.undoAppRestore),
 		Steps: []operations.Step{
 			{Name: "stop", Run: operations.Decoded(s.stopApp), Limit: startLimit},
 			{Name: "restore", Run: operations.Decoded(s.restoreData)},
