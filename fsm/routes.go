@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/routing"
 )
@@ -325,7 +326,7 @@ func (x *tx) requireRoutes(job *model.Job) error {
 		}
 		return model.Errorf(code, "service %q: %s", e.Service, e.Problem)
 	}
-	return nil
+	return apps.CheckLoginNetworks(job) // an earlier version that comes back has got the present logins, and has not been admitted with them
 }
 
 // announceUsers records a variable's new version in the routes that read it for basic authentication, so that nodes fetch it.

@@ -1,11 +1,12 @@
 package apps
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/tenancy"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
 // WithLogins returns an earlier version of a job that asks for the present one's logins, and for the passwords that were set by
@@ -20,7 +21,7 @@ func WithLogins(earlier, now *model.Job) (*model.Job, error) {
 		return nil, model.Errorf(model.CodeConflict,
 			"version %d has other groups, so the login of %s would end: run its file with a login, or end the login first", earlier.Version, host)
 	}
-	return job, nil
+	return job, CheckLoginNetworks(job)
 }
 
 // LostLogin returns a host whose login, or password by command, an earlier version of a job lacks, or "".
@@ -41,22 +42,48 @@ func LostLogin(earlier, now *model.Job) string {
 	return ""
 }
 
-// Publishes reports whether a group opens a port, which is a result of ListensAt, on its node's default network.
+// Publishes reports whether a group opens a port, which is a result of ListensAt, on its node's default or public network.
 func Publishes(g *model.TaskGroup, port string) bool {
 	for _, s := range g.EachService {
 		if s.NodePort != 0 && ListensAt(g, s.PortLabel) == port {
 			return true
 		}
 	}
-	return slices.ContainsFunc(g.Ports(), func(p model.GroupPort) bool {
-		return ListensAt(g, p.Label) == port && cmp.Or(p.HostNetwork, "default") == "default"
-	})
+	return slices.ContainsFunc(g.Ports(), func(p model.GroupPort) bool { return ListensAt(g, p.Label) == port && isPublic(p.HostNetwork) })
 }
 
-// LoginPorts returns the ports of a group's containers to which a route with a login leads.
+// isPublic reports whether a host network is one of the two that a node has at its public address.
+func isPublic(hostNetwork string) bool {
+	return hostNetwork == "" || hostNetwork == "default" || hostNetwork == "public"
+}
+
+func hasLogin(s *model.Service) bool {
+	return slices.ContainsFunc(s.Routes, func(r *model.Route) bool { return r.Login != nil })
+}
+
+// CheckLoginNetworks refuses a login for a task on its machine's network or on a CNI network. Such a task chooses for itself where it
+// listens, whatever its port's host_network is, and nothing filters who connects.
+func CheckLoginNetworks(job *model.Job) error {
+	for _, g := range job.TaskGroups {
+		for owner, s := range g.EachService {
+			if !hasLogin(s) {
+				continue
+			}
+			for _, t := range seq.Select(g.Tasks, func(t *model.Task) bool { return owner == nil || t == owner }) {
+				if f := tenancy.Footprint(g, t); f.Network != footprint.BridgeNetwork && f.Network != footprint.NoNetwork {
+					return model.Errorf(model.CodeInvalid, "service %q has a login, but task %q is on the network %q (%s), where anybody gets past "+
+						"the login by connecting to its port. Put the task on the bridge network, or remove the login", s.Name, t.Name, f.Network, f.NetworkCause)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// LoginPorts returns the ports of a group to which a route with a login leads.
 func LoginPorts(g *model.TaskGroup) (ports []string) {
 	for _, s := range g.EachService {
-		if g.UsesBridge() && slices.ContainsFunc(s.Routes, func(r *model.Route) bool { return r.Login != nil }) {
+		if hasLogin(s) {
 			ports = append(ports, ListensAt(g, s.PortLabel))
 		}
 	}
@@ -74,7 +101,7 @@ func hideLoginPorts(earlier, now *model.TaskGroup) {
 		for _, n := range earlier.Networks {
 			for _, list := range [][]model.Port{n.ReservedPorts, n.DynamicPorts} {
 				for i, p := range list {
-					if ListensAt(earlier, p.Label) == port && cmp.Or(p.HostNetwork, "default") == "default" {
+					if ListensAt(earlier, p.Label) == port && isPublic(p.HostNetwork) {
 						list[i].HostNetwork = "loopback"
 					}
 				}

@@ -48,3 +48,14 @@ func TestARollbackPublishesNoPortBehindALogin(t *testing.T) {
 		t.Errorf("the ports are %+v", g.Ports())
 	}
 }
+
+func TestNoWayBackToTheMachinesNetworkBehindALogin(t *testing.T) {
+	earlier, now := webFile("a.test"), webFile("a.test")
+	Units(earlier)[0].Task.Config["network_mode"] = model.NetworkHost
+	if err := Units(now)[0].SetRule(KindTeam, "a.test", TeamRule(&model.RouteLogin{})); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := WithLogins(earlier, now); model.CodeOf(err) != model.CodeInvalid {
+		t.Errorf("got %v, want a refusal", err)
+	}
+}

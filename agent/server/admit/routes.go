@@ -184,9 +184,11 @@ func isPublished(snap *state.Snapshot, job *model.Job, e *routing.Entry) bool {
 		slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return apps.Publishes(g, apps.ListensAt(g, e.Port)) })
 }
 
-// checkLoginPorts refuses a container whose login could be bypassed. Network policies do not count, because they can change without the
-// job. A task on its machine's network has no other way to be reached, so it only gets the warning of routeRemarks.
+// checkLoginPorts refuses a job whose login could be bypassed. Network policies do not count, because they can change without the job.
 func checkLoginPorts(snap *state.Snapshot, job *model.Job) error {
+	if err := apps.CheckLoginNetworks(job); err != nil {
+		return err
+	}
 	if repos.IsSealed(snap.Namespace(job.Namespace)) {
 		return nil
 	}
