@@ -49,6 +49,9 @@ func (h *Handlers) connect(ctx context.Context, req *msg.GitRequest) (*repos.Con
 	if err := cmp.Or(checkRequest(snap, s, r), checkAuthor(who, s, trial), checkPreviews(snap, trial)); err != nil {
 		return nil, err
 	}
+	if trial.CopyData && !s.CopyData && lacksData(snap, trial) { // an app that loses its data later still gets previews
+		return nil, invalid("-preview-data copies the app's databases and volumes, and it has none: leave the option out")
+	}
 	login, err := h.credentials(ctx, s, r)
 	if err != nil {
 		return nil, err
@@ -175,8 +178,6 @@ func checkPreviews(snap *state.Snapshot, s *repos.Source) error {
 		return invalid("previews with production's data cannot be open to everybody: give -public-previews=false, or -preview-data=false")
 	case s.CopyData && snap.BackupConfig() == nil:
 		return conflict("-preview-data restores backups, and the cluster has none: see steppe backup init -help")
-	case s.CopyData && lacksData(snap, s):
-		return invalid("-preview-data copies the app's databases and volumes, and it has none: give -preview-data=false")
 	}
 	return nil
 }
