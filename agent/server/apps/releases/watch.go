@@ -150,7 +150,10 @@ func (p *pass) fault(id string) *failure {
 	if f := cmp.Or(p.crashes(job, fresh, old), p.failingChecks(job, fresh)); f != nil || p.now.UnixNano() > p.WatchedUntil {
 		return f
 	}
-	return cmp.Or(p.errorJump(job, fresh, old), p.brokenFront(job, fresh))
+	if f := p.errorJump(job, fresh, old); f != nil {
+		return f
+	}
+	return p.brokenFront(job, fresh)
 }
 
 // exit is an end of a task that nobody has asked for.

@@ -58,32 +58,28 @@ func (d *draft) domains(ctx context.Context, u apps.Unit, c *apps.Change) error 
 		return nil
 	}
 	hosts := seq.Map(c.AddDomains, model.CanonicalHost)
-	before := map[hostGuard]string{}
+	var changed []hostGuard
 	for _, host := range hosts {
 		if c.DomainRules.Login != nil {
-			before[hostGuard{host, apps.KindLogin}] = u.Rule(apps.KindLogin, d.written(u, host))
+			changed = append(changed, hostGuard{host, apps.KindLogin, u.Rule(apps.KindLogin, d.written(u, host))})
 		}
 		if changesTeam(c.DomainRules) {
-			before[hostGuard{host, apps.KindTeam}] = u.Rule(apps.KindTeam, d.written(u, host))
+			changed = append(changed, hostGuard{host, apps.KindTeam, u.Rule(apps.KindTeam, d.written(u, host))})
 		}
 	}
 	if err := d.setRules(u, hosts, c.DomainRules); err != nil {
 		return err
 	}
-	for _, host := range hosts {
-		for _, kind := range []string{apps.KindLogin, apps.KindTeam} {
-			if was, changed := before[hostGuard{host, kind}]; changed {
-				if err := d.guardOthers(u, hostGuard{host, kind}, was); err != nil {
-					return err
-				}
-			}
+	for _, guard := range changed {
+		if err := d.guardOthers(u, guard); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// hostGuard names the password or the login of a host.
-type hostGuard struct{ host, kind string }
+// hostGuard names the password or the login of a host, with its value before a change.
+type hostGuard struct{ host, kind, before string }
 
 func changesTeam(r *apps.DomainRules) bool {
 	return r.TeamOnly != nil || r.Roles != nil || r.Open != nil
@@ -91,7 +87,7 @@ func changesTeam(r *apps.DomainRules) bool {
 
 // guardOthers gives a host's password or login to the app's other services that serve a path of it, if lead serves the rest. They
 // follow a change of it too, from what lead had before. It never ends one, and leaves those alone that have their own.
-func (d *draft) guardOthers(lead apps.Unit, g hostGuard, before string) error {
+func (d *draft) guardOthers(lead apps.Unit, g hostGuard) error {
 	if !lead.ServesRoot(d.written(lead, g.host)) {
 		return nil
 	}
@@ -101,12 +97,12 @@ func (d *draft) guardOthers(lead apps.Unit, g hostGuard, before string) error {
 		own := u.Rule(g.kind, host)
 		switch {
 		case u.Group == lead.Group || u.Task != apps.MainTask(u.Group) || !slices.Contains(u.Hosts(), host) || own == now:
-		case now != "" && (own == "" || own == before && u.Setting(g.kind, host) != nil):
+		case now != "" && (own == "" || own == g.before && u.Setting(g.kind, host) != nil):
 			if err := u.SetRule(g.kind, host, now); err != nil {
 				return err
 			}
 		default:
-			d.warn("%s keeps its %s at %s. To change that too, repeat the command with -service %[1]s", u.Name(), g.kind, g.host)
+			d.warn("%s keeps its %s at %s. To change that too, repeat the command for %s/%[1]s", u.Name(), g.kind, g.host, d.app.App)
 		}
 	}
 	return nil
