@@ -115,8 +115,7 @@ func (d *draft) applyChange(ctx context.Context, c *apps.Change) error {
 		func() error { return d.code(ctx, units, c) },
 		func() error { return d.domains(ctx, units[0], c) },
 		func() error { return d.process(units, c) },
-		func() error { return d.checkWritten(ctx, units, c.AddVolumes) },
-		func() error { return d.volumes(units, c) },
+		func() error { return d.volumes(ctx, units, c) },
 		func() error { return d.settleDatabase(ctx, units[0], c) },
 	} {
 		if err := step(); err != nil {

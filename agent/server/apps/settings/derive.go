@@ -217,7 +217,7 @@ func (d *draft) applyAsked(ctx context.Context, asked *apps.Deploy) error {
 	if err := d.process(units, changeOf(asked)); err != nil {
 		return err
 	}
-	if err := d.volumes(units, changeOf(asked)); err != nil {
+	if err := d.volumes(ctx, units, changeOf(asked)); err != nil {
 		return err
 	}
 	return d.domains(ctx, units[0], changeOf(asked))

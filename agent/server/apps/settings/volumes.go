@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"context"
 	"path"
 	"slices"
 	"strings"
@@ -15,7 +16,7 @@ import (
 // reservedPaths are mounted by the container's runtime or by Steppe.
 var reservedPaths = []string{"/proc", "/sys", "/dev", "/alloc", "/local", "/secrets"}
 
-func (d *draft) volumes(units []apps.Unit, c *apps.Change) error {
+func (d *draft) volumes(ctx context.Context, units []apps.Unit, c *apps.Change) error {
 	for _, dir := range c.RemoveVolumes {
 		if err := d.removeVolume(units, path.Clean(dir)); err != nil {
 			return err
@@ -28,7 +29,7 @@ func (d *draft) volumes(units []apps.Unit, c *apps.Change) error {
 		if path.Clean(dir) == "/app" && units[0].Process() != "" && !d.force { // a deploy checks the paths of a Dockerfile
 			return conflict("a volume at /app would hide the code of later releases: keep the data in a directory such as /app/data, or give -force")
 		}
-		if err := d.addVolume(units, path.Clean(dir)); err != nil {
+		if err := d.addVolume(ctx, units, path.Clean(dir)); err != nil {
 			return err
 		}
 	}
@@ -71,7 +72,7 @@ func (d *draft) removeVolume(units []apps.Unit, dir string) error {
 }
 
 // addVolume mounts one volume in all of the services.
-func (d *draft) addVolume(units []apps.Unit, dir string) error {
+func (d *draft) addVolume(ctx context.Context, units []apps.Unit, dir string) error {
 	name, size := d.chooseVolume(units, dir)
 	added := seq.Select(units, func(u apps.Unit) bool { return u.Setting(apps.KindVolume, dir) == nil })
 	for _, u := range added {
@@ -82,6 +83,9 @@ func (d *draft) addVolume(units []apps.Unit, dir string) error {
 			return conflict("the file of %s mounts %s at %s: change it there", u.Name(), has.Source, dir)
 		case has != nil:
 			d.warnOfLeftVolumes(u, has, name)
+		}
+		if err := d.checkWritten(ctx, u, dir, name); err != nil {
+			return err
 		}
 		u.Mount(dir, name, size)
 	}

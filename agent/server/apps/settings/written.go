@@ -2,7 +2,6 @@ package settings
 
 import (
 	"context"
-	"path"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
@@ -11,55 +10,42 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 )
 
-// writtenPatience bounds the search for files in running instances, for which a user waits.
+// writtenPatience bounds the search for files in one instance, for which a user waits.
 const writtenPatience = 10 * time.Second
 
-// findWritten prints something if the container has written a file below $1. Its /etc/hostname dates from its start.
-const findWritten = `[ -d "$1" ] && find "$1/" -type f -newer /etc/hostname | head -n 1 | head -c 1`
+// findWritten prints one byte if the container has written a file below $1, and fails if find does. The container's /etc/hostname
+// dates from its start.
+const findWritten = `[ -d "$1" ] || exit 0
+{ find "$1/" -type f -newer /etc/hostname || echo failed; } | { if read -r first; then [ "$first" != failed ] && echo; fi; }`
 
-// checkWritten refuses a new volume at a path where an instance has written files, since it is usually added in order to keep those.
-// An instance that cannot be asked, for example for want of a shell, counts as having none.
-func (d *draft) checkWritten(ctx context.Context, units []apps.Unit, dirs []string) error {
-	if d.force || d.role != "" {
+// checkWritten refuses a new volume at a path where an instance may have written files, since it is usually added in order to keep those.
+func (d *draft) checkWritten(ctx context.Context, u apps.Unit, dir, volume string) error {
+	if d.force || d.deploys || d.role != "" || u.VolumeAt(dir) != nil || len(d.snap.VolumesNamed(d.namespace, volume)) > 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, writtenPatience)
-	defer cancel()
-	for _, dir := range dirs {
-		if err := checkMountPath(dir); err != nil {
-			return err
-		}
-		dir = path.Clean(dir)
-		name, _ := d.chooseVolume(units, dir)
-		if len(d.snap.VolumesNamed(d.namespace, name)) > 0 {
+	for a := range d.snap.AllocsByJob(d.namespace, u.Job.ID) {
+		if state := a.TaskStates[u.Task.Name]; a.TaskGroup != u.Group.Name || a.Terminal() || state == nil || state.State != model.TaskRunning {
 			continue
 		}
-		for _, u := range units {
-			if a := d.writerAt(ctx, u, dir); a != nil {
-				return conflict("%s has written files to %s, which a new volume would not have. To keep them, first run:\n"+
-					"  steppe alloc exec -t=false -task %s %s tar -C %s -c . | steppe volume import -node %s %s\nTo do without them, give -force",
-					u.Name(), dir, hint.Word(u.Task.Name), hint.InNamespace(d.namespace, a.ID[:8]), hint.Word(dir), a.NodeID[:8],
-					hint.InNamespace(d.namespace, hint.Word(name)))
-			}
+		written, err := d.hasWritten(ctx, a, u.Task.Name, dir)
+		if err != nil {
+			return conflict("a new volume would not have the files that %s has written to %s, and instance %s cannot tell whether there are any (%v). "+
+				"That takes a node that answers, and sh and find in the image. To do without such files, give -force", u.Name(), dir, a.ID[:8], err)
+		}
+		if written {
+			return conflict("%s has written files to %s, which a new volume would not have. To keep those of instance %s, first run:\n"+
+				"  steppe alloc exec -t=false -task %s %s tar -C %s -c . | steppe volume import -node %s %s\nTo do without them, give -force",
+				u.Name(), dir, a.ID[:8], hint.Word(u.Task.Name), hint.InNamespace(d.namespace, a.ID[:8]), hint.Word(dir), a.NodeID[:8],
+				hint.InNamespace(d.namespace, hint.Word(volume)))
 		}
 	}
 	return nil
 }
 
-// writerAt returns a running instance of a service that has written files to a directory outside its volumes, or nil.
-func (d *draft) writerAt(ctx context.Context, u apps.Unit, dir string) *model.Allocation {
-	if u.Image() == "" || u.VolumeAt(dir) != nil {
-		return nil
-	}
-	for a := range d.snap.AllocsByJob(d.namespace, u.Job.ID) {
-		if a.TaskGroup != u.Group.Name || a.Terminal() || a.ClientStatus != model.ClientRunning {
-			continue
-		}
-		found := remoteexec.Output{Limit: 1}
-		command := remoteexec.Command{Task: u.Task.Name, Args: remoteexec.Shell(findWritten, dir), Out: &found}
-		if remoteexec.Run(ctx, d.Node(a.NodeID), a, command) == nil && len(found.Bytes) > 0 {
-			return a
-		}
-	}
-	return nil
+func (d *draft) hasWritten(ctx context.Context, a *model.Allocation, task, dir string) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, writtenPatience)
+	defer cancel()
+	found := remoteexec.Output{Limit: 1}
+	err := remoteexec.Run(ctx, d.Node(a.NodeID), a, remoteexec.Command{Task: task, Args: remoteexec.Shell(findWritten, dir), Out: &found})
+	return len(found.Bytes) > 0, err
 }

@@ -205,6 +205,7 @@ export interface Change {
   Previews?: boolean;
   AddVolumes?: string[];
   RemoveVolumes?: string[];
+  Force?: boolean;
   AddDomains?: string[];
   RemoveDomains?: string[];
   DomainRules?: DomainRules;

@@ -15,13 +15,23 @@
   import { change, gather, mayChange, saveLabel, verbatim } from './app';
 
   let { status }: { status: AppStatus } = $props();
-  let form = $state({ path: '', service: '' });
+  let form = $state({ path: '', service: '', refused: false, force: false });
   const app = $derived(status.Settings);
   const volumes = hostVolumes();
   const mounts = $derived(gather(app, (service) => service.Volumes));
   const names = $derived([...mounts.map(({ Name }) => Name), ...(app.Databases ?? []).map(({ Volume }) => Volume)]);
   const stored = (name: string) =>
     (volumes.data ?? []).filter((each) => each.Namespace === app.Namespace && sourceOf(each.Name) === sourceOf(name));
+
+  async function addVolume(): Promise<string> {
+    try {
+      return await change(app, { Service: form.service, AddVolumes: [form.path.trim()], Force: form.force });
+    } catch (error) {
+      form.refused = error instanceof Error && error.message.includes('-force');
+      form.force = false;
+      throw error;
+    }
+  }
 </script>
 
 {#snippet copies(name: string)}
@@ -44,8 +54,8 @@
         small
         opens="volume"
         confirm={saveLabel(app)}
-        onopen={() => (form = { path: '', service: '' })}
-        run={() => change(app, { Service: form.service, AddVolumes: [form.path.trim()] })}
+        onopen={() => (form = { path: '', service: '', refused: false, force: false })}
+        run={addVolume}
       >
         <Field
           label="Path"
@@ -54,6 +64,9 @@
           <input class="mono" required placeholder="/app/media" {...verbatim} bind:value={form.path} />
         </Field>
         <ServiceChoice {app} shared bind:value={form.service} />
+        {#if form.refused}
+          <Field label="Add it anyway (-force)" inline><input type="checkbox" bind:checked={form.force} /></Field>
+        {/if}
       </Action>
     {/if}
   {/snippet}
