@@ -129,7 +129,7 @@ func (d *draft) take(ctx context.Context, units []apps.Unit, from apps.Unit, s *
 		}
 		return d.link(ctx, units, &apps.NewDatabase{Engine: engine, Name: s.Database}, map[string]string{s.Name: s.Part})
 	case s.Kind == apps.KindVolume:
-		return d.addVolume(units, s.Name)
+		return d.addVolume(ctx, units, s.Name)
 	case s.Kind == apps.KindDomain:
 		c := &apps.Change{AddDomains: []string{s.Name}}
 		if s.PortGiven || len(main.HTTPPorts()) != 1 && from.Setting(apps.KindPort, "") != nil {
