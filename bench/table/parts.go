@@ -13,8 +13,6 @@ const (
 	isolated = `unshare --net sh -c 'ip link set lo up && exec "$@"' sh `
 	// The agent runs in its own network namespace, because it creates a bridge for containers.
 	agentbench = isolated + "bin/agentbench {,-quick} -only "
-	// withMakeBuild gives a benchmark the binary that users get. The tests' own build starts more slowly, and so does each container.
-	withMakeBuild = `STEPPE_BIN="$PWD/bin/steppe" `
 )
 
 func goBench(pkg, pattern, benchtime string) string {
@@ -247,7 +245,7 @@ var parts = []part{
 	}},
 	{name: "push", root: true, commands: []string{
 		"internal/tools/setup/setup.sh skopeo docker-registry openssl",
-		withMakeBuild + goBench("internal/test/faults", "Push$", "{3x,1x}") + " -push-mb {1024,64}",
+		goBench("internal/test/faults", "Push$", "{3x,1x}") + " -push-mb {1024,64}",
 	}, rows: []row{
 		{name: "1 GB pushed to an agent", unit: " s", find: metric("Push", "s/agent")},
 		{name: "that, against docker-registry", unit: "×", most: 1, find: metric("Push", "s/agent"), per: metric("Push", "s/peer")},
@@ -256,13 +254,13 @@ var parts = []part{
 		{name: "peak memory of any agent", unit: " MB", most: 150, find: metric("Push", "MB/agent")},
 	}},
 	{name: "dumps", root: true, commands: []string{
-		withMakeBuild + goBench("internal/test/faults", "Dumps$", "1x") + " -dump-mb {2048,64}",
+		goBench("internal/test/faults", "Dumps$", "1x") + " -dump-mb {2048,64}",
 	}, rows: slices.Concat(
 		dumpRows("sql", "2 GB of SQL into PostgreSQL"), dumpRows("custom", "the same in the custom format"), dumpRows("mariadb", "2 GB into MariaDB"),
 	)},
 	{name: "postgres", root: true, commands: []string{
 		"internal/tools/setup/setup.sh postgresql patroni python3-etcd etcd-server pgbackrest",
-		withMakeBuild + goBench("internal/test/faults", "Postgres$", "1x") + " -postgres-turns {5,1} -postgres-seconds {15,3} -postgres-mb {2048,64}",
+		goBench("internal/test/faults", "Postgres$", "1x") + " -postgres-turns {5,1} -postgres-seconds {15,3} -postgres-mb {2048,64}",
 	}, rows: []row{
 		{name: "power cut of the primary → writes resume, worst", unit: " s", most: 15, find: metric("Postgres/failover", "s/worst")},
 		{name: "the median, against Patroni's", unit: "×", most: 0.5,
@@ -300,8 +298,8 @@ var parts = []part{
 			per: cell("joining 100, processor time", "ms")},
 	}},
 	{name: "kubernetes", root: true, commands: []string{
-		withMakeBuild + goBench("internal/test/faults", "Kubernetes$", "{15x,3x}"),
-		withMakeBuild + goBench("internal/test/faults", "KubernetesWrites$", "{3x,1x}"),
+		goBench("internal/test/faults", "Kubernetes$", "{15x,3x}"),
+		goBench("internal/test/faults", "KubernetesWrites$", "{3x,1x}"),
 	}, rows: []row{
 		{name: "Deployment created → its pod running, median", unit: " ms", most: 200, find: metric("Kubernetes", "ms/start")},
 		{name: "10,000 pods listed as a table", unit: " ms", most: 1000, find: metric("Kubernetes", "ms/table")},
@@ -312,7 +310,7 @@ var parts = []part{
 	}},
 	{name: "apiserver", root: true, commands: []string{
 		`[ -x bin/kubernetes/bin/etcd ] || micromamba create -q -y -p "$PWD/bin/kubernetes" -c conda-forge kubernetes-server=1.34.3 etcd`,
-		withMakeBuild + goBench("internal/test/faults", "KubernetesOriginal$", "{7x,1x}") + ` -kubernetes-bin "$PWD/bin/kubernetes/bin"`,
+		goBench("internal/test/faults", "KubernetesOriginal$", "{7x,1x}") + ` -kubernetes-bin "$PWD/bin/kubernetes/bin"`,
 	}, rows: []row{
 		{name: "ConfigMaps created by eight clients", unit: "/s", find: metric("KubernetesOriginal", "writes/steppe")},
 		{name: "that, against kube-apiserver with etcd", unit: "×", least: 2,
