@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -131,6 +132,10 @@ func (d *Driver) Fingerprint(ctx context.Context) (<-chan *plugins.Fingerprint, 
 	out := make(chan *plugins.Fingerprint)
 	go func() {
 		defer close(out)
+		// A driver is mostly started for a task, whose network the agent now sets up.
+		var warming sync.WaitGroup
+		defer warming.Wait()
+		warming.Go(func() { oci.Warm(defaultCaps) })
 		for {
 			f := d.fingerprint()
 			select {

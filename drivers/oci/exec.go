@@ -209,3 +209,16 @@ func (v *execCommand) Kill() error {
 	}
 	return err
 }
+
+// Warm makes the launcher, and the filter for some default capabilities, before a task needs them. A task that meets an error in
+// either reports it.
+func Warm(defaults []string) {
+	embedded.Path()
+	granted, err := Caps{Default: defaults, Allow: defaults}.Grant()
+	if err != nil {
+		return
+	}
+	if profile, _ := Filter(granted.Bound); profile != nil {
+		_, _ = inStages(profile)
+	}
+}

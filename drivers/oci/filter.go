@@ -50,8 +50,8 @@ func Filter(caps []string) (*configs.Seccomp, error) {
 	if err != nil {
 		return nil, err
 	}
-	filters.Store(key, f)
-	return f, nil
+	first, _ := filters.LoadOrStore(key, f) // staged goes by the pointer
+	return first.(*configs.Seccomp), nil
 }
 
 // LoadFilter reads a seccomp profile from a file of the node. See Filter for caps.
@@ -103,12 +103,18 @@ type stages struct {
 }
 
 // staged caches the two-stage form of each profile in filters.
-var staged sync.Map
+// Compiling takes tens of milliseconds, so tasks that start together wait for one result.
+var (
+	staged  = map[*configs.Seccomp]*stages{}
+	staging sync.Mutex
+)
 
 // inStages splits a seccomp profile from Filter into two filters (see stages).
 func inStages(profile *configs.Seccomp) (*stages, error) {
-	if s, ok := staged.Load(profile); ok {
-		return s.(*stages), nil
+	staging.Lock()
+	defer staging.Unlock()
+	if s := staged[profile]; s != nil {
+		return s, nil
 	}
 	early := *profile
 	early.Syscalls = slices.DeleteFunc(slices.Clone(profile.Syscalls), func(c *configs.Syscall) bool { return slices.Contains(setupCalls, c.Name) })
@@ -128,7 +134,7 @@ func inStages(profile *configs.Seccomp) (*stages, error) {
 		return nil, err
 	}
 	s := &stages{early: code, late: late}
-	staged.Store(profile, s)
+	staged[profile] = s
 	return s, nil
 }
 
