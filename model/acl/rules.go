@@ -131,26 +131,41 @@ func (rules Rules) evaluate(resource Resource, name, path string, c Capability) 
 	return v
 }
 
-// Inherited returns the rules for the namespace parent, rewritten for the namespace child. It returns none if a pattern other
-// than * matches child, or if only * matches parent.
+// Inherited returns the rules that give the namespace of a preview or fork, child, the rights of its parent. It returns none if a
+// rule is meant for child, as preview-* is. A pattern such as *-staging matches only by the chance of an app's or a branch's name,
+// and is overridden.
 func (rules Rules) Inherited(parent, child string) (added Rules) {
+	kind, _, _ := strings.Cut(child, "-")
 	for _, resource := range []Resource{Namespace, Variables} {
-		best := 0
+		best, byChance := 0, false
 		for _, r := range rules {
-			if r.Resource == resource {
-				best = max(best, closeness(r.Name, parent))
+			if r.Resource != resource {
+				continue
 			}
-			if r.InNamespaces() && closeness(r.Name, child) > 0 {
+			matches := closeness(r.Name, child) > 0
+			if matches && strings.HasPrefix(r.Name, kind) {
 				return nil
 			}
+			best, byChance = max(best, closeness(r.Name, parent)), byChance || matches
+		}
+		if byChance {
+			added = append(added, grantingNothing(resource, child))
 		}
 		for _, r := range rules {
-			if near := closeness(r.Name, parent); r.Resource == resource && near > 0 && near == best {
+			if r.Resource == resource && (best > 0 || byChance) && closeness(r.Name, parent) == best {
 				added = append(added, Rule{Resource: resource, Name: child, Path: r.Path, Capabilities: r.Capabilities})
 			}
 		}
 	}
 	return added
+}
+
+// grantingNothing returns a rule that only takes precedence over all patterns for a namespace.
+func grantingNothing(resource Resource, namespace string) Rule {
+	if resource == Variables {
+		return Rule{Resource: resource, Name: namespace, Path: "*"}
+	}
+	return Rule{Resource: resource, Name: namespace}
 }
 
 // closeness ranks how closely a pattern matches name. It returns -1 if the pattern does not match.

@@ -227,5 +227,6 @@ func Of(snap *state.Snapshot, a *model.Allocation, task string) *acl.Principal {
 			who.Rules = append(who.Rules, snap.InForce(p.Parsed)...)
 		}
 	}
+	who.Rules = withCopies(snap, who.Rules)
 	return who
 }

@@ -12,7 +12,14 @@ import (
 
 // RulesOf returns the rules of a token's policies and roles, as they apply now.
 func RulesOf(snap *state.Snapshot, t *acl.Token) acl.Rules {
-	rules := ownRules(snap, t)
+	return withCopies(snap, ownRules(snap, t))
+}
+
+// withCopies extends the rules for a namespace to the previews and forks of its apps.
+func withCopies(snap *state.Snapshot, rules acl.Rules) acl.Rules {
+	if len(rules) == 0 {
+		return nil
+	}
 	all := withPreviews(snap, rules)
 	for ns, parent := range snap.ForkNamespaces {
 		all = append(all, rules.Inherited(parent, ns.Name)...)
@@ -49,7 +56,7 @@ func withPreviews(snap *state.Snapshot, rules acl.Rules) acl.Rules {
 	var scopes []string
 	for _, r := range rules {
 		switch {
-		case r.Resource != acl.Namespace || r.Name == "*" || slices.Contains(scopes, r.Name):
+		case !r.InNamespaces() || r.Name == "*" || slices.Contains(scopes, r.Name):
 		case strings.Contains(r.Name, "*"):
 			scopes = append(scopes, model.AllNamespaces)
 		default:
