@@ -326,7 +326,11 @@ func (x *tx) requireRoutes(job *model.Job) error {
 		}
 		return model.Errorf(code, "service %q: %s", e.Service, e.Problem)
 	}
-	return apps.CheckLoginNetworks(job) // an earlier version that comes back has got the present logins, and has not been admitted with them
+	// An earlier version that comes back has got the present logins, and has not been admitted with them.
+	if err := apps.CheckLoginNetworks(job); err != nil {
+		return err
+	}
+	return x.requireLoginBackends(job)
 }
 
 // announceUsers records a variable's new version in the routes that read it for basic authentication, so that nodes fetch it.

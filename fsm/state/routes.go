@@ -78,6 +78,11 @@ func (s *Snapshot) ConflictingRoutes() iter.Seq[*routing.Entry] {
 	return routeSchema.tree(s, routesInConflict).Scan(nil, nil, false)
 }
 
+// LoginRoutes yields the served routes of a namespace that have a login.
+func (s *Snapshot) LoginRoutes(namespace string) iter.Seq[*routing.Entry] {
+	return routeSchema.tree(s, routesWithLogin).Scan(func(e *routing.Entry) int { return strings.Compare(e.Namespace, namespace) }, nil, false)
+}
+
 // HasLogins reports whether a served route has a login.
 func (s *Snapshot) HasLogins() bool { return routeSchema.tree(s, routesWithLogin).Size() > 0 }
 

@@ -69,15 +69,22 @@ func CheckLoginNetworks(job *model.Job) error {
 			if !hasLogin(s) {
 				continue
 			}
-			for _, t := range seq.Select(g.Tasks, func(t *model.Task) bool { return owner == nil || t == owner }) {
-				if f := tenancy.Footprint(g, t); f.Network != footprint.BridgeNetwork && f.Network != footprint.NoNetwork {
-					return model.Errorf(model.CodeInvalid, "service %q has a login, but task %q is on the network %q (%s), where anybody gets past "+
-						"the login by connecting to its port. Put the task on the bridge network, or remove the login", s.Name, t.Name, f.Network, f.NetworkCause)
-				}
+			if t := OutsideBridge(g, owner); t != nil {
+				f := tenancy.Footprint(g, t)
+				return model.Errorf(model.CodeInvalid, "service %q has a login, but task %q is on the network %q (%s), where anybody gets past "+
+					"the login by connecting to its port. Put the task on the bridge network, or remove the login", s.Name, t.Name, f.Network, f.NetworkCause)
 			}
 		}
 	}
 	return nil
+}
+
+// OutsideBridge returns a task of a service that is on its machine's network or on a CNI network, or nil. owner is nil for a group's service.
+func OutsideBridge(g *model.TaskGroup, owner *model.Task) *model.Task {
+	return seq.Find(slices.Values(g.Tasks), func(t *model.Task) bool {
+		network := tenancy.Footprint(g, t).Network
+		return (owner == nil || t == owner) && network != footprint.BridgeNetwork && network != footprint.NoNetwork
+	})
 }
 
 // LoginPorts returns the ports of a group to which a route with a login leads.

@@ -87,5 +87,24 @@ func (h *Handlers) rehearseBindings(ctx context.Context, snap *state.Snapshot, w
 		}
 		out.Warnings = append(out.Warnings, warnings...)
 	}
+	return checkLogins(stage.machine.Store().Snapshot(), services, write.Pods)
+}
+
+// checkLogins refuses selectors and labels that put a pod behind a login which it can be reached without. They change no job.
+func checkLogins(after *state.Snapshot, services []kube.Object, pods []kube.PodEdit) error {
+	var namespaces []string
+	for _, o := range services {
+		seq.AddOnce(&namespaces, o.Key.Namespace)
+	}
+	for _, e := range pods {
+		if len(e.Labels) > 0 {
+			seq.AddOnce(&namespaces, e.Namespace)
+		}
+	}
+	for _, namespace := range namespaces {
+		if err := fsm.CheckLoginBackends(after, namespace); err != nil {
+			return err
+		}
+	}
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/repos"
+	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/sets"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
@@ -25,7 +26,7 @@ func (c *Change) Lasting() string {
 	if !c.ByAgent {
 		return ""
 	}
-	return cmp.Or(c.changesOthers(), c.reachesFurther(), c.changesAccess())
+	return cmp.Or(c.changesOthers(), c.reachesFurther(), c.changesAccess(), c.opensOthers())
 }
 
 // checkBackedUp refuses an agent's release command whose data no backup would bring back, except in a fork.
@@ -133,6 +134,26 @@ func (c *Change) changesAccess() string {
 	for _, address := range seq.SortedKeys(after) {
 		if _, had := before[address]; guarded && !had && after[address] == "" {
 			return "serving " + address + " to everybody, beside routes that admit only some,"
+		}
+	}
+	return ""
+}
+
+// opensOthers looks for a new route to the service, or at the host, of another app that admits only some.
+func (c *Change) opensOthers() string {
+	own := apps.Of(c.After.JobsIn(c.Namespace), c.App).Jobs
+	guarded := slices.Collect(seq.Filter(c.After.ServedRoutes(), func(e *routing.Entry) bool {
+		return e.Namespace == c.Namespace && e.Route.Guarded() && !slices.ContainsFunc(own, func(job *model.Job) bool { return job.ID == e.JobID })
+	}))
+	for _, job := range own {
+		for e := range c.After.RoutesOfJob(job.Namespace, job.ID) {
+			isOld := seq.Any(c.Before.RoutesOfJob(job.Namespace, job.ID), func(old *routing.Entry) bool {
+				return old.Host == e.Host && old.Route.Path == e.Route.Path && old.Service == e.Service
+			})
+			other := seq.Find(slices.Values(guarded), func(other *routing.Entry) bool { return other.Host == e.Host || other.Service == e.Service })
+			if !isOld && other != nil {
+				return "serving " + e.Host + e.Route.Path + " with the host or service of " + other.JobID + ", which admits only some,"
+			}
 		}
 	}
 	return ""
