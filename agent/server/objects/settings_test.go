@@ -157,3 +157,22 @@ func TestCronActsOnlyForItsRunningApp(t *testing.T) {
 		must(t)(msg.JobDeregister.Call(w.ctx, w.call, &msg.JobDeregisterRequest{JobID: "shop-web"}))
 	}
 }
+
+func TestNoRehearsalOfAChangedFile(t *testing.T) {
+	w := newWorld(t, feature.Newest)
+	deploy := func(text string) *msg.ObjectsWriteRequest {
+		web := job("web")
+		web.EnforceIndex, web.Job.TaskGroups[0].Count = false, 0
+		return &msg.ObjectsWriteRequest{
+			Jobs: []msg.JobRegisterRequest{web}, Release: &apps.Intent{Namespace: "default", App: "web", Guarded: true},
+			Variables: []msg.VariableRequest{{Path: "compose/web/files/web/migrate.sql", Items: map[string]string{"value": text}}},
+		}
+	}
+	w.write(deploy("SELECT 1;"))
+	must(t)(nil, w.ReleaseTask().Run(w.ctx))
+	h := &settings.Handlers{Store: w.Store, ReadIndex: w.ReadIndex, Secrets: w.cfg.Secrets, Write: w.Write}
+	must(t)(h.NextCode(w.ctx, deploy("SELECT 1;")))
+	if _, err := h.NextCode(w.ctx, deploy("DROP TABLE orders;")); err == nil || !strings.Contains(err.Error(), "migrate.sql") {
+		t.Errorf("got %v, want a refusal", err)
+	}
+}

@@ -46,6 +46,9 @@ func (h *Handlers) NextCode(ctx context.Context, r *msg.ObjectsWriteRequest) (*C
 	}
 	code := &Code{Jobs: v.app.Jobs, Digests: map[string]string{}, Added: map[string][]string{}, Commands: map[string]string{}}
 	for _, variable := range v.write.Variables {
+		if err := h.checkFiles(ctx, v.namespace, variable.Path, variable.Items); err != nil {
+			return nil, err
+		}
 		code.Added[variable.Path] = seq.SortedKeys(variable.Items)
 	}
 	for _, job := range code.Jobs {

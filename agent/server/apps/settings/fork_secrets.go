@@ -116,16 +116,10 @@ func (h *Handlers) CheckPasswords(ctx context.Context, f *repos.Fork, code *Code
 
 // holdersOfPasswords returns the names of the secrets that are one of a job's stored passwords, or a URL with it.
 func holdersOfPasswords(job *model.Job, variables []*model.Variable) (names []string) {
-	var passwords []string
+	passwords := storedPasswords(job, variables)
 	for _, v := range variables {
 		for name, value := range v.Items {
-			if value != "" && storedPassword().MatchString(name) && apps.Reads(job, v.Path) {
-				passwords = append(passwords, value)
-			}
-		}
-	}
-	for _, v := range variables {
-		for name, value := range v.Items {
+			value = strings.TrimSpace(value)
 			if u := innerURL(value); u != nil {
 				value, _ = u.User.Password()
 			}
@@ -135,6 +129,30 @@ func holdersOfPasswords(job *model.Job, variables []*model.Variable) (names []st
 		}
 	}
 	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
+// storedPasswords returns those that a job gets as secrets, also in the file that a variable such as POSTGRES_PASSWORD_FILE names.
+func storedPasswords(job *model.Job, variables []*model.Variable) (passwords []string) {
+	variables = seq.Select(variables, func(v *model.Variable) bool { return apps.Reads(job, v.Path) })
+	for _, u := range tasksOf(job) {
+		addFile := func(name, file string) {
+			if name, isFile := strings.CutSuffix(name, "_FILE"); isFile && storedPassword().MatchString(name) {
+				passwords = append(passwords, mountedText(u.Task, file, variables))
+			}
+		}
+		for name, value := range u.Task.Env {
+			addFile(name, value)
+		}
+		for _, v := range variables {
+			for name, value := range v.Items {
+				addFile(name, value)
+				if storedPassword().MatchString(name) {
+					passwords = append(passwords, value)
+				}
+			}
+		}
+	}
+	return seq.Select(seq.Map(passwords, strings.TrimSpace), func(password string) bool { return password != "" })
 }
 
 // innerURL parses the URL of a database or queue with a password, if its host is a plain name, as that of a file's service is.
@@ -170,7 +188,7 @@ func (s *forkSecrets) write(ctx context.Context) error {
 			asked := gets(s.fork, secretName(path, name))
 			if own := passwords.Replace(value); own != value && (asked || s.standIns[value] == own) {
 				wanted[path][name] = own
-			} else if !asked && !(isFromEnvFile(s.code, path, name) && isPlain(name, value)) {
+			} else if !asked && !(isFromEnvFile(s.code, path, name) && isPlain(name, value)) && !isPlainFile(path, name, value) {
 				wanted[path][name] = s.standIn(path, name, value)
 			}
 		}
@@ -236,6 +254,9 @@ var (
 // isPlain reports whether a value is plainly no secret. All values of an env file are encrypted, and few programs start with a random
 // port or log level.
 func isPlain(name, value string) bool {
+	if strings.HasSuffix(name, "_FILE") && strings.HasPrefix(value, "/") && settingWord().MatchString(value) {
+		return true
+	}
 	isSetting := settingName().MatchString(name) && !strings.Contains(strings.ToLower(name), "hook") // a webhook's path is its secret
 	return !apps.LooksSecret(name, value) && (plainValue().MatchString(value) || isSetting && settingWord().MatchString(value) && !hasRandomWord(value))
 }
