@@ -49,7 +49,7 @@ func (t *toolbox) addReaders() {
 		func(in settingsInput) ([]*line, error) {
 			return []*line{command("set", in.App), command("env list", in.App)}, nil
 		})
-	add(t, tool{name: "logs", about: "Read what an app has printed, also instances that have crashed or were replaced.", fromEnd: true},
+	add(t, tool{name: "logs", about: "Read what an app has printed, also instances that have crashed or were replaced.", fromEnd: true, quotes: true},
 		func(in logsInput) ([]*line, error) {
 			if in.Build {
 				return one(command("build logs", in.App))

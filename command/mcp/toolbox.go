@@ -22,6 +22,8 @@ type tool struct {
 	name, about string
 	// fromEnd is set if the end of a long answer matters most.
 	writes, fromEnd bool
+	// quotes is set if the answer is an app's own output, unless the command fails.
+	quotes bool
 }
 
 // Scope is the part of the input that all tools with commands have.
@@ -53,6 +55,9 @@ func add[In interface{ namespace() string }](t *toolbox, d tool, plan func(In) (
 			}
 		}
 		text := cmp.Or(strings.TrimSpace(t.redact(out.String())), "There is no output.")
+		if !d.quotes || !ok {
+			text = adviseTools(text)
+		}
 		return result(t.answers.add(text, d.fromEnd), !ok), nil, nil
 	}
 	sdk.AddTool(t.server, &sdk.Tool{Name: d.name, Description: d.about, Annotations: hints, InputSchema: schemaOf[In]()}, handle)
