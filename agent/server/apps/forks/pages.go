@@ -93,16 +93,22 @@ func (p *plan) unjudged() (pages []string) {
 	return pages
 }
 
-// brokenPages describes the pages that were good before the migration, and are not now. With gone, a page that no longer exists counts.
-func (h *Handlers) brokenPages(ctx context.Context, p *plan, gone bool) (broken []string) {
-	now, _ := h.answers(ctx, p)
-	for _, page := range seq.SortedKeys(p.Answers) {
-		switch status, exists := now[page]; {
-		case !isGood(p.Answers[page]) || isGood(status) || !exists && !gone:
-		case status == 0:
+// brokenPages describes the pages that were good before the migration, and are not now. If there were none to ask, as when the old
+// code has not started, every page must be good. With gone, a page that no longer exists counts.
+func brokenPages(before, now map[string]int, gone bool) (broken []string) {
+	pages := seq.SortedKeys(now)
+	if gone {
+		pages = seq.SortedKeys(before)
+	}
+	for _, page := range pages {
+		switch was, asked := before[page]; {
+		case isGood(now[page]), asked && !isGood(was), !asked && len(before) > 0:
+		case now[page] == 0:
 			broken = append(broken, page+" does not answer")
+		case !asked:
+			broken = append(broken, fmt.Sprintf("%s answers with status %d", page, now[page]))
 		default:
-			broken = append(broken, fmt.Sprintf("%s answers with status %d instead of %d", page, status, p.Answers[page]))
+			broken = append(broken, fmt.Sprintf("%s answers with status %d instead of %d", page, now[page], was))
 		}
 	}
 	return broken

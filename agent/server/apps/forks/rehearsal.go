@@ -128,7 +128,8 @@ func (h *Handlers) askOld(ctx context.Context, run *operations.Run, p *plan) err
 	if releases.HistoryOf(snap, f.Namespace, f.App).Live() == nil || len(p.New.Commands)+len(p.New.Gates) == 0 {
 		return nil
 	}
-	broken := h.brokenPages(ctx, p, true)
+	now, _ := h.answers(ctx, p)
+	broken := brokenPages(p.Answers, now, true)
 	for _, job := range seq.Select(p.Old.Jobs, func(job *model.Job) bool { return !apps.RunsOnce(job) }) {
 		for a := range run.Snapshot().AllocsByJob(f.Namespace, job.ID) {
 			if check := a.FailingCheck(); check != "" && !a.Terminal() {
@@ -159,7 +160,8 @@ func (h *Handlers) startNew(ctx context.Context, run *operations.Run, p *plan) e
 	if err := h.watchNew(ctx, p); err != nil {
 		return err
 	}
-	if broken := h.brokenPages(ctx, p, false); len(broken) > 0 {
+	now, _ := h.answers(ctx, p)
+	if broken := brokenPages(p.Answers, now, false); len(broken) > 0 {
 		return fmt.Errorf("with the new code, %s. %s", strings.Join(seq.Abridge(broken, 5), ", "), lookAt(&p.Fork, ""))
 	}
 	return run.Say(ctx, "The new code starts, passes its checks, and has not crashed in %v.", watchTime)
