@@ -203,6 +203,6 @@ type ReleaseResult struct {
 	// Newer is the time of the newest backup at the destination, if an older one was restored.
 	Newer    int64    `json:",omitempty"`
 	Warnings []string `json:",omitempty"`
-	// Notes name the volumes whose data is older than the restored backup, in a cluster that is no standby.
+	// Notes name the restored backup's tokens and, in a cluster that is no standby, the volumes whose data is older than it.
 	Notes []string `json:",omitempty"`
 }

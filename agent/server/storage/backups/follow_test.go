@@ -311,6 +311,12 @@ func TestStandbyStopsFollowingAfterATheft(t *testing.T) {
 	}
 }
 
+func TestResumeNamesTheTokensOfTheBackup(t *testing.T) {
+	p := newPair(t)
+	out := must(p.Release(p.ctx(), &msg.BackupReleaseRequest{Release: backup.Release{DryRun: true}}))
+	has(t, strings.Join(out.Result.Notes, "\n"), ": revoked. Delete those")
+}
+
 func TestStandbyInheritsATheft(t *testing.T) {
 	old, _, _ := newCluster(t)
 	old.Must(&fsm.FeatureLevel{Level: feature.Upkeep})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -15,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/feature"
 )
@@ -103,6 +105,10 @@ func (h *Handlers) Release(ctx context.Context, r *msg.BackupReleaseRequest) (*m
 	} else {
 		out.Result.Notes = olderVolumes(snap)
 	}
+	if names := restoredTokens(snap, h.cfg.Now()); len(names) > 0 {
+		out.Result.Notes = append(out.Result.Notes, fmt.Sprintf("These tokens work here, even if they were deleted after the backup of %s: %s. "+
+			"Delete those of people who have left: see steppe acl token list", day(c.Recovery.At), strings.Join(seq.Abridge(names, 30), ", ")))
+	}
 	if !c.Settings.Disabled {
 		if err := h.takeOver(ctx, c, r.Release, &out.Result); err != nil {
 			return nil, err
@@ -163,6 +169,20 @@ func olderVolumes(snap *state.Snapshot) (out []string) {
 	}
 	slices.Sort(out)
 	return out
+}
+
+// restoredTokens names the tokens that came with the backup. Only the operator knows which of them were revoked since.
+func restoredTokens(snap *state.Snapshot, now time.Time) (names []string) {
+	r := snap.BackupConfig().Recovery
+	for row := range snap.ACLRows(acl.Tokens, state.Range{}) {
+		t := row.Token
+		own := t.CreateTime.After(time.Unix(0, r.At)) || r.Following != nil && slices.Contains(r.Following.Tokens, t.AccessorID)
+		if !own && (t.ExpirationTime == nil || t.ExpirationTime.After(now)) {
+			names = append(names, cmp.Or(t.Holder(), t.AccessorID))
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // releaseWarnings names the jobs that will not get their data.
