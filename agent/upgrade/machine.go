@@ -196,7 +196,7 @@ func (m *Machine) begin(old *record, req *msg.UpkeepRequest, digest string) erro
 			grace, req.Timeout+returnTime)
 	}
 	r := &record{
-		path: old.path, ID: rand.Text()[:8], Installed: path, InstalledDigest: digest,
+		path: old.path, ID: rand.Text()[:8], Installed: path, InstalledDigest: digest, InstalledLevel: feature.Newest,
 		Digest: req.Digest, PackageDigest: req.PackageDigest, Timeout: req.Timeout,
 	}
 	if err := r.enter(Receiving); err != nil {

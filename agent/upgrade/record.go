@@ -26,6 +26,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 // The phases of a machine's upgrade.
@@ -51,6 +52,8 @@ type record struct {
 	Installed, InstalledDigest     string
 	Version, Digest, PackageDigest string
 	Timeout                        time.Duration
+	// InstalledLevel is the newest feature level of the installed binary. Version 0.3 does not set it.
+	InstalledLevel feature.Level
 	// Working and Tasks are from the old agent's last status.
 	Working []string
 	Tasks   map[string]int64
@@ -147,6 +150,12 @@ var trialDigest = sync.OnceValue(func() string {
 
 // OnTrial reports whether this process is a new binary under the watchdog.
 func OnTrial() bool { return trialDigest() != "" }
+
+// MayReturnBelow reports whether this process is on trial, and the machine can still go back to a binary that lacks a feature level.
+func MayReturnBelow(dataDir string, level feature.Level) bool {
+	r, _ := load(dataDir) // a damaged record names no level
+	return OnTrial() && r.Phase != Accepted && r.InstalledLevel < level
+}
 
 var ownDigest = sync.OnceValues(func() (string, error) {
 	if OnTrial() {
