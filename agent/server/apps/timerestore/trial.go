@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/loop"
@@ -27,6 +28,8 @@ const (
 	kindTrial = "db verify"
 	// trialRetry is how soon a trial that has failed is repeated.
 	trialRetry = 24 * time.Hour
+	// shipPatience is how long a user waits for the newest commits to be shipped before a trial.
+	shipPatience = 15 * time.Second
 )
 
 // checkScript reads all tables and indexes. Before version 14 there is no pg_amcheck, and a dump reads at least the tables.
@@ -59,6 +62,10 @@ func (h *Handlers) verify(ctx context.Context, r *msg.NameRequest) (*msg.Operati
 	if first := operations.StartedBy(h.cfg.Store.Snapshot(), r.RequestID); first != nil {
 		return &msg.OperationResponse{Operation: first}, nil
 	}
+	// The newest commits may be those that loaded a dump. If they cannot be shipped, the trial says how far the log reaches.
+	shipping, cancel := context.WithTimeout(ctx, shipPatience)
+	defer cancel()
+	_ = h.cfg.Backups.ShipLog(shipping, job.Namespace, job.ID)
 	op, err := h.startTrial(ctx, job, r.RequestID)
 	return &msg.OperationResponse{Operation: op}, err
 }
@@ -70,7 +77,7 @@ func (h *Handlers) startTrial(ctx context.Context, job *model.Job, requestID str
 	if len(windows) == 0 {
 		return nil, model.Errorf(model.CodeConflict, "%s has no backup with a log yet: see steppe db list", job.ID)
 	}
-	if l := snap.OpenLog(job.Namespace, job.ID); l != nil && !snap.HasBase(l) { // the windows are those of data that has been replaced
+	if !coversPresentData(snap, job) {
 		return nil, model.Errorf(model.CodeConflict, "the present data of %s has no backup yet, which begins by itself: see steppe db list", job.ID)
 	}
 	p := &progress{Name: fmt.Sprintf("%.50s-trial-%.4s", job.ID, proposal.RandomID()), At: windows[len(windows)-1].To, Trial: true}
@@ -79,6 +86,18 @@ func (h *Handlers) startTrial(ctx context.Context, job *model.Job, requestID str
 		return nil, err
 	}
 	return plan.Operation, nil
+}
+
+// coversPresentData reports whether a database's newest window is of the data that it has now. After a restore, the log of the
+// replaced data stays open until the next shipment.
+func coversPresentData(snap *state.Snapshot, job *model.Job) bool {
+	windows, l := snap.RestoreWindows(job.Namespace, job.ID), snap.OpenLog(job.Namespace, job.ID)
+	if len(windows) == 0 || l != nil && !snap.HasBase(l) {
+		return false
+	}
+	return !slices.ContainsFunc(snap.BackupsOfDatabase(job.Namespace, job.ID), func(v *backup.Volume) bool {
+		return v.Restore != nil && v.Restore.Phase == backup.Restored && v.Restore.Ended > windows[len(windows)-1].To
+	})
 }
 
 func (h *Handlers) check(ctx context.Context, run *operations.Run, p *progress) error {
@@ -117,7 +136,7 @@ func (h *Handlers) LeaderTask() loop.Task {
 			next = time.Now().Add(time.Minute)
 			id, job := model.NamespacedID{Namespace: l.Namespace, ID: l.Name}, snap.Job(l.Namespace, l.Name)
 			pause := min(c.Settings.VerifyEvery, trialRetry)
-			if apps.IsPostgres(job) && h.cfg.Now().After(dueAt(l, c.Settings.VerifyEvery)) && time.Since(started[id]) > pause && snap.HasBase(l) {
+			if apps.IsPostgres(job) && h.cfg.Now().After(dueAt(l, c.Settings.VerifyEvery)) && time.Since(started[id]) > pause && coversPresentData(snap, job) {
 				return h.startDue(ctx, job, func() { started[id] = time.Now() })
 			}
 		}
