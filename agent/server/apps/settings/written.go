@@ -14,9 +14,10 @@ import (
 const writtenPatience = 10 * time.Second
 
 // findWritten prints one byte if the container has written a file below $1, and fails if find does. The container's /etc/hostname
-// dates from its start.
+// dates from its start. Unpacked and synced files keep older times, so all files below a changed directory count.
 const findWritten = `[ -d "$1" ] || exit 0
-{ find "$1/" -type f -newer /etc/hostname || echo failed; } | { if read -r first; then [ "$first" != failed ] && echo; fi; }`
+{ find "$1/" -newer /etc/hostname -prune ! -exec find {} -type f \; -exec echo failed \; || echo failed; } |
+  { if read -r first; then [ "$first" != failed ] && echo; fi; }`
 
 // checkWritten refuses a new volume at a path where an instance may have written files, since it is usually added in order to keep those.
 func (d *draft) checkWritten(ctx context.Context, u apps.Unit, dir, volume string) error {
