@@ -46,6 +46,8 @@ type Kind struct {
 	Cancel func(context.Context, *operation.Operation) error
 	// Portable is set if the operation is also right for a cluster that is restored from a backup made in the middle of it.
 	Portable bool
+	// StartsTasks is set if the operation waits for a task to start. It is refused while scheduling is on hold.
+	StartsTasks bool
 }
 
 // Step is one step of a Kind. Its name is stored, so it must stay the same in later versions.
@@ -129,6 +131,9 @@ func (d *Driver) Start(ctx context.Context, r Request) (*operation.Operation, er
 	id := IDFor(cmp.Or(r.RequestID, proposal.RandomID()))
 	if first := snap.Operation(id); first != nil {
 		return first, nil
+	}
+	if d.kinds[r.Kind].StartsTasks && snap.SchedulerConfig().RestoreHold {
+		return nil, model.Errorf(model.CodeConflict, "%s cannot begin while %s", r.Kind, snap.HoldText())
 	}
 	begin, err := d.command(ctx, snap, id, &r)
 	if err != nil {

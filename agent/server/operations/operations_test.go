@@ -237,3 +237,14 @@ func TestOldOperationsGo(t *testing.T) {
 		t.Errorf("%d are kept, want the active one and %d more", snap.Count(state.TableOperations), operation.MaxKept)
 	}
 }
+
+func TestNothingWaitsForATaskOnHold(t *testing.T) {
+	w := newWorld(t)
+	w.Add(Kind{Name: "fork", StartsTasks: true, Steps: []Step{{Name: "start", Run: w.step("start")}}})
+	w.log.Must(&fsm.SchedulerConfig{Config: &model.SchedulerConfiguration{RestoreHold: true}})
+	_, err := w.Start(t.Context(), Request{Kind: "fork", Namespace: model.DefaultNamespace, Subject: "shop"})
+	if err == nil || !strings.Contains(err.Error(), model.SnapshotHoldText) {
+		t.Errorf("got %v, want a refusal that names the hold", err)
+	}
+	w.mustStart(Request{})
+}

@@ -133,7 +133,7 @@ func (r *restore) open(ctx context.Context) error {
 
 func (h *Handlers) reopenKind() operations.Kind {
 	start := func(ctx context.Context, op *operations.Run) error { return h.cfg.Settings.Retire(ctx, op, "") }
-	return operations.Kind{Name: transfer.KindReopen, Needs: msg.DatabaseReopen.Needs, Steps: []operations.Step{
+	return operations.Kind{Name: transfer.KindReopen, StartsTasks: true, Needs: msg.DatabaseReopen.Needs, Steps: []operations.Step{
 		{Name: "start", Run: start},
 		{Name: "open", Run: h.step((*restore).open), Limit: startLimit},
 	}}

@@ -240,7 +240,7 @@ func (h *Handlers) list(ctx context.Context, r *msg.IDQuery) (*msg.ForksResponse
 
 func (h *Handlers) statusOf(snap *state.Snapshot, f *repos.Fork) string {
 	switch op := snap.Operation(f.Operation); {
-	case h.expired(f):
+	case h.expired(f), snap.SchedulerConfig().RestoreHold: // a restored cluster has none of its data, and deletes it on resuming
 		return repos.ForkDeleting
 	case op != nil && op.Status.Active():
 		return repos.ForkStarting

@@ -96,3 +96,11 @@ func TestPoliciesGoOnlyWithTheirNamespace(t *testing.T) {
 		t.Errorf("the namespace stays: %v", err)
 	}
 }
+
+func TestForkOfARestoredClusterDoesNotRun(t *testing.T) {
+	log, h, f := newForkOn(t, "")
+	log.Must(&fsm.SchedulerConfig{Config: &model.SchedulerConfiguration{RestoreHold: true}})
+	if got := h.statusOf(log.Store.Snapshot(), f); got != repos.ForkDeleting {
+		t.Errorf("the fork is %s", got)
+	}
+}

@@ -90,7 +90,7 @@ func (h *Handlers) clear(ctx context.Context, next *repos.Fork) error {
 
 func (h *Handlers) rehearsalKind() operations.Kind {
 	end := func(ctx context.Context, _ *operations.Run, p *plan) error { return h.expire(ctx, &p.Fork, 0) }
-	return operations.Kind{Name: kindRehearsal, Needs: msg.ForkDelete.Needs, Undo: h.undo(keepFailed), Steps: append(h.dataSteps(),
+	return operations.Kind{Name: kindRehearsal, StartsTasks: true, Needs: msg.ForkDelete.Needs, Undo: h.undo(keepFailed), Steps: append(h.dataSteps(),
 		operations.Step{Name: stepStart, Run: h.step(h.startOld)},
 		operations.Step{Name: "migrate", Run: h.step(h.migrate), Limit: 2 * releases.StageLimit},
 		operations.Step{Name: "old code", Run: h.step(h.askOld), Limit: 10 * time.Minute},

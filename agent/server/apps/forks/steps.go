@@ -83,7 +83,7 @@ func (h *Handlers) forkKind() operations.Kind {
 			p.Fork.Name, p.Fork.Release, p.Fork.DataText(timeText), p.Fork.Namespace)
 	}
 	return operations.Kind{
-		Name: kindFork, Needs: msg.ForkDelete.Needs, Undo: h.undo(repos.MaxForkTTL),
+		Name: kindFork, StartsTasks: true, Needs: msg.ForkDelete.Needs, Undo: h.undo(repos.MaxForkTTL),
 		Steps: append(h.dataSteps(), operations.Step{Name: stepStart, Run: h.step(start)}),
 	}
 }

@@ -39,7 +39,7 @@ func (h *Handlers) AddOperations(driver *operations.Driver) {
 	ofSubject := func(do func(context.Context, *operations.Run, string) error) func(context.Context, *operations.Run) error {
 		return func(ctx context.Context, run *operations.Run) error { return do(ctx, run, run.Subject) }
 	}
-	driver.Add(operations.Kind{Name: kindPassword, Needs: msg.DatabasePassword.Needs, Portable: true, Steps: []operations.Step{
+	driver.Add(operations.Kind{Name: kindPassword, StartsTasks: true, Needs: msg.DatabasePassword.Needs, Portable: true, Steps: []operations.Step{
 		{Name: "generate", Run: operations.Decoded(h.generatePassword), Final: true},
 		{Name: "restart", Run: ofSubject(h.AwaitLogin)}, // it has no limit, because the apps must get the password whenever the database returns
 		{Name: "apps", Run: ofSubject(h.UpdateApps), Limit: restartLimit},

@@ -50,7 +50,7 @@ func (h *Handlers) restoreKind() operations.Kind {
 			p.Name, p.From, p.instant(), hint.InNamespace(run.Namespace, p.Name))
 	}
 	return operations.Kind{
-		Name: kindRestore, Needs: msg.DatabaseRestoreAt.Needs, Undo: operations.Decoded(h.erase),
+		Name: kindRestore, StartsTasks: true, Needs: msg.DatabaseRestoreAt.Needs, Undo: operations.Decoded(h.erase),
 		Steps: append(h.copySteps(),
 			operations.Step{Name: "unsubscribe", Run: operations.Decoded(h.unsubscribe), Limit: 10 * time.Minute},
 			operations.Step{Name: "open", Run: operations.Decoded(h.open), Limit: 10 * time.Minute},

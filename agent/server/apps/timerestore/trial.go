@@ -48,7 +48,7 @@ func (h *Handlers) trialKind() operations.Kind {
 		}
 		return h.erase(ctx, run, p)
 	}
-	return operations.Kind{Name: kindTrial, Needs: msg.DatabaseVerify.Needs, Undo: operations.Decoded(undo), Steps: append(h.copySteps(),
+	return operations.Kind{Name: kindTrial, StartsTasks: true, Needs: msg.DatabaseVerify.Needs, Undo: operations.Decoded(undo), Steps: append(h.copySteps(),
 		operations.Step{Name: "check", Run: operations.Decoded(h.check), Limit: 12 * time.Hour},
 		operations.Step{Name: "erase", Run: operations.Decoded(h.erase), Final: true},
 	)}
@@ -77,7 +77,7 @@ func (h *Handlers) startTrial(ctx context.Context, job *model.Job, requestID str
 	if len(windows) == 0 {
 		return nil, model.Errorf(model.CodeConflict, "%s has no backup with a log yet: see steppe db list", job.ID)
 	}
-	if !coversPresentData(snap, job) {
+	if !coversPresentData(snap, job) && !snap.SchedulerConfig().RestoreHold { // no backup begins on hold, and the start says so
 		return nil, model.Errorf(model.CodeConflict, "the present data of %s has no backup yet, which begins by itself: see steppe db list", job.ID)
 	}
 	p := &progress{Name: fmt.Sprintf("%.50s-trial-%.4s", job.ID, proposal.RandomID()), At: windows[len(windows)-1].To, Trial: true}
