@@ -13,3 +13,12 @@ func TestARestoreDoesNotHideAFailedBackup(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestCheckFailsWhileALogIsNotShipped(t *testing.T) {
+	for warning, fails := range map[string]bool{"its newest commits are NOT BACKED UP, because it stalls": true, "a socket was left out": false} {
+		v := &backup.Volume{Points: []backup.Point{{At: 1}}, Warnings: []string{warning}}
+		if got := exposure(&backup.Status{Config: &backup.Config{}, Volumes: []*backup.Volume{v}}); (got != "") != fails {
+			t.Errorf("%s: got %q", warning, got)
+		}
+	}
+}

@@ -38,7 +38,7 @@ func (h *Handlers) view(snap *state.Snapshot, v backup.Volume) *backup.Volume {
 		v.NodeName = now.NodeName
 	}
 	if l := snap.OpenLog(v.Namespace, strings.TrimSuffix(v.Name, apps.DataSuffix)); l != nil && l.Problem != "" {
-		v.Warnings = append([]string{"its newest commits are NOT BACKED UP, because " + l.Problem}, v.Warnings...)
+		v.Warnings = append([]string{"its newest commits are NOT BACKED UP, because " + l.Problem}, v.Warnings...) // -check looks for the capitals
 	}
 	v.DamagedPoints = seq.Select(v.Points, isDamaged)
 	if p, ok := h.progress.Load(v.ID); ok {
