@@ -214,8 +214,7 @@ func (a *Agent) clientConfig() (client.Config, error) {
 		NoHairpin: cl.BridgeNetworkHairpin != nil && !*cl.BridgeNetworkHairpin, DNSForwarders: cl.DNSForwarders,
 		DeferIPv6: upgrade.MayReturnBelow(a.cfg.DataDir, feature.Postgres), // IPv6 came in the same version
 	}
-	conf.CNIConfigDir = cmp.Or(cl.CNIConfigDir, config.DefaultCNIConfigDir)
-	conf.CNIPath = cl.CNIDirs()
+	conf.CNIConfigDir, conf.CNIPath = cmp.Or(cl.CNIConfigDir, config.DefaultCNIConfigDir), cl.CNIDirs()
 	setResources(&conf, a.cfg)
 	conf.NetworkInterface = cl.NetworkInterface
 	conf.BindWildcard = cl.BindWildcard

@@ -19,7 +19,8 @@ func TestNoTrialOfReplacedData(t *testing.T) {
 		x := store.Begin(1)
 		x.Put(&model.HostVolume{ID: "v", Namespace: "default", Name: "db-data"})
 		x.Put(&backup.Log{ID: "l", Namespace: "default", Name: "db", Through: 20, Source: &backup.LogSource{}})
-		x.Put(&backup.Volume{ID: "v", Namespace: "default", Name: "db-data", Restore: restore, Points: []backup.Point{{At: 10, Base: &backup.LogBase{LogID: "l"}}}})
+		points := []backup.Point{{At: 10, Base: &backup.LogBase{LogID: "l"}}}
+		x.Put(&backup.Volume{ID: "v", Namespace: "default", Name: "db-data", Restore: restore, Points: points})
 		x.Publish()
 		if got := coversPresentData(store.Snapshot(), &model.Job{Namespace: "default", ID: "db"}); got != want {
 			t.Errorf("after the restore %+v: got %t", restore, got)
