@@ -195,6 +195,10 @@ func (h *Handlers) releaseWarnings(snap *state.Snapshot) (out []string) {
 		case row.Restore.Phase == backup.Missing && row.Last() != nil:
 			out = append(out, fmt.Sprintf("Volume %s is not in the restored backup, so its jobs wait. To get its backup of %s, run: %s",
 				v.Name, day(row.Last().At), command("volume restore", v.Namespace, nameOf(snap, v))))
+		case savedAsFormerPrimary(snap, row):
+			out = append(out, fmt.Sprintf("Volume %s is not in the restored backup, so its jobs wait. "+
+				"To get the backup and the log of its former primary, run: %s",
+				v.Name, command("job restore", v.Namespace, snap.DatabaseOn(v).ID)))
 		case row.Restore.Phase == backup.Missing:
 			out = append(out, fmt.Sprintf("Volume %s is not in the backup, so its jobs wait. Put its data in place or do without, then run: %s",
 				v.Name, skipCommand(snap, v)))
@@ -226,6 +230,15 @@ func (h *Handlers) releaseWarnings(snap *state.Snapshot) (out []string) {
 	out = append(out, h.strandedJobs(snap)...)
 	slices.Sort(out)
 	return slices.Compact(out)
+}
+
+// savedAsFormerPrimary reports whether a restored cluster lacks a database's volume only because a replica had just taken over.
+func savedAsFormerPrimary(snap *state.Snapshot, row *backup.Volume) bool {
+	v := snap.Volume(row.ID)
+	if v == nil || row.Restore == nil || row.Restore.Phase != backup.Missing || row.Last() != nil || snap.DatabaseOn(v) == nil {
+		return false
+	}
+	return slices.ContainsFunc(snap.BackupsOfDatabase(v.Namespace, snap.DatabaseOn(v).ID), func(former *backup.Volume) bool { return former.Last() != nil })
 }
 
 // strandedJobs names the jobs that a constraint ties to a node which this cluster lacks.

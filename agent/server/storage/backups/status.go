@@ -40,6 +40,10 @@ func (h *Handlers) view(snap *state.Snapshot, v backup.Volume) *backup.Volume {
 	if l := snap.OpenLog(v.Namespace, strings.TrimSuffix(v.Name, apps.DataSuffix)); l != nil && l.Problem != "" {
 		v.Warnings = append([]string{"its newest commits are NOT BACKED UP, because " + l.Problem}, v.Warnings...) // -check looks for the capitals
 	}
+	if savedAsFormerPrimary(snap, &v) && v.Restore.Job == "" {
+		v.Restore = new(*v.Restore)
+		v.Restore.Job, v.Restore.Problem = snap.DatabaseOn(now).ID, "only its former primary has backups"
+	}
 	v.DamagedPoints = seq.Select(v.Points, isDamaged)
 	if p, ok := h.progress.Load(v.ID); ok {
 		v.Progress = p.(*backup.Progress)
