@@ -39,6 +39,23 @@ func (c *converter) findGuards() {
 	}
 }
 
+// refuseStrayLogin refuses a login that is asked for in labels, or of a kind that has none.
+func (d *document) refuseStrayLogin() {
+	for _, field := range []string{"labels", "annotations"} {
+		items := d.Metadata.Labels
+		if field == "annotations" {
+			items = d.Metadata.Annotations
+		}
+		for _, key := range keys(items) {
+			isRead := field == "annotations" && d.Kind == "Ingress" && strings.HasPrefix(key, loginAnnotation)
+			if strings.HasPrefix(strings.ToLower(key), loginAnnotation) && !isRead && items[key] != "false" {
+				d.note(d.Metadata.line(field), refused, "%s: %s has no effect, so the host would be open: write %s in the annotations of an Ingress",
+					field, key, loginAnnotation)
+			}
+		}
+	}
+}
+
 // targets reports whether a policy applies to an HTTPRoute, to its Gateway or to one of its Services.
 func (d *document) targets(route *document) bool {
 	policy, spec := child(d.node, "spec"), child(route.node, "spec")

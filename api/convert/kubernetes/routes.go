@@ -77,6 +77,7 @@ func (c *converter) refusedSince(index int) bool {
 // offer adds the routes of an object, unless the report's notes from index onwards refuse a part of it. In that case the
 // Service gets no route on that host at all, because requests for an omitted route would fall through to a broader one.
 func (d *document) offer(routes []*route, index int) {
+	d.refuseStrayLogin()
 	if d.guard != "" {
 		d.note(0, refused, "%s guarded it, and is refused: apply it without that object if it may be public", d.guard)
 	}

@@ -252,3 +252,14 @@ func TestTimeoutsAndCORS(t *testing.T) {
 			`cors { origins = ["https://b.test"] methods = ["PUT"] headers = ["Accept"] credentials = true }`},
 	})
 }
+
+func TestStrayLogin(t *testing.T) {
+	const login = "steppe.io/login: 'true'"
+	guarded := ingress("i", login, ruleTo("/", "web"))
+	wantRoutes(t, [][]string{
+		{guarded, "behind a login"},
+		{strings.Replace(guarded, "annotations", "labels", 1), "refused", "would be open"},
+		{strings.Replace(guarded, "steppe", "Steppe", 1), "refused", "would be open"},
+		{front + tlsSecret + httpRoute("r, annotations: {"+login+"}", "{"+toWeb+"}"), "refused", "would be open"},
+	})
+}
