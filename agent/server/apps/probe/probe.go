@@ -111,6 +111,11 @@ func (p *Prober) Compare(fresh, old Page) Outcome {
 			if got.problem == "" {
 				p.order(goodKey(fresh), nil)
 			}
+			// A server such as gunicorn accepts connections while it still loads the app.
+			if got.late && time.Since(began) < warmUp && p.get(ctx, old).problem == "" {
+				round--
+				continue
+			}
 			if !got.isError() {
 				return Outcome{Text: got.problem}
 			}

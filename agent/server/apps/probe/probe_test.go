@@ -68,6 +68,12 @@ func TestCompare(t *testing.T) {
 		}
 		return 200
 	}
+	loadsAndFails := func(_ *http.Request, age time.Duration) int {
+		if age < 20*time.Second {
+			return hangs
+		}
+		return 500
+	}
 	brokenLogin := func(r *http.Request, _ time.Duration) int { return map[string]int{"/": 302, "/login": 500}[r.URL.Path] }
 	for name, c := range map[string]struct {
 		fresh, old site
@@ -83,6 +89,7 @@ func TestCompare(t *testing.T) {
 		"never ready":        {always(503), always(200), true, "answers with status 503"},
 		"closing":            {always(closes), always(200), true, "gives no valid answer"},
 		"slow":               {always(hangs), always(200), false, "did not answer within 5s"},
+		"slow, then broken":  {loadsAndFails, always(200), true, "answers with status 500"},
 		"broken before":      {always(500), always(502), false, "answers with status 500, and the old instance answers with status 502"},
 		"the old one is off": {always(500), nil, false, "answers with status 500, and the old instance could not be reached"},
 	} {
