@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/server/apps/probe"
 	"github.com/steppe-project/steppe/internal/hint"
@@ -15,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/usage"
+	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
 // Senses tell what the state does not: how instances answer. No method blocks; see probe.Prober.
@@ -30,6 +32,8 @@ type Senses interface {
 const (
 	// maxPages bounds the routes on which one group is compared.
 	maxPages = 8
+	// A first release waits up to firstPageTime for an answer, and asks once in each firstPagePause.
+	firstPageTime, firstPagePause = 30 * time.Second, 2 * time.Second
 	// A jump has at least leastErrors errors, and their share has doubled and grown by leastJump.
 	leastErrors = 5
 	leastJump   = 0.05
@@ -112,18 +116,36 @@ func (p *pass) triedFirstPage() bool {
 	if a == nil {
 		return true
 	}
+	waited := p.now.Sub(a.DeploymentStatus.Timestamp)
 	for e := range p.snap.RoutesOfJob(job.Namespace, job.ID) {
 		if page, serves := PageOf(e, a); serves {
-			outcome := p.senses.Confirm(page, "first")
-			if outcome.Done && outcome.Text != "" {
+			outcome, answered := p.firstAnswer(page, waited)
+			switch {
+			case !answered && waited <= firstPageTime:
+				return false
+			case outcome.Text != "":
 				p.say("WARNING: at GET %s, %s %s: see steppe logs %s", page.Path, job.ID, outcome.Text, hint.InNamespace(job.Namespace, job.ID))
-			} else if outcome.Done && outcome.Rejected {
+			case outcome.Rejected:
 				p.say("WARNING: at GET %s, %s answers 400: its code may not allow the host %s", page.Path, job.ID, page.Host)
 			}
-			return outcome.Done || p.now.Sub(a.DeploymentStatus.Timestamp) > checkGrace
+			return true
 		}
 	}
-	return true
+	_, runs := reconcile.StartedAt(a) // a task that has just ended has no page, and its crash is yet to be reported
+	return runs || waited > firstPageTime
+}
+
+// firstAnswer asks for a page until the app itself answers, and returns the last outcome. A server such as gunicorn opens its
+// port before it loads the app, which may take long, or end it.
+func (p *pass) firstAnswer(page probe.Page, waited time.Duration) (last probe.Outcome, answered bool) {
+	for turn := 0; !answered && turn <= max(0, int(waited/firstPagePause)); turn++ {
+		outcome := p.senses.Confirm(page, fmt.Sprint("first ", turn))
+		if !outcome.Done {
+			break
+		}
+		last, answered = outcome, outcome.Text == "" || outcome.Failed && !outcome.Starting
+	}
+	return last, answered
 }
 
 // sample is a number of answers, and of the server errors among them.

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/errtext"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -153,7 +154,8 @@ func (p *pass) judge(id string) (bool, *failure) {
 	}
 	d := deploymentOf(p.snap, job)
 	if d != nil && d.Status == model.DeploymentSuccessful {
-		return true, nil
+		f := p.lateCrash(job, live)
+		return f == nil, f
 	}
 	if f := cmp.Or(p.firstCrash(job, current), p.failedDeployment(id)); f != nil {
 		return false, f
@@ -206,6 +208,7 @@ func (p *pass) firstCrash(job *model.Job, current []*model.Allocation) *failure 
 	for _, other := range dependencies(p.snap, job) {
 		if d := deploymentOf(p.snap, other); d != nil && slices.Contains(p.Work.Awaited, other.ID) {
 			if d.Active() {
+				p.mentionCrash(current)
 				return nil
 			}
 			since = max(since, d.ModifyTime)
@@ -221,6 +224,29 @@ func (p *pass) firstCrash(job *model.Job, current []*model.Allocation) *failure 
 		}
 	}
 	return nil
+}
+
+// lateCrash returns the failure of a process that has been healthy for a moment, in a release that replaces nothing, and so will not
+// be watched. A service from files is excused, because many restart until their database is ready.
+func (p *pass) lateCrash(job *model.Job, live []*model.Allocation) *failure {
+	switch {
+	case !p.Work.Watch || len(p.Work.Working) > 0 || p.isForeign(job.ID):
+	case job.Meta[apps.MetaProcess] != "":
+		return p.firstCrash(job, live)
+	default:
+		p.mentionCrash(live)
+	}
+	return nil
+}
+
+// mentionCrash tells of an excused crash, whose cause may also be what keeps the release waiting.
+func (p *pass) mentionCrash(list []*model.Allocation) {
+	for _, a := range list {
+		if f := crash(a, 0); f != nil && a.CreateIndex > p.Work.Since {
+			p.say("meanwhile, %s: see steppe logs %s", f.text, hint.InNamespace(p.Namespace, f.job))
+			return
+		}
+	}
 }
 
 // isForeign reports whether an awaited job is another app's, such as a database. It has begun to start before the release.
