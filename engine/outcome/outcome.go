@@ -5,11 +5,14 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/hint"
+	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/apps"
 )
 
@@ -61,9 +64,20 @@ func LastLines(ctx context.Context, client *api.Client, alloc, task string, stde
 	if err != nil {
 		return nil
 	}
-	lines := strings.Split(strings.TrimRight(string(text), "\n"), "\n")
+	return ending(string(text))
+}
+
+var errorLine = lazy.Regexp(`^[\w.]*(Error|Exception|\.exceptions\.\w+)( \[\w+\])?: `)
+
+// ending returns the last lines of an output, after its last error if a stack or a server's own messages have pushed that out.
+func ending(text string) []string {
+	lines := slices.Compact(strings.Split(strings.TrimRight(text, "\n"), "\n"))
 	if len(lines) == 1 && lines[0] == "" {
 		return nil
 	}
-	return lines[max(0, len(lines)-lastLines):]
+	cut := max(0, len(lines)-lastLines)
+	if causes := seq.Select(lines[:cut], errorLine().MatchString); len(causes) > 0 && !slices.ContainsFunc(lines[cut:], errorLine().MatchString) {
+		return append([]string{causes[len(causes)-1], "..."}, lines[cut:]...)
+	}
+	return lines[cut:]
 }
