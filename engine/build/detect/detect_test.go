@@ -114,7 +114,7 @@ func TestDevelopmentServers(t *testing.T) {
 		"debug.py": {Data: []byte("app.run(port=int(os.getenv('PORT')),\n debug=True)")},
 	}
 	for want, commands := range map[bool]string{
-		true: "npm start,vite,vite --host,python manage.py migrate && python manage.py runserver 0:80,flask --app a run," +
+		true: "npm start,vite,vite --host,python manage.py migrate && python manage.py runserver 0:80,flask --app a run,python manage.py run -h 0.0.0.0," +
 			"hugo server -D," +
 			"bundle exec jekyll serve,php artisan serve,sh -c 'ng serve',python debug.py," +
 			"parcel index.html,gulp watch,npx serve .,http-server -p 80,./node_modules/.bin/astro dev",
@@ -127,5 +127,15 @@ func TestDevelopmentServers(t *testing.T) {
 				t.Errorf("%s: got %q", command, got)
 			}
 		}
+	}
+}
+
+func TestSQLiteInAPackage(t *testing.T) {
+	r, err := Project(fstest.MapFS{
+		"requirements.txt": {Data: []byte("flask")},
+		"blog/app.py":      {Data: []byte("app = Flask(__name__)\nurl = os.getenv('DATABASE_URL', 'sqlite:///blog.db')")},
+	}, Options{})
+	if err != nil || !r.UsesSQLite || r.OnlySQLite {
+		t.Errorf("got %v, %v, want SQLite unless it gets a database", r, err)
 	}
 }

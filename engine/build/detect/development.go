@@ -22,7 +22,7 @@ var (
 		`browser-sync|(gulp|grunt) (watch|serve|dev)|node \S*dev-?server\S*|` +
 		`storybook dev|lite-server|docsify serve|node --inspect\S*|rails (s|server)( \S+)* -e development|django-admin runserver|` +
 		`manage\.py runserver\w*|flask( \S+)* run|eleventy\S*( \S+)* --(serve|watch)|(npm|yarn|pnpm|bun)( run)? (start:)?dev|` +
-		`parcel \S*[./]\S*|(vite|next|parcel)( -.*)?$)( |$)|` +
+		`manage\.py run( \S+)* (-h|--host\S*)|parcel \S*[./]\S*|(vite|next|parcel)( -.*)?$)( |$)|` +
 		`^(npx )?(serve|http-server)( -\S+( \d+)?)*( \./?)?( -\S+( \d+)?)*$`) // these two, if they serve the whole directory
 	// conditional matches a command that chooses by NODE_ENV, and so has a branch for production.
 	conditional  = lazy.Regexp(`if-env|per-env|\$\{?NODE_ENV`)
