@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
+	"golang.org/x/text/unicode/norm"
 
 	"github.com/steppe-project/steppe/internal/hclmeter"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -102,6 +103,11 @@ func (v *variables) parse(src Source, shape *jsonShape) (*hclsyntax.Body, bool) 
 	tokens, ok := v.tokens(src.Data, src.Name, hclsyntax.LexConfig)
 	if !ok {
 		return nil, false
+	}
+	for _, t := range tokens {
+		if t.Type != hclsyntax.TokenComment && !norm.NFC.IsNormal(t.Bytes) {
+			v.warn(t.Range, "HCL changes this text to Unicode's composed form (NFC): if its bytes matter, read it from a Steppe variable")
+		}
 	}
 	file, diags := hclmeter.ParseTokens(src.Data, tokens, src.Name, hcl.InitialPos)
 	if diags.HasErrors() {

@@ -15,6 +15,7 @@ import (
 	"sync"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/text/unicode/norm"
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/lazy"
@@ -104,7 +105,7 @@ func filesIn(o *Session, dir string, chosen []string) ([]string, error) {
 		case hasEnding(path, ".yaml", ".yml") && len(chosen) > 0:
 			o.note("%s: skipped, because COMPOSE_FILE does not name it", path)
 		case hasEnding(path, ".yaml", ".yml"):
-			o.note("%s: not applied by itself, because it is beside a Compose file; if it is a manifest, name it", path)
+			o.note("%s: not applied by itself, because it is beside a Compose file; to use it, name it", path)
 		}
 		return nil
 	})
@@ -295,6 +296,9 @@ func (b *Bundle) parse(o *Session) error {
 		return err
 	}
 	for i, l := range parsed {
+		if !norm.NFC.IsNormal(b.Jobs[i].HCL) {
+			o.warn("%s: text with combining characters is changed to Unicode's composed form (NFC): if its bytes matter, read it from a file", l.from)
+		}
 		for _, p := range problems[i] {
 			b.Note(b.Jobs[i].From, convert.Refused, "the job cannot run: %s", p)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/hashicorp/hcl/v2/hclwrite"
 	"github.com/zclconf/go-cty/cty"
+	"golang.org/x/text/unicode/norm"
 
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/textfile"
@@ -367,7 +368,7 @@ func (c *Container) readEnv() (plain, secrets map[string]string, err error) {
 		}
 		delete(plain, key)
 		delete(secrets, key)
-		if value != "" && (i < len(lines) || apps.LooksSecret(key, value)) {
+		if value != "" && (i < len(lines) || apps.LooksSecret(key, value) || !norm.NFC.IsNormalString(value)) { // HCL would normalize it
 			secrets[key] = value
 		} else {
 			plain[key] = value

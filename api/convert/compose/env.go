@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
+	"golang.org/x/text/unicode/norm"
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/envfile"
@@ -148,7 +149,7 @@ func (s *service) environment() error {
 			s.p.scanAddresses(value + ":" + all[stem+"PORT"])
 		}
 		written := s.Environment[name] != nil && !s.p.outside[value] && !s.p.outside[name+"="+value] && !s.inherits(name)
-		if value == "" || written && !LooksSecret(name, value) {
+		if value == "" || written && !LooksSecret(name, value) && norm.NFC.IsNormalString(value) { // HCL would normalize it
 			plain[name] = convert.Literal(value)
 		} else {
 			s.hidden[name] = value

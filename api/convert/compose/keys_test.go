@@ -48,6 +48,7 @@ var mappedKeys = map[string][]keyCase{
 	"environment": {
 		{"environment: [A=b=c]", `A = "b=c"`},
 		{"environment: {A: 1, B: 'true', C: ''}", `A = "1" B = "true" C = ""`},
+		{"environment: {A: e\u0301}", "\"A\":\"e\u0301\""},
 		{"environment: [SHELL_VALUE]", `"SHELL_VALUE":"from-shell"`},
 		{"environment: {DB_PASSWORD: hunter2}", `"DB_PASSWORD":"hunter2"`},
 		{"env_file: [one.env, two.env]", `map["A":"2" "B":"1"]`},
