@@ -54,6 +54,7 @@ type Options struct {
 	// Conversion, if set, changes the options with which files are converted.
 	Conversion func(*convert.Options)
 
+	file     string      // the first path, unless that is a directory
 	converts bool        // only convert the files, ignoring objects already in the cluster
 	setGiven bool        // the user specified Set explicitly
 	whole    bool        // the paths name all files of the set
@@ -132,6 +133,9 @@ func setOfDir(dir string) string {
 // nameSet names the set after the directory of path, unless -set was given.
 func (a *Options) nameSet(path string) error {
 	a.whole, a.setGiven = true, a.Set != ""
+	if info, err := os.Stat(path); err == nil && !info.IsDir() {
+		a.file = filepath.Clean(path)
+	}
 	if !a.setGiven {
 		dir, err := filepath.Abs(path)
 		if err != nil {

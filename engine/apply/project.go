@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -14,7 +15,9 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/api/convert/compose"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/sets"
 )
@@ -31,6 +34,8 @@ type projectRecord struct {
 	declared string // the name by Compose's rules, which other projects may have too
 	host     string // machine that the project was last applied from, in dir
 	dir      string
+	chosen   string // the Compose file that its last deploy has named, unless its directory means the same
+	exported string // see compose.ExportField
 	// jobs maps each of the project's jobs to its DNS search domains. They are kept here because a job that is
 	// unchanged since version 0.1 applied it does not have them in its meta.
 	jobs map[string]string
@@ -49,13 +54,19 @@ func (r *projectRecord) items() map[string]string {
 	if len(r.files) > 0 {
 		items["files"] = strings.Join(r.files, "\n")
 	}
+	if r.exported != "" {
+		items["exported"] = r.exported
+	}
+	if r.chosen != "" {
+		items["chosen"] = r.chosen
+	}
 	return items
 }
 
 func readProjectRecord(v *model.Variable) *projectRecord {
 	r := &projectRecord{
 		prefix: path.Base(v.Path), set: v.Items["set"], name: v.Items["name"], declared: v.Items["declared"],
-		host: v.Items["host"], dir: v.Items["directory"], jobs: map[string]string{},
+		host: v.Items["host"], dir: v.Items["directory"], chosen: v.Items["chosen"], exported: v.Items["exported"], jobs: map[string]string{},
 		files: strings.FieldsFunc(v.Items["files"], func(r rune) bool { return r == '\n' }),
 	}
 	for key, domains := range v.Items {
@@ -115,6 +126,13 @@ func (s *Set) project(ctx context.Context, sources []convert.Source, o convert.O
 		if s.place, err = c.locate(); err != nil {
 			return site, err
 		}
+		if err := cmp.Or(s.checkExport(c), s.checkChosen(sources)); err != nil {
+			return site, err
+		}
+		s.place.exported = outline.Exported
+		if s.options.Deploy != nil {
+			s.place.chosen = s.chosenFile()
+		}
 		site = c.site(s.place)
 		site.Services, err = kubernetesNames(ctx, s.o, c.namespace)
 		return site, err
@@ -128,6 +146,42 @@ func (s *Set) project(ctx context.Context, sources []convert.Source, o convert.O
 	s.options.Set = s.place.set
 	s.readList(ctx)
 	return r, nil
+}
+
+// checkExport refuses an export whose name is that of an app from anywhere else, even from an earlier export. Its services would
+// join or replace the app's, and only those of its volumes that are new would get its data.
+func (s *Set) checkExport(c *projectFinder) error {
+	exported, name := c.outline.Exported, s.place.name
+	exists := slices.ContainsFunc(c.jobs, func(job *model.Job) bool { return apps.NameOf(job) == name })
+	if exported == "" || exported == s.place.exported || !exists || s.options.Force {
+		return nil
+	}
+	return model.Errorf(model.CodeConflict, "this is an export of %s, and the app %q exists here, with data that an export does not replace. "+
+		"Deploy it to another cluster or -namespace, or first run steppe app delete %[2]s. To merge it into the app anyway: -force", exported, name)
+}
+
+// chosenFile returns the name of the file that was given in place of a directory, if that makes a difference.
+func (s *Set) chosenFile() string {
+	file := s.options.file
+	if file == "" || slices.Equal(ComposeFiles(filepath.Dir(file)), []string{file}) {
+		return ""
+	}
+	return filepath.Base(file)
+}
+
+// checkChosen refuses to deploy a directory's usual Compose files, which are often for development, over a project that runs from
+// another file there.
+func (s *Set) checkChosen(sources []convert.Source) error {
+	if s.options.Deploy == nil || s.options.Force || s.options.file != "" || s.place.chosen == "" || len(s.place.own) == 0 {
+		return nil
+	}
+	file := filepath.Join(filepath.Dir(sources[0].Name), s.place.chosen)
+	names := seq.Map(sources, func(source convert.Source) string { return filepath.Clean(source.Name) })
+	if _, err := os.Stat(file); err != nil || names[len(names)-1] == file {
+		return nil
+	}
+	return model.Errorf(model.CodeConflict, "the app %q runs from %s: to update it, run steppe deploy %[2]s. To replace that with %s: -force",
+		s.place.name, file, strings.Join(names, " and "))
 }
 
 // kubernetesNames returns the service names that a namespace's Kubernetes objects have, or get while no Service selects them.

@@ -79,13 +79,15 @@ func (r *run) read(ctx context.Context) (*apply.Bundle, error) {
 
 // checkUnbuilt converts a Compose project without its builds, so that it is not refused only after them.
 func (r *run) checkUnbuilt(ctx context.Context) error {
-	if r.Force || !slices.ContainsFunc(append(apply.ComposeFiles(r.Path), r.Path), hasBuilds) {
+	if r.Force && len(r.Domains)+len(r.databases) == 0 || !slices.ContainsFunc(append(apply.ComposeFiles(r.Path), r.Path), hasBuilds) {
 		return nil
 	}
 	trial := *r // a template takes its domains from it
 	options := trial.setOptions(func(o *convert.Options) {
 		trial.offerValues(ctx, o)
-		o.Build = func(b convert.Build) (convert.Built, error) { return convert.Built{Image: b.Image}, nil }
+		o.Build = func(b convert.Build) (convert.Built, error) { // a built service is known by its digest
+			return convert.Built{Image: b.Image + "@sha256:" + strings.Repeat("0", 64)}, nil
+		}
 	})
 	options.DryRun = true
 	r.set = apply.NewSet(&apply.Session{Client: r.client, Note: func(string) {}, Warn: func(string) {}}, options)
@@ -93,8 +95,11 @@ func (r *run) checkUnbuilt(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := r.checkProject(bundle); err != nil || bundle.Count(convert.Refused) == 0 {
+	if err := r.checkProject(bundle); err != nil {
 		return err
+	}
+	if r.Force || bundle.Count(convert.Refused) == 0 {
+		return trial.checkMainService(bundle)
 	}
 	// Other notes may come from the lack of images.
 	bundle.Notes = seq.Select(bundle.Notes, func(n convert.Note) bool { return n.Verdict == convert.Refused })

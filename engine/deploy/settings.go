@@ -44,10 +44,8 @@ func (r *run) addSettings(ctx context.Context, b *apply.Bundle) error {
 	if len(r.Domains)+len(r.databases) == 0 {
 		return nil
 	}
-	main, err := (&apps.Target{Jobs: b.Parsed()}).Lead()
-	if err != nil || len(b.Sources[convert.Kubernetes]) > 0 || main.Job.Namespace != r.namespace {
-		return invalid("-domain and -db need one main service in this namespace, from Compose or job files: deploy without them, " +
-			"and then name APP/SERVICE to steppe domain add or steppe db create")
+	if err := r.checkMainService(b); err != nil {
+		return err
 	}
 	r.asked.Domains, r.asked.Databases = r.Domains, map[string]apps.Attachment{}
 	app, err := r.app(ctx, r.set.Name())
@@ -58,6 +56,19 @@ func (r *run) addSettings(ctx context.Context, b *apply.Bundle) error {
 		if err := r.addDatabase(ctx, app, want); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// checkMainService refuses domains and databases for files that leave open which service gets them.
+func (r *run) checkMainService(b *apply.Bundle) error {
+	if len(r.Domains)+len(r.databases) == 0 {
+		return nil
+	}
+	main, err := (&apps.Target{Jobs: b.Parsed()}).Lead()
+	if err != nil || len(b.Sources[convert.Kubernetes]) > 0 || main.Job.Namespace != r.namespace {
+		return invalid("-domain and -db need one main service in this namespace, from Compose or job files: deploy without them, " +
+			"and then name APP/SERVICE to steppe domain add or steppe db create")
 	}
 	return nil
 }

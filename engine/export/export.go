@@ -19,10 +19,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/convert/compose"
 	"github.com/steppe-project/steppe/internal/cnb"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -154,7 +156,8 @@ func (p *project) write(ctx context.Context) error {
 	var text bytes.Buffer
 	encoder := yaml.NewEncoder(&text)
 	encoder.SetIndent(2)
-	if err := encoder.Encode(fields{"name": plainName(p.app.Name), "services": p.services, "volumes": p.volumes}); err != nil {
+	top := fields{"name": plainName(p.app.Name), "services": p.services, "volumes": p.volumes, compose.ExportField: time.Now().UTC().Format(time.RFC1123)}
+	if err := encoder.Encode(top); err != nil {
 		return err
 	}
 	if err := p.writeText("compose.yaml", strings.ReplaceAll(text.String(), "$", "$$")); err != nil {

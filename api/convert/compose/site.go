@@ -26,7 +26,12 @@ type Outline struct {
 	Services map[string]Container
 	// Volumes are the names of the project's volumes.
 	Volumes []string
+	// Exported is the value of ExportField.
+	Exported string
 }
+
+// ExportField has the time at which steppe app export wrote a project.
+const ExportField = "x-exported-at"
 
 // Container is the image and command of a service.
 type Container struct {
@@ -55,6 +60,7 @@ func Domain(prefix string) string { return strings.ToLower(prefix) + projectDoma
 
 func (p *project) outline() Outline {
 	o := Outline{Name: p.Name, Named: p.named, Dir: p.WorkingDir, Services: map[string]Container{}, Volumes: []string{p.volumeName()}}
+	o.Exported, _ = p.Extensions[ExportField].(string)
 	for name, s := range p.services {
 		o.Services[name] = Container{s.image(), s.Command}
 	}
