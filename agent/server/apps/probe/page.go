@@ -43,7 +43,6 @@ func (p Page) key() string {
 type answer struct {
 	status  int
 	problem string
-	late    bool
 }
 
 func (a answer) isError() bool { return a.status >= http.StatusInternalServerError }
@@ -69,9 +68,9 @@ func (p *Prober) get(ctx context.Context, page Page) answer {
 	case errors.Is(err, errUnreachable):
 		return answer{problem: errUnreachable.Error()}
 	case err != nil && ctx.Err() != nil:
-		return answer{problem: fmt.Sprint("did not answer within ", answerTime), late: true}
+		return answer{problem: fmt.Sprint("did not answer within ", answerTime)}
 	case err != nil:
-		return answer{status: http.StatusBadGateway, problem: "gives no valid answer"}
+		return answer{http.StatusBadGateway, "gives no valid answer"}
 	}
 	defer response.Body.Close()
 	got := answer{status: response.StatusCode}

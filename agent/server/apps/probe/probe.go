@@ -111,8 +111,9 @@ func (p *Prober) Compare(fresh, old Page) Outcome {
 			if got.problem == "" {
 				p.order(goodKey(fresh), nil)
 			}
-			// A server such as gunicorn accepts connections while it still loads the app.
-			if got.late && time.Since(began) < warmUp && p.get(ctx, old).problem == "" {
+			// A server such as gunicorn accepts connections while it still loads the app. If that fails, the port closes before the
+			// node reports the crash.
+			if got.status == 0 && time.Since(began) < warmUp && p.get(ctx, old).problem == "" && wake.Sleep(ctx, settleTime) {
 				round--
 				continue
 			}

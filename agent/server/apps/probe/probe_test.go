@@ -99,6 +99,17 @@ func TestCompare(t *testing.T) {
 	}
 }
 
+func TestClosedPortIsGivenTimeToShowAsACrash(t *testing.T) {
+	var waited time.Duration
+	got := compare(t, nil, func(_ *http.Request, age time.Duration) int {
+		waited = age
+		return 200
+	})
+	if got.Failed || waited < warmUp/2 {
+		t.Errorf("got %+v after %v, want no verdict against it, and none so soon", got, waited)
+	}
+}
+
 func TestBusyNodeIsReached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
