@@ -1,6 +1,8 @@
 package apps
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/steppe-project/steppe/internal/seq"
@@ -49,7 +51,38 @@ func Publishes(g *model.TaskGroup, port string) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(g.Ports(), func(p model.GroupPort) bool { return ListensAt(g, p.Label) == port && isPublic(p.HostNetwork) })
+	return slices.ContainsFunc(g.Ports(), func(p model.GroupPort) bool { return opens(g, p.Port, port) })
+}
+
+// opens reports whether one of a group's ports leads from a public address to port, which is a result of ListensAt.
+func opens(g *model.TaskGroup, p model.Port, port string) bool {
+	inside := func(label string) string {
+		for _, t := range g.Tasks {
+			if mapped := mappedPort(t.Config["port_map"], label); mapped != "" {
+				return mapped
+			}
+		}
+		return ListensAt(g, label)
+	}
+	leadsThere := func(other model.GroupPort) bool {
+		return ListensAt(g, other.Label) == port && inside(other.Label) == inside(p.Label)
+	}
+	return isPublic(p.HostNetwork) && (inside(p.Label) == port || slices.ContainsFunc(g.Ports(), leadsThere))
+}
+
+// mappedPort returns the number that a container's port_map has for a label, or "". Its type depends on the job's format.
+func mappedPort(portMap any, label string) string {
+	switch m := portMap.(type) {
+	case map[string]any:
+		if m[label] != nil {
+			return fmt.Sprint(m[label])
+		}
+	case []map[string]any:
+		return cmp.Or(seq.Map(m, func(block map[string]any) string { return mappedPort(block, label) })...)
+	case []any:
+		return cmp.Or(seq.Map(m, func(block any) string { return mappedPort(block, label) })...)
+	}
+	return ""
 }
 
 // isPublic reports whether a host network is one of the two that a node has at its public address.
@@ -99,16 +132,22 @@ func LoginPorts(g *model.TaskGroup) (ports []string) {
 
 // hideLoginPorts keeps an earlier version of a group from publishing a port again that has got a login since.
 func hideLoginPorts(earlier, now *model.TaskGroup) {
+	networks := slices.Clone(earlier.Networks)
+	for _, t := range earlier.Tasks {
+		if t.Resources != nil {
+			networks = append(networks, t.Resources.Networks...)
+		}
+	}
 	for _, port := range seq.Select(LoginPorts(earlier), func(port string) bool { return !Publishes(now, port) }) {
 		for _, s := range earlier.EachService {
 			if ListensAt(earlier, s.PortLabel) == port {
 				s.NodePort = 0
 			}
 		}
-		for _, n := range earlier.Networks {
+		for _, n := range networks {
 			for _, list := range [][]model.Port{n.ReservedPorts, n.DynamicPorts} {
 				for i, p := range list {
-					if ListensAt(earlier, p.Label) == port && isPublic(p.HostNetwork) {
+					if opens(earlier, p, port) {
 						list[i].HostNetwork = "loopback"
 					}
 				}

@@ -59,3 +59,21 @@ func TestNoWayBackToTheMachinesNetworkBehindALogin(t *testing.T) {
 		t.Errorf("got %v, want a refusal", err)
 	}
 }
+
+func TestPortMapPublishes(t *testing.T) {
+	for _, portMap := range []any{map[string]any{"web": "80"}, []any{map[string]any{"web": 80.0}}, []map[string]any{{"web": 80}}} {
+		earlier, now := webFile("a.test"), webFile("a.test")
+		task := Units(earlier)[0].Task
+		task.Config["port_map"], task.Services[0].PortLabel, Units(now)[0].Task.Services[0].PortLabel = portMap, "80", "80"
+		task.Resources.Networks = []*model.NetworkResource{{DynamicPorts: []model.Port{{Label: "web"}}}}
+		if g := earlier.TaskGroups[0]; !Publishes(g, "80") || Publishes(g, "81") {
+			t.Errorf("%v must publish port 80 alone", portMap)
+		}
+		if err := Units(now)[0].SetRule(KindTeam, "a.test", TeamRule(&model.RouteLogin{})); err != nil {
+			t.Fatal(err)
+		}
+		if Publishes(RolledBack(earlier, now).TaskGroups[0], "80") {
+			t.Errorf("%v is published after a rollback", portMap)
+		}
+	}
+}
