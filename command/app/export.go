@@ -7,7 +7,9 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"os/signal"
 	"path/filepath"
+	"syscall"
 
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/db"
@@ -44,6 +46,11 @@ func (e *exporting) Run(ctx context.Context, o *base.IO, args []string) error {
 			return db.WriteDump(ctx, o, name, e.round, w)
 		}
 		options.Archive = func(ctx context.Context, name string, w io.Writer) error { return volume.WriteArchive(ctx, o, name, w) }
+	}
+	if !signal.Ignored(syscall.SIGHUP) { // a closed terminal must not leave half of an export, with its secrets
+		var stop func()
+		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
+		defer stop()
 	}
 	leftOut, err := export.Write(ctx, o.Client, options)
 	if err != nil {
