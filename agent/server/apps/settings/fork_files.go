@@ -34,16 +34,18 @@ func isPlainFile(variable, item, text string) bool {
 		!secretWord().MatchString(path.Base(variable)+" "+name+" "+harmlessWord().ReplaceAllString(text, ""))
 }
 
-// checkFiles refuses to rehearse a deploy that writes another version of such a file. A fork has only the stored one.
+// checkFiles refuses to rehearse a deploy that writes another version of a mounted file. A fork has only the stored one.
 func (h *Handlers) checkFiles(ctx context.Context, namespace, variable string, items map[string]string) (err error) {
-	files := seq.Select(seq.SortedKeys(items), func(item string) bool { return isPlainFile(variable, item, items[item]) })
+	if !fileVariable().MatchString(variable) {
+		return nil
+	}
 	stored := &model.Variable{}
-	if sealed := h.Store.Snapshot().Variable(namespace, variable); sealed != nil && len(files) > 0 {
+	if sealed := h.Store.Snapshot().Variable(namespace, variable); sealed != nil {
 		if stored, err = h.Secrets.Open(ctx, sealed); err != nil {
 			return err
 		}
 	}
-	for _, item := range files {
+	for _, item := range seq.SortedKeys(items) {
 		if stored.Items[item] != items[item] {
 			return invalid("the mounted file %s is new or has changed, and a rehearsal would not try it: copy it into the image, "+
 				"or deploy this change without a rehearsal", secretName(variable, item))
