@@ -136,7 +136,6 @@ func Run(ctx context.Context, client *api.Client, o Options) (*api.ApplyResult, 
 		if len(list) > 0 && (list[0].Status.Active() || list[0].Status == apps.Failed && list[0].Serving == 0) {
 			result.Release = list[0]
 		} else if app, _, err := client.Apps().Status(ctx, result.Set, nil); err == nil && app.Standing.Word == overview.Degraded {
-			// A failed release counts as live while its processes run, even between two crashes.
 			r.say("Warning: %s is degraded: %s", result.Set, app.Standing.Cause)
 		}
 	default:

@@ -67,7 +67,8 @@ func (h *History) findPresent(snap *state.Snapshot, namespace, app string) {
 		if h.matches(snap, r) {
 			h.Present = r
 			whole := len(r.Jobs) == len(r.Parts) && !slices.ContainsFunc(r.Jobs, func(v trash.JobVersion) bool { return v.Job.Stop })
-			if whole && h.all(func(job *model.Job) bool { return works(snap, job) && (job.Stable || deploymentOf(snap, job) == nil) }) {
+			runs := func(job *model.Job) bool { return works(snap, job) && (job.Stable || deploymentOf(snap, job) == nil) }
+			if whole && h.all(runs) && !crashedWhenHealthy(snap, r) {
 				r.Steps = append(slices.Clip(r.Steps), "it runs now, after: "+r.Failure)
 				h.makeLive(r)
 			}
@@ -85,6 +86,14 @@ func (h *History) findPresent(snap *state.Snapshot, namespace, app string) {
 	h.Present.EndTime = h.Present.CreateTime
 	h.makeLive(h.Present)
 	h.Records = append(h.Records, h.Present)
+}
+
+// crashedWhenHealthy reports whether the instance that failed a release is still in use, and had passed for healthy before that. Its job
+// is then stable, although it may run only between two crashes.
+func crashedWhenHealthy(snap *state.Snapshot, r *apps.Record) bool {
+	a := snap.Alloc(r.FailedAlloc)
+	return a != nil && !a.Terminal() && a.Healthy() && a.DeploymentStatus.Timestamp.UnixNano() < r.EndTime &&
+		crash(a, a.DeploymentStatus.Timestamp.UnixNano()) != nil
 }
 
 func (h *History) makeLive(r *apps.Record) {
