@@ -60,7 +60,7 @@ func (c *Command) watchFlags(fs *flag.FlagSet, o *IO) {
 		fs.BoolVar(&o.client.NoWatch, "no-watch", false, "Let the release go live even if it answers with server errors, and never take it back after that.")
 	}
 	if watched || name == "git sync" {
-		fs.BoolVar(&o.WaitsForWatch, "wait-watch", false, "Also wait for the minute in which the live release is watched, and fail if it is taken back.")
+		fs.BoolVar(&o.WaitsForWatch, "wait-watch", false, "Also wait for the minute in which the live release is watched, and fail if it goes bad.")
 	}
 }
 

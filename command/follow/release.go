@@ -28,15 +28,15 @@ func Release(ctx context.Context, o *base.IO, r *apps.Release) error {
 		o.Say(outcome.Watched)
 	case r.WatchedUntil != 0:
 		o.Say(outcome.Watched + " To wait for that, add -wait-watch.")
-	case o.WaitsForWatch:
+	case o.WaitsForWatch && r.KeptDespite() == "":
 		o.Say("This release is not watched, so there is nothing to wait for.")
 	}
 	return Watch(ctx, o, r)
 }
 
-// Watch waits for the end of a live release's watch, if the user has asked for that. It returns an Exit if the release is taken back.
+// Watch waits for the end of a live release's watch, if the user has asked for that. It returns an Exit if the release has gone bad.
 func Watch(ctx context.Context, o *base.IO, r *apps.Release) error {
-	if !o.WaitsForWatch || r.WatchedUntil == 0 && !r.Withdrawn {
+	if !o.WaitsForWatch || r.WatchedUntil == 0 && !r.Withdrawn && r.KeptDespite() == "" {
 		return nil
 	}
 	if err := awaitRelease(ctx, o, r, len(r.Steps), true); err != nil {
@@ -44,6 +44,10 @@ func Watch(ctx context.Context, o *base.IO, r *apps.Release) error {
 	}
 	if !r.WasLive() {
 		return sayFailure(ctx, o, r)
+	}
+	if r.KeptDespite() != "" {
+		o.Say("v%d has not passed its watch, and was not taken back. See: steppe releases %s", r.Number, base.InNamespace(r.Namespace, r.App))
+		return &base.Exit{Code: base.ExitError}
 	}
 	o.Say("The watch is over, and v%d is %s.", r.Number, r.Status)
 	return nil

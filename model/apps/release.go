@@ -83,6 +83,19 @@ func (r *Release) StaleBuild() string {
 	return fmt.Sprintf("The image of v%d was built before %s changed. The next deploy builds it again.", r.Number, names)
 }
 
+// KeptLive begins the last step of a release that has gone bad, and was not taken back.
+const KeptLive = "it stays live, although "
+
+// KeptDespite returns the trouble in spite of which the watch has left the release live, or "".
+func (r *Release) KeptDespite() string {
+	for _, step := range r.Steps {
+		if trouble, found := strings.CutPrefix(step, KeptLive); found {
+			return trouble
+		}
+	}
+	return ""
+}
+
 // Aftermath says in sentences what serves after a release that has not stayed live, and which settings went with it.
 func (r *Release) Aftermath() (sentences []string) {
 	switch {

@@ -26,8 +26,6 @@ const (
 	// An interrupted watch begins again up to maxRepeats times. After maxOutage, as in a restored cluster, too much else may have changed.
 	maxRepeats = 5
 	maxOutage  = time.Hour
-	// kept begins the last step of a release that has gone bad, and was not taken back.
-	kept = "it stays live, although "
 	// withoutWatch is the advice for a release that is judged wrongly.
 	withoutWatch = "add -no-watch to the command, or " + apps.NoWatchTag + " to a commit's first line"
 )
@@ -103,7 +101,7 @@ func (p *pass) judgeLive() bool {
 				continue
 			}
 			if excuse, known := p.excuse(f, r); excuse != "" {
-				p.endWatch(kept+"%s; it is no longer watched, because %s", f.text, excuse)
+				p.endWatch(apps.KeptLive+"%s; it is no longer watched, because %s", f.text, excuse)
 			} else if known {
 				p.withdraw(f, chain)
 			}
@@ -111,16 +109,6 @@ func (p *pass) judgeLive() bool {
 		}
 	}
 	return false
-}
-
-// KeptDespite returns the trouble in spite of which the watch has left a release live, or "".
-func KeptDespite(r *apps.Record) string {
-	for _, step := range r.Steps {
-		if trouble, found := strings.CutPrefix(step, kept); found {
-			return trouble
-		}
-	}
-	return ""
 }
 
 // wasInterrupted reports whether a watched job has no instance that has run all the time.
@@ -292,7 +280,7 @@ func (p *pass) backing(job *model.Job) []*model.Job {
 func (p *pass) withdraw(f *failure, chain []*apps.Record) {
 	back := p.snap.Release(p.Namespace, p.App, chain[len(chain)-1].Work.Previous)
 	if back == nil {
-		p.endWatch(kept+"%s; the release before it is no longer stored", f.text)
+		p.endWatch(apps.KeptLive+"%s; the release before it is no longer stored", f.text)
 		return
 	}
 	live := p.Release
@@ -304,7 +292,7 @@ func (p *pass) withdraw(f *failure, chain []*apps.Record) {
 	if p.Serving == 0 { // a step says why it cannot be taken back
 		live.Steps = p.Steps
 		p.Release = live
-		p.endWatch(kept+"%s", f.text)
+		p.endWatch(apps.KeptLive+"%s", f.text)
 		return
 	}
 	for _, r := range chain[1:] {

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/server/apps/releases"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/apps"
@@ -48,7 +47,7 @@ func (p *pass) release(key string, firing []*alert.Alert) report {
 }
 
 func staysDespiteTrouble(r *apps.Record) bool {
-	return r.Status == apps.Live && releases.KeptDespite(r) != ""
+	return r.Status == apps.Live && r.KeptDespite() != ""
 }
 
 // isAlarming reports whether a release has failed, and has written a job whose alerts are on. Those of previews are off, and
@@ -68,7 +67,7 @@ func (p *pass) isAlarming(r *apps.Record) bool {
 
 func (p *pass) whyReleaseFailed(r *apps.Record) string {
 	if staysDespiteTrouble(r) {
-		return fmt.Sprintf("v%d stays live, although %s", r.Number, releases.KeptDespite(r))
+		return fmt.Sprintf("v%d stays live, although %s", r.Number, r.KeptDespite())
 	}
 	text := fmt.Sprintf("v%d failed", r.Number)
 	if r.Serving > 0 {
