@@ -24,7 +24,6 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/steppe-project/steppe/api"
-	"github.com/steppe-project/steppe/api/convert/compose"
 	"github.com/steppe-project/steppe/internal/cnb"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -156,7 +155,8 @@ func (p *project) write(ctx context.Context) error {
 	var text bytes.Buffer
 	encoder := yaml.NewEncoder(&text)
 	encoder.SetIndent(2)
-	top := fields{"name": plainName(p.app.Name), "services": p.services, "volumes": p.volumes, compose.ExportField: time.Now().UTC().Format(time.RFC1123)}
+	// By the time, a deploy tells this export from the app itself and from other exports of it.
+	top := fields{"name": plainName(p.app.Name), "services": p.services, "volumes": p.volumes, "x-exported-at": time.Now().UTC().Format(time.RFC1123)}
 	if err := encoder.Encode(top); err != nil {
 		return err
 	}
