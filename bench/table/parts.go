@@ -103,6 +103,7 @@ var parts = []part{
 			find: cell("registrations, Steppe", "ms"), per: cell("registrations, last release", "ms"), without: "not built"},
 	}},
 	{name: "containers", root: true, commands: []string{
+		"internal/tools/setup/setup.sh podman runc",
 		"bench/released.sh",
 		buildAgentbench,
 		agentbench + "containers",
