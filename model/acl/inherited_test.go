@@ -25,7 +25,7 @@ func TestInherited(t *testing.T) {
 		"a grant by chance":     {grant("*blog*"), false},
 		"a pattern for both":    {grant("*prod"), true},
 		"an exception from one": {append(grant("*prod"), deny("prod")), false},
-		"a denial by chance":    {append(grant("*"), deny("*-prod")), true},
+		"a denial by chance":    {append(grant("*"), deny("*-prod")), false},
 	} {
 		who := &Principal{Rules: append(c.rules, c.rules.Inherited("prod", fork)...)}
 		if jobs, secrets := who.May(Namespace, fork, ReadJob), who.MayVariable(fork, "db/password", Read); jobs != c.want || secrets != c.want {

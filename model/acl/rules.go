@@ -133,7 +133,7 @@ func (rules Rules) evaluate(resource Resource, name, path string, c Capability) 
 
 // Inherited returns the rules that give the namespace of a preview or fork, child, the rights of its parent. It returns none if a
 // rule is meant for child, as preview-* is. A pattern such as *-staging matches only by the chance of an app's or a branch's name,
-// and is overridden.
+// so it grants nothing. Its denial holds, since that may be meant.
 func (rules Rules) Inherited(parent, child string) (added Rules) {
 	kind, _, _ := strings.Cut(child, "-")
 	for _, resource := range []Resource{Namespace, Variables} {
@@ -145,6 +145,9 @@ func (rules Rules) Inherited(parent, child string) (added Rules) {
 			matches := closeness(r.Name, child) > 0
 			if matches && strings.HasPrefix(r.Name, kind) {
 				return nil
+			}
+			if matches && slices.Contains(r.Capabilities, Deny) && closeness(r.Name, parent) < 0 {
+				added = append(added, Rule{Resource: resource, Name: child, Path: r.Path, Capabilities: r.Capabilities})
 			}
 			best, byChance = max(best, closeness(r.Name, parent)), byChance || matches
 		}
