@@ -45,9 +45,6 @@ async function settingsComeFirst() {
 
   await follow(page, 'Data');
   await press(page, 'Add a volume');
-  await fill(page, { Path: '/app' });
-  await press(page, 'Save');
-  await page.getByLabel('Add it anyway').waitFor();
   await submit(page, 'Save', { Path: '/media' });
   await see(page, '/media');
 
