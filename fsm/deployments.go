@@ -151,6 +151,9 @@ func (x *tx) rollbackTarget(d *model.Deployment, revertID string) *model.Job {
 		return nil
 	}
 	err = x.admit(stable, job)
+	if err == nil {
+		err = x.requireLoginBackends(stable)
+	}
 	if err == nil && x.FeatureLevel() >= feature.Gates { // the gate would fail the whole command, and the deployment would stay active
 		err = CheckViolations(&x.Snapshot, stable, append(x.replacedBy(d), job)...)
 	}

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 
@@ -15,13 +16,23 @@ import (
 // A route leads to all instances of its service, also to those of groups and jobs that do not have the route themselves.
 
 // requireLoginBackends checks a job against the logins of its namespace, and the namespace's jobs against its own logins.
+// The job need not be stored yet.
 func (x *tx) requireLoginBackends(job *model.Job) error {
 	for e := range x.LoginRoutes(job.Namespace) {
-		jobs := slices.Values([]*model.Job{job})
 		if e.JobID == job.ID {
-			jobs = x.JobsIn(job.Namespace)
+			continue
 		}
-		for backend := range jobs {
+		if err := checkLoginBackend(&x.Snapshot, e, job); err != nil {
+			return err
+		}
+	}
+	for _, e := range routing.Blocks(job) {
+		if e.Route.Login == nil || e.Route.Closed != "" || !routing.Publishes(job) {
+			continue
+		}
+		e.Namespace, e.Host = job.Namespace, cmp.Or(e.Host, "job "+strconv.Quote(job.ID))
+		others := seq.Select(slices.Collect(x.JobsIn(job.Namespace)), func(other *model.Job) bool { return other.ID != job.ID })
+		for _, backend := range append(others, job) {
 			if err := checkLoginBackend(&x.Snapshot, e, backend); err != nil {
 				return err
 			}

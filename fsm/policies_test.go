@@ -147,25 +147,30 @@ func TestAPolicyStaysWhileItsInstancesShutDown(t *testing.T) {
 	})
 }
 
+// deployWithAutoRevert registers a job, and starts its deployment under the given ID.
+func (m *machine) deployWithAutoRevert(id string, job *model.Job) {
+	m.must(&fsm.RegisterJob{Job: job, Eval: testEval(id, job.ID)})
+	job = m.snap().Job("default", job.ID)
+	d := &model.Deployment{
+		ID: id, Namespace: "default", JobID: job.ID, JobVersion: job.Version, JobCreateIndex: job.CreateIndex, Status: model.DeploymentRunning,
+		TaskGroups: map[string]*model.DeploymentState{"g": {AutoRevert: true}},
+	}
+	m.must(&fsm.ApplyPlan{Plan: &model.Plan{EvalID: id, Namespace: "default", JobID: job.ID, JobVersion: job.Version, Deployment: d}})
+}
+
 func TestNoRollbackToAPolicyWhileTheNetworkIsOff(t *testing.T) {
 	m := policyMachine(t)
-	for i, status := range []string{model.DeploymentSuccessful, model.DeploymentFailed} {
+	for _, status := range []string{model.DeploymentSuccessful, model.DeploymentFailed} {
 		job := guardedJob("db", "web")
 		job.TaskGroups[0].Update = &model.UpdateStrategy{MaxParallel: 1, AutoRevert: true}
 		if status == model.DeploymentFailed {
 			job.TaskGroups[0].NetworkPolicy = nil
 		}
-		d := &model.Deployment{
-			ID: status, Namespace: "default", JobID: "db", JobVersion: uint64(i), Status: model.DeploymentRunning,
-			TaskGroups: map[string]*model.DeploymentState{"g": {AutoRevert: true}},
-		}
-		m.must(&fsm.RegisterJob{Job: job, Eval: testEval(status, "db")})
-		d.JobCreateIndex = m.snap().Job("default", "db").CreateIndex
-		m.must(&fsm.ApplyPlan{Plan: &model.Plan{EvalID: status, Namespace: "default", JobID: "db", JobVersion: d.JobVersion, Deployment: d}})
+		m.deployWithAutoRevert(status, job)
 		if status == model.DeploymentFailed {
 			m.must(setMesh(mesh.Off, mesh.DefaultRange))
 		}
-		m.must(&fsm.DeploymentStatus{ID: d.ID, Status: status, RevertID: "back"})
+		m.must(&fsm.DeploymentStatus{ID: status, Status: status, RevertID: "back"})
 	}
 	if got := m.snap().Deployment(model.DeploymentFailed).StatusDescription; m.snap().HasNetworkPolicies() ||
 		!strings.Contains(got, "does not go back to version 0: a network_policy block needs") {

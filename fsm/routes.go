@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/routing"
 )
@@ -325,10 +324,6 @@ func (x *tx) requireRoutes(job *model.Job) error {
 			code = model.CodeConflict
 		}
 		return model.Errorf(code, "service %q: %s", e.Service, e.Problem)
-	}
-	// An earlier version that comes back has got the present logins, and has not been admitted with them.
-	if err := apps.CheckLoginNetworks(job); err != nil {
-		return err
 	}
 	return x.requireLoginBackends(job)
 }
