@@ -54,3 +54,10 @@ func TestTheTable(t *testing.T) {
 		t.Error("an unknown suite is accepted")
 	}
 }
+
+func TestSkippedSubtests(t *testing.T) {
+	log := "--- PASS: TestA (0s)\n    --- SKIP: TestA/one (0s)\n"
+	if !skippedAll(log) || skippedAll(log+"    --- PASS: TestA/two (0s)\n") {
+		t.Error("a suite must pass only if one of its subtests ran")
+	}
+}

@@ -126,8 +126,16 @@ func (r *runner) run(ctx context.Context, s suite) string {
 	return passed
 }
 
+// skippedAll counts only tests without subtests, because a test also passes if all of its subtests were skipped.
 func skippedAll(log string) bool {
-	return strings.Contains(log, "\n--- SKIP") && !strings.Contains(log, "\n--- PASS")
+	for line := range strings.Lines(log) {
+		rest, passed := strings.CutPrefix(strings.TrimSpace(line), "--- PASS: ")
+		name, _, _ := strings.Cut(rest, " ")
+		if passed && !strings.Contains(log, ": "+name+"/") {
+			return false
+		}
+	}
+	return strings.Contains(log, "--- SKIP")
 }
 
 // summarize prints the last results, and reports whether all are passes.
