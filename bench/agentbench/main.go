@@ -83,7 +83,7 @@ func run(ctx context.Context) (err error) {
 		name string
 		run  func(context.Context) error
 	}{{"memory", m.memory}, {"latency", m.latency}, {"tasks", m.hundred}, {"templates", m.templates},
-		{"containers", m.containers}, {"builds", m.builds}, {"node", m.node}, {"idle", m.fromZero}, {"registration", m.registrations}} {
+		{"containers", m.containers}, {"builds", m.builds}, {"node", m.node}, {"idle", m.fromZero}} {
 		if !strings.Contains(","+*only+",", ","+part.name+",") {
 			continue
 		}

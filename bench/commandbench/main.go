@@ -25,7 +25,7 @@ func main() {
 		binaries[name] = install(path)
 		defer os.Remove(binaries[name])
 	}
-	elapsed, processor := map[string][]time.Duration{}, map[string][]time.Duration{}
+	elapsed := map[string][]time.Duration{}
 	for range *rounds {
 		for name, path := range binaries {
 			cmd := exec.Command(path, "version")
@@ -35,12 +35,10 @@ func main() {
 				log.Fatalf("%s: %v", cmd, err)
 			}
 			elapsed[name] = append(elapsed[name], time.Since(start))
-			processor[name] = append(processor[name], cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime())
 		}
 	}
 	for name := range elapsed {
 		fmt.Printf("| version, elapsed, %s | %.2f ms |\n", name, medianMilliseconds(elapsed[name]))
-		fmt.Printf("| version, processor, %s | %.2f ms |\n", name, medianMilliseconds(processor[name]))
 	}
 }
 

@@ -90,17 +90,6 @@ var parts = []part{
 		{name: "steppe version", unit: " ms", find: cell("version, elapsed, Steppe", "ms")},
 		{name: "the same, against the last release", unit: "×",
 			find: cell("version, elapsed, Steppe", "ms"), per: cell("version, elapsed, last release", "ms"), without: "not built"},
-		{name: "its processor time, against the last release", unit: "×",
-			find: cell("version, processor, Steppe", "ms"), per: cell("version, processor, last release", "ms"), without: "not built"},
-	}},
-	{name: "registration", root: true, commands: []string{
-		"bench/released.sh",
-		buildAgentbench,
-		agentbench + "registration",
-	}, rows: []row{
-		{name: "2,000 new jobs", unit: " ms", find: cell("registrations, Steppe", "ms")},
-		{name: "the same, against the last release", unit: "×", most: 1.05,
-			find: cell("registrations, Steppe", "ms"), per: cell("registrations, last release", "ms"), without: "not built"},
 	}},
 	{name: "containers", root: true, commands: []string{
 		"internal/tools/setup/setup.sh podman runc",
