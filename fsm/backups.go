@@ -254,7 +254,7 @@ func (c *BeginRecovery) apply(x *tx) (result, error) {
 	if c.Config.Recovery == nil || !x.SchedulerConfig().RestoreHold {
 		return nil, model.Errorf(model.CodeConflict, "only a cluster that has just been restored, and is on hold, can get all volumes back")
 	}
-	former := x.formerPrimaries()
+	former, bases := x.formerPrimaries(), x.basesOfOpenLogs()
 	if _, err := (&PutBackupConfig{Config: c.Config}).apply(x); err != nil {
 		return nil, err
 	}
@@ -290,6 +290,8 @@ func (c *BeginRecovery) apply(x *tx) (result, error) {
 		r := &backup.Restore{ID: c.Config.Recovery.RunID, Phase: backup.Missing, Source: v.ID, LostNodeID: v.NodeID, Unplaced: true, Began: x.time}
 		if point, ok := c.Points[v.ID]; ok {
 			r.Phase, r.Point = backup.Waiting, point
+		} else if base, ok := bases[v.ID]; ok && c.WithLogs { // a replica had just taken over
+			r.Phase, r.Source, r.Point = backup.Waiting, base.Source, base.Point
 		}
 		if c.WithLogs && r.Point.Base != nil {
 			r.Until = backup.EndOfLog

@@ -175,3 +175,20 @@ func (x *tx) formerPrimaries() (rows []*backup.Volume) {
 	}
 	return rows
 }
+
+// basesOfOpenLogs returns, by the ID of a database's volume, the newest backup that the database's log continues. After a takeover,
+// that is one of the former primary's volume.
+func (x *tx) basesOfOpenLogs() map[string]backup.Restore {
+	bases := map[string]backup.Restore{}
+	for pair := range x.Pairs() {
+		id, log := pair.Primary.VolumeID, x.OpenLog(pair.Namespace, pair.Name)
+		for _, v := range x.BackupsOfDatabase(pair.Namespace, pair.Name) {
+			for _, p := range v.Points {
+				if log.Extends(p) && p.At > bases[id].Point.At {
+					bases[id] = backup.Restore{Source: v.ID, Point: p}
+				}
+			}
+		}
+	}
+	return bases
+}

@@ -134,3 +134,31 @@ func TestARestoredClusterKnowsTheBackupsOfFormerPrimaries(t *testing.T) {
 		t.Errorf("the database has the backups of %d volumes", len(got))
 	}
 }
+
+func TestRecoveryAfterATakeoverUsesTheFormerPrimarysBackup(t *testing.T) {
+	for name, c := range map[string]struct {
+		openLog  string
+		withLogs bool
+		phase    string
+	}{
+		"the log continues it": {"first", true, backup.Waiting},
+		"the log has a gap":    {"second", true, backup.Missing},
+		"no log is applied":    {"first", false, backup.Missing},
+	} {
+		m, p := replicated(t)
+		config := backup.Config{Destination: backup.Destination{Address: "/backups"}, Sealed: "key"}
+		m.must(&fsm.PutBackupConfig{Config: config})
+		v, index, base := m.snap().Volume(p.Primary.VolumeID), m.snap().BackupConfig().CreateIndex, &backup.LogBase{LogID: "first"}
+		saved := backup.Volume{ID: v.ID, Namespace: v.Namespace, Name: v.Name, Record: v, Points: []backup.Point{{At: 2, Base: base}, {At: 1, Base: base}}}
+		m.must(&fsm.RecordBackups{ConfigIndex: index, Volumes: []backup.Volume{saved}})
+		m.must(&fsm.RecordLogs{ConfigIndex: index, Logs: []backup.Log{{ID: c.openLog, Namespace: "default", Name: "a", Source: &backup.LogSource{}}}})
+		m.must(&fsm.PutPair{Pair: *p.Promoted(replica.Takeover{})})
+		m.must(&fsm.SchedulerConfig{Config: &model.SchedulerConfiguration{RestoreHold: true}})
+		config.Recovery, config.ModifyIndex = &backup.Recovery{}, m.snap().BackupConfig().ModifyIndex
+		m.must(&fsm.BeginRecovery{Config: config, WithLogs: c.withLogs})
+		r := m.snap().BackupVolume(p.Replica.VolumeID).Restore
+		if r.Phase != c.phase || r.Phase == backup.Waiting && (r.Source != v.ID || r.Point.At != 2 || r.Until != backup.EndOfLog) {
+			t.Errorf("%s: %+v", name, r)
+		}
+	}
+}
