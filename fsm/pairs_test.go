@@ -162,3 +162,11 @@ func TestRecoveryAfterATakeoverUsesTheFormerPrimarysBackup(t *testing.T) {
 		}
 	}
 }
+
+func TestAFormerPrimaryStillBelongsToItsDatabase(t *testing.T) {
+	m, p := replicated(t)
+	m.must(&fsm.PutPair{Pair: *p.Promoted(replica.Takeover{}).WithoutReplica(true)})
+	if v := m.snap().Volume(p.Primary.VolumeID); v.Name == "a-data" || m.snap().PairOn(v) == nil {
+		t.Errorf("volume %s belongs to %+v", v.Name, m.snap().PairOn(v))
+	}
+}

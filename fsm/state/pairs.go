@@ -50,11 +50,8 @@ func (s *Snapshot) IsSpare(v *model.HostVolume) bool {
 
 // PairOn returns the record of the database to which a volume belongs as a member or a former one, or nil.
 func (s *Snapshot) PairOn(v *model.HostVolume) *replica.Pair {
-	p := s.Pair(v.Namespace, strings.TrimSuffix(v.Name, apps.DataSuffix))
-	if p == nil || p.Primary.VolumeID != v.ID && !p.IsSpare(v.ID) {
-		return nil
-	}
-	return p
+	// The name does not tell, because a former member's volume is renamed.
+	return seq.Find(s.Pairs(), func(p *replica.Pair) bool { return p.Primary.VolumeID == v.ID || p.IsSpare(v.ID) })
 }
 
 // DatabaseOn returns the PostgreSQL database whose data a volume has, or nil.

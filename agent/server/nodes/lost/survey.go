@@ -112,7 +112,7 @@ func ofReplica(snap *state.Snapshot, p *replica.Pair, d loss.Data) loss.Data {
 	switch n := snap.Node(other.NodeID); {
 	case p.Primary.VolumeID != d.Volumes[0].ID:
 		d.Source = loss.Replica
-		if p.Replica.VolumeID != d.Volumes[0].ID && p.Takeover != nil { // a former primary
+		if slices.Contains(p.Retired, replica.Retired{VolumeID: d.Volumes[0].ID, Keep: true}) && p.Takeover != nil { // a former primary
 			d.At, d.Asynchronous = p.Takeover.LostSince, p.Asynchronous
 		}
 	case p.Replica.Data == "":
