@@ -170,7 +170,7 @@ func runs(snap *state.Snapshot, job *model.Job, except string) bool {
 	}
 	working := map[string]int{}
 	for a := range snap.AllocsByJob(job.Namespace, job.ID) {
-		if a.NodeID != except && !a.Terminal() && a.ClientStatus == model.ClientRunning && a.FailingCheck() == "" && snap.MayServe(a) {
+		if a.NodeID != except && works(a) && snap.MayServe(a) {
 			working[a.TaskGroup]++
 		}
 	}
@@ -178,6 +178,12 @@ func runs(snap *state.Snapshot, job *model.Job, except string) bool {
 		return len(working) > 0
 	}
 	return !slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return working[g.Name] < g.Count })
+}
+
+// works reports whether an instance runs and is ready. One whose port or checks have not answered yet may still fail on its data.
+func works(a *model.Allocation) bool {
+	starting := slices.ContainsFunc(a.Services, func(s *model.AllocService) bool { return s.Status == model.CheckPending })
+	return !a.Terminal() && a.ClientStatus == model.ClientRunning && a.FailingCheck() == "" && !starting
 }
 
 func awaitApps(_ context.Context, run *operations.Run, p *loss.Plan) error {
