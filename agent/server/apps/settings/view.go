@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/repos"
@@ -294,22 +295,37 @@ func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) 
 		seq.AddOnce(&d.Warnings, replicaWarning(r))
 	}
 	describeLog(snap, job, &d)
-	if snap.BackupConfig() == nil {
-		addOnce(&d.Warnings, "it is NOT BACKED UP, because the cluster has no backups: see steppe backup init -help")
-	}
-	for _, v := range snap.VolumesNamed(job.Namespace, d.Volume) {
-		switch saved := snap.BackupVolume(v.ID); {
-		case snap.BackupConfig() == nil || snap.IsSpare(v):
-		case !v.BackedUp():
-			addOnce(&d.Warnings, "it is NOT BACKED UP, because its volume is left out: steppe backup include %s", v.Name)
-		case saved != nil && saved.Problem != "":
-			addOnce(&d.Warnings, "its last backup FAILED: see steppe backup status")
-		case (saved == nil || len(saved.Points) == 0) && len(d.Windows) == 0:
-			addOnce(&d.Warnings, "it has no backup yet: steppe backup run makes the first one now")
-		}
-	}
+	describeBackups(snap, &d)
 	if g.NetworkPolicy == nil {
 		addOnce(&d.Warnings, "only its password keeps other tasks out: turn on the cluster's network with steppe network enable, and attach it again")
 	}
 	return d
+}
+
+// describeBackups warns if a database gets no backups, or cannot rely on its last one.
+func describeBackups(snap *state.Snapshot, d *apps.Database) {
+	c := snap.BackupConfig()
+	if c == nil {
+		addOnce(&d.Warnings, "it is NOT BACKED UP, because the cluster has no backups: see steppe backup init -help")
+		return
+	}
+	for _, v := range snap.VolumesNamed(d.Namespace, d.Volume) {
+		saved := cmp.Or(snap.BackupVolume(v.ID), &backup.Volume{})
+		last := cmp.Or(saved.Last(), &backup.Point{})
+		// A run that fails as a whole, as without its bucket, records no problem for any volume.
+		missed := c.Saving.Problem != "" && !c.Saving.Canceled && last.At < c.Saving.Started
+		switch {
+		case snap.IsSpare(v):
+		case !v.BackedUp():
+			addOnce(&d.Warnings, "it is NOT BACKED UP, because its volume is left out: steppe backup include %s", v.Name)
+		case c.Settings.Disabled:
+			addOnce(&d.Warnings, "it is NOT BACKED UP, because backups are off: steppe backup enable")
+		case saved.Problem != "" || missed:
+			addOnce(&d.Warnings, "its last backup FAILED: see steppe backup status")
+		case last.Damaged:
+			addOnce(&d.Warnings, "its last backup is DAMAGED: see steppe backup status")
+		case len(saved.Points) == 0 && len(d.Windows) == 0:
+			addOnce(&d.Warnings, "it has no backup yet: steppe backup run makes the first one now")
+		}
+	}
 }
