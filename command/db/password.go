@@ -23,6 +23,8 @@ func (c *changingPassword) Flags(fs *flag.FlagSet) {
 }
 
 func (c *changingPassword) Run(ctx context.Context, o *base.IO, args []string) error {
+	o.Say("A new password restarts %s and then its apps, which can neither read nor write it meanwhile. That may take half a minute or more.",
+		base.Clean(args[0]))
 	op, err := o.Client.Apps().ChangePassword(ctx, args[0], nil)
 	if err != nil {
 		return err
