@@ -75,6 +75,7 @@ func (r *restore) Run(ctx context.Context, o *base.IO, args []string) error {
 			return err
 		}
 	}
+	warned := plan.Warnings
 	r.DryRun = false
 	if !r.Skip && plan.Restore.Reaches == 0 {
 		r.PointID = plan.Restore.Point.ID // pin the confirmed backup: a newer one may have been made during the prompt
@@ -84,7 +85,7 @@ func (r *restore) Run(ctx context.Context, o *base.IO, args []string) error {
 	defer stop()
 	if plan, err = o.Client.Backups().Restore(asking, &r.RestoreRequest, nil); err == nil && !r.detach {
 		if err = awaitRestore(ctx, o, plan); err == nil {
-			return following.Aftermath(ctx, o, plan.Operation)
+			return following.Aftermath(ctx, o, plan.Operation, warned...)
 		}
 	}
 	if ctx.Err() == nil || err == nil || r.Skip {

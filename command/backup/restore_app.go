@@ -61,13 +61,14 @@ func (r *appRestore) Run(ctx context.Context, o *base.IO, args []string) error {
 			return err
 		}
 	}
+	warned := plan.Warnings
 	r.request.Expect, r.request.DryRun = plan.Expect, false
 	asking, stop := outlast(ctx)
 	defer stop()
 	if plan, err = o.Client.Apps().Restore(asking, args[0], &r.request, nil); err != nil {
 		return err
 	}
-	return following.Operation(ctx, o, plan.Operation, r.detach)
+	return following.Operation(ctx, o, plan.Operation, r.detach, warned...)
 }
 
 func explainAppRestore(o *base.IO, plan *backup.AppRestorePlan) {

@@ -71,6 +71,7 @@ func (r *jobRestore) Run(ctx context.Context, o *base.IO, args []string) error {
 			return err
 		}
 	}
+	warned := plan.Warnings
 	request.DryRun = false
 	asking, stop := outlast(ctx)
 	defer stop()
@@ -79,7 +80,7 @@ func (r *jobRestore) Run(ctx context.Context, o *base.IO, args []string) error {
 			plan.Volumes[i].Operation = plan.Operation
 		}
 		if err = awaitJobRestore(ctx, o, plan.Volumes); err == nil {
-			return following.Aftermath(ctx, o, plan.Operation)
+			return following.Aftermath(ctx, o, plan.Operation, warned...)
 		}
 	}
 	if ctx.Err() == nil || err == nil {

@@ -3,6 +3,8 @@ package follow
 import (
 	"context"
 	"errors"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
@@ -20,19 +22,20 @@ const (
 
 // Operation prints the log of an operation that the command has started, unless detach is set, and keeps *op up to date. It
 // fails unless the operation succeeds. Ctrl-C cancels the operation, so the command should be marked StopsSlowly.
-func Operation(ctx context.Context, o *base.IO, op *operation.Operation, detach bool) error {
+// warned has the warnings that the command has printed with its plan, which are not repeated.
+func Operation(ctx context.Context, o *base.IO, op *operation.Operation, detach bool, warned ...string) error {
 	if detach {
 		o.Result("Operations", op)
 		o.Say("%s has begun. To follow it: %s", base.Clean(op.Name()), statusCommand(op))
 		return nil
 	}
-	return OperationUntil(ctx, o, op, nil)
+	return OperationUntil(ctx, o, op, nil, warned...)
 }
 
 // OperationUntil is like Operation, but also returns once enough, which may be nil, reports true.
-func OperationUntil(ctx context.Context, o *base.IO, op *operation.Operation, enough func(*operation.Operation) bool) error {
+func OperationUntil(ctx context.Context, o *base.IO, op *operation.Operation, enough func(*operation.Operation) bool, warned ...string) error {
 	o.Result("Operations", op)
-	w := &operationWatch{o: o, op: op, enough: enough}
+	w := &operationWatch{o: o, op: op, enough: enough, warned: warned}
 	err := w.await(ctx)
 	if ctx.Err() == nil {
 		return err
@@ -60,12 +63,12 @@ func WatchOperation(ctx context.Context, o *base.IO, op *operation.Operation) er
 
 // Aftermath watches the operation that follows a restore or a promotion. There is none, and op is nil, while servers are not
 // upgraded or the cluster is on hold. A token that may not read it does without.
-func Aftermath(ctx context.Context, o *base.IO, op *operation.Operation) error {
+func Aftermath(ctx context.Context, o *base.IO, op *operation.Operation, warned ...string) error {
 	if op == nil {
 		return nil
 	}
 	o.Result("Operations", op)
-	if err := WatchOperation(ctx, o, op); model.CodeOf(err) != model.CodeDenied {
+	if err := (&operationWatch{o: o, op: op, warned: warned}).await(ctx); model.CodeOf(err) != model.CodeDenied {
 		return err
 	}
 	return nil
@@ -80,6 +83,7 @@ type operationWatch struct {
 	o          *base.IO
 	op         *operation.Operation
 	enough     func(*operation.Operation) bool
+	warned     []string
 	lines      int
 	progress   string
 	progressAt time.Time
@@ -114,7 +118,9 @@ func (w *operationWatch) await(ctx context.Context) error {
 
 func (w *operationWatch) print() {
 	for ; w.lines < len(w.op.Log); w.lines++ {
-		w.o.Say("%s", base.Clean(w.op.Log[w.lines]))
+		if line := w.op.Log[w.lines]; !slices.Contains(w.warned, strings.TrimPrefix(line, "Warning: ")) {
+			w.o.Say("%s", base.Clean(line))
+		}
 	}
 	if text := w.op.Progress; text != "" && text != w.progress && time.Since(w.progressAt) >= progressPause {
 		w.progress, w.progressAt = text, time.Now()
