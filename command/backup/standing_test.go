@@ -15,10 +15,10 @@ func TestARestoreDoesNotHideAFailedBackup(t *testing.T) {
 }
 
 func TestCheckFailsWhileALogIsNotShipped(t *testing.T) {
-	for warning, fails := range map[string]bool{"its newest commits are NOT BACKED UP, because it stalls": true, "a socket was left out": false} {
-		v := &backup.Volume{Points: []backup.Point{{At: 1}}, Warnings: []string{warning}}
+	for unsaved, fails := range map[string]bool{"its log stalls": true, "": false} {
+		v := &backup.Volume{Points: []backup.Point{{At: 1}}, Warnings: []string{"the socket NOT BACKED UP was left out"}, Unsaved: unsaved}
 		if got := exposure(&backup.Status{Config: &backup.Config{}, Volumes: []*backup.Volume{v}}); (got != "") != fails {
-			t.Errorf("%s: got %q", warning, got)
+			t.Errorf("%s: got %q", unsaved, got)
 		}
 	}
 }

@@ -88,15 +88,12 @@ func exposure(s *backup.Status) string {
 		if !v.Deleted && (v.Last() == nil || v.Last().Damaged || v.Problem+v.Damage != "" || v.Restore.Pending()) {
 			return "volume " + v.Name + ": " + standing(v)
 		}
-		if i := slices.IndexFunc(v.Warnings, lacksData); i >= 0 && !v.Deleted {
-			return "volume " + v.Name + ": " + v.Warnings[i]
+		if v.Unsaved != "" && !v.Deleted {
+			return "volume " + v.Name + ": " + v.Unsaved
 		}
 	}
 	return ""
 }
-
-// lacksData reports whether a warning is of data that a good backup leaves out, such as a log that cannot be shipped.
-func lacksData(warning string) bool { return strings.Contains(warning, "NOT BACKED UP") }
 
 func isOverdue(s *backup.Status) bool {
 	return !s.Config.Settings.Disabled && !s.OnHold && time.Now().UnixNano() > s.Config.OverdueAt

@@ -1926,8 +1926,8 @@ func (z *Settings) Msgsize() (s int) {
 func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(15)
-	var zb0001Mask uint16 /* 15 bits */
+	zb0001Len := uint32(16)
+	var zb0001Mask uint16 /* 16 bits */
 	_ = zb0001Mask
 	if z.NamespaceID == "" {
 		zb0001Len--
@@ -1969,12 +1969,16 @@ func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x2000
 	}
-	if z.UntiedJobs == nil {
+	if z.Unsaved == "" {
 		zb0001Len--
 		zb0001Mask |= 0x4000
 	}
+	if z.UntiedJobs == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8000
+	}
 	// variable map header, size zb0001Len
-	o = append(o, 0x80|uint8(zb0001Len))
+	o = msgp.AppendMapHeader(o, zb0001Len)
 
 	// skip if no fields are to be emitted
 	if zb0001Len != 0 {
@@ -2087,6 +2091,11 @@ func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+			// string "Unsaved"
+			o = append(o, 0xa7, 0x55, 0x6e, 0x73, 0x61, 0x76, 0x65, 0x64)
+			o = msgp.AppendString(o, z.Unsaved)
+		}
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
 			// string "UntiedJobs"
 			o = append(o, 0xaa, 0x55, 0x6e, 0x74, 0x69, 0x65, 0x64, 0x4a, 0x6f, 0x62, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.UntiedJobs)))
@@ -2307,6 +2316,12 @@ func (z *Volume) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Unsaved":
+			z.Unsaved, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Unsaved")
+				return
+			}
 		case "UntiedJobs":
 			var zb0006 uint32
 			zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
@@ -2340,7 +2355,7 @@ func (z *Volume) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Volume) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 5 + msgp.StringPrefixSize + len(z.Name) + 9 + msgp.StringPrefixSize + len(z.NodeName) + 12 + msgp.StringPrefixSize + len(z.NamespaceID) + 7 + msgp.ArrayHeaderSize
+	s = 3 + 3 + msgp.StringPrefixSize + len(z.ID) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 5 + msgp.StringPrefixSize + len(z.Name) + 9 + msgp.StringPrefixSize + len(z.NodeName) + 12 + msgp.StringPrefixSize + len(z.NamespaceID) + 7 + msgp.ArrayHeaderSize
 	for za0001 := range z.Points {
 		s += z.Points[za0001].Msgsize()
 	}
@@ -2370,7 +2385,7 @@ func (z *Volume) Msgsize() (s int) {
 	for za0003 := range z.DamagedPoints {
 		s += z.DamagedPoints[za0003].Msgsize()
 	}
-	s += 11 + msgp.ArrayHeaderSize
+	s += 8 + msgp.StringPrefixSize + len(z.Unsaved) + 11 + msgp.ArrayHeaderSize
 	for za0004 := range z.UntiedJobs {
 		s += msgp.StringPrefixSize + len(z.UntiedJobs[za0004])
 	}

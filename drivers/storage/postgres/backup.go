@@ -132,7 +132,7 @@ func (b *Backup) Warnings() []string {
 	if b.outside == "" {
 		return b.live.Warnings()
 	}
-	return append([]string{"these tablespaces lie outside the volume, and are NOT BACKED UP: " + b.outside}, b.live.Warnings()...)
+	return append([]string{pg.OutsideWarning + b.outside}, b.live.Warnings()...)
 }
 
 // Close ends the session with the server.

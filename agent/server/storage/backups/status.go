@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/postgres"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -37,8 +38,12 @@ func (h *Handlers) view(snap *state.Snapshot, v backup.Volume) *backup.Volume {
 	if now != nil {
 		v.NodeName = now.NodeName
 	}
+	if i := slices.IndexFunc(v.Warnings, postgres.LacksData); i >= 0 {
+		v.Unsaved = v.Warnings[i]
+	}
 	if l := snap.OpenLog(v.Namespace, strings.TrimSuffix(v.Name, apps.DataSuffix)); l != nil && l.Problem != "" {
-		v.Warnings = append([]string{"its newest commits are NOT BACKED UP, because " + l.Problem}, v.Warnings...) // -check looks for the capitals
+		v.Unsaved = "its newest commits are NOT BACKED UP, because " + l.Problem
+		v.Warnings = append([]string{v.Unsaved}, v.Warnings...)
 	}
 	if savedAsFormerPrimary(snap, &v) && v.Restore.Job == "" {
 		v.Restore = new(*v.Restore)
