@@ -128,6 +128,9 @@ func (h *Handlers) PlanCopy(ctx context.Context, job *model.Job, at int64, as, n
 	if err != nil {
 		return nil, err
 	}
+	if snap.SchedulerConfig().RestoreHold { // the original's nodes are still listed, and nodeID may be one of them
+		return nil, conflict("no copy of %s can start while %s", job.ID, snap.HoldText())
+	}
 	c := Copy{Namespace: job.Namespace, Volume: job.ID + apps.DataSuffix, At: at, As: as, NodeID: nodeID}
 	q, err := c.request(rpc.PrincipalOf(ctx), snap)
 	if err != nil {

@@ -21,3 +21,11 @@ func TestRecoveryPointsToTheFormerPrimary(t *testing.T) {
 	has(t, strings.Join(w.releaseWarnings(snap), "\n"), "steppe job restore pg")
 	has(t, w.view(snap, row).Restore.Job, "pg")
 }
+
+func TestRestoresOnHoldDoNotBlameANode(t *testing.T) {
+	next := recovered(newDatabase(t))
+	_, err := next.restore(backup.RestoreRequest{Volume: "files"})
+	failsWith(t, err, "of the original cluster")
+	_, err = next.PlanCopy(next.ctx(), &model.Job{Namespace: model.DefaultNamespace, ID: "pg"}, 1, "copy", "")
+	failsWith(t, err, "on hold")
+}

@@ -104,6 +104,11 @@ func (h *Handlers) checkReadable(ctx context.Context, snap *state.Snapshot, plan
 	if plan.LostNodeName == "" {
 		return nil
 	}
+	if v, p := plan.Volume, plan.Restore.Point; p.Damaged {
+		return conflict("the backup of volume %q of %s is damaged, so the volume stays on node %s. Choose an earlier one from %s, and run %s",
+			v.Name, day(p.At), plan.LostNodeName, command("backup list", v.Namespace, v.Name),
+			command("volume restore", v.Namespace, "-node", "NODE", "-at", "ID", v.Name))
+	}
 	ctx, cancel := context.WithTimeout(ctx, 2*lookTime)
 	defer cancel()
 	s, err := h.openReadOnly(ctx, snap.BackupConfig())
@@ -348,6 +353,9 @@ func (h *Handlers) nodeOfExisting(q *restoreRequest, plan *backup.RestorePlan) (
 		return nil, err
 	case v.State != model.VolumeReady:
 		return nil, conflict("volume %q is being deleted: finish that with steppe volume delete, then restore it", v.Name)
+	case !leaves && !there && q.pending() != nil && q.pending().Unplaced:
+		return nil, conflict("volume %q was on node %s of the original cluster, and has no node in this one yet. "+
+			"Join a machine under that name, or name another one with -node", v.Name, v.NodeName)
 	case !leaves && !there:
 		return nil, conflict("volume %q is on node %s, which does not answer. If that is lost, name another one with -node", v.Name, v.NodeName)
 	case !leaves:

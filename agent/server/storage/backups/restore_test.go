@@ -97,3 +97,12 @@ func TestVolumeStaysOnItsAbsentNodeWhileTheBackupCannotBeRead(t *testing.T) {
 	must(w.restore(backup.RestoreRequest{Volume: "db", NodeID: "b"}))
 	w.holds("db", "b", "db")
 }
+
+func TestRestoreOfALostVolumeRefusesADamagedBackup(t *testing.T) {
+	w, _, _ := newDatabase(t)
+	snap := w.Store.Snapshot()
+	plan := backup.RestorePlan{Volume: snap.Volume("files"), LostNodeName: "m1", Restore: backup.Restore{Source: "files", Point: *w.row("files").Last()}}
+	must(0, w.checkReadable(w.ctx(), snap, plan))
+	plan.Restore.Point.Damaged = true
+	failsWith(t, w.checkReadable(w.ctx(), snap, plan), "is damaged")
+}
