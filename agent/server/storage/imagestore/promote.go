@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/repos"
 )
 
 // maxCompanions limits the signatures and attestations that a promotion copies.
@@ -28,7 +29,11 @@ func (s *Store) Promote(ctx context.Context, img *images.Image, name, namespace 
 		return name, nil
 	}
 	if path, found := strings.CutPrefix(repository, img.Namespace+"/"); found && img.Pushed != nil {
-		name, repository = cmp.Or(g.snap.IngressSettings().RegistryHost(), host)+"/"+namespace+"/"+path, path
+		owner := namespace
+		if f := repos.ForkOf(g.ns); f != nil { // it has its parent's rule on registries, which may name the parent
+			owner = f.Parent
+		}
+		name, repository = cmp.Or(g.snap.IngressSettings().RegistryHost(), host)+"/"+owner+"/"+path, path
 	}
 	if _, err := allowedNames(g.snap, g.ns, []string{name + ":latest"}); err != nil {
 		return "", err

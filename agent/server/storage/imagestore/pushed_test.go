@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -140,5 +141,19 @@ func TestForcePullFindsOnlyPushedImages(t *testing.T) {
 		if got := Digest(w.log.Store.Snapshot(), &model.Allocation{Namespace: "default", TaskGroup: "g", Job: job}, task, "a"); got != want {
 			t.Errorf("%s is %q, want %q", name, got, want)
 		}
+	}
+}
+
+func TestForkGetsAPushedImageUnderAnAllowedName(t *testing.T) {
+	w := pushedWorld(t)
+	w.join("a", feature.Postgres, "amd64")
+	parent := &tenancy.Namespace{Name: "other", Capabilities: &tenancy.Capabilities{Registries: []string{"localhost/other"}}}
+	fork := repos.NamespaceBelow(parent, "fork-1--shop--other", "", (&repos.Fork{Parent: "other", App: "shop"}).Meta(parent))
+	fork.Closed = false // there is no network
+	w.log.Must(&fsm.UpsertNamespace{Namespace: fork})
+	key := w.pushed("other", "shop", images.Pushed{}, "localhost/other/shop:1")
+	name, err := w.Promote(t.Context(), w.log.Store.Snapshot().Image(key), "localhost/other/shop:1", fork.Name, true)
+	if name != "localhost/other/shop" || err != nil {
+		t.Errorf("got %q, %v", name, err)
 	}
 }
