@@ -281,6 +281,9 @@ func (x *tx) routeConflict(e *routing.Entry) string {
 	if !e.IsLoginPage() && e.Host == x.Txn.IngressSettings().LoginHost() && x.FeatureLevel() >= feature.Postgres {
 		return fmt.Sprintf("%s belongs to the cluster's login page: choose another host", e.Host)
 	}
+	if x.takesHostOfFork(e) {
+		return fmt.Sprintf("%s has the form fork-NAME--APP, which is reserved for forks: choose another host", e.Host)
+	}
 	overlapping := x.RoutesOfHost(routing.Wildcard(e.Host))
 	if e.Host != model.AnyHost && routing.IsWildcard(e.Host) {
 		overlapping = x.RoutesBelow(e.Host)

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -237,4 +238,33 @@ func TestOldInstancesKeepTheirRoute(t *testing.T) {
 			t.Errorf("ports %s: earlier %s, want %s", c.ports, got, c.want)
 		}
 	}
+}
+
+func TestHostsOfForks(t *testing.T) {
+	m := withIngress(t)
+	m.must(routedJob("other", "old", at("fork-lift--eu.localhost", "/")), &fsm.FeatureLevel{Level: feature.Postgres})
+	parent := m.snap().Namespace("default")
+	fork := repos.NamespaceBelow(parent, "fork-1--shop", "", (&repos.Fork{Parent: "default", App: "shop"}).Meta(parent))
+	fork.Closed = false // there is no network
+	m.must(&fsm.UpsertNamespace{Namespace: fork})
+	try := func(namespace, host string, want bool) {
+		t.Helper()
+		c := routedJob(namespace, "new", at(host, "/new"))
+		g := c.Job.TaskGroups[0]
+		g.Tasks, g.Networks = obedientJob("new", "1").TaskGroups[0].Tasks, nil
+		if err := m.apply(c)[0].Err; (err == nil) != want || err != nil && !strings.Contains(err.Error(), "reserved") {
+			t.Errorf("%s in %s: %v", host, namespace, err)
+		}
+	}
+	try("other", "fork-1--shop.localhost", false)
+	try("other", "api-fork-rehearsal--shop.localhost", false)
+	for _, host := range []string{"fork-lift--eu.localhost", "fork-lift.localhost", "pitchfork-a--b.localhost", "fork-1--shop.example.com"} {
+		try("other", host, true)
+	}
+	for name, host := range map[string]string{"default": "*.example.com", "other": "*.other.example.com"} {
+		m.must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: name, Capabilities: &tenancy.Capabilities{RouteHosts: []string{host}}}})
+	}
+	try(fork.Name, "fork-1--shop.localhost", true)
+	try(fork.Name, "fork-1--shop.apps.example.com", true)
+	try(fork.Name, "fork-1--shop.other.example.com", false)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/replace"
+	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/routing/tags"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -182,7 +183,12 @@ func HostViolations(snap *state.Snapshot, ns *tenancy.Namespace, job *model.Job)
 		tagged, _ := tags.Entries(job, snap.Middlewares(job.Namespace))
 		entries = append(entries, tagged...)
 	}
+	name, _, _ := strings.Cut(repos.OwnerOf(ns), "/")
+	parent := snap.Namespace(name)
 	for _, e := range entries {
+		if parent != nil && snap.FeatureLevel() >= feature.Postgres && owners.Violation(parent, e) == "" {
+			continue // what a namespace has reserved is also for its previews and forks
+		}
 		if e.Host == "" || e.Origin == "" && ns.HostViolation(e.Host) != "" {
 			continue
 		}
