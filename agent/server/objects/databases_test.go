@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -151,5 +152,23 @@ func TestCopyOfADatabaseHasItsLoginAndOtherPasswords(t *testing.T) {
 				t.Errorf("the copy of %s has no %s of its own", name, item)
 			}
 		}
+	}
+}
+
+func TestForkIsCheckedWithTheSizeOfItsDatabase(t *testing.T) {
+	w := newDatabaseWorld(t, feature.Postgres)
+	w.create(t, apps.NewDatabase{Engine: "postgres", Name: "pg", SizeMB: 600})
+	x := w.Store.Begin(w.Store.Snapshot().Index())
+	x.Put(&model.HostVolume{ID: "v", Namespace: "default", Name: "pg-data", NodeID: "n", State: model.VolumeReady, SizeMB: 600})
+	x.Put(&tenancy.Namespace{Name: "fork-1--shop"})
+	x.Publish()
+	size := 0
+	w.handlers.Write = func(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.ObjectsWriteResponse, error) {
+		size = r.Jobs[0].Job.TaskGroups[0].Volumes["data"].SizeMB
+		return w.Write(ctx, r)
+	}
+	f := &repos.Fork{Parent: "default", App: "shop", Namespace: "fork-1--shop"}
+	if err := w.handlers.CheckFork(w.ctx, f, &settings.Code{}, []*model.Job{w.unit("pg").Job}); err != nil || size != 600 {
+		t.Errorf("checked %d MB: %v", size, err)
 	}
 }

@@ -127,7 +127,11 @@ func (h *Handlers) CheckFork(ctx context.Context, f *repos.Fork, code *Code, dat
 	_, err := h.commit(ctx, msg.WriteOptions{Namespace: f.Namespace}, "", func(d *draft) error {
 		d.write.DryRun = true
 		for _, like := range databases {
-			d.register(d.cloneJob(d.forkedDatabase(f, like)))
+			job := d.cloneJob(d.forkedDatabase(f, like))
+			for _, original := range d.snap.VolumesNamed(f.Parent, volumeName(like.ID)) { // its copy does not exist yet
+				serverOf(job).Group.Volumes["data"].SizeMB = original.SizeMB
+			}
+			d.register(job)
 		}
 		for _, job := range code.Jobs {
 			d.register(d.forkedJob(f, job))
