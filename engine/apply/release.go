@@ -3,11 +3,13 @@ package apply
 import (
 	"context"
 	"slices"
+	"strconv"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/jobdiff"
+	"github.com/steppe-project/steppe/model/standing"
 )
 
 // Release returns the release that CarryOut has begun, or nil. guarded says that the leader takes it back if it fails.
@@ -17,6 +19,23 @@ func (s *Set) Release() (r *apps.Release, guarded bool) { return s.release, s.gu
 // themselves what happens after a failure.
 func (s *Set) guarded() bool {
 	return !slices.ContainsFunc(s.bundle.jobs, func(l *JobFile) bool { return !l.ofImage && !isProjectJob(l.Job) })
+}
+
+// retryRelease gives a failed service a new revision if none of its app's releases serves, so that even an unchanged file makes a
+// release. Nobody would await a mere start, and the app would have no live release after it.
+func (s *Set) retryRelease(ctx context.Context, client *api.Client, job, have *model.Job) {
+	if !s.objects.releases || have.Type != model.JobTypeService || have.Stop || !s.guarded() {
+		return
+	}
+	q := &api.Query{Namespace: have.Namespace}
+	allocs, _, err := client.Jobs().Allocations(ctx, have.ID, false, q)
+	if err != nil || standing.OfJob(have, allocs).Word != standing.Failed {
+		return
+	}
+	list, _, _ := client.Apps().Releases(ctx, apps.NameOf(have), q) // files need not make an app
+	if len(list) > 0 && list[0].Status == apps.Failed && list[0].Serving == 0 {
+		apps.SetRevision(job, strconv.FormatUint(have.JobModifyIndex, 10))
+	}
 }
 
 // intent returns the release that a write of these steps makes, or nil if they make none.

@@ -286,6 +286,7 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 	st.source = l
 	if have != nil {
 		req.KeepSettings = apps.KeepUnchanged(job, s.replaced, s.rewritten)
+		s.retryRelease(ctx, client, job, have)
 		plan, err := jobs.PlanWith(ctx, job, req, true, nil)
 		if err != nil {
 			return err
