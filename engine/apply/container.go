@@ -43,6 +43,7 @@ type Container struct {
 	// fitCluster sets these: the servers know no releases, the secrets go into a variable, another job has the service's name.
 	older, hides, nameTaken bool
 	exposes                 bool // the image declares a port
+	priority                int  // the namespace's highest, or 0
 }
 
 // port is a port published with -p.
@@ -84,6 +85,9 @@ func (c *Container) HCL(name string) ([]byte, error) {
 		job.SetAttributeValue("meta", cty.ObjectVal(map[string]cty.Value{alert.MetaAlerts: cty.StringVal(alert.Off), apps.MetaOnce: cty.StringVal("true")}))
 	} else if c.Release != "" {
 		job.SetAttributeValue("meta", cty.ObjectVal(map[string]cty.Value{apps.MetaRelease: cty.StringVal(c.Release)}))
+	}
+	if c.priority > 0 && c.priority < model.DefaultPriority {
+		job.SetAttributeValue("priority", cty.NumberIntVal(int64(c.priority)))
 	}
 	group := job.AppendNewBlock("group", []string{name}).Body()
 	if c.Count != 1 {

@@ -31,6 +31,9 @@ func (c *Container) fitCluster(ctx context.Context, o *Session, name string) err
 		return err
 	}
 	c.older = !index.releases
+	if ns, _, err := o.Client.Namespaces().Get(ctx, namespaceOf(o), nil); err == nil && ns.SchedulerConfiguration != nil {
+		c.priority = ns.SchedulerConfiguration.MaxPriority
+	}
 	if c.Release != "" && (c.older || c.Once) {
 		return model.Errorf(model.CodeInvalid, `-release needs a container that keeps running, and a cluster with the feature "apps"`)
 	}

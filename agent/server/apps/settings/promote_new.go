@@ -84,6 +84,9 @@ func (p *promotion) addCopy(ctx context.Context, from apps.Unit) error {
 	job.CreateIndex, job.ModifyIndex, job.JobModifyIndex = 0, 0, 0
 	apps.Finish(job)
 	p.snap.Namespace(p.namespace).DropRights(job)
+	if r := p.snap.Namespace(p.namespace).SchedulerConfiguration; r != nil && r.MaxPriority > 0 {
+		job.Priority = min(job.Priority, r.MaxPriority)
+	}
 	job.NodePool = "" // the namespace chooses
 	p.write.Plan, p.intent.Commands[job.ID] = true, apps.ReleaseCommand(job)
 	p.write.Jobs = append(p.write.Jobs, msg.JobRegisterRequest{WriteOptions: msg.WriteOptions{Namespace: p.namespace}, Job: job, EnforceIndex: true})
