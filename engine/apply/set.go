@@ -282,8 +282,7 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 		return err
 	}
 	st := s.add(VerbCreate, "job", job.Namespace, job.ID, nil)
-	st.Client = client
-	st.source = l
+	st.Client, st.source = client, l
 	if have != nil {
 		req.KeepSettings = apps.KeepUnchanged(job, s.replaced, s.rewritten)
 		s.retryRelease(ctx, client, job, have)
