@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"mime"
 	"net/http"
 	"slices"
@@ -49,12 +48,12 @@ func (q *registryRequest) putManifest() error {
 	if err := q.checkReference(); err != nil {
 		return err
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(q.w, q.r.Body, images.MaxManifestBytes))
-	if _, large := errors.AsType[*http.MaxBytesError](err); large {
-		return &registryError{http.StatusRequestEntityTooLarge, "MANIFEST_INVALID", fmt.Sprintf("a manifest has at most %d MiB", images.MaxManifestBytes>>20)}
+	body, err := q.rawBody(images.MaxManifestBytes)
+	if e, ok := errors.AsType[*statusError](err); ok && e.status == http.StatusRequestEntityTooLarge {
+		return &registryError{e.status, "MANIFEST_INVALID", err.Error()}
 	}
 	if err != nil {
-		return bad("the manifest broke off: %v", err)
+		return err
 	}
 	if images.IsDigest(q.reference) && images.DigestOf(body) != q.reference {
 		return &registryError{http.StatusBadRequest, "DIGEST_INVALID", "the manifest has the digest " + images.DigestOf(body)}

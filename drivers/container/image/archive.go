@@ -21,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/container/image/registry"
 	"github.com/steppe-project/steppe/drivers/container/image/unpack"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/model/images/document"
 )
 
 const (
@@ -210,7 +211,7 @@ func (a *archive) json(name string, into any) error {
 	if err != nil {
 		return err
 	}
-	if err := json.Unmarshal(data, into); err != nil {
+	if err := document.Decode(data, into); err != nil {
 		return fmt.Errorf("%s of the archive is damaged: %w", name, err)
 	}
 	return nil
@@ -335,7 +336,7 @@ func (a *archive) dockerContent(config string, layers []string, machine []platfo
 		return nil, err
 	}
 	var file v1.ConfigFile
-	if err := json.Unmarshal(data, &file); err != nil {
+	if err := document.Decode(data, &file); err != nil {
 		return nil, fmt.Errorf("%s of the archive is damaged: %w", config, err)
 	}
 	if err := checkPlatform(&file, machine); err != nil {

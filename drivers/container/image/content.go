@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/types"
 	"github.com/steppe-project/steppe/drivers/container/image/registry"
+	"github.com/steppe-project/steppe/model/images/document"
 )
 
 const (
@@ -75,7 +75,7 @@ func read(ctx context.Context, src source, reference, digest string, machine []p
 			}
 		}
 		var index v1.IndexManifest
-		if err := json.Unmarshal(m.Body, &index); err != nil {
+		if err := document.Decode(m.Body, &index); err != nil {
 			return nil, fmt.Errorf("its manifest is damaged: %w", err)
 		}
 		if !isIndex(m.MediaType, &index) {
@@ -109,7 +109,7 @@ var layerTypes = []types.MediaType{
 // readManifest reads the manifest of one platform, and its configuration.
 func (c *content) readManifest(ctx context.Context, src source, m *registry.Manifest, machine []platform) error {
 	var manifest v1.Manifest
-	if err := json.Unmarshal(m.Body, &manifest); err != nil {
+	if err := document.Decode(m.Body, &manifest); err != nil {
 		return fmt.Errorf("its manifest is damaged: %w", err)
 	}
 	if manifest.SchemaVersion == 1 {
@@ -131,7 +131,7 @@ func (c *content) readManifest(ctx context.Context, src source, m *registry.Mani
 		return fmt.Errorf("its configuration is damaged: it is %s in place of %s", got, manifest.Config.Digest)
 	}
 	var file v1.ConfigFile
-	if err := json.Unmarshal(data, &file); err != nil {
+	if err := document.Decode(data, &file); err != nil {
 		return fmt.Errorf("its configuration is damaged: %w", err)
 	}
 	if err := checkPlatform(&file, machine); err != nil {

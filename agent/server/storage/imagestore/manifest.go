@@ -6,10 +6,12 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/images/document"
 	"github.com/steppe-project/steppe/model/images/signing"
 )
 
@@ -59,10 +61,15 @@ func invalid(format string, args ...any) error {
 	return model.Errorf(model.CodeInvalid, format, args...)
 }
 
+// parsing lets one manifest be decoded at a time, because even a small one can take many megabytes until its parts are counted.
+var parsing sync.Mutex
+
 // parseManifest reads a manifest that was sent as a media type, which may be empty. The result always has a MediaType.
 func parseManifest(body []byte, sentAs string) (*manifest, error) {
+	parsing.Lock()
+	defer parsing.Unlock()
 	m := &manifest{}
-	if err := json.Unmarshal(body, m); err != nil {
+	if err := document.Decode(body, m); err != nil {
 		return nil, invalid("the manifest is damaged: %.200v", err)
 	}
 	if m.SchemaVersion != 2 {
@@ -186,7 +193,7 @@ func (c *contents) readConfig(ctx context.Context, d *descriptor) error {
 	var file struct {
 		Config struct{ ExposedPorts, Volumes map[string]any }
 	}
-	_ = json.Unmarshal(data, &file) // a node says what is wrong with it, if it is ever run
+	_ = document.Decode(data, &file) // a node says what is wrong with it, if it is ever run
 	c.ports, c.volumes = seq.SortedKeys(file.Config.ExposedPorts), seq.SortedKeys(file.Config.Volumes)
 	c.ports = c.ports[:min(len(c.ports), maxDeclaredNames)]
 	long := func(name string) bool { return len(name) > maxDeclaredBytes }

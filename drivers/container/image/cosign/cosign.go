@@ -7,13 +7,13 @@ package cosign
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/drivers/container/image/registry"
+	"github.com/steppe-project/steppe/model/images/document"
 	"github.com/steppe-project/steppe/model/images/signing"
 )
 
@@ -96,7 +96,7 @@ func (s *search) referrers(ctx context.Context) (all manifest, err error) {
 }
 
 func parseManifest(from *registry.Manifest) (m manifest) {
-	if json.Unmarshal(from.Body, &m) != nil {
+	if document.Decode(from.Body, &m) != nil {
 		return manifest{}
 	}
 	return m
