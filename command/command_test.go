@@ -202,6 +202,7 @@ func TestCompletionInBash(t *testing.T) {
 // Options of existing scripts work, are accepted, or are refused with a reason.
 func TestOptionsOfScripts(t *testing.T) {
 	for _, line := range []string{
+		"fork delete -yes shop 1", "preview delete -yes shop fix",
 		"node drain -enable -yes -self", "job promote -detach -verbose web", "deployment fail -detach -verbose d", "deployment status -monitor -wait 2s d",
 		"job run -policy-override -vault-token x -hcl1=false -ui f", "run -consul-token=x f", "plan -policy-override f", "validate -address x -namespace n f",
 		"quota inspect -json q", "alloc fs -verbose -job -group g web", "node pool jobs -per-page 1 -page-token t p",
