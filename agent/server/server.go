@@ -287,7 +287,7 @@ func (s *Server) registerObjects(admission admit.Config) {
 		Derive: func(ctx context.Context, r *msg.ObjectsWriteRequest, write msg.ObjectsWriter) (*msg.ObjectsWriteResponse, error) {
 			return s.settings.Derive(ctx, r, write)
 		},
-		Caller: d.RPC.Caller(), Answers: s.usage.Answers,
+		Caller: d.RPC.Caller(), Answers: s.usage.Answers, Node: d.RPC.Node,
 	})
 	s.objects.Register(d.RPC)
 	s.objects.AddOperations(s.operations)

@@ -87,6 +87,7 @@ func (h *Handlers) rehearseRelease(ctx context.Context, snap *state.Snapshot, r 
 		out.Warnings = append(out.Warnings, c.Unmounted()...)
 	}
 	if !c.Empty() {
+		out.Warnings = append(out.Warnings, lostFiles(ctx, c)...)
 		out.Release, write.Steps, err = c.Begin(write.Steps, h.cfg.Now())
 	}
 	return write, out, err

@@ -23,6 +23,9 @@ import (
 )
 
 func (h *Handlers) rollback(ctx context.Context, r *msg.RollbackRequest) (*msg.RollbackResponse, error) {
+	if app, err := releases.Find(h.cfg.Store.Snapshot(), r.RequestNamespace(), r.Name); err == nil {
+		ctx = h.withWritten(ctx, r.RequestNamespace(), app)
+	}
 	snap, err := h.begin(ctx)
 	if err != nil {
 		return nil, err
