@@ -98,7 +98,8 @@ func checkIngressPorts(snap *state.Snapshot, job *model.Job) error {
 		for _, port := range []string{n.Attributes[routing.AttrHTTPPort], n.Attributes[routing.AttrHTTPSPort]} {
 			if slices.Contains(everywhere, port) || inPool && slices.Contains(static, port) {
 				return model.Errorf(model.CodeConflict,
-					"port %s serves the cluster's routes: give the service a route block instead (steppe run: -domain HOST), "+
+					"port %s serves the cluster's routes: give the service a route block instead "+
+						"(steppe run: -domain HOST; Compose: expose in place of ports, and steppe deploy -domain HOST), "+
 						"choose another port, or use a node pool whose agents have client { ingress { enabled = false } }", port)
 			}
 		}
