@@ -4,7 +4,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/steppe-project/steppe/agent/server/apps/releases"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 )
 
@@ -30,4 +33,33 @@ func TestCrashWhileAFirstReleaseWaits(t *testing.T) {
 			s.await(1, apps.Live)
 		})
 	}
+}
+
+func TestFirstReleaseRecoversFromALateCrash(t *testing.T) {
+	s := newShop(t, 1)
+	s.fate["web a"] = "wait"
+	mail := worker("mail", "a")
+	mail.Meta[apps.MetaProcess] = "mail"
+	s.begin(deploy("one", web("a"), mail))
+	awaitStable := func(id string) {
+		s.until("healthy "+id, func() bool {
+			s.work()
+			return s.job(id).Stable
+		})
+	}
+	awaitStable("mail")
+	s.exit(s.instance("mail", "a"), 3)
+	s.await(1, apps.Failed)
+	delete(s.fate, "web a")
+	awaitStable("web")
+	status := func() apps.Status {
+		return releases.HistoryOf(s.store.Snapshot(), model.DefaultNamespace, "shop").Present.Status
+	}
+	s.want("just after the crash", status(), apps.Failed)
+
+	a := s.instance("mail", "a")
+	task := *a.TaskStates["main"]
+	task.StartedAt = time.Now().Add(-2 * releases.WatchTime)
+	s.update(&model.AllocUpdate{ID: a.ID, TaskStates: map[string]*model.TaskState{"main": &task}})
+	s.want("after a steady run", status(), apps.Live)
 }

@@ -13,6 +13,7 @@ package releases
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -89,11 +90,12 @@ func (h *History) findPresent(snap *state.Snapshot, namespace, app string) {
 }
 
 // crashedWhenHealthy reports whether the instance that failed a release is still in use, and had passed for healthy before that. Its job
-// is then stable, although it may run only between two crashes.
+// is then stable, although it may run only between two crashes. It has recovered once it has run for as long as a release is watched.
 func crashedWhenHealthy(snap *state.Snapshot, r *apps.Record) bool {
 	a := snap.Alloc(r.FailedAlloc)
 	return a != nil && !a.Terminal() && a.Healthy() && a.DeploymentStatus.Timestamp.UnixNano() < r.EndTime &&
-		crash(a, a.DeploymentStatus.Timestamp.UnixNano()) != nil
+		crash(a, a.DeploymentStatus.Timestamp.UnixNano()) != nil &&
+		(!runsSince(a, time.Now().Add(-WatchTime).UnixNano()) || a.FailingCheck() != "")
 }
 
 func (h *History) makeLive(r *apps.Record) {
