@@ -139,3 +139,14 @@ func TestSQLiteInAPackage(t *testing.T) {
 		t.Errorf("got %v, %v, want SQLite unless it gets a database", r, err)
 	}
 }
+
+func TestSQLiteInAnAppFactory(t *testing.T) {
+	r, err := Project(fstest.MapFS{
+		"requirements.txt":  {Data: []byte("flask")},
+		"app.py":            {Data: []byte("from notes import create_app\napp = create_app()")},
+		"notes/__init__.py": {Data: []byte("def create_app():\n  app = Flask(__name__)\n  app.config['URI'] = 'sqlite:///notes.db'")},
+	}, Options{})
+	if err != nil || !r.OnlySQLite {
+		t.Errorf("got %v, %v, want only SQLite", r, err)
+	}
+}

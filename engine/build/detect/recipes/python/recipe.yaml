@@ -36,7 +36,7 @@ has-assets: '{{and (.Has "package.json") (match `\b(?:npm|yarn|pnpm|npx) ` .Buil
 # Heroku runs this hook.
 build: '{{if .Has "bin/post_compile"}}bash bin/post_compile{{end}}'
 example: gunicorn --bind :$PORT app:app
-settings: '{{.Code "*.py" "app/*.py" "*/app.py" "*/main.py" "*/config.py" "*/database.py"}}'
+settings: '{{.Code "*.py" "app/*.py" "*/app.py" "*/main.py" "*/config.py" "*/database.py" "*/db.py" "*/__init__.py"}}'
 sqlite: '{{.Part "settings" | match `sqlite:/|backends\.sqlite3|sqlite3\.connect`}}'
 only-sqlite: '{{not (.Part "settings" | match `DATABASE_URL|PGHOST|MYSQL_HOST|dj_database_url|env\.db`)}}'
 
