@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/network"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
+	"github.com/steppe-project/steppe/sched/readiness"
 )
 
 const (
@@ -35,6 +36,9 @@ type serviceSpec struct {
 	checks []*checkSpec
 	// mustOpen is set if the instance is not healthy until the port is open, however long that takes.
 	mustOpen bool
+	// slow is set for a Compose service, whose port is watched beyond openPatience while its container listens nowhere.
+	// If the group is published, the service also stays pending for up to readiness.ListenTime.
+	slow, published bool
 	// optional is set if health does not wait for the port once another port of the allocation is open.
 	optional bool
 	// probed is set for a Service of a pod whose probes, which are the checks of other blocks, decide whether it is ready.
@@ -143,7 +147,8 @@ func (v *resolver) service(in string, s *model.Service) *serviceSpec {
 		Tags: v.expandAll(task, tags), Meta: v.expandMap(task, meta), TaggedAddresses: v.expandMap(task, s.TaggedAddresses),
 		Route: model.ServiceRoute{Headless: s.Headless, PreferLocal: s.PreferLocal, NodePort: s.NodePort},
 	}}
-	if v.of.Group.Order() != "" {
+	out.slow, out.published = v.of.Job.Meta[model.MetaSearch] != "", readiness.IsPublished(v.of.Group)
+	if v.of.Group.Order() != "" || out.slow {
 		out.optional = !slices.ContainsFunc(s.Routes, func(r *model.Route) bool { return r.Closed == "" && r.Redirect == nil })
 		out.mustOpen = !out.optional && !slices.ContainsFunc(s.Checks, func(c *model.ServiceCheck) bool { return c.Type != "script" })
 	}

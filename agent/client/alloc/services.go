@@ -21,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/sched/readiness"
 )
 
 const (
@@ -73,6 +74,7 @@ type service struct {
 	open        bool               // something listens on its port, or there is no need to wait for that
 	withdrawing bool
 	closed      *model.CheckState // reports a port that must open, and has not within openPatience
+	silent      *model.CheckState // reports a port that need not open, in a container that listens nowhere
 }
 
 func (s *service) ready() bool { return s.Service != nil && check.Ready(s.Service.Status) }
@@ -281,19 +283,41 @@ func (r *Runner) awaitPort(s *service, spec *serviceSpec) {
 			continue
 		}
 		if !spec.mustOpen {
+			r.awaitSlowPort(s, spec, due.Add(-openPatience))
 			break
 		}
-		why := fmt.Sprintf("%s:%d yet", errtext.PortClosed, spec.port.Port)
-		if others := spec.port.Listeners(); len(others) > 0 {
-			why += ", only on " + strings.Join(seq.Abridge(others, 3), ", ") + ": have the program listen there, or change the port"
-		}
+		why := whyClosed(spec.port)
 		if why != said && !spec.port.Open() { // it may have opened since
-			closed := &model.CheckState{Name: "port", Status: model.CheckCritical, Output: why, Since: due.UnixNano(), Unmet: true}
+			closed := &model.CheckState{Name: readiness.PortCheck, Status: model.CheckCritical, Output: why, Since: due.UnixNano(), Unmet: true}
 			r.postWhile(s.ctx, func() { r.seePort(s, closed, "waits: "+why) })
 		}
 		due, said = due.Add(openPatience), why
 	}
 	r.postWhile(s.ctx, func() { r.seePort(s, nil, "listens now") })
+}
+
+func whyClosed(port *network.Target) string {
+	why := fmt.Sprintf("%s:%d yet", errtext.PortClosed, port.Port)
+	if others := port.Listeners(); len(others) > 0 {
+		why += ", only on " + strings.Join(seq.Abridge(others, 3), ", ") + ": have the program listen there, or change the port"
+	}
+	return why
+}
+
+// awaitSlowPort reports a container that listens nowhere, for long enough that its release sees how the wait has ended.
+func (r *Runner) awaitSlowPort(s *service, spec *serviceSpec, began time.Time) {
+	for spec.slow && time.Since(began) < 2*readiness.ListenTime && spec.port.Silent() && !spec.port.Open() {
+		state := &model.CheckState{Name: readiness.PortCheck, Status: model.CheckPending, Output: whyClosed(spec.port), Since: began.UnixNano(), Ignored: true}
+		r.postWhile(s.ctx, func() {
+			open := s.open || !spec.published || time.Since(began) > readiness.ListenTime
+			if s.silent == nil || open != s.open {
+				s.silent, s.open, r.services.dirty = state, open, true
+			}
+		})
+		if !wake.Sleep(s.ctx, time.Second) {
+			return
+		}
+	}
 }
 
 // seePort records the state of a service's port. As with checks, the first failure and the recovery from it become events.
@@ -302,7 +326,7 @@ func (r *Runner) seePort(s *service, closed *model.CheckState, news string) {
 		r.addEvent(s.Owner, task.Event(model.EventService, time.Now(), fmt.Sprintf("The service %q %s", s.spec.Name, news)))
 	}
 	s.open = s.open || closed == nil
-	s.closed, r.services.dirty = closed, true
+	s.closed, s.silent, r.services.dirty = closed, nil, true
 }
 
 func (r *Runner) dropService(id string) {
@@ -337,6 +361,8 @@ func (s *service) render(startup []*model.CheckState) *model.AllocService {
 	}
 	if s.awaitsPort() && s.closed != nil {
 		out.Checks = append(out.Checks, s.closed)
+	} else if s.silent != nil {
+		out.Checks = append(out.Checks, s.silent)
 	}
 	out.Route.Weight = cmp.Or(s.spec.weights.Passing, 1)
 	if out.Status == model.CheckWarning {

@@ -77,6 +77,12 @@ func (t *Target) Listeners() []string {
 	return seq.Map(b.tcp, (*net.TCPAddr).String)
 }
 
+// Silent reports whether the target has a network of its own, in which nothing accepts connections from outside.
+func (t *Target) Silent() bool {
+	b, err := t.bound()
+	return err == nil && t.Path != "" && !slices.ContainsFunc(b.tcp, func(a *net.TCPAddr) bool { return !a.IP.IsLoopback() })
+}
+
 func (t *Target) isAt(a *net.TCPAddr) bool {
 	return a.Port == t.Port && (a.IP.IsUnspecified() || slices.Contains(t.Hosts, a.IP.String()))
 }

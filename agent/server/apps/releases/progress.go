@@ -152,10 +152,13 @@ func (p *pass) judge(id string) (bool, *failure) {
 	if p.Status == apps.TakingBack && len(kept) == 0 && !seq.Any(p.snap.AllocsByJob(job.Namespace, job.ID), serves) {
 		p.say("%s is down until its earlier version has started again", id)
 	}
-	d := deploymentOf(p.snap, job)
+	d, listens := deploymentOf(p.snap, job), p.listening(job, live)
 	if d != nil && d.Status == model.DeploymentSuccessful {
-		f := p.lateCrash(job, live)
-		return f == nil, f
+		f := p.crashWhileWaiting(job, current, live)
+		if f == nil {
+			f = p.lateCrash(job, live)
+		}
+		return f == nil && listens, f
 	}
 	if f := cmp.Or(p.firstCrash(job, current), p.failedDeployment(id)); f != nil {
 		return false, f
@@ -170,7 +173,7 @@ func (p *pass) judge(id string) (bool, *failure) {
 	if f := p.promoteCompared(job, d); f != nil {
 		return false, f
 	}
-	ready := !outdated && !p.evaluating(job) && !slices.ContainsFunc(live, func(a *model.Allocation) bool {
+	ready := listens && !outdated && !p.evaluating(job) && !slices.ContainsFunc(live, func(a *model.Allocation) bool {
 		at, healthy := readiness.HealthyAt(a, job, job.Group(a.TaskGroup))
 		return !healthy || at.After(p.now)
 	})

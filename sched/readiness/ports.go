@@ -1,0 +1,24 @@
+package readiness
+
+import (
+	"time"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+const (
+	// PortCheck names the check with which a node reports that nothing listens on a service's port.
+	PortCheck = "port"
+	// ListenTime is how long a Compose service may take to listen. It has a limit because a file may declare ports that never open.
+	ListenTime = time.Minute
+)
+
+// IsPublished reports whether a group has a route, a node port or a port of its own node.
+func IsPublished(g *model.TaskGroup) bool {
+	for _, s := range g.EachService {
+		if s.NodePort != 0 {
+			return true
+		}
+	}
+	return len(g.Ports()) > 0 || g.HasRoutes()
+}
