@@ -15,7 +15,10 @@
   import { change, gather, mayChange, saveLabel, verbatim } from './app';
 
   let { status }: { status: AppStatus } = $props();
-  let form = $state({ path: '', service: '', refused: false, force: false });
+  let form = $state({ path: '', service: '', refused: '', force: false });
+  // Consent to lose the files of one directory says nothing about another.
+  const target = $derived(`${form.service}:${form.path.trim()}`);
+  const refused = $derived(form.refused === target);
   const app = $derived(status.Settings);
   const volumes = hostVolumes();
   const mounts = $derived(gather(app, (service) => service.Volumes));
@@ -25,9 +28,9 @@
 
   async function addVolume(): Promise<string> {
     try {
-      return await change(app, { Service: form.service, AddVolumes: [form.path.trim()], Force: form.force });
+      return await change(app, { Service: form.service, AddVolumes: [form.path.trim()], Force: refused && form.force });
     } catch (error) {
-      form.refused = error instanceof Error && error.message.includes('-force');
+      form.refused = error instanceof Error && error.message.includes('-force') ? target : '';
       form.force = false;
       throw error;
     }
@@ -54,7 +57,7 @@
         small
         opens="volume"
         confirm={saveLabel(app)}
-        onopen={() => (form = { path: '', service: '', refused: false, force: false })}
+        onopen={() => (form = { path: '', service: '', refused: '', force: false })}
         run={addVolume}
       >
         <Field
@@ -64,7 +67,7 @@
           <input class="mono" required placeholder="/app/media" {...verbatim} bind:value={form.path} />
         </Field>
         <ServiceChoice {app} shared bind:value={form.service} />
-        {#if form.refused}
+        {#if refused}
           <Field label="Add it anyway (-force)" inline><input type="checkbox" bind:checked={form.force} /></Field>
         {/if}
       </Action>
