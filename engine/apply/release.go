@@ -21,8 +21,8 @@ func (s *Set) guarded() bool {
 	return !slices.ContainsFunc(s.bundle.jobs, func(l *JobFile) bool { return !l.ofImage && !isProjectJob(l.Job) })
 }
 
-// retryRelease gives a failed service a new revision if none of its app's releases serves, so that even an unchanged file makes a
-// release. Nobody would await a mere start, and the app would have no live release after it.
+// retryRelease gives a failed service a new revision if it has routes or none of its app's releases serves, so that even an unchanged
+// file makes a release, which is awaited. Other services are only started, so that a dead worker does not fail every deploy.
 func (s *Set) retryRelease(ctx context.Context, client *api.Client, job, have *model.Job) {
 	if !s.objects.releases || have.Type != model.JobTypeService || have.Stop || !s.guarded() {
 		return
@@ -33,7 +33,10 @@ func (s *Set) retryRelease(ctx context.Context, client *api.Client, job, have *m
 		return
 	}
 	list, _, _ := client.Apps().Releases(ctx, apps.NameOf(have), q) // files need not make an app
-	if len(list) > 0 && list[0].Status == apps.Failed && list[0].Serving == 0 {
+	if len(list) == 0 {
+		return
+	}
+	if slices.ContainsFunc(have.TaskGroups, (*model.TaskGroup).HasRoutes) || list[0].Status == apps.Failed && list[0].Serving == 0 {
 		apps.SetRevision(job, strconv.FormatUint(have.JobModifyIndex, 10))
 	}
 }

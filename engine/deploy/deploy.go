@@ -186,7 +186,9 @@ func (r *run) deploy(ctx context.Context) error {
 		return err
 	}
 	for _, s := range steps {
-		if s.Verb == apply.VerbRemove || r.code == nil && s.Verb != apply.VerbUnchanged {
+		if s.Verb == apply.VerbStart {
+			r.say("Warning: %s has failed, and is started again. This deploy does not check that it runs: see steppe status", s.What)
+		} else if s.Verb == apply.VerbRemove || r.code == nil && s.Verb != apply.VerbUnchanged {
 			r.say("  %-9s %s", s.Verb, s.What)
 		}
 	}
