@@ -13,8 +13,8 @@ import (
 	"github.com/steppe-project/steppe/agent/client/hook"
 	"github.com/steppe-project/steppe/agent/client/network"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps/listening"
 	"github.com/steppe-project/steppe/plugins"
-	"github.com/steppe-project/steppe/sched/readiness"
 )
 
 const (
@@ -37,7 +37,7 @@ type serviceSpec struct {
 	// mustOpen is set if the instance is not healthy until the port is open, however long that takes.
 	mustOpen bool
 	// slow is set for a Compose service, whose port is watched beyond openPatience while its container listens nowhere.
-	// If the group is published, the service also stays pending for up to readiness.ListenTime.
+	// If the group is published, the service also stays pending for up to listening.MaxWait.
 	slow, published bool
 	// optional is set if health does not wait for the port once another port of the allocation is open.
 	optional bool
@@ -147,7 +147,7 @@ func (v *resolver) service(in string, s *model.Service) *serviceSpec {
 		Tags: v.expandAll(task, tags), Meta: v.expandMap(task, meta), TaggedAddresses: v.expandMap(task, s.TaggedAddresses),
 		Route: model.ServiceRoute{Headless: s.Headless, PreferLocal: s.PreferLocal, NodePort: s.NodePort},
 	}}
-	out.slow, out.published = v.of.Job.Meta[model.MetaSearch] != "", readiness.IsPublished(v.of.Group)
+	out.slow, out.published = v.of.Job.Meta[model.MetaSearch] != "", listening.IsPublished(v.of.Group)
 	if v.of.Group.Order() != "" || out.slow {
 		out.optional = !slices.ContainsFunc(s.Routes, func(r *model.Route) bool { return r.Closed == "" && r.Redirect == nil })
 		out.mustOpen = !out.optional && !slices.ContainsFunc(s.Checks, func(c *model.ServiceCheck) bool { return c.Type != "script" })

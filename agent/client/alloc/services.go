@@ -21,7 +21,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/sched/readiness"
+	"github.com/steppe-project/steppe/model/apps/listening"
 )
 
 const (
@@ -288,7 +288,7 @@ func (r *Runner) awaitPort(s *service, spec *serviceSpec) {
 		}
 		why := whyClosed(spec.port)
 		if why != said && !spec.port.Open() { // it may have opened since
-			closed := &model.CheckState{Name: readiness.PortCheck, Status: model.CheckCritical, Output: why, Since: due.UnixNano(), Unmet: true}
+			closed := &model.CheckState{Name: listening.PortCheck, Status: model.CheckCritical, Output: why, Since: due.UnixNano(), Unmet: true}
 			r.postWhile(s.ctx, func() { r.seePort(s, closed, "waits: "+why) })
 		}
 		due, said = due.Add(openPatience), why
@@ -306,10 +306,10 @@ func whyClosed(port *network.Target) string {
 
 // awaitSlowPort reports a container that listens nowhere, for long enough that its release sees how the wait has ended.
 func (r *Runner) awaitSlowPort(s *service, spec *serviceSpec, began time.Time) {
-	for spec.slow && time.Since(began) < 2*readiness.ListenTime && spec.port.Silent() && !spec.port.Open() {
-		state := &model.CheckState{Name: readiness.PortCheck, Status: model.CheckPending, Output: whyClosed(spec.port), Since: began.UnixNano(), Ignored: true}
+	for spec.slow && time.Since(began) < 2*listening.MaxWait && spec.port.Silent() && !spec.port.Open() {
+		state := &model.CheckState{Name: listening.PortCheck, Status: model.CheckPending, Output: whyClosed(spec.port), Since: began.UnixNano(), Ignored: true}
 		r.postWhile(s.ctx, func() {
-			open := s.open || !spec.published || time.Since(began) > readiness.ListenTime
+			open := s.open || !spec.published || time.Since(began) > listening.MaxWait
 			if s.silent == nil || open != s.open {
 				s.silent, s.open, r.services.dirty = state, open, true
 			}

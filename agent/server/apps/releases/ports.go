@@ -7,7 +7,7 @@ import (
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/sched/readiness"
+	"github.com/steppe-project/steppe/model/apps/listening"
 )
 
 // listening reports whether the release need not wait for a Compose service to open a port. A service that nobody calls is not awaited,
@@ -23,7 +23,7 @@ func (p *pass) listening(job *model.Job, live []*model.Allocation) bool {
 		case !isPublished(job) && !p.isBackend(job):
 		case closed == nil:
 			return false
-		case p.now.Sub(time.Unix(0, closed.Since)) < readiness.ListenTime:
+		case p.now.Sub(time.Unix(0, closed.Since)) < listening.MaxWait:
 			p.say("waiting for %s to open its port: %s", job.ID, closed.Output)
 			return false
 		default:
@@ -49,7 +49,7 @@ func (p *pass) crashWhileWaiting(job *model.Job, current, live []*model.Allocati
 // restartsEarly reports whether an instance has lost its services soon after it was healthy. The report of a closed port goes with them,
 // and that may arrive before the word of a crash.
 func (p *pass) restartsEarly(a *model.Allocation) bool {
-	return a.Healthy() && p.now.Sub(a.DeploymentStatus.Timestamp) < readiness.ListenTime && len(a.Job.ServiceNames()) > 0 &&
+	return a.Healthy() && p.now.Sub(a.DeploymentStatus.Timestamp) < listening.MaxWait && len(a.Job.ServiceNames()) > 0 &&
 		!slices.ContainsFunc(a.Services, func(s *model.AllocService) bool { return s.Status != model.CheckPending })
 }
 
@@ -57,7 +57,7 @@ func (p *pass) restartsEarly(a *model.Allocation) bool {
 func closedPort(a *model.Allocation) (closed *model.CheckState) {
 	for _, s := range a.Services {
 		for _, c := range s.Checks {
-			if c.Name != readiness.PortCheck || c.Status != model.CheckPending || !c.Ignored {
+			if c.Name != listening.PortCheck || c.Status != model.CheckPending || !c.Ignored {
 				return nil
 			}
 			closed = c
@@ -69,7 +69,7 @@ func closedPort(a *model.Allocation) (closed *model.CheckState) {
 func isCompose(job *model.Job) bool { return job.Meta[model.MetaSearch] != "" }
 
 func isPublished(job *model.Job) bool {
-	return slices.ContainsFunc(job.TaskGroups, readiness.IsPublished)
+	return slices.ContainsFunc(job.TaskGroups, listening.IsPublished)
 }
 
 // isBackend reports whether a published Compose service, such as the app's own nginx, depends on a job.

@@ -1,4 +1,5 @@
-package readiness
+// Package listening has what nodes and releases agree on while they wait for a service to open its port.
+package listening
 
 import (
 	"time"
@@ -9,8 +10,8 @@ import (
 const (
 	// PortCheck names the check with which a node reports that nothing listens on a service's port.
 	PortCheck = "port"
-	// ListenTime is how long a Compose service may take to listen. It has a limit because a file may declare ports that never open.
-	ListenTime = time.Minute
+	// MaxWait is how long a Compose service may take to listen. It has a limit because a file may declare ports that never open.
+	MaxWait = time.Minute
 )
 
 // IsPublished reports whether a group has a route, a node port or a port of its own node.
