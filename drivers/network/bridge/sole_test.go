@@ -100,6 +100,19 @@ func (p pool) works(t *testing.T, when string) {
 	}
 }
 
+// acknowledge sends the acknowledgements that the kernel has delayed.
+func (p pool) acknowledge(t *testing.T) {
+	t.Helper()
+	for _, c := range p {
+		var set error
+		raw, _ := c.(*net.TCPConn).SyscallConn()
+		err := raw.Control(func(fd uintptr) { set = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_QUICKACK, 1) })
+		if err := errors.Join(err, set); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // fails only reads, like a client that waits for the answer to a commit.
 func (p pool) fails(t *testing.T, when string, want ...error) {
 	t.Helper()
@@ -158,8 +171,10 @@ func TestSoleResetsConnections(t *testing.T) {
 			other := machine(t, "192.0.2.1/24", "192.0.2.2/24")
 			cutPower := echo(t, other, 91)
 			echo(t, other, 92)
-			list(t, d, sole("192.0.2.2:91"))
+			// The other machine's kernel lives on, and answers any packet with a reset. So no probe or acknowledgement may be pending.
+			list(t, d, service(1, "192.0.2.2:91"))
 			old := connect(t, app)
+			old.acknowledge(t)
 			cutPower()
 			list(t, d, service(1))
 			list(t, d, sole("192.0.2.2:92"))
