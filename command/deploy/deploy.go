@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/command/build"
 	"github.com/steppe-project/steppe/command/follow"
 	"github.com/steppe-project/steppe/command/region"
+	"github.com/steppe-project/steppe/command/route"
 	"github.com/steppe-project/steppe/engine/apply"
 	"github.com/steppe-project/steppe/engine/deploy"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -207,5 +208,20 @@ func (d *deployer) follow(ctx context.Context, o *base.IO, out *outcome) (err er
 	} else if len(out.URLs) > 0 && out.Release != nil && out.Release.Number == 1 {
 		o.Say("This address works on the cluster's own machines. For others, deploy with -domain HOST.")
 	}
-	return err
+	if len(out.URLs) == 0 {
+		return err
+	}
+	return warnOfIngress(ctx, o)
+}
+
+// warnOfIngress says why a URL may not answer. A release does not notice that, because it asks its instances directly.
+func warnOfIngress(ctx context.Context, o *base.IO) error {
+	all, _, err := o.Client.Ingress().Routes(ctx, "", &api.Query{PerPage: 1})
+	if err != nil {
+		return err
+	}
+	for _, problem := range route.NodeProblems(&all.Nodes) {
+		o.Say("Warning: the address may not answer. %s", base.Clean(problem))
+	}
+	return nil
 }

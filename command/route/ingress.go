@@ -49,7 +49,7 @@ func ingressStatus(ctx context.Context, o *base.IO, _ []string, data base.DataOp
 		"Routes", strconv.Itoa(len(all.Routes)), "Nodes", strconv.Itoa(all.Nodes.Count),
 		"HTTP Port", port(all.Nodes.HTTPPort), "HTTPS Port", port(all.Nodes.HTTPSPort),
 	)...)
-	printProblems(o, nodeProblems(&all.Nodes))
+	printProblems(o, NodeProblems(&all.Nodes))
 	return nil
 }
 

@@ -195,7 +195,7 @@ func problems(all *routing.List) []string {
 			add("The certificate of %s expires on %s: put a new one into its variable", s.Host, base.Time(time.Unix(0, c.NotAfter)))
 		}
 	}
-	return append(out, nodeProblems(&all.Nodes)...)
+	return append(out, NodeProblems(&all.Nodes)...)
 }
 
 func nextAttempt(c *routing.CertificateStatus) string {
@@ -205,7 +205,8 @@ func nextAttempt(c *routing.CertificateStatus) string {
 	return ""
 }
 
-func nodeProblems(nodes *routing.Nodes) []string {
+// NodeProblems says why nodes do not serve routes, for instance because another program has port 80.
+func NodeProblems(nodes *routing.Nodes) []string {
 	if nodes.Count == 0 {
 		return []string{"No node serves routes: none is ready, or all have the ingress disabled or an older version. See: steppe node status"}
 	}
