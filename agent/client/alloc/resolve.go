@@ -37,7 +37,7 @@ type serviceSpec struct {
 	// mustOpen is set if the instance is not healthy until the port is open, however long that takes.
 	mustOpen bool
 	// slow is set for a Compose service, whose port is watched beyond openPatience while its container listens nowhere.
-	// If the group is published, the service also stays pending for up to listening.MaxWait.
+	// If the group is published, the service also stays pending for up to listening.Time.
 	slow, published bool
 	// optional is set if health does not wait for the port once another port of the allocation is open.
 	optional bool

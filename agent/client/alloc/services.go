@@ -306,10 +306,10 @@ func whyClosed(port *network.Target) string {
 
 // awaitSlowPort reports a container that listens nowhere, for long enough that its release sees how the wait has ended.
 func (r *Runner) awaitSlowPort(s *service, spec *serviceSpec, began time.Time) {
-	for spec.slow && time.Since(began) < 2*listening.MaxWait && spec.port.Silent() && !spec.port.Open() {
+	for spec.slow && time.Since(began) < 2*listening.Time && spec.port.Silent() && !spec.port.Open() {
 		state := &model.CheckState{Name: listening.PortCheck, Status: model.CheckPending, Output: whyClosed(spec.port), Since: began.UnixNano(), Ignored: true}
 		r.postWhile(s.ctx, func() {
-			open := s.open || !spec.published || time.Since(began) > listening.MaxWait
+			open := s.open || !spec.published || time.Since(began) > listening.Time
 			if s.silent == nil || open != s.open {
 				s.silent, s.open, r.services.dirty = state, open, true
 			}

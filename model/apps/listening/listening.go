@@ -10,8 +10,8 @@ import (
 const (
 	// PortCheck names the check with which a node reports that nothing listens on a service's port.
 	PortCheck = "port"
-	// MaxWait is how long a Compose service may take to listen. It has a limit because a file may declare ports that never open.
-	MaxWait = time.Minute
+	// Time is how long a Compose service may take to listen. It has a limit because a file may declare ports that never open.
+	Time = time.Minute
 )
 
 // IsPublished reports whether a group has a route, a node port or a port of its own node.

@@ -23,7 +23,7 @@ func (p *pass) listening(job *model.Job, live []*model.Allocation) bool {
 		case !isPublished(job) && !p.isBackend(job):
 		case closed == nil:
 			return false
-		case p.now.Sub(time.Unix(0, closed.Since)) < listening.MaxWait:
+		case p.now.Sub(time.Unix(0, closed.Since)) < listening.Time:
 			p.say("waiting for %s to open its port: %s", job.ID, closed.Output)
 			return false
 		default:
@@ -49,7 +49,7 @@ func (p *pass) crashWhileWaiting(job *model.Job, current, live []*model.Allocati
 // restartsEarly reports whether an instance has lost its services soon after it was healthy. The report of a closed port goes with them,
 // and that may arrive before the word of a crash.
 func (p *pass) restartsEarly(a *model.Allocation) bool {
-	return a.Healthy() && p.now.Sub(a.DeploymentStatus.Timestamp) < listening.MaxWait && len(a.Job.ServiceNames()) > 0 &&
+	return a.Healthy() && p.now.Sub(a.DeploymentStatus.Timestamp) < listening.Time && len(a.Job.ServiceNames()) > 0 &&
 		!slices.ContainsFunc(a.Services, func(s *model.AllocService) bool { return s.Status != model.CheckPending })
 }
 
