@@ -2,7 +2,8 @@
 # Ubuntu machine with git, make and Go; `make setup` installs the rest.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help setup build demo cluster package release govulncheck console docs check test test-full test-cluster test-ahead test-rest test-race test-upgrade accept accept-hosts suites test-cgroup2 race bench fuzz generate clean soak year sim matrix mutants crash conformance
+.PHONY: help setup build demo cluster package release govulncheck console docs check runner test test-ci test-race race
+.PHONY: accept suites conformance test-cgroup2 bench sim matrix mutants crash year soak fuzz generate clean
 
 GO        ?= go
 TAGS      := seccomp,netgo,osusergo,runc_nocriu
@@ -11,12 +12,19 @@ TAGS      := seccomp,netgo,osusergo,runc_nocriu
 export GOFLAGS := -buildvcs=false -trimpath -tags=$(TAGS) -gcflags=all=-dwarf=false
 export CGO_ENABLED := 1
 TARGETS   ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
-# Property tests draw the same cases in every run. make accept sets 0, which takes a new seed.
-export RAPID_SEED ?= 1
-TEST_TIMEOUT ?= 30m
-FUZZTIME  ?= 20s
+# Random tests draw the same cases in every run. 0 takes a new seed, as make accept does.
+SEED      ?= 1
+export RAPID_SEED = $(SEED)
 SEEDS     ?= 1000
 FROM      ?= 1
+# The commit with which make test-race compares the checkout.
+BASE      ?= $(shell git merge-base HEAD~1 origin/main 2>/dev/null || git rev-parse -q --verify HEAD~1 || echo HEAD)
+# Heavy targets take turns on a machine.
+ALONE     := ./internal/tools/check/alone.sh
+NAMED     := $(ALONE) bin/runtests go -v -count=1 -timeout=24h
+# The tests call make too, and must not inherit the choice of tests.
+MAKEOVERRIDES :=
+unexport PKG RUN ARGS
 
 help: ## print this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z0-9-]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -50,75 +58,69 @@ docs: setup ## build the manual as a static site in dist/docs
 	@./website/site/build.sh
 
 check: build ## format, vet, staticcheck, tidy, import rules, apidiff, budgets, generated files, the console's linter and types
-	@./internal/tools/check/check.sh
+	@$(ALONE) ./internal/tools/check/check.sh
 
-test: build ## the quick tests: all packages, a few simulated clusters, and the README's first commands on a real agent
-	@./internal/tools/check/test.sh "$(TEST_TIMEOUT)" quick
+runner: setup
+	@$(GO) build -o bin/runtests ./internal/tools/runtests
 
-test-full: setup ## the tests of all packages and the simulator, also the slow ones
-	@./internal/tools/check/test.sh "$(TEST_TIMEOUT)" full
+test: runner $(if $(PKG),,build) ## the quick tests of all packages (PKG=./fsm: one package, also its tests of CI; with RUN=TestName: one test of any tier)
+ifeq ($(PKG),)
+	$(if $(value RUN)$(ARGS),$(error RUN and ARGS need a package, as in: make test PKG=./fsm RUN=TestName))
+	@$(ALONE) bin/runtests quick
+else ifeq ($(value RUN),)
+	$(if $(ARGS),$(error ARGS needs a test, as in: make test PKG=./fsm RUN=TestName ARGS=-v))
+	@$(if $(findstring internal/test,$(PKG)),$(ALONE)) bin/runtests package $(PKG)
+else
+	@$(if $(findstring internal/test,$(PKG)),$(ALONE)) bin/runtests go -count=1 -timeout=3h -run='$(value RUN)' $(addprefix ./,$(PKG)) $(ARGS)
+endif
 
-test-cluster: setup ## the tests of real agents, most of which need root (AREA=volumes: only these)
-	@./internal/tools/check/test.sh "$(TEST_TIMEOUT)" cluster $(AREA)
+test-ci: runner build ## the tests that take seconds, and those of real agents, most of which need root
+	@$(ALONE) bin/runtests ci
 
-# Steps of .ci/run.
-test-ahead test-rest: setup
-	@./internal/tools/check/test.sh "$(TEST_TIMEOUT)" $(@:test-%=%)
+test-race: runner ## the race detector, on the packages that have changed (BASE=commit: since then)
+	@changed=$$(git diff --name-only $(BASE) -- '*.go' && git ls-files -o --exclude-standard '*.go') && $(ALONE) bin/runtests race $${changed:-.}
 
-test-race: setup ## run the tests of the concurrent packages with the race detector
-	@./internal/tools/check/test.sh "$(TEST_TIMEOUT)" race
+race: runner ## the race detector, on all packages with goroutines
+	@$(ALONE) bin/runtests race
 
-test-upgrade: setup ## build the first release, and upgrade a cluster from it under load
-	$(GO) test ./internal/test/chaos -run '^TestUpgrade$$' -count=1 -timeout $(TEST_TIMEOUT)
+accept: SEED = 0
+accept: runner build ## the long tests that have not passed on these sources, for 150 minutes (RUN='Soak|VM': only these)
+	@STEPPE_STRICT=1 $(ALONE) bin/runtests accept '$(value RUN)'
 
-accept: build ## the long tests, which take hours (SUITE="soak vm-*": only these; RESUME=1: only what has not passed yet)
-	@$(GO) build -o bin/accept-runner ./internal/tools/accept
-	@set -f; exec bin/accept-runner $(if $(filter-out 0,$(RESUME)),-resume) $(SUITE)
-
-accept-hosts: SUITE = vm-*
-accept-hosts: accept ## the long tests that boot virtual machines
-
-suites: ## list the suites of make accept, with their times, needs and last results
-	@$(GO) run ./internal/tools/accept -list
+suites: runner ## list the long tests, with their last results and the age of each
+	@bin/runtests results || true
 
 conformance: TESTS = ^pass
-conformance: build ## run an operator, and Kubernetes' conformance tests that are known to pass (TESTS=.: all); needs root
-	./compat/kubernetes/build.sh bin/kubernetes
-	STEPPE_BIN=$(CURDIR)/bin/steppe $(GO) test ./internal/test/faults -run '^Test(Operator|Conformance)$$' -count=1 -v -timeout 3h \
-		-kubernetes $(CURDIR)/bin/kubernetes -conformance '$(TESTS)'
+conformance: runner ## run an operator, and Kubernetes' conformance tests that are known to pass (TESTS=.: all); needs root
+	@$(NAMED) ./internal/test/faults -run '^Test(Operator|Conformance)$$' -conformance '$(TESTS)'
 
 test-cgroup2: setup ## run the drivers' tests on cgroup v2, in User-Mode-Linux
-	@./internal/test/cgroup2/run.sh
-
-race: setup ## run all tests with the race detector
-	$(GO) test -race -timeout 40m ./...
+	@$(ALONE) ./internal/test/cgroup2/run.sh
 
 bench: build ## measure, and write the tables in bench/ (PARTS="agent raft": only these)
-	@./bench/run.sh $(PARTS)
+	@$(ALONE) ./bench/run.sh $(PARTS)
 
-sim: setup ## simulate SEEDS clusters (default 1000), the first of them FROM; a failing seed is printed with its replay
-	GOGC=400 $(GO) test ./sim -count=1 -timeout 24h -v -run 'TestSeeds$$|TestControlPlane$$' -sim.seeds=$(SEEDS) -sim.from=$(FROM)
+sim: runner ## simulate SEEDS clusters (default 1000), the first of them FROM; a failing seed is printed with its replay
+	@$(NAMED) ./sim -run 'TestSeeds$$|TestControlPlane$$' -sim.seeds=$(SEEDS) -sim.from=$(FROM)
 
-matrix: setup ## simulate SEEDS clusters (default 1000) and write sim/matrix.md: which features were seen under which faults
-	GOGC=400 $(GO) test ./sim -count=1 -timeout 24h -run 'TestSeeds$$' -sim.seeds=$(SEEDS) -sim.from=$(FROM) -sim.matrix=matrix.md
+matrix: runner ## simulate SEEDS clusters (default 1000) and write sim/matrix.md: which features were seen under which faults
+	@$(NAMED) ./sim -run 'TestSeeds$$' -sim.seeds=$(SEEDS) -sim.from=$(FROM) -sim.matrix=matrix.md
 
-mutants: setup ## plant every known mutation and see that a test or the simulator finds it
-	@$(GO) run ./internal/test/mutants
+mutants: runner ## plant every known fault, and see that a test or the simulator finds it (RUN=lease: those with that word)
+	@$(NAMED) ./internal/test/mutants -run '^TestFound/$(value RUN)'
 
-crash: setup ## crash a server, a client and a task's shim at every change of their files; writes internal/test/crash/matrix
-	$(GO) test ./internal/test/crash -run '^TestMatrix$$' -count=1 -timeout 2h -crash.full
+crash: runner ## crash a server, a client and a task's shim at every change of their files; writes internal/test/crash/matrix
+	@$(NAMED) ./internal/test/crash -run '^TestMatrixInFull$$'
 
-year: SEEDS = 3
-year: setup ## keep a cluster's applications alive through SEEDS years of events (default 3), beginning under 0.3.0; needs root
-	CGO_ENABLED=0 $(GO) -C compat/kubernetes build -o $(CURDIR)/bin/kubernetes/ ./operator
-	STEPPE_PREVIOUS=19ad942f $(GO) test ./internal/test/faults -run '^TestYear$$' -count=1 -v -parallel 1 -timeout 24h \
-		-year-seeds $(SEEDS) -year-from $(FROM) -kubernetes $(CURDIR)/bin/kubernetes
+year: runner ## keep a cluster's applications alive through a year of events, beginning under the last release; needs root
+	@$(NAMED) ./internal/test/faults -run '^TestYear$$'
 
-soak: setup ## have a cluster suffer faults at random for MINUTES (default 5); needs root
-	$(GO) test ./internal/test/chaos -run '^TestSoak$$' -count=1 -v -timeout 24h -soak $(or $(MINUTES),5)m -seed $(or $(SEED),0)
+soak: SEED = 0
+soak: runner ## have a cluster suffer faults at random for MINUTES (default 5); needs root
+	@$(NAMED) ./internal/test/chaos -run '^TestSoak$$' -soak $(or $(MINUTES),5)m
 
-fuzz: setup ## run every fuzzer for FUZZTIME each (default 20s)
-	@./internal/tools/check/fuzz.sh $(FUZZTIME)
+fuzz: runner ## run every fuzzer for FUZZTIME each (default 20s)
+	@$(NAMED) ./internal/test/suites -run '^TestFuzzers$$'
 
 generate: ## regenerate all generated files
 	$(GO) generate ./...

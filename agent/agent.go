@@ -33,6 +33,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/security/auth"
 	"github.com/steppe-project/steppe/agent/upgrade"
+	"github.com/steppe-project/steppe/internal/failpoint"
 	"github.com/steppe-project/steppe/internal/version"
 	"github.com/steppe-project/steppe/model"
 )
@@ -149,7 +150,10 @@ func (a *Agent) open() (err error) {
 	}
 	a.cert.Pool = a.pool
 	a.cert.Gossip, a.cert.WAN = a.gossip, a.wan
-	a.doctor = doctor.Agent{Config: a.cfg, ID: a.id, Name: a.name, Gossip: a.gossip, Pool: a.pool, Servers: a.servers(), Now: wallClock(), Trouble: a.trouble}
+	a.doctor = doctor.Agent{
+		Config: a.cfg, ID: a.id, Name: a.name, Gossip: a.gossip, Pool: a.pool, Servers: a.servers(),
+		Now: failpoint.Clock(), Trouble: a.trouble,
+	}
 	if a.cfg.Client.Enabled {
 		return a.newClient()
 	}
@@ -163,7 +167,7 @@ func (a *Agent) secure() error {
 	}
 	a.cert = certs.Keeper{
 		Config: a.cfg, ID: a.id, Name: a.name, HTTPAddr: a.ends.HTTP.Advertise, RPCAddr: a.ends.RPC.Advertise, DataDir: a.dir, Ring: a.ring,
-		Now: wallClock(), Log: a.log, Servers: router{a}.Servers, Removed: &a.removed, OnRemoval: a.noteRemoval, OnRenewal: a.noteReadmission,
+		Now: failpoint.Clock(), Log: a.log, Servers: router{a}.Servers, Removed: &a.removed, OnRemoval: a.noteRemoval, OnRenewal: a.noteReadmission,
 	}
 	return a.cert.Open()
 }
@@ -230,6 +234,9 @@ func (a *Agent) Run(ctx context.Context) error {
 		parts = append(parts, &lifecycle.Part{Name: "client", Run: a.runClient, Early: true})
 	}
 	parts = append(parts, a.httpPart(), &lifecycle.Part{Name: "local socket", Run: a.serveLocal, Early: true})
+	if active := failpoint.Active(); len(active) > 0 {
+		a.log.Warn("environment variables inject faults into this agent: unset them unless this is a test", "variables", active)
+	}
 	a.log.Info("agent started", "name", a.name, "id", a.id, "version", version.Short(), "http", a.httpURL(),
 		"server", a.cfg.Server.Enabled, "client", a.cfg.Client.Enabled)
 	err := lifecycle.Run(ctx, a.log, parts)

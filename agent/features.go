@@ -6,7 +6,9 @@ import (
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/server/control"
+	"github.com/steppe-project/steppe/internal/failpoint"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 // checkOutdated checks whether the cluster's feature level (the version of the data that its servers write) is too new for this
@@ -64,3 +66,6 @@ func initialSettings(c *config.Config) control.DefaultSettings {
 		},
 	}
 }
+
+// newestLevel is the newest feature level that this binary supports.
+func newestLevel() feature.Level { return feature.Level(failpoint.FeatureLevel(int(feature.Newest))) }

@@ -34,6 +34,7 @@ import (
 	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/failpoint"
 	"github.com/steppe-project/steppe/internal/memlimit"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
@@ -117,7 +118,7 @@ func (a *Agent) newServer() error {
 	if dir != "" {
 		clockFile = filepath.Join(filepath.Dir(dir), "clock.json")
 	}
-	wall := timekeeper.OpenWall(timekeeper.ThisMachine(wallClock()), clockFile)
+	wall := timekeeper.OpenWall(timekeeper.ThisMachine(failpoint.Clock()), clockFile)
 	restorer := a.restorer()
 	s.host, err = consensus.Open(consensus.Config{
 		ID: a.id, Addr: a.ends.RPC.Advertise, Dir: dir, Streams: s.listener.Raft(), AddrOf: a.rpcAddrOf,

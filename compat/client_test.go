@@ -40,15 +40,11 @@ func TestMain(m *testing.M) {
 }
 
 func runApart() int {
-	dir, err := os.MkdirTemp("", "steppe-compat")
+	bin, err := binary() // the build may need the network
 	if err == nil {
-		defer os.RemoveAll(dir)
-		var bin string
-		if bin, err = binary(dir); err == nil { // the build may need the network
-			cmd := exec.Command("unshare", append([]string{"--net", "sh", "-c", `ip link set lo up && exec "$@"`, "-"}, os.Args...)...)
-			cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), apart+"=1", "STEPPE_BIN="+bin), os.Stdout, os.Stderr
-			err = cmd.Run()
-		}
+		cmd := exec.Command("unshare", append([]string{"--net", "sh", "-c", `ip link set lo up && exec "$@"`, "-"}, os.Args...)...)
+		cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), apart+"=1", "STEPPE_BIN="+bin), os.Stdout, os.Stderr
+		err = cmd.Run()
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -57,18 +53,15 @@ func runApart() int {
 	return 0
 }
 
-// binary is STEPPE_BIN, else one that is built into dir.
-func binary(dir string) (string, error) {
+// binary is STEPPE_BIN, or else that of make build.
+func binary() (string, error) {
 	if bin := os.Getenv("STEPPE_BIN"); bin != "" {
 		return bin, nil
 	}
-	bin := filepath.Join(dir, "steppe")
-	build := exec.Command("go", "build", "-buildvcs=false", "-tags=seccomp,netgo,osusergo,runc_nocriu", "-o", bin, ".")
-	build.Dir = ".."
-	if out, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build: %w\n%s", err, out)
+	if out, err := exec.Command("make", "-C", "..", "build").CombinedOutput(); err != nil {
+		return "", fmt.Errorf("make build: %w\n%s", err, out)
 	}
-	return bin, nil
+	return filepath.Abs("../bin/steppe")
 }
 
 // run builds the binary, starts one dev agent for all tests and ends it.
@@ -79,7 +72,7 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	bin, err := binary(dir)
+	bin, err := binary()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1

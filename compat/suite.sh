@@ -12,11 +12,8 @@ skip="^($(awk '/^Test/ { print $1 }' suite.txt | paste -sd '|'))\$"
 
 certified='^Test(Node|ACL)Identity_' # see certified.sh
 
-if [ -n "${STEPPE_BIN:-}" ]; then
-  cp "$STEPPE_BIN" "$tmp/steppe"
-else
-  go build -C .. -tags=seccomp,netgo,osusergo,runc_nocriu -o "$tmp/steppe" .
-fi
+[ -n "${STEPPE_BIN:-}" ] || make -s -C .. build
+cp "${STEPPE_BIN:-../bin/steppe}" "$tmp/steppe"
 ln "$tmp/steppe" "$tmp/nomad"
 install -D certified.sh "$tmp/certified/nomad"
 go mod download "$module"

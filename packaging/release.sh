@@ -23,6 +23,8 @@ check() {
     refuse "the first section of CHANGELOG.md is empty: say what has changed"
   [[ $version = *-* ]] || grep -qF "Number = \"$version\"" internal/version/version.go ||
     refuse "set Number in internal/version/version.go to $version, so that builds from the source have it too"
+  [[ $version = *-* ]] || { "${MAKE:-make}" -s runner && bin/runtests results; } ||
+    refuse "the long tests have not passed on these sources: run make accept and commit packaging/accepted.json, or make a candidate"
 }
 
 # library_sources SOURCE=VERSION... gets what the LGPL demands beside a static binary: the libraries' sources, in the very

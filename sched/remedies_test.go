@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/sched"
@@ -390,6 +391,7 @@ func helped(w *world, e *insight.Explanation, group string, r *insight.Remedy) b
 // there is a remedy, and doing what one says lets the whole group be placed. -remedies=1000
 // runs a thousand.
 func TestEveryRemedyHelps(t *testing.T) {
+	tier.CI(t)
 	seen, groups, firsts, remedies, good := 0, 0, 0, 0, 0
 	kinds := map[string]int{}
 	for seed := uint64(1); seen < *remediesFlag; seed++ {

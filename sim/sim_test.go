@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sim/watch"
 )
@@ -40,16 +41,9 @@ var volumeAndAddressCounters = map[string]int{
 	watch.AddressUpdated: 60, watch.AddressReturned: 60, watch.AddressReused: 60, watch.OrdinalAddress: 60, watch.AddressRestarted: 400,
 }
 
-// defaultSeeds returns how many seeds a test runs: all, or a few with -short.
-func defaultSeeds(all int) int {
-	if testing.Short() {
-		return max(all/20, 1)
-	}
-	return all
-}
-
 // TestSeeds runs 60 seeds, or as many as -sim.seeds says. It also fails if a check had nothing to check.
 func TestSeeds(t *testing.T) {
+	tier.CI(t)
 	if *seedFlag != 0 {
 		cfg := Config{Seed: *seedFlag}
 		if *traceFlag {
@@ -64,7 +58,7 @@ func TestSeeds(t *testing.T) {
 	}
 	n := *seedsFlag
 	if n == 0 {
-		n = defaultSeeds(60)
+		n = 60
 	}
 	seeds := make(chan uint64)
 	var wg sync.WaitGroup
@@ -229,7 +223,8 @@ var controlPlane = []string{
 
 // TestControlPlane checks that faults of the servers alone never get a node marked down or a task restarted.
 func TestControlPlane(t *testing.T) {
-	n := max(*seedsFlag, defaultSeeds(40))
+	tier.CI(t)
+	n := max(*seedsFlag, 40)
 	if *seedFlag != 0 {
 		cfg := Config{Seed: *seedFlag, Faults: controlPlane, NoLoss: true}
 		if *traceFlag {
@@ -259,7 +254,7 @@ func TestControlPlane(t *testing.T) {
 
 // TestReplay checks that a seed gives the same trace each time.
 func TestReplay(t *testing.T) {
-	for seed := uint64(1); seed <= uint64(defaultSeeds(6)); seed++ {
+	for seed := uint64(1); seed <= 6; seed++ {
 		var a, b strings.Builder
 		_, errA := Run(Config{Seed: seed, Trace: &a})
 		_, errB := Run(Config{Seed: seed, Trace: &b})

@@ -16,6 +16,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/consensus/checksum"
 	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 // flippedEnv names the directory that the test's own process opens.
@@ -48,6 +49,7 @@ func openFlipped(dir string) {
 // TestFlippedBits flips one bit of a stopped server's log at a time: the server
 // says that its log is damaged, or has everything that was acknowledged.
 func TestFlippedBits(t *testing.T) {
+	tier.CI(t)
 	if dir := os.Getenv(flippedEnv); dir != "" {
 		openFlipped(dir)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -127,6 +128,7 @@ func (w *writers) count() int {
 }
 
 func TestClusterLosesNothing(t *testing.T) {
+	tier.CI(t)
 	members := startCluster(t, 3)
 	var mu sync.Mutex
 	live := func() []*member {

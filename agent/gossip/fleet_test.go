@@ -22,6 +22,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 // air is a network in memory between the members of a fleet: datagrams get lost,
@@ -257,6 +259,7 @@ func TestDetection(t *testing.T) {
 // counts how often a member holds another for failed although all live: what the
 // lease must make up for.
 func TestFalseFailures(t *testing.T) {
+	tier.CI(t)
 	n := *virtual
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, n)

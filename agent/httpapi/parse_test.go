@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 func TestMain(m *testing.M) {
@@ -17,6 +18,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestOversizedRequests(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	web := serverOn(t, func(*rpc.Server) {})
 	file := func(text string) string {

@@ -10,11 +10,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
 // Bad input ends with a clear error, soon, whatever it is made of.
 func TestHostileInput(t *testing.T) {
+	tier.CI(t)
 	deep := strings.Repeat
 	for _, c := range []struct{ name, src, want string }{
 		{"50 MB", deep("#", 50<<20), "at most"},

@@ -5,27 +5,28 @@ import (
 	"bytes"
 	"compress/gzip"
 	"encoding/json"
-	"errors"
+	"flag"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"reflect"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 // The corpus of published job files is no part of the repository.
-var corpus = filepath.Join("..", "..", "..", "shared", "compat", "jobs")
+var corpus = flag.String("corpus", "", "a `directory` of job files, with their index.tsv and golden.jsonl.gz")
 
 type corpusRow struct{ path, valid, vars, reason string }
 
 func readIndex(t *testing.T) []corpusRow {
-	data, err := os.ReadFile(filepath.Join(corpus, "index.tsv"))
-	if errors.Is(err, fs.ErrNotExist) {
-		t.Skip("no corpus of job files beside the repository")
+	if *corpus == "" {
+		tier.Excuse(t, "it needs job files that cannot be distributed: name them with -corpus")
 	}
+	data, err := os.ReadFile(filepath.Join(*corpus, "index.tsv"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +42,7 @@ func readIndex(t *testing.T) []corpusRow {
 }
 
 func readGolden(t *testing.T) map[string]map[string]any {
-	f, err := os.Open(filepath.Join(corpus, "golden.jsonl.gz"))
+	f, err := os.Open(filepath.Join(*corpus, "golden.jsonl.gz"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +68,7 @@ func readGolden(t *testing.T) map[string]map[string]any {
 }
 
 func parseCorpusFile(t *testing.T, row corpusRow) (*File, error) {
-	name := filepath.Join(corpus, filepath.FromSlash(row.path))
+	name := filepath.Join(*corpus, filepath.FromSlash(row.path))
 	src, err := os.ReadFile(name)
 	if err != nil {
 		t.Fatal(err)

@@ -299,8 +299,7 @@ var parts = []part{
 		{name: "the slowest Lease beside a write that converts 500 workloads", unit: " ms", most: 100, find: metric("KubernetesWrites", "ms/lease")},
 	}},
 	{name: "apiserver", root: true, commands: []string{
-		`[ -x bin/kubernetes/bin/etcd ] || micromamba create -q -y -p "$PWD/bin/kubernetes" -c conda-forge kubernetes-server=1.34.3 etcd`,
-		goBench("internal/test/faults", "KubernetesOriginal$", "{7x,1x}") + ` -kubernetes-bin "$PWD/bin/kubernetes/bin"`,
+		goBench("internal/test/faults", "KubernetesOriginal$", "{7x,1x}"),
 	}, rows: []row{
 		{name: "ConfigMaps created by eight clients", unit: "/s", find: metric("KubernetesOriginal", "writes/steppe")},
 		{name: "that, against kube-apiserver with etcd", unit: "×", least: 2,

@@ -1,4 +1,4 @@
-// The conformance tests of the OCI distribution specification, for the suite registry of make accept.
+// The conformance tests of the OCI distribution specification, for TestRegistryClients.
 module github.com/steppe-project/steppe/compat/registry
 
 go 1.26.4

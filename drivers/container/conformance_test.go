@@ -5,6 +5,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/serve"
 	"github.com/steppe-project/steppe/plugins/suite"
@@ -35,6 +36,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestConformance(t *testing.T) {
+	tier.CI(t)
 	if os.Geteuid() != 0 {
 		t.Skip("needs root")
 	}

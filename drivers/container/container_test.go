@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/container/image"
 	"github.com/steppe-project/steppe/drivers/oci"
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -239,7 +240,7 @@ func TestRaisedLimit(t *testing.T) {
 	}
 	d := newDriver(t, nil)
 	if !mayRaiseLimits() {
-		t.Skip("needs CAP_SYS_RESOURCE")
+		tier.Excuse(t, "needs CAP_SYS_RESOURCE")
 	}
 	want(t, d, task(t, d, sh("ulimit -Hl", "ulimit", map[string]any{"memlock": "-1"})), "unlimited")
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/container/image"
 	"github.com/steppe-project/steppe/drivers/oci"
 	"github.com/steppe-project/steppe/drivers/shim"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -82,6 +83,7 @@ func TestTimeoutEndsChildren(t *testing.T) {
 // TestStopWhileCommandsStart stops containers while commands are being started in them, as happens to every task
 // with a script check. A container cannot end before all of its processes are reaped.
 func TestStopWhileCommandsStart(t *testing.T) {
+	tier.CI(t)
 	d := newDriver(t, nil)
 	for round := range 40 {
 		c := task(t, d, sh("exec sleep 1000"))

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/container/image"
 	"github.com/steppe-project/steppe/drivers/oci"
 	"github.com/steppe-project/steppe/drivers/shim"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -47,7 +48,7 @@ func startReady(t *testing.T, d *Driver, c *plugins.TaskConfig) *plugins.TaskHan
 func needSyscallFile(t *testing.T) {
 	t.Helper()
 	if _, err := os.Stat("/proc/self/syscall"); err != nil {
-		t.Skip("this kernel does not show what a process waits for")
+		tier.Excuse(t, "this kernel does not show what a process waits for")
 	}
 }
 

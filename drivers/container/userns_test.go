@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
 	"github.com/steppe-project/steppe/internal/idrange"
 	"github.com/steppe-project/steppe/internal/netns"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -45,7 +46,7 @@ func mappedTask(t *testing.T, d *Driver, script string, more ...any) *plugins.Ta
 	t.Helper()
 	if f := d.fingerprint(); !*f.Attributes[footprint.UsersAttribute(Name)].Bool {
 		if why := lacksUserNamespaces(t); why != "" {
-			t.Skip(why)
+			tier.Excuse(t, why)
 		}
 		t.Fatalf("this machine can have user namespaces, and the driver says: %s", f.Description)
 	}

@@ -1,7 +1,6 @@
 package cri
 
 import (
-	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,12 +9,11 @@ import (
 
 	"github.com/steppe-project/steppe/drivers/container/image"
 	"github.com/steppe-project/steppe/internal/test/containerd"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/suite"
 )
-
-var withContainerd = flag.Bool("containerd", false, "run the conformance suite with containerd, as root")
 
 func newDriver() plugins.Driver { return New() }
 
@@ -29,9 +27,7 @@ func TestMain(m *testing.M) {
 const apartVar = "STEPPE_CRI_APART"
 
 func TestConformance(t *testing.T) {
-	if !*withContainerd {
-		t.Skip("needs -containerd")
-	}
+	tier.Accept(t, tier.Root, "containerd", "runsc")
 	self, err := os.Executable()
 	check(t, err)
 	if os.Getenv(apartVar) == "" {

@@ -3,6 +3,7 @@ package exec
 import (
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/suite"
 )
@@ -12,6 +13,7 @@ func newAsPlugin() plugins.Driver { return New() }
 func TestMain(m *testing.M) { suite.Main(m, newAsPlugin) }
 
 func TestConformance(t *testing.T) {
+	tier.CI(t)
 	if err := New().usable(); err != nil {
 		t.Skip(err)
 	}

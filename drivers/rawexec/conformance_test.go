@@ -3,6 +3,7 @@ package rawexec
 import (
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/suite"
 )
@@ -19,6 +20,7 @@ func program(p suite.Program) map[string]any {
 }
 
 func TestConformance(t *testing.T) {
+	tier.CI(t)
 	suite.All(t, newAsPlugin, suite.Options{PluginConfig: map[string]any{"enabled": true}, Config: program})
 }
 

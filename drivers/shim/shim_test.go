@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 	"unsafe"
+
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 const patience = 30 * time.Second
@@ -466,7 +468,7 @@ func openFDs(t *testing.T) int {
 func zombies(t *testing.T) int {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/self/task/%d/children", os.Getpid()))
 	if err != nil {
-		t.Skip("no children file")
+		tier.Excuse(t, "no children file")
 	}
 	n := 0
 	for _, f := range strings.Fields(string(b)) {

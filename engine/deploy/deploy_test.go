@@ -15,6 +15,7 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/engine/apply"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
@@ -101,7 +102,7 @@ func TestTemplateValuesStay(t *testing.T) {
 // The templates get no value from a user, so one that requires any counts as a failure.
 func TestCoolifyTemplates(t *testing.T) {
 	if *templates == "" {
-		t.Skip("it needs -templates")
+		tier.Excuse(t, "it needs a copy of the templates: name it with -templates")
 	}
 	files, _ := filepath.Glob(filepath.Join(*templates, "*.y*ml"))
 	tried, converted, routed := 0, 0, 0

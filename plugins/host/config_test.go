@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/tinylib/msgp/msgp"
 )
@@ -197,6 +198,7 @@ func TestDecodeConfigErrors(t *testing.T) {
 
 // TestNestedTemplates feeds what recurses in the template parser.
 func TestNestedTemplates(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	if _, err := DecodeConfig(taskSpec, map[string]any{"command": "${1" + strings.Repeat("+1", maxTemplateBytes/2-2) + "}"}, nil); err == nil {
 		t.Error("a sum of many is accepted")

@@ -91,7 +91,7 @@ func caseFingerprint(t *testing.T, e *env) {
 func caseEvents(t *testing.T, e *env) {
 	source, ok := e.driver.(plugins.EventSource)
 	if !ok {
-		t.Skip("the driver has no events")
+		doesNotApply(t, "the driver has no events")
 	}
 	ctx, cancel := context.WithCancel(deadline(t))
 	ch, err := source.TaskEvents(ctx)

@@ -3,6 +3,7 @@ package suite
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"testing"
@@ -19,7 +20,7 @@ func (e *env) command(t *testing.T, p Program) []string {
 	}
 	c := e.opts.Exec(p)
 	if c == nil {
-		t.Skipf("the driver cannot exec %q", p.Name)
+		doesNotApply(t, fmt.Sprintf("the driver cannot exec %q", p.Name))
 	}
 	return c
 }
@@ -28,7 +29,7 @@ func (e *env) command(t *testing.T, p Program) []string {
 func (e *env) execTask(t *testing.T) (plugins.ExecTasker, string) {
 	t.Helper()
 	if !e.caps.Exec {
-		t.Skip("the driver cannot exec")
+		doesNotApply(t, "the driver cannot exec")
 	}
 	x, ok := e.driver.(plugins.ExecTasker)
 	if !ok {

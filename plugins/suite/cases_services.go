@@ -20,7 +20,7 @@ func (e *networkEnv) balancer(t *testing.T) func(targets ...string) {
 	t.Helper()
 	b, ok := e.network.(plugins.ServiceBalancer)
 	if !ok || errors.Is(b.SyncServices(deadline(t), &plugins.ServiceUpdate{Full: true}), errors.ErrUnsupported) {
-		t.Skip("the plugin does not balance services")
+		doesNotApply(t, "the plugin does not balance services")
 	}
 	t.Cleanup(func() {
 		shouldSucceed(t, "SyncServices at the end", b.SyncServices(deadline(t), &plugins.ServiceUpdate{Full: true}))

@@ -226,7 +226,7 @@ func caseDestroy(t *testing.T, e *env) {
 
 func caseSignal(t *testing.T, e *env) {
 	if !e.caps.SendSignals {
-		t.Skip("the driver sends no signals")
+		doesNotApply(t, "the driver sends no signals")
 	}
 	s, ok := e.driver.(plugins.SignalTasker)
 	if !ok {

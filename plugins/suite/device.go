@@ -2,6 +2,7 @@ package suite
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -122,7 +123,7 @@ func caseDeviceStats(t *testing.T, p plugins.Device) {
 	defer cancel()
 	ch, err := p.Stats(ctx, 50*time.Millisecond)
 	if err != nil {
-		t.Skipf("the plugin has no statistics: %v", err)
+		doesNotApply(t, fmt.Sprintf("the plugin has no statistics: %v", err))
 	}
 	for range 2 {
 		for _, g := range next(t, "Stats", ch) {

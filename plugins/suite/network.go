@@ -151,7 +151,7 @@ func Network(t *testing.T, mk NetworkMaker, opts NetworkOptions) {
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			if why, ok := opts.Skip[c.name]; ok {
-				t.Skip(why)
+				doesNotApply(t, why)
 			}
 			c.run(t, e)
 		})

@@ -115,7 +115,7 @@ func Driver(t *testing.T, mk Maker, opts Options) {
 		for _, c := range cases {
 			t.Run(c.name, func(t *testing.T) {
 				if why, ok := opts.Skip[c.name]; ok {
-					t.Skip(why)
+					doesNotApply(t, why)
 				}
 				t.Parallel()
 				c.run(t, e)
@@ -125,10 +125,10 @@ func Driver(t *testing.T, mk Maker, opts Options) {
 	for _, c := range crashCases {
 		t.Run(c.name, func(t *testing.T) {
 			if why, ok := opts.Skip[c.name]; ok {
-				t.Skip(why)
+				doesNotApply(t, why)
 			}
 			if opts.ProcessBound {
-				t.Skip("tasks end with the driver's process")
+				doesNotApply(t, "tasks end with the driver's process")
 			}
 			t.Parallel()
 			c.run(t, newEnv(t, mk, opts))
@@ -194,7 +194,7 @@ func (e *env) task(t *testing.T, p Program) *plugins.TaskConfig {
 	t.Helper()
 	block := e.opts.Config(p)
 	if block == nil {
-		t.Skipf("the driver cannot run %q", p.Name)
+		doesNotApply(t, fmt.Sprintf("the driver cannot run %q", p.Name))
 	}
 	encoded, err := e.decoder.Decode(block, e.opts.Vars)
 	if err != nil {
@@ -352,4 +352,12 @@ func shouldSucceed(t testing.TB, step string, err error) {
 	if err != nil {
 		t.Errorf("%s: %v", step, err)
 	}
+}
+
+// doesNotApply skips a case about something that the plugin does not offer. In the output of go test -json, the attribute
+// tells it from a case that the machine could not run.
+func doesNotApply(t testing.TB, reason string) {
+	t.Helper()
+	t.Attr("excused", "true")
+	t.Skip(reason)
 }

@@ -12,9 +12,6 @@ var (
 )
 
 func TestSeeds(t *testing.T) {
-	if testing.Short() {
-		*seeds = min(*seeds, 100)
-	}
 	var total Stats
 	sums := reflect.ValueOf(&total).Elem()
 	for seed := *from; seed < *from+*seeds; seed++ {

@@ -24,6 +24,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/agent/client/allocdir"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -183,7 +184,7 @@ func hasLandlock() bool {
 
 func TestConfined(t *testing.T) {
 	if !hasLandlock() {
-		t.Skip("the kernel has no Landlock")
+		tier.Excuse(t, "the kernel has no Landlock")
 	}
 	outside := t.TempDir()
 	t.Chdir(t.TempDir())

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -169,7 +170,7 @@ func TestDisconnectedFUSEMountIsReplaced(t *testing.T) {
 	target := n.mount("a")
 	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
-		t.Skip("the kernel has no FUSE")
+		tier.Excuse(t, "the kernel has no FUSE")
 	}
 	must(t, unix.Unmount(target, 0))
 	must(t, unix.Mount("test", target, "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", fd)))

@@ -20,6 +20,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -164,6 +165,7 @@ func TestDamage(t *testing.T) {
 // TestFlippedBits: one bit that flips is noticed, or was in a free page; it never
 // becomes another record.
 func TestFlippedBits(t *testing.T) {
+	tier.CI(t)
 	dir := t.TempDir()
 	path := filepath.Join(dir, "client.db")
 	d, closeDB := open(t, path)

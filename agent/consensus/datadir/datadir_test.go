@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -133,7 +134,7 @@ func TestRefusals(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			if !tt.root && os.Getuid() == 0 {
-				t.Skip("root may do anything")
+				tier.Excuse(t, "root may do anything")
 			}
 			dir := t.TempDir()
 			tt.spoil(t, dir)

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/failpoint"
 	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model/alert"
@@ -84,7 +85,7 @@ func (d *Driver) advance(ctx context.Context, op *operation.Operation) error {
 		failure = errors.New("the cluster was restored from a backup that was made in the middle of it")
 	default:
 		next, failure = d.repeat(ctx, op, kind.Steps[at])
-		holdStep(ctx, op.Step)
+		failpoint.HoldStep(ctx, op.Step)
 	}
 	if next != "" {
 		at = slices.IndexFunc(kind.Steps, func(s Step) bool { return s.Name == next }) - 1

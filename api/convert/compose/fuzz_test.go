@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 // FuzzConvert: any Compose file with any env file gives an error, or job files that are valid.
@@ -39,6 +40,7 @@ func FuzzConvert(f *testing.F) {
 }
 
 func TestGrowthIsRefused(t *testing.T) {
+	tier.CI(t)
 	doubling := "A0=xxxxxxxx\n"
 	for i := range 40 {
 		doubling += fmt.Sprintf("A%d=${A%d}$A%[2]d\n", i+1, i)

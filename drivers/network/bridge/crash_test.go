@@ -16,6 +16,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/suite"
 )
@@ -99,6 +100,7 @@ func TestBoot(t *testing.T) {
 // TestKilledAnywhere kills the plugin's process at random moments. The next one lists
 // what is there, repairs it, and removes it without a trace.
 func TestKilledAnywhere(t *testing.T) {
+	tier.CI(t)
 	suite.OwnNetwork(t)
 	dir := t.TempDir()
 	start := func() plugins.Network {
@@ -109,9 +111,6 @@ func TestKilledAnywhere(t *testing.T) {
 		return n
 	}
 	rounds, before := 20, state(t, dir)
-	if testing.Short() {
-		rounds = 3
-	}
 	for range rounds {
 		n := start()
 		var mu sync.Mutex

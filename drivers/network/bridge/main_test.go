@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/drivers/network/tunnel"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/suite"
 )
@@ -17,4 +18,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-func TestConformance(t *testing.T) { suite.AllNetwork(t, newNetwork, suite.NetworkOptions{}) }
+func TestConformance(t *testing.T) {
+	tier.CI(t)
+	suite.AllNetwork(t, newNetwork, suite.NetworkOptions{})
+}

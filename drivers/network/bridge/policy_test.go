@@ -13,6 +13,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/ipnet"
 	"github.com/steppe-project/steppe/internal/netns"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/suite"
 )
@@ -62,6 +63,7 @@ func dialsAs(user, group int, addr string) bool {
 
 // TestInboundGuard has neighbours with addresses of the bridge, and of the cluster's network.
 func TestInboundGuard(t *testing.T) {
+	tier.CI(t)
 	for _, joined := range []bool{false, true} {
 		t.Run(map[bool]string{false: "bridged", true: "routed"}[joined], func(t *testing.T) {
 			d, other := online(t)
@@ -144,6 +146,7 @@ func addNeighbour(addr netip.Addr) error {
 }
 
 func TestOutboundGuard(t *testing.T) {
+	tier.CI(t)
 	d, other := online(t)
 	t.Cleanup(func() { syncPolicy(t, d, plugins.PolicyUpdate{}) })
 	app, db := attach(t, d, "app", port(8080, 80)), attach(t, d, "db")

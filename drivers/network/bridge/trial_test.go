@@ -9,6 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/suite"
 )
@@ -40,6 +41,7 @@ func remarksOf(f *plugins.Fingerprint) string { return f.Attributes[plugins.Attr
 // TestOpenedFirewalls checks that firewalls that would block containers are opened for them, even if the rules are
 // added later.
 func TestOpenedFirewalls(t *testing.T) {
+	tier.CI(t)
 	const chains = `chain in { type filter hook input priority 0; iif lo accept; ct state established accept; %s; }; ` +
 		`chain on { type filter hook forward priority 0; %s; }`
 	nft := func(extra, rule string) string {
@@ -79,6 +81,7 @@ func TestOpenedFirewalls(t *testing.T) {
 // TestNamedFirewalls checks that a firewall that cannot be opened fails the connectivity test, and that the
 // suggested command fixes it.
 func TestNamedFirewalls(t *testing.T) {
+	tier.CI(t)
 	for name, c := range map[string]struct{ rules, lost string }{
 		"verdict map": {"nft 'table inet own { chain no { reject; }; chain on { type filter hook forward priority 0; ct state vmap { new : jump no }; }; }'",
 			"other machines"},

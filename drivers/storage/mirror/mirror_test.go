@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/storage/tree"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/internal/test/treetest"
 )
 
@@ -184,6 +185,7 @@ func removeEntries(dir string) error {
 }
 
 func TestCutAtEveryStep(t *testing.T) {
+	tier.CI(t)
 	for seed := range max(1, *seeds/10) {
 		for n, done := 0, false; !done; n++ {
 			r := rand.New(rand.NewPCG(seed, 1))

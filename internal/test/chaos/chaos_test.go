@@ -1,33 +1,17 @@
 package chaos
 
 import (
-	"flag"
-	"math/rand/v2"
 	"os"
 	"testing"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/test/faults"
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 func TestMain(m *testing.M) {
-	flag.Parse()
 	os.Exit(faults.Main(m))
-}
-
-var (
-	seedFlag = flag.Uint64("seed", 1, "seed of the faults; 0 takes a new one")
-	onlyFlag = flag.String("fault", "", "do only this kind of fault")
-)
-
-func seed(t testing.TB) uint64 {
-	s := *seedFlag
-	if s == 0 {
-		s = rand.Uint64()
-	}
-	t.Logf("seed %d", s)
-	return s
 }
 
 // judge checks everything that a history must satisfy.
@@ -74,24 +58,16 @@ func (c *Cluster) logVersions(key string) {
 
 // TestLinearizable has a cluster suffer faults while registers are read and written.
 func TestLinearizable(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
-	s := seed(t)
+	s := tier.Seed(t)
 	c := New(t, 3, 0)
 	w := c.Begin(s)
 	inj := c.NewInjector(s, w)
 	hashes := w.WatchHashes()
-	kinds := ServerFaults
-	if *onlyFlag != "" {
-		kinds = nil
-		for _, f := range ServerFaults {
-			if f.Name == *onlyFlag {
-				kinds = append(kinds, f)
-			}
-		}
-	}
 	for end := time.Now().Add(15 * time.Second); time.Now().Before(end); {
 		time.Sleep(200 * time.Millisecond)
-		inj.Any(kinds)
+		inj.Any(ServerFaults)
 	}
 	time.Sleep(2 * time.Second)
 	w.End()

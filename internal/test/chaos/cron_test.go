@@ -2,7 +2,6 @@ package chaos
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,10 +13,9 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/test/faults"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
-
-var cronFlag = flag.Duration("cron", 20*time.Second, "how long TestCron has a job launched each second")
 
 // TestCron: a job is launched each second while the leader is killed twice. Each
 // second's instance runs exactly once: no slot is that late that it counts as
@@ -25,6 +23,8 @@ var cronFlag = flag.Duration("cron", 20*time.Second, "how long TestCron has a jo
 //
 //	go test ./internal/test/chaos -run TestCron -cron 5m
 func TestCron(t *testing.T) {
+	tier.CI(t)
+	const duration = 20 * time.Second
 	t.Parallel()
 	c := New(t, 3, 1)
 	c.Site.Await("periodic jobs can be registered", faults.Patience, c.launches)
@@ -34,10 +34,10 @@ func TestCron(t *testing.T) {
 	c.Servers[0].Register(job)
 	begin := time.Now().Unix() + 1
 	for range 2 {
-		time.Sleep(*cronFlag / 3)
+		time.Sleep(duration / 3)
 		c.killLeader()
 	}
-	time.Sleep(*cronFlag / 3)
+	time.Sleep(duration / 3)
 	end := time.Now().Unix()
 	var slots map[int64]int
 	c.Site.Await("every second's instance has run", 2*faults.Patience, func() (err error) {

@@ -7,11 +7,13 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/test/faults"
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 // TestDelay: servers that are 60 to 80 ms from each other, one way, keep their
 // leader, take writes, and read at every mode; and all is as before afterwards.
 func TestDelay(t *testing.T) {
+	tier.Accept(t, tier.Root)
 	t.Parallel()
 	c := New(t, 3, 0)
 	leader := c.leader()

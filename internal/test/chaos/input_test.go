@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/test/faults"
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 // says waits until an agent's log has a word.
@@ -40,6 +41,7 @@ func (c *Cluster) writes(value int) {
 // TestSnapshotsThatAreNone: an archive that is cut, damaged or something else is
 // refused by a running cluster, and nothing changes.
 func TestSnapshotsThatAreNone(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	c := New(t, 3, 0)
 	c.writes(1)
@@ -117,6 +119,7 @@ func unpacked(archive []byte) ([]byte, error) {
 // TestStrangeServers: servers that do not belong to a cluster, or no longer, or
 // are of the same id as one that does, do it no harm and are told.
 func TestStrangeServers(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	c := New(t, 3, 0)
 	c.writes(1)
@@ -186,6 +189,7 @@ func (c *Cluster) handFrom(a *faults.Agent) error {
 // TestDisagreement: servers that expect different numbers found no cluster and
 // say so; when they agree, they do.
 func TestDisagreement(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	c := &Cluster{T: t, Site: faults.NewSite(t, faults.Namespaces)}
 	for range 3 {
@@ -215,6 +219,7 @@ func TestDisagreement(t *testing.T) {
 // TestRemovedServerReturns: a server that was removed while it was away, and comes
 // back with its old log, changes nothing of what was written meanwhile.
 func TestRemovedServerReturns(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	c := New(t, 3, 0)
 	c.writes(1)
@@ -239,6 +244,7 @@ func TestRemovedServerReturns(t *testing.T) {
 // TestTwoClusters: a server that could found a cluster alone joins the one that it is told
 // of, and one that has founded its own is kept apart. Neither loses what it knows.
 func TestTwoClusters(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	c := New(t, 3, 0)
 	c.writes(1)
@@ -279,6 +285,7 @@ func (c *Cluster) keeps(value string) {
 // TestEmptiedServer: a server that lost its disk does not vote for the one that it was. With
 // two of three that know of a write away, nobody leads until one is back.
 func TestEmptiedServer(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	c := New(t, 3, 0)
 	c.writes(1)
@@ -315,6 +322,7 @@ func TestEmptiedServer(t *testing.T) {
 
 // TestLeaveTwo: servers leave one after the other, until one is left, which goes on.
 func TestLeaveTwo(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	c := New(t, 3, 0)
 	ids := map[*faults.Agent]string{}
@@ -344,6 +352,7 @@ func TestLeaveTwo(t *testing.T) {
 // TestLastVoterLeaves: two servers have left and are back, and do not vote yet, when the third
 // leaves for good: one of them leads, with all that was written.
 func TestLastVoterLeaves(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	c := New(t, 3, 0)
 	for _, a := range c.Servers[:2] {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/test/faults"
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 // TestMajorityLost: two of three servers are lost for good. The
@@ -16,6 +17,7 @@ import (
 // servers join it; and no task has noticed. When the two come back all the same, they stop
 // serving, also after a restart.
 func TestMajorityLost(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	c := New(t, 3, 2)
 	tasks := c.Sleepers()

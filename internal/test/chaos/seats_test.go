@@ -12,6 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/test/faults"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/feature"
 )
 
@@ -85,6 +86,7 @@ func (c *Cluster) vote(want ...*faults.Agent) error {
 // killed; then servers of a newer version take the places of all. Whoever votes,
 // writes go on, and none is lost.
 func TestZonesAndMigration(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	c := &Cluster{T: t, Site: faults.NewSite(t, faults.Namespaces)}
 	for _, zone := range []string{"a", "b", "c"} {
@@ -155,6 +157,7 @@ func TestZonesAndMigration(t *testing.T) {
 // log; when it is replaced, the level is activated by itself, and the binary that
 // understands less can no longer be put back.
 func TestFeatureLevels(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	const older = "STEPPE_FAULTS_FEATURE_LEVEL=1"
 	lacks := fmt.Sprintf("understands level 1, not %d", feature.Newest)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/test/faults"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -107,6 +108,7 @@ func (c *Cluster) writeAsOperator() (stop func()) {
 
 // A client has its certificate, and is cut off while the others move on.
 func TestSecureCatchesUp(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	c := New(t, 1, 1)
 	server, client := c.Servers[0], c.Clients[0]

@@ -7,14 +7,16 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/test/faults"
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
-var soakFlag = flag.Duration("soak", 12*time.Second, "how long faults are done in TestSoak; from a minute on, all servers are replaced at the end")
+var soakFlag = flag.Duration("soak", 2*time.Minute, "how long faults are done in TestSoak; from a minute on, all servers are replaced at the end")
 
 // TestSoak does faults at random for as long as asked; make soak runs it long.
 func TestSoak(t *testing.T) {
+	tier.Accept(t, tier.Root)
 	t.Parallel()
-	s := seed(t)
+	s := tier.Seed(t)
 	c := New(t, 3, 2)
 	tasks := c.Sleepers()
 	w := c.Begin(s)

@@ -10,12 +10,14 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/test/faults"
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 // TestThawedLeader: a leader's process is stopped, another one leads and takes a
 // write. Reads that wait in the old one's sockets are answered the moment it goes
 // on, before it has heard of the other: never from the past.
 func TestThawedLeader(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	c := New(t, 3, 0)
 	for round := range 2 {

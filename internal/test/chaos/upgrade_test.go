@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/internal/test/faults"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -17,8 +18,20 @@ import (
 //
 //	s1 s2 s3 c1 ──► S1 s2 s3 c1 ──► S1 S2 s3 c1 ──► S1 S2 S3 c1 ──► S1 S2 S3 C1
 func TestUpgrade(t *testing.T) {
-	t.Parallel()
-	old := faults.Previous(t)
+	tier.Accept(t, tier.Root)
+	testUpgrade(t, faults.LastVersion(t))
+}
+
+func TestUpgradeFromOlderVersions(t *testing.T) {
+	tier.Rotating(t, tier.Root)
+	versions := faults.Versions(t)
+	for _, version := range versions[:len(versions)-1] {
+		t.Run(version, func(t *testing.T) { testUpgrade(t, version) })
+	}
+}
+
+func testUpgrade(t *testing.T, version string) {
+	old := faults.Released(t, version)
 	// The released client announces no restart, so its lease must outlast one.
 	c := &Cluster{T: t, Site: faults.NewSite(t, faults.Namespaces), settings: " heartbeat_grace = \"15s\"\n"}
 	const servers = 3
@@ -53,7 +66,7 @@ func TestUpgrade(t *testing.T) {
 	c.SameState()
 
 	client := c.Clients[0]
-	if faults.PreviousVersion() == faults.FirstRelease { // its client cannot use certificates
+	if version == "0.1.0" { // its client cannot use certificates
 		c.prints(c.Servers[0], false, "node c1", "operator", "secure")
 	}
 	client.Signal(syscall.SIGTERM)

@@ -13,17 +13,16 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 var (
-	full  = flag.Bool("crash.full", false, "every fault point instead of some, and write matrix/*.md")
-	only  = flag.String("crash.only", "", "this workload alone")
-	seed  = flag.Uint64("crash.seed", 1, "which fault points are tried without -crash.full")
 	point = flag.Int("crash.at", -1, "this change alone, with its number: a failure is tried again by it")
 	kinds = flag.String("crash.kinds", "", "these kinds alone, with commas")
 )
 
-// sample is how many faults of each kind are tried without -crash.full, for each
+// sample is how many faults of each kind TestMatrix tries, for each
 // workload.
 const sample = 4
 
@@ -38,16 +37,24 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestMatrix is the crash matrix.
+// TestMatrix tries a sample of the crash matrix.
 func TestMatrix(t *testing.T) {
+	tier.CI(t)
+	testMatrix(t, false)
+}
+
+// TestMatrixInFull tries every fault point, and writes the tables.
+func TestMatrixInFull(t *testing.T) {
+	tier.Rotating(t)
+	testMatrix(t, true)
+}
+
+func testMatrix(t *testing.T, full bool) {
 	for _, w := range Works {
-		if *only != "" && *only != w.Name {
-			continue
-		}
 		t.Run(w.Name, func(t *testing.T) {
 			path := filepath.Join(tables, w.Name+".md")
 			known, err := os.ReadFile(path)
-			if err != nil && !*full {
+			if err != nil && !full {
 				t.Fatal(err)
 			}
 			m := NewMatrix(w, t.TempDir())
@@ -59,17 +66,17 @@ func TestMatrix(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, point := range rec.Points() {
-				if !*full && !strings.Contains(string(known), "\n| "+point+" |") {
+				if !full && !strings.Contains(string(known), "\n| "+point+" |") {
 					t.Errorf("fault point %q is not in %s: run make crash", point, path)
 				}
 			}
-			try(t, m, rec)
+			try(t, m, rec, full)
 			failures := m.Failures()
 			for _, f := range failures[:min(len(failures), 20)] {
 				t.Error(f)
 			}
 			t.Logf("%d changes, %d runs unmet, %d failures, refusals %v", rec.Changes(), m.Unmet, len(failures), m.Refusals)
-			if !*full || *kinds != "" || *point >= 0 || t.Failed() {
+			if !full || *kinds != "" || *point >= 0 || t.Failed() {
 				return
 			}
 			if err := os.WriteFile(path, []byte(m.Table()), 0o644); err != nil {
@@ -80,9 +87,9 @@ func TestMatrix(t *testing.T) {
 }
 
 // try makes all faults, or some.
-func try(t *testing.T, m *Matrix, rec *Recording) {
+func try(t *testing.T, m *Matrix, rec *Recording, full bool) {
 	var jobs []func(context.Context) error
-	dice := rand.New(rand.NewPCG(*seed, 0))
+	dice := rand.New(rand.NewPCG(tier.Seed(t), 0))
 	var names []string // of the changes, by number
 	for i := range rec.Ops {
 		if o := &rec.Ops[i]; o.Call != "said" {
@@ -97,7 +104,7 @@ func try(t *testing.T, m *Matrix, rec *Recording) {
 		if m.Work.Most > 0 {
 			most = 1
 		}
-		if *full {
+		if full {
 			most = cmp.Or(m.Work.Most, len(points))
 		}
 		dice.Shuffle(len(points), func(i, j int) { points[i], points[j] = points[j], points[i] })
@@ -105,7 +112,7 @@ func try(t *testing.T, m *Matrix, rec *Recording) {
 		var out []int
 		for _, at := range points {
 			name := names[at]
-			if len(out) < most || *full && !met[name] { // one of each at the least
+			if len(out) < most || full && !met[name] { // one of each at the least
 				met[name], out = true, append(out, at)
 			}
 		}
@@ -136,7 +143,7 @@ func try(t *testing.T, m *Matrix, rec *Recording) {
 		})
 	}
 	for i, job := range jobs {
-		if *full && i%100 == 0 {
+		if full && i%100 == 0 {
 			fmt.Fprintf(os.Stderr, "%s: %d of %d\n", m.Work.Name, i, len(jobs))
 		}
 		queue <- job

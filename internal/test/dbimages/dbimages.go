@@ -11,19 +11,16 @@ import (
 	"embed"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 //go:embed build.sh entrypoints
 var sources embed.FS
-
-// OutsideVar is the environment variable that tells an isolated test process where the machine's network namespace is. The packages
-// are downloaded there.
-const OutsideVar = "STEPPE_TEST_OUTSIDE"
 
 // Name returns the name of the image of an engine: postgres, postgres18, mariadb or valkey. Its tag is no version, so db create needs
 // -version where the version matters.
@@ -60,11 +57,7 @@ func Archive(engine string) (string, error) {
 	if _, err := os.Stat(file); err == nil {
 		return file, nil
 	}
-	args := []string{"bash", "-c", string(build), "build.sh", engine, Name(engine), file, string(entrypoint)}
-	if outside := os.Getenv(OutsideVar); outside != "" {
-		args = append([]string{"nsenter", "--net=" + outside}, args...)
-	}
-	out, err := exec.Command(args[0], args[1:]...).CombinedOutput()
+	out, err := tier.Command("bash", "-c", string(build), "build.sh", engine, Name(engine), file, string(entrypoint)).CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("building the image of %s: %w\n%s", engine, err, out)
 	}

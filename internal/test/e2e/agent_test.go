@@ -18,40 +18,14 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/test/faults"
 )
 
-const (
-	// patience is for what takes milliseconds on an idle machine.
-	patience = 2 * time.Minute
-	// pollEvery is how often a condition is looked at.
-	pollEvery = 25 * time.Millisecond
-)
+// patience is for what takes milliseconds on an idle machine.
+const patience = 2 * time.Minute
 
-// binary is the program under test, built by TestMain.
+// binary is the program under test, which TestMain installs.
 var binary string
-
-// build builds the program, unless STEPPE_BIN names it, the one of the test's image, the example device plugin and the CSI plugin.
-func build(dir string) error {
-	type program struct{ name, source, cgo string }
-	programs := []program{{"steppe", "../../..", "1"}, {"guest", "./testdata/guest", "0"}}
-	if !testing.Short() { // make test runs only the README's script
-		programs = append(programs, program{"licences", "../../../examples/plugins/device", "1"}, program{"csiplugin", "../csiplugin", "0"})
-	}
-	for _, b := range programs {
-		if ready := os.Getenv("STEPPE_BIN"); ready != "" && b.name == "steppe" {
-			if out, err := exec.Command("cp", ready, filepath.Join(dir, b.name)).CombinedOutput(); err != nil {
-				return fmt.Errorf("%v\n%s", err, out)
-			}
-			continue
-		}
-		cmd := exec.Command("go", "build", "-buildvcs=false", "-tags", "seccomp,netgo,osusergo,runc_nocriu", "-o", filepath.Join(dir, b.name), b.source)
-		cmd.Env = append(os.Environ(), "CGO_ENABLED="+b.cgo)
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("building %s: %v\n%s", b.name, err, out)
-		}
-	}
-	return nil
-}
 
 // agent is one agent process, running or not.
 type agent struct {
@@ -67,6 +41,8 @@ type agent struct {
 	crashed bool
 	// serverOnly tells that it has no node to wait for.
 	serverOnly bool
+	// hasToolchains tells that its script loads the images of languages.
+	hasToolchains bool
 	// adjust, if set, changes cmd before it is started.
 	adjust func()
 }
@@ -191,7 +167,7 @@ func (a *agent) start() error {
 
 // await polls until a condition holds; it fails when the agent ends meanwhile.
 func (a *agent) await(what string, holds func() bool) error {
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(pollEvery) {
+	for range faults.Attempts(patience) {
 		if holds() {
 			return nil
 		}
@@ -230,7 +206,7 @@ func (a *agent) signal(sig syscall.Signal) error {
 	}
 	a.crashed = sig != syscall.SIGINT
 	limit := patience
-	if os.Getenv(toolchainsVar) != "" { // a dev agent deletes its images, and these have a gigabyte of small files
+	if a.hasToolchains { // a dev agent deletes its images, and these have a gigabyte of small files
 		limit = scriptTime
 	}
 	select {

@@ -12,8 +12,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"golang.org/x/sys/unix"
 
-	"github.com/steppe-project/steppe/internal/test/dbimages"
 	"github.com/steppe-project/steppe/internal/test/faults"
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 // apartVar marks a test process that runs in a network namespace of its own, and tells
@@ -24,7 +24,7 @@ const apartVar = "STEPPE_E2E_BINARIES"
 // rules for containers, and no packet of them gets out.
 func apart(dir string) int {
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
-	cmd.Env = append(os.Environ(), apartVar+"="+dir, fmt.Sprintf("%s=/proc/%d/ns/net", dbimages.OutsideVar, os.Getpid()))
+	cmd.Env = append(os.Environ(), apartVar+"="+dir, fmt.Sprintf("%s=/proc/%d/ns/net", tier.OutsideVar, os.Getpid()))
 	cmd.Stdin = os.Stdin
 	cmd.Stdout = os.Stdout
 	cmd.Stderr = os.Stderr

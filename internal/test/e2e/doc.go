@@ -1,7 +1,7 @@
 // Package e2e tests the built binary end to end: command lines as people type
 // them against real agents. The scripts are command/testdata/script (each gets a new
-// dev agent) and command/testdata/script-own (each starts its own agents). No two
-// scripts share an agent.
+// dev agent) and command/testdata/script-own (each starts its own agents); tiers_test.go
+// names the others. No two scripts share an agent.
 //
 // Besides the commands of testscript, scripts have:
 //

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,15 +10,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
+	"github.com/steppe-project/steppe/internal/test/faults"
 )
-
-// containers is how many outlive their agent in the script unit; "make accept" has 50.
-var containers = flag.Int("containers", 3, "containers in the script unit")
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
@@ -28,7 +24,6 @@ func run(m *testing.M) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	flag.Parse()
 	dir := os.Getenv(apartVar)
 	if dir == "" {
 		var err error
@@ -36,7 +31,10 @@ func run(m *testing.M) int {
 			return fail(err)
 		}
 		defer os.RemoveAll(dir)
-		if err := build(dir); err != nil {
+		if err := faults.Install(filepath.Join(dir, "steppe")); err != nil {
+			return fail(err)
+		}
+		if err := faults.BuildStatic(filepath.Join(dir, "guest"), "./testdata/guest"); err != nil {
 			return fail(err)
 		}
 		if os.Geteuid() == 0 {
@@ -80,13 +78,12 @@ type agents map[string]*agent
 type agentsKey struct{}
 
 // setup prepares a script's environment. With dev, it also starts a dev agent for that script alone.
-func setup(dev bool) func(*testscript.Env) error {
+func setup(dev bool, vars []string) func(*testscript.Env) error {
 	return func(env *testscript.Env) error {
 		all := agents{}
 		env.Values[agentsKey{}] = all
 		env.Setenv("PATH", filepath.Dir(binary)+string(os.PathListSeparator)+env.Getenv("PATH"))
-		env.Setenv("CONTAINERS", strconv.Itoa(*containers))
-		env.Setenv("TOOLCHAINS", os.Getenv(toolchainsVar))
+		env.Vars = append(env.Vars, vars...)
 		free, err := freePorts()
 		if err != nil {
 			return err
@@ -164,7 +161,7 @@ func cmdUntil(ts *testscript.TestScript, neg bool, args []string) {
 	usage(ts, neg, args, 2, "until PATTERN PROGRAM ARGS...")
 	pattern := regexp.MustCompile("(?m)" + args[0])
 	// Scripts also wait for what takes seconds on an idle machine, such as a first backup with its images.
-	for deadline := time.Now().Add(4 * patience); time.Now().Before(deadline); time.Sleep(pollEvery) {
+	for range faults.Attempts(4 * patience) {
 		_ = ts.Exec(args[1], args[2:]...) // what it says is what counts
 		if pattern.MatchString(ts.ReadFile("stdout")) || pattern.MatchString(ts.ReadFile("stderr")) {
 			return
@@ -205,6 +202,7 @@ func cmdAgent(ts *testscript.TestScript, neg bool, args []string) {
 		a, err = newAgent(filepath.Join(ts.Getenv("AGENTS"), name), dev, conf)
 		ts.Check(err)
 		a.serverOnly = serverOnly
+		a.hasToolchains = ts.Getenv("TOOLCHAINS") != ""
 		if inUnit {
 			a.unit, err = newUnit(fmt.Sprintf("steppe-e2e-%d-%s", os.Getpid(), name))
 			ts.Check(err)

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 func (a *agent) steppe(args ...string) (string, int) {
@@ -16,6 +18,7 @@ func (a *agent) steppe(args ...string) (string, int) {
 
 // Every example runs as it is; the one that is too large says what is too large.
 func TestExamplesRun(t *testing.T) {
+	tier.CI(t)
 	files, err := filepath.Glob("../../../examples/*.hcl")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("%v, %v", files, err)

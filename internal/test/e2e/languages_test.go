@@ -16,13 +16,13 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-	"testing"
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/test/faults"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -34,14 +34,6 @@ const (
 	// largerThanBuffers is a number of bytes that cannot all be on their way to a client that does not read.
 	largerThanBuffers = 64 << 20
 )
-
-// Each of these takes a project without a Dockerfile to its page, with a real toolchain. languages.sh runs them.
-func TestLanguageScripts(t *testing.T) {
-	if os.Getenv(toolchainsVar) == "" || os.Getenv(apartVar) == "" {
-		t.Skip("make accept runs it, as root")
-	}
-	scripts(t, "testdata/builds/languages", false)
-}
 
 // packageIndex serves the script's directory index, and lists what was asked for in index.log.
 // It also keeps an app's request for /hold waiting, until the script closes the channel that it gets from held.
@@ -213,9 +205,10 @@ func taskEvent(ts *testscript.TestScript, client *api.Client, id, kind string) *
 }
 
 func eventually(ts *testscript.TestScript, what string, holds func() bool) {
-	for deadline := time.Now().Add(patience); !holds(); time.Sleep(pollEvery) {
-		if time.Now().After(deadline) {
-			ts.Fatalf("waited %v for %s", patience, what)
+	for range faults.Attempts(patience) {
+		if holds() {
+			return
 		}
 	}
+	ts.Fatalf("waited %v for %s", patience, what)
 }

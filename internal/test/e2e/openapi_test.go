@@ -17,6 +17,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -134,6 +135,7 @@ func (d *described) fill(a *agent) {
 }
 
 func TestAnswersMatchTheOpenAPIDescription(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	a := devAgent(t)
 	d := newDescribed(t, a.addr())

@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
@@ -45,12 +44,23 @@ func cmdReadme(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("the README has no commands")
 	}
 	for _, m := range commands {
-		for deadline := time.Now().Add(patience); ts.Exec("sh", "-c", m[1]) != nil; time.Sleep(pollEvery) {
-			if !reading.MatchString(m[1]) || time.Now().After(deadline) {
-				ts.Fatalf("the README's command fails: %s", m[1])
-			}
+		if !succeeds(m[1], func() bool { return ts.Exec("sh", "-c", m[1]) == nil }) {
+			ts.Fatalf("the README's command fails: %s", m[1])
 		}
 	}
+}
+
+// succeeds tries a command once, or again and again if it only reads.
+func succeeds(command string, try func() bool) bool {
+	if !reading.MatchString(command) {
+		return try()
+	}
+	for range faults.Attempts(patience) {
+		if try() {
+			return true
+		}
+	}
+	return false
 }
 
 // cmdPage follows a page of the manual as its reader would, and compares what each command prints with the page.
@@ -76,15 +86,12 @@ func cmdPage(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 func runAsPrinted(ts *testscript.TestScript, command, want string) {
-	for deadline := time.Now().Add(patience); ; time.Sleep(pollEvery) {
+	asPrinted := func() bool {
 		_ = ts.Exec("sh", "-c", "exec 2>&1; "+command) // some commands of a page are meant to fail
-		got := ts.ReadFile("stdout")
-		if printsAs(got, want) {
-			return
-		}
-		if !reading.MatchString(command) || time.Now().After(deadline) {
-			ts.Fatalf("$ %s\n%s\nbut the page has:\n%s", command, got, want)
-		}
+		return printsAs(ts.ReadFile("stdout"), want)
+	}
+	if !succeeds(command, asPrinted) {
+		ts.Fatalf("$ %s\n%s\nbut the page has:\n%s", command, ts.ReadFile("stdout"), want)
 	}
 }
 

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -16,104 +15,107 @@ import (
 
 	"github.com/steppe-project/steppe/internal/test/dbimages"
 	"github.com/steppe-project/steppe/internal/test/faults"
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
-
-// cniRounds is how often the script cni repeats its round; "make accept" has 50.
-var cniRounds = flag.Int("cni-rounds", 2, "rounds with a killed agent in the script cni")
 
 // aloneVar marks a test process that runs one script, and names the script.
 const aloneVar = "STEPPE_E2E_ALONE"
 
+// skipMark precedes the reason that such a process prints when its script is skipped.
+const skipMark = "script skipped: "
+
 // scriptTime bounds a script, so that one that hangs is reported with its log. Those of real databases take minutes on a busy machine.
 const scriptTime = 12 * time.Minute
 
-// Each of these gets a new dev agent.
-func TestScripts(t *testing.T) { scripts(t, "../../../command/testdata/script", true) }
-
-// Each of these starts its own agents.
-func TestScriptsWithOwnAgents(t *testing.T) {
-	scripts(t, "../../../command/testdata/script-own", false)
+// scripts says which scripts a test runs, and how.
+type scripts struct {
+	files string // a pattern, without the extension
+	dev   bool   // each gets a new dev agent
+	vars  []string
+	// rounds is how often the lines between "# Round" and "# End of round" run.
+	rounds int
+	// prepare is a command that runs once, before the scripts.
+	prepare []string
+	// unbounded lifts scriptTime.
+	unbounded bool
 }
 
-// These change the network of their machine.
-func TestScriptsAlone(t *testing.T) {
-	if os.Getenv(apartVar) == "" {
-		t.Skip("it needs root, for a network namespace of its own")
-	}
-	scripts(t, "testdata/alone", false)
-}
-
-// toolchainsVar names the directory that toolchains.sh has filled.
-const toolchainsVar = "STEPPE_TOOLCHAINS"
-
-// These compare builds with those of other tools.
-func TestBuildScripts(t *testing.T) {
-	if os.Getenv(toolchainsVar) == "" || os.Getenv(apartVar) == "" {
-		t.Skip("make accept runs it, as root")
-	}
-	scripts(t, "testdata/builds", false)
-}
-
-// postgres18Var is set if the image of PostgreSQL 18 may be made, which needs micromamba.
-const postgres18Var = "STEPPE_POSTGRES18"
-
-// These copy data between two versions of PostgreSQL.
-func TestPostgres18Scripts(t *testing.T) {
-	if os.Getenv(postgres18Var) == "" || os.Getenv(apartVar) == "" {
-		t.Skip("make accept runs it, as root")
-	}
-	scripts(t, "testdata/postgres18", false)
-}
-
-// scripts runs the scripts of a directory. As root, each gets a process and a network namespace of its own.
-func scripts(t *testing.T, dir string, dev bool) {
+// run runs the scripts. As root, each gets a process and a network namespace of its own.
+func (s scripts) run(t *testing.T) {
 	if file := os.Getenv(aloneVar); file != "" {
-		runScript(t, file, dev)
+		s.runHere(t, file)
 		return
 	}
-	t.Parallel()
-	files, err := filepath.Glob(filepath.Join(dir, "*.txtar"))
-	if err != nil || len(files) == 0 {
-		t.Fatalf("no scripts in %s: %v", dir, err)
+	if s.prepare != nil {
+		tier.Run(t, s.prepare...)
 	}
-	args := []string{"-test.run=^" + t.Name() + "$", fmt.Sprint("-cni-rounds=", *cniRounds), fmt.Sprint("-containers=", *containers)}
+	t.Parallel()
+	files, err := filepath.Glob(s.files + ".txtar")
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no scripts match %s: %v", s.files, err)
+	}
+	parent := t.Name()
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txtar"), func(t *testing.T) {
 			t.Parallel()
 			if os.Getenv(apartVar) == "" {
-				runScript(t, file, dev)
+				s.runHere(t, file)
 				return
 			}
-			cmd := exec.Command("/proc/self/exe", args...)
+			cmd := exec.Command("/proc/self/exe", "-test.run=^"+parent+"$")
 			cmd.Env = append(os.Environ(), aloneVar+"="+file)
 			cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET, Pdeathsig: unix.SIGKILL}
-			if out, err := cmd.CombinedOutput(); err != nil {
-				t.Errorf("%v\n%s", err, out)
+			out, err := cmd.CombinedOutput()
+			if err != nil {
+				t.Fatalf("%v\n%s", err, out)
+			}
+			if _, rest, skipped := strings.Cut(string(out), skipMark); skipped {
+				reason, _, _ := strings.Cut(rest, "\n")
+				t.Skip(reason)
 			}
 		})
 	}
 }
 
-// runScript runs one script. The lines between "# Round" and "# End of round" are repeated.
-func runScript(t *testing.T, file string, dev bool) {
+func (s scripts) runHere(t *testing.T, file string) {
 	data, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	before, rest, _ := strings.Cut(string(data), "# Round")
-	round, after, found := strings.Cut(rest, "# End of round\n")
-	if found {
-		before += strings.Repeat("# Round"+round, *cniRounds) + after
+	if round, after, found := strings.Cut(rest, "# End of round\n"); found {
+		data = []byte(before + strings.Repeat("# Round"+round, max(s.rounds, 1)) + after)
 	}
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, filepath.Base(file)), []byte(before), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, filepath.Base(file)), data, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	params := testscript.Params{Dir: dir, RequireUniqueNames: true, Cmds: languageCommands(commands()), Setup: setup(dev), Condition: condition}
-	if !found && os.Getenv(toolchainsVar) == "" && os.Getenv(aloneVar) != "" { // in a shared process, the wait for a turn would count too
+	params := testscript.Params{Dir: dir, RequireUniqueNames: true, Cmds: languageCommands(commands()), Setup: setup(s.dev, s.vars), Condition: condition}
+	if !s.unbounded {
 		params.Deadline = time.Now().Add(scriptTime)
 	}
-	testscript.Run(t, params)
+	testscript.RunT(scriptTest{t}, params)
+}
+
+// scriptTest runs a script as the test itself and not as its subtest, so that the script's skip is the test's.
+type scriptTest struct{ *testing.T }
+
+func (t scriptTest) Run(_ string, script func(testscript.T)) { script(t) }
+func (t scriptTest) Parallel()                               {}
+func (t scriptTest) Verbose() bool                           { return false }
+
+// Log drops the log of a skipped script, which would hide the reason.
+func (t scriptTest) Log(args ...any) {
+	if !t.Skipped() {
+		t.T.Log(args...)
+	}
+}
+
+func (t scriptTest) Skip(reason ...any) {
+	if os.Getenv(aloneVar) != "" {
+		fmt.Println(skipMark + fmt.Sprint(reason...))
+	}
+	t.T.Skip(reason...)
 }
 
 // cmdFill replaces @WORK@ in files with the script's directory.
@@ -124,10 +126,10 @@ func cmdFill(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// cmdCSIPlugin copies the strict CSI plugin, and writes an image that has it.
+// cmdCSIPlugin builds the strict CSI plugin, and writes an image that has it.
 func cmdCSIPlugin(ts *testscript.TestScript, neg bool, args []string) {
 	usage(ts, neg, args, 3, "csiplugin PROGRAM ARCHIVE IMAGE")
-	ts.Check(ts.Exec("cp", filepath.Join(filepath.Dir(binary), "csiplugin"), args[0]))
+	ts.Check(faults.BuildStatic(ts.MkAbs(args[0]), "../csiplugin"))
 	ts.Check(faults.WriteImage(ts.MkAbs(args[1]), args[2], ts.MkAbs(args[0])))
 }
 

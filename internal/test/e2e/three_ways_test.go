@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
 )
@@ -80,6 +81,7 @@ func applyByKubernetesAPI(t *testing.T, client *api.Client, _ string) {
 }
 
 func TestThreeWaysGiveTheSameJobs(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	manifests := ""
 	for _, o := range shopObjects {

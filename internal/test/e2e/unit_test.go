@@ -8,7 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
+
+	"github.com/steppe-project/steppe/internal/test/faults"
 )
 
 // unit is the control group that a service manager would run the agent in.
@@ -74,7 +75,7 @@ func (u unit) signal(sig os.Signal) error {
 
 // empty waits until no process is left: systemd would kill it.
 func (u unit) empty() error {
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(pollEvery) {
+	for range faults.Attempts(patience) {
 		if pids, err := u.processes(); err != nil || len(pids) == 0 {
 			return err
 		}

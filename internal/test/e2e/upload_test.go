@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
@@ -96,6 +97,7 @@ func prying(dir string) map[string]string {
 }
 
 func TestUploadsSeeNothingOfTheAgent(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	users := []int{os.Geteuid()}
 	if os.Geteuid() == 0 {
@@ -112,7 +114,7 @@ func TestUploadsSeeNothingOfTheAgent(t *testing.T) {
 				}
 				out, err := uploads.Convert(t.Context(), in, nil)
 				if err != nil && uid != 0 && strings.Contains(err.Error(), "user namespaces") {
-					t.Skip(err) // refusing is safe too
+					tier.Excuse(t, err.Error()) // refusing is safe too
 				}
 				answer := string(succeed(json.Marshal(out)))
 				if err != nil || strings.Contains(answer, canary) || !strings.Contains(fmt.Sprint(out.Problems), named) ||
@@ -141,6 +143,7 @@ func summary(r *api.ApplyResult) string {
 }
 
 func TestUploads(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	a, _ := uploadAgent(t, os.Geteuid())
 	client := succeed(api.New(api.Config{Address: a.addr()}))

@@ -37,8 +37,7 @@ type Agent struct {
 
 	// Env is added to the environment of its CLI.
 	Env []string
-	// Faults holds extra environment variables for the agent, which binaries built with the tag steppe_faults
-	// read.
+	// Faults holds extra environment variables for the agent, such as those of internal/failpoint.
 	Faults []string
 	// VarLog, if set, is the directory that the agent sees as /var/log.
 	VarLog string

@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 )
@@ -84,6 +85,7 @@ func (in *inbox) hasOnce(types ...string) error {
 // TestAlerts: each kind of alert about jobs, agents, disks and certificates is provoked once. Its beginning and its end arrive
 // once each, although two leaders are killed and another receiver hangs.
 func TestAlerts(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := NewSite(t, Loopback)
 	servers := []*Agent{s.Agent("s1", ""), s.Agent("s2", ""), s.Agent("s3", "")}

@@ -1,11 +1,9 @@
 package faults
 
 import (
-	"flag"
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,11 +13,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
-var autoscaleWindow = flag.Duration("autoscale-window", 40*time.Second, "the down window in TestAutoscaling")
+// autoscaleWindow is how long the load must be low before the count falls.
+const autoscaleWindow = 40 * time.Second
 
 // workerManifest takes the address of the queue, the mark of the site's tasks, and the window in seconds.
 const workerManifest = `apiVersion: apps/v1
@@ -90,12 +90,8 @@ func startQueue(t *testing.T, s *Site) (address string, load *atomic.Int64) {
 
 // applyWorker runs the worker, and returns the processor time a second that keeps one instance at its target.
 func applyWorker(t *testing.T, s *Site, a *Agent, queue string) time.Duration {
-	program := filepath.Join(t.TempDir(), "worker")
-	build := exec.Command("go", "build", "-ldflags=-s", "-o", program, "./testdata/worker")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil || WriteImage(program+".tar", "localhost/worker:1", program) != nil {
-		t.Fatalf("no image: %v\n%s", err, out)
-	}
+	program := buildGuest(t, "worker")
+	must(0, WriteImage(program+".tar", "localhost/worker:1", program))
 	s.Await("the image is loaded", Patience, func() error { _, err := a.CLI("image", "load", program+".tar"); return err })
 	s.Await("the feature level", Patience, func() error { _, err := a.CLI("operator", "feature", "activate"); return err })
 	must(0, os.WriteFile(filepath.Join(s.dir, "worker.yaml"), fmt.Appendf(nil, workerManifest, queue, s.Tag(), autoscaleWindow.Seconds()), 0o600))
@@ -109,8 +105,9 @@ func applyWorker(t *testing.T, s *Site, a *Agent, queue string) time.Duration {
 // TestAutoscaling: a Deployment with a HorizontalPodAutoscaler follows a step of load up and down, without flapping,
 // although the leader is killed when the count has begun to rise.
 func TestAutoscaling(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
-	window := *autoscaleWindow
+	window := autoscaleWindow
 	s, servers, clients := cluster(t)
 	a := clients[0]
 	queue, load := startQueue(t, s)

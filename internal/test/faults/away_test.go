@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -25,6 +26,7 @@ func nodeIs(a *Agent, name, status string) error {
 // TestPlannedStop: of two clients the one that was told to end keeps its work, also work
 // with a short fence, for longer than it takes to give up the one that was killed.
 func TestPlannedStop(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := NewSite(t, Loopback)
 	server := s.Agent("server", serverOnly)

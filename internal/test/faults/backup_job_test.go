@@ -2,15 +2,13 @@ package faults
 
 import (
 	"errors"
-	"flag"
 	"os"
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
-
-var postgresBackups = flag.Int("postgres-backups", 0, "run TestBackupsOfPostgresOnTwoVolumes with this many backups; it needs Debian's postgresql")
 
 // loggedStore writes each row to a log on a second volume first, and does not open unless the two match.
 var loggedStore = store{functions: `
@@ -70,6 +68,7 @@ func (s *moveSite) restoreWriter(id string) (found int) {
 }
 
 func TestJobIsRestored(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := onTwoVolumes(t, loggedStore, model.VolumeRequest{MaxPause: time.Minute})
 	id, least := s.backUp()
@@ -94,13 +93,12 @@ insert() { sql "insert into rows values ($1)" && { [ $(($1 % 10)) != 0 ] || sql 
 `
 
 func TestBackupsOfPostgresOnTwoVolumes(t *testing.T) {
-	if *postgresBackups == 0 {
-		t.Skip("it needs -postgres-backups")
-	}
+	tier.Accept(t, tier.Root, "postgresql")
+	const backups = 20
 	database := postgres(t)
 	database.functions += underLoad + logApart
 	s := onTwoVolumes(t, database, model.VolumeRequest{})
-	ids, rows := make([]string, *postgresBackups), make([]int, *postgresBackups)
+	ids, rows := make([]string, backups), make([]int, backups)
 	for i := range ids {
 		s.awaitRows()
 		ids[i], rows[i] = s.backUp()

@@ -2,7 +2,6 @@ package faults
 
 import (
 	"crypto/tls"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,13 +12,13 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/images"
 )
 
-var standbyMB = flag.Int("standby-mb", 0, "with -front-door, the size of the volume with which a standby cluster takes over")
-
 func TestStandbyCluster(t *testing.T) {
+	tier.CI(t)
 	program, old, next := twoSites(t)
 	job := old.Script("on-m1", model.JobTypeService, "raw_exec", 1, database+Forever)
 	job.TaskGroups[0].Volumes = map[string]*model.VolumeRequest{"data": {Name: "data", Type: "host", Source: "rows", Create: true}}
@@ -123,9 +122,8 @@ const standbyJob = `job "app" {
 
 // TestStandbyTakesOver measures the worst case: the region is lost right after a backup, so the release must fetch all data.
 func TestStandbyTakesOver(t *testing.T) {
-	if *standbyMB == 0 {
-		t.Skip("needs -standby-mb")
-	}
+	tier.Rotating(t, tier.Root, "bind9")
+	const megabytes = 1024
 	const host = "app.example.com"
 	program, d := guestProgram(t), newDoor(t, 1, 2, "")
 	old, original, address := d.agents[0], d.agents[:2], filepath.Join(d.dir, "backups")
@@ -144,7 +142,7 @@ func TestStandbyTakesOver(t *testing.T) {
 	old.succeeds("job", "run", d.file("app.hcl", fmt.Sprintf(standbyJob, program)))
 	serves(d.nodes[0])
 	key := d.file("backup.key", printedKey(old.succeeds("backup", "init", address)))
-	backUp(fmt.Sprintf("head -c %dM /dev/urandom >data/file", *standbyMB))
+	backUp(fmt.Sprintf("head -c %dM /dev/urandom >data/file", megabytes))
 
 	standby := d.Agent("s1", "")
 	standby.conf = filepath.Join(d.dir, standby.Name, "conf")
@@ -166,7 +164,7 @@ func TestStandbyTakesOver(t *testing.T) {
 	t.Log(standby.succeeds("backup", "status"), standby.succeeds("backup", "resume", "-yes"))
 	serves(standby)
 	took := time.Since(began)
-	t.Logf("the app serves %d MiB from the standby after %v", *standbyMB, took.Round(100*time.Millisecond))
+	t.Logf("the app serves %d MiB from the standby after %v", megabytes, took.Round(100*time.Millisecond))
 	if got := standby.succeeds("exec", "app", "cksum", "data/file"); got != want || took > time.Minute {
 		t.Errorf("got %q after %v, want %q within a minute", got, took, want)
 	}

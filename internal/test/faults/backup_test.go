@@ -13,6 +13,7 @@ import (
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/join"
 )
@@ -67,6 +68,7 @@ func printedKey(output string) string {
 }
 
 func TestClusterIsRestored(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	endpoint, old, next := fakeS3(t), newMachines(t), newMachines(t)
 	credentials := []string{"AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=planted-secret", "AWS_REGION=here", "AWS_ENDPOINT_URL=" + endpoint}

@@ -1,7 +1,6 @@
 package faults
 
 import (
-	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -9,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -20,8 +20,6 @@ const (
 	// lossPercent of all packets are lost in TestLossy.
 	lossPercent = 5
 )
-
-var lossy = flag.Duration("lossy", 0, "how long TestLossy runs; it is skipped without")
 
 // BenchmarkKills: kill -9 of agent, drivers or both, at any time, b.N times, under
 // fifty tasks: each keeps its process, and short tasks that end meanwhile report
@@ -128,12 +126,9 @@ func BenchmarkLoss(b *testing.B) {
 
 // TestLossy: all machines lose a twentieth of their packets, for as long as asked;
 // no node is taken down for it, and no task moves.
-//
-//	go test ./internal/test/faults -run TestLossy -lossy 1h -timeout 2h -v
 func TestLossy(t *testing.T) {
-	if *lossy == 0 {
-		t.Skip("takes as long as -lossy says")
-	}
+	tier.Rotating(t, tier.Root)
+	const duration = 10 * time.Minute
 	s, servers, clients := thirty(t)
 	if err := s.CanFilter(servers[0]); err != nil {
 		t.Skipf("packets cannot be filtered here: %v", err)
@@ -152,10 +147,10 @@ func TestLossy(t *testing.T) {
 		s.Lose(a, lossPercent, all...)
 	}
 	down := 0
-	for end := time.Now().Add(*lossy); time.Now().Before(end); time.Sleep(time.Second) {
+	for end := time.Now().Add(duration); time.Now().Before(end); time.Sleep(time.Second) {
 		if err := servers[0].Nodes(fleetClients); err != nil {
 			down++
-			t.Logf("after %v: %v", *lossy-time.Until(end), err)
+			t.Logf("after %v: %v", duration-time.Until(end), err)
 		}
 	}
 	for _, a := range all {

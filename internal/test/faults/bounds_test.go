@@ -1,7 +1,6 @@
 package faults
 
 import (
-	"flag"
 	"fmt"
 	"io/fs"
 	"os"
@@ -10,10 +9,9 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
-
-var largeJobs = flag.Int("large-jobs", 150, "how often TestLargeJobs registers and purges a job of 1 MB")
 
 // largeJob is a job of 1 MB.
 func (s *Site) largeJob(i int) *model.Job {
@@ -53,6 +51,16 @@ func (a *Agent) leads() {
 
 // TestLargeJobs: memory and disk return to within 100 MB of where they were.
 func TestLargeJobs(t *testing.T) {
+	tier.CI(t)
+	testLargeJobs(t, 150)
+}
+
+func TestLargeJobsAtScale(t *testing.T) {
+	tier.Rotating(t, tier.Root)
+	testLargeJobs(t, 2000)
+}
+
+func testLargeJobs(t *testing.T, rounds int) {
 	t.Parallel()
 	s := NewSite(t, Loopback)
 	server := s.Agent("server", serverOnly)
@@ -60,7 +68,7 @@ func TestLargeJobs(t *testing.T) {
 	server.leads()
 	memory, disk := server.footprint(t)
 	var topMemory, topDisk int64
-	for i := range *largeJobs {
+	for i := range rounds {
 		job := s.largeJob(i)
 		server.Register(job)
 		if err := server.purge(job.ID); err != nil {
@@ -82,6 +90,7 @@ func TestLargeJobs(t *testing.T) {
 
 // TestOwnLogFillsNoDisk: a disk that jobs have filled has room again when they are purged.
 func TestOwnLogFillsNoDisk(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := NewSite(t, Loopback)
 	server := s.Agent("server", serverOnly)

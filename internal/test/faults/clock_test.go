@@ -7,10 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
 func TestWrongClock(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	const wrong = 400 * 24 * time.Hour
 	s, servers, clients := cluster(t)

@@ -8,12 +8,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/join"
 )
 
 // The commands of "Set up a cluster" make a cluster of three servers and a client. Only the address and the join tokens are
 // filled in, and setUp gives each agent its own directories.
 func TestTheClusterPage(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	r := newEmptyRepairs(t)
 	page := string(must(os.ReadFile(filepath.Join(Root, "website/docs/cluster.md"))))

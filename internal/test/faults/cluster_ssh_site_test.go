@@ -58,11 +58,6 @@ type sshMachine struct {
 }
 
 func newSSHSite(t *testing.T) *sshSite {
-	for _, program := range []string{"ssh", "/usr/sbin/sshd", "sudo"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("%v: run internal/tools/setup/setup.sh openssh-client openssh-server sudo", err)
-		}
-	}
 	s := &sshSite{Site: NewSite(t, Namespaces)}
 	s.laptop = s.boot("laptop")
 	s.laptop.sh(`ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519; cp ~/.ssh/id_ed25519.pub "$0"`, filepath.Join(s.dir, "authorized_keys"))

@@ -3,7 +3,6 @@ package faults
 import (
 	"bufio"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -12,13 +11,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/join"
 )
 
-var longSSH = flag.Bool("ssh", false, "run TestSSHCluster and TestSSHBreaks")
-
 // One faulty machine keeps all from being changed. A connection that breaks while the cluster is founded does not lose its token.
 func TestSSH(t *testing.T) {
+	tier.CI(t, tier.Root, "openssh-client", "openssh-server", "sudo")
 	t.Parallel()
 	s := newSSHSite(t)
 	a, b := s.machine("a"), s.machine("b")
@@ -52,9 +51,6 @@ func TestSSH(t *testing.T) {
 }
 
 func newLongSSHSite(t *testing.T) (s *sshSite, a, b, c, d *sshMachine) {
-	if !*longSSH {
-		t.Skip("it needs -ssh")
-	}
 	s = newSSHSite(t)
 	return s, s.machine("a"), s.machine("b"), s.machine("c"), s.machine("d")
 }
@@ -88,6 +84,7 @@ func (s *sshSite) background(text string, args ...string) string {
 
 // One command makes a cluster, a second puts an app at its URL, and all else works while the API's port is closed.
 func TestSSHCluster(t *testing.T) {
+	tier.Accept(t, tier.Root, "openssh-client", "openssh-server", "sudo")
 	s, a, b, c, d := newLongSSHSite(t)
 	// All servers have one private address that leads nowhere, or to themselves, as those of different providers may.
 	for _, m := range []*sshMachine{a, b, c} {
@@ -177,6 +174,7 @@ func (s *sshSite) checkSecrets(said string, machines ...*sshMachine) {
 
 // The same command is run again and again, and gets one step further before a connection breaks.
 func TestSSHBreaks(t *testing.T) {
+	tier.Accept(t, tier.Root, "openssh-client", "openssh-server", "sudo")
 	s, a, b, c, d := newLongSSHSite(t)
 	command, now := []string{"init", "root@a", "deploy@b", "root@c"}, func() {}
 	untouched := func() {

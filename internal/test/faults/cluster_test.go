@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -42,6 +43,7 @@ const within = 10 * time.Second
 // TestCluster is the story of a cluster in which a job spreads, the leader dies,
 // a machine is cut off, comes back, and all agents are restarted in turn.
 func TestCluster(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s, servers, clients := cluster(t)
 	servers[0].Register(s.Script("six", model.JobTypeService, "raw_exec", 6, Forever))
@@ -227,6 +229,7 @@ func inQuorum(a, other *Agent) error {
 // TestOtherKey: a client with another cluster's key is told so, and the cluster
 // does not care.
 func TestOtherKey(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s, a := single(t)
 	stranger := s.Agent("stranger", clientOf(a)+"encrypt = \""+NewSite(t, Loopback).Key()+"\"\n")
@@ -251,6 +254,7 @@ func TestOtherKey(t *testing.T) {
 // TestScripts runs what make demo and make cluster run, which check themselves,
 // and that they leave nothing behind.
 func TestScripts(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	for _, name := range []string{"demo", "cluster"} {
 		t.Run(name, func(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"maps"
 	"os"
@@ -17,13 +16,12 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/upgrade"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/join"
 )
-
-var upgradeFaults = flag.Bool("upgrade-faults", false, "run TestUpgradeUnderFaults")
 
 // upkept is a cluster that init and join have made. Each agent has its own link to the binary, which is all that an upgrade
 // replaces, and a reboot_command that only makes a file.
@@ -151,6 +149,7 @@ func (u *upkept) level(want feature.Level) {
 }
 
 func TestUpgradeCommand(t *testing.T) {
+	tier.Accept(t, tier.Root)
 	t.Parallel()
 	u := newUpkept(t, 1, 1)
 	u.first.Register(u.Script("everywhere", model.JobTypeSystem, "raw_exec", 1, Forever))
@@ -181,6 +180,7 @@ func TestUpgradeCommand(t *testing.T) {
 }
 
 func TestNodeReboot(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	u := newUpkeptAt(t, 1, 1, feature.Newest)
 	web := u.Script("web", model.JobTypeService, "raw_exec", 2, Forever)
@@ -235,9 +235,7 @@ func TestNodeReboot(t *testing.T) {
 // TestUpgradeUnderFaults upgrades three servers and two clients whose routes are visited all the time.
 // A sixth machine has no tasks, so that it can lose its power.
 func TestUpgradeUnderFaults(t *testing.T) {
-	if !*upgradeFaults {
-		t.Skip("needs -upgrade-faults")
-	}
+	tier.Rotating(t, tier.Root)
 	u := newUpkept(t, 3, 3)
 	visited, web := &shop{Site: u.Site, nodes: u.nodes[:5]}, buildGuest(t, "web")
 	u.cli("node", "eligibility", "-disable", "m6")

@@ -3,7 +3,6 @@ package faults
 import (
 	"bufio"
 	"cmp"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,20 +10,28 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-)
 
-var consoleShots = flag.String("console-shots", "", "a `directory` for screenshots of every view, which TestConsole then also checks in dark and on a phone")
+	"github.com/steppe-project/steppe/internal/test/tier"
+)
 
 const consoleDir = Root + "/website/console"
 
 // TestConsole runs the console's tests in Chromium, on the first of two machines. They are in website/console/test,
 // and ask for that machine's agent to be stopped or started with a line of output.
 func TestConsole(t *testing.T) {
+	tier.CI(t, tier.Root)
+	testConsole(t, "")
+}
+
+func TestConsoleInDarkAndOnAPhone(t *testing.T) {
+	tier.Rotating(t, tier.Root)
+	testConsole(t, tier.Checkout("dist/screenshots"))
+}
+
+func testConsole(t *testing.T, screenshots string) {
+	tier.Run(t, "website/console/build.sh", "browser")
 	t.Parallel()
-	busybox, err := exec.LookPath("busybox")
-	if _, missing := os.Stat(consoleDir + "/node_modules/playwright-core"); err != nil || missing != nil {
-		t.Skip("the browser is not installed: run website/console/build.sh browser")
-	}
+	busybox := must(exec.LookPath("busybox"))
 	s := NewSite(t, Namespaces)
 	first := s.Agent("n1", bothRoles+"acl {\n token_min_expiration_ttl = \"1s\"\n}\n")
 	first.Start()
@@ -55,7 +62,7 @@ func TestConsole(t *testing.T) {
 	node := exec.CommandContext(t.Context(), "nsenter", "--net=/run/netns/"+s.space(first.Name), "node", "test/all.js")
 	node.Dir = consoleDir
 	node.Env = append(os.Environ(), "STEPPE="+Binary, "STEPPE_ADDR="+first.URL(), "STEPPE_TOKEN="+token, "CHROMIUM="+browser,
-		"SCREENSHOTS="+*consoleShots, "BACKUPS="+t.TempDir())
+		"SCREENSHOTS="+screenshots, "BACKUPS="+t.TempDir())
 	obey(t, node, first)
 }
 

@@ -2,7 +2,6 @@ package faults
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"maps"
 	"os"
@@ -16,11 +15,7 @@ import (
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/steppe-project/steppe/internal/test/containerd"
-)
-
-var (
-	withContainerd = flag.Bool("containerd", false, "run the tests of the driver cri, which need containerd and runsc")
-	shopImages     = flag.String("shop-images", "", "an archive with the images of examples/shop, for TestCRIShop")
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 // runtimeSite is one agent with a containerd of its own.
@@ -31,9 +26,6 @@ type runtimeSite struct {
 }
 
 func newRuntimeSite(t *testing.T) *runtimeSite {
-	if !*withContainerd {
-		t.Skip("needs -containerd")
-	}
 	s := &runtimeSite{Site: NewSite(t, Loopback), runtime: containerd.Start(t, Binary)}
 	s.agent = s.Agent("one", bothRoles+fmt.Sprintf(`plugin "cri" { config { socket = %q } }`, s.runtime.Socket))
 	s.agent.Start()
@@ -95,11 +87,11 @@ func (s *runtimeSite) end(jobs ...string) {
 }
 
 func TestCRIShop(t *testing.T) {
-	if *shopImages == "" {
-		t.Skip("needs -shop-images")
-	}
+	tier.Accept(t, tier.Root, "containerd", "runsc")
+	images := filepath.Join(t.TempDir(), "images.tar")
+	tier.Run(t, "internal/test/vm/shop-images.sh", images)
 	s := newRuntimeSite(t)
-	s.do("image", "load", *shopImages)
+	s.do("image", "load", images)
 	for _, path := range must(filepath.Glob(Root + "/examples/shop/steppe/*.hcl")) {
 		s.file("shop/"+filepath.Base(path), strings.ReplaceAll(string(must(os.ReadFile(path))), `driver = "docker"`, `driver = "cri"`))
 	}
@@ -201,6 +193,7 @@ func (s *runtimeSite) runPod(driver, runtime string) {
 }
 
 func TestCRI(t *testing.T) {
+	tier.Accept(t, tier.Root, "containerd", "runsc")
 	s := newRuntimeSite(t)
 	onNode := &cri.LinuxSandboxSecurityContext{NamespaceOptions: &cri.NamespaceOption{Network: cri.NamespaceMode_NODE}}
 	other := must(s.runtime.RunPodSandbox(t.Context(), &cri.RunPodSandboxRequest{Config: &cri.PodSandboxConfig{
@@ -273,6 +266,7 @@ func TestCRI(t *testing.T) {
 }
 
 func TestCRIUnderGVisor(t *testing.T) {
+	tier.Accept(t, tier.Root, "containerd", "runsc")
 	s := newRuntimeSite(t)
 	s.runPod("docker", "runsc")
 	s.expect("gVisor", "exec", "pod", "dmesg")
@@ -282,6 +276,7 @@ func TestCRIUnderGVisor(t *testing.T) {
 }
 
 func TestCRIPodsEndWithTheirDriver(t *testing.T) {
+	tier.Accept(t, tier.Root, "containerd", "runsc")
 	s := newRuntimeSite(t)
 	run := func() {
 		t.Helper()

@@ -1,7 +1,6 @@
 package faults
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -11,12 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
-)
-
-var (
-	volumeRounds = flag.Int("volume-rounds", 3, "how often TestVolumeKills moves a volume and kills processes meanwhile")
-	volumeSeed   = flag.Uint64("volume-seed", 1, "the seed of TestVolumeKills; 0 for a new one")
 )
 
 // moveCalls are the calls that a plugin gets when a volume moves.
@@ -27,18 +22,25 @@ var moveCalls = []string{
 // TestVolumeKills moves a single writer and two writers of a shared volume from machine to machine, and meanwhile
 // kills agents and plugins. After each round, the machines that they have left know nothing of the volumes.
 func TestVolumeKills(t *testing.T) {
+	tier.Accept(t, tier.Root)
+	testVolumeKills(t, 3)
+}
+
+func TestVolumeKillsAtScale(t *testing.T) {
+	tier.Rotating(t, tier.Root)
+	testVolumeKills(t, 50)
+}
+
+func testVolumeKills(t *testing.T, rounds int) {
 	t.Parallel()
-	seed := *volumeSeed
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
+	seed := tier.Seed(t)
 	t.Logf("-volume-seed %d", seed)
 	dice := rand.New(rand.NewPCG(seed, 0))
 	s := newCSISite(t, 3)
 	s.createVolume("shared", model.AccessMultiNodeMultiWriter)
 	jobs := []*model.Job{s.writer(), s.volumeJob("sharers", "shared", model.AccessMultiNodeMultiWriter, 2, Forever)}
 	on := 0
-	for round := range *volumeRounds + 1 {
+	for round := range rounds + 1 {
 		on = (on + 1 + dice.IntN(2)) % len(s.clients)
 		move := func() {
 			for _, job := range jobs {
@@ -130,6 +132,7 @@ func (s *csiSite) killDuring(move func(), dice *rand.Rand) (what string) {
 // TestBrokenPlugin: a plugin fails, hangs, crashes and is missing. Each time the job says why it waits, other jobs
 // come and go, and the data is there afterwards.
 func TestBrokenPlugin(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := newCSISite(t, 1)
 	writer := s.writer()

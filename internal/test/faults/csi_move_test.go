@@ -1,28 +1,36 @@
 package faults
 
 import (
-	"flag"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
-
-var withPostgres = flag.Bool("postgres", false, "the writer of TestVolumeFollows is Debian's postgresql")
 
 // TestVolumeFollows moves a single writer between three machines in every way. The data follows, and there are never
 // two writers.
 func TestVolumeFollows(t *testing.T) {
+	tier.Accept(t, tier.Root)
+	testVolumeFollows(t, false)
+}
+
+func TestVolumeFollowsPostgres(t *testing.T) {
+	tier.Rotating(t, tier.Root, "postgresql")
+	testVolumeFollows(t, true)
+}
+
+func testVolumeFollows(t *testing.T, withPostgres bool) {
 	t.Parallel()
 	s := newCSISite(t, 3)
-	if *withPostgres {
+	if withPostgres {
 		s.store = postgres(t)
 	}
 	job := s.writer()
 	g := job.TaskGroups[0]
-	if *withPostgres {
+	if withPostgres {
 		g.Tasks[0].Resources.MemoryMB = 512
 		g.Tasks[0].KillTimeout = 5 * time.Second
 	}

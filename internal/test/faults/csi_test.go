@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -24,10 +23,8 @@ const csiImage = "localhost/csiplugin:1"
 // csiProgram builds the plugin and its image, once.
 var csiProgram = sync.OnceValues(func() (string, error) {
 	program := filepath.Join(scratch, "csiplugin")
-	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", program, "../csiplugin")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("%w\n%s", err, out)
+	if err := BuildStatic(program, "../csiplugin"); err != nil {
+		return "", err
 	}
 	return program, WriteImage(program+".tar", csiImage, program)
 })

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/internal/test/dbimages"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/operation"
@@ -156,6 +157,7 @@ type interrupted struct {
 
 // TestInterruptedOperations interrupts each operation. Afterwards the app can log in, and the data is wholly the old or wholly the new.
 func TestInterruptedOperations(t *testing.T) {
+	tier.Accept(t, tier.Root)
 	t.Parallel()
 	s := newInterrupted(t)
 	for _, op := range interruptibles {

@@ -16,15 +16,12 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/backup"
 )
 
 var (
-	replicaRounds   = flag.Int("replica-rounds", 3, "the rounds of faults in TestReplicaRounds")
-	replicaRestores = flag.Int("replica-restores", 1, "the restores to an instant in TestReplicaRounds")
-	replicaSeed     = flag.Uint64("replica-seed", 1, "the seed of the rounds and of the instants; 0 draws one")
-	replicaOnly     = flag.String("replica-only", "", "play only rounds whose description matches this regular expression")
-	lossRestores    = flag.Int("loss-restores", 0, "the restores to an instant in TestReplicaClusterLoss, which needs at least one")
+	replicaOnly = flag.String("replica-only", "", "play only rounds whose description matches this regular expression")
 )
 
 // The faults of a machine, beside powerCut.
@@ -83,10 +80,7 @@ type judged struct {
 
 // newJudged starts the load, with backups to a directory. It returns their key.
 func newJudged(t *testing.T, backups string) (j *judged, key string, stop func()) {
-	seed := *replicaSeed
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
+	seed := tier.Seed(t)
 	t.Logf("-replica-seed %d", seed)
 	j = &judged{paired: newPaired(t, true), dice: rand.New(rand.NewPCG(seed, 0)), drops: map[*Agent][]*Agent{}}
 	j.inApp(j.nodes[0], "pgbench", "-i", "-q", "-I", "dtGp")
@@ -101,10 +95,20 @@ func newJudged(t *testing.T, backups string) (j *judged, key string, stop func()
 // TestReplicaRounds has faults strike a database with a replica while apps write. No acknowledged row is lost, no two primaries both
 // acknowledge, and a restore to an instant of the run has exactly the rows of that instant.
 func TestReplicaRounds(t *testing.T) {
+	tier.Accept(t, tier.Root)
+	testReplicaRounds(t, 15, 3)
+}
+
+func TestReplicaRoundsAtScale(t *testing.T) {
+	tier.Rotating(t, tier.Root)
+	testReplicaRounds(t, 100, 20)
+}
+
+func testReplicaRounds(t *testing.T, rounds, restores int) {
 	t.Parallel()
 	j, _, stop := newJudged(t, filepath.Join(t.TempDir(), "backups"))
 	began := time.Now()
-	for n, played := 0, 0; played < *replicaRounds; n++ {
+	for n, played := 0, 0; played < rounds; n++ {
 		if r := j.draw(n); regexp.MustCompile(*replicaOnly).MatchString(r.String()) {
 			played++
 			j.play(played, r)
@@ -113,19 +117,17 @@ func TestReplicaRounds(t *testing.T) {
 	ended := time.Now()
 	stop()
 	j.intact("shop-db")
-	if *replicaRounds > 3 { // the other copy too
+	if rounds > 3 { // the other copy too
 		j.cli("db", "switch", "shop-db")
 		j.intact("shop-db")
 		j.hasAllRows()
 	}
-	j.restoreInstants(*replicaRestores, began, ended)
+	j.restoreInstants(restores, began, ended)
 }
 
 // TestReplicaClusterLoss restores instants of a cluster of which only the backups are left.
 func TestReplicaClusterLoss(t *testing.T) {
-	if *lossRestores == 0 {
-		t.Skip("needs -loss-restores")
-	}
+	tier.Accept(t, tier.Root)
 	dir := t.TempDir()
 	backups, keyFile := filepath.Join(dir, "backups"), filepath.Join(dir, "key")
 	j, key, stop := newJudged(t, backups)
@@ -150,16 +152,14 @@ func TestReplicaClusterLoss(t *testing.T) {
 	})
 	j.must(rows.exactlyAt(j.sql("shop-db", "SELECT id FROM ledger"), shipped, time.Now()))
 	j.intact("shop-db")
-	j.restoreInstants(*lossRestores, began, shipped)
+	j.restoreInstants(20, began, shipped)
 	j.load(false)
 	j.settle()
 }
 
 // TestReplicaRestoredInPlace takes a pair back to a time at which it allowed more connections than its backup does.
 func TestReplicaRestoredInPlace(t *testing.T) {
-	if *lossRestores == 0 {
-		t.Skip("needs -loss-restores")
-	}
+	tier.Accept(t, tier.Root)
 	j, _, stop := newJudged(t, filepath.Join(t.TempDir(), "backups"))
 	j.limitConnections(150)
 	primary, _ := j.settle()

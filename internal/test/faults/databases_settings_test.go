@@ -8,10 +8,13 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 // TestReplicaSettings changes what the log does not carry.
 func TestReplicaSettings(t *testing.T) {
+	tier.Accept(t, tier.Root)
 	t.Parallel()
 	p := newPaired(t, false)
 	listed := func(want string) {

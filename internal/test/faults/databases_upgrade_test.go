@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/internal/test/dbimages"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/operation"
 )
@@ -16,9 +17,7 @@ import (
 // TestUpgradeOfPair upgrades a database with a replica. Whichever member is the primary, it is closed during the copy, and open after
 // a cancellation.
 func TestUpgradeOfPair(t *testing.T) {
-	if !*allInterruptions {
-		t.Skip("make accept runs it")
-	}
+	tier.Accept(t, tier.Root)
 	s := newInterrupted(t, []string{"network", "enable", "-range", networkRange})
 	defer s.describeIfFailed()
 	s.cli("set", "-replica", "shop-db")

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -97,6 +98,7 @@ func well(a *model.AllocListStub) bool {
 // back, each with its leader killed in the middle: what is promised is kept, and the end
 // reached.
 func TestDeployments(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s, servers, _ := cluster(t)
 	first := s.service(Forever, nil)

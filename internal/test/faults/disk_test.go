@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -59,6 +60,7 @@ func (a *Agent) fill(t *testing.T) string {
 // writes in words, and takes them again when there is space. Nothing that was
 // accepted is lost.
 func TestServerDiskFull(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := NewSite(t, Loopback)
 	server := s.Agent("server", serverOnly)
@@ -166,6 +168,7 @@ func (s *Site) checkKept(t *testing.T, server *Agent, accepted []string, tasks m
 // TestClientDiskFull: a client without space keeps what runs, says why new tasks
 // cannot start, and starts them again when there is space.
 func TestClientDiskFull(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := NewSite(t, Loopback)
 	server := s.Agent("server", serverOnly)
@@ -224,6 +227,7 @@ func (a *Agent) tellsOfSpace(job string) error {
 // TestFullLeaderHandsOver: the leadership goes to the one server that has room, and stays there
 // when that is full too.
 func TestFullLeaderHandsOver(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := NewSite(t, Namespaces)
 	var servers []*Agent

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/join"
 )
 
@@ -26,6 +27,7 @@ func isUnused(a *Agent) error {
 
 // TestMovedVolumeAndPurgedNode moves a database, loses its new machine, and has that come back.
 func TestMovedVolumeAndPurgedNode(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	r := newRepairs(t)
 	first, second := r.machine, r.Agent("second", "")

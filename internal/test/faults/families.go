@@ -1,7 +1,6 @@
 package faults
 
 import (
-	"flag"
 	"fmt"
 	"net"
 	"net/netip"
@@ -18,8 +17,6 @@ const (
 	// Both has the agents use IPv4, and the test IPv6 for all but their API.
 	Both Families = "both"
 )
-
-var families = flag.String("families", string(OnlyIPv4), "the machines' addresses in the tests of services, routes, policies and the tunnel: 4, 6 or both")
 
 // subnet6 is to IPv6 what subnet is to IPv4.
 const subnet6 = "2001:db8:77::"

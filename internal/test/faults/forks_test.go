@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/agent/ingress/pass"
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/test/dbimages"
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 var forkMB = flag.Int("fork-mb", 0, "TestForks also gives the database this much data, and reports the time of a fork and the app's latency")
@@ -115,6 +116,7 @@ func (f *forked) fork(args ...string) string {
 
 // TestForks uses one cluster for forks, rehearsals and coding agents.
 func TestForks(t *testing.T) {
+	tier.Accept(t, tier.Root)
 	t.Parallel()
 	const shop = "https://shop.apps.test"
 	f := newForked(t)

@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"encoding/base64"
 	"errors"
-	"flag"
 	"fmt"
 	"net"
 	"net/http"
@@ -27,10 +26,9 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/test/acmetest"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/join"
 )
-
-var frontDoor = flag.Bool("front-door", false, "run the tests of DNS records and the floating address, which need bind9")
 
 const floatingAddress = subnet + "50"
 
@@ -43,9 +41,6 @@ type door struct {
 
 // newDoor starts the servers, and clients up to a total. With clients, the servers have no ingress.
 func newDoor(t *testing.T, servers, total int, ingress string) *door {
-	if !*frontDoor {
-		t.Skip("needs -front-door")
-	}
 	d := &door{Site: NewSite(t, Namespaces)}
 	d.startBIND()
 	for i := range total {
@@ -176,6 +171,7 @@ func (d *door) cutPower(a *Agent, limit time.Duration, recovered func()) {
 }
 
 func TestFrontDoorDNS(t *testing.T) {
+	tier.Accept(t, tier.Root, "bind9")
 	d := newDoor(t, 3, 3, "")
 	connect := func(zone, key string) []string {
 		return []string{"dns", "connect", "rfc2136", "-zone", zone, "-server", "ns.example.com", "-secret-file", filepath.Join(d.dir, key)}
@@ -293,6 +289,7 @@ func (d *door) keeps(a *Agent) {
 }
 
 func TestFrontDoorLosesTheLeader(t *testing.T) {
+	tier.Accept(t, tier.Root, "bind9")
 	d := newDoor(t, 3, 3, "")
 	for address, want := range map[string]string{
 		subnet + "1": "in use by the machine", subnet + "12": "in use by the node m2", subnet + "255": "none of its networks", "x": "not an IPv4",
@@ -327,6 +324,7 @@ func TestFrontDoorLosesTheLeader(t *testing.T) {
 }
 
 func TestFrontDoorWithoutServers(t *testing.T) {
+	tier.Accept(t, tier.Root, "bind9")
 	d := newDoor(t, 1, 3, "")
 	server := d.agents[0]
 	server.succeeds("ingress", "set", "-floating-address", floatingAddress)
@@ -354,6 +352,7 @@ func TestFrontDoorWithoutServers(t *testing.T) {
 }
 
 func TestFrontDoorInACloud(t *testing.T) {
+	tier.Accept(t, tier.Root, "bind9")
 	d := newDoor(t, 1, 3, `floating_command = "DIR/move"`)
 	d.file("move", fmt.Sprintf("#!/bin/sh\nown=$(ip -o -4 addr show eth0 | grep -o '%s[0-9]*')\n"+
 		"nsenter --net=/run/netns/%s ip route replace $1 via $own\n", subnet, d.space("hub")))

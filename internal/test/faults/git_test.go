@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/repos"
 )
@@ -27,7 +28,7 @@ type gitShop struct {
 }
 
 func newGitShop(t *testing.T) *gitShop {
-	s := &gitShop{shop: newEmptyShop(t), repo: t.TempDir()}
+	s := &gitShop{shop: newEmptyShop(t, OnlyIPv4), repo: t.TempDir()}
 	program := buildGuest(t, "sh")
 	s.must(WriteImage(program+".tar", siteImage, program))
 	s.cli("image", "load", program+".tar")
@@ -143,6 +144,7 @@ func (s *gitShop) serves(commit, page string) {
 }
 
 func TestGit(t *testing.T) {
+	tier.Accept(t, tier.Root)
 	t.Parallel()
 	s := newGitShop(t)
 	s.deployOnce()

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -37,6 +38,7 @@ func (a *Agent) children() (out []*model.JobListStub) {
 // TestRestoredElsewhere: another cluster's snapshot is on hold, also after a second restore
 // and a restart, until it is resumed. The cluster's own is not.
 func TestRestoredElsewhere(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	const resume = "steppe operator snapshot resume"
 	s, there := single(t)
@@ -84,6 +86,7 @@ func TestRestoredElsewhere(t *testing.T) {
 
 // TestChildStaysOver: a finished sysbatch launch does not run on a node that joins later.
 func TestChildStaysOver(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s, a := single(t)
 	parent := s.Script("sweep", model.JobTypeSysbatch, "raw_exec", 1, "true")

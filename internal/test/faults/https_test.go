@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/test/acmetest"
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 const shopHost = "shop.example.com"
@@ -49,6 +50,7 @@ const redirectJob = `job "shop" {
 // TestCertificateOrder kills the leader when the authority has accepted the order's last request, and the leader
 // has no answer yet.
 func TestCertificateOrder(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := NewSite(t, Namespaces)
 	var nodes []*Agent

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -46,8 +47,9 @@ func (s *shop) crowd(nodes []*Agent, url string) {
 // TestToZeroAndBack: a group stops without requests while a websocket keeps another running, and requests start it
 // again, also after its agents have restarted and while the leader dies.
 func TestToZeroAndBack(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
-	s := newEmptyShop(t)
+	s := newEmptyShop(t, OnlyIPv4)
 	for _, id := range []string{"chat", "web"} {
 		s.run(fmt.Sprintf(routedJob, id, 2, 0, fmt.Sprintf("%q\nidle = \"10s\"", id+".test")))
 	}

@@ -3,7 +3,6 @@ package faults
 import (
 	"archive/tar"
 	"compress/gzip"
-	"flag"
 	"fmt"
 	"io"
 	"maps"
@@ -16,9 +15,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
-
-var cycles = flag.Int("cycles", 2, "apps that TestDeletedAppsLeaveNothing deploys and deletes; make accept has 500")
 
 const forgetful = `server {
   enabled                 = true
@@ -65,6 +63,16 @@ func imageFiles(a *Agent) (files []string) {
 
 // TestDeletedAppsLeaveNothing deploys source code and Compose projects, each under a name of its own, and deletes them.
 func TestDeletedAppsLeaveNothing(t *testing.T) {
+	tier.CI(t)
+	testDeletedAppsLeaveNothing(t, 2)
+}
+
+func TestDeletedAppsLeaveNothingAtScale(t *testing.T) {
+	tier.Rotating(t, tier.Root)
+	testDeletedAppsLeaveNothing(t, 500)
+}
+
+func testDeletedAppsLeaveNothing(t *testing.T, cycles int) {
 	t.Parallel()
 	s := NewSite(t, Namespaces)
 	a := s.Agent("one", forgetful)
@@ -109,7 +117,7 @@ func TestDeletedAppsLeaveNothing(t *testing.T) {
 	rows, files := rowCounts(a), imageFiles(a)
 	var all errgroup.Group
 	all.SetLimit(4) // a cycle mostly waits
-	for i := range *cycles {
+	for i := range cycles {
 		all.Go(func() error { return cycle(i) })
 	}
 	must(0, all.Wait())
@@ -122,5 +130,5 @@ func TestDeletedAppsLeaveNothing(t *testing.T) {
 		}
 		return nil
 	})
-	t.Logf("after %d cycles, as before them: %v, and in the store of images %q", *cycles, rows, files)
+	t.Logf("after %d cycles, as before them: %v, and in the store of images %q", cycles, rows, files)
 }

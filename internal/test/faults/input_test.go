@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -59,6 +60,7 @@ func asJSON(t *testing.T, job *model.Job, old, replacement string) string {
 // TestBadInput sends an agent what nobody should; each time the answer names the
 // fault, and in the end the agent and its job are as before.
 func TestBadInput(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s, a := single(t)
 	a.Register(s.Script("innocent", model.JobTypeService, "raw_exec", 1, Forever))
@@ -272,6 +274,7 @@ const (
 // TestIdleConnections holds ten thousand connections that asked once and say
 // nothing more: first from many addresses, then all from one.
 func TestIdleConnections(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	var limit syscall.Rlimit // Go has raised the soft one already, here and in the agent
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -65,6 +66,7 @@ func (p *keyPlan) refused(want string, args ...string) {
 // TestKeyRotation changes the key of a cluster under running writes: no write
 // fails, the leader stays, no task restarts; afterwards the old key opens nothing.
 func TestKeyRotation(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	p := newKeyPlan(t)
 	p.away.Signal(syscall.SIGKILL)

@@ -10,18 +10,17 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/join"
 )
 
-var (
-	kubeTools      = flag.String("kubernetes", "", "run TestConformance and TestOperator with the programs that compat/kubernetes/build.sh has put here")
-	conformanceRun = flag.String("conformance", "^pass", "the lines of conformance.txt whose tests are run")
-	conformanceCut = flag.Duration("conformance-limit", 7*time.Minute, "the time for one conformance test")
-)
+var conformanceRun = flag.String("conformance", "^pass", "the lines of conformance.txt whose tests are run")
+
+// kubeTools holds the programs and images that compat/kubernetes/build.sh builds.
+var kubeTools = tier.Checkout("bin/kubernetes")
 
 const (
 	kubeModule = "../../../compat/kubernetes/"
@@ -52,18 +51,17 @@ func newKubeCluster(t *testing.T, images []string, roles ...string) *kubeCluster
 
 // tool runs one of the programs that build.sh has built, beside the machines.
 func (c *kubeCluster) tool(name string, args ...string) (string, error) {
-	cmd := exec.Command("nsenter", append([]string{"--net=/run/netns/" + c.space("hub"), filepath.Join(*kubeTools, name)}, args...)...)
-	cmd.Env = slices.Concat(c.server.Env, []string{"HOME=" + c.dir, "PATH=" + *kubeTools + ":" + os.Getenv("PATH"), "GOGC=400"})
+	cmd := exec.Command("nsenter", append([]string{"--net=/run/netns/" + c.space("hub"), filepath.Join(kubeTools, name)}, args...)...)
+	cmd.Env = slices.Concat(c.server.Env, []string{"HOME=" + c.dir, "PATH=" + kubeTools + ":" + os.Getenv("PATH"), "GOGC=400"})
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
 
 // TestConformance runs Kubernetes' conformance tests, each in a process of its own, and compares the verdicts with conformance.txt.
 func TestConformance(t *testing.T) {
-	if *kubeTools == "" {
-		t.Skip("run make conformance")
-	}
-	c := newKubeCluster(t, must(filepath.Glob(*kubeTools+"/images/*.tar")), join.Client)
+	tier.Rotating(t, tier.Root)
+	tier.Run(t, "compat/kubernetes/build.sh", kubeTools)
+	c := newKubeCluster(t, must(filepath.Glob(kubeTools+"/images/*.tar")), join.Client)
 	var registries string
 	for _, name := range strings.Fields("gcAuthenticated promoterE2e buildImage invalid gcEtcd gc sigStorage private dockerLibrary cloudProviderGcp") {
 		registries += name + "Registry: localhost/e2e\n"
@@ -80,7 +78,7 @@ func TestConformance(t *testing.T) {
 		for i, line := range strings.Split(string(must(os.ReadFile(kubeModule+"conformance.txt"))), "\n") {
 			verdict, name, isTest := strings.Cut(line, "\t")
 			if isTest && wanted.MatchString(line) && disturbing.MatchString(name) == alone {
-				running.Go(func() error { return c.judge(name, verdict == "pass", fmt.Sprintf("%s/line-%d.log", *kubeTools, i+1)) })
+				running.Go(func() error { return c.judge(name, verdict == "pass", fmt.Sprintf("%s/line-%d.log", kubeTools, i+1)) })
 			}
 		}
 		must(0, running.Wait())
@@ -89,7 +87,7 @@ func TestConformance(t *testing.T) {
 
 func (c *kubeCluster) judge(name string, want bool, log string) error {
 	out, err := c.tool("e2e.test", "--provider=skeleton", "--disable-log-dump", "--dump-logs-on-failure=false", "--ginkgo.no-color", "--ginkgo.v",
-		"--ginkgo.silence-skips", "--ginkgo.grace-period=10s", "--ginkgo.timeout="+conformanceCut.String(), "--ginkgo.focus="+regexp.QuoteMeta(name))
+		"--ginkgo.silence-skips", "--ginkgo.grace-period=10s", "--ginkgo.timeout=7m", "--ginkgo.focus="+regexp.QuoteMeta(name))
 	report := c.t.Logf
 	passed := err == nil && strings.Contains(out, "SUCCESS! -- 1 Passed")
 	if passed != want {

@@ -10,13 +10,15 @@ import (
 
 	"k8s.io/client-go/util/cert"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/join"
 )
 
 // operatorFiles writes the image of the operator, the manifests that install it, and an object for it.
 func operatorFiles(t testing.TB) (image, install, greeting string) {
 	image, install, greeting = filepath.Join(t.TempDir(), "image.tar"), filepath.Join(t.TempDir(), "install.yaml"), filepath.Join(t.TempDir(), "hi.yaml")
-	must(0, WriteImage(image, "localhost/operator:1", *kubeTools+"/operator"))
+	tier.Run(t, "env", "CGO_ENABLED=0", "go", "-C", "compat/kubernetes", "build", "-o", kubeTools+"/", "./operator")
+	must(0, WriteImage(image, "localhost/operator:1", kubeTools+"/operator"))
 	certificate, key, err := cert.GenerateSelfSignedCertKey("greeter.greeter.svc", nil, nil)
 	secrets := strings.NewReplacer("CERTIFICATE", base64.StdEncoding.EncodeToString(must(certificate, err)), "KEY", base64.StdEncoding.EncodeToString(key))
 	must(0, os.WriteFile(install, []byte(secrets.Replace(string(must(os.ReadFile(kubeModule+"operator/install.yaml"))))), 0o600))
@@ -26,9 +28,8 @@ func operatorFiles(t testing.TB) (image, install, greeting string) {
 
 // TestOperator installs an operator that is written with controller-runtime, and takes away its leader and then its webhook.
 func TestOperator(t *testing.T) {
-	if *kubeTools == "" {
-		t.Skip("run make conformance")
-	}
+	tier.Rotating(t, tier.Root)
+	tier.Run(t, "compat/kubernetes/build.sh", kubeTools)
 	image, install, greeting := operatorFiles(t)
 	c := newKubeCluster(t, []string{image}, join.Server, join.Server)
 	await := func(want, command string, more ...string) (out string) {

@@ -29,9 +29,6 @@ type racer struct {
 
 // BenchmarkKubernetesOriginal has Steppe and kube-apiserver take turns on one machine. Both sync to disk, and demand TLS and a token.
 func BenchmarkKubernetesOriginal(b *testing.B) {
-	if *originalBin == "" {
-		b.Skip("needs -kubernetes-bin")
-	}
 	s := NewSite(b, Namespaces)
 	a := s.Agent("n1", "")
 	must(0, os.WriteFile(filepath.Join(s.dir, "with.hcl"), nil, 0o600))

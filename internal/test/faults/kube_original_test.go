@@ -22,12 +22,10 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
-var (
-	originalBin   = flag.String("kubernetes-bin", "", "the `directory` with kube-apiserver and etcd, for TestKubernetesOriginal")
-	originalKinds = flag.String("kubernetes-kinds", "", "compare only the kinds that match this regular expression")
-)
+var originalKinds = flag.String("kubernetes-kinds", "", "compare only the kinds that match this regular expression")
 
 // kubeServer is Steppe's Kubernetes API, or the original.
 type kubeServer struct {
@@ -64,10 +62,15 @@ func (k kubeServer) send(method, path string, body any) (a kubeAnswer) {
 
 // startOriginal runs kube-apiserver and etcd on an agent's machine, without controllers or nodes.
 func startOriginal(s *Site, a *Agent) kubeServer {
+	const server = "kubernetes-server=1.34.3"
+	installed := tier.Cache(s.t, server)
+	if _, err := os.Stat(installed + "/bin/kube-apiserver"); err != nil {
+		tier.Run(s.t, "micromamba", "create", "-q", "-y", "-p", installed, "-c", "conda-forge", server, "etcd")
+	}
 	dir := s.t.TempDir()
 	k := kubeServer{url: "https://" + a.Addr + ":6443", token: "original"}
 	run := func(script string) {
-		cmd := exec.Command("nsenter", "--net=/run/netns/"+s.space(a.Name), "sh", "-ec", script, *originalBin, a.Addr)
+		cmd := exec.Command("nsenter", "--net=/run/netns/"+s.space(a.Name), "sh", "-ec", script, installed+"/bin", a.Addr)
 		cmd.Dir, cmd.SysProcAttr = dir, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 		must(0, cmd.Start())
 		s.t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
@@ -100,9 +103,7 @@ type comparison struct {
 // TestKubernetesOriginal writes, reads and changes every field of the kinds in bases.yaml, in Steppe and in kube-apiserver. The
 // objects are made from the latter's schema. All differences must be in differences.txt, which explains their classes.
 func TestKubernetesOriginal(t *testing.T) {
-	if *originalBin == "" {
-		t.Skip("needs -kubernetes-bin")
-	}
+	tier.Accept(t, tier.Root)
 	s := NewSite(t, Namespaces)
 	a := s.Agent("n1", bothRoles)
 	a.Start()

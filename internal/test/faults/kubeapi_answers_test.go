@@ -11,6 +11,8 @@ import (
 
 	"github.com/gorilla/websocket"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 const (
@@ -25,6 +27,7 @@ const (
 
 // TestKubernetesAnswers has what operators expect of the API, and needs no pod to run.
 func TestKubernetesAnswers(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := NewSite(t, Loopback)
 	a := s.Agent("n1", bothRoles)

@@ -21,7 +21,7 @@ func medianMillis(times []time.Duration) float64 {
 
 // BenchmarkKubernetes times a Deployment from its creation until a watch shows its pod running, and lists of many pods.
 func BenchmarkKubernetes(b *testing.B) {
-	s := newClosedShop(b)
+	s := newClosedShop(b, OnlyIPv4)
 	for _, a := range s.nodes {
 		a.Append("limits {\n rpc_max_conns_per_client = 0\n}\n")
 	}

@@ -4,12 +4,15 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 const gatewayPath = "/apis/gateway.networking.k8s.io/v1/namespaces/NS/"
 
 // TestKubernetesClasses checks which Ingresses, LoadBalancers and Gateways Steppe serves. No pod runs.
 func TestKubernetesClasses(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := NewSite(t, Loopback)
 	a := s.Agent("n1", bothRoles)

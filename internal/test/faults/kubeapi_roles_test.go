@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
@@ -43,6 +44,7 @@ spec:
 
 // TestAccountOfAPod follows a pod on a labelled and tainted client, from its calls of the API to the erasure of its namespace's data.
 func TestAccountOfAPod(t *testing.T) {
+	tier.CI(t)
 	s := &shop{Site: NewSite(t, Namespaces)}
 	server := s.Agent("n1", "server {\n enabled = true\n bootstrap_expect = 1\n}\n")
 	client := s.Agent("n2", fmt.Sprintf("client {\n enabled = true\n servers = [%q]\n%s}\n", subnet+"11", options))

@@ -3,7 +3,6 @@ package faults
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"maps"
 	"os"
@@ -23,9 +22,9 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/yaml"
-)
 
-var objectsUpgrade = flag.Bool("objects-upgrade", false, "run TestManifestsAfterUpgrade, which builds the commit that STEPPE_PREVIOUS names")
+	"github.com/steppe-project/steppe/internal/test/tier"
+)
 
 const controllerExample = "../../../examples/controller"
 
@@ -99,7 +98,8 @@ func (s *Site) awaitField(objects dynamic.ResourceInterface, name, path string, 
 // TestController runs the example controller against a follower while the leader dies. A watch that moves from the
 // leader to another server misses no change and repeats none.
 func TestController(t *testing.T) {
-	s := newEmptyShop(t)
+	tier.CI(t)
+	s := newEmptyShop(t, OnlyIPv4)
 	leader := must(s.nodes[0].Leader())
 	others := slices.DeleteFunc(slices.Clone(s.nodes), func(a *Agent) bool { return a == leader })
 	for _, a := range others {
@@ -193,10 +193,8 @@ func (s *shop) watchImages(servers ...dynamic.ResourceInterface) <-chan []string
 // TestManifestsAfterUpgrade upgrades a cluster on which an older command line has applied manifests. They show in the
 // Kubernetes API, and no task restarts, whichever of the three tools changes them next.
 func TestManifestsAfterUpgrade(t *testing.T) {
-	if !*objectsUpgrade {
-		t.Skip("give -objects-upgrade")
-	}
-	old, s := Previous(t), newClosedShop(t)
+	tier.Rotating(t, tier.Root)
+	old, s := Released(t, "0.1.1"), newClosedShop(t, OnlyIPv4)
 	for _, a := range s.nodes {
 		a.Use(old)
 	}

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 const monitoredManifests = `{apiVersion: v1, kind: ServiceAccount, metadata: {name: prometheus}}
@@ -40,6 +42,7 @@ spec:
 
 // TestKubeletMonitoring looks for a pod's metrics and logs where Prometheus and Fluent Bit do.
 func TestKubeletMonitoring(t *testing.T) {
+	tier.CI(t)
 	s := &shop{Site: NewSite(t, Namespaces)}
 	const settings = " kubelet_metrics = true\n kubelet_logs = true\n"
 	server := s.Agent("n1", "server {\n enabled = true\n bootstrap_expect = 1\n}\n")

@@ -11,11 +11,14 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 // TestLabelsMoveTraffic promotes pods by a label, as the operator of a database does.
 func TestLabelsMoveTraffic(t *testing.T) {
-	s := newEmptyShop(t)
+	tier.CI(t)
+	s := newEmptyShop(t, OnlyIPv4)
 	s.cli("network", "enable", "-range", networkRange)
 	pods, services := s.kube(s.nodes[0], "pods.v1"), s.kube(s.nodes[0], "services.v1")
 	spec := func(a *Agent) string {

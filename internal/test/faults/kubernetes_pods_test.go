@@ -16,6 +16,8 @@ import (
 	"github.com/gorilla/websocket"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 const (
@@ -116,6 +118,7 @@ func (s podSite) shows(pod, want string) {
 }
 
 func TestOrdinaryPods(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := newPodSite(t)
 	pods, stores := s.kube(s.agent, "pods.v1"), s.kube(s.agent, "configmaps.v1")

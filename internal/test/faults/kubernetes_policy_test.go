@@ -2,7 +2,6 @@ package faults
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -15,10 +14,9 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
-
-var kubernetesPolicies = flag.Bool("kubernetes-policies", false, "run TestKubernetesPolicies")
 
 // policyCase has the specs of NetworkPolicies in the default namespace, separated by "|". Its connections are written
 // FROM>TO:PORT or FROM>TO:PORT/udp, with "!" before those that must be refused. An end is a pod, or an address of the hub.
@@ -81,10 +79,8 @@ type party struct {
 // TestKubernetesPolicies sends packets between pods under the kinds of NetworkPolicy that Kubernetes documents, within
 // a node and from one to another.
 func TestKubernetesPolicies(t *testing.T) {
-	if !*kubernetesPolicies {
-		t.Skip("give -kubernetes-policies")
-	}
-	s := newEmptyShop(t)
+	tier.Accept(t, tier.Root)
+	s := newEmptyShop(t, OnlyIPv4)
 	s.cli("network", "enable", "-range", networkRange)
 	s.applyPolicies("")
 	near, far := s.policyParties(s.nodes[0]), s.policyParties(s.nodes[1])

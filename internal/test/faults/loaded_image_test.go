@@ -9,6 +9,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/join"
@@ -50,9 +51,7 @@ const sharedGuest = "../e2e/testdata/guest"
 
 // guestProgram builds the program for a test's containers, and makes the test parallel.
 func guestProgram(t *testing.T) (program string) {
-	if os.Geteuid() != 0 {
-		t.Skip("containers need root")
-	}
+	tier.Needs(t, tier.Root)
 	t.Parallel()
 	return buildProgram(t, sharedGuest)
 }
@@ -68,6 +67,7 @@ func twoSites(t *testing.T) (program string, old, next *machines) {
 }
 
 func TestLoadedImageOutlivesAllMachines(t *testing.T) {
+	tier.CI(t)
 	program, old, next := twoSites(t)
 	must(0, WriteImage(program+".tar", "localhost/shop:1", program))
 	awaitOutput(old.Site, old.server, "localhost/shop:1", "image", "load", program+".tar")
@@ -87,6 +87,7 @@ func TestLoadedImageOutlivesAllMachines(t *testing.T) {
 }
 
 func TestBuiltImageOutlivesItsBuilder(t *testing.T) {
+	tier.CI(t)
 	program, old, next := twoSites(t)
 	builder, late := old.all[1], old.all[2]
 	must(0, WriteImage(program+".tar", "localhost/base:1", program))

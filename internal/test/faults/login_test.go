@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/agent/ingress/pass"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/acl"
 )
 
@@ -142,6 +143,7 @@ func newGuardedApps(t testing.TB) (*paired, *x509.CertPool) {
 }
 
 func TestLogin(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	const wiki, admin, reads = "wiki.apps.test", "admin.apps.test", `namespace "default" { policy = "read" }`
 	p, roots := newGuardedApps(t)

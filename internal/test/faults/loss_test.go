@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -17,6 +18,7 @@ import (
 // on, and says so everywhere; nothing is replaced. They return, and nothing has
 // been restarted.
 func TestManyVanish(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := NewSite(t, Namespaces)
 	server := s.Agent("s1", "server {\n enabled = true\n bootstrap_expect = 1\n}\n")
@@ -114,6 +116,7 @@ func (a *Agent) gauge(t *testing.T, line string) {
 // client dies in between. Tasks go on as the same processes, but for those that
 // are to stop on disconnection; what was reported meanwhile arrives.
 func TestServersAway(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := NewSite(t, Namespaces)
 	server := s.Agent("s1", "server {\n enabled = true\n bootstrap_expect = 1\n}\n")

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -125,6 +126,7 @@ func (s *moveSite) kill(a *Agent, meanwhile func()) {
 // TestMove moves a writer's volumes by command and by a drain, and kills each agent that takes part while the writer
 // is stopping. Every acknowledged row arrives.
 func TestMove(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := newMoveSite(t, slowStore)
 	s.server.Register(s.job(model.VolumeRequest{}))
@@ -191,6 +193,7 @@ func (s *moveSite) awaitStandby() *Agent {
 // TestStandby promotes a standby by command after a power failure, by itself after a cut cable, and by force after the
 // loss of a disk. There are never two writers, and what the old machine has is set aside.
 func TestStandby(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := newMoveSite(t, fileStore)
 	s.mayLose = true

@@ -5,7 +5,6 @@ import (
 	"compress/gzip"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -20,10 +19,9 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
-
-var badNeighbour = flag.Duration("bad-neighbour", 0, "run TestBadNeighbour, and give each answer so much time")
 
 const teamPolicy = `namespace %q {
   policy       = "write"
@@ -65,6 +63,8 @@ const teamJob = `job "web" {
 }`
 
 const (
+	// answerTime is how long team B may have to wait for an answer.
+	answerTime = 2 * time.Second
 	// loginsOfB is how many users team B has. Each logs in once, because the proxy remembers a right password.
 	loginsOfB = 2000
 	addressA  = subnet + "2"
@@ -79,8 +79,9 @@ type neighbours struct {
 
 // needCgroupV1 skips a test that sets limits through the files of version 1.
 func needCgroupV1(t *testing.T) {
-	if _, err := os.Stat("/sys/fs/cgroup/memory/memory.limit_in_bytes"); err != nil || os.Geteuid() != 0 {
-		t.Skip("needs root and control groups of version 1")
+	tier.Needs(t, tier.Root)
+	if _, err := os.Stat("/sys/fs/cgroup/memory/memory.limit_in_bytes"); err != nil {
+		tier.Excuse(t, "the machine has no control groups of version 1")
 	}
 }
 
@@ -179,12 +180,9 @@ func (s *neighbours) setInA(setting, value, usual string) string {
 	return ""
 }
 
-// TestBadNeighbour has team A send what would exhaust a machine of 1 GB, while team B goes on working. STEPPE_BIN should name
-// a binary of make build: one without the embedded launcher is copied into that memory for each probe.
+// TestBadNeighbour has team A send what would exhaust a machine of 1 GB, while team B goes on working.
 func TestBadNeighbour(t *testing.T) {
-	if *badNeighbour == 0 {
-		t.Skip("needs -bad-neighbour")
-	}
+	tier.Accept(t, tier.Root)
 	needCgroupV1(t)
 	_, own, _ := strings.Cut(string(must(os.ReadFile("/proc/self/cgroup"))), ":memory:")
 	group := must(os.MkdirTemp("/sys/fs/cgroup/memory"+strings.Fields(own)[0], "steppe-test-"))
@@ -253,8 +251,8 @@ func (s *neighbours) quickly(what string, send func() error) {
 	err := send()
 	took := time.Since(began)
 	s.t.Logf("%s: %v", what, took)
-	if err != nil || took > *badNeighbour {
-		s.t.Errorf("%s: got %v after %v, want the answer within %v", what, err, took, *badNeighbour)
+	if err != nil || took > answerTime {
+		s.t.Errorf("%s: got %v after %v, want the answer within %v", what, err, took, answerTime)
 	}
 }
 
@@ -332,7 +330,7 @@ func (s *neighbours) largeHeaders() {
 		for range connections {
 			if conn, err := s.dialIngress(addressA); err == nil { // the proxy may reset it
 				s.t.Cleanup(func() { conn.Close() })
-				_ = conn.SetDeadline(time.Now().Add(*badNeighbour))
+				_ = conn.SetDeadline(time.Now().Add(answerTime))
 				_, _ = io.WriteString(conn, text)
 			}
 		}
@@ -344,6 +342,7 @@ func (s *neighbours) largeHeaders() {
 
 // TestStuckProbeHoldsUpNoOther freezes a task, so that the start of its next probe never ends.
 func TestStuckProbeHoldsUpNoOther(t *testing.T) {
+	tier.CI(t)
 	needCgroupV1(t)
 	t.Parallel()
 	s := newNeighbours(t, func(*Agent) {})

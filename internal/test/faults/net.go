@@ -79,8 +79,7 @@ func (a *Agent) Up() bool { return a.cmd != nil }
 
 func (a *Agent) clockPath() string { return a.conf + ".clock" }
 
-// SetClock sets the wall clock of the agent's server role ahead, or back when offset is negative. It needs a
-// binary that this package has built.
+// SetClock sets the wall clock of the agent's server role ahead, or back when offset is negative.
 func (a *Agent) SetClock(offset time.Duration) {
 	a.site.t.Helper()
 	if err := os.WriteFile(a.clockPath()+".new", []byte(offset.String()), 0o644); err != nil {

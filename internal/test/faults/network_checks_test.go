@@ -5,6 +5,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 // names waits until a command fails with some words, and without advice about the tunnel's port.
@@ -20,8 +22,9 @@ func (s *shop) names(a *Agent, command, words string) {
 }
 
 func TestNetworkChecksReachContainers(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
-	s := newEmptyShop(t)
+	s := newEmptyShop(t, OnlyIPv4)
 	n1, n2 := s.nodes[0], s.nodes[1]
 	onN2 := func(line string) {
 		t.Helper()

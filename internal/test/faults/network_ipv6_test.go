@@ -13,9 +13,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-)
 
-// With -families, the tests of services, routes, policies and the tunnel run on IPv6. These two add what they do not cover.
+	"github.com/steppe-project/steppe/internal/test/tier"
+)
 
 // outsider serves HTTP at the hub's IPv6 address, and returns that with the port.
 func (s *shop) outsider() string {
@@ -39,6 +39,7 @@ func (s *shop) answers(url string) {
 
 // TestOnlyIPv6 makes a cluster with init and join, which are told no address of their own machine.
 func TestOnlyIPv6(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := &shop{Site: newSite(t, Namespaces, OnlyIPv6), program: buildGuest(t, "web")}
 	s.http = &http.Client{Transport: &http.Transport{DialContext: s.dial, DisableKeepAlives: true}}
@@ -81,11 +82,9 @@ func TestOnlyIPv6(t *testing.T) {
 
 // TestIPv6AfterUpgrade checks that running tasks gain IPv6 with an upgrade, or with their machine, and that they lose it on the way back.
 func TestIPv6AfterUpgrade(t *testing.T) {
-	if !*networkUpgrade {
-		t.Skip("give -network-upgrade")
-	}
-	old := Previous(t)
-	s := newClosedShop(t)
+	tier.Rotating(t, tier.Root)
+	old := Released(t, "0.3.0")
+	s := newClosedShop(t, OnlyIPv4)
 	for _, a := range s.nodes {
 		a.Use(old)
 	}
@@ -127,5 +126,18 @@ func TestIPv6AfterUpgrade(t *testing.T) {
 	})
 	if now := s.Tasks(); !maps.Equal(tasks, now) {
 		t.Errorf("the tasks were %v, and are %v", tasks, now)
+	}
+}
+
+// TestTrafficOverIPv6 repeats the tests of traffic on machines that have IPv6.
+func TestTrafficOverIPv6(t *testing.T) {
+	tier.Accept(t, tier.Root)
+	for _, families := range []Families{Both, OnlyIPv6} {
+		t.Run(string(families), func(t *testing.T) {
+			t.Run("services", func(t *testing.T) { testServices(t, families, 0, 1) })
+			t.Run("routes", func(t *testing.T) { testRoutes(t, families, 1) })
+			t.Run("tunnel", func(t *testing.T) { testNetwork(t, families) })
+			t.Run("policy", func(t *testing.T) { testNetworkPolicy(t, families) })
+		})
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -22,10 +23,7 @@ import (
 type mall struct{ *shop }
 
 func newMall(t *testing.T, clients int) mall {
-	if !*frontDoor {
-		t.Skip("needs -front-door")
-	}
-	s := mall{newClosedShop(t)}
+	s := mall{newClosedShop(t, OnlyIPv4)}
 	for i := range clients {
 		s.nodes = append(s.nodes, s.Agent(fmt.Sprint("n", i+4), fmt.Sprintf("client {\n enabled = true\n servers = [%q]\n%s}\n", subnet+"11", options)))
 	}
@@ -116,6 +114,7 @@ func (s mall) survives(deaf, other *Agent, both bool) {
 }
 
 func TestFrontDoorWithEveryLinkCut(t *testing.T) {
+	tier.Accept(t, tier.Root)
 	s := newMall(t, 2)
 	defer s.load(func(error) {})()
 	for i, a := range s.nodes {
@@ -134,6 +133,7 @@ func TestFrontDoorWithEveryLinkCut(t *testing.T) {
 }
 
 func TestFrontDoorMovesWithoutFailures(t *testing.T) {
+	tier.Accept(t, tier.Root)
 	s := newMall(t, 0)
 	defer s.load(func(err error) { t.Error(err) })()
 	for range 3 {
@@ -158,9 +158,15 @@ func (s mall) signal(a *Agent, signal syscall.Signal) {
 	}
 }
 
-func TestFrontDoorLeavesADeadIngress(t *testing.T) { leavesIngress(t, syscall.SIGKILL) }
+func TestFrontDoorLeavesADeadIngress(t *testing.T) {
+	tier.Accept(t, tier.Root)
+	leavesIngress(t, syscall.SIGKILL)
+}
 
-func TestFrontDoorLeavesAHungIngress(t *testing.T) { leavesIngress(t, syscall.SIGSTOP) }
+func TestFrontDoorLeavesAHungIngress(t *testing.T) {
+	tier.Accept(t, tier.Root)
+	leavesIngress(t, syscall.SIGSTOP)
+}
 
 func leavesIngress(t *testing.T, signal syscall.Signal) {
 	s := newMall(t, 0)
@@ -176,6 +182,7 @@ func leavesIngress(t *testing.T, signal syscall.Signal) {
 }
 
 func TestFrontDoorLeavesANodeWithoutItsGateway(t *testing.T) {
+	tier.Accept(t, tier.Root)
 	s := newMall(t, 0)
 	leaves := func(holder *Agent) {
 		t.Log("the sites answer after", s.Await("the address has moved", Patience, func() error {

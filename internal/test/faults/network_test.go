@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 // Each node has an instance at port 8003, which no service leads to.
@@ -157,8 +159,13 @@ func (s *shop) status(words ...string) {
 }
 
 func TestNetwork(t *testing.T) {
+	tier.CI(t)
+	testNetwork(t, OnlyIPv4)
+}
+
+func testNetwork(t *testing.T, families Families) {
 	t.Parallel()
-	s := newShop(t)
+	s := newShop(t, families)
 	n1, n2, n3 := s.nodes[0], s.nodes[1], s.nodes[2]
 	s.deployed()
 	lan, metric, narrowed := subnet+"0/24", "0", "1328"
@@ -277,7 +284,7 @@ func (s *shop) behindNAT() {
 // BenchmarkTunnel compares downloads and round trips between containers: through a published port before the network is
 // on, and through the tunnel afterwards. Within one machine, it compares containers from before with newer ones.
 func BenchmarkTunnel(b *testing.B) {
-	s := newEmptyShop(b)
+	s := newEmptyShop(b, OnlyIPv4)
 	n1, n2 := s.nodes[0], s.nodes[1]
 	speed := func(unit, address string) {
 		s.pull(n1, address, "0s")

@@ -2,7 +2,6 @@ package faults
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -10,17 +9,15 @@ import (
 	"syscall"
 	"testing"
 	"time"
-)
 
-var networkUpgrade = flag.Bool("network-upgrade", false, "run TestNetworkAfterUpgrade, which builds the commit that STEPPE_PREVIOUS names")
+	"github.com/steppe-project/steppe/internal/test/tier"
+)
 
 // TestNetworkAfterUpgrade upgrades three servers and a client from a version without the cluster's network, and turns
 // that on. No task restarts, no request fails, and no open connection breaks.
 func TestNetworkAfterUpgrade(t *testing.T) {
-	if !*networkUpgrade {
-		t.Skip("give -network-upgrade")
-	}
-	old := Previous(t)
+	tier.Rotating(t, tier.Root)
+	old := Released(t, "0.1.1")
 
 	t.Run("all nodes", func(t *testing.T) {
 		s := newOldShop(t, old)
@@ -53,7 +50,7 @@ func TestNetworkAfterUpgrade(t *testing.T) {
 
 // newOldShop starts a shop and one more client with another binary. Every node runs an instance of web.
 func newOldShop(t *testing.T, binary string) *shop {
-	s := newClosedShop(t)
+	s := newClosedShop(t, OnlyIPv4)
 	s.nodes = append(s.nodes, s.Agent("n4", clientOf(s.nodes[0])))
 	for _, a := range s.nodes {
 		a.Use(binary)

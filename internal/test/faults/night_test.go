@@ -13,6 +13,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/timeline"
@@ -55,6 +56,7 @@ type night struct {
 
 // TestNight plays a bad night. In the morning, with all agents restarted, the commands for the past tell each event.
 func TestNight(t *testing.T) {
+	tier.Accept(t, tier.Root)
 	t.Parallel()
 	n := newNight(t)
 	dir := filepath.Join(t.TempDir(), "shop")

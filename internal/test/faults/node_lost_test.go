@@ -15,6 +15,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/test/dbimages"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/operation"
 )
 
@@ -99,6 +100,7 @@ func (p *paired) prints(succeeds bool, command string, patterns ...string) {
 }
 
 func TestNodeLost(t *testing.T) {
+	tier.Accept(t, tier.Root)
 	t.Parallel()
 	p := newCrowded(t)
 	p.prints(false, "whatif -lose any", `^if m2 is lost: files is down until you act, and loses up to \d+ minutes? of writes to files-data$`,
@@ -170,6 +172,7 @@ func TestNodeLost(t *testing.T) {
 }
 
 func TestNodeLostWithTheBackups(t *testing.T) {
+	tier.Accept(t, tier.Root)
 	t.Parallel()
 	p := newPairedMachines(t, false)
 	p.eventually("image", "load", must(dbimages.Archive("postgres")))
@@ -191,6 +194,7 @@ func TestNodeLostWithTheBackups(t *testing.T) {
 
 // TestNodeLostInterrupted kills the leader at the end of each step, so that every step runs twice.
 func TestNodeLostInterrupted(t *testing.T) {
+	tier.Accept(t, tier.Root)
 	t.Parallel()
 	p := newCrowded(t)
 	p.nodes[1].PowerOff()

@@ -2,7 +2,6 @@ package faults
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,14 +11,9 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/drivers/rawexec"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
-)
-
-// "make accept" has 20 upgrades of 10 s. The short pause is longer than a lease too.
-var (
-	upgrades     = flag.Int("upgrades", 1, "rounds of TestPackageUpgrade")
-	upgradePause = flag.Duration("upgrade-pause", 5*time.Second, "how long the agent is away in each")
 )
 
 // thirdParty is the driver that this test binary is under that name.
@@ -61,6 +55,16 @@ func copyProgram(t *testing.T, from, to string) {
 // A client is stopped, replaced and started, as a package upgrade does it. No task is
 // restarted or moved, and "logs -f" through the server shows every line once.
 func TestPackageUpgrade(t *testing.T) {
+	tier.CI(t)
+	testPackageUpgrade(t, 1, 5*time.Second) // longer than a lease
+}
+
+func TestPackageUpgradeAtScale(t *testing.T) {
+	tier.Rotating(t, tier.Root)
+	testPackageUpgrade(t, 20, 10*time.Second)
+}
+
+func testPackageUpgrade(t *testing.T, rounds int, away time.Duration) {
 	t.Parallel()
 	s := NewSite(t, Loopback)
 	server := s.Agent("server", serverOnly)
@@ -81,12 +85,12 @@ func TestPackageUpgrade(t *testing.T) {
 		server.AwaitRunning(driver, 1)
 		followed[driver] = followLogs(t, server, driver)
 	}
-	for round := range *upgrades {
+	for round := range rounds {
 		began := time.Now()
 		client.Signal(syscall.SIGTERM)
 		ended := time.Since(began)
 		copyProgram(t, Binary, client.bin)
-		time.Sleep(*upgradePause)
+		time.Sleep(away)
 		client.Start()
 		probe := fmt.Sprint("probe-", round) // the node takes work again
 		server.Register(s.Script(probe, model.JobTypeBatch, thirdParty, 1, "true"))

@@ -50,7 +50,7 @@ const containersJob = `job %q {
 // BenchmarkPolicyChange times a change to a policy that guards 1,000 allocations and lets them in. The change lets one
 // of two clients in instead of the other. If it names them by labels, every node needs all instances anew.
 func BenchmarkPolicyChange(b *testing.B) {
-	s := newClosedShop(b)
+	s := newClosedShop(b, OnlyIPv4)
 	for _, a := range s.nodes {
 		a.Append("limits {\n rpc_max_conns_per_client = 0\n}\n")
 	}

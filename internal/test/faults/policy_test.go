@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 // guardWeb runs the service web with a route, and lets one job connect to it.
@@ -38,8 +40,13 @@ func (s *shop) reaches(client, to string, want bool) {
 }
 
 func TestNetworkPolicy(t *testing.T) {
+	tier.CI(t)
+	testNetworkPolicy(t, OnlyIPv4)
+}
+
+func testNetworkPolicy(t *testing.T, families Families) {
 	t.Parallel()
-	s := newEmptyShop(t)
+	s := newEmptyShop(t, families)
 	s.cli("network", "enable", "-range", networkRange)
 	s.run(mateJob)
 	s.run(fmt.Sprintf(probeJob, s.program))

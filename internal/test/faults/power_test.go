@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -12,6 +13,7 @@ import (
 // started again where it was, and db before api before web, though they are on different
 // machines.
 func TestPowerFails(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := NewSite(t, Namespaces)
 	server := s.Agent("s1", serverOnly)

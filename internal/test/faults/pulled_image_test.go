@@ -3,7 +3,6 @@ package faults
 import (
 	"crypto/rand"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"net"
 	"net/http"
@@ -16,11 +15,10 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/test/imagetest"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
-
-var imageMB = flag.Int("image-mb", 8, "the size of the image in TestLayersComeFromPeers")
 
 // pullSite is a cluster beside a registry.
 type pullSite struct {
@@ -92,8 +90,18 @@ func (s *pullSite) awaitEvent(job, words string) {
 
 // Five nodes, which are connected to different servers, start one image at the same moment.
 func TestLayersComeFromPeers(t *testing.T) {
+	tier.CI(t)
+	testLayersComeFromPeers(t, 8)
+}
+
+func TestLayersComeFromPeersAtScale(t *testing.T) {
+	tier.Rotating(t, tier.Root)
+	testLayersComeFromPeers(t, 100)
+}
+
+func testLayersComeFromPeers(t *testing.T, megabytes int) {
 	s := newPullSite(t, 3, 5)
-	noise := make([]byte, max(*imageMB<<20-len(s.program), 0))
+	noise := make([]byte, max(megabytes<<20-len(s.program), 0))
 	must(rand.Read(noise))
 	data := imagetest.Layer("data", noise)
 	size := int64(len(s.program) + len(data))
@@ -124,6 +132,7 @@ func TestLayersComeFromPeers(t *testing.T) {
 }
 
 func TestOnlySignedImagesStart(t *testing.T) {
+	tier.CI(t)
 	s := newPullSite(t, 1, 1)
 	ours, other := imagetest.NewKey(), imagetest.NewKey()
 	demand := func(k imagetest.Key) {
@@ -172,6 +181,7 @@ func TestOnlySignedImagesStart(t *testing.T) {
 }
 
 func TestUpdateChecksSignaturesFirst(t *testing.T) {
+	tier.CI(t)
 	s := newPullSite(t, 1, 1)
 	key := imagetest.NewKey()
 	push := func(name string) string { return s.registry.Push("web", "1", s.program, imagetest.Layer(name, nil)) }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -86,6 +87,7 @@ func (w *world) federated(a *Agent) error {
 // and read from the other region, the server between them dies, the line between
 // them is cut and mended.
 func TestRegions(t *testing.T) {
+	tier.Accept(t, tier.Root)
 	t.Parallel()
 	w := newWorld(t)
 	w.federate()

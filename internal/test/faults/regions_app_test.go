@@ -14,6 +14,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/join"
@@ -131,6 +132,7 @@ func (s *spread) settled() {
 
 // TestOneAppInThreeRegions takes a job with a loaded image through good, bad and interrupted rollouts, and fails its service over.
 func TestOneAppInThreeRegions(t *testing.T) {
+	tier.Accept(t, tier.Root)
 	t.Parallel()
 	s := newSpread(t)
 	s.oneLogin()

@@ -15,13 +15,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/images"
 )
 
-var (
-	registrySuite = flag.String("registry-suite", "", "the program of the distribution specification's conformance tests")
-	pushMB        = flag.Int("push-mb", 1024, "the size of the image that BenchmarkPush pushes")
-)
+var pushMB = flag.Int("push-mb", 1024, "the size of the image that BenchmarkPush pushes")
 
 // outside returns a command that runs beside the machines, and knows and trusts the registry's host name.
 func (s *registrySite) outside(script string, args ...string) *exec.Cmd {
@@ -45,15 +43,14 @@ func (s *registrySite) runOutside(script string, args ...string) string {
 
 // TestRegistryClients has the specification's tests, skopeo and podman use the registry's route.
 func TestRegistryClients(t *testing.T) {
-	if *registrySuite == "" {
-		t.Skip("needs -registry-suite")
-	}
+	tier.Accept(t, tier.Root, "skopeo", "podman")
+	suite := must(tier.Command("go", "-C", "compat/registry", "tool", "-n", "conformance").Output())
 	program := guestProgram(t)
 	s := newRegistrySite(t, 3)
 	// The specification leaves SHA-512 and the deletion of blobs to the registry.
 	out := s.runOutside(`OCI_REGISTRY=$HOST OCI_REPO1=staging/one OCI_REPO2=staging/two OCI_USERNAME=ci OCI_PASSWORD=$TOKEN OCI_DATA_SHA512=false `+
 		`OCI_API_BLOBS_DELETE=false OCI_API_BLOBS_UPLOAD_CANCEL=true OCI_API_BLOBS_DIGEST_HEADER=true OCI_API_MANIFESTS_DIGEST_HEADER=true "$1"`,
-		*registrySuite)
+		strings.TrimSpace(string(suite)))
 	_, result, passed := strings.Cut(out, "OCI Conformance Result: Pass")
 	if !passed {
 		t.Fatal(out)

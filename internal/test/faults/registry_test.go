@@ -15,6 +15,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/join"
 )
@@ -175,6 +176,7 @@ func (s *registrySite) expectNoUploads() {
 }
 
 func TestRegistry(t *testing.T) {
+	tier.CI(t)
 	program := guestProgram(t)
 	s := newRegistrySite(t, 3)
 	tokens := map[string]string{"staging": s.teamToken("staging"), "production": s.teamToken("production")}
@@ -264,6 +266,7 @@ func (s *registrySite) refusesBadUploads(c registryClient) {
 }
 
 func TestPushedImageOutlivesAllMachines(t *testing.T) {
+	tier.Accept(t, tier.Root)
 	program, old, next := twoSites(t)
 	old.Await("the node is ready", Patience, func() error { return old.server.Nodes(1) })
 	roots := x509.NewCertPool()

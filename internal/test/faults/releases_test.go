@@ -2,7 +2,6 @@ package faults
 
 import (
 	"bytes"
-	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -16,17 +15,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/standing"
 )
-
-var withWrk = flag.Bool("wrk", false, "TestReleases also loads the site with wrk, and TestWatchedReleases runs")
 
 const siteImage = "localhost/site:1"
 
 // newReleasedShop runs a site of one instance on three machines.
 func newReleasedShop(t testing.TB) *shop {
-	s := newEmptyShop(t)
+	s := newEmptyShop(t, OnlyIPv4)
 	program := buildGuest(t, "sh")
 	s.must(WriteImage(program+".tar", siteImage, program))
 	s.cli("image", "load", program+".tar")
@@ -102,6 +100,16 @@ func (s *shop) loadWithWrk(mayFail bool) (stop func()) {
 
 // TestReleases takes a site of one instance through every kind of release, and kills the leader during each.
 func TestReleases(t *testing.T) {
+	tier.CI(t)
+	testReleases(t, false)
+}
+
+func TestReleasesAtScale(t *testing.T) {
+	tier.Rotating(t, tier.Root, "wrk")
+	testReleases(t, true)
+}
+
+func testReleases(t *testing.T, withWrk bool) {
 	t.Parallel()
 	s := newReleasedShop(t)
 	var migrations atomic.Int32
@@ -130,7 +138,7 @@ func TestReleases(t *testing.T) {
 	}
 	roots := s.ingressAuthority()
 	s.served(roots, "https://web.test/")
-	if *withWrk {
+	if withWrk {
 		defer s.loadWithWrk(false)()
 	}
 	s.visitDuring(roots, func() {
@@ -165,9 +173,7 @@ func TestReleases(t *testing.T) {
 
 // TestWatchedReleases lets releases go bad after they are live, under load.
 func TestWatchedReleases(t *testing.T) {
-	if !*withWrk {
-		t.Skip("it takes minutes: run it with -wrk")
-	}
+	tier.Accept(t, tier.Root, "wrk")
 	s := newReleasedShop(t)
 	defer s.loadWithWrk(true)()
 	fails := func(version string, texts ...string) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/join"
 )
@@ -100,6 +101,7 @@ func (r *repairs) runDatabase() {
 }
 
 func TestRepairs(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	r := newRepairs(t)
 
@@ -195,6 +197,7 @@ func (r *repairs) losesTheServer(t *testing.T) {
 
 // After a restart without a leader, a server's state is older than its log.
 func TestTokensWithoutLeader(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := NewSite(t, Loopback)
 	const conf = "acl { enabled = true }\nserver {\n enabled = true\n bootstrap_expect = 2\n retry_join = [%q]\n}\n"

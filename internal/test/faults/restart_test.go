@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -29,6 +30,7 @@ const waitGo = `while ! test -e $NOMAD_TASK_DIR/go; do sleep 0.02; done; exit 7`
 // keeps its process and is managed again soon; a task that exited 7 meanwhile
 // reports 7; nothing is left at the end.
 func TestKill(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s, a := single(t)
 	for _, d := range taskDrivers() {
@@ -140,6 +142,7 @@ func (a *Agent) manages(job string) error {
 
 // TestTerm: SIGTERM and a restart of the agent leave tasks alone.
 func TestTerm(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s, a := single(t)
 	for _, d := range taskDrivers() {
@@ -166,6 +169,7 @@ func TestTerm(t *testing.T) {
 // TestStateLost: the client's state file is deleted while the agent is down. What
 // runs is found again and kept, unless it was stopped meanwhile.
 func TestStateLost(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := NewSite(t, Loopback)
 	server := s.Agent("server", serverOnly)
@@ -213,6 +217,7 @@ func TestStateLost(t *testing.T) {
 
 // TestDevLeavesNothing: Ctrl-C ends a dev agent and everything it made.
 func TestDevLeavesNothing(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := NewSite(t, Loopback)
 	a := s.Agent("dev", "# data_dir is made by -dev\n")
@@ -253,6 +258,7 @@ func TestDevLeavesNothing(t *testing.T) {
 
 // TestEndedWhileStarting: SIGTERM at any moment of its start ends an agent.
 func TestEndedWhileStarting(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s, a := single(t)
 	a.Signal(syscall.SIGTERM)
@@ -276,6 +282,7 @@ func TestEndedWhileStarting(t *testing.T) {
 // TestFoundedAnew: the only server loses its data, and is founded anew while its clients run on. Their
 // tasks keep their processes until a snapshot is restored there, and obey it then.
 func TestFoundedAnew(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := NewSite(t, Loopback)
 	server := s.Agent("server", "server {\n enabled = true\n bootstrap_expect = 1\n}\n")
@@ -315,6 +322,7 @@ func TestFoundedAnew(t *testing.T) {
 // TestCopiedClient: a machine is cloned while its client runs. The clone does not start, also
 // while the first one is away for a moment, and nothing runs twice.
 func TestCopiedClient(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := NewSite(t, Loopback)
 	server := s.Agent("server", "server {\n enabled = true\n bootstrap_expect = 1\n}\n")

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -30,6 +31,7 @@ func awaitOutput(s *Site, a *Agent, want string, args ...string) {
 // when that is replaced, the leader is new and the node has lost its state file. A revert heals it,
 // and a good value reaches all.
 func TestVariableRollout(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s, a := single(t)
 	job := s.Script("web", model.JobTypeService, "raw_exec", 3, `sleep 0.2; test "$V" != typo && `+Forever)
@@ -107,9 +109,7 @@ func TestVariableRollout(t *testing.T) {
 
 // TestMistypedTag: the only instance of a job survives an update to an image that does not exist.
 func TestMistypedTag(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("containers need root")
-	}
+	tier.CI(t, tier.Root)
 	t.Parallel()
 	registry := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/v2/" {
@@ -138,6 +138,7 @@ func TestMistypedTag(t *testing.T) {
 
 // TestNewAddress: a running client is renumbered. Its ports follow, and its task goes on.
 func TestNewAddress(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := NewSite(t, Namespaces)
 	server := s.Agent("server", serverOnly)

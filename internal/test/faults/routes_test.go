@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -19,9 +18,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
-)
 
-var routeUpgrades = flag.Int("route-upgrades", 1, "how often TestRoutes upgrades every agent under load")
+	"github.com/steppe-project/steppe/internal/test/tier"
+)
 
 // The instances end at their signal without finishing anything, so only the ingress can save their requests.
 // Each version listens on another port.
@@ -145,8 +144,18 @@ func (s *shop) served(roots *x509.CertPool, url string) {
 // TestRoutes is the life of a route: its visitors notice no update of its job, no change of other routes, and no
 // upgrade or loss of the agents.
 func TestRoutes(t *testing.T) {
+	tier.CI(t)
+	testRoutes(t, OnlyIPv4, 1)
+}
+
+func TestRoutesAtScale(t *testing.T) {
+	tier.Rotating(t, tier.Root)
+	testRoutes(t, OnlyIPv4, 10)
+}
+
+func testRoutes(t *testing.T, families Families, upgrades int) {
 	t.Parallel()
-	s := newEmptyShop(t)
+	s := newEmptyShop(t, families)
 	if pids := s.proxies(); len(pids) > 0 {
 		t.Errorf("proxies without a route: %v", pids)
 	}
@@ -164,7 +173,7 @@ func TestRoutes(t *testing.T) {
 		s.run(fmt.Sprintf(routedJob, "web", 2, 1, `"web.test"`))
 		s.run(fmt.Sprintf(routedJob, "chat", 1, 0, `["chat.test", "talk.test"]`))
 		s.served(roots, "https://talk.test/")
-		for round := range *routeUpgrades {
+		for round := range upgrades {
 			for _, a := range s.nodes {
 				a.Signal(syscall.SIGTERM)
 				a.Use(builds[round%2])

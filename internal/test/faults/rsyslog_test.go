@@ -2,7 +2,6 @@ package faults
 
 import (
 	"bufio"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -12,10 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
-
-var rsyslogLines = flag.Int("rsyslog-lines", 0, "run TestRsyslog with this many lines; it needs Debian's rsyslog")
 
 const rsyslogConf = `module(load="imtcp")
 input(type="imtcp" address="127.0.0.1" port="514")
@@ -89,10 +87,8 @@ func (r *rsyslog) has(n int) error {
 // TestRsyslog: every line arrives, although the agent is killed, rsyslog is restarted, and rsyslog hangs with unread
 // lines and is killed. The task writes for about 40 seconds, so that each fault meets confirmed and unconfirmed lines.
 func TestRsyslog(t *testing.T) {
-	total := *rsyslogLines
-	if total == 0 {
-		t.Skip("make accept runs it, with -rsyslog-lines")
-	}
+	tier.Rotating(t, tier.Root, "rsyslog")
+	const total = 1_000_000
 	s := NewSite(t, Namespaces)
 	a := s.Agent("one", strings.Replace(bothRoles, options, options+`logs { ship = "syslog+tcp://127.0.0.1" }`+"\n", 1))
 	r := &rsyslog{t: t, near: a, dir: t.TempDir(), seen: map[int]bool{}}

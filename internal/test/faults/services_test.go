@@ -3,7 +3,6 @@ package faults
 import (
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"maps"
@@ -20,13 +19,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
-)
-
-var (
-	serviceLoad  = flag.Duration("service-load", 0, "how long TestServices goes on updating under load; 0 = one update")
-	serviceKills = flag.Int("service-kills", 1, "how many servers, agents and machines TestServices kills")
 )
 
 const webImage = "localhost/web:1"
@@ -108,8 +103,8 @@ type shop struct {
 }
 
 // newEmptyShop starts the machines, and gives them the image.
-func newEmptyShop(t testing.TB) *shop {
-	s := newClosedShop(t)
+func newEmptyShop(t testing.TB, families Families) *shop {
+	s := newClosedShop(t, families)
 	s.open()
 	return s
 }
@@ -124,17 +119,15 @@ func buildGuest(t testing.TB, name string) string {
 
 func buildProgram(t testing.TB, dir string) string {
 	program := filepath.Join(t.TempDir(), filepath.Base(dir))
-	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", program, dir)
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	if err := BuildStatic(program, dir); err != nil {
+		t.Fatal(err)
 	}
 	return program
 }
 
 // newClosedShop configures the machines, and starts none.
-func newClosedShop(t testing.TB) *shop {
-	s := &shop{Site: newSite(t, Namespaces, Families(*families))}
+func newClosedShop(t testing.TB, families Families) *shop {
+	s := &shop{Site: newSite(t, Namespaces, families)}
 	s.http = &http.Client{Transport: &http.Transport{DialContext: s.dial, DisableKeepAlives: true}}
 	s.program = buildGuest(t, "web")
 	for i := range 3 {
@@ -156,8 +149,8 @@ func (s *shop) open() {
 	})
 }
 
-func newShop(t testing.TB) *shop {
-	s := newEmptyShop(t)
+func newShop(t testing.TB, families Families) *shop {
+	s := newEmptyShop(t, families)
 	s.run(fmt.Sprintf(probeJob, s.program))
 	s.update()
 	s.agreed(s.nodes, 2)
@@ -385,14 +378,24 @@ func (s *shop) kill(round int, dice *rand.Rand) {
 // TestServices is the life of a service: its clients notice no update and no restart of an
 // agent, reach only what is healthy, and never see another address.
 func TestServices(t *testing.T) {
+	tier.CI(t)
+	testServices(t, OnlyIPv4, 0, 1)
+}
+
+func TestServicesAtScale(t *testing.T) {
+	tier.Rotating(t, tier.Root)
+	testServices(t, OnlyIPv4, 30*time.Second, 20)
+}
+
+func testServices(t *testing.T, families Families, load time.Duration, kills int) {
 	t.Parallel()
-	s := newShop(t)
+	s := newShop(t, families)
 	address := s.address()
 	builds := []string{filepath.Join(s.dir, "next"), Binary} // another file is another build: its plugins are replaced
 	s.must(exec.Command("cp", Binary, builds[0]).Run())
 	s.deployed()
 	s.underLoad(func() {
-		for end, first := time.Now().Add(*serviceLoad), true; first || time.Now().Before(end); first = false {
+		for end, first := time.Now().Add(load), true; first || time.Now().Before(end); first = false {
 			s.update()
 			for _, a := range s.nodes {
 				a.Signal(syscall.SIGTERM)
@@ -409,7 +412,7 @@ func TestServices(t *testing.T) {
 	t.Logf("flushed rules were back after %v", s.flush())
 	s.nodePorts()
 	dice := rand.New(rand.NewPCG(1, 2))
-	for round := range *serviceKills {
+	for round := range kills {
 		s.kill(round, dice)
 	}
 	drained, snapshot := s.hosting().Name, filepath.Join(s.dir, "snapshot")
@@ -435,7 +438,7 @@ func TestServices(t *testing.T) {
 // BenchmarkServices times what TestServices awaits, beside 500 services of 3 endpoints. Each
 // time includes the 144 requests that show it.
 func BenchmarkServices(b *testing.B) {
-	s := newShop(b)
+	s := newShop(b, OnlyIPv4)
 	for j := range 10 {
 		job := s.Script(fmt.Sprint("many", j), model.JobTypeSystem, "raw_exec", 1, Forever)
 		for i := range 50 {

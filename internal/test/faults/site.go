@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/internal/netns"
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 // Kind says how a site's agents are networked.
@@ -60,9 +61,6 @@ func NewSite(t testing.TB, kind Kind) *Site {
 
 func newSite(t testing.TB, kind Kind, families Families) *Site {
 	t.Helper()
-	if families != OnlyIPv4 && families != OnlyIPv6 && families != Both {
-		t.Fatalf("-families is 4, 6 or both, not %q", families)
-	}
 	var noise [3 + 32]byte
 	if _, err := rand.Read(noise[:]); err != nil {
 		t.Fatal(err)
@@ -94,20 +92,15 @@ func (s *Site) Dir() string { return s.dir }
 func (s *Site) Await(what string, patience time.Duration, check func() error) time.Duration {
 	s.t.Helper()
 	start := time.Now()
-	for {
-		err := check()
-		if err == nil {
+	var err error
+	for range Attempts(patience) {
+		if err = check(); err == nil {
 			return time.Since(start)
 		}
-		if time.Since(start) > patience {
-			s.t.Fatalf("%s: not within %v: %v\n%s", what, patience, err, s.logs())
-		}
-		time.Sleep(pollEvery)
 	}
+	s.t.Fatalf("%s: not within %v: %v\n%s", what, patience, err, s.logs())
+	return 0
 }
-
-// pollEvery is the polling interval of Await.
-const pollEvery = 20 * time.Millisecond
 
 // logs returns the tail of every agent's log.
 func (s *Site) logs() string {
@@ -135,9 +128,7 @@ const subnet = "10.213.77."
 // makeHub makes the namespace that holds the bridge, or skips the test.
 func (s *Site) makeHub() {
 	s.t.Helper()
-	if os.Geteuid() != 0 {
-		s.t.Skip("network namespaces need root")
-	}
+	tier.Needs(s.t, tier.Root)
 	hub := s.space("hub")
 	if err := s.ip("netns", "add", hub); err != nil {
 		s.t.Skipf("no network namespaces here: %v", err)

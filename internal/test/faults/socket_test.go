@@ -3,25 +3,22 @@ package faults
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
 // TestTaskSocket asks secrets/api.sock and the Kubernetes API from inside tasks whose directories have long paths.
 func TestTaskSocket(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s, a := single(t)
-	program := filepath.Join(t.TempDir(), "caller")
-	build := exec.Command("go", "build", "-ldflags=-s", "-o", program, "./testdata/caller")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil || WriteImage(program+".tar", "localhost/caller:1", program) != nil {
-		t.Fatalf("no image: %v\n%s", err, out)
-	}
+	program := buildGuest(t, "caller")
+	must(0, WriteImage(program+".tar", "localhost/caller:1", program))
 	commands := map[string]string{"raw_exec": program}
 	if os.Geteuid() == 0 {
 		commands["docker"] = "caller"

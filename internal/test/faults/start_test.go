@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 // nobody is the user without rights.
@@ -13,6 +15,7 @@ const nobody = 65534
 
 // TestRefusals: agents that cannot start say why and what to do.
 func TestRefusals(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s, first := single(t)
 	other := s.Agent("other", bothRoles+"ports {\n wan = 4649\n}\n") // a port that nobody asked for stops no agent

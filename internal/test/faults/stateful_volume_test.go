@@ -6,12 +6,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
 // TestTiedDatabaseOutlivesTheServers takes the 30 seconds of the default fence, which no setting can shorten: a time
 // of the job's own always applies.
 func TestTiedDatabaseOutlivesTheServers(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := NewSite(t, Namespaces)
 	server := s.Agent("server", serverOnly)

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -35,12 +35,8 @@ func passwordJob(s *Site, id, driver, script string) (*model.Job, *model.Task) {
 
 // passwordContainers start as root and drop it, or start as another user.
 func passwordContainers(t *testing.T, s *Site, a *Agent) (jobs []string) {
-	program := filepath.Join(t.TempDir(), "secret")
-	build := exec.Command("go", "build", "-ldflags=-s", "-o", program, "./testdata/secret")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil || WriteImage(program+".tar", "localhost/secret:1", program) != nil {
-		t.Fatalf("no image: %v\n%s", err, out)
-	}
+	program := buildGuest(t, "secret")
+	must(0, WriteImage(program+".tar", "localhost/secret:1", program))
 	s.Await("the image is loaded", Patience, func() error { _, err := a.CLI("image", "load", program+".tar"); return err })
 	for user, perms := range map[string]string{"": "644", "1234": "400"} {
 		job, task := passwordJob(s, "container"+user, "docker", "")
@@ -56,6 +52,7 @@ func passwordContainers(t *testing.T, s *Site, a *Agent) (jobs []string) {
 }
 
 func TestTemplates(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s, a := single(t)
 	jobs := taskDrivers()

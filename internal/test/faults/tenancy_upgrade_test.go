@@ -6,26 +6,37 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/feature"
 )
 
 // TestRightsAfterUpgrade has a released version store two teams. Each must keep its own data and no other: after an upgrade, after
 // a restore of that version's snapshot, and on a new cluster from its backup.
 func TestRightsAfterUpgrade(t *testing.T) {
-	if PreviousVersion() == FirstRelease {
-		t.Skip("set STEPPE_PREVIOUS to a version that has access control")
+	tier.Accept(t, tier.Root)
+	testRightsAfterUpgrade(t, LastVersion(t))
+}
+
+func TestRightsAfterUpgradeFromOlderVersions(t *testing.T) {
+	tier.Rotating(t, tier.Root)
+	versions := Versions(t)
+	for _, version := range versions[1 : len(versions)-1] { // the first has no access control
+		t.Run(version, func(t *testing.T) { testRightsAfterUpgrade(t, version) })
 	}
+}
+
+func testRightsAfterUpgrade(t *testing.T, version string) {
 	old, next := newMachines(t), newMachines(t)
 	credentials := []string{"AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=secret", "AWS_REGION=here", "AWS_ENDPOINT_URL=" + fakeS3(t)}
 	old.environment, next.environment = credentials, credentials
 	a := old.all[0]
-	a.Use(Previous(t))
+	a.Use(Released(t, version))
 	old.init(a)
 	tokens := map[string]string{"red": old.addTeam("red"), "blue": old.addTeam("blue")}
 	old.runDatabase()
 	snapshot, keyFile := filepath.Join(old.dir, "old.snap"), filepath.Join(old.dir, "backup.key")
 	a.succeeds("operator", "snapshot", "save", snapshot)
-	hasBackups := PreviousVersion() != "0.1.1"
+	hasBackups := version != "0.1.1"
 	if hasBackups {
 		must(0, os.WriteFile(keyFile, []byte(printedKey(a.succeeds("backup", "init", bucket))), 0o600))
 		a.succeeds("backup", "run")

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 // signer is a certificate authority of a test, with its files in a directory.
@@ -145,6 +146,7 @@ func encrypted(t *testing.T) (*Site, *signer, *Agent, *Agent) {
 // TestTLS: agents and callers with certificates work together, those without are
 // refused in words.
 func TestTLS(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s, ca, server, client := encrypted(t)
 	says := func(what string, a *Agent, env, args []string, words ...string) {
@@ -209,6 +211,7 @@ func TestTLS(t *testing.T) {
 // TestCertificatesAreReloaded: SIGHUP has an agent use the certificates that are
 // there now; without one it can read it keeps those it has.
 func TestCertificatesAreReloaded(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s, ca, server, client := encrypted(t)
 	serial := func(a *Agent) string {

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"flag"
 	"fmt"
 	"maps"
 	"net"
@@ -25,13 +24,12 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/authority"
 	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/join"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/rotation"
 )
-
-var rotationLoad = flag.Bool("rotation-load", false, "run TestRotationUnderLoad, which also kills the leader in each step")
 
 // podJob has what an operator's pod has, and a template that restarts it if its variable changes.
 const podJob = `job "pod" {
@@ -193,6 +191,7 @@ func (r *rotating) awaitDown(a *Agent) {
 }
 
 func TestRotation(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := &shop{Site: NewSite(t, Namespaces)}
 	for i := range 3 {
@@ -299,10 +298,8 @@ func (r *rotating) killingLeaders(args ...string) (out string) {
 }
 
 func TestRotationUnderLoad(t *testing.T) {
-	if !*rotationLoad {
-		t.Skip("needs -rotation-load")
-	}
-	s := newShop(t)
+	tier.Accept(t, tier.Root)
+	s := newShop(t, OnlyIPv4)
 	n1, n2, n3 := s.nodes[0], s.nodes[1], s.nodes[2]
 	s.deployed()
 	s.cli("network", "enable", "-range", networkRange)

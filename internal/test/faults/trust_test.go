@@ -25,6 +25,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/join"
 )
@@ -79,6 +80,7 @@ func (c secured) logged(a *Agent, words string) {
 }
 
 func TestInitAndJoin(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	s := NewSite(t, Loopback)
 	c := secured{Site: s, server: s.Agent("server", "")}

@@ -8,19 +8,25 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/join"
 )
 
-// TestWayBackFromAnUpgrade follows the manual's page. The older version is the commit that STEPPE_PREVIOUS names, or
-// else this binary without its newest feature level.
+// TestWayBackFromAnUpgrade follows the manual's page. The older version is this binary without its newest feature level.
 func TestWayBackFromAnUpgrade(t *testing.T) {
+	tier.CI(t)
+	testWayBackFromAnUpgrade(t, Binary, fmt.Sprint("STEPPE_FAULTS_FEATURE_LEVEL=", int(feature.Newest)-1))
+}
+
+func TestWayBackFromAnUpgradeToARelease(t *testing.T) {
+	tier.Rotating(t, tier.Root)
+	testWayBackFromAnUpgrade(t, Released(t, "0.2.0"))
+}
+
+func testWayBackFromAnUpgrade(t *testing.T, older string, olderLevel ...string) {
 	t.Parallel()
 	r := newEmptyRepairs(t)
-	older, olderLevel := Binary, []string{fmt.Sprint("STEPPE_FAULTS_FEATURE_LEVEL=", int(feature.Newest)-1)}
-	if os.Getenv("STEPPE_PREVIOUS") != "" {
-		older, olderLevel = Previous(t), nil
-	}
 	installOlder := func() {
 		r.server.Use(older)
 		r.machine.Use(older)

@@ -16,12 +16,13 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 )
 
 var (
-	yearSeeds = flag.Uint64("year-seeds", 0, "run TestYear with so many seeds; each takes some minutes")
+	yearSeeds = flag.Uint64("year-seeds", 1, "run TestYear with so many seeds; each takes some minutes")
 	yearFrom  = flag.Uint64("year-from", 1, "the first seed of TestYear")
 )
 
@@ -84,13 +85,8 @@ type year struct {
 // TestYear checks after each event that everything which was made and not deleted is there and works. With
 // STEPPE_PREVIOUS, the applications are installed under that commit, and the year begins with an upgrade.
 func TestYear(t *testing.T) {
-	if *yearSeeds == 0 || *kubeTools == "" {
-		t.Skip("run make year")
-	}
-	first := Binary
-	if os.Getenv("STEPPE_PREVIOUS") != "" {
-		first = Previous(t)
-	}
+	tier.Accept(t, tier.Root)
+	first := Released(t, LastVersion(t))
 	program := buildGuest(t, "ledger")
 	for seed := *yearFrom; seed < *yearFrom+*yearSeeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -9,16 +9,23 @@ trap 'rm -rf --one-file-system "$work"' EXIT
 chmod 755 "$work"
 
 # debian DIR OPTION...: a Debian system in DIR, of this machine's release and from its sources.
-# Elsewhere it is the stable release, from mmdebstrap's own default.
+# Elsewhere it is the stable release, from mmdebstrap's own default. Each system is made once, and kept for a month.
 debian() {
-  local dir=$1 release=stable sources=()
+  local dir=$1 release=stable sources=() kept
   shift
   if [ "$(. /etc/os-release && echo "$ID")" = debian ]; then
     release=$(. /etc/os-release && echo "$VERSION_CODENAME")
     mapfile -t sources < <(ls /etc/apt/sources.list.d/debian.sources /etc/apt/sources.list 2>/dev/null | head -n 1)
   fi
-  unshare --mount mmdebstrap --quiet --mode=root --dpkgopt=force-unsafe-io "$@" "$release" "$dir" "${sources[@]}" >"$work/debian.log" 2>&1 ||
-    { cat "$work/debian.log" >&2; return 1; }
+  kept=${XDG_CACHE_HOME:-$HOME/.cache}/steppe/debian/$(sha256sum <<<"$release $*" | cut -c1-16).tar
+  mkdir -p "${kept%/*}" "$dir"
+  find "${kept%/*}" -type f -mtime +30 -delete
+  if [ ! -e "$kept" ]; then
+    unshare --mount mmdebstrap --quiet --mode=root --format=tar --dpkgopt=force-unsafe-io "$@" "$release" "$kept.$$" "${sources[@]}" >"$work/debian.log" 2>&1 ||
+      { cat "$work/debian.log" >&2; return 1; }
+    mv "$kept.$$" "$kept"
+  fi
+  tar -C "$dir" --numeric-owner --xattrs --xattrs-include='*' -xf "$kept"
 }
 
 # boot SECONDS QEMU OPTION...: runs a machine without a way out, and succeeds if it prints "vm: all passed".

@@ -6,8 +6,7 @@ set -euo pipefail
 debian_server server-guest.sh
 
 echo "vm: building the shop's images"
-debian "$work/shop" --architectures=amd64 --variant=essential --include=nginx-light,redis-server,postgresql,busybox
-./internal/test/vm/shop-images.sh "$work/shop" "$files/images.tar"
+./internal/test/vm/shop-images.sh "$files/images.tar"
 
 cp internal/test/vm/usage-guest.sh "$files/"
 boot_server 1700

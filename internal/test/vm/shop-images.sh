@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# shop-images.sh ROOT FILE: an archive with the four images of examples/shop, as docker save writes
-# it. They share one layer: ROOT, a Debian system with nginx, redis, postgresql and busybox.
+# shop-images.sh FILE: an archive with the four images of examples/shop, as docker save writes
+# it. They share one layer: a Debian system with nginx, redis, postgresql and busybox.
 set -euo pipefail
-root=$1 file=$2
-work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
+file=$(realpath "$1")
+. "$(dirname "$0")/common.sh"
+./internal/tools/setup/setup.sh mmdebstrap
+root=$work/shop
+debian "$root" --architectures=amd64 --variant=essential --include=nginx-light,redis-server,postgresql,busybox
 
 rm -rf "$root"/usr/share/{doc,man,locale} "$root"/var/lib/postgresql/* "$root"/usr/lib/*/lib{LLVM,z3}* "$root"/usr/lib/postgresql/*/lib/{bitcode,llvmjit*}
 sed -i 's,/var/www/html,/usr/share/nginx/html,' "$root/etc/nginx/sites-available/default"

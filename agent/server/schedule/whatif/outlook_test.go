@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/schedule/whatif"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/loss"
 	"github.com/steppe-project/steppe/sim/workload"
@@ -94,10 +95,8 @@ func loseOne(t *testing.T, seed uint64, nodes, which int) (up, down int) {
 }
 
 func TestWhatIsPredictedToStayUpDoes(t *testing.T) {
+	tier.CI(t)
 	seeds, allUp, allDown := uint64(100), 0, 0
-	if testing.Short() {
-		seeds = 10
-	}
 	for seed := range seeds {
 		nodes := 2 + int(seed%3)
 		for which := range nodes {

@@ -5,11 +5,13 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 )
 
 func TestSizeIsCheckedBeforeTheWork(t *testing.T) {
+	tier.CI(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, nodes := small(t, 2)
 		defer c.stop()

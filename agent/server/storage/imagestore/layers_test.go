@@ -22,6 +22,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/container/image"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/internal/test/imagetest"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/copies"
 	"github.com/steppe-project/steppe/model/feature"
@@ -150,6 +151,7 @@ func TestSingleNodeKeepsNothing(t *testing.T) {
 }
 
 func TestFailingPeerCostsOnlyTime(t *testing.T) {
+	tier.CI(t)
 	for name, fault := range map[string]func(ctx context.Context, w msg.ImagePartWriter, size int) error{
 		"dies": func(_ context.Context, w msg.ImagePartWriter, _ int) error {
 			return errors.Join(zeros(w, 9), errors.New("gone"))
@@ -160,9 +162,6 @@ func TestFailingPeerCostsOnlyTime(t *testing.T) {
 		"hangs":       func(ctx context.Context, _ msg.ImagePartWriter, _ int) error { <-ctx.Done(); return nil },
 	} {
 		t.Run(name, func(t *testing.T) {
-			if name == "hangs" && testing.Short() {
-				t.Skip("it waits for a timeout")
-			}
 			t.Parallel()
 			s := newSwarm(t, "bad", "a", "b", "c")
 			s.peers["bad"].fault = func(ctx context.Context, w msg.ImagePartWriter) error { return fault(ctx, w, len(s.layer)) }

@@ -1,0 +1,82 @@
+package suites
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path"
+	"strings"
+	"testing"
+
+	"github.com/steppe-project/steppe/internal/test/tier"
+)
+
+// A release needs a result of CI too.
+func TestCI(t *testing.T) {
+	tier.Accept(t, tier.Root)
+	tier.Run(t, "env", "SEED=1", ".ci/run")
+}
+
+func TestRaces(t *testing.T) {
+	tier.Accept(t, tier.Root)
+	tier.Run(t, "make", "race")
+}
+
+func TestShimUnderSanitizers(t *testing.T) {
+	tier.Accept(t, tier.Root)
+	tier.Run(t, "internal/tools/check/sanitize.sh")
+}
+
+func TestSimulator(t *testing.T) {
+	tier.Accept(t)
+	tier.Run(t, "make", "sim", "SEEDS=200", fmt.Sprint("FROM=", tier.Seed(t)))
+}
+
+func TestSimulatorAtScale(t *testing.T) {
+	tier.Rotating(t)
+	tier.Run(t, "make", "sim", "SEEDS=1000", fmt.Sprint("FROM=", tier.Seed(t)))
+}
+
+func TestPropertiesOfTheCore(t *testing.T) {
+	tier.Accept(t)
+	properties(t, "fsm", "sched")
+}
+
+func TestPropertiesAtScale(t *testing.T) {
+	tier.Rotating(t)
+	properties(t, ":!fsm", ":!sched")
+}
+
+// properties gives 2,000 cases to each property test within these paths.
+func properties(t *testing.T, paths ...string) {
+	args := []string{"env", "RAPID_CHECKS=2000", fmt.Sprint("RAPID_SEED=", tier.Seed(t)), "bin/runtests", "go", "-count=1", "-timeout=2h", "-run=."}
+	for _, match := range grep(t, `^\s"pgregory.net/rapid"`, paths...) {
+		args = append(args, match.dir)
+	}
+	tier.Run(t, args...)
+}
+
+func TestFuzzers(t *testing.T) {
+	tier.Rotating(t)
+	for _, match := range grep(t, `^func Fuzz\w+`, "*_test.go") {
+		name := strings.TrimPrefix(match.text, "func ")
+		t.Run(path.Join(match.dir, name), func(t *testing.T) {
+			tier.Run(t, "go", "test", "-vet=off", "-run=^$", "-fuzz=^"+name+"$", "-fuzztime="+cmp.Or(os.Getenv("FUZZTIME"), "20s"), match.dir)
+		})
+	}
+}
+
+type match struct{ dir, text string }
+
+// grep fails if the checkout has no match.
+func grep(t *testing.T, pattern string, paths ...string) (matches []match) {
+	out, err := tier.Command(append([]string{"git", "grep", "--no-line-number", "-oE", pattern, "--"}, paths...)...).Output()
+	if err != nil {
+		t.Fatalf("git grep %s: %v", pattern, err)
+	}
+	for line := range strings.Lines(string(out)) {
+		file, text, _ := strings.Cut(strings.TrimSpace(line), ":")
+		matches = append(matches, match{"./" + path.Dir(file), text})
+	}
+	return matches
+}
