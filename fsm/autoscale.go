@@ -79,22 +79,22 @@ func (x *tx) shrinkDeployment(d *model.Deployment, job *model.Job) bool {
 // instance that cannot be placed would fail the deployment and revert a good version. Instances placed with the old version, as
 // happens while canaries await promotion, count too, because they will be replaced.
 func (p *planApply) growDeployment(g *model.PlanGroup) {
-	job := p.Job(p.plan.Namespace, p.plan.JobID)
+	job := p.tx.Job(p.plan.Namespace, p.plan.JobID)
 	if !job.Group(g.TaskGroup).Autoscaled() {
 		return
 	}
-	d := p.currentDeployment(job)
+	d := p.tx.currentDeployment(job)
 	if !d.Active() {
 		return
 	}
 	placed := 0
 	for _, pl := range g.Placements {
-		if p.Alloc(pl.ID) != nil {
+		if p.tx.Alloc(pl.ID) != nil {
 			placed = max(placed, pl.Index+1)
 		}
 	}
 	count := min(placed, job.Group(g.TaskGroup).Count)
-	size := p.deploymentSize(withCount(job, g.TaskGroup, count), g.TaskGroup)
+	size := p.tx.deploymentSize(withCount(job, g.TaskGroup, count), g.TaskGroup)
 	if s := d.TaskGroups[g.TaskGroup]; s != nil && size > s.DesiredTotal {
 		s = p.tally.row(d.ID).TaskGroups[g.TaskGroup]
 		s.DesiredTotal = max(s.DesiredTotal, size)

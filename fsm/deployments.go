@@ -289,7 +289,7 @@ func (c *AllocHealth) apply(x *tx) (result, error) {
 // tally accumulates the effect of allocation changes on their deployments' counts, so that a command writes each
 // deployment only once.
 type tally struct {
-	*tx
+	tx   *tx
 	rows []*model.Deployment
 }
 
@@ -300,7 +300,7 @@ func (t *tally) row(id string) *model.Deployment {
 			return d
 		}
 	}
-	d := t.Deployment(id)
+	d := t.tx.Deployment(id)
 	if !d.Active() {
 		return nil
 	}
@@ -315,7 +315,7 @@ func (t *tally) count(before, after *model.Allocation) {
 		return
 	}
 	if d := t.row(after.DeploymentID); d != nil {
-		d.CountAlloc(before, after, t.now(), t.index)
+		d.CountAlloc(before, after, t.tx.now(), t.tx.index)
 	}
 }
 
@@ -323,6 +323,6 @@ func (t *tally) count(before, after *model.Allocation) {
 func (t *tally) put() {
 	slices.SortFunc(t.rows, func(a, b *model.Deployment) int { return strings.Compare(a.ID, b.ID) })
 	for _, d := range t.rows {
-		t.putDeployment(d)
+		t.tx.putDeployment(d)
 	}
 }

@@ -43,8 +43,8 @@ func (f Follow) Merge(scratch *state.Store) error {
 	f.Begin.Config.Recovery.Following = &following
 
 	r := &rewinder{Rewind: Rewind{Live: f.Live, Time: f.Time}, tx: &tx{Txn: scratch.Begin(index), index: index, time: f.Time}, saved: saved}
-	err := r.Do(func() error { return r.follow(f) })
-	r.Publish()
+	err := r.tx.Do(func() error { return r.follow(f) })
+	r.tx.Publish()
 	state.KeepAccess(scratch, f.Live)
 	for _, accessor := range following.Tokens {
 		state.KeepToken(scratch, f.Live, accessor)
@@ -63,49 +63,49 @@ func ownTokens(live *state.Snapshot, f *backup.Following) (accessors []string) {
 }
 
 func (r *rewinder) follow(f Follow) error {
-	r.Put(r.Live.Feature())
-	r.clear(state.TableBackupConfig)
+	r.tx.Put(r.Live.Feature())
+	r.tx.clear(state.TableBackupConfig)
 	f.Begin.Config.CreateIndex, f.Begin.Config.ModifyIndex = 0, 0
 	if _, err := f.Begin.apply(r.tx); err != nil {
 		return err
 	}
 	if own := r.Live.BackupConfig(); own != nil { // the destination has not changed
-		config := *r.BackupConfig()
+		config := *r.tx.BackupConfig()
 		config.CreateIndex = own.CreateIndex
-		r.Put(&config)
+		r.tx.Put(&config)
 	}
 	r.keepMachines()
 	r.inheritTheft()
 	r.keepRegion()
-	r.cancelReleaseCommands()
+	r.tx.cancelReleaseCommands()
 	r.endRuns()
 	r.keepOperations()
 	r.followImages(f.Images)
-	for _, v := range slices.Collect(r.Volumes(state.Range{})) {
+	for _, v := range slices.Collect(r.tx.Volumes(state.Range{})) {
 		if err := r.followVolume(v); err != nil {
 			return err
 		}
 	}
 	r.trashDeletedVolumes()
-	r.bindAll()
-	r.deriveRegistrations(r.Changes())
+	r.tx.bindAll()
+	r.tx.deriveRegistrations(r.tx.Changes())
 	return nil
 }
 
 // keepMachines replaces the original's machines by those of the standby. So all nodes in a standby's state are its own.
 func (r *rewinder) keepMachines() {
 	for _, t := range []state.Table{state.TableNodes, state.TableJoined, state.TableJoinTokens, state.TableRotation, state.TableAlerts} {
-		r.clear(t)
-		r.carryRows(state.Diff(&r.Snapshot, r.Live, t))
+		r.tx.clear(t)
+		r.carryRows(state.Diff(&r.tx.Snapshot, r.Live, t))
 	}
-	r.clear(state.TableMeshPeers)
-	if r.MeshConfig().OrDefault().Range == r.Live.MeshConfig().OrDefault().Range {
-		putAll(r.Txn, r.Live.MeshPeers())
+	r.tx.clear(state.TableMeshPeers)
+	if r.tx.MeshConfig().OrDefault().Range == r.Live.MeshConfig().OrDefault().Range {
+		putAll(r.tx.Txn, r.Live.MeshPeers())
 	}
 	for n := range r.Live.Nodes(state.Range{}) {
 		r.keepPool(n.NodePool)
 	}
-	r.Put(r.Live.AutopilotConfig())
+	r.tx.Put(r.Live.AutopilotConfig())
 }
 
 // followImages records which of the standby's nodes hold each image, and has them delete those that the original has removed.
@@ -117,15 +117,15 @@ func (r *rewinder) followImages(inBackup []string) {
 			next.Holders = own.Holders
 		}
 		if slices.Contains(inBackup, image.Key()) {
-			next.SavedTo = r.BackupConfig().Destination.String()
+			next.SavedTo = r.tx.BackupConfig().Destination.String()
 		}
-		r.putImage(next)
+		r.tx.putImage(next)
 	}
 	for own := range r.Live.Images() {
 		if r.saved.Image(own.Key()) == nil {
 			next := *own
 			next.Removed, next.Names, next.SavedTo = true, nil, ""
-			r.putImage(next)
+			r.tx.putImage(next)
 		}
 	}
 }
@@ -137,23 +137,23 @@ func (r *rewinder) followVolume(v *model.HostVolume) error {
 	if own == nil || row == nil || row.Restore == nil || v.PluginID == "" && !v.Static && v.HostPath != own.HostPath {
 		return nil
 	}
-	last, next := row.Restore, *r.BackupVolume(v.ID).Restore
+	last, next := row.Restore, *r.tx.BackupVolume(v.ID).Restore
 	earlier, earlierNode := last.Earlier, last.EarlierNodeID
 	if last.Phase == backup.Restored {
 		earlier, earlierNode = &last.Point, own.NodeID
 	}
-	if r.Node(earlierNode) != nil {
+	if r.tx.Node(earlierNode) != nil {
 		next.Earlier, next.EarlierNodeID = earlier, earlierNode
 	}
-	n, inBackup := r.Node(own.NodeID), next.Phase != backup.Missing
+	n, inBackup := r.tx.Node(own.NodeID), next.Phase != backup.Missing
 	if moved := last.LostNodeID != "" && last.LostNodeID != v.NodeID; n == nil || moved && inBackup {
-		r.putRestore(v.ID, &next)
+		r.tx.putRestore(v.ID, &next)
 		return nil
 	}
-	if err := r.relocate(*v, n); err != nil {
+	if err := r.tx.relocate(*v, n); err != nil {
 		return err
 	}
-	placed := *r.Volume(v.ID)
+	placed := *r.tx.Volume(v.ID)
 	placed.Epoch, placed.HostPath, placed.OnFirstUse = own.Epoch, own.HostPath, own.OnFirstUse
 	if point := next.Point; !inBackup || brings(last, point) {
 		next, placed.Closed = *last, own.Closed
@@ -162,8 +162,8 @@ func (r *rewinder) followVolume(v *model.HostVolume) error {
 		}
 	}
 	next.LostNodeID, next.Unplaced = v.NodeID, false
-	r.putVolume(placed)
-	r.putRestore(v.ID, &next)
+	r.tx.putVolume(placed)
+	r.tx.putRestore(v.ID, &next)
 	return nil
 }
 
@@ -177,16 +177,16 @@ func brings(r *backup.Restore, p backup.Point) bool {
 // these have left its trash.
 func (r *rewinder) trashDeletedVolumes() {
 	for v := range r.Live.TrashedVolumes() {
-		if r.Node(v.Volume.NodeID) != nil {
-			r.Put(v)
+		if r.tx.Node(v.Volume.NodeID) != nil {
+			r.tx.Put(v)
 		}
 	}
 	for row := range r.Live.BackupVolumes() {
 		v, copied := r.Live.Volume(row.ID), row.Restore != nil && row.Restore.Source == row.ID
-		if copied && v != nil && v.Managed() && r.Volume(v.ID) == nil && r.Node(v.NodeID) != nil {
+		if copied && v != nil && v.Managed() && r.tx.Volume(v.ID) == nil && r.tx.Node(v.NodeID) != nil {
 			next := *cmp.Or(r.saved.TrashedVolume(v.ID), &trash.Volume{})
 			next.Volume = *v
-			r.Put(&next)
+			r.tx.Put(&next)
 		}
 	}
 }

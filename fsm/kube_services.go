@@ -32,21 +32,21 @@ func (b *binder) refuse(code model.Code, s *kube.Service, format string, args ..
 
 // deriveService updates the row of a Service, which may be gone, with its address, its backends outside the cluster and its pods.
 func (b *binder) deriveService(namespace, name string) {
-	before := b.KubeService(namespace, name)
+	before := b.tx.KubeService(namespace, name)
 	next := b.readService(namespace, name, before)
 	switch {
 	case reflect.DeepEqual(before, next):
 		return
 	case next == nil:
-		b.Delete(before)
+		b.tx.Delete(before)
 	default:
-		b.Put(next)
+		b.tx.Put(next)
 		b.requireAddress(next)
 	}
 	b.registerOutside(namespace, name, next)
 	var affected []*model.Allocation
-	for job := range b.JobsIn(namespace) {
-		for a := range b.AllocsByJob(namespace, job.ID) {
+	for job := range b.tx.JobsIn(namespace) {
+		for a := range b.tx.AllocsByJob(namespace, job.ID) {
 			if a.Pod != nil && !a.Terminal() && (bearsOn(before, a) || bearsOn(next, a)) {
 				affected = append(affected, a)
 			}
@@ -64,7 +64,7 @@ func bearsOn(s *kube.Service, a *model.Allocation) bool {
 }
 
 func (b *binder) readService(namespace, name string, before *kube.Service) *kube.Service {
-	row := b.Object(kube.Key{Namespace: namespace, Kind: "Service", Name: name})
+	row := b.tx.Object(kube.Key{Namespace: namespace, Kind: "Service", Name: name})
 	if row == nil {
 		return nil
 	}
@@ -73,14 +73,14 @@ func (b *binder) readService(namespace, name string, before *kube.Service) *kube
 		b.refuse(model.CodeInvalid, s, "it has more than %d ports: use a headless Service, which leads to all", maxServicePorts)
 		s.Ports = s.Ports[:maxServicePorts]
 	}
-	for i := 0; i < len(s.Ports) && b.FeatureLevel() < feature.Postgres; i++ {
+	for i := 0; i < len(s.Ports) && b.tx.FeatureLevel() < feature.Postgres; i++ {
 		s.Ports[i].Protocol = ""
 	}
 	var exposure kube.Exposure
-	if s.Published() && b.FeatureLevel() >= feature.Gates {
-		exposure = row.Exposure(b.Txn.IngressSettings().ServedClasses()...)
+	if s.Published() && b.tx.FeatureLevel() >= feature.Gates {
+		exposure = row.Exposure(b.tx.Txn.IngressSettings().ServedClasses()...)
 	}
-	preview := repos.OwnerOf(b.Namespace(namespace)) != "" // it leaves the nodes' ports to production, as its jobs do
+	preview := repos.OwnerOf(b.tx.Namespace(namespace)) != "" // it leaves the nodes' ports to production, as its jobs do
 	if s.Published() && (preview || exposure.Private != "") {
 		s.Type = ""
 		for i := range s.Ports {
@@ -90,10 +90,10 @@ func (b *binder) readService(namespace, name string, before *kube.Service) *kube
 		s.Sources = exposure.Tags()
 		b.assignNodePorts(s, before)
 	}
-	if o := b.Object(kube.Key{Namespace: namespace, Kind: "Endpoints", Name: name}); o != nil && s.Selector == nil {
+	if o := b.tx.Object(kube.Key{Namespace: namespace, Kind: "Endpoints", Name: name}); o != nil && s.Selector == nil {
 		s.AddBackends(o)
 	}
-	for o := range b.ObjectsOfKind(kube.Discovery, "EndpointSlice", namespace) {
+	for o := range b.tx.ObjectsOfKind(kube.Discovery, "EndpointSlice", namespace) {
 		if bytes.Contains(o.Manifest, []byte(strconv.Quote(name))) && o.ServiceName() == name {
 			s.AddBackends(o)
 		}
@@ -104,12 +104,12 @@ func (b *binder) readService(namespace, name string, before *kube.Service) *kube
 
 func (b *binder) requireAddress(s *kube.Service) {
 	wanted := []model.ServiceAddress{{Namespace: s.Namespace, Name: s.Name}}
-	if b.ServiceNetwork() == nil || b.assignAddresses(wanted) {
+	if b.tx.ServiceNetwork() == nil || b.tx.assignAddresses(wanted) {
 		return
 	}
-	b.sweepAddresses()
-	if !b.assignAddresses(wanted) {
-		b.refuse(model.CodeConflict, s, "it %s: the range %s is used up; widen service_range on the servers", errtext.NoAddress, b.ServiceNetwork().Range)
+	b.tx.sweepAddresses()
+	if !b.tx.assignAddresses(wanted) {
+		b.refuse(model.CodeConflict, s, "it %s: the range %s is used up; widen service_range on the servers", errtext.NoAddress, b.tx.ServiceNetwork().Range)
 	}
 }
 
@@ -128,16 +128,16 @@ func (b *binder) judgeBackends(s, before *kube.Service) {
 		to := &s.Backends[i]
 		ip, _ := netip.ParseAddr(to.Address)
 		switch outside, known := judged[kube.Backend{Address: to.Address, Target: to.Target}]; {
-		case b.MeshConfig().Active() && b.MeshConfig().Prefix().Contains(ip):
+		case b.tx.MeshConfig().Active() && b.tx.MeshConfig().Prefix().Contains(ip):
 		case known:
 			to.Outside = outside
-		case !ip.Is4() || !ip.IsGlobalUnicast() || b.ServiceNetwork().Prefix().Contains(ip):
+		case !ip.Is4() || !ip.IsGlobalUnicast() || b.tx.ServiceNetwork().Prefix().Contains(ip):
 			b.refuse(model.CodeInvalid, s, "the endpoint %.64q is not the IPv4 address of a pod or a machine: for a name, write type: ExternalName", to.Address)
 		default:
 			if held == nil {
-				held = b.instanceAddresses()
+				held = b.tx.instanceAddresses()
 			}
-			violation := b.Namespace(s.Namespace).BackendViolation(to.Address)
+			violation := b.tx.Namespace(s.Namespace).BackendViolation(to.Address)
 			to.Outside = !held[to.Address] && violation == ""
 			if !held[to.Address] && violation != "" {
 				b.refuse(model.CodeInvalid, s, "namespace %q refuses the endpoint: %s", s.Namespace, violation)
@@ -161,15 +161,15 @@ func (b *binder) registerOutside(namespace, name string, s *kube.Service) {
 	wanted := map[string]bool{}
 	for _, r := range outsideRegistrations(cmp.Or(s, &kube.Service{})) {
 		r.Namespace, r.ServiceName, r.Status = namespace, name, model.CheckPassing
-		r.CreateIndex, r.ModifyIndex = b.index, b.index
+		r.CreateIndex, r.ModifyIndex = b.tx.index, b.tx.index
 		wanted[r.ID] = true
-		if now := b.Registration(namespace, name, r.ID); now == nil || !sameRegistration(now, r) {
-			b.Put(r)
+		if now := b.tx.Registration(namespace, name, r.ID); now == nil || !sameRegistration(now, r) {
+			b.tx.Put(r)
 		}
 	}
-	for _, r := range slices.Collect(b.Registrations(namespace, name)) {
+	for _, r := range slices.Collect(b.tx.Registrations(namespace, name)) {
 		if r.AllocID == "" && !wanted[r.ID] {
-			b.Delete(r)
+			b.tx.Delete(r)
 		}
 	}
 }
@@ -240,7 +240,7 @@ func (x *tx) portHolders(s *kube.Service) (others map[int]portHolder, compiled m
 // assignNodePorts gives each port of a Service its node ports: its own number if it is a LoadBalancer, and the one that it names.
 // A port that has neither keeps the one that it had, or gets a free one.
 func (b *binder) assignNodePorts(s, before *kube.Service) {
-	others, had := b.portHolders(s)
+	others, had := b.tx.portHolders(s)
 	for _, p := range cmp.Or(before, &kube.Service{}).Ports {
 		had[p.Port] = append(had[p.Port], p.NodePorts...)
 	}
@@ -252,7 +252,7 @@ func (b *binder) assignNodePorts(s, before *kube.Service) {
 		if holder, taken := others[n]; taken {
 			return fmt.Sprintf("node port %d belongs to %s: choose another port", n, holder.describe(s.Namespace))
 		}
-		if violation := b.Namespace(s.Namespace).NodePortViolation(n); violation != "" && !slices.Contains(had[port], n) {
+		if violation := b.tx.Namespace(s.Namespace).NodePortViolation(n); violation != "" && !slices.Contains(had[port], n) {
 			return violation
 		}
 		others[n], given[port] = portHolder{s.Namespace, "service", s.Name}, append(given[port], n)

@@ -127,13 +127,13 @@ func (x *tx) putOperation(o operation.Operation) {
 
 // keepOperations keeps the running cluster's operations, because they work on data and machines, which a restore does not take back.
 func (r *rewinder) keepOperations() {
-	deleteAll(r.Txn, r.OperationsIn("")) // only root may start these, so a snapshot must not bring one
-	if SameCluster(r.saved, r.Live) {    // the leader ends those of another cluster
-		deleteAll(r.Txn, r.Operations())
+	deleteAll(r.tx.Txn, r.tx.OperationsIn("")) // only root may start these, so a snapshot must not bring one
+	if SameCluster(r.saved, r.Live) {          // the leader ends those of another cluster
+		deleteAll(r.tx.Txn, r.tx.Operations())
 	}
 	for o := range r.Live.Operations() {
-		if o.Namespace == "" || SameCluster(r.saved, r.Live) && r.Namespace(o.Namespace) != nil {
-			r.Put(o)
+		if o.Namespace == "" || SameCluster(r.saved, r.Live) && r.tx.Namespace(o.Namespace) != nil {
+			r.tx.Put(o)
 		}
 	}
 }

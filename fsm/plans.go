@@ -28,7 +28,7 @@ type ApplyPlan struct{ Plan *model.Plan }
 
 // planApply holds the state of applying one plan.
 type planApply struct {
-	*tx
+	tx       *tx
 	plan     *model.Plan
 	job      *model.Job   // the plan's job version; nil if it is gone
 	versions []*model.Job // the plan's job version, plus the current one from feature.Again on
@@ -53,11 +53,11 @@ func (c *ApplyPlan) apply(x *tx) (result, error) {
 	p := &planApply{tx: x, plan: c.Plan, tally: &tally{tx: x}, out: &model.PlanResult{Index: x.index}}
 	p.job = x.JobVersion(c.Plan.Namespace, c.Plan.JobID, c.Plan.JobVersion)
 	p.versions = []*model.Job{p.job}
-	if p.FeatureLevel() >= feature.Again {
+	if p.tx.FeatureLevel() >= feature.Again {
 		p.versions = append(p.versions, x.Job(c.Plan.Namespace, c.Plan.JobID))
 	}
 	p.putDeployment()
-	p.refused = p.plan.RefusedPlacements(p.refusal, p.FeatureLevel() >= feature.Yields)
+	p.refused = p.plan.RefusedPlacements(p.refusal, p.tx.FeatureLevel() >= feature.Yields)
 	for _, g := range c.Plan.Groups {
 		if g == nil {
 			return nil, model.Errorf(model.CodeInvalid, "plan of evaluation %s has an empty group", c.Plan.EvalID)
@@ -83,14 +83,14 @@ func (c *ApplyPlan) apply(x *tx) (result, error) {
 func (p *planApply) evals() error {
 	evals := p.plan.NewEvals
 	if e := p.plan.Eval; e != nil {
-		if len(p.out.RefusedNodes) > 0 && (e.Status == model.EvalComplete || e.Status == model.EvalBlocked && p.FeatureLevel() >= feature.Again) {
+		if len(p.out.RefusedNodes) > 0 && (e.Status == model.EvalComplete || e.Status == model.EvalBlocked && p.tx.FeatureLevel() >= feature.Again) {
 			e.Status = model.EvalPending
 			e.StatusDescription = "part of the plan was refused"
 		}
 		e.PlanAnnotations = cmp.Or(e.PlanAnnotations, p.plan.Annotations)
 		evals = append([]*model.Evaluation{e}, evals...)
 	}
-	return p.putEvals(evals, nil)
+	return p.tx.putEvals(evals, nil)
 }
 
 // putDeployment creates the plan's deployment. If it already exists, only its desired counts are updated, and
@@ -101,25 +101,25 @@ func (p *planApply) putDeployment() {
 	if d == nil || p.job == nil {
 		return
 	}
-	if now := p.Deployment(d.ID); now != nil {
+	if now := p.tx.Deployment(d.ID); now != nil {
 		if now.Active() {
 			p.deploy = now.ID
 			model.ResizeDeployment(now, d, p.job, p.tally.row)
 		}
 		return
 	}
-	now := p.Job(p.job.Namespace, p.job.ID)
-	if now == nil || now.Stop || !d.IsOf(now) || p.currentDeployment(now) != nil {
+	now := p.tx.Job(p.job.Namespace, p.job.ID)
+	if now == nil || now.Stop || !d.IsOf(now) || p.tx.currentDeployment(now) != nil {
 		return
 	}
-	if p.shrinkDeployment(d, now) && !d.Active() { // the plan was made for a higher count
+	if p.tx.shrinkDeployment(d, now) && !d.Active() { // the plan was made for a higher count
 		return
 	}
-	d.CreateIndex = p.index
-	d.ModifyIndex = p.index
-	d.ModifyTime = p.time
-	d.CreateTime = cmp.Or(d.CreateTime, p.time)
-	p.Put(d)
+	d.CreateIndex = p.tx.index
+	d.ModifyIndex = p.tx.index
+	d.ModifyTime = p.tx.time
+	d.CreateTime = cmp.Or(d.CreateTime, p.tx.time)
+	p.tx.Put(d)
 	p.deploy = d.ID
 }
 
@@ -153,21 +153,21 @@ func (p *planApply) refuse(node, reason string) {
 
 // refusal returns the reason to refuse a placement, or "" if it can be made or already exists.
 func (p *planApply) refusal(g *model.PlanGroup, pl *model.Placement) string {
-	node := p.Node(pl.NodeID)
+	node := p.tx.Node(pl.NodeID)
 	switch {
-	case p.job == nil || p.plan.JobVersionFor(p.job, g, pl, p.Alloc) == nil:
+	case p.job == nil || p.plan.JobVersionFor(p.job, g, pl, p.tx.Alloc) == nil:
 		return refusedJobGone
 	case pl.Canary && p.deploymentOf(g) == "":
 		return refusedNoDeployment
 	case node == nil:
 		return refusedNodeGone
-	case p.Alloc(pl.ID) != nil:
+	case p.tx.Alloc(pl.ID) != nil:
 		return ""
-	case p.plan.OriginalIsBack(p.Alloc(pl.PreviousAllocation), p.Node):
+	case p.plan.OriginalIsBack(p.tx.Alloc(pl.PreviousAllocation), p.tx.Node):
 		return refusedReturned
 	}
 	for _, id := range pl.Preempts {
-		if victim := p.Alloc(id); victim == nil || victim.ServerTerminal() {
+		if victim := p.tx.Alloc(id); victim == nil || victim.ServerTerminal() {
 			return refusedVictimGone // another placement may have taken the resources to be preempted
 		}
 	}
@@ -176,7 +176,7 @@ func (p *planApply) refusal(g *model.PlanGroup, pl *model.Placement) string {
 	}
 	put(&p.nodes, pl.ID, node)
 	// The iterator is created lazily, because that allocates and only stateful groups need it.
-	allocs := func(yield func(*model.Allocation) bool) { p.AllocsByJob(p.job.Namespace, p.job.ID)(yield) }
+	allocs := func(yield func(*model.Allocation) bool) { p.tx.AllocsByJob(p.job.Namespace, p.job.ID)(yield) }
 	return model.OrdinalHolder(p.versions, g.TaskGroup, pl.Index, allocs, p.plan.Stops)
 }
 
@@ -200,7 +200,7 @@ func (p *planApply) place(g *model.PlanGroup, pl *model.Placement) {
 		return
 	}
 	delete(p.nodes, pl.ID)
-	job := p.plan.JobVersionFor(p.job, g, pl, p.Alloc)
+	job := p.plan.JobVersionFor(p.job, g, pl, p.tx.Alloc)
 	a := &model.Allocation{
 		ID: pl.ID, Namespace: job.Namespace, EvalID: p.plan.EvalID,
 		Name: model.AllocName(job.ID, g.TaskGroup, pl.Index), NodeID: node.ID, NodeName: node.Name,
@@ -209,14 +209,14 @@ func (p *planApply) place(g *model.PlanGroup, pl *model.Placement) {
 		DesiredStatus: model.DesiredRun, ClientStatus: model.ClientPending,
 		DeploymentID: p.deploymentOf(g), PreviousAllocation: pl.PreviousAllocation, RescheduleTracker: pl.RescheduleTracker,
 		PreemptedAllocations: pl.Preempts,
-		CreateIndex:          p.index, ModifyIndex: p.index, AllocModifyIndex: p.index, CreateTime: p.time, ModifyTime: p.time,
+		CreateIndex:          p.tx.index, ModifyIndex: p.tx.index, AllocModifyIndex: p.tx.index, CreateTime: p.tx.time, ModifyTime: p.tx.time,
 	}
 
 	if pl.Canary {
-		a.DeploymentStatus = &model.AllocDeploymentStatus{Canary: true, ModifyIndex: p.index}
+		a.DeploymentStatus = &model.AllocDeploymentStatus{Canary: true, ModifyIndex: p.tx.index}
 	}
 	a.Volumes, a.DiskFrom = p.claim(g, pl, node), p.diskSources(a)
-	p.Put(a)
+	p.tx.Put(a)
 	p.tally.count(nil, a)
 	if a.PreviousAllocation != "" {
 		put(&p.replaced, a.PreviousAllocation, a.ID)
@@ -227,7 +227,7 @@ func (p *planApply) place(g *model.PlanGroup, pl *model.Placement) {
 // update moves a running allocation to the plan's job version in place. An allocation that has ended since is left
 // alone.
 func (p *planApply) update(g *model.PlanGroup, up *model.InPlaceUpdate) error {
-	now := p.Alloc(up.ID)
+	now := p.tx.Alloc(up.ID)
 	if now == nil || p.job == nil || now.Terminal() {
 		return nil
 	}
@@ -246,10 +246,10 @@ func (p *planApply) update(g *model.PlanGroup, up *model.InPlaceUpdate) error {
 	}
 	if id := p.deploymentOf(g); id != "" && now.DeploymentID != id {
 		// From now on the node's health reports count for this deployment; see HealthAfterReport.
-		next.DeploymentID, next.DeploymentStatus = id, &model.AllocDeploymentStatus{ModifyIndex: p.index}
+		next.DeploymentID, next.DeploymentStatus = id, &model.AllocDeploymentStatus{ModifyIndex: p.tx.index}
 	}
-	p.touch(&next)
-	p.Put(&next)
+	p.tx.touch(&next)
+	p.tx.Put(&next)
 	p.tally.count(now, &next)
 	return nil
 }
@@ -271,7 +271,7 @@ func (x *tx) touch(a *model.Allocation) {
 
 // stop ends one allocation, or records its follow-up.
 func (p *planApply) stop(s *model.PlanStop) {
-	now := p.Alloc(s.ID)
+	now := p.tx.Alloc(s.ID)
 	if now == nil || p.spared[s.NextAllocation] {
 		return
 	}
@@ -280,14 +280,14 @@ func (p *planApply) stop(s *model.PlanStop) {
 	case s.KeepDesired:
 	case s.PreemptedBy == "":
 		next.DesiredStatus, next.DesiredDescription = model.DesiredStop, s.Description
-	case p.Alloc(s.PreemptedBy) == nil || now.ClientTerminal():
+	case p.tx.Alloc(s.PreemptedBy) == nil || now.ClientTerminal():
 		return // the preempting placement was refused, or the victim ended by itself and must not run again
 	default:
 		next.DesiredStatus = model.DesiredEvict
 		next.DesiredDescription = s.Description
 		next.PreemptedByAllocation = s.PreemptedBy
 	}
-	if s.ClientStatus != "" && model.ClientStatusCanAdvance(now.ClientStatus, s.ClientStatus) && s.StillHolds(now, p.Node(now.NodeID)) {
+	if s.ClientStatus != "" && model.ClientStatusCanAdvance(now.ClientStatus, s.ClientStatus) && s.StillHolds(now, p.tx.Node(now.NodeID)) {
 		next.ClientStatus = s.ClientStatus
 		next.ClientDescription = s.Description
 		next.UnknownSince = s.Since
@@ -302,27 +302,27 @@ func (p *planApply) stop(s *model.PlanStop) {
 	case ok:
 		next.NextAllocation = id
 		delete(p.replaced, s.ID)
-	case s.NextAllocation != "" && p.Alloc(s.NextAllocation) != nil:
+	case s.NextAllocation != "" && p.tx.Alloc(s.NextAllocation) != nil:
 		next.NextAllocation = s.NextAllocation
 	}
 	if s.KeepDesired {
-		next.ModifyIndex, next.ModifyTime = p.index, p.time // nothing to do for the node
+		next.ModifyIndex, next.ModifyTime = p.tx.index, p.tx.time // nothing to do for the node
 	} else {
-		p.touch(&next)
+		p.tx.touch(&next)
 	}
-	p.Put(&next)
+	p.tx.Put(&next)
 	p.tally.count(now, &next)
 }
 
 // link sets NextAllocation on a replaced allocation that the plan did not stop.
 func (p *planApply) link(id string) {
 	replacement, ok := p.replaced[id]
-	now := p.Alloc(id)
+	now := p.tx.Alloc(id)
 	if !ok || now == nil {
 		return
 	}
 	next := *now
 	next.NextAllocation = replacement
-	next.ModifyIndex, next.ModifyTime = p.index, p.time
-	p.Put(&next)
+	next.ModifyIndex, next.ModifyTime = p.tx.index, p.tx.time
+	p.tx.Put(&next)
 }

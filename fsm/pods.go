@@ -20,7 +20,7 @@ const maxPodServices = 513
 
 // binder derives the rows of Kubernetes Services, and which pods each one leads to.
 type binder struct {
-	*tx
+	tx   *tx
 	pods map[*model.Job]*kube.Pods
 	// refusal is the first port or address that a Service was denied. It fails a write, but not an upgrade or a restore.
 	refusal error
@@ -79,19 +79,19 @@ func (b *binder) followObject(before, after *kube.Object) {
 		if name == "" {
 			continue
 		}
-		if b.ServiceNetwork() == nil { // a leader with a range of its own has set it at its start
-			b.Put(&model.ServiceNetwork{Range: model.DefaultServiceRange})
+		if b.tx.ServiceNetwork() == nil { // a leader with a range of its own has set it at its start
+			b.tx.Put(&model.ServiceNetwork{Range: model.DefaultServiceRange})
 		}
 		b.deriveService(key.Namespace, name)
 	}
 	switch {
 	case after == nil && key.Group == kube.Apps && key.Kind == "StatefulSet":
-		b.keepClaimLabels(before)
+		b.tx.keepClaimLabels(before)
 	case after == nil:
 	case after.Ending != nil:
-		b.dropEndedPod(key)
+		b.tx.dropEndedPod(key)
 	case after.Job != "":
-		for _, a := range slices.Collect(b.AllocsByJob(key.Namespace, after.Job)) {
+		for _, a := range slices.Collect(b.tx.AllocsByJob(key.Namespace, after.Job)) {
 			b.bind(a)
 		}
 	}
@@ -101,11 +101,11 @@ func (b *binder) followAlloc(before, after *model.Allocation) {
 	switch a := cmp.Or(after, before); {
 	case after == nil || after.ClientTerminal():
 		if a.Pod != nil && a.Pod.Name != "" {
-			b.dropEndedPod(kube.Key{Namespace: a.Namespace, Kind: "Pod", Name: a.Pod.Name})
+			b.tx.dropEndedPod(kube.Key{Namespace: a.Namespace, Kind: "Pod", Name: a.Pod.Name})
 		}
 	case before == nil, before.JobVersion != after.JobVersion,
 		after.Pod != nil && (before.Pod != after.Pod || !slices.Equal(before.NetworkStatus.OwnAddresses(), after.NetworkStatus.OwnAddresses())):
-		b.bind(b.Alloc(a.ID))
+		b.bind(b.tx.Alloc(a.ID))
 	}
 }
 
@@ -114,11 +114,11 @@ func (b *binder) describe(a *model.Allocation) *model.AllocPod {
 	if a.Job == nil {
 		return nil
 	}
-	row := b.ObjectOfJob(a.Namespace, cmp.Or(a.Job.ParentID, a.JobID))
-	if row == nil && (a.Pod == nil || b.FeatureLevel() < feature.Postgres) {
+	row := b.tx.ObjectOfJob(a.Namespace, cmp.Or(a.Job.ParentID, a.JobID))
+	if row == nil && (a.Pod == nil || b.tx.FeatureLevel() < feature.Postgres) {
 		return nil
 	}
-	job := b.Job(a.Namespace, a.JobID)
+	job := b.tx.Job(a.Namespace, a.JobID)
 	if job == nil || job.CreateIndex != a.Job.CreateIndex {
 		return nil
 	}
@@ -149,7 +149,7 @@ func (b *binder) bind(a *model.Allocation) {
 	}
 	pod.Services, pod.Unlisted = nil, nil
 	late, compiled := a.Job.Group(a.TaskGroup).BindsLate(), a.Job.ServiceNames()
-	for s := range b.KubeServices(a.Namespace) {
+	for s := range b.tx.KubeServices(a.Namespace) {
 		ports := s.Bind(pod, a.NetworkStatus.OwnAddresses())
 		if late || !slices.Contains(compiled, s.Name) {
 			pod.Services = append(pod.Services, ports[:min(len(ports), maxPodServices-len(pod.Services))]...)
@@ -160,7 +160,7 @@ func (b *binder) bind(a *model.Allocation) {
 	if late {
 		pod.Services = append(pod.Services, b.ownServices(a, pod)...)
 	}
-	b.putPod(a, pod)
+	b.tx.putPod(a, pod)
 }
 
 // ownServices returns the names that a pod has without a Service: that of its workload, or a StatefulSet's serviceName.
@@ -168,15 +168,15 @@ func (b *binder) ownServices(a *model.Allocation, pod *model.AllocPod) []model.P
 	own := &kube.Service{Name: cmp.Or(a.Job.ParentID, a.JobID)}
 	stateful := a.Job.Group(a.TaskGroup).Stateful != nil && pod.Subdomain != ""
 	switch {
-	case stateful && b.KubeService(a.Namespace, pod.Subdomain) == nil:
+	case stateful && b.tx.KubeService(a.Namespace, pod.Subdomain) == nil:
 		own.Name, own.Traffic.Headless = pod.Subdomain, true
-	case stateful && pod.Service(pod.Subdomain) != nil && !b.MeshConfig().InUse() && pod.Subdomain != a.JobID:
+	case stateful && pod.Service(pod.Subdomain) != nil && !b.tx.MeshConfig().InUse() && pod.Subdomain != a.JobID:
 		// Without the cluster's network a pod's name leads to the address of its ordinal, which several StatefulSets may share.
 		ports := seq.Select(pod.Services, func(s model.PodService) bool { return s.Name == pod.Subdomain })
 		return seq.Map(ports, func(s model.PodService) model.PodService {
 			return model.PodService{Name: pod.Hostname + "." + s.Name, Port: s.Target, Target: s.Target, Traffic: model.ServiceTraffic{Unready: true}}
 		})
-	case len(pod.Services) > 0 || b.KubeService(a.Namespace, own.Name) != nil:
+	case len(pod.Services) > 0 || b.tx.KubeService(a.Namespace, own.Name) != nil:
 		return nil
 	}
 	return own.AppendAll(nil, pod)

@@ -120,15 +120,15 @@ func (c *PutFailovers) apply(x *tx) (result, error) {
 // keepRegion keeps what the region follows, and records the restore for the regions that follow it.
 func (r *rewinder) keepRegion() {
 	record := r.Live.Region()
-	if r.FeatureLevel() < feature.Regions {
+	if r.tx.FeatureLevel() < feature.Regions {
 		return
 	}
 	if record.Replication == nil && !r.past {
 		record.Replication = r.saved.Region().Replication
 	}
-	record.Restores.Last = r.index
+	record.Restores.Last = r.tx.index
 	if !r.past {
-		record.Restores.Foreign = r.index
+		record.Restores.Foreign = r.tx.index
 	}
-	r.Put(&record)
+	r.tx.Put(&record)
 }

@@ -33,7 +33,7 @@ type Rewind struct {
 // rewinder holds the state of a Rewind in progress. Its transaction starts from the snapshot, saved.
 type rewinder struct {
 	Rewind
-	*tx
+	tx    *tx
 	saved *state.Snapshot
 	// past is set if saved is an earlier state of this cluster. Rows that exist only in saved have then been deleted since.
 	past bool
@@ -61,8 +61,8 @@ func (w Rewind) Merge(scratch *state.Store) error {
 	r := &rewinder{Rewind: w, tx: &tx{Txn: scratch.Begin(index), index: index, time: w.Time}, saved: saved}
 	// After servers were recovered from old disks, a snapshot may be ahead of its cluster.
 	r.past = SameCluster(saved, w.Live) && saved.Index() <= w.Live.Index()
-	defer r.Publish()
-	return r.Do(func() error {
+	defer r.tx.Publish()
+	return r.tx.Do(func() error {
 		if err := r.separateNamespaces(); err != nil {
 			return err
 		}
@@ -74,7 +74,7 @@ func (w Rewind) Merge(scratch *state.Store) error {
 		r.keepImages()
 		r.keepSources()
 		r.carry(state.TableZones) // an old credential may be revoked, and a disconnected zone must stay untouched
-		r.cancelReleaseCommands()
+		r.tx.cancelReleaseCommands()
 		r.keepAddressBlocks()
 		if err := r.keepVolumes(); err != nil {
 			return err
@@ -85,14 +85,14 @@ func (w Rewind) Merge(scratch *state.Store) error {
 		for _, id := range r.jobsWithVolumes() {
 			r.keepInstances(id)
 		}
-		r.dissolvePairs(r.Changes())
+		r.tx.dissolvePairs(r.tx.Changes())
 		r.endRuns()
-		r.bindAll()
-		r.deriveRegistrations(r.Changes())
+		r.tx.bindAll()
+		r.tx.deriveRegistrations(r.tx.Changes())
 		err := r.keepTrash(whole)
 		r.settleNames()
-		r.expireForks()
-		r.dropOutlivedReleases(r.Changes())
+		r.tx.expireForks()
+		r.tx.dropOutlivedReleases(r.tx.Changes())
 		return err
 	})
 }
@@ -108,12 +108,12 @@ func (r *rewinder) carry(tables ...state.Table) {
 func (r *rewinder) carryRows(changes []state.Change) {
 	for _, c := range changes { // do this first: a unique name may have moved to another row
 		if c.Before != nil && (r.past || c.After != nil) {
-			r.Delete(c.Before)
+			r.tx.Delete(c.Before)
 		}
 	}
 	for _, c := range changes {
 		if c.After != nil {
-			r.Put(c.After)
+			r.tx.Put(c.After)
 		}
 	}
 }
@@ -133,7 +133,7 @@ func (r *rewinder) keepAccess() {
 	case r.descends():
 		for _, c := range slices.Concat(state.Diff(r.saved, r.Live, state.TableACLTokens), state.Diff(r.saved, r.Live, state.TableACLOneTime)) {
 			if c.After == nil {
-				r.Delete(c.Before)
+				r.tx.Delete(c.Before)
 			}
 		}
 	}
@@ -145,11 +145,11 @@ func (r *rewinder) keepRoles() {
 		switch saved, _ := c.Before.(*kube.Object); {
 		case !r.past || saved == nil || saved.Ceiling == nil:
 		case c.After != nil:
-			r.Put(c.After)
+			r.tx.Put(c.After)
 		default:
 			next := *saved
 			next.Ceiling = nil
-			r.Put(&next)
+			r.tx.Put(&next)
 		}
 	}
 }
@@ -162,12 +162,12 @@ func (r *rewinder) keepAccounts() {
 	}
 	for saved := range r.saved.ObjectsOfKind("", "ServiceAccount", "") {
 		next := *saved
-		next.CreateIndex = r.index
+		next.CreateIndex = r.tx.index
 		if live := r.Live.Object(saved.Key); live != nil {
 			next.CreateIndex = live.CreateIndex
 		}
 		if next.CreateIndex != saved.CreateIndex {
-			r.Put(&next)
+			r.tx.Put(&next)
 		}
 	}
 }
@@ -177,12 +177,12 @@ func (r *rewinder) keepTrashedVolumes() {
 	r.carry(state.TableTrashedVolumes)
 	for v := range r.Live.TrashedVolumes() { // likewise the claims that it brings back
 		if r.past && v.Of.Namespace != "" && v.Of.Kind != trash.HostVolume && r.saved.Volume(v.Volume.ID) != nil && r.Live.Trashed(v.Of) != nil {
-			r.reviveVolumes(v.Of)
+			r.tx.reviveVolumes(v.Of)
 		}
 	}
 	for item := range r.Live.Trash("") {
-		if ns := r.Namespace(item.Name); r.past && ns.Same(item.Tenant) {
-			r.reviveVolumes(item.Ref)
+		if ns := r.tx.Namespace(item.Name); r.past && ns.Same(item.Tenant) {
+			r.tx.reviveVolumes(item.Ref)
 		}
 	}
 }
@@ -199,7 +199,7 @@ func (r *rewinder) keepImages() {
 	r.carry(state.TableImages)
 	for image := range r.Live.Images() {
 		if saved := r.saved.Image(image.Key()); r.past && image.OrphanedAt != 0 && saved != nil && saved.OrphanedAt == 0 {
-			r.reclaimImage(*image) // the restore brings its namespace back
+			r.tx.reclaimImage(*image) // the restore brings its namespace back
 		}
 		for _, id := range image.Holders {
 			r.keepNode(id)
@@ -214,7 +214,7 @@ func (r *rewinder) keepAddressBlocks() {
 	}
 	r.carry(state.TableMeshPeers)
 	for peer := range r.Live.MeshPeers() {
-		if r.Node(peer.NodeID) == nil {
+		if r.tx.Node(peer.NodeID) == nil {
 			r.keepNode(peer.NodeID)
 		}
 	}
@@ -229,10 +229,10 @@ func (r *rewinder) keepVolumes() error {
 	for v := range r.Live.Volumes(state.Range{}) {
 		saved := r.saved.Volume(v.ID)
 		if saved != nil && saved.Epoch > v.Epoch { // the snapshot records a move that the running cluster has missed
-			r.Put(saved)
-			r.Put(new(r.saved.VolumeCopies(v.ID)))
+			r.tx.Put(saved)
+			r.tx.Put(new(r.saved.VolumeCopies(v.ID)))
 		}
-		for _, other := range r.VolumesNamed(v.Namespace, v.Name) {
+		for _, other := range r.tx.VolumesNamed(v.Namespace, v.Name) {
 			if saved == nil && r.Live.Volume(other.ID) == nil {
 				return twoVolumes(v.Namespace, v.Name)
 			}
@@ -265,28 +265,28 @@ func twoVolumes(namespace, name string) error {
 
 func (r *rewinder) keepNamespace(name string) {
 	ns := r.Live.Namespace(name)
-	if ns == nil || r.Namespace(name) != nil {
+	if ns == nil || r.tx.Namespace(name) != nil {
 		return
 	}
-	r.Put(ns)
+	r.tx.Put(ns)
 	r.keepPool(ns.Pool())
-	if quota := r.Live.Quota(ns.Quota); quota != nil && r.Quota(ns.Quota) == nil {
-		r.Put(quota)
+	if quota := r.Live.Quota(ns.Quota); quota != nil && r.tx.Quota(ns.Quota) == nil {
+		r.tx.Put(quota)
 	}
-	_ = r.deriveClosed(ns) // the namespace stays closed even if the snapshot turns the network off
+	_ = r.tx.deriveClosed(ns) // the namespace stays closed even if the snapshot turns the network off
 	// A preview or fork stays confined, because its jobs can be taken out of the trash.
 	if repos.OwnerOf(ns) != "" {
 		for p := range r.Live.NetworkPolicies(state.Range{Namespace: name}) {
 			if !p.Derived() {
-				r.Put(p)
+				r.tx.Put(p)
 			}
 		}
 	}
 }
 
 func (r *rewinder) keepPool(name string) {
-	if pool := r.Live.NodePool(name); pool != nil && r.NodePool(name) == nil {
-		r.Put(pool)
+	if pool := r.Live.NodePool(name); pool != nil && r.tx.NodePool(name) == nil {
+		r.tx.Put(pool)
 	}
 }
 
@@ -294,10 +294,10 @@ func (r *rewinder) keepPool(name string) {
 // their standbys promoted.
 func (r *rewinder) keepNode(id string) {
 	n := r.Live.Node(id)
-	if n == nil || r.Node(id) == n {
+	if n == nil || r.tx.Node(id) == n {
 		return
 	}
-	r.Put(n)
+	r.tx.Put(n)
 	r.keepPool(n.NodePool)
 	if serves(n) {
 		return
@@ -310,7 +310,7 @@ func (r *rewinder) keepNode(id string) {
 }
 
 func (r *rewinder) evaluate(id model.NamespacedID) {
-	r.putEval(r.Rewind.Eval(id, r.Job(id.Namespace, id.ID)))
+	r.tx.putEval(r.Rewind.Eval(id, r.tx.Job(id.Namespace, id.ID)))
 }
 
 // jobsWithVolumes returns the jobs that claim one of the running cluster's volumes, either in the live state or in the snapshot
@@ -344,10 +344,10 @@ func (r *rewinder) keepInstances(id model.NamespacedID) {
 	lostData := false
 	for a := range r.saved.AllocsByJob(id.Namespace, id.ID) {
 		if live != nil || !a.ClientTerminal() {
-			r.Delete(a)
+			r.tx.Delete(a)
 		}
 		lostData = lostData || slices.ContainsFunc(a.Volumes, func(c *model.VolumeClaim) bool {
-			return hasVolume(r.saved, a, c) && !hasVolume(&r.Snapshot, a, c) && len(r.VolumesNamed(a.Namespace, c.Name)) == 0
+			return hasVolume(r.saved, a, c) && !hasVolume(&r.tx.Snapshot, a, c) && len(r.tx.VolumesNamed(a.Namespace, c.Name)) == 0
 		})
 	}
 	for a := range r.Live.AllocsByJob(id.Namespace, id.ID) {
@@ -359,7 +359,7 @@ func (r *rewinder) keepInstances(id model.NamespacedID) {
 	finished := false
 	if saved != nil {
 		// Avoid starting a job with empty data after its volume was deleted, and avoid rerunning a finished batch job.
-		next := r.Job(id.Namespace, id.ID)
+		next := r.tx.Job(id.Namespace, id.ID)
 		if !sameSpec(saved, next) {
 			next = (&trash.Item{Jobs: []trash.JobVersion{{Job: saved}}}).Revived()
 		}
@@ -367,7 +367,7 @@ func (r *rewinder) keepInstances(id model.NamespacedID) {
 			next = next.Copy()
 			next.Stop = true
 		}
-		now := r.Job(id.Namespace, id.ID)
+		now := r.tx.Job(id.Namespace, id.ID)
 		finished = sameSpec(now, next) && now.Status == model.JobStatusDead
 		r.update(now, next, saved)
 	}
@@ -378,16 +378,16 @@ func (r *rewinder) keepInstances(id model.NamespacedID) {
 
 func (r *rewinder) keepAlloc(a *model.Allocation) {
 	moved := slices.ContainsFunc(a.Volumes, func(c *model.VolumeClaim) bool {
-		v := r.Volume(c.ID)
+		v := r.tx.Volume(c.ID)
 		return v != nil && v.NodeID != a.NodeID
 	})
 	if moved && !a.Terminal() && a.Suspended == "" { // the volume was moved, and only the snapshot records that
 		return
 	}
-	r.Put(a)
+	r.tx.Put(a)
 	r.keepNode(a.NodeID)
 	if e := r.Live.Eval(a.EvalID); e != nil { // garbage collection finds allocations through their evaluation
-		r.Put(e)
+		r.tx.Put(e)
 	}
 }
 
@@ -396,11 +396,11 @@ func (r *rewinder) update(now, next, saved *model.Job) {
 	if sameSpec(now, next) {
 		return
 	}
-	next.SubmitTime = r.time
-	r.putJob(next, now)
-	r.carryImages(saved)
+	next.SubmitTime = r.tx.time
+	r.tx.putJob(next, now)
+	r.tx.carryImages(saved)
 	if text := r.saved.Submission(saved.Namespace, saved.ID, saved.Version); text != nil {
-		r.Put(&state.Submission{Namespace: next.Namespace, JobID: next.ID, Version: next.Version, Index: r.index, Text: text.Text})
+		r.tx.Put(&state.Submission{Namespace: next.Namespace, JobID: next.ID, Version: next.Version, Index: r.tx.index, Text: text.Text})
 	}
 }
 
@@ -413,18 +413,18 @@ func sameSpec(a, b *model.Job) bool {
 func (r *rewinder) keepHistory(job *model.Job) {
 	namespace, id := job.Namespace, job.ID
 	for v := range r.saved.JobVersions(namespace, id) {
-		r.dropVersion(v)
+		r.tx.dropVersion(v)
 	}
-	deleteAll(r.Txn, r.saved.DeploymentsByJob(namespace, id))
-	deleteAll(r.Txn, r.saved.EvalsByJob(namespace, id))
-	r.Put(job)
+	deleteAll(r.tx.Txn, r.saved.DeploymentsByJob(namespace, id))
+	deleteAll(r.tx.Txn, r.saved.EvalsByJob(namespace, id))
+	r.tx.Put(job)
 	for v := range r.Live.JobVersions(namespace, id) {
-		r.PutVersion(v)
+		r.tx.PutVersion(v)
 	}
-	putAll(r.Txn, r.Live.Submissions(namespace, id))
-	putAll(r.Txn, r.Live.DeploymentsByJob(namespace, id))
-	putAll(r.Txn, r.Live.EvalsByJob(namespace, id))
-	r.updateRoutes(job)
+	putAll(r.tx.Txn, r.Live.Submissions(namespace, id))
+	putAll(r.tx.Txn, r.Live.DeploymentsByJob(namespace, id))
+	putAll(r.tx.Txn, r.Live.EvalsByJob(namespace, id))
+	r.tx.updateRoutes(job)
 }
 
 // deleteAll reads the rows first, since they may come from the transaction itself.
@@ -438,21 +438,21 @@ func deleteAll[T any](x *state.Txn, rows iter.Seq[*T]) {
 // live is the running cluster's state with the namespaces that the restore replaces.
 func (r *rewinder) keepTrash(live *state.Snapshot) error {
 	r.carry(state.TableTrash)
-	mark := len(r.Changes())
+	mark := len(r.tx.Changes())
 	used := map[string]int{}
 	for _, t := range []state.Table{state.TableNamespaces, state.TableVariables, state.TableJobs, state.TableObjects} {
-		for _, c := range state.Diff(live, &r.Snapshot, t) {
+		for _, c := range state.Diff(live, &r.tx.Snapshot, t) {
 			item := undone(live, &c)
 			if item == nil || used[item.Namespace]+item.Weight() > trash.MaxBytes {
 				continue
 			}
-			item.Index, item.NamespaceID = r.index, live.NamespaceID(item.Namespace)
-			if r.Trashed(item.Ref) == nil {
+			item.Index, item.NamespaceID = r.tx.index, live.NamespaceID(item.Namespace)
+			if r.tx.Trashed(item.Ref) == nil {
 				used[item.Namespace] += item.Weight()
-				r.discard(item)
+				r.tx.discard(item)
 			}
 		}
 	}
 	r.trashLaterRecords(live)
-	return r.boundTrash(r.Changes()[mark:])
+	return r.tx.boundTrash(r.tx.Changes()[mark:])
 }

@@ -59,7 +59,7 @@ func (r *rewinder) hasData(job *model.Job) bool {
 
 func (r *rewinder) keepVariable(namespace, path string) {
 	if v := r.Live.Variable(namespace, path); v != nil {
-		r.Put(v)
+		r.tx.Put(v)
 	}
 }
 

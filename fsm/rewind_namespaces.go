@@ -45,10 +45,10 @@ func (r *rewinder) separateNamespaces() error {
 			if err := r.checkSeparable(live); err != nil {
 				return err
 			}
-			next.Since, others = r.index, append(others, saved.Name)
+			next.Since, others = r.tx.index, append(others, saved.Name)
 		}
-		if r.FeatureLevel() >= feature.Gates && (next.Since != saved.Since || !slices.Equal(next.IDs(), saved.IDs())) {
-			r.Put(&next)
+		if r.tx.FeatureLevel() >= feature.Gates && (next.Since != saved.Since || !slices.Equal(next.IDs(), saved.IDs())) {
+			r.tx.Put(&next)
 		}
 	}
 	return r.dropFromLive(others)
@@ -71,14 +71,14 @@ func (r *rewinder) returnIndex(ns *tenancy.Namespace) uint64 {
 	if alone || !r.past && len(deleted) == 0 {
 		return ns.Since
 	}
-	return r.index
+	return r.tx.index
 }
 
 // checkSeparable refuses to remove a namespace that has what a restore keeps.
 func (r *rewinder) checkSeparable(ns *tenancy.Namespace) error {
 	in := state.Range{Namespace: ns.Name}
 	kept := exists(r.Live.Volumes(in)) || exists(r.Live.CSIVolumes(in)) || r.past && exists(r.Live.Sources(in))
-	if !kept && (!r.past || r.FeatureLevel() >= feature.Gates) {
+	if !kept && (!r.past || r.tx.FeatureLevel() >= feature.Gates) {
 		return nil
 	}
 	return model.Errorf(model.CodeConflict, "the namespace %q of the snapshot is not the one that has this name now, and would get its data. "+
@@ -99,7 +99,7 @@ func (r *rewinder) dropFromLive(namespaces []string) error {
 	if err := store.Restore(&encoded); err != nil {
 		return err
 	}
-	x := &tx{Txn: store.Begin(r.Live.Index()), index: r.index, time: r.time}
+	x := &tx{Txn: store.Begin(r.Live.Index()), index: r.tx.index, time: r.tx.time}
 	err := x.Do(func() error {
 		for _, name := range namespaces {
 			for _, job := range slices.Collect(x.JobsIn(name)) {
@@ -121,10 +121,10 @@ func (r *rewinder) dropFromLive(namespaces []string) error {
 
 // settleNames ends a restore as the creation of each of its namespaces would.
 func (r *rewinder) settleNames() {
-	for _, ns := range slices.Collect(r.Namespaces(state.Range{})) {
+	for _, ns := range slices.Collect(r.tx.Namespaces(state.Range{})) {
 		if !ns.Same(r.Live.Namespace(ns.Name)) {
-			r.takeName(ns)
+			r.tx.takeName(ns)
 		}
 	}
-	r.identifyAll()
+	r.tx.identifyAll()
 }

@@ -117,10 +117,10 @@ func (x *tx) replaceCertificates(withIssuers bool) {
 
 // keepRotation takes back no rotation. The leader encrypts the snapshot's secrets with the present key afterwards.
 func (r *rewinder) keepRotation() {
-	r.clear(state.TableRotation)
+	r.tx.clear(state.TableRotation)
 	live := r.Live.Rotation()
 	if live.ModifyIndex != 0 {
-		r.Put(live)
+		r.tx.Put(live)
 	}
 	r.inheritTheft()
 	var stolen []state.Table // also in a snapshot of the cluster from which this one was restored
@@ -129,12 +129,12 @@ func (r *rewinder) keepRotation() {
 	}
 	if live.TheftIndex != 0 {
 		stolen = append(stolen, state.TableACLTokens, state.TableACLOneTime, state.TableACLMethods, state.TableACLBindings)
-		deleteAll(r.Txn, r.saved.SigningKeys())
-		putAll(r.Txn, r.Live.SigningKeys())
+		deleteAll(r.tx.Txn, r.saved.SigningKeys())
+		putAll(r.tx.Txn, r.Live.SigningKeys())
 	}
 	for _, t := range stolen {
-		r.clear(t)
-		r.carryRows(state.Diff(&r.Snapshot, r.Live, t))
+		r.tx.clear(t)
+		r.carryRows(state.Diff(&r.tx.Snapshot, r.Live, t))
 	}
 	former := r.Live.FormerKeys()
 	if len(former.IDs) == 0 {
@@ -145,15 +145,15 @@ func (r *rewinder) keepRotation() {
 			former.IDs = append(slices.Clip(former.IDs), id)
 		}
 	}
-	r.Put(&former)
-	r.Put(r.Live.VariableKey())
+	r.tx.Put(&former)
+	r.tx.Put(r.Live.VariableKey())
 }
 
 // inheritTheft keeps in force what a theft has suspended in the cluster that the restored state comes from, such as its login methods.
 func (r *rewinder) inheritTheft() {
-	own := *r.Rotation()
+	own := *r.tx.Rotation()
 	if index := r.saved.Rotation().TheftIndex; index != 0 && own.TheftIndex == 0 {
-		own.TheftIndex, own.ModifyIndex = index, r.index
-		r.Put(&own)
+		own.TheftIndex, own.ModifyIndex = index, r.tx.index
+		r.tx.Put(&own)
 	}
 }

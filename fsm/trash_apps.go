@@ -171,9 +171,9 @@ func (x *tx) secretsWith(item *trash.Item, path string) *trash.Item {
 // trashLaterRecords keeps the records of the apps that a restore removes. Their jobs and secrets are in the trash already.
 func (r *rewinder) trashLaterRecords(live *state.Snapshot) {
 	for record := range live.Apps(state.Range{}) {
-		stays := r.App(record.Namespace, record.Name) != nil || hasOwnJob(&r.Snapshot, record.Namespace, record.Name)
+		stays := r.tx.App(record.Namespace, record.Name) != nil || hasOwnJob(&r.tx.Snapshot, record.Namespace, record.Name)
 		if !stays || r.Live.Namespace(record.Namespace) == nil { // the latter if another namespace takes the name
-			r.discardRecord(record, live.NamespaceID(record.Namespace))
+			r.tx.discardRecord(record, live.NamespaceID(record.Namespace))
 		}
 	}
 }

@@ -88,10 +88,10 @@ func (x *tx) awaitedForVolume(a *model.Allocation) bool {
 
 // claimant describes a placement for the claims ledger, or returns nil if it requests no volumes.
 func (p *planApply) claimant(g *model.PlanGroup, pl *model.Placement) *claims.Instance {
-	job := p.plan.JobVersionFor(p.job, g, pl, p.Alloc)
+	job := p.plan.JobVersionFor(p.job, g, pl, p.tx.Alloc)
 	group := job.Group(g.TaskGroup)
 	requests := group.VolumeRequests()
-	if len(requests) == 0 || p.FeatureLevel() < feature.Volumes {
+	if len(requests) == 0 || p.tx.FeatureLevel() < feature.Volumes {
 		return nil
 	}
 	if p.volumes == nil {
@@ -122,12 +122,12 @@ func (p *planApply) claim(g *model.PlanGroup, pl *model.Placement, n *model.Node
 	}
 	booking := p.volumes.Book(in, n, pl.ID)
 	for _, v := range booking.Volumes {
-		p.putVolume(*v)
+		p.tx.putVolume(*v)
 	}
 	for _, v := range booking.CSIVolumes {
-		p.putClaimedVolume(*v, in.Job.ID)
+		p.tx.putClaimedVolume(*v, in.Job.ID)
 	}
-	marked, _ := p.withStandbys(booking.Claims)
+	marked, _ := p.tx.withStandbys(booking.Claims)
 	return marked
 }
 
@@ -141,9 +141,9 @@ func (p *planApply) diskSources(a *model.Allocation) []*model.DiskSource {
 	if !g.KeepsDisk() {
 		return nil
 	}
-	prev := p.Alloc(a.PreviousAllocation)
+	prev := p.tx.Alloc(a.PreviousAllocation)
 	if prev == nil && g.Stateful != nil {
-		for o := range p.AllocsByJob(a.Namespace, a.JobID) {
+		for o := range p.tx.AllocsByJob(a.Namespace, a.JobID) {
 			if o.Name == a.Name && o.Terminal() && (prev == nil || o.CreateIndex > prev.CreateIndex) {
 				prev = o
 			}

@@ -45,7 +45,7 @@ type buildSessions struct {
 
 // buildSession answers the calls of one build's process. It outlasts the uploads, so the build needs no client and no single server.
 type buildSession struct {
-	*Client
+	client *Client
 	runner *alloc.Runner
 	conn   *net.UnixConn
 	call   msg.BuildCall
@@ -140,7 +140,7 @@ func (c *Client) openBuild(ctx context.Context, r *alloc.Runner, allocID string)
 	if _, open := c.builds.open.Load(allocID); open {
 		return nil
 	}
-	s := &buildSession{Client: c, runner: r, call: msg.BuildCall{NodeProof: c.proof(), AllocID: allocID}}
+	s := &buildSession{client: c, runner: r, call: msg.BuildCall{NodeProof: c.proof(), AllocID: allocID}}
 	setup, err := atLeader(ctx, c, msg.BuildBegin, &s.call)
 	if err != nil {
 		return err
@@ -178,7 +178,7 @@ func atLeader[Req, Resp any](ctx context.Context, c *Client, m rpc.Method[Req, R
 
 // serve returns when the allocation has ended. If the process dies without a result, the leader takes the reason from the task's events.
 func (s *buildSession) serve(ctx context.Context) {
-	defer s.builds.open.Delete(s.call.AllocID)
+	defer s.client.builds.open.Delete(s.call.AllocID)
 	running, cancel := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
@@ -213,7 +213,7 @@ func (s *buildSession) fetchBase(ctx context.Context, base *builder.BaseCall) er
 	if err := withoutSecret(base.Name); err != nil {
 		return err
 	}
-	found, err := atLeader(ctx, s.Client, msg.BuildBase, &msg.BuildBaseRequest{BuildCall: s.call, Name: base.Name})
+	found, err := atLeader(ctx, s.client, msg.BuildBase, &msg.BuildBaseRequest{BuildCall: s.call, Name: base.Name})
 	if err != nil {
 		return err
 	}
@@ -221,7 +221,7 @@ func (s *buildSession) fetchBase(ctx context.Context, base *builder.BaseCall) er
 	if err := s.pullBase(ctx, base, found); err == nil || found.Digest == "" {
 		return err
 	}
-	if found, err = atLeader(ctx, s.Client, msg.BuildBase, &msg.BuildBaseRequest{BuildCall: s.call, Name: base.Name, Deliver: true}); err != nil {
+	if found, err = atLeader(ctx, s.client, msg.BuildBase, &msg.BuildBaseRequest{BuildCall: s.call, Name: base.Name, Deliver: true}); err != nil {
 		return err
 	}
 	return s.pullBase(ctx, base, found)
@@ -232,7 +232,7 @@ func (s *buildSession) pullBase(ctx context.Context, base *builder.BaseCall, fou
 	if err != nil {
 		return err
 	}
-	k, release, err := s.imageDriver(ctx)
+	k, release, err := s.client.imageDriver(ctx)
 	if err != nil {
 		return err
 	}
@@ -258,17 +258,17 @@ func (s *buildSession) finish(ctx context.Context, result *builder.Result) {
 			r.Failure = "the image cannot be stored: " + err.Error()
 		}
 	}
-	out, err := atLeader(ctx, s.Client, msg.BuildFinish, r)
+	out, err := atLeader(ctx, s.client, msg.BuildFinish, r)
 	if err != nil {
-		s.log.Info("the servers have not taken the result of a build", "alloc_id", s.call.AllocID, "reason", err)
+		s.client.log.Info("the servers have not taken the result of a build", "alloc_id", s.call.AllocID, "reason", err)
 	}
 	if result.Digest != "" && (err != nil || out.Build.Status != builds.Complete) {
-		s.dropOrphans(ctx, []*plugins.Image{{Digest: result.Digest}})
+		s.client.dropOrphans(ctx, []*plugins.Image{{Digest: result.Digest}})
 	}
 }
 
 func (s *buildSession) hold(ctx context.Context, result *builder.Result) (*msg.ImportedImage, error) {
-	staged, err := s.held.Stage(result.Digest, nil)
+	staged, err := s.client.held.Stage(result.Digest, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -277,7 +277,7 @@ func (s *buildSession) hold(ctx context.Context, result *builder.Result) (*msg.I
 	if err := staged.Adopt(result.Dir); err != nil {
 		return nil, err
 	}
-	unpacked, err := s.unpack(ctx, staged)
+	unpacked, err := s.client.unpack(ctx, staged)
 	if err != nil {
 		return nil, err
 	}

@@ -132,7 +132,7 @@ func (q *request) enforcePolicies(s subject) error {
 
 // judgement is the state of enforcePolicies.
 type judgement struct {
-	*request
+	request *request
 	subject subject
 	// inputs has the subject in each version in which a policy has asked for it.
 	inputs map[*kinds.Resource]policy.Input
@@ -142,14 +142,14 @@ type judgement struct {
 // matches is reviewOf for the constraints of a policy or a binding.
 func (j *judgement) matches(m *registrationv1.MatchResources) (webhook.Request, *kinds.Resource) {
 	name := ""
-	if j.subject.res == j.res {
-		name = j.name
+	if j.subject.res == j.request.res {
+		name = j.request.name
 	}
 	included, excluded := policy.Hooks(m, name)
-	if _, res := j.reviewOf(excluded, &j.subject); res != nil {
+	if _, res := j.request.reviewOf(excluded, &j.subject); res != nil {
 		return webhook.Request{}, nil
 	}
-	return j.reviewOf(included, &j.subject)
+	return j.request.reviewOf(included, &j.subject)
 }
 
 func (j *judgement) enforce(p *policy.Policy, b *policy.Binding) error {
@@ -163,7 +163,7 @@ func (j *judgement) enforce(p *policy.Policy, b *policy.Binding) error {
 	}
 	p.Compile()
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(j.ctx, j.left)
+	ctx, cancel := context.WithTimeout(j.request.ctx, j.left)
 	defer cancel()
 	var failures []policy.Failure
 	err = j.eachParam(ctx, p.Spec.ParamKind, b.Spec.ParamRef, func(params any) {
@@ -177,10 +177,10 @@ func (j *judgement) enforce(p *policy.Policy, b *policy.Binding) error {
 	j.left -= time.Since(began)
 	for _, f := range failures {
 		if slices.Contains(b.Spec.ValidationActions, registrationv1.Audit) { // without the message, which may quote a Secret
-			j.cfg.Logger.Info("an object breaks an admission policy", "policy", p.Name, "binding", b.Name, "object", j.key().String())
+			j.request.cfg.Logger.Info("an object breaks an admission policy", "policy", p.Name, "binding", b.Name, "object", j.request.key().String())
 		}
 		if slices.Contains(b.Spec.ValidationActions, registrationv1.Warn) {
-			j.warn("Validation failed for ValidatingAdmissionPolicy '%s' with binding '%s': %s", p.Name, b.Name, f.Message)
+			j.request.warn("Validation failed for ValidatingAdmissionPolicy '%s' with binding '%s': %s", p.Name, b.Name, f.Message)
 		}
 		if slices.Contains(b.Spec.ValidationActions, registrationv1.Deny) {
 			return j.denial(fmt.Sprintf("ValidatingAdmissionPolicy '%s' with binding '%s' denied request: %s", p.Name, b.Name, f.Message), f.Reason)
@@ -194,10 +194,10 @@ func (j *judgement) denial(text string, reason metav1.StatusReason) error {
 		metav1.StatusReasonForbidden: http.StatusForbidden, metav1.StatusReasonInvalid: http.StatusUnprocessableEntity,
 		metav1.StatusReasonRequestEntityTooLarge: http.StatusRequestEntityTooLarge,
 	}
-	if j.subject.res != j.res { // Kubernetes would refuse only the workload's pods, and operators delete a workload that is called invalid
+	if j.subject.res != j.request.res { // Kubernetes would refuse only the workload's pods, and operators delete a workload that is called invalid
 		reason = metav1.StatusReasonForbidden
 	}
-	err := apierrors.NewForbidden(j.res.GroupResource(), j.name, errors.New(text))
+	err := apierrors.NewForbidden(j.request.res.GroupResource(), j.request.name, errors.New(text))
 	err.ErrStatus.Reason, err.ErrStatus.Code = reason, codes[reason]
 	err.ErrStatus.Details.Causes = []metav1.StatusCause{{Message: text}}
 	return err
@@ -207,12 +207,12 @@ func (j *judgement) inputFor(r webhook.Request, res *kinds.Resource) (policy.Inp
 	if in, known := j.inputs[res]; known {
 		return in, nil
 	}
-	if _, err := j.addObjects(&r, res, &j.subject); err != nil {
+	if _, err := j.request.addObjects(&r, res, &j.subject); err != nil {
 		return policy.Input{}, err
 	}
 	in := policy.Input{Request: jsontree.At(jsontree.Clone(r))}
-	if j.namespace != "" {
-		namespace, err := j.viewOf(j.snap).Get(kinds.Lookup("", "Namespace"), view.Name{Name: j.namespace})
+	if j.request.namespace != "" {
+		namespace, err := j.request.viewOf(j.request.snap).Get(kinds.Lookup("", "Namespace"), view.Name{Name: j.request.namespace})
 		if err != nil {
 			return in, err
 		}
@@ -229,18 +229,18 @@ func (j *judgement) eachParam(ctx context.Context, kind *registrationv1.ParamKin
 		use(nil)
 		return nil
 	}
-	res := j.paramResource(kind)
+	res := j.request.paramResource(kind)
 	if res == nil {
 		return fmt.Errorf("the cluster has no kind %s in %s", kind.Kind, kind.APIVersion)
 	}
 	namespace := ref.Namespace
 	if res.Namespaced {
-		namespace = cmp.Or(namespace, j.namespace)
+		namespace = cmp.Or(namespace, j.request.namespace)
 	}
 	if res.Namespaced != (namespace != "") {
 		return errors.New("paramRef must have a namespace if, and only if, its kind has namespaces and the object has none")
 	}
-	reader, names := j.viewOf(j.snap), []view.Name{{Namespace: namespace, Name: ref.Name}}
+	reader, names := j.request.viewOf(j.request.snap), []view.Name{{Namespace: namespace, Name: ref.Name}}
 	if ref.Selector != nil {
 		names = reader.Names(res, view.Query{Namespace: namespace})
 	}

@@ -188,11 +188,11 @@ func (q *request) authorizeSubject(a access) error {
 
 // reauthorize brings a subject's rights up to date before it is sent events. The watch ends if it has lost them.
 func (w *watcher) reauthorize() error {
-	if w.subject == nil {
+	if w.request.subject == nil {
 		return nil
 	}
-	who, _, err := w.rightsOf(w.subject, access{w.res, "watch", w.namespace, w.name, w.subresource})
-	w.subject.acting = cmp.Or(who, w.subject.acting)
+	who, _, err := w.request.rightsOf(w.request.subject, access{w.request.res, "watch", w.request.namespace, w.request.name, w.request.subresource})
+	w.request.subject.acting = cmp.Or(who, w.request.subject.acting)
 	return err
 }
 

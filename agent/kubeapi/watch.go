@@ -43,7 +43,7 @@ type watchLine struct {
 
 // watcher turns applied Raft log entries into the events of one watch request.
 type watcher struct {
-	*request
+	request   *request
 	selection selection
 	replay    *state.Replay
 	// reader is the view of the replayed state, or nil. It is kept so that the next entry can reuse its cache.
@@ -108,7 +108,7 @@ func (q *request) watchStart() (index uint64, initial bool, err error) {
 }
 
 func (w *watcher) run(ctx context.Context, from uint64, initial bool, tables []state.Table) (err error) {
-	if w.replay, err = w.cfg.Store.Replay(from, tables...); err != nil {
+	if w.replay, err = w.request.cfg.Store.Replay(from, tables...); err != nil {
 		return err
 	}
 	defer w.replay.Close()
@@ -118,7 +118,7 @@ func (w *watcher) run(ctx context.Context, from uint64, initial bool, tables []s
 		}
 	}
 	var timeout <-chan time.Time
-	if seconds, _ := strconv.ParseUint(w.param("timeoutSeconds"), 10, 31); seconds > 0 {
+	if seconds, _ := strconv.ParseUint(w.request.param("timeoutSeconds"), 10, 31); seconds > 0 {
 		timeout = time.After(time.Duration(seconds) * time.Second)
 	}
 	tick := time.NewTicker(bookmarkEvery)
@@ -137,7 +137,7 @@ func (w *watcher) run(ctx context.Context, from uint64, initial bool, tables []s
 			due = true
 			// End the watch if this server has lost the leader, so that the client can try another server. Otherwise it would
 			// never get another event.
-			last = w.catchUp() != nil
+			last = w.request.catchUp() != nil
 		case <-timeout:
 			last = true
 		case <-ctx.Done():
@@ -152,11 +152,11 @@ func (w *watcher) sendInitial(ctx context.Context) error {
 	}
 	held := *w.request
 	held.ctx = ctx // ctx is cancelled when the caller's token becomes invalid
-	added := func(o kinds.Object) any { return watchLine{watch.Added, w.present(o)} }
-	if err := held.deliverAll(w.turns.events, held.viewOf(w.snap), w.selection, added, w.out.line); err != nil {
+	added := func(o kinds.Object) any { return watchLine{watch.Added, w.request.present(o)} }
+	if err := held.deliverAll(w.request.turns.events, held.viewOf(w.request.snap), w.selection, added, w.out.line); err != nil {
 		return err
 	}
-	if w.flag("sendInitialEvents") {
+	if w.request.flag("sendInitialEvents") {
 		return w.bookmark(map[string]string{metav1.InitialEventsAnnotationKey: "true"})
 	}
 	return nil
@@ -174,11 +174,11 @@ func (w *watcher) drain(ctx context.Context) error {
 			return err
 		}
 		// Authorize again for each entry. A token that was deleted before this entry must not see it, and Hold rechecks only once a second.
-		if w.ctx, err = rpc.Enter(w.r.Context(), w.cfg.Guard, rpc.HandlerDecides, "", nil); err != nil {
+		if w.request.ctx, err = rpc.Enter(w.request.r.Context(), w.request.cfg.Guard, rpc.HandlerDecides, "", nil); err != nil {
 			return err
 		}
-		earlier := cmp.Or(w.reader, w.viewOf(before))
-		w.reader = w.viewOf(w.replay.Snapshot())
+		earlier := cmp.Or(w.reader, w.request.viewOf(before))
+		w.reader = w.request.viewOf(w.replay.Snapshot())
 		events, err := w.eventsOf(earlier, w.reader, changes)
 		if err != nil {
 			return err
@@ -197,31 +197,31 @@ func (w *watcher) drain(ctx context.Context) error {
 }
 
 func (w *watcher) sendEvent(e event, version string) error {
-	return w.deliver(w.turns.events, func() (any, error) {
+	return w.request.deliver(w.request.turns.events, func() (any, error) {
 		defer e.reader.Trim()
-		o, err := e.reader.Get(w.res, e.name)
+		o, err := e.reader.Get(w.request.res, e.name)
 		if o == nil {
 			return nil, err
 		}
 		o.SetResourceVersion(version)
-		return watchLine{e.kind, w.present(o)}, nil
+		return watchLine{e.kind, w.request.present(o)}, nil
 	}, w.out.line)
 }
 
 // finishRound adds a bookmark event if one is due, and flushes the events to the client. It returns an error if the watch must end.
 func (w *watcher) finishRound(due bool) error {
-	if w.res.Custom != nil && definitionOf(w.replay.Snapshot(), w.res) == nil {
-		return w.unknownResource()
+	if w.request.res.Custom != nil && definitionOf(w.replay.Snapshot(), w.request.res) == nil {
+		return w.request.unknownResource()
 	}
-	if now := definitionOf(w.replay.Snapshot(), w.res); now != nil && now.Generation > w.res.Custom.Generation {
+	if now := definitionOf(w.replay.Snapshot(), w.request.res); now != nil && now.Generation > w.request.res.Custom.Generation {
 		return errRedefined
 	}
 	if due {
-		if err := w.check(access{w.res, "watch", w.namespace, w.name, ""}); err != nil {
+		if err := w.request.check(access{w.request.res, "watch", w.request.namespace, w.request.name, ""}); err != nil {
 			return err
 		}
 	}
-	if due && w.flag("allowWatchBookmarks") && w.form() != "Table" {
+	if due && w.request.flag("allowWatchBookmarks") && w.request.form() != "Table" {
 		if err := w.bookmark(nil); err != nil {
 			return err
 		}
@@ -231,16 +231,16 @@ func (w *watcher) finishRound(due bool) error {
 
 // eventsOf returns the watch events of one log entry, by comparing each affected object before and after it.
 func (w *watcher) eventsOf(earlier, later *view.Reader, changes []state.Change) (events []event, err error) {
-	for _, name := range view.Touched(w.res, earlier, later, changes) {
-		if w.namespace != "" && name.Namespace != w.namespace || w.name != "" && name.Name != w.name {
+	for _, name := range view.Touched(w.request.res, earlier, later, changes) {
+		if w.request.namespace != "" && name.Namespace != w.request.namespace || w.request.name != "" && name.Name != w.request.name {
 			continue
 		}
 		if err := w.reauthorize(); err != nil {
 			return nil, err
-		} else if !w.visible(name) {
+		} else if !w.request.visible(name) {
 			continue
 		}
-		err := w.viewing(func() error {
+		err := w.request.viewing(func() error {
 			more, err := w.compare(earlier, later, name)
 			events = append(events, more...)
 			return err
@@ -256,15 +256,15 @@ func (w *watcher) eventsOf(earlier, later *view.Reader, changes []state.Change) 
 func (w *watcher) compare(earlier, later *view.Reader, name view.Name) (events []event, err error) {
 	defer earlier.Trim()
 	defer later.Trim()
-	was, errBefore := earlier.Get(w.res, name)
-	is, errAfter := later.Get(w.res, name)
+	was, errBefore := earlier.Get(w.request.res, name)
+	is, errAfter := later.Get(w.request.res, name)
 	if err := errors.Join(errBefore, errAfter); err != nil {
 		return nil, err
 	}
 	had, has := w.wants(was), w.wants(is)
 	if had && has && was.GetUID() == is.GetUID() {
 		// A new route changes only a workload's job. Without an event, a controller would retry its update with its cached version for ever.
-		if differ(was, is) || later.RewrittenSince(earlier, w.res.Key(name.Namespace, name.Name)) {
+		if differ(was, is) || later.RewrittenSince(earlier, w.request.res.Key(name.Namespace, name.Name)) {
 			events = append(events, event{watch.Modified, later, name})
 		}
 		return events, nil
@@ -279,7 +279,7 @@ func (w *watcher) compare(earlier, later *view.Reader, name view.Name) (events [
 }
 
 func (w *watcher) wants(o kinds.Object) bool {
-	return o != nil && w.selection.matches(o) && !w.concealed(o)
+	return o != nil && w.selection.matches(o) && !w.request.concealed(o)
 }
 
 // differ compares two versions of an object. It overwrites the resourceVersion of the first.
@@ -291,10 +291,10 @@ func differ(was, is kinds.Object) bool {
 }
 
 func (w *watcher) bookmark(annotations map[string]string) error {
-	o := w.res.New()
+	o := w.request.res.New()
 	o.SetResourceVersion(kinds.Version(w.replay.Snapshot().Index()))
 	o.SetAnnotations(annotations)
-	return w.write(watch.Bookmark, w.present(o))
+	return w.write(watch.Bookmark, w.request.present(o))
 }
 
 func (w *watcher) write(kind watch.EventType, object any) error {

@@ -63,7 +63,8 @@ func (s Spec) of(req Message) Spec {
 // retriable reports whether the call may be retried when it is unknown whether the first attempt took effect.
 func (s Spec) retriable() bool { return s.Idempotent || s.Forward == LeaderOrStale }
 
-// Method is a call with one request and one response.
+// Method is a call with one request and one response. Its methods take a pointer, or the compiler would make a second
+// copy of them for each of the hundreds of calls.
 type Method[Req, Resp any] struct {
 	Name       string
 	Forward    Forward
@@ -74,13 +75,13 @@ type Method[Req, Resp any] struct {
 }
 
 // Spec returns the method without its types.
-func (m Method[Req, Resp]) Spec() Spec {
-	return Spec(m)
+func (m *Method[Req, Resp]) Spec() Spec {
+	return Spec(*m)
 }
 
 // Call sends req through c and waits for the response. The error, if any, is
 // or wraps a *model.Error, or is the context's.
-func (m Method[Req, Resp]) Call(ctx context.Context, c Caller, req *Req) (*Resp, error) {
+func (m *Method[Req, Resp]) Call(ctx context.Context, c Caller, req *Req) (*Resp, error) {
 	out, err := c.Invoke(ctx, m.Spec(), req, newMessage[Resp])
 	if err != nil {
 		return nil, err

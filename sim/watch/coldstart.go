@@ -20,7 +20,7 @@ func (c *Watch) Again(id string, runs func(allocID string) bool) (waits bool, wh
 	waits, why = missing(c.store.Snapshot(), id, runs)
 	since := c.now().Add(-answering).UnixNano()
 	for i := len(c.past) - 1; i >= 0 && why != "" && c.past[i].until > since; i-- {
-		if _, then := missing(c.past[i].Snapshot, id, runs); then == "" {
+		if _, then := missing(c.past[i].snap, id, runs); then == "" {
 			return waits, ""
 		}
 	}

@@ -22,7 +22,7 @@ type dependencies struct {
 
 // past is an earlier state, with the time at which it was superseded (unix ns, see Watch.real).
 type past struct {
-	*state.Snapshot
+	snap  *state.Snapshot
 	until int64
 }
 
@@ -37,10 +37,10 @@ func (c *Watch) remember() {
 // than the kept states.
 func (c *Watch) since(index uint64, ok func(*state.Snapshot) bool) bool {
 	for i := len(c.past) - 1; i >= 0; i-- {
-		if ok(c.past[i].Snapshot) {
+		if ok(c.past[i].snap) {
 			return true
 		}
-		if c.past[i].Index() <= index {
+		if c.past[i].snap.Index() <= index {
 			return false
 		}
 	}

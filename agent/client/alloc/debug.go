@@ -16,7 +16,7 @@ var errUnsaved = errors.New("the task has no record yet")
 // debugRun is a debug task. It has a Runner of its own, which shares the allocation's ID, directory and network, and reports
 // through the allocation's Runner. So the allocation's list of tasks never changes, and its status ignores the debug task.
 type debugRun struct {
-	*Runner
+	runner           *Runner
 	launched, ending bool // only the parent's loop uses these
 }
 
@@ -39,7 +39,7 @@ func (r *Runner) addDebugRuns(records map[string]*db.TaskRecord) {
 		child.hard = child.haveState && deps.Boot || !child.haveState && d.State != nil // it never runs twice
 		close(child.saved)
 		r.mu.Lock()
-		r.debug = append(r.debug, &debugRun{Runner: child})
+		r.debug = append(r.debug, &debugRun{runner: child})
 		r.mu.Unlock()
 	}
 }
@@ -59,15 +59,15 @@ func debugAssignment(of *msg.AssignedAlloc, t *model.Task) *msg.AssignedAlloc {
 func (r *Runner) syncDebugRuns(ctx context.Context) {
 	r.addDebugRuns(nil)
 	for _, d := range r.debug {
-		forgotten := r.Assigned().Alloc.DebugTask(d.tasks[0].recorder.key) == nil // the servers were restored from a snapshot
+		forgotten := r.Assigned().Alloc.DebugTask(d.runner.tasks[0].recorder.key) == nil // the servers were restored from a snapshot
 		if (forgotten || r.core.Dead()) && !d.ending {
 			d.ending = true
-			r.wg.Go(d.end) // in the background, because its loop may be waiting for this one
+			r.wg.Go(d.runner.end) // in the background, because its loop may be waiting for this one
 		}
 		if !d.launched {
 			d.launched = true
 			r.wg.Go(func() {
-				d.run(ctx)
+				d.runner.run(ctx)
 				r.post(event{task: -1})
 			})
 		}
@@ -79,8 +79,8 @@ func (r *Runner) debugRunner(name string) *Runner {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, d := range r.debug {
-		if d.tasks[0].recorder.key == name {
-			return d.Runner
+		if d.runner.tasks[0].recorder.key == name {
+			return d.runner
 		}
 	}
 	return nil
@@ -93,8 +93,8 @@ func (r *Runner) debugStates() map[string]*model.TaskState {
 	}
 	states := map[string]*model.TaskState{}
 	for _, d := range r.debug {
-		name := d.tasks[0].recorder.key
-		if u := d.Status(); u != nil {
+		name := d.runner.tasks[0].recorder.key
+		if u := d.runner.Status(); u != nil {
 			states[name] = u.TaskStates[name]
 		}
 	}

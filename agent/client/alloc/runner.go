@@ -403,7 +403,7 @@ func (r *Runner) finished() bool {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(r.debug, func(d *debugRun) bool { return !isClosed(d.ended) })
+	return !slices.ContainsFunc(r.debug, func(d *debugRun) bool { return !isClosed(d.runner.ended) })
 }
 
 // conclude sends the final report, and marks the allocation as ended.

@@ -13,7 +13,7 @@ import (
 
 // directory is a volume of files that the node keeps current. Its template names no keys but those that the manifest does.
 type directory struct {
-	*task
+	task  *task
 	lines []string
 	// private is set if the files belong in secrets/, which is in memory and the only place where the image's user owns them.
 	private bool
@@ -57,19 +57,19 @@ func (d *directory) addStore(kind string, from *fileSource, mode int) {
 	}
 	ref := from.reference
 	ref.Name = cmp.Or(from.SecretName, ref.Name)
-	s, read := d.store(kind, ref), "filesOf"
+	s, read := d.task.store(kind, ref), "filesOf"
 	if ref.Optional {
 		read = "optionalFilesOf"
 	}
 	mode = valueOr(from.DefaultMode, mode)
 	if from.Items == nil {
 		if s.items == nil {
-			d.lacks(s, ref, anyKey)
+			d.task.lacks(s, ref, anyKey)
 		}
 		d.lines = append(d.lines, fmt.Sprintf("{{ range $name, $data := %s %q }}%s{{ end }}", read, s.path()+"/", d.file("$name", mode, "$data")))
 	}
 	for _, i := range from.Items {
-		d.item(s, ref, i.Key) // for its notes
+		d.task.item(s, ref, i.Key) // for its notes
 		file := d.file(d.fileName(from.line("items"), i.Path), valueOr(i.Mode, mode), ".")
 		d.lines = append(d.lines, fmt.Sprintf("{{ range %s %q }}%s{{ end }}", read, s.path()+"/"+i.Key, file))
 	}
@@ -77,16 +77,16 @@ func (d *directory) addStore(kind string, from *fileSource, mode int) {
 
 // fileName checks the path of a file, and quotes it.
 func (d *directory) fileName(line int, name string) string {
-	if name = d.relative(line, "path", name); name == "" || strings.HasPrefix(name, "..") {
-		d.fail(line, "each file needs a path, which does not begin with two dots")
+	if name = d.task.relative(line, "path", name); name == "" || strings.HasPrefix(name, "..") {
+		d.task.fail(line, "each file needs a path, which does not begin with two dots")
 	}
 	return strconv.Quote(name)
 }
 
 // file returns the action that prints a file. name and content are expressions.
 func (d *directory) file(name string, mode int, content string) string {
-	d.spend(itemCost + len(name) + len(content))
-	if d.pod.SecurityContext.FsGroup != nil {
+	d.task.spend(itemCost + len(name) + len(content))
+	if d.task.pod.SecurityContext.FsGroup != nil {
 		mode |= 0o440
 	}
 	d.private = d.private || mode&0o004 == 0

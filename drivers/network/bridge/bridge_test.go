@@ -120,13 +120,13 @@ func machine(t *testing.T, here, there string) string {
 		if err := errors.Join(setLoopbackUp(), netlink.LinkAdd(veth)); err != nil {
 			return err
 		}
-		lan, err := h.LinkByName("lan0")
+		lan, err := h.netlink.LinkByName("lan0")
 		if err != nil {
 			return err
 		}
 		local, _ := netlink.ParseAddr(here)
 		remote, _ := netlink.ParseAddr(there)
-		return errors.Join(h.AddrAdd(lan, local), h.LinkSetUp(lan), netlink.AddrAdd(veth, remote), netlink.LinkSetUp(veth),
+		return errors.Join(h.netlink.AddrAdd(lan, local), h.netlink.LinkSetUp(lan), netlink.AddrAdd(veth, remote), netlink.LinkSetUp(veth),
 			netlink.RouteAdd(&netlink.Route{Gw: local.IP}))
 	})
 	if err != nil {

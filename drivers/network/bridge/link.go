@@ -58,9 +58,9 @@ func setLoopbackUp() error {
 
 // hostNamespace gives a thread that has entered another network namespace access to the host's.
 type hostNamespace struct {
-	fd     int
-	socket routeSocket
-	*netlink.Handle
+	fd      int
+	socket  routeSocket
+	netlink *netlink.Handle
 }
 
 func openHostNamespace() (*hostNamespace, error) {
@@ -83,7 +83,7 @@ func openHostNamespace() (*hostNamespace, error) {
 }
 
 func (h *hostNamespace) close() {
-	h.Close()
+	h.netlink.Close()
 	h.socket.close()
 	unix.Close(h.fd)
 }
@@ -241,7 +241,7 @@ func (h *hostNamespace) settle(addr netip.Addr, b bridge) error {
 	for end := time.Now().Add(settleTime); ; time.Sleep(time.Millisecond) {
 		ready := true
 		for _, name := range []string{hostLinkName(addr), b.Bridge} {
-			link, err := h.LinkByName(name)
+			link, err := h.netlink.LinkByName(name)
 			if err != nil {
 				return fmt.Errorf("link %s: %w", name, err)
 			}

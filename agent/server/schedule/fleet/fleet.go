@@ -40,7 +40,7 @@ import (
 
 // Basis is the state on which a scheduling decision is made. It implements sched.State.
 type Basis struct {
-	*state.Snapshot
+	Snapshot *state.Snapshot
 	fleet    *place.Fleet
 	leaving  map[string]bool
 	podPlans []*model.Plan
@@ -51,6 +51,21 @@ func (b *Basis) Fleet() *place.Fleet { return b.fleet }
 
 // Leaving reports whether an uncommitted plan stops an allocation that counts towards a disruption budget.
 func (b *Basis) Leaving(id string) bool { return b.leaving[id] }
+
+// Index returns the index of the snapshot's last log entry.
+func (b *Basis) Index() uint64 { return b.Snapshot.Index() }
+
+// Job returns a job, or nil.
+func (b *Basis) Job(namespace, id string) *model.Job { return b.Snapshot.Job(namespace, id) }
+
+// Node returns a node, or nil.
+func (b *Basis) Node(id string) *model.Node { return b.Snapshot.Node(id) }
+
+// Alloc returns an allocation, or nil.
+func (b *Basis) Alloc(id string) *model.Allocation { return b.Snapshot.Alloc(id) }
+
+// HoldText explains why scheduling is on hold.
+func (b *Basis) HoldText() string { return b.Snapshot.HoldText() }
 
 // AllocsByJob returns all allocations of a job.
 func (b *Basis) AllocsByJob(namespace, id string) []*model.Allocation {
@@ -71,17 +86,17 @@ func (b *Basis) EvalsByJob(namespace, id string) []*model.Evaluation {
 // and the state's index.
 func (b *Basis) Env(eval *model.Evaluation, now time.Time) sched.Env {
 	h := fnv.New64a()
-	fmt.Fprintf(h, "%s/%d", eval.ID, b.Index())
-	env := sched.Env{Now: now, Seed: h.Sum64(), Config: b.SchedulerConfig(), Preempt: b.FeatureLevel() >= feature.Preemption}
-	env.AwaitsTied = b.FeatureLevel() >= feature.Rollouts
-	if job := b.Job(eval.Namespace, eval.JobID); job != nil {
-		env.Overrides = tenancy.Overrides(b.Namespace(job.Namespace), b.NodePool(job.NodePool))
-		env.NodeLevel = int(b.Namespace(job.Namespace).NodeLevel())
-		env.MapsUsers = b.Namespace(job.Namespace).MapsUsers(job)
-		env.Deploys = b.FeatureLevel() >= job.DeploymentLevel()
+	fmt.Fprintf(h, "%s/%d", eval.ID, b.Snapshot.Index())
+	env := sched.Env{Now: now, Seed: h.Sum64(), Config: b.Snapshot.SchedulerConfig(), Preempt: b.Snapshot.FeatureLevel() >= feature.Preemption}
+	env.AwaitsTied = b.Snapshot.FeatureLevel() >= feature.Rollouts
+	if job := b.Snapshot.Job(eval.Namespace, eval.JobID); job != nil {
+		env.Overrides = tenancy.Overrides(b.Snapshot.Namespace(job.Namespace), b.Snapshot.NodePool(job.NodePool))
+		env.NodeLevel = int(b.Snapshot.Namespace(job.Namespace).NodeLevel())
+		env.MapsUsers = b.Snapshot.Namespace(job.Namespace).MapsUsers(job)
+		env.Deploys = b.Snapshot.FeatureLevel() >= job.DeploymentLevel()
 	}
 	if env.Deploys {
-		for d := range b.DeploymentsByJob(eval.Namespace, eval.JobID) {
+		for d := range b.Snapshot.DeploymentsByJob(eval.Namespace, eval.JobID) {
 			env.Deployment = d
 			break
 		}

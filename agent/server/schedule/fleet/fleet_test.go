@@ -149,9 +149,9 @@ func TestHolds(t *testing.T) {
 				if got, want := room(t, basis.Fleet(), job, nodes), room(t, want, job, nodes); fmt.Sprint(got) != fmt.Sprint(want) {
 					t.Fatalf("room %v, want %v", got, want)
 				}
-				if basis.Fleet().Index() != basis.Index() || basis.Index() != log.Store.Snapshot().Index() {
+				if basis.Fleet().Index() != basis.Snapshot.Index() || basis.Snapshot.Index() != log.Store.Snapshot().Index() {
 					t.Fatalf("fleet at %d, snapshot at %d, state at %d",
-						basis.Fleet().Index(), basis.Index(), log.Store.Snapshot().Index())
+						basis.Fleet().Index(), basis.Snapshot.Index(), log.Store.Snapshot().Index())
 				}
 			},
 		})

@@ -18,7 +18,7 @@ func NewOn(fork *state.Store, basis *Basis) *View {
 }
 
 // AllNodes are all nodes, by id.
-func (b *Basis) AllNodes() []*model.Node { return slices.Collect(b.Nodes(state.Range{})) }
+func (b *Basis) AllNodes() []*model.Node { return slices.Collect(b.Snapshot.Nodes(state.Range{})) }
 
 // Of builds the scheduler's index of nodes from a snapshot. It reads all nodes and allocations.
 func Of(snap *state.Snapshot) *place.Fleet {

@@ -19,16 +19,16 @@ func workloadOf(snap *state.Snapshot, job *model.Job) *kube.Object {
 
 // LivePods implements place.Pods.
 func (b *Basis) LivePods(namespace string) (pods []*model.Allocation) {
-	for a := range b.AllocsIn(namespace) {
+	for a := range b.Snapshot.AllocsIn(namespace) {
 		if a.Pod != nil && !a.Terminal() && a.Job.Group(a.TaskGroup) != nil {
 			pods = append(pods, a)
 		}
 	}
 	for _, plan := range seq.Select(b.podPlans, func(plan *model.Plan) bool { return plan.Namespace == namespace }) {
-		job := b.Job(namespace, plan.JobID)
+		job := b.Snapshot.Job(namespace, plan.JobID)
 		for _, g := range plan.Groups {
 			for _, p := range g.Placements {
-				if job.Group(g.TaskGroup) != nil && b.Alloc(p.ID) == nil {
+				if job.Group(g.TaskGroup) != nil && b.Snapshot.Alloc(p.ID) == nil {
 					name := model.AllocName(job.ID, g.TaskGroup, p.Index)
 					pods = append(pods, &model.Allocation{ID: p.ID, Name: name, JobID: job.ID, Job: job, TaskGroup: g.TaskGroup, NodeID: p.NodeID})
 				}

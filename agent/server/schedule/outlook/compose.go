@@ -21,7 +21,7 @@ const addServers = "run three servers: steppe join-token create -role server"
 
 // cluster has what the answers for all machines share.
 type cluster struct {
-	*state.Snapshot
+	snap    *state.Snapshot
 	now     time.Time
 	voters  []Server
 	volumes map[string][]*model.HostVolume // by node
@@ -61,7 +61,7 @@ func compose(snap *state.Snapshot, trials map[string]*trial, voters []Server, no
 }
 
 func newCluster(snap *state.Snapshot, voters []Server, now time.Time) *cluster {
-	c := &cluster{Snapshot: snap, now: now, voters: voters, volumes: map[string][]*model.HostVolume{}, users: map[model.NamespacedID][]string{}}
+	c := &cluster{snap: snap, now: now, voters: voters, volumes: map[string][]*model.HostVolume{}, users: map[model.NamespacedID][]string{}}
 	for v := range snap.Volumes(state.Range{}) {
 		c.volumes[v.NodeID] = append(c.volumes[v.NodeID], v)
 	}
@@ -108,20 +108,20 @@ func (m *machine) assess() {
 			Text: "the cluster has no leader until you act, and replaces nothing",
 		})
 		m.assessFences()
-		if hasIngress(m.Node(m.ID)) && m.doors > 1 && (m.IngressSettings().Floating() != "" || m.Count(state.TableZones) > 0) {
+		if hasIngress(m.snap.Node(m.ID)) && m.doors > 1 && (m.snap.IngressSettings().Floating() != "" || m.snap.Count(state.TableZones) > 0) {
 			text := "sites are down where the floating address or a DNS record leads to it, because only a leader moves those"
 			m.Risks = append(m.Risks, loss.Risk{Harm: loss.NoLeader, Down: true, Text: text})
 		}
 	}
-	if c := m.BackupConfig(); c != nil && c.Destination.MachineID == m.ID && m.Count(state.TableNodes) > 1 {
+	if c := m.snap.BackupConfig(); c != nil && c.Destination.MachineID == m.ID && m.snap.Count(state.TableNodes) > 1 {
 		m.Risks = append(m.Risks, loss.Risk{Harm: loss.NoBackups, Text: "all backups are lost", Cure: "keep them in a bucket: steppe backup init -help"})
 	}
-	if m.doors == 1 && hasIngress(m.Node(m.ID)) && m.Count(state.TableNodes) > 1 {
+	if m.doors == 1 && hasIngress(m.snap.Node(m.ID)) && m.snap.Count(state.TableNodes) > 1 {
 		m.Risks = append(m.Risks, loss.Risk{Harm: loss.NoIngress, Down: true, Text: "no node serves the routes", Cure: "turn the ingress on at another node"})
 	}
 	m.assessData()
 	for _, g := range m.trial.groups {
-		if job := m.Job(g.job.Namespace, g.job.ID); job != nil && !job.Stop {
+		if job := m.snap.Job(g.job.Namespace, g.job.ID); job != nil && !job.Stop {
 			m.assessGroup(job, g)
 			if g.sticky {
 				m.add(job.Namespace, m.appsOf(job), loss.Risk{Harm: loss.Total, Cure: "keep them in a volume"}, "loses the files in its sticky disk")
@@ -132,9 +132,9 @@ func (m *machine) assess() {
 
 // assessFences finds the groups whose instances on the other machines all stop by themselves when no leader answers.
 func (m *machine) assessFences() {
-	for job := range m.Jobs(state.Range{}) {
+	for job := range m.snap.Jobs(state.Range{}) {
 		for _, g := range seq.Select(job.TaskGroups, func(g *model.TaskGroup) bool { return g.StopAfter() > 0 }) {
-			others := slices.Collect(seq.Filter(m.AllocsByJob(job.Namespace, job.ID), func(a *model.Allocation) bool {
+			others := slices.Collect(seq.Filter(m.snap.AllocsByJob(job.Namespace, job.ID), func(a *model.Allocation) bool {
 				return a.TaskGroup == g.Name && isLive(a) && a.NodeID != m.ID
 			}))
 			if len(others) > 0 && !slices.ContainsFunc(others, func(a *model.Allocation) bool { return claims.NeedsNoFence(a, g) }) {
@@ -182,7 +182,7 @@ func (m *machine) add(namespace string, names []string, r loss.Risk, predicate s
 		if namespace != model.DefaultNamespace {
 			r.Text = namespace + "/" + r.Text
 		}
-		isCopy := repos.OwnerOf(m.Namespace(namespace)) != "" // its loss costs nothing
+		isCopy := repos.OwnerOf(m.snap.Namespace(namespace)) != "" // its loss costs nothing
 		if !isCopy && !slices.ContainsFunc(m.Risks, func(other loss.Risk) bool { return other.Text == r.Text }) {
 			m.Risks = append(m.Risks, r)
 		}

@@ -27,7 +27,7 @@ func (m *machine) assessData() {
 		if seen[v.ID] || v.State != model.VolumeReady {
 			continue
 		}
-		set := copies.Together(m.Snapshot, v)
+		set := copies.Together(m.snap, v)
 		for _, member := range set.Volumes {
 			seen[member.ID] = true
 		}
@@ -39,7 +39,7 @@ func (m *machine) assessData() {
 
 func (m *machine) assessSet(set *copies.Set) {
 	v := set.Volumes[0]
-	pair := m.PairOn(v)
+	pair := m.snap.PairOn(v)
 	var names []string
 	for _, u := range set.Users {
 		names = append(names, m.appsOf(u.Job)...)
@@ -88,13 +88,13 @@ func (m *machine) promotes(set *copies.Set) bool {
 func (m *machine) stops(set *copies.Set) bool {
 	return !m.promotes(set) && slices.ContainsFunc(set.Users, func(u copies.User) bool {
 		g := group{job: model.NamespacedID{Namespace: u.Job.Namespace, ID: u.Job.ID}, name: u.Group.Name}
-		_, others := g.count(m.Snapshot, m.ID)
+		_, others := g.count(m.snap, m.ID)
 		return !u.Job.Stop && (others == 0 || apps.Replicated(u.Job))
 	})
 }
 
 func (m *machine) standbyAt(v *model.HostVolume) int64 {
-	if s := m.VolumeCopies(v.ID).Standby; s != nil && isUp(m.Node(s.NodeID)) {
+	if s := m.snap.VolumeCopies(v.ID).Standby; s != nil && isUp(m.snap.Node(s.NodeID)) {
 		return s.At
 	}
 	return 0
@@ -103,7 +103,7 @@ func (m *machine) standbyAt(v *model.HostVolume) int64 {
 // newestCopy returns the time of the copy from which a set would come back, or 0, and how old such a copy may usually get.
 func (m *machine) newestCopy(set *copies.Set, pair *replica.Pair) (at int64, every time.Duration) {
 	at = slices.Min(seq.Map(set.Volumes, m.savedAt))
-	if job := m.DatabaseOn(set.Volumes[0]); job != nil && at != 0 {
+	if job := m.snap.DatabaseOn(set.Volumes[0]); job != nil && at != 0 {
 		every = logLag
 	}
 	standby := slices.Min(seq.Map(set.Volumes, m.standbyAt))
@@ -119,20 +119,20 @@ func (m *machine) newestCopy(set *copies.Set, pair *replica.Pair) (at int64, eve
 // outlives reports whether another machine is up. An empty ID stands for a bucket.
 func (m *machine) outlives(id string) bool {
 	serves := slices.ContainsFunc(m.voters, func(s Server) bool { return s.ID == id && !s.Down })
-	return id == "" || id != m.ID && (serves || isUp(m.Node(id)))
+	return id == "" || id != m.ID && (serves || isUp(m.snap.Node(id)))
 }
 
 // savedAt returns the time up to which backups that outlive the machine have a volume's data, or 0.
 func (m *machine) savedAt(v *model.HostVolume) int64 {
-	if c := m.BackupConfig(); c == nil || !m.outlives(c.Destination.MachineID) {
+	if c := m.snap.BackupConfig(); c == nil || !m.outlives(c.Destination.MachineID) {
 		return 0
 	}
 	var at int64
-	if saved := m.BackupVolume(v.ID); saved != nil && saved.Last() != nil && !saved.Last().Damaged {
+	if saved := m.snap.BackupVolume(v.ID); saved != nil && saved.Last() != nil && !saved.Last().Damaged {
 		at = saved.Last().At
 	}
-	if job := m.DatabaseOn(v); job != nil {
-		for _, w := range m.RestoreWindows(job.Namespace, job.ID) {
+	if job := m.snap.DatabaseOn(v); job != nil {
+		for _, w := range m.snap.RestoreWindows(job.Namespace, job.ID) {
 			at = max(at, w.To)
 		}
 	}
@@ -140,15 +140,15 @@ func (m *machine) savedAt(v *model.HostVolume) int64 {
 }
 
 func (m *machine) cureFor(set *copies.Set, pair *replica.Pair) string {
-	v, config := set.Volumes[0], cmp.Or(m.BackupConfig(), &backup.Config{})
-	switch job, owner := m.DatabaseOn(v), m.PolicyOwner(v); {
-	case m.Count(state.TableNodes) == 1 && m.savedAt(v) != 0:
+	v, config := set.Volumes[0], cmp.Or(m.snap.BackupConfig(), &backup.Config{})
+	switch job, owner := m.snap.DatabaseOn(v), m.snap.PolicyOwner(v); {
+	case m.snap.Count(state.TableNodes) == 1 && m.savedAt(v) != 0:
 		return "add machines: steppe join-token create"
-	case m.Count(state.TableNodes) == 1 && config.Destination.MachineID == m.ID:
+	case m.snap.Count(state.TableNodes) == 1 && config.Destination.MachineID == m.ID:
 		return "keep the backups on another machine, or in a bucket: steppe backup init -help"
-	case m.Count(state.TableNodes) == 1 && m.BackupConfig() == nil:
+	case m.snap.Count(state.TableNodes) == 1 && m.snap.BackupConfig() == nil:
 		return "steppe backup init"
-	case m.Count(state.TableNodes) == 1, set.Obstacle != "" && pair == nil:
+	case m.snap.Count(state.TableNodes) == 1, set.Obstacle != "" && pair == nil:
 		return "see steppe backup status"
 	case pair != nil:
 		return "its replica is not in sync: see steppe db list"

@@ -161,7 +161,7 @@ func (p *Planner) verify(ctx context.Context, eval *model.Evaluation, plan *mode
 	if err != nil {
 		return nil, err
 	}
-	if now := basis.Eval(eval.ID); now == nil || now.ModifyIndex != eval.ModifyIndex {
+	if now := basis.Snapshot.Eval(eval.ID); now == nil || now.ModifyIndex != eval.ModifyIndex {
 		p.cfg.Logger.Debug("dropped an outdated plan", "eval", eval.ID, "job", eval.JobID)
 		return nil, nil
 	}

@@ -288,7 +288,7 @@ func (s *simulation) lose(lost map[string]*model.Node) {
 // too many evaluations.
 func (s *simulation) hurry(ctx context.Context) error {
 	b := brakeOf(s)
-	if b == nil || b.Rate < 0 || !model.IsMassLoss(model.BrakeSettings(s.before.SchedulerConfig().MassLoss), b.Vanished, b.Nodes) {
+	if b == nil || b.Rate < 0 || !model.IsMassLoss(model.BrakeSettings(s.before.Snapshot.SchedulerConfig().MassLoss), b.Vanished, b.Nodes) {
 		return nil
 	}
 	decisions := 0
@@ -304,7 +304,7 @@ func (s *simulation) hurry(ctx context.Context) error {
 	if decisions <= maxOneByOne {
 		return nil
 	}
-	cfg := *s.before.SchedulerConfig()
+	cfg := *s.before.Snapshot.SchedulerConfig()
 	cfg.MassLoss.ReleasedAt = s.w.Now().UnixNano()
 	s.hurried = true
 	s.answer.Warnings = append(s.answer.Warnings, fmt.Sprintf(

@@ -92,7 +92,7 @@ func (l *large) place(b testing.TB, view *fleet.View, j *model.Job) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	eval := basis.Eval(out.EvalID)
+	eval := basis.Snapshot.Eval(out.EvalID)
 	plan := sched.Process(basis, eval, basis.Env(eval, l.Now())).Plan
 	l.Must(&fsm.ApplyPlan{Plan: plan})
 	run := &fsm.UpdateAllocs{}

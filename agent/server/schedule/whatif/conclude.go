@@ -32,7 +32,7 @@ func (s *simulation) conclude(ctx context.Context) error {
 	a := s.answer
 	a.After = fullness(after.Fleet())
 	live := 0
-	for x := range s.before.Allocs(state.Range{}) {
+	for x := range s.before.Snapshot.Allocs(state.Range{}) {
 		if !allocGone(x) {
 			live++
 		}

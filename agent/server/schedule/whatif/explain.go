@@ -110,7 +110,7 @@ func (h *Handlers) explainAlloc(basis *fleet.Basis, id string) (*insight.Explana
 
 // explainEval explains an evaluation's job, and adds the failures that the evaluation recorded.
 func (h *Handlers) explainEval(basis *fleet.Basis, id string) (*insight.Explanation, error) {
-	eval := basis.Eval(id)
+	eval := basis.Snapshot.Eval(id)
 	if eval == nil {
 		return nil, model.Errorf(model.CodeNotFound, "evaluation %q not found", id)
 	}

@@ -99,7 +99,7 @@ func (s *forecastStage) run(t testing.TB, j *model.Job, index uint64) *model.Pla
 	if err != nil {
 		t.Fatal(err)
 	}
-	eval := basis.Eval(out.EvalID)
+	eval := basis.Snapshot.Eval(out.EvalID)
 	plan := sched.Process(basis, eval, basis.Env(eval, s.Now())).Plan
 	s.Must(&fsm.ApplyPlan{Plan: plan})
 	return plan

@@ -30,13 +30,13 @@ func (h *Handlers) rebalance(ctx context.Context, r *msg.RebalanceRequest) (*msg
 // Rebalance lists the moves for a state. The list is incomplete if ctx ends. A thousand groups on
 // 10,000 nodes take seconds.
 func Rebalance(ctx context.Context, basis *fleet.Basis, now time.Time) *insight.Rebalancing {
-	config := basis.SchedulerConfig()
+	config := basis.Snapshot.SchedulerConfig()
 	set := config.Rebalance.WithDefaults()
 	s := rebalance.NewSearch(basis, func(j *model.Job) sched.Env {
 		return basis.Env(&model.Evaluation{ID: model.TriggerRebalance, Namespace: j.Namespace, JobID: j.ID}, now)
 	}, now)
 	moves, done := s.All(func(yield func(*model.Job) bool) {
-		for job := range basis.Jobs(state.Range{}) {
+		for job := range basis.Snapshot.Jobs(state.Range{}) {
 			if ctx.Err() != nil || !yield(job) {
 				return
 			}
@@ -44,7 +44,7 @@ func Rebalance(ctx context.Context, basis *fleet.Basis, now time.Time) *insight.
 	})
 	out := &insight.Rebalancing{
 		Index: basis.Index(), Enabled: set.Enabled, MaxMoves: set.MaxMoves, MinGain: set.MinGain, Groups: s.Groups,
-		Unrest: rebalance.PauseReason(basis.Nodes(state.Range{}), config, now), Total: len(moves), More: !done,
+		Unrest: rebalance.PauseReason(basis.Snapshot.Nodes(state.Range{}), config, now), Total: len(moves), More: !done,
 		Takes: time.Duration(max(0, len(moves)-1)/set.MaxMoves) * time.Minute,
 	}
 	for i := range moves[:min(len(moves), insight.MaxMovesTold)] {

@@ -276,7 +276,7 @@ func (s *simulation) few(ctx context.Context, evals []*model.Evaluation) error {
 		if basis, err = s.w.Basis(ctx); err != nil {
 			return err
 		}
-		if now := basis.Eval(e.ID); now == nil || now.ModifyIndex != e.ModifyIndex {
+		if now := basis.Snapshot.Eval(e.ID); now == nil || now.ModifyIndex != e.ModifyIndex {
 			continue
 		}
 		plan, _ := verify.Check(basis, plans[i])

@@ -10,7 +10,7 @@ import (
 
 // placementLimit is how many instances a forecast may place.
 func (s *simulation) placementLimit() int {
-	return maxNewInstances + 2*s.before.Count(state.TableAllocs)
+	return maxNewInstances + 2*s.before.Snapshot.Count(state.TableAllocs)
 }
 
 func tooManyPlacements(limit int) error {

@@ -81,7 +81,7 @@ func (c *timeline) fails(s *simulation, before, after *model.Deployment) {
 		return
 	}
 	id := model.NamespacedID{Namespace: after.Namespace, ID: after.JobID}
-	if s.before.Deployment(after.ID) != nil && len(blockedGroups(s.before, id)) > 0 {
+	if s.before.Snapshot.Deployment(after.ID) != nil && len(blockedGroups(s.before, id)) > 0 {
 		return // already blocked before the simulated change, so not a result of it
 	}
 	c.touched[id], c.failed[id] = true, c.lacks[id]
@@ -172,7 +172,7 @@ func brakeOf(s *simulation) *insight.BrakeWord {
 	if len(s.answer.Lost) == 0 {
 		return nil
 	}
-	set := model.BrakeSettings(s.before.SchedulerConfig().MassLoss)
+	set := model.BrakeSettings(s.before.Snapshot.SchedulerConfig().MassLoss)
 	b := &insight.BrakeWord{Threshold: set.Threshold, MinNodes: set.MinNodes, Rate: set.Rate, Nodes: len(s.answer.Added)}
 	for _, n := range s.before.AllNodes() {
 		if n.Status == model.NodeStatusDown {

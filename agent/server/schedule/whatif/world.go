@@ -68,7 +68,7 @@ func (w *World) Decide(ctx context.Context, evalID string) (*model.Plan, error) 
 	if err != nil {
 		return nil, err
 	}
-	eval := basis.Eval(evalID)
+	eval := basis.Snapshot.Eval(evalID)
 	if eval == nil {
 		return nil, model.Errorf(model.CodeInternal, "evaluation %s not found", evalID)
 	}

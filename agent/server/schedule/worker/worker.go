@@ -160,7 +160,7 @@ func (w *Workers) plan(basis *fleet.Basis, eval *model.Evaluation) (plan *model.
 	env.Steady, env.Restored = w.cfg.Steady(), w.cfg.Restored()
 	// Many evaluations are named after a log index. Without this, two clusters on one machine could give instances the same control group.
 	env.Seed = uint64(eval.CreateTime)
-	env.Pulls = basis.FeatureLevel() >= feature.Rollouts
+	env.Pulls = basis.Snapshot.FeatureLevel() >= feature.Rollouts
 	if env.Memory, _ = w.memory.Get().(*rank.Pool); env.Memory == nil {
 		env.Memory = new(rank.Pool)
 	}

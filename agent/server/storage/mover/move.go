@@ -224,7 +224,7 @@ func (a *attempt) stillFits(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	v, to := basis.Volume(a.volumes[0].ID), basis.Node(a.to.ID)
+	v, to := basis.Snapshot.Volume(a.volumes[0].ID), basis.Node(a.to.ID)
 	if v == nil || to == nil {
 		return errEnded
 	}

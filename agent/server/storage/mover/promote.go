@@ -157,7 +157,7 @@ func fenced(snap *state.Snapshot, set *copies.Set) bool {
 func wholeStandbys(basis *fleet.Basis, set *copies.Set) (to *model.Node, at int64, err error) {
 	nodeID := standbyNode(basis.Snapshot, set)
 	for _, v := range set.Volumes {
-		s := basis.VolumeCopies(v.ID).Standby
+		s := basis.Snapshot.VolumeCopies(v.ID).Standby
 		switch {
 		case s == nil:
 			return nil, 0, model.Errorf(model.CodeConflict, "volume %q has no standby. If its node is lost, steppe volume restore -node brings back its backup",
@@ -172,7 +172,7 @@ func wholeStandbys(basis *fleet.Basis, set *copies.Set) (to *model.Node, at int6
 	}
 	to = basis.Node(nodeID)
 	if to == nil || to.Status != model.NodeStatusReady {
-		name := basis.VolumeCopies(set.Volumes[0].ID).Standby.NodeName
+		name := basis.Snapshot.VolumeCopies(set.Volumes[0].ID).Standby.NodeName
 		return nil, 0, model.Errorf(model.CodeConflict, "the standby of volume %q is on node %s, which is down", set.Volumes[0].Name, name)
 	}
 	return to, at, nil

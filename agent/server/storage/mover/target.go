@@ -58,7 +58,7 @@ func jobRefusal(basis *fleet.Basis, set *copies.Set, n *model.Node) string {
 		if job == nil {
 			continue
 		}
-		rules := basis.Namespace(job.Namespace)
+		rules := basis.Snapshot.Namespace(job.Namespace)
 		board := place.NewBoard(nodes.Fork(), place.Settings{NodeLevel: int(rules.NodeLevel()), MapsUsers: rules.MapsUsers(job)})
 		for _, a := range basis.AllocsByJob(job.Namespace, id) {
 			board.Add(a)
@@ -117,13 +117,13 @@ func isReplica(a, b *model.HostVolume) bool {
 // of a group apart.
 func (m *Mover) choose(basis *fleet.Basis, set *copies.Set, preferred, avoid string) (*model.Node, string) {
 	load := map[string]int{}
-	for v := range basis.Volumes(state.Range{}) {
+	for v := range basis.Snapshot.Volumes(state.Range{}) {
 		load[v.NodeID]++
 		if isReplica(v, set.Volumes[0]) {
 			load[v.NodeID] += replicaLoad
 		}
 	}
-	for row := range basis.AllVolumeCopies() {
+	for row := range basis.Snapshot.AllVolumeCopies() {
 		if row.Standby != nil {
 			load[row.Standby.NodeID]++
 		}
@@ -132,7 +132,7 @@ func (m *Mover) choose(basis *fleet.Basis, set *copies.Set, preferred, avoid str
 		}
 	}
 	load[avoid], load[preferred] = 1<<30, -1
-	nodes := slices.Collect(basis.Nodes(state.Range{}))
+	nodes := slices.Collect(basis.Snapshot.Nodes(state.Range{}))
 	nodes = slices.DeleteFunc(nodes, func(n *model.Node) bool { return n.ID == set.Volumes[0].NodeID })
 	slices.SortStableFunc(nodes, func(a, b *model.Node) int { return cmp.Or(load[a.ID]-load[b.ID], cmp.Compare(a.Name, b.Name)) })
 	best := "the cluster has no other node"
