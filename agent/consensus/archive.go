@@ -93,7 +93,7 @@ func (h *Host) takeSnapshot(ctx context.Context) (*raft.SnapshotMeta, io.ReadClo
 func (h *Host) snapshot(ctx context.Context) (raft.SnapshotFuture, error) {
 	f := h.raft.Snapshot()
 	done := make(chan error, 1)
-	go func() { done <- f.Error() }() // returns at the latest when Raft shuts down
+	go func() { done <- h.await(f) }() // returns at the latest when Raft shuts down
 	select {
 	case err := <-done:
 		return f, err

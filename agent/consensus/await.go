@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"reflect"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -11,9 +12,9 @@ import (
 // runFSM).
 func (h *Host) await(f raft.Future) error { return awaitOr(f, h.ended) }
 
-// awaitOr is await for callers that have no Host. If the future never resolves, its goroutine leaks until the
-// process exits.
+// awaitOr is await for callers that have no Host.
 func awaitOr(f raft.Future, ended <-chan struct{}) error {
+	abandon := makeAbandonable(f)
 	done := make(chan error, 1)
 	go func() { done <- f.Error() }()
 	select {
@@ -25,8 +26,27 @@ func awaitOr(f raft.Future, ended <-chan struct{}) error {
 	case err := <-done: // resolved just before the shutdown
 		return err
 	case <-time.After(answerGrace):
+	}
+	if abandon == nil {
 		return raft.ErrRaftShutdown
 	}
+	close(abandon)
+	return <-done
+}
+
+// makeAbandonable returns a channel whose closing resolves a future, or nil if the future is not Raft's own. Raft has an exported field
+// for this, but in an unexported type, and sets it only for the futures that it awaits itself.
+func makeAbandonable(f raft.Future) chan struct{} {
+	future := reflect.Indirect(reflect.ValueOf(f))
+	if future.Kind() != reflect.Struct {
+		return nil
+	}
+	field, abandon := future.FieldByName("ShutdownCh"), make(chan struct{})
+	if !field.CanSet() {
+		return nil
+	}
+	field.Set(reflect.ValueOf(abandon))
+	return abandon
 }
 
 // answerGrace is how long to wait, after Raft has shut down, for a result that is already on its way.

@@ -10,7 +10,7 @@ import (
 )
 
 // TestMain fails if goroutines outlive the tests. Each goroutine has an owner that waits for it, except those
-// blocked on a future that Raft has abandoned (see await).
+// in Raft's Restore, which waits for a future that await cannot reach.
 func TestMain(m *testing.M) {
 	before := runtime.NumGoroutine()
 	code := m.Run()
@@ -30,5 +30,5 @@ func TestMain(m *testing.M) {
 func forgotten() int {
 	var all bytes.Buffer
 	_ = pprof.Lookup("goroutine").WriteTo(&all, 2) // a buffer takes all
-	return bytes.Count(all.Bytes(), []byte("raft.(*deferError).Error("))
+	return bytes.Count(all.Bytes(), []byte("raft.(*Raft).Restore("))
 }

@@ -67,7 +67,7 @@ func (h *Host) Bootstrap(peers []Peer) (founded bool, err error) {
 func (h *Host) bootstrap(conf raft.Configuration) error {
 	done := make(chan error, 1)
 	f := h.raft.BootstrapCluster(conf)
-	go func() { done <- f.Error() }() // if the future never resolves, the process is about to exit
+	go func() { done <- h.await(f) }() // returns at the latest when Raft shuts down
 	select {
 	case err := <-done:
 		return err
