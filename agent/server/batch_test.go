@@ -39,8 +39,9 @@ func (s *node) finish(share float64) {
 // machines die with what they run, and come back, before anybody noticed or after.
 //
 //	go test ./agent/server -run TestBatchCounts -batch 10000
-func TestBatchCounts(t *testing.T) {
-	t.Parallel()
+func TestBatchCounts(t *testing.T) { bubble(t, testBatchCounts) }
+
+func testBatchCounts(t *testing.T) {
 	c := start(t, server.Config{})
 	nodes := c.machines(20)
 	j := small("batch", *batchFlag)

@@ -13,7 +13,9 @@ import (
 
 // TestColdStart: db, api and web of one job run on a node; it boots anew. Each may begin
 // when its agent, as it runs now, has said that the one before does.
-func TestColdStart(t *testing.T) {
+func TestColdStart(t *testing.T) { bubble(t, testColdStart) }
+
+func testColdStart(t *testing.T) {
 	c := start(t, server.Config{})
 	c.until("jobs may depend on others", func() bool { return c.store.Snapshot().FeatureLevel() >= feature.Dependencies })
 	n := newNode("n1")

@@ -26,6 +26,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server"
 	"github.com/steppe-project/steppe/agent/server/observe/history"
 	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/agent/server/timekeeper"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -51,10 +52,26 @@ type cluster struct {
 	stop   func() // ends it as a crash does: nobody is told
 }
 
-// region is what all servers share: what gossip would know.
+// region is what all servers share: the network, the clock, and what gossip would know.
 type region struct {
+	listen   func() (net.Listener, error)
+	security *port.Security
+	clock    timekeeper.Machine
+
 	mu      sync.Mutex
 	members map[string]gossip.Member
+}
+
+// newRegion gives a test, which must be in a bubble, a network in memory. A benchmark gets the machine's.
+func newRegion(t testing.TB) *region {
+	r := &region{members: map[string]gossip.Member{}, security: port.Plaintext(), clock: timekeeper.ThisMachine(time.Now)}
+	r.listen = func() (net.Listener, error) { return net.Listen("tcp", "127.0.0.1:0") }
+	if _, isTest := t.(*testing.T); isTest {
+		wires, boot := new(network), time.Now()
+		r.listen, r.security = wires.listen, port.PlaintextOver(wires)
+		r.clock = timekeeper.Machine{Now: time.Now, Uptime: func() time.Duration { return time.Since(boot) }, Synchronized: func() bool { return true }}
+	}
+	return r
 }
 
 func (r *region) set(m gossip.Member) {
@@ -126,7 +143,7 @@ func startMany(t testing.TB, n int, cfg server.Config) []*cluster {
 	if cfg.Region == "" {
 		cfg.Region = model.DefaultRegion
 	}
-	r := &region{members: map[string]gossip.Member{}}
+	r := newRegion(t)
 	var all []*cluster
 	var peers []consensus.Peer
 	for range n {
@@ -172,19 +189,19 @@ func launchIn(t testing.TB, r *region, cfg server.Config, dir string) *cluster {
 	if testing.Verbose() {
 		log = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelInfo}))
 	}
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	ln, err := r.listen()
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := &cluster{t: t, id: cfg.ID, addr: ln.Addr().String(), store: state.New(), region: r, dir: dir}
-	listener := port.NewListener(port.ListenerConfig{Listener: ln, Security: port.Plaintext(), Logger: log})
+	listener := port.NewListener(port.ListenerConfig{Listener: ln, Security: r.security, Logger: log})
 	c.host, err = consensus.Open(consensus.Config{
 		ID: c.id, Addr: c.addr, Dir: dir, Streams: listener.Raft(), Machine: fsm.NewAt(c.store, cfg.Understands), Logger: log,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	pool := rpc.NewPool(port.Plaintext(), log)
+	pool := rpc.NewPool(r.security, log)
 	tunnels := rpc.NewTunnels(rpc.TunnelsConfig{Authorize: server.AuthorizeTunnel(c.store), Logger: log})
 	c.rpc = rpc.NewServer(rpc.Config{Router: router{c}, Pool: pool, Tunnels: tunnels, Logger: log})
 	c.call = c.rpc.Caller()
@@ -194,7 +211,7 @@ func launchIn(t testing.TB, r *region, cfg server.Config, dir string) *cluster {
 	}
 	srv, err := server.New(cfg, server.Deps{
 		Store: c.store, Host: c.host, RPC: c.rpc, Tunnels: tunnels, Pool: pool, Members: r.list, Forget: r.leave, Logger: log,
-		Metrics: prometheus.NewPedanticRegistry(),
+		Metrics: prometheus.NewPedanticRegistry(), Wall: timekeeper.OpenWall(r.clock, ""),
 	})
 	if err != nil {
 		t.Fatal(err)

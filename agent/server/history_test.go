@@ -40,6 +40,10 @@ func (c *cluster) jobsAt(at time.Time) ([]*model.JobListStub, error) {
 }
 
 func TestServerWithoutHistoryAsksAnother(t *testing.T) {
+	bubble(t, testServerWithoutHistoryAsksAnother)
+}
+
+func testServerWithoutHistoryAsksAnother(t *testing.T) {
 	first := start(t, server.Config{})
 	began := time.Now()
 	first.register(job("early", 1))

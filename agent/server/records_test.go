@@ -29,7 +29,9 @@ func fromFiles(r *msg.ObjectsWriteRequest, asked apps.Deploy) *msg.ObjectsWriteR
 	return r
 }
 
-func TestSettingsWaitForTheFirstRelease(t *testing.T) {
+func TestSettingsWaitForTheFirstRelease(t *testing.T) { bubble(t, testSettingsWaitForTheFirstRelease) }
+
+func testSettingsWaitForTheFirstRelease(t *testing.T) {
 	s := newShop(t, 3)
 	s.must(msg.AppCreate.Call(s.t.Context(), s.call, &msg.NameRequest{Name: "shop"}))
 	s.must(nil, s.set(apps.Change{EnvFile: "FIRST=one", AddDomains: []string{"www.localhost"}}))
@@ -58,7 +60,9 @@ func TestSettingsWaitForTheFirstRelease(t *testing.T) {
 	s.want("the commit after a setting", s.await(second+1, apps.Live).Commit, "abc")
 }
 
-func TestBadSettingsChangeNothing(t *testing.T) {
+func TestBadSettingsChangeNothing(t *testing.T) { bubble(t, testBadSettingsChangeNothing) }
+
+func testBadSettingsChangeNothing(t *testing.T) {
 	s := newShop(t, 1)
 	s.must(msg.AppCreate.Call(s.t.Context(), s.call, &msg.NameRequest{Name: "shop"}))
 	before := s.store.Snapshot().App(model.DefaultNamespace, "shop")
@@ -88,6 +92,10 @@ func process(code, commit string) *msg.ObjectsWriteRequest {
 }
 
 func TestReleasesKnowWhatTheirBuildsLack(t *testing.T) {
+	bubble(t, testReleasesKnowWhatTheirBuildsLack)
+}
+
+func testReleasesKnowWhatTheirBuildsLack(t *testing.T) {
 	s := newShop(t, 1)
 	s.await(s.begin(process("a", "aa")), apps.Live)
 	s.change(apps.Change{Env: map[string]string{"VITE_URL": "new", "OTHER": "1"}})
@@ -103,7 +111,9 @@ func TestReleasesKnowWhatTheirBuildsLack(t *testing.T) {
 	s.want("another variable changes the build", s.release(6).ChangesBuild, false)
 }
 
-func TestOnlyValuesOfAFileAreHarmless(t *testing.T) {
+func TestOnlyValuesOfAFileAreHarmless(t *testing.T) { bubble(t, testOnlyValuesOfAFileAreHarmless) }
+
+func testOnlyValuesOfAFileAreHarmless(t *testing.T) {
 	s := newShop(t, 1)
 	s.must(msg.AppCreate.Call(s.t.Context(), s.call, &msg.NameRequest{Name: "shop"}))
 	s.must(nil, s.set(apps.Change{EnvFile: "LOG_LEVEL=info\nDB_NAME=shop\nSTRIPE=hunter2", Secrets: map[string]string{"DB_USER": "ann"}}))
@@ -114,6 +124,10 @@ func TestOnlyValuesOfAFileAreHarmless(t *testing.T) {
 }
 
 func TestALoginCoversAllServicesOfItsHost(t *testing.T) {
+	bubble(t, testALoginCoversAllServicesOfItsHost)
+}
+
+func testALoginCoversAllServicesOfItsHost(t *testing.T) {
 	s := newShop(t, 1)
 	api := web("a")
 	api.ID, api.TaskGroups[0].Services[0].Name, api.TaskGroups[0].Services[0].Routes[0].Path = "api", "api", "/api"
@@ -136,6 +150,10 @@ func TestALoginCoversAllServicesOfItsHost(t *testing.T) {
 }
 
 func TestAFailedReleaseClaimsNoServiceThatIsGone(t *testing.T) {
+	bubble(t, testAFailedReleaseClaimsNoServiceThatIsGone)
+}
+
+func testAFailedReleaseClaimsNoServiceThatIsGone(t *testing.T) {
 	s := newShop(t, 1)
 	s.await(s.begin(deploy("one", web("a"))), apps.Live)
 	s.fate["web-release b"] = "crash"

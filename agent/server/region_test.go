@@ -12,7 +12,6 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/agent/server"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
@@ -25,7 +24,9 @@ func followers(all []*cluster) []*cluster {
 
 // Three servers, nodes connected to followers: jobs registered anywhere run, and
 // go on when the leader is lost; the nodes do not register again for that.
-func TestLeaderLost(t *testing.T) {
+func TestLeaderLost(t *testing.T) { bubble(t, testLeaderLost) }
+
+func testLeaderLost(t *testing.T) {
 	all := startMany(t, 3, server.Config{LeaseTTL: 2 * time.Second})
 	first := leader(all)
 	others := followers(all)
@@ -61,7 +62,9 @@ func TestLeaderLost(t *testing.T) {
 
 // A request about a node's things finds the node through whichever server holds
 // its tunnel; streams too.
-func TestRouteToNode(t *testing.T) {
+func TestRouteToNode(t *testing.T) { bubble(t, testRouteToNode) }
+
+func testRouteToNode(t *testing.T) {
 	all := startMany(t, 3, server.Config{})
 	holder := followers(all)[0]
 	n := holder.connect(newNode("n1"))
@@ -92,7 +95,7 @@ func TestRouteToNode(t *testing.T) {
 	rpc.HandleStream(client, msg.ClientExec, echo)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
-	pool := rpc.NewPool(port.Plaintext(), slog.New(slog.NewTextHandler(io.Discard, nil)))
+	pool := rpc.NewPool(holder.region.security, slog.New(slog.NewTextHandler(io.Discard, nil)))
 	defer pool.Close()
 	go func() {
 		ended <- rpc.ServeTunnel(ctx, pool.At(holder.addr), rpc.NodeHello{NodeID: n.ID, Secret: n.SecretID}, client)
@@ -185,7 +188,9 @@ func logs(t *testing.T, c *cluster, alloc string) string {
 }
 
 // A snapshot saved on one server brings a job back; a cut one changes nothing.
-func TestSnapshot(t *testing.T) {
+func TestSnapshot(t *testing.T) { bubble(t, testSnapshot) }
+
+func testSnapshot(t *testing.T) {
 	c := start(t, server.Config{})
 	c.register(job("web", 1))
 	c.until("its evaluation", func() bool { return c.settled("web", 0) })
@@ -247,7 +252,9 @@ func TestSnapshot(t *testing.T) {
 }
 
 // What operators read and set.
-func TestOperator(t *testing.T) {
+func TestOperator(t *testing.T) { bubble(t, testOperator) }
+
+func testOperator(t *testing.T) {
 	all := startMany(t, 3, server.Config{})
 	ctx := t.Context()
 	for _, c := range all {
@@ -302,7 +309,9 @@ func TestOperator(t *testing.T) {
 
 // A release counts while a node is held; the same request again has the first one's answer,
 // though none is held any more.
-func TestBrakeRelease(t *testing.T) {
+func TestBrakeRelease(t *testing.T) { bubble(t, testBrakeRelease) }
+
+func testBrakeRelease(t *testing.T) {
 	c := start(t, server.Config{})
 	mark := func(status string) {
 		for _, body := range []fsm.Body{

@@ -10,6 +10,10 @@ import (
 )
 
 func TestDroppedVolumeIsNamedAndComesBack(t *testing.T) {
+	bubble(t, testDroppedVolumeIsNamedAndComesBack)
+}
+
+func testDroppedVolumeIsNamedAndComesBack(t *testing.T) {
 	s := newShop(t, 1)
 	s.addData()
 	site := withData(web("a"))
@@ -27,7 +31,9 @@ func TestDroppedVolumeIsNamedAndComesBack(t *testing.T) {
 	s.want("the volumes", len(s.job("web").TaskGroups[0].Volumes), 1)
 }
 
-func TestNoServiceHidesADatabase(t *testing.T) {
+func TestNoServiceHidesADatabase(t *testing.T) { bubble(t, testNoServiceHidesADatabase) }
+
+func testNoServiceHidesADatabase(t *testing.T) {
 	s := newShop(t, 1)
 	plain, other := web("a"), worker("other", "a")
 	plain.Meta[model.MetaSearch] = "shop_default"

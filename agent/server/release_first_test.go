@@ -13,7 +13,7 @@ import (
 
 func TestCrashWhileAFirstReleaseWaits(t *testing.T) {
 	for _, process := range []string{"mail", ""} {
-		t.Run(process, func(t *testing.T) {
+		runBubble(t, process, func(t *testing.T) {
 			s := newShop(t, 1)
 			s.fate["web a"] = "wait"
 			mail := worker("mail", "a")
@@ -36,6 +36,10 @@ func TestCrashWhileAFirstReleaseWaits(t *testing.T) {
 }
 
 func TestFirstReleaseRecoversFromALateCrash(t *testing.T) {
+	bubble(t, testFirstReleaseRecoversFromALateCrash)
+}
+
+func testFirstReleaseRecoversFromALateCrash(t *testing.T) {
 	s := newShop(t, 1)
 	s.fate["web a"] = "wait"
 	mail := worker("mail", "a")

@@ -34,7 +34,9 @@ func (s *shop) wantRollback(to int, id, code string) {
 	s.want("the code of "+id, codeOf(s.job(id)), code)
 }
 
-func TestEachRunOfAJobIsARelease(t *testing.T) {
+func TestEachRunOfAJobIsARelease(t *testing.T) { bubble(t, testEachRunOfAJobIsARelease) }
+
+func testEachRunOfAJobIsARelease(t *testing.T) {
 	s := newShop(t, 1)
 	s.await(s.begin(deploy("one", web("a"), worker("mail", "a"))), apps.Live)
 	s.run(web("b"))
@@ -51,6 +53,10 @@ func TestEachRunOfAJobIsARelease(t *testing.T) {
 }
 
 func TestNumbersOfReleasesOutlastDroppedVersions(t *testing.T) {
+	bubble(t, testNumbersOfReleasesOutlastDroppedVersions)
+}
+
+func testNumbersOfReleasesOutlastDroppedVersions(t *testing.T) {
 	s := newShop(t, 1)
 	const runs = model.MaxKeptVersions + 3
 	for i := 1; i < runs; i++ {
@@ -61,6 +67,10 @@ func TestNumbersOfReleasesOutlastDroppedVersions(t *testing.T) {
 }
 
 func TestRevertBringsBackValuesAndKeepsDomains(t *testing.T) {
+	bubble(t, testRevertBringsBackValuesAndKeepsDomains)
+}
+
+func testRevertBringsBackValuesAndKeepsDomains(t *testing.T) {
 	s := newShop(t, 1)
 	s.await(s.begin(deploy("right", web("a"))), apps.Live)
 	s.await(s.begin(deploy("wrong", web("b"))), apps.Live)
@@ -75,6 +85,10 @@ func TestRevertBringsBackValuesAndKeepsDomains(t *testing.T) {
 }
 
 func TestNewPasswordOfADatabaseIsNoRelease(t *testing.T) {
+	bubble(t, testNewPasswordOfADatabaseIsNoRelease)
+}
+
+func testNewPasswordOfADatabaseIsNoRelease(t *testing.T) {
 	s := newShop(t, 1)
 	site := web("a")
 	unit := apps.Units(site)[0]
@@ -91,6 +105,10 @@ func TestNewPasswordOfADatabaseIsNoRelease(t *testing.T) {
 }
 
 func TestSettingNamesTheRegionsThatItsReleaseMisses(t *testing.T) {
+	bubble(t, testSettingNamesTheRegionsThatItsReleaseMisses)
+}
+
+func testSettingNamesTheRegionsThatItsReleaseMisses(t *testing.T) {
 	s := newShop(t, 1)
 	site := web("a")
 	site.Multiregion = &model.Multiregion{Rollout: 1, Regions: []*model.MultiregionRegion{{Name: model.DefaultRegion}, {Name: "us"}}}
@@ -103,7 +121,9 @@ func TestSettingNamesTheRegionsThatItsReleaseMisses(t *testing.T) {
 	}
 }
 
-func TestAStoppedProcessFollowsItsApp(t *testing.T) {
+func TestAStoppedProcessFollowsItsApp(t *testing.T) { bubble(t, testAStoppedProcessFollowsItsApp) }
+
+func testAStoppedProcessFollowsItsApp(t *testing.T) {
 	s := newShop(t, 2)
 	main, mail := web("a"), worker("mail", "a")
 	for process, job := range map[string]*model.Job{"web": main, "mail": mail} {

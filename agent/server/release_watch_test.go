@@ -94,6 +94,10 @@ func (f *front) Confirm(_ probe.Page, occasion string) probe.Outcome {
 }
 
 func TestAServiceIsJudgedByThePageInFrontOfIt(t *testing.T) {
+	bubble(t, testAServiceIsJudgedByThePageInFrontOfIt)
+}
+
+func testAServiceIsJudgedByThePageInFrontOfIt(t *testing.T) {
 	s := newShop(t, 1)
 	s.await(s.begin(deploy("one", web("a"), worker("back", "a"))), apps.Live)
 	s.await(s.begin(deploy("one", web("a"), worker("back", "b"))), apps.Live)
@@ -117,7 +121,9 @@ func TestAServiceIsJudgedByThePageInFrontOfIt(t *testing.T) {
 	}
 }
 
-func TestLateCrashTakesAReleaseBack(t *testing.T) {
+func TestLateCrashTakesAReleaseBack(t *testing.T) { bubble(t, testLateCrashTakesAReleaseBack) }
+
+func testLateCrashTakesAReleaseBack(t *testing.T) {
 	s := newShop(t, 3)
 	s.want("the watch over a first release", s.await(s.begin(deploy("one", web("a"))), apps.Live).WatchedUntil, int64(0))
 	s.change(apps.Change{AddCron: &apps.Cron{Name: "night", Schedule: "@yearly", Command: []string{"tidy"}}})
@@ -143,6 +149,10 @@ func TestLateCrashTakesAReleaseBack(t *testing.T) {
 }
 
 func TestCrashTakesBackOnlyItsOwnRelease(t *testing.T) {
+	bubble(t, testCrashTakesBackOnlyItsOwnRelease)
+}
+
+func testCrashTakesBackOnlyItsOwnRelease(t *testing.T) {
 	s := newShop(t, 1)
 	for _, code := range []string{"a", "b", "c"} {
 		s.await(s.begin(deploy("one", web(code))), apps.Live)
@@ -159,7 +169,9 @@ func TestCrashTakesBackOnlyItsOwnRelease(t *testing.T) {
 	s.want("the watch over a rollback", s.await(5, apps.Live).WatchedUntil, int64(0))
 }
 
-func TestEndsThatAreNoFaultOfARelease(t *testing.T) {
+func TestEndsThatAreNoFaultOfARelease(t *testing.T) { bubble(t, testEndsThatAreNoFaultOfARelease) }
+
+func testEndsThatAreNoFaultOfARelease(t *testing.T) {
 	s := newShop(t, 1)
 	s.await(s.begin(deploy("one", web("a"), worker("mail", "a"), worker("queue", "a"))), apps.Live)
 	s.exit(s.instance("mail", "a"), 1)
@@ -181,7 +193,9 @@ func TestEndsThatAreNoFaultOfARelease(t *testing.T) {
 	s.wantText(s.afterWatch(2, apps.Failed).Failure, "queue ended")
 }
 
-func TestWatchBeginsAgainAfterAnOutage(t *testing.T) {
+func TestWatchBeginsAgainAfterAnOutage(t *testing.T) { bubble(t, testWatchBeginsAgainAfterAnOutage) }
+
+func testWatchBeginsAgainAfterAnOutage(t *testing.T) {
 	s := newShop(t, 1)
 	for _, code := range []string{"a", "b"} {
 		s.await(s.begin(deploy("one", web(code))), apps.Live)
@@ -202,7 +216,7 @@ func TestCrashesWithAnotherCauseLeaveARelease(t *testing.T) {
 			s.begin(rotation)
 		},
 	} {
-		t.Run(excuse, func(t *testing.T) {
+		runBubble(t, excuse, func(t *testing.T) {
 			s := newShop(t, 1)
 			db := worker("db", "a")
 			db.Meta = nil
@@ -224,6 +238,10 @@ func TestCrashesWithAnotherCauseLeaveARelease(t *testing.T) {
 }
 
 func TestBrokenWorkerDoesNotHideABadRelease(t *testing.T) {
+	bubble(t, testBrokenWorkerDoesNotHideABadRelease)
+}
+
+func testBrokenWorkerDoesNotHideABadRelease(t *testing.T) {
 	s := newShop(t, 1)
 	s.fate["mail a"], s.fate["mail b"], s.fate["web b"] = "crash", "crash", "wait"
 	s.await(s.begin(deploy("one", web("a"), worker("mail", "a"))), apps.Failed)
@@ -250,6 +268,10 @@ func visit(dice *rand.Rand, counts *usage.Answers, requests int, share float64) 
 }
 
 func TestOnlyAJumpInErrorsTakesAReleaseBack(t *testing.T) {
+	bubble(t, testOnlyAJumpInErrorsTakesAReleaseBack)
+}
+
+func testOnlyAJumpInErrorsTakesAReleaseBack(t *testing.T) {
 	s := newShop(t, 1)
 	var ids []string
 	for _, code := range []string{"a", "b"} {

@@ -34,7 +34,6 @@ type shop struct {
 }
 
 func newShop(t *testing.T, servers int) *shop {
-	t.Parallel()
 	s := &shop{all: startMany(t, servers, server.Config{LeaseTTL: time.Hour}), node: newNode("n1"), fate: map[string]string{}}
 	for _, c := range s.all {
 		c.tell(newest)
@@ -210,7 +209,9 @@ func (s *shop) scale(count int) {
 	s.must(msg.JobEvaluate.Call(s.t.Context(), s.call, &msg.JobEvaluateRequest{JobID: "web"}))
 }
 
-func TestReleaseOutlivesItsLeaders(t *testing.T) {
+func TestReleaseOutlivesItsLeaders(t *testing.T) { bubble(t, testReleaseOutlivesItsLeaders) }
+
+func testReleaseOutlivesItsLeaders(t *testing.T) {
 	s := newShop(t, 3)
 	s.await(s.begin(withCommand(deploy("one", web("a"), worker("mail", "a")))), apps.Live)
 
@@ -267,7 +268,9 @@ func withGate(secret, code string) *msg.ObjectsWriteRequest {
 	return r
 }
 
-func TestFailedMigrationChangesNothing(t *testing.T) {
+func TestFailedMigrationChangesNothing(t *testing.T) { bubble(t, testFailedMigrationChangesNothing) }
+
+func testFailedMigrationChangesNothing(t *testing.T) {
 	s := newShop(t, 1)
 	s.await(s.begin(withGate("one", "a")), apps.Live)
 	s.fate["migrate b"] = "crash"
@@ -303,7 +306,9 @@ func withData(j *model.Job) *model.Job {
 	return j
 }
 
-func TestFailedBackupStopsTheRelease(t *testing.T) {
+func TestFailedBackupStopsTheRelease(t *testing.T) { bubble(t, testFailedBackupStopsTheRelease) }
+
+func testFailedBackupStopsTheRelease(t *testing.T) {
 	s := newShop(t, 3)
 	s.await(s.begin(deploy("one", web("a"))), apps.Live)
 	hold := func(on bool) fsm.Command { // it keeps the first leader from ending the phase
@@ -333,7 +338,9 @@ func TestFailedBackupStopsTheRelease(t *testing.T) {
 	s.until("backup after the release", func() bool { return s.store.Snapshot().BackupConfig().Saving.Started >= live.Migrated })
 }
 
-func TestReleaseWithoutRoom(t *testing.T) {
+func TestReleaseWithoutRoom(t *testing.T) { bubble(t, testReleaseWithoutRoom) }
+
+func testReleaseWithoutRoom(t *testing.T) {
 	s := newShop(t, 1)
 	large := func(code string, memory int) *msg.ObjectsWriteRequest {
 		j := web(code)
@@ -352,6 +359,10 @@ func TestReleaseWithoutRoom(t *testing.T) {
 }
 
 func TestSupersededReleaseIsTakenBackToo(t *testing.T) {
+	bubble(t, testSupersededReleaseIsTakenBackToo)
+}
+
+func testSupersededReleaseIsTakenBackToo(t *testing.T) {
 	s := newShop(t, 1)
 	plain := deploy("one", web("a"))
 	plain.Release = nil
@@ -382,7 +393,9 @@ func TestSupersededReleaseIsTakenBackToo(t *testing.T) {
 	s.want("the stored releases", s.store.Snapshot().Count(state.TableReleases), 1)
 }
 
-func TestRepairsOfABrokenAppStay(t *testing.T) {
+func TestRepairsOfABrokenAppStay(t *testing.T) { bubble(t, testRepairsOfABrokenAppStay) }
+
+func testRepairsOfABrokenAppStay(t *testing.T) {
 	s := newShop(t, 1)
 	s.fate["web a"] = "crash"
 	s.await(s.begin(deploy("one", web("a"), worker("mail", "a"))), apps.Failed)
@@ -393,7 +406,9 @@ func TestRepairsOfABrokenAppStay(t *testing.T) {
 	s.want("the first live release", s.await(s.begin(deploy("two", web("b"))), apps.Live).Number, 3)
 }
 
-func TestReleaseWaitsForANewDatabase(t *testing.T) {
+func TestReleaseWaitsForANewDatabase(t *testing.T) { bubble(t, testReleaseWaitsForANewDatabase) }
+
+func testReleaseWaitsForANewDatabase(t *testing.T) {
 	s := newShop(t, 1)
 	s.await(s.begin(deploy("one", web("a"))), apps.Live)
 	db, attach := worker("db", "a"), deploy("url")
@@ -406,7 +421,9 @@ func TestReleaseWaitsForANewDatabase(t *testing.T) {
 	s.wantSecret(s.instance("web", "a"), "url")
 }
 
-func TestReleaseFailsWithItsDatabase(t *testing.T) {
+func TestReleaseFailsWithItsDatabase(t *testing.T) { bubble(t, testReleaseFailsWithItsDatabase) }
+
+func testReleaseFailsWithItsDatabase(t *testing.T) {
 	s := newShop(t, 1)
 	s.await(s.begin(deploy("one", web("a"))), apps.Live)
 	db, attach := worker("db", "a"), deploy("url")
@@ -420,7 +437,9 @@ func TestReleaseFailsWithItsDatabase(t *testing.T) {
 	s.wantText(s.await(2, apps.Failed).Failure, "db has failed")
 }
 
-func TestEachRollbackGoesFurtherBack(t *testing.T) {
+func TestEachRollbackGoesFurtherBack(t *testing.T) { bubble(t, testEachRollbackGoesFurtherBack) }
+
+func testEachRollbackGoesFurtherBack(t *testing.T) {
 	s := newShop(t, 1)
 	back := func(want string) {
 		t.Helper()
@@ -441,6 +460,10 @@ func TestEachRollbackGoesFurtherBack(t *testing.T) {
 }
 
 func TestFirstReleaseBacksUpAnEarlierDatabase(t *testing.T) {
+	bubble(t, testFirstReleaseBacksUpAnEarlierDatabase)
+}
+
+func testFirstReleaseBacksUpAnEarlierDatabase(t *testing.T) {
 	s := newShop(t, 1)
 	s.addData()
 	db, site := withData(worker("db", "a")), web("a")
@@ -452,6 +475,10 @@ func TestFirstReleaseBacksUpAnEarlierDatabase(t *testing.T) {
 }
 
 func TestRollbackDropsAVolumeOnlyByNumber(t *testing.T) {
+	bubble(t, testRollbackDropsAVolumeOnlyByNumber)
+}
+
+func testRollbackDropsAVolumeOnlyByNumber(t *testing.T) {
 	s := newShop(t, 1)
 	s.addData()
 	s.await(s.begin(deploy("one", web("a"))), apps.Live)
@@ -463,7 +490,9 @@ func TestRollbackDropsAVolumeOnlyByNumber(t *testing.T) {
 	s.must(s.rollBack(1))
 }
 
-func TestDomainDoesNotGetAroundTags(t *testing.T) {
+func TestDomainDoesNotGetAroundTags(t *testing.T) { bubble(t, testDomainDoesNotGetAroundTags) }
+
+func testDomainDoesNotGetAroundTags(t *testing.T) {
 	s := newShop(t, 1)
 	s.must(s.host.Propose(t.Context(), proposal.Of(&fsm.IngressSettings{Settings: routing.Settings{Tags: true}})))
 	open := []string{"traefik.enable=true", "traefik.http.routers.web.rule=Host(`shop.test`)"}
@@ -478,7 +507,9 @@ func TestDomainDoesNotGetAroundTags(t *testing.T) {
 	}
 }
 
-func TestOversizedChangesAreRefused(t *testing.T) {
+func TestOversizedChangesAreRefused(t *testing.T) { bubble(t, testOversizedChangesAreRefused) }
+
+func testOversizedChangesAreRefused(t *testing.T) {
 	s := newShop(t, 1)
 	s.await(s.begin(deploy("one", web("a"))), apps.Live)
 	values := map[string]string{}
@@ -497,6 +528,10 @@ func TestOversizedChangesAreRefused(t *testing.T) {
 }
 
 func TestRollbackDropsADatabaseURLOnlyByNumber(t *testing.T) {
+	bubble(t, testRollbackDropsADatabaseURLOnlyByNumber)
+}
+
+func testRollbackDropsADatabaseURLOnlyByNumber(t *testing.T) {
 	s := newShop(t, 1)
 	attached, outside := web("a"), web("b")
 	apps.Units(attached)[0].SetSecret("DATABASE_URL", "db")
@@ -508,6 +543,10 @@ func TestRollbackDropsADatabaseURLOnlyByNumber(t *testing.T) {
 }
 
 func TestRevertedDatabaseAdmitsItsPresentApps(t *testing.T) {
+	bubble(t, testRevertedDatabaseAdmitsItsPresentApps)
+}
+
+func testRevertedDatabaseAdmitsItsPresentApps(t *testing.T) {
 	s := newShop(t, 1)
 	network := s.store.Snapshot().MeshConfig().OrDefault()
 	network.Mode = mesh.On
@@ -525,6 +564,10 @@ func TestRevertedDatabaseAdmitsItsPresentApps(t *testing.T) {
 }
 
 func TestReleasesOutliveALaterAppOfTheirName(t *testing.T) {
+	bubble(t, testReleasesOutliveALaterAppOfTheirName)
+}
+
+func testReleasesOutliveALaterAppOfTheirName(t *testing.T) {
 	s := newShop(t, 1)
 	purge := func() uint64 {
 		s.must(msg.JobDeregister.Call(t.Context(), s.call, &msg.JobDeregisterRequest{JobID: "web", Purge: true}))

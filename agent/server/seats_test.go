@@ -73,7 +73,9 @@ func awaitLevel(want feature.Level, all ...*cluster) {
 
 func newest(m *gossip.Meta) { m.Level = int(feature.Newest) }
 
-func TestZoneFailover(t *testing.T) {
+func TestZoneFailover(t *testing.T) { bubble(t, testZoneFailover) }
+
+func testZoneFailover(t *testing.T) {
 	all := startMany(t, 3, server.Config{})
 	lead := leader(all)
 	// Clean-up would remove the failed one once it has lost its vote.
@@ -122,7 +124,9 @@ func TestZoneFailover(t *testing.T) {
 	lead.awaitVoters("it as a standby", 4, append(rest, standby)...)
 }
 
-func TestUpgradeMigration(t *testing.T) {
+func TestUpgradeMigration(t *testing.T) { bubble(t, testUpgradeMigration) }
+
+func testUpgradeMigration(t *testing.T) {
 	old := startMany(t, 3, server.Config{})
 	for _, c := range old {
 		c.tell(func(m *gossip.Meta) { m.Build = "1.0.0" })
@@ -168,7 +172,9 @@ func TestUpgradeMigration(t *testing.T) {
 
 // TestNonVoter: a server that shall not vote follows, and counts for no quorum; one
 // that becomes such a server loses its vote.
-func TestNonVoter(t *testing.T) {
+func TestNonVoter(t *testing.T) { bubble(t, testNonVoter) }
+
+func testNonVoter(t *testing.T) {
 	all := startMany(t, 3, server.Config{})
 	lead := leader(all)
 	if err := lead.set(nil); err != nil {
@@ -186,12 +192,16 @@ func TestNonVoter(t *testing.T) {
 }
 
 // TestDeadServersAreRemoved: where it lets more of the living fail.
-func TestDeadServersAreRemoved(t *testing.T) {
+func TestDeadServersAreRemoved(t *testing.T) { bubble(t, testDeadServersAreRemoved) }
+
+func testDeadServersAreRemoved(t *testing.T) {
 	removed(t, func(c *cluster) { c.region.fail(c.id, true) })
 }
 
 // TestServerBecomesClient: an agent that lives on as a client gives up its seat.
-func TestServerBecomesClient(t *testing.T) {
+func TestServerBecomesClient(t *testing.T) { bubble(t, testServerBecomesClient) }
+
+func testServerBecomesClient(t *testing.T) {
 	removed(t, func(c *cluster) { c.tell(func(m *gossip.Meta) { m.Server = false }) })
 }
 
@@ -212,8 +222,10 @@ func removed(t *testing.T, says func(c *cluster)) {
 // TestMixedLevels: beside a server that knows no levels the cluster stays as it was,
 // whoever asks; when that one is renewed the level is activated, and an older binary
 // gets no further on such data, nor into the cluster.
-func TestMixedLevels(t *testing.T) {
-	r := &region{members: map[string]gossip.Member{}}
+func TestMixedLevels(t *testing.T) { bubble(t, testMixedLevels) }
+
+func testMixedLevels(t *testing.T) {
+	r := newRegion(t)
 	var all []*cluster
 	var peers []consensus.Peer
 	for i := range 3 {
@@ -312,7 +324,9 @@ func (c *cluster) sameState(all []*cluster) {
 
 // TestGossipIsNotAll: a server that gossip calls failed, and that follows, keeps its seat and
 // is healthy; one that gossip calls alive, and that nothing is heard of, is not.
-func TestGossipIsNotAll(t *testing.T) {
+func TestGossipIsNotAll(t *testing.T) { bubble(t, testGossipIsNotAll) }
+
+func testGossipIsNotAll(t *testing.T) {
 	all := startMany(t, 5, server.Config{})
 	lead := leader(all)
 	if err := lead.set(func(a *model.AutopilotConfiguration) { a.LastContactThreshold = time.Second }); err != nil {

@@ -11,7 +11,9 @@ import (
 )
 
 // A job's life: registered, scaled, updated, stopped, forgotten.
-func TestJobLife(t *testing.T) {
+func TestJobLife(t *testing.T) { bubble(t, testJobLife) }
+
+func testJobLife(t *testing.T) {
 	c := start(t, server.Config{})
 	for _, name := range []string{"n1", "n2", "n3"} {
 		c.connect(newNode(name))
@@ -75,7 +77,9 @@ func TestJobLife(t *testing.T) {
 }
 
 // What does not fit waits, says why, and runs when there is room.
-func TestBlockedThenRoom(t *testing.T) {
+func TestBlockedThenRoom(t *testing.T) { bubble(t, testBlockedThenRoom) }
+
+func testBlockedThenRoom(t *testing.T) {
 	c := start(t, server.Config{})
 	c.connect(newNode("n1"))
 	big := job("big", 2)
@@ -100,7 +104,9 @@ func TestBlockedThenRoom(t *testing.T) {
 }
 
 // The same when another job gives room back.
-func TestBlockedThenFreed(t *testing.T) {
+func TestBlockedThenFreed(t *testing.T) { bubble(t, testBlockedThenFreed) }
+
+func testBlockedThenFreed(t *testing.T) {
 	c := start(t, server.Config{})
 	c.connect(newNode("n1"))
 	first := job("first", 1)
@@ -124,7 +130,9 @@ func TestBlockedThenFreed(t *testing.T) {
 
 // A machine is lost: what it ran is elsewhere soon; when it comes back, what was
 // given up stays given up.
-func TestNodeLost(t *testing.T) {
+func TestNodeLost(t *testing.T) { bubble(t, testNodeLost) }
+
+func testNodeLost(t *testing.T) {
 	c := start(t, server.Config{LeaseTTL: time.Second})
 	lost := c.connect(newNode("n1"))
 	c.connect(newNode("n2"))
@@ -149,7 +157,9 @@ func TestNodeLost(t *testing.T) {
 }
 
 // Gossip is silent (or wrong): the lease alone decides, after twice its time.
-func TestNodeLostWithoutGossip(t *testing.T) {
+func TestNodeLostWithoutGossip(t *testing.T) { bubble(t, testNodeLostWithoutGossip) }
+
+func testNodeLostWithoutGossip(t *testing.T) {
 	c := start(t, server.Config{LeaseTTL: 500 * time.Millisecond})
 	n := c.connect(newNode("n1"))
 	n.stop()
@@ -157,7 +167,9 @@ func TestNodeLostWithoutGossip(t *testing.T) {
 }
 
 // A node that renews stays; its renewals are acknowledged.
-func TestLeaseHolds(t *testing.T) {
+func TestLeaseHolds(t *testing.T) { bubble(t, testLeaseHolds) }
+
+func testLeaseHolds(t *testing.T) {
 	c := start(t, server.Config{LeaseTTL: 600 * time.Millisecond})
 	n := c.connect(newNode("n1"))
 	c.until("four renewals", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return n.renewed >= 4 })
@@ -167,7 +179,9 @@ func TestLeaseHolds(t *testing.T) {
 }
 
 // A failed instance is replaced as its reschedule block says.
-func TestFailedIsReplaced(t *testing.T) {
+func TestFailedIsReplaced(t *testing.T) { bubble(t, testFailedIsReplaced) }
+
+func testFailedIsReplaced(t *testing.T) {
 	c := start(t, server.Config{})
 	n := c.connect(newNode("n1"))
 	j := job("web", 1)
@@ -188,7 +202,9 @@ func TestFailedIsReplaced(t *testing.T) {
 }
 
 // A system job runs on every node, also on one that comes later.
-func TestSystemJobFollowsNodes(t *testing.T) {
+func TestSystemJobFollowsNodes(t *testing.T) { bubble(t, testSystemJobFollowsNodes) }
+
+func testSystemJobFollowsNodes(t *testing.T) {
 	c := start(t, server.Config{})
 	c.connect(newNode("n1"))
 	j := job("agent", 1)
@@ -202,7 +218,9 @@ func TestSystemJobFollowsNodes(t *testing.T) {
 }
 
 // A node cannot speak for another one.
-func TestNodeIdentity(t *testing.T) {
+func TestNodeIdentity(t *testing.T) { bubble(t, testNodeIdentity) }
+
+func testNodeIdentity(t *testing.T) {
 	c := start(t, server.Config{})
 	n := c.connect(newNode("n1"))
 	ctx := context.Background()
@@ -226,7 +244,9 @@ func TestNodeIdentity(t *testing.T) {
 }
 
 // A disabled type waits without holding up others, and runs as soon as it is enabled.
-func TestSchedulersChangeWhileLeading(t *testing.T) {
+func TestSchedulersChangeWhileLeading(t *testing.T) { bubble(t, testSchedulersChangeWhileLeading) }
+
+func testSchedulersChangeWhileLeading(t *testing.T) {
 	c := start(t, server.Config{})
 	c.connect(newNode("n1"))
 	set := func(count int, types ...string) {

@@ -35,6 +35,7 @@ type Security struct {
 	agentID  string   // for SetKeys; "" unless made by FromKey
 	region   string   // this agent's region; "" if regions are not checked
 	standing sync.Map // the set of open connections (*provenConn)
+	dialer   Dialer   // nil for TCP
 
 	mu          sync.Mutex
 	sharedLeaf  tls.Certificate
@@ -57,6 +58,18 @@ type material struct {
 func Plaintext() *Security {
 	s := new(Security)
 	s.material.Store(&material{})
+	return s
+}
+
+// Dialer opens connections, as a net.Dialer does.
+type Dialer interface {
+	DialContext(ctx context.Context, network, addr string) (net.Conn, error)
+}
+
+// PlaintextOver is Plaintext on another network than the machine's.
+func PlaintextOver(d Dialer) *Security {
+	s := Plaintext()
+	s.dialer = d
 	return s
 }
 
@@ -232,7 +245,10 @@ func (s *Security) Dial(ctx context.Context, addr, region string) (net.Conn, err
 func (s *Security) dial(ctx context.Context, addr, region string, kind byte) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, DialTimeout)
 	defer cancel()
-	d := net.Dialer{KeepAliveConfig: keepAlive, Control: setUnackedTimeout}
+	d := s.dialer
+	if d == nil {
+		d = &net.Dialer{KeepAliveConfig: keepAlive, Control: setUnackedTimeout}
+	}
 	nc, err := d.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
