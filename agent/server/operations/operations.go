@@ -21,7 +21,10 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"iter"
 	"log/slog"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/loop"
@@ -30,6 +33,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/operation"
 )
@@ -42,6 +46,8 @@ type Kind struct {
 	Steps []Step
 	// Undo, if set, cleans up after a failure or a cancellation at any step. Like a step, it must be safe to repeat.
 	Undo func(context.Context, *Run) error
+	// Leftovers, if set, says what stays if the operation is abandoned or replaced, when Undo does not run. Each sentence names a command.
+	Leftovers func(*state.Snapshot, *operation.Operation) []string
 	// Cancel, if set, is asked first when somebody cancels. It stops work that the steps only watch, or refuses.
 	Cancel func(context.Context, *operation.Operation) error
 	// Portable is set if the operation is also right for a cluster that is restored from a backup made in the middle of it.
@@ -84,6 +90,9 @@ func New(cfg Config) *Driver { return &Driver{cfg: cfg, kinds: map[string]*Kind{
 
 // Add makes a kind known. It must be called before the server runs.
 func (d *Driver) Add(k Kind) { d.kinds[k.Name] = &k }
+
+// Kinds yields the kinds that the driver knows. They may be changed only before the server runs.
+func (d *Driver) Kinds() iter.Seq[*Kind] { return maps.Values(d.kinds) }
 
 // Register adds the handlers to srv. Package query answers reads.
 func (d *Driver) Register(srv *rpc.Server) { rpc.Handle(srv, msg.OperationCancel, d.cancel) }
@@ -171,12 +180,22 @@ func (d *Driver) command(ctx context.Context, snap *state.Snapshot, id string, r
 	for _, rival := range fsm.Rivals(snap, &begin.Operation) {
 		if r.Replaces != nil && r.Replaces(rival) {
 			begin.Replaces = append(begin.Replaces, rival.ID)
+			begin.Operation.Log = append(begin.Operation.Log, d.leftovers(rival)...)
 		}
 	}
 	if len(r.With) > 0 {
 		begin.Steps, err = fsm.Steps(r.With)
 	}
 	return begin, err
+}
+
+// leftovers returns the warnings for an operation that ends without cleaning up.
+func (d *Driver) leftovers(op *operation.Operation) []string {
+	kind := d.kinds[op.Kind]
+	if kind == nil || kind.Leftovers == nil {
+		return nil
+	}
+	return seq.Map(seq.Abridge(kind.Leftovers(d.cfg.Store.Snapshot(), op), maxLeftovers), func(text string) string { return "Warning: " + text })
 }
 
 func (d *Driver) writer() proposal.Writer {
@@ -228,6 +247,7 @@ func (d *Driver) cancel(ctx context.Context, r *msg.OperationCancelRequest) (*ms
 	err := d.update(ctx, op.ID, func(o *operation.Operation) error {
 		switch {
 		case r.Force:
+			o.Log = slices.Concat(o.Log, d.leftovers(o))
 			o.Status, o.Cancelled, o.Failure = operation.Cancelled, true, by+" abandoned it at the step "+o.Step+", and it did not clean up"
 		case o.Status == operation.Undoing:
 		case o.Final:

@@ -248,3 +248,12 @@ func TestNothingWaitsForATaskOnHold(t *testing.T) {
 	}
 	w.mustStart(Request{})
 }
+
+func TestAbandonedOperationNamesItsLeftovers(t *testing.T) {
+	w := newWorld(t)
+	w.kinds["copy"].Leftovers = func(*state.Snapshot, *operation.Operation) []string { return []string{"the copy stays"} }
+	out, err := w.Driver.cancel(t.Context(), &msg.OperationCancelRequest{ID: w.mustStart(Request{}), Force: true})
+	if err != nil || !slices.Equal(out.Operation.Log, []string{"Warning: the copy stays"}) {
+		t.Fatalf("got %+v, %v, want the warning", out, err)
+	}
+}

@@ -17,6 +17,7 @@ import (
 // Limits of an operation's texts.
 const (
 	maxLog       = 200
+	maxLeftovers = 20
 	maxLineBytes = 2000
 )
 
@@ -60,6 +61,17 @@ func Decoded[T any](do func(context.Context, *Run, *T) error) func(context.Conte
 			return err
 		}
 		return do(ctx, run, &data)
+	}
+}
+
+// LeftoversOf returns a Kind's Leftovers that passes the operation's data to list.
+func LeftoversOf[T any](list func(*state.Snapshot, *operation.Operation, *T) []string) func(*state.Snapshot, *operation.Operation) []string {
+	return func(snap *state.Snapshot, op *operation.Operation) []string {
+		var data T
+		if DataOf(op, &data) != nil { // no step has run with it
+			return nil
+		}
+		return list(snap, op, &data)
 	}
 }
 

@@ -16,6 +16,8 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
 	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -41,7 +43,7 @@ func (h *Handlers) importKind() operations.Kind {
 		}
 		return h.undo(ctx, op)
 	}
-	return operations.Kind{Name: transfer.KindImport, Needs: msg.DatabaseImport.Needs, Undo: undo, Steps: []operations.Step{
+	return operations.Kind{Name: transfer.KindImport, Needs: msg.DatabaseImport.Needs, Undo: undo, Leftovers: leftSource, Steps: []operations.Step{
 		{Name: "prepare", Run: h.step((*restore).prepare), Limit: prepareLimit},
 		{Name: "dump", Run: h.step((*restore).dumpSource)},
 		{Name: "load", Run: h.step((*restore).load)},
@@ -51,6 +53,14 @@ func (h *Handlers) importKind() operations.Kind {
 		{Name: "swap", Run: h.step((*restore).swap), Final: true},
 		{Name: "finish", Run: h.step((*restore).finish), Limit: startLimit},
 	}}
+}
+
+func leftSource(snap *state.Snapshot, op *operation.Operation) []string {
+	path := sourcePath(op.Subject)
+	if snap.Variable(op.Namespace, path) == nil {
+		return nil
+	}
+	return []string{"the unfinished import leaves its source's URL in a variable. To be rid of it: steppe var delete " + hint.InNamespace(op.Namespace, path)}
 }
 
 // sourceOptions maps the parameters of a URL to the variables of PostgreSQL's clients.

@@ -113,6 +113,9 @@ func (h *Handlers) step(do func(*restore, context.Context) error) func(context.C
 		if err != nil {
 			return err
 		}
+		if p.Upgrade != nil && !op.Final && op.Snapshot().Node(r.volume.NodeID) == nil {
+			return fmt.Errorf("node %s was removed, and the copy with it: try again", r.volume.NodeName)
+		}
 		r.progress = *p
 		return do(r, ctx)
 	})

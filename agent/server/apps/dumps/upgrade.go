@@ -48,7 +48,18 @@ func (h *Handlers) upgradeKind() operations.Kind {
 		return h.cfg.Settings.MakeSuccessor(ctx, op, p.Upgrade)
 	}
 	awaitApps := func(r *restore, ctx context.Context) error { return h.cfg.Settings.UpdateApps(ctx, r.op, r.job.ID) }
-	return operations.Kind{Name: transfer.KindUpgrade, Needs: msg.DatabaseUpgrade.Needs, Undo: operations.Decoded(h.undoUpgrade), Steps: []operations.Step{
+	// Until the apps are switched, the upgrade can still be undone, so they are never led to a server that is away.
+	awaitNew, switchApps := patient(h.step((*restore).awaitServer)), step((*upgrade).switchApps)
+	switchOnceUp := func(ctx context.Context, op *operations.Run) error {
+		if !op.Final {
+			if err := awaitNew(ctx, op); err != nil {
+				return err
+			}
+		}
+		return switchApps(ctx, op)
+	}
+	undo, left := operations.Decoded(h.undoUpgrade), operations.LeftoversOf(leftOfUpgrade)
+	return operations.Kind{Name: transfer.KindUpgrade, Needs: msg.DatabaseUpgrade.Needs, Undo: undo, Leftovers: left, Steps: []operations.Step{
 		{Name: "create", Run: operations.Decoded(create), Limit: startLimit},
 		{Name: "inspect", Run: step((*upgrade).inspect), Limit: startLimit},
 		{Name: "close", Run: step((*upgrade).closeOld), Limit: prepareLimit},
@@ -57,7 +68,7 @@ func (h *Handlers) upgradeKind() operations.Kind {
 		{Name: "check", Run: patient(h.step((*restore).check))},
 		{Name: "swap", Run: patient(h.step((*restore).swap))},
 		{Name: "compare", Run: patient(step((*upgrade).compareServers))},
-		{Name: "switch", Run: step((*upgrade).switchApps)},
+		{Name: "switch", Run: switchOnceUp},
 		{Name: "retire", Run: h.step((*restore).retire), Final: true},
 		{Name: "apps", Run: h.step(awaitApps), Limit: startLimit},
 	}}
@@ -341,10 +352,28 @@ func (r *restore) retire(ctx context.Context) error {
 		fmt.Sprintf("%s is stopped, and keeps its data. To be rid of it: steppe db delete %s", r.op.Subject, hint.InNamespace(r.job.Namespace, r.op.Subject)))
 }
 
+// hasSwitched reports whether an app may have written to an upgrade's new database.
+func hasSwitched(snap *state.Snapshot, op *operation.Operation, p *progress) bool {
+	return op.Final && (op.Step != "switch" || len(apps.UsersOf(snap.JobsAndWaiting(op.Namespace), p.Upgrade.Name)) > 0)
+}
+
+func leftOfUpgrade(snap *state.Snapshot, op *operation.Operation, p *progress) (left []string) {
+	if hasSwitched(snap, op, p) {
+		return nil
+	}
+	if p.ClosedAt != 0 {
+		left = append(left, op.Subject+" may still be closed for its upgrade. To open it: steppe db reopen "+hint.InNamespace(op.Namespace, op.Subject))
+	}
+	if job := snap.Job(op.Namespace, p.Upgrade.Name); job != nil && job.Meta[transfer.MetaMadeBy] == op.ID {
+		left = append(left, fmt.Sprintf("the unfinished upgrade leaves %s, whose copy may be incomplete, but newer than any backup. "+
+			"To be rid of it: steppe db delete %s", job.ID, hint.InNamespace(op.Namespace, job.ID)))
+	}
+	return left
+}
+
 // undoUpgrade opens the old database and erases the new one, unless an app may have written to that.
 func (h *Handlers) undoUpgrade(ctx context.Context, op *operations.Run, p *progress) error {
-	snap := op.Snapshot()
-	if op.Final && (op.Step != "switch" || len(apps.UsersOf(snap.JobsAndWaiting(op.Namespace), p.Upgrade.Name)) > 0) {
+	if hasSwitched(op.Snapshot(), &op.Operation, p) {
 		return op.Say(ctx, "%s has the data, and %s stays closed.", p.Upgrade.Name, op.Subject)
 	}
 	if p.ClosedAt != 0 {

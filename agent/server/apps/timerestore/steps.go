@@ -9,10 +9,12 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/settings"
 	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
+	"github.com/steppe-project/steppe/model/operation"
 )
 
 const kindRestore = "db restore -at"
@@ -35,12 +37,34 @@ func (p *progress) instant() string {
 	return time.Unix(0, p.At).UTC().Format("2006-01-02 15:04:05.999 UTC")
 }
 
+// onCopy returns a step that fails once the restored data is gone. It would otherwise wait for hours, or go on with the new and
+// empty volume that the job then gets.
+func onCopy(do func(context.Context, *operations.Run, *progress) error) func(context.Context, *operations.Run) error {
+	return operations.Decoded(func(ctx context.Context, run *operations.Run, p *progress) error {
+		snap := run.Snapshot()
+		if v := snap.Volume(p.VolumeID); v == nil || snap.Node(v.NodeID) == nil {
+			return errors.New("the new volume was deleted, or its node was removed: try again")
+		}
+		return do(ctx, run, p)
+	})
+}
+
+func leftCopy(snap *state.Snapshot, op *operation.Operation, p *progress) []string {
+	switch {
+	case settings.IsClone(snap.Job(op.Namespace, p.Name), op.ID):
+		return []string{"the unfinished copy stays. To be rid of it: steppe db delete " + hint.InNamespace(op.Namespace, p.Name)}
+	case snap.Volume(p.VolumeID) != nil:
+		return []string{"the unfinished copy stays. To be rid of it: steppe volume delete " + hint.InNamespace(op.Namespace, p.VolumeID)}
+	}
+	return nil
+}
+
 // copySteps make the new database. A server may replay a day's log before it lets anybody in.
 func (h *Handlers) copySteps() []operations.Step {
 	return []operations.Step{
 		{Name: "fetch", Run: operations.Decoded(awaitData)},
-		{Name: "create", Run: operations.Decoded(h.create), Limit: 10 * time.Minute},
-		{Name: "recover", Run: operations.Decoded(h.awaitServer), Limit: 12 * time.Hour},
+		{Name: "create", Run: onCopy(h.create), Limit: 10 * time.Minute},
+		{Name: "recover", Run: onCopy(h.awaitServer), Limit: 12 * time.Hour},
 	}
 }
 
@@ -50,10 +74,11 @@ func (h *Handlers) restoreKind() operations.Kind {
 			p.Name, p.From, p.instant(), hint.InNamespace(run.Namespace, p.Name))
 	}
 	return operations.Kind{
-		Name: kindRestore, StartsTasks: true, Needs: msg.DatabaseRestoreAt.Needs, Undo: operations.Decoded(h.erase),
+		Name: kindRestore, StartsTasks: true, Needs: msg.DatabaseRestoreAt.Needs,
+		Undo: operations.Decoded(h.erase), Leftovers: operations.LeftoversOf(leftCopy),
 		Steps: append(h.copySteps(),
-			operations.Step{Name: "unsubscribe", Run: operations.Decoded(h.unsubscribe), Limit: 10 * time.Minute},
-			operations.Step{Name: "open", Run: operations.Decoded(h.open), Limit: 10 * time.Minute},
+			operations.Step{Name: "unsubscribe", Run: onCopy(h.unsubscribe), Limit: 10 * time.Minute},
+			operations.Step{Name: "open", Run: onCopy(h.open), Limit: 10 * time.Minute},
 			operations.Step{Name: "report", Run: operations.Decoded(report), Final: true},
 		),
 	}

@@ -48,10 +48,13 @@ func (h *Handlers) trialKind() operations.Kind {
 		}
 		return h.erase(ctx, run, p)
 	}
-	return operations.Kind{Name: kindTrial, StartsTasks: true, Needs: msg.DatabaseVerify.Needs, Undo: operations.Decoded(undo), Steps: append(h.copySteps(),
-		operations.Step{Name: "check", Run: operations.Decoded(h.check), Limit: 12 * time.Hour},
-		operations.Step{Name: "erase", Run: operations.Decoded(h.erase), Final: true},
-	)}
+	return operations.Kind{
+		Name: kindTrial, StartsTasks: true, Needs: msg.DatabaseVerify.Needs, Undo: operations.Decoded(undo), Leftovers: operations.LeftoversOf(leftCopy),
+		Steps: append(h.copySteps(),
+			operations.Step{Name: "check", Run: onCopy(h.check), Limit: 12 * time.Hour},
+			operations.Step{Name: "erase", Run: operations.Decoded(h.erase), Final: true},
+		),
+	}
 }
 
 func (h *Handlers) verify(ctx context.Context, r *msg.NameRequest) (*msg.OperationResponse, error) {

@@ -36,7 +36,7 @@ type AppChange struct {
 func (s *Starter) appKind() operations.Kind {
 	return operations.Kind{
 		Name: apps.OperationRestore, Needs: rpc.Can(acl.Namespace, acl.HostVolumeDelete), Cancel: s.cancelAppRestore,
-		Undo: operations.Decoded(s.undoAppRestore),
+		Undo: operations.Decoded(s.undoAppRestore), Leftovers: operations.LeftoversOf(leftStopped),
 		Steps: []operations.Step{
 			{Name: "stop", Run: operations.Decoded(s.stopApp), Limit: startLimit},
 			{Name: "restore", Run: operations.Decoded(s.restoreData)},
@@ -253,13 +253,13 @@ func (s *Starter) undoAppRestore(ctx context.Context, run *operations.Run, c *Ch
 	return s.startApp(ctx, run, c)
 }
 
-// sayStopped names the jobs that have not got the earlier release.
 func sayStopped(ctx context.Context, run *operations.Run, c *Change) error {
-	for _, id := range c.stillStopped(run.Snapshot()) {
-		start := "steppe job start " + hint.InNamespace(run.Namespace, id)
-		if err := run.Say(ctx, "%s stays stopped, because its code may not fit the data. To start it all the same: %s", id, start); err != nil {
-			return err
-		}
-	}
-	return nil
+	return run.SayAll(ctx, leftStopped(run.Snapshot(), &run.Operation, c)...)
+}
+
+// leftStopped names the jobs that have not got the earlier release.
+func leftStopped(snap *state.Snapshot, op *operation.Operation, c *Change) []string {
+	return seq.Map(c.stillStopped(snap), func(id string) string {
+		return id + " stays stopped, because its code may not fit the data. To start it all the same: steppe job start " + hint.InNamespace(op.Namespace, id)
+	})
 }
