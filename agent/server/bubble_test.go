@@ -13,10 +13,15 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 )
 
-// bubble runs a test in virtual time, which passes only while all of its goroutines wait. The test fails if one of them never ends.
-// Waiting for a sync.Mutex does not count, so the test hangs if the mutex's holder waits for a timer.
+// bubble runs a test in virtual time, beside others.
 func bubble(t *testing.T, test func(*testing.T)) {
 	t.Parallel()
+	inVirtualTime(t, test)
+}
+
+// inVirtualTime runs a test whose time passes only while all of its goroutines wait. The test fails if one of them never ends.
+// Waiting for a sync.Mutex does not count, so the test hangs if the mutex's holder waits for a timer.
+func inVirtualTime(t *testing.T, test func(*testing.T)) {
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // the clock stops with the test, and some goroutines of Raft end only after a timeout
 		test(t)

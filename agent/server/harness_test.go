@@ -57,6 +57,9 @@ type region struct {
 	listen   func() (net.Listener, error)
 	security *port.Security
 	clock    timekeeper.Machine
+	// volatile keeps the logs in memory. prepare, if set, gets each server before that runs.
+	volatile bool
+	prepare  func(*cluster)
 
 	mu      sync.Mutex
 	members map[string]gossip.Member
@@ -139,11 +142,14 @@ func start(t testing.TB, cfg server.Config) *cluster { return startMany(t, 1, cf
 
 // startMany runs a region of n servers and waits until one leads.
 func startMany(t testing.TB, n int, cfg server.Config) []*cluster {
+	return newRegion(t).start(t, n, cfg)
+}
+
+func (r *region) start(t testing.TB, n int, cfg server.Config) []*cluster {
 	t.Helper()
 	if cfg.Region == "" {
 		cfg.Region = model.DefaultRegion
 	}
-	r := newRegion(t)
 	var all []*cluster
 	var peers []consensus.Peer
 	for range n {
@@ -195,8 +201,12 @@ func launchIn(t testing.TB, r *region, cfg server.Config, dir string) *cluster {
 	}
 	c := &cluster{t: t, id: cfg.ID, addr: ln.Addr().String(), store: state.New(), region: r, dir: dir}
 	listener := port.NewListener(port.ListenerConfig{Listener: ln, Security: r.security, Logger: log})
+	logDir := dir
+	if r.volatile {
+		logDir, cfg.KeyDir = "", filepath.Join(dir, "keys") // a backup reads the keys from files
+	}
 	c.host, err = consensus.Open(consensus.Config{
-		ID: c.id, Addr: c.addr, Dir: dir, Streams: listener.Raft(), Machine: fsm.NewAt(c.store, cfg.Understands), Logger: log,
+		ID: c.id, Addr: c.addr, Dir: logDir, Streams: listener.Raft(), Machine: fsm.NewAt(c.store, cfg.Understands), Logger: log,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -210,13 +220,16 @@ func launchIn(t testing.TB, r *region, cfg server.Config, dir string) *cluster {
 		cfg.Past = history.Limits{Dir: filepath.Join(dir, "history"), MaxAge: time.Hour, MaxBytes: 1 << 30}
 	}
 	srv, err := server.New(cfg, server.Deps{
-		Store: c.store, Host: c.host, RPC: c.rpc, Tunnels: tunnels, Pool: pool, Members: r.list, Forget: r.leave, Logger: log,
+		Store: c.store, Host: c.host, RPC: c.rpc, Tunnels: tunnels, Pool: pool, Members: r.list, Forget: r.leave, Dismiss: r.leave, Logger: log,
 		Metrics: prometheus.NewPedanticRegistry(), Wall: timekeeper.OpenWall(r.clock, ""),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.server = srv
+	if r.prepare != nil {
+		r.prepare(c)
+	}
 	r.set(gossip.Member{ID: c.id, Status: gossip.StatusAlive, Meta: gossip.Meta{
 		Name: "s" + c.id[:4], Region: cfg.Region, Server: true, RPCAddr: c.addr,
 	}})
@@ -380,6 +393,10 @@ func (s *node) run(ctx context.Context, ready chan struct{}) error {
 				default:
 					close(ready)
 				}
+			}
+		case down.Catalog != nil:
+			if err := send(&msg.NodeUp{Synced: down.Catalog.Index}); err != nil {
+				return err
 			}
 		case down.Reported != nil:
 			s.mu.Lock()

@@ -34,7 +34,7 @@ type shop struct {
 }
 
 func newShop(t *testing.T, servers int) *shop {
-	s := &shop{all: startMany(t, servers, server.Config{LeaseTTL: time.Hour}), node: newNode("n1"), fate: map[string]string{}}
+	s := &shop{all: startMany(t, servers, server.Config{LeaseTTL: time.Hour}), node: containerNode("n1"), fate: map[string]string{}}
 	for _, c := range s.all {
 		c.tell(newest)
 	}
@@ -43,13 +43,19 @@ func newShop(t *testing.T, servers int) *shop {
 		s.cluster = leader(s.all)
 		return s.cluster != nil
 	})
-	address := model.NodeNetworkAddress{Family: "ipv4", Alias: "default", Address: "127.0.0.1"}
-	s.node.NodeResources.NodeNetworks = []*model.NodeNetworkResource{{Mode: "host", Addresses: []model.NodeNetworkAddress{address}}}
-	s.node.NodeResources.MinDynamicPort, s.node.NodeResources.MaxDynamicPort = 20000, 21000
-	s.node.Attributes[model.AttrHealth], s.node.Attributes[model.AttrLevel] = model.HealthOfAllJobs, fmt.Sprint(int(feature.Newest))
-	s.node.Drivers["docker"] = &model.DriverInfo{Detected: true, Healthy: true}
 	s.join(s.node, true)
 	return s
+}
+
+// containerNode is a node of the newest version, with ports and containers.
+func containerNode(name string) *model.Node {
+	n := newNode(name)
+	address := model.NodeNetworkAddress{Family: "ipv4", Alias: "default", Address: "127.0.0.1"}
+	n.NodeResources.NodeNetworks = []*model.NodeNetworkResource{{Mode: "host", Addresses: []model.NodeNetworkAddress{address}}}
+	n.NodeResources.MinDynamicPort, n.NodeResources.MaxDynamicPort = 20000, 21000
+	n.Attributes[model.AttrHealth], n.Attributes[model.AttrLevel] = model.HealthOfAllJobs, fmt.Sprint(int(feature.Newest))
+	n.Drivers["docker"] = &model.DriverInfo{Detected: true, Healthy: true}
+	return n
 }
 
 func (s *shop) must(_ any, err error) {
