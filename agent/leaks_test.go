@@ -21,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/agent/httpapi"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/backup"
@@ -223,6 +224,7 @@ func (f front) findings(probes []probe, words []string) map[probe]string {
 
 // TestNoRouteTellsOfAnotherTeam takes its routes from the two APIs themselves, so a new one needs no entry here.
 func TestNoRouteTellsOfAnotherTeam(t *testing.T) {
+	tier.CI(t)
 	f := startFront(t)
 	f.leaving.Store(true) // so that nobody ends it
 	moment := func() string {

@@ -24,6 +24,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -64,6 +65,7 @@ type persona struct {
 
 // TestPermissions calls every method and route as each persona, and compares who is refused with the page.
 func TestPermissions(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
 	g, node := startWithNode(t)
 	g.leaving.Store(true) // so that nobody ends it

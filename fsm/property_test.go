@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/fsm/state/message"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/feature"
@@ -514,6 +515,7 @@ var areas = map[string]func(draw) fsm.Body{
 // moves forward; derived rows are exact; indexes hold the same rows; the change
 // feed reconstructs the state. Every table of the schema must be written.
 func TestMachine(t *testing.T) {
+	tier.CI(t)
 	writes := map[state.Table]int{}
 	ran := 0
 	for _, name := range slices.Sorted(maps.Keys(areas)) {

@@ -7,6 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sched/reconcile"
 	"github.com/steppe-project/steppe/sched/verify"
@@ -229,6 +230,7 @@ func (s *ordinalStory) settle() {
 // lowest, are stopped and updated from the highest, and are not updated below the partition. In the end all of them
 // run.
 func TestOrdinals(t *testing.T) {
+	tier.CI(t)
 	rapid.Check(t, func(t *rapid.T) {
 		s := &ordinalStory{t: t, w: newWorld()}
 		for i := range 3 {

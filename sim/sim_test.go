@@ -254,6 +254,7 @@ func TestControlPlane(t *testing.T) {
 
 // TestReplay checks that a seed gives the same trace each time.
 func TestReplay(t *testing.T) {
+	tier.CI(t)
 	for seed := uint64(1); seed <= 6; seed++ {
 		var a, b strings.Builder
 		_, errA := Run(Config{Seed: seed, Trace: &a})

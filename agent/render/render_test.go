@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -112,6 +113,7 @@ func TestLanguage(t *testing.T) {
 }
 
 func TestBounds(t *testing.T) {
+	tier.CI(t)
 	const big = `{{$x := sprig_repeat 1000000 "a"}}`
 	for _, c := range [][2]string{
 		{`{{range 9999999999}}{{end}}`, "the template takes"},

@@ -284,7 +284,7 @@ func TestEveryWayBehavesTheSame(t *testing.T) {
 					t.Errorf("code %s came as %s: %v", code, model.CodeOf(err), err)
 				}
 			}
-			_, err = Method[note, note]{Name: "No.Such"}.Call(ctx, c, new(note))
+			_, err = (&Method[note, note]{Name: "No.Such"}).Call(ctx, c, new(note))
 			if model.CodeOf(err) != model.CodeNotFound {
 				t.Errorf("unknown method: %v", err)
 			}

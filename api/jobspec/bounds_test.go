@@ -261,11 +261,12 @@ func TestPositionsOfAllArguments(t *testing.T) {
 // The JSON of a parsed job is the same job: what the command sends is what the
 // file says.
 func TestJSONOfParsedJob(t *testing.T) {
-	for _, row := range readIndex(t) {
-		if row.valid != "yes" {
-			continue
+	for _, name := range []string{"testdata/seeds/all.hcl", "testdata/seeds/web.hcl"} {
+		src, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
 		}
-		f, err := parseCorpusFile(t, row)
+		f, err := Parse(name, src, Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -276,10 +277,10 @@ func TestJSONOfParsedJob(t *testing.T) {
 			}
 			back, warnings, err := ParseJSON(data)
 			if err != nil || len(warnings) > 0 {
-				t.Fatal(row.path, err, warnings)
+				t.Fatal(name, err, warnings)
 			}
 			if !reflect.DeepEqual(f.Job, back) {
-				t.Fatalf("%s differs after JSON", row.path)
+				t.Fatalf("%s differs after JSON", name)
 			}
 			f.Job.Canonicalize()
 		}

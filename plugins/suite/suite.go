@@ -359,5 +359,6 @@ func shouldSucceed(t testing.TB, step string, err error) {
 func doesNotApply(t testing.TB, reason string) {
 	t.Helper()
 	t.Attr("excused", "true")
-	t.Skip(reason)
+	t.Log(reason)
+	t.Skip("the case does not apply to this plugin")
 }

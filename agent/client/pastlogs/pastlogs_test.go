@@ -18,6 +18,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/logsearch"
 )
 
@@ -127,6 +128,7 @@ func noise(dice *rand.Rand, n int) (lines []line) {
 }
 
 func TestSearchEqualsReadingEveryLine(t *testing.T) {
+	tier.CI(t)
 	words := []string{"timeout", "TimeOut", "ok", "", "status=500", "status=200", "o\u212a", "é", "É", "\xff", strings.Repeat("long", 5000)}
 	patterns := []string{
 		"", "timeout", "(?i)timeout", "(?i)OK", "(?i)é", "^ok", "ok$", "^$",

@@ -23,6 +23,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/drivers/storage/btrfs"
 	"github.com/steppe-project/steppe/drivers/storage/host"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/internal/test/treetest"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
@@ -96,10 +97,11 @@ func (n *testNode) create(sizeMB int) model.HostVolume {
 	var err error
 	if sizeMB == 0 {
 		v.HostPath, err = host.New(n.Dir).CreateVolume(n.t.Context(), v.ID, nil)
-	} else if err := btrfs.Supported(); err != nil {
-		n.t.Skip(err)
-	}
-	if sizeMB > 0 {
+	} else {
+		tier.Needs(n.t, tier.Root, "btrfs-progs")
+		if err := btrfs.Supported(); err != nil {
+			tier.Excuse(n.t, err.Error())
+		}
 		v.HostPath, err = CreateImage(n.t.Context(), n.Dir, &v)
 	}
 	must(n.t, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -64,6 +65,7 @@ func (w *watcher) look(s *stage, before, lister *Reader) {
 }
 
 func TestTouchedMissesNothing(t *testing.T) {
+	tier.CI(t)
 	changed := map[*kinds.Resource]int{}
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/memlog"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/cron"
 	"github.com/steppe-project/steppe/model/feature"
@@ -230,6 +231,7 @@ func TestEverySecond(t *testing.T) {
 // the schedule, whatever leaders, clocks and lost proposals do. Liveness: when somebody
 // leads, whatever is due within launchGrace is launched.
 func TestPeriodicProperties(t *testing.T) {
+	tier.CI(t)
 	rapid.Check(t, func(t *rapid.T) {
 		s := newPeriodicStage(t)
 		began := s.now

@@ -10,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -106,6 +107,7 @@ func TestWorkloadTurnsLateOnlyWithItsPods(t *testing.T) {
 }
 
 func TestScopeGivesTheJobsOfTheWholeNamespace(t *testing.T) {
+	tier.CI(t)
 	const claim, mount = "volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]", "volumeMounts: [{name: v, mountPath: /v}]"
 	ingress := func(name, host, service, more string) string {
 		return fmt.Sprintf("{kind: Ingress, metadata: {name: %s}, spec: {rules: [{host: %s, http: {paths: [{path: /%[1]s, pathType: Prefix, "+

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/internal/netns"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -38,6 +39,7 @@ func isolated(t *testing.T) func(step func() error) {
 
 // TestReplacementHasNoGap floods a port that a table shields, by redirecting or dropping, while the table is replaced.
 func TestReplacementHasNoGap(t *testing.T) {
+	tier.CI(t)
 	shielded, elsewhere := netip.MustParseAddrPort("127.0.0.2:80"), netip.MustParseAddrPort("127.0.0.3:80")
 	ports, services := New(), NewServices("0")
 	defer ports.Close()

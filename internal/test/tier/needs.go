@@ -16,7 +16,7 @@ const Root Need = "root"
 // OutsideVar is the environment variable that names the machine's network namespace, in a test that has left it.
 const OutsideVar = "STEPPE_TEST_OUTSIDE"
 
-// Needs installs the packages that a test needs. It skips the test if a need cannot be met.
+// Needs installs the packages that a test needs. For a user who is not root, it skips the test if a need cannot be met.
 func Needs(t testing.TB, needs ...Need) {
 	t.Helper()
 	for _, need := range needs {
@@ -26,9 +26,12 @@ func Needs(t testing.TB, needs ...Need) {
 			}
 			continue
 		}
-		if out, err := Command("internal/tools/setup/setup.sh", string(need)).CombinedOutput(); err != nil {
-			t.Logf("%v\n%s", err, out)
+		out, err := Command("internal/tools/setup/setup.sh", string(need)).CombinedOutput()
+		if err != nil && os.Geteuid() != 0 {
 			t.Skipf("it needs the package %s", need)
+		}
+		if err != nil {
+			t.Fatalf("installing %s: %v\n%s", need, err, out)
 		}
 	}
 }

@@ -3,29 +3,46 @@
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 export GOGC=400 GOMEMLIMIT=6GiB # for faster tools
-fail=0
-say() { echo "check: $*" >&2; fail=1; }
+failed=()
 
-out=$(gofmt -l $(git ls-files '*.go')) || true
-[ -z "$out" ] || say "not gofmt-ed: $out"
+# step WHAT COMMAND...: all steps run, whatever fails.
+step() {
+  local began=$SECONDS verdict=ok
+  "${@:2}" || { verdict=FAILED; failed+=("$1"); }
+  echo "check: $1: $verdict, $((SECONDS - began))s"
+}
+
+formatted() { ! git ls-files '*.go' | xargs gofmt -l | grep .; }
+
+generated_state() {
+  local files=('*_gen.go' '*_gen.json' '*_gen.txt' '*.pb.go' website/docs)
+  git status --porcelain -- "${files[@]}"
+  git diff -- "${files[@]}" | sha256sum
+}
+
+generated() {
+  local before
+  before=$(generated_state)
+  go generate ./... || return
+  [ "$before" = "$(generated_state)" ] || { echo "generated files were out of date: commit what go generate wrote"; return 1; }
+}
+
+shell_syntax() { git ls-files '*.sh' | xargs -n 1 bash -n; }
+
+step gofmt formatted
 # No Go code calls C. With -trimpath, that analyzer looks for sources in whichever checkout filled the build cache.
-go vet -cgocall=false ./... || say "go vet"
-GOOS=windows CGO_ENABLED=0 go build -gcflags='all=-N -l -dwarf=false' -o /dev/null . || say "the command line does not build for Windows"
-go tool staticcheck -checks 'all,-ST1000,-ST1003,-ST1005,-ST1016,-ST1020,-ST1021,-ST1022,-ST1023' ./... || say "staticcheck"
-go run ./internal/tools/errchain ./... || say "steps in cmp.Or"
-go mod tidy -diff >/dev/null || say "go.mod is not tidy: run go mod tidy"
-go test -count=1 ./internal/tools/deptest/... ./internal/tools/tidy/... || say "import or style rules"
-go run ./internal/tools/promises || say "the promise to released programs"
-internal/tools/check/budget.sh bin/steppe || say "budgets"
-go test -run TestConvention ./command || say "conventions of the command line"
-generated=('*_gen.go' '*_gen.json' '*_gen.txt' '*.pb.go' website/docs)
-before=$(git status --porcelain -- "${generated[@]}" ; git diff -- "${generated[@]}" | sha256sum)
-go generate ./... || say "go generate"
-after=$(git status --porcelain -- "${generated[@]}" ; git diff -- "${generated[@]}" | sha256sum)
-[ "$before" = "$after" ] || say "generated files were out of date: commit what go generate wrote"
-website/console/build.sh check || say "the console"
-website/site/build.sh check || say "website/site/lib is out of date: run make docs"
-"$(go -C packaging/tools tool -n actionlint)" .github/workflows/*.yml || say "workflows"
-for script in internal/tools/*/*.sh internal/test/*/*.sh bench/*.sh packaging/*.sh; do bash -n "$script" || say "shell syntax"; done
-[ $fail -eq 0 ] && echo "check: ok"
-exit $fail
+step "go vet" go vet -cgocall=false ./...
+step "the command line for Windows" env GOOS=windows CGO_ENABLED=0 go build -gcflags='all=-N -l -dwarf=false' -o /dev/null .
+step staticcheck go tool staticcheck -checks 'all,-ST1000,-ST1003,-ST1005,-ST1016,-ST1020,-ST1021,-ST1022,-ST1023' ./...
+step "steps in cmp.Or" go run ./internal/tools/errchain ./...
+step "go mod tidy" go mod tidy -diff
+step "import and style rules" go test -vet=off -count=1 ./internal/tools/deptest ./internal/tools/tidy
+step "the promise to released programs" go run ./internal/tools/promises
+step budgets internal/tools/check/budget.sh bin/steppe
+step "generated files" generated
+step "the console" website/console/build.sh check
+step "website/site/lib, which make docs writes" website/site/build.sh check
+step workflows "$(go -C packaging/tools tool -n actionlint)" .github/workflows/*.yml
+step "shell syntax" shell_syntax
+[ ${#failed[@]} = 0 ] || { printf 'check: FAILED: %s\n' "${failed[@]}" >&2; exit 1; }
+echo "check: ok"

@@ -8,10 +8,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/packaging"
 )
 
 func TestEveryComponentHasItsNotice(t *testing.T) {
+	tier.CI(t)
 	all, err := collect("../../..")
 	if err != nil {
 		t.Fatal(err)

@@ -18,12 +18,15 @@ var harnesses = map[string]int{
 	"internal/test/suites": 1,
 }
 
+// rules are the packages that judge the source. make check runs them.
+var rules = []string{"internal/tools/deptest", "internal/tools/tidy"}
+
 // packagesAtOnce exceeds the number of processors, because tests also wait.
 func packagesAtOnce() int { return runtime.NumCPU() + 2 }
 
 // runQuick passes no -run, so that the declared tests skip themselves, and Go's cache keeps each package's result.
 func runQuick(ctx context.Context, r *report, tests testList) {
-	dirs := tests.inTiers(quick).directories()
+	dirs := slices.DeleteFunc(tests.inTiers(quick).directories(), func(dir string) bool { return slices.Contains(rules, dir) })
 	r.packages = len(dirs)
 	cached, uncached := []string{fmt.Sprint("-p=", packagesAtOnce())}, []string{"-count=1"}
 	for _, dir := range dirs {

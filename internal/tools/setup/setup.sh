@@ -42,9 +42,10 @@ if [[ " ${need[*]} " = *" openssh-server "* ]]; then # the tests start their own
   "${run[@]}" install -D -m 644 /dev/null /etc/ssh/sshd_not_to_be_run
   echo "setup: this machine's own SSH server stays off until you remove /etc/ssh/sshd_not_to_be_run"
 fi
+exec 9<"$0" && flock 9 # several tests may ask at once, and apt would refuse all but one
 log=$(mktemp)
 trap 'rm -f "$log"' EXIT
-if ! { "${run[@]}" apt-get update -qq && "${run[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${need[@]}"; } >"$log" 2>&1; then
+if ! { "${run[@]}" apt-get update -qq && "${run[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${need[@]}"; } >"$log" 2>&1 9<&-; then
   cat "$log" >&2
   echo "setup: the packages could not be installed" >&2
   exit 1

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -238,6 +239,7 @@ func TestVolumeIsMadeOnFirstUseAndGrows(t *testing.T) {
 
 // Whatever fails, and whenever the leader changes, there is one writer, and in the end no attachment.
 func TestNothingStaysAttached(t *testing.T) {
+	tier.CI(t)
 	methods := []string{msg.ClientCSIAttach.Name, msg.ClientCSIDetach.Name, msg.ClientCSIRelease.Name}
 	mounted := 0
 	for seed := range uint64(40) {
