@@ -124,6 +124,8 @@ func (c *script) run() (out string, code int) {
 		return string(d.segment((skip + count) * block)[skip*block:]), 0
 	case c.has("pg_dump -w"):
 		d.files["dump"] = dumpOf(sourceRows)
+	case c.has("PGHOST=source"):
+		return c.query(), 0
 	case c.has(`--use-list "$work/schema"`):
 		return dumpOf(""), 0
 	case strings.HasSuffix(c.text, "\n:"), c.has("exec mkdir"), c.has(`"$work/list"`), c.has(`cat "$PGDATA/$1"`), c.has(`cat >"$1.steppe"`):

@@ -210,6 +210,8 @@ func (in *interruption) watch(op *operation.Operation) error {
 		in.fail("it has ended without reaching the step")
 	case op.Status == operation.Done:
 		return in.judgeClaim()
+	case strings.Contains(op.Failure, "exit code 2"):
+		return fmt.Errorf("it has not waited for a server that was starting: %s", describe(op))
 	case in.fault == leaderEnds && !slices.Contains(in.mayFail, in.step):
 		return fmt.Errorf("it has not outlived its leader: %s", describe(op))
 	}

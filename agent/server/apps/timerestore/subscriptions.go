@@ -24,6 +24,15 @@ SELECT format('ALTER SUBSCRIPTION %I DISABLE', subname), 'SELECT 1' FROM pg_subs
 END
 done`
 
+// readyServer returns the copy's instance once that admits logins. A script would fail in one that is starting again.
+func (h *Handlers) readyServer(ctx context.Context, run *operations.Run, p *progress) (*model.Allocation, error) {
+	a := run.Snapshot().DatabaseServer(run.Namespace, p.Name)
+	if a == nil {
+		return nil, operations.Wait("waiting for %s to start", p.Name)
+	}
+	return a, h.cfg.Databases.AwaitLogin(ctx, run, p.Name)
+}
+
 // run runs a script in a database's server.
 func (h *Handlers) run(ctx context.Context, a *model.Allocation, script string) (string, error) {
 	out := remoteexec.Output{Limit: 1 << 20}
@@ -33,9 +42,9 @@ func (h *Handlers) run(ctx context.Context, a *model.Allocation, script string) 
 }
 
 func (h *Handlers) unsubscribe(ctx context.Context, run *operations.Run, p *progress) error {
-	a := run.Snapshot().DatabaseServer(run.Namespace, p.Name)
-	if a == nil {
-		return operations.Wait("waiting for %s to start", p.Name)
+	a, err := h.readyServer(ctx, run, p)
+	if err != nil {
+		return err
 	}
 	disabled, err := h.run(ctx, a, disableSubscriptions)
 	if err != nil || disabled == "" {

@@ -104,12 +104,12 @@ func coversPresentData(snap *state.Snapshot, job *model.Job) bool {
 }
 
 func (h *Handlers) check(ctx context.Context, run *operations.Run, p *progress) error {
-	a := run.Snapshot().DatabaseServer(run.Namespace, p.Name)
-	if a == nil {
-		return operations.Wait("waiting for %s to start", p.Name)
+	a, err := h.readyServer(ctx, run, p)
+	if err != nil {
+		return err
 	}
 	run.Progress("checking all tables and indexes")
-	_, err := h.run(ctx, a, checkScript)
+	_, err = h.run(ctx, a, checkScript)
 	if errors.As(err, new(*remoteexec.ExitError)) {
 		return fmt.Errorf("the data of %s as of %s is damaged, or could not be checked (%v). To look into it, restore that time with steppe db restore -at",
 			p.From, p.instant(), err)
