@@ -323,13 +323,17 @@ func (a *Agent) CLI(args ...string) (string, error) {
 	cmd := a.command(len(args) > 0 && (args[0] == "init" || args[0] == "join"), args...) // these set up the machine itself
 	cmd.Env = append(append(os.Environ(), "STEPPE_ADDR="+a.URL()), a.Env...)
 	cmd.Stdout, cmd.Stderr = &out, &out
+	began := time.Now()
 	if err := cmd.Start(); err != nil {
 		return "", err
 	}
 	stop := context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() })
 	defer stop()
-	err := cmd.Wait()
-	return out.String(), errors.Join(err, ctx.Err())
+	err := errors.Join(cmd.Wait(), ctx.Err())
+	if err == nil && a.site.judge != nil {
+		a.site.judge(args, began)
+	}
+	return out.String(), err
 }
 
 // Nodes checks that n nodes are ready with their drivers healthy.

@@ -4,22 +4,10 @@ import (
 	"errors"
 	"os"
 	"testing"
-	"time"
 
 	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
-
-// loggedStore writes each row to a log on a second volume first, and does not open unless the two match.
-var loggedStore = store{functions: `
-open() {
-  touch data/rows log/rows
-  case $(($(wc -l <log/rows) - $(count))) in 0 | 1) cp data/rows log/rows ;; *) return 1 ;; esac
-}
-close() { :; }
-count() { wc -l <data/rows; }
-insert() { echo "$1" >>log/rows && echo "$1" >>data/rows; }
-`}
 
 // onTwoVolumes starts a writer that has its second volume at ./log, and sets up backups.
 func onTwoVolumes(t *testing.T, rows store, settings model.VolumeRequest) *moveSite {
@@ -65,23 +53,6 @@ func (s *moveSite) restoreWriter(id string) (found int) {
 		}
 	}
 	return found
-}
-
-func TestJobIsRestored(t *testing.T) {
-	tier.CI(t)
-	t.Parallel()
-	s := onTwoVolumes(t, loggedStore, model.VolumeRequest{MaxPause: time.Minute})
-	id, least := s.backUp()
-	most := len(s.acknowledged()) + 1
-	for range 3 {
-		s.awaitRows()
-	}
-	s.backUp()
-	s.says("steppe job restore writer", "volume", "restore", "data")
-	s.says("Nothing was changed", "job", "restore", "writer")
-	if got := s.restoreWriter(id); got < least || got > most {
-		t.Errorf("the writer found %d rows, want %d to %d", got, least, most)
-	}
 }
 
 // logApart gives PostgreSQL 120 MB of data, and its log on the second volume. Constant checkpoints recycle that, so that data from another

@@ -17,7 +17,7 @@ import (
 	"github.com/steppe-project/steppe/internal/wake"
 )
 
-// ledger records what the clients of a PostgreSQL database were told. It is kept outside the machines, so no fault touches it.
+// ledger records what the clients of a database or an app were told. It is kept outside the machines, so no fault touches it.
 type ledger struct {
 	mu sync.Mutex
 	// rows is indexed by the row's id.
@@ -46,6 +46,31 @@ const (
 	directly   = "directly on "
 	writePause = 50 * time.Millisecond
 )
+
+// begin returns the id of a new row.
+func (l *ledger) begin(writer string) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.rows = append(l.rows, ledgerRow{writer: writer, began: time.Now()})
+	return len(l.rows) - 1
+}
+
+func (l *ledger) acknowledge(id int, timeline string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.rows[id].acked, l.rows[id].timeline = time.Now(), timeline
+}
+
+// mayLoseSince gives up the rows that are newer than a backup or a standby.
+func (l *ledger) mayLoseSince(instant time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for id, r := range l.rows {
+		if r.acked.After(instant) {
+			l.rows[id].acked = time.Time{}
+		}
+	}
+}
 
 // keepWriting inserts rows until ctx ends. psql is the command of a client, which has no timeout once it is connected.
 func (l *ledger) keepWriting(ctx context.Context, writer string, psql func() *exec.Cmd) {
@@ -78,18 +103,13 @@ func (l *ledger) write(ctx context.Context, writer string, psql *exec.Cmd) error
 		wake.Sleep(ctx, 2*writePause)
 	}
 	for {
-		l.mu.Lock()
-		id := len(l.rows)
-		l.rows = append(l.rows, ledgerRow{writer: writer, began: time.Now()})
-		l.mu.Unlock()
+		id := l.begin(writer)
 		answer, err := ask(fmt.Sprintf("INSERT INTO ledger VALUES (%d) RETURNING left(pg_walfile_name(pg_current_wal_lsn()), 8)", id))
 		// If the wait for the replica is cancelled, PostgreSQL reports success with a warning. That is no acknowledgement.
 		if _, other := strconv.ParseUint(answer, 16, 32); err != nil || other != nil {
 			return errors.Join(err, errorIf(err == nil, answer))
 		}
-		l.mu.Lock()
-		l.rows[id].acked, l.rows[id].timeline = time.Now(), answer
-		l.mu.Unlock()
+		l.acknowledge(id, answer)
 		wake.Sleep(ctx, writePause)
 	}
 }

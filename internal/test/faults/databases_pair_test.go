@@ -55,46 +55,72 @@ const everywhereJob = `job "shop" {
   }
 }`
 
+const plainClient = "client {" + options + "}"
+
 // newPairedMachines forms the cluster, with further arguments for init. With disks, each machine has a file system of its own.
 func newPairedMachines(t testing.TB, disks bool, initArgs ...string) *paired {
-	p := &paired{shop: &shop{Site: NewSite(t, Namespaces)}, ledger: &ledger{refusals: map[string]string{}}}
-	t.Cleanup(p.describeIfFailed)
-	with := filepath.Join(p.dir, "with.hcl")
-	p.must(os.WriteFile(with, []byte(`autopilot { server_stabilization_time = "1s" }`+"\nclient {"+options+"}"), 0o600))
-	token := ""
-	for i := range 3 {
-		a := p.Agent(fmt.Sprint("m", i+1), "")
-		p.nodes = append(p.nodes, a)
+	p := newPairedSite(t, plainClient)
+	for range 3 {
+		a := p.newMachine()
 		if disks {
 			p.shell(`truncate -s 16G "$0"; mkfs.ext4 -q -m 0 -E lazy_itable_init=1,lazy_journal_init=1 "$0"`, diskOf(a))
 			p.mountDisk(a)
 		}
-		a.conf, a.Env = filepath.Join(p.dir, a.Name, "conf"), []string{"XDG_CONFIG_HOME=" + filepath.Join(p.dir, a.Name, "user")}
-		a.Faults = append(a.Faults, "STEPPE_FAULTS_HOLD_STEP="+filepath.Join(p.dir, "hold"))
-		args := append([]string{"init", "-with", with}, initArgs...)
-		if i > 0 {
-			args = []string{"join", p.nodes[0].Addr, secured{server: p.nodes[0]}.token(join.Options{Role: join.Server}).Secret}
-		}
-		args = append(args, "-name", a.Name, "-bind", a.Addr, "-config-dir", a.conf, "-data-dir", a.DataDir)
-		var out string
-		if slices.Contains(args, "-restore") { // it starts the agent itself
-			out = a.succeeds(args...)
-		} else {
-			out = a.succeeds(append(args, "-no-start")...)
-			a.Start()
-		}
-		if i == 0 {
-			token = regexp.MustCompile(`NOMAD_TOKEN=(\S+)`).FindStringSubmatch(out)[1]
-		}
-		a.UseToken(token)
-		if len(initArgs) == 0 { // a restored cluster still lists the original's nodes
-			p.Await(a.Name+" is ready", 2*Patience, func() error { return p.nodes[0].Nodes(i + 1) })
-		}
+		p.setUp(a, join.Server, initArgs...)
 	}
-	for _, a := range p.nodes[1:] {
-		p.Await(a.Name+" votes", 2*Patience, func() error { return inQuorum(a, p.nodes[0]) })
-	}
+	p.awaitVoters()
 	return p
+}
+
+// newPairedSite has no machine yet. All will have the given settings.
+func newPairedSite(t testing.TB, settings string) *paired {
+	p := &paired{shop: &shop{Site: NewSite(t, Namespaces)}, ledger: &ledger{refusals: map[string]string{}}}
+	t.Cleanup(p.describeIfFailed)
+	settings = `autopilot { server_stabilization_time = "1s" }` + "\n" + settings
+	p.must(os.WriteFile(filepath.Join(p.dir, "with.hcl"), []byte(settings), 0o600))
+	return p
+}
+
+func (p *paired) newMachine() *Agent {
+	a := p.Agent(fmt.Sprint("m", len(p.agents)+1), "")
+	a.conf, a.Env = filepath.Join(p.dir, a.Name, "conf"), []string{"XDG_CONFIG_HOME=" + filepath.Join(p.dir, a.Name, "user")}
+	a.Faults = append(a.Faults, "STEPPE_FAULTS_HOLD_STEP="+filepath.Join(p.dir, "hold"))
+	return a
+}
+
+// setUp runs init on the first machine, and join on any other.
+func (p *paired) setUp(a *Agent, role string, initArgs ...string) {
+	p.nodes = append(p.nodes, a)
+	first := p.nodes[0]
+	args := append([]string{"init", "-with", filepath.Join(p.dir, "with.hcl")}, initArgs...)
+	if a != first {
+		args = []string{"join", first.Addr, secured{server: first}.token(join.Options{Role: role}).Secret}
+	}
+	args = append(args, "-name", a.Name, "-bind", a.Addr, "-config-dir", a.conf, "-data-dir", a.DataDir)
+	var out string
+	if slices.Contains(args, "-restore") { // it starts the agent itself
+		out = a.succeeds(args...)
+	} else {
+		out = a.succeeds(append(args, "-no-start")...)
+		a.Start()
+	}
+	token := first.API.Config().Token
+	if a == first {
+		token = regexp.MustCompile(`NOMAD_TOKEN=(\S+)`).FindStringSubmatch(out)[1]
+	}
+	a.UseToken(token)
+	if len(initArgs) == 0 { // a restored cluster still lists the original's nodes
+		p.Await(a.Name+" is ready", 2*Patience, func() error { return first.Nodes(len(p.nodes)) })
+	}
+}
+
+// awaitVoters waits until the cluster could lose a machine.
+func (p *paired) awaitVoters() {
+	p.Await("all servers vote", 2*Patience, func() error { return inQuorum(p.nodes[len(p.nodes)-1], p.nodes[0]) })
+}
+
+func (p *paired) others(than ...*Agent) []*Agent {
+	return seq.Select(p.nodes, func(a *Agent) bool { return !slices.Contains(than, a) })
 }
 
 func newPaired(t testing.TB, disks bool) *paired {
@@ -198,7 +224,7 @@ func (p *paired) describeIfFailed() {
 	if !p.t.Failed() || len(p.nodes) == 0 {
 		return
 	}
-	for _, args := range [][]string{{"db", "list", "-json"}, {"status", "shop-db"}, {"timeline", "shop-db"}, {"backup", "status"}} {
+	for _, args := range [][]string{{"db", "list", "-json"}, {"ps"}, {"timeline"}, {"backup", "status"}} {
 		out, _ := p.nodes[0].CLI(args...) // the output has the error
 		p.t.Logf("steppe %s\n%s", strings.Join(args, " "), out)
 	}

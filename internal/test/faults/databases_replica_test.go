@@ -3,12 +3,10 @@ package faults
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -18,10 +16,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/backup"
-)
-
-var (
-	replicaOnly = flag.String("replica-only", "", "play only rounds whose description matches this regular expression")
 )
 
 // The faults of a machine, beside powerCut.
@@ -80,9 +74,7 @@ type judged struct {
 
 // newJudged starts the load, with backups to a directory. It returns their key.
 func newJudged(t *testing.T, backups string) (j *judged, key string, stop func()) {
-	seed := tier.Seed(t)
-	t.Logf("-replica-seed %d", seed)
-	j = &judged{paired: newPaired(t, true), dice: rand.New(rand.NewPCG(seed, 0)), drops: map[*Agent][]*Agent{}}
+	j = &judged{paired: newPaired(t, true), dice: rand.New(rand.NewPCG(tier.Seed(t), 0)), drops: map[*Agent][]*Agent{}}
 	j.inApp(j.nodes[0], "pgbench", "-i", "-q", "-I", "dtGp")
 	key = printedKey(j.cli("backup", "init", "-node", j.nodes[0].Name, backups))
 	stop = j.load(true)
@@ -108,11 +100,8 @@ func testReplicaRounds(t *testing.T, rounds, restores int) {
 	t.Parallel()
 	j, _, stop := newJudged(t, filepath.Join(t.TempDir(), "backups"))
 	began := time.Now()
-	for n, played := 0, 0; played < rounds; n++ {
-		if r := j.draw(n); regexp.MustCompile(*replicaOnly).MatchString(r.String()) {
-			played++
-			j.play(played, r)
-		}
+	for n := range rounds {
+		j.play(n+1, j.draw(n))
 	}
 	ended := time.Now()
 	stop()
@@ -298,10 +287,6 @@ func (j *judged) movedFrom(primary *Agent) error {
 		return err
 	}
 	return errorIf(db.Replication.Primary == primary.Name, "the primary is still on "+primary.Name)
-}
-
-func (j *judged) others(than ...*Agent) []*Agent {
-	return seq.Select(j.nodes, func(a *Agent) bool { return !slices.Contains(than, a) })
 }
 
 func (j *judged) awaitWrites(on []*Agent) {

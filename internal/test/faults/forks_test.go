@@ -3,7 +3,6 @@ package faults
 import (
 	"crypto/x509"
 	"errors"
-	"flag"
 	"fmt"
 	"net"
 	"net/http"
@@ -19,8 +18,6 @@ import (
 	"github.com/steppe-project/steppe/internal/test/dbimages"
 	"github.com/steppe-project/steppe/internal/test/tier"
 )
-
-var forkMB = flag.Int("fork-mb", 0, "TestForks also gives the database this much data, and reports the time of a fork and the app's latency")
 
 // addLayer makes the image $3 in the file $2 from the one in $0, with the program $1 as its entrypoint.
 const addLayer = `mkdir -p "$2.d/app/opt"; cd "$2.d"; tar -xf "$0"; cp "$1" app/opt/; tar -C app -cf app.tar opt
@@ -125,17 +122,8 @@ func TestForks(t *testing.T) {
 	b.wants(b.send(http.MethodPost, shop+"/note", "then"), 200, "shop.apps.test")
 	f.prints(false, "fork shop", "steppe backup init")
 	f.prints(false, "deploy -token "+f.agentToken()+" "+f.project("SELECT 1", "true"), "shop-db-data, which has no backups")
-	if *forkMB > 0 {
-		f.sql("shop-db", fmt.Sprintf("CREATE TABLE filler AS SELECT g, (SELECT string_agg(md5(g || '-' || n), '') FROM generate_series(1, 8) n) || "+
-			"repeat('x', 730) AS v FROM generate_series(1, %d) g", *forkMB<<10))
-	}
 	early := time.Now()
-	f.cli("backup", "init", "-node", f.nodes[0].Name, filepath.Join(f.dir, "backups"))
-	f.eventually("backup", "run")
-	f.poll("the database can be restored", 20*Patience, func() error {
-		db, err := f.database("shop-db")
-		return errors.Join(err, errorIf(err == nil && len(db.Windows) == 0, "it has no window"))
-	})
+	f.backUp()
 	f.sql("shop-db", "INSERT INTO orders VALUES (4)")
 	moment := time.Now()
 	f.sql("shop-db", "INSERT INTO orders VALUES (5)")
@@ -143,8 +131,7 @@ func TestForks(t *testing.T) {
 	f.prints(false, "fork shop -at "+early.Format(time.RFC3339Nano), "cannot be restored to")
 	f.prints(false, "fork shop -at 2001-01-01", "no release that was live")
 
-	var past string
-	f.measured(shop, func() { past = f.fork("-name", "past", "-at", moment.Format(time.RFC3339Nano)) })
+	past := f.fork("-name", "past", "-at", moment.Format(time.RFC3339Nano))
 	f.answers(past, "4")
 	f.answers(past+"/note", "then")
 	b.wants(b.open(past), 200, loginHost)
@@ -180,12 +167,23 @@ func TestForks(t *testing.T) {
 	f.agentsDatabase()
 }
 
-// measured reports how long some work takes, and how the app's latency changes meanwhile.
-func (f *forked) measured(address string, work func()) {
-	if *forkMB == 0 {
-		work()
-		return
-	}
+func (f *forked) backUp() {
+	f.cli("backup", "init", "-node", f.nodes[0].Name, filepath.Join(f.dir, "backups"))
+	f.eventually("backup", "run")
+	f.poll("the database can be restored", 20*Patience, func() error {
+		db, err := f.database("shop-db")
+		return errors.Join(err, errorIf(err == nil && len(db.Windows) == 0, "it has no window"))
+	})
+}
+
+// TestForkAtScale reports how long the fork of a large database takes, and how the app's latency changes meanwhile.
+func TestForkAtScale(t *testing.T) {
+	tier.Rotating(t, tier.Root)
+	const address, megabytes = "https://shop.apps.test", 1024
+	f := newForked(t)
+	f.sql("shop-db", fmt.Sprintf("CREATE TABLE filler AS SELECT g, (SELECT string_agg(md5(g || '-' || n), '') FROM generate_series(1, 8) n) || "+
+		"repeat('x', 730) AS v FROM generate_series(1, %d) g", megabytes<<10))
+	f.backUp()
 	b := f.browser(f.nodes[0], f.roots)
 	sample := func(during func()) (median, slow time.Duration) {
 		stop, done := make(chan bool), make(chan []time.Duration)
@@ -210,9 +208,9 @@ func (f *forked) measured(address string, work func()) {
 	}
 	usual, usualSlow := sample(func() { time.Sleep(10 * time.Second) })
 	began := time.Now()
-	median, slow := sample(work)
+	median, slow := sample(func() { f.answers(f.fork(), "3") })
 	f.t.Logf("a fork of %d MB took %v. The app's median latency went from %v to %v, and its 95th percentile from %v to %v",
-		*forkMB, time.Since(began), usual, median, usualSlow, slow)
+		megabytes, time.Since(began), usual, median, usualSlow, slow)
 }
 
 // isClosed checks that a fork reaches nothing of what its app does.

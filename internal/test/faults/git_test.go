@@ -42,13 +42,9 @@ func newGitShop(t *testing.T) *gitShop {
 func (s *gitShop) secure() {
 	token := must(s.nodes[0].API.ACL().Bootstrap(short(), "", true)).SecretID
 	for _, a := range s.nodes {
-		s.logIn(a, token)
+		a.Env = append(a.Env, "STEPPE_TOKEN="+token)
+		a.API = must(api.New(api.Config{Address: a.URL(), Dial: s.dial, Token: token}))
 	}
-}
-
-func (s *shop) logIn(a *Agent, token string) {
-	a.Env = append(a.Env, "STEPPE_TOKEN="+token)
-	a.API = must(api.New(api.Config{Address: a.URL(), Dial: s.dial, Token: token}))
 }
 
 func (s *gitShop) sh(script string) string {

@@ -54,6 +54,7 @@ spec:
 func (s *Site) kube(a *Agent, resource string) dynamic.ResourceInterface {
 	parts := append(strings.SplitN(resource, ".", 3), "")
 	config := &rest.Config{Host: a.URL(), Dial: s.dial, QPS: -1, BearerToken: a.API.Config().Token}
+	config.CAFile = a.API.Config().TLS.CACert
 	all := must(dynamic.NewForConfig(config)).Resource(schema.GroupVersionResource{Resource: parts[0], Version: parts[1], Group: parts[2]})
 	if parts[0] == "customresourcedefinitions" {
 		return all

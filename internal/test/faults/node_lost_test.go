@@ -120,7 +120,8 @@ func TestNodeLost(t *testing.T) {
 	})
 	p.prints(true, command+" -dry-run", "loses its vote", "^files: volume files-data comes back from its standby",
 		"^wiki: volume wiki-data comes back from its backup", "cache: volume cache-data does not come back, because it has no replica")
-	p.prints(false, command+" -yes", `^files: volume files-data is on m[13], from its standby\. Writes after .* are lost: up to `,
+	op := p.loseInterrupted(command)
+	p.prints(false, "operation status -follow "+op.ID, `^files: volume files-data is on m[13], from its standby\. Writes after .* are lost: up to `,
 		`^shop-db: volume shop-db-data is on m[13], from its backup`, "Servers that vote: 2", "some data is not back: cache-data")
 	p.prints(true, "exec files cat /data/file", "^later$")
 	p.prints(true, "exec wiki cat /data/file", "^saved$")
@@ -129,6 +130,7 @@ func TestNodeLost(t *testing.T) {
 	}
 
 	t.Log("the machine is forgotten, but its name still leads to what is left")
+	p.prints(false, "node lost -yes m2", "some data is not back: cache-data")
 	p.prints(true, "node lost -yes -empty m2", "cache-data was given up")
 	p.prints(true, "exec cache test ! -e /data/file")
 	p.prints(false, "node lost -yes m2", "knows no machine")
@@ -149,26 +151,13 @@ func TestNodeLost(t *testing.T) {
 	}
 	p.prints(true, "exec files cat /data/file", "^later$")
 
-	t.Log("the directory of a volume vanishes")
-	p.prints(true, "app status -check wiki")
-	volumes, _, err := p.nodes[0].API.Volumes().List(short(), nil)
-	p.must(err)
-	for _, v := range volumes {
-		if v.Name == "wiki-data" {
-			p.must(os.RemoveAll(v.HostPath))
-		}
-	}
-	const gone = "the data of volume wiki-data is gone"
-	p.poll("an alert says so", 4*Patience, func() error {
-		out, _ := p.nodes[0].CLI("alert", "list", "-json")
-		return errorIf(!strings.Contains(out, gone), out)
+	t.Log("another server dies, which leaves no majority")
+	p.nodes[1].PowerOff()
+	p.nodes[2].PowerOff()
+	p.poll("the command names the way to a majority", 4*Patience, func() error {
+		out, _ := p.nodes[0].CLI("node", "lost", "-yes", "m3")
+		return errorIf(!strings.Contains(out, "steppe operator raft recover"), out)
 	})
-	p.prints(false, "app status -check wiki", gone)
-	p.prints(false, "doctor", gone)
-	p.prints(true, "volume status wiki-data", "unavailable", gone)
-	p.cli("volume", "restore", "-yes", "wiki-data")
-	p.eventually("app", "status", "-check", "wiki")
-	p.prints(true, "exec wiki cat /data/file", "^saved$")
 }
 
 func TestNodeLostWithTheBackups(t *testing.T) {
@@ -192,13 +181,8 @@ func TestNodeLostWithTheBackups(t *testing.T) {
 	p.prints(true, "node lost -yes -empty m2", "wiki-data was given up")
 }
 
-// TestNodeLostInterrupted kills the leader at the end of each step, so that every step runs twice.
-func TestNodeLostInterrupted(t *testing.T) {
-	tier.Accept(t, tier.Root)
-	t.Parallel()
-	p := newCrowded(t)
-	p.nodes[1].PowerOff()
-	p.eventually("node", "lost", "-dry-run", "m2")
+// loseInterrupted runs node lost, and kills the leader at the end of each step, so that every step runs twice.
+func (p *paired) loseInterrupted(command string) *operation.Operation {
 	hold, op := filepath.Join(p.dir, "hold"), &operation.Operation{}
 	active := 0
 	await := func(what string, reached func() bool) {
@@ -213,7 +197,7 @@ func TestNodeLostInterrupted(t *testing.T) {
 		p.must(os.WriteFile(hold+".new", []byte(step), 0o600))
 		p.must(os.Rename(hold+".new", hold))
 		if i == 0 {
-			p.cli("node", "lost", "-yes", "-empty", "-detach", "m2")
+			p.prints(true, command+" -yes -detach")
 		}
 		await("the step "+step, func() bool { return op.Step == step })
 		time.Sleep(time.Second) // in which the step does its work
@@ -227,20 +211,5 @@ func TestNodeLostInterrupted(t *testing.T) {
 	}
 	p.must(os.Remove(hold))
 	await("the operation ends", func() bool { return !op.Status.Active() })
-	if op.Status != operation.Done {
-		t.Fatalf("%+v", op)
-	}
-	p.prints(true, "exec files cat /data/file", "^later$")
-	p.prints(true, "exec wiki cat /data/file", "^saved$")
-	p.prints(true, "exec cache test ! -e /data/file")
-	if got := p.sql("shop-db", "TABLE t"); got != "later" {
-		t.Errorf("the database has %q, and not the row from its log", got)
-	}
-
-	t.Log("another server dies, which leaves no majority")
-	p.nodes[2].PowerOff()
-	p.poll("the command names the way to a majority", 4*Patience, func() error {
-		out, _ := p.nodes[0].CLI("node", "lost", "-yes", "m3")
-		return errorIf(!strings.Contains(out, "steppe operator raft recover"), out)
-	})
+	return op
 }

@@ -48,6 +48,8 @@ type Site struct {
 	second   byte   // the second byte of the loopback addresses
 	third    byte
 	agents   []*Agent
+	// judge, if set, is called after each command that exits with 0.
+	judge func(args []string, began time.Time)
 }
 
 // sites counts the sites of this process, so that each gets different addresses.

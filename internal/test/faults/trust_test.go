@@ -45,7 +45,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func failsWith(t *testing.T, what string, err error, words string) {
+func failsWith(t testing.TB, what string, err error, words string) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), words) {
 		t.Errorf("%s: %v, want %q", what, err, words)

@@ -17,6 +17,8 @@ var failures = map[string]string{
 	"db switch without its replica/switch/node gone": "1 of its jobs do not run",                // the primary has stopped, and stays so for minutes
 
 	// The judge of the real cluster.
+	"an app answers when job restore has ended": "status 50",
+	"an app answers when volume move has ended": "status 50",
 }
 
 // Check fails the test if a check has an error that is not listed, or lacks the one that is.

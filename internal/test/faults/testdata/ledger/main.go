@@ -1,5 +1,6 @@
 // Command ledger is a test database on two volumes. A POST appends a row to its log and then to its data file, and a GET
 // reports their content. Its release number is the last byte of its own binary, so that tests can detect a wrong image.
+// It listens only once the URL in $GATE has answered.
 package main
 
 import (
@@ -43,6 +44,7 @@ func main() {
 	if logged := read(logFile); len(logged) == len(read(dataFile))+1 { // it was stopped between the two writes
 		add(dataFile, logged[len(logged)-1])
 	}
+	_, _ = http.Head(os.Getenv("GATE")) // a gate that cannot be reached is open
 	var mu sync.Mutex
 	log.Fatal(http.ListenAndServe(":80", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		mu.Lock()
@@ -52,10 +54,14 @@ func main() {
 			add(dataFile, r.URL.RawQuery)
 			return
 		}
+		if r.URL.Path == "/release" {
+			json.NewEncoder(w).Encode(release)
+			return
+		}
 		rows := read(dataFile)
 		json.NewEncoder(w).Encode(map[string]any{
 			"Release": release, "Password": os.Getenv("PASSWORD"), "Rows": rows, "Torn": !slices.Equal(rows, read(logFile)),
-			"Settings": os.Getenv("MODE") + " " + os.Getenv("TOKEN"),
+			"Settings": strings.TrimSpace(os.Getenv("MODE") + " " + os.Getenv("TOKEN")),
 		})
 	})))
 }

@@ -38,9 +38,9 @@ spec:
           image: localhost/crm:@RELEASE@
           command: [ledger]
           ports: [{containerPort: 80}]
-          env: [{name: STEPPE_FAULTS_SITE, value: "@SITE@"}]
+          env: [{name: STEPPE_FAULTS_SITE, value: "@SITE@"}, {name: GATE, value: "@GATE@"}]
           envFrom: [{secretRef: {name: crm}}]
           volumeMounts: [{name: data, mountPath: /data}, {name: log, mountPath: /log}]
   volumeClaimTemplates:
-    - {metadata: {name: data}, spec: {accessModes: [ReadWriteOnce]}}
-    - {metadata: {name: log}, spec: {accessModes: [ReadWriteOnce]}}
+    - {metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
+    - {metadata: {name: log}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}

@@ -7,6 +7,7 @@ services:
     environment:
       PASSWORD: secret-of-shop
       STEPPE_FAULTS_SITE: "@SITE@"
+      GATE: "@GATE@"
     labels:
       release: "@RELEASE@"
       traefik.enable: "true"

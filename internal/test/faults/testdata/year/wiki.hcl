@@ -18,7 +18,7 @@ job "wiki" {
         image   = "localhost/wiki:latest"
         command = "ledger"
       }
-      env = { STEPPE_FAULTS_SITE = "@SITE@", RELEASE = "@RELEASE@" }
+      env = { STEPPE_FAULTS_SITE = "@SITE@", GATE = "@GATE@", RELEASE = "@RELEASE@" }
       template {
         data        = "PASSWORD={{with nomadVar \"nomad/jobs/wiki\"}}{{.PASSWORD}}{{end}}"
         destination = "secrets/env"

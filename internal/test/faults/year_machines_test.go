@@ -1,0 +1,93 @@
+package faults
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/upgrade"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/join"
+)
+
+func (y *year) home(a *app) *Agent { return y.machine(y.volumes(a)[0].NodeName) }
+
+func (y *year) moveVolumes(a *app) { y.moveTo(a, y.others(y.home(a))[0]) }
+
+func (y *year) moveTo(a *app, m *Agent) {
+	y.endsEarly("an app answers when volume move has ended", a, "volume", "move", y.volumes(a)[0].Name, m.Name)
+}
+
+// loseMachine switches off the machine with the primary and an application's volumes, declares it lost, and replaces it.
+func (y *year) loseMachine(a *app) {
+	lost := y.awaitReplica()
+	if y.home(a) != lost {
+		y.moveTo(a, lost)
+	}
+	victims, safe := seq.Select(y.apps, func(a *app) bool { return y.home(a) == lost }), time.Now()
+	for _, a := range victims {
+		y.awaitStandbys(a, safe)
+	}
+	y.prints(false, "node lost -yes "+lost.Name, "is alive, so nothing was changed")
+	y.forget(y.forkURL())
+	y.switchOff(lost)
+	y.awaitPair("the replica takes over", func(r apps.Replication) bool { return r.Primary != "" && r.Primary != lost.Name })
+	y.prints(false, "app status -check "+a.name)
+	y.blackout(func() { y.eventually("node", "lost", "-dry-run", lost.Name) })
+	for _, a := range victims {
+		a.ledger.mayLoseSince(safe)
+	}
+	y.prints(true, "node lost -yes -empty "+lost.Name, "from its standby", "Servers that vote: 2") // a preview's data has no copy
+	y.staysOut(lost)
+
+	y.addMachine(Binary, join.Server)
+	y.awaitVoters()
+	y.admitVisitors()
+	y.recovers() // the new machine's ingress
+	y.awaitReplica()
+	y.fork(nil)
+}
+
+// switchOff returns when the other machines have noticed it.
+func (y *year) switchOff(m *Agent) {
+	y.nodes = y.others(m)
+	y.admitVisitors()
+	m.PowerOff()
+	y.complete()
+}
+
+// staysOut lets a machine that was declared lost return for a while.
+func (y *year) staysOut(m *Agent) {
+	m.Start()
+	awaitOutput(y.Site, m, "the cluster has removed this node", "doctor")
+	for _, command := range []string{"node status", "operator raft list-peers"} {
+		if out := y.cli(strings.Fields(command)...); strings.Contains(out, " "+m.Name) || strings.Contains(out, m.Name+".") {
+			y.t.Errorf("%s prints:\n%s", command, out)
+		}
+	}
+	m.PowerOff()
+}
+
+// upgrade installs another build of the binary under test.
+func (y *year) upgrade(*app) {
+	u := &upkept{shop: y.shop, first: y.nodes[0]}
+	next := u.build(clockTime(time.Now()))
+	defer os.Remove(next)
+	y.unnoticed(y.serving, func() { y.cli("upgrade", "-data-dir", u.first.DataDir, next) })
+	want := must(upgrade.DigestOf(next))
+	for _, m := range y.nodes {
+		if must(upgrade.DigestOf(fmt.Sprintf("/proc/%d/exe", m.PID()))) != want {
+			y.t.Errorf("%s does not run the new binary", m.Name)
+		}
+	}
+	u.level(feature.Newest)
+	y.awaitVoters()
+}
+
+func (y *year) rotate(*app) {
+	y.cli("rotate", "variables")
+	y.cli("rotate", "network")
+}
