@@ -71,7 +71,7 @@ else ifeq ($(value RUN),)
 	$(if $(ARGS),$(error ARGS needs a test, as in: make test PKG=./fsm RUN=TestName ARGS=-v))
 	@$(if $(findstring internal/test,$(PKG)),$(ALONE)) bin/runtests package $(PKG)
 else
-	@$(if $(findstring internal/test,$(PKG)),$(ALONE)) bin/runtests go -count=1 -timeout=3h -run='$(value RUN)' $(addprefix ./,$(PKG)) $(ARGS)
+	@$(if $(findstring internal/test,$(PKG)),$(ALONE)) bin/runtests go -count=1 -timeout=3h -run='$(value RUN)' $(addprefix ./,$(PKG:./%=%)) $(ARGS)
 endif
 
 test-ci: runner build ## the tests that take seconds, and those of real agents, most of which need root

@@ -27,6 +27,9 @@ fi
 if [ "${1:-}" != check ]; then
   exec npx vite build --logLevel warn
 fi
+# These tools take a minute and have no cache, so a pass is remembered for the same files.
+sources=$({ node --version; find . -name node_modules -prune -o -type f -print0 | sort -z | xargs -0 sha256sum; } | sha256sum)
+[ "$sources" != "$(cat node_modules/.checked 2>/dev/null)" ] || exit 0
 fresh=$(mktemp -d)
 trap 'rm -rf "$fresh"' EXIT
 npx svelte-check --fail-on-warnings --output human
@@ -37,3 +40,4 @@ if ! diff -rq "$fresh" dist; then
   echo "console: dist is out of date: run make console, and commit it" >&2
   exit 1
 fi
+echo "$sources" >node_modules/.checked

@@ -27,6 +27,9 @@ generated() {
   [ "$before" = "$(generated_state)" ] || { echo "generated files were out of date: commit what go generate wrote"; return 1; }
 }
 
+# Under go vet, the results for unchanged packages come from the cache.
+error_chains() { go build -o bin/errchain ./internal/tools/errchain && go vet -vettool="$PWD/bin/errchain" ./...; }
+
 shell_syntax() { git ls-files '*.sh' | xargs -n 1 bash -n; }
 
 step gofmt formatted
@@ -34,7 +37,7 @@ step gofmt formatted
 step "go vet" go vet -cgocall=false ./...
 step "the command line for Windows" env GOOS=windows CGO_ENABLED=0 go build -gcflags='all=-N -l -dwarf=false' -o /dev/null .
 step staticcheck go tool staticcheck -checks 'all,-ST1000,-ST1003,-ST1005,-ST1016,-ST1020,-ST1021,-ST1022,-ST1023' ./...
-step "steps in cmp.Or" go run ./internal/tools/errchain ./...
+step "steps in cmp.Or" error_chains
 step "go mod tidy" go mod tidy -diff
 step "import and style rules" go test -vet=off -count=1 ./internal/tools/deptest ./internal/tools/tidy
 step "the promise to released programs" go run ./internal/tools/promises
