@@ -2,7 +2,6 @@ package faults
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,7 +9,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/test/dbimages"
 	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
@@ -18,50 +19,41 @@ import (
 	"github.com/steppe-project/steppe/model/operation"
 )
 
-var (
-	allInterruptions = flag.Bool("all-interruptions", false, "have TestInterruptedOperations try every fault at every step")
-	interruptEngine  = flag.String("interrupt-engine", "postgres", "the database of TestInterruptedOperations")
-)
-
 // The faults.
 const (
 	commandKilled = "command killed"
 	leaderKilled  = "leader killed"
 	powerCut      = "power cut"
-	cancelled     = "cancelled"
 )
 
 // interruptible is an operation on the database shop-db.
 type interruptible struct {
-	kind  string
-	steps []string
+	kind, step, fault string
 	// prepare leaves the database with the old data, and returns the command.
 	prepare func(*interrupted) []string
 	// replaces is set if the operation brings the new data.
 	replaces bool
-	// mayFail has the steps at which a fault may end the operation, because it needs the command or cannot be repeated safely.
-	mayFail []string
-	// sample is the step and the fault of a short run.
-	sample [2]string
 	// onlyFor names the engine, unless the operation is for all.
 	onlyFor string
-	// cancellable has the steps at which it is also cancelled.
-	cancellable []string
-	// after, if set, makes shop-db the app's database again.
-	after func(*interrupted, *operation.Operation)
+	// after, if set, checks what else the operation has claimed, and makes shop-db the app's database again.
+	after func(*interrupted)
 }
 
 var interruptibles = []interruptible{
 	{
-		kind: "db password", steps: []string{"generate", "restart", "apps"}, sample: [2]string{"generate", leaderKilled},
+		kind: "db password", step: "generate", fault: leaderKilled,
 		prepare: func(s *interrupted) []string {
 			s.oldURL = s.inApp(`echo "$URL"`)
 			return []string{"db", "password", "shop-db"}
 		},
+		after: func(s *interrupted) {
+			if _, err := s.tryInApp(`URL=$1; `+clients[s.engine][1], s.oldURL); err == nil {
+				s.t.Fatal("the earlier password still works")
+			}
+		},
 	},
 	{
-		kind: "db restore", steps: []string{"prepare", "upload", "load", "check", "swap", "finish"}, sample: [2]string{"swap", powerCut},
-		replaces: true, mayFail: []string{"prepare", "upload"},
+		kind: "db restore", step: "swap", fault: powerCut, replaces: true,
 		prepare: func(s *interrupted) []string {
 			file := filepath.Join(s.dir, "shop.dump")
 			s.withNewData(func() { s.cli("db", "dump", "shop-db", file) })
@@ -69,19 +61,15 @@ var interruptibles = []interruptible{
 		},
 	},
 	{
-		kind: "db upgrade", onlyFor: "postgres", sample: [2]string{"dump", powerCut},
-		steps:       []string{"create", "inspect", "close", "dump", "load", "check", "swap", "compare", "switch", "retire", "apps"},
-		cancellable: []string{"create", "inspect", "close", "dump", "load", "check", "swap", "compare"},
+		kind: "db upgrade", onlyFor: "postgres", step: "dump", fault: powerCut,
 		prepare: func(s *interrupted) []string {
-			s.successor = fmt.Sprint("next-", s.newest().CreateIndex)
 			version := s.inApp(`echo "$PG_MAJOR"`)
-			return []string{"db", "upgrade", "-yes", "-version", version, "-image", dbimages.Name("postgres"), "-name", s.successor, "shop-db"}
+			return []string{"db", "upgrade", "-yes", "-version", version, "-image", dbimages.Name("postgres"), "-name", "next-db", "shop-db"}
 		},
 		after: (*interrupted).leaveSuccessor,
 	},
 	{
-		kind: "db import", onlyFor: "postgres", steps: []string{"prepare", "dump", "load", "check", "compare", "forget", "swap", "finish"},
-		replaces: true, mayFail: []string{"prepare", "dump", "check", "compare"}, // a power cut also strikes the source
+		kind: "db import", onlyFor: "postgres", step: "load", fault: leaderKilled, replaces: true,
 		prepare: func(s *interrupted) []string {
 			source := strings.Replace(s.inApp(`echo "$URL"`), "/app?", "/source?", 1)
 			s.inApp(`psql "$URL" -qc 'drop database if exists source with (force)' -c 'create database source'`)
@@ -90,8 +78,7 @@ var interruptibles = []interruptible{
 		},
 	},
 	{
-		kind: "job restore", steps: []string{"restore", "start", "apps"}, sample: [2]string{"restore", commandKilled},
-		replaces: true, mayFail: []string{"restore"},
+		kind: "job restore", step: "restore", fault: commandKilled, replaces: true,
 		prepare: func(s *interrupted) []string {
 			s.withNewData(func() { s.cli("backup", "run") })
 			s.cli("db", "password", "shop-db") // the backup has an earlier one
@@ -99,7 +86,7 @@ var interruptibles = []interruptible{
 		},
 	},
 	{
-		kind: "app restore", steps: []string{"stop", "restore", "start", "release", "apps"}, replaces: true, mayFail: []string{"restore"},
+		kind: "app restore", step: "start", fault: leaderKilled, replaces: true,
 		prepare: func(s *interrupted) []string {
 			s.withNewData(func() { s.cli("backup", "run") })
 			s.cli("env", "set", "shop", "AFTER="+s.newest().ID) // a release that the backup does not fit
@@ -108,12 +95,11 @@ var interruptibles = []interruptible{
 		},
 	},
 	{
-		kind: "app delete", steps: []string{"data"},
+		kind: "app delete", step: "data", fault: leaderKilled,
 		prepare: func(*interrupted) []string { return []string{"app", "delete", "-yes", "shop"} },
 	},
 	{
-		kind: "volume promote", steps: []string{"promote", "start", "apps"}, sample: [2]string{"start", commandKilled},
-		replaces: true, mayFail: []string{"promote"},
+		kind: "volume promote", step: "start", fault: leaderKilled, replaces: true,
 		prepare: func(s *interrupted) []string {
 			s.withNewData(s.makeStandby)
 			s.cli("db", "password", "shop-db")
@@ -121,7 +107,7 @@ var interruptibles = []interruptible{
 		},
 	},
 	{
-		kind: "node reboot", steps: []string{"check", "drain", "stop", "reboot", "boot", "reopen"}, sample: [2]string{"stop", commandKilled},
+		kind: "node reboot", step: "stop", fault: commandKilled,
 		prepare: func(s *interrupted) []string {
 			return []string{"node", "reboot", "-yes", "-data-dir", s.first.DataDir, s.machine().Name}
 		},
@@ -151,39 +137,35 @@ type interrupted struct {
 	*upkept
 	hold   string // the file that names the step whose end is held back
 	oldURL string
-	// successor is the database that an upgrade makes.
-	successor string
+	engine string
 }
 
-// TestInterruptedOperations interrupts each operation. Afterwards the app can log in, and the data is wholly the old or wholly the new.
+// TestInterruptedOperations interrupts each operation once for each engine. TestInterruptions of agent/server tries all steps and
+// faults on fakes, which this one keeps honest.
 func TestInterruptedOperations(t *testing.T) {
 	tier.Accept(t, tier.Root)
 	t.Parallel()
-	s := newInterrupted(t)
-	for _, op := range interruptibles {
-		for _, step := range op.steps {
-			for _, fault := range []string{commandKilled, leaderKilled, powerCut, cancelled} {
-				applies := (op.onlyFor == "" || op.onlyFor == *interruptEngine) && (fault != cancelled || slices.Contains(op.cancellable, step))
-				if !applies || !*allInterruptions && op.sample != [2]string{step, fault} {
+	for _, engine := range seq.SortedKeys(clients) {
+		t.Run(engine, func(t *testing.T) {
+			s := newInterrupted(t, engine)
+			for _, op := range interruptibles {
+				if t.Failed() || op.onlyFor != "" && op.onlyFor != engine {
 					continue
 				}
-				passed := t.Run(op.kind+"/"+step+"/"+fault, func(sub *testing.T) {
+				t.Run(op.kind, func(sub *testing.T) {
 					s.t = sub
 					defer func() { s.t = t }()
-					s.interrupt(op, step, fault)
+					s.interrupt(op)
 				})
-				if !passed {
-					return
-				}
 			}
-		}
+		})
 	}
 }
 
 // newInterrupted runs the commands of setUp before it makes the app.
-func newInterrupted(t *testing.T, setUp ...[]string) *interrupted {
-	image := must(dbimages.Archive(*interruptEngine))
-	s := &interrupted{hold: filepath.Join(t.TempDir(), "hold")}
+func newInterrupted(t *testing.T, engine string, setUp ...[]string) *interrupted {
+	image := must(dbimages.Archive(engine))
+	s := &interrupted{engine: engine, hold: filepath.Join(t.TempDir(), "hold")}
 	s.upkept = newUpkeptAt(t, 3, 0, feature.Newest, "STEPPE_FAULTS_HOLD_STEP="+s.hold)
 	for _, a := range s.nodes[1:] {
 		a.UseToken(s.first.API.Config().Token)
@@ -195,9 +177,9 @@ func newInterrupted(t *testing.T, setUp ...[]string) *interrupted {
 	for _, command := range setUp {
 		s.cli(command...)
 	}
-	s.cli("run", "-name", "shop", "-init", "-entrypoint", "", dbimages.Name(*interruptEngine), "sleep", "9999")
-	create := []string{"db", "create", *interruptEngine, "-for", "shop", "-variable", "URL", "-name", "shop-db", "-image", dbimages.Name(*interruptEngine)}
-	if *interruptEngine == "postgres" { // an upgrade checks it
+	s.cli("run", "-name", "shop", "-init", "-entrypoint", "", dbimages.Name(engine), "sleep", "9999")
+	create := []string{"db", "create", engine, "-for", "shop", "-variable", "URL", "-name", "shop-db", "-image", dbimages.Name(engine)}
+	if engine == "postgres" { // an upgrade checks it
 		create = append(create, "-version", s.inApp(`echo "$PG_MAJOR"`))
 	}
 	s.cli(create...)
@@ -228,7 +210,7 @@ func (s *interrupted) inApp(script string, args ...string) (out string) {
 	return out
 }
 
-func (s *interrupted) write(value string) { s.inApp(clients[*interruptEngine][0], value) }
+func (s *interrupted) write(value string) { s.inApp(clients[s.engine][0], value) }
 
 func (s *interrupted) withNewData(save func()) {
 	s.write("new")
@@ -237,8 +219,6 @@ func (s *interrupted) withNewData(save func()) {
 }
 
 func (s *interrupted) makeStandby() {
-	s.cli("volume", "set", "-standby=false", "shop-db-data")
-	s.Await("the earlier standby is gone", 2*Patience, func() error { return errorIf(s.volume().Standby != nil, "it is there") })
 	s.cli("volume", "set", "-standby", "-standby-interval", "1h", "-max-pause", "1m", "shop-db-data")
 	s.Await("the standby is whole", 4*Patience, func() error {
 		standby := s.volume().Standby
@@ -280,49 +260,58 @@ func (s *interrupted) newest() *operation.Operation {
 	return all[0]
 }
 
-func (s *interrupted) interrupt(kind interruptible, step, fault string) {
+func (s *interrupted) interrupt(kind interruptible) {
 	defer s.describeIfFailed()
 	args := kind.prepare(s)
-	machine, before := s.machine(), s.newest().ID
-	boots := machine.boot
-	s.must(os.WriteFile(s.hold, []byte(step), 0o600))
-	cmd := s.first.command(false, args...)
-	cmd.Env = append(append(os.Environ(), "STEPPE_ADDR="+s.first.URL()), s.first.Env...)
+	machine, leader, before := s.machine(), s.awaitLeader(), s.newest().ID
+	boots, spared := machine.boot, seq.Find(slices.Values(s.nodes), func(a *Agent) bool { return a != machine && a != leader })
+	s.must(os.WriteFile(s.hold, []byte(kind.step), 0o600))
+	cmd := spared.command(false, args...)
+	cmd.Env = append(append(os.Environ(), "STEPPE_ADDR="+spared.URL(), "NOMAD_TOKEN="+spared.API.Config().Token), spared.Env...)
 	var said strings.Builder
 	cmd.Stdout, cmd.Stderr = &said, &said
 	s.must(cmd.Start())
+	kill := func() { _ = cmd.Process.Kill() } // it may have ended
 	defer func() {
-		_ = cmd.Process.Kill() // it may have ended
+		kill()
 		_ = cmd.Wait()
 		s.t.Logf("steppe %s\n%s", strings.Join(args, " "), &said)
 	}()
 
-	var op *operation.Operation
-	s.Await("the operation is at the step "+step, 4*Patience, func() error {
-		op = s.newest()
-		return errorIf(op.ID == "" || op.ID == before || op.Step != step, fmt.Sprintf("%+v", op))
+	s.Await("the operation is at the step "+kind.step, 4*Patience, func() error {
+		op := s.newest()
+		return errorIf(op.ID == "" || op.ID == before || op.Step != kind.step, fmt.Sprintf("%+v", op))
 	})
-	switch fault {
+	switch kind.fault {
 	case commandKilled:
-		_ = cmd.Process.Kill() // that of a reboot ends early if its own machine goes down
+		kill()
 	case leaderKilled:
 		s.killLeader()
 	case powerCut:
 		machine.PowerOff()
 		machine.Start()
-	case cancelled:
-		must(s.first.API.Operations().Cancel(short(), op, false))
+		s.inApp("true") // the operation does not answer for an app that was on that machine
 	}
+	s.ready()
 	s.must(os.Remove(s.hold))
+	if kind.fault == commandKilled {
+		s.awaitEnd()
+	} else {
+		defer time.AfterFunc(8*Patience, kill).Stop()
+		s.must(cmd.Wait())
+	}
+	s.judge(kind)
+	if again := machine.boot - boots; kind.kind == "node reboot" && again != 1 {
+		s.t.Errorf("the machine has booted %d times", again)
+	}
+}
+
+func (s *interrupted) awaitEnd() (op *operation.Operation) {
 	s.Await("the operation has ended", 8*Patience, func() error {
 		op = s.newest()
 		return errorIf(op.ID == "" || op.Status.Active(), fmt.Sprintf("%+v", op))
 	})
-	s.ready()
-	s.judge(kind, op, step, fault)
-	if again := machine.boot - boots; kind.kind == "node reboot" && (again < 1 || again > 1 && fault != powerCut) {
-		s.t.Errorf("the machine has booted %d times", again)
-	}
+	return op
 }
 
 // describeIfFailed logs what the agents' logs do not have.
@@ -336,12 +325,16 @@ func (s *interrupted) describeIfFailed() {
 	}
 }
 
-func (s *interrupted) killLeader() {
-	var leader *Agent
+func (s *interrupted) awaitLeader() (leader *Agent) {
 	s.Await("there is a leader", Patience, func() (err error) {
 		leader, err = s.first.Leader()
 		return err
 	})
+	return leader
+}
+
+func (s *interrupted) killLeader() {
+	leader := s.awaitLeader()
 	defer leader.KeepMounts()()
 	leader.Signal(syscall.SIGKILL)
 	other := s.nodes[(slices.Index(s.nodes, leader)+1)%len(s.nodes)]
@@ -352,55 +345,41 @@ func (s *interrupted) killLeader() {
 	leader.Start()
 }
 
-func (s *interrupted) judge(kind interruptible, op *operation.Operation, step, fault string) {
-	done, status := op.Status == operation.Done, operation.Done
-	if fault == cancelled {
-		status = operation.Cancelled
-	}
-	if op.Kind != kind.kind || op.Status != status && !slices.Contains(kind.mayFail, step) {
-		s.t.Fatalf("got %+v, want a %s that is %s", op, kind.kind, status)
+// judge checks the operation's "ok" once, with no retry.
+func (s *interrupted) judge(kind interruptible) {
+	if op := s.newest(); op.Kind != kind.kind || op.Status != operation.Done {
+		s.t.Fatalf("got %+v, want a %s that is done", op, kind.kind)
 	}
 	if kind.kind == "app delete" {
+		if left, _, err := s.first.API.Volumes().List(short(), nil); err != nil || len(left) > 0 {
+			s.t.Fatalf("got %d volumes, %v, want none", len(left), err)
+		}
 		s.cli("undo", "app", "shop")
+		s.inApp(clients[s.engine][1]) // an undo does not wait for the app
 	}
-	if strings.Contains(strings.Join(op.Log, "\n"), "shop stays stopped") {
-		s.cli("job", "start", "shop")
-	}
-	got, want := s.inApp(clients[*interruptEngine][1]), "old old"
-	if done && kind.replaces {
+	want := "old old"
+	if kind.replaces {
 		want = "new new"
 	}
-	undecided := strings.Contains(op.Failure, "either its old data or the backup") && got == "new new"
-	if got != want && !undecided {
-		s.t.Fatalf("the app reads %q, want %q after %+v", got, want, op)
-	}
-	if kind.kind == "db password" {
-		if _, err := s.tryInApp(`URL=$1; `+clients[*interruptEngine][1], s.oldURL); err == nil {
-			s.t.Fatal("the earlier password still works")
-		}
+	if got, err := s.tryInApp(clients[s.engine][1]); got != want {
+		s.t.Fatalf("the app reads %q, %v, want %q", got, err, want)
 	}
 	if kind.after != nil {
-		kind.after(s, op)
+		kind.after(s)
 	}
 	s.write("old")
 }
 
-// leaveSuccessor checks that exactly one of the two databases is left to the app, and goes back to the old one.
-func (s *interrupted) leaveSuccessor(op *operation.Operation) {
-	done := op.Status == operation.Done
-	if url := s.inApp(`echo "$URL"`); strings.Contains(url, "@"+s.successor+":") != done {
-		s.t.Fatalf("the app has the URL %s after %+v", url, op)
+// leaveSuccessor checks that the app has the new database, and goes back to the old one.
+func (s *interrupted) leaveSuccessor() {
+	if url := s.inApp(`echo "$URL"`); !strings.Contains(url, "@next-db:") {
+		s.t.Fatalf("the app has the URL %s", url)
 	}
-	if _, _, err := s.first.API.Jobs().Get(short(), s.successor, nil); (err == nil) != done {
-		s.t.Fatalf("reading the job %s: got %v after %+v", s.successor, err, op)
-	}
-	if done {
-		s.write("new")
-		s.cli("db", "reopen", "shop-db")
-		s.cli("db", "attach", "-variable", "URL", "shop-db", "shop")
-		s.cli("db", "delete", s.successor)
-		if got := s.inApp(clients["postgres"][1]); got != "old old" {
-			s.t.Fatalf("the old database has %q", got)
-		}
+	s.write("new")
+	s.cli("db", "reopen", "shop-db")
+	s.cli("db", "attach", "-variable", "URL", "shop-db", "shop")
+	s.cli("db", "delete", "next-db")
+	if got, err := s.tryInApp(clients["postgres"][1]); got != "old old" {
+		s.t.Fatalf("the old database has %q, %v", got, err)
 	}
 }

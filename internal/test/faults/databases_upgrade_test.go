@@ -18,7 +18,7 @@ import (
 // a cancellation.
 func TestUpgradeOfPair(t *testing.T) {
 	tier.Accept(t, tier.Root)
-	s := newInterrupted(t, []string{"network", "enable", "-range", networkRange})
+	s := newInterrupted(t, "postgres", []string{"network", "enable", "-range", networkRange})
 	defer s.describeIfFailed()
 	s.cli("set", "-replica", "shop-db")
 	s.inSync("shop-db")
@@ -86,13 +86,8 @@ func (s *interrupted) holdUpgrade(step string) (op *operation.Operation) {
 }
 
 func (s *interrupted) endUpgrade(want operation.Status) {
-	var op *operation.Operation
 	s.must(os.Remove(s.hold))
-	s.Await("the upgrade has ended", 8*Patience, func() error {
-		op = s.newest()
-		return errorIf(op.ID == "" || op.Status.Active(), fmt.Sprintf("%+v", op))
-	})
-	if op.Status != want {
+	if op := s.awaitEnd(); op.Status != want {
 		s.t.Fatalf("got %+v, want it %s", op, want)
 	}
 }
