@@ -28,6 +28,7 @@ const (
 	leaderEnds = "leader ends"
 	nodeAway   = "node away"
 	nodeGone   = "node gone"
+	cancelled  = "cancelled" // by the user, once the step has done its work
 )
 
 // absence is how long a machine is away, or gone before the user says so. Its node counts as down by then.
@@ -62,7 +63,11 @@ func TestInterruptions(t *testing.T) {
 			steps = sc.steps
 		}
 		for _, step := range steps {
-			for _, fault := range []string{leaderEnds, nodeAway, nodeGone} {
+			faults := []string{leaderEnds, nodeAway, nodeGone}
+			if slices.Contains(sc.cancellable, step) {
+				faults = append(faults, cancelled)
+			}
+			for _, fault := range faults {
 				name := strings.TrimSpace(sc.kind+" "+sc.variant) + "/" + step + "/" + fault
 				runBubble(t, name, func(t *testing.T) {
 					known.Check(t, name, (&interruption{scenario: sc, step: step, fault: fault}).run(t))
@@ -86,7 +91,7 @@ type interruption struct {
 	struck            atomic.Pointer[blow]
 }
 
-// blow is a fault that has happened. It has no machine if it met the leader.
+// blow is a fault that has happened. Only those of nodes have a machine.
 type blow struct {
 	at      time.Time
 	machine *fakeMachine
@@ -100,7 +105,7 @@ func (in *interruption) intercept(c *cluster, kind *operations.Kind) {
 	}
 	step := kind.Steps[at].Run
 	kind.Steps[at].Run = func(ctx context.Context, run *operations.Run) error {
-		if in.fault != leaderEnds {
+		if in.fault == nodeAway || in.fault == nodeGone {
 			in.strike(c)
 			return step(ctx, run)
 		}
@@ -110,7 +115,7 @@ func (in *interruption) intercept(c *cluster, kind *operations.Kind) {
 		case !retry.Transient(err):
 			in.strike(c)
 			<-ctx.Done()
-		case !in.handedOver.Swap(true):
+		case in.fault == leaderEnds && !in.handedOver.Swap(true):
 			_ = c.host.TransferLeadership(ctx, followers(in.servers)[0].id) // the term's end may come before the answer
 		}
 		return err
@@ -124,6 +129,12 @@ func (in *interruption) strike(lead *cluster) {
 	}
 	b := &blow{at: time.Now()}
 	defer in.struck.Store(b)
+	if in.fault == cancelled {
+		if _, err := msg.OperationCancel.Call(in.ctx, in.call, &msg.OperationCancelRequest{ID: in.last(in.kind).ID}); err != nil {
+			in.t.Error(err)
+		}
+		return
+	}
 	if in.fault == leaderEnds {
 		in.region.fail(lead.id, true)
 		in.running.Go(lead.stop)
@@ -245,7 +256,7 @@ func (in *interruption) judgeEnd(op *operation.Operation) error {
 	if op.Status != operation.Done {
 		allowed = append(allowed, in.before)
 	}
-	if !strings.Contains(strings.ToLower(op.Failure), "nothing was") {
+	if in.fault != cancelled && !strings.Contains(strings.ToLower(op.Failure), "nothing was") {
 		allowed = append(allowed, in.after)
 	}
 	if in.fault == nodeGone && strings.Contains(said, "from its backup. Writes after") { // the operation's own writes may be among them

@@ -34,6 +34,8 @@ type scenario struct {
 	check  func(*interruption) error
 	// mayFail has the steps at which a change of leader may end the operation.
 	mayFail []string
+	// cancellable has the steps at which it is also cancelled.
+	cancellable []string
 }
 
 // request returns the preparation that calls first, and starts with one RPC.
@@ -125,7 +127,10 @@ var scenarios = []scenario{
 		kind: "db import", victim: called("db1"), effect: swapsRows, check: backupFollows,
 		prepare: request(msg.DatabaseImport, msg.ImportDatabaseRequest{Name: "db", Import: transfer.Import{URL: "postgres://app:secret@source/app"}}),
 	},
-	{kind: "db upgrade", prepare: upgrade, victim: called("db1"), effect: upgraded},
+	{
+		kind: "db upgrade", prepare: upgrade, victim: called("db1"), effect: upgraded,
+		cancellable: []string{"create", "inspect", "close", "dump", "load", "check", "swap", "compare"},
+	},
 	{
 		kind: "db upgrade", variant: "without its copy", steps: []string{"inspect", "load", "switch"},
 		prepare: upgrade, victim: ofTheCopy, makesDatabase: true, effect: upgraded,
