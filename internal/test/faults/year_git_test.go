@@ -119,11 +119,11 @@ func (y *year) forget(site string) {
 
 func (y *year) forkURL() string { return fmt.Sprintf("https://fork-y%d--web.test", y.forks) }
 
-// fork makes one in place of the last. It stays, so that it meets the events that follow.
+// fork makes one in place of the last, which an event may have ended. It stays, so that it meets the events that follow.
 func (y *year) fork(*app) {
 	y.forget(y.forkURL())
-	if old := fmt.Sprint("y", y.forks); strings.Contains(y.cli("fork", "list", "web"), old) {
-		y.cli("fork", "delete", "-detach", "web", old)
+	if out, err := y.nodes[0].CLI("fork", "delete", "-detach", "web", fmt.Sprint("y", y.forks)); !strings.Contains(out, "has no fork") {
+		y.must(about(out, err))
 	}
 	y.forks++
 	began := time.Now()

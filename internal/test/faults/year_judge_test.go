@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/ingress/pass"
@@ -38,7 +39,9 @@ func (y *year) judgeCommand(args []string, began time.Time) {
 	case "backup verify", "backup status -check":
 		err = errors.Join(err, y.volumesRestore())
 	}
-	y.t.Logf("%s steppe %.70s: %.1f s, judged in %.1f s", clockTime(ended), command, ended.Sub(began).Seconds(), time.Since(ended).Seconds())
+	if testing.Verbose() { // otherwise a failure would begin with all that went well
+		y.t.Logf("%s steppe %.70s: %.1f s, judged in %.1f s", clockTime(ended), command, ended.Sub(began).Seconds(), time.Since(ended).Seconds())
+	}
 	if err != nil {
 		y.t.Fatalf("steppe %s has exited with 0, but %v", command, err)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/upgrade"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/test/known"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/join"
@@ -69,6 +70,26 @@ func (y *year) staysOut(m *Agent) {
 		}
 	}
 	m.PowerOff()
+}
+
+// drain empties a fourth machine, which has the only instance of an app that starts slowly.
+func (y *year) drain(*app) {
+	spare := y.addMachine(Binary, join.Client)
+	for _, m := range y.others(spare) {
+		y.cli("node", "eligibility", "-disable", m.Name)
+	}
+	y.deploySite()
+	for _, m := range y.others(spare) {
+		y.cli("node", "eligibility", "-enable", m.Name)
+	}
+	y.forget(siteURL)
+	y.gateClosed.Store(true)
+	y.cli("node", "drain", "-enable", "-yes", spare.Name)
+	known.Check(y.t, "a site answers when its drain has ended", y.shows(siteURL, "1"))
+	y.gateClosed.Store(false)
+	y.deleteSite()
+	y.switchOff(spare)
+	y.eventually("node", "lost", "-yes", spare.Name)
 }
 
 // upgrade installs another build of the binary under test.

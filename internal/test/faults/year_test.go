@@ -40,6 +40,8 @@ var yearly = []event{
 	{"snapshot", (*year).restoreSnapshot},
 	{"preview", (*year).previewWithData},
 	{"rotate", (*year).rotate},
+	{"drain", (*year).drain},
+	{"unseen-rule", (*year).changeRuleUnseen},
 }
 
 // TestWeek is the part of a year that every change must pass.

@@ -19,6 +19,7 @@ var failures = map[string]string{
 	// The judge of the real cluster.
 	"an app answers when job restore has ended": "status 50",
 	"an app answers when volume move has ended": "status 50",
+	"a site answers when its drain has ended":   "status 50",
 }
 
 // Check fails the test if a check has an error that is not listed, or lacks the one that is.
