@@ -20,7 +20,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 )
@@ -58,7 +57,7 @@ func (in *inbox) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// hasOnce checks that each kind of alert that TestAlerts provokes has arrived once with each of the types, and nothing else.
+// hasOnce checks that each kind of alert that testAlerts provokes has arrived once with each of the types, and nothing else.
 func (in *inbox) hasOnce(types ...string) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -82,10 +81,9 @@ func (in *inbox) hasOnce(types ...string) error {
 	return nil
 }
 
-// TestAlerts: each kind of alert about jobs, agents, disks and certificates is provoked once. Its beginning and its end arrive
+// testAlerts: each kind of alert about jobs, agents, disks and certificates is provoked once. Its beginning and its end arrive
 // once each, although two leaders are killed and another receiver hangs.
-func TestAlerts(t *testing.T) {
-	tier.CI(t)
+func testAlerts(t *testing.T) {
 	t.Parallel()
 	s := NewSite(t, Loopback)
 	servers := []*Agent{s.Agent("s1", ""), s.Agent("s2", ""), s.Agent("s3", "")}

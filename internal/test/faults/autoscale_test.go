@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
@@ -102,10 +101,9 @@ func applyWorker(t *testing.T, s *Site, a *Agent, queue string) time.Duration {
 	return time.Second * workerTargetMHz * time.Duration(cpu.TotalCpuCores) / time.Duration(cpu.CpuShares)
 }
 
-// TestAutoscaling: a Deployment with a HorizontalPodAutoscaler follows a step of load up and down, without flapping,
+// testAutoscaling: a Deployment with a HorizontalPodAutoscaler follows a step of load up and down, without flapping,
 // although the leader is killed when the count has begun to rise.
-func TestAutoscaling(t *testing.T) {
-	tier.CI(t)
+func testAutoscaling(t *testing.T) {
 	t.Parallel()
 	window := autoscaleWindow
 	s, servers, clients := cluster(t)

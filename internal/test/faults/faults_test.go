@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/plugins/serve"
 )
 
@@ -15,6 +16,14 @@ func TestMain(m *testing.M) {
 		return
 	}
 	os.Exit(Main(m))
+}
+
+// TestOnAQuietMachine runs beside no other test, because the autoscaler measures processor time. Its other parts mostly wait.
+func TestOnAQuietMachine(t *testing.T) {
+	tier.CI(t)
+	t.Run("alerts", testAlerts)
+	t.Run("autoscaling", testAutoscaling)
+	t.Run("to-zero-and-back", testToZeroAndBack)
 }
 
 // Configurations of agents.

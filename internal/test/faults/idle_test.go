@@ -9,7 +9,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -44,10 +43,9 @@ func (s *shop) crowd(nodes []*Agent, url string) {
 	wg.Wait()
 }
 
-// TestToZeroAndBack: a group stops without requests while a websocket keeps another running, and requests start it
+// testToZeroAndBack: a group stops without requests while a websocket keeps another running, and requests start it
 // again, also after its agents have restarted and while the leader dies.
-func TestToZeroAndBack(t *testing.T) {
-	tier.CI(t)
+func testToZeroAndBack(t *testing.T) {
 	t.Parallel()
 	s := newEmptyShop(t, OnlyIPv4)
 	for _, id := range []string{"chat", "web"} {

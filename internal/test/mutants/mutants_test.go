@@ -26,8 +26,8 @@ type mutant struct {
 // finder is the test that must fail with a mutant.
 type finder struct {
 	args []string // of go test
-	// inAgent tells that the fault belongs into the binary that the test starts.
-	inAgent bool
+	// event is the subtest of real agents that must fail. The fault then belongs into their binary.
+	event string
 }
 
 // These try one seed after another until one fails.
@@ -40,9 +40,9 @@ var (
 func tests(pkg string) finder         { return test(pkg, ".") }
 func test(pkg, pattern string) finder { return finder{args: []string{pkg, "-run=" + pattern}} }
 
-// realAgents is a test of package faults.
-func realAgents(pattern string) finder {
-	return finder{args: []string{"./internal/test/faults", "-run=" + pattern}, inAgent: true}
+// realAgents is an event in a test of package faults.
+func realAgents(event string) finder {
+	return finder{args: []string{"./internal/test/faults", "-run=" + event}, event: event}
 }
 
 func TestMutantsFit(t *testing.T) {
@@ -119,7 +119,7 @@ func (m mutant) try(t *testing.T) {
 	}
 	cmd := tier.Command("go", "test", "-vet=off", "-count=1", "-failfast", "-timeout=30m")
 	cmd.Env = append(cmd.Environ(), "RAPID_SEED=1", "RAPID_NOFAILFILE=true") // the seed of CI
-	if m.by.inAgent {
+	if m.by.event != "" {
 		tier.Run(t, "env", fmt.Sprintf("STEPPE_OVERLAY=%q: %q", m.file, changed), "packaging/compile.sh", "linux", runtime.GOARCH, binary)
 		cmd.Env = append(cmd.Env, "STEPPE_BIN="+binary)
 	} else {
@@ -133,6 +133,9 @@ func (m mutant) try(t *testing.T) {
 	failure := regexp.MustCompile(`(?m)^(--- FAIL|panic|fatal error): (.*\n){0,6}`).Find(out)
 	if failure == nil {
 		t.Fatalf("no test has run: %v\n%s", err, out)
+	}
+	if m.by.event != "" && !bytes.Contains(out, []byte("--- FAIL: "+m.by.event)) {
+		t.Fatalf("the test has failed before its event:\n%s", out)
 	}
 	t.Logf("found by\n%s", failure)
 }
