@@ -45,6 +45,7 @@ spec:
 // TestAccountOfAPod follows a pod on a labelled and tainted client, from its calls of the API to the erasure of its namespace's data.
 func TestAccountOfAPod(t *testing.T) {
 	tier.CI(t)
+	t.Parallel()
 	s := &shop{Site: NewSite(t, Namespaces)}
 	server := s.Agent("n1", "server {\n enabled = true\n bootstrap_expect = 1\n}\n")
 	client := s.Agent("n2", fmt.Sprintf("client {\n enabled = true\n servers = [%q]\n%s}\n", subnet+"11", options))

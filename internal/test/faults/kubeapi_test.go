@@ -100,6 +100,7 @@ func (s *Site) awaitField(objects dynamic.ResourceInterface, name, path string, 
 // leader to another server misses no change and repeats none.
 func TestController(t *testing.T) {
 	tier.CI(t)
+	t.Parallel()
 	s := newEmptyShop(t, OnlyIPv4)
 	leader := must(s.nodes[0].Leader())
 	others := slices.DeleteFunc(slices.Clone(s.nodes), func(a *Agent) bool { return a == leader })

@@ -43,6 +43,7 @@ spec:
 // TestKubeletMonitoring looks for a pod's metrics and logs where Prometheus and Fluent Bit do.
 func TestKubeletMonitoring(t *testing.T) {
 	tier.CI(t)
+	t.Parallel()
 	s := &shop{Site: NewSite(t, Namespaces)}
 	const settings = " kubelet_metrics = true\n kubelet_logs = true\n"
 	server := s.Agent("n1", "server {\n enabled = true\n bootstrap_expect = 1\n}\n")

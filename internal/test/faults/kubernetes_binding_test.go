@@ -18,6 +18,7 @@ import (
 // TestLabelsMoveTraffic promotes pods by a label, as the operator of a database does.
 func TestLabelsMoveTraffic(t *testing.T) {
 	tier.CI(t)
+	t.Parallel()
 	s := newEmptyShop(t, OnlyIPv4)
 	s.cli("network", "enable", "-range", networkRange)
 	pods, services := s.kube(s.nodes[0], "pods.v1"), s.kube(s.nodes[0], "services.v1")
