@@ -4,11 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/internal/seq"
@@ -19,7 +16,6 @@ const (
 	acceptTime = 150 * time.Minute
 	// unknownTime is assumed for a test that has no pass to go by.
 	unknownTime = 20 * time.Minute
-	logDir      = "bin/accept"
 )
 
 // runLong runs the tests that match a pattern, or without one those that are due. Each result is stored at once, so the next
@@ -37,14 +33,19 @@ func runLong(ctx context.Context, r *results, pattern string, out io.Writer) err
 		}
 	}
 	deadline := time.Now().Add(acceptTime)
-	var demanded testList
-	for i, t := range queue {
-		mayWait := pattern == "" && t.tier == rotating && r.verdict(t) != failed
-		if mayWait && i > 0 && r.expectedTime(t) > time.Until(deadline) {
+	demanded := queue.inTiers(accept)
+	for _, dir := range demanded.directories() {
+		if err := runBatch(ctx, r, demanded.inDirectory(dir), out); err != nil {
+			return err
+		}
+	}
+	for _, t := range queue.inTiers(rotating) {
+		mayWait := pattern == "" && len(demanded) > 0 && r.verdict(t) != failed
+		if mayWait && r.expectedTime(t) > time.Until(deadline) {
 			continue
 		}
 		demanded = append(demanded, t)
-		if err := runOne(ctx, r, t, out); err != nil {
+		if err := runBatch(ctx, r, testList{t}, out); err != nil {
 			return err
 		}
 	}
@@ -67,28 +68,4 @@ func (r *results) expectedTime(t test) time.Duration {
 		return time.Duration(last.Seconds) * time.Second
 	}
 	return unknownTime
-}
-
-// runOne runs a test and records its result. The test's failure is no error.
-func runOne(ctx context.Context, r *results, t test, out io.Writer) error {
-	if err := os.MkdirAll(logDir, 0o755); err != nil {
-		return err
-	}
-	log, err := os.Create(filepath.Join(logDir, strings.ReplaceAll(t.String(), "/", "-")+".log"))
-	if err != nil {
-		return err
-	}
-	defer log.Close()
-	fmt.Fprintf(out, "%s %s, with its log in %s\n", time.Now().Format(time.TimeOnly), t.name, log.Name())
-	report := newReport(log, true)
-	report.verbose = true
-	report.goTest(ctx, "-count=1", "-parallel=2", "-timeout=3h", testList{t}.runFlag(), "./"+t.dir)
-	if ctx.Err() != nil {
-		return fmt.Errorf("%s was interrupted: make accept goes on with it", t)
-	}
-	failure := report.summarize()
-	if failure != nil {
-		fmt.Fprintln(out, failure)
-	}
-	return r.record(t, report.began, failure == nil)
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/internal/test/known"
 	"github.com/steppe-project/steppe/internal/test/tier"
 )
@@ -55,11 +56,15 @@ type report struct {
 	packages int
 	// verbose prints all output at once.
 	verbose bool
+	// observe, if set, gets each event after the report has noted it.
+	observe func(event)
 
 	mu              sync.Mutex
 	ended, passed   int
 	failures, known []string
 	skips           map[string][]string // by reason
+	// matched is false if -run has a misspelt subtest, although its parent passes then.
+	matched bool
 }
 
 func newReport(out io.Writer, strict bool) *report {
@@ -92,6 +97,9 @@ func (r *report) goCommand(ctx context.Context, args []string) *exec.Cmd {
 
 // goTest leaves vet to make check.
 func (r *report) goTest(ctx context.Context, args ...string) {
+	if seed := os.Getenv("RAPID_SEED"); seed != "" && seed != "1" { // it is read too early for Go's cache to notice
+		args = append([]string{"-count=1"}, args...)
+	}
 	cmd := r.goCommand(ctx, append([]string{"test", "-json", "-vet=off", "-timeout=30m"}, args...))
 	events, err := cmd.StdoutPipe()
 	if err == nil {
@@ -121,6 +129,9 @@ func (r *report) follow(events io.Reader) (failed bool) {
 		}
 		failed = failed || e.Action == "fail"
 		r.note(e, running)
+		if r.observe != nil {
+			r.observe(e)
+		}
 	}
 }
 
@@ -190,6 +201,11 @@ func (r *report) endPackage(e event, dir string, p *progress, running map[test]*
 		}
 		r.noteFailure(dir, p)
 	}
+	if strings.Contains(p.output.String(), "[no tests to run]") {
+		verdict = "none"
+	} else {
+		r.matched = true
+	}
 	if strings.Contains(p.output.String(), "(cached)") {
 		took = "(cached)"
 	}
@@ -202,6 +218,14 @@ func (r *report) noteFailure(what string, p *progress) {
 		fmt.Fprint(r.out, p.output.String())
 	}
 	r.failures = append(r.failures, what)
+}
+
+// hasFailed reports whether a test or one of its subtests is among the failures.
+func (r *report) hasFailed(t test) bool {
+	return slices.ContainsFunc(r.failures, func(failure string) bool {
+		name, _, _ := strings.Cut(failure, " ")
+		return subpath.Within(name, t.String())
+	})
 }
 
 func (r *report) say(format string, args ...any) {
@@ -224,7 +248,7 @@ func (r *report) summarize() error {
 	if len(r.failures) > 0 {
 		return errors.New("FAILED:\n  " + strings.Join(r.failures, "\n  "))
 	}
-	if r.passed == 0 {
+	if r.passed == 0 || !r.matched {
 		return errors.New("no test has run")
 	}
 	return nil

@@ -29,6 +29,8 @@ var notSources = []string{resultsFile, "CHANGELOG.md", "bench/*.md", "internal/t
 // result is the last outcome of a long test.
 type result struct {
 	Passed bool
+	// A test that is skipped passes only with an excuse.
+	Skipped bool `json:",omitempty"`
 	// Sources is the hash of the files that the test ran on, and After the newest released version at that time.
 	Sources, After string
 	Began          time.Time
@@ -87,18 +89,16 @@ func hashSources() (string, error) {
 }
 
 // record stores the outcome of a test that has just ended.
-func (r *results) record(t test, began time.Time, passed bool) error {
+func (r *results) record(t test, outcome result) error {
 	sources, err := hashSources()
 	if err != nil {
 		return err
 	}
 	if sources != r.sources {
-		return fmt.Errorf("the sources changed while %s ran, so its result does not count: run make accept again", t)
+		return fmt.Errorf("the sources changed while %s ran, so its result does not count", t)
 	}
-	r.last[t.String()] = result{
-		Passed: passed, Sources: r.sources, After: r.after,
-		Began: began.UTC().Truncate(time.Second), Seconds: int(time.Since(began).Seconds()),
-	}
+	outcome.Sources, outcome.After = r.sources, r.after
+	r.last[t.String()] = outcome
 	text, err := json.MarshalIndent(r.last, "", "  ")
 	if err != nil {
 		return err
@@ -110,6 +110,7 @@ func (r *results) record(t test, began time.Time, passed bool) error {
 const (
 	passedNow     = "passed"
 	passedEarlier = "passed since the last release"
+	excused       = "cannot run on this machine"
 	failed        = "FAILED"
 )
 
@@ -120,9 +121,11 @@ func (r *results) verdict(t test) string {
 		return "not run"
 	case !last.Passed:
 		return failed
+	case last.Skipped && last.Sources == r.sources:
+		return excused
 	case last.Sources == r.sources:
 		return passedNow
-	case t.tier != rotating:
+	case last.Skipped || t.tier != rotating:
 		return "not run on these sources"
 	case last.After == r.after:
 		return passedEarlier
@@ -130,9 +133,10 @@ func (r *results) verdict(t test) string {
 	return "not run since " + r.after
 }
 
-// demand fails unless each of the tests has a pass that counts.
+// demand fails unless each of the tests has a pass that counts, or an excuse.
 func (r *results) demand(tests testList) error {
-	missing := seq.Select(tests, func(t test) bool { return r.verdict(t) != passedNow && r.verdict(t) != passedEarlier })
+	enough := []string{passedNow, passedEarlier, excused}
+	missing := seq.Select(tests, func(t test) bool { return !slices.Contains(enough, r.verdict(t)) })
 	if len(missing) > 0 {
 		return fmt.Errorf("%d of %d long tests have not passed, such as %s: make accept goes on with them", len(missing), len(tests), missing[0])
 	}

@@ -123,7 +123,7 @@ func TestAResultCountsOnlyForItsSources(t *testing.T) {
 		t.Errorf("the next run would take %v", r.due())
 	}
 	write(t, "a/a.go", "package a")
-	if r.record(r.tests[0], time.Now(), true) == nil {
+	if r.record(r.tests[0], result{Passed: true}) == nil {
 		t.Error("a result is stored although the sources changed during the test")
 	}
 	r = open(failed, "not run on these sources", passedEarlier)
@@ -132,6 +132,48 @@ func TestAResultCountsOnlyForItsSources(t *testing.T) {
 	}
 	write(t, "packaging/releases.txt", "1.1.0 def\n")
 	open(failed, "not run on these sources", "not run since 1.1.0")
+}
+
+func TestEachLongTestOfAPackageGetsItsOwnResult(t *testing.T) {
+	tier.CI(t)
+	checkout(t, map[string]string{
+		"A": `tier.Accept(t); t.Parallel()`,
+		"B": `tier.Accept(t); panic("in a test")`,
+		"C": `tier.Accept(t); go panic("beside a test"); select{}`,
+		"D": `tier.Accept(t); t.Run("part", func(t *testing.T) { t.Skip() })`,
+		"E": `tier.Accept(t); tier.Excuse(t, "old kernel")`,
+	})
+	run := func(want ...string) string {
+		t.Helper()
+		r, err := openResults(found(t))
+		check(t, err)
+		var out strings.Builder
+		err = runLong(t.Context(), r, "", &out)
+		if got := seq.Map(r.tests, r.verdict); err == nil || !slices.Equal(got, want) {
+			t.Errorf("got %q and %v, want %q\n%s", got, err, want, &out)
+		}
+		return out.String()
+	}
+	run(passedNow, failed, failed, failed, excused)
+	for name, cause := range map[string]string{"TestB": "panic: in a test", "TestC": "panic: beside a test"} {
+		if log, _ := os.ReadFile(test{dir: "a", name: name}.logFile()); !strings.Contains(string(log), cause) {
+			t.Errorf("the log of %s is:\n%s", name, log)
+		}
+	}
+	write(t, "a/a.go", "package a\nvar _ = missing")
+	if out := run(failed, failed, failed, failed, failed); !strings.Contains(out, "undefined: missing") {
+		t.Error(out)
+	}
+}
+
+func TestAMisspeltSubtestIsNoPass(t *testing.T) {
+	tier.CI(t)
+	checkout(t, map[string]string{"Week": `t.Run("fork", func(*testing.T) {})`})
+	r := newReport(t.Output(), false)
+	r.goTest(t.Context(), "-run=TestWeek/frok", "./a")
+	if r.summarize() == nil {
+		t.Error("it passes")
+	}
 }
 
 func TestFailedAndOldTestsTakeTheirTurnFirst(t *testing.T) {
