@@ -95,7 +95,11 @@ func (s *Site) Await(what string, patience time.Duration, check func() error) ti
 	s.t.Helper()
 	start := time.Now()
 	var err error
-	for range Attempts(patience) {
+	tries := Attempts(patience)
+	if _, measures := s.t.(*testing.B); measures { // long pauses would add to the figure
+		tries = attempts(patience, pollEvery)
+	}
+	for range tries {
 		if err = check(); err == nil {
 			return time.Since(start)
 		}
