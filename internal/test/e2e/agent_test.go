@@ -24,9 +24,6 @@ import (
 // patience is for what takes milliseconds on an idle machine.
 const patience = 2 * time.Minute
 
-// binary is the program under test, which TestMain installs.
-var binary string
-
 // agent is one agent process, running or not.
 type agent struct {
 	dir   string
@@ -134,7 +131,7 @@ func (a *agent) addr() string { return fmt.Sprintf("http://127.0.0.1:%d", a.port
 
 // start starts it and waits until it has a leader and a node that is ready.
 func (a *agent) start() error {
-	program, args := binary, a.args
+	program, args := faults.Binary, a.args
 	if a.unit != nil {
 		program, args = a.unit.run(program, args)
 	}

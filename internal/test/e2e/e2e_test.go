@@ -15,42 +15,18 @@ import (
 
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/internal/test/faults"
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
-func TestMain(m *testing.M) { os.Exit(run(m)) }
-
-func run(m *testing.M) int {
-	fail := func(err error) int {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	dir := os.Getenv(apartVar)
-	if dir == "" {
-		var err error
-		if dir, err = os.MkdirTemp("", "ste"); err != nil { // short: paths of sockets must be
-			return fail(err)
-		}
-		defer os.RemoveAll(dir)
-		if err := faults.Install(filepath.Join(dir, "steppe")); err != nil {
-			return fail(err)
-		}
-		if err := faults.BuildStatic(filepath.Join(dir, "guest"), "./testdata/guest"); err != nil {
-			return fail(err)
-		}
-		if os.Geteuid() == 0 {
-			return apart(dir)
-		}
-	} else if err := raiseLoopback(); err != nil {
-		return fail(err)
-	}
-	binary = filepath.Join(dir, "steppe")
-	code := m.Run()
-	if os.Getenv(apartVar) != "" {
+func TestMain(m *testing.M) {
+	code := faults.Main(m)
+	if hasOwnNetwork := os.Getenv(tier.OutsideVar) != ""; hasOwnNetwork {
 		if err := nothingLeft(); err != nil {
-			return fail(err)
+			fmt.Fprintln(os.Stderr, err)
+			code = 1
 		}
 	}
-	return code
+	os.Exit(code)
 }
 
 // condition is what a script can ask of the machine.
@@ -82,7 +58,7 @@ func setup(dev bool, vars []string) func(*testscript.Env) error {
 	return func(env *testscript.Env) error {
 		all := agents{}
 		env.Values[agentsKey{}] = all
-		env.Setenv("PATH", filepath.Dir(binary)+string(os.PathListSeparator)+env.Getenv("PATH"))
+		env.Setenv("PATH", filepath.Dir(faults.Binary)+string(os.PathListSeparator)+env.Getenv("PATH"))
 		env.Vars = append(env.Vars, vars...)
 		free, err := freePorts()
 		if err != nil {

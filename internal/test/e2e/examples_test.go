@@ -6,11 +6,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/test/faults"
 	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 func (a *agent) steppe(args ...string) (string, int) {
-	cmd := exec.Command(binary, args...)
+	cmd := exec.Command(faults.Binary, args...)
 	cmd.Env = append(cmd.Environ(), "STEPPE_ADDR="+a.addr())
 	out, _ := cmd.CombinedOutput() // the exit code says it
 	return string(out), cmd.ProcessState.ExitCode()

@@ -24,7 +24,7 @@ var (
 // cmdBusybox writes an image in which the guest program stands in for busybox's httpd.
 func cmdBusybox(ts *testscript.TestScript, neg bool, args []string) {
 	usage(ts, neg, args, 2, "busybox ARCHIVE IMAGE")
-	ts.Check(os.Symlink(filepath.Join(filepath.Dir(binary), "guest"), ts.MkAbs("httpd")))
+	ts.Check(os.Symlink(guest(), ts.MkAbs("httpd")))
 	ts.Check(faults.WriteImage(ts.MkAbs(args[0]), args[1], ts.MkAbs("httpd")))
 }
 

@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -40,11 +41,22 @@ type scripts struct {
 	unbounded bool
 }
 
+// guest is the program that the scripts put into images. It lies beside the binary, and so in their PATH.
+func guest() string { return filepath.Join(filepath.Dir(faults.Binary), "guest") }
+
+var buildGuest = sync.OnceValue(func() error { return faults.BuildStatic(guest(), "./testdata/guest") })
+
 // run runs the scripts. As root, each gets a process and a network namespace of its own.
 func (s scripts) run(t *testing.T) {
 	if file := os.Getenv(aloneVar); file != "" {
+		if out, err := exec.Command("ip", "link", "set", "lo", "up").CombinedOutput(); err != nil {
+			t.Fatalf("ip: %v: %s", err, out)
+		}
 		s.runHere(t, file)
 		return
+	}
+	if err := buildGuest(); err != nil {
+		t.Fatal(err)
 	}
 	if s.prepare != nil {
 		tier.Run(t, s.prepare...)
@@ -58,7 +70,7 @@ func (s scripts) run(t *testing.T) {
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txtar"), func(t *testing.T) {
 			t.Parallel()
-			if os.Getenv(apartVar) == "" {
+			if os.Geteuid() != 0 {
 				s.runHere(t, file)
 				return
 			}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/test/faults"
 	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
@@ -60,7 +61,7 @@ func jobDefinitions(t *testing.T, client *api.Client) map[string]string {
 }
 
 func applyByCommand(t *testing.T, client *api.Client, manifests string) {
-	cmd := exec.CommandContext(t.Context(), binary, "apply", "-address", client.Config().Address, "-detach", "-set", "shop", "-")
+	cmd := exec.CommandContext(t.Context(), faults.Binary, "apply", "-address", client.Config().Address, "-detach", "-set", "shop", "-")
 	cmd.Env = []string{"HOME=" + t.TempDir()}
 	cmd.Stdin = strings.NewReader(manifests)
 	if out, err := cmd.CombinedOutput(); err != nil {

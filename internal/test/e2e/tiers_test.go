@@ -23,7 +23,7 @@ func TestASkippedScriptIsNoPass(t *testing.T) {
 		return
 	}
 	cmd := exec.Command(os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
-	cmd.Env = append(os.Environ(), "STEPPE_E2E_SKIP=1", "STEPPE_BIN="+binary, apartVar+"=")
+	cmd.Env = append(os.Environ(), "STEPPE_E2E_SKIP=1", tier.OutsideVar+"=") // it shares this network
 	out, err := cmd.CombinedOutput()
 	if err != nil || !regexp.MustCompile(`(?s): for a reason\n.*--- SKIP: \w+/skipped`).Match(out) {
 		t.Errorf("want a skip with its reason; got %v:\n%s", err, out)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/test/faults"
 	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -39,7 +40,7 @@ func uploadAgent(t *testing.T, uid int) (a *agent, dir string) {
 	}
 	a = succeed(newAgent(dir, false, filepath.Join(dir, "server.hcl")))
 	a.serverOnly = true
-	succeed(0, os.Link(binary, filepath.Join(dir, "steppe"))) // where another user may run it
+	succeed(0, os.Link(faults.Binary, filepath.Join(dir, "steppe"))) // where another user may run it
 	a.adjust = func() {
 		a.cmd.Path, a.cmd.Dir = filepath.Join(dir, "steppe"), dir
 		a.cmd.Env = []string{"HOME=" + dir, "LEAK=" + canary, "STEPPE_VAR_leak=" + canary, "COMPOSE_PROJECT_NAME=" + canary}
