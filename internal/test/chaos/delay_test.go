@@ -14,7 +14,6 @@ import (
 // leader, take writes, and read at every mode; and all is as before afterwards.
 func TestDelay(t *testing.T) {
 	tier.Accept(t, tier.Root)
-	t.Parallel()
 	c := New(t, 3, 0)
 	leader := c.leader()
 	if leader == nil {

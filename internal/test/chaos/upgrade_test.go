@@ -19,6 +19,7 @@ import (
 //	s1 s2 s3 c1 ──► S1 s2 s3 c1 ──► S1 S2 s3 c1 ──► S1 S2 S3 c1 ──► S1 S2 S3 C1
 func TestUpgrade(t *testing.T) {
 	tier.Accept(t, tier.Root)
+	t.Parallel()
 	testUpgrade(t, faults.LastVersion(t))
 }
 

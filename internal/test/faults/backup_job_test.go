@@ -65,6 +65,7 @@ insert() { sql "insert into rows values ($1)" && { [ $(($1 % 10)) != 0 ] || sql 
 
 func TestBackupsOfPostgresOnTwoVolumes(t *testing.T) {
 	tier.Accept(t, tier.Root, "postgresql")
+	t.Parallel()
 	const backups = 20
 	database := postgres(t)
 	database.functions += underLoad + logApart

@@ -85,6 +85,7 @@ func (s *sshSite) background(text string, args ...string) string {
 // One command makes a cluster, a second puts an app at its URL, and all else works while the API's port is closed.
 func TestSSHCluster(t *testing.T) {
 	tier.Accept(t, tier.Root, "openssh-client", "openssh-server", "sudo")
+	t.Parallel()
 	s, a, b, c, d := newLongSSHSite(t)
 	// All servers have one private address that leads nowhere, or to themselves, as those of different providers may.
 	for _, m := range []*sshMachine{a, b, c} {
@@ -175,6 +176,7 @@ func (s *sshSite) checkSecrets(said string, machines ...*sshMachine) {
 // The same command is run again and again, and gets one step further before a connection breaks.
 func TestSSHBreaks(t *testing.T) {
 	tier.Accept(t, tier.Root, "openssh-client", "openssh-server", "sudo")
+	t.Parallel()
 	s, a, b, c, d := newLongSSHSite(t)
 	command, now := []string{"init", "root@a", "deploy@b", "root@c"}, func() {}
 	untouched := func() {

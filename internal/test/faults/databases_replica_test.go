@@ -117,6 +117,7 @@ func testReplicaRounds(t *testing.T, rounds, restores int) {
 // TestReplicaClusterLoss restores instants of a cluster of which only the backups are left.
 func TestReplicaClusterLoss(t *testing.T) {
 	tier.Accept(t, tier.Root)
+	t.Parallel()
 	dir := t.TempDir()
 	backups, keyFile := filepath.Join(dir, "backups"), filepath.Join(dir, "key")
 	j, key, stop := newJudged(t, backups)
@@ -149,6 +150,7 @@ func TestReplicaClusterLoss(t *testing.T) {
 // TestReplicaRestoredInPlace takes a pair back to a time at which it allowed more connections than its backup does.
 func TestReplicaRestoredInPlace(t *testing.T) {
 	tier.Accept(t, tier.Root)
+	t.Parallel()
 	j, _, stop := newJudged(t, filepath.Join(t.TempDir(), "backups"))
 	j.limitConnections(150)
 	primary, _ := j.settle()

@@ -18,6 +18,7 @@ import (
 // a cancellation.
 func TestUpgradeOfPair(t *testing.T) {
 	tier.Accept(t, tier.Root)
+	t.Parallel()
 	s := newInterrupted(t, "postgres", []string{"network", "enable", "-range", networkRange})
 	defer s.describeIfFailed()
 	s.cli("set", "-replica", "shop-db")

@@ -172,6 +172,7 @@ func (d *door) cutPower(a *Agent, limit time.Duration, recovered func()) {
 
 func TestFrontDoorDNS(t *testing.T) {
 	tier.Accept(t, tier.Root, "bind9")
+	t.Parallel()
 	d := newDoor(t, 3, 3, "")
 	connect := func(zone, key string) []string {
 		return []string{"dns", "connect", "rfc2136", "-zone", zone, "-server", "ns.example.com", "-secret-file", filepath.Join(d.dir, key)}
@@ -290,6 +291,7 @@ func (d *door) keeps(a *Agent) {
 
 func TestFrontDoorLosesTheLeader(t *testing.T) {
 	tier.Accept(t, tier.Root, "bind9")
+	t.Parallel()
 	d := newDoor(t, 3, 3, "")
 	for address, want := range map[string]string{
 		subnet + "1": "in use by the machine", subnet + "12": "in use by the node m2", subnet + "255": "none of its networks", "x": "not an IPv4",
@@ -325,6 +327,7 @@ func TestFrontDoorLosesTheLeader(t *testing.T) {
 
 func TestFrontDoorWithoutServers(t *testing.T) {
 	tier.Accept(t, tier.Root, "bind9")
+	t.Parallel()
 	d := newDoor(t, 1, 3, "")
 	server := d.agents[0]
 	server.succeeds("ingress", "set", "-floating-address", floatingAddress)
@@ -353,6 +356,7 @@ func TestFrontDoorWithoutServers(t *testing.T) {
 
 func TestFrontDoorInACloud(t *testing.T) {
 	tier.Accept(t, tier.Root, "bind9")
+	t.Parallel()
 	d := newDoor(t, 1, 3, `floating_command = "DIR/move"`)
 	d.file("move", fmt.Sprintf("#!/bin/sh\nown=$(ip -o -4 addr show eth0 | grep -o '%s[0-9]*')\n"+
 		"nsenter --net=/run/netns/%s ip route replace $1 via $own\n", subnet, d.space("hub")))

@@ -104,6 +104,7 @@ type comparison struct {
 // objects are made from the latter's schema. All differences must be in differences.txt, which explains their classes.
 func TestKubernetesOriginal(t *testing.T) {
 	tier.Accept(t, tier.Root)
+	t.Parallel()
 	s := NewSite(t, Namespaces)
 	a := s.Agent("n1", bothRoles)
 	a.Start()

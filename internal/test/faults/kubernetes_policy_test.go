@@ -80,6 +80,7 @@ type party struct {
 // a node and from one to another.
 func TestKubernetesPolicies(t *testing.T) {
 	tier.Accept(t, tier.Root)
+	t.Parallel()
 	s := newEmptyShop(t, OnlyIPv4)
 	s.cli("network", "enable", "-range", networkRange)
 	s.applyPolicies("")

@@ -115,6 +115,7 @@ func (s mall) survives(deaf, other *Agent, both bool) {
 
 func TestFrontDoorWithEveryLinkCut(t *testing.T) {
 	tier.Accept(t, tier.Root)
+	t.Parallel()
 	s := newMall(t, 2)
 	defer s.load(func(error) {})()
 	for i, a := range s.nodes {
@@ -134,6 +135,7 @@ func TestFrontDoorWithEveryLinkCut(t *testing.T) {
 
 func TestFrontDoorMovesWithoutFailures(t *testing.T) {
 	tier.Accept(t, tier.Root)
+	t.Parallel()
 	s := newMall(t, 0)
 	defer s.load(func(err error) { t.Error(err) })()
 	for range 3 {
@@ -160,11 +162,13 @@ func (s mall) signal(a *Agent, signal syscall.Signal) {
 
 func TestFrontDoorLeavesADeadIngress(t *testing.T) {
 	tier.Accept(t, tier.Root)
+	t.Parallel()
 	leavesIngress(t, syscall.SIGKILL)
 }
 
 func TestFrontDoorLeavesAHungIngress(t *testing.T) {
 	tier.Accept(t, tier.Root)
+	t.Parallel()
 	leavesIngress(t, syscall.SIGSTOP)
 }
 
@@ -183,6 +187,7 @@ func leavesIngress(t *testing.T, signal syscall.Signal) {
 
 func TestFrontDoorLeavesANodeWithoutItsGateway(t *testing.T) {
 	tier.Accept(t, tier.Root)
+	t.Parallel()
 	s := newMall(t, 0)
 	leaves := func(holder *Agent) {
 		t.Log("the sites answer after", s.Await("the address has moved", Patience, func() error {

@@ -174,6 +174,7 @@ func testReleases(t *testing.T, withWrk bool) {
 // TestWatchedReleases lets releases go bad after they are live, under load.
 func TestWatchedReleases(t *testing.T) {
 	tier.Accept(t, tier.Root, "wrk")
+	t.Parallel()
 	s := newReleasedShop(t)
 	defer s.loadWithWrk(true)()
 	fails := func(version string, texts ...string) {

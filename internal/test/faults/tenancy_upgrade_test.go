@@ -14,6 +14,7 @@ import (
 // a restore of that version's snapshot, and on a new cluster from its backup.
 func TestRightsAfterUpgrade(t *testing.T) {
 	tier.Accept(t, tier.Root)
+	t.Parallel()
 	testRightsAfterUpgrade(t, LastVersion(t))
 }
 

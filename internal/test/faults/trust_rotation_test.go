@@ -299,6 +299,7 @@ func (r *rotating) killingLeaders(args ...string) (out string) {
 
 func TestRotationUnderLoad(t *testing.T) {
 	tier.Accept(t, tier.Root)
+	t.Parallel()
 	s := newShop(t, OnlyIPv4)
 	n1, n2, n3 := s.nodes[0], s.nodes[1], s.nodes[2]
 	s.deployed()
