@@ -103,6 +103,9 @@ func (m *fakeMachine) exec(ctx context.Context, stream *rpc.Stream[msg.ExecOutpu
 
 // run has the scripts that need no server.
 func (c *script) run() (out string, code int) {
+	if c.has(`mkdir -p -m 755 "$work"`) {
+		c.disk.files["."] = "directory"
+	}
 	switch d := c.disk; {
 	case d == nil: // an app, which is asked for the files that it has written
 	case c.has("EXECUTE report"):
@@ -113,6 +116,9 @@ func (c *script) run() (out string, code int) {
 		clear(d.files)
 	case c.has("exec stat -f"):
 		return "1000000 2000000 4096", 0
+	case (c.has("dd of=") || c.has("pg_dump -w")) && d.files["."] == "":
+		c.site.t.Errorf("this script writes into a directory that its volume lacks:\n%s", c.text)
+		return "", 1
 	case c.has("dd of="):
 		d.files[c.args[2]] = c.input
 	case c.has("stat -c"):
@@ -128,7 +134,7 @@ func (c *script) run() (out string, code int) {
 		return c.query(), 0
 	case c.has(`--use-list "$work/schema"`):
 		return dumpOf(""), 0
-	case strings.HasSuffix(c.text, "\n:"), c.has("exec mkdir"), c.has(`"$work/list"`), c.has(`cat "$PGDATA/$1"`), c.has(`cat >"$1.steppe"`):
+	case strings.HasSuffix(c.text, "\n:"), c.has(`"$work/list"`), c.has(`cat "$PGDATA/$1"`), c.has(`cat >"$1.steppe"`):
 	case !c.works() || c.role == failover.Waiting:
 		return "", 2
 	default:

@@ -50,6 +50,8 @@ func request[Req, Resp any](method rpc.Method[Req, Resp], r Req, first ...func(*
 
 func called(name string) func(*site) string { return func(*site) string { return name } }
 
+func ofThePrimary(s *site) string { return s.volume().NodeName }
+
 // ofTheCopy names the machine of the volume that is not that of db, or else the one that is to get it.
 func ofTheCopy(s *site) string {
 	for v := range s.state().Volumes(state.Range{}) {
@@ -82,6 +84,7 @@ func backupFollows(in *interruption) error {
 var (
 	ofTheApp    = called("app1")
 	switchOver  = request(msg.DatabaseSwitch, msg.SwitchRequest{Name: "db"}, (*site).awaitReplica, writeNew)
+	importRows  = request(msg.DatabaseImport, msg.ImportDatabaseRequest{Name: "db", Import: transfer.Import{URL: "postgres://app:secret@source/app"}})
 	theDatabase = msg.NameRequest{Name: "db"}
 	upgrade     = request(msg.DatabaseUpgrade, msg.UpgradeDatabaseRequest{Name: "db", Upgrade: transfer.Upgrade{Version: "18", Name: "next"}})
 )
@@ -123,10 +126,8 @@ var scenarios = []scenario{
 		kind: "db restore -discard", victim: called("db1"), effect: func(p *picture) { p.Aside = "" },
 		prepare: request(msg.DatabaseRestore, msg.DatabaseRestoreRequest{Name: "db", Op: msg.RestoreDiscard}, (*site).restoreDump),
 	},
-	{
-		kind: "db import", victim: called("db1"), effect: swapsRows, check: backupFollows,
-		prepare: request(msg.DatabaseImport, msg.ImportDatabaseRequest{Name: "db", Import: transfer.Import{URL: "postgres://app:secret@source/app"}}),
-	},
+	{kind: "db import", prepare: importRows, victim: called("db1"), effect: swapsRows, check: backupFollows},
+	{kind: "db import", variant: "into a pair", steps: []string{"dump"}, replicated: true, prepare: importRows, victim: ofThePrimary, effect: swapsRows},
 	{
 		kind: "db upgrade", prepare: upgrade, victim: called("db1"), effect: upgraded,
 		cancellable: []string{"create", "inspect", "close", "dump", "load", "check", "swap", "compare"},
@@ -143,7 +144,7 @@ var scenarios = []scenario{
 		}),
 	},
 	{
-		kind: "db switch", replicated: true, victim: func(s *site) string { return s.volume().NodeName },
+		kind: "db switch", replicated: true, victim: ofThePrimary,
 		prepare: switchOver,
 		check: func(in *interruption) error {
 			return expect("that the primary has stayed", in.diskOf(in.volume()).inode == in.was.inode, false)

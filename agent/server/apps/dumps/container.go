@@ -102,9 +102,13 @@ func (c *container) lines(ctx context.Context, cmd command) ([]string, error) {
 	return strings.FieldsFunc(string(out.Bytes), func(r rune) bool { return r == '\n' }), err
 }
 
+// makeWork begins a script that writes a private file into $work. No earlier step can make that directory, because a replica may take
+// over in between.
+const makeWork = `mkdir -p -m 755 "$work"; umask 077; `
+
 // write makes a durable file in the directory of the upload.
 func (c *container) write(ctx context.Context, name string, content func(io.Writer) error) error {
-	return c.run(ctx, command{script: `umask 077; exec dd of="$work/$1" bs=1M conv=fsync`, args: []string{name}, in: content})
+	return c.run(ctx, command{script: makeWork + `exec dd of="$work/$1" bs=1M conv=fsync`, args: []string{name}, in: content})
 }
 
 const (

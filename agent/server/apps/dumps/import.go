@@ -212,7 +212,7 @@ func (r *restore) dumpSource(ctx context.Context) error {
 	}
 	err = r.withinRoom(ctx, "the dump", func(ctx context.Context) error {
 		// A dump that was interrupted may still write to its file.
-		const script = sourceLogin + `umask 077; rm -f "$work/dump"; exec pg_dump -w --format=custom --compress=1 --file "$work/dump"`
+		const script = sourceLogin + makeWork + `rm -f "$work/dump"; exec pg_dump -w --format=custom --compress=1 --file "$work/dump"`
 		return r.ofSource(r.run(ctx, command{script: script, in: remoteexec.Text(login)}))
 	})
 	if err != nil {

@@ -170,7 +170,7 @@ func (r *restore) prepare(ctx context.Context) error {
 	if r.Announced >= room {
 		return r.noRoom("a dump of " + humanize.IBytes(uint64(r.Announced)))
 	}
-	return r.run(ctx, command{script: `exec mkdir -m 755 "$work"`})
+	return nil
 }
 
 func (r *restore) load(ctx context.Context) error {
