@@ -72,10 +72,10 @@ func (y *year) removeVolume(a *app) {
 		failsWith(y.t, "the judge", y.hasRows(a), "Torn:true")
 		y.outage(a, func() {
 			awaitOutput(y.Site, y.nodes[0], gone, "alert", "list", "-json")
-			y.prints(true, "volume status "+v.Name, "unavailable", gone)
+			y.prints(true, "volume status "+v.Name, "unavailable", regexp.QuoteMeta(gone))
 		})
-		y.prints(false, "app status -check "+a.name, gone)
-		y.prints(false, "doctor", gone)
+		y.prints(false, "app status -check "+a.name, regexp.QuoteMeta(gone))
+		y.prints(false, "doctor", regexp.QuoteMeta(gone))
 		a.ledger.mayLoseSince(y.savedAt)
 		y.endsEarly(restoreAnswers, a, "job", "restore", "-yes", a.name)
 	})
