@@ -128,7 +128,7 @@ func (u *upkept) allRun(binary string) {
 		if !os.SameFile(running, installed) || !os.SameFile(installed, must(os.Stat(binary))) && must(upgrade.DigestOf(a.bin)) != want {
 			u.t.Fatalf("%s does not run %s from its usual path", a.Name, binary)
 		}
-		if left := must(filepath.Glob(u.file(a, ".steppe-*"))); left != nil || u.phase(a) != "" {
+		if left := must(filepath.Glob(filepath.Join(filepath.Dir(a.bin), ".steppe-*"))); left != nil || u.phase(a) != "" {
 			u.t.Fatalf("%s: got the files %v and the phase %q, want none", a.Name, left, u.phase(a))
 		}
 	}
