@@ -65,8 +65,16 @@ insert() { sql "insert into rows values ($1)" && { [ $(($1 % 10)) != 0 ] || sql 
 
 func TestBackupsOfPostgresOnTwoVolumes(t *testing.T) {
 	tier.Accept(t, tier.Root, "postgresql")
+	testBackupsOfPostgres(t, 4)
+}
+
+func TestBackupsOfPostgresAtScale(t *testing.T) {
+	tier.Rotating(t, tier.Root, "postgresql")
+	testBackupsOfPostgres(t, 20)
+}
+
+func testBackupsOfPostgres(t *testing.T, backups int) {
 	t.Parallel()
-	const backups = 20
 	database := postgres(t)
 	database.functions += underLoad + logApart
 	s := onTwoVolumes(t, database, model.VolumeRequest{})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"slices"
@@ -113,17 +114,33 @@ func (s mall) survives(deaf, other *Agent, both bool) {
 	s.poll("all nodes are ready", Patience, func() error { return s.nodes[0].Nodes(len(s.nodes)) })
 }
 
-func TestFrontDoorWithEveryLinkCut(t *testing.T) {
+func TestFrontDoorWithALinkCut(t *testing.T) {
 	tier.Accept(t, tier.Root)
+	testCutLinks(t, 2)
+}
+
+func TestFrontDoorWithEveryLinkCut(t *testing.T) {
+	tier.Rotating(t, tier.Root)
+	testCutLinks(t, 10)
+}
+
+// testCutLinks cuts some of the ten links between five machines, one after the other.
+func testCutLinks(t *testing.T, count int) {
 	t.Parallel()
 	s := newMall(t, 2)
 	defer s.load(func(error) {})()
+	var links [][2]*Agent
 	for i, a := range s.nodes {
 		for _, b := range s.nodes[:i] {
-			s.survives(a, b, false)
-			s.survives(b, a, false)
-			s.survives(a, b, true)
+			links = append(links, [2]*Agent{a, b})
 		}
+	}
+	dice := rand.New(rand.NewPCG(tier.Seed(t), 0))
+	for _, i := range dice.Perm(len(links))[:count] {
+		a, b := links[i][0], links[i][1]
+		s.survives(a, b, false)
+		s.survives(b, a, false)
+		s.survives(a, b, true)
 	}
 	// An instance is replaced if its node was down even for a moment.
 	for _, a := range s.nodes {
