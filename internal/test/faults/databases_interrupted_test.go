@@ -26,94 +26,6 @@ const (
 	powerCut      = "power cut"
 )
 
-// interruptible is an operation on the database shop-db.
-type interruptible struct {
-	kind, step, fault string
-	// prepare leaves the database with the old data, and returns the command.
-	prepare func(*interrupted) []string
-	// replaces is set if the operation brings the new data.
-	replaces bool
-	// onlyFor names the engine, unless the operation is for all.
-	onlyFor string
-	// after, if set, checks what else the operation has claimed, and makes shop-db the app's database again.
-	after func(*interrupted)
-}
-
-var interruptibles = []interruptible{
-	{
-		kind: "db password", step: "generate", fault: leaderKilled,
-		prepare: func(s *interrupted) []string {
-			s.oldURL = s.inApp(`echo "$URL"`)
-			return []string{"db", "password", "shop-db"}
-		},
-		after: func(s *interrupted) {
-			if _, err := s.tryInApp(`URL=$1; `+clients[s.engine][1], s.oldURL); err == nil {
-				s.t.Fatal("the earlier password still works")
-			}
-		},
-	},
-	{
-		kind: "db restore", step: "swap", fault: powerCut, replaces: true,
-		prepare: func(s *interrupted) []string {
-			file := filepath.Join(s.dir, "shop.dump")
-			s.withNewData(func() { s.cli("db", "dump", "shop-db", file) })
-			return []string{"db", "restore", "-yes", "shop-db", file}
-		},
-	},
-	{
-		kind: "db upgrade", onlyFor: "postgres", step: "dump", fault: powerCut,
-		prepare: func(s *interrupted) []string {
-			version := s.inApp(`echo "$PG_MAJOR"`)
-			return []string{"db", "upgrade", "-yes", "-version", version, "-image", dbimages.Name("postgres"), "-name", "next-db", "shop-db"}
-		},
-		after: (*interrupted).leaveSuccessor,
-	},
-	{
-		kind: "db import", onlyFor: "postgres", step: "load", fault: leaderKilled, replaces: true,
-		prepare: func(s *interrupted) []string {
-			source := strings.Replace(s.inApp(`echo "$URL"`), "/app?", "/source?", 1)
-			s.inApp(`psql "$URL" -qc 'drop database if exists source with (force)' -c 'create database source'`)
-			s.inApp(`URL=$2; `+clients["postgres"][0], "new", source)
-			return []string{"db", "import", "-yes", "shop-db", source}
-		},
-	},
-	{
-		kind: "job restore", step: "restore", fault: commandKilled, replaces: true,
-		prepare: func(s *interrupted) []string {
-			s.withNewData(func() { s.cli("backup", "run") })
-			s.cli("db", "password", "shop-db") // the backup has an earlier one
-			return []string{"job", "restore", "-yes", "shop-db"}
-		},
-	},
-	{
-		kind: "app restore", step: "start", fault: leaderKilled, replaces: true,
-		prepare: func(s *interrupted) []string {
-			s.withNewData(func() { s.cli("backup", "run") })
-			s.cli("env", "set", "shop", "AFTER="+s.newest().ID) // a release that the backup does not fit
-			s.cli("db", "password", "shop-db")
-			return []string{"app", "restore", "-yes", "shop"}
-		},
-	},
-	{
-		kind: "app delete", step: "data", fault: leaderKilled,
-		prepare: func(*interrupted) []string { return []string{"app", "delete", "-yes", "shop"} },
-	},
-	{
-		kind: "volume promote", step: "start", fault: leaderKilled, replaces: true,
-		prepare: func(s *interrupted) []string {
-			s.withNewData(s.makeStandby)
-			s.cli("db", "password", "shop-db")
-			return []string{"volume", "promote", "-yes", "-force", "shop-db-data"}
-		},
-	},
-	{
-		kind: "node reboot", step: "stop", fault: commandKilled,
-		prepare: func(s *interrupted) []string {
-			return []string{"node", "reboot", "-yes", "-data-dir", s.first.DataDir, s.machine().Name}
-		},
-	},
-}
-
 // clients has for each engine a script that writes $1 to two places, and one that prints both. They log in with the app's $URL.
 var clients = map[string][2]string{
 	"postgres": {
@@ -162,8 +74,7 @@ func TestInterruptedOperations(t *testing.T) {
 	}
 }
 
-// newInterrupted runs the commands of setUp before it makes the app.
-func newInterrupted(t *testing.T, engine string, setUp ...[]string) *interrupted {
+func newInterrupted(t *testing.T, engine string) *interrupted {
 	image := must(dbimages.Archive(engine))
 	s := &interrupted{engine: engine, hold: filepath.Join(t.TempDir(), "hold")}
 	s.upkept = newUpkeptAt(t, 3, 0, feature.Newest, "STEPPE_FAULTS_HOLD_STEP="+s.hold)
@@ -174,8 +85,8 @@ func newInterrupted(t *testing.T, engine string, setUp ...[]string) *interrupted
 		out, err := s.first.CLI("image", "load", image)
 		return errors.Join(err, errorIf(err != nil, out))
 	})
-	for _, command := range setUp {
-		s.cli(command...)
+	if engine == "postgres" { // replicas and forks need the network, and the other engines try a cluster without it
+		s.cli("network", "enable", "-range", networkRange)
 	}
 	s.cli("run", "-name", "shop", "-init", "-entrypoint", "", dbimages.Name(engine), "sleep", "9999")
 	create := []string{"db", "create", engine, "-for", "shop", "-variable", "URL", "-name", "shop-db", "-image", dbimages.Name(engine)}
@@ -350,19 +261,14 @@ func (s *interrupted) judge(kind interruptible) {
 	if op := s.newest(); op.Kind != kind.kind || op.Status != operation.Done {
 		s.t.Fatalf("got %+v, want a %s that is done", op, kind.kind)
 	}
-	if kind.kind == "app delete" {
-		if left, _, err := s.first.API.Volumes().List(short(), nil); err != nil || len(left) > 0 {
-			s.t.Fatalf("got %d volumes, %v, want none", len(left), err)
-		}
-		s.cli("undo", "app", "shop")
+	if kind.undo != nil {
+		kind.undo(s)
 		s.inApp(clients[s.engine][1]) // an undo does not wait for the app
 	}
-	want := "old old"
 	if kind.replaces {
-		want = "new new"
-	}
-	if got, err := s.tryInApp(clients[s.engine][1]); got != want {
-		s.t.Fatalf("the app reads %q, %v, want %q", got, err, want)
+		s.reads("new")
+	} else {
+		s.reads("old")
 	}
 	if kind.after != nil {
 		kind.after(s)
@@ -370,16 +276,10 @@ func (s *interrupted) judge(kind interruptible) {
 	s.write("old")
 }
 
-// leaveSuccessor checks that the app has the new database, and goes back to the old one.
-func (s *interrupted) leaveSuccessor() {
-	if url := s.inApp(`echo "$URL"`); !strings.Contains(url, "@next-db:") {
-		s.t.Fatalf("the app has the URL %s", url)
-	}
-	s.write("new")
-	s.cli("db", "reopen", "shop-db")
-	s.cli("db", "attach", "-variable", "URL", "shop-db", "shop")
-	s.cli("db", "delete", "next-db")
-	if got, err := s.tryInApp(clients["postgres"][1]); got != "old old" {
-		s.t.Fatalf("the old database has %q, %v", got, err)
+func (s *interrupted) reads(value string) {
+	s.t.Helper()
+	want := value + " " + value
+	if got, err := s.tryInApp(clients[s.engine][1]); got != want {
+		s.t.Fatalf("the app reads %q, %v, want %q", got, err, want)
 	}
 }

@@ -19,7 +19,7 @@ import (
 func TestUpgradeOfPair(t *testing.T) {
 	tier.Accept(t, tier.Root)
 	t.Parallel()
-	s := newInterrupted(t, "postgres", []string{"network", "enable", "-range", networkRange})
+	s := newInterrupted(t, "postgres")
 	defer s.describeIfFailed()
 	s.cli("set", "-replica", "shop-db")
 	s.inSync("shop-db")

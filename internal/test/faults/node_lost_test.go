@@ -85,20 +85,6 @@ func newCrowded(t *testing.T) *paired {
 	return p
 }
 
-// prints runs a command that ends as wanted, and prints lines that match some patterns.
-func (p *paired) prints(succeeds bool, command string, patterns ...string) {
-	p.t.Helper()
-	out, err := p.nodes[0].CLI(strings.Fields(command)...)
-	if (err == nil) != succeeds {
-		p.t.Fatalf("%s: %v\n%s", command, err, out)
-	}
-	for _, pattern := range patterns {
-		if !regexp.MustCompile("(?m)" + pattern).MatchString(out) {
-			p.t.Fatalf("%s does not print %q:\n%s", command, pattern, out)
-		}
-	}
-}
-
 func TestNodeLost(t *testing.T) {
 	tier.Accept(t, tier.Root)
 	t.Parallel()

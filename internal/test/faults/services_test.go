@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -170,6 +171,20 @@ func (s *shop) cli(args ...string) string {
 		s.t.Fatalf("%v: %v\n%s", args, err, out)
 	}
 	return out
+}
+
+// prints runs a command that ends as wanted, and prints lines that match some patterns.
+func (s *shop) prints(succeeds bool, command string, patterns ...string) {
+	s.t.Helper()
+	out, err := s.nodes[0].CLI(strings.Fields(command)...)
+	if (err == nil) != succeeds {
+		s.t.Fatalf("%s: %v\n%s", command, err, out)
+	}
+	for _, pattern := range patterns {
+		if !regexp.MustCompile("(?m)" + pattern).MatchString(out) {
+			s.t.Fatalf("%s does not print %q:\n%s", command, pattern, out)
+		}
+	}
 }
 
 func (s *shop) run(job string) {
