@@ -132,7 +132,6 @@ func TestIPv6AfterUpgrade(t *testing.T) {
 // TestTrafficOverIPv6 repeats the tests of traffic on machines that have IPv6.
 func TestTrafficOverIPv6(t *testing.T) {
 	tier.Accept(t, tier.Root)
-	t.Parallel()
 	for _, families := range []Families{Both, OnlyIPv6} {
 		t.Run(string(families), func(t *testing.T) {
 			t.Run("services", func(t *testing.T) { testServices(t, families, 0, 1) })
