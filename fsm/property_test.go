@@ -516,16 +516,29 @@ var areas = map[string]func(draw) fsm.Body{
 // feed reconstructs the state. Every table of the schema must be written.
 func TestMachine(t *testing.T) {
 	tier.CI(t)
-	writes := map[state.Table]int{}
-	ran := 0
+	passed := make(chan map[state.Table]int, len(areas))
 	for _, name := range slices.Sorted(maps.Keys(areas)) {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			writes := map[state.Table]int{}
 			rapid.Check(t, func(rt *rapid.T) { checkHistory(rt, draw{rt}.start(t), areas[name], writes) })
-			ran++
+			passed <- writes
 		})
 	}
-	if ran < len(areas) {
-		return // an area has failed, or -run left it out
+	t.Cleanup(func() {
+		close(passed)
+		if len(passed) == len(areas) { // otherwise an area has failed, or -run left it out
+			checkAllWritten(t, passed)
+		}
+	})
+}
+
+func checkAllWritten(t *testing.T, byArea <-chan map[state.Table]int) {
+	writes := map[state.Table]int{}
+	for counts := range byArea {
+		for table, n := range counts {
+			writes[table] += n
+		}
 	}
 	t.Logf("writes by table: %v", writes)
 	for table := range state.New().Snapshot().Dump() {
