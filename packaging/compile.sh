@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 export GOOS=$1 GOARCH=$2 GOFLAGS="-buildvcs=false -trimpath -gcflags=all=-dwarf=false"
-export GOGC=off GOMEMLIMIT=2GiB # the compiler otherwise spends much of its time collecting garbage
+export GOGC=400 GOMEMLIMIT=2GiB # the compiler otherwise spends much of its time collecting garbage
 out=$3
 go=${GO:-go}
 version=github.com/steppe-project/steppe/internal/version
