@@ -160,7 +160,7 @@ func TestRefusals(t *testing.T) {
 	plain, noexec := filepath.Join(dir, "plain"), filepath.Join(dir, "noexec")
 	os.WriteFile(plain, []byte("x"), 0o644)
 	os.WriteFile(noexec, []byte("x\n"), 0o755)
-	d := newDriver(t, cgroup.Detect(), map[string]any{"denied_host_uids": "33,1000-1010"})
+	d := newDriver(t, cgroup.Detect(), map[string]any{"denied_host_uids": "33,900000-900010"})
 	for _, tc := range []struct {
 		conf map[string]any
 		user string
@@ -179,7 +179,7 @@ func TestRefusals(t *testing.T) {
 		{map[string]any{"command": "true", "work_dir": "x"}, "", "must be an absolute path"},
 		{map[string]any{"command": "true", "oom_score_adj": -5}, "", "must be from 0 to 1000"},
 		{map[string]any{"command": "true"}, "nosuchuser", `user "nosuchuser" does not exist`},
-		{map[string]any{"command": "true"}, "1005", "user id 1005 is denied"},
+		{map[string]any{"command": "true"}, "900005", "user id 900005 is denied"},
 		{map[string]any{"command": "true"}, "daemon:nosuchgroup", `group "nosuchgroup" does not exist`},
 	} {
 		c := task(t, tc.conf)
