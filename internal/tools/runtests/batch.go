@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 const logDir = "bin/accept"
@@ -18,9 +20,13 @@ const logDir = "bin/accept"
 type batch struct {
 	results *results
 	out     io.Writer
-	// open has the tests without a result, and began the start of those that are running.
-	open  testList
-	began map[test]time.Time
+	// open has the tests without a result.
+	open testList
+
+	// The rest is of the present call of go test. began lacks the tests that wait for their turn.
+	called       testList
+	began        map[test]time.Time
+	oneHasFailed bool
 }
 
 // runBatch records each result as soon as it is known. A test's failure is no error.
@@ -31,20 +37,8 @@ func runBatch(ctx context.Context, r *results, tests testList, out io.Writer) er
 	b := &batch{results: r, out: out, open: slices.Clone(tests)}
 	// A panic ends the other tests of its process too, so those run again.
 	for len(b.open) > 0 {
-		before := len(b.open)
 		if err := b.call(ctx); err != nil {
 			return err
-		}
-		if len(b.open) < before {
-			continue
-		}
-		// No test has ended, so the fault is with those that were running. If none was, the package does not start.
-		for _, t := range slices.Clone(b.open) {
-			if _, running := b.began[t]; running || len(b.began) == 0 {
-				if err := b.end(t, result{}); err != nil {
-					return err
-				}
-			}
 		}
 	}
 	return nil
@@ -52,7 +46,7 @@ func runBatch(ctx context.Context, r *results, tests testList, out io.Writer) er
 
 func (b *batch) call(ctx context.Context) error {
 	dir := b.open[0].dir
-	b.began = map[test]time.Time{}
+	b.called, b.began, b.oneHasFailed = slices.Clone(b.open), map[test]time.Time{}, false
 	b.say("%s: %d to run, with logs in %s", dir, len(b.open), logDir)
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -70,19 +64,36 @@ func (b *batch) call(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("%w: make accept goes on from here", context.Cause(ctx))
 	}
-	if len(b.began) == 0 { // no log has the cause
-		fmt.Fprint(b.out, &printed)
+	allPassed := len(b.open) == 0 && len(r.failures) == 0
+	if allPassed || b.oneHasFailed {
+		return nil
+	}
+	fmt.Fprint(b.out, &printed) // no log may have the cause
+	return b.failSuspects()
+}
+
+// failSuspects is for a package that has failed although none of its tests has: in a goroutine, in TestMain, or in the compiler.
+// It blames the tests that were running, or else all.
+func (b *batch) failSuspects() error {
+	suspects := seq.Select(b.open, func(t test) bool { return !b.began[t].IsZero() })
+	if len(suspects) == 0 {
+		suspects = b.called
+	}
+	for _, t := range suspects {
+		if err := b.end(t, result{}); err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
 func (b *batch) note(e event, r *report) error {
 	name, _, isSubtest := strings.Cut(e.Test, "/")
-	i := slices.IndexFunc(b.open, func(t test) bool { return t.name == name })
+	i := slices.IndexFunc(b.called, func(t test) bool { return t.name == name })
 	if i < 0 || isSubtest && e.Action != "output" {
 		return nil
 	}
-	t := b.open[i]
+	t := b.called[i]
 	switch e.Action {
 	case "run":
 		b.began[t] = time.Now()
@@ -93,7 +104,7 @@ func (b *batch) note(e event, r *report) error {
 		b.began[t] = time.Now()
 	case "output":
 		return appendTo(t.logFile(), e.Output)
-	case "pass", "fail", "skip":
+	case "pass", "fail", "skip": // a test that runs itself in a child process ends twice
 		return b.end(t, result{Passed: !r.hasFailed(t), Skipped: e.Action == "skip"})
 	}
 	return nil
@@ -101,6 +112,7 @@ func (b *batch) note(e event, r *report) error {
 
 func (b *batch) end(t test, outcome result) error {
 	b.open = slices.DeleteFunc(b.open, func(other test) bool { return other == t })
+	b.oneHasFailed = b.oneHasFailed || !outcome.Passed
 	began, ran := b.began[t]
 	if !ran {
 		began = time.Now()

@@ -41,8 +41,8 @@ func findTests(ctx context.Context) (testList, error) {
 		return nil, fmt.Errorf("go list: %w", err)
 	}
 	// gofmt fixes the layout of a function's first two lines.
-	function := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Example)\w*)\((?:\w+ \*testing\.[TF])?\) \{(?:\n\ttier\.(CI|Accept|Rotating)\()?`)
-	declaration := regexp.MustCompile(`\stier\.(CI|Accept|Rotating)\(`)
+	function := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Example)[\pL\w]*)\((?:\w* ?\*testing\.[TF])?\) +\{(?:\n\ttier\.(CI|Accept|Rotating)\()?`)
+	declaration := regexp.MustCompile(`(?m)^[^/\n]*\stier\.(CI|Accept|Rotating)\(`) // not in a comment
 	var tests testList
 	for file := range strings.FieldsSeq(strings.ReplaceAll(string(files), module, "")) {
 		source, err := os.ReadFile(file)

@@ -121,6 +121,11 @@ func (r *report) follow(events io.Reader) (failed bool) {
 	for decoder := json.NewDecoder(events); ; {
 		var e event
 		if err := decoder.Decode(&e); errors.Is(err, io.EOF) {
+			for t := range running {
+				if t.name == "" && t.dir != "" { // the compiler's events have no package
+					r.fail(t.dir + " did not end")
+				}
+			}
 			return failed
 		} else if err != nil {
 			r.fail(fmt.Sprint("the output of go test cannot be read: ", err))
@@ -200,6 +205,10 @@ func (r *report) endPackage(e event, dir string, p *progress, running map[test]*
 			}
 		}
 		r.noteFailure(dir, p)
+	}
+	if e.Action == "pass" && !strings.Contains(p.output.String(), "PASS\n") {
+		verdict = "FAIL"
+		r.noteFailure(dir+" has exited with 0 before the end of its tests", p)
 	}
 	if strings.Contains(p.output.String(), "[no tests to run]") {
 		verdict = "none"

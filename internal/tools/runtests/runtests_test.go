@@ -166,6 +166,34 @@ func TestEachLongTestOfAPackageGetsItsOwnResult(t *testing.T) {
 	}
 }
 
+func TestAFailureOutsideOfTheTestsGivesNoPass(t *testing.T) {
+	tier.CI(t)
+	for want, body := range map[string]string{
+		"a leak":       `m.Run(); panic("a leak")`,
+		"a late error": `afterA = func() { go panic("a late error"); select {} }; m.Run()`,
+		"FAIL  a":      ``,
+	} {
+		t.Run(want, func(t *testing.T) {
+			checkout(t, map[string]string{"A": "tier.Accept(t); ranA = true", "B": "tier.Accept(t); if ranA { afterA() }"})
+			write(t, "a/main_test.go", `package a; import "testing"; var ranA, afterA = false, func() {}; func TestMain(m *testing.M) {`+body+"}")
+			r, err := openResults(found(t))
+			check(t, err)
+			var out strings.Builder
+			if runLong(t.Context(), r, "", &out) == nil || !strings.Contains(out.String(), want) {
+				t.Errorf("want a failure with its cause:\n%s", &out)
+			}
+		})
+	}
+}
+
+func TestEveryFormOfATestIsFound(t *testing.T) {
+	checkout(t, map[string]string{"Größe": "// not tier.CI(t)"})
+	write(t, "a/b_test.go", "package a\nfunc TestShort(*testing.T)     {}\nfunc TestAligned(t *testing.T) {}\n")
+	if got := found(t).inDirectory("a").runFlag(); got != "-run=^(TestGröße|TestShort|TestAligned)$" {
+		t.Error(got)
+	}
+}
+
 func TestAMisspeltSubtestIsNoPass(t *testing.T) {
 	tier.CI(t)
 	checkout(t, map[string]string{"Week": `t.Run("fork", func(*testing.T) {})`})
