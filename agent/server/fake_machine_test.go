@@ -229,7 +229,7 @@ func (m *fakeMachine) handlers() *rpc.Server {
 	answer(s, srv, msg.AgentUpkeep, func(r *msg.UpkeepRequest, out *msg.UpkeepStatus) {
 		out.Boot = fmt.Sprint(m.boots)
 		if r.Op == msg.UpkeepReboot && r.Boot == out.Boot {
-			s.later(time.Second, func() {
+			s.later(time.Millisecond, func() { // before a new leader can repeat the order
 				if m.cut != nil && r.Boot == fmt.Sprint(m.boots) {
 					m.powerOff()
 					m.powerOn()

@@ -111,7 +111,7 @@ var scenarios = []scenario{
 	},
 	{
 		kind: "db delete", prepare: request(msg.DatabaseDelete, msg.DatabaseDeleteRequest{Name: "db", DetachApps: true}), victim: called("db1"),
-		effect: func(p *picture) { p.Uses, p.Rows = "", "" },
+		effect: func(p *picture) { p.Uses, p.Rows, p.Password = "", "", false },
 	},
 	{
 		kind: "app delete", prepare: request(msg.AppDelete, msg.AppDeleteRequest{Name: "shop"}), victim: called("db1"),

@@ -287,6 +287,8 @@ type picture struct {
 	Rows, Aside, Copy string
 	// Closed is set if db refuses apps or is retired, and Source while the URL of an import is stored.
 	Closed, Source bool
+	// Password is set while that of db is stored, and Dump while its volume has the files of a restore.
+	Password, Dump bool
 }
 
 var importSource = acl.OwnedVariables("db") + "import"
@@ -304,6 +306,7 @@ func (s *site) picture() (p picture) {
 	}
 	p.Closed = cmp.Or(snap.Job(model.DefaultNamespace, "db"), &model.Job{}).Meta[transfer.MetaSuccessor] != ""
 	p.Source = snap.Variable(model.DefaultNamespace, importSource) != nil
+	p.Password = snap.Variable(model.DefaultNamespace, "nomad/jobs/db") != nil
 	s.locked(func() {
 		for v := range snap.Volumes(state.Range{}) {
 			switch d := cmp.Or(s.diskOf(v), newDisk()); {
@@ -312,6 +315,7 @@ func (s *site) picture() (p picture) {
 				p.Copy += cmp.Or(d.rows()["app"], "nothing")
 			default:
 				p.Rows, p.Closed = cmp.Or(d.rows()["app"], "nothing"), p.Closed || d.closed
+				p.Dump = len(d.files) > 0
 				for _, name := range seq.Select(seq.SortedKeys(d.rows()), func(name string) bool { return name != "app" }) {
 					p.Aside += d.rows()[name]
 				}
