@@ -31,12 +31,14 @@ func TestConformance(t *testing.T) {
 	self, err := os.Executable()
 	check(t, err)
 	if os.Getenv(apartVar) == "" {
-		cmd := exec.Command("sh", append([]string{"-c", `ip link set lo up && exec "$@" -test.run ^TestConformance$`, "-", self}, os.Args[1:]...)...)
+		// The shell stays as process 1, so that no container outlives an interrupted test.
+		const script = `ip link set lo up && "$@" -test.run ^TestConformance$; exit`
+		cmd := exec.Command("unshare", "--net", "--pid", "--mount-proc", "--kill-child", "sh", "-c", script, "-", self)
+		cmd.Args = append(cmd.Args, os.Args[1:]...)
 		cmd.Env = append(os.Environ(), apartVar+"=1")
-		cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS}
-		out, err := cmd.CombinedOutput()
-		t.Logf("%s", out)
-		check(t, err)
+		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+		cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr // the runner follows the child's subtests
+		check(t, cmd.Run())
 		return
 	}
 	runtime := containerd.Start(t, self)
