@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/steppe-project/steppe/model/operation"
+	"github.com/steppe-project/steppe/model/restart"
 )
 
 // Operations has the calls for the work of several steps that the leader drives, such as restores.
@@ -37,4 +38,14 @@ func (o Operations) Cancel(ctx context.Context, op *operation.Operation, force b
 // ChangePassword starts the operation that gives a database a new password, and its apps the new URL.
 func (a Apps) ChangePassword(ctx context.Context, database string, q *Query) (*operation.Operation, error) {
 	return put[operation.Operation](ctx, a.c, "/v1/database/"+esc(database)+"/password", q, nil)
+}
+
+// Restart starts the operation that restarts a job's instances.
+func (j Jobs) Restart(ctx context.Context, id string, r *restart.Request, q *Query) (*restart.Plan, error) {
+	return put[restart.Plan](ctx, j.c, "/v1/job/"+esc(id)+"/restart", q, r)
+}
+
+// Restart starts the operation that restarts the instances of all of an app's processes.
+func (a Apps) Restart(ctx context.Context, app string, r *restart.Request, q *Query) (*restart.Plan, error) {
+	return put[restart.Plan](ctx, a.c, "/v1/app/"+esc(app)+"/restart", q, r)
 }

@@ -10,12 +10,17 @@ import (
 	"github.com/steppe-project/steppe/model/alert"
 )
 
-// UpdateAlerts ends alerts, begins new ones, and removes ended ones. It is idempotent, so it can safely be proposed twice. No value.
+// UpdateAlerts ends alerts, begins new ones, rewords those that fire, and removes ended ones. It is idempotent, so it can safely be
+// proposed twice. No value.
 type UpdateAlerts struct {
 	End     []AlertEnd     `msg:",omitempty"`
 	Begin   []*alert.Alert `msg:",omitempty"`
+	Reword  []AlertText    `msg:",omitempty"`
 	Collect []string       `msg:",omitempty"`
 }
+
+// AlertText has the present Cause and Next of an alert that fires.
+type AlertText struct{ ID, Cause, Next string }
 
 // AlertEnd names an alert that ends, with its EndReason.
 type AlertEnd struct{ ID, Reason string }
@@ -40,6 +45,13 @@ func (c *UpdateAlerts) apply(x *tx) (result, error) {
 			a.StartedAt, a.NamespaceID = x.time, x.NamespaceID(a.Namespace)
 			a.CreateIndex, a.ModifyIndex = x.index, x.index
 			x.Put(a)
+		}
+	}
+	for _, text := range c.Reword {
+		if now := x.Alert(text.ID); now != nil && now.Fires() {
+			next := *now
+			next.Cause, next.Next, next.ModifyIndex = text.Cause, text.Next, x.index
+			x.Put(&next)
 		}
 	}
 	for _, id := range c.Collect {

@@ -833,6 +833,76 @@ func (z AlertEnd) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z AlertText) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 3
+	// string "ID"
+	o = append(o, 0x83, 0xa2, 0x49, 0x44)
+	o = msgp.AppendString(o, z.ID)
+	// string "Cause"
+	o = append(o, 0xa5, 0x43, 0x61, 0x75, 0x73, 0x65)
+	o = msgp.AppendString(o, z.Cause)
+	// string "Next"
+	o = append(o, 0xa4, 0x4e, 0x65, 0x78, 0x74)
+	o = msgp.AppendString(o, z.Next)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *AlertText) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "ID":
+			z.ID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ID")
+				return
+			}
+		case "Cause":
+			z.Cause, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Cause")
+				return
+			}
+		case "Next":
+			z.Next, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Next")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z AlertText) Msgsize() (s int) {
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 6 + msgp.StringPrefixSize + len(z.Cause) + 5 + msgp.StringPrefixSize + len(z.Next)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *AllocHealth) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 4
@@ -12691,8 +12761,8 @@ func (z *Undelete) Msgsize() (s int) {
 func (z *UpdateAlerts) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(3)
-	var zb0001Mask uint8 /* 3 bits */
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
 	_ = zb0001Mask
 	if z.End == nil {
 		zb0001Len--
@@ -12702,9 +12772,13 @@ func (z *UpdateAlerts) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x2
 	}
-	if z.Collect == nil {
+	if z.Reword == nil {
 		zb0001Len--
 		zb0001Mask |= 0x4
+	}
+	if z.Collect == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -12742,11 +12816,28 @@ func (z *UpdateAlerts) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Reword"
+			o = append(o, 0xa6, 0x52, 0x65, 0x77, 0x6f, 0x72, 0x64)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Reword)))
+			for za0003 := range z.Reword {
+				// map header, size 3
+				// string "ID"
+				o = append(o, 0x83, 0xa2, 0x49, 0x44)
+				o = msgp.AppendString(o, z.Reword[za0003].ID)
+				// string "Cause"
+				o = append(o, 0xa5, 0x43, 0x61, 0x75, 0x73, 0x65)
+				o = msgp.AppendString(o, z.Reword[za0003].Cause)
+				// string "Next"
+				o = append(o, 0xa4, 0x4e, 0x65, 0x78, 0x74)
+				o = msgp.AppendString(o, z.Reword[za0003].Next)
+			}
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
 			// string "Collect"
 			o = append(o, 0xa7, 0x43, 0x6f, 0x6c, 0x6c, 0x65, 0x63, 0x74)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Collect)))
-			for za0003 := range z.Collect {
-				o = msgp.AppendString(o, z.Collect[za0003])
+			for za0004 := range z.Collect {
+				o = msgp.AppendString(o, z.Collect[za0004])
 			}
 		}
 	}
@@ -12849,22 +12940,76 @@ func (z *UpdateAlerts) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
-		case "Collect":
+		case "Reword":
 			var zb0005 uint32
 			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Reword")
+				return
+			}
+			if cap(z.Reword) >= int(zb0005) {
+				z.Reword = (z.Reword)[:zb0005]
+			} else {
+				z.Reword = make([]AlertText, zb0005)
+			}
+			for za0003 := range z.Reword {
+				var zb0006 uint32
+				zb0006, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Reword", za0003)
+					return
+				}
+				for zb0006 > 0 {
+					zb0006--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Reword", za0003)
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "ID":
+						z.Reword[za0003].ID, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Reword", za0003, "ID")
+							return
+						}
+					case "Cause":
+						z.Reword[za0003].Cause, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Reword", za0003, "Cause")
+							return
+						}
+					case "Next":
+						z.Reword[za0003].Next, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Reword", za0003, "Next")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Reword", za0003)
+							return
+						}
+					}
+				}
+			}
+		case "Collect":
+			var zb0007 uint32
+			zb0007, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Collect")
 				return
 			}
-			if cap(z.Collect) >= int(zb0005) {
-				z.Collect = (z.Collect)[:zb0005]
+			if cap(z.Collect) >= int(zb0007) {
+				z.Collect = (z.Collect)[:zb0007]
 			} else {
-				z.Collect = make([]string, zb0005)
+				z.Collect = make([]string, zb0007)
 			}
-			for za0003 := range z.Collect {
-				z.Collect[za0003], bts, err = msgp.ReadStringBytes(bts)
+			for za0004 := range z.Collect {
+				z.Collect[za0004], bts, err = msgp.ReadStringBytes(bts)
 				if err != nil {
-					err = msgp.WrapError(err, "Collect", za0003)
+					err = msgp.WrapError(err, "Collect", za0004)
 					return
 				}
 			}
@@ -12894,9 +13039,13 @@ func (z *UpdateAlerts) Msgsize() (s int) {
 			s += z.Begin[za0002].Msgsize()
 		}
 	}
+	s += 7 + msgp.ArrayHeaderSize
+	for za0003 := range z.Reword {
+		s += 1 + 3 + msgp.StringPrefixSize + len(z.Reword[za0003].ID) + 6 + msgp.StringPrefixSize + len(z.Reword[za0003].Cause) + 5 + msgp.StringPrefixSize + len(z.Reword[za0003].Next)
+	}
 	s += 8 + msgp.ArrayHeaderSize
-	for za0003 := range z.Collect {
-		s += msgp.StringPrefixSize + len(z.Collect[za0003])
+	for za0004 := range z.Collect {
+		s += msgp.StringPrefixSize + len(z.Collect[za0004])
 	}
 	return
 }

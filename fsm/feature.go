@@ -23,6 +23,14 @@ func (c *TransitionAllocs) needs() feature.Level {
 	return need
 }
 
+// needs returns feature.Stacks for new texts, which older servers would skip.
+func (c *UpdateAlerts) needs() feature.Level {
+	if len(c.Reword) > 0 {
+		return feature.Stacks
+	}
+	return feature.Base
+}
+
 // needs returns the feature level that the job's specification requires.
 func (c *RegisterJob) needs() feature.Level {
 	if c.KeepScaled {

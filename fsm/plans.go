@@ -298,6 +298,9 @@ func (p *planApply) stop(s *model.PlanStop) {
 	if s.FollowupEvalID != "" {
 		next.FollowupEvalID = s.FollowupEvalID
 	}
+	if s.PullOn != "" {
+		next.DesiredTransition.Pull = &model.MovePull{NodeID: s.PullOn}
+	}
 	switch id, ok := p.replaced[s.ID]; {
 	case ok:
 		next.NextAllocation = id

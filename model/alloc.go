@@ -125,6 +125,16 @@ type DesiredTransition struct {
 	NoShutdownDelay         *bool
 	MigrateDisablePlacement *bool
 	Rebalance               *bool `msg:",omitempty" json:",omitempty"` // with Migrate: move only if there is a better node
+	Handover                *bool `msg:",omitempty" json:",omitempty"` // with Migrate: stay unless a successor fits beside it
+	// Pull is set while a move that stops the instance first waits for its images, and stays once they are there.
+	Pull *MovePull `msg:",omitempty" json:",omitempty"`
+}
+
+// MovePull is the pull of an instance's images on the node to which it is about to move.
+type MovePull struct {
+	NodeID string
+	Done   bool   `msg:",omitempty" json:",omitempty"`
+	Error  string `msg:",omitempty" json:",omitempty"` // of the last attempt
 }
 
 // AllocDeploymentStatus is an allocation's state within a deployment. Canary is true until it is promoted. In a
@@ -316,16 +326,41 @@ func (a *Allocation) Migrating() bool {
 	return a.DesiredTransition.Migrate != nil && *a.DesiredTransition.Migrate
 }
 
+// HandingOver reports whether a restart has asked for a successor beside the allocation.
+func (a *Allocation) HandingOver() bool {
+	return a.Migrating() && a.DesiredTransition.Handover != nil && *a.DesiredTransition.Handover
+}
+
+// MoveTrigger returns the trigger of the evaluations that carry the allocation's move on.
+func (a *Allocation) MoveTrigger() string {
+	switch {
+	case a.Rebalancing():
+		return TriggerRebalance
+	case a.HandingOver():
+		return TriggerAllocStop
+	}
+	return TriggerNodeDrain
+}
+
+// AwaitedPull returns the pull for which the allocation's move waits, or nil. The allocation may be nil.
+func (a *Allocation) AwaitedPull() *MovePull {
+	if a == nil || a.Terminal() || !a.Migrating() || a.DesiredTransition.Pull == nil || a.DesiredTransition.Pull.Done {
+		return nil
+	}
+	return a.DesiredTransition.Pull
+}
+
 // MergeTransition returns the current transition, now, with the fields that are set in next replaced. Setting
-// Migrate also replaces Rebalance, which is the reason for the migration.
+// Migrate also replaces the fields that describe the migration.
 func MergeTransition(now, next DesiredTransition) DesiredTransition {
 	now.Migrate = cmp.Or(next.Migrate, now.Migrate)
 	now.Reschedule = cmp.Or(next.Reschedule, now.Reschedule)
 	now.ForceReschedule = cmp.Or(next.ForceReschedule, now.ForceReschedule)
 	now.NoShutdownDelay = cmp.Or(next.NoShutdownDelay, now.NoShutdownDelay)
 	now.MigrateDisablePlacement = cmp.Or(next.MigrateDisablePlacement, now.MigrateDisablePlacement)
+	now.Pull = cmp.Or(next.Pull, now.Pull)
 	if next.Migrate != nil {
-		now.Rebalance = next.Rebalance
+		now.Rebalance, now.Handover, now.Pull = next.Rebalance, next.Handover, next.Pull
 	}
 	return now
 }

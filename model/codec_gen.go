@@ -375,8 +375,8 @@ func (z *AllocDeploymentStatus) Msgsize() (s int) {
 func (z *AllocListStub) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(30)
-	var zb0001Mask uint32 /* 30 bits */
+	zb0001Len := uint32(31)
+	var zb0001Mask uint32 /* 31 bits */
 	_ = zb0001Mask
 	if z.NetworkStatus == nil {
 		zb0001Len--
@@ -389,6 +389,10 @@ func (z *AllocListStub) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.FailingCheck == "" {
 		zb0001Len--
 		zb0001Mask |= 0x20000000
+	}
+	if z.Starting == "" {
+		zb0001Len--
+		zb0001Mask |= 0x40000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -554,6 +558,11 @@ func (z *AllocListStub) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "FailingCheck"
 			o = append(o, 0xac, 0x46, 0x61, 0x69, 0x6c, 0x69, 0x6e, 0x67, 0x43, 0x68, 0x65, 0x63, 0x6b)
 			o = msgp.AppendString(o, z.FailingCheck)
+		}
+		if (zb0001Mask & 0x40000000) == 0 { // if not omitted
+			// string "Starting"
+			o = append(o, 0xa8, 0x53, 0x74, 0x61, 0x72, 0x74, 0x69, 0x6e, 0x67)
+			o = msgp.AppendString(o, z.Starting)
 		}
 	}
 	return
@@ -900,6 +909,12 @@ func (z *AllocListStub) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "FailingCheck")
 				return
 			}
+		case "Starting":
+			z.Starting, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Starting")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -962,7 +977,7 @@ func (z *AllocListStub) Msgsize() (s int) {
 	for za0004 := range z.PreemptedAllocations {
 		s += msgp.StringPrefixSize + len(z.PreemptedAllocations[za0004])
 	}
-	s += 22 + msgp.StringPrefixSize + len(z.PreemptedByAllocation) + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 11 + msgp.Int64Size + 11 + msgp.Int64Size + 13 + msgp.Int64Size + 13 + msgp.StringPrefixSize + len(z.FailingCheck)
+	s += 22 + msgp.StringPrefixSize + len(z.PreemptedByAllocation) + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 11 + msgp.Int64Size + 11 + msgp.Int64Size + 13 + msgp.Int64Size + 13 + msgp.StringPrefixSize + len(z.FailingCheck) + 9 + msgp.StringPrefixSize + len(z.Starting)
 	return
 }
 
@@ -9908,12 +9923,20 @@ func (z *DeploymentState) Msgsize() (s int) {
 func (z *DesiredTransition) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(6)
-	var zb0001Mask uint8 /* 6 bits */
+	zb0001Len := uint32(8)
+	var zb0001Mask uint8 /* 8 bits */
 	_ = zb0001Mask
 	if z.Rebalance == nil {
 		zb0001Len--
 		zb0001Mask |= 0x20
+	}
+	if z.Handover == nil {
+		zb0001Len--
+		zb0001Mask |= 0x40
+	}
+	if z.Pull == nil {
+		zb0001Len--
+		zb0001Mask |= 0x80
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -9962,6 +9985,54 @@ func (z *DesiredTransition) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendNil(o)
 			} else {
 				o = msgp.AppendBool(o, *z.Rebalance)
+			}
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "Handover"
+			o = append(o, 0xa8, 0x48, 0x61, 0x6e, 0x64, 0x6f, 0x76, 0x65, 0x72)
+			if z.Handover == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o = msgp.AppendBool(o, *z.Handover)
+			}
+		}
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "Pull"
+			o = append(o, 0xa4, 0x50, 0x75, 0x6c, 0x6c)
+			if z.Pull == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				// check for omitted fields
+				zb0002Len := uint32(3)
+				var zb0002Mask uint8 /* 3 bits */
+				_ = zb0002Mask
+				if z.Pull.Done == false {
+					zb0002Len--
+					zb0002Mask |= 0x2
+				}
+				if z.Pull.Error == "" {
+					zb0002Len--
+					zb0002Mask |= 0x4
+				}
+				// variable map header, size zb0002Len
+				o = append(o, 0x80|uint8(zb0002Len))
+
+				// skip if no fields are to be emitted
+				if zb0002Len != 0 {
+					// string "NodeID"
+					o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+					o = msgp.AppendString(o, z.Pull.NodeID)
+					if (zb0002Mask & 0x2) == 0 { // if not omitted
+						// string "Done"
+						o = append(o, 0xa4, 0x44, 0x6f, 0x6e, 0x65)
+						o = msgp.AppendBool(o, z.Pull.Done)
+					}
+					if (zb0002Mask & 0x4) == 0 { // if not omitted
+						// string "Error"
+						o = append(o, 0xa5, 0x45, 0x72, 0x72, 0x6f, 0x72)
+						o = msgp.AppendString(o, z.Pull.Error)
+					}
+				}
 			}
 		}
 	}
@@ -10088,6 +10159,75 @@ func (z *DesiredTransition) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Handover":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Handover = nil
+			} else {
+				if z.Handover == nil {
+					z.Handover = new(bool)
+				}
+				*z.Handover, bts, err = msgp.ReadBoolBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Handover")
+					return
+				}
+			}
+		case "Pull":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Pull = nil
+			} else {
+				if z.Pull == nil {
+					z.Pull = new(MovePull)
+				}
+				var zb0002 uint32
+				zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Pull")
+					return
+				}
+				for zb0002 > 0 {
+					zb0002--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Pull")
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "NodeID":
+						z.Pull.NodeID, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Pull", "NodeID")
+							return
+						}
+					case "Done":
+						z.Pull.Done, bts, err = msgp.ReadBoolBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Pull", "Done")
+							return
+						}
+					case "Error":
+						z.Pull.Error, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Pull", "Error")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Pull")
+							return
+						}
+					}
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -10137,6 +10277,18 @@ func (z *DesiredTransition) Msgsize() (s int) {
 		s += msgp.NilSize
 	} else {
 		s += msgp.BoolSize
+	}
+	s += 9
+	if z.Handover == nil {
+		s += msgp.NilSize
+	} else {
+		s += msgp.BoolSize
+	}
+	s += 5
+	if z.Pull == nil {
+		s += msgp.NilSize
+	} else {
+		s += 1 + 7 + msgp.StringPrefixSize + len(z.Pull.NodeID) + 5 + msgp.BoolSize + 6 + msgp.StringPrefixSize + len(z.Pull.Error)
 	}
 	return
 }
@@ -16215,6 +16367,97 @@ func (z *MigrateStrategy) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *MigrateStrategy) Msgsize() (s int) {
 	s = 1 + 12 + msgp.IntSize + 12 + msgp.StringPrefixSize + len(z.HealthCheck) + 15 + msgp.DurationSize + 16 + msgp.DurationSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z MovePull) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.Done == false {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	if z.Error == "" {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "NodeID"
+		o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+		o = msgp.AppendString(o, z.NodeID)
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Done"
+			o = append(o, 0xa4, 0x44, 0x6f, 0x6e, 0x65)
+			o = msgp.AppendBool(o, z.Done)
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Error"
+			o = append(o, 0xa5, 0x45, 0x72, 0x72, 0x6f, 0x72)
+			o = msgp.AppendString(o, z.Error)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *MovePull) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "NodeID":
+			z.NodeID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeID")
+				return
+			}
+		case "Done":
+			z.Done, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Done")
+				return
+			}
+		case "Error":
+			z.Error, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Error")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z MovePull) Msgsize() (s int) {
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.NodeID) + 5 + msgp.BoolSize + 6 + msgp.StringPrefixSize + len(z.Error)
 	return
 }
 
@@ -22668,12 +22911,16 @@ func (z *PlanResult) Msgsize() (s int) {
 func (z *PlanStop) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(8)
-	var zb0001Mask uint8 /* 8 bits */
+	zb0001Len := uint32(9)
+	var zb0001Mask uint16 /* 9 bits */
 	_ = zb0001Mask
 	if z.Since == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x80
+	}
+	if z.PullOn == "" {
+		zb0001Len--
+		zb0001Mask |= 0x100
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -22705,6 +22952,11 @@ func (z *PlanStop) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Since"
 			o = append(o, 0xa5, 0x53, 0x69, 0x6e, 0x63, 0x65)
 			o = msgp.AppendInt64(o, z.Since)
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "PullOn"
+			o = append(o, 0xa6, 0x50, 0x75, 0x6c, 0x6c, 0x4f, 0x6e)
+			o = msgp.AppendString(o, z.PullOn)
 		}
 	}
 	return
@@ -22776,6 +23028,12 @@ func (z *PlanStop) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Since")
 				return
 			}
+		case "PullOn":
+			z.PullOn, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PullOn")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -22790,7 +23048,7 @@ func (z *PlanStop) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *PlanStop) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 12 + msgp.StringPrefixSize + len(z.Description) + 13 + msgp.StringPrefixSize + len(z.ClientStatus) + 15 + msgp.StringPrefixSize + len(z.FollowupEvalID) + 15 + msgp.StringPrefixSize + len(z.NextAllocation) + 12 + msgp.StringPrefixSize + len(z.PreemptedBy) + 12 + msgp.BoolSize + 6 + msgp.Int64Size
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 12 + msgp.StringPrefixSize + len(z.Description) + 13 + msgp.StringPrefixSize + len(z.ClientStatus) + 15 + msgp.StringPrefixSize + len(z.FollowupEvalID) + 15 + msgp.StringPrefixSize + len(z.NextAllocation) + 12 + msgp.StringPrefixSize + len(z.PreemptedBy) + 12 + msgp.BoolSize + 6 + msgp.Int64Size + 7 + msgp.StringPrefixSize + len(z.PullOn)
 	return
 }
 

@@ -248,6 +248,8 @@ func (p *Plan) FeatureLevel() feature.Level {
 	switch {
 	case p == nil:
 		return feature.Base
+	case slices.ContainsFunc(p.Stops, func(s *PlanStop) bool { return s != nil && s.PullOn != "" }):
+		return feature.Stacks
 	case slices.ContainsFunc(p.Groups, func(g *PlanGroup) bool { return g != nil && g.Like != "" }):
 		return feature.SystemDeployments
 	case p.MarksUnknown():
@@ -283,7 +285,10 @@ func (c *SchedulerConfiguration) FeatureLevel() feature.Level {
 
 // FeatureLevel returns the lowest feature level that supports the transition.
 func (t *DesiredTransition) FeatureLevel() feature.Level {
-	if t.Rebalance != nil {
+	switch {
+	case t.Handover != nil || t.Pull != nil:
+		return feature.Stacks
+	case t.Rebalance != nil:
 		return feature.Rebalancing
 	}
 	return feature.Base

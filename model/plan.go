@@ -66,9 +66,11 @@ type PlanStop struct {
 	FollowupEvalID string
 	NextAllocation string
 	PreemptedBy    string // id of the placement that preempts it, or ""
-	// KeepDesired leaves DesiredStatus unchanged, so that the stop only records FollowupEvalID or a client status.
+	// KeepDesired leaves DesiredStatus unchanged, so that the stop only records FollowupEvalID, PullOn or a client status.
 	KeepDesired bool
 	Since       int64 `msg:",omitempty"` // for status unknown: the allocation's UnknownSince
+	// PullOn, with KeepDesired, is the node that has to pull the allocation's images before it moves there.
+	PullOn string `msg:",omitempty"`
 }
 
 // Empty reports whether applying the plan would change no allocation.

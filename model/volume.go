@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -140,6 +141,9 @@ func (c *VolumeClaim) Excludes(o *VolumeClaim) bool {
 
 // DiskSource is an earlier allocation that may have the sticky disk of an instance.
 type DiskSource struct{ AllocID, NodeID, NodeName string }
+
+// DiskRetention is how long the sticky disk of an ended allocation waits for the instance's next one, which may be delayed.
+const DiskRetention = 24 * time.Hour
 
 // KeepsDisk reports whether a replacement gets its predecessor's files. Migrate implies sticky.
 func (g *TaskGroup) KeepsDisk() bool {

@@ -180,7 +180,8 @@ const (
 	// servers have no tables for these, would lead apps to a replica, and would serve such routes to everybody.
 	Postgres Level = 55
 	// Stacks allows image_check, on_success, and ports of one protocol or address family: older servers would drop them.
-	// It also takes the volume of a deleted Kubernetes claim to the trash, and lets an instance that moves wait for its successor.
+	// It also takes the volume of a deleted Kubernetes claim to the trash, lets an instance that moves or restarts wait for its
+	// successor or its images, and renews the texts of alerts.
 	Stacks Level = 56
 )
 

@@ -29,6 +29,7 @@ const (
 	Stopped    = "stopped"    // it was told to end
 	Lost       = "lost"       // its node is gone
 	Restarting = "restarting" // it failed, and its node starts it again
+	Starting   = "starting"   // its tasks run, but it does not serve yet
 	Idle       = "idle"       // scaled to zero until a request arrives
 )
 
@@ -306,7 +307,7 @@ func allCompleted(job *model.Job, allocs []*model.AllocListStub) bool {
 
 // mayBeTroubled reports whether an allocation may have a problem that affects its job's status.
 func mayBeTroubled(a *model.AllocListStub) bool {
-	if a.FailingCheck != "" || a.ClientStatus != model.ClientRunning && a.ClientStatus != model.ClientComplete {
+	if a.FailingCheck != "" || a.Starting != "" || a.ClientStatus != model.ClientRunning && a.ClientStatus != model.ClientComplete {
 		return true
 	}
 	for _, st := range a.TaskStates {
@@ -317,9 +318,10 @@ func mayBeTroubled(a *model.AllocListStub) bool {
 	return false
 }
 
-// runningStanding returns the user-facing status of a running job, noting any failing checks, outdated templates or missing volumes.
+// runningStanding returns the user-facing status of a running job, noting any missing volumes, failing checks, outdated templates,
+// or instances that do not serve yet.
 func runningStanding(job *model.Job, allocs []*model.AllocListStub, s Standing) Standing {
-	var waiting, unhealthy, outdated []string // a cause for each instance
+	var waiting, unhealthy, outdated, starting []string // a cause for each instance
 	total := 0
 	for _, a := range Newest(allocs) {
 		if !Wanted(job, a) || !Live(a) || a.DesiredStatus != model.DesiredRun {
@@ -331,6 +333,9 @@ func runningStanding(job *model.Job, allocs []*model.AllocListStub, s Standing) 
 		}
 		if a.FailingCheck != "" {
 			unhealthy = append(unhealthy, a.FailingCheck)
+		}
+		if a.Starting != "" {
+			starting = append(starting, a.Starting)
 		}
 		for _, task := range seq.SortedKeys(a.TaskStates) {
 			if state := a.TaskStates[task]; state != nil && state.TemplateProblem != "" {
@@ -346,6 +351,8 @@ func runningStanding(job *model.Job, allocs []*model.AllocListStub, s Standing) 
 		return Standing{fmt.Sprintf("%s (%d of %d unhealthy)", s.Word, len(unhealthy), total), unhealthy[0]}
 	case len(outdated) > 0:
 		return Standing{fmt.Sprintf("%s (%d of %d with old values)", s.Word, len(outdated), total), outdated[0]}
+	case len(starting) > 0:
+		return Standing{fmt.Sprintf("%s (%d of %d %s)", s.Word, len(starting), total, Starting), starting[0]}
 	}
 	return s
 }

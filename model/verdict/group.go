@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"math"
+	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/internal/seq"
@@ -34,6 +36,16 @@ func Wanted(job *model.Job, g *model.TaskGroup) int {
 
 // Job says why a service job lacks an instance at a level, not counting those on one node. Other jobs lack none.
 func Job(s Jobs, job *model.Job, level Level, exceptNode string, now time.Time) Finding {
+	return ofGroups(s, job, math.MaxInt, level, exceptNode, now)
+}
+
+// Outage says why a group of a service job has no instance at all that serves.
+func Outage(s Jobs, job *model.Job, now time.Time) Finding {
+	return ofGroups(s, job, 1, Passing, "", now)
+}
+
+// ofGroups asks each group for its wanted instances, or for enough if that is fewer.
+func ofGroups(s Jobs, job *model.Job, enough int, level Level, exceptNode string, now time.Time) Finding {
 	if job.Type != model.JobTypeService {
 		return Finding{}
 	}
@@ -41,7 +53,7 @@ func Job(s Jobs, job *model.Job, level Level, exceptNode string, now time.Time) 
 		counts := func(a *model.Allocation) bool {
 			return a.TaskGroup == g.Name && a.NodeID != exceptNode && s.MayServe(a)
 		}
-		if f := lacks(s, job, Wanted(job, g), level, now, counts); f.Code != "" {
+		if f := lacks(s, job, min(enough, Wanted(job, g)), level, now, counts); f.Code != "" {
 			return f
 		}
 	}
@@ -86,9 +98,16 @@ func Replacement(s Jobs, old *model.Allocation, now time.Time) Finding {
 	return lacks(s, job, 1, Passing, now, func(a *model.Allocation) bool { return a.Name == old.Name && a.ID != old.ID })
 }
 
+// Releases is the part of the state that Returns needs.
+type Releases interface {
+	Jobs
+	WatchedReleases() iter.Seq[*apps.Record]
+}
+
 // Returns reports whether an instance that withdraws a service is being replaced or restarted, so that requests may wait for
-// the next one. A node withdraws services before it stops a task, so one whose tasks have already ended has crashed.
-func Returns(s Jobs, withdrawn *model.ServiceRegistration) bool {
+// the next one. A node withdraws services before it stops a task, so one whose tasks have already ended has crashed. That counts
+// only while a release is watched, because the earlier one then comes back.
+func Returns(s Releases, withdrawn *model.ServiceRegistration) bool {
 	a, job := s.Alloc(withdrawn.AllocID), s.Job(withdrawn.Namespace, withdrawn.JobID)
 	if a == nil || job == nil {
 		return false
@@ -97,7 +116,10 @@ func Returns(s Jobs, withdrawn *model.ServiceRegistration) bool {
 	if g == nil || Wanted(job, g) == 0 {
 		return false
 	}
-	return a.ServerTerminal() || Reported(a).Reaches(Started)
+	watchesJob := func(r *apps.Record) bool {
+		return r.Namespace == job.Namespace && r.Work != nil && slices.Contains(r.Work.Watched, job.ID)
+	}
+	return a.ServerTerminal() || Reported(a).Reaches(Started) || seq.Any(s.WatchedReleases(), watchesJob)
 }
 
 // lacks says why fewer than want of some instances have a level. It blames the newest allocation that falls short.

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
@@ -24,6 +25,20 @@ func TestReturns(t *testing.T) {
 		withdrawn := &model.ServiceRegistration{Namespace: job.Namespace, JobID: job.ID, AllocID: a.ID}
 		if got := verdict.Returns(storeOf(job, a).Snapshot(), withdrawn); got != c.want {
 			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
+
+func TestReturnsAfterACrashOfAWatchedRelease(t *testing.T) {
+	for watched, want := range map[string]bool{"web": true, "worker": false} {
+		job := newService("web")
+		a := newInstance(job, "a", "n")
+		a.TaskStates["t"].State = model.TaskPending
+		release := &apps.Record{Release: apps.Release{Namespace: job.Namespace, App: "web", Number: 2}, Work: &apps.Work{Watched: []string{watched}}}
+		release.WatchedUntil, release.Bytes = ago(0), 1
+		withdrawn := &model.ServiceRegistration{Namespace: job.Namespace, JobID: job.ID, AllocID: a.ID}
+		if got := verdict.Returns(storeOf(job, a, release).Snapshot(), withdrawn); got != want {
+			t.Errorf("while %s is watched: got %v", watched, got)
 		}
 	}
 }

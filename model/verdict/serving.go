@@ -14,7 +14,7 @@ import (
 // Level says how far an instance has come. Each level includes those before it.
 type Level uint8
 
-// The levels of Serving.
+// The levels of Serving. Whether visitors can reach the instances is asked of their job: see Reach.
 const (
 	Absent    Level = iota // it has ended, is told to stop, or its node is down
 	Placed                 // it has a node
@@ -75,6 +75,15 @@ func Reported(a *model.Allocation) Serving {
 		return Serving{Code: Ended, alloc: a}
 	}
 	return ofTasks(a)
+}
+
+// Stub returns an allocation as lists show it, with what its status needs of the verdict.
+func Stub(a *model.Allocation, resources, taskStates bool) *model.AllocListStub {
+	stub := a.Stub(resources, taskStates)
+	if s := Reported(a); s.Reaches(Started) && !s.Fails() {
+		stub.Starting = s.Cause()
+	}
+	return stub
 }
 
 // Instance judges an instance, which is steady as its update block defines it.

@@ -8,6 +8,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/apps/overview"
 	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -94,16 +95,25 @@ func TestAllAgreeOnWhatServes(t *testing.T) {
 			if f := verdict.Job(snap, job, verdict.Passing, "", now); serves != (f.Code == "") {
 				t.Errorf("node lost finds %q", f)
 			}
+			if f := verdict.Outage(snap, job, now); serves != (f.Code == "") {
+				t.Errorf("app status -check finds %q", f)
+			}
 			if f := verdict.Replacement(snap, old, now); serves != (f.Code == "") {
 				t.Errorf("a drain finds %q", f)
 			}
-			status := standing.OfJob(job, []*model.AllocListStub{standing.Stub(i.Allocation)})
-			if strings.Contains(status.Word, "unhealthy") != (got.Code == verdict.CheckFails) {
-				t.Errorf("the job's status is %s", status)
-			}
-			// The scheduler reads only reports. It learns of a lost node when it marks the instances.
+			// Statuses and the scheduler read only reports. They learn of a lost node when its instances are marked.
 			if got.Code == verdict.Unregistered || i.node.Status == model.NodeStatusDown {
 				return
+			}
+			if got.Code == verdict.NotStarted {
+				job.Status = model.JobStatusPending
+			}
+			row := standing.NewJobRow(job, []*model.AllocListStub{verdict.Stub(i.Allocation, false, true)}, nil, nil)
+			if serves != (row.Standing.Word == "running") || strings.Contains(row.Standing.Word, "unhealthy") != (got.Code == verdict.CheckFails) {
+				t.Errorf("the job's status is %s", row.Standing)
+			}
+			if status := (overview.Facts{Jobs: []standing.JobRow{row}}).Standing(); serves != (status.Word == "running") {
+				t.Errorf("the app's status is %s", status)
 			}
 			if waits := readiness.WaitingGroups(&fleet.Basis{Snapshot: snap}, dependentOn(job), now); got.Reaches(verdict.Steady) != (waits == nil) {
 				t.Errorf("a dependent waits for %+v", waits["g"])

@@ -15,10 +15,6 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// diskWait is how long the sticky ephemeral disk of an ended allocation is kept while this node knows of no replacement. One
-// may still need the disk: it may be delayed, or placed on another node.
-const diskWait = 24 * time.Hour
-
 // inheritDisk takes over the sticky disk of the allocation that this one replaces. It runs before the allocation's
 // directory is built.
 func (p *startPlan) inheritDisk(ctx context.Context) error {
@@ -109,7 +105,7 @@ func (s *Set) diskHeirs() map[string]bool {
 
 // awaited reports whether an ended allocation's disk must be kept for a replacement.
 func (r *Runner) awaited(hasHeir bool) bool {
-	return (hasHeir || groupOf(r.Assigned()).KeepsDisk() && time.Since(r.EndedAt()) < diskWait) && volume.HasDisk(r.dir.Path())
+	return (hasHeir || groupOf(r.Assigned()).KeepsDisk() && time.Since(r.EndedAt()) < model.DiskRetention) && volume.HasDisk(r.dir.Path())
 }
 
 // writesAfter reports whether allocation a must wait for the stopping allocation b to end before writing to a volume.

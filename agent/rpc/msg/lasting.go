@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // This file implements rpc.Lasting.
@@ -57,7 +58,7 @@ func (r *BuildStartRequest) Lasting() string {
 // Lasting implements rpc.Lasting. A rollback or the trash brings back what a release changes.
 func (r *ObjectsWriteRequest) Lasting() string {
 	foreign := func(job JobRegisterRequest) bool {
-		return job.Job == nil || job.Job.Namespace != r.Release.Namespace || apps.NameOf(job.Job) != r.Release.App || job.Job.Meta[apps.MetaDatabase] != ""
+		return job.Job == nil || job.Job.Namespace != r.Release.Namespace || apps.NameOf(job.Job) != r.Release.App || verdict.IsDatabase(job.Job)
 	}
 	switch {
 	case r.DryRun:

@@ -58,6 +58,8 @@ type Status struct {
 	DatabaseStandings map[string]standing.Standing
 	// Regions is empty for an app that only this region has. All else describes this region.
 	Regions []string
+	// Outage says why one of its processes or databases has no instance that serves, also if that is only for the moment.
+	Outage string `json:",omitempty"`
 	// PreviewOf is set for a preview, and is the namespace of the app itself.
 	PreviewOf string `json:",omitempty"`
 }

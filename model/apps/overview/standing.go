@@ -29,7 +29,8 @@ var (
 	troubles = []string{standing.Failed, standing.Lost, standing.Restarting, model.ClientUnknown, Waiting, Degraded}
 	// An app has the first of these words that one of its processes has.
 	precedence = slices.Concat(troubles, []string{
-		Canary, Releasing, model.JobStatusPending, model.JobStatusRunning, standing.Idle, Scheduled, OnDemand, standing.Stopped, standing.Complete,
+		Canary, Releasing, model.JobStatusPending, standing.Starting, model.JobStatusRunning,
+		standing.Idle, Scheduled, OnDemand, standing.Stopped, standing.Complete,
 	})
 )
 
@@ -40,6 +41,7 @@ func Troubled(s standing.Standing) bool { return slices.Contains(troubles, s.Wor
 func OfJob(job standing.JobRow) standing.Standing {
 	word, remark, _ := strings.Cut(strings.TrimSuffix(job.Standing.Word, ")"), " (")
 	s := standing.Standing{Word: word, Cause: job.Standing.Cause}
+	starts := strings.HasSuffix(remark, standing.Starting)
 	switch {
 	case job.Unplaced > 0 && !Troubled(s):
 		s = standing.Standing{Word: Waiting, Cause: fmt.Sprintf("no node can run %d of its %d instances", job.Unplaced, job.Wanted)}
@@ -49,13 +51,15 @@ func OfJob(job standing.JobRow) standing.Standing {
 		if job.Running > 0 {
 			s.Word = Degraded
 		}
-	case remark != "":
+	case remark != "" && !starts:
 		s = standing.Standing{Word: Degraded, Cause: standing.Standing{Word: remark, Cause: s.Cause}.String()}
 	case word != model.JobStatusRunning:
 	case job.Deployment != nil && job.Deployment.AwaitsPromotion:
 		s = standing.Standing{Word: Canary, Cause: "its new instances wait to be promoted"}
 	case job.Deployment != nil:
 		s.Word = Releasing
+	case starts:
+		s.Word = standing.Starting
 	case job.Periodic:
 		s.Word = Scheduled
 	case job.Parameterized:
@@ -67,7 +71,7 @@ func OfJob(job standing.JobRow) standing.Standing {
 // Facts decide an app's status. Any of them may be missing.
 type Facts struct {
 	Jobs, Databases []standing.JobRow
-	// Obstacle says why the jobs cannot get into a database, or what is wrong with a volume.
+	// Obstacle says why the jobs cannot get into a database, what is wrong with a volume, or why visitors cannot reach them.
 	Obstacle string
 	// Release and Build are the newest ones.
 	Release    *apps.Release
@@ -110,7 +114,7 @@ func (f Facts) ofProcesses() (worst standing.Standing) {
 		return standing.Standing{Word: Degraded, Cause: worst.Cause}
 	}
 	for _, database := range f.Databases {
-		if s := OfJob(database); Troubled(s) || database.Stop {
+		if s := OfJob(database); Troubled(s) || database.Stop || s.Word == standing.Starting {
 			return standing.Standing{Word: Degraded, Cause: fmt.Sprintf("its database %s: %s", database.ID, s)}
 		}
 	}
