@@ -5,6 +5,7 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/claims"
+	"github.com/steppe-project/steppe/model/verdict"
 	"github.com/steppe-project/steppe/sched/explain"
 	"github.com/steppe-project/steppe/sched/place"
 	"github.com/steppe-project/steppe/sched/reconcile"
@@ -67,9 +68,12 @@ func (p *process) placeAnywhere(g *reconcile.Group, a *ask, out *model.PlanGroup
 			continue
 		}
 		if want.Stop != nil && p.budgets.Protects(want.Previous) {
-			if !want.OnlyIfBetter { // an optional move is simply skipped
+			if !want.Optional {
 				kept++
 			}
+			continue
+		}
+		if p.isMove(want) && want.Previous.AwaitedPull() != nil {
 			continue
 		}
 		if want.FreesPrevious {
@@ -78,25 +82,31 @@ func (p *process) placeAnywhere(g *reconcile.Group, a *ask, out *model.PlanGroup
 		if s.SetInstance(want.Index) && yield != nil {
 			yield.Forget()
 		}
+		if p.isMove(want) && want.Previous.DesiredTransition.Pull != nil {
+			want.Prefer = want.Previous.DesiredTransition.Pull.NodeID
+		}
 		if want.Prefer == "" && want.Previous != nil && (a.Group.KeepsDisk() || slices.ContainsFunc(want.Previous.Volumes, writesLocally)) {
 			want.Prefer, want.Avoid = want.Previous.NodeID, nil // prefer the node that has its data, even if it failed there
 		}
 		choice := p.chooseNode(s, want)
 		victims := []place.Victim(nil)
-		if choice == nil && yield != nil && !want.StopFirst && !want.OnlyIfBetter {
+		if choice == nil && yield != nil && !want.StopFirst && !want.Optional {
 			choice, victims = s.Preempt(yield)
 		}
 		want.StartFirst = want.StartFirst && !a.LimitsAcrossNodes()
-		if want.FreesPrevious && (choice == nil || want.KeepsPrevious || want.StartFirst) {
+		pullsFirst := choice != nil && p.pullsFirst(want, a.Group, choice.NodeID)
+		if want.FreesPrevious && (choice == nil || want.KeepsPrevious || want.StartFirst || pullsFirst) {
 			s.Restore(want.Previous)
 		}
 		switch {
+		case pullsFirst:
+			p.plan.Stops = append(p.plan.Stops, &model.PlanStop{ID: want.Previous.ID, KeepDesired: true, PullOn: choice.NodeID})
 		case choice != nil:
 			p.addPlacement(want, choice, victims, out)
 			if want.SpareAfter > 0 {
 				p.sparesUsed[g.Group.Name]++
 			}
-		case want.SpareAfter > 0 || want.OnlyIfBetter: // the old instance keeps running, so this is not reported as a failure
+		case want.SpareAfter > 0 || want.Optional: // the old instance keeps running, so this is not reported as a failure
 		default:
 			failures++
 			if failures == 1 {
@@ -112,6 +122,23 @@ func (p *process) placeAnywhere(g *reconcile.Group, a *ask, out *model.PlanGroup
 	}
 	p.recordUnplaced(g.Group.Name, a, s.Checker, failures, explain.Remedies)
 	p.blockedByBudget(g.Group.Name, kept)
+}
+
+// isMove reports whether a placement takes over from an instance that runs on until then, and that may wait for a pull.
+func (p *process) isMove(want *reconcile.Place) bool {
+	migrates := want.Stop != nil && want.Stop.Description == reconcile.DescMigrating && want.Previous.Migrating()
+	return migrates && p.env.Pulls && p.env.HandsOver
+}
+
+// pullsFirst reports whether a move waits until its destination has the images, because it stops an instance that works. The images
+// of a newer version are the business of its deployment.
+func (p *process) pullsFirst(want *reconcile.Place, g *model.TaskGroup, nodeID string) bool {
+	old := want.Previous
+	if !p.isMove(want) || want.StartFirst || old.DesiredTransition.Pull != nil || old.NodeID == nodeID {
+		return false
+	}
+	sameVersion := want.OldVersion || old.JobVersion == p.job.Version
+	return sameVersion && len(reconcile.PulledTasks(g)) > 0 && verdict.Reported(old).Reaches(verdict.Started)
 }
 
 func writesLocally(c *model.VolumeClaim) bool { return !c.ReadOnly && !c.IsCSI() }

@@ -292,8 +292,9 @@ const (
 	waits   = "waits until others of its group are healthy elsewhere"
 	looks   = "leaves when it has a place elsewhere"
 	bound   = "cannot leave its volume, and is stopped at the deadline: -move-volumes would take the volume along"
-	paired  = "stops once the database's other server is the primary"
+	paired  = "stops once the database's other server is the primary; a switch interrupts connections for some seconds"
 	yields  = "leaves when its successor serves"
+	pulls   = "leaves when its image has arrived elsewhere"
 	follows = "leaves when its volume has moved"
 	spare   = ", and its disruption_budget can spare it"
 	stops   = "is being stopped"
@@ -318,6 +319,10 @@ func (w *drainWatch) state(a *model.Allocation) string {
 			return follows
 		}
 		return bound
+	case a.AwaitedPull() != nil && a.AwaitedPull().Error != "":
+		return "stays, because its image cannot be pulled: " + base.Clean(a.AwaitedPull().Error)
+	case a.AwaitedPull() != nil:
+		return pulls
 	case a.Migrating() && a.MovesStartFirst(a.Job) && verdict.Reported(a).Reaches(verdict.Passing):
 		return yields
 	case a.Migrating() && budgeted:

@@ -18,6 +18,7 @@ type slot struct {
 	failed       *model.Allocation // ended by itself, and has not been replaced yet
 	gone         *model.Allocation // lost or migrated, and needs a replacement
 	disconnected *model.Allocation // status unknown: its node is down, but may come back
+	stopped      *model.Allocation // was stopped on purpose, and has left its sticky disk for the next one
 }
 
 // group reconciles a group of a service or batch job.
@@ -27,6 +28,8 @@ func (r *reconciler) group(g *model.TaskGroup, allocs []*model.Allocation) *Grou
 	slots, canaries := make([]slot, max(0, g.Count)), make([]slot, roll.desiredCanaries())
 	for _, a := range allocs {
 		switch {
+		case a.Index() >= len(slots) && roll.keepsSurplus(a):
+			out.Ignored++
 		case !a.IsCanary() || !r.in.Deploys:
 			r.classify(out, slots, a)
 		case roll.awaitsPromotion() && a.DeploymentID == r.deployment.ID:
@@ -124,10 +127,7 @@ func (r *reconciler) reconcileSlot(out *Group, roll *rollout, i int, s *slot) {
 	case s.migrating != nil:
 		roll.moves++
 		out.Counts.Migrate++
-		out.Places = append(out.Places, Place{
-			Index: i, Previous: s.migrating, OldVersion: roll.keepsOldVersion(s.migrating), Stop: &Stop{Alloc: s.migrating, Description: DescMigrating},
-			OnlyIfBetter: r.moveIsOptional(s.migrating), FreesPrevious: true, StartFirst: r.startsFirst(s.migrating),
-		})
+		out.Places = append(out.Places, roll.successorOf(s.migrating))
 	case s.failed != nil:
 		r.replaceFailed(out, roll, i, s.failed)
 	case s.gone != nil:
@@ -142,7 +142,7 @@ func (r *reconciler) reconcileSlot(out *Group, roll *rollout, i int, s *slot) {
 	case s.disconnected != nil:
 		r.reconcileDisconnected(out, roll, i, s.disconnected)
 	case roll.placesNewVersion():
-		out.Places = append(out.Places, Place{Index: i})
+		out.Places = append(out.Places, Place{Index: i, Previous: s.stopped})
 	case roll.template != nil && (out.Group.Autoscaled() || i < groupOf(roll.template, out.Group).Count): // use the same version as the other instances
 		out.Places = append(out.Places, Place{Index: i, OldVersion: true, Template: roll.template})
 	}
@@ -200,6 +200,8 @@ func (r *reconciler) classify(out *Group, slots []slot, a *model.Allocation) {
 		r.end(a, "")
 		if wanted && a.NextAllocation == "" && NeedsReplacement(a) {
 			slots[i].gone = a
+		} else if wanted && LeavesDisk(a, r.in.Job) {
+			slots[i].stopped = a
 		}
 	case a.ClientStatus == model.ClientComplete && r.batch:
 		if wanted && !r.outdated(a) {
@@ -230,7 +232,7 @@ func (r *reconciler) classify(out *Group, slots []slot, a *model.Allocation) {
 	case !wanted:
 		r.end(a, DescNotNeeded)
 		out.Counts.Stop++
-	case r.moveIsOptional(a) && !r.current(a): // update it before rebalancing it
+	case r.moveIsOptional(a) && !r.current(a): // update it before moving it
 		r.occupy(out, &slots[i], a)
 	case moving(a) && r.staysUntilReplaced(a):
 		if s := &slots[i]; s.migrating != nil {
@@ -280,6 +282,12 @@ func NeedsReplacement(a *model.Allocation) bool {
 		return true
 	}
 	return false
+}
+
+// LeavesDisk reports whether an ended allocation has a sticky disk that the instance's next allocation takes over. job may be nil.
+func LeavesDisk(a *model.Allocation, job *model.Job) bool {
+	sameJob := job != nil && a.Job != nil && a.Job.CreateIndex == job.CreateIndex
+	return sameJob && a.NextAllocation == "" && !a.IsCanary() && Find(job, a.TaskGroup).KeepsDisk()
 }
 
 // occupy records an allocation as the live one for its instance. If there already is one, the better of the two is kept and the

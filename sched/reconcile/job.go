@@ -38,8 +38,8 @@ func Job(in Input) *Output {
 	}
 	r.batch = in.Job.Type == model.JobTypeBatch || in.Job.Type == model.JobTypeSysbatch
 	byGroup := r.byGroup()
-	r.endGroups(byGroup, DescNotNeeded, func(group string) bool { return Find(in.Job, group) == nil })
 	r.deploy(byGroup)
+	r.endGroups(byGroup, DescNotNeeded, func(group string) bool { return Find(in.Job, group) == nil })
 	system := in.Job.Type == model.JobTypeSystem || in.Job.Type == model.JobTypeSysbatch
 	for _, g := range in.Job.TaskGroups {
 		allocs := byGroup[g.Name]
@@ -94,7 +94,7 @@ func (r *reconciler) endGroups(byGroup map[string][]*model.Allocation, descripti
 	}
 	for _, a := range r.in.Allocs {
 		switch {
-		case !unwanted(a.TaskGroup):
+		case !unwanted(a.TaskGroup) || r.outlastsItsGroup(a):
 		case a.ClientTerminal() && !a.ServerTerminal() && description == DescStopped:
 			r.stop(Stop{Alloc: a, Description: description})
 		case !slices.Contains(inOrder, a.TaskGroup):
@@ -194,20 +194,19 @@ func (r *reconciler) outdated(a *model.Allocation) bool {
 }
 
 // staysUntilReplaced reports whether an allocation that is marked for migration keeps running until its replacement
-// can be placed. That is so during a drain whose deadline has not passed, and for rebalancing.
+// can be placed. That is so during a drain whose deadline has not passed, and for an optional move.
 func (r *reconciler) staysUntilReplaced(a *model.Allocation) bool {
 	n := r.in.Node(a.NodeID)
 	if n != nil && n.DrainStrategy != nil {
 		return !n.DrainStrategy.Forced(r.in.Now)
 	}
-	return n != nil && a.Rebalancing()
+	return r.moveIsOptional(a)
 }
 
-// moveIsOptional reports whether an allocation should only move if a better node exists: it is being rebalanced,
-// and its node is not draining.
+// moveIsOptional reports whether an allocation may as well stay: it is being rebalanced or restarted, and its node is not draining.
 func (r *reconciler) moveIsOptional(a *model.Allocation) bool {
 	n := r.in.Node(a.NodeID)
-	return a.Rebalancing() && n != nil && n.DrainStrategy == nil
+	return (a.Rebalancing() || a.HandingOver()) && n != nil && n.DrainStrategy == nil
 }
 
 // moving reports whether an operator asked for a live allocation to be replaced. ForceReschedule is not checked,

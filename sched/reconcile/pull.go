@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -13,8 +14,8 @@ import (
 const maxPullNodes = 32
 
 // NewImages lists the tasks of a group whose image may differ from the one that an allocation runs.
-// An image that a task loads from its own files is not pulled. Nodes may refuse an image that they have run before if the namespace
-// has rules on containers (checked) or the task a user namespace, so it then counts as new.
+// Nodes may refuse an image that they have run before if the namespace has rules on containers (checked) or the task a user
+// namespace, so it then counts as new.
 func NewImages(g *model.TaskGroup, a *model.Allocation, checked bool) []*model.Task {
 	had := map[string]string{}
 	if old := Find(a.Job, a.TaskGroup); old != nil {
@@ -22,14 +23,18 @@ func NewImages(g *model.TaskGroup, a *model.Allocation, checked bool) []*model.T
 			had[t.Name], _ = t.Config["image"].(string)
 		}
 	}
-	var out []*model.Task
-	for _, t := range g.Tasks {
+	return slices.DeleteFunc(PulledTasks(g), func(t *model.Task) bool {
 		image, _ := t.Config["image"].(string)
-		if image != "" && t.Config["load"] == nil && (checked || tenancy.AsksUserNamespace(t) || image != had[t.Name] || strings.Contains(image, "${")) {
-			out = append(out, t)
-		}
-	}
-	return out
+		return !checked && !tenancy.AsksUserNamespace(t) && image == had[t.Name] && !strings.Contains(image, "${")
+	})
+}
+
+// PulledTasks lists the tasks of a group whose image a node has to pull. An image that a task loads from its own files is not pulled.
+func PulledTasks(g *model.TaskGroup) []*model.Task {
+	return seq.Select(g.Tasks, func(t *model.Task) bool {
+		image, _ := t.Config["image"].(string)
+		return image != "" && t.Config["load"] == nil
+	})
 }
 
 // pullNodes returns the nodes that pre-pull a group's new images before its update begins: those of the running

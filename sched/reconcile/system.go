@@ -10,7 +10,9 @@ import (
 type nodeSlot struct {
 	live *model.Allocation
 	prev *model.Allocation // ended, to be replaced
-	skip bool              // do not place here: the last one completed, stays failed, or is disconnected
+	// stopped was stopped on purpose, and has left its sticky disk for the next one.
+	stopped *model.Allocation
+	skip    bool // do not place here: the last one completed, stays failed, or is disconnected
 	// broken is set if an older version has failed on the node, so that trying the new version there risks nothing.
 	broken bool
 }
@@ -81,6 +83,9 @@ func (f *systemGroup) classify(out *Group, n *nodeSlot, a *model.Allocation) {
 	switch {
 	case a.ServerTerminal():
 		f.end(a, "")
+		if LeavesDisk(a, f.in.Job) {
+			n.stopped = a
+		}
 		if f.mode != halted {
 			return
 		}
@@ -148,7 +153,7 @@ func (f *systemGroup) setTargets(targets []string) {
 	for _, id := range targets {
 		f.feasible[id] = true
 	}
-	if f.awaitsPromotion() && f.deployment.Status == model.DeploymentRunning {
+	if f.wantsCanaries() {
 		f.canaries = f.update().Canary
 	}
 	for _, n := range f.nodes {
@@ -159,7 +164,7 @@ func (f *systemGroup) setTargets(targets []string) {
 			if (n.live != nil || !n.skip) && (f.template == nil || newer(a, f.template)) {
 				f.template = a
 			}
-		case a.IsCanary() && a.DeploymentID == f.deploymentID() && (n.live != nil || n.skip):
+		case f.isCanary(a) && (n.live != nil || n.skip || f.feasible[a.NodeID]):
 			f.canaries--
 		}
 	}
@@ -178,6 +183,15 @@ func (f *systemGroup) setTargets(targets []string) {
 			f.onlyOldFeasible = append(f.onlyOldFeasible, id)
 		}
 	}
+}
+
+func (f *systemGroup) wantsCanaries() bool {
+	return f.awaitsPromotion() && f.deployment.Status == model.DeploymentRunning
+}
+
+// isCanary reports whether an allocation, which may be nil, is a canary of the present deployment.
+func (f *systemGroup) isCanary(a *model.Allocation) bool {
+	return a != nil && a.IsCanary() && a.DeploymentID == f.deploymentID()
 }
 
 // newer reports whether a has a higher job version than b. Ties are broken by id.
@@ -246,6 +260,8 @@ func (f *systemGroup) fill(out *Group, id string) {
 	switch {
 	case n.prev != nil && f.keepsOldVersion(n.prev) && !tries:
 		p.OldVersion, p.Template = true, n.prev
+	case f.wantsCanaries() && f.isCanary(n.prev) && f.feasible[id]: // it keeps its turn, or the node would be left without an instance
+		p.Canary = true
 	case f.canaries > 0 && f.feasible[id]:
 		f.canaries--
 		p.Canary = true
@@ -260,5 +276,6 @@ func (f *systemGroup) fill(out *Group, id string) {
 	if p.Previous != nil {
 		out.Nodes++
 	}
+	p.Previous = cmp.Or(p.Previous, n.stopped)
 	out.Places = append(out.Places, p)
 }

@@ -166,8 +166,9 @@ type Place struct {
 	Prefer    string
 	// StartFirst means that Stop is left to a later evaluation, once the new instance serves.
 	StartFirst bool
-	// OnlyIfBetter restricts the placement to nodes that score better than the node of Previous. If there is none,
-	// Previous keeps running.
+	// Optional means that Previous simply keeps running if the instance cannot be placed, and that it preempts nothing.
+	Optional bool
+	// OnlyIfBetter restricts an optional placement to nodes that score better than the node of Previous.
 	OnlyIfBetter bool
 	// SpareAfter marks an extra replacement of an outdated instance, which is only made if at least this many
 	// placements of missing instances have failed. Instances that cannot be placed thus do not use up max_parallel

@@ -414,8 +414,17 @@ func (p *deploymentPass) end(d *model.Deployment, status, why string) {
 	if status == model.DeploymentFailed {
 		c = proposal.Fail(p.snap, d, why, p.eval(d))
 	}
+	if status == model.DeploymentSuccessful && p.hasRemovedGroup(d) {
+		c.Eval = p.eval(d)
+	}
 	c.IfIndex = d.ModifyIndex
 	p.cmds = append(p.cmds, proposal.Of(c))
+}
+
+// hasRemovedGroup reports whether an instance of a group that the job no longer has runs on, waiting for the deployment's success.
+func (p *deploymentPass) hasRemovedGroup(d *model.Deployment) bool {
+	job := p.snap.Job(d.Namespace, d.JobID)
+	return seq.Any(p.snap.AllocsByJob(d.Namespace, d.JobID), func(a *model.Allocation) bool { return !a.Terminal() && job.Group(a.TaskGroup) == nil })
 }
 
 // eval returns a new evaluation of the deployment's job.

@@ -30,7 +30,8 @@ const unmountTime = 2 * time.Minute
 //
 // Invariants:
 //
-//   - Before the deadline, a service instance stops only once its replacement is placed or, if two may run, is steady.
+//   - Before the deadline, a service instance stops only once its replacement is placed and has its images or, if two may run,
+//     is steady.
 //   - Before the deadline, a drain completes only when the replacements serve, and so have their disks.
 //   - Drains take at most migrate.max_parallel healthy instances from a group, however many nodes
 //     drain at once.

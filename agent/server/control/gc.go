@@ -265,7 +265,8 @@ func (s *gcPass) evals() {
 		var allocs []string
 		keep := false
 		for a := range s.snap.AllocsByEval(e.ID) {
-			if !s.gone[a.ID] && !(allocDispensable(a, job) && !s.awaitsReplacement(a, job) && s.old(a.ModifyTime, age)) {
+			needed := !allocDispensable(a, job) || s.awaitsReplacement(a, job) || reconcile.LeavesDisk(a, job) && !s.old(a.ModifyTime, model.DiskRetention)
+			if !s.gone[a.ID] && (needed || !s.old(a.ModifyTime, age)) {
 				keep = true
 				continue
 			}

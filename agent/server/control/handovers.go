@@ -75,20 +75,13 @@ func (h *Handovers) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, ti
 		key := model.NamespacedID{Namespace: old.Namespace, ID: old.JobID}
 		if len(evals) < maxEvals && !hasEvalDue(snap, old, now) {
 			id := proposal.ID("handover", key.Namespace, key.ID, strconv.FormatUint(snap.Index(), 10))
-			evals[key] = proposal.Eval(id, triggerOfMove(old), key, snap.Job(key.Namespace, key.ID), now)
+			evals[key] = proposal.Eval(id, old.MoveTrigger(), key, snap.Job(key.Namespace, key.ID), now)
 		}
 	}
 	if len(evals) == 0 {
 		return nil, p.wake
 	}
 	return []fsm.Command{proposal.Of(&fsm.TransitionAllocs{Evals: proposal.InJobOrder(evals)})}, p.wake
-}
-
-func triggerOfMove(a *model.Allocation) string {
-	if a.Rebalancing() {
-		return model.TriggerRebalance
-	}
-	return model.TriggerNodeDrain
 }
 
 // handoverPass holds the working state of one Step.

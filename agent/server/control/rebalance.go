@@ -147,6 +147,8 @@ func (l *rebalancePass) underWay() int {
 			n++
 		case a.Terminal():
 			delete(l.asked, id)
+		case a.AwaitedPull() != nil && a.AwaitedPull().Error == "":
+			n++
 		default:
 			n++
 			if successor := l.successors.of(l.snap, a); successor == nil || l.now.Sub(time.Unix(0, successor.CreateTime)) > moveTimeout {

@@ -131,10 +131,10 @@ func interruptions(snap *state.Snapshot, m msg.RebootMachine, force bool) (notes
 		case g.DisruptionBudget != nil && g.DisruptionBudget.Keeps(g.Count) >= g.Count && !force:
 			return nil, fmt.Errorf("%s cannot move, and its disruption_budget allows no interruption: change that, or give -force", name)
 		case inSync(snap, groupOf(a)):
-			notes = append(notes, fmt.Sprintf("The database %s goes on without its server on %s, and has one copy meanwhile.",
-				qualified(a.Namespace, a.JobID), m.Name))
+			notes = append(notes, fmt.Sprintf("The database %s goes on without its server on %s, and has one copy meanwhile. "+
+				"If that is the primary, connections are interrupted for some seconds.", qualified(a.Namespace, a.JobID), m.Name))
 			continue
-		case a.Job.Meta[apps.MetaDatabase] != "":
+		case verdict.IsDatabase(a.Job):
 			name = "The " + a.Job.Meta[apps.MetaDatabase] + " database " + qualified(a.Namespace, a.JobID)
 		}
 		notes = append(notes, fmt.Sprintf("%s cannot move, and is interrupted while %s reboots.", name, m.Name))

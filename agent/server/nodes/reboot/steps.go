@@ -214,6 +214,9 @@ func (t *turn) drain(ctx context.Context) error {
 // mayStop waits until an allocation has left, or can be interrupted.
 func (t *turn) mayStop(a *model.Allocation) error {
 	snap, g := t.run.Snapshot(), a.Job.Group(a.TaskGroup)
+	if pull := a.AwaitedPull(); pull != nil && pull.Error != "" {
+		return operations.Wait("%s stays, because its image cannot be pulled: %s", a.Name, pull.Error)
+	}
 	if !stays(snap, a) {
 		return operations.Wait("%s has not left: see steppe explain %s", a.Name, a.JobID)
 	}

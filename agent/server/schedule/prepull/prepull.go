@@ -1,11 +1,12 @@
-// Package prepull has nodes pull the images of an update before its first instance is stopped.
-// The leader runs it.
+// Package prepull has nodes pull the images of an update before its first instance is stopped, and those of an instance
+// that is stopped in order to move. The leader runs it.
 //
 // Contract and invariants:
 //
 //   - The scheduler names the nodes in DeploymentState.PullOn, and replaces nothing while it is set.
 //   - An image that a registry refuses fails the deployment. Other errors are shown, and tried again
 //     until progress_deadline.
+//   - For a move the scheduler names the node in DesiredTransition.Pull. Every error is shown and tried again, while the instance stays.
 //   - A node that is not ready, or too old to pull ahead, is skipped.
 //   - A new leader restarts the pulls. Nodes keep the images that they already have.
 //
@@ -60,17 +61,17 @@ type Config struct {
 	Logger  *slog.Logger
 }
 
-// Puller has nodes pull the images that deployments wait for.
+// Puller has nodes pull the images that deployments and moves wait for.
 type Puller struct {
 	cfg   Config
-	pulls map[string]context.CancelFunc // by deployment
+	pulls map[string]context.CancelFunc // by deployment or allocation
 	wg    sync.WaitGroup
 }
 
 // New makes the Puller of one term of leadership.
 func New(cfg Config) *Puller { return &Puller{cfg: cfg, pulls: map[string]context.CancelFunc{}} }
 
-// Run follows the deployments until ctx ends.
+// Run follows the deployments and moves until ctx ends.
 func (p *Puller) Run(ctx context.Context) {
 	defer p.wg.Wait()
 	for ctx.Err() == nil {
@@ -78,16 +79,19 @@ func (p *Puller) Run(ctx context.Context) {
 	}
 }
 
-// follow starts and cancels pulls as deployments change. It returns when ctx ends or the subscription falls
+// follow starts and cancels pulls as deployments and allocations change. It returns when ctx ends or the subscription falls
 // behind.
 func (p *Puller) follow(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	clear(p.pulls)
-	snap, sub := p.cfg.Store.Subscribe(state.TableDeployments)
+	snap, sub := p.cfg.Store.Subscribe(state.TableDeployments, state.TableAllocs)
 	defer sub.Close()
 	for d := range snap.Deployments(state.Range{}) {
 		p.note(ctx, d.ID, d)
+	}
+	for a := range snap.Allocs(state.Range{}) {
+		p.noteMove(ctx, a.ID, a)
 	}
 	for {
 		changes, err := sub.Next(ctx)
@@ -95,8 +99,13 @@ func (p *Puller) follow(ctx context.Context) {
 			return
 		}
 		for _, c := range changes {
-			d, _ := c.After.(*model.Deployment)
-			p.note(ctx, c.Key, d)
+			if c.Table == state.TableAllocs {
+				a, _ := c.After.(*model.Allocation)
+				p.noteMove(ctx, c.Key, a)
+			} else {
+				d, _ := c.After.(*model.Deployment)
+				p.note(ctx, c.Key, d)
+			}
 		}
 	}
 }

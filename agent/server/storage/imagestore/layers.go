@@ -37,7 +37,7 @@ func admitLayerRequest[S any](s *Store, st *rpc.Stream[S, msg.LayerRequest]) (*m
 	return r, nil
 }
 
-// imagesOn returns the images of the request's job, as they are written, if the node runs the job or pulls for its update.
+// imagesOn returns the images of the request's job, as they are written, if the node runs the job or pulls for its update or move.
 func imagesOn(snap *state.Snapshot, r *msg.LayerRequest) (list []string) {
 	add := func(job *model.Job, g *model.TaskGroup) {
 		for _, t := range g.Tasks {
@@ -49,6 +49,11 @@ func imagesOn(snap *state.Snapshot, r *msg.LayerRequest) (list []string) {
 			continue
 		}
 		add(a.Job, a.Job.Group(a.TaskGroup))
+	}
+	for a := range snap.AllocsByJob(r.Namespace, r.JobID) {
+		if pull := a.AwaitedPull(); pull != nil && pull.NodeID == r.NodeID {
+			add(a.Job, a.Job.Group(a.TaskGroup))
+		}
 	}
 	job := snap.Job(r.Namespace, r.JobID)
 	for d := range snap.DeploymentsByJob(r.Namespace, r.JobID) {
