@@ -74,7 +74,7 @@ func Tree() []*base.Command {
 		volume.Move, volume.Promote, volume.Set,
 		volume.Deregister, volume.Detach, volume.SnapshotCreate, volume.SnapshotDelete, volume.SnapshotList, plugin.Status,
 		extract.Command, volume.Export, volume.Import,
-		app.List, app.Status, app.Releases, app.Rollback, app.Promote,
+		app.List, app.Status, job.AppRestart, job.AppStop, job.AppStart, app.Releases, app.Rollback, app.Promote,
 		scaling.PolicyList, scaling.PolicyInfo,
 		service.List, service.Info, service.Delete, service.Renumber,
 		eval.List, eval.Status, explain.Eval, explain.Explain, whatif.WhatIf,

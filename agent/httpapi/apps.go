@@ -16,6 +16,7 @@ func (s *Server) appRoutes() []Route {
 		put("/v1/app/{id}/settings", "Change an app's settings in one release, or add or remove a cron job.", s.changeApp),
 		get("/v1/apps", "List the apps, each with its status.", s.listApps),
 		get("/v1/app/{id}/status", "Read the whole of an app: its status, source, release, processes and settings.", s.appStatus),
+		put("/v1/app/{id}/restart", "Start the operation that restarts the instances of an app's processes, or only plan that.", s.restartApp),
 		put("/v1/app/{id}/delete", "Start the operation that moves an app to the trash, or only say what would go and stay.", s.deleteApp),
 		put("/v1/app/{id}/restore", "Start the operation that restores an app's data with the release that fits it, or only plan that.", s.restoreApp),
 		get("/v1/app/{id}/cron", "List an app's cron jobs with their last and next runs.", s.listCrons),

@@ -40,6 +40,7 @@ func (s *Server) jobRoutes() []Route {
 		get("/v1/standing/job/{id}", "Read a job's status as the command line shows it: a Word, and the Cause if something went wrong.", s.jobStanding),
 		get("/v1/job/{id}/submission", "Read the text a job version came from.", s.jobSubmission),
 		put("/v1/job/{id}/evaluate", "Have the scheduler look at a job again.", s.evaluateJob),
+		put("/v1/job/{id}/restart", "Start the operation that restarts a job's instances, or only plan that.", s.restartJob),
 		put("/v1/job/{id}/plan", "Preview registering a job. With `context`, the diff includes unchanged fields.",
 			s.planJob).faults(http.StatusInternalServerError),
 		get("/v1/job/{id}/scale", "Read the counts of a job's groups, or change one.", s.jobScaleStatus).

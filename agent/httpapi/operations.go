@@ -5,6 +5,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/restart"
 )
 
 func (s *Server) operationRoutes() []Route {
@@ -57,4 +58,21 @@ func (s *Server) changePassword(q *request) (any, error) {
 		return nil, err
 	}
 	return out.Operation, nil
+}
+
+func (s *Server) restartJob(q *request) (any, error) { return startRestart(q, false) }
+
+func (s *Server) restartApp(q *request) (any, error) { return startRestart(q, true) }
+
+func startRestart(q *request, app bool) (*restart.Plan, error) {
+	var body restart.Request
+	if err := q.body(&body, true); err != nil {
+		return nil, err
+	}
+	r := &msg.RestartRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), App: app, Restart: body}
+	out, err := msg.JobRestart.Call(q.r.Context(), q.servers(), r)
+	if err != nil {
+		return nil, err
+	}
+	return &out.Plan, nil
 }

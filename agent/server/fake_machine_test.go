@@ -39,6 +39,10 @@ type fakeMachine struct {
 	processes map[string]*fakeProcess // by allocation
 	disks     map[string]*disk        // by volume
 	standbys  map[string]*disk
+	restarts  map[string]uint64 // by allocation
+	// pullError is its answer to a pull. While crashes is set, the processes that it starts do not work.
+	pullError string
+	crashes   bool
 }
 
 // fakeProcess is one start of an allocation's task.
@@ -50,12 +54,14 @@ type fakeProcess struct {
 	changed bool
 	// reported is the last report that the servers have taken, in short.
 	reported string
+	restarts uint64
+	crashes  bool
 	disk     *disk
 	membership
 }
 
 func (p *fakeProcess) works() bool {
-	return time.Since(p.began) >= startTime && codeOf(p.alloc.Job) != brokenCode
+	return time.Since(p.began) >= startTime && codeOf(p.alloc.Job) != brokenCode && !p.crashes
 }
 
 func (p *fakeProcess) passes() bool {
@@ -67,7 +73,9 @@ func (s *site) addMachine(name, class string, memoryMB int64) {
 	n := containerNode(name)
 	n.NodeClass, n.NodeResources.Memory.MemoryMB = class, memoryMB
 	maps.Copy(n.Attributes, map[string]string{model.AttrServices: "1", model.AttrNetwork: "1", mesh.AttrSupported: "1", model.AttrVolumesDir: "/volumes"})
-	m := &fakeMachine{Node: n, site: s, processes: map[string]*fakeProcess{}, disks: map[string]*disk{}, standbys: map[string]*disk{}}
+	m := &fakeMachine{
+		Node: n, site: s, processes: map[string]*fakeProcess{}, disks: map[string]*disk{}, standbys: map[string]*disk{}, restarts: map[string]uint64{},
+	}
 	s.region.set(gossip.Member{ID: n.ID, Meta: gossip.Meta{Name: name}})
 	s.locked(func() {
 		s.machines[name] = m
@@ -146,7 +154,7 @@ func (m *fakeMachine) follow(a *model.Allocation) *model.AllocUpdate {
 	}
 	p, secret := m.processes[a.ID], m.site.secretOf(a)
 	if p == nil || secret != "" && secret != p.secret {
-		p = &fakeProcess{alloc: a, began: time.Now(), secret: secret, changed: p != nil}
+		p = &fakeProcess{alloc: a, began: time.Now(), secret: secret, changed: p != nil, restarts: m.restarts[a.ID], crashes: m.crashes}
 		m.stop(a.ID)
 		m.processes[a.ID] = p
 		if apps.IsPostgres(a.Job) {
@@ -177,7 +185,7 @@ func taskUpdate(a *model.Allocation, status string, task *model.TaskState) *mode
 
 func (p *fakeProcess) report() *model.AllocUpdate {
 	a, now := p.alloc, time.Now()
-	task := &model.TaskState{State: model.TaskRunning, StartedAt: p.began, Warming: p.disk != nil && !p.works()}
+	task := &model.TaskState{State: model.TaskRunning, StartedAt: p.began, Restarts: p.restarts, Warming: p.disk != nil && !p.works()}
 	update, status := taskUpdate(a, model.ClientRunning, task), model.CheckPending
 	switch started := now.Sub(p.began) >= startTime; {
 	case started && apps.RunsOnce(a.Job):
@@ -212,9 +220,12 @@ func (m *fakeMachine) handlers() *rpc.Server {
 	rpc.HandleStream(srv, msg.ClientExec, m.exec)
 	rpc.HandleStream(srv, msg.ClientCopy, m.copy)
 	rpc.HandleStream(srv, msg.ClientBackupDir, backups.ServeDirectory)
-	answer(s, srv, msg.ClientPullAhead, func(*msg.PullAheadRequest, *msg.PullAheadResponse) {})
+	answer(s, srv, msg.ClientPullAhead, func(_ *msg.PullAheadRequest, out *msg.PullAheadResponse) { out.Error = m.pullError })
 	answer(s, srv, msg.ClientStats, func(_ *msg.NodeStatsRequest, out *msg.HostStatsResponse) { out.Stats = &msg.HostStats{} })
-	answer(s, srv, msg.ClientAllocRestart, func(r *msg.AllocRestartRequest, _ *msg.WriteMeta) { m.stop(r.AllocID) })
+	answer(s, srv, msg.ClientAllocRestart, func(r *msg.AllocRestartRequest, _ *msg.WriteMeta) {
+		m.restarts[r.AllocID]++
+		m.stop(r.AllocID)
+	})
 	answer(s, srv, msg.ClientSuspension, func(r *msg.SuspensionRequest, _ *msg.BoolResponse) {
 		for _, id := range r.AllocIDs {
 			m.stop(id)

@@ -211,6 +211,17 @@ var scenarios = []scenario{
 			return expect("the number of boots", in.machines["db1"].boots, 2)
 		},
 	},
+	{
+		kind: "job restart", prepare: request(msg.JobRestart, msg.RestartRequest{Name: "web"}), victim: ofTheApp,
+		cancellable: []string{"restart"},
+	},
+	{
+		kind: "job restart", variant: "in place", steps: []string{"restart", "await"}, victim: called("db1"),
+		prepare: request(msg.JobRestart, msg.RestartRequest{Name: "db"}),
+		check: func(in *interruption) error {
+			return expect("that db passes its check", in.serving(in.state(), in.state().Job(model.DefaultNamespace, "db")).passes(), true)
+		},
+	},
 	{kind: "fork", prepare: request(msg.ForkCreate, msg.ForkRequest{Name: "shop"}), victim: ofTheCopy, effect: func(p *picture) { p.Copy = "old" }},
 	{
 		kind: "rehearsal", victim: ofTheCopy,

@@ -67,6 +67,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/operator"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/query"
+	"github.com/steppe-project/steppe/agent/server/restarts"
 	"github.com/steppe-project/steppe/agent/server/schedule/autoscaler"
 	"github.com/steppe-project/steppe/agent/server/schedule/idle"
 	"github.com/steppe-project/steppe/agent/server/schedule/outlook"
@@ -264,6 +265,9 @@ func (s *Server) serveOperations() {
 	s.operations = operations.New(operations.Config{Store: s.deps.Store, Host: s.deps.Host, Logger: s.deps.Logger})
 	s.restores = restores.New(s.operations, proposal.Writer{Store: s.deps.Store, Proposer: s.deps.Host})
 	s.operations.Register(s.deps.RPC)
+	restarts.New(restarts.Config{
+		Store: s.deps.Store, Host: s.deps.Host, Driver: s.operations, Node: s.deps.RPC.ReadyNode, Now: s.deps.Now,
+	}).Register(s.deps.RPC)
 }
 
 // Operations returns the driver, to which the agent adds its own kinds of operations.

@@ -94,11 +94,7 @@ func (c *cluster) serveReboots() {
 
 // open fills the site. The app runs on app1, and the database on db1, because the other machines come later.
 func (s *site) open(replicated bool) {
-	network := s.state().MeshConfig().OrDefault()
-	network.Mode = mesh.On
-	if _, err := s.leader().host.Propose(s.ctx, proposal.Of(&fsm.SetMesh{Config: network}), proposal.Of(&fsm.EnableACL{})); err != nil {
-		s.t.Fatal(err)
-	}
+	s.openNetwork()
 	s.addMachine("app1", "apps", 500)
 	s.addMachine("db1", "data", 8000)
 	if replicated {
@@ -114,6 +110,15 @@ func (s *site) open(replicated bool) {
 	s.write("old")
 	ask(s, msg.BackupSetup, &msg.BackupSetupRequest{Setup: backup.Setup{Address: filepath.Join(s.dir, "backups"), Machine: "app2"}})
 	s.until("the database has a backup", func() bool { return len(s.state().RestoreWindows(model.DefaultNamespace, "db")) > 0 })
+}
+
+// openNetwork turns the network and access control on, as init does.
+func (s *site) openNetwork() {
+	network := s.state().MeshConfig().OrDefault()
+	network.Mode = mesh.On
+	if _, err := s.leader().host.Propose(s.ctx, proposal.Of(&fsm.SetMesh{Config: network}), proposal.Of(&fsm.EnableACL{})); err != nil {
+		s.t.Fatal(err)
+	}
 }
 
 func (s *site) locked(do func()) {

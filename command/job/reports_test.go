@@ -11,6 +11,8 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/operation"
+	"github.com/steppe-project/steppe/model/restart"
 )
 
 // answers is an agent without a leader that has a fixed answer for each path.
@@ -65,20 +67,14 @@ func TestAfterFailedUpdate(t *testing.T) {
 }
 
 func TestRestartNamesFailedInstances(t *testing.T) {
-	restarted := &model.TaskState{State: model.TaskRunning}
 	agent := httptest.NewServer(answers{
-		"/v1/job/web": webVersion(0, "busybox:1"),
-		"/v1/job/web/allocations": []*model.AllocListStub{
-			webInstance("aa", 0, model.ClientRunning, restarted),
-			webInstance("bb", 1, model.ClientFailed, &model.TaskState{State: model.TaskDead, Failed: true}),
-		},
-		"/v1/allocation/aa": &model.Allocation{
-			ID: "aa", TaskGroup: "g", DesiredStatus: model.DesiredRun, ClientStatus: model.ClientRunning,
-			Job: &model.Job{TaskGroups: []*model.TaskGroup{{Name: "g"}}},
+		"/v1/job/web": webVersion(0, "busybox:1"), "/v1/job/web/allocations": nil, "/v1/job/web/deployment": nil,
+		"/v1/job/web/restart": restart.Plan{
+			Allocations: []string{"aa"}, Absent: []string{"web.g[1] on n1 is not restarted: failed"}, Operation: &operation.Operation{Status: operation.Done},
 		},
 	})
 	defer agent.Close()
-	expectOutput(t, Restart, []string{"-address", agent.URL, "web"}, "web.g[1]", "not restarted: failed", "1 of 2 are restarted")
+	expectOutput(t, Restart, []string{"-address", agent.URL, "web"}, "not restarted: failed", "1 are restarted, and the others did not run")
 }
 
 func TestLocalSocketSpeaksOfThisMachine(t *testing.T) {

@@ -144,7 +144,7 @@ func (s *screen) confirm(question string, r *row, c *base.Command, args ...strin
 		}
 		cmd := s.runInPane(r, c, args...)
 		s.pane.follow = true
-		s.pane.interrupts = c == job.Restart // job restart runs client-side, so closing the pane would stop it halfway
+		s.pane.interrupts = c == job.Restart // closing the pane cancels the operation
 		return cmd
 	}}
 }

@@ -157,6 +157,10 @@ var interruptibles = []interruptible{
 		},
 	},
 	{
+		kind: "job restart", step: "restart", fault: leaderKilled,
+		prepare: func(*interrupted) []string { return []string{"job", "restart", "shop-db"} },
+	},
+	{
 		kind: "fork", onlyFor: "postgres", step: "restore", fault: leaderKilled,
 		prepare: func(s *interrupted) []string {
 			s.cli("backup", "run")

@@ -20,4 +20,13 @@ var inVirtualTime = []mutant{
 	{"virtual: a release is said to serve although its instances are gone", "agent/server/apps/releases/drive.go",
 		"p.checkServing()", "",
 		test("./agent/server", "TestAFailedReleaseClaimsNoServiceThatIsGone")},
+	{"virtual: a restart goes on before its instance listens", "agent/server/restarts/watch.go",
+		`case cause == "":`, "case restarted:",
+		test("./agent/server", "TestRestart$")},
+	{"virtual: a drain stops an instance whose image is gone", "sched/groups.go",
+		"pullsFirst := choice != nil &&", "pullsFirst := false &&",
+		test("./agent/server", "TestDrainPullsBeforeItStops")},
+	{"virtual: a renamed group skips its canary", "sched/reconcile/job.go",
+		" || r.outlastsItsGroup(a):", ":",
+		test("./agent/server", "TestCanaryProtectsWhatTheChangeRemoves")},
 }

@@ -59,6 +59,7 @@ async function restartStopAndStart() {
   const before = (await running('picky'))[0];
   await press(page, 'Restart');
   await confirm(page, 'Restart');
+  await see(page, 'Restarted picky.');
   assert.equal((await running('picky'))[0].Restarts, before.Restarts + 1);
   await press(page, 'Stop');
   await confirm(page, 'Stop');

@@ -65,6 +65,8 @@
               </Action>
             {/if}
             {#if may('alloc-lifecycle')}<Restart
+                job={process.Job}
+                group={process.Group}
                 name={process.Name}
                 {instances}
                 small

@@ -61,7 +61,7 @@
 {#if hasInstances && !job.Type.startsWith('sys') && may('scale-job', 'submit-job')}
   <Scale {job} />
 {/if}
-{#if hasInstances && may('alloc-lifecycle')}<Restart name={fullName} {instances} opens="restart" />{/if}
+{#if hasInstances && may('alloc-lifecycle')}<Restart {job} name={fullName} {instances} opens="restart" />{/if}
 {#if !job.ParentID && may('submit-job', 'register-job')}
   <Button label="Edit" icon={Pencil} href={editor} />
 {/if}

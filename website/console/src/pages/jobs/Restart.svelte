@@ -1,42 +1,47 @@
-<!-- @component Restarts the instances that run, one after the other. -->
+<!-- @component Starts the operation that restarts the instances of a job, or of one of its groups. -->
 <script lang="ts">
   import { RotateCw } from 'lucide';
-  import { messageOf } from '../../api/client';
+  import { put } from '../../api/client';
   import type { InstanceRow } from '../../api/cluster';
-  import { count, instanceName } from '../../lib/format';
+  import { jobURL } from '../../api/jobs';
+  import type { Operation } from '../../api/operations';
   import Action from '../../ui/Action.svelte';
   import Notice from '../../ui/Notice.svelte';
   import { runs } from '../apps/app';
-  import { restart } from './operations';
+  import { announceEnd } from '../operations/announce';
 
-  let { name, instances, small, opens }: { name: string; instances: InstanceRow[]; small?: boolean; opens?: string } = $props();
-  let progress = $state('');
+  interface Props {
+    job: { ID: string; Namespace: string };
+    group?: string;
+    name: string;
+    instances: InstanceRow[];
+    small?: boolean;
+    opens?: string;
+  }
 
-  async function restartAll(): Promise<string> {
-    const all = instances.filter(runs);
-    const message = `Restarted ${count(all.length, 'instance')} of ${name}.`;
-    for (const [i, instance] of all.entries()) {
-      progress = `Restarting ${instanceName(instance.Name)} (${i + 1} of ${all.length})`;
-      try {
-        await restart(instance);
-      } catch (error) {
-        throw new Error(`${messageOf(error)}. Restarted before it: ${i}. Left alone: ${all.length - i - 1}.`, { cause: error });
-      } finally {
-        progress = '';
-      }
-    }
-    return message;
+  let { job, group, name, instances, small, opens }: Props = $props();
+  let warnings: string[] = $state([]);
+
+  const send = (DryRun: boolean) =>
+    put<{ Warnings?: string[]; Operation: Operation }>(jobURL(job, 'restart'), { Groups: group ? [group] : [], DryRun });
+
+  async function plan(): Promise<void> {
+    warnings = [];
+    warnings = (await send(true).catch(() => undefined))?.Warnings ?? []; // the restart itself shows a refusal
+  }
+
+  async function start(): Promise<string> {
+    void announceEnd((await send(false)).Operation, `Restarted ${name}.`);
+    return `${name} is restarting.`;
   }
 </script>
 
-<svelte:window onbeforeunload={(event) => progress && event.preventDefault()} />
-
-{#if instances.some(runs) || progress}
-  <Action label="Restart" {opens} {small} icon={small ? undefined : RotateCw} title="Restart {name}?" run={restartAll}>
+{#if instances.some(runs)}
+  <Action label="Restart" {opens} {small} icon={small ? undefined : RotateCw} title="Restart {name}?" onopen={plan} run={start}>
     <p>
-      Its running instances restart on their nodes, one after the other. If one does not come back, the rest are left alone. Keep
-      this tab open until it is done.
+      Its instances restart one after the other. Where two may run, a successor starts first. If one does not come back, the rest
+      are left alone.
     </p>
-    {#if progress}<Notice tone="busy">{progress}</Notice>{/if}
+    {#each warnings as warning (warning)}<Notice tone="warn">Note that {warning}.</Notice>{/each}
   </Action>
 {/if}

@@ -1,12 +1,8 @@
 // The changes to a job that take more than one request.
-import { ApiError, get, path, put, remove, url } from '../../api/client';
-import type { InstanceRow } from '../../api/cluster';
+import { ApiError, get, path, put, remove } from '../../api/client';
 import { jobURL, type Diff, type Job, type Submission } from '../../api/jobs';
-import { instanceName } from '../../lib/format';
 
 const pollPause = 300;
-// An instance counts as back once it has run for this long, as with steppe job restart.
-const settleTime = 1_000;
 const patience = 5 * 60_000;
 
 function pause(): Promise<void> {
@@ -64,33 +60,4 @@ export async function sourceOf(job: Job): Promise<Submission | null> {
     }
     throw error;
   }
-}
-
-async function read(instance: InstanceRow): Promise<InstanceRow> {
-  const [row] = await get<InstanceRow[]>(url('/v1/standing/allocations', { namespace: instance.Namespace, id: instance.ID }));
-  if (!row) {
-    throw new Error(`${instanceName(instance.Name)} is gone`);
-  }
-  return row;
-}
-
-/** restart restarts an instance on its node, and waits until it runs again. */
-export async function restart(instance: InstanceRow): Promise<void> {
-  const before = await read(instance);
-  await put(url(path`/v1/client/allocation/${instance.ID}/restart`, { namespace: instance.Namespace }));
-  let upSince: number | undefined;
-  for (const deadline = Date.now() + patience; Date.now() < deadline; await pause()) {
-    const { Standing, Restarts, ClientStatus } = await read(instance);
-    const restarted = Restarts > before.Restarts;
-    if ((restarted && Standing.Cause) || !['pending', 'running'].includes(ClientStatus)) {
-      throw new Error(
-        `${instanceName(instance.Name)} did not come back (${[Standing.Word, Standing.Cause].filter(Boolean).join(': ')})`,
-      );
-    }
-    upSince = restarted && Standing.Word === 'running' ? (upSince ?? Date.now()) : undefined;
-    if (upSince && Date.now() - upSince >= settleTime) {
-      return;
-    }
-  }
-  throw new Error(`${instanceName(instance.Name)} does not run again after five minutes`);
 }

@@ -18,8 +18,9 @@
   const concerns = ({ Subject, Apps = [] }: Operation) => !about || [Subject, ...Apps].some((name) => about.includes(name));
   const shown = $derived((all.data ?? []).filter(concerns).slice(0, most));
 
-  function mayCancel({ Namespace, Status, Final }: Operation): boolean {
-    return Status === 'running' && !Final && (Namespace ? session.may(Namespace, 'submit-job') : session.management);
+  function mayCancel({ Namespace, Kind, Status, Final }: Operation): boolean {
+    const needs = Kind === 'job restart' ? 'alloc-lifecycle' : 'submit-job';
+    return Status === 'running' && !Final && (Namespace ? session.may(Namespace, needs) : session.management);
   }
 
   async function cancel({ ID, Namespace, Kind, Subject }: Operation): Promise<string> {

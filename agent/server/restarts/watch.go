@@ -1,0 +1,130 @@
+package restarts
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/hint"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/rollout"
+	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/verdict"
+)
+
+// watch judges the turns of a batch at one moment.
+type watch struct {
+	snap   *state.Snapshot
+	now    time.Time
+	waited time.Duration
+	// byName has the allocations of the jobs that have been searched for successors.
+	byName map[string][]*model.Allocation
+}
+
+// outcome returns the allocation with which an instance is back. Otherwise it returns the error of operations.Wait, errNoRoom, or
+// the failure.
+func (w *watch) outcome(t *turn) (*model.Allocation, error) {
+	old := w.snap.Alloc(t.AllocID)
+	if old == nil {
+		return nil, errors.New("an instance was removed meanwhile")
+	}
+	if job := w.snap.Job(old.Namespace, old.JobID); job == nil || job.Stop {
+		return nil, fmt.Errorf("%s was stopped meanwhile", old.JobID)
+	}
+	// An update or a drain may also have replaced it, which does as well.
+	if t.Method == inPlace && !old.ServerTerminal() {
+		return old, w.comesBack(old, t.Restarts)
+	}
+	next := w.successorOf(old, t.Since)
+	if next == nil {
+		return old, w.whyNoSuccessor(t, old)
+	}
+	if err := w.comesBack(next, nil); err != nil {
+		return nil, err
+	}
+	if !old.Terminal() && w.waited < 2*verdict.Patience(old) {
+		return nil, operations.Wait("%s has not let go yet", describe(old))
+	} else if !old.Terminal() {
+		return nil, fmt.Errorf("%s has not let go: %s", describe(old), explain(old))
+	}
+	return next, nil
+}
+
+// successorOf returns the first allocation that has been placed for an instance since a log index, or one from before that still runs.
+func (w *watch) successorOf(old *model.Allocation, since uint64) (next *model.Allocation) {
+	if w.byName[old.Name] == nil {
+		w.byName = map[string][]*model.Allocation{}
+		for a := range w.snap.AllocsByJob(old.Namespace, old.JobID) {
+			w.byName[a.Name] = append(w.byName[a.Name], a)
+		}
+	}
+	for _, a := range w.byName[old.Name] {
+		samePlace := a.IsCanary() == old.IsCanary() && (a.NodeID == old.NodeID || !old.Job.OnEveryNode())
+		counts := !a.ServerTerminal() && (a.CreateIndex > since || !a.Terminal()) || a.CreateIndex > since && a.ClientStatus == model.ClientFailed
+		if samePlace && counts && a.CreateIndex > old.CreateIndex && (next == nil || a.CreateIndex < next.CreateIndex) {
+			next = a
+		}
+	}
+	return next
+}
+
+func (w *watch) whyNoSuccessor(t *turn, old *model.Allocation) error {
+	hasEval := func(status string) bool {
+		return seq.Any(w.snap.EvalsByJob(old.Namespace, old.JobID), func(e *model.Evaluation) bool {
+			return e.Status == status && !e.WaitUntil.After(w.now)
+		})
+	}
+	decided := !hasEval(model.EvalPending)
+	switch {
+	case !standing.Wanted(w.snap.Job(old.Namespace, old.JobID), standing.Stub(old)) && old.Terminal():
+		return nil
+	case decided && t.Method == handOver && !old.Terminal():
+		return errNoRoom
+	case decided && old.ClientTerminal() && hasEval(model.EvalBlocked), w.waited > verdict.Patience(old):
+		return fmt.Errorf("%s has no replacement: %s", describe(old), explain(old))
+	}
+	return operations.Wait("%s has no replacement yet", describe(old))
+}
+
+// comesBack waits until an allocation is steady. restarts is nil for a new one, and otherwise has the counts from before the
+// restart. Any further restart is a crash.
+func (w *watch) comesBack(a *model.Allocation, restarts map[string]uint64) error {
+	failed := func(cause string) error { return fmt.Errorf("%s did not come back: %s", describe(a), cause) }
+	status := standing.OfAlloc(standing.Stub(a))
+	switch {
+	case status.Word == standing.Complete && (rollout.IsBatch(a.Job) || a.Completed()):
+		return nil
+	case status.Cause != "" || a.Terminal():
+		return failed(status.String())
+	}
+	restarted := true
+	for task, now := range a.TaskStates {
+		want, asked := restarts[task]
+		if asked {
+			want++
+		}
+		if (asked || restarts == nil) && now.Restarts > want && standing.LastCrash(now) != "" {
+			return failed("crashed: " + standing.LastCrash(now))
+		}
+		restarted = restarted && now.Restarts >= want
+	}
+	serving := verdict.Instance(w.snap, a, w.now.Add(-settle))
+	cause := serving.Cause()
+	if !restarted {
+		cause = "its tasks have not ended"
+	}
+	switch {
+	case cause == "":
+		return nil
+	case w.waited > verdict.Patience(a) && (serving.Code != verdict.Unproven || !restarted):
+		return failed(cause)
+	}
+	return operations.Wait("%s: %s", describe(a), cause)
+}
+
+func explain(a *model.Allocation) string {
+	return "see steppe explain " + hint.InNamespace(a.Namespace, hint.Word(a.JobID))
+}
