@@ -10,7 +10,8 @@
 //     restarts their timers, which delays beginnings and ends but causes none.
 //   - A notification is sent until its confirmation is in the state. It is repeated only if the receiver's answer or
 //     the leader is lost in between.
-//   - While no alert begins or ends and no receiver starts or stops failing, nothing is written to the log.
+//   - While no problem changes and no receiver starts or stops failing, nothing is written to the log. The text of an alert follows
+//     its problem at most once a minute, and that sends no notification.
 //   - URLs and secrets of receivers are sealed before they are proposed, and appear in no answer, error or log line.
 //
 // Example:

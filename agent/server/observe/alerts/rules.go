@@ -38,6 +38,8 @@ const (
 	keepEnded   = 24 * time.Hour
 	keepAtLeast = 10 * time.Minute
 	maxEnded    = 2000
+	// rewordEvery is the least time between two changes of the texts of one subject's alerts.
+	rewordEvery = time.Minute
 	// collectEvery is the time between two collections of ended alerts and expired silences.
 	collectEvery = time.Minute
 	// perCommand bounds the alerts of one command, so that applying it takes milliseconds.
@@ -102,6 +104,7 @@ func (r *report) find(kind string) *finding {
 // start or end of an alert.
 type tracked struct {
 	due, restUntil time.Time
+	worded         time.Time            // when an alert last got its text
 	seen           map[string]time.Time // by kind: since when the problem has been there
 	clear          map[string]time.Time // by alert ID: since when its problem has been gone
 	errors         errorLog
@@ -313,6 +316,9 @@ func (r *Rules) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.T
 	for some := range slices.Chunk(p.begins, perCommand) {
 		cmds = append(cmds, proposal.Of(&fsm.UpdateAlerts{Begin: some}))
 	}
+	for some := range slices.Chunk(p.texts, perCommand) {
+		cmds = append(cmds, proposal.Of(&fsm.UpdateAlerts{Reword: some}))
+	}
 	if !now.Before(r.nextCollect) {
 		r.nextCollect = now.Add(collectEvery)
 		cmds = append(cmds, collect(snap, now)...)
@@ -338,6 +344,7 @@ type pass struct {
 	waiting  int                            // alerts that were not raised because of maxRows
 	begins   []*alert.Alert
 	ends     []fsm.AlertEnd
+	texts    []fsm.AlertText
 }
 
 // within reports whether a time in unix nanoseconds is less than age ago.
@@ -381,6 +388,7 @@ func (r *Rules) look(p *pass, key string) {
 	t := r.subjects[key]
 	p.end(t, &rep, firing)
 	p.begin(t, &rep, firing)
+	p.reword(t, &rep, firing)
 	t.restUntil = p.now.Add(rep.rest)
 	switch {
 	case len(rep.findings) > 0 || len(firing) > 0:
@@ -449,7 +457,24 @@ func (p *pass) begin(t *tracked, rep *report, firing []*alert.Alert) {
 		a.Subject = alert.Line(a.Subject, maxSubject)
 		a.Cause = alert.Line(f.cause, alert.MaxText)
 		a.Next = alert.Line(f.next, alert.MaxText)
-		p.begins = append(p.begins, &a)
+		p.begins, t.worded = append(p.begins, &a), p.now
+	}
+}
+
+// reword gives the alerts that fire the present text of their problems.
+func (p *pass) reword(t *tracked, rep *report, firing []*alert.Alert) {
+	if p.now.Sub(t.worded) < rewordEvery || p.snap.FeatureLevel() < feature.Stacks {
+		return
+	}
+	for _, a := range firing {
+		f := rep.find(a.Kind)
+		if f == nil || f.exact || f.past || f.cause == "" {
+			continue
+		}
+		text := fsm.AlertText{ID: a.ID, Cause: alert.Line(f.cause, alert.MaxText), Next: alert.Line(f.next, alert.MaxText)}
+		if text.Cause != a.Cause || text.Next != a.Next {
+			p.texts, t.worded = append(p.texts, text), p.now
+		}
 	}
 }
 
