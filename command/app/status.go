@@ -81,6 +81,7 @@ func showStatus(ctx context.Context, o *base.IO, args []string, data base.DataOp
 	if overview.Troubled(s.Standing) {
 		o.NoteTrouble(s.Standing.String())
 	}
+	o.NoteTrouble(s.Outage)
 	if done, err := o.Data(data, s); done {
 		return err
 	}

@@ -61,7 +61,7 @@ func Address(s *insight.Service) string {
 func readiness(s *insight.Service) string {
 	total := 0
 	for _, i := range s.Instances {
-		if i.Out != "stopping" {
+		if i.Out != "stopping" && i.Out != "replica" {
 			total++
 		}
 	}

@@ -29,6 +29,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // Options say what is exported, and where to.
@@ -117,7 +118,7 @@ func (p *project) read(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		if job.Meta[apps.MetaDatabase] != "" {
+		if verdict.IsDatabase(job) {
 			return model.Errorf(model.CodeInvalid, "%s is a database: use steppe db dump, or export its app", id)
 		}
 		p.addUnits(job)

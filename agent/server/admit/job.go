@@ -20,6 +20,7 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/rules"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 var errRegistration = model.Errorf(model.CodeDenied, "job registration, dispatch, and scale are disabled by the scheduler configuration")
@@ -101,7 +102,7 @@ func (h *Handlers) register(ctx context.Context, snap *state.Snapshot, r *msg.Jo
 		apps.SetRevision(job, cmp.Or(job.Meta[apps.MetaRevision], now.Meta[apps.MetaRevision]))
 	}
 	// The leader must start neither a database that it renews, nor a stopped process that it gives its app's settings.
-	stopped := r.Settled && job.Stop && (job.Meta[apps.MetaDatabase] != "" || now != nil && now.Stop)
+	stopped := r.Settled && job.Stop && (verdict.IsDatabase(job) || now != nil && now.Stop)
 	clearServerFields(job)
 	job.Stop = stopped
 	job.SubmitTime = h.cfg.Now().UnixNano()

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/routing/tags"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // settle gives a valid job the settings of its present version, and returns notes on them.
@@ -46,7 +47,7 @@ func (h *Handlers) settle(ctx context.Context, snap *state.Snapshot, r *msg.JobR
 
 // checkDatabase keeps another job from taking a database's place, which would leave its apps without their data.
 func checkDatabase(job, now *model.Job) error {
-	if now == nil || now.Meta[apps.MetaDatabase] == "" || job.Meta[apps.MetaDatabase] != "" {
+	if now == nil || !verdict.IsDatabase(now) || verdict.IsDatabase(job) {
 		return nil
 	}
 	return model.Errorf(model.CodeConflict, "the job %q is a database, which this would replace: choose another name, "+

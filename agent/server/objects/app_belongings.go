@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/sets"
 	"github.com/steppe-project/steppe/model/trash"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // removal is the plan of an app's deletion.
@@ -85,7 +86,7 @@ func (p *removal) check(who *acl.Principal) error {
 		return model.Errorf(model.CodeInvalid, "this is a preview, which its branch would make anew: use steppe preview delete")
 	}
 	for _, job := range p.going {
-		if job.Meta[apps.MetaDatabase] != "" {
+		if verdict.IsDatabase(job) {
 			return model.Errorf(model.CodeInvalid, "%s is a database: use steppe db delete %s", job.ID, hint.InNamespace(p.namespace, job.ID))
 		}
 		if o := p.snap.ObjectOfJob(p.namespace, job.ID); o != nil {
@@ -179,7 +180,7 @@ func (p *removal) chooseDatabases() {
 			return apps.NameOf(job) != name && (slices.Contains(apps.DatabasesOf(job), name) || apps.Reads(job, passwordOf(name)))
 		})
 		switch job := p.snap.Job(p.namespace, name); {
-		case job == nil || job.Meta[apps.MetaDatabase] == "":
+		case job == nil || !verdict.IsDatabase(job):
 		case shared != "" || p.keepData:
 			p.stays("database", name, shared)
 		default:

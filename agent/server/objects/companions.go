@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/trash"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // accompanies reports whether an item is a secret or a cron job that was deleted with a job.
@@ -41,7 +42,7 @@ func savedCompanions(saved *state.Snapshot, job *trash.Item) (items []*trash.Ite
 // undeleteData brings back the volume and the password of a database, which were deleted after its job. They come first, so that
 // the job never starts without them, and an undo that was interrupted can be repeated.
 func (h *Handlers) undeleteData(ctx context.Context, job *trash.Item) error {
-	if len(job.Jobs) == 0 || job.Jobs[0].Job.Meta[apps.MetaDatabase] == "" {
+	if len(job.Jobs) == 0 || !verdict.IsDatabase(job.Jobs[0].Job) {
 		return nil
 	}
 	snap := h.cfg.Store.Snapshot()
@@ -69,7 +70,7 @@ func (h *Handlers) undeleteData(ctx context.Context, job *trash.Item) error {
 
 // loginOf returns the item with the password of a deleted database, or nil.
 func loginOf(snap *state.Snapshot, job *trash.Item) *trash.Item {
-	if job.Jobs[0].Job.Meta[apps.MetaDatabase] == "" || snap.Variable(job.Namespace, passwordOf(job.Name)) != nil {
+	if !verdict.IsDatabase(job.Jobs[0].Job) || snap.Variable(job.Namespace, passwordOf(job.Name)) != nil {
 		return nil
 	}
 	return seq.Find(snap.Trash(job.Namespace), func(item *trash.Item) bool {

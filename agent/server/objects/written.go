@@ -53,7 +53,7 @@ func (h *Handlers) withWritten(ctx context.Context, namespace, app string) conte
 	snap := h.cfg.Store.Snapshot()
 	var all []*written
 	for _, u := range apps.Units(apps.Of(snap.JobsIn(namespace), app).Jobs...) {
-		if u.Image() == "" || apps.RunsOnce(u.Job) || u.Job.Meta[apps.MetaDatabase] != "" || snap.ObjectOfJob(namespace, u.Job.ID) != nil {
+		if u.Image() == "" || apps.RunsOnce(u.Job) || verdict.IsDatabase(u.Job) || snap.ObjectOfJob(namespace, u.Job.ID) != nil {
 			continue
 		}
 		limit := min(len(all)+searchedEach, searchMax)

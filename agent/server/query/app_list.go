@@ -22,6 +22,7 @@ import (
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 var overviewTables = slices.Concat(appTables, []state.Table{
@@ -185,7 +186,7 @@ func processRow(snap *state.Snapshot, job *model.Job) standing.JobRow {
 	if d != nil && d.Active() {
 		for _, a := range allocs {
 			if a.CreateIndex >= d.CreateIndex && (a.DeploymentStatus == nil || a.DeploymentStatus.Healthy == nil) {
-				a.FailingCheck = ""
+				a.FailingCheck, a.Starting = "", ""
 			}
 		}
 	}
@@ -196,7 +197,21 @@ func processRow(snap *state.Snapshot, job *model.Job) standing.JobRow {
 	if cause := repeatedCrash(allocs, time.Now().Add(-crashWindow)); cause != "" && row.Standing.Word == model.JobStatusRunning {
 		row.Standing = standing.Standing{Word: overview.Degraded, Cause: "it keeps crashing: " + cause}
 	}
+	if apps.Replicated(job) && !job.Stop && row.Deployment == nil {
+		row.Standing = pairStanding(snap, job, row)
+	}
 	return row
+}
+
+// pairStanding says which of a database's two servers is in trouble, because its clients depend on the primary alone.
+func pairStanding(snap *state.Snapshot, job *model.Job, row standing.JobRow) standing.Standing {
+	if f := verdict.Job(snap, job, verdict.Passing, "", time.Now()); f.Code != "" {
+		return standing.Standing{Word: overview.Degraded, Cause: "it has no primary that serves: " + f.Cause}
+	}
+	if s := overview.OfJob(row); overview.Troubled(s) || s.Word == standing.Starting {
+		return standing.Standing{Word: overview.Degraded, Cause: "its primary serves without a replica: " + cmp.Or(s.Cause, s.Word)}
+	}
+	return row.Standing
 }
 
 // crashWindow is how long crashes count against an instance that runs again.
@@ -225,7 +240,7 @@ func (p *appParts) summary(snap *state.Snapshot, keys *secrets.Handlers, history
 	for _, job := range p.jobs {
 		row := processRow(snap, job)
 		facts.Jobs = append(facts.Jobs, row)
-		facts.Obstacle = cmp.Or(facts.Obstacle, volumeProblem(snap, job))
+		facts.Obstacle = cmp.Or(facts.Obstacle, volumeProblem(snap, job), verdict.Reach(snap, job, nodes).Cause)
 		names = append(names, seq.Map(row.Images, overview.ShortImage)...)
 		s.Jobs = append(s.Jobs, job.ID)
 		s.ChangeTime = max(s.ChangeTime, job.SubmitTime)

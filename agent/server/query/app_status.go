@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/releases"
@@ -14,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/apps/overview"
 	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 func (q *Queries) appStatus(ctx context.Context, r *msg.IDQuery) (*msg.AppStatusResponse, error) {
@@ -69,9 +71,11 @@ func (q *Queries) statusOfApp(snap *state.Snapshot, namespace, name string) (*ov
 	for _, database := range s.Databases {
 		if job := snap.Job(namespace, database); job != nil {
 			s.DatabaseStandings[database] = overview.OfJob(processRow(snap, job))
+			s.Outage = cmp.Or(s.Outage, verdict.Outage(snap, job, time.Now()).Cause)
 		}
 	}
 	for _, job := range app.jobs {
+		s.Outage = cmp.Or(s.Outage, verdict.Outage(snap, job, time.Now()).Cause)
 		for _, region := range job.Multiregion.Names() {
 			seq.AddOnce(&s.Regions, region)
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 var appTables = []state.Table{state.TableApps, state.TableJobs, state.TableVariables, state.TableVolumes, state.TableBackupConfig, state.TableBackupVolumes}
@@ -37,7 +37,7 @@ func (q *Queries) databaseList(ctx context.Context, r *msg.StatusRequest) (*msg.
 	return run(ctx, q, &r.QueryOptions, table(appTables...), func(snap *state.Snapshot) (result[msg.DatabasesResponse], error) {
 		resp := &msg.DatabasesResponse{}
 		for job := range snap.Jobs(scope) {
-			if job.Meta[apps.MetaDatabase] != "" && rpc.PrincipalOf(ctx).May(acl.Namespace, job.Namespace, acl.ReadJob) {
+			if verdict.IsDatabase(job) && rpc.PrincipalOf(ctx).May(acl.Namespace, job.Namespace, acl.ReadJob) {
 				resp.Databases = append(resp.Databases, settings.DatabaseView(snap, q.cfg.Secrets, job))
 			}
 		}

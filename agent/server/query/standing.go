@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/verdict"
 	"github.com/steppe-project/steppe/sched/advice"
 )
 
@@ -26,7 +27,7 @@ func stubsOf(snap *state.Snapshot, job *model.Job) []*model.AllocListStub {
 	var allocs []*model.AllocListStub
 	for a := range snap.AllocsByJob(job.Namespace, job.ID) {
 		if a.Job == nil || a.Job.CreateIndex == job.CreateIndex {
-			allocs = append(allocs, standing.Stub(a))
+			allocs = append(allocs, verdict.Stub(a, false, true))
 		}
 	}
 	return allocs

@@ -21,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/repos"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // plan is the data of an operation.
@@ -167,7 +168,7 @@ func (p *plan) chooseCode(snap *state.Snapshot, at int64) error {
 		switch {
 		case job == nil:
 			return conflict("the job %s of v%d is no longer stored: choose a later time, and see %s", part.Job, then.Number, look)
-		case job.Meta[apps.MetaDatabase] != "":
+		case verdict.IsDatabase(job):
 			return model.Errorf(model.CodeInvalid, "%s is a database: fork its app, or use steppe db restore -at", f.App)
 		case snap.ObjectOfJob(f.Parent, job.ID) != nil:
 			return model.Errorf(model.CodeInvalid, "%s comes from Kubernetes objects, which a fork does not copy: apply them in another namespace", f.App)
@@ -189,7 +190,7 @@ func (p *plan) note(format string, args ...any) {
 func (p *plan) databases(snap *state.Snapshot) (jobs []*model.Job, err error) {
 	for _, name := range p.Databases {
 		job := snap.Job(p.Fork.Parent, name)
-		if job == nil || job.Meta[apps.MetaDatabase] == "" {
+		if job == nil || !verdict.IsDatabase(job) {
 			return nil, conflict("its database %s is deleted: first run steppe undo %s", name, hint.InNamespace(p.Fork.Parent, "job "+name))
 		}
 		jobs = append(jobs, job)

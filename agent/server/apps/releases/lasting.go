@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/model/sets"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // Lasting describes an effect of an agent's release that no rollback would take back. It returns "" if there is none, or for a person's.
@@ -41,8 +42,8 @@ func (c *Change) checkBackedUp() error {
 func (c *Change) changesOthers() string {
 	for _, prior := range c.priors {
 		switch {
-		case prior.Job != nil && prior.Job.Job.Meta[apps.MetaDatabase] != "":
-			if now := c.After.Job(prior.Namespace, prior.Name); now == nil || now.Meta[apps.MetaDatabase] == "" {
+		case prior.Job != nil && verdict.IsDatabase(prior.Job.Job):
+			if now := c.After.Job(prior.Namespace, prior.Name); now == nil || !verdict.IsDatabase(now) {
 				return "replacing the database " + prior.Name
 			}
 		case prior.Job != nil && (prior.Namespace != c.Namespace || apps.NameOf(prior.Job.Job) != c.App):
@@ -86,7 +87,7 @@ func (c *Change) reachesFurther() string {
 	for _, job := range seq.Select(c.jobs, c.writes) {
 		for _, g := range job.TaskGroups {
 			old := cmp.Or(c.was(job), &model.Job{}).Group(g.Name)
-			if old != nil && job.Meta[apps.MetaDatabase] == "" && !reflect.DeepEqual(old.NetworkPolicy, g.NetworkPolicy) {
+			if old != nil && !verdict.IsDatabase(job) && !reflect.DeepEqual(old.NetworkPolicy, g.NetworkPolicy) {
 				return "what a change of the network policy of " + job.ID + " lets in or out"
 			}
 			for _, r := range g.VolumeRequests() {

@@ -40,7 +40,7 @@ func (p *pass) beginWatch(previous *apps.Record) {
 	for _, part := range p.Parts {
 		job, prior := p.snap.Job(p.Namespace, part.Job), p.priorJob(part.Job)
 		switch {
-		case job.Meta[apps.MetaDatabase] != "": // an earlier version may not read its data any more
+		case verdict.IsDatabase(job): // an earlier version may not read its data any more
 			return
 		case apps.RunsOnce(job) || job.IsTemplate() || p.wasBroken(job.ID):
 		case prior != nil && !slices.Equal(apps.DatabasesOf(prior.Job), apps.DatabasesOf(job)):

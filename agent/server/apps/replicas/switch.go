@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model/operation"
 	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/model/replica/failover"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 const kindSwitch = "db switch"
@@ -44,7 +45,7 @@ func (k *Keeper) startSwitch(ctx context.Context, r *msg.SwitchRequest) (*msg.Op
 	}
 	job, p := snap.Job(namespace, r.Name), snap.Pair(namespace, r.Name)
 	switch {
-	case job == nil || job.Meta[apps.MetaDatabase] == "":
+	case job == nil || !verdict.IsDatabase(job):
 		return nil, model.Errorf(model.CodeNotFound, "no database is named %.100q: see steppe db list", r.Name)
 	case p == nil || !apps.Replicated(job):
 		return nil, model.Errorf(model.CodeConflict, "%s has no replica: steppe set -replica %s", r.Name, hint.InNamespace(namespace, r.Name))

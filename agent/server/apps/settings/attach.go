@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // admit makes a database's network policy follow the jobs of an app.
@@ -134,7 +135,7 @@ func (d *draft) link(ctx context.Context, units []apps.Unit, r *apps.NewDatabase
 	}
 	for _, u := range units {
 		switch why, _ := netpolicy.Outside(u.Group); {
-		case u.Job.Meta[apps.MetaDatabase] != "":
+		case verdict.IsDatabase(u.Job):
 			return invalid("%s is a database, and not an app that uses one", u.Name())
 		case why != "" && d.snap.MeshConfig().InUse():
 			return conflict(`the database's policy cannot admit %s, because %s: give it network { mode = "bridge" }`, u.Name(), why)

@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 var (
@@ -89,7 +90,7 @@ func (h *Handlers) attachDatabase(ctx context.Context, r *msg.DatabaseRequest) (
 	}
 	return h.writeDatabase(ctx, r.WriteOptions, &want, func(d *draft) (*model.Job, error) {
 		job := d.snap.Job(d.namespace, want.Name)
-		if job == nil || job.Meta[apps.MetaDatabase] == "" {
+		if job == nil || !verdict.IsDatabase(job) {
 			return nil, nil
 		}
 		if job.Stop {

@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/operation"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 const kindDelete = "db delete"
@@ -48,7 +49,7 @@ func (h *Handlers) deleteDatabase(ctx context.Context, r *msg.DatabaseDeleteRequ
 	var users []string
 	_, err := h.commit(ctx, options, "", func(d *draft) error {
 		job := d.snap.Job(d.namespace, r.Name)
-		if job == nil || job.Meta[apps.MetaDatabase] == "" {
+		if job == nil || !verdict.IsDatabase(job) {
 			return errNoDatabase(r.Name)
 		}
 		d.write.DryRun, users = true, apps.UsersOf(d.snap.JobsAndWaiting(d.namespace), r.Name)

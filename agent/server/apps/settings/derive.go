@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/rules"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // derivation makes an app's next jobs from those of its files, and from its settings.
@@ -274,7 +275,7 @@ func (v *derivation) openDatabases(ctx context.Context) error {
 	_, err := v.commit(ctx, msg.WriteOptions{Namespace: v.namespace}, "", func(d *draft) error {
 		for _, id := range apps.DatabasesOf(v.app.Jobs...) {
 			now := d.snap.Job(d.namespace, id)
-			if now == nil || now.Stop || now.Meta[apps.MetaDatabase] == "" || !slices.Contains(v.intent.Gates, id) {
+			if now == nil || now.Stop || !verdict.IsDatabase(now) || !slices.Contains(v.intent.Gates, id) {
 				continue
 			}
 			job := now.Copy()

@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // extensionPatience bounds the creation of an extension, which may wait for a lock.
@@ -55,7 +56,7 @@ func (h *Handlers) extensions(ctx context.Context, namespace, name, add string) 
 	snap := h.Store.Snapshot()
 	job := snap.Job(namespace, name)
 	switch {
-	case job == nil || job.Meta[apps.MetaDatabase] == "":
+	case job == nil || !verdict.IsDatabase(job):
 		return nil, errNoDatabase(name)
 	case job.Meta[apps.MetaDatabase] != "postgres":
 		return nil, invalid("%s is %s, and only postgres has extensions", name, job.Meta[apps.MetaDatabase])

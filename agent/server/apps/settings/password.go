@@ -21,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/operation"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // A new password is written to variables only. The database takes it at the restart that its template causes, and so do the apps.
@@ -58,7 +59,7 @@ func (h *Handlers) changePassword(ctx context.Context, r *msg.NameRequest) (*msg
 	}
 	snap, namespace := h.Store.Snapshot(), r.RequestNamespace()
 	job := snap.Job(namespace, r.Name)
-	if job == nil || job.Meta[apps.MetaDatabase] == "" {
+	if job == nil || !verdict.IsDatabase(job) {
 		return nil, errNoDatabase(r.Name)
 	}
 	paths := []string{passwordPath(job.ID)}

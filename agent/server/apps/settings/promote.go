@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // promotion is a draft that gives its app the code of another app's live release.
@@ -86,7 +87,7 @@ func (p *promotion) readSource(namespace, name string) error {
 			p.jobs = append(p.jobs, job)
 		}
 	}
-	if p.main, err = (&apps.Target{App: app, Jobs: p.jobs}).Lead(); err != nil || p.main.Image() == "" || p.main.Job.Meta[apps.MetaDatabase] != "" {
+	if p.main, err = (&apps.Target{App: app, Jobs: p.jobs}).Lead(); err != nil || p.main.Image() == "" || verdict.IsDatabase(p.main.Job) {
 		return invalid("%s/%s has no main service that runs an image of its code: use steppe set -image for each service", namespace, app)
 	}
 	p.code = seq.Select(apps.Units(p.jobs...), func(u apps.Unit) bool { return u.Image() == p.main.Image() || p.ownImage(u) != nil })
@@ -183,7 +184,7 @@ func (p *promotion) update(ctx context.Context, reason string) error {
 		return err
 	}
 	main := own[0]
-	if main.Image() == "" || main.Job.Meta[apps.MetaDatabase] != "" || len(p.app.Named) > 0 {
+	if main.Image() == "" || verdict.IsDatabase(main.Job) || len(p.app.Named) > 0 {
 		return invalid("%s is not a whole app that runs an image of its code", main.Name())
 	}
 	pairs, err := p.counterparts(main)

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 const (
@@ -69,7 +70,7 @@ func (d *draft) tagsOf(units []apps.Unit) (tags []*tag) {
 	for _, u := range units {
 		name := images.Written(u.Job, u.Group, u.Task)
 		pulled := images.Ref(u.Job, u.Group, u.Task) != "" || u.Task.Config["force_pull"] == true
-		if !pulled || !imageName().MatchString(name) || isPinned(name) || u.Job.Meta[apps.MetaDatabase] != "" {
+		if !pulled || !imageName().MatchString(name) || isPinned(name) || verdict.IsDatabase(u.Job) {
 			continue
 		}
 		i := slices.IndexFunc(tags, func(t *tag) bool { return t.name == name })

@@ -26,6 +26,7 @@ import (
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/operation"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // Config is what Handlers need.
@@ -70,7 +71,7 @@ func (h *Handlers) database(ctx context.Context, namespace, name string) (*model
 		return nil, err
 	}
 	switch job := snap.Job(namespace, name); {
-	case job == nil || job.Meta[apps.MetaDatabase] == "":
+	case job == nil || !verdict.IsDatabase(job):
 		return nil, model.Errorf(model.CodeNotFound, "no database is named %.100q: see steppe db list, or for a deleted one, steppe undo", name)
 	case !apps.IsPostgres(job):
 		return nil, model.Errorf(model.CodeInvalid, "only postgres has a log. To go back to a backup of %s: steppe job restore %s",

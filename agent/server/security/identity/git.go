@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/repos"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // Deploying returns the branch whose commit an allocation deploys, or nil. A user can write any job, but not at the index of that one.
@@ -83,7 +84,7 @@ func CheckApp(snap *state.Snapshot, who *acl.Principal, namespace, what string, 
 
 // InApp reports whether a job is an app's own, or a database that is attached to it or has the name that -db would give.
 func InApp(snap *state.Snapshot, app string, job *model.Job) bool {
-	if job.Meta[apps.MetaDatabase] == "" || apps.NameOf(job) != job.ID {
+	if !verdict.IsDatabase(job) || apps.NameOf(job) != job.ID {
 		return apps.NameOf(job) == app
 	}
 	own := apps.Of(snap.JobsAndWaiting(job.Namespace), app).Jobs

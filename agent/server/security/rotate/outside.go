@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/rotation"
 	"github.com/steppe-project/steppe/model/trash"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // maxListed bounds the names in a line of advice, which is stored.
@@ -120,7 +121,7 @@ func databasesKnownTo(snap *state.Snapshot, m rotation.Machine) (names []string)
 		}
 	}
 	for job := range snap.Jobs(state.Range{}) {
-		if job.Meta[apps.MetaDatabase] != "" && (m.Server || slices.Contains(there, model.NamespacedID{Namespace: job.Namespace, ID: job.ID})) {
+		if verdict.IsDatabase(job) && (m.Server || slices.Contains(there, model.NamespacedID{Namespace: job.Namespace, ID: job.ID})) {
 			names = append(names, job.Namespace+"/"+job.ID)
 		}
 	}

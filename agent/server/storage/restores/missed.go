@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // writersOf returns the jobs that can write to a volume.
@@ -24,7 +25,7 @@ func writersOf(snap *state.Snapshot, v Volume) []*model.Job {
 func databasesOn(snap *state.Snapshot, volumes []Volume) (names []string) {
 	for _, v := range volumes {
 		for _, job := range writersOf(snap, v) {
-			if job.Meta[apps.MetaDatabase] != "" {
+			if verdict.IsDatabase(job) {
 				seq.AddOnce(&names, job.ID)
 			}
 		}
@@ -86,7 +87,7 @@ func (c *Change) missed(snap *state.Snapshot) (warnings []string) {
 
 func missedBy(snap *state.Snapshot, namespace, app string, at int64) string {
 	jobs := apps.Of(snap.JobsIn(namespace), app).Jobs
-	if slices.ContainsFunc(jobs, func(job *model.Job) bool { return job.Meta[apps.MetaDatabase] != "" }) {
+	if slices.ContainsFunc(jobs, verdict.IsDatabase) {
 		return "" // its settings do not depend on its data
 	}
 	var numbers []string
