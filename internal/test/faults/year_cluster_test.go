@@ -53,8 +53,8 @@ type year struct {
 	outside string
 	// refused is in the paths of the objects that the bucket does not take.
 	refused atomic.Pointer[string]
-	// gateClosed delays new instances of testdata/ledger.
-	gateClosed atomic.Bool
+	// startTime is how long new instances of testdata/ledger wait at the gate.
+	startTime atomic.Int64
 
 	watch                    []string // the command that connects web to its repository
 	forks, greetings, copies int
@@ -80,18 +80,13 @@ func newYear(t *testing.T, binary, settings string) *year {
 	return y
 }
 
-// slowStart is how long an instance takes to listen while the gate is closed.
-const slowStart = 3 * time.Second
-
 func (y *year) serveOutside() {
 	l, objects := y.git.listen(), emptyBucket()
 	y.outside = "http://" + l.Addr().String()
 	go http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch refused := y.refused.Load(); {
 		case r.URL.Path == "/gate":
-			if y.gateClosed.Load() {
-				time.Sleep(slowStart)
-			}
+			time.Sleep(time.Duration(y.startTime.Load()))
 		case refused != nil && r.Method == http.MethodPut && strings.Contains(r.URL.Path, *refused):
 			w.WriteHeader(http.StatusForbidden)
 		default:

@@ -25,6 +25,13 @@ func sqlQuery(statement string) string { return "/?sql=" + url.QueryEscape(state
 
 // installWeb makes an app that follows a repository, and has a volume and a database with a replica.
 func (y *year) installWeb() {
+	y.installWebWithoutVolume()
+	y.cli("set", "web", "-no-watch", "-volume", "/data")
+	y.must(y.entrance().send(http.MethodPost, webURL+"/note", "kept").is(http.StatusOK, "web.test"))
+	y.pages[webURL+"/note"] = "kept"
+}
+
+func (y *year) installWebWithoutVolume() {
 	database, image := must(dbimages.Archive("postgres")), filepath.Join(y.dir, "orders.tar")
 	y.shell(addLayer, database, buildGuest(y.t, "orders"), image, ordersImage)
 	y.cli("image", "load", database)
@@ -43,9 +50,6 @@ func (y *year) installWeb() {
 	y.web = &app{name: "web", write: insertOrder, read: func(b browser) (string, error) { return b.fetch(http.MethodGet, webURL+sqlQuery(listOrders)) }}
 	y.serving = append(y.serving, y.web)
 	y.keepVisiting(y.web, 500*time.Millisecond)
-	y.cli("set", "web", "-no-watch", "-volume", "/data")
-	y.must(y.entrance().send(http.MethodPost, webURL+"/note", "kept").is(http.StatusOK, "web.test"))
-	y.pages[webURL+"/note"] = "kept"
 }
 
 // insertOrder takes an answer with a warning of PostgreSQL for no confirmation.

@@ -156,8 +156,8 @@ func (y *year) interrupts(a *app, args ...string) {
 
 // startsSlowly delays the instances that start during some work, so that a command which does not wait for them shows every time.
 func (y *year) startsSlowly(work func()) {
-	y.gateClosed.Store(true)
-	defer y.gateClosed.Store(false)
+	y.startTime.Store(int64(3 * time.Second))
+	defer y.startTime.Store(0)
 	work()
 }
 
