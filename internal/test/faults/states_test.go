@@ -48,10 +48,7 @@ const stateJob = `job "%[1]s" {
 const stateFollower = `job "after-%[1]s" {
   type = "batch"
   group "g" {
-    depends_on {
-      job       = "%[1]s"
-      condition = "healthy"
-    }
+    depends_on "first" { job = "%[1]s" }
     task "t" {
       driver = "raw_exec"
       config { command = "true" }
