@@ -95,6 +95,8 @@ func TestVersions(t *testing.T) {
 		"Gemfile=ruby '~> 3.2.0'": "Ruby 3.2 ", "Gemfile=ruby '>= 3.1', '< 3.4'": "Ruby 3.3", "Gemfile|.ruby-version=ruby-3.3.1": "Ruby 3.3.1",
 		`composer.json={"require":{"php":"~8.1"}}`: "PHP 8.4", `composer.json={"require":{"php":"~8.1.0"}}`: "PHP 8.1",
 		"pom.xml=<java.version>1.8</java.version>": "Java 8", "build.gradle.kts=jvmToolchain(17)": "Java 17",
+
+		`mix.exs=elixir: "~> 1.17"`: "Elixir 1.19", `mix.exs=elixir: "~> 1.20"`: "Elixir 1.20",
 	} {
 		r, err := Project(filesOf("package.json={}|Procfile=web: ./serve|"+files), Options{})
 		got := fmt.Sprint(err)

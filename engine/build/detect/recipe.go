@@ -16,7 +16,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
-//go:embed recipes/recipe.yaml recipes/*/recipe.yaml recipes/*/Dockerfile.tmpl recipes/*/*/recipe.yaml
+//go:embed recipes/*.yaml recipes/*/recipe.yaml recipes/*/Dockerfile.tmpl recipes/*/*/recipe.yaml
 var recipeFiles embed.FS
 
 const dockerfilePart = "Dockerfile"

@@ -3,10 +3,14 @@ package detect
 import (
 	"cmp"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/Masterminds/semver/v3"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -15,10 +19,30 @@ import (
 // ByDefault ends the description of a version that the project does not name.
 const ByDefault = "by default"
 
+// series is a language's row in recipes/versions.yaml, which explains the fields.
+type series struct {
+	Default string
+	Ends    time.Time
+	Others  []string
+}
+
+// allSeries panics at a mistake, as loadRecipe does.
+var allSeries = sync.OnceValue(func() (all map[string]series) {
+	text, err := recipeFiles.ReadFile("recipes/versions.yaml")
+	if err == nil {
+		err = yaml.Unmarshal(text, &all)
+	}
+	if err != nil {
+		panic("versions.yaml: " + err.Error())
+	}
+	return all
+})
+
+// DefaultVersion returns the default of another language, whose tools a build needs.
+func (*project) DefaultVersion(language string) string { return allSeries()[language].Default }
+
 // versionRules say where a language's version is written.
 type versionRules struct {
-	// Known are the series to choose from for a range, the preferred ones first.
-	Known []string
 	// Tool matches its names in .tool-versions and mise.toml, and Variable is its variable on other platforms.
 	Tool, Variable string
 	// Own are the files that only name a version, and Ranges the manifests, which count last.
@@ -51,14 +75,15 @@ func (p *project) Version() string {
 	for language.Version == nil {
 		language = language.parent
 	}
-	version, from := p.chooseVersion(language.Name, language.Version)
+	version, from := p.chooseVersion(language)
 	version = leading(version, cmp.Or(language.Version.Numbers, 3))
 	seq.AddOnce(&p.Versions, fmt.Sprint(language.Name, " ", version, " ", from))
 	return version
 }
 
-func (p *project) chooseVersion(language string, rules *versionRules) (version, from string) {
-	known := slices.Concat(p.list("preferred-version"), rules.Known)
+func (p *project) chooseVersion(language *recipe) (version, from string) {
+	rules, offered := language.Version, allSeries()[path.Base(language.dir)]
+	known := slices.Concat(p.list("preferred-version"), []string{offered.Default}, offered.Others)
 	managers := []versionSource{
 		{File: ".tool-versions", Match: `^(?:` + rules.Tool + `)\s+(\S+)`},
 		{File: "*mise.toml", Match: `^(?:` + rules.Tool + `)\s*=.*?["'](.*?)["']`},
@@ -73,11 +98,11 @@ func (p *project) chooseVersion(language string, rules *versionRules) (version, 
 				return version, "from " + p.path(file)
 			}
 			if text != "" {
-				p.note("Warning: %.40q in %s is no version of %s that can be chosen, so it is not used", text, p.path(file), language)
+				p.note("Warning: %.40q in %s is no version of %s that can be chosen, so it is not used", text, p.path(file), language.Name)
 			}
 		}
 	}
-	if known[0] != rules.Known[0] {
+	if known[0] != offered.Default {
 		return known[0], "for its older dependencies"
 	}
 	return known[0], ByDefault

@@ -171,7 +171,7 @@ make_rust() {
 make_elixir() {
   from_debian elixir erlang-{hex,inets,ssl}
   inside sh -c 'cd /tmp && apt-get download -qq rebar3 && dpkg-deb -x rebar3*.deb . && mv usr/bin/rebar3 /usr/local/bin/ && rm -r ./*'
-  save elixir:1.18 LANG=C.UTF-8 HEX_UNSAFE_REGISTRY=1
+  save elixir:1.19 LANG=C.UTF-8 HEX_UNSAFE_REGISTRY=1
 }
 
 # from_npm PACKAGE... fills $root as a registry that has these packages and their dependencies for this machine. It needs the image node.

@@ -39,6 +39,6 @@ before-start: |
 assets: |
   {{if .Part "has-assets"}}{{.Borrow "node" "toolchain"}}
   {{else if match `\b(?:npm|npx) ` .Build}}
-  COPY --from=node:24-slim /usr/local /opt/node
+  COPY --from=node:{{.DefaultVersion "node"}}-slim /usr/local /opt/node
   ENV PATH=$PATH:/opt/node/bin
   {{end}}

@@ -3,7 +3,6 @@ order: 80
 when: '{{and (not .Lock) (.Use "deno.json" "deno.jsonc")}}'
 programs: deno
 version:
-  known: [latest]
   tool: deno
   variable: DENO_VERSION
   own: [{file: .deno-version}, {file: .dvmrc}]

@@ -3,7 +3,6 @@ order: 60
 when: '{{and (.Has "*.sln" "*.slnx" "*.??proj" "src/*/*.??proj") (.Part "projects" | match `.+` | .Use)}}'
 programs: dotnet
 version:
-  known: ["10.0", "9.0", "8.0"]
   tool: dotnet
   numbers: 2
   ranges:

@@ -3,7 +3,6 @@ order: 70
 when: '{{.Use "mix.exs"}}'
 programs: mix|elixir
 version:
-  known: ["1.18", "1.19", "1.17", "1.16", "1.15", "1.14"]
   tool: elixir
   variable: ELIXIR_VERSION
   own: [{file: .elixir-version}, {file: elixir_buildpack.config, match: '^elixir_version=v?([\d.]+)'}]

@@ -12,7 +12,6 @@ refuse: |
   {{end}}
   {{end}}
 version:
-  known: [latest]
   tool: hugo|hugo-extended
   variable: HUGO_VERSION
   own: [{file: netlify.toml, match: 'HUGO_VERSION *= *["''](.+?)["'']'}]

@@ -3,7 +3,6 @@ order: 50
 when: '{{.Use "pom.xml" "build.gradle" "build.gradle.kts" "settings.gradle" "settings.gradle.kts"}}'
 programs: java
 version:
-  known: ["21", "17", "25", "11", "8"]
   tool: java
   numbers: 1
   own: [{file: system.properties, match: '^java\.runtime\.version *= *(?:1\.)?(\d+)'}, {file: .java-version, match: '(?:\b1\.)?(\d+)'},

@@ -4,7 +4,6 @@ order: 90
 when: '{{and (.Use "package.json") (or (.Part "start") (.Script "build") .Options.Build .Packages (not (.Borrow "static" "when")))}}'
 programs: node|npm|npx|yarn|pnpm|bun
 version:
-  known: ["24", "22", "26", "20", "18", "16", "14"]
   tool: node|nodejs
   variable: NODE_VERSION
   own: [{file: .nvmrc}, {file: .node-version}]

@@ -3,7 +3,6 @@ order: 40
 when: '{{.Use "composer.json" "index.php" "public/index.php"}}'
 programs: php|\S*heroku-php-\w+
 version:
-  known: ["8.4", "8.3", "8.5", "8.2", "8.1", "8.0", "7.4"]
   tool: php
   numbers: 2
   own: [{file: .php-version}]

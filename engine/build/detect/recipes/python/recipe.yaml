@@ -3,7 +3,6 @@ order: 30
 when: '{{.Part "lock" | .Use}}'
 programs: python3?|gunicorn|uvicorn|hypercorn|daphne|streamlit
 version:
-  known: ["3.13", "3.12", "3.14", "3.11", "3.10", "3.9", "3.8", "3.7"]
   tool: python
   variable: PYTHON_VERSION
   own: [{file: .python-version}, {file: runtime.txt}]

@@ -3,7 +3,6 @@ order: 20
 when: '{{.Use "Gemfile.lock" "Gemfile"}}'
 programs: bundle|ruby|rails
 version:
-  known: ["3.4", "3.3", "4.0", "3.2", "3.1", "3.0", "2.7"]
   tool: ruby
   variable: RUBY_VERSION
   own: [{file: .ruby-version}]

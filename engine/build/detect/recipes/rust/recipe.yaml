@@ -3,7 +3,6 @@ order: 65
 when: '{{.Use "Cargo.toml"}}'
 programs: cargo|\S*target/release/\S*
 version:
-  known: ["1"]
   tool: rust
   own: [{file: rust-toolchain*, match: '^(?:channel *= *["''])?(\d[\d.]+)'}, {file: .rust-version}]
 ignore: target

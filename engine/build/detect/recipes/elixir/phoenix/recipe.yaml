@@ -2,7 +2,7 @@ name: Phoenix
 when: '{{.Uses "phoenix"}}'
 tools: |
   {{if .Has "assets/package.json"}}
-  COPY --from=node:24-slim /usr/local /opt/node
+  COPY --from=node:{{.DefaultVersion "node"}}-slim /usr/local /opt/node
   ENV PATH=$PATH:/opt/node/bin
   COPY --chown=65534 assets/package*.json assets/
   RUN npm install --no-audit --no-fund --prefix assets

@@ -1,0 +1,44 @@
+package detect
+
+import (
+	"flag"
+	"os"
+	"path"
+	"regexp"
+	"testing"
+	"time"
+)
+
+// The weekly workflow gives the real date. Other runs must not begin to fail by themselves.
+var today = flag.String("today", "2027-01-03", "the date on which the default versions must still be supported")
+
+func TestDefaultsAreSupported(t *testing.T) {
+	day, err := time.Parse(time.DateOnly, *today)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for language, s := range allSeries() {
+		followsNewest := s.Default == "latest" || s.Default == "1"
+		if !followsNewest && s.Ends.Before(day.AddDate(0, 0, 90)) {
+			t.Errorf("%s %s ends on %s: choose a newer default in recipes/versions.yaml", language, s.Default, s.Ends.Format(time.DateOnly))
+		}
+	}
+}
+
+func TestTheManualHasTheDefaults(t *testing.T) {
+	page, err := os.ReadFile("../../../website/docs/frameworks.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, language := range allRecipes().children {
+		s, listed := allSeries()[path.Base(language.dir)]
+		if listed != (language.Version != nil) {
+			t.Errorf("%s needs both a row in versions.yaml and the key version, or neither", language.dir)
+		}
+		want := s.Default + ", until " + s.Ends.Format("January 2006")
+		row := regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(language.Name) + `\b.*\| ` + regexp.QuoteMeta(want))
+		if !s.Ends.IsZero() && !row.Match(page) {
+			t.Errorf("frameworks.md lacks %q in the row of %s", want, language.Name)
+		}
+	}
+}
