@@ -35,10 +35,13 @@ start: |
   {{if .Part "script"}}./start
   {{else if .Part "manifest" | match `(?i)main-?class`}}java $JAVA_OPTS -jar app.jar
   {{end}}
+# MariaDB's driver refuses the scheme mysql since its version 3, and MySQL's knows no other.
+mariadb-driver: '{{and (.Part "manifest" | match `mariadb-java-client|jdbc-mariadb`) (not (.Part "manifest" | match `mysql-connector|jdbc-mysql`))}}'
 # JDBC has its own form of a URL. Of a memory limit, Java would use only a quarter for its heap.
 before-start: |
   if [ -n "$DATABASE_URL" ] && [ -z "$JDBC_DATABASE_URL" ]; then
-    export JDBC_DATABASE_URL="$(echo "$DATABASE_URL" | sed -E 's|^postgres:|postgresql:|; s|^(\w+)://([^:]*):([^@]*)@([^?]*)\??|jdbc:\1://\4?user=\2\&password=\3\&|')"
+    export JDBC_DATABASE_URL="$(echo "$DATABASE_URL" | sed -E 's|^postgres:|postgresql:|;
+    {{- if .Part "mariadb-driver"}} s,^mysql:,mariadb:,;{{end}} s|^(\w+)://([^:]*):([^@]*)@([^?]*)\??|jdbc:\1://\4?user=\2\&password=\3\&|')"
   fi
   if grep -qsxE '[0-9]{1,15}' /sys/fs/cgroup/memory.max /sys/fs/cgroup/memory/memory.limit_in_bytes; then
     export JAVA_TOOL_OPTIONS="-XX:MaxRAMPercentage=70.0 $JAVA_TOOL_OPTIONS"
