@@ -55,6 +55,12 @@ func TestProjects(t *testing.T) {
 		"go.mod|a.go=package a|cmd/web/main.go=package main":                   "-o bin/ ./cmd/web\n|exec bin/web",
 		"Gemfile=ruby '3.3.1'|bin/rails|app/assets/a":                          "ruby:3.3.1|assets:precompile|rails server",
 
+		"Gemfile=gem 'jekyll'|Gemfile.lock=    jekyll (4.3.4)": "Ruby 3.3 for its older",
+		"Gemfile=gem 'jekyll'|Gemfile.lock=    jekyll (4.4.1)": "Ruby 3.4 by default",
+		"Gemfile=gem 'jekyll', '~> 3.9'":                       "Ruby 3.3 for its older",
+
+		"build.gradle=mainClass org.mariadb.jdbc:mariadb-java-client": "s,^mysql:,mariadb:,",
+
 		`package.json={"scripts":{"start":"npx @11ty/eleventy --serve --quiet","build":"x"}}`: "FROM nginx",
 
 		`package.json={"scripts":{"start":"bun a.ts"}}|pnpm-lock.yaml`:  "allow_all_builds=true|npm install -g bun|pnpm install",

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 )
@@ -39,6 +40,23 @@ func TestTheManualHasTheDefaults(t *testing.T) {
 		row := regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(language.Name) + `\b.*\| ` + regexp.QuoteMeta(want))
 		if !s.Ends.IsZero() && !row.Match(page) {
 			t.Errorf("frameworks.md lacks %q in the row of %s", want, language.Name)
+		}
+	}
+}
+
+func TestImagesWithAnEndedDebianGetItsLastPackages(t *testing.T) {
+	const php, ruby = "composer.json={}|index.php|.php-version=", "Gemfile=gem 'ruby-vips'|config.ru|.ruby-version="
+	for files, want := range map[string]bool{
+		php + "7.4": true, php + "8.0.3": true, php + "8.1.2": false, php + "8": false,
+		ruby + "2.7": true, ruby + "3.0": true, ruby + "3.1.3": true, ruby + "3.2.1": true,
+		ruby + "3.1": false, ruby + "3.1.4": false, ruby + "3.2.2": false, ruby + "3.2.10": false,
+	} {
+		r, err := Project(filesOf(files), Options{})
+		if err != nil {
+			t.Fatalf("%s: %v", files, err)
+		}
+		if got := strings.Contains(r.Dockerfile, "snapshot.debian.org"); got != want {
+			t.Errorf("%s: the use of Debian's snapshot is %v, want %v", files, got, want)
 		}
 	}
 }

@@ -9,6 +9,16 @@ user: |
 
 run-build: '{{with .Build}}RUN {{shell .}}{{end}}'
 
+# It precedes apt-get in an image whose Debian has ended, and so has left the mirrors. Debian 11's security updates, which its
+# images have installed, did not move to the archive at its end, so they come from the snapshot of its last day.
+old-debian: |
+  RUN . /etc/os-release && case $VERSION_CODENAME in \
+        bullseye) printf 'deb [check-valid-until=no] http://snapshot.debian.org/archive/%s/20260831T000000Z %s main\n' \
+          debian bullseye debian-security bullseye-security ;; \
+        buster) printf 'deb [check-valid-until=no] http://archive.debian.org/%s %s main\n' debian buster debian-security buster/updates ;; \
+        *) echo "packages cannot be installed on $PRETTY_NAME: choose a newer version of the language, or write a Dockerfile" >&2; exit 1 ;; \
+      esac >/etc/apt/sources.list
+
 # It ends a stage that is named build.
 finish: |
   {{if .Output}}

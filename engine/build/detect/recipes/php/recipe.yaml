@@ -7,6 +7,8 @@ version:
   numbers: 2
   own: [{file: .php-version}]
   ranges: [{file: composer.json, keys: [require, php], pessimistic: true}]
+# The last images of these versions have Debian 11 or older.
+has-old-debian: '{{match `^(?:[57]\b|8\.0$)` .Version}}'
 dependencies: '{{.Value "composer.json" "require"}}'
 ignore: '{{if .Has "composer.json"}}vendor auth.json{{end}}'
 # The directories of repositories inside the project, and the patches that a plugin applies.
