@@ -5,7 +5,7 @@ on:
     branches: [main]
   pull_request:
   schedule:
-    - cron: "17 4 * * 1" # new vulnerabilities are found in old code
+    - cron: "17 4 * * 1" # new vulnerabilities are found in old code, and versions reach their end of life
 
 permissions:
   contents: read
@@ -26,9 +26,9 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 22
-      # The tests of real agents need root.
       - run: sudo git config --system --add safe.directory "$PWD"
-      - run: sudo env "PATH=$PATH" .ci/run
+      # The tests of real agents need root. Ubuntu has no package of Chromium's headless shell, but the runner has Chrome.
+      - run: sudo env "PATH=$PATH" CHROMIUM=google-chrome .ci/run
 
   vulnerabilities:
     runs-on: ubuntu-24.04
@@ -42,3 +42,16 @@ jobs:
           go-version: "1.26"
           check-latest: true
       - run: make govulncheck
+
+  default-versions:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+      - run: make test PKG=./engine/build/detect RUN=TestDefaultsAreSupported ARGS="-today=$(date -u +%F)"
