@@ -85,6 +85,13 @@ func TestCommandsGetNoOtherCredentials(t *testing.T) {
 	}
 }
 
+func TestCommandsGetWhatSSHNeedsOnWindows(t *testing.T) {
+	t.Setenv("ProgramData", `C:\ProgramData`)
+	if env := strings.Join(environment(api.Config{}, "prod"), " "); !strings.Contains(env, `ProgramData=C:\ProgramData`) {
+		t.Errorf("the environment is %s", env)
+	}
+}
+
 func TestPathsStayInside(t *testing.T) {
 	c := &commands{dir: t.TempDir()}
 	if err := os.Symlink(t.TempDir(), filepath.Join(c.dir, "link")); err != nil {

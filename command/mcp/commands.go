@@ -40,8 +40,9 @@ func environment(cfg api.Config, contextName string) []string {
 	if contextName == "" {
 		env = append(env, "STEPPE_ADDR="+cfg.Address)
 	}
+	// Without ProgramData, the ssh of Windows exits and says nothing.
 	for _, name := range strings.Fields(`PATH HOME USER TZ TMPDIR XDG_CONFIG_HOME XDG_RUNTIME_DIR SSH_AUTH_SOCK SSL_CERT_FILE SSL_CERT_DIR
-		HTTP_PROXY HTTPS_PROXY NO_PROXY http_proxy https_proxy no_proxy APPDATA USERPROFILE SYSTEMROOT TEMP`) {
+		HTTP_PROXY HTTPS_PROXY NO_PROXY http_proxy https_proxy no_proxy APPDATA USERPROFILE SYSTEMROOT TEMP ProgramData`) {
 		if value, set := os.LookupEnv(name); set {
 			env = append(env, name+"="+value)
 		}

@@ -31,7 +31,7 @@ var serve = &base.Command{
 		"explanations, change settings, fork, roll back, undo, and search the manual.\n" +
 		"It uses only the token in " + base.MCPTokenVariable + " or -token-file, never yours, and only one that may do nothing that cannot " +
 		"be undone. steppe mcp token makes one.",
-	Example: "steppe mcp -token-file ~/.config/steppe/agent.token",
+	Example: "steppe mcp -token-file ~/.steppe-agent.token",
 	New:     func() base.Runner { return &serving{} }, StopsSlowly: true,
 }
 
