@@ -280,7 +280,7 @@ func runOrder(ctx context.Context, o *base.IO, ord order) ([]api.Finding, error)
 		if err != nil {
 			return nil, err
 		}
-		c.guided = true
+		c.guided, c.publicAddress = true, ord.PublicAddress
 		err = c.Run(ctx, o, []string{ord.Address, "-"})
 		return c.findings, err
 	}
@@ -288,6 +288,7 @@ func runOrder(ctx context.Context, o *base.IO, ord order) ([]api.Finding, error)
 	if err != nil {
 		return nil, err
 	}
+	c.publicAddress = ord.PublicAddress
 	if err := c.plan(ctx, o); err != nil {
 		return nil, err
 	}

@@ -47,6 +47,8 @@ type machine struct {
 	server, noStart      bool
 	// guided is set if a command on another machine runs this one over SSH. That has the operator's token, makes the join tokens, and runs doctor.
 	guided bool
+	// publicAddress is the one at which that command has reached this machine through a NAT, or "".
+	publicAddress string
 	// findings are those of doctor on a guided client, before its agent started.
 	findings []api.Finding
 
@@ -279,6 +281,7 @@ func (m *machine) text() []byte {
 	}
 	block("acl").SetAttributeValue("enabled", cty.True)
 	block("client").SetAttributeValue("enabled", cty.BoolVal(m.client))
+	m.setPublicAddress(block("client"))
 	if m.server {
 		block("server").SetAttributeValue("enabled", cty.True)
 		if len(m.peers) == 0 {
@@ -293,6 +296,20 @@ func (m *machine) text() []byte {
 		list(block("client"), "servers", m.peers)
 	}
 	return append([]byte(header), f.Bytes()...)
+}
+
+// setPublicAddress adds the address for DNS records to the block client, unless the operator has written one there.
+func (m *machine) setPublicAddress(client *hclwrite.Body) {
+	if m.publicAddress == "" {
+		return
+	}
+	ingress := client.FirstMatchingBlock("ingress", nil)
+	if ingress == nil {
+		ingress = client.AppendNewBlock("ingress", nil)
+	}
+	if ingress.Body().GetAttribute("public_address") == nil {
+		ingress.Body().SetAttributeValue("public_address", cty.StringVal(m.publicAddress))
+	}
 }
 
 // id returns the agent's id, even while an agent is running and has the data directory locked.

@@ -54,6 +54,8 @@ type order struct {
 	// Token is the operator's for the first machine, and otherwise a join token for the server at Address.
 	Token, Address string
 	Word           string
+	// PublicAddress leads to the machine through a NAT. It is not among Args, because an older Steppe would refuse an unknown option.
+	PublicAddress string
 }
 
 // state is what Steppe finds on a machine.
@@ -217,6 +219,9 @@ func unfinishedSetup(err error) error {
 
 // enter installs Steppe on a machine, and runs init or join there.
 func (s *setup) enter(ctx context.Context, h *host) error {
+	if a := h.addressBeforeNAT(); a.IsValid() {
+		h.order.PublicAddress = a.String()
+	}
 	return h.link.Call(ctx, enterCall, h.order, &h.state, func(line string) {
 		if line != "" {
 			s.o.Say("%s:   %s", h.name, line)

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/ssh"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/routing"
 )
 
 // A probe is a TCP connection that a machine tries. If Word is set, the other end must say it, because the same private address
@@ -49,6 +50,17 @@ func (s *setup) candidates(h *host) ([]netip.Addr, error) {
 		return nil, errors.New("it has no network address")
 	}
 	return list, nil
+}
+
+// addressBeforeNAT returns the public address at which SSH has reached a new machine that has none of its own, as on AWS and GCP.
+// Otherwise it returns the zero address. A destination with a port does not count, since a router may forward only that port.
+func (h *host) addressBeforeNAT() netip.Addr {
+	public := func(a netip.Addr) bool { return a.Is4() && routing.PublicAddress(a) }
+	outer := ssh.Address(h.name)
+	if h.Authority != "" || !public(outer) || slices.ContainsFunc(h.Addresses, public) {
+		return netip.Addr{}
+	}
+	return outer
 }
 
 // advertise has a new machine use an address. One that has no other is not tied to it, so that it may change.

@@ -15,6 +15,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/netip"
 	"os/exec"
 	"slices"
 	"strconv"
@@ -57,6 +58,14 @@ func parse(text string) (d destination, err error) {
 func Host(text string) (string, error) {
 	d, err := parse(text)
 	return d.host, err
+}
+
+// Address returns the IP address that a destination names without a port, or else the zero address.
+func Address(text string) (a netip.Addr) {
+	if d, err := parse(text); err == nil && d.port == "" {
+		a, _ = netip.ParseAddr(d.host) // it may be a name
+	}
+	return a
 }
 
 // LooksLike reports whether an argument that could also be a file's name is meant as a destination.
