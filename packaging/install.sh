@@ -93,6 +93,7 @@ main() {
     *[-_]"$installed"[-_.]*) echo "Steppe $installed is installed as $folder/steppe" ;;
     *) fail "$file was not installed, and $folder/steppe is still version $installed" ;;
   esac
+  # shellcheck disable=SC3013 # dash, ash and bash have -ef
   found=$(command -v steppe) && [ ! "$found" -ef "$folder/steppe" ] && echo "Warning: the PATH leads to another steppe, $found" >&2
   if [ $kind = binary ] && systemctl is-active --quiet steppe 2>/dev/null; then
     echo "The agent runs its earlier binary until: sudo systemctl restart steppe"

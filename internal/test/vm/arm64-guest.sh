@@ -1,4 +1,5 @@
 #!/bin/busybox sh
+# shellcheck shell=dash
 # Process 1 of the machine of arm64.sh.
 export PATH=/bin:/sbin HOME=/root
 if [ "${1:-}" != moved ]; then

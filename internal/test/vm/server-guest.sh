@@ -126,7 +126,7 @@ rm -r /var/lib/steppe/server # so the removal has no cluster to protect
 dpkg -r steppe
 nothing_is_left
 ls /var/lib/steppe
-[[ $(ls /var/lib/steppe | xargs) =~ ^former-node\ host_volumes\ variables-[0-9a-f]+\.key$ ]]
+[[ $(cd /var/lib/steppe && echo *) =~ ^former-node\ host_volumes\ variables-[0-9a-f]+\.key$ ]]
 find /var/lib/steppe/host_volumes -name PG_VERSION | grep -q .
 
 echo "vm: all passed" >/dev/ttyS0

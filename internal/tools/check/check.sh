@@ -30,7 +30,11 @@ generated() {
 # Under go vet, the results for unchanged packages come from the cache.
 error_chains() { go build -o bin/errchain ./internal/tools/errchain && go vet -vettool="$PWD/bin/errchain" ./...; }
 
-shell_syntax() { git ls-files '*.sh' | xargs -n 1 bash -n; }
+# Files that other scripts include have no first line that names their shell (SC2148).
+shell_scripts() {
+  internal/tools/setup/setup.sh shellcheck &&
+    git ls-files '*.sh' .ci/run | xargs shellcheck --external-sources --source-path=SCRIPTDIR --severity=warning --exclude=SC2148
+}
 
 step gofmt formatted
 # No Go code calls C. With -trimpath, that analyzer looks for sources in whichever checkout filled the build cache.
@@ -46,6 +50,6 @@ step "generated files" generated
 step "the console" website/console/build.sh check
 step "website/site/lib, which make docs writes" website/site/build.sh check
 step workflows "$(go -C packaging/tools tool -n actionlint)" .github/workflows/*.yml
-step "shell syntax" shell_syntax
+step shellcheck shell_scripts
 [ ${#failed[@]} = 0 ] || { printf 'check: FAILED: %s\n' "${failed[@]}" >&2; exit 1; }
 echo "check: ok"

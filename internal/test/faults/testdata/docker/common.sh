@@ -1,4 +1,5 @@
 # What the cases use with both engines. NAME is the project, MACHINE and MACHINE6 are the addresses, and PORT is free.
+# shellcheck disable=SC2046 # the splitting puts the output on one line
 say() { label=$1; shift; printf "%s\n" "$label => $(echo $("$@" 2>/dev/null || echo no))"; }
 works() { "$@" >/dev/null && echo yes; }
 # see SERVICE SCRIPT prints what a script in a container prints.

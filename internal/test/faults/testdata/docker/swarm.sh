@@ -1,4 +1,4 @@
-updates() { docker service inspect -f '{{with .UpdateStatus}}{{.State}}{{end}}' $(docker stack services -q "$NAME"); }
+updates() { docker stack services -q "$NAME" | xargs docker service inspect -f '{{with .UpdateStatus}}{{.State}}{{end}}'; }
 settled() {
   ! updates | grep -E 'updating|rollback_started' &&
     ! docker stack ps -f desired-state=running --format '{{.CurrentState}}' "$NAME" | grep -vE '^(Running|Complete|Failed)'
