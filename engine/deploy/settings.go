@@ -151,7 +151,11 @@ func (r *run) database(ctx context.Context, want *apps.NewDatabase) (*apps.Datab
 		if d.Engine != want.Engine || cmp.Or(want.Version, d.Version) != d.Version {
 			return nil, conflict("the database %s is %s %s: for another, use steppe db create -name", d.Name, d.Engine, d.Version)
 		}
-		r.say("The database %s exists, and is used with its data.", d.Name)
+		if r.preview {
+			r.say("Using the preview's own database %s, which is separate from the app's.", d.Name)
+		} else {
+			r.say("Using the existing database %s, which keeps its data.", d.Name)
+		}
 		return d, nil
 	}
 	out, err := r.client.Apps().CreateDatabase(ctx, want, nil)

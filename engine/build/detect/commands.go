@@ -212,8 +212,8 @@ func (p *project) Command() string {
 		}
 	}
 	if command == "" {
-		p.fail("this is a %s project, but nothing says how to start it: give -start '%s' or the like, or add a Procfile with that after web:",
-			p.Kind, p.Part("example"))
+		p.fail("this is a %s project, but nothing says how to start it: name the command, as in -start '%s', or add a Procfile with it after web:",
+			p.Kind, strings.Join(p.list("example"), "' or -start '"))
 	}
 	return p.adapt(command)
 }

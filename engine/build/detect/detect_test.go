@@ -59,6 +59,8 @@ func TestProjects(t *testing.T) {
 		"Gemfile=gem 'jekyll'|Gemfile.lock=    jekyll (4.4.1)": "Ruby 3.4 by default",
 		"Gemfile=gem 'jekyll', '~> 3.9'":                       "Ruby 3.3 for its older",
 
+		"go.mod|cmd/admin/a.go=package main|cmd/web/a.go=package main": "as in -start 'bin/admin' or -start 'bin/web', or add",
+
 		"build.gradle=mainClass org.mariadb.jdbc:mariadb-java-client": "s,^mysql:,mariadb:,",
 
 		`package.json={"scripts":{"start":"npx @11ty/eleventy --serve --quiet","build":"x"}}`: "FROM nginx",

@@ -90,7 +90,7 @@ func (p *Project) Build(ctx context.Context, c *api.Client, o Options) (*builds.
 	if f.build.Status == builds.Failed && p.File == "" && p.Detected != nil {
 		for _, version := range p.Detected.Versions {
 			if strings.HasSuffix(version, detect.ByDefault) {
-				o.Say("The build had %s. If it needs another version, name that in a file .tool-versions.", version)
+				o.Say("The build used %s. If the error is about that version, name another in a file .tool-versions.", version)
 			}
 		}
 	}

@@ -1,7 +1,10 @@
 name: Go
 order: 10
 when: '{{.Use "go.mod" "go.work"}}'
-example: bin/server
+example: |
+  {{range .Part "mains" | matches `^\./(?:.*/)?(.+)`}}
+  bin/{{.}}
+  {{else}}bin/server{{end}}
 mains: |
   {{$main := `^package main\b`}}
   {{range or (.Containing $main "*.go" "cmd/*.go" "cmd/*/*.go") (.Containing $main "*/*.go" "*/*/*.go" "*/cmd/*/*.go")}}
