@@ -23,13 +23,14 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/routing"
 )
 
 // Deploy is "deploy".
 var Deploy = &base.Command{
 	Name: "deploy", Synopsis: "Build and release your code, and print its URL", Args: "[DIRECTORY|FILE|URL|REPOSITORY]", MaxArgs: 1,
 	Long: "Builds the source code in a directory, with or without a Dockerfile, and releases it as an app. The app listens at $PORT. " +
-		"A Procfile names its web process, its release command and its workers. If the build or the release fails, the old one serves on.\n" +
+		"A Procfile names its web process, its release command and its workers. If the build or the release fails, the app returns to the old release.\n" +
 		"Compose, job and Kubernetes files are applied instead. So is the URL of a Compose file, which may be one of Coolify's templates.\n" +
 		"The cluster fetches a git repository itself, and with -watch deploys every push. See also steppe git and steppe preview.\n" +
 		"Domains, databases, and the variables, -start, -build, -output and -builder of source code are settings, so later deploys keep them.",
@@ -67,7 +68,7 @@ func (d *deployer) Flags(fs *flag.FlagSet) {
 		"so put single quotes around a value with $ or #.")
 	fs.StringVar(&o.Reason, "reason", "", "A `text` for the list of releases.")
 	fs.BoolVar(&o.Prune, "prune", false, "Remove the app's jobs, variables and network policies that its files no longer have.")
-	fs.BoolVar(&o.Force, "force", false, "Go on where a refusal says that this option would.")
+	fs.BoolVar(&o.Force, "force", false, "Deploy even if a safety check fails. The check's message says whether this option overrides it.")
 	fs.BoolVar(&d.rehearse, "rehearse", false, "First run the release command and the new code on a fork of the app, and stop if that fails. "+
 		"A repository keeps this as a setting, until -rehearse=false.")
 	fs.BoolVar(&o.RehearseOnly, "rehearse-only", false, "Like -rehearse, but release nothing.")
@@ -208,19 +209,22 @@ func (d *deployer) follow(ctx context.Context, o *base.IO, out *outcome) (err er
 		out.URLs = public
 	} else if len(out.URLs) > 0 && out.Release != nil && out.Release.Number == 1 {
 		o.Say("This address works on the cluster's own machines. For others, deploy with -domain HOST.")
+		o.Say("For HTTPS there that browsers trust: steppe ingress set -email you@example.com")
 	}
 	if len(out.URLs) == 0 {
 		return err
 	}
-	return warnOfIngress(ctx, o)
+	return commentOnURLs(ctx, o, out.URLs)
 }
 
-// warnOfIngress says why a URL may not answer. A release does not notice that, because it asks its instances directly.
-func warnOfIngress(ctx context.Context, o *base.IO) error {
-	all, _, err := o.Client.Ingress().Routes(ctx, "", &api.Query{PerPage: 1})
+// commentOnURLs says how URLs get HTTPS, and why they may not answer. A release does not notice that, because it asks its instances directly.
+func commentOnURLs(ctx context.Context, o *base.IO, urls []string) error {
+	all, _, err := o.Client.Ingress().Routes(ctx, "", nil)
 	if err != nil {
 		return err
 	}
+	own := seq.Select(all.Routes, func(s *routing.Status) bool { return s.Served() && slices.Contains(urls, strings.TrimSuffix(s.URL, "/")) })
+	route.AdviseHTTPS(o, own, all.ACME)
 	for _, problem := range route.NodeProblems(&all.Nodes) {
 		o.Say("Warning: the address may not answer. %s", base.Clean(problem))
 	}

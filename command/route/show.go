@@ -29,6 +29,15 @@ func Table(o *base.IO, all *routing.List) {
 	printProblems(o, problems(all))
 }
 
+// AdviseHTTPS says in one line how routes that lack a trusted certificate get one. acme is set if the cluster orders certificates.
+func AdviseHTTPS(o *base.IO, routes []*routing.Status, acme bool) {
+	if waiting := seq.Find(slices.Values(routes), awaitsCertificate); waiting != nil && acme {
+		o.Say("HTTPS follows once the certificate is issued. See: steppe route status %s", base.Clean(waiting.Host))
+	} else if waiting != nil {
+		o.Say("For HTTPS that browsers trust: steppe ingress set -email you@example.com")
+	}
+}
+
 // Announce prints the URLs at which a job that has just been run is served. The argument all may be nil.
 func Announce(o *base.IO, all *routing.List) {
 	if all == nil {
@@ -45,11 +54,7 @@ func Announce(o *base.IO, all *routing.List) {
 	if len(served) > announced {
 		o.Say("%d more routes: steppe route list -job %s", len(served)-announced, base.Clean(served[0].JobID))
 	}
-	if waiting := seq.Find(slices.Values(served), awaitsCertificate); waiting != nil && all.ACME {
-		o.Say("HTTPS follows once the certificate is issued. See: steppe route status %s", base.Clean(waiting.Host))
-	} else if waiting != nil && routing.PublicHost(waiting.Host) {
-		o.Say("For HTTPS that browsers trust: steppe ingress set -email you@example.com")
-	}
+	AdviseHTTPS(o, served, all.ACME)
 	for _, problem := range problems(all) {
 		o.Say("* %s", base.Clean(problem))
 	}
