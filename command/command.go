@@ -202,6 +202,9 @@ func help(tree []*base.Command, args []string, out, errOut io.Writer) int {
 	case "all":
 		fmt.Fprint(out, listing(tree, ""))
 		return base.ExitOK
+	case "options":
+		fmt.Fprint(out, job.List.SharedHelp())
+		return base.ExitOK
 	case "exit-codes":
 		fmt.Fprint(out, ExitCodes)
 		return base.ExitOK

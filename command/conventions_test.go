@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"flag"
 	"slices"
 	"strings"
 	"testing"
@@ -96,6 +97,49 @@ func TestConventionOfSuggestions(t *testing.T) {
 				t.Errorf("%s has two meanings", word)
 			}
 			seen[word] = true
+		}
+	}
+}
+
+// probed runs a command line up to where its work would begin, and returns what it said and the values of some options.
+func probed(line string, options ...string) (talk string, values []string) {
+	c, rest := find(Tree(), words(line))
+	probe, runner := *c, &keepsFlags{silent: silent{c.New()}}
+	probe.New = func() base.Runner { return runner }
+	var out, errOut bytes.Buffer
+	probe.Run(rest, strings.NewReader(""), &out, &errOut)
+	for _, name := range options {
+		values = append(values, runner.flags.Lookup(name).Value.String())
+	}
+	return errOut.String(), values
+}
+
+type keepsFlags struct {
+	silent
+	flags *flag.FlagSet
+}
+
+func (k *keepsFlags) Flags(fs *flag.FlagSet) {
+	k.flags = fs
+	k.silent.Flags(fs)
+}
+
+func TestOldAndClearerNamesOfOptions(t *testing.T) {
+	for _, c := range []struct{ line, option, value, warning string }{
+		{"deploy -build-memory 2g", "memory", "2g", ""},
+		{"deploy -memory 2g", "memory", "2g", "limits only the build"},
+		{"deploy -no-auto-rollback", "no-auto-rollback", "true", ""},
+		{"deploy -no-watch", "no-auto-rollback", "true", ""},
+		{"deploy -m hotfix", "reason", "hotfix", ""},
+		{"deploy -m 512m", "reason", "512m", "sets no memory"},
+		{"run -m 512m -reason 1g nginx", "m", "512m", ""},
+		{"run -memory 512m nginx", "m", "512m", ""},
+		{"job stop -m repairs web", "reason", "repairs", ""},
+		{"node drain -reason repairs m1", "m", "repairs", ""},
+	} {
+		talk, values := probed(c.line, c.option)
+		if values[0] != c.value || !strings.Contains(talk, c.warning) || c.warning == "" && talk != "" {
+			t.Errorf("%s: -%s is %q, and it said %q", c.line, c.option, values[0], talk)
 		}
 	}
 }

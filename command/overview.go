@@ -7,66 +7,50 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 )
 
-// A helpSection is a group of rows on the first screen of help.
-type helpSection struct {
-	title string
-	rows  []helpRow
+// commonCommands are the commands that `steppe help` explains, in the order in which a new user needs them.
+var commonCommands = []struct{ name, summary string }{
+	{"agent", "Run an agent. To try Steppe: sudo steppe agent -dev"},
+	{"init", "Start a cluster, on this machine or over SSH"},
+	{"deploy", "Build and release your code, and print its URL"},
+	{"run", "Run an image or a job file"},
+	{"ps", "List the running tasks"},
+	{"logs", "Print the output of an app or a job"},
+	{"exec", "Run a command inside a task"},
+	{"set", "Change an app's count, memory, volumes or image"},
+	{"env", "List and change an app's variables"},
+	{"rollback", "Go back to an earlier release"},
+	{"explain", "Show why a job does not run, or a URL does not answer"},
+	{"ui", "Open the web console"},
 }
 
-// A helpRow describes commands, or nouns that have subcommands.
-type helpRow struct {
-	names   string // separated by ", "
-	summary string
-}
-
-// firstScreen is what `steppe help` lists, everyday commands first. A test keeps it within 40 lines of 80 columns.
-var firstScreen = []helpSection{
-	{"Run applications", []helpRow{
-		{"deploy, run, apply", "Run your code; an image; job, Compose or Kubernetes files"},
-		{"app", "Create, list, show, restore, export and delete apps"},
-		{"env, domain, set", "Change an app's variables; host names; image and size"},
-		{"releases, rollback", "List an app's releases; go back to one (also: promote)"},
-		{"plan, validate", "Preview a change to a job; check a job file"},
-		{"stop, start, undo", "Stop jobs; start them again; bring back deleted things"},
-		{"job, cron", "Scale, restart and inspect jobs; schedule commands"},
-	}},
-	{"See what is happening", []helpRow{
-		{"ps, top, stats", "List running tasks; watch them live; show their usage"},
-		{"ui, status, alert", "Open the web console; list jobs; list and send alerts"},
-		{"logs, exec", "Print the output of tasks; run a command inside one"},
-		{"timeline, audit", "Show what has happened; list who has asked for what"},
-		{"explain", "Show why a job does not run, or a URL does not answer"},
-		{"alloc, deployment", "Inspect and control single instances; updates"},
-	}},
-	{"Manage what applications use", []helpRow{
-		{"service, network", "Service names and health; the network between nodes"},
-		{"route, ingress, dns", "Host names, HTTPS and DNS records"},
-		{"db, var, registry", "Databases; configuration and secrets; registry logins"},
-		{"volume, plugin", "Data that outlives tasks; CSI plugins"},
-		{"build, image, git", "Build images; list and load them; watched repositories"},
-	}},
-	{"Set up and operate a cluster", []helpRow{
-		{"agent", "Run an agent. To try Steppe: sudo steppe agent -dev"},
-		{"init, join", "Start a cluster here or over SSH; add this machine to one"},
-		{"doctor", "Check this machine and its connections"},
-		{"node, server, region", "Add, drain and remove machines; share between regions"},
-		{"acl, login", "Tokens, policies and single sign-on"},
-		{"context, kubeconfig", "Switch between clusters; configure kubectl and Helm"},
-		{"namespace, quota", "Share a cluster between teams"},
-		{"backup, operator", "Back up and restore; keys, Raft and scheduler settings"},
-	}},
+// subjects have the first words of all other commands.
+var subjects = []struct{ title, names string }{
+	{"Apps", "app cron domain fork git preview promote releases"},
+	{"Jobs", "action alloc apply convert deployment eval job plan scaling start status stop validate"},
+	{"Images", "build image registry"},
+	{"Data", "backup db plugin undo var volume"},
+	{"Traffic", "dns ingress network route service"},
+	{"Monitoring", "alert audit event monitor operation stats timeline top"},
+	{"Machines", "doctor join join-token node reset server uninstall upgrade"},
+	{"Cluster", "debug operator region rotate system whatif"},
+	{"Access", "acl context login logout namespace quota"},
+	{"Tools", "completion kubeconfig mcp version"},
 }
 
 // overview returns the text of `steppe help`.
 func overview() string {
+	const width, column = 80, 14
 	var b strings.Builder
 	b.WriteString(usage(""))
-	b.WriteString("Steppe runs containers, services and batch jobs on your machines.\n")
-	for _, section := range firstScreen {
-		fmt.Fprintf(&b, "\n%s:\n", section.title)
-		for _, row := range section.rows {
-			fmt.Fprintf(&b, "  %-21s%s\n", row.names, row.summary)
-		}
+	b.WriteString("Steppe runs containers, services and batch jobs on your machines.\n\nCommon commands:\n")
+	for _, c := range commonCommands {
+		fmt.Fprintf(&b, "%-*s%s\n", column, "  "+c.name, c.summary)
+	}
+	b.WriteString("\nMore commands:\n")
+	for _, subject := range subjects {
+		names := strings.ReplaceAll(subject.names, " ", ", ")
+		wrapped := base.Wrap(strings.Repeat(" ", column), names, width)
+		fmt.Fprintf(&b, "%-*s%s\n", column, "  "+subject.title, wrapped[column:])
 	}
 	b.WriteString("\n" + moreHelp + "To list all commands: steppe help all\n")
 	return b.String()

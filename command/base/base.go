@@ -138,6 +138,7 @@ func (c *Command) Run(args []string, in io.Reader, out, errOut io.Writer) int {
 	if err := checkForeign(o); err != nil {
 		return c.report(o, err)
 	}
+	c.warnOfMeanings(fs, o)
 	if c.runsFile() {
 		o.chooseJSON(fs, rest[0])
 	}

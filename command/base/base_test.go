@@ -121,7 +121,7 @@ func TestHelpGoesToStdout(t *testing.T) {
 		}
 		for _, want := range []string{
 			"Usage: steppe job probe [options] A [B]", "A paragraph.", "    steppe job probe a", "-n=<number>\n      This number. Default: 5.",
-			"Options of all commands:", "-no-color",
+			"Options of all commands (see steppe help options):", "-no-color",
 		} {
 			if !strings.Contains(out, want) {
 				t.Errorf("%s: no %q in:\n%s", opt, want, out)

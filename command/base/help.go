@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Usage returns the command's form in one line.
@@ -17,16 +19,27 @@ func (c *Command) Help() string {
 	var b strings.Builder
 	own, common := c.lists()
 	fmt.Fprintf(&b, "Usage: %s\n\n%s\n", c.Usage(), indent("  ", c.Synopsis+"."))
+	fmt.Fprintf(&b, "\nExamples:\n\n%s\n", indent("  ", "  "+strings.ReplaceAll(c.Example, "\n", "\n  ")))
 	if c.Long != "" {
-		fmt.Fprintf(&b, "\n%s\n", indent("  ", c.Long))
+		fmt.Fprintf(&b, "\nDescription:\n\n%s\n", indent("  ", c.Long))
 	}
-	fmt.Fprintf(&b, "\nExample:\n\n%s\n", indent("  ", "  "+strings.ReplaceAll(c.Example, "\n", "\n  ")))
-	writeFlags(&b, "Options:", slices.DeleteFunc(own, isSynonym))
+	for _, group := range c.grouped(slices.DeleteFunc(own, isSynonym)) {
+		writeFlags(&b, group.title+":", group.flags)
+	}
 	if text := c.foreignHelp(); text != "" {
 		fmt.Fprintf(&b, "\n%s\n", indent("  ", text))
 	}
-	writeFlags(&b, "Options of all commands:", common)
+	names := seq.Map(common, func(f *flag.Flag) string { return "-" + f.Name })
+	fmt.Fprintf(&b, "\nOptions of all commands (see steppe help options):\n\n%s\n", indent("    ", strings.Join(names, ", ")))
 	return b.String()
+}
+
+// SharedHelp explains the options that all commands of c's kind have.
+func (c *Command) SharedHelp() string {
+	var b strings.Builder
+	_, common := c.lists()
+	writeFlags(&b, "Options of all commands that talk to an agent:", common)
+	return strings.TrimPrefix(b.String(), "\n")
 }
 
 // flagText returns an option's syntax, and its description including the default.
@@ -51,19 +64,20 @@ func writeFlags(b *strings.Builder, title string, flags []*flag.Flag) {
 	if len(flags) == 0 {
 		return
 	}
-	fmt.Fprintf(b, "\n%s\n", title)
+	fmt.Fprintf(b, "\n%s\n\n", title)
 	for _, f := range flags {
 		form, usage := flagText(f)
-		fmt.Fprintf(b, "\n  %s\n%s\n", form, indent("      ", usage))
+		fmt.Fprintf(b, "  %s\n%s\n", form, indent("      ", usage))
 	}
 }
 
 // helpWidth is where help texts wrap.
 const helpWidth = 96
 
-// indent wraps text and begins each line with pad; lines that begin with a space
-// stay as they are.
-func indent(pad, text string) string {
+func indent(pad, text string) string { return Wrap(pad, text, helpWidth) }
+
+// Wrap breaks text into lines of at most width columns, and begins each with pad. Lines that begin with a space are not broken.
+func Wrap(pad, text string, width int) string {
 	var out []string
 	for _, para := range strings.Split(text, "\n") {
 		if strings.HasPrefix(para, " ") || para == "" {
@@ -72,7 +86,7 @@ func indent(pad, text string) string {
 		}
 		line := pad
 		for _, w := range strings.Fields(para) {
-			if len(line)+len(w)+1 > helpWidth && line != pad {
+			if len(line)+len(w)+1 > width && line != pad {
 				out = append(out, strings.TrimRight(line, " "))
 				line = pad
 			}

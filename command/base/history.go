@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/when"
 )
 
@@ -20,7 +21,7 @@ const changingVerbs = "add adopt apply attach connect create delete deploy dereg
 // ownReasons are the options by which some commands also store a reason with what they change.
 var ownReasons = []string{"reason", "message"}
 
-// reasonFlag gives -m to the commands that change something, unless they have it. On steppe run it is the memory, as in Docker.
+// reasonFlag gives -reason and its short form -m to the commands that change something. On steppe run, -m is the memory, as in Docker.
 func (c *Command) reasonFlag(fs *flag.FlagSet, o *IO) {
 	name := cmp.Or(c.Alias, c.Name)
 	if c.Offline || !slices.Contains(strings.Fields(changingVerbs), name[strings.LastIndex(name, " ")+1:]) {
@@ -33,12 +34,25 @@ func (c *Command) reasonFlag(fs *flag.FlagSet, o *IO) {
 	for _, own := range ownReasons {
 		o.reason = cmp.Or(o.reason, fs.Lookup(own))
 	}
-	switch {
-	case fs.Lookup("m") != nil:
-	case o.reason != nil:
+	if o.reason == nil {
+		fs.StringVar(&o.client.Reason, "reason", "", "A `text` that gives the reason; steppe timeline shows it.")
+		o.reason = fs.Lookup("reason")
+	}
+	if fs.Lookup("m") == nil {
 		fs.Var(synonym{fs, o.reason.Name}, "m", sameAs+o.reason.Name+".")
-	default:
-		fs.StringVar(&o.client.Reason, "m", "", "A `text` that gives the reason; steppe timeline shows it.")
+	}
+}
+
+var amountOfMemory = lazy.Regexp(`(?i)^\d+(\.\d+)?[mg]i?b?$`)
+
+// warnOfMeanings speaks up if an option was probably given with the meaning that it has in another command.
+func (c *Command) warnOfMeanings(fs *flag.FlagSet, o *IO) {
+	shortReason := o.reason != nil && Given(fs, "m") && c.Name != "run"
+	if shortReason && amountOfMemory().MatchString(o.reason.Value.String()) {
+		o.Say("Warning: -m is short for -%s here, and sets no memory. For that: steppe set APP -memory %s", o.reason.Name, o.reason.Value)
+	}
+	if c.Name == "deploy" && Given(fs, "memory") && !Given(fs, "build-memory") {
+		o.Say("Warning: -memory limits only the build, like -build-memory. For the app's memory: steppe set APP -memory")
 	}
 }
 
@@ -57,7 +71,9 @@ func (c *Command) watchFlags(fs *flag.FlagSet, o *IO) {
 	name := cmp.Or(c.Alias, c.Name)
 	watched := slices.Contains(strings.Split(migrators+",domain add,domain delete", ","), name)
 	if watched || name == "rollback" {
-		fs.BoolVar(&o.client.NoWatch, "no-watch", false, "Let the release go live even if it answers with server errors, and never take it back after that.")
+		fs.BoolVar(&o.client.NoWatch, "no-auto-rollback", false,
+			"Let the release go live even if it answers with server errors, and never take it back after that.")
+		fs.Var(synonym{fs, "no-auto-rollback"}, "no-watch", sameAs+"no-auto-rollback.")
 	}
 	if watched || name == "git sync" {
 		fs.BoolVar(&o.WaitsForWatch, "wait-watch", false, "Also wait for the minute in which the live release is watched, and fail if it goes bad.")
@@ -66,7 +82,7 @@ func (c *Command) watchFlags(fs *flag.FlagSet, o *IO) {
 
 // checkWatchFlags refuses a wait that another option rules out.
 func (o *IO) checkWatchFlags(fs *flag.FlagSet) error {
-	for _, name := range []string{"detach", "no-watch"} {
+	for _, name := range []string{"detach", "no-auto-rollback"} {
 		if f := fs.Lookup(name); o.WaitsForWatch && f != nil && f.Value.String() == "true" {
 			return fmt.Errorf("-wait-watch does not go with -%s: leave one out", name)
 		}

@@ -13,7 +13,7 @@ const sameAs = "The same as -"
 
 // synonyms maps, for each command, the option names of Docker and kubectl to Steppe's names for the same options.
 var synonyms = map[string]map[string]string{
-	"run":           {"env": "e", "volume": "v", "memory": "m", "publish": "p", "user": "u", "workdir": "w", "net": "network", "replicas": "count"},
+	"run":           {"env": "e", "volume": "v", "publish": "p", "user": "u", "workdir": "w", "net": "network", "replicas": "count"},
 	"ps":            {"all": "a", "quiet": "q", "no-trunc": "verbose"},
 	"alloc logs":    {"follow": "f", "t": "timestamps", "container": "task"},
 	"alloc fs":      {"follow": "f"},
@@ -26,7 +26,19 @@ var synonyms = map[string]map[string]string{
 	"volume delete": {"f": "force"},
 }
 
+// clearerNames maps, for each command, options whose names mean something else in other commands to the names that its help shows.
+var clearerNames = map[string]map[string]string{
+	"deploy":     {"memory": "build-memory"},
+	"run":        {"m": "memory"},
+	"node drain": {"m": "reason"},
+}
+
 func (c *Command) synonymFlags(fs *flag.FlagSet) {
+	for name, clearer := range clearerNames[cmp.Or(c.Alias, c.Name)] {
+		f := fs.Lookup(name)
+		fs.Var(synonym{fs, name}, clearer, f.Usage)
+		f.Usage = sameAs + clearer + "."
+	}
 	for other, name := range synonyms[cmp.Or(c.Alias, c.Name)] {
 		fs.Var(fs.Lookup(name).Value, other, sameAs+name+".")
 	}

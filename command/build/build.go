@@ -175,7 +175,7 @@ func (b *Options) Read(o *base.IO, name string) (out remote.Options, err error) 
 		}
 	}
 	if out.Request.MemoryMB, err = strconv.Atoi(cmp.Or(b.memory, "0")); err != nil {
-		out.Request.MemoryMB, err = apply.Megabytes("-memory", b.memory)
+		out.Request.MemoryMB, err = apply.Megabytes("the build's limit", b.memory)
 	}
 	return out, err
 }

@@ -68,7 +68,7 @@ func (r *repository) chosen(argument string) (bool, error) {
 		if err := r.refuse("is not stored with a repository: push a commit whose first line has "+apps.NoBackupTag, "no-backup"); err != nil {
 			return true, err
 		}
-		if err := r.refuse("is not stored with a repository: push a commit whose first line has "+apps.NoWatchTag, "no-watch"); err != nil {
+		if err := r.refuse("is not stored with a repository: push a commit whose first line has "+apps.NoWatchTag, "no-auto-rollback"); err != nil {
 			return true, err
 		}
 		return true, r.refuse("does not work with a repository: run steppe deploy in a checkout", "build-arg", "secret", "no-cache", "arch", "reason", "force",
@@ -154,6 +154,9 @@ func (d *deployer) connect(ctx context.Context, o *base.IO) error {
 		err = fmt.Errorf("%s. Once it has the key, run this command again", s.Problem)
 	} else if !d.detach {
 		err = followCommit(ctx, o, s, "", o.Err, warner(o))
+	}
+	if err == nil && s.Main.Status == repos.Deployed && len(s.Main.URLs) > 0 {
+		err = commentOnURLs(ctx, o, s.Main.URLs)
 	}
 	return printURLs(o, d.json, out, &s.Main, err)
 }
