@@ -101,7 +101,7 @@ func commands() map[string]func(*testscript.TestScript, bool, []string) {
 	return map[string]func(*testscript.TestScript, bool, []string){
 		"registry": cmdRegistry, "writable": cmdWritable, "smalldisk": cmdSmallDisk, "nowhere": cmdNowhere, "receiver": cmdReceiver,
 		"fill": cmdFill, "examples": cmdExamples, "csiplugin": cmdCSIPlugin, "busybox": cmdBusybox, "page": cmdPage,
-		"checkout": cmdCheckout, "readme": cmdReadme,
+		"checkout": cmdCheckout, "readme": cmdReadme, "cluster": cmdCluster,
 		"code": cmdCode, "until": cmdUntil, "set": cmdSet, "archive": cmdArchive, "agent": cmdAgent, "end": ending(syscall.SIGINT),
 		"crash": ending(syscall.SIGKILL), "terminate": ending(syscall.SIGTERM), "killplugins": cmdKillPlugins, "dbimage": cmdDBImage,
 	}

@@ -2,23 +2,27 @@ package e2e
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/test/faults"
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 var (
 	// pageBlock is a file that the reader is told to save, or a terminal session.
 	pageBlock = regexp.MustCompile("(?ms)as `([\\w./]+)`:\n\n```\\w+\n(.*?)^```$|^```console\n(.*?)^```$")
 	// varying is what differs between two runs: ids, times, addresses, versions, free memory, and which instance answers.
-	varying = regexp.MustCompile(`\b[0-9a-f]{8}\b|\d+\.\d\ds|Up .*?(second|minute)s?|\d+\.\d+\.\d+[\w.+-]*(\]:\d+)?|to \d+ MB|\S+ ago|web\[\d\]`)
+	varying = regexp.MustCompile(`\b[0-9a-f]{8}\b|\d+\.\d{2,3}s|Up .*?(second|minute)s?|\d+\.\d+\.\d+[\w.+-]*(\]:\d+)?|to \d+ MB|\S+ ago|web\[\d\]`)
 	// reading commands may be repeated, because routes and logs follow a job with a small delay.
-	reading = regexp.MustCompile(`^(curl|steppe (ps|logs|node list|app status))\b`)
+	reading = regexp.MustCompile(`^(curl|steppe (ps|logs|node list|app status|explain))\b`)
 )
 
 // cmdBusybox writes an image in which the guest program stands in for busybox's httpd.
@@ -34,20 +38,51 @@ func cmdCheckout(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(os.CopyFS(ts.MkAbs(args[0]), os.DirFS(filepath.Join("../../..", args[0]))))
 }
 
-// cmdReadme runs the commands that the README gives for the second terminal. Each must succeed.
+// cmdReadme saves the README's files, and runs the commands that it gives for the second terminal. Each must succeed.
 func cmdReadme(ts *testscript.TestScript, neg bool, args []string) {
 	usage(ts, neg, args, 0, "readme")
 	text, err := os.ReadFile("../../../README.md")
 	ts.Check(err)
+	for _, block := range pageBlock.FindAllStringSubmatch(string(text), -1) {
+		ts.Check(os.WriteFile(ts.MkAbs(block[1]), []byte(block[2]), 0o600))
+	}
 	commands := regexp.MustCompile(`(?m)^    ((?:steppe|curl) .*)`).FindAllStringSubmatch(string(text), -1)
 	if len(commands) == 0 {
 		ts.Fatalf("the README has no commands")
 	}
 	for _, m := range commands {
-		if !succeeds(m[1], func() bool { return ts.Exec("sh", "-c", m[1]) == nil }) {
+		command := strings.ReplaceAll(m[1], api.DefaultAddress, ts.Getenv("STEPPE_ADDR")) // the script's agent has a port of its own
+		if !succeeds(command, func() bool { return ts.Exec("sh", "-c", command) == nil }) {
 			ts.Fatalf("the README's command fails: %s", m[1])
 		}
 	}
+}
+
+// cmdCluster does what make cluster does until the script ends, and gives the script the variables of a second terminal.
+func cmdCluster(ts *testscript.TestScript, neg bool, args []string) {
+	usage(ts, neg, args, 0, "cluster")
+	settings := ts.MkAbs("cluster.env")
+	var log output
+	cmd := exec.Command(tier.Checkout("internal/tools/demo/cluster.sh"))
+	cmd.Env = append(os.Environ(), "STEPPE_BIN="+faults.Binary, "CLUSTER_ENV="+settings)
+	cmd.Stdout, cmd.Stderr = &log, &log
+	ts.Check(cmd.Start())
+	ts.Defer(func() {
+		_ = cmd.Process.Signal(syscall.SIGTERM) // it may have failed already
+		_ = cmd.Wait()                          // it exits with the code of an interruption
+	})
+	for range faults.Attempts(patience) {
+		if _, err := os.Stat(settings); err != nil {
+			continue
+		}
+		ts.Check(ts.Exec("sh", "-c", `. "$0" && env`, settings))
+		for line := range strings.Lines(ts.ReadFile("stdout")) {
+			name, value, _ := strings.Cut(strings.TrimSpace(line), "=")
+			ts.Setenv(name, value)
+		}
+		return
+	}
+	ts.Fatalf("the cluster has not started:\n%s", log.tail())
 }
 
 // succeeds tries a command once, or again and again if it only reads.
@@ -63,13 +98,19 @@ func succeeds(command string, try func() bool) bool {
 	return false
 }
 
-// cmdPage follows a page of the manual as its reader would, and compares what each command prints with the page.
+// cmdPage follows a page of the manual as its reader would, and compares what each command prints with the page. With before or from,
+// it follows only the part on that side of a heading.
 func cmdPage(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, neg, args, 1, "page FILE")
-	text, err := os.ReadFile(filepath.Join("../../../website/docs", args[0]))
+	usage(ts, neg, args, 1, "page FILE [before|from HEADING]")
+	data, err := os.ReadFile(filepath.Join("../../../website/docs", args[0]))
 	ts.Check(err)
+	text := string(data)
+	if len(args) == 3 {
+		before, from, _ := strings.Cut(text, "\n## "+args[2]+"\n")
+		text = map[string]string{"before": before, "from": from}[args[1]]
+	}
 	ran := 0
-	for _, block := range pageBlock.FindAllStringSubmatch(string(text), -1) {
+	for _, block := range pageBlock.FindAllStringSubmatch(text, -1) {
 		if block[1] != "" {
 			ts.Check(os.WriteFile(ts.MkAbs(block[1]), []byte(block[2]), 0o600))
 			continue
@@ -80,7 +121,7 @@ func cmdPage(ts *testscript.TestScript, neg bool, args []string) {
 			ran++
 		}
 	}
-	if printed := strings.Count(string(text), "\n$ "); ran == 0 || ran != printed {
+	if printed := strings.Count(text, "\n$ "); ran == 0 || ran != printed {
 		ts.Fatalf("%d of the %d commands of %s are in console blocks", ran, printed, args[0])
 	}
 }

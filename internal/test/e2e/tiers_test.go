@@ -46,6 +46,17 @@ func TestScriptsAlone(t *testing.T) {
 	scripts{files: "testdata/alone/*", rounds: 2}.run(t)
 }
 
+// The script has no network, so its modules come from the cache, which tidying this module fills.
+func TestWriteADriver(t *testing.T) {
+	tier.CI(t, tier.Root)
+	vars := []string{"CHECKOUT=" + tier.Checkout(), "GOPROXY=off", "GOSUMDB=off"}
+	for _, name := range []string{"GOCACHE", "GOMODCACHE", "GOFLAGS"} {
+		value := succeed(exec.Command("go", "env", name).Output())
+		vars = append(vars, name+"="+strings.TrimSpace(string(value)))
+	}
+	scripts{files: "testdata/write-a-driver", prepare: []string{"go", "mod", "tidy", "-diff"}, vars: vars}.run(t)
+}
+
 // These take minutes of processor time.
 func TestLongScripts(t *testing.T) {
 	tier.Accept(t, tier.Root, "postgresql")

@@ -7,6 +7,8 @@ set -euo pipefail
 cd "$(dirname "$0")/../../.."
 steppe=${STEPPE_BIN:-$PWD/bin/steppe}
 dir=$(mktemp -d "${TMPDIR:-/tmp}/steppe-cluster.XXXXXX")
+# A second terminal reads this file to use the cluster. It has the cluster's token.
+settings=${CLUSTER_ENV:-$PWD/bin/cluster.env}
 hosts=(s1 s2 s3 c1 c2 c3)
 tag=stp$((RANDOM % 900 + 100))
 net=10.213.$((RANDOM % 200 + 20))
@@ -41,6 +43,8 @@ stop_hosts() {
 clean() {
   trap - EXIT INT TERM
   say "Stopping everything."
+  [ -n "${ONCE:-}" ] || rm -f "$settings"
+  kill -CONT "${pid[@]}" 2>/dev/null || true # the tutorial freezes a machine
   # Tasks outlive agents by design. Clients leave for good on SIGINT here, which
   # ends their tasks; one that was killed is started again for that.
   for h in c1 c2 c3; do
@@ -144,9 +148,16 @@ if [ "$(id -u)" != 0 ]; then # their driver needs root
 fi
 
 if [ -z "${ONCE:-}" ]; then
-  say "Talk to it:"
+  {
+    cat "$dir/env"
+    # shellcheck disable=SC2016 # the reader's shell expands it
+    printf 'export PATH=%q:"$PATH"\n' "$(dirname "$steppe")"
+    for h in "${hosts[@]}"; do echo "export ${h^^}_PID=${pid[$h]}"; done
+  } >"$dir/settings"
+  install -m 600 "$dir/settings" "$settings.new" && mv "$settings.new" "$settings"
+  say "Talk to it in a second terminal, or follow website/docs/tutorial-jobs.md:"
   cat <<EOF
-  . $dir/env; export PATH=$PWD/bin:\$PATH
+  . $settings
   steppe job run $examples/update.hcl
   steppe server members
 EOF
