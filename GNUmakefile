@@ -24,7 +24,7 @@ ALONE     := ./internal/tools/check/alone.sh
 NAMED     := $(ALONE) bin/runtests go -v -count=1 -timeout=24h
 # The tests call make too, and must not inherit the choice of tests.
 MAKEOVERRIDES :=
-unexport PKG RUN ARGS
+unexport PKG RUN ARGS SUITE
 
 help: ## print this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z0-9-]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -84,8 +84,13 @@ race: runner ## the race detector, on all packages with goroutines
 	@$(ALONE) bin/runtests race
 
 accept: SEED = 0
-accept: runner build ## the long tests that have not passed on these sources, for 150 minutes (RUN='Soak|VM': only these)
+accept: runner build ## the long tests that have not passed on these sources, for 150 minutes (RUN='Soak|VM': only these; SUITE=internet: public images and generators instead)
+ifeq ($(SUITE),internet)
+	@RUN='$(value RUN)' $(ALONE) ./internal/test/internet/run.sh
+else
+	$(if $(SUITE),$(error the only SUITE is internet: choose other tests with RUN))
 	@STEPPE_STRICT=1 $(ALONE) bin/runtests accept '$(value RUN)'
+endif
 
 suites: runner ## list the long tests, with their last results and the age of each
 	@bin/runtests results || true
