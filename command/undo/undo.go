@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,7 +23,7 @@ import (
 // Command is "undo".
 var Command = &base.Command{
 	Name: "undo", Synopsis: "List what was deleted, or bring it back", Args: "[KIND NAME]", MaxArgs: 2,
-	Long: `Deleted apps, jobs, variables, volumes, namespaces and Kubernetes objects stay in the trash for seven days. Without arguments, the command lists it.
+	Long: `Deleted apps, jobs, variables, volumes, namespaces and Kubernetes objects stay in the trash for seven days. Without arguments, the command lists it, and with -verbose also the parts of apps.
 KIND is app, job, var, volume, namespace, or a Kubernetes kind such as deployment or secret. The item comes back with its versions, unless its name is taken.
 A job that was running starts again, and is followed like job run. A volume comes back with its data, and an app with all that app delete took.
 With -from, the item is taken out of a snapshot or a backup, and nothing else changes. That needs a management token.`,
@@ -205,10 +206,15 @@ func (u *undo) list(ctx context.Context, o *base.IO) error {
 	if done, err := o.Data(u.data, entries); done {
 		return err
 	}
+	if !u.data.Verbose {
+		entries = withoutParts(entries)
+	}
 	header := []string{"Kind", "Name", "Namespace", "Versions", "Deleted", "Kept Until", "Index", "Note"}
 	o.TableOr("The trash is empty", header, base.Rows(entries, func(e trash.Entry) []string {
 		note := "-"
-		if e.Collected {
+		if e.PartOf != "" {
+			note = "part of app " + e.PartOf
+		} else if e.Collected {
 			note = "finished"
 		} else if e.NodeName != "" {
 			note = "on node " + e.NodeName
@@ -219,4 +225,15 @@ func (u *undo) list(ctx context.Context, o *base.IO) error {
 		return []string{e.Kind, e.Name, base.Dash(e.Namespace), fmt.Sprint(e.Versions), base.Ago(e.DeleteTime), until, fmt.Sprint(e.Index), note}
 	}))
 	return nil
+}
+
+// withoutParts leaves out the parts of the apps that are listed themselves. A token may see a part, and not its app.
+func withoutParts(entries []trash.Entry) []trash.Entry {
+	listed := map[trash.Ref]bool{}
+	for _, e := range entries {
+		listed[trash.Ref{Namespace: e.Namespace, Kind: e.Kind, Name: e.Name}] = true
+	}
+	return slices.DeleteFunc(entries, func(e trash.Entry) bool {
+		return listed[trash.Ref{Namespace: e.Namespace, Kind: trash.App, Name: e.PartOf}]
+	})
 }

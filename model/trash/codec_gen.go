@@ -80,8 +80,8 @@ func (z *Attachment) Msgsize() (s int) {
 func (z *Entry) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(8)
-	var zb0001Mask uint8 /* 8 bits */
+	zb0001Len := uint32(9)
+	var zb0001Mask uint16 /* 9 bits */
 	_ = zb0001Mask
 	if z.ObjectKey == nil {
 		zb0001Len--
@@ -98,6 +98,10 @@ func (z *Entry) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.ExpireTime == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x80
+	}
+	if z.PartOf == "" {
+		zb0001Len--
+		zb0001Mask |= 0x100
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -147,6 +151,11 @@ func (z *Entry) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "ExpireTime"
 			o = append(o, 0xaa, 0x45, 0x78, 0x70, 0x69, 0x72, 0x65, 0x54, 0x69, 0x6d, 0x65)
 			o = msgp.AppendInt64(o, z.ExpireTime)
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "PartOf"
+			o = append(o, 0xa6, 0x50, 0x61, 0x72, 0x74, 0x4f, 0x66)
+			o = msgp.AppendString(o, z.PartOf)
 		}
 	}
 	return
@@ -229,6 +238,12 @@ func (z *Entry) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "ExpireTime")
 				return
 			}
+		case "PartOf":
+			z.PartOf, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PartOf")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -249,7 +264,7 @@ func (z *Entry) Msgsize() (s int) {
 	} else {
 		s += z.ObjectKey.Msgsize()
 	}
-	s += 9 + msgp.StringPrefixSize + len(z.NodeName) + 10 + msgp.BoolSize + 9 + msgp.IntSize + 6 + msgp.IntSize + 11 + msgp.Int64Size + 11 + msgp.Int64Size
+	s += 9 + msgp.StringPrefixSize + len(z.NodeName) + 10 + msgp.BoolSize + 9 + msgp.IntSize + 6 + msgp.IntSize + 11 + msgp.Int64Size + 11 + msgp.Int64Size + 7 + msgp.StringPrefixSize + len(z.PartOf)
 	return
 }
 

@@ -42,6 +42,8 @@ type Entry struct {
 	DeleteTime int64
 	// ExpireTime is when the item will be erased. It is only set in list responses.
 	ExpireTime int64 `msg:",omitempty"`
+	// PartOf names the deleted app that would bring the item back with it. It too is only set in list responses.
+	PartOf string `msg:",omitempty" json:",omitempty"`
 }
 
 // Item is a deleted object in the trash: its Entry together with its content.

@@ -19,8 +19,8 @@ import (
 	"github.com/steppe-project/steppe/model/trash"
 )
 
-// partsOf returns what the trash still has of a deleted app, with the data before the jobs that use it. lost describes the rest.
-func partsOf(snap *state.Snapshot, app *trash.Item) (parts []*trash.Item, lost []string) {
+// PartsOf returns what the trash still has of a deleted app, with the data before the jobs that use it. lost describes the rest.
+func PartsOf(snap *state.Snapshot, app *trash.Item) (parts []*trash.Item, lost []string) {
 	var jobs []*trash.Item
 	for _, id := range app.Volumes {
 		if v := snap.TrashedVolume(id); v != nil && snap.Trashed(v.Of) != nil {
@@ -63,7 +63,7 @@ func checkDeletedApp(snap *state.Snapshot, who *acl.Principal, app *trash.Item, 
 // undeleteApp brings an app back in one log entry. Each part is rehearsed on a state that has those before it.
 func (h *Handlers) undeleteApp(ctx context.Context, requestID string, app *trash.Item) (*msg.TrashResponse, error) {
 	snap := h.cfg.Store.Snapshot()
-	parts, notes := partsOf(snap, app)
+	parts, notes := PartsOf(snap, app)
 	if err := checkDeletedApp(snap, rpc.PrincipalOf(ctx), app, parts, acl.Write); err != nil {
 		return nil, err
 	}
@@ -110,7 +110,7 @@ func (h *Handlers) undeleteApp(ctx context.Context, requestID string, app *trash
 // withParts adds the parts of the apps among some items that are to be erased.
 func withParts(snap *state.Snapshot, who *acl.Principal, items []*trash.Item) ([]*trash.Item, error) {
 	for _, app := range seq.Select(items, func(item *trash.Item) bool { return item.Kind == trash.App }) {
-		parts, _ := partsOf(snap, app)
+		parts, _ := PartsOf(snap, app)
 		if err := checkDeletedApp(snap, who, app, parts, acl.Destroy); err != nil {
 			return nil, err
 		}

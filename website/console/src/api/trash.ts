@@ -8,6 +8,7 @@ export interface TrashEntry {
   ObjectKey?: { Kind: string };
   NodeName?: string;
   Collected?: boolean;
+  PartOf?: string;
   Versions: number;
   DeleteTime: number;
   ExpireTime: number;

@@ -31,10 +31,12 @@
   const entries = query<TrashEntry[]>(() => '/v1/trash?namespace=*', { topics: ['Job', 'Variable'] });
   const filters: ListFilter<TrashEntry>[] = [{ param: 'kind', label: 'Kind', all: 'All kinds', of: kindOf }, byNamespace];
   const isOwn = (entry: TrashEntry) => /^steppe\/(sets|projects)\//.test(entry.Name);
-  const all = $derived((entries.data ?? []).filter((entry) => !isOwn(entry) || router.param('own')));
-  // An app brings back its parts, which have rows too, so it must not get lost among them.
-  const appsFirst = (a: TrashEntry, b: TrashEntry) => Number(b.Kind === 'app') - Number(a.Kind === 'app');
-  const rows = $derived(narrowed(all, filters, (entry) => [entry.Name, kindOf(entry)]).sort(appsFirst));
+  const listed = $derived(entries.data ?? []);
+  const apps = $derived(new Set(listed.filter(({ Kind }) => Kind === 'app').map((app) => `${app.Namespace}/${app.Name}`)));
+  const isPart = (entry: TrashEntry) => apps.has(`${entry.Namespace}/${entry.PartOf ?? ''}`);
+  const isShown = (entry: TrashEntry) => (!isOwn(entry) || router.param('own')) && (!isPart(entry) || router.param('parts'));
+  const all = $derived(listed.filter(isShown));
+  const rows = $derived(narrowed(all, filters, (entry) => [entry.Name, kindOf(entry)]));
   let notes = $state<string[]>([]);
 
   function may(entry: TrashEntry, onVariable: string, onJob: string, onVolume: string): boolean {
@@ -62,6 +64,7 @@
 
 {#snippet name(entry: TrashEntry)}
   <strong title={entry.Name}>{volumeName(entry.Name)}</strong>
+  {#if entry.PartOf}<span class="muted">part of {entry.PartOf}</span>{/if}
   {#if entry.Collected}<span class="muted">finished</span>{/if}
   {#if entry.NodeName}<span class="muted">on {entry.NodeName}</span>{/if}
 {/snippet}
@@ -91,7 +94,8 @@
 <Page title="Trash" lead="Deleted apps, variables, volumes, namespaces and Kubernetes objects, which you can still bring back.">
   {#each notes as note, i (i)}<Notice tone="warn">{note}</Notice>{/each}
   <FilterBar search="Search by name" {all} {filters} summary={count(rows.length, 'item')}>
-    {#if entries.data?.some(isOwn)}<Switch param="own" label="Include Steppe’s own" />{/if}
+    {#if listed.some(isPart)}<Switch param="parts" label="Include the parts of apps" />{/if}
+    {#if listed.some(isOwn)}<Switch param="own" label="Include Steppe’s own" />{/if}
   </FilterBar>
   <Card flush>
     <Loaded query={entries} what="the trash">
