@@ -80,7 +80,10 @@ func Reported(a *model.Allocation) Serving {
 // Stub returns an allocation as lists show it, with what its status needs of the verdict.
 func Stub(a *model.Allocation, resources, taskStates bool) *model.AllocListStub {
 	stub := a.Stub(resources, taskStates)
-	if s := Reported(a); s.Reaches(Started) && !s.Fails() {
+	switch s := Reported(a); {
+	case s.Code == NotStarted:
+		stub.Starting = "its tasks have not started"
+	case s.Reaches(Started) && !s.Fails():
 		stub.Starting = s.Cause()
 	}
 	return stub

@@ -105,9 +105,6 @@ func TestAllAgreeOnWhatServes(t *testing.T) {
 			if got.Code == verdict.Unregistered || i.node.Status == model.NodeStatusDown {
 				return
 			}
-			if got.Code == verdict.NotStarted {
-				job.Status = model.JobStatusPending
-			}
 			row := standing.NewJobRow(job, []*model.AllocListStub{verdict.Stub(i.Allocation, false, true)}, nil, nil)
 			if serves != (row.Standing.Word == "running") || strings.Contains(row.Standing.Word, "unhealthy") != (got.Code == verdict.CheckFails) {
 				t.Errorf("the job's status is %s", row.Standing)

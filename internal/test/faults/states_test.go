@@ -2,6 +2,7 @@ package faults
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -74,7 +75,7 @@ var instanceStates = []struct {
 	{name: "closed", script: "exec sleep 500", status: "starting"},
 	{name: "closed-passes", script: "exec sleep 500", service: scriptCheck("true", "1s"), status: "starting"},
 	{name: "warming", script: "exec $WEB", task: "post_start {\n command = \"sleep\"\n args = [\"500\"]\n}", status: "post_start"},
-	{name: "waits", script: "exec $WEB", task: "template {\n data = \"{{key `missing`}}\"\n destination = \"local/f\"\n}", status: "pending"},
+	{name: "waits", script: "exec $WEB", task: "template {\n data = \"{{key `missing`}}\"\n destination = \"local/f\"\n}", status: "have not started"},
 	{name: "restarts", script: "exit 3", task: "restart { delay = \"10m\" }", status: "restarting"},
 	{name: "failed", script: "exit 3", task: "restart { attempts = 0 }", status: "exit code 3"},
 }
@@ -102,7 +103,7 @@ func TestStatusesAgreeWithVisitors(t *testing.T) {
 		jobStatus, follower := s.cli("job", "status", state.name), s.cli("job", "status", "after-"+state.name)
 		for who, says := range map[string]bool{
 			"a visitor":         visit(visitor, "http://"+state.name+".test/") == nil,
-			"job status":        strings.Contains(jobStatus, "= running\n"),
+			"job status":        regexp.MustCompile(`Status += (.*)`).FindStringSubmatch(jobStatus)[1] == "running",
 			"app status -check": unwell == nil,
 			"route status":      strings.Contains(s.cli("route", "status", state.name), "= 1/1"),
 			"a dependent":       strings.Contains(follower, "= complete"),
