@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/apps/overview"
+	"github.com/steppe-project/steppe/model/loss"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/standing"
 )
@@ -122,9 +123,11 @@ func showStatus(ctx context.Context, o *base.IO, args []string, data base.DataOp
 // showRisks says what the loss of a machine would cost the app.
 func showRisks(ctx context.Context, o *base.IO, s *overview.Status) {
 	var lines []string
-	for _, m := range o.Outlook(ctx).Machines {
+	outlook := o.Outlook(ctx)
+	for _, m := range outlook.Machines {
 		for _, r := range m.Risks {
-			if r.Namespace == s.Namespace && r.App == s.Name {
+			obvious := outlook.Count == 1 && r.Harm == loss.NoLeader
+			if r.Namespace == s.Namespace && r.App == s.Name && !obvious {
 				lines = append(lines, base.RiskText(m, r))
 			}
 		}

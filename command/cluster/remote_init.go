@@ -192,7 +192,7 @@ func (f *founding) found(ctx context.Context) error {
 	if before != "" && before != f.name {
 		f.o.Say("To return to the cluster that they used before: steppe context use %s", base.Clean(before))
 	}
-	f.o.Say("The operator's token may do everything. It is in %s: keep a copy in a safe place.", path)
+	f.o.Say("The operator's token, which histories call Bootstrap Token, may do everything. It is in %s: keep a copy in a safe place.", path)
 	f.o.WarnOfEnvironment()
 	f.reportProblems()
 	return nil

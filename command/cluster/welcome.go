@@ -49,7 +49,8 @@ func (w *welcome) print(o *base.IO) {
 		o.Print("  export NOMAD_CACERT=%s", quoted(w.caFile))
 	}
 	if w.token != "" {
-		o.Print("  export NOMAD_TOKEN=%s\n\nThis is the operator's token. It may do everything and is shown only now: keep it safe.", w.token)
+		o.Print("  export NOMAD_TOKEN=%s\n\nThis is the operator's token, a management token that histories call Bootstrap Token.\n"+
+			"It may do everything and is shown only now: keep it safe.", w.token)
 	}
 	for _, t := range w.joins {
 		o.Print("\nTo add a %s, run there as root within %.0f hours:\n\n  %s", t.Role, join.DefaultTTL.Hours(), joinLine(t))

@@ -28,7 +28,7 @@ const (
 	maxRepeats = 5
 	maxOutage  = time.Hour
 	// withoutWatch is the advice for a release that is judged wrongly.
-	withoutWatch = "add -no-watch to the command, or " + apps.NoWatchTag + " to a commit's first line"
+	withoutWatch = "add -no-auto-rollback to the command, or " + apps.NoWatchTag + " to a commit's first line"
 )
 
 // beginWatch decides whether a release that goes live in the place of another is watched.

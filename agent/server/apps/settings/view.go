@@ -251,7 +251,7 @@ func shortcomings(snap *state.Snapshot, job *model.Job) (warnings []string) {
 	case job.Meta[apps.MetaTuned] == "":
 		addOnce(&warnings, "it gets an init, caches that follow its memory and a pinned image at its next restart: %s", restart)
 	case apps.Outdated(job):
-		addOnce(&warnings, "its image is pinned only at its next restart: %s", restart)
+		addOnce(&warnings, "a move or a restore could give it a newer build of its image. To tie it to the one that it runs now: %s", restart)
 	}
 	if job.Meta[apps.MetaDatabase] == "postgres" && !hasOwner(job) {
 		addOnce(&warnings, "its apps log in as the superuser, and it was made without TLS or a demand for checksums. For these, copy it to a new one: "+

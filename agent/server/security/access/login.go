@@ -23,6 +23,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/feature"
 )
@@ -224,7 +225,7 @@ func (h *Handlers) grant(ctx context.Context, u user, person *acl.Person) (*msg.
 	if t.Type == acl.TokenManagement {
 		t.Policies, t.Roles = nil, nil
 	} else if len(t.Policies)+len(t.Roles) == 0 {
-		return nil, refused("no role or policy bindings matched; an operator adds one with steppe acl binding-rule create")
+		return nil, refused("no role or policy bindings matched; an operator adds one with steppe acl binding-rule create. Its selector can use: %s", u.claims())
 	}
 	row, err := h.deps.Secrets.SealRow(ctx, acl.Row{Token: t})
 	if err != nil {
@@ -232,6 +233,18 @@ func (h *Handlers) grant(ctx context.Context, u user, person *acl.Person) (*msg.
 	}
 	rpc.SetCaller(ctx, t)
 	return h.propose(ctx, "", &fsm.PutACL{Row: row})
+}
+
+// claims lists the user's own mapped claims as a selector names them, so that nobody has to guess why a rule did not match.
+func (u user) claims() string {
+	var texts []string
+	for _, name := range seq.SortedKeys(u.values) {
+		texts = append(texts, fmt.Sprintf("value.%s = %.200q", name, u.values[name]))
+	}
+	for _, name := range seq.SortedKeys(u.lists) {
+		texts = append(texts, fmt.Sprintf("list.%s = %.200q", name, seq.Abridge(u.lists[name], 10)))
+	}
+	return cmp.Or(strings.Join(texts, ", "), "nothing, because the method maps none of these claims")
 }
 
 // bind adds the role, policy or management right of a binding rule to t, if the rule matches the user.

@@ -127,7 +127,7 @@ func TestLoginByJWT(t *testing.T) {
 			"audience": is.sign(object{"aud": "other"}), "audience []": is.sign(object{"aud": nil}), `"elsewhere"`: is.sign(object{"iss": "elsewhere"}),
 			"expired": is.sign(object{"exp": now - 61}), "no exp": is.sign(object{"exp": nil}), "not valid yet": is.sign(object{"nbf": now + 61}),
 			`"none"`: unsigned, `"HS256"`: is.signWith(jose.HS256, []byte(public), nil), "verify signature": is.signWith(jose.EdDSA, stranger, nil),
-			"no role or policy": is.sign(object{"org": nil}), "malformed": "text",
+			"no role or policy": is.sign(object{"org": nil}), "can use: value.": is.sign(object{"org": nil}), "malformed": "text",
 		} {
 			is.fails(want)(is.login(token))
 		}
