@@ -257,19 +257,4 @@ func (u Unit) followSettings() {
 			putIf(&u.Task.Meta, key, "", false)
 		}
 	}
-	u.followDomains()
-}
-
-// followDomains has a change of domains replace the instances of source code, which learns its hosts when it starts.
-func (u Unit) followDomains() {
-	const key = "steppe.domains"
-	var names []string
-	for _, s := range u.Job.Settings {
-		if s.Kind == KindDomain && u.Process() != "" {
-			names = append(names, s.Name)
-		}
-	}
-	if domains := strings.Join(names, ","); domains != u.Task.Meta[key] {
-		putIf(&u.Task.Meta, key, domains, domains != "")
-	}
 }

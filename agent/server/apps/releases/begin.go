@@ -125,10 +125,13 @@ func (c *Change) isGate(job *model.Job) bool {
 }
 
 // Renewed returns the jobs that need new instances, whether or not their files have changed: those that read a changed variable,
-// the gates that have to run, and those that get another image of the same name.
+// the gates that have to run, and those that get another image of the same name. The processes of source code have the app's
+// hosts as variables.
 func (c *Change) Renewed() []*model.Job {
+	otherHosts := !slices.Equal(HostsOf(c.Before, c.jobs), HostsOf(c.After, c.jobs))
 	return seq.Select(c.jobs, func(job *model.Job) bool {
-		reads := c.Guarded && slices.ContainsFunc(c.paths, func(path string) bool { return c.reads(job, path) })
+		readsHosts := otherHosts && job.Meta[apps.MetaProcess] != ""
+		reads := c.Guarded && (readsHosts || slices.ContainsFunc(c.paths, func(path string) bool { return c.reads(job, path) }))
 		moved := len(MovedTags(c.Before, c.was(job), c.Digests)) > 0
 		switch {
 		case c.first || c.ofObject(job.Namespace, job.ID):

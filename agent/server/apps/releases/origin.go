@@ -103,3 +103,17 @@ func MovedTags(snap *state.Snapshot, job *model.Job, digests map[string]string) 
 	runs := Digests(snap, job)
 	return seq.Select(seq.SortedKeys(runs), func(name string) bool { return runs[name] != "" && digests[name] != "" && runs[name] != digests[name] })
 }
+
+// HostsOf returns the host names under which requests reach some jobs.
+func HostsOf(snap *state.Snapshot, jobs []*model.Job) []string {
+	var hosts []string
+	for _, job := range jobs {
+		for e := range snap.RoutesOfJob(job.Namespace, job.ID) {
+			if e.Host != "" && e.Route.Redirect == nil {
+				hosts = append(hosts, e.Host)
+			}
+		}
+	}
+	slices.Sort(hosts)
+	return slices.Compact(hosts)
+}

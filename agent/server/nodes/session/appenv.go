@@ -2,7 +2,6 @@ package session
 
 import (
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -38,21 +37,7 @@ func appEnv(snap *state.Snapshot, job *model.Job) map[string]string {
 	}
 	if parsed, err := url.Parse(address); err == nil && address != "" {
 		env[apps.EnvURL], env[apps.EnvHost] = address, parsed.Hostname()
-		env[apps.EnvHosts] = strings.Join(hostsOf(snap, jobs), ",")
+		env[apps.EnvHosts] = strings.Join(releases.HostsOf(snap, jobs), ",")
 	}
 	return env
-}
-
-// hostsOf returns the host names under which requests reach some jobs.
-func hostsOf(snap *state.Snapshot, jobs []*model.Job) []string {
-	var hosts []string
-	for _, job := range jobs {
-		for e := range snap.RoutesOfJob(job.Namespace, job.ID) {
-			if e.Host != "" && e.Route.Redirect == nil {
-				hosts = append(hosts, e.Host)
-			}
-		}
-	}
-	slices.Sort(hosts)
-	return slices.Compact(hosts)
 }
