@@ -173,9 +173,10 @@ func ofServices(a *model.Allocation) Serving {
 	s := Serving{Level: Passing, alloc: a}
 	var closed *model.AllocService
 	for _, service := range a.Services {
-		awaitsPort := service.Status == model.CheckPending
+		awaitsPort, isDeaf := service.Status == model.CheckPending, false
 		for _, c := range service.Checks {
 			pending := c.Status == model.CheckPending
+			isDeaf = isDeaf || isPortRemark(c)
 			awaitsPort = awaitsPort && (!pending || c.Name == listening.PortCheck)
 			switch {
 			case c.Ignored || s.Code == CheckFails:
@@ -185,7 +186,7 @@ func ofServices(a *model.Allocation) Serving {
 				s = Serving{Level: Listening, Code: CheckPending, alloc: a, service: service, check: c}
 			}
 		}
-		if awaitsPort && closed == nil {
+		if (awaitsPort || isDeaf) && closed == nil {
 			closed = service
 		}
 	}
@@ -196,6 +197,11 @@ func ofServices(a *model.Allocation) Serving {
 		}
 	}
 	return s
+}
+
+// isPortRemark reports whether a check says that a route's port has never opened, although the job does not demand that.
+func isPortRemark(c *model.CheckState) bool {
+	return c.Name == listening.PortCheck && c.Ignored && c.Status == model.CheckCritical
 }
 
 // Cause says what keeps the instance from the next level, or returns "".

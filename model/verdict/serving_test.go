@@ -8,6 +8,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/apps/listening"
 	"github.com/steppe-project/steppe/model/apps/overview"
 	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/model/standing"
@@ -51,6 +52,12 @@ var instanceStates = map[string]struct {
 	"its port is closed": {func(i instance) { i.Services[0].Status = model.CheckPending }, verdict.Started, verdict.PortClosed, "not ready"},
 	"its script passes, and its port is closed": {
 		func(i instance) { i.check(model.CheckPending, model.CheckState{Status: model.CheckPassing}) }, verdict.Started, verdict.PortClosed, "not ready",
+	},
+	"its route's port has never opened": {
+		func(i instance) {
+			i.Services[0].Checks = []*model.CheckState{{Name: listening.PortCheck, Status: model.CheckCritical, Ignored: true}}
+		},
+		verdict.Started, verdict.PortClosed, "not ready",
 	},
 	"its start hook runs":        {func(i instance) { i.TaskStates["t"].Warming = true }, verdict.Started, verdict.Warming, "post_start"},
 	"its services are withdrawn": {func(i instance) { i.Services = nil }, verdict.Started, verdict.Unregistered, "not registered"},

@@ -70,7 +70,9 @@ func MustWait(a, b *model.Allocation) bool {
 	if b.Terminal() && (inherits(a, b.ID) || writesAfter(a, b)) {
 		return true
 	}
-	return b.ID == a.PreviousAllocation || slices.Contains(a.PreemptedAllocations, b.ID) || b.Terminal() && overlap(a.AllocatedResources, b.AllocatedResources)
+	waitsForSuccessor := b.HandingOver() && !b.Terminal()
+	replaces := b.ID == a.PreviousAllocation && !waitsForSuccessor
+	return replaces || slices.Contains(a.PreemptedAllocations, b.ID) || b.Terminal() && overlap(a.AllocatedResources, b.AllocatedResources)
 }
 
 // overlap reports whether two allocations share a port or a reserved core.

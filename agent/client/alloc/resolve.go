@@ -37,6 +37,8 @@ type serviceSpec struct {
 	checks []*checkSpec
 	// mustOpen is set if the instance is not healthy until the port is open, however long that takes.
 	mustOpen bool
+	// watched is set if a route leads to the port, and no check would notice that it is closed.
+	watched bool
 	// slow is set for a Compose service, whose port is watched beyond openPatience while its container listens nowhere.
 	// If the group is published, the service also stays pending for up to listening.Time.
 	slow, published bool
@@ -149,10 +151,10 @@ func (v *resolver) service(in string, s *model.Service) *serviceSpec {
 		Route: model.ServiceRoute{Headless: s.Headless, PreferLocal: s.PreferLocal, NodePort: s.NodePort},
 	}}
 	out.slow, out.published = verdict.IsCompose(v.of.Job), listening.IsPublished(v.of.Group)
-	if v.of.Group.Order() != "" || out.slow {
-		out.optional = !slices.ContainsFunc(s.Routes, func(r *model.Route) bool { return r.Closed == "" && r.Redirect == nil })
-		out.mustOpen = !out.optional && !slices.ContainsFunc(s.Checks, func(c *model.ServiceCheck) bool { return c.Type != "script" })
-	}
+	routed := slices.ContainsFunc(s.Routes, func(r *model.Route) bool { return r.Closed == "" && r.Redirect == nil })
+	out.watched = routed && !slices.ContainsFunc(s.Checks, func(c *model.ServiceCheck) bool { return c.Type != "script" })
+	strict, hasCanaries := v.of.Group.Order() != "" || out.slow, v.of.Group.Update != nil && v.of.Group.Update.Canary > 0
+	out.optional, out.mustOpen = strict && !routed, out.watched && (strict || hasCanaries)
 	out.ID = v.unique(strings.Join([]string{"_nomad-task", a.ID, cmp.Or(in, "group-"+a.TaskGroup), out.Name, v.expand(task, s.PortLabel)}, "-"))
 	switch {
 	case v.of.Group.Stateful != nil:

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/attach"
@@ -17,22 +16,12 @@ import (
 	"github.com/steppe-project/steppe/agent/client/network"
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/apps/listening"
 )
 
-const (
-	// openPatience is how long a service without checks stays pending while nothing listens on its port. The wait
-	// is limited because a third-party driver may forward the port without a socket that the agent can see.
-	openPatience = 10 * time.Second
-	// openPause is the initial delay between probes of a service's port. The delay grows by a quarter each time.
-	openPause = 10 * time.Millisecond
-	// attachPause is the delay between attempts to change the network of a running allocation.
-	attachPause = 2 * time.Second
-)
+// attachPause is the delay between attempts to change the network of a running allocation.
+const attachPause = 2 * time.Second
 
 var errNotRunning = errors.New("its task does not run")
 
@@ -70,11 +59,12 @@ type service struct {
 	spec        *serviceSpec
 	ctx         context.Context // ends when it is deregistered
 	stop        context.CancelFunc
+	stopProbing context.CancelFunc // nil until its port is probed
 	monitors    map[string]monitor // by check id
 	open        bool               // something listens on its port, or there is no need to wait for that
 	withdrawing bool
-	closed      *model.CheckState // reports a port that must open, and has not within openPatience
-	silent      *model.CheckState // reports a port that need not open, in a container that listens nowhere
+	closed      *model.CheckState // reports a port that must open and has not within openPatience, or that has closed again
+	silent      *model.CheckState // reports a closed port that does not keep connections away
 }
 
 func (s *service) ready() bool { return s.Service != nil && check.Ready(s.Service.Status) }
@@ -272,64 +262,7 @@ func (r *Runner) runService(s *service, spec *serviceSpec) {
 	s.Owner = spec.owner
 	r.services.dirty = true
 	r.runChecks(s)
-	if s.awaitsPort() {
-		r.wg.Go(func() { r.awaitPort(s, spec) })
-	}
-}
-
-func (s *service) awaitsPort() bool { return !s.open && (s.spec.mustOpen || len(s.spec.checks) == 0) }
-
-func (r *Runner) awaitPort(s *service, spec *serviceSpec) {
-	due, said := time.Now().Add(openPatience), ""
-	for wait := openPause; !spec.port.Open() && wake.Sleep(s.ctx, wait); wait = min(wait+wait/4, time.Second) {
-		if time.Now().Before(due) {
-			continue
-		}
-		if !spec.mustOpen {
-			r.awaitSlowPort(s, spec, due.Add(-openPatience))
-			break
-		}
-		why := whyClosed(spec.port)
-		if why != said && !spec.port.Open() { // it may have opened since
-			closed := &model.CheckState{Name: listening.PortCheck, Status: model.CheckCritical, Output: why, Since: due.UnixNano(), Unmet: true}
-			r.postWhile(s.ctx, func() { r.seePort(s, closed, "waits: "+why) })
-		}
-		due, said = due.Add(openPatience), why
-	}
-	r.postWhile(s.ctx, func() { r.seePort(s, nil, "listens now") })
-}
-
-func whyClosed(port *network.Target) string {
-	why := fmt.Sprintf("%s:%d yet", errtext.PortClosed, port.Port)
-	if others := port.Listeners(); len(others) > 0 {
-		why += ", only on " + strings.Join(seq.Abridge(others, 3), ", ") + ": have the program listen there, or change the port"
-	}
-	return why
-}
-
-// awaitSlowPort reports a container that listens nowhere, for long enough that its release sees how the wait has ended.
-func (r *Runner) awaitSlowPort(s *service, spec *serviceSpec, began time.Time) {
-	for spec.slow && time.Since(began) < 2*listening.Time && spec.port.Silent() && !spec.port.Open() {
-		state := &model.CheckState{Name: listening.PortCheck, Status: model.CheckPending, Output: whyClosed(spec.port), Since: began.UnixNano(), Ignored: true}
-		r.postWhile(s.ctx, func() {
-			open := s.open || !spec.published || time.Since(began) > listening.Time
-			if s.silent == nil || open != s.open {
-				s.silent, s.open, r.services.dirty = state, open, true
-			}
-		})
-		if !wake.Sleep(s.ctx, time.Second) {
-			return
-		}
-	}
-}
-
-// seePort records the state of a service's port. As with checks, the first failure and the recovery from it become events.
-func (r *Runner) seePort(s *service, closed *model.CheckState, news string) {
-	if (s.closed == nil) != (closed == nil) {
-		r.addEvent(s.Owner, task.Event(model.EventService, time.Now(), fmt.Sprintf("The service %q %s", s.spec.Name, news)))
-	}
-	s.open = s.open || closed == nil
-	s.closed, s.silent, r.services.dirty = closed, nil, true
+	r.probePort(s)
 }
 
 func (r *Runner) dropService(id string) {

@@ -19,10 +19,11 @@ import (
 // planned is a year in which nothing happens that the user has not asked for.
 type planned struct {
 	*year
-	// visited has all apps. Those without data, whose files are in stateless, only show their release.
+	// visited has all apps. Those without data only show their release.
 	visited []*app
 }
 
+// stateless has the name, command and file of each app without data.
 var stateless = [][]string{{"site", "deploy", "site.yaml"}, {"notes", "apply", "notes.hcl"}, {"front", "apply", "front.yaml"}}
 
 // TestPlannedActions: nothing that a user asks for fails a visitor's request or skips a cron run, unless the command has said so.
@@ -48,7 +49,7 @@ func TestPlannedActions(t *testing.T) {
 
 	p.act(t, "release", p.releaseAll)
 	p.act(t, "restart", p.restartAll)
-	p.act(t, "drain", p.drainPrimary)
+	p.act(t, "drain", p.drainAll)
 	p.act(t, "rebalancing", p.rebalance)
 	p.act(t, "reboot", p.rebootAll)
 	p.act(t, "upgrade", func() string { p.upgrade(nil); return "" })
@@ -107,8 +108,8 @@ func (p *planned) restartAll() (output string) {
 	return output
 }
 
-// drainPrimary empties the machines one after the other, so that every instance moves, and ends with one of them empty.
-func (p *planned) drainPrimary() (output string) {
+// drainAll empties the machines one after the other, so that every instance moves, and ends with one of them empty.
+func (p *planned) drainAll() (output string) {
 	for _, m := range p.nodes {
 		output += p.cli("node", "drain", "-enable", "-yes", "-move-volumes", m.Name)
 		p.cli("node", "drain", "-disable", m.Name)

@@ -74,6 +74,7 @@ var instanceStates = []struct {
 	{name: "undecided", script: "exec $WEB", service: scriptCheck("sleep 500", "10m"), status: "has not passed yet"},
 	{name: "closed", script: "exec sleep 500", status: "starting"},
 	{name: "closed-passes", script: "exec sleep 500", service: scriptCheck("true", "1s"), status: "starting"},
+	{name: "closed-again", script: "timeout 2 $WEB; exec sleep 500", status: "any more"},
 	{name: "warming", script: "exec $WEB", task: "post_start {\n command = \"sleep\"\n args = [\"500\"]\n}", status: "post_start"},
 	{name: "waits", script: "exec $WEB", task: "template {\n data = \"{{key `missing`}}\"\n destination = \"local/f\"\n}", status: "have not started"},
 	{name: "restarts", script: "exit 3", task: "restart { delay = \"10m\" }", status: "restarting"},
@@ -88,6 +89,9 @@ func TestStatusesAgreeWithVisitors(t *testing.T) {
 	web := buildGuest(t, "web")
 	for _, state := range instanceStates {
 		s.run(strings.Replace(fmt.Sprintf(stateJob, state.name, state.script, state.task, state.service), "PROGRAM", web, 1))
+	}
+	awaitOutput(s.Site, s.nodes[0], "any more", "job", "status", "closed-again")
+	for _, state := range instanceStates {
 		s.run(fmt.Sprintf(stateFollower, state.name))
 	}
 	visitor := s.visitor(s.nodes[0], nil, false)
