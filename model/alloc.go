@@ -344,10 +344,13 @@ func (a *Allocation) MoveTrigger() string {
 
 // AwaitedPull returns the pull for which the allocation's move waits, or nil. The allocation may be nil.
 func (a *Allocation) AwaitedPull() *MovePull {
-	if a == nil || a.Terminal() || !a.Migrating() || a.DesiredTransition.Pull == nil || a.DesiredTransition.Pull.Done {
+	if a == nil || a.Terminal() || !a.Migrating() {
 		return nil
 	}
-	return a.DesiredTransition.Pull
+	if pull := a.DesiredTransition.Pull; pull != nil && !pull.Done {
+		return pull
+	}
+	return nil
 }
 
 // MergeTransition returns the current transition, now, with the fields that are set in next replaced. Setting

@@ -195,7 +195,9 @@ func (d *Deployment) IsOf(job *Job) bool {
 }
 
 // NeedsPromotion reports whether a group has canaries that are not promoted.
-func (s *DeploymentState) NeedsPromotion() bool { return s.DesiredCanaries > 0 && !s.Promoted }
+func (s *DeploymentState) NeedsPromotion() bool {
+	return s != nil && s.DesiredCanaries > 0 && !s.Promoted
+}
 
 // GroupNames returns the sorted names of the deployment's groups.
 func (d *Deployment) GroupNames() []string { return seq.SortedKeys(d.TaskGroups) }

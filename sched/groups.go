@@ -95,7 +95,8 @@ func (p *process) placeAnywhere(g *reconcile.Group, a *ask, out *model.PlanGroup
 		}
 		want.StartFirst = want.StartFirst && !a.LimitsAcrossNodes()
 		pullsFirst := choice != nil && p.pullsFirst(want, a.Group, choice.NodeID)
-		if want.FreesPrevious && (choice == nil || want.KeepsPrevious || want.StartFirst || pullsFirst) {
+		previousRunsOn := choice == nil || want.KeepsPrevious || want.StartFirst || pullsFirst
+		if want.FreesPrevious && previousRunsOn {
 			s.Restore(want.Previous)
 		}
 		switch {
@@ -134,11 +135,12 @@ func (p *process) isMove(want *reconcile.Place) bool {
 // of a newer version are the business of its deployment.
 func (p *process) pullsFirst(want *reconcile.Place, g *model.TaskGroup, nodeID string) bool {
 	old := want.Previous
-	if !p.isMove(want) || want.StartFirst || old.DesiredTransition.Pull != nil || old.NodeID == nodeID {
+	if !p.isMove(want) || want.StartFirst {
 		return false
 	}
-	sameVersion := want.OldVersion || old.JobVersion == p.job.Version
-	return sameVersion && len(reconcile.PulledTasks(g)) > 0 && verdict.Reported(old).Reaches(verdict.Started)
+	hasPulled := old.DesiredTransition.Pull != nil || old.NodeID == nodeID
+	sameImages := (want.OldVersion || old.JobVersion == p.job.Version) && len(reconcile.PulledTasks(g)) > 0
+	return sameImages && !hasPulled && verdict.Reported(old).Reaches(verdict.Started)
 }
 
 func writesLocally(c *model.VolumeClaim) bool { return !c.ReadOnly && !c.IsCSI() }

@@ -8,9 +8,11 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/apps/overview"
 	"github.com/steppe-project/steppe/model/operation"
 	"github.com/steppe-project/steppe/model/restart"
@@ -102,6 +104,13 @@ func (v *visited) restart(r restart.Request, want operation.Status) (restart.Pla
 	return plan, op
 }
 
+func (v *visited) drain(name string) {
+	v.t.Helper()
+	id := v.machines[name].ID
+	ask(v.site, msg.NodeDrain, &msg.NodeDrainRequest{NodeID: id, Spec: &model.DrainSpec{}})
+	v.until("the drain is complete", func() bool { return v.state().Node(id).DrainStrategy == nil })
+}
+
 func (v *visited) everywhere(change func(*fakeMachine)) {
 	v.locked(func() {
 		for _, m := range v.machines {
@@ -149,7 +158,7 @@ func TestRestart(t *testing.T) {
 	})
 	fills := func(g *model.TaskGroup) { g.Tasks[0].Resources.MemoryMB = 400 }
 	withVisitors(t, "without room it stops first", webFile("a", 1, fills), func(v *visited) {
-		ask(v.site, msg.NodeDrain, &msg.NodeDrainRequest{NodeID: v.machines["app2"].ID, Spec: &model.DrainSpec{}})
+		v.drain("app2")
 		before := v.liveIDs()
 		_, op := v.restart(restart.Request{}, operation.Done)
 		v.says(strings.Join(op.Log, ""), "No successor fits")
@@ -182,8 +191,15 @@ func TestRestart(t *testing.T) {
 		v.everywhere(func(m *fakeMachine) { m.crashes = true; m.stop(crashed.ID) })
 		v.until("it has crashed", func() bool { return verdict.Reported(v.state().Alloc(crashed.ID)).Code == verdict.Restarting })
 		plan := ask(v.site, msg.JobRestart, &msg.RestartRequest{Name: "web", Restart: restart.Request{DryRun: true}}).Plan
-		v.says(strings.Join(plan.Absent, ""), crashed.Name+" on app1 is not restarted: restarting")
+		v.says(strings.Join(plan.Absent, ""), crashed.Name+" on app1 does not run now: restarting")
 		v.says(strings.Join(plan.Warnings, ""), "web has no instance while it restarts")
+	})
+	withVisitors(t, "a new count does not drop the successor", webFile("a", 1), func(v *visited) {
+		v.later(time.Second, func() {
+			v.running.Go(func() { ask(v.site, msg.JobRegister, &msg.JobRegisterRequest{Job: webFile("a", 2)}) })
+		})
+		v.restart(restart.Request{}, operation.Done)
+		v.settles(2, 1)
 	})
 	withVisitors(t, "one at a time", webFile("a", 2), func(v *visited) {
 		r := &msg.RestartRequest{Name: "web"}
@@ -218,6 +234,11 @@ func TestCanaryProtectsWhatTheChangeRemoves(t *testing.T) {
 	withVisitors(t, "a renamed group", webFile("a", 2), func(v *visited) {
 		before := v.liveIDs()
 		v.deploy(webFile(brokenCode, 2, renamed), model.DeploymentFailed)
+		v.settles(2, 2)
+		v.keeps(before)
+		v.drain("app1")
+		v.settles(2, 2)
+		v.addMachine("app3", "apps", 500)
 		v.deploy(webFile("b", 2, renamed), model.DeploymentSuccessful)
 		v.settles(2, 2)
 		if slices.Contains(before, v.liveIDs()[0]) {
@@ -229,8 +250,26 @@ func TestCanaryProtectsWhatTheChangeRemoves(t *testing.T) {
 		v.deploy(webFile(brokenCode, 1), model.DeploymentFailed)
 		v.settles(3, 3)
 		v.keeps(before)
+		v.drain("app1")
+		v.settles(3, 3)
 		v.deploy(webFile("b", 1), model.DeploymentSuccessful)
 		v.settles(1, 1)
+	})
+	withVisitors(t, "a lost machine, and then a revert", webFile("a", 3), func(v *visited) {
+		v.deploy(webFile(brokenCode, 1), model.DeploymentFailed)
+		v.locked(v.machines["app1"].powerOff)
+		v.settles(3, 0)
+		ask(v.site, msg.JobRevert, &msg.JobRevertRequest{JobID: "web", CodeAndVariables: true})
+		v.settles(3, 0)
+	})
+	byHand := func(g *model.TaskGroup) { g.Update.Order, g.Update.Canary = "", 1 }
+	withVisitors(t, "a renamed group awaits its promotion", webFile("a", 2, byHand), func(v *visited) {
+		ask(v.site, msg.JobRegister, &msg.JobRegisterRequest{Job: webFile("b", 2, byHand, renamed)})
+		v.settles(3, 2)
+		v.locked(v.machines["app1"].powerOff)
+		v.until("the old group is back", func() bool {
+			return len(seq.Select(v.live(), func(a *model.Allocation) bool { return codeOf(a.Job) == "a" && a.NodeName == "app2" })) == 2
+		})
 	})
 	withVisitors(t, "a lowered count alone", webFile("a", 3), func(v *visited) {
 		v.deploy(webFile("a", 1), model.DeploymentSuccessful)
@@ -272,5 +311,28 @@ func TestStatusOfAPairNamesItsServer(t *testing.T) {
 		says("its primary serves without a replica")
 		s.locked(s.machines[ofThePrimary(s)].powerOff)
 		says("it has no primary that serves")
+	})
+}
+
+func TestANewDomainReachesEveryProcess(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		s := newSite(t, 1, func(*cluster, *operations.Kind) {})
+		s.openNetwork()
+		s.addMachine("app1", "apps", 500)
+		front, mailer := shopWith("a").Jobs[0].Job, shopWith("a").Jobs[0].Job
+		mailer.ID, mailer.Name, mailer.TaskGroups[0].Services = "mailer", "mailer", nil
+		front.Meta[apps.MetaProcess], mailer.Meta[apps.MetaProcess] = "web", "mailer"
+		write := fromFiles(deploy("", front, mailer), apps.Deploy{})
+		write.Variables = nil
+		ask(s, msg.ObjectsWrite, write)
+		s.complete(kindRelease)
+		before := s.state().Index()
+		ask(s, msg.AppChange, &msg.AppChangeRequest{Name: "shop", Change: apps.Change{AddDomains: []string{"shop.test"}}})
+		s.complete(kindRelease)
+		for a := range s.state().Allocs(state.Range{}) {
+			if !a.Terminal() && a.CreateIndex < before {
+				t.Errorf("%s has not learned the domain", a.Name)
+			}
+		}
 	})
 }

@@ -27,7 +27,7 @@ func (r *reconciler) deploy(byGroup map[string][]*model.Allocation) {
 		r.deployment = r.in.Deployment
 	} else if r.needsDeployment(byGroup) {
 		r.deployment = model.NewDeployment(r.in.NewID(), r.in.Job, r.in.Now, func(g *model.TaskGroup) bool {
-			return slices.ContainsFunc(byGroup[g.Name], r.needsReplacing)
+			return slices.ContainsFunc(byGroup[g.Name], r.needsReplacing) || r.mayBeRenamed(g.Name)
 		})
 		r.deployment = r.deployment.WithoutPartitioned(r.in.Job, slices.Values(r.in.Allocs))
 		r.out.NewDeployment = r.deployment != nil
@@ -70,7 +70,11 @@ func (r *reconciler) needsReplacing(a *model.Allocation) bool {
 
 // newRollout returns the rolling update of a group, with its mode set from the deployment's status.
 func (r *reconciler) newRollout(g *model.TaskGroup) *rollout {
-	roll := &rollout{reconciler: r, group: g}
+	roll := &rollout{reconciler: r, group: g, mixed: r.mayBeRenamed(g.Name) && r.deployment.TaskGroups[g.Name].NeedsPromotion()}
+	if r.isDropped(g.Name) {
+		roll.mode = halted
+		return roll
+	}
 	if r.deployment == nil || r.deployment.TaskGroups[g.Name] == nil || r.in.Job.DeploymentStrategy(g) == nil {
 		return roll
 	}
@@ -95,9 +99,7 @@ func (r *reconciler) deploymentID() string {
 }
 
 // awaitsPromotion reports whether the group has canaries that are not promoted yet.
-func (r *rollout) awaitsPromotion() bool {
-	return r.mode == halted && r.deployment.Active() && r.deployment.TaskGroups[r.group.Name].NeedsPromotion()
-}
+func (r *rollout) awaitsPromotion() bool { return r.isUnpromoted() && r.deployment.Active() }
 
 // desiredCanaries returns how many canaries should run in addition to the group's regular instances.
 func (r *rollout) desiredCanaries() int {
@@ -110,7 +112,7 @@ func (r *rollout) desiredCanaries() int {
 // placesNewVersion reports whether a missing instance is placed with the current job version. While the update is
 // halted, that happens only if the deployment has failed and no instance of an older version exists.
 func (r *rollout) placesNewVersion() bool {
-	return r.mode != halted || !r.mixed && r.deployment.Status == model.DeploymentFailed
+	return r.mode != halted || !r.mixed && r.deployment.Status == model.DeploymentFailed && !r.isDropped(r.group.Name)
 }
 
 // keepsOldVersion reports whether an allocation's replacement runs the same old job version, because the update is

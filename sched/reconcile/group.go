@@ -25,11 +25,9 @@ type slot struct {
 func (r *reconciler) group(g *model.TaskGroup, allocs []*model.Allocation) *Group {
 	out := &Group{Group: g}
 	roll := r.newRollout(g)
-	slots, canaries := make([]slot, max(0, g.Count)), make([]slot, roll.desiredCanaries())
+	slots, canaries := make([]slot, roll.slotCount(allocs)), make([]slot, roll.desiredCanaries())
 	for _, a := range allocs {
 		switch {
-		case a.Index() >= len(slots) && roll.keepsSurplus(a):
-			out.Ignored++
 		case !a.IsCanary() || !r.in.Deploys:
 			r.classify(out, slots, a)
 		case roll.awaitsPromotion() && a.DeploymentID == r.deployment.ID:
@@ -232,7 +230,7 @@ func (r *reconciler) classify(out *Group, slots []slot, a *model.Allocation) {
 	case !wanted:
 		r.end(a, DescNotNeeded)
 		out.Counts.Stop++
-	case r.moveIsOptional(a) && !r.current(a): // update it before moving it
+	case a.Rebalancing() && r.moveIsOptional(a) && !r.current(a): // update it before rebalancing it
 		r.occupy(out, &slots[i], a)
 	case moving(a) && r.staysUntilReplaced(a):
 		if s := &slots[i]; s.migrating != nil {

@@ -8,9 +8,10 @@ import (
 )
 
 // StartsFirst reports whether an allocation that is asked to move runs on until its successor is steady. One that does not serve has
-// nothing to protect. Both its own version of the job and the present one must allow two instances.
+// nothing to protect. Both its own version of the job and the present one, if that still has its group, must allow two instances.
 func StartsFirst(old *model.Allocation, job *model.Job) bool {
-	return !old.IsCanary() && verdict.Reported(old).Reaches(verdict.Passing) && old.MovesStartFirst(old.Job) && old.MovesStartFirst(job)
+	allowed := old.MovesStartFirst(old.Job) && (old.MovesStartFirst(job) || job != nil && Find(job, old.TaskGroup) == nil)
+	return allowed && !old.IsCanary() && verdict.Reported(old).Reaches(verdict.Passing)
 }
 
 func (r *reconciler) startsFirst(old *model.Allocation) bool {
@@ -25,36 +26,6 @@ func (r *rollout) successorOf(old *model.Allocation) Place {
 		StartFirst: r.startsFirst(old), Optional: optional, OnlyIfBetter: optional && old.Rebalancing(),
 		FreesPrevious: !old.HandingOver(), // the successor of a restart may run on the same node
 	}
-}
-
-// standsIn reports whether an instance of an earlier version has proved itself, and can serve until the present one does.
-func (r *reconciler) standsIn(a *model.Allocation) bool {
-	runs := !a.Terminal() && a.ClientStatus != model.ClientUnknown && r.lost(a) == ""
-	return runs && !a.IsCanary() && !unproven(a) && r.outdated(a)
-}
-
-// keepsSurplus reports whether an instance beyond a lowered count stays, because the canaries of that change are not promoted.
-func (r *rollout) keepsSurplus(a *model.Allocation) bool {
-	unpromoted := r.mode == halted && r.deployment.TaskGroups[r.group.Name].NeedsPromotion()
-	return unpromoted && !r.group.Autoscaled() && r.standsIn(a) && !moving(a)
-}
-
-// outlastsItsGroup reports whether an instance of a removed group stays until the deployment has succeeded. It does if the group had
-// canaries, and its work may have gone to a group that is new or has canaries itself.
-func (r *reconciler) outlastsItsGroup(a *model.Allocation) bool {
-	d := r.deployment
-	if d == nil || !d.Active() && d.Status != model.DeploymentFailed || !r.standsIn(a) || moving(a) && !r.staysUntilReplaced(a) {
-		return false
-	}
-	if !a.MovesStartFirst(a.Job) || Find(a.Job, a.TaskGroup).Update.Canary == 0 {
-		return false
-	}
-	for name, s := range d.TaskGroups {
-		if s.DesiredCanaries > 0 || Find(a.Job, name) == nil {
-			return true
-		}
-	}
-	return false
 }
 
 // Node implements verdict.Nodes.

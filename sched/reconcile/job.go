@@ -18,6 +18,8 @@ type reconciler struct {
 	older map[versionKey]bool
 	// deployment is the deployment of the current job version, or nil.
 	deployment *model.Deployment
+	// dropped has an allocation of each group that runs on although the job no longer has it.
+	dropped []*model.Allocation
 }
 
 // versionKey identifies a group in one version of a job.
@@ -38,8 +40,16 @@ func Job(in Input) *Output {
 	}
 	r.batch = in.Job.Type == model.JobTypeBatch || in.Job.Type == model.JobTypeSysbatch
 	byGroup := r.byGroup()
+	r.dropped = r.droppedGroups(byGroup)
 	r.deploy(byGroup)
-	r.endGroups(byGroup, DescNotNeeded, func(group string) bool { return Find(in.Job, group) == nil })
+	if !r.keepsDropped() {
+		r.dropped = nil
+	}
+	r.endGroups(byGroup, DescNotNeeded, func(group string) bool { return Find(in.Job, group) == nil && !r.isDropped(group) })
+	for _, a := range r.dropped {
+		sortByAge(byGroup[a.TaskGroup])
+		r.out.Groups = append(r.out.Groups, r.group(Find(a.Job, a.TaskGroup), byGroup[a.TaskGroup]))
+	}
 	system := in.Job.Type == model.JobTypeSystem || in.Job.Type == model.JobTypeSysbatch
 	for _, g := range in.Job.TaskGroups {
 		allocs := byGroup[g.Name]
@@ -94,7 +104,7 @@ func (r *reconciler) endGroups(byGroup map[string][]*model.Allocation, descripti
 	}
 	for _, a := range r.in.Allocs {
 		switch {
-		case !unwanted(a.TaskGroup) || r.outlastsItsGroup(a):
+		case !unwanted(a.TaskGroup):
 		case a.ClientTerminal() && !a.ServerTerminal() && description == DescStopped:
 			r.stop(Stop{Alloc: a, Description: description})
 		case !slices.Contains(inOrder, a.TaskGroup):

@@ -25,7 +25,8 @@ func NewImages(g *model.TaskGroup, a *model.Allocation, checked bool) []*model.T
 	}
 	return slices.DeleteFunc(PulledTasks(g), func(t *model.Task) bool {
 		image, _ := t.Config["image"].(string)
-		return !checked && !tenancy.AsksUserNamespace(t) && image == had[t.Name] && !strings.Contains(image, "${")
+		same, mayBeRefused := image == had[t.Name] && !strings.Contains(image, "${"), checked || tenancy.AsksUserNamespace(t)
+		return same && !mayBeRefused
 	})
 }
 

@@ -273,9 +273,9 @@ func (f *systemGroup) fill(out *Group, id string) {
 	case !f.feasible[id] || n.prev == nil && !f.placesNewVersion():
 		return
 	}
+	p.Previous = cmp.Or(p.Previous, n.stopped)
 	if p.Previous != nil {
 		out.Nodes++
 	}
-	p.Previous = cmp.Or(p.Previous, n.stopped)
 	out.Places = append(out.Places, p)
 }

@@ -22,7 +22,7 @@ func revertCode(ctx context.Context, snap *state.Snapshot, c *fsm.RevertJob, tar
 	if snap.FeatureLevel() < feature.Apps {
 		return []string{"the counts are those of that version too, until all servers are upgraded"}
 	}
-	c.KeepCounts = true
+	c.KeepCounts = !countsAwaitPromotion(snap, target)
 	return revertValues(ctx, snap, c, target)
 }
 
@@ -79,4 +79,14 @@ func checkRevert(snap *state.Snapshot, c *fsm.RevertJob, now, target *model.Job,
 		return nil, model.Errorf(model.CodeConflict, "%s, which a revert keeps only once all servers are upgraded: name the version to do without", text)
 	}
 	return []string{text + ": set it again with steppe domain or steppe db attach"}, nil
+}
+
+// countsAwaitPromotion reports whether the present version has a lower count than an earlier one, which has not taken effect.
+func countsAwaitPromotion(snap *state.Snapshot, earlier *model.Job) bool {
+	job := snap.Job(earlier.Namespace, earlier.ID)
+	d := seq.Find(snap.DeploymentsByJob(job.Namespace, job.ID), func(d *model.Deployment) bool { return d.IsOf(job) })
+	return d != nil && slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool {
+		was := earlier.Group(g.Name)
+		return was != nil && g.Count < was.Count && d.TaskGroups[g.Name].NeedsPromotion()
+	})
 }

@@ -265,8 +265,7 @@ func (s *gcPass) evals() {
 		var allocs []string
 		keep := false
 		for a := range s.snap.AllocsByEval(e.ID) {
-			needed := !allocDispensable(a, job) || s.awaitsReplacement(a, job) || reconcile.LeavesDisk(a, job) && !s.old(a.ModifyTime, model.DiskRetention)
-			if !s.gone[a.ID] && (needed || !s.old(a.ModifyTime, age)) {
+			if !s.gone[a.ID] && (s.isNeeded(a, job) || !s.old(a.ModifyTime, age)) {
 				keep = true
 				continue
 			}
@@ -282,6 +281,12 @@ func (s *gcPass) evals() {
 		}
 		s.count(len(allocs))
 	}
+}
+
+// isNeeded reports whether the scheduler may still need an allocation.
+func (s *gcPass) isNeeded(a *model.Allocation, job *model.Job) bool {
+	keepsDisk := reconcile.LeavesDisk(a, job) && !s.old(a.ModifyTime, model.DiskRetention)
+	return !allocDispensable(a, job) || s.awaitsReplacement(a, job) || keepsDisk
 }
 
 // awaitsReplacement reports whether an allocation is the latest of its instance and has yet to be replaced. It must then be

@@ -27,6 +27,6 @@ var inVirtualTime = []mutant{
 		"pullsFirst := choice != nil &&", "pullsFirst := false &&",
 		test("./agent/server", "TestDrainPullsBeforeItStops")},
 	{"virtual: a renamed group skips its canary", "sched/reconcile/job.go",
-		" || r.outlastsItsGroup(a):", ":",
+		"r.dropped = r.droppedGroups(byGroup)", "",
 		test("./agent/server", "TestCanaryProtectsWhatTheChangeRemoves")},
 }
