@@ -75,7 +75,7 @@ type AllocListStub struct {
 	UnknownSince          int64 `msg:",omitempty" json:",omitempty"`
 	// FailingCheck is the result of Allocation.FailingCheck.
 	FailingCheck string `msg:",omitempty" json:",omitempty"`
-	// Starting says why an instance whose tasks run without a fault does not serve yet. It is set by verdict.Stub.
+	// Starting says why an instance without a fault does not serve yet. It is set by verdict.Stub.
 	Starting string `msg:",omitempty" json:",omitempty"`
 }
 

@@ -70,11 +70,11 @@ func TestRestartNamesFailedInstances(t *testing.T) {
 	agent := httptest.NewServer(answers{
 		"/v1/job/web": webVersion(0, "busybox:1"), "/v1/job/web/allocations": nil, "/v1/job/web/deployment": nil,
 		"/v1/job/web/restart": restart.Plan{
-			Allocations: []string{"aa"}, Absent: []string{"web.g[1] on n1 is not restarted: failed"}, Operation: &operation.Operation{Status: operation.Done},
+			Allocations: []string{"aa"}, Absent: []string{"web.g[1] on n1 does not run now: failed"}, Operation: &operation.Operation{Status: operation.Done},
 		},
 	})
 	defer agent.Close()
-	expectOutput(t, Restart, []string{"-address", agent.URL, "web"}, "not restarted: failed", "1 are restarted, and the others did not run")
+	expectOutput(t, Restart, []string{"-address", agent.URL, "web"}, "does not run now: failed", "1 are restarted, and the others did not run")
 }
 
 func TestLocalSocketSpeaksOfThisMachine(t *testing.T) {

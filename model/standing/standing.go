@@ -29,7 +29,7 @@ const (
 	Stopped    = "stopped"    // it was told to end
 	Lost       = "lost"       // its node is gone
 	Restarting = "restarting" // it failed, and its node starts it again
-	Starting   = "starting"   // its tasks run, but it does not serve yet
+	Starting   = "starting"   // it has no fault, but does not serve yet
 	Idle       = "idle"       // scaled to zero until a request arrives
 )
 
@@ -307,7 +307,8 @@ func allCompleted(job *model.Job, allocs []*model.AllocListStub) bool {
 
 // mayBeTroubled reports whether an allocation may have a problem that affects its job's status.
 func mayBeTroubled(a *model.AllocListStub) bool {
-	if a.FailingCheck != "" || a.Starting != "" || a.ClientStatus != model.ClientRunning && a.ClientStatus != model.ClientComplete {
+	runsOrHasRun := a.ClientStatus == model.ClientRunning || a.ClientStatus == model.ClientComplete
+	if a.FailingCheck != "" || a.Starting != "" || !runsOrHasRun {
 		return true
 	}
 	for _, st := range a.TaskStates {
@@ -322,7 +323,12 @@ func mayBeTroubled(a *model.AllocListStub) bool {
 // or instances that do not serve yet.
 func runningStanding(job *model.Job, allocs []*model.AllocListStub, s Standing) Standing {
 	var waiting, unhealthy, outdated, starting []string // a cause for each instance
-	total := 0
+	total, served := 0, map[string]bool{}               // a successor or a canary starts beside an instance that serves
+	for _, a := range allocs {
+		if Live(a) && a.DesiredStatus == model.DesiredRun && !mayBeTroubled(a) {
+			served[Instance(a)] = true
+		}
+	}
 	for _, a := range Newest(allocs) {
 		if !Wanted(job, a) || !Live(a) || a.DesiredStatus != model.DesiredRun {
 			continue
@@ -334,7 +340,7 @@ func runningStanding(job *model.Job, allocs []*model.AllocListStub, s Standing) 
 		if a.FailingCheck != "" {
 			unhealthy = append(unhealthy, a.FailingCheck)
 		}
-		if a.Starting != "" {
+		if a.Starting != "" && !served[Instance(a)] {
 			starting = append(starting, a.Starting)
 		}
 		for _, task := range seq.SortedKeys(a.TaskStates) {

@@ -3,6 +3,7 @@ package restarts
 import (
 	"cmp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -120,13 +121,20 @@ func (p *progress) tasksOf(a *model.Allocation) []string {
 		return nil
 	}
 	return seq.Select(seq.SortedKeys(a.TaskStates), func(task string) bool {
-		return allows(p.Tasks, task) && (p.Reschedule || a.TaskStates[task].State == model.TaskRunning)
+		return allows(p.Tasks, task) && (p.Reschedule || stateOf(a, task).State == model.TaskRunning)
 	})
+}
+
+// stateOf returns what a node has reported of a task, which may be nothing.
+func stateOf(a *model.Allocation, task string) *model.TaskState {
+	return cmp.Or(a.TaskStates[task], &model.TaskState{})
 }
 
 // methodFor chooses the way in which an instance restarts.
 func (p *progress) methodFor(snap *state.Snapshot, a *model.Allocation) method {
-	schedules := snap.FeatureLevel() >= feature.Stacks && !snap.SchedulerConfig().RestoreHold
+	// An older node would hold a successor back until its predecessor has ended.
+	nodeLevel, _ := strconv.Atoi(cmp.Or(snap.Node(a.NodeID), &model.Node{}).Attributes[model.AttrLevel])
+	schedules := min(snap.FeatureLevel(), feature.Level(nodeLevel)) >= feature.Stacks && !snap.SchedulerConfig().RestoreHold
 	startsFirst := reconcile.StartsFirst(a, snap.Job(a.Namespace, a.JobID)) && !a.Migrating() && cannotStart(a) == ""
 	if schedules && startsFirst && !p.KeepsAllocations() {
 		return handOver
@@ -147,7 +155,7 @@ func (p *progress) turnOf(snap *state.Snapshot, a *model.Allocation, how method)
 	if how == inPlace {
 		t.Restarts = map[string]uint64{}
 		for _, task := range p.tasksOf(a) {
-			t.Restarts[task] = a.TaskStates[task].Restarts
+			t.Restarts[task] = stateOf(a, task).Restarts
 		}
 	}
 	return t

@@ -141,8 +141,9 @@ func (p *progress) absent(snap *state.Snapshot, jobs []*model.Job) (texts []stri
 		for _, stub := range standing.Newest(stubsOf(snap, job)) {
 			a, status := snap.Alloc(stub.ID), standing.OfAlloc(stub)
 			fine := slices.Contains([]string{model.ClientRunning, standing.Complete, standing.Stopped}, status.Word)
-			if !fine && p.selects(a) && standing.Wanted(job, stub) && len(p.tasksOf(a)) == 0 {
-				texts = append(texts, fmt.Sprintf("%s is not restarted: %s", describe(a), status))
+			shouldRestart := p.selects(a) && standing.Wanted(job, stub)
+			if shouldRestart && !fine && len(p.tasksOf(a)) == 0 {
+				texts = append(texts, fmt.Sprintf("%s does not run now: %s", describe(a), status))
 			}
 		}
 	}

@@ -93,7 +93,7 @@ func (h *Handlers) restart(ctx context.Context, run *operations.Run, p *progress
 func (t *turn) hasBegun(a *model.Allocation) bool {
 	switch t.Method {
 	case inPlace:
-		return seq.Any(maps.Keys(t.Restarts), func(task string) bool { return a.TaskStates[task].Restarts > t.Restarts[task] })
+		return seq.Any(maps.Keys(t.Restarts), func(task string) bool { return stateOf(a, task).Restarts > t.Restarts[task] })
 	case handOver:
 		return a.Migrating()
 	}
@@ -170,13 +170,16 @@ func (h *Handlers) await(ctx context.Context, run *operations.Run, p *progress) 
 	case len(cramped) > 0:
 		return h.stopFirst(ctx, run, p, cramped[0])
 	}
+	var news []string
+	if len(back) > 0 {
+		news = append(news, "Restarted: "+strings.Join(seq.Abridge(back, 5), ", "))
+	}
 	if len(p.remaining(w.snap, run.Namespace)) > 0 {
 		run.Continue(stepChoose)
+	} else if p.Begun < p.Total {
+		news = append(news, fmt.Sprintf("%d of %d had ended or were replaced before their turn.", p.Total-p.Begun, p.Total))
 	}
-	if len(back) == 0 {
-		return nil
-	}
-	return run.Say(ctx, "Restarted: %s", strings.Join(seq.Abridge(back, 5), ", "))
+	return run.SayAll(ctx, news...)
 }
 
 // stopFirst changes the method of an instance beside which no successor fits. It takes one at a time, so that the others serve.

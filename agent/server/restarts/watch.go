@@ -45,12 +45,13 @@ func (w *watch) outcome(t *turn) (*model.Allocation, error) {
 	if err := w.comesBack(next, nil); err != nil {
 		return nil, err
 	}
-	if !old.Terminal() && w.waited < 2*verdict.Patience(old) {
-		return nil, operations.Wait("%s has not let go yet", describe(old))
-	} else if !old.Terminal() {
-		return nil, fmt.Errorf("%s has not let go: %s", describe(old), explain(old))
+	switch {
+	case old.Terminal():
+		return next, nil
+	case w.waited < 2*verdict.Patience(old):
+		return nil, operations.Wait("%s runs on until its successor has served for migrate's min_healthy_time", describe(old))
 	}
-	return next, nil
+	return nil, fmt.Errorf("%s still runs beside its successor: %s", describe(old), explain(old))
 }
 
 // successorOf returns the first allocation that has been placed for an instance since a log index, or one from before that still runs.
@@ -63,8 +64,10 @@ func (w *watch) successorOf(old *model.Allocation, since uint64) (next *model.Al
 	}
 	for _, a := range w.byName[old.Name] {
 		samePlace := a.IsCanary() == old.IsCanary() && (a.NodeID == old.NodeID || !old.Job.OnEveryNode())
-		counts := !a.ServerTerminal() && (a.CreateIndex > since || !a.Terminal()) || a.CreateIndex > since && a.ClientStatus == model.ClientFailed
-		if samePlace && counts && a.CreateIndex > old.CreateIndex && (next == nil || a.CreateIndex < next.CreateIndex) {
+		endedByItself := a.ClientStatus == model.ClientFailed || !a.ServerTerminal()
+		counts := !a.Terminal() || a.CreateIndex > since && endedByItself
+		succeeds := samePlace && counts && a.CreateIndex > old.CreateIndex
+		if succeeds && (next == nil || a.CreateIndex < next.CreateIndex) {
 			next = a
 		}
 	}
@@ -78,12 +81,13 @@ func (w *watch) whyNoSuccessor(t *turn, old *model.Allocation) error {
 		})
 	}
 	decided := !hasEval(model.EvalPending)
+	unplaceable := decided && old.ClientTerminal() && hasEval(model.EvalBlocked)
 	switch {
 	case !standing.Wanted(w.snap.Job(old.Namespace, old.JobID), standing.Stub(old)) && old.Terminal():
 		return nil
 	case decided && t.Method == handOver && !old.Terminal():
 		return errNoRoom
-	case decided && old.ClientTerminal() && hasEval(model.EvalBlocked), w.waited > verdict.Patience(old):
+	case unplaceable || w.waited > verdict.Patience(old):
 		return fmt.Errorf("%s has no replacement: %s", describe(old), explain(old))
 	}
 	return operations.Wait("%s has no replacement yet", describe(old))
@@ -101,12 +105,13 @@ func (w *watch) comesBack(a *model.Allocation, restarts map[string]uint64) error
 		return failed(status.String())
 	}
 	restarted := true
-	for task, now := range a.TaskStates {
+	for task := range a.TaskStates {
 		want, asked := restarts[task]
 		if asked {
 			want++
 		}
-		if (asked || restarts == nil) && now.Restarts > want && standing.LastCrash(now) != "" {
+		now, watched := stateOf(a, task), asked || restarts == nil
+		if watched && now.Restarts > want && standing.LastCrash(now) != "" {
 			return failed("crashed: " + standing.LastCrash(now))
 		}
 		restarted = restarted && now.Restarts >= want
@@ -116,10 +121,11 @@ func (w *watch) comesBack(a *model.Allocation, restarts map[string]uint64) error
 	if !restarted {
 		cause = "its tasks have not ended"
 	}
+	onlyNeedsTime := restarted && serving.Code == verdict.Unproven
 	switch {
 	case cause == "":
 		return nil
-	case w.waited > verdict.Patience(a) && (serving.Code != verdict.Unproven || !restarted):
+	case w.waited > verdict.Patience(a) && !onlyNeedsTime:
 		return failed(cause)
 	}
 	return operations.Wait("%s: %s", describe(a), cause)

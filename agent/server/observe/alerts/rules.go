@@ -79,6 +79,9 @@ type finding struct {
 	event int64
 }
 
+// renewsText reports whether the finding describes the present state of a problem whose alert already fires.
+func (f *finding) renewsText() bool { return !f.exact && !f.past && f.cause != "" }
+
 // report is the result of checking the rules on one subject.
 type report struct {
 	// about has the fields that all alerts about the subject share.
@@ -468,7 +471,7 @@ func (p *pass) reword(t *tracked, rep *report, firing []*alert.Alert) {
 	}
 	for _, a := range firing {
 		f := rep.find(a.Kind)
-		if f == nil || f.exact || f.past || f.cause == "" {
+		if f == nil || !f.renewsText() {
 			continue
 		}
 		text := fsm.AlertText{ID: a.ID, Cause: alert.Line(f.cause, alert.MaxText), Next: alert.Line(f.next, alert.MaxText)}

@@ -57,16 +57,17 @@ func (k *Keeper) try(ctx context.Context, nodeID string) (*trial, error) {
 }
 
 func (g *group) count(snap *state.Snapshot, nodeID string) (all, elsewhere int) {
+	names, namesElsewhere := map[string]bool{}, map[string]bool{} // a successor or a canary has the name of the instance beside it
 	for a := range snap.AllocsByJob(g.job.Namespace, g.job.ID) {
 		if a.TaskGroup != g.name || !isLive(a) {
 			continue
 		}
-		all++
+		names[a.Name] = true
 		if a.NodeID != nodeID {
-			elsewhere++
+			namesElsewhere[a.Name] = true
 		}
 	}
-	return all, elsewhere
+	return len(names), len(namesElsewhere)
 }
 
 func groupsOn(snap *state.Snapshot, nodeID string) (groups []group) {
