@@ -42,16 +42,15 @@ func (r *Runner) probePort(s *service) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	s.stopProbing = cancel
 	r.wg.Go(func() {
-		if awaits {
-			r.awaitPort(ctx, s, spec)
-		}
+		reportedOpen := !awaits || r.awaitPort(ctx, s, spec)
 		if watches {
-			r.watchPort(ctx, s, spec)
+			r.watchPort(ctx, s, spec, reportedOpen)
 		}
 	})
 }
 
-func (r *Runner) awaitPort(ctx context.Context, s *service, spec *serviceSpec) {
+// awaitPort keeps a service pending until its port is open, or need not open. It returns false if it has reported a remark on the port.
+func (r *Runner) awaitPort(ctx context.Context, s *service, spec *serviceSpec) bool {
 	due, said := time.Now().Add(openPatience), ""
 	for wait := openPause; !spec.port.Open() && wake.Sleep(ctx, wait); wait = min(wait+wait/4, time.Second) {
 		if time.Now().Before(due) {
@@ -71,32 +70,37 @@ func (r *Runner) awaitPort(ctx context.Context, s *service, spec *serviceSpec) {
 		}
 		due, said = due.Add(openPatience), why
 	}
-	r.postWhile(ctx, func() { r.seePort(s, nil, "listens now") })
+	isDeaf := spec.watched && !spec.mustOpen && !accepts(ctx, spec.port)
+	r.postWhile(ctx, func() {
+		r.seePort(s, nil, "listens now")
+		if isDeaf { // in the same report, or the instance would pass for one that serves
+			s.silent = portRemark(spec.port)
+		}
+	})
+	return !isDeaf
 }
 
 // watchPort reports a route's port that has closed while its task runs on, which takes the instance out of the route. A port that need
 // not open, and never has, is only reported.
-func (r *Runner) watchPort(ctx context.Context, s *service, spec *serviceSpec) {
-	wasOpen, hasOpened := true, spec.mustOpen
+func (r *Runner) watchPort(ctx context.Context, s *service, spec *serviceSpec, wasOpen bool) {
+	hasOpened := spec.mustOpen
 	for ctx.Err() == nil {
 		open := accepts(ctx, spec.port)
 		if !open && wasOpen && hasOpened && wake.Sleep(ctx, time.Second) { // a program may close its port briefly in order to reload
 			open = accepts(ctx, spec.port)
 		}
-		why := fmt.Sprintf("%s:%d", errtext.PortClosed, spec.port.Port)
 		switch {
 		case open == wasOpen:
 		case open:
 			r.postWhile(ctx, func() { r.seePort(s, nil, "listens now") })
 		case hasOpened:
+			closed := closedPort(fmt.Sprintf("%s:%d any more", errtext.PortClosed, spec.port.Port), time.Now())
 			r.postWhile(ctx, func() {
-				r.seePort(s, closedPort(why+" any more", time.Now()), "has stopped listening")
+				r.seePort(s, closed, "has stopped listening")
 				s.open = false
 			})
 		default:
-			remark := closedPort(why, time.Now())
-			remark.Ignored, remark.Unmet = true, false
-			r.postWhile(ctx, func() { s.silent, r.services.dirty = remark, true })
+			r.postWhile(ctx, func() { s.silent, r.services.dirty = portRemark(spec.port), true })
 		}
 		wasOpen, hasOpened = open, hasOpened || open
 		pause := watchPause
@@ -118,6 +122,12 @@ func accepts(ctx context.Context, port *network.Target) bool {
 
 func closedPort(why string, since time.Time) *model.CheckState {
 	return &model.CheckState{Name: listening.PortCheck, Status: model.CheckCritical, Output: why, Since: since.UnixNano(), Unmet: true}
+}
+
+// portRemark reports a route's port that has never opened, without keeping connections away.
+func portRemark(port *network.Target) *model.CheckState {
+	why := fmt.Sprintf("%s:%d", errtext.PortClosed, port.Port)
+	return &model.CheckState{Name: listening.PortCheck, Status: model.CheckCritical, Output: why, Since: time.Now().UnixNano(), Ignored: true}
 }
 
 func whyClosed(port *network.Target) string {
