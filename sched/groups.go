@@ -82,12 +82,7 @@ func (p *process) placeAnywhere(g *reconcile.Group, a *ask, out *model.PlanGroup
 		if s.SetInstance(want.Index) && yield != nil {
 			yield.Forget()
 		}
-		if p.isMove(want) && want.Previous.DesiredTransition.Pull != nil {
-			want.Prefer = want.Previous.DesiredTransition.Pull.NodeID
-		}
-		if want.Prefer == "" && want.Previous != nil && (a.Group.KeepsDisk() || slices.ContainsFunc(want.Previous.Volumes, writesLocally)) {
-			want.Prefer, want.Avoid = want.Previous.NodeID, nil // prefer the node that has its data, even if it failed there
-		}
+		p.setPreference(want, a.Group)
 		choice := p.chooseNode(s, want)
 		victims := []place.Victim(nil)
 		if choice == nil && yield != nil && !want.StopFirst && !want.Optional {
@@ -123,6 +118,17 @@ func (p *process) placeAnywhere(g *reconcile.Group, a *ask, out *model.PlanGroup
 	}
 	p.recordUnplaced(g.Group.Name, a, s.Checker, failures, explain.Remedies)
 	p.blockedByBudget(g.Group.Name, kept)
+}
+
+// setPreference has a placement prefer the node that has pulled its images, or else the one with its data, even if it failed there.
+func (p *process) setPreference(want *reconcile.Place, g *model.TaskGroup) {
+	if p.isMove(want) && want.Previous.DesiredTransition.Pull != nil {
+		want.Prefer = want.Previous.DesiredTransition.Pull.NodeID
+	}
+	hasData := want.Previous != nil && (g.KeepsDisk() || slices.ContainsFunc(want.Previous.Volumes, writesLocally))
+	if want.Prefer == "" && hasData {
+		want.Prefer, want.Avoid = want.Previous.NodeID, nil
+	}
 }
 
 // isMove reports whether a placement takes over from an instance that runs on until then, and that may wait for a pull.

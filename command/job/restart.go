@@ -129,12 +129,13 @@ func announce(o *base.IO, plan *restart.Plan) {
 
 // conclude prints the last line of a restart that has succeeded.
 func conclude(o *base.IO, subject string, plan *restart.Plan) {
-	if n := len(plan.Allocations); len(plan.Absent) == 0 {
+	n := len(plan.Allocations)
+	if len(plan.Absent) == 0 {
 		o.Say("%s", o.Paint(base.Green, fmt.Sprintf("%s is restarted: %d of %d", base.Clean(subject), n, n)))
 		return
 	}
 	o.Say("%s", o.Paint(base.Yellow, fmt.Sprintf("%s: %d are restarted, and the others did not run. To replace failed instances: "+
-		"steppe job eval -force-reschedule JOB", base.Clean(subject), len(plan.Allocations))))
+		"steppe job eval -force-reschedule JOB", base.Clean(subject), n)))
 }
 
 // renewDatabase restarts an outdated database with what it lacks. If that is refused, the leader does it after an ordinary restart.

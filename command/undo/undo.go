@@ -23,7 +23,8 @@ import (
 // Command is "undo".
 var Command = &base.Command{
 	Name: "undo", Synopsis: "List what was deleted, or bring it back", Args: "[KIND NAME]", MaxArgs: 2,
-	Long: `Deleted apps, jobs, variables, volumes, namespaces and Kubernetes objects stay in the trash for seven days. Without arguments, the command lists it, and with -verbose also the parts of apps.
+	Long: `Deleted apps, jobs, variables, volumes, namespaces and Kubernetes objects stay in the trash for seven days.
+Without arguments, the command lists it, and with -verbose also the parts of apps.
 KIND is app, job, var, volume, namespace, or a Kubernetes kind such as deployment or secret. The item comes back with its versions, unless its name is taken.
 A job that was running starts again, and is followed like job run. A volume comes back with its data, and an app with all that app delete took.
 With -from, the item is taken out of a snapshot or a backup, and nothing else changes. That needs a management token.`,

@@ -168,11 +168,13 @@ func (p *progress) warnings(snap *state.Snapshot, allocs []*model.Allocation, no
 	for batch := range slices.Chunk(allocs, p.Size) {
 		down := map[group]int{}
 		for _, a := range batch {
-			if g := (group{a.JobID, a.TaskGroup}); serves(a) && p.methodFor(snap, a) != handOver {
-				down[g]++
-				if down[g] == serving[g] {
-					texts = append(texts, interruption(a))
-				}
+			if !serves(a) || p.methodFor(snap, a) == handOver {
+				continue
+			}
+			g := group{a.JobID, a.TaskGroup}
+			down[g]++
+			if down[g] == serving[g] {
+				texts = append(texts, interruption(a))
 			}
 		}
 	}

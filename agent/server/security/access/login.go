@@ -225,7 +225,8 @@ func (h *Handlers) grant(ctx context.Context, u user, person *acl.Person) (*msg.
 	if t.Type == acl.TokenManagement {
 		t.Policies, t.Roles = nil, nil
 	} else if len(t.Policies)+len(t.Roles) == 0 {
-		return nil, refused("no role or policy bindings matched; an operator adds one with steppe acl binding-rule create. Its selector can use: %s", u.claims())
+		return nil, refused("no role or policy bindings matched; an operator adds one with steppe acl binding-rule create. "+
+			"Its selector can use: %s", u.claims())
 	}
 	row, err := h.deps.Secrets.SealRow(ctx, acl.Row{Token: t})
 	if err != nil {
