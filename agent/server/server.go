@@ -333,8 +333,9 @@ func (s *Server) register() {
 	s.git.Register(srv)
 	changes.Redeploy = s.git.Redeploy
 	s.serveForecasts(srv)
-	query.New(query.Config{Store: d.Store, Consensus: reader{d.Host}, Secrets: s.secrets, Leaderless: s.Leaderless, TrashRetention: s.cfg.GC.Trash}).Register(
-		srv)
+	query.New(query.Config{
+		Store: d.Store, Consensus: reader{d.Host}, Secrets: s.secrets, Leaderless: s.Leaderless, TrashRetention: s.cfg.GC.Trash, PartsOf: objects.PartsOf,
+	}).Register(srv)
 	events.New(events.Config{Store: d.Store}).Register(srv)
 	logmerge.New(logmerge.Config{Store: d.Store, Node: srv.Node, ReadyNode: srv.ReadyNode, Filter: s.usage.LogFilter, Gone: s.usage.GoneWithLogs}).Register(srv)
 	s.relay.Register(srv)

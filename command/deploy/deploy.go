@@ -223,7 +223,9 @@ func commentOnURLs(ctx context.Context, o *base.IO, urls []string) error {
 	if err != nil {
 		return err
 	}
-	own := seq.Select(all.Routes, func(s *routing.Status) bool { return s.Served() && slices.Contains(urls, strings.TrimSuffix(s.URL, "/")) })
+	own := seq.Select(all.Routes, func(s *routing.Status) bool {
+		return s.Served() && slices.Contains(urls, strings.TrimSuffix(s.URL, "/"))
+	})
 	route.AdviseHTTPS(o, own, all.ACME)
 	for _, problem := range route.NodeProblems(&all.Nodes) {
 		o.Say("Warning: the address may not answer. %s", base.Clean(problem))

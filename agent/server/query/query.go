@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/trash"
 )
 
 // Consensus is the part of the Raft host that queries need.
@@ -30,6 +31,8 @@ type Config struct {
 	Leaderless func() *state.Snapshot
 	// TrashRetention is how long a deleted item stays in the trash.
 	TrashRetention time.Duration
+	// PartsOf, if set, returns the items in the trash that belong to a deleted app.
+	PartsOf func(snap *state.Snapshot, app *trash.Item) (parts []*trash.Item, lost []string)
 	// Past is set if Store has the state of that time. Only the methods of AnswersPast may be called then, and need no Secrets.
 	Past time.Time
 	// Present has the current state, if Store does not.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/objects"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/trash"
@@ -21,7 +20,7 @@ func (q *Queries) trashList(ctx context.Context, r *msg.StatusRequest) (*msg.Tra
 		if namespaceOf(&r.QueryOptions) != "" {
 			items = slices.AppendSeq(items, snap.Trash(""))
 		}
-		resp, appOf := &msg.TrashListResponse{}, appsOfParts(snap, items)
+		resp, appOf := &msg.TrashListResponse{}, q.appsOfParts(snap, items)
 		for _, item := range items {
 			entry := item.Entry
 			if strings.HasPrefix(entry.Name, r.Prefix) && msg.CheckTrash(who, &entry, acl.List) == nil &&
@@ -36,13 +35,13 @@ func (q *Queries) trashList(ctx context.Context, r *msg.StatusRequest) (*msg.Tra
 }
 
 // appsOfParts returns, for each item that was deleted with one of the apps among some items, the name of that app.
-func appsOfParts(snap *state.Snapshot, items []*trash.Item) map[trash.Ref]string {
+func (q *Queries) appsOfParts(snap *state.Snapshot, items []*trash.Item) map[trash.Ref]string {
 	appOf := map[trash.Ref]string{}
 	for _, app := range items {
-		if app.Kind != trash.App {
+		if app.Kind != trash.App || q.cfg.PartsOf == nil {
 			continue
 		}
-		parts, _ := objects.PartsOf(snap, app)
+		parts, _ := q.cfg.PartsOf(snap, app)
 		for _, part := range parts {
 			appOf[part.Ref] = app.Name
 		}
