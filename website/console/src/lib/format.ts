@@ -89,6 +89,7 @@ export function readable(text: string): string {
     .slice(0, end)
     .replace(/[\w./:-]+@sha256:[0-9a-f]{64}/g, shortImage)
     .replace(/[\w.-]+\.anonymous_[\w.-]*\w(\[\d+\])?/g, volumeName)
+    .replace(/\S+\.\S+\[\d+\](?= on )/g, instanceName)
     .replace(
       /(?<=^|(?:" of|instance|stopped at|:) )\S+\.\S+\[\d+\](?=: | keeps failing| ran out| is down| needs volume)/,
       instanceName,

@@ -49,8 +49,10 @@
             {/if}
           </div>
           {#each each.Log ?? [] as line, i (i)}<p>{readable(line)}</p>{/each}
-          {#if isActive(each)}<p class="muted">{sentence(each.Progress ?? `at the step ${each.Step}`)}</p>{/if}
-          {#if each.Failure}<Notice tone={each.Status === 'failed' ? 'bad' : 'warn'}>{sentence(each.Failure)}</Notice>{/if}
+          {#if isActive(each)}<p class="muted">{sentence(readable(each.Progress ?? `at the step ${each.Step}`))}</p>{/if}
+          {#if each.Failure}
+            <Notice tone={each.Status === 'failed' ? 'bad' : 'warn'}>{sentence(readable(each.Failure))}</Notice>
+          {/if}
         </li>
       {:else}
         <li class="muted">There has been none.</li>
