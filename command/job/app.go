@@ -16,8 +16,7 @@ import (
 // AppRestart is "app restart".
 var AppRestart = &base.Command{
 	Name: "app restart", Synopsis: "Restart an app's processes, one instance after the other", Args: "APP", MinArgs: 1, MaxArgs: 1,
-	Long: "Does for each of the app's running processes what job restart does. Its databases are left alone, and no release is made. " +
-		"It fails if an instance could not be restarted because it does not run.",
+	Long: "Does for each of the app's running processes what job restart does. Its databases are left alone, and no release is made.",
 	Example: "steppe app restart shop",
 	New:     func() base.Runner { return &appRestart{} }, StopsSlowly: true,
 }
@@ -53,11 +52,7 @@ func (r *appRestart) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err := follow.Operation(ctx, o, plan.Operation, r.detach); err != nil || r.detach {
 		return err
 	}
-	conclude(o, fmt.Sprintf("App %q", args[0]), plan)
-	if len(plan.Absent) > 0 {
-		return &base.Exit{Code: base.ExitError}
-	}
-	return nil
+	return conclude(o, fmt.Sprintf("App %q", args[0]), plan)
 }
 
 type appStop struct{ following }

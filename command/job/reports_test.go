@@ -26,15 +26,16 @@ func (a answers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	http.NotFound(w, r)
 }
 
-func expectOutput(t *testing.T, c *base.Command, args []string, want ...string) {
+func expectOutput(t *testing.T, c *base.Command, args []string, want ...string) (exitCode int) {
 	t.Helper()
 	var out strings.Builder
-	c.Run(args, strings.NewReader(""), &out, &out)
+	exitCode = c.Run(args, strings.NewReader(""), &out, &out)
 	for _, text := range want {
 		if !strings.Contains(out.String(), text) {
 			t.Errorf("%s lacks %q:\n%s", c.Name, text, &out)
 		}
 	}
+	return exitCode
 }
 
 func webVersion(version uint64, image string) *model.Job {
@@ -74,7 +75,9 @@ func TestRestartNamesFailedInstances(t *testing.T) {
 		},
 	})
 	defer agent.Close()
-	expectOutput(t, Restart, []string{"-address", agent.URL, "web"}, "does not run now: failed", "1 are restarted, and the others did not run")
+	if code := expectOutput(t, Restart, []string{"-address", agent.URL, "web"}, "does not run now: failed", "not restarted in full"); code == 0 {
+		t.Error("job restart exits 0, although it has left an instance out")
+	}
 }
 
 func TestLocalSocketSpeaksOfThisMachine(t *testing.T) {

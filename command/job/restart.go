@@ -24,7 +24,8 @@ var Restart = &base.Command{
 	Name: "job restart", Synopsis: "Restart a job's instances, one after the other", Args: "JOB", MinArgs: 1, MaxArgs: 1,
 	Long: `Where two instances may run, as for a group with a route and without a volume, a successor starts before the old one stops. ` +
 		`Other instances restart on their nodes. Each batch begins when the previous one has passed its checks for its min_healthy_time. ` +
-		`If an instance does not come back, the remaining ones are left alone. The cluster carries the restart out, and Ctrl-C cancels it.
+		`If an instance does not come back, the remaining ones are left alone. It also fails if an instance does not run. ` +
+		`The cluster carries the restart out, and Ctrl-C cancels it.
 A job that is stopped, complete or failed is started, as with job start.`,
 	Example: "steppe job restart web\nsteppe job restart -batch-size 25% -batch-wait 30s -group api web",
 	New:     func() base.Runner { return &restarting{} }, StopsSlowly: true,
@@ -111,10 +112,10 @@ func (r *restarting) Run(ctx context.Context, o *base.IO, args []string) error {
 	} else {
 		err = follow.Operation(ctx, o, plan.Operation, r.detach)
 	}
-	if err == nil && !r.detach {
-		conclude(o, fmt.Sprintf("Job %q", job.ID), plan)
+	if err != nil || r.detach {
+		return err
 	}
-	return err
+	return conclude(o, fmt.Sprintf("Job %q", job.ID), plan)
 }
 
 // announce says what a restart leaves out or interrupts.
@@ -127,15 +128,14 @@ func announce(o *base.IO, plan *restart.Plan) {
 	}
 }
 
-// conclude prints the last line of a restart that has succeeded.
-func conclude(o *base.IO, subject string, plan *restart.Plan) {
-	n := len(plan.Allocations)
-	if len(plan.Absent) == 0 {
-		o.Say("%s", o.Paint(base.Green, fmt.Sprintf("%s is restarted: %d of %d", base.Clean(subject), n, n)))
-		return
+// conclude ends a restart whose operation has succeeded. It fails if an instance was left out.
+func conclude(o *base.IO, subject string, plan *restart.Plan) error {
+	if len(plan.Absent) > 0 {
+		return fmt.Errorf("%s is not restarted in full, because some instances do not run. To replace failed ones: "+
+			"steppe job eval -force-reschedule JOB", base.Clean(subject))
 	}
-	o.Say("%s", o.Paint(base.Yellow, fmt.Sprintf("%s: %d are restarted, and the others did not run. To replace failed instances: "+
-		"steppe job eval -force-reschedule JOB", base.Clean(subject), n)))
+	o.Say("%s", o.Paint(base.Green, base.Clean(subject)+" is restarted."))
+	return nil
 }
 
 // renewDatabase restarts an outdated database with what it lacks. If that is refused, the leader does it after an ordinary restart.
