@@ -23,7 +23,7 @@ func rollout(dice *rand.Rand, j *model.Job) {
 		}
 		u.MaxParallel = 1 + dice.IntN(2)
 		u.AutoRevert = chance(dice, 0.5)
-		if g.Count > 0 && chance(dice, 0.4) {
+		if g.Count > 0 && chance(dice, 0.6) {
 			u.Canary, u.AutoPromote = 1+dice.IntN(g.Count), chance(dice, 0.5)
 		}
 		if broken {
