@@ -85,7 +85,8 @@ func (p *process) placeAnywhere(g *reconcile.Group, a *ask, out *model.PlanGroup
 		p.setPreference(want, a.Group)
 		choice := p.chooseNode(s, want)
 		victims := []place.Victim(nil)
-		if choice == nil && yield != nil && !want.StopFirst && !want.Optional {
+		mayPreempt := yield != nil && !want.StopFirst && !want.Optional
+		if choice == nil && mayPreempt {
 			choice, victims = s.Preempt(yield)
 		}
 		want.StartFirst = want.StartFirst && !a.LimitsAcrossNodes()

@@ -51,8 +51,9 @@ func (r *Request) KeepsAllocations() bool { return r.InPlace || r.AllTasks || le
 func (r *Request) Batch(n int) int {
 	text, percent := strings.CutSuffix(cmp.Or(r.BatchSize, "1"), "%")
 	size, err := strconv.Atoi(text)
+	exceedsAll := percent && size > 100
 	switch {
-	case err != nil || size < 1 || percent && size > 100:
+	case err != nil || size < 1 || exceedsAll:
 		return 0
 	case percent:
 		return (n*size + 99) / 100

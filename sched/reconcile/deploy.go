@@ -112,7 +112,10 @@ func (r *rollout) desiredCanaries() int {
 // placesNewVersion reports whether a missing instance is placed with the current job version. While the update is
 // halted, that happens only if the deployment has failed and no instance of an older version exists.
 func (r *rollout) placesNewVersion() bool {
-	return r.mode != halted || !r.mixed && r.deployment.Status == model.DeploymentFailed && !r.isDropped(r.group.Name)
+	if r.mode != halted {
+		return true
+	}
+	return r.deployment.Status == model.DeploymentFailed && !r.mixed && !r.isDropped(r.group.Name)
 }
 
 // keepsOldVersion reports whether an allocation's replacement runs the same old job version, because the update is

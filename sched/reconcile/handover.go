@@ -10,7 +10,8 @@ import (
 // StartsFirst reports whether an allocation that is asked to move runs on until its successor is steady. One that does not serve has
 // nothing to protect. Both its own version of the job and the present one, if that still has its group, must allow two instances.
 func StartsFirst(old *model.Allocation, job *model.Job) bool {
-	allowed := old.MovesStartFirst(old.Job) && (old.MovesStartFirst(job) || job != nil && Find(job, old.TaskGroup) == nil)
+	groupIsDropped := job != nil && Find(job, old.TaskGroup) == nil
+	allowed := old.MovesStartFirst(old.Job) && (old.MovesStartFirst(job) || groupIsDropped)
 	return allowed && !old.IsCanary() && verdict.Reported(old).Reaches(verdict.Passing)
 }
 

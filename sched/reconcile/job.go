@@ -216,7 +216,8 @@ func (r *reconciler) staysUntilReplaced(a *model.Allocation) bool {
 // moveIsOptional reports whether an allocation may as well stay: it is being rebalanced or restarted, and its node is not draining.
 func (r *reconciler) moveIsOptional(a *model.Allocation) bool {
 	n := r.in.Node(a.NodeID)
-	return (a.Rebalancing() || a.HandingOver()) && n != nil && n.DrainStrategy == nil
+	nodeStays := n != nil && n.DrainStrategy == nil
+	return nodeStays && (a.Rebalancing() || a.HandingOver())
 }
 
 // moving reports whether an operator asked for a live allocation to be replaced. ForceReschedule is not checked,

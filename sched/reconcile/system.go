@@ -158,13 +158,15 @@ func (f *systemGroup) setTargets(targets []string) {
 	}
 	for _, n := range f.nodes {
 		a := cmp.Or(n.live, n.prev)
+		runs := n.live != nil
 		switch {
 		case a == nil:
 		case f.keepsOldVersion(a):
-			if (n.live != nil || !n.skip) && (f.template == nil || newer(a, f.template)) {
+			isNewest := f.template == nil || newer(a, f.template)
+			if (runs || !n.skip) && isNewest {
 				f.template = a
 			}
-		case f.isCanary(a) && (n.live != nil || n.skip || f.feasible[a.NodeID]):
+		case f.isCanary(a) && (runs || n.skip || f.feasible[a.NodeID]):
 			f.canaries--
 		}
 	}

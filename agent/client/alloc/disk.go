@@ -105,7 +105,8 @@ func (s *Set) diskHeirs() map[string]bool {
 
 // awaited reports whether an ended allocation's disk must be kept for a replacement.
 func (r *Runner) awaited(hasHeir bool) bool {
-	return (hasHeir || groupOf(r.Assigned()).KeepsDisk() && time.Since(r.EndedAt()) < model.DiskRetention) && volume.HasDisk(r.dir.Path())
+	mayStartAgain := groupOf(r.Assigned()).KeepsDisk() && time.Since(r.EndedAt()) < model.DiskRetention
+	return (hasHeir || mayStartAgain) && volume.HasDisk(r.dir.Path())
 }
 
 // writesAfter reports whether allocation a must wait for the stopping allocation b to end before writing to a volume.

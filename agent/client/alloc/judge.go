@@ -72,7 +72,8 @@ func MustWait(a, b *model.Allocation) bool {
 	}
 	waitsForSuccessor := b.HandingOver() && !b.Terminal()
 	replaces := b.ID == a.PreviousAllocation && !waitsForSuccessor
-	return replaces || slices.Contains(a.PreemptedAllocations, b.ID) || b.Terminal() && overlap(a.AllocatedResources, b.AllocatedResources)
+	needsItsResources := b.Terminal() && overlap(a.AllocatedResources, b.AllocatedResources)
+	return replaces || slices.Contains(a.PreemptedAllocations, b.ID) || needsItsResources
 }
 
 // overlap reports whether two allocations share a port or a reserved core.

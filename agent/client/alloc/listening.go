@@ -26,7 +26,8 @@ const (
 )
 
 func (s *service) awaitsPort() bool {
-	return !s.open && (s.spec.mustOpen || len(s.spec.checks) == 0 || s.closed != nil)
+	portDecides := s.spec.mustOpen || len(s.spec.checks) == 0
+	return !s.open && (portDecides || s.closed != nil)
 }
 
 // probePort follows a service's port in the background, until the service ends or gets another spec.
@@ -86,7 +87,8 @@ func (r *Runner) watchPort(ctx context.Context, s *service, spec *serviceSpec, w
 	hasOpened := spec.mustOpen
 	for ctx.Err() == nil {
 		open := accepts(ctx, spec.port)
-		if !open && wasOpen && hasOpened && wake.Sleep(ctx, time.Second) { // a program may close its port briefly in order to reload
+		hasJustClosed := !open && wasOpen && hasOpened
+		if hasJustClosed && wake.Sleep(ctx, time.Second) { // a program may close its port briefly in order to reload
 			open = accepts(ctx, spec.port)
 		}
 		switch {
@@ -140,7 +142,8 @@ func whyClosed(port *network.Target) string {
 
 // awaitSlowPort reports a container that listens nowhere, for long enough that its release sees how the wait has ended.
 func (r *Runner) awaitSlowPort(ctx context.Context, s *service, spec *serviceSpec, began time.Time) {
-	for spec.slow && time.Since(began) < 2*listening.Time && spec.port.Silent() && !spec.port.Open() {
+	listensNowhere := func() bool { return spec.port.Silent() && !spec.port.Open() }
+	for spec.slow && time.Since(began) < 2*listening.Time && listensNowhere() {
 		state := &model.CheckState{Name: listening.PortCheck, Status: model.CheckPending, Output: whyClosed(spec.port), Since: began.UnixNano(), Ignored: true}
 		r.postWhile(ctx, func() {
 			open := s.open || !spec.published || time.Since(began) > listening.Time

@@ -154,7 +154,8 @@ func (v *resolver) service(in string, s *model.Service) *serviceSpec {
 	routed := slices.ContainsFunc(s.Routes, func(r *model.Route) bool { return r.Closed == "" && r.Redirect == nil })
 	out.watched = routed && !slices.ContainsFunc(s.Checks, func(c *model.ServiceCheck) bool { return c.Type != "script" })
 	strict, hasCanaries := v.of.Group.Order() != "" || out.slow, v.of.Group.Update != nil && v.of.Group.Update.Canary > 0
-	out.optional, out.mustOpen = strict && !routed, out.watched && (strict || hasCanaries)
+	out.optional = strict && !routed
+	out.mustOpen = out.watched && (strict || hasCanaries)
 	out.ID = v.unique(strings.Join([]string{"_nomad-task", a.ID, cmp.Or(in, "group-"+a.TaskGroup), out.Name, v.expand(task, s.PortLabel)}, "-"))
 	switch {
 	case v.of.Group.Stateful != nil:

@@ -58,7 +58,8 @@ func (r *BuildStartRequest) Lasting() string {
 // Lasting implements rpc.Lasting. A rollback or the trash brings back what a release changes.
 func (r *ObjectsWriteRequest) Lasting() string {
 	foreign := func(job JobRegisterRequest) bool {
-		return job.Job == nil || job.Job.Namespace != r.Release.Namespace || apps.NameOf(job.Job) != r.Release.App || verdict.IsDatabase(job.Job)
+		ofThisApp := job.Job != nil && job.Job.Namespace == r.Release.Namespace && apps.NameOf(job.Job) == r.Release.App
+		return !ofThisApp || verdict.IsDatabase(job.Job)
 	}
 	switch {
 	case r.DryRun:

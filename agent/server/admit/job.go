@@ -102,9 +102,11 @@ func (h *Handlers) register(ctx context.Context, snap *state.Snapshot, r *msg.Jo
 		apps.SetRevision(job, cmp.Or(job.Meta[apps.MetaRevision], now.Meta[apps.MetaRevision]))
 	}
 	// The leader must start neither a database that it renews, nor a stopped process that it gives its app's settings.
-	stopped := r.Settled && job.Stop && (verdict.IsDatabase(job) || now != nil && now.Stop)
+	leaderWritesStopped := r.Settled && job.Stop
+	wasStopped := now != nil && now.Stop
+	staysStopped := leaderWritesStopped && (verdict.IsDatabase(job) || wasStopped)
 	clearServerFields(job)
-	job.Stop = stopped
+	job.Stop = staysStopped
 	job.SubmitTime = h.cfg.Now().UnixNano()
 	out, err := h.propose(ctx, r.RequestID, &fsm.RegisterJob{
 		Job: job, EnforceIndex: r.EnforceIndex, JobModifyIndex: r.JobModifyIndex,

@@ -53,7 +53,9 @@ func (h *Handlers) withWritten(ctx context.Context, namespace, app string) conte
 	snap := h.cfg.Store.Snapshot()
 	var all []*written
 	for _, u := range apps.Units(apps.Of(snap.JobsIn(namespace), app).Jobs...) {
-		if u.Image() == "" || apps.RunsOnce(u.Job) || verdict.IsDatabase(u.Job) || snap.ObjectOfJob(namespace, u.Job.ID) != nil {
+		isLastingContainer := u.Image() != "" && !apps.RunsOnce(u.Job)
+		isKubernetes := snap.ObjectOfJob(namespace, u.Job.ID) != nil
+		if !isLastingContainer || verdict.IsDatabase(u.Job) || isKubernetes {
 			continue
 		}
 		limit := min(len(all)+searchedEach, searchMax)

@@ -275,7 +275,8 @@ func (v *derivation) openDatabases(ctx context.Context) error {
 	_, err := v.commit(ctx, msg.WriteOptions{Namespace: v.namespace}, "", func(d *draft) error {
 		for _, id := range apps.DatabasesOf(v.app.Jobs...) {
 			now := d.snap.Job(d.namespace, id)
-			if now == nil || now.Stop || !verdict.IsDatabase(now) || !slices.Contains(v.intent.Gates, id) {
+			isLiveDatabase := now != nil && !now.Stop && verdict.IsDatabase(now)
+			if !isLiveDatabase || !slices.Contains(v.intent.Gates, id) {
 				continue
 			}
 			job := now.Copy()

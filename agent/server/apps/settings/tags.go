@@ -70,7 +70,8 @@ func (d *draft) tagsOf(units []apps.Unit) (tags []*tag) {
 	for _, u := range units {
 		name := images.Written(u.Job, u.Group, u.Task)
 		pulled := images.Ref(u.Job, u.Group, u.Task) != "" || u.Task.Config["force_pull"] == true
-		if !pulled || !imageName().MatchString(name) || isPinned(name) || verdict.IsDatabase(u.Job) {
+		mayMove := imageName().MatchString(name) && !isPinned(name)
+		if !pulled || !mayMove || verdict.IsDatabase(u.Job) {
 			continue
 		}
 		i := slices.IndexFunc(tags, func(t *tag) bool { return t.name == name })

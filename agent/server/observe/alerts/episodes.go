@@ -42,7 +42,8 @@ func (p *pass) begin(t *tracked, rep *report, firing []*alert.Alert) {
 	for _, f := range rep.findings {
 		reported := func(a *alert.Alert) bool { return f.event != 0 && a.EndedAt >= f.event }
 		early := p.snap.FeatureLevel() < feature.Sharing && slices.Contains(sharingKinds, f.kind)
-		if f.holdsOnly || f.past || early || seq.Any(p.snap.AlertsAbout(rep.about.Key), reported) {
+		mayBegin := !f.holdsOnly && !f.past && !early
+		if !mayBegin || seq.Any(p.snap.AlertsAbout(rep.about.Key), reported) {
 			continue
 		}
 		since := cmp.Or(t.seen[f.kind], p.now)
