@@ -19,7 +19,7 @@ import (
 // ByDefault ends the description of a version that the project does not name.
 const ByDefault = "by default"
 
-// series is a language's row in recipes/versions.yaml, which explains the fields.
+// series is a row of recipes/versions.yaml, which explains the fields.
 type series struct {
 	Default string
 	Ends    time.Time
