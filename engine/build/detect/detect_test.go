@@ -61,6 +61,9 @@ func TestProjects(t *testing.T) {
 
 		"go.mod|cmd/admin/a.go=package main|cmd/web/a.go=package main": "as in -start 'bin/admin' or -start 'bin/web', or add",
 
+		`composer.json={"require":{"ext-gd":"*"}}|index.php|.php-version=7.2`: " libfreetype6-dev |--with-webp-dir --with-freetype-dir ",
+		`composer.json={"require":{"ext-gd":"*"}}|index.php|.php-version=8.1`: " libfreetype-dev |--with-webp --with-freetype ",
+
 		"build.gradle=mainClass org.mariadb.jdbc:mariadb-java-client": "s,^mysql:,mariadb:,",
 
 		`package.json={"scripts":{"start":"npx @11ty/eleventy --serve --quiet","build":"x"}}`: "FROM nginx",

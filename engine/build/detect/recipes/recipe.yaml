@@ -9,15 +9,20 @@ user: |
 
 run-build: '{{with .Build}}RUN {{shell .}}{{end}}'
 
-# It precedes apt-get in an image whose Debian has ended, and so has left the mirrors. Debian 11's security updates, which its
-# images have installed, did not move to the archive at its end, so they come from the snapshot of its last day.
-old-debian: |
-  RUN . /etc/os-release && case $VERSION_CODENAME in \
-        bullseye) printf 'deb [check-valid-until=no] http://snapshot.debian.org/archive/%s/20260831T000000Z %s main\n' \
-          debian bullseye debian-security bullseye-security ;; \
-        buster) printf 'deb [check-valid-until=no] http://archive.debian.org/%s %s main\n' debian buster debian-security buster/updates ;; \
-        *) echo "packages cannot be installed on $PRETTY_NAME: choose a newer version of the language, or write a Dockerfile" >&2; exit 1 ;; \
-      esac >/etc/apt/sources.list
+# It precedes apt-get install. A Debian that has ended leaves the mirrors for archive.debian.org, where Debian's own debian/eol images look for it.
+# Debian 11's security updates, which its images have installed, did not follow at its end, so they come from the snapshot of its last day.
+# apt refuses an archive once the image's keys have expired: Debian 9's did in May 2025, 10's do in April 2027, and 11's in January 2029.
+apt-update: |
+  {{if .Part "has-old-debian"}}
+  . /etc/os-release && case $VERSION_CODENAME in \
+        bullseye) security='snapshot.debian.org/archive/debian-security/20260831T000000Z bullseye-security' ;; \
+        buster) security='archive.debian.org/debian-security buster/updates' ;; \
+        *) false ;; \
+      esac && \
+      printf 'deb [check-valid-until=no] http://%s main\n' "archive.debian.org/debian $VERSION_CODENAME" "$security" >/etc/apt/sources.list && \
+      apt-get update || { echo "packages cannot be installed on $PRETTY_NAME: choose a newer version of the language, or write a Dockerfile" >&2; \
+      exit 1; }
+  {{else}}apt-get update{{end}}
 
 # It ends a stage that is named build.
 finish: |

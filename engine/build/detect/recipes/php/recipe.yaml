@@ -45,10 +45,13 @@ pecl: '{{range .Part "wanted" | matches (print `\b(?:` (.Part "separate") `)\b`)
 # A refusal would also keep the Dockerfile from being printed, which is the remedy.
 unknown: |
   {{range .Part "wanted" | replace (print `\b(?:` (.Part "bundled") "|" (.Part "separate") "|" (.Part "built-in") `)\b`) "" | matches `\w+`}} {{.}}{{end}}
+# PHP 7.4 renamed these options, and Debian 11 the package of FreeType.
+gd-options: '{{$dir := ""}}{{if match `^(?:5|7\.[0-3])\b` .Version}}{{$dir = "-dir"}}{{end}}--with-jpeg{{$dir}} --with-webp{{$dir}} --with-freetype{{$dir}}'
+freetype: '{{if .Part "has-old-debian"}}libfreetype6-dev{{else}}libfreetype-dev{{end}}'
 libraries: |
   {{if .Has "composer.json"}}unzip git{{end}}
   {{- range print (.Part "extensions") " " (.Part "pecl") | fields}}
-    {{- if match "pgsql" .}} libpq-dev{{else if eq . "gd"}} libpng-dev libjpeg-dev libwebp-dev libfreetype-dev{{else if eq . "intl"}} libicu-dev
+    {{- if match "pgsql" .}} libpq-dev{{else if eq . "gd"}} libpng-dev libjpeg-dev libwebp-dev {{$.Part "freetype"}}{{else if eq . "intl"}} libicu-dev
     {{- else if eq . "soap"}} libxml2-dev{{else if eq . "xsl"}} libxslt1-dev{{else if match "^(?:bz2|gmp|ldap|tidy|yaml|zip)$" .}} lib{{.}}-dev
     {{- else if eq . "imagick"}} libmagickwand-dev{{else if eq . "mongodb"}} libssl-dev{{else if eq . "memcached"}} libmemcached-dev libssl-dev zlib1g-dev{{end}}
   {{- end}}

@@ -8,7 +8,7 @@ version:
   own: [{file: .ruby-version}]
   ranges: [{file: Gemfile, match: '^\s*ruby[ (]+["'']((?:[^"'']|["''], *["''])*)'}, {file: Gemfile.lock, match: '^RUBY VERSION\s+ruby (\d+\.\d+)'}]
 # The last images of these versions have Debian 11 or older.
-has-old-debian: '{{match `^(?:2\b|3\.0\b|3\.1\.[0-3]$|3\.2\.[01]$)` .Version}}'
+has-old-debian: '{{match `^(?:[12]\b|3\.0\b|3\.1\.[0-3]$|3\.2\.[01]$)` .Version}}'
 dependencies: '{{range matches `^\s*gem[ (]+["'']([\w-]+)` (.Code "Gemfile")}} {{.}}{{end}}'
 # All gems, also those that others depend on.
 locked: |
