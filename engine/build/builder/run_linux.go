@@ -248,7 +248,7 @@ func (s *step) run(ctx context.Context) error {
 	}
 	// A command may hide that one of its programs was killed, and its layer would be incomplete.
 	if kills, _ := group.OOMKillCount(); kills > 0 {
-		return fmt.Errorf("out of memory: the build has %d MB; give it more with -memory", s.Build.MemoryMB)
+		return fmt.Errorf("out of memory: the build has %d MB; give it more with deploy -build-memory or build -memory", s.Build.MemoryMB)
 	}
 	if exit.Code != 0 {
 		return exitError(exit.Code)
