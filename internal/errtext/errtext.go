@@ -41,6 +41,15 @@ const (
 // NodePort matches the state machine's error for a rejected node port. Its capture group is the port.
 var NodePort Pattern = lazy.Regexp(`node port (\d+)`)
 
+// StepExited matches the reason of a build in which a command has failed.
+var StepExited Pattern = lazy.Regexp(`(?s): RUN .*: exit code \d+$`)
+
+// BuildLacksInput matches what package managers print if they cannot reach their index or it lacks a package, and what a recipe prints
+// if it finds no site to serve.
+var BuildLacksInput Pattern = lazy.Regexp(`ENOTFOUND|EAI_AGAIN|ECONNREFUSED|ETIMEDOUT|Network is unreachable|` +
+	`[Cc]ould not (resolve|reach) host|Temporary failure (in name resolution|resolving)|` +
+	`\bE404\b|ERR_PNPM_FETCH_40\d|Unable to locate package|the build made no index\.html`)
+
 // Phrases in errors that plugins return, both built-in and third-party ones.
 const (
 	CommandNotFound Phrase = "command not found"

@@ -73,7 +73,8 @@ func (p *Project) Build(ctx context.Context, c *api.Client, o Options) (*builds.
 		o.Say("%s is up to date", b.Name)
 		return b, nil
 	}
-	f := &follower{client: c, build: b, say: o.Say, log: o.Log, input: &o.Input}
+	var causes causeFinder
+	f := &follower{client: c, build: b, say: o.Say, log: io.MultiWriter(o.Log, &causes), input: &o.Input}
 	if err := f.drive(ctx, input, files); err != nil {
 		soon, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 		defer cancel()
@@ -87,7 +88,7 @@ func (p *Project) Build(ctx context.Context, c *api.Client, o Options) (*builds.
 	if f.unread != nil {
 		o.Say("Warning: %v", f.unread)
 	}
-	if f.build.Status == builds.Failed && p.File == "" && p.Detected != nil {
+	if p.File == "" && p.Detected != nil && causes.mayBeVersion(f.build) {
 		for _, version := range p.Detected.Versions {
 			if strings.HasSuffix(version, detect.ByDefault) {
 				o.Say("The build used %s. If the error is about that version, name another in a file .tool-versions.", version)
