@@ -158,7 +158,7 @@ func (f *founding) found(ctx context.Context) error {
 	if f.saved.Token == "" {
 		f.saved = base.Context{Address: "https://localhost:4646", SSH: []string{first.name}, Token: uuid.NewString(), Unfinished: true}
 		if err := f.save(true); err != nil {
-			return fmt.Errorf("the operator's token cannot be saved: %w", err)
+			return fmt.Errorf("the bootstrap token cannot be saved: %w", err)
 		}
 	}
 	client, err := f.begin(ctx, first)
@@ -192,7 +192,7 @@ func (f *founding) found(ctx context.Context) error {
 	if before != "" && before != f.name {
 		f.o.Say("To return to the cluster that they used before: steppe context use %s", base.Clean(before))
 	}
-	f.o.Say("The operator's token, which histories call Bootstrap Token, may do everything. It is in %s: keep a copy in a safe place.", path)
+	f.o.Say("The bootstrap token may do everything. It is in %s: keep a copy in a safe place.", path)
 	f.o.WarnOfEnvironment()
 	f.reportProblems()
 	return nil

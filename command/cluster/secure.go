@@ -134,7 +134,7 @@ func (s *secure) bootstrap(ctx context.Context, o *base.IO) error {
 	var path string
 	for _, address := range []string{cfg.Address, s.address} {
 		if path, err = base.SaveToken(address, cfg.Token); err != nil {
-			return fmt.Errorf("the operator's token cannot be saved, so access control was not changed: %w", err)
+			return fmt.Errorf("the bootstrap token cannot be saved, so access control was not changed: %w", err)
 		}
 	}
 	if s.client, err = api.New(cfg); err == nil && s.token != "" {

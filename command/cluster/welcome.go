@@ -20,7 +20,7 @@ func isOperator(ctx context.Context, c *api.Client) error {
 	var self struct{ Type, AccessorID string }
 	_, err := c.Get(ctx, "/v1/acl/token/self", nil, &self)
 	if err == nil && (self.Type != "management" || uuid.Validate(self.AccessorID) != nil) {
-		return errors.New("access control does not know the operator's token")
+		return errors.New("access control does not know the bootstrap token")
 	}
 	return err
 }
@@ -49,7 +49,7 @@ func (w *welcome) print(o *base.IO) {
 		o.Print("  export NOMAD_CACERT=%s", quoted(w.caFile))
 	}
 	if w.token != "" {
-		o.Print("  export NOMAD_TOKEN=%s\n\nThis is the operator's token, a management token that histories call Bootstrap Token.\n"+
+		o.Print("  export NOMAD_TOKEN=%s\n\nThis is the bootstrap token, a management token.\n"+
 			"It may do everything and is shown only now: keep it safe.", w.token)
 	}
 	for _, t := range w.joins {

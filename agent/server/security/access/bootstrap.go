@@ -177,6 +177,7 @@ func (h *Handlers) enable(ctx context.Context, cmd *fsm.EnableACL) (*msg.ACLRowR
 	return h.propose(ctx, "", &fsm.EnableACL{Token: row.Token, Reset: cmd.Reset})
 }
 
+// bootstrapToken keeps its name because scripts may look for it. Messages and the manual use the same words.
 func (h *Handlers) bootstrapToken(secret string) *acl.Token {
 	return &acl.Token{
 		AccessorID: proposal.RandomID(), SecretID: secret, Name: "Bootstrap Token", Type: acl.TokenManagement,
