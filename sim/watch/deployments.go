@@ -156,6 +156,8 @@ func (c *Watch) complete(snap *state.Snapshot, before, d *model.Deployment, grou
 	for a := range snap.AllocsByJob(d.Namespace, d.JobID) {
 		switch {
 		case a.TaskGroup != group || a.Terminal() || a.ClientStatus == model.ClientUnknown || snap.Job(d.Namespace, d.JobID).PartitionSpares(a):
+		case a.DeploymentID != d.ID && before != nil && c.unknowns.heard[a.ID] && a.ModifyIndex > before.ModifyIndex:
+			// It may have been unknown when the leader decided, and is then replaced like one that returns a moment later.
 		case a.DeploymentID != d.ID && (before == nil || !closed(snap, a, before.ModifyIndex)):
 			c.fail("the deployment of %s is successful, and %s runs version %d", d.JobID, a.Name, a.JobVersion)
 		case a.DeploymentID == d.ID && a.Healthy():
