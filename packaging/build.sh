@@ -52,7 +52,7 @@ linux() {
   install -D -m 644 packaging/steppe.service "$root/usr/lib/systemd/system/steppe.service"
   install -D -m 640 packaging/steppe.hcl "$root/etc/steppe.d/steppe.hcl"
   install -D -m 644 LICENSE "$doc/copyright"
-  install -m 644 packaging/notices_gen.txt "$doc/NOTICES.txt"
+  gzip -dc packaging/notices_gen.txt.gz | install -m 644 /dev/stdin "$doc/NOTICES.txt"
   install -d "$doc/demo" "$doc/examples" "$doc/manual" "$root/usr/share/bash-completion/completions"
   install -m 755 internal/tools/demo/demo.sh internal/tools/demo/image.sh "$doc/demo/"
   copy examples "$doc/examples"
@@ -70,7 +70,7 @@ linux() {
 command_line() {
   compile "$1" "$2" "$root/$3"
   install -m 644 LICENSE "$root/"
-  install -m 644 packaging/notices_gen.txt "$root/NOTICES.txt"
+  gzip -dc packaging/notices_gen.txt.gz | install -m 644 /dev/stdin "$root/NOTICES.txt"
 }
 
 darwin() {

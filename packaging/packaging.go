@@ -1,7 +1,12 @@
 // Package packaging embeds what the binary needs of a release: the files of the system package, and the licence notices.
 package packaging
 
-import _ "embed"
+import (
+	"compress/gzip"
+	_ "embed"
+	"io"
+	"strings"
+)
 
 // Unit is the systemd unit.
 //
@@ -13,7 +18,17 @@ var Unit string
 //go:embed steppe.hcl
 var Config string
 
-// Notices has the licences of all that is linked into the binary or bundled with it. internal/tools/notices writes the file.
+// notices is compressed, because its megabyte of text is seldom read. internal/tools/notices writes the file.
 //
-//go:embed notices_gen.txt
-var Notices string
+//go:embed notices_gen.txt.gz
+var notices string
+
+// Notices returns the licences of all that is linked into the binary or bundled with it.
+func Notices() (string, error) {
+	r, err := gzip.NewReader(strings.NewReader(notices))
+	if err != nil {
+		return "", err
+	}
+	text, err := io.ReadAll(r)
+	return string(text), err
+}

@@ -57,7 +57,7 @@ libraries=$(for target in "$@"; do [ "${target%/*}" != linux ] || ./packaging/li
 # shellcheck disable=SC2086 # a list
 [ -z "$libraries" ] || library_sources $libraries
 git -c tar.umask=022 archive --prefix="steppe-$version/" -o "$DIST/steppe-$version-source.tar.gz" HEAD
-install -m 644 packaging/notices_gen.txt "$DIST/NOTICES.txt"
+gzip -dc packaging/notices_gen.txt.gz | install -m 644 /dev/stdin "$DIST/NOTICES.txt"
 install -m 755 packaging/install.sh "$DIST/"
 (cd "$DIST" && export LC_ALL=C && sha256sum NOTICES.txt install.sh steppe* >SHA256SUMS)
 mv "$DIST" "dist/$version"

@@ -32,7 +32,11 @@ func (v *versionCmd) Run(_ context.Context, o *base.IO, _ []string) error {
 	build := map[string]string{"Version": version.Number, "Revision": version.Commit, "BuildDate": version.Date}
 	text := version.Full() + "\n"
 	if v.licenses {
-		build["Licenses"], text = packaging.Notices, packaging.Notices
+		notices, err := packaging.Notices()
+		if err != nil {
+			return err
+		}
+		build["Licenses"], text = notices, notices
 	}
 	if done, err := o.Data(v.DataOptions, build); done {
 		return err

@@ -18,10 +18,14 @@ func TestEveryComponentHasItsNotice(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	notices, err := packaging.Notices()
+	if err != nil {
+		t.Fatal(err)
+	}
 	kinds := map[string]int{}
 	for _, c := range all {
 		kinds[c.kind]++
-		if !strings.Contains(packaging.Notices, fmt.Sprintf("Component: %s %s (", c.name, c.version)) || !strings.Contains(packaging.Notices, c.text) {
+		if !strings.Contains(notices, fmt.Sprintf("Component: %s %s (", c.name, c.version)) || !strings.Contains(notices, c.text) {
 			t.Errorf("%s %s has no notice: run make generate", c.name, c.version)
 		}
 	}
