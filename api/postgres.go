@@ -21,3 +21,8 @@ func (a Apps) VerifyDatabase(ctx context.Context, database string, q *Query) (*o
 func (a Apps) SwitchDatabase(ctx context.Context, database string, s *apps.Switch, q *Query) (*operation.Operation, error) {
 	return put[operation.Operation](ctx, a.c, "/v1/database/"+esc(database)+"/switch", q, s)
 }
+
+// Unreplicated describes the unlogged tables and logical slots that a database would lose in a planned switch.
+func (a Apps) Unreplicated(ctx context.Context, database string, q *Query) ([]string, error) {
+	return withoutMeta(get[[]string](ctx, a.c, "/v1/database/"+esc(database)+"/unreplicated", q))
+}

@@ -85,6 +85,12 @@ func (x *tx) putPair(next replica.Pair) {
 	if len(next.Retired) == 0 {
 		next.Retired = nil // as after a snapshot's restore, or the state hashes differ
 	}
+	if x.FeatureLevel() < feature.Stacks {
+		next = *next.WithoutFallbacks()
+	}
+	if now != nil && now.IsRetired(next.Primary.VolumeID) {
+		x.reinstateVolume(next.Primary.VolumeID, now)
+	}
 	for _, r := range next.Retired {
 		if v := x.Volume(r.VolumeID); v != nil && v.Name == next.Name+apps.DataSuffix {
 			x.retireVolume(*v)
@@ -117,6 +123,20 @@ func (x *tx) retireVolume(v model.HostVolume) {
 		x.touch(&next)
 		x.Put(&next)
 	}
+}
+
+// reinstateVolume undoes retireVolume, with the settings of the primary whose place the volume takes.
+func (x *tx) reinstateVolume(id string, p *replica.Pair) {
+	if x.Volume(id) == nil {
+		return
+	}
+	v := *x.Volume(id)
+	v.Name, v.Policy = p.Name+apps.DataSuffix, nil
+	if primary := x.Volume(p.Primary.VolumeID); primary != nil {
+		v.Policy = primary.Policy
+	}
+	x.putVolume(v)
+	x.evaluatePair(p)
 }
 
 func (x *tx) evaluatePair(p *replica.Pair) {

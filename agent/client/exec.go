@@ -86,7 +86,7 @@ func (c *Client) exec(ctx context.Context, st *rpc.Stream[msg.ExecOutput, msg.Ex
 		}
 	}
 	c.log.Debug("running a command in a task", "alloc_id", start.AllocID, "task", live.Task, "tty", start.TTY)
-	return ignoreDisconnect(taskexec.Run(ctx, d, live.ID, start, st.Recv, st.Send))
+	return ignoreDisconnect(taskexec.Run(ctx, d, live.ID, taskexec.WithEnv(start, live.Env), st.Recv, st.Send))
 }
 
 // checkExecUser asks a server whether the allocation's namespace allows exec commands to run as this user. If no server

@@ -55,6 +55,8 @@ func (c *Client) handle(srv *rpc.Server) {
 	rpc.HandleStream(srv, msg.ClientBuildUpload, c.uploadToBuild)
 	rpc.Handle(srv, msg.ClientVolume, c.applyVolume)
 	rpc.Handle(srv, msg.ClientSuspension, c.allocs.AwaitSuspension)
+	rpc.HandleStream(srv, msg.ClientDatabaseWatch, c.watchDatabase)
+	rpc.Handle(srv, msg.ClientDatabaseOrder, c.orderDatabase)
 	rpc.HandleStream(srv, msg.ClientCopy, c.copier.Handle)
 	rpc.HandleStream(srv, msg.ClientDisk, c.sendDisk)
 	rpc.Handle(srv, msg.ClientMeshProbe, c.peering.Probe)

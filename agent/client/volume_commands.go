@@ -59,5 +59,5 @@ func (c *Client) execute(ctx context.Context, allocID, task string, command []st
 	if err != nil {
 		return err
 	}
-	return taskexec.Run(ctx, d, live.ID, &msg.ExecStart{Command: command}, input, output)
+	return taskexec.Run(ctx, d, live.ID, taskexec.WithEnv(&msg.ExecStart{Command: command}, live.Env), input, output)
 }

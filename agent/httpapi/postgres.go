@@ -7,6 +7,7 @@ func (s *Server) postgresRoutes() []Route {
 		put("/v1/database/{id}/restore-at", "Restore a PostgreSQL database to an instant, as a new database or in place.", s.restoreDatabaseAt),
 		put("/v1/database/{id}/verify", "Start the operation that restores a PostgreSQL database's newest backup as a trial, and checks it.", s.verifyDatabase),
 		put("/v1/database/{id}/switch", "Start the operation that makes a database's replica its primary.", s.switchDatabase),
+		get("/v1/database/{id}/unreplicated", "List the unlogged tables and logical slots that a planned switch would lose.", s.listUnreplicated),
 	}
 }
 
@@ -36,4 +37,12 @@ func (s *Server) switchDatabase(q *request) (any, error) {
 		return nil, err
 	}
 	return out.Operation, nil
+}
+
+func (s *Server) listUnreplicated(q *request) (any, error) {
+	out, err := msg.DatabaseUnreplicated.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
+	if err != nil {
+		return nil, err
+	}
+	return append([]string{}, out.Unreplicated...), nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/apps/replicas"
 	"github.com/steppe-project/steppe/agent/server/nodes/reboot"
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/agent/server/security/auth"
@@ -64,6 +65,9 @@ func (o *Relay) Routes(mux *http.ServeMux) {
 func (o *Relay) Reboots(driver *operations.Driver, floats func(nodeID string) bool) *reboot.Handlers {
 	return reboot.New(reboot.Config{
 		Store: o.Store, Driver: driver, Now: o.Host.Now, Voters: o.voters, Order: o.sendOrder, Floats: floats,
+		CheckSwitch: func(ctx context.Context, namespace, name string) error {
+			return replicas.CheckLoss(auth.AsRoot(ctx), o.RPC.Caller(), namespace, name, "-force")
+		},
 		Drain: func(ctx context.Context, r *msg.NodeDrainRequest) error {
 			_, err := msg.NodeDrain.Call(auth.AsRoot(ctx), o.RPC.Caller(), r)
 			return err

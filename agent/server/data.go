@@ -26,7 +26,7 @@ func (s *Server) serveData(srv *rpc.Server) {
 	s.pasts.Register(srv)
 	lost.New(lost.Config{
 		Store: d.Store, Raft: d.Host, Driver: s.operations, Backups: s.backups, Caller: srv.Caller(), Place: s.mover.OtherNode,
-		Members: d.Members, Dismiss: d.Dismiss,
+		Members: d.Members, Dismiss: d.Dismiss, ReplicaPosition: s.replicas.ReplicaPosition,
 		Secured: func() bool { return d.Keeper != nil && d.Keeper.Stage() == port.StageOwn },
 		Writer:  proposal.Writer{Store: d.Store, Proposer: d.Host},
 	}).Register(srv)

@@ -218,6 +218,8 @@ func answer[Req, Resp any](s *site, srv *rpc.Server, method rpc.Method[Req, Resp
 func (m *fakeMachine) handlers() *rpc.Server {
 	s, srv := m.site, rpc.NewServer(rpc.Config{Logger: slog.New(slog.DiscardHandler)})
 	rpc.HandleStream(srv, msg.ClientExec, m.exec)
+	rpc.HandleStream(srv, msg.ClientDatabaseWatch, m.watchServer)
+	rpc.Handle(srv, msg.ClientDatabaseOrder, m.orderServer)
 	rpc.HandleStream(srv, msg.ClientCopy, m.copy)
 	rpc.HandleStream(srv, msg.ClientBackupDir, backups.ServeDirectory)
 	answer(s, srv, msg.ClientPullAhead, func(_ *msg.PullAheadRequest, out *msg.PullAheadResponse) { out.Error = m.pullError })

@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/postgres"
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/replica/failover"
 )
@@ -70,7 +69,7 @@ func wordAfter(text, phrase string) string {
 }
 
 // exec answers msg.ClientExec.
-func (m *fakeMachine) exec(ctx context.Context, stream *rpc.Stream[msg.ExecOutput, msg.ExecInput]) error {
+func (m *fakeMachine) exec(_ context.Context, stream *rpc.Stream[msg.ExecOutput, msg.ExecInput]) error {
 	in, err := stream.Recv()
 	if err != nil {
 		return err
@@ -83,22 +82,16 @@ func (m *fakeMachine) exec(ctx context.Context, stream *rpc.Stream[msg.ExecOutpu
 		}
 		c.input += string(in.Stdin)
 	}
-	for ; ctx.Err() == nil; wake.Sleep(ctx, 500*time.Millisecond) {
-		out, code := "", 137
-		m.site.locked(func() {
-			if p := m.processes[start.AllocID]; p != nil && cmp.Or(c.fakeProcess, p) == p {
-				c.fakeProcess = p
-				out, code = c.run()
-			}
-		})
-		if err := stream.Send(&msg.ExecOutput{Stdout: []byte(out)}); err != nil {
-			return err
+	out, code := "", 137
+	m.site.locked(func() {
+		if c.fakeProcess = m.processes[start.AllocID]; c.fakeProcess != nil {
+			out, code = c.run()
 		}
-		if code != 0 || !c.has(`\watch`) {
-			return stream.Send(&msg.ExecOutput{Exited: true, ExitCode: code})
-		}
+	})
+	if err := stream.Send(&msg.ExecOutput{Stdout: []byte(out)}); err != nil {
+		return err
 	}
-	return ctx.Err()
+	return stream.Send(&msg.ExecOutput{Exited: true, ExitCode: code})
 }
 
 // run has the scripts that need no server.
@@ -108,10 +101,6 @@ func (c *script) run() (out string, code int) {
 	}
 	switch d := c.disk; {
 	case d == nil: // an app, which is asked for the files that it has written
-	case c.has("EXECUTE report"):
-		return c.describeMember(), 0
-	case c.has("the order is out of date"):
-		return "", c.obey()
 	case c.has(`rm -rf "$work"`):
 		clear(d.files)
 	case c.has("exec stat -f"):
@@ -208,63 +197,4 @@ func (c *script) query() string {
 		return "0"
 	}
 	return ""
-}
-
-// membership is what a process knows as one of a pair. A single server has no role.
-type membership struct {
-	role        failover.State
-	slot, waits string
-	ready       bool
-}
-
-func (p *fakeProcess) token() string { return fmt.Sprint(p.began.UnixNano()) }
-
-// partner returns the other end of a member's stream, or nil.
-func (c *script) partner() *fakeProcess {
-	streams := func(from, to *fakeProcess) bool {
-		return from.role == failover.Primary && to.role == failover.Standby && from.slot == to.disk.follows
-	}
-	return seq.Find(c.site.processes, func(p *fakeProcess) bool { return streams(p, c.fakeProcess) || streams(c.fakeProcess, p) })
-}
-
-// describeMember returns a line of a member's report. A standby first catches up.
-func (c *script) describeMember() string {
-	d, data, confirmed, quiet := c.disk, "", "", ""
-	if other := c.partner(); other != nil && c.role == failover.Standby {
-		d.Log, d.Password, quiet = other.disk.Log, other.disk.Password, "0"
-	} else if other != nil {
-		confirmed = postgres.FormatPosition(other.disk.position())
-	}
-	if len(d.Log) > 0 {
-		data = fmt.Sprint(d.inode)
-	}
-	switch {
-	case c.role == failover.Waiting && d.shutDown:
-		return fmt.Sprintf("waiting|%s|%s|%s|\n", c.token(), data, postgres.FormatPosition(d.position()-1))
-	case c.role == failover.Waiting:
-		return fmt.Sprintf("waiting|%s|%s||\n", c.token(), data)
-	case !c.works():
-		return fmt.Sprintf("starting|%s|%s||\n", c.token(), data)
-	}
-	return fmt.Sprintf("%s|%s|%s|%s|%.1s|%s|f|%s|%s|%s|||f||f|%s\n", c.role, c.token(), data, postgres.FormatPosition(d.position()),
-		fmt.Sprint(c.ready), c.slot, confirmed, postgres.FormatPosition(d.fork), quiet, c.waits)
-}
-
-// obey carries out an order for a member, and returns the exit code.
-func (c *script) obey() int {
-	switch d := c.disk; {
-	case c.args[0] != c.token():
-		return 1
-	case c.has("pass starting lead"):
-		if c.role == failover.Standby {
-			d.follows, d.fork, c.ready = "", d.position(), false
-		}
-		c.role, c.slot, c.waits, d.shutDown = failover.Primary, c.args[2], c.args[3], false
-		c.setUp()
-	case c.role == failover.Waiting && (c.has("pass copying copy") || c.has("pass starting follow")):
-		c.role, d.follows = failover.Standby, c.args[2]
-	case c.has(": >$run/ready"):
-		c.ready = true
-	}
-	return 0
 }

@@ -37,6 +37,8 @@ type disk struct {
 	follows  string
 	fork     uint64
 	shutDown bool
+	// unreplicated is what its replica lacks.
+	unreplicated []string
 }
 
 // commit has the rows of all databases of a server, by their names. It takes one page of the log.

@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server"
+	"github.com/steppe-project/steppe/agent/server/apps/replicas"
 	"github.com/steppe-project/steppe/agent/server/nodes/reboot"
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/agent/server/proposal"
@@ -82,6 +83,9 @@ func newSite(t *testing.T, servers int, intercept func(*cluster, *operations.Kin
 func (c *cluster) serveReboots() {
 	rpc.Handle(c.rpc, msg.NodeReboot, reboot.New(reboot.Config{
 		Store: c.store, Driver: c.server.Operations(), Now: c.host.Now, Voters: func() []msg.RebootMachine { return nil },
+		CheckSwitch: func(ctx context.Context, namespace, name string) error {
+			return replicas.CheckLoss(ctx, c.call, namespace, name, "-force")
+		},
 		Order: func(ctx context.Context, r *msg.UpkeepRequest) (*msg.UpkeepStatus, error) {
 			return msg.AgentUpkeep.Call(ctx, c.rpc.Node(r.AgentID), r)
 		},

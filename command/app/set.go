@@ -36,7 +36,7 @@ type changing struct {
 func (c *changing) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&c.detach, "detach", false, "Return once the release has begun.")
 	fs.BoolVar(&c.change.DryRun, "dry-run", false, "Check the change, and do not make it.")
-	fs.BoolVar(&c.change.Force, "force", false, "Replace the app's instances even if they have data in no named volume.")
+	fs.BoolVar(&c.change.Force, "force", false, "Replace instances even if they have data in no named volume, or in a database's unlogged tables.")
 	fs.StringVar(&c.change.Reason, "reason", "", "The `text` that steppe releases shows. Default: what has changed.")
 }
 

@@ -31,6 +31,15 @@ func (o *IO) ConfirmErasure(ctx context.Context, yes bool, effect string) error 
 	return o.Confirm(ctx)
 }
 
+// ConfirmLoss warns of a loss that a command has as a side effect, and asks unless yes is set.
+func (o *IO) ConfirmLoss(ctx context.Context, yes bool, loss string) error {
+	o.Say("%s %s.", o.Paint(Yellow, "Warning:"), Clean(loss))
+	if yes {
+		return nil
+	}
+	return o.Confirm(ctx)
+}
+
 // AskSecret reads a line from a terminal without showing it. Ctrl-C ends that, and restores the echo.
 func (o *IO) AskSecret(ctx context.Context, tty *os.File, prompt string) (string, error) {
 	before, err := term.GetState(int(tty.Fd()))

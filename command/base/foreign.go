@@ -26,7 +26,7 @@ const (
 )
 
 var foreigners = []foreign{
-	{"yes", "node drain,fork delete,preview delete", idle, "no question is asked"},
+	{"yes", "fork delete,preview delete", idle, "no question is asked"},
 	{"detach", "job promote,job fail,job resume,deployment promote,deployment fail,deployment resume,deployment unblock", idle,
 		"the command returns at once, and deployment status -monitor follows"},
 	{"authenticate", "ui", idle, "the console always opens logged in"},

@@ -79,7 +79,12 @@ func (c *creating) Run(ctx context.Context, o *base.IO, args []string) (err erro
 	d := &out.Database
 	o.Result("Databases", d)
 	o.Say("%s is %s %s, with its data in the volume %s.", d.Name, d.Engine, d.Version, d.Volume)
-	defer func() { warn(o, d) }() // last, where it is read
+	defer func() { warn(o, d) }()                        // last, where it is read
+	if !c.detach && (out.Release != nil || out.Stored) { // the app would go on waiting for it
+		if err := awaitStart(ctx, o, d); err != nil {
+			return err
+		}
+	}
 	if err := follow.Change(ctx, o, &out.Result, c.detach); err != nil {
 		o.Say("The database stays. To try again: steppe db attach %s %s", here(o, d.Name), base.Clean(c.request.For))
 		return err

@@ -4,19 +4,25 @@ import (
 	"cmp"
 	"context"
 	"flag"
+	"fmt"
+	"slices"
 	"time"
 
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/follow"
+	"github.com/steppe-project/steppe/engine/outcome"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/standing"
 )
 
 var switchOver = &base.Command{
 	Name: "db switch", Synopsis: "Make a database's replica its primary", Args: "DB", MinArgs: 1, MaxArgs: 1, StopsSlowly: true,
-	Long: "Shuts the primary down, promotes the replica, and lets the former primary follow it. Nothing is lost, and apps must connect again. " +
-		"A drain, a reboot and a change of settings do this by themselves, and so does the loss of the primary.",
+	Long: "Shuts the primary down, promotes the replica, and lets the former primary follow it. No commit is lost, and apps must connect again. " +
+		"It first names the unlogged tables and logical slots, which a replica lacks, and asks. A drain, a reboot and a change of settings do this by themselves, and so does the loss of the primary.",
 	Example: "steppe db switch shop-db",
 	New:     func() base.Runner { return &switching{} },
 }
@@ -27,11 +33,19 @@ type switching struct {
 }
 
 func (s *switching) Flags(fs *flag.FlagSet) {
-	fs.BoolVar(&s.Force, "force", false, "If the primary is gone for good, promote a replica that is not in sync, and lose the commits that it lacks.")
+	fs.BoolVar(&s.Force, "force", false, "If the primary is gone for good, go on from the newest other copy, and lose the commits that it lacks.")
+	fs.BoolVar(&s.AcceptLoss, "yes", false, "Do not ask about unlogged tables and logical slots.")
 	fs.BoolVar(&s.detach, "detach", false, "Return at once. steppe operation status shows the progress.")
 }
 
 func (s *switching) Run(ctx context.Context, o *base.IO, args []string) error {
+	unreplicated, _ := o.Client.Apps().Unreplicated(ctx, args[0], nil) // after an error, the switch itself is refused
+	if len(unreplicated) > 0 {
+		if err := o.ConfirmLoss(ctx, s.AcceptLoss || s.Force, apps.SwitchLoss(args[0], unreplicated)); err != nil {
+			return err
+		}
+		s.AcceptLoss = true
+	}
 	op, err := o.Client.Apps().SwitchDatabase(ctx, args[0], &s.Switch, nil)
 	if err != nil {
 		return err
@@ -67,6 +81,9 @@ func awaitReplica(ctx context.Context, o *base.IO, name string) (*apps.Database,
 			o.Say("Its primary is on node %s, and its replica on node %s is in sync.", base.Clean(r.Primary), base.Clean(r.Replica))
 			return d, nil
 		}
+		if _, err := checkServers(ctx, o, d); err != nil {
+			return d, err
+		}
 		if time.Since(began) > patience {
 			return d, model.Errorf(model.CodeConflict, "the replica of %s is not in sync yet: see steppe explain %s", name, here(o, name))
 		}
@@ -74,6 +91,40 @@ func awaitReplica(ctx context.Context, o *base.IO, name string) (*apps.Database,
 			return d, ctx.Err()
 		}
 	}
+}
+
+// awaitStart returns once a new database has a server that is ready, or none that is starting. It fails if one cannot start.
+func awaitStart(ctx context.Context, o *base.IO, d *apps.Database) error {
+	const placeTime, startTime = 2 * time.Second, 2 * time.Minute
+	for began := time.Now(); time.Since(began) < startTime && wake.Sleep(ctx, 250*time.Millisecond); {
+		servers, err := checkServers(ctx, o, d)
+		isReady := slices.ContainsFunc(servers, func(a *model.AllocListStub) bool { return standing.OfAlloc(a).Word == model.ClientRunning })
+		isUnplaced := len(servers) == 0 && time.Since(began) > placeTime
+		if err != nil || isReady || isUnplaced {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// checkServers returns the instances of a new database. If one keeps failing, it prints its last lines and fails.
+func checkServers(ctx context.Context, o *base.IO, d *apps.Database) ([]*model.AllocListStub, error) {
+	const enough = 2
+	servers, _, _ := o.Client.Jobs().Allocations(ctx, d.Name, false, &api.Query{Namespace: d.Namespace}) // the next look may succeed
+	for _, a := range seq.Select(servers, func(a *model.AllocListStub) bool { return a.DesiredStatus == model.DesiredRun }) {
+		for name, task := range a.TaskStates {
+			keepsFailing := task.Failed || task.Restarts >= enough && task.State != model.TaskRunning
+			if !keepsFailing || standing.LastCrash(task) == "" {
+				continue
+			}
+			for _, line := range outcome.LastLines(ctx, o.Client, a.ID, name, true) {
+				o.Say("  | %s", base.Clean(line))
+			}
+			return nil, fmt.Errorf("the server of %s on node %s cannot start: %s. See steppe logs %s",
+				d.Name, base.Clean(a.NodeName), base.Clean(standing.LastCrash(task)), here(o, d.Name))
+		}
+	}
+	return servers, nil
 }
 
 func replicaColumn(r *apps.Replication) string {

@@ -16,7 +16,7 @@ import (
 // AppRestart is "app restart".
 var AppRestart = &base.Command{
 	Name: "app restart", Synopsis: "Restart an app's processes, one instance after the other", Args: "APP", MinArgs: 1, MaxArgs: 1,
-	Long: "Does for each of the app's running processes what job restart does. Its databases are left alone, and no release is made.",
+	Long:    "Does for each of the app's running processes what job restart does. Its databases are left alone, and no release is made.",
 	Example: "steppe app restart shop",
 	New:     func() base.Runner { return &appRestart{} }, StopsSlowly: true,
 }

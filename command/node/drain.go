@@ -53,7 +53,7 @@ Exit codes: 0 the drain is complete or, with -detach, has begun; 1 an error occu
 type drain struct {
 	enable, disable, monitor, detach, self bool
 	force, noDeadline, ignoreSystem        bool
-	keepIneligible, moveVolumes            bool
+	keepIneligible, moveVolumes, yes       bool
 	deadline                               time.Duration
 	message                                string
 	flags                                  *flag.FlagSet
@@ -73,6 +73,7 @@ func (d *drain) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&d.ignoreSystem, "ignore-system", false, "Let system jobs stay.")
 	fs.BoolVar(&d.moveVolumes, "move-volumes", false, "Move the volumes that Steppe made on the node, so that their jobs can leave too.")
 	fs.BoolVar(&d.keepIneligible, "keep-ineligible", false, "With -disable: keep the node closed for new work.")
+	fs.BoolVar(&d.yes, "yes", false, "Do not ask if a database's switch to its replica loses unlogged tables or logical slots.")
 	fs.StringVar(&d.message, "m", "", "A `text` that gives the reason; it is stored with the drain.")
 	fs.Var(&d.meta, "meta", "`Key=value` that is kept with the drain; may be given many times.")
 }
@@ -105,6 +106,9 @@ func (d *drain) Run(ctx context.Context, o *base.IO, args []string) error {
 		o.Say("Drain of node %s is called off", name)
 		return nil
 	case d.enable:
+		if err := confirmSwitches(ctx, o, n, d.yes || d.force); err != nil {
+			return err
+		}
 		if err := o.Client.Nodes().Drain(ctx, n.ID, spec, false, meta); err != nil {
 			return err
 		}

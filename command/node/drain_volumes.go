@@ -67,3 +67,24 @@ func mentionVolumes(ctx context.Context, o *base.IO, n *model.Node) {
 		o.Say("These volumes stay on it: %s\nTo move them with their jobs: steppe node drain -enable -move-volumes %s", some(names), base.ShortID(n.ID, false))
 	}
 }
+
+// confirmSwitches asks before a drain makes the primaries on a node hand over, if that loses something.
+func confirmSwitches(ctx context.Context, o *base.IO, n *model.Node, yes bool) error {
+	all, _, _ := o.Client.Apps().Databases(ctx, &api.Query{Namespace: model.AllNamespaces}) // a token that may not read them sees none
+	for _, d := range all {
+		if d.Replication == nil || d.Replication.Primary != n.Name {
+			continue
+		}
+		name := o.Name(d.Namespace, d.Name)
+		unreplicated, err := o.Client.Apps().Unreplicated(ctx, d.Name, &api.Query{Namespace: d.Namespace})
+		if err != nil {
+			o.Say("Warning: %s switches to its replica, which lacks any unlogged tables. Whether it has some is unknown: %s",
+				base.Clean(name), base.Clean(err.Error()))
+		} else if len(unreplicated) > 0 {
+			if err := o.ConfirmLoss(ctx, yes, apps.SwitchLoss(name, unreplicated)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

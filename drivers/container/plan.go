@@ -165,6 +165,9 @@ func (p *planner) args() ([]string, error) {
 	entrypoint, command := p.image.Config.Entrypoint, p.image.Config.Cmd
 	if len(p.t.entrypoint) > 0 {
 		entrypoint = p.t.entrypoint
+		if p.t.labels[footprint.KeepsEntrypoint] == "true" {
+			entrypoint = slices.Concat(entrypoint, []string{"--"}, p.image.Config.Entrypoint)
+		}
 	}
 	if slices.Equal(entrypoint, []string{""}) { // in Docker, [""] clears the entrypoint
 		entrypoint = nil

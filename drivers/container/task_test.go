@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/container/image"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/plugins/host"
 )
 
@@ -73,6 +74,17 @@ func TestParseVolume(t *testing.T) {
 	for _, bad := range []string{"", ":", "a:", ":b", "a:/", "a:/b:fast", "a:/b:noatime", "a:b:c:d", "/"} {
 		if got, err := parseVolume(bad); err == nil {
 			t.Errorf("%q: %+v", bad, got)
+		}
+	}
+}
+
+func TestAnEntrypointMayWrapThatOfTheImage(t *testing.T) {
+	for own, want := range map[string]string{"/opt/start.sh -v": "sh wrap -- /opt/start.sh -v postgres", "": "sh wrap -- postgres"} {
+		task := &taskConfig{entrypoint: []string{"sh", "wrap"}, args: []string{"postgres"}, labels: map[string]string{footprint.KeepsEntrypoint: "true"}}
+		p := &planner{t: task, image: &image.Image{}}
+		p.image.Config.Entrypoint = strings.Fields(own)
+		if got, err := p.args(); err != nil || strings.Join(got, " ") != want {
+			t.Errorf("got %q, %v, want %q", got, err, want)
 		}
 	}
 }

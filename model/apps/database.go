@@ -4,6 +4,7 @@ import (
 	"path"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/operation"
@@ -136,6 +137,13 @@ type TimeRestorePlan struct {
 type Switch struct {
 	// Force promotes a replica that may lack commits, if the primary does not answer.
 	Force bool `json:",omitempty" msg:",omitempty"`
+	// AcceptLoss goes on although the replica lacks unlogged tables or logical slots. Force implies it.
+	AcceptLoss bool `json:",omitempty" msg:",omitempty"`
+}
+
+// SwitchLoss says what a database loses when its servers change roles.
+func SwitchLoss(database string, unreplicated []string) string {
+	return "when its servers change roles, " + database + " loses what a replica never gets: " + strings.Join(seq.Abridge(unreplicated, 10), ", ")
 }
 
 // UsualVariable returns the variable that gets the URL of a database unless another is named, or "" for no engine.

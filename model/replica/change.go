@@ -20,7 +20,7 @@ func (p Pair) WithReplica(volumeID string) *Pair {
 // WithoutReplica retires the replica, if there is one.
 func (p Pair) WithoutReplica(keep bool) *Pair {
 	if p.Replica.VolumeID != "" {
-		p.Retired = append(slices.Clip(p.Retired), Retired{VolumeID: p.Replica.VolumeID, Keep: keep})
+		p.Retired = append(slices.Clip(p.Retired), Retired{VolumeID: p.Replica.VolumeID, Keep: keep, Data: p.Replica.Data})
 	}
 	p.Replica, p.Slot = Member{}, ""
 	return p.alone()
@@ -31,6 +31,23 @@ func (p Pair) Promoted(t Takeover) *Pair {
 	p.Primary, p.Replica, p.Slot = p.Replica, p.Primary, p.newSlot()
 	p.Promoting, p.Takeover, p.Problem = true, &t, ""
 	return p.alone()
+}
+
+// FallenBackTo gives the primary up for one of the Fallbacks.
+func (p Pair) FallenBackTo(chosen Member, t Takeover) *Pair {
+	next := p.WithoutReplica(true)
+	next.Retired = slices.DeleteFunc(slices.Clone(next.Retired), func(r Retired) bool { return r.VolumeID == chosen.VolumeID })
+	next.Replica, next.Primary.Data = chosen, ""
+	return next.Promoted(t).WithoutReplica(true)
+}
+
+// WithoutFallbacks lets go of the former members' copies.
+func (p Pair) WithoutFallbacks() *Pair {
+	p.Retired = slices.Clone(p.Retired)
+	for i := range p.Retired {
+		p.Retired[i].Data = ""
+	}
+	return &p
 }
 
 func (p Pair) alone() *Pair {

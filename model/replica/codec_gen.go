@@ -247,12 +247,16 @@ func (z *Pair) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Retired)))
 			for za0001 := range z.Retired {
 				// check for omitted fields
-				zb0004Len := uint32(2)
-				var zb0004Mask uint8 /* 2 bits */
+				zb0004Len := uint32(3)
+				var zb0004Mask uint8 /* 3 bits */
 				_ = zb0004Mask
 				if z.Retired[za0001].Keep == false {
 					zb0004Len--
 					zb0004Mask |= 0x2
+				}
+				if z.Retired[za0001].Data == "" {
+					zb0004Len--
+					zb0004Mask |= 0x4
 				}
 				// variable map header, size zb0004Len
 				o = append(o, 0x80|uint8(zb0004Len))
@@ -266,6 +270,11 @@ func (z *Pair) MarshalMsg(b []byte) (o []byte, err error) {
 						// string "Keep"
 						o = append(o, 0xa4, 0x4b, 0x65, 0x65, 0x70)
 						o = msgp.AppendBool(o, z.Retired[za0001].Keep)
+					}
+					if (zb0004Mask & 0x4) == 0 { // if not omitted
+						// string "Data"
+						o = append(o, 0xa4, 0x44, 0x61, 0x74, 0x61)
+						o = msgp.AppendString(o, z.Retired[za0001].Data)
 					}
 				}
 			}
@@ -475,6 +484,12 @@ func (z *Pair) UnmarshalMsg(bts []byte) (o []byte, err error) {
 							err = msgp.WrapError(err, "Retired", za0001, "Keep")
 							return
 						}
+					case "Data":
+						z.Retired[za0001].Data, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Retired", za0001, "Data")
+							return
+						}
 					default:
 						bts, err = msgp.Skip(bts)
 						if err != nil {
@@ -523,7 +538,7 @@ func (z *Pair) UnmarshalMsg(bts []byte) (o []byte, err error) {
 func (z *Pair) Msgsize() (s int) {
 	s = 1 + 10 + msgp.StringPrefixSize + len(z.Namespace) + 5 + msgp.StringPrefixSize + len(z.Name) + 8 + 1 + 9 + msgp.StringPrefixSize + len(z.Primary.VolumeID) + 5 + msgp.StringPrefixSize + len(z.Primary.Data) + 8 + 1 + 9 + msgp.StringPrefixSize + len(z.Replica.VolumeID) + 5 + msgp.StringPrefixSize + len(z.Replica.Data) + 5 + msgp.StringPrefixSize + len(z.Slot) + 5 + msgp.StringPrefixSize + len(string(z.Mode)) + 10 + msgp.BoolSize + 10 + msgp.BoolSize + 13 + msgp.BoolSize + 6 + msgp.Int64Size + 8 + msgp.StringPrefixSize + len(z.Problem) + 8 + msgp.ArrayHeaderSize
 	for za0001 := range z.Retired {
-		s += 1 + 9 + msgp.StringPrefixSize + len(z.Retired[za0001].VolumeID) + 5 + msgp.BoolSize
+		s += 1 + 9 + msgp.StringPrefixSize + len(z.Retired[za0001].VolumeID) + 5 + msgp.BoolSize + 5 + msgp.StringPrefixSize + len(z.Retired[za0001].Data)
 	}
 	s += 9
 	if z.Takeover == nil {
@@ -539,12 +554,16 @@ func (z *Pair) Msgsize() (s int) {
 func (z Retired) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(2)
-	var zb0001Mask uint8 /* 2 bits */
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
 	_ = zb0001Mask
 	if z.Keep == false {
 		zb0001Len--
 		zb0001Mask |= 0x2
+	}
+	if z.Data == "" {
+		zb0001Len--
+		zb0001Mask |= 0x4
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -558,6 +577,11 @@ func (z Retired) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Keep"
 			o = append(o, 0xa4, 0x4b, 0x65, 0x65, 0x70)
 			o = msgp.AppendBool(o, z.Keep)
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Data"
+			o = append(o, 0xa4, 0x44, 0x61, 0x74, 0x61)
+			o = msgp.AppendString(o, z.Data)
 		}
 	}
 	return
@@ -593,6 +617,12 @@ func (z *Retired) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Keep")
 				return
 			}
+		case "Data":
+			z.Data, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Data")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -607,7 +637,7 @@ func (z *Retired) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z Retired) Msgsize() (s int) {
-	s = 1 + 9 + msgp.StringPrefixSize + len(z.VolumeID) + 5 + msgp.BoolSize
+	s = 1 + 9 + msgp.StringPrefixSize + len(z.VolumeID) + 5 + msgp.BoolSize + 5 + msgp.StringPrefixSize + len(z.Data)
 	return
 }
 

@@ -4,7 +4,7 @@
 // No acknowledged commit is lost, whatever the clocks do, because of four rules:
 //
 //  1. Every commit waits for the replica. So promoting the replica fences the former primary, even if nobody can reach that.
-//  2. The primary commits alone only after the record says so.
+//  2. The primary commits alone only after the record says so. So a planned switch can be taken back while it is Promoting.
 //  3. The record says InSync only after the primary waits again, and the replica has passed the position that the primary had then.
 //     Other data in either volume ends that.
 //  4. Only a replica that is InSync is promoted. Every change replaces one version of the record, so of two decisions one wins.
@@ -20,10 +20,16 @@
 //	}
 package replica
 
+import "slices"
+
 //go:generate go tool msgp -file pair.go -o codec_gen.go -tests=false -io=false
 
 // Env is set in the task of a server that is one of a pair.
 const Env = "STEPPE_REPLICATED"
+
+// WritesCheck names the check that a node reports for a PostgreSQL server, alone or in a pair, while that does not simply take writes.
+// It never keeps connections away, because reads may still work.
+const WritesCheck = "writes"
 
 // Mode says whether commits wait for the replica.
 type Mode string
@@ -73,6 +79,8 @@ type Retired struct {
 	VolumeID string
 	// Keep is set if it may have data that the primary lacks, and so goes to the trash.
 	Keep bool `msg:",omitempty"`
+	// Data is as in Member. It is set while the database could go on from this copy, which ends once a replica is InSync again.
+	Data string `msg:",omitempty" json:",omitempty"`
 }
 
 // Takeover is a change of primary.
@@ -96,13 +104,30 @@ func (p *Pair) Serves(volumeID string) bool {
 
 // IsSpare reports whether a volume has a copy of the data that is not the primary's. p may be nil.
 func (p *Pair) IsSpare(volumeID string) bool {
-	if p == nil {
-		return false
+	return p != nil && (p.Replica.VolumeID == volumeID || p.IsRetired(volumeID))
+}
+
+// IsRetired reports whether a volume is that of a former member.
+func (p *Pair) IsRetired(volumeID string) bool {
+	return slices.ContainsFunc(p.Retired, func(r Retired) bool { return r.VolumeID == volumeID })
+}
+
+// Fallbacks returns the copies from which the database can go on without its primary, the newest first. Each has at least the
+// commits before Since.
+func (p *Pair) Fallbacks() (copies []Member) {
+	if p.Replica.Data != "" {
+		copies = append(copies, p.Replica)
 	}
-	for _, r := range p.Retired {
-		if r.VolumeID == volumeID {
-			return true
+	for _, r := range slices.Backward(p.Retired) {
+		if r.Data != "" {
+			copies = append(copies, Member{VolumeID: r.VolumeID, Data: r.Data})
 		}
 	}
-	return p.Replica.VolumeID == volumeID
+	return copies
 }
+
+// Waits reports whether the primary's commits are to wait for the replica.
+func (p *Pair) Waits() bool { return p.Mode != Alone || p.CanTakeBack() }
+
+// CanTakeBack reports whether the former primary of a planned switch still has every acknowledged commit.
+func (p *Pair) CanTakeBack() bool { return p.Promoting && p.Replica.VolumeID != "" }

@@ -43,23 +43,31 @@ type Copy struct {
 	Lag time.Duration
 	// MachineID is where it lies. It is empty for a bucket.
 	MachineID string
+	// Member is set for a replica.
+	Member replica.Member
 }
 
 // Exists reports whether there is a copy.
 func (c Copy) Exists() bool { return c.Source != "" }
 
-// Replica returns the copy that the replica of a database has of its primary's volume.
+// Replica returns the newest copy that the replica of a database, or a former member, has of its primary's volume.
 func Replica(s Volumes, v *model.HostVolume) Copy {
+	return SurvivingReplica(s, v, func(string) bool { return true })
+}
+
+// SurvivingReplica is like Replica, but passes over the machines that do not survive.
+func SurvivingReplica(s Volumes, v *model.HostVolume, survives func(machineID string) bool) Copy {
 	pair := s.PairOn(v)
-	if pair == nil || pair.Primary.VolumeID != v.ID || pair.Replica.Data == "" {
+	if pair == nil || pair.Primary.VolumeID != v.ID {
 		return Copy{}
 	}
-	other := s.Volume(pair.Replica.VolumeID)
-	if other == nil {
-		return Copy{}
+	for _, m := range pair.Fallbacks() {
+		if other := s.Volume(m.VolumeID); other != nil && survives(other.NodeID) {
+			current := pair.Mode == replica.InSync && m == pair.Replica
+			return Copy{Source: loss.Replica, At: pair.Since, Current: current, Asynchronous: current && pair.Asynchronous, MachineID: other.NodeID, Member: m}
+		}
 	}
-	current := pair.Mode == replica.InSync
-	return Copy{Source: loss.Replica, At: pair.Since, Current: current, Asynchronous: current && pair.Asynchronous, MachineID: other.NodeID}
+	return Copy{}
 }
 
 // Standby returns a volume's standby, once that is whole.
@@ -105,7 +113,7 @@ func NewestWhole(record *backup.Volume) *backup.Point {
 // Best returns the newest copy from which volumes that are used together can all come back. survives is not asked about a bucket.
 func Best(s Storage, together []*model.HostVolume, survives func(machineID string) bool) (best Copy) {
 	for _, kind := range []func(*model.HostVolume) Copy{
-		func(v *model.HostVolume) Copy { return Replica(s, v) },
+		func(v *model.HostVolume) Copy { return SurvivingReplica(s, v, survives) },
 		func(v *model.HostVolume) Copy { return Standby(s, v) },
 		func(v *model.HostVolume) Copy { return Backup(s, v) },
 	} {

@@ -7,7 +7,9 @@ import (
 
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/apps/listening"
+	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -37,6 +39,12 @@ const (
 	CheckPending Code = "check_pending"
 	CheckFails   Code = "check_fails"
 	Unproven     Code = "unproven"
+)
+
+// The codes of Writing.
+const (
+	CannotWrite    Code = "cannot_write"
+	WritesUnproven Code = "writes_unproven"
 )
 
 // Serving is the verdict on an instance. It is cheap to make, because its texts are built on demand.
@@ -202,6 +210,23 @@ func ofServices(a *model.Allocation) Serving {
 // isPortRemark reports whether a check says that a route's port has never opened, although the job does not demand that.
 func isPortRemark(c *model.CheckState) bool {
 	return c.Name == listening.PortCheck && c.Ignored && c.Status == model.CheckCritical
+}
+
+// Writing says why an instance of PostgreSQL is not known to take writes, although it runs.
+func Writing(a *model.Allocation) Finding {
+	for _, service := range a.Services {
+		for _, c := range service.Checks {
+			if c.Name != replica.WritesCheck || !apps.IsPostgres(a.Job) {
+				continue
+			}
+			f := Finding{Code: WritesUnproven, Cause: "its server on node " + a.NodeName + " reports " + c.Output}
+			if c.Status == model.CheckCritical {
+				f.Code = CannotWrite
+			}
+			return f
+		}
+	}
+	return Finding{}
 }
 
 // Cause says what keeps the instance from the next level, or returns "".

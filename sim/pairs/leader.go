@@ -2,6 +2,7 @@ package pairs
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/model/replica"
@@ -97,12 +98,17 @@ func (w *world) apply(d *delivery) {
 		w.volumes = append(w.volumes, d.volume)
 	}
 	switch promoted := next.Primary.VolumeID != now.Primary.VolumeID; {
+	case promoted && now.CanTakeBack():
+		w.TakenBack++
+	case promoted && strings.Contains(next.Takeover.Cause, "could not write"):
+		w.HungDisks++
 	case promoted && next.Takeover.Cause == "":
 		w.Switches++
 	case promoted:
 		w.Failovers++
 	case next.Mode == replica.InSync && now.Mode != replica.InSync:
 		w.Rejoins++
+		w.supersede(w.volume(next.Primary.VolumeID), w.volume(next.Replica.VolumeID))
 	case next.Mode == replica.Alone && now.Mode == replica.InSync:
 		w.Alone++
 	}
@@ -124,6 +130,7 @@ func (w *world) side(id string) (s failover.Side) {
 	}
 	m := &w.machines[v.machine]
 	s.Lost, s.Draining = w.now.Sub(m.seen) > 15*time.Second, w.now.Before(m.draining)
+	s.Removed = v.machine == w.removed
 	return s
 }
 

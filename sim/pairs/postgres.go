@@ -19,12 +19,16 @@ type volume struct {
 	follows, slot string
 	clean         bool
 	fork          int
+	// superseded is set for a former member whose data nobody wants any more.
+	superseded bool
 
 	server *server
 }
 
 // position counts from 1, because 0 means none in reports.
 func (v *volume) position() uint64 { return uint64(len(v.log) + 1) }
+
+func (v *volume) has(c commit) bool { return c.index < len(v.log) && v.log[c.index] == c.id }
 
 // server is one start of a member's container.
 type server struct {
@@ -35,7 +39,9 @@ type server struct {
 	// until is when the server has started or stopped, or the copy is done.
 	until    time.Time
 	stopping bool
+	// copies is the slot of a copy. It gets at least the records up to copyFrom, which the primary had when it began.
 	copies   string
+	copyFrom int
 
 	// setting is what the server was told to wait for, and waitsFor what commits wait for, which follows later.
 	setting, waitsFor string
@@ -142,7 +148,8 @@ func (w *world) copy(v *volume) {
 		v.server.state = failover.Waiting
 		return
 	}
-	v.data, v.follows, v.log = w.newID(), v.server.copies, slices.Clone(p.log[:max(0, len(p.log)-w.dice.IntN(50))])
+	end := max(v.server.copyFrom, len(p.log)-w.dice.IntN(50))
+	v.data, v.follows, v.log = w.newID(), v.server.copies, slices.Clone(p.log[:min(end, len(p.log))])
 	w.launch(v)
 }
 
@@ -185,6 +192,7 @@ func (w *world) obey(v *volume, d *delivery) {
 	case failover.Copy:
 		if waiting {
 			s.state, s.copies, s.until = failover.Copying, o.Slot, w.now.Add(w.within(5*time.Second))
+			s.copyFrom = len(w.volume(w.pair.Primary.VolumeID).log)
 		}
 	case failover.Follow:
 		if waiting {
@@ -231,6 +239,9 @@ func (w *world) reportOf(v *volume) failover.Report {
 		r.Position, r.WaitsFor, r.Slot, r.Confirmed, r.Fork = v.position(), s.setting, v.slot, s.confirmed, uint64(v.fork)
 	case failover.Standby:
 		r.Position, r.Streams, r.Quiet = v.position(), s.source != nil, w.now.Sub(s.heardAt)
+	}
+	if w.now.Before(w.machines[v.machine].diskHangs) && (s.state == failover.Primary || s.state == failover.Standby) {
+		r.Health = failover.CannotWrite
 	}
 	return r
 }

@@ -2,6 +2,7 @@
 // scripts in its containers, Raft and the network are models, in which everything may be late.
 //
 // It checks that the record's primary always has every acknowledged commit, and that the pair is in sync again once the faults end.
+// In every other run the faults end with the loss of a member's machine for good, after which the newest surviving copy must serve.
 //
 // Example:
 //
@@ -29,11 +30,11 @@ const (
 )
 
 // Stats counts what a run has seen.
-type Stats struct{ Commits, Failovers, Switches, Rejoins, Alone, LateOrders, Restores int }
+type Stats struct{ Commits, Failovers, Switches, Rejoins, Alone, LateOrders, Restores, TakenBack, HungDisks, Fallbacks, Reinstated int }
 
 type machine struct {
 	// Each fault lasts until its time.
-	off, frozen, draining time.Time
+	off, frozen, draining, diskHangs time.Time
 	// cut has the links from this machine that are down.
 	cut [machines + 1]time.Time
 	// seen is when the servers last heard from it.
@@ -53,9 +54,16 @@ type world struct {
 
 	machines [machines + 1]machine
 	volumes  []*volume
-	pair     *replica.Pair
-	leader   *leader
-	mail     []*delivery
+	// shelved are the volumes of former members that have stopped. They are erased once a replica is in sync again.
+	shelved []*volume
+	// losesMachine is set if the run ends with a machine's loss. removed is that machine once the operator has given it up, or -1.
+	losesMachine bool
+	removed      int
+	// hasNoCopy is set if that has taken the only copy.
+	hasNoCopy bool
+	pair      *replica.Pair
+	leader    *leader
+	mail      []*delivery
 	// restoring is when a restore of the primary's data is done.
 	restoring time.Time
 	// obeyed is the member that has accepted an order in this step.
@@ -67,7 +75,7 @@ type world struct {
 
 // Run simulates one pair.
 func Run(seed uint64) (Stats, error) {
-	w := &world{dice: rand.New(rand.NewPCG(seed, 75)), now: time.Unix(1e9, 0)}
+	w := &world{dice: rand.New(rand.NewPCG(seed, 75)), now: time.Unix(1e9, 0), losesMachine: seed%2 == 0, removed: -1}
 	w.pace = 3 + w.dice.IntN(3)*w.dice.IntN(20)
 	w.volumes = []*volume{{id: w.newID()}}
 	w.pair = &replica.Pair{Primary: replica.Member{VolumeID: w.volumes[0].id}, Mode: replica.Alone, ModifyIndex: 1}
@@ -81,10 +89,16 @@ func Run(seed uint64) (Stats, error) {
 			w.machines[v.machine].frozen = w.now.Add(w.within(20 * time.Second))
 		}
 		w.obeyed = nil
+		if w.losesMachine && w.chance(w.chanceOfLoss()) {
+			break
+		}
 	}
 	w.machines = [machines + 1]machine{}
+	if w.losesMachine {
+		w.loseMachine()
+	}
 	commits := w.Commits
-	for end := w.now.Add(healTime); w.failure == nil; w.step() {
+	for end := w.now.Add(healTime); w.failure == nil && !w.hasNoCopy; w.step() {
 		if w.pair.Mode != replica.InSync {
 			commits = w.Commits
 		}
@@ -134,11 +148,16 @@ func (w *world) step() {
 		}
 	}
 	w.volumes = slices.DeleteFunc(w.volumes, func(v *volume) bool { // a former member runs on until its node learns of that
-		return v.id != w.pair.Primary.VolumeID && v.id != w.pair.Replica.VolumeID && w.talks(v.machine) && w.chance(0.02)
+		stops := v.id != w.pair.Primary.VolumeID && v.id != w.pair.Replica.VolumeID && w.talks(v.machine) && w.chance(0.02)
+		if stops && !v.superseded {
+			v.server, v.clean = nil, false
+			w.shelved = append(w.shelved, v)
+		}
+		return stops
 	})
 	for _, v := range w.volumes {
 		switch {
-		case w.now.Before(w.machines[v.machine].off):
+		case w.now.Before(w.machines[v.machine].off), w.now.Before(w.machines[v.machine].diskHangs):
 		case v.server != nil:
 			w.run(v)
 		case !w.now.Before(w.machines[v.machine].frozen) && w.chance(0.2):
@@ -159,7 +178,7 @@ func (w *world) acknowledge(index, id int) {
 func (w *world) check(commits []commit) {
 	primary := w.volume(w.pair.Primary.VolumeID)
 	for _, c := range commits {
-		if c.index >= len(primary.log) || primary.log[c.index] != c.id {
+		if !primary.has(c) {
 			w.fail("the primary lacks the acknowledged commit %d", c.id)
 			return
 		}
@@ -170,7 +189,7 @@ func (w *world) check(commits []commit) {
 func (w *world) fault() {
 	v := w.volumes[w.dice.IntN(len(w.volumes))]
 	m, until := &w.machines[v.machine], w.now.Add(w.within([]time.Duration{2 * time.Second, 10 * time.Second, time.Minute}[w.dice.IntN(3)]))
-	switch other := w.dice.IntN(machines + 1); w.dice.IntN(10) {
+	switch other := w.dice.IntN(machines + 1); w.dice.IntN(11) {
 	case 0, 1:
 		w.cutPower(v.machine, until)
 	case 2:
@@ -195,6 +214,8 @@ func (w *world) fault() {
 		if w.restoring.IsZero() && w.chance(0.3) {
 			w.restoring = until.Add(2 * time.Second)
 		}
+	case 10:
+		m.diskHangs = until
 	}
 }
 
@@ -207,7 +228,8 @@ func (w *world) cutPower(m int, until time.Time) {
 		}
 		v.clean = v.clean && (v.server == nil || !v.server.stopping)
 		v.server = nil
-		if v.id == w.pair.Replica.VolumeID && w.leader.forgets(v) && w.chance(0.2) {
+		mayBeWiped := v.id == w.pair.Replica.VolumeID && !w.pair.Promoting && !w.losesMachine
+		if mayBeWiped && w.leader.forgets(v) && w.chance(0.2) {
 			*v = volume{id: v.id, machine: m}
 		}
 	}
@@ -221,6 +243,7 @@ func (w *world) restore() {
 	}
 	w.restoring = time.Time{}
 	w.Restores++
+	w.supersede(v)
 	*v = volume{id: v.id, machine: v.machine, data: w.newID(), log: slices.Clone(v.log[:len(v.log)/2])}
 	w.ledger = slices.DeleteFunc(w.ledger, func(c commit) bool { return c.index >= len(v.log) })
 }

@@ -50,7 +50,9 @@ func (v *resolver) check(s *serviceSpec, need network.Need, block *model.Service
 		c.Header[v.expand(task, name)] = v.expandAll(task, values)
 	}
 	var target *network.Target
-	if c.Type == "script" {
+	if c.Type == "script" && v.r.database.answers(block) {
+		c.probe = v.r.database.ready
+	} else if c.Type == "script" {
 		c.probe = v.script(task, block)
 	} else if target, c.err = v.target(s, need, block); c.err != nil {
 		c.probe = check.Broken(c.err)

@@ -90,6 +90,8 @@ type Live struct {
 	Task   string
 	Driver string
 	ID     string
+	// Env has the variables that a command in the task gets in place of those with which the task has started.
+	Env map[string]string
 
 	spec     *model.Task
 	instance *instance
@@ -117,7 +119,7 @@ func (r *Runner) Live(ctx context.Context, name string) ([]Live, error) {
 		}
 		for _, t := range r.tasks {
 			if t.running != nil && (name == "" || t.task.Name == name) {
-				out = append(out, Live{Task: t.task.Name, Driver: t.task.Driver, ID: t.running.id, spec: t.task, instance: t.running})
+				out = append(out, Live{Task: t.task.Name, Driver: t.task.Driver, ID: t.running.id, Env: r.database.newerEnv(t), spec: t.task, instance: t.running})
 			}
 		}
 	})

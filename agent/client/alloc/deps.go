@@ -113,6 +113,8 @@ type Deps struct {
 	KeepLogs func(context.Context, *Runner) error
 	// Processes returns the process ids of a task. It may be nil.
 	Processes func(allocID, task string) []int
+	// Converse runs a command in a task, and fails unless it succeeds.
+	Converse func(ctx context.Context, allocID, task string, command []string, in io.Reader, out io.Writer) error
 	// Place creates the control groups that third-party drivers expect to exist.
 	Place  func(allocID, task string, reserved bool) error
 	Logger *slog.Logger

@@ -64,6 +64,10 @@ func (r *Runner) preparersFor(t *taskRun) []preparer {
 		t.warmed = make(chan struct{})
 		list = append(list, warmUp{r: r, t: t})
 	}
+	if isTended(r.assigned.Job, t.task) {
+		r.database = &database{r: r, t: t}
+		list = append(list, r.database)
+	}
 	list = append(list, imagePull{})
 	if len(r.GrantedDevices(t.task.Name)) > 0 { // last, so that devices are not reserved during a long download
 		list = append(list, &taskDevices{r: r, t: t})

@@ -55,6 +55,9 @@ type Runner struct {
 	suspensions atomic.Int32 // callers of Suspend that have not resumed
 	moved       []movedPort  // ports whose address has changed since the agent last ran
 
+	// database is set once, if a task is a PostgreSQL server.
+	database *database
+
 	// rules is nil until the servers have repeated or changed the assignment.
 	rules atomic.Pointer[rules]
 

@@ -326,6 +326,9 @@ func (r *Runner) publishServices() bool {
 			if s.spec.probed && !staysReady && !s.awaitsPort() {
 				s.Service.Status = probes
 			}
+			if r.database != nil && r.database.writes != nil {
+				s.Service.Checks = append(s.Service.Checks, r.database.writes)
+			}
 		}
 		s.WasReady = s.WasReady || s.ready() && !model.IsPodChecks(s.Service.Name) && s.Service.Name != model.ImageChecks
 		rec := s.ServiceRecord

@@ -174,6 +174,10 @@ func (r *Runner) endTurns() {
 	}
 }
 
+func (c *changer) Reload(ctx context.Context, changed []*model.Template) bool {
+	return c.r.database.reload(ctx, c.t, changed)
+}
+
 func (c *changer) Signal(ctx context.Context, signal string) error {
 	return c.r.Signal(ctx, c.b.Task.Name, signal)
 }

@@ -19,6 +19,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"sync"
 
 	"github.com/steppe-project/steppe/agent/client/driverset"
@@ -66,6 +67,18 @@ func Run(
 // SetupOf returns start.Setup, or builds one from start.Command if the caller sent only that.
 func SetupOf(start *msg.ExecStart) *msg.ExecSetup {
 	return cmp.Or(start.Setup, &msg.ExecSetup{Command: start.Command})
+}
+
+// WithEnv returns start with further variables. Those that it has itself win.
+func WithEnv(start *msg.ExecStart, env map[string]string) *msg.ExecStart {
+	if len(env) == 0 {
+		return start
+	}
+	with := *start
+	with.Setup = new(*SetupOf(start))
+	with.Setup.Env = maps.Clone(env)
+	maps.Copy(with.Setup.Env, SetupOf(start).Env)
+	return &with
 }
 
 // ResolveAction returns a copy of start with the command of the named action, taken from the allocation's version of the job.

@@ -157,6 +157,12 @@ func (s *Set) roll(ctx context.Context, b *hook.Build, a Actor, changed []model.
 		acted(s.notify(ctx, a))
 		return false
 	}
+	if len(s.owed("signal", "script")) == 0 && a.Reload(ctx, owed) {
+		s.Tell(rendered(owed) + "; the task has taken them without a restart")
+		s.settle()
+		acted(nil)
+		return false
+	}
 	s.Tell(rendered(owed) + "; the task restarts")
 	a.Restart(func() {})
 	acted(nil)

@@ -20,6 +20,8 @@ type Actor interface {
 	Turn(ctx context.Context) (done func(), err error)
 	// Restart begins a restart, and calls done when the task is ready again.
 	Restart(done func())
+	// Reload reports whether the task has taken the changed variables of these templates without the restart that they ask for.
+	Reload(ctx context.Context, changed []*model.Template) bool
 	Signal(ctx context.Context, signal string) error
 	Script(ctx context.Context, script *model.ChangeScript) error
 }
@@ -200,11 +202,16 @@ func (s *Set) notify(ctx context.Context, a Actor) (failure error) {
 			failure = err
 		}
 	}
+	s.settle()
+	return failure
+}
+
+// settle records that the task has taken all its files.
+func (s *Set) settle() {
 	for i := range s.state.Files {
 		s.state.Files[i].Acted = s.state.Files[i].Sum
 	}
 	if err := s.save(); err != nil {
 		s.tell(err.Error())
 	}
-	return failure
 }

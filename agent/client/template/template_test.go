@@ -75,6 +75,7 @@ func (r *rig) locked(f func())                                       { r.mu.Lock
 func (r *rig) act(what string) error                                 { r.locked(func() { r.acts = append(r.acts, what) }); return nil }
 func (r *rig) Value() (v *msg.WatchValue)                            { r.locked(func() { v = r.value }); return v }
 func (r *rig) Close()                                                {}
+func (r *rig) Reload(context.Context, []*model.Template) bool        { return false }
 func (r *rig) Turn(context.Context) (func(), error)                  { time.Sleep(time.Minute); return func() {}, nil }
 func (r *rig) Restart(func())                                        { _ = r.act("restart") }
 func (r *rig) Signal(_ context.Context, s string) error              { return r.act(s) }

@@ -124,15 +124,19 @@ func (p *paired) others(than ...*Agent) []*Agent {
 }
 
 func newPaired(t testing.TB, disks bool) *paired {
-	image, archive := dbimages.Name("postgres"), must(dbimages.Archive("postgres"))
 	p := newPairedMachines(t, disks)
+	p.addPair()
+	return p
+}
+
+func (p *paired) addPair() {
+	image, archive := dbimages.Name("postgres"), must(dbimages.Archive("postgres"))
 	p.eventually("image", "load", archive)
 	p.cli("network", "enable", "-range", networkRange)
 	p.run(fmt.Sprintf(everywhereJob, image))
 	p.nodes[0].AwaitRunning("shop", 3)
 	p.cli("db", "create", "postgres", "-replica", "-for", "shop", "-name", "shop-db", "-image", image)
 	p.sql("shop-db", ledgerTable)
-	return p
 }
 
 func (s *shop) shell(script string, args ...string) string {
@@ -419,8 +423,10 @@ func (p *paired) cutPower(a *Agent) (boot func()) {
 }
 
 // fillDisk takes all free space of a machine's disk, without writing to the disk that holds it.
-func (p *paired) fillDisk(a *Agent) (free func()) {
-	f := must(os.Create(filepath.Join(a.DataDir, "filler")))
+func (p *paired) fillDisk(a *Agent) (free func()) { return p.fill(a.DataDir) }
+
+func (p *paired) fill(dir string) (free func()) {
+	f := must(os.Create(filepath.Join(dir, "filler")))
 	defer f.Close()
 	for at, size := int64(0), int64(1<<30); size >= 4096; {
 		switch err := unix.Fallocate(int(f.Fd()), 0, at, size); {

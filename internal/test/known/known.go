@@ -11,10 +11,7 @@ import (
 const Key = "known-failure"
 
 // failures maps the name of a check to a text that its error contains. Any other error of that check is a new fault.
-var failures = map[string]string{
-	// Real servers in virtual time.
-	"db switch without its replica/switch/node gone": "1 of its jobs do not run", // the primary has stopped, and stays so for minutes
-}
+var failures = map[string]string{}
 
 // Check fails the test if a check has an error that is not listed, or lacks the one that is.
 func Check(t testing.TB, name string, err error) {

@@ -27,9 +27,26 @@ const (
 	Primary  State = "primary"
 )
 
-// Report is what a member has last said of itself. Positions are log sequence numbers.
+// Health is the outcome of a node's attempts to have a server write. It is empty while the server does not run.
+type Health string
+
+// The kinds of health.
+const (
+	Writes      Health = "writes"
+	Slow        Health = "slow"
+	CannotWrite Health = "cannot write"
+	CannotLogIn Health = "cannot log in"
+)
+
+// Report is what a node has last learned of a server. Positions are log sequence numbers.
 type Report struct {
 	State State
+	// Age is how long ago the server was asked. It grows while the server is slow to answer again.
+	Age time.Duration
+	// Cause explains any Health but Writes. Cramped is set if the disk has too little room for a primary.
+	Health  Health
+	Cause   string
+	Cramped bool
 	// Token is new with each start of the container. Data is as in replica.Member, and empty if the volume has none.
 	Token, Data string
 	// Position is how far a server has the log on disk. For a member that is Waiting, it is that of the last record of a server that
@@ -111,6 +128,11 @@ const (
 	Approve Action = "approve"
 	// Mirror gives a standby the primary's settings.
 	Mirror Action = "mirror"
+
+	// These change nothing, and need no more than their name. Export asks for the settings that Mirror gives, and Survey for what a
+	// planned switch would lose.
+	Export Action = "export"
+	Survey Action = "survey"
 )
 
 // Order is a command for a member, or none if Action is empty. It must be sent only if the record still had Version after the
@@ -121,6 +143,21 @@ type Order struct {
 	Version uint64
 	Slot    string
 	Waits   bool
+}
+
+// Request is an Order with what a node needs in order to carry it out.
+type Request struct {
+	Order Order
+	// QuotaMB is the size of the member's volume, or 0. Files are those of Export, for Mirror.
+	QuotaMB int
+	Files   []byte
+}
+
+// Answer is the result of Export or Survey.
+type Answer struct {
+	Files []byte
+	// Unreplicated describes the unlogged tables that have rows, and the logical slots.
+	Unreplicated []string
 }
 
 // Decision is the outcome of a step. Either the record changes, or the rest holds.

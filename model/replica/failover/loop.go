@@ -22,8 +22,8 @@ const (
 	stuckLimit = 10 * time.Minute
 	// switchLimit ends a planned switch whose primary does not stop.
 	switchLimit = 5 * time.Minute
-	// reportLag is the time within which a member reports a change.
-	reportLag = 500 * time.Millisecond
+	// reportLag is how long before a switch a timer may have begun to count.
+	reportLag = 250 * time.Millisecond
 	// copyPause lies between a failed copy and the next.
 	copyPause = 2 * time.Second
 	// joinBytes is how close a replica must be before commits wait for it.
@@ -45,9 +45,10 @@ func (t *timer) track(now time.Time, holds bool) {
 
 // Loop has the timers of one pair. A new leader begins with the zero value.
 type Loop struct {
-	slot      string
-	confirmed uint64
-	problem   string
+	slot    string
+	problem string
+	// confirmed is the primary's last Confirmed, and received the replica's last Position.
+	confirmed, received uint64
 	// restart is the primary's last Restart, and patientUntil the end of the time that it has for that.
 	restart      int64
 	patientUntil time.Time
@@ -58,6 +59,7 @@ type Loop struct {
 	down, unheard, stalled, ahead   timer
 	away, stuck, waiting, switching timer
 	hung, sameProblem, otherRules   timer
+	unwritable, absent              timer
 }
 
 // step is one call of Loop.Step.
@@ -75,7 +77,7 @@ func (l *Loop) Step(now time.Time, p *replica.Pair, f *Facts) Decision {
 	}
 	s := &step{Loop: l, Facts: f, now: now, pair: p}
 	s.track()
-	for _, rule := range []func() *replica.Pair{s.identify, s.takeOver, s.goAlone, s.retire, s.join, s.planSwitch, s.describe} {
+	for _, rule := range []func() *replica.Pair{s.identify, s.takeOver, s.takeBack, s.goAlone, s.retire, s.join, s.planSwitch, s.describe} {
 		if next := rule(); next != nil {
 			return Decision{Next: next}
 		}
@@ -102,10 +104,14 @@ func (s *step) track() {
 	}
 	s.unheard.track(s.now, standby.State == Standby)
 	behind := primary.Confirmed == 0 || primary.Confirmed == s.confirmed && primary.Confirmed < primary.Position
-	s.stalled.track(s.now, s.leads() && behind && s.pair.Mode != replica.Alone)
-	s.confirmed = primary.Confirmed
+	asked := s.now.Add(-primary.Age) // a report that is late says nothing about the time since
+	s.stalled.track(asked, s.leads() && behind && s.pair.Mode != replica.Alone)
+	s.ahead.track(asked, s.replicaIsAhead())
+	onlySlow := primary.Age >= doubtLimit && standby.Position != s.received // it does not answer its node, but its log grows
+	s.unwritable.track(s.now, s.leads() && primary.Health == CannotWrite && !onlySlow)
+	s.confirmed, s.received = primary.Confirmed, standby.Position
+	s.absent.track(s.now, standby.State == Silent)
 	s.hung.track(s.now, primary.Unhealthy && !standby.Unhealthy && standby.Streams && !s.pair.Switching && s.now.After(s.patientUntil))
-	s.ahead.track(s.now, s.replicaIsAhead())
 	s.away.track(s.now, s.leads() && standby.State == Silent && primary.Confirmed == 0)
 	s.stuck.track(s.now, s.leads() && standby.State != Copying && primary.Confirmed == 0)
 	s.waiting.track(s.now, standby.State == Waiting)
@@ -115,7 +121,7 @@ func (s *step) track() {
 	s.problem = problem
 }
 
-// leads reports whether the primary is known to take writes.
+// leads reports whether the primary is known to run as one.
 func (s *step) leads() bool { return s.Primary.State == Primary }
 
 // replicaIsAhead reports whether the primary has lost log that it had sent, as on a disk that only pretends to flush.
@@ -134,17 +140,22 @@ func (s *step) canTakeOver() bool {
 	return s.pair.Mode == replica.InSync && r.State == Standby && r.Data == s.pair.Replica.Data && !r.Stopping && !r.Lost && !s.Stopped && !s.Restoring
 }
 
+// replicaCanWrite reports whether the replica would do better than a primary that cannot write.
+func (s *step) replicaCanWrite() bool {
+	return s.Replica.Health != CannotWrite && s.Replica.Age < doubtLimit && !s.Replica.Cramped
+}
+
 // identify notices that a volume has other data than the record says, or is gone.
 func (s *step) identify() *replica.Pair {
 	p, next := s.pair, *s.pair
 	switch data := s.Primary.Data; {
 	case s.Primary.Deleted && s.Successor != "":
-		next = *p.WithoutReplica(true)
+		next = *p.WithoutReplica(true).WithoutFallbacks()
 		next.Primary, next.Promoting = replica.Member{VolumeID: s.Successor}, false
 	case p.Primary.Data == "" && data != "" && s.leads():
 		next.Primary.Data = data
 	case p.Primary.Data != "" && data != "" && data != p.Primary.Data: // it was restored, so the replica has what came before
-		next = *p.WithoutReplica(true)
+		next = *p.WithoutReplica(true).WithoutFallbacks()
 		next.Primary.Data = data
 	case p.Replica.VolumeID != "" && s.Replica.Deleted:
 		next = *p.WithoutReplica(false)
@@ -181,6 +192,8 @@ func (s *step) takeOver() *replica.Pair {
 		t.Cause = "the primary did not answer"
 	case s.hung.held >= hungLimit:
 		t.Cause = "the primary admitted no connections"
+	case s.unwritable.held >= silenceLimit && s.replicaCanWrite():
+		t.Cause = "the primary could not write: " + s.Primary.Cause
 	default:
 		return nil
 	}
@@ -194,6 +207,20 @@ func (s *step) takeOver() *replica.Pair {
 }
 
 const repeatSettings = ". Its last ALTER SYSTEM had not arrived, and must be repeated"
+
+// takeBack returns to the former primary if a planned switch has lost the new one before that could acknowledge anything.
+func (s *step) takeBack() *replica.Pair {
+	p, former := s.pair, &s.Replica
+	canStart := former.State == Waiting || former.State == Primary
+	isWhole := p.CanTakeBack() && canStart && former.Data == p.Replica.Data
+	neverStarts := s.down.held >= restartLimit && s.Primary.State != Standby // a standby may have much log to replay
+	isGone := s.Primary.Lost || s.Primary.Deleted || neverStarts
+	if !isWhole || !isGone {
+		return nil
+	}
+	t := replica.Takeover{At: s.now.UnixNano(), From: s.Primary.Node, To: former.Node, Cause: "the new primary was lost during a switch"}
+	return p.Promoted(t).WithoutReplica(false)
+}
 
 // goAlone lets the primary commit without the replica.
 func (s *step) goAlone() *replica.Pair {
@@ -238,6 +265,7 @@ func (s *step) join() *replica.Pair {
 	case p.Mode == replica.Alone && s.Primary.Confirmed+joinBytes >= s.Primary.Position:
 		next.Mode = replica.Joining
 	case p.Mode == replica.Joining && s.Joined == p.ModifyIndex && s.Primary.WaitsFor == p.Slot:
+		next = *p.WithoutFallbacks()
 		next.Mode, next.Problem = replica.InSync, ""
 	default:
 		return nil
@@ -248,10 +276,13 @@ func (s *step) join() *replica.Pair {
 // planSwitch hands the primary's role over before its instance or its node goes away.
 func (s *step) planSwitch() *replica.Pair {
 	next := *s.pair
+	mayReturn := s.Replica.State == Silent && !s.Replica.Lost && s.absent.held < silenceLimit
+	isHopeless := !s.canTakeOver() && !mayReturn
+	isEvicted := s.Primary.Draining && !s.Replica.Draining && s.Replica.Streams
 	switch {
-	case next.Switching && (!s.canTakeOver() && s.Replica.State != Silent || s.switching.held >= switchLimit):
+	case next.Switching && (isHopeless || s.switching.held >= switchLimit):
 		next.Switching = false
-	case !next.Switching && s.canTakeOver() && (s.Primary.Stopping || s.Primary.Draining && !s.Replica.Draining && s.Replica.Streams):
+	case !next.Switching && s.canTakeOver() && (s.Primary.Stopping || isEvicted):
 		next.Switching = true
 	default:
 		return nil
@@ -284,12 +315,16 @@ func (s *step) diagnose() string {
 		return "the primary's volume was deleted"
 	case s.Primary.State == Waiting && s.Primary.Data == "" && p.Primary.Data != "":
 		return "the primary's volume on node " + s.Primary.Node + " has lost its data"
+	case s.Primary.isUnwell():
+		return "the primary " + s.Primary.ailment()
 	case s.Primary.Refusal != "" && (!s.Primary.Ready || p.Mode != replica.InSync):
 		return "the primary on node " + s.Primary.Node + " reports: " + s.Primary.Refusal
 	case !s.leads() && s.lacksRules():
 		return "the primary on node " + s.Primary.Node + " does not answer, and the replica lacks its last change of pg_hba.conf"
 	case !s.leads():
 		return "the primary on node " + s.Primary.Node + " does not answer"
+	case r.isUnwell():
+		return "the replica " + r.ailment()
 	case p.Mode == replica.InSync:
 		return ""
 	case s.Restoring:
@@ -310,6 +345,15 @@ func (s *step) diagnose() string {
 		return strings.TrimSuffix("the replica on node "+r.Node+" lacks the primary's pg_hba.conf: "+r.Refusal, ": ")
 	}
 	return "the replica on node " + r.Node + " catches up"
+}
+
+func (s *Side) isUnwell() bool { return s.Health == CannotWrite || s.Health == CannotLogIn }
+
+func (s *Side) ailment() string {
+	if s.Health == CannotLogIn {
+		return "on node " + s.Node + " does not let its node log in: " + s.Cause
+	}
+	return "on node " + s.Node + " cannot write: " + s.Cause
 }
 
 // needsNode reports whether a new replica is to be made. That needs a primary to copy from.

@@ -109,3 +109,57 @@ func TestANewLeaderLearnsFromTheReplica(t *testing.T) {
 		}
 	}
 }
+
+// run steps a pair that is in sync once a second, and returns its record after a time. change is called before each step.
+func run(seconds int, change func(second int, f *Facts)) *replica.Pair {
+	p := &replica.Pair{Mode: replica.InSync, Slot: "s", Primary: replica.Member{VolumeID: "a"}, Replica: replica.Member{VolumeID: "b"}}
+	f := &Facts{
+		Wanted:  true,
+		Primary: Side{Report: Report{State: Primary, Health: Writes, Ready: true, Slot: "s", WaitsFor: "s", Position: 9, Confirmed: 9}},
+		Replica: Side{Report: Report{State: Standby, Health: Writes, Ready: true, Streams: true, Position: 9}},
+	}
+	var loop Loop
+	for now, i := time.Now(), 0; i < seconds && p.Takeover == nil; now, i = now.Add(time.Second), i+1 {
+		change(i, f)
+		p = cmp.Or(loop.Step(now, p, f).Next, p)
+	}
+	return p
+}
+
+func TestWhenAPrimaryThatCannotWriteIsReplaced(t *testing.T) {
+	hangs := func(second int, f *Facts) {
+		f.Primary.Health, f.Primary.Age = CannotWrite, time.Duration(10+second)*time.Second
+		f.Primary.Position = 10 // its last report had a commit under way
+	}
+	for name, c := range map[string]struct {
+		change   func(int, *Facts)
+		replaced bool
+	}{
+		"its disk hangs":      {hangs, true},
+		"its disk is full":    {func(_ int, f *Facts) { f.Primary.Health = CannotWrite }, true},
+		"for a moment":        {func(i int, f *Facts) { f.Primary.Health = map[bool]Health{true: CannotWrite, false: Writes}[i%5 > 0] }, false},
+		"it is only slow":     {func(i int, f *Facts) { hangs(i, f); f.Primary.Health = Slow }, false},
+		"its log still grows": {func(i int, f *Facts) { hangs(i, f); f.Replica.Position += uint64(i % 3 / 2) }, false},
+		"both disks hang":     {func(i int, f *Facts) { hangs(i, f); f.Replica.Age = f.Primary.Age }, false},
+		"the replica is full": {func(i int, f *Facts) { hangs(i, f); f.Replica.Cramped = true }, false},
+		"its report is old too": {func(i int, f *Facts) {
+			hangs(i, f)
+			f.Primary.Health, f.Replica.Streams, f.Replica.Position = Slow, false, 11
+		}, false},
+	} {
+		p := run(12, c.change)
+		if replaced := p.Takeover != nil; replaced != c.replaced || !replaced && p.Mode != replica.InSync {
+			t.Errorf("%s: %+v", name, p)
+		}
+	}
+}
+
+func TestASlowPrimaryGoesOnWithoutALostReplica(t *testing.T) {
+	p := run(10, func(i int, f *Facts) {
+		f.Replica = Side{}
+		f.Primary.Health, f.Primary.Position, f.Primary.Age = Slow, 10, time.Duration(i%4)*time.Second
+	})
+	if p.Mode != replica.Alone {
+		t.Errorf("its commits still wait: %+v", p)
+	}
+}

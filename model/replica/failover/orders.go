@@ -6,15 +6,16 @@ func (s *step) order(action Action, to *Side) Order {
 	if to.Stopping && action != Lead { // a primary that is stopping may still have commits that wait
 		return Order{}
 	}
-	return Order{Action: action, Token: to.Token, Version: s.pair.ModifyIndex, Slot: s.pair.Slot, Waits: s.pair.Mode != replica.Alone}
+	return Order{Action: action, Token: to.Token, Version: s.pair.ModifyIndex, Slot: s.pair.Slot, Waits: s.pair.Waits()}
 }
 
 func (s *step) orderPrimary() Order {
 	p, m := s.pair, &s.Primary
 	waitsFor := ""
-	if p.Mode != replica.Alone {
+	if p.Waits() {
 		waitsFor = p.Slot
 	}
+	reportedSinceSwitch := s.switching.held >= reportLag+m.Age
 	switch {
 	case m.State == Waiting && (p.Primary.Data != "" && m.Data != p.Primary.Data || m.Stopping || p.Switching):
 		return Order{} // above all, an emptied volume must not get a new, empty database
@@ -28,7 +29,7 @@ func (s *step) orderPrimary() Order {
 		return s.order(Lead, m)
 	case !m.Ready:
 		return s.order(Prepare, m)
-	case p.Switching && s.switching.held >= reportLag && s.mirrored():
+	case p.Switching && reportedSinceSwitch && s.mirrored():
 		return s.order(Stop, m)
 	}
 	return Order{}

@@ -80,3 +80,6 @@ func RefusedInPod(config map[string]any) (out []Refusal) {
 // KeepsArgs is a label of a container. With the value "true", its args are followed by those that the image's CMD has for the same
 // program. It is no attribute, because nodes that do not know it must still start the task.
 const KeepsArgs = "steppe.keep_image_args"
+
+// KeepsEntrypoint is such a label too. With the value "true", the task's entrypoint is followed by "--" and that of the image.
+const KeepsEntrypoint = "steppe.keep_image_entrypoint"

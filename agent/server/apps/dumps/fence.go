@@ -50,7 +50,7 @@ const endSessions = `SELECT 'its rules for logins are not those of its pg_hba.co
 	OR EXISTS (SELECT FROM pg_hba_file_rules WHERE error IS NOT NULL);
 SELECT 'it has the prepared transaction ' || gid FROM pg_prepared_xacts;
 SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
-	WHERE backend_type = 'client backend' AND pid <> pg_backend_pid() AND NOT (application_name = 'steppe' AND client_port = -1)`
+	WHERE backend_type = 'client backend' AND pid <> pg_backend_pid() AND NOT ` + pg.OwnSession
 
 // eachServer runs a script in every running instance of the database, even if it fails in one. The primary goes first, because its
 // pg_hba.conf is copied to the replica some time after they differ.

@@ -2,25 +2,27 @@ package replicas
 
 import (
 	_ "embed"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/postgres"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/replica"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
-// memberScript is stored in jobs, so later leaders must go on understanding the files that it keeps in runDir.
+// memberScript is stored in jobs, so later leaders must go on understanding the files that it keeps in postgres.RunDir.
 //
 //go:embed member.sh
 var memberScript string
 
 const (
-	runDir     = "/var/run/postgresql/steppe"
 	scriptPath = "local/member.sh"
 	// readyCheck begins the health check. A rollout thus waits until a replica is in sync again.
-	readyCheck = "[ -e " + runDir + "/ready ] || { echo 'it is not in sync yet'; exit 2; }; "
+	readyCheck = "[ -e " + postgres.RunDir + "/ready ] || { echo 'it is not in sync yet'; exit 2; }; "
 	// copyDeadline is how long a rollout waits for a replica, which may have to copy all data.
 	copyDeadline = 24 * time.Hour
 )
@@ -44,8 +46,13 @@ func Enable(job *model.Job) {
 	t := apps.MainTask(g)
 	t.Env[replica.Env] = job.ID
 	t.Config["entrypoint"] = []any{"/bin/sh", "/" + scriptPath}
+	labels, _ := t.Config["labels"].(map[string]any)
+	if labels != nil || t.Config["labels"] == nil { // with labels in another form, the script assumes the usual entrypoint
+		labels = maps.Collect(maps.All(labels))
+		labels[footprint.KeepsEntrypoint], t.Config["labels"] = "true", labels
+	}
 	script := model.NewTemplate()
-	script.DestPath, script.EmbeddedTmpl = scriptPath, defineAnnouncer+memberScript
+	script.DestPath, script.EmbeddedTmpl = scriptPath, "log_in() {\n"+postgres.Login+"}\n"+memberScript
 	t.Templates = append(t.Templates, script)
 	editChecks(t, func(command string) string { return readyCheck + command })
 }
@@ -60,6 +67,8 @@ func Disable(job *model.Job) {
 	t := apps.MainTask(g)
 	delete(t.Env, replica.Env)
 	delete(t.Config, "entrypoint")
+	labels, _ := t.Config["labels"].(map[string]any)
+	delete(labels, footprint.KeepsEntrypoint)
 	t.Templates = slices.DeleteFunc(t.Templates, func(f *model.Template) bool { return f.DestPath == scriptPath })
 	editChecks(t, func(command string) string { return strings.TrimPrefix(command, readyCheck) })
 }

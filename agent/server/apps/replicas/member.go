@@ -1,40 +1,43 @@
 package replicas
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"io"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/postgres/tend"
 	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
-	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/replica/failover"
 )
 
 const (
-	// A member reports four times a second. A report counts for reportLife, and a connection without one is opened anew after deafLimit.
-	reportLife = 1500 * time.Millisecond
-	deafLimit  = 5 * time.Second
+	// A node reports twice a second, however slow its server is. A report counts for reportLife, and a link without one is opened anew
+	// after deafLimit.
+	reportLife = 3 * time.Second
+	deafLimit  = 10 * time.Second
 	// repeatPause lets the effect of an order show in a report before the order is given again.
 	repeatPause = 600 * time.Millisecond
 	// orderLimit is long, because joining and stopping include a checkpoint.
 	orderLimit = 10 * time.Minute
-	// maxLineBytes bounds a report, which comes from a tenant's image.
-	maxLineBytes = 4 << 10
 )
+
+var errOutdated = errors.New("the record has changed")
 
 // member is the leader's connection to one instance of a pair. Only its tender calls give and close.
 type member struct {
 	tender *tender
 	alloc  *model.Allocation
 	volume *model.HostVolume
+	link   link
+	// byNode is set if its node tends the server.
+	byNode bool
 	close  context.CancelFunc
 	// joined is the version of the record for which an order to join has last succeeded.
 	joined atomic.Uint64
@@ -50,9 +53,9 @@ type member struct {
 	refusal string
 }
 
-func connect(ctx context.Context, t *tender, a *model.Allocation, v *model.HostVolume) *member {
+func connect(ctx context.Context, t *tender, a *model.Allocation, v *model.HostVolume, n *model.Node) *member {
 	ctx, cancel := context.WithCancel(ctx)
-	m := &member{tender: t, alloc: a, volume: v, withdraw: func() {}}
+	m := &member{tender: t, alloc: a, volume: v, link: t.linkTo(a, n), byNode: tendsItself(n), withdraw: func() {}}
 	m.close = func() {
 		cancel()
 		m.withdraw()
@@ -69,39 +72,28 @@ func connect(ctx context.Context, t *tender, a *model.Allocation, v *model.HostV
 	return m
 }
 
-// listen takes reports until the connection ends, and says whether there was one.
+// listen takes reports until the link breaks, and says whether there was one.
 func (m *member) listen(ctx context.Context) (heard bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	deaf := time.AfterFunc(deafLimit, cancel)
 	defer deaf.Stop()
-	lines := &lineWriter{use: func(line string) {
-		if r, ok := parseReport(line, m.volume); ok {
-			heard = true
-			deaf.Reset(deafLimit)
-			m.note(r)
-		}
-	}}
-	err := m.run(ctx, reportScript, remoteexec.Command{Out: lines})
-	if errors.As(err, new(*remoteexec.ExitError)) {
-		m.mu.Lock()
-		m.refusal = alert.Line(err.Error(), alert.MaxText/2)
-		m.mu.Unlock()
-	}
+	_ = m.link.Watch(ctx, func(r failover.Report) error { // whatever the error is, the member is silent
+		heard = true
+		deaf.Reset(deafLimit)
+		m.note(r)
+		return nil
+	})
 	return heard
 }
 
-func (m *member) run(ctx context.Context, script string, cmd remoteexec.Command) error {
-	cmd.Task, cmd.Args = m.task().Name, remoteexec.Shell(script, cmd.Args...)
-	return remoteexec.Run(ctx, m.tender.cfg.Node(m.alloc.NodeID), m.alloc, cmd)
-}
-
-func (m *member) task() *model.Task { return apps.MainTask(m.alloc.Job.TaskGroups[0]) }
-
 func (m *member) note(r failover.Report) {
+	if r.Data != "" { // a restore may give its files the same inodes
+		r.Data = fmt.Sprint(m.volume.Epoch, "/", r.Data)
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if r.State != m.report.State || r.Streams != m.report.Streams || r.Ready != m.report.Ready || r.Rules != m.report.Rules {
+	if tend.IsNews(m.report, r) {
 		wake.Signal(m.tender.news)
 	}
 	m.report, m.reported = r, time.Now()
@@ -111,8 +103,9 @@ func (m *member) note(r failover.Report) {
 func (m *member) last() (r failover.Report, refusal string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if time.Since(m.reported) < reportLife {
+	if since := time.Since(m.reported); since < reportLife {
 		r = m.report
+		r.Age += since
 	}
 	return r, m.refusal
 }
@@ -157,7 +150,7 @@ func (m *member) conclude(ctx context.Context, o failover.Order, err error) {
 		m.refusal = ""
 	case errors.Is(err, errOutdated):
 		m.obeyed = m.obeyed.Add(-repeatPause)
-	case errors.As(err, new(*remoteexec.ExitError)):
+	case isRefusal(err):
 		m.refusal = alert.Line(err.Error(), alert.MaxText/2)
 	}
 	if err != nil {
@@ -165,24 +158,28 @@ func (m *member) conclude(ctx context.Context, o failover.Order, err error) {
 	}
 }
 
-// lineWriter passes on each line that is written to it.
-type lineWriter struct {
-	rest []byte
-	use  func(line string)
-}
-
-// Write implements io.Writer.
-func (w *lineWriter) Write(p []byte) (int, error) {
-	w.rest = append(w.rest, p...)
-	for {
-		line, rest, complete := bytes.Cut(w.rest, []byte("\n"))
-		if len(line) > maxLineBytes {
-			return 0, io.ErrShortBuffer
-		}
-		if !complete {
-			return len(p), nil
-		}
-		w.use(string(line))
-		w.rest = rest
+// obey has an order carried out.
+func (m *member) obey(ctx context.Context, o failover.Order, primary *member) error {
+	cfg := &m.tender.cfg
+	// The container has reported its token before this read, so a record that is current now was current during its life.
+	if _, err := cfg.Host.ReadIndex(ctx); err != nil {
+		return model.Errorf(model.CodeUnavailable, "%v", err)
 	}
+	if p := cfg.Store.Snapshot().Pair(m.alloc.Namespace, m.alloc.JobID); p == nil || p.ModifyIndex != o.Version {
+		return errOutdated
+	}
+	request := &failover.Request{Order: o, QuotaMB: m.volume.SizeMB}
+	if o.Action == failover.Mirror {
+		settings, err := primary.link.Obey(ctx, &failover.Request{Order: failover.Order{Action: failover.Export}})
+		if err != nil {
+			return err
+		}
+		request.Files = settings.Files
+	}
+	if _, err := m.link.Obey(ctx, request); err != nil || o.Action != failover.Stop {
+		return err
+	}
+	restart := &msg.AllocRestartRequest{WriteOptions: msg.WriteOptions{Namespace: m.alloc.Namespace}, AllocID: m.alloc.ID}
+	_, err := msg.ClientAllocRestart.Call(ctx, cfg.Node(m.alloc.NodeID), restart)
+	return err
 }

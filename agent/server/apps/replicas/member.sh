@@ -1,5 +1,10 @@
 # Starts a PostgreSQL server that is one of a pair. A standby starts at once, and anything else waits for the leader's order.
+# The job defines log_in before this, which in turn defines sql.
 set -e
+
+# A node of 0.4.0 does not pass the image's entrypoint.
+if [ "$1" = -- ]; then shift; else set -- "$(command -v docker-entrypoint.sh || echo /docker-entrypoint.sh)" "$@"; fi
+
 run=/var/run/postgresql/steppe
 rm -rf $run
 mkdir -m 755 $run
@@ -24,6 +29,34 @@ copy() {
   rm -rf "$PGDATA.copy" && mkdir -p "$PGDATA.copy" && chmod 700 "$PGDATA.copy" &&
     pg_basebackup -w -d "$primary" -D "$PGDATA.copy" --slot "$1" --checkpoint fast --no-manifest && mark "$PGDATA.copy" "$1" &&
     { [ ! -d "$PGDATA" ] || rmdir "$PGDATA"; } && mv "$PGDATA.copy" "$PGDATA" && sync "$PGDATA/.."
+}
+
+# The server with which the image's entrypoint sets a new database up has no address, and does not count.
+serves() {
+  { read -r _; read -r _; read -r _; read -r _; read -r _; read -r address; read -r _; read -r status; } 2>/dev/null <"$PGDATA/postmaster.pid" &&
+    [ -n "$address" ] && { [ "$status" = ready ] || [ "$status" = standby ]; }
+}
+
+# A primary writes the digests of its settings into its log, so that the replica knows what it lacks even if no agent ran when they changed.
+# The comment is on a tablespace that dumps leave out. The loop ends with the server, because a stop waits for a container's other
+# processes, and not earlier, because a server that is process 1 takes that for a crash. $$ is the shell that becomes the server.
+announce_settings() {
+  trap '' HUP INT QUIT TERM
+  log_in
+  set +e
+  while [ -d /proc/$$ ]; do
+    serves && sql <<'END'
+SELECT 'SET idle_session_timeout = 0' FROM pg_settings WHERE name = 'idle_session_timeout' \gexec
+DO $$DECLARE digests text := concat_ws(' ', 'steppe',
+  left(encode(sha256(pg_read_binary_file('postgresql.auto.conf')), 'hex'), 16), left(encode(sha256(pg_read_binary_file('pg_hba.conf')), 'hex'), 16));
+BEGIN
+  IF NOT pg_is_in_recovery() AND digests IS DISTINCT FROM shobj_description(1664, 'pg_tablespace') THEN
+    EXECUTE format('COMMENT ON TABLESPACE pg_global IS %L', digests);
+  END IF;
+END$$ \watch 0.1
+END
+    sleep 0.5
+  done
 }
 
 while [ ! -s "$PGDATA/standby.signal" ]; do
@@ -70,5 +103,4 @@ fi
 echo starting >$run/state
 announce
 (announce_settings </dev/null >/dev/null 2>&1 3<&- &)
-entrypoint=$(command -v docker-entrypoint.sh || echo /docker-entrypoint.sh)
-exec "$entrypoint" "$@" -c config_file=$run/postgresql.conf 3<&-
+exec "$@" -c config_file=$run/postgresql.conf 3<&-

@@ -1,5 +1,5 @@
 // Package replicas has the leader look after each PostgreSQL database that has a replica. Package failover decides. This package
-// gathers the facts, writes the record, and carries out the orders, through commands in the members' containers.
+// gathers the facts, writes the record, and passes the orders to the members' nodes, which run package tend.
 //
 // Both members are instances of one job, on two volumes of one name. Each container begins with member.sh, which lets only a
 // standby start by itself.
@@ -12,6 +12,7 @@
 package replicas
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -26,6 +27,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/replica"
+	"github.com/steppe-project/steppe/model/replica/failover"
 )
 
 // Config is what a Keeper needs.
@@ -58,7 +61,23 @@ func New(cfg Config) *Keeper {
 }
 
 // Register adds the handlers to srv.
-func (k *Keeper) Register(srv *rpc.Server) { rpc.Handle(srv, msg.DatabaseSwitch, k.startSwitch) }
+func (k *Keeper) Register(srv *rpc.Server) {
+	rpc.Handle(srv, msg.DatabaseSwitch, k.startSwitch)
+	rpc.Handle(srv, msg.DatabaseUnreplicated, k.listUnreplicated)
+}
+
+// facts returns those of a pair's last step, or nil.
+func (k *Keeper) facts(p *replica.Pair) *failover.Facts {
+	if t, ok := k.tended.Load(model.NamespacedID{Namespace: p.Namespace, ID: p.Name}); ok {
+		return t.(*tender).facts.Load()
+	}
+	return nil
+}
+
+// ReplicaPosition returns how far a pair's replica is known to have the log, or 0.
+func (k *Keeper) ReplicaPosition(p *replica.Pair) uint64 {
+	return cmp.Or(k.facts(p), &failover.Facts{}).Replica.Position
+}
 
 // LeaderTask returns the task that gives each pair a goroutine during one term.
 func (k *Keeper) LeaderTask() loop.Task {

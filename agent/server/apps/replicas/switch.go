@@ -3,12 +3,14 @@ package replicas
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -25,6 +27,8 @@ type switching struct {
 	// From is the primary's volume at its start.
 	From   string
 	Forced bool
+	// Asked is set once the record has said that a switch is wanted.
+	Asked bool
 }
 
 func (k *Keeper) switchKind() operations.Kind {
@@ -57,41 +61,60 @@ func (k *Keeper) startSwitch(ctx context.Context, r *msg.SwitchRequest) (*msg.Op
 		Data: switching{From: p.Primary.VolumeID, Forced: p.Mode != replica.InSync},
 	}
 	if p.Mode != replica.InSync {
-		next, err := k.force(ctx, p, r.Switch.Force)
+		next, err := k.force(ctx, snap, p, r.Switch.Force)
 		if err != nil {
 			return nil, err
 		}
 		start.With = operations.With(&fsm.PutPair{Pair: *next})
 		start.Replaces = func(*operation.Operation) bool { return true } // they wait for a primary that is gone
+	} else if !r.Switch.Force && !r.Switch.AcceptLoss {
+		if err := CheckLoss(ctx, k.cfg.Caller, namespace, r.Name, "-yes"); err != nil {
+			return nil, err
+		}
 	}
 	op, err := k.cfg.Driver.Start(ctx, start)
 	return &msg.OperationResponse{Operation: op}, err
 }
 
-// force returns the record with a replica promoted that may lack commits, or refuses that.
-func (k *Keeper) force(ctx context.Context, p *replica.Pair, agreed bool) (*replica.Pair, error) {
-	var f *failover.Facts
-	if t, ok := k.tended.Load(model.NamespacedID{Namespace: p.Namespace, ID: p.Name}); ok {
-		f = t.(*tender).facts.Load()
-	}
+// force returns the record with the newest other copy as the primary, although that may lack commits, or refuses that.
+func (k *Keeper) force(ctx context.Context, snap *state.Snapshot, p *replica.Pair, agreed bool) (*replica.Pair, error) {
+	f, chosen := k.facts(p), Fallback(snap, p)
 	since := time.Unix(0, p.Since).UTC().Format("2006-01-02 15:04:05 UTC")
 	switch {
 	case f == nil:
 		return nil, model.Errorf(model.CodeUnavailable, "the leader has not heard from the servers of %s yet", p.Name)
-	case f.Primary.State == failover.Primary:
+	case f.Primary.State == failover.Primary && f.Primary.Health != failover.CannotWrite:
 		return nil, model.Errorf(model.CodeConflict, "the replica of %s is not in sync, and its primary serves: wait, and see steppe db list", p.Name)
-	case f.Replica.State != failover.Standby || f.Replica.Data != p.Replica.Data:
-		return nil, model.Errorf(model.CodeConflict, "%s has no replica that runs with a whole copy. "+
+	case !chosen.Exists():
+		return nil, model.Errorf(model.CodeConflict, "%s has no other copy on any machine. "+
 			"To restore its backup on another node: steppe job restore %s", p.Name, hint.InNamespace(p.Namespace, "-node NODE "+p.Name))
-	case !agreed:
-		return nil, model.Errorf(model.CodeConflict, "the replica of %s may lack the commits since %s. "+
-			"If node %s is gone for good and switched off, give -force", p.Name, since, f.Primary.Node)
+	case Unreachable(snap, chosen) != "":
+		return nil, model.Errorf(model.CodeConflict, "%s cannot switch, because %s", p.Name, Unreachable(snap, chosen))
 	}
 	t := replica.Takeover{
-		At: k.cfg.Now().UnixNano(), From: f.Primary.Node, To: f.Replica.Node, Cause: "an operator forced it, and commits since " + since + " may be lost",
-		LostSince: p.Since,
+		At: k.cfg.Now().UnixNano(), From: f.Primary.Node, To: snap.Node(chosen.MachineID).Name,
+		Cause: "an operator forced it, and commits since " + since + " may be lost", LostSince: p.Since,
 	}
-	return p.Promoted(t).WithoutReplica(true), msg.VolumeDelete.Needs.Check(rpc.PrincipalOf(ctx), p.Namespace)
+	if !agreed {
+		return nil, model.Errorf(model.CodeConflict, "the copy of %s on node %s may lack the commits since %s. "+
+			"If node %s is gone for good and switched off, give -force", p.Name, t.To, since, t.From)
+	}
+	return p.FallenBackTo(chosen.Member, t), msg.VolumeDelete.Needs.Check(rpc.PrincipalOf(ctx), p.Namespace)
+}
+
+// Fallback returns the copy that a forced switch makes the primary: the newest on a machine of the cluster.
+func Fallback(snap *state.Snapshot, p *replica.Pair) verdict.Copy {
+	primary := &model.HostVolume{ID: p.Primary.VolumeID} // the volume may have been deleted
+	return verdict.SurvivingReplica(snap, primary, func(machineID string) bool { return snap.Node(machineID) != nil })
+}
+
+// Unreachable says why a fallback cannot be used now, or returns "".
+func Unreachable(snap *state.Snapshot, c verdict.Copy) string {
+	n := snap.Node(c.MachineID)
+	if n.Status == model.NodeStatusReady {
+		return ""
+	}
+	return fmt.Sprintf("its newest copy is on node %s, which is down too. Start that, or give it up with steppe node lost %[1]s", n.Name)
 }
 
 var errDissolved = errors.New("the database has no replica any more")
@@ -106,11 +129,17 @@ func (k *Keeper) awaitSwitch(ctx context.Context, run *operations.Run, s *switch
 		return operations.Wait("the replica is being promoted")
 	case p.Mode != replica.InSync:
 		return errors.New("the primary stays, because the replica is no longer in sync: see steppe db list")
+	case !p.Switching && s.Asked:
+		return errors.New("the primary stays, because its replica could not take over: see steppe db list")
 	case !p.Switching:
 		next := *p
 		next.Switching = true
 		if _, err := k.writer.Propose(ctx, "", &fsm.PutPair{Pair: next}); err != nil {
 			return operations.Wait("%v", err)
+		}
+		s.Asked = true
+		if err := run.Save(ctx, s); err != nil {
+			return err
 		}
 	}
 	return operations.Wait("the primary shuts down")

@@ -152,7 +152,8 @@ func (t *tender) side(ctx context.Context, snap *state.Snapshot, volumeID string
 	s.Removed, s.Draining = n == nil, n != nil && n.DrainStrategy != nil
 	a := instanceOn(snap, v, t.id.ID)
 	m := t.members[volumeID]
-	if m != nil && (a == nil || m.alloc.ID != a.ID) {
+	isOutdated := m != nil && (a == nil || m.alloc.ID != a.ID || m.byNode != tendsItself(n))
+	if isOutdated {
 		m.close()
 		delete(t.members, volumeID)
 		m = nil
@@ -161,11 +162,11 @@ func (t *tender) side(ctx context.Context, snap *state.Snapshot, volumeID string
 		return s
 	}
 	if m == nil {
-		m = connect(ctx, t, a, v)
+		m = connect(ctx, t, a, v, n)
 		t.members[volumeID] = m
 	}
 	s.Report, s.Refusal = m.last()
-	s.Stopping, s.Restart = a.ServerTerminal(), lastRestart(a.TaskStates[m.task().Name])
+	s.Stopping, s.Restart = a.ServerTerminal(), lastRestart(a.TaskStates[apps.MainTask(a.Job.TaskGroups[0]).Name])
 	s.Unhealthy = slices.ContainsFunc(a.Services, func(service *model.AllocService) bool { return service.Status == model.CheckCritical })
 	return s
 }
@@ -240,7 +241,8 @@ func (t *tender) place(ctx context.Context, snap *state.Snapshot, p *replica.Pai
 	return alert.Line("no replica can be made: "+why, alert.MaxText)
 }
 
-// tidy deletes the volumes of former members, once their nodes have stopped using them. A replica's stays until its successor is in sync.
+// tidy deletes the volumes of former members, once their nodes have stopped using them. One that could still be needed stays until a
+// replica is in sync.
 func (t *tender) tidy(ctx context.Context) {
 	snap := t.cfg.Store.Snapshot()
 	p := snap.Pair(t.id.Namespace, t.id.ID)
@@ -254,8 +256,11 @@ func (t *tender) tidy(ctx context.Context) {
 	}
 	for _, r := range next.Retired {
 		v := snap.Volume(r.VolumeID)
-		n, needless := snap.Node(v.NodeID), r.Keep || p.Mode == replica.InSync || !apps.Replicated(snap.Job(p.Namespace, p.Name))
-		if !needless || n != nil && n.Status != model.NodeStatusReady || len(slices.Collect(snap.Claimants(v))) > 0 {
+		n := snap.Node(v.NodeID)
+		isSuperseded := p.Mode == replica.InSync || !apps.Replicated(snap.Job(p.Namespace, p.Name))
+		isUseless := r.Keep && (r.Data == "" || n == nil)
+		isBusy := n != nil && n.Status != model.NodeStatusReady || len(slices.Collect(snap.Claimants(v))) > 0
+		if isBusy || !isSuperseded && !isUseless {
 			continue
 		}
 		keep := r.Keep && n != nil

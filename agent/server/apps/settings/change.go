@@ -117,6 +117,7 @@ func (d *draft) applyChange(ctx context.Context, c *apps.Change) error {
 		func() error { return d.process(units, c) },
 		func() error { return d.volumes(ctx, units, c) },
 		func() error { return d.settleDatabase(ctx, units[0], c) },
+		func() error { return d.checkRollout(ctx, units[0].Job) },
 	} {
 		if err := step(); err != nil {
 			return err

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/postgres"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
@@ -39,11 +40,11 @@ type engine struct {
 
 var engines = map[string]engine{
 	"postgres": {
-		image: "postgres", version: "17", port: 5432, memoryMB: 512, suffix: "-db",
+		image: "postgres", version: "17", port: postgres.Port, memoryMB: 512, suffix: "-db",
 		url:      "postgresql://%s:%s@%s:%d/%s?sslmode=disable", // the only mode that all usual clients take alike
 		parts:    map[string]string{"PGHOST": "host", "PGPORT": "port", "PGUSER": "user", "PGPASSWORD": "password", "PGDATABASE": "name"},
 		password: "APP_PASSWORD", superuser: "POSTGRES_PASSWORD", user: "postgres",
-		check: "pg_isready -t 10 -h 127.0.0.1 -U postgres", prepare: preparePostgres, tune: tunePostgres,
+		check: postgres.ReadyCheck, prepare: preparePostgres, tune: tunePostgres,
 	},
 	"mariadb": {
 		image: "mariadb", version: "11.4", port: 3306, memoryMB: 512, suffix: "-db",

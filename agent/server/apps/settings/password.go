@@ -25,6 +25,7 @@ import (
 )
 
 // A new password is written to variables only. The database takes it at the restart that its template causes, and so do the apps.
+// The node of a PostgreSQL primary sets it without that restart.
 // No release is involved, so no backup, migration, quota or rule can stand between the two.
 
 const (
@@ -108,7 +109,7 @@ func (h *Handlers) generatePassword(ctx context.Context, run *operations.Run, ch
 			return err
 		}
 	}
-	return run.Say(ctx, "%s has a new password, and restarts.", run.Subject)
+	return run.Say(ctx, "%s has a new password, and ends its sessions.", run.Subject)
 }
 
 // copiesOf names the variables of a database's apps into which users have copied a part of its URL, or returns "".

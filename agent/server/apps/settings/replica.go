@@ -2,11 +2,13 @@ package settings
 
 import (
 	"cmp"
+	"context"
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/server/apps/replicas"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/postgres"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -25,9 +27,6 @@ func (d *draft) setReplica(job *model.Job, wanted bool) error {
 	if wanted == apps.Replicated(job) {
 		return nil
 	}
-	if p := d.snap.Pair(d.namespace, job.ID); !wanted && p != nil && p.Promoting {
-		return conflict("the replica of %s is taking over: wait until it serves", job.ID)
-	}
 	if !wanted {
 		replicas.Disable(job)
 		d.because("no replica")
@@ -45,6 +44,24 @@ func (d *draft) setReplica(job *model.Job, wanted bool) error {
 			"and commits wait if it is lost together with a server", job.ID)
 	}
 	return nil
+}
+
+// checkRollout refuses a change of a pair during a takeover, or if the switch that it causes would lose something unasked.
+func (d *draft) checkRollout(ctx context.Context, job *model.Job) error {
+	p, now := d.snap.Pair(d.namespace, job.ID), d.snap.Job(d.namespace, job.ID)
+	if p == nil || !apps.Replicated(now) {
+		return nil
+	}
+	same, err := message.SameSpec(now, job)
+	switch {
+	case err != nil || same:
+		return err
+	case p.Promoting:
+		return conflict("the replica of %s is taking over: wait until it serves", job.ID)
+	case d.force || !apps.Replicated(job):
+		return nil
+	}
+	return replicas.CheckLoss(ctx, d.Caller, d.namespace, job.ID, "-force")
 }
 
 // checkReplica says why a database cannot have a replica.

@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/operation"
+	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
@@ -26,13 +27,15 @@ const lookForOutdated = time.Minute
 // renewer renews an outdated database once it is down or has restarted for another reason, so that an upgrade interrupts none.
 type renewer struct {
 	*Handlers
-	// started has the start of each outdated database's server, as it was first seen.
-	started map[model.NamespacedID]time.Time
+	// started has the start of each outdated database's server, as it was first seen. A pair has two, which their nodes tell apart.
+	started map[serverID]time.Time
 }
+
+type serverID struct{ namespace, job, pairedOn string }
 
 // RenewalTask returns the task of one term.
 func (h *Handlers) RenewalTask() loop.Task {
-	r := &renewer{Handlers: h, started: map[model.NamespacedID]time.Time{}}
+	r := &renewer{Handlers: h, started: map[serverID]time.Time{}}
 	snap := h.Store.Snapshot()
 	for _, job := range outdated(snap) { // at once, because after a power cut the nodes are about to report new starts
 		r.due(snap, job)
@@ -62,7 +65,7 @@ func (r *renewer) run(ctx context.Context) error {
 
 // round renews the jobs that are due, and waits for a change.
 func (r *renewer) round(ctx context.Context, jobs []*model.Job) (failure error) {
-	topics := []state.Topic{state.TopicTable(state.TableOperations)}
+	topics := []state.Topic{state.TopicTable(state.TableOperations), state.TopicTable(state.TablePairs)}
 	for _, job := range jobs {
 		topics = append(topics, state.TopicJob(job.Namespace, job.ID), state.TopicJobAllocs(job.Namespace, job.ID))
 	}
@@ -101,27 +104,32 @@ func (r *renewer) renewIfDue(d *draft, name string) error {
 }
 
 // due reports whether a database may be renewed now, and notes its start. After a restart it waits until the server is healthy,
-// because one that is still starting may ignore the signal to stop.
+// because one that is still starting may ignore the signal to stop. A pair waits until both of its servers have restarted.
 func (r *renewer) due(snap *state.Snapshot, job *model.Job) bool {
-	id, server := model.NamespacedID{Namespace: job.Namespace, ID: job.ID}, serverOf(job)
+	server, pair := serverOf(job), snap.Pair(job.Namespace, job.ID)
 	active := snap.FeatureLevel() >= feature.Operations
+	due := pair == nil || pair.Mode == replica.InSync || job.Stop
 	for a := range seq.Filter(snap.AllocsByJob(job.Namespace, job.ID), func(a *model.Allocation) bool { return !a.Terminal() }) {
-		task := a.TaskStates[server.Task.Name]
+		id, task := serverID{namespace: job.Namespace, job: job.ID}, a.TaskStates[server.Task.Name]
+		if apps.Replicated(job) {
+			id.pairedOn = a.NodeID
+		}
 		if task == nil || a.Suspended != "" { // it is about to start, or its volume is being moved or restored
-			return false
+			due = false
+			continue
 		}
 		if task.State == model.TaskRunning && (r.started[id].IsZero() || !active) {
 			r.started[id] = task.StartedAt
 		}
 		_, healthy := verdict.PassingSince(a, model.HealthCheckChecks)
 		crashed := len(task.Events) > 0 && task.Events[len(task.Events)-1].Type == model.EventRestarting
-		if !crashed && (!healthy || task.StartedAt.Equal(r.started[id])) {
-			return false
-		}
+		hasRestarted := healthy && !task.StartedAt.Equal(r.started[id])
+		due = due && (crashed || hasRestarted)
 	}
 	held := seq.Any(snap.ActiveOperations(), func(o *operation.Operation) bool {
 		return o.Namespace == job.Namespace && slices.Contains(o.Holds, operation.HoldJob(job.ID))
 	})
 	released := slices.ContainsFunc(snap.Releases(job.Namespace, job.ID), func(r *apps.Record) bool { return r.Status.Active() })
-	return active && !held && !released && !snap.SchedulerConfig().RestoreHold
+	isBusy := held || released || snap.SchedulerConfig().RestoreHold
+	return due && active && !isBusy
 }

@@ -283,6 +283,9 @@ func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) 
 			seq.AddOnce(&d.Apps, record.Name)
 		}
 	}
+	if a := snap.Alloc(d.AllocID); a != nil && verdict.Writing(a).Code != "" {
+		d.Warnings = append(d.Warnings, verdict.Writing(a).String())
+	}
 	if verdict.IsDisposable(snap.Namespace(job.Namespace)) { // its namespace is closed too
 		return d
 	}

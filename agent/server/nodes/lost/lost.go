@@ -29,6 +29,7 @@ import (
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/loss"
+	"github.com/steppe-project/steppe/model/replica"
 )
 
 const kind = "node lost"
@@ -56,6 +57,8 @@ type Config struct {
 	Caller rpc.Caller
 	// Place returns another node that could have a volume and run its jobs, or why there is none.
 	Place func(context.Context, *model.HostVolume) (n *model.Node, why string, err error)
+	// ReplicaPosition returns how far a pair's replica is known to have the log, or 0.
+	ReplicaPosition func(*replica.Pair) uint64
 	// Members returns the gossip members, and Dismiss has gossip forget one.
 	Members func() []gossip.Member
 	Dismiss func(id string)

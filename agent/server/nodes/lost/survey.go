@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/apps/replicas"
 	"github.com/steppe-project/steppe/agent/server/storage/restores"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
@@ -53,15 +54,18 @@ func (h *Handlers) choose(ctx context.Context, snap *state.Snapshot, set *copies
 	live, pair := dataOf(snap, set, set.Volumes), snap.PairOn(set.Volumes[0])
 	switch {
 	case pair != nil:
-		live = ofReplica(snap, pair, live)
+		live = h.ofReplica(snap, pair, live)
 	case set.Obstacle != "":
 		live.Problem = fmt.Sprintf("it is a path of that machine. If it has a backup, name its new node: steppe %s", restoreCommand(live))
 		return []loss.Data{live}
 	default:
 		live = h.ofStandby(ctx, snap, live)
 	}
-	if isAutomatic(live) || pair.IsSpare(set.Volumes[0].ID) {
+	if pair.IsSpare(set.Volumes[0].ID) {
 		return []loss.Data{live}
+	}
+	if isAutomatic(live) {
+		return []loss.Data{outOfReach(snap, pair, live)}
 	}
 	saved := seq.Select(set.Volumes, func(v *model.HostVolume) bool { return h.cfg.Backups.HasBackup(ctx, v) })
 	var items []loss.Data
@@ -69,7 +73,7 @@ func (h *Handlers) choose(ctx context.Context, snap *state.Snapshot, set *copies
 		items = append(items, h.ofBackup(ctx, snap, dataOf(snap, set, saved)))
 	}
 	if live.Source != "" && (len(saved) < len(set.Volumes) || live.At >= items[0].At) {
-		return []loss.Data{live}
+		return []loss.Data{outOfReach(snap, pair, live)}
 	}
 	if rest := seq.Select(set.Volumes, func(v *model.HostVolume) bool { return !slices.Contains(saved, v) }); len(rest) > 0 {
 		d := dataOf(snap, set, rest)
@@ -107,22 +111,34 @@ func restoreCommand(d loss.Data) string {
 	return "volume restore " + hint.InNamespace(d.Namespace, fmt.Sprintf("-node NODE %.8s", d.Volumes[0].ID))
 }
 
-func ofReplica(snap *state.Snapshot, p *replica.Pair, d loss.Data) loss.Data {
+func (h *Handlers) ofReplica(snap *state.Snapshot, p *replica.Pair, d loss.Data) loss.Data {
 	d.Jobs = []string{p.Name}
-	replicated := verdict.Replica(snap, snap.Volume(d.Volumes[0].ID))
-	switch n := snap.Node(replicated.MachineID); {
+	isFormerPrimary := func(r replica.Retired) bool { return r.VolumeID == d.Volumes[0].ID && r.Keep }
+	switch fallback := replicas.Fallback(snap, p); {
 	case p.Primary.VolumeID != d.Volumes[0].ID:
 		d.Source = loss.Replica
-		if slices.Contains(p.Retired, replica.Retired{VolumeID: d.Volumes[0].ID, Keep: true}) && p.Takeover != nil { // a former primary
+		if slices.ContainsFunc(p.Retired, isFormerPrimary) && p.Takeover != nil {
 			d.At, d.Asynchronous = p.Takeover.LostSince, p.Asynchronous
 		}
-	case !replicated.Exists():
-	case n == nil || n.Status != model.NodeStatusReady:
-		d.Problem = "its replica is on node " + snap.Volume(p.Replica.VolumeID).NodeName + ", which is down too"
-	case replicated.Current:
-		d.Source, d.Asynchronous = loss.Replica, replicated.Asynchronous
-	default:
-		d.Source, d.At = loss.Replica, replicated.At
+	case fallback.Current:
+		d.Source, d.Asynchronous = loss.Replica, fallback.Asynchronous
+	case fallback.Exists():
+		d.Source, d.At = loss.Replica, fallback.At
+		// A replica that was catching up has more than its record says.
+		if l := snap.OpenLog(p.Namespace, p.Name); l != nil && fallback.Member == p.Replica && h.cfg.ReplicaPosition(p) >= l.End {
+			d.At = max(d.At, l.Through)
+		}
+	}
+	return d
+}
+
+// outOfReach puts a problem in place of a replica whose machine is down. It may come back, so no older copy is used. p may be nil.
+func outOfReach(snap *state.Snapshot, p *replica.Pair, d loss.Data) loss.Data {
+	if p == nil {
+		return d
+	}
+	if why := replicas.Unreachable(snap, replicas.Fallback(snap, p)); why != "" {
+		d.Source, d.At, d.Problem = "", 0, why
 	}
 	return d
 }

@@ -16,6 +16,9 @@ func (t *Routes) registerVolumes(srv *rpc.Server) {
 		func(r *msg.ClientVolumeRequest) (string, string) { return "", r.Volume.NodeID }))
 	rpc.Handle(srv, msg.ClientSuspension, call(t, msg.ClientSuspension,
 		func(r *msg.SuspensionRequest) (string, string) { return "", r.NodeID }))
+	serverNode := func(r *msg.ServerRequest) (string, string) { return "", r.NodeID }
+	rpc.HandleStream(srv, msg.ClientDatabaseWatch, relay(t, msg.ClientDatabaseWatch, serverNode))
+	rpc.Handle(srv, msg.ClientDatabaseOrder, call(t, msg.ClientDatabaseOrder, serverNode))
 	rpc.HandleStream(srv, msg.ClientDisk, relay(t, msg.ClientDisk,
 		func(r *model.DiskSource) (string, string) { return "", r.NodeID }))
 	rpc.HandleStream(srv, msg.ClientCopy, relay(t, msg.ClientCopy, copyNode))

@@ -43,6 +43,8 @@ const (
 type Config struct {
 	Store  *state.Store
 	Driver *operations.Driver
+	// CheckSwitch fails if a database would lose something when its servers change roles.
+	CheckSwitch func(ctx context.Context, namespace, name string) error
 	// Order passes an order to an agent. Drain starts or ends a node's drain.
 	Order func(context.Context, *msg.UpkeepRequest) (*msg.UpkeepStatus, error)
 	Drain func(context.Context, *msg.NodeDrainRequest) error
@@ -88,6 +90,9 @@ func (h *Handlers) Start(ctx context.Context, r *msg.RebootRequest) (*msg.Reboot
 	for _, m := range r.Machines {
 		notes, err := interruptions(snap, m, r.Force)
 		out.Notes = append(out.Notes, notes...)
+		if err == nil && !r.Force {
+			err = h.checkSwitches(ctx, snap, m)
+		}
 		if err != nil {
 			refusals = append(refusals, m.Name+": "+err.Error())
 		}
@@ -100,6 +105,19 @@ func (h *Handlers) Start(ctx context.Context, r *msg.RebootRequest) (*msg.Reboot
 		out.Operation, err = h.cfg.Driver.Start(ctx, request)
 	}
 	return out, err
+}
+
+// checkSwitches refuses the reboot of a primary's machine if the switch would lose something.
+func (h *Handlers) checkSwitches(ctx context.Context, snap *state.Snapshot, m msg.RebootMachine) error {
+	for _, a := range work(snap, m.ID) {
+		if !apps.Replicated(a.Job) || !snap.MayServe(a) {
+			continue
+		}
+		if err := h.cfg.CheckSwitch(ctx, a.Namespace, a.JobID); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func namesOf(machines []msg.RebootMachine) []string {

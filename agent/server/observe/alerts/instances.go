@@ -65,7 +65,9 @@ func (l *jobLook) instances(job *model.Job, waiting []string) {
 		if a.DesiredStatus != model.DesiredRun && a.ClientStatus != model.ClientLost && !fencing {
 			continue
 		}
-		l.weigh(g, a, crashes)
+		if l.snap.MayServe(a) { // a database's replica serves nobody
+			l.weigh(g, a, crashes)
+		}
 		if i := a.Index(); i >= 0 && i < len(g.ordinals) && a.NextAllocation == "" {
 			l.weigh(&g.ordinals[i], a, crashes)
 		}
@@ -262,6 +264,9 @@ func (l *jobLook) outage(job *model.Job, g *model.TaskGroup, state *groupState) 
 	}
 	if !state.placed {
 		f.after = unplacedAfter // for a new job, allow time for nodes to join
+	}
+	if a := state.troubled; a != nil && verdict.Writing(a).Code == verdict.CannotWrite {
+		f.after = unwritableAfter
 	}
 	if a := state.troubled; a != nil {
 		f.cause += fmt.Sprintf(": %s: %s", a.Name, l.whyDown(a))

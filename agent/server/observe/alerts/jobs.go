@@ -19,6 +19,8 @@ const (
 	memoryAfter   = 30 * time.Second
 	outageAfter   = time.Minute
 	unplacedAfter = 5 * time.Minute
+	// unwritableAfter is short, because the node has already waited. It lets a replica take over first.
+	unwritableAfter = 15 * time.Second
 	// deploymentAfter is longer than outageAfter, so that a failed deployment that takes down all instances raises only one alert.
 	deploymentAfter = 90 * time.Second
 	// pluginAfter gives a storage plugin time to start, and a lost node time to be fenced.

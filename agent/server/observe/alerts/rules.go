@@ -260,6 +260,7 @@ func (r *Rules) note(row any) {
 	case *backup.Volume:
 		r.touch(backupKey + row.Namespace)
 	case *replica.Pair:
+		r.touch(jobKey + state.JobKey(row.Namespace, row.Name))
 		r.touch(databaseKey + row.Namespace + "/" + row.Name)
 	case *backup.Log:
 		r.touch(databaseKey + row.Namespace + "/" + row.Name)

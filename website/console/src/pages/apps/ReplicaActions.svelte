@@ -1,15 +1,24 @@
 <!-- @component Adds or removes a database's replica, or makes that the primary. -->
 <script lang="ts">
   import type { Replication } from '../../api/apps';
-  import { path, put, url } from '../../api/client';
+  import { get, path, put, url } from '../../api/client';
   import Action from '../../ui/Action.svelte';
+  import Notice from '../../ui/Notice.svelte';
   import { change } from './app';
 
   let { name, namespace, pair }: { name: string; namespace: string; pair?: Replication } = $props();
   const want = (Replica: boolean) => change({ Name: name, Namespace: namespace }, { Replica });
 
+  let unreplicated = $state<string[]>([]);
+
+  // If this fails, the switch itself is refused with the cause.
+  async function survey(): Promise<void> {
+    unreplicated = [];
+    unreplicated = await get<string[]>(url(path`/v1/database/${name}/unreplicated`, { namespace })).catch(() => []);
+  }
+
   async function switchOver(): Promise<string> {
-    await put(url(path`/v1/database/${name}/switch`, { namespace }), {});
+    await put(url(path`/v1/database/${name}/switch`, { namespace }), { AcceptLoss: unreplicated.length > 0 });
     return `The replica of ${name} is taking over.`;
   }
 </script>
@@ -20,8 +29,11 @@
   </Action>
 {:else}
   {#if pair.InSync}
-    <Action label="Switch over" small title="Make {pair.Replica} the primary of {name}?" run={switchOver}>
+    <Action label="Switch over" small title="Make {pair.Replica} the primary of {name}?" onopen={survey} run={switchOver}>
       <p>Writes stop for a moment, and the connections of apps end once. No commit is lost.</p>
+      {#if unreplicated.length > 0}
+        <Notice tone="bad">The switch loses what a replica never gets: {unreplicated.join(', ')}.</Notice>
+      {/if}
     </Action>
   {/if}
   <Action
