@@ -93,7 +93,7 @@ func (s *Server) Run(ctx context.Context) {
 	var member failover.Report
 	var inspected time.Time
 	var repaired string // the token of the start for which the hook has run
-	for ctx.Err() == nil {
+	for wasRefused := false; ctx.Err() == nil; {
 		conn, err := s.connect(ctx)
 		if s.cfg.Paired && (conn != nil || time.Since(inspected) >= inspectPause) {
 			member, inspected = s.inspect(ctx), time.Now()
@@ -104,32 +104,24 @@ func (s *Server) Run(ctx context.Context) {
 			}
 			hangUp(conn)
 		}
-		idle := member
-		if isRefusal(err) {
-			idle.Health, idle.Cause = failover.CannotLogIn, causeOf(err)
+		isLockedOut := wasRefused && isRefusal(err) // one refusal may come from a restore that renames the database
+		wasRefused = isRefusal(err)
+		report, pause := member, portPause
+		switch {
+		case isLockedOut:
+			report.Health, report.Cause, pause = failover.CannotLogIn, causeOf(err), refusalPause
+		case codeOf(err) != "": // each attempt is a line in the server's log
+			pause = pairPause
 		}
-		s.publish(idle, inspected)
+		s.publish(report, inspected)
 		// A single server's node runs the hook at its start. In a pair that waits for a report, which needs the login.
-		if idle.Health == failover.CannotLogIn && repaired != member.Token {
+		if isLockedOut && repaired != member.Token {
 			repaired = member.Token
 			_ = s.runHook(ctx) // a standby cannot set passwords, but is admitted on its socket before that fails
-			continue
-		}
-		if s.pause(ctx, pauseAfter(err)) {
+		} else if s.pause(ctx, pause) {
 			inspected = time.Time{}
 		}
 	}
-}
-
-// pauseAfter keeps failed logins from flooding the server's log.
-func pauseAfter(err error) time.Duration {
-	switch {
-	case isRefusal(err):
-		return refusalPause
-	case codeOf(err) != "":
-		return pairPause
-	}
-	return portPause
 }
 
 // pause reports whether an order has ended it.

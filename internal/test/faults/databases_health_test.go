@@ -101,10 +101,11 @@ func TestTendedPair(t *testing.T) {
 	}
 
 	// The server itself logs its running transactions once more within 15 seconds of a write. A probe is due every ten.
-	time.Sleep(17 * time.Second)
-	if before, after := admin("SELECT pg_current_wal_insert_lsn()"), admin("DO $$BEGIN PERFORM pg_sleep(22); END$$",
-		"SELECT pg_current_wal_insert_lsn()"); before != after {
-		t.Errorf("the log of an idle database has grown from %s to %s", before, after)
+	const position = "SELECT pg_current_wal_insert_lsn() FROM pg_sleep(%d)"
+	idle := strings.Fields(admin("ALTER SYSTEM SET autovacuum = off", "SELECT pg_reload_conf()",
+		fmt.Sprintf(position, 0), fmt.Sprintf(position, 17), fmt.Sprintf(position, 22)))
+	if idle[2] != idle[3] {
+		t.Errorf("the log of an idle database has grown from %s to %s", idle[2], idle[3])
 	}
 
 	admin(`\! sed -i '/^local/s/trust/scram-sha-256/' "$PGDATA/pg_hba.conf"`, "SELECT pg_reload_conf()")
