@@ -43,6 +43,8 @@ type fakeMachine struct {
 	// pullError is its answer to a pull. While crashes is set, the processes that it starts do not work.
 	pullError string
 	crashes   bool
+	// frozen is set while its directory of backups does not answer.
+	frozen bool
 }
 
 // fakeProcess is one start of an allocation's task.
@@ -215,13 +217,26 @@ func answer[Req, Resp any](s *site, srv *rpc.Server, method rpc.Method[Req, Resp
 	})
 }
 
+// unlessFrozen has the streams that begin while a machine is frozen hang until their callers give up.
+func unlessFrozen[Stream any](m *fakeMachine, serve func(context.Context, Stream) error) func(context.Context, Stream) error {
+	return func(ctx context.Context, stream Stream) error {
+		var frozen bool
+		m.site.locked(func() { frozen = m.frozen })
+		if frozen {
+			<-ctx.Done()
+			return ctx.Err()
+		}
+		return serve(ctx, stream)
+	}
+}
+
 func (m *fakeMachine) handlers() *rpc.Server {
 	s, srv := m.site, rpc.NewServer(rpc.Config{Logger: slog.New(slog.DiscardHandler)})
 	rpc.HandleStream(srv, msg.ClientExec, m.exec)
 	rpc.HandleStream(srv, msg.ClientDatabaseWatch, m.watchServer)
 	rpc.Handle(srv, msg.ClientDatabaseOrder, m.orderServer)
 	rpc.HandleStream(srv, msg.ClientCopy, m.copy)
-	rpc.HandleStream(srv, msg.ClientBackupDir, backups.ServeDirectory)
+	rpc.HandleStream(srv, msg.ClientBackupDir, unlessFrozen(m, backups.ServeDirectory))
 	answer(s, srv, msg.ClientPullAhead, func(_ *msg.PullAheadRequest, out *msg.PullAheadResponse) { out.Error = m.pullError })
 	answer(s, srv, msg.ClientStats, func(_ *msg.NodeStatsRequest, out *msg.HostStatsResponse) { out.Stats = &msg.HostStats{} })
 	answer(s, srv, msg.ClientAllocRestart, func(r *msg.AllocRestartRequest, _ *msg.WriteMeta) {
