@@ -23,3 +23,11 @@ func TestCheckFailsWhileALogIsNotShipped(t *testing.T) {
 		}
 	}
 }
+
+func TestARestoreDoesNotHideALogWithoutABase(t *testing.T) {
+	const unsaved = "its log has no base"
+	v := &backup.Volume{Restore: &backup.Restore{Phase: backup.Restored, Ended: 1}, Unsaved: unsaved, Warnings: []string{unsaved}}
+	if got := standing(v); got != "restored; "+unsaved {
+		t.Error(got)
+	}
+}

@@ -218,6 +218,8 @@ func standing(v *backup.Volume) string {
 		return "not saved: " + v.Problem
 	case recent && v.Problem != "":
 		return restoreOutcome(r) + "; its last backup failed: " + v.Problem
+	case recent && v.Unsaved != "" && slices.Contains(v.Warnings, v.Unsaved):
+		return restoreOutcome(r) + "; " + v.Unsaved
 	case recent:
 		return restoreOutcome(r)
 	case v.Problem != "":

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/loop"
@@ -21,7 +22,8 @@ const (
 	shipEvery = 20 * time.Second
 	// serverLook is how soon a server that has just started or taken over is noticed.
 	serverLook = time.Second
-	// baseEvery is how often a backup is asked for while a log has none.
+	// While a log has no base, a backup is asked for again after baseRetry. The pause doubles up to baseEvery.
+	baseRetry = 5 * time.Second
 	baseEvery = 10 * time.Minute
 	// parallelShipments bounds the memory of shipping.
 	parallelShipments = 4
@@ -60,9 +62,10 @@ type shipper struct {
 	servers  string
 	due      time.Time
 	failures int
-	// asked has the log and the volume for which a backup was last asked, and when.
+	// asked has the log and the volume for which a backup was last asked, with the time and the number of those requests.
 	asked     string
 	askedTime time.Time
+	requests  int
 }
 
 // run returns when the database is gone, or the term has ended.
@@ -78,6 +81,9 @@ func (s *shipper) run(ctx context.Context) {
 		if !snap.SchedulerConfig().RestoreHold && (servers != s.servers || !s.due.IsZero() && time.Now().After(s.due)) {
 			s.servers = servers
 			s.round(ctx, snap, job, volume)
+		}
+		if shipping := s.failures == 0 && !s.due.IsZero(); shipping {
+			s.askForBase(ctx)
 		}
 		if !wake.Sleep(ctx, serverLook) {
 			return
@@ -115,7 +121,7 @@ func (s *shipper) round(ctx context.Context, snap *state.Snapshot, job *model.Jo
 	if volume == nil {
 		err = s.stop(ctx, snap, job)
 	} else if a := snap.DatabaseServer(s.id.Namespace, s.id.ID); a != nil && runningServer(a) != nil {
-		pause, err = s.ship(ctx, volume)
+		pause, err = s.ship(ctx, a.ID)
 	}
 	s.failures++
 	if err == nil {
@@ -131,22 +137,44 @@ func (s *shipper) round(ctx context.Context, snap *state.Snapshot, job *model.Jo
 }
 
 // ship ships the log, and returns the time until the next round.
-func (s *shipper) ship(ctx context.Context, volume *model.HostVolume) (time.Duration, error) {
+func (s *shipper) ship(ctx context.Context, primaryID string) (time.Duration, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer cancel()
+	watching.Go(func() {
+		s.watchServers(ctx, primaryID)
+		cancel()
+	})
 	began := time.Now()
 	var err error
 	for more, goal := true, new(logGoal); more && err == nil; {
 		more, err = s.shipSome(ctx, s.id, goal, shipEvery*3/2)
 		s.tendReplica(ctx)
 	}
-	snap := s.cfg.Store.Snapshot()
-	l := snap.OpenLog(s.id.Namespace, s.id.ID)
-	switch {
-	case l == nil || errors.Is(err, errNotServing) && s.failures < 5: // it is starting
+	starting := errors.Is(err, errNotServing) && s.failures < 5
+	switch l := s.cfg.Store.Snapshot().OpenLog(s.id.Namespace, s.id.ID); {
+	case l == nil || starting || ctx.Err() != nil:
 		return 0, errors.Join(err, errNotServing)
 	case err != nil:
 		return 0, errors.Join(err, s.updateLog(ctx, l.ID, func(l *backup.Log) { l.Problem = problem(err) }))
 	}
-	return max(shipEvery-time.Since(began), serverLook), s.askForBase(ctx, snap, l, volume)
+	return max(shipEvery-time.Since(began), serverLook), nil
+}
+
+// watchServers runs beside a round, which can hang for minutes on a dead primary or on the backups' address. A new replica cannot wait
+// that long for its slot, because its promotion removes the log that no slot keeps. It returns once the primary has changed.
+func (s *shipper) watchServers(ctx context.Context, primaryID string) {
+	for seen := ""; wake.Sleep(ctx, serverLook); {
+		snap := s.cfg.Store.Snapshot()
+		if servers := describeServers(snap, s.id, true); servers != seen {
+			seen = servers
+			s.tendReplica(ctx)
+		}
+		if a := snap.DatabaseServer(s.id.Namespace, s.id.ID); a == nil || a.ID != primaryID {
+			return
+		}
+	}
 }
 
 // tendReplica has a replica keep the log that is not shipped yet, so that it can go on as the primary. A failure shows only then, as a gap.
@@ -167,17 +195,31 @@ func (s *shipper) tendReplica(ctx context.Context) {
 	}
 }
 
-// askForBase has the primary's volume saved if the log continues no backup, or that volume has none.
-func (s *shipper) askForBase(ctx context.Context, snap *state.Snapshot, l *backup.Log, volume *model.HostVolume) error {
-	c := snap.BackupConfig()
-	running := s.saving.Load() || c.Wanted != nil || c.Saving.Requested > c.Saving.Served
-	askedLately := s.asked == l.ID+volume.ID && time.Since(s.askedTime) < baseEvery
-	if running || askedLately || snap.HasBase(l) && recordOf(snap, volume).Last() != nil {
-		return nil
+// askForBase has the primary's volume saved if the log continues no backup, or that volume has none. A backup during which the server
+// was away succeeds without becoming a base, so the retries of failed backups do not cover this.
+func (s *shipper) askForBase(ctx context.Context) {
+	snap := s.cfg.Store.Snapshot()
+	c, l, volume := snap.BackupConfig(), snap.OpenLog(s.id.Namespace, s.id.ID), shippedVolume(snap, snap.Job(s.id.Namespace, s.id.ID))
+	if l == nil || volume == nil || snap.SchedulerConfig().RestoreHold {
+		return
 	}
-	s.asked, s.askedTime = l.ID+volume.ID, time.Now()
-	_, err := s.writer.Propose(ctx, "", &fsm.RecordLogs{ConfigIndex: c.CreateIndex, Wanted: []string{volume.ID}})
-	return err
+	protected := snap.HasBase(l) && recordOf(snap, volume).Last() != nil
+	if protected || s.asked != l.ID+volume.ID {
+		s.asked, s.requests = l.ID+volume.ID, 0
+	}
+	running := s.saving.Load() || c.Wanted != nil || c.Saving.Requested > c.Saving.Served
+	pause := retry.Delay(s.requests, baseRetry, baseEvery)
+	if c.Saving.Canceled && s.requests > 0 { // somebody did not want that backup now
+		pause = baseEvery
+	}
+	if protected || running || time.Since(s.askedTime) < pause {
+		return
+	}
+	s.askedTime = time.Now()
+	s.requests++
+	if _, err := s.writer.Propose(ctx, "", &fsm.RecordLogs{ConfigIndex: c.CreateIndex, Wanted: []string{volume.ID}}); err != nil {
+		s.cfg.Logger.Debug("cannot ask for a backup of a database", "database", s.id.ID, "namespace", s.id.Namespace, "error", err)
+	}
 }
 
 // stop ends the log of a database that is no longer backed up, and frees its servers of the slot, which a restore may have brought.

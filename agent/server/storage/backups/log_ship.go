@@ -197,12 +197,20 @@ func (s *shipment) begin(ctx context.Context) (err error) {
 	if last := s.log; last != nil {
 		next.Check = last.Check
 		if last.Through != 0 && !s.replacedSince(last.Began) {
-			next.Gap = fmt.Sprintf("its log after %s was not shipped, because the backups were out of reach for too long or its data was replaced",
-				day(last.Through))
+			next.Gap = gapAfter(last, s.status.history.Timeline)
 		}
 	}
 	_, err = s.writer.Propose(ctx, "", &fsm.RecordLogs{ConfigIndex: s.config.CreateIndex, Logs: []backup.Log{next}})
 	return err
+}
+
+// gapAfter says why a server on some timeline does not continue an open log.
+func gapAfter(l *backup.Log, timeline uint32) string {
+	cause := "the backups were out of reach for too long or its data was replaced"
+	if timeline > l.Source.Timeline {
+		cause = "a replica took over that did not have that part"
+	}
+	return fmt.Sprintf("its log after %s was not shipped, because %s", day(l.Through), cause)
 }
 
 // replacedSince reports whether somebody has given the database other data since a time, and so expects a new log.

@@ -117,3 +117,9 @@ func TestAnAppsFilesNeedNoBackupOfADatabaseWhoseLogReachesTheTime(t *testing.T) 
 		}
 	}
 }
+
+func TestAGapNamesATakeover(t *testing.T) {
+	l := &backup.Log{Through: 1, Source: &backup.LogSource{Timeline: 2}}
+	has(t, gapAfter(l, 2), "the backups were out of reach")
+	has(t, gapAfter(l, 3), "a replica took over")
+}

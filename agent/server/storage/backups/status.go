@@ -61,7 +61,9 @@ func describeExposure(v *backup.Volume, found []verdict.Finding) {
 		switch f.Code {
 		case verdict.LogStuck:
 			v.Unsaved, v.Warnings = f.Cause, append([]string{f.Cause}, v.Warnings...)
-		case verdict.OneMachine, verdict.LogBaseless, verdict.TrialFailed:
+		case verdict.LogBaseless:
+			v.Unsaved, v.Warnings = cmp.Or(v.Unsaved, f.Cause), append(slices.Clip(v.Warnings), f.Cause)
+		case verdict.OneMachine, verdict.TrialFailed:
 			v.Unsaved = cmp.Or(v.Unsaved, f.String())
 		}
 	}

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/steppe-project/steppe/model"
@@ -19,4 +20,11 @@ func TestStatusNamesUnsavedData(t *testing.T) {
 		TaskGroups: []*model.TaskGroup{{Tasks: []*model.Task{{}}}}})
 	w.put(&backup.Log{ID: "log", Namespace: "default", Name: "pg", Source: &backup.LogSource{}, Problem: "it stalls"})
 	has(t, w.view(w.Store.Snapshot(), row).Unsaved, "it stalls")
+	w.put(&backup.Log{ID: "log", Namespace: "default", Name: "pg", Source: &backup.LogSource{}, Through: 1})
+	has(t, w.view(w.Store.Snapshot(), row).Unsaved, "its log has not been shipped since 1970")
+
+	w.put(&backup.Log{ID: "earlier", Namespace: "default", Name: "pg"})
+	w.put(&backup.Volume{ID: "v", Namespace: "default", Name: "pg-data", Points: []backup.Point{{At: 1, Base: &backup.LogBase{LogID: "earlier"}}}})
+	w.put(&backup.Log{ID: "log", Namespace: "default", Name: "pg", Source: &backup.LogSource{}, Began: w.clock.Load()})
+	has(t, strings.Join(w.view(w.Store.Snapshot(), row).Warnings, "\n"), "only after the next backup")
 }
