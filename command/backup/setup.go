@@ -30,7 +30,7 @@ var initCommand = &base.Command{
 	Long: `ADDRESS is s3://BUCKET/PREFIX, or an absolute directory of one machine, to which the data of all nodes then goes. ` +
 		`The credentials of a bucket are read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and stored encrypted.
 The leader tries the address before anything is stored. The command then prints the key of the backups, only this once. ` +
-		`Keep it outside the cluster: without it, nobody can restore them.`,
+		`Keep it outside the cluster: without it, nobody can restore them. At a new address, the first backup begins within a minute.`,
 	Example: "steppe backup init s3://backups/production\nsteppe backup init -endpoint https://s3.example.com s3://backups/production\n" +
 		"steppe backup init -node m3 /mnt/backup",
 	New: func() base.Runner { return &setup{} },

@@ -70,7 +70,7 @@ func TestLastGoodBackupOutlivesTheRetention(t *testing.T) {
 
 func TestMissedSlotsAreMadeUpOnce(t *testing.T) {
 	w, _, _ := newCluster(t)
-	w.after(time.Hour)
+	w.after(time.Second)
 	if w.runs() != 0 {
 		t.Fatal("a run before its time")
 	}
@@ -79,6 +79,27 @@ func TestMissedSlotsAreMadeUpOnce(t *testing.T) {
 	w.Handlers = New(w.cfg)
 	if c := w.after(time.Minute); w.runs() != 1 || len(w.Entries()) != entries || c.OverdueAt < c.Saving.Next {
 		t.Errorf("%d runs and %d more entries under a new leader: %+v", w.runs(), len(w.Entries())-entries, c)
+	}
+}
+
+func TestFirstBackupDoesNotWaitForTheSchedule(t *testing.T) {
+	w, address, key := newCluster(t)
+	must(w.change(w.ctx(), &msg.BackupChangeRequest{Change: backup.Change{Schedule: new("0 4 * * 0")}}))
+	if c := w.after(time.Minute); w.runs() != 1 || !c.Saving.OK() || w.Store.Snapshot().BackupVolume("files").Last() == nil {
+		t.Fatalf("%d runs after a minute: %+v", w.runs(), c.Saving)
+	}
+	must(w.begin(backup.Setup{Address: address, Key: key, Replace: true}))
+	if w.after(time.Hour); w.runs() != 1 {
+		t.Errorf("%d runs after the return to an address that has a backup, want that one", w.runs())
+	}
+}
+
+func TestARunThatADatabaseAsksForCountsAsTheFirst(t *testing.T) {
+	w, _, _ := newCluster(t)
+	must(0, w.Want(w.ctx(), []string{"db"}))
+	w.after(time.Second)
+	if w.after(time.Hour); w.runs() != 1 || w.Store.Snapshot().BackupVolume("files").Last() == nil {
+		t.Errorf("%d runs, want one with all volumes", w.runs())
 	}
 }
 

@@ -144,7 +144,7 @@ func (h *Handlers) saveIfDue(ctx context.Context, snap *state.Snapshot, c *backu
 		conclude(&next.Saving, last, r.started, ended, r.failed, fault)
 		next.Unpruned, next.Wanted = problem(r.unpruned), wantedAfter(next, snap.Index())
 		h.noteOwner(next, fault)
-		if scheduled {
+		if scheduled || r.isFirst() {
 			next.Saving.Next = slotAfter(next.Settings, ended.UnixNano())
 		}
 		if next.Saving.OK() {
@@ -156,6 +156,9 @@ func (h *Handlers) saveIfDue(ctx context.Context, snap *state.Snapshot, c *backu
 	})
 	return 0, err
 }
+
+// isFirst reports whether no run came before this one at its address. It has then saved everything, whatever has caused it.
+func (r *run) isFirst() bool { return r.config.Saving.Started == 0 && len(r.earlier) == 0 }
 
 // noteSuccess records as of when everything is saved. After a partial run, that is the time of its oldest volume.
 func (r *run) noteSuccess(c *backup.Config, before backup.Activity) {

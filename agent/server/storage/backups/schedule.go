@@ -18,6 +18,8 @@ const (
 	// After a missed backup, backups count as overdue at the next scheduled time, but no sooner than leastGrace and no later than mostGrace.
 	leastGrace = 15 * time.Minute
 	mostGrace  = 6 * time.Hour
+	// firstAfter is how soon the first backup follows the set-up. It leaves time to exclude a volume.
+	firstAfter = time.Minute
 	// never stands for "no next scheduled time", in unix nanoseconds.
 	never = 1 << 62
 )
@@ -63,7 +65,11 @@ func reschedule(c *backup.Config, now time.Time) {
 }
 
 func scheduleRuns(c *backup.Config, now time.Time) {
-	c.Saving.Next = slotAfter(c.Settings, now.UnixNano())
+	slot := slotAfter(c.Settings, now.UnixNano())
+	if awaitsFirst := c.Saving.Started == 0 && c.Saving.Next != 0; awaitsFirst { // a new schedule does not put the first backup off
+		slot = min(slot, c.Saving.Next)
+	}
+	c.Saving.Next = slot
 	c.OverdueAt = overdueAfter(c.Settings, now)
 }
 

@@ -139,6 +139,9 @@ func (h *Handlers) setUp(ctx context.Context, r *msg.BackupSetupRequest) (*msg.B
 		next.Exposed = true
 		warnings = append(warnings, "this key may have been on the stolen server, so you can restore with it, but no backup is made: "+beginAnew)
 	}
+	if len(runs) == 0 { // whoever returns to earlier backups may want to restore the newest of them
+		next.Saving.Next = h.cfg.Now().Add(firstAfter).UnixNano()
+	}
 	reschedule(&next, h.cfg.Now())
 	out, err := h.install(ctx, next, runs, func(c backup.Config) fsm.Body { return &fsm.PutBackupConfig{Config: c} })
 	if err != nil {
