@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/apps/releases"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
@@ -169,6 +170,9 @@ func (d *draft) settleDatabase(ctx context.Context, u apps.Unit, c *apps.Change)
 	return nil
 }
 
+// alpineImage matches the images that say so, and those of Timescale, of which only timescaledb-ha and the tags for Bitnami are not Alpine.
+var alpineImage = lazy.Regexp(`alpine|(^|/)timescale/timescaledb(-postgis)?(:[\w.-]*pg[\d.]+(-oss)?)?(@|$)`)
+
 // checkVariant refuses to move PostgreSQL's data between Debian's and Alpine's images. Their servers have different users, and sort text
 // differently, which silently breaks indexes.
 func (d *draft) checkVariant(u apps.Unit) error {
@@ -176,7 +180,7 @@ func (d *draft) checkVariant(u apps.Unit) error {
 	if now == nil || u.Job.Meta[apps.MetaDatabase] != "postgres" {
 		return nil
 	}
-	if strings.Contains(serverOf(now).Image(), "alpine") != strings.Contains(u.Image(), "alpine") {
+	if alpineImage().MatchString(serverOf(now).Image()) != alpineImage().MatchString(u.Image()) {
 		return invalid("%s cannot change between an image of Alpine and another, whose server has another user and sorts text differently. "+
 			"To copy the data into a new database: steppe db upgrade -image %s %s", u.Job.ID, u.Image(), hint.InNamespace(d.namespace, u.Job.ID))
 	}
