@@ -95,8 +95,9 @@ var importing = &base.Command{
 	Long: "The database's container dumps the source, and loads it beside the present data, which it replaces only if the copy matches. " +
 		"Steppe cannot stop the source, so first stop whatever writes to it. To keep the password off the command line, leave out URL: " +
 		"it is then read from " + sourceVariable + ", or else from standard input.",
-	Example: "steppe db import shop-db\nheroku config:get DATABASE_URL | steppe db import -yes shop-db",
-	New:     func() base.Runner { return &importer{} },
+	Example: "steppe db import shop-db\nheroku config:get DATABASE_URL | steppe db import -yes shop-db\n" +
+		"steppe db import -exclude-schema vault -exclude-extension supabase_vault shop-db",
+	New: func() base.Runner { return &importer{} },
 }
 
 type importer struct {
@@ -107,6 +108,8 @@ type importer struct {
 func (i *importer) Flags(fs *flag.FlagSet) {
 	i.planned.Flags(fs)
 	fs.BoolVar(&i.request.AsOwner, "as-owner", false, "Let the apps own the tables although they have row-level security, which spares an owner.")
+	fs.Var((*base.Strings)(&i.request.ExcludeSchemas), "exclude-schema", "Leave out this `schema`, such as one of the source's provider. May be repeated.")
+	fs.Var((*base.Strings)(&i.request.ExcludeExtensions), "exclude-extension", "Leave out this `extension`. It needs PostgreSQL 17 in DB. May be repeated.")
 }
 
 func (i *importer) Run(ctx context.Context, o *base.IO, args []string) (err error) {

@@ -37,7 +37,11 @@ type Import struct {
 	URL string
 	// AsOwner lets the apps own tables with row-level security.
 	AsOwner bool
-	DryRun  bool
+	// ExcludeSchemas and ExcludeExtensions have the exact names of what is not copied, such as a provider's own objects.
+	// Leaving out an extension needs PostgreSQL 17 or later in the database that gets the data.
+	ExcludeSchemas    []string `json:",omitempty"`
+	ExcludeExtensions []string `json:",omitempty"`
+	DryRun            bool
 }
 
 // Plan says what an Upgrade or an Import does.

@@ -28,7 +28,7 @@ type census map[string]tally
 // tally describes one object. A copy must have the same Value. Mark changes when rows are updated, and means nothing in another server.
 type tally struct{ Value, Mark string }
 
-// countObjects leaves out what a load makes anew: the rows of materialized views, and what belongs to extensions.
+// countObjects follows exclusion.variables. It leaves out what a load makes anew: the rows of materialized views, and what belongs to extensions.
 const countObjects = `SET statement_timeout = 0; SET search_path = pg_catalog;
 SELECT 'SET row_security = off' FROM pg_settings WHERE name = 'row_security' \gexec
 SELECT format(CASE relkind
@@ -37,12 +37,12 @@ SELECT format(CASE relkind
 		ELSE $$SELECT json_build_array('the table ' || %L, count(*) || ' rows', sum(xmin::text::bigint)::text) FROM ONLY %s$$ END,
 		nspname || '.' || relname, c.oid::regclass)
 	FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-	WHERE relkind IN ('r', 'S') AND relpersistence <> 't' AND nspname NOT IN ('pg_catalog', 'information_schema')
+	WHERE relkind IN ('r', 'S') AND relpersistence <> 't' AND nspname NOT IN ('pg_catalog', 'information_schema') AND nspname <> ALL (:'schemas')
 	AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e') \gexec
 SELECT json_build_array('the large objects', count(*) || ' objects', sum(xmin::text::bigint)::text) FROM pg_largeobject_metadata;
 SELECT $$SELECT json_build_array('the content of large objects', 'any', sum(xmin::text::bigint)::text) FROM pg_largeobject$$
 	WHERE has_table_privilege('pg_largeobject', 'SELECT') \gexec
-SELECT json_build_array('the extension ' || extname, 'it') FROM pg_extension;
+SELECT json_build_array('the extension ' || extname, 'it') FROM pg_extension WHERE extname <> ALL (:'extensions');
 `
 
 // countRoles leaves out the roles that belong to a server, and not to its data.
@@ -72,7 +72,9 @@ const ownDatabases = `datallowconn AND datname !~ '^(template[01]$|` + loadPrefi
 // countServer takes the census of a whole server.
 func (r *restore) countServer(ctx context.Context) (census, error) {
 	all := census{}
-	err := r.eachDatabase(ctx, func(name string) error { return all.add(ctx, r.within(name), countObjects, " in "+name) })
+	err := r.eachDatabase(ctx, func(name string) error {
+		return all.add(ctx, r.within(name), exclusion{}.variables()+countObjects, " in "+name)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -131,16 +133,23 @@ func (r *restore) compare(ctx context.Context, original, copied census, remedy s
 
 // checkExtensions refuses data with extensions that the restore's image lacks.
 func (r *restore) checkExtensions(ctx context.Context, needed []string, remedy string) error {
-	available, err := r.sql(ctx, `SELECT name FROM pg_available_extensions`)
+	available, err := r.sql(ctx, listAvailable)
 	missing := slices.Compact(slices.Sorted(slices.Values(seq.Select(needed, func(name string) bool { return !slices.Contains(available, name) }))))
 	if err != nil || len(missing) == 0 {
 		return err
+	}
+	if slices.ContainsFunc(missing, func(name string) bool { return strings.HasPrefix(name, "timescaledb ") }) {
+		remedy += ". The image must preload TimescaleDB, and have that very version as its default. " +
+			"ALTER EXTENSION timescaledb UPDATE changes the data's, in each database that has it, which may include postgres and template1"
 	}
 	return conflict("the data has extensions that the image of %s lacks, so nothing was changed: %s. %s", r.job.ID, strings.Join(missing, ", "), remedy)
 }
 
 const (
-	listExtensions = `SELECT extname FROM pg_catalog.pg_extension`
+	// These two name TimescaleDB with its version, which must not change during a copy.
+	listExtensions = `SELECT extname || CASE extname WHEN 'timescaledb' THEN ' ' || extversion ELSE '' END FROM pg_catalog.pg_extension`
+	listAvailable  = `SELECT name || CASE WHEN name = 'timescaledb' AND ` + timescaleIsLoaded + ` THEN ' ' || default_version ELSE '' END
+		FROM pg_available_extensions`
 	// showVersion and a number of bytes make the row that measure reads.
 	showVersion = `SELECT pg_catalog.current_setting('server_version_num')::int / 10000 || ' ' || `
 )

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"net/netip"
 	"net/url"
+	"os"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -98,6 +100,12 @@ func loginOf(text string) (string, error) {
 		}
 		values[sourceOptions[name]] = query.Get(name)
 	}
+	if values["PGSSLROOTCERT"] == "system" {
+		if cmp.Or(values["PGSSLMODE"], "verify-full") != "verify-full" { // anybody can get some certificate from a public authority
+			return "", model.Errorf(model.CodeInvalid, "sslrootcert=system proves nothing unless the host's name is checked: give sslmode=verify-full")
+		}
+		values["PGSSLROOTCERT"], values["PGSSLMODE"] = lentAuthorities, "verify-full"
+	}
 	var lines strings.Builder
 	for _, name := range seq.SortedKeys(values) {
 		if strings.ContainsAny(values[name], "\n\x00") {
@@ -106,6 +114,29 @@ func loginOf(text string) (string, error) {
 		lines.WriteString(name + "=" + values[name] + "\n")
 	}
 	return lines.String() + "\n", nil
+}
+
+// lentAuthorities stands for sslrootcert=system, because the official image of Debian has no certificate authorities. Its directory is
+// writable in every container.
+const lentAuthorities = "/dev/shm/steppe-authorities.crt"
+
+// lendAuthorities gives the container those that the leader's machine trusts and those of its own image, if a login needs them.
+func (r *restore) lendAuthorities(ctx context.Context, login string) error {
+	if !strings.Contains(login, "\nPGSSLROOTCERT="+lentAuthorities+"\n") {
+		return nil
+	}
+	const script = `own=/etc/ssl/certs/ca-certificates.crt; { cat; echo; [ ! -r $own ] || cat $own; } >"$1.$$"; exec mv "$1.$$" "$1"`
+	return r.run(ctx, command{script: script, args: []string{lentAuthorities}, in: remoteexec.Text(machineAuthorities())})
+}
+
+// machineAuthorities returns the certificates that this machine trusts, or "" if it has none in the usual places.
+func machineAuthorities() string {
+	for _, file := range []string{os.Getenv("SSL_CERT_FILE"), "/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem"} {
+		if text, err := os.ReadFile(file); err == nil {
+			return string(text)
+		}
+	}
+	return ""
 }
 
 // sourceLogin reads variables up to an empty line.
@@ -136,7 +167,11 @@ func (r *restore) storedLogin(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return loginOf(v.Items[sourceItem])
+	login, err := loginOf(v.Items[sourceItem])
+	if err != nil {
+		return "", err
+	}
+	return login, r.lendAuthorities(ctx, login) // the container may be a new one
 }
 
 func (h *Handlers) startImport(ctx context.Context, req *msg.ImportDatabaseRequest) (*transfer.Plan, error) {
@@ -158,6 +193,10 @@ func (h *Handlers) startImport(ctx context.Context, req *msg.ImportDatabaseReque
 	if err != nil {
 		return nil, err
 	}
+	if err := r.lendAuthorities(ctx, login); err != nil {
+		return nil, err
+	}
+	r.Exclude = exclusion{req.Import.ExcludeSchemas, req.Import.ExcludeExtensions}
 	plan, err := r.planImport(ctx, r.source(login))
 	if err != nil {
 		return nil, err
@@ -166,7 +205,7 @@ func (h *Handlers) startImport(ctx context.Context, req *msg.ImportDatabaseReque
 	plan.Operation, err = h.cfg.Driver.Start(ctx, operations.Request{
 		Kind: transfer.KindImport, Namespace: r.job.Namespace, Subject: req.Name, RequestID: req.RequestID, DryRun: req.Import.DryRun,
 		Holds: []string{operation.HoldJob(req.Name), operation.HoldVolume(r.volume.ID)}, Apps: append([]string{req.Name}, plan.Apps...),
-		Data: progress{AsOwner: req.Import.AsOwner}, With: operations.With(keep),
+		Data: progress{AsOwner: req.Import.AsOwner, Exclude: r.Exclude}, With: operations.With(keep),
 	})
 	return plan, err
 }
@@ -184,18 +223,25 @@ func (r *restore) planImport(ctx context.Context, source asker) (*transfer.Plan,
 		return nil, conflict("the source has PostgreSQL %d, which the pg_dump of %s, of version %d, cannot read. "+
 			"First run steppe db upgrade -version %[1]d %[4]s", from, r.job.ID, to, r.here())
 	}
-	needed, err := source(ctx, listExtensions)
+	if err := r.Exclude.check(ctx, source, to); err != nil {
+		return nil, err
+	}
+	needed, err := source(ctx, r.Exclude.variables()+listExtensions+` WHERE extname <> ALL (:'extensions')`)
 	if err != nil {
 		return nil, err
 	}
-	if err := r.checkExtensions(ctx, needed, "Use a database whose -image has them, or drop them in the source"); err != nil {
+	if err := r.checkExtensions(ctx, needed, "Use a database whose -image has them, or leave them out with -exclude-extension"); err != nil {
 		return nil, err
 	}
 	room, err := r.room(ctx)
 	if err == nil && room < bytes {
 		err = r.noRoom(humanize.IBytes(uint64(bytes)) + " of data and their dump")
 	}
-	return &transfer.Plan{Name: r.job.ID, FromVersion: strconv.Itoa(from), Version: strconv.Itoa(to), Bytes: bytes, Pause: pauseFor(bytes)}, err
+	plan := &transfer.Plan{Name: r.job.ID, FromVersion: strconv.Itoa(from), Version: strconv.Itoa(to), Bytes: bytes, Pause: pauseFor(bytes)}
+	if names := slices.Concat(r.Exclude.Schemas, r.Exclude.Extensions); len(names) > 0 {
+		plan.Warnings = []string{"These are left out, and the import fails if other objects depend on them: " + strings.Join(names, ", ") + "."}
+	}
+	return plan, err
 }
 
 func (r *restore) dumpSource(ctx context.Context) error {
@@ -207,13 +253,13 @@ func (r *restore) dumpSource(ctx context.Context) error {
 		return err
 	}
 	before := census{}
-	if err := before.add(ctx, r.source(login), countObjects, ""); err != nil {
+	if err := before.add(ctx, r.source(login), r.Exclude.variables()+countObjects, ""); err != nil {
 		return err
 	}
 	err = r.withinRoom(ctx, "the dump", func(ctx context.Context) error {
 		// A dump that was interrupted may still write to its file.
-		const script = sourceLogin + makeWork + `rm -f "$work/dump"; exec pg_dump -w --format=custom --compress=1 --file "$work/dump"`
-		return r.ofSource(r.run(ctx, command{script: script, in: remoteexec.Text(login)}))
+		const script = sourceLogin + makeWork + `rm -f "$work/dump"; exec pg_dump -w --format=custom --compress=1 --file "$work/dump" "$@"`
+		return r.ofSource(r.run(ctx, command{script: script, args: r.Exclude.options(), in: remoteexec.Text(login)}))
 	})
 	if err != nil {
 		return err
@@ -238,10 +284,10 @@ func (r *restore) compareSource(ctx context.Context) error {
 		return err
 	}
 	original, copied := census{}, census{}
-	if err := copied.add(ctx, r.within(r.scratch(r.Plan.Databases[0])), countObjects, ""); err != nil {
+	if err := copied.add(ctx, r.within(r.scratch(r.Plan.Databases[0])), r.Exclude.variables()+countObjects, ""); err != nil {
 		return err
 	}
-	if err := original.add(ctx, r.source(login), countObjects, ""); err != nil {
+	if err := original.add(ctx, r.source(login), r.Exclude.variables()+countObjects, ""); err != nil {
 		return err
 	}
 	if err := r.compare(ctx, original, copied, "Stop whatever writes to the source, and import again"); err != nil {

@@ -1,6 +1,9 @@
 package dumps
 
 import (
+	"context"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -15,7 +18,7 @@ func TestLoginOf(t *testing.T) {
 	for _, bad := range []string{
 		"", "mysql://u:secret@h/d", "postgres://h/d", "postgres://u:secret@/d", "postgres://u:secret@localhost/d", "postgres://u:secret/x@h/d",
 		"postgres://u:1/secret@h/d", "postgres://u:1?secret@h/d", "postgres://u:1#secret@h/d", "postgres://u:secret%@h/d",
-		"postgres://u:secret%0APATH=x@h/d", "postgres://u@h/d?passfile=secret",
+		"postgres://u:secret%0APATH=x@h/d", "postgres://u@h/d?passfile=secret", "postgres://u:secret@h/d?sslrootcert=system&sslmode=require",
 	} {
 		if _, err := loginOf(bad); err == nil || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%q: got %v, want a refusal without the password", bad, err)
@@ -34,5 +37,43 @@ func TestCensus(t *testing.T) {
 	}
 	if updated := (census{"the table a": {"2 rows", "9"}, "the table b": {"1 rows", "8"}}); updated.digest() == original.digest() {
 		t.Error("an update leaves the digest as it was")
+	}
+}
+
+func TestSystemAuthoritiesAreLentAndCheckTheName(t *testing.T) {
+	got, err := loginOf("postgres://u@h/d?sslrootcert=system")
+	if want := "PGSSLMODE=verify-full\nPGSSLROOTCERT=" + lentAuthorities + "\n"; err != nil || !strings.Contains(got, want) {
+		t.Errorf("got %q and %v, want %q", got, err, want)
+	}
+}
+
+func TestExcludedNamesAreNoPatterns(t *testing.T) {
+	got := exclusion{Schemas: []string{`A*."b`}, Extensions: []string{"uuid-ossp"}}.options()
+	if want := []string{`--exclude-schema="A*.""b"`, `--exclude-extension="uuid-ossp"`}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestExclusionIsChecked(t *testing.T) {
+	source := func(_ context.Context, script string) ([]string, error) {
+		if strings.Contains(script, "UNION ALL") {
+			return []string{"schema vault", "extension supabase_vault"}, nil
+		}
+		return nil, nil
+	}
+	for _, c := range []struct {
+		exclusion
+		major int
+		want  string
+	}{
+		{exclusion{Schemas: []string{"vault"}}, 15, "<nil>"},
+		{exclusion{Schemas: []string{"vault"}, Extensions: []string{"supabase_vault"}}, 17, "<nil>"},
+		{exclusion{Extensions: []string{"supabase_vault"}}, 16, "version 17 or later"},
+		{exclusion{Schemas: []string{"v*"}}, 17, `no schema "v*"`},
+		{exclusion{Extensions: []string{"vault"}}, 17, `no extension "vault"`},
+	} {
+		if err := c.check(t.Context(), source, c.major); !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%v in version %d: got %v, want %s", c.exclusion, c.major, err, c.want)
+		}
 	}
 }

@@ -205,6 +205,9 @@ func loadPostgres(ctx context.Context, r *restore) error {
 		if _, err := r.sql(ctx, handOver, r.scratch(d), dumpfile.Loader, literal(d.Owner), identifier(d.Owner)); err != nil {
 			return err
 		}
+		if err := r.resumeTimescale(ctx, d); err != nil {
+			return err
+		}
 	}
 	_, err := r.sql(ctx, "DROP ROLE %s", dumpfile.Loader)
 	return err
@@ -297,13 +300,16 @@ func cleanPostgres(ctx context.Context, r *restore) error {
 			}
 		}
 	}
-	_, err := r.sql(ctx, "%s", drop)
-	return err
+	if _, err := r.sql(ctx, "%s", drop); err != nil || r.Upgrade != nil { // an upgrade has yet to compare its copy
+		return err
+	}
+	return r.startTimescaleJobs(ctx)
 }
 
 // dropDatabases drops those whose names begin with a prefix, which also ends a load that still runs in them.
 func (r *restore) dropDatabases(ctx context.Context, prefix string) error {
 	_, err := r.sql(ctx, `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE strpos(datname, %s) = 1;
+		SELECT format('ALTER DATABASE %%I IS_TEMPLATE false', datname) FROM pg_database WHERE strpos(datname, %[1]s) = 1 AND datistemplate \gexec
 		SELECT format('DROP DATABASE %%I', datname) FROM pg_database WHERE strpos(datname, %[1]s) = 1 \gexec`, literal(prefix))
 	return err
 }

@@ -55,6 +55,8 @@ type progress struct {
 	ClosedAt int64             `json:",omitempty"`
 	// Census is the digest of the original's census before an upgrade or an import has dumped it.
 	Census string `json:",omitempty"`
+	// Exclude is what an import leaves out.
+	Exclude exclusion `json:",omitzero"`
 }
 
 // restore is one call of a step.

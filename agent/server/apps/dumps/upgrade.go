@@ -185,7 +185,10 @@ func (u *upgrade) inspect(ctx context.Context) error {
 	if asked, _, _ := strings.Cut(u.Upgrade.Version, "."); strconv.Itoa(has) != asked {
 		return conflict("%s has PostgreSQL %d, and not %s, so nothing was changed", u.Upgrade.Image, has, asked)
 	}
-	var needed []string
+	needed, err := u.old.within("template1")(ctx, listExtensions) // that is loaded too, although it is thrown away
+	if err != nil {
+		return err
+	}
 	err = u.old.eachDatabase(ctx, func(name string) error {
 		names, err := u.old.within(name)(ctx, listExtensions)
 		needed = append(needed, names...)
@@ -330,6 +333,11 @@ func (u *upgrade) switchApps(ctx context.Context) error {
 			if r.Status.Active() { // if it were taken back, its jobs would name the old database again
 				return operations.Wait("waiting for v%d of %s to end: steppe rollback %s ends it", r.Number, app, hint.InNamespace(u.job.Namespace, app))
 			}
+		}
+	}
+	if !u.op.Final { // not in the step before, whose repetition would find the rows that these jobs have changed
+		if err := u.startTimescaleJobs(ctx); err != nil {
+			return err
 		}
 	}
 	if err := u.op.MakeFinal(ctx); err != nil {

@@ -168,3 +168,20 @@ func describe(plan *Plan) string {
 	}
 	return strings.Join(databases, " ") + "; " + strings.Join(roles, " ")
 }
+
+func TestTemplateStaysOne(t *testing.T) {
+	p := &Postgres{}
+	got, err := rewrite(p, "UPDATE pg_catalog.pg_database SET datistemplate = false WHERE datname = 'gis';\nALTER DATABASE gis IS_TEMPLATE = true;"+complete)
+	if want := "ALTER DATABASE :\"steppe_database_1\" IS_TEMPLATE = true;\n"; got != "" || err != nil || p.Shared.String() != want {
+		t.Errorf("the load has %q and the swap %q, want only %q in the swap: %v", got, p.Shared.String(), want, err)
+	}
+}
+
+func TestTimescaleIsSuspendedOnceCreated(t *testing.T) {
+	for extension, want := range map[string]bool{"timescaledb": true, `"timescaledb"`: true, "timescaledb_toolkit": false, "postgis": false} {
+		got, err := rewrite(&Postgres{}, "CREATE EXTENSION IF NOT EXISTS "+extension+" WITH SCHEMA public;"+complete)
+		if _, after, _ := strings.Cut(got, asLoader); err != nil || strings.Contains(after, "timescaledb_pre_restore()") != want || strings.Contains(got, "\n") {
+			t.Errorf("the creation of %s has become %q: %v", extension, got, err)
+		}
+	}
+}

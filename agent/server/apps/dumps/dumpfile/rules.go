@@ -67,8 +67,7 @@ var rules = []rule{
 		p.split.copying = true
 		return fill(p, s)
 	}},
-	{`UPDATE pg_catalog\.pg_database SET datistemplate\b|ALTER DATABASE ` + name + ` IS_TEMPLATE\b|DROP (DATABASE|ROLE|USER|GROUP|TABLESPACE) (IF EXISTS )?` +
-		name + `( WITH \(FORCE\))?\s*;`, drop},
+	{`UPDATE pg_catalog\.pg_database SET datistemplate\b|DROP (DATABASE|ROLE|USER|GROUP|TABLESPACE) (IF EXISTS )?` + name + `( WITH \(FORCE\))?\s*;`, drop},
 	{`COPY\b|ALTER SYSTEM\b|(REASSIGN|DROP) OWNED\b|ALTER (DATABASE|ROLE|USER) ` + name + ` RENAME\b|` +
 		`(UPDATE|DELETE FROM|INSERT INTO) (pg_catalog\.)?pg_(authid|database|auth_members)\b|` +
 		`DO\b.*((ALTER|DROP) (ROLE|USER|DATABASE)\b|dblink)|SELECT (\S+\.)?dblink`, forbid},
@@ -104,6 +103,7 @@ var rules = []rule{
 	{`ALTER (FOREIGN )?TABLE ` + skip + ` SET \([^()]*\bpg_attver=\d+[^()]*\)\s*;`, dropColumnVersion},
 	{`CREATE SCHEMA "?public"?\s*;`, func(*Postgres, *statement) (string, error) { return "CREATE SCHEMA IF NOT EXISTS public;", nil }},
 	{`CREATE SCHEMA (` + name + ` )?AUTHORIZATION (?P<owner>` + name + `)`, fill},
+	{`CREATE EXTENSION (IF NOT EXISTS )?"?timescaledb\b`, createTimescale},
 	{`CREATE EXTENSION\b`, createExtension},
 	{`CREATE (OR REPLACE )?FUNCTION\b`, func(p *Postgres, s *statement) (string, error) {
 		if p.lends && len(s.text) < maxStatementBytes && strings.HasSuffix(s.text, ";") && !parsedBody().MatchString(s.text) {
@@ -303,6 +303,14 @@ func createExtension(p *Postgres, s *statement) (string, error) {
 		s.text += " " + lendPath + ";"
 	}
 	return fill(p, s)
+}
+
+// createTimescale keeps TimescaleDB from acting on the statements that restore its own tables and catalog. The loader ends that mode.
+func createTimescale(p *Postgres, s *statement) (string, error) {
+	const suspend = ` DO $steppe$ BEGIN EXECUTE (SELECT pg_catalog.format('SELECT %s.timescaledb_pre_restore()', extnamespace::pg_catalog.regnamespace)` +
+		` FROM pg_catalog.pg_extension WHERE extname = 'timescaledb'); END $steppe$;`
+	text, err := createExtension(p, s)
+	return text + suspend, err
 }
 
 // AsUserIfAllowed lets the apps own an extension if they could have created it, since a dump does not tell who did.
