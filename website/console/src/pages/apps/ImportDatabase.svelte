@@ -10,8 +10,15 @@
   import { verbatim } from './app';
 
   let { name, namespace }: { name: string; namespace: string } = $props();
-  const blank = { URL: '', AsOwner: false };
-  let request = $state({ ...blank });
+  const blank = { URL: '', AsOwner: false, schemas: '', extensions: '' };
+  let form = $state({ ...blank });
+  const list = (text: string) => text.split(/[\s,]+/).filter(Boolean);
+  const request = $derived({
+    URL: form.URL,
+    AsOwner: form.AsOwner,
+    ExcludeSchemas: list(form.schemas),
+    ExcludeExtensions: list(form.extensions),
+  });
   // A dry run sends the password to the URL's host, so a half-typed URL gets none.
   let checked = $state(false);
   const address = $derived(url(path`/v1/database/${name}/import`, { namespace }));
@@ -19,12 +26,12 @@
 
   function setURL(text: string): void {
     checked = false;
-    request.URL = text;
+    form.URL = text;
   }
 
   function reset(): void {
     checked = false;
-    request = { ...blank };
+    form = { ...blank };
   }
 
   async function start(): Promise<string> {
@@ -44,19 +51,20 @@
 >
   <p>The present data is set aside. Stop what writes to the other server first.</p>
   <Field label="URL of the other database">
-    <input
-      class="mono"
-      placeholder="postgres://USER:PASSWORD@HOST/DATABASE"
-      {...verbatim}
-      bind:value={() => request.URL, setURL}
-    />
+    <input class="mono" placeholder="postgres://USER:PASSWORD@HOST/DATABASE" {...verbatim} bind:value={() => form.URL, setURL} />
+  </Field>
+  <Field label="Schemas to leave out" hint="Such as the provider's own. Separate the names with spaces.">
+    <input class="mono" {...verbatim} bind:value={form.schemas} />
+  </Field>
+  <Field label="Extensions to leave out">
+    <input class="mono" {...verbatim} bind:value={form.extensions} />
   </Field>
   <Field label="Let the apps own tables with row-level security, which spares an owner" inline>
-    <input type="checkbox" bind:checked={request.AsOwner} />
+    <input type="checkbox" bind:checked={form.AsOwner} />
   </Field>
   {#if checked}
     <TransferPlan {plan} />
   {:else}
-    <div><Button label="Check the connection" disabled={!request.URL} onclick={() => (checked = true)} /></div>
+    <div><Button label="Check the connection" disabled={!form.URL} onclick={() => (checked = true)} /></div>
   {/if}
 </Action>
