@@ -21,7 +21,8 @@ type exclusion struct {
 // variables returns the command of psql that sets the arrays :'schemas' and :'extensions'.
 func (e exclusion) variables() string {
 	list := func(names []string) string { return strings.Join(seq.Map(names, literal), ", ") }
-	return fmt.Sprintf("SELECT ARRAY[%s]::pg_catalog.text[] AS schemas, ARRAY[%s]::pg_catalog.text[] AS extensions \\gset\n", list(e.Schemas), list(e.Extensions))
+	const set = "SELECT ARRAY[%s]::pg_catalog.text[] AS schemas, ARRAY[%s]::pg_catalog.text[] AS extensions \\gset\n"
+	return fmt.Sprintf(set, list(e.Schemas), list(e.Extensions))
 }
 
 // options returns those of pg_dump, which takes a name without quotes for a pattern.
@@ -39,12 +40,14 @@ func (e exclusion) check(ctx context.Context, source asker, major int) error {
 	if len(e.Extensions) > 0 && major < excludesExtensions {
 		return conflict("PostgreSQL %d cannot leave out an extension: import into a database of version %d or later", major, excludesExtensions)
 	}
-	present, err := source(ctx, `SELECT 'schema ' || nspname FROM pg_catalog.pg_namespace UNION ALL SELECT 'extension ' || extname FROM pg_catalog.pg_extension`)
+	present, err := source(ctx, `SELECT 'schema ' || nspname FROM pg_catalog.pg_namespace
+		UNION ALL SELECT 'extension ' || extname FROM pg_catalog.pg_extension`)
 	if err != nil {
 		return err
 	}
 	for kind, names := range map[string][]string{"schema": e.Schemas, "extension": e.Extensions} {
-		if i := slices.IndexFunc(names, func(name string) bool { return !slices.Contains(present, kind+" "+name) }); i >= 0 {
+		i := slices.IndexFunc(names, func(name string) bool { return !slices.Contains(present, kind+" "+name) })
+		if i >= 0 {
 			return model.Errorf(model.CodeInvalid, "the source has no %s %.100q to leave out: give its exact name, without quotes or patterns", kind, names[i])
 		}
 	}
@@ -53,5 +56,6 @@ func (e exclusion) check(ctx context.Context, source asker, major int) error {
 	if err != nil || len(stranded) == 0 {
 		return err
 	}
-	return conflict("these extensions are in a schema that is left out: %.500s. Keep the schema, or name each with -exclude-extension", strings.Join(stranded, ", "))
+	return conflict("these extensions are in a schema that is left out: %.500s. Keep the schema, or name each with -exclude-extension",
+		strings.Join(stranded, ", "))
 }

@@ -131,7 +131,8 @@ func (r *restore) lendAuthorities(ctx context.Context, login string) error {
 
 // machineAuthorities returns the certificates that this machine trusts, or "" if it has none in the usual places.
 func machineAuthorities() string {
-	for _, file := range []string{os.Getenv("SSL_CERT_FILE"), "/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem"} {
+	files := []string{os.Getenv("SSL_CERT_FILE"), "/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem"}
+	for _, file := range files {
 		if text, err := os.ReadFile(file); err == nil {
 			return string(text)
 		}

@@ -89,7 +89,8 @@ func TestFirstBackupDoesNotWaitForTheSchedule(t *testing.T) {
 		t.Fatalf("%d runs after a minute: %+v", w.runs(), c.Saving)
 	}
 	must(w.begin(backup.Setup{Address: address, Key: key, Replace: true}))
-	if w.after(time.Hour); w.runs() != 1 {
+	w.after(time.Hour)
+	if w.runs() != 1 {
 		t.Errorf("%d runs after the return to an address that has a backup, want that one", w.runs())
 	}
 }
@@ -98,7 +99,8 @@ func TestARunThatADatabaseAsksForCountsAsTheFirst(t *testing.T) {
 	w, _, _ := newCluster(t)
 	must(0, w.Want(w.ctx(), []string{"db"}))
 	w.after(time.Second)
-	if w.after(time.Hour); w.runs() != 1 || w.Store.Snapshot().BackupVolume("files").Last() == nil {
+	w.after(time.Hour)
+	if w.runs() != 1 || w.Store.Snapshot().BackupVolume("files").Last() == nil {
 		t.Errorf("%d runs, want one with all volumes", w.runs())
 	}
 }

@@ -82,7 +82,7 @@ func (s *shipper) run(ctx context.Context) {
 			s.servers = servers
 			s.round(ctx, snap, job, volume)
 		}
-		if shipping := s.failures == 0 && !s.due.IsZero(); shipping {
+		if s.failures == 0 && !s.due.IsZero() { // the last round has shipped, so the server can make a base
 			s.askForBase(ctx)
 		}
 		if !wake.Sleep(ctx, serverLook) {

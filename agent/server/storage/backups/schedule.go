@@ -66,7 +66,7 @@ func reschedule(c *backup.Config, now time.Time) {
 
 func scheduleRuns(c *backup.Config, now time.Time) {
 	slot := slotAfter(c.Settings, now.UnixNano())
-	if awaitsFirst := c.Saving.Started == 0 && c.Saving.Next != 0; awaitsFirst { // a new schedule does not put the first backup off
+	if c.Saving.Started == 0 && c.Saving.Next != 0 { // a new schedule does not put the first backup off
 		slot = min(slot, c.Saving.Next)
 	}
 	c.Saving.Next = slot

@@ -180,7 +180,8 @@ func TestTemplateStaysOne(t *testing.T) {
 func TestTimescaleIsSuspendedOnceCreated(t *testing.T) {
 	for extension, want := range map[string]bool{"timescaledb": true, `"timescaledb"`: true, "timescaledb_toolkit": false, "postgis": false} {
 		got, err := rewrite(&Postgres{}, "CREATE EXTENSION IF NOT EXISTS "+extension+" WITH SCHEMA public;"+complete)
-		if _, after, _ := strings.Cut(got, asLoader); err != nil || strings.Contains(after, "timescaledb_pre_restore()") != want || strings.Contains(got, "\n") {
+		_, after, _ := strings.Cut(got, asLoader)
+		if err != nil || strings.Contains(after, "timescaledb_pre_restore()") != want || strings.Contains(got, "\n") {
 			t.Errorf("the creation of %s has become %q: %v", extension, got, err)
 		}
 	}
