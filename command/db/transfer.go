@@ -101,6 +101,7 @@ var importing = &base.Command{
 }
 
 type importer struct {
+	exclude transfer.Exclusion
 	planned
 	request transfer.Import
 }
@@ -108,11 +109,14 @@ type importer struct {
 func (i *importer) Flags(fs *flag.FlagSet) {
 	i.planned.Flags(fs)
 	fs.BoolVar(&i.request.AsOwner, "as-owner", false, "Let the apps own the tables although they have row-level security, which spares an owner.")
-	fs.Var((*base.Strings)(&i.request.ExcludeSchemas), "exclude-schema", "Leave out this `schema`, such as one of the source's provider. May be repeated.")
-	fs.Var((*base.Strings)(&i.request.ExcludeExtensions), "exclude-extension", "Leave out this `extension`. It needs PostgreSQL 17 in DB. May be repeated.")
+	fs.Var((*base.Strings)(&i.exclude.Schemas), "exclude-schema", "Leave out this `schema`, such as one of the source's provider. May be repeated.")
+	fs.Var((*base.Strings)(&i.exclude.Extensions), "exclude-extension", "Leave out this `extension`. It needs PostgreSQL 17 in DB. May be repeated.")
 }
 
 func (i *importer) Run(ctx context.Context, o *base.IO, args []string) (err error) {
+	if len(i.exclude.Schemas)+len(i.exclude.Extensions) > 0 {
+		i.request.Exclude = &i.exclude
+	}
 	if i.request.URL, err = i.source(ctx, o, args); err != nil {
 		return err
 	}

@@ -37,11 +37,15 @@ type Import struct {
 	URL string
 	// AsOwner lets the apps own tables with row-level security.
 	AsOwner bool
-	// ExcludeSchemas and ExcludeExtensions have the exact names of what is not copied, such as a provider's own objects.
-	// Leaving out an extension needs PostgreSQL 17 or later in the database that gets the data.
-	ExcludeSchemas    []string `json:",omitempty"`
-	ExcludeExtensions []string `json:",omitempty"`
-	DryRun            bool
+	// Exclude may be nil.
+	Exclude *Exclusion `json:",omitempty"`
+	DryRun  bool
+}
+
+// Exclusion has the exact names of what an Import leaves out, such as a provider's own objects. Leaving out an extension needs
+// PostgreSQL 17 or later in the database that gets the data.
+type Exclusion struct {
+	Schemas, Extensions []string `json:",omitempty"`
 }
 
 // Plan says what an Upgrade or an Import does.

@@ -8,15 +8,14 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/transfer"
 )
 
 // excludesExtensions is the first version whose pg_dump can leave out an extension.
 const excludesExtensions = 17
 
 // exclusion names what an import leaves out.
-type exclusion struct {
-	Schemas, Extensions []string `json:",omitempty"`
-}
+type exclusion transfer.Exclusion
 
 // variables returns the command of psql that sets the arrays :'schemas' and :'extensions'.
 func (e exclusion) variables() string {

@@ -197,7 +197,7 @@ func (h *Handlers) startImport(ctx context.Context, req *msg.ImportDatabaseReque
 	if err := r.lendAuthorities(ctx, login); err != nil {
 		return nil, err
 	}
-	r.Exclude = exclusion{req.Import.ExcludeSchemas, req.Import.ExcludeExtensions}
+	r.Exclude = exclusion(*cmp.Or(req.Import.Exclude, &transfer.Exclusion{}))
 	plan, err := r.planImport(ctx, r.source(login))
 	if err != nil {
 		return nil, err

@@ -16,8 +16,7 @@
   const request = $derived({
     URL: form.URL,
     AsOwner: form.AsOwner,
-    ExcludeSchemas: list(form.schemas),
-    ExcludeExtensions: list(form.extensions),
+    Exclude: { Schemas: list(form.schemas), Extensions: list(form.extensions) },
   });
   // A dry run sends the password to the URL's host, so a half-typed URL gets none.
   let checked = $state(false);
