@@ -22,7 +22,8 @@ import (
 var switchOver = &base.Command{
 	Name: "db switch", Synopsis: "Make a database's replica its primary", Args: "DB", MinArgs: 1, MaxArgs: 1, StopsSlowly: true,
 	Long: "Shuts the primary down, promotes the replica, and lets the former primary follow it. No commit is lost, and apps must connect again. " +
-		"It first names the unlogged tables and logical slots, which a replica lacks, and asks. A drain, a reboot and a change of settings do this by themselves, and so does the loss of the primary.",
+		"It first names the unlogged tables and logical slots, which a replica lacks, and asks. " +
+		"A drain, a reboot and a change of settings do this by themselves, and so does the loss of the primary.",
 	Example: "steppe db switch shop-db",
 	New:     func() base.Runner { return &switching{} },
 }

@@ -43,7 +43,8 @@ func (c *rebootCmd) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&c.all, "all", false, "Reboot all machines of the region.")
 	fs.BoolVar(&c.ifRequired, "if-required", false, "Only those that have the file /run/reboot-required.")
 	fs.BoolVar(&c.yes, "yes", false, "Do not ask.")
-	fs.BoolVar(&c.force, "force", false, "Stop what has not left a machine within -timeout, even against its budget, and let a database switch that loses unlogged tables.")
+	fs.BoolVar(&c.force, "force", false, "Stop what has not left a machine within -timeout, even against its budget, "+
+		"and let a database switch that loses unlogged tables.")
 	fs.BoolVar(&c.detach, "detach", false, "Return at once. steppe operation status shows the progress.")
 	fs.DurationVar(&c.patience, "timeout", 15*time.Minute, "The `duration` that each drain and each boot may take.")
 }

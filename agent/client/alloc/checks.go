@@ -50,7 +50,7 @@ func (v *resolver) check(s *serviceSpec, need network.Need, block *model.Service
 		c.Header[v.expand(task, name)] = v.expandAll(task, values)
 	}
 	var target *network.Target
-	if c.Type == "script" && v.r.database.answers(block) {
+	if v.r.database.answers(block, v.given) {
 		c.probe = v.r.database.ready
 	} else if c.Type == "script" {
 		c.probe = v.script(task, block)

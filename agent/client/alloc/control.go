@@ -119,7 +119,8 @@ func (r *Runner) Live(ctx context.Context, name string) ([]Live, error) {
 		}
 		for _, t := range r.tasks {
 			if t.running != nil && (name == "" || t.task.Name == name) {
-				out = append(out, Live{Task: t.task.Name, Driver: t.task.Driver, ID: t.running.id, Env: r.database.newerEnv(t), spec: t.task, instance: t.running})
+				env := r.database.newerEnv(t)
+				out = append(out, Live{Task: t.task.Name, Driver: t.task.Driver, ID: t.running.id, Env: env, spec: t.task, instance: t.running})
 			}
 		}
 	})

@@ -84,7 +84,7 @@ func (d *database) Follow(in *instance) {
 		for err != nil && wake.Sleep(ctx, attachPause) { // restoreAttachments has logged the error
 			given, err = r.ensureAttached(ctx, b)
 		}
-		if err != nil {
+		if err != nil || !isReachable(given.Task(d.t.task.Name)) {
 			return
 		}
 		tended := &Database{Server: tend.New(d.config(b, given.Task(d.t.task.Name))), Life: ctx}
@@ -95,12 +95,12 @@ func (d *database) Follow(in *instance) {
 	})
 }
 
+// isReachable reports whether a task has a network of its own. On the machine's network, the port might be that of another server.
+func isReachable(given *attach.Task) bool { return given.Network != nil && given.Network.Path != "" }
+
 func (d *database) config(b build, given *attach.Task) tend.Config {
 	r, t := d.r, d.t.task
-	port := &network.Target{Hosts: []string{"127.0.0.1"}, Port: postgres.Port}
-	if given.Network != nil {
-		port.Path = given.Network.Path
-	}
+	port := &network.Target{Path: given.Network.Path, Hosts: []string{"127.0.0.1"}, Port: postgres.Port}
 	return tend.Config{
 		Paired: apps.Replicated(b.job), Hook: t.PostStart, Run: d.run,
 		Port: func(ctx context.Context) (net.Conn, error) {
@@ -182,9 +182,10 @@ func writesCheck(r failover.Report) *model.CheckState {
 	return state
 }
 
-// answers reports whether a script is the health check that Steppe has given the server. d may be nil.
-func (d *database) answers(c *model.ServiceCheck) bool {
-	return d != nil && len(c.Args) == 2 && strings.HasSuffix(c.Args[1], postgres.ReadyCheck+" || exit 2")
+// answers reports whether a check is the one that Steppe has given the server. d may be nil.
+func (d *database) answers(c *model.ServiceCheck, given *attach.Result) bool {
+	isOwn := c.Type == "script" && len(c.Args) == 2 && strings.HasSuffix(c.Args[1], postgres.ReadyCheck+" || exit 2")
+	return d != nil && isOwn && isReachable(given.Task(d.t.task.Name))
 }
 
 // ready does what that check does, without a new process.

@@ -155,7 +155,7 @@ func TestPairThroughAnUpgrade(t *testing.T) {
 	upgraded := j.thirdMachine()
 	upgrade(upgraded)
 	j.poll("the upgraded server leads", 2*Patience, func() error {
-		out, _ := upgraded.CLI("operator", "raft", "transfer-leadership", "-peer-address", upgraded.Addr+":4647")
+		out, _ := j.nodes[0].CLI("operator", "raft", "transfer-leadership", "-peer-address", upgraded.Addr+":4647")
 		leader, err := upgraded.Leader()
 		return errors.Join(err, errorIf(leader != upgraded, out))
 	})

@@ -51,6 +51,8 @@ func (k *Keeper) startSwitch(ctx context.Context, r *msg.SwitchRequest) (*msg.Op
 	switch {
 	case job == nil || !verdict.IsDatabase(job):
 		return nil, model.Errorf(model.CodeNotFound, "no database is named %.100q: see steppe db list", r.Name)
+	case snap.SchedulerConfig().RestoreHold:
+		return nil, model.Errorf(model.CodeConflict, "the cluster is on hold after a restore, and makes replicas only after steppe backup resume")
 	case p == nil || !apps.Replicated(job):
 		return nil, model.Errorf(model.CodeConflict, "%s has no replica: steppe set -replica %s", r.Name, hint.InNamespace(namespace, r.Name))
 	case job.Stop:

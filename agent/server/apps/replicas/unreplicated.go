@@ -43,7 +43,8 @@ func (k *Keeper) unreplicated(ctx context.Context, snap *state.Snapshot, p *repl
 	defer cancel()
 	out, err := k.linkTo(a, snap.Node(a.NodeID)).Obey(ctx, &failover.Request{Order: failover.Order{Action: failover.Survey}})
 	if err != nil {
-		return nil, model.Errorf(model.CodeConflict, "the primary of %s cannot be asked for unlogged tables, which a switch would empty (%v)", p.Name, err.Error())
+		return nil, model.Errorf(model.CodeConflict,
+			"the primary of %s cannot be asked for unlogged tables, which a switch would empty (%s)", p.Name, err.Error())
 	}
 	return out.Unreplicated, nil
 }

@@ -72,7 +72,7 @@ func (r *renewer) round(ctx context.Context, jobs []*model.Job) (failure error) 
 	changes := r.Store.Watch(topics...)
 	defer changes.Close()
 	for _, job := range jobs {
-		_, err := r.commit(ctx, msg.WriteOptions{Namespace: job.Namespace}, "", func(d *draft) error { return r.renewIfDue(d, job.ID) })
+		_, err := r.commit(ctx, msg.WriteOptions{Namespace: job.Namespace}, "", func(d *draft) error { return r.renewIfDue(ctx, d, job.ID) })
 		if err != nil {
 			failure = errors.Join(failure, fmt.Errorf("%s in %s: %w", job.ID, job.Namespace, err))
 		}
@@ -87,7 +87,7 @@ func (r *renewer) round(ctx context.Context, jobs []*model.Job) (failure error) 
 	return failure
 }
 
-func (r *renewer) renewIfDue(d *draft, name string) error {
+func (r *renewer) renewIfDue(ctx context.Context, d *draft, name string) error {
 	job := d.snap.Job(d.namespace, name)
 	if job == nil || !apps.Outdated(job) || !r.due(d.snap, job) {
 		return nil
@@ -97,7 +97,7 @@ func (r *renewer) renewIfDue(d *draft, name string) error {
 		return err
 	}
 	same, err := message.SameSpec(job, next) // its digest is not known before it has run
-	if err == nil && !same {
+	if err == nil && !same && d.checkRollout(ctx, next) == nil { // nobody is there to accept a loss
 		d.register(next)
 	}
 	return err
