@@ -27,6 +27,8 @@ const (
 	maxLaunchSleep = 10 * time.Second
 	// staleHealth is how long a new leader may take a database for healthy that has lost power along with the servers.
 	staleHealth = 30 * time.Second
+	// longestHold bounds how late that makes a launch, because each of several elections in a row would hold it anew.
+	longestHold = launchGrace * 3 / 4
 )
 
 // Launcher launches periodic jobs on schedule.
@@ -111,7 +113,6 @@ func (l *Launcher) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, tim
 	if l.began.IsZero() {
 		l.began = now
 	}
-	settled := l.began.Add(staleHealth)
 	cmds := l.stopOrphans(now, snap)
 	var due []*timetable
 	updates := map[string]fsm.Command{}
@@ -122,7 +123,7 @@ func (l *Launcher) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, tim
 		}
 		cmds = append(cmds, t.correctRuns(now, snap)...)
 		t.findNext(snap)
-		switch {
+		switch settled := l.holdsUntil(t.next); {
 		case t.next.IsZero() || actsForStopped(snap, t.job):
 		case !t.next.After(now) && now.Before(settled) && usesDatabase(snap, t.job):
 			if settled.Before(wake) {
@@ -156,6 +157,15 @@ func (l *Launcher) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, tim
 		}
 	}
 	return cmds, wake
+}
+
+// holdsUntil returns from when this leader launches a slot of a job that needs its database.
+func (l *Launcher) holdsUntil(slot time.Time) time.Time {
+	settled, latest := l.began.Add(staleHealth), slot.Add(longestHold)
+	if latest.After(l.began) && latest.Before(settled) {
+		return latest
+	}
+	return settled
 }
 
 // stopOrphans stops the cron runs whose service has been deleted.

@@ -323,6 +323,17 @@ func TestMissedCronRunWaitsForItsDatabase(t *testing.T) {
 	}
 }
 
+// An upgrade changes the leader several times within a minute.
+func TestElectionsInARowLoseNoCronSlot(t *testing.T) {
+	s := newPeriodicStage(t)
+	s.cronOfApp()
+	for _, clock := range []string{"00:10:00", "00:10:29", "00:10:38"} {
+		s.lead()
+		s.expect(clock, "")
+	}
+	s.expect("00:10:45", "shop-cron-1@00:10:00")
+}
+
 func TestCronRunEndsWithItsApp(t *testing.T) {
 	s := newPeriodicStage(t)
 	s.cronOfApp()
