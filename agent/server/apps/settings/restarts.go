@@ -96,7 +96,7 @@ func (r *renewer) renewIfDue(ctx context.Context, d *draft, name string) error {
 	if err != nil {
 		return err
 	}
-	same, err := message.SameSpec(job, next) // its digest is not known before it has run
+	same, err := message.SameSpec(job, next)                     // its digest is not known before it has run
 	if err == nil && !same && d.checkRollout(ctx, next) == nil { // nobody is there to accept a loss
 		d.register(next)
 	}
