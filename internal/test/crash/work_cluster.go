@@ -128,6 +128,15 @@ func (c *cluster) puts(n int) error {
 	return nil
 }
 
+// awaitSnapshot gives a server time to catch up, so that every run makes the same changes. A transfer that ends with its leader
+// would add the removal of a partial snapshot. Under a fault, the server may never get there.
+func (c *cluster) awaitSnapshot(i, leader int) {
+	isBehind := func() bool { return len(c.servers[i].ledger.list()) < len(c.servers[leader].ledger.list()) }
+	for began := time.Now(); time.Since(began) < patience && isBehind(); {
+		time.Sleep(5 * time.Millisecond)
+	}
+}
+
 func runCluster(dir string, say func(string, ...any)) (err error) {
 	c := &cluster{dir: dir, say: say}
 	var peers []consensus.Peer
@@ -169,6 +178,7 @@ func runCluster(dir string, say func(string, ...any)) (err error) {
 	if err := c.puts(3); err != nil {
 		return err
 	}
+	c.awaitSnapshot(away, leader)
 	if err := c.stop(leader); err != nil {
 		return err
 	}
