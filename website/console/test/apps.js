@@ -130,7 +130,7 @@ async function failAndRollBack() {
   assert.equal((await api('/v1/job/blog')).TaskGroups[0].Count, 2);
 }
 
-/** loadStandIn loads an image that runs, and that passes the start hook and the health check of PostgreSQL. */
+/** loadStandIn loads an image that passes the start hook and the check of PostgreSQL 12. A node would connect to a newer server. */
 function loadStandIn(name) {
   const run = 'mkdir -p $PGDATA; seq 5 >$PGDATA/postmaster.pid; trap exit INT TERM; sleep 9999 & wait';
   const config = JSON.stringify({
@@ -154,7 +154,7 @@ function loadStandIn(name) {
 }
 
 async function addDatabaseAndCron() {
-  const Image = 'localhost/database:17';
+  const Image = 'localhost/database:12';
   loadStandIn(Image);
   const page = await open('/apps/blog@default/data', developer);
   // The cluster has no registry, so the database gets the stand-in.
