@@ -164,3 +164,15 @@ func TestValueThatMovedToASecretLeavesOldReplicaSets(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreOpensNoAddressUnasked(t *testing.T) {
+	f := startFront(t)
+	f.perform(rootSecret, `PUT /v1/jobs {`+idleApp("first")+`}`)
+	archive := f.save()
+	f.perform(rootSecret, `PUT /v1/jobs {`+strings.Replace(idleApp("first"), `"Hosts"`, `"Allow":["10.0.0.0/8"],"Hosts"`, 1)+`}`)
+	const loss = "shop.example.com/ no longer has an allow list"
+	says(t, f.want(200, rootSecret, "PUT /v1/operator/snapshot/plan", archive), loss)
+	says(t, f.want(400, rootSecret, "PUT /v1/operator/snapshot", archive), loss)
+	says(t, f.want(200, rootSecret, "GET /v1/job/shop", ""), "10.0.0.0/8")
+	f.want(200, rootSecret, "PUT /v1/operator/snapshot?open_routes=true", archive)
+}

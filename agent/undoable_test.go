@@ -3,6 +3,7 @@ package agent
 import (
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
@@ -84,16 +86,20 @@ func (f front) perform(secret string, requests ...string) {
 		if resp.StatusCode >= 300 {
 			f.t.Fatal(f.want(200, secret, parts[0]+" "+parts[1], parts[2]))
 		}
-		f.until("the change has ended", func() bool {
-			snap := f.srv.store.Snapshot()
-			for _, r := range snap.Releases("default", "shop") {
-				if r.Status.Active() {
-					return false
-				}
-			}
-			return !seq.Any(snap.Operations(), func(op *operation.Operation) bool { return op.Status.Active() })
-		})
+		f.awaitRest()
 	}
+}
+
+func (f front) awaitRest() {
+	f.until("the change has ended", func() bool {
+		snap := f.srv.store.Snapshot()
+		for _, r := range snap.Releases("default", "shop") {
+			if r.Status.Active() {
+				return false
+			}
+		}
+		return !seq.Any(snap.Operations(), func(op *operation.Operation) bool { return op.Status.Active() })
+	})
 }
 
 // TestAgentRoleCanBeUndone calls every method with the role agent, and with all rights beside its limit.
@@ -186,4 +192,69 @@ func TestAnAgentDeploysANewAppWithASecret(t *testing.T) {
 		`PUT /v1/apply/commit {"Plan":true,"Jobs":[{`+strings.Replace(idleApp("first"), `{"Hosts":["shop.example.com"]}`, ``, 1)+
 			`}],"Release":{"Namespace":"default","App":"shop","Deploy":{}}}`)
 	says(t, f.belongings(), `"KEY":"first"`)
+}
+
+// TestRandomWritesOfAnAgentCanBeUndone has an agent send what it likes to an app with a release and to one without. A person then
+// takes back what was accepted, with the commands that the manual names.
+func TestRandomWritesOfAnAgentCanBeUndone(t *testing.T) {
+	t.Parallel()
+	f := startFront(t)
+	f.until("the feature level is active", func() bool { return f.srv.store.Snapshot().FeatureLevel() == feature.Newest })
+	const own = `{"Env":{"A":"mine"},"Secrets":{"KEY":"mine"}}`
+	f.perform(rootSecret, `PUT /v1/jobs {`+idleApp("first")+`}`, `PUT /v1/app/shop/settings `+own, `PUT /v1/app/draft {}`, `PUT /v1/app/draft/settings `+own,
+		`PUT /v1/var/others {"Items":{"k":"mine"}}`, `PUT /v1/jobs {`+strings.ReplaceAll(idleApp("first"), "shop", "blog")+`}`)
+	agent, dice := f.token("mighty", everyRight).SecretID, rand.New(rand.NewPCG(tier.Seed(t), 0))
+	pick := func(choices ...string) string { return choices[dice.IntN(len(choices))] }
+	release := func() string {
+		return pick(`,"Release":{"Namespace":"default","App":"shop"}`, `,"Release":{"Namespace":"default","App":"shop","Guarded":true}`, "")
+	}
+	writes := []func(value string) (call, body string){
+		func(value string) (string, string) {
+			change := pick(`{"Env":{"A":"VALUE"}}`, `{"Env":{"NEW":"VALUE"}}`, `{"Secrets":{"KEY":"VALUE"}}`, `{"Secrets":{"NEW_KEY":"VALUE"}}`,
+				`{"UnsetEnv":["A"]}`, `{"UnsetEnv":["KEY"]}`, `{"Secrets":{"A":"VALUE"}}`, `{"MemoryMB":77}`)
+			return "PUT /v1/app/" + pick("shop", "draft") + "/settings", strings.ReplaceAll(change, "VALUE", value)
+		},
+		func(value string) (string, string) {
+			more := pick("", "", `,"Purge":[{"Namespace":"default","JobID":"blog"}]`, `,"Variables":[{"Path":"others","Items":{"k":"`+value+`"}}]`,
+				`,"App":{"Namespace":"default","Name":"draft"}`)
+			return "PUT /v1/apply/commit", `{"Jobs":[{` + strings.ReplaceAll(idleApp(value), "shop", pick("shop", "shop", "blog")) + `}]` + more + release() + `}`
+		},
+		func(string) (string, string) { return "PUT /v1/app/shop/rollback", `{}` },
+		func(string) (string, string) { return "PUT /v1/builds", `{"Name":"base:1"}` },
+		func(value string) (string, string) {
+			return pick("PUT", "DELETE") + " /v1/var/others", `{"Items":{"k":"` + value + `"}}`
+		},
+	}
+	draft := func() string { return f.want(200, rootSecret, "GET /v1/app/draft/variables?names=A,KEY", "") }
+	accepted := 0
+	for round := range 8 {
+		f.perform(rootSecret, fmt.Sprintf(`PUT /v1/app/shop/settings {"Env":{"ROUND":"%d"}}`, round))
+		before, waiting := f.belongings(), draft()
+		all := f.srv.store.Snapshot().Releases("default", "shop")
+		for i := range 8 {
+			call, body := writes[dice.IntN(len(writes))](fmt.Sprint("agent-", round, "-", i))
+			resp := f.open(agent, call, body)
+			resp.Body.Close()
+			if resp.StatusCode < 300 {
+				accepted++
+			}
+			f.awaitRest()
+		}
+		if after := draft(); after != waiting {
+			t.Fatalf("the app without a release had %s, and has %s", waiting, after)
+		}
+		f.perform(rootSecret, fmt.Sprintf(`PUT /v1/app/shop/rollback {"To":%d}`, all[len(all)-1].Number))
+		for _, added := range []string{`{"UnsetEnv":["NEW"]}`, `{"UnsetEnv":["NEW_KEY"]}`, `{"Unset":["memory"]}`} {
+			for _, app := range []string{"draft", "shop"} {
+				f.open(rootSecret, "PUT /v1/app/"+app+"/settings", added).Body.Close() // it fails if the agent has not added that
+				f.awaitRest()
+			}
+		}
+		if after := f.belongings(); after != before {
+			t.Fatalf("before %s\nafter  %s", before, after)
+		}
+	}
+	if accepted < 10 {
+		t.Errorf("only %d writes were accepted", accepted)
+	}
 }

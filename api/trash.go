@@ -70,7 +70,22 @@ func (c Cluster) PlanMerge(ctx context.Context, archive io.Reader, key string) (
 // MergeSnapshot is like RestoreSnapshotWithKey, but takes each namespace of the snapshot to be the one that now has its name. The
 // tokens of either then read the data of both.
 func (c Cluster) MergeSnapshot(ctx context.Context, archive io.Reader, key string) error {
-	_, err := askAboutArchive[struct{}](ctx, c.c, "/v1/operator/snapshot", params("merge_namespaces", "true"), archive, key)
+	return c.RestoreSnapshotWith(ctx, archive, RestoreOptions{Key: key, MergeNamespaces: true})
+}
+
+// RestoreOptions allow what a restore refuses by default.
+type RestoreOptions struct {
+	// Key is as for RestoreSnapshotWithKey, and MergeNamespaces does what MergeSnapshot does.
+	Key             string
+	MergeNamespaces bool
+	// OpenRoutes lets addresses admit people whom they refuse now.
+	OpenRoutes bool
+}
+
+// RestoreSnapshotWith replaces the cluster's state with a snapshot.
+func (c Cluster) RestoreSnapshotWith(ctx context.Context, archive io.Reader, o RestoreOptions) error {
+	q := params("merge_namespaces", strconv.FormatBool(o.MergeNamespaces), "open_routes", strconv.FormatBool(o.OpenRoutes))
+	_, err := askAboutArchive[struct{}](ctx, c.c, "/v1/operator/snapshot", q, archive, o.Key)
 	return err
 }
 

@@ -91,7 +91,11 @@ func uploadArchive[Resp any](q *request, to rpc.StreamMethod[msg.Chunk, Resp], t
 	if err != nil {
 		return nil, err
 	}
-	first := msg.Chunk{VariableKey: q.r.Header.Get(api.VariableKeyHeader), Take: take, MergeNamespaces: merge}
+	open, err := q.flag("open_routes")
+	if err != nil {
+		return nil, err
+	}
+	first := msg.Chunk{VariableKey: q.r.Header.Get(api.VariableKeyHeader), Take: take, MergeNamespaces: merge, OpenRoutes: open}
 	ctx, cancel := context.WithCancel(q.r.Context())
 	defer cancel()
 	st, err := to.Open(ctx, q.servers())

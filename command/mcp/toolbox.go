@@ -22,6 +22,8 @@ type tool struct {
 	name, about string
 	// fromEnd is set if the end of a long answer matters most.
 	writes, fromEnd bool
+	// onlyAdds is set if the tool replaces and deletes nothing, and runsCode if it starts code that may reach the outside.
+	onlyAdds, runsCode bool
 	// quotes is set if the answer is an app's own output, unless the command fails.
 	quotes bool
 }
@@ -35,8 +37,8 @@ func (s Scope) namespace() string { return s.Namespace }
 
 // add adds a tool that runs the commands that plan returns, until one fails.
 func add[In interface{ namespace() string }](t *toolbox, d tool, plan func(In) ([]*line, error)) {
-	no := false
-	hints := &sdk.ToolAnnotations{ReadOnlyHint: !d.writes, DestructiveHint: &no, OpenWorldHint: &no}
+	// By the protocol, only a tool that just adds is not destructive. That its change can be undone makes no difference.
+	hints := &sdk.ToolAnnotations{ReadOnlyHint: !d.writes, DestructiveHint: new(d.writes && !d.onlyAdds), OpenWorldHint: new(d.runsCode)}
 	handle := func(ctx context.Context, req *sdk.CallToolRequest, in In) (*sdk.CallToolResult, any, error) {
 		lines, err := plan(in)
 		if err != nil {

@@ -34,6 +34,9 @@ func sayPlan(o *base.IO, plan *rewind.Plan) {
 	for _, group := range seq.SortedKeys(plan.Unlisted) {
 		o.Print("%s: %d more", base.Clean(group), plan.Unlisted[group])
 	}
+	for _, text := range plan.Opened {
+		o.Say("Warning: afterwards %s. That needs -open-routes.", base.Clean(text))
+	}
 	o.Say("Instances that started after the snapshot are replaced, unless they use volumes. Batch work that was under way then may run again.")
 }
 

@@ -78,7 +78,7 @@ and scheduling is paused until you run steppe operator snapshot resume.`,
 
 type snapshotRestore struct {
 	keyOptions
-	yes, dryRun, merge bool
+	yes, dryRun, merge, open bool
 }
 
 func (s *snapshotRestore) Flags(fs *flag.FlagSet) {
@@ -87,12 +87,13 @@ func (s *snapshotRestore) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&s.dryRun, "dry-run", false, "Only list what the restore would undo.")
 	fs.BoolVar(&s.merge, "merge-namespaces", false,
 		"Take a namespace that was deleted and made again since as the same one. Its tokens then read the data of both.")
+	fs.BoolVar(&s.open, "open-routes", false, "Restore even if an address then loses its login, password or allow list.")
 }
 
 func (s *snapshotRestore) Run(ctx context.Context, o *base.IO, args []string) error {
-	preview, restore := api.Cluster.PlanSnapshot, api.Cluster.RestoreSnapshotWithKey
+	preview := api.Cluster.PlanSnapshot
 	if s.merge {
-		preview, restore = api.Cluster.PlanMerge, api.Cluster.MergeSnapshot
+		preview = api.Cluster.PlanMerge
 	}
 	return s.upload(ctx, o, args[0], func(ctx context.Context, archive io.Reader, key string) error {
 		plan, err := preview(o.Client.Cluster(), ctx, archive, key)
@@ -115,7 +116,8 @@ func (s *snapshotRestore) Run(ctx context.Context, o *base.IO, args []string) er
 				return err
 			}
 		}
-		if err := withArchive(args[0], func(r io.Reader) error { return restore(o.Client.Cluster(), ctx, r, key) }); err != nil {
+		options := api.RestoreOptions{Key: key, MergeNamespaces: s.merge, OpenRoutes: s.open}
+		if err := withArchive(args[0], func(r io.Reader) error { return o.Client.Cluster().RestoreSnapshotWith(ctx, r, options) }); err != nil {
 			return err
 		}
 		o.Say("Restored the state of %s", args[0])

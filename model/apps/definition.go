@@ -91,3 +91,22 @@ func (d *Definition) WaitingJobs() []*model.Job {
 	}
 	return []*model.Job{d.Waiting}
 }
+
+// ChangedSetting returns a setting of one job that the next version lacks or has with another value, or nil. Both may be nil.
+// It does not see the values of secrets.
+func ChangedSetting(was, now *model.Job) *model.Setting {
+	if was == nil {
+		return nil
+	}
+	for _, s := range was.Settings {
+		if now == nil {
+			return s
+		}
+		old, _ := UnitOf(was, s.Group, s.Task)
+		next, found := UnitOf(now, s.Group, s.Task)
+		if !found || next.Setting(s.Kind, s.Name) == nil || next.Setting(s.Kind, s.Name).Secret != s.Secret || next.get(s) != old.get(s) {
+			return s
+		}
+	}
+	return nil
+}

@@ -24,6 +24,8 @@ type Plan struct {
 	// Reused names the snapshot's namespaces that the restore merges with a later one of their name. The tokens of such a
 	// namespace then read the data, trash, logs and backups of both.
 	Reused []string `json:",omitempty"`
+	// Opened describes the guarded addresses that more people could reach after the restore.
+	Opened []string `json:",omitempty"`
 }
 
 // Change is the effect of a restore on one object.

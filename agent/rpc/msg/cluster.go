@@ -300,6 +300,8 @@ type Chunk struct {
 	Take *trash.Ref `msg:",omitempty"`
 	// MergeNamespaces, in the first chunk, is that of fsm.Rewind.
 	MergeNamespaces bool `msg:",omitempty"`
+	// OpenRoutes, in the first chunk, lets the restore open addresses that are guarded now.
+	OpenRoutes bool `msg:",omitempty"`
 }
 
 // SystemGCRequest garbage-collects all finished objects now, regardless of their age.

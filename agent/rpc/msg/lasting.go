@@ -7,7 +7,7 @@ import (
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
-// This file implements rpc.Lasting.
+// This file implements rpc.Lasting, for options whose effects come later or outside of the state. Package effects judges the rest.
 
 const (
 	losesData   = "replacing instances whose data is in no volume, as -force does,"
@@ -29,8 +29,6 @@ func (r *AppChangeRequest) Lasting() string {
 		return losesData
 	case c.Replica != nil || c.Renew:
 		return "changing how a database keeps its data"
-	case c.Previews:
-		return "a change of the variables for previews, which have no releases,"
 	case c.RemoveCron != "" || c.AddCron != nil:
 		return "a change of cron jobs, which are no part of a release,"
 	case len(c.RemoveDomains) > 0 || c.DomainRules != nil:
@@ -58,7 +56,7 @@ func (r *BuildStartRequest) Lasting() string {
 // Lasting implements rpc.Lasting. A rollback or the trash brings back what a release changes.
 func (r *ObjectsWriteRequest) Lasting() string {
 	foreign := func(job JobRegisterRequest) bool {
-		ofThisApp := job.Job != nil && job.Job.Namespace == r.Release.Namespace && apps.NameOf(job.Job) == r.Release.App
+		ofThisApp := job.Job != nil && r.Release != nil && job.Job.Namespace == r.Release.Namespace && apps.NameOf(job.Job) == r.Release.App
 		return !ofThisApp || verdict.IsDatabase(job.Job)
 	}
 	switch {
@@ -66,15 +64,8 @@ func (r *ObjectsWriteRequest) Lasting() string {
 		return ""
 	case len(r.Put)+len(r.Delete)+len(r.Pods)+len(r.Custom)+len(r.Later) > 0:
 		return "a change of Kubernetes objects"
-	case r.Release == nil && len(r.Jobs)+len(r.Purge)+len(r.Policies)+len(r.DeletePolicies)+len(r.Variables) > 0:
-		return "a write that is no release of an app"
 	case slices.ContainsFunc(r.Jobs, foreign):
 		return "a write of a database's job, or of one that is no part of the release,"
-	case len(r.Policies)+len(r.DeletePolicies) > 0:
-		return "a change of network policies, which have no history,"
-	case slices.ContainsFunc(r.Purge, func(p JobDeregisterRequest) bool { return p.Forever }),
-		slices.ContainsFunc(r.Variables, func(v VariableRequest) bool { return v.Forever }):
-		return "deleting for good"
 	case r.Release != nil && r.Release.Deploy != nil && r.Release.Deploy.Force:
 		return losesData
 	}

@@ -7,9 +7,11 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/effects"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing"
 )
@@ -50,6 +52,8 @@ type Config struct {
 	CheckScale func(context.Context, *state.Snapshot, *fsm.ScaleJob) error
 	// CheckCopies, if set, refuses to delete a namespace that is in use in another region.
 	CheckCopies func(ctx context.Context, namespace string) error
+	// Rehearsal is set if the writes are parts of a larger one, whose effects the caller judges as a whole.
+	Rehearsal bool
 }
 
 // Handlers answers the RPCs that change the cluster's state.
@@ -130,11 +134,39 @@ func handle[Req, Resp any](
 
 // propose commits a command. If the command is refused, it removes from the error any names that the caller may not read.
 func (h *Handlers) propose(ctx context.Context, requestID string, body fsm.Body, before ...fsm.Body) (fsm.Outcome, error) {
-	out, err := proposal.Writer{Store: h.cfg.Store, Proposer: h.cfg.Proposer}.Propose(ctx, requestID, body, before...)
+	writer := proposal.Writer{Store: h.cfg.Store, Proposer: h.cfg.Proposer}
+	if snap := h.cfg.Store.Snapshot(); !h.cfg.Rehearsal && !wasDone(snap, requestID) {
+		if namespaces := guardedBy(snap, body); len(namespaces) > 0 {
+			if err := effects.CheckRoutes(snap, writer.Rehearse(snap, body), namespaces...); err != nil {
+				return fsm.Outcome{}, err
+			}
+		}
+	}
+	out, err := writer.Propose(ctx, requestID, body, before...)
 	if out.Err != nil {
 		err = proposal.Conceal(rpc.PrincipalOf(ctx), out.Err)
 	}
 	return out, err
+}
+
+// guardedBy returns the namespaces with guarded addresses in which a command may change routes.
+func guardedBy(snap *state.Snapshot, body fsm.Body) []string {
+	var namespace string
+	switch c := body.(type) {
+	case *fsm.IngressSettings:
+		return effects.Guarded(snap)
+	case *fsm.RegisterJob:
+		namespace = c.Job.Namespace
+	case *fsm.RevertJob:
+		namespace = c.Namespace
+	case *fsm.DeregisterJob:
+		namespace = c.Namespace
+	case *fsm.Undelete:
+		namespace = c.Item.Namespace
+	default:
+		return nil
+	}
+	return seq.Select(effects.Guarded(snap), func(name string) bool { return name == namespace })
 }
 
 // wasDone tells whether a request of that id was applied before.

@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/releases"
+	"github.com/steppe-project/steppe/agent/server/effects"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -150,7 +151,7 @@ func (h *Handlers) jobRevert(ctx context.Context, r *msg.JobRevertRequest) (*msg
 		return nil, err
 	}
 	resp := registered(out)
-	resp.Warnings = warningsText(append(warnings, exposureWarnings(snap, h.cfg.Store.Snapshot(), job.Namespace, job.ID)...))
+	resp.Warnings = warningsText(append(warnings, effects.Warnings(snap, h.cfg.Store.Snapshot(), job.Namespace, job.ID)...))
 	for _, v := range revert.Variables {
 		resp.Notes = append(resp.Notes, "The variable "+v.Path+" has the values of that version again.")
 	}

@@ -5,15 +5,19 @@ import (
 	"context"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing/tags"
 	"github.com/steppe-project/steppe/model/rules"
+	"github.com/steppe-project/steppe/model/tenancy"
 )
 
 // checkApp keeps a repository to the jobs of its own app.
@@ -49,8 +53,40 @@ func fitPreview(snap *state.Snapshot, job *model.Job) error {
 		}
 	}
 	repos.ForPreview(job, ns, cmp.Or(snap.IngressSettings().Domain, "localhost"))
+	if ns.Meta[repos.MetaClosed] != "" && !repos.IsFork(ns) {
+		inheritRoles(snap, job, ns)
+	}
 	return model.ProblemsError(rules.Problems(job))
 }
+
+// inheritRoles lets a preview with production's data admit only those whom each of production's logins admits. A branch's file
+// decides which of its routes shows what, so all get the same roles.
+func inheritRoles(snap *state.Snapshot, job *model.Job, ns *tenancy.Namespace) {
+	namespace, app, _ := strings.Cut(repos.OwnerOf(ns), "/")
+	var roles []string
+	for e := range snap.LoginRoutes(namespace) {
+		owner, wanted := snap.Job(namespace, e.JobID), e.Route.Login.Roles
+		switch {
+		case owner == nil || apps.NameOf(owner) != app || len(wanted) == 0:
+		case roles == nil:
+			roles = wanted
+		default:
+			if roles = seq.Select(roles, func(role string) bool { return slices.Contains(wanted, role) }); len(roles) == 0 {
+				roles = []string{noRole}
+			}
+		}
+	}
+	for _, g := range job.TaskGroups {
+		for _, s := range g.EachService {
+			for _, r := range seq.Select(s.Routes, func(r *model.Route) bool { return r.Login != nil }) {
+				r.Login.Roles = roles
+			}
+		}
+	}
+}
+
+// noRole stands for an empty list of roles, which would admit all teammates. It leaves only management tokens.
+const noRole = "management-only"
 
 // isOffered reports whether a node's configuration has a volume of a name, or one for each instance.
 func isOffered(snap *state.Snapshot, name string) bool {

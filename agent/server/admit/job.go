@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/effects"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/traffic/netpolicy"
 	"github.com/steppe-project/steppe/fsm"
@@ -124,7 +125,7 @@ func (h *Handlers) register(ctx context.Context, snap *state.Snapshot, r *msg.Jo
 		warnings = append(warnings, snap.HoldText())
 	}
 	routeWarnings, routeNotes := routeRemarks(h.cfg.Store.Snapshot(), job)
-	exposures := exposureWarnings(snap, h.cfg.Store.Snapshot(), job.Namespace, job.ID)
+	exposures := effects.Warnings(snap, h.cfg.Store.Snapshot(), job.Namespace, job.ID)
 	policyWarnings := netpolicy.NewView(ctx, h.cfg.Store.Snapshot()).JobWarnings(job)
 	resp.Warnings = warningsText(slices.Concat(warnings, ruleWarnings(snap, job), routeWarnings, exposures, policyWarnings, regionWarnings(snap, job, now)))
 	resp.Notes = append(notes, routeNotes...)
@@ -363,7 +364,7 @@ func (h *Handlers) jobDeregister(ctx context.Context, r *msg.JobDeregisterReques
 		}
 	}
 	resp := registered(out)
-	resp.Warnings = warningsText(append(dependentsOf(ctx, snap, job), exposureWarnings(snap, h.cfg.Store.Snapshot(), ns, r.JobID)...))
+	resp.Warnings = warningsText(append(dependentsOf(ctx, snap, job), effects.Warnings(snap, h.cfg.Store.Snapshot(), ns, r.JobID)...))
 	return resp, nil
 }
 

@@ -6,15 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/traffic/frontdoor"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
@@ -140,10 +137,6 @@ func routeRemarks(snap *state.Snapshot, job *model.Job) (warnings, notes []strin
 			warnings = append(warnings, fmt.Sprintf("service %q: basic_auth reads the variable %q, which does not exist: steppe var put %s users=@FILE",
 				e.Service, path, path))
 		}
-		if above := loginAbove(snap, e); above != nil {
-			warnings = append(warnings, fmt.Sprintf("service %q: %s%s is open to everybody, although job %q has a login at %s: give its route one too",
-				e.Service, e.Host, e.Route.Path, above.JobID, above.Route.Path))
-		}
 		if e.Served() && e.Origin == "" && e.Route.Guarded() && isPublished(snap, job, e) {
 			warnings = append(warnings, fmt.Sprintf("service %q: port %q is published, and whoever reaches it there gets past the route's access rules: "+
 				"remove it from the ports and give the service the container's port number, or publish it on a private host_network", e.Service, e.Port))
@@ -166,17 +159,6 @@ func routeRemarks(snap *state.Snapshot, job *model.Job) (warnings, notes []strin
 		}
 	}
 	return slices.Compact(warnings), differences
-}
-
-// loginAbove returns the route with a login from which an open route of another job takes a path, or nil.
-func loginAbove(snap *state.Snapshot, e *routing.Entry) *routing.Entry {
-	if !e.Served() || e.Route.Guarded() || e.Route.Redirect != nil {
-		return nil
-	}
-	return seq.Find(snap.RoutesOfHost(e.Host), func(other *routing.Entry) bool {
-		return other.JobID != e.JobID && other.Route.Login != nil && !other.Route.Exact &&
-			subpath.Within(e.Route.Path, strings.TrimSuffix(other.Route.Path, "/"))
-	})
 }
 
 // isPublished reports whether a route's port is open at its node.

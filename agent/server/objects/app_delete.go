@@ -7,6 +7,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
+	"github.com/steppe-project/steppe/agent/server/effects"
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
@@ -58,6 +59,9 @@ func (h *Handlers) deleteApp(ctx context.Context, r *msg.AppDeleteRequest) (*app
 		if _, err := stage.apply(ctx, &fsm.DeleteVariable{Namespace: p.namespace, Path: path}); err != nil {
 			return nil, err
 		}
+	}
+	if err := effects.CheckRoutes(snap, stage.machine.Store().Snapshot(), p.namespace); err != nil {
+		return nil, err
 	}
 	p.Operation, err = h.driver.Start(ctx, operations.Request{
 		Kind: apps.OperationDelete, Namespace: p.namespace, Subject: p.app, RequestID: r.RequestID, DryRun: r.Removal.DryRun, Data: p.data,

@@ -3,8 +3,11 @@ package objects
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+
+	"pgregory.net/rapid"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
@@ -13,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/routing"
+	"github.com/steppe-project/steppe/model/trash"
 )
 
 func newWorldWithLogins(t *testing.T) *world {
@@ -22,13 +26,19 @@ func newWorldWithLogins(t *testing.T) *world {
 	return w
 }
 
-// serve releases an app of one container, with a service at port 80.
-func (w *world) serve(ctx context.Context, id, service string, network model.NetworkResource, routes ...*model.Route) error {
+// routedJob has one container, with a service at port 80.
+func routedJob(id, service string, network model.NetworkResource, routes ...*model.Route) msg.JobRegisterRequest {
 	r := job(id)
 	g := r.Job.TaskGroups[0]
 	g.Count, g.Networks = 0, []*model.NetworkResource{&network}
 	g.Services = []*model.Service{{Name: service, PortLabel: "80", Routes: routes}}
 	g.Tasks[0].Driver, g.Tasks[0].Config = "container", map[string]any{"image": "web:1"}
+	return r
+}
+
+// serve releases an app of such a job.
+func (w *world) serve(ctx context.Context, id, service string, network model.NetworkResource, routes ...*model.Route) error {
+	r := routedJob(id, service, network, routes...)
 	_, err := w.Write(ctx, &msg.ObjectsWriteRequest{Jobs: []msg.JobRegisterRequest{r}, Release: &apps.Intent{Namespace: "default", App: id, Guarded: true}})
 	return err
 }
@@ -68,6 +78,69 @@ func TestAnAgentOpensNoOtherApp(t *testing.T) {
 	must(t)(nil, w.serveAdmin())
 	agent := w.as([]acl.Capability{acl.SubmitJob, acl.ReadJob, acl.UndoableOnly})
 	w.expectRefusal(w.serve(agent, "side", "admin", bridge, &model.Route{Hosts: []string{"side.test"}}), "admits only some")
-	w.expectRefusal(w.serve(agent, "side", "side", bridge, &model.Route{Hosts: []string{"admin.test"}, Path: "/side"}), "admits only some")
+	w.expectRefusal(w.serve(agent, "side", "side", bridge, &model.Route{Hosts: []string{"admin.test"}, Path: "/side"}), "no longer asks for the login")
 	must(t)(nil, w.serve(agent, "side", "side", bridge, &model.Route{Hosts: []string{"side.test"}}))
+}
+
+// TestNoGuardedAddressOpensUnasked sends random writes of routes. An address may lose its login only if the write is of the job that
+// had the login: its new file then says so, or its service is gone and another answers.
+func TestNoGuardedAddressOpensUnasked(t *testing.T) {
+	paths, refusals := []string{"/", "/admin", "/admin/keys", "/hooks"}, 0
+	answers := func(w *world) map[string]*routing.Entry {
+		all := map[string]*routing.Entry{}
+		matcher := routing.NewMatcher(routing.InForce(slices.Collect(w.Store.Snapshot().Routes())))
+		for _, path := range paths {
+			if match, _ := matcher.Match("a.test", path, nil); len(match.Entries) > 0 {
+				all[path] = match.Entries[0]
+			}
+		}
+		return all
+	}
+	admitsViewers := func(e *routing.Entry, path string) bool {
+		login := e.Route.Login
+		return login == nil || len(login.Roles) == 0 || slices.Contains(login.Open, path)
+	}
+	rapid.Check(t, func(dice *rapid.T) {
+		w := newWorldWithLogins(t)
+		for range 12 {
+			id := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(dice, "job")
+			route := &model.Route{Hosts: []string{"a.test"}, Path: rapid.SampledFrom(paths).Draw(dice, "path")}
+			route.Login = rapid.SampledFrom([]*model.RouteLogin{nil, nil, {}, {Roles: []string{"admins"}}}).Draw(dice, "login")
+			r := routedJob(id, rapid.SampledFrom([]string{id, "shared"}).Draw(dice, "service"), bridge, route)
+			before := answers(w)
+			var err error
+			switch rapid.SampledFrom([]string{"run", "run", "apply", "stop", "delete", "prune", "revert", "undo"}).Draw(dice, "write") {
+			case "run":
+				_, err = msg.JobRegister.Call(w.ctx, w.call, &r)
+			case "apply":
+				_, err = w.Write(w.ctx, &msg.ObjectsWriteRequest{Jobs: []msg.JobRegisterRequest{r}})
+			case "stop":
+				_, err = msg.JobDeregister.Call(w.ctx, w.call, &msg.JobDeregisterRequest{JobID: id})
+			case "delete":
+				_, err = msg.JobDeregister.Call(w.ctx, w.call, &msg.JobDeregisterRequest{JobID: id, Purge: true})
+			case "prune":
+				_, err = w.Write(w.ctx, &msg.ObjectsWriteRequest{Purge: []msg.JobDeregisterRequest{{JobID: id, Purge: true}}})
+			case "revert":
+				_, err = msg.JobRevert.Call(w.ctx, w.call, &msg.JobRevertRequest{JobID: id})
+			case "undo":
+				_, err = msg.TrashUndo.Call(w.ctx, w.call, &msg.TrashRequest{Noun: trash.Job, Name: id})
+			}
+			if strings.Contains(fmt.Sprint(err), "nothing was changed, because afterwards") {
+				refusals++
+			}
+			for path, now := range answers(w) {
+				was := before[path]
+				if was == nil || was.Route.Login == nil {
+					continue
+				}
+				opened := now.Route.Login == nil || !admitsViewers(was, path) && admitsViewers(now, path)
+				if asked := was.JobID == id && (now.JobID == id || now.Service != was.Service); opened && !asked {
+					dice.Fatalf("a write of %s has opened %s: job %s answers instead of %s", id, path, now.JobID, was.JobID)
+				}
+			}
+		}
+	})
+	if refusals == 0 {
+		t.Error("no write was refused")
+	}
 }

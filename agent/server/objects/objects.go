@@ -56,8 +56,6 @@ type Config struct {
 	// Caller reaches this server's other handlers, and Answers has the ingress's counts for a route. Only ReleaseTask needs them.
 	Caller  rpc.Caller
 	Answers func(*routing.Entry) []usage.Answers
-	// Node, if set, reaches the nodes whose instances a release asks for their files.
-	Node func(id string) rpc.Caller
 }
 
 // Handlers answers the calls of this package.
@@ -117,9 +115,6 @@ func (h *Handlers) begin(ctx context.Context) (*state.Snapshot, error) {
 func (h *Handlers) Write(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.ObjectsWriteResponse, error) {
 	if err := authorize(rpc.PrincipalOf(ctx), r); err != nil {
 		return nil, err
-	}
-	if r.Release != nil && !(r.Plan && r.DryRun) { // a plan is rehearsed several times, and shows no warnings
-		ctx = h.withWritten(ctx, r.Release.Namespace, r.Release.App)
 	}
 	out, err := h.derive(ctx, r)
 	if err != nil || !r.DryRun || h.cfg.CheckSignatures == nil {

@@ -6,10 +6,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
+	"github.com/steppe-project/steppe/agent/server/effects"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/kube"
@@ -49,7 +52,7 @@ func (r *rehearsal) apply(ctx context.Context, body fsm.Body) (any, error) {
 func (h *Handlers) stage(snap *state.Snapshot) (*rehearsal, *admit.Handlers) {
 	stage := &rehearsal{machine: fsm.NewAt(h.cfg.Store.Fork(snap), h.cfg.Store.MaxLevel()), now: h.cfg.Now()}
 	cfg := h.cfg.Admission
-	cfg.Store, cfg.Proposer = stage.machine.Store(), stage
+	cfg.Store, cfg.Proposer, cfg.Rehearsal = stage.machine.Store(), stage, true
 	return stage, admit.New(cfg)
 }
 
@@ -118,10 +121,42 @@ func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.Ob
 	if err := checkNamespaces(stage.machine.Store().Snapshot(), write.Put); err != nil {
 		return write, out, err
 	}
+	if err := h.judge(ctx, r, snap, stage.machine.Store().Snapshot()); err != nil {
+		return write, out, err
+	}
 	if err := h.rehearseWhole(ctx, snap, r, write); err != nil {
 		return write, out, err
 	}
 	return write, out, h.rehearseBindings(ctx, snap, write, out)
+}
+
+// judge passes a whole write through the gate of effects. What an agent's release may do depends on what that keeps, so it is judged later.
+func (h *Handlers) judge(ctx context.Context, r *msg.ObjectsWriteRequest, before, after *state.Snapshot) error {
+	if r.Release == nil && rpc.PrincipalOf(ctx).UndoableOnly() {
+		if what := (&effects.Write{Before: before, After: after, Items: h.items(ctx)}).Lasting(); what != "" {
+			return rpc.Irreversible(what)
+		}
+	}
+	var namespaces []string
+	for _, part := range r.Jobs {
+		if part.Job != nil {
+			seq.AddOnce(&namespaces, cmp.Or(part.Job.Namespace, model.DefaultNamespace))
+		}
+	}
+	for i := range r.Purge {
+		seq.AddOnce(&namespaces, r.Purge[i].RequestNamespace())
+	}
+	return effects.CheckRoutes(before, after, namespaces...)
+}
+
+// items returns the Items of an effects.Write.
+func (h *Handlers) items(ctx context.Context) func(*model.SealedVariable) map[string]string {
+	return func(sealed *model.SealedVariable) map[string]string {
+		if v, err := h.cfg.Secrets.Open(ctx, sealed); err == nil {
+			return v.Items
+		}
+		return nil
+	}
 }
 
 func (h *Handlers) variableCommands(ctx context.Context, list []msg.VariableRequest) (commands []fsm.Body, err error) {

@@ -74,11 +74,8 @@ func (h *Handlers) rehearseRelease(ctx context.Context, snap *state.Snapshot, r 
 		}
 		out.Jobs = out.Jobs[len(out.Jobs)-sent:]
 	}
-	if what := c.Lasting(); what != "" {
+	if what := c.Lasting(h.items(ctx)); what != "" {
 		return nil, nil, rpc.Irreversible(what)
-	}
-	if err := c.CheckLogins(); err != nil {
-		return nil, nil, err
 	}
 	if err := c.CheckDatabaseNames(); err != nil {
 		return nil, nil, err
@@ -87,7 +84,6 @@ func (h *Handlers) rehearseRelease(ctx context.Context, snap *state.Snapshot, r 
 		out.Warnings = append(out.Warnings, c.Unmounted()...)
 	}
 	if !c.Empty() {
-		out.Warnings = append(out.Warnings, lostFiles(ctx, c)...)
 		out.Release, write.Steps, err = c.Begin(write.Steps, h.cfg.Now())
 	}
 	return write, out, err

@@ -23,9 +23,6 @@ import (
 )
 
 func (h *Handlers) rollback(ctx context.Context, r *msg.RollbackRequest) (*msg.RollbackResponse, error) {
-	if app, err := releases.Find(h.cfg.Store.Snapshot(), r.RequestNamespace(), r.Name); err == nil {
-		ctx = h.withWritten(ctx, r.RequestNamespace(), app)
-	}
 	snap, err := h.begin(ctx)
 	if err != nil {
 		return nil, err
@@ -70,7 +67,10 @@ func (h *Handlers) rollback(ctx context.Context, r *msg.RollbackRequest) (*msg.R
 func (h *Handlers) cancel(ctx context.Context, snap *state.Snapshot, r *msg.RollbackRequest, active *apps.Record) (*msg.RollbackResponse, error) {
 	doing := releases.Doing(snap, active)
 	notes := []string{fmt.Sprintf("v%d is still %s. It ends, and what it has changed is taken back.", active.Number, doing)}
-	if doing == string(apps.Migrating) {
+	if releases.RunsCommand(snap, active) {
+		if rpc.PrincipalOf(ctx).UndoableOnly() {
+			return nil, rpc.Irreversible(fmt.Sprintf("stopping the release command of v%d halfway", active.Number))
+		}
 		notes = append(notes, "Its release command is stopped, and may have done a part of its work.")
 	}
 	if !r.Rollback.DryRun {

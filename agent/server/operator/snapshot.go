@@ -142,23 +142,29 @@ type chunkSource interface{ Recv() (*msg.Chunk, error) }
 func upload(ctx context.Context, st chunkSource) (context.Context, *chunkReader) {
 	r := &chunkReader{st: st}
 	_, r.err = r.Read(nil)
-	return context.WithValue(secrets.WithKey(ctx, r.key), mergeKey{}, r.merge), r
+	return context.WithValue(secrets.WithKey(ctx, r.key), optionsKey{}, r.options), r
 }
 
-type mergeKey struct{}
+type optionsKey struct{}
 
-// MergesNamespaces reports whether the restore that ctx belongs to was asked to merge namespaces of the same name.
-func MergesNamespaces(ctx context.Context) bool { return ctx.Value(mergeKey{}) == true }
+// restoreOptions are those of msg.Chunk.
+type restoreOptions struct{ mergeNamespaces, openRoutes bool }
+
+// optionsOf returns the options of the restore that ctx belongs to.
+func optionsOf(ctx context.Context) restoreOptions {
+	options, _ := ctx.Value(optionsKey{}).(restoreOptions)
+	return options
+}
 
 // chunkReader is an io.Reader over a stream of chunk messages.
 type chunkReader struct {
-	st    chunkSource
-	take  *trash.Ref
-	rest  []byte
-	done  bool
-	merge bool
-	key   string
-	err   error // the error from reading the first message
+	st      chunkSource
+	take    *trash.Ref
+	rest    []byte
+	done    bool
+	options restoreOptions
+	key     string
+	err     error // the error from reading the first message
 }
 
 // Read implements io.Reader.
@@ -182,7 +188,7 @@ func (r *chunkReader) Read(p []byte) (int, error) {
 		r.rest = c.Data
 		r.done = c.Done
 		r.key = c.VariableKey
-		r.take, r.merge = c.Take, c.MergeNamespaces
+		r.take, r.options = c.Take, restoreOptions{mergeNamespaces: c.MergeNamespaces, openRoutes: c.OpenRoutes}
 	}
 	n := copy(p, r.rest)
 	r.rest = r.rest[n:]

@@ -3,17 +3,21 @@ package operator
 import (
 	"context"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/server/effects"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/rewind"
+	"github.com/steppe-project/steppe/model/routing"
 )
 
 // Restorer turns a snapshot into the state that a restore installs.
@@ -49,7 +53,25 @@ func (r *Restorer) Check(ctx context.Context, from io.Reader) error {
 	if err != nil {
 		return err
 	}
-	return r.merge(ctx, s, r.Store.Snapshot())
+	live := r.Store.Snapshot()
+	if err := r.merge(ctx, s, live); err != nil {
+		return err
+	}
+	return checkOpened(ctx, live, s.Snapshot())
+}
+
+// opened describes the addresses that a restore would open to more people.
+func opened(live, restored *state.Snapshot) []string {
+	const named = 20
+	return seq.Abridge(seq.Map(effects.Openings(live, restored, effects.Guarded(live)...), routing.Opening.String), named)
+}
+
+func checkOpened(ctx context.Context, live, restored *state.Snapshot) error {
+	if list := opened(live, restored); len(list) > 0 && !optionsOf(ctx).openRoutes {
+		return model.Errorf(model.CodeConflict, "nothing was restored, because afterwards %s. If that is meant, add -open-routes (?open_routes=true). "+
+			"Otherwise get single things back with steppe undo -from", strings.Join(list, "; "))
+	}
+	return nil
 }
 
 // Plan previews the changes that restoring a snapshot would make; see Adopt.
@@ -62,7 +84,9 @@ func (r *Restorer) Plan(ctx context.Context, from io.Reader) (*rewind.Plan, erro
 	if err := r.merge(ctx, s, live); err != nil {
 		return nil, err
 	}
-	return fsm.PlanRewind(live, saved, s.Snapshot()), nil
+	plan := fsm.PlanRewind(live, saved, s.Snapshot())
+	plan.Opened = opened(live, s.Snapshot())
+	return plan, nil
 }
 
 // merge copies into a snapshot the running cluster's rows that a restore must not roll back.
@@ -71,7 +95,7 @@ func (r *Restorer) merge(ctx context.Context, s *state.Store, live *state.Snapsh
 	eval := func(id model.NamespacedID, job *model.Job) *model.Evaluation {
 		return proposal.Eval(proposal.RandomID(), model.TriggerJobRegister, id, job, now)
 	}
-	restore := fsm.Rewind{Live: live, Time: now.UnixNano(), Eval: eval, MergeNamespaces: MergesNamespaces(ctx)}
+	restore := fsm.Rewind{Live: live, Time: now.UnixNano(), Eval: eval, MergeNamespaces: optionsOf(ctx).mergeNamespaces}
 	if err := restore.Merge(s); err != nil {
 		return err
 	}
@@ -97,6 +121,9 @@ func (r *Restorer) Adopt(ctx context.Context, from io.Reader) (io.WriterTo, erro
 	}
 	live := r.Store.Snapshot()
 	if err := r.merge(ctx, s, live); err != nil {
+		return nil, err
+	}
+	if err := checkOpened(ctx, live, s.Snapshot()); err != nil {
 		return nil, err
 	}
 	if !adopted {

@@ -132,7 +132,7 @@ func (w Writer) CheckRoom(body fsm.Body, namespaces ...string) error {
 			continue
 		}
 		if after == nil {
-			after = w.rehearse(before, body)
+			after = w.Rehearse(before, body)
 		}
 		if full != nil && countsBytes && after.Stored(namespace).Bytes > before.Stored(namespace).Bytes {
 			return full
@@ -151,9 +151,9 @@ func (w Writer) CheckRoom(body fsm.Body, namespaces ...string) error {
 	return nil
 }
 
-// rehearse dry-runs a command, and returns the resulting state. A command that fails leaves the state unchanged, and will fail
+// Rehearse dry-runs a command, and returns the resulting state. A command that fails leaves the state unchanged, and will fail
 // again when it is proposed.
-func (w Writer) rehearse(snap *state.Snapshot, body fsm.Body) *state.Snapshot {
+func (w Writer) Rehearse(snap *state.Snapshot, body fsm.Body) *state.Snapshot {
 	cmd, err := fsm.NewCommand(body)
 	if err != nil {
 		return snap

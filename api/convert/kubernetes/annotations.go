@@ -21,7 +21,7 @@ const (
 	oldNginxPrefix  = "ingress.kubernetes.io/"
 	classAnnotation = "kubernetes.io/ingress.class"
 	// loginAnnotation puts the cluster's login in front of an Ingress. Those with its name and -roles or -open give the details.
-	loginAnnotation = "steppe.io/login"
+	loginAnnotation = kube.LoginAnnotation
 )
 
 // nginxRules covers the ingress-nginx annotations that have no equivalent and do not restrict access.

@@ -254,7 +254,7 @@ func (c *Change) takeOver(h *History, p *pass) error {
 	case active == nil:
 	case active.Status == apps.TakingBack:
 		active.Status, p.Work.Working = ending(active.Work), slices.Clone(active.Work.Working)
-	case active.Status != apps.Starting || c.runsCommand(active) || active.Serving > 0 && !c.Supersede:
+	case active.Status != apps.Starting || RunsCommand(c.Before, active) || active.Serving > 0 && !c.Supersede:
 		return model.Errorf(model.CodeConflict, "v%d of %q is still %s, and an app has one release at a time: "+
 			"wait for it, or end it with steppe rollback %[2]s", active.Number, c.App, Doing(c.Before, active))
 	case active.Serving == 0 && h.all(running) && h.all(c.passesChecks):
@@ -287,10 +287,11 @@ func (c *Change) passesChecks(job *model.Job) bool {
 	return !seq.Any(c.Before.AllocsByJob(job.Namespace, job.ID), func(a *model.Allocation) bool { return failsCheck(a) })
 }
 
-// runsCommand reports whether a gate of a first release is at work.
-func (c *Change) runsCommand(r *apps.Record) bool {
+// RunsCommand reports whether a release's command, or another job that it waits for, is at work or about to be.
+func RunsCommand(snap *state.Snapshot, r *apps.Record) bool {
 	atWork := func(a *model.Allocation) bool { return !a.Terminal() && a.Job != nil && apps.RunsOnce(a.Job) }
-	return slices.ContainsFunc(r.Work.Awaited, func(id string) bool { return seq.Any(c.Before.AllocsByJob(c.Namespace, id), atWork) })
+	return Doing(snap, r) == string(apps.Migrating) ||
+		slices.ContainsFunc(r.Work.Awaited, func(id string) bool { return seq.Any(snap.AllocsByJob(r.Namespace, id), atWork) })
 }
 
 // describe lists the parts of the release, and those that must start for it to be live.

@@ -2,32 +2,30 @@ package releases
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
-	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/agent/server/effects"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
-	"github.com/steppe-project/steppe/model/sets"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // Lasting describes an effect of an agent's release that no rollback would take back. It returns "" if there is none, or for a person's.
-func (c *Change) Lasting() string {
+// items is that of effects.Write.
+func (c *Change) Lasting(items func(*model.SealedVariable) map[string]string) string {
 	if !c.ByAgent {
 		return ""
 	}
-	return cmp.Or(c.changesOthers(), c.reachesFurther(), c.changesAccess(), c.opensOthers())
+	write := &effects.Write{Before: c.Before, After: c.After, Namespace: c.Namespace, App: c.App, Paths: c.paths, Items: items}
+	return cmp.Or(write.Lasting(), c.reachesFurther(), c.changesAccess(), c.opensOthers())
 }
 
 // checkBackedUp refuses an agent's release command whose data no backup would bring back, except in a fork.
@@ -36,39 +34,6 @@ func (c *Change) checkBackedUp() error {
 		return nil
 	}
 	return rpc.Irreversible("a release command on the volume " + c.unsaved + ", which has no backups,")
-}
-
-// changesOthers looks for a job or variable that is changed, and that the app's history does not keep.
-func (c *Change) changesOthers() string {
-	for _, prior := range c.priors {
-		switch {
-		case prior.Job != nil && verdict.IsDatabase(prior.Job.Job):
-			if now := c.After.Job(prior.Namespace, prior.Name); now == nil || !verdict.IsDatabase(now) {
-				return "replacing the database " + prior.Name
-			}
-		case prior.Job != nil && (prior.Namespace != c.Namespace || apps.NameOf(prior.Job.Job) != c.App):
-			return "a change of the job " + prior.Name + ", which is no part of the app,"
-		case prior.Variable == nil, strings.HasPrefix(prior.Name, sets.Lists), strings.HasPrefix(prior.Name, sets.Projects):
-		case prior.Namespace == c.Namespace && (c.movesToJobs(prior.Name) || c.leavesWithJob(prior.Name)):
-		case prior.Namespace != c.Namespace || !slices.Contains(c.paths, prior.Name):
-			return "a change of the variable " + prior.Name + ", which the app does not read,"
-		}
-	}
-	return ""
-}
-
-// movesToJobs reports whether a variable has held the secrets of an app without a release, and ends because its jobs get them.
-func (c *Change) movesToJobs(path string) bool {
-	waiting := apps.Units(c.Before.App(c.Namespace, c.App).WaitingJobs()...)
-	return c.After.Variable(c.Namespace, path) == nil &&
-		slices.ContainsFunc(waiting, func(u apps.Unit) bool { return path == u.SecretsPath(false) || path == u.SecretsPath(true) })
-}
-
-// leavesWithJob reports whether a variable belongs to a job of the app that is removed, and so goes to the trash with that.
-func (c *Change) leavesWithJob(path string) bool {
-	return c.After.Variable(c.Namespace, path) == nil && slices.ContainsFunc(apps.Of(c.Before.JobsIn(c.Namespace), c.App).Jobs, func(job *model.Job) bool {
-		return c.After.Job(c.Namespace, job.ID) == nil && strings.HasPrefix(path, acl.OwnedVariables(job.ID))
-	})
 }
 
 // reachesFurther looks for what the app's code could not reach before: other volumes, its machine, and more of the network.
@@ -122,7 +87,7 @@ func machineAccess(job *model.Job) (settings []string) {
 
 // changesAccess looks for an address that goes or gets another guard, or that is open beside guarded ones. A rollback leaves hosts as they are.
 func (c *Change) changesAccess() string {
-	before, after := c.guards(c.Before), c.guards(c.After)
+	before, after := effects.Guards(c.Before, c.Namespace, c.App), effects.Guards(c.After, c.Namespace, c.App)
 	guarded := false
 	for _, address := range seq.SortedKeys(before) {
 		guarded = guarded || before[address] != ""
@@ -158,19 +123,4 @@ func (c *Change) opensOthers() string {
 		}
 	}
 	return ""
-}
-
-// guards returns for each address of the app a text that stands for whom it admits, which is "" for everybody.
-func (c *Change) guards(snap *state.Snapshot) map[string]string {
-	all := map[string]string{}
-	for _, job := range apps.Of(snap.JobsIn(c.Namespace), c.App).Jobs {
-		for e := range snap.RoutesOfJob(job.Namespace, job.ID) {
-			var text []byte
-			if r := e.Route; r.Guarded() {
-				text, _ = json.Marshal([]any{r.Login, r.BasicAuth, r.ForwardAuth, r.Allow}) // these are plain data
-			}
-			all[e.Host+e.Route.Path] = string(text)
-		}
-	}
-	return all
 }

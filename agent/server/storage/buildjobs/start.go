@@ -66,6 +66,9 @@ func (h *Handlers) Start(ctx context.Context, req *msg.BuildStartRequest) (*msg.
 	if err := cmp.Or(fsm.Gate(feature.Apps, snap.FeatureLevel()), check(ns, r), checkRoom(snap, ns, r), checkApp(ctx, snap, ns, r)); err != nil {
 		return nil, err
 	}
+	if rpc.PrincipalOf(ctx).UndoableOnly() && !images.IsOfApp(r.Name) {
+		return nil, rpc.Irreversible("building an image by a name of its own, which earlier images and registries lose to it,")
+	}
 	earlier := slices.SortedFunc(snap.Builds(state.Range{Namespace: ns.Name}), func(a, b *builds.Build) int {
 		return cmp.Compare(b.CreateIndex, a.CreateIndex)
 	})

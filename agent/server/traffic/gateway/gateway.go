@@ -150,6 +150,8 @@ type pass struct {
 	checkSecret func(kube.Key) error
 	// failure is an error that may pass without a change of the state.
 	failure error
+	// served matches the stored routes. It is made on first use.
+	served *routing.Matcher
 }
 
 func (k *keeper) read(ctx context.Context, snap *state.Snapshot) *pass {

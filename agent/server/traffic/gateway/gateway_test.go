@@ -12,6 +12,8 @@ import (
 	"github.com/steppe-project/steppe/agent/server/memlog"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/routing"
@@ -253,4 +255,43 @@ func TestANamespaceHasLimitedRoom(t *testing.T) {
 		c.says("HTTPRoute shop/r99", `"reason":"Accepted"`)
 		c.says("HTTPRoute default/r", `"reason":"Accepted"`)
 	}
+}
+
+func TestNoRouteGetsAroundALogin(t *testing.T) {
+	c := newCluster(t)
+	c.Must(&fsm.EnableACL{})
+	c.Must(&fsm.IngressSettings{Settings: routing.Settings{Domain: "apps.test"}})
+	login := &model.Route{Path: "/", Login: &model.RouteLogin{Open: []string{"/hooks"}}}
+	c.Must(&fsm.RegisterJob{Job: guardedJob(login)})
+	problemAt := func(path string) string {
+		c.route("HTTPRoute default/r", "a.test", `{"matches":[{"path":{"value":"`+path+`"}}],`+toWeb+"}")
+		for range 2 { // the verdict must hold once the entry is stored
+			if err := c.run(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return seq.Find(c.Store.Snapshot().Routes(), func(e *routing.Entry) bool { return e.Gateway != nil }).Problem
+	}
+	if problem := problemAt("/api"); !strings.Contains(problem, `would get around the login of job "admin"`) {
+		t.Errorf("below the login: %q", problem)
+	}
+	if problem := problemAt("/hooks/git"); problem != "" {
+		t.Errorf("below an open path: %q", problem)
+	}
+
+	stray := &route{object: &object[routeSpec]{}}
+	stray.Metadata.Annotations = map[string]string{"steppe.io/login": "true"}
+	if entries := (&pass{}).readRules(stray); len(entries) > 0 || !stray.refusal.exists() {
+		t.Errorf("a route that asks for a login has the entries %v", entries)
+	}
+}
+
+func guardedJob(route *model.Route) *model.Job {
+	route.Hosts = []string{"a.test"}
+	job := &model.Job{ID: "admin", Namespace: "default", NodePool: "default", Type: model.JobTypeService, TaskGroups: []*model.TaskGroup{{
+		Name: "admin", Networks: []*model.NetworkResource{{Mode: model.NetworkBridge}}, Tasks: []*model.Task{{Name: "admin", Driver: "container"}},
+		Services: []*model.Service{{Name: "admin", PortLabel: "80", Routes: []*model.Route{route}}},
+	}}}
+	job.Canonicalize()
+	return job
 }

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -170,7 +171,24 @@ func (p *pass) entry(r *route, rule *routing.Entry, host string, s site) *routin
 	} else if ns := p.snap.Namespace(r.row.Key.Namespace); ns != nil && !s.generated {
 		e.Problem = p.owners.Violation(ns, e)
 	}
+	if above := p.loginAbove(r.row.Key.Namespace, e); above != nil && e.Problem == "" {
+		e.Problem = fmt.Sprintf("%s%s would get around the login of %s: make it an open path of that login", host, e.Route.Path, above.Owner())
+	}
 	return e
+}
+
+// loginAbove returns the route whose login an entry would take a path from, or nil.
+func (p *pass) loginAbove(namespace string, e *routing.Entry) *routing.Entry {
+	if !p.snap.HasLogins() {
+		return nil
+	}
+	if p.served == nil {
+		p.served = routing.NewMatcher(routing.InForce(slices.Collect(p.snap.Routes())))
+	}
+	if above := p.served.LoginAbove(e); above != nil && above.Namespace == namespace {
+		return above
+	}
+	return nil
 }
 
 // with returns a copy of a map with one more key.

@@ -33,6 +33,10 @@ func (p *pass) readRules(r *route) (entries []*routing.Entry) {
 		r.refusal = unsupported("It cannot be read: %v.", r.unreadable)
 		return nil
 	}
+	if key := cmp.Or(kube.AsksForLogin(r.Metadata.Annotations), kube.AsksForLogin(r.Metadata.Labels)); key != "" {
+		r.refusal = unsupported("%s has no effect here, so the route would be open: write %s in the annotations of an Ingress.", key, kube.LoginAnnotation)
+		return nil
+	}
 	rules, seen := r.Spec.Rules, map[string]bool{}
 	if len(rules) == 0 && r.row.Key.Kind == httpKind {
 		rules = []ruleSpec{{}}

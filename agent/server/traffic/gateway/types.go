@@ -22,7 +22,7 @@ const (
 type object[Spec any] struct {
 	row        *kube.Object
 	unreadable error
-	Metadata   struct{ Annotations map[string]string }
+	Metadata   struct{ Annotations, Labels map[string]string }
 	Spec       Spec
 }
 
