@@ -2,6 +2,8 @@ package api
 
 import (
 	"context"
+	"io"
+	"net/http"
 	"net/url"
 	"strings"
 
@@ -41,6 +43,20 @@ func (a Apps) BuildValues(ctx context.Context, name string, args []string, q *Qu
 // Change edits an app's settings. It returns once the release has begun.
 func (a Apps) Change(ctx context.Context, name string, change *apps.Change, q *Query) (*apps.Result, error) {
 	return put[apps.Result](ctx, a.c, appPath(name)+"/settings", q, change)
+}
+
+// Written lists what an app's instances have written outside of their volumes, also in the trash.
+func (a Apps) Written(ctx context.Context, name string, q *Query) (*apps.Written, error) {
+	return withoutMeta(getObject[apps.Written](ctx, a.c, appPath(name)+"/files", q))
+}
+
+// ExportWritten returns the files of a layer in the trash as a tar archive, which the caller must close. Read fails if the transfer breaks.
+func (a Apps) ExportWritten(ctx context.Context, name, id string, q *Query) (io.ReadCloser, error) {
+	resp, err := a.c.Do(ctx, http.MethodGet, appPath(name)+"/files/"+url.PathEscape(id), q, nil)
+	if err != nil {
+		return nil, err
+	}
+	return resp.Body, nil
 }
 
 // Releases lists an app's releases, newest first.

@@ -38,6 +38,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/usage"
 	"github.com/steppe-project/steppe/agent/client/volume"
 	"github.com/steppe-project/steppe/agent/client/watch"
+	"github.com/steppe-project/steppe/agent/client/written"
 	"github.com/steppe-project/steppe/agent/ingress"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/drivers/cri"
@@ -106,6 +107,7 @@ type Client struct {
 	gate       *coldstart.Gate
 	gc         *gc.Collector
 	pastLogs   *pastlogs.Store
+	written    *written.Store
 	searches   *keylock.Pool // limits concurrent searches of logs
 	host       *stats.Host
 	tasks      *stats.Tasks
@@ -145,6 +147,7 @@ func New(ctx context.Context, cfg Config) (*Client, error) {
 		return nil, err
 	}
 	c.assemblePastLogs()
+	c.assembleWritten()
 	if err := c.assemble(ctx); err != nil {
 		return nil, errors.Join(err, c.closeState())
 	}
@@ -235,6 +238,7 @@ func (c *Client) assemble(ctx context.Context) error {
 		ParallelStarts: max(minStarts, startsPerCore*runtime.NumCPU()), Cgroups: cgroup.NewWarmer(), Converse: c.converse,
 		Lease: c.lease.State, Foreign: c.lease.Foreign, Boot: c.gate.Booted(), Gate: c.gate,
 		Attacher: attach.Set{c.volumes, c.nets, c.csi}, FetchDisk: c.fetchDisk, KeepLogs: c.keepLogs, PodLinks: atServer(c, msg.PodLinks),
+		Written: c.written, WrittenSource: writtenSource{c},
 		Sweep: driverset.Sweep, End: driverset.End, Processes: driverset.Processes, Place: driverset.Place, Logger: c.log, IdentityEpoch: cfg.IdentityEpoch,
 		TaskConns: cfg.TaskConns, Sign: atServer(c, msg.IdentitySign), Withdrawn: func(ctx context.Context, allocID string, ids []string) {
 			c.session.Withdrawn(ctx, allocID, ids)

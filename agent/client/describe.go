@@ -5,6 +5,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 // describe updates the node's description with the state of its drivers, networks, ingress and disks.
@@ -35,6 +36,9 @@ func (c *Client) describe() {
 	}
 	if ids := c.missing.Load(); ids != nil && *ids != "" {
 		attrs[model.AttrVolumesMissing] = *ids
+	}
+	if keys := c.written.Keys(); keys != "" {
+		attrs[apps.AttrWritten] = keys
 	}
 	c.description.drivers(infos, attrs)
 }

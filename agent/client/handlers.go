@@ -59,6 +59,8 @@ func (c *Client) handle(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ClientDatabaseOrder, c.orderDatabase)
 	rpc.HandleStream(srv, msg.ClientCopy, c.copier.Handle)
 	rpc.HandleStream(srv, msg.ClientDisk, c.sendDisk)
+	rpc.Handle(srv, msg.ClientWritten, c.listWritten)
+	rpc.HandleStream(srv, msg.ClientWrittenRead, c.sendWritten)
 	rpc.Handle(srv, msg.ClientMeshProbe, c.peering.Probe)
 	rpc.Handle(srv, msg.ClientRekey, c.peering.Rekey)
 	rpc.Handle(srv, msg.ClientAllocRefused, c.allocRefused)

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 const (
@@ -115,8 +116,9 @@ func (c *Client) watchPressure(ctx context.Context) error {
 		if !wake.Sleep(ctx, pause) {
 			return nil
 		}
-		c.pastLogs.Trim() // first, so that old logs never make the disk count as full
-		if c.checkDisks() {
+		c.written.Trim(time.Now()) // these two come first, so that they never make the disk count as full
+		c.pastLogs.Trim()
+		if c.checkDisks() || c.written.Keys() != c.Node().Attributes[apps.AttrWritten] {
 			c.describe()
 		}
 		pause = pressureInterval

@@ -30,6 +30,17 @@ func nextAnswer(st *archiveStream) (*msg.ArchiveAnswer, error) {
 	return answer, err
 }
 
+// beginArchive sends the header of a response that is a tar archive.
+func beginArchive(q *request) {
+	header := q.w.Header()
+	header.Set("Content-Type", "application/x-tar")
+	header.Set("Content-Disposition", "attachment")
+	header.Set("X-Content-Type-Options", "nosniff")
+	header.Set("Cache-Control", "no-store")
+	header.Set(gzhttp.HeaderNoCompression, "1") // compressing would occupy a server's core, and be the bottleneck
+	q.w.WriteHeader(http.StatusOK)
+}
+
 // exportVolume responds with the volume as a tar archive, followed by a summary in an HTTP trailer. If the export fails
 // partway, the connection is aborted.
 func (s *Server) exportVolume(q *request) (any, error) {
@@ -46,13 +57,8 @@ func (s *Server) exportVolume(q *request) (any, error) {
 		return nil, err
 	}
 	header := q.w.Header()
-	header.Set("Content-Type", "application/x-tar")
-	header.Set("Content-Disposition", "attachment")
-	header.Set("X-Content-Type-Options", "nosniff")
-	header.Set("Cache-Control", "no-store")
-	header.Set(gzhttp.HeaderNoCompression, "1") // compressing would occupy a server's core, and be the bottleneck
 	header.Set("Trailer", api.VolumeArchiveTrailer)
-	q.w.WriteHeader(http.StatusOK)
+	beginArchive(q)
 	for answer.Result == nil {
 		if q.flushed(answer.Data) != nil {
 			return nil, errBroken

@@ -46,6 +46,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/apps/replicas"
 	"github.com/steppe-project/steppe/agent/server/apps/settings"
 	"github.com/steppe-project/steppe/agent/server/apps/timerestore"
+	"github.com/steppe-project/steppe/agent/server/apps/written"
 	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/features"
 	"github.com/steppe-project/steppe/agent/server/federation"
@@ -291,7 +292,7 @@ func (s *Server) registerObjects(admission admit.Config) {
 		Derive: func(ctx context.Context, r *msg.ObjectsWriteRequest, write msg.ObjectsWriter) (*msg.ObjectsWriteResponse, error) {
 			return s.settings.Derive(ctx, r, write)
 		},
-		Caller: d.RPC.Caller(), Answers: s.usage.Answers, Node: d.RPC.Node,
+		Caller: d.RPC.Caller(), Answers: s.usage.Answers,
 	})
 	s.objects.Register(d.RPC)
 	s.objects.AddOperations(s.operations)
@@ -316,9 +317,11 @@ func (s *Server) register() {
 	admission.CheckScale = s.objects.CheckScale
 	admission.CheckCopies = s.federation.CheckCopiesAreEmpty
 	admit.New(admission).Register(srv)
+	files := &written.Handlers{Store: d.Store, Node: srv.ReadyNode}
+	files.Register(srv)
 	changes := &settings.Handlers{
 		Store: d.Store, ReadIndex: d.Host.ReadIndex, Secrets: s.secrets, Write: s.objects.Write, Images: s.images, Caller: srv.Caller(),
-		Region: s.cfg.Region, Node: srv.Node, Servers: func() int { return len(s.otherServers()) + 1 },
+		Region: s.cfg.Region, Node: srv.Node, Written: files, Servers: func() int { return len(s.otherServers()) + 1 },
 	}
 	changes.Register(srv)
 	changes.AddOperations(s.operations)

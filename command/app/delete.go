@@ -11,7 +11,7 @@ import (
 
 // VerbCommands returns the commands that act on an app as a whole, or on its cron runs.
 func VerbCommands() []*base.Command {
-	return []*base.Command{deleteCommand, exportCommand, cronRun, cronLogs}
+	return []*base.Command{deleteCommand, exportCommand, filesCommand, cronRun, cronLogs}
 }
 
 var deleteCommand = &base.Command{

@@ -10,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/region"
+	"github.com/steppe-project/steppe/engine/outcome"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/apps/overview"
@@ -115,6 +116,11 @@ func showStatus(ctx context.Context, o *base.IO, args []string, data base.DataOp
 	}
 	if stale := s.Live.StaleBuild(); stale != "" {
 		o.Say("Warning: %s", base.Clean(stale))
+	}
+	if written, err := o.Client.Apps().Written(ctx, s.Name, nil); err == nil { // older servers do not know
+		for _, line := range outcome.Unkept(s.Namespace, s.Name, written) {
+			o.Say("%s", base.Clean(line))
+		}
 	}
 	showRisks(ctx, o, s)
 	return showRegions(ctx, o, s)

@@ -19,7 +19,7 @@ const (
 // optionGroups are for the commands that have too many options for one list. Those that no group names come last.
 var optionGroups = map[string][]optionGroup{
 	"deploy": {
-		{"The app", "name domain db e env-file start regions"},
+		{"The app", "name domain db volume e env-file start regions"},
 		{"The build", "f target build output builder build-arg secret build-memory arch no-cache"},
 		{"The release", releaseOptions},
 		{"A git repository", "watch branch dir git-token-file new-host-key previews max-previews preview-data public-previews"},

@@ -33,7 +33,7 @@ var Deploy = &base.Command{
 		"A Procfile names its web process, its release command and its workers. If the build or the release fails, the app returns to the old release.\n" +
 		"Compose, job and Kubernetes files are applied instead. So is the URL of a Compose file, which may be one of Coolify's templates.\n" +
 		"The cluster fetches a git repository itself, and with -watch deploys every push. See also steppe git and steppe preview.\n" +
-		"Domains, databases, and the variables, -start, -build, -output and -builder of source code are settings, so later deploys keep them.",
+		"Domains, databases, volumes, and the variables, -start, -build, -output and -builder of source code are settings, so later deploys keep them.",
 	Example: "steppe deploy\nsteppe deploy -db postgres -domain shop.example.com -env-file .env.production\nsteppe deploy -rehearse\n" +
 		"steppe deploy -regions eu,us\nsteppe deploy https://example.com/templates/umami.yaml\n" +
 		"steppe deploy git@git.example.com:acme/shop -watch main -previews",
@@ -62,6 +62,7 @@ func (d *deployer) Flags(fs *flag.FlagSet) {
 	fs.Var((*base.Strings)(&o.Domains), "domain", "Serve the app under this `host` name. Can be repeated.")
 	fs.Var((*base.Strings)(&o.Databases), "db", "Give the app a database of this `engine`, unless it has one: postgres, mariadb or valkey, "+
 		"or with a version, as in postgres:18. postgres,parts also gives PGHOST and its like, and postgres,variable=NAME names the URL. Can be repeated.")
+	fs.Var((*base.Strings)(&o.Volumes), "volume", "Keep this `directory` in a volume that all instances share, as steppe set does. Can be repeated.")
 	fs.Var(&d.env, "e", "A `variable` KEY=value, or KEY for the value it has here. Can be repeated.")
 	base.StackFlag(fs, &o.Stack)
 	fs.Var((*base.Strings)(&o.EnvFiles), "env-file", "A `file` of KEY=value lines, which are stored encrypted. It is read like Compose's .env, "+

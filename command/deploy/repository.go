@@ -87,7 +87,7 @@ func (r *repository) read(o *base.IO, in *deploy.Options) error {
 		return model.Errorf(model.CodeInvalid, "name one branch, as in -watch main")
 	}
 	q.Branch, q.Watch = cmp.Or(r.watch, q.Branch), base.Given(r.fs, "watch")
-	q.Start = in.Start
+	q.Start, q.Volumes = in.Start, in.Volumes
 	if base.Given(r.fs, "prune") {
 		q.Prune = &in.Prune
 	}

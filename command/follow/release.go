@@ -23,6 +23,9 @@ func Release(ctx context.Context, o *base.IO, r *apps.Release) error {
 		return sayFailure(ctx, o, r)
 	}
 	o.Say("v%d is live%s", r.Number, strings.TrimSuffix(": "+base.Clean(r.Reason), ": "))
+	for _, line := range outcome.Files(ctx, o.Client, r) {
+		o.Say("%s", base.Clean(line))
+	}
 	switch {
 	case r.WatchedUntil != 0 && o.WaitsForWatch:
 		o.Say(outcome.Watched)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -130,6 +131,10 @@ func (p *planner) make(d *Driver) error {
 			User: cmp.Or(p.c.User, p.image.Config.User), Groups: p.t.groups, NonRoot: p.t.nonRoot,
 			Volumes: map[string]string{}, Anonymous: map[string]entry.Anonymous{},
 		},
+	}
+	layer := filepath.Join(tasks.TaskDir(p.c), tasks.KeptLayer)
+	if _, err := os.Lstat(layer); err == nil {
+		p.spec.Image.Changes, p.spec.Image.Kept = layer, true
 	}
 	p.spec.Args = cnb.Launched(p.spec.Env, args)
 	oci.Network(cfg, p.network())

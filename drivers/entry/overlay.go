@@ -1,6 +1,7 @@
 package entry
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -28,10 +29,15 @@ func (i *Image) featuresOff() []string {
 	return []string{"redirect_dir", "metacopy", "index"}
 }
 
-// Mount mounts an overlay of the layers and a writable directory at root. Changes are discarded with the
-// container or synced by whoever keeps them, so the mount is volatile, which skips syncing.
+func (i *Image) changesDir() string { return cmp.Or(i.Changes, i.Dir) }
+
+// Mount mounts an overlay of the layers and a writable directory at root. The mount is volatile, which skips syncing, because
+// each container's end would otherwise wait for the whole disk. So a power cut may leave the writable layer incomplete.
 func (i *Image) Mount(root string) error {
-	upper, work := filepath.Join(i.Dir, Upper), filepath.Join(i.Dir, "work")
+	upper, work := filepath.Join(i.changesDir(), Upper), filepath.Join(i.changesDir(), "work")
+	if err := os.RemoveAll(work); err != nil { // a volatile mount leaves a mark there, which refuses the next one
+		return err
+	}
 	for _, dir := range []string{upper, work, root} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return err
@@ -110,11 +116,13 @@ func (i *Image) mountByNames(root string) error {
 	names := make([]string, len(i.Layers))
 	for n, layer := range i.Layers {
 		names[n] = strconv.Itoa(n)
-		if err := os.Symlink(layer, filepath.Join(i.Dir, names[n])); err != nil {
+		link := filepath.Join(i.changesDir(), names[n])
+		_ = os.Remove(link) // an earlier run may have left it
+		if err := os.Symlink(layer, link); err != nil {
 			return err
 		}
 	}
-	if err := os.Chdir(i.Dir); err != nil {
+	if err := os.Chdir(i.changesDir()); err != nil {
 		return err
 	}
 	defer os.Chdir("/")

@@ -23,7 +23,9 @@ type Image struct {
 	Layers []string
 	// Dir holds the container's writable layer. It must be empty, and is used for one run only.
 	Dir string
-	// Kept is set if the writable layer becomes a layer of an image.
+	// Changes, if set, holds the writable layer instead of Dir. It may have that of an earlier run.
+	Changes string `json:",omitempty"`
+	// Kept is set if the writable layer is read afterwards, for example as a layer of an image.
 	Kept bool `json:",omitempty"`
 	// User is "name", "uid" or either with ":group"; empty = root.
 	User string

@@ -56,11 +56,11 @@ func mapMount(mount int, users *os.File) error {
 // mountMapped mounts the image at root as the container's users see it. The idmapped mounts that the overlay is made of are
 // below scratch.
 func (i *Image) mountMapped(u *Users, users *os.File, scratch, root string) error {
-	if err := os.MkdirAll(i.Dir, 0o755); err != nil {
+	if err := os.MkdirAll(i.changesDir(), 0o755); err != nil {
 		return err
 	}
 	var dirs []string
-	for n, dir := range append([]string{i.Dir}, i.Layers...) {
+	for n, dir := range append([]string{i.changesDir()}, i.Layers...) {
 		s := Source{Path: dir, At: filepath.Join(scratch, strconv.Itoa(n))}
 		fd, err := unix.OpenTree(unix.AT_FDCWD, dir, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 		if err == nil {

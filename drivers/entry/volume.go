@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/storage/tree"
 )
 
 // fillVolume seeds dir with the image's files at path, with owners, modes, times and extended
@@ -21,21 +23,21 @@ func fillVolume(root int, path, dir string, finish func(draft string) error) err
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s does not exist: mount its disk, or restore the directory", dir)
 	}
-	lock, err := os.Open(filepath.Dir(dir)) // tasks that share the volume may start at the same time
+	lock, err := LockVolume(dir)
 	if err != nil {
 		return err
 	}
 	defer lock.Close()
-	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX); err != nil {
-		return os.NewSyscallError("flock", err)
-	}
-	beside := filepath.Join(filepath.Dir(dir), "."+filepath.Base(dir))
+	beside := besideVolume(dir)
 	draft, whole := beside+".draft", beside+".whole"
 	if _, err := os.Lstat(whole); err == nil {
 		return moveIn(whole, dir)
 	}
 	if err := os.RemoveAll(draft); err != nil {
 		return err
+	}
+	if _, err := os.Lstat(beside + unseeded); err == nil {
+		return completeVolume(root, path, dir, draft)
 	}
 	if empty, err := isNew(dir); !empty {
 		return err
@@ -57,6 +59,50 @@ func fillVolume(root int, path, dir string, finish func(draft string) error) err
 		return err
 	}
 	return moveIn(whole, dir)
+}
+
+// unseeded is the suffix of a file beside a volume that has got files, but not yet those of the image.
+const unseeded = ".unseeded"
+
+// besideVolume returns the common beginning of the names that lie next to a volume, out of its tasks' reach.
+func besideVolume(dir string) string { return filepath.Join(filepath.Dir(dir), "."+filepath.Base(dir)) }
+
+// LockVolume makes others wait who would fill a volume, until the result is closed. Tasks that share it may start at the same time.
+func LockVolume(dir string) (io.Closer, error) {
+	lock, err := os.Open(filepath.Dir(dir))
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX); err != nil {
+		return nil, errors.Join(os.NewSyscallError("flock", err), lock.Close())
+	}
+	return lock, nil
+}
+
+// SeedLater reports whether a volume is new. If so, its first container adds the image's files to those that the caller is about to
+// put there. The caller holds the lock.
+func SeedLater(dir string) (bool, error) {
+	if empty, err := isNew(dir); !empty {
+		return false, err
+	}
+	return true, os.WriteFile(besideVolume(dir)+unseeded, nil, 0o600)
+}
+
+// completeVolume adds those of the image's files at path that the volume lacks.
+func completeVolume(root int, path, dir, draft string) error {
+	from, err := openInRoot(root, path, unix.O_RDONLY|unix.O_DIRECTORY)
+	if err == nil {
+		defer from.Close()
+		if err = copyTree(fmt.Sprintf("/proc/self/fd/%d", from.Fd()), draft); err == nil {
+			_, err = tree.AddMissing(draft, dir)
+		}
+	} else if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	if err := errors.Join(err, os.RemoveAll(draft)); err != nil {
+		return err
+	}
+	return os.Remove(besideVolume(dir) + unseeded)
 }
 
 // finishEmpty calls finish for a volume that gets no files from the image, unless it is already world-writable. This is needed

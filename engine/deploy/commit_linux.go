@@ -172,7 +172,8 @@ func (c *commitRun) deploy(ctx context.Context) (err error) {
 	s := c.Source
 	o := Options{
 		Path: cmp.Or(s.Dir, "."), Top: checkoutDir, Name: s.App, Domains: s.Domains, Databases: s.Databases, Env: c.Credentials.Env, Prune: s.Prune,
-		Dockerfile: s.Dockerfile, Start: c.Credentials.Start, Say: c.say, Log: c.log, preview: c.Branch.Namespace != s.Namespace,
+		Dockerfile: s.Dockerfile, Start: c.Credentials.Start, Volumes: c.Credentials.Volumes,
+		Say: c.say, Log: c.log, preview: c.Branch.Namespace != s.Namespace,
 	}
 	o.Build.Input.Target, o.Build.Request.MemoryMB, o.Rehearse = s.Target, s.MemoryMB, s.Rehearse
 	if o.Reason, err = c.fetch(ctx); err != nil {
@@ -238,6 +239,9 @@ func (c *commitRun) follow(ctx context.Context, is func(*apps.Release) bool) err
 		return err
 	case r.Status == apps.Live:
 		c.say(fmt.Sprintf("v%d is live: %s", r.Number, r.Reason))
+		for _, line := range outcome.Files(ctx, c.client, r) {
+			c.say(line)
+		}
 		if r.WatchedUntil != 0 {
 			c.say(outcome.Watched)
 		}

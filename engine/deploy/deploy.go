@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 
@@ -57,6 +58,8 @@ type Options struct {
 	Dockerfile string
 	// Start becomes the start command of source code.
 	Start string
+	// Volumes are directories that become volumes, which all instances share.
+	Volumes []string
 	// Top, if set, is the highest directory that may be the root of Path's workspace. The default is the top of its git checkout.
 	Top string
 	// Build has the options of all builds. Its Say and Log are not used.
@@ -124,7 +127,7 @@ func NameFor(text string) string {
 // the app's name. If nothing changes, it has a Release only if the app's last one is in progress, or has failed with none serving.
 func Run(ctx context.Context, client *api.Client, o Options) (*api.ApplyResult, error) {
 	r := &run{Options: o, client: client, namespace: cmp.Or(client.Config().Namespace, model.DefaultNamespace)}
-	r.asked = apps.Deploy{Commit: o.Commit, Force: o.Force, Start: o.Start}
+	r.asked = apps.Deploy{Commit: o.Commit, Force: o.Force, Start: o.Start, Volumes: o.Volumes}
 	err := r.deploy(ctx)
 	if r.set == nil {
 		return &api.ApplyResult{Set: r.Name, Problems: []api.FileMessage{{Message: err.Error()}}}, err
@@ -218,6 +221,11 @@ func (r *run) prepare(ctx context.Context) (err error) {
 	for _, host := range r.Domains {
 		if err := model.CheckHost(host); err != nil {
 			return invalid("-domain: %v", err)
+		}
+	}
+	for _, dir := range r.Volumes {
+		if !path.IsAbs(dir) || strings.Contains(dir, ":") {
+			return invalid("-volume %.80q: write a directory in the container, such as /app/media", dir)
 		}
 	}
 	for _, text := range r.Databases {

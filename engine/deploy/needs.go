@@ -83,7 +83,7 @@ func (r *run) meetNeeds(ctx context.Context) error {
 }
 
 func (r *run) warnOfSQLite() {
-	const warning = "Warning: it seems to keep data in SQLite, which ends with each release. %s, or keep the file in a volume: see steppe set -volume"
+	const warning = "Warning: it seems to keep data in SQLite, which ends with each release. %s, or keep the file in a volume: add -volume DIRECTORY"
 	switch app := r.code.App; {
 	case !app.UsesSQLite || len(r.web().Volumes)+len(r.asked.Volumes) > 0:
 	case app.OnlySQLite && !r.has("DB_HOST"):
@@ -114,7 +114,7 @@ func (r *run) equip(ctx context.Context) error {
 	if err := r.checkNeeds(); err != nil && !r.Force && !r.preview {
 		return err
 	}
-	r.asked.Volumes = app.Platform.Volumes
+	r.asked.Volumes = slices.Concat(r.Volumes, app.Platform.Volumes)
 	for _, text := range app.Variables {
 		if name, value, _ := strings.Cut(text, "="); !r.has(name) && app.Platform.Env[name] == "" {
 			r.Env[name] = value

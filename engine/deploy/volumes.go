@@ -14,12 +14,16 @@ import (
 // checkVolumes finds the shared volumes that hide files which the Dockerfile copies. A volume keeps those of its first release, so one
 // that hides them all would have every release serve the old code.
 func (r *run) checkVolumes() error {
-	for _, v := range seq.Select(r.web().Volumes, func(v apps.Volume) bool { return v.Source == apps.FromSetting }) {
+	asked := seq.Map(r.Volumes, func(dir string) apps.Volume { return apps.Volume{Path: path.Clean(dir)} })
+	for _, v := range append(asked, seq.Select(r.web().Volumes, func(v apps.Volume) bool { return v.Source == apps.FromSetting })...) {
 		copied, workDir := r.copiedPaths()
 		hidden := seq.Select(copied, func(dest string) bool { return subpath.Within(dest, v.Path) })
 		switch {
 		case len(hidden) == 0:
 		case !r.Force && (len(hidden) == len(copied) || subpath.Within(workDir, v.Path)):
+			if v.Source != apps.FromSetting {
+				return conflict("a volume at %s would hide the code of later releases: give a directory such as %[1]s/data, or -force", v.Path)
+			}
 			return conflict("the volume at %s would hide the new code: keep the data in a directory of its own, as with "+
 				"steppe set %s -remove-volume %[1]s -volume %[1]s/data, or give -force", v.Path, r.Name)
 		default:

@@ -152,6 +152,8 @@ type Request struct {
 	EnvFile []byte
 	// Start becomes the start command of source code.
 	Start string `json:",omitempty"`
+	// Volumes are directories that become shared volumes.
+	Volumes []string `json:",omitempty"`
 	// Token is for an https address, as TOKEN or USER:TOKEN.
 	Token string
 	// NewHostKey accepts the key that the SSH server has now.
@@ -179,7 +181,8 @@ type Credentials struct {
 	KeySeed           []byte
 	Env               map[string]string
 	EnvFile           []byte
-	Start             string `json:",omitempty"`
+	Start             string   `json:",omitempty"`
+	Volumes           []string `json:",omitempty"`
 }
 
 // Order tells a task what to deploy.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
@@ -27,6 +28,9 @@ func (r *reconciler) deploy(byGroup map[string][]*model.Allocation) {
 		r.deployment = r.in.Deployment
 	} else if r.needsDeployment(byGroup) {
 		r.deployment = model.NewDeployment(r.in.NewID(), r.in.Job, r.in.Now, func(g *model.TaskGroup) bool {
+			if g.Order() == model.OrderAuto && slices.ContainsFunc(byGroup[g.Name], r.handsOverFiles) {
+				return false
+			}
 			return slices.ContainsFunc(byGroup[g.Name], r.needsReplacing) || r.mayBeRenamed(g.Name)
 		})
 		r.deployment = r.deployment.WithoutPartitioned(r.in.Job, slices.Values(r.in.Allocs))
@@ -38,6 +42,11 @@ func (r *reconciler) deploy(byGroup map[string][]*model.Allocation) {
 	if r.deployment.Active() {
 		r.out.Deployment = r.deployment
 	}
+}
+
+// handsOverFiles reports whether an instance must end before its successor starts, because its files move into a new volume.
+func (r *reconciler) handsOverFiles(a *model.Allocation) bool {
+	return !a.Terminal() && apps.LacksVolumeOf(a, r.in.Job)
 }
 
 // needsDeployment reports whether there is something to deploy, in at least one group that is not waiting for its

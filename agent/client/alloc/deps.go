@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/driverset"
 	"github.com/steppe-project/steppe/agent/client/report"
 	"github.com/steppe-project/steppe/agent/client/watch"
+	"github.com/steppe-project/steppe/agent/client/written"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/internal/keylock"
@@ -105,6 +106,9 @@ type Deps struct {
 	FetchImage func(context.Context, *msg.ImageFetchRequest, func(plugins.ImageProgress)) (digest string, err error)
 	// FetchDisk streams the ephemeral disk of allocation from, which is on another node, into read.
 	FetchDisk func(ctx context.Context, allocID, from string, read func(io.Reader) error) error
+	// Written keeps the files of containers that have ended, and WrittenSource has those of all nodes. Both may be nil.
+	Written       *written.Store
+	WrittenSource written.Source
 	// Sweep kills the processes that are left in a task's control group when no driver knows the task any more.
 	Sweep func(allocID, task string) error
 	// End kills a task whose driver is gone, and reports whether it has certainly ended. It may be nil.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/hook"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 // A preparer provides one kind of thing that a task needs besides its process, such as tokens, files
@@ -69,6 +70,9 @@ func (r *Runner) preparersFor(t *taskRun) []preparer {
 		list = append(list, r.database)
 	}
 	list = append(list, imagePull{})
+	if r.deps.Written != nil && apps.KeepsWritten(r.assigned.Alloc, r.assigned.Job, t.task) {
+		list = append(list, &writtenFiles{r: r, t: t})
+	}
 	if len(r.GrantedDevices(t.task.Name)) > 0 { // last, so that devices are not reserved during a long download
 		list = append(list, &taskDevices{r: r, t: t})
 	}

@@ -57,20 +57,22 @@ func MoveDisk(from, to string, g *model.TaskGroup) error {
 	return nil
 }
 
-// WriteDisk writes a disk as a tar archive, followed by the archive's SHA-256.
-// Sockets, pipes and devices hold no data and are left out.
+// WriteDisk writes a disk as Pack does.
 func WriteDisk(w io.Writer, dir string, g *model.TaskGroup) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
+	return Pack(w, root, slices.DeleteFunc(diskParts(g), func(part string) bool { return !hasPart(dir, part) })...)
+}
+
+// Pack writes directories that have no writer as a tar archive, followed by the archive's SHA-256.
+// Sockets, pipes and devices hold no data and are left out.
+func Pack(w io.Writer, root *os.Root, parts ...string) error {
 	sum := sha256.New()
 	p := packer{root: root, out: tar.NewWriter(io.MultiWriter(w, sum)), names: map[uint64]string{}}
-	for _, part := range diskParts(g) {
-		if !hasPart(dir, part) {
-			continue
-		}
+	for _, part := range parts {
 		if err := p.add(part); err != nil {
 			return err
 		}
@@ -78,7 +80,7 @@ func WriteDisk(w io.Writer, dir string, g *model.TaskGroup) error {
 	if err := p.out.Close(); err != nil {
 		return err
 	}
-	_, err = w.Write(sum.Sum(nil))
+	_, err := w.Write(sum.Sum(nil))
 	return err
 }
 
@@ -137,10 +139,18 @@ func (p *packer) add(name string) error {
 // into place only after they have been verified and synced.
 func ReadDisk(r io.Reader, dir string, g *model.TaskGroup) error {
 	stage := filepath.Join(dir, allocdir.Shared, ".incoming")
+	defer os.RemoveAll(stage)
+	if err := Unpack(r, stage); err != nil {
+		return err
+	}
+	return MoveDisk(stage, dir, g)
+}
+
+// Unpack replaces a directory with the output of Pack, which it verifies and syncs.
+func Unpack(r io.Reader, stage string) error {
 	if err := errors.Join(os.RemoveAll(stage), os.MkdirAll(stage, 0o700)); err != nil {
 		return err
 	}
-	defer os.RemoveAll(stage)
 	w, err := untar.New(stage)
 	if err != nil {
 		return err
@@ -166,8 +176,5 @@ func ReadDisk(r io.Reader, dir string, g *model.TaskGroup) error {
 	if !bytes.Equal(want, sum.Sum(nil)) {
 		return errors.New("the copy does not match its checksum")
 	}
-	if err := w.Commit(); err != nil {
-		return err
-	}
-	return MoveDisk(stage, dir, g)
+	return w.Commit()
 }

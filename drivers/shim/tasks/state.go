@@ -172,6 +172,25 @@ func newestRun(parent string) string {
 	return best
 }
 
+// KeptLayer is a directory, relative to a task's. If the agent has created it, a container's writable layer is in there, and
+// outlasts the run.
+const KeptLayer = "private/layer"
+
+// WritableLayer returns the directory with the files that a task's container has written, or "" if it has none. Without a KeptLayer,
+// as under an earlier version, that is the newest run's.
+func WritableLayer(taskDir string) string {
+	dirs := []string{filepath.Join(taskDir, KeptLayer, "upper")}
+	if run := newestRun(filepath.Join(taskDir, "private", "shim")); run != "" {
+		dirs = append(dirs, filepath.Join(run, "fs", "upper"))
+	}
+	for _, dir := range dirs {
+		if _, err := os.Lstat(dir); err == nil {
+			return dir
+		}
+	}
+	return ""
+}
+
 // NestedSecrets is the directory that a container sees as /secrets, if the agent has created it. Any user of the
 // image can access it, while the enclosing secrets/ keeps the host's users out.
 const NestedSecrets = "secrets/.container"

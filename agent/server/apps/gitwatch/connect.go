@@ -203,7 +203,7 @@ func (h *Handlers) credentials(ctx context.Context, s *repos.Source, r *repos.Re
 		login.Env = map[string]string{}
 	}
 	maps.Copy(login.Env, r.Env)
-	login.Start = cmp.Or(r.Start, login.Start)
+	login.Start, login.Volumes = cmp.Or(r.Start, login.Start), append(login.Volumes, r.Volumes...)
 	if len(r.EnvFile) > 0 {
 		login.EnvFile = r.EnvFile
 	}

@@ -250,7 +250,7 @@ func (h *Handlers) order(ctx context.Context, _ *msg.GitRequest) (*repos.Order, 
 		out.Credentials, err = h.open(ctx, c.Source)
 		out.Credentials.HookSecret = ""
 		if b != &c.Main {
-			out.Credentials.Env, out.Credentials.EnvFile, out.Credentials.Start = nil, nil, ""
+			out.Credentials.Env, out.Credentials.EnvFile, out.Credentials.Start, out.Credentials.Volumes = nil, nil, "", nil
 			out.Source.Domains, out.Source.Prune, out.Source.Rehearse = nil, true, nil
 			out.Source.Databases = seq.Map(databasesOf(c.snap, c.Source), func(job *model.Job) string { return databaseOption(c.snap, c.Source, job) })
 		}
@@ -291,7 +291,7 @@ func (h *Handlers) report(ctx context.Context, r *msg.GitRequest) (*msg.Empty, e
 		if err != nil || !o.Settled {
 			return err
 		}
-		login.Env, login.EnvFile, login.Start = nil, nil, ""
+		login.Env, login.EnvFile, login.Start, login.Volumes = nil, nil, "", nil
 		return h.seal(ctx, c.Source, login)
 	})
 }

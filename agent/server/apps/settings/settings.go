@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/releases"
+	"github.com/steppe-project/steppe/agent/server/apps/written"
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/agent/server/storage/imagestore"
@@ -37,6 +38,8 @@ type Handlers struct {
 	Write     msg.ObjectsWriter
 	// Images knows which instances have data that ends with them. It may be nil.
 	Images *imagestore.Store
+	// Written finds the files that instances have written outside of their volumes. It may be nil.
+	Written *written.Handlers
 	// Caller reaches this server's other handlers.
 	Caller rpc.Caller
 	// Node returns a caller for a node.

@@ -84,7 +84,7 @@ func (d *draft) addVolume(ctx context.Context, units []apps.Unit, dir string) er
 		case has != nil:
 			d.warnOfLeftVolumes(u, has, name)
 		}
-		if err := d.checkWritten(ctx, u, dir, name); err != nil {
+		if err := d.checkWritten(ctx, u, dir); err != nil {
 			return err
 		}
 		u.Mount(dir, name, size)
@@ -101,7 +101,7 @@ func (d *draft) addVolume(ctx context.Context, units []apps.Unit, dir string) er
 	} else if d.role == "" {
 		d.note("%s is the new volume %s, which all instances share, so they run on its node.", dir, name)
 		if !d.deploys {
-			d.note("It begins with the image's files. What the running instances have written there ends with them, as at every release so far.")
+			d.note("What the instances have written there moves into it, so each one stops before its successor starts.")
 		}
 	}
 	return d.checkOneNode(units, dir)

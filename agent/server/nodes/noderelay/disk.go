@@ -21,6 +21,9 @@ func (t *Routes) registerVolumes(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ClientDatabaseOrder, call(t, msg.ClientDatabaseOrder, serverNode))
 	rpc.HandleStream(srv, msg.ClientDisk, relay(t, msg.ClientDisk,
 		func(r *model.DiskSource) (string, string) { return "", r.NodeID }))
+	layersNode := func(r *msg.LayersRequest) (string, string) { return "", r.NodeID }
+	rpc.Handle(srv, msg.ClientWritten, call(t, msg.ClientWritten, layersNode))
+	rpc.HandleStream(srv, msg.ClientWrittenRead, relay(t, msg.ClientWrittenRead, layersNode))
 	rpc.HandleStream(srv, msg.ClientCopy, relay(t, msg.ClientCopy, copyNode))
 	rpc.HandleStream(srv, msg.ClientBackupDir, relay(t, msg.ClientBackupDir, copyNode))
 	rpc.HandleStream(srv, msg.DiskFetch, t.fetchDisk)

@@ -48,6 +48,19 @@ export interface Fork {
   URLs?: string[];
 }
 
+/** Layer has what one container has written outside of its volumes. It has an ID once it is in the trash. */
+export interface Layer {
+  ID?: string;
+  JobID: string;
+  Folders: { Path: string; Files: number; Bytes: number; More?: boolean; HoldsCode?: boolean }[] | null;
+  Taken?: string[];
+  Erased?: string;
+}
+
+export interface Written {
+  Layers: Layer[];
+}
+
 export interface Service {
   Name: string;
   Job: string;

@@ -29,6 +29,7 @@
   import Previews from './Previews.svelte';
   import Releases from './Releases.svelte';
   import Settings from './Settings.svelte';
+  import WrittenFiles from './WrittenFiles.svelte';
   import { instancesOf, isActive } from './app';
 
   let { name, namespace, tab }: { name: string; namespace: string; tab: string } = $props();
@@ -94,6 +95,7 @@
       {#if app.Locked && !['', 'logs', 'shell', 'timeline'].includes(current)}
         <Notice title="It cannot be changed here">{sentence(app.Locked)}</Notice>
       {/if}
+      {#if ['', 'data'].includes(current) && !isEmpty && !isDatabase && !app.Locked}<WrittenFiles {app} />{/if}
       {#if current === 'logs'}
         <AppLogs {status} />
       {:else if current === 'shell'}

@@ -62,7 +62,7 @@
       >
         <Field
           label="Path"
-          hint="Files that the app writes there from now on outlast releases. Its instances and scheduled commands share them, on one node."
+          hint="The files there move into the volume, and outlast releases. Its instances and scheduled commands share them, on one node."
         >
           <input class="mono" required placeholder="/app/media" {...verbatim} bind:value={form.path} />
         </Field>
@@ -95,7 +95,7 @@
         {@render copies(Name)}
       </li>
     {:else}
-      <li class="muted">It has no volume, so uploads and other files last only as long as each instance.</li>
+      <li class="muted">It has no volume, so each release moves uploads and other files to the trash.</li>
     {/each}
   </ul>
 </Card>

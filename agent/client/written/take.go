@@ -1,0 +1,54 @@
+package written
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path"
+	"syscall"
+
+	"github.com/steppe-project/steppe/agent/client/volume"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/drivers/storage/tree"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/apps"
+)
+
+// Source reaches the layers of all nodes, through a server.
+type Source interface {
+	// Find answers as msg.WrittenFind does.
+	Find(ctx context.Context, q msg.WrittenRequest) (*apps.Written, error)
+	// Fetch hands a layer's archive to store. If that succeeds, the layer's node records the files as taken.
+	Fetch(ctx context.Context, q msg.WrittenRequest, store func(io.Reader) (left []string, err error)) error
+}
+
+// Target is a directory that gets the files which containers have written to Path.
+type Target struct {
+	Path, Dir string
+	// Stage is a directory that no task can reach.
+	Stage string
+	// Begin is called before files are added, and reports whether Dir is new. Dir then gets the owner and mode that Path had.
+	Begin func() (isNew bool, err error)
+}
+
+// Store adds the files of an archive that the directory lacks, and returns some of the others.
+func (t Target) Store(archive io.Reader) (left []string, err error) {
+	defer os.RemoveAll(t.Stage)
+	if err := volume.Unpack(archive, t.Stage); err != nil {
+		return nil, err
+	}
+	top, err := os.Lstat(t.Stage)
+	if err != nil {
+		return nil, err
+	}
+	isNew, err := t.Begin()
+	if owner := top.Sys().(*syscall.Stat_t); isNew && err == nil {
+		err = errors.Join(os.Chown(t.Dir, int(owner.Uid), int(owner.Gid)), os.Chmod(t.Dir, top.Mode()))
+	}
+	if err != nil {
+		return nil, err
+	}
+	left, err = tree.AddMissing(t.Stage, t.Dir)
+	return seq.Map(left, func(name string) string { return path.Join(t.Path, name) }), err
+}

@@ -1,0 +1,71 @@
+package msg
+
+import (
+	"errors"
+	"io"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/apps"
+)
+
+// What containers have written outside of their volumes. In each stream, an empty part ends the archive. The receiver may then
+// send a second request, to say that it has stored the files.
+var (
+	AppWritten = rpc.Method[IDQuery, apps.Written]{Name: "App.Written", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
+	// AppWrittenExport needs what the export of a volume does.
+	AppWrittenExport = rpc.StreamMethod[WrittenExportRequest, DiskPart]{Name: "App.WrittenExport", Forward: rpc.Leader, Needs: named(acl.SubmitJob)}
+
+	// WrittenFind lists the layers whose files a starting task takes, in that order. CodeUnavailable means that one is still in use.
+	WrittenFind  = rpc.Method[WrittenRequest, apps.Written]{Name: "Written.Find", Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
+	WrittenFetch = rpc.StreamMethod[WrittenRequest, DiskPart]{Name: "Written.Fetch", Inside: true, Needs: rpc.NodeOnly}
+
+	ClientWritten     = rpc.Method[LayersRequest, apps.Written]{Name: "ClientWritten.List", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
+	ClientWrittenRead = rpc.StreamMethod[LayersRequest, DiskPart]{Name: "ClientWritten.Read", Inside: true, Needs: rpc.ServerOnly}
+)
+
+// WrittenExportRequest asks for the files of one of an app's layers.
+type WrittenExportRequest struct {
+	WriteOptions
+	Name, ID string
+}
+
+// WrittenRequest asks on behalf of a starting task for the files in Path, which is that of a shared volume, or "/".
+type WrittenRequest struct {
+	NodeProof
+	AllocID, Task, Path string
+	// Patient is set while Path is empty. The task then waits for each node that should answer.
+	Patient bool
+	// FromNode and ID name the layer to fetch. Left is as in apps.Layer.
+	FromNode, ID string
+	Left         []string
+}
+
+// LayersRequest selects layers of a node.
+type LayersRequest struct {
+	NodeID, Namespace, NamespaceID string
+	Jobs                           []string
+	// ID and Path say what to read. In a list, Path has each layer count just that folder, and all of it. Left is as in apps.Layer.
+	ID, Path string
+	Left     []string
+}
+
+// ArchiveReader reads the parts of one of these streams up to the empty one. A stream that ends before it is broken.
+func ArchiveReader(next func() (*DiskPart, error)) io.Reader {
+	whole := false
+	return &PartReader{Next: func() ([]byte, error) {
+		if whole {
+			return nil, io.EOF
+		}
+		part, err := next()
+		if errors.Is(err, io.EOF) {
+			return nil, model.Errorf(model.CodeUnavailable, "the transfer has broken off")
+		}
+		if err != nil {
+			return nil, err
+		}
+		whole = len(part.Data) == 0
+		return part.Data, nil
+	}}
+}

@@ -1,0 +1,162 @@
+package written
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"slices"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+)
+
+// taker returns the allocation that a request is for, if its node may have the files.
+func taker(snap *state.Snapshot, r *msg.WrittenRequest) (*model.Allocation, error) {
+	node, a := snap.Node(r.NodeID), snap.Alloc(r.AllocID)
+	if node == nil || a == nil {
+		return nil, model.Errorf(model.CodeUnavailable, "this server does not know allocation %.8s yet", r.AllocID)
+	}
+	if a.NodeID != node.ID || a.ClientTerminal() || !node.HasSecret(r.SecretID) {
+		return nil, model.Errorf(model.CodeDenied, "Permission denied: this node does not run allocation %.8s", r.AllocID)
+	}
+	return a, nil
+}
+
+func (h *Handlers) find(ctx context.Context, r *msg.WrittenRequest) (*apps.Written, error) {
+	snap := h.Store.Snapshot()
+	a, err := taker(snap, r)
+	if err != nil {
+		return nil, err
+	}
+	for other := range snap.AllocsByJob(a.Namespace, a.JobID) {
+		n := snap.Node(other.NodeID)
+		isStopping := n != nil && n.Status == model.NodeStatusReady && other.ServerTerminal() && !other.ClientTerminal()
+		if isStopping && handsOver(other, a, r.Path) {
+			return nil, model.Errorf(model.CodeUnavailable, "allocation %.8s on node %s has not ended yet", other.ID, other.NodeName)
+		}
+	}
+	limit := countTime
+	if r.Patient {
+		limit = patientTime
+	}
+	found, err := h.ask(ctx, snap, []*model.Job{a.Job}, r.Path, limit)
+	if err != nil && r.Patient {
+		return nil, err
+	}
+	found.Layers = seq.Select(found.Layers, func(l *apps.Layer) bool { return l.Task == r.Task && l.ID != "" })
+	if r.Path == "/" {
+		found.Layers = deletedLayer(a, found.Layers)
+	}
+	found.Layers = seq.Select(found.Layers, func(l *apps.Layer) bool { return len(l.Folders) > 0 && !l.IsTaken(r.Path) && l.Erased == "" })
+	slices.SortStableFunc(found.Layers, byWorth)
+	return found, nil
+}
+
+// handsOver reports whether an allocation's files in a path are for another one.
+func handsOver(old, next *model.Allocation, path string) bool {
+	if path == "/" {
+		return old.Job != nil && old.Job.CreateIndex != next.Job.CreateIndex
+	}
+	return apps.LacksVolumeOf(old, next.Job)
+}
+
+// deletedLayer returns the last layer that an instance had before its job was deleted, unless it is from an earlier release. The
+// files of that one would hide those of the present image.
+func deletedLayer(a *model.Allocation, layers []*apps.Layer) []*apps.Layer {
+	last := seq.Find(slices.Values(layers), func(l *apps.Layer) bool { return l.Instance == a.Name && l.JobIndex != a.Job.CreateIndex })
+	if last == nil {
+		return nil
+	}
+	if u, found := apps.UnitOf(a.Job, a.TaskGroup, last.Task); !found || u.Image() != last.Image {
+		return nil
+	}
+	return []*apps.Layer{last}
+}
+
+// byWorth puts the layer first whose files should win where names clash. An app that has lost its data makes empty files of the same
+// names at its start, so that is the larger one, or else the one that was written to for longer.
+func byWorth(a, b *apps.Layer) int {
+	x, y := a.Folders[0], b.Folders[0]
+	return cmp.Or(cmp.Compare(y.Bytes, x.Bytes), cmp.Compare(y.ChangeTime-b.StartTime, x.ChangeTime-a.StartTime))
+}
+
+func (h *Handlers) fetch(ctx context.Context, down *rpc.Stream[msg.DiskPart, msg.WrittenRequest]) error {
+	r, err := down.Recv()
+	if err != nil {
+		return err
+	}
+	snap := h.Store.Snapshot()
+	a, err := taker(snap, r)
+	if err != nil {
+		return err
+	}
+	q := requestFor(snap, r.FromNode, r.Path, a.Job)
+	q.ID = r.ID
+	return h.pass(ctx, q, down.Send, func() (*msg.LayersRequest, error) {
+		receipt, err := down.Recv()
+		if err != nil {
+			return nil, err
+		}
+		return &msg.LayersRequest{Left: receipt.Left}, nil
+	})
+}
+
+func (h *Handlers) export(ctx context.Context, down *rpc.Stream[msg.DiskPart, msg.WrittenExportRequest]) error {
+	r, err := down.Recv()
+	if err != nil {
+		return err
+	}
+	snap := h.Store.Snapshot()
+	app, err := apps.Find(snap.JobsIn(r.RequestNamespace()), r.Name)
+	if err != nil {
+		return err
+	}
+	all, err := h.ask(ctx, snap, app.Jobs, "", countTime)
+	l := seq.Find(slices.Values(all.Layers), func(l *apps.Layer) bool { return l.ID == r.ID && l.ID != "" })
+	if l == nil {
+		return cmp.Or(err, error(model.Errorf(model.CodeNotFound, "%s has no files %.20q in the trash: see steppe app files %[1]s", app.App, r.ID)))
+	}
+	q := requestFor(snap, l.NodeID, "/", app.Jobs...)
+	q.ID = l.ID
+	return h.pass(ctx, q, down.Send, nil)
+}
+
+// pass sends the archive of a layer on. If receipt is set, it then gives its result to the layer's node.
+func (h *Handlers) pass(ctx context.Context, q *msg.LayersRequest, send func(*msg.DiskPart) error, receipt func() (*msg.LayersRequest, error)) error {
+	up, err := msg.ClientWrittenRead.Open(ctx, h.Node(q.NodeID))
+	if err != nil {
+		return model.Errorf(model.CodeUnavailable, "node %.8s: %v", q.NodeID, err)
+	}
+	defer up.Close()
+	_ = up.Send(q) // if this fails, Recv returns the reason
+	for whole := false; !whole; {
+		part, err := up.Recv()
+		if errors.Is(err, io.EOF) {
+			return model.Errorf(model.CodeUnavailable, "node %.8s has broken the transfer off", q.NodeID)
+		}
+		if err != nil {
+			return err
+		}
+		whole = len(part.Data) == 0
+		if err := send(part); err != nil {
+			return err
+		}
+	}
+	if receipt == nil {
+		return nil
+	}
+	stored, err := receipt()
+	if err != nil {
+		return err
+	}
+	_ = up.Send(stored) // likewise
+	if _, err := up.Recv(); !errors.Is(err, io.EOF) {
+		return err
+	}
+	return nil
+}

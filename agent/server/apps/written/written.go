@@ -1,0 +1,149 @@
+// Package written finds the files that an app's containers have written outside of their volumes, and passes them from the node
+// that keeps them to a starting task or to a user. The state has nothing of them but an attribute of each such node.
+package written
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+)
+
+const (
+	// These bound the wait for a node: for its list, for its count of a whole folder, and for that count before an empty volume.
+	listTime, countTime, patientTime = 2 * time.Second, 10 * time.Second, time.Minute
+	nodesAtOnce                      = 32
+)
+
+// Handlers answers the calls of this package.
+type Handlers struct {
+	Store *state.Store
+	Node  func(id string) rpc.Caller
+}
+
+// Register adds the handlers to srv.
+func (h *Handlers) Register(srv *rpc.Server) {
+	rpc.Handle(srv, msg.AppWritten, h.ofApp)
+	rpc.HandleStream(srv, msg.AppWrittenExport, h.export)
+	rpc.Handle(srv, msg.WrittenFind, h.find)
+	rpc.HandleStream(srv, msg.WrittenFetch, h.fetch)
+}
+
+func (h *Handlers) ofApp(ctx context.Context, r *msg.IDQuery) (*apps.Written, error) {
+	snap := h.Store.Snapshot()
+	app, err := apps.Find(snap.JobsAndWaiting(r.RequestNamespace()), r.ID)
+	if err != nil {
+		return nil, err
+	}
+	return h.List(ctx, snap, app.Jobs...), nil
+}
+
+// List asks the nodes for the layers of some jobs of one namespace.
+func (h *Handlers) List(ctx context.Context, snap *state.Snapshot, jobs ...*model.Job) *apps.Written {
+	out, _ := h.ask(ctx, snap, jobs, "", listTime)
+	return out
+}
+
+// ask is List, with the Path of msg.LayersRequest. It also returns the error of a node that should have answered.
+func (h *Handlers) ask(ctx context.Context, snap *state.Snapshot, jobs []*model.Job, path string, limit time.Duration) (*apps.Written, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	out := &apps.Written{Layers: []*apps.Layer{}}
+	var mu sync.Mutex
+	var asking errgroup.Group
+	asking.SetLimit(nodesAtOnce)
+	for _, n := range nodesOf(snap, jobs) {
+		asking.Go(func() error {
+			layers, err := h.askNode(ctx, n, requestFor(snap, n.ID, path, jobs...))
+			mu.Lock()
+			defer mu.Unlock()
+			out.Layers = append(out.Layers, seq.Select(layers, func(l *apps.Layer) bool { return belongs(snap, jobs[0].Namespace, l) })...)
+			if err != nil {
+				out.Silent = append(out.Silent, n.Name)
+			}
+			isGone := n.Status == model.NodeStatusDown || n.Status == model.NodeStatusDisconnected
+			if err == nil || isGone || rpc.IsUnknownMethod(err) {
+				return nil
+			}
+			return model.Errorf(model.CodeUnavailable, "node %s: %v", n.Name, err)
+		})
+	}
+	err := asking.Wait()
+	slices.Sort(out.Silent)
+	slices.SortFunc(out.Layers, func(a, b *apps.Layer) int {
+		return cmp.Or(cmp.Compare(b.StartTime, a.StartTime), cmp.Compare(b.EndTime, a.EndTime))
+	})
+	return out, err
+}
+
+func (h *Handlers) askNode(ctx context.Context, n *model.Node, q *msg.LayersRequest) ([]*apps.Layer, error) {
+	if n.Status != model.NodeStatusReady {
+		return nil, model.Errorf(model.CodeUnavailable, "it is %s", n.Status)
+	}
+	answer, err := msg.ClientWritten.Call(ctx, h.Node(n.ID), q)
+	if err != nil {
+		return nil, err
+	}
+	for _, l := range answer.Layers {
+		l.NodeID, l.NodeName = n.ID, n.Name
+	}
+	return answer.Layers, nil
+}
+
+func requestFor(snap *state.Snapshot, nodeID, path string, jobs ...*model.Job) *msg.LayersRequest {
+	namespace := jobs[0].Namespace
+	return &msg.LayersRequest{
+		NodeID: nodeID, Namespace: namespace, NamespaceID: snap.NamespaceID(namespace), Path: path,
+		Jobs: seq.Map(jobs, func(job *model.Job) string { return job.ID }),
+	}
+}
+
+// announceTime is how long after an instance's end its node may not have announced its files yet.
+const announceTime = time.Minute
+
+// nodesOf returns the nodes that have announced files of some jobs, and those that run or have just run their containers.
+func nodesOf(snap *state.Snapshot, jobs []*model.Job) []*model.Node {
+	active := map[string]bool{}
+	var keys []string
+	for _, job := range jobs {
+		keys = append(keys, apps.WrittenKey(job.Namespace, job.ID))
+		for a := range snap.AllocsByJob(job.Namespace, job.ID) {
+			isRecent := !a.ClientTerminal() || a.ClientStatus == model.ClientLost || time.Since(time.Unix(0, a.ModifyTime)) < announceTime
+			active[a.NodeID] = active[a.NodeID] || isRecent && keepsWritten(a)
+		}
+	}
+	return slices.Collect(seq.Filter(snap.Nodes(state.Range{}), func(n *model.Node) bool {
+		announced := n.Attributes[apps.AttrWritten]
+		return active[n.ID] || announced != "" && slices.ContainsFunc(keys, func(key string) bool { return strings.Contains(announced, key) })
+	}))
+}
+
+func keepsWritten(a *model.Allocation) bool {
+	if a.Job == nil || a.Job.Group(a.TaskGroup) == nil {
+		return false
+	}
+	return slices.ContainsFunc(a.Job.Group(a.TaskGroup).Tasks, func(t *model.Task) bool { return apps.KeepsWritten(a, a.Job, t) })
+}
+
+// belongs reports whether a layer is of the present job of its name, and not of a deleted one. A job that has come out of the
+// trash has versions from before its own creation.
+func belongs(snap *state.Snapshot, namespace string, l *apps.Layer) bool {
+	job := snap.Job(namespace, l.JobID)
+	if job == nil || job.CreateIndex == l.JobIndex {
+		return job != nil
+	}
+	return seq.Any(snap.JobVersions(namespace, job.ID), func(v *model.Job) bool {
+		return l.JobIndex <= v.JobModifyIndex && v.JobModifyIndex < job.CreateIndex
+	})
+}

@@ -1,0 +1,48 @@
+package tree
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+)
+
+func TestAddMissing(t *testing.T) {
+	for name, base := range map[string]string{"on one file system": t.TempDir(), "across two": "/dev/shm"} {
+		t.Run(name, func(t *testing.T) {
+			from, outside := t.TempDir(), t.TempDir()
+			to, err := os.MkdirTemp(base, "add")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer os.RemoveAll(to)
+			put := func(dir string, files map[string]string) {
+				for name, text := range files {
+					_ = os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o755)
+					if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o640); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+			put(from, map[string]string{"a/new": "1", "b/c/new": "2", "app.db": "old", "app.db-wal": "old", "own.db": "3", "own.db-wal": "4", "link/file": "5"})
+			put(to, map[string]string{"a/kept": "6", "app.db": "newer"})
+			if err := os.Symlink(outside, filepath.Join(to, "link")); err != nil {
+				t.Fatal(err)
+			}
+
+			left, err := AddMissing(from, to)
+			if slices.Sort(left); err != nil || !slices.Equal(left, []string{"app.db", "app.db-wal", "link"}) {
+				t.Errorf("left %v, %v", left, err)
+			}
+			want := map[string]string{"a/new": "1", "b/c/new": "2", "own.db": "3", "own.db-wal": "4", "a/kept": "6", "app.db": "newer", "app.db-wal": "", "link/file": ""}
+			for name, text := range want {
+				if got, _ := os.ReadFile(filepath.Join(to, name)); string(got) != text {
+					t.Errorf("%s has %q, want %q", name, got, text)
+				}
+			}
+			if info, err := os.Stat(filepath.Join(to, "b/c/new")); err != nil || info.Mode().Perm() != 0o640 {
+				t.Errorf("the mode is lost: %v, %v", info, err)
+			}
+		})
+	}
+}
