@@ -15,6 +15,7 @@ import (
 	"github.com/zclconf/go-cty/cty/function"
 	"github.com/zclconf/go-cty/cty/function/stdlib"
 
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/hclmeter"
 )
 
@@ -50,6 +51,11 @@ func functions(fs bool, baseDir string) map[string]function.Function {
 		"abspath": filesystem.AbsPathFunc, "file": hclmeter.Guard(filesystem.MakeFileFunc(baseDir, false), checkFile(baseDir)),
 		"filebase64": hclmeter.Guard(filesystem.MakeFileFunc(baseDir, true), checkFile(baseDir)), "fileexists": filesystem.MakeFileExistsFunc(baseDir),
 		"fileset": filesystem.MakeFileSetFunc(baseDir), "pathexpand": filesystem.PathExpandFunc,
+	}
+	if confine.Active() {
+		for _, name := range []string{"file", "filebase64", "fileexists", "fileset"} {
+			all[name] = confined(all[name], baseDir)
+		}
 	}
 	if !fs {
 		for _, name := range []string{"abspath", "file", "filebase64", "fileexists", "fileset", "pathexpand"} {

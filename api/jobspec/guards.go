@@ -11,8 +11,10 @@ import (
 	"strings"
 
 	"github.com/zclconf/go-cty/cty"
+	"github.com/zclconf/go-cty/cty/function"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/hclmeter"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
@@ -218,10 +220,7 @@ func checkSetProduct(args []cty.Value) error {
 // checkFile rejects files that are too large, and devices such as /dev/zero, which have no end.
 func checkFile(baseDir string) func([]cty.Value) error {
 	return func(args []cty.Value) error {
-		path := text(args[0])
-		if !filepath.IsAbs(path) {
-			path = filepath.Join(baseDir, path)
-		}
+		path := pathFrom(baseDir, text(args[0]))
 		info, err := os.Stat(path)
 		switch {
 		case err != nil || path == os.DevNull || path == "/dev/stdin":
@@ -233,6 +232,35 @@ func checkFile(baseDir string) func([]cty.Value) error {
 		}
 		return nil
 	}
+}
+
+func pathFrom(baseDir, path string) string {
+	if filepath.IsAbs(path) {
+		return path
+	}
+	return filepath.Join(baseDir, path)
+}
+
+// confined keeps a function whose first argument is a path within the directory of a confined process.
+func confined(f function.Function, baseDir string) function.Function {
+	return hclmeter.Guard(f, func(args []cty.Value) error {
+		if strings.HasPrefix(text(args[0]), "~") {
+			return fmt.Errorf("%s: %w", text(args[0]), confine.ErrOutside)
+		}
+		path := pathFrom(baseDir, text(args[0]))
+		if err := confine.Check(path); err != nil || len(args) == 1 {
+			return err
+		}
+		if err := confine.Check(filepath.Join(path, text(args[1]))); err != nil { // the pattern of fileset
+			return err
+		}
+		found, err := f.Call(args)
+		isOutside := func(name cty.Value) bool { return confine.Check(filepath.Join(path, text(name))) != nil }
+		if err == nil && found.IsKnown() && slices.ContainsFunc(found.AsValueSlice(), isOutside) {
+			return fmt.Errorf("a file that matches cannot be read: %w", confine.ErrOutside)
+		}
+		return err
+	})
 }
 
 func checkJSON(args []cty.Value) error {

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
@@ -17,7 +18,7 @@ import (
 func (o *IO) ReadFile(path string, most int64) ([]byte, error) {
 	in := o.In
 	if path != "-" {
-		f, err := os.Open(filepath.Clean(path))
+		f, err := confine.Open(filepath.Clean(path))
 		if err != nil {
 			return nil, model.Errorf(model.CodeInvalid, "%w", err)
 		}

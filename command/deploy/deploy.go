@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -20,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/command/route"
 	"github.com/steppe-project/steppe/engine/apply"
 	"github.com/steppe-project/steppe/engine/deploy"
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -142,13 +144,17 @@ func (d *deployer) release(ctx context.Context, o *base.IO, spread *apply.Spread
 	return out, err
 }
 
-// headOf returns the commit that a directory has checked out, or "" if it is no checkout or git is not installed.
+// headOf returns the commit that a directory has checked out, or "" if it is no checkout that may be read, or git is not installed.
 func headOf(ctx context.Context, dir string) string {
-	out, err := exec.CommandContext(ctx, "git", "-C", dir, "rev-parse", "--verify", "HEAD").Output()
-	if err != nil {
+	out, err := exec.CommandContext(ctx, "git", "-C", dir, "rev-parse", "--git-common-dir", "--verify", "HEAD").Output()
+	repository, commit, _ := strings.Cut(string(out), "\n")
+	if !filepath.IsAbs(repository) {
+		repository = dir + "/" + repository
+	}
+	if err != nil || confine.Check(repository) != nil {
 		return ""
 	}
-	return strings.TrimSpace(string(out))
+	return strings.TrimSpace(commit)
 }
 
 // spread deploys in one region after the other.

@@ -12,6 +12,7 @@ import (
 	sdk "github.com/modelcontextprotocol/go-sdk/mcp"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/website"
 )
 
@@ -79,15 +80,15 @@ func TestAnAgentsTextIsNoOption(t *testing.T) {
 func TestCommandsGetNoOtherCredentials(t *testing.T) {
 	t.Setenv("NOMAD_TOKEN", "operator")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "operator")
-	env := strings.Join(environment(api.Config{Token: "agent"}, ""), " ")
-	if strings.Contains(env, "operator") || !strings.Contains(env, "STEPPE_TOKEN=agent") {
+	env := strings.Join(environment(api.Config{Token: "agent"}, "", "/project"), " ")
+	if strings.Contains(env, "operator") || !strings.Contains(env, "STEPPE_TOKEN=agent") || !strings.Contains(env, confine.Variable+"=/project") {
 		t.Errorf("the environment is %s", env)
 	}
 }
 
 func TestCommandsGetWhatSSHNeedsOnWindows(t *testing.T) {
 	t.Setenv("ProgramData", `C:\ProgramData`)
-	if env := strings.Join(environment(api.Config{}, "prod"), " "); !strings.Contains(env, `ProgramData=C:\ProgramData`) {
+	if env := strings.Join(environment(api.Config{}, "prod", ""), " "); !strings.Contains(env, `ProgramData=C:\ProgramData`) {
 		t.Errorf("the environment is %s", env)
 	}
 }
@@ -97,8 +98,9 @@ func TestPathsStayInside(t *testing.T) {
 	if err := os.Symlink(t.TempDir(), filepath.Join(c.dir, "link")); err != nil {
 		t.Skip(err)
 	}
-	for name, inside := range map[string]bool{"": true, ".": true, c.dir: true, "..": false, "link": false, "/": false, "https://example.com/a.yaml": false} {
-		if _, err := c.inside(name); (err == nil) != inside {
+	for name, inside := range map[string]bool{"": true, ".": true, c.dir: true, "..": false, "link": false, "/": false, "https://example.com/a.yaml": true} {
+		lines, err := (&toolbox{commands: c}).deploy(deployInput{Path: name})
+		if (err == nil) != inside || inside && (!strings.HasPrefix(lines[0].args[0], c.dir) || strings.Contains(lines[0].args[0], "://")) {
 			t.Errorf("%q: %v", name, err)
 		}
 	}

@@ -4,17 +4,16 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
@@ -28,10 +27,10 @@ type commands struct {
 	client       *api.Client
 }
 
-// environment returns all that a command gets. It leaves out the user's other variables, which a Compose file could copy into an app.
-func environment(cfg api.Config, contextName string) []string {
+// environment returns all that a command gets: the agent's token, the directory to which it is confined, and what it needs to connect.
+func environment(cfg api.Config, contextName, dir string) []string {
 	env := []string{
-		"NO_COLOR=1", "STEPPE_TOKEN=" + cfg.Token, base.MCPTokenVariable + "=" + cfg.Token,
+		"NO_COLOR=1", "STEPPE_TOKEN=" + cfg.Token, base.MCPTokenVariable + "=" + cfg.Token, confine.Variable + "=" + dir,
 		"STEPPE_CONTEXT=" + cmp.Or(contextName, base.NoContext), "STEPPE_NAMESPACE=" + cfg.Namespace, "STEPPE_REGION=" + cfg.Region,
 		"STEPPE_CACERT=" + cfg.TLS.CACert, "STEPPE_CAPATH=" + cfg.TLS.CAPath, "STEPPE_TLS_SERVER_NAME=" + cfg.TLS.ServerName,
 		"STEPPE_CLIENT_CERT=" + cfg.TLS.ClientCert, "STEPPE_CLIENT_KEY=" + cfg.TLS.ClientKey,
@@ -95,23 +94,4 @@ func (c *commands) run(ctx context.Context, l *line, out io.Writer) (bool, error
 		return false, nil
 	}
 	return err == nil, err
-}
-
-// inside returns the full path of a file or directory, which must be in the working directory also after links are followed.
-func (c *commands) inside(name string) (string, error) {
-	if !filepath.IsAbs(name) {
-		name = filepath.Join(c.dir, name)
-	}
-	top, err := filepath.EvalSymlinks(c.dir)
-	if err != nil {
-		return "", err
-	}
-	target, err := filepath.EvalSymlinks(name)
-	if err != nil {
-		return "", err
-	}
-	if below, err := filepath.Rel(top, target); err != nil || !filepath.IsLocal(below) {
-		return "", fmt.Errorf("%s is outside %s, the directory in which steppe mcp was started", name, c.dir)
-	}
-	return name, nil
 }

@@ -1,7 +1,7 @@
 // Package mcp is "steppe mcp", which serves the Model Context Protocol to coding agents.
 //
 // Each tool runs one or two of this program's own commands as child processes, so that an agent gets the answers that a person gets.
-// The package guarantees nothing about what these do: the servers do, through acl.UndoableOnly.
+// The servers limit what these may do, through acl.UndoableOnly, and package confine what they may read.
 package mcp
 
 import (
@@ -28,7 +28,7 @@ func Commands() []*base.Command { return []*base.Command{serve, token} }
 var serve = &base.Command{
 	Name: "mcp", Synopsis: "Give a coding agent tools, over the Model Context Protocol",
 	Long: "Speaks the protocol on standard input and output. Its tools deploy the working directory, read status, logs, timeline and " +
-		"explanations, change settings, fork, roll back, undo, and search the manual.\n" +
+		"explanations, change settings, fork, roll back, undo, and search the manual. A deploy reads nothing outside that directory.\n" +
 		"It uses only the token in " + base.MCPTokenVariable + " or -token-file, never yours, and only one that may do nothing that cannot " +
 		"be undone. steppe mcp token makes one.",
 	Example: "steppe mcp -token-file ~/.steppe-agent.token",
@@ -84,7 +84,7 @@ func (s *serving) Run(ctx context.Context, o *base.IO, _ []string) error {
 	if err != nil {
 		return err
 	}
-	c := &commands{program: program, dir: dir, env: environment(o.Client.Config(), o.ContextName), client: o.Client}
+	c := &commands{program: program, dir: dir, env: environment(o.Client.Config(), o.ContextName, dir), client: o.Client}
 	err = newServer(c).Run(ctx, &sdk.IOTransport{Reader: io.NopCloser(o.In), Writer: nopCloser{o.Out}})
 	if errors.Is(err, io.EOF) {
 		return nil

@@ -3,9 +3,11 @@ package mcp
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strconv"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
@@ -88,8 +90,11 @@ func assignments(env map[string]string) []string {
 }
 
 func (t *toolbox) deploy(in deployInput) ([]*line, error) {
-	path, err := t.commands.inside(in.Path)
-	if err != nil {
+	path := filepath.Clean(in.Path) // it must not look like a URL
+	if !filepath.IsAbs(path) {
+		path = filepath.Join(t.commands.dir, path)
+	}
+	if err := confine.Within(t.commands.dir, path); err != nil {
 		return nil, err
 	}
 	return one(command("deploy", path).with("name", in.Name).with("db", in.Database).with("e", assignments(in.Env)...).

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
@@ -49,7 +50,7 @@ func hasEnding(path string, endings ...string) bool {
 // IsBundle reports whether path is a directory, a Kubernetes file or a Compose file rather than a job file. If it
 // reads standard input, it puts the data back.
 func IsBundle(input *io.Reader, path string) bool {
-	if info, err := os.Stat(path); path != "-" && (err != nil || !info.Mode().IsRegular()) {
+	if info, err := confine.Stat(path); path != "-" && (err != nil || !info.Mode().IsRegular()) {
 		return err == nil && info.IsDir()
 	}
 	var data []byte
@@ -73,7 +74,7 @@ func ComposeFiles(dir string) []string {
 	for _, part := range []string{"", ".override"} {
 		for _, name := range []string{"compose*.yaml", "compose*.yml", "docker-compose*.yml", "docker-compose*.yaml"} {
 			path := filepath.Join(dir, strings.Replace(name, "*", part, 1))
-			if _, err := os.Stat(path); err == nil && (part == "" || len(files) > 0) {
+			if _, err := confine.Stat(path); err == nil && (part == "" || len(files) > 0) {
 				files = append(files, path)
 				break
 			}
@@ -149,7 +150,7 @@ func (s *Set) read(ctx context.Context, paths []string, composed ...convert.Sour
 	all.network = newNetworkIndex(ctx, o)
 	options := convert.Options{
 		Namespace: namespaceOf(o), Exposed: all.images.Ports, ExposedTCP: all.images.TCPPorts, Volumes: all.images.volumes, Network: all.network.state,
-		Env: os.Environ(), EnvFiles: b.EnvFiles, Profiles: b.Profiles, Project: b.Project, Stack: b.Stack, Copied: b.Copied || b.upload != nil,
+		Env: confine.Environ(), EnvFiles: b.EnvFiles, Profiles: b.Profiles, Project: b.Project, Stack: b.Stack, Copied: b.Copied || b.upload != nil,
 	}
 	if o.Client != nil {
 		below := func(level feature.Level) func() bool {
@@ -178,7 +179,7 @@ func (s *Set) read(ctx context.Context, paths []string, composed ...convert.Sour
 	}
 	files.Strict = false // a -var may apply to only some of the files
 	for _, path := range paths {
-		info, err := os.Stat(path)
+		info, err := confine.Stat(path)
 		if err == nil && info.IsDir() {
 			err = all.addDir(o, &files, path, &options)
 		} else {

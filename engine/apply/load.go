@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/agent/jobcheck"
 	"github.com/steppe-project/steppe/api/jobspec"
 	"github.com/steppe-project/steppe/engine/apply/workload"
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/rules"
@@ -84,7 +84,7 @@ func (f *FileOptions) decode(name string, src []byte) (*JobFile, error) {
 
 // parse reads a text in the job language.
 func (f *FileOptions) parse(name string, src []byte) (*JobFile, error) {
-	opts := jobspec.Options{Vars: f.Vars, Env: os.Environ(), AllowFS: true, Strict: f.Strict}
+	opts := jobspec.Options{Vars: f.Vars, Env: confine.Environ(), AllowFS: true, Strict: f.Strict}
 	var texts []string
 	for _, v := range f.VarFiles {
 		data, err := ReadSource(nil, v, jobspec.MaxSourceBytes)
@@ -118,7 +118,7 @@ func (f *FileOptions) parse(name string, src []byte) (*JobFile, error) {
 func ReadSource(in io.Reader, path string, limit int64) ([]byte, error) {
 	name := "stdin"
 	if path != "-" {
-		f, err := os.Open(filepath.Clean(path))
+		f, err := confine.Open(filepath.Clean(path))
 		if err != nil {
 			return nil, model.Errorf(model.CodeInvalid, "%w", err)
 		}

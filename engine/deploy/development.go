@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/engine/apply"
 	"github.com/steppe-project/steppe/engine/build/detect"
 	"github.com/steppe-project/steppe/engine/build/source"
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/subpath"
@@ -38,7 +39,7 @@ var (
 
 // checkNoCode refuses to run Compose files in place of source code, none of which they build or mount.
 func (r *run) checkNoCode() error {
-	dir := os.DirFS(r.Path)
+	dir := confine.DirFS(r.Path)
 	var first, text string
 	for _, pattern := range []string{"*.y*ml", "[^.]*/*.y*ml"} {
 		names, _ := fs.Glob(dir, pattern) // the patterns are valid
@@ -97,7 +98,7 @@ func (r *run) checkProject(bundle *apply.Bundle) error {
 	for _, job := range bundle.Parsed() {
 		for _, u := range apps.Units(job) {
 			words := footprint.Texts([]any{u.Task.Config["entrypoint"], u.Task.Config["command"], u.Task.Config["args"]})
-			if server := detect.DevelopmentServer(os.DirFS(r.Path), strings.Join(words, " ")); server != "" {
+			if server := detect.DevelopmentServer(confine.DirFS(r.Path), strings.Join(words, " ")); server != "" {
 				return invalid("the Compose service %s starts %q, a server for development. Name the Compose file for production, or deploy the code "+
 					"with -f Dockerfile. To run it anyway: -force", job.ID, server)
 			}
@@ -109,7 +110,7 @@ func (r *run) checkProject(bundle *apply.Bundle) error {
 // checkStart refuses source code whose web process is a server for development. A Dockerfile is written for a container, so its own
 // command gets only a warning.
 func (r *run) checkStart(processes map[string]string) error {
-	dir := os.DirFS(r.Path)
+	dir := confine.DirFS(r.Path)
 	server := detect.DevelopmentServer(dir, processes[web])
 	if start := r.start(); start != "" {
 		server = detect.DevelopmentServer(dir, start)

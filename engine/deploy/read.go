@@ -25,6 +25,7 @@ import (
 	"github.com/steppe-project/steppe/engine/build/detect"
 	"github.com/steppe-project/steppe/engine/build/platform"
 	"github.com/steppe-project/steppe/engine/build/remote"
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
@@ -140,7 +141,7 @@ func (r *run) findApp(ctx context.Context) error {
 func (r *run) ignoresPlatform() (bool, error) {
 	switch choice, _ := r.value(envPlatformFile); choice {
 	case "":
-		if file := platform.Find(os.DirFS(r.Path)); file != "" && r.predatesPlatformFiles {
+		if file := platform.Find(confine.DirFS(r.Path)); file != "" && r.predatesPlatformFiles {
 			r.say("%s is not read, because the app was released without it. To change that: -e %s=use", file, envPlatformFile)
 		}
 		return r.predatesPlatformFiles, nil
@@ -166,7 +167,7 @@ func (r *run) start() string { return cmp.Or(r.Start, r.web().Start) }
 
 // checkSeveralApps refuses the top of a repository whose source code is in its directories, unless it has files to apply.
 func (r *run) checkSeveralApps() error {
-	dir := os.DirFS(r.Path)
+	dir := confine.DirFS(r.Path)
 	for _, pattern := range []string{"[^.]*", "[^.]*/[^.]*", "[^.]*/*/[^.]*"} {
 		names, _ := fs.Glob(dir, pattern) // the patterns are valid
 		for _, name := range seq.Select(names, appliedName().MatchString) {
@@ -187,7 +188,7 @@ func (r *run) checkSeveralApps() error {
 
 // findCode sets r.code if the directory is source code. A Compose file beside code is usually for development unless it builds that.
 func (r *run) findCode(ctx context.Context) error {
-	info, err := os.Stat(r.Path)
+	info, err := confine.Stat(r.Path)
 	if err != nil {
 		return invalid("%w: give a directory, a repository, or the URL of a Compose file that ends in .yaml or .yml", err)
 	}
@@ -265,7 +266,7 @@ func peek(file string) []byte {
 
 // hasFiles reports whether a directory has anything that apply would read.
 func hasFiles(dir string) (found bool) {
-	_ = fs.WalkDir(os.DirFS(dir), ".", func(name string, _ fs.DirEntry, _ error) error {
+	_ = fs.WalkDir(confine.DirFS(dir), ".", func(name string, _ fs.DirEntry, _ error) error {
 		found = slices.Contains([]string{".hcl", ".nomad", ".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(name)))
 		if found {
 			return fs.SkipAll

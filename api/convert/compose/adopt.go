@@ -16,6 +16,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/model/routing/tags"
 )
 
@@ -197,7 +198,7 @@ func (s *service) filesBelow(target string) map[string][]byte {
 		if within(target, mount) {
 			root, mount = root+strings.TrimPrefix(target, mount), target
 		}
-		if v.Type == types.VolumeTypeBind && within(mount, target) {
+		if v.Type == types.VolumeTypeBind && within(mount, target) && confine.Check(root) == nil {
 			_ = filepath.WalkDir(root, func(name string, _ fs.DirEntry, _ error) error { // the caller reports if nothing is found
 				targets = append(targets, mount+filepath.ToSlash(strings.TrimPrefix(name, root)))
 				return nil

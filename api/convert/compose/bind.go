@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model"
@@ -93,7 +93,7 @@ func (s *service) readBind(v types.ServiceVolumeConfig) *bindMount {
 		b.files = map[string]string{".": content}
 		b.missing, b.inline = false, true
 	}
-	if info, err := os.Stat(v.Source); err == nil {
+	if info, err := confine.Stat(v.Source); err == nil {
 		b.built = b.err != nil && info.IsDir() && s.imageHas(v)
 	} else {
 		b.built = s.Build != nil && filepath.Clean(s.Build.Context) == v.Source
@@ -223,7 +223,7 @@ func (s *service) carry(b *bindMount, source string, written bool) {
 
 // readTree reads a file, or the files of a directory without those of Git.
 func readTree(source string) (map[string]string, error) {
-	if info, err := os.Stat(source); err != nil || !info.IsDir() {
+	if info, err := confine.Stat(source); err != nil || !info.IsDir() {
 		data, err := readFile(source, maxCarried)
 		if err != nil {
 			return nil, err
@@ -232,7 +232,7 @@ func readTree(source string) (map[string]string, error) {
 	}
 	files := map[string]string{}
 	size := 0
-	err := fs.WalkDir(os.DirFS(source), ".", func(name string, d fs.DirEntry, err error) error {
+	err := fs.WalkDir(confine.DirFS(source), ".", func(name string, d fs.DirEntry, err error) error {
 		var data []byte
 		switch {
 		case err != nil || name == "." || slices.Contains(placeholders, d.Name()):

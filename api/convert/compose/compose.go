@@ -63,6 +63,7 @@ type project struct {
 	tree      map[string]any    // the merged files, in the long syntax
 	env       types.Mapping     // variables from the shell and .env
 	outside   map[string]bool   // values that interpolation took from env
+	paths     map[string]string // the absolute forms of the paths in include and extends
 	above     map[string]bool   // the resolved form of each path that begins with .. after interpolation
 	passwords map[string]string // the interpolated values that look secret, by name
 	growth    int               // bytes that interpolation has added

@@ -21,6 +21,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/envfile"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/textfile"
@@ -43,6 +44,7 @@ func (p *project) load(sources []convert.Source) error {
 	}
 	p.named = p.options.Project != "" || p.env["COMPOSE_PROJECT_NAME"] != ""
 	details := types.ConfigDetails{WorkingDir: dir, Environment: p.env}
+	p.paths = map[string]string{}
 	seen := map[string]bool{}
 	for _, source := range sources {
 		docs, err := p.inspect(source, p.dir, seen)
@@ -89,14 +91,28 @@ func (p *project) merge(details types.ConfigDetails) (err error) {
 		if o.Profiles = p.options.Profiles; len(o.Profiles) == 0 {
 			o.Profiles = each(strings.Split(p.env["COMPOSE_PROFILES"], ","), strings.TrimSpace)
 		}
-		o.SkipResolveEnvironment = true
+		o.SkipResolveEnvironment, o.SkipResolveLabels = true, true
 		o.Interpolate.Substitute = p.substitute
+		if confine.Active() {
+			p.confinePaths(o)
+		}
 		options = o
 	})
 	if err != nil {
 		return err
 	}
 	loaded, err := loader.ModelToProject(p.tree, options, details)
+	if err != nil {
+		return err
+	}
+	for _, s := range loaded.Services {
+		for _, file := range s.LabelFiles {
+			if err := confine.Check(file); err != nil {
+				return err
+			}
+		}
+	}
+	loaded, err = loaded.WithServicesLabelsResolved(false)
 	if err == nil {
 		p.Project = loaded
 	}
@@ -150,6 +166,7 @@ func (p *project) inspect(source convert.Source, dir string, seen map[string]boo
 				return nil, err
 			}
 		}
+		p.rememberPaths(root, dir)
 		for _, n := range references(root) {
 			at := convert.Place{File: source.Name, Line: n.Line}
 			name, err := template.SubstituteWithOptions(n.Value, p.env.Resolve, template.WithoutLogging)
@@ -199,7 +216,7 @@ func references(root *yaml.Node) (names []*yaml.Node) {
 
 // readFile reads a regular file. Its errors leave the name to the caller.
 func readFile(name string, limit int64) (data []byte, err error) {
-	info, err := os.Stat(name)
+	info, err := confine.Stat(name)
 	switch {
 	case name == os.DevNull: // it is empty also in the process of an upload, which has no devices
 		return nil, nil

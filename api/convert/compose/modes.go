@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 )
@@ -57,7 +58,7 @@ func setOwner(template *convert.Block, info os.FileInfo) {
 
 // copyMode gives the template of a copy the mode of the original. The owner matters if that is restricted, or if the container writes the copy.
 func (p *project) copyMode(template *convert.Block, original string, written bool) {
-	switch info, err := os.Stat(original); {
+	switch info, err := confine.Stat(original); {
 	case err != nil:
 	case written || p.isRestricted(info):
 		setMode(template, linuxPerm(info))
@@ -85,7 +86,7 @@ func (s *service) markedDirectories(b *bindMount, written bool) []string {
 		return keys(dirs)
 	}
 	return slices.DeleteFunc(keys(dirs), func(dir string) bool {
-		info, err := os.Stat(filepath.Join(b.Source, dir))
+		info, err := confine.Stat(filepath.Join(b.Source, dir))
 		return err != nil || !s.p.isRestricted(info)
 	})
 }

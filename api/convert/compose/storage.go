@@ -14,6 +14,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 )
@@ -264,7 +265,7 @@ func (s *service) object(kind, dir string, ref types.FileReferenceConfig, o type
 	case ref.Mode != nil:
 		setMode(b, os.FileMode(*ref.Mode))
 	case s.p.stack: // Swarm stores only the content, which every user can read
-		if info, err := os.Stat(o.File); err == nil && usualMode(info) == usualProgramMode {
+		if info, err := confine.Stat(o.File); err == nil && usualMode(info) == usualProgramMode {
 			setMode(b, usualProgramMode)
 		}
 	default:

@@ -2,7 +2,6 @@ package compose
 
 import (
 	"cmp"
-	"os"
 	"path"
 	"regexp"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing/tags"
@@ -283,7 +283,7 @@ func (s *service) fileAt(target string) (source string, data []byte, found bool)
 		if data, err := readFile(v.Source+rest, maxCarried); err == nil || rest == "" {
 			return s.p.shown(v.Source + rest), data, true
 		}
-		if _, err := os.Stat(v.Source); err != nil { // the directory is on a node
+		if _, err := confine.Stat(v.Source); err != nil { // the directory is on a node
 			return s.p.shown(v.Source), nil, true
 		}
 	}

@@ -2,13 +2,13 @@ package remote
 
 import (
 	"cmp"
-	"os"
 
 	"github.com/google/go-containerregistry/pkg/name"
 
 	"github.com/steppe-project/steppe/engine/build/detect"
 	"github.com/steppe-project/steppe/engine/build/platform"
 	"github.com/steppe-project/steppe/engine/build/source"
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/builds"
 )
@@ -25,7 +25,7 @@ func (p *Project) chooseBuildpacks(c Choices) error {
 	if given && c.File != "" {
 		return model.Errorf(model.CodeInvalid, "a build has either a Dockerfile or a builder: leave out -f, or give -builder %s", NoBuilder)
 	}
-	files := os.DirFS(p.Dir)
+	files := confine.DirFS(p.Dir)
 	d, err := platform.ReadDescriptor(files)
 	if err != nil || !given && (c.Builder == NoBuilder || p.File != "" || !d.AsksForBuildpacks()) {
 		p.unused = d

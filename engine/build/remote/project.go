@@ -8,6 +8,7 @@ import (
 	"github.com/steppe-project/steppe/engine/build/detect"
 	"github.com/steppe-project/steppe/engine/build/platform"
 	"github.com/steppe-project/steppe/engine/build/source"
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/dockerfile"
 	"github.com/steppe-project/steppe/model"
 )
@@ -49,6 +50,9 @@ func Open(dir, file string) (*Project, error) { return OpenWith(dir, Choices{Fil
 
 // OpenWith is Open with further choices.
 func OpenWith(dir string, c Choices) (p *Project, err error) {
+	if err := confine.Check(dir); err != nil {
+		return nil, err
+	}
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return nil, model.Errorf(model.CodeInvalid, "%s is not a directory: give the one that has the files to build", dir)
 	}
@@ -69,8 +73,8 @@ func OpenWith(dir string, c Choices) (p *Project, err error) {
 		p.Dir, c.Package = findWorkspace(dir, c.Top)
 	}
 	if p.File != "" {
-		p.Detected, err = detect.Saved(os.DirFS(p.Dir), c.Options, p.Dockerfile)
-	} else if p.Detected, err = detect.Project(os.DirFS(p.Dir), c.Options); err == nil {
+		p.Detected, err = detect.Saved(confine.DirFS(p.Dir), c.Options, p.Dockerfile)
+	} else if p.Detected, err = detect.Project(confine.DirFS(p.Dir), c.Options); err == nil {
 		p.Dockerfile = []byte(p.Detected.Dockerfile)
 	}
 	if err != nil {
@@ -89,24 +93,24 @@ func OpenWith(dir string, c Choices) (p *Project, err error) {
 // OpenApp is OpenWith for a deploy, which also reads the Procfile and the file of another platform beside a Dockerfile.
 func OpenApp(dir string, c Choices) (*Project, error) {
 	if !c.IgnorePlatform {
-		c.Said, _ = platform.Read(os.DirFS(dir)) // an error is reported below
+		c.Said, _ = platform.Read(confine.DirFS(dir)) // an error is reported below
 	}
 	if c.Said != nil && c.File == "" && c.Said.Dockerfile != "" && (c.Builder == "" || c.Builder == NoBuilder) {
 		c.File = filepath.Join(dir, c.Said.Dockerfile)
 	}
 	p, err := OpenWith(dir, c)
 	if err == nil && p.App == nil {
-		p.App, err = detect.Describe(os.DirFS(dir), c.Options)
+		p.App, err = detect.Describe(confine.DirFS(dir), c.Options)
 	}
 	return p, err
 }
 
 // passOverDockerfile takes a recipe in the place of a Dockerfile that the project's platform does not build, if one fits.
 func (p *Project) passOverDockerfile(c Choices) bool {
-	if p.File == "" || c.File != "" || c.IgnorePlatform || detect.IsWritten(p.Dockerfile) || !platform.SkipsDockerfile(os.DirFS(p.Dir)) {
+	if p.File == "" || c.File != "" || c.IgnorePlatform || detect.IsWritten(p.Dockerfile) || !platform.SkipsDockerfile(confine.DirFS(p.Dir)) {
 		return false
 	}
-	found, err := detect.Project(os.DirFS(p.Dir), c.Options)
+	found, err := detect.Project(confine.DirFS(p.Dir), c.Options)
 	if err != nil {
 		return false
 	}
@@ -124,7 +128,7 @@ func (p *Project) readDockerfile() error {
 	if p.File == "" {
 		return nil
 	}
-	f, err := os.Open(p.File)
+	f, err := confine.Open(p.File)
 	if err != nil {
 		return err
 	}
@@ -145,7 +149,7 @@ func findWorkspace(dir, highest string) (top, member string) {
 			break
 		}
 		member, top = filepath.Join(filepath.Base(top), member), filepath.Dir(top)
-		if detect.InWorkspace(os.DirFS(top), filepath.ToSlash(member)) {
+		if detect.InWorkspace(confine.DirFS(top), filepath.ToSlash(member)) {
 			return top, filepath.ToSlash(member)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/go-git/go-git/v5/plumbing/format/index"
 
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/lazy"
 )
 
@@ -110,7 +111,7 @@ func patternsAbove(dir string) (names []string, list gitPatterns, err error) {
 		if _, err := os.Lstat(filepath.Join(top, ".git")); err == nil {
 			break
 		}
-		if top == filepath.Dir(top) {
+		if top == filepath.Dir(top) || confine.Check(filepath.Dir(top)) != nil {
 			return nil, nil, nil
 		}
 		top, names = filepath.Dir(top), slices.Insert(names, 0, filepath.Base(top))
@@ -129,7 +130,7 @@ func patternsAbove(dir string) (names []string, list gitPatterns, err error) {
 // trackedFiles returns the paths in the index of the repository some levels above a directory, and their directories. An index that
 // cannot be read has none, which withholds more.
 func trackedFiles(dir string, levels int) map[string]bool {
-	f, err := os.Open(filepath.Join(dir, strings.Repeat("../", levels), ".git", "index"))
+	f, err := confine.Open(filepath.Join(dir, strings.Repeat("../", levels), ".git", "index"))
 	if err != nil {
 		return nil
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/moby/patternmatcher"
 	"github.com/moby/patternmatcher/ignorefile"
 
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
@@ -85,6 +86,9 @@ func readRules(dir string, o Options) (*rules, error) {
 }
 
 func readText(name string) ([]byte, error) {
+	if err := confine.Check(name); err != nil {
+		return nil, err
+	}
 	if info, err := os.Stat(name); err == nil && (!info.Mode().IsRegular() || info.Size() > maxIgnoreBytes) {
 		return nil, fmt.Errorf("%s must be a file of at most %d KiB", name, maxIgnoreBytes>>10)
 	}

@@ -17,6 +17,8 @@ import (
 	"strings"
 
 	"github.com/moby/patternmatcher"
+
+	"github.com/steppe-project/steppe/internal/confine"
 )
 
 const (
@@ -73,6 +75,9 @@ type scanner struct {
 func Scan(ctx context.Context, dir string, o Options) (*Context, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
+		return nil, err
+	}
+	if err := confine.Check(dir); err != nil {
 		return nil, err
 	}
 	r, err := readRules(dir, o)

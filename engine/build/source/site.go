@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/subpath"
 )
@@ -210,7 +211,7 @@ func (s *siteScanner) judgeFile(name, served string) (why string, err error) {
 }
 
 func sniff(file string) (text []byte, mode fs.FileMode, err error) {
-	f, err := os.Open(file)
+	f, err := confine.Open(file)
 	if err != nil {
 		return nil, 0, err
 	}
