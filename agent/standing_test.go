@@ -66,6 +66,27 @@ func TestViewersSeeOnlyTheirNamespaces(t *testing.T) {
 	g.want(403, noSuchID, "GET /v1/acl/permissions", "")
 }
 
+func TestPermissionsOfATask(t *testing.T) {
+	t.Parallel()
+	g := startGuarded(t, withACL)
+	group := g.place("default", "web").TaskGroup
+	g.place("team", "other")
+	request := "GET /v1/acl/permissions?variable=db&job_namespace=default&job=web&task=t&group=" + group + "&namespace="
+	mayRead := func(namespace string) bool {
+		p := answer[acl.Permissions](g, rootSecret, request+namespace, "")
+		return p.Management || slices.Contains(p.Variable, acl.Read)
+	}
+	if !mayRead("default") || mayRead("team") {
+		t.Error("the task must read in its own namespace, and in no other")
+	}
+	g.want(200, rootSecret, "PUT /v1/acl/policy/lent", `{"Name":"lent","JobACL":{"Namespace":"default","JobID":"web"},
+		"Rules":"namespace \"team\" {\n variables {\n path \"db\" { capabilities = [\"read\"] }\n }\n}"}`)
+	if !mayRead("team") {
+		t.Error("the policy of the task does not count")
+	}
+	g.want(403, g.token("stranger", `namespace "team" { policy = "read" }`).SecretID, request+"team", "")
+}
+
 func TestStreamWithoutPayloadsEndsWithItsToken(t *testing.T) {
 	t.Parallel()
 	g := startGuarded(t, withACL)

@@ -16,7 +16,8 @@ func (s *Server) aclRoutes() []Route {
 	all := []Route{
 		put("/v1/acl/bootstrap", "Make the first management token; `enable=true` also turns access control on.", bootstrapACL),
 		get("/v1/acl/token/self", "Read the caller's token.", ownToken),
-		get("/v1/acl/permissions", "List what the caller may do, also with the `variable` at a path or the host `volume` of a name.", ownPermissions),
+		get("/v1/acl/permissions", "List what the caller may do, also with the `variable` at a path or the host `volume` of a name. "+
+			"With `job_namespace`, `job`, `group` and `task`, list only what that task may do with the variable.", ownPermissions),
 		get("/v1/acl/policy/self", "List the caller's policies.", func(q *request) (any, error) {
 			return q.listACL(msg.ACLQuery{Noun: acl.Policies, Self: true})
 		}),
@@ -102,6 +103,9 @@ func ownToken(q *request) (any, error) {
 
 func ownPermissions(q *request) (any, error) {
 	in := &msg.PermissionsQuery{QueryOptions: q.query, Path: q.param("variable"), Volume: q.param("volume")}
+	if job := q.param("job"); job != "" {
+		in.Task = &acl.Workload{Namespace: q.param("job_namespace"), JobID: job, Group: q.param("group"), Task: q.param("task")}
+	}
 	out, err := msg.ACLPermissions.Call(q.r.Context(), q.servers(), in)
 	if err != nil {
 		return nil, err

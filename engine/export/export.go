@@ -3,6 +3,7 @@
 // Contract and invariants:
 //
 //   - Built images and data are build contexts, so that docker compose up and steppe deploy need no step before them.
+//   - It has only those variables that both the caller and their task may read.
 //   - Data is loaded only into an empty volume.
 //   - What the project cannot express is named in its README and in the result. A route is never exported without its guard.
 //   - The directory appears only when it is complete, and only its owner may enter it.

@@ -6,12 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 )
@@ -79,6 +82,38 @@ func TestGuardedHostIsNotExported(t *testing.T) {
 	s.addRoutes(routes, 80)
 	if got := fmt.Sprint(s.extension["routes"]); got != "[map[host:open.test port:80]]" || len(s.leftOut) != 1 {
 		t.Errorf("routes = %s, left out: %q; want only open.test, and a word about shop.test", got, s.leftOut)
+	}
+}
+
+func TestOnlyWhatTheTaskMayRead(t *testing.T) {
+	for _, older := range []bool{false, true} {
+		agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			switch q := r.URL.Query(); {
+			case r.URL.Path != "/v1/acl/permissions":
+				fmt.Fprintf(w, `{"Items": {"key": "of %s"}}`, q.Get("namespace"))
+			case older:
+				fmt.Fprint(w, `{"Management": true, "Variable": ["read"]}`)
+			case q.Get("namespace") == q.Get("job_namespace") && q.Get("job")+q.Get("group")+q.Get("task") == "shopwebapp":
+				fmt.Fprint(w, `{"Variable": ["read"]}`)
+			default:
+				fmt.Fprint(w, `{}`)
+			}
+		}))
+		defer agent.Close()
+		client, err := api.New(api.Config{Address: agent.URL})
+		if err != nil {
+			t.Fatal(err)
+		}
+		own := &model.Template{DestPath: "own", EmbeddedTmpl: `{{ with nomadVar "pay" }}{{ .key }}{{ end }}`}
+		other := &model.Template{DestPath: "other", EmbeddedTmpl: `{{ with nomadVar "pay@b" }}{{ .key }}{{ end }}`}
+		task := &model.Task{Name: "app", Templates: []*model.Template{own, other}}
+		group := &model.TaskGroup{Name: "web", Tasks: []*model.Task{task}}
+		p := &project{client: client}
+		job := &model.Job{Namespace: "a", ID: "shop", TaskGroups: []*model.TaskGroup{group}}
+		v, err := p.valuesOf(t.Context(), apps.Unit{Job: job, Group: group, Task: task})
+		if err != nil || len(v.files) != 1 || v.files[own] != "of a" || !strings.Contains(fmt.Sprint(p.leftOut), `"pay" of the namespace "b"`) {
+			t.Errorf("older = %v: files %v, left out %q, %v", older, v.files, p.leftOut, err)
+		}
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 )
 
@@ -55,12 +57,35 @@ func (v *values) Env(name string) (string, bool) {
 	return value, found
 }
 
-// valuesOf renders a task's templates with the caller's rights. A secret that the caller may not read fails the export.
+// taskMayRead reports whether a task's own rights cover a variable. Its job's author may have fewer rights than the caller.
+func (p *project) taskMayRead(ctx context.Context, u apps.Unit, namespace, path string) (bool, error) {
+	task := &acl.Workload{Namespace: u.Job.Namespace, JobID: u.Job.ID, Group: u.Group.Name, Task: u.Task.Name}
+	params := map[string]string{"job_namespace": task.Namespace, "job": task.JobID, "group": task.Group, "task": task.Task}
+	rights, err := p.client.ACL().Permissions(ctx, path, &api.Query{Namespace: namespace, Params: params})
+	if err != nil {
+		return false, err
+	}
+	if rights.Management || rights.AccessorID != "" || rights.Anonymous { // an older agent has answered for the caller
+		return (&acl.Principal{Workload: task}).MayVariable(namespace, path, acl.Read), nil
+	}
+	return slices.Contains(rights.Variable, acl.Read), nil
+}
+
+// valuesOf renders a task's templates. A secret that the task may not read is left out, and one that only the caller may not read
+// fails the export.
 func (p *project) valuesOf(ctx context.Context, u apps.Unit) (*values, error) {
 	var failure error
+	var reason string // what the present template lacks
 	v := &values{env: map[string]string{}, files: map[*model.Template]string{}, unit: u}
 	v.variable = func(namespace, path string) (*model.Variable, error) {
-		found, _, err := p.client.Variables().Get(ctx, path, &api.Query{Namespace: cmp.Or(namespace, u.Job.Namespace)})
+		namespace = cmp.Or(namespace, u.Job.Namespace)
+		allowed, err := p.taskMayRead(ctx, u, namespace, path)
+		failure = cmp.Or(failure, err)
+		if !allowed {
+			reason = fmt.Sprintf("the variable %q of the namespace %q, but the task may not read that", path, namespace)
+			return nil, errors.New(reason)
+		}
+		found, _, err := p.client.Variables().Get(ctx, path, &api.Query{Namespace: namespace})
 		if model.CodeOf(err) == model.CodeNotFound {
 			return nil, nil
 		}
@@ -76,8 +101,9 @@ func (p *project) valuesOf(ctx context.Context, u apps.Unit) (*values, error) {
 		}
 	}
 	for _, t := range u.Task.Templates {
+		reason = "what only its node knows, or a variable that is gone"
 		if !v.render(t) {
-			p.leave("the template %s of %s, which needs what only its node knows, or a variable that is gone", t.DestPath, u.Name())
+			p.leave("the template %s of %s, which needs %s", t.DestPath, u.Name(), reason)
 		}
 	}
 	return v, failure

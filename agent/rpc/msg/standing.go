@@ -63,6 +63,8 @@ type NodeRowsResponse struct {
 type PermissionsQuery struct {
 	QueryOptions
 	Path, Volume string
+	// Task, if set, asks only what that task may do with the variable. The caller must be allowed to read its job.
+	Task *acl.Workload
 }
 
 // PermissionsResponse says what the caller may do.

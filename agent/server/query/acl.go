@@ -6,6 +6,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/errtext"
@@ -54,6 +55,17 @@ func (q *Queries) permissions(ctx context.Context, r *msg.PermissionsQuery) (*ms
 	}
 	who := rpc.PrincipalOf(ctx)
 	resp := &msg.PermissionsResponse{Permissions: who.Permissions(namespaces)}
+	if w := r.Task; w != nil {
+		if err := rpc.Can(acl.Namespace, acl.ReadJob).Check(who, w.Namespace); err != nil {
+			return nil, err
+		}
+		job := snap.Job(w.Namespace, w.JobID)
+		if job == nil {
+			return nil, model.Errorf(model.CodeNotFound, "job %.100q not found in the namespace %.100q", w.JobID, w.Namespace)
+		}
+		who = identity.Of(snap, &model.Allocation{Namespace: job.Namespace, JobID: job.ID, Job: job, TaskGroup: w.Group}, w.Task)
+		resp.Permissions = &acl.Permissions{Enabled: resp.Permissions.Enabled}
+	}
 	if r.Path != "" {
 		resp.Permissions.Variable = who.VariableCapabilities(r.RequestNamespace(), r.Path)
 	}
