@@ -79,7 +79,7 @@ func (port *Port) handle(w http.ResponseWriter, r *http.Request) {
 		x.body = newRequestBody(w, r, x.proxy.bodyPatience)
 	}
 	x.identifyClient()
-	x.takeOwnCookies()
+	x.takeCredentials()
 	if x.takeClientShare() && x.checkRequest() && !x.answerChallenge() {
 		for !x.dispatch() {
 			x.table = x.proxy.table.Load()
@@ -137,6 +137,7 @@ func (x *exchange) setResponseHeaders(h http.Header) {
 	if rule := x.route.entry.Gateway; rule != nil {
 		appendHeaders(h, rule.AddToResponse)
 	}
+	x.keepPrivate(h)
 	// A Vary header that the route sets must not replace the values that the ingress has added, or caches would serve wrong responses.
 	if x.route.CORS != nil {
 		vary(h, "Origin")

@@ -107,6 +107,12 @@ func (x *exchange) rewrite(p *httputil.ProxyRequest) {
 	if x.visitor != nil {
 		out.Header[pass.Header] = x.visitor.header
 	}
+	if r.entry.LeadsToAgent() && x.token != "" {
+		out.Header.Set(pass.TokenHeader, x.token)
+	}
+	if r.entry.IsLoginPage() && x.ownCookies != nil {
+		out.Header.Set("Cookie", strings.Join(x.ownCookies, "; "))
+	}
 	x.markPass(out.Header)
 	if out.Body != nil {
 		out.Trailer = p.In.Trailer // share the map, because trailers arrive later and a copy would stay empty

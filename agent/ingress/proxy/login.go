@@ -17,15 +17,19 @@ import (
 
 const (
 	// Browsers take a cookie whose name begins with __Host- only from its own host, so no other host below the domain can plant one.
-	ownCookiePrefix = "__Host-steppe-app"
-	passCookie      = ownCookiePrefix
+	// The cookies of the login page begin in the same way.
+	ownCookiePrefix = "__Host-steppe-"
+	passCookie      = ownCookiePrefix + "app"
 	// A wordCookie has the random word of a login that has begun. Its name ends with a part of the word's digest, so that tabs
 	// which begin at the same time do not overwrite each other's.
-	wordCookie = ownCookiePrefix + "-"
+	wordCookie = passCookie + "-"
 )
 
-// takeOwnCookies takes the login's cookies out of the request. It does so on all routes, because a host can have open ones too.
-func (x *exchange) takeOwnCookies() {
+// takeCredentials takes the token and the login's cookies out of the request. It does so on all routes, because scripts and browsers
+// go on sending them to a host whose login has ended.
+func (x *exchange) takeCredentials() {
+	x.token = x.request.Header.Get(pass.TokenHeader)
+	replaceHeader(x.request.Header, pass.TokenHeader)
 	lines := x.request.Header["Cookie"]
 	if !slices.ContainsFunc(lines, func(line string) bool { return strings.Contains(line, ownCookiePrefix) }) {
 		return
@@ -75,10 +79,6 @@ func (x *exchange) visitorOfCookie() *visitor {
 // checkLogin lets only teammates through a route with a login.
 func (x *exchange) checkLogin() bool {
 	x.visitor = nil
-	if token := x.request.Header[pass.TokenHeader]; token != nil && (x.route.Login != nil || x.table.loginHosts[x.host]) {
-		x.token = token[0]
-		delete(x.request.Header, pass.TokenHeader)
-	}
 	login := x.route.Login
 	if login == nil || isOpen(login.Open, x.match.Path) {
 		return true
@@ -122,7 +122,8 @@ func (x *exchange) comesFromOtherOrigin() bool {
 	r := x.request
 	origin, site := r.Header["Origin"], r.Header.Get("Sec-Fetch-Site")
 	acts := origin != nil && (!isSafe(r.Method) || r.Header["Upgrade"] != nil)
-	if site == "same-origin" || !acts && !(site == "same-site" && isEmbedded(r)) {
+	embeds := site == "same-site" && isEmbedded(r) && !isWorkersNavigation(r)
+	if site == "same-origin" || !acts && !embeds {
 		return false
 	}
 	_, host, _ := strings.Cut(r.Header.Get("Origin"), "://")
@@ -133,6 +134,12 @@ func (x *exchange) comesFromOtherOrigin() bool {
 func isEmbedded(r *http.Request) bool {
 	destination := r.Header.Get("Sec-Fetch-Dest")
 	return destination != "" && destination != "document"
+}
+
+// isWorkersNavigation reports whether the app's service worker passes on a request for a page, which then loses its destination.
+// Only the browser still knows whether that page is for a frame: see keepPrivate.
+func isWorkersNavigation(r *http.Request) bool {
+	return r.Header.Get("Sec-Fetch-Dest") == "empty" && r.Header.Get("Sec-Fetch-Mode") == "navigate"
 }
 
 // urlAt returns the URL of a path on one of the cluster's hosts, at the port that the client has used.
@@ -147,7 +154,8 @@ func (x *exchange) urlAt(host, path string) string {
 func (x *exchange) beginLogin() bool {
 	r := x.request
 	mode := r.Header.Get("Sec-Fetch-Mode")
-	navigates := mode == "navigate" || mode == "" && strings.Contains(r.Header.Get("Accept"), "text/html")
+	// A navigation gets the mode same-origin when a service worker copies it with other options.
+	navigates := mode == "navigate" || (mode == "" || mode == "same-origin") && strings.Contains(r.Header.Get("Accept"), "text/html")
 	if x.token != "" {
 		return x.refuse(http.StatusUnauthorized, "The token in %s is not known, or has expired.", pass.TokenHeader)
 	}
