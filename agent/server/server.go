@@ -302,7 +302,7 @@ func (s *Server) registerObjects(admission admit.Config) {
 func (s *Server) registerAccess() {
 	srv, d := s.deps.RPC, s.deps
 	s.access.Register(srv)
-	(&routelogin.Handlers{Store: d.Store, Host: d.Host, Sign: s.signer.SignPass, Now: d.Now}).Register(srv)
+	(&routelogin.Handlers{Store: d.Store, Host: d.Host, Sign: s.signer.SignPass, Now: d.Now, Guard: d.Guard}).Register(srv)
 	rpc.Handle(srv, msg.IdentitySign, s.signer.Sign)
 }
 

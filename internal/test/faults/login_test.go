@@ -180,6 +180,7 @@ func TestLogin(t *testing.T) {
 	if strings.Contains(seen.text, support.SecretID) {
 		t.Errorf("the app gets the token: %s", seen.text)
 	}
+	p.prints(true, "audit -action login", "route login .*"+wiki+".* ok", "route login .*"+admin+".* denied")
 
 	t.Log("one login serves a second host, also in many tabs at once, and one logout ends both")
 	tabs := p.browser(p.nodes[0], roots)

@@ -28,7 +28,7 @@ var commands = map[string]string{
 	"Database.Restore": "db restore", "Database.Upload": "db restore upload",
 	"Database.Upgrade": "db upgrade", "Database.Import": "db import", "Database.Reopen": "db reopen",
 	"Registry.Push": "image push", "Registry.Delete": "image delete", "App.Promote": "promote",
-	"Fork.Create": "fork", "Fork.Rehearse": "deploy -rehearse", "Login.End": "logout",
+	"Fork.Create": "fork", "Fork.Rehearse": "deploy -rehearse", "Login.Visit": "route login", "Login.End": "logout",
 	"Operator.IngressSet": "ingress set", "NetworkPolicy.Put": "network policy apply",
 }
 

@@ -19,10 +19,17 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// maxText bounds what a caller can put into one field of the audit log.
-const maxText = 256
+const (
+	// maxText bounds what a caller can put into one field of the audit log.
+	maxText = 256
+	// The login page is open to the internet, so the log takes only so many refused logins in an hour: of one caller, and of all strangers.
+	maxRefusals, maxStrangers = 20, 300
+)
 
-// Audit is the audit log: one line of JSON for each write, and each read of a secret.
+// loginCalls are the calls that anybody can cause at the login page.
+var loginCalls = []string{msg.LoginVisit.Name, msg.LoginEnd.Name, msg.ACLExchange.Name, msg.ACLCompleteAuth.Name}
+
+// Audit is the audit log: one line of JSON for each write, login, and read of a secret.
 type Audit struct {
 	File logfile.File
 	// Always makes the log record writes even while access control is off.
@@ -31,6 +38,9 @@ type Audit struct {
 
 	mu      sync.Mutex
 	failing bool // the last write failed, and that was reported
+	// attempts counts the limited records since a time, by caller. That of "" counts those of all strangers.
+	attempts map[string]int
+	since    time.Time
 }
 
 type entry struct {
@@ -79,9 +89,36 @@ func (g *Guard) Record(ctx context.Context, who *acl.Principal, action string, r
 			e.Namespace = place.Namespace
 		}
 	}
+	refusedLogin := slices.Contains(loginCalls, action) && (result != nil || who.ID == "")
+	if refusedLogin && !g.Audit.admit(&e) {
+		return
+	}
 	if line, err := json.Marshal(&e); err == nil {
 		g.Audit.write(append(line, '\n'))
 	}
+}
+
+// admit reports whether a refused login is within the limits. The last one that is says so.
+func (a *Audit) admit(e *entry) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if e.Time.Sub(a.since).Abs() >= time.Hour {
+		a.attempts, a.since = map[string]int{}, e.Time
+	}
+	caller, stranger := cmp.Or(e.ID, "from "+network(e.From)), e.ID == ""
+	if a.attempts[caller] == maxRefusals || stranger && a.attempts[""] == maxStrangers {
+		return false
+	}
+	a.attempts[caller]++
+	if stranger {
+		a.attempts[""]++
+	}
+	if stranger && a.attempts[""] == maxStrangers {
+		e.About = "further refusals of all strangers are left out for up to an hour"
+	} else if a.attempts[caller] == maxRefusals {
+		e.About = "further refusals of this caller are left out for up to an hour"
+	}
+	return true
 }
 
 func clip(text string) string { return text[:min(len(text), maxText)] }

@@ -3,8 +3,10 @@ package auth
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -152,6 +154,30 @@ func TestAuditEntries(t *testing.T) {
 		if e.Namespace != c.namespace || e.Object != c.object || (e.Result == "ok") != (c.result == nil) || strings.Contains(string(line), clientSecret) {
 			t.Errorf("%s: %s", c.name, line)
 		}
+	}
+}
+
+func TestStrangersCannotFloodTheAuditLog(t *testing.T) {
+	g := newGuard()
+	g.Audit = &Audit{File: logfile.File{Path: filepath.Join(t.TempDir(), "log"), Mode: 0o600}}
+	defer g.Audit.Close()
+	size := 0
+	attempts := func(who *acl.Principal, addresses int, result error) int {
+		for i := range 2 * maxStrangers {
+			ctx := rpc.WithCredential(t.Context(), rpc.Credential{From: fmt.Sprintf("[2001:db8:%x::%x]:0", i%addresses, i)})
+			g.Record(ctx, who, loginCalls[i%len(loginCalls)], &msg.LoginRequest{}, result)
+		}
+		text, _ := os.ReadFile(g.Audit.File.Path)
+		added := string(text[size:])
+		size = len(text)
+		return strings.Count(added, "\n")
+	}
+	stranger, teammate, denied := &acl.Principal{Kind: acl.KindAnonymous}, &acl.Principal{Kind: acl.KindToken, ID: "client"}, errors.New("no")
+	got := []int{attempts(stranger, 1, denied), attempts(stranger, 1000, nil), attempts(teammate, 1000, denied), attempts(teammate, 1, nil)}
+	g.Audit.since = g.Audit.since.Add(-time.Hour)
+	got = append(got, attempts(stranger, 1, denied))
+	if want := []int{maxRefusals, maxStrangers - maxRefusals, maxRefusals, 2 * maxStrangers, maxRefusals}; !slices.Equal(got, want) {
+		t.Errorf("the log has taken %v records, want %v", got, want)
 	}
 }
 

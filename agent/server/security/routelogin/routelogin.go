@@ -29,12 +29,14 @@ const maxState = 64
 // maxRoles keeps a pass within a cookie. Of more roles, it has only those that the host's routes name.
 const maxRoles = 32
 
-// Handlers answers the calls of the login page. All fields are required.
+// Handlers answers the calls of the login page. All fields but Guard are required.
 type Handlers struct {
 	Store *state.Store
 	Host  admit.Proposer
 	Sign  func(context.Context, *pass.Claims) (string, error)
 	Now   func() time.Time
+	// Guard has the audit log.
+	Guard rpc.Guard
 }
 
 // Register adds the handlers to srv.
@@ -80,16 +82,44 @@ func (h *Handlers) visit(ctx context.Context, r *msg.LoginRequest) (*msg.LoginRe
 		return nil, model.Errorf(model.CodeNotFound, "%.100s is no address of this cluster that has a login", r.Host)
 	}
 	t, disposable := h.tokenOf(snap, r)
-	if t == nil {
-		return &msg.LoginResponse{}, nil
+	out := &msg.LoginResponse{}
+	if t != nil {
+		out, err = h.sign(ctx, snap, r, t, disposable, routes)
 	}
+	// It is no attempt to log in if somebody only opens the page.
+	if err == nil && h.Guard != nil && (r.Secret != "" || t != nil && r.Host != "") {
+		h.record(ctx, r, t, routes, t != nil && (r.Host == "" || out.Pass != ""))
+	}
+	return out, err
+}
+
+// record writes a login to the audit log. The RPC server cannot, because it takes a refusal for an ordinary answer.
+func (h *Handlers) record(ctx context.Context, r *msg.LoginRequest, t *acl.Token, routes []*routing.Entry, accepted bool) {
+	who, at := &acl.Principal{Kind: acl.KindAnonymous}, struct{ Namespace, Address string }{Address: r.Page}
+	if t != nil {
+		who = &acl.Principal{Kind: acl.KindToken, ID: t.AccessorID, Name: t.Holder()}
+	}
+	if len(routes) > 0 {
+		at.Namespace, at.Address = routes[0].Namespace, r.Host
+	}
+	var result error
+	if !accepted {
+		result = rpc.Denied(who, "a login")
+	}
+	h.Guard.Record(ctx, who, msg.LoginVisit.Name, &at, result)
+}
+
+// sign returns the session of a token, and a pass if one of the routes admits it.
+func (h *Handlers) sign(ctx context.Context, snap *state.Snapshot, r *msg.LoginRequest, t *acl.Token, disposable bool,
+	routes []*routing.Entry,
+) (out *msg.LoginResponse, err error) {
 	ends := h.Now().Add(pass.Lifetime)
 	if t.ExpirationTime != nil && t.ExpirationTime.Before(ends) {
 		ends = *t.ExpirationTime
 	}
 	page := pass.URL(r.Page)
 	signed := jwt.Claims{Issuer: page, Audience: jwt.Audience{page}, IssuedAt: jwt.NewNumericDate(h.Now()), Expiry: jwt.NewNumericDate(ends)}
-	out := &msg.LoginResponse{Name: nameOf(t), Expires: ends.Unix()}
+	out = &msg.LoginResponse{Name: nameOf(t), Expires: ends.Unix()}
 	session := &pass.Proof{Token: t.AccessorID, Rights: revisionOf(t), Session: true, Disposable: disposable}
 	out.Session, err = h.Sign(ctx, &pass.Claims{Claims: signed, Proof: session})
 	if err != nil || r.Host == "" {
