@@ -25,7 +25,7 @@ func (f Forks) Create(ctx context.Context, app string, r *repos.ForkRequest, q *
 }
 
 // Rehearse begins to try a release on a fork, and does not make that release. If the app has no live release, there is nothing to
-// fork, and the answer is empty.
+// fork, and the answer is empty. The parameter accept_loss lets it pass although tables or columns with data are dropped.
 func (f Forks) Rehearse(ctx context.Context, w *ObjectsWrite, access repos.ForkAccess, q *Query) (*Forked, error) {
 	return put[Forked](ctx, f.c, "/v1/apply/rehearse", q, map[string]any{"Write": w, "Access": access})
 }

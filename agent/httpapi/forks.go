@@ -13,7 +13,8 @@ func (s *Server) forkRoutes() []Route {
 		get("/v1/forks", "List the forks of all apps, or of the one that `app` names.", s.listForks),
 		put("/v1/app/{id}/forks", "Start the operation that makes a private copy of an app, as it is or as it was.", s.createFork),
 		Route{Path: "/v1/app/{id}/forks/{name}", Doc: "Have a fork deleted, with its data."}.with(http.MethodDelete, s.deleteFork),
-		put("/v1/apply/rehearse", "Start the operation that tries the release of a finished plan on a fork. It does not make the release.", s.rehearse),
+		put("/v1/apply/rehearse", "Start the operation that tries the release of a finished plan on a fork. It does not make the release. "+
+			"If tables or columns with data are dropped, it fails unless `accept_loss` is set.", s.rehearse),
 	}
 }
 
@@ -60,7 +61,11 @@ func (s *Server) rehearse(q *request) (any, error) {
 		return nil, err
 	}
 	write.WriteOptions = msg.WriteOptions{Namespace: q.query.Namespace}
-	out, err := msg.ForkRehearse.Call(q.r.Context(), q.servers(), &msg.RehearseRequest{WriteOptions: q.writeOptions(), Write: *write, Access: body.Access})
+	r := &msg.RehearseRequest{WriteOptions: q.writeOptions(), Write: *write, Access: body.Access}
+	if r.AcceptLoss, err = q.flag("accept_loss"); err != nil {
+		return nil, err
+	}
+	out, err := msg.ForkRehearse.Call(q.r.Context(), q.servers(), r)
 	if err != nil {
 		return nil, err
 	}

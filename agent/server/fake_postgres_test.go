@@ -148,7 +148,10 @@ func (c *script) runClient() (out string, code int) {
 	case c.has("-f names.sql") && slices.Contains(c.args, "dump"), c.has("--use-list rows"):
 		into := wordAfter(d.files["names.sql"], "steppe_database_0 ")
 		d.commit(func(rows map[string]string) { rows[into] += wordAfter(d.files["dump"], "rows:") })
-	case c.has("json_object_agg"): // a rehearsal's locks and counts
+	case c.has(`cat "$kept"`): // the tables before a rehearsal
+		return c.site.droppedTables, 0
+	case c.has("steppe-survey"):
+	case c.has("json_object_agg"): // a rehearsal's locks
 		return "{}\n", 0
 	case c.has("psql"):
 		return c.query(), 0

@@ -52,6 +52,8 @@ type site struct {
 	// migrations has the allocations that have run a release command. verified has the rows that a trial restore has checked.
 	migrations map[string]bool
 	verified   string
+	// droppedTables has the lines that a rehearsal finds only in its first survey.
+	droppedTables string
 }
 
 // newSite passes each server's kinds of operations to intercept before that runs.

@@ -23,7 +23,7 @@ var optionGroups = map[string][]optionGroup{
 		{"The build", "f target build output builder build-arg secret build-memory arch no-cache"},
 		{"The release", releaseOptions},
 		{"A git repository", "watch branch dir git-token-file new-host-key previews max-previews preview-data public-previews"},
-		{"A rehearsal", "rehearse rehearse-only with-secret with-secrets allow"},
+		{"A rehearsal", "rehearse rehearse-only accept-loss with-secret with-secrets allow"},
 	},
 	"run": {
 		{"The container of an image", "name e env-file v entrypoint u w hostname init no-healthcheck privileged once"},

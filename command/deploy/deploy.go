@@ -75,6 +75,7 @@ func (d *deployer) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&d.rehearse, "rehearse", false, "First run the release command and the new code on a fork of the app, and stop if that fails. "+
 		"A repository keeps this as a setting, until -rehearse=false.")
 	fs.BoolVar(&o.RehearseOnly, "rehearse-only", false, "Like -rehearse, but release nothing.")
+	fs.BoolVar(&o.AcceptLoss, "accept-loss", false, "Let the rehearsal pass although it drops tables or columns that have data.")
 	d.access.Flags(fs)
 	fs.BoolVar(&d.detach, "detach", false, "Return once the release has begun.")
 	fs.BoolVar(&d.json, "json", false, "Print the steps, the release and the URLs as JSON.")
@@ -120,7 +121,7 @@ func (d *deployer) readRehearsal() error {
 	}
 	switch {
 	case !d.rehearse && !d.options.RehearseOnly:
-		return d.repository.refuse("is for the fork of a rehearsal: add -rehearse", "with-secret", "with-secrets", "allow")
+		return d.repository.refuse("is for the fork of a rehearsal: add -rehearse", "with-secret", "with-secrets", "allow", "accept-loss")
 	case d.options.RehearseOnly && (d.regions != nil || len(d.options.Databases) > 0):
 		return model.Errorf(model.CodeInvalid, "-rehearse-only changes nothing, so it takes neither -regions nor -db")
 	}

@@ -71,6 +71,9 @@ func (r *repository) chosen(argument string) (bool, error) {
 		if err := r.refuse("is not stored with a repository: push a commit whose first line has "+apps.NoWatchTag, "no-auto-rollback"); err != nil {
 			return true, err
 		}
+		if err := r.refuse("is not stored with a repository: push a commit whose first line has "+deploy.AcceptLossTag, "accept-loss"); err != nil {
+			return true, err
+		}
 		return true, r.refuse("does not work with a repository: run steppe deploy in a checkout", "build-arg", "secret", "no-cache", "arch", "reason", "force",
 			"rehearse-only", "stack")
 	}

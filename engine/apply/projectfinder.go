@@ -120,7 +120,7 @@ func (c *projectFinder) isHere(r *projectRecord) bool {
 func (c *projectFinder) known(r *projectRecord) *projectPlace {
 	p := &projectPlace{projectRecord: *r, before: r.items()}
 	if !c.isHere(r) && (r.host != uploadHost || c.host != uploadHost) {
-		p.remark = fmt.Sprintf("This updates the project %q, which was last applied from %s on %s.", r.name, r.dir, r.host)
+		p.remark = fmt.Sprintf("These files belong to the project %q, which was last applied from %s on %s.", r.name, r.dir, r.host)
 	}
 	return p
 }
@@ -241,7 +241,7 @@ func (c *projectFinder) candidates() []string {
 // name.
 func (c *projectFinder) adopt(set string) *projectPlace {
 	p := c.unrecorded(c.nameIn(set), set)
-	p.remark = fmt.Sprintf("This updates the set %q, which runs these services.", set)
+	p.remark = fmt.Sprintf("These files belong to the set %q, which runs these services.", set)
 	return p
 }
 

@@ -53,6 +53,8 @@ type commitRun struct {
 	log     io.Writer
 	outcome repos.Outcome
 	ranges  []string // of the cluster
+	// acceptsLoss is set if the commit has AcceptLossTag.
+	acceptsLoss bool
 }
 
 // ServeCommit is the main function of the task that deploys a commit. A repository's files can name any path of the
@@ -80,7 +82,8 @@ func ServeCommit(log io.Writer) error {
 	}
 	c.client = client.WithNamespace(c.Branch.Namespace)
 	if err := c.deploy(ctx); err != nil {
-		c.outcome.Failure = strings.ReplaceAll(conceal(err.Error(), c.Credentials.Env, envFile), " -force", " -force (only in a checkout)")
+		options := strings.NewReplacer(" -force", " -force (only in a checkout)", " -accept-loss", " "+AcceptLossTag+" in the first line of a commit's message")
+		c.outcome.Failure = options.Replace(conceal(err.Error(), c.Credentials.Env, envFile))
 		c.outcome.Retry = c.outcome.Retry || retry.Transient(err)
 	}
 	if ctx.Err() != nil {
@@ -158,6 +161,7 @@ func (c *commitRun) fetch(ctx context.Context) (string, error) {
 	if _, err := os.Stat(filepath.Join(".", c.Source.Dir)); err != nil {
 		return "", invalid("the commit has no %q: correct -dir", c.Source.Dir)
 	}
+	c.acceptsLoss = strings.Contains(commit.Subject, AcceptLossTag)
 	if strings.Contains(commit.Subject, apps.NoBackupTag) {
 		c.client = c.client.WithoutBackup()
 	}
@@ -179,7 +183,7 @@ func (c *commitRun) deploy(ctx context.Context) (err error) {
 	if o.Reason, err = c.fetch(ctx); err != nil {
 		return err
 	}
-	o.Commit = c.outcome.Commit
+	o.Commit, o.AcceptLoss = c.outcome.Commit, c.acceptsLoss
 	if len(c.Credentials.EnvFile) > 0 {
 		o.EnvFiles = []string{envFile}
 		if err := os.WriteFile(envFile, c.Credentials.EnvFile, 0o600); err != nil {

@@ -68,8 +68,9 @@ type Options struct {
 	Say func(text string)
 	Log io.Writer
 	// Rehearse, if set, has the release tried on a fork first, and says what that gets. With RehearseOnly, no release follows.
-	Rehearse     *repos.ForkAccess
-	RehearseOnly bool
+	// With AcceptLoss, the rehearsal may drop data.
+	Rehearse                 *repos.ForkAccess
+	RehearseOnly, AcceptLoss bool
 	// Spread is set if the deploy goes to several regions. While it is rehearsing, nothing but the build is written.
 	Spread *apply.Spread
 
@@ -203,7 +204,7 @@ func (r *run) deploy(ctx context.Context) error {
 // checkWatch keeps a directory that happens to have the name of a watched app from replacing that.
 func (r *run) checkWatch(ctx context.Context, app string) error {
 	s, _, err := r.client.Git().Get(ctx, app, nil)
-	if notFound(err) || r.Force || r.awaitTurn != nil || err == nil && !s.Watch {
+	if notFound(err) || r.Force || r.RehearseOnly || r.awaitTurn != nil || err == nil && !s.Watch {
 		return nil
 	}
 	if err == nil {

@@ -108,7 +108,7 @@ func (r *run) fill(t *convert.Template) {
 // storeGenerated saves a template's values. It refuses new passwords for data whose own are lost.
 func (r *run) storeGenerated(ctx context.Context, b *apply.Bundle) error {
 	g := &r.generated
-	if g.stored == nil || maps.Equal(g.items, g.stored.Items) {
+	if g.stored == nil || r.RehearseOnly || maps.Equal(g.items, g.stored.Items) {
 		return nil
 	}
 	if len(g.fresh) > 0 && len(g.stored.Items) == 0 && !r.Force {

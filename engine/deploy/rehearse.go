@@ -3,6 +3,7 @@ package deploy
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
@@ -14,8 +15,12 @@ import (
 	"github.com/steppe-project/steppe/model/repos"
 )
 
-// cancelPatience bounds the request that ends the rehearsal of an interrupted deploy.
-const cancelPatience = 5 * time.Second
+const (
+	// cancelPatience bounds the request that ends the rehearsal of an interrupted deploy.
+	cancelPatience = 5 * time.Second
+	// AcceptLossTag, in the subject of a commit, stands for Options.AcceptLoss.
+	AcceptLossTag = "[accept loss]"
+)
 
 // rehearse has the leader try the planned release on a fork, and fails unless that goes well.
 func (r *run) rehearse(ctx context.Context) error {
@@ -29,7 +34,8 @@ func (r *run) rehearse(ctx context.Context) error {
 		r.say("There is no new release to rehearse.")
 		return nil
 	}
-	begun, err := r.client.Forks().Rehearse(ctx, write, *r.Rehearse, nil)
+	q := &api.Query{Params: map[string]string{"accept_loss": strconv.FormatBool(r.AcceptLoss)}}
+	begun, err := r.client.Forks().Rehearse(ctx, write, *r.Rehearse, q)
 	if err != nil {
 		return fmt.Errorf("nothing was released, because the rehearsal could not begin: %w", err)
 	}

@@ -28,6 +28,8 @@ type RehearseRequest struct {
 	WriteOptions
 	Write  ObjectsWriteRequest
 	Access repos.ForkAccess
+	// AcceptLoss lets the rehearsal pass although it drops data.
+	AcceptLoss bool
 }
 
 // ForkResponse has a fork, and the operation that fills it. Both are nil if there is no app to rehearse on yet.

@@ -178,7 +178,7 @@ var interruptibles = []interruptible{
 			s.cli("deploy", "-no-watch", s.till("true"))
 			s.cli("db", "attach", "shop-db", "till")
 			s.cli("backup", "run")
-			return []string{"deploy", "-rehearse-only", s.till(migration("DROP TABLE a"))} // it fails if it runs twice
+			return []string{"deploy", "-rehearse-only", "-accept-loss", s.till(migration("DROP TABLE a"))} // it fails if it runs twice
 		},
 	},
 }

@@ -20,12 +20,16 @@ func (f *forked) rehearsals(shop string) {
 	out := f.cli("deploy", "-rehearse-only", f.project("SELECT count(amount) FROM orders", slow))
 	for _, want := range []string{
 		`took 1\d\.\d s`, `locked the table public.orders of shop-db against reads and writes for (9\.[5-9]|1[01]\.\d) s`, "old code FAILS",
-		"public.orders of shop-db went from 5 rows to 3",
+		"public.orders of shop-db went from 5 rows to 3", "renamed the column total in public.orders of shop-db to amount",
 	} {
 		if !regexp.MustCompile(want).MatchString(out) {
 			f.t.Errorf("the rehearsal does not say %q:\n%s", want, out)
 		}
 	}
+	drop := f.project("SELECT count(*) FROM orders", migration("ALTER TABLE orders DROP total"))
+	f.prints(false, "deploy -rehearse "+drop, "dropped the column total in public.orders of shop-db, which had 5 values", "-accept-loss")
+	f.prints(false, "deploy -rehearse-only -accept-loss -token "+f.agentToken()+" "+drop, "ask a person")
+	f.prints(true, "deploy -rehearse-only -accept-loss "+drop, "dropped the column total", "The rehearsal has passed")
 	f.prints(false, "deploy -rehearse "+f.project("crash later", "true"), "the new code has crashed")
 	if now := f.cli("releases", "-t", "{{len .}}", "shop"); now != releases {
 		f.t.Errorf("the app has %s releases after its rehearsals, want %s", now, releases)

@@ -19,6 +19,9 @@ import (
 
 // migrate runs the new code's migrations while the old code still runs, as a release would.
 func (h *Handlers) migrate(ctx context.Context, run *operations.Run, p *plan) error {
+	if !p.Migrating { // otherwise another leader has begun
+		h.surveyAll(ctx, run, p, surveyBefore)
+	}
 	if len(p.New.Commands)+len(p.New.Gates) == 0 {
 		return run.Say(ctx, "The deploy has no release command.")
 	}
@@ -34,10 +37,6 @@ func (h *Handlers) migrate(ctx context.Context, run *operations.Run, p *plan) er
 	}
 	if err := h.Settings.WriteInFork(ctx, &p.Fork, newDependencies(run.Snapshot(), jobs), ""); err != nil {
 		return err
-	}
-	var before map[string]rowCounts
-	if !p.Migrating { // otherwise another leader has begun, and the counts are not known
-		before = h.countAll(ctx, run, p)
 	}
 	locks, err := h.watchLocks(ctx, p)
 	if err != nil {
@@ -56,12 +55,7 @@ func (h *Handlers) migrate(ctx context.Context, run *operations.Run, p *plan) er
 			return err
 		}
 	}
-	lines := locks.report(resumed)
-	after := h.countAll(ctx, run, p)
-	for _, database := range seq.SortedKeys(after) {
-		lines = append(lines, lostRows(database, before[database], after[database])...)
-	}
-	return run.SayAll(ctx, lines...)
+	return run.SayAll(ctx, locks.report(resumed)...)
 }
 
 // newDependencies returns the services that come with a deploy, and that its migration may need, such as a queue.

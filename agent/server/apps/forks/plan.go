@@ -38,6 +38,8 @@ type plan struct {
 	Asked bool
 	// Migrating is set once a leader has begun the migration, so that another knows that it has missed a part.
 	Migrating bool
+	// AcceptLoss lets a rehearsal pass although it drops data.
+	AcceptLoss bool `json:",omitempty"`
 	// Answers has the statuses of the old code's pages before the migration, by their description.
 	Answers map[string]int
 }

@@ -7,13 +7,16 @@ import (
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/releases"
 	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -50,6 +53,12 @@ func (h *Handlers) rehearse(ctx context.Context, r *msg.RehearseRequest) (*msg.F
 	if err := checkCluster(snap, intent.Namespace); err != nil {
 		return nil, err
 	}
+	if r.AcceptLoss && rpc.PrincipalOf(ctx).UndoableOnly() {
+		return nil, model.Errorf(model.CodeDenied, "Permission denied: this token may do only what can be undone, so ask a person to accept a loss of data")
+	}
+	if err := fsm.Gate(feature.Stacks, snap.FeatureLevel()); err != nil && r.AcceptLoss {
+		return nil, err
+	}
 	if releases.HistoryOf(snap, intent.Namespace, intent.App).Live() == nil {
 		return &msg.ForkResponse{}, nil
 	}
@@ -62,6 +71,7 @@ func (h *Handlers) rehearse(ctx context.Context, r *msg.RehearseRequest) (*msg.F
 	if err != nil {
 		return nil, err
 	}
+	p.AcceptLoss = r.AcceptLoss
 	if err := h.clear(ctx, &p.Fork); err != nil {
 		return nil, err
 	}
@@ -165,7 +175,10 @@ func (h *Handlers) startNew(ctx context.Context, run *operations.Run, p *plan) e
 	if broken := brokenPages(p.Answers, now, false); len(broken) > 0 {
 		return fmt.Errorf("with the new code, %s. %s", strings.Join(seq.Abridge(broken, 5), ", "), lookAt(&p.Fork, ""))
 	}
-	return run.Say(ctx, "The new code starts, passes its checks, and has not crashed in %v.", watchTime)
+	if err := run.Say(ctx, "The new code starts, passes its checks, and has not crashed in %v.", watchTime); err != nil {
+		return err
+	}
+	return h.judgeData(ctx, run, p) // only now, because many apps migrate when they start
 }
 
 // watchNew fails if one of the new services crashes soon after its start.
