@@ -60,9 +60,7 @@ func sealedFields() map[string]any {
 // A field counts as sealed if its name, its type or its comment says so.
 func TestAllSealedFieldsAreListed(t *testing.T) {
 	plain := []string{"alert.Receiver.URL", "model.CSIVolume.Secrets", "model.Setting.Secret", "routing.Progress.OrderURL"} // they speak of another field
-	plain = append(plain, "apps.Change.EnvFile")                                                                            // a request, which is not stored
 	plain = append(plain, "repos.ForkAccess.Secrets")                                                                       // only names
-	plain = append(plain, "model.Setting.Harmless")                                                                         // a mark
 	says, listed := regexp.MustCompile(`(?i)sealed|\bencrypted`), sealedFields()
 	top, _ := filepath.Glob("../model/*.go")
 	below, _ := filepath.Glob("../model/*/*.go")

@@ -14,7 +14,7 @@ type Setting struct {
 	// Secret marks an environment variable that is stored encrypted. Database is set if it holds a database's URL.
 	Secret   bool   `msg:",omitempty" json:",omitempty"`
 	Database string `msg:",omitempty" json:",omitempty"`
-	// Harmless marks a secret that is encrypted only because it came from an env file, such as a log level. Forks get its value.
+	// Harmless has no effect. Version 0.4.0 has stored it, so it is part of the state's hash.
 	Harmless bool `msg:",omitempty" json:",omitempty"`
 	// Port serves a domain. Unless PortGiven is set, it is only used while the file does not tell the port.
 	Port      string `msg:",omitempty" json:",omitempty"`

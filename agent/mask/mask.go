@@ -22,7 +22,7 @@ import (
 )
 
 // Hidden stands in for a value.
-const Hidden = "(secret)"
+const Hidden = apps.Hidden
 
 // Answer returns a value as a principal may see it. present is the current state, also for an answer about the past.
 func Answer[T any](present *state.Snapshot, who *acl.Principal, namespace string, value T) T {

@@ -111,18 +111,6 @@ func testReleasesKnowWhatTheirBuildsLack(t *testing.T) {
 	s.want("another variable changes the build", s.release(6).ChangesBuild, false)
 }
 
-func TestOnlyValuesOfAFileAreHarmless(t *testing.T) { bubble(t, testOnlyValuesOfAFileAreHarmless) }
-
-func testOnlyValuesOfAFileAreHarmless(t *testing.T) {
-	s := newShop(t, 1)
-	s.must(msg.AppCreate.Call(s.t.Context(), s.call, &msg.NameRequest{Name: "shop"}))
-	s.must(nil, s.set(apps.Change{EnvFile: "LOG_LEVEL=info\nDB_NAME=shop\nSTRIPE=hunter2", Secrets: map[string]string{"DB_USER": "ann"}}))
-	s.must(nil, s.set(apps.Change{Secrets: map[string]string{"DB_NAME": "shop"}, Env: map[string]string{"LOG_LEVEL": "debug"}}))
-	for _, setting := range s.store.Snapshot().App(model.DefaultNamespace, "shop").Waiting.Settings {
-		s.want(setting.Name+" is harmless", setting.Harmless, setting.Name == "LOG_LEVEL")
-	}
-}
-
 func TestALoginCoversAllServicesOfItsHost(t *testing.T) {
 	bubble(t, testALoginCoversAllServicesOfItsHost)
 }

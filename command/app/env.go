@@ -17,6 +17,7 @@ import (
 var envSet = &base.Command{
 	Name: "env set", Synopsis: "Set an app's environment variables or secrets", Args: "APP [NAME=VALUE...]", MinArgs: 1, MaxArgs: -1,
 	Long: "Sets variables in the app's main service, and in its other services that run the same image. " +
+		"A value is marked as a secret unless it is an ordinary setting, and a secret stays one. " +
 		"The build of source code gets those that frameworks publish, such as VITE_*, those that its Dockerfile declares with ARG, " +
 		"and those of -build." + aboutSettings,
 	Example: "steppe env set shop MODE=fast WORKERS=4\nsteppe env set shop -file .env.production\nsteppe env set -previews shop MODE=test\n" +
@@ -34,9 +35,9 @@ const previewsUsage = "Use the variables that all of the app's previews get, ins
 
 func (e *envSetting) Flags(fs *flag.FlagSet) {
 	e.changing.Flags(fs)
-	fs.BoolVar(&e.secret, "secret", false, "Store the values encrypted. The value of a NAME without one is read from standard input, or asked for.")
-	fs.BoolVar(&e.change.Plain, "plain", false, "Store the values as text, even if they look like passwords or keys.")
-	fs.Var(&e.files, "file", "A `file` of NAME=value lines, or - to paste them. Their values are stored encrypted, unless you give -plain.")
+	fs.BoolVar(&e.secret, "secret", false, "Mark the values as secrets. The value of a NAME without one is read from standard input, or asked for.")
+	fs.BoolVar(&e.change.Plain, "plain", false, "Mark the values as plain, even if they look like passwords or keys.")
+	fs.Var(&e.files, "file", "A `file` of NAME=value lines, or - to paste them.")
 	fs.Var((*base.Strings)(&e.change.UnsetEnv), "unset", "Remove the variable with this `name` in the same release. Can be repeated.")
 	fs.BoolVar(&e.change.Build, "build", false, "Give the variables to the app's builds too, until they are unset.")
 	fs.BoolVar(&e.change.Previews, "previews", false, previewsUsage)
@@ -141,9 +142,42 @@ func (e *envUnsetting) Run(ctx context.Context, o *base.IO, args []string) error
 	return e.send(ctx, o, args[0])
 }
 
+var envMark = &base.Command{
+	Name: "env mark", Synopsis: "Make an app's variables secret or plain, and keep their values", Args: "APP NAME...", MinArgs: 2, MaxArgs: -1,
+	Long: "A secret is stored encrypted, is never shown, and has a random value in forks. Whoever may see the app can read a plain value, " +
+		"so -plain needs the right to read the secret." + aboutSettings,
+	Example: "steppe env mark -plain shop BUILD_ID REGION\nsteppe env mark -secret shop/worker PARTNER",
+	New:     func() base.Runner { return &envMarking{} },
+}
+
+type envMarking struct {
+	changing
+	secret, plain bool
+}
+
+func (e *envMarking) Flags(fs *flag.FlagSet) {
+	e.changing.Flags(fs)
+	fs.BoolVar(&e.secret, "secret", false, "Mark the variables as secrets.")
+	fs.BoolVar(&e.plain, "plain", false, "Mark the variables as plain.")
+	fs.BoolVar(&e.change.Previews, "previews", false, previewsUsage)
+}
+
+func (e *envMarking) Run(ctx context.Context, o *base.IO, args []string) error {
+	switch {
+	case e.secret == e.plain:
+		return model.Errorf(model.CodeInvalid, "give either -secret or -plain")
+	case e.secret:
+		e.change.MarkSecret = args[1:]
+	default:
+		e.change.MarkPlain = args[1:]
+	}
+	return e.send(ctx, o, args[0])
+}
+
 var envList = &base.Command{
 	Name: "env list", Synopsis: "List an app's environment variables, and where they come from", Args: "APP", MinArgs: 1, MaxArgs: 1,
-	Long:    "The values of secrets are not shown. Variables from the image, and from templates that you have written, are not listed.",
+	Long: "A secret has (secret) in place of its value; steppe env mark changes that. " +
+		"Variables from the image, and from templates that you have written, are not listed.",
 	Example: "steppe env list shop\nsteppe env list shop/worker",
 	New:     func() base.Runner { return &envListing{} },
 }

@@ -57,7 +57,7 @@ func (c *Command) warnOfMeanings(fs *flag.FlagSet, o *IO) {
 }
 
 // migrators are the commands whose release may run a release command.
-const migrators = "deploy,run,apply,job run,set,env set,env unset,db create,db attach,db detach,promote"
+const migrators = "deploy,run,apply,job run,set,env set,env unset,env mark,db create,db attach,db detach,promote"
 
 // backupFlag gives -no-backup to those commands. It holds for all of their requests.
 func (c *Command) backupFlag(fs *flag.FlagSet, o *IO) {

@@ -67,7 +67,7 @@ func (d *deployer) Flags(fs *flag.FlagSet) {
 	fs.Var((*base.Strings)(&o.Volumes), "volume", "Keep this `directory` in a volume that all instances share, as steppe set does. Can be repeated.")
 	fs.Var(&d.env, "e", "A `variable` KEY=value, or KEY for the value it has here. Can be repeated.")
 	base.StackFlag(fs, &o.Stack)
-	fs.Var((*base.Strings)(&o.EnvFiles), "env-file", "A `file` of KEY=value lines, which are stored encrypted. It is read like Compose's .env, "+
+	fs.Var((*base.Strings)(&o.EnvFiles), "env-file", "A `file` of KEY=value lines. It is read like Compose's .env, "+
 		"so put single quotes around a value with $ or #.")
 	fs.StringVar(&o.Reason, "reason", "", "A `text` for the list of releases.")
 	fs.BoolVar(&o.Prune, "prune", false, "Remove the app's jobs, variables and network policies that its files no longer have.")

@@ -60,7 +60,7 @@ func (r *runAny) Flags(fs *flag.FlagSet) {
 	fs.IntVar(&c.DomainPort, "domain-port", 0,
 		"The container's `port` that serves HTTP for -domain. The default is the one that -p or the image names, else 80.")
 	fs.Var((*base.Strings)(&c.Env), "e", "A `variable` KEY=value, or KEY for the value it has here. May be given many times.")
-	fs.Var((*base.Strings)(&c.EnvFiles), "env-file", "A `file` of KEY=value lines, which are stored encrypted.")
+	fs.Var((*base.Strings)(&c.EnvFiles), "env-file", "A `file` of KEY=value lines.")
 	fs.StringVar(&c.Release, "release", "", "A shell `command`, such as a migration, that must succeed in the new image before the container is updated.")
 	fs.StringVar(&c.Reason, "reason", "", "A `text` for the list of releases.")
 	fs.BoolVar(&r.yes, "yes", false, "Do not ask at a terminal before an update removes something.")

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
-	"maps"
 	"os"
 	"path"
 	"slices"
@@ -40,7 +39,9 @@ type Container struct {
 	Secrets         []string
 	Release, Reason string
 
-	plain, secrets map[string]string // the environment, once it is read
+	values, secrets map[string]string // the environment, once it is read
+	declared        map[string]bool   // the names that come from Secrets
+	present         apps.Unit         // the task that the container replaces, whose variables keep their marks
 	// fitCluster sets these: the servers know no releases, the secrets go into a variable, another job has the service's name.
 	older, hides, nameTaken bool
 	lacksStacks             bool // the cluster is below that feature level
@@ -353,12 +354,28 @@ func (c *Container) readPorts() ([]port, error) {
 	return out, nil
 }
 
-// readEnv reads -env-file and -e, once; later values win. An entry is KEY=value, or KEY to copy the value from this
-// process's environment. All values of files are secrets, and so are those of -e that look like one.
+// readEnv divides the container's variables by their marks.
 func (c *Container) readEnv() (plain, secrets map[string]string, err error) {
-	if c.plain != nil { // a file may be a pipe
-		return maps.Clone(c.plain), c.secrets, nil
+	if c.values == nil { // a file may be a pipe, so it is read once
+		if c.values, c.declared, err = c.parseEnv(); err != nil {
+			return nil, nil, err
+		}
 	}
+	plain, secrets = map[string]string{}, map[string]string{}
+	for key, value := range c.values {
+		if value != "" && (c.declared[key] || c.present.IsSecretInFile(key, value) || !norm.NFC.IsNormalString(value)) { // HCL would normalize it
+			secrets[key] = value
+		} else {
+			plain[key] = value
+		}
+	}
+	c.secrets = secrets
+	return plain, secrets, nil
+}
+
+// parseEnv reads Secrets, -env-file and -e; later values win. An entry is KEY=value, or KEY to copy the value from this
+// process's environment. declared has the names of Secrets.
+func (c *Container) parseEnv() (values map[string]string, declared map[string]bool, err error) {
 	lines := slices.Clone(c.Secrets)
 	for _, file := range c.EnvFiles {
 		data, err := os.ReadFile(file)
@@ -371,7 +388,7 @@ func (c *Container) readEnv() (plain, secrets map[string]string, err error) {
 			}
 		}
 	}
-	plain, secrets = map[string]string{}, map[string]string{}
+	values, declared = map[string]string{}, map[string]bool{}
 	for i, kv := range slices.Concat(lines, c.Env) {
 		key, value, set := strings.Cut(kv, "=")
 		if !set {
@@ -386,16 +403,9 @@ func (c *Container) readEnv() (plain, secrets map[string]string, err error) {
 		if !variableName().MatchString(key) {
 			return nil, nil, model.Errorf(model.CodeInvalid, "-e: %q is not a valid variable name: write KEY=value", key)
 		}
-		delete(plain, key)
-		delete(secrets, key)
-		if value != "" && (i < len(lines) || apps.LooksSecret(key, value) || !norm.NFC.IsNormalString(value)) { // HCL would normalize it
-			secrets[key] = value
-		} else {
-			plain[key] = value
-		}
+		values[key], declared[key] = value, i < len(c.Secrets)
 	}
-	c.plain, c.secrets = plain, secrets
-	return maps.Clone(plain), secrets, nil
+	return values, declared, nil
 }
 
 // maxNumbers is the highest suffix tried when naming a job after its image, as in web-2.

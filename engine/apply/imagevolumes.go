@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"hash/crc32"
@@ -14,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert/compose"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/images"
 )
 
@@ -83,6 +85,10 @@ func (c *Container) KeepVolumes(ctx context.Context, o *Session, index *ImageInd
 	known := c.FindVolumes(index, present)
 	if running && c.Name == "" { // the name is taken, so the caller will try the next one
 		return nil, nil
+	}
+	c.present = apps.Unit{}
+	if units := apps.Units(cmp.Or(have, &model.Job{})); len(units) > 0 && c.Name != "" {
+		c.present = units[0]
 	}
 	if err := c.fitCluster(ctx, o, name); err != nil {
 		return nil, err

@@ -102,7 +102,7 @@ func conceal(text string, env map[string]string, file string) string {
 	secrets, _ := compose.ReadEnv([]string{file}, func(string) {}) // there may be no such file
 	values := slices.Collect(maps.Values(secrets))
 	for name, value := range env {
-		if apps.LooksSecret(name, value) {
+		if apps.IsSecret(name, value) {
 			values = append(values, value)
 		}
 	}

@@ -142,7 +142,7 @@ func (r *run) generateKey(name, format string) {
 	default:
 		r.Env[name] = generate("SERVICE_HEX_64")
 	}
-	r.fromFiles[name] = r.Env[name] // which are stored encrypted
+	r.fromFiles[name] = r.Env[name] // so that it is never stored as text
 	r.say("  %-9s %s. If the app's data or sessions come from elsewhere, set the key that it had there", "generated", name)
 }
 

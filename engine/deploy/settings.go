@@ -29,17 +29,27 @@ func (r *run) app(ctx context.Context, name string) (*apps.App, error) {
 	return app, err
 }
 
-// isSecret reports whether a variable that comes with the deploy is stored encrypted.
+// isSecret returns the mark of a variable that comes with the deploy.
 func (r *run) isSecret(name string) bool {
-	return name != apps.EnvPort && !apps.IsBuildSetting(name) && (r.fromFiles[name] != "" && !apps.IsPublic(name) || apps.LooksSecret(name, r.Env[name]))
+	present := apps.Variable{Name: name}
+	if i := slices.IndexFunc(r.web().Variables, func(v apps.Variable) bool { return v.Name == name }); i >= 0 {
+		present = r.web().Variables[i]
+	}
+	return present.IsSecretWith(r.Env[name])
+}
+
+// mustEncrypt reports whether the deploy fails if a secret cannot be encrypted. The leader marks the other values by the same rule,
+// and only warns if the token may not write secrets.
+func (r *run) mustEncrypt(name string) bool {
+	return r.isSecret(name) && (r.fromFiles[name] != "" || apps.LooksSecret(name, r.Env[name]))
 }
 
 // addSettings asks the release for the domains, variables and databases of the options. The leader adds them to the jobs.
 func (r *run) addSettings(ctx context.Context, b *apply.Bundle) error {
 	if r.code != nil {
 		r.asked.Env, r.asked.Secrets = maps.Clone(r.Env), maps.Clone(r.Env)
-		maps.DeleteFunc(r.asked.Env, func(name, _ string) bool { return r.isSecret(name) })
-		maps.DeleteFunc(r.asked.Secrets, func(name, _ string) bool { return !r.isSecret(name) })
+		maps.DeleteFunc(r.asked.Env, func(name, _ string) bool { return r.mustEncrypt(name) })
+		maps.DeleteFunc(r.asked.Secrets, func(name, _ string) bool { return !r.mustEncrypt(name) })
 	}
 	if len(r.Domains)+len(r.databases) == 0 {
 		return nil

@@ -148,11 +148,13 @@ type Change struct {
 	Service      string
 	Env, Secrets map[string]string
 	UnsetEnv     []string
-	// Plain stores Env as text, even where a value looks secret.
+	// MarkSecret and MarkPlain name variables that keep their values, and change their mark.
+	MarkSecret, MarkPlain []string `json:",omitempty" msg:",omitempty"`
+	// Plain marks Env and EnvFile as plain, whatever IsSecret says.
 	Plain bool `json:",omitempty" msg:",omitempty"`
-	// EnvFile is the text of a .env file, whose values are stored encrypted unless Plain is set. Env and Secrets override it.
+	// EnvFile is the text of a .env file, whose values are treated like those of Env. Env and Secrets override it.
 	EnvFile string `json:",omitempty" msg:",omitempty"`
-	// Secret declares the values of EnvFile secrets, so that no fork gets one unasked.
+	// Secret marks all values of EnvFile as secrets.
 	Secret bool `json:",omitempty" msg:",omitempty"`
 	// Build gives the variables to builds too.
 	Build bool `json:",omitempty" msg:",omitempty"`

@@ -27,6 +27,8 @@ var (
 	escaped   = lazy.Regexp(`\$?(\$\{[^}]*\})`)
 	// templateLine matches a line with which Compose and `steppe run` pass an encrypted value.
 	templateLine = lazy.Regexp(`(?m)^([\w.-]+)=\{\{ [^{}\n]* \| toJSON \}\}\n`)
+	// templateHead matches the first line of their template.
+	templateHead = lazy.Regexp(`^\{\{ with nomadVar "([^"]+)" \}\}\n`)
 )
 
 // CheckEnv refuses an environment variable that no task can get. The error never has the value.
@@ -108,6 +110,29 @@ func (u Unit) Variables() []Variable {
 		}
 	}
 	return seq.Map(seq.SortedKeys(all), func(name string) Variable { return all[name] })
+}
+
+// Variable returns the name, the mark and the plain value of one variable.
+func (u Unit) Variable(name string) Variable {
+	s := u.Setting(KindEnv, name)
+	isSet := s != nil && (s.Secret || u.get(s) != "")
+	if isSet && s.Secret || !isSet && u.isTemplated(name) {
+		return Variable{Name: name, Secret: true}
+	}
+	return Variable{Name: name, Value: u.envValue(name)}
+}
+
+// FileSecretPath returns the variable whose item of the same name is the value of one of the file's secrets, or "" if there is none.
+func (u Unit) FileSecretPath(name string) string {
+	for _, t := range u.fileTemplates() {
+		has := func(item string) bool {
+			return strings.Contains(t.EmbeddedTmpl, "\n"+name+"={{ "+item+" | toJSON }}\n")
+		}
+		if head := templateHead().FindStringSubmatch(t.EmbeddedTmpl); head != nil && (has("."+name) || has(`index . "`+name+`"`)) {
+			return head[1]
+		}
+	}
+	return ""
 }
 
 func (u Unit) envValue(name string) string { return escaped().ReplaceAllString(u.Task.Env[name], "$1") }

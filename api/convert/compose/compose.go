@@ -62,7 +62,6 @@ type project struct {
 	documents []document
 	tree      map[string]any    // the merged files, in the long syntax
 	env       types.Mapping     // variables from the shell and .env
-	outside   map[string]bool   // values that interpolation took from env
 	paths     map[string]string // the absolute forms of the paths in include and extends
 	above     map[string]bool   // the resolved form of each path that begins with .. after interpolation
 	passwords map[string]string // the interpolated values that look secret, by name
@@ -145,7 +144,7 @@ func Apply(sources []convert.Source, o convert.Options, locate func(Outline) (Si
 // open loads a project.
 func open(sources []convert.Source, o convert.Options) (*project, error) {
 	p := &project{
-		options: o, noted: map[convert.Note]bool{}, outside: map[string]bool{}, passwords: map[string]string{}, awaited: map[string]bool{},
+		options: o, noted: map[convert.Note]bool{}, passwords: map[string]string{}, awaited: map[string]bool{},
 		links: map[string][]string{}, called: map[string][]int{}, built: map[string]string{}, writers: map[string]int{}, stored: map[string]bool{},
 		services: map[string]*service{}, above: map[string]bool{}, filledWith: map[string][]string{},
 	}

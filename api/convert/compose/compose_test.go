@@ -126,7 +126,7 @@ func TestFields(t *testing.T) {
 		{"\n---\n", "mapped c.yaml:2"},
 		{"env_file: bad.env", "error bad.env:2"},
 		{"env_file: dollar.env", "differs dollar.env:1"},
-		{"env_file: windows.env", `map["A":"1"]`},
+		{"env_file: windows.env", `{ A = "1" }`},
 		{"env_file: absent", refuses + "env_file: absent: no such file"},
 		{"ports: ['127.0.0.1:80:80']", `host_network = "loopback" static = 80`},
 		{"ports: ['127.0.0.1:80:80']\n    scale: 2", `host_network = "loopback" static = 80`},

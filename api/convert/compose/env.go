@@ -144,13 +144,13 @@ func (s *service) environment() error {
 		}
 	}
 	for name, value := range all {
-		written := s.Environment[name] != nil && !s.p.outside[value] && !s.p.outside[name+"="+value] && !s.inherits(name)
+		hasPassword := len(s.p.filledWith[value])+len(s.p.filledWith[name+"="+value]) > 0
 		value = s.fillService("environment."+name, value)
 		s.p.scanAddresses(value)
 		if stem, _, ok := strings.Cut(name, "HOST"); ok {
 			s.p.scanAddresses(value + ":" + all[stem+"PORT"])
 		}
-		if value == "" || written && !LooksSecret(name, value) && norm.NFC.IsNormalString(value) { // HCL would normalize it
+		if value == "" || !s.isSecret(name, value, hasPassword) && norm.NFC.IsNormalString(value) { // HCL would normalize it
 			plain[name] = s.fillInstance(convert.Literal(value))
 		} else {
 			s.hidden[name] = value
@@ -160,11 +160,14 @@ func (s *service) environment() error {
 	return nil
 }
 
-// inherits reports whether the file names a variable and leaves its value to the shell.
-func (s *service) inherits(name string) bool {
-	path := append(s.path("environment"), name)
-	at := s.p.spots(path)[0]
-	return at.depth == len(path) && (at.value.Tag == "!!null" || at.value.Value == name)
+// isSecret returns the mark of a variable. hasPassword says that interpolation has put a secret into its value.
+func (s *service) isSecret(name, value string, hasPassword bool) bool {
+	var present apps.Unit
+	if job := s.p.ownJobs[s.host.Name]; job != nil {
+		present, _ = apps.UnitOf(job, s.host.Name, s.Name)
+	}
+	isPlainNow := present.Task != nil && present.Variable(name).Value == value
+	return present.IsSecretInFile(name, value) || hasPassword && !isPlainNow && !apps.IsPublic(name)
 }
 
 // writeHidden passes secret environment values to the task through a variable, to keep them out of the job file.

@@ -49,13 +49,13 @@ var mappedKeys = map[string][]keyCase{
 		{"environment: [A=b=c]", `A = "b=c"`},
 		{"environment: {A: 1, B: 'true', C: ''}", `A = "1" B = "true" C = ""`},
 		{"environment: {A: e\u0301}", "\"A\":\"e\u0301\""},
-		{"environment: [SHELL_VALUE]", `"SHELL_VALUE":"from-shell"`},
+		{"environment: [SHELL_VALUE]", `SHELL_VALUE = "from-shell"`},
 		{"environment: {DB_PASSWORD: hunter2}", `"DB_PASSWORD":"hunter2"`},
-		{"env_file: [one.env, two.env]", `map["A":"2" "B":"1"]`},
+		{"env_file: [one.env, two.env]", `{ A = "2" B = "1" }`},
 		{"env_file: one.env\n    environment: {B: own}", `B = "own"`},
-		{"env_file: [{path: absent.env, required: false}, two.env]", `map["A":"2"]`},
-		{"env_file: quoted.env", `map["A":"x y" "B":"$HOME" "C":"a\nb" "D":"d"]`},
-		{"env_file: [{path: raw.env, format: raw}]", `map["A":"\"$x\""]`},
+		{"env_file: [{path: absent.env, required: false}, two.env]", `{ A = "2" }`},
+		{"env_file: quoted.env", `{ A = "x y" B = "$HOME" C = "a\nb" D = "d" }`},
+		{"env_file: [{path: raw.env, format: raw}]", `{ A = "\"$x\"" }`},
 	},
 	"interpolation": {
 		{"user: ${UNSET:-a}-${EMPTY:-b}-${EMPTY-c}-${UNSET-d}", `user = "a-b--d"`},
@@ -236,7 +236,7 @@ func TestEncodings(t *testing.T) {
 	}
 	inProject(t, files)
 	want := outcome(t, convert.Options{}, "c.yaml")
-	contains(t, want, `image = "app:2"`, `user = "www"`, `job "db"`, "c.yaml:7: service web: cpus", `map["A":"1" "B":"two\nlines"]`)
+	contains(t, want, `image = "app:2"`, `user = "www"`, `job "db"`, "c.yaml:7: service web: cpus", `{ A = "1" B = "two\nlines" }`)
 	crlf := func(text string) string { return strings.ReplaceAll(text, "\n", "\r\n") }
 	for name, encode := range map[string]func(string) string{
 		"CRLF":         crlf,

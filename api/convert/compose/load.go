@@ -146,7 +146,6 @@ func (p *project) substitute(text string, lookup template.Mapping) (string, erro
 		p.above[filepath.Join(p.WorkingDir, source)] = true
 	}
 	if filled {
-		p.outside[result] = true
 		p.filledWith[result] = append(p.filledWith[result], passwords...)
 	}
 	return result, err

@@ -35,8 +35,8 @@ services:
 `
 	inProject(t, map[string]string{"compose.yaml": "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n")})
 	got := outcome(t, convert.Options{Template: fillWithExamples}, "compose.yaml")
-	contains(t, got, "web.example.com/ leads to port 3000", "web.example.com/api leads to port 81", `"DB":"shop" "HOST":"web.example.com"`,
-		`"SERVICE_URL_WEB_81":"https://web.example.com/api"`, `"value":"echo $HOME"`, `perms = "0755"`, `source = "p_rows"`,
+	contains(t, got, "web.example.com/ leads to port 3000", "web.example.com/api leads to port 81", `DB = "shop" HOST = "web.example.com"`,
+		`SERVICE_URL_WEB_81 = "https://web.example.com/api"`, `"value":"echo $HOME"`, `perms = "0755"`, `source = "p_rows"`,
 		`job "setup" { type = "batch"`, "attempts = -1", "compose.yaml:10: service api")
 	if strings.Contains(got, "bank.example.com") {
 		t.Errorf("a variable with a value has become a site:\n%s", got)
@@ -65,7 +65,7 @@ func TestStandaloneReadsNoOtherFile(t *testing.T) {
 
 func TestRequiredVariablesOfATemplate(t *testing.T) {
 	for value, want := range map[string]string{
-		"${PLAYERS:?4}": `"A":"4"`, "${TZ?UTC}": `"A":"UTC"`, "${KEY:?${SERVICE_BASE64_KEY}}": `"A":"hunter2"`,
+		"${PLAYERS:?4}": `A = "4"`, "${TZ?UTC}": `A = "UTC"`, "${KEY:?${SERVICE_BASE64_KEY}}": `"A":"hunter2"`,
 		"${PASSWORD:?set it}": "error", "${HOST:?}": "error",
 	} {
 		inProject(t, map[string]string{"compose.yaml": "# slogan: x\nservices: {a: {image: x, environment: ['A=" + value + "']}}"})

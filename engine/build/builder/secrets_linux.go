@@ -21,8 +21,8 @@ import (
 	"github.com/steppe-project/steppe/model/builds"
 )
 
-// These are the lengths from which a secret is searched for, with and without a name that says so. Everything from an env file is
-// stored as a secret, and words such as "production" are in many files.
+// These are the lengths from which a secret is searched for, with and without a name that says so. Any value
+// can be marked as a secret, and words such as "production" are in many files.
 const (
 	leastPassword = 10
 	leastToken    = 16

@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/subpath"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 // sniffBytes is how much of a file is read to tell what it is.
@@ -27,7 +28,7 @@ var (
 	// buildInput matches the settings and generated code that a build reads, and that git often ignores.
 	buildInput = lazy.Regexp(`^\.|\.([cm]?[jt]sx?|json|s?css)$`)
 	keyName    = lazy.Regexp(`(?i)\.(key|p12|pfx|der|jks|keystore|ppk|kdbx|env)$|\.(tfstate|tfvars)\b|accesskeys|^(id_(rsa|dsa|ecdsa|ed25519)|web\.config)$|` +
-		`^(env|secrets?|credentials|passwords?|htpasswd|kubeconfig|client_secret|s?ftp-config|(docker-)?compose)([._-].*)?$`)
+		`^(env|(ht|client_)?(` + apps.SecretNouns + `)s?|kubeconfig|s?ftp-config|(docker-)?compose)([._-].*)?$`)
 	keyText  = lazy.Regexp(`PRIVATE KEY( BLOCK)?-----(\s|\\[nr])+([\w+/]{40}|Proc-Type:|Version:|Comment:)|AGE-SECRET-KEY-1`)
 	dumpName = lazy.Regexp(`(?i)\.(sql|dump|dmp|sqlite3?|db|mdb|rdb|bson|bak|backup|old|orig|save|swp|log)(-wal|-shm)?(\.(\d+|` + archives + `))*$|` +
 		`[~#]$|(^|/)(error_log|nohup\.out)$|(backup|dump).*\.(` + archives + `)$`)

@@ -14,7 +14,8 @@ import (
 )
 
 // Mark is the environment variable that identifies the tasks of one test cluster, even after they were reparented.
-const Mark = "STEPPE_FAULTS_SITE"
+// Its last word keeps the random value from being marked as a secret, which a fork would replace.
+const Mark = "STEPPE_FAULTS_SITE_NAME"
 
 // process is a process that belongs to the test cluster.
 type process struct {

@@ -164,7 +164,7 @@ func (s *spread) changedVariable() {
 	must(0, os.Mkdir(dir, 0o700))
 	must(0, os.WriteFile(filepath.Join(dir, "compose.yaml"), []byte(compose), 0o600))
 	for _, value := range []string{"1", "2"} {
-		must(0, os.WriteFile(filepath.Join(dir, "a.env"), []byte("A="+value), 0o600))
+		must(0, os.WriteFile(filepath.Join(dir, "a.env"), []byte("PASSWORD=pw"+value), 0o600))
 		s.says(true, "rollout "+value, "apply", "-regions", "eu,us", dir)
 	}
 	s.says(false, "give -regions eu,us", "apply", dir)

@@ -25,7 +25,11 @@ var (
 	commitID  = lazy.Regexp(`^[0-9a-f]{0,64}$`)
 )
 
-func variables(c *apps.Change) int { return len(c.Env) + len(c.Secrets) + len(c.UnsetEnv) }
+func variableNames(c *apps.Change) []string {
+	return slices.Concat(seq.SortedKeys(c.Env), seq.SortedKeys(c.Secrets), c.UnsetEnv, c.MarkSecret, c.MarkPlain)
+}
+
+func variables(c *apps.Change) int { return len(variableNames(c)) }
 
 // setsOne reports whether a change has a setting that is for a single service.
 func setsOne(c *apps.Change) bool {
@@ -68,10 +72,7 @@ func (h *Handlers) change(ctx context.Context, r *msg.AppChangeRequest) (*msg.Ap
 	}
 	var last *draft
 	out, err := h.commit(ctx, r.WriteOptions, r.Name, func(d *draft) error {
-		d.write.DryRun, d.force, d.declared, last = c.DryRun, c.Force, r.Change.Secrets, d
-		if c.Secret {
-			d.declared = c.Secrets
-		}
+		d.write.DryRun, d.force, last = c.DryRun, c.Force, d
 		if err := d.open(r.Name, c.Service); err != nil {
 			return err
 		}
@@ -148,7 +149,7 @@ func (d *draft) buildAgain(ctx context.Context) {
 
 func hasLongName(c *apps.Change) bool {
 	names := slices.Concat([]string{c.Service, c.Image, c.RemoveCron, cmp.Or(c.AddCron, &apps.Cron{}).Name},
-		seq.SortedKeys(c.Env), seq.SortedKeys(c.Secrets), c.UnsetEnv, c.AddDomains, c.RemoveDomains, c.AddVolumes, c.RemoveVolumes, c.Unset)
+		variableNames(c), c.AddDomains, c.RemoveDomains, c.AddVolumes, c.RemoveVolumes, c.Unset)
 	return slices.ContainsFunc(names, func(name string) bool { return len(name) > maxNameBytes })
 }
 

@@ -275,7 +275,7 @@ func checkDatabaseChange(u apps.Unit, c *apps.Change) error {
 		}
 		return invalid("%s has the data of %s %s, and the image's tag does not name that version: to upgrade, %s", u.Name(), engine, version, cure)
 	}
-	names := slices.Concat(seq.SortedKeys(c.Env), seq.SortedKeys(c.Secrets), c.UnsetEnv)
+	names := variableNames(c)
 	for _, v := range u.Variables() {
 		if v.Source == apps.FromFile && slices.Contains(names, v.Name) {
 			return invalid("%s is a database, which would lose its data or its apps with another %s", u.Name(), v.Name)

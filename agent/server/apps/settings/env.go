@@ -7,9 +7,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/internal/envfile"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 )
 
@@ -28,15 +31,15 @@ func withEnvFile(c apps.Change) (*apps.Change, error) {
 		_, inSecrets := c.Secrets[name]
 		switch {
 		case inEnv || inSecrets:
-		case c.Plain || value == "" || apps.IsPublic(name) || apps.IsBuildSetting(name):
-			plain[name] = value
-		default:
+		case c.Secret && !c.Plain && value != "":
 			secret[name] = value
+		default:
+			plain[name] = value
 		}
 	}
 	maps.Copy(plain, c.Env)
 	maps.Copy(secret, c.Secrets)
-	c.Env, c.Secrets, c.EnvFile = plain, secret, ""
+	c.Env, c.Secrets = plain, secret
 	return &c, nil
 }
 
@@ -59,13 +62,20 @@ func (d *draft) noteBuild(u apps.Unit, name string, marks bool) error {
 }
 
 func (d *draft) env(ctx context.Context, units []apps.Unit, c *apps.Change) error {
-	names := slices.Concat(seq.SortedKeys(c.Env), seq.SortedKeys(c.Secrets), c.UnsetEnv)
+	var encrypted []string // although the user has not asked for it
+	names := variableNames(c)
 	for i, name := range names {
 		if slices.Contains(names[:i], name) {
 			return invalid("the change names the variable %.40q twice", name)
 		}
 		if err := apps.CheckEnv(name, c.Env[name]+c.Secrets[name]); err != nil {
 			return err
+		}
+		if secret := slices.Contains(c.MarkSecret, name); secret || slices.Contains(c.MarkPlain, name) {
+			if err := d.mark(ctx, units, name, secret); err != nil {
+				return err
+			}
+			continue
 		}
 		verb := "added"
 		if slices.ContainsFunc(units, func(u apps.Unit) bool { return u.HasVariable(name) }) {
@@ -98,9 +108,15 @@ func (d *draft) env(ctx context.Context, units []apps.Unit, c *apps.Change) erro
 		}
 		if slices.Equal(before, d.stateOf(ctx, units, name)) { // as most lines of a file are
 			d.intent.Unbuilt = d.intent.Unbuilt[:built]
-		} else {
-			d.because("%s %s", name, verb)
+			continue
 		}
+		d.because("%s %s", name, verb)
+		if _, unmarked := c.Env[name]; unmarked && units[0].Variable(name).Secret {
+			encrypted = append(encrypted, name)
+		}
+	}
+	if len(encrypted) > 0 {
+		d.note("Marked as secret: %s. To change that, use steppe env mark -plain.", strings.Join(seq.Abridge(encrypted, 10), ", "))
 	}
 	if len(names) > 0 {
 		d.noteShared(units)
@@ -152,27 +168,83 @@ func (d *draft) editVariable(ctx context.Context, u apps.Unit, name string, c *a
 	switch {
 	case isPort && (plain || hidden): // the routes show it anyway, and must follow it
 		u.SetEnv(name, secret+value)
-	case plain && !before.Secret && !c.Plain && !apps.IsBuildSetting(name) && apps.LooksSecret(name, value):
-		if err := canHaveSecrets(ctx, u, u.SecretsPath(false)); err != nil {
+	case hidden || plain && !c.Plain && u.Variable(name).IsSecretWith(value): // forgetting -secret must not publish a new password
+		// A whole file is refused, because a warning about one of its lines is easily missed.
+		mayBeText := plain && !before.Secret && c.EnvFile == ""
+		if err := canHaveSecrets(ctx, u, u.SecretsPath(false)); err != nil && mayBeText {
 			d.warn("%s looks like a secret, but is stored as text, which everybody who may read the job sees. It cannot be encrypted: %v", name, err)
 			u.SetEnv(name, value)
 			break
 		}
 		u.SetSecret(name, "")
-		d.secretsOf(u, false)[name] = value
-		d.note("%s looks like a secret, so it is stored encrypted, as with -secret. To store it as text, set it again with -plain.", name)
-	case hidden || plain && before.Secret && !c.Plain: // forgetting -secret must not publish a new password
-		u.SetSecret(name, "")
 		d.secretsOf(u, false)[name] = secret + value
-		_, isDeclared := d.declared[name]
-		u.Setting(apps.KindEnv, name).Harmless = (hidden && !isDeclared || plain && before.Harmless) && isPlain(name, secret+value) && d.hasRecords()
-		if plain && !d.deploys {
-			d.note("%s stays a secret. To store it as text, give -plain.", name)
-		}
 	case plain:
 		u.SetEnv(name, value)
 	case u.UnsetEnv(name) && u.HasVariable(name) && u.Process() == "":
 		d.note("%s has the file's value again. To remove that too, unset it once more.", name)
 	}
 	return nil
+}
+
+// mark makes a variable a secret or plain. Each service keeps its own value.
+func (d *draft) mark(ctx context.Context, units []apps.Unit, name string, secret bool) error {
+	holders := seq.Select(units, func(u apps.Unit) bool { return u.HasVariable(name) })
+	if len(holders) == 0 {
+		return model.Errorf(model.CodeNotFound, "%s has no variable %s: see steppe env list %s", units[0].Name(), name, d.app.App)
+	}
+	holders = seq.Select(holders, func(u apps.Unit) bool { return u.Variable(name).Secret != secret })
+	for _, u := range holders {
+		fromFile := u.Setting(apps.KindEnv, name) == nil
+		value, err := d.reveal(ctx, u, name)
+		if err != nil {
+			return err
+		}
+		c := &apps.Change{Env: map[string]string{name: value}, Plain: true}
+		if secret {
+			c = &apps.Change{Secrets: c.Env}
+		}
+		if err := d.editVariable(ctx, u, name, c); err != nil {
+			return err
+		}
+		if u.Variable(name).Secret != secret {
+			return invalid("%s cannot be a secret, because the app's routes show it", name)
+		}
+		if fromFile { // a new service must not get the value of another's file
+			u.Setting(apps.KindEnv, name).Own = d.hasRecords()
+		}
+	}
+	if len(holders) > 0 && secret {
+		d.because("%s marked as secret", name)
+	} else if len(holders) > 0 {
+		d.because("%s marked as plain", name)
+	}
+	return nil
+}
+
+// reveal returns the value of a variable. For a secret, the caller needs the right to read it.
+func (d *draft) reveal(ctx context.Context, u apps.Unit, name string) (string, error) {
+	v, s, path := u.Variable(name), u.Setting(apps.KindEnv, name), u.FileSecretPath(name)
+	switch {
+	case !v.Secret && s == nil && strings.Contains(v.Value, "${"):
+		return "", invalid("nodes fill in parts of %s, which they do not do for a secret: give its value with steppe env set -secret", name)
+	case !v.Secret:
+		return v.Value, nil
+	case rpc.PrincipalOf(ctx).UndoableOnly():
+		return "", rpc.Irreversible("revealing the secret " + name)
+	case s != nil && s.Secret:
+		return d.readSecret(ctx, u, s)
+	case path == "":
+		return "", invalid("a template of %s computes %s: change the file, or give the value with steppe env set -plain", u.Name(), name)
+	}
+	if err := secrets.Authorize(ctx, d.namespace, path, acl.Read); err != nil {
+		return "", err
+	}
+	stored, err := d.variable(ctx, path)
+	if err != nil {
+		return "", err
+	}
+	if stored.Items[name] == "" {
+		return "", conflict("the value of the secret %s is gone: deploy the app's files again", name)
+	}
+	return stored.Items[name], nil
 }

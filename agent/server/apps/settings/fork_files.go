@@ -6,11 +6,13 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 // The files that a Compose file mounts are encrypted like secrets, but most are part of the app's code.
@@ -21,8 +23,7 @@ var (
 	// fileVariable matches the variables of mounts and configs, but not those of secrets.
 	fileVariable = lazy.Regexp(`^compose/[^/]+/(files|configs)/`)
 	codeFile     = lazy.Regexp(`(?i)(\.(conf|cnf|cfg|ini|toml|ya?ml|json|xml|vcl|template|sql|sh|py|rb|php|lua|m?js|css|html)|caddyfile|[_-]conf(ig)?)$`)
-	secretWord   = lazy.Regexp(`(?i)pass|pwd|secret|token|key|credential|auth|bearer|salt|identified|hook|:\S+@`)
-	// harmlessWord matches the common directives that have a secretWord in them.
+	// harmlessWord matches the common directives that have the word of a secret in them.
 	harmlessWord = lazy.Regexp(`(?i)\b((proxy|fastcgi|uwsgi|grpc)_pass|proxy_cache_bypass|server_tokens|ssl_certificate_key|(primary|foreign) key)\b`)
 )
 
@@ -30,8 +31,19 @@ var (
 func isPlainFile(variable, item, text string) bool {
 	name := secretName(variable, item)
 	isText := strings.ContainsAny(strings.TrimSpace(text), " \n") // other files are stored in base64
-	return fileVariable().MatchString(variable) && codeFile().MatchString(name) && isText && !hasRandomWord(text) &&
-		!secretWord().MatchString(path.Base(variable)+" "+name+" "+harmlessWord().ReplaceAllString(text, ""))
+	if !fileVariable().MatchString(variable) || !codeFile().MatchString(name) || !isText {
+		return false
+	}
+	text = harmlessWord().ReplaceAllString(text, "")
+	return !hasRandomWord(text) && !apps.HasSecretWord(path.Base(variable)+" "+name+" "+text) && !apps.LooksSecret("", text)
+}
+
+// hasRandomWord reports whether a text has 12 letters and digits in a row, and some of both.
+func hasRandomWord(text string) bool {
+	words := strings.FieldsFunc(text, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
+	return slices.ContainsFunc(words, func(word string) bool {
+		return len(word) >= 12 && strings.ContainsFunc(word, unicode.IsDigit) && strings.ContainsFunc(word, unicode.IsLetter)
+	})
 }
 
 // checkFiles refuses to rehearse a deploy that writes another version of a mounted file. A fork has only the stored one.

@@ -10,7 +10,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"unicode"
 
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -21,7 +20,6 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
-	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // forkSecrets gives a fork the encrypted variables that its jobs read. Production's values are replaced unless they were asked for,
@@ -163,13 +161,11 @@ func innerURL(text string) *url.URL {
 	if err != nil || strings.HasPrefix(u.Scheme, "http") || u.Hostname() == "" || strings.ContainsAny(u.Hostname(), ".:") {
 		return nil
 	}
-	if _, hasPassword := u.User.Password(); !hasPassword || secretOption().MatchString(u.RawQuery) {
+	if _, hasPassword := u.User.Password(); !hasPassword || apps.LooksSecret("", u.RawQuery) {
 		return nil
 	}
 	return u
 }
-
-var secretOption = lazy.Regexp(`(?i)pass|secret|token|key`)
 
 // write adds the values that the fork lacks to the draft.
 func (s *forkSecrets) write(ctx context.Context) error {
@@ -189,7 +185,7 @@ func (s *forkSecrets) write(ctx context.Context) error {
 			asked := gets(s.fork, secretName(path, name))
 			if own := passwords.Replace(value); own != value && (asked || s.standIns[value] == own) {
 				wanted[path][name] = own
-			} else if !asked && !(isFromEnvFile(s.code, path, name) && isPlain(name, value)) && !isPlainFile(path, name, value) {
+			} else if !asked && !isPlainFile(path, name, value) {
 				wanted[path][name] = s.standIn(path, name, value)
 			}
 		}
@@ -242,34 +238,6 @@ func (s *forkSecrets) databasePasswords(ctx context.Context) (*strings.Replacer,
 	return strings.NewReplacer(pairs...), nil
 }
 
-var (
-	// plainValue matches switches, small numbers, the usual names of log levels and environments, and SQLite's URLs.
-	plainValue = lazy.Regexp(`(?i)^(|true|false|yes|no|on|off|\d{1,3}|trace|debug|info|warn(ing)?|error|prod(uction)?|staging|dev(elopment)?|test|utc|` +
-		`(sqlite3?|file):[\w./:-]+)$`)
-	// settingName matches the variables that say where or what something is, and settingWord their values.
-	settingName = lazy.Regexp(`(?i)(^(pg)?|_)(name|user|username|db|database|hosts?|port|dir|folder|root|path|env|` +
-		`level|connection|driver|client|module|app|tz|lang|locale)$`)
-	settingWord = lazy.Regexp(`^[\w.,/*-]{1,100}$`)
-)
-
-// isPlain reports whether a value is plainly no secret. All values of an env file are encrypted, and few programs start with a random
-// port or log level.
-func isPlain(name, value string) bool {
-	if strings.HasSuffix(name, "_FILE") && strings.HasPrefix(value, "/") && settingWord().MatchString(value) {
-		return true
-	}
-	isSetting := settingName().MatchString(name) && !strings.Contains(strings.ToLower(name), "hook") // a webhook's path is its secret
-	return !apps.LooksSecret(name, value) && (plainValue().MatchString(value) || isSetting && settingWord().MatchString(value) && !hasRandomWord(value))
-}
-
-// hasRandomWord reports whether a value has 12 letters and digits in a row, and some of both.
-func hasRandomWord(value string) bool {
-	words := strings.FieldsFunc(value, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
-	return slices.ContainsFunc(words, func(word string) bool {
-		return len(word) >= 12 && strings.ContainsFunc(word, unicode.IsDigit) && strings.ContainsFunc(word, unicode.IsLetter)
-	})
-}
-
 // secretName returns what users call an item of a variable. Each secret of a Compose file is a variable with one item.
 func secretName(variable, item string) string {
 	if item == "value" && strings.HasPrefix(variable, "compose/") {
@@ -278,19 +246,9 @@ func secretName(variable, item string) string {
 	return item
 }
 
-// isFromEnvFile reports whether an item of a variable is a harmless setting, or in the environment of a Compose file's service.
-func isFromEnvFile(code *Code, path, name string) bool {
-	return slices.ContainsFunc(apps.Units(code.Jobs...), func(u apps.Unit) bool {
-		if path == u.SecretsPath(false) {
-			return cmp.Or(u.Setting(apps.KindEnv, name), &model.Setting{}).Harmless
-		}
-		return verdict.IsCompose(u.Job) && strings.HasPrefix(path+"/", "nomad/jobs/"+u.Job.ID+"/")
-	})
-}
-
 // standIn returns the replacement of a secret. The URL of another service of the app still leads there.
 func (s *forkSecrets) standIn(path, name, original string) string {
-	if !s.hasPreviewValue(path, name) {
+	if !s.isOverridden(path, name) {
 		s.replaced[secretName(path, name)] = true
 	}
 	if u := innerURL(original); u != nil {
@@ -301,12 +259,12 @@ func (s *forkSecrets) standIn(path, name, original string) string {
 	return s.random(original)
 }
 
-// hasPreviewValue reports whether a value for previews, encrypted or not, takes the place of a secret.
-func (s *forkSecrets) hasPreviewValue(path, name string) bool {
+// isOverridden reports whether a value for previews, or a plain setting, takes the place of a secret.
+func (s *forkSecrets) isOverridden(path, name string) bool {
 	_, encrypted := s.values[path][name]
 	return encrypted || s.app != nil && slices.ContainsFunc(apps.Units(s.app.Jobs...), func(u apps.Unit) bool {
 		setting := u.Setting(apps.KindEnv, name)
-		return u.SecretsPath(false) == path && setting != nil && !setting.Secret
+		return setting != nil && !setting.Secret && (u.SecretsPath(false) == path || u.FileSecretPath(name) == path)
 	})
 }
 

@@ -39,17 +39,3 @@ func TestHoldersOfPasswords(t *testing.T) {
 		t.Errorf("the uploads of the web server need %v", got)
 	}
 }
-
-func TestPlainValues(t *testing.T) {
-	for variable, want := range map[string]bool{
-		"APP_FOLDER=/home/app/web": true, "FLASK_APP=project/__init__.py": true,
-		"WEB_CONCURRENCY=1": true, "LOG_LEVEL=info": true, "DATABASE_URL=sqlite:////data/db.sqlite3": true, "POSTGRES_USER=wiki": true, "PORT=8080": true,
-		"ADMIN_PASSWORD=test": false, "PIN=4711": false, "STRIPE=hunter": false, "API_KEY_NAME=a": false, "DB=postgres://a:b@c": false,
-		"WEBHOOK=https://hooks.example.com/T0/B0/x": false, "STRIPE_CLIENT=sk_live_51HabcdefGHIJKLMN": false,
-		"PGHOST=shop-db": true, "PAYPAL_CLIENT=Ab3dEf6hIj9kLm2n": false, "WEBHOOK_PATH=/hooks/T0/B0/x": false,
-	} {
-		if name, value, _ := strings.Cut(variable, "="); isPlain(name, value) != want {
-			t.Errorf("%s is plain: %v", variable, !want)
-		}
-	}
-}

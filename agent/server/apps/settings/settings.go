@@ -98,8 +98,6 @@ type draft struct {
 	role string
 	// deploys is set if the draft completes a deploy.
 	deploys bool
-	// declared has the values that the user has called secrets. The others of a change are encrypted because they come from a file.
-	declared map[string]string
 }
 
 func (h *Handlers) newDraft(ctx context.Context, o msg.WriteOptions) (*draft, error) {

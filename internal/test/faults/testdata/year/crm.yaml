@@ -38,7 +38,7 @@ spec:
           image: localhost/crm:@RELEASE@
           command: [ledger]
           ports: [{containerPort: 80}]
-          env: [{name: STEPPE_FAULTS_SITE, value: "@SITE@"}, {name: GATE, value: "@GATE@"}]
+          env: [{name: STEPPE_FAULTS_SITE_NAME, value: "@SITE@"}, {name: GATE, value: "@GATE@"}]
           envFrom: [{secretRef: {name: crm}}]
           volumeMounts: [{name: data, mountPath: /data}, {name: log, mountPath: /log}]
   volumeClaimTemplates:

@@ -25,4 +25,4 @@ spec:
           command: [ledger]
           ports: [{containerPort: 80}]
           readinessProbe: {httpGet: {path: /release, port: 80}, periodSeconds: 1}
-          env: [{name: STEPPE_FAULTS_SITE, value: "@SITE@"}, {name: GATE, value: "@GATE@"}]
+          env: [{name: STEPPE_FAULTS_SITE_NAME, value: "@SITE@"}, {name: GATE, value: "@GATE@"}]

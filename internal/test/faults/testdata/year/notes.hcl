@@ -11,7 +11,7 @@ job "notes" {
         image   = "localhost/shop:@RELEASE@"
         command = "ledger"
       }
-      env = { STEPPE_FAULTS_SITE = "@SITE@", GATE = "@GATE@" }
+      env = { STEPPE_FAULTS_SITE_NAME = "@SITE@", GATE = "@GATE@" }
       service {
         name = "notes"
         port = "80"

@@ -6,7 +6,7 @@ services:
     restart: always
     environment:
       PASSWORD: secret-of-shop
-      STEPPE_FAULTS_SITE: "@SITE@"
+      STEPPE_FAULTS_SITE_NAME: "@SITE@"
       GATE: "@GATE@"
     labels:
       release: "@RELEASE@"

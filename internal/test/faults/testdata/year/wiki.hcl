@@ -18,7 +18,7 @@ job "wiki" {
         image   = "localhost/wiki:latest"
         command = "ledger"
       }
-      env = { STEPPE_FAULTS_SITE = "@SITE@", GATE = "@GATE@", RELEASE = "@RELEASE@" }
+      env = { STEPPE_FAULTS_SITE_NAME = "@SITE@", GATE = "@GATE@", RELEASE = "@RELEASE@" }
       template {
         data        = "PASSWORD={{with nomadVar \"nomad/jobs/wiki\"}}{{.PASSWORD}}{{end}}"
         destination = "secrets/env"
