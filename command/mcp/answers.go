@@ -18,6 +18,8 @@ const (
 	// maxOutput bounds what is kept of one answer, and maxAnswers how many long ones can be paged through.
 	maxOutput  = 1 << 20
 	maxAnswers = 16
+
+	hidden = "[hidden]"
 )
 
 // output collects what commands print. Past maxOutput it keeps the end, where failures are.
@@ -54,13 +56,14 @@ var (
 	// Each of these has what stays as its first group.
 	urlPassword   = lazy.Regexp(`(\w://[^\s:/@]*:)[^\s/@]+@`)
 	authorization = lazy.Regexp(`(?i)(\b(?:bearer|authorization"?: "?basic) )[\w.~+/=-]{8,}`)
-	assignment    = lazy.Regexp(`(?i)((?:password|passwd|secret|token|(?:api|access|secret|private|master)[_-]?key(?:_base)?|_key)` +
-		`(?:=["']?|["']?: *["']|["'] *=> *["']))[^\s"'&,;]{6,}`)
+
+	// assignment matches what stands before a value, with the name as its first group.
+	assignment    = lazy.Regexp(`([\w.-]+)(?:=["']?|["']?: *["']|["'] *=> *["'])`)
+	assignedValue = lazy.Regexp(`^[^\s"'&,;]{6,}`)
 )
 
 // redact hides the agent's token, and what looks like a secret. It cannot know the values of an app's secrets, which the role may not read.
 func redact(text, token string) string {
-	const hidden = "[hidden]"
 	text = escapes().ReplaceAllString(strings.ToValidUTF8(text, "?"), "")
 	if token != "" {
 		text = strings.ReplaceAll(text, token, hidden)
@@ -69,7 +72,27 @@ func redact(text, token string) string {
 	text = knownKeys().ReplaceAllString(text, hidden)
 	text = urlPassword().ReplaceAllString(text, "${1}"+hidden+"@")
 	text = authorization().ReplaceAllString(text, "${1}"+hidden)
-	return assignment().ReplaceAllString(text, "${1}"+hidden)
+	return hideAssigned(text)
+}
+
+// hideAssigned hides the values whose names announce a secret.
+func hideAssigned(text string) string {
+	var out strings.Builder
+	done, judged := 0, 0
+	for _, match := range assignment().FindAllStringSubmatchIndex(text, -1) {
+		name, start := text[match[2]:match[3]], match[1]
+		isException := strings.HasSuffix(name, "Error") // Python's KeyError names the variable that is missing
+		if start < judged || isException || !apps.HasSecretWord(name) {
+			continue
+		}
+		value := assignedValue().FindString(text[start:])
+		judged = start + len(value)
+		if apps.LooksSecret(name, value) {
+			out.WriteString(text[done:start] + hidden)
+			done = judged
+		}
+	}
+	return out.String() + text[done:]
 }
 
 // split cuts text into pages, between lines where it can.

@@ -24,7 +24,7 @@ type deployInput struct {
 type envInput struct {
 	Scope
 	App    string            `json:"app" jsonschema:"An app, or APP/SERVICE."`
-	Set    map[string]string `json:"set,omitempty" jsonschema:"Variables to set. Those that look like passwords or keys are stored encrypted."`
+	Set    map[string]string `json:"set,omitempty" jsonschema:"Variables to set. All but ordinary settings become secrets, which you cannot read again."`
 	Unset  []string          `json:"unset,omitempty" jsonschema:"Variables to remove."`
 	Reason string            `json:"reason,omitempty" jsonschema:"Why, for the list of releases."`
 }
