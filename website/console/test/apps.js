@@ -98,6 +98,9 @@ async function changeSettings() {
   await isLive(page, 3);
   await serves('blog.localhost', `fast ${secret}`);
   assert.doesNotMatch(JSON.stringify(await api('/v1/job/blog')) + (await page.content()), /correct-horse|first-key/);
+  await press(page, 'Make KEY plain');
+  await see(page, 'You need the right to read this secret');
+  await confirm(page, 'Cancel');
 
   await follow(page, 'Domains');
   await press(page, 'Add a domain');

@@ -213,7 +213,8 @@ export interface Change {
   Secrets?: Record<string, string>;
   UnsetEnv?: string[];
   EnvFile?: string;
-  Plain?: boolean;
+  MarkSecret?: string[];
+  MarkPlain?: string[];
   Build?: boolean;
   Previews?: boolean;
   AddVolumes?: string[];

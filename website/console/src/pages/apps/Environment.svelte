@@ -1,6 +1,6 @@
 <!-- @component The variables and secrets of an app, or those of its previews. -->
 <script lang="ts">
-  import { LockKeyhole, Trash2 } from 'lucide';
+  import { LockKeyhole, LockKeyholeOpen, Trash2 } from 'lucide';
   import type { App, EnvVariable } from '../../api/apps';
   import Action from '../../ui/Action.svelte';
   import Card from '../../ui/Card.svelte';
@@ -8,7 +8,7 @@
   import Status from '../../ui/Status.svelte';
   import Table from '../../ui/Table.svelte';
   import SetVariable from './SetVariable.svelte';
-  import { change, gather, mayChange, sources, type Owned } from './app';
+  import { change, gather, mayChange, saveLabel, sources, type Owned } from './app';
 
   type Row = Owned<EnvVariable>;
 
@@ -43,7 +43,23 @@
       <p>This setting ends. If the app's source has a value for {row.Name}, that applies again.</p>
     </Action>
   {/if}
-  {#if row.Source !== 'database'}<SetVariable {app} {previews} kind={row.Secret ? 'secret' : 'variable'} existing={row} />{/if}
+  {#if row.Source !== 'database'}
+    <Action
+      label={row.Secret ? `Make ${row.Name} plain` : `Make ${row.Name} a secret`}
+      icon={row.Secret ? LockKeyholeOpen : LockKeyhole}
+      small
+      iconOnly
+      confirm={previews ? 'Save' : saveLabel(app)}
+      run={() => change(app, { Service: row.service, [row.Secret ? 'MarkPlain' : 'MarkSecret']: [row.Name], Previews: previews })}
+    >
+      {#if row.Secret}
+        <p>Whoever may see the app can then read the value, and forks get it. You need the right to read this secret.</p>
+      {:else}
+        <p>The value is then stored encrypted, and forks get a random one. If others have seen it, change it too.</p>
+      {/if}
+    </Action>
+    <SetVariable {app} {previews} kind={row.Secret ? 'secret' : 'variable'} existing={row} />
+  {/if}
 {/snippet}
 
 <Card {title} flush>
@@ -68,7 +84,7 @@
         wide: true,
         hidden: previews,
       },
-      { title: 'Actions', cell: buttons, width: 92, right: true, untitled: true, hidden: !mayChange(app) },
+      { title: 'Actions', cell: buttons, width: 128, right: true, untitled: true, hidden: !mayChange(app) },
     ]}
   >
     {#snippet empty()}

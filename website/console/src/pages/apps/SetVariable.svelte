@@ -17,7 +17,7 @@
   }
 
   let { app, kind, previews, existing }: Props = $props();
-  let form = $state({ service: '', name: '', value: '', build: false, encrypt: true });
+  let form = $state({ service: '', name: '', value: '', build: false });
   const looks = {
     variable: { label: 'Set a variable', icon: Plus },
     secret: { label: 'Set a secret', icon: Plus },
@@ -28,12 +28,12 @@
 
   function reset(): void {
     const { service = '', Name = '', Value = '', Build = false } = existing ?? {};
-    form = { service, name: Name, value: Value, build: Build, encrypt: true };
+    form = { service, name: Name, value: Value, build: Build };
   }
 
   function save(): Promise<string> {
     const one = { [form.name.trim()]: form.value };
-    const values = { variable: { Env: one }, secret: { Secrets: one }, file: { EnvFile: form.value, Plain: !form.encrypt } };
+    const values = { variable: { Env: one }, secret: { Secrets: one }, file: { EnvFile: form.value } };
     return change(app, { ...values[kind], Service: form.service, Build: form.build, Previews: previews });
   }
 </script>
@@ -54,12 +54,14 @@
     >
       <textarea rows="9" required {...verbatim} bind:value={form.value}></textarea>
     </Field>
-    <Field label="Store them as secrets" inline><input type="checkbox" bind:checked={form.encrypt} /></Field>
+    <Notice>Ordinary settings stay readable, and all other values become secrets. You can change that for each one.</Notice>
   {:else}
     {#if !existing}<Field label="Name"><input class="mono" required {...verbatim} bind:value={form.name} /></Field>{/if}
     <Field
       label="Value"
-      hint={kind === 'secret' ? 'It is stored encrypted, and this page never shows it.' : 'Whoever may see the app can read it.'}
+      hint={kind === 'secret'
+        ? 'It is stored encrypted, and this page does not show it.'
+        : 'Whoever may see the app can read an ordinary setting. Any other value becomes a secret.'}
     >
       <textarea rows="3" required={kind === 'secret'} {...verbatim} bind:value={form.value}></textarea>
     </Field>
