@@ -29,7 +29,7 @@ const Watched = "It is watched for a minute, and taken back if it crashes or its
 // Explain returns the lines that follow the failure of a release: the last output, what serves now, and where to look. The caller
 // has to clean them for a terminal.
 func Explain(ctx context.Context, client *api.Client, r *apps.Release) []string {
-	lines := append(Output(ctx, client, r), r.Aftermath()...)
+	lines := slices.Concat(Output(ctx, client, r), r.Aftermath(), Files(ctx, client, r))
 	if r.FailedAlloc != "" {
 		id := hint.InNamespace(r.Namespace, fmt.Sprintf("%.8s", r.FailedAlloc))
 		lines = append(lines, fmt.Sprintf("Look at: steppe alloc status %s; steppe logs %[1]s", id))

@@ -18,7 +18,7 @@ import (
 // namedFolders keeps the lines about written files short.
 const namedFolders = 3
 
-// Files returns the lines that follow a live release which has moved written files to the trash, or out of it. The caller has to
+// Files returns the lines that follow a release which has moved written files to the trash, or out of it. The caller has to
 // clean them for a terminal.
 func Files(ctx context.Context, client *api.Client, r *apps.Release) (lines []string) {
 	written, err := client.Apps().Written(ctx, r.App, &api.Query{Namespace: r.Namespace})
@@ -30,10 +30,15 @@ func Files(ctx context.Context, client *api.Client, r *apps.Release) (lines []st
 		if l.StartTime < r.CreateTime && (l.Stopping || l.EndTime >= r.CreateTime) {
 			replaced = append(replaced, l)
 		}
-		if l.TakeTime < r.CreateTime {
+		if l.TakeTime < r.CreateTime || l.IsTaken("/") {
 			continue
 		}
-		lines = append(lines, fmt.Sprintf("The files that instance %.8s has written to %s are in the volume.", l.AllocID, l.Taken[len(l.Taken)-1]))
+		dir := l.Taken[len(l.Taken)-1]
+		moved := fmt.Sprintf("The files that instance %.8s has written to %s are in the volume.", l.AllocID, dir)
+		if !r.WasLive() {
+			moved += fmt.Sprintf(" To mount that again: steppe set %s -volume %s", hint.InNamespace(r.Namespace, r.App), hint.Word(dir))
+		}
+		lines = append(lines, moved)
 		if len(l.Left) > 0 {
 			lines = append(lines, fmt.Sprintf("Warning: the volume has other files in place of its %s. To get its own: steppe app files %s %s > files.tar",
 				strings.Join(seq.Abridge(l.Left, namedFolders), ", "), hint.InNamespace(r.Namespace, r.App), l.ID))

@@ -82,7 +82,7 @@ func (l *Layer) Waiting() []Folder {
 func KeepsWritten(a *model.Allocation, job *model.Job, t *model.Task) bool {
 	isLasting := job.Type == model.JobTypeService || job.Type == model.JobTypeSystem
 	hasImage := Unit{Job: job, Task: t}.Image() != ""
-	return isLasting && hasImage && a.Pod == nil && job.Meta[MetaDatabase] == "" && !RunsOnce(job)
+	return isLasting && hasImage && a.Pod == nil && job.Meta[MetaDatabase] == ""
 }
 
 // SharedPaths returns the paths at which a setting has given a task a volume.

@@ -34,15 +34,17 @@ func (w *writtenFiles) Install(ctx context.Context, p *startPlan) error {
 	dir := w.r.dir.TaskPath(p.task.Name)
 	kept := filepath.Join(dir, tasks.KeptLayer)
 	upper := filepath.Join(kept, entry.Upper)
+	earlier := tasks.WritableLayer(dir)
+	ran := p.ran || earlier != ""
 	err := os.MkdirAll(kept, 0o700)
-	if earlier := tasks.WritableLayer(dir); err == nil && earlier != "" && earlier != upper {
+	if err == nil && earlier != "" && earlier != upper {
 		err = os.Rename(earlier, upper)
 	}
-	if err == nil && p.ran && !verdict.IsCompose(p.assigned.job) {
+	if err == nil && ran && !verdict.IsCompose(p.assigned.job) {
 		p.say(w.keep())
 		err = os.RemoveAll(upper)
 	}
-	if err != nil || p.ran {
+	if err != nil || ran {
 		return plugins.Recoverable(err)
 	}
 	stage := filepath.Join(w.r.dir.PrivatePath(p.task.Name), "incoming")
@@ -81,16 +83,23 @@ func (p *startPlan) fillVolume(ctx context.Context, path, stage string) error {
 	}})
 }
 
-// take adds the files of the layers that the servers name. It waits while one of them is in use, or its node is away for a moment.
+// take adds the files of the layers that the servers name. It waits while one of them is in use. Only an empty target also waits
+// long for a server or a node, because the task would otherwise make files of its own that hide the earlier ones.
 func (p *startPlan) take(ctx context.Context, target written.Target) error {
 	ask := msg.WrittenRequest{AllocID: p.r.id, Task: p.task.Name, Path: target.Path, Patient: isEmpty(target.Dir)}
-	for told := time.Now(); ; {
+	began, told := time.Now(), false
+	for {
 		err := p.takeOnce(ctx, ask, target)
-		if model.CodeOf(err) != model.CodeUnavailable {
+		isInUse, isAway := model.CodeOf(err) == model.CodeConflict, model.CodeOf(err) == model.CodeUnavailable
+		isLate := time.Since(began) > waitNotice
+		switch {
+		case !isInUse && !isAway:
 			return err
-		}
-		if !told.IsZero() && time.Since(told) > waitNotice {
-			told = time.Time{}
+		case isAway && isLate && !ask.Patient:
+			p.say(fmt.Sprintf("Starting without what earlier instances may have written to %s, which a later one takes: %v", target.Path, err))
+			return nil
+		case isLate && !told:
+			told = true
 			p.say(fmt.Sprintf("Waiting for the files in %s: %v", target.Path, err))
 		}
 		if !wake.Sleep(ctx, takePause) {

@@ -19,6 +19,7 @@ const (
 	maxFolders     = 20
 	maxFolderFiles = 1000
 	maxEntries     = 20_000
+	maxDepth       = 100
 )
 
 var (
@@ -92,6 +93,10 @@ func (s *survey) walk(dir, folder string) {
 
 func (s *survey) count(name string, e fs.DirEntry, folder string, counted *apps.Folder) {
 	if isTemporary(name) || !s.whole && isIncidental(name) {
+		return
+	}
+	if e.IsDir() && strings.Count(name, "/") > maxDepth {
+		counted.More = true
 		return
 	}
 	if e.IsDir() {

@@ -17,7 +17,7 @@ var (
 	// AppWrittenExport needs what the export of a volume does.
 	AppWrittenExport = rpc.StreamMethod[WrittenExportRequest, DiskPart]{Name: "App.WrittenExport", Forward: rpc.Leader, Needs: named(acl.SubmitJob)}
 
-	// WrittenFind lists the layers whose files a starting task takes, in that order. CodeUnavailable means that one is still in use.
+	// WrittenFind lists the layers whose files a starting task takes, in that order. CodeConflict means that one is still in use.
 	WrittenFind  = rpc.Method[WrittenRequest, apps.Written]{Name: "Written.Find", Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
 	WrittenFetch = rpc.StreamMethod[WrittenRequest, DiskPart]{Name: "Written.Fetch", Inside: true, Needs: rpc.NodeOnly}
 

@@ -1,13 +1,16 @@
 package admit
 
 import (
+	"fmt"
 	"testing"
 
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/repos"
+	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -51,6 +54,37 @@ func TestPublishedPortBesideALogin(t *testing.T) {
 		c.edit(job, g)
 		if err := checkLoginPorts(s.Store.Snapshot(), job); c.refused != (err != nil) {
 			t.Errorf("%s: %v", why, err)
+		}
+	}
+}
+
+func TestAPreviewWithDataAdmitsOnlyTheRolesOfItsApp(t *testing.T) {
+	s := newStage()
+	s.Must(&fsm.FeatureLevel{Level: feature.Newest})
+	s.Must(&fsm.EnableACL{})
+	s.Must(&fsm.SetMesh{Config: mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange, Port: mesh.DefaultPort}})
+	s.Must(&fsm.IngressSettings{Settings: routing.Settings{Domain: "apps.test"}})
+	meta := map[string]string{repos.MetaPreview: "default/shop", repos.MetaLogin: "on", repos.MetaClosed: "on"}
+	preview := repos.NamespaceBelow(&tenancy.Namespace{}, "preview-fix--shop", "", meta)
+	s.Must(&fsm.UpsertNamespace{Namespace: preview})
+	run := func(namespace string, roles ...[]string) {
+		service := &model.Service{Name: "shop", PortLabel: "80"}
+		for i, list := range roles {
+			service.Routes = append(service.Routes, &model.Route{Path: fmt.Sprint("/", i), Login: &model.RouteLogin{Roles: list}})
+		}
+		job := withService("shop", service)
+		g := job.TaskGroups[0]
+		job.Namespace, g.Networks = namespace, []*model.NetworkResource{{Mode: model.NetworkBridge}}
+		g.Tasks[0].Driver, g.Tasks[0].Config = "container", map[string]any{"image": "shop:1"}
+		s.register(t, &msg.JobRegisterRequest{Job: job})
+	}
+	for want, production := range map[string][][]string{
+		"teammates": {nil}, "billing": {nil, {"billing", "support"}, {"billing"}}, noRole: {{"billing"}, {"support"}},
+	} {
+		run(model.DefaultNamespace, production...)
+		run(preview.Name, []string{"anybody"})
+		if got := s.Store.Snapshot().Job(preview.Name, "shop").TaskGroups[0].Services[0].Routes[0].Login.Describe(); got != want {
+			t.Errorf("with the roles %v in production, the preview admits %s", production, got)
 		}
 	}
 }

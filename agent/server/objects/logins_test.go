@@ -144,3 +144,12 @@ func TestNoGuardedAddressOpensUnasked(t *testing.T) {
 		t.Error("no write was refused")
 	}
 }
+
+func TestAnAgentStopsNoReleaseCommand(t *testing.T) {
+	w := newWorld(t, feature.Newest)
+	intent := &apps.Intent{Namespace: "default", App: "shop", Guarded: true, Commands: map[string]string{"shop": "migrate"}}
+	w.write(&msg.ObjectsWriteRequest{Jobs: []msg.JobRegisterRequest{routedJob("shop", "shop", bridge)}, Release: intent})
+	_, err := w.rollback(w.as([]acl.Capability{acl.SubmitJob, acl.ReadJob, acl.UndoableOnly}), &msg.RollbackRequest{Name: "shop"})
+	w.expectRefusal(err, "stopping the release command of v1")
+	must(t)(w.rollback(w.ctx, &msg.RollbackRequest{Name: "shop"}))
+}

@@ -203,6 +203,20 @@ async function addDatabaseAndCron() {
   await page.getByRole('link', { name: /^blog .* uses blog-db$/ }).waitFor();
 }
 
+async function keepWrittenFiles() {
+  const inBlog = (script) => execFileSync(process.env.STEPPE, ['exec', 'blog', 'sh', '-c', script], { encoding: 'utf8' });
+  execFileSync(process.env.STEPPE, ['set', 'blog', '-count', '1'], { stdio: 'pipe' }); // a volume is on one node
+  const page = await open('/apps/blog@default/settings', developer);
+  const next = (await api('/v1/app/blog/releases'))[0].Number + 1;
+  inBlog('mkdir /uploads; echo cat >/uploads/photo');
+  await follow(page, 'Data');
+  await see(page, '/uploads is in no volume');
+  await press(page.locator('.notice', { hasText: '/uploads is in no volume' }), 'Keep these files');
+  await confirm(page, 'Save and release');
+  await isLive(page, next);
+  assert.equal(inBlog('cat /uploads/photo'), 'cat\n');
+}
+
 async function changeAProject() {
   const service = { image, command: server.replaceAll('$', '$$$$'), environment: { MODE: 'wiki', KEY: 'k' } };
   const services = { pages: service, index: { ...service, volumes: ['words:/data'] } };
@@ -254,5 +268,6 @@ export function apps() {
   it('sets a variable, a secret and a domain', changeSettings);
   it('shows why a release failed, and rolls back without losing the count', failAndRollBack);
   it('adds a database and a scheduled command', addDatabaseAndCron);
+  it('keeps the files that an app has written', keepWrittenFiles);
   it('edits, stops, starts and deletes a Compose app', changeAProject);
 }

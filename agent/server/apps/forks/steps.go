@@ -295,6 +295,7 @@ func (h *Handlers) fit(ctx context.Context, run *operations.Run, p *plan, c *set
 	if err != nil || len(replaced) == 0 {
 		return jobs, err
 	}
-	return jobs, run.Say(ctx, "These secrets have random values in the fork: %s. To give it production's: -with-secret NAME, or -with-secrets.",
+	return jobs, run.Say(ctx, "These secrets have random values in the fork: %s. To give it production's: -with-secret NAME, or -with-secrets. "+
+		"If one is no secret: steppe env mark -plain.",
 		strings.Join(seq.Abridge(replaced, 10), ", "))
 }

@@ -185,7 +185,7 @@ func (s *forkSecrets) write(ctx context.Context) error {
 			asked := gets(s.fork, secretName(path, name))
 			if own := passwords.Replace(value); own != value && (asked || s.standIns[value] == own) {
 				wanted[path][name] = own
-			} else if !asked && !isPlainFile(path, name, value) {
+			} else if !asked && !isMarkedHarmless(s.code, path, name) && !isPlainFile(path, name, value) {
 				wanted[path][name] = s.standIn(path, name, value)
 			}
 		}
@@ -244,6 +244,13 @@ func secretName(variable, item string) string {
 		return variable[strings.LastIndexByte(variable, '/')+1:]
 	}
 	return item
+}
+
+// isMarkedHarmless reports whether version 0.4.0 has marked a secret as one that forks get.
+func isMarkedHarmless(code *Code, path, name string) bool {
+	return slices.ContainsFunc(apps.Units(code.Jobs...), func(u apps.Unit) bool {
+		return path == u.SecretsPath(false) && cmp.Or(u.Setting(apps.KindEnv, name), &model.Setting{}).Harmless
+	})
 }
 
 // standIn returns the replacement of a secret. The URL of another service of the app still leads there.

@@ -37,7 +37,7 @@ func (h *Handlers) find(ctx context.Context, r *msg.WrittenRequest) (*apps.Writt
 		n := snap.Node(other.NodeID)
 		isStopping := n != nil && n.Status == model.NodeStatusReady && other.ServerTerminal() && !other.ClientTerminal()
 		if isStopping && handsOver(other, a, r.Path) {
-			return nil, model.Errorf(model.CodeUnavailable, "allocation %.8s on node %s has not ended yet", other.ID, other.NodeName)
+			return nil, model.Errorf(model.CodeConflict, "allocation %.8s on node %s has not ended yet", other.ID, other.NodeName)
 		}
 	}
 	limit := countTime
