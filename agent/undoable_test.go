@@ -197,7 +197,6 @@ func TestAnAgentDeploysANewAppWithASecret(t *testing.T) {
 // TestRandomWritesOfAnAgentCanBeUndone has an agent send what it likes to an app with a release and to one without. A person then
 // takes back what was accepted, with the commands that the manual names.
 func TestRandomWritesOfAnAgentCanBeUndone(t *testing.T) {
-	t.Parallel()
 	f := startFront(t)
 	f.until("the feature level is active", func() bool { return f.srv.store.Snapshot().FeatureLevel() == feature.Newest })
 	const own = `{"Env":{"A":"mine"},"Secrets":{"KEY":"mine"}}`

@@ -14,7 +14,7 @@ type Setting struct {
 	// Secret marks an environment variable that is stored encrypted. Database is set if it holds a database's URL.
 	Secret   bool   `msg:",omitempty" json:",omitempty"`
 	Database string `msg:",omitempty" json:",omitempty"`
-	// Harmless marks a secret that version 0.4.0 has encrypted only because it came from an env file. Forks get its value.
+	// Harmless marks a secret that version 0.4.0 has made one only because it came from an env file. Forks get its value.
 	Harmless bool `msg:",omitempty" json:",omitempty"`
 	// Port serves a domain. Unless PortGiven is set, it is only used while the file does not tell the port.
 	Port      string `msg:",omitempty" json:",omitempty"`

@@ -15,7 +15,7 @@ var filesCommand = &base.Command{
 	Name: "app files", Synopsis: "List or download what an app has written outside of its volumes", Args: "APP [ID]", MinArgs: 1, MaxArgs: 2,
 	Long: "When an instance ends, its node keeps those files for a week. steppe set APP -volume DIRECTORY moves them into a volume. " +
 		"With an ID from the list, this writes the files of that instance to standard output, as a tar archive.",
-	Example: "steppe app files shop\nsteppe app files shop k3v7q2xa > files.tar",
+	Example: "steppe app files shop\nsteppe app files shop k3v7q2xa | tar -x",
 	New:     base.WithData(showFiles),
 }
 

@@ -30,6 +30,12 @@ func Guarded(snap *state.Snapshot) (namespaces []string) {
 	return namespaces
 }
 
+// mayDiffer reports whether a write may have changed a route. Rows are immutable, but those of tags follow their job later.
+func mayDiffer(before, after *state.Snapshot) bool {
+	usesTags := before.IngressSettings().Tags || after.IngressSettings().Tags
+	return usesTags || !slices.Equal(slices.Collect(before.Routes()), slices.Collect(after.Routes()))
+}
+
 // Openings returns the addresses of some namespaces that admit more people after a write.
 func Openings(before, after *state.Snapshot, namespaces ...string) (found []routing.Opening) {
 	for _, namespace := range namespaces {
@@ -40,7 +46,7 @@ func Openings(before, after *state.Snapshot, namespaces ...string) (found []rout
 
 // CheckRoutes refuses a write that opens an address without saying so.
 func CheckRoutes(before, after *state.Snapshot, namespaces ...string) error {
-	if len(namespaces) == 0 {
+	if len(namespaces) == 0 || !mayDiffer(before, after) {
 		return nil
 	}
 	for _, namespace := range seq.Select(Guarded(before), func(name string) bool { return slices.Contains(namespaces, name) }) {
@@ -126,10 +132,13 @@ func Guards(snap *state.Snapshot, namespace, app string) map[string]string {
 
 // Warnings names the addresses that a write of a job has opened, and other jobs' routes that have lost a middleware with it.
 func Warnings(before, after *state.Snapshot, namespace, jobID string) (warnings []string) {
-	if slices.Contains(Guarded(before), namespace) {
+	usesTags := func(job *model.Job) bool { return job != nil && before.IngressSettings().Tags && tags.Uses(job) }
+	hadTags := usesTags(before.Job(namespace, jobID))
+	hasNewRows := !slices.Equal(slices.Collect(before.RoutesOfJob(namespace, jobID)), slices.Collect(after.RoutesOfJob(namespace, jobID)))
+	if (hasNewRows || hadTags || usesTags(after.Job(namespace, jobID))) && slices.Contains(Guarded(before), namespace) {
 		warnings = seq.Map(Openings(before, after, namespace), routing.Opening.String)
 	}
-	if job := before.Job(namespace, jobID); job != nil && before.IngressSettings().Tags && tags.Uses(job) {
+	if hadTags {
 		served := seq.Select(expectedRoutes(after, namespace), (*routing.Entry).Served)
 		for _, e := range expectedRoutes(before, namespace) {
 			stays := slices.ContainsFunc(served, func(other *routing.Entry) bool { return other.JobID == e.JobID && other.Origin == e.Origin })
