@@ -50,9 +50,10 @@ func (a Apps) Written(ctx context.Context, name string, q *Query) (*apps.Written
 	return withoutMeta(getObject[apps.Written](ctx, a.c, appPath(name)+"/files", q))
 }
 
-// ExportWritten returns the files of a layer in the trash as a tar archive, which the caller must close. Read fails if the transfer breaks.
-func (a Apps) ExportWritten(ctx context.Context, name, id string, q *Query) (io.ReadCloser, error) {
-	resp, err := a.c.Do(ctx, http.MethodGet, appPath(name)+"/files/"+url.PathEscape(id), q, nil)
+// ExportWritten returns a directory of a layer in the trash, or with "" all of it, as a tar archive. The caller must close that.
+// Read fails if the transfer breaks.
+func (a Apps) ExportWritten(ctx context.Context, name, id, dir string, q *Query) (io.ReadCloser, error) {
+	resp, err := a.c.Do(ctx, http.MethodGet, appPath(name)+"/files/"+url.PathEscape(id), with(q, "path", dir), nil)
 	if err != nil {
 		return nil, err
 	}

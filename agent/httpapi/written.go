@@ -17,7 +17,8 @@ func (s *Server) exportWritten(q *request) (any, error) {
 		return nil, err
 	}
 	defer st.Close()
-	if err := ended(st.Send(&msg.WrittenExportRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), ID: q.r.PathValue("files")})); err != nil {
+	r := &msg.WrittenExportRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), ID: q.r.PathValue("files"), Path: q.param("path")}
+	if err := ended(st.Send(r)); err != nil {
 		return nil, err
 	}
 	first, err := st.Recv()

@@ -30,24 +30,30 @@ func Files(ctx context.Context, client *api.Client, r *apps.Release) (lines []st
 		if l.StartTime < r.CreateTime && (l.Stopping || l.EndTime >= r.CreateTime) {
 			replaced = append(replaced, l)
 		}
-		if l.TakeTime < r.CreateTime || l.IsTaken("/") {
+		if l.TakeTime < r.CreateTime || l.IsTaken("/") { // then they are back in a container
 			continue
 		}
-		dir := l.Taken[len(l.Taken)-1]
-		moved := fmt.Sprintf("The files that instance %.8s has written to %s are in the volume.", l.AllocID, dir)
-		if !r.WasLive() {
-			moved += fmt.Sprintf(" To mount that again: steppe set %s -volume %s", hint.InNamespace(r.Namespace, r.App), hint.Word(dir))
-		}
-		lines = append(lines, moved)
-		if len(l.Left) > 0 {
-			lines = append(lines, fmt.Sprintf("Warning: the volume has other files in place of its %s. To get its own: steppe app files %s %s > files.tar",
-				strings.Join(seq.Abridge(l.Left, namedFolders), ", "), hint.InNamespace(r.Namespace, r.App), l.ID))
-		}
+		lines = append(lines, describeMove(r, l))
 	}
 	if text := describeFolders(r.Namespace, r.App, replaced); text != "" {
 		lines = append(lines, "Warning: the new instances lack what the old ones have written outside any volume, which stays in the trash for a week: "+text)
 	}
 	return lines
+}
+
+// describeMove says what a release has moved from a layer into a volume.
+func describeMove(r *apps.Release, l *apps.Layer) string {
+	dir, app := l.Taken[len(l.Taken)-1], hint.InNamespace(r.Namespace, r.App)
+	text := fmt.Sprintf("The files that instance %.8s has written to %s are in the volume.", l.AllocID, dir)
+	if len(l.Left) > 0 {
+		text = fmt.Sprintf("Warning: the volume has other files in place of %s of instance %.8s. To use only that instance's files: "+
+			"steppe app files %s %s %s | steppe volume import -yes %s", strings.Join(seq.Abridge(l.Left, namedFolders), ", "), l.AllocID,
+			app, l.ID, hint.Word(dir), hint.InNamespace(r.Namespace, hint.Word(apps.VolumeName(r.App, dir))))
+	}
+	if !r.WasLive() {
+		text += fmt.Sprintf(" (To mount the volume again: steppe set %s -volume %s)", app, hint.Word(dir))
+	}
+	return text
 }
 
 // Unkept returns the lines of an app's status about its files outside of volumes.

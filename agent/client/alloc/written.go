@@ -53,12 +53,14 @@ func (w *writtenFiles) Install(ctx context.Context, p *startPlan) error {
 			return plugins.Recoverable(fmt.Errorf("move the files that earlier instances have written to %s into its volume: %w", path, err))
 		}
 	}
-	if !apps.IsUndeleted(p.assigned.job) {
+	// The servers know whether a replacement is part of taking a release back.
+	undeleted := apps.IsUndeleted(p.assigned.job)
+	if !undeleted && p.assigned.alloc.PreviousAllocation == "" {
 		return nil
 	}
 	begin := func() (bool, error) { return true, os.MkdirAll(upper, 0o755) }
-	if err := p.take(ctx, written.Target{Path: "/", Dir: upper, Stage: stage, Begin: begin}); err != nil {
-		return plugins.Recoverable(fmt.Errorf("bring back the files of the deleted instance: %w", err))
+	if err := p.take(ctx, written.Target{Path: "/", Dir: upper, Stage: stage, Begin: begin}, undeleted); err != nil {
+		return plugins.Recoverable(fmt.Errorf("bring back the instance's earlier files: %w", err))
 	}
 	return nil
 }
@@ -80,13 +82,13 @@ func (p *startPlan) fillVolume(ctx context.Context, path, stage string) error {
 		}
 		unlock = lock.Close
 		return entry.SeedLater(dir)
-	}})
+	}}, isEmpty(dir))
 }
 
-// take adds the files of the layers that the servers name. It waits while one of them is in use. Only an empty target also waits
-// long for a server or a node, because the task would otherwise make files of its own that hide the earlier ones.
-func (p *startPlan) take(ctx context.Context, target written.Target) error {
-	ask := msg.WrittenRequest{AllocID: p.r.id, Task: p.task.Name, Path: target.Path, Patient: isEmpty(target.Dir)}
+// take adds the files of the layers that the servers name. It waits while one of them is in use. If patient, it also waits long
+// for a server or a node, because the task would otherwise make files of its own that hide the earlier ones.
+func (p *startPlan) take(ctx context.Context, target written.Target, patient bool) error {
+	ask := msg.WrittenRequest{AllocID: p.r.id, Task: p.task.Name, Path: target.Path, Patient: patient}
 	began, told := time.Now(), false
 	for {
 		err := p.takeOnce(ctx, ask, target)
@@ -96,7 +98,7 @@ func (p *startPlan) take(ctx context.Context, target written.Target) error {
 		case !isInUse && !isAway:
 			return err
 		case isAway && isLate && !ask.Patient:
-			p.say(fmt.Sprintf("Starting without what earlier instances may have written to %s, which a later one takes: %v", target.Path, err))
+			p.say(fmt.Sprintf("Starting without what earlier instances may have written to %s: %v", target.Path, err))
 			return nil
 		case isLate && !told:
 			told = true
@@ -134,7 +136,7 @@ func (p *startPlan) takeOnce(ctx context.Context, ask msg.WrittenRequest, target
 		p.say(fmt.Sprintf("Took over what allocation %.8s has written to %s", l.AllocID, target.Path))
 	}
 	if len(found.Silent) > 0 {
-		p.say(fmt.Sprintf("Starting without what instances on %s may have written to %s: the first start after that node's return takes it",
+		p.say(fmt.Sprintf("Starting without what instances on %s may have written to %s",
 			strings.Join(seq.Abridge(found.Silent, 3), ", "), target.Path))
 	}
 	return nil

@@ -171,7 +171,7 @@ func (s *Store) Read(q *msg.LayersRequest, w io.Writer, stored func() *msg.Layer
 	defer top.Close()
 	root, err := top.OpenRoot("." + path.Clean("/"+q.Path))
 	if err != nil {
-		return err
+		return model.Errorf(model.CodeNotFound, "the files %s have no directory %.200q", q.ID, q.Path)
 	}
 	defer root.Close()
 	if err := volume.Pack(w, root, "."); err != nil {

@@ -145,3 +145,15 @@ func TestFilesGiveWayAndExpire(t *testing.T) {
 		t.Errorf("after a week: %v", left)
 	}
 }
+
+// The databases are SQLite's own, in WAL mode, with one table. The open ones were copied while it ran.
+func TestADatabaseWithARowOutweighsAnEmptyOne(t *testing.T) {
+	weight := func(layer string) int64 { return Survey("testdata/"+layer, "/data")[0].Bytes }
+	for _, empty := range []string{"empty-open", "empty-closed"} {
+		for _, rows := range []string{"rows-open", "rows-closed"} {
+			if weight(rows) <= weight(empty) {
+				t.Errorf("%s has %d bytes of data, and %s has %d", rows, weight(rows), empty, weight(empty))
+			}
+		}
+	}
+}

@@ -26,7 +26,7 @@ var (
 	temporaryPaths = []string{"/dev", "/proc", "/run", "/sys", "/tmp", "/var/cache", "/var/lib/apt", "/var/lib/nginx", "/var/lock", "/var/run", "/var/tmp"}
 	cacheEndings   = []string{
 		"/.cache", "/.npm", "/__pycache__", "/node_modules", "/.next/cache", "/bootstrap/cache", "/storage/framework/cache",
-		"/storage/framework/views", "/tmp/cache", "/tmp/pids", "/tmp/sockets", ".pid", ".pyc",
+		"/storage/framework/views", "/tmp/cache", "/tmp/pids", "/tmp/sockets",
 	}
 	// incidentalPaths have what images write by themselves at every start.
 	incidentalPaths = []string{"/etc/nginx", "/etc/ssl", "/var/log"}
@@ -39,10 +39,10 @@ func isTemporary(name string) bool {
 
 // isIncidental reports whether a path is kept with the other files, but is no reason to keep a layer or to tell its owner.
 func isIncidental(name string) bool {
-	return slices.Contains(incidentalPaths, name) || strings.HasSuffix(name, ".log")
+	return slices.Contains(incidentalPaths, name) || slices.Contains([]string{".log", ".pid", ".pyc"}, path.Ext(name))
 }
 
-// Survey returns the folders with data in a writable layer. With only set, it counts just that folder, and all of it.
+// Survey returns the folders with data in a writable layer. With only set, it counts just that folder, all of it, and by dataBytes.
 // The container may be running, so what cannot be read is passed over.
 func Survey(layer, only string) []apps.Folder {
 	root, err := os.OpenRoot(layer)
@@ -104,11 +104,17 @@ func (s *survey) count(name string, e fs.DirEntry, folder string, counted *apps.
 		return
 	}
 	// The runtime leaves an empty file at each mount point.
-	if info, err := e.Info(); err == nil && info.Mode().IsRegular() && (info.Size() > 0 || s.whole) {
-		counted.Files++
-		counted.Bytes += info.Size()
-		counted.ChangeTime = max(counted.ChangeTime, info.ModTime().UnixNano())
+	info, err := e.Info()
+	if err != nil || !info.Mode().IsRegular() || info.Size() == 0 && !s.whole {
+		return
 	}
+	size := info.Size()
+	if s.whole {
+		size = dataBytes(s.root, name, size)
+	}
+	counted.Files++
+	counted.Bytes += size
+	counted.ChangeTime = max(counted.ChangeTime, info.ModTime().UnixNano())
 }
 
 func (s *survey) folder(dir string) *apps.Folder {

@@ -25,10 +25,10 @@ var (
 	ClientWrittenRead = rpc.StreamMethod[LayersRequest, DiskPart]{Name: "ClientWritten.Read", Inside: true, Needs: rpc.ServerOnly}
 )
 
-// WrittenExportRequest asks for the files of one of an app's layers.
+// WrittenExportRequest asks for the files of one of an app's layers: those in Path, or all.
 type WrittenExportRequest struct {
 	WriteOptions
-	Name, ID string
+	Name, ID, Path string
 }
 
 // WrittenRequest asks on behalf of a starting task for the files in Path, which is that of a shared volume, or "/".

@@ -10,7 +10,7 @@ import (
 // This machine's kernel may be newer than those of servers. Debian 12's User-Mode-Linux is 6.1, and has cgroup v2.
 func TestContainersOnAStockKernel(t *testing.T) {
 	tier.CI(t, tier.Root)
-	onStockKernel(t, "-run", "^(TestWhoTheTaskIs|TestVolumes|TestLimits|TestStopSignalAndExec)$", "./drivers/container")
+	onStockKernel(t, "-run", "^(TestWhoTheTaskIs|TestVolumes|TestKeptLayer|TestLimits|TestStopSignalAndExec)$", "./drivers/container")
 }
 
 func TestDriversOnAStockKernel(t *testing.T) {

@@ -91,6 +91,9 @@ func (d *draft) addVolume(ctx context.Context, units []apps.Unit, dir string) er
 	}
 	for _, u := range units {
 		d.markScope(u, apps.KindVolume, dir)
+		if !slices.Contains(added, u) {
+			d.takeLateFiles(ctx, u, dir)
+		}
 	}
 	if len(added) == 0 {
 		return nil

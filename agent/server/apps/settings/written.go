@@ -3,8 +3,10 @@ package settings
 import (
 	"context"
 	"slices"
+	"strconv"
 
 	"github.com/steppe-project/steppe/internal/hint"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -25,12 +27,37 @@ func (d *draft) checkWritten(ctx context.Context, u apps.Unit, dir string) error
 				"or runs it in another runtime. To do without those files, give -force", a.ID, dir, a.NodeName)
 		}
 	}
-	overlaps := func(f apps.Folder) bool { return subpath.Within(f.Path, dir) || subpath.Within(dir, f.Path) }
-	hasFiles := func(l *apps.Layer) bool { return l.Erased == "" && slices.ContainsFunc(l.Waiting(), overlaps) }
+	if len(found.Silent) > 0 {
+		return conflict("the volume would not get what instances may have left on %s, which does not answer. Wait for that node, or give -force, "+
+			"and repeat this command when it is back", found.Silent[0])
+	}
 	runsCommand := d.intent.Commands[job.ID] != "" || d.deploys && apps.ReleaseCommand(u.Job) != ""
-	if runsCommand && slices.ContainsFunc(found.Layers, hasFiles) {
+	if runsCommand && hasFiles(found, dir) {
 		return conflict("the release command would find the volume at %s empty, because the files of %s move in only when its instances end: "+
 			"first run steppe set %s -volume %s", dir, u.Name(), hint.InNamespace(d.namespace, d.app.App), hint.Word(dir))
 	}
 	return nil
+}
+
+// hasFiles reports whether a layer has files that a volume at a path would take.
+func hasFiles(found *apps.Written, dir string) bool {
+	overlaps := func(f apps.Folder) bool { return subpath.Within(f.Path, dir) || subpath.Within(dir, f.Path) }
+	return slices.ContainsFunc(found.Layers, func(l *apps.Layer) bool {
+		return l.Erased == "" && !l.IsTaken(dir) && slices.ContainsFunc(l.Waiting(), overlaps)
+	})
+}
+
+// takeLateFiles replaces the instances of a service that has a volume already, if the trash has files for that. Only a new instance
+// moves them in.
+func (d *draft) takeLateFiles(ctx context.Context, u apps.Unit, dir string) {
+	job := d.snap.Job(d.namespace, u.Job.ID)
+	if d.deploys || d.Written == nil || job == nil {
+		return
+	}
+	found := d.Written.List(ctx, d.snap, job)
+	found.Layers = seq.Select(found.Layers, func(l *apps.Layer) bool { return l.ID != "" })
+	if hasFiles(found, dir) {
+		apps.SetRevision(u.Job, strconv.FormatUint(d.snap.Index(), 10))
+		d.because("files moved into %s", dir)
+	}
 }

@@ -33,6 +33,10 @@ func (h *Handlers) find(ctx context.Context, r *msg.WrittenRequest) (*apps.Writt
 	if err != nil {
 		return nil, err
 	}
+	returns := returning(snap, a)
+	if r.Path == "/" && returns == nil {
+		return &apps.Written{}, nil
+	}
 	for other := range snap.AllocsByJob(a.Namespace, a.JobID) {
 		n := snap.Node(other.NodeID)
 		isStopping := n != nil && n.Status == model.NodeStatusReady && other.ServerTerminal() && !other.ClientTerminal()
@@ -50,7 +54,7 @@ func (h *Handlers) find(ctx context.Context, r *msg.WrittenRequest) (*apps.Writt
 	}
 	found.Layers = seq.Select(found.Layers, func(l *apps.Layer) bool { return l.Task == r.Task && l.ID != "" })
 	if r.Path == "/" {
-		found.Layers = deletedLayer(a, found.Layers)
+		found.Layers = ownLayer(a, seq.Select(found.Layers, returns))
 	}
 	found.Layers = seq.Select(found.Layers, func(l *apps.Layer) bool { return len(l.Folders) > 0 && !l.IsTaken(r.Path) && l.Erased == "" })
 	slices.SortStableFunc(found.Layers, byWorth)
@@ -60,15 +64,28 @@ func (h *Handlers) find(ctx context.Context, r *msg.WrittenRequest) (*apps.Writt
 // handsOver reports whether an allocation's files in a path are for another one.
 func handsOver(old, next *model.Allocation, path string) bool {
 	if path == "/" {
-		return old.Job != nil && old.Job.CreateIndex != next.Job.CreateIndex
+		return old.Name == next.Name
 	}
 	return apps.LacksVolumeOf(old, next.Job)
 }
 
-// deletedLayer returns the last layer that an instance had before its job was deleted, unless it is from an earlier release. The
-// files of that one would hide those of the present image.
-func deletedLayer(a *model.Allocation, layers []*apps.Layer) []*apps.Layer {
-	last := seq.Find(slices.Values(layers), func(l *apps.Layer) bool { return l.Instance == a.Name && l.JobIndex != a.Job.CreateIndex })
+// returning returns nil unless an allocation takes the place of one that should not have ended: its job has come out of the trash,
+// or its release is being taken back. The result reports whether a layer has ended by that.
+func returning(snap *state.Snapshot, a *model.Allocation) func(*apps.Layer) bool {
+	for _, r := range snap.Releases(a.Namespace, apps.NameOf(a.Job)) {
+		if r.Status == apps.TakingBack {
+			return func(l *apps.Layer) bool { return l.StartTime < r.CreateTime && l.EndTime >= r.CreateTime }
+		}
+	}
+	if apps.IsUndeleted(a.Job) {
+		return func(l *apps.Layer) bool { return l.JobIndex != a.Job.CreateIndex }
+	}
+	return nil
+}
+
+// ownLayer returns the last of an instance's layers, unless it is of another image, whose files would hide those of the present one.
+func ownLayer(a *model.Allocation, layers []*apps.Layer) []*apps.Layer {
+	last := seq.Find(slices.Values(layers), func(l *apps.Layer) bool { return l.Instance == a.Name })
 	if last == nil {
 		return nil
 	}
@@ -79,7 +96,7 @@ func deletedLayer(a *model.Allocation, layers []*apps.Layer) []*apps.Layer {
 }
 
 // byWorth puts the layer first whose files should win where names clash. An app that has lost its data makes empty files of the same
-// names at its start, so that is the larger one, or else the one that was written to for longer.
+// names at its start, so that is the one with more data, or else the one that was written to for longer.
 func byWorth(a, b *apps.Layer) int {
 	x, y := a.Folders[0], b.Folders[0]
 	return cmp.Or(cmp.Compare(y.Bytes, x.Bytes), cmp.Compare(y.ChangeTime-b.StartTime, x.ChangeTime-a.StartTime))
@@ -121,7 +138,7 @@ func (h *Handlers) export(ctx context.Context, down *rpc.Stream[msg.DiskPart, ms
 	if l == nil {
 		return cmp.Or(err, error(model.Errorf(model.CodeNotFound, "%s has no files %.20q in the trash: see steppe app files %[1]s", app.App, r.ID)))
 	}
-	q := requestFor(snap, l.NodeID, "/", app.Jobs...)
+	q := requestFor(snap, l.NodeID, cmp.Or(r.Path, "/"), app.Jobs...)
 	q.ID = l.ID
 	return h.pass(ctx, q, down.Send, nil)
 }
