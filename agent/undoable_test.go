@@ -216,7 +216,8 @@ func TestRandomWritesOfAnAgentCanBeUndone(t *testing.T) {
 		func(value string) (string, string) {
 			more := pick("", "", `,"Purge":[{"Namespace":"default","JobID":"blog"}]`, `,"Variables":[{"Path":"others","Items":{"k":"`+value+`"}}]`,
 				`,"App":{"Namespace":"default","Name":"draft"}`)
-			return "PUT /v1/apply/commit", `{"Jobs":[{` + strings.ReplaceAll(idleApp(value), "shop", pick("shop", "shop", "blog")) + `}]` + more + release() + `}`
+			job := strings.ReplaceAll(idleApp(value), "shop", pick("shop", "shop", "blog"))
+			return "PUT /v1/apply/commit", `{"Jobs":[{` + job + `}]` + more + release() + `}`
 		},
 		func(string) (string, string) { return "PUT /v1/app/shop/rollback", `{}` },
 		func(string) (string, string) { return "PUT /v1/builds", `{"Name":"base:1"}` },

@@ -236,9 +236,8 @@ func (c *Client) assemble(ctx context.Context) error {
 		DB: c.store, Drivers: c.drivers, Reports: c.reports, Node: c.description.current, Region: cfg.Region, Base: cfg.AllocDir, Artifacts: cfg.Artifacts,
 		HostEnv: hook.HostEnv(cfg.environ(), cfg.deniedEnv()), MaxKillTimeout: cfg.MaxKillTimeout, MaxPodKillTimeout: cfg.MaxPodKillTimeout,
 		ParallelStarts: max(minStarts, startsPerCore*runtime.NumCPU()), Cgroups: cgroup.NewWarmer(), Converse: c.converse,
-		Lease: c.lease.State, Foreign: c.lease.Foreign, Boot: c.gate.Booted(), Gate: c.gate,
+		Lease: c.lease.State, Foreign: c.lease.Foreign, Boot: c.gate.Booted(), Gate: c.gate, Written: c.written, WrittenSource: writtenSource{c},
 		Attacher: attach.Set{c.volumes, c.nets, c.csi}, FetchDisk: c.fetchDisk, KeepLogs: c.keepLogs, PodLinks: atServer(c, msg.PodLinks),
-		Written: c.written, WrittenSource: writtenSource{c},
 		Sweep: driverset.Sweep, End: driverset.End, Processes: driverset.Processes, Place: driverset.Place, Logger: c.log, IdentityEpoch: cfg.IdentityEpoch,
 		TaskConns: cfg.TaskConns, Sign: atServer(c, msg.IdentitySign), Withdrawn: func(ctx context.Context, allocID string, ids []string) {
 			c.session.Withdrawn(ctx, allocID, ids)

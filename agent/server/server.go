@@ -40,13 +40,11 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
-	"github.com/steppe-project/steppe/agent/server/apps/dumps"
 	"github.com/steppe-project/steppe/agent/server/apps/forks"
 	"github.com/steppe-project/steppe/agent/server/apps/gitwatch"
 	"github.com/steppe-project/steppe/agent/server/apps/replicas"
 	"github.com/steppe-project/steppe/agent/server/apps/settings"
 	"github.com/steppe-project/steppe/agent/server/apps/timerestore"
-	"github.com/steppe-project/steppe/agent/server/apps/written"
 	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/features"
 	"github.com/steppe-project/steppe/agent/server/federation"
@@ -317,24 +315,15 @@ func (s *Server) register() {
 	admission.CheckScale = s.objects.CheckScale
 	admission.CheckCopies = s.federation.CheckCopiesAreEmpty
 	admit.New(admission).Register(srv)
-	files := &written.Handlers{Store: d.Store, Node: srv.ReadyNode}
-	files.Register(srv)
-	changes := &settings.Handlers{
-		Store: d.Store, ReadIndex: d.Host.ReadIndex, Secrets: s.secrets, Write: s.objects.Write, Images: s.images, Caller: srv.Caller(),
-		Region: s.cfg.Region, Node: srv.Node, Written: files, Servers: func() int { return len(s.otherServers()) + 1 },
-	}
-	changes.Register(srv)
-	changes.AddOperations(s.operations)
-	s.settings, s.restores.Logins, s.restores.Caller = changes, changes, srv.Caller()
-	dumps.New(dumps.Config{Store: d.Store, Driver: s.operations, Node: srv.Node, Settings: changes, BackUp: s.backups.Want}).Register(srv)
+	s.serveSettings(srv)
 	s.serveData(srv)
 	s.serveForks(admit.New(admission))
 	s.git = gitwatch.New(gitwatch.Config{
-		Store: d.Store, Host: d.Host, Secrets: s.secrets, Region: s.cfg.Region, Now: d.Now, ProtectPreview: changes.ProtectPreview,
-		EnsureBackup: s.backups.EnsureBackup, CopyVolume: s.backups.CopyVolume, CopyDatabase: changes.CopyDatabase, Servers: s.serverHosts,
+		Store: d.Store, Host: d.Host, Secrets: s.secrets, Region: s.cfg.Region, Now: d.Now, ProtectPreview: s.settings.ProtectPreview,
+		EnsureBackup: s.backups.EnsureBackup, CopyVolume: s.backups.CopyVolume, CopyDatabase: s.settings.CopyDatabase, Servers: s.serverHosts,
 	})
 	s.git.Register(srv)
-	changes.Redeploy = s.git.Redeploy
+	s.settings.Redeploy = s.git.Redeploy
 	s.serveForecasts(srv)
 	query.New(query.Config{
 		Store: d.Store, Consensus: reader{d.Host}, Secrets: s.secrets, Leaderless: s.Leaderless, TrashRetention: s.cfg.GC.Trash, PartsOf: objects.PartsOf,

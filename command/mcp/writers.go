@@ -70,11 +70,12 @@ func (t *toolbox) addWriters() {
 	add(t, tool{name: "deploy", writes: true, runsCode: true, fromEnd: true, about: "Build the code, release it and return its URL, which can take minutes. " +
 		"The app must listen at $PORT. If the build or the release fails, the old one serves on."}, t.deploy)
 	add(t, tool{name: "set_env", writes: true, runsCode: true, fromEnd: true, about: "Set or remove an app's environment variables, as a new release."}, setEnv)
-	add(t, tool{name: "configure", writes: true, runsCode: true, fromEnd: true, about: "Change an app's size, commands, port or health path, as a new release."},
-		configure)
+	add(t, tool{name: "configure", writes: true, runsCode: true, fromEnd: true,
+		about: "Change an app's size, commands, port, health path or volumes, as a new release."}, configure)
 	add(t, tool{name: "fork", writes: true, about: "Run a private copy of an app with its data, as it is or as it was. It reaches neither " +
 		"production nor the internet, and expires after a day. Other tools work on it if they are given its namespace."}, fork)
-	add(t, tool{name: "rollback", writes: true, runsCode: true, fromEnd: true, about: "Bring back the code and variables of an earlier release. Data stays as it is."},
+	add(t, tool{name: "rollback", writes: true, runsCode: true, fromEnd: true,
+		about: "Bring back the code and variables of an earlier release. Data stays as it is."},
 		func(in rollbackInput) ([]*line, error) {
 			return one(command("rollback", in.App, number(in.Release)).with("reason", in.Reason))
 		})

@@ -18,6 +18,7 @@ type Opening struct {
 	Loss string
 }
 
+// String describes the opening in a sentence.
 func (o Opening) String() string {
 	if o.Now.Route.Guarded() {
 		return o.Address + " " + o.Loss

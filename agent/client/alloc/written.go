@@ -130,10 +130,10 @@ func (p *startPlan) takeOnce(ctx context.Context, ask msg.WrittenRequest, target
 	}
 	for _, l := range found.Layers {
 		ask.FromNode, ask.ID = l.NodeID, l.ID
+		p.say(fmt.Sprintf("Copying what allocation %.8s has written to %s, from node %s", l.AllocID, target.Path, l.NodeName))
 		if err := p.r.deps.WrittenSource.Fetch(ctx, ask, target.Store); err != nil {
 			return err
 		}
-		p.say(fmt.Sprintf("Took over what allocation %.8s has written to %s", l.AllocID, target.Path))
 	}
 	if len(found.Silent) > 0 {
 		p.say(fmt.Sprintf("Starting without what instances on %s may have written to %s",

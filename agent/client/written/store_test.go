@@ -137,7 +137,8 @@ func TestFilesGiveWayAndExpire(t *testing.T) {
 		t.Errorf("on a disk that is nearly full: %q", got)
 	}
 	n.full = true
-	if n.Trim(n.now); slices.Contains(reasons(), "") {
+	n.Trim(n.now)
+	if slices.Contains(reasons(), "") {
 		t.Errorf("on a full disk: %q", reasons())
 	}
 	n.Trim(n.now.Add(apps.WrittenRetention + time.Second))

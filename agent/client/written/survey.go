@@ -79,7 +79,8 @@ func (s *survey) walk(dir, folder string) {
 	for {
 		entries, err := f.ReadDir(256)
 		for _, e := range entries {
-			if s.entries++; !s.whole && (s.entries > maxEntries || counted.Files >= maxFolderFiles) {
+			s.entries++
+			if !s.whole && (s.entries > maxEntries || counted.Files >= maxFolderFiles) {
 				counted.More = true
 				return
 			}

@@ -43,7 +43,8 @@ func (t Target) Store(archive io.Reader) (left []string, err error) {
 		return nil, err
 	}
 	isNew, err := t.Begin()
-	if owner := top.Sys().(*syscall.Stat_t); isNew && err == nil {
+	if isNew && err == nil {
+		owner := top.Sys().(*syscall.Stat_t)
 		err = errors.Join(os.Chown(t.Dir, int(owner.Uid), int(owner.Gid)), os.Chmod(t.Dir, top.Mode()))
 	}
 	if err != nil {

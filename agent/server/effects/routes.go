@@ -102,7 +102,8 @@ func checkLostSettings(before, after *state.Snapshot, namespace string) error {
 			for _, address := range seq.SortedKeys(next) {
 				if guard, had := old[address]; next[address] == "" && (guard != "" || !had) {
 					return model.Errorf(model.CodeConflict, "%s would be open to everybody, because the %s would end with the service %s: "+
-						"write it into the file, or first end it with steppe domain add %s", address, apps.Describe(s), job.ID, hint.InNamespace(namespace, app))
+						"write it into the file, or first end it with steppe domain add %s",
+						address, apps.Describe(s), job.ID, hint.InNamespace(namespace, app))
 				}
 			}
 		}

@@ -118,10 +118,7 @@ func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.Ob
 	}
 	write.Steps = stage.steps
 	out.Index, out.Warnings = snap.Index(), slices.Concat(warnings, out.Warnings, retentionWarnings(write.Put))
-	if err := checkNamespaces(stage.machine.Store().Snapshot(), write.Put); err != nil {
-		return write, out, err
-	}
-	if err := h.judge(ctx, r, snap, stage.machine.Store().Snapshot()); err != nil {
+	if err := h.judge(ctx, r, snap, stage.machine.Store().Snapshot(), write.Put); err != nil {
 		return write, out, err
 	}
 	if err := h.rehearseWhole(ctx, snap, r, write); err != nil {
@@ -130,8 +127,11 @@ func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.Ob
 	return write, out, h.rehearseBindings(ctx, snap, write, out)
 }
 
-// judge passes a whole write through the gate of effects. What an agent's release may do depends on what that keeps, so it is judged later.
-func (h *Handlers) judge(ctx context.Context, r *msg.ObjectsWriteRequest, before, after *state.Snapshot) error {
+// judge checks the state after a whole write. What an agent's release may do depends on what that keeps, so it is judged later.
+func (h *Handlers) judge(ctx context.Context, r *msg.ObjectsWriteRequest, before, after *state.Snapshot, rows []kube.Object) error {
+	if err := checkNamespaces(after, rows); err != nil {
+		return err
+	}
 	if r.Release == nil && rpc.PrincipalOf(ctx).UndoableOnly() {
 		if what := (&effects.Write{Before: before, After: after, Items: h.items(ctx)}).Lasting(); what != "" {
 			return rpc.Irreversible(what)

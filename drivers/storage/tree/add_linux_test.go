@@ -31,10 +31,13 @@ func TestAddMissing(t *testing.T) {
 			}
 
 			left, err := AddMissing(from, to)
-			if slices.Sort(left); err != nil || !slices.Equal(left, []string{"app.db", "app.db-wal", "link"}) {
+			slices.Sort(left)
+			if err != nil || !slices.Equal(left, []string{"app.db", "app.db-wal", "link"}) {
 				t.Errorf("left %v, %v", left, err)
 			}
-			want := map[string]string{"a/new": "1", "b/c/new": "2", "own.db": "3", "own.db-wal": "4", "a/kept": "6", "app.db": "newer", "app.db-wal": "", "link/file": ""}
+			want := map[string]string{
+				"a/new": "1", "b/c/new": "2", "own.db": "3", "own.db-wal": "4", "a/kept": "6", "app.db": "newer", "app.db-wal": "", "link/file": "",
+			}
 			for name, text := range want {
 				if got, _ := os.ReadFile(filepath.Join(to, name)); string(got) != text {
 					t.Errorf("%s has %q, want %q", name, got, text)

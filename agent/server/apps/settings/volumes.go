@@ -80,7 +80,8 @@ func (d *draft) addVolume(ctx context.Context, units []apps.Unit, dir string) er
 		case u.Image() == "":
 			return invalid("%s has the driver %s, which runs no image: give it a volume in its file", u.Name(), u.Task.Driver)
 		case has != nil && !apps.IsImageVolume(has):
-			return conflict("the file of %s mounts %s at %s: change it there", u.Name(), has.Source, dir)
+			return conflict("the file of %s mounts %s at %s: change it there, or fill it from the trash as steppe app files -help shows",
+				u.Name(), has.Source, dir)
 		case has != nil:
 			d.warnOfLeftVolumes(u, has, name)
 		}
