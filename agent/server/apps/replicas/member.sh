@@ -45,7 +45,7 @@ announce_settings() {
   log_in
   set +e
   while [ -d /proc/$$ ]; do
-    serves && sql <<'END'
+    serves && sql <<'SQL'
 SELECT 'SET idle_session_timeout = 0' FROM pg_settings WHERE name = 'idle_session_timeout' \gexec
 DO $$DECLARE digests text := concat_ws(' ', 'steppe',
   left(encode(sha256(pg_read_binary_file('postgresql.auto.conf')), 'hex'), 16), left(encode(sha256(pg_read_binary_file('pg_hba.conf')), 'hex'), 16));
@@ -54,7 +54,7 @@ BEGIN
     EXECUTE format('COMMENT ON TABLESPACE pg_global IS %L', digests);
   END IF;
 END$$ \watch 0.1
-END
+SQL
     sleep 0.5
   done
 }
