@@ -53,13 +53,11 @@ func (w *writtenFiles) Install(ctx context.Context, p *startPlan) error {
 			return plugins.Recoverable(fmt.Errorf("move the files that earlier instances have written to %s into its volume: %w", path, err))
 		}
 	}
-	// The servers know whether a replacement is part of taking a release back.
-	undeleted := apps.IsUndeleted(p.assigned.job)
-	if !undeleted && p.assigned.alloc.PreviousAllocation == "" {
+	if p.assigned.job.Version == 0 { // for a later version, only the servers know whether it takes a release back
 		return nil
 	}
 	begin := func() (bool, error) { return true, os.MkdirAll(upper, 0o755) }
-	if err := p.take(ctx, written.Target{Path: "/", Dir: upper, Stage: stage, Begin: begin}, undeleted); err != nil {
+	if err := p.take(ctx, written.Target{Path: "/", Dir: upper, Stage: stage, Begin: begin}, apps.IsUndeleted(p.assigned.job)); err != nil {
 		return plugins.Recoverable(fmt.Errorf("bring back the instance's earlier files: %w", err))
 	}
 	return nil
