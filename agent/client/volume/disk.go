@@ -57,31 +57,31 @@ func MoveDisk(from, to string, g *model.TaskGroup) error {
 	return nil
 }
 
-// WriteDisk writes a disk as Pack does.
+// WriteDisk writes a disk as a tar archive, followed by the archive's SHA-256.
 func WriteDisk(w io.Writer, dir string, g *model.TaskGroup) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
-	return Pack(w, root, slices.DeleteFunc(diskParts(g), func(part string) bool { return !hasPart(dir, part) })...)
+	sum := sha256.New()
+	parts := slices.DeleteFunc(diskParts(g), func(part string) bool { return !hasPart(dir, part) })
+	if err := Pack(io.MultiWriter(w, sum), root, parts...); err != nil {
+		return err
+	}
+	_, err = w.Write(sum.Sum(nil))
+	return err
 }
 
-// Pack writes directories that have no writer as a tar archive, followed by the archive's SHA-256.
-// Sockets, pipes and devices hold no data and are left out.
+// Pack writes directories that have no writer as a tar archive. Sockets, pipes and devices hold no data and are left out.
 func Pack(w io.Writer, root *os.Root, parts ...string) error {
-	sum := sha256.New()
-	p := packer{root: root, out: tar.NewWriter(io.MultiWriter(w, sum)), names: map[uint64]string{}}
+	p := packer{root: root, out: tar.NewWriter(w), names: map[uint64]string{}}
 	for _, part := range parts {
 		if err := p.add(part); err != nil {
 			return err
 		}
 	}
-	if err := p.out.Close(); err != nil {
-		return err
-	}
-	_, err := w.Write(sum.Sum(nil))
-	return err
+	return p.out.Close()
 }
 
 type packer struct {
@@ -140,13 +140,21 @@ func (p *packer) add(name string) error {
 func ReadDisk(r io.Reader, dir string, g *model.TaskGroup) error {
 	stage := filepath.Join(dir, allocdir.Shared, ".incoming")
 	defer os.RemoveAll(stage)
-	if err := Unpack(r, stage); err != nil {
+	sum := sha256.New()
+	if err := Unpack(io.TeeReader(r, sum), stage); err != nil {
 		return err
+	}
+	want, err := io.ReadAll(io.LimitReader(r, sha256.Size+1))
+	if err != nil {
+		return err
+	}
+	if !bytes.Equal(want, sum.Sum(nil)) {
+		return errors.New("the copy does not match its checksum")
 	}
 	return MoveDisk(stage, dir, g)
 }
 
-// Unpack replaces a directory with the output of Pack, which it verifies and syncs.
+// Unpack replaces a directory with the output of Pack, and syncs it.
 func Unpack(r io.Reader, stage string) error {
 	if err := errors.Join(os.RemoveAll(stage), os.MkdirAll(stage, 0o700)); err != nil {
 		return err
@@ -158,8 +166,7 @@ func Unpack(r io.Reader, stage string) error {
 	defer w.Close()
 	w.Strict = os.Geteuid() == 0
 	ctx := context.Background() // no cancellation is needed: closing r ends the copy
-	sum := sha256.New()
-	err = untar.Each(ctx, io.TeeReader(r, sum), func(h *tar.Header, data io.Reader) error {
+	err = untar.Each(ctx, r, func(h *tar.Header, data io.Reader) error {
 		e, err := untar.Ordinary(h)
 		if err != nil {
 			return err
@@ -168,13 +175,6 @@ func Unpack(r io.Reader, stage string) error {
 	})
 	if err != nil {
 		return err
-	}
-	want, err := io.ReadAll(io.LimitReader(r, sha256.Size+1))
-	if err != nil {
-		return err
-	}
-	if !bytes.Equal(want, sum.Sum(nil)) {
-		return errors.New("the copy does not match its checksum")
 	}
 	return w.Commit()
 }

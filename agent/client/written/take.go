@@ -38,6 +38,9 @@ func (t Target) Store(archive io.Reader) (left []string, err error) {
 	if err := volume.Unpack(archive, t.Stage); err != nil {
 		return nil, err
 	}
+	if _, err := io.Copy(io.Discard, archive); err != nil { // only the end of the stream shows that the archive is whole
+		return nil, err
+	}
 	top, err := os.Lstat(t.Stage)
 	if err != nil {
 		return nil, err
