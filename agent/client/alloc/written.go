@@ -29,7 +29,18 @@ type writtenFiles struct {
 	t *taskRun
 }
 
-// Install implements preparer. A Compose service goes on with its layer, as under Docker, and any other task begins with a new one.
+// resumesLayer reports whether a task goes on with its files after a restart, as a Compose service does under Docker. A stack's
+// task is restarted when it is unhealthy, and needs a new container to recover, as under Swarm.
+func resumesLayer(b build, t *model.Task) bool {
+	for _, s := range b.group.EachService {
+		if s.Meta[model.MetaSteers] != "" {
+			return false
+		}
+	}
+	return verdict.IsCompose(b.job) && (t.ImageCheck == nil || !t.ImageCheck.Enforce)
+}
+
+// Install implements preparer.
 func (w *writtenFiles) Install(ctx context.Context, p *startPlan) error {
 	dir := w.r.dir.TaskPath(p.task.Name)
 	kept := filepath.Join(dir, tasks.KeptLayer)
@@ -40,7 +51,7 @@ func (w *writtenFiles) Install(ctx context.Context, p *startPlan) error {
 	if err == nil && earlier != "" && earlier != upper {
 		err = os.Rename(earlier, upper)
 	}
-	if err == nil && ran && !verdict.IsCompose(p.assigned.job) {
+	if err == nil && ran && !resumesLayer(p.assigned, p.task) {
 		p.say(w.keep())
 		err = os.RemoveAll(upper)
 	}
