@@ -27,7 +27,7 @@ async function applyFiles() {
   await upload('compose.yaml', Buffer.from(`\ufeff${compose.replaceAll('\n', '\r\n')}`, 'utf16le')); // as Notepad can save it
   await see(page.locator('[aria-live=polite]'), /api\.env/);
   assert.ok(await button(page, 'Apply').isDisabled());
-  await upload('api.env', Buffer.from('MODE=test\n'));
+  await upload('api.env', Buffer.from('MODE=test\nAPI_TOKEN=first\n'));
   await press(page, 'Apply');
   await page.waitForURL('**/ui/apps/shop@team');
   await page.getByRole('link', { name: /^api running.* uses db$/ }).waitFor();
