@@ -204,7 +204,9 @@ func (r *run) deploy(ctx context.Context) error {
 // checkWatch keeps a directory that happens to have the name of a watched app from replacing that.
 func (r *run) checkWatch(ctx context.Context, app string) error {
 	s, _, err := r.client.Git().Get(ctx, app, nil)
-	if notFound(err) || r.Force || r.RehearseOnly || r.awaitTurn != nil || err == nil && !s.Watch {
+	isUnwatched := notFound(err) || err == nil && !s.Watch
+	mayReplace := r.Force || r.awaitTurn != nil
+	if isUnwatched || mayReplace || r.RehearseOnly {
 		return nil
 	}
 	if err == nil {

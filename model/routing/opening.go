@@ -96,7 +96,8 @@ func (m *Matcher) answer(e *Entry, path string) *Entry {
 
 // lossAt describes how a path admits more people under one entry than under another, or returns "". Both may be nil.
 func lossAt(path string, was, now *Entry) string {
-	if was == nil || now == nil || now.Closes() || now.Route.Redirect != nil || now.Fails() != 0 {
+	reachesApp := now != nil && !now.Closes() && now.Route.Redirect == nil && now.Fails() == 0
+	if was == nil || !reachesApp {
 		return ""
 	}
 	old, next := was.Route, now.Route

@@ -61,7 +61,7 @@ func of(job string) *msg.LayersRequest {
 
 func TestSurveyNamesFoldersWithData(t *testing.T) {
 	layer := layerWith(t, 1, "/app/uploads/a/b.png", "/app/uploads/c.png", "/app/.data/x.db", "/app/dist/y", "/app/state.json", "/etc/todos/db",
-		"/tmp/x", "/root/.cache/x", "/app/src/__pycache__/m.pyc", "/var/log/x", "/app/logs/debug.log", "/run/x.pid")
+		"/tmp/x", "/app/.cache/x", "/app/src/__pycache__/m.pyc", "/var/log/x", "/app/logs/debug.log", "/run/x.pid")
 	got := seq.Map(Survey(layer, ""), func(f apps.Folder) string { return fmt.Sprint(f.Path, " ", f.Files, " ", f.HoldsCode) })
 	want := []string{"/app/uploads 2 false", "/app 1 true", "/app/.data 1 false", "/app/dist 1 false", "/etc/todos 1 false"}
 	if !slices.Equal(got, want) {

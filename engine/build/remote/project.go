@@ -107,7 +107,9 @@ func OpenApp(dir string, c Choices) (*Project, error) {
 
 // passOverDockerfile takes a recipe in the place of a Dockerfile that the project's platform does not build, if one fits.
 func (p *Project) passOverDockerfile(c Choices) bool {
-	if p.File == "" || c.File != "" || c.IgnorePlatform || detect.IsWritten(p.Dockerfile) || !platform.SkipsDockerfile(confine.DirFS(p.Dir)) {
+	userHasChosen := c.File != "" || c.IgnorePlatform
+	hasOwnDockerfile := p.File != "" && !detect.IsWritten(p.Dockerfile)
+	if userHasChosen || !hasOwnDockerfile || !platform.SkipsDockerfile(confine.DirFS(p.Dir)) {
 		return false
 	}
 	found, err := detect.Project(confine.DirFS(p.Dir), c.Options)

@@ -87,8 +87,10 @@ func (h *Handlers) visit(ctx context.Context, r *msg.LoginRequest) (*msg.LoginRe
 		out, err = h.sign(ctx, snap, r, t, disposable, routes)
 	}
 	// It is no attempt to log in if somebody only opens the page.
-	if err == nil && h.Guard != nil && (r.Secret != "" || t != nil && r.Host != "") {
-		h.record(ctx, r, t, routes, t != nil && (r.Host == "" || out.Pass != ""))
+	isAttempt := r.Secret != "" || t != nil && r.Host != ""
+	if err == nil && h.Guard != nil && isAttempt {
+		accepted := t != nil && (r.Host == "" || out.Pass != "")
+		h.record(ctx, r, t, routes, accepted)
 	}
 	return out, err
 }
