@@ -20,6 +20,9 @@ type UpsertNamespace struct{ Namespace *tenancy.Namespace }
 // needs returns the feature level for the fields that older servers would drop.
 func (c *UpsertNamespace) needs() feature.Level {
 	n := c.Namespace
+	if n != nil && n.SchedulerConfiguration != nil && n.SchedulerConfiguration.Weight != nil {
+		return feature.Stacks
+	}
 	if n != nil && n.Capabilities.RestrictsContainers() {
 		return feature.Runtimes
 	}

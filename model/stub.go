@@ -77,6 +77,8 @@ type AllocListStub struct {
 	FailingCheck string `msg:",omitempty" json:",omitempty"`
 	// Starting says why an instance without a fault does not serve yet. It is set by verdict.Stub.
 	Starting string `msg:",omitempty" json:",omitempty"`
+	// Spare is set for the replica of a database, which does not serve.
+	Spare bool `msg:",omitempty" json:",omitempty"`
 }
 
 // Stub returns the allocation as lists show it.

@@ -393,7 +393,8 @@ func instanceStanding(job *model.Job, allocs []*model.AllocListStub) Standing {
 		causes[s.Word] = cmp.Or(causes[s.Word], s.Cause)
 	}
 	alive := slices.ContainsFunc(allocs, func(a *model.AllocListStub) bool {
-		return Live(a) && a.DesiredStatus == model.DesiredRun && !restarting(a)
+		isUp := Live(a) && a.DesiredStatus == model.DesiredRun && !restarting(a)
+		return isUp && !a.Spare
 	})
 	for _, word := range []string{Restarting, Failed, Lost, model.ClientUnknown} {
 		switch n := count[word]; {

@@ -89,6 +89,19 @@ type SchedulingRules struct {
 	SchedulerAlgorithm            string // "" uses the node pool's setting
 	MemoryOversubscriptionEnabled *bool  // nil uses the node pool's setting
 	MaxPriority                   int    // highest job priority allowed; 0 for no extra limit
+	// Weight scales the namespace's fair share; nil counts as 1. It needs feature level Stacks.
+	Weight *float64 `msg:",omitempty" json:",omitempty"`
+}
+
+// MaxWeight is the highest weight of a namespace.
+const MaxWeight = 1000
+
+// Weight returns the factor of the namespace's fair share. The namespace may be nil.
+func (n *Namespace) Weight() float64 {
+	if n == nil || n.SchedulerConfiguration == nil || n.SchedulerConfiguration.Weight == nil {
+		return 1
+	}
+	return *n.SchedulerConfiguration.Weight
 }
 
 // Quota limits the total demand of the jobs in all namespaces that refer to it.

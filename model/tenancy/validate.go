@@ -67,6 +67,9 @@ func (n *Namespace) Validate() error {
 		if r.MaxPriority < 0 || r.MaxPriority > model.MaxPriority {
 			return invalid("namespace %q: max_priority is %d; from %d to %d, or 0 for no bound", n.Name, r.MaxPriority, model.MinPriority, model.MaxPriority)
 		}
+		if isValid := n.Weight() > 0 && n.Weight() <= MaxWeight; !isValid {
+			return invalid("namespace %q: weight is %v; give a number above 0 and up to %d, where 1 is the usual share", n.Name, n.Weight(), MaxWeight)
+		}
 	}
 	if c := n.Capabilities; c != nil {
 		for _, list := range [][]string{c.EnabledTaskDrivers, c.DisabledTaskDrivers, c.EnabledNetworkModes, c.DisabledNetworkModes} {
