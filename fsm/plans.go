@@ -244,6 +244,7 @@ func (p *planApply) update(g *model.PlanGroup, up *model.InPlaceUpdate) error {
 	case g.Resources != nil:
 		next.AllocatedResources = model.KeepPorts(g.Resources, now.AllocatedResources)
 	}
+	next.Volumes = p.growVolumes(&next)
 	if id := p.deploymentOf(g); id != "" && now.DeploymentID != id {
 		// From now on the node's health reports count for this deployment; see HealthAfterReport.
 		next.DeploymentID, next.DeploymentStatus = id, &model.AllocDeploymentStatus{ModifyIndex: p.tx.index}

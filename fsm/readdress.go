@@ -9,8 +9,8 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 )
 
-// applyNodeChanges reacts to changes in a node's registration. It records node events for a full disk and a new address,
-// and moves the ports of the node's allocations to the new address.
+// applyNodeChanges reacts to changes in a node's registration. It records node events for a full disk, a lack of memory and a new
+// address, and moves the ports of the node's allocations to the new address.
 func (x *tx) applyNodeChanges(before, next *model.Node) {
 	if x.FeatureLevel() < feature.Rollouts {
 		return
@@ -20,6 +20,13 @@ func (x *tx) applyNodeChanges(before, next *model.Node) {
 		x.addNodeEvent(next, "Node takes no new work: "+is)
 	case was != "" && is == "":
 		x.addNodeEvent(next, "Node's disk has room again")
+	}
+	switch was, is := before.MemoryProblem(), next.MemoryProblem(); {
+	case was == is, x.FeatureLevel() < feature.Stacks:
+	case is != "":
+		x.addNodeEvent(next, "Node takes no new work: "+is)
+	default:
+		x.addNodeEvent(next, "Node has enough memory again")
 	}
 	if was, is := before.Attributes[model.AttrAddress], next.Attributes[model.AttrAddress]; was != is && was != "" && is != "" {
 		x.addNodeEvent(next, fmt.Sprintf("Node's address changed from %s to %s", was, is))

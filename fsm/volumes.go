@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"slices"
+
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/claims"
 	"github.com/steppe-project/steppe/model/feature"
@@ -129,6 +131,32 @@ func (p *planApply) claim(g *model.PlanGroup, pl *model.Placement, n *model.Node
 	}
 	marked, _ := p.tx.withStandbys(booking.Claims)
 	return marked
+}
+
+// growVolumes gives the host volumes of an allocation that is updated in place the sizes that its job now asks for. It returns the
+// allocation's claims, from which its node learns those sizes.
+func (p *planApply) growVolumes(a *model.Allocation) []*model.VolumeClaim {
+	held, g := a.Volumes, a.Job.Group(a.TaskGroup)
+	if g == nil || p.tx.FeatureLevel() < feature.Stacks {
+		return held
+	}
+	for i, c := range a.Volumes {
+		r, v := g.Volumes[c.Request], p.tx.Volume(c.ID)
+		if r == nil || v == nil || c.SizeMB == 0 {
+			continue
+		}
+		if r.SizeMB > v.SizeMB {
+			v = new(*v)
+			v.SizeMB = r.SizeMB
+			p.tx.putVolume(*v)
+		}
+		if r.SizeMB > c.SizeMB {
+			held = slices.Clone(held)
+			held[i] = new(*c)
+			held[i].SizeMB = v.SizeMB
+		}
+	}
+	return held
 }
 
 // maxDiskSources bounds Allocation.DiskFrom.

@@ -254,6 +254,7 @@ const (
 	EventService          = "Service"
 	EventUnhealthy        = "Alloc Unhealthy"
 	EventDiskExceeded     = "Disk Resources Exceeded"
+	EventResized          = "Resized"
 )
 
 // TaskEvent is something that happened to a task. DisplayMessage is for people;

@@ -16,7 +16,8 @@ func (j *Job) FeatureLevel() feature.Level {
 	switch {
 	case j == nil:
 		return feature.Base
-	case slices.ContainsFunc(j.TaskGroups, asksDockerBehaviour):
+	case slices.ContainsFunc(j.TaskGroups, asksDockerBehaviour), slices.ContainsFunc(j.TaskGroups, (*TaskGroup).LimitsCPU),
+		slices.ContainsFunc(j.TaskGroups, limitsThroughput):
 		return feature.Stacks
 	case slices.ContainsFunc(j.TaskGroups, asksNewerPodFeatures), j.Update != nil && j.Update.OnDelete, j.hasAlternatives(), j.HasLogin():
 		return feature.Postgres
@@ -95,9 +96,12 @@ func (j *Job) earlyFeatureLevel() feature.Level {
 // AttrLevel is the newest feature level that a node's agent understands. Agents of 0.1.0 have none.
 const AttrLevel = "steppe.feature_level"
 
-// NodeLevel returns the lowest AttrLevel that an agent needs to run the group correctly, or 0 if any agent can.
+// NodeLevel returns the lowest AttrLevel that an agent needs to run the group correctly, or 0 if any agent can. A CPU limit
+// does not count, because files that have long had one would lose their nodes.
 func (g *TaskGroup) NodeLevel() feature.Level {
 	switch {
+	case limitsThroughput(g):
+		return feature.Stacks
 	case g.ReadinessGates() != nil:
 		return feature.Postgres
 	case g.BindsLate(), asksRoles(g), asksPodFeatures(g):

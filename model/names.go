@@ -28,7 +28,7 @@ var attributeNames = map[string]map[string]string{
 	"EphemeralDisk":   {"SizeMB": "size"},
 	"PeriodicConfig":  {"Spec": "cron", "Specs": "crons", "SpecType": ""},
 	"ScalingPolicy":   {"ID": "", "Namespace": "", "Target": "", "CreateIndex": "", "ModifyIndex": ""},
-	"Resources":       {"MemoryMB": "memory", "MemoryMaxMB": "memory_max", "DiskMB": "disk", "SecretsMB": "secrets"},
+	"Resources":       {"MemoryMB": "memory", "MemoryMaxMB": "memory_max", "DiskMB": "disk", "SecretsMB": "secrets", "DiskMBps": "disk_mbps"},
 	"NetworkResource": {"ReservedPorts": "reserved_ports", "DynamicPorts": "port", "MBits": "mbits"},
 	"VolumeRequest":   {"SizeMB": "size", "NFS": "nfs"},
 	"Port":            {"Value": "static"},

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -26,6 +27,13 @@ const (
 	AttrDiskProblem = "unique.steppe.disk.problem"
 )
 
+// Attributes of a node that is short of memory. Like one with a full disk, it accepts no new work.
+const (
+	AttrMemoryShort = "steppe.memory.short"
+	// AttrMemoryProblem says how little is left, and how to fix that.
+	AttrMemoryProblem = "unique.steppe.memory.problem"
+)
+
 // AttrDeviceProblems has a line for each CDI file and device plugin of a node that does not work.
 const AttrDeviceProblems = "unique.steppe.device.problems"
 
@@ -40,6 +48,12 @@ const AttrAddress = "unique.network.ip-address"
 
 // DiskProblem says which of the node's disks is full; "" if none is.
 func (n *Node) DiskProblem() string { return n.Attributes[AttrDiskProblem] }
+
+// MemoryProblem says that the node is short of memory; "" if it is not.
+func (n *Node) MemoryProblem() string { return n.Attributes[AttrMemoryProblem] }
+
+// Shortage says what the node has run out of, so that it takes no new work; "" if nothing.
+func (n *Node) Shortage() string { return cmp.Or(n.DiskProblem(), n.MemoryProblem()) }
 
 // DriverProblem returns why one of the given drivers is detected but unhealthy on the node, or "" if none is.
 func (n *Node) DriverProblem(drivers []string) string {

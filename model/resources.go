@@ -12,6 +12,10 @@ type Resources struct {
 	NUMA        *NUMAResource
 	SecretsMB   int
 	IOPS        int
+	// CPULimit is in cores. DiskMBps limits reading and writing, and NetworkMbits receiving and sending, each by itself. 0 is no limit.
+	CPULimit     float64 `msg:",omitempty" json:",omitempty"`
+	DiskMBps     int     `msg:",omitempty" json:",omitempty"`
+	NetworkMbits int     `msg:",omitempty" json:",omitempty"`
 }
 
 // NUMAResource asks for a task's cores to be on a single NUMA node.

@@ -155,7 +155,7 @@ func (n *Node) Stub(resources, attributes bool) *NodeListStub {
 		s.Attributes = n.Attributes
 		return s
 	}
-	for _, name := range []string{AttrNetworkProblem, AttrDiskProblem} {
+	for _, name := range []string{AttrNetworkProblem, AttrDiskProblem, AttrMemoryProblem} {
 		problem := n.Attributes[name]
 		if problem == "" {
 			continue

@@ -80,7 +80,7 @@ var supported = map[string]string{
 	"TaskArtifact":     "GetterSource GetterOptions GetterHeaders GetterMode GetterInsecure RelativeDest Chown",
 	"WorkloadIdentity": "Name Audience ChangeMode ChangeSignal Env File Filepath TTL Kubernetes ServiceAccount",
 	"TaskLifecycle":    "Hook Sidecar",
-	"Resources":        "CPU Cores MemoryMB DiskMB Devices NUMA Networks IOPS SecretsMB",
+	"Resources":        "CPU Cores MemoryMB DiskMB Devices NUMA Networks IOPS SecretsMB CPULimit DiskMBps NetworkMbits",
 	"NUMAResource":     "Affinity",
 	"RequestedDevice":  "Name Count Constraints Affinities",
 	"LogConfig":        "MaxFiles MaxFileSizeMB Disabled",

@@ -206,6 +206,7 @@ func (v *validator) resources(p Path, r *Resources) {
 		v.add(p.Attr("secrets"), "secrets/ is in memory", "must be from 0 to memory (%d MB), but is %d", r.MemoryMB, r.SecretsMB)
 	}
 	v.amount(p.Attr("memory_max"), max(0, r.MemoryMaxMB), 0, "MB")
+	v.limits(p, r)
 	seen := map[string]int{}
 	for _, d := range r.Devices {
 		dp := labelled(p, "device", d.Name, seen)

@@ -77,14 +77,17 @@ type Service struct {
 	Image                string
 	Count, CPU, MemoryMB int
 	ReleaseCommand       string `json:",omitempty"`
+	// CPULimit is in cores. MemoryLimitMB is set if the limit is not MemoryMB, and is -1 if there is none.
+	CPULimit      float64 `json:",omitempty" msg:",omitempty"`
+	MemoryLimitMB int     `json:",omitempty" msg:",omitempty"`
 	// Process is the name in the Procfile, if the service is from source code.
 	Process string `json:",omitempty"`
 	// Start is the start command, if that is a setting. Health is the path of the health check, and Port serves the routes.
 	Start, Health string        `json:",omitempty"`
 	Port          int           `json:",omitempty"`
 	StopTimeout   time.Duration `json:",omitempty"`
-	// Set lists those of "image", "count", "cpu", "memory", "autoscale", "release", "start", "health", "port" and "stop-timeout"
-	// that are settings.
+	// Set lists those of "image", "count", "cpu", "cpu-limit", "memory", "autoscale", "release", "start", "health", "port" and
+	// "stop-timeout" that are settings.
 	Set       []string
 	Variables []Variable
 	Domains   []Domain
@@ -170,6 +173,9 @@ type Change struct {
 	Image, ReleaseCommand string
 	CPU, MemoryMB         int
 	Count                 *int
+	// CPULimit is in cores. MemoryMB sets both the reservation and the limit, whereas ReservedMemoryMB never lowers the limit.
+	CPULimit         float64 `json:",omitempty" msg:",omitempty"`
+	ReservedMemoryMB int     `json:",omitempty" msg:",omitempty"`
 	// Start is a shell command, and Health the path of an HTTP check.
 	Start, Health string        `json:",omitempty" msg:",omitempty"`
 	Port          int           `json:",omitempty" msg:",omitempty"`

@@ -128,7 +128,7 @@ func carry(s model.Setting, old Unit, sent, job *model.Job, isFile bool) string 
 	job.Settings = append(job.Settings, &s)
 	u.put(&s, value)
 	switch {
-	case s.Kind == KindCount || s.Kind == KindCPU || s.Kind == KindMemory:
+	case slices.Contains([]string{KindCount, KindCPU, KindCPULimit, KindMemory}, s.Kind):
 		set, _, _ := strings.Cut(value, " ")
 		file, _, _ := strings.Cut(s.File, " ")
 		return fmt.Sprintf("%s %s (the file has %s)", s.Kind, set, file)

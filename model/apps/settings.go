@@ -10,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
 // The kinds of setting.
@@ -33,22 +34,39 @@ const (
 	KindLogin       = "password"
 	KindTeam        = "login" // only teammates are served
 	KindCompress    = "compression"
+	KindCPULimit    = "cpu-limit"
 )
 
 // MaxSettings limits the settings of a job.
 const MaxSettings = 500
-
-// hardLimit is the key of a container's memory limit, if that is above its reservation.
-const hardLimit = "memory_hard_limit"
 
 // MetaProcess marks the jobs of source code, with their names in the Procfile.
 const MetaProcess = "steppe.process"
 
 // BoundMemory gives a service that has no memory limit one of at least mb.
 func (u Unit) BoundMemory(mb int) {
-	if fmt.Sprint(u.Task.Config[hardLimit]) == "-1" && u.Task.Resources != nil {
-		u.Task.Config[hardLimit] = int64(max(mb, u.Task.Resources.MemoryMB))
+	if fmt.Sprint(u.Task.Config[model.ConfigMemoryLimit]) == "-1" && u.Task.Resources != nil {
+		u.Task.Config[model.ConfigMemoryLimit] = int64(max(mb, u.Task.Resources.MemoryMB))
 	}
+}
+
+// MemoryLimitMB returns the memory limit that the unit's task asks for, or model.UnlimitedMemory.
+func (u Unit) MemoryLimitMB() int {
+	r := u.Task.Resources
+	return int(u.Task.MemoryLimitMB(model.AllocatedMemoryResources{MemoryMB: int64(r.MemoryMB), MemoryMaxMB: int64(r.MemoryMaxMB)}, false))
+}
+
+// ReserveMemory sets the memory that is reserved for the unit. Its limit stays, unless that is lower.
+func (u Unit) ReserveMemory(mb int) {
+	memoryMax, hard := 0, 0
+	switch limit := u.MemoryLimitMB(); {
+	case u.Task.Driver == footprint.RawExec, limit != model.UnlimitedMemory && limit <= mb:
+	case footprint.Driver(u.Task.Driver) == footprint.Container && u.Task.Resources.MemoryMaxMB != limit:
+		hard = limit // unlike memory_max, this needs no oversubscription
+	default:
+		memoryMax = limit
+	}
+	u.Set(KindMemory, fmt.Sprint(mb, memoryMax, hard))
 }
 
 // get returns a setting's value in the unit as text, which is "" for something that is absent.
@@ -68,8 +86,10 @@ func (u Unit) get(s *model.Setting) string {
 		return strconv.Itoa(u.Group.Count)
 	case KindCPU:
 		return fmt.Sprint(r.CPU, r.Cores)
+	case KindCPULimit:
+		return fmt.Sprint(r.CPULimit)
 	case KindMemory:
-		limit, _ := strconv.ParseFloat(fmt.Sprint(u.Task.Config[hardLimit]), 64)
+		limit, _ := strconv.ParseFloat(fmt.Sprint(u.Task.Config[model.ConfigMemoryLimit]), 64)
 		return fmt.Sprint(r.MemoryMB, r.MemoryMaxMB, int64(limit))
 	case KindAutoscale:
 		return scalingText(u.Group.Scaling)
@@ -137,9 +157,11 @@ func (u Unit) put(s *model.Setting, value string) {
 		u.Group.Count = u.Group.ClampCount(a)
 	case KindCPU:
 		r.CPU, r.Cores = a, b
+	case KindCPULimit:
+		r.CPULimit, _ = strconv.ParseFloat(value, 64)
 	case KindMemory:
 		r.MemoryMB, r.MemoryMaxMB = a, b
-		putIf[any](&u.Task.Config, hardLimit, int64(c), c != 0)
+		putIf[any](&u.Task.Config, model.ConfigMemoryLimit, int64(c), c != 0)
 	case KindAutoscale:
 		u.Group.Scaling = nil
 		_ = json.Unmarshal([]byte(value), &u.Group.Scaling) // "" leaves the group without a policy

@@ -182,6 +182,7 @@ const (
 	// Stacks allows image_check, on_success, and ports of one protocol or address family: older servers would drop them.
 	// It also takes the volume of a deleted Kubernetes claim to the trash, lets an instance that moves or restarts wait for its
 	// successor or its images, renews the texts of alerts, and lets a database go on from a former member's copy.
+	// It brings limits for CPU, disk and network, and sizes that change in place.
 	Stacks Level = 56
 )
 

@@ -14,7 +14,8 @@ import (
 // These settings are updated in place: count (except of a gang), priority, constraints, services (except their
 // upstreams), policies (restart, reschedule, update, migrate, disruption_budget, network_policy), shutdown delays,
 // kill timeouts, max_run_duration, completion, tolerations, actions, scaling, dependencies, on_success, image_check, and the
-// protocol and family of ports on the built-in bridge.
+// protocol and family of ports on the built-in bridge. So is a task's first CPU limit, because unchanged Compose and Kubernetes
+// files gain one with an upgrade. Whether other sizes can change in place depends on the node: see WithSizes.
 // Everything else is destructive. So is a disconnect policy
 // that makes the servers expect a lost node to stop its instance sooner than before: a node that is cut off at that
 // moment would never learn the new deadline.
@@ -39,7 +40,7 @@ func Needed(from, to *model.Job, group string) bool {
 		return true
 	}
 	for i := range a.Tasks {
-		if !equal(destructiveTaskFields(a.Tasks[i]), destructiveTaskFields(b.Tasks[i])) {
+		if !equal(destructiveTaskFields(withFirstCPULimit(a.Tasks[i], b.Tasks[i])), destructiveTaskFields(b.Tasks[i])) {
 			return true
 		}
 	}

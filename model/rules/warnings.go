@@ -47,7 +47,7 @@ func (c *checker) warn(p model.Path, format string, args ...any) {
 // noEffect warns about arguments that are accepted but have no effect.
 func (c *checker) noEffect(p model.Path, g *model.TaskGroup) {
 	if requestsBandwidth(g) {
-		c.warn(p, "mbits in a network block of group %q has no effect: bandwidth is not shared out", g.Name)
+		c.warn(p, "mbits in a network block of group %q has no effect: to limit bandwidth, write network_mbits in a task's resources", g.Name)
 	}
 	for _, t := range g.Tasks {
 		if len(t.ScalingPolicies) > 0 {

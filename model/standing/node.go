@@ -39,6 +39,10 @@ func OfNode(n *model.Node) Standing {
 		s.Word += " (disk full)"
 		problems = slices.Insert(problems, 0, problem)
 	}
+	if problem := n.MemoryProblem(); problem != "" {
+		s.Word += " (short of memory)"
+		problems = slices.Insert(problems, 0, problem)
+	}
 	switch {
 	case n.DrainStrategy != nil:
 		s.Word = Draining

@@ -17,7 +17,13 @@ const (
 	CannotStart = "cannot_start"
 	// Unmapped says that the task is older than the rule user_namespaces.
 	Unmapped = "unmapped"
+	// Unenforced says which of the task's limits do not hold, and why.
+	Unenforced = "unenforced"
 )
+
+// DetailOOMKills is the key of an event's detail that counts the processes which a run of a task has lost for lack of memory,
+// and outlived.
+const DetailOOMKills = "oom_kills"
 
 // Notice returns the notice of a kind that a task's events hold, or "".
 func Notice(events []*model.TaskEvent, kind string) string {
@@ -41,7 +47,7 @@ func AllocNotice(a *model.AllocListStub, kind string) string {
 
 // Notices returns a warning for each kind of notice that the instances of a job have.
 func Notices(allocs []*model.AllocListStub) (warnings []string) {
-	for _, kind := range []string{CannotStop, CannotStart, Unmapped} {
+	for _, kind := range []string{CannotStop, CannotStart, Unmapped, Unenforced} {
 		list := seq.Select(allocs, func(a *model.AllocListStub) bool { return Live(a) && AllocNotice(a, kind) != "" })
 		if len(list) == 0 {
 			continue

@@ -37,7 +37,7 @@ const (
 	// Instances is the number of allocations that were measured in a group or on a node.
 	Instances
 
-	// The remaining metrics describe routes. Requests and Errors (5xx responses) are rates per second.
+	// The metrics from here to InFlight describe routes. Requests and Errors (5xx responses) are rates per second.
 	Requests
 	Errors
 	// Latency is the mean time to the end of an answer, and Latency95 its 95th percentile, both in milliseconds.
@@ -46,12 +46,16 @@ const (
 	// InFlight is the mean number of requests that are waiting for an instance or being served by one.
 	InFlight
 
+	// MemoryWait and DiskWait are the time for which a process of the task waited for memory or for a disk, in seconds per second.
+	MemoryWait
+	DiskWait
+
 	metrics
 )
 
 var names = [metrics]string{
 	"CPU", "Memory", "Throttled", "NetworkIn", "NetworkOut", "DiskRead", "DiskWrite", "Instances",
-	"Requests", "Errors", "Latency", "Latency95", "InFlight",
+	"Requests", "Errors", "Latency", "Latency95", "InFlight", "MemoryWait", "DiskWait",
 }
 
 // String returns the metric's key in JSON.

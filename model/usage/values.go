@@ -33,8 +33,9 @@ func NewSample() Values {
 // Checked returns a copy of a task's or node's sample that has every metric, and gaps in place of impossible values.
 func (v Values) Checked() Values {
 	s := NewSample()
-	for m := range min(int(Requests), len(v)) {
-		if v[m] >= 0 && v[m] <= maxValue {
+	for m := range min(metrics, Metric(len(v))) {
+		ofRoute := m >= Requests && m <= InFlight
+		if !ofRoute && v[m] >= 0 && v[m] <= maxValue {
 			s[m] = v[m]
 		}
 	}

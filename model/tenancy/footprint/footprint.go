@@ -47,6 +47,16 @@ const (
 // Unlimited is the MemoryMB of a task whose memory has no known limit.
 const Unlimited = math.MaxInt64
 
+// CapMemory returns the memory_hard_limit that a container gets: in a confined job, no more than the memory_max that the servers have
+// granted, if any. Where the namespace or the node pool forbids oversubscription, the granted memory_max equals memory.
+func CapMemory(hardMB, grantedMB int64, confined bool) int64 {
+	exceeds := hardMB < 0 || hardMB > grantedMB
+	if confined && grantedMB > 0 && exceeds {
+		return grantedMB
+	}
+	return hardMB
+}
+
 // DefaultProcesses is the most processes, threads included, that a task has unless its agent says otherwise.
 const DefaultProcesses = 8192
 
