@@ -80,6 +80,29 @@ const (
 	AttrLogsLost  = "unique.steppe.logs.lost"
 )
 
+// AttrVolumeGrowth says which volumes fill a node's disk, while that is short of space. It has their IDs; see NameVolumes.
+const AttrVolumeGrowth = "unique.steppe.volumes.growth"
+
+// NameVolumes returns the alert with the names of volumes in place of their IDs, as far as find returns the volumes. The stored
+// cause of a full disk has no names, because whoever may read a node need not see what its tenants keep there.
+func (a *Alert) NameVolumes(find func(id string) *model.HostVolume) *Alert {
+	if a.Kind != DiskFull {
+		return a
+	}
+	words := strings.Split(a.Cause, " ")
+	for i := 1; i < len(words); i++ {
+		if words[i-1] != "volume" {
+			continue
+		}
+		if v := find(words[i]); v != nil {
+			words[i] = strconv.Quote(v.Name) + " of namespace " + strconv.Quote(v.Namespace)
+		}
+	}
+	named := *a
+	named.Cause = strings.Join(words, " ")
+	return &named
+}
+
 // A job whose meta has MetaAlerts with the value Off raises no alert.
 const (
 	MetaAlerts = "steppe.alerts"
