@@ -375,8 +375,8 @@ func (z *AllocDeploymentStatus) Msgsize() (s int) {
 func (z *AllocListStub) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(31)
-	var zb0001Mask uint32 /* 31 bits */
+	zb0001Len := uint32(32)
+	var zb0001Mask uint32 /* 32 bits */
 	_ = zb0001Mask
 	if z.NetworkStatus == nil {
 		zb0001Len--
@@ -393,6 +393,10 @@ func (z *AllocListStub) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Starting == "" {
 		zb0001Len--
 		zb0001Mask |= 0x40000000
+	}
+	if z.Spare == false {
+		zb0001Len--
+		zb0001Mask |= 0x80000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -563,6 +567,11 @@ func (z *AllocListStub) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Starting"
 			o = append(o, 0xa8, 0x53, 0x74, 0x61, 0x72, 0x74, 0x69, 0x6e, 0x67)
 			o = msgp.AppendString(o, z.Starting)
+		}
+		if (zb0001Mask & 0x80000000) == 0 { // if not omitted
+			// string "Spare"
+			o = append(o, 0xa5, 0x53, 0x70, 0x61, 0x72, 0x65)
+			o = msgp.AppendBool(o, z.Spare)
 		}
 	}
 	return
@@ -915,6 +924,12 @@ func (z *AllocListStub) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Starting")
 				return
 			}
+		case "Spare":
+			z.Spare, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Spare")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -977,7 +992,7 @@ func (z *AllocListStub) Msgsize() (s int) {
 	for za0004 := range z.PreemptedAllocations {
 		s += msgp.StringPrefixSize + len(z.PreemptedAllocations[za0004])
 	}
-	s += 22 + msgp.StringPrefixSize + len(z.PreemptedByAllocation) + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 11 + msgp.Int64Size + 11 + msgp.Int64Size + 13 + msgp.Int64Size + 13 + msgp.StringPrefixSize + len(z.FailingCheck) + 9 + msgp.StringPrefixSize + len(z.Starting)
+	s += 22 + msgp.StringPrefixSize + len(z.PreemptedByAllocation) + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 11 + msgp.Int64Size + 11 + msgp.Int64Size + 13 + msgp.Int64Size + 13 + msgp.StringPrefixSize + len(z.FailingCheck) + 9 + msgp.StringPrefixSize + len(z.Starting) + 6 + msgp.BoolSize
 	return
 }
 
@@ -24409,72 +24424,108 @@ func (z *RescheduleTracker) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Resources) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 10
-	// string "CPU"
-	o = append(o, 0x8a, 0xa3, 0x43, 0x50, 0x55)
-	o = msgp.AppendInt(o, z.CPU)
-	// string "Cores"
-	o = append(o, 0xa5, 0x43, 0x6f, 0x72, 0x65, 0x73)
-	o = msgp.AppendInt(o, z.Cores)
-	// string "MemoryMB"
-	o = append(o, 0xa8, 0x4d, 0x65, 0x6d, 0x6f, 0x72, 0x79, 0x4d, 0x42)
-	o = msgp.AppendInt(o, z.MemoryMB)
-	// string "MemoryMaxMB"
-	o = append(o, 0xab, 0x4d, 0x65, 0x6d, 0x6f, 0x72, 0x79, 0x4d, 0x61, 0x78, 0x4d, 0x42)
-	o = msgp.AppendInt(o, z.MemoryMaxMB)
-	// string "DiskMB"
-	o = append(o, 0xa6, 0x44, 0x69, 0x73, 0x6b, 0x4d, 0x42)
-	o = msgp.AppendInt(o, z.DiskMB)
-	// string "Networks"
-	o = append(o, 0xa8, 0x4e, 0x65, 0x74, 0x77, 0x6f, 0x72, 0x6b, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Networks)))
-	for za0001 := range z.Networks {
-		if z.Networks[za0001] == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			o, err = z.Networks[za0001].MarshalMsg(o)
-			if err != nil {
-				err = msgp.WrapError(err, "Networks", za0001)
-				return
+	// check for omitted fields
+	zb0001Len := uint32(13)
+	var zb0001Mask uint16 /* 13 bits */
+	_ = zb0001Mask
+	if z.CPULimit == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x400
+	}
+	if z.DiskMBps == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x800
+	}
+	if z.NetworkMbits == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x1000
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "CPU"
+		o = append(o, 0xa3, 0x43, 0x50, 0x55)
+		o = msgp.AppendInt(o, z.CPU)
+		// string "Cores"
+		o = append(o, 0xa5, 0x43, 0x6f, 0x72, 0x65, 0x73)
+		o = msgp.AppendInt(o, z.Cores)
+		// string "MemoryMB"
+		o = append(o, 0xa8, 0x4d, 0x65, 0x6d, 0x6f, 0x72, 0x79, 0x4d, 0x42)
+		o = msgp.AppendInt(o, z.MemoryMB)
+		// string "MemoryMaxMB"
+		o = append(o, 0xab, 0x4d, 0x65, 0x6d, 0x6f, 0x72, 0x79, 0x4d, 0x61, 0x78, 0x4d, 0x42)
+		o = msgp.AppendInt(o, z.MemoryMaxMB)
+		// string "DiskMB"
+		o = append(o, 0xa6, 0x44, 0x69, 0x73, 0x6b, 0x4d, 0x42)
+		o = msgp.AppendInt(o, z.DiskMB)
+		// string "Networks"
+		o = append(o, 0xa8, 0x4e, 0x65, 0x74, 0x77, 0x6f, 0x72, 0x6b, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Networks)))
+		for za0001 := range z.Networks {
+			if z.Networks[za0001] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Networks[za0001].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Networks", za0001)
+					return
+				}
 			}
 		}
-	}
-	// string "Devices"
-	o = append(o, 0xa7, 0x44, 0x65, 0x76, 0x69, 0x63, 0x65, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Devices)))
-	for za0002 := range z.Devices {
-		if z.Devices[za0002] == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			o, err = z.Devices[za0002].MarshalMsg(o)
-			if err != nil {
-				err = msgp.WrapError(err, "Devices", za0002)
-				return
-			}
-		}
-	}
-	// string "NUMA"
-	o = append(o, 0xa4, 0x4e, 0x55, 0x4d, 0x41)
-	if z.NUMA == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		// map header, size 2
-		// string "Affinity"
-		o = append(o, 0x82, 0xa8, 0x41, 0x66, 0x66, 0x69, 0x6e, 0x69, 0x74, 0x79)
-		o = msgp.AppendString(o, z.NUMA.Affinity)
 		// string "Devices"
 		o = append(o, 0xa7, 0x44, 0x65, 0x76, 0x69, 0x63, 0x65, 0x73)
-		o = msgp.AppendArrayHeader(o, uint32(len(z.NUMA.Devices)))
-		for za0003 := range z.NUMA.Devices {
-			o = msgp.AppendString(o, z.NUMA.Devices[za0003])
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Devices)))
+		for za0002 := range z.Devices {
+			if z.Devices[za0002] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Devices[za0002].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Devices", za0002)
+					return
+				}
+			}
+		}
+		// string "NUMA"
+		o = append(o, 0xa4, 0x4e, 0x55, 0x4d, 0x41)
+		if z.NUMA == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			// map header, size 2
+			// string "Affinity"
+			o = append(o, 0x82, 0xa8, 0x41, 0x66, 0x66, 0x69, 0x6e, 0x69, 0x74, 0x79)
+			o = msgp.AppendString(o, z.NUMA.Affinity)
+			// string "Devices"
+			o = append(o, 0xa7, 0x44, 0x65, 0x76, 0x69, 0x63, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.NUMA.Devices)))
+			for za0003 := range z.NUMA.Devices {
+				o = msgp.AppendString(o, z.NUMA.Devices[za0003])
+			}
+		}
+		// string "SecretsMB"
+		o = append(o, 0xa9, 0x53, 0x65, 0x63, 0x72, 0x65, 0x74, 0x73, 0x4d, 0x42)
+		o = msgp.AppendInt(o, z.SecretsMB)
+		// string "IOPS"
+		o = append(o, 0xa4, 0x49, 0x4f, 0x50, 0x53)
+		o = msgp.AppendInt(o, z.IOPS)
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "CPULimit"
+			o = append(o, 0xa8, 0x43, 0x50, 0x55, 0x4c, 0x69, 0x6d, 0x69, 0x74)
+			o = msgp.AppendFloat64(o, z.CPULimit)
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "DiskMBps"
+			o = append(o, 0xa8, 0x44, 0x69, 0x73, 0x6b, 0x4d, 0x42, 0x70, 0x73)
+			o = msgp.AppendInt(o, z.DiskMBps)
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "NetworkMbits"
+			o = append(o, 0xac, 0x4e, 0x65, 0x74, 0x77, 0x6f, 0x72, 0x6b, 0x4d, 0x62, 0x69, 0x74, 0x73)
+			o = msgp.AppendInt(o, z.NetworkMbits)
 		}
 	}
-	// string "SecretsMB"
-	o = append(o, 0xa9, 0x53, 0x65, 0x63, 0x72, 0x65, 0x74, 0x73, 0x4d, 0x42)
-	o = msgp.AppendInt(o, z.SecretsMB)
-	// string "IOPS"
-	o = append(o, 0xa4, 0x49, 0x4f, 0x50, 0x53)
-	o = msgp.AppendInt(o, z.IOPS)
 	return
 }
 
@@ -24657,6 +24708,24 @@ func (z *Resources) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "IOPS")
 				return
 			}
+		case "CPULimit":
+			z.CPULimit, bts, err = msgp.ReadFloat64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CPULimit")
+				return
+			}
+		case "DiskMBps":
+			z.DiskMBps, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "DiskMBps")
+				return
+			}
+		case "NetworkMbits":
+			z.NetworkMbits, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NetworkMbits")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -24696,7 +24765,7 @@ func (z *Resources) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(z.NUMA.Devices[za0003])
 		}
 	}
-	s += 10 + msgp.IntSize + 5 + msgp.IntSize
+	s += 10 + msgp.IntSize + 5 + msgp.IntSize + 9 + msgp.Float64Size + 9 + msgp.IntSize + 13 + msgp.IntSize
 	return
 }
 

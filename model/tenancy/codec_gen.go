@@ -1422,20 +1422,42 @@ func (z *Resources) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *SchedulingRules) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 3
-	// string "SchedulerAlgorithm"
-	o = append(o, 0x83, 0xb2, 0x53, 0x63, 0x68, 0x65, 0x64, 0x75, 0x6c, 0x65, 0x72, 0x41, 0x6c, 0x67, 0x6f, 0x72, 0x69, 0x74, 0x68, 0x6d)
-	o = msgp.AppendString(o, z.SchedulerAlgorithm)
-	// string "MemoryOversubscriptionEnabled"
-	o = append(o, 0xbd, 0x4d, 0x65, 0x6d, 0x6f, 0x72, 0x79, 0x4f, 0x76, 0x65, 0x72, 0x73, 0x75, 0x62, 0x73, 0x63, 0x72, 0x69, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x45, 0x6e, 0x61, 0x62, 0x6c, 0x65, 0x64)
-	if z.MemoryOversubscriptionEnabled == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o = msgp.AppendBool(o, *z.MemoryOversubscriptionEnabled)
+	// check for omitted fields
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
+	_ = zb0001Mask
+	if z.Weight == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8
 	}
-	// string "MaxPriority"
-	o = append(o, 0xab, 0x4d, 0x61, 0x78, 0x50, 0x72, 0x69, 0x6f, 0x72, 0x69, 0x74, 0x79)
-	o = msgp.AppendInt(o, z.MaxPriority)
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "SchedulerAlgorithm"
+		o = append(o, 0xb2, 0x53, 0x63, 0x68, 0x65, 0x64, 0x75, 0x6c, 0x65, 0x72, 0x41, 0x6c, 0x67, 0x6f, 0x72, 0x69, 0x74, 0x68, 0x6d)
+		o = msgp.AppendString(o, z.SchedulerAlgorithm)
+		// string "MemoryOversubscriptionEnabled"
+		o = append(o, 0xbd, 0x4d, 0x65, 0x6d, 0x6f, 0x72, 0x79, 0x4f, 0x76, 0x65, 0x72, 0x73, 0x75, 0x62, 0x73, 0x63, 0x72, 0x69, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x45, 0x6e, 0x61, 0x62, 0x6c, 0x65, 0x64)
+		if z.MemoryOversubscriptionEnabled == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o = msgp.AppendBool(o, *z.MemoryOversubscriptionEnabled)
+		}
+		// string "MaxPriority"
+		o = append(o, 0xab, 0x4d, 0x61, 0x78, 0x50, 0x72, 0x69, 0x6f, 0x72, 0x69, 0x74, 0x79)
+		o = msgp.AppendInt(o, z.MaxPriority)
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Weight"
+			o = append(o, 0xa6, 0x57, 0x65, 0x69, 0x67, 0x68, 0x74)
+			if z.Weight == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o = msgp.AppendFloat64(o, *z.Weight)
+			}
+		}
+	}
 	return
 }
 
@@ -1486,6 +1508,23 @@ func (z *SchedulingRules) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "MaxPriority")
 				return
 			}
+		case "Weight":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Weight = nil
+			} else {
+				if z.Weight == nil {
+					z.Weight = new(float64)
+				}
+				*z.Weight, bts, err = msgp.ReadFloat64Bytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Weight")
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1506,7 +1545,12 @@ func (z *SchedulingRules) Msgsize() (s int) {
 	} else {
 		s += msgp.BoolSize
 	}
-	s += 12 + msgp.IntSize
+	s += 12 + msgp.IntSize + 7
+	if z.Weight == nil {
+		s += msgp.NilSize
+	} else {
+		s += msgp.Float64Size
+	}
 	return
 }
 
