@@ -122,3 +122,16 @@ func TestNodeStanding(t *testing.T) {
 		}
 	}
 }
+
+func TestAReplicaAloneIsNotRunning(t *testing.T) {
+	job := &model.Job{Type: model.JobTypeService, Status: model.JobStatusRunning, TaskGroups: []*model.TaskGroup{{Name: "db", Count: 2}}}
+	member := func(name, status string, spare bool) *model.AllocListStub {
+		return &model.AllocListStub{ID: name, Name: name, TaskGroup: "db", DesiredStatus: model.DesiredRun, ClientStatus: status, Spare: spare}
+	}
+	for losesReplica, want := range map[bool]string{true: "running (1 of 2 lost)", false: "lost"} {
+		allocs := []*model.AllocListStub{member("db.db[0]", model.ClientLost, losesReplica), member("db.db[1]", model.ClientRunning, !losesReplica)}
+		if got := OfJob(job, allocs).Word; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

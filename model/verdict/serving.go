@@ -86,8 +86,9 @@ func Reported(a *model.Allocation) Serving {
 }
 
 // Stub returns an allocation as lists show it, with what its status needs of the verdict.
-func Stub(a *model.Allocation, resources, taskStates bool) *model.AllocListStub {
+func Stub(jobs Jobs, a *model.Allocation, resources, taskStates bool) *model.AllocListStub {
 	stub := a.Stub(resources, taskStates)
+	stub.Spare = a.Job != nil && apps.Replicated(a.Job) && !jobs.MayServe(a)
 	switch s := Reported(a); {
 	case s.Code == NotStarted:
 		stub.Starting = "its tasks have not started"

@@ -112,7 +112,7 @@ func TestAllAgreeOnWhatServes(t *testing.T) {
 			if got.Code == verdict.Unregistered || i.node.Status == model.NodeStatusDown {
 				return
 			}
-			row := standing.NewJobRow(job, []*model.AllocListStub{verdict.Stub(i.Allocation, false, true)}, nil, nil)
+			row := standing.NewJobRow(job, []*model.AllocListStub{verdict.Stub(snap, i.Allocation, false, true)}, nil, nil)
 			if serves != (row.Standing.Word == "running") || strings.Contains(row.Standing.Word, "unhealthy") != (got.Code == verdict.CheckFails) {
 				t.Errorf("the job's status is %s", row.Standing)
 			}

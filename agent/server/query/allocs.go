@@ -37,7 +37,7 @@ func (q *Queries) allocList(ctx context.Context, r *msg.AllocListRequest) (*msg.
 				func(a *model.Allocation) string { return createdToken(a.CreateIndex, a.ID) })
 			resp := &msg.AllocListResponse{Allocs: make([]*model.AllocListStub, 0, len(allocs))}
 			for _, a := range allocs {
-				resp.Allocs = append(resp.Allocs, verdict.Stub(a, r.Resources, r.TaskStates))
+				resp.Allocs = append(resp.Allocs, verdict.Stub(snap, a, r.Resources, r.TaskStates))
 			}
 			return result[msg.AllocListResponse]{resp, index, next}, err
 		})

@@ -27,7 +27,7 @@ func stubsOf(snap *state.Snapshot, job *model.Job) []*model.AllocListStub {
 	var allocs []*model.AllocListStub
 	for a := range snap.AllocsByJob(job.Namespace, job.ID) {
 		if a.Job == nil || a.Job.CreateIndex == job.CreateIndex {
-			allocs = append(allocs, verdict.Stub(a, false, true))
+			allocs = append(allocs, verdict.Stub(snap, a, false, true))
 		}
 	}
 	return allocs
