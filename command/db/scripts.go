@@ -1,5 +1,7 @@
 package db
 
+import "github.com/steppe-project/steppe/internal/postgres"
+
 // scripts are the shell commands for one engine. They find the password in the container's environment, and end at the first error.
 type scripts struct {
 	// login precedes each of the others.
@@ -21,8 +23,8 @@ lacks() { [ -z "$2" ] || echo "The dump lacks $1: $2. steppe db dump -all includ
 
 var engines = map[string]scripts{
 	"postgres": {
-		login: `export PGHOST=127.0.0.1 PGUSER=postgres PGDATABASE=postgres PGPASSWORD="$POSTGRES_PASSWORD"`,
-		shell: `[ "$user" = postgres ] || PGUSER=$user PGPASSWORD=$APP_PASSWORD
+		login: `export PGUSER=postgres PGDATABASE=postgres PGPASSWORD="$POSTGRES_PASSWORD"` + "\n" + postgres.FindHost,
+		shell: `[ "$user" = postgres ] || PGHOST=127.0.0.1 PGUSER=$user PGPASSWORD=$APP_PASSWORD
 PGDATABASE=$database exec psql "$@"`,
 		adminShell: `PGDATABASE=$database exec psql "$@"`,
 		// A database that a restore has set aside, or still loads, admits no connections.

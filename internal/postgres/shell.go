@@ -52,3 +52,11 @@ const OwnSession = `(application_name = 'steppe' AND usename = 'postgres' AND (c
 
 // ClosedMark ends the lines of pg_hba.conf and postgresql.conf that keep apps out during an upgrade.
 const ClosedMark = "# closed by steppe db upgrade"
+
+// FindHost follows the export of PGUSER and PGPASSWORD. It sets PGHOST to the server's port, which is closed while an image sets a new
+// database up, or to its socket if the rules for logins refuse the superuser at the port.
+const FindHost = `export PGHOST=127.0.0.1
+if ! psql -Xw -d template1 -c '' >/dev/null 2>&1 && pg_isready -q; then
+  { read -r _; read -r _; read -r _; read -r _; read -r PGHOST; } <"$PGDATA/postmaster.pid"
+fi
+`

@@ -108,6 +108,11 @@ func TestTendedPair(t *testing.T) {
 		t.Errorf("the log of an idle database has grown from %s to %s", idle[2], idle[3])
 	}
 
+	admin(`\! sed -i '1i host all postgres all reject' "$PGDATA/pg_hba.conf"`, "SELECT pg_reload_conf()")
+	j.cli("db", "extension", "list", "shop-db")
+	j.cli("db", "dump", "-all", "shop-db", filepath.Join(t.TempDir(), "dump"))
+	admin(`\! sed -i '/postgres all reject/d' "$PGDATA/pg_hba.conf"`, "SELECT pg_reload_conf()")
+
 	admin(`\! sed -i '/^local/s/trust/scram-sha-256/' "$PGDATA/pg_hba.conf"`, "SELECT pg_reload_conf()")
 	j.load(false)
 	j.settle()

@@ -12,16 +12,17 @@ import (
 
 	"github.com/steppe-project/steppe/agent/server/apps/dumps/dumpfile"
 	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
+	pg "github.com/steppe-project/steppe/internal/postgres"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 )
 
 // postgresLogin enters template1, because every other database may have to be renamed. Its options override a user's settings.
-const postgresLogin = `export PGHOST=127.0.0.1 PGUSER=postgres PGDATABASE=template1 PGPASSWORD="$POSTGRES_PASSWORD"
+const postgresLogin = `export PGUSER=postgres PGDATABASE=template1 PGPASSWORD="$POSTGRES_PASSWORD"
 export PGAPPNAME='steppe db restore' PGCLIENTENCODING=UTF8
 export PGOPTIONS='-c statement_timeout=0 -c default_transaction_read_only=off -c client_min_messages=error -c log_statement=none
   -c log_min_error_statement=panic -c synchronous_commit=on -c search_path=pg_catalog'
-`
+` + pg.FindHost
 
 const psql = `exec psql -XqAt -v ON_ERROR_STOP=1 -v VERBOSITY=terse`
 
