@@ -23,11 +23,11 @@ import (
 )
 
 func (h *Handlers) rollback(ctx context.Context, r *msg.RollbackRequest) (*msg.RollbackResponse, error) {
-	snap, err := h.begin(ctx)
+	snap, end, err := h.begin(ctx, r.RequestNamespace())
 	if err != nil {
 		return nil, err
 	}
-	defer h.end()
+	defer end()
 	namespace := r.RequestNamespace()
 	app, err := releases.Find(snap, namespace, r.Name)
 	if err := cmp.Or(fsm.Gate(feature.Apps, snap.FeatureLevel()), err); err != nil {
@@ -184,6 +184,9 @@ func (h *Handlers) planRollback(ctx context.Context, snap *state.Snapshot, jobs 
 			then.Job.SettleOrder() // with a volume or a fixed port, the earlier version cannot start first
 			p.losses = append(p.losses, seq.Abridge(lossesOf(to, then.Job, now), 5)...)
 			apps.SetRevision(then.Job, now.Meta[apps.MetaRevision])
+			if apps.Replicated(now) && releases.Replaces(now, then.Job) {
+				p.losses = append(p.losses, h.switchLosses(ctx, now)...)
+			}
 			p.write.Jobs = append(p.write.Jobs, replacing(now, then))
 			p.differs = p.differs || releases.Replaces(now, then.Job) || releases.OtherImages(snap, now, to)
 		}
@@ -226,6 +229,18 @@ func lossesOf(to *apps.Record, back, now *model.Job) (losses []string) {
 			back.ID, name, to.Number))
 	}
 	return losses
+}
+
+// switchLosses describes what a database with a replica would lose when its servers are replaced.
+func (h *Handlers) switchLosses(ctx context.Context, database *model.Job) []string {
+	out, err := msg.DatabaseUnreplicated.Call(ctx, h.cfg.Caller, &msg.IDQuery{QueryOptions: msg.QueryOptions{Namespace: database.Namespace}, ID: database.ID})
+	switch {
+	case err != nil:
+		return []string{fmt.Sprintf("A rollback switches to the replica, and %v.", err)}
+	case len(out.Unreplicated) > 0:
+		return []string{"A rollback switches to the replica, and " + apps.SwitchLoss(database.ID, out.Unreplicated) + "."}
+	}
+	return nil
 }
 
 // planVariable adds an earlier value to a rollback, unless the variable has it.
