@@ -30,11 +30,11 @@ func (h *Handlers) AddOperations(driver *operations.Driver) {
 }
 
 func (h *Handlers) deleteApp(ctx context.Context, r *msg.AppDeleteRequest) (*apps.RemovalPlan, error) {
-	snap, err := h.begin(ctx)
+	snap, end, err := h.begin(ctx, r.RequestNamespace())
 	if err != nil {
 		return nil, err
 	}
-	defer h.end()
+	defer end()
 	if err := fsm.Gate(feature.AppRecords, snap.FeatureLevel()); err != nil {
 		return nil, err
 	}

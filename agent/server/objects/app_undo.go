@@ -75,11 +75,11 @@ func (h *Handlers) undeleteApp(ctx context.Context, requestID string, app *trash
 		}
 		commands = append(commands, command)
 	}
-	snap, err := h.begin(ctx)
+	snap, end, err := h.begin(ctx, app.Namespace)
 	if err != nil {
 		return nil, err
 	}
-	defer h.end()
+	defer end()
 	if err := fsm.CheckUndelete(snap, app); err != nil {
 		return nil, err
 	}

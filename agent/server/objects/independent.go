@@ -3,14 +3,10 @@ package objects
 import (
 	"context"
 
-	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model/feature"
 )
-
-// maxIndependent is how many independent writes may be on their way into the log at once.
-const maxIndependent = 64
 
 // isIndependent reports whether a write stores one object that bears on nothing else, and that no quota counts. Such writes need
 // not see one another's results, so they can share the log's syncs. The state machine refuses the second of two for one object.
@@ -32,22 +28,13 @@ func isIndependent(snap *state.Snapshot, r *msg.ObjectsWriteRequest) bool {
 	return !key.Converted() || snap.UnusedStore(key)
 }
 
-// writeIndependent runs beside other independent writes, but never beside one that has the turn.
+// writeIndependent runs beside other independent writes, but never beside one that has its namespace's turn.
 func (h *Handlers) writeIndependent(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.ObjectsWriteResponse, error) {
-	if _, err := h.cfg.Host.ReadIndex(ctx); err != nil {
-		return nil, err
-	}
-	pass, err := h.turn.Acquire(ctx, rpc.Party(rpc.PrincipalOf(ctx))) // it keeps the order fair
+	snap, end, err := h.await(ctx, h.turns.Share, namespacesOf(r))
 	if err != nil {
 		return nil, err
 	}
-	err = h.writing.Acquire(ctx, 1)
-	pass()
-	if err != nil {
-		return nil, err
-	}
-	defer h.writing.Release(1)
-	snap := h.cfg.Store.Snapshot()
+	defer end()
 	if !isIndependent(snap, r) { // a write before it has changed that
 		return &msg.ObjectsWriteResponse{WriteMeta: msg.WriteMeta{Index: snap.Index()}, Stale: true}, nil
 	}

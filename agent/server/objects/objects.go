@@ -15,9 +15,8 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 	"time"
-
-	"golang.org/x/sync/semaphore"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -53,27 +52,24 @@ type Config struct {
 	CheckSignatures func(context.Context, *model.Job) error
 	// Derive, if set, adds an app's settings to a release of its files, and then writes that.
 	Derive func(context.Context, *msg.ObjectsWriteRequest, msg.ObjectsWriter) (*msg.ObjectsWriteResponse, error)
-	// Caller reaches this server's other handlers, and Answers has the ingress's counts for a route. Only ReleaseTask needs them.
+	// Caller reaches this server's other handlers, and Answers has the ingress's counts for a route. Only releases need them.
 	Caller  rpc.Caller
 	Answers func(*routing.Entry) []usage.Answers
 }
 
 // Handlers answers the calls of this package.
 type Handlers struct {
-	cfg Config
-	// turn serializes changes from their dry run to their commit, so that each dry run sees the result of the previous change.
-	turn *keylock.Pool
-	// writing is held wholly with the turn, and in part by each independent write.
-	writing *semaphore.Weighted
-	// end releases the turn lock. Only the lock's holder may use it.
-	end    func()
+	cfg   Config
+	turns keylock.Set[string]
+	// driven has the namespaces in which a step of a release waits for the turn.
+	driven sync.Map
 	senses senses
 	driver *operations.Driver
 }
 
 // New makes the handlers.
 func New(cfg Config) *Handlers {
-	return &Handlers{cfg: cfg, turn: keylock.NewPool(1), writing: semaphore.NewWeighted(maxIndependent), senses: newSenses(cfg)}
+	return &Handlers{cfg: cfg, turns: keylock.Set[string]{Sharers: maxSharers}, senses: newSenses(cfg)}
 }
 
 // Register adds the handlers to srv.
@@ -89,26 +85,6 @@ func (h *Handlers) Register(srv *rpc.Server) {
 func (h *Handlers) index(ctx context.Context, _ *msg.Empty) (*msg.WriteMeta, error) {
 	_, err := h.cfg.Host.ReadIndex(ctx)
 	return &msg.WriteMeta{Index: h.cfg.Store.Snapshot().Index()}, err
-}
-
-// begin acquires the turn lock, and returns a state that contains every acknowledged write. If it succeeds, the caller must call end.
-func (h *Handlers) begin(ctx context.Context) (*state.Snapshot, error) {
-	if _, err := h.cfg.Host.ReadIndex(ctx); err != nil {
-		return nil, err
-	}
-	end, err := h.turn.Acquire(ctx, rpc.Party(rpc.PrincipalOf(ctx)))
-	if err != nil {
-		return nil, err
-	}
-	if err := h.writing.Acquire(ctx, maxIndependent); err != nil {
-		end()
-		return nil, err
-	}
-	h.end = func() {
-		h.writing.Release(maxIndependent)
-		end()
-	}
-	return h.cfg.Store.Snapshot(), nil
 }
 
 // Write answers msg.ObjectsWrite.
@@ -154,11 +130,11 @@ func (h *Handlers) route(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.
 }
 
 func (h *Handlers) writeInTurn(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.ObjectsWriteResponse, error) {
-	snap, err := h.begin(ctx)
+	snap, end, err := h.begin(ctx, namespacesOf(r)...)
 	if err != nil {
 		return nil, err
 	}
-	defer h.end()
+	defer end()
 	if err := fsm.Gate(feature.Objects, snap.FeatureLevel()); err != nil {
 		return nil, err
 	}

@@ -90,11 +90,11 @@ func (h *Handlers) migrateRecord(ctx context.Context, sealed *model.SealedVariab
 	if err != nil {
 		return fmt.Errorf("%w: remove it with steppe var delete", err)
 	}
-	snap, err := h.begin(ctx)
+	snap, end, err := h.begin(ctx, wholeCluster)
 	if err != nil {
 		return err
 	}
-	defer h.end()
+	defer end()
 	remove, err := fsm.NewCommand(&fsm.DeleteVariable{Namespace: v.Namespace, Path: v.Path, CAS: &sealed.ModifyIndex})
 	if err != nil {
 		return err

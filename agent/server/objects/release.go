@@ -162,16 +162,31 @@ func (h *Handlers) ReleaseTask() loop.Task {
 	}
 }
 
+// drive takes the next step of a release. If its namespace's turn is long in coming, it leaves the step to wait by itself, because
+// the releases of other namespaces are due too. The next look then meets its error.
 func (h *Handlers) drive(ctx context.Context, r *apps.Record) error {
-	snap, err := h.begin(ctx)
-	if err != nil {
-		return err
-	}
-	defer h.end()
-	if r = snap.Release(r.Namespace, r.App, r.Number); r == nil || r.Work == nil {
+	if _, waits := h.driven.LoadOrStore(r.Namespace, nil); waits {
 		return nil
 	}
-	return h.advance(ctx, "", h.next(ctx, snap, r, ""))
+	hasTurn, done := make(chan struct{}), make(chan error, 1)
+	go func() {
+		snap, end, err := h.begin(ctx, r.Namespace)
+		h.driven.Delete(r.Namespace)
+		close(hasTurn)
+		if err == nil {
+			if now := snap.Release(r.Namespace, r.App, r.Number); now != nil && now.Work != nil {
+				err = h.advance(ctx, "", h.next(ctx, snap, now, ""))
+			}
+			end()
+		}
+		done <- err
+	}()
+	select {
+	case <-hasTurn:
+		return <-done
+	case <-time.After(watchLook):
+		return nil
+	}
 }
 
 // catchUp takes the next step of an app's release, if one is due. The caller holds the turn lock.

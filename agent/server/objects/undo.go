@@ -122,11 +122,11 @@ func (h *Handlers) undelete(ctx context.Context, requestID string, stored *trash
 		return nil, err
 	}
 	command.Images = loaded
-	snap, err := h.begin(ctx)
+	snap, end, err := h.begin(ctx, stored.Namespace)
 	if err != nil {
 		return nil, err
 	}
-	defer h.end()
+	defer end()
 	restored, err := h.prepareUndo(ctx, snap, command)
 	if err != nil {
 		return nil, err
