@@ -118,9 +118,10 @@ func (m *metaBlock) values(name string) (map[string]string, error) {
 }
 
 type schedulerBlock struct {
-	Algorithm     string `hcl:"scheduler_algorithm,optional"`
-	Oversubscribe *bool  `hcl:"memory_oversubscription_enabled,optional"`
-	MaxPriority   int    `hcl:"max_priority,optional"`
+	Algorithm     string   `hcl:"scheduler_algorithm,optional"`
+	Oversubscribe *bool    `hcl:"memory_oversubscription_enabled,optional"`
+	MaxPriority   int      `hcl:"max_priority,optional"`
+	Weight        *float64 `hcl:"weight,optional"`
 }
 
 // Namespace reads a namespace.
@@ -179,7 +180,7 @@ func namespaceOf(name string, src []byte) (*tenancy.Namespace, error) {
 	}
 	if s := f.Scheduler; s != nil {
 		n.SchedulerConfiguration = &tenancy.SchedulingRules{
-			SchedulerAlgorithm: s.Algorithm, MemoryOversubscriptionEnabled: s.Oversubscribe, MaxPriority: s.MaxPriority,
+			SchedulerAlgorithm: s.Algorithm, MemoryOversubscriptionEnabled: s.Oversubscribe, MaxPriority: s.MaxPriority, Weight: s.Weight,
 		}
 	}
 	var err error

@@ -320,5 +320,8 @@ func scheduling(r *tenancy.SchedulingRules) []string {
 	if r.MaxPriority > 0 {
 		out = append(out, "Highest Priority", strconv.Itoa(r.MaxPriority))
 	}
+	if r.Weight != nil {
+		out = append(out, "Weight", strconv.FormatFloat(*r.Weight, 'g', -1, 64))
+	}
 	return out
 }

@@ -173,8 +173,11 @@ var core = []mutant{
 	// Broker and scheduler.
 	{"blocked evaluations do not wake", "agent/server/schedule/broker/blocked.go", "if couldHelp(e.eval, class) && t.freedAt[class] > e.eval.SnapshotIndex {",
 		"if couldHelp(e.eval, class) && t.freedAt[class] > e.eval.SnapshotIndex && false {", simulator},
-	{"two evaluations of a job at once", "agent/server/schedule/broker/step.go", "if e.job.running == nil {\n\t\tb.ready.add(e)",
-		"if e.job.running == nil || true {\n\t\tb.ready.add(e)", tests("./agent/server/schedule/broker")},
+	{"shares make no difference", "agent/server/schedule/broker/fair.go", "f.dominant(l.namespace, l.running) / l.weight", "0", tests("./sim/shares")},
+	{"no room gathers for a gang", "agent/server/schedule/broker/fair.go", "held[l.namespace] = all", "_ = all", tests("./sim/shares")},
+	{"work that never fits takes all turns", "agent/server/schedule/broker/fair.go", "f.turns%rotation == rotation-1", "false", tests("./sim/shares")},
+	{"two evaluations of a job at once", "agent/server/schedule/broker/step.go", "if e.job.running == nil {\n\t\tb.enqueue(e)",
+		"if e.job.running == nil || true {\n\t\tb.enqueue(e)", tests("./agent/server/schedule/broker")},
 	{"what is on its way is not held", "agent/server/schedule/planner/planner.go", "p.cfg.View.Hold(plan)", "_ = p.cfg.View.Hold", simulator},
 	{"a value without room holds the others back", "sched/place/rank/tally.go", "case v.open == 0:", "case v.open < 0:", tests("./sched/...")},
 	{"what is liked outweighs what is spread", "sched/place/rank/rank.go", "const SpreadFactor = 8", "const SpreadFactor = 2", tests("./sched/...")},

@@ -203,22 +203,15 @@ func (t *blockedTable) mark() {
 	t.freeAll, t.labelled = false, false
 }
 
-// woken returns at most limit flagged evaluations, most urgent first; the others
-// stay flagged.
-func (t *blockedTable) woken(limit int, idle map[*entry]struct{}) []*entry {
+// woken returns the flagged evaluations, in no order.
+func (t *blockedTable) woken(idle map[*entry]struct{}) []*entry {
 	var list []*entry
 	for e := range t.entries {
 		if _, over := idle[e]; e.wake && !over {
 			list = append(list, e)
 		}
 	}
-	slices.SortFunc(list, func(a, b *entry) int {
-		if byUrgency(a, b) {
-			return -1
-		}
-		return 1
-	})
-	return list[:min(limit, len(list))]
+	return list
 }
 
 // couldHelp reports whether free capacity on a class of nodes could let a blocked evaluation place more allocations. It returns

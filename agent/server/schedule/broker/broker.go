@@ -48,6 +48,8 @@ type Broker struct {
 	dead       map[*entry]struct{}
 	idle       map[*entry]struct{} // blocked evaluations whose job has a newer blocked one
 	blocked    blockedTable
+	fair       fairness
+	heldUntil  time.Time // when the first hold on a blocked evaluation ends, or zero
 	paused     bool
 	held       bool                      // scheduling is paused after a snapshot restore (see RestoreHold)
 	enabled    func(jobType string) bool // see Enable
@@ -72,6 +74,7 @@ func (b *Broker) clear() {
 		enabled:    b.enabled,
 		running:    entryHeap{less: byDue},
 		blocked:    newBlockedTable(),
+		fair:       fairness{lanes: make(map[string]*lane), less: b.leavesFirst},
 	}
 }
 
@@ -80,6 +83,26 @@ func (b *Broker) clear() {
 func (b *Broker) Enable(enabled func(jobType string) bool) {
 	b.enabled = enabled
 	heap.Init(&b.ready)
+	for _, l := range b.fair.lanes {
+		heap.Init(&l.ready)
+	}
+}
+
+// enqueue makes an entry ready for a worker.
+func (b *Broker) enqueue(e *entry) {
+	if !b.fair.admit(e) {
+		b.ready.add(e)
+	}
+}
+
+// dequeue takes an entry out of the ready ones, if it is among them.
+func (b *Broker) dequeue(e *entry) {
+	if e.lane == nil {
+		b.ready.remove(e)
+	} else if e.pos >= 0 {
+		e.lane.ready.remove(e)
+		b.fair.ready--
+	}
 }
 
 // leavesFirst orders ready entries. Disabled types come last, so that they do not block the others.
@@ -138,9 +161,11 @@ func (b *Broker) Observe(changes []state.Change) {
 		case state.TableNodes:
 			after, _ := c.After.(*model.Node)
 			b.blocked.observeNode(c.Key, after, c.Index)
+			b.fair.total = amounts{}
 		case state.TableAllocs:
 			before, after := state.Rows[model.Allocation](c)
 			b.blocked.observeAlloc(before, after, c.Index)
+			b.fair.observeAlloc(before, after, c.Index)
 		case state.TableJobs:
 			before, after := state.Rows[model.Job](c)
 			if before != nil && after != nil && after.Priority < before.Priority {
@@ -174,10 +199,7 @@ func (b *Broker) observeEval(id string, after *model.Evaluation) {
 	if e := b.evals[id]; e != nil {
 		b.drop(e)
 	}
-	if after == nil {
-		return
-	}
-	if after.Status == model.EvalPending || after.Status == model.EvalBlocked {
+	if after != nil && (after.Status == model.EvalPending || after.Status == model.EvalBlocked) {
 		b.track(after)
 	}
 }
@@ -197,6 +219,7 @@ func (b *Broker) track(eval *model.Evaluation) {
 	q.size++
 	b.counts[placeFresh]++
 	b.evals[eval.ID] = e
+	b.fair.track(e)
 	if eval.Status == model.EvalBlocked {
 		b.block(e)
 		return
@@ -239,13 +262,13 @@ func (b *Broker) drop(e *entry) {
 	case placeDelayed:
 		b.delayed.remove(e)
 	case placeWaiting:
-		b.ready.remove(e)
+		b.dequeue(e)
 		q.head = nil
 	case placeRunning:
 		b.running.remove(e)
 		q.running = nil
 		if q.head != nil {
-			b.ready.add(q.head)
+			b.enqueue(q.head)
 		}
 	case placeBlocked:
 		delete(b.idle, e)
@@ -258,6 +281,7 @@ func (b *Broker) drop(e *entry) {
 	case placeDead:
 		delete(b.dead, e)
 	}
+	b.fair.forget(e)
 	q.size--
 	if q.size == 0 {
 		delete(b.jobs, q.key)
@@ -270,9 +294,10 @@ type Counts struct{ Ready, Waiting, Running, Delayed, Blocked int }
 // Counts returns the sizes of the queues. Ready evaluations wait only for a worker. Waiting ones must also wait for
 // another evaluation of their job.
 func (b *Broker) Counts() Counts {
+	ready := b.ready.Len() + b.fair.ready
 	return Counts{
-		Ready:   b.ready.Len(),
-		Waiting: b.counts[placeWaiting] + b.counts[placeFresh] - b.ready.Len(),
+		Ready:   ready,
+		Waiting: b.counts[placeWaiting] + b.counts[placeFresh] - ready,
 		Running: b.counts[placeRunning],
 		Delayed: b.counts[placeDelayed],
 		Blocked: b.counts[placeBlocked],

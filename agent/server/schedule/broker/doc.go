@@ -22,6 +22,8 @@
 //   - Of a job's waiting evaluations only the newest is delivered, and the others are canceled in one command.
 //     So a thousand node changes cost each job one scheduling pass.
 //   - Ready evaluations are delivered by priority, then by age. Those of disabled job types wait.
+//   - If several namespaces wait for room, the one with the smallest weighted share of its dominant resource goes
+//     first within a priority. One above its share is held back at times, so that room gathers for larger work.
 //   - Every pending evaluation is eventually delivered, canceled in favour of a newer one, or failed after
 //     MaxAttempts. A failed one gets a description of the cause, and a follow-up that retries later.
 //   - A blocked evaluation is woken only by a change that could help it: a node became ready or changed, or

@@ -30,6 +30,7 @@ type entry struct {
 	due   time.Time // if delayed, when it becomes ready; if running, when it times out
 	by    string    // if superseded, the ID of the newer evaluation
 	wake  bool      // if blocked, whether a change may have unblocked it
+	lane  *lane     // if ready or running, the lane in which it competes for room, or nil
 	pos   int       // index in the heap it is in, -1 for none
 }
 

@@ -3,6 +3,7 @@ package broker
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -15,7 +16,8 @@ import (
 
 // Step implements loop.Component. The evaluations that became ready are handed
 // out by Deliver.
-func (b *Broker) Step(now time.Time, _ *state.Snapshot) ([]fsm.Command, time.Time) {
+func (b *Broker) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
+	b.fair.refresh(snap)
 	b.sort(now)
 	b.blocked.mark()
 	var evals []*model.Evaluation
@@ -73,7 +75,7 @@ func (b *Broker) await(e *entry) {
 		return
 	}
 	old := q.head
-	b.ready.remove(old)
+	b.dequeue(old)
 	b.supersede(old, e)
 	b.lead(e)
 }
@@ -82,7 +84,7 @@ func (b *Broker) lead(e *entry) {
 	b.move(e, placeWaiting)
 	e.job.head = e
 	if e.job.running == nil {
-		b.ready.add(e)
+		b.enqueue(e)
 	}
 }
 
@@ -144,15 +146,53 @@ func (b *Broker) bury(now time.Time) []fsm.Command {
 
 // wake sets blocked evaluations to pending if a change may have unblocked them.
 func (b *Broker) wake(now time.Time, evals []*model.Evaluation) []*model.Evaluation {
+	b.heldUntil = time.Time{}
 	if b.paused {
 		return evals
 	}
-	for _, e := range b.blocked.woken(MaxWakes, b.idle) {
+	woken := b.inTurn(now, b.blocked.woken(b.idle))
+	for _, e := range woken[:min(MaxWakes, len(woken))] { // the others stay flagged
 		c := change(e.eval, now, model.EvalPending, "")
 		c.Attempts, c.WaitUntil = 0, time.Time{}
 		evals = append(evals, c)
 	}
 	return evals
+}
+
+// inTurn sorts blocked evaluations by priority, their namespace's share and age, and leaves out those that are held back.
+func (b *Broker) inTurn(now time.Time, list []*entry) []*entry {
+	if len(list) == 0 {
+		return nil
+	}
+	claims := map[string]float64{}
+	if b.fair.isContended() {
+		holds := b.fair.holds(now)
+		list = slices.DeleteFunc(list, func(e *entry) bool {
+			until := longestHold(holds[e.eval.Namespace], e.eval).until
+			isHeld := !until.IsZero()
+			if isHeld && (b.heldUntil.IsZero() || until.Before(b.heldUntil)) {
+				b.heldUntil = until
+			}
+			return isHeld
+		})
+		for _, e := range list {
+			if l := b.fair.lanes[e.eval.Namespace]; l != nil && e.eval.Priority > l.waking {
+				l.waking, claims[l.namespace] = e.eval.Priority, b.fair.claim(l)
+			}
+		}
+	}
+	slices.SortFunc(list, func(x, y *entry) int {
+		if x.eval.Priority == y.eval.Priority && x.eval.Namespace != y.eval.Namespace {
+			if order := cmp.Compare(claims[x.eval.Namespace], claims[y.eval.Namespace]); order != 0 {
+				return order
+			}
+		}
+		if byUrgency(x, y) {
+			return -1
+		}
+		return 1
+	})
+	return list
 }
 
 // change is a copy of eval with another status.
@@ -166,7 +206,7 @@ func change(eval *model.Evaluation, now time.Time, status, description string) *
 
 // next returns when the next step is needed if nothing changes in the state.
 func (b *Broker) next() time.Time {
-	var at time.Time
+	at := b.heldUntil
 	for _, e := range []*entry{b.delayed.first(), b.running.first()} {
 		if e != nil && (at.IsZero() || e.due.Before(at)) {
 			at = e.due
@@ -183,11 +223,14 @@ func (b *Broker) Deliver(now time.Time, room int) []*model.Evaluation {
 	}
 	var out []*model.Evaluation
 	for len(out) < room {
-		e := b.ready.first()
-		if e == nil || !b.enabled(e.eval.Type) {
+		e := b.nextReady()
+		if e == nil {
 			break
 		}
-		b.ready.remove(e)
+		b.dequeue(e)
+		if e.lane != nil {
+			b.fair.begin(e)
+		}
 		q := e.job
 		q.head, q.running = nil, e
 		b.move(e, placeRunning)
@@ -196,4 +239,20 @@ func (b *Broker) Deliver(now time.Time, room int) []*model.Evaluation {
 		out = append(out, e.eval)
 	}
 	return out
+}
+
+// nextReady returns the entry to deliver now, or nil. Work that competes for room goes after other work of its priority.
+func (b *Broker) nextReady() *entry {
+	e := b.ready.first()
+	if e != nil && !b.enabled(e.eval.Type) {
+		e = nil
+	}
+	competing, mayGo := b.fair.next(b.enabled)
+	switch {
+	case competing == nil || e != nil && e.eval.Priority >= competing.eval.Priority:
+		return e
+	case mayGo:
+		return competing
+	}
+	return nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/query"
+	"github.com/steppe-project/steppe/agent/server/schedule/broker"
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -39,6 +40,8 @@ func (h *Handlers) explain(ctx context.Context, r *msg.ExplainRequest) (*msg.Exp
 		return nil, err
 	}
 	h.explainImages(basis.Snapshot, resp.Explanation)
+	e, mayName := resp.Explanation, func(namespace string) bool { return reads(ctx, namespace) }
+	e.Notes = append(e.Notes, broker.ExplainTurn(basis.Snapshot, e.Namespace, e.JobID, h.cfg.Now(), mayName)...)
 	for _, g := range resp.Explanation.Groups {
 		g.Remedies = readable(ctx, g.Remedies)
 	}
