@@ -203,8 +203,9 @@ func testFloods(t *testing.T, jobs, slots int, weightOfB float64) {
 }
 
 func TestWeights(t *testing.T) {
+	tier.CI(t)
 	t.Parallel()
-	testFloods(t, 200, 40, 3)
+	testFloods(t, 600, 100, 3)
 }
 
 func TestFloods(t *testing.T) {
