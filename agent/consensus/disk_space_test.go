@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -93,7 +94,7 @@ func TestReserve(t *testing.T) {
 		t.Fatalf("at first %+v", st)
 	}
 	release := fill(t, mnt)
-	waitFor(t, "the reserve is given up", func() bool { return m.Space().Level == diskspace.Short })
+	waitFor(t, "the disk counts as full", func() bool { return m.Space().Level == diskspace.Short })
 	check := func(when string) {
 		t.Helper()
 		err := propose(fsm.KindRegisterJob, "refused")
@@ -120,8 +121,8 @@ func TestReserve(t *testing.T) {
 		t.Fatalf("after a restart on a full disk: %s", level)
 	}
 	check("restarted")
-	refill := fill(t, mnt) // what the reserve had left
-	_ = refill             // the same file
+	m.store.space.HandleNoSpace(m.Space().HeldBytes)
+	fill(t, mnt) // the same file
 	waitFor(t, "nothing is left", func() bool { return m.Space().Level == diskspace.Scarce })
 	if err := propose(fsm.KindUpdateAllocs, "report"); model.CodeOf(err) != model.CodeUnavailable {
 		t.Errorf("scarce: a report: %v", err)
@@ -156,7 +157,10 @@ func TestFullAtOnce(t *testing.T) {
 	term := m.Leadership().Term
 	release := fill(t, mnt)
 	defer release()
-	large := fsm.Command{Kind: fsm.KindUpdateAllocs, Body: bytes.Repeat([]byte("x"), 1<<20)}
+	if _, err := m.SaveSnapshot(context.Background(), io.Discard); err != nil {
+		t.Error(err)
+	}
+	large := fsm.Command{Kind: fsm.KindUpdateAllocs, Body: bytes.Repeat([]byte("x"), 5<<19)} // more than a segment has allocated
 	if _, err := m.Propose(context.Background(), large); err != nil {
 		t.Fatal(err)
 	}
@@ -166,8 +170,43 @@ func TestFullAtOnce(t *testing.T) {
 	if m.Space().Level == diskspace.Ample {
 		t.Error("the reserve was not needed")
 	}
-	if _, err := m.SaveSnapshot(context.Background(), io.Discard); err != nil {
-		t.Error(err)
+}
+
+// TestGreedyWriterLeavesTheLogItsRoom writes more than a segment while another writer takes each block that becomes free.
+func TestGreedyWriterLeavesTheLogItsRoom(t *testing.T) {
+	mnt := smallDisk(t, "64m") // a segment has 2 MiB
+	m := startAlone(t, filepath.Join(mnt, "raft"))
+	term := m.Leadership().Term
+	fill(t, mnt)
+	greedy, err := os.Create(filepath.Join(mnt, "greedy"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer greedy.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	defer cancel()
+	writer.Go(func() {
+		for block := make([]byte, 4096); ctx.Err() == nil; {
+			_, _ = greedy.Write(block) // it fails until something is free
+		}
+	})
+	report := fsm.Command{Kind: fsm.KindUpdateAllocs, Body: bytes.Repeat([]byte("x"), 64<<10)}
+	for i := range 48 {
+		if _, err := m.Propose(ctx, report); err != nil {
+			t.Fatalf("report %d: %v", i, err)
+		}
+	}
+	if now := m.Leadership(); !now.Self || now.Term != term {
+		t.Errorf("term %d was led; now %+v", term, now)
+	}
+	if err := m.stop(); err != nil {
+		t.Fatal(err)
+	}
+	cancel()
+	if got := len(startAlone(t, filepath.Join(mnt, "raft")).all()); got != 48 {
+		t.Errorf("got %d reports after a restart, want 48", got)
 	}
 }
 

@@ -15,13 +15,17 @@ import (
 	"github.com/steppe-project/steppe/internal/durable"
 )
 
-// spacePause is the retry interval, while the disk is full, for writes that must not fail.
-const spacePause = 250 * time.Millisecond
+const (
+	// spacePause is the retry interval, while the disk is full, for writes that must not fail.
+	spacePause = 250 * time.Millisecond
+	// spaceTries is how often one write draws on the reserve. Another process may be quicker to take what was released.
+	spaceTries = 4
+)
 
 // failStopLog handles write errors of the log. It keeps the last one, because Raft passes on
 // only its text.
 //
-// A full disk is treated as temporary: the reserved disk space is freed first, and after that entries are rejected. Any other
+// A full disk is treated as temporary: the reserved disk space is used first, and after that entries are rejected. Any other
 // error stops the server. After a failed fsync the kernel drops the data and reports that only once, so later writes could
 // build on entries that are not on disk.
 type failStopLog struct {
@@ -42,7 +46,14 @@ func newFailStopLog(logs raft.LogStore, fatal func(error), space *diskspace.Spac
 
 // StoreLogs implements raft.LogStore.
 func (s *failStopLog) StoreLogs(logs []*raft.Log) error {
-	return s.try(func() error { return s.LogStore.StoreLogs(logs) })
+	var bytes int64
+	for _, l := range logs {
+		bytes += int64(len(l.Data))
+	}
+	if s.space != nil {
+		defer s.space.Wrote(bytes)
+	}
+	return s.try(bytes, func() error { return s.LogStore.StoreLogs(logs) })
 }
 
 // StoreLog implements raft.LogStore.
@@ -50,14 +61,17 @@ func (s *failStopLog) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.L
 
 // DeleteRange implements raft.LogStore.
 func (s *failStopLog) DeleteRange(from, to uint64) error {
-	return s.try(func() error { return s.LogStore.DeleteRange(from, to) })
+	return s.try(0, func() error { return s.LogStore.DeleteRange(from, to) })
 }
 
-// try runs a write. If the disk is full, it releases the reserve and retries.
-func (s *failStopLog) try(write func() error) error {
+// try runs a write of about some bytes. If the disk is full, it draws on the reserve and retries.
+func (s *failStopLog) try(bytes int64, write func() error) error {
 	defer s.Writes.Begin()()
 	err := write()
-	if durable.OutOfSpace(err) && s.space != nil && s.space.HandleNoSpace() {
+	for range spaceTries {
+		if !durable.OutOfSpace(err) || s.space == nil || !s.space.HandleNoSpace(bytes) {
+			break
+		}
 		err = write()
 	}
 	return s.note(err)
@@ -103,12 +117,12 @@ func (s voteStore) SetUint64(key []byte, value uint64) error {
 
 // Note writes a key that is not one of Raft's. Unlike Set, it returns errors.
 func (s voteStore) Note(key, value []byte) error {
-	return s.Log.try(func() error { return s.StableStore.Set(key, value) })
+	return s.Log.try(0, func() error { return s.StableStore.Set(key, value) })
 }
 
 func (s voteStore) retryWrite(write func() error) error {
 	for {
-		err := s.Log.try(write)
+		err := s.Log.try(0, write)
 		if err == nil {
 			return nil
 		}

@@ -28,12 +28,15 @@ const (
 // could have to wait for the whole snapshot to be flushed.
 const unsynced = 4 << 20
 
-// A snapshot leaves 1/spareShare of the free space for the log, but at most maxSpare. Otherwise an oversized snapshot would
+// A snapshot leaves 1/spareShare of the free and reserved space for the log, but at most maxSpare. Otherwise an oversized snapshot would
 // fill the disk, and block the purges that are needed to shrink the state.
 const (
 	spareShare = 8
 	maxSpare   = 32 << 20
 )
+
+// closingBytes is the room that a snapshot needs at its end, for buffered data and its description.
+const closingBytes = 32 << 10
 
 // durableSnapshots makes the directory entries of a snapshot's files durable before the snapshot is renamed into
 // place. Otherwise a power loss could leave an empty snapshot after the log has been compacted.
@@ -44,7 +47,7 @@ type durableSnapshots struct {
 	fatal func(error)
 }
 
-// snapshotSink writes one snapshot. If the disk is full, it frees the reserved disk space for the next attempt. If Close fails,
+// snapshotSink writes one snapshot. If the disk is full, it draws on the reserve. If Close fails,
 // it deletes the snapshot, because Raft's sink may already have renamed it into place. The next start would then load a state
 // that the cluster never had, such as an operator's snapshot whose restore failed.
 type snapshotSink struct {
@@ -76,9 +79,14 @@ func (s *snapshotSink) Cancel() error {
 
 // Write implements raft.SnapshotSink.
 func (s *snapshotSink) Write(p []byte) (int, error) {
-	if s.store.space.Free()-int64(len(p)) < s.spare {
-		s.store.space.HandleNoSpace()
+	space, size := s.store.space, int64(len(p))
+	free := space.Free()
+	if free+space.Status().HeldBytes-size < s.spare {
+		space.HandleNoSpace(0)
 		return 0, fmt.Errorf("the snapshot does not fit into %s: %w", s.store.dir, syscall.ENOSPC)
+	}
+	if free < size+closingBytes { // Raft's sink cannot repeat a write that has failed
+		space.HandleNoSpace(size)
 	}
 	n, err := s.SnapshotSink.Write(p)
 	s.dirty += n
@@ -86,7 +94,7 @@ func (s *snapshotSink) Write(p []byte) (int, error) {
 		s.dirty, err = 0, durable.Sync(filepath.Join(s.store.dir, s.ID()+tmpSuffix, stateFile))
 	}
 	if durable.OutOfSpace(err) {
-		s.store.space.HandleNoSpace()
+		space.HandleNoSpace(0)
 	}
 	return n, err
 }
@@ -95,7 +103,7 @@ func (s *snapshotSink) Write(p []byte) (int, error) {
 func (s durableSnapshots) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration,
 	confIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
 	sink, err := s.SnapshotStore.Create(version, index, term, conf, confIndex, trans)
-	if durable.OutOfSpace(err) && s.space.HandleNoSpace() {
+	if durable.OutOfSpace(err) && s.space.HandleNoSpace(0) {
 		sink, err = s.SnapshotStore.Create(version, index, term, conf, confIndex, trans)
 	}
 	if err != nil {
@@ -104,7 +112,8 @@ func (s durableSnapshots) Create(version raft.SnapshotVersion, index, term uint6
 	if err := durable.SyncDir(filepath.Join(s.dir, sink.ID()+tmpSuffix)); err != nil {
 		return nil, errors.Join(fmt.Errorf("create a snapshot: %w", err), sink.Cancel())
 	}
-	return &snapshotSink{SnapshotSink: sink, store: s, spare: min(s.space.Free()/spareShare, maxSpare)}, nil
+	room := s.space.Free() + s.space.Status().HeldBytes
+	return &snapshotSink{SnapshotSink: sink, store: s, spare: min(room/spareShare, maxSpare)}, nil
 }
 
 // openSnapshots opens or creates the snapshot store in dir, and removes temporary files left by a crash. covered

@@ -86,7 +86,7 @@ func openDir(cfg *Config, space *diskspace.Space, logger hclog.Logger, fatal fun
 func openLog(cfg *Config, space *diskspace.Space, t checksum.Tail, covered uint64, logger hclog.Logger) (logstore.Store, error) {
 	c := logstore.Config{Dir: cfg.Dir, Backend: cfg.Backend, Tail: t, Covered: covered, Bytes: cmp.Or(cfg.SegmentBytes, int(logUnit(space))), Logger: logger}
 	files, err := logstore.Open(c)
-	if durable.OutOfSpace(err) && space.HandleNoSpace() {
+	if durable.OutOfSpace(err) && space.HandleNoSpace(0) {
 		return logstore.Open(c)
 	}
 	return files, err

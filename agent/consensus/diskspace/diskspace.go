@@ -1,18 +1,20 @@
-// Package diskspace reserves space on a server's disk in a file. It deletes the file when the
-// disk is full, so that operators can still act.
+// Package diskspace reserves space on a server's disk in a file. When the disk is full, it gives that space up in small slices,
+// so that operators can still act, and whoever has filled the disk cannot take the reserve too.
 //
 //	    free < mark (and what of the reserve is missing), or a write failed
-//	                                               free < mark with the reserve given up
+//	                                               free and reserve together < mark
 //	Ample ───────────────────────────────► Short ──────────────────────► Scarce
-//	  ▲     the reserve is given up          │ ▲                            │
+//	  ▲                                      │ ▲                            │
 //	  └──────────────────────────────────────┘ └────────────────────────────┘
 //	     there is room for reserve and mark
 //
 // Contract and invariants:
 //
-//   - At the level Short, callers refuse new work. Status updates and stops use the freed reserve.
+//   - At the level Short, callers refuse new work. Status updates and stops draw on the reserve.
+//   - Half of the reserve goes only to the server's own writes, as they need it. The other half keeps one slice of the disk
+//     free, for the rest of the agent.
 //   - At the level Scarce, callers accept only deletions.
-//   - The reserve is recreated only once there is room for it plus twice the low-water mark, so that the level
+//   - The reserve is made whole only once there is room for it plus twice the low-water mark, so that the level
 //     does not flap.
 //   - A file system that cannot preallocate space has no reserve, but the levels still apply.
 //
@@ -58,6 +60,9 @@ const (
 	// markShare sets the low-water mark: 1/markShare of the reserve's size must be free in addition to the
 	// reserve.
 	markShare = 4
+	// The reserve is given up in slices of 1/sliceShare of its size, but at least minSlice bytes.
+	sliceShare = 64
+	minSlice   = 64 << 10
 	// interval is how often the free space is checked. A failed write also triggers a check.
 	interval = time.Second
 
@@ -108,8 +113,11 @@ type Space struct {
 	path    string
 	reserve int64 // the reserve's full size
 	mark    int64
+	slice   int64
 	total   int64
 	status  atomic.Pointer[Status] // atomic, so that a hanging disk does not block readers
+	// unchecked is the count of Wrote.
+	unchecked atomic.Int64
 
 	mu      sync.Mutex
 	level   Level
@@ -133,13 +141,10 @@ func Open(cfg Config) (*Space, error) {
 	s.total = total
 	s.reserve = min(cfg.Reserve, total/maxShare)
 	s.mark = s.reserve / markShare
+	s.slice = max(s.reserve/sliceShare, minSlice)
 	if info, err := os.Stat(s.path); err == nil {
-		s.held = allocated(info)
-		if info.Size() > s.reserve {
-			// The reserve file is too large for the current disk or setting, and would hide that the disk is full. Delete it;
-			// Check creates a new one.
-			s.releaseReserve()
-		}
+		s.held = min(allocated(info), info.Size())
+		s.shrink(s.reserve) // a file that is too large for the current disk or setting would hide that the disk is full
 	}
 	s.Check()
 	return s, nil
@@ -172,23 +177,27 @@ func (s *Space) Check() {
 	was := s.level
 	switch full := s.refused; {
 	case s.level == Ample && (full || free < s.reserve-s.held+s.mark):
-		s.releaseReserve()
 		s.level = Short
 	case s.level != Ample && !full && free >= s.needed():
 		s.level = Ample
 	}
+	switch own := s.reserve / 2; {
+	case s.level == Ample:
+		s.grow(s.reserve)
+	case free < s.slice:
+		s.shrink(max(s.held-s.slice, own))
+	case free > 2*s.slice && !s.refused: // take back what a snapshot has borrowed
+		s.grow(min(s.held+free-2*s.slice, own))
+	}
+	s.refused = false
 	if s.level != Ample {
 		s.level = Short
 		if _, free, err = s.measure(); err == nil {
 			s.free = free
 		}
-		if s.free < s.mark {
+		if s.free+s.held < s.mark {
 			s.level = Scarce
 		}
-	}
-	s.refused = false
-	if s.level == Ample && s.held < s.reserve {
-		s.allocateReserve()
 	}
 	s.logChange(was)
 }
@@ -209,46 +218,59 @@ func (s *Space) logChange(was Level) {
 	}
 }
 
-// allocateReserve creates the reserve file.
-func (s *Space) allocateReserve() {
+// grow makes the reserve hold at least some bytes.
+func (s *Space) grow(bytes int64) {
+	if bytes <= s.held {
+		return
+	}
 	f, err := os.OpenFile(s.path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err == nil {
-		err = errors.Join(unix.Fallocate(int(f.Fd()), 0, 0, s.reserve), f.Close())
+		err = errors.Join(unix.Fallocate(int(f.Fd()), 0, 0, bytes), f.Close())
 	}
 	switch {
 	case err == nil:
-		s.held = s.reserve
+		s.held = bytes
+		return
 	case errors.Is(err, unix.EOPNOTSUPP):
 		s.cfg.Logger.Warn("the file system of the data directory cannot reserve space: there is no reserve for a full disk", "dir", s.cfg.Dir)
 		s.reserve = 0 // run without a reserve; low free space is still detected
 	default:
 		s.cfg.Logger.Warn("no space could be reserved in the data directory", "dir", s.cfg.Dir, "error", err)
 	}
-	if err != nil {
-		s.releaseReserve()
-	}
+	_ = os.Truncate(s.path, s.held) // give back the part that was allocated, if there is a file at all
 }
 
-// releaseReserve deletes the reserve file, and reports whether that freed any space.
-func (s *Space) releaseReserve() bool {
-	had := s.held > 0
-	if err := os.Remove(s.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+// shrink makes the reserve hold at most some bytes, and reports whether that freed any space.
+func (s *Space) shrink(bytes int64) bool {
+	if bytes >= s.held {
+		return false
+	}
+	if err := os.Truncate(s.path, bytes); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.cfg.Logger.Error("cannot release the reserved disk space", "path", s.path, "error", err)
 		return false
 	}
-	s.held = 0
-	return had
+	s.held = bytes
+	return true
 }
 
-// HandleNoSpace handles a write that failed for lack of space. It releases the reserve, and reports whether a retry may
-// succeed.
-func (s *Space) HandleNoSpace() bool {
+// HandleNoSpace handles a write of some bytes that has no room. It releases those and one slice more from the reserve, and
+// reports whether a retry may succeed.
+func (s *Space) HandleNoSpace(bytes int64) bool {
 	s.mu.Lock()
-	had := s.releaseReserve()
+	freed := s.shrink(max(s.held-bytes-s.slice, 0))
 	s.refused = true
 	s.mu.Unlock()
 	s.Check()
-	return had
+	return freed
+}
+
+// Wrote counts bytes that went to the log, and checks the disk after each slice of them. The log has its space in advance, so no
+// write fails to tell of a full disk, and new work would use up that space until the next periodic check.
+func (s *Space) Wrote(bytes int64) {
+	if s.unchecked.Add(bytes) >= s.slice {
+		s.unchecked.Store(0)
+		s.Check()
+	}
 }
 
 // Status returns the result of the latest check.

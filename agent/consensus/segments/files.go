@@ -1,6 +1,7 @@
 package segments
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -14,15 +15,14 @@ import (
 const (
 	segmentSuffix = ".wal" // chosen by raft-wal
 	fileMode      = 0o600
-
-	// A segment file is preallocated only if the free disk space could hold amplyFree segments of the default size. On a small
-	// or full disk, the file grows as it is written.
-	amplyFree = 16
 )
 
 // files is the file system interface for raft-wal. It records failed writes. It also syncs the directory at a
 // file's first sync, even for a file that already existed.
-type files struct{ note func(error) error }
+type files struct {
+	note   func(error) error
+	spares *spares
+}
 
 // ListDir implements types.VFS.
 func (v *files) ListDir(dir string) ([]string, error) {
@@ -39,24 +39,24 @@ func (v *files) ListDir(dir string) ([]string, error) {
 	return names, nil
 }
 
-// Create implements types.VFS.
+// Create implements types.VFS. On a full disk it takes the spare segment, and without that the file grows as it is written.
 func (v *files) Create(dir, name string, size uint64) (types.WritableFile, error) {
-	f, err := os.OpenFile(filepath.Join(dir, name), os.O_RDWR|os.O_CREATE|os.O_EXCL, fileMode)
-	if err != nil {
+	path := filepath.Join(dir, name)
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, fileMode)
+	if err == nil {
+		err = errors.Join(allocate(f, withOverhang(int64(size))), f.Close())
+	} else if !durable.OutOfSpace(err) {
 		return nil, v.note(err)
 	}
-	allocate(f, int64(size))
-	return &file{File: f, dir: dir, files: v}, nil
-}
-
-// allocate preallocates space, so that appends change less file system metadata. Failures are ignored, because a
-// real shortage will show when appending.
-func allocate(f *os.File, size int64) {
-	var st unix.Statfs_t
-	if err := unix.Fstatfs(int(f.Fd()), &st); err != nil || int64(st.Bavail)*st.Bsize < amplyFree*max(size, DefaultBytes) {
-		return
+	if lacksRoom(err) {
+		if err := v.spares.use(spareSegment, path, nil); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, v.note(err)
+		}
 	}
-	_ = unix.Fallocate(int(f.Fd()), 0, 0, size) // best effort: a real lack of space shows when appending
+	if f, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE, fileMode); err != nil {
+		return nil, v.note(err)
+	}
+	return &file{File: f, dir: dir, files: v}, nil
 }
 
 // Delete implements types.VFS.
@@ -78,6 +78,7 @@ func (v *files) OpenWriter(dir, name string) (types.WritableFile, error) {
 	if err != nil {
 		return nil, err
 	}
+	_ = allocate(f, withOverhang(v.spares.segmentBytes)) // a repair may have cut it short; a real lack of space shows when appending
 	return &file{File: f, dir: dir, files: v}, nil
 }
 
@@ -106,6 +107,7 @@ func (f *file) Sync() error {
 			return f.files.note(&fs.PathError{Op: "sync", Path: f.Name(), Err: err})
 		}
 	}
+	f.files.spares.restock()
 	if f.named {
 		return nil
 	}

@@ -30,8 +30,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // implements raft-wal's types.MetaStore. The default implementation uses bbolt, which has no page checksums and
 // crashes when it writes to a damaged file.
 type meta struct {
-	path string
-	note func(error) error
+	path  string
+	files *files
 
 	mu  sync.Mutex
 	now content
@@ -44,8 +44,8 @@ type content struct {
 }
 
 // openMeta reads the file at path, if there is one.
-func openMeta(path string, note func(error) error) (*meta, error) {
-	m := &meta{path: path, note: note}
+func openMeta(path string, files *files) (*meta, error) {
+	m := &meta{path: path, files: files}
 	data, err := durable.ReadFile(path)
 	if err != nil || data == nil {
 		return m, err
@@ -74,7 +74,14 @@ func (m *meta) put(c content) error {
 	if err != nil {
 		return err
 	}
-	if err := durable.WriteFile(m.path, append([]byte(metaHead+sumOf(body)+"\n"), body...), fileMode); err != nil {
+	data := append([]byte(metaHead+sumOf(body)+"\n"), body...)
+	err = durable.WriteFile(m.path, data, fileMode)
+	if durable.OutOfSpace(err) {
+		if spareErr := m.files.spares.use(spareMeta, m.path, data); !errors.Is(spareErr, os.ErrNotExist) {
+			err = spareErr
+		}
+	}
+	if err != nil {
 		return err
 	}
 	m.now = c
@@ -103,7 +110,7 @@ func (m *meta) Load(string) (types.PersistentState, error) { return m.state(), n
 func (m *meta) CommitState(s types.PersistentState) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.note(m.put(content{s, m.now.Stable}))
+	return m.files.note(m.put(content{s, m.now.Stable}))
 }
 
 // GetStable implements types.MetaStore.

@@ -151,7 +151,6 @@ func (s *Store) cut(info *types.SegmentInfo, end int64) error {
 	}
 	f := w.(*file)
 	if err = s.note(f.Truncate(end)); err == nil {
-		allocate(f.File, int64(s.opts.Bytes))
 		err = f.Sync()
 	}
 	return errors.Join(err, f.Close())

@@ -4,6 +4,7 @@
 //	dir/meta                 which segments there are, term and vote (meta)
 //	dir/<first>-<id>.wal     entries in order, a checksum for each batch; the last
 //	                         one is written to, and allocated in advance
+//	dir/reserve.*            the next segment and meta file, for a full disk (spares)
 //
 // Contract and invariants:
 //
@@ -12,6 +13,7 @@
 //     it is changed. What a crash left of a batch that was not acknowledged is cut off.
 //   - Entries have no gaps: one that does not follow the last is refused, and the log
 //     stays as it is.
+//   - A disk that others fill leaves the log room for at least one more segment.
 //   - After a write that failed for want of space the next one finds the log as it was
 //     before. After any other failure all writes fail.
 //
@@ -100,9 +102,9 @@ func Open(dir string, opts Options) (*Store, error) {
 	if s.lock, err = acquire(dir); err != nil {
 		return nil, err
 	}
-	s.files = &files{note: s.note}
+	s.files = &files{note: s.note, spares: &spares{dir: dir, segmentBytes: int64(opts.Bytes)}}
 	s.filer = segment.NewFiler(dir, s.files)
-	if s.meta, err = openMeta(filepath.Join(dir, metaFile), s.note); err == nil {
+	if s.meta, err = openMeta(filepath.Join(dir, metaFile), s.files); err == nil {
 		err = s.open(opts.Check)
 	}
 	if err != nil {

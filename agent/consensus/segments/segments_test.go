@@ -275,6 +275,7 @@ func TestDamage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	names = slices.DeleteFunc(names, func(name string) bool { return name == spareSegment || name == spareMeta })
 	slices.Sort(names)
 	first, tail := names[0], names[len(names)-2]
 	if len(names) < 5 || !strings.HasSuffix(tail, segmentSuffix) || names[len(names)-1] != metaFile {
@@ -425,7 +426,7 @@ func TestNoSpace(t *testing.T) {
 			t.Fatal(err)
 		}
 		failed := 0
-		for range 40 {
+		for end := next + 400; failed < 40 && next < end; { // the spares take some entries first
 			err := s.StoreLog(entry(next, 1))
 			if err == nil {
 				next++
