@@ -121,6 +121,7 @@ type Client struct {
 	retired    atomic.Bool
 
 	diskProblem atomic.Pointer[string]
+	growth      atomic.Pointer[string] // see volumeGrowth
 }
 
 // Retire marks the node as leaving permanently. When Run ends, it then stops all tasks and removes their files, as in

@@ -5,6 +5,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/apps"
 )
 
@@ -33,6 +34,9 @@ func (c *Client) describe() {
 	if problem := c.DiskProblem(); problem != "" {
 		attrs[model.AttrDiskFull] = "1"
 		attrs[model.AttrDiskProblem] = problem
+	}
+	if text := c.volumeGrowth(); text != "" {
+		attrs[alert.AttrVolumeGrowth] = text
 	}
 	if ids := c.missing.Load(); ids != nil && *ids != "" {
 		attrs[model.AttrVolumesMissing] = *ids

@@ -15,6 +15,9 @@ import (
 const (
 	// pressureInterval is how often the free space of the disks is checked. Each check is one system call.
 	pressureInterval = 2 * time.Second
+	// A disk that a writer of fastWriter bytes a second could fill meanwhile is checked more often, up to once in lowInterval.
+	fastWriter  = 1 << 30
+	lowInterval = 100 * time.Millisecond
 	// evictPause is the least time between two measurements of the allocations' files.
 	evictPause = 5 * time.Second
 	// A disk counts as full when less than 1/fullShare of it is free. It is never full while ampleBytes or ampleInodes remain,
@@ -31,8 +34,14 @@ func (r amount) limit() uint64 { return min(r.total/fullShare, r.ample) }
 
 func (r amount) short() bool { return r.free < r.limit() }
 
-// low reports whether the disk is about to be full. The margin is a share of a small disk, and fixed for a large one.
-func (r amount) low() bool { return r.free < r.limit()+min(r.limit(), r.ample/5) }
+// low reports whether the disk is about to be full.
+func (r amount) low() bool { return r.free < r.lowLimit() }
+
+// lowLimit has a margin above limit, which is a share of a small disk, and fixed for a large one.
+func (r amount) lowLimit() uint64 { return r.limit() + min(r.limit(), r.ample/5) }
+
+// roomy is the free amount from which the writers that were stopped start again.
+func (r amount) roomy() uint64 { return r.lowLimit() + r.limit()/5 }
 
 // recovered reports whether a full disk has enough free space again. It requires a fifth more than the limit, so that
 // the condition does not flap.
@@ -110,28 +119,38 @@ func (c *Client) checkDisks() bool {
 	return true
 }
 
-// watchPressure reports a full disk to the servers, and frees space, until ctx ends.
+// watchPressure reports a full disk to the servers, stops whoever fills it, and frees space, until ctx ends.
 func (c *Client) watchPressure(ctx context.Context) error {
-	for pause := pressureInterval; ; {
-		if !wake.Sleep(ctx, pause) {
-			return nil
-		}
+	w := &writers{Client: c}
+	var relieveAt time.Time
+	for wake.Sleep(ctx, min(c.checkPause(c.cfg.AllocDir), c.checkPause(c.cfg.VolumesDir))) {
 		c.written.Trim(time.Now()) // these two come first, so that they never make the disk count as full
 		c.pastLogs.Trim()
 		if c.checkDisks() || c.written.Keys() != c.Node().Attributes[apps.AttrWritten] {
 			c.describe()
 		}
-		pause = pressureInterval
-		began := time.Now()
-		if c.relieve(ctx) {
-			pause = max(evictPause, 4*time.Since(began)) // scale the pause with the measuring time, which is long with many files
+		w.checkAllocs(ctx)
+		w.checkWrittenVolumes(ctx)
+		if began := time.Now(); began.After(relieveAt) && c.relieve(ctx, w.blamesVolume()) {
+			relieveAt = time.Now().Add(max(evictPause, 4*time.Since(began))) // scale the pause with the measuring time, which is long with many files
 		}
 	}
+	return nil
 }
 
-// relieve frees space on a full disk. It removes the cache of builds and ended allocations first, and then evicts the one that is furthest
-// over its ephemeral_disk. It reports whether it had to measure the allocations' files.
-func (c *Client) relieve(ctx context.Context) bool {
+// checkPause returns how long the disk of dir may go unchecked.
+func (c *Client) checkPause(dir string) time.Duration {
+	s, err := c.spaceOf(dir)
+	if err != nil {
+		return pressureInterval
+	}
+	seconds := (float64(s.bytes.free) - float64(s.bytes.lowLimit())) / fastWriter
+	return max(time.Duration(min(seconds, pressureInterval.Seconds())*float64(time.Second)), lowInterval)
+}
+
+// relieve frees space on a full disk. It removes the cache of builds and ended allocations first. Unless a volume is the cause, it then
+// evicts the allocation that is furthest over its ephemeral_disk. It reports whether the disk was full even after the first step.
+func (c *Client) relieve(ctx context.Context, blamesVolume bool) bool {
 	full := func() (space, bool) {
 		s, err := c.spaceOf(c.cfg.AllocDir)
 		return s, err == nil && (s.bytes.short() || s.inodes.short())
@@ -142,7 +161,7 @@ func (c *Client) relieve(ctx context.Context) bool {
 	c.emptyBuildCache()
 	c.gc.Look(ctx)
 	s, is := full()
-	if is {
+	if is && (s.inodes.short() || !blamesVolume) {
 		c.allocs.EvictLargest(ctx, s.inodes.short())
 	}
 	return is

@@ -66,7 +66,7 @@ func (c *Client) deleteVolume(ctx context.Context, v *model.HostVolume) error {
 	if !subpath.Below(v.HostPath, c.cfg.VolumesDir) {
 		return errors.New(v.HostPath + " is not in the present host_volumes_dir")
 	}
-	return c.volumes.Delete(ctx, v.ID)
+	return c.volumes.Delete(ctx, c.cfg.VolumesDir, v.ID)
 }
 
 // missingVolumes returns the value of model.AttrVolumesMissing.

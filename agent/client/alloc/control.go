@@ -48,6 +48,9 @@ func (r *Runner) Restart(ctx context.Context, name string, all bool) error {
 			refused = err
 			return
 		}
+		if r.diskHold.Swap(false) && !all { // its tasks are waiting to restart already
+			return
+		}
 		if t != nil {
 			if !t.status.Up() && !all {
 				refused = model.Errorf(model.CodeInvalid, "Task not running")

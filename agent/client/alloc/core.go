@@ -53,6 +53,8 @@ type Order struct {
 	Held bool
 	// Suspended also stops the running tasks, without ending them. It implies Held.
 	Suspended bool
+	// Urgent makes tasks stop without delays and almost without a kill timeout, because they are filling the disk.
+	Urgent bool
 }
 
 // holds reports whether tasks of a role are kept from starting.
@@ -62,7 +64,7 @@ func (o Order) stop() bool { return o.Assigned.Alloc.Terminal() }
 
 func (o Order) noDelay() bool {
 	no := o.Assigned.Alloc.DesiredTransition.NoShutdownDelay
-	return no != nil && *no
+	return o.Urgent || no != nil && *no
 }
 
 // Effect is a change of one task's status, with the action that the runner must carry out.
@@ -266,6 +268,9 @@ func (c *Core) desired(o Order, t *coreTask, w intent, now time.Time) task.Desir
 	}
 	if c.maxKill > 0 {
 		d.KillTimeout = min(d.KillTimeout, c.maxKill)
+	}
+	if o.Urgent {
+		d.KillTimeout, d.GroupDelay = urgentKillTimeout, 0
 	}
 	switch {
 	case t.task.RestartPolicy != nil:

@@ -16,6 +16,8 @@ const (
 	// evictPatience limits the wait for an evicted allocation to end. If it takes longer, the next disk check
 	// removes its files.
 	evictPatience = time.Minute
+	// urgentKillTimeout replaces the kill_timeout of a task that fills the disk, because it may go on writing meanwhile.
+	urgentKillTimeout = 100 * time.Millisecond
 )
 
 // EvictLargest fails the allocation that is furthest over its ephemeral_disk, and removes its directory. It does
@@ -31,7 +33,7 @@ func (s *Set) EvictLargest(ctx context.Context, inodes bool) {
 		if size <= 0 || !r.EndedAt().IsZero() && !r.evicted.Load() {
 			continue
 		}
-		used, err := r.diskUsed(ctx, floor)
+		used, err := r.DiskUsed(ctx, floor)
 		if err != nil && ctx.Err() == nil {
 			r.log.Warn("cannot count what the allocation uses of the full disk", "error", err)
 		}
@@ -45,9 +47,40 @@ func (s *Set) EvictLargest(ctx context.Context, inodes bool) {
 	}
 }
 
-// diskUsed returns the bytes that the allocation's files occupy, including deleted ones that its processes hold open.
+// EvictIfOver fails a live allocation and removes its directory, if the bytes that it uses exceed its ephemeral_disk.
+func (r *Runner) EvictIfOver(ctx context.Context, used int64) {
+	if size := r.diskSize(); size > 0 && used > size && r.EndedAt().IsZero() {
+		r.evict(ctx, used)
+	}
+}
+
+// HoldForDisk suspends a live allocation whose volume fills the disk, until ReleaseDiskHold or Restart, and reports whether it
+// does. The reason completes the sentence "Stopping while ...". A PostgreSQL server that the node tends is left running, because
+// it must notice the full disk itself to hand over to its replica.
+func (r *Runner) HoldForDisk(reason string) bool {
+	if r.database != nil || !r.EndedAt().IsZero() {
+		return false
+	}
+	if !r.diskHold.Swap(true) {
+		r.log.Error("stopping the allocation while "+reason, "name", r.Assigned().Alloc.Name)
+		r.post(event{task: -1, apply: func() { r.announce(reason) }})
+	}
+	return true
+}
+
+// HeldForDisk reports whether HoldForDisk keeps the tasks from running.
+func (r *Runner) HeldForDisk() bool { return r.diskHold.Load() && r.EndedAt().IsZero() }
+
+// ReleaseDiskHold lets the tasks that HoldForDisk has stopped start again.
+func (r *Runner) ReleaseDiskHold() {
+	if r.diskHold.Swap(false) {
+		r.post(event{task: -1})
+	}
+}
+
+// DiskUsed returns the bytes that the allocation's files occupy, including deleted ones that its processes hold open.
 // Each file counts as at least floor bytes.
-func (r *Runner) diskUsed(ctx context.Context, floor int64) (int64, error) {
+func (r *Runner) DiskUsed(ctx context.Context, floor int64) (int64, error) {
 	used, err := r.dir.Usage(ctx, floor)
 	if err != nil || r.deps.Processes == nil {
 		return used, err
@@ -69,11 +102,11 @@ func (r *Runner) diskSize() int64 {
 }
 
 func (r *Runner) evict(ctx context.Context, used int64) {
-	why := fmt.Sprintf("Stopped because its node's disk is full, and it used %s with an ephemeral_disk of %s: "+
+	why := fmt.Sprintf("Stopped because its node's disk is running full, and it used %s with an ephemeral_disk of %s: "+
 		"write less, raise the size, or keep the data on a volume",
 		humanize.IBytes(uint64(used)), humanize.IBytes(uint64(r.diskSize())))
 	if !r.evicted.Swap(true) {
-		r.log.Error("the disk is full: stopping the allocation that is furthest over its ephemeral_disk, and removing its files",
+		r.log.Error("the disk is running full: stopping an allocation that is over its ephemeral_disk, and removing its files",
 			"name", r.Assigned().Alloc.Name, "used_mb", used>>20, "size_mb", r.diskSize()>>20)
 		r.post(event{task: -1, apply: func() {
 			r.failure = why

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/steppe-project/steppe/model"
 )
@@ -42,5 +43,29 @@ func TestEvictsOnlyWhatIsOverItsSize(t *testing.T) {
 	a.set.EvictLargest(t.Context(), true)
 	if _, err := os.Stat(volume); err != nil || a.m.running("t0") == nil {
 		t.Errorf("the volume: %v; the task within its size: %s", err, words(a.status(ids[0])))
+	}
+}
+
+func TestHoldForDiskStopsAtOnceAndKeepsFiles(t *testing.T) {
+	a := newAgent(t)
+	as := allocation(0, model.JobTypeService, plainTask("writer"))
+	as.Job.TaskGroups[0].ShutdownDelay, as.Job.TaskGroups[0].Tasks[0].ShutdownDelay = time.Hour, time.Hour
+	a.assign(as, nil)
+	a.await(as.Alloc.ID, model.ClientRunning)
+	r, err := a.set.Get(as.Alloc.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !r.HoldForDisk("its volume fills the disk") {
+		t.Fatal("it is not held")
+	}
+	if err := r.awaitHalt(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if !r.HeldForDisk() || !r.Dir().Exists() || r.Status().TaskStates["writer"].State != model.TaskPending {
+		t.Errorf("held: %t; its directory is there: %t; %s", r.HeldForDisk(), r.Dir().Exists(), words(r.Status()))
+	}
+	if err := r.Restart(t.Context(), "writer", false); err != nil || r.HeldForDisk() {
+		t.Errorf("a restart gives %v; still held: %t", err, r.HeldForDisk())
 	}
 }

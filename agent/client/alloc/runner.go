@@ -52,6 +52,7 @@ type Runner struct {
 	attachments attachments
 	wg          sync.WaitGroup
 	evicted     atomic.Bool  // the allocation is being stopped to free space on a full disk
+	diskHold    atomic.Bool  // its tasks are suspended because their volume fills the disk
 	suspensions atomic.Int32 // callers of Suspend that have not resumed
 	moved       []movedPort  // ports whose address has changed since the agent last ran
 
@@ -395,10 +396,11 @@ func (r *Runner) order() Order {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	silent, lasts := r.deps.Lease()
-	a := r.assigned.Alloc
+	a, diskHold := r.assigned.Alloc, r.diskHold.Load()
 	return Order{
 		Assigned: r.assigned, Hard: r.hard, Silent: silent, Lasts: lasts,
-		Held: r.deps.Gate.Holds(r.id) || r.awaitsServers(a), Suspended: a.Suspended != "" || r.suspensions.Load() > 0,
+		Held: r.deps.Gate.Holds(r.id) || r.awaitsServers(a), Suspended: a.Suspended != "" || r.suspensions.Load() > 0 || diskHold,
+		Urgent: diskHold || r.evicted.Load(),
 	}
 }
 

@@ -13,7 +13,12 @@ import (
 // leaves out mounts, and files that have a hard link outside, since removing the directory would not free them. Files
 // come and go meanwhile, so unreadable ones are skipped.
 func (d *Dir) Usage(ctx context.Context, floor int64) (int64, error) {
-	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(d.path))
+	return UsageOf(ctx, d.path, floor)
+}
+
+// UsageOf is Dir.Usage for any directory. If ctx ends, it returns what it has counted, and an error.
+func UsageOf(ctx context.Context, dir string, floor int64) (int64, error) {
+	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(dir))
 	if err != nil {
 		return 0, err
 	}
@@ -23,7 +28,7 @@ func (d *Dir) Usage(ctx context.Context, floor int64) (int64, error) {
 	}
 	var bytes int64
 	names := map[uint64]uint64{} // hard links seen so far, by inode
-	err = filepath.WalkDir(d.path, func(path string, e fs.DirEntry, err error) error {
+	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || ctx.Err() != nil {
 			return ctx.Err()
 		}

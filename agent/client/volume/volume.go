@@ -30,6 +30,7 @@ import (
 	"sync"
 
 	"github.com/steppe-project/steppe/agent/client/attach"
+	"github.com/steppe-project/steppe/drivers/storage/host"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -58,9 +59,9 @@ func (h *Attacher) Create(ctx context.Context, id string, parameters map[string]
 	return path, err
 }
 
-// Delete removes a volume that Create made.
-func (h *Attacher) Delete(ctx context.Context, id string) error {
-	if err := h.Provider(ctx, func(s plugins.Storage) error { return s.DeleteVolume(ctx, id) }); err != nil {
+// Delete removes a volume that Create made in dir. It starts no process, whose socket would need room on a full disk.
+func (h *Attacher) Delete(ctx context.Context, dir, id string) error {
+	if err := host.New(dir).DeleteVolume(ctx, id); err != nil {
 		return err
 	}
 	return os.RemoveAll(filepath.Join(h.Seen, id))

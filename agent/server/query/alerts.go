@@ -36,6 +36,12 @@ func (q *Queries) alertList(ctx context.Context, r *msg.AlertQuery) (*msg.AlertL
 	return run(ctx, q, &r.QueryOptions, table(tables...),
 		func(snap *state.Snapshot) (result[msg.AlertListResponse], error) {
 			var list []*alert.Alert
+			readable := func(id string) *model.HostVolume {
+				if v := snap.Volume(id); v != nil && msg.VolumeList.Needs.Allows(who, v.Namespace) {
+					return v
+				}
+				return nil
+			}
 			for a := range snap.Alerts() {
 				if !r.All && !a.Fires() || !strings.HasPrefix(a.ID, r.Prefix) ||
 					a.Namespace != "" && !visible(&r.QueryOptions, a.Namespace) || !a.VisibleTo(who) {
@@ -44,7 +50,7 @@ func (q *Queries) alertList(ctx context.Context, r *msg.AlertQuery) (*msg.AlertL
 				if (!a.Fires() || a.NamespaceID != "") && !snap.Reaches(who, a.Namespace, a.NamespaceID, a.CreateIndex) {
 					continue
 				}
-				public := *a
+				public := *a.NameVolumes(readable)
 				public.ToldBegin, public.ToldEnd = nil, nil // only operators may see which receivers were notified
 				if a.Fires() {
 					public.SilencedUntil = alert.SilencedUntil(a, snap.Silences(), cmp.Or(q.cfg.Past, time.Now()).UnixNano())

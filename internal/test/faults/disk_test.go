@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -30,8 +32,7 @@ func (a *Agent) smallDisk(t *testing.T, size string) {
 	}
 }
 
-// fill writes a file until the file system is full and returns its path. It leaves a server the reserve that it releases
-// meanwhile.
+// fill writes a file until the file system is full and returns its path.
 func (a *Agent) fill(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(a.DataDir, "filler")
@@ -40,12 +41,7 @@ func (a *Agent) fill(t *testing.T) string {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	reserved := func() bool {
-		_, err := os.Stat(filepath.Join(a.DataDir, "server", "raft", "reserve"))
-		return err == nil
-	}
-	had := reserved()
-	for size := 128 << 10; size > 0 && reserved() == had; {
+	for size := 128 << 10; size > 0; {
 		if _, err := f.Write(make([]byte, size)); err == nil {
 			continue
 		} else if !errors.Is(err, syscall.ENOSPC) {
@@ -268,4 +264,49 @@ func TestFullLeaderHandsOver(t *testing.T) {
 	if err := leads(); err != nil {
 		t.Error(err)
 	}
+}
+
+// TestVolumeFillsTheDisk has a task take each free block of a machine's only disk. Its neighbour is over its own size, but idle.
+func TestVolumeFillsTheDisk(t *testing.T) {
+	tier.CI(t)
+	t.Parallel()
+	s := NewSite(t, Loopback)
+	one := s.Agent("one", bothRoles)
+	one.smallDisk(t, "128m")
+	one.Start()
+	s.Await("the node is ready", Patience, func() error { return one.Nodes(1) })
+	one.Register(s.Script("neighbour", model.JobTypeService, "raw_exec", 1, "head -c 12000000 /dev/zero >kept; "+Forever))
+	one.AwaitRunning("neighbour", 1)
+	tasks := s.Tasks()
+
+	user := tenant{Agent: one, namespace: model.DefaultNamespace}
+	var made struct{ Volume struct{ ID string } }
+	user.read("PUT /v1/volume/host/create", `{"Volume":{"Name":"uploads","PluginID":"mkdir"}}`, &made)
+	data := filepath.Join(volumesOf(one), made.Volume.ID, "data")
+	job := s.Script("fill", model.JobTypeService, "raw_exec", 1, "trap '' TERM; while :; do cat /dev/zero >>"+data+"/zeros; done 2>/dev/null")
+	job.TaskGroups[0].Tasks[0].KillTimeout = 30 * time.Second
+	job.TaskGroups[0].Volumes = map[string]*model.VolumeRequest{"v": {Name: "v", Type: "host", Source: "uploads"}}
+	one.Register(job)
+	s.Await("the alert names the volume", 2*Patience, func() error {
+		out, _ := one.CLI("alert", "list", "-json") // the output has the error
+		return errorIf(!strings.Contains(out, `fastest-growing volume \"uploads\"`) || !strings.Contains(out, "has stopped the tasks"), out)
+	})
+	if now := s.Tasks(); !maps.Equal(now, tasks) {
+		t.Errorf("the tasks are %v, want only the neighbour: %v", now, tasks)
+	}
+	if info, err := os.Stat(data + "/zeros"); err != nil || info.Size() < 50<<20 {
+		t.Errorf("the volume's data: %v, %v", info, err)
+	}
+	for _, args := range [][]string{{"job", "stop", "-yes", "fill"}, {"volume", "delete", "-forever", "-yes", "uploads"}} {
+		if out, err := one.CLI(args...); err != nil {
+			t.Fatalf("%v on a full disk: %v\n%s", args, err, out)
+		}
+	}
+	s.Await("new work is taken again", Patience, func() error {
+		_, err := one.API.Jobs().Register(short(), s.Script("after", model.JobTypeService, "raw_exec", 1, Forever), nil)
+		return err
+	})
+	one.AwaitRunning("after", 1)
+	s.checkKept(t, one, nil, tasks)
+	one.AwaitGone("neighbour", "after")
 }

@@ -134,7 +134,9 @@ func nextMessage(snap *state.Snapshot, r *alert.Receiver, now time.Time) (*notif
 	if wait := time.Duration(ready - now.UnixNano()); wait > 0 && wait <= groupLimit {
 		return nil, wait
 	}
-	return newMessage(first.status, seq.Map(events[:min(len(events), notify.MostAlerts(r))], func(e event) *alert.Alert { return e.alert })), 0
+	// A receiver that gets the alerts of machines gets those of all namespaces, so it may see their volumes.
+	named := func(e event) *alert.Alert { return e.alert.NameVolumes(snap.Volume) }
+	return newMessage(first.status, seq.Map(events[:min(len(events), notify.MostAlerts(r))], named)), 0
 }
 
 // newMessage builds a notification. Its ID is derived from its content, so that it stays the same if a new leader resends it.

@@ -84,17 +84,10 @@ func (p *pass) machine(id string, firing []*alert.Alert) report {
 	case node == nil && !serves:
 		rep.gone = "it was removed from the cluster"
 	}
-	switch {
-	case lost || server.Down:
+	if lost || server.Down {
 		hold(alert.DiskFull) // the disk's state is unknown, so keep any existing alert
-	case server.Disk != "":
-		rep.findings = append(rep.findings, finding{
-			kind: alert.DiskFull, severity: alert.Critical, after: diskAfter,
-			cause: "the disk of its data directory: " + server.Disk + p.trashOn(server.ID), next: "steppe operator autopilot health",
-		})
-	case node != nil && node.DiskProblem() != "":
-		rep.findings = append(rep.findings,
-			finding{kind: alert.DiskFull, severity: alert.Warning, after: diskAfter, cause: node.DiskProblem() + p.trashOn(node.ID), next: nodeStatus(node)})
+	} else {
+		rep.findings = append(rep.findings, p.fullDisk(id, server, node)...)
 	}
 	rep.findings = append(rep.findings, p.tunnels(node)...)
 	rep.findings = append(rep.findings, shippedLogs(node)...)
@@ -108,6 +101,28 @@ func (p *pass) machine(id string, firing []*alert.Alert) report {
 		rep.findings = append(rep.findings, wrongClock(server.ClockAhead))
 	}
 	return rep
+}
+
+// fullDisk finds a problem with the disks of a machine, whose node may be nil.
+func (p *pass) fullDisk(id string, server Server, n *model.Node) []finding {
+	var problem, growth string
+	if n != nil {
+		problem, growth = n.DiskProblem(), n.Attributes[alert.AttrVolumeGrowth]
+	}
+	f := finding{kind: alert.DiskFull, severity: alert.Warning, after: diskAfter}
+	switch {
+	case server.Disk != "":
+		f.severity, f.cause, f.next = alert.Critical, "the disk of its data directory: "+server.Disk, "steppe operator autopilot health"
+	case problem != "" || growth != "":
+		f.cause, f.next = cmp.Or(problem, "the disk of its volumes is running full"), nodeStatus(n)
+	default:
+		return nil
+	}
+	f.cause += p.trashOn(id)
+	if growth != "" {
+		f.cause += ". " + growth
+	}
+	return []finding{f}
 }
 
 // lostHint ends the cause of a dead machine's alert. It has the machine's ID, because names need not be unique.

@@ -1,0 +1,52 @@
+package client
+
+import (
+	"testing"
+	"time"
+)
+
+// gigabytes is the census of a disk of 20 GiB, which counts as full below 1 GiB. All figures are in MiB.
+func gigabytes(second int, free uint64, sizes map[string]int64) census {
+	c := census{sizes: map[string]counted{}, disk: amount{free << 20, 20 << 30, ampleBytes}, at: time.Unix(int64(second), 0)}
+	for id, size := range sizes {
+		c.sizes[id] = counted{bytes: max(size, -size) << 20, partial: size < 0}
+	}
+	return c
+}
+
+func TestWhoMustBeStopped(t *testing.T) {
+	type sizes = map[string]int64
+	for _, c := range []struct {
+		name        string
+		before, now census
+		want        string
+	}{
+		{"a fast writer beside a larger database", gigabytes(0, 2500, sizes{"db": 9000, "w": 0}), gigabytes(1, 1500, sizes{"db": 9010, "w": 990}), "w"},
+		{"a new volume takes all at once", gigabytes(0, 9000, sizes{"db": 9000}), gigabytes(900, 0, sizes{"db": 9000, "w": 9000}), "w"},
+		{"a burst on a roomy disk", gigabytes(0, 18000, sizes{"w": 0}), gigabytes(1, 4000, sizes{"w": 14000}), ""},
+		{"a slow writer has time left", gigabytes(0, 900, sizes{"w": 0}), gigabytes(60, 800, sizes{"w": 100}), ""},
+		{"a slow writer takes the last bytes", gigabytes(0, 200, sizes{"w": 0}), gigabytes(60, 100, sizes{"w": 100}), "w"},
+		{"something else fills the disk", gigabytes(0, 2000, sizes{"db": 9000}), gigabytes(1, 0, sizes{"db": 9100}), ""},
+		{"a trickle on a disk that was full", gigabytes(0, 2, sizes{"db": 9000}), gigabytes(1800, 0, sizes{"db": 9002}), ""},
+		{"files have passed to a successor", gigabytes(0, 500, sizes{"old": 9000}), gigabytes(1, 0, sizes{"new": 9000}), ""},
+		{"the earlier count was cut short", gigabytes(0, 500, sizes{"db": -10}), gigabytes(1, 0, sizes{"db": 9000}), ""},
+		{"the first count", census{}, gigabytes(1, 0, sizes{"db": 9000}), ""},
+	} {
+		g, got := c.now.since(c.before, c.now.disk.free), ""
+		if g.urgent {
+			got = g.fastest
+		}
+		if got != c.want {
+			t.Errorf("%s: got %q, want %q: %+v", c.name, got, c.want, g)
+		}
+	}
+}
+
+func TestReportOnVolumes(t *testing.T) {
+	before, now := gigabytes(0, 1000, map[string]int64{"db": 9216}), gigabytes(60, 900, map[string]int64{"db": 9216, "w": 100})
+	const want = "The largest is volume db with 9.0 GiB, the fastest-growing volume w with 100 MiB more in 1m0s. " +
+		"At this rate no space is left at 1970-01-01 00:10 UTC"
+	if got := now.since(before, now.disk.free).ofVolumes(false); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
