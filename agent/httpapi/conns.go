@@ -120,13 +120,20 @@ func (t *connTable) assign(c net.Conn, token string) (victim net.Conn) {
 // knownToken returns the accessor of a request's token, by which its connections are limited. It returns "" for an unknown
 // token, and for a task's token: tasks are limited by address, because a job can have any number of identities.
 func (s *Server) knownToken(r *http.Request) string {
-	g, ok := s.cfg.Guard.(interface{ Peek(string) *acl.Principal })
-	if secret := (&request{r: r}).token(); ok && secret != "" {
-		if who := g.Peek(secret); who != nil && who.Kind == acl.KindToken {
+	if secret := (&request{r: r}).token(); secret != "" {
+		if who := s.peek(secret); who != nil && who.Kind == acl.KindToken {
 			return who.ID
 		}
 	}
 	return ""
+}
+
+// peek returns whose token a secret is, or nil if this agent does not know that without asking a server.
+func (s *Server) peek(secret string) *acl.Principal {
+	if g, ok := s.cfg.Guard.(interface{ Peek(string) *acl.Principal }); ok {
+		return g.Peek(secret)
+	}
+	return nil
 }
 
 func addressOf(c net.Conn) string {

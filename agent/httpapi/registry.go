@@ -116,8 +116,7 @@ func (q *registryRequest) dispatch() error {
 		return err
 	}
 	if len(q.r.URL.Path) <= len(registryPrefix) {
-		q.writeJSON(struct{}{})
-		return nil
+		return q.writeJSON(struct{}{})
 	}
 	path := q.r.URL.Path
 	if strings.HasSuffix(path, "/blobs/uploads") {

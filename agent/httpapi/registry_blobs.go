@@ -51,6 +51,11 @@ func (q *registryRequest) getBlob() error {
 		begin()
 		return nil
 	}
+	release, err := q.beginDownload()
+	if err != nil {
+		return err
+	}
+	defer release()
 	st, err := msg.RegistryRead.Open(q.r.Context(), q.servers())
 	if err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/answers"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/images"
@@ -29,19 +30,22 @@ func (q *registryRequest) getManifest() error {
 	if err := q.checkReference(); err != nil {
 		return err
 	}
-	m, err := msg.RegistryManifest.Call(q.r.Context(), q.servers(), q.about(q.reference))
-	if err != nil {
-		return err
-	}
-	q.w.Header().Set(digestHeader, m.Digest)
-	return q.send(m.MediaType, m.Body)
+	return q.read(registryPrefix, func(string) (answers.Answer, error) { // all count as one object, because manifests are not in the state
+		m, err := msg.RegistryManifest.Call(q.r.Context(), q.servers(), q.about(q.reference))
+		if err != nil {
+			return answers.Answer{}, err
+		}
+		q.w.Header().Set(digestHeader, m.Digest)
+		return q.document(m.MediaType, m.Body), nil
+	})
 }
 
-func (q *registryRequest) send(mediaType string, body []byte) error {
-	q.w.Header().Set("Content-Type", mediaType)
-	q.w.Header().Set("Content-Length", strconv.Itoa(len(body)))
-	_, _ = q.w.Write(body) // fails only if the client has disconnected
-	return nil
+func (q *registryRequest) document(mediaType string, body []byte) answers.Answer {
+	return answers.Text(body, func(body []byte) error {
+		q.w.Header().Set("Content-Type", mediaType)
+		q.w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+		return q.write(body)
+	})
 }
 
 func (q *registryRequest) putManifest() error {
@@ -98,17 +102,20 @@ func (q *registryRequest) listTags() error {
 			q.w.Header().Set("Link", fmt.Sprintf(`<%s?n=%d&last=%s>; rel="next"`, q.pathOf("tags/list"), most, tags[most-1]))
 		}
 	}
-	q.writeJSON(map[string]any{"name": q.query.Namespace + "/" + q.repository, "tags": orEmpty(tags)})
-	return nil
+	return q.writeJSON(map[string]any{"name": q.query.Namespace + "/" + q.repository, "tags": orEmpty(tags)})
 }
 
 func (q *registryRequest) listReferrers() error {
 	if err := checkDigest(q.reference); err != nil {
 		return err
 	}
+	return q.read(registryPrefix, q.referrers)
+}
+
+func (q *registryRequest) referrers(string) (answers.Answer, error) {
 	out, err := msg.RegistryList.Call(q.r.Context(), q.servers(), q.about(q.reference))
 	if err != nil {
-		return err
+		return answers.Answer{}, err
 	}
 	wanted, manifests := q.param("artifactType"), []json.RawMessage{}
 	if wanted != "" {
@@ -117,15 +124,12 @@ func (q *registryRequest) listReferrers() error {
 	for _, text := range out.Referrers {
 		var entry struct{ ArtifactType string }
 		if err := json.Unmarshal([]byte(text), &entry); err != nil {
-			return err
+			return answers.Answer{}, err
 		}
 		if wanted == "" || entry.ArtifactType == wanted {
 			manifests = append(manifests, json.RawMessage(text))
 		}
 	}
 	body, err := json.Marshal(map[string]any{"schemaVersion": 2, "mediaType": indexType, "manifests": manifests})
-	if err != nil {
-		return err
-	}
-	return q.send(indexType, body)
+	return q.document(indexType, body), err
 }

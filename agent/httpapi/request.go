@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"reflect"
 	"strconv"
 	"strings"
 	"time"
@@ -40,6 +39,8 @@ type request struct {
 	query msg.QueryOptions
 	began time.Time
 	at    time.Time // set for a read of the past
+	// repeated is set once a read has had its result. If it is run again, it must not block for another change.
+	repeated bool
 	// releaseBody frees the request's slot in the limit on concurrent large bodies. It is nil if the request holds none.
 	releaseBody func()
 }
@@ -123,6 +124,7 @@ func (q *request) token() string {
 }
 
 func (q *request) parseQuery() error {
+	q.query = msg.QueryOptions{}
 	o := &q.query
 	o.Region, o.Namespace = q.param("region"), q.param("namespace")
 	o.AuthToken = q.token()
@@ -144,7 +146,7 @@ func (q *request) parseQuery() error {
 		return err
 	}
 	o.PerPage = int(min(perPage, 1<<30))
-	if v := q.param("index"); v != "" {
+	if v := q.param("index"); v != "" && !q.repeated {
 		if o.MinIndex, err = strconv.ParseUint(v, 10, 64); err != nil {
 			return bad("Invalid index")
 		}
@@ -233,71 +235,6 @@ func (q *request) writeError(err error) {
 	q.w.Header().Set(api.CodeHeader, string(code))
 	q.w.WriteHeader(status)
 	_, _ = io.WriteString(q.w, text)
-}
-
-func (q *request) writeJSON(v any) {
-	pretty, _ := q.flag("pretty")
-	if list := reflect.ValueOf(v); !pretty && isLongList(list) {
-		q.writeLongList(list)
-		return
-	}
-	var b bytes.Buffer
-	enc := json.NewEncoder(&b)
-	enc.SetEscapeHTML(false)
-	if pretty {
-		enc.SetIndent("", "    ")
-	}
-	if err := enc.Encode(v); err != nil {
-		q.writeError(model.Errorf(model.CodeInternal, "encoding the answer: %w", err))
-		return
-	}
-	out := b.Bytes()
-	if !pretty {
-		out = bytes.TrimSuffix(out, []byte("\n"))
-	}
-	q.jsonHeaders()
-	_, _ = q.w.Write(out) // fails only if the client has disconnected
-}
-
-func (q *request) jsonHeaders() {
-	q.w.Header().Set("Content-Type", "application/json")
-	// The web console sets its polling rate from this header. Its own measurement would include network and browser delays.
-	q.w.Header().Set("Server-Timing", "total;dur="+strconv.FormatInt(time.Since(q.began).Milliseconds(), 10))
-}
-
-// A list of more than longList entries is encoded and sent listPiece entries at a time.
-const (
-	longList  = 2000
-	listPiece = 250
-)
-
-// isLongList reports whether a value is a list that should be sent in pieces. Byte slices and named types are excluded, because
-// their JSON need not be a list.
-func isLongList(v reflect.Value) bool {
-	return v.Kind() == reflect.Slice && v.Len() > longList && v.Type().Name() == "" && v.Type().Elem().Kind() != reflect.Uint8
-}
-
-// writeLongList encodes and sends a list in pieces. The client can start decoding early, and the whole response is never buffered.
-func (q *request) writeLongList(list reflect.Value) {
-	q.jsonHeaders()
-	var b bytes.Buffer
-	enc := json.NewEncoder(&b)
-	enc.SetEscapeHTML(false)
-	for from := 0; from < list.Len(); from += listPiece {
-		b.Reset()
-		if err := enc.Encode(list.Slice(from, min(from+listPiece, list.Len())).Interface()); err != nil {
-			q.s.cfg.Logger.Error("cannot encode an answer", "path", q.loggedPath(), "error", err)
-			panic(http.ErrAbortHandler) // abort the connection, so that the client sees an incomplete response
-		}
-		piece := bytes.TrimSuffix(b.Bytes(), []byte("]\n"))
-		if from > 0 {
-			piece[0] = ',' // replace the opening bracket, so that the pieces form one array
-		}
-		if _, err := q.w.Write(piece); err != nil {
-			return // the reader is gone
-		}
-	}
-	_, _ = io.WriteString(q.w, "]")
 }
 
 // meta sets the response headers of a read request.

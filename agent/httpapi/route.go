@@ -104,18 +104,16 @@ func (s *Server) serve(r *Route) http.HandlerFunc {
 			return
 		}
 		q := &request{s: s, w: w, r: req, route: r, began: time.Now()}
-		out, err := q.run(handler)
+		err := q.answer(handler)
 		s.cfg.Logger.Debug("request", "method", req.Method, "path", q.loggedPath())
 		switch {
-		case err == errDone:
+		case err == nil, err == errDone:
 		case err == errBroken:
 			panic(http.ErrAbortHandler) // abort the connection, so that the client sees an incomplete response
-		case err != nil && context.Cause(q.r.Context()) == errEnds:
+		case context.Cause(q.r.Context()) == errEnds:
 			q.writeError(errEnds)
-		case err != nil:
-			q.writeError(err)
 		default:
-			q.writeJSON(out)
+			q.writeError(err)
 		}
 	}
 	if r.socket {

@@ -6,7 +6,7 @@
 //   - every route is in Server.table, with its methods and its documentation line, but for those of Kubernetes and the registry;
 //   - an error's code becomes a status and a header in one place (writeError);
 //   - a web page of another origin reads and writes nothing (checkOrigin, checkHost);
-//   - a body is bounded before it is read, a slow reader by a write deadline.
+//   - a body is bounded before it is read, an answer by the memory for answers, and a slow reader by a write deadline.
 package httpapi
 
 import (
@@ -25,6 +25,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/steppe-project/steppe/agent/answers"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api"
@@ -101,12 +102,16 @@ type Server struct {
 	sockets sync.WaitGroup // websockets, which net/http does not wait for
 	// These pools limit how many large bodies, job files and uploads are processed at once.
 	largeBodies, parses, previews, applies *keylock.Pool
+	// memory limits the answers that are being sent, and reads those that are being fetched, by team and object.
+	memory *answers.Budget
+	reads  keylock.Set[[2]string]
 }
 
 // New builds the routes.
 func New(cfg Config) *Server {
 	s := &Server{cfg: cfg, largeBodies: keylock.NewPool(maxLargeBodies), parses: keylock.NewPool(maxParses)}
 	s.previews, s.applies = keylock.NewPool(maxUploads), keylock.NewPool(maxUploads)
+	s.memory, s.reads.Sharers = answers.Memory(), maxSameReads
 	s.routes = s.table()
 	// The pool routes would conflict with /v1/node/{id}, because the mux does not know that no node has the ID
 	// "pool". So they get their own mux.

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/answers"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
@@ -126,6 +127,7 @@ func (s *Server) events(q *request) (any, error) {
 	}
 	ctx, cancel := context.WithCancel(q.r.Context())
 	defer cancel()
+	ctx, passed := answers.WithReceipts(ctx)
 	st, err := msg.EventStream.Open(ctx, q.servers())
 	if err != nil {
 		return nil, err
@@ -158,9 +160,10 @@ func (s *Server) events(q *request) (any, error) {
 		if len(line) == 0 {
 			line = []byte("{}")
 		}
-		if q.flushed(append(append(make([]byte, 0, len(line)+1), line...), '\n')) != nil || b.Err != "" {
+		if q.write(line) != nil || q.flushed([]byte("\n")) != nil || b.Err != "" {
 			return nil, errDone
 		}
+		passed(len(b.JSON))
 	}
 }
 

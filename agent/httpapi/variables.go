@@ -196,6 +196,6 @@ func (q *request) variableWritten(out *msg.VariableResponse, err error) (*model.
 		q.w.Header().Set(api.LockHeader, out.Locking)
 	}
 	q.w.WriteHeader(http.StatusConflict)
-	q.writeJSON(out.Variable)
+	_ = q.writeJSON(out.Variable) // it fails only if the client is gone
 	return nil, errDone
 }

@@ -7,7 +7,7 @@
 //   - An object is shown only to a caller that msg.CheckObject lets read it. Writes go through the leader's methods with
 //     the caller's credential, so that these check and audit them. A ServiceAccount has the rights of its role's authors (see roleSubject).
 //   - A watch delivers each log entry's effect once and in order, or fails with "too old".
-//   - No request holds a decoded collection, and none holds a large object without a slot (see turns).
+//   - No request holds a decoded collection, and none holds a large object without a slot (see turns) or its share of the memory for answers.
 //   - Nothing is kept or started before the first request.
 //
 // Example:

@@ -100,7 +100,7 @@ func (q *request) list() error {
 			cached, err = q.cachedItem(reader, names[0])
 		}
 		if err == nil && cached == nil {
-			err = q.deliver(q.turns.answers, q.item(reader, s, names[0], present), write)
+			err = q.deliver(q.party, q.item(reader, s, names[0], present), write)
 		} else if err == nil && s.labels.Matches(cached.labels) {
 			err = write(cached.text)
 		}

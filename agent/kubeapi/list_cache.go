@@ -7,6 +7,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/steppe-project/steppe/agent/answers"
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 )
 
@@ -73,7 +74,7 @@ func (q *request) cachedItem(reader *view.Reader, name view.Name) (item *encoded
 			return err
 		}
 		text, err := json.Marshal(o)
-		if err == nil && len(text) <= largeObjectBytes { // defaults may have enlarged it
+		if err == nil && len(text) <= answers.Large { // defaults may have enlarged it
 			item = &encodedItem{text, o.GetLabels()}
 			q.listed.put(rows, item)
 		}

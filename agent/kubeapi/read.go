@@ -17,7 +17,6 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/kubeapi/table"
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
-	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
@@ -79,10 +78,10 @@ func (q *request) selected(reader *view.Reader, s selection, name view.Name) (ki
 }
 
 // deliverAll sends the selected objects one at a time, each converted by present.
-func (q *request) deliverAll(slots *keylock.Pool, reader *view.Reader, s selection, present func(kinds.Object) any, write func([]byte) error) error {
+func (q *request) deliverAll(party string, reader *view.Reader, s selection, present func(kinds.Object) any, write func([]byte) error) error {
 	names, err := q.names(reader, s)
 	for i := 0; i < len(names) && err == nil; i++ {
-		err = q.deliver(slots, q.item(reader, s, names[i], present), write)
+		err = q.deliver(party, q.item(reader, s, names[i], present), write)
 	}
 	return err
 }
@@ -103,7 +102,7 @@ func (q *request) get() error {
 		return err
 	}
 	out := &output{q: q, code: http.StatusOK}
-	return out.finish(q.deliver(q.turns.answers, func() (any, error) {
+	return out.finish(q.deliver(q.party, func() (any, error) {
 		o, err := q.view().Get(q.res, q.viewName())
 		if err != nil {
 			return nil, err

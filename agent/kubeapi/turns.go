@@ -11,11 +11,11 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/steppe-project/steppe/agent/answers"
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/keylock"
-	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -28,9 +28,6 @@ const (
 	maxCalls = 16
 	// maxSockets limits the watches over WebSocket, each of which has a connection of its own. One that is not read holds about 300 KB.
 	maxSockets = 1024
-	// maxLargeSends limits how many objects above largeObjectBytes are being sent at once. Watches have a separate limit of the same size.
-	maxLargeSends    = 16
-	largeObjectBytes = 64 << 10
 	// smallObjectBytes is the size up to which an object takes no more memory than its connection does.
 	smallObjectBytes = 16 << 10
 	// maxSmallWrites limits the small writes of one caller that run at a time, and maxStoreWrites those of a namespace's unused
@@ -47,25 +44,25 @@ type turns struct {
 	// callers allows one large or a few small writes at a time per caller and namespace, so that one caller cannot fill the later queues.
 	callers keylock.Set[[3]string]
 	// changes serializes the writes that would invalidate one another: of one stored object, or of a namespace's converted ones.
-	changes                                                keylock.Set[kube.Key]
-	writes, leases, calls, views, answers, events, sockets *keylock.Pool
+	changes                               keylock.Set[kube.Key]
+	writes, leases, calls, views, sockets *keylock.Pool
 }
 
 func newTurns() *turns {
 	return &turns{
 		callers: keylock.Set[[3]string]{Sharers: maxSmallWrites}, changes: keylock.Set[kube.Key]{Sharers: maxStoreWrites},
 		writes: keylock.NewPool(maxWrites), leases: keylock.NewPool(maxWrites), calls: keylock.NewPool(maxCalls), views: keylock.NewPool(maxViews),
-		answers: keylock.NewPool(maxLargeSends), events: keylock.NewPool(maxLargeSends), sockets: keylock.NewPool(maxSockets),
+		sockets: keylock.NewPool(maxSockets),
 	}
 }
 
 // findParty returns the key under which the request counts against concurrency limits: its namespace, so that a team cannot get
 // more slots with more tokens, or else its caller.
 func (q *request) findParty() string {
-	if q.namespace != "" && q.snap.Namespace(q.namespace) != nil && q.who().May(acl.Namespace, q.namespace, "") {
-		return q.namespace
+	if q.snap.Namespace(q.namespace) == nil {
+		return rpc.Party(q.who())
 	}
-	return rpc.Party(q.who())
+	return answers.Party(q.who(), q.namespace)
 }
 
 // takeTurn acquires a slot in the concurrency limit of the request's namespace or caller (see findParty).
@@ -204,37 +201,25 @@ func (q *request) viewing(work func() error) error {
 	return work()
 }
 
-// deliver encodes the result of produce as JSON and passes it to write, unless the result is nil. Writing a large result needs
-// a slot. If none is free, the result is dropped and produced again later, so that a waiting request holds no memory.
-func (q *request) deliver(slots *keylock.Pool, produce func() (any, error), write func([]byte) error) error {
-	var text []byte
-	encode := func() error {
-		value, err := produce()
-		if value != nil && err == nil {
-			text, err = json.Marshal(value)
-		}
-		return err
+// deliver encodes the result of produce as JSON and passes it to write, unless the result is nil. A large result is produced again
+// if it has to wait for its party's share of the memory for answers.
+func (q *request) deliver(party string, produce func() (any, error), write func([]byte) error) error {
+	err := answers.Memory().Deliver(q.ctx, party, answers.Patience, func() (a answers.Answer, err error) {
+		err = q.viewing(func() error {
+			value, err := produce()
+			if value == nil || err != nil {
+				return err
+			}
+			text, err := json.Marshal(value)
+			a = answers.Text(text, write)
+			return err
+		})
+		return a, err
+	})
+	if err == answers.ErrBusy {
+		return apierrors.NewTooManyRequests(err.Error(), 1)
 	}
-	if err := q.viewing(encode); err != nil || text == nil {
-		return err
-	}
-	if len(text) <= largeObjectBytes {
-		return write(text)
-	}
-	if release, ok := slots.TryAcquire(q.party); ok {
-		defer release()
-		return write(text)
-	}
-	text = nil
-	release, err := q.takeTurn(slots, "clients that are slow to read large objects")
-	if err != nil {
-		return err
-	}
-	defer release()
-	if err := q.viewing(encode); err != nil || text == nil {
-		return err
-	}
-	return write(text)
+	return err
 }
 
 // output is the body of an answer. It sends the headers with its first bytes, and gives up on a stalled reader.

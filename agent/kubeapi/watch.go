@@ -16,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/watch"
 
+	"github.com/steppe-project/steppe/agent/answers"
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -153,7 +154,7 @@ func (w *watcher) sendInitial(ctx context.Context) error {
 	held := *w.request
 	held.ctx = ctx // ctx is cancelled when the caller's token becomes invalid
 	added := func(o kinds.Object) any { return watchLine{watch.Added, w.request.present(o)} }
-	if err := held.deliverAll(w.request.turns.events, held.viewOf(w.request.snap), w.selection, added, w.out.line); err != nil {
+	if err := held.deliverAll(w.request.party+answers.Streams, held.viewOf(w.request.snap), w.selection, added, w.out.line); err != nil {
 		return err
 	}
 	if w.request.flag("sendInitialEvents") {
@@ -197,7 +198,7 @@ func (w *watcher) drain(ctx context.Context) error {
 }
 
 func (w *watcher) sendEvent(e event, version string) error {
-	return w.request.deliver(w.request.turns.events, func() (any, error) {
+	return w.request.deliver(w.request.party+answers.Streams, func() (any, error) {
 		defer e.reader.Trim()
 		o, err := e.reader.Get(w.request.res, e.name)
 		if o == nil {

@@ -74,7 +74,7 @@ const (
 // neighbours are two teams on one machine.
 type neighbours struct {
 	*Site
-	a, b tenant
+	root, a, b tenant
 }
 
 // needCgroupV1 skips a test that sets limits through the files of version 1.
@@ -100,6 +100,7 @@ func newNeighbours(t *testing.T, started func(*Agent)) *neighbours {
 		return err
 	})
 	must(0, s.ip("-n", s.space("hub"), "addr", "add", addressA+"/24", "dev", "br0"))
+	s.root = root
 	s.a = s.team(root, "a", `timeout = "1s"`)
 	s.b = s.team(root, "b", "timeout = \"20s\"\n check_restart { limit = 1 }")
 	root.Env = []string{"STEPPE_TOKEN=" + s.b.token, "STEPPE_NAMESPACE=b"}
@@ -180,17 +181,22 @@ func (s *neighbours) setInA(setting, value, usual string) string {
 	return ""
 }
 
-// TestBadNeighbour has team A send what would exhaust a machine of 1 GB, while team B goes on working.
-func TestBadNeighbour(t *testing.T) {
-	tier.Accept(t, tier.Root)
-	needCgroupV1(t)
+// neighboursInAGigabyte also returns the control group that limits the memory of the agent.
+func neighboursInAGigabyte(t *testing.T) (*neighbours, string) {
 	_, own, _ := strings.Cut(string(must(os.ReadFile("/proc/self/cgroup"))), ":memory:")
 	group := must(os.MkdirTemp("/sys/fs/cgroup/memory"+strings.Fields(own)[0], "steppe-test-"))
 	t.Cleanup(func() { _ = os.Remove(group) }) // after the site has ended its processes
 	// The agent's drivers and proxy inherit the group. The two tasks have their own, and the rest of the gigabyte.
 	must(0, os.WriteFile(group+"/memory.limit_in_bytes", []byte("960M"), 0))
 	must(0, os.WriteFile(group+"/memory.swappiness", []byte("0"), 0))
-	s := newNeighbours(t, func(a *Agent) { must(0, os.WriteFile(group+"/cgroup.procs", fmt.Append(nil, a.PID()), 0)) })
+	return newNeighbours(t, func(a *Agent) { must(0, os.WriteFile(group+"/cgroup.procs", fmt.Append(nil, a.PID()), 0)) }), group
+}
+
+// TestBadNeighbour has team A send what would exhaust a machine of 1 GB, while team B goes on working.
+func TestBadNeighbour(t *testing.T) {
+	tier.Accept(t, tier.Root)
+	needCgroupV1(t)
+	s, group := neighboursInAGigabyte(t)
 	s.setInA("cpu.cfs_period_us", "1000000", "100000")
 	s.setInA("cpu.cfs_quota_us", "1000", "-1")
 	stop := s.workAsB()

@@ -27,6 +27,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/answers"
 	"github.com/steppe-project/steppe/agent/mask"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -117,7 +118,7 @@ func (s *Streams) serve(ctx context.Context, stream *rpc.Stream[msg.EventBatch, 
 		if err != nil {
 			return err
 		}
-		if err := send(stream, rpc.PrincipalOf(ctx), f, s.cfg.Store.Snapshot(), changes); err != nil {
+		if err := send(ctx, stream, f, s.cfg.Store.Snapshot(), changes); err != nil {
 			return err
 		}
 		if len(changes) > 0 {
@@ -136,19 +137,31 @@ func (s *Streams) serve(ctx context.Context, stream *rpc.Stream[msg.EventBatch, 
 }
 
 // send sends the events that the subscriber wants and may read. A message holds events of one index only.
-func send(stream *rpc.Stream[msg.EventBatch, msg.EventStreamRequest], who *acl.Principal, f *filter, snap *state.Snapshot, changes []state.Change) error {
+func send(ctx context.Context, stream *rpc.Stream[msg.EventBatch, msg.EventStreamRequest], f *filter, snap *state.Snapshot, changes []state.Change) error {
+	who, memory := rpc.PrincipalOf(ctx), answers.Memory()
+	party := answers.Party(who, f.namespace) + answers.Streams
 	var batch []model.Event
+	write := func(data []byte) error {
+		if err := stream.Send(&msg.EventBatch{Index: batch[0].Index, JSON: data}); err != nil {
+			return err
+		}
+		answers.AwaitReceipt(ctx, len(data))
+		return nil
+	}
+	encode := func() (answers.Answer, error) {
+		data, err := f.encode(batch)
+		if err != nil {
+			return answers.Answer{}, model.Errorf(model.CodeInternal, "encode events: %w", err)
+		}
+		return answers.Text(data, write), nil
+	}
 	flush := func() error {
 		if len(batch) == 0 {
 			return nil
 		}
-		data, err := f.encode(batch)
-		if err != nil {
-			return model.Errorf(model.CodeInternal, "encode events: %w", err)
-		}
-		index := batch[0].Index
+		err := memory.Deliver(ctx, party, 0, func() (answers.Answer, error) { return memory.Encode(ctx, party, encode) })
 		batch = batch[:0]
-		return stream.Send(&msg.EventBatch{Index: index, JSON: data})
+		return err
 	}
 	for i := range changes {
 		e, ok := of(&changes[i])
