@@ -132,7 +132,8 @@ func (c *cluster) puts(n int) error {
 // would add the removal of a partial snapshot. Under a fault, the server may never get there.
 func (c *cluster) awaitSnapshot(i, leader int) {
 	isBehind := func() bool { return len(c.servers[i].ledger.list()) < len(c.servers[leader].ledger.list()) }
-	for began := time.Now(); time.Since(began) < patience && isBehind(); {
+	runs := func() bool { return len(c.servers[i].done) == 0 }
+	for began := time.Now(); time.Since(began) < patience && runs() && isBehind(); {
 		time.Sleep(5 * time.Millisecond)
 	}
 }
