@@ -225,7 +225,8 @@ func TestNobodyStarves(t *testing.T) {
 			job, began := w.add("b", size.count, size.slots), w.now
 			patience := map[bool]time.Duration{true: 30 * time.Second, false: 5 * time.Minute}[name == "small"]
 			for !w.hasStarted("b", job) {
-				if w.step(); w.now.Sub(began) > patience {
+				w.step()
+				if w.now.Sub(began) > patience {
 					t.Fatalf("the job has not started in %v", patience)
 				}
 			}

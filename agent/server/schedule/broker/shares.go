@@ -69,7 +69,8 @@ func (s *shares) count(a *model.Allocation, sign int64) {
 	if a.Job != nil && a.Job.Type == model.JobTypeBatch {
 		u.batch += sign
 	}
-	if s.used[a.Namespace] = u; u.instances == 0 {
+	s.used[a.Namespace] = u
+	if u.instances == 0 {
 		delete(s.used, a.Namespace)
 	}
 }
