@@ -29,7 +29,9 @@ func (p *process) group(g *reconcile.Group) {
 	out := &model.PlanGroup{TaskGroup: g.Group.Name, Resources: p.board.Shared(a.Ask)}
 	for _, alloc := range g.InPlace {
 		update := &model.InPlaceUpdate{ID: alloc.ID}
-		if out.Resources == nil {
+		if grant := p.resizing.grants[alloc.ID]; grant != nil {
+			update.Resources = grant
+		} else if out.Resources == nil {
 			update.Resources = alloc.AllocatedResources // its ports and cores are kept
 		}
 		out.InPlace = append(out.InPlace, update)

@@ -109,6 +109,7 @@ type process struct {
 	// preemption.
 	budgets      *disruption.Ledger
 	blockingJobs map[model.NamespacedID]bool
+	resizing     resizing
 }
 
 // askKey names a group of a version of the job.
@@ -140,7 +141,9 @@ func (p *process) decide() {
 		InPlace: p.stillFeasible, Targets: p.targets, Rate: p.rate, Free: p.board.Free, Waits: readiness.Kinds(p.waits),
 		Deploys: p.env.Deploys, Deployment: p.env.Deployment, NewID: p.ids.next, Pulls: p.env.Pulls, Tied: p.tied,
 		LacksPermission: p.lacksPermission, ChecksImages: p.env.NodeLevel > 0, Dependents: p.env.Dependents, HandsOver: p.env.HandsOver,
+		Resizes: p.resizes,
 	})
+	p.bookResizes(out)
 	p.setDeployment(out)
 	p.applyStops(out)
 	for _, g := range shrinkingFirst(out.Groups) {

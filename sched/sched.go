@@ -66,6 +66,8 @@ type Env struct {
 	Dependents []*model.Allocation
 	// HandsOver is set once an instance that moves may run on until its successor serves.
 	HandsOver bool
+	// Resizes is set once the size of a running instance may change.
+	Resizes bool
 	// Preempt is set once all servers support preemption. Config still decides which job types use it.
 	Preempt bool
 	// Terse skips computing suggested fixes for failed placements. It is meant for dry runs.

@@ -185,3 +185,22 @@ func TestNodeCameBack(t *testing.T) {
 		t.Errorf("kept %s", fingerprint(kept))
 	}
 }
+
+// TestVerifyResize: an instance does not grow into room that another has taken since the plan was made.
+func TestVerifyResize(t *testing.T) {
+	w := newWorld()
+	w.setNode(buildNode("n", map[string]string{"mem": "300", "attr." + model.AttrResizes: "exec"}, 0))
+	w.setJob(buildJob("j", map[string]string{"mem": "100"}, ""))
+	w.run(w.newEval("j", model.TriggerJobRegister))
+	w.report(w.AllocsByJob("default", "j")[0].ID, model.ClientRunning)
+	w.setJob(buildJob("j", map[string]string{"mem": "250"}, ""))
+	plan := w.process(w.newEval("j", model.TriggerJobRegister))
+	if kept, _ := verify.Check(w, plan); len(kept.Stops) != 0 || kept.Groups[0].InPlace[0].Resources.Tasks["t"].Memory.MemoryMB != 250 {
+		t.Fatalf("kept %s", fingerprint(kept))
+	}
+	w.occupy("n", 60, 0)
+	kept, result := verify.Check(w, plan)
+	if len(kept.Groups) != 0 || kept.Eval.Status != model.EvalPending || result.RefusedNodes["n"] != "not enough memory" {
+		t.Errorf("kept %s, refused %v", fingerprint(kept), result.RefusedNodes)
+	}
+}

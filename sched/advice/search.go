@@ -209,13 +209,13 @@ func (s *search) drivers() {
 	})
 }
 
-// repairs checks whether the group would fit after repairing nodes that have a failed driver, a failed network or a full disk.
+// repairs checks whether the group would fit after repairing nodes that have a failed driver, a failed network or a shortage.
 func (s *search) repairs() {
 	problem := func(n *model.Node) string {
-		return cmp.Or(n.DriverProblem(s.ask.Drivers), n.LacksNetwork(s.group.NamedNetwork()), n.Attributes[model.AttrNetworkProblem], n.DiskProblem())
+		return cmp.Or(n.DriverProblem(s.ask.Drivers), n.LacksNetwork(s.group.NamedNetwork()), n.Attributes[model.AttrNetworkProblem], n.Shortage())
 	}
 	var nodes []*model.Node
-	for _, kind := range []string{place.LacksNetwork, place.LacksDriver, place.DiskFull} {
+	for _, kind := range []string{place.LacksNetwork, place.LacksDriver, place.DiskFull, place.MemoryShort} {
 		nodes = append(nodes, s.candidates(kind, func(n *model.Node) { repair(n, s.job, s.group.Name) }, func(*model.Node) int { return 0 })...)
 	}
 	nodes = slices.DeleteFunc(nodes, func(n *model.Node) bool { return problem(n) == "" })

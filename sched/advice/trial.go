@@ -152,7 +152,7 @@ func makeReady(n *model.Node) {
 	n.Drain, n.DrainStrategy = false, nil
 }
 
-// repair marks a node's drivers and network as working, and its disk as not full.
+// repair marks a node's drivers and network as working, and its disk and memory as not used up.
 func repair(n *model.Node, job *model.Job, group string) {
 	addDrivers(n, job, group)
 	n.Attributes = maps.Clone(n.WithWorkingNetwork())
@@ -161,6 +161,7 @@ func repair(n *model.Node, job *model.Job, group string) {
 			n.Attributes[model.AttrNetworkMode+mode] = "1"
 		}
 	}
+	delete(n.Attributes, model.AttrMemoryShort)
 	if n.Attributes[model.AttrDiskFull] == "" {
 		return
 	}

@@ -78,7 +78,7 @@ func Remedies(b *place.Board, a *place.Ask) []string {
 	s.constraints()
 	s.drivers()
 	s.network()
-	s.fullDisk()
+	s.shortage()
 	s.taints()
 	s.otherLocations()
 	out := s.ordered()
@@ -284,9 +284,9 @@ func (s *search) network() {
 	}
 }
 
-func (s *search) fullDisk() {
-	if on := s.board.FullDisk(s.ask); on != nil {
-		s.add(CostDriver, "repair node %s: %s", on.Name, on.DiskProblem())
+func (s *search) shortage() {
+	if on := s.board.Shortage(s.ask); on != nil {
+		s.add(CostDriver, "repair node %s: %s", on.Name, on.Shortage())
 	}
 }
 

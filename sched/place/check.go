@@ -32,9 +32,10 @@ const (
 	ReasonNetwork       = "missing networks of groups"
 	// ReasonNetworkFailed rejects new placements only. Allocations that run on the node stay.
 	ReasonNetworkFailed = "the network of containers does not work"
-	// ReasonDiskFull also rejects new placements only.
-	ReasonDiskFull = "the disk is full"
-	ReasonNoIPv4   = "no IPv4 address to publish ports at"
+	// ReasonDiskFull and ReasonMemoryShort also reject new placements only.
+	ReasonDiskFull    = "the disk is full"
+	ReasonMemoryShort = "the node is short of memory"
+	ReasonNoIPv4      = "no IPv4 address to publish ports at"
 	// ReasonOldAgent rejects new placements only, because a new rule stops nothing that runs.
 	ReasonOldAgent = "the agent is too old to enforce the namespace's rules"
 	// missingNamed is the prefix of a reason that names a network mode. It rejects only new placements, so that a mistake in a
@@ -283,6 +284,9 @@ func (k *Checker) checkClass(info *nodeInfo) verdict {
 	if n.Attributes[model.AttrDiskFull] != "" {
 		return k.reject(kindFiltered, ReasonDiskFull)
 	}
+	if n.Attributes[model.AttrMemoryShort] != "" {
+		return k.reject(kindFiltered, ReasonMemoryShort)
+	}
 	return verdict{kind: kindFits}
 }
 
@@ -355,9 +359,12 @@ func (k *Checker) CheckNode(nodeID string, ready bool) string {
 
 // sparesRunning reports whether a reason rejects new placements only.
 func sparesRunning(why string) bool {
-	return why == ReasonNetworkFailed || why == ReasonDiskFull || why == ReasonOldAgent || why == ReasonNoUserNamespaces ||
+	return why == ReasonNetworkFailed || isShortage(why) || why == ReasonOldAgent || why == ReasonNoUserNamespaces ||
 		strings.HasPrefix(why, missingNamed) || strings.HasPrefix(why, untolerated)
 }
+
+// isShortage reports whether a reason is one that Node.Shortage explains.
+func isShortage(why string) bool { return why == ReasonDiskFull || why == ReasonMemoryShort }
 
 // CheckGrant checks that resources which were already assigned (grant) are still free on a node. It returns the
 // name of the resource that is lacking, or "" if they fit. d must be the grant's Demand. It also checks that the

@@ -61,13 +61,8 @@ func (c *chunk) fit(i int, n *need) string {
 		}
 		cpu += int64(n.cores) * c.info[i].coreMHz
 	}
-	switch {
-	case cpu > c.freeCPU[i] && cpu > 0:
-		return DimCPU
-	case n.memory > c.freeMemory[i] && n.memory > 0:
-		return DimMemory
-	case n.disk > c.freeDisk[i] && n.disk > 0:
-		return DimDisk
+	if lack := c.fitAmounts(i, cpu, n.memory, n.disk); lack != "" {
+		return lack
 	}
 	if limit := c.limit[i]; limit > 0 && int(c.allocs[i]) >= limit {
 		return DimAllocs
@@ -101,6 +96,19 @@ func (c *chunk) fit(i int, n *need) string {
 	}
 	if lack != "" {
 		return dimDevice + lack
+	}
+	return ""
+}
+
+// fitAmounts is fit for CPU, memory and disk alone.
+func (c *chunk) fitAmounts(i int, cpu, memory, disk int64) string {
+	switch {
+	case cpu > c.freeCPU[i] && cpu > 0:
+		return DimCPU
+	case memory > c.freeMemory[i] && memory > 0:
+		return DimMemory
+	case disk > c.freeDisk[i] && disk > 0:
+		return DimDisk
 	}
 	return ""
 }

@@ -17,6 +17,7 @@ const (
 	LacksNetwork    = "network"
 	LacksVolume     = "volume"
 	DiskFull        = "full disk"
+	MemoryShort     = "short of memory"
 	Constrained     = "constraint"
 	Distinct        = "distinct" // distinct_hosts, distinct_property
 	Exhausted       = "resource"
@@ -58,8 +59,8 @@ func (b *Board) Survey(a *Ask, visit func(Outcome)) {
 		if problem := n.Attributes[model.AttrNetworkModeProblem+a.named]; problem != "" && strings.HasPrefix(out.Reason, missingNamed) {
 			out.Reason += ": " + problem
 		}
-		if out.Reason == ReasonDiskFull {
-			out.Reason = n.DiskProblem()
+		if isShortage(out.Reason) {
+			out.Reason = n.Shortage()
 		}
 		visit(out)
 	}
@@ -80,6 +81,8 @@ func (k *Checker) kindOf(n *model.Node, is kind, reason string) string {
 		return LacksVolume
 	case reason == ReasonDiskFull:
 		return DiskFull
+	case reason == ReasonMemoryShort:
+		return MemoryShort
 	case reason == ReasonDrivers:
 		return LacksDriver
 	case reason == ReasonDistinctHosts, strings.HasPrefix(reason, model.OperatorDistinctProperty+": "):

@@ -56,15 +56,15 @@ func (b *Board) CountUnready(a *Ask) (nodes int, example *model.Node, why string
 	return nodes, example, why
 }
 
-// FullDisk returns a node on which an instance would fit if the node's disk were not full, or nil. It picks the lowest ID.
-func (b *Board) FullDisk(a *Ask) (example *model.Node) {
+// Shortage returns a node on which an instance would fit if it had not run out of disk or memory, or nil. It picks the lowest ID.
+func (b *Board) Shortage(a *Ask) (example *model.Node) {
 	k := b.checker(a)
 	for row := range int32(b.fleet.rows()) {
 		c, i := b.fleet.at(row)
 		if c.info[i] == nil || c.unready[i] != "" {
 			continue
 		}
-		if v := k.class(c, i).verdict; k.reasons[v.reason].text != ReasonDiskFull {
+		if v := k.class(c, i).verdict; !isShortage(k.reasons[v.reason].text) {
 			continue
 		}
 		n := c.info[i].node

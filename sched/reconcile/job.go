@@ -200,7 +200,7 @@ func (r *reconciler) outdated(a *model.Allocation) bool {
 		changed = Changed(a.Job, r.in.Job, a.TaskGroup)
 		r.older[key] = changed
 	}
-	return changed
+	return changed && (r.in.Resizes == nil || !r.in.Resizes(a))
 }
 
 // staysUntilReplaced reports whether an allocation that is marked for migration keeps running until its replacement

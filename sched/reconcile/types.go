@@ -52,6 +52,8 @@ type Input struct {
 	Eval     *model.Evaluation
 	// InPlace reports whether a running allocation's node is still feasible for the group in the given job version.
 	InPlace func(a *model.Allocation, job *model.Job, g *model.TaskGroup) bool
+	// Resizes, if set, reports whether an allocation that the job's version would replace can instead be resized where it runs.
+	Resizes func(a *model.Allocation) bool
 	// LacksPermission reports whether a missing agent permission is the only thing that keeps an allocation's node
 	// from running the current version of a group. It may be nil.
 	LacksPermission func(a *model.Allocation, g *model.TaskGroup) bool

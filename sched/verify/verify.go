@@ -11,6 +11,7 @@
 //
 //   - The remaining plan fits the state it was checked against: nodes exist and are ready, have the resources,
 //     ports and cores, and meet the job's constraints; the job still has the plan's version.
+//   - An instance grows in place only if its node still has the room.
 //   - The placements of a gang (PlanGroup.Together) are all kept or all refused.
 //   - A running allocation is not stopped when the placement that was to replace
 //     it is refused.
@@ -26,6 +27,7 @@
 package verify
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -65,7 +67,8 @@ type check struct {
 	blocked      map[string]string            // placements whose preemption or stop is no longer allowed, with the reason
 	kept         map[*model.PlanStop]bool     // false for stops that were undone
 	refused      map[*model.Placement]string
-	returned     map[string]bool // allocations that the plan marks lost although their node is up again
+	cramped      map[string]string // allocations that cannot grow in place, with the reason
+	returned     map[string]bool   // allocations that the plan marks lost although their node is up again
 	budgets      *disruption.Ledger
 	blockedNodes map[string]bool // nodes where a budget blocked a stop that has no replacement
 }
@@ -225,6 +228,7 @@ func (c *check) round() bool {
 			board.Free(a)
 		}
 	}
+	c.resize(board)
 	again := false
 	for i, g := range c.plan.Groups {
 		if len(g.Placements) == 0 {
@@ -428,14 +432,15 @@ func (c *check) keep(g *model.PlanGroup, result *model.PlanResult, queued map[st
 		if a == nil || a.Terminal() {
 			continue
 		}
-		if c.stale == "" {
+		why := cmp.Or(c.stale, c.cramped[a.ID])
+		if why == "" {
 			kept.InPlace = append(kept.InPlace, u)
 			continue
 		}
 		if result.RefusedNodes == nil {
 			result.RefusedNodes = make(map[string]string)
 		}
-		result.RefusedNodes[a.NodeID] = c.stale
+		result.RefusedNodes[a.NodeID] = why
 	}
 	if len(kept.Placements) == 0 && len(kept.InPlace) == 0 {
 		return nil

@@ -93,6 +93,7 @@ func (b *Basis) Env(eval *model.Evaluation, now time.Time) sched.Env {
 	env := sched.Env{Now: now, Seed: h.Sum64(), Config: b.Snapshot.SchedulerConfig(), Preempt: b.Snapshot.FeatureLevel() >= feature.Preemption}
 	env.Dependents = b.StoppingDependents(eval.Namespace, eval.JobID)
 	env.HandsOver = b.Snapshot.FeatureLevel() >= feature.Stacks
+	env.Resizes = b.Snapshot.FeatureLevel() >= feature.Stacks
 	env.AwaitsTied = b.Snapshot.FeatureLevel() >= feature.Rollouts
 	if job := b.Snapshot.Job(eval.Namespace, eval.JobID); job != nil {
 		env.Overrides = tenancy.Overrides(b.Snapshot.Namespace(job.Namespace), b.Snapshot.NodePool(job.NodePool))
