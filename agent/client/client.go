@@ -122,6 +122,8 @@ type Client struct {
 
 	diskProblem atomic.Pointer[string]
 	growth      atomic.Pointer[string] // see volumeGrowth
+	// memoryProblem is set while the node is short of memory.
+	memoryProblem atomic.Pointer[string]
 }
 
 // Retire marks the node as leaving permanently. When Run ends, it then stops all tasks and removes their files, as in
@@ -298,6 +300,7 @@ func (c *Client) assembleDrivers(ctx context.Context, topology *plugins.Topology
 		Sources: found.Sources, OnDemand: found.OnDemand, Aliases: found.Aliases, Absent: found.Absent,
 		Changed: c.describe, Event: func(e *plugins.TaskEvent) { c.allocs.Note(e) }, Logger: c.log,
 	})
+	c.announceResizes()
 	if err := c.assembleDevices(&local, found.Devices); err != nil {
 		return err
 	}
@@ -379,6 +382,7 @@ func (c *Client) Run(ctx context.Context) error {
 	talk.run(c.watchDisk, stop)
 	talk.run(c.watchPressure, stop)
 	talk.run(c.sampler.Run, stop)
+	talk.run(c.watchMemory, stop)
 	talk.run(c.runSession, stop)
 	for _, run := range []func(context.Context) error{c.catalog.Run, c.peering.Run, c.peering.Watch, c.guard.Run, c.routes.Run, c.floating.Run, c.waker.Run} {
 		talk.run(run, stop)

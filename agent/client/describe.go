@@ -2,14 +2,17 @@ package client
 
 import (
 	"maps"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/drivers/shim/cgroup"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/apps"
 )
 
-// describe updates the node's description with the state of its drivers, networks, ingress and disks.
+// describe updates the node's description with the state of its drivers, networks, ingress, disks and memory.
 func (c *Client) describe() {
 	c.describing.Lock() // so that an older state cannot overwrite a newer one
 	defer c.describing.Unlock()
@@ -38,6 +41,10 @@ func (c *Client) describe() {
 	if text := c.volumeGrowth(); text != "" {
 		attrs[alert.AttrVolumeGrowth] = text
 	}
+	if problem := c.memoryProblem.Load(); problem != nil && *problem != "" {
+		attrs[model.AttrMemoryShort] = "1"
+		attrs[model.AttrMemoryProblem] = *problem
+	}
 	if ids := c.missing.Load(); ids != nil && *ids != "" {
 		attrs[model.AttrVolumesMissing] = *ids
 	}
@@ -45,4 +52,15 @@ func (c *Client) describe() {
 		attrs[apps.AttrWritten] = keys
 	}
 	c.description.drivers(infos, attrs)
+}
+
+// announceResizes says whose tasks the node can resize. It is called before anything runs, because restored tasks ask before the
+// drivers have reported.
+func (c *Client) announceResizes() {
+	if cgroup.Detect().Version() == cgroup.None {
+		return
+	}
+	infos, _ := c.drivers.Infos()
+	c.description.base.Attributes[model.AttrResizes] = strings.Join(seq.Select(seq.SortedKeys(infos), c.builtIn), " ")
+	c.description.drivers(c.description.current().Drivers, nil)
 }

@@ -66,7 +66,7 @@ func (c *Client) runningTasks(ctx context.Context) []sampling.Task {
 			if state := status.TaskStates[t.Name]; state == nil || state.State != model.TaskRunning {
 				continue
 			}
-			task := sampling.Task{AllocID: of.Alloc.ID, Name: t.Name}
+			task := sampling.Task{AllocID: of.Alloc.ID, Name: t.Name, Killed: r.NoteKills}
 			if network := attached.Task(t.Name).Network; network != nil {
 				task.Network = network.Path
 			}

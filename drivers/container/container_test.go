@@ -225,7 +225,7 @@ func TestLimits(t *testing.T) {
 		t.Error(e.Message)
 	}
 	e, _ := run(t, d, task(t, d, sh("cat /dev/zero | tail -c 1000000000")))
-	if !e.OOMKilled || e.Err != "out of memory: the task used its memory limit of 64 MB" {
+	if !e.OOMKilled || !strings.HasPrefix(e.Err, "out of memory: the task used its memory limit of 64 MB; the task's peak was 6") {
 		t.Errorf("%+v", e)
 	}
 	e, _ = run(t, d, task(t, d, sh("for i in 1 2 3 4 5 6 7 8 9; do sleep 1000 & done; wait", "pids_limit", 5)))

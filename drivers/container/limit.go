@@ -23,9 +23,6 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// defaultCPUPeriod is the kernel's default CFS period, in microseconds.
-const defaultCPUPeriod = 100_000
-
 // limit sets devices and resources.
 func (p *planner) limit(d *Driver) error {
 	processes, warnings := tasks.ProcessLimit(d.Tree(), p.c, p.conf.pidsLimit, p.t.limits.pids)
@@ -72,11 +69,10 @@ func (p *planner) limit(d *Driver) error {
 	return nil
 }
 
-// capMemory caps memory_hard_limit at the memory_max that the servers granted, if any. Where the namespace or the
-// node pool forbids oversubscription, the granted memory_max equals memory.
+// capMemory caps memory_hard_limit at the memory_max that the servers granted, and says so.
 func (p *planner) capMemory(grantedMB int64) {
 	hard := p.t.limits.memoryMB
-	if p.c.Confined && grantedMB > 0 && (hard < 0 || hard > grantedMB) {
+	if footprint.CapMemory(hard, grantedMB, p.c.Confined) != hard {
 		p.warn("the memory limit is %d MB, and not memory_hard_limit = %d: that is the task's memory_max, or its memory where oversubscription is forbidden",
 			grantedMB, hard)
 		p.t.limits.memoryMB = grantedMB
@@ -94,10 +90,13 @@ func (p *planner) limitCPU(res *plugins.Resources) {
 	}
 	r, period := p.spec.Config.Cgroups.Resources, p.t.limits.cpuPeriod
 	if period <= 0 {
-		period = defaultCPUPeriod
+		period = cgroup.CPUPeriod
 	}
-	r.CpuPeriod = uint64(period)
-	r.CpuQuota = max(1000, int64(res.Linux.PercentTicks*float64(period)*float64(runtime.NumCPU())))
+	cores := res.Linux.PercentTicks * float64(runtime.NumCPU())
+	if r.CpuQuota > 0 && r.CpuPeriod > 0 { // the task has a cpu_limit too, and the lower one holds
+		cores = min(cores, float64(r.CpuQuota)/float64(r.CpuPeriod))
+	}
+	r.CpuPeriod, r.CpuQuota = uint64(period), max(1000, int64(cores*float64(period)))
 }
 
 // limitNames maps the resource names of ulimit and Docker to rlimit constants.

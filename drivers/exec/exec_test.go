@@ -220,7 +220,7 @@ func TestOutOfMemory(t *testing.T) {
 	// tail buffers the requested number of bytes in memory.
 	c := task(t, sh("cat /dev/zero | tail -c 1000000000"))
 	e, _ := run(t, d, c)
-	if !e.OOMKilled || e.Err != "out of memory: the task used its memory limit of 64 MB" {
+	if !e.OOMKilled || !strings.HasPrefix(e.Err, "out of memory: the task used its memory limit of 64 MB; the task's peak was 6") {
 		t.Errorf("%+v %s", e, logs(c))
 	}
 	c = task(t, sh("head -c 80000000 /dev/zero | tail -c 80000000 | wc -c"))

@@ -78,7 +78,9 @@ func (l Limits) cpu(r *cgroups.Resources) {
 		if x.CPUShares > 0 {
 			shares = x.CPUShares
 		}
-		r.CpuQuota, r.CpuPeriod = x.CPUQuota, uint64(max(0, x.CPUPeriod))
+		if x.CPUQuota > 0 && l.Tree.LimitsCPU() { // otherwise the task starts, and the agent says that its limit does not hold
+			r.CpuQuota, r.CpuPeriod = x.CPUQuota, uint64(max(0, x.CPUPeriod))
+		}
 		r.CpusetCpus = x.CpusetCPUs
 	}
 	if shares <= 0 {

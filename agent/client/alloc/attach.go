@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/network"
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
 )
 
 const (
@@ -24,10 +25,11 @@ const (
 // attachments is the state of an allocation's network and volumes. Tasks start concurrently, and the first one
 // attaches them for all.
 type attachments struct {
-	lock     chan struct{}  // a mutex that can be waited for with a context
-	result   *attach.Result // nil until this run of the agent has attached them
-	needs    network.Wishes // the ports that the services needed at the last attach
-	mayExist bool           // there may be something to detach
+	lock     chan struct{}        // a mutex that can be waited for with a context
+	result   *attach.Result       // nil until this run of the agent has attached them
+	needs    network.Wishes       // the ports that the services needed at the last attach
+	volumes  []*model.VolumeClaim // the claims at the last attach
+	mayExist bool                 // there may be something to detach
 }
 
 func newAttachments() attachments { return attachments{lock: make(chan struct{}, 1)} }
@@ -68,7 +70,7 @@ func (r *Runner) attachLocked(of attach.Alloc) error {
 	if err == nil {
 		h.result = given
 		h.mayExist = given.NeedsDetach
-		h.needs = network.WishesOf(of)
+		h.needs, h.volumes = network.WishesOf(of), of.Alloc.Volumes
 	}
 	return err
 }
@@ -87,12 +89,13 @@ func (r *Runner) attachedEvent() event {
 	}}
 }
 
-// reattach updates the network of a running allocation when its services need other ports.
+// reattach updates the network and volumes of a running allocation when its services need other ports, or a volume has to grow.
 func (r *Runner) reattach(b build) error {
 	h, of := &r.attachments, r.attachRequest(b)
 	h.lock <- struct{}{}
 	var err error
-	if back := h.result == nil && !h.mayExist; !back && (h.result == nil || !reflect.DeepEqual(h.needs, network.WishesOf(of))) {
+	outdated := h.result == nil || !reflect.DeepEqual(h.needs, network.WishesOf(of)) || !sameSizes(h.volumes, of.Alloc.Volumes)
+	if back := h.result == nil && !h.mayExist; !back && outdated {
 		err = r.attachLocked(of)
 	}
 	held := r.attachedEvent()

@@ -36,6 +36,9 @@ func Judge(have, next *msg.AssignedAlloc, stray bool) (Verdict, error) {
 	if have.Job != nil && groupOf(next) != nil && (have.Job.Confined != next.Job.Confined || have.Alloc.Pod == nil && a.Pod != nil) {
 		return Update, nil // an older agent stored it without these fields
 	}
+	if have.Job != nil && groupOf(next).LimitsCPU() && !groupOf(have).LimitsCPU() {
+		return Update, nil // likewise
+	}
 	if !reflect.DeepEqual(have.Trust, next.Trust) && groupOf(next) != nil {
 		return Update, nil // it counts from the next start of a task
 	}

@@ -48,7 +48,8 @@ type Runner struct {
 	// after holds the ended channels of the allocations that must end before this one starts.
 	after       []<-chan struct{}
 	buildMu     sync.Mutex
-	built       bool // the directory that all tasks share has been prepared
+	built       bool       // the directory that all tasks share has been prepared
+	limiting    sync.Mutex // held while a task is brought to its size
 	attachments attachments
 	wg          sync.WaitGroup
 	evicted     atomic.Bool  // the allocation is being stopped to free space on a full disk
@@ -116,6 +117,7 @@ type instance struct {
 	unfollow    func()        // stops watching the task's templates; may be nil
 	hooked      atomic.Bool   // its pre_stop hook has begun
 	killBy      time.Time     // when its kill timeout ends; only the loop uses it
+	size        size          // what it was started with, or last resized to; likewise
 
 	// endReview cancels the check of its image against the namespace's rules. It may be nil, and only the loop uses it.
 	endReview func()
@@ -245,6 +247,7 @@ func (r *Runner) update(a *msg.AssignedAlloc) {
 	r.post(event{task: -1, apply: func() {
 		r.core.Adopt(a)
 		r.followPod(before, a.Alloc)
+		r.resize(before, a)
 		if suspends {
 			r.announce(a.Alloc.Suspended)
 		}

@@ -100,6 +100,7 @@ func (p *startPlan) run(wait, call context.Context) {
 		return
 	}
 	in := &instance{id: p.id, pump: pump, imageHealth: p.imageHealth, ended: make(chan struct{})}
+	_, in.size = sizeOf(p.assigned, p.task.Name)
 	limited, cancel := context.WithTimeout(call, startLimit)
 	defer cancel()
 	in.handle, in.network, err = driver.StartTask(limited, p.config)

@@ -36,6 +36,7 @@ func (r *Runner) follow(t *taskRun, in *instance) {
 	for _, p := range t.preparers {
 		p.Follow(in)
 	}
+	r.limit(t)
 	r.wg.Go(func() { f.run(r.ctx) })
 }
 

@@ -3,6 +3,7 @@ package hook
 import (
 	"context"
 
+	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -22,6 +23,9 @@ func resources(_ context.Context, b *Build) error {
 	}
 	if total := b.Node.NodeResources; total != nil && total.Cpu.CpuShares > 0 {
 		r.Linux.PercentTicks = float64(granted.Cpu.CpuShares) / float64(total.Cpu.CpuShares)
+	}
+	if asked := b.Task.Resources; asked != nil && asked.CPULimit > 0 { // from the start, because runtimes size their thread pools by it
+		r.Linux.CPUQuota, r.Linux.CPUPeriod = cgroup.CPUQuota(asked.CPULimit), cgroup.CPUPeriod
 	}
 	r.Linux.CpusetCgroup = b.cpusetGroup(len(granted.Cpu.ReservedCores) > 0)
 	for _, p := range b.ports() {

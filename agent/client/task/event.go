@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -45,8 +46,11 @@ func PullEvent(now time.Time, ref, progress string) *model.TaskEvent {
 	return e
 }
 
-// Follows reports whether a and b are progress events of the same pull, so that b can replace a.
+// Follows reports whether b can replace a, because both tell the progress of one pull, or count the kills in one run.
 func Follows(a, b *model.TaskEvent) bool {
+	if a.Details[standing.DetailOOMKills] != "" && b.Details[standing.DetailOOMKills] != "" {
+		return true
+	}
 	return a.Type == model.EventDriver && b.Type == a.Type && b.Details["progress"] != "" &&
 		a.Details["progress"] != "" && a.Details["image"] == b.Details["image"]
 }

@@ -49,6 +49,8 @@ type Task struct {
 	Network string
 	// Stats is set for a task of a third-party driver, which need not use the task's control group.
 	Stats func(context.Context) (<-chan *plugins.TaskUsage, error)
+	// Killed, if set, is told how many processes the task has lost for lack of memory, whenever there are more. It must not block.
+	Killed func(task string, count int64)
 }
 
 // Config holds the dependencies of a Sampler. All fields are required.

@@ -40,6 +40,8 @@ type probe struct {
 	meter                         *cgroup.Meter
 	follower                      *follower
 	cpu, throttled, read, written counter
+	memoryWait, diskWait          counter
+	kills                         int64 // the kills for lack of memory that were passed on
 }
 
 // close stops the measurement and resets the probe.
@@ -64,6 +66,12 @@ func (s *Sampler) readGroup(p *probe, t Task, now time.Time, coreMHz float32, sa
 	sample[usage.Throttled] = p.throttled.rate(int64(c.Throttled), now) / second
 	sample[usage.DiskRead] = p.read.rate(c.Read, now)
 	sample[usage.DiskWrite] = p.written.rate(c.Written, now)
+	sample[usage.MemoryWait] = p.memoryWait.rate(int64(c.MemoryWait), now) / second
+	sample[usage.DiskWait] = p.diskWait.rate(int64(c.DiskWait), now) / second
+	if c.OOMKills > p.kills && t.Killed != nil {
+		p.kills = c.OOMKills
+		t.Killed(t.Name, c.OOMKills)
+	}
 	if c.WorkingSet >= 0 {
 		sample[usage.Memory] = float32(c.WorkingSet)
 	}

@@ -84,7 +84,7 @@ func (c *Copier) backUpInstant(ctx context.Context, start *msg.CopyStart, to *ba
 	var instant *Instant
 	defer func() { c.closeInstant(instant) }()
 	info, err := to.Save(ctx, backup.Input{
-		Live: live, Scratch: c.Dir, Progress: progress,
+		Live: live, Scratch: c.Dir, Progress: progress, Yield: yieldToTasks(),
 		Quiet: func(known tree.Listing) (_ tree.Source, _ time.Time, err error) {
 			c.closeInstant(instant)
 			instant, err = c.quietWith(ctx, others, v, known)

@@ -28,7 +28,7 @@ func (c *Copier) backUpPostgres(ctx context.Context, start *msg.CopyStart, path 
 		return c.Converse(session, server.AllocID, server.Task, command, in, out)
 	}
 	defer b.Close()
-	info, err := to.Save(ctx, backup.Input{Online: b, Scratch: c.Dir, Progress: progress})
+	info, err := to.Save(ctx, backup.Input{Online: b, Scratch: c.Dir, Progress: progress, Yield: yieldToTasks()})
 	if err != nil {
 		return nil, err
 	}

@@ -17,6 +17,9 @@ type Counters struct {
 	// kills a process.
 	WorkingSet    int64
 	Read, Written int64
+	// MemoryWait and DiskWait are the time for which some process was stalled. Only version 2 has them.
+	MemoryWait, DiskWait time.Duration
+	OOMKills             int64
 }
 
 // Meter reads the counters of a task's cgroup repeatedly. It keeps their files open, which makes a reading several times
@@ -24,7 +27,8 @@ type Counters struct {
 type Meter struct {
 	version Version
 	// The descriptors are -1 for files that the scope lacks.
-	cpu, cpuStat, memory, memoryStat, io int
+	cpu, cpuStat, memory, memoryStat, io     int
+	memoryEvents, memoryPressure, ioPressure int
 }
 
 // Meter opens the scope's counters. It returns nil if the scope does not exist.
@@ -39,7 +43,7 @@ func (s *Scope) Meter() *Meter {
 		}
 		return fd
 	}
-	m := &Meter{version: s.version, cpu: -1}
+	m := &Meter{version: s.version, cpu: -1, memoryPressure: -1, ioPressure: -1}
 	switch s.version {
 	case None:
 		return nil
@@ -48,13 +52,17 @@ func (s *Scope) Meter() *Meter {
 		m.cpuStat = open(s.dirs["cpu"], "cpu.stat")
 		m.memory = open(s.dirs["memory"], "memory.usage_in_bytes")
 		m.memoryStat = open(s.dirs["memory"], "memory.stat")
+		m.memoryEvents = open(s.dirs["memory"], "memory.oom_control")
 		// Only containers join this controller.
-		m.io = open(filepath.Join(s.tree.root, "blkio", parentV1, s.name), "blkio.throttle.io_service_bytes_recursive")
+		m.io = open(s.dir("blkio"), "blkio.throttle.io_service_bytes_recursive")
 	case V2:
 		m.cpuStat = open(s.dirs[""], "cpu.stat")
 		m.memory = open(s.dirs[""], "memory.current")
 		m.memoryStat = open(s.dirs[""], "memory.stat")
 		m.io = open(s.dirs[""], "io.stat")
+		m.memoryEvents = open(s.dirs[""], "memory.events")
+		m.memoryPressure = open(s.dirs[""], "memory.pressure")
+		m.ioPressure = open(s.dirs[""], "io.pressure")
 	}
 	if max(m.cpu, m.cpuStat, m.memory) < 0 {
 		m.Close()
@@ -65,7 +73,7 @@ func (s *Scope) Meter() *Meter {
 
 // Close closes the files.
 func (m *Meter) Close() {
-	for _, fd := range []int{m.cpu, m.cpuStat, m.memory, m.memoryStat, m.io} {
+	for _, fd := range []int{m.cpu, m.cpuStat, m.memory, m.memoryStat, m.io, m.memoryEvents, m.memoryPressure, m.ioPressure} {
 		if fd >= 0 {
 			_ = unix.Close(fd) // nothing was written
 		}
@@ -86,6 +94,9 @@ func (m *Meter) Read(buf []byte) (c Counters, ok bool) {
 		return buf[:n]
 	}
 	c.WorkingSet = number(read(m.memory))
+	c.OOMKills = lineValue(read(m.memoryEvents), "oom_kill ")
+	c.MemoryWait = stalled(read(m.memoryPressure))
+	c.DiskWait = stalled(read(m.ioPressure))
 	inactive := "inactive_file "
 	if m.version == V1 {
 		inactive = "total_inactive_file "
@@ -106,6 +117,12 @@ func (m *Meter) Read(buf []byte) (c Counters, ok bool) {
 		c.WorkingSet = max(0, c.WorkingSet-max(0, lineValue(read(m.memoryStat), inactive)))
 	}
 	return c, c.CPU >= 0 || c.WorkingSet >= 0
+}
+
+// stalled returns the total of a pressure file's first line, "some avg10=0.00 avg60=0.00 avg300=0.00 total=0", or -1.
+func stalled(text []byte) time.Duration {
+	_, total, _ := bytes.Cut(text, []byte("total="))
+	return micros(number(total))
 }
 
 // number returns the number at the start of text, or -1.

@@ -38,6 +38,9 @@ func (s *Set) result(t *Task) *plugins.ExitResult {
 
 // limits returns the resources that hold the task's memory limit.
 func (t *Task) limits() *plugins.Resources {
+	if limit := t.Scope.MemoryLimit(); limit > 0 { // it may have been raised since the start
+		return &plugins.Resources{MemoryMB: limit >> 20}
+	}
 	if t.State.MemoryMB != 0 {
 		return &plugins.Resources{MemoryMB: t.State.MemoryMB}
 	}
@@ -57,13 +60,7 @@ func limitWarnings(e shim.Exit, oomKills kills, pidHits int64, r *plugins.Resour
 		return nil
 	}
 	if oomKills.count > 0 {
-		text := fmt.Sprintf("out of memory: the task ended well, but the kernel killed %d of its processes", oomKills.count)
-		if oomKills.byNode {
-			text += " because the node ran short"
-		} else if limit := memoryLimitMB(r); limit > 0 {
-			text += fmt.Sprintf(" at its memory limit of %d MB", limit)
-		}
-		texts = append(texts, text)
+		texts = append(texts, oomKills.outlived(memoryLimitMB(r)))
 	}
 	if pidHits > 0 {
 		texts = append(texts, pidsText(pidHits))
@@ -94,6 +91,7 @@ func explain(e shim.Exit, oomKills kills, pidHits int64, r *plugins.Resources) p
 		if limit := memoryLimitMB(r); limit > 0 {
 			out.Err = fmt.Sprintf("out of memory: the task used its memory limit of %d MB", limit)
 		}
+		out.Err += oomKills.peakText()
 	case e.Signal == int(unix.SIGSYS):
 		out.Err = "bad system call: the task made a call that its system call filter answers with death (a program of another processor architecture does)"
 	case pidHits > 0:

@@ -58,6 +58,9 @@ func (s *Set) Start(ctx context.Context, c *plugins.TaskConfig, plan func() (*Pl
 		if c.Resources != nil {
 			p.Scope.SetCPUWeight(c.Resources.CPUShares)
 		}
+		if r := c.Resources; r != nil && r.Linux != nil && r.Linux.CPUQuota > 0 {
+			_ = p.Scope.SetCPUQuota(r.Linux.CPUQuota) // the agent tries again, and tells the user of a failure
+		}
 	}
 	held, err := shim.Start(ctx, p.Shim)
 	if err != nil {

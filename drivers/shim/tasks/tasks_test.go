@@ -97,7 +97,7 @@ func TestSurvived(t *testing.T) {
 	}{
 		{shim.Exit{}, 0, 0, ""},
 		{shim.Exit{}, 0, 1, "the task hit its limit on processes: 1 time the kernel refused it a new process or thread"},
-		{shim.Exit{}, 2, 0, "out of memory: the task ended well, but the kernel killed 2 of its processes at its memory limit of 64 MB"},
+		{shim.Exit{}, 2, 0, "out of memory: the kernel killed 2 of the task's processes at its memory limit of 64 MB"},
 		{shim.Exit{Code: 1}, 2, 3, ""},
 		{shim.Exit{Lost: true}, 2, 3, ""},
 	} {

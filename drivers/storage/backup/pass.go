@@ -205,6 +205,9 @@ func (p *pass) read(ctx context.Context, e *tree.Entry, oldBlocks *blockCursor) 
 		if err := errors.Join(err, ctx.Err()); err != nil {
 			return err
 		}
+		if p.Yield != nil && (p.live || p.online) {
+			p.Yield()
+		}
 		w := p.idle[len(p.idle)-1]
 		w.data = w.data[:min(blockBytes, e.Size-offset)]
 		switch n, err := f.ReadAt(w.data, offset); {

@@ -31,6 +31,9 @@ type Input struct {
 	// Scratch is a directory with room for the list of files.
 	Scratch  string
 	Progress Progress
+	// Yield, if set, is called before each block that is read from Live or Online, and may sleep. Quiet is read at full speed, because tasks
+	// may be paused for it.
+	Yield func()
 }
 
 // SaveDir backs up a directory that is not being written to. It needs write access to the parent directory.
