@@ -60,7 +60,7 @@ type Options struct {
 	OlderRoutes func() bool
 	// OlderPods, if set, reports whether some servers are too old for the features of pods and claims that a job file does not hold.
 	OlderPods func() bool
-	// OlderStacks, if set, reports whether the cluster is too old for image_check, on_success, and the protocol and family of ports.
+	// OlderStacks, if set, reports whether the cluster is too old for cpu_limit, image_check, on_success, and the protocol and family of ports.
 	OlderStacks func() bool
 	// LinksOnNodes, if set, reports whether the cluster's nodes set the variables of Kubernetes Services.
 	LinksOnNodes func() bool
@@ -87,6 +87,11 @@ type Options struct {
 	Stack *bool
 	// Copied is set if the files come from an upload or a commit, so that their modes and owners are not the user's.
 	Copied bool
+}
+
+// CPULimit returns the cpu_limit for so many thousandths of a core, within the bounds of a job.
+func CPULimit(millicores int64) float64 {
+	return min(max(float64(millicores)/1000, model.MinCPULimit), model.MaxCPULimit)
 }
 
 // usualPorts lists the ports that well-known images expose.

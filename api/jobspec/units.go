@@ -52,6 +52,8 @@ func unitHint(v cty.Value, f *field) string {
 		return "it counts MB and takes no unit: 1024 is 1 GB"
 	case f.json == "CPU":
 		return "it counts MHz and takes no unit"
+	case f.json == "CPULimit":
+		return "it counts cores and takes no unit, as in 0.5"
 	}
 	return ""
 }

@@ -34,6 +34,7 @@ func (f *facts) options() convert.Options {
 		Namespace: f.namespace, Exposed: f.exposed, Plugins: sync.OnceValue(f.plugins),
 		OlderRoutes:   func() bool { return f.State.FeatureLevel() < feature.Sharing },
 		OlderPods:     func() bool { return f.State.FeatureLevel() < feature.Postgres },
+		OlderStacks:   func() bool { return f.State.FeatureLevel() < feature.Stacks },
 		LinksOnNodes:  func() bool { return f.State.FeatureLevel() >= feature.Stacks },
 		BindsLate:     sync.OnceValue(f.State.BindsLate),
 		ServedClasses: func() ([]string, bool) { return f.State.IngressSettings().ServedClasses(), true },

@@ -231,8 +231,11 @@ func nodeConditions(n *model.Node) []corev1.NodeCondition {
 	default:
 		ready.Status, ready.Reason = corev1.ConditionFalse, "AgentNotReady"
 	}
-	full := n.DiskProblem() != ""
+	full, short := n.DiskProblem() != "", n.MemoryProblem() != ""
 	return []corev1.NodeCondition{{
+		Type: corev1.NodeMemoryPressure, Status: truth(short), Reason: choose(short, "MemoryShort", "MemoryAvailable"), Message: n.MemoryProblem(),
+		LastHeartbeatTime: since, LastTransitionTime: since,
+	}, {
 		Type: corev1.NodeDiskPressure, Status: truth(full), Reason: choose(full, "DiskFull", "DiskHasRoom"), Message: n.DiskProblem(),
 		LastHeartbeatTime: since, LastTransitionTime: since,
 	}, ready}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -165,8 +166,15 @@ func containerOf(t *model.Task) corev1.Container {
 			corev1.ResourceCPU:    millicores(int64(cmp.Or(have.Cores*1000, have.CPU))),
 			corev1.ResourceMemory: megabytes(int64(have.MemoryMB)),
 		}
+		limits := corev1.ResourceList{}
 		if _, own := t.Config["memory_hard_limit"]; !own && have.MemoryMaxMB >= 0 {
-			c.Resources.Limits = corev1.ResourceList{corev1.ResourceMemory: megabytes(int64(max(have.MemoryMB, have.MemoryMaxMB)))}
+			limits[corev1.ResourceMemory] = megabytes(int64(max(have.MemoryMB, have.MemoryMaxMB)))
+		}
+		if have.CPULimit > 0 {
+			limits[corev1.ResourceCPU] = millicores(int64(math.Round(have.CPULimit * model.NominalCoreMHz)))
+		}
+		if len(limits) > 0 {
+			c.Resources.Limits = limits
 		}
 	}
 	return c

@@ -209,9 +209,9 @@ func TestMounts(t *testing.T) {
 func TestOverridesAndOptions(t *testing.T) {
 	inProject(t, map[string]string{
 		"a.yaml":   "services:\n  a: {image: '$I:$T', profiles: [x], ports: ['127.0.0.1:1:1'], volumes: ['vol:/v']}\nvolumes: {vol: }\n",
-		"b.yaml":   "services:\n  a:\n    ports: !override ['2:2']\n    cpus: 1\n",
+		"b.yaml":   "services:\n  a:\n    ports: !override ['2:2']\n    mem_swappiness: 1\n",
 		"prod.env": "I=file\nT=file\n",
 	})
 	o := convert.Options{Env: []string{"T=shell"}, EnvFiles: []string{"prod.env"}, Profiles: []string{"x"}, Project: "named", Namespace: "prod"}
-	contains(t, outcome(t, o, "a.yaml", "b.yaml"), `"file:shell"`, "at port 2 ", "b.yaml:4: service a: cpus", `"named_vol"`, `namespace = "prod"`)
+	contains(t, outcome(t, o, "a.yaml", "b.yaml"), `"file:shell"`, "at port 2 ", "b.yaml:4: service a: mem_swappiness", `"named_vol"`, `namespace = "prod"`)
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/model"
 )
 
 var (
@@ -244,8 +245,28 @@ func (s *service) resources() {
 		memory = limit
 	}
 	b := s.task.Add("resources").Set("memory", memory)
-	setNonZero(b, "cpu", cmp.Or(int64(math.Round(float64(reserved.NanoCPUs)*1000)), (s.CPUShares*usualCPU+usualShares-1)/usualShares))
+	s.cpu(b, float64(reserved.NanoCPUs), float64(limits.NanoCPUs))
 	setNonZero(s.config, "pids_limit", cmp.Or(limits.Pids, s.PidsLimit))
 	s.config.Set("cpuset_cpus", s.CPUSet)
 	s.gpus(b, reserved.Devices)
+}
+
+// cpu writes the reservation and the limit. The arguments are the cores in deploy.resources.
+func (s *service) cpu(b *convert.Block, reserved, limit float64) {
+	const usualPeriod = 100_000
+	mhzOf := func(cores float64) int64 { return int64(math.Round(cores * model.NominalCoreMHz)) }
+	mhz := cmp.Or(mhzOf(reserved), (s.CPUShares*usualCPU+usualShares-1)/usualShares)
+	most := mhzOf(cmp.Or(limit, float64(s.CPUS), float64(s.CPUQuota)/float64(cmp.Or(s.CPUPeriod, usualPeriod))))
+	if most > 0 && s.p.isOlder() {
+		s.note("cpus", differs, `the limit does not hold until the cluster has the feature "stacks"`)
+		most = 0
+	}
+	if most > 0 && mhz > max(most, usualCPU) {
+		s.note("cpus", differs, "the service reserves %d MHz and not %d, because this limit allows no more", max(most, usualCPU), mhz)
+		mhz = max(most, usualCPU)
+	}
+	setNonZero(b, "cpu", mhz)
+	if most > 0 {
+		b.SetRecent("cpu_limit", convert.CPULimit(most), nil)
+	}
 }

@@ -33,13 +33,12 @@ var rules = []rule{
 		volumes_from volumes.*.volume.subpath volumes.*.volume.nocopy .volumes.*.driver_opts networks.*.ipv4_address networks.*.ipv6_address
 		deploy.mode deploy.replicas deploy.labels deploy.endpoint_mode deploy.placement deploy.resources.limits.memory deploy.resources.limits.pids
 		deploy.resources.reservations.cpus deploy.resources.reservations.memory deploy.resources.reservations.devices gpus
+		cpus cpu_quota cpu_period deploy.resources.limits.cpus
 		deploy.restart_policy.condition deploy.restart_policy.delay deploy.restart_policy.max_attempts
 		deploy.update_config.parallelism deploy.update_config.delay deploy.update_config.monitor deploy.update_config.failure_action
 		deploy.update_config.order`, ""},
 
 	{differs, "build.*", "the build does without it; if it matters, build the image yourself, and load it"},
-	{differs, "cpus cpu_count cpu_percent cpu_quota cpu_period deploy.resources.limits.cpus",
-		"the container has its share, and may use idle processor time beyond it"},
 	{differs, "memswap_limit mem_swappiness", "containers do not swap"},
 	{differs, "depends_on.*.restart", "an update of the dependency does not restart this service; its address stays"},
 	{differs, "healthcheck.start_interval", "the node probes at its own short intervals until the first success"},
@@ -50,11 +49,11 @@ var rules = []rule{
 	{differs, "volumes.*.bind.selinux", "nothing is relabelled: use chcon on nodes with SELinux"},
 	{differs, "external_links", "services of the namespace resolve by their own names only"},
 	{differs, ".networks.*.ipam .networks.*.driver_opts .networks.*.enable_ipv4 .networks.*.enable_ipv6", "containers get IPv4 addresses of the node's bridge"},
-	{differs, "blkio_config storage_opt", "disks are not limited"},
+	{differs, "blkio_config storage_opt", "a disk is limited only by disk_mbps in a job file"},
 	{differs, "oom_kill_disable", "a container that exceeds its memory is ended"},
 
 	{dropped, "attach develop", "it is for the docker compose command"},
-	{dropped, "isolation credential_spec volumes.*.consistency", "it has no effect on Linux"},
+	{dropped, "isolation cpu_count cpu_percent credential_spec volumes.*.consistency", "it has no effect on Linux"},
 	{dropped, ".volumes.*.labels .networks.*.labels .secrets.*.labels .configs.*.labels volumes.*.volume.labels", "only jobs and containers have labels"},
 	{dropped, "networks.*.priority networks.*.gw_priority", "a container has one network"},
 

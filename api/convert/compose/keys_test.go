@@ -228,7 +228,7 @@ func inUTF16(text string) string {
 func TestEncodings(t *testing.T) {
 	files := map[string]string{
 		"c.yaml": "include: [data/part.yaml]\nservices:\n  web:\n    extends: {file: base.yaml, service: base}\n    image: app:${TAG}\n" +
-			"    env_file: app.env\n    cpus: 1\n    command:\n      - |\n        echo é\n        exit\n",
+			"    env_file: app.env\n    mem_swappiness: 1\n    command:\n      - |\n        echo é\n        exit\n",
 		"base.yaml":      "services:\n  base:\n    user: www\n",
 		"data/part.yaml": "services:\n  db:\n    image: db\n",
 		".env":           "TAG=2\n",
@@ -236,7 +236,7 @@ func TestEncodings(t *testing.T) {
 	}
 	inProject(t, files)
 	want := outcome(t, convert.Options{}, "c.yaml")
-	contains(t, want, `image = "app:2"`, `user = "www"`, `job "db"`, "c.yaml:7: service web: cpus", `{ A = "1" B = "two\nlines" }`)
+	contains(t, want, `image = "app:2"`, `user = "www"`, `job "db"`, "c.yaml:7: service web: mem_swappiness", `{ A = "1" B = "two\nlines" }`)
 	crlf := func(text string) string { return strings.ReplaceAll(text, "\n", "\r\n") }
 	for name, encode := range map[string]func(string) string{
 		"CRLF":         crlf,

@@ -42,12 +42,24 @@ func TestStacks(t *testing.T) {
 }
 
 func TestAnOlderClusterGetsNoNewSettings(t *testing.T) {
-	inProject(t, map[string]string{"c.yaml": "services: {a: {image: a, ports: ['0.0.0.0:80:80'], restart: on-failure}}"})
+	inProject(t, map[string]string{"c.yaml": "services: {a: {image: a, ports: ['0.0.0.0:80:80'], restart: on-failure, cpus: 2}}"})
 	got := outcome(t, convert.Options{OlderStacks: func() bool { return true }}, "c.yaml")
 	contains(t, got, "open for IPv4 and IPv6 until", "HEALTHCHECK is not run until", "also restarts after exit code 0")
-	for _, setting := range []string{"image_check", "on_success", "protocol", "family"} {
+	for _, setting := range []string{"image_check", "on_success", "protocol", "family", "cpu_limit"} {
 		if strings.Contains(got, setting) {
 			t.Errorf("it has %s:\n%s", setting, got)
 		}
+	}
+}
+
+func TestCPULimits(t *testing.T) {
+	inProject(t, nil)
+	for yaml, want := range map[string]string{
+		"cpus: 1.1":   "cpu_limit = 1.1 }",
+		"cpus: 0.001": "cpu_limit = 0.01 }",
+		"cpu_quota: 25000\n    cpu_period: 50000":                                 "cpu_limit = 0.5 }",
+		"deploy: {resources: {limits: {cpus: '0.5'}, reservations: {cpus: '2'}}}": "reserves 500 MHz and not 2000",
+	} {
+		contains(t, convertService(t, yaml), want)
 	}
 }

@@ -97,7 +97,7 @@ var mappedFields = map[string][]fieldCase{
 		{inPod("resources: {requests: {cpu: 300m, memory: 100Mi}, limits: {memory: 1Gi}}"), "memory_hard_limit = 1024 } resources { cpu = 300 memory = 100 }"},
 		{inContainer("resources: {requests: {memory: 1G}}"), "memory = 954"},
 		{inContainer("resources: {requests: {memory: 128Mi}, limits: {memory: 256Mi}}"), "memory_hard_limit = 256"},
-		{inContainer("resources: {limits: {cpu: 2, memory: 256Mi}}"), "cpu = 2000 memory = 256"},
+		{inContainer("resources: {limits: {cpu: 2, memory: 256Mi}}"), "cpu = 2000 cpu_limit = 2 memory = 256"},
 		{inContainer("resources: {limits: {memory: 4Mi}}"), "4Mi is raised to the minimum"},
 		{inContainer("resources: {limits: {ephemeral-storage: 2Gi}}"), "ephemeral_disk { size = 2048 }"},
 	},

@@ -24,8 +24,8 @@ const workloadKinds = "Deployment StatefulSet DaemonSet ReplicaSet ReplicationCo
 // leaves those to the cluster. A workload takes the late form when it is new or its pods change anyway, and then keeps it.
 type form struct {
 	isLate, staysEarly bool
-	// These two do the same for the variables of Services, which jobs used to hold.
-	leftLinks, keepsLinks bool
+	// Likewise, jobs used to hold the variables of Services, and to lack CPU limits. That stays so while keepsPods is set.
+	leftLinks, tookCPULimits, keepsPods bool
 	// firstMeta, if set, has the labels and annotations with which a Pod, or the template of a ReplicaSet, began. Its job keeps them.
 	firstMeta *podMeta
 	// pausedTemplate, if set, is the JSON of the pod template that a paused Deployment runs.
@@ -46,7 +46,16 @@ const memoLinks = "links"
 // linksOnNode reports whether the job leaves all variables of Services to the node.
 func (d *document) linksOnNode() bool {
 	possible := d.all.options.LinksOnNodes
-	return d.late() && (d.leftLinks || !d.keepsLinks && possible != nil && possible())
+	return d.late() && (d.leftLinks || !d.keepsPods && possible != nil && possible())
+}
+
+// memoCPULimits marks a workload for which limitsCPU is true.
+const memoCPULimits = "cpu_limits"
+
+// limitsCPU reports whether the job gets the CPU limits of its containers.
+func (d *document) limitsCPU() bool {
+	older := d.all.options.OlderStacks
+	return d.tookCPULimits || !d.keepsPods && (older == nil || !older())
 }
 
 func (c *converter) bindsLate() bool { return c.options.BindsLate != nil && c.options.BindsLate() }
@@ -63,7 +72,8 @@ func (d *document) awaitsUpgrade(line int, verdict convert.Verdict, field string
 func (f *form) recallForm(items map[string]string) error {
 	f.isLate, f.pausedTemplate = items[kube.MemoLate] != "", items[kube.MemoPaused]
 	f.staysEarly = items[RecordJob] != "" && !f.isLate
-	f.leftLinks, f.keepsLinks = items[memoLinks] != "", items[RecordJob] != ""
+	f.leftLinks, f.keepsPods = items[memoLinks] != "", items[RecordJob] != ""
+	f.tookCPULimits = items[memoCPULimits] != ""
 	if err := json.Unmarshal([]byte(cmp.Or(items[kube.MemoClasses], "{}")), &f.terms); err != nil {
 		return err
 	}
@@ -76,6 +86,9 @@ func (d *document) memoForm(items map[string]string, structured map[string]any) 
 	}
 	if d.job != "" && d.linksOnNode() {
 		items[memoLinks] = "true"
+	}
+	if d.job != "" && d.limitsCPU() {
+		items[memoCPULimits] = "true"
 	}
 	if d.pausedTemplate != "" {
 		items[kube.MemoPaused] = d.pausedTemplate
@@ -112,7 +125,7 @@ func (d *document) succeed(last *document) {
 		same = d.keepTemplateMeta(last) || same
 	}
 	d.staysEarly = same && !d.isLate
-	d.leftLinks, d.keepsLinks = last.leftLinks, same
+	d.leftLinks, d.tookCPULimits, d.keepsPods = last.leftLinks, last.tookCPULimits, same
 	d.terms, d.keepsTerms = last.terms, same
 }
 

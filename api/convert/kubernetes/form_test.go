@@ -47,7 +47,7 @@ func (n *editor) send(text string, deletes bool) {
 	}
 	out, err := edit.Convert(convert.Options{
 		Namespace: "default", BindsLate: func() bool { return n.late }, Network: func() convert.Network { return convert.NetworkOn },
-		LinksOnNodes: func() bool { return n.links },
+		LinksOnNodes: func() bool { return n.links }, OlderStacks: func() bool { return !n.links },
 	})
 	if err != nil || len(out.Refusals) > 0 {
 		n.t.Fatalf("%s: got %v and %+v, want no refusal", text, err, out)
@@ -195,6 +195,26 @@ func TestServiceVariablesLeaveAJobOnlyWithItsPods(t *testing.T) {
 		n.send(step.text, false)
 		if job := n.written["web"]; (job != before) != step.changes || !strings.Contains(job, step.want) {
 			t.Fatalf("want %+v, got\n%s\nafter\n%s", step, job, before)
+		}
+	}
+}
+
+func TestAWorkloadGetsItsCPULimitOnlyWithNewPods(t *testing.T) {
+	const limit = "resources: {limits: {cpu: 1500m}}"
+	n := &editor{t: t, late: true, written: map[string]string{}}
+	for i, step := range []struct {
+		text              string
+		upgraded, limited bool
+	}{
+		{app("web", "", limit, ""), false, false},
+		{app("web", "replicas: 3", limit, ""), true, false},
+		{app("web", "replicas: 3", limit+", args: [a]", ""), true, true},
+		{app("web", "replicas: 4", limit+", args: [a]", ""), true, true},
+	} {
+		n.links = step.upgraded
+		n.send(step.text, false)
+		if got := strings.Contains(n.written["web"], "cpu_limit = 1.5"); got != step.limited {
+			t.Errorf("step %d:\n%s", i, n.written["web"])
 		}
 	}
 }

@@ -284,8 +284,10 @@ func (t *task) resources() {
 	if cpu+overhead.CPU > 0 {
 		b.Set("cpu", cpu+overhead.CPU)
 	}
-	if cpuLimit > 0 {
-		t.note(r.lineOf("limits", "cpu"), differs, "limits.cpu: "+softCPULimit)
+	if cpuLimit > 0 && t.limitsCPU() {
+		b.SetRecent("cpu_limit", convert.CPULimit(int64(cpuLimit+overhead.CPU)), nil)
+	} else if cpuLimit > 0 {
+		t.note(r.lineOf("limits", "cpu"), differs, "limits.cpu: "+lateCPULimit)
 	}
 	memory, limit := t.amounts(r, "memory", mebibyte)
 	memory = max(leastMemory, cmp.Or(memory, min(limit, unstatedMemory), unstatedMemory))
