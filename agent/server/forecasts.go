@@ -14,7 +14,7 @@ func (s *Server) serveForecasts(srv *rpc.Server) {
 	d := s.deps
 	forecasts := whatif.New(whatif.Config{
 		Source: s.worlds, Proposer: d.Host, Now: d.Now, Admit: s.admitIn, Region: s.cfg.Region, LeaseTTL: s.cfg.LeaseTTL, Contact: s.contact,
-		Autoscaling: s.scaler.Explain, Images: s.images, CheckSignatures: s.relay.CheckSignatures,
+		Autoscaling: s.scaler.Explain, Usage: s.usage.Latest, Images: s.images, CheckSignatures: s.relay.CheckSignatures,
 	})
 	forecasts.Register(srv)
 	s.outlook = outlook.New(outlook.Config{Store: d.Store, Without: forecasts.Without, Place: s.mover.OtherNode, Voters: s.voters, Now: d.Now})

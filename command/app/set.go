@@ -3,6 +3,7 @@ package app
 import (
 	"context"
 	"flag"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -84,9 +85,9 @@ var setCommand = &base.Command{
 
 type setting struct {
 	changing
-	flags  *flag.FlagSet
-	memory string
-	count  int
+	flags            *flag.FlagSet
+	memory, reserved string
+	count            int
 	// replica and noReplica are for a database.
 	replica, noReplica bool
 	// These are stored as variables.
@@ -98,7 +99,9 @@ func (s *setting) Flags(fs *flag.FlagSet) {
 	s.changing.Flags(fs)
 	fs.StringVar(&s.change.Image, "image", "", "Run this `image`, after the app's release command.")
 	fs.StringVar(&s.memory, "memory", "", "The `amount` of memory that each instance reserves and may use, such as 512m or 2g.")
+	fs.StringVar(&s.reserved, "reserve-memory", "", "The `amount` of memory that each instance reserves. Its limit is never lowered for this.")
 	fs.IntVar(&s.change.CPU, "cpu", 0, "The processor share of each instance, in `MHz`.")
+	fs.Float64Var(&s.change.CPULimit, "cpu-limit", 0, "The most `cores` that each instance may use, such as 1.5.")
 	fs.IntVar(&s.count, "count", 0, "The `number` of instances.")
 	fs.BoolVar(&s.replica, "replica", false, "Give a PostgreSQL database a second server on another machine, which has every commit and takes over.")
 	fs.BoolVar(&s.noReplica, "no-replica", false, "Remove a database's replica.")
@@ -113,14 +116,14 @@ func (s *setting) Flags(fs *flag.FlagSet) {
 	fs.Var((*base.Strings)(&s.change.AddVolumes), "volume", "Keep this `directory` in a volume that all instances and cron jobs share. May be repeated.")
 	fs.Var((*base.Strings)(&s.change.RemoveVolumes), "remove-volume", "Stop mounting the volume at this `directory`. It keeps its files. May be repeated.")
 	fs.Var((*base.Strings)(&s.change.Unset), "unset",
-		"Go back to the file's value of a `setting`: image, memory, cpu, count, autoscale, release, start, build, output, builder, health, port or "+
-			"stop-timeout. May be repeated.")
+		"Go back to the file's value of a `setting`: image, memory, cpu, cpu-limit, count, autoscale, release, start, build, output, builder, "+
+			"health, port or stop-timeout. May be repeated.")
 }
 
 func (s *setting) Run(ctx context.Context, o *base.IO, args []string) (err error) {
 	options := []string{
 		"image", "memory", "cpu", "count", "release", "start", "build", "output", "builder", "health", "port", "stop-timeout",
-		"volume", "remove-volume", "unset", "replica", "no-replica",
+		"reserve-memory", "cpu-limit", "volume", "remove-volume", "unset", "replica", "no-replica",
 	}
 	given := seq.Select(options, func(name string) bool { return base.Given(s.flags, name) })
 	if len(given) == 0 {
@@ -141,6 +144,11 @@ func (s *setting) Run(ctx context.Context, o *base.IO, args []string) (err error
 	}
 	if s.memory != "" {
 		if s.change.MemoryMB, err = apply.Megabytes("-memory", s.memory); err != nil {
+			return err
+		}
+	}
+	if s.reserved != "" {
+		if s.change.ReservedMemoryMB, err = apply.Megabytes("-reserve-memory", s.reserved); err != nil {
 			return err
 		}
 	}
@@ -180,6 +188,12 @@ func showServices(ctx context.Context, o *base.IO, name string) error {
 		}
 		if s.MemoryMB > 0 {
 			memory = base.Bytes(int64(s.MemoryMB) << 20)
+		}
+		if s.CPULimit > 0 {
+			cpu += fmt.Sprintf(", up to %g cores", s.CPULimit)
+		}
+		if s.MemoryMB > 0 && s.MemoryLimitMB > 0 {
+			memory += ", up to " + base.Bytes(int64(s.MemoryLimitMB)<<20)
 		}
 		return []string{
 			s.Name, base.Dash(overview.ShortImage(s.Image)), strconv.Itoa(s.Count), cpu, memory,

@@ -56,7 +56,6 @@ var foreigners = []foreign{
 	{"i t it ti dit itd interactive tty", "run", refused,
 		"a job has no terminal. Start it with steppe run -name NAME IMAGE sleep infinity, and open a shell with steppe exec NAME sh"},
 	{"restart=", "run", refused, "a container is always restarted, unless you give -once. Leave the option out"},
-	{"cpus=", "run", refused, "reserve CPU in MHz, as with -cpu 500"},
 	{"mount=", "run", refused, "write -v NAME:/path"},
 	{"node-id= server-id=", "monitor", refused, "an agent shows its own log only; name the other agent with -address"},
 	{"dryrun", "operator api", refused, "no curl command is written; leave it out to send the request"},

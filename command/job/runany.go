@@ -69,6 +69,7 @@ func (r *runAny) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&c.Name, "name", "", "The job's `name`.")
 	fs.StringVar(&c.Memory, "m", "", "The `memory` that it may use, such as 512m.")
 	fs.IntVar(&c.CPU, "cpu", 0, "The CPU to reserve for it, in `MHz`.")
+	fs.Float64Var(&c.CPUs, "cpus", 0, "The most `cores` that it may use, such as 1.5.")
 	fs.StringVar(&c.GPUs, "gpus", "", "The `number` of GPUs to reserve for it. all means 1.")
 	fs.IntVar(&c.Count, "count", 1, "The number of `instances`.")
 	fs.StringVar(&c.User, "u", "", "The `user` in the container.")

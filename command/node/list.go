@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -82,7 +83,7 @@ func sayProblems(o *base.IO, nodes []*model.NodeListStub) {
 		if problem := n.Attributes[model.AttrNetworkProblem]; problem != "" {
 			o.Say("%s has a problem. Network: %s", base.Clean(n.Name), base.Clean(problem))
 		}
-		if problem := n.Attributes[model.AttrDiskProblem]; problem != "" {
+		if problem := cmp.Or(n.Attributes[model.AttrDiskProblem], n.Attributes[model.AttrMemoryProblem]); problem != "" {
 			o.Say("%s takes no new work: %s", base.Clean(n.Name), base.Clean(problem))
 		}
 		for _, line := range standing.DriverProblems(n.Drivers) {

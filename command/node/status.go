@@ -148,6 +148,10 @@ func problems(o *base.IO, n *model.Node) {
 		o.Title("Disk")
 		o.Print("The node takes no new work: %s", base.Clean(problem))
 	}
+	if problem := n.MemoryProblem(); problem != "" {
+		o.Title("Memory")
+		o.Print("The node takes no new work: %s", base.Clean(problem))
+	}
 	var named []string
 	for _, attr := range seq.SortedKeys(n.Attributes) {
 		if mode, ok := strings.CutPrefix(attr, model.AttrNetworkMode); ok {

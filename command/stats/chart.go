@@ -20,6 +20,7 @@ var labels = []struct {
 }{
 	{usage.Instances, "Instances"}, {usage.CPU, "CPU"}, {usage.Throttled, "Throttled"}, {usage.Memory, "Memory"},
 	{usage.NetworkIn, "Network in"}, {usage.NetworkOut, "Network out"}, {usage.DiskRead, "Disk read"}, {usage.DiskWrite, "Disk write"},
+	{usage.MemoryWait, "Memory wait"}, {usage.DiskWait, "Disk wait"},
 }
 
 // peak returns the highest value, or -1 if all samples are missing.
@@ -59,7 +60,7 @@ func format(m usage.Metric, v float64) string {
 		return fmt.Sprintf("%.0f", v)
 	case m == usage.CPU:
 		return fmt.Sprintf("%.0f MHz", v)
-	case m == usage.Throttled:
+	case m == usage.Throttled || m == usage.MemoryWait || m == usage.DiskWait:
 		return fmt.Sprintf("%.0f ms/s", 1000*v)
 	case m == usage.Memory:
 		return base.Bytes(int64(v))

@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/usage"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // Stats is "stats".
@@ -217,6 +218,12 @@ func (s *stats) job(ctx context.Context, o *base.IO, name string) error {
 	day := *s
 	day.since = min(s.since, usage.Kept) // nodes keep no more
 	day.instances(ctx, o, instances, &api.Query{Namespace: q.Namespace})
+	for i, text := range usage.Waits(instances) {
+		if i == 0 {
+			o.Title("Held Back")
+		}
+		o.Print("Now, %s.", base.Clean(text))
+	}
 	printAdvice(o, groups, func(id string) *model.Job {
 		job, _, _ := o.Client.Jobs().Get(ctx, id, &api.Query{Namespace: q.Namespace}) // without it, only the command is missing
 		return job
@@ -287,8 +294,12 @@ func setCommand(job *model.Job, g *usage.Group, a *usage.Advice) string {
 	if a.CPU != nil {
 		text += fmt.Sprintf(" -cpu %d", a.CPU.Advised)
 	}
-	if a.Memory != nil {
+	switch {
+	case a.Memory == nil:
+	case verdict.IsDatabase(job):
 		text += fmt.Sprintf(" -memory %dm", a.Memory.Advised)
+	default: // the limit stays, so a peak that was not seen cannot kill the task
+		text += fmt.Sprintf(" -reserve-memory %dm", a.Memory.Advised)
 	}
 	return text
 }

@@ -30,7 +30,8 @@ func TestAdviceIsOneCleanLine(t *testing.T) {
 		t.Error(got)
 	}
 	job := &model.Job{ID: "web", Meta: map[string]string{base.SetMeta: "shop"}, TaskGroups: []*model.TaskGroup{{Name: "g", Tasks: []*model.Task{{Name: "t"}}}}}
-	if got := setCommand(job, &usage.Group{Namespace: "team", Group: "g"}, advice[0]); got != " Or run: steppe set -namespace team shop/web -memory 288m" {
+	got := setCommand(job, &usage.Group{Namespace: "team", Group: "g"}, advice[0])
+	if got != " Or run: steppe set -namespace team shop/web -reserve-memory 288m" {
 		t.Error(got)
 	}
 }

@@ -33,6 +33,7 @@ type Container struct {
 	Name, Memory, GPUs, User, WorkDir, Network, Hostname string
 	Ports, Env, EnvFiles, Volumes, Domains               []string
 	CPU, Count, DomainPort                               int
+	CPUs                                                 float64 // the CPU limit, in cores
 	Privileged, Once, Init, NoHealthCheck                bool
 	Entrypoint                                           *string // nil means use the image's entrypoint
 	// Secrets are KEY=value, like Env. Release is the release command, and Reason describes the release.
@@ -213,13 +214,19 @@ func (c *Container) config(task *hclwrite.Body, ports []port) error {
 }
 
 func (c *Container) resources(task *hclwrite.Body) error {
-	if c.CPU == 0 && c.Memory == "" && c.GPUs == "" {
+	if c.CPU == 0 && c.CPUs == 0 && c.Memory+c.GPUs == "" {
 		return nil
 	}
 	task.AppendNewline()
 	body := task.AppendNewBlock("resources", nil).Body()
 	if c.CPU != 0 {
 		body.SetAttributeValue("cpu", cty.NumberIntVal(int64(c.CPU)))
+	}
+	if c.CPUs != 0 {
+		if valid := c.CPUs >= model.MinCPULimit && c.CPUs <= model.MaxCPULimit; !valid {
+			return model.Errorf(model.CodeInvalid, "-cpus must be %g to %d cores, but is %g", model.MinCPULimit, model.MaxCPULimit, c.CPUs)
+		}
+		body.SetAttributeValue("cpu_limit", cty.NumberFloatVal(c.CPUs))
 	}
 	if c.Memory != "" {
 		memory, err := Megabytes("-m", c.Memory)

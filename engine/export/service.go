@@ -167,6 +167,12 @@ func (s *service) addProcess() {
 	if mb := cmp.Or(int(limit), s.Task.Resources.MemoryMaxMB, s.Task.Resources.MemoryMB); mb > 0 {
 		s.out["mem_limit"] = fmt.Sprintf("%dm", mb)
 	}
+	if cores := s.Task.Resources.CPULimit; cores > 0 {
+		s.out["cpus"] = cores
+	}
+	if s.Task.Resources.DiskMBps+s.Task.Resources.NetworkMbits > 0 {
+		s.leave("the limits of %s for disk and network", s.name)
+	}
 	switch {
 	case apps.RunsOnce(s.Job):
 		s.out["restart"], s.out["deploy"] = "no", fields{"mode": "replicated-job"}

@@ -136,9 +136,15 @@ func (r *recipe) addSettings(target string, s apps.Service) {
 	values := map[string]string{
 		apps.KindCount: strconv.Itoa(s.Count), apps.KindCPU: strconv.Itoa(s.CPU), apps.KindMemory: fmt.Sprint(s.MemoryMB, "m"),
 		apps.KindRelease: s.ReleaseCommand, apps.KindStart: s.Start, apps.KindHealth: s.Health, apps.KindPort: strconv.Itoa(s.Port),
-		apps.KindStopTimeout: s.StopTimeout.String(),
+		apps.KindStopTimeout: s.StopTimeout.String(), apps.KindCPULimit: fmt.Sprint(s.CPULimit),
 	}
 	var options []string
+	if s.MemoryLimitMB != 0 && slices.Contains(s.Set, apps.KindMemory) {
+		options, values[apps.KindMemory] = []string{"-reserve-memory", values[apps.KindMemory]}, ""
+		if s.MemoryLimitMB > 0 {
+			values[apps.KindMemory] = fmt.Sprint(s.MemoryLimitMB, "m")
+		}
+	}
 	for _, kind := range seq.Select(s.Set, func(kind string) bool { return values[kind] != "" }) {
 		options = append(options, "-"+kind, values[kind])
 	}

@@ -33,7 +33,7 @@ func variables(c *apps.Change) int { return len(variableNames(c)) }
 
 // setsOne reports whether a change has a setting that is for a single service.
 func setsOne(c *apps.Change) bool {
-	return len(c.AddDomains)+len(c.RemoveDomains) > 0 || c.DomainRules != nil || c.Start+c.Health != "" || c.Port != 0 || c.CPU != 0 || c.MemoryMB != 0 ||
+	return len(c.AddDomains)+len(c.RemoveDomains) > 0 || c.DomainRules != nil || c.Start+c.Health != "" || c.Port != 0 || resizes(c) ||
 		c.Count != nil || slices.ContainsFunc(c.Unset, func(kind string) bool { return kind != apps.KindStopTimeout })
 }
 
@@ -199,13 +199,8 @@ func (d *draft) markCount(u apps.Unit) {
 }
 
 func (d *draft) size(u apps.Unit, c *apps.Change) error {
-	if c.CPU != 0 {
-		u.Set(apps.KindCPU, strconv.Itoa(c.CPU))
-		d.because("cpu %d MHz", c.CPU)
-	}
-	if c.MemoryMB != 0 {
-		u.Set(apps.KindMemory, strconv.Itoa(c.MemoryMB))
-		d.because("memory %d MB", c.MemoryMB)
+	if err := d.resize(u, c); err != nil {
+		return err
 	}
 	if c.Count == nil {
 		return nil

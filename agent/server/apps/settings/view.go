@@ -70,6 +70,7 @@ func View(snap *state.Snapshot, keys *secrets.Handlers, namespace, name string) 
 			Image: u.Image(), Count: u.Group.Count, CPU: u.Task.Resources.CPU, MemoryMB: u.Task.Resources.MemoryMB, ReleaseCommand: apps.ReleaseCommand(u.Job),
 			Set: kindsSet(snap, u), Variables: u.Variables(), Domains: domainsOf(snap, u), Volumes: volumesOf(u),
 			Process: u.Process(), Start: u.Start(), Health: u.Health(), Port: u.Port(), StopTimeout: u.Task.KillTimeout,
+			CPULimit: u.Task.Resources.CPULimit, MemoryLimitMB: otherMemoryLimit(u),
 		})
 	}
 	addRecord(snap, app, waits(t))
@@ -123,6 +124,14 @@ func addRecord(snap *state.Snapshot, app *apps.App, waiting bool) {
 	}
 }
 
+// otherMemoryLimit returns a unit's memory limit, or 0 if that is its reservation.
+func otherMemoryLimit(u apps.Unit) int {
+	if limit := u.MemoryLimitMB(); limit != u.Task.Resources.MemoryMB {
+		return limit
+	}
+	return 0
+}
+
 // scaled reports whether `job scale` has replaced the file's count.
 func scaled(snap *state.Snapshot, u apps.Unit) bool {
 	origin, found := cmp.Or(snap.ScalingEvents(u.Job.Namespace, u.Job.ID), &state.ScalingEvents{}).Origins[u.Group.Name]
@@ -131,7 +140,7 @@ func scaled(snap *state.Snapshot, u apps.Unit) bool {
 
 func kindsSet(snap *state.Snapshot, u apps.Unit) []string {
 	kinds := []string{
-		apps.KindImage, apps.KindCount, apps.KindCPU, apps.KindMemory, apps.KindAutoscale, apps.KindRelease,
+		apps.KindImage, apps.KindCount, apps.KindCPU, apps.KindCPULimit, apps.KindMemory, apps.KindAutoscale, apps.KindRelease,
 		apps.KindStart, apps.KindHealth, apps.KindPort, apps.KindStopTimeout,
 	}
 	return seq.Select(kinds, func(kind string) bool {

@@ -8,6 +8,7 @@ import (
 	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
 )
@@ -110,6 +111,12 @@ type crashes struct {
 	killedWhy string
 }
 
+func (c *crashes) noteKill(task string, at int64, why string) {
+	if at > c.killed || at == c.killed && task < c.killedTask {
+		c.killed, c.killedTask, c.killedWhy = at, task, why
+	}
+}
+
 func (p *pass) crashesOf(a *model.Allocation) crashes {
 	var c crashes
 	for task, st := range a.TaskStates {
@@ -124,8 +131,13 @@ func (p *pass) crashesOf(a *model.Allocation) crashes {
 			if e.Time > c.last || e.Time == c.last && task < c.task {
 				c.last, c.task = e.Time, task
 			}
-			if e.Details["oom_killed"] == "true" && (e.Time > c.killed || e.Time == c.killed && task < c.killedTask) {
-				c.killed, c.killedTask, c.killedWhy = e.Time, task, e.Message
+			if e.Details["oom_killed"] == "true" {
+				c.noteKill(task, e.Time, e.Message)
+			}
+		}
+		for _, e := range st.Events {
+			if e.Details[standing.DetailOOMKills] != "" {
+				c.noteKill(task, e.Time, e.DisplayMessage)
 			}
 		}
 		// A task keeps only a few events, and downloads or hooks add some on each start, so recent failures may have been
@@ -150,7 +162,7 @@ func (l *jobLook) volumes(a *model.Allocation) {
 	}
 }
 
-// memory finds a task that the kernel has killed for lack of memory.
+// memory finds a task in which the kernel has killed a process for lack of memory.
 func (l *jobLook) memory(a *model.Allocation, c crashes) {
 	if c.killed != 0 && l.within(c.killed, eventMemory) {
 		l.add(outOfMemory(a, c))
@@ -167,6 +179,11 @@ func outOfMemory(a *model.Allocation, c crashes) finding {
 			setting = "memory_max"
 		}
 		advice = fmt.Sprintf("its limit is %d MB, so raise %s in its resources", max(memory.MemoryMB, memory.MemoryMaxMB), setting)
+		if u, found := apps.UnitOf(a.Job, a.TaskGroup, c.killedTask); found {
+			if limit := u.Task.MemoryLimitMB(memory, a.Job.Confined); limit > max(memory.MemoryMB, memory.MemoryMaxMB) { // it is in the config
+				advice = fmt.Sprintf("its limit is %d MB, so raise that", limit)
+			}
+		}
 	}
 	cause := fmt.Sprintf("task %q of %s ran out of memory on node %s: %s", c.killedTask, a.Name, a.NodeName, advice)
 	if errtext.NodeRanShort.InText(c.killedWhy) {

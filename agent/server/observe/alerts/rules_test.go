@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/routing"
+	"github.com/steppe-project/steppe/model/standing"
 )
 
 func story(t *testing.T, name string, tell func(w *world)) {
@@ -81,6 +82,15 @@ func TestCrashes(t *testing.T) {
 		w.after(time.Minute, "warning out_of_memory job web")
 		w.after(eventMemory + clearAfter)
 		w.episodes(1, "its limit is 16 MB, so raise memory in its resources; next: steppe alloc status "+a.ID[:shortID])
+	})
+	story(t, "a child is killed for lack of memory", func(w *world) {
+		job := newJob("web", model.JobTypeService, 1)
+		w.put(job)
+		killed := event(model.EventDriver)
+		killed.Details = map[string]string{standing.DetailOOMKills: "1"}
+		w.put(newAlloc(job, 0, event(model.EventStarted), killed))
+		w.after(time.Minute, "warning out_of_memory job web")
+		w.after(eventMemory + clearAfter)
 	})
 	story(t, "a loop for lack of memory names the memory", func(w *world) {
 		job := newJob("web", model.JobTypeService, 1)

@@ -147,9 +147,12 @@ func (d *deriver) task(a *model.Allocation, task string, before *model.TaskState
 			d.problem(e, failureText(a, task, inTask, failure))
 		}
 	}
-	for _, signal := range after.Events {
-		if signal.Type == model.EventRestartSignal && signal.RestartReason == "" && !known(signal) {
-			d.add(ofInstance(timeline.Instance, a), because("restarted"+inTask, strings.TrimPrefix(signal.DisplayMessage, "Task signaled to restart")))
+	for _, e := range after.Events {
+		switch {
+		case e.Type == model.EventRestartSignal && e.RestartReason == "" && !known(e):
+			d.add(ofInstance(timeline.Instance, a), because("restarted"+inTask, strings.TrimPrefix(e.DisplayMessage, "Task signaled to restart")))
+		case e.Details[standing.DetailOOMKills] != "" && !known(e):
+			d.problem(ofInstance(timeline.Crash, a), because("lost a process"+inTask, e.DisplayMessage))
 		}
 	}
 }

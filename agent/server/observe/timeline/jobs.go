@@ -155,6 +155,7 @@ func differences(before, after *model.Job) []string {
 var shown = map[string]string{
 	"image": "image", "Count": "count", "CPU": "cpu", "Cores": "cores", "MemoryMB": "memory", "MemoryMaxMB": "memory_max",
 	"Priority": "priority", "NodePool": "node_pool", "Driver": "driver",
+	"CPULimit": "cpu_limit", "DiskMBps": "disk_mbps", "NetworkMbits": "network_mbits",
 }
 
 func named(prefix string, fields []*jobdiff.Field, objects []*jobdiff.Object) (out []string) {

@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
+	"github.com/steppe-project/steppe/model/usage"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/advice"
 )
@@ -79,6 +80,9 @@ func (h *Handlers) explainJob(basis *fleet.Basis, namespace, id string) (*insigh
 	e.Services = query.Services(basis.Snapshot, namespace, id, "")
 	if job := basis.Snapshot.Job(namespace, id); job != nil && h.cfg.Autoscaling != nil {
 		e.Notes = append(e.Notes, h.cfg.Autoscaling(job)...)
+	}
+	if h.cfg.Usage != nil {
+		e.Notes = append(e.Notes, usage.Waits(h.cfg.Usage(namespace, id))...)
 	}
 	return e, nil
 }

@@ -30,6 +30,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
+	"github.com/steppe-project/steppe/model/usage"
 )
 
 const (
@@ -63,7 +64,7 @@ type IndexReader interface {
 	ReadIndex(ctx context.Context) (uint64, error)
 }
 
-// Config is what Handlers need. Contact, LeaseTTL, Autoscaling and Images are optional.
+// Config is what Handlers need. Contact, LeaseTTL, Autoscaling, Usage and Images are optional.
 type Config struct {
 	Source   *Source
 	Proposer IndexReader
@@ -78,7 +79,9 @@ type Config struct {
 	Contact func() (known bool, ago time.Duration)
 	// Autoscaling says why the autoscaled groups of a job have their counts.
 	Autoscaling func(*model.Job) []string
-	Images      Images
+	// Usage returns the newest samples of a job's instances.
+	Usage  func(namespace, jobID string) []*usage.Instance
+	Images Images
 	// CheckSignatures, if set, refuses a job whose images are known to be unsigned.
 	CheckSignatures func(context.Context, *model.Job) error
 }

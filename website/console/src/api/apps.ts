@@ -72,6 +72,7 @@ export interface Service {
   Image: string;
   Count: number;
   CPU: number;
+  CPULimit?: number;
   MemoryMB: number;
   ReleaseCommand?: string;
   Start?: string;
@@ -231,6 +232,7 @@ export interface Change {
   Port?: number;
   StopTimeout?: number;
   CPU?: number;
+  CPULimit?: number;
   MemoryMB?: number;
   Count?: number;
   Replica?: boolean;

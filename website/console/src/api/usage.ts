@@ -8,6 +8,8 @@ export type Metric =
   | 'NetworkOut'
   | 'DiskRead'
   | 'DiskWrite'
+  | 'MemoryWait'
+  | 'DiskWait'
   | 'Instances'
   | 'Requests'
   | 'Errors'

@@ -19,6 +19,7 @@
     Count: 'count',
     MemoryMB: 'memory',
     CPU: 'cpu',
+    CPULimit: 'cpu-limit',
     StopTimeout: 'stop-timeout',
   } as const;
   type Name = keyof typeof settings;
@@ -74,11 +75,11 @@
   <input class="mono" {placeholder} required={isNeeded(field)} {...verbatim} bind:value={form[field]} />
 {/snippet}
 
-{#snippet number(field: 'Port' | 'Count' | 'MemoryMB' | 'CPU' | 'StopTimeout', least = 1)}
+{#snippet number(field: 'Port' | 'Count' | 'MemoryMB' | 'CPU' | 'CPULimit' | 'StopTimeout', least = 1)}
   <input
     type="number"
     min={Math.min(least, before[field] ?? least)}
-    step={field === 'StopTimeout' ? 'any' : 1}
+    step={field === 'StopTimeout' || field === 'CPULimit' ? 'any' : 1}
     required={isNeeded(field)}
     bind:value={form[field]}
   />
@@ -110,6 +111,7 @@
     <Field label="Instances">{@render number('Count', 0)}</Field>
     <Field label="Memory in MB">{@render number('MemoryMB')}</Field>
     <Field label="CPU in MHz">{@render number('CPU')}</Field>
+    <Field label="Most cores">{@render number('CPULimit', 0.01)}</Field>
     <Field label="Port">{@render number('Port')}</Field>
     <Field label="Seconds to stop">{@render number('StopTimeout')}</Field>
   </div>

@@ -25,6 +25,7 @@
       ['Instances', known('count', service.Count)],
       ['Memory', known('memory', megabytes(service.MemoryMB))],
       ['CPU', known('cpu', megahertz(service.CPU))],
+      ['Most cores', service.CPULimit],
       ['Time to stop', known('stop-timeout', service.StopTimeout ? `${service.StopTimeout / second} s` : '')],
     ];
   }
