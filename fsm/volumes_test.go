@@ -7,6 +7,7 @@ import (
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/copies"
 	"github.com/steppe-project/steppe/model/feature"
 )
 
@@ -96,5 +97,27 @@ func TestDiskPassesAnAllocationThatNeverStarted(t *testing.T) {
 	m.tryPlace("third", "a", 0, 0, "second")
 	if from := m.restored().snap().Alloc("third").DiskFrom; len(from) != 2 || from[1].AllocID != "first" {
 		t.Errorf("sources: %+v", from)
+	}
+}
+
+func TestAVolumeGrowsWithAnUpdateInPlace(t *testing.T) {
+	m := newMachine(t)
+	m.must(&fsm.FeatureLevel{Level: feature.Stacks})
+	n := testNode(0)
+	n.Attributes = map[string]string{model.AttrVolumesDir: "/volumes", copies.AttrImages: "true"}
+	sized := func(mb int) *fsm.RegisterJob {
+		j := testJob("a", 1)
+		j.TaskGroups[0].Volumes = map[string]*model.VolumeRequest{"v": {Name: "v", Type: model.VolumeTypeHost, Source: "v", Create: true, SizeMB: mb}}
+		return &fsm.RegisterJob{Job: j}
+	}
+	m.must(&fsm.RegisterNode{Node: n}, sized(100))
+	m.tryPlace("first", "a", 0, 0, "")
+	before := m.snap().Alloc("first")
+	m.must(sized(200), &fsm.UpsertEvals{Evals: []*model.Evaluation{testEval("grow", "a")}})
+	m.must(&fsm.ApplyPlan{Plan: &model.Plan{EvalID: "grow", Namespace: model.DefaultNamespace, JobID: "a", JobVersion: before.JobVersion + 1,
+		Groups: []*model.PlanGroup{{TaskGroup: before.TaskGroup, InPlace: []*model.InPlaceUpdate{{ID: "first"}}}}}})
+	claim := m.snap().Alloc("first").Volumes[0]
+	if v := m.snap().Volume(claim.ID); v.SizeMB != 200 || claim.SizeMB != 200 || before.Volumes[0].SizeMB != 100 {
+		t.Errorf("the volume has %d MB, its claim %d, and the earlier claim %d", v.SizeMB, claim.SizeMB, before.Volumes[0].SizeMB)
 	}
 }
