@@ -28,7 +28,15 @@ const (
 
 // answer runs a handler and sends its result. A read is run again if its result had to be dropped for lack of memory.
 func (q *request) answer(h Handler) error {
-	if q.r.Method != http.MethodGet || q.r.ContentLength != 0 || q.route.Stream {
+	if q.route.downloads && q.r.Method == http.MethodGet {
+		release, err := q.beginDownload()
+		if err != nil {
+			return err
+		}
+		defer release()
+	}
+	mayRepeat := q.r.Method == http.MethodGet && q.r.ContentLength == 0
+	if !mayRepeat || q.route.Stream || q.route.downloads {
 		out, err := q.run(h)
 		if err != nil {
 			return err
@@ -72,18 +80,6 @@ func (q *request) read(object string, produce func(team string) (answers.Answer,
 func (q *request) beginDownload() (release func(), err error) {
 	release, err = q.s.memory.Take(q.r.Context(), q.team()+answers.Downloads, answers.Patience, downloadBytes)
 	return release, q.tooBusy(err)
-}
-
-// download marks a handler that streams a file.
-func download(h Handler) Handler {
-	return func(q *request) (any, error) {
-		release, err := q.beginDownload()
-		if err != nil {
-			return nil, err
-		}
-		defer release()
-		return h(q)
-	}
 }
 
 // tooBusy gives answers.ErrBusy its status.

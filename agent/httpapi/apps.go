@@ -21,7 +21,7 @@ func (s *Server) appRoutes() []Route {
 		put("/v1/app/{id}/restore", "Start the operation that restores an app's data with the release that fits it, or only plan that.", s.restoreApp),
 		get("/v1/app/{id}/files", "List what an app's instances have written outside of their volumes, also in the trash.", s.listWritten),
 		get("/v1/app/{id}/files/{files}", "Download the files that an instance has left in the trash, or those in `path`, as a tar archive.",
-			download(s.exportWritten)),
+			s.exportWritten).download(),
 		get("/v1/app/{id}/cron", "List an app's cron jobs with their last and next runs.", s.listCrons),
 		get("/v1/databases", "List databases, or create one.", s.listDatabases).with(http.MethodPut, s.createDatabase),
 		put("/v1/database/{id}/apps", "Give an app access to a database, or take it away.", s.attachDatabase),

@@ -34,6 +34,8 @@ type Route struct {
 	Stream bool
 	// socket is true if the streamed response can also be read over a websocket.
 	socket bool
+	// downloads is true if a GET streams a file, which takes memory for answers.
+	downloads bool
 }
 
 // get is a read-only route.
@@ -74,6 +76,12 @@ func here(routes ...Route) []Route {
 		routes[i].Here = true
 	}
 	return routes
+}
+
+// download marks a route whose GET streams a file.
+func (r Route) download() Route {
+	r.downloads = true
+	return r
 }
 
 // faults sets FaultStatus.

@@ -22,7 +22,7 @@ func (s *Server) volumeRoutes() []Route {
 		put("/v1/volume/host/{id}/move", "Begin to move a host volume to another node, or cancel that.", s.moveVolume).with(http.MethodDelete,
 			s.cancelVolumeMove),
 		put("/v1/volume/host/{id}/promote", "Make the standby of a host volume the volume, or say what that would do.", s.promoteVolume),
-		get("/v1/volume/host/{id}/archive", "Export a host volume as a tar archive, or replace its data with one.", download(s.exportVolume)).
+		get("/v1/volume/host/{id}/archive", "Export a host volume as a tar archive, or replace its data with one.", s.exportVolume).download().
 			with(http.MethodPut, s.importVolume),
 	}
 }
