@@ -240,6 +240,10 @@ func (v *View) apply(c *state.Change) {
 			return
 		}
 		v.end(c.Key)
+	} else if c.Table == state.TableAllocs && len(v.reserved) > 0 {
+		if before, after := state.Rows[model.Allocation](c); after == nil || !place.Equal(before.AllocatedResources, after.AllocatedResources) {
+			v.end(growthOf(c.Key))
+		}
 	}
 	Follow(v.fleet, c)
 }
@@ -263,7 +267,8 @@ func (v *View) end(id string) {
 	}
 }
 
-// Hold reserves the resources of a verified plan's placements until they appear in the change feed.
+// Hold reserves the resources of a verified plan's placements, and those that its instances gain in place, until they appear in
+// the change feed.
 func (v *View) Hold(plan *model.Plan) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -281,7 +286,34 @@ func (v *View) Hold(plan *model.Plan) {
 			v.reserved[p.ID] = reservation{p.NodeID, grant}
 			v.fleet.Place(p.NodeID, grant)
 		}
+		for _, u := range g.InPlace {
+			v.holdGrowth(u)
+		}
 	}
+}
+
+// growthOf returns the key of the reservation for what an allocation gains in place.
+func growthOf(allocID string) string { return "growth of " + allocID }
+
+func (v *View) holdGrowth(u *model.InPlaceUpdate) {
+	a := v.snap.Alloc(u.ID)
+	if a == nil || u.Resources == nil {
+		return
+	}
+	was, is := place.DemandOf(a.AllocatedResources), place.DemandOf(u.Resources)
+	cpu, memory, disk := max(0, is.CPU-was.CPU), max(0, is.Memory-was.Memory), max(0, is.Disk-was.Disk)
+	if cpu+memory+disk == 0 {
+		return
+	}
+	more := &model.AllocatedResources{
+		Tasks: map[string]*model.AllocatedTaskResources{
+			"": {Cpu: model.AllocatedCpuResources{CpuShares: cpu}, Memory: model.AllocatedMemoryResources{MemoryMB: memory}},
+		},
+		Shared: model.AllocatedSharedResources{DiskMB: disk},
+	}
+	v.end(growthOf(u.ID))
+	v.reserved[growthOf(u.ID)] = reservation{a.NodeID, more}
+	v.fleet.Place(a.NodeID, more)
 }
 
 // Release cancels a plan's remaining reservations. Call it once the plan has been applied to this store, or has
@@ -295,6 +327,9 @@ func (v *View) Release(plan *model.Plan) {
 	for _, g := range plan.Groups {
 		for _, p := range g.Placements {
 			v.end(p.ID)
+		}
+		for _, u := range g.InPlace {
+			v.end(growthOf(u.ID))
 		}
 	}
 }

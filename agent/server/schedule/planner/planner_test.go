@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/memlog"
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
 	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched"
@@ -294,5 +295,31 @@ func TestBudget(t *testing.T) {
 	}
 	if basis, err := s.view.At(t.Context(), 0); err != nil || basis.Leaving(one.Stops[0].ID) {
 		t.Errorf("what gave way is still on its way: %v", err)
+	}
+}
+
+// An instance that grows in place keeps others from its room before that is committed.
+func TestGrowthIsHeld(t *testing.T) {
+	s := newStage(t, 3)
+	p := New(Config{View: s.view, Proposer: s.log, Logger: quiet})
+	place := func(id string) bool {
+		eval, plan := s.decide(id)
+		if err := p.Work(t.Context(), eval, plan); err != nil {
+			t.Fatal(err)
+		}
+		return placements(plan) == 1
+	}
+	place("grows")
+	place("other")
+	a := seq.Find(s.log.Store.Snapshot().AllocsByJob("default", "grows"), func(*model.Allocation) bool { return true })
+	larger := &model.AllocatedResources{Tasks: map[string]*model.AllocatedTaskResources{"t": {Memory: model.AllocatedMemoryResources{MemoryMB: 150}}}}
+	growth := &model.Plan{Groups: []*model.PlanGroup{{InPlace: []*model.InPlaceUpdate{{ID: a.ID, Resources: larger}}}}}
+	s.view.Hold(growth)
+	if place("early") {
+		t.Error("an instance has got the room that another was about to take")
+	}
+	s.view.Release(growth)
+	if !place("late") {
+		t.Error("the room is not free again after the plan has failed")
 	}
 }
