@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/steppe-project/steppe/agent/answers"
+	"github.com/steppe-project/steppe/agent/kubeapi"
 	"github.com/steppe-project/steppe/agent/rpc"
 )
 
@@ -83,6 +85,7 @@ func (r stalledReader) Write([]byte) (int, error) {
 func TestStalledWatchesHoldFewObjects(t *testing.T) {
 	f := startFront(t)
 	const inOther, share = "/api/v1/namespaces/other/", 8
+	f.srv.front.(*kubeapi.Front).Memory = answers.NewBudget(2 * share * 100 << 10)
 	f.do(201, "POST /api/v1/namespaces", kubeObject("v1", "Namespace", `"name":"other"`, ""))
 	for _, in := range []string{inDefault, inOther} {
 		f.do(201, "POST "+in+"configmaps", kubeObject("v1", "ConfigMap", `"name":"large"`, `,"data":{"a":"`+strings.Repeat("x", 100<<10)+`"}`))

@@ -178,7 +178,7 @@ func TestAutoscalerOfACustomKind(t *testing.T) {
 
 func TestWarningsOfAChart(t *testing.T) {
 	f := startFront(t)
-	const limits = `,"resources":{"limits":{"cpu":"1"}},"securityContext":{"privileged":true},"volumeMounts":[{"name":"v","mountPath":"/v"}]`
+	const limits = `,"resources":{"limits":{"ephemeral-storage":"1Gi"}},"securityContext":{"privileged":true},"volumeMounts":[{"name":"v","mountPath":"/v"}]`
 	for i, name := range []string{"first", "second"} {
 		warnings := f.do(201, "POST "+deploymentsPath, deployment(name, limits, `,"volumes":[{"name":"v","hostPath":{"path":"/srv"}}]`)).warnings
 		f.mentions(warnings, "config { allow_privileged = true volumes { enabled = true } }")

@@ -28,6 +28,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/steppe-project/steppe/agent/answers"
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/kubeapi/policy"
 	"github.com/steppe-project/steppe/agent/kubeapi/rbac"
@@ -63,6 +64,9 @@ type Config struct {
 
 // Front is the Kubernetes API of a server.
 type Front struct {
+	// Memory bounds the answers that are being sent. It may be replaced before the first request.
+	Memory *answers.Budget
+
 	cfg                  Config
 	turns                *turns
 	definitions          decoded[*kinds.Resource]
@@ -78,7 +82,7 @@ type Front struct {
 
 // New returns a handler for the Kubernetes API.
 func New(cfg Config) *Front {
-	f := &Front{cfg: cfg, turns: newTurns()}
+	f := &Front{Memory: answers.Memory(), cfg: cfg, turns: newTurns()}
 	f.hooks.Resolve, f.hooks.Dial = f.backend, f.dial
 	return f
 }

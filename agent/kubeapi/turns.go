@@ -204,7 +204,7 @@ func (q *request) viewing(work func() error) error {
 // deliver encodes the result of produce as JSON and passes it to write, unless the result is nil. A large result is produced again
 // if it has to wait for its party's share of the memory for answers.
 func (q *request) deliver(party string, produce func() (any, error), write func([]byte) error) error {
-	err := answers.Memory().Deliver(q.ctx, party, answers.Patience, func() (a answers.Answer, err error) {
+	err := q.Memory.Deliver(q.ctx, party, answers.Patience, func() (a answers.Answer, err error) {
 		err = q.viewing(func() error {
 			value, err := produce()
 			if value == nil || err != nil {
