@@ -169,7 +169,7 @@ func TestProcessorLimits(t *testing.T) {
 func TestOutOfMemoryNamesTheHardLimit(t *testing.T) {
 	d := newDriver(t, nil)
 	e, _ := run(t, d, task(t, d, sh("exec tail /dev/zero", "memory_hard_limit", 32)))
-	if !e.OOMKilled || e.ExitCode != 137 || !strings.HasSuffix(e.Err, "limit of 32 MB") {
+	if !e.OOMKilled || e.ExitCode != 137 || !strings.Contains(e.Err, "limit of 32 MB;") {
 		t.Errorf("%+v", e)
 	}
 }

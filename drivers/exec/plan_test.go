@@ -36,8 +36,10 @@ func TestLimitsByVersion(t *testing.T) {
 	c.Resources = &plugins.Resources{CPUShares: 1024, MemoryMB: 100, MemoryMaxMB: 200,
 		Linux: &plugins.LinuxResources{CPUQuota: 5000, CPUPeriod: 10000, CpusetCPUs: "0-1"}}
 	root := t.TempDir()
-	os.MkdirAll(filepath.Join(root, "memory"), 0o755)
-	os.WriteFile(filepath.Join(root, "memory", "memory.memsw.limit_in_bytes"), nil, 0o644)
+	for _, file := range []string{"memory/memory.memsw.limit_in_bytes", "cpu/cpu.cfs_quota_us", "nomad.slice/cpu.max"} {
+		os.MkdirAll(filepath.Join(root, filepath.Dir(file)), 0o755)
+		os.WriteFile(filepath.Join(root, file), nil, 0o644)
+	}
 	for _, v := range []cgroup.Version{cgroup.V1, cgroup.V2} {
 		s := planOn(t, cgroup.At(root, v), c)
 		r := s.Config.Cgroups
