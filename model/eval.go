@@ -66,6 +66,8 @@ type Evaluation struct {
 	CreateTime           int64 // unix ns
 	ModifyTime           int64
 	Gang                 string `msg:",omitempty" json:",omitempty"` // all-or-nothing group whose max_partial expires at WaitUntil
+	// HeldClasses are the node classes whose free room is kept for another namespace. The broker sets it for one delivery.
+	HeldClasses map[string]bool `msg:"-" json:"-"`
 }
 
 // Terminal reports whether the evaluation has reached a final status.

@@ -21,6 +21,7 @@ func Process(state State, eval *model.Evaluation, env Env) Result {
 	done.FailedTGAllocs, done.QueuedAllocations = nil, map[string]int{}
 	done.BlockedEval, done.NextEval = "", ""
 	done.ClassEligibility, done.EscapedComputedClass = nil, false
+	done.HeldClasses = nil
 	done.SnapshotIndex, done.ModifyTime = state.Index(), env.Now.UnixNano()
 	p := &process{
 		state: state, env: env, eval: &done, ids: newIDSource(env.Seed, eval, state.Index()),
@@ -199,6 +200,7 @@ func memoryOf(g *model.TaskGroup) int {
 // Settings returns the placement settings for an evaluation, from the scheduler configuration and its overrides.
 func Settings(eval *model.Evaluation, env Env) place.Settings {
 	set := place.Settings{Seed: evalSeed(env.Seed, eval), Ties: jobSeed(eval), NodeLevel: env.NodeLevel, MapsUsers: env.MapsUsers, Memory: env.Memory}
+	set.HeldClasses = env.HeldClasses
 	algorithm := ""
 	if c := env.Config; c != nil {
 		algorithm, set.Oversubscribe = c.SchedulerAlgorithm, c.MemoryOversubscriptionEnabled

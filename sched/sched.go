@@ -62,6 +62,8 @@ type Env struct {
 	NodeLevel int
 	// MapsUsers is set if the namespace puts the job's containers into user namespaces.
 	MapsUsers bool
+	// HeldClasses are the node classes that take no new instance of the job, because their free room is kept for other work.
+	HeldClasses map[string]bool
 	// Dependents are the allocations of other jobs that must end before those of this stopped job.
 	Dependents []*model.Allocation
 	// HandsOver is set once an instance that moves may run on until its successor serves.

@@ -25,6 +25,8 @@ type Settings struct {
 	NodeLevel int
 	// MapsUsers is set if the namespace puts the job's containers into user namespaces.
 	MapsUsers bool
+	// HeldClasses are the node classes that take no new instance, because their free room is kept for other work.
+	HeldClasses map[string]bool
 	// Memory holds buffers that successive scheduling decisions reuse. If it is nil, new ones are allocated.
 	Memory *rank.Pool
 }

@@ -36,6 +36,8 @@ const (
 	ReasonDiskFull    = "the disk is full"
 	ReasonMemoryShort = "the node is short of memory"
 	ReasonNoIPv4      = "no IPv4 address to publish ports at"
+	// ReasonHeld rejects new placements on the nodes of Settings.HeldClasses.
+	ReasonHeld = "free room is held for a larger job of another namespace"
 	// ReasonOldAgent rejects new placements only, because a new rule stops nothing that runs.
 	ReasonOldAgent = "the agent is too old to enforce the namespace's rules"
 	// missingNamed is the prefix of a reason that names a network mode. It rejects only new placements, so that a mistake in a
@@ -287,6 +289,9 @@ func (k *Checker) checkClass(info *nodeInfo) verdict {
 	if n.Attributes[model.AttrMemoryShort] != "" {
 		return k.reject(kindFiltered, ReasonMemoryShort)
 	}
+	if k.board.set.HeldClasses[n.ComputedClass] {
+		return k.reject(kindFiltered, ReasonHeld)
+	}
 	return verdict{kind: kindFits}
 }
 
@@ -360,7 +365,7 @@ func (k *Checker) CheckNode(nodeID string, ready bool) string {
 // sparesRunning reports whether a reason rejects new placements only.
 func sparesRunning(why string) bool {
 	return why == ReasonNetworkFailed || isShortage(why) || why == ReasonOldAgent || why == ReasonNoUserNamespaces ||
-		strings.HasPrefix(why, missingNamed) || strings.HasPrefix(why, untolerated)
+		why == ReasonHeld || strings.HasPrefix(why, missingNamed) || strings.HasPrefix(why, untolerated)
 }
 
 // isShortage reports whether a reason is one that Node.Shortage explains.

@@ -214,7 +214,7 @@ func TestFloods(t *testing.T) {
 	testFloods(t, 5000, 100, 1)
 }
 
-// TestNobodyStarves has one team keep the cluster full of small jobs. The other's job may need many places at once.
+// TestNobodyStarves has one team keep the cluster full of small jobs, and add one every two seconds. The other's job may need many places at once.
 func TestNobodyStarves(t *testing.T) {
 	for name, size := range map[string]struct{ count, slots int }{"small": {1, 1}, "large": {1, 3}, "gang": {8, 1}} {
 		t.Run(name, func(t *testing.T) {
@@ -225,7 +225,8 @@ func TestNobodyStarves(t *testing.T) {
 			job, began := w.add("b", size.count, size.slots), w.now
 			patience := map[bool]time.Duration{true: 30 * time.Second, false: 5 * time.Minute}[name == "small"]
 			for !w.hasStarted("b", job) {
-				w.step()
+				w.add("a", 1, 1)
+				w.run(2 * time.Second)
 				if w.now.Sub(began) > patience {
 					t.Fatalf("the job has not started in %v", patience)
 				}
@@ -234,20 +235,50 @@ func TestNobodyStarves(t *testing.T) {
 	}
 }
 
-// TestWorkThatNeverFits has a team without any share wait for ever. That must not cost the other its own share.
+// TestWorkThatNeverFits has a team without any share wait for ever. That must not cost the other its own share, and must cost it
+// nothing if not even an empty cluster would do.
 func TestWorkThatNeverFits(t *testing.T) {
+	for name, c := range map[string]struct {
+		count, slots int
+		whileHeld    float64
+	}{"more than its share": {15, 1, 10}, "larger than a node": {1, 11, 17}, "larger than the cluster": {21, 1, 17}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := newWorld(t, tier.Seed(t), 2, 10, map[string]float64{"a": 1, "b": 1})
+			w.flood("a", 120, 1)
+			w.run(time.Second)
+			for range 40 {
+				w.add("b", c.count, c.slots)
+			}
+			for minute, want := range []float64{17, c.whileHeld, 17} {
+				if got := w.run(time.Minute)["a"]; got < want {
+					t.Errorf("in minute %d, a has had %.1f of 20 places, want %v", minute, got, want)
+				}
+			}
+		})
+	}
+}
+
+// TestHeldWorkGoesOn submits a job while its room is held. Nothing ends afterwards, so only the end of the hold can start it.
+func TestHeldWorkGoesOn(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, tier.Seed(t), 2, 10, map[string]float64{"a": 1, "b": 1})
-	w.flood("b", 40, 11)
-	w.flood("a", 120, 1)
-	if got := w.run(time.Minute)["a"]; got < 17 {
-		t.Errorf("before room is held, a has had %.1f of 20 places", got)
+	w := newWorld(t, 1, 1, 10, map[string]float64{"a": 1, "b": 1})
+	w.runTime = time.Hour
+	w.flood("a", 8, 1)
+	w.run(time.Second)
+	w.add("a", 1, 3)
+	w.add("b", 4, 1)
+	w.run(70 * time.Second)
+	late := w.add("a", 1, 1)
+	w.run(20 * time.Second)
+	w.elect()
+	w.run(20 * time.Second)
+	if w.hasStarted("a", late) {
+		t.Fatal("it has taken room that is held")
 	}
-	if got := w.run(time.Minute)["a"]; got < 10 {
-		t.Errorf("while room is held, a has had %.1f of 20 places", got)
-	}
-	if got := w.run(time.Minute)["a"]; got < 17 {
-		t.Errorf("afterwards, a has had %.1f of 20 places", got)
+	w.run(20 * time.Second)
+	if !w.hasStarted("a", late) {
+		t.Error("it still waits after the hold")
 	}
 }
 

@@ -52,10 +52,10 @@ func newBlockedTable() blockedTable {
 }
 
 // add adds a blocked evaluation. It is woken at once if capacity was freed after the snapshot that the scheduler
-// used for it.
+// used for it, or as soon as a hold ends that kept it from room which was free.
 func (t *blockedTable) add(e *entry) {
 	t.entries[e] = struct{}{}
-	if t.allAt > e.eval.SnapshotIndex || t.displaces(e.eval) || t.missedPod(e.eval) {
+	if t.allAt > e.eval.SnapshotIndex || t.displaces(e.eval) || t.missedPod(e.eval) || metHold(e.eval) {
 		e.wake = true
 		return
 	}

@@ -28,7 +28,7 @@ func ExplainTurn(snap *state.Snapshot, namespace, jobID string, now time.Time, m
 			}
 		}
 	}
-	f.refresh(snap)
+	f.refresh(now, snap)
 	name := func(namespace string) string {
 		if mayName(namespace) {
 			return "namespace " + namespace
@@ -42,7 +42,7 @@ func ExplainTurn(snap *state.Snapshot, namespace, jobID string, now time.Time, m
 	for _, other := range seq.SortedKeys(f.lanes) {
 		switch l := f.lanes[other]; {
 		case other == namespace:
-		case l.firstWaiting().eval.Priority > own.Priority:
+		case l.firstWaiting(waits).eval.Priority > own.Priority:
 			ahead = append(ahead, name(other)+", whose work has a higher priority")
 		case f.claim(l) < f.claim(f.lanes[namespace]):
 			ahead = append(ahead, name(other)+", which uses "+use(l))
@@ -52,7 +52,7 @@ func ExplainTurn(snap *state.Snapshot, namespace, jobID string, now time.Time, m
 		notes = append(notes, fmt.Sprintf("this namespace uses %s, so free room goes first to %s",
 			use(f.lanes[namespace]), strings.Join(seq.Abridge(slices.Compact(ahead), 5), "; ")))
 	}
-	if h := longestHold(f.holds(now)[namespace], own); h.larger != nil {
+	if h := longestHold(f.held[namespace], own); h.larger != nil {
 		notes = append(notes, fmt.Sprintf("for up to %v it takes no free room while its namespace is above its share, so that enough gathers for a job of %s",
 			h.until.Sub(now).Round(time.Second), name(h.larger.Namespace)))
 	}

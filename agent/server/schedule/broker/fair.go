@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -36,6 +35,8 @@ type fairness struct {
 	shares
 	lanes map[string]*lane
 	less  func(a, b *entry) bool
+	// held has the holds on each namespace, as of the last refresh.
+	held map[string][]hold
 	// ready and running are the sums of all lanes.
 	ready, running int
 	turns          uint64
@@ -51,7 +52,7 @@ func lacksRoom(eval *model.Evaluation) bool {
 			return true
 		}
 	}
-	return false
+	return metHold(eval)
 }
 
 func (f *fairness) track(e *entry) {
@@ -82,15 +83,17 @@ func (f *fairness) forget(e *entry) {
 func (f *fairness) isContended() bool { return len(f.lanes) > 1 }
 
 // refresh must come before any decision of a step.
-func (f *fairness) refresh(snap *state.Snapshot) {
+func (f *fairness) refresh(now time.Time, snap *state.Snapshot) {
 	for _, l := range f.lanes {
 		l.weight, l.waking = snap.Namespace(l.namespace).Weight(), 0
 		if len(l.waiting)+l.ready.Len()+l.running == 0 {
 			delete(f.lanes, l.namespace)
 		}
 	}
+	f.held = nil
 	if f.isContended() {
 		f.measure(snap)
+		f.held = f.holds(now, snap)
 	}
 }
 
@@ -155,81 +158,4 @@ func (f *fairness) begin(e *entry) {
 	f.running++
 	e.lane.running++
 	e.lane.lastTurn = f.turns
-}
-
-// hold keeps a namespace's waiting batch work from the room that becomes free, so that enough gathers for larger work of another.
-type hold struct {
-	// larger is the evaluation that the room is for.
-	larger *model.Evaluation
-	until  time.Time
-}
-
-// holdEnd returns until when room is held for an evaluation, or zero. That is so for a third of the time, because it may never
-// fit, and in spans that grow to an hour, because running work may take long to end.
-func holdEnd(eval *model.Evaluation, now time.Time) time.Time {
-	const cycle = 256 * time.Minute
-	waited := now.Sub(time.Unix(0, eval.CreateTime)) % cycle
-	for span := time.Minute; span < cycle; span *= 4 {
-		if span <= waited && waited < 2*span {
-			return now.Add(2*span - waited)
-		}
-	}
-	return time.Time{}
-}
-
-// holds returns what applies to each namespace that is above its fair share, and has batch work that will end.
-func (f *fairness) holds(now time.Time) map[string][]hold {
-	if !f.isContended() {
-		return nil
-	}
-	var weights float64
-	for _, name := range seq.SortedKeys(f.lanes) { // a sum of floats depends on its order
-		weights += f.lanes[name].weight
-	}
-	isAbove := func(l *lane) bool { return f.dominant(l.namespace, 0) > l.weight/weights }
-	var all []hold
-	for _, l := range f.lanes {
-		if isAbove(l) {
-			continue
-		}
-		if first := l.firstWaiting(); first != nil && !holdEnd(first.eval, now).IsZero() {
-			all = append(all, hold{first.eval, holdEnd(first.eval, now)})
-		}
-	}
-	held := map[string][]hold{}
-	for _, l := range f.lanes {
-		if isAbove(l) && f.used[l.namespace].batch > 0 {
-			held[l.namespace] = all
-		}
-	}
-	return held
-}
-
-func (l *lane) firstWaiting() (first *entry) {
-	for e := range l.waiting {
-		if first == nil || byUrgency(e, first) {
-			first = e
-		}
-	}
-	return first
-}
-
-// longestHold returns the one of some holds that keeps a blocked evaluation back for longest. Its end is zero if none does.
-func longestHold(holds []hold, eval *model.Evaluation) (longest hold) {
-	for _, h := range holds {
-		yields := eval.Type == model.JobTypeBatch && eval.Priority <= h.larger.Priority && lacksRoom(eval)
-		if yields && h.until.After(longest.until) && wantSameNodes(eval, h.larger) {
-			longest = h
-		}
-	}
-	return longest
-}
-
-func wantSameNodes(a, b *model.Evaluation) bool {
-	for class, eligible := range a.ClassEligibility {
-		if eligible && b.ClassEligibility[class] {
-			return true
-		}
-	}
-	return false
 }

@@ -22,6 +22,8 @@ type shares struct {
 	countedAt uint64
 	// total is of the ready nodes, and zero if one has changed.
 	total amounts
+	// largest is the most that one of those nodes has.
+	largest amounts
 }
 
 func (s *shares) measure(snap *state.Snapshot) {
@@ -34,12 +36,15 @@ func (s *shares) measure(snap *state.Snapshot) {
 	if s.total != (amounts{}) {
 		return
 	}
+	s.largest = amounts{}
 	for n := range snap.Nodes(state.Range{}) {
 		if n.Status != model.NodeStatusReady || n.NodeResources == nil {
 			continue
 		}
 		s.total[0] += n.NodeResources.Cpu.CpuShares
 		s.total[1] += n.NodeResources.Memory.MemoryMB
+		s.largest[0] = max(s.largest[0], n.NodeResources.Cpu.CpuShares)
+		s.largest[1] = max(s.largest[1], n.NodeResources.Memory.MemoryMB)
 		for _, d := range n.NodeResources.Devices {
 			s.total[2] += int64(len(d.Instances))
 		}
@@ -84,4 +89,29 @@ func (s *shares) dominant(namespace string, more int) (share float64) {
 		}
 	}
 	return share * (1 + float64(more)/float64(max(1, u.instances)))
+}
+
+// couldFit reports whether an empty cluster would have the CPU and the memory for one of the groups that an evaluation waits for.
+func (s *shares) couldFit(job *model.Job, eval *model.Evaluation) bool {
+	for name := range eval.FailedTGAllocs {
+		g := job.Group(name)
+		if g == nil {
+			continue
+		}
+		var mhz, memoryMB int64
+		for _, t := range g.Tasks {
+			if t.Resources != nil {
+				mhz, memoryMB = mhz+int64(t.Resources.CPU), memoryMB+int64(t.Resources.MemoryMB)
+			}
+		}
+		atOnce := int64(1)
+		if g.Gang != nil {
+			atOnce = int64(g.Count)
+		}
+		fitsNode := mhz <= s.largest[0] && memoryMB <= s.largest[1]
+		if fitsNode && atOnce*mhz <= s.total[0] && atOnce*memoryMB <= s.total[1] {
+			return true
+		}
+	}
+	return false
 }

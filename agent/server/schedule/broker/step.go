@@ -17,7 +17,7 @@ import (
 // Step implements loop.Component. The evaluations that became ready are handed
 // out by Deliver.
 func (b *Broker) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
-	b.fair.refresh(snap)
+	b.fair.refresh(now, snap)
 	b.sort(now)
 	b.blocked.mark()
 	var evals []*model.Evaluation
@@ -150,7 +150,7 @@ func (b *Broker) wake(now time.Time, evals []*model.Evaluation) []*model.Evaluat
 	if b.paused {
 		return evals
 	}
-	woken := b.inTurn(now, b.blocked.woken(b.idle))
+	woken := b.inTurn(b.blocked.woken(b.idle))
 	for _, e := range woken[:min(MaxWakes, len(woken))] { // the others stay flagged
 		c := change(e.eval, now, model.EvalPending, "")
 		c.Attempts, c.WaitUntil = 0, time.Time{}
@@ -160,15 +160,14 @@ func (b *Broker) wake(now time.Time, evals []*model.Evaluation) []*model.Evaluat
 }
 
 // inTurn sorts blocked evaluations by priority, their namespace's share and age, and leaves out those that are held back.
-func (b *Broker) inTurn(now time.Time, list []*entry) []*entry {
+func (b *Broker) inTurn(list []*entry) []*entry {
 	if len(list) == 0 {
 		return nil
 	}
 	claims := map[string]float64{}
 	if b.fair.isContended() {
-		holds := b.fair.holds(now)
 		list = slices.DeleteFunc(list, func(e *entry) bool {
-			until := longestHold(holds[e.eval.Namespace], e.eval).until
+			until := longestHold(b.fair.held[e.eval.Namespace], e.eval).until
 			isHeld := !until.IsZero()
 			if isHeld && (b.heldUntil.IsZero() || until.Before(b.heldUntil)) {
 				b.heldUntil = until
@@ -228,15 +227,17 @@ func (b *Broker) Deliver(now time.Time, room int) []*model.Evaluation {
 			break
 		}
 		b.dequeue(e)
+		eval := e.eval
 		if e.lane != nil {
 			b.fair.begin(e)
+			eval = underHolds(b.fair.held[eval.Namespace], eval)
 		}
 		q := e.job
 		q.head, q.running = nil, e
 		b.move(e, placeRunning)
 		e.due = now.Add(AnswerTimeout)
 		b.running.add(e)
-		out = append(out, e.eval)
+		out = append(out, eval)
 	}
 	return out
 }

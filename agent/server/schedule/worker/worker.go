@@ -160,6 +160,7 @@ func (w *Workers) plan(basis *fleet.Basis, eval *model.Evaluation) (plan *model.
 	env.Steady, env.Restored = w.cfg.Steady(), w.cfg.Restored()
 	// Many evaluations are named after a log index. Without this, two clusters on one machine could give instances the same control group.
 	env.Seed = uint64(eval.CreateTime)
+	env.HeldClasses = eval.HeldClasses
 	env.Pulls = basis.Snapshot.FeatureLevel() >= feature.Rollouts
 	if env.Memory, _ = w.memory.Get().(*rank.Pool); env.Memory == nil {
 		env.Memory = new(rank.Pool)
@@ -172,7 +173,7 @@ func (w *Workers) plan(basis *fleet.Basis, eval *model.Evaluation) (plan *model.
 // giveBack makes the evaluation pending again, and counts the failed attempt.
 func (w *Workers) giveBack(ctx context.Context, eval *model.Evaluation, cause error) {
 	c := *eval
-	c.Status = model.EvalPending
+	c.Status, c.HeldClasses = model.EvalPending, nil
 	c.StatusDescription = cause.Error()
 	c.Attempts = eval.Attempts + 1
 	_, err := w.cfg.Proposer.Propose(ctx, proposal.Of(&fsm.UpsertEvals{Evals: []*model.Evaluation{&c}}))
