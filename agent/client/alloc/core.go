@@ -25,7 +25,10 @@ type Core struct {
 	tasks   []*coreTask
 	health  health
 	checks  checkHealth
-	run     runTime
+	// resizing counts the tasks that are being brought to their sizes, and cannotGrow is why a volume has not got its own.
+	resizing   int
+	cannotGrow string
+	run        runTime
 }
 
 // coreTask is a Core's state of one task.

@@ -46,14 +46,14 @@ func (c *Core) checksFor(u *model.UpdateStrategy) checkHealth {
 }
 
 // healthySince returns since when all tasks have been running with passing checks. It returns false if that is not
-// so now.
+// so now, or if they do not have their sizes yet.
 func (c *Core) healthySince(u *model.UpdateStrategy) (time.Time, bool) {
 	since, up := c.upSince()
 	checks := c.checksFor(u)
 	if checks.since.After(since) {
 		since = checks.since
 	}
-	return since, up && checks.failing == "" && checks.closed == ""
+	return since, up && c.resizing == 0 && cmp.Or(checks.failing, checks.closed) == ""
 }
 
 // unhealthyReason names the check that kept the running tasks from becoming healthy by the deadline; "" if no
@@ -69,7 +69,7 @@ func (c *Core) unhealthyReason(u *model.UpdateStrategy) string {
 
 // Judge decides whether the allocation is healthy for its deployment, and reports whether it has just reached a
 // verdict. It is healthy once all tasks have run with passing checks for min_healthy_time, without a restart. It
-// is unhealthy if a task has failed, or if healthy_deadline passes first. With manual health checks only failures
+// is unhealthy if a task has failed, a volume cannot grow, or healthy_deadline passes first. With manual health checks only failures
 // are decided here.
 func (c *Core) Judge(o Order, now time.Time) bool {
 	a, u := o.Assigned.Alloc, o.Assigned.Job.DeploymentStrategy(c.group)
@@ -90,6 +90,8 @@ func (c *Core) Judge(o Order, now time.Time) bool {
 	}
 	switch {
 	case failed:
+	case c.resizing == 0 && c.cannotGrow != "":
+		c.health.why = c.cannotGrow
 	case u.HealthCheck == model.HealthCheckManual:
 		return false
 	case up && !now.Before(since.Add(u.MinHealthyTime)) && (late || !c.checksFor(u).opening):

@@ -45,6 +45,23 @@ func TestHeldIsNotUnhealthy(t *testing.T) {
 	}
 }
 
+func TestHealthAwaitsTheSize(t *testing.T) {
+	begin := time.Unix(1000, 0)
+	for _, problem := range []string{"", "A volume cannot grow"} {
+		c, o := patient(t, nil)
+		c.Resume(0, task.Status{Phase: task.Dead, Started: true})
+		c.Resume(1, task.Status{Phase: task.Running, Started: true, StartedAt: begin.Add(-time.Hour)})
+		c.resizing = 1
+		if c.Judge(o, begin) || !c.judgeAt(o).After(begin) {
+			t.Errorf("while it is resized: %+v, and a look at %v", c.Health(), c.judgeAt(o))
+		}
+		c.resizing, c.cannotGrow = 0, problem
+		if !c.Judge(o, begin) || *c.Health().Healthy != (problem == "") || c.health.why != problem {
+			t.Errorf("with the problem %q: %+v", problem, c.health)
+		}
+	}
+}
+
 func TestHealth(t *testing.T) {
 	begin := time.Unix(1000, 0)
 	at := func(s int) time.Time { return begin.Add(time.Duration(s) * time.Second) }

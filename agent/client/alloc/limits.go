@@ -30,6 +30,8 @@ type size struct {
 	mhz, memoryMB, memoryLimitMB int64
 	cores                        float64
 	diskMBps, networkMbits       int
+	// volumesMB is the sum of the sizes of its allocation's volumes, which only grow.
+	volumesMB int
 }
 
 // sizeOf returns a task with its size. The task is nil if the allocation has no resources for it.
@@ -40,9 +42,13 @@ func sizeOf(b build, name string) (*model.Task, size) {
 		return nil, size{}
 	}
 	granted, asked := all.Tasks[name], cmp.Or(t.Resources, &model.Resources{})
+	volumesMB := 0
+	for _, claim := range b.alloc.Volumes {
+		volumesMB += claim.SizeMB
+	}
 	return t, size{
 		mhz: granted.Cpu.CpuShares, memoryMB: granted.Memory.MemoryMB, memoryLimitMB: max(0, t.MemoryLimitMB(granted.Memory, b.job.Confined)),
-		cores: asked.CPULimit, diskMBps: asked.DiskMBps, networkMbits: asked.NetworkMbits,
+		cores: asked.CPULimit, diskMBps: asked.DiskMBps, networkMbits: asked.NetworkMbits, volumesMB: volumesMB,
 	}
 }
 
@@ -56,10 +62,15 @@ func (s size) String() string {
 			text += ", at most " + strconv.FormatFloat(limit.amount, 'f', -1, 64) + " " + limit.unit
 		}
 	}
+	if s.volumesMB > 0 {
+		text += fmt.Sprintf(", and %d MB of volumes", s.volumesMB)
+	}
 	return text
 }
 
-func (s size) hasOwnLimits() bool { return s.cores > 0 || s.diskMBps > 0 || s.networkMbits > 0 }
+func (s size) hasOwnLimits() bool {
+	return s.cores > 0 || s.diskMBps > 0 || s.networkMbits > 0 || s.volumesMB > 0
+}
 
 // limit brings a running task to its size in the background, and tells the user what does not hold. It is called on the loop.
 func (r *Runner) limit(t *taskRun) {
@@ -75,7 +86,12 @@ func (r *Runner) limit(t *taskRun) {
 	}
 	was := in.size
 	in.size = now
+	r.core.resizing++
 	r.wg.Go(func() {
+		cannotGrow := ""
+		defer func() {
+			r.post(event{task: -1, apply: func() { r.core.resizing, r.core.cannotGrow = r.core.resizing-1, cannotGrow }})
+		}()
 		select {
 		case <-in.known:
 		case <-in.ended:
@@ -86,11 +102,21 @@ func (r *Runner) limit(t *taskRun) {
 		r.limiting.Lock()
 		defer r.limiting.Unlock()
 		problems := r.hold(in, name, was)
-		if now != was {
+		if err := r.growVolumes(now); err != nil {
+			cannotGrow = "A volume cannot grow: " + err.Error()
+			problems = append(problems, "has a volume that cannot grow: "+err.Error())
+		} else if now != was {
 			r.noteFor(name, task.Event(model.EventResized, time.Now(), "The task now has "+now.String()))
 		}
 		r.notify(t.index, in, standing.Unenforced, strings.Join(problems, ", and "))
 	})
+}
+
+func (r *Runner) growVolumes(to size) error {
+	if to.volumesMB == 0 {
+		return nil
+	}
+	return r.reattach(buildOf(r.Assigned()))
 }
 
 func isBuild(t *model.Task) bool { return t.Config["builder"] == true }
@@ -162,24 +188,15 @@ func (r *Runner) limitNetwork(b build, name string) error {
 	return network.Limit(own.Path, mbits)
 }
 
-// resize follows an update of the assignment. It is called on the loop.
-func (r *Runner) resize(before *model.Allocation, a *msg.AssignedAlloc) {
-	if a.Alloc.Terminal() {
+// resize brings the tasks to the sizes of an assignment, if it is new. It is called on the loop, before their health is judged by it.
+func (r *Runner) resize(a *msg.AssignedAlloc) {
+	if a == r.sizedFor || a.Alloc.Terminal() {
 		return
 	}
+	r.sizedFor = a
 	for _, t := range r.tasks {
 		r.limit(t)
 	}
-	if sameSizes(before.Volumes, a.Alloc.Volumes) {
-		return
-	}
-	r.wg.Go(func() {
-		text := "The volumes have their new sizes"
-		if err := r.reattach(buildOf(r.Assigned())); err != nil {
-			text = "A volume cannot grow: " + err.Error()
-		}
-		r.post(event{task: 0, note: task.Event(model.EventResized, time.Now(), text)})
-	})
 }
 
 func sameSizes(a, b []*model.VolumeClaim) bool {

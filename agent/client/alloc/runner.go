@@ -48,8 +48,9 @@ type Runner struct {
 	// after holds the ended channels of the allocations that must end before this one starts.
 	after       []<-chan struct{}
 	buildMu     sync.Mutex
-	built       bool       // the directory that all tasks share has been prepared
-	limiting    sync.Mutex // held while a task is brought to its size
+	built       bool               // the directory that all tasks share has been prepared
+	limiting    sync.Mutex         // held while a task is brought to its size
+	sizedFor    *msg.AssignedAlloc // the last assignment that resize has seen
 	attachments attachments
 	wg          sync.WaitGroup
 	evicted     atomic.Bool  // the allocation is being stopped to free space on a full disk
@@ -247,7 +248,6 @@ func (r *Runner) update(a *msg.AssignedAlloc) {
 	r.post(event{task: -1, apply: func() {
 		r.core.Adopt(a)
 		r.followPod(before, a.Alloc)
-		r.resize(before, a)
 		if suspends {
 			r.announce(a.Alloc.Suspended)
 		}
@@ -378,6 +378,7 @@ func (r *Runner) settle(ctx context.Context) time.Duration {
 		r.report(true)
 	}
 	r.retryCorrected()
+	r.resize(o.Assigned)
 	r.core.Settle(o, time.Now(), func(e Effect) { r.execute(ctx, e) })
 	if !r.awaitsDrivers() && r.core.Judge(o, time.Now()) {
 		if why := r.core.health.why; why != "" {
