@@ -89,11 +89,11 @@ func (w *writers) countVolumes(ctx context.Context) map[string]counted {
 }
 
 // volumesDisk returns a directory on the disk that has the volumes, or will have the first one.
-func (w *writers) volumesDisk() string {
-	if _, err := os.Stat(w.cfg.VolumesDir); err != nil {
-		return filepath.Dir(w.cfg.VolumesDir)
+func (c *Client) volumesDisk() string {
+	if _, err := os.Stat(c.cfg.VolumesDir); err != nil {
+		return filepath.Dir(c.cfg.VolumesDir)
 	}
-	return w.cfg.VolumesDir
+	return c.cfg.VolumesDir
 }
 
 // checkWrittenVolumes stops the writers of the volume that fills the disk, and lets them start again once there is room.

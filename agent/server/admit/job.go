@@ -120,7 +120,7 @@ func (h *Handlers) register(ctx context.Context, snap *state.Snapshot, r *msg.Jo
 	resp := registered(out)
 	warnings := jobWarnings(job, oversubscribes(snap, job))
 	warnings = slices.Concat(warnings, secretWarnings(snap, job, now), sizeWarnings(r.Job, job, now), resizeWarnings(snap, job, now))
-	warnings = append(warnings, confinementWarnings(h.cfg.Store.Snapshot(), job, now)...)
+	warnings = slices.Concat(warnings, cpuLimitWarnings(snap, job), confinementWarnings(h.cfg.Store.Snapshot(), job, now))
 	if snap.SchedulerConfig().RestoreHold {
 		warnings = append(warnings, snap.HoldText())
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strconv"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -129,7 +130,20 @@ func sizeRefusal(v *model.HostVolume, sizeMB int) string {
 		"create one with steppe volume create -size, and fill it with steppe volume export and import", v.Name)
 }
 
-// checkSizes refuses a job that sets a size for a volume which is a plain directory, because the size could not be enforced.
+// growthRefusal returns why a volume can never grow to a size, or "". It could not shrink again, so its tasks would never start.
+func growthRefusal(snap *state.Snapshot, v *model.HostVolume, sizeMB int) string {
+	n := snap.Node(v.NodeID)
+	if n == nil || sizeMB <= v.SizeMB {
+		return ""
+	}
+	if diskMB, err := strconv.Atoi(n.Attributes[copies.AttrDiskMB]); err == nil && sizeMB > diskMB {
+		return fmt.Sprintf("volume %q cannot grow to %d MB, because its disk on node %s has %d MB: "+
+			"ask for less, or enlarge the disk and run steppe volume set -size", v.Name, sizeMB, n.Name, diskMB)
+	}
+	return ""
+}
+
+// checkSizes refuses a job that sets a size which an existing volume cannot have.
 func checkSizes(snap *state.Snapshot, job *model.Job) error {
 	for _, g := range job.TaskGroups {
 		for _, r := range g.VolumeRequests() {
@@ -137,7 +151,7 @@ func checkSizes(snap *state.Snapshot, job *model.Job) error {
 				continue
 			}
 			for _, v := range snap.VolumesNamed(job.Namespace, r.SourceFor(0)) {
-				if why := sizeRefusal(v, r.SizeMB); why != "" {
+				if why := cmp.Or(sizeRefusal(v, r.SizeMB), growthRefusal(snap, v, r.SizeMB)); why != "" {
 					return model.Errorf(model.CodeInvalid, "group %q: %s", g.Name, why)
 				}
 			}

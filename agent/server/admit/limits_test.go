@@ -1,0 +1,46 @@
+package admit
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/copies"
+	"github.com/steppe-project/steppe/model/feature"
+)
+
+func TestCPULimitWarnsOfOlderNodes(t *testing.T) {
+	for level, warns := range map[feature.Level]bool{feature.Stacks - 1: true, feature.Stacks: false} {
+		s, n, job := newStage(), goodNode(), web()
+		s.Must(&fsm.FeatureLevel{Level: feature.Stacks})
+		n.Status, n.SchedulingEligibility = model.NodeStatusReady, model.NodeEligible
+		n.Attributes = map[string]string{model.AttrLevel: fmt.Sprint(int(level))}
+		s.Must(&fsm.RegisterNode{Node: n})
+		job.TaskGroups[0].Tasks[0].Resources.CPULimit = 1
+		got := s.register(t, &msg.JobRegisterRequest{Job: job}).Warnings
+		if strings.Contains(got, "an older version (n1)") != warns {
+			t.Errorf("at level %d, the warnings are %q", level, got)
+		}
+	}
+}
+
+func TestVolumeGrowsOnlyWithinItsDisk(t *testing.T) {
+	s, n := newStage(), goodNode()
+	s.Must(&fsm.FeatureLevel{Level: feature.Stacks})
+	n.Attributes = map[string]string{copies.AttrDiskMB: "1000"}
+	s.Must(&fsm.RegisterNode{Node: n})
+	s.Must(&fsm.PutVolume{Volume: model.HostVolume{
+		ID: "v", Namespace: "default", Name: "data", NodeID: n.ID, PluginID: model.VolumePlugin, State: model.VolumeReady, SizeMB: 100,
+	}})
+	for sizeMB, want := range map[int]model.Code{500: "", 5000: model.CodeInvalid} {
+		job := web()
+		job.Namespace = "default"
+		job.TaskGroups[0].Volumes = map[string]*model.VolumeRequest{"data": {Name: "data", Type: model.VolumeTypeHost, Source: "data", SizeMB: sizeMB}}
+		if err := checkSizes(s.Store.Snapshot(), job); model.CodeOf(err) != want {
+			t.Errorf("%d MB: got %v, want the code %q", sizeMB, err, want)
+		}
+	}
+}
