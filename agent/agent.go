@@ -18,6 +18,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/address"
 	"github.com/steppe-project/steppe/agent/certs"
+	"github.com/steppe-project/steppe/agent/client/logship"
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/consensus/autopilot"
 	"github.com/steppe-project/steppe/agent/consensus/datadir"
@@ -61,6 +62,8 @@ type Agent struct {
 	guard   *auth.Guard
 	audit   *auth.Audit // nil when it is switched off
 	guarded auth.Latch
+	// auditShipper is nil without a receiver for the audit log.
+	auditShipper *logship.Shipper
 
 	srv         *serverRole // nil unless the agent is a server
 	cl          *clientRole // nil unless the agent is a client
@@ -232,6 +235,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	parts = append(parts, &lifecycle.Part{Name: "certificates", Run: a.cert.Run, Early: true}, &lifecycle.Part{Name: "openness", Run: a.sayOpen}, a.farewell())
 	if a.cl != nil {
 		parts = append(parts, &lifecycle.Part{Name: "client", Run: a.runClient, Early: true})
+	}
+	if a.auditShipper != nil {
+		parts = append(parts, &lifecycle.Part{Name: "audit shipper", Run: a.auditShipper.Run, Early: true})
 	}
 	parts = append(parts, a.httpPart(), &lifecycle.Part{Name: "local socket", Run: a.serveLocal, Early: true})
 	if active := failpoint.Active(); len(active) > 0 {

@@ -196,7 +196,7 @@ func (a *Agent) clientConfig() (client.Config, error) {
 	}
 	conf.Artifacts = artifactConfig(cl.Artifact)
 	conf.Ingress = ingressConfig(a.cfg)
-	conf.Logs = logReceiver(cl.Logs)
+	conf.Logs, conf.AuditShipper = logReceiver(cl.Logs), a.auditShipper
 	conf.Kubelet.Metrics, conf.Kubelet.Logs = cl.KubeletMetrics, cl.KubeletLogs
 	conf.IdentityEpoch = a.cert.IdentityEpoch
 	conf.Guarded = a.guarded.Set

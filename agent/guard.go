@@ -3,9 +3,11 @@ package agent
 import (
 	"cmp"
 	"fmt"
+	"os"
 	"path/filepath"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/client/logship"
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/repair"
 	"github.com/steppe-project/steppe/agent/rpc/port"
@@ -52,14 +54,38 @@ func (a *Agent) newGuard() error {
 			Path: cmp.Or(c.Path, filepath.Join(a.cfg.DataDir, "audit", "audit.log")), Mode: 0o600, DirMode: 0o700,
 			MaxBytes: int64(c.RotateMB) << 20, MaxFiles: c.RotateFiles, Numbered: true, RotateLink: true,
 		},
-		Always: c.Enabled != nil, Logger: a.log,
+		Always: c.Enabled != nil, Logger: a.log, NumberFile: filepath.Join(a.cfg.DataDir, "audit", "number"),
 	}
+	a.audit.Resume()
 	a.guard.Audit = a.audit
 	if c.Path != "" {
 		if err := a.audit.File.Open(); err != nil {
 			return fmt.Errorf("audit_log.path: %w", err)
 		}
 	}
+	return a.newAuditShipper(c.Logs)
+}
+
+func (a *Agent) newAuditShipper(to *config.Logs) (err error) {
+	if to.Ship == "" {
+		return nil
+	}
+	offsets := filepath.Join(filepath.Dir(a.audit.NumberFile), "shipped.json")
+	if err := os.MkdirAll(filepath.Dir(offsets), a.audit.File.DirMode); err != nil {
+		return err
+	}
+	a.auditShipper, err = logship.New(logship.Config{
+		Receiver: logReceiver(to), Audit: a.audit, Node: a.name, NodeID: a.id, File: offsets, Logger: a.log.With("component", "audit"),
+		ProblemChanged: func() {
+			if a.cl != nil {
+				a.cl.client.Describe()
+			}
+		},
+	})
+	if err != nil {
+		return fmt.Errorf("audit_log.logs: %w", err)
+	}
+	a.audit.Unshipped = func() string { return a.auditShipper.Status().Problem }
 	return nil
 }
 

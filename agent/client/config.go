@@ -76,6 +76,8 @@ type Config struct {
 	Ingress     Ingress
 	// Logs receives the output of all tasks, if it has a URL.
 	Logs logship.Receiver
+	// AuditShipper, if set, is the agent's shipper of audit records, whose problems the node reports as its own.
+	AuditShipper *logship.Shipper
 	// Kubelet says what the node offers to monitoring that was written for Kubernetes.
 	Kubelet struct{ Metrics, Logs bool }
 	// CNIConfigDir holds the conflists, and CNIPath lists the directories of the CNI programs.

@@ -92,7 +92,10 @@ func (c *Client) loggingTasks() []logship.Task {
 
 // describeShipper adds the log shippers' current errors, if any, to a node's attributes.
 func (c *Client) describeShipper(attrs map[string]string) {
-	for _, shipper := range c.shippers() {
+	for _, shipper := range append(c.shippers(), c.cfg.AuditShipper) {
+		if shipper == nil {
+			continue
+		}
 		status := shipper.Status()
 		if status.Problem != "" {
 			attrs[model.AttrLogsProblem] = strings.TrimSpace(attrs[model.AttrLogsProblem] + " " + status.Problem)
@@ -105,3 +108,6 @@ func (c *Client) describeShipper(attrs map[string]string) {
 		}
 	}
 }
+
+// Describe reports a change in the status of Config.AuditShipper.
+func (c *Client) Describe() { c.describe() }

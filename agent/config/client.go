@@ -50,7 +50,7 @@ func (k *checker) client() {
 	k.units()
 	k.artifact(cl.Artifact)
 	k.ingress(cl.Ingress)
-	k.shipping(cl.Logs)
+	k.shipping("client.logs", cl.Logs)
 	k.ranges("client.reserved.cores", cl.Reserved.Cores, 0, maxCore)
 	k.ranges("client.reservable_cores", cl.ReservableCores, 0, maxCore)
 	k.ranges("client.reserved.reserved_ports", cl.Reserved.ReservedPorts, 1, 65535)

@@ -79,7 +79,7 @@ func Default() *Config {
 			MetaMap:  map[string]string{}, OptionsMap: map[string]string{},
 		},
 		Telemetry: &Telemetry{}, ACL: &ACL{}, TLS: &TLS{},
-		AuditLog: &AuditLog{RotateMB: 64, RotateFiles: 8},
+		AuditLog: &AuditLog{RotateMB: 64, RotateFiles: 8, Logs: &Logs{}},
 		History:  &History{Enabled: true, MaxAge: "720h", MaxMB: 1024},
 		Limits: &Limits{
 			HTTPSHandshakeTimeout: "5s", HTTPMaxConns: new(100), RPCHandshakeTimeout: "5s", RPCMaxConns: new(100),

@@ -10,6 +10,8 @@ type AuditLog struct {
 	RotateMB int `hcl:"rotate_mb,optional"`
 	// RotateFiles is how many older files are kept. Default 8.
 	RotateFiles int `hcl:"rotate_files,optional"`
+	// Logs says where the records are shipped.
+	Logs *Logs `hcl:"logs,block"`
 }
 
 // guards validates the request limits and the audit log settings.
@@ -23,4 +25,8 @@ func (k *checker) guards() {
 	}
 	k.between("audit_log.rotate_mb", a.RotateMB, 1, 10_000)
 	k.between("audit_log.rotate_files", a.RotateFiles, 1, 10_000)
+	k.shipping("audit_log.logs", a.Logs)
+	if a.Logs.Ship != "" && a.Enabled != nil && !*a.Enabled {
+		k.bad("audit_log.logs.ship", "there is nothing to ship while enabled is false")
+	}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
-// Logs says where the node ships the output of its tasks. The fields Ship and Headers may hold secrets, so they must never
-// appear in logs or errors.
+// Logs says where an agent ships the output of its tasks, or its audit log. The fields Ship and Headers may hold secrets, so they
+// must never appear in logs or errors.
 type Logs struct {
 	// Ship is the receiver's URL. Without it, nothing is shipped.
 	Ship      string            `hcl:"ship,optional"`
@@ -76,15 +76,15 @@ func (l *Logs) Receiver() (*url.URL, error) {
 	return u, nil
 }
 
-func (k *checker) shipping(l *Logs) {
+func (k *checker) shipping(block string, l *Logs) {
 	u, err := l.Receiver()
 	if err != nil {
-		k.bad("client.logs.ship", "%v", err)
+		k.bad(block+".ship", "%v", err)
 		return
 	}
 	if u == nil {
 		if l.CAFile+l.CertFile+l.KeyFile+l.TokenFile != "" || len(l.Headers)+len(l.Labels) > 0 || l.AllocLabel {
-			k.warn("client.logs", "has no effect without ship")
+			k.warn(block, "has no effect without ship")
 		}
 		return
 	}
@@ -93,36 +93,36 @@ func (k *checker) shipping(l *Logs) {
 		switch {
 		case path == "":
 		case !filepath.IsAbs(path):
-			k.bad("client.logs."+name, "is not an absolute path")
+			k.bad(block+"."+name, "is not an absolute path")
 		case name != "token_file" && !kind.tls:
-			k.bad("client.logs."+name, "%s does not use TLS: ship to syslog+tls, loki+https or otlp+https", u.Scheme)
+			k.bad(block+"."+name, "%s does not use TLS: ship to syslog+tls, loki+https or otlp+https", u.Scheme)
 		}
 	}
 	if (l.CertFile == "") != (l.KeyFile == "") {
-		k.bad("client.logs", "give both cert_file and key_file, or neither")
+		k.bad(block, "give both cert_file and key_file, or neither")
 	}
 	if kind.path == "" && (l.TokenFile != "" || len(l.Headers) > 0) {
-		k.bad("client.logs", "syslog has no headers or tokens: remove headers and token_file")
+		k.bad(block, "syslog has no headers or tokens: remove headers and token_file")
 	}
 	if l.AllocLabel && !strings.HasPrefix(u.Scheme, "loki+") {
-		k.bad("client.logs.alloc_label", "applies only to Loki: remove it")
+		k.bad(block+".alloc_label", "applies only to Loki: remove it")
 	}
 	_, hasPassword := u.User.Password()
 	if hasPassword && l.TokenFile != "" {
-		k.bad("client.logs.token_file", "ship has a password too: remove one of them")
+		k.bad(block+".token_file", "ship has a password too: remove one of them")
 	}
-	k.headers("client.logs.headers", l.Headers, u.User != nil || l.TokenFile != "", "ship")
-	k.logLabels(l.Labels)
+	k.headers(block+".headers", l.Headers, u.User != nil || l.TokenFile != "", "ship")
+	k.logLabels(block, l.Labels)
 }
 
 // logLabels accepts only label names that are valid in syslog, Loki and OTLP.
-func (k *checker) logLabels(labels map[string]string) {
+func (k *checker) logLabels(block string, labels map[string]string) {
 	for name := range labels {
 		switch {
 		case slices.Contains(ownLabels, name):
-			k.bad("client.logs.labels", "every line has the label %q already: choose another name", name)
+			k.bad(block+".labels", "every line has the label %q already: choose another name", name)
 		case !isName(name, "_") || len(name) > maxLabelName || name[0] == '_' || name[0] <= '9':
-			k.bad("client.logs.labels", "%q is not a label's name: use a letter, then up to %d letters, digits and underscores", name, maxLabelName-1)
+			k.bad(block+".labels", "%q is not a label's name: use a letter, then up to %d letters, digits and underscores", name, maxLabelName-1)
 		}
 	}
 }

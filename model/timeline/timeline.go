@@ -78,6 +78,8 @@ type Record struct {
 	Time int64
 	// Server names the server that has the record.
 	Server string
+	// Number counts that server's records. Those of versions before 0.5 have none.
+	Number uint64 `json:",omitempty"`
 	// Kind, ID and Name are those of the caller, and From is its address.
 	Kind, ID, Name, From string
 	// Action is what a user would call the request, such as "job start". Call is its name in the log file.

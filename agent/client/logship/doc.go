@@ -1,4 +1,5 @@
 // Package logship sends the output of all tasks of a node to one receiver: syslog, Loki, OTLP, or the files that a kubelet has.
+// Another shipper does the same for an agent's audit log.
 //
 // The log files that the shims write are the only queue. The shipper tails them, and saves the offset up to which the receiver
 // has confirmed each stream. After any failure it resumes from those offsets.
@@ -60,6 +61,8 @@ type Config struct {
 	Receiver Receiver
 	// PodDir, if set, takes the place of the Receiver. The lines go to the files of pods in that directory, as a kubelet has them in /var/log.
 	PodDir string
+	// Audit, if set, is shipped in place of the output of tasks.
+	Audit AuditLog
 	// Node is the node's name.
 	Node, NodeID string
 	// File stores the offset up to which the receiver has confirmed each stream.

@@ -31,6 +31,7 @@ type Shipper struct {
 	// files is the sink, if that writes the files of pods. unswept is set once a task has left the node, until its files have gone too.
 	files   *podFiles
 	unswept bool
+	audit   *auditTail // nil if it ships the output of tasks
 	// receiver names the receiver without the parts of its URL that may be secret.
 	receiver string
 	warnings ratelog.Lines
@@ -79,7 +80,11 @@ func newShipper(cfg Config, t timing) (*Shipper, error) {
 		return nil, err
 	}
 	u := cfg.Receiver.URL
-	return &Shipper{cfg: cfg, timing: t, sink: out, receiver: u.Scheme + "://" + u.Host, streams: map[streamID]*stream{}}, nil
+	s := &Shipper{cfg: cfg, timing: t, sink: out, receiver: u.Scheme + "://" + u.Host, streams: map[streamID]*stream{}}
+	if cfg.Audit != nil {
+		s.audit = &auditTail{log: cfg.Audit}
+	}
+	return s, nil
 }
 
 // Run ships logs until ctx ends. Failures are retried, and reported by Status.
@@ -166,10 +171,18 @@ func (s *Shipper) read(st *stream, budget int) (read *fs.Lines) {
 	if !st.ready || !st.present {
 		return nil
 	}
-	s.withFiles(st, func(root *os.Root) (err error) {
-		read, err = fs.ReadLines(root, fs.LinesRequest{Task: st.Task, Type: st.Type, From: st.sent, Budget: budget, Over: st.task.Over})
-		return err
-	})
+	if s.audit != nil {
+		var err error
+		if read, err = s.audit.read(st.sent, budget); err != nil {
+			s.fail("the audit log cannot be read: " + err.Error())
+		}
+		st.unreadable = err != nil
+	} else {
+		s.withFiles(st, func(root *os.Root) (err error) {
+			read, err = fs.ReadLines(root, fs.LinesRequest{Task: st.Task, Type: st.Type, From: st.sent, Budget: budget, Over: st.task.Over})
+			return err
+		})
+	}
 	st.ready = read != nil && read.More
 	if read == nil || len(read.Lines) == 0 {
 		return nil
@@ -253,7 +266,9 @@ func (s *Shipper) confirm(got receipt) {
 	}
 	lines := 0
 	for _, m := range slices.Concat(s.pending[:got.batches]...) {
-		if m.from.File > m.stream.Confirmed.File {
+		if skipped := m.from.File - m.stream.Confirmed.File; skipped > 0 && s.audit != nil {
+			s.lose(lostAudit, int64(skipped), "first", m.stream.Confirmed.File+1)
+		} else if skipped > 0 {
 			s.skipTo(m.stream, m.from, lostRotated)
 		}
 		m.stream.Confirmed = m.to

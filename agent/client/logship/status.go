@@ -30,6 +30,7 @@ const (
 	lostRotated loss = iota
 	lostCollected
 	lostRefused
+	lostAudit
 )
 
 var losses = [...]struct{ label, warning, status string }{
@@ -42,6 +43,7 @@ var losses = [...]struct{ label, warning, status string }{
 		"about %d removed with their allocations",
 	},
 	lostRefused: {"refused", "the receiver refused log lines, and they are not sent again", "%d refused by the receiver"},
+	lostAudit:   {"audit", "audit records were deleted or rotated away before they were shipped", "%d audit records that were gone before they were shipped"},
 }
 
 // outline summarizes a shipping problem without its details. When the outline changes, the status is published at once.

@@ -72,9 +72,13 @@ func (s *Shipper) survey() {
 	for _, st := range s.queue {
 		st.present = false
 	}
-	for _, task := range s.cfg.Tasks() {
-		s.look(task, "stdout")
-		s.look(task, "stderr")
+	if s.audit != nil {
+		s.lookAtAudit()
+	} else {
+		for _, task := range s.cfg.Tasks() {
+			s.look(task, "stdout")
+			s.look(task, "stderr")
+		}
 	}
 	s.firstRun = false
 	backlog := int64(0)

@@ -6,14 +6,18 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/auditlog"
 	"github.com/steppe-project/steppe/internal/logfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -35,16 +39,23 @@ type Audit struct {
 	// Always makes the log record writes even while access control is off.
 	Always bool
 	Logger *slog.Logger
+	// NumberFile keeps the number of the newest record while the agent is stopped, so that the loss of the log's end shows.
+	NumberFile string
+	// Unshipped, if set, says why records do not reach the receiver, or returns "".
+	Unshipped func() string
 
 	mu      sync.Mutex
-	failing bool // the last write failed, and that was reported
+	failing bool   // the last write failed, and that was reported
+	last    uint64 // the number of the newest record
 	// attempts counts the limited records since a time, by caller. That of "" counts those of all strangers.
 	attempts map[string]int
 	since    time.Time
 }
 
 type entry struct {
+	// These come first, so that auditlog.Head finds them.
 	Time      time.Time `json:"time"`
+	Number    uint64    `json:"seq,omitempty"`
 	Kind      acl.Kind  `json:"kind"`
 	ID        string    `json:"id,omitempty"`
 	Name      string    `json:"name,omitempty"`
@@ -93,9 +104,7 @@ func (g *Guard) Record(ctx context.Context, who *acl.Principal, action string, r
 	if refusedLogin && !g.Audit.admit(&e) {
 		return
 	}
-	if line, err := json.Marshal(&e); err == nil {
-		g.Audit.write(append(line, '\n'))
-	}
+	g.Audit.write(&e)
 }
 
 // admit reports whether a refused login is within the limits. The last one that is says so.
@@ -186,12 +195,38 @@ func (g *Guard) name(e *entry, field, text string) {
 	}
 }
 
-// write appends a line. A failure is logged but never fails the request, because operators must be able to act
-// when the disk is full.
-func (a *Audit) write(line []byte) {
+// Resume continues the numbers of the records that exist. It must be called before the first new one.
+func (a *Audit) Resume() {
+	text, _ := os.ReadFile(a.NumberFile) // there is none before the first stop
+	a.last, _ = strconv.ParseUint(string(text), 10, 64)
+	files, _ := a.Open() // a reader reports what cannot be opened
+	for _, file := range files {
+		a.last = max(a.last, auditlog.LastNumber(file))
+		file.Close()
+	}
+}
+
+// Last returns the number of the newest record.
+func (a *Audit) Last() uint64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	err := a.File.Append(line, time.Now())
+	return a.last
+}
+
+// write numbers a record, and appends it. A failure is logged but never fails the request, because operators must be able to act
+// when the disk is full. The number is used up all the same, so that the loss shows.
+func (a *Audit) write(e *entry) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.last++
+	e.Number = a.last
+	line, err := json.Marshal(e)
+	if a.failing { // a part of the last line may be there
+		line = append([]byte{'\n'}, line...)
+	}
+	if err == nil {
+		err = a.File.Append(append(line, '\n'), time.Now())
+	}
 	if err != nil && !a.failing {
 		a.Logger.Error("the audit log loses entries until it can be written again", "error", err)
 	}
@@ -205,5 +240,8 @@ func (a *Audit) Close() error {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if a.last > 0 && a.NumberFile != "" && os.MkdirAll(filepath.Dir(a.NumberFile), a.File.DirMode) == nil {
+		_ = os.WriteFile(a.NumberFile, strconv.AppendUint(nil, a.last, 10), a.File.Mode) // without it, the log itself has the number
+	}
 	return a.File.Close()
 }

@@ -2,7 +2,6 @@ package auth
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -15,11 +14,13 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/auditlog"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/timeline"
 )
 
-// maxLine is far above the length of any entry. A longer line is damage.
-const maxLine = 1 << 20
+// maxGaps limits the gaps that an answer names.
+const maxGaps = 10
 
 // ReadAudit returns the newest of this agent's audit records that a query selects. Its range must be complete.
 func (g *Guard) ReadAudit(ctx context.Context, q *timeline.AuditQuery) (*timeline.Audit, error) {
@@ -31,15 +32,27 @@ func (g *Guard) ReadAudit(ctx context.Context, q *timeline.AuditQuery) (*timelin
 	if !g.Audit.Always && !g.On() {
 		r.lacks("keeps no audit log while access control is off: set audit_log.enabled")
 	}
-	files, err := g.Audit.open()
+	last := g.Audit.Last() // first, so that the files have it
+	files, err := g.Audit.Open()
 	if err != nil {
 		r.lacks("cannot read all of its audit log: " + err.Error())
 	}
+	rotatedAway := len(files) > max(g.Audit.File.MaxFiles, 1)
+	r.unnumbered = rotatedAway
 	for _, file := range files {
 		r.file(ctx, file)
 		file.Close()
 	}
-	if len(files) > max(g.Audit.File.MaxFiles, 1) && r.oldest.UnixNano() > q.Since {
+	if err == nil && ctx.Err() == nil && last > r.number {
+		r.follow(last+1, time.Now())
+	}
+	if len(r.gaps) > 0 {
+		r.lacks("lacks these records, which were deleted or could not be written: " + strings.Join(seq.Abridge(r.gaps, maxGaps), "; "))
+	}
+	if g.Audit.Unshipped != nil && g.Audit.Unshipped() != "" {
+		r.lacks("has not shipped all of its records. " + strings.TrimSuffix(g.Audit.Unshipped(), "."))
+	}
+	if rotatedAway && r.oldest.UnixNano() > q.Since {
 		r.lacks("has deleted its records from before " + r.oldest.Format(time.RFC3339) + ": raise audit_log.rotate_files to keep more")
 	}
 	if r.damaged > 0 {
@@ -49,8 +62,8 @@ func (g *Guard) ReadAudit(ctx context.Context, q *timeline.AuditQuery) (*timelin
 	return &r.out, ctx.Err()
 }
 
-// open opens the log's files, the oldest first. It holds the lock, so that no rotation renames them meanwhile.
-func (a *Audit) open() (files []*os.File, err error) {
+// Open opens the log's files, the oldest first. It holds the lock, so that no rotation renames them meanwhile.
+func (a *Audit) Open() (files []*os.File, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for i := a.File.MaxFiles; i >= 0; i-- {
@@ -76,6 +89,24 @@ type auditReader struct {
 	out     timeline.Audit
 	oldest  time.Time
 	damaged int
+	// number and numberedAt are those of the last record that has a number. unnumbered is set while the next may have any.
+	number     uint64
+	numberedAt time.Time
+	unnumbered bool
+	gaps       []string
+}
+
+// follow notes the numbers that are missing before a record, if they may be of the time that the query asks for.
+func (r *auditReader) follow(number uint64, at time.Time) {
+	asked := at.UnixNano() >= r.q.Since && (r.number == 0 || r.numberedAt.UnixNano() <= r.q.Until)
+	if number > r.number+1 && !r.unnumbered && asked {
+		span := fmt.Sprintf("%d to %d", r.number+1, number-1)
+		if number == r.number+2 {
+			span = fmt.Sprint(number - 1)
+		}
+		r.gaps = append(r.gaps, span+", before "+at.UTC().Format(time.RFC3339))
+	}
+	r.number, r.numberedAt, r.unnumbered = number, at, false
 }
 
 func (r *auditReader) lacks(reason string) {
@@ -86,10 +117,13 @@ func (r *auditReader) file(ctx context.Context, file *os.File) {
 	// A file's time is coarser than that of its entries.
 	if info, err := file.Stat(); err == nil && info.ModTime().Add(time.Second).UnixNano() < r.q.Since {
 		r.oldest = cmp.Or(r.oldest, info.ModTime())
+		if last := auditlog.LastNumber(file); last > 0 {
+			r.number, r.numberedAt, r.unnumbered = last, info.ModTime(), false
+		}
 		return
 	}
 	lines := bufio.NewScanner(file)
-	lines.Buffer(nil, maxLine)
+	lines.Buffer(nil, auditlog.MaxLine)
 	for ctx.Err() == nil && lines.Scan() {
 		r.line(lines.Bytes())
 	}
@@ -100,11 +134,13 @@ func (r *auditReader) file(ctx context.Context, file *os.File) {
 
 // line looks at the time of a line before it decodes that, which takes most of the time.
 func (r *auditReader) line(line []byte) {
-	stamp, _, _ := bytes.Cut(bytes.TrimPrefix(line, []byte(`{"time":"`)), []byte(`"`))
-	var at time.Time
-	if at.UnmarshalText(stamp) != nil {
-		r.damaged++
+	at, number := auditlog.Head(line)
+	if at.IsZero() {
+		r.damaged += min(len(line), 1) // an empty line follows a failed write
 		return
+	}
+	if number > 0 {
+		r.follow(number, at)
 	}
 	r.oldest = cmp.Or(r.oldest, at)
 	q := r.q
@@ -117,7 +153,7 @@ func (r *auditReader) line(line []byte) {
 		return
 	}
 	record := timeline.Record{
-		Time: at.UnixNano(), Kind: string(e.Kind), ID: e.ID, Name: e.Name, From: e.From, Action: cmp.Or(e.Command, commandOf(e.Action)),
+		Time: at.UnixNano(), Number: number, Kind: string(e.Kind), ID: e.ID, Name: e.Name, From: e.From, Action: cmp.Or(e.Command, commandOf(e.Action)),
 		Call: e.Action, DryRun: e.DryRun || strings.HasPrefix(e.Object, "Op=check"), Namespace: e.Namespace, Object: e.Object, Result: e.Result,
 	}
 	record.Object = strings.TrimPrefix(strings.TrimPrefix(record.Object, "Op=apply "), "Op=check ")

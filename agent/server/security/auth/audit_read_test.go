@@ -77,3 +77,33 @@ func TestAuditReadsRotatedFiles(t *testing.T) {
 		t.Errorf("got %+v", out)
 	}
 }
+
+func TestAuditReportsDeletedLines(t *testing.T) {
+	for deleted, want := range map[string]string{"": "", "1": ": 1, before", "3 4": ": 3 to 4, before", "6": ": 6, before"} {
+		for _, restarts := range []bool{false, true} {
+			g := auditingGuard(t, 0)
+			g.Audit.NumberFile = filepath.Join(t.TempDir(), "number")
+			record := func() { g.Record(t.Context(), &acl.Principal{}, "Quota.Delete", &msg.NameRequest{Name: "q"}, nil) }
+			for range 6 {
+				record()
+			}
+			text, _ := os.ReadFile(g.Audit.File.Path)
+			kept := slices.DeleteFunc(strings.SplitAfter(string(text), "\n"), func(line string) bool {
+				return slices.ContainsFunc(strings.Fields(deleted), func(n string) bool { return strings.Contains(line, `"seq":`+n+",") })
+			})
+			if err := os.WriteFile(g.Audit.File.Path, []byte(strings.Join(kept, "")), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if restarts {
+				g.Audit.Close()
+				g.Audit = &Audit{File: logfile.File{Path: g.Audit.File.Path, Numbered: true, MaxFiles: 3}, NumberFile: g.Audit.NumberFile}
+				g.Audit.Resume()
+				record()
+			}
+			missing := readAudit(t, g, timeline.AuditQuery{}, 10).Missing
+			if len(missing) != min(len(want), 1) || !strings.Contains(fmt.Sprint(missing), want) {
+				t.Errorf("without %q, restarted %t: got %v, want %q", deleted, restarts, missing, want)
+			}
+		}
+	}
+}
