@@ -65,6 +65,7 @@ ldflags+=" -linkmode external -extldflags '$link'"
 
 # The small program that starts containers is built first, and embedded.
 "$go" build -tags="$tags" -ldflags "$ldflags" -o "$work/launcher.bin" ./drivers/entry/launcher
+gzip -nkf "$work/launcher.bin"
 # STEPPE_OVERLAY is a further entry, with which a test plants a fault.
-printf '{"Replace": {"drivers/entry/embedded/launcher.bin": "%s"%s}}\n' "$work/launcher.bin" "${STEPPE_OVERLAY:+, $STEPPE_OVERLAY}" >"$work/overlay.json"
+printf '{"Replace": {"drivers/entry/embedded/launcher.bin": "%s"%s}}\n' "$work/launcher.bin.gz" "${STEPPE_OVERLAY:+, $STEPPE_OVERLAY}" >"$work/overlay.json"
 "$go" build -tags="$tags,steppe_launcher" -overlay "$work/overlay.json" -ldflags "$ldflags" -o "$out" .

@@ -4,5 +4,7 @@ package embedded
 
 import _ "embed"
 
+// program is compressed with gzip.
+//
 //go:embed launcher.bin
 var program string

@@ -17,6 +17,7 @@ import (
 	"sync"
 	"unsafe"
 
+	"github.com/klauspost/compress/gzip"
 	"golang.org/x/sys/unix"
 )
 
@@ -38,7 +39,11 @@ var launcher = sync.OnceValue(func() *os.File {
 	if program == "" {
 		return nil
 	}
-	f, err := sealed(program)
+	unpacked, err := gzip.NewReader(strings.NewReader(program))
+	if err != nil {
+		return nil
+	}
+	f, err := sealed(unpacked)
 	if err != nil {
 		return nil // fall back to the full binary, which is only slower
 	}
@@ -47,7 +52,7 @@ var launcher = sync.OnceValue(func() *os.File {
 })
 
 // sealed copies a program into a file in memory that nobody can write to.
-func sealed(text string) (*os.File, error) {
+func sealed(content io.Reader) (*os.File, error) {
 	fd, err := unix.MemfdCreate("steppe-launcher", unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING|unix.MFD_EXEC)
 	if err == unix.EINVAL { // before Linux 6.3 every such file was executable
 		fd, err = unix.MemfdCreate("steppe-launcher", unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
@@ -56,7 +61,7 @@ func sealed(text string) (*os.File, error) {
 		return nil, os.NewSyscallError("memfd_create", err)
 	}
 	f := os.NewFile(uintptr(fd), "steppe-launcher")
-	if _, err := io.Copy(f, strings.NewReader(text)); err != nil {
+	if _, err := io.Copy(f, content); err != nil {
 		f.Close()
 		return nil, err
 	}

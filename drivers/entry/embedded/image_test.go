@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"bytes"
 	"os"
 	"os/exec"
 	"testing"
@@ -13,8 +14,7 @@ func TestSealed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text := string(self)
-	f, err := sealed(text)
+	f, err := sealed(bytes.NewReader(self))
 	if err != nil {
 		t.Fatal(err)
 	}
