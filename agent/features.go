@@ -6,9 +6,8 @@ import (
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/server/control"
-	"github.com/steppe-project/steppe/internal/failpoint"
+	"github.com/steppe-project/steppe/agent/upgrade"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // checkOutdated checks whether the cluster's feature level (the version of the data that its servers write) is too new for this
@@ -16,9 +15,9 @@ import (
 func (a *Agent) checkOutdated() {
 	why := ""
 	for _, m := range a.members() {
-		if m.ID != a.id && m.Meta.Server && m.Status == gossip.StatusAlive && m.Meta.Active > int(newestLevel()) {
+		if m.ID != a.id && m.Meta.Server && m.Status == gossip.StatusAlive && m.Meta.Active > int(upgrade.NewestLevel()) {
 			why = fmt.Sprintf("the cluster is at feature level %d (%s says), and this binary understands up to %d: upgrade this server",
-				m.Meta.Active, m.Meta.Name, newestLevel())
+				m.Meta.Active, m.Meta.Name, upgrade.NewestLevel())
 		}
 	}
 	before := a.outdated.Swap(&why)
@@ -66,6 +65,3 @@ func initialSettings(c *config.Config) control.DefaultSettings {
 		},
 	}
 }
-
-// newestLevel is the newest feature level that this binary supports.
-func newestLevel() feature.Level { return feature.Level(failpoint.FeatureLevel(int(feature.Newest))) }

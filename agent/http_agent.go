@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/httpapi"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/operator"
+	"github.com/steppe-project/steppe/agent/upgrade"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/version"
 	"github.com/steppe-project/steppe/model"
@@ -41,7 +42,7 @@ func (f *httpAgent) Self() map[string]any {
 		raft := a.srv.host.RaftStats()
 		stats["raft"], stats["disk"] = raft, diskStats(a.srv.host.Space())
 		stats["feature"] = map[string]string{
-			"active": strconv.Itoa(int(a.srv.store.Snapshot().FeatureLevel())), "understood": strconv.Itoa(int(newestLevel())),
+			"active": strconv.Itoa(int(a.srv.store.Snapshot().FeatureLevel())), "understood": strconv.Itoa(int(upgrade.NewestLevel())),
 		}
 		stats["nomad"]["leader"] = strconv.FormatBool(a.srv.host.Leadership().Self)
 		stats["nomad"]["leader_addr"] = a.srv.host.Leadership().Addr

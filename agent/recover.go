@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/consensus/datadir"
 	"github.com/steppe-project/steppe/agent/logs"
 	"github.com/steppe-project/steppe/agent/repair"
+	"github.com/steppe-project/steppe/agent/upgrade"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -44,7 +45,7 @@ func Recover(cfg *config.Config, hub *logs.Hub, write, left bool) (r *consensus.
 		return nil, "", "", err
 	}
 	r, err = consensus.Recover(consensus.Config{
-		ID: dir.ID(), Addr: ends.RPC.Advertise, Dir: raft, Machine: fsm.NewAt(state.New(), newestLevel()), Logger: hub.Logger(),
+		ID: dir.ID(), Addr: ends.RPC.Advertise, Dir: raft, Machine: fsm.NewAt(state.New(), upgrade.NewestLevel()), Logger: hub.Logger(),
 	}, write, left)
 	if err == nil && write {
 		err = repair.Machine{Config: cfg}.Reinstate()

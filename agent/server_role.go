@@ -22,6 +22,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/agent/server"
 	"github.com/steppe-project/steppe/agent/server/control"
+	"github.com/steppe-project/steppe/agent/server/nodes/reboot"
 	"github.com/steppe-project/steppe/agent/server/objects"
 	"github.com/steppe-project/steppe/agent/server/observe/history"
 	"github.com/steppe-project/steppe/agent/server/observe/usage"
@@ -32,6 +33,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/agent/server/timekeeper"
 	"github.com/steppe-project/steppe/agent/trust"
+	"github.com/steppe-project/steppe/agent/upgrade"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/failpoint"
@@ -50,6 +52,7 @@ type serverRole struct {
 	server   *server.Server
 	auth     *auth.Server
 	orders   *orders.Relay
+	reboots  *reboot.Handlers
 	front    http.Handler // the Kubernetes API
 }
 
@@ -122,7 +125,7 @@ func (a *Agent) newServer() error {
 	restorer := a.restorer()
 	s.host, err = consensus.Open(consensus.Config{
 		ID: a.id, Addr: a.ends.RPC.Advertise, Dir: dir, Streams: s.listener.Raft(), AddrOf: a.rpcAddrOf,
-		Reserve: int64(a.cfg.Server.DiskReserveMB) << 20, Machine: fsm.NewAt(s.store, newestLevel()), CheckState: restorer.Check, Logger: a.log,
+		Reserve: int64(a.cfg.Server.DiskReserveMB) << 20, Machine: fsm.NewAt(s.store, upgrade.NewestLevel()), CheckState: restorer.Check, Logger: a.log,
 		Now: wall.Now, BeforeLeading: func(ctx context.Context) { s.server.BeforeLeading(ctx) }, Author: s.author,
 		Adopt: restorer.Adopt, Deleted: func() int64 { return s.store.Churn().Deleted }, Probe: true, Backend: a.cfg.Server.RaftLogStore.Backend,
 	})
@@ -140,7 +143,10 @@ func (a *Agent) newServer() error {
 		Store: s.store, Host: s.host, RPC: s.rpc, Tunnels: s.tunnels, Pool: a.pool, Members: a.members, Federated: a.federated, Forget: a.forget,
 		Logger: a.log, Metrics: a.registry, Guard: a.guard,
 		LeaderTasks: func() []loop.Task {
-			return []loop.Task{front.CollectorTask(auth.AsRoot), front.TaintTask(auth.AsRoot), front.AutoscalerTask(auth.AsRoot), front.ClassTask(auth.AsRoot)}
+			return []loop.Task{
+				front.CollectorTask(auth.AsRoot), front.TaintTask(auth.AsRoot), front.AutoscalerTask(auth.AsRoot), front.ClassTask(auth.AsRoot),
+				s.reboots.LeaderTask(),
+			}
 		},
 		PlanRestore: restorer.Plan, Wall: wall, Keeper: &a.cert, Dismiss: func(id string) { a.gossip.Dismiss(id, true) },
 		Front: func() objects.Front { return front }, ReadAudit: a.guard.ReadAudit,
@@ -165,7 +171,7 @@ func (a *Agent) newServer() error {
 
 func (a *Agent) restorer() *operator.Restorer {
 	return &operator.Restorer{
-		Region: a.cfg.Region, Understands: newestLevel(), Store: a.srv.store, Members: a.members,
+		Region: a.cfg.Region, Understands: upgrade.NewestLevel(), Store: a.srv.store, Members: a.members,
 		Now:       func() time.Time { return a.srv.host.Now() },
 		Secrets:   func() *secrets.Handlers { return a.srv.server.Secrets() },
 		Certified: func() bool { return a.cert.Own.Load() != nil },
@@ -181,7 +187,7 @@ func (a *Agent) serverConfig() server.Config {
 	return server.Config{
 		ID: a.id, Addr: a.ends.RPC.Advertise, Region: a.cfg.Region, Schedulers: schedulers,
 		LeaseTTL:    config.Duration(s.MinHeartbeatTTL) + config.Duration(s.HeartbeatGrace),
-		Understands: newestLevel(), Initial: initialSettings(a.cfg), ServiceRange: s.ServiceRange, Issuer: s.OIDCIssuer,
+		Understands: upgrade.NewestLevel(), Installed: upgrade.InstallTime(), Initial: initialSettings(a.cfg), ServiceRange: s.ServiceRange, Issuer: s.OIDCIssuer,
 		ACL: accessConfig(a.cfg, a.guarded.IsSet()), KeyDir: filepath.Join(a.dir.Path(), trust.KeysDir),
 		GC: control.GCConfig{
 			Interval: config.Duration(s.JobGCInterval), Eval: config.Duration(s.EvalGCThreshold),

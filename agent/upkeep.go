@@ -1,16 +1,20 @@
 package agent
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 
+	"github.com/steppe-project/steppe/agent/httpapi"
 	"github.com/steppe-project/steppe/agent/orders"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/agent/server/security/auth"
 	"github.com/steppe-project/steppe/agent/upgrade"
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/routing"
 )
@@ -24,6 +28,7 @@ func (a *Agent) newUpkeep() {
 	if a.srv != nil {
 		rpc.Handle(a.srv.rpc, msg.AgentUpkeep, a.takeOrder)
 		rpc.Handle(a.srv.rpc, msg.NodeReopen, a.reopenNode)
+		a.upkeep.SaveSnapshot = a.saveSnapshot
 		a.serveOrders()
 	} else if a.cl != nil {
 		rpc.Handle(a.cl.handlers, msg.AgentUpkeep, a.takeOrder)
@@ -33,13 +38,30 @@ func (a *Agent) newUpkeep() {
 func (a *Agent) serveOrders() {
 	s := a.srv
 	s.orders = &orders.Relay{ID: a.id, Name: a.name, Store: s.store, Host: s.host, RPC: s.rpc, Pool: a.pool, Gossip: a.gossip, Guard: a.guard}
-	reboots := s.orders.Reboots(s.server.Operations(), s.server.FloatsFrom)
+	s.reboots = s.orders.Reboots(s.server.Operations(), s.server.FloatsFrom, s.server.Levels())
 	rpc.Handle(s.rpc, msg.NodeReboot, func(ctx context.Context, r *msg.RebootRequest) (*msg.RebootResponse, error) {
 		if err := a.fromOwnServer(ctx); err != nil {
 			return nil, err
 		}
-		return reboots.Start(ctx, r)
+		return s.reboots.Start(ctx, r)
 	})
+}
+
+// saveSnapshot writes this server's own state to a file, as steppe operator snapshot save would.
+func (a *Agent) saveSnapshot(ctx context.Context, path string) error {
+	st, err := msg.SnapshotSave.Open(rpc.AllowStale(auth.AsRoot(ctx)), a.srv.rpc.Caller())
+	if err != nil {
+		return err
+	}
+	defer st.Close()
+	if err := st.Send(&msg.StatusRequest{QueryOptions: msg.QueryOptions{Stale: true}}); err != nil {
+		return err
+	}
+	var archive bytes.Buffer // it is compressed, and far smaller than the state
+	if _, err := httpapi.ReceiveArchive(&archive, st.Recv); err != nil {
+		return err
+	}
+	return durable.WriteFile(path, archive.Bytes(), 0o600)
 }
 
 func (a *Agent) upkeepRefusal() string {
@@ -97,6 +119,10 @@ func (a *Agent) observe(ctx context.Context, s *msg.UpkeepStatus) {
 	}
 	if s.Trouble == "" && a.srv != nil && !a.srv.orders.CaughtUp(ctx) {
 		s.Trouble = "it has not caught up with the leader"
+	}
+	if a.srv != nil {
+		level := a.srv.store.Snapshot().FeatureLevel()
+		s.Level, s.WaitingFixes = int(level), feature.WaitingFixes(level)
 	}
 	if a.cl == nil {
 		return

@@ -45,6 +45,11 @@ func (a Apps) Change(ctx context.Context, name string, change *apps.Change, q *Q
 	return put[apps.Result](ctx, a.c, appPath(name)+"/settings", q, change)
 }
 
+// TakeSourced releases the variables that an env source has printed. Only a run of that may call it.
+func (a Apps) TakeSourced(ctx context.Context, values map[string]string) (*apps.Result, error) {
+	return put[apps.Result](ctx, a.c, "/v1/env-source/values", nil, &apps.SourcedValues{Values: values})
+}
+
 // Written lists what an app's instances have written outside of their volumes, also in the trash.
 func (a Apps) Written(ctx context.Context, name string, q *Query) (*apps.Written, error) {
 	return withoutMeta(getObject[apps.Written](ctx, a.c, appPath(name)+"/files", q))

@@ -102,7 +102,10 @@ type Features struct {
 	Possible    int   // the highest level that all servers support
 	Lacking     []string
 	HeldBy      []string // servers configured for manual activation
-	Levels      []struct {
+	// KeptUntil, in unix ns, is set while only a request raises the level. WaitingFixes are the fixes for safety that wait for that.
+	KeptUntil    int64    `json:",omitempty"`
+	WaitingFixes []string `json:",omitempty"`
+	Levels       []struct {
 		Level      int
 		Name, Text string
 		Active     bool

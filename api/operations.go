@@ -49,3 +49,8 @@ func (j Jobs) Restart(ctx context.Context, id string, r *restart.Request, q *Que
 func (a Apps) Restart(ctx context.Context, app string, r *restart.Request, q *Query) (*restart.Plan, error) {
 	return put[restart.Plan](ctx, a.c, "/v1/app/"+esc(app)+"/restart", q, r)
 }
+
+// RebootWindow reads the weekly window for reboots. It is nil if there is none.
+func (c Cluster) RebootWindow(ctx context.Context) (*operation.RebootWindow, error) {
+	return withoutMeta(get[*operation.RebootWindow](ctx, c.c, "/v1/operator/reboot-window", nil))
+}

@@ -18,7 +18,7 @@ import (
 // machineCommands work on the machine itself, not through the HTTP API.
 func machineCommands() []*base.Command {
 	return []*base.Command{
-		agent.Agent, agent.Recover, cluster.Join, cluster.Reset, cluster.Uninstall, doctor.Doctor, upgrade.Reboot,
+		agent.Agent, agent.Recover, cluster.Join, cluster.Reset, cluster.Uninstall, doctor.Doctor, upgrade.Reboot, upgrade.RebootWindow,
 	}
 }
 

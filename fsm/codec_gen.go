@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/join"
 	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/operation"
 	"github.com/steppe-project/steppe/model/regions"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -8178,6 +8179,82 @@ func (z *PutPair) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *PutPair) Msgsize() (s int) {
 	s = 1 + 5 + z.Pair.Msgsize()
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *PutRebootWindow) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 1
+	// string "Window"
+	o = append(o, 0x81, 0xa6, 0x57, 0x69, 0x6e, 0x64, 0x6f, 0x77)
+	if z.Window == nil {
+		o = msgp.AppendNil(o)
+	} else {
+		o, err = z.Window.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Window")
+			return
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *PutRebootWindow) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Window":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Window = nil
+			} else {
+				if z.Window == nil {
+					z.Window = new(operation.RebootWindow)
+				}
+				bts, err = z.Window.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Window")
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *PutRebootWindow) Msgsize() (s int) {
+	s = 1 + 7
+	if z.Window == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Window.Msgsize()
+	}
 	return
 }
 

@@ -226,6 +226,7 @@ var kinds = map[Kind]kind{
 
 	390: {new(BeginOperation), nil, feature.Operations, Tracks},
 	391: {new(UpdateOperation), nil, feature.Operations, Frees}, // a full disk must not leave one half done
+	392: {new(PutRebootWindow), nil, feature.Stacks, Tracks},
 
 	400: {new(TrashVolume), nil, feature.Operations, Frees},
 	401: {new(MoveTrashedVolume), nil, feature.Operations, Tracks},

@@ -137,3 +137,15 @@ func (r *rewinder) keepOperations() {
 		}
 	}
 }
+
+// PutRebootWindow stores the window for reboots, or deletes it if Window is nil. No value.
+type PutRebootWindow struct{ Window *operation.RebootWindow }
+
+func (c *PutRebootWindow) apply(x *tx) (result, error) {
+	if c.Window != nil {
+		x.Put(c.Window)
+	} else if now := x.RebootWindow(); now != nil {
+		x.Delete(now)
+	}
+	return nil, nil
+}

@@ -30749,8 +30749,8 @@ func (z ServiceWeights) Msgsize() (s int) {
 func (z *Setting) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(14)
-	var zb0001Mask uint16 /* 14 bits */
+	zb0001Len := uint32(15)
+	var zb0001Mask uint16 /* 15 bits */
 	_ = zb0001Mask
 	if z.Name == "" {
 		zb0001Len--
@@ -30795,6 +30795,10 @@ func (z *Setting) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Part == "" {
 		zb0001Len--
 		zb0001Mask |= 0x2000
+	}
+	if z.Sourced == false {
+		zb0001Len--
+		zb0001Mask |= 0x4000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -30864,6 +30868,11 @@ func (z *Setting) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Part"
 			o = append(o, 0xa4, 0x50, 0x61, 0x72, 0x74)
 			o = msgp.AppendString(o, z.Part)
+		}
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+			// string "Sourced"
+			o = append(o, 0xa7, 0x53, 0x6f, 0x75, 0x72, 0x63, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.Sourced)
 		}
 	}
 	return
@@ -30971,6 +30980,12 @@ func (z *Setting) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Part")
 				return
 			}
+		case "Sourced":
+			z.Sourced, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Sourced")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -30985,7 +31000,7 @@ func (z *Setting) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Setting) Msgsize() (s int) {
-	s = 1 + 6 + msgp.StringPrefixSize + len(z.Group) + 5 + msgp.StringPrefixSize + len(z.Task) + 5 + msgp.StringPrefixSize + len(z.Kind) + 5 + msgp.StringPrefixSize + len(z.Name) + 5 + msgp.StringPrefixSize + len(z.File) + 7 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.Database) + 9 + msgp.BoolSize + 5 + msgp.StringPrefixSize + len(z.Port) + 10 + msgp.BoolSize + 4 + msgp.BoolSize + 6 + msgp.BoolSize + 10 + msgp.BoolSize + 5 + msgp.StringPrefixSize + len(z.Part)
+	s = 1 + 6 + msgp.StringPrefixSize + len(z.Group) + 5 + msgp.StringPrefixSize + len(z.Task) + 5 + msgp.StringPrefixSize + len(z.Kind) + 5 + msgp.StringPrefixSize + len(z.Name) + 5 + msgp.StringPrefixSize + len(z.File) + 7 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.Database) + 9 + msgp.BoolSize + 5 + msgp.StringPrefixSize + len(z.Port) + 10 + msgp.BoolSize + 4 + msgp.BoolSize + 6 + msgp.BoolSize + 10 + msgp.BoolSize + 5 + msgp.StringPrefixSize + len(z.Part) + 8 + msgp.BoolSize
 	return
 }
 

@@ -17,7 +17,7 @@ func (j *Job) FeatureLevel() feature.Level {
 	case j == nil:
 		return feature.Base
 	case slices.ContainsFunc(j.TaskGroups, asksDockerBehaviour), slices.ContainsFunc(j.TaskGroups, (*TaskGroup).LimitsCPU),
-		slices.ContainsFunc(j.TaskGroups, limitsThroughput):
+		slices.ContainsFunc(j.TaskGroups, limitsThroughput), slices.ContainsFunc(j.TaskGroups, (*TaskGroup).IsEnvSource):
 		return feature.Stacks
 	case slices.ContainsFunc(j.TaskGroups, asksNewerPodFeatures), j.Update != nil && j.Update.OnDelete, j.hasAlternatives(), j.HasLogin():
 		return feature.Postgres
@@ -100,7 +100,7 @@ const AttrLevel = "steppe.feature_level"
 // does not count, because files that have long had one would lose their nodes.
 func (g *TaskGroup) NodeLevel() feature.Level {
 	switch {
-	case limitsThroughput(g):
+	case limitsThroughput(g), g.IsEnvSource():
 		return feature.Stacks
 	case g.ReadinessGates() != nil:
 		return feature.Postgres

@@ -28,6 +28,16 @@ type Setting struct {
 	Inherited bool `msg:",omitempty" json:",omitempty"`
 	// Part is set if the variable has one part of the URL of its Database, such as "host".
 	Part string `msg:",omitempty" json:",omitempty"`
+	// Sourced marks a variable that the app's env source has set.
+	Sourced bool `msg:",omitempty" json:",omitempty"`
+}
+
+// ConfigEnvSource is the key in a container's config that has the output of its command become its app's variables.
+const ConfigEnvSource = "env_source"
+
+// IsEnvSource reports whether the group is that of an app's env source.
+func (g *TaskGroup) IsEnvSource() bool {
+	return g != nil && slices.ContainsFunc(g.Tasks, func(t *Task) bool { return t != nil && t.Config[ConfigEnvSource] != nil })
 }
 
 // SettingVolume is the kind of a setting that mounts a volume, which all instances of an app share. Its name is the path.

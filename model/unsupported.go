@@ -20,7 +20,7 @@ var supported = map[string]string{
 	"Multiregion":            "Strategy Regions Rollout",
 	"MultiregionStrategy":    "MaxParallel OnFailure",
 	"MultiregionRegion":      "Name Count Datacenters NodePool Meta",
-	"Setting":                "Group Task Kind Name File Secret Harmless Database Port PortGiven Own Build Inherited Part",
+	"Setting":                "Group Task Kind Name File Secret Harmless Database Port PortGiven Own Build Inherited Part Sourced",
 	"ActsFor":                "Job Services",
 	"JobUIConfig":            "Description Links",
 	"JobUILink":              "Label URL",

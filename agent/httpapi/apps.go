@@ -14,6 +14,7 @@ func (s *Server) appRoutes() []Route {
 			with(http.MethodPut, s.createApp),
 		get("/v1/app/{id}/variables", "Read the variables that were set for an app, with the values of its secrets.", s.readAppValues),
 		put("/v1/app/{id}/settings", "Change an app's settings in one release, or add or remove a cron job.", s.changeApp),
+		put("/v1/env-source/values", "For a run of an app's env source: release the variables that its command has printed.", s.takeSourced),
 		get("/v1/apps", "List the apps, each with its status.", s.listApps),
 		get("/v1/app/{id}/status", "Read the whole of an app: its status, source, release, processes and settings.", s.appStatus),
 		put("/v1/app/{id}/restart", "Start the operation that restarts the instances of an app's processes, or only plan that.", s.restartApp),
@@ -72,6 +73,18 @@ func (s *Server) changeApp(q *request) (any, error) {
 		return nil, err
 	}
 	q.index(out.Index)
+	return out.Result, nil
+}
+
+func (s *Server) takeSourced(q *request) (any, error) {
+	var body apps.SourcedValues
+	if err := q.body(&body, false); err != nil {
+		return nil, err
+	}
+	out, err := msg.AppSourced.Call(q.r.Context(), q.servers(), &msg.AppSourcedRequest{WriteOptions: q.writeOptions(), Values: body.Values})
+	if err != nil {
+		return nil, err
+	}
 	return out.Result, nil
 }
 

@@ -24,15 +24,20 @@ func (s *Server) features(q *request) (any, error) {
 		levels = append(levels, featureLevel{int(d.Level), d.Name, d.Text, int(d.Level) <= out.Active})
 	}
 	return struct {
-		Active      int
-		ActivatedAt int64
-		Understood  int
-		Possible    int
-		Lacking     []string
-		HeldBy      []string
-		Levels      []featureLevel
-		Servers     []*msg.FeatureServer
-	}{out.Active, out.ActivatedAt, out.Understands, out.Possible, orEmpty(out.Lacking), orEmpty(out.Held), levels, orEmpty(out.Servers)}, nil
+		Active       int
+		ActivatedAt  int64
+		Understood   int
+		Possible     int
+		Lacking      []string
+		HeldBy       []string
+		KeptUntil    int64    `json:",omitempty"`
+		WaitingFixes []string `json:",omitempty"`
+		Levels       []featureLevel
+		Servers      []*msg.FeatureServer
+	}{
+		out.Active, out.ActivatedAt, out.Understands, out.Possible, orEmpty(out.Lacking), orEmpty(out.Held),
+		out.KeptUntil, feature.WaitingFixes(feature.Level(out.Active)), levels, orEmpty(out.Servers),
+	}, nil
 }
 
 // activateFeature raises the cluster's feature level to the one in the request body. If the body names none, it uses the newest

@@ -20,6 +20,7 @@ func (s *Server) operatorRoutes() []Route {
 		put("/v1/operator/raft/transfer-leadership", "Hand leadership to another server.", s.transferLeadership),
 		scheduler,
 		get("/v1/operator/brake", "Read the state of the mass-loss brake.", s.brake),
+		get("/v1/operator/reboot-window", "Read the weekly window for reboots, or null, with the machines that need one.", s.rebootWindow),
 		put("/v1/operator/brake/release", "Mark all nodes that the mass-loss brake is holding as down.", s.releaseBrake),
 		get("/v1/operator/autopilot/configuration", "Read or set the autopilot configuration.", s.autopilotConfig).
 			with(http.MethodPut, s.setAutopilotConfig),
@@ -106,6 +107,15 @@ func (s *Server) brake(q *request) (any, error) {
 	q.meta(out.QueryMeta)
 	out.Brake.Held = orEmpty(out.Brake.Held)
 	return out.Brake, nil
+}
+
+func (s *Server) rebootWindow(q *request) (any, error) {
+	out, err := msg.RebootWindowGet.Call(q.r.Context(), q.servers(), q.status())
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	return out.Window, nil
 }
 
 func (s *Server) releaseBrake(q *request) (any, error) {

@@ -43,7 +43,7 @@ func (s *Server) saveSnapshot(q *request) (any, error) {
 		return nil, err
 	}
 	sum := sha256.New()
-	size, err := receiveArchive(io.MultiWriter(spool, sum), st.Recv)
+	size, err := ReceiveArchive(io.MultiWriter(spool, sum), st.Recv)
 	if err != nil {
 		return nil, err
 	}
@@ -142,8 +142,8 @@ func sendArchive(to archiveSender, r io.Reader, first msg.Chunk) error {
 	}
 }
 
-// receiveArchive writes the chunks from recv to w, and returns their total size.
-func receiveArchive(w io.Writer, recv func() (*msg.Chunk, error)) (size int64, err error) {
+// ReceiveArchive writes the chunks from recv to w, and returns their total size.
+func ReceiveArchive(w io.Writer, recv func() (*msg.Chunk, error)) (size int64, err error) {
 	for {
 		c, err := recv()
 		switch {

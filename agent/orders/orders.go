@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"slices"
@@ -20,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/apps/replicas"
 	"github.com/steppe-project/steppe/agent/server/nodes/reboot"
 	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/security/auth"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -62,9 +64,10 @@ func (o *Relay) Routes(mux *http.ServeMux) {
 }
 
 // Reboots returns the operation that reboots machines in turn.
-func (o *Relay) Reboots(driver *operations.Driver, floats func(nodeID string) bool) *reboot.Handlers {
+func (o *Relay) Reboots(driver *operations.Driver, floats func(nodeID string) bool, levels proposal.Levels) *reboot.Handlers {
 	return reboot.New(reboot.Config{
 		Store: o.Store, Driver: driver, Now: o.Host.Now, Voters: o.voters, Order: o.sendOrder, Floats: floats,
+		Machines: o.inRebootOrder, Writer: proposal.Writer{Store: o.Store, Proposer: o.Host}, Levels: levels,
 		CheckSwitch: func(ctx context.Context, namespace, name string) error {
 			return replicas.CheckLoss(auth.AsRoot(ctx), o.RPC.Caller(), namespace, name, "-force")
 		},
@@ -104,7 +107,16 @@ func (o *Relay) listMachines(r *http.Request) (any, error) {
 	if !o.CaughtUp(r.Context()) {
 		return nil, model.Errorf(model.CodeUnavailable, "this server is not in step with a leader: see steppe server list")
 	}
-	var out []admin.Machine
+	return o.machines(), nil
+}
+
+func (o *Relay) inRebootOrder() []msg.RebootMachine {
+	all := o.machines()
+	all = append(seq.Select(all, func(m admin.Machine) bool { return !m.Leader }), seq.Select(all, func(m admin.Machine) bool { return m.Leader })...)
+	return seq.Map(all, func(m admin.Machine) msg.RebootMachine { return msg.RebootMachine{ID: m.ID, Name: m.Name} })
+}
+
+func (o *Relay) machines() (out []admin.Machine) {
 	snap := o.Store.Snapshot()
 	servers, _ := o.Host.Servers()
 	for _, s := range servers {
@@ -124,7 +136,7 @@ func (o *Relay) listMachines(r *http.Request) (any, error) {
 			}
 		}
 	}
-	return out, nil
+	return out
 }
 
 func (o *Relay) callerOf(id string) rpc.Caller {
@@ -158,7 +170,11 @@ func (o *Relay) passReboot(r *http.Request) (any, error) {
 		return nil, rpc.Denied(who, "a management token")
 	}
 	request.Token, request.Author = "", who.Name
-	return msg.NodeReboot.Call(r.Context(), o.RPC.Caller(), request)
+	out, err := msg.NodeReboot.Call(r.Context(), o.RPC.Caller(), request)
+	if request.SetsWindow {
+		o.Guard.Record(r.Context(), who, "Node.RebootWindow", &msg.NameRequest{Name: fmt.Sprint(request.Window)}, err)
+	}
+	return out, err
 }
 
 func (o *Relay) sendOrder(ctx context.Context, order *msg.UpkeepRequest) (*msg.UpkeepStatus, error) {

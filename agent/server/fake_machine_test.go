@@ -45,6 +45,9 @@ type fakeMachine struct {
 	crashes   bool
 	// frozen is set while its directory of backups does not answer.
 	frozen bool
+	// needsReboot is set until its next boot. A reboot takes bootTime.
+	needsReboot bool
+	bootTime    time.Duration
 }
 
 // fakeProcess is one start of an allocation's task.
@@ -91,6 +94,7 @@ func (m *fakeMachine) powerOn() {
 	ctx, cancel := context.WithCancel(s.ctx)
 	m.cut = cancel
 	m.boots++
+	m.needsReboot = false
 	s.region.fail(m.ID, false)
 	session := &node{Node: m.Node, c: &cluster{call: s.call}, hold: true, allocs: map[string]*model.Allocation{}}
 	for _, work := range []func() error{
@@ -255,12 +259,16 @@ func (m *fakeMachine) handlers() *rpc.Server {
 		}
 	})
 	answer(s, srv, msg.AgentUpkeep, func(r *msg.UpkeepRequest, out *msg.UpkeepStatus) {
-		out.Boot = fmt.Sprint(m.boots)
+		out.Boot, out.RebootRequired = fmt.Sprint(m.boots), m.needsReboot
 		if r.Op == msg.UpkeepReboot && r.Boot == out.Boot {
 			s.later(time.Millisecond, func() { // before a new leader can repeat the order
 				if m.cut != nil && r.Boot == fmt.Sprint(m.boots) {
 					m.powerOff()
-					m.powerOn()
+					if m.bootTime == 0 {
+						m.powerOn()
+					} else {
+						s.later(m.bootTime, m.powerOn)
+					}
 				}
 			})
 		}

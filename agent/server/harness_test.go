@@ -20,6 +20,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/gossip"
+	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/rpc/port"
@@ -39,6 +40,7 @@ const patience = 30 * time.Second
 // cluster is one server on a real, durable log, with simulated nodes. A region
 // of several has one for each server.
 type cluster struct {
+	tasks  []loop.Task // those that an agent adds
 	t      testing.TB
 	id     string
 	addr   string
@@ -221,7 +223,7 @@ func launchIn(t testing.TB, r *region, cfg server.Config, dir string) *cluster {
 	}
 	srv, err := server.New(cfg, server.Deps{
 		Store: c.store, Host: c.host, RPC: c.rpc, Tunnels: tunnels, Pool: pool, Members: r.list, Forget: r.leave, Dismiss: r.leave, Logger: log,
-		Metrics: prometheus.NewPedanticRegistry(), Wall: timekeeper.OpenWall(r.clock, ""),
+		Metrics: prometheus.NewPedanticRegistry(), Wall: timekeeper.OpenWall(r.clock, ""), LeaderTasks: func() []loop.Task { return c.tasks },
 	})
 	if err != nil {
 		t.Fatal(err)

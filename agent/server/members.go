@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
@@ -186,3 +187,6 @@ func AuthorizeTunnel(store *state.Store) func(context.Context, rpc.NodeHello) er
 
 // AccessWaits reports whether access control cannot start yet because some agents are too old to enforce it.
 func (s *Server) AccessWaits() bool { return s.access.Waits() }
+
+// Levels tells how far the first use of a new feature may raise the feature level.
+func (s *Server) Levels() proposal.Levels { return s.features.Usable }

@@ -202,6 +202,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.keepTime()
 	s.features = features.New(features.Config{
 		Understands: cfg.Understands, Store: deps.Store, Host: deps.Host, Servers: s.featureServers, Healthy: s.healthy, Logger: deps.Logger,
+		Installed: cfg.Installed,
 	})
 	s.secrets = secrets.New(secrets.Config{ID: cfg.ID, Dir: cfg.KeyDir, Store: deps.Store, Host: deps.Host,
 		Reach: s.reachPeer, WriteRecord: s.writeRecord, Follow: s.followVariable, Logger: deps.Logger})
@@ -310,6 +311,7 @@ func (s *Server) register() {
 	admission := admit.Config{
 		Store: d.Store, Proposer: d.Host, Region: s.cfg.Region, ServiceRange: s.cfg.ServiceRange, Now: d.Now, Seen: s.lease.Seen, Node: srv.Node,
 		Queries: s.cfg.Prometheus.URL != "", AwaitNodes: s.awaitNodes, PrepareIngress: s.prepareIngress, KnowsRegion: s.knowsRegion,
+		Levels: s.Levels(),
 	}
 	s.registerObjects(admission)
 	admission.CheckScale = s.objects.CheckScale
@@ -398,7 +400,7 @@ func (s *Server) admissionIn(w *whatif.World) *admit.Handlers {
 	}
 	return admit.New(admit.Config{
 		Store: w.Store, Proposer: w, Region: s.cfg.Region, KnowsRegion: s.knowsRegion, Queries: s.cfg.Prometheus.URL != "", Now: w.Now, NewID: newID,
-		Forecast: true,
+		Forecast: true, Levels: s.Levels(),
 	})
 }
 

@@ -83,7 +83,14 @@ func newSite(t *testing.T, servers int, intercept func(*cluster, *operations.Kin
 
 // serveReboots adds the one kind of operation that the agent brings.
 func (c *cluster) serveReboots() {
-	rpc.Handle(c.rpc, msg.NodeReboot, reboot.New(reboot.Config{
+	reboots := reboot.New(reboot.Config{
+		Writer: proposal.Writer{Store: c.store, Proposer: c.host},
+		Machines: func() (all []msg.RebootMachine) {
+			for n := range c.store.Snapshot().Nodes(state.Range{}) {
+				all = append(all, msg.RebootMachine{ID: n.ID, Name: n.Name})
+			}
+			return all
+		},
 		Store: c.store, Driver: c.server.Operations(), Now: c.host.Now, Voters: func() []msg.RebootMachine { return nil },
 		CheckSwitch: func(ctx context.Context, namespace, name string) error {
 			return replicas.CheckLoss(ctx, c.call, namespace, name, "-force")
@@ -95,7 +102,9 @@ func (c *cluster) serveReboots() {
 			_, err := msg.NodeDrain.Call(ctx, c.call, r)
 			return err
 		},
-	}).Start)
+	})
+	rpc.Handle(c.rpc, msg.NodeReboot, reboots.Start)
+	c.tasks = append(c.tasks, reboots.LeaderTask())
 }
 
 // open fills the site. The app runs on app1, and the database on db1, because the other machines come later.

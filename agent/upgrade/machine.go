@@ -26,6 +26,7 @@ import (
 	"github.com/steppe-project/steppe/agent/consensus/datadir"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/internal/failpoint"
 	"github.com/steppe-project/steppe/internal/version"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
@@ -49,6 +50,9 @@ type Build struct {
 	Format  int
 }
 
+// NewestLevel is the newest feature level that this binary supports.
+func NewestLevel() feature.Level { return feature.Level(failpoint.FeatureLevel(int(feature.Newest))) }
+
 // ThisBuild describes the binary that runs.
 func ThisBuild() Build { return Build{version.Short(), feature.Newest, datadir.Format} }
 
@@ -60,6 +64,8 @@ type Machine struct {
 	Observe func(context.Context, *msg.UpkeepStatus)
 	// Refusal says why the agent takes no orders, or returns "".
 	Refusal func() string
+	// SaveSnapshot, if set, writes the cluster's state to a file.
+	SaveSnapshot func(ctx context.Context, path string) error
 	// Restart is closed when the agent must stop, and the installed binary start.
 	Restart chan struct{}
 
@@ -109,7 +115,10 @@ func (m *Machine) step(ctx context.Context, r *record, req *msg.UpkeepRequest) e
 	case op == msg.UpkeepBegin && r.Phase == Staged && r.Digest == req.Digest && r.PackageDigest == req.PackageDigest && r.Timeout == req.Timeout:
 		return nil // an interrupted command has sent the files
 	case op == msg.UpkeepBegin && !OnTrial():
-		return m.begin(r, req, digest)
+		_, err := m.begin(r, req, digest)
+		return err
+	case op == msg.UpkeepPrevious && !OnTrial():
+		return m.stagePrevious(ctx, r, req, digest)
 	case op == msg.UpkeepInstall && !OnTrial() && digest == req.Digest:
 		return nil
 	case req.Digest != r.Digest:
@@ -122,7 +131,7 @@ func (m *Machine) step(ctx context.Context, r *record, req *msg.UpkeepRequest) e
 	case op == msg.UpkeepTry && r.Phase != Receiving:
 		return nil
 	case op == msg.UpkeepAccept && OnTrial():
-		return r.enter(Accepted)
+		return m.accept(ctx, r)
 	case op == msg.UpkeepInstall && r.Phase == Accepted:
 		if err := r.install(ctx); err != nil {
 			return err
@@ -141,6 +150,8 @@ func (m *Machine) status(ctx context.Context) (*msg.UpkeepStatus, error) {
 		Arch: runtime.GOARCH, Version: version.Short(), Digest: digest, OnTrial: OnTrial(), Packaged: packaged(), Refusal: m.Refusal(),
 		Phase: r.Phase, NextDigest: r.Digest, NextVersion: r.Version, Failure: r.Failure, Boot: bootID(), RebootRequired: exists("/run/reboot-required"),
 	}
+	p := m.previous(digest)
+	s.PreviousDigest, s.PreviousLevel = p.Digest, int(p.Level)
 	if m.rebootCommand() == nil {
 		s.RebootRefusal = noRebootCommand
 	}
@@ -168,17 +179,17 @@ func (m *Machine) restart() {
 	time.AfterFunc(answerTime, func() { close(m.Restart) })
 }
 
-func (m *Machine) begin(old *record, req *msg.UpkeepRequest, digest string) error {
+func (m *Machine) begin(old *record, req *msg.UpkeepRequest, digest string) (*record, error) {
 	path, err := os.Executable()
 	var disk unix.Statfs_t
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if err := old.discard(); err != nil {
-		return err
+		return nil, err
 	}
 	if err := unix.Statfs(path, &disk); err != nil {
-		return err
+		return nil, err
 	}
 	free, needed := int64(disk.Bavail)*disk.Bsize, req.Size+spareBytes
 	if req.PackageDigest != "" {
@@ -186,23 +197,23 @@ func (m *Machine) begin(old *record, req *msg.UpkeepRequest, digest string) erro
 	}
 	switch grace := config.Duration(m.Config.Client.RestartGrace); {
 	case verify(path, digest) != nil:
-		return fmt.Errorf("%s was replaced since the agent started: restart the agent first", path)
+		return nil, fmt.Errorf("%s was replaced since the agent started: restart the agent first", path)
 	case req.PackageDigest != "" && !packaged():
-		return fmt.Errorf("%s is not from the package", path)
-	case free < needed:
-		return fmt.Errorf("the disk of %s is full: %d MiB are free, and %d MiB are needed", filepath.Dir(path), free>>20, needed>>20)
+		return nil, fmt.Errorf("%s is not from the package", path)
+	case free < needed && req.Op != msg.UpkeepPrevious: // that needs no room
+		return nil, fmt.Errorf("the disk of %s is full: %d MiB are free, and %d MiB are needed", filepath.Dir(path), free>>20, needed>>20)
 	case m.Config.Client.Enabled && grace < req.Timeout+returnTime:
-		return fmt.Errorf("its client.restart_grace of %s would not keep its tasks through a failed attempt: set it to %s, or give a shorter -timeout",
+		return nil, fmt.Errorf("its client.restart_grace of %s would not keep its tasks through a failed attempt: set it to %s, or give a shorter -timeout",
 			grace, req.Timeout+returnTime)
 	}
 	r := &record{
-		path: old.path, ID: rand.Text()[:8], Installed: path, InstalledDigest: digest, InstalledLevel: feature.Newest,
+		path: old.path, ID: rand.Text()[:8], Installed: path, InstalledDigest: digest, InstalledLevel: NewestLevel(),
 		Digest: req.Digest, PackageDigest: req.PackageDigest, Timeout: req.Timeout,
 	}
 	if err := r.enter(Receiving); err != nil {
-		return err
+		return nil, err
 	}
-	return durable.MkdirAll(r.dir(), 0o755)
+	return r, durable.MkdirAll(r.dir(), 0o755)
 }
 
 func (r *record) write(req *msg.UpkeepRequest) error {
@@ -218,7 +229,8 @@ func (r *record) write(req *msg.UpkeepRequest) error {
 	return errors.Join(err, f.Close())
 }
 
-func (r *record) check(ctx context.Context) error {
+// seal verifies the files, and makes them last.
+func (r *record) seal() error {
 	if r.PackageDigest != "" {
 		if err := verify(r.deb(), r.PackageDigest); err != nil {
 			return err
@@ -236,7 +248,22 @@ func (r *record) check(ctx context.Context) error {
 	if err := durable.Sync(r.binary()); err != nil {
 		return err
 	}
-	if err := durable.SyncDir(r.dir()); err != nil {
+	return durable.SyncDir(r.dir())
+}
+
+// describe has the next binary read the agent's configuration.
+func (r *record) describe(ctx context.Context) (b Build, err error) {
+	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
+	defer cancel()
+	out, err := run(ctx, r.binary(), append(append([]string{}, os.Args[1:]...), "-describe")...)
+	if err == nil {
+		err = json.Unmarshal(out, &b)
+	}
+	return b, err
+}
+
+func (r *record) check(ctx context.Context) error {
+	if err := r.seal(); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
@@ -251,13 +278,9 @@ func (r *record) check(ctx context.Context) error {
 		return fmt.Errorf("the new binary is not Steppe: it gives its version as %.60q", line)
 	}
 	if next.LessThan(semver.Must(semver.NewVersion(version.Number))) {
-		return fmt.Errorf("version %s is older than its %s: the manual's page on upgrading describes the way back", next, version.Number)
+		return fmt.Errorf("version %s is older than its %s: to go back, use steppe upgrade -back", next, version.Number)
 	}
-	out, err = run(ctx, r.binary(), append(append([]string{}, os.Args[1:]...), "-describe")...)
-	var b Build
-	if err == nil {
-		err = json.Unmarshal(out, &b)
-	}
+	b, err := r.describe(ctx)
 	switch {
 	case err != nil:
 		return fmt.Errorf("the new binary does not accept the agent's configuration: %w", err)
@@ -288,8 +311,22 @@ func (m *Machine) arm(ctx context.Context, r *record) error {
 	return nil
 }
 
+// accept ends the trial. The new binary saves the snapshot, because the old one and its command may not know of that. The feature level
+// has not changed, so the old one can restore it.
+func (m *Machine) accept(ctx context.Context, r *record) error {
+	if m.SaveSnapshot != nil && r.Phase != Accepted && !strings.HasSuffix(r.Version, returnMark) {
+		if err := m.SaveSnapshot(ctx, filepath.Join(m.Config.DataDir, SnapshotFile)); err != nil {
+			return fmt.Errorf("cannot save a snapshot: %w", err)
+		}
+	}
+	return r.enter(Accepted)
+}
+
 // install leaves the record in place. The next start finds another binary installed, and discards it.
 func (r *record) install(ctx context.Context) (err error) {
+	if err := r.keepInstalled(); err != nil {
+		return fmt.Errorf("cannot keep the old binary: %w", err)
+	}
 	if r.PackageDigest != "" {
 		// The variable keeps the package's script from restarting the service in the middle of this.
 		_, err = run(context.WithoutCancel(ctx), "env", "STEPPE_UPGRADE=1", "dpkg", "--force-confold", "--install", r.deb())

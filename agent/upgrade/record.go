@@ -8,6 +8,7 @@
 //   - The installed binary stays as it is until the last step. So whatever starts the agent, also after a power cut, starts
 //     a binary that is known to work. That one reads the record, and runs the new binary as its child (Supervise).
 //   - Going back needs no free space and no other machine.
+//   - The replaced binary is kept until the next upgrade. A return to it is an upgrade like any other.
 //   - The agent's process keeps its id, so a service manager notices nothing.
 //   - An old binary and a new one share the record, the signal, the exit code and the variable of the environment.
 package upgrade
@@ -36,7 +37,7 @@ const (
 	Armed     = "armed"    // the next start tries the new binary
 	Trying    = "trying"   // it has been started once
 	Running   = "running"  // it has become healthy
-	Accepted  = "accepted" // there is no way back
+	Accepted  = "accepted" // the watchdog no longer goes back
 	Failed    = "failed"
 )
 
@@ -98,10 +99,10 @@ func (r *record) removeFiles() error {
 
 func (r *record) discard() error { return errors.Join(r.removeFiles(), remove(r.path)) }
 
-// Discard removes what an unfinished upgrade or reboot has left of an agent that is stopped.
+// Discard removes what upgrades and reboots have left of an agent that is stopped.
 func Discard(dataDir string) error {
 	r, _ := load(dataDir) // a damaged record goes too
-	return errors.Join(r.discard(), remove(filepath.Join(dataDir, reopenFile)))
+	return errors.Join(r.discard(), discardPrevious(dataDir), remove(filepath.Join(dataDir, reopenFile), filepath.Join(dataDir, SnapshotFile)))
 }
 
 func remove(paths ...string) error {

@@ -29,11 +29,16 @@ func (c *cronAdding) Flags(fs *flag.FlagSet) {
 }
 
 func (c *cronAdding) Run(ctx context.Context, o *base.IO, args []string) error {
-	c.cron.Schedule, c.cron.Command = args[1], args[2:]
-	if len(args) == 3 && strings.Contains(args[2], " ") {
-		c.cron.Command = []string{"/bin/sh", "-c", args[2]}
-	}
+	c.cron.Schedule, c.cron.Command = args[1], commandOf(args[2:])
 	return (&changing{change: apps.Change{AddCron: &c.cron}}).send(ctx, o, args[0])
+}
+
+// commandOf has a shell run a single word with spaces.
+func commandOf(words []string) []string {
+	if len(words) == 1 && strings.Contains(words[0], " ") {
+		return []string{"/bin/sh", "-c", words[0]}
+	}
+	return words
 }
 
 var cronDelete = &base.Command{

@@ -20,7 +20,9 @@ import (
 
 // SettingCommands lists the commands that show and change an app's settings.
 func SettingCommands() []*base.Command {
-	return []*base.Command{appCreate, setCommand, envSet, envUnset, envMark, envList, domainAdd, domainDelete, domainList, cronAdd, cronDelete, cronList}
+	return []*base.Command{
+		appCreate, setCommand, envSet, envUnset, envMark, envList, envSource, domainAdd, domainDelete, domainList, cronAdd, cronDelete, cronList,
+	}
 }
 
 const aboutSettings = "\n\nThe change is a release, which is taken back if it crashes. It stays through later runs of the app's files, " +

@@ -27,7 +27,8 @@ var Upgrade = &base.Command{
 	Name: "upgrade", Synopsis: "Upgrade all machines of the cluster, without restarting a task", Args: "[FILE...]", MaxArgs: -1, Offline: true,
 	Long: `Give a binary, tarball or package for each architecture, or the folder or URL of a release. A file SHA256SUMS beside them is checked. ` +
 		`Every machine checks the new binary, and then they try it in turn, servers first. ` +
-		`If one does not become healthy, all return to their old binary. Once all run the new one, it is installed, and there is no way back.
+		`If one does not become healthy, all return to their old binary. Once all run the new one, it is installed.
+The old binary and a snapshot are kept. -back returns to it with all data, until the first use of a new feature, and for a week at most.
 Run it as root on a server. On a machine without an agent, it logs in to a server of the current context, if that goes through SSH.
 If the command is interrupted, run it again. Without a FILE it shows what each machine runs.
 Exit codes: 0 done or held; 1 refused or failed; 2 held because a machine is away.`,
@@ -36,6 +37,8 @@ Exit codes: 0 done or held; 1 refused or failed; 2 held because a machine is awa
 	New: func() base.Runner { return &request{} },
 }
 
+const dataDirUsage = "The `directory` of this server's state. Default: that of steppe init or join."
+
 // choice holds the options that say which machines are meant.
 type choice struct {
 	dataDir string
@@ -43,7 +46,7 @@ type choice struct {
 }
 
 func (c *choice) Flags(fs *flag.FlagSet) {
-	fs.StringVar(&c.dataDir, "data-dir", "", "The `directory` of this server's state. Default: that of steppe init or join.")
+	fs.StringVar(&c.dataDir, "data-dir", "", dataDirUsage)
 	fs.Var(&c.skip, "skip", "Leave out the machine of this `name` or ID; may be given many times.")
 }
 
@@ -57,8 +60,8 @@ type request struct {
 
 func (r *request) Flags(fs *flag.FlagSet) {
 	r.choice.Flags(fs)
-	fs.BoolVar(&r.hold, "hold", false, "Stop when all machines run the new binary, and keep the way back open.")
-	fs.BoolVar(&r.back, "back", false, "Return all machines to their installed binary.")
+	fs.BoolVar(&r.hold, "hold", false, "Stop when all machines run the new binary, and do not install it.")
+	fs.BoolVar(&r.back, "back", false, "Return all machines to the binary that they had before the last upgrade.")
 	fs.DurationVar(&r.timeout, "timeout", 30*time.Second, "The `duration` in which a new agent must become healthy.")
 	fs.StringVar(&r.server, "ssh", "", "Send the files to this `server`, written as USER@HOST, and upgrade its cluster.")
 	fs.StringVar(&r.context, "context", "", "Do that on a server of the context with this `name`, which must go through SSH.")

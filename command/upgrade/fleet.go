@@ -48,8 +48,8 @@ type fleet struct {
 	patience time.Duration
 }
 
-// survey lists the machines, and asks each for its status. An agent first reads its whole binary for that, which takes a while on a slow machine.
-func (f *fleet) survey(ctx context.Context, o *base.IO, patience time.Duration) (err error) {
+// list connects to root's socket, and lists the machines.
+func (f *fleet) list(ctx context.Context, o *base.IO) (err error) {
 	f.o, f.dataDir = o, cmp.Or(f.dataDir, base.DataDir())
 	if f.socket, err = admin.Client(f.dataDir); err != nil {
 		return err
@@ -75,7 +75,12 @@ func (f *fleet) survey(ctx context.Context, o *base.IO, patience time.Duration) 
 	slices.SortFunc(f.machines, func(a, b *machine) int {
 		return cmp.Or(bit(b.Server)-bit(a.Server), bit(a.Leader)-bit(b.Leader), strings.Compare(a.Name, b.Name))
 	})
-	if err := f.checkNames(f.skip); err != nil {
+	return f.checkNames(f.skip)
+}
+
+// survey lists the machines, and asks each for its status. An agent first reads its whole binary for that, which takes a while on a slow machine.
+func (f *fleet) survey(ctx context.Context, o *base.IO, patience time.Duration) error {
+	if err := f.list(ctx, o); err != nil {
 		return err
 	}
 	return each(f.chosen(nil), func(m *machine) error {

@@ -121,13 +121,13 @@ func (c *rebootCmd) plan(ctx context.Context, todo []*machine, request *msg.Rebo
 	return nil
 }
 
-func (c *rebootCmd) send(ctx context.Context, request *msg.RebootRequest) (*msg.RebootResponse, error) {
+func (f *fleet) send(ctx context.Context, request *msg.RebootRequest) (*msg.RebootResponse, error) {
 	var out msg.RebootResponse
 	err := base.Retry(ctx, answerPatience, func() error {
-		_, err := c.socket.Put(ctx, admin.RebootPath, nil, request, &out)
+		_, err := f.socket.Put(ctx, admin.RebootPath, nil, request, &out)
 		return err
 	})
-	if model.CodeOf(err) == model.CodeNotFound {
+	if model.CodeOf(err) == model.CodeNotFound && !request.SetsWindow {
 		return nil, errors.New("the servers are too old to drive a reboot: upgrade them first")
 	}
 	return &out, err

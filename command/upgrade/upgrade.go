@@ -29,6 +29,8 @@ type upgradeCmd struct {
 	hold, back bool
 	timeout    time.Duration
 	releases   map[string]*binaries.File // by architecture
+	// previous has the digests of the binaries that the machines return to, by their IDs. It is nil for an upgrade.
+	previous map[string]string
 }
 
 // here upgrades the cluster that this machine is a server of.
@@ -38,6 +40,8 @@ func (r *request) here(ctx context.Context, o *base.IO, files map[string]*binari
 	switch err := c.survey(ctx, o, max(c.timeout/2, answerPatience)); {
 	case err != nil:
 		return err
+	case c.back && len(c.chosen(isUpgrading)) > 0:
+		return c.endTrials(ctx)
 	case c.back:
 		return c.goBack(ctx)
 	case len(files) == 0:
@@ -46,6 +50,7 @@ func (r *request) here(ctx context.Context, o *base.IO, files map[string]*binari
 			phase := strings.Replace(cmp.Or(m.Phase, "-"), upgrade.Running, "on trial", 1)
 			return []string{m.Name, []string{"client", "server"}[bit(m.Server)], m.Version, fmt.Sprintf("%.12s", m.Digest), phase, problem}
 		}))
+		c.sayWayBack()
 		return nil
 	}
 	return c.forward(ctx)
@@ -55,10 +60,17 @@ func onTrial(m *machine) bool { return m.OnTrial }
 
 func accepted(m *machine) bool { return m.Phase == upgrade.Accepted }
 
+// target returns the digest of the binary that a machine is to get, or "".
+func (c *upgradeCmd) target(m *machine) string {
+	if r := c.releases[m.Arch]; r != nil {
+		return r.Digest
+	}
+	return c.previous[m.ID]
+}
+
 // installed reports whether the upgrade of a machine is complete.
 func (c *upgradeCmd) installed(m *machine) bool {
-	r := c.releases[m.Arch]
-	return r != nil && m.Digest == r.Digest && !m.OnTrial
+	return m.Digest == c.target(m) && m.Digest != "" && !m.OnTrial
 }
 
 func (c *upgradeCmd) forward(ctx context.Context) error {
@@ -74,12 +86,8 @@ func (c *upgradeCmd) forward(ctx context.Context) error {
 	if err := c.stageAll(ctx, todo); err != nil {
 		return err
 	}
-	if err := c.inTurn(todo, "runs", func(m *machine) error { return c.try(ctx, m) }); err != nil {
-		return c.giveUp(ctx, err)
-	}
-	// The first ones may have failed since their turn.
-	if err := each(todo, func(m *machine) error { return c.awaitTrial(ctx, m) }); err != nil {
-		return c.giveUp(ctx, err)
+	if err := c.tryAll(ctx, todo); err != nil {
+		return err
 	}
 	switch {
 	case len(absent) > 0:
@@ -89,6 +97,25 @@ func (c *upgradeCmd) forward(ctx context.Context) error {
 		c.o.Say("The upgrade is held, and new features wait. To finish, run the command without -hold. To return: steppe upgrade -back")
 		return nil
 	}
+	if err := c.installAll(ctx, todo); err != nil {
+		return err
+	}
+	c.sayWayBack()
+	return nil
+}
+
+func (c *upgradeCmd) tryAll(ctx context.Context, todo []*machine) error {
+	err := c.inTurn(todo, "runs", func(m *machine) error { return c.try(ctx, m) })
+	if err == nil { // the first ones may have failed since their turn
+		err = each(todo, func(m *machine) error { return c.awaitTrial(ctx, m) })
+	}
+	if err != nil {
+		return c.giveUp(ctx, err)
+	}
+	return nil
+}
+
+func (c *upgradeCmd) installAll(ctx context.Context, todo []*machine) error {
 	// No machine installs until none can return by itself, because the last server to install opens the new feature level.
 	err := each(todo, func(m *machine) error { return c.step(ctx, m, msg.UpkeepAccept) })
 	if err == nil {
@@ -175,7 +202,7 @@ func (c *upgradeCmd) stage(ctx context.Context, m *machine) error {
 }
 
 func (c *upgradeCmd) step(ctx context.Context, m *machine, op string) error {
-	return c.order(ctx, m, msg.UpkeepRequest{Op: op, Digest: c.releases[m.Arch].Digest})
+	return c.order(ctx, m, msg.UpkeepRequest{Op: op, Digest: c.target(m)})
 }
 
 // inTurn calls do for one server at a time, and then for clients in groups that begin with one and grow, until it fails.
@@ -241,17 +268,18 @@ func (c *upgradeCmd) giveUp(ctx context.Context, why error) error {
 		return &base.Exit{Code: base.ExitInterrupt, Text: "Interrupted. Run the command again to go on, or steppe upgrade -back to return."}
 	}
 	c.o.Say("%v", why)
-	return cmp.Or(c.goBack(ctx), errors.New("the upgrade has failed, and was taken back"))
+	if c.previous != nil {
+		return cmp.Or(c.endTrials(ctx), errors.New("the previous version does not work, so the machines keep the present one"))
+	}
+	return cmp.Or(c.endTrials(ctx), errors.New("the upgrade has failed, and was taken back"))
 }
 
-func (c *upgradeCmd) goBack(ctx context.Context) error {
+// endTrials returns the machines to their installed binaries.
+func (c *upgradeCmd) endTrials(ctx context.Context) error {
 	if list := c.chosen(accepted); len(list) > 0 {
-		return fmt.Errorf("there is no way back, because the new binary is being installed on %s: finish with steppe upgrade FILE", namesOf(list))
+		return fmt.Errorf("the new binary is being installed on %s: finish with steppe upgrade FILE, and go back then", namesOf(list))
 	}
 	list := c.chosen(func(m *machine) bool { return !m.Away && m.Phase != "" })
-	if len(list) == 0 && len(c.chosen(away)) == 0 {
-		return errors.New("no upgrade is under way. A finished one is taken back with a snapshot, as the manual's page on upgrading describes")
-	}
 	// A failure is forgotten last, so that a command that resumes this one goes back too.
 	slices.Reverse(list)
 	slices.SortStableFunc(list, func(a, b *machine) int { return bit(b.OnTrial) - bit(a.OnTrial) })

@@ -12,6 +12,9 @@ import (
 // deployerArg is the argument of this program in a task with deployer = true, which deploys a commit of a git repository.
 const deployerArg = "__git"
 
+// envSourceArg is the first argument of this program in a task with env_source = true. The task's command follows.
+const envSourceArg = "__source"
+
 // authorities are where distributions keep the certificates that the machine trusts.
 var authorities = []string{"/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem"}
 
@@ -41,4 +44,12 @@ func (p *planner) planOwn(d *Driver, arg string) error {
 	p.image = &image.Image{Layers: []string{empty}, Config: image.Config{Cmd: []string{"/steppe", arg}, User: "65534:65534"}}
 	p.own = append(p.own, oci.Bind(program, "/steppe", true))
 	return p.make(d)
+}
+
+// underEnvSource has this program run the task's command, and pass on its output. The mount is read-only, and only a task that
+// could take over its machine anyway can change that.
+func (p *planner) underEnvSource(command []string) ([]string, error) {
+	program, err := os.Executable()
+	p.own = append(p.own, oci.Bind(program, "/.steppe", true))
+	return append([]string{"/.steppe", envSourceArg}, command...), err
 }

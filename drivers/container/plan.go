@@ -107,6 +107,9 @@ func (d *Driver) release(t *tasks.Task) error {
 // make builds the container's configuration, as far as that is possible before the image is mounted.
 func (p *planner) make(d *Driver) error {
 	args, err := p.args()
+	if err == nil && p.t.envSource {
+		args, err = p.underEnvSource(args)
+	}
 	if err != nil {
 		return err
 	}

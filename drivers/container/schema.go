@@ -24,7 +24,8 @@ var attributes = map[string]string{
 	"mac_address": "string", "ipv4_address": "string", "ipv6_address": "string", "network_aliases": "list(string)",
 	"advertise_ipv6_address": "bool", "disable_log_collection": "bool", "apparmor_profile": "string",
 	"memory_swap": "string", "memory_reservation": "string", "memory_swappiness": "number", "socket": "string",
-	"termination_log": "string", "run_as_non_root": "bool", "builder": "bool", "deployer": "bool", "pause": "bool", "fs_group": "number",
+	"termination_log": "string", "run_as_non_root": "bool", "builder": "bool", "deployer": "bool", "env_source": "bool",
+	"pause": "bool", "fs_group": "number",
 }
 
 // mountBlock is the schema of the mount and mounts blocks.

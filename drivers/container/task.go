@@ -48,9 +48,9 @@ type taskConfig struct {
 	fsGroup                            *int
 	groups                             []string
 
-	init, interactive, tty            bool
-	terminationLog                    string
-	nonRoot, builder, deployer, pause bool
+	init, interactive, tty                       bool
+	terminationLog                               string
+	nonRoot, builder, deployer, pause, envSource bool
 
 	ulimits map[string]string
 	sysctl  map[string]string
@@ -318,6 +318,7 @@ func (t *taskConfig) readRest(b *settings.Block) error {
 	t.builder = b.Bool("builder")
 	t.deployer = b.Bool("deployer")
 	t.pause = b.Bool("pause")
+	t.envSource = b.Bool("env_source")
 	t.nonRoot = b.Bool("run_as_non_root")
 	t.terminationLog = b.String("termination_log")
 	if a := b.Block("auth"); a != nil {

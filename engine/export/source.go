@@ -189,6 +189,13 @@ func loginOptions(login *model.RouteLogin) []string {
 }
 
 func cronCommand(c apps.Cron, target string) []string {
+	if s := c.Source; s != nil {
+		every := model.FormatDuration(apps.IntervalOf(c.Schedule))
+		if s.Service == "" {
+			target, _, _ = strings.Cut(target, "/")
+		}
+		return slices.Concat([]string{"env", "source", "-image=" + s.Image, "-audience=" + s.Audience, "-every=" + every, target, "--"}, c.Command)
+	}
 	add := []string{"cron", "add", "-name", c.Name, "-time-zone", c.TimeZone}
 	if c.Timeout > 0 {
 		add = append(add, "-timeout", c.Timeout.String())

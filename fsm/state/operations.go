@@ -46,3 +46,11 @@ func (s *Snapshot) OperationsIn(namespace string) iter.Seq[*operation.Operation]
 func (s *Snapshot) ActiveOperations() iter.Seq[*operation.Operation] {
 	return operationSchema.tree(s, operationsActive).All()
 }
+
+// TableRebootWindow holds the weekly window for reboots, if there is one.
+const TableRebootWindow Table = "reboot_window"
+
+var rebootWindowSchema = declare(keyed(TableRebootWindow, 97, func(*operation.RebootWindow) string { return "window" }))
+
+// RebootWindow returns the weekly window for reboots, or nil.
+func (s *Snapshot) RebootWindow() *operation.RebootWindow { return rebootWindowSchema.get(s, "window") }

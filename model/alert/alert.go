@@ -63,6 +63,7 @@ const (
 	CopiesStale      = "copies_stale"
 	TrashFull        = "trash_full"
 	ReleaseFailed    = "release_failed"
+	RebootDue        = "reboot_due"
 )
 
 // Kinds lists the kinds of alert.
@@ -71,6 +72,7 @@ var Kinds = []string{
 	CertificateEnds, BackupFailed, BackupOverdue, BackupUnverified, StandbyBehind, StandbyPromoted,
 	InstanceDown, RouteErrors, NoCertificate, RenewalFailed, LogsStuck, LogsLost, CommitFailed, RepositoryDown, HostDown, DNSFailing, FloatingDown,
 	CopiesStale, TrashFull, ReleaseFailed, ReplicaMissing, ReplicaPromoted, DatabaseLogGap, TrialFailed, VolumeBroken, NodePortClosed, IngressClosed,
+	RebootDue,
 }
 
 // A node has the attribute AttrLogsStuck while its log destination is not accepting some logs, and AttrLogsLost for a few

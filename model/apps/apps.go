@@ -48,6 +48,8 @@ const (
 	FromFile     Source = "file"
 	FromSetting  Source = "setting"
 	FromDatabase Source = "database"
+	// FromEnvSource is for the variables that the app's env source has set.
+	FromEnvSource Source = "source"
 )
 
 // App is an app as the API shows it.
@@ -140,6 +142,8 @@ type Cron struct {
 	Command                  []string
 	// Timeout, if above zero, ends a run that takes longer.
 	Timeout time.Duration `json:",omitempty" msg:",omitempty"`
+	// Source is set for the app's env source.
+	Source *EnvSource `json:",omitempty" msg:",omitempty"`
 	// Job, Service and Stopped are set in answers.
 	Job, Service string
 	Stopped      bool `json:",omitempty"`

@@ -154,6 +154,7 @@ func FollowCron(cron, service *model.Job) *model.Job {
 	if next != nil {
 		next.Periodic, next.Stop = cron.Periodic, cron.Stop
 		next.TaskGroups[0].MaxRunDuration = g.MaxRunDuration
+		EnvSourceOf(cron).Equip(next)
 	}
 	return next
 }

@@ -106,7 +106,11 @@ func (u Unit) Variables() []Variable {
 		if s.Database != "" {
 			all[s.Name] = Variable{Name: s.Name, Secret: true, Source: FromDatabase, Database: s.Database, Part: s.Part}
 		} else if s.Secret || u.get(s) != "" {
-			all[s.Name] = Variable{Name: s.Name, Value: u.envValue(s.Name), Secret: s.Secret, Source: FromSetting, Build: s.Build}
+			from := FromSetting
+			if s.Sourced {
+				from = FromEnvSource
+			}
+			all[s.Name] = Variable{Name: s.Name, Value: u.envValue(s.Name), Secret: s.Secret, Source: from, Build: s.Build}
 		}
 	}
 	return seq.Map(seq.SortedKeys(all), func(name string) Variable { return all[name] })

@@ -152,8 +152,11 @@ func Finish(job *model.Job) {
 
 // survivesRollback reports whether a setting is no part of a release's code and variables.
 func survivesRollback(s *model.Setting) bool {
-	return s.Kind == KindDomain || IsRule(s.Kind) || s.Kind == KindVolume || s.Kind == KindCount || s.Kind == KindAutoscale || s.Database != ""
+	return s.Kind == KindDomain || IsRule(s.Kind) || s.Kind == KindVolume || s.Kind == KindCount || s.Kind == KindAutoscale || comesFromOutside(s)
 }
+
+// comesFromOutside reports whether a variable follows a database or an env source, where its earlier values may be revoked.
+func comesFromOutside(s *model.Setting) bool { return s.Database != "" || s.Sourced }
 
 // WithAttachments returns an earlier version of a database with the present network policy, which lists the apps that are
 // attached. It returns any other job as it is.
@@ -170,7 +173,8 @@ func WithAttachments(earlier, now *model.Job) *model.Job {
 	return job
 }
 
-// RolledBack returns an earlier version of a job with the counts, autoscaling, domains, shared volumes and databases of the present one.
+// RolledBack returns an earlier version of a job with the counts, autoscaling, domains, shared volumes, databases and sourced
+// variables of the present one.
 func RolledBack(earlier, now *model.Job) *model.Job {
 	job := WithAttachments(earlier, now).Copy()
 	for _, s := range seq.Select(job.Settings, survivesRollback) {
@@ -181,7 +185,7 @@ func RolledBack(earlier, now *model.Job) *model.Job {
 	for _, s := range seq.Select(now.Settings, survivesRollback) {
 		old, _ := UnitOf(now, s.Group, s.Task)
 		u, found := UnitOf(job, s.Group, s.Task)
-		if found && old.Task != nil && s.Database != "" {
+		if found && old.Task != nil && comesFromOutside(s) {
 			u.Adopt(old, s)
 			u.Setting(s.Kind, s.Name).Own = s.Own
 		} else if found && old.Task != nil {

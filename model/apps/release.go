@@ -139,6 +139,8 @@ type Intent struct {
 	Digests map[string]string `json:"-" msg:"-"`
 	// Unbuilt names the changed variables that builds get.
 	Unbuilt []string `json:"-" msg:"-"`
+	// Sourced is set if the values are from the app's env source. The earlier ones may be revoked, so nothing takes the release back.
+	Sourced bool `json:"-" msg:"-"`
 }
 
 // Deploy is what a release brings besides its jobs.

@@ -220,6 +220,7 @@ func (u Unit) Mark(kind, name string) *model.Setting {
 func (u Unit) Adopt(from Unit, s *model.Setting) {
 	own := u.Mark(s.Kind, s.Name)
 	own.Secret, own.Harmless, own.Database, own.Part, own.Build = s.Secret, s.Harmless, s.Database, s.Part, s.Build
+	own.Sourced = s.Sourced
 	u.put(own, from.get(s))
 }
 

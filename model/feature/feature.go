@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 //go:generate go tool msgp -file feature.go -o codec_gen.go -tests=false -io=false
@@ -182,12 +183,38 @@ const (
 	// Stacks allows image_check, on_success, and ports of one protocol or address family: older servers would drop them.
 	// It also takes the volume of a deleted Kubernetes claim to the trash, lets an instance that moves or restarts wait for its
 	// successor or its images, renews the texts of alerts, and lets a database go on from a former member's copy.
-	// It brings limits for CPU, disk and network, and sizes that change in place.
+	// It brings limits for CPU, disk and network, sizes that change in place, env sources, and the window for reboots.
 	Stacks Level = 56
 )
 
 // Newest is the highest level that this binary supports.
 const Newest = Stacks
+
+// A cluster at OldestKept or above keeps its level for KeptFor after an upgrade, unless somebody uses a new feature, so that it can go
+// back. Ordinary work needs the levels up to that one, so an older cluster does not wait.
+const (
+	OldestKept = Postgres
+	KeptFor    = 7 * 24 * time.Hour
+)
+
+// WaitingFixes names the fixes for safety that a cluster at a level does not have yet.
+func WaitingFixes(active Level) []string {
+	if active >= Stacks {
+		return nil
+	}
+	return []string{
+		"an instance that moves or restarts serves until its successor does",
+		"a database can go on from a former member's copy",
+		"the volume of a deleted Kubernetes claim goes to the trash",
+		"Compose and Kubernetes files get their CPU limits, their images' health checks, and ports of only one protocol",
+		"a sticky disk outlasts a stop and a start",
+	}
+}
+
+// RiseNotice is for the author of a request that is the first to need a level.
+func RiseNotice(level Level) string {
+	return fmt.Sprintf("this uses a new feature, and so raises the cluster to feature level %d: from then on, steppe upgrade -back is not possible", level)
+}
 
 // Description says what a feature level enables.
 type Description struct {
@@ -256,7 +283,8 @@ func All() []Description {
 		{Gates, "gates", "Namespaces have an ID that rights refer to, and their rules hold for every write of a job."},
 		{AppRecords, "app-records", "Apps exist before their first release and take more settings, and a live release is watched."},
 		{Postgres, "postgres", "PostgreSQL can be restored to a second, have a replica, and be upgraded. Apps can have a login, and forks."},
-		{Stacks, "stacks", "An image's own health check counts, a service can complete, and a port can have one protocol or address family."},
+		{Stacks, "stacks", "An image's own health check counts, and moves start first. Tasks have more limits, and change their size in place. " +
+			"Apps can have an env source, namespaces a weight, and reboots a window."},
 	}
 }
 

@@ -177,3 +177,8 @@ func (s *Settings) checkClasses() error {
 	}
 	return nil
 }
+
+// HasIngress reports whether a node, which may be nil, serves routes.
+func HasIngress(n *model.Node) bool {
+	return n != nil && n.Attributes[AttrHTTPPort]+n.Attributes[AttrHTTPSPort] != ""
+}

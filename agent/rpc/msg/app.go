@@ -14,6 +14,10 @@ var (
 	AppGet    = rpc.Method[IDQuery, AppResponse]{Name: "App.Get", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
 	AppChange = rpc.Method[AppChangeRequest, AppChangeResponse]{Name: "App.Change", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob).Undoable()}
 	AppCreate = rpc.Method[NameRequest, AppChangeResponse]{Name: "App.Create", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob).Undoable()}
+	// AppSourced answers only a run of an app's env source.
+	AppSourced = rpc.Method[AppSourcedRequest, AppChangeResponse]{
+		Name: "App.Sourced", Forward: rpc.Leader, Idempotent: true, Needs: rpc.HandlerDecides.Audited(),
+	}
 	// AppPromote also needs submit-job and read-job in the namespace of the other app, whose images and jobs it reads.
 	AppPromote = rpc.Method[AppPromoteRequest, AppChangeResponse]{Name: "App.Promote", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
 	// AppValues also needs the permission to read the variables that hold the secrets.
@@ -39,6 +43,12 @@ var (
 type AppResponse struct {
 	QueryMeta
 	App *apps.App
+}
+
+// AppSourcedRequest has all variables that an env source has printed.
+type AppSourcedRequest struct {
+	WriteOptions
+	Values map[string]string
 }
 
 // AppChangeRequest edits the settings of an app.

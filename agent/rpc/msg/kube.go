@@ -141,6 +141,8 @@ type ObjectsWriteResponse struct {
 	// Warnings are about the parts of the request other than its jobs.
 	Warnings []string
 	Notes    []string `msg:",omitempty"`
+	// Raises is the feature level that a rehearsal has had to activate, or 0.
+	Raises int `msg:"-"`
 }
 
 // CheckObject refuses a caller that may not read, write or destroy a Kubernetes object.

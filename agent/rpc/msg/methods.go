@@ -146,6 +146,7 @@ var (
 	SchedulerGet    = rpc.Method[StatusRequest, SchedulerConfigResponse]{Name: "Operator.SchedulerGet", Forward: rpc.LeaderOrStale, Needs: operatorRead}
 	SchedulerSet    = rpc.Method[SchedulerConfigRequest, CASResponse]{Name: "Operator.SchedulerSet", Forward: rpc.Leader, Keyed: true, Needs: operatorWrite}
 	BrakeGet        = rpc.Method[StatusRequest, BrakeResponse]{Name: "Operator.BrakeGet", Forward: rpc.LeaderOrStale, Needs: operatorRead}
+	RebootWindowGet = rpc.Method[StatusRequest, RebootWindowResponse]{Name: "Operator.RebootWindow", Forward: rpc.LeaderOrStale, Needs: operatorRead}
 	BrakeRelease    = rpc.Method[BrakeReleaseRequest, CASResponse]{Name: "Operator.BrakeRelease", Forward: rpc.Leader, Keyed: true, Needs: operatorWrite}
 	AutopilotGet    = rpc.Method[StatusRequest, AutopilotConfigResponse]{Name: "Operator.AutopilotGet", Forward: rpc.LeaderOrStale, Needs: operatorRead}
 	AutopilotSet    = rpc.Method[AutopilotConfigRequest, CASResponse]{Name: "Operator.AutopilotSet", Forward: rpc.Leader, Keyed: true, Needs: operatorWrite}

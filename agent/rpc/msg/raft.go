@@ -82,6 +82,7 @@ type FeaturesResponse struct {
 	Possible    int   // the highest level that all relevant servers support
 	Lacking     []string
 	Held        []string // servers configured to require manual activation
+	KeptUntil   int64    // unix ns; set while only a request raises the level
 	Servers     []*FeatureServer
 }
 

@@ -22,10 +22,12 @@ const (
 	UpkeepWrite   = "write"   // store a part of a file
 	UpkeepCheck   = "check"   // verify the files, and have the new binary read the configuration
 	UpkeepTry     = "try"     // run the new binary under the watchdog
-	UpkeepAccept  = "accept"  // give up the way back
+	UpkeepAccept  = "accept"  // end the trial
 	UpkeepInstall = "install" // replace the installed binary
 	UpkeepBack    = "back"    // run the installed binary, and delete the new one
 	UpkeepReboot  = "reboot"
+	// UpkeepPrevious stages the binary that the last upgrade has replaced, in place of begin, write and check.
+	UpkeepPrevious = "previous"
 )
 
 // UpkeepRequest is one step of an upgrade or reboot of one machine.
@@ -62,6 +64,12 @@ type UpkeepStatus struct {
 	Refusal, RebootRefusal string
 	Boot                   string
 	RebootRequired         bool
+	// PreviousDigest is that of the binary to which the machine can return, while the cluster is at PreviousLevel or below.
+	PreviousDigest string
+	PreviousLevel  int
+	// Level is the cluster's feature level, and WaitingFixes are those that need a higher one. Only servers set them.
+	Level        int
+	WaitingFixes []string
 
 	// Trouble says why the agent is not healthy.
 	Trouble string
@@ -84,6 +92,17 @@ type RebootRequest struct {
 	// Token is a management token. The server whose socket takes the request replaces it by its Author.
 	Token, Author string
 	RequestID     string
+	// BeginBy, if set, is the time after which the reboot must not begin.
+	BeginBy time.Time
+	// SetsWindow makes the request store Window, or delete the window if that is nil, and reboot nothing.
+	SetsWindow bool
+	Window     *operation.RebootWindow
+}
+
+// RebootWindowResponse has the window for reboots, or nil.
+type RebootWindowResponse struct {
+	QueryMeta
+	Window *operation.RebootWindow
 }
 
 // RebootMachine names an agent.

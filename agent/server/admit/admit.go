@@ -52,6 +52,8 @@ type Config struct {
 	CheckScale func(context.Context, *state.Snapshot, *fsm.ScaleJob) error
 	// CheckCopies, if set, refuses to delete a namespace that is in use in another region.
 	CheckCopies func(ctx context.Context, namespace string) error
+	// Levels, if set, lets the first use of a new feature raise the feature level.
+	Levels proposal.Levels
 	// Rehearsal is set if the writes are parts of a larger one, whose effects the caller judges as a whole.
 	Rehearsal bool
 }
@@ -134,7 +136,7 @@ func handle[Req, Resp any](
 
 // propose commits a command. If the command is refused, it removes from the error any names that the caller may not read.
 func (h *Handlers) propose(ctx context.Context, requestID string, body fsm.Body, before ...fsm.Body) (fsm.Outcome, error) {
-	writer := proposal.Writer{Store: h.cfg.Store, Proposer: h.cfg.Proposer}
+	writer := h.writer()
 	if snap := h.cfg.Store.Snapshot(); !h.cfg.Rehearsal && !wasDone(snap, requestID) {
 		if namespaces := guardedBy(snap, body); len(namespaces) > 0 {
 			if err := effects.CheckRoutes(snap, writer.Rehearse(snap, body), namespaces...); err != nil {
@@ -147,6 +149,10 @@ func (h *Handlers) propose(ctx context.Context, requestID string, body fsm.Body,
 		err = proposal.Conceal(rpc.PrincipalOf(ctx), out.Err)
 	}
 	return out, err
+}
+
+func (h *Handlers) writer() proposal.Writer {
+	return proposal.Writer{Store: h.cfg.Store, Proposer: h.cfg.Proposer}
 }
 
 // guardedBy returns the namespaces with guarded addresses in which a command may change routes.

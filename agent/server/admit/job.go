@@ -109,6 +109,10 @@ func (h *Handlers) register(ctx context.Context, snap *state.Snapshot, r *msg.Jo
 	clearServerFields(job)
 	job.Stop = staysStopped
 	job.SubmitTime = h.cfg.Now().UnixNano()
+	rise, err := h.cfg.Levels.Use(ctx, h.writer(), &fsm.RegisterJob{Job: job})
+	if err != nil {
+		return nil, err
+	}
 	out, err := h.propose(ctx, r.RequestID, &fsm.RegisterJob{
 		Job: job, EnforceIndex: r.EnforceIndex, JobModifyIndex: r.JobModifyIndex,
 		Eval: h.eval(job, model.TriggerJobRegister, r.EvalPriority, r.RequestID), Submission: r.Submission,
@@ -118,8 +122,16 @@ func (h *Handlers) register(ctx context.Context, snap *state.Snapshot, r *msg.Jo
 		return nil, err
 	}
 	resp := registered(out)
-	warnings := jobWarnings(job, oversubscribes(snap, job))
-	warnings = slices.Concat(warnings, secretWarnings(snap, job, now), sizeWarnings(r.Job, job, now), resizeWarnings(snap, job, now))
+	resp.Warnings, resp.Notes = h.remarks(ctx, snap, r.Job, job, rise)
+	resp.Notes = append(notes, resp.Notes...)
+	return resp, nil
+}
+
+// remarks returns the warnings and notes for a job that was registered since snap, as it was submitted and as it is stored.
+func (h *Handlers) remarks(ctx context.Context, snap *state.Snapshot, submitted, job *model.Job, warnings []string) (string, []string) {
+	now := snap.Job(job.Namespace, job.ID)
+	warnings = append(warnings, jobWarnings(job, oversubscribes(snap, job))...)
+	warnings = slices.Concat(warnings, secretWarnings(snap, job, now), sizeWarnings(submitted, job, now), resizeWarnings(snap, job, now))
 	warnings = slices.Concat(warnings, cpuLimitWarnings(snap, job), confinementWarnings(h.cfg.Store.Snapshot(), job, now))
 	if snap.SchedulerConfig().RestoreHold {
 		warnings = append(warnings, snap.HoldText())
@@ -127,9 +139,8 @@ func (h *Handlers) register(ctx context.Context, snap *state.Snapshot, r *msg.Jo
 	routeWarnings, routeNotes := routeRemarks(h.cfg.Store.Snapshot(), job)
 	exposures := effects.Warnings(snap, h.cfg.Store.Snapshot(), job.Namespace, job.ID)
 	policyWarnings := netpolicy.NewView(ctx, h.cfg.Store.Snapshot()).JobWarnings(job)
-	resp.Warnings = warningsText(slices.Concat(warnings, ruleWarnings(snap, job), routeWarnings, exposures, policyWarnings, regionWarnings(snap, job, now)))
-	resp.Notes = append(notes, routeNotes...)
-	return resp, nil
+	warnings = slices.Concat(warnings, ruleWarnings(snap, job), routeWarnings, exposures, policyWarnings, regionWarnings(snap, job, now))
+	return warningsText(warnings), routeNotes
 }
 
 // registered builds the response to a command that wrote a job.
@@ -169,7 +180,7 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	if err := h.checkLaunches(job); err != nil {
 		return err
 	}
-	if err := fsm.Gate(fsm.Needs(&fsm.RegisterJob{Job: job}), snap.FeatureLevel()); err != nil {
+	if err := fsm.Gate(fsm.Needs(&fsm.RegisterJob{Job: job}), h.cfg.Levels.Usable(snap)); err != nil {
 		return err
 	}
 	if err := h.checkQueries(job); err != nil {

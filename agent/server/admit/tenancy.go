@@ -63,7 +63,11 @@ func (h *Handlers) namespaceUpsert(ctx context.Context, r *msg.NamespaceUpsertRe
 	if err := r.Tenant.Validate(); err != nil {
 		return nil, err
 	}
-	return h.write(ctx, r.RequestID, &fsm.UpsertNamespace{Namespace: r.Tenant})
+	upsert := &fsm.UpsertNamespace{Namespace: r.Tenant}
+	if _, err := h.cfg.Levels.Use(ctx, h.writer(), upsert); err != nil { // the answer has no room for the notice, so the command looks at the level
+		return nil, err
+	}
+	return h.write(ctx, r.RequestID, upsert)
 }
 
 // quotaUpsert creates or changes a quota. A limit that names no region is for this one.

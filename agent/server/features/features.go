@@ -8,6 +8,7 @@
 //   - The leader activates a level automatically once that has been true, and all servers have been healthy, for
 //     autopilot's stabilization time. A new cluster does not wait, because nobody would downgrade it. Nothing
 //     is activated automatically while a live server is configured for manual activation.
+//   - For a week after the leader's binary was installed, only a request activates a level: an operator's, or the first that needs it.
 //   - The level is never lowered.
 //
 // Example:
@@ -41,7 +42,7 @@ const proposeTimeout = 5 * time.Second
 // leader meanwhile, so the stabilization time starts again.
 const maxGap = 15 * time.Second
 
-// Config is what Handlers needs. All fields are required.
+// Config is what Handlers needs. All fields are required but Installed.
 type Config struct {
 	// Understands is the newest feature level that this binary supports.
 	Understands feature.Level
@@ -51,7 +52,9 @@ type Config struct {
 	Servers func() []feature.Server
 	// Healthy reports whether autopilot considers all servers healthy.
 	Healthy func() bool
-	Logger  *slog.Logger
+	// Installed is when this binary was installed.
+	Installed time.Time
+	Logger    *slog.Logger
 }
 
 // Handlers answers the calls of this package. Maintain is called by one goroutine at a time.
@@ -90,7 +93,12 @@ func (h *Handlers) Maintain(ctx context.Context) {
 	gap := time.Since(h.last)
 	h.last = time.Now()
 	fresh := unused(snap)
-	if level <= now || len(held) > 0 || !fresh && !h.cfg.Healthy() {
+	kept := time.Now().Before(h.keptUntil(now))
+	if level > now && len(held) == 0 && kept {
+		h.logOnce("the feature level stays, so that steppe upgrade -back is possible; steppe operator feature activate ends that",
+			"until", h.keptUntil(now).Format(time.RFC3339), "waiting_fixes", strings.Join(feature.WaitingFixes(now), "; "))
+	}
+	if level <= now || len(held) > 0 || kept || !fresh && !h.cfg.Healthy() {
 		h.wants = 0
 		return
 	}
@@ -103,6 +111,24 @@ func (h *Handlers) Maintain(ctx context.Context) {
 	if _, err := h.propose(ctx, level); err != nil && ctx.Err() == nil {
 		h.cfg.Logger.Warn("a feature level was not activated", "level", int(level), "error", err)
 	}
+}
+
+// keptUntil returns until when a cluster stays at a level that nothing has outgrown.
+func (h *Handlers) keptUntil(active feature.Level) time.Time {
+	if active < feature.OldestKept || h.cfg.Installed.IsZero() {
+		return time.Time{}
+	}
+	return h.cfg.Installed.Add(feature.KeptFor)
+}
+
+// Usable implements proposal.Levels.
+func (h *Handlers) Usable() feature.Level {
+	now, servers := h.cfg.Store.Snapshot().FeatureLevel(), h.cfg.Servers()
+	if now < feature.OldestKept || len(feature.Held(servers)) > 0 {
+		return now
+	}
+	level, _ := feature.Common(now, h.cfg.Understands, servers)
+	return level
 }
 
 // unused reports whether the cluster is new: it has no activated feature level and no job.
@@ -175,6 +201,9 @@ func (h *Handlers) features(context.Context, *msg.StatusRequest) (*msg.FeaturesR
 	}
 	possible, lacking := feature.Common(snap.FeatureLevel(), h.cfg.Understands, servers)
 	out.Possible, out.Lacking = int(possible), lacking
+	if until := h.keptUntil(snap.FeatureLevel()); possible > snap.FeatureLevel() && time.Now().Before(until) {
+		out.KeptUntil = until.UnixNano()
+	}
 	for _, s := range servers {
 		out.Servers = append(out.Servers, &msg.FeatureServer{
 			ID: s.ID, Name: s.Name, Understands: int(s.Understands), Status: s.Status, Member: s.Member, Holds: s.Holds,

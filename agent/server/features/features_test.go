@@ -8,6 +8,8 @@ import (
 
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/memlog"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -110,3 +112,41 @@ func TestNewCluster(t *testing.T) {
 		t.Errorf("level %d, want the newest at once", got)
 	}
 }
+
+func TestLevelIsKeptForAWeek(t *testing.T) {
+	for name, c := range map[string]struct {
+		from     feature.Level
+		age      time.Duration
+		onTrial  bool
+		byItself feature.Level
+		byUse    feature.Level
+	}{
+		"just upgraded": {feature.OldestKept, 6 * 24 * time.Hour, false, feature.OldestKept, feature.Newest},
+		"a week later":  {feature.OldestKept, 7 * 24 * time.Hour, false, feature.Newest, feature.Newest},
+		"on trial":      {feature.OldestKept, 8 * 24 * time.Hour, true, feature.OldestKept, feature.OldestKept},
+		"much older":    {feature.Regions, time.Minute, false, feature.Newest, feature.Newest},
+	} {
+		log := memlog.New()
+		log.Must(&fsm.FeatureLevel{Level: c.from})
+		log.Must(&fsm.AutopilotConfig{Config: &model.AutopilotConfiguration{}})
+		servers := []feature.Server{{ID: "a", Understands: feature.Newest, Status: "alive", Member: true, OnTrial: c.onTrial}}
+		h := New(Config{
+			Understands: feature.Newest, Store: log.Store, Host: leading{log}, Servers: func() []feature.Server { return servers },
+			Healthy: func() bool { return true }, Installed: time.Now().Add(-c.age), Logger: slog.New(slog.DiscardHandler),
+		})
+		h.Maintain(t.Context())
+		levels, writer := proposal.Levels(h.Usable), proposal.Writer{Store: log.Store, Proposer: log}
+		if notice, err := levels.Use(t.Context(), writer, &fsm.RegisterJob{Job: &model.Job{}}); log.Store.Snapshot().FeatureLevel() != c.byItself {
+			t.Errorf("%s: after ordinary work, the level is %d (%v, %v)", name, log.Store.Snapshot().FeatureLevel(), notice, err)
+		}
+		notice, err := levels.Use(t.Context(), writer, &fsm.PutRebootWindow{})
+		got := log.Store.Snapshot().FeatureLevel()
+		if got != c.byUse || (err == nil) != (got == feature.Newest) || (len(notice) > 0) != (got > c.byItself) {
+			t.Errorf("%s: after a new feature, the level is %d (%v, %v)", name, got, notice, err)
+		}
+	}
+}
+
+type leading struct{ *memlog.Log }
+
+func (leading) Leadership() consensus.Leadership { return consensus.Leadership{Self: true} }

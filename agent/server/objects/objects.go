@@ -169,6 +169,9 @@ func (h *Handlers) write(ctx context.Context, snap *state.Snapshot, r *msg.Objec
 		return nil, err
 	}
 	write, out, err := h.rehearseRelease(ctx, snap, r, target)
+	if err == nil && out.Raises > 0 && !r.DryRun {
+		write, out, err = h.rehearseAtLevel(ctx, feature.Level(out.Raises), r, target)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -187,6 +190,21 @@ func (h *Handlers) write(ctx context.Context, snap *state.Snapshot, r *msg.Objec
 		cmd.Kind = fsm.KindWriteObjects // a server with a full disk rejects commands of this kind
 	}
 	return h.commit(ctx, cmd, r.Release, out)
+}
+
+// rehearseAtLevel raises the feature level for a write that has passed its rehearsal, and repeats that. The level cannot be one of the
+// write's steps, because a release may keep those for later.
+func (h *Handlers) rehearseAtLevel(ctx context.Context, level feature.Level, r *msg.ObjectsWriteRequest,
+	target *apps.Record) (*fsm.WriteObjects, *msg.ObjectsWriteResponse, error) {
+	notice, err := h.cfg.Admission.Levels.Raise(ctx, proposal.Writer{Store: h.cfg.Store, Proposer: h.cfg.Host}, level)
+	if err != nil {
+		return nil, nil, err
+	}
+	write, out, err := h.rehearseRelease(ctx, h.cfg.Store.Snapshot(), r, target)
+	if err == nil {
+		out.Warnings = append(out.Warnings, notice...)
+	}
+	return write, out, err
 }
 
 // checkRoom rejects a write whose objects and variables would exceed a storage limit.

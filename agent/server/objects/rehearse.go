@@ -117,6 +117,9 @@ func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.Ob
 		}
 	}
 	write.Steps = stage.steps
+	if level := stage.machine.Store().Snapshot().FeatureLevel(); level > snap.FeatureLevel() {
+		out.Raises = int(level)
+	}
 	out.Index, out.Warnings = snap.Index(), slices.Concat(warnings, out.Warnings, retentionWarnings(write.Put))
 	if err := h.judge(ctx, r, snap, stage.machine.Store().Snapshot(), write.Put); err != nil {
 		return write, out, err

@@ -199,7 +199,7 @@ func (h *Handlers) planRollback(ctx context.Context, snap *state.Snapshot, jobs 
 	values := apps.FirstValues(since)
 	for _, path := range seq.SortedKeys(values) {
 		if !apps.HoldsDatabaseURLs(path) && slices.ContainsFunc(p.write.Jobs, func(r msg.JobRegisterRequest) bool { return apps.Reads(r.Job, path) }) {
-			if err := h.planVariable(ctx, snap, p, values[path]); err != nil {
+			if err := h.planVariable(ctx, snap, p, jobs, values[path]); err != nil {
 				return nil, err
 			}
 		}
@@ -244,19 +244,23 @@ func (h *Handlers) switchLosses(ctx context.Context, database *model.Job) []stri
 }
 
 // planVariable adds an earlier value to a rollback, unless the variable has it.
-func (h *Handlers) planVariable(ctx context.Context, snap *state.Snapshot, p *rollbackPlan, sealed *model.SealedVariable) error {
+func (h *Handlers) planVariable(ctx context.Context, snap *state.Snapshot, p *rollbackPlan, jobs []*model.Job, sealed *model.SealedVariable) error {
 	then, err := h.cfg.Secrets.Open(ctx, sealed)
 	now := &model.Variable{}
 	if present := snap.Variable(sealed.Namespace, sealed.Path); present != nil && err == nil {
 		now, err = h.cfg.Secrets.Open(ctx, present)
 	}
-	if err == nil && !maps.Equal(then.Items, now.Items) {
+	if err != nil {
+		return err
+	}
+	apps.KeepSourced(jobs, then, now)
+	if !maps.Equal(then.Items, now.Items) {
 		p.differs = true
 		p.write.Variables = append(p.write.Variables, msg.VariableRequest{
 			WriteOptions: msg.WriteOptions{Namespace: sealed.Namespace}, Path: sealed.Path, Items: then.Items, CAS: &now.ModifyIndex,
 		})
 	}
-	return err
+	return nil
 }
 
 func (p *rollbackPlan) checkImages(snap *state.Snapshot) (err error) {

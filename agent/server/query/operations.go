@@ -25,3 +25,9 @@ func (q *Queries) operationList(ctx context.Context, r *msg.StatusRequest) (*msg
 		return result[msg.OperationListResponse]{&msg.OperationListResponse{Operations: list}, snap.TableIndex(state.TableOperations), ""}, nil
 	})
 }
+
+func (q *Queries) rebootWindow(ctx context.Context, r *msg.StatusRequest) (*msg.RebootWindowResponse, error) {
+	return run(ctx, q, &r.QueryOptions, table(state.TableRebootWindow), func(snap *state.Snapshot) (result[msg.RebootWindowResponse], error) {
+		return result[msg.RebootWindowResponse]{resp: &msg.RebootWindowResponse{Window: snap.RebootWindow()}, index: snap.TableIndex(state.TableRebootWindow)}, nil
+	})
+}

@@ -111,6 +111,7 @@ func (q *Queries) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ReceiverList, q.receiverList)
 	rpc.Handle(srv, msg.SilenceList, q.silenceList)
 	rpc.Handle(srv, msg.BrakeGet, q.brakeGet)
+	rpc.Handle(srv, msg.RebootWindowGet, q.rebootWindow)
 	rpc.Handle(srv, msg.AutopilotGet, q.autopilotGet)
 	rpc.Handle(srv, msg.SigningKeys, q.signingKeys)
 	rpc.Handle(srv, msg.Search, q.search)

@@ -119,7 +119,7 @@ func (u *upkept) phase(a *Agent) string {
 	return record.Phase
 }
 
-// allRun checks that a binary is installed and runs everywhere, that nothing else is left, and that no task has restarted.
+// allRun checks that a binary is installed and runs everywhere, that only the previous one is left, and that no task has restarted.
 func (u *upkept) allRun(binary string) {
 	u.t.Helper()
 	want := must(upgrade.DigestOf(binary))
@@ -128,13 +128,21 @@ func (u *upkept) allRun(binary string) {
 		if !os.SameFile(running, installed) || !os.SameFile(installed, must(os.Stat(binary))) && must(upgrade.DigestOf(a.bin)) != want {
 			u.t.Fatalf("%s does not run %s from its usual path", a.Name, binary)
 		}
-		if left := must(filepath.Glob(filepath.Join(filepath.Dir(a.bin), ".steppe-*"))); left != nil || u.phase(a) != "" {
+		left := must(filepath.Glob(filepath.Join(filepath.Dir(a.bin), ".steppe-*")))
+		if len(left) > 1 || len(left) == 1 && !strings.HasSuffix(left[0], "-previous") || u.phase(a) != "" {
 			u.t.Fatalf("%s: got the files %v and the phase %q, want none", a.Name, left, u.phase(a))
 		}
 	}
 	if got := u.Tasks(); !maps.Equal(got, u.tasks) {
 		u.t.Fatalf("got the tasks %v, want %v", got, u.tasks)
 	}
+}
+
+func (u *upkept) activate() {
+	u.Await("the newest feature level", Patience, func() error {
+		_, err := u.first.API.Cluster().ActivateFeature(short(), int(feature.Newest))
+		return err
+	})
 }
 
 func (u *upkept) level(want feature.Level) {
@@ -176,7 +184,36 @@ func TestUpgradeCommand(t *testing.T) {
 	u.level(feature.Newest - 1)
 	u.upgrade(0, "runs on m1 m2", next)
 	u.allRun(next)
-	u.level(feature.Newest)
+}
+
+func TestUpgradeBack(t *testing.T) {
+	tier.CI(t)
+	t.Parallel()
+	u := newUpkept(t, 1, 0)
+	u.first.Register(u.Script("kept", model.JobTypeService, "raw_exec", 1, Forever))
+	u.first.AwaitRunning("kept", 1)
+	u.tasks = u.Tasks()
+	next := u.build("next")
+	u.upgrade(1, "no machine has a previous binary", "-back")
+	u.upgrade(0, "runs on m1.*steppe upgrade -back.*these fixes wait", next)
+	must(u.first.CLI("var", "put", "shop/db", "password=since"))
+	must(u.first.CLI("operator", "snapshot", "verify", filepath.Join(u.first.DataDir, upgrade.SnapshotFile)))
+	u.upgrade(0, "m1 has installed", "-back")
+	u.allRun(Binary)
+	if out := must(u.first.CLI("var", "get", "-item", "password", "shop/db")); !strings.Contains(out, "since") {
+		t.Errorf("the variable has %q", out)
+	}
+
+	u.upgrade(0, "runs on m1", next)
+	for _, dryRun := range []bool{true, false} {
+		out := must(u.first.CLI("set", "-cpu-limit", "1", fmt.Sprint("-dry-run=", dryRun), "kept"))
+		if !strings.Contains(out, "raises the cluster to feature level") {
+			t.Errorf("the first use of a new feature says %q", out)
+		}
+		u.level(map[bool]feature.Level{true: feature.Newest - 1, false: feature.Newest}[dryRun])
+	}
+	u.upgrade(1, "has risen to feature level.*before-upgrade.snap.*Nothing was changed", "-back")
+	u.allRun(next)
 }
 
 func TestNodeReboot(t *testing.T) {
@@ -319,7 +356,7 @@ func (u *upkept) absence(next string) {
 	u.upgrade(2, "away: m6", next)
 	u.level(feature.Newest - 1)
 	u.upgrade(0, "Left out: m6", "-skip", "m6", next)
-	u.level(feature.Newest)
+	u.activate()
 	spare.Start()
 	u.upgrade(0, "m6 has installed", next)
 	u.allRun(next)

@@ -114,7 +114,7 @@ func (y *year) upgrade(*app) {
 			y.t.Errorf("%s does not run the new binary", m.Name)
 		}
 	}
-	u.level(feature.Newest)
+	u.activate()
 	y.awaitVoters()
 }
 

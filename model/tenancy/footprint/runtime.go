@@ -68,6 +68,7 @@ func RefusedInPod(config map[string]any) (out []Refusal) {
 		{writable, "security_opt", "its control groups are read-only"},
 		{on("builder"), "builder", "it runs only images"},
 		{on("deployer"), "deployer", "it runs only images"},
+		{on("env_source"), "env_source", "it cannot be given Steppe's own program"},
 		{on("pause"), "pause", "it runs only images"},
 	} {
 		if r.set {

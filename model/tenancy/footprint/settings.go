@@ -90,6 +90,8 @@ const containerHarmless = "" +
 	`builder ` +
 	// These make a container without privileges, whose only program is Steppe's own.
 	`deployer pause ` +
+	// This adds Steppe's own program, which has no rights but the task's.
+	`env_source ` +
 	// Image settings are harmless here, because the image store itself checks which namespace may use an image.
 	`image load force_pull image_pull_timeout auth_soft_fail auth auth.username auth.password auth.email auth.server_address auth.tls_verify ` +
 	// The agent lists the handlers that tasks may name.

@@ -236,7 +236,9 @@ func (c *Change) Begin(steps []fsm.Step, now time.Time) (*apps.Release, []fsm.St
 	if err := fsm.CheckDataIsFree(c.Before, &p.Record); err != nil { // the commit would only say that the state has changed
 		return nil, nil, err
 	}
-	if c.Guarded || len(p.Work.Stages) > 0 {
+	if c.Sourced {
+		p.Work.Priors = nil
+	} else if c.Guarded || len(p.Work.Stages) > 0 {
 		p.Work.Priors = append(p.Work.Priors, c.priors...)
 	}
 	p.add(&fsm.PutRelease{Release: p.Release, Work: p.Work, Capture: p.Status == apps.Starting, Paths: p.Work.Paths})

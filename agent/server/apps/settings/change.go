@@ -25,6 +25,10 @@ var (
 	commitID  = lazy.Regexp(`^[0-9a-f]{0,64}$`)
 )
 
+func isImageName(name string) bool {
+	return imageName().MatchString(name) && !strings.Contains(name, "//")
+}
+
 func variableNames(c *apps.Change) []string {
 	return slices.Concat(seq.SortedKeys(c.Env), seq.SortedKeys(c.Secrets), c.UnsetEnv, c.MarkSecret, c.MarkPlain)
 }
@@ -85,7 +89,7 @@ func (h *Handlers) change(ctx context.Context, r *msg.AppChangeRequest) (*msg.Ap
 		if err := d.removeCron(c.RemoveCron); err != nil {
 			return err
 		}
-		return d.addCron(c.AddCron)
+		return d.addCron(ctx, c.AddCron)
 	})
 	if err == nil && last != nil && !c.DryRun {
 		last.buildAgain(ctx)
@@ -227,7 +231,7 @@ func (d *draft) code(ctx context.Context, units []apps.Unit, c *apps.Change) err
 		return nil
 	case units[0].Image() == "":
 		return invalid("%s has the driver %s, which runs no image", units[0].Name(), units[0].Task.Driver)
-	case !imageName().MatchString(c.Image) || strings.Contains(c.Image, "//"):
+	case !isImageName(c.Image):
 		return invalid("%.80q is not the name of an image, such as nginx:1.29", c.Image)
 	}
 	for _, u := range units {

@@ -2,6 +2,7 @@ package settings
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"strconv"
 	"strings"
@@ -44,7 +45,7 @@ func (d *draft) removeCron(name string) error {
 	return nil
 }
 
-func (d *draft) addCron(c *apps.Cron) error {
+func (d *draft) addCron(ctx context.Context, c *apps.Cron) error {
 	if c == nil {
 		return nil
 	}
@@ -88,6 +89,9 @@ func (d *draft) addCron(c *apps.Cron) error {
 	}
 	job := apps.Derive(u.Job, u.Group.Name, u.Task.Name, id, c.Command)
 	job.Periodic, job.TaskGroups[0].MaxRunDuration = periodic, c.Timeout
+	if c.Source != nil {
+		return d.addEnvSource(ctx, u, job, *c.Source)
+	}
 	d.register(job)
 	d.note("Cron job %s runs at %q (%s). To run it now: steppe cron run %s %[1]s",
 		name, c.Schedule, periodic.TimeZone, hint.InNamespace(d.namespace, d.app.App))

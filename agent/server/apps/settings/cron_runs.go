@@ -40,7 +40,7 @@ func cronView(snap *state.Snapshot, t *apps.Target, job *model.Job) apps.Cron {
 	g := job.TaskGroups[0]
 	c := apps.Cron{
 		Name: cronName(job), Schedule: job.Periodic.Spec, TimeZone: job.Periodic.TimeZone, Command: apps.CommandOf(job), Timeout: g.MaxRunDuration,
-		Job: job.ID, Stopped: job.Stop,
+		Job: job.ID, Stopped: job.Stop, Source: apps.EnvSourceOf(job),
 	}
 	if u, found := apps.UnitOf(snap.Job(job.Namespace, job.ActsFor.Job), g.Name, g.Tasks[0].Name); found {
 		c.Service = t.Label(u)

@@ -151,6 +151,9 @@ func (d *draft) editVariable(ctx context.Context, u apps.Unit, name string, c *a
 	if before.Database != "" {
 		return conflict("%s is the URL of the database %s: first run steppe db detach %[2]s %s", name, before.Database, d.app.App)
 	}
+	if before.Sourced && !d.intent.Sourced && d.hasEnvSource() {
+		return conflict("%s comes from the env source of %s: change it in your store, or first run steppe env source -off %[2]s", name, d.app.App)
+	}
 	if before.Secret {
 		d.secretsOf(u, false)
 	}
@@ -182,6 +185,9 @@ func (d *draft) editVariable(ctx context.Context, u apps.Unit, name string, c *a
 		u.SetEnv(name, value)
 	case u.UnsetEnv(name) && u.HasVariable(name) && u.Process() == "":
 		d.note("%s has the file's value again. To remove that too, unset it once more.", name)
+	}
+	if s := u.Setting(apps.KindEnv, name); s != nil {
+		s.Sourced = d.intent.Sourced
 	}
 	return nil
 }

@@ -56,6 +56,7 @@ type Handlers struct {
 func (h *Handlers) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.AppCreate, h.create)
 	rpc.Handle(srv, msg.AppChange, h.change)
+	rpc.Handle(srv, msg.AppSourced, h.takeSourced)
 	rpc.Handle(srv, msg.AppPromote, h.promote)
 	rpc.Handle(srv, msg.AppValues, h.readValues)
 	rpc.Handle(srv, msg.DatabaseCreate, h.createDatabase)

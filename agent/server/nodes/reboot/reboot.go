@@ -4,7 +4,7 @@
 //
 // Contract and invariants:
 //
-//   - Only root's socket on a server leads to Start.
+//   - Only root's socket on a server leads to Start. The leader begins reboots by itself only in a window that was set there.
 //   - A machine reboots once, whoever leads: the order names the boot that is to end.
 //   - However the operation ends, the node that it has closed for work is opened again.
 package reboot
@@ -15,15 +15,19 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/operation"
+	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/verdict"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
@@ -48,15 +52,21 @@ type Config struct {
 	// Order passes an order to an agent. Drain starts or ends a node's drain.
 	Order func(context.Context, *msg.UpkeepRequest) (*msg.UpkeepStatus, error)
 	Drain func(context.Context, *msg.NodeDrainRequest) error
-	// Voters returns the servers that vote.
-	Voters func() []msg.RebootMachine
+	// Voters returns the servers that vote, and Machines all agents, the leader last.
+	Voters, Machines func() []msg.RebootMachine
+	Writer           proposal.Writer
+	// Levels raises the feature level at the first use of a window.
+	Levels proposal.Levels
 	// Floats, if set, reports whether the floating address may still be leaving a node.
 	Floats func(nodeID string) bool
 	Now    func() time.Time
 }
 
 // Handlers starts reboots, and has their steps.
-type Handlers struct{ cfg Config }
+type Handlers struct {
+	cfg    Config
+	window sync.Mutex // held while the window's row is read and written
+}
 
 // New makes the handlers, and adds their kind of operation to the driver.
 func New(cfg Config) *Handlers {
@@ -74,12 +84,15 @@ func New(cfg Config) *Handlers {
 
 // Start answers msg.NodeReboot.
 func (h *Handlers) Start(ctx context.Context, r *msg.RebootRequest) (*msg.RebootResponse, error) {
+	if r.SetsWindow {
+		return h.setWindow(ctx, r)
+	}
 	if len(r.Machines) == 0 || r.Timeout <= 0 {
 		return nil, model.Errorf(model.CodeInvalid, "a reboot needs machines and a positive timeout")
 	}
 	request := operations.Request{
 		Kind: Kind, Subject: strings.Join(seq.Abridge(namesOf(r.Machines), 5), " "), Holds: []string{"machines"}, Author: r.Author,
-		Data: progress{Left: r.Machines, Force: r.Force, Timeout: r.Timeout}, RequestID: r.RequestID, DryRun: true,
+		Data: progress{Left: r.Machines, Force: r.Force, Timeout: r.Timeout, BeginBy: r.BeginBy}, RequestID: r.RequestID, DryRun: true,
 	}
 	op, err := h.cfg.Driver.Start(ctx, request)
 	if err != nil || op != nil {
@@ -88,8 +101,8 @@ func (h *Handlers) Start(ctx context.Context, r *msg.RebootRequest) (*msg.Reboot
 	out, snap := &msg.RebootResponse{}, h.cfg.Store.Snapshot()
 	var refusals []string
 	for _, m := range r.Machines {
-		notes, err := interruptions(snap, m, r.Force)
-		out.Notes = append(out.Notes, notes...)
+		list, err := interruptions(snap, m, r.Force)
+		out.Notes = append(out.Notes, seq.Map(list, func(i interruption) string { return i.text })...)
 		if err == nil && !r.Force {
 			err = h.checkSwitches(ctx, snap, m)
 		}
@@ -124,24 +137,34 @@ func namesOf(machines []msg.RebootMachine) []string {
 	return seq.Map(machines, func(m msg.RebootMachine) string { return m.Name })
 }
 
+// interruption is something that users notice of a reboot. down names the apps that do not serve meanwhile, if there are any.
+type interruption struct {
+	text string
+	down []string
+}
+
 // interruptions says what the reboot of a machine interrupts, or refuses it.
-func interruptions(snap *state.Snapshot, m msg.RebootMachine, force bool) (notes []string, err error) {
+func interruptions(snap *state.Snapshot, m msg.RebootMachine, force bool) (list []interruption, err error) {
 	n, allocs := snap.Node(m.ID), work(snap, m.ID)
 	switch {
 	case n == nil || takesWork(n):
 	case len(allocs) > 0:
 		return nil, fmt.Errorf("it is closed for work, but still has some: drain it, or open it with steppe node drain -disable %s", m.Name)
 	default:
-		return []string{m.Name + " is closed for work, and stays so."}, nil
+		return []interruption{{text: m.Name + " is closed for work, and stays so."}}, nil
+	}
+	if isOnlyIngress(snap, n) {
+		list = append(list, interruption{"No node serves the routes while " + m.Name + " reboots.", []string{operation.IngressOutage}})
 	}
 	for _, a := range allocs {
 		name, g := qualified(a.Namespace, a.Name), a.Job.Group(a.TaskGroup)
+		down := []string{qualified(a.Namespace, apps.NameOf(a.Job))}
 		promotes := slices.ContainsFunc(a.Volumes, func(v *model.VolumeClaim) bool { return v.Standby && !v.ManualPromotion })
 		switch {
 		case !stays(snap, a):
 			handsOver := snap.FeatureLevel() >= feature.Stacks && reconcile.StartsFirst(a, snap.Job(a.Namespace, a.JobID))
 			if a.Job.Type == model.JobTypeService && g.Count == 1 && !handsOver {
-				notes = append(notes, name+" is the only instance, and may be interrupted while it moves.")
+				list = append(list, interruption{name + " is the only instance, and may be interrupted while it moves.", down})
 			}
 			continue
 		case promotes && g.Disconnect != nil && g.Disconnect.StopOnClientAfter > 0:
@@ -149,15 +172,30 @@ func interruptions(snap *state.Snapshot, m msg.RebootMachine, force bool) (notes
 		case g.DisruptionBudget != nil && g.DisruptionBudget.Keeps(g.Count) >= g.Count && !force:
 			return nil, fmt.Errorf("%s cannot move, and its disruption_budget allows no interruption: change that, or give -force", name)
 		case inSync(snap, groupOf(a)):
-			notes = append(notes, fmt.Sprintf("The database %s goes on without its server on %s, and has one copy meanwhile. "+
-				"If that is the primary, connections are interrupted for some seconds.", qualified(a.Namespace, a.JobID), m.Name))
+			list = append(list, interruption{text: fmt.Sprintf("The database %s goes on without its server on %s, and has one copy meanwhile. "+
+				"If that is the primary, connections are interrupted for some seconds.", qualified(a.Namespace, a.JobID), m.Name)})
 			continue
 		case verdict.IsDatabase(a.Job):
 			name = "The " + a.Job.Meta[apps.MetaDatabase] + " database " + qualified(a.Namespace, a.JobID)
+		case servesElsewhere(snap, a):
+			down = nil
 		}
-		notes = append(notes, fmt.Sprintf("%s cannot move, and is interrupted while %s reboots.", name, m.Name))
+		list = append(list, interruption{fmt.Sprintf("%s cannot move, and is interrupted while %s reboots.", name, m.Name), down})
 	}
-	return notes, nil
+	return list, nil
+}
+
+func isOnlyIngress(snap *state.Snapshot, n *model.Node) bool {
+	servesToo := func(other *model.Node) bool {
+		return other.ID != n.ID && other.Status == model.NodeStatusReady && routing.HasIngress(other)
+	}
+	return routing.HasIngress(n) && snap.HasRoutes() && !seq.Any(snap.Nodes(state.Range{}), servesToo)
+}
+
+// servesElsewhere reports whether an instance's group has another that serves, on another node.
+func servesElsewhere(snap *state.Snapshot, a *model.Allocation) bool {
+	count, _ := available(snap, groupOf(a), a.NodeID, time.Now())
+	return count > 0
 }
 
 func qualified(namespace, name string) string {

@@ -21,10 +21,12 @@ import (
 
 // progress is the operation's data.
 type progress struct {
-	// Left has the machines that are not back yet. The other fields below Timeout are about the first.
+	// Left has the machines that are not back yet. The fields from Boot on are about the first.
 	Left    []msg.RebootMachine
 	Force   bool
 	Timeout time.Duration
+	// BeginBy, if set, is the end of the window, after which the operation must not begin with its only machine.
+	BeginBy time.Time `json:",omitzero"`
 
 	// Boot is the ID of the boot that is to end.
 	Boot string
@@ -109,15 +111,24 @@ func (t *turn) spare(ctx context.Context) error {
 	return nil
 }
 
-func (t *turn) check(ctx context.Context) error {
+// fitness returns the status of the machine, if it can reboot now.
+func (t *turn) fitness(ctx context.Context) (*msg.UpkeepStatus, error) {
 	s, err := t.status(ctx, t.m)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if why := cmp.Or(s.Refusal, s.RebootRefusal); why != "" {
-		return errors.New(why)
+		return nil, errors.New(why)
 	}
-	if err := t.spare(ctx); err != nil {
+	return s, t.spare(ctx)
+}
+
+func (t *turn) check(ctx context.Context) error {
+	if !t.BeginBy.IsZero() && !t.Now().Before(t.BeginBy) {
+		return errors.New("the window has ended")
+	}
+	s, err := t.fitness(ctx)
+	if err != nil {
 		return err
 	}
 	snap := t.run.Snapshot()

@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/operation"
 	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
@@ -56,6 +57,7 @@ const (
 	sourceKey  = "git/"
 	releaseKey = "release/"
 	standbyKey = "standby/"
+	rebootKey  = "reboots/"
 	trashKey   = alert.TrashFull + "/"
 	backupKey  = "backup/" // followed by a namespace, or by nothing for the cluster
 )
@@ -149,7 +151,7 @@ func (r *Rules) Reads() []state.Table {
 	return []state.Table{state.TableJobs, state.TableAllocs, state.TableEvals, state.TableDeployments,
 		state.TableNodes, state.TableCertificates, state.TableAlerts,
 		state.TableBackupConfig, state.TableBackupVolumes, state.TableVolumeCopies, state.TableSources, state.TableReleases,
-		state.TablePairs, state.TableBackupLogs, state.TableCSIVolumes, state.TableAttachments}
+		state.TablePairs, state.TableBackupLogs, state.TableCSIVolumes, state.TableAttachments, state.TableRebootWindow}
 }
 
 // Reset implements loop.Component.
@@ -166,6 +168,9 @@ func (r *Rules) Reset(snap *state.Snapshot) {
 	}
 	if c := snap.BackupConfig(); c != nil {
 		r.note(c)
+	}
+	if w := snap.RebootWindow(); w != nil {
+		r.note(w)
 	}
 	for v := range snap.BackupVolumes() {
 		r.note(v)
@@ -268,6 +273,8 @@ func (r *Rules) note(row any) {
 		r.touch(sourceKey + row.Key())
 	case *apps.Record:
 		r.touch(releaseKey + row.Namespace + "/" + row.App)
+	case *operation.RebootWindow:
+		r.touch(rebootKey)
 	case *alert.Alert:
 		r.touch(row.Key)
 	}
@@ -384,6 +391,8 @@ func (r *Rules) look(p *pass, key string) {
 		rep = p.release(name, firing)
 	case backupKey:
 		rep = p.backups(name, firing)
+	case rebootKey:
+		rep = p.reboots()
 	case trashKey:
 		rep = p.trash(firing)
 	}

@@ -66,7 +66,7 @@ func newCluster(snap *state.Snapshot, voters []Server, now time.Time) *cluster {
 		c.volumes[v.NodeID] = append(c.volumes[v.NodeID], v)
 	}
 	for n := range snap.Nodes(state.Range{}) {
-		if isUp(n) && hasIngress(n) && snap.HasRoutes() {
+		if isUp(n) && routing.HasIngress(n) && snap.HasRoutes() {
 			c.doors++
 		}
 	}
@@ -77,10 +77,6 @@ func newCluster(snap *state.Snapshot, voters []Server, now time.Time) *cluster {
 		}
 	}
 	return c
-}
-
-func hasIngress(n *model.Node) bool {
-	return n != nil && n.Attributes[routing.AttrHTTPPort]+n.Attributes[routing.AttrHTTPSPort] != ""
 }
 
 // appsOf returns the apps that suffer with a job: its own, or those that use it as their database.
@@ -108,7 +104,7 @@ func (m *machine) assess() {
 			Text: "the cluster has no leader until you act, and replaces nothing",
 		})
 		m.assessFences()
-		if hasIngress(m.snap.Node(m.ID)) && m.doors > 1 && (m.snap.IngressSettings().Floating() != "" || m.snap.Count(state.TableZones) > 0) {
+		if routing.HasIngress(m.snap.Node(m.ID)) && m.doors > 1 && (m.snap.IngressSettings().Floating() != "" || m.snap.Count(state.TableZones) > 0) {
 			text := "sites are down where the floating address or a DNS record leads to it, because only a leader moves those"
 			m.Risks = append(m.Risks, loss.Risk{Harm: loss.NoLeader, Down: true, Text: text})
 		}
@@ -116,7 +112,7 @@ func (m *machine) assess() {
 	if c := m.snap.BackupConfig(); c != nil && c.Destination.MachineID == m.ID && m.snap.Count(state.TableNodes) > 1 {
 		m.Risks = append(m.Risks, loss.Risk{Harm: loss.NoBackups, Text: "all backups are lost", Cure: "keep them in a bucket: steppe backup init -help"})
 	}
-	if m.doors == 1 && hasIngress(m.snap.Node(m.ID)) && m.snap.Count(state.TableNodes) > 1 {
+	if m.doors == 1 && routing.HasIngress(m.snap.Node(m.ID)) && m.snap.Count(state.TableNodes) > 1 {
 		m.Risks = append(m.Risks, loss.Risk{Harm: loss.NoIngress, Down: true, Text: "no node serves the routes", Cure: "turn the ingress on at another node"})
 	}
 	m.assessData()

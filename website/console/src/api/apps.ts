@@ -4,7 +4,7 @@ import { path, url, type Params } from './client';
 import type { InstanceRow, JobRow, Standing } from './cluster';
 import type { Operation } from './operations';
 
-export type Source = 'file' | 'setting' | 'database';
+export type Source = 'file' | 'setting' | 'database' | 'source';
 
 export interface EnvVariable {
   Name: string;

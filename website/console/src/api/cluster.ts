@@ -130,3 +130,12 @@ export interface LossPlan {
   /** Expect makes the servers refuse another plan than this one. */
   Expect: string;
 }
+
+/** From and Until are minutes after midnight. */
+export interface RebootWindow {
+  Day: number;
+  From: number;
+  Until: number;
+  Zone: string;
+  Due: { ID: string; Name: string; Obstacle?: string }[] | null;
+}

@@ -43,7 +43,7 @@
       <p>This setting ends. If the app's source has a value for {row.Name}, that applies again.</p>
     </Action>
   {/if}
-  {#if row.Source !== 'database'}
+  {#if row.Source !== 'database' && row.Source !== 'source'}
     <Action
       label={row.Secret ? `Make ${row.Name} plain` : `Make ${row.Name} a secret`}
       icon={row.Secret ? LockKeyholeOpen : LockKeyhole}

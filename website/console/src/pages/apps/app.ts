@@ -17,7 +17,7 @@ import { session } from '../../lib/session.svelte';
 import { toasts } from '../../lib/toasts.svelte';
 import { toneOf } from '../../lib/tone';
 
-export const sources = { file: 'Its source', setting: 'A setting', database: 'Its database' };
+export const sources = { file: 'Its source', setting: 'A setting', database: 'Its database', source: 'Its env source' };
 
 /** verbatim are the attributes of a field whose text is no prose. */
 export const verbatim = { spellcheck: false, autocapitalize: 'off', autocomplete: 'off' } as const;

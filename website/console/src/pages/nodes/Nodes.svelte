@@ -21,6 +21,7 @@
   import Status from '../../ui/Status.svelte';
   import Table from '../../ui/Table.svelte';
   import JoinButton from './JoinButton.svelte';
+  import RebootWindow from './RebootWindow.svelte';
 
   const allowed = $derived(session.mayOn('Node', 'read'));
   const nodes = nodeRows();
@@ -106,6 +107,7 @@
         </Table>
       </Loaded>
     </Card>
+    <RebootWindow />
   {:else}
     <Forbidden what="the nodes" />
   {/if}

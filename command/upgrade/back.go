@@ -1,0 +1,77 @@
+//go:build linux
+
+package upgrade
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/upgrade"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
+)
+
+// isUpgrading reports whether a machine is on its way to a new binary.
+func isUpgrading(m *machine) bool {
+	return !m.Away && m.Phase != "" && !upgrade.Returns(&m.UpkeepStatus)
+}
+
+// goBack takes the machines through a trial of their previous binaries, and installs those.
+func (c *upgradeCmd) goBack(ctx context.Context) error {
+	if absent := c.chosen(away); len(absent) > 0 {
+		return unchanged(fmt.Errorf("these machines are away: %s. Wait for them, or leave them out with -skip NAME", namesOf(absent)))
+	}
+	c.previous = map[string]string{}
+	for _, m := range c.chosen(nil) {
+		c.previous[m.ID] = m.PreviousDigest
+		if m.OnTrial { // an interrupted command has come so far
+			c.previous[m.ID] = m.Digest
+		}
+	}
+	todo := c.chosen(func(m *machine) bool { return c.previous[m.ID] != "" })
+	if len(todo) == 0 {
+		return errors.New("no upgrade is under way, and no machine has a previous binary to return to: see the manual's page on upgrading")
+	}
+	fresh := seq.Select(todo, func(m *machine) bool { return !m.OnTrial })
+	err := each(fresh, func(m *machine) error {
+		return c.order(ctx, m, msg.UpkeepRequest{Op: msg.UpkeepPrevious, Digest: m.PreviousDigest, Timeout: c.timeout})
+	})
+	if err != nil {
+		return unchanged(errors.Join(err, each(fresh, func(m *machine) error { return c.step(ctx, m, msg.UpkeepBack) })))
+	}
+	if err := c.tryAll(ctx, todo); err != nil {
+		return err
+	}
+	// This machine's command is replaced last, because the previous one could not finish this.
+	slices.SortStableFunc(todo, func(a, b *machine) int { return bit(a.Self) - bit(b.Self) })
+	if err := c.installAll(ctx, todo); err != nil {
+		return err
+	}
+	if packaged := seq.Select(todo, func(m *machine) bool { return m.Packaged }); len(packaged) > 0 {
+		c.o.Say("On %s, dpkg goes on listing the newer version, until you install a package.", namesOf(packaged))
+	}
+	return nil
+}
+
+// sayWayBack tells how long the last upgrade can be taken back, and what waits meanwhile.
+func (c *upgradeCmd) sayWayBack() {
+	self := seq.Find(slices.Values(c.machines), func(m *machine) bool { return m.Self })
+	if self == nil || self.PreviousDigest == "" {
+		return
+	}
+	c.o.Say("Each server has a snapshot from the upgrade, as %s.", filepath.Join(c.dataDir, upgrade.SnapshotFile))
+	if self.Level > self.PreviousLevel {
+		return
+	}
+	c.o.Say("To return with all that was written since: steppe upgrade -back")
+	if len(self.WaitingFixes) > 0 {
+		c.o.Say("That is possible until you use a new feature or run steppe operator feature activate, and for a week at most. Until then these fixes wait:")
+		for _, fix := range self.WaitingFixes {
+			c.o.Say("  - %s", base.Clean(fix))
+		}
+	}
+}
