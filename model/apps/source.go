@@ -112,15 +112,17 @@ func (u Unit) SourcedNames() (names []string) {
 	return names
 }
 
-// KeepSourced gives the earlier items of a variable the present values of those that an env source has set for one of some jobs.
-func KeepSourced(jobs []*model.Job, earlier, present *model.Variable) {
+// SourcedItems returns the items of a variable that an env source has set for some jobs.
+func SourcedItems(jobs []*model.Job, v *model.Variable) map[string]string {
+	items := map[string]string{}
 	for _, u := range Units(jobs...) {
 		for _, name := range u.SourcedNames() {
-			if value, has := present.Items[name]; has && u.SecretsPath(false) == present.Path {
-				put(&earlier.Items, name, value)
+			if value, has := v.Items[name]; has && u.SecretsPath(false) == v.Path {
+				items[name] = value
 			}
 		}
 	}
+	return items
 }
 
 // SourcedValues is what a run of an env source reports.

@@ -168,9 +168,10 @@ func (h *Handlers) write(ctx context.Context, snap *state.Snapshot, r *msg.Objec
 	if err := h.expand(ctx, snap, r); err != nil {
 		return nil, err
 	}
+	sent := *r // a release adds jobs to the request
 	write, out, err := h.rehearseRelease(ctx, snap, r, target)
 	if err == nil && out.Raises > 0 && !r.DryRun {
-		write, out, err = h.rehearseAtLevel(ctx, feature.Level(out.Raises), r, target)
+		write, out, err = h.rehearseAtLevel(ctx, feature.Level(out.Raises), &sent, target)
 	}
 	if err != nil {
 		return nil, err
@@ -192,7 +193,7 @@ func (h *Handlers) write(ctx context.Context, snap *state.Snapshot, r *msg.Objec
 	return h.commit(ctx, cmd, r.Release, out)
 }
 
-// rehearseAtLevel raises the feature level for a write that has passed its rehearsal, and repeats that. The level cannot be one of the
+// rehearseAtLevel raises the feature level for a write that has passed its rehearsal, and repeats that. The level is none of the
 // write's steps, because a release may keep those for later.
 func (h *Handlers) rehearseAtLevel(ctx context.Context, level feature.Level, r *msg.ObjectsWriteRequest,
 	target *apps.Record) (*fsm.WriteObjects, *msg.ObjectsWriteResponse, error) {

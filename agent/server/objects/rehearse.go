@@ -33,7 +33,9 @@ func (r *rehearsal) ReadIndex(context.Context) (uint64, error) {
 // Propose implements admit.Proposer.
 func (r *rehearsal) Propose(_ context.Context, cmds ...fsm.Command) ([]fsm.Outcome, error) {
 	for _, c := range cmds {
-		r.steps = append(r.steps, fsm.Step{Kind: uint16(c.Kind), Body: c.Body})
+		if c.Kind != fsm.KindFeatureLevel { // see rehearseAtLevel
+			r.steps = append(r.steps, fsm.Step{Kind: uint16(c.Kind), Body: c.Body})
+		}
 	}
 	return r.machine.Apply(fsm.Entry{Index: r.machine.Store().Snapshot().Index() + 1, Term: 1, Time: r.now.UnixNano(), Commands: cmds}), nil
 }

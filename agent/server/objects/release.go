@@ -97,6 +97,9 @@ func (h *Handlers) compare(ctx context.Context, r *msg.ObjectsWriteRequest, c *r
 	}
 	before := h.cfg.Store.Snapshot()
 	stage, _ := h.stage(before)
+	if out.Raises > 0 {
+		_, _ = stage.apply(ctx, &fsm.FeatureLevel{Level: feature.Level(out.Raises)}) // it fails only if the level has risen meanwhile
+	}
 	if result, err := stage.apply(ctx, write); err != nil || result.(*fsm.ObjectsResult).Stale {
 		return nil, &msg.ObjectsWriteResponse{WriteMeta: out.WriteMeta, Stale: true}, nil
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/trash"
 )
 
 func (h *Handlers) rollback(ctx context.Context, r *msg.RollbackRequest) (*msg.RollbackResponse, error) {
@@ -253,7 +254,11 @@ func (h *Handlers) planVariable(ctx context.Context, snap *state.Snapshot, p *ro
 	if err != nil {
 		return err
 	}
-	apps.KeepSourced(jobs, then, now)
+	// What an env source has set stays as it is, because the earlier values may be revoked.
+	for name := range apps.SourcedItems(seq.Map(p.target.Jobs, func(v trash.JobVersion) *model.Job { return v.Job }), then) {
+		delete(then.Items, name)
+	}
+	maps.Copy(then.Items, apps.SourcedItems(jobs, now))
 	if !maps.Equal(then.Items, now.Items) {
 		p.differs = true
 		p.write.Variables = append(p.write.Variables, msg.VariableRequest{

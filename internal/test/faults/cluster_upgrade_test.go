@@ -206,9 +206,9 @@ func TestUpgradeBack(t *testing.T) {
 
 	u.upgrade(0, "runs on m1", next)
 	for _, dryRun := range []bool{true, false} {
-		out := must(u.first.CLI("set", "-cpu-limit", "1", fmt.Sprint("-dry-run=", dryRun), "kept"))
-		if !strings.Contains(out, "raises the cluster to feature level") {
-			t.Errorf("the first use of a new feature says %q", out)
+		out, err := u.first.CLI("set", "-cpu-limit", "1", fmt.Sprint("-dry-run=", dryRun), "kept")
+		if err != nil || !strings.Contains(out, "raises the cluster to feature level") {
+			t.Fatalf("the first use of a new feature says %q (%v)", out, err)
 		}
 		u.level(map[bool]feature.Level{true: feature.Newest - 1, false: feature.Newest}[dryRun])
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/agent/upgrade"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/join"
 )
 
