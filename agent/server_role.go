@@ -143,10 +143,8 @@ func (a *Agent) newServer() error {
 		Store: s.store, Host: s.host, RPC: s.rpc, Tunnels: s.tunnels, Pool: a.pool, Members: a.members, Federated: a.federated, Forget: a.forget,
 		Logger: a.log, Metrics: a.registry, Guard: a.guard,
 		LeaderTasks: func() []loop.Task {
-			return []loop.Task{
-				front.CollectorTask(auth.AsRoot), front.TaintTask(auth.AsRoot), front.AutoscalerTask(auth.AsRoot), front.ClassTask(auth.AsRoot),
-				s.reboots.LeaderTask(),
-			}
+			root := auth.AsRoot
+			return []loop.Task{front.CollectorTask(root), front.TaintTask(root), front.AutoscalerTask(root), front.ClassTask(root), s.reboots.LeaderTask()}
 		},
 		PlanRestore: restorer.Plan, Wall: wall, Keeper: &a.cert, Dismiss: func(id string) { a.gossip.Dismiss(id, true) },
 		Front: func() objects.Front { return front }, ReadAudit: a.guard.ReadAudit,
@@ -187,7 +185,8 @@ func (a *Agent) serverConfig() server.Config {
 	return server.Config{
 		ID: a.id, Addr: a.ends.RPC.Advertise, Region: a.cfg.Region, Schedulers: schedulers,
 		LeaseTTL:    config.Duration(s.MinHeartbeatTTL) + config.Duration(s.HeartbeatGrace),
-		Understands: upgrade.NewestLevel(), Installed: upgrade.InstallTime(), Initial: initialSettings(a.cfg), ServiceRange: s.ServiceRange, Issuer: s.OIDCIssuer,
+		Understands: upgrade.NewestLevel(), Installed: upgrade.InstallTime(),
+		Initial: initialSettings(a.cfg), ServiceRange: s.ServiceRange, Issuer: s.OIDCIssuer,
 		ACL: accessConfig(a.cfg, a.guarded.IsSet()), KeyDir: filepath.Join(a.dir.Path(), trust.KeysDir),
 		GC: control.GCConfig{
 			Interval: config.Duration(s.JobGCInterval), Eval: config.Duration(s.EvalGCThreshold),

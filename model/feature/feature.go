@@ -14,7 +14,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 )
 
 //go:generate go tool msgp -file feature.go -o codec_gen.go -tests=false -io=false
@@ -190,12 +189,9 @@ const (
 // Newest is the highest level that this binary supports.
 const Newest = Stacks
 
-// A cluster at OldestKept or above keeps its level for KeptFor after an upgrade, unless somebody uses a new feature, so that it can go
-// back. Ordinary work needs the levels up to that one, so an older cluster does not wait.
-const (
-	OldestKept = Postgres
-	KeptFor    = 7 * 24 * time.Hour
-)
+// OldestKept is the lowest level that a cluster keeps after an upgrade, so that it can go back. Ordinary work needs the levels up to
+// this one, so an older cluster does not wait.
+const OldestKept = Postgres
 
 // WaitingFixes names the fixes for safety that a cluster at a level does not have yet.
 func WaitingFixes(active Level) []string {

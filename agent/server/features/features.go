@@ -38,6 +38,9 @@ import (
 // proposeTimeout bounds one attempt to activate a level. A failed attempt is retried.
 const proposeTimeout = 5 * time.Second
 
+// keptFor is how long a cluster keeps its level after an upgrade, unless somebody uses a new feature.
+const keptFor = 7 * 24 * time.Hour
+
 // maxGap is the longest expected time between two calls of Maintain. A longer gap means that this server was not
 // leader meanwhile, so the stabilization time starts again.
 const maxGap = 15 * time.Second
@@ -118,7 +121,7 @@ func (h *Handlers) keptUntil(active feature.Level) time.Time {
 	if active < feature.OldestKept || h.cfg.Installed.IsZero() {
 		return time.Time{}
 	}
-	return h.cfg.Installed.Add(feature.KeptFor)
+	return h.cfg.Installed.Add(keptFor)
 }
 
 // Usable implements proposal.Levels.

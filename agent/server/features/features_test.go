@@ -136,10 +136,11 @@ func TestLevelIsKeptForAWeek(t *testing.T) {
 		})
 		h.Maintain(t.Context())
 		levels, writer := proposal.Levels(h.Usable), proposal.Writer{Store: log.Store, Proposer: log}
-		if notice, err := levels.Use(t.Context(), writer, &fsm.RegisterJob{Job: &model.Job{}}); log.Store.Snapshot().FeatureLevel() != c.byItself {
+		notice, err := levels.Use(t.Context(), writer, &fsm.RegisterJob{Job: &model.Job{}})
+		if log.Store.Snapshot().FeatureLevel() != c.byItself {
 			t.Errorf("%s: after ordinary work, the level is %d (%v, %v)", name, log.Store.Snapshot().FeatureLevel(), notice, err)
 		}
-		notice, err := levels.Use(t.Context(), writer, &fsm.PutRebootWindow{})
+		notice, err = levels.Use(t.Context(), writer, &fsm.PutRebootWindow{})
 		got := log.Store.Snapshot().FeatureLevel()
 		if got != c.byUse || (err == nil) != (got == feature.Newest) || (len(notice) > 0) != (got > c.byItself) {
 			t.Errorf("%s: after a new feature, the level is %d (%v, %v)", name, got, notice, err)

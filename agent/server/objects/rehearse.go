@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -119,17 +120,34 @@ func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.Ob
 		}
 	}
 	write.Steps = stage.steps
-	if level := stage.machine.Store().Snapshot().FeatureLevel(); level > snap.FeatureLevel() {
-		out.Raises = int(level)
-	}
 	out.Index, out.Warnings = snap.Index(), slices.Concat(warnings, out.Warnings, retentionWarnings(write.Put))
-	if err := h.judge(ctx, r, snap, stage.machine.Store().Snapshot(), write.Put); err != nil {
-		return write, out, err
+	return write, out, h.checkRehearsed(ctx, r, snap, stage.machine.Store().Snapshot(), write, out)
+}
+
+// checkRehearsed checks a write whose parts have passed, and have led from one state to another.
+func (h *Handlers) checkRehearsed(ctx context.Context, r *msg.ObjectsWriteRequest, before, after *state.Snapshot,
+	write *fsm.WriteObjects, out *msg.ObjectsWriteResponse) error {
+	if err := h.judge(ctx, r, before, after, write.Put); err != nil {
+		return err
 	}
-	if err := h.rehearseWhole(ctx, snap, r, write); err != nil {
-		return write, out, err
+	if after.FeatureLevel() > before.FeatureLevel() {
+		out.Raises = int(after.FeatureLevel())
 	}
-	return write, out, h.rehearseBindings(ctx, snap, write, out)
+	before = h.withLevel(ctx, before, out.Raises)
+	if err := h.rehearseWhole(ctx, before, r, write); err != nil {
+		return err
+	}
+	return h.rehearseBindings(ctx, before, write, out)
+}
+
+// withLevel returns the state as it would be at a feature level, if that is higher.
+func (h *Handlers) withLevel(ctx context.Context, snap *state.Snapshot, level int) *state.Snapshot {
+	if feature.Level(level) <= snap.FeatureLevel() {
+		return snap
+	}
+	stage, _ := h.stage(snap)
+	_, _ = stage.apply(ctx, &fsm.FeatureLevel{Level: feature.Level(level)}) // a higher level is never refused
+	return stage.machine.Store().Snapshot()
 }
 
 // judge checks the state after a whole write. What an agent's release may do depends on what that keeps, so it is judged later.

@@ -95,11 +95,8 @@ func (h *Handlers) compare(ctx context.Context, r *msg.ObjectsWriteRequest, c *r
 	if err != nil || out.Stale {
 		return write, out, err
 	}
-	before := h.cfg.Store.Snapshot()
+	before := h.withLevel(ctx, h.cfg.Store.Snapshot(), out.Raises)
 	stage, _ := h.stage(before)
-	if out.Raises > 0 {
-		_, _ = stage.apply(ctx, &fsm.FeatureLevel{Level: feature.Level(out.Raises)}) // it fails only if the level has risen meanwhile
-	}
 	if result, err := stage.apply(ctx, write); err != nil || result.(*fsm.ObjectsResult).Stale {
 		return nil, &msg.ObjectsWriteResponse{WriteMeta: out.WriteMeta, Stale: true}, nil
 	}

@@ -28,6 +28,7 @@ func (q *Queries) operationList(ctx context.Context, r *msg.StatusRequest) (*msg
 
 func (q *Queries) rebootWindow(ctx context.Context, r *msg.StatusRequest) (*msg.RebootWindowResponse, error) {
 	return run(ctx, q, &r.QueryOptions, table(state.TableRebootWindow), func(snap *state.Snapshot) (result[msg.RebootWindowResponse], error) {
-		return result[msg.RebootWindowResponse]{resp: &msg.RebootWindowResponse{Window: snap.RebootWindow()}, index: snap.TableIndex(state.TableRebootWindow)}, nil
+		out := &msg.RebootWindowResponse{Window: snap.RebootWindow()}
+		return result[msg.RebootWindowResponse]{resp: out, index: snap.TableIndex(state.TableRebootWindow)}, nil
 	})
 }

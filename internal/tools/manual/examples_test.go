@@ -67,7 +67,7 @@ func TestFaultyExamplesAreNoticed(t *testing.T) {
 func checkExample(dir, src string) error {
 	var err error
 	switch word := firstWord.FindStringSubmatch(src)[1]; word {
-	case "client", "http_api_response_headers", "server", "plugin", "autopilot", "allow_upgrade", "data_dir", "history":
+	case "client", "http_api_response_headers", "server", "plugin", "autopilot", "allow_upgrade", "data_dir", "history", "audit_log":
 		err = checkAgentFile(dir, src)
 	case "namespace":
 		_, err = config.ParsePolicy("example.hcl", []byte(src))

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 func (d *draft) hasEnvSource() bool { return apps.EnvSourceOf(d.cron(apps.EnvSourceName)) != nil }
@@ -22,7 +23,7 @@ func (d *draft) addEnvSource(ctx context.Context, u apps.Unit, job *model.Job, s
 		return invalid("the cron job of an env source has the name %s", apps.EnvSourceName)
 	case d.cron(apps.EnvSourceName) != nil && !d.hasEnvSource():
 		return conflict("%s has a cron job named %s: delete it, or add it under another name", d.app.App, apps.EnvSourceName)
-	case u.Image() == "" || u.Job.Meta[apps.MetaDatabase] != "":
+	case u.Image() == "" || verdict.IsDatabase(u.Job):
 		return invalid("an env source is for an app that runs in containers, and %s is none", u.Name())
 	case source.Image != "" && !isImageName(source.Image):
 		return invalid("%.80q is not the name of an image, such as hashicorp/vault:1.20", source.Image)
