@@ -242,7 +242,8 @@ func (c *Client) assemble(ctx context.Context) error {
 		Lease: c.lease.State, Foreign: c.lease.Foreign, Boot: c.gate.Booted(), Gate: c.gate, Written: c.written, WrittenSource: writtenSource{c},
 		Attacher: attach.Set{c.volumes, c.nets, c.csi}, FetchDisk: c.fetchDisk, KeepLogs: c.keepLogs, PodLinks: atServer(c, msg.PodLinks),
 		Sweep: driverset.Sweep, End: driverset.End, Processes: driverset.Processes, Place: driverset.Place, Logger: c.log, IdentityEpoch: cfg.IdentityEpoch,
-		TaskConns: cfg.TaskConns, Sign: atServer(c, msg.IdentitySign), Withdrawn: func(ctx context.Context, allocID string, ids []string) {
+		GrowVolumes: volume.Grow,
+		TaskConns:   cfg.TaskConns, Sign: atServer(c, msg.IdentitySign), Withdrawn: func(ctx context.Context, allocID string, ids []string) {
 			c.session.Withdrawn(ctx, allocID, ids)
 		},
 	})

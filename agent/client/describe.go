@@ -2,7 +2,6 @@ package client
 
 import (
 	"maps"
-	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -11,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/copies"
 )
 
 // describe updates the node's description with the state of its drivers, networks, ingress, disks and memory.
@@ -39,9 +37,6 @@ func (c *Client) describe() {
 	if problem := c.DiskProblem(); problem != "" {
 		attrs[model.AttrDiskFull] = "1"
 		attrs[model.AttrDiskProblem] = problem
-	}
-	if s, err := c.spaceOf(c.volumesDisk()); err == nil {
-		attrs[copies.AttrDiskMB] = strconv.FormatUint(s.bytes.total>>20, 10)
 	}
 	if text := c.volumeGrowth(); text != "" {
 		attrs[alert.AttrVolumeGrowth] = text

@@ -17,6 +17,7 @@ const (
 	pressureInterval = 2 * time.Second
 	// A disk that a writer of fastWriter bytes a second could fill meanwhile is checked more often, up to once in lowInterval.
 	fastWriter  = 1 << 30
+	fastCreator = 100_000 // files a second
 	lowInterval = 100 * time.Millisecond
 	// evictPause is the least time between two measurements of the allocations' files.
 	evictPause = 5 * time.Second
@@ -145,6 +146,9 @@ func (c *Client) checkPause(dir string) time.Duration {
 		return pressureInterval
 	}
 	seconds := (float64(s.bytes.free) - float64(s.bytes.lowLimit())) / fastWriter
+	if s.inodes.total > 0 {
+		seconds = min(seconds, (float64(s.inodes.free)-float64(s.inodes.limit()))/fastCreator)
+	}
 	return max(time.Duration(min(seconds, pressureInterval.Seconds())*float64(time.Second)), lowInterval)
 }
 

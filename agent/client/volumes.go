@@ -24,6 +24,8 @@ func (c *Client) applyVolume(ctx context.Context, r *msg.ClientVolumeRequest) (*
 	switch {
 	case r.Delete:
 		err = c.copier.Delete(ctx, &v, func() error { return c.deleteVolume(ctx, &v) })
+	case r.CheckSize:
+		err = volume.CheckSize(&v)
 	case v.External():
 		v.HostPath, err = c.storage.Create(ctx, &v)
 		if err == nil && subpath.Within(v.HostPath, filepath.Clean(c.cfg.AllocDir)) {

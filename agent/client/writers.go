@@ -112,8 +112,8 @@ func (w *writers) checkWrittenVolumes(ctx context.Context) {
 	if renewed {
 		w.volumesGrow = g.isCause
 	}
-	if stopped || renewed && !held { // while tasks are stopped, the report says why
-		w.report = g.ofVolumes(stopped)
+	if stopped || renewed && (!held || w.report == "") { // while tasks are stopped, the report says why
+		w.report = g.ofVolumes(stopped || held)
 	}
 	if held && s.bytes.free >= s.bytes.roomy() {
 		for _, r := range w.allocs.All() {

@@ -210,6 +210,9 @@ func (m *Machine) begin(old *record, req *msg.UpkeepRequest, digest string) (*re
 		path: old.path, ID: rand.Text()[:8], Installed: path, InstalledDigest: digest, InstalledLevel: NewestLevel(),
 		Digest: req.Digest, PackageDigest: req.PackageDigest, Timeout: req.Timeout,
 	}
+	if req.Op == msg.UpkeepPrevious {
+		r.Version = returnMark
+	}
 	if err := r.enter(Receiving); err != nil {
 		return nil, err
 	}

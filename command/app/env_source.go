@@ -47,6 +47,9 @@ func (e *envSourcing) Run(ctx context.Context, o *base.IO, args []string) error 
 	case e.off && len(command) > 0, len(command) == 0 && e.source != apps.EnvSource{}:
 		return model.Errorf(model.CodeInvalid, "give either a COMMAND with its options, or -off")
 	case e.off:
+		if _, err := findEnvSource(ctx, o, app); err != nil {
+			return err
+		}
 		return (&changing{change: apps.Change{RemoveCron: apps.EnvSourceName}}).send(ctx, o, app)
 	case len(command) == 0:
 		return showEnvSource(ctx, o, app)
@@ -64,7 +67,7 @@ func (e *envSourcing) Run(ctx context.Context, o *base.IO, args []string) error 
 
 // runFirst follows a run, and the release that it makes.
 func (e *envSourcing) runFirst(ctx context.Context, o *base.IO, app string) error {
-	c, err := namedCron(ctx, o, []string{app, apps.EnvSourceName})
+	c, err := findEnvSource(ctx, o, app)
 	if err != nil {
 		return err
 	}
@@ -97,16 +100,24 @@ func newestNumber(releases []*apps.Release) (number int) {
 	return number
 }
 
-func showEnvSource(ctx context.Context, o *base.IO, app string) error {
+func findEnvSource(ctx context.Context, o *base.IO, app string) (*apps.CronStatus, error) {
 	crons, err := readCrons(ctx, o, app)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	i := slices.IndexFunc(crons, func(c apps.CronStatus) bool { return c.Source != nil })
 	if i < 0 {
-		return model.Errorf(model.CodeNotFound, "%q has no env source: see steppe env source -help", app)
+		return nil, model.Errorf(model.CodeNotFound, "%q has no env source: see steppe env source -help", app)
 	}
-	c, last := crons[i], "-"
+	return &crons[i], nil
+}
+
+func showEnvSource(ctx context.Context, o *base.IO, app string) error {
+	c, err := findEnvSource(ctx, o, app)
+	if err != nil {
+		return err
+	}
+	last := "-"
 	if len(c.Runs) > 0 {
 		last = base.Ago(c.Runs[0].StartTime) + ", " + runStatus(c.Runs[0])
 	}

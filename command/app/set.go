@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -130,6 +131,9 @@ func (s *setting) Run(ctx context.Context, o *base.IO, args []string) (err error
 	given := seq.Select(options, func(name string) bool { return base.Given(s.flags, name) })
 	if len(given) == 0 {
 		return showServices(ctx, o, args[0])
+	}
+	if math.IsNaN(s.change.CPULimit) || math.IsInf(s.change.CPULimit, 0) { // JSON cannot carry those to the servers' check
+		return model.Errorf(model.CodeInvalid, "-cpu-limit takes a number of cores, such as 1.5")
 	}
 	for _, name := range given {
 		if f := s.flags.Lookup(name); name != "count" && name != "replica" && f.Value.String() == f.DefValue {

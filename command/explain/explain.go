@@ -267,7 +267,7 @@ func binding(b *insight.Binding) string {
 	unit := map[string]string{"cpu": " MHz", "memory": " MB", "disk": " MB"}[b.Resource]
 	text := fmt.Sprintf("%s, on %s that would otherwise fit", b.Resource, why.Nodes(b.Nodes))
 	if b.Asked > 0 {
-		text += fmt.Sprintf("; %d%s asked for, at most %d%s free (node %s)", b.Asked, unit, b.MostFree, unit, b.On)
+		text += fmt.Sprintf("; %d%s asked for, at most %d%s free (node %s)", b.Asked, unit, max(b.MostFree, 0), unit, b.On)
 	}
 	return text
 }

@@ -20,6 +20,11 @@ func isUpgrading(m *machine) bool {
 	return !m.Away && m.Phase != "" && !upgrade.Returns(&m.UpkeepStatus)
 }
 
+// isReturning reports whether an interrupted command has staged a machine's previous binary, or come further.
+func isReturning(m *machine) bool {
+	return upgrade.Returns(&m.UpkeepStatus) && m.Phase != upgrade.Receiving && m.Phase != upgrade.Failed
+}
+
 // goBack takes the machines through a trial of their previous binaries, and installs those.
 func (c *upgradeCmd) goBack(ctx context.Context) error {
 	if absent := c.chosen(away); len(absent) > 0 {
@@ -28,15 +33,15 @@ func (c *upgradeCmd) goBack(ctx context.Context) error {
 	c.previous = map[string]string{}
 	for _, m := range c.chosen(nil) {
 		c.previous[m.ID] = m.PreviousDigest
-		if m.OnTrial { // an interrupted command has come so far
-			c.previous[m.ID] = m.Digest
+		if isReturning(m) { // this server may run its previous binary already, which passes on no PreviousDigest
+			c.previous[m.ID] = m.NextDigest
 		}
 	}
 	todo := c.chosen(func(m *machine) bool { return c.previous[m.ID] != "" })
 	if len(todo) == 0 {
 		return errors.New("no upgrade is under way, and no machine has a previous binary to return to: see the manual's page on upgrading")
 	}
-	fresh := seq.Select(todo, func(m *machine) bool { return !m.OnTrial })
+	fresh := seq.Select(todo, func(m *machine) bool { return !isReturning(m) })
 	err := each(fresh, func(m *machine) error {
 		return c.order(ctx, m, msg.UpkeepRequest{Op: msg.UpkeepPrevious, Digest: m.PreviousDigest, Timeout: c.timeout})
 	})
@@ -53,6 +58,9 @@ func (c *upgradeCmd) goBack(ctx context.Context) error {
 	}
 	if packaged := seq.Select(todo, func(m *machine) bool { return m.Packaged }); len(packaged) > 0 {
 		c.o.Say("On %s, dpkg goes on listing the newer version, until you install a package.", namesOf(packaged))
+	}
+	if others := c.chosen(func(m *machine) bool { return m.Version != todo[0].Version }); len(others) > 0 {
+		return fmt.Errorf("%s did not go back, for lack of a previous binary: install version %s there by hand", namesOf(others), todo[0].Version)
 	}
 	return nil
 }

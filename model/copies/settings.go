@@ -20,8 +20,6 @@ import (
 const (
 	// AttrImages is a node attribute that is set if the node supports volumes backed by a disk image file.
 	AttrImages = "steppe.storage.images"
-	// AttrDiskMB is a node attribute with the size of the disk that holds the node's volumes.
-	AttrDiskMB = "unique.steppe.storage.disk_mb"
 	// MinSizeMB and MaxSizeMB bound the size of a volume that is backed by a disk image file.
 	MinSizeMB = 64
 	MaxSizeMB = 16 << 20

@@ -19,6 +19,8 @@ const (
 	Unmapped = "unmapped"
 	// Unenforced says which of the task's limits do not hold, and why.
 	Unenforced = "unenforced"
+	// DiskHold is why the node keeps the task stopped. Unlike the others, it is about a task that does not run.
+	DiskHold = "disk_hold"
 )
 
 // DetailOOMKills is the key of an event's detail that counts the processes which a run of a task has lost for lack of memory,

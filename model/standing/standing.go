@@ -66,7 +66,7 @@ func OfTask(a *model.AllocListStub, task string) Standing {
 	case dead:
 		return Standing{Word: Complete}
 	case st.State == model.TaskPending && !st.Rests() && (cause != "" || !st.StartedAt.IsZero()):
-		return Standing{Restarting, cause}
+		return Standing{Restarting, cmp.Or(Notice(st.Events, DiskHold), cause)}
 	}
 	return Standing{Word: st.State}
 }

@@ -95,6 +95,10 @@ func (w *world) Submit(ctx context.Context, eval *model.Evaluation, plan *model.
 
 // add registers a batch job of some instances, which are a gang if there are several.
 func (w *world) add(namespace string, count, slots int) string {
+	return w.addJob(namespace, count, slots, count > 1)
+}
+
+func (w *world) addJob(namespace string, count, slots int, isGang bool) string {
 	w.jobs++
 	j := model.NewJob(model.JobTypeBatch)
 	j.Namespace, j.ID, j.Datacenters, j.NodePool = namespace, fmt.Sprint("job", w.jobs), []string{"*"}, model.DefaultNodePool
@@ -102,7 +106,7 @@ func (w *world) add(namespace string, count, slots int) string {
 	task := model.NewTask(g)
 	j.Name, g.Name, g.Count = j.ID, "g", count
 	task.Name, task.Driver, task.Resources.MemoryMB = "t", "raw_exec", slotMB*slots
-	if count > 1 {
+	if isGang {
 		g.Gang = &model.GangConfig{}
 	}
 	g.Tasks, j.TaskGroups = []*model.Task{task}, []*model.TaskGroup{g}
@@ -235,13 +239,28 @@ func TestNobodyStarves(t *testing.T) {
 	}
 }
 
-// TestWorkThatNeverFits has a team without any share wait for ever. That must not cost the other its own share, and must cost it
-// nothing if not even an empty cluster would do.
+// TestLargeWorkBehindTwoTeams has two teams flood with one large job each. The third needs more than its share at once.
+func TestLargeWorkBehindTwoTeams(t *testing.T) {
+	for name, size := range map[string]struct{ count, slots int }{"a whole node": {1, 4}, "a gang": {6, 1}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := newWorld(t, tier.Seed(t), 2, 4, map[string]float64{"a": 3, "b": 1, "c": 1})
+			w.runTime = 15 * time.Second
+			w.addJob("a", 300, 1, false)
+			w.addJob("b", 300, 1, false)
+			w.run(30 * time.Second)
+			job := w.add("c", size.count, size.slots)
+			w.run(2 * time.Minute)
+			if !w.hasStarted("c", job) {
+				t.Error("the job has not started")
+			}
+		})
+	}
+}
+
+// TestWorkThatNeverFits has a team without any share wait for what not even an empty cluster has. That must cost the other nothing.
 func TestWorkThatNeverFits(t *testing.T) {
-	for name, c := range map[string]struct {
-		count, slots int
-		whileHeld    float64
-	}{"more than its share": {15, 1, 10}, "larger than a node": {1, 11, 17}, "larger than the cluster": {21, 1, 17}} {
+	for name, c := range map[string]struct{ count, slots int }{"larger than a node": {1, 11}, "larger than the cluster": {21, 1}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t, tier.Seed(t), 2, 10, map[string]float64{"a": 1, "b": 1})
@@ -250,9 +269,9 @@ func TestWorkThatNeverFits(t *testing.T) {
 			for range 40 {
 				w.add("b", c.count, c.slots)
 			}
-			for minute, want := range []float64{17, c.whileHeld, 17} {
-				if got := w.run(time.Minute)["a"]; got < want {
-					t.Errorf("in minute %d, a has had %.1f of 20 places, want %v", minute, got, want)
+			for minute := range 3 {
+				if got := w.run(time.Minute)["a"]; got < 17 {
+					t.Errorf("in minute %d, a has had %.1f of 20 places", minute, got)
 				}
 			}
 		})
@@ -294,14 +313,14 @@ func TestExplanation(t *testing.T) {
 		return strings.Join(broker.ExplainTurn(w.log.Store.Snapshot(), namespace, job, w.now, func(string) bool { return mayName }), "\n")
 	}
 	want := "this namespace uses 100% of the cluster, so free room goes first to namespace b, which uses 0% of the cluster at a weight of 2\n" +
-		"for up to 50s it takes no free room while its namespace is above its share, so that enough gathers for a job of namespace b"
+		"for up to 50s it takes no free room while its namespace has the larger share, so that enough gathers for a job of namespace b"
 	if got := explain("a", late, true); got != want {
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)
 	}
 	if got := explain("a", late, false); strings.Contains(got, "namespace b") || !strings.Contains(got, "another namespace") {
 		t.Errorf("a stranger is told: %s", got)
 	}
-	if got := explain("b", gang, true); got != "" {
+	if got := explain("b", gang, true); got != "for up to 50s the batch jobs of namespaces with a larger share leave free room to it" {
 		t.Errorf("nobody is ahead of the gang, but: %s", got)
 	}
 }

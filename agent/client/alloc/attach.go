@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/agent/client/network"
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/internal/wake"
-	"github.com/steppe-project/steppe/model"
 )
 
 const (
@@ -25,11 +24,10 @@ const (
 // attachments is the state of an allocation's network and volumes. Tasks start concurrently, and the first one
 // attaches them for all.
 type attachments struct {
-	lock     chan struct{}        // a mutex that can be waited for with a context
-	result   *attach.Result       // nil until this run of the agent has attached them
-	needs    network.Wishes       // the ports that the services needed at the last attach
-	volumes  []*model.VolumeClaim // the claims at the last attach
-	mayExist bool                 // there may be something to detach
+	lock     chan struct{}  // a mutex that can be waited for with a context
+	result   *attach.Result // nil until this run of the agent has attached them
+	needs    network.Wishes // the ports that the services needed at the last attach
+	mayExist bool           // there may be something to detach
 }
 
 func newAttachments() attachments { return attachments{lock: make(chan struct{}, 1)} }
@@ -70,7 +68,7 @@ func (r *Runner) attachLocked(of attach.Alloc) error {
 	if err == nil {
 		h.result = given
 		h.mayExist = given.NeedsDetach
-		h.needs, h.volumes = network.WishesOf(of), of.Alloc.Volumes
+		h.needs = network.WishesOf(of)
 	}
 	return err
 }
@@ -89,13 +87,12 @@ func (r *Runner) attachedEvent() event {
 	}}
 }
 
-// reattach updates the network and volumes of a running allocation when its services need other ports, or a volume has to grow.
+// reattach updates the network of a running allocation when its services need other ports.
 func (r *Runner) reattach(b build) error {
 	h, of := &r.attachments, r.attachRequest(b)
 	h.lock <- struct{}{}
 	var err error
-	outdated := h.result == nil || !reflect.DeepEqual(h.needs, network.WishesOf(of)) || !sameSizes(h.volumes, of.Alloc.Volumes)
-	if back := h.result == nil && !h.mayExist; !back && outdated {
+	if back := h.result == nil && !h.mayExist; !back && (h.result == nil || !reflect.DeepEqual(h.needs, network.WishesOf(of))) {
 		err = r.attachLocked(of)
 	}
 	held := r.attachedEvent()

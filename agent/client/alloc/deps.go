@@ -115,6 +115,8 @@ type Deps struct {
 	End func(context.Context, *plugins.TaskConfig) bool
 	// KeepLogs is called before an allocation's directory is removed, which an error prevents. It may be nil.
 	KeepLogs func(context.Context, *Runner) error
+	// GrowVolumes gives the volumes of a running allocation the sizes of its claims. It may be nil.
+	GrowVolumes func(context.Context, []*model.VolumeClaim) error
 	// Processes returns the process ids of a task. It may be nil.
 	Processes func(allocID, task string) []int
 	// Converse runs a command in a task, and fails unless it succeeds.

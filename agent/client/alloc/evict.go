@@ -8,6 +8,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/standing"
 )
 
 const (
@@ -63,7 +64,7 @@ func (r *Runner) HoldForDisk(reason string) bool {
 	}
 	if !r.diskHold.Swap(true) {
 		r.log.Error("stopping the allocation while "+reason, "name", r.Assigned().Alloc.Name)
-		r.post(event{task: -1, apply: func() { r.announce(reason) }})
+		r.post(event{task: -1, apply: func() { r.announce(reason, standing.DiskHold) }})
 	}
 	return true
 }

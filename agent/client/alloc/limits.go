@@ -102,9 +102,11 @@ func (r *Runner) limit(t *taskRun) {
 		r.limiting.Lock()
 		defer r.limiting.Unlock()
 		problems := r.hold(in, name, was)
-		if err := r.growVolumes(now); err != nil {
-			cannotGrow = "A volume cannot grow: " + err.Error()
+		if asked, err := r.growVolumes(); err != nil {
 			problems = append(problems, "has a volume that cannot grow: "+err.Error())
+			if asked {
+				cannotGrow = "A volume cannot grow: " + err.Error()
+			}
 		} else if now != was {
 			r.noteFor(name, task.Event(model.EventResized, time.Now(), "The task now has "+now.String()))
 		}
@@ -112,11 +114,18 @@ func (r *Runner) limit(t *taskRun) {
 	})
 }
 
-func (r *Runner) growVolumes(to size) error {
-	if to.volumesMB == 0 {
-		return nil
+// growVolumes also reports whether the job still asks for the size of each claim. A claim never shrinks, so a return to an earlier version
+// of the job must not fail for it.
+func (r *Runner) growVolumes() (asked bool, err error) {
+	b := buildOf(r.Assigned())
+	if r.deps.GrowVolumes == nil {
+		return false, nil
 	}
-	return r.reattach(buildOf(r.Assigned()))
+	asked = !slices.ContainsFunc(b.alloc.Volumes, func(c *model.VolumeClaim) bool {
+		request := b.group.Volumes[c.Request]
+		return request != nil && request.SizeMB < c.SizeMB
+	})
+	return asked, r.deps.GrowVolumes(r.ctx, b.alloc.Volumes)
 }
 
 func isBuild(t *model.Task) bool { return t.Config["builder"] == true }
@@ -197,10 +206,6 @@ func (r *Runner) resize(a *msg.AssignedAlloc) {
 	for _, t := range r.tasks {
 		r.limit(t)
 	}
-}
-
-func sameSizes(a, b []*model.VolumeClaim) bool {
-	return slices.EqualFunc(a, b, func(x, y *model.VolumeClaim) bool { return x.SizeMB == y.SizeMB })
 }
 
 // NoteKills records that a task has lost so many processes for lack of memory since its start, if that is news. It does not block.

@@ -6,12 +6,16 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/task"
+	"github.com/steppe-project/steppe/model/standing"
 )
 
 // restore takes over the tasks of an earlier run of the agent. The loop calls it first.
 func (r *Runner) restore(ctx context.Context) {
 	for _, t := range r.tasks {
 		rec := &t.recorder.record
+		if standing.Notice(t.history, standing.DiskHold) != "" { // until the node finds room
+			r.diskHold.Store(true)
+		}
 		switch {
 		case t.status.Phase == task.Waiting && !t.status.Started && rec.Handle == nil:
 			r.disposeFirstStart(ctx, t)

@@ -54,11 +54,15 @@ func (r *Runner) awaitHalt(ctx context.Context) error {
 	}
 }
 
-// announce adds the reason for a suspension to the history of the running tasks.
-func (r *Runner) announce(reason string) {
+// announce adds the reason for a suspension to the history of the running tasks. It also stores it under the keys of some notices.
+func (r *Runner) announce(reason string, notices ...string) {
 	for _, t := range r.tasks {
 		if t.status.Up() {
-			t.note(task.SetupEvent(time.Now(), "Stopping while "+reason))
+			e := task.SetupEvent(time.Now(), "Stopping while "+reason)
+			for _, key := range notices {
+				e.Details[key] = "it is stopped while " + reason
+			}
+			t.note(e)
 		}
 	}
 }

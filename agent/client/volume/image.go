@@ -2,6 +2,7 @@ package volume
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 
@@ -65,4 +66,33 @@ func openImage(ctx context.Context, id, hostPath string, sizeMB int, create bool
 		}
 	}
 	return serve(ctx, home)
+}
+
+// CheckSize fails if the disk has no room for a volume's image to grow to the volume's size.
+func CheckSize(v *model.HostVolume) error {
+	if home := homeOf(v.ID, v.HostPath); home != "" {
+		return btrfs.Image(home).CheckRoom(v.SizeMB)
+	}
+	return nil
+}
+
+// Grow gives the volumes of a running allocation the sizes of its claims.
+func Grow(ctx context.Context, claims []*model.VolumeClaim) error {
+	for _, c := range claims {
+		if c.IsCSI() {
+			continue
+		}
+		if err := openImage(ctx, c.ID, c.HostPath, c.SizeMB, false, nil); err != nil {
+			return fmt.Errorf("volume %q: %w", c.Name, err)
+		}
+	}
+	return nil
+}
+
+// unlessOnlyGrowth drops the error of an image that is mounted, and only had no room to grow. Its data must stay within reach.
+func unlessOnlyGrowth(err error) error {
+	if errors.Is(err, btrfs.ErrCannotGrow) {
+		return nil
+	}
+	return err
 }

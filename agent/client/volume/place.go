@@ -70,7 +70,7 @@ func (h holder) open(ctx context.Context) error {
 	if err := h.image().Mount(); err != nil {
 		return err
 	}
-	return h.image().Grow(ctx, h.sizeMB)
+	return unlessOnlyGrowth(h.image().Grow(ctx, h.sizeMB))
 }
 
 // make is like open, but creates an empty disk image if it is missing.

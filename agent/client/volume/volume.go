@@ -113,7 +113,7 @@ func (h *Attacher) find(ctx context.Context, c *model.VolumeClaim) error {
 	if err := h.makeIfNew(ctx, c); err != nil {
 		return err
 	}
-	if err := openImage(ctx, c.ID, c.HostPath, c.SizeMB, false, nil); err != nil {
+	if err := unlessOnlyGrowth(openImage(ctx, c.ID, c.HostPath, c.SizeMB, false, nil)); err != nil {
 		return err
 	}
 	_, err := os.Stat(c.HostPath)

@@ -84,6 +84,8 @@ type ClientVolumeRequest struct {
 	Delete bool
 	// Survey asks for a summary of the volume's files. Own records, next to the data, that the receiving node was its last user.
 	Survey, Own bool
+	// CheckSize only asks whether the volume could grow to its size.
+	CheckSize bool
 }
 
 // DiskRequest asks for the disk of allocation From on behalf of its replacement.

@@ -192,7 +192,7 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	if err := job.CheckConditions(snap.Job); err != nil {
 		return err
 	}
-	if err := cmp.Or(checkCanaries(snap, job), checkSizes(snap, job), checkCPULimits(snap, job)); err != nil {
+	if err := cmp.Or(checkCanaries(snap, job), h.checkSizes(ctx, snap, job), checkCPULimits(snap, job)); err != nil {
 		return err
 	}
 	if err := checkNodePorts(snap, job); err != nil {

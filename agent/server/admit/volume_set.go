@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strconv"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -16,6 +16,9 @@ import (
 	"github.com/steppe-project/steppe/model/copies"
 	"github.com/steppe-project/steppe/model/feature"
 )
+
+// growthPatience is short, because a write may hold its namespace's turn meanwhile.
+const growthPatience = 2 * time.Second
 
 // volumeSet changes a volume's settings for backups and standby copies, or raises its size limit.
 func (h *Handlers) volumeSet(ctx context.Context, r *msg.VolumeSetRequest) (*msg.VolumeResponse, error) {
@@ -36,7 +39,7 @@ func (h *Handlers) volumeSet(ctx context.Context, r *msg.VolumeSetRequest) (*msg
 			return nil, err
 		}
 	}
-	if v.SizeMB != now.SizeMB {
+	if r.Change.SizeMB != nil && v.SizeMB > 0 { // also for the recorded size, which the volume may not have reached
 		release, err := proposal.Writer{Store: h.cfg.Store}.HoldRoom(ctx, &fsm.PutVolume{Volume: v})
 		if err != nil {
 			return nil, err
@@ -130,29 +133,36 @@ func sizeRefusal(v *model.HostVolume, sizeMB int) string {
 		"create one with steppe volume create -size, and fill it with steppe volume export and import", v.Name)
 }
 
-// growthRefusal returns why a volume can never grow to a size, or "". It could not shrink again, so its tasks would never start.
-func growthRefusal(snap *state.Snapshot, v *model.HostVolume, sizeMB int) string {
+// checkGrowth asks a volume's node whether it has room for a larger size, because the size that is recorded never shrinks again. A node
+// that does not answer, or does not know the question, cannot object.
+func (h *Handlers) checkGrowth(ctx context.Context, snap *state.Snapshot, v model.HostVolume, sizeMB int) error {
 	n := snap.Node(v.NodeID)
-	if n == nil || sizeMB <= v.SizeMB {
-		return ""
+	if h.cfg.Node == nil || n == nil || n.Attributes[model.AttrResizes] == "" || sizeMB <= v.SizeMB {
+		return nil
 	}
-	if diskMB, err := strconv.Atoi(n.Attributes[copies.AttrDiskMB]); err == nil && sizeMB > diskMB {
-		return fmt.Sprintf("volume %q cannot grow to %d MB, because its disk on node %s has %d MB: "+
-			"ask for less, or enlarge the disk and run steppe volume set -size", v.Name, sizeMB, n.Name, diskMB)
+	ctx, cancel := context.WithTimeout(ctx, growthPatience)
+	defer cancel()
+	v.SizeMB = sizeMB
+	_, err := msg.ClientVolume.Call(ctx, h.cfg.Node(v.NodeID), &msg.ClientVolumeRequest{Volume: v, CheckSize: true})
+	if model.CodeOf(err) == model.CodeInvalid {
+		return err
 	}
-	return ""
+	return nil
 }
 
 // checkSizes refuses a job that sets a size which an existing volume cannot have.
-func checkSizes(snap *state.Snapshot, job *model.Job) error {
+func (h *Handlers) checkSizes(ctx context.Context, snap *state.Snapshot, job *model.Job) error {
 	for _, g := range job.TaskGroups {
 		for _, r := range g.VolumeRequests() {
 			if r.IsCSI() || r.SizeMB == 0 {
 				continue
 			}
 			for _, v := range snap.VolumesNamed(job.Namespace, r.SourceFor(0)) {
-				if why := cmp.Or(sizeRefusal(v, r.SizeMB), growthRefusal(snap, v, r.SizeMB)); why != "" {
+				if why := sizeRefusal(v, r.SizeMB); why != "" {
 					return model.Errorf(model.CodeInvalid, "group %q: %s", g.Name, why)
+				}
+				if err := h.checkGrowth(ctx, snap, *v, r.SizeMB); err != nil {
+					return err
 				}
 			}
 		}

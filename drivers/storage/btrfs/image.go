@@ -40,6 +40,9 @@ const spareBytes = 384 << 20
 
 func fileBytes(sizeMB int) int64 { return int64(sizeMB)<<20/4*5 + spareBytes }
 
+// ErrCannotGrow says that an image works, but has kept its size.
+var ErrCannotGrow = errors.New("it keeps its size")
+
 // Image is the path of the directory that holds a volume's file system image.
 type Image string
 
@@ -178,6 +181,16 @@ func (i Image) allocate(size int64) error {
 	return f.Sync()
 }
 
+// CheckRoom fails if the disk has no room for an existing image to grow to a size.
+func (i Image) CheckRoom(sizeMB int) error {
+	info, err := os.Stat(i.file())
+	if err != nil || info.Size() >= fileBytes(sizeMB) || tree.CheckRoom(string(i), fileBytes(sizeMB)-info.Size()) == nil {
+		return nil
+	}
+	return fmt.Errorf("for %d MB its image needs %d MB more, and the disk has no room for that: ask for less, or free space there",
+		sizeMB, (fileBytes(sizeMB)-info.Size())>>20)
+}
+
 func (i Image) mounted() bool {
 	mounted, _ := mountinfo.Mounted(i.mountPoint()) // fails if there is no such directory
 	return mounted
@@ -270,7 +283,7 @@ func (i Image) Remove() error {
 func (i Image) Grow(ctx context.Context, sizeMB int) error {
 	return i.raise("size", sizeMB, func() error {
 		if err := i.allocate(fileBytes(sizeMB)); err != nil {
-			return err
+			return fmt.Errorf("%w: %w", ErrCannotGrow, err)
 		}
 		if err := resizeLoop(i.file()); err != nil {
 			return err

@@ -291,11 +291,16 @@ func TestVolumeFillsTheDisk(t *testing.T) {
 		out, _ := one.CLI("alert", "list", "-json") // the output has the error
 		return errorIf(!strings.Contains(out, `fastest-growing volume \"uploads\"`) || !strings.Contains(out, "has stopped the tasks"), out)
 	})
+	written := must(os.Stat(data + "/zeros")).Size()
+	one.Signal(syscall.SIGTERM)
+	one.Start()
+	s.Await("the node is back", Patience, func() error { return one.Nodes(1) })
+	awaitOutput(s, one, `stopped while its volume "uploads"`, "job", "status", "fill")
 	if now := s.Tasks(); !maps.Equal(now, tasks) {
 		t.Errorf("the tasks are %v, want only the neighbour: %v", now, tasks)
 	}
-	if info, err := os.Stat(data + "/zeros"); err != nil || info.Size() < 50<<20 {
-		t.Errorf("the volume's data: %v, %v", info, err)
+	if now := must(os.Stat(data + "/zeros")).Size(); written < 50<<20 || now != written {
+		t.Errorf("the volume had %d bytes, and has %d after the agent's restart", written, now)
 	}
 	for _, args := range [][]string{{"job", "stop", "-yes", "fill"}, {"volume", "delete", "-forever", "-yes", "uploads"}} {
 		if out, err := one.CLI(args...); err != nil {

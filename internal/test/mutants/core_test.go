@@ -174,7 +174,7 @@ var core = []mutant{
 	{"blocked evaluations do not wake", "agent/server/schedule/broker/blocked.go", "if couldHelp(e.eval, class) && t.freedAt[class] > e.eval.SnapshotIndex {",
 		"if couldHelp(e.eval, class) && t.freedAt[class] > e.eval.SnapshotIndex && false {", simulator},
 	{"shares make no difference", "agent/server/schedule/broker/fair.go", "f.dominant(l.namespace, l.running) / l.weight", "0", tests("./sim/shares")},
-	{"no room gathers for a gang", "agent/server/schedule/broker/holds.go", "held[l.namespace] = all", "_ = all", tests("./sim/shares")},
+	{"no room gathers for a gang", "agent/server/schedule/broker/holds.go", "f.used[name].batch > 0", "false", tests("./sim/shares")},
 	{"new work takes held room", "agent/server/schedule/broker/holds.go", "limited.HeldClasses[class] = true", "_ = class", tests("./sim/shares")},
 	{"work that never fits takes all turns", "agent/server/schedule/broker/fair.go", "f.turns%rotation == rotation-1", "false", tests("./sim/shares")},
 	{"two evaluations of a job at once", "agent/server/schedule/broker/step.go", "if e.job.running == nil {\n\t\tb.enqueue(e)",

@@ -53,8 +53,21 @@ func ExplainTurn(snap *state.Snapshot, namespace, jobID string, now time.Time, m
 			use(f.lanes[namespace]), strings.Join(seq.Abridge(slices.Compact(ahead), 5), "; ")))
 	}
 	if h := longestHold(f.held[namespace], own); h.larger != nil {
-		notes = append(notes, fmt.Sprintf("for up to %v it takes no free room while its namespace is above its share, so that enough gathers for a job of %s",
+		notes = append(notes, fmt.Sprintf("for up to %v it takes no free room while its namespace has the larger share, so that enough gathers for a job of %s",
 			h.until.Sub(now).Round(time.Second), name(h.larger.Namespace)))
 	}
+	if until := f.heldFor(own); !until.IsZero() {
+		notes = append(notes, fmt.Sprintf("for up to %v the batch jobs of namespaces with a larger share leave free room to it", until.Sub(now).Round(time.Second)))
+	}
 	return notes
+}
+
+// heldFor returns until when room is held for an evaluation, or zero.
+func (f *fairness) heldFor(eval *model.Evaluation) time.Time {
+	for _, holds := range f.held {
+		if i := slices.IndexFunc(holds, func(h hold) bool { return h.larger == eval }); i >= 0 {
+			return holds[i].until
+		}
+	}
+	return time.Time{}
 }

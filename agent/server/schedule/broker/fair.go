@@ -98,14 +98,16 @@ func (f *fairness) refresh(now time.Time, snap *state.Snapshot) {
 }
 
 // admit queues a ready entry if it competes for room, and reports whether it does. New work of a namespace that already waits
-// competes too. Stops and repairs never do.
+// competes too, and so does all its batch work, whose next instances are placed when earlier ones end. Repairs of services never do.
 func (f *fairness) admit(e *entry) bool {
 	l := f.lanes[e.eval.Namespace]
 	if l == nil || !f.isContended() {
 		return false
 	}
 	_, waits := l.waiting[e]
-	if isNew := e.eval.TriggeredBy == model.TriggerJobRegister || e.eval.TriggeredBy == model.TriggerPeriodicJob; !waits && !isNew {
+	isNew := e.eval.TriggeredBy == model.TriggerJobRegister || e.eval.TriggeredBy == model.TriggerPeriodicJob
+	goesOn := e.eval.Type == model.JobTypeBatch && e.eval.TriggeredBy != model.TriggerJobDeregister
+	if !waits && !isNew && !goesOn {
 		return false
 	}
 	e.lane = l

@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/fsm/state"
@@ -33,27 +35,34 @@ func holdEnd(eval *model.Evaluation, now time.Time) time.Time {
 	return time.Time{}
 }
 
-// holds returns what applies to each namespace that is above its fair share, and has batch work that will end.
+// holds returns what applies to each namespace: the holds for those with a smaller share, or with the same and larger work. Room is held
+// only while such namespaces have batch work that will end.
 func (f *fairness) holds(now time.Time, snap *state.Snapshot) map[string][]hold {
-	var weights float64
-	for _, name := range seq.SortedKeys(f.lanes) { // a sum of floats depends on its order
-		weights += f.lanes[name].weight
+	size := func(eval *model.Evaluation) float64 { return f.sizeOf(snap.Job(eval.Namespace, eval.JobID), eval) }
+	type standing struct {
+		first       *entry
+		share, size float64
 	}
-	isAbove := func(l *lane) bool { return f.dominant(l.namespace, 0) > l.weight/weights }
-	couldFit := func(eval *model.Evaluation) bool { return f.couldFit(snap.Job(eval.Namespace, eval.JobID), eval) }
-	var all []hold
-	for _, l := range f.lanes {
-		if isAbove(l) {
+	all := map[string]standing{}
+	for name, l := range f.lanes {
+		s := standing{first: l.firstWaiting(func(eval *model.Evaluation) bool { return size(eval) > 0 }), share: f.dominant(name, 0) / l.weight}
+		if s.first != nil {
+			s.size = size(s.first.eval)
+		}
+		all[name] = s
+	}
+	held, names := map[string][]hold{}, seq.SortedKeys(all)
+	for _, waiter := range names {
+		w := all[waiter]
+		if w.first == nil || holdEnd(w.first.eval, now).IsZero() {
 			continue
 		}
-		if first := l.firstWaiting(couldFit); first != nil && !holdEnd(first.eval, now).IsZero() {
-			all = append(all, hold{first.eval, holdEnd(first.eval, now)})
+		yielding := seq.Select(names, func(name string) bool { return cmp.Or(cmp.Compare(all[name].share, w.share), cmp.Compare(w.size, all[name].size)) > 0 })
+		if !slices.ContainsFunc(yielding, func(name string) bool { return f.used[name].batch > 0 }) {
+			continue
 		}
-	}
-	held := map[string][]hold{}
-	for _, l := range f.lanes {
-		if isAbove(l) && f.used[l.namespace].batch > 0 {
-			held[l.namespace] = all
+		for _, name := range yielding {
+			held[name] = append(held[name], hold{w.first.eval, holdEnd(w.first.eval, now)})
 		}
 	}
 	return held

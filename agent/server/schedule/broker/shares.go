@@ -91,8 +91,9 @@ func (s *shares) dominant(namespace string, more int) (share float64) {
 	return share * (1 + float64(more)/float64(max(1, u.instances)))
 }
 
-// couldFit reports whether an empty cluster would have the CPU and the memory for one of the groups that an evaluation waits for.
-func (s *shares) couldFit(job *model.Job, eval *model.Evaluation) bool {
+// sizeOf returns the largest part of the cluster's CPU or memory that a group needs at once, of those that an evaluation waits for. It
+// leaves out the groups that would not fit an empty cluster, and is 0 if there are no others.
+func (s *shares) sizeOf(job *model.Job, eval *model.Evaluation) (size float64) {
 	for name := range eval.FailedTGAllocs {
 		g := job.Group(name)
 		if g == nil {
@@ -108,10 +109,10 @@ func (s *shares) couldFit(job *model.Job, eval *model.Evaluation) bool {
 		if g.Gang != nil {
 			atOnce = int64(g.Count)
 		}
-		fitsNode := mhz <= s.largest[0] && memoryMB <= s.largest[1]
-		if fitsNode && atOnce*mhz <= s.total[0] && atOnce*memoryMB <= s.total[1] {
-			return true
+		part := float64(atOnce) * max(float64(mhz)/float64(max(1, s.total[0])), float64(memoryMB)/float64(max(1, s.total[1])))
+		if fitsNode := mhz <= s.largest[0] && memoryMB <= s.largest[1]; fitsNode && part <= 1 {
+			size = max(size, part)
 		}
 	}
-	return false
+	return size
 }
