@@ -83,6 +83,9 @@ func (r *Release) StaleBuild() string {
 	return fmt.Sprintf("The image of v%d was built before %s changed. The next deploy builds it again.", r.Number, names)
 }
 
+// FromEnvSource reports whether the app's env source has made the release.
+func (r *Release) FromEnvSource() bool { return r.Author == EnvSourceAuthor }
+
 // KeptLive begins the last step of a release that has gone bad, and was not taken back.
 const KeptLive = "it stays live, although "
 
@@ -103,6 +106,9 @@ func (r *Release) Aftermath() (sentences []string) {
 		sentences = append(sentences, fmt.Sprintf("v%d serves again.", r.Serving))
 	case r.Serving > 0:
 		sentences = append(sentences, fmt.Sprintf("v%d still serves.", r.Serving))
+	}
+	if r.FromEnvSource() {
+		sentences = append(sentences, fmt.Sprintf("New instances get the values of v%d: correct them in your store.", r.Number))
 	}
 	if len(r.Dropped) > 0 {
 		sentences = append(sentences, fmt.Sprintf("Dropped with v%d, so repeat it with the next attempt: %s.", r.Number, strings.Join(r.Dropped, ", ")))

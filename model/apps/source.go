@@ -13,6 +13,8 @@ import (
 const (
 	// EnvSourceName is the name of the cron job that is an app's env source.
 	EnvSourceName = "env-source"
+	// EnvSourceAuthor is the author of its releases.
+	EnvSourceAuthor = "the env source"
 	// EnvSourceTimeout limits a run, which may have to wait for the app's release.
 	EnvSourceTimeout = 10 * time.Minute
 

@@ -132,6 +132,10 @@ func (h *Handlers) chooseRollback(ctx context.Context, snap *state.Snapshot, his
 		if err != nil {
 			return nil, err
 		}
+		if last := history.Records[len(history.Records)-1]; last.FromEnvSource() && number == 0 && plan.differs {
+			plan.losses = append(plan.losses, fmt.Sprintf("v%d came from the env source, whose values no rollback changes: "+
+				"correct them in your store. v%d differs in more than those.", last.Number, r.Number))
+		}
 		if plan.differs && number == 0 && len(plan.losses) > 0 {
 			return nil, model.Errorf(model.CodeConflict, "%s To go back all the same: steppe rollback %s %d", strings.Join(plan.losses, " "), app, r.Number)
 		}

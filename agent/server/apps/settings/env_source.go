@@ -76,7 +76,7 @@ func (h *Handlers) takeSourced(ctx context.Context, r *msg.AppSourcedRequest) (*
 	if err := checkSize(&apps.Change{Secrets: r.Values}); err != nil {
 		return nil, err
 	}
-	ctx = rpc.AsLeader(ctx, "the env source")
+	ctx = rpc.AsLeader(ctx, apps.EnvSourceAuthor)
 	app := apps.NameOf(cron)
 	var last *draft
 	out, err := h.commit(ctx, msg.WriteOptions{Namespace: cron.Namespace, NoWatch: true}, app, func(d *draft) error {

@@ -70,7 +70,9 @@ func (p *pass) whyReleaseFailed(r *apps.Record) string {
 		return fmt.Sprintf("v%d stays live, although %s", r.Number, r.KeptDespite())
 	}
 	text := fmt.Sprintf("v%d failed", r.Number)
-	if r.Serving > 0 {
+	if r.FromEnvSource() {
+		text += ", and new instances get its values until they are corrected in the env source's store"
+	} else if r.Serving > 0 {
 		text += fmt.Sprintf(", and the app went back to v%d", r.Serving)
 	}
 	if len(r.Dropped) > 0 {
