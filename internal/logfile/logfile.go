@@ -53,7 +53,7 @@ func (f *File) Open() error {
 // Append writes an entry, and opens or rotates the file first if necessary.
 // If the rotation fails, the entry goes to the old file.
 func (f *File) Append(entry []byte, now time.Time) error {
-	if f.file == nil {
+	if f.file == nil || f.wasReplaced() {
 		if err := f.Open(); err != nil {
 			return err
 		}
@@ -61,6 +61,16 @@ func (f *File) Append(entry []byte, now time.Time) error {
 	rotateErr := f.rotateIfDue(len(entry), now)
 	_, err := f.file.Write(entry)
 	return errors.Join(rotateErr, err)
+}
+
+// wasReplaced reports whether Path is another file than the open one, as it is after an editor has saved it.
+func (f *File) wasReplaced() bool {
+	atPath, err := os.Stat(f.Path)
+	if err != nil {
+		return false
+	}
+	open, err := f.file.Stat()
+	return err == nil && !os.SameFile(open, atPath)
 }
 
 // Close closes the file if it is open.

@@ -39,14 +39,15 @@ type Audit struct {
 	// Always makes the log record writes even while access control is off.
 	Always bool
 	Logger *slog.Logger
-	// NumberFile keeps the number of the newest record while the agent is stopped, so that the loss of the log's end shows.
+	// NumberFile keeps the number of the newest record, so that the loss of the log's end shows.
 	NumberFile string
 	// Unshipped, if set, says why records do not reach the receiver, or returns "".
 	Unshipped func() string
 
 	mu      sync.Mutex
-	failing bool   // the last write failed, and that was reported
-	last    uint64 // the number of the newest record
+	failing bool     // the last write failed, and that was reported
+	last    uint64   // the number of the newest record
+	number  *os.File // NumberFile, once it is open
 	// attempts counts the limited records since a time, by caller. That of "" counts those of all strangers.
 	attempts map[string]int
 	since    time.Time
@@ -197,7 +198,7 @@ func (g *Guard) name(e *entry, field, text string) {
 
 // Resume continues the numbers of the records that exist. It must be called before the first new one.
 func (a *Audit) Resume() {
-	text, _ := os.ReadFile(a.NumberFile) // there is none before the first stop
+	text, _ := os.ReadFile(a.NumberFile) // there is none before the first record
 	a.last, _ = strconv.ParseUint(string(text), 10, 64)
 	files, _ := a.Open() // a reader reports what cannot be opened
 	for _, file := range files {
@@ -231,6 +232,17 @@ func (a *Audit) write(e *entry) {
 		a.Logger.Error("the audit log loses entries until it can be written again", "error", err)
 	}
 	a.failing = err != nil
+	a.saveNumber()
+}
+
+// saveNumber updates NumberFile. It ignores errors, because the log itself has the number too.
+func (a *Audit) saveNumber() {
+	if a.number == nil && a.NumberFile != "" && os.MkdirAll(filepath.Dir(a.NumberFile), a.File.DirMode) == nil {
+		a.number, _ = os.OpenFile(a.NumberFile, os.O_WRONLY|os.O_CREATE, a.File.Mode)
+	}
+	if a.number != nil {
+		_, _ = a.number.WriteAt(strconv.AppendUint(nil, a.last, 10), 0) // the text never gets shorter
+	}
 }
 
 // Close closes the file; a may be nil.
@@ -240,8 +252,8 @@ func (a *Audit) Close() error {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.last > 0 && a.NumberFile != "" && os.MkdirAll(filepath.Dir(a.NumberFile), a.File.DirMode) == nil {
-		_ = os.WriteFile(a.NumberFile, strconv.AppendUint(nil, a.last, 10), a.File.Mode) // without it, the log itself has the number
+	if a.number != nil {
+		a.number.Close()
 	}
 	return a.File.Close()
 }

@@ -91,16 +91,20 @@ func TestAuditReportsDeletedLines(t *testing.T) {
 			kept := slices.DeleteFunc(strings.SplitAfter(string(text), "\n"), func(line string) bool {
 				return slices.ContainsFunc(strings.Fields(deleted), func(n string) bool { return strings.Contains(line, `"seq":`+n+",") })
 			})
+			os.Remove(g.Audit.File.Path) // an editor replaces the file
 			if err := os.WriteFile(g.Audit.File.Path, []byte(strings.Join(kept, "")), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if restarts {
-				g.Audit.Close()
+			if restarts { // after a crash
 				g.Audit = &Audit{File: logfile.File{Path: g.Audit.File.Path, Numbered: true, MaxFiles: 3}, NumberFile: g.Audit.NumberFile}
 				g.Audit.Resume()
-				record()
 			}
-			missing := readAudit(t, g, timeline.AuditQuery{}, 10).Missing
+			record()
+			log := readAudit(t, g, timeline.AuditQuery{}, 10)
+			if newest := log.Records[len(log.Records)-1].Number; newest != 7 {
+				t.Errorf("without %q, restarted %t: the newest record is %d, want 7", deleted, restarts, newest)
+			}
+			missing := log.Missing
 			if len(missing) != min(len(want), 1) || !strings.Contains(fmt.Sprint(missing), want) {
 				t.Errorf("without %q, restarted %t: got %v, want %q", deleted, restarts, missing, want)
 			}
