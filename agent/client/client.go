@@ -252,11 +252,7 @@ func (c *Client) assemble(ctx context.Context) error {
 	}
 	c.store.Forget()
 	c.assembleCopier()
-	c.gc = gc.New(gc.Config{
-		Interval: cfg.GC.Interval, MaxAllocs: cfg.GC.MaxAllocs, MaxAge: cfg.GC.MaxAge,
-		DiskPercent: cfg.GC.DiskPercent, InodePercent: cfg.GC.InodePercent,
-		Usage: func() (float64, float64, error) { return stats.Disk(cfg.AllocDir) },
-	}, c.allocs, c.log)
+	c.assembleCollector()
 	c.assembleCatalog(msg.NodeProof{NodeID: id, SecretID: secret})
 	c.host = stats.NewHost(cfg.AllocDir, facts.Resources.Cpu.CpuShares)
 	c.session = session.New(session.Config{
@@ -268,6 +264,15 @@ func (c *Client) assemble(ctx context.Context) error {
 }
 
 // assembleDrivers finds the drivers of this node.
+func (c *Client) assembleCollector() {
+	cfg := &c.cfg
+	c.gc = gc.New(gc.Config{
+		Interval: cfg.GC.Interval, MaxAllocs: cfg.GC.MaxAllocs, MaxAge: cfg.GC.MaxAge,
+		DiskPercent: cfg.GC.DiskPercent, InodePercent: cfg.GC.InodePercent,
+		Usage: func() (float64, float64, error) { return stats.Disk(cfg.AllocDir) },
+	}, c.allocs, c.log)
+}
+
 func (c *Client) assembleDrivers(ctx context.Context, topology *plugins.Topology) error {
 	local := driverset.Local{
 		Options: c.cfg.Options, Blocks: c.cfg.blocks(), PluginDir: c.cfg.PluginDir, ImageDir: c.cfg.ImageDir,

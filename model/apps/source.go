@@ -129,3 +129,8 @@ func SourcedItems(jobs []*model.Job, v *model.Variable) map[string]string {
 
 // SourcedValues is what a run of an env source reports.
 type SourcedValues struct{ Values map[string]string }
+
+// HasSourcedValues reports whether an env source has set some of a job's variables.
+func HasSourcedValues(job *model.Job) bool {
+	return slices.ContainsFunc(job.Settings, func(s *model.Setting) bool { return s.Sourced })
+}

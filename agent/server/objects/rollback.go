@@ -170,6 +170,9 @@ func (h *Handlers) planRollback(ctx context.Context, snap *state.Snapshot, jobs 
 		warn("%s", stale)
 	}
 	note("This brings back the %s. Counts, domains and data stay as they are, and no migration is run or undone.", p.reason)
+	if slices.ContainsFunc(jobs, apps.HasSourcedValues) {
+		note("The variables from the env source keep their present values.")
+	}
 	for _, then := range to.Jobs {
 		switch now := snap.Job(to.Namespace, then.Job.ID); {
 		case apps.RunsOnce(then.Job):

@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/operation"
 )
 
@@ -52,6 +53,9 @@ func (h *Handlers) setWindow(ctx context.Context, r *msg.RebootRequest) (*msg.Re
 		if before != nil {
 			w.Due = before.Due
 		}
+		for _, name := range seq.Select(w.Accept, func(name string) bool { return !isKnown(snap, name) }) {
+			out.Notes = append(out.Notes, fmt.Sprintf("-accept %.80q has no effect so far: there is no such app.", name))
+		}
 		for _, m := range h.cfg.Machines() {
 			if err := unaccepted(snap, w, m); err != nil {
 				out.Notes = append(out.Notes, fmt.Sprintf("As things are, %s would not be rebooted: %v", m.Name, err))
@@ -72,14 +76,27 @@ func (h *Handlers) setWindow(ctx context.Context, r *msg.RebootRequest) (*msg.Re
 // unaccepted refuses a machine whose reboot would cause an outage that the window does not accept.
 func unaccepted(snap *state.Snapshot, w *operation.RebootWindow, m msg.RebootMachine) error {
 	list, err := interruptions(snap, m, false)
+	var texts, names []string
 	for _, i := range list {
-		for _, name := range i.down {
-			if !w.Accepts(name) {
-				return fmt.Errorf("%s To allow that, set the window with -accept %s", i.text, name)
-			}
+		if missing := seq.Select(i.down, func(name string) bool { return !w.Accepts(name) }); len(missing) > 0 {
+			texts, names = append(texts, i.text), append(names, missing...)
 		}
 	}
-	return err
+	if len(names) == 0 {
+		return err
+	}
+	slices.Sort(names)
+	return fmt.Errorf("%s To allow that, set the window with -accept %s",
+		strings.Join(seq.Abridge(texts, 3), " "), strings.Join(slices.Compact(names), " -accept "))
+}
+
+// isKnown reports whether a name in a window's Accept stands for something that exists.
+func isKnown(snap *state.Snapshot, name string) bool {
+	namespace, app, found := strings.Cut(name, "/")
+	if !found {
+		namespace, app = model.DefaultNamespace, name
+	}
+	return name == operation.AnyOutage || name == operation.IngressOutage || len(apps.Of(snap.JobsIn(namespace), app).Jobs) > 0
 }
 
 // keeper is what one leader knows of the window. The operations in the state say which machines have had their turn.

@@ -57,7 +57,8 @@ func ExplainTurn(snap *state.Snapshot, namespace, jobID string, now time.Time, m
 			h.until.Sub(now).Round(time.Second), name(h.larger.Namespace)))
 	}
 	if until := f.heldFor(own); !until.IsZero() {
-		notes = append(notes, fmt.Sprintf("for up to %v the batch jobs of namespaces with a larger share leave free room to it", until.Sub(now).Round(time.Second)))
+		notes = append(notes, fmt.Sprintf("for up to %v the batch jobs of namespaces with a larger share leave free room to it",
+			until.Sub(now).Round(time.Second)))
 	}
 	return notes
 }
