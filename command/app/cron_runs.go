@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/command/alloc"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/standing"
@@ -82,7 +83,7 @@ func (r *cronRunning) Run(ctx context.Context, o *base.IO, args []string) error 
 				base.Ago(run.StartTime), run.Status, base.InNamespace(namespace, run.Job))
 		}
 	}
-	launched, err := o.Client.Jobs().PeriodicForce(ctx, c.Job, nil)
+	launched, err := launchRun(ctx, o, c)
 	if err != nil {
 		return err
 	}
@@ -100,6 +101,15 @@ func (r *cronRunning) Run(ctx context.Context, o *base.IO, args []string) error 
 	}
 	o.Say("Cron job %s is complete.", base.Clean(c.Name))
 	return nil
+}
+
+// launchRun begins a run now. Runs are named by their second, so it waits for the next if this one is taken.
+func launchRun(ctx context.Context, o *base.IO, c *apps.CronStatus) (*api.Launched, error) {
+	launched, err := o.Client.Jobs().PeriodicForce(ctx, c.Job, nil)
+	if model.CodeOf(err) == model.CodeConflict && wake.Sleep(ctx, time.Second) {
+		return o.Client.Jobs().PeriodicForce(ctx, c.Job, nil)
+	}
+	return launched, err
 }
 
 // followRun prints a run's output until it has ended.

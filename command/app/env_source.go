@@ -75,7 +75,7 @@ func (e *envSourcing) runFirst(ctx context.Context, o *base.IO, app string) erro
 	if err != nil {
 		return err
 	}
-	launched, err := o.Client.Jobs().PeriodicForce(ctx, c.Job, nil)
+	launched, err := launchRun(ctx, o, c)
 	if err != nil || e.detach {
 		return err
 	}

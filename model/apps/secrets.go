@@ -101,7 +101,7 @@ func HasSecretWord(text string) bool {
 }
 
 func describesSecret(name string) bool {
-	name = snakeCase(name)
+	name = strings.ReplaceAll(snakeCase(name), "-", "_") // options are written as --auth-method
 	return aboutSecret().MatchString(name) && !secretPlace().MatchString(name)
 }
 

@@ -26,6 +26,7 @@ DB_HOST=postgres16
 PGHOST=shop-db
 POSTGRES_USER=wiki
 POSTGRES_HOST_AUTH_METHOD=trust
+POSTGRES_INITDB_ARGS=--data-checksums --auth-host=scram-sha-256
 POSTGRES_PASSWORD_FILE=/run/secrets/db
 ALLOW_EMPTY_PASSWORD=yes
 DATABASE_URL=sqlite:////data/db.sqlite3

@@ -33,6 +33,11 @@ func (d *draft) addEnvSource(ctx context.Context, u apps.Unit, job *model.Job, s
 	if err := canHaveSecrets(ctx, u, u.SecretsPath(false)); err != nil {
 		return err
 	}
+	if source.Image != "" { // a mistyped name must not replace a source that works, or raise the feature level
+		if _, err := d.pull(ctx, source.Image, false); err != nil {
+			return err
+		}
+	}
 	source.Service = ""
 	if len(d.app.Named) > 0 {
 		source.Service = d.app.Label(u)

@@ -128,19 +128,28 @@ func (d *draft) pin(u apps.Unit, digest string) {
 // pinImage pins the image that a database's tag names now, and fails if that cannot be pulled. With fresh, the nodes' copies do not
 // count. It does not wait for a slow pull: the job then gets the digest that it has run at its next restart.
 func (d *draft) pinImage(ctx context.Context, u apps.Unit, fresh bool) error {
+	digest, err := d.pull(ctx, u.Image(), fresh)
+	if digest != "" {
+		d.pin(u, digest)
+	}
+	return err
+}
+
+// pull has a node get an image, and returns its digest. That is "" if the pull is slow, or if no node can be asked.
+func (d *draft) pull(ctx context.Context, image string, fresh bool) (digest string, err error) {
 	const patience = 40 * time.Second
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	ask := &msg.ImageInspectRequest{WriteOptions: msg.WriteOptions{Namespace: d.namespace}, Ref: u.Image(), Pull: true, Fresh: fresh}
+	ask := &msg.ImageInspectRequest{WriteOptions: msg.WriteOptions{Namespace: d.namespace}, Ref: image, Pull: true, Fresh: fresh}
 	out, err := msg.ImageInspect.Call(ctx, d.Caller, ask)
 	switch {
 	case err != nil && time.Since(began) < patience:
-		return invalid("%s cannot be pulled: %v", u.Image(), err)
+		return "", invalid("%s cannot be pulled: %v", image, err)
 	case err == nil && len(out.Images) > 0:
-		d.pin(u, out.Images[0].Digest)
+		return out.Images[0].Digest, nil
 	}
-	return nil
+	return "", nil
 }
 
 // settleDatabase completes a change of a database's settings, which restarts it anyway. It does nothing for another job.
