@@ -263,7 +263,6 @@ func (c *Client) assemble(ctx context.Context) error {
 	return c.assembleShipper()
 }
 
-// assembleDrivers finds the drivers of this node.
 func (c *Client) assembleCollector() {
 	cfg := &c.cfg
 	c.gc = gc.New(gc.Config{
@@ -273,6 +272,7 @@ func (c *Client) assembleCollector() {
 	}, c.allocs, c.log)
 }
 
+// assembleDrivers finds the drivers of this node.
 func (c *Client) assembleDrivers(ctx context.Context, topology *plugins.Topology) error {
 	local := driverset.Local{
 		Options: c.cfg.Options, Blocks: c.cfg.blocks(), PluginDir: c.cfg.PluginDir, ImageDir: c.cfg.ImageDir,
