@@ -10,6 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/opencontainers/runc/libcontainer/configs"
+	"golang.org/x/sys/unix"
+
 	"github.com/steppe-project/steppe/drivers/container/image"
 	"github.com/steppe-project/steppe/drivers/container/image/registry"
 	"github.com/steppe-project/steppe/drivers/entry"
@@ -141,6 +144,28 @@ func TestDeployerTakesNoSettings(t *testing.T) {
 	}
 }
 
+// The script env-source.txtar shows what the program does with the command's output.
+func TestEnvSourceWrapsTheCommand(t *testing.T) {
+	d := newDriver(t, nil)
+	c := task(t, d, sh("id", "env_source", true))
+	parsed, err := parseTask(c.Msgpack)
+	if err != nil {
+		t.Fatal(err)
+	}
+	conf, _, _ := d.settings()
+	p := &planner{conf: conf, appArmor: d.appArmor, c: c, t: parsed, plan: d.NewPlan(c, false), image: &image.Image{Layers: []string{t.TempDir()}}}
+	if err := p.make(d); err != nil {
+		t.Fatal(err)
+	}
+	if got := strings.Join(p.spec.Args, " "); got != "/.steppe __source /bin/sh -c id" {
+		t.Errorf("the task runs %q", got)
+	}
+	isProgram := func(m *configs.Mount) bool { return m.Destination == "/.steppe" && m.Flags&unix.MS_RDONLY != 0 }
+	if !slices.ContainsFunc(p.own, isProgram) {
+		t.Error("the program is not mounted read-only")
+	}
+}
+
 func TestNoLogs(t *testing.T) {
 	d := newDriver(t, nil)
 	for _, conf := range []map[string]any{
@@ -253,6 +278,7 @@ var testedElsewhere = map[string]func(*testing.T){
 	"image auth.username auth.password auth_soft_fail": TestPull,
 	"run_as_non_root":                                  TestRunAsNonRoot,
 	"builder":                                          TestBuilderNeedsItsOwnNetwork,
+	"env_source":                                       TestEnvSourceWrapsTheCommand,
 	"userns userns_mode":                               TestUserNamespace,
 	"scratch.memory":                                   TestScratchInMemory,
 	"deployer pause":                                   TestDeployerTakesNoSettings,

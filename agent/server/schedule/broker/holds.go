@@ -57,7 +57,9 @@ func (f *fairness) holds(now time.Time, snap *state.Snapshot) map[string][]hold 
 		if w.first == nil || holdEnd(w.first.eval, now).IsZero() {
 			continue
 		}
-		yielding := seq.Select(names, func(name string) bool { return cmp.Or(cmp.Compare(all[name].share, w.share), cmp.Compare(w.size, all[name].size)) > 0 })
+		yielding := seq.Select(names, func(name string) bool {
+			return cmp.Or(cmp.Compare(all[name].share, w.share), cmp.Compare(w.size, all[name].size)) > 0
+		})
 		if !slices.ContainsFunc(yielding, func(name string) bool { return f.used[name].batch > 0 }) {
 			continue
 		}

@@ -7,7 +7,9 @@
 
   const days = ['Sunday', 'Monday', 'Tuesday', 'Wednesday', 'Thursday', 'Friday', 'Saturday'];
   const clock = (minutes: number) => new Date(minutes * 60_000).toISOString().slice(11, 16);
-  const weekly = query<RebootWindow | null>(() => session.mayOn('Operator', 'read') && url('/v1/operator/reboot-window'), { minor: true });
+  const weekly = query<RebootWindow | null>(() => session.mayOn('Operator', 'read') && url('/v1/operator/reboot-window'), {
+    minor: true,
+  });
 </script>
 
 {#if weekly.data}
