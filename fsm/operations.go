@@ -136,6 +136,11 @@ func (r *rewinder) keepOperations() {
 			r.tx.Put(o)
 		}
 	}
+	if own := r.Live.RebootWindow(); own != nil { // only root may set that, too
+		r.tx.Put(own)
+	} else if saved := r.tx.RebootWindow(); saved != nil {
+		r.tx.Delete(saved)
+	}
 }
 
 // PutRebootWindow stores the window for reboots, or deletes it if Window is nil. No value.

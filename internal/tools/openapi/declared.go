@@ -33,17 +33,18 @@ const (
 // responses with the generated description.
 func declarations() map[string]declaration {
 	all := map[string]declaration{
-		"GET /v1/allocation/{id}":       {answer: publicAlloc},
-		"GET /v1/node/{id}":             {answer: publicNode},
-		"GET /v1/node/{id}/allocations": {answer: "[]" + publicAlloc},
-		"GET /v1/job/{id}/deployment":   {nullable: true},
-		"GET /v1/job/{id}/versions":     {texts: "diff_tag diff_version"},
-		"GET /v1/event/stream":          {texts: "index"},
-		"PUT /v1/jobs/parse":            {answer: "model.Job"},
-		"PUT /v1/var/{path...}":         {flags: "lock-acquire lock-renew lock-release"},
-		"GET /v1/quota/usage/{name}":    {answer: "tenancy.Usage"},
-		"GET /v1/volumes/claims":        {answer: "[]struct{}"},
-		"GET /v1/agent/pprof/{name}":    {texts: "seconds debug"},
+		"GET /v1/allocation/{id}":        {answer: publicAlloc},
+		"GET /v1/node/{id}":              {answer: publicNode},
+		"GET /v1/node/{id}/allocations":  {answer: "[]" + publicAlloc},
+		"GET /v1/job/{id}/deployment":    {nullable: true},
+		"GET /v1/operator/reboot-window": {nullable: true},
+		"GET /v1/job/{id}/versions":      {texts: "diff_tag diff_version"},
+		"GET /v1/event/stream":           {texts: "index"},
+		"PUT /v1/jobs/parse":             {answer: "model.Job"},
+		"PUT /v1/var/{path...}":          {flags: "lock-acquire lock-renew lock-release"},
+		"GET /v1/quota/usage/{name}":     {answer: "tenancy.Usage"},
+		"GET /v1/volumes/claims":         {answer: "[]struct{}"},
+		"GET /v1/agent/pprof/{name}":     {texts: "seconds debug"},
 		"PUT /v1/whatif": {body: "struct{ Add []insight.Addition; Jobs []model.Job; Scale []insight.Scaling; Stop []model.NamespacedID; " +
 			"Drain []insight.Draining; Lose []insight.Selection; Horizon time.Duration }"},
 
