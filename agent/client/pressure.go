@@ -51,6 +51,10 @@ func (r amount) recovered() bool { return r.free >= r.limit()+r.limit()/5 }
 // space is the free bytes and inodes of a file system.
 type space struct{ bytes, inodes amount }
 
+func (s space) short() bool { return s.bytes.short() || s.inodes.short() }
+
+func (s space) recovered() bool { return s.bytes.recovered() && s.inodes.recovered() }
+
 func readSpace(dir string) (space, error) {
 	var s unix.Statfs_t
 	err := unix.Statfs(dir, &s)
@@ -145,9 +149,13 @@ func (c *Client) checkPause(dir string) time.Duration {
 	if err != nil {
 		return pressureInterval
 	}
+	return s.checkPause()
+}
+
+func (s space) checkPause() time.Duration {
 	seconds := (float64(s.bytes.free) - float64(s.bytes.lowLimit())) / fastWriter
 	if s.inodes.total > 0 {
-		seconds = min(seconds, (float64(s.inodes.free)-float64(s.inodes.limit()))/fastCreator)
+		seconds = min(seconds, (float64(s.inodes.free)-float64(s.inodes.lowLimit()))/fastCreator)
 	}
 	return max(time.Duration(min(seconds, pressureInterval.Seconds())*float64(time.Second)), lowInterval)
 }
@@ -157,7 +165,7 @@ func (c *Client) checkPause(dir string) time.Duration {
 func (c *Client) relieve(ctx context.Context, blamesVolume bool) bool {
 	full := func() (space, bool) {
 		s, err := c.spaceOf(c.cfg.AllocDir)
-		return s, err == nil && (s.bytes.short() || s.inodes.short())
+		return s, err == nil && s.short()
 	}
 	if _, is := full(); !is {
 		return false
@@ -165,7 +173,7 @@ func (c *Client) relieve(ctx context.Context, blamesVolume bool) bool {
 	c.emptyBuildCache()
 	c.gc.Look(ctx)
 	s, is := full()
-	if is && (s.inodes.short() || !blamesVolume) {
+	if is && !blamesVolume {
 		c.allocs.EvictLargest(ctx, s.inodes.short())
 	}
 	return is

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/google/uuid"
 
 	"github.com/steppe-project/steppe/agent/client/alloc"
@@ -29,15 +28,17 @@ type writers struct {
 	ofAllocs, ofVolumes census
 	// volumesGrow is set if volumes are what has last taken the space.
 	volumesGrow bool
-	report      string
-	reportedAt  time.Time
+	// resumeAt is the free amount that the stopped writers wait for. It is above roomy if they were stopped early.
+	resumeAt   [diskInodes + 1]uint64
+	report     string
+	reportedAt time.Time
 }
 
 // recount renews a census of directories on the disk of dir, if it is outdated.
 func (w *writers) recount(c *census, dir string, count func() map[string]counted) (g growth, renewed bool) {
 	began := time.Now()
 	before, err := w.spaceOf(dir)
-	if err != nil || !c.outdated(before.bytes, began) {
+	if err != nil || !c.outdated(before, began) {
 		return g, false
 	}
 	next := census{sizes: count(), at: time.Now(), took: time.Since(began)}
@@ -45,16 +46,16 @@ func (w *writers) recount(c *census, dir string, count func() map[string]counted
 	if err != nil {
 		return g, false
 	}
-	next.disk = after.bytes
-	g, *c = next.since(*c, before.bytes.free), next
+	next.disk = after
+	g, *c = next.since(*c, before), next
 	return g, true
 }
 
-func countWithin(ctx context.Context, count func(context.Context) (int64, error)) counted {
+func countWithin(ctx context.Context, count func(context.Context) (allocdir.Usage, error)) counted {
 	ctx, cancel := context.WithTimeout(ctx, countPatience)
 	defer cancel()
-	bytes, err := count(ctx)
-	return counted{bytes, err != nil}
+	used, err := count(ctx)
+	return counted{used, err != nil}
 }
 
 // checkAllocs evicts the allocation that fills the disk, if it is over its ephemeral_disk.
@@ -62,12 +63,12 @@ func (w *writers) checkAllocs(ctx context.Context) {
 	g, _ := w.recount(&w.ofAllocs, w.cfg.AllocDir, func() map[string]counted {
 		sizes := map[string]counted{}
 		for _, r := range w.allocs.All() {
-			sizes[r.Assigned().Alloc.ID] = countWithin(ctx, func(ctx context.Context) (int64, error) { return r.DiskUsed(ctx, 0) })
+			sizes[r.Assigned().Alloc.ID] = countWithin(ctx, r.DiskUsed)
 		}
 		return sizes
 	})
 	if r, err := w.allocs.Get(g.fastest); err == nil && g.urgent {
-		r.EvictIfOver(ctx, w.ofAllocs.sizes[g.fastest].bytes)
+		r.EvictIfOver(ctx, w.ofAllocs.sizes[g.fastest].Usage, g.resource == diskInodes)
 	}
 }
 
@@ -83,7 +84,7 @@ func (w *writers) countVolumes(ctx context.Context) map[string]counted {
 		if _, err := os.Stat(dir); err != nil {                           // it has a size, and is an image
 			dir = filepath.Dir(dir)
 		}
-		sizes[e.Name()] = countWithin(ctx, func(ctx context.Context) (int64, error) { return allocdir.UsageOf(ctx, dir, 0) })
+		sizes[e.Name()] = countWithin(ctx, func(ctx context.Context) (allocdir.Usage, error) { return allocdir.UsageOf(ctx, dir) })
 	}
 	return sizes
 }
@@ -104,7 +105,7 @@ func (w *writers) checkWrittenVolumes(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	stopped := g.urgent && w.holdWriters(g, s.bytes)
+	stopped := g.urgent && w.holdWriters(g, s)
 	if stopped { // that may be enough to let them start again
 		w.emptyBuildCache()
 		w.gc.Look(ctx)
@@ -115,13 +116,16 @@ func (w *writers) checkWrittenVolumes(ctx context.Context) {
 	if stopped || renewed && (!held || w.report == "") { // while tasks are stopped, the report says why
 		w.report = g.ofVolumes(stopped || held)
 	}
-	if held && s.bytes.free >= s.bytes.roomy() {
+	if !held && !stopped {
+		clear(w.resumeAt[:])
+	}
+	if held && w.hasRoom(s) {
 		for _, r := range w.allocs.All() {
 			r.ReleaseDiskHold()
 		}
 	}
 	was, now := w.volumeGrowth(), ""
-	full := s.bytes.short() || was != "" && !s.bytes.recovered()
+	full := s.short() || was != "" && !s.recovered()
 	if full || w.holdsAny() {
 		now = w.report
 	}
@@ -134,18 +138,25 @@ func (w *writers) checkWrittenVolumes(ctx context.Context) {
 }
 
 // holdWriters stops the allocations that may write to the fastest-growing volume, and reports whether there are any.
-func (w *writers) holdWriters(g growth, disk amount) (stopped bool) {
+func (w *writers) holdWriters(g growth, s space) (stopped bool) {
+	disk := g.resource.of(s)
+	w.resumeAt[g.resource] = max(disk.roomy(), disk.free+disk.limit()/5)
 	for _, r := range w.allocs.All() {
 		for _, claim := range r.Assigned().Alloc.Volumes {
 			if claim.ID != g.fastest || claim.ReadOnly || claim.SizeMB > 0 { // a volume with a size has taken its space in advance
 				continue
 			}
 			why := fmt.Sprintf("its volume %q fills the node's disk. It starts again when %s are free there, or with steppe alloc restart",
-				claim.Name, humanize.IBytes(disk.roomy()))
+				claim.Name, g.resource.format(int64(w.resumeAt[g.resource])))
 			stopped = r.HoldForDisk(why) || stopped
 		}
 	}
 	return stopped
+}
+
+// hasRoom reports whether the stopped writers may start again.
+func (w *writers) hasRoom(s space) bool {
+	return !slices.ContainsFunc(resources, func(r resource) bool { return r.of(s).free < max(r.of(s).roomy(), w.resumeAt[r]) })
 }
 
 func (w *writers) holdsAny() bool {

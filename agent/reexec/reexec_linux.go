@@ -14,6 +14,11 @@ import (
 
 // Main runs the program that the arguments name, and reports whether they name one.
 func Main(args []string) bool {
-	return driverset.Main(args) || artifact.Main(args) || httpapi.Main(args) || ingress.Main(args) ||
-		welcome.Main(args) || builder.Main(args) || envsource.Main(args)
+	programs := []func([]string) bool{driverset.Main, artifact.Main, httpapi.Main, ingress.Main, welcome.Main, builder.Main, envsource.Main}
+	for _, run := range programs {
+		if run(args) {
+			return true
+		}
+	}
+	return false
 }

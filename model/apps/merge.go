@@ -152,7 +152,11 @@ func Finish(job *model.Job) {
 
 // survivesRollback reports whether a setting is no part of a release's code and variables.
 func survivesRollback(s *model.Setting) bool {
-	return s.Kind == KindDomain || IsRule(s.Kind) || s.Kind == KindVolume || s.Kind == KindCount || s.Kind == KindAutoscale || comesFromOutside(s)
+	switch s.Kind {
+	case KindDomain, KindVolume, KindCount, KindAutoscale:
+		return true
+	}
+	return IsRule(s.Kind) || comesFromOutside(s)
 }
 
 // comesFromOutside reports whether a variable follows a database or an env source, where its earlier values may be revoked.

@@ -71,7 +71,9 @@ func ParseRebootWindow(day, span, zone string) (*RebootWindow, error) {
 // Check refuses a window that cannot be.
 func (w *RebootWindow) Check() error {
 	inDay := func(minutes int) bool { return minutes >= 0 && minutes < minutesOfDay }
-	if w.Day < time.Sunday || w.Day > time.Saturday || !inDay(w.From) || !inDay(w.Until) || w.From == w.Until {
+	hasDay := w.Day >= time.Sunday && w.Day <= time.Saturday
+	hasTimes := inDay(w.From) && inDay(w.Until) && w.From != w.Until
+	if !hasDay || !hasTimes {
 		return model.Errorf(model.CodeInvalid, "a window needs a day, and two different times of day")
 	}
 	if _, err := time.LoadLocation(w.Zone); err != nil || w.Zone == "" || w.Zone == "Local" { // servers may differ in that

@@ -7,6 +7,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/steppe-project/steppe/agent/client/allocdir"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
 )
@@ -24,33 +25,38 @@ const (
 // EvictLargest fails the allocation that is furthest over its ephemeral_disk, and removes its directory. It does
 // nothing if all are within their size. Set inodes if the disk is short of inodes rather than of bytes.
 func (s *Set) EvictLargest(ctx context.Context, inodes bool) {
-	var floor, most int64
-	if inodes {
-		floor = inodeBytes
-	}
 	var largest *Runner
+	var most int64
+	var usage allocdir.Usage
 	for _, r := range s.All() {
 		size := r.diskSize()
 		if size <= 0 || !r.EndedAt().IsZero() && !r.evicted.Load() {
 			continue
 		}
-		used, err := r.DiskUsed(ctx, floor)
+		used, err := r.DiskUsed(ctx)
 		if err != nil && ctx.Err() == nil {
 			r.log.Warn("cannot count what the allocation uses of the full disk", "error", err)
 		}
-		if err == nil && used-size > most {
-			largest = r
-			most = used - size
+		if excess := charge(used, inodes) - size; err == nil && excess > most {
+			largest, most, usage = r, excess, used
 		}
 	}
 	if largest != nil {
-		largest.evict(ctx, largest.diskSize()+most)
+		largest.evict(ctx, usage)
 	}
 }
 
-// EvictIfOver fails a live allocation and removes its directory, if the bytes that it uses exceed its ephemeral_disk.
-func (r *Runner) EvictIfOver(ctx context.Context, used int64) {
-	if size := r.diskSize(); size > 0 && used > size && r.EndedAt().IsZero() {
+// charge returns the bytes that count against an ephemeral_disk. Set inodes if the disk is short of those.
+func charge(used allocdir.Usage, inodes bool) int64 {
+	if inodes {
+		return max(used.Bytes, used.Inodes*inodeBytes)
+	}
+	return used.Bytes
+}
+
+// EvictIfOver fails a live allocation and removes its directory, if what it uses exceeds its ephemeral_disk.
+func (r *Runner) EvictIfOver(ctx context.Context, used allocdir.Usage, inodes bool) {
+	if size := r.diskSize(); size > 0 && charge(used, inodes) > size && r.EndedAt().IsZero() {
 		r.evict(ctx, used)
 	}
 }
@@ -79,10 +85,9 @@ func (r *Runner) ReleaseDiskHold() {
 	}
 }
 
-// DiskUsed returns the bytes that the allocation's files occupy, including deleted ones that its processes hold open.
-// Each file counts as at least floor bytes.
-func (r *Runner) DiskUsed(ctx context.Context, floor int64) (int64, error) {
-	used, err := r.dir.Usage(ctx, floor)
+// DiskUsed returns what the allocation's files occupy, including deleted ones that its processes hold open.
+func (r *Runner) DiskUsed(ctx context.Context) (allocdir.Usage, error) {
+	used, err := r.dir.Usage(ctx)
 	if err != nil || r.deps.Processes == nil {
 		return used, err
 	}
@@ -90,8 +95,8 @@ func (r *Runner) DiskUsed(ctx context.Context, floor int64) (int64, error) {
 	for _, t := range groupOf(r.Assigned()).Tasks {
 		pids = append(pids, r.deps.Processes(r.id, t.Name)...)
 	}
-	held, err := r.dir.Held(ctx, pids, floor)
-	return used + held, err
+	held, err := r.dir.Held(ctx, pids)
+	return used.Plus(held), err
 }
 
 // diskSize is the group's ephemeral_disk in bytes.
@@ -102,13 +107,17 @@ func (r *Runner) diskSize() int64 {
 	return 0
 }
 
-func (r *Runner) evict(ctx context.Context, used int64) {
+func (r *Runner) evict(ctx context.Context, used allocdir.Usage) {
+	amount := humanize.IBytes(uint64(used.Bytes))
+	if used.Bytes <= r.diskSize() {
+		amount = fmt.Sprintf("%s files, which count as %s each,", humanize.Comma(used.Inodes), humanize.IBytes(inodeBytes))
+	}
 	why := fmt.Sprintf("Stopped because its node's disk is running full, and it used %s with an ephemeral_disk of %s: "+
 		"write less, raise the size, or keep the data on a volume",
-		humanize.IBytes(uint64(used)), humanize.IBytes(uint64(r.diskSize())))
+		amount, humanize.IBytes(uint64(r.diskSize())))
 	if !r.evicted.Swap(true) {
 		r.log.Error("the disk is running full: stopping an allocation that is over its ephemeral_disk, and removing its files",
-			"name", r.Assigned().Alloc.Name, "used_mb", used>>20, "size_mb", r.diskSize()>>20)
+			"name", r.Assigned().Alloc.Name, "used_mb", used.Bytes>>20, "files", used.Inodes, "size_mb", r.diskSize()>>20)
 		r.post(event{task: -1, apply: func() {
 			r.failure = why
 			for _, t := range r.tasks {

@@ -11,22 +11,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Held counts the bytes of deleted files that the processes still have open on the directory's disk, counting each
-// file as at least floor bytes. Usage cannot find these, and they are freed when the processes end.
-func (d *Dir) Held(ctx context.Context, pids []int, floor int64) (int64, error) {
+// Held counts the deleted files that the processes still have open on the directory's disk.
+// Dir.Usage cannot find these, and they are freed when the processes end.
+func (d *Dir) Held(ctx context.Context, pids []int) (Usage, error) {
 	var top unix.Stat_t
 	if err := unix.Stat(filepath.Dir(d.path), &top); err != nil {
-		return 0, err
+		return Usage{}, err
 	}
 	var disk unix.Statfs_t
 	if err := unix.Statfs(filepath.Dir(d.path), &disk); err != nil {
-		return 0, err
+		return Usage{}, err
 	}
-	var bytes int64
+	var held Usage
 	seen := map[[2]uint64]bool{}
 	for _, pid := range pids {
 		if ctx.Err() != nil {
-			return 0, ctx.Err()
+			return Usage{}, ctx.Err()
 		}
 		for _, link := range deletedFiles(pid) {
 			var s unix.Stat_t
@@ -35,12 +35,12 @@ func (d *Dir) Held(ctx context.Context, pids []int, floor int64) (int64, error) 
 			}
 			file := [2]uint64{s.Dev, s.Ino}
 			if !seen[file] && (s.Dev == top.Dev || isOverlayOn(link, &disk)) {
-				bytes += max(s.Blocks*512, floor)
+				held = held.Plus(Usage{Bytes: s.Blocks * 512, Inodes: 1})
 			}
 			seen[file] = true
 		}
 	}
-	return bytes, nil
+	return held, nil
 }
 
 // deletedFiles lists the links in /proc to deleted files that a process has open or has mapped for

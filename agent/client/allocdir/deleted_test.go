@@ -50,8 +50,8 @@ func TestHeldCountsDeletedFilesOfItsDisk(t *testing.T) {
 
 	d, err := New(disk, "a")
 	check(err)
-	held, err := d.Held(t.Context(), []int{os.Getpid(), os.Getpid()}, 0)
-	if err != nil || held != 7<<20 {
-		t.Errorf("%d KiB, want 7 MiB: %v", held>>10, err)
+	held, err := d.Held(t.Context(), []int{os.Getpid(), os.Getpid()})
+	if err != nil || held != (Usage{Bytes: 7 << 20, Inodes: 3}) {
+		t.Errorf("%+v, want 7 MiB in three files: %v", held, err)
 	}
 }

@@ -45,7 +45,10 @@ func (s *Shipper) lookAtAudit() {
 		st.labels = s.labels(Task{Job: "steppe", Name: auditStream, Alloc: s.cfg.NodeID}, auditStream)
 	}
 	end := fs.Cursor{File: int(s.audit.log.Last())}
-	st.ready = st.ready || end != st.End || st.unreadable || s.audit.file == nil && end.File > 0
+	unopened := s.audit.file == nil && end.File > 0
+	if end != st.End || st.unreadable || unopened {
+		st.ready = true
+	}
 	st.present, st.End, st.FileBytes = true, end, usualRecord
 }
 

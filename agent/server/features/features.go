@@ -101,7 +101,8 @@ func (h *Handlers) Maintain(ctx context.Context) {
 		h.logOnce("the feature level stays, so that steppe upgrade -back is possible; steppe operator feature activate ends that",
 			"until", h.keptUntil(now).Format(time.RFC3339), "waiting_fixes", strings.Join(feature.WaitingFixes(now), "; "))
 	}
-	if level <= now || len(held) > 0 || kept || !fresh && !h.cfg.Healthy() {
+	mayRise := level > now && len(held) == 0 && !kept
+	if !mayRise || !fresh && !h.cfg.Healthy() {
 		h.wants = 0
 		return
 	}
