@@ -102,7 +102,7 @@ conformance: runner ## run an operator, and Kubernetes' conformance tests that a
 test-cgroup2: setup ## run the drivers' tests on cgroup v2, in User-Mode-Linux
 	@$(ALONE) ./internal/test/cgroup2/run.sh
 
-bench: build ## measure, and write the tables in bench/ (PARTS="agent raft": only these)
+bench: build ## measure, and write the tables in bench/ (PARTS="swarm apps": only these)
 	@$(ALONE) ./bench/run.sh $(PARTS)
 
 sim: runner ## simulate SEEDS clusters (default 1000), the first of them FROM; a failing seed is printed with its replay

@@ -8,12 +8,10 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc/metadata"
 
@@ -205,35 +203,4 @@ func TestAuditLimitsAndSecrets(t *testing.T) {
 		}
 	}
 	g.want(200, token.SecretID, "GET /v1/jobs", "")
-}
-
-// BenchmarkAccess asks an open and a guarded agent in turns, and reports the median of the turns.
-func BenchmarkAccess(b *testing.B) {
-	agents := []*guarded{startGuarded(b, ""), startGuarded(b, withACL+"limits { http_rate_per_token = 1000000 }")}
-	secrets := []string{"", agents[1].token("ci", `namespace "default" { policy = "write" }`).SecretID}
-	job := "{" + jobJSON("default", "web", "") + "}"
-	for _, c := range [][3]string{{"write", "PUT /v1/jobs", job}, {"read", "GET /v1/job/web"}} {
-		b.Run(c[0], func(b *testing.B) {
-			var shares []float64
-			for b.Loop() {
-				var took [2]float64
-				for _, i := range []int{len(shares) % 2, 1 - len(shares)%2} {
-					var wg sync.WaitGroup
-					began := time.Now()
-					for range 8 {
-						wg.Go(func() {
-							for range 10 {
-								agents[i].want(200, secrets[i], c[1], c[2])
-							}
-						})
-					}
-					wg.Wait()
-					took[i] = time.Since(began).Seconds()
-				}
-				shares = append(shares, 100*took[0]/took[1])
-			}
-			slices.Sort(shares)
-			b.ReportMetric(shares[len(shares)/2], "%rate")
-		})
-	}
 }

@@ -15,7 +15,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -317,53 +316,4 @@ func TestRestartTurns(t *testing.T) {
 	sibling()
 	must(w.RestartTurn(t.Context(), ids[2]))()
 	says(t, failure(w.RestartTurn(t.Context(), noSuchID)), "does not run")
-}
-
-// BenchmarkWatch has a server and a node's watcher in one process, connected over loopback.
-func BenchmarkWatch(b *testing.B) {
-	g := startGuarded(b, withACL)
-	ids, w := g.placeMany(100, 100), g.watcher(func() rpc.Caller { return g.pool.At(g.ends.RPC.Advertise) })
-	changed := make(chan struct{}, 1)
-	follow := func(i int) *watch.Handle {
-		h := w.Watch(msg.WatchQuery{AllocID: ids[i%100], Task: "t", Kind: msg.WatchVariable, Name: fmt.Sprint("v", i)}, func() { changed <- struct{}{} })
-		<-changed
-		return h
-	}
-	idle := func(b *testing.B) {
-		var before, after syscall.Rusage
-		must(0, syscall.Getrusage(syscall.RUSAGE_SELF, &before))
-		for b.Loop() {
-			time.Sleep(time.Second)
-		}
-		must(0, syscall.Getrusage(syscall.RUSAGE_SELF, &after))
-		b.ReportMetric(100*float64(after.Utime.Nano()+after.Stime.Nano()-before.Utime.Nano()-before.Stime.Nano())/float64(b.Elapsed()), "%core")
-	}
-	for i := range 1000 {
-		g.putVariable(fmt.Sprint("v", i), planted)
-	}
-	b.Run("idle-0", idle)
-	for i := range 1000 {
-		follow(i)
-	}
-	b.Run("idle-1000", idle)
-	b.Run("first-answer", func(b *testing.B) {
-		for b.Loop() {
-			follow(0).Close()
-		}
-	})
-	b.Run("put-to-node", func(b *testing.B) {
-		for b.Loop() {
-			g.putVariable("v1", time.Now().String())
-			<-changed
-		}
-	})
-	b.Run("100-turns", func(b *testing.B) {
-		for b.Loop() {
-			var wg sync.WaitGroup
-			for _, id := range ids {
-				wg.Go(func() { must(w.RestartTurn(b.Context(), id))() })
-			}
-			wg.Wait()
-		}
-	})
 }

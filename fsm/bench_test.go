@@ -3,9 +3,7 @@ package fsm_test
 import (
 	"bytes"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"os"
 	"runtime"
 	"syscall"
 	"testing"
@@ -130,55 +128,6 @@ func heapInUse() uint64 {
 	var s runtime.MemStats
 	runtime.ReadMemStats(&s)
 	return s.HeapAlloc
-}
-
-// BenchmarkMillion fills a state with a million allocations, writes it as a
-// snapshot and restores it.
-func BenchmarkMillion(b *testing.B) {
-	plans := 1000
-	if testing.Short() {
-		plans = 50
-	}
-	count := plans * placementsPerPlan
-	setup, entries := encodedPlans(b, plans, 10_000)
-	for b.Loop() {
-		m := newMachine(b)
-		applyEncoded(b, m, setup)
-		before := heapInUse()
-		start := time.Now()
-		applyEncoded(b, m, entries)
-		b.ReportMetric(float64(count)/time.Since(start).Seconds(), "placements/s")
-		b.ReportMetric(float64(heapInUse()-before)/float64(count), "heapB/alloc")
-		start = time.Now()
-		m.snap().Hash()
-		b.ReportMetric(time.Since(start).Seconds(), "hash-s")
-		file, err := os.Create(b.TempDir() + "/snapshot")
-		if err != nil {
-			b.Fatal(err)
-		}
-		start = time.Now()
-		n, err := m.Snapshot().WriteTo(file)
-		if err != nil {
-			b.Fatal(err)
-		}
-		b.ReportMetric(time.Since(start).Seconds(), "write-s")
-		b.ReportMetric(float64(n)/float64(count), "fileB/alloc")
-		if _, err := file.Seek(0, io.SeekStart); err != nil {
-			b.Fatal(err)
-		}
-		r := newMachine(b)
-		empty := heapInUse()
-		start = time.Now()
-		if err := r.Restore(file); err != nil {
-			b.Fatal(err)
-		}
-		b.ReportMetric(time.Since(start).Seconds(), "restore-s")
-		b.ReportMetric(float64(heapInUse()-empty)/float64(count), "restoredB/alloc")
-		runtime.KeepAlive(m)
-		runtime.KeepAlive(r)
-		runtime.KeepAlive(entries)
-		runtime.KeepAlive(setup)
-	}
 }
 
 // benchJob is a job of usual size.

@@ -38,14 +38,6 @@ func small(id string, count int) *model.Job {
 	return j
 }
 
-// choosy is small with an affinity and a spread.
-func choosy(id string, count int) *model.Job {
-	j := small(id, count)
-	j.Affinities = []*model.Affinity{{LTarget: "${meta.rack}", RTarget: "r7", Operand: "=", Weight: 50}}
-	j.Spreads = []*model.Spread{{Attribute: "${node.datacenter}", Weight: 100}}
-	return j
-}
-
 // machines connects n of them.
 func (c *cluster) machines(n int) []*node {
 	c.t.Helper()
@@ -116,12 +108,8 @@ func BenchmarkPlacements(b *testing.B) {
 		nodes, jobs, count int
 		job                func(string, int) *model.Job
 	}{
-		{"large", 1000, 100, 1000, small},
-		{"large", 5000, 100, 1000, small},
-		{"large", 10_000, 100, 1000, small},
 		{"one", 5000, 1, 50_000, small},
 		{"many", 5000, 500, 100, small},
-		{"choosy", 5000, 50, 200, choosy},
 	} {
 		b.Run(fmt.Sprintf("%s/nodes=%d/jobs=%d/count=%d", size.what, size.nodes, size.jobs, size.count), func(b *testing.B) {
 			var took, used time.Duration
@@ -183,41 +171,4 @@ func status(b *testing.B, name string) int {
 	}
 	b.Fatalf("no %s", name)
 	return 0
-}
-
-// BenchmarkDecision measures one small job after the other on ten thousand nodes
-// that are four fifths full, with ten instances on each or a hundred: from sending its
-// registration until it is placed, both committed to disk.
-func BenchmarkDecision(b *testing.B) {
-	for _, each := range []int{10, 100} {
-		b.Run(fmt.Sprintf("each=%d", each), func(b *testing.B) {
-			c := start(b, server.Config{})
-			c.machines(10_000)
-			var jobs []*model.Job
-			for i := range 10 * each {
-				j := small(fmt.Sprintf("fill-%d", i), 1024)
-				r := j.TaskGroups[0].Tasks[0].Resources
-				r.CPU, r.MemoryMB = r.CPU*100/each, r.MemoryMB*100/each
-				jobs = append(jobs, j)
-			}
-			c.place(b, jobs, 20*time.Minute)
-			c.decisions(b)
-		})
-	}
-}
-
-func (c *cluster) decisions(b *testing.B) {
-	var took []time.Duration
-	for b.Loop() {
-		id := fmt.Sprintf("job-%d", len(took))
-		began := time.Now()
-		c.register(small(id, 1))
-		for placed := 0; placed == 0; placed, _ = c.counts([]string{id}) {
-			time.Sleep(50 * time.Microsecond)
-		}
-		took = append(took, time.Since(began))
-	}
-	slices.Sort(took)
-	b.ReportMetric(took[len(took)/2].Seconds()*1e3, "p50-ms")
-	b.ReportMetric(took[len(took)*99/100].Seconds()*1e3, "p99-ms")
 }

@@ -2,9 +2,7 @@ package server_test
 
 import (
 	"context"
-	"fmt"
 	"os"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -14,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server"
 	"github.com/steppe-project/steppe/agent/server/observe/history"
-	"github.com/steppe-project/steppe/bench/proc"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/timeline"
 )
@@ -85,44 +82,4 @@ func (s *scope) end() {
 	for _, f := range slices.Backward(s.cleanups) {
 		f()
 	}
-}
-
-// BenchmarkHistoryCost registers jobs until their instances run, in turn with and without a history, and compares the pairs.
-func BenchmarkHistoryCost(b *testing.B) {
-	var used, took [2][]time.Duration
-	for turn := range 2 * b.N {
-		kind := (turn + turn/2) % 2 // each goes first in every other pair
-		own := &scope{TB: b}
-		c := start(own, server.Config{Past: []history.Limits{{}, noHistory}[kind]})
-		nodes := c.machines(50)
-		var jobs []*model.Job
-		for i := range 1000 {
-			jobs = append(jobs, small(fmt.Sprint("job-", i), 5))
-		}
-		runtime.GC()
-		before, began := proc.Used(), time.Now()
-		c.place(b, jobs, time.Minute)
-		took[kind] = append(took[kind], time.Since(began))
-		if err := c.server.Close(); err != nil { // records the rest
-			b.Fatal(err)
-		}
-		used[kind] = append(used[kind], proc.Used()-before)
-		for _, n := range nodes {
-			n.stop()
-		}
-		c.stop()
-		own.end()
-	}
-	// The machine's speed drifts by more than the history costs, so each turn is compared with its neighbour.
-	times := func(d [2][]time.Duration) float64 {
-		var ratios []float64
-		for i := range b.N {
-			ratios = append(ratios, d[0][i].Seconds()/d[1][i].Seconds())
-		}
-		slices.Sort(ratios)
-		return ratios[b.N/2]
-	}
-	b.ReportMetric(times(took), "time-times")
-	b.ReportMetric(times(used), "cpu-times")
-	b.ReportMetric(0, "ns/op")
 }

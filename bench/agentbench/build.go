@@ -12,13 +12,10 @@ import (
 	"time"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
-
-	"github.com/steppe-project/steppe/bench/proc"
 )
 
 const (
 	buildRounds = 3
-	contextMB   = 150
 	// project installs 1,000 files as its dependencies, and then copies and reads its source.
 	project = `
 SHELL ["/busybox", "sh", "-c"]
@@ -31,12 +28,12 @@ CMD ["/busybox", "cat", "sum"]
 `
 )
 
-// builds compares builds with buildah's, and measures the memory for large contexts.
+// builds compares builds with buildah's.
 func (m *measurer) builds(ctx context.Context) error {
-	if ok, err := m.prepareContainers(ctx); !ok {
+	if err := m.prepareContainers(ctx); err != nil {
 		return err
 	}
-	base, dir, files := m.images.large+"-shell", filepath.Join(m.agent.dir, "project"), randomFiles()
+	base, dir, files := m.images.base, filepath.Join(m.agent.dir, "project"), randomFiles()
 	var err error
 	if files["busybox"], err = os.ReadFile("/usr/bin/busybox"); err != nil {
 		return err
@@ -61,8 +58,7 @@ func (m *measurer) builds(ctx context.Context) error {
 	if err := m.unchangedDeploy(ctx, dir); err != nil {
 		return err
 	}
-	err = errors.Join(m.largeContext(ctx, ours, "1 GB", 4, 256<<20), m.largeContext(ctx, ours, "100,000 files", 100_000, 100))
-	return errors.Join(err, m.steppe(ctx, "image", "prune")) // otherwise the agent would take long to delete the files at its end
+	return run1(ctx, m.agent.bin, "image", "prune", "-address", m.agent.http) // otherwise the agent would take long to delete the files at its end
 }
 
 // unchangedDeploy releases the project as a web server, and times the deploys that follow.
@@ -78,7 +74,7 @@ func (m *measurer) unchangedDeploy(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	fmt.Printf("| unchanged deploy | %.0f ms | | |\n", median(took[1:]))
+	row("unchanged deploy", median(took[1:]), "ms")
 	return run1(ctx, m.agent.bin, "stop", "-address", m.agent.http, "-purge", "project")
 }
 
@@ -89,7 +85,7 @@ func timeBuilds(ctx context.Context, tools map[string][]string, dir string) erro
 		rounds                int
 	}{
 		{"first build", "--no-cache=false", "", 1}, {"cold build", "--no-cache", "", buildRounds},
-		{"changed source file", "--no-cache=false", "src/0/0", buildRounds}, {"unchanged build", "--no-cache=false", "", buildRounds},
+		{"changed source file", "--no-cache=false", "src/0/0", buildRounds},
 	} {
 		took := map[string][]time.Duration{}
 		for round := range kind.rounds {
@@ -107,7 +103,7 @@ func timeBuilds(ctx context.Context, tools map[string][]string, dir string) erro
 			}
 		}
 		for tool, times := range took {
-			fmt.Printf("| %s, %s | %.0f ms | | |\n", kind.name, tool, median(times))
+			row(kind.name+", "+tool, median(times), "ms")
 		}
 	}
 	return nil
@@ -131,39 +127,4 @@ func writeFiles(dir, dockerfile string, count int, size int64) error {
 		}
 	}
 	return os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte(dockerfile), 0o600)
-}
-
-// largeContext samples the memory of the command, of the agent with its plugins, and of the build's process.
-func (m *measurer) largeContext(ctx context.Context, command []string, name string, count int, size int64) error {
-	dir := filepath.Join(m.agent.dir, fmt.Sprint("context", count))
-	defer os.RemoveAll(dir)
-	if err := writeFiles(dir, "FROM scratch\nCOPY . /\n", count, size); err != nil {
-		return err
-	}
-	cmd := exec.CommandContext(ctx, command[0], append(command[1:], dir)...)
-	cmd.Stderr = os.Stderr
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	done := make(chan error, 1)
-	go func() { done <- cmd.Wait() }()
-	var inCommand, inAgent, inBuild float64
-	for {
-		select {
-		case err := <-done:
-			row(name+", command", inCommand, contextMB, "MB")
-			row(name+", agent and plugins", inAgent, contextMB, "MB")
-			row(name+", the build's process", inBuild, contextMB, "MB")
-			return err
-		case <-time.After(200 * time.Millisecond):
-		}
-		own, _ := proc.Memory(fmt.Sprint("/proc/", cmd.Process.Pid), "Pss") // it may have ended
-		all, err := m.agent.usage()
-		if err != nil {
-			return err
-		}
-		inCommand = max(inCommand, own)
-		inAgent = max(inAgent, all.agent+all.drivers)
-		inBuild = max(inBuild, all.shims-own)
-	}
 }

@@ -26,19 +26,14 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
 
-// The performance targets for containers, and the size of the image that is pulled.
 const (
-	containerP50MS     = 90
-	hundredContainerMS = 4000
-	perContainerMB     = 0.5
-	pullFiles          = 5000
-	pullFileBytes      = 20 << 10 // 100 MB in all
-	pullRounds         = 5
-	container          = "docker" // as job files name the driver
+	baseFiles     = 5000
+	baseFileBytes = 20 << 10 // 100 MB in all
+	container     = "docker" // as job files name the driver
 )
 
-// images is a registry on loopback with an image that sleeps and one of 100 MB.
-type images struct{ sleep, large string }
+// images is a registry on loopback with an image that sleeps, and the name for a base image of builds.
+type images struct{ sleep, base string }
 
 // sleepArg makes this program sleep. The test image contains no other program.
 const sleepArg = "sleep"
@@ -55,17 +50,16 @@ func serveImages() (*images, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := &images{sleep: l.Addr().String() + "/bench/sleep:1", large: l.Addr().String() + "/bench/large:1"}
-	err = push(out.sleep, map[string][]byte{"sleep": self}, v1.Config{Entrypoint: []string{"/sleep", sleepArg}})
-	return out, errors.Join(err, push(out.large, randomFiles(), v1.Config{}))
+	out := &images{sleep: l.Addr().String() + "/bench/sleep:1", base: l.Addr().String() + "/bench/base:1"}
+	return out, push(out.sleep, map[string][]byte{"sleep": self}, v1.Config{Entrypoint: []string{"/sleep", sleepArg}})
 }
 
 // randomFiles generates files that compress by about half, as programs do.
 func randomFiles() map[string][]byte {
 	rng := rand.New(rand.NewPCG(1, 2))
-	files := make(map[string][]byte, pullFiles)
-	for i := range pullFiles {
-		data := make([]byte, pullFileBytes)
+	files := make(map[string][]byte, baseFiles)
+	for i := range baseFiles {
+		data := make([]byte, baseFileBytes)
 		for k := range len(data) / 2 {
 			data[k] = byte(rng.Uint32())
 		}
@@ -115,59 +109,6 @@ func push(ref string, files map[string][]byte, config v1.Config) error {
 	return remote.Write(tag, image)
 }
 
-// containers benchmarks the container driver against podman and the last release, with the same images.
-func (m *measurer) containers(ctx context.Context) error {
-	if ok, err := m.prepareContainers(ctx); !ok {
-		return err
-	}
-	for _, measure := range []func(context.Context) error{m.singleStarts, m.bursts} {
-		if err := measure(ctx); err != nil {
-			return err
-		}
-	}
-	if err := m.perTask(ctx, container); err != nil {
-		return err
-	}
-	return m.pulls(ctx)
-}
-
-// pulls pulls and unpacks 100 MB, with steppe and podman in turn.
-func (m *measurer) pulls(ctx context.Context) error {
-	var ours, theirs []time.Duration
-	for range pullRounds {
-		began := time.Now()
-		if err := m.steppe(ctx, "image", "pull", m.images.large); err != nil {
-			return err
-		}
-		ours = append(ours, time.Since(began))
-		if err := m.steppe(ctx, "image", "prune", m.images.large); err != nil {
-			return err
-		}
-		if !hasPodman() {
-			continue
-		}
-		began = time.Now()
-		if err := run1(ctx, "podman", "pull", "-q", "--tls-verify=false", m.images.large); err != nil {
-			return err
-		}
-		theirs = append(theirs, time.Since(began))
-		if err := run1(ctx, "podman", "rmi", "-f", m.images.large); err != nil {
-			return err
-		}
-	}
-	if len(theirs) == 0 {
-		fmt.Printf("| pull and unpack 100 MB, p50 of %d | %.4g ms | | |\n", len(ours), median(ours))
-		return nil
-	}
-	row(fmt.Sprintf("pull and unpack 100 MB, p50 of %d (target: podman pull)", len(ours)), median(ours), median(theirs), "ms")
-	return nil
-}
-
-// steppe runs a command of the measured binary.
-func (m *measurer) steppe(ctx context.Context, args ...string) error {
-	return run1(ctx, m.agent.bin, append(args, "-address", m.agent.http)...)
-}
-
 // run1 runs a program. Its error includes the end of the program's output.
 func run1(ctx context.Context, program string, args ...string) error {
 	out, err := exec.CommandContext(ctx, program, args...).CombinedOutput()
@@ -182,14 +123,12 @@ func median(took []time.Duration) float64 {
 	return float64(took[len(took)/2]) / millisecondsPerFloat
 }
 
-// prepareContainers serves the images, and reports whether containers run here.
-func (m *measurer) prepareContainers(ctx context.Context) (ok bool, err error) {
-	if ok, err = m.agent.driver(ctx, container); err != nil || !ok {
-		fmt.Println("| containers | not offered here | | |")
-		return false, err
+// prepareContainers waits for the container driver, and serves the images.
+func (m *measurer) prepareContainers(ctx context.Context) error {
+	ok, err := m.agent.driver(ctx, container)
+	if err != nil || !ok {
+		return errors.Join(errors.New("this machine runs no containers"), err)
 	}
-	if m.images == nil {
-		m.images, err = serveImages()
-	}
-	return err == nil, err
+	m.images, err = serveImages()
+	return err
 }

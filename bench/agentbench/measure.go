@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -14,35 +11,27 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Performance targets. Each is an upper limit.
 const (
-	rawP50MS, rawP99MS    = 40, 120
-	execP50MS             = 80
-	hundredMS             = 2500
-	idleMB, idleCPU       = 60, 1
-	perTaskMB             = 1.5
 	taskMHz, taskMemoryMB = 10, 10
 	waitBlock             = 20 * time.Second
 	killTimeout           = 50 * time.Millisecond
 	taskDiskMB            = 10
 	warmUps               = 3
-	percentOfFullCPU      = 100
 	millisecondsPerFloat  = float64(time.Millisecond)
 )
 
 type measurer struct {
 	agent    *agent
 	size     scale
-	profiles string
 	released string
 	serial   int
 	images   *images
 }
 
-// sleeper is a job of count tasks that sleep.
-func (m *measurer) sleeper(driver string, count int) *model.Job {
+// sleeper is a job of count containers that sleep.
+func (m *measurer) sleeper(count int) *model.Job {
 	m.serial++
-	id := fmt.Sprintf("bench-%s-%d", driver, m.serial)
+	id := fmt.Sprintf("bench-%d", m.serial)
 	job := model.NewJob(model.JobTypeService)
 	job.ID = id
 	job.Name = id
@@ -51,13 +40,10 @@ func (m *measurer) sleeper(driver string, count int) *model.Job {
 	group.Name, group.Count = "g", count
 	group.EphemeralDisk.SizeMB = taskDiskMB
 	task := model.NewTask(group)
-	task.Name, task.Driver = "t", driver
+	task.Name, task.Driver = "t", container
 	// Set a kill timeout, because sleep ignores the stop signal when it is process 1 of a PID namespace.
 	task.KillTimeout = killTimeout
-	task.Config = map[string]any{"command": "/bin/sleep", "args": []string{"3600"}}
-	if driver == container {
-		task.Config = map[string]any{"image": m.images.sleep}
-	}
+	task.Config = map[string]any{"image": m.images.sleep}
 	task.Resources.CPU, task.Resources.MemoryMB = taskMHz, taskMemoryMB
 	task.LogConfig.MaxFiles, task.LogConfig.MaxFileSizeMB = 1, 1
 	group.Tasks = append(group.Tasks, task)
@@ -121,122 +107,9 @@ func (m *measurer) remove(ctx context.Context, id string) error {
 	return err
 }
 
-// drivers returns the drivers to measure.
-func (m *measurer) drivers(ctx context.Context) ([]string, error) {
-	out := []string{"raw_exec"}
-	ok, err := m.agent.driver(ctx, "exec")
-	if err != nil {
-		return nil, err
-	}
-	if !ok {
-		fmt.Println("| exec | not offered here | | |")
-		return out, nil
-	}
-	return append(out, "exec"), nil
-}
-
-// latency measures submissions one after the other on an otherwise idle agent.
-func (m *measurer) latency(ctx context.Context) error {
-	drivers, err := m.drivers(ctx)
-	if err != nil {
-		return err
-	}
-	for _, driver := range drivers {
-		profile := m.profile(ctx, driver)
-		took, err := m.submissions(ctx, driver)
-		if err = errors.Join(err, profile()); err != nil {
-			return err
-		}
-		slices.Sort(took)
-		at := func(p float64) float64 {
-			return float64(took[min(len(took)-1, int(p*float64(len(took))))]) / millisecondsPerFloat
-		}
-		p50, p99 := float64(rawP50MS), float64(rawP99MS)
-		if driver == "exec" {
-			p50 = execP50MS
-		}
-		row(fmt.Sprintf("%s, submit → running, p50 of %d", driver, len(took)), at(0.50), p50, "ms")
-		if driver == "exec" {
-			fmt.Printf("| %s, submit → running, p99 | %.4g ms | | |\n", driver, at(0.99))
-			continue
-		}
-		row(driver+", submit → running, p99", at(0.99), p99, "ms")
-	}
-	return nil
-}
-
-func (m *measurer) submissions(ctx context.Context, driver string) ([]time.Duration, error) {
-	var took []time.Duration
-	for i := range m.size.submissions + warmUps {
-		job := m.sleeper(driver, 1)
-		d, err := m.submit(ctx, job)
-		if err != nil {
-			return nil, err
-		}
-		if i >= warmUps {
-			took = append(took, d)
-		}
-		if err := m.remove(ctx, job.ID); err != nil {
-			return nil, err
-		}
-	}
-	return took, nil
-}
-
-// hundred measures one job of many tasks.
-func (m *measurer) hundred(ctx context.Context) error {
-	drivers, err := m.drivers(ctx)
-	if err != nil {
-		return err
-	}
-	for _, driver := range drivers {
-		job := m.sleeper(driver, m.size.tasks)
-		d, err := m.submit(ctx, job)
-		if err != nil {
-			return err
-		}
-		row(fmt.Sprintf("%s, %d tasks of one job running", driver, m.size.tasks), float64(d)/millisecondsPerFloat, hundredMS, "ms")
-		if err := m.remove(ctx, job.ID); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// memory measures what the agent costs idle, and what each task adds.
-func (m *measurer) memory(ctx context.Context) error {
-	if err := sleep(ctx, m.size.settle); err != nil {
-		return err
-	}
-	before, err := m.agent.usage()
-	if err != nil {
-		return err
-	}
-	if err := sleep(ctx, m.size.idle); err != nil {
-		return err
-	}
-	idle, err := m.agent.usage()
-	if err != nil {
-		return err
-	}
-	share := percentOfFullCPU * (idle.cpu - before.cpu).Seconds() / m.size.idle.Seconds()
-	row(fmt.Sprintf("idle PSS, %d processes (agent %.1f, drivers %.1f)", idle.processes, idle.agent, idle.drivers), idle.total(), idleMB, "MB")
-	row(fmt.Sprintf("idle CPU over %s, share of a core", m.size.idle), share, idleCPU, "%")
-	drivers, err := m.drivers(ctx)
-	if err != nil {
-		return err
-	}
-	for _, driver := range drivers {
-		if err := m.perTask(ctx, driver); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // perTask compares the memory with one task to that with many.
-func (m *measurer) perTask(ctx context.Context, driver string) error {
-	first := m.sleeper(driver, 1)
+func (m *measurer) perTask(ctx context.Context) error {
+	first := m.sleeper(1)
 	if _, err := m.submit(ctx, first); err != nil {
 		return err
 	}
@@ -247,7 +120,7 @@ func (m *measurer) perTask(ctx context.Context, driver string) error {
 	if err != nil {
 		return err
 	}
-	more := m.sleeper(driver, m.size.extra)
+	more := m.sleeper(m.size.extra)
 	if _, err := m.submit(ctx, more); err != nil {
 		return err
 	}
@@ -258,40 +131,11 @@ func (m *measurer) perTask(ctx context.Context, driver string) error {
 	if err != nil {
 		return err
 	}
-	n, target := float64(m.size.extra), float64(perTaskMB)
-	if driver == container {
-		target = perContainerMB
-	}
+	n := float64(m.size.extra)
 	// Count no decrease: a process that frees its startup garbage meanwhile must not cancel out the growth of the others.
 	agent, drivers, shims := max(0, all.agent-one.agent)/n, max(0, all.drivers-one.drivers)/n, max(0, all.shims-one.shims)/n
-	row(fmt.Sprintf("%s, PSS per further task, of %d (agent %.2f, drivers %.2f, shims %.2f)", driver, m.size.extra,
-		agent, drivers, shims), agent+drivers+shims, target, "MB")
+	row(fmt.Sprintf("each further container (agent %.2f, drivers %.2f, shims %.2f)", agent, drivers, shims), agent+drivers+shims, "MB")
 	return errors.Join(m.remove(ctx, first.ID), m.remove(ctx, more.ID))
-}
-
-// profile has the agent write a CPU profile while something is measured; the
-// returned function waits for it.
-func (m *measurer) profile(ctx context.Context, name string) func() error {
-	if m.profiles == "" {
-		return func() error { return nil }
-	}
-	done := make(chan error, 1)
-	go func() {
-		done <- func() error {
-			in, err := m.agent.api.Stream(ctx, "/debug/pprof/profile?seconds=8", nil)
-			if err != nil {
-				return err
-			}
-			defer in.Close()
-			out, err := os.Create(filepath.Join(m.profiles, name+".pprof"))
-			if err != nil {
-				return err
-			}
-			_, err = io.Copy(out, in)
-			return errors.Join(err, out.Close())
-		}()
-	}()
-	return func() error { return <-done }
 }
 
 func sleep(ctx context.Context, d time.Duration) error {

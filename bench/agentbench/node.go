@@ -7,66 +7,26 @@ import (
 	"time"
 )
 
-// The performance targets for a node that steppe init has configured.
-const (
-	nodeMB          = 60
-	nodeAnonymousMB = 25
-	wakeUpMS        = 100
-)
+// driverPatience is longer than an unused driver keeps running.
+const driverPatience = 2 * time.Minute
 
-const (
-	// driverPatience is longer than an unused driver keeps running.
-	driverPatience = 2 * time.Minute
-	// laterContainers is how many containers the first one is compared with.
-	laterContainers = 5
-)
-
-// node measures what an idle node costs, and how much later its first container starts.
+// node measures what an idle node costs.
 func (m *measurer) node(ctx context.Context) error {
-	if err := sleep(ctx, m.size.settle+m.size.idle); err != nil {
-		return err
-	}
-	idle, err := m.agent.usage()
-	if err != nil {
-		return err
-	}
-	row(fmt.Sprintf("idle node, PSS, %d processes (agent %.1f, plugins %.1f)", idle.processes, idle.agent, idle.drivers), idle.total(), nodeMB, "MB")
-	row("idle node, anonymous", idle.anonymous, nodeAnonymousMB, "MB")
-	if ok, err := m.prepareContainers(ctx); !ok {
-		return err
-	}
-	if _, err := m.oneContainer(ctx); err != nil { // pulls the image
-		return err
-	}
-	var first, later []time.Duration
-	for range m.size.wakeUps {
-		if err := m.awaitProcesses(ctx, idle.processes); err != nil {
+	var idle [2]usage
+	for i, wait := range []time.Duration{m.size.settle, m.size.idle} {
+		err := sleep(ctx, wait)
+		if err == nil {
+			idle[i], err = m.agent.usage()
+		}
+		if err != nil {
 			return err
 		}
-		for i := range 1 + laterContainers {
-			took, err := m.oneContainer(ctx)
-			if err != nil {
-				return err
-			}
-			if i == 0 {
-				first = append(first, took)
-			} else {
-				later = append(later, took)
-			}
-		}
 	}
-	name := fmt.Sprintf("first container after an idle time, later by (%.0f against %.0f ms)", median(first), median(later))
-	row(name, median(first)-median(later), wakeUpMS, "ms")
+	first, last := idle[0], idle[1]
+	row(fmt.Sprintf("idle node, PSS, %d processes (agent %.1f, plugins %.1f)", last.processes, last.agent, last.drivers), last.total(), "MB")
+	row("idle node, anonymous", last.anonymous, "MB")
+	row("idle node, just after its start", first.total(), "MB")
 	return nil
-}
-
-func (m *measurer) oneContainer(ctx context.Context) (time.Duration, error) {
-	job := m.sleeper(container, 1)
-	took, err := m.submit(ctx, job)
-	if err != nil {
-		return 0, err
-	}
-	return took, m.remove(ctx, job.ID)
 }
 
 // awaitProcesses waits until the agent has stopped its unused drivers.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"time"
 )
 
@@ -16,40 +15,37 @@ const ownBridge = `client {
 }
 `
 
-// singleStarts times one container after the other, in turns with podman if that is installed.
-func (m *measurer) singleStarts(ctx context.Context) error {
-	peer := hasPodman()
-	if peer {
-		if err := run1(ctx, "podman", "pull", "-q", "--tls-verify=false", m.images.sleep); err != nil {
+// containers times starts beside podman and the last release, with the same image.
+func (m *measurer) containers(ctx context.Context) error {
+	for _, measure := range []func(context.Context) error{m.prepareContainers, m.singleStarts, m.bursts, m.perTask} {
+		if err := measure(ctx); err != nil {
 			return err
 		}
 	}
+	return nil
+}
+
+// singleStarts times one container after the other, in turns with podman.
+func (m *measurer) singleStarts(ctx context.Context) error {
+	if err := run1(ctx, "podman", "pull", "-q", "--tls-verify=false", m.images.sleep); err != nil {
+		return err
+	}
 	var ours, theirs []time.Duration
 	for range warmUps + m.size.submissions {
-		job := m.sleeper(container, 1)
+		job := m.sleeper(1)
 		took, err := m.submit(ctx, job)
 		if err := errors.Join(err, m.remove(ctx, job.ID)); err != nil {
 			return err
 		}
 		ours = append(ours, took)
-		if !peer {
-			continue
-		}
 		if took, err = m.podmanRun(ctx); err != nil {
 			return err
 		}
 		theirs = append(theirs, took)
 	}
-	row(fmt.Sprintf("container, submit → running, p50 of %d", m.size.submissions), median(ours[warmUps:]), containerP50MS, "ms")
-	if peer {
-		fmt.Printf("| podman run -d, p50 of %d | %.4g ms | | |\n", m.size.submissions, median(theirs[warmUps:]))
-	}
+	row("container, submit → running", median(ours[warmUps:]), "ms")
+	row("podman run -d", median(theirs[warmUps:]), "ms")
 	return nil
-}
-
-func hasPodman() bool {
-	_, err := exec.LookPath("podman")
-	return err == nil
 }
 
 // podmanRun times the start of a container without a network, and removes it.
@@ -78,9 +74,9 @@ func (m *measurer) bursts(ctx context.Context) error {
 			took[i] = append(took[i], d)
 		}
 	}
-	row(fmt.Sprintf("%d containers of one job running", m.size.tasks), median(took[0]), hundredContainerMS, "ms")
+	row(fmt.Sprintf("%d containers of one job running", m.size.tasks), median(took[0]), "ms")
 	if len(took) > 1 {
-		fmt.Printf("| last release, %d containers | %.4g ms | | |\n", m.size.tasks, median(took[1]))
+		row("last release, the same", median(took[1]), "ms")
 	}
 	return nil
 }
@@ -93,7 +89,7 @@ func (m *measurer) burst(ctx context.Context, binary string) (_ time.Duration, e
 	}
 	defer func() { err = errors.Join(err, a.stop()) }()
 	turn := &measurer{agent: a, images: m.images}
-	first, many := turn.sleeper(container, 1), turn.sleeper(container, m.size.tasks)
+	first, many := turn.sleeper(1), turn.sleeper(m.size.tasks)
 	if _, err := turn.submit(ctx, first); err != nil {
 		return 0, err
 	}

@@ -36,7 +36,7 @@ func runEngine(verb, address, dir string) error {
 	defer node.Close()
 	repository := backup.NewRepository(backup.Remote(node), site.KeyOf(name))
 	if verb == "backup" {
-		_, err = save(ctx, repository, dir)
+		err = save(ctx, repository, dir)
 	} else {
 		backups := must(repository.List(ctx))
 		err = repository.Restore(ctx, backups[len(backups)-1].ID, dir, nil)
@@ -46,18 +46,13 @@ func runEngine(verb, address, dir string) error {
 }
 
 // save backs up dir, and returns how long the volume's writers would have been paused. This process stands in for the writers.
-func save(ctx context.Context, repository *backup.Repository, dir string) (paused time.Duration, err error) {
+func save(ctx context.Context, repository *backup.Repository, dir string) error {
 	writers := tree.Writers{
 		Processes: func() ([]int, error) { return []int{os.Getpid()}, nil },
-		Pause: func(ctx context.Context, read func(context.Context) error) error {
-			begun := time.Now()
-			err := read(ctx)
-			paused = time.Since(begun)
-			return err
-		},
+		Pause:     func(ctx context.Context, read func(context.Context) error) error { return read(ctx) },
 	}
 	var staged *tree.Staged
-	_, err = repository.Save(ctx, backup.Input{
+	_, err := repository.Save(ctx, backup.Input{
 		Live: tree.Dir(dir), Scratch: filepath.Dir(dir),
 		Quiet: func(known tree.Listing) (_ tree.Source, _ time.Time, err error) {
 			staged, err = tree.Stage(ctx, tree.Dir(dir), must(os.MkdirTemp(filepath.Dir(dir), "stage")), known, writers)
@@ -65,7 +60,7 @@ func save(ctx context.Context, repository *backup.Repository, dir string) (pause
 		},
 	})
 	if staged == nil {
-		return 0, err
+		return err
 	}
-	return paused, errors.Join(err, staged.Close())
+	return errors.Join(err, staged.Close())
 }

@@ -6,7 +6,6 @@ package main
 import (
 	"flag"
 	"fmt"
-	"io/fs"
 	"log"
 	"os"
 	"os/exec"
@@ -23,14 +22,7 @@ import (
 var (
 	rounds  = flag.Int("rounds", 3, "how often each time is taken")
 	smallMB = flag.Int("small", 300, "MB of the usual volume")
-	largeMB = flag.Int("large", 3000, "MB of the large volume")
 	files   = flag.Int("files", 100_000, "files of the volume with many")
-
-	only      = flag.String("only", "", "run one part: directory, bucket or pause")
-	delay     = flag.Duration("delay", 100*time.Millisecond, "how long the bucket takes for each request of a restore")
-	uploads   = flag.Int("bucket-files", 20_000, "small files that are restored from the bucket")
-	bucketMB  = flag.Int("bucket-large", 1000, "MB of the file that is restored from the bucket")
-	unchanged = flag.Int("unchanged", 300_000, "files of the volume whose pause is measured")
 )
 
 func main() {
@@ -42,26 +34,7 @@ func main() {
 	}
 	work = must(os.MkdirTemp("", "backupbench-"))
 	defer os.RemoveAll(work)
-	fmt.Println("| figure | measured |\n|---|---|")
-	switch *only {
-	case "":
-		compareInDirectory()
-		compareInBucket()
-		measurePause()
-	case "directory":
-		compareInDirectory()
-	case "bucket":
-		compareInBucket()
-	case "pause":
-		measurePause()
-	default:
-		check(fmt.Errorf("there is no part %q: see -help", *only))
-	}
-}
-
-func compareInDirectory() {
 	compare("usual", *rounds, func(dir string) { writePrograms(dir, *smallMB, 10); writeOddities(dir) })
-	compare("large", 1, func(dir string) { writePrograms(dir, *largeMB, *largeMB/2) })
 	compare("many", 1, func(dir string) { writeMany(dir, *files) })
 }
 
@@ -93,7 +66,6 @@ var tools = []tool{
 	}},
 	{"restic", func(verb, repository, dir string) []string {
 		args := map[string][]string{"backup": {dir}, "restore": {"latest", "--target", dir}}[verb]
-		repository = strings.Replace(repository, "s3://", "s3:"+os.Getenv("AWS_ENDPOINT_URL_S3")+"/", 1)
 		return append([]string{"restic", "--quiet", "--repo", repository, "--cache-dir", filepath.Join(work, "scratch", "cache"), verb}, args...)
 	}},
 }
@@ -116,17 +88,7 @@ func (t tool) run(verb, repository, dir string) (ms, mb float64) {
 	return ms, float64(kb) / 1000
 }
 
-func storedKB(repository string) (kb float64) {
-	check(filepath.WalkDir(repository, func(_ string, entry fs.DirEntry, err error) error {
-		if err == nil && !entry.IsDir() {
-			kb += float64(must(entry.Info()).Size()) / 1000
-		}
-		return err
-	}))
-	return kb
-}
-
-// compare has each tool back up a volume, back it up again, and restore it. It prints the medians.
+// compare has each tool back up a volume, and restore it. It prints the medians.
 func compare(name string, rounds int, fill func(dir string)) {
 	volume, scratch := filepath.Join(work, "volume"), filepath.Join(work, "scratch")
 	repository, restored := filepath.Join(scratch, "repository"), filepath.Join(scratch, "restored")
@@ -145,17 +107,11 @@ func compare(name string, rounds int, fill func(dir string)) {
 				figures[key] = append(figures[key], value)
 			}
 			t.run("init", repository, volume)
-			ms, firstMB := t.run("backup", repository, volume)
-			stored := storedKB(repository)
+			ms, mb := t.run("backup", repository, volume)
 			note("first backup", "ms", ms)
-			note("stored", "MB", stored/1000)
-			ms, againMB := t.run("backup", repository, volume)
-			note("unchanged", "ms", ms)
-			note("added", "kB", storedKB(repository)-stored)
-			note("backup memory", "MB", max(firstMB, againMB))
-			ms, restoreMB := t.run("restore", repository, restored)
+			note("backup memory", "MB", mb)
+			ms, _ = t.run("restore", repository, restored)
 			note("restore", "ms", ms)
-			note("restore memory", "MB", restoreMB)
 			if t.name == "Steppe" && fingerprint(restored) != want {
 				check(fmt.Errorf("the %s volume has not come back as it was", name))
 			}

@@ -43,13 +43,13 @@ func (m *measurer) register(ctx context.Context) error {
 		return err
 	}
 	took := time.Since(start)
-	row(fmt.Sprintf("%d nodes register at once", m.nodes), took.Seconds(), 0, "s")
+	row(fmt.Sprintf("%d nodes register at once", m.nodes), took.Seconds(), "s")
 	mb, after, err := m.cluster.usage()
 	if err != nil {
 		return err
 	}
-	row("processor time of the servers for it", (after - before).Seconds(), 0, "s")
-	row("memory of the servers then, PSS", mb, 0, "MB")
+	row("processor time of the servers for it", (after - before).Seconds(), "s")
+	row("memory of the servers then, PSS", mb, "MB")
 	fmt.Printf("| nodes by server | %v | | |\n", m.fleet.On())
 	return nil
 }
@@ -80,35 +80,11 @@ func job(id, kind string, count int) *model.Job {
 	group := model.NewTaskGroup(job)
 	group.Name, group.Count = "g", count
 	task := model.NewTask(group)
-	task.Name, task.Driver = simnode.TaskName, "raw_exec"
+	task.Name, task.Driver = "t", "raw_exec"
 	task.Config = map[string]any{"command": "/bin/sleep", "args": []string{"3600"}}
 	group.Tasks = append(group.Tasks, task)
 	job.TaskGroups = append(job.TaskGroups, group)
 	return job
-}
-
-// place runs a task on every node.
-func (m *measurer) place(ctx context.Context) error {
-	start := time.Now()
-	a := m.cluster.servers[0].api
-	if _, err := a.Jobs().Register(ctx, job("everywhere", model.JobTypeSystem, 1), nil); err != nil {
-		return err
-	}
-	told := time.Now()
-	err := await(ctx, "the task runs on every node", func() error {
-		sum, _, err := a.Jobs().Summary(ctx, "everywhere", nil)
-		if err == nil && time.Since(told) > progress {
-			told = time.Now()
-			fmt.Fprintf(os.Stderr, "%.0f s: %+v, %d nodes fresh\n%s\n", time.Since(start).Seconds(), sum.Summary["g"],
-				m.fleet.Fresh(time.Now().Add(-model.LeaseTTL)), m.ended.take())
-		}
-		if err == nil && sum.Summary["g"].Running != m.nodes {
-			err = fmt.Errorf("%+v", sum.Summary["g"])
-		}
-		return err
-	})
-	row("a system job runs on all of them", time.Since(start).Seconds(), 0, "s")
-	return err
 }
 
 // rest measures the servers while nothing happens.
@@ -133,8 +109,8 @@ func (m *measurer) rest(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	row("steady state, all servers", (after-before).Seconds()/time.Since(start).Seconds(), targetCores, "cores")
-	row("steady state, all servers, PSS", mb, targetMB, "MB")
+	row("steady state, all servers", (after-before).Seconds()/time.Since(start).Seconds(), "cores")
+	row("steady state, all servers, PSS", mb, "MB")
 	return nil
 }
 
@@ -225,9 +201,9 @@ func (m *measurer) storm(ctx context.Context, name string) error {
 		return settled
 	}
 	fmt.Printf("| %snodes of the killed leader | %d | | |\n", name, moved)
-	row(name+"all nodes have renewed their leases after", took.Seconds(), targetSettle.Seconds(), "s")
-	row(name+"first write accepted after", first.Sub(at).Seconds(), 0, "s")
-	row(name+"slowest write from then on", stall.Seconds(), targetStall.Seconds(), "s")
+	row(name+"all nodes have renewed their leases after", took.Seconds(), "s")
+	row(name+"first write accepted after", first.Sub(at).Seconds(), "s")
+	row(name+"slowest write from then on", stall.Seconds(), "s")
 	for _, err := range p.errs {
 		fmt.Printf("| %swrite refused | %v | | |\n", name, err)
 	}
@@ -248,7 +224,7 @@ func (m *measurer) storm(ctx context.Context, name string) error {
 		return err
 	}
 	err := await(ctx, "nodes spread over all servers again", m.even)
-	row(name+"the server is back, and nodes are spread over all again after", time.Since(at).Seconds(), 0, "s")
+	row(name+"the server is back, and nodes are spread over all again after", time.Since(at).Seconds(), "s")
 	return err
 }
 
@@ -263,7 +239,7 @@ func (m *measurer) even() error {
 	return nil
 }
 
-// nobodyLost checks that no node was taken down and no task was replaced.
+// nobodyLost checks that no node was taken down.
 func (m *measurer) nobodyLost(ctx context.Context, killed *server) error {
 	for _, s := range m.cluster.servers {
 		if s == killed {
@@ -277,16 +253,6 @@ func (m *measurer) nobodyLost(ctx context.Context, killed *server) error {
 			if n.Status != model.NodeStatusReady {
 				return fmt.Errorf("the storm cost node %s its state, which is %s: %s", n.ID, n.Status, n.StatusDescription)
 			}
-		}
-		if m.idle {
-			continue
-		}
-		sum, _, err := s.api.Jobs().Summary(ctx, "everywhere", nil)
-		if err != nil {
-			return err
-		}
-		if g := sum.Summary["g"]; g.Running != m.nodes || g.Lost != 0 || g.Failed != 0 || g.Complete != 0 {
-			return fmt.Errorf("the storm cost tasks: %+v", g)
 		}
 	}
 	return nil

@@ -17,24 +17,16 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/bench/proc"
-	"github.com/steppe-project/steppe/internal/wake"
 )
 
 const (
-	manyRoutes  = 1000
 	connections = "32"
-	// settleTime lets the proxy give back the memory that it needed for its start.
-	settleTime = 10 * time.Second
 )
 
 // The kinds of load.
 const (
-	plain  = "plain"
 	secure = "TLS"
 	http2  = "HTTP/2"
 )
@@ -47,12 +39,10 @@ type bench struct {
 
 // subject is a proxy that is measured.
 type subject struct {
-	name        string
-	pid, routes int
+	name string
+	pid  int
 	// port is the HTTP port. HTTPS uses port+1.
 	port int
-	// cookie is set if its route has a login.
-	cookie string
 }
 
 func (s subject) proc() string { return fmt.Sprint("/proc/", s.pid) }
@@ -80,9 +70,6 @@ func (b *bench) run(ctx context.Context) (err error) {
 	if b.program, err = filepath.Abs(b.program); err != nil {
 		return err
 	}
-	if err := dropFromCache(b.program); err != nil {
-		return err
-	}
 	if b.dir, err = os.MkdirTemp("", "ingressbench"); err != nil {
 		return err
 	}
@@ -93,11 +80,8 @@ func (b *bench) run(ctx context.Context) (err error) {
 	}
 	took := map[string][]float64{}
 	for range b.rounds { // alternate between the proxies, so that machine load affects all alike
-		for _, kind := range []string{plain, secure, http2} {
+		for _, kind := range []string{secure, http2} {
 			for _, s := range subjects {
-				if s.routes > 1 && kind != plain || s.cookie != "" && kind != secure {
-					continue
-				}
 				micros, err := b.load(ctx, s, kind)
 				if err != nil {
 					return fmt.Errorf("%s, %s: %w", s.name, kind, err)
@@ -113,39 +97,14 @@ func (b *bench) run(ctx context.Context) (err error) {
 	return nil
 }
 
-// dropFromCache evicts a file from the page cache, so that memory figures match those after a reboot. A file that was just
-// written is cached in large folios, which are mapped whole.
-func dropFromCache(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close())
-}
-
-// idleMemory prints the proxy's memory use after its first request. No other process may run the same binary, because shared
-// pages would lower the figure.
-func (b *bench) idleMemory(ctx context.Context, s subject) error {
-	wake.Sleep(ctx, settleTime)
-	if err := awaitAnswer(ctx, s); err != nil {
-		return err
-	}
-	mb, _, err := proc.Cost(s.proc())
-	fmt.Printf("| idle memory | %.1f MB |\n", mb)
-	return err
-}
-
 // load returns the proxy's processor time for a request, in microseconds.
 func (b *bench) load(ctx context.Context, s subject, kind string) (float64, error) {
 	url := fmt.Sprintf("https://127.0.0.1:%d/", s.port+1)
-	if kind == plain {
-		url = fmt.Sprintf("http://127.0.0.1:%d/", s.port)
-	}
 	seconds := strconv.Itoa(b.seconds)
-	args := []string{"wrk", "-t1", "-c", connections, "-d", seconds, "-s", filepath.Join(b.dir, "hosts.lua"), url, "--", strconv.Itoa(s.routes), s.cookie}
+	args := []string{"wrk", "-t1", "-c", connections, "-d", seconds, "-H", "Host: " + host, url}
 	done, failed := `(\d+) requests in`, `Non-2xx|Socket errors: connect [1-9]`
 	if kind == http2 {
-		args = []string{"h2load", "-c4", "-m8", "-D", seconds, "-H", ":authority: " + hostName(0), url}
+		args = []string{"h2load", "-c4", "-m8", "-D", seconds, "-H", ":authority: " + host, url}
 		done, failed = `status codes: (\d+) 2xx`, ` [1-9]\d* (failed|[345]xx)`
 	}
 	_, before, errBefore := proc.Cost(s.proc())

@@ -25,20 +25,10 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-const backend = "127.0.0.1:9000"
-
-// hostsScript makes wrk ask for the hosts of all routes in turn.
-const hostsScript = `
-local requests, turn = {}, 0
-function init(args)
-  local cookie = args[2] ~= "" and args[2] or nil
-  for i = 1, tonumber(args[1]) do requests[i] = wrk.format(nil, nil, {Host = "app" .. (i - 1) .. ".example", Cookie = cookie}) end
-end
-function request()
-  turn = turn % #requests + 1
-  return requests[turn]
-end
-`
+const (
+	backend = "127.0.0.1:9000"
+	host    = "app.example"
+)
 
 const nginxFrame = `
 daemon off; master_process off; pid %s.pid; error_log stderr error;
@@ -63,59 +53,41 @@ server {
 const traefikRoutes = `
 http:
   routers:
-    plain: {rule: 'Host("app0.example")', service: app, entryPoints: [plain]}
-    secure: {rule: 'Host("app0.example")', service: app, entryPoints: [secure], tls: {}}
+    plain: {rule: 'Host("app.example")', service: app, entryPoints: [plain]}
+    secure: {rule: 'Host("app.example")', service: app, entryPoints: [secure], tls: {}}
   services:
     app: {loadBalancer: {servers: [{url: "http://` + backend + `"}]}}
 tls:
   stores: {default: {defaultCertificate: {certFile: chain.pem, keyFile: key.pem}}}
 `
 
-func hostName(i int) string { return fmt.Sprintf("app%d.example", i) }
-
 func (b *bench) startAll(ctx context.Context) ([]subject, error) {
 	pair, err := b.writeFiles()
 	if err != nil {
 		return nil, err
 	}
-	one, many := subject{name: "Steppe", routes: 1, port: 9030}, subject{name: "many routes", routes: manyRoutes, port: 9040}
-	nginx, traefik := subject{name: "nginx", routes: 1, port: 9010}, subject{name: "Traefik", routes: 1, port: 9020}
+	one, nginx, traefik := subject{name: "Steppe", port: 9030}, subject{name: "nginx", port: 9010}, subject{name: "Traefik", port: 9020}
 	if _, err := b.start("nginx", "-p", b.dir, "-c", "backend.conf"); err != nil {
 		return nil, err
 	}
 	if nginx.pid, err = b.start("nginx", "-p", b.dir, "-c", "proxy.conf"); err != nil {
 		return nil, err
 	}
-	if one.pid, err = b.startSteppe(ctx, one, tableOf(one, pair)); err != nil {
+	if one.pid, err = b.startSteppe(ctx, one, tableOf(pair)); err != nil {
 		return nil, err
 	}
-	if err := b.idleMemory(ctx, one); err != nil {
-		return nil, err
-	}
-	if many.pid, err = b.startSteppe(ctx, many, tableOf(many, pair)); err != nil {
-		return nil, err
-	}
-	guarded, err := b.startWithLogin(ctx, pair)
+	traefik.pid, err = b.start("traefik", "--entrypoints.plain.address=127.0.0.1:9020", "--entrypoints.secure.address=127.0.0.1:9021",
+		"--providers.file.filename=routes.yml", "--global.checknewversion=false", "--global.sendanonymoususage=false")
 	if err != nil {
 		return nil, err
 	}
-	subjects := []subject{nginx, many, one}
-	traefik.pid, err = b.start("traefik", "--entrypoints.plain.address=127.0.0.1:9020", "--entrypoints.secure.address=127.0.0.1:9021",
-		"--providers.file.filename=routes.yml", "--global.checknewversion=false", "--global.sendanonymoususage=false")
-	switch {
-	case errors.Is(err, exec.ErrNotFound):
-		fmt.Println("Traefik is not measured, because there is no traefik on the PATH.")
-	case err != nil:
-		return nil, err
-	default:
-		subjects = append(subjects, traefik)
-	}
+	subjects := []subject{nginx, one, traefik}
 	for _, s := range subjects {
 		if err := awaitAnswer(ctx, s); err != nil {
 			return nil, err
 		}
 	}
-	return append(subjects, guarded), nil
+	return subjects, nil
 }
 
 func (b *bench) writeFiles() (*routing.KeyPair, error) {
@@ -123,7 +95,7 @@ func (b *bench) writeFiles() (*routing.KeyPair, error) {
 	if err != nil {
 		return nil, err
 	}
-	template := &x509.Certificate{DNSNames: []string{hostName(0)}, NotBefore: time.Now(), NotAfter: time.Now().Add(time.Hour)}
+	template := &x509.Certificate{DNSNames: []string{host}, NotBefore: time.Now(), NotAfter: time.Now().Add(time.Hour)}
 	chain, chainErr := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	private, keyErr := x509.MarshalPKCS8PrivateKey(key)
 	pair := &routing.KeyPair{
@@ -131,7 +103,7 @@ func (b *bench) writeFiles() (*routing.KeyPair, error) {
 	}
 	err = errors.Join(chainErr, keyErr)
 	for name, text := range map[string]string{
-		"chain.pem": string(pair.Chain), "key.pem": string(pair.Key), "hosts.lua": hostsScript, "routes.yml": traefikRoutes,
+		"chain.pem": string(pair.Chain), "key.pem": string(pair.Key), "routes.yml": traefikRoutes,
 		"proxy.conf":   fmt.Sprintf(nginxFrame, "proxy", nginxProxy),
 		"backend.conf": fmt.Sprintf(nginxFrame, "backend", fmt.Sprintf("server { listen %s; return 200 %s; }", backend, strings.Repeat("x", 1000))),
 	} {
@@ -155,16 +127,13 @@ func (b *bench) start(name string, args ...string) (pid int, err error) {
 	return cmd.Process.Pid, nil
 }
 
-func tableOf(s subject, pair *routing.KeyPair) *routing.Table {
-	t := &routing.Table{Services: map[string]*routing.Service{}, KeyPairs: map[string]*routing.KeyPair{model.AnyHost: pair}}
-	for i := range s.routes {
-		name := fmt.Sprint("app", i)
-		t.Entries = append(t.Entries,
-			&routing.Entry{Namespace: "default", JobID: name, Service: name, Port: "http", Host: hostName(i), Route: &model.Route{Path: "/"}})
-		instance := routing.Instance{ID: "bench-" + name + "-http", Address: netip.MustParseAddrPort(backend), Weight: 1}
-		t.Services[routing.Key("default", name)] = &routing.Service{Instances: []routing.Instance{instance}}
+func tableOf(pair *routing.KeyPair) *routing.Table {
+	instance := routing.Instance{ID: "bench-app-http", Address: netip.MustParseAddrPort(backend), Weight: 1}
+	return &routing.Table{
+		Entries:  []*routing.Entry{{Namespace: "default", JobID: "app", Service: "app", Port: "http", Host: host, Route: &model.Route{Path: "/"}}},
+		Services: map[string]*routing.Service{routing.Key("default", "app"): {Instances: []routing.Instance{instance}}},
+		KeyPairs: map[string]*routing.KeyPair{model.AnyHost: pair},
 	}
-	return t
 }
 
 func (b *bench) startSteppe(ctx context.Context, s subject, t *routing.Table) (pid int, err error) {
@@ -187,7 +156,7 @@ func awaitAnswer(ctx context.Context, s subject) error {
 	if err != nil {
 		return err
 	}
-	request.Host = hostName(0)
+	request.Host = host
 	for {
 		response, err := http.DefaultClient.Do(request)
 		if err == nil {

@@ -6,26 +6,28 @@ import (
 	"strings"
 )
 
-// headline is a row of the README's table. It repeats a figure of the results, and that of its peer if it has one.
+// headline is a row of the README's table. It repeats a figure of the results, and its ratio to a peer's.
 type headline struct {
 	name, part, row string
 	peer, peerRow   string // peer has a %s for the figure of peerRow
 }
 
+func headlineBesideSwarm(name, row string) headline {
+	return headline{name, "swarm", row, "%s the speed of Docker Swarm", row + againstSwarm}
+}
+
 var headlines = []headline{
-	{"a container is started", "containers", "submit → running, p50", "%s the time of `podman run`", "the same, against podman run -d without a network"},
-	{"300 MB are backed up", "backup", "300 MB backed up", "%s the time of restic", "the same against restic"},
-	{"peak memory of a backup of 100,000 files", "backup", "the same at 100,000 files",
-		"restic: up to %s", "restic's peak memory of a backup, the worst of the three"},
-	{"100 MB of logs are searched for a word", "logs", "100 MB searched for a word, processor time",
-		"%s the speed of zstdgrep", "that speed, against zstdgrep's"},
-	{"encrypted traffic between two machines", "network", "the same through the tunnel",
-		"not encrypted: %s", "download between two machines, from a published port"},
-	{"one durable write of the cluster's state", "raft", "one writer, p50", "%s the time of a plain fsync", "the same against a raw append and fsync"},
-	{name: "memory of an idle machine's agent", part: "node", row: "idle node of steppe init, memory"},
-	{name: "instances placed, of one job of 50,000", part: "server", row: "placements, one job of 50,000"},
-	{name: "writes resume after the leader is killed", part: "failover", row: "leader killed, median"},
-	{name: "a lost machine's tasks run elsewhere", part: "loss", row: "machine cut off → its tasks run elsewhere, median"},
+	headlineBesideSwarm("a stack of one service is deployed", "a new stack of one service"),
+	headlineBesideSwarm("fifty replicas run", "fifty replicas"),
+	headlineBesideSwarm("ten replicas are updated, two at a time", "an update of ten replicas"),
+	headlineBesideSwarm("a lost machine's replica runs elsewhere", "a lost machine's replica runs elsewhere"),
+	{"memory with fifty replicas", "swarm", "memory with fifty replicas", "%s that of Docker Swarm", "the same, against Swarm's"},
+	{"a PostgreSQL replica takes over after a power cut", "postgres", "power cut of the primary → writes resume",
+		"%s the time of Patroni", "the same, against Patroni"},
+	{"2 GB of PostgreSQL are restored to an instant", "postgres", "2 GB restored to an instant", "%s the time of pgBackRest", "the same, against pgBackRest"},
+	{"a container is started", "containers", "submit → running", "%s the time of `podman run`", "the same, against podman run -d without a network"},
+	{"the ingress serves a request over TLS", "ingress", "a request over TLS, processor time", "%s the processor time of Traefik", "the same, against Traefik"},
+	{"300 MB are backed up", "backup", "300 MB backed up", "%s the time of restic", "the same, against restic"},
 }
 
 // figure returns what the page of results has for a row of a part.
@@ -47,10 +49,7 @@ func withHeadlines(readme, results string) string {
 	var b strings.Builder
 	b.WriteString("|---|---|---|\n")
 	for _, h := range headlines {
-		peer := ""
-		if h.peer != "" {
-			peer = fmt.Sprintf(h.peer, figure(results, h.part, h.peerRow))
-		}
+		peer := fmt.Sprintf(h.peer, figure(results, h.part, h.peerRow))
 		fmt.Fprintf(&b, "| %s | %s | %s |\n", h.name, figure(results, h.part, h.row), peer)
 	}
 	return tableBody.ReplaceAllLiteralString(readme, b.String())

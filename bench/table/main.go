@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 )
 
 // busyLoad is the load for each core above which figures say more about the machine than about Steppe. The build that precedes
@@ -79,6 +80,7 @@ func (r runner) measure(p part) error {
 		return errors.New("it needs root")
 	}
 	var output strings.Builder
+	began := time.Now()
 	for _, command := range p.commands {
 		command = sizes.ReplaceAllString(command, size)
 		fmt.Fprintln(r.out, "$", command)
@@ -92,7 +94,7 @@ func (r runner) measure(p part) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(r.out, "\n%s\n", rows)
+	fmt.Fprintf(r.out, "\n%s\npart %s took %s\n\n", rows, p.name, time.Since(began).Round(time.Second))
 	if r.quick {
 		return nil
 	}

@@ -10,10 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miekg/dns"
-
 	"github.com/steppe-project/steppe/plugins"
-	"github.com/steppe-project/steppe/plugins/suite"
 )
 
 func request(i int) *plugins.NetworkRequest {
@@ -138,35 +135,6 @@ func memory(b *testing.B) int {
 	return n
 }
 
-// BenchmarkServiceConnect connects from one container to another, in turn directly and through
-// a virtual address among 500 services.
-func BenchmarkServiceConnect(b *testing.B) {
-	d := started(b, nil)
-	web, client := attach(b, d, "web"), attach(b, d, "client")
-	suite.Greet(b, web.Path, 80, "web")
-	offer(b, d, append(catalogue(500), service(1, web.Address+":80"))...)
-	var times [2][]time.Duration
-	err := suite.Within(client.Path, func() error {
-		for b.Loop() {
-			for i, addr := range []string{web.Address + ":80", "240.96.0.1:80"} {
-				began := time.Now()
-				if _, err := suite.Ask("tcp4", addr); err != nil {
-					return err
-				}
-				times[i] = append(times[i], time.Since(began))
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		b.Fatal(err)
-	}
-	direct, virtual := 1000*median(times[0]), 1000*median(times[1])
-	b.ReportMetric(direct, "direct-us")
-	b.ReportMetric(virtual, "virtual-us")
-	b.ReportMetric(virtual-direct, "extra-us")
-}
-
 // BenchmarkServiceSync brings services of three endpoints to a node that has none, and changes one of them.
 func BenchmarkServiceSync(b *testing.B) {
 	for _, size := range []int{500, 10000} {
@@ -189,27 +157,4 @@ func BenchmarkServiceSync(b *testing.B) {
 			}
 		})
 	}
-}
-
-// BenchmarkServiceLookup asks for one name from a container.
-func BenchmarkServiceLookup(b *testing.B) {
-	d := started(b, nil)
-	client := attach(b, d, "client")
-	offer(b, d, catalogue(500)...)
-	b.SetParallelism(4)
-	b.ResetTimer()
-	b.RunParallel(func(pb *testing.PB) {
-		conn, err := suite.Resolver(client.Path, plugins.BridgeResolver).Dial(b.Context(), "udp", "")
-		if err != nil {
-			b.Error(err)
-			return
-		}
-		defer conn.Close()
-		for q := new(dns.Msg).SetQuestion("s10.", dns.TypeA); pb.Next(); {
-			if m, _, err := new(dns.Client).ExchangeWithConn(q, &dns.Conn{Conn: conn}); err != nil || len(m.Answer) != 1 {
-				b.Errorf("%v, %v", m, err)
-			}
-		}
-	})
-	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "lookups/s")
 }

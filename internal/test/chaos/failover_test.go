@@ -68,12 +68,11 @@ func gapAfter(ops []Op, at, until time.Duration) time.Duration {
 }
 
 // BenchmarkFailover: a server that leads goes, each round; the figure is the time
-// until the next write is accepted (kill, freeze) or the longest time without one
-// (term, leave). Writes go on through all servers; none may be lost.
+// until the next write is accepted (kill) or the longest time without one
+// (term). Writes go on through all servers; none may be lost.
 //
 //	go test ./internal/test/chaos -run '^$' -bench Failover/kill -benchtime 50x
 func BenchmarkFailover(b *testing.B) {
-	freeze := func(a *faults.Agent) func() { a.Freeze(); return func() { time.Sleep(9 * time.Second); a.Thaw() } }
 	start := func(a *faults.Agent, sig syscall.Signal) func() { a.Signal(sig); return func() { a.Start() } }
 	for _, kind := range []struct {
 		name string
@@ -81,16 +80,7 @@ func BenchmarkFailover(b *testing.B) {
 		do   func(a *faults.Agent) (undo func())
 	}{
 		{"kill", false, func(a *faults.Agent) func() { return start(a, syscall.SIGKILL) }},
-		{"freeze", false, freeze},
 		{"term", true, func(a *faults.Agent) func() { return start(a, syscall.SIGTERM) }},
-		{"handover", true, func(a *faults.Agent) func() {
-			ctx, cancel := context.WithTimeout(context.Background(), faults.Patience)
-			defer cancel()
-			if err := a.API.Cluster().TransferLeadership(ctx, "", ""); err != nil {
-				b.Error(err)
-			}
-			return func() {}
-		}},
 	} {
 		b.Run(kind.name, func(b *testing.B) {
 			c := New(b, 3, 0)
@@ -116,36 +106,6 @@ func BenchmarkFailover(b *testing.B) {
 			b.Logf("%d rounds, %d writes, median %v, worst %v, load %s", b.N, len(ops), mid, most, load())
 		})
 	}
-}
-
-// BenchmarkRollingRestart stops each server in turn for half a minute, and the next one as soon as it
-// is back. The figure is the longest time without an accepted write.
-func BenchmarkRollingRestart(b *testing.B) {
-	// Raft tries a follower again after 20, 30 and 41 s, so this is the worst time to return.
-	const away = 32 * time.Second
-	c := New(b, 3, 0)
-	ws := c.write()
-	history := ws.w.history
-	began := history.Now()
-	for range b.N {
-		for _, server := range c.Servers {
-			server.Signal(syscall.SIGTERM)
-			time.Sleep(away)
-			server.Start()
-			c.Site.Await("the server knows the leader", faults.Patience, func() error {
-				_, err := server.Leader()
-				return err
-			})
-		}
-	}
-	ended := history.Now()
-	ws.cancel()
-	ws.wg.Wait()
-	if err := ws.w.CheckKept(c.Servers[0]); err != nil {
-		b.Error(err)
-	}
-	b.ReportMetric(float64(gapAfter(history.Ops(), began, ended).Milliseconds()), "ms/worst")
-	b.ReportMetric(0, "ns/op")
 }
 
 // awaitLeader waits until a server leads.

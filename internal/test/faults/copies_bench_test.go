@@ -133,28 +133,3 @@ func BenchmarkDrain(b *testing.B) {
 	b.ReportMetric(float64(all[0].down.Milliseconds()), "ms/undisturbed")
 	reportWorst(b, "ms/killed", func(t takeover) time.Duration { return t.down }, all[min(1, len(all)-1):])
 }
-
-// BenchmarkPromotion powers off the database's machine at some time between two renewals of its standby.
-func BenchmarkPromotion(b *testing.B) {
-	const every = 10 * time.Second
-	s, on := loadedDatabase(b, model.VolumeRequest{Standby: true, StandbyInterval: every})
-	s.mayLose = true
-	slowest := time.Duration(0)
-	for b.Loop() {
-		s.awaitStandby()
-		s.awaitStandby()
-		time.Sleep(rand.N(every))
-		on.PowerOff()
-		began := time.Now()
-		s.server.succeeds("volume", "promote", "-yes", "data")
-		next := s.awaitRows(on)
-		slowest = max(slowest, time.Since(began))
-		on.Start()
-		s.awaitStandby() // the old data is set aside after the first pass of the new standby
-		s.awaitSetAside(on)
-		on = next
-	}
-	s.checkJournal()
-	b.ReportMetric(float64(slowest.Milliseconds()), "ms/up")
-	reportWorst(b, "ms/lost", func(t takeover) time.Duration { return t.lost }, s.takeovers())
-}

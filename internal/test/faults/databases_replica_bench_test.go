@@ -33,7 +33,6 @@ func BenchmarkPostgres(b *testing.B) {
 		for b.Loop() {
 			ours, planned := steppeStops(b)
 			b.ReportMetric(middle(ours), "s/cut")
-			b.ReportMetric(slices.Max(ours), "s/worst")
 			b.ReportMetric(slices.Max(planned), "s/switch")
 			b.ReportMetric(middle(patroniStops(b)), "s/patroni")
 		}

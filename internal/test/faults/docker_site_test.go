@@ -34,7 +34,7 @@ func newDockerSite(t *testing.T) *dockerSite {
 	s.agent = s.Agent("n1", bothRoles)
 	s.env = append(os.Environ(),
 		"PATH="+filepath.Dir(s.agent.bin)+":"+tier.Cache(t, "docker", "bin")+":"+os.Getenv("PATH"), "HOME="+s.dir,
-		"STEPPE_ADDR="+s.agent.URL(), "DOCKER_HOST=unix://"+s.dir+"/docker.sock",
+		"STEPPE_ADDR="+s.agent.URL(), "DOCKER_HOST="+s.socket(),
 		"MACHINE="+s.agent.Addr, "MACHINE6="+strings.Replace(s.agent.Addr, subnet, subnet6, 1), "NEIGHBOUR="+s.machine(1))
 	layer := must(exec.Command("testdata/docker/layer.sh", t.TempDir()).Output())
 	for name, settings := range dockerImages {
@@ -46,6 +46,13 @@ func newDockerSite(t *testing.T) *dockerSite {
 	s.agent.succeeds("network", "enable", "-range", networkRange)
 	return s
 }
+
+func (s *dockerSite) socket() string {
+	return "unix://" + filepath.Join(s.dir, s.agent.Name, "docker.sock")
+}
+
+// cgroup is the parent of Docker's control groups.
+func (s *dockerSite) cgroup() string { return "docker-" + s.space(s.agent.Name) }
 
 func (s *dockerSite) shell(script string, args ...string) *exec.Cmd {
 	cmd := exec.Command("nsenter", append([]string{"--net=/run/netns/" + s.space("hub"), "bash", "-ec", script}, args...)...)
@@ -82,16 +89,16 @@ exit`
 
 func (s *dockerSite) bootDocker() {
 	s.daemon = exec.Command("nsenter", "--net=/run/netns/"+s.space(s.agent.Name),
-		"unshare", "--pid", "--mount-proc", "--kill-child", "sh", "-ec", dockerDaemon, "docker-"+s.tag)
-	s.daemon.Dir, s.daemon.Env, s.daemon.Stderr = s.dir, s.env, s.t.Output()
+		"unshare", "--pid", "--mount-proc", "--kill-child", "sh", "-ec", dockerDaemon, s.cgroup())
+	s.daemon.Dir, s.daemon.Env, s.daemon.Stderr = filepath.Join(s.dir, s.agent.Name), s.env, s.t.Output()
 	s.daemon.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	must(0, s.daemon.Start())
-	s.awaitScript(`docker ps || ! tail docker.log`)
+	s.awaitScript(`docker ps || ! tail */docker.log`)
 }
 
 func (s *dockerSite) killDocker() {
 	_, _ = s.daemon.Process.Kill(), s.daemon.Wait() // it may have failed to start
-	s.awaitScript(fmt.Sprintf(`for group in /sys/fs/cgroup/{,*/}docker-%s; do [ ! -e $group ] || find $group -type d -delete; done`, s.tag))
+	s.awaitScript(fmt.Sprintf(`for group in /sys/fs/cgroup/{,*/}%s; do [ ! -e $group ] || find $group -type d -delete; done`, s.cgroup()))
 }
 
 func (s *dockerSite) reboot() {

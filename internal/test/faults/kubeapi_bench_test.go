@@ -47,50 +47,7 @@ func BenchmarkKubernetes(b *testing.B) {
 	}
 	b.ReportMetric(medianMillis(starts), "ms/start")
 	s.simulate(manyPods)
-	b.ReportMetric(s.listPods("application/json;as=Table;v=v1;g=meta.k8s.io"), "ms/table")
 	b.ReportMetric(s.listPods("application/json"), "ms/objects")
-}
-
-// BenchmarkKubernetesWrites compares the processor time of writes among 10 and among 1,000 objects of a namespace, and times
-// a Lease beside a write that converts them all.
-func BenchmarkKubernetesWrites(b *testing.B) {
-	const (
-		rounds      = 100
-		deployments = "/apis/apps/v1/namespaces/NS/deployments"
-		deployment  = `{"metadata":{"name":"w%d","annotations":{"round":"%d"}},"spec":{"replicas":0,"selector":{"matchLabels":{"app":"w%[1]d"}},
-			"template":{"metadata":{"labels":{"app":"w%[1]d"}},"spec":{"containers":[{"name":"c","image":"i","ports":[{"containerPort":80}],
-			"envFrom":[{"configMapRef":{"name":"all","optional":true}}]}]}}}}`
-		services = "/api/v1/namespaces/NS/services"
-		service  = `{"metadata":{"name":"s%d"},"spec":{"selector":{"app":"w%d"},"ports":[{"port":80}]}}`
-	)
-	s := NewSite(b, Namespaces)
-	times := map[int][]time.Duration{}
-	var leases []time.Duration
-	for b.Loop() {
-		for _, objects := range []int{10, 1000} {
-			a := s.Agent(fmt.Sprint("n", len(s.agents)), bothRoles)
-			a.Start()
-			s.Await("the agent is ready", Patience, func() error { return a.Nodes(1) })
-			u := tenant{Agent: a}.in("measured")
-			for i := range objects / 2 {
-				u.do(201, "POST "+deployments, fmt.Sprintf(deployment, i, -1))
-				u.do(201, "POST "+services, fmt.Sprintf(service, i, i))
-			}
-			start := a.settledTime()
-			for i := range rounds {
-				u.do(200, "PUT "+deployments+"/w0", fmt.Sprintf(deployment, 0, i))
-				u.do(201, "POST "+services, fmt.Sprintf(service, objects, 0))
-				u.do(200, fmt.Sprint("DELETE ", services, "/s", objects), "")
-			}
-			times[objects] = append(times[objects], (a.settledTime()-start)/(3*rounds))
-			leases = u.leasesBeside("POST "+configMapsPath, `{"metadata":{"name":"all"},"data":{"a":"b"}}`)
-			a.PowerOff()
-		}
-	}
-	b.ReportMetric(medianMillis(times[10]), "ms/small")
-	b.ReportMetric(medianMillis(times[1000]), "ms/large")
-	b.ReportMetric(medianMillis(times[1000])/medianMillis(times[10]), "times")
-	b.ReportMetric(float64(slices.Max(leases).Microseconds())/1000, "ms/lease")
 }
 
 // leasesBeside writes Leases for as long as another request takes, and returns the time of each.

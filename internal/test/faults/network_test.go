@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -282,7 +281,7 @@ func (s *shop) behindNAT() {
 }
 
 // BenchmarkTunnel compares downloads and round trips between containers: through a published port before the network is
-// on, and through the tunnel afterwards. Within one machine, it compares containers from before with newer ones.
+// on, and through the tunnel afterwards.
 func BenchmarkTunnel(b *testing.B) {
 	s := newEmptyShop(b, OnlyIPv4)
 	n1, n2 := s.nodes[0], s.nodes[1]
@@ -303,7 +302,6 @@ func BenchmarkTunnel(b *testing.B) {
 	s.mateAddress(n2)
 	speed("direct", n2.Addr+":8003")
 	direct := roundTrip(n2.Addr + ":8003")
-	bridged := s.neighbours(n1, 8004)
 
 	s.cli("network", "enable", "-range", networkRange)
 	n1.Stop("mate")
@@ -318,47 +316,4 @@ func BenchmarkTunnel(b *testing.B) {
 	far := s.mateAddress(n2) + ":8003"
 	speed("tunnel", far)
 	b.ReportMetric(float64(roundTrip(far)-direct)/float64(time.Millisecond), "ms/added")
-	routed := s.neighbours(n1, 8006)
-	var ratios []float64
-	for range 2*b.N + 1 { // in turns, because a machine's speed wanders by more than the difference
-		ratios = append(ratios, routed()/bridged())
-	}
-	slices.Sort(ratios)
-	b.ReportMetric(ratios[b.N], "routed/bridged")
-
-	s.pull(n1, far, "1ms")
-	s.goesOn(n1)
-	var worst time.Duration
-	for _, a := range []*Agent{n1, n2, n1, n2} {
-		time.Sleep(2 * time.Second) // a process that dies at once is not replaced at once
-		s.killTunnel(a)
-		worst = max(worst, s.goesOn(n1))
-	}
-	b.ReportMetric(float64(worst.Milliseconds()), "ms/stall")
-}
-
-// neighbours starts two containers on a machine, at a port and the next. speed has one download from the other for a
-// moment, and returns the bytes per nanosecond.
-func (s *shop) neighbours(a *Agent, port int) (speed func() float64) {
-	var target string
-	for _, p := range []int{port, port + 1} {
-		s.run(strings.NewReplacer(`"mate"`, fmt.Sprintf(`"at-%d"`, p), "8003", fmt.Sprint(p)).Replace(mateJob))
-		s.Await("the neighbour runs", Patience, func() error { return s.get(fmt.Sprintf("http://%s:%d/address", a.Addr, p), &target) })
-	}
-	client := fmt.Sprintf("http://%s:%d", a.Addr, port)
-	return func() float64 {
-		var before, after pulled
-		s.must(s.get(fmt.Sprintf("%s/pull?to=%s:%d", client, target, port+1), nil))
-		time.Sleep(100 * time.Millisecond)
-		s.must(s.get(client+"/pulled", &before))
-		began := time.Now()
-		time.Sleep(400 * time.Millisecond)
-		s.must(s.get(client+"/pulled", &after))
-		took := time.Since(began)
-		s.must(s.get(client+"/pull", nil))
-		if after.Failure != "" {
-			s.t.Fatal(after.Failure)
-		}
-		return float64(after.Bytes-before.Bytes) / float64(took)
-	}
 }

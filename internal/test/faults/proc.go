@@ -196,16 +196,17 @@ func (s *Site) thawGroups() {
 
 // Groups lists the control groups of the site's allocations.
 func (s *Site) Groups() []string {
-	var out []string
+	ours := map[string]bool{}
 	for _, dir := range s.allocDirs() {
-		id := filepath.Base(dir)
-		for _, pattern := range []string{"/sys/fs/cgroup/*/nomad/" + id + ".*", "/sys/fs/cgroup/*/nomad/*/" + id + ".*",
-			"/sys/fs/cgroup/nomad.slice/*/" + id + ".*"} {
-			found, err := filepath.Glob(pattern)
-			if err != nil {
-				s.t.Error(err)
+		ours[filepath.Base(dir)] = true
+	}
+	var out []string
+	for _, pattern := range []string{"/sys/fs/cgroup/*/nomad/*-*.*", "/sys/fs/cgroup/*/nomad/*/*-*.*", "/sys/fs/cgroup/nomad.slice/*/*-*.*"} {
+		found, _ := filepath.Glob(pattern) // the patterns are valid
+		for _, group := range found {
+			if id, _, _ := strings.Cut(filepath.Base(group), "."); ours[id] {
+				out = append(out, group)
 			}
-			out = append(out, found...)
 		}
 	}
 	return out

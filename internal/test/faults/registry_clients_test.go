@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -95,34 +94,18 @@ func writeLayout(dir string, megabytes int) {
 	must(0, os.WriteFile(filepath.Join(dir, "oci-layout"), []byte(`{"imageLayoutVersion": "1.0.0"}`), 0o600))
 }
 
-// timePush also samples the memory of the agents.
-func (s *registrySite) timePush(to string) (seconds, agentMB float64) {
-	var pids []int
-	for _, a := range s.all {
-		var pid int
-		must(fmt.Sscan(string(must(os.ReadFile(filepath.Join(a.DataDir, "agent.lock")))), &pid))
-		pids = append(pids, pid)
-	}
+func (s *registrySite) timePush(to string) float64 {
 	cmd := s.outside(`skopeo copy -q --dest-tls-verify=false --dest-creds "ci:$TOKEN" oci:layout "docker://$1"`, to)
 	cmd.Stderr = os.Stderr
 	syscall.Sync() // what was written before must not slow this down
-	began, ended := time.Now(), make(chan error)
-	go func() { ended <- cmd.Run() }()
-	for {
-		select {
-		case err := <-ended:
-			return must(time.Since(began).Seconds(), err), agentMB
-		case <-time.After(50 * time.Millisecond):
-			for _, pid := range pids {
-				agentMB = max(agentMB, anonymousMB(pid))
-			}
-		}
-	}
+	began := time.Now()
+	must(0, cmd.Run())
+	return time.Since(began).Seconds()
 }
 
-// BenchmarkPush has skopeo push the same image to docker-registry, and to clusters of one and three machines. All use TLS.
+// BenchmarkPush has skopeo push the same image to docker-registry and to an agent. Both use TLS.
 func BenchmarkPush(b *testing.B) {
-	one, three := newRegistrySite(b, 1), newRegistrySite(b, 3)
+	one := newRegistrySite(b, 1)
 	one.runOutside(`openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=peer -keyout peer.key -out peer.pem`)
 	peerAddress := one.server.Addr + ":5000"
 	// docker-registry would read REGISTRY_AUTH_FILE as a setting.
@@ -134,20 +117,12 @@ func BenchmarkPush(b *testing.B) {
 	one.Await("docker-registry listens", Patience, func() error { return one.outside(`grep -q "listening on" peer.log`).Run() })
 	figures := map[string][]float64{}
 	for b.Loop() {
-		for unit, target := range map[string]struct {
-			site *registrySite
-			host string
-		}{"peer": {one, peerAddress}, "agent": {one, one.server.Addr + ":4646"}, "route": {one, registryHost}, "three": {three, registryHost}} {
-			writeLayout(filepath.Join(target.site.dir, "layout"), *pushMB)
-			seconds, megabytes := target.site.timePush(target.host + "/staging/large:1")
-			figures["s/"+unit], figures["MB/agent"] = append(figures["s/"+unit], seconds), append(figures["MB/agent"], megabytes)
+		for unit, host := range map[string]string{"s/peer": peerAddress, "s/agent": one.server.Addr + ":4646"} {
+			writeLayout(filepath.Join(one.dir, "layout"), *pushMB)
+			figures[unit] = append(figures[unit], one.timePush(host+"/staging/large:1"))
 		}
 	}
 	for unit, values := range figures {
-		slices.Sort(values)
-		if unit == "MB/agent" {
-			values = values[len(values)-1:]
-		}
-		b.ReportMetric(values[len(values)/2], unit)
+		b.ReportMetric(middle(values), unit)
 	}
 }

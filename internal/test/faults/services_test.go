@@ -449,32 +449,3 @@ func testServices(t *testing.T, families Families, load time.Duration, kills int
 	}
 	s.underLoad(func() { time.Sleep(time.Second) })
 }
-
-// BenchmarkServices times what TestServices awaits, beside 500 services of 3 endpoints. Each
-// time includes the 144 requests that show it.
-func BenchmarkServices(b *testing.B) {
-	s := newShop(b, OnlyIPv4)
-	for j := range 10 {
-		job := s.Script(fmt.Sprint("many", j), model.JobTypeSystem, "raw_exec", 1, Forever)
-		for i := range 50 {
-			job.TaskGroups[0].Services = append(job.TaskGroups[0].Services, &model.Service{Name: fmt.Sprintf("s%d-%d", j, i), PortLabel: "8002"})
-		}
-		s.nodes[0].Register(job)
-		s.Await("the services have their endpoints", Patience, func() error {
-			var all []*model.ServiceRegistration
-			if err := s.get(fmt.Sprintf("%s/v1/service/s%d-49", s.nodes[0].URL(), j), &all); err != nil || len(all) != 3 {
-				return errors.Join(err, fmt.Errorf("%d of 3", len(all)))
-			}
-			return nil
-		})
-	}
-	var check, flush, loss time.Duration
-	for b.Loop() {
-		check = max(check, s.sicken())
-		flush = max(flush, s.flush())
-		loss = max(loss, s.lose(s.hosting()))
-	}
-	b.ReportMetric(float64(check.Milliseconds()), "ms/check")
-	b.ReportMetric(float64(flush.Milliseconds()), "ms/flush")
-	b.ReportMetric(float64(loss.Milliseconds()), "ms/loss")
-}

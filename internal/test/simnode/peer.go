@@ -22,22 +22,12 @@ const (
 	tunnelMTU = 1420
 )
 
-// Seen summarizes the catalogue updates that a node has received.
-type Seen struct {
-	// Peers counts the nodes in the cluster's network. It is accurate only as long as no node changes or leaves.
-	Peers int
-	// PolicyIndex is the log index of the last change to a network policy.
-	PolicyIndex uint64
-	// Bytes is the size of all updates so far.
-	Bytes int
-}
-
 // peer simulates a node's membership in the cluster's network. It receives service catalogue updates, but sets up no WireGuard tunnel.
 type peer struct {
 	row mesh.Peer
 
 	mu       sync.Mutex
-	seen     Seen
+	peers    int
 	last     netip.Addr // the address that was last given out
 	index    uint64
 	advanced chan struct{}
@@ -68,15 +58,12 @@ func (n *Node) join(ctx context.Context) {
 
 // Apply implements session.Catalog.
 func (p *peer) Apply(u *msg.CatalogUpdate) {
-	encoded, _ := u.MarshalMsg(nil) // cannot fail: the update has just been decoded
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if u.Full {
-		p.seen.Peers = 0
+		p.peers = 0
 	}
-	p.seen.Peers += len(u.Peers)
-	p.seen.PolicyIndex = max(p.seen.PolicyIndex, u.PolicyIndex)
-	p.seen.Bytes += len(encoded)
+	p.peers += len(u.Peers)
 	for _, row := range u.Peers {
 		if row.NodeID == p.row.NodeID && len(row.Blocks) > 0 && !p.last.IsValid() {
 			p.last = netip.MustParsePrefix(row.Blocks[0]).Addr().Next()
@@ -102,9 +89,9 @@ func (p *peer) nextAddress() string {
 	return p.last.String()
 }
 
-// Seen returns what the node has received of the catalogue. It requires Config.Network.
-func (n *Node) Seen() Seen {
+// Peers counts the nodes of the cluster's network that the node knows, as long as none changes or leaves. It requires Config.Network.
+func (n *Node) Peers() int {
 	n.peer.mu.Lock()
 	defer n.peer.mu.Unlock()
-	return n.peer.seen
+	return n.peer.peers
 }

@@ -29,9 +29,6 @@ import (
 // attributes is the number of filler attributes that make a node as large as a real one.
 const attributes = 60
 
-// TaskName is the name that the one task of every job must have for ReportUsage.
-const TaskName = "t"
-
 // Config describes a Fleet.
 type Config struct {
 	// Servers are the servers' RPC addresses, and Key is the region's encryption key.
@@ -60,8 +57,6 @@ type Node struct {
 	reports *report.Queue
 	renewed atomic.Int64 // when the newest confirmed renewal was sent, Unix nanoseconds
 
-	mu      sync.Mutex
-	running map[string]string // the job of each allocation
 }
 
 // machines limits the number of nodes that connect at the same moment. Every real node has a processor of its
@@ -111,7 +106,7 @@ func New(c Config) (*Fleet, error) {
 	gate := make(chan struct{}, machines)
 	for i := range c.Nodes {
 		reports := report.New()
-		n := &Node{desc: describe(i), pool: rpc.NewPool(security, log), reports: reports, running: map[string]string{}}
+		n := &Node{desc: describe(i), pool: rpc.NewPool(security, log), reports: reports}
 		n.desc.ReportsFrom = reports.From()
 		config := session.Config{
 			Servers: reach{c.Servers, n.pool, gate}, Node: func() (*model.Node, <-chan struct{}) { return n.desc, nil },
@@ -167,17 +162,13 @@ func (f *Fleet) Stop() {
 
 // apply simulates running the allocations assigned to the node.
 func (n *Node) apply(_ context.Context, a *msg.NodeAssign) error {
-	n.mu.Lock()
-	defer n.mu.Unlock()
 	for _, x := range a.Allocs {
 		if x.Alloc.ServerTerminal() {
-			delete(n.running, x.Alloc.ID)
 			if !x.Alloc.ClientTerminal() {
 				n.reports.Put(&model.AllocUpdate{ID: x.Alloc.ID, ClientStatus: model.ClientComplete}, false)
 			}
 			continue
 		}
-		n.running[x.Alloc.ID] = x.Alloc.JobID
 		if x.Alloc.ClientStatus == model.ClientRunning {
 			continue
 		}
@@ -197,20 +188,6 @@ func (n *Node) apply(_ context.Context, a *msg.NodeAssign) error {
 		n.reports.Put(update, false)
 	}
 	return nil
-}
-
-// InstanceOf returns the id of some running allocation of a job.
-func (f *Fleet) InstanceOf(job string) (id string) {
-	for _, n := range f.Nodes {
-		n.mu.Lock()
-		for alloc, of := range n.running {
-			if of == job {
-				id = alloc
-			}
-		}
-		n.mu.Unlock()
-	}
-	return id
 }
 
 // Fresh counts the nodes whose lease was renewed after the given time.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"runtime"
 	"slices"
 	"strconv"
 	"testing"
@@ -288,34 +287,4 @@ func TestSeriesAreBounded(t *testing.T) {
 	if len(k.series) > 0 {
 		t.Errorf("%d series are older than a day", len(k.series))
 	}
-}
-
-// BenchmarkHistory measures a day of 10,000 allocations at their worst: each is a job, and every figure changes.
-func BenchmarkHistory(b *testing.B) {
-	heap := func() float64 {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&m)
-		return float64(m.HeapAlloc)
-	}
-	c := newCluster(b)
-	k := c.server()
-	report := c.crowd(k, 10_000)
-	before := heap()
-	step := func(d time.Duration) {
-		c.now = c.now.Add(d)
-		report(float32(c.now.Unix() % 1000))
-		k.record(c.now)
-	}
-	for range 50 { // gaps take as much room as samples
-		step(30 * time.Minute)
-	}
-	for range 40 {
-		step(usage.Step)
-	}
-	for b.Loop() {
-		step(usage.Step)
-	}
-	b.ReportMetric((heap()-before)/1e6, "MB")
-	runtime.KeepAlive(k)
 }

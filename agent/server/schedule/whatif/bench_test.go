@@ -18,7 +18,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/sched"
 )
 
@@ -109,56 +108,6 @@ func (l *large) place(b testing.TB, view *fleet.View, j *model.Job) {
 			l.Must(&fsm.DeploymentStatus{ID: d.ID, Status: model.DeploymentSuccessful})
 		}
 	}
-}
-
-// BenchmarkWhatIf asks a cluster of 10,000 nodes with 100,000 allocations, 83 % full.
-func BenchmarkWhatIf(b *testing.B) {
-	l := newLarge(b, 10_000, 1000, 100)
-	rule := func(op, rack string) *insight.Selection {
-		return &insight.Selection{Rules: []*model.Constraint{{LTarget: "${meta.rack}", Operand: op, RTarget: rack}}}
-	}
-	for _, c := range []struct {
-		name string
-		q    *insight.Question
-	}{
-		{"lose=1", &insight.Question{Lose: []*insight.Selection{{Node: "n17"}}}},
-		{"lose=rack", &insight.Question{Lose: []*insight.Selection{rule("=", "r3")}}},
-		{"lose=1000", &insight.Question{Lose: []*insight.Selection{rule("regexp", "^r1.$")}}},
-		{"lose=datacenter", &insight.Question{Lose: []*insight.Selection{{Datacenter: "dc1"}}}},
-		{"drain=rack", &insight.Question{Drain: []*insight.Draining{{Selection: *rule("=", "r3"), Deadline: time.Hour}}}},
-		{"scale=+1000", &insight.Question{Scale: []*insight.Scaling{{JobID: "job-7", Count: 1000, Relative: true}}}},
-		{"scale=+50000", &insight.Question{Scale: []*insight.Scaling{{JobID: "job-7", Count: 50_000, Relative: true}}}},
-		{"run=100", &insight.Question{Jobs: []*model.Job{service("new", 100, 300)}}},
-	} {
-		b.Run(c.name, func(b *testing.B) {
-			used := proc.Used()
-			defer func() { b.ReportMetric((proc.Used()-used).Seconds()/float64(b.N), "cpu-s/op") }()
-			for b.Loop() {
-				out, err := msg.WhatIf.Call(context.Background(), l.call, &msg.WhatIfRequest{Question: c.q})
-				if err != nil {
-					b.Fatal(err)
-				}
-				b.ReportMetric(float64(out.Answer.Fates), "fates")
-				b.ReportMetric(out.Answer.Lasts.Seconds(), "virtual-s")
-			}
-		})
-	}
-	b.Run("plan=placed", func(b *testing.B) { l.plan(b) })
-	b.Run("explain=placed", func(b *testing.B) { l.explain(b, "job-7") })
-	view := fleet.New(l.Store)
-	l.place(b, view, service("huge", 5, 2900))
-	l.place(b, view, service("many", 20_000, 250))
-	view.Close()
-	b.Run("explain=unplaceable", func(b *testing.B) { l.explain(b, "huge") })
-	b.Run("explain=missing thousands", func(b *testing.B) { l.explain(b, "many") })
-	b.Run("fleet read anew", func(b *testing.B) { // what a plan took in addition before
-		used := proc.Used()
-		defer func() { b.ReportMetric((proc.Used()-used).Seconds()/float64(b.N), "cpu-s/op") }()
-		for b.Loop() {
-			fleet.New(l.Store).Close()
-		}
-	})
-	b.Run("plan=unplaceable", func(b *testing.B) { l.plan(b) })
 }
 
 func (l *large) plan(b *testing.B) {

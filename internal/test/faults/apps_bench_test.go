@@ -1,0 +1,162 @@
+package faults
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/bench/proc"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/test/tier"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/join"
+	"github.com/steppe-project/steppe/model/standing"
+)
+
+var manyApps = flag.Int("apps", 1000, "the apps of the larger cluster of BenchmarkApps; the smaller has a tenth")
+
+// roomyNodes lets a small machine take hundreds of idle instances.
+const roomyNodes = "client {\n cpu_total_compute = 100000\n memory_total_mb = 100000\n disk_total_mb = 1000000\n disk_free_mb = 1000000\n}\n"
+
+// newInitialized returns one machine of steppe init. Those that join it get the same further settings.
+func newInitialized(t testing.TB, settings string) *repairs {
+	r := &repairs{secured: secured{Site: NewSite(t, Namespaces)}}
+	must(0, os.WriteFile(filepath.Join(r.dir, "with.hcl"), []byte(settings), 0o600))
+	r.init(r.Agent("m1", ""))
+	r.awaitNodes(1)
+	return r
+}
+
+func (r *repairs) awaitNodes(n int) {
+	r.Await("the nodes are ready", Patience, func() error {
+		nodes, _, err := r.server.API.Nodes().List(short(), nil)
+		ready := seq.Select(nodes, func(n *model.NodeListStub) bool { return n.Status == model.NodeStatusReady })
+		return errorIf(len(ready) != n, fmt.Sprintf("%d of %d are: %v", len(ready), n, err))
+	})
+}
+
+func (r *repairs) loadImage(file string) {
+	r.Await("all nodes have the image", Patience, func() error { // a node is ready a moment before its tunnel
+		out, err := r.server.CLI("image", "load", file)
+		return errorIf(err != nil, out)
+	})
+}
+
+// agentPID returns the process of an agent that init or join has started.
+func agentPID(a *Agent) (pid int) {
+	must(fmt.Sscan(string(must(os.ReadFile(filepath.Join(a.DataDir, "agent.lock")))), &pid))
+	return pid
+}
+
+// appCluster is a leader that runs no instance, and two nodes with a container and a domain for each app.
+type appCluster struct {
+	*repairs
+	figures map[string][]float64
+}
+
+// BenchmarkApps has a cluster with many apps take turns with one that has a tenth of them.
+func BenchmarkApps(b *testing.B) {
+	program := buildGuest(b, "web")
+	must(0, WriteImage(program+".tar", webImage, program))
+	few, many := newAppCluster(b, program+".tar", *manyApps/10), newAppCluster(b, program+".tar", *manyApps)
+	settle()
+	var resting sync.WaitGroup
+	resting.Go(few.measureRest)
+	resting.Go(many.measureRest)
+	resting.Wait()
+	inTurn := func(step func(*appCluster)) {
+		step(few)
+		step(many)
+	}
+	for turn := 0; b.Loop(); turn++ {
+		app := fmt.Sprint("app-", turn)
+		inTurn(func(c *appCluster) { c.timeCommand("ms/setting", "env", "set", app, "LEVEL=debug") })
+		inTurn((*appCluster).timeConsole)
+		for range 5 {
+			inTurn(func(c *appCluster) { c.timeCommand("ms/status", "app", "status", app) })
+		}
+	}
+	for name, c := range map[string]*appCluster{"few": few, "many": many} {
+		b.Log(name, c.figures)
+		for unit, figures := range c.figures {
+			b.ReportMetric(middle(figures), unit+"-"+name)
+		}
+	}
+}
+
+func newAppCluster(b *testing.B, image string, apps int) *appCluster {
+	c := &appCluster{repairs: newInitialized(b, roomyNodes), figures: map[string][]float64{}}
+	for _, name := range []string{"m2", "m3"} {
+		c.machine = c.Agent(name, "")
+		c.join(join.Client)
+	}
+	c.awaitNodes(len(c.agents))
+	c.server.succeeds("node", "eligibility", "-disable", c.server.Name)
+	c.loadImage(image)
+	const users = 4
+	var running sync.WaitGroup
+	began := time.Now()
+	for first := range users {
+		running.Go(func() {
+			for i := first; i < apps && !b.Failed(); i += users {
+				name := fmt.Sprint("app-", i)
+				out, err := c.server.CLI("run", "-detach", "-name", name, "-domain", name+".test", "-domain-port", "80", "-m", "32m",
+					"-e", Mark+"="+c.tag, webImage, "web", "80")
+				if err != nil {
+					b.Errorf("%s: %v: %s", name, err, out)
+				}
+			}
+		})
+	}
+	running.Wait()
+	c.Await("all apps run", 5*Patience, func() error {
+		jobs, _, err := c.server.API.Standings().Jobs(short(), api.JobFilter{}, nil)
+		up := seq.Select(jobs, func(j *standing.JobRow) bool { return j.Running > 0 })
+		return errorIf(len(up) < apps, fmt.Sprintf("%d of %d do: %v", len(up), apps, err))
+	})
+	b.Logf("%d apps have started in %s", apps, time.Since(began).Round(time.Second))
+	return c
+}
+
+// measureRest notes the share of a core that the leader takes, and that the agents of the nodes take together.
+func (c *appCluster) measureRest() {
+	const rest = 30 * time.Second
+	used := func(agents ...*Agent) (sum time.Duration) {
+		for _, a := range agents {
+			_, own, err := proc.Cost(fmt.Sprint("/proc/", agentPID(a)))
+			sum += must(own, err)
+		}
+		return sum
+	}
+	leader, nodes := used(c.server), used(c.agents[1:]...)
+	time.Sleep(rest)
+	c.figures["%/leader"] = []float64{100 * (used(c.server) - leader).Seconds() / rest.Seconds()}
+	c.figures["%/nodes"] = []float64{100 * (used(c.agents[1:]...) - nodes).Seconds() / rest.Seconds()}
+}
+
+func (c *appCluster) timeCommand(unit string, args ...string) {
+	began := time.Now()
+	c.server.succeeds(args...)
+	c.figures[unit] = append(c.figures[unit], time.Since(began).Seconds()*1000)
+}
+
+func (c *appCluster) timeConsole() {
+	cmd := exec.Command("nsenter", "--net=/run/netns/"+c.space("hub"), "node", tier.Checkout("website/console/bench/measure.js"), c.server.URL())
+	cmd.Env, cmd.Stderr = append(os.Environ(), "STEPPE_TOKEN="+c.server.API.Config().Token), os.Stderr
+	c.figures["ms/console"] = append(c.figures["ms/console"], must(strconv.ParseFloat(strings.TrimSpace(string(must(cmd.Output()))), 64)))
+}
+
+// settle waits until agents have stopped their unused drivers, and no longer watch their releases. A run with -short does not wait.
+func settle() {
+	if !testing.Short() {
+		time.Sleep(70 * time.Second)
+	}
+}
