@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/ipnet"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // innerLinks matches the names of network interfaces that lead only to this machine's own containers and virtual machines, such
@@ -31,16 +32,10 @@ type link struct {
 
 // OutwardIPs are the addresses at which other machines may reach this one, the likeliest first.
 func OutwardIPs() []netip.Addr {
-	interfaces, _ := net.Interfaces() // on an error, no address is found
+	interfaces, _ := ipnet.Links() // on an error, no address is found
 	links := make([]link, len(interfaces))
 	for i, l := range interfaces {
-		links[i].Interface = l
-		addrs, _ := l.Addrs() // the interface may have been removed meanwhile
-		for _, a := range addrs {
-			if p, err := netip.ParsePrefix(a.String()); err == nil {
-				links[i].addrs = append(links[i].addrs, p.Addr().Unmap())
-			}
-		}
+		links[i] = link{Interface: l.Interface, addrs: seq.Map(l.Prefixes, netip.Prefix.Addr)}
 	}
 	leaving := append(ipnet.Floating(), ipnet.Temporary()...)
 	return slices.DeleteFunc(outward(links), func(a netip.Addr) bool { return slices.Contains(leaving, a) })
@@ -52,7 +47,7 @@ func outward(links []link) []netip.Addr {
 	const working = net.FlagUp | net.FlagRunning
 	var four, six, looped []netip.Addr
 	for _, l := range links {
-		if l.Flags&working != working || IsInnerLink(l.Name) {
+		if l.Flags&working != working || len(l.addrs) == 0 || IsInnerLink(l.Name) {
 			continue
 		}
 		for _, a := range l.addrs {

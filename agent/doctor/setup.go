@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/internal/ipnet"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -182,11 +183,10 @@ func LinkOf(addr netip.Addr) string {
 
 // locate is LinkOf, and also returns the address with the length of its subnet.
 func locate(addr netip.Addr) (string, netip.Prefix) {
-	links, _ := net.Interfaces() // on an error, the address is not found
+	links, _ := ipnet.Links() // on an error, the address is not found
 	for _, link := range links {
-		addrs, _ := link.Addrs() // the interface may have been removed meanwhile
-		for _, a := range addrs {
-			if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().Unmap() == addr.Unmap() {
+		for _, p := range link.Prefixes {
+			if p.Addr() == addr.Unmap() {
 				return link.Name, p
 			}
 		}

@@ -9,3 +9,6 @@ func Floating() []netip.Addr { return nil }
 
 // Temporary returns nothing, because only agents advertise addresses.
 func Temporary() []netip.Addr { return nil }
+
+// Links returns nothing, because only agents look for their addresses.
+func Links() ([]Link, error) { return nil, nil }

@@ -13,3 +13,9 @@ func Of(p netip.Prefix) *net.IPNet { return From(p.Addr(), p.Bits()) }
 func From(addr netip.Addr, bits int) *net.IPNet {
 	return &net.IPNet{IP: addr.AsSlice(), Mask: net.CIDRMask(bits, addr.BitLen())}
 }
+
+// Link is a network interface with its addresses.
+type Link struct {
+	net.Interface
+	Prefixes []netip.Prefix
+}

@@ -35,15 +35,15 @@ type link struct {
 
 // network finds the machine's addresses.
 func (f *Facts) network(c Config) part {
-	interfaces, err := net.Interfaces()
+	interfaces, err := ipnet.Links()
 	if err != nil {
 		return part{err: fmt.Errorf("list network interfaces: %w", err)}
 	}
 	var links []link
 	leaving := append(ipnet.Floating(), ipnet.Temporary()...)
 	for _, i := range interfaces {
-		if addrs, err := addresses(i, leaving); err == nil && len(addrs) > 0 { // skip interfaces that have disappeared or have no address
-			links = append(links, link{i, addrs})
+		if addrs := addresses(i, leaving); len(addrs) > 0 {
+			links = append(links, link{i.Interface, addrs})
 		}
 	}
 	return f.describeLinks(c, links, cmp.Or(c.NetworkInterface, defaultInterface(c.Loopback)))
@@ -122,26 +122,21 @@ func (f *Facts) addLoopback(c Config) {
 }
 
 // addresses returns the addresses of an interface that tasks can use, IPv4 first.
-func addresses(i net.Interface, leaving []netip.Addr) ([]netip.Prefix, error) {
+func addresses(i ipnet.Link, leaving []netip.Addr) []netip.Prefix {
 	if i.Flags&net.FlagUp == 0 {
-		return nil, nil
-	}
-	all, err := i.Addrs()
-	if err != nil {
-		return nil, err
+		return nil
 	}
 	var four, six []netip.Prefix
-	for _, a := range all {
-		p, err := netip.ParsePrefix(a.String())
+	for _, p := range i.Prefixes {
 		switch {
-		case err != nil || p.Addr().IsLinkLocalUnicast() || slices.Contains(leaving, p.Addr()):
+		case p.Addr().IsLinkLocalUnicast() || slices.Contains(leaving, p.Addr()):
 		case p.Addr().Unmap().Is4():
 			four = append(four, p)
 		default:
 			six = append(six, p)
 		}
 	}
-	return append(four, six...), nil
+	return append(four, six...)
 }
 
 // aliased converts addresses to entries of the host network named alias.

@@ -24,47 +24,48 @@ const (
 	udpUnconnected = "07"
 )
 
-// bound holds the sockets of a network that accept traffic from any peer.
-type bound struct {
-	tcp, udp []*net.TCPAddr
-	// lent is the network's address if a sandbox has taken it. The kernel's tables lack the sandbox's sockets.
-	lent string
-}
-
-// readings lets all who ask about a network at once share one reading. That takes milliseconds, because the kernel walks
-// through the connections of the whole machine, and an instance may wait for hundreds of ports.
+// readings lets all who ask about a network at once share one reading, because an instance may wait for hundreds of ports.
 var readings singleflight.Group
 
-// boundIn reads the kernel's tables of the network at path. It is a variable for tests.
-var boundIn = func(path string) (b bound, err error) {
-	err = netns.Within(path, func() error {
-		b.tcp = append(sockets("tcp", tcpListening), sockets("tcp6", tcpListening)...)
-		b.udp = append(sockets("udp", udpUnconnected), sockets("udp6", udpUnconnected)...)
-		return nil
-	})
-	b.lent = podnet.Lent(path)
-	return b, err
+func shared[T any](key string, read func() (T, error)) (T, error) {
+	value, err, _ := readings.Do(key, func() (any, error) { return read() })
+	return value.(T), err
 }
 
-func (t *Target) bound() (bound, error) {
-	b, err, _ := readings.Do(t.Path, func() (any, error) { return boundIn(t.Path) })
-	return b.(bound), err
+// boundIn lists the sockets of a protocol that accept traffic from any peer, in the network at path. It is a variable for tests.
+var boundIn = func(path, protocol string) (list []*net.TCPAddr, err error) {
+	err = netns.Within(path, func() error {
+		if protocol == "udp" {
+			list = append(sockets("udp", udpUnconnected), sockets("udp6", udpUnconnected)...)
+			return nil
+		}
+		var err error
+		if list, err = tcpListeners(); err != nil { // the kernel lacks the module tcp_diag
+			list = append(sockets("tcp", tcpListening), sockets("tcp6", tcpListening)...)
+		}
+		return nil
+	})
+	return list, err
+}
+
+func (t *Target) bound(protocol string) ([]*net.TCPAddr, error) {
+	return shared(protocol+t.Path, func() ([]*net.TCPAddr, error) { return boundIn(t.Path, protocol) })
 }
 
 // Open reports whether a TCP socket listens at the target, or a UDP socket is bound to it.
 // It reads the kernel's tables, because some programs log or count an empty connection.
 func (t *Target) Open() bool {
-	b, err := t.bound()
-	if err != nil {
+	for _, protocol := range []string{"tcp", "udp"} {
+		if list, err := t.bound(protocol); err != nil || slices.ContainsFunc(list, t.isAt) {
+			return err == nil
+		}
+	}
+	// The kernel's tables lack the sockets of a sandbox that has taken the network's address.
+	lent, _ := shared("lent"+t.Path, func() (string, error) { return podnet.Lent(t.Path), nil })
+	if lent == "" {
 		return false
 	}
-	if slices.ContainsFunc(b.tcp, t.isAt) || slices.ContainsFunc(b.udp, t.isAt) {
-		return true
-	}
-	if b.lent == "" {
-		return false
-	}
-	conn, err := t.fromOutside(b.lent).Dial(context.Background())
+	conn, err := t.fromOutside(lent).Dial(context.Background())
 	return err == nil && conn.Close() == nil
 }
 
@@ -73,14 +74,14 @@ func (t *Target) Listeners() []string {
 	if t.Path == "" {
 		return nil
 	}
-	b, _ := t.bound() // a network that is gone has none
-	return seq.Map(b.tcp, (*net.TCPAddr).String)
+	list, _ := t.bound("tcp") // a network that is gone has none
+	return seq.Map(list, (*net.TCPAddr).String)
 }
 
 // Silent reports whether the target has a network of its own, in which nothing accepts connections from outside.
 func (t *Target) Silent() bool {
-	b, err := t.bound()
-	return err == nil && t.Path != "" && !slices.ContainsFunc(b.tcp, func(a *net.TCPAddr) bool { return !a.IP.IsLoopback() })
+	list, err := t.bound("tcp")
+	return err == nil && t.Path != "" && !slices.ContainsFunc(list, func(a *net.TCPAddr) bool { return !a.IP.IsLoopback() })
 }
 
 func (t *Target) isAt(a *net.TCPAddr) bool {

@@ -50,10 +50,10 @@ func TestPortsShareAReading(t *testing.T) {
 	defer func() { boundIn = read }()
 	synctest.Test(t, func(t *testing.T) {
 		var count atomic.Int32
-		boundIn = func(string) (bound, error) {
+		boundIn = func(_, _ string) ([]*net.TCPAddr, error) {
 			count.Add(1)
 			time.Sleep(time.Millisecond)
-			return bound{tcp: []*net.TCPAddr{{IP: net.IPv4zero, Port: 7}}}, nil
+			return []*net.TCPAddr{{IP: net.IPv4zero, Port: 7}}, nil
 		}
 		var asking sync.WaitGroup
 		for port := range 500 {
@@ -64,8 +64,24 @@ func TestPortsShareAReading(t *testing.T) {
 			})
 		}
 		asking.Wait()
-		if count.Load() != 1 {
-			t.Errorf("got %d readings, want 1", count.Load())
+		if count.Load() != 2 {
+			t.Errorf("got %d readings, want one for each protocol", count.Load())
 		}
 	})
+}
+
+func TestBothSourcesListTheSameListeners(t *testing.T) {
+	for _, address := range []string{"127.0.0.1:0", "0.0.0.0:0", "[::1]:0"} {
+		l, err := net.Listen("tcp", address)
+		if err != nil {
+			continue // the machine may have no IPv6
+		}
+		defer l.Close()
+		asked, err := tcpListeners()
+		read := append(sockets("tcp", tcpListening), sockets("tcp6", tcpListening)...)
+		isIt := func(a *net.TCPAddr) bool { return a.String() == l.Addr().String() }
+		if !slices.ContainsFunc(asked, isIt) || !slices.ContainsFunc(read, isIt) {
+			t.Errorf("%s is not in both %v and %v: %v", l.Addr(), asked, read, err)
+		}
+	}
 }
