@@ -30,9 +30,10 @@ import (
 const (
 	// horizon is how soon an instance must be replaced for its app not to count as down.
 	horizon = 15 * time.Minute
-	// smallCluster is the most nodes that are simulated for a request, and requestBudget how long that may take.
-	smallCluster  = 16
-	requestBudget = time.Second
+	// A cluster of at most smallNodes and smallJobs is simulated for a request, and requestBudget is how long that may take.
+	// Every deploy and every app's status asks, and a job costs a quarter of a millisecond.
+	smallNodes, smallJobs = 16, 200
+	requestBudget         = time.Second
 	// restFactor is how many times longer than it has worked the leader then rests.
 	restFactor = 50
 )
@@ -76,7 +77,9 @@ func New(cfg Config) *Keeper { return &Keeper{cfg: cfg, trials: map[string]*tria
 // Register adds the handler to srv.
 func (k *Keeper) Register(srv *rpc.Server) { rpc.Handle(srv, msg.LossOutlook, k.answer) }
 
-func isSmall(snap *state.Snapshot) bool { return snap.Count(state.TableNodes) <= smallCluster }
+func isSmall(snap *state.Snapshot) bool {
+	return snap.Count(state.TableNodes) <= smallNodes && snap.Count(state.TableJobs) <= smallJobs
+}
 
 // LeaderTask keeps the simulations of a large cluster current.
 func (k *Keeper) LeaderTask() loop.Task {

@@ -162,6 +162,20 @@ func TestTheOnlyServerIsARisk(t *testing.T) {
 	})
 }
 
+func TestManyJobsAreNotSimulatedForARequest(t *testing.T) {
+	for jobs, want := range map[int]int{200: 3, 201: 0} {
+		l, simulated := newLarge(t, 3, jobs, 1), 0
+		without := func(context.Context, string, time.Duration) (*state.Snapshot, error) {
+			simulated++
+			return l.Store.Snapshot(), nil
+		}
+		outlook.New(outlook.Config{Store: l.Store, Without: without, Now: l.Now, Voters: func() []outlook.Server { return nil }}).Current(t.Context())
+		if simulated != want {
+			t.Errorf("with %d jobs, %d nodes were simulated, want %d", jobs, simulated, want)
+		}
+	}
+}
+
 // BenchmarkOutlook measures the two costs of the leader of 1,000 nodes with 10,000 instances: one node's simulation, and one answer.
 func BenchmarkOutlook(b *testing.B) {
 	l := newLarge(b, 1000, 100, 100)
