@@ -54,4 +54,12 @@ func TestHeldCountsDeletedFilesOfItsDisk(t *testing.T) {
 	if err != nil || held != (Usage{Bytes: 7 << 20, Inodes: 3}) {
 		t.Errorf("%+v, want 7 MiB in three files: %v", held, err)
 	}
+
+	// A volume of the same disk is mounted into the directory.
+	check(os.MkdirAll(disk+"/a/volume", 0o700))
+	check(os.WriteFile(disk+"/a/own", make([]byte, 1<<20), 0o600))
+	check(unix.Mount(disk, disk+"/a/volume", "", unix.MS_BIND, ""))
+	if used, err := UsageOf(t.Context(), disk+"/a"); err != nil || used != (Usage{Bytes: 1 << 20, Inodes: 2}) {
+		t.Errorf("%+v, want only the directory and its own file: %v", used, err)
+	}
 }

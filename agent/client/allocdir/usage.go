@@ -4,10 +4,12 @@ import (
 	"context"
 	"io/fs"
 	"path/filepath"
-	"syscall"
 
-	"github.com/moby/sys/mountinfo"
+	"golang.org/x/sys/unix"
 )
+
+// statxFlags keep a count from waiting for the server of a network file system, of which it only needs to learn that it is a mount.
+const statxFlags = unix.AT_SYMLINK_NOFOLLOW | unix.AT_NO_AUTOMOUNT | unix.AT_STATX_DONT_SYNC
 
 // Usage is what files occupy of a disk.
 type Usage struct{ Bytes, Inodes int64 }
@@ -25,38 +27,26 @@ func (d *Dir) Usage(ctx context.Context) (Usage, error) {
 
 // UsageOf is Dir.Usage for any directory. If ctx ends, it returns what it has counted, and an error.
 func UsageOf(ctx context.Context, dir string) (Usage, error) {
-	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(dir))
-	if err != nil {
-		return Usage{}, err
-	}
-	mounted := map[string]bool{}
-	for _, m := range mounts {
-		mounted[m.Mountpoint] = true
-	}
 	var used Usage
 	names := map[uint64]uint64{} // hard links seen so far, by inode
-	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
-		if err != nil || ctx.Err() != nil {
+	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		var s unix.Statx_t
+		if err != nil || ctx.Err() != nil || unix.Statx(unix.AT_FDCWD, path, statxFlags, unix.STATX_BASIC_STATS, &s) != nil {
 			return ctx.Err()
 		}
-		if mounted[path] {
+		if s.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0 {
 			if e.IsDir() {
 				return fs.SkipDir
 			}
 			return nil
 		}
-		info, err := e.Info()
-		if err != nil {
-			return nil
-		}
-		s := info.Sys().(*syscall.Stat_t)
 		if links := uint64(s.Nlink); !e.IsDir() && links > 1 {
 			names[s.Ino]++
 			if names[s.Ino] != links {
 				return nil
 			}
 		}
-		used = used.Plus(Usage{Bytes: s.Blocks * 512, Inodes: 1})
+		used = used.Plus(Usage{Bytes: int64(s.Blocks) * 512, Inodes: 1})
 		return nil
 	})
 	return used, err
