@@ -196,9 +196,12 @@ func (e *Edit) report(out *Edited, source *jsonDocument, before, after *converte
 		old[[2]string{n.Object, n.Text}] = true
 	}
 	for _, n := range after.result.Notes {
+		if old[[2]string{n.Object, n.Text}] || n.Verdict == mapped {
+			continue
+		}
 		note := e.fieldNote(source, n)
 		switch {
-		case old[[2]string{n.Object, n.Text}], n.Verdict == mapped, restatesDefault(note.Field):
+		case restatesDefault(note.Field):
 		case n.Verdict == refused:
 			out.Refusals = append(out.Refusals, note)
 		case IsGeneral(note.Text) && slices.ContainsFunc(out.Warnings, func(w FieldNote) bool { return w.Text == note.Text }):
