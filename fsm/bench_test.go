@@ -121,15 +121,6 @@ func cpuTime(tb testing.TB) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// heapInUse is the live heap.
-func heapInUse() uint64 {
-	runtime.GC()
-	runtime.GC()
-	var s runtime.MemStats
-	runtime.ReadMemStats(&s)
-	return s.HeapAlloc
-}
-
 // benchJob is a job of usual size.
 func benchJob() *model.Job {
 	job := testJob("web", 10)

@@ -2,7 +2,6 @@ package server_test
 
 import (
 	"context"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -60,26 +59,5 @@ func testServerWithoutHistoryAsksAnother(t *testing.T) {
 	out, err := msg.TimelineRead.Call(t.Context(), second.call, q)
 	if err != nil || len(out.Gaps) > 0 || !slices.ContainsFunc(out.Events, func(e timeline.Event) bool { return e.Job == "late" }) {
 		t.Errorf("got %+v, %v; want the late job and no gap", out, err)
-	}
-}
-
-// scope cleans up after one turn of a benchmark. Otherwise the heap would keep every server, and the collector would hardly run.
-type scope struct {
-	testing.TB
-	cleanups []func()
-}
-
-func (s *scope) Cleanup(f func()) { s.cleanups = append(s.cleanups, f) }
-
-// TempDir is removed after the turn, since the logs of 500 servers take 40 GB.
-func (s *scope) TempDir() string {
-	dir := s.TB.TempDir()
-	s.Cleanup(func() { _ = os.RemoveAll(dir) }) // the benchmark's end tries again, and reports a failure
-	return dir
-}
-
-func (s *scope) end() {
-	for _, f := range slices.Backward(s.cleanups) {
-		f()
 	}
 }

@@ -24,11 +24,11 @@ type scale struct {
 	extra       int           // extra tasks for measuring memory per task
 	wakeUps     int           // how often to time the first answer of an idle app
 	settle      time.Duration // wait before memory is measured
-	idle        time.Duration // period over which idle CPU time is measured
+	idle        time.Duration // wait before the memory of an idle node is measured
 }
 
 var (
-	full  = scale{submissions: 100, tasks: 100, bursts: 5, extra: 50, wakeUps: 3, settle: 10 * time.Second, idle: 60 * time.Second}
+	full  = scale{submissions: 100, tasks: 100, bursts: 5, extra: 50, wakeUps: 3, settle: 10 * time.Second, idle: 70 * time.Second}
 	quick = scale{submissions: 30, tasks: 100, bursts: 1, extra: 20, wakeUps: 1, settle: 3 * time.Second, idle: 10 * time.Second}
 )
 

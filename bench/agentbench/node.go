@@ -12,20 +12,15 @@ const driverPatience = 2 * time.Minute
 
 // node measures what an idle node costs.
 func (m *measurer) node(ctx context.Context) error {
-	var idle [2]usage
-	for i, wait := range []time.Duration{m.size.settle, m.size.idle} {
-		err := sleep(ctx, wait)
-		if err == nil {
-			idle[i], err = m.agent.usage()
-		}
-		if err != nil {
-			return err
-		}
+	if err := sleep(ctx, m.size.idle); err != nil {
+		return err
 	}
-	first, last := idle[0], idle[1]
-	row(fmt.Sprintf("idle node, PSS, %d processes (agent %.1f, plugins %.1f)", last.processes, last.agent, last.drivers), last.total(), "MB")
-	row("idle node, anonymous", last.anonymous, "MB")
-	row("idle node, just after its start", first.total(), "MB")
+	idle, err := m.agent.usage()
+	if err != nil {
+		return err
+	}
+	row(fmt.Sprintf("idle node, PSS, %d processes (agent %.1f, plugins %.1f)", idle.processes, idle.agent, idle.drivers), idle.total(), "MB")
+	row("idle node, anonymous", idle.anonymous, "MB")
 	return nil
 }
 

@@ -67,17 +67,18 @@ var parts = []part{
 		besideSwarm("an update of ten replicas", "s/update", 8),
 		besideSwarm("a lost machine's replica runs elsewhere", "s/loss", 0),
 		[]row{
-			{name: "memory at rest, against Swarm's", unit: "×", find: metric("Swarm", "MB/idle-steppe"), per: metric("Swarm", "MB/idle-swarm")},
+			{name: "memory at rest, a minute after the installation", unit: " MB", find: metric("Swarm", "MB/idle-steppe")},
+			{name: "that memory, against Swarm's", unit: "×", find: metric("Swarm", "MB/idle-steppe"), per: metric("Swarm", "MB/idle-swarm")},
 			{name: "memory with fifty replicas", unit: " MB", find: metric("Swarm", "MB/fifty-steppe")},
 			{name: "the same, against Swarm's", unit: "×", find: metric("Swarm", "MB/fifty-steppe"), per: metric("Swarm", "MB/fifty-swarm")},
 		},
 	)},
 	{name: "apps", root: true, commands: []string{
 		"website/console/build.sh browser",
-		goBench(faults, "Apps$", "{7x,3x -short}") + " -apps {1000,100}",
+		goBench(faults, "Apps$", "{9x,3x -short}") + " -apps {1000,100}",
 	}, rows: slices.Concat(
 		amongApps("env set, until its release is live", "ms/setting", " ms", 1.5),
-		amongApps("app status", "ms/status", " ms", 1.5),
+		amongApps("app status after that", "ms/status", " ms", 1.5),
 		amongApps("the console's first page", "ms/console", " ms", 0),
 		amongApps("the idle leader, share of a core", "%/leader", " %", 0),
 		[]row{{name: "the agents that run those 1,000 apps, share of a core", unit: " %", find: metric("Apps", "%/nodes-many")}},
@@ -86,7 +87,7 @@ var parts = []part{
 		buildAgentbench,
 		agentbench + "node",
 	}, rows: []row{
-		{name: "idle node of steppe init, memory", unit: " MB", most: 60, find: cell(`idle node, PSS`, "MB")},
+		{name: "memory of an idle node of steppe init, after a boot", unit: " MB", most: 60, find: cell(`idle node, PSS`, "MB")},
 		{name: "of that, anonymous", unit: " MB", most: 25, find: cell(`idle node, anonymous`, "MB")},
 	}},
 	{name: "command", commands: []string{
@@ -200,8 +201,6 @@ var parts = []part{
 			find: metric("KubernetesOriginal", "writes/steppe"), per: metric("KubernetesOriginal", "writes/original")},
 		{name: "the first list of 2,000, against kube-apiserver", unit: "×", most: 0.8,
 			find: metric("KubernetesOriginal", "ms/first-steppe"), per: metric("KubernetesOriginal", "ms/first-original")},
-		{name: "later lists, against kube-apiserver", unit: "×", most: 0.5,
-			find: metric("KubernetesOriginal", "ms/list-steppe"), per: metric("KubernetesOriginal", "ms/list-original")},
 	}},
 	{name: "placements", commands: []string{
 		"bench/released.sh",

@@ -79,10 +79,8 @@ func BenchmarkApps(b *testing.B) {
 	for turn := 0; b.Loop(); turn++ {
 		app := fmt.Sprint("app-", turn)
 		inTurn(func(c *appCluster) { c.timeCommand("ms/setting", "env", "set", app, "LEVEL=debug") })
+		inTurn(func(c *appCluster) { c.timeCommand("ms/status", "app", "status", app) })
 		inTurn((*appCluster).timeConsole)
-		for range 5 {
-			inTurn(func(c *appCluster) { c.timeCommand("ms/status", "app", "status", app) })
-		}
 	}
 	for name, c := range map[string]*appCluster{"few": few, "many": many} {
 		b.Log(name, c.figures)

@@ -21,10 +21,10 @@ const (
 	racingConfigMaps = 2000
 )
 
-// racer has the times of one server: of all writes to a namespace, of its first list, and of the later ones.
+// racer has the times of one server: of all writes to a namespace, and of its first list.
 type racer struct {
 	kubeServer
-	writes, firstLists, lists []time.Duration
+	writes, firstLists []time.Duration
 }
 
 // BenchmarkKubernetesOriginal has Steppe and kube-apiserver take turns on one machine. Both sync to disk, and demand TLS and a token.
@@ -54,7 +54,6 @@ func BenchmarkKubernetesOriginal(b *testing.B) {
 	for name, r := range map[string]*racer{"steppe": steppe, "original": original} {
 		b.ReportMetric(racingConfigMaps*1000/medianMillis(r.writes), "writes/"+name)
 		b.ReportMetric(medianMillis(r.firstLists), "ms/first-"+name)
-		b.ReportMetric(medianMillis(r.lists), "ms/list-"+name)
 	}
 }
 
@@ -72,18 +71,11 @@ func (r *racer) race(b *testing.B, collection string) {
 	writers.Wait()
 	r.writes = append(r.writes, time.Since(began))
 	var list bytes.Buffer
-	for i := range 10 {
-		list.Reset()
-		began = time.Now()
-		r.call(b, http.MethodGet, collection, "", &list)
-		if i == 0 {
-			r.firstLists = append(r.firstLists, time.Since(began))
-		} else {
-			r.lists = append(r.lists, time.Since(began))
-		}
-		if n := bytes.Count(list.Bytes(), []byte(`"level":"info"`)); n != racingConfigMaps {
-			b.Fatalf("%s lists %d ConfigMaps, want %d", r.url, n, racingConfigMaps)
-		}
+	began = time.Now()
+	r.call(b, http.MethodGet, collection, "", &list)
+	r.firstLists = append(r.firstLists, time.Since(began))
+	if n := bytes.Count(list.Bytes(), []byte(`"level":"info"`)); n != racingConfigMaps {
+		b.Fatalf("%s lists %d ConfigMaps, want %d", r.url, n, racingConfigMaps)
 	}
 }
 

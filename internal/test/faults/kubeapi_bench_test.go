@@ -50,19 +50,6 @@ func BenchmarkKubernetes(b *testing.B) {
 	b.ReportMetric(s.listPods("application/json"), "ms/objects")
 }
 
-// leasesBeside writes Leases for as long as another request takes, and returns the time of each.
-func (u tenant) leasesBeside(request, body string) (times []time.Duration) {
-	done := make(chan error, 1)
-	go func() { done <- u.try(201, request, body) }()
-	for len(done) == 0 || times == nil {
-		start := time.Now()
-		u.do(201, "POST /apis/coordination.k8s.io/v1/namespaces/NS/leases", fmt.Sprintf(`{"metadata":{"name":"l%d"}}`, len(times)))
-		times = append(times, time.Since(start))
-	}
-	must(0, <-done)
-	return times
-}
-
 // listPods returns the median time of reading all pods in a form.
 func (s *shop) listPods(accept string) float64 {
 	var times []time.Duration

@@ -124,22 +124,3 @@ func (u tenant) storeMegabytes(n int) {
 		u.do(201, "POST "+configMapsPath, megabyte(i))
 	}
 }
-
-// define makes the kind Thing in the group NS.test.
-func (u tenant) define(spec string) {
-	u.do(201, "POST /apis/apiextensions.k8s.io/v1/customresourcedefinitions", fmt.Sprintf(`{"metadata":{"name":"things.%s.test"},
-		"spec":{"group":"%[1]s.test","scope":"Cluster","names":{"kind":"Thing","plural":"things"},"versions":[{"name":"v1","served":true,"storage":true,
-		"schema":{"openAPIV3Schema":{"type":"object","properties":{"spec":{"type":"object",%s}}}}}]}}`, u.namespace, spec))
-}
-
-// unplacedJob has a number, and more for its task.
-const unplacedJob = `job "j%d" {
-  datacenters = ["nowhere"]
-  group "g" {
-    task "t" {
-      driver = "docker"
-      config { image = "` + webImage + `" }
-      %s
-    }
-  }
-}`

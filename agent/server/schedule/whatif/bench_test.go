@@ -110,26 +110,6 @@ func (l *large) place(b testing.TB, view *fleet.View, j *model.Job) {
 	}
 }
 
-func (l *large) plan(b *testing.B) {
-	used := proc.Used()
-	defer func() { b.ReportMetric((proc.Used()-used).Seconds()/float64(b.N), "cpu-s/op") }()
-	for b.Loop() {
-		if _, err := msg.JobPlan.Call(context.Background(), l.call, &msg.JobPlanRequest{Job: service("new", 10, 250)}); err != nil {
-			b.Fatal(err)
-		}
-	}
-}
-
-func (l *large) explain(b *testing.B, id string) {
-	used := proc.Used()
-	defer func() { b.ReportMetric((proc.Used()-used).Seconds()/float64(b.N), "cpu-s/op") }()
-	for b.Loop() {
-		if _, err := msg.Explain.Call(context.Background(), l.call, &msg.ExplainRequest{Kind: msg.ExplainJob, ID: id}); err != nil {
-			b.Fatal(err)
-		}
-	}
-}
-
 // BenchmarkRebalance looks for better places in the same cluster: as it is, and after a
 // twentieth more nodes were added.
 func BenchmarkRebalance(b *testing.B) {
