@@ -45,7 +45,7 @@ func runEngine(verb, address, dir string) error {
 	return err
 }
 
-// save backs up dir, and returns how long the volume's writers would have been paused. This process stands in for the writers.
+// save backs up dir. This process stands in for the volume's writers.
 func save(ctx context.Context, repository *backup.Repository, dir string) error {
 	writers := tree.Writers{
 		Processes: func() ([]int, error) { return []int{os.Getpid()}, nil },

@@ -107,6 +107,17 @@ func TestPageHasEveryRow(t *testing.T) {
 	}
 }
 
+// A whole run must stay short enough to be made for each release.
+func TestAtMostEightyRows(t *testing.T) {
+	rows := 0
+	for _, p := range parts {
+		rows += len(p.rows)
+	}
+	if rows > 80 {
+		t.Errorf("the table has %d rows: remove those that nobody decides by", rows)
+	}
+}
+
 func TestHeadlinesFollowTheResults(t *testing.T) {
 	readme, results := read(t, "../README.md"), read(t, "../results.md")
 	if want := withHeadlines(readme, results); readme != want || strings.Contains(readme, "not measured") {
