@@ -281,7 +281,7 @@ func (s *swarm) deploy(name, file string) {
 }
 
 func (s *swarm) remove(name string) {
-	s.docker("stack", "rm", name)
+	s.manager.awaitScript(`docker stack rm ` + name) // it fails if the network is still in use
 	awaitNoContainers(s.Site)
 	s.manager.awaitScript(`[ -z "$(docker ps -aq)" ]`)
 }
