@@ -27,7 +27,8 @@ func tcpListeners() (list []*net.TCPAddr, err error) {
 		request := make([]byte, diagRequestSize)
 		request[0], request[1] = family.number, unix.IPPROTO_TCP
 		binary.NativeEndian.PutUint32(request[diagStatesAt:], 1<<unix.BPF_TCP_LISTEN)
-		answers, err := conn.Execute(netlink.Message{Header: netlink.Header{Type: unix.SOCK_DIAG_BY_FAMILY, Flags: netlink.Request | netlink.Dump}, Data: request})
+		header := netlink.Header{Type: unix.SOCK_DIAG_BY_FAMILY, Flags: netlink.Request | netlink.Dump}
+		answers, err := conn.Execute(netlink.Message{Header: header, Data: request})
 		if err != nil {
 			return nil, err
 		}
