@@ -39,13 +39,18 @@ var boundIn = func(path, protocol string) (list []*net.TCPAddr, err error) {
 			list = append(sockets("udp", udpUnconnected), sockets("udp6", udpUnconnected)...)
 			return nil
 		}
-		var err error
-		if list, err = tcpListeners(); err != nil { // the kernel lacks the module tcp_diag
-			list = append(sockets("tcp", tcpListening), sockets("tcp6", tcpListening)...)
-		}
+		list = listeners(tcpListeners)
 		return nil
 	})
 	return list, err
+}
+
+// listeners asks the kernel for the listening TCP sockets. If it lacks the module tcp_diag, they are read from /proc, which is slow.
+func listeners(ask func() ([]*net.TCPAddr, error)) []*net.TCPAddr {
+	if list, err := ask(); err == nil {
+		return list
+	}
+	return append(sockets("tcp", tcpListening), sockets("tcp6", tcpListening)...)
 }
 
 func (t *Target) bound(protocol string) ([]*net.TCPAddr, error) {

@@ -78,7 +78,7 @@ func TestBothSourcesListTheSameListeners(t *testing.T) {
 		}
 		defer l.Close()
 		asked, err := tcpListeners()
-		read := append(sockets("tcp", tcpListening), sockets("tcp6", tcpListening)...)
+		read := listeners(func() ([]*net.TCPAddr, error) { return nil, unix.ENOENT }) // as without tcp_diag
 		isIt := func(a *net.TCPAddr) bool { return a.String() == l.Addr().String() }
 		if !slices.ContainsFunc(asked, isIt) || !slices.ContainsFunc(read, isIt) {
 			t.Errorf("%s is not in both %v and %v: %v", l.Addr(), asked, read, err)
