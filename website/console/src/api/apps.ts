@@ -101,6 +101,7 @@ export interface CronStatus extends Cron {
 }
 
 export interface Database {
+  Namespace: string;
   Name: string;
   Engine: string;
   Version: string;

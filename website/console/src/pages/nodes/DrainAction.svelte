@@ -6,6 +6,7 @@
   import Action from '../../ui/Action.svelte';
   import Field from '../../ui/Field.svelte';
   import DrainForecast from './DrainForecast.svelte';
+  import DrainLosses from './DrainLosses.svelte';
 
   let { row }: { row: NodeRow } = $props();
   let deadline = $state(hour);
@@ -28,6 +29,7 @@
 
 <Action label="Drain" icon={LogOut} title="Drain {row.Name}?" confirm="Start drain" large run={drain}>
   <p class="muted">The node takes no new work, and its instances move away a few at a time.</p>
+  <DrainLosses node={row.Name} />
   <DrainForecast id={row.ID} {spec} {moveVolumes} />
   <Field label="Deadline" hint="What has not left by then is stopped.">
     <select bind:value={deadline}>
