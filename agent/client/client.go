@@ -387,6 +387,7 @@ func (c *Client) Run(ctx context.Context) error {
 	talk.run(c.copier.Run, stop)
 	talk.run(c.watchDisk, stop)
 	talk.run(c.watchPressure, stop)
+	talk.run(c.watchOrphanedLayers, stop)
 	talk.run(c.sampler.Run, stop)
 	talk.run(c.watchMemory, stop)
 	talk.run(c.runSession, stop)

@@ -7,10 +7,12 @@ import (
 	"io"
 	"math"
 	"path/filepath"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/client/written"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 )
@@ -23,6 +25,27 @@ func (c *Client) assembleWritten() {
 		}
 		return int64(s.bytes.total), s.bytes.low() || s.inodes.low(), s.bytes.short() || s.inodes.short()
 	}})
+}
+
+// orphanInterval is how often a node that keeps layers asks whether their jobs have been erased.
+const orphanInterval = time.Minute
+
+func (c *Client) watchOrphanedLayers(ctx context.Context) error {
+	for wake.Sleep(ctx, orphanInterval) {
+		kept, server := c.written.Kept(), c.server()
+		if len(kept) == 0 || server == nil {
+			continue
+		}
+		limited, cancel := context.WithTimeout(ctx, orphanInterval)
+		orphans, err := msg.WrittenOrphans.Call(limited, server, &msg.KeptLayers{NodeProof: c.proof(), Layers: kept})
+		cancel()
+		if err != nil {
+			c.log.Debug("cannot ask for the files of erased jobs", "error", err)
+			continue
+		}
+		c.written.Orphan(orphans.Layers)
+	}
+	return nil
 }
 
 // listWritten looks at the running containers first, so that one that ends meanwhile is not missed.

@@ -65,6 +65,8 @@ type entry struct {
 	Record
 	readers int
 	pruning sync.Once
+	// orphaned is set once its job has been erased.
+	orphaned bool
 }
 
 // Open loads the layers that an earlier run of the agent has kept.

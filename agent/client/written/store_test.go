@@ -158,3 +158,15 @@ func TestADatabaseWithARowOutweighsAnEmptyOne(t *testing.T) {
 		}
 	}
 }
+
+func TestOrphansLeaveTheDisk(t *testing.T) {
+	n := newNode(t)
+	n.end("erased", 3, "/data/cat")
+	n.end("shop", 3, "/data/dog")
+	n.Orphan(n.Kept()[:1])
+	n.Trim(n.now)
+	onDisk, _ := os.ReadDir(n.cfg.Dir)
+	if kept := n.Kept(); len(kept) != 1 || kept[0].JobID != "shop" || len(onDisk) != 1 || onDisk[0].Name() != kept[0].ID {
+		t.Errorf("kept %v, with the directories %v", kept, onDisk)
+	}
+}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/apps"
 )
 
@@ -40,6 +42,24 @@ func (s *Store) Trim(now time.Time) {
 	}
 }
 
+// Kept lists all layers.
+func (s *Store) Kept() []msg.KeptLayer {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return seq.Map(s.entries, func(e *entry) msg.KeptLayer {
+		return msg.KeptLayer{ID: e.ID, Namespace: e.Namespace, JobID: e.JobID, JobIndex: e.JobIndex}
+	})
+}
+
+// Orphan has the next Trim remove some layers.
+func (s *Store) Orphan(layers []msg.KeptLayer) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, e := range s.entries {
+		e.orphaned = slices.ContainsFunc(layers, func(l msg.KeptLayer) bool { return l.ID == e.ID })
+	}
+}
+
 // dropOne gives up one layer or record, and returns the path to remove. It returns "" if all may stay.
 func (s *Store) dropOne(now time.Time) string {
 	s.mu.Lock()
@@ -62,11 +82,11 @@ func (s *Store) dropOne(now time.Time) string {
 	return s.filesPath(e.ID)
 }
 
-// outdated returns the index of an entry that has expired, or whose job has a newer record of erased files, or -1.
+// outdated returns the index of an entry that has expired or is orphaned, or whose job has a newer record of erased files, or -1.
 func (s *Store) outdated(now time.Time) int {
 	erased := map[[2]string]bool{}
 	for i, e := range slices.Backward(s.entries) {
-		expired := now.Sub(time.Unix(0, e.EndTime)) > apps.WrittenRetention
+		expired := e.orphaned || now.Sub(time.Unix(0, e.EndTime)) > apps.WrittenRetention
 		if expired && e.readers == 0 || e.Erased != "" && erased[e.job()] {
 			return i
 		}

@@ -20,6 +20,8 @@ var (
 	// WrittenFind lists the layers whose files a starting task takes, in that order. CodeConflict means that one is still in use.
 	WrittenFind  = rpc.Method[WrittenRequest, apps.Written]{Name: "Written.Find", Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
 	WrittenFetch = rpc.StreamMethod[WrittenRequest, DiskPart]{Name: "Written.Fetch", Inside: true, Needs: rpc.NodeOnly}
+	// WrittenOrphans returns those of a node's layers whose job has been erased.
+	WrittenOrphans = rpc.Method[KeptLayers, KeptLayers]{Name: "Written.Orphans", Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
 
 	ClientWritten     = rpc.Method[LayersRequest, apps.Written]{Name: "ClientWritten.List", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 	ClientWrittenRead = rpc.StreamMethod[LayersRequest, DiskPart]{Name: "ClientWritten.Read", Inside: true, Needs: rpc.ServerOnly}
@@ -40,6 +42,18 @@ type WrittenRequest struct {
 	// FromNode and ID name the layer to fetch. Left is as in apps.Layer.
 	FromNode, ID string
 	Left         []string
+}
+
+// KeptLayers lists layers in a node's trash.
+type KeptLayers struct {
+	NodeProof
+	Layers []KeptLayer
+}
+
+// KeptLayer names a layer and its job, as apps.Layer does.
+type KeptLayer struct {
+	ID, Namespace, JobID string
+	JobIndex             uint64
 }
 
 // LayersRequest selects layers of a node.

@@ -38,6 +38,7 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	rpc.HandleStream(srv, msg.AppWrittenExport, h.export)
 	rpc.Handle(srv, msg.WrittenFind, h.find)
 	rpc.HandleStream(srv, msg.WrittenFetch, h.fetch)
+	rpc.Handle(srv, msg.WrittenOrphans, h.orphans)
 }
 
 func (h *Handlers) ofApp(ctx context.Context, r *msg.IDQuery) (*apps.Written, error) {
@@ -68,7 +69,7 @@ func (h *Handlers) ask(ctx context.Context, snap *state.Snapshot, jobs []*model.
 			layers, err := h.askNode(ctx, n, requestFor(snap, n.ID, path, jobs...))
 			mu.Lock()
 			defer mu.Unlock()
-			out.Layers = append(out.Layers, seq.Select(layers, func(l *apps.Layer) bool { return belongs(snap, jobs[0].Namespace, l) })...)
+			out.Layers = append(out.Layers, seq.Select(layers, func(l *apps.Layer) bool { return belongs(snap, jobs[0].Namespace, l.JobID, l.JobIndex) })...)
 			if err != nil {
 				out.Silent = append(out.Silent, n.Name)
 			}
@@ -138,12 +139,12 @@ func keepsWritten(a *model.Allocation) bool {
 
 // belongs reports whether a layer is of the present job of its name, and not of a deleted one. A job that has come out of the
 // trash has versions from before its own creation.
-func belongs(snap *state.Snapshot, namespace string, l *apps.Layer) bool {
-	job := snap.Job(namespace, l.JobID)
-	if job == nil || job.CreateIndex == l.JobIndex {
+func belongs(snap *state.Snapshot, namespace, jobID string, jobIndex uint64) bool {
+	job := snap.Job(namespace, jobID)
+	if job == nil || job.CreateIndex == jobIndex {
 		return job != nil
 	}
 	return seq.Any(snap.JobVersions(namespace, job.ID), func(v *model.Job) bool {
-		return l.JobIndex <= v.JobModifyIndex && v.JobModifyIndex < job.CreateIndex
+		return jobIndex <= v.JobModifyIndex && v.JobModifyIndex < job.CreateIndex
 	})
 }
