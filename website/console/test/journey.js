@@ -138,7 +138,11 @@ async function drainANode() {
 
   await follow(page, 'Nodes');
   await follow(page, NodeName);
+  const pair = { Namespace: 'default', Name: 'db', Replication: { Primary: NodeName } };
+  await page.route('**/v1/databases*', (route) => route.fulfill({ json: [pair] }));
+  await page.route('**/v1/database/db/unreplicated*', (route) => route.fulfill({ json: ['the slot feed'] }));
   await press(page, 'Drain');
+  await see(page, 'db switches to its replica, and loses the slot feed.');
   await confirm(page, 'Start drain');
   await until('the node is empty', async () => {
     const [node] = await api(`/v1/standing/nodes?node=${NodeID}`);
