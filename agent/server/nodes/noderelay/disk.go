@@ -51,7 +51,7 @@ func (t *Routes) diskSource(r *msg.DiskRequest) (*model.DiskSource, error) {
 		return nil, model.Errorf(model.CodeDenied, "Permission denied: this node does not run the replacement of allocation %.8s", r.From)
 	}
 	switch old := snap.Node(a.DiskFrom[i].NodeID); {
-	case old == nil || old.Status != model.NodeStatusReady && old.Status != model.NodeStatusInit:
+	case old == nil || old.Status == model.NodeStatusDown || old.Status == model.NodeStatusDisconnected:
 		return nil, model.Errorf(model.CodeNotFound, "that node is lost")
 	case old.Attributes[model.AttrVolumesDir] == "":
 		return nil, model.Errorf(model.CodeNotFound, "that node's agent is too old to send it")

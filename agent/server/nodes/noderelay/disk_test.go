@@ -14,7 +14,10 @@ func TestOnlyTheReplacementsNodeGetsADisk(t *testing.T) {
 	for _, id := range []string{"old", "new"} {
 		x.Put(&model.Node{ID: id, SecretID: id, Status: model.NodeStatusReady, Attributes: map[string]string{model.AttrVolumesDir: "/v"}})
 	}
-	x.Put(&model.Allocation{ID: "heir", NodeID: "new", DiskFrom: []*model.DiskSource{{AllocID: "a", NodeID: "old"}, {AllocID: "b", NodeID: "gone"}}})
+	x.Put(&model.Node{ID: "restarts", Status: model.NodeStatusAway, Attributes: map[string]string{model.AttrVolumesDir: "/v"}})
+	x.Put(&model.Allocation{ID: "heir", NodeID: "new", DiskFrom: []*model.DiskSource{
+		{AllocID: "a", NodeID: "old"}, {AllocID: "b", NodeID: "gone"}, {AllocID: "c", NodeID: "restarts"},
+	}})
 	x.Publish()
 	ask := func(node, secret, from string) error {
 		_, err := New(Config{Store: store}).diskSource(&msg.DiskRequest{NodeProof: msg.NodeProof{NodeID: node, SecretID: secret}, AllocID: "heir", From: from})
@@ -22,6 +25,9 @@ func TestOnlyTheReplacementsNodeGetsADisk(t *testing.T) {
 	}
 	if err, lost := ask("new", "new", "a"), ask("new", "new", "b"); err != nil || model.CodeOf(lost) != model.CodeNotFound {
 		t.Errorf("from a live node: %v; from a lost one: %v", err, lost)
+	}
+	if err := ask("new", "new", "c"); err != nil {
+		t.Errorf("from a node whose agent restarts: %v", err)
 	}
 	for i, err := range []error{ask("old", "old", "a"), ask("new", "wrong", "a"), ask("new", "new", "other")} {
 		if model.CodeOf(err) != model.CodeDenied {
