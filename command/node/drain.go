@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/rollout"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
@@ -307,7 +308,7 @@ const (
 func (w *drainWatch) state(a *model.Allocation) string {
 	g := a.Job.Group(a.TaskGroup)
 	budgeted := g != nil && g.DisruptionBudget != nil
-	system := a.Job != nil && (a.Job.Type == model.JobTypeSystem || a.Job.Type == model.JobTypeSysbatch)
+	system := a.Job != nil && a.Job.OnEveryNode()
 	switch {
 	case a.ClientTerminal():
 		return ended
@@ -333,10 +334,10 @@ func (w *drainWatch) state(a *model.Allocation) string {
 		return looks + spare
 	case a.Migrating():
 		return looks
+	case a.Job != nil && rollout.IsBatch(a.Job):
+		return runsOut
 	case system:
 		return "stops after all other allocations have left"
-	case a.Job != nil && a.Job.Type == model.JobTypeBatch:
-		return runsOut
 	case budgeted:
 		return waits + spare
 	case g != nil && g.Count == 1:

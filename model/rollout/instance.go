@@ -19,9 +19,23 @@ func expected(job *model.Job, a *model.AllocListStub) bool {
 	return g != nil && (IsPerNode(job) || model.AllocIndex(a.Name) < g.Count)
 }
 
+// isCutShort reports whether this run of a sysbatch job has been stopped on a node, by a drain's deadline or the node's loss.
+// No other node does that node's work.
+func isCutShort(v *View, a *model.AllocListStub) bool {
+	if v.Job == nil || v.Job.Stop || v.Job.Type != model.JobTypeSysbatch {
+		return false
+	}
+	isOfThisRun := a.JobVersion == v.Job.Version && a.CreateIndex >= v.Eval.CreateIndex
+	return isOfThisRun && a.DesiredStatus == model.DesiredStop && !standing.Live(a)
+}
+
 // classify finds the phase and the description of an allocation that should run.
 func classify(v *View, a *model.AllocListStub, tries int) Instance {
 	i := Instance{AllocListStub: a, State: a.ClientStatus}
+	if isCutShort(v, a) {
+		i.Phase, i.State = Failed, "stopped before its end: "+a.DesiredDescription
+		return i
+	}
 	isBatch := v.Job != nil && IsBatch(v.Job)
 	if ended := a.ClientStatus == model.ClientFailed || a.ClientStatus == model.ClientComplete; ended && !isBatch && v.Job != nil &&
 		a.JobVersion < v.Job.Version && v.Deployment.Active() {

@@ -292,7 +292,7 @@ func (p *Progress) collect(v *View) {
 		if a.ClientStatus == model.ClientFailed && a.CreateIndex >= v.Eval.CreateIndex {
 			tries[key]++
 		}
-		if a.DesiredStatus != model.DesiredRun {
+		if a.DesiredStatus != model.DesiredRun && !isCutShort(v, a) {
 			if a.ClientStatus == model.ClientRunning || a.ClientStatus == model.ClientPending {
 				p.Instances = append(p.Instances, stopping(a))
 			}

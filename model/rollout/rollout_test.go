@@ -248,6 +248,9 @@ func TestOutcomes(t *testing.T) {
 		{"a system job without nodes", serviceJob().typed(model.JobTypeSystem), Reached},
 		{"a closed node keeps the older version", serviceJob().typed(model.JobTypeSystem).alloc(0, run, nil).
 			alloc(0, run, func(a *model.AllocListStub) { old(a); a.NodeID = "n2" }), Reached},
+		{"sysbatch is stopped on one node", serviceJob().typed(model.JobTypeSysbatch).alloc(0, end, nil).alloc(0, end, func(a *model.AllocListStub) {
+			a.NodeID, a.DesiredStatus = "n2", model.DesiredStop
+		}), TasksFailed},
 		{"sysbatch is done", serviceJob().typed(model.JobTypeSysbatch).alloc(0, end, nil), Reached},
 	} {
 		p := Measure(&c.view.View)

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/copies"
+	"github.com/steppe-project/steppe/model/rollout"
 	"github.com/steppe-project/steppe/model/verdict"
 	"github.com/steppe-project/steppe/sched/disruption"
 	"github.com/steppe-project/steppe/sched/reconcile"
@@ -25,7 +26,7 @@ const maxTransitions = 1024
 // unmountTime is how long after a drain's deadline the node may still take to unmount its CSI volumes.
 const unmountTime = 2 * time.Minute
 
-// Drainer empties draining nodes. Services migrate a few at a time, batch jobs finish, then system
+// Drainer empties draining nodes. Services migrate a few at a time, batch and sysbatch jobs finish, then system
 // jobs leave, and CSI plugins last. At the deadline all remaining allocations are stopped.
 //
 // Invariants:
@@ -120,7 +121,7 @@ func (p *drainPass) node(n *model.Node) {
 			staying = append(staying, a)
 		case a.Job.Group(a.TaskGroup).HasCSIPlugin():
 			plugins = append(plugins, a)
-		case isSystemAlloc(a):
+		case isSystemAlloc(a) && !runsToCompletion(a):
 			system = append(system, a)
 		default:
 			left++
@@ -186,17 +187,17 @@ func (p *drainPass) awaitsVolumes(n *model.Node, users []*model.Allocation) bool
 	return true
 }
 
-func isSystemAlloc(a *model.Allocation) bool {
-	return a.Job != nil && (a.Job.Type == model.JobTypeSystem || a.Job.Type == model.JobTypeSysbatch)
-}
+func isSystemAlloc(a *model.Allocation) bool { return a.Job != nil && a.Job.OnEveryNode() }
 
-// alloc decides whether to move an allocation of a service or batch job off its draining node.
+func runsToCompletion(a *model.Allocation) bool { return a.Job != nil && rollout.IsBatch(a.Job) }
+
+// alloc decides whether to move an allocation of a service, batch or sysbatch job off its draining node.
 func (p *drainPass) alloc(a *model.Allocation, forced bool) {
 	switch {
 	case a.ServerTerminal():
 	case forced:
 		p.move(a, true)
-	case a.Job != nil && a.Job.Type == model.JobTypeBatch:
+	case runsToCompletion(a):
 	case !a.Migrating():
 		key := groupKey{a.Namespace, a.JobID, a.TaskGroup}
 		p.groups[key] = append(p.groups[key], a)

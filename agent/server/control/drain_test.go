@@ -414,3 +414,20 @@ func TestDrainBudget(t *testing.T) {
 		t.Errorf("after the deadline: %v, %s", s.on(0), s.status(0))
 	}
 }
+
+func TestSysbatchRunsUntilTheDeadline(t *testing.T) {
+	s := newDrainStage(t)
+	s.node(0, 1000)
+	s.job("backup", model.JobTypeSysbatch, 1, 1)
+	s.job("logs", model.JobTypeSystem, 1, 1)
+	s.settle()
+	s.drain(0, model.DrainSpec{Deadline: time.Minute})
+	s.pass(50*time.Second, nil)
+	if on := s.on(0); on["backup"] != 1 || on["logs"] != 1 {
+		t.Errorf("before the deadline the node runs %v", on)
+	}
+	s.pass(20*time.Second, nil)
+	if on := s.on(0); len(on) > 0 || s.status(0) != model.DrainStatusComplete {
+		t.Errorf("after the deadline the node runs %v, and the drain is %s", on, s.status(0))
+	}
+}
