@@ -18,7 +18,7 @@ import (
 )
 
 // HowToSave tells users how to copy data out of a container.
-const HowToSave = `steppe exec JOB tar -C PATH -c . >backup.tar ("From Compose" in the manual shows how to restore it)`
+const HowToSave = `steppe exec JOB tar -C PATH -c . >backup.tar (steppe volume import fills a volume from it)`
 
 // configTexts reads a list of strings from a task's driver config.
 func configTexts(t *model.Task, key string) []string {

@@ -108,7 +108,9 @@ func (s *service) addPort(at convert.Place, port types.ServicePortConfig, label 
 	if !s.p.isOlder() {
 		b.SetRecent("protocol", protocol, nil).SetRecent("family", family, nil)
 	} else if family != "" {
-		s.p.note(at, differs, `ports: it is open for IPv4 and IPv6 until the cluster has the feature "stacks"`)
+		s.p.note(at, differs, `ports: it is open for IPv4 and IPv6, and for TCP and UDP, until the cluster has the feature "stacks"`)
+	} else if protocol != "" {
+		s.p.note(s.p.at("services"), differs, `ports are open for TCP and UDP until the cluster has the feature "stacks"`)
 	}
 	if why := s.whyOnOwnNode(port); why != "" && s.p.stack && port.Mode != "host" {
 		s.p.note(at, differs, "ports: it is open only on the nodes that run the service, because %s", why)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Swarm fills in templates such as {{.Task.Slot}} in a service's host name, environment and mounts. Those for the service
@@ -67,7 +68,7 @@ func (s *service) fillService(field, text string) string {
 		s.note(field, differs, "a {{...}} in it stays text: only plain fields such as %s, and index .Service.Labels, are filled in", slotTemplate)
 	}
 	if strings.Contains(text, slotTemplate) && s.p.isOlder() {
-		s.note(field, refused, `%s needs a cluster with the feature "stacks": finish its upgrade`, slotTemplate)
+		s.note(field, refused, `%s needs a cluster with the feature "stacks": see steppe operator feature list`, slotTemplate)
 	}
 	return text
 }
@@ -180,6 +181,6 @@ func (s *service) registerSlotName() {
 	if !slices.Equal(s.instanceTemplates(s.Hostname), []string{slotTemplate}) || !s.hasAddress() {
 		return
 	}
-	name := strings.Join(each(strings.Split(s.Hostname, slotTemplate), strings.ToLower), slotTemplate)
+	name := strings.Join(seq.Map(strings.Split(s.Hostname, slotTemplate), strings.ToLower), slotTemplate)
 	s.task.Add("service").Set("name", s.fillInstance(name)+"."+Domain(s.p.site.Prefix)).Set("tags", []string{allPortsTag})
 }

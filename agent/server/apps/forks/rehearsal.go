@@ -11,12 +11,10 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/releases"
 	"github.com/steppe-project/steppe/agent/server/operations"
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -55,9 +53,6 @@ func (h *Handlers) rehearse(ctx context.Context, r *msg.RehearseRequest) (*msg.F
 	}
 	if r.AcceptLoss && rpc.PrincipalOf(ctx).UndoableOnly() {
 		return nil, model.Errorf(model.CodeDenied, "Permission denied: this token may do only what can be undone, so ask a person to accept a loss of data")
-	}
-	if err := fsm.Gate(feature.Stacks, snap.FeatureLevel()); err != nil && r.AcceptLoss {
-		return nil, err
 	}
 	if releases.HistoryOf(snap, intent.Namespace, intent.App).Live() == nil {
 		return &msg.ForkResponse{}, nil
