@@ -57,7 +57,7 @@ func (q *request) listACL(r msg.ACLQuery) (rows []any, err error) {
 	if r.GlobalOnly, err = q.flag("global"); err != nil {
 		return nil, err
 	}
-	out, err := msg.ACLRead.Call(q.r.Context(), q.servers(), &r)
+	out, err := call(q, &msg.ACLRead, &r)
 	if err != nil && q.at.IsZero() && q.unguarded() { // older servers lack this method; report that ACLs are disabled instead
 		err = bad(acl.Disabled)
 	}
@@ -106,11 +106,10 @@ func ownPermissions(q *request) (any, error) {
 	if job := q.param("job"); job != "" {
 		in.Task = &acl.Workload{Namespace: q.param("job_namespace"), JobID: job, Group: q.param("group"), Task: q.param("task")}
 	}
-	out, err := msg.ACLPermissions.Call(q.r.Context(), q.servers(), in)
+	out, err := callRead(q, &msg.ACLPermissions, in)
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	p := out.Permissions
 	for _, list := range []*[]acl.Capability{&p.Variable, &p.HostVolume, &p.Node, &p.Agent, &p.Operator, &p.Quota, &p.Plugin} {
 		*list = orEmpty(*list)
@@ -130,7 +129,7 @@ func (q *request) putACL(row acl.Row) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.writtenACL(msg.ACLPut.Call(q.r.Context(), q.servers(), &msg.ACLPutRequest{WriteOptions: q.writeOptions(), Row: row}))
+	return q.writtenACL(call(q, &msg.ACLPut, &msg.ACLPutRequest{WriteOptions: q.writeOptions(), Row: row}))
 }
 
 func (q *request) writtenACL(out *msg.ACLRowResponse, err error) (any, error) {
@@ -151,7 +150,7 @@ func ofOldServers(err error) error {
 }
 
 func (q *request) deleteACL(noun acl.Noun) (any, error) {
-	out, err := msg.ACLDelete.Call(q.r.Context(), q.servers(), &msg.ACLDeleteRequest{WriteOptions: q.writeOptions(), Noun: noun, Key: q.r.PathValue("id")})
+	out, err := call(q, &msg.ACLDelete, &msg.ACLDeleteRequest{WriteOptions: q.writeOptions(), Noun: noun, Key: q.r.PathValue("id")})
 	if err = ofOldServers(err); noun == acl.Policies && model.CodeOf(err) == model.CodeNotFound && !q.strict() {
 		return q.written(&msg.WriteMeta{Index: 1}, nil)
 	}
@@ -174,17 +173,17 @@ func bootstrapACL(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.writtenACL(msg.ACLBootstrap.Call(q.r.Context(), q.servers(),
+	return q.writtenACL(call(q, &msg.ACLBootstrap,
 		&msg.ACLSecretRequest{WriteOptions: q.writeOptions(), Secret: in.BootstrapSecret, Enable: enable}))
 }
 
 func makeOneTime(q *request) (any, error) {
-	once, err := q.writtenACL(msg.ACLOneTime.Call(q.r.Context(), q.servers(), &msg.ACLSecretRequest{WriteOptions: q.writeOptions()}))
+	once, err := q.writtenACL(call(q, &msg.ACLOneTime, &msg.ACLSecretRequest{WriteOptions: q.writeOptions()}))
 	return map[string]any{"OneTimeToken": once}, err
 }
 
 func invite(q *request) (any, error) {
-	return q.writtenACL(msg.ACLInvite.Call(q.r.Context(), q.servers(), &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id")}))
+	return q.writtenACL(call(q, &msg.ACLInvite, &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id")}))
 }
 
 func exchangeOneTime(q *request) (any, error) {
@@ -192,7 +191,7 @@ func exchangeOneTime(q *request) (any, error) {
 	if err := q.body(&in, false); err != nil {
 		return nil, err
 	}
-	token, err := q.writtenACL(msg.ACLExchange.Call(q.r.Context(), q.servers(),
+	token, err := q.writtenACL(call(q, &msg.ACLExchange,
 		&msg.ACLSecretRequest{WriteOptions: q.writeOptions(), Secret: in.OneTimeSecretID}))
 	return map[string]any{"Token": token}, err
 }
@@ -213,5 +212,5 @@ func loginStep[Resp any](q *request, m rpc.Method[msg.ACLLoginRequest, Resp]) (*
 	if err := q.body(&r.Login, false); err != nil {
 		return nil, err
 	}
-	return m.Call(q.r.Context(), q.servers(), r)
+	return call(q, &m, r)
 }

@@ -31,21 +31,13 @@ func (s *Server) listAlerts(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.AlertList.Call(q.r.Context(), q.servers(), &msg.AlertQuery{QueryOptions: q.query, All: all})
-	if err != nil {
-		return nil, err
-	}
-	q.listMeta(out.QueryMeta)
-	return orEmpty(out.Alerts), nil
+	out, err := callList(q, &msg.AlertList, &msg.AlertQuery{QueryOptions: q.query, All: all})
+	return orEmpty(out.Alerts), err
 }
 
 func (s *Server) listReceivers(q *request) (any, error) {
-	out, err := msg.ReceiverList.Call(q.r.Context(), q.servers(), q.status())
-	if err != nil {
-		return nil, err
-	}
-	q.listMeta(out.QueryMeta)
-	return orEmpty(out.Receivers), nil
+	out, err := callList(q, &msg.ReceiverList, q.status())
+	return orEmpty(out.Receivers), err
 }
 
 func (s *Server) putReceiver(q *request) (any, error) {
@@ -57,37 +49,23 @@ func (s *Server) putReceiver(q *request) (any, error) {
 	if err := q.body(&r, false); err != nil {
 		return nil, err
 	}
-	out, err := msg.ReceiverPut.Call(q.r.Context(), q.servers(), &msg.ReceiverRequest{WriteOptions: q.writeOptions(), Receiver: r, Replace: replace})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return out.Receiver, nil
+	out, err := callWrite(q, &msg.ReceiverPut, &msg.ReceiverRequest{WriteOptions: q.writeOptions(), Receiver: r, Replace: replace})
+	return out.Receiver, err
 }
 
 func (s *Server) deleteReceiver(q *request) (any, error) {
-	out, err := msg.ReceiverDelete.Call(q.r.Context(), q.servers(), &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("name")})
-	if err == nil {
-		q.index(out.Index)
-	}
+	_, err := callWrite(q, &msg.ReceiverDelete, &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("name")})
 	return nil, err
 }
 
 func (s *Server) testReceivers(q *request) (any, error) {
-	out, err := msg.ReceiverTest.Call(q.r.Context(), q.servers(), &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.param("receiver")})
-	if err != nil {
-		return nil, err
-	}
-	return out.Results, nil
+	out, err := call(q, &msg.ReceiverTest, &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.param("receiver")})
+	return out.Results, err
 }
 
 func (s *Server) listSilences(q *request) (any, error) {
-	out, err := msg.SilenceList.Call(q.r.Context(), q.servers(), q.status())
-	if err != nil {
-		return nil, err
-	}
-	q.listMeta(out.QueryMeta)
-	return orEmpty(out.Silences), nil
+	out, err := callList(q, &msg.SilenceList, q.status())
+	return orEmpty(out.Silences), err
 }
 
 func (s *Server) putSilence(q *request) (any, error) {
@@ -99,20 +77,13 @@ func (s *Server) putSilence(q *request) (any, error) {
 	if err != nil {
 		return nil, bad("For is %.40q, which is no duration: write it like 30m or 2h", in.For)
 	}
-	out, err := msg.SilencePut.Call(q.r.Context(), q.servers(), &msg.SilenceRequest{
+	out, err := callWrite(q, &msg.SilencePut, &msg.SilenceRequest{
 		WriteOptions: q.writeOptions(), AlertID: in.AlertID, JobID: in.JobID, NodeID: in.NodeID, Kind: in.Kind, Comment: in.Comment, For: lasts,
 	})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return out.Silence, nil
+	return out.Silence, err
 }
 
 func (s *Server) deleteSilence(q *request) (any, error) {
-	out, err := msg.SilenceDelete.Call(q.r.Context(), q.servers(), &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id")})
-	if err == nil {
-		q.index(out.Index)
-	}
+	_, err := callWrite(q, &msg.SilenceDelete, &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id")})
 	return nil, err
 }

@@ -29,14 +29,10 @@ func (s *Server) listAllocs(q *request) (any, error) {
 			return nil, err
 		}
 	}
-	out, err := msg.AllocList.Call(q.r.Context(), q.servers(), &msg.AllocListRequest{
+	out, err := callList(q, &msg.AllocList, &msg.AllocListRequest{
 		QueryOptions: q.query, Resources: resources, TaskStates: states,
 	})
-	if err != nil {
-		return nil, err
-	}
-	q.listMeta(out.QueryMeta)
-	return orEmpty(out.Allocs), nil
+	return orEmpty(out.Allocs), err
 }
 
 // checkPrefix refuses a prefix that cannot be the start of a UUID.
@@ -51,11 +47,10 @@ func checkPrefix(p string) error {
 }
 
 func (s *Server) getAlloc(q *request) (any, error) {
-	out, err := msg.AllocGet.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
+	out, err := callRead(q, &msg.AllocGet, &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	if out.Alloc == nil {
 		return nil, model.Errorf(model.CodeNotFound, "alloc not found")
 	}
@@ -71,13 +66,12 @@ func (s *Server) stopAlloc(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.AllocStop.Call(q.r.Context(), q.servers(), &msg.AllocStopRequest{
+	out, err := callWrite(q, &msg.AllocStop, &msg.AllocStopRequest{
 		WriteOptions: q.writeOptions(), AllocID: q.r.PathValue("id"), NoShutdownDelay: noDelay, Reschedule: reschedule,
 	})
 	if err != nil {
 		return nil, err
 	}
-	q.index(out.Index)
 	return struct {
 		EvalID string
 		Index  uint64

@@ -11,7 +11,7 @@ func (s *Server) deleteApp(q *request) (any, error) {
 	if err := q.body(&body, true); err != nil {
 		return nil, err
 	}
-	out, err := msg.AppDelete.Call(q.r.Context(), q.servers(), &msg.AppDeleteRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), Removal: body})
+	out, err := call(q, &msg.AppDelete, &msg.AppDeleteRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), Removal: body})
 	if err != nil {
 		return nil, err
 	}
@@ -24,14 +24,10 @@ func (s *Server) restoreApp(q *request) (any, error) {
 	if err := q.body(&body, true); err != nil {
 		return nil, err
 	}
-	return msg.AppRestore.Call(q.r.Context(), q.servers(), &msg.AppRestoreRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), Restore: body})
+	return call(q, &msg.AppRestore, &msg.AppRestoreRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), Restore: body})
 }
 
 func (s *Server) listCrons(q *request) (any, error) {
-	out, err := msg.AppCrons.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Crons), nil
+	out, err := callRead(q, &msg.AppCrons, &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
+	return orEmpty(out.Crons), err
 }

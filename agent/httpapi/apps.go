@@ -32,21 +32,13 @@ func (s *Server) appRoutes() []Route {
 }
 
 func (s *Server) readApp(q *request) (any, error) {
-	out, err := msg.AppGet.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return out.App, nil
+	out, err := callRead(q, &msg.AppGet, &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
+	return out.App, err
 }
 
 func (s *Server) createApp(q *request) (any, error) {
-	out, err := msg.AppCreate.Call(q.r.Context(), q.servers(), &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id")})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return out.Result, nil
+	out, err := callWrite(q, &msg.AppCreate, &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id")})
+	return out.Result, err
 }
 
 func (s *Server) readAppValues(q *request) (any, error) {
@@ -56,11 +48,8 @@ func (s *Server) readAppValues(q *request) (any, error) {
 	}
 	names := strings.FieldsFunc(q.param("names"), func(r rune) bool { return r == ',' })
 	r := &msg.AppValuesRequest{QueryOptions: q.query, Name: q.r.PathValue("id"), Names: names, Build: build}
-	out, err := msg.AppValues.Call(q.r.Context(), q.servers(), r)
-	if err != nil {
-		return nil, err
-	}
-	return orEmpty(out.Variables), nil
+	out, err := call(q, &msg.AppValues, r)
+	return orEmpty(out.Variables), err
 }
 
 func (s *Server) changeApp(q *request) (any, error) {
@@ -68,12 +57,8 @@ func (s *Server) changeApp(q *request) (any, error) {
 	if err := q.body(&body, false); err != nil {
 		return nil, err
 	}
-	out, err := msg.AppChange.Call(q.r.Context(), q.servers(), &msg.AppChangeRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), Change: body})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return out.Result, nil
+	out, err := callWrite(q, &msg.AppChange, &msg.AppChangeRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), Change: body})
+	return out.Result, err
 }
 
 func (s *Server) takeSourced(q *request) (any, error) {
@@ -81,20 +66,13 @@ func (s *Server) takeSourced(q *request) (any, error) {
 	if err := q.body(&body, false); err != nil {
 		return nil, err
 	}
-	out, err := msg.AppSourced.Call(q.r.Context(), q.servers(), &msg.AppSourcedRequest{WriteOptions: q.writeOptions(), Values: body.Values})
-	if err != nil {
-		return nil, err
-	}
-	return out.Result, nil
+	out, err := call(q, &msg.AppSourced, &msg.AppSourcedRequest{WriteOptions: q.writeOptions(), Values: body.Values})
+	return out.Result, err
 }
 
 func (s *Server) listDatabases(q *request) (any, error) {
-	out, err := msg.DatabaseList.Call(q.r.Context(), q.servers(), q.status())
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Databases), nil
+	out, err := callRead(q, &msg.DatabaseList, q.status())
+	return orEmpty(out.Databases), err
 }
 
 func (s *Server) createDatabase(q *request) (any, error) {
@@ -102,12 +80,8 @@ func (s *Server) createDatabase(q *request) (any, error) {
 	if err := q.body(&body, false); err != nil {
 		return nil, err
 	}
-	out, err := msg.DatabaseCreate.Call(q.r.Context(), q.servers(), q.databaseRequest(body))
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return out.Result, nil
+	out, err := callWrite(q, &msg.DatabaseCreate, q.databaseRequest(body))
+	return out.Result, err
 }
 
 func (s *Server) attachDatabase(q *request) (any, error) {
@@ -115,12 +89,8 @@ func (s *Server) attachDatabase(q *request) (any, error) {
 	if err := q.body(&body, false); err != nil {
 		return nil, err
 	}
-	out, err := msg.DatabaseAttach.Call(q.r.Context(), q.servers(), q.databaseRequest(apps.NewDatabase{Name: q.r.PathValue("id"), Attachment: body}))
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return out.Result, nil
+	out, err := callWrite(q, &msg.DatabaseAttach, q.databaseRequest(apps.NewDatabase{Name: q.r.PathValue("id"), Attachment: body}))
+	return out.Result, err
 }
 
 func (s *Server) deleteDatabase(q *request) (any, error) {
@@ -129,19 +99,13 @@ func (s *Server) deleteDatabase(q *request) (any, error) {
 		return nil, err
 	}
 	r := &msg.DatabaseDeleteRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), DetachApps: body.DetachApps, Force: body.Force}
-	out, err := msg.DatabaseDelete.Call(q.r.Context(), q.servers(), r)
-	if err != nil {
-		return nil, err
-	}
-	return out.Operation, nil
+	out, err := call(q, &msg.DatabaseDelete, r)
+	return out.Operation, err
 }
 
 func (s *Server) listExtensions(q *request) (any, error) {
-	out, err := msg.DatabaseExtensions.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
-	if err != nil {
-		return nil, err
-	}
-	return orEmpty(out.Extensions), nil
+	out, err := call(q, &msg.DatabaseExtensions, &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
+	return orEmpty(out.Extensions), err
 }
 
 func (s *Server) addExtension(q *request) (any, error) {
@@ -150,11 +114,8 @@ func (s *Server) addExtension(q *request) (any, error) {
 		return nil, err
 	}
 	r := &msg.ExtensionRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), Extension: body.Name}
-	out, err := msg.DatabaseExtend.Call(q.r.Context(), q.servers(), r)
-	if err != nil {
-		return nil, err
-	}
-	return orEmpty(out.Extensions), nil
+	out, err := call(q, &msg.DatabaseExtend, r)
+	return orEmpty(out.Extensions), err
 }
 
 func (q *request) databaseRequest(d apps.NewDatabase) *msg.DatabaseRequest {

@@ -12,11 +12,10 @@ import (
 )
 
 func (s *Server) autopilotConfig(q *request) (any, error) {
-	out, err := msg.AutopilotGet.Call(q.r.Context(), q.servers(), q.status())
+	out, err := callRead(q, &msg.AutopilotGet, q.status())
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	return autopilotConfigOf(out.Config), nil
 }
 
@@ -29,7 +28,7 @@ func (s *Server) setAutopilotConfig(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	now, err := msg.AutopilotGet.Call(q.r.Context(), q.servers(), q.status())
+	now, err := call(q, &msg.AutopilotGet, q.status())
 	if err != nil {
 		return nil, err
 	}
@@ -41,7 +40,7 @@ func (s *Server) setAutopilotConfig(q *request) (any, error) {
 		next.ModifyIndex = index
 	}
 	// The write is conditional even without ?cas, so that the merge undoes no concurrent change.
-	out, err := msg.AutopilotSet.Call(q.r.Context(), q.servers(), &msg.AutopilotConfigRequest{WriteOptions: q.writeOptions(), Config: *next, CAS: true})
+	out, err := call(q, &msg.AutopilotSet, &msg.AutopilotConfigRequest{WriteOptions: q.writeOptions(), Config: *next, CAS: true})
 	if err != nil {
 		return nil, err
 	}
@@ -53,11 +52,10 @@ func (s *Server) setAutopilotConfig(q *request) (any, error) {
 }
 
 func (s *Server) autopilotHealth(q *request) (any, error) {
-	out, err := msg.AutopilotHealth.Call(q.r.Context(), q.servers(), q.status())
+	out, err := callRead(q, &msg.AutopilotHealth, q.status())
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	if !out.Healthy {
 		q.w.Header().Set("Content-Type", "application/json")
 		q.w.WriteHeader(http.StatusTooManyRequests)

@@ -27,11 +27,10 @@ func (s *Server) backupRoutes() []Route {
 }
 
 func (s *Server) backupStatus(q *request) (any, error) {
-	out, err := msg.BackupStatus.Call(q.r.Context(), q.servers(), q.status())
+	out, err := callRead(q, &msg.BackupStatus, q.status())
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	out.Status.Volumes = orEmpty(out.Status.Volumes)
 	out.Status.Uncovered = orEmpty(out.Status.Uncovered)
 	return out.Status, nil
@@ -45,12 +44,8 @@ func (s *Server) setUpBackups(q *request) (any, error) {
 	if (backup.Destination{Address: in.Address}).IsDirectory() {
 		in.Machine = cmp.Or(in.Machine, s.cfg.ID)
 	}
-	out, err := msg.BackupSetup.Call(q.r.Context(), q.servers(), &msg.BackupSetupRequest{WriteOptions: q.writeOptions(), Setup: in})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return out.Result, nil
+	out, err := callWrite(q, &msg.BackupSetup, &msg.BackupSetupRequest{WriteOptions: q.writeOptions(), Setup: in})
+	return out.Result, err
 }
 
 func (s *Server) changeBackups(q *request) (any, error) {
@@ -58,17 +53,13 @@ func (s *Server) changeBackups(q *request) (any, error) {
 	if err := q.body(&in, false); err != nil {
 		return nil, err
 	}
-	out, err := msg.BackupChange.Call(q.r.Context(), q.servers(), &msg.BackupChangeRequest{WriteOptions: q.writeOptions(), Change: in})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return out.Config, nil
+	out, err := callWrite(q, &msg.BackupChange, &msg.BackupChangeRequest{WriteOptions: q.writeOptions(), Change: in})
+	return out.Config, err
 }
 
 func startBackups(m rpc.Method[msg.BackupStartRequest, msg.BackupConfigResponse]) Handler {
 	return func(q *request) (any, error) {
-		out, err := m.Call(q.r.Context(), q.servers(), &msg.BackupStartRequest{WriteOptions: q.writeOptions()})
+		out, err := call(q, &m, &msg.BackupStartRequest{WriteOptions: q.writeOptions()})
 		if err != nil {
 			return nil, err
 		}
@@ -78,21 +69,13 @@ func startBackups(m rpc.Method[msg.BackupStartRequest, msg.BackupConfigResponse]
 }
 
 func (s *Server) listBackupRuns(q *request) (any, error) {
-	out, err := msg.BackupRuns.Call(q.r.Context(), q.servers(), q.status())
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Runs), nil
+	out, err := callRead(q, &msg.BackupRuns, q.status())
+	return orEmpty(out.Runs), err
 }
 
 func (s *Server) listBackupVolumes(q *request) (any, error) {
-	out, err := msg.BackupVolumes.Call(q.r.Context(), q.servers(), &msg.BackupVolumeQuery{QueryOptions: q.query, Volume: q.param("volume")})
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Volumes), nil
+	out, err := callRead(q, &msg.BackupVolumes, &msg.BackupVolumeQuery{QueryOptions: q.query, Volume: q.param("volume")})
+	return orEmpty(out.Volumes), err
 }
 
 func (s *Server) includeInBackups(q *request) (any, error) {
@@ -100,7 +83,7 @@ func (s *Server) includeInBackups(q *request) (any, error) {
 	if err := q.body(&in, false); err != nil {
 		return nil, err
 	}
-	out, err := msg.BackupInclude.Call(q.r.Context(), q.servers(), &msg.BackupIncludeRequest{WriteOptions: q.writeOptions(), Inclusion: in})
+	out, err := call(q, &msg.BackupInclude, &msg.BackupIncludeRequest{WriteOptions: q.writeOptions(), Inclusion: in})
 	if err != nil {
 		return nil, err
 	}
@@ -113,12 +96,8 @@ func (s *Server) restoreVolume(q *request) (any, error) {
 	if err := q.body(&in, false); err != nil {
 		return nil, err
 	}
-	out, err := msg.BackupRestore.Call(q.r.Context(), q.servers(), &msg.BackupRestoreRequest{WriteOptions: q.writeOptions(), Restore: in})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return out.Plan, nil
+	out, err := callWrite(q, &msg.BackupRestore, &msg.BackupRestoreRequest{WriteOptions: q.writeOptions(), Restore: in})
+	return out.Plan, err
 }
 
 func (s *Server) restoreJob(q *request) (any, error) {
@@ -126,12 +105,8 @@ func (s *Server) restoreJob(q *request) (any, error) {
 	if err := q.body(&in, false); err != nil {
 		return nil, err
 	}
-	out, err := msg.BackupRestoreJob.Call(q.r.Context(), q.servers(), &msg.BackupRestoreJobRequest{WriteOptions: q.writeOptions(), Restore: in})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return out.Plan, nil
+	out, err := callWrite(q, &msg.BackupRestoreJob, &msg.BackupRestoreJobRequest{WriteOptions: q.writeOptions(), Restore: in})
+	return out.Plan, err
 }
 
 func (s *Server) releaseBackup(q *request) (any, error) {
@@ -139,10 +114,6 @@ func (s *Server) releaseBackup(q *request) (any, error) {
 	if err := q.body(&in, true); err != nil {
 		return nil, err
 	}
-	out, err := msg.BackupRelease.Call(q.r.Context(), q.servers(), &msg.BackupReleaseRequest{WriteOptions: q.writeOptions(), Release: in})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return out.Result, nil
+	out, err := callWrite(q, &msg.BackupRelease, &msg.BackupReleaseRequest{WriteOptions: q.writeOptions(), Release: in})
+	return out.Result, err
 }

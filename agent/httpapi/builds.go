@@ -20,22 +20,17 @@ func (s *Server) buildRoutes() []Route {
 }
 
 func (s *Server) listBuilds(q *request) (any, error) {
-	out, err := msg.BuildList.Call(q.r.Context(), q.servers(), q.status())
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Builds), nil
+	out, err := callRead(q, &msg.BuildList, q.status())
+	return orEmpty(out.Builds), err
 }
 
 func (s *Server) getBuild(q *request) (any, error) {
 	r := q.status()
 	r.Prefix = q.r.PathValue("id")
-	out, err := msg.BuildList.Call(q.r.Context(), q.servers(), r)
+	out, err := callRead(q, &msg.BuildList, r)
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	if len(out.Builds) == 0 || out.Builds[0].ID != r.Prefix {
 		return nil, model.Errorf(model.CodeNotFound, "there is no build %.100q: see steppe build list", r.Prefix)
 	}
@@ -47,19 +42,13 @@ func (s *Server) startBuild(q *request) (any, error) {
 	if err := q.body(&body, false); err != nil {
 		return nil, err
 	}
-	out, err := msg.BuildStart.Call(q.r.Context(), q.servers(), &msg.BuildStartRequest{WriteOptions: q.writeOptions(), Build: body})
-	if err != nil {
-		return nil, err
-	}
-	return out.Build, nil
+	out, err := call(q, &msg.BuildStart, &msg.BuildStartRequest{WriteOptions: q.writeOptions(), Build: body})
+	return out.Build, err
 }
 
 func (s *Server) cancelBuild(q *request) (any, error) {
-	out, err := msg.BuildCancel.Call(q.r.Context(), q.servers(), &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id")})
-	if err != nil {
-		return nil, err
-	}
-	return out.Build, nil
+	out, err := call(q, &msg.BuildCancel, &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id")})
+	return out.Build, err
 }
 
 // uploadToBuild streams the body to the build's process, which enforces the limits on it.

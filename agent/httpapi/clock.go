@@ -3,9 +3,9 @@ package httpapi
 import "github.com/steppe-project/steppe/agent/rpc/msg"
 
 func (s *Server) clockStatus(q *request) (any, error) {
-	return msg.ClockStatus.Call(q.r.Context(), q.servers(), q.status())
+	return call(q, &msg.ClockStatus, q.status())
 }
 
 func (s *Server) resetClock(q *request) (any, error) {
-	return msg.ClockReset.Call(q.r.Context(), q.servers(), &msg.ClockResetRequest{WriteOptions: q.writeOptions()})
+	return call(q, &msg.ClockReset, &msg.ClockResetRequest{WriteOptions: q.writeOptions()})
 }

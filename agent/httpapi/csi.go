@@ -63,7 +63,7 @@ func beforeCSI(err error) error {
 }
 
 func (s *Server) listCSIVolumes(q *request) (any, error) {
-	out, err := msg.CSIVolumeList.Call(q.r.Context(), q.servers(),
+	out, err := call(q, &msg.CSIVolumeList,
 		&msg.CSIVolumeQuery{QueryOptions: q.query, PluginID: q.param("plugin_id"), NodeID: q.param("node_id")})
 	if rpc.IsUnknownMethod(err) {
 		return q.emptyList()
@@ -76,7 +76,7 @@ func (s *Server) listCSIVolumes(q *request) (any, error) {
 }
 
 func (s *Server) getCSIVolume(q *request) (any, error) {
-	out, err := msg.CSIVolumeGet.Call(q.r.Context(), q.servers(), &msg.CSIVolumeQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
+	out, err := call(q, &msg.CSIVolumeGet, &msg.CSIVolumeQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
 	if rpc.IsUnknownMethod(err) {
 		return missing("volume")(q)
 	}
@@ -115,7 +115,7 @@ func putCSIVolumes(m rpc.Method[msg.CSIVolumeRequest, msg.CSIVolumeResponse]) Ha
 			r := &msg.CSIVolumeRequest{WriteOptions: q.writeOptions(), Volume: v.CSIVolume}
 			r.Namespace = cmp.Or(v.Namespace, r.Namespace)
 			r.RequestID = "" // one request id cannot cover several writes, which are idempotent anyway
-			out, err := m.Call(q.r.Context(), q.servers(), r)
+			out, err := call(q, &m, r)
 			if err != nil {
 				return nil, beforeCSI(err)
 			}
@@ -131,7 +131,7 @@ func putCSIVolumes(m rpc.Method[msg.CSIVolumeRequest, msg.CSIVolumeResponse]) Ha
 func (q *request) changeCSIVolume(m rpc.Method[msg.CSIVolumeIDRequest, msg.WriteMeta], r msg.CSIVolumeIDRequest) (any, error) {
 	r.WriteOptions = q.writeOptions()
 	r.ID = q.r.PathValue("id")
-	out, err := m.Call(q.r.Context(), q.servers(), &r)
+	out, err := call(q, &m, &r)
 	if err != nil {
 		return nil, beforeCSI(err)
 	}
@@ -169,11 +169,10 @@ func (q *request) askPlugin(m rpc.Method[msg.CSIExternalQuery, msg.CSIExternalRe
 	if err != nil {
 		return nil, err
 	}
-	out, err := m.Call(q.r.Context(), q.servers(), &msg.CSIExternalQuery{QueryOptions: q.query, PluginID: q.param("plugin_id"), Secrets: secrets})
+	out, err := callRead(q, &m, &msg.CSIExternalQuery{QueryOptions: q.query, PluginID: q.param("plugin_id"), Secrets: secrets})
 	if err != nil {
 		return nil, beforeCSI(err)
 	}
-	q.meta(out.QueryMeta)
 	return out, nil
 }
 
@@ -212,11 +211,10 @@ func (s *Server) createCSISnapshots(q *request) (any, error) {
 		}
 		r := &msg.CSISnapshotRequest{WriteOptions: q.writeOptions(), Snapshot: snapshot}
 		r.RequestID = "" // one request id cannot cover the several writes of this loop
-		out, err := msg.CSISnapshotCreate.Call(q.r.Context(), q.servers(), r)
+		out, err := callWrite(q, &msg.CSISnapshotCreate, r)
 		if err != nil {
 			return nil, beforeCSI(err)
 		}
-		q.index(out.Index)
 		made = append(made, out.Snapshot)
 	}
 	return map[string]any{"Snapshots": made}, nil
@@ -228,16 +226,15 @@ func (s *Server) deleteCSISnapshot(q *request) (any, error) {
 		return nil, err
 	}
 	snapshot := model.CSISnapshot{ID: q.param("snapshot_id"), PluginID: q.param("plugin_id"), Secrets: secrets}
-	out, err := msg.CSISnapshotDelete.Call(q.r.Context(), q.servers(), &msg.CSISnapshotRequest{WriteOptions: q.writeOptions(), Snapshot: snapshot})
+	_, err = callWrite(q, &msg.CSISnapshotDelete, &msg.CSISnapshotRequest{WriteOptions: q.writeOptions(), Snapshot: snapshot})
 	if err != nil {
 		return nil, beforeCSI(err)
 	}
-	q.index(out.Index)
 	return struct{}{}, nil
 }
 
 func (s *Server) listCSIPlugins(q *request) (any, error) {
-	out, err := msg.CSIPluginList.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query})
+	out, err := call(q, &msg.CSIPluginList, &msg.IDQuery{QueryOptions: q.query})
 	if rpc.IsUnknownMethod(err) {
 		return q.emptyList()
 	}
@@ -252,7 +249,7 @@ func (s *Server) listCSIPlugins(q *request) (any, error) {
 }
 
 func (s *Server) getCSIPlugin(q *request) (any, error) {
-	out, err := msg.CSIPluginGet.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
+	out, err := call(q, &msg.CSIPluginGet, &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
 	if rpc.IsUnknownMethod(err) {
 		return missing("plugin")(q)
 	}

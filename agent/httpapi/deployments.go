@@ -34,12 +34,8 @@ func (s *Server) listDeployments(q *request) (any, error) {
 	if err := checkPrefix(q.query.Prefix); err != nil {
 		return nil, err
 	}
-	out, err := msg.DeploymentList.Call(q.r.Context(), q.servers(), &msg.DeploymentListRequest{QueryOptions: q.query})
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Deployments), nil
+	out, err := callRead(q, &msg.DeploymentList, &msg.DeploymentListRequest{QueryOptions: q.query})
+	return orEmpty(out.Deployments), err
 }
 
 // jobDeployments lists a job's deployments, newest first.
@@ -62,20 +58,15 @@ func (q *request) deploymentsOfJob() ([]*model.Deployment, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.JobDeployments.Call(q.r.Context(), q.servers(), &msg.JobQuery{QueryOptions: q.query, JobID: q.r.PathValue("id"), All: all})
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return out.Deployments, nil
+	out, err := callRead(q, &msg.JobDeployments, &msg.JobQuery{QueryOptions: q.query, JobID: q.r.PathValue("id"), All: all})
+	return out.Deployments, err
 }
 
 func (s *Server) getDeployment(q *request) (any, error) {
-	out, err := msg.DeploymentGet.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
+	out, err := callRead(q, &msg.DeploymentGet, &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	if out.Deployment == nil {
 		return nil, model.Errorf(model.CodeNotFound, "deployment not found")
 	}
@@ -86,13 +77,9 @@ func (s *Server) deploymentAllocs(q *request) (any, error) {
 	if err := checkPrefix(q.query.Prefix); err != nil {
 		return nil, err
 	}
-	out, err := msg.AllocList.Call(q.r.Context(), q.servers(),
+	out, err := callRead(q, &msg.AllocList,
 		&msg.AllocListRequest{QueryOptions: q.query, DeploymentID: q.r.PathValue("id"), TaskStates: true})
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Allocs), nil
+	return orEmpty(out.Allocs), err
 }
 
 // deploymentUpdated is the answer to a write of a deployment.
@@ -144,7 +131,7 @@ func (q *request) setDeploymentStatus(bodyID, status string) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.deploymentWritten(msg.DeploymentStatus.Call(q.r.Context(), q.servers(), &msg.DeploymentStatusRequest{
+	return q.deploymentWritten(call(q, &msg.DeploymentStatus, &msg.DeploymentStatusRequest{
 		WriteOptions: q.writeOptions(), DeploymentID: id, Status: status,
 	}))
 }
@@ -163,7 +150,7 @@ func (s *Server) promoteDeployment(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.deploymentWritten(msg.DeploymentPromote.Call(q.r.Context(), q.servers(), &msg.DeploymentPromoteRequest{
+	return q.deploymentWritten(call(q, &msg.DeploymentPromote, &msg.DeploymentPromoteRequest{
 		WriteOptions: q.writeOptions(), DeploymentID: id, All: body.All, Groups: body.Groups,
 	}))
 }
@@ -182,7 +169,7 @@ func (s *Server) setAllocHealth(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.deploymentWritten(msg.AllocHealth.Call(q.r.Context(), q.servers(), &msg.AllocHealthRequest{
+	return q.deploymentWritten(call(q, &msg.AllocHealth, &msg.AllocHealthRequest{
 		WriteOptions: q.writeOptions(), DeploymentID: id, Healthy: body.HealthyAllocationIDs, Unhealthy: body.UnhealthyAllocationIDs,
 	}))
 }

@@ -6,7 +6,7 @@ import (
 )
 
 func (s *Server) dnsStatus(q *request) (any, error) {
-	out, err := msg.DNSStatus.Call(q.r.Context(), q.servers(), q.status())
+	out, err := call(q, &msg.DNSStatus, q.status())
 	if err != nil {
 		return nil, err
 	}
@@ -19,25 +19,16 @@ func (s *Server) connectZone(q *request) (any, error) {
 	if err := q.body(&zone, false); err != nil {
 		return nil, err
 	}
-	out, err := msg.DNSConnect.Call(q.r.Context(), q.servers(), &msg.ZoneRequest{WriteOptions: q.writeOptions(), Zone: zone})
-	if err == nil {
-		q.index(out.Index)
-	}
+	_, err := callWrite(q, &msg.DNSConnect, &msg.ZoneRequest{WriteOptions: q.writeOptions(), Zone: zone})
 	return nil, err
 }
 
 func (s *Server) disconnectZone(q *request) (any, error) {
-	out, err := msg.DNSDisconnect.Call(q.r.Context(), q.servers(), &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("zone")})
-	if err == nil {
-		q.index(out.Index)
-	}
+	_, err := callWrite(q, &msg.DNSDisconnect, &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("zone")})
 	return nil, err
 }
 
 func (s *Server) apiAddresses(q *request) (any, error) {
-	out, err := msg.StatusAddresses.Call(q.r.Context(), q.servers(), q.status())
-	if err != nil {
-		return nil, err
-	}
-	return out.Addresses, nil
+	out, err := call(q, &msg.StatusAddresses, q.status())
+	return out.Addresses, err
 }

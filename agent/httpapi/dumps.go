@@ -32,11 +32,8 @@ func (q *request) startRestore(op string, size int64) (*operation.Operation, err
 		return nil, err
 	}
 	r := &msg.DatabaseRestoreRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), Op: op, Size: size, AsOwner: asOwner, All: all}
-	out, err := msg.DatabaseRestore.Call(q.r.Context(), q.servers(), r)
-	if err != nil {
-		return nil, err
-	}
-	return out.Operation, nil
+	out, err := call(q, &msg.DatabaseRestore, r)
+	return out.Operation, err
 }
 
 func (s *Server) restoreDatabase(q *request) (any, error) {

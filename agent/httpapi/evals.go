@@ -24,21 +24,13 @@ func (s *Server) listEvals(q *request) (any, error) {
 	if err := checkPrefix(q.query.Prefix); err != nil {
 		return nil, err
 	}
-	out, err := msg.EvalList.Call(q.r.Context(), q.servers(), q.evalList())
-	if err != nil {
-		return nil, err
-	}
-	q.listMeta(out.QueryMeta)
-	return orEmpty(out.Evals), nil
+	out, err := callList(q, &msg.EvalList, q.evalList())
+	return orEmpty(out.Evals), err
 }
 
 func (s *Server) countEvals(q *request) (any, error) {
-	out, err := msg.EvalCount.Call(q.r.Context(), q.servers(), q.evalList())
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return struct{ Count int }{out.Count}, nil
+	out, err := callRead(q, &msg.EvalCount, q.evalList())
+	return struct{ Count int }{out.Count}, err
 }
 
 func (s *Server) getEval(q *request) (any, error) {
@@ -46,11 +38,10 @@ func (s *Server) getEval(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.EvalGet.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id"), Related: related})
+	out, err := callRead(q, &msg.EvalGet, &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id"), Related: related})
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	if out.Eval == nil {
 		return nil, model.Errorf(model.CodeNotFound, "eval not found")
 	}
@@ -62,14 +53,10 @@ func (s *Server) getEval(q *request) (any, error) {
 }
 
 func (s *Server) evalAllocs(q *request) (any, error) {
-	out, err := msg.AllocList.Call(q.r.Context(), q.servers(), &msg.AllocListRequest{
+	out, err := callList(q, &msg.AllocList, &msg.AllocListRequest{
 		QueryOptions: q.query, EvalID: q.r.PathValue("id"), TaskStates: true,
 	})
-	if err != nil {
-		return nil, err
-	}
-	q.listMeta(out.QueryMeta)
-	return orEmpty(out.Allocs), nil
+	return orEmpty(out.Allocs), err
 }
 
 func (s *Server) deleteEvals(q *request) (any, error) {
@@ -85,7 +72,7 @@ func (s *Server) deleteEvals(q *request) (any, error) {
 	}
 	if body.Filter != "" {
 		q.query.Filter = body.Filter
-		found, err := msg.EvalList.Call(q.r.Context(), q.servers(), q.evalList())
+		found, err := call(q, &msg.EvalList, q.evalList())
 		if err != nil {
 			return nil, err
 		}
@@ -93,10 +80,6 @@ func (s *Server) deleteEvals(q *request) (any, error) {
 			body.EvalIDs = append(body.EvalIDs, e.ID)
 		}
 	}
-	out, err := msg.EvalDelete.Call(q.r.Context(), q.servers(), &msg.EvalDeleteRequest{WriteOptions: q.writeOptions(), IDs: body.EvalIDs})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return struct{ Count int }{len(body.EvalIDs)}, nil
+	_, err := callWrite(q, &msg.EvalDelete, &msg.EvalDeleteRequest{WriteOptions: q.writeOptions(), IDs: body.EvalIDs})
+	return struct{ Count int }{len(body.EvalIDs)}, err
 }

@@ -14,11 +14,10 @@ type featureLevel struct {
 
 // features returns the cluster's feature level, as the answering server sees it.
 func (s *Server) features(q *request) (any, error) {
-	out, err := msg.Features.Call(q.r.Context(), q.servers(), q.status())
+	out, err := callRead(q, &msg.Features, q.status())
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	levels := []featureLevel{}
 	for _, d := range feature.All() {
 		levels = append(levels, featureLevel{int(d.Level), d.Name, d.Text, int(d.Level) <= out.Active})
@@ -53,11 +52,10 @@ func (s *Server) activateFeature(q *request) (any, error) {
 			return nil, bad("feature level %d: levels start at 1; leave Level out for the newest that all servers understand", level)
 		}
 	}
-	out, err := msg.FeatureActivate.Call(q.r.Context(), q.servers(), &msg.FeatureActivateRequest{WriteOptions: q.writeOptions(), Level: level})
+	out, err := callWrite(q, &msg.FeatureActivate, &msg.FeatureActivateRequest{WriteOptions: q.writeOptions(), Level: level})
 	if err != nil {
 		return nil, err
 	}
-	q.index(out.Index)
 	return struct {
 		Level int
 		Index uint64

@@ -19,12 +19,8 @@ func (s *Server) forkRoutes() []Route {
 }
 
 func (s *Server) listForks(q *request) (any, error) {
-	out, err := msg.ForkList.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: q.param("app")})
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Forks), nil
+	out, err := callRead(q, &msg.ForkList, &msg.IDQuery{QueryOptions: q.query, ID: q.param("app")})
+	return orEmpty(out.Forks), err
 }
 
 func (s *Server) createFork(q *request) (any, error) {
@@ -32,20 +28,14 @@ func (s *Server) createFork(q *request) (any, error) {
 	if err := q.body(&body, true); err != nil {
 		return nil, err
 	}
-	out, err := msg.ForkCreate.Call(q.r.Context(), q.servers(), &msg.ForkRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), Fork: body})
-	if err != nil {
-		return nil, err
-	}
-	return api.Forked{Fork: out.Fork, Operation: out.Operation}, nil
+	out, err := call(q, &msg.ForkCreate, &msg.ForkRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), Fork: body})
+	return api.Forked{Fork: out.Fork, Operation: out.Operation}, err
 }
 
 func (s *Server) deleteFork(q *request) (any, error) {
 	r := &msg.ForkRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), Fork: repos.ForkRequest{Name: q.r.PathValue("name")}}
-	out, err := msg.ForkDelete.Call(q.r.Context(), q.servers(), r)
-	if err != nil {
-		return nil, err
-	}
-	return out.Fork, nil
+	out, err := call(q, &msg.ForkDelete, r)
+	return out.Fork, err
 }
 
 func (s *Server) rehearse(q *request) (any, error) {
@@ -65,9 +55,6 @@ func (s *Server) rehearse(q *request) (any, error) {
 	if r.AcceptLoss, err = q.flag("accept_loss"); err != nil {
 		return nil, err
 	}
-	out, err := msg.ForkRehearse.Call(q.r.Context(), q.servers(), r)
-	if err != nil {
-		return nil, err
-	}
-	return api.Forked{Fork: out.Fork, Operation: out.Operation}, nil
+	out, err := call(q, &msg.ForkRehearse, r)
+	return api.Forked{Fork: out.Fork, Operation: out.Operation}, err
 }

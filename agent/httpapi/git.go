@@ -25,22 +25,17 @@ func (s *Server) gitRoutes() []Route {
 }
 
 func (s *Server) listSources(q *request) (any, error) {
-	out, err := msg.GitList.Call(q.r.Context(), q.servers(), q.status())
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Sources), nil
+	out, err := callRead(q, &msg.GitList, q.status())
+	return orEmpty(out.Sources), err
 }
 
 func (s *Server) getSource(q *request) (any, error) {
 	r := q.status()
 	r.Prefix = q.r.PathValue("name")
-	out, err := msg.GitList.Call(q.r.Context(), q.servers(), r)
+	out, err := callRead(q, &msg.GitList, r)
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	if len(out.Sources) == 0 || out.Sources[0].App != r.Prefix {
 		return nil, repos.NotFound(r.Prefix)
 	}
@@ -52,7 +47,7 @@ func (s *Server) connectSource(q *request) (any, error) {
 	if err := q.body(&body, false); err != nil {
 		return nil, err
 	}
-	return msg.GitConnect.Call(q.r.Context(), q.servers(), &msg.GitRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("name"), Connect: body})
+	return call(q, &msg.GitConnect, &msg.GitRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("name"), Connect: body})
 }
 
 func (q *request) branchRequest() *msg.GitRequest {
@@ -60,15 +55,12 @@ func (q *request) branchRequest() *msg.GitRequest {
 }
 
 func (s *Server) deleteSource(q *request) (any, error) {
-	return msg.GitDelete.Call(q.r.Context(), q.servers(), q.branchRequest())
+	return call(q, &msg.GitDelete, q.branchRequest())
 }
 
 func (s *Server) syncSource(q *request) (any, error) {
-	out, err := msg.GitSync.Call(q.r.Context(), q.servers(), q.branchRequest())
-	if err != nil {
-		return nil, err
-	}
-	return out.Source, nil
+	out, err := call(q, &msg.GitSync, q.branchRequest())
+	return out.Source, err
 }
 
 func (s *Server) gitHook(q *request) (any, error) {
@@ -77,14 +69,14 @@ func (s *Server) gitHook(q *request) (any, error) {
 		return nil, err
 	}
 	header := q.r.Header
-	return msg.GitHook.Call(q.r.Context(), q.servers(), &msg.GitHookRequest{
+	return call(q, &msg.GitHook, &msg.GitHookRequest{
 		WriteOptions: q.writeOptions(), Name: q.r.PathValue("name"), Body: body, Secret: header.Get("X-Gitlab-Token"),
 		Signature: cmp.Or(strings.TrimPrefix(header.Get("X-Hub-Signature-256"), "sha256="), header.Get("X-Gitea-Signature")),
 	})
 }
 
 func (s *Server) gitOrder(q *request) (any, error) {
-	return msg.GitOrder.Call(q.r.Context(), q.servers(), &msg.GitRequest{WriteOptions: q.writeOptions()})
+	return call(q, &msg.GitOrder, &msg.GitRequest{WriteOptions: q.writeOptions()})
 }
 
 func (s *Server) gitOutcome(q *request) (any, error) {
@@ -92,5 +84,5 @@ func (s *Server) gitOutcome(q *request) (any, error) {
 	if err := q.body(&body, false); err != nil {
 		return nil, err
 	}
-	return msg.GitReport.Call(q.r.Context(), q.servers(), &msg.GitRequest{WriteOptions: q.writeOptions(), Outcome: body})
+	return call(q, &msg.GitReport, &msg.GitRequest{WriteOptions: q.writeOptions(), Outcome: body})
 }

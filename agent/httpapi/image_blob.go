@@ -15,7 +15,7 @@ import (
 func (s *Server) imageBlob(q *request) (any, error) {
 	r := &msg.ImageExportRequest{QueryOptions: q.query, Name: q.param("image")}
 	digest := q.param("digest")
-	held, err := msg.ImageOffered.Call(q.r.Context(), q.servers(), r)
+	held, err := call(q, &msg.ImageOffered, r)
 	if err != nil {
 		return nil, err
 	}

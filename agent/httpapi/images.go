@@ -43,7 +43,7 @@ func (s *Server) imageInspect(q *request) (any, error) {
 	if body.Ref == "" {
 		return nil, bad("no image is named (Ref)")
 	}
-	out, err := msg.ImageInspect.Call(q.r.Context(), q.servers(), &msg.ImageInspectRequest{WriteOptions: q.writeOptions(), Ref: body.Ref, Pull: body.Pull})
+	out, err := call(q, &msg.ImageInspect, &msg.ImageInspectRequest{WriteOptions: q.writeOptions(), Ref: body.Ref, Pull: body.Pull})
 	if err != nil {
 		return nil, err
 	}
@@ -189,11 +189,8 @@ func (q *request) loadIntoCluster(nodeID string) (*loadStream, error) {
 }
 
 func (s *Server) loadedImages(q *request) (any, error) {
-	out, err := msg.ImageList.Call(q.r.Context(), q.servers(), &msg.StatusRequest{QueryOptions: q.query})
-	if err != nil {
-		return nil, err
-	}
-	return orEmpty(out.Images), nil
+	out, err := call(q, &msg.ImageList, &msg.StatusRequest{QueryOptions: q.query})
+	return orEmpty(out.Images), err
 }
 
 func (s *Server) imageRemove(q *request) (any, error) {
@@ -207,11 +204,8 @@ func (s *Server) imageRemove(q *request) (any, error) {
 	if body.Name == "" {
 		return nil, bad("no image is named (Name)")
 	}
-	out, err := msg.ImageRemove.Call(q.r.Context(), q.servers(), &msg.ImageRemoveRequest{WriteOptions: q.writeOptions(), Name: body.Name, Force: body.Force})
-	if err != nil {
-		return nil, err
-	}
-	return &out.Removal, nil
+	out, err := call(q, &msg.ImageRemove, &msg.ImageRemoveRequest{WriteOptions: q.writeOptions(), Name: body.Name, Force: body.Force})
+	return &out.Removal, err
 }
 
 // sendArchive streams the request body to the node. If the node ends the stream early, the caller's Recv returns

@@ -21,11 +21,10 @@ func (s *Server) ingressRoutes() []Route {
 }
 
 func (s *Server) listRoutes(q *request) (any, error) {
-	out, err := msg.RouteList.Call(q.r.Context(), q.servers(), &msg.RouteQuery{QueryOptions: q.query, JobID: q.param("job")})
+	out, err := callRead(q, &msg.RouteList, &msg.RouteQuery{QueryOptions: q.query, JobID: q.param("job")})
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	out.List.Routes = orEmpty(out.List.Routes)
 	return out.List, nil
 }
@@ -35,21 +34,13 @@ func (s *Server) retryCertificate(q *request) (any, error) {
 	if host == "" {
 		return nil, model.Errorf(model.CodeInvalid, "missing host: add ?host=NAME")
 	}
-	out, err := msg.CertificateRetry.Call(q.r.Context(), q.servers(), &msg.NameRequest{WriteOptions: q.writeOptions(), Name: host})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return nil, nil
+	_, err := callWrite(q, &msg.CertificateRetry, &msg.NameRequest{WriteOptions: q.writeOptions(), Name: host})
+	return nil, err
 }
 
 func (s *Server) ingressSettings(q *request) (any, error) {
-	out, err := msg.IngressGet.Call(q.r.Context(), q.servers(), q.status())
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return out.Settings, nil
+	out, err := callRead(q, &msg.IngressGet, q.status())
+	return out.Settings, err
 }
 
 func (s *Server) setIngressSettings(q *request) (any, error) {
@@ -62,10 +53,6 @@ func (s *Server) setIngressSettings(q *request) (any, error) {
 		return nil, err
 	}
 	settings.ModifyIndex = index
-	out, err := msg.IngressSet.Call(q.r.Context(), q.servers(), &msg.IngressSettingsRequest{WriteOptions: q.writeOptions(), Settings: settings, CAS: cas})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return casReply{out.Updated, out.Index}, nil
+	out, err := callWrite(q, &msg.IngressSet, &msg.IngressSettingsRequest{WriteOptions: q.writeOptions(), Settings: settings, CAS: cas})
+	return casReply{out.Updated, out.Index}, err
 }

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/jobcheck"
@@ -56,12 +55,8 @@ func (s *Server) listJobs(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.JobList.Call(q.r.Context(), q.servers(), &msg.JobListRequest{QueryOptions: q.query, WithMeta: meta})
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Jobs), nil
+	out, err := callRead(q, &msg.JobList, &msg.JobListRequest{QueryOptions: q.query, WithMeta: meta})
+	return orEmpty(out.Jobs), err
 }
 
 func (s *Server) jobStatuses(q *request) (any, error) {
@@ -76,14 +71,10 @@ func (s *Server) jobStatuses(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.JobStatuses.Call(q.r.Context(), q.servers(), &msg.JobStatusesRequest{
+	out, err := callRead(q, &msg.JobStatuses, &msg.JobStatusesRequest{
 		QueryOptions: q.query, Jobs: body.Jobs, IncludeChildren: children || body.IncludeChildren,
 	})
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Jobs), nil
+	return orEmpty(out.Jobs), err
 }
 
 // registerBody is the request body for registering a job. Unknown fields of the job become warnings.
@@ -153,11 +144,10 @@ func (s *Server) registerJob(q *request) (any, error) {
 		KeepSettings: body.KeepSettings,
 	}
 	req.Namespace = job.Namespace
-	out, err := msg.JobRegister.Call(q.r.Context(), q.servers(), req)
+	out, err := callWrite(q, &msg.JobRegister, req)
 	if err != nil {
 		return nil, jobFault(job, err)
 	}
-	q.index(out.Index)
 	if out.Warnings != "" {
 		warnings = append(warnings, out.Warnings)
 	}
@@ -169,7 +159,7 @@ func (s *Server) registerJob(q *request) (any, error) {
 
 // jobFault sets status 400 for an invalid job that has routes. That is compatible, because the clients that expect 500 do not support routes.
 func jobFault(job *model.Job, err error) error {
-	if model.CodeOf(err) == model.CodeInvalid && slices.ContainsFunc(job.TaskGroups, (*model.TaskGroup).HasRoutes) {
+	if model.CodeOf(err) == model.CodeInvalid && job.HasRoutes() {
 		return asBadRequest(err)
 	}
 	return err
@@ -197,11 +187,10 @@ func (s *Server) planJob(q *request) (any, error) {
 		KeepSettings: body.KeepSettings,
 	}
 	req.Namespace = job.Namespace
-	out, err := msg.JobPlan.Call(q.r.Context(), q.servers(), req)
+	out, err := callWrite(q, &msg.JobPlan, req)
 	if err != nil {
 		return nil, jobFault(job, err)
 	}
-	q.index(out.Index)
 	if out.Warnings != "" {
 		warnings = append(warnings, out.Warnings)
 	}
@@ -250,11 +239,10 @@ func (q *request) jobQuery() *msg.JobQuery {
 var errJobNotFound = model.Errorf(model.CodeNotFound, "job not found")
 
 func (s *Server) getJob(q *request) (any, error) {
-	out, err := msg.JobGet.Call(q.r.Context(), q.servers(), q.jobQuery())
+	out, err := callRead(q, &msg.JobGet, q.jobQuery())
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	if out.Job == nil {
 		return nil, errJobNotFound
 	}
@@ -281,7 +269,7 @@ func (s *Server) deregisterJob(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.JobDeregister.Call(q.r.Context(), q.servers(), &msg.JobDeregisterRequest{
+	out, err := call(q, &msg.JobDeregister, &msg.JobDeregisterRequest{
 		WriteOptions: q.writeOptions(), JobID: q.r.PathValue("id"), Purge: purge, Forever: forever, NoShutdownDelay: noDelay, EvalPriority: int(priority),
 	})
 	if model.CodeOf(err) == model.CodeNotFound && !q.strict() {
@@ -312,31 +300,22 @@ func (s *Server) jobAllocs(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.AllocList.Call(q.r.Context(), q.servers(), &msg.AllocListRequest{
+	out, err := callList(q, &msg.AllocList, &msg.AllocListRequest{
 		QueryOptions: q.query, JobID: q.r.PathValue("id"), AllVersion: all, TaskStates: true, Resources: resources,
 	})
-	if err != nil {
-		return nil, err
-	}
-	q.listMeta(out.QueryMeta)
-	return orEmpty(out.Allocs), nil
+	return orEmpty(out.Allocs), err
 }
 
 func (s *Server) jobEvals(q *request) (any, error) {
-	out, err := msg.EvalList.Call(q.r.Context(), q.servers(), &msg.EvalListRequest{QueryOptions: q.query, JobID: q.r.PathValue("id")})
-	if err != nil {
-		return nil, err
-	}
-	q.listMeta(out.QueryMeta)
-	return orEmpty(out.Evals), nil
+	out, err := callList(q, &msg.EvalList, &msg.EvalListRequest{QueryOptions: q.query, JobID: q.r.PathValue("id")})
+	return orEmpty(out.Evals), err
 }
 
 func (s *Server) jobStanding(q *request) (any, error) {
-	out, err := msg.JobStanding.Call(q.r.Context(), q.servers(), q.jobQuery())
+	out, err := callRead(q, &msg.JobStanding, q.jobQuery())
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	if out.Standing == nil {
 		return nil, errJobNotFound
 	}
@@ -344,11 +323,10 @@ func (s *Server) jobStanding(q *request) (any, error) {
 }
 
 func (s *Server) jobSummary(q *request) (any, error) {
-	out, err := msg.JobSummary.Call(q.r.Context(), q.servers(), q.jobQuery())
+	out, err := callRead(q, &msg.JobSummary, q.jobQuery())
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	if out.Summary == nil {
 		return nil, errJobNotFound
 	}
@@ -362,11 +340,10 @@ func (s *Server) jobSubmission(q *request) (any, error) {
 	}
 	req := q.jobQuery()
 	req.Version = uint64(version)
-	out, err := msg.JobSubmission.Call(q.r.Context(), q.servers(), req)
+	out, err := callRead(q, &msg.JobSubmission, req)
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	if out.Submission == nil {
 		return nil, model.Errorf(model.CodeNotFound, "job source not found")
 	}
@@ -385,7 +362,7 @@ func (s *Server) evaluateJob(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.JobEvaluate.Call(q.r.Context(), q.servers(), &msg.JobEvaluateRequest{
+	out, err := call(q, &msg.JobEvaluate, &msg.JobEvaluateRequest{
 		WriteOptions: q.writeOptions(), JobID: id, ForceReschedule: body.EvalOptions.ForceReschedule,
 	})
 	return q.registered(out, err)

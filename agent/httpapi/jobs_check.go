@@ -39,10 +39,6 @@ func (s *Server) checkJobs(q *request) (any, error) {
 	if len(req.Jobs) > 0 {
 		req.Namespace = req.Jobs[0].Namespace
 	}
-	out, err := msg.JobCheck.Call(q.r.Context(), q.servers(), req)
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return struct{ Refused []*msg.RefusedJob }{orEmpty(out.Refused)}, nil
+	out, err := callWrite(q, &msg.JobCheck, req)
+	return struct{ Refused []*msg.RefusedJob }{orEmpty(out.Refused)}, err
 }

@@ -13,22 +13,22 @@ import (
 
 // joinRoutes manage join tokens and agent certificates.
 func (s *Server) joinRoutes() []Route {
-	call := func(m rpc.Method[msg.JoinIDRequest, msg.JoinListResponse], pick func(*msg.JoinListResponse) any) Handler {
+	handler := func(m rpc.Method[msg.JoinIDRequest, msg.JoinListResponse], pick func(*msg.JoinListResponse) any) Handler {
 		return func(q *request) (any, error) {
-			out, err := m.Call(q.r.Context(), q.servers(), &msg.JoinIDRequest{WriteOptions: q.writeOptions(), ID: q.r.PathValue("id")})
+			out, err := call(q, &m, &msg.JoinIDRequest{WriteOptions: q.writeOptions(), ID: q.r.PathValue("id")})
 			if err != nil || pick == nil {
 				return nil, err
 			}
 			return pick(out), nil
 		}
 	}
-	tokens := call(msg.JoinList, func(r *msg.JoinListResponse) any { return orEmpty(r.Tokens) })
-	agents := call(msg.JoinList, func(r *msg.JoinListResponse) any { return orEmpty(r.Agents) })
+	tokens := handler(msg.JoinList, func(r *msg.JoinListResponse) any { return orEmpty(r.Tokens) })
+	agents := handler(msg.JoinList, func(r *msg.JoinListResponse) any { return orEmpty(r.Agents) })
 	return []Route{
 		get("/v1/operator/join-tokens", "List the join tokens, or make one.", tokens).with(http.MethodPut, s.createJoinToken),
-		Route{Path: "/v1/operator/join-token/{id}", Doc: "Withdraw a join token."}.with(http.MethodDelete, call(msg.JoinTokenWithdraw, nil)),
+		Route{Path: "/v1/operator/join-token/{id}", Doc: "Withdraw a join token."}.with(http.MethodDelete, handler(msg.JoinTokenWithdraw, nil)),
 		get("/v1/operator/certificates", "List the agents that join tokens admitted.", agents),
-		Route{Path: "/v1/operator/certificate/{id}", Doc: "Revoke a client's certificate."}.with(http.MethodDelete, call(msg.JoinRevoke, nil)),
+		Route{Path: "/v1/operator/certificate/{id}", Doc: "Revoke a client's certificate."}.with(http.MethodDelete, handler(msg.JoinRevoke, nil)),
 		put("/v1/acl/identity/client-introduction-token", "Make a client's join token that binds `NodeName` and `NodePool`.", s.introduce),
 		get("/v1/client/identity", "Read what a node's certificate says.", s.nodeCertificate),
 		put("/v1/client/identity/renew", "Have a node renew its certificate now.", s.renewCertificate),
@@ -42,7 +42,7 @@ func (s *Server) createJoinToken(q *request) (any, error) {
 	if err := q.body(&r.Token, true); err != nil {
 		return nil, err
 	}
-	return msg.JoinTokenCreate.Call(q.r.Context(), q.servers(), r)
+	return call(q, &msg.JoinTokenCreate, r)
 }
 
 func (s *Server) secure(q *request) (any, error) {
@@ -50,11 +50,11 @@ func (s *Server) secure(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return msg.Secure.Call(q.r.Context(), q.servers(), &msg.SecureRequest{WriteOptions: q.writeOptions(), Prepare: prepare})
+	return call(q, &msg.Secure, &msg.SecureRequest{WriteOptions: q.writeOptions(), Prepare: prepare})
 }
 
 func (s *Server) rotation(q *request) (any, error) {
-	return msg.RotationGet.Call(q.r.Context(), q.servers(), &msg.RotationRequest{WriteOptions: q.writeOptions()})
+	return call(q, &msg.RotationGet, &msg.RotationRequest{WriteOptions: q.writeOptions()})
 }
 
 func (s *Server) rotate(q *request) (any, error) {
@@ -62,7 +62,7 @@ func (s *Server) rotate(q *request) (any, error) {
 	if err := q.body(&r.Rotation, true); err != nil {
 		return nil, err
 	}
-	return msg.RotationBegin.Call(q.r.Context(), q.servers(), r)
+	return call(q, &msg.RotationBegin, r)
 }
 
 // introduce responds with a join token, in the field where Nomad API clients expect a JWT.
@@ -75,11 +75,8 @@ func (s *Server) introduce(q *request) (any, error) {
 		return nil, err
 	}
 	o := join.Options{Role: join.Client, TTL: body.TTL, Node: join.Binding{Name: body.NodeName, Pool: cmp.Or(body.NodePool, model.DefaultNodePool)}}
-	out, err := msg.JoinTokenCreate.Call(q.r.Context(), q.servers(), &msg.JoinTokenRequest{WriteOptions: q.writeOptions(), Token: o})
-	if err != nil {
-		return nil, err
-	}
-	return map[string]string{"JWT": out.Secret}, nil
+	out, err := call(q, &msg.JoinTokenCreate, &msg.JoinTokenRequest{WriteOptions: q.writeOptions(), Token: o})
+	return map[string]string{"JWT": out.Secret}, err
 }
 
 func (s *Server) nodeCertificate(q *request) (any, error) {

@@ -52,7 +52,7 @@ func replyOf(members []*msg.KeyringMember) keyringReply {
 }
 
 func (s *Server) listKeyring(q *request) (any, error) {
-	out, err := msg.Keyring.Call(q.r.Context(), q.servers(), &msg.KeyringRequest{WriteOptions: q.writeOptions()})
+	out, err := call(q, &msg.Keyring, &msg.KeyringRequest{WriteOptions: q.writeOptions()})
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func (s *Server) changeKeyring(op, done string) Handler {
 		if err != nil {
 			return nil, err
 		}
-		out, err := msg.Keyring.Call(q.r.Context(), q.servers(), &msg.KeyringRequest{WriteOptions: q.writeOptions(), Op: op, Key: key, Force: force})
+		out, err := call(q, &msg.Keyring, &msg.KeyringRequest{WriteOptions: q.writeOptions(), Op: op, Key: key, Force: force})
 		if err != nil {
 			return nil, err
 		}

@@ -28,14 +28,13 @@ func (s *Server) dispatchJob(q *request) (any, error) {
 	if q.foreign() {
 		options.RequestID = uuid.NewString()
 	}
-	out, err := msg.JobDispatch.Call(q.r.Context(), q.servers(), &msg.JobDispatchRequest{
+	out, err := callWrite(q, &msg.JobDispatch, &msg.JobDispatchRequest{
 		WriteOptions: options, JobID: id, Payload: body.Payload, Meta: body.Meta,
 		IDPrefix: body.IdPrefixTemplate, Priority: body.Priority, Token: q.param("idempotency_token"),
 	})
 	if err != nil {
 		return nil, err
 	}
-	q.index(out.Index)
 	return dispatchedReply{
 		DispatchedJobID: out.JobID, EvalID: out.EvalID, EvalCreateIndex: out.EvalCreateIndex,
 		JobCreateIndex: out.JobCreateIndex, Index: out.Index,
@@ -44,12 +43,8 @@ func (s *Server) dispatchJob(q *request) (any, error) {
 
 // forceJob launches a periodic job, whatever its schedule says.
 func (s *Server) forceJob(q *request) (any, error) {
-	out, err := msg.JobForce.Call(q.r.Context(), q.servers(), &msg.JobForceRequest{WriteOptions: q.writeOptions(), JobID: q.r.PathValue("id")})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return forcedReply{EvalID: out.EvalID, EvalCreateIndex: out.EvalCreateIndex, LaunchedJobID: out.JobID, Index: out.Index}, nil
+	out, err := callWrite(q, &msg.JobForce, &msg.JobForceRequest{WriteOptions: q.writeOptions(), JobID: q.r.PathValue("id")})
+	return forcedReply{EvalID: out.EvalID, EvalCreateIndex: out.EvalCreateIndex, LaunchedJobID: out.JobID, Index: out.Index}, err
 }
 
 // dispatchedReply answers the dispatch of a parameterized job.

@@ -18,11 +18,10 @@ func (s *Server) networkRoutes() []Route {
 }
 
 func (s *Server) network(q *request) (any, error) {
-	out, err := msg.MeshStatus.Call(q.r.Context(), q.servers(), q.status())
+	out, err := callRead(q, &msg.MeshStatus, q.status())
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	status := out.Status
 	status.Nodes = orEmpty(status.Nodes)
 	for _, n := range status.Nodes {
@@ -56,10 +55,6 @@ func (s *Server) setNetwork(q *request) (any, error) {
 		return nil, err
 	}
 	config.ModifyIndex = index
-	out, err := msg.MeshSet.Call(q.r.Context(), q.servers(), &msg.MeshSetRequest{WriteOptions: q.writeOptions(), Config: config, CAS: cas})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return out.Config, nil
+	out, err := callWrite(q, &msg.MeshSet, &msg.MeshSetRequest{WriteOptions: q.writeOptions(), Config: config, CAS: cas})
+	return out.Config, err
 }

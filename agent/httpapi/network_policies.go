@@ -21,21 +21,13 @@ func (s *Server) networkPolicyRoutes() []Route {
 }
 
 func (s *Server) listNetworkPolicies(q *request) (any, error) {
-	out, err := msg.NetworkPolicyList.Call(q.r.Context(), q.servers(), q.status())
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Policies), nil
+	out, err := callRead(q, &msg.NetworkPolicyList, q.status())
+	return orEmpty(out.Policies), err
 }
 
 func (s *Server) getNetworkPolicy(q *request) (any, error) {
-	out, err := msg.NetworkPolicyGet.Call(q.r.Context(), q.servers(), &msg.NetworkPolicyQuery{QueryOptions: q.query, Name: q.r.PathValue("name")})
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return out.Policy, nil
+	out, err := callRead(q, &msg.NetworkPolicyGet, &msg.NetworkPolicyQuery{QueryOptions: q.query, Name: q.r.PathValue("name")})
+	return out.Policy, err
 }
 
 func (s *Server) putNetworkPolicy(q *request) (any, error) {
@@ -49,24 +41,19 @@ func (s *Server) putNetworkPolicy(q *request) (any, error) {
 	} else if p.Namespace != "" && p.Namespace != named {
 		return nil, bad("the namespace in the request, %q, is not that of the body, %q", named, p.Namespace)
 	}
-	out, err := msg.NetworkPolicyPut.Call(q.r.Context(), q.servers(), req)
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return struct{ Warnings []string }{orEmpty(out.Warnings)}, nil
+	out, err := callWrite(q, &msg.NetworkPolicyPut, req)
+	return struct{ Warnings []string }{orEmpty(out.Warnings)}, err
 }
 
 func (s *Server) deleteNetworkPolicy(q *request) (any, error) {
-	return q.written(msg.NetworkPolicyDelete.Call(q.r.Context(), q.servers(), q.nameRequest()))
+	return q.written(call(q, &msg.NetworkPolicyDelete, q.nameRequest()))
 }
 
 func (s *Server) networkPolicyStatus(q *request) (any, error) {
-	out, err := msg.NetworkPolicyStatus.Call(q.r.Context(), q.servers(), &msg.NetworkPolicyQuery{QueryOptions: q.query, Name: q.r.PathValue("name")})
+	out, err := callRead(q, &msg.NetworkPolicyStatus, &msg.NetworkPolicyQuery{QueryOptions: q.query, Name: q.r.PathValue("name")})
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	out.Status.Instances = orEmpty(out.Status.Instances)
 	out.Status.Warnings = orEmpty(out.Status.Warnings)
 	return out.Status, nil
@@ -74,21 +61,19 @@ func (s *Server) networkPolicyStatus(q *request) (any, error) {
 
 func (s *Server) explainConnection(q *request) (any, error) {
 	req := &msg.NetworkExplainRequest{QueryOptions: q.query, From: q.param("from"), To: q.param("to")}
-	out, err := msg.NetworkExplain.Call(q.r.Context(), q.servers(), req)
+	out, err := callRead(q, &msg.NetworkExplain, req)
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	out.Explanation.Notes = orEmpty(out.Explanation.Notes)
 	return out.Explanation, nil
 }
 
 func (s *Server) networkGraph(q *request) (any, error) {
-	out, err := msg.NetworkGraph.Call(q.r.Context(), q.servers(), q.status())
+	out, err := callRead(q, &msg.NetworkGraph, q.status())
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	out.Graph.Groups = orEmpty(out.Graph.Groups)
 	out.Graph.Edges = orEmpty(out.Graph.Edges)
 	return out.Graph, nil

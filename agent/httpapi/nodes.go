@@ -37,14 +37,10 @@ func (s *Server) nodeList(q *request, pool string) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.NodeList.Call(q.r.Context(), q.servers(), &msg.NodeListRequest{
+	out, err := callRead(q, &msg.NodeList, &msg.NodeListRequest{
 		QueryOptions: q.query, Pool: pool, Resources: resources, Attributes: attributes,
 	})
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Nodes), nil
+	return orEmpty(out.Nodes), err
 }
 
 func (s *Server) listNodes(q *request) (any, error) { return s.nodeList(q, "") }
@@ -107,11 +103,10 @@ func (s *Server) getNode(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.NodeGet.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: id})
+	out, err := callRead(q, &msg.NodeGet, &msg.IDQuery{QueryOptions: q.query, ID: id})
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	if out.Node == nil {
 		return nil, model.Errorf(model.CodeNotFound, "node not found")
 	}
@@ -126,11 +121,10 @@ func (s *Server) getNode(q *request) (any, error) {
 
 func (s *Server) nodeAllocs(q *request) (any, error) {
 	id := q.r.PathValue("id")
-	out, err := msg.NodeAllocs.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: id})
+	out, err := callRead(q, &msg.NodeAllocs, &msg.IDQuery{QueryOptions: q.query, ID: id})
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	list := make([]any, len(out.Allocs))
 	for i, a := range out.Allocs {
 		list[i] = out.Jobs.Attach(a).Public()
@@ -155,7 +149,7 @@ func (s *Server) nodeDrain(q *request) (any, error) {
 	if body.NodeID != "" && body.NodeID != id {
 		return nil, bad("Node ID does not match")
 	}
-	out, err := msg.NodeDrain.Call(q.r.Context(), q.servers(), &msg.NodeDrainRequest{
+	out, err := call(q, &msg.NodeDrain, &msg.NodeDrainRequest{
 		WriteOptions: q.writeOptions(), NodeID: id, Spec: body.DrainSpec, MarkEligible: body.MarkEligible, Meta: body.Meta,
 	})
 	return q.nodeWritten(out, err)
@@ -173,7 +167,7 @@ func (s *Server) nodeEligibility(q *request) (any, error) {
 	if body.NodeID != "" && body.NodeID != id {
 		return nil, bad("Node ID does not match")
 	}
-	out, err := msg.NodeEligibility.Call(q.r.Context(), q.servers(), &msg.NodeEligibilityRequest{
+	out, err := call(q, &msg.NodeEligibility, &msg.NodeEligibilityRequest{
 		WriteOptions: q.writeOptions(), NodeID: id, Eligibility: body.Eligibility,
 	})
 	return q.nodeWritten(out, err)
@@ -197,7 +191,7 @@ func (s *Server) purgeNode(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.NodePurge.Call(q.r.Context(), q.servers(), &msg.NodeWriteRequest{WriteOptions: q.writeOptions(), NodeID: id})
+	out, err := call(q, &msg.NodePurge, &msg.NodeWriteRequest{WriteOptions: q.writeOptions(), NodeID: id})
 	return q.nodeWritten(out, err)
 }
 
@@ -206,7 +200,7 @@ func (s *Server) loseNode(q *request) (any, error) {
 	if err := q.body(&r.Request, true); err != nil {
 		return nil, err
 	}
-	return msg.NodeLost.Call(q.r.Context(), q.servers(), r)
+	return call(q, &msg.NodeLost, r)
 }
 
 func (s *Server) evaluateNode(q *request) (any, error) {
@@ -214,6 +208,6 @@ func (s *Server) evaluateNode(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.NodeEvaluate.Call(q.r.Context(), q.servers(), &msg.NodeWriteRequest{WriteOptions: q.writeOptions(), NodeID: id})
+	out, err := call(q, &msg.NodeEvaluate, &msg.NodeWriteRequest{WriteOptions: q.writeOptions(), NodeID: id})
 	return q.nodeWritten(out, err)
 }

@@ -26,11 +26,10 @@ func (s *Server) objectRoutes() []Route {
 }
 
 func (s *Server) listObjects(q *request) (any, error) {
-	out, err := msg.ObjectsList.Call(q.r.Context(), q.servers(), q.status())
+	out, err := callRead(q, &msg.ObjectsList, q.status())
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	list := api.ObjectList{Basis: out.Basis, Commits: out.Commits, Releases: out.Releases, Deploys: out.Deploys, BindsLate: out.BindsLate,
 		Stacks: out.Stacks, Objects: make([]api.StoredObject, len(out.Objects))}
 	for i, o := range out.Objects {
@@ -70,11 +69,10 @@ func (s *Server) writeObjects(q *request) (any, error) {
 	}
 	req.WriteOptions = q.writeOptions() // after the jobs, which may name the region
 	nameForAudit(req)
-	out, err := msg.ObjectsWrite.Call(q.r.Context(), q.servers(), req)
+	out, err := callWrite(q, &msg.ObjectsWrite, req)
 	if err != nil {
 		return nil, err
 	}
-	q.index(out.Index)
 	written := api.ObjectsWritten{Stale: out.Stale, Custom: out.Custom, Bases: orEmpty(out.Bases), Jobs: []*api.Registered{}, Warnings: orEmpty(out.Warnings)}
 	written.Release = out.Release
 	written.Notes = out.Notes

@@ -17,22 +17,17 @@ func (s *Server) operationRoutes() []Route {
 }
 
 func (s *Server) listOperations(q *request) (any, error) {
-	out, err := msg.OperationList.Call(q.r.Context(), q.servers(), q.status())
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Operations), nil
+	out, err := callRead(q, &msg.OperationList, q.status())
+	return orEmpty(out.Operations), err
 }
 
 func (s *Server) getOperation(q *request) (any, error) {
 	r := q.status()
 	r.Prefix = q.r.PathValue("id")
-	out, err := msg.OperationList.Call(q.r.Context(), q.servers(), r)
+	out, err := callRead(q, &msg.OperationList, r)
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	if len(out.Operations) == 0 || out.Operations[0].ID != r.Prefix {
 		return nil, model.Errorf(model.CodeNotFound, "there is no operation %.100q: see steppe operation list", r.Prefix)
 	}
@@ -45,19 +40,13 @@ func (s *Server) cancelOperation(q *request) (any, error) {
 		return nil, err
 	}
 	r := &msg.OperationCancelRequest{WriteOptions: q.writeOptions(), ID: q.r.PathValue("id"), Force: force}
-	out, err := msg.OperationCancel.Call(q.r.Context(), q.servers(), r)
-	if err != nil {
-		return nil, err
-	}
-	return out.Operation, nil
+	out, err := call(q, &msg.OperationCancel, r)
+	return out.Operation, err
 }
 
 func (s *Server) changePassword(q *request) (any, error) {
-	out, err := msg.DatabasePassword.Call(q.r.Context(), q.servers(), &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id")})
-	if err != nil {
-		return nil, err
-	}
-	return out.Operation, nil
+	out, err := call(q, &msg.DatabasePassword, &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id")})
+	return out.Operation, err
 }
 
 func (s *Server) restartJob(q *request) (any, error) { return startRestart(q, false) }
@@ -70,9 +59,6 @@ func startRestart(q *request, app bool) (*restart.Plan, error) {
 		return nil, err
 	}
 	r := &msg.RestartRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), App: app, Restart: body}
-	out, err := msg.JobRestart.Call(q.r.Context(), q.servers(), r)
-	if err != nil {
-		return nil, err
-	}
-	return &out.Plan, nil
+	out, err := call(q, &msg.JobRestart, r)
+	return &out.Plan, err
 }

@@ -42,11 +42,10 @@ func (s *Server) operatorRoutes() []Route {
 func (q *request) status() *msg.StatusRequest { return &msg.StatusRequest{QueryOptions: q.query} }
 
 func (s *Server) raftConfiguration(q *request) (any, error) {
-	out, err := msg.RaftConfiguration.Call(q.r.Context(), q.servers(), q.status())
+	out, err := callRead(q, &msg.RaftConfiguration, q.status())
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	return struct {
 		Servers []*msg.RaftServer
 		Index   uint64
@@ -54,7 +53,7 @@ func (s *Server) raftConfiguration(q *request) (any, error) {
 }
 
 func (s *Server) stateHash(q *request) (any, error) {
-	out, err := msg.StateHash.Call(q.r.Context(), q.servers(), q.status())
+	out, err := call(q, &msg.StateHash, q.status())
 	if err != nil {
 		return nil, err
 	}
@@ -75,22 +74,21 @@ func (s *Server) removePeer(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, err = msg.RaftRemovePeer.Call(q.r.Context(), q.servers(), req)
+	_, err = call(q, &msg.RaftRemovePeer, req)
 	return nil, err
 }
 
 func (s *Server) transferLeadership(q *request) (any, error) {
 	req := &msg.RaftPeerRequest{WriteOptions: q.writeOptions(), ID: q.param("id"), Address: q.param("address")}
-	_, err := msg.RaftTransfer.Call(q.r.Context(), q.servers(), req)
+	_, err := call(q, &msg.RaftTransfer, req)
 	return struct{}{}, err
 }
 
 func (s *Server) schedulerConfig(q *request) (any, error) {
-	out, err := msg.SchedulerGet.Call(q.r.Context(), q.servers(), q.status())
+	out, err := callRead(q, &msg.SchedulerGet, q.status())
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	return struct {
 		SchedulerConfig *model.SchedulerConfiguration
 		Index           uint64
@@ -100,31 +98,22 @@ func (s *Server) schedulerConfig(q *request) (any, error) {
 }
 
 func (s *Server) brake(q *request) (any, error) {
-	out, err := msg.BrakeGet.Call(q.r.Context(), q.servers(), q.status())
+	out, err := callRead(q, &msg.BrakeGet, q.status())
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	out.Brake.Held = orEmpty(out.Brake.Held)
 	return out.Brake, nil
 }
 
 func (s *Server) rebootWindow(q *request) (any, error) {
-	out, err := msg.RebootWindowGet.Call(q.r.Context(), q.servers(), q.status())
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return out.Window, nil
+	out, err := callRead(q, &msg.RebootWindowGet, q.status())
+	return out.Window, err
 }
 
 func (s *Server) releaseBrake(q *request) (any, error) {
-	out, err := msg.BrakeRelease.Call(q.r.Context(), q.servers(), &msg.BrakeReleaseRequest{WriteOptions: q.writeOptions()})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return casReply{out.Updated, out.Index}, nil
+	out, err := callWrite(q, &msg.BrakeRelease, &msg.BrakeReleaseRequest{WriteOptions: q.writeOptions()})
+	return casReply{out.Updated, out.Index}, err
 }
 
 // cas reads ?cas=N.
@@ -157,20 +146,16 @@ func (s *Server) setSchedulerConfig(q *request) (any, error) {
 	if cas {
 		conf.ModifyIndex = index
 	}
-	out, err := msg.SchedulerSet.Call(q.r.Context(), q.servers(), &msg.SchedulerConfigRequest{WriteOptions: q.writeOptions(), Config: conf, CAS: cas})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return casReply{out.Updated || !cas, out.Index}, nil
+	out, err := callWrite(q, &msg.SchedulerSet, &msg.SchedulerConfigRequest{WriteOptions: q.writeOptions(), Config: conf, CAS: cas})
+	return casReply{out.Updated || !cas, out.Index}, err
 }
 
 func (s *Server) systemGC(q *request) (any, error) {
-	_, err := msg.SystemGC.Call(q.r.Context(), q.servers(), &msg.SystemGCRequest{WriteOptions: q.writeOptions()})
+	_, err := call(q, &msg.SystemGC, &msg.SystemGCRequest{WriteOptions: q.writeOptions()})
 	return nil, err
 }
 
 func (s *Server) reconcileSummaries(q *request) (any, error) {
-	_, err := msg.SystemReconcile.Call(q.r.Context(), q.servers(), &msg.SystemGCRequest{WriteOptions: q.writeOptions()})
+	_, err := call(q, &msg.SystemReconcile, &msg.SystemGCRequest{WriteOptions: q.writeOptions()})
 	return nil, err
 }

@@ -16,15 +16,12 @@ func (s *Server) restoreDatabaseAt(q *request) (any, error) {
 	if err := q.body(&r.Restore, false); err != nil {
 		return nil, err
 	}
-	return msg.DatabaseRestoreAt.Call(q.r.Context(), q.servers(), r)
+	return call(q, &msg.DatabaseRestoreAt, r)
 }
 
 func (s *Server) verifyDatabase(q *request) (any, error) {
-	out, err := msg.DatabaseVerify.Call(q.r.Context(), q.servers(), &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id")})
-	if err != nil {
-		return nil, err
-	}
-	return out.Operation, nil
+	out, err := call(q, &msg.DatabaseVerify, &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id")})
+	return out.Operation, err
 }
 
 func (s *Server) switchDatabase(q *request) (any, error) {
@@ -32,15 +29,12 @@ func (s *Server) switchDatabase(q *request) (any, error) {
 	if err := q.body(&r.Switch, true); err != nil {
 		return nil, err
 	}
-	out, err := msg.DatabaseSwitch.Call(q.r.Context(), q.servers(), r)
-	if err != nil {
-		return nil, err
-	}
-	return out.Operation, nil
+	out, err := call(q, &msg.DatabaseSwitch, r)
+	return out.Operation, err
 }
 
 func (s *Server) listUnreplicated(q *request) (any, error) {
-	out, err := msg.DatabaseUnreplicated.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
+	out, err := call(q, &msg.DatabaseUnreplicated, &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
 	if err != nil {
 		return nil, err
 	}

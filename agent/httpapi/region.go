@@ -56,11 +56,8 @@ func (s *Server) regionStatus(q *request) (any, error) {
 	for name := range strings.FieldsFuncSeq(q.param("capabilities"), func(c rune) bool { return c == ',' }) {
 		r.AnyOf = append(r.AnyOf, acl.Capability(name))
 	}
-	out, err := msg.RegionStatus.Call(q.r.Context(), q.servers(), r)
-	if err != nil {
-		return nil, err
-	}
-	return &out.Status, nil
+	out, err := call(q, &msg.RegionStatus, r)
+	return &out.Status, err
 }
 
 func (s *Server) regionFollow(q *request) (any, error) {
@@ -68,11 +65,8 @@ func (s *Server) regionFollow(q *request) (any, error) {
 	if err := q.body(&body, false); err != nil {
 		return nil, err
 	}
-	out, err := msg.RegionFollow.Call(q.r.Context(), q.servers(), &msg.RegionFollowRequest{WriteOptions: q.writeOptions(), Follow: body})
-	if err != nil {
-		return nil, err
-	}
-	return &out.Status, nil
+	out, err := call(q, &msg.RegionFollow, &msg.RegionFollowRequest{WriteOptions: q.writeOptions(), Follow: body})
+	return &out.Status, err
 }
 
 func (s *Server) imageCopy(q *request) (any, error) {
@@ -88,9 +82,6 @@ func (s *Server) imageCopy(q *request) (any, error) {
 		return nil, bad("an image (Name) and regions (From) must be named")
 	}
 	r := &msg.ImageCopyRequest{WriteOptions: q.writeOptions(), Name: body.Name, From: body.From, DryRun: body.DryRun}
-	out, err := msg.ImageCopy.Call(q.r.Context(), q.servers(), r)
-	if err != nil {
-		return nil, err
-	}
-	return struct{ Copied bool }{out.Value}, nil
+	out, err := call(q, &msg.ImageCopy, r)
+	return struct{ Copied bool }{out.Value}, err
 }

@@ -27,7 +27,7 @@ func (q *registryRequest) getBlob() error {
 	if err := checkDigest(q.reference); err != nil {
 		return err
 	}
-	blob, err := msg.RegistryBlob.Call(q.r.Context(), q.servers(), q.about(q.reference))
+	blob, err := call(q.request, &msg.RegistryBlob, q.about(q.reference))
 	if err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func byteRange(header string, size int64) (from, to int64, partial bool) {
 // beginUpload starts an upload, unless the namespace has the blob that the client offers to take from another repository.
 func (q *registryRequest) beginUpload() error {
 	if digest := q.param("mount"); images.IsDigest(digest) {
-		_, err := msg.RegistryBlob.Call(q.r.Context(), q.servers(), q.about(digest))
+		_, err := call(q.request, &msg.RegistryBlob, q.about(digest))
 		if err == nil {
 			return q.created("blobs", digest)
 		}

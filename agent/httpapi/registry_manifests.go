@@ -31,7 +31,7 @@ func (q *registryRequest) getManifest() error {
 		return err
 	}
 	return q.read(registryPrefix, func(string) (answers.Answer, error) { // all count as one object, because manifests are not in the state
-		m, err := msg.RegistryManifest.Call(q.r.Context(), q.servers(), q.about(q.reference))
+		m, err := call(q.request, &msg.RegistryManifest, q.about(q.reference))
 		if err != nil {
 			return answers.Answer{}, err
 		}
@@ -63,7 +63,7 @@ func (q *registryRequest) putManifest() error {
 		return &registryError{http.StatusBadRequest, "DIGEST_INVALID", "the manifest has the digest " + images.DigestOf(body)}
 	}
 	mediaType, _, _ := mime.ParseMediaType(q.r.Header.Get("Content-Type")) // without one, the manifest's own counts
-	out, err := msg.RegistryPush.Call(q.r.Context(), q.servers(), &msg.RegistryPushRequest{
+	out, err := call(q.request, &msg.RegistryPush, &msg.RegistryPushRequest{
 		WriteOptions: q.writeOptions(), Host: q.r.Host, Name: q.repository, Reference: q.reference, MediaType: mediaType, Body: body,
 	})
 	if model.CodeOf(err) == model.CodeNotFound {
@@ -80,7 +80,7 @@ func (q *registryRequest) putManifest() error {
 
 func (q *registryRequest) deleteManifest() error {
 	r := &msg.RegistryDeleteRequest{WriteOptions: q.writeOptions(), Name: q.repository, Reference: q.reference}
-	_, err := msg.RegistryDelete.Call(q.r.Context(), q.servers(), r)
+	_, err := call(q.request, &msg.RegistryDelete, r)
 	if err == nil {
 		q.w.WriteHeader(http.StatusAccepted)
 	}
@@ -92,7 +92,7 @@ func (q *registryRequest) listTags() error {
 	if err != nil {
 		return err
 	}
-	out, err := msg.RegistryList.Call(q.r.Context(), q.servers(), q.about(""))
+	out, err := call(q.request, &msg.RegistryList, q.about(""))
 	if err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func (q *registryRequest) listReferrers() error {
 }
 
 func (q *registryRequest) referrers(string) (answers.Answer, error) {
-	out, err := msg.RegistryList.Call(q.r.Context(), q.servers(), q.about(q.reference))
+	out, err := call(q.request, &msg.RegistryList, q.about(q.reference))
 	if err != nil {
 		return answers.Answer{}, err
 	}

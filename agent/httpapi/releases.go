@@ -14,11 +14,10 @@ func (s *Server) releaseRoutes() []Route {
 }
 
 func (s *Server) listReleases(q *request) (any, error) {
-	out, err := msg.ReleaseList.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("name")})
+	out, err := callRead(q, &msg.ReleaseList, &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("name")})
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	for _, r := range out.Releases {
 		fillRelease(r)
 	}
@@ -30,11 +29,10 @@ func (s *Server) rollBack(q *request) (any, error) {
 	if err := q.body(&body, true); err != nil {
 		return nil, err
 	}
-	out, err := msg.Rollback.Call(q.r.Context(), q.servers(), &msg.RollbackRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("name"), Rollback: body})
+	out, err := callWrite(q, &msg.Rollback, &msg.RollbackRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("name"), Rollback: body})
 	if err != nil {
 		return nil, err
 	}
-	q.index(out.Index)
 	fillRelease(out.Result.Release)
 	return out.Result, nil
 }
@@ -44,11 +42,10 @@ func (s *Server) promote(q *request) (any, error) {
 	if err := q.body(&body, false); err != nil {
 		return nil, err
 	}
-	out, err := msg.AppPromote.Call(q.r.Context(), q.servers(), &msg.AppPromoteRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("name"), From: body})
+	out, err := callWrite(q, &msg.AppPromote, &msg.AppPromoteRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("name"), From: body})
 	if err != nil {
 		return nil, err
 	}
-	q.index(out.Index)
 	fillRelease(out.Result.Release)
 	return out.Result, nil
 }

@@ -10,11 +10,10 @@ func (s *Server) listScalingPolicies(q *request) (any, error) {
 	if err := checkPrefix(q.query.Prefix); err != nil {
 		return nil, err
 	}
-	out, err := msg.ScalingList.Call(q.r.Context(), q.servers(), &msg.ScalingListRequest{QueryOptions: q.query, JobID: q.param("job"), Type: q.param("type")})
+	out, err := callRead(q, &msg.ScalingList, &msg.ScalingListRequest{QueryOptions: q.query, JobID: q.param("job"), Type: q.param("type")})
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	stubs := make([]*model.ScalingPolicyStub, 0, len(out.Policies))
 	for _, p := range out.Policies {
 		stubs = append(stubs, p.Stub())
@@ -23,11 +22,10 @@ func (s *Server) listScalingPolicies(q *request) (any, error) {
 }
 
 func (s *Server) getScalingPolicy(q *request) (any, error) {
-	out, err := msg.ScalingGet.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
+	out, err := callRead(q, &msg.ScalingGet, &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	if out.Policy == nil {
 		return nil, model.Errorf(model.CodeNotFound, "policy not found")
 	}
@@ -35,11 +33,10 @@ func (s *Server) getScalingPolicy(q *request) (any, error) {
 }
 
 func (s *Server) jobScaleStatus(q *request) (any, error) {
-	out, err := msg.JobScaleInfo.Call(q.r.Context(), q.servers(), q.jobQuery())
+	out, err := callRead(q, &msg.JobScaleInfo, q.jobQuery())
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	if out.Status == nil {
 		return nil, errJobNotFound
 	}
@@ -47,7 +44,7 @@ func (s *Server) jobScaleStatus(q *request) (any, error) {
 }
 
 func (s *Server) jobAutoscaling(q *request) (any, error) {
-	out, err := msg.JobAutoscaling.Call(q.r.Context(), q.servers(), q.jobQuery())
+	out, err := call(q, &msg.JobAutoscaling, q.jobQuery())
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +65,7 @@ func (s *Server) scaleJob(q *request) (any, error) {
 	if err := q.body(&body, false); err != nil {
 		return nil, err
 	}
-	out, err := msg.JobScale.Call(q.r.Context(), q.servers(), &msg.JobScaleRequest{
+	out, err := call(q, &msg.JobScale, &msg.JobScaleRequest{
 		WriteOptions: q.writeOptions(), JobID: q.r.PathValue("id"), Group: body.Target["Group"], Count: body.Count,
 		Message: body.Message, Error: body.Error, Meta: body.Meta, PolicyOverride: body.PolicyOverride,
 		// existing clients send the index without EnforceIndex

@@ -37,7 +37,7 @@ func noCatalog(err error) bool {
 }
 
 func (s *Server) listServices(q *request) (any, error) {
-	out, err := msg.ServiceList.Call(q.r.Context(), q.servers(), &msg.ServiceQuery{QueryOptions: q.query})
+	out, err := call(q, &msg.ServiceList, &msg.ServiceQuery{QueryOptions: q.query})
 	if noCatalog(err) {
 		return q.emptyList()
 	}
@@ -55,7 +55,7 @@ func (s *Server) listServices(q *request) (any, error) {
 
 func (s *Server) registrations(q *request, r *msg.ServiceQuery) (any, error) {
 	r.QueryOptions = q.query
-	out, err := msg.ServiceRegistrations.Call(q.r.Context(), q.servers(), r)
+	out, err := call(q, &msg.ServiceRegistrations, r)
 	if noCatalog(err) {
 		if r.AllocID != "" {
 			if _, err := s.getAlloc(q); err != nil {
@@ -77,17 +77,16 @@ func (s *Server) registrations(q *request, r *msg.ServiceQuery) (any, error) {
 }
 
 func (s *Server) serviceStatus(q *request) (any, error) {
-	out, err := msg.ServiceStatus.Call(q.r.Context(), q.servers(), &msg.ServiceQuery{QueryOptions: q.query, Name: q.param("name"), JobID: q.param("job")})
+	out, err := callRead(q, &msg.ServiceStatus, &msg.ServiceQuery{QueryOptions: q.query, Name: q.param("name"), JobID: q.param("job")})
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	out.Catalog.Services = orEmpty(out.Catalog.Services)
 	return out.Catalog, nil
 }
 
 func (s *Server) deleteRegistration(q *request) (any, error) {
-	out, err := msg.ServiceDelete.Call(q.r.Context(), q.servers(),
+	out, err := call(q, &msg.ServiceDelete,
 		&msg.ServiceDeleteRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("name"), ID: q.r.PathValue("id")})
 	if noCatalog(err) {
 		return nil, model.Errorf(model.CodeNotFound, "service registration not found")
@@ -104,10 +103,6 @@ func (s *Server) renumberServices(q *request) (any, error) {
 	if err := q.body(&body, false); err != nil {
 		return nil, err
 	}
-	out, err := msg.ServiceRenumber.Call(q.r.Context(), q.servers(), &msg.ServiceRenumberRequest{WriteOptions: q.writeOptions(), Range: body.Range})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return nil, nil
+	_, err := callWrite(q, &msg.ServiceRenumber, &msg.ServiceRenumberRequest{WriteOptions: q.writeOptions(), Range: body.Range})
+	return nil, err
 }

@@ -18,12 +18,8 @@ func (s *Server) signingRoutes() []Route {
 }
 
 func (s *Server) signingKeys(q *request) (any, error) {
-	out, err := msg.SigningKeys.Call(q.r.Context(), q.servers(), q.status())
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Keys), nil
+	out, err := callRead(q, &msg.SigningKeys, q.status())
+	return orEmpty(out.Keys), err
 }
 
 func (s *Server) rotateSigningKey(q *request) (any, error) {
@@ -31,11 +27,11 @@ func (s *Server) rotateSigningKey(q *request) (any, error) {
 		return nil, bad("publish_time is not supported: a new key is active at once")
 	}
 	algorithm := q.param("algo")
-	out, err := msg.SigningKeyRotate.Call(q.r.Context(), q.servers(), &msg.NameRequest{WriteOptions: q.writeOptions(), Name: algorithm})
+	out, err := call(q, &msg.SigningKeyRotate, &msg.NameRequest{WriteOptions: q.writeOptions(), Name: algorithm})
 	if err != nil {
 		return nil, err
 	}
-	all, err := msg.SigningKeys.Call(q.r.Context(), q.servers(), &msg.StatusRequest{})
+	all, err := call(q, &msg.SigningKeys, &msg.StatusRequest{})
 	if err != nil {
 		return nil, err
 	}
@@ -57,12 +53,7 @@ func (s *Server) rotateSigningKey(q *request) (any, error) {
 }
 
 func (s *Server) deleteSigningKey(q *request) (any, error) {
-	out, err := msg.SigningKeyDelete.Call(q.r.Context(), q.servers(), &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id")})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return out, nil
+	return callWrite(q, &msg.SigningKeyDelete, &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id")})
 }
 
 func (s *Server) discovery(*request) (any, error) {

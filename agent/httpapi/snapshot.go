@@ -111,12 +111,8 @@ func uploadArchive[Resp any](q *request, to rpc.StreamMethod[msg.Chunk, Resp], t
 }
 
 func (s *Server) releaseSnapshot(q *request) (any, error) {
-	out, err := msg.SnapshotRelease.Call(q.r.Context(), q.servers(), &msg.BrakeReleaseRequest{WriteOptions: q.writeOptions()})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return struct{ Released bool }{out.Updated}, nil
+	out, err := callWrite(q, &msg.SnapshotRelease, &msg.BrakeReleaseRequest{WriteOptions: q.writeOptions()})
+	return struct{ Released bool }{out.Updated}, err
 }
 
 // archiveChunkBytes is how much one message carries.

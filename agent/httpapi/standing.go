@@ -30,7 +30,7 @@ func standingRows[Resp any](q *request, m rpc.Method[msg.StandingQuery, Resp], r
 		return nil, err
 	}
 	r.QueryOptions = q.query
-	return m.Call(q.r.Context(), q.servers(), r)
+	return call(q, &m, r)
 }
 
 func (s *Server) jobRows(q *request) (any, error) {
@@ -72,10 +72,6 @@ func (s *Server) objectRows(q *request) (any, error) {
 		return nil, err
 	}
 	r := &msg.ObjectRowsQuery{QueryOptions: q.query, JobID: q.param("job"), Group: q.param("group"), Kind: q.param("kind"), Name: q.param("name")}
-	out, err := msg.ObjectRows.Call(q.r.Context(), q.servers(), r)
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Rows), nil
+	out, err := callRead(q, &msg.ObjectRows, r)
+	return orEmpty(out.Rows), err
 }

@@ -35,7 +35,7 @@ func (s *Server) statusRoutes() []Route {
 }
 
 func (s *Server) leader(q *request) (any, error) {
-	out, err := msg.StatusLeader.Call(q.r.Context(), q.servers(), q.status())
+	out, err := call(q, &msg.StatusLeader, q.status())
 	if err != nil {
 		return nil, err
 	}
@@ -46,19 +46,13 @@ func (s *Server) leader(q *request) (any, error) {
 }
 
 func (s *Server) peers(q *request) (any, error) {
-	out, err := msg.StatusPeers.Call(q.r.Context(), q.servers(), q.status())
-	if err != nil {
-		return nil, err
-	}
-	return orEmpty(out.Values), nil
+	out, err := call(q, &msg.StatusPeers, q.status())
+	return orEmpty(out.Values), err
 }
 
 func (s *Server) regions(q *request) (any, error) {
-	out, err := msg.StatusRegions.Call(q.r.Context(), q.servers(), q.status())
-	if err != nil {
-		return nil, err
-	}
-	return orEmpty(out.Values), nil
+	out, err := call(q, &msg.StatusRegions, q.status())
+	return orEmpty(out.Values), err
 }
 
 func (s *Server) search(q *request) (any, error) {
@@ -66,11 +60,10 @@ func (s *Server) search(q *request) (any, error) {
 	if err := q.body(&body, false); err != nil {
 		return nil, err
 	}
-	out, err := msg.Search.Call(q.r.Context(), q.servers(), &msg.SearchRequest{QueryOptions: q.query, Text: body.Prefix, Context: body.Context})
+	out, err := callRead(q, &msg.Search, &msg.SearchRequest{QueryOptions: q.query, Text: body.Prefix, Context: body.Context})
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	matches := map[string][]string{}
 	for c, ms := range out.Matches {
 		ids := []string{}
@@ -88,11 +81,10 @@ func (s *Server) fuzzySearch(q *request) (any, error) {
 	if err := q.body(&body, false); err != nil {
 		return nil, err
 	}
-	out, err := msg.Search.Call(q.r.Context(), q.servers(), &msg.SearchRequest{QueryOptions: q.query, Text: body.Text, Context: body.Context, Fuzzy: true})
+	out, err := callRead(q, &msg.Search, &msg.SearchRequest{QueryOptions: q.query, Text: body.Text, Context: body.Context, Fuzzy: true})
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	return map[string]any{"Matches": out.Matches, "Truncations": out.Truncations, "Index": out.Index,
 		"KnownLeader": out.KnownLeader, "LastContact": out.LastContact}, nil
 }
@@ -169,7 +161,7 @@ func (s *Server) events(q *request) (any, error) {
 
 // jwks returns the public signing keys as a JSON Web Key Set: RFC 8037 for Ed25519 keys, RFC 7518 for RSA keys.
 func (s *Server) jwks(q *request) (any, error) {
-	out, err := msg.SigningKeys.Call(q.r.Context(), q.servers(), q.status())
+	out, err := call(q, &msg.SigningKeys, q.status())
 	if err != nil {
 		return nil, err
 	}

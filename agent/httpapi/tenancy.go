@@ -55,74 +55,54 @@ func namedRow[T any](q *request, noun string, rows []*T, name func(*T) string) (
 }
 
 func (s *Server) listPools(q *request) (any, error) {
-	out, err := msg.NodePools.Call(q.r.Context(), q.servers(), q.status())
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Pools), nil
+	out, err := callRead(q, &msg.NodePools, q.status())
+	return orEmpty(out.Pools), err
 }
 
 func (s *Server) getPool(q *request) (any, error) {
-	out, err := msg.NodePools.Call(q.r.Context(), q.servers(), q.nameQuery())
+	out, err := callRead(q, &msg.NodePools, q.nameQuery())
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	return namedRow(q, "node pool", out.Pools, func(row *model.NodePool) string { return row.Name })
 }
 
 func (s *Server) listNamespaces(q *request) (any, error) {
-	out, err := msg.Namespaces.Call(q.r.Context(), q.servers(), q.status())
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Namespaces), nil
+	out, err := callRead(q, &msg.Namespaces, q.status())
+	return orEmpty(out.Namespaces), err
 }
 
 func (s *Server) getNamespace(q *request) (any, error) {
-	out, err := msg.Namespaces.Call(q.r.Context(), q.servers(), q.nameQuery())
+	out, err := callRead(q, &msg.Namespaces, q.nameQuery())
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	return namedRow(q, "Namespace", out.Namespaces, func(row *tenancy.Namespace) string { return row.Name })
 }
 
 func (s *Server) listQuotas(q *request) (any, error) {
-	out, err := msg.Quotas.Call(q.r.Context(), q.servers(), q.status())
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Quotas), nil
+	out, err := callRead(q, &msg.Quotas, q.status())
+	return orEmpty(out.Quotas), err
 }
 
 func (s *Server) getQuota(q *request) (any, error) {
-	out, err := msg.Quotas.Call(q.r.Context(), q.servers(), q.nameQuery())
+	out, err := callRead(q, &msg.Quotas, q.nameQuery())
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	return namedRow(q, "quota", out.Quotas, func(row *tenancy.Quota) string { return row.Name })
 }
 
 func (s *Server) listQuotaUsages(q *request) (any, error) {
-	out, err := msg.QuotaUsages.Call(q.r.Context(), q.servers(), q.status())
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Usages), nil
+	out, err := callRead(q, &msg.QuotaUsages, q.status())
+	return orEmpty(out.Usages), err
 }
 
 func (s *Server) getQuotaUsage(q *request) (any, error) {
-	out, err := msg.QuotaUsages.Call(q.r.Context(), q.servers(), q.nameQuery())
+	out, err := callRead(q, &msg.QuotaUsages, q.nameQuery())
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	return namedRow(q, "quota", out.Usages, func(row *tenancy.Usage) string { return row.Name })
 }
 
@@ -160,7 +140,7 @@ func (s *Server) putPool(q *request) (any, error) {
 	if err := q.namedBody(p, &p.Name); err != nil {
 		return nil, err
 	}
-	return q.written(msg.NodePoolUpsert.Call(q.r.Context(), q.servers(), &msg.NodePoolUpsertRequest{WriteOptions: q.writeOptions(), Pool: p}))
+	return q.written(call(q, &msg.NodePoolUpsert, &msg.NodePoolUpsertRequest{WriteOptions: q.writeOptions(), Pool: p}))
 }
 
 func (s *Server) putNamespace(q *request) (any, error) {
@@ -177,7 +157,7 @@ func (s *Server) putNamespace(q *request) (any, error) {
 		return nil, err
 	}
 	r := &msg.NamespaceUpsertRequest{WriteOptions: q.writeOptions(), Tenant: n, DropRules: dropRules, DropContainerRules: dropContainerRules}
-	return q.written(msg.NamespaceUpsert.Call(q.r.Context(), q.servers(), r))
+	return q.written(call(q, &msg.NamespaceUpsert, r))
 }
 
 func (s *Server) putQuota(q *request) (any, error) {
@@ -190,7 +170,7 @@ func (s *Server) putQuota(q *request) (any, error) {
 		return nil, err
 	}
 	r := &msg.QuotaUpsertRequest{WriteOptions: q.writeOptions(), Quota: quota, DropLimits: dropLimits}
-	return q.written(msg.QuotaUpsert.Call(q.r.Context(), q.servers(), r))
+	return q.written(call(q, &msg.QuotaUpsert, r))
 }
 
 func (q *request) nameRequest() *msg.NameRequest {
@@ -198,7 +178,7 @@ func (q *request) nameRequest() *msg.NameRequest {
 }
 
 func (s *Server) deletePool(q *request) (any, error) {
-	return q.written(msg.NodePoolDelete.Call(q.r.Context(), q.servers(), q.nameRequest()))
+	return q.written(call(q, &msg.NodePoolDelete, q.nameRequest()))
 }
 
 func (s *Server) deleteNamespace(q *request) (any, error) {
@@ -208,11 +188,11 @@ func (s *Server) deleteNamespace(q *request) (any, error) {
 	}
 	r := q.nameRequest()
 	r.Forever = forever
-	return q.written(msg.NamespaceDelete.Call(q.r.Context(), q.servers(), r))
+	return q.written(call(q, &msg.NamespaceDelete, r))
 }
 
 func (s *Server) deleteQuota(q *request) (any, error) {
-	return q.written(msg.QuotaDelete.Call(q.r.Context(), q.servers(), q.nameRequest()))
+	return q.written(call(q, &msg.QuotaDelete, q.nameRequest()))
 }
 
 // decode reads a JSON object into the struct that v points to. It refuses unknown fields unless they are empty, so that users

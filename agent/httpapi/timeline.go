@@ -47,7 +47,7 @@ func (s *Server) readTimeline(q *request) (any, error) {
 	if kinds := q.param("kind"); kinds != "" {
 		query.Kinds = strings.Split(kinds, ",")
 	}
-	out, err := msg.TimelineRead.Call(q.r.Context(), q.servers(), &msg.TimelineQuery{QueryOptions: q.query, Query: query})
+	out, err := call(q, &msg.TimelineRead, &msg.TimelineQuery{QueryOptions: q.query, Query: query})
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func (s *Server) readAudit(q *request) (any, error) {
 	if q.query.Namespace != model.AllNamespaces {
 		query.Namespace = q.param("namespace")
 	}
-	out, err := msg.AuditList.Call(q.r.Context(), q.servers(), &msg.AuditQuery{QueryOptions: q.query, Query: query})
+	out, err := call(q, &msg.AuditList, &msg.AuditQuery{QueryOptions: q.query, Query: query})
 	if err != nil {
 		return nil, err
 	}

@@ -11,7 +11,7 @@ func (s *Server) upgradeDatabase(q *request) (any, error) {
 		return nil, err
 	}
 	r := &msg.UpgradeDatabaseRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), Upgrade: body}
-	return msg.DatabaseUpgrade.Call(q.r.Context(), q.servers(), r)
+	return call(q, &msg.DatabaseUpgrade, r)
 }
 
 func (s *Server) importDatabase(q *request) (any, error) {
@@ -20,13 +20,10 @@ func (s *Server) importDatabase(q *request) (any, error) {
 		return nil, err
 	}
 	r := &msg.ImportDatabaseRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), Import: body}
-	return msg.DatabaseImport.Call(q.r.Context(), q.servers(), r)
+	return call(q, &msg.DatabaseImport, r)
 }
 
 func (s *Server) reopenDatabase(q *request) (any, error) {
-	out, err := msg.DatabaseReopen.Call(q.r.Context(), q.servers(), &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id")})
-	if err != nil {
-		return nil, err
-	}
-	return out.Operation, nil
+	out, err := call(q, &msg.DatabaseReopen, &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id")})
+	return out.Operation, err
 }

@@ -15,12 +15,8 @@ func (s *Server) trashRoutes() []Route {
 }
 
 func (s *Server) listTrash(q *request) (any, error) {
-	out, err := msg.TrashList.Call(q.r.Context(), q.servers(), q.status())
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return orEmpty(out.Entries), nil
+	out, err := callRead(q, &msg.TrashList, q.status())
+	return orEmpty(out.Entries), err
 }
 
 func (q *request) trashRequest() (*msg.TrashRequest, error) {
@@ -33,12 +29,8 @@ func (s *Server) undo(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.TrashUndo.Call(q.r.Context(), q.servers(), r)
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return out.Restored, nil
+	out, err := callWrite(q, &msg.TrashUndo, r)
+	return out.Restored, err
 }
 
 func (s *Server) eraseTrash(q *request) (any, error) {
@@ -46,5 +38,5 @@ func (s *Server) eraseTrash(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.written(msg.TrashErase.Call(q.r.Context(), q.servers(), r))
+	return q.written(call(q, &msg.TrashErase, r))
 }

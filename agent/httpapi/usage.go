@@ -54,11 +54,8 @@ func (s *Server) groupUsage(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.UsageGroups.Call(q.r.Context(), q.servers(), query)
-	if err != nil {
-		return nil, err
-	}
-	return orEmpty(out.Groups), nil
+	out, err := call(q, &msg.UsageGroups, query)
+	return orEmpty(out.Groups), err
 }
 
 func (s *Server) routeUsage(q *request) (any, error) {
@@ -66,11 +63,8 @@ func (s *Server) routeUsage(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.UsageRoutes.Call(q.r.Context(), q.servers(), query)
-	if err != nil {
-		return nil, err
-	}
-	return orEmpty(out.Routes), nil
+	out, err := call(q, &msg.UsageRoutes, query)
+	return orEmpty(out.Routes), err
 }
 
 func (s *Server) namespaceUsage(q *request) (any, error) {
@@ -78,11 +72,8 @@ func (s *Server) namespaceUsage(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.UsageNamespaces.Call(q.r.Context(), q.servers(), &msg.UsageQuery{QueryOptions: q.query, Window: w})
-	if err != nil {
-		return nil, err
-	}
-	return orEmpty(out.Namespaces), nil
+	out, err := call(q, &msg.UsageNamespaces, &msg.UsageQuery{QueryOptions: q.query, Window: w})
+	return orEmpty(out.Namespaces), err
 }
 
 func (s *Server) nodeUsage(q *request) (any, error) {
@@ -97,11 +88,8 @@ func (s *Server) nodeUsage(q *request) (any, error) {
 	if sum && (q.param("node") != "" || w != usage.Window{}) {
 		return nil, bad("the sum is of all nodes and has no history: leave out node, since and points")
 	}
-	out, err := msg.UsageNodes.Call(q.r.Context(), q.servers(), &msg.UsageQuery{QueryOptions: q.query, ID: q.param("node"), Window: w, Sum: sum})
-	if err != nil {
-		return nil, err
-	}
-	return orEmpty(out.Nodes), nil
+	out, err := call(q, &msg.UsageNodes, &msg.UsageQuery{QueryOptions: q.query, ID: q.param("node"), Window: w, Sum: sum})
+	return orEmpty(out.Nodes), err
 }
 
 func (s *Server) allocUsage(q *request) (any, error) {
@@ -109,9 +97,6 @@ func (s *Server) allocUsage(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.ClientAllocUsage.Call(q.r.Context(), q.servers(), &msg.AllocUsageRequest{QueryOptions: q.query, AllocID: q.r.PathValue("id"), Window: w})
-	if err != nil {
-		return nil, err
-	}
-	return orEmpty(out.Tasks), nil
+	out, err := call(q, &msg.ClientAllocUsage, &msg.AllocUsageRequest{QueryOptions: q.query, AllocID: q.r.PathValue("id"), Window: w})
+	return orEmpty(out.Tasks), err
 }

@@ -21,7 +21,7 @@ func (s *Server) variableRoutes() []Route {
 			with(http.MethodPut, s.putVariable).with(http.MethodDelete, s.deleteVariable).faults(http.StatusBadRequest),
 		get("/v1/var-history/{path...}", "The present and previous values of a variable, newest first. To revert, write one of them again.", s.variableHistory),
 		put("/v1/operator/variable-key/export", "Return the `Key` that encrypts the variables.", func(q *request) (any, error) {
-			out, err := msg.VariableKeyExport.Call(q.r.Context(), q.servers(), &msg.VariableKeyRequest{WriteOptions: q.writeOptions()})
+			out, err := call(q, &msg.VariableKeyExport, &msg.VariableKeyRequest{WriteOptions: q.writeOptions()})
 			return out, oldServers(err)
 		}),
 		put("/v1/operator/variable-key/import", "Give the `Key` back to servers that all lack it.", func(q *request) (any, error) {
@@ -29,7 +29,7 @@ func (s *Server) variableRoutes() []Route {
 			if err := q.body(&body, false); err != nil {
 				return nil, err
 			}
-			out, err := msg.VariableKeyImport.Call(q.r.Context(), q.servers(), &msg.VariableKeyRequest{WriteOptions: q.writeOptions(), Secret: body.Key})
+			out, err := call(q, &msg.VariableKeyImport, &msg.VariableKeyRequest{WriteOptions: q.writeOptions(), Secret: body.Key})
 			return out, oldServers(err)
 		}),
 	}
@@ -45,7 +45,7 @@ func oldServers(err error) error {
 }
 
 func (s *Server) listVariables(q *request) (any, error) {
-	out, err := msg.VariableList.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query})
+	out, err := call(q, &msg.VariableList, &msg.IDQuery{QueryOptions: q.query})
 	if model.CodeOf(err) == model.CodeNotFound { // older servers
 		return q.emptyList()
 	}
@@ -60,7 +60,7 @@ func (s *Server) getVariable(q *request) (any, error) {
 	if q.r.PathValue("path") == "" {
 		return nil, bad("missing variable path")
 	}
-	out, err := msg.VariableGet.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("path")})
+	out, err := call(q, &msg.VariableGet, &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("path")})
 	if model.CodeOf(err) == model.CodeNotFound { // older servers
 		return missing("variable")(q)
 	}
@@ -79,7 +79,7 @@ func (s *Server) variableHistory(q *request) (any, error) {
 	if path == "" {
 		return nil, bad("missing variable path")
 	}
-	out, err := msg.VariableHistory.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: path})
+	out, err := call(q, &msg.VariableHistory, &msg.IDQuery{QueryOptions: q.query, ID: path})
 	if model.CodeOf(err) == model.CodeNotFound { // older servers
 		return nil, &statusError{http.StatusNotImplemented, "previous values of variables are not kept until all servers are upgraded"}
 	}
@@ -147,7 +147,7 @@ func (s *Server) putVariable(q *request) (any, error) {
 	r.Namespace = cmp.Or(body.Namespace, r.Namespace)
 	r.Items = body.Items
 	r.Lock = body.Lock
-	out, err := method.Call(q.r.Context(), q.servers(), r)
+	out, err := call(q, &method, r)
 	if locking && model.CodeOf(err) == model.CodeNotFound {
 		return nil, &statusError{http.StatusNotImplemented, "locks on variables are not supported until all servers are upgraded"}
 	}
@@ -167,7 +167,7 @@ func (s *Server) deleteVariable(q *request) (any, error) {
 	if r.Forever, err = q.flag("forever"); err != nil {
 		return nil, err
 	}
-	v, err := q.variableWritten(msg.VariableDelete.Call(q.r.Context(), q.servers(), r))
+	v, err := q.variableWritten(call(q, &msg.VariableDelete, r))
 	if err != nil {
 		return nil, err
 	}

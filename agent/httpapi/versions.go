@@ -10,11 +10,10 @@ import (
 )
 
 func (s *Server) jobVersions(q *request) (any, error) {
-	out, err := msg.JobVersions.Call(q.r.Context(), q.servers(), q.jobQuery())
+	out, err := callRead(q, &msg.JobVersions, q.jobQuery())
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	if len(out.Versions) == 0 {
 		return nil, model.Errorf(model.CodeNotFound, "job versions not found")
 	}
@@ -104,7 +103,7 @@ func (s *Server) revertJob(q *request) (any, error) {
 	if body.EnforcePriorVersion != nil {
 		req.EnforcePrior, req.PriorVersion = true, *body.EnforcePriorVersion
 	}
-	return q.registered(msg.JobRevert.Call(q.r.Context(), q.servers(), req))
+	return q.registered(call(q, &msg.JobRevert, req))
 }
 
 // setJobStable sets or clears the stable flag of a job version.
@@ -121,13 +120,9 @@ func (s *Server) setJobStable(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.JobStable.Call(q.r.Context(), q.servers(),
+	out, err := callWrite(q, &msg.JobStable,
 		&msg.JobStableRequest{WriteOptions: q.writeOptions(), JobID: id, Version: body.JobVersion, Stable: body.Stable})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return struct{ JobModifyIndex, Index uint64 }{out.Index, out.Index}, nil
+	return struct{ JobModifyIndex, Index uint64 }{out.Index, out.Index}, err
 }
 
 // tagVersion gives a version of a job a name.
@@ -153,11 +148,10 @@ func (s *Server) untagVersion(q *request) (any, error) {
 }
 
 func (q *request) writeTag(req *msg.JobTagRequest) (any, error) {
-	out, err := msg.JobTag.Call(q.r.Context(), q.servers(), req)
+	out, err := callWrite(q, &msg.JobTag, req)
 	if err != nil {
 		return nil, err
 	}
-	q.index(out.Index)
 	return struct {
 		Name, Description string
 		Index             uint64

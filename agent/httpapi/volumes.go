@@ -32,7 +32,7 @@ func (s *Server) listVolumes(q *request) (any, error) {
 	if kind == "csi" {
 		return s.listCSIVolumes(q)
 	}
-	out, err := msg.VolumeList.Call(q.r.Context(), q.servers(),
+	out, err := call(q, &msg.VolumeList,
 		&msg.VolumeQuery{QueryOptions: q.query, NodeID: q.param("node_id"), NodePool: q.param("node_pool")})
 	if err != nil {
 		return nil, err
@@ -45,11 +45,10 @@ func (s *Server) listVolumes(q *request) (any, error) {
 }
 
 func (s *Server) getVolume(q *request) (any, error) {
-	out, err := msg.VolumeList.Call(q.r.Context(), q.servers(), &msg.VolumeQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
+	out, err := callRead(q, &msg.VolumeList, &msg.VolumeQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	if len(out.Volumes) == 0 {
 		return nil, model.Errorf(model.CodeNotFound, "volume not found")
 	}
@@ -67,7 +66,7 @@ func putVolume(m rpc.Method[msg.VolumeRequest, msg.VolumeResponse]) Handler {
 		}
 		r := &msg.VolumeRequest{WriteOptions: q.writeOptions(), Volume: body.Volume, Force: body.Force}
 		r.Namespace = cmp.Or(body.Volume.Namespace, r.Namespace)
-		out, err := m.Call(q.r.Context(), q.servers(), r)
+		out, err := call(q, &m, r)
 		if err != nil {
 			return nil, err
 		}
@@ -88,12 +87,7 @@ func (s *Server) deleteVolume(q *request) (any, error) {
 	if r.Trash, err = q.flag("trash"); err != nil {
 		return nil, err
 	}
-	out, err := msg.VolumeDelete.Call(q.r.Context(), q.servers(), r)
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return out, nil
+	return callWrite(q, &msg.VolumeDelete, r)
 }
 
 func (s *Server) setVolume(q *request) (any, error) {
@@ -101,12 +95,7 @@ func (s *Server) setVolume(q *request) (any, error) {
 	if err := q.body(&change, false); err != nil {
 		return nil, err
 	}
-	out, err := msg.VolumeSet.Call(q.r.Context(), q.servers(), &msg.VolumeSetRequest{WriteOptions: q.writeOptions(), ID: q.r.PathValue("id"), Change: change})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return out, nil
+	return callWrite(q, &msg.VolumeSet, &msg.VolumeSetRequest{WriteOptions: q.writeOptions(), ID: q.r.PathValue("id"), Change: change})
 }
 
 func (s *Server) moveVolume(q *request) (any, error) {
@@ -123,12 +112,7 @@ func (s *Server) cancelVolumeMove(q *request) (any, error) {
 
 func callVolumeMove(q *request, r *msg.VolumeMoveRequest) (any, error) {
 	r.WriteOptions, r.ID = q.writeOptions(), q.r.PathValue("id")
-	out, err := msg.VolumeMove.Call(q.r.Context(), q.servers(), r)
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return out, nil
+	return callWrite(q, &msg.VolumeMove, r)
 }
 
 func (s *Server) promoteVolume(q *request) (any, error) {
@@ -136,12 +120,7 @@ func (s *Server) promoteVolume(q *request) (any, error) {
 	if err := q.body(&body, true); err != nil {
 		return nil, err
 	}
-	out, err := msg.VolumePromote.Call(q.r.Context(), q.servers(), &msg.VolumePromoteRequest{
+	return callWrite(q, &msg.VolumePromote, &msg.VolumePromoteRequest{
 		WriteOptions: q.writeOptions(), ID: q.r.PathValue("id"), DryRun: body.DryRun, AcceptLoss: body.AcceptLoss, Force: body.Force,
 	})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return out, nil
 }

@@ -30,12 +30,8 @@ func (s *Server) whatIfRoutes() []Route {
 // explain is not a blocking query, because its result depends on the state of the whole cluster.
 func (s *Server) explain(kind string) Handler {
 	return func(q *request) (any, error) {
-		out, err := msg.Explain.Call(q.r.Context(), q.servers(), &msg.ExplainRequest{QueryOptions: q.query, Kind: kind, ID: q.r.PathValue("id")})
-		if err != nil {
-			return nil, err
-		}
-		q.meta(out.QueryMeta)
-		return out.Explanation, nil
+		out, err := callRead(q, &msg.Explain, &msg.ExplainRequest{QueryOptions: q.query, Kind: kind, ID: q.r.PathValue("id")})
+		return out.Explanation, err
 	}
 }
 
@@ -48,21 +44,16 @@ func (s *Server) remedy(q *request) (any, error) {
 		return nil, bad("a remedy has at most %d steps, and this one has %d", maxRemedySteps, len(in.Steps))
 	}
 	q.query.MinIndex = 0
-	out, err := msg.Remedy.Call(q.r.Context(), q.servers(), &msg.RemedyRequest{QueryOptions: q.query, JobID: in.JobID, Steps: in.Steps})
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	return api.Remedied{Job: out.Job, Rest: orEmpty(out.Rest)}, nil
+	out, err := callRead(q, &msg.Remedy, &msg.RemedyRequest{QueryOptions: q.query, JobID: in.JobID, Steps: in.Steps})
+	return api.Remedied{Job: out.Job, Rest: orEmpty(out.Rest)}, err
 }
 
 // rebalance previews a rebalancing. It is not a blocking query, because its result depends on the whole cluster.
 func (s *Server) rebalance(q *request) (any, error) {
-	out, err := msg.Rebalance.Call(q.r.Context(), q.servers(), &msg.RebalanceRequest{QueryOptions: q.query})
+	out, err := callRead(q, &msg.Rebalance, &msg.RebalanceRequest{QueryOptions: q.query})
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	out.Rebalancing.Moves = orEmpty(out.Rebalancing.Moves)
 	return out.Rebalancing, nil
 }
@@ -76,17 +67,16 @@ func (s *Server) whatIf(q *request) (any, error) {
 	if err != nil {
 		return nil, &statusError{http.StatusBadRequest, err.Error()}
 	}
-	out, err := msg.WhatIf.Call(q.r.Context(), q.servers(), &msg.WhatIfRequest{QueryOptions: q.query, Question: question})
+	out, err := callRead(q, &msg.WhatIf, &msg.WhatIfRequest{QueryOptions: q.query, Question: question})
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
 	out.Answer.Warnings = append(warnings, out.Answer.Warnings...)
 	return out.Answer, nil
 }
 
 func (s *Server) lossOutlook(q *request) (any, error) {
-	out, err := msg.LossOutlook.Call(q.r.Context(), q.servers(), q.status())
+	out, err := call(q, &msg.LossOutlook, q.status())
 	if err != nil {
 		return nil, err
 	}

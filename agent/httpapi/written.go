@@ -7,7 +7,7 @@ import (
 )
 
 func (s *Server) listWritten(q *request) (any, error) {
-	return msg.AppWritten.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
+	return call(q, &msg.AppWritten, &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
 }
 
 // exportWritten responds with a tar archive. If the transfer fails partway, the connection is aborted.

@@ -29,9 +29,6 @@ type QueryOptions struct {
 // AllowsStale tells the transport that a follower may answer.
 func (o *QueryOptions) AllowsStale() bool { return o.Stale }
 
-// RequestRegion is the region that must answer.
-func (o *QueryOptions) RequestRegion() string { return o.Region }
-
 // RequestNamespace is Namespace, or the default one.
 func (o *QueryOptions) RequestNamespace() string {
 	return cmp.Or(o.Namespace, model.DefaultNamespace)
@@ -61,9 +58,6 @@ type WriteOptions struct {
 	NoWatch bool `msg:",omitempty"`
 }
 
-// RequestRegion is the region that must answer.
-func (o *WriteOptions) RequestRegion() string { return o.Region }
-
 // RequestNamespace is Namespace, or the default one.
 func (o *WriteOptions) RequestNamespace() string {
 	return cmp.Or(o.Namespace, model.DefaultNamespace)
@@ -76,6 +70,9 @@ func (o *WriteOptions) RequestKey() string { return o.RequestID }
 type WriteMeta struct {
 	Index uint64
 }
+
+// WriteIndex returns the Index of the response that embeds it.
+func (m *WriteMeta) WriteIndex() uint64 { return m.Index }
 
 // Empty is a message without content.
 type Empty struct{}
