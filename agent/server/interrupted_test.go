@@ -15,7 +15,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/internal/test/known"
 	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/loss"
@@ -70,7 +69,9 @@ func TestInterruptions(t *testing.T) {
 			for _, fault := range faults {
 				name := strings.TrimSpace(sc.kind+" "+sc.variant) + "/" + step + "/" + fault
 				runBubble(t, name, func(t *testing.T) {
-					known.Check(t, name, (&interruption{scenario: sc, step: step, fault: fault}).run(t))
+					if err := (&interruption{scenario: sc, step: step, fault: fault}).run(t); err != nil {
+						t.Error(err)
+					}
 				})
 			}
 		}

@@ -18,7 +18,6 @@ import (
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/subpath"
-	"github.com/steppe-project/steppe/internal/test/known"
 	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
@@ -61,10 +60,10 @@ type report struct {
 	// observe, if set, gets each event after the report has noted it.
 	observe func(event)
 
-	mu              sync.Mutex
-	ended, passed   int
-	failures, known []string
-	skips           map[string][]string // by reason
+	mu            sync.Mutex
+	ended, passed int
+	failures      []string
+	skips         map[string][]string // by reason
 	// matched is false if -run has a misspelt subtest, although its parent passes then.
 	matched bool
 }
@@ -163,9 +162,6 @@ func (r *report) note(e event, running map[test]*progress) event {
 		}
 	case "attr":
 		p.attributes = append(p.attributes, e.Key)
-		if e.Key == known.Key {
-			seq.AddOnce(&r.known, e.Value)
-		}
 	case "pass", "fail", "skip":
 		delete(running, t)
 		switch {
@@ -270,9 +266,6 @@ func (r *report) summarize() error {
 		skipped += len(tests)
 		names := strings.Join(seq.Abridge(tests, shownSkips), ", ")
 		fmt.Fprintf(r.out, "left out (%s): %s\n", reason, names)
-	}
-	for _, name := range r.known {
-		fmt.Fprintln(r.out, "known failure:", name)
 	}
 	r.say("%d tests passed, and %d were left out", r.passed, skipped)
 	if len(r.failures) > 0 {
