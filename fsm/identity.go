@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/claims"
@@ -121,7 +122,7 @@ func (x *tx) bindReceiver(r *alert.Receiver) (changed bool) {
 	r.NamespaceIDs = maps.Clone(r.NamespaceIDs)
 	for _, name := range r.Namespaces {
 		if id := x.ownerOf(name, r.ModifyIndex); id != "" && r.NamespaceIDs[name] == "" {
-			put(&r.NamespaceIDs, name, id)
+			seq.Put(&r.NamespaceIDs, name, id)
 			changed = true
 		}
 	}

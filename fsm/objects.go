@@ -201,7 +201,7 @@ func (x *tx) revertObject(to *model.Job) {
 		next.Memo = maps.Clone(next.Memo)
 		delete(next.Memo, kube.MemoLate)
 		if to.Group(to.ID).BindsLate() {
-			put(&next.Memo, kube.MemoLate, "true")
+			seq.Put(&next.Memo, kube.MemoLate, "true")
 		}
 		x.stamp(next)
 		x.Put(next)

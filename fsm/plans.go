@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/claims"
 	"github.com/steppe-project/steppe/model/feature"
@@ -148,7 +149,7 @@ func (p *planApply) group(g *model.PlanGroup) error {
 }
 
 func (p *planApply) refuse(node, reason string) {
-	put(&p.out.RefusedNodes, node, reason)
+	seq.Put(&p.out.RefusedNodes, node, reason)
 }
 
 // refusal returns the reason to refuse a placement, or "" if it can be made or already exists.
@@ -174,23 +175,16 @@ func (p *planApply) refusal(g *model.PlanGroup, pl *model.Placement) string {
 	if why := p.volumeRefusal(g, pl, node); why != "" {
 		return why
 	}
-	put(&p.nodes, pl.ID, node)
+	seq.Put(&p.nodes, pl.ID, node)
 	// The iterator is created lazily, because that allocates and only stateful groups need it.
 	allocs := func(yield func(*model.Allocation) bool) { p.tx.AllocsByJob(p.job.Namespace, p.job.ID)(yield) }
 	return model.OrdinalHolder(p.versions, g.TaskGroup, pl.Index, allocs, p.plan.Stops)
 }
 
-func put[V any](m *map[string]V, key string, v V) {
-	if *m == nil {
-		*m = make(map[string]V)
-	}
-	(*m)[key] = v
-}
-
 func (p *planApply) place(g *model.PlanGroup, pl *model.Placement) {
 	if why := p.refused[pl.ID]; why != "" {
 		if g.Together {
-			put(&p.spared, pl.ID, true)
+			seq.Put(&p.spared, pl.ID, true)
 		}
 		p.refuse(pl.NodeID, why)
 		return
@@ -219,7 +213,7 @@ func (p *planApply) place(g *model.PlanGroup, pl *model.Placement) {
 	p.tx.Put(a)
 	p.tally.count(nil, a)
 	if a.PreviousAllocation != "" {
-		put(&p.replaced, a.PreviousAllocation, a.ID)
+		seq.Put(&p.replaced, a.PreviousAllocation, a.ID)
 		p.order = append(p.order, a.PreviousAllocation)
 	}
 }

@@ -130,10 +130,7 @@ func (b *binder) describe(a *model.Allocation) *model.AllocPod {
 		return new(*a.Pod)
 	}
 	if b.pods[a.Job] == nil {
-		if b.pods == nil {
-			b.pods = map[*model.Job]*kube.Pods{}
-		}
-		b.pods[a.Job] = row.Pods(a.Job, current)
+		seq.Put(&b.pods, a.Job, row.Pods(a.Job, current))
 	}
 	return new(b.pods[a.Job].Of(a))
 }

@@ -52,10 +52,7 @@ func (x *tx) boundTrash(changes []state.Change) error {
 	var added map[string][]*trash.Item
 	for i := range changes {
 		if item, ok := changes[i].After.(*trash.Item); ok {
-			if added == nil {
-				added = map[string][]*trash.Item{}
-			}
-			added[item.Namespace] = append(added[item.Namespace], item)
+			seq.Put(&added, item.Namespace, append(added[item.Namespace], item))
 		}
 	}
 	if added == nil {

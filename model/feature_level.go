@@ -148,12 +148,9 @@ func (j *Job) HasLogin() bool {
 
 // asksCompressionOrCORS reports whether a route of the group uses compression or CORS.
 func asksCompressionOrCORS(g *TaskGroup) bool {
-	for _, s := range g.EachService {
-		if slices.ContainsFunc(s.Routes, func(r *Route) bool { return r.FeatureLevel() == feature.Sharing }) {
-			return true
-		}
-	}
-	return false
+	return g.AnyService(func(s *Service) bool {
+		return slices.ContainsFunc(s.Routes, func(r *Route) bool { return r.FeatureLevel() == feature.Sharing })
+	})
 }
 
 // asksTaskExtensions reports whether a task of the group has a scaling or an action block.

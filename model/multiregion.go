@@ -77,10 +77,5 @@ func (j *Job) Localize(region string, rollout int) {
 
 // HasFailover reports whether one of the group's services fails over to other regions.
 func (g *TaskGroup) HasFailover() bool {
-	for _, s := range g.EachService {
-		if len(s.Failover) > 0 {
-			return true
-		}
-	}
-	return false
+	return g.AnyService(func(s *Service) bool { return len(s.Failover) > 0 })
 }

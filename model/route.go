@@ -1,6 +1,7 @@
 package model
 
 import (
+	"slices"
 	"strings"
 	"time"
 )
@@ -202,12 +203,10 @@ func splitURL(text string) (scheme, authority, rest string) {
 	return scheme, after, ""
 }
 
+// HasRoutes reports whether a service of the job has a route block.
+func (j *Job) HasRoutes() bool { return slices.ContainsFunc(j.TaskGroups, (*TaskGroup).HasRoutes) }
+
 // HasRoutes reports whether a service of the group has a route block.
 func (g *TaskGroup) HasRoutes() bool {
-	for _, s := range g.EachService {
-		if len(s.Routes) > 0 {
-			return true
-		}
-	}
-	return false
+	return g.AnyService(func(s *Service) bool { return len(s.Routes) > 0 })
 }

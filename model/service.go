@@ -111,14 +111,21 @@ func (g *TaskGroup) EachService(yield func(*Task, *Service) bool) {
 	}
 }
 
-// NeedsCatalog reports whether the group uses service features that only agents with AttrServices support.
-func (g *TaskGroup) NeedsCatalog() bool {
+// AnyService reports whether match accepts a service of the group or of its tasks.
+func (g *TaskGroup) AnyService(match func(*Service) bool) bool {
 	for _, s := range g.EachService {
-		if len(s.Connect) > 0 || s.VirtualPort != 0 || s.Headless || s.PreferLocal || s.NodePort != 0 {
+		if match(s) {
 			return true
 		}
 	}
 	return false
+}
+
+// NeedsCatalog reports whether the group uses service features that only agents with AttrServices support.
+func (g *TaskGroup) NeedsCatalog() bool {
+	return g.AnyService(func(s *Service) bool {
+		return len(s.Connect) > 0 || s.VirtualPort != 0 || s.Headless || s.PreferLocal || s.NodePort != 0
+	})
 }
 
 // ServiceName returns a service's name with the variables filled in that depend only on the job. final is false if

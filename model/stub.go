@@ -1,5 +1,7 @@
 package model
 
+import "github.com/steppe-project/steppe/internal/seq"
+
 // JobListStub is a job in a list.
 type JobListStub struct {
 	ID                string
@@ -160,10 +162,7 @@ func (n *Node) Stub(resources, attributes bool) *NodeListStub {
 		if problem == "" {
 			continue
 		}
-		if s.Attributes == nil {
-			s.Attributes = map[string]string{}
-		}
-		s.Attributes[name] = problem
+		seq.Put(&s.Attributes, name, problem)
 	}
 	return s
 }

@@ -74,10 +74,7 @@ func (a *Allocation) TemplateChanges(find func(id string) *Allocation) map[strin
 		if t == nil || t.TemplateChange == nil {
 			continue
 		}
-		if changes == nil {
-			changes = map[string]*TemplateChange{}
-		}
-		changes[name] = t.TemplateChange
+		seq.Put(&changes, name, t.TemplateChange)
 	}
 	return changes
 }

@@ -207,14 +207,14 @@ func (t *Task) NamedVolumes() []*VolumeRequest {
 		return nil
 	}
 	var out []*VolumeRequest
-	for _, text := range configItems[string](t.Config["volumes"]) {
+	for _, text := range seq.Flatten[string](t.Config["volumes"]) {
 		if parts := strings.Split(text, ":"); len(parts) > 1 && IsVolumeName(parts[0]) && !t.hasFile(parts[0]) {
 			readOnly := len(parts) > 2 && slices.Contains(strings.Split(parts[2], ","), "ro")
 			out = append(out, &VolumeRequest{Source: parts[0], ReadOnly: readOnly, Create: true})
 		}
 	}
 	for _, key := range []string{"mount", "mounts"} {
-		for _, m := range configItems[map[string]any](t.Config[key]) {
+		for _, m := range seq.Flatten[map[string]any](t.Config[key]) {
 			kind, _ := m["type"].(string)
 			if source, _ := m["source"].(string); cmp.Or(kind, "volume") == "volume" && IsVolumeName(source) {
 				out = append(out, &VolumeRequest{Source: source, ReadOnly: m["readonly"] == true, Create: true})
@@ -230,21 +230,6 @@ func (t *Task) hasFile(name string) bool {
 	return slices.Contains([]string{"alloc", "local", "secrets", "private", "tmp"}, name) ||
 		slices.ContainsFunc(t.Templates, func(f *Template) bool { return f != nil && below(f.DestPath) }) ||
 		slices.ContainsFunc(t.Artifacts, func(f *TaskArtifact) bool { return f != nil && below(f.RelativeDest) })
-}
-
-// configItems reads a list of a driver's config in the shapes that HCL, JSON and the log give it.
-func configItems[T any](value any) (out []T) {
-	switch v := value.(type) {
-	case T:
-		return []T{v}
-	case []T:
-		return v
-	case []any:
-		for _, item := range v {
-			out = append(out, configItems[T](item)...)
-		}
-	}
-	return out
 }
 
 // OnEveryNode reports whether the job is of type system or sysbatch.

@@ -3,6 +3,8 @@ package consensus
 import (
 	"sync"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 const (
@@ -74,10 +76,7 @@ func (l *locator) probe(id, addr string) *probe {
 		return p
 	}
 	p = &probe{addr: addr, deadline: time.Now().Add(probeTimeout), done: make(chan struct{})}
-	if l.probes == nil {
-		l.probes = map[string]*probe{}
-	}
-	l.probes[id] = p
+	seq.Put(&l.probes, id, p)
 	l.running.Go(func() {
 		p.answered = l.answers(id, addr)
 		p.ended = time.Now()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
@@ -255,9 +256,6 @@ func (m *masker) secretsOf(namespace, id string) secrets {
 			}
 		}
 	}
-	if m.secrets == nil {
-		m.secrets = map[model.NamespacedID]secrets{}
-	}
-	m.secrets[key] = found
+	seq.Put(&m.secrets, key, found)
 	return found
 }

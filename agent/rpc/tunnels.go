@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -257,12 +258,8 @@ func atNode[T any](ctx context.Context, n nodeCaller, do func(context.Context, C
 			return out, err
 		}
 	}
-	if time.Now().Before(n.until) {
-		select {
-		case <-time.After(tunnelLook):
-			return atNode(ctx, n, do)
-		case <-ctx.Done():
-		}
+	if time.Now().Before(n.until) && wake.Sleep(ctx, tunnelLook) {
+		return atNode(ctx, n, do)
 	}
 	return zero, &notSent{cause: model.Errorf(model.CodeUnavailable, "node %s is not connected to any server", n.nodeID)}
 }

@@ -145,10 +145,7 @@ type Result struct {
 
 // AdviseOnNodePort adds to NodePortAdvice.
 func (r *Result) AdviseOnNodePort(port int, advice string) {
-	if r.NodePortAdvice == nil {
-		r.NodePortAdvice = map[int]string{}
-	}
-	r.NodePortAdvice[port] = advice
+	seq.Put(&r.NodePortAdvice, port, advice)
 }
 
 // Job is a job file, and where it comes from.

@@ -173,10 +173,9 @@ func (a *agent) tail() string {
 
 // usage is the total resource usage of all processes that run the agent's binary.
 type usage struct {
-	agent, drivers, shims float64       // PSS in MB
-	anonymous             float64       // the part of the PSS that no file backs
-	processes             int           // number of agent, driver and shim processes
-	cpu                   time.Duration // since their start
+	agent, drivers, shims float64 // PSS in MB
+	anonymous             float64 // the part of the PSS that no file backs
+	processes             int     // number of agent, driver and shim processes
 }
 
 func (u usage) total() float64 { return u.agent + u.drivers + u.shims }
@@ -198,7 +197,7 @@ func (a *agent) usage() (usage, error) {
 		if err != nil || !os.SameFile(self, exe) {
 			continue
 		}
-		pss, cpu, err := proc.Cost(dir)
+		pss, err := proc.Memory(dir, "Pss")
 		if err != nil {
 			continue // the process has just exited
 		}
@@ -220,7 +219,6 @@ func (a *agent) usage() (usage, error) {
 			u.shims += pss
 		}
 		u.anonymous += anonymous
-		u.cpu += cpu
 		u.processes++
 	}
 	return u, nil

@@ -16,6 +16,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -95,10 +96,7 @@ func (e *execCmd) setVariable(text string) error {
 	if !given || name == "" {
 		return errors.New("write NAME=value, or the name of a variable that is set here")
 	}
-	if e.env == nil {
-		e.env = map[string]string{}
-	}
-	e.env[name] = value
+	seq.Put(&e.env, name, value)
 	return nil
 }
 

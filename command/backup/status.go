@@ -7,9 +7,10 @@ import (
 	"flag"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/dustin/go-humanize/english"
 
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -136,13 +137,6 @@ func outcome(a backup.Activity, running bool, failure string) string {
 		text += "; another is under way"
 	}
 	return text
-}
-
-func count(volumes int) string {
-	if volumes == 1 {
-		return "1 volume"
-	}
-	return strconv.Itoa(volumes) + " volumes"
 }
 
 // savedBy says how many of its volumes a run has saved itself.
@@ -420,3 +414,5 @@ func reportVerification(ctx context.Context, o *base.IO, s *backup.Status) error
 	o.Say("These cannot be repaired, and go when the retention removes them. steppe backup extract gets their undamaged files.")
 	return nil
 }
+
+func count(volumes int) string { return english.Plural(volumes, "volume", "") }

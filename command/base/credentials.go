@@ -17,6 +17,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/subpath"
 )
 
@@ -101,10 +102,7 @@ func (o *IO) WithSaved(cfg api.Config) api.Config {
 
 // with sets a key, or deletes it for an empty value.
 func with(m map[string]string, key, value string) map[string]string {
-	if m == nil {
-		m = map[string]string{}
-	}
-	m[key] = value
+	seq.Put(&m, key, value)
 	if value == "" {
 		delete(m, key)
 	}

@@ -13,6 +13,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 const (
@@ -132,10 +134,7 @@ func (s *Set) keep(f *File, checked string) error {
 
 // Put makes f the file of its architecture.
 func (s *Set) Put(f *File) {
-	if s.Files == nil {
-		s.Files = map[string]*File{}
-	}
-	s.Files[f.Arch] = f
+	seq.Put(&s.Files, f.Arch, f)
 }
 
 func (s *Set) addURL(ctx context.Context, source string, architectures []string) error {

@@ -4,7 +4,6 @@ package network
 import (
 	"context"
 	"flag"
-	"fmt"
 	"strings"
 
 	"github.com/steppe-project/steppe/command/base"
@@ -65,14 +64,6 @@ func (c *disable) run(ctx context.Context, o *base.IO, api cluster) error {
 	}
 	o.Print("The network is off.")
 	return nil
-}
-
-// count returns "1 node" or "2 nodes".
-func count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 // mostListed bounds the lines or names of one kind in a message.

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/steppe-project/steppe/command/base"
@@ -71,7 +72,7 @@ func summary(rules *model.NetworkRules) string {
 	case len(rules.Allow) == 0:
 		return "closed"
 	}
-	return count(len(rules.Allow), "rule")
+	return english.Plural(len(rules.Allow), "rule", "")
 }
 
 func origin(p *policy.Policy) string {

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model/mesh"
 )
@@ -143,7 +145,7 @@ func printUncovered(o *base.IO, u *mesh.Uncovered) {
 		rows = append(rows, []string{"node " + n.Name, n.Reason})
 	}
 	for _, j := range u.Jobs {
-		rows = append(rows, []string{fmt.Sprintf("job %s (%s)", o.Name(j.Namespace, j.JobID), count(j.Allocations, "allocation")), j.Reason})
+		rows = append(rows, []string{fmt.Sprintf("job %s (%s)", o.Name(j.Namespace, j.JobID), english.Plural(j.Allocations, "allocation", "")), j.Reason})
 	}
 	o.Section("Not covered", []string{"What", "Why"}, rows)
 	if len(rows) > 0 {

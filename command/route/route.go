@@ -134,7 +134,7 @@ func retry(ctx context.Context, o *base.IO, args []string) error {
 
 // OfJob returns a job's routes, or nil if it has none or they cannot be read.
 func OfJob(ctx context.Context, o *base.IO, job *model.Job) *routing.List {
-	hasBlocks := slices.ContainsFunc(job.TaskGroups, (*model.TaskGroup).HasRoutes)
+	hasBlocks := job.HasRoutes()
 	if !routing.Publishes(job) || !hasBlocks && !tags.Uses(job) {
 		return nil
 	}

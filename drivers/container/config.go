@@ -143,10 +143,7 @@ func parseConfig(msgpack []byte) (config, error) {
 		parseCollector(g, &c)
 	}
 	for host, r := range b.Labelled("registry") {
-		if c.registries == nil {
-			c.registries = map[string]image.Registry{}
-		}
-		c.registries[host] = image.Registry{Mirrors: r.Strings("mirrors"), Insecure: r.Bool("insecure"), CAFile: r.String("ca_file")}
+		seq.Put(&c.registries, host, image.Registry{Mirrors: r.Strings("mirrors"), Insecure: r.Bool("insecure"), CAFile: r.String("ca_file")})
 	}
 	for _, name := range append(seq.SortedKeys(noEffect), "tls", "logging") {
 		if b.Set(name) {

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/oci"
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -143,10 +144,7 @@ func (p *planner) mount(cfg *configs.Config) error {
 func (p *planner) networkFiles() []*configs.Mount {
 	var mounts []*configs.Mount
 	add := func(name, text string) {
-		if p.files == nil {
-			p.files = map[string][]byte{}
-		}
-		p.files[name] = []byte(text)
+		seq.Put(&p.files, name, []byte(text))
 		mounts = append(mounts, oci.Bind(filepath.Join(p.dir, name), "/etc/"+name, true))
 	}
 	if n := p.c.NetworkIsolation; n != nil && n.Hostname != "" {

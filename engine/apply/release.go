@@ -37,7 +37,7 @@ func (s *Set) retryRelease(ctx context.Context, client *api.Client, job, have *m
 	if len(list) == 0 {
 		return
 	}
-	if slices.ContainsFunc(have.TaskGroups, (*model.TaskGroup).HasRoutes) || list[0].Status == apps.Failed && list[0].Serving == 0 {
+	if have.HasRoutes() || list[0].Status == apps.Failed && list[0].Serving == 0 {
 		apps.SetRevision(job, strconv.FormatUint(have.JobModifyIndex, 10))
 	}
 }

@@ -129,10 +129,7 @@ func (s *Spread) number(ctx context.Context, client *api.Client, job *model.Job)
 	}
 	n.newest = cmp.Or(n.newest, n.unused)
 	n.changes = failed == n.newest // only a new version is tried again
-	if s.rollouts == nil {
-		s.rollouts = map[model.NamespacedID]*rolloutNumber{}
-	}
-	s.rollouts[idOf(job)] = n
+	seq.Put(&s.rollouts, idOf(job), n)
 	return n, nil
 }
 

@@ -50,10 +50,7 @@ type file struct {
 func (r *rootfs) at(name string) *entry {
 	e := &r.top
 	for part := range strings.FieldsFuncSeq(path.Clean("/"+name), func(c rune) bool { return c == '/' }) {
-		if e.children == nil {
-			e.children = map[string]*entry{}
-		}
-		e.children[part] = cmp.Or(e.children[part], &entry{})
+		seq.Put(&e.children, part, cmp.Or(e.children[part], &entry{}))
 		e = e.children[part]
 		e.layer = r.layers
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/moby/buildkit/frontend/dockerfile/instructions"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 var (
@@ -55,14 +56,14 @@ func (s *scope) configure(command instructions.Command) error {
 	switch c := command.(type) {
 	case *instructions.LabelCommand:
 		for _, pair := range c.Labels {
-			put(&config.Labels, pair.Key, pair.Value)
+			seq.Put(&config.Labels, pair.Key, pair.Value)
 		}
 	case *instructions.VolumeCommand:
 		for _, name := range c.Volumes {
 			if name == "" || strings.HasPrefix(name, "[") {
 				return fmt.Errorf(`%q is no path: write VOLUME /data or VOLUME ["/data"]`, name)
 			}
-			put(&config.Volumes, name, struct{}{})
+			seq.Put(&config.Volumes, name, struct{}{})
 		}
 	case *instructions.CmdCommand:
 		config.Cmd = s.commandLine(c.ShellDependantCmdLine)
@@ -115,7 +116,7 @@ func (s *scope) expose(words []string) error {
 			return err
 		}
 		for port := first; port <= last; port++ {
-			put(&s.image.Config.ExposedPorts, fmt.Sprintf("%d/%s", port, cmp.Or(m[3], "tcp")), struct{}{})
+			seq.Put(&s.image.Config.ExposedPorts, fmt.Sprintf("%d/%s", port, cmp.Or(m[3], "tcp")), struct{}{})
 		}
 	}
 	return nil

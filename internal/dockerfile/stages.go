@@ -315,10 +315,3 @@ func (s *scope) expandHeredoc(text string) (string, error) {
 	text, _, err := lexer.ProcessWord(text, s)
 	return text, cmp.Or(s.spend(0), err, s.checkNoSecret())
 }
-
-func put[V any](m *map[string]V, key string, value V) {
-	if *m == nil {
-		*m = map[string]V{}
-	}
-	(*m)[key] = value
-}

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/moby/buildkit/frontend/dockerfile/instructions"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Variable is an environment variable of the app that is being built.
@@ -43,8 +45,8 @@ func (s *scope) addVariables() {
 	for name, v := range s.options.Variables {
 		if _, inherited := s.values[name]; v.Always && !inherited {
 			value, secret, _ := s.given(name)
-			put(&s.values, name, value)
-			put(&s.secrets, name, secret)
+			seq.Put(&s.values, name, value)
+			seq.Put(&s.secrets, name, secret)
 		}
 	}
 }
@@ -82,9 +84,9 @@ func (s *scope) declare(c *instructions.ArgCommand) (err error) {
 }
 
 func (s *scope) setArg(name, value, secret string) {
-	put(&s.values, name, value)
-	put(&s.secrets, name, secret)
-	put(&s.hiding, name, true)
+	seq.Put(&s.values, name, value)
+	seq.Put(&s.secrets, name, secret)
+	seq.Put(&s.hiding, name, true)
 }
 
 // env applies an ENV instruction. A value that is made from a secret holds like an ARG, for the build only.
@@ -105,7 +107,7 @@ func (s *scope) env(c *instructions.EnvCommand) (err error) {
 			continue
 		}
 		s.setArg(pair.name, pair.value, pair.secret)
-		put(&s.withheld, pair.name, s.line)
+		seq.Put(&s.withheld, pair.name, s.line)
 	}
 	return nil
 }

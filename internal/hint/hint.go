@@ -19,3 +19,11 @@ func InNamespace(namespace, arguments string) string {
 	}
 	return "-namespace " + namespace + " " + arguments
 }
+
+// Qualified returns the name of an object, after its namespace unless that is the default one.
+func Qualified(namespace, name string) string {
+	if namespace == "default" {
+		return name
+	}
+	return namespace + "/" + name
+}

@@ -1,4 +1,4 @@
-// Package seq has the few operations on slices and iterators that the standard library lacks.
+// Package seq has the few operations on slices, maps and iterators that the standard library lacks.
 package seq
 
 import (
@@ -70,4 +70,27 @@ func AddOnce[T comparable](list *[]T, item T) {
 	if !slices.Contains(*list, item) {
 		*list = append(*list, item)
 	}
+}
+
+// Put sets a key of a map that may be nil.
+func Put[M ~map[K]V, K comparable, V any](m *M, key K, value V) {
+	if *m == nil {
+		*m = M{}
+	}
+	(*m)[key] = value
+}
+
+// Flatten returns the items of type T in a value of a driver's config. HCL, JSON and the log give a list different types.
+func Flatten[T any](value any) (out []T) {
+	switch v := value.(type) {
+	case T:
+		return []T{v}
+	case []T:
+		return v
+	case []any:
+		for _, item := range v {
+			out = append(out, Flatten[T](item)...)
+		}
+	}
+	return out
 }

@@ -82,7 +82,7 @@ func runOnce(t *model.Task, command []string) *model.Task {
 		delete(t.Config, key)
 	}
 	words := seq.Map(command, func(word string) any { return ConfigText(word) })
-	put(&t.Config, "command", words[0])
+	seq.Put(&t.Config, "command", words[0])
 	if len(words) > 1 {
 		t.Config["args"] = words[1:]
 	}
@@ -157,12 +157,4 @@ func FollowCron(cron, service *model.Job) *model.Job {
 		EnvSourceOf(cron).Equip(next)
 	}
 	return next
-}
-
-// put sets a key of a map that may be nil.
-func put[V any](m *map[string]V, key string, value V) {
-	if *m == nil {
-		*m = map[string]V{}
-	}
-	(*m)[key] = value
 }

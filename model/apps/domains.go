@@ -37,12 +37,9 @@ func (u Unit) Hosts() (hosts []string) {
 
 // ServesRoot reports whether the unit has the route for the path / of a host.
 func (u Unit) ServesRoot(host string) bool {
-	for _, s := range u.Group.EachService {
-		if slices.ContainsFunc(routesOf(s, host), func(r *model.Route) bool { return cmp.Or(r.Path, "/") == "/" }) {
-			return true
-		}
-	}
-	return false
+	return u.Group.AnyService(func(s *model.Service) bool {
+		return slices.ContainsFunc(routesOf(s, host), func(r *model.Route) bool { return cmp.Or(r.Path, "/") == "/" })
+	})
 }
 
 // ListensAt returns the number at which a group's task listens for a port's label, or the label if the node chooses the number.

@@ -1,7 +1,6 @@
 package apps
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -46,20 +45,18 @@ func LostLogin(earlier, now *model.Job) string {
 
 // Publishes reports whether a group opens a port, which is a result of ListensAt, on its node's default or public network.
 func Publishes(g *model.TaskGroup, port string) bool {
-	for _, s := range g.EachService {
-		if s.NodePort != 0 && ListensAt(g, s.PortLabel) == port {
-			return true
-		}
-	}
-	return slices.ContainsFunc(g.Ports(), func(p model.GroupPort) bool { return opens(g, p.Port, port) })
+	hasNodePort := g.AnyService(func(s *model.Service) bool { return s.NodePort != 0 && ListensAt(g, s.PortLabel) == port })
+	return hasNodePort || slices.ContainsFunc(g.Ports(), func(p model.GroupPort) bool { return opens(g, p.Port, port) })
 }
 
 // opens reports whether one of a group's ports leads from a public address to port, which is a result of ListensAt.
 func opens(g *model.TaskGroup, p model.Port, port string) bool {
 	inside := func(label string) string {
 		for _, t := range g.Tasks {
-			if mapped := mappedPort(t.Config["port_map"], label); mapped != "" {
-				return mapped
+			for _, portMap := range seq.Flatten[map[string]any](t.Config["port_map"]) {
+				if portMap[label] != nil {
+					return fmt.Sprint(portMap[label])
+				}
 			}
 		}
 		return ListensAt(g, label)
@@ -68,21 +65,6 @@ func opens(g *model.TaskGroup, p model.Port, port string) bool {
 		return ListensAt(g, other.Label) == port && inside(other.Label) == inside(p.Label)
 	}
 	return isPublic(p.HostNetwork) && (inside(p.Label) == port || slices.ContainsFunc(g.Ports(), leadsThere))
-}
-
-// mappedPort returns the number that a container's port_map has for a label, or "". Its type depends on the job's format.
-func mappedPort(portMap any, label string) string {
-	switch m := portMap.(type) {
-	case map[string]any:
-		if m[label] != nil {
-			return fmt.Sprint(m[label])
-		}
-	case []map[string]any:
-		return cmp.Or(seq.Map(m, func(block map[string]any) string { return mappedPort(block, label) })...)
-	case []any:
-		return cmp.Or(seq.Map(m, func(block any) string { return mappedPort(block, label) })...)
-	}
-	return ""
 }
 
 // isPublic reports whether a host network is one of the two that a node has at its public address.

@@ -262,12 +262,7 @@ func (u Unit) matchHosts(other Unit) {
 }
 
 func (u Unit) listensAt(port string) bool {
-	for _, s := range u.Group.EachService {
-		if ListensAt(u.Group, s.PortLabel) == port {
-			return true
-		}
-	}
-	return false
+	return u.Group.AnyService(func(s *model.Service) bool { return ListensAt(u.Group, s.PortLabel) == port })
 }
 
 // KeepUnchanged returns the request to keep a job's settings, except those for which its files have a new encrypted value.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 )
@@ -252,7 +253,7 @@ func (u Unit) followSettings() {
 	for _, kind := range []string{KindHealth, KindPort} {
 		key := "steppe." + kind
 		if s := u.Setting(kind, ""); s != nil {
-			put(&u.Task.Meta, key, u.get(s))
+			seq.Put(&u.Task.Meta, key, u.get(s))
 		} else if u.Task.Meta[key] != "" {
 			putIf(&u.Task.Meta, key, "", false)
 		}

@@ -152,7 +152,7 @@ func (u Unit) put(s *model.Setting, value string) {
 			u.addHost(s)
 		}
 	case KindImage:
-		put[any](&u.Task.Config, "image", value)
+		seq.Put(&u.Task.Config, "image", any(value))
 	case KindCount:
 		u.Group.Count = u.Group.ClampCount(a)
 	case KindCPU:
@@ -187,7 +187,7 @@ func (u Unit) put(s *model.Setting, value string) {
 func putIf[V any](m *map[string]V, key string, value V, wanted bool) {
 	delete(*m, key)
 	if wanted {
-		put(m, key, value)
+		seq.Put(m, key, value)
 	} else if len(*m) == 0 {
 		*m = nil
 	}

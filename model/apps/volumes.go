@@ -73,7 +73,7 @@ func (u Unit) putVolume(dir, text string) {
 		putIf(&u.Group.Volumes, old.Name, nil, false)
 	}
 	if r := new(model.VolumeRequest); json.Unmarshal([]byte(text), r) == nil && r.Name != "" {
-		put(&u.Group.Volumes, r.Name, r)
+		seq.Put(&u.Group.Volumes, r.Name, r)
 		u.Task.VolumeMounts = append(u.Task.VolumeMounts, &model.VolumeMount{Volume: r.Name, Destination: dir, PropagationMode: "private"})
 	}
 }

@@ -122,9 +122,7 @@ func (set *Set) addUser(u User, v *model.HostVolume) {
 	if slices.ContainsFunc(u.Group.Tasks, func(t *model.Task) bool { return t.Env[replica.Env] != "" }) {
 		set.Obstacle = fmt.Sprintf("volume %q belongs to the database %s, which has a replica: use steppe db switch, or drain the node", v.Name, u.Job.ID)
 	}
-	if !slices.Contains(set.Users, u) {
-		set.Users = append(set.Users, u)
-	}
+	seq.AddOnce(&set.Users, u)
 }
 
 // on returns a node's volume with the given name, or nil.

@@ -10,21 +10,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// listOf reads a list from a driver's config, whichever Go type the decoder produced.
-func listOf[T any](value any) (out []T) {
-	switch v := value.(type) {
-	case []T:
-		return v
-	case T:
-		return []T{v}
-	case []any:
-		for _, item := range v {
-			out = append(out, listOf[T](item)...)
-		}
-	}
-	return out
-}
-
 // AnonymousPaths returns the sorted paths of a container's anonymous volumes, which are deleted with the allocation. declared
 // holds the paths of the image's VOLUME instructions.
 func AnonymousPaths(t *model.Task, declared []string) []string {
@@ -33,16 +18,16 @@ func AnonymousPaths(t *model.Task, declared []string) []string {
 	for _, dir := range declared {
 		mount(dir, true)
 	}
-	for _, text := range listOf[string](t.Config["volumes"]) {
+	for _, text := range seq.Flatten[string](t.Config["volumes"]) {
 		parts := strings.Split(text, ":")
 		mount(parts[min(1, len(parts)-1)], len(parts) == 1)
 	}
-	for _, text := range listOf[string](t.Config["tmpfs"]) {
+	for _, text := range seq.Flatten[string](t.Config["tmpfs"]) {
 		target, _, _ := strings.Cut(text, ":")
 		mount(target, false)
 	}
-	for _, block := range listOf[map[string]any]([]any{t.Config["mount"], t.Config["mounts"], t.Config["volume_path"]}) {
-		text := func(key string) string { return strings.Join(listOf[string](block[key]), "") }
+	for _, block := range seq.Flatten[map[string]any]([]any{t.Config["mount"], t.Config["mounts"], t.Config["volume_path"]}) {
+		text := func(key string) string { return strings.Join(seq.Flatten[string](block[key]), "") }
 		mount(cmp.Or(text("target"), text("destination")), text("type") != "tmpfs" && text("source") == "" && text("volume") == "")
 	}
 	for _, m := range t.VolumeMounts {

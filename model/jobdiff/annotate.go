@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -51,10 +52,7 @@ func (g *TaskGroup) count(u *model.DesiredUpdates) {
 		if n == 0 {
 			continue
 		}
-		if g.Updates == nil {
-			g.Updates = make(map[string]uint64)
-		}
-		g.Updates[name] = n
+		seq.Put(&g.Updates, name, n)
 	}
 }
 

@@ -11,6 +11,7 @@ package policy
 import (
 	"slices"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -93,10 +94,7 @@ func Keep(keep func(key string) bool, all ...map[string]string) map[string]strin
 			if !keep(key) {
 				continue
 			}
-			if out == nil {
-				out = map[string]string{}
-			}
-			out[key] = value
+			seq.Put(&out, key, value)
 		}
 	}
 	return out

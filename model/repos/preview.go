@@ -62,10 +62,7 @@ func OwnerOf(ns *tenancy.Namespace) string {
 // ForPreview changes a valid job so that it takes no host name or port from production, sleeps, and runs nothing by schedule.
 // A second call changes nothing.
 func ForPreview(job *model.Job, ns *tenancy.Namespace, domain string) {
-	if job.Meta == nil {
-		job.Meta = map[string]string{}
-	}
-	job.Meta[alert.MetaAlerts] = alert.Off
+	seq.Put(&job.Meta, alert.MetaAlerts, alert.Off)
 	if job.Periodic != nil {
 		job.Periodic.Enabled = false
 	}

@@ -93,10 +93,7 @@ func (s *site) noteRestriction(e *Entry) {
 	if !restricts(e) {
 		return
 	}
-	if s.restricted == nil {
-		s.restricted = map[string]bool{}
-	}
-	s.restricted[cmp.Or(fold(routeSegments(e.Route))...)] = true
+	seq.Put(&s.restricted, cmp.Or(fold(routeSegments(e.Route))...), true)
 }
 
 func routeSegments(r *model.Route) []string {

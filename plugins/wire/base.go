@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/wire/base"
 )
@@ -76,7 +77,7 @@ func toTopology(t *plugins.Topology) *base.ClientTopology {
 	return &base.ClientTopology{
 		NodeIds:                t.NodeIDs,
 		Distances:              slit,
-		Cores:                  each(t.Cores, toCore),
+		Cores:                  seq.Map(t.Cores, toCore),
 		OverrideTotalCompute:   t.OverrideTotalMHz,
 		OverrideWitholdCompute: t.WithheldMHz,
 	}
@@ -89,7 +90,7 @@ func fromTopology(p *base.ClientTopology) *plugins.Topology {
 	return &plugins.Topology{
 		NodeIDs:          filled(p.NodeIds),
 		Distances:        fromDistances(p.GetDistances()),
-		Cores:            each(p.Cores, fromCore),
+		Cores:            seq.Map(p.Cores, fromCore),
 		OverrideTotalMHz: p.OverrideTotalCompute,
 		WithheldMHz:      p.OverrideWitholdCompute,
 	}

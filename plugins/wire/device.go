@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/wire/device"
 )
@@ -12,7 +13,7 @@ func ToDeviceGroup(g *plugins.DeviceGroup) *device.DeviceGroup {
 	}
 	return &device.DeviceGroup{
 		Vendor: g.Vendor, DeviceType: g.Type, DeviceName: g.Name,
-		Devices:    each(g.Devices, toDetected),
+		Devices:    seq.Map(g.Devices, toDetected),
 		Attributes: eachValue(g.Attributes, ToAttribute),
 	}
 }
@@ -24,7 +25,7 @@ func FromDeviceGroup(p *device.DeviceGroup) *plugins.DeviceGroup {
 	}
 	return &plugins.DeviceGroup{
 		Vendor: p.Vendor, Type: p.DeviceType, Name: p.DeviceName,
-		Devices:    each(p.Devices, fromDetected),
+		Devices:    seq.Map(p.Devices, fromDetected),
 		Attributes: eachValue(p.Attributes, FromAttribute),
 	}
 }
@@ -57,10 +58,10 @@ func ToReservation(r *plugins.Reservation) *device.ContainerReservation {
 	}
 	return &device.ContainerReservation{
 		Envs: r.Env,
-		Mounts: each(r.Mounts, func(m *plugins.Mount) *device.Mount {
+		Mounts: seq.Map(r.Mounts, func(m *plugins.Mount) *device.Mount {
 			return &device.Mount{TaskPath: m.TaskPath, HostPath: m.HostPath, ReadOnly: m.ReadOnly}
 		}),
-		Devices: each(r.Devices, func(d *plugins.DeviceNode) *device.DeviceSpec {
+		Devices: seq.Map(r.Devices, func(d *plugins.DeviceNode) *device.DeviceSpec {
 			return &device.DeviceSpec{TaskPath: d.TaskPath, HostPath: d.HostPath, Permissions: d.Permissions}
 		}),
 	}
@@ -73,10 +74,10 @@ func FromReservation(p *device.ContainerReservation) *plugins.Reservation {
 	}
 	return &plugins.Reservation{
 		Env: filledMap(p.Envs),
-		Mounts: each(p.Mounts, func(m *device.Mount) *plugins.Mount {
+		Mounts: seq.Map(p.Mounts, func(m *device.Mount) *plugins.Mount {
 			return &plugins.Mount{TaskPath: m.GetTaskPath(), HostPath: m.GetHostPath(), ReadOnly: m.GetReadOnly()}
 		}),
-		Devices: each(p.Devices, func(d *device.DeviceSpec) *plugins.DeviceNode {
+		Devices: seq.Map(p.Devices, func(d *device.DeviceSpec) *plugins.DeviceNode {
 			return &plugins.DeviceNode{TaskPath: d.GetTaskPath(), HostPath: d.GetHostPath(), Permissions: d.GetPermissions()}
 		}),
 	}

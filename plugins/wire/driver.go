@@ -3,6 +3,7 @@ package wire
 import (
 	"errors"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/wire/driver"
 )
@@ -16,7 +17,7 @@ func ToCapabilities(c *plugins.Capabilities) *driver.DriverCapabilities {
 		SendSignals:           c.SendSignals,
 		Exec:                  c.Exec,
 		FsIsolation:           driver.DriverCapabilities_FSIsolation(c.FSIsolation),
-		NetworkIsolationModes: each(c.NetModes, toNetMode),
+		NetworkIsolationModes: seq.Map(c.NetModes, toNetMode),
 		MustCreateNetwork:     c.MustCreateNetwork,
 		DisableLogCollection:  c.DisableLogCollection,
 		DynamicWorkloadUsers:  c.DynamicWorkloadUsers,
@@ -40,7 +41,7 @@ func FromCapabilities(p *driver.DriverCapabilities) *plugins.Capabilities {
 		SendSignals:          p.SendSignals,
 		Exec:                 p.Exec,
 		FSIsolation:          plugins.FSIsolation(p.FsIsolation),
-		NetModes:             each(p.NetworkIsolationModes, fromNetMode),
+		NetModes:             seq.Map(p.NetworkIsolationModes, fromNetMode),
 		MustCreateNetwork:    p.MustCreateNetwork,
 		NoMounts:             p.MountConfigs == driver.DriverCapabilities_NO_MOUNTS,
 		DisableLogCollection: p.DisableLogCollection,

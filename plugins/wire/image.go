@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/wire/image"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -93,10 +94,10 @@ func fromHealth(p *image.Health) *plugins.ImageHealth {
 }
 
 // ToImages converts a list of images.
-func ToImages(in []*plugins.Image) []*image.Image { return each(in, ToImage) }
+func ToImages(in []*plugins.Image) []*image.Image { return seq.Map(in, ToImage) }
 
 // FromImages converts a list of images.
-func FromImages(in []*image.Image) []*plugins.Image { return each(in, FromImage) }
+func FromImages(in []*image.Image) []*plugins.Image { return seq.Map(in, FromImage) }
 
 // ToImagePrune converts a prune request.
 func ToImagePrune(p *plugins.ImagePrune) *image.PruneRequest {

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/wire/driver"
 )
@@ -19,8 +20,8 @@ func ToTaskConfig(c *plugins.TaskConfig) *driver.TaskConfig {
 		Env:                  c.Env,
 		DeviceEnv:            c.DeviceEnv,
 		Resources:            toResources(c.Resources),
-		Mounts:               each(c.Mounts, toMount),
-		Devices:              each(c.Devices, toDeviceNode),
+		Mounts:               seq.Map(c.Mounts, toMount),
+		Devices:              seq.Map(c.Devices, toDeviceNode),
 		User:                 c.User,
 		AllocDir:             c.AllocDir,
 		StdoutPath:           c.StdoutPath,
@@ -48,8 +49,8 @@ func FromTaskConfig(p *driver.TaskConfig) *plugins.TaskConfig {
 		Env:              filledMap(p.Env),
 		DeviceEnv:        filledMap(p.DeviceEnv),
 		Resources:        fromResources(p.Resources),
-		Mounts:           each(p.Mounts, fromMount),
-		Devices:          each(p.Devices, fromDeviceNode),
+		Mounts:           seq.Map(p.Mounts, fromMount),
+		Devices:          seq.Map(p.Devices, fromDeviceNode),
 		User:             p.User,
 		AllocDir:         p.AllocDir,
 		StdoutPath:       p.StdoutPath,
@@ -95,10 +96,10 @@ func toResources(r *plugins.Resources) *driver.Resources {
 		AllocatedResources: &driver.AllocatedTaskResources{
 			Cpu:      &driver.AllocatedCpuResources{CpuShares: r.CPUShares},
 			Memory:   &driver.AllocatedMemoryResources{MemoryMb: r.MemoryMB, MemoryMaxMb: r.MemoryMaxMB},
-			Networks: each(r.Networks, toTaskNetwork),
+			Networks: seq.Map(r.Networks, toTaskNetwork),
 		},
 		LinuxResources: toLinux(r.Linux),
-		Ports:          each(r.Ports, toPort),
+		Ports:          seq.Map(r.Ports, toPort),
 	}
 }
 
@@ -112,8 +113,8 @@ func fromResources(p *driver.Resources) *plugins.Resources {
 		MemoryMB:    a.GetMemory().GetMemoryMb(),
 		MemoryMaxMB: a.GetMemory().GetMemoryMaxMb(),
 		Linux:       fromLinux(p.LinuxResources),
-		Ports:       each(p.Ports, fromPort),
-		Networks:    each(a.GetNetworks(), fromTaskNetwork),
+		Ports:       seq.Map(p.Ports, fromPort),
+		Networks:    seq.Map(a.GetNetworks(), fromTaskNetwork),
 	}
 }
 
@@ -153,7 +154,7 @@ func toTaskNetwork(n plugins.TaskNetwork) *driver.NetworkResource {
 	}
 	return &driver.NetworkResource{
 		Device: n.Device, Cidr: n.CIDR, Ip: n.IP, Mbits: int32Of(n.MBits),
-		ReservedPorts: each(n.ReservedPorts, port), DynamicPorts: each(n.DynPorts, port),
+		ReservedPorts: seq.Map(n.ReservedPorts, port), DynamicPorts: seq.Map(n.DynPorts, port),
 	}
 }
 
@@ -163,7 +164,7 @@ func fromTaskNetwork(p *driver.NetworkResource) plugins.TaskNetwork {
 	}
 	return plugins.TaskNetwork{
 		Device: p.GetDevice(), CIDR: p.GetCidr(), IP: p.GetIp(), MBits: int(p.GetMbits()),
-		ReservedPorts: each(p.GetReservedPorts(), port), DynPorts: each(p.GetDynamicPorts(), port),
+		ReservedPorts: seq.Map(p.GetReservedPorts(), port), DynPorts: seq.Map(p.GetDynamicPorts(), port),
 	}
 }
 

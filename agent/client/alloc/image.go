@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/drivers/shim/settings"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -155,10 +156,7 @@ func pullProgress(g plugins.ImageProgress) string {
 func (r *Runner) setDigest(task, digest string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.digests == nil {
-		r.digests = map[string]string{}
-	}
-	r.digests[task] = digest
+	seq.Put(&r.digests, task, digest)
 }
 
 func (r *Runner) digest(task string) string {

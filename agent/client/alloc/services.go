@@ -125,10 +125,7 @@ func (r *Runner) addService(id string, rec db.ServiceRecord) *service {
 	all := &r.services
 	s := &service{ServiceRecord: rec}
 	s.ctx, s.stop = context.WithCancel(r.ctx)
-	if all.live == nil {
-		all.live = map[string]*service{}
-	}
-	all.live[id] = s
+	seq.Put(&all.live, id, s)
 	all.used = true
 	all.dirty = true
 	return s
@@ -238,10 +235,7 @@ func (r *Runner) addEventOnce(owner, text string) {
 	if all.told[text] {
 		return
 	}
-	if all.told == nil {
-		all.told = map[string]bool{}
-	}
-	all.told[text] = true
+	seq.Put(&all.told, text, true)
 	r.addEvent(owner, task.Event(model.EventService, time.Now(), text))
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/retry"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
@@ -154,10 +155,7 @@ func (m *Manager) infos(s service) (out map[string]*model.CSIInfo) {
 		if s == controllerService && info.Provider != "" && !info.RequiresControllerPlugin {
 			continue // a plugin of type monolith that turns out to have no controller service
 		}
-		if out == nil {
-			out = map[string]*model.CSIInfo{}
-		}
-		out[p.PluginID] = &info
+		seq.Put(&out, p.PluginID, &info)
 	}
 	return out
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
@@ -372,7 +373,7 @@ func TestFullDisk(t *testing.T) {
 	for err == nil && acked < 1000 {
 		err = put()
 	}
-	if !outOfSpace(err) {
+	if !durable.OutOfSpace(err) {
 		t.Fatalf("on a full disk: %v", err)
 	}
 	if err := os.Remove(ballast); err != nil {

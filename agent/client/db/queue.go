@@ -4,11 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"sync"
-	"syscall"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/wake"
 )
 
@@ -95,7 +94,7 @@ func (q *queue) take() []*write {
 func (q *queue) run(ctx context.Context, commit func([]*write) error) error {
 	delay := lazyDelay
 	var err error
-	for ctx.Err() == nil && (err == nil || outOfSpace(err)) {
+	for ctx.Err() == nil && (err == nil || durable.OutOfSpace(err)) {
 		select {
 		case <-q.urgent:
 		case <-q.lazy:
@@ -111,7 +110,7 @@ func (q *queue) run(ctx context.Context, commit func([]*write) error) error {
 	q.closed = true
 	q.mu.Unlock()
 	wake.Signal(q.notFull)
-	if err != nil && !outOfSpace(err) {
+	if err != nil && !durable.OutOfSpace(err) {
 		q.refuse()
 		return fmt.Errorf("client state cannot be written, and may be incomplete on disk; repair the disk, then start this agent again: %w", err)
 	}
@@ -119,13 +118,6 @@ func (q *queue) run(ctx context.Context, commit func([]*write) error) error {
 		return fmt.Errorf("client state could not be written at shutdown: %w", err)
 	}
 	return nil
-}
-
-// outOfSpace reports whether a write, as opposed to an fsync, failed for lack of space. That leaves the file
-// intact, and can be retried.
-func outOfSpace(err error) bool {
-	var path *fs.PathError
-	return errors.As(err, &path) && path.Op != "sync" && (errors.Is(path.Err, syscall.ENOSPC) || errors.Is(path.Err, syscall.EDQUOT))
 }
 
 // refuse fails all queued writes with errClosed.

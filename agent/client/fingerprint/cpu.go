@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -128,9 +129,7 @@ func topology(cores []uint16, mhz int64, override int) *plugins.Topology {
 				node = uint32(n)
 			}
 		}
-		if !slices.Contains(t.NodeIDs, node) {
-			t.NodeIDs = append(t.NodeIDs, node)
-		}
+		seq.AddOnce(&t.NodeIDs, node)
 		t.Cores = append(t.Cores, plugins.Core{
 			CoreID: uint32(core), NodeID: node, SocketID: uint32(max(readInt(dir+"/topology/physical_package_id"), 0)),
 			BaseSpeed: uint64(mhz),

@@ -33,6 +33,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/network"
 	"github.com/steppe-project/steppe/drivers/cri"
 	"github.com/steppe-project/steppe/drivers/network/bridge"
+	"github.com/steppe-project/steppe/drivers/shim"
 	"github.com/steppe-project/steppe/internal/subpath"
 )
 
@@ -158,18 +159,16 @@ func taskOf(shim Process) (allocID, task string) {
 }
 
 // signalChildren sends SIGTERM to a shim's task. Processes does not list a container's processes, because they are in another PID namespace.
-func signalChildren(shim Process) {
-	entries, _ := filepath.Glob("/proc/[0-9]*")
-	for _, entry := range entries {
-		var pid int
-		if _, err := fmt.Sscanf(entry, "/proc/%d", &pid); err != nil {
+func signalChildren(parent Process) {
+	for _, p := range shim.AllProcesses() {
+		if p.PPID != parent.Pid {
 			continue
 		}
-		handle, err := os.FindProcess(pid)
+		handle, err := os.FindProcess(p.PID)
 		if err != nil {
 			continue
 		}
-		if _, parent := (Process{Process: handle}).status(); parent == shim.Pid {
+		if now, _ := shim.ReadProcess(p.PID); now.Start == p.Start { // its id has not been reused
 			_ = handle.Signal(syscall.SIGTERM) // ignore the error: the process may already have exited
 		}
 		_ = handle.Release()

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/steppe-project/steppe/drivers/shim"
 	"github.com/steppe-project/steppe/internal/subpath"
 )
 
@@ -86,22 +87,10 @@ func CheckNoChroot() error {
 	return nil
 }
 
-// status returns the state and the parent of the process; "" once it is gone.
-func (p Process) status() (state string, parent int) {
-	text, _ := os.ReadFile(p.path("stat"))
-	fields := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
-	if len(fields) < 2 {
-		return "", 0
-	}
-	parent, _ = strconv.Atoi(fields[1])
-	return fields[0], parent
-}
-
 // ended reports whether the process has exited. A zombie counts as exited once all its threads are gone.
 func (p Process) ended() bool {
-	state, _ := p.status()
-	threads, _ := os.ReadDir(p.path("task"))
-	return p.Signal(syscall.Signal(0)) != nil || state == "" || state == "Z" && len(threads) <= 1
+	now, exists := shim.ReadProcess(p.Pid)
+	return p.Signal(syscall.Signal(0)) != nil || !exists || now.Zombie()
 }
 
 const (

@@ -3,7 +3,6 @@ package network
 import (
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strconv"
 
 	"github.com/steppe-project/steppe/internal/seq"
@@ -45,9 +44,7 @@ func readRequest(config map[string]any) (*request, error) {
 				return nil, fmt.Errorf("port_map: %s = %v is not a port", label, m[label])
 			}
 			w.inside[label] = port
-			if !slices.Contains(w.labels, label) {
-				w.labels = append(w.labels, label)
-			}
+			seq.AddOnce(&w.labels, label)
 		}
 	}
 	return w, nil
@@ -61,17 +58,9 @@ func elements(v any) ([]any, error) {
 	case []any:
 		return v, nil
 	case []string:
-		out := make([]any, len(v))
-		for i := range v {
-			out[i] = v[i]
-		}
-		return out, nil
+		return seq.Map(v, func(text string) any { return text }), nil
 	case []map[string]any:
-		out := make([]any, len(v))
-		for i := range v {
-			out[i] = v[i]
-		}
-		return out, nil
+		return seq.Map(v, func(block map[string]any) any { return block }), nil
 	case map[string]any, string:
 		return []any{v}, nil
 	}

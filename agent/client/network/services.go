@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/client/attach"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -83,9 +84,7 @@ func planServices(a attach.Alloc, nets []*Net) {
 	for _, need := range Needs(a) {
 		if n := nets[0]; n.Mode == plugins.NetGroup && !n.Request.Isolated {
 			for _, u := range need.Upstreams {
-				if !slices.Contains(n.Request.Upstreams, u) {
-					n.Request.Upstreams = append(n.Request.Upstreams, u)
-				}
+				seq.AddOnce(&n.Request.Upstreams, u)
 			}
 		}
 		if need.Port == "" || need.External {

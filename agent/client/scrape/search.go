@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 	prometheus "github.com/prometheus/common/model"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -83,10 +84,7 @@ func (s *search) take(line []byte) {
 	if rest, isType := bytes.CutPrefix(line, []byte("# TYPE ")); isType {
 		name, kind, _ := strings.Cut(string(rest), " ")
 		if name == wanted || name == wanted+"_total" || name == family(wanted) {
-			if s.kinds == nil {
-				s.kinds = map[string]string{}
-			}
-			s.kinds[name] = strings.TrimSpace(kind)
+			seq.Put(&s.kinds, name, strings.TrimSpace(kind))
 		}
 		return
 	}

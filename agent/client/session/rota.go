@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/retry"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Rota chooses which server to try next, and when. Each round tries every server, starting with those that gossip
@@ -48,17 +49,11 @@ func (r *Rota) choose(now time.Time, some []string, pick func(n int) int) string
 // Ended records the end of a session or attempt. established is true if the node got as far as registering. It
 // returns how long to wait before the next attempt, without jitter.
 func (r *Rota) Ended(now time.Time, addr string, established bool, all []string) time.Duration {
-	if r.left == nil {
-		r.left = map[string]time.Time{}
-	}
-	r.left[addr] = now
+	seq.Put(&r.left, addr, now)
 	if established {
 		r.pause, r.tried = 0, nil
 	}
-	if r.tried == nil {
-		r.tried = map[string]bool{}
-	}
-	r.tried[addr] = true
+	seq.Put(&r.tried, addr, true)
 	if slices.ContainsFunc(all, func(addr string) bool { return !r.tried[addr] }) {
 		return PauseMin
 	}

@@ -332,12 +332,9 @@ func (k *kept) over() bool { return !k.until.IsZero() && time.Now().After(k.unti
 
 // offers reports whether the task's group has a service of this name.
 func (p *pass) offers(name string) bool {
-	for _, s := range p.b.Group.EachService {
-		if s.Name == name || strings.Contains(s.Name, "${") && hook.NewServiceEnv(p.b).Replace(s.Name) == name {
-			return true
-		}
-	}
-	return false
+	return p.b.Group.AnyService(func(s *model.Service) bool {
+		return s.Name == name || strings.Contains(s.Name, "${") && hook.NewServiceEnv(p.b).Replace(s.Name) == name
+	})
 }
 
 func (p *pass) Env(name string) (string, bool) {

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/internal/keylock"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -126,10 +127,7 @@ func (c *Copier) take(ctx context.Context, start *msg.CopyStart, cancel context.
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.running == nil {
-		c.running = map[string]*turn{}
-	}
-	c.running[id] = &turn{start.Op, cancel}
+	seq.Put(&c.running, id, &turn{start.Op, cancel})
 	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()

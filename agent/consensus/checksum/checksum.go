@@ -20,6 +20,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"runtime/debug"
 
 	"github.com/hashicorp/raft"
 )
@@ -147,4 +148,15 @@ func (g Votes) GetUint64(key []byte) (uint64, error) {
 		return 0, fmt.Errorf("%s: %w", key, ErrDamaged)
 	}
 	return binary.BigEndian.Uint64(value), nil
+}
+
+// Guard turns a panic or a memory fault into ErrDamaged. raft-wal and bbolt trust the data that they read, so damaged data crashes them.
+func Guard(do func() error) (err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("%v: %w", p, ErrDamaged)
+		}
+	}()
+	return do()
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
@@ -41,7 +40,7 @@ func openBolt(path string, unit int, readOnly bool) (*bolt, error) {
 		return nil, fmt.Errorf("%s is cut off at %d bytes: %w", path, info.Size(), checksum.ErrDamaged)
 	}
 	var db *raftboltdb.BoltStore
-	err := recoverPanic(func() (err error) {
+	err := checksum.Guard(func() (err error) {
 		db, err = raftboltdb.New(raftboltdb.Options{
 			Path: path, MsgpackUseNewTimeFormat: true,
 			BoltOptions: &bbolt.Options{Timeout: lockTimeout, ReadOnly: readOnly, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType},
@@ -52,18 +51,6 @@ func openBolt(path string, unit int, readOnly bool) (*bolt, error) {
 		return nil, err
 	}
 	return &bolt{LogStore: db, Votes: checksum.Votes{StableStore: db}, close: db.Close, unit: int64(unit)}, nil
-}
-
-// recoverPanic turns a panic or memory fault in bbolt into an error. bbolt trusts its memory-mapped pages, so a
-// damaged one crashes it.
-func recoverPanic(do func() error) (err error) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("%v: %w", p, checksum.ErrDamaged)
-		}
-	}()
-	return do()
 }
 
 // keep records the sizes of the entries from first to last, and deletes earlier entries.
@@ -106,7 +93,7 @@ func (b *bolt) Full() (full []segments.Segment) {
 
 // GetLog implements raft.LogStore.
 func (b *bolt) GetLog(index uint64, l *raft.Log) error {
-	return recoverPanic(func() error { return b.LogStore.GetLog(index, l) })
+	return checksum.Guard(func() error { return b.LogStore.GetLog(index, l) })
 }
 
 // StoreLog implements raft.LogStore.
@@ -114,7 +101,7 @@ func (b *bolt) StoreLog(l *raft.Log) error { return b.StoreLogs([]*raft.Log{l}) 
 
 // StoreLogs implements raft.LogStore.
 func (b *bolt) StoreLogs(logs []*raft.Log) error {
-	if err := recoverPanic(func() error { return b.LogStore.StoreLogs(logs) }); err != nil {
+	if err := checksum.Guard(func() error { return b.LogStore.StoreLogs(logs) }); err != nil {
 		return err
 	}
 	b.count(logs...)
@@ -123,7 +110,7 @@ func (b *bolt) StoreLogs(logs []*raft.Log) error {
 
 // DeleteRange implements raft.LogStore.
 func (b *bolt) DeleteRange(from, to uint64) error {
-	if err := recoverPanic(func() error { return b.LogStore.DeleteRange(from, to) }); err != nil {
+	if err := checksum.Guard(func() error { return b.LogStore.DeleteRange(from, to) }); err != nil {
 		return err
 	}
 	b.mu.Lock()

@@ -148,7 +148,7 @@ func (c Config) read(backend string) (s Store, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := recoverPanic(func() error { return c.verify(s) }); err != nil {
+	if err := checksum.Guard(func() error { return c.verify(s) }); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", filepath.Base(c.path(backend)), err), s.Close())
 	}
 	return s, nil

@@ -16,6 +16,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/consensus/checksum"
 	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // metaFile is the name of a log's meta file.
@@ -125,10 +126,7 @@ func (m *meta) SetStable(key, value []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	stable := maps.Clone(m.now.Stable)
-	if stable == nil {
-		stable = map[string][]byte{}
-	}
-	stable[string(key)] = bytes.Clone(value)
+	seq.Put(&stable, string(key), bytes.Clone(value))
 	return m.put(content{m.now.State, stable})
 }
 

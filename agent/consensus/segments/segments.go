@@ -138,12 +138,12 @@ func acquire(dir string) (*os.File, error) {
 // keep working.
 func (s *Store) open(check func(last uint64) error) error {
 	s.failure.Store(nil)
-	err := recoverPanic(func() error { return s.repair(check) })
+	err := checksum.Guard(func() error { return s.repair(check) })
 	if err != nil {
 		return err
 	}
 	var fresh *wal.WAL
-	err = recoverPanic(func() (err error) {
+	err = checksum.Guard(func() (err error) {
 		fresh, err = wal.Open(s.dir, wal.WithMetaStore(s.meta), wal.WithSegmentFiler(s.filer),
 			wal.WithSegmentSize(s.opts.Bytes), wal.WithLogger(s.opts.Logger))
 		return err
@@ -159,16 +159,6 @@ func (s *Store) open(check func(last uint64) error) error {
 		return old.Close()
 	}
 	return nil
-}
-
-// recoverPanic turns a panic in raft-wal, which trusts the data it reads, into an error.
-func recoverPanic(do func() error) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("%v: %w", p, checksum.ErrDamaged)
-		}
-	}()
-	return do()
 }
 
 // explain wraps errors that mean corruption in ErrDamaged, and leaves I/O errors as they are.
@@ -279,7 +269,7 @@ func (s *Store) change(do func() error) error {
 				return err
 			}
 		}
-		err := recoverPanic(do)
+		err := checksum.Guard(do)
 		s.broken = err != nil
 		if !errors.Is(err, wal.ErrSealed) || !again {
 			return err
@@ -354,7 +344,7 @@ func (s *Store) LastIndex() (uint64, error) {
 func (s *Store) GetLog(index uint64, l *raft.Log) error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return recoverPanic(func() error {
+	return checksum.Guard(func() error {
 		first, err := s.wal.FirstIndex()
 		if err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/validate"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // binaryMark is the placeholder in a manifest for a value that is not UTF-8, or is in a ConfigMap's binaryData.
@@ -19,10 +20,7 @@ func mergeStringData(o Object) {
 		return
 	}
 	for key, text := range s.StringData {
-		if s.Data == nil {
-			s.Data = map[string][]byte{}
-		}
-		s.Data[key] = []byte(text)
+		seq.Put(&s.Data, key, []byte(text))
 	}
 	s.StringData = nil
 }

@@ -89,10 +89,7 @@ func (f *facts) exposed(ref string) (ports []int, known bool) {
 		if err == nil && len(out.Images) > 0 {
 			image = out.Images[0]
 		}
-		if f.ports == nil {
-			f.ports = map[string]*msg.Image{}
-		}
-		f.ports[ref] = image
+		seq.Put(&f.ports, ref, image)
 	}
 	if image == nil {
 		return nil, false

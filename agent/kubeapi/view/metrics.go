@@ -106,7 +106,7 @@ func (r *Reader) instances(job Name) (map[string]*usage.Instance, error) {
 			byAlloc[in.AllocID] = in
 		}
 	}
-	put(&r.podUsage, job, byAlloc)
+	seq.Put(&r.podUsage, job, byAlloc)
 	return byAlloc, nil
 }
 

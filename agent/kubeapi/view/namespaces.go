@@ -95,7 +95,7 @@ func (r *Reader) account(res *kinds.Resource, name Name) (kinds.Object, error) {
 // AccountDetails returns the UID of a token's account, and what else a review says about the token.
 func (r *Reader) AccountDetails(a *acl.Account) (uid string, extra map[string]authenticationv1.ExtraValue) {
 	add := func(key, value string) {
-		put(&extra, "authentication.kubernetes.io/"+key, authenticationv1.ExtraValue{value})
+		seq.Put(&extra, "authentication.kubernetes.io/"+key, authenticationv1.ExtraValue{value})
 	}
 	add("credential-id", "JTI="+a.TokenID)
 	if alloc := r.snap.Alloc(a.AllocID); alloc != nil {

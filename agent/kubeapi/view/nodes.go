@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/devicename"
 	"github.com/steppe-project/steppe/model/podname"
@@ -136,7 +137,7 @@ func (r *Reader) node(res *kinds.Resource, name Name) (kinds.Object, error) {
 	delete(o.Labels, model.MetaTaints)
 	for key, value := range n.Meta {
 		if name, ok := strings.CutPrefix(key, annotationMeta); ok {
-			put(&o.Annotations, name, value)
+			seq.Put(&o.Annotations, name, value)
 		}
 	}
 	for _, t := range n.Taints() {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -80,14 +81,14 @@ func SetValues(o kinds.Object, items map[string]string, row *kube.Object) {
 		if binary[key] {
 			// The value may be plain text instead of base64, if steppe var put has overwritten it.
 			if data, err := base64.StdEncoding.DecodeString(text); err == nil {
-				put(&blobs, key, data)
+				seq.Put(&blobs, key, data)
 				continue
 			}
 		}
 		if isSecret {
-			put(&blobs, key, []byte(text))
+			seq.Put(&blobs, key, []byte(text))
 		} else {
-			put(&texts, key, text)
+			seq.Put(&texts, key, text)
 		}
 	}
 	if isSecret {
@@ -97,12 +98,4 @@ func SetValues(o kinds.Object, items map[string]string, row *kube.Object) {
 	}
 	config := o.(*corev1.ConfigMap)
 	config.Data, config.BinaryData = texts, blobs
-}
-
-// put sets a key of a map that may be nil.
-func put[K comparable, V any](m *map[K]V, key K, value V) {
-	if *m == nil {
-		*m = map[K]V{}
-	}
-	(*m)[key] = value
 }

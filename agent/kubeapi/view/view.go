@@ -29,6 +29,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/usage"
@@ -109,7 +110,7 @@ func remember[K comparable, V any](cache *map[K]V, key K, compute func() V) V {
 	v, ok := (*cache)[key]
 	if !ok {
 		v = compute()
-		put(cache, key, v)
+		seq.Put(cache, key, v)
 	}
 	return v
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/confine"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/routing/tags"
 )
 
@@ -81,7 +82,7 @@ func (s *service) adoptEntryPoint(name, option, value string) {
 	case option == "asdefault":
 		point.Default = !strings.EqualFold(value, "false")
 	case option == "http.middlewares":
-		point.Middlewares = append(point.Middlewares, each(strings.Split(value, ","), strings.TrimSpace)...)
+		point.Middlewares = append(point.Middlewares, seq.Map(strings.Split(value, ","), strings.TrimSpace)...)
 		s.p.note(s.at(""), differs,
 			"the routes of other projects and jobs do not get the middlewares of its entry point %s: define them there, and add them to each router", name)
 	case strings.HasPrefix(option, "http.redirections."), option == "redirect.entrypoint":

@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model"
 )
@@ -176,7 +177,7 @@ func (s *service) mountPart(b *bindMount) *convert.Block {
 			"written bind mounts live on one node: steppe volume status %s shows where. A dev agent deletes them when it ends", s.p.volumeName())
 	}
 	rel, _ := filepath.Rel(s.p.WorkingDir, b.Source) // both are absolute
-	names := each(strings.Split(filepath.ToSlash(rel), "/"), func(name string) string {
+	names := seq.Map(strings.Split(filepath.ToSlash(rel), "/"), func(name string) string {
 		if name == ".." {
 			return "_parent"
 		}

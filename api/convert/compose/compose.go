@@ -298,13 +298,6 @@ func (p *project) store(path string, items map[string]string) {
 
 func keys[V any](m map[string]V) []string { return seq.SortedKeys(m) }
 
-func each(texts []string, change func(string) string) (changed []string) {
-	for _, text := range texts {
-		changed = append(changed, change(text))
-	}
-	return changed
-}
-
 func eachValue(m map[string]string, change func(string) string) map[string]string {
 	changed := map[string]string{}
 	for key, text := range m {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -79,11 +80,11 @@ func (s *service) build() {
 	}
 	words = append(words, credentials().ReplaceAllString(s.p.shown(b.Context), "://"))
 	s.note("build", differs, "this does not build the image. To do so: %s && docker save %s | steppe image load -",
-		strings.Join(each(words, shellQuote), " "), s.image())
+		strings.Join(seq.Map(words, shellQuote), " "), s.image())
 }
 
 func (s *service) process() {
-	entrypoint, command := each(s.Entrypoint, s.setting("entrypoint")), each(s.Command, s.setting("command"))
+	entrypoint, command := seq.Map(s.Entrypoint, s.setting("entrypoint")), seq.Map(s.Command, s.setting("command"))
 	if s.Entrypoint != nil && strings.Join(entrypoint, "") == "" { // an empty entrypoint clears the image's
 		if entrypoint, command = command, nil; entrypoint == nil {
 			s.note("entrypoint", refused, "it is empty: write the program in command")

@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/envfile"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/apps"
 )
 
@@ -179,7 +180,7 @@ func (s *service) writeHidden() {
 	if s.isGuest() {
 		path += "/" + s.host.Name + "/" + s.Name
 	}
-	lines := each(keys(s.hidden), func(name string) string {
+	lines := seq.Map(keys(s.hidden), func(name string) string {
 		item := "index . " + strconv.Quote(name)
 		if plainName().MatchString(name) {
 			item = "." + name

@@ -8,6 +8,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -72,13 +73,13 @@ func (s *service) writeCheck(settings model.ImageCheck) {
 		name += "-" + s.Name
 	}
 	if names := s.passwordsIn("healthcheck"); len(names) > 0 { // nodes do not interpolate secrets into service blocks
-		words = []string{"/bin/sh", "-c", strings.Join(each(words, func(w string) string { return s.conceal(w, names, `"$%s"`, shellQuote) }), " ")}
+		words = []string{"/bin/sh", "-c", strings.Join(seq.Map(words, func(w string) string { return s.conceal(w, names, `"$%s"`, shellQuote) }), " ")}
 		s.note("healthcheck.test", differs, "the image's /bin/sh fills in %s, which stays out of the job file", strings.Join(names, ", "))
 	}
 	service := settings.Service(strings.ToLower(name)+"-healthcheck", words)
 	c := service.Checks[0]
 	b := s.task.Add("service").Set("name", service.Name).Set("headless", true).Set("meta", service.Meta).Add("check")
-	b.Set("name", c.Name).Set("type", c.Type).Set("command", convert.Literal(c.Command)).Set("args", each(c.Args, convert.Literal))
+	b.Set("name", c.Name).Set("type", c.Type).Set("command", convert.Literal(c.Command)).Set("args", seq.Map(c.Args, convert.Literal))
 	b.Set("interval", c.Interval).Set("timeout", c.Timeout).Set("failures_before_critical", c.FailuresBeforeCritical)
 	if restart := c.CheckRestart; restart != nil {
 		b.Add("check_restart").Set("limit", restart.Limit).Set("grace", restart.Grace)

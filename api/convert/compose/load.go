@@ -24,6 +24,7 @@ import (
 	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/envfile"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 )
@@ -89,7 +90,7 @@ func (p *project) merge(details types.ConfigDetails) (err error) {
 		name := cmp.Or(p.options.Project, p.env["COMPOSE_PROJECT_NAME"])
 		o.SetProjectName(cmp.Or(name, loader.NormalizeProjectName(filepath.Base(p.WorkingDir)), "default"), name != "")
 		if o.Profiles = p.options.Profiles; len(o.Profiles) == 0 {
-			o.Profiles = each(strings.Split(p.env["COMPOSE_PROFILES"], ","), strings.TrimSpace)
+			o.Profiles = seq.Map(strings.Split(p.env["COMPOSE_PROFILES"], ","), strings.TrimSpace)
 		}
 		o.SkipResolveEnvironment, o.SkipResolveLabels = true, true
 		o.Interpolate.Substitute = p.substitute

@@ -137,7 +137,7 @@ func (s *service) names() []string {
 	if several && s.p.stack && s.p.options.NetworkIs(convert.NetworkOff) || s.p.ownNames[tasksPrefix+own] {
 		names = append(names, tasksPrefix+own)
 	}
-	names = slices.DeleteFunc(each(names, strings.ToLower), func(name string) bool { return name == "" || name == own || strings.Contains(name, "{{") })
+	names = slices.DeleteFunc(seq.Map(names, strings.ToLower), func(name string) bool { return name == "" || name == own || strings.Contains(name, "{{") })
 	slices.Sort(names)
 	return append([]string{own}, slices.Compact(names)...)
 }
@@ -236,7 +236,7 @@ func (s *service) tag(b *convert.Block, name string, first bool, more []string) 
 		tags = append(tags, projectTag+s.p.site.Prefix)
 	}
 	if strings.HasSuffix(name, "."+Domain(s.p.site.Prefix)) {
-		tags = append(tags, each(s.networks(), func(network string) string { return networkTag + strings.ReplaceAll(network, ".", "_") })...)
+		tags = append(tags, seq.Map(s.networks(), func(network string) string { return networkTag + strings.ReplaceAll(network, ".", "_") })...)
 	}
 	return b.SetRecent("tags", append(tags, more...), tags[:1])
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -132,7 +133,7 @@ func (s *service) declareVolumes() {
 }
 
 func (s *service) storage() {
-	tmpfs := each(s.Tmpfs, s.tmpfs)
+	tmpfs := seq.Map(s.Tmpfs, s.tmpfs)
 	for _, v := range s.Volumes {
 		switch kind := s.oneOf("volumes", v.Type, types.VolumeTypeVolume, types.VolumeTypeBind, types.VolumeTypeTmpfs); {
 		case kind == types.VolumeTypeBind:
@@ -169,7 +170,7 @@ func (s *service) storage() {
 			mounts = append(mounts, text)
 		}
 	}
-	s.config.SetRecent("volumes", each(mounts, s.instanceSetting), each(s.mounts, s.instanceSetting)).Set("tmpfs", each(tmpfs, convert.Setting))
+	s.config.SetRecent("volumes", seq.Map(mounts, s.instanceSetting), seq.Map(s.mounts, s.instanceSetting)).Set("tmpfs", seq.Map(tmpfs, convert.Setting))
 }
 
 func (s *service) tmpfs(text string) string {

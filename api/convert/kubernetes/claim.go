@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -89,10 +90,7 @@ func (d *document) readClaim(spec claimSpec, source string, perAlloc bool) *clai
 		d.noteHostClaim(c, asked)
 		return c
 	}
-	if d.backings == nil {
-		d.backings = map[string]*backing{}
-	}
-	d.backings[source] = c.backing
+	seq.Put(&d.backings, source, c.backing)
 	d.noteSharedClaim(c)
 	return c
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -274,9 +275,7 @@ func (d *document) awaits(line int, format string, args ...any) bool {
 		return false
 	}
 	text := "it waits for " + fmt.Sprintf(format, args...)
-	if !slices.Contains(d.awaited, text) {
-		d.awaited = append(d.awaited, text)
-	}
+	seq.AddOnce(&d.awaited, text)
 	d.note(line, differs, "%s", text)
 	return true
 }

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/routing"
@@ -76,9 +77,7 @@ func (d *document) readIngress() {
 	hosts := []string{model.AnyHost}
 	for _, rule := range spec.Rules {
 		host := cmp.Or(model.CanonicalHost(rule.Host), model.AnyHost)
-		if !slices.Contains(hosts, host) {
-			hosts = append(hosts, host)
-		}
+		seq.AddOnce(&hosts, host)
 		for _, p := range rule.HTTP.Paths {
 			r := d.ingressRoute(o, host, p.Backend, p.line("path"))
 			d.readPath(r, p, o.rewrite)

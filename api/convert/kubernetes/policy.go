@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/policy"
@@ -70,10 +71,7 @@ func (d *document) keepLabels() bool {
 		return true
 	}
 	r := &d.all.result
-	if r.NamespaceLabels == nil {
-		r.NamespaceLabels = map[string]labels{}
-	}
-	r.NamespaceLabels[d.name] = merged(r.NamespaceLabels[d.name], own)
+	seq.Put(&r.NamespaceLabels, d.name, merged(r.NamespaceLabels[d.name], own))
 	d.note(d.Metadata.line("labels"), mapped, "labels: they become the namespace's meta, which network policies and Pod Security read")
 	return true
 }

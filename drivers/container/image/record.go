@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // record is the stored form of an image. It is immutable: a change replaces the record.
@@ -281,10 +283,7 @@ func (s *Store) name(digest string, names []string) (*Image, error) {
 		}
 		next := *r
 		next.Names = maps.Clone(r.Names)
-		if next.Names == nil {
-			next.Names = map[string]time.Time{}
-		}
-		next.Names[n] = time.Now()
+		seq.Put(&next.Names, n, time.Now())
 		if err := s.put(&next); err != nil {
 			return nil, err
 		}

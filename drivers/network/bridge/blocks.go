@@ -13,6 +13,7 @@ import (
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
 	"github.com/steppe-project/steppe/internal/ipnet"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -57,9 +58,7 @@ var errBlocksFull = plugins.Recoverable(errors.New("this node has no free addres
 // at once can use up a subnet faster than the agent gets the next.
 func (d *Driver) awaitLease(ctx context.Context, tried *lease) bool {
 	for d.mesh.lease.Load() == tried {
-		select {
-		case <-time.After(leasePoll):
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, leasePoll) {
 			return false
 		}
 	}

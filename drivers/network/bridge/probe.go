@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/network/tunnel"
 	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/internal/retry"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -210,9 +211,7 @@ func (d *Driver) blame(rules firewall.Config, failures map[firewall.Path]string)
 		causes, seen, err := d.firewall.Blame(rules, path)
 		certain = certain && seen
 		for _, cause := range causes {
-			if !slices.Contains(all, cause) {
-				all = append(all, cause)
-			}
+			seq.AddOnce(&all, cause)
 		}
 		if len(causes) == 0 && err == nil {
 			all = append(all, "no firewall was found that drops its packets: look for routing rules (ip rule) or eBPF programs that affect "+rules.Bridge)

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -139,10 +140,7 @@ func (d *Driver) choosePorts(n *network, next *record) error {
 			}
 			*p, n.reserved[hostAddr(free)] = free, h
 		}
-		if next.Chosen == nil {
-			next.Chosen = map[string]int{}
-		}
-		next.Chosen[p.Label] = p.HostPort
+		seq.Put(&next.Chosen, p.Label, p.HostPort)
 	}
 	return nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/network/firewall"
 	"github.com/steppe-project/steppe/drivers/network/nat64"
 	"github.com/steppe-project/steppe/drivers/network/vip"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -75,10 +76,7 @@ func (d *Driver) SyncServices(_ context.Context, u *plugins.ServiceUpdate) error
 	if empty {
 		return errors.Join(refusal, err, d.save())
 	}
-	select {
-	case s.unsaved <- struct{}{}:
-	default:
-	}
+	wake.Signal(s.unsaved)
 	return errors.Join(refusal, err)
 }
 

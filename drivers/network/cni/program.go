@@ -19,6 +19,8 @@ import (
 	"github.com/containernetworking/cni/pkg/invoke"
 	"github.com/containernetworking/cni/pkg/types"
 	"github.com/containernetworking/cni/pkg/version"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 const (
@@ -33,9 +35,7 @@ const (
 func (p *Provider) library(r *record, run *runner) *libcni.CNIConfig {
 	path := slices.Clone(p.config.Path)
 	for _, dir := range r.Path {
-		if !slices.Contains(path, dir) {
-			path = append(path, dir)
-		}
+		seq.AddOnce(&path, dir)
 	}
 	return libcni.NewCNIConfigWithCacheDir(path, p.config.StateDir, run)
 }

@@ -144,10 +144,7 @@ func sourcesOf(s *plugins.Service) (sources map[uint16][]netip.Prefix) {
 			continue
 		}
 		if ranges, limited := plugins.SourceRanges(e.Tags); limited {
-			if sources == nil {
-				sources = map[uint16][]netip.Prefix{}
-			}
-			sources[uint16(e.NodePort)] = ranges
+			seq.Put(&sources, uint16(e.NodePort), ranges)
 		}
 	}
 	return sources

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/shim"
 )
 
 const (
@@ -115,21 +117,10 @@ func killFamily(leader int, family map[int]int) {
 // their descendants.
 func findFamily(leader int, family map[int]int) {
 	parents := map[int]int{}
-	entries, _ := os.ReadDir("/proc") // on an error, only the session leader is killed
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err != nil {
-			continue
-		}
-		stat, _ := os.ReadFile("/proc/" + e.Name() + "/stat")
-		var state string
-		var parent, group, session int
-		if _, err := fmt.Sscan(string(stat[bytes.LastIndexByte(stat, ')')+1:]), &state, &parent, &group, &session); err != nil {
-			continue // the process has exited
-		}
-		parents[pid] = parent
-		if session == leader {
-			family[pid] = parent
+	for _, p := range shim.AllProcesses() {
+		parents[p.PID] = p.PPID
+		if p.Session == leader {
+			family[p.PID] = p.PPID
 		}
 	}
 	for pid := range family {

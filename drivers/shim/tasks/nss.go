@@ -6,9 +6,10 @@ import (
 	"fmt"
 	"os/exec"
 	"os/user"
-	"slices"
 	"strings"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // The binary is statically linked, so it reads only /etc/passwd and /etc/group. To find users in other NSS sources (LDAP, SSSD,
@@ -67,9 +68,7 @@ func findGroups(entry *user.User) ([]string, error) {
 	}
 	line, err := getent("initgroups", entry.Username)
 	for id := range strings.FieldsSeq(strings.TrimPrefix(line, entry.Username)) {
-		if !slices.Contains(ids, id) {
-			ids = append(ids, id)
-		}
+		seq.AddOnce(&ids, id)
 	}
 	return ids, err
 }

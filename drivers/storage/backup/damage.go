@@ -65,10 +65,7 @@ func some(names []string, count int) string {
 }
 
 func (d *Damage) addPack(pack string, cause error) {
-	if d.Objects == nil {
-		d.Objects = map[string]bool{}
-	}
-	d.Objects[packsPrefix+pack] = errors.Is(cause, fs.ErrNotExist)
+	seq.Put(&d.Objects, packsPrefix+pack, errors.Is(cause, fs.ErrNotExist))
 }
 
 func (d *Damage) addFile(path string) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert/kubernetes"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/rollout"
@@ -162,8 +163,5 @@ func JoinSet(job *model.Job, label string) {
 	if label == "" {
 		return
 	}
-	if job.Meta == nil {
-		job.Meta = map[string]string{}
-	}
-	job.Meta[standing.SetMeta] = label
+	seq.Put(&job.Meta, standing.SetMeta, label)
 }

@@ -93,7 +93,7 @@ func (r *reader) descriptor(root *node, d *Descriptor) {
 			r.fail(value.line, "put the value in quotes")
 		}
 		if name := v.get("name").text(); r.isNew(v, name) {
-			put(&d.Env, name, value.value)
+			seq.Put(&d.Env, name, value.value)
 		}
 	}
 	d.Builder = table.get("builder").text()

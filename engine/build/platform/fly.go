@@ -7,6 +7,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/dockerfile"
 	"github.com/steppe-project/steppe/internal/hint"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 func (r *reader) fly(root *node) {
@@ -15,7 +16,7 @@ func (r *reader) fly(root *node) {
 	r.dockerfile(build.get("dockerfile"))
 	r.Target = build.get("build-target").or(build.get("build_target")).text()
 	for _, arg := range build.get("args").fields() {
-		put(&r.BuildArgs, arg.key, arg.text())
+		seq.Put(&r.BuildArgs, arg.key, arg.text())
 	}
 	service := r.flyService(root)
 	web := flyWebProcess(service, root.get("processes"))

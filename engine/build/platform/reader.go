@@ -97,16 +97,9 @@ func label(name string) string {
 	return name
 }
 
-func put(m *map[string]string, key, value string) {
-	if *m == nil {
-		*m = map[string]string{}
-	}
-	(*m)[key] = value
-}
-
 func (r *reader) process(name, command string) {
 	if command != "" {
-		put(&r.Processes, name, command)
+		seq.Put(&r.Processes, name, command)
 	}
 }
 
@@ -177,7 +170,7 @@ func (r *reader) variable(name string, value *node) {
 	value.is(scalar)
 	switch {
 	case name != "PORT":
-		put(&r.Env, name, value.value)
+		seq.Put(&r.Env, name, value.value)
 	case port(value) == 0 || r.Port != 0 && r.Port != port(value):
 		r.leave(value, "the variable PORT, which always has the port that gets the requests")
 	default:
@@ -213,6 +206,6 @@ func (r *reader) giveURL(d *Database, name string) bool {
 	if name != usual {
 		d.Variable = name
 	}
-	put(&r.wired, name, d.Engine)
+	seq.Put(&r.wired, name, d.Engine)
 	return true
 }

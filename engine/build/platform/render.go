@@ -5,6 +5,8 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // renderSource is where Render's own runtimes keep the code, which is /app here.
@@ -225,7 +227,7 @@ func (r *reader) wire(name string, v *node) bool {
 	case d == nil:
 	case parts[d.Engine][property] == name:
 		d.Parts = true
-		put(&r.wired, name, d.Engine)
+		seq.Put(&r.wired, name, d.Engine)
 		return true
 	case (property == "connectionString" || property == "connectionPoolString") && r.giveURL(d, name):
 		return true

@@ -14,6 +14,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"github.com/steppe-project/steppe/internal/test/faults"
+	"github.com/steppe-project/steppe/internal/wake"
 )
 
 // Keep saves the files needed to debug a violation in a new directory that outlives the test, and returns its path.
@@ -60,10 +61,7 @@ func (w *Workload) WatchHashes() *HashWatch {
 				round.Go(func() { h.look(ctx, a) })
 			}
 			round.Wait()
-			select {
-			case <-ctx.Done():
-			case <-time.After(hashEvery):
-			}
+			wake.Sleep(ctx, hashEvery)
 		}
 	})
 	return h

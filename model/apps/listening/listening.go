@@ -16,10 +16,5 @@ const (
 
 // IsPublished reports whether a group has a route, a node port or a port of its own node.
 func IsPublished(g *model.TaskGroup) bool {
-	for _, s := range g.EachService {
-		if s.NodePort != 0 {
-			return true
-		}
-	}
-	return len(g.Ports()) > 0 || g.HasRoutes()
+	return len(g.Ports()) > 0 || g.HasRoutes() || g.AnyService(func(s *model.Service) bool { return s.NodePort != 0 })
 }

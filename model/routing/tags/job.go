@@ -17,10 +17,8 @@ import (
 // Uses reports cheaply whether a job has tags that ask Traefik or Fabio for a route, or define a middleware.
 func Uses(j *model.Job) bool {
 	for _, g := range j.TaskGroups {
-		for _, s := range g.EachService {
-			if slices.ContainsFunc(s.Tags, asks) {
-				return true
-			}
+		if g.AnyService(func(s *model.Service) bool { return slices.ContainsFunc(s.Tags, asks) }) {
+			return true
 		}
 	}
 	return false

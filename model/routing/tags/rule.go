@@ -10,6 +10,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -254,8 +255,5 @@ func headerName(name string) string {
 
 // put sets a header in a map that may be nil.
 func put(headers *map[string]string, name, value string) {
-	if *headers == nil {
-		*headers = map[string]string{}
-	}
-	(*headers)[headerName(name)] = value
+	seq.Put(headers, headerName(name), value)
 }

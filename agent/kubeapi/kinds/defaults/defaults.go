@@ -15,6 +15,8 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Fill sets the missing fields of an object or a *corev1.PodTemplateSpec.
@@ -74,10 +76,7 @@ func nested[T any](d direction, field **T, wanted bool, visit func(*T)) {
 
 func (d direction) label(labels *map[string]string, key, standard string) {
 	if text, has := (*labels)[key]; d == fill && !has {
-		if *labels == nil {
-			*labels = map[string]string{}
-		}
-		(*labels)[key] = standard
+		seq.Put(labels, key, standard)
 	} else if d == strip && text == standard {
 		delete(*labels, key)
 	}

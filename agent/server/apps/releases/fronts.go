@@ -43,20 +43,16 @@ func (p *pass) goodFronts() (pages []probe.Page) {
 func (p *pass) askFronts() {
 	isBehind := func(id string) bool {
 		job, prior := p.snap.Job(p.Namespace, id), p.priorJob(id)
-		return job != nil && prior != nil && Replaces(prior.Job, job) && !hasRoutes(job)
+		return job != nil && prior != nil && Replaces(prior.Job, job) && !job.HasRoutes()
 	}
 	if p.Work.Watch && !p.Work.Rollback && slices.ContainsFunc(p.Work.Working, isBehind) {
 		p.goodFronts()
 	}
 }
 
-func hasRoutes(job *model.Job) bool {
-	return slices.ContainsFunc(job.TaskGroups, (*model.TaskGroup).HasRoutes)
-}
-
 // brokenFront fails a job without a route if a page in front of it has worked before the release, and now keeps failing.
 func (p *pass) brokenFront(job *model.Job, fresh []*model.Allocation) *failure {
-	if hasRoutes(job) || len(fresh) == 0 {
+	if job.HasRoutes() || len(fresh) == 0 {
 		return nil
 	}
 	for _, page := range p.goodFronts() {

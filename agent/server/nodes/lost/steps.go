@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -171,7 +172,7 @@ func whyNotServing(snap *state.Snapshot, job *model.Job, p *loss.Plan) verdict.F
 
 func awaitApps(_ context.Context, run *operations.Run, p *loss.Plan) error {
 	if jobs := notRunning(run.Snapshot(), p); len(jobs) > 0 && time.Since(run.Began) < startPatience {
-		return operations.Wait("waiting for %s to start", qualified(jobs[0].Namespace, jobs[0].ID))
+		return operations.Wait("waiting for %s to start", hint.Qualified(jobs[0].Namespace, jobs[0].ID))
 	}
 	return nil
 }
@@ -202,7 +203,7 @@ func (h *Handlers) report(ctx context.Context, run *operations.Run, p *loss.Plan
 	}
 	stuck, others := notRunning(snap, p), slices.Concat(perNode(p), attachments(snap, p))
 	for _, job := range stuck {
-		others = append(others, fmt.Sprintf("%s has its data, but does not run: %s", qualified(job.Namespace, job.ID), whyNotServing(snap, job, p)))
+		others = append(others, fmt.Sprintf("%s has its data, but does not run: %s", hint.Qualified(job.Namespace, job.ID), whyNotServing(snap, job, p)))
 	}
 	for _, line := range slices.Concat(seq.Abridge(lines, mostOutcomes), seq.Abridge(others, mostOutcomes/4), h.seatAdvice(p)) {
 		if err := run.Say(ctx, "%s", line); err != nil {

@@ -73,23 +73,16 @@ func subject(d loss.Data) string {
 	if len(d.Apps) == 0 {
 		return "Volume " + volumeNames(d)
 	}
-	names := seq.Map(d.Apps, func(app string) string { return qualified(d.Namespace, app) })
+	names := seq.Map(d.Apps, func(app string) string { return hint.Qualified(d.Namespace, app) })
 	return strings.Join(seq.Abridge(names, 5), ", ") + ": volume " + volumeNames(d)
 }
 
 func volumeNames(d loss.Data) string {
-	names := seq.Map(d.Volumes, func(v loss.Volume) string { return qualified(d.Namespace, v.Name) })
+	names := seq.Map(d.Volumes, func(v loss.Volume) string { return hint.Qualified(d.Namespace, v.Name) })
 	if len(names) == 1 {
 		return names[0]
 	}
 	return names[0] + " (with " + strings.Join(seq.Abridge(names[1:], 5), ", ") + ")"
-}
-
-func qualified(namespace, name string) string {
-	if namespace == model.DefaultNamespace {
-		return name
-	}
-	return namespace + "/" + name
 }
 
 func perNode(p *loss.Plan) []string {
@@ -104,7 +97,7 @@ func attachments(snap *state.Snapshot, p *loss.Plan) (lines []string) {
 	for a := range snap.NodeAttachments(p.NodeID) {
 		if a.Exclusive() && a.Fence == 0 && a.State != model.Detaching {
 			lines = append(lines, fmt.Sprintf("The CSI volume %s stays attached to %s, and its jobs wait. If the machine is off: steppe volume detach %s",
-				qualified(a.Namespace, a.VolumeID), p.NodeName, hint.InNamespace(a.Namespace, a.VolumeID+" "+p.NodeID)))
+				hint.Qualified(a.Namespace, a.VolumeID), p.NodeName, hint.InNamespace(a.Namespace, a.VolumeID+" "+p.NodeID)))
 		}
 	}
 	return lines

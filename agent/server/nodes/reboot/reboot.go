@@ -22,6 +22,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -157,8 +158,8 @@ func interruptions(snap *state.Snapshot, m msg.RebootMachine, force bool) (list 
 		list = append(list, interruption{"No node serves the routes while " + m.Name + " reboots.", []string{operation.IngressOutage}})
 	}
 	for _, a := range allocs {
-		name, g := qualified(a.Namespace, a.Name), a.Job.Group(a.TaskGroup)
-		down := []string{qualified(a.Namespace, apps.NameOf(a.Job))}
+		name, g := hint.Qualified(a.Namespace, a.Name), a.Job.Group(a.TaskGroup)
+		down := []string{hint.Qualified(a.Namespace, apps.NameOf(a.Job))}
 		promotes := slices.ContainsFunc(a.Volumes, func(v *model.VolumeClaim) bool { return v.Standby && !v.ManualPromotion })
 		switch {
 		case !stays(snap, a):
@@ -173,10 +174,10 @@ func interruptions(snap *state.Snapshot, m msg.RebootMachine, force bool) (list 
 			return nil, fmt.Errorf("%s cannot move, and its disruption_budget allows no interruption: change that, or give -force", name)
 		case inSync(snap, groupOf(a)):
 			list = append(list, interruption{text: fmt.Sprintf("The database %s goes on without its server on %s, and has one copy meanwhile. "+
-				"If that is the primary, connections are interrupted for some seconds.", qualified(a.Namespace, a.JobID), m.Name)})
+				"If that is the primary, connections are interrupted for some seconds.", hint.Qualified(a.Namespace, a.JobID), m.Name)})
 			continue
 		case verdict.IsDatabase(a.Job):
-			name = "The " + a.Job.Meta[apps.MetaDatabase] + " database " + qualified(a.Namespace, a.JobID)
+			name = "The " + a.Job.Meta[apps.MetaDatabase] + " database " + hint.Qualified(a.Namespace, a.JobID)
 		case servesElsewhere(snap, a):
 			down = nil
 		}
@@ -198,13 +199,6 @@ func servesElsewhere(snap *state.Snapshot, a *model.Allocation) bool {
 	return count > 0
 }
 
-func qualified(namespace, name string) string {
-	if namespace == model.DefaultNamespace {
-		return name
-	}
-	return namespace + "/" + name
-}
-
 // takesWork reports whether a node is open for work, or was left closed by a reboot that was abandoned.
 func takesWork(n *model.Node) bool {
 	if n.SchedulingEligibility == model.NodeEligible {
@@ -221,10 +215,10 @@ func takesWork(n *model.Node) bool {
 	return false
 }
 
-// work returns the allocations of services and batch jobs that have not ended on a node.
+// work returns the allocations that have not ended on a node, apart from those of system jobs.
 func work(snap *state.Snapshot, nodeID string) []*model.Allocation {
 	return slices.Collect(seq.Filter(snap.AllocsByNode(nodeID), func(a *model.Allocation) bool {
-		return !a.ClientTerminal() && a.Job.Group(a.TaskGroup) != nil && (a.Job.Type == model.JobTypeService || a.Job.Type == model.JobTypeBatch)
+		return !a.ClientTerminal() && a.Job.Group(a.TaskGroup) != nil && a.Job.Type != model.JobTypeSystem
 	}))
 }
 
@@ -278,7 +272,7 @@ func dataWork(snap *state.Snapshot, a *model.Allocation) string {
 			continue
 		}
 		if r.App == apps.NameOf(a.Job) || slices.Contains(apps.UsersOf(snap.JobsIn(a.Namespace), a.JobID), r.App) {
-			return fmt.Sprintf("v%d of %s is %s", r.Number, qualified(r.Namespace, r.App), r.Status)
+			return fmt.Sprintf("v%d of %s is %s", r.Number, hint.Qualified(r.Namespace, r.App), r.Status)
 		}
 	}
 	for op := range snap.OperationsIn(a.Namespace) {

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -164,7 +165,7 @@ func (t *turn) awaitGroup(s stoppedGroup) error {
 		return err
 	}
 	if s.InSync && apps.Replicated(job) && !inSync(snap, s.Group) {
-		return operations.Wait("the replica of %s is not in sync yet: see steppe db list", qualified(job.Namespace, job.ID))
+		return operations.Wait("the replica of %s is not in sync yet: see steppe db list", hint.Qualified(job.Namespace, job.ID))
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/storage/imagestore"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -26,10 +27,7 @@ func assignment(snap *state.Snapshot, a *model.Allocation) *msg.AssignedAlloc {
 	}
 	for _, t := range g.Tasks {
 		if digest := digestOf(snap, a, t); digest != "" {
-			if out.Images == nil {
-				out.Images = map[string]string{}
-			}
-			out.Images[t.Name] = digest
+			seq.Put(&out.Images, t.Name, digest)
 		}
 	}
 	return out

@@ -36,7 +36,7 @@ func (p *pass) database(key string) report {
 	}
 	rep := report{about: alert.Alert{Subject: "database " + name, Namespace: namespace, JobID: name}}
 	add := func(f finding) {
-		f.next = strings.TrimSpace("steppe db list " + hint.InNamespace(word(namespace), ""))
+		f.next = strings.TrimSpace("steppe db list " + hint.InNamespace(hint.Word(namespace), ""))
 		rep.findings = append(rep.findings, f)
 	}
 	if pair := p.snap.Pair(namespace, name); pair != nil && apps.Replicated(job) {

@@ -97,9 +97,6 @@ func (p *pass) reword(t *tracked, rep *report, firing []*alert.Alert) {
 
 // withTime sets a key in a map, and allocates the map if it is nil. Most subjects never need the map.
 func withTime(times map[string]time.Time, key string, at time.Time) map[string]time.Time {
-	if times == nil {
-		times = map[string]time.Time{}
-	}
-	times[key] = at
+	seq.Put(&times, key, at)
 	return times
 }

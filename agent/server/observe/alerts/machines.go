@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/mesh"
@@ -127,7 +128,7 @@ func (p *pass) fullDisk(id string, server Server, n *model.Node) []finding {
 
 // lostHint ends the cause of a dead machine's alert. It has the machine's ID, because names need not be unique.
 func lostHint(id string) string {
-	return ". If it is gone for good, this brings its data back: steppe node lost " + word(id[:min(len(id), shortID)])
+	return ". If it is gone for good, this brings its data back: steppe node lost " + hint.Word(id[:min(len(id), shortID)])
 }
 
 // isLost reports whether the servers have given up on a node, which may be nil.
@@ -201,7 +202,7 @@ func (p *pass) tunnels(n *model.Node) []finding {
 
 // nodeStatus returns the CLI command that shows a node's status. It uses the node's ID, because names need not be unique.
 func nodeStatus(n *model.Node) string {
-	return "steppe node status " + word(n.ID[:min(len(n.ID), shortID)])
+	return "steppe node status " + hint.Word(n.ID[:min(len(n.ID), shortID)])
 }
 
 // certificate applies the rules for the certificate of a route's host. Certificates from the ingress's own CA are renewed automatically.

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
@@ -127,7 +129,7 @@ func (c *timeline) follow(s *simulation) error {
 func (c *timeline) course(s *simulation) {
 	a := s.answer
 	for m, n := range c.moments {
-		a.Moments = append(a.Moments, &insight.Moment{At: m.At, What: fmt.Sprintf("%s: %s", countText(n, "node"), m.What)})
+		a.Moments = append(a.Moments, &insight.Moment{At: m.At, What: fmt.Sprintf("%s: %s", english.Plural(n, "node", ""), m.What)})
 	}
 	slices.SortFunc(a.Moments, func(x, y *insight.Moment) int { return cmp.Or(cmp.Compare(x.At, y.At), cmp.Compare(x.What, y.What)) })
 	a.Moments = a.Moments[:min(len(a.Moments), maxMoments)]
@@ -157,13 +159,6 @@ func (c *timeline) course(s *simulation) {
 		}
 	}
 	a.MadeOf = append(a.MadeOf, fmt.Sprintf("%s for an instance to start and %s for one to end: assumed", StartTime, StopTime))
-}
-
-func countText(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
 }
 
 // brakeOf returns the settings of the mass-loss brake, which delays rescheduling when many nodes vanish at once, and the node

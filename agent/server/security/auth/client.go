@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/security/identity"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
@@ -157,10 +158,7 @@ func (c *cache[T]) drop(secret string) {
 }
 
 func putBounded[K comparable, V any](m *map[K]V, key K, v V, limit int) {
-	if *m == nil {
-		*m = map[K]V{}
-	}
-	(*m)[key] = v
+	seq.Put(m, key, v)
 	if len(*m) <= limit {
 		return
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -55,10 +56,7 @@ func detail(snap *state.Snapshot, p *model.CSIPlugin, byNode map[string]*model.C
 		info.Healthy = false
 		info.HealthDescription = "the node is " + n.Status
 	}
-	if byNode == nil {
-		byNode = map[string]*model.CSIInfo{}
-	}
-	byNode[n.ID] = info
+	seq.Put(&byNode, n.ID, info)
 	listed := len(p.Allocations) > 0 && p.Allocations[len(p.Allocations)-1].ID == info.AllocID // a monolith plugin is seen twice, as controller and as node
 	if a := snap.Alloc(info.AllocID); a != nil && !listed {
 		p.Allocations = append(p.Allocations, a.Stub(false, false))

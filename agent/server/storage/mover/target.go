@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/copies"
 	"github.com/steppe-project/steppe/sched/place"
@@ -18,9 +19,7 @@ import (
 func claimants(snap *state.Snapshot, volumes []*model.HostVolume) (out []*model.Allocation) {
 	for _, v := range volumes {
 		for a := range snap.Claimants(v) {
-			if !slices.Contains(out, a) {
-				out = append(out, a)
-			}
+			seq.AddOnce(&out, a)
 		}
 	}
 	return out
