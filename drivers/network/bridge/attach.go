@@ -293,7 +293,7 @@ func (d *Driver) reservePorts(n *network, ports []plugins.PublishedPort) ([]plug
 			has = append(has, p)
 			continue
 		}
-		h, err := reservePort(p)
+		h, err := d.reserveOverNodePort(p)
 		if err != nil && p.Soft {
 			continue
 		}

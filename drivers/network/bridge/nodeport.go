@@ -96,18 +96,43 @@ func (s *services) wantNodePorts() {
 // the argument asked indicates. The caller holds services.mu.
 func (d *Driver) reserveNodePorts(asked bool) (opened []*plugins.Service) {
 	s := &d.services
-	open := map[uint16]plugins.ServiceName{}
 	for number, p := range s.nodePorts {
 		switch {
 		case p.reserved != nil, !asked && !p.takenAt.IsZero():
 		case d.publishes(number):
-			p.problem = fmt.Errorf("port %d (%q) is a published port of an allocation", number, p.service.Name)
+			p.problem, p.takenAt = fmt.Errorf("port %d (%q) is a published port of an allocation", number, p.service.Name), time.Time{}
 		default:
 			p.take(number)
 			if p.reserved != nil {
 				opened = append(opened, s.all[p.service])
 			}
 		}
+	}
+	d.serveNodePorts()
+	return opened
+}
+
+// reserveOverNodePort is reservePort, but a node port of the same number gives way. The servers allow both only within one job,
+// while an update turns the node port into a static port. The old instances on other nodes still ask for it meanwhile.
+func (d *Driver) reserveOverNodePort(p plugins.PublishedPort) (*portReservation, error) {
+	s := &d.services
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if held := s.nodePorts[p.HostPort]; held != nil && held.reserved != nil && !p.Soft {
+		held.release()
+		d.serveNodePorts()
+		if err := d.balance([]*plugins.Service{s.all[held.service]}, nil); err != nil {
+			return nil, plugins.Recoverable(err)
+		}
+	}
+	return reservePort(p)
+}
+
+// serveNodePorts passes the reserved node ports to the balancer and the firewall. The caller holds services.mu.
+func (d *Driver) serveNodePorts() {
+	s := &d.services
+	open := map[uint16]plugins.ServiceName{}
+	for number, p := range s.nodePorts {
 		if p.reserved != nil {
 			open[uint16(number)] = p.service
 		}
@@ -118,7 +143,6 @@ func (d *Driver) reserveNodePorts(asked bool) (opened []*plugins.Service) {
 	if need := len(open)+len(s.standIns) > 0; need != s.forwards.Load() || s.forwardErr != nil {
 		s.forwardErr = d.forwardNodePorts(need)
 	}
-	return opened
 }
 
 // openToIPv6 passes the stand-ins to the firewall, and the node ports that admit everybody. Source ranges are of IPv4, and admit

@@ -389,6 +389,28 @@ func TestNodePorts(t *testing.T) {
 	wants(t, other, "192.0.2.1:30001", "other 192.0.2.1")
 }
 
+func TestNodePortBecomesStaticAndBack(t *testing.T) {
+	d := started(t, nil)
+	other := machine(t, "192.0.2.1/24", "192.0.2.2/24")
+	suite.Greet(t, other, 90, "old")
+	offer(t, d, atNodePort(1, "192.0.2.2:90"))
+	local := plugins.PublishedPort{Label: "http", HostIP: "127.0.0.1", HostPort: 30001, To: 80}
+	next, err := d.Attach(t.Context(), &plugins.NetworkRequest{ID: "next", Ports: []plugins.PublishedPort{local}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	suite.Greet(t, next.Path, 80, "new")
+	if got, err := asks("", "tcp4", "127.0.0.1:30001"); err != nil || !strings.HasPrefix(got, "new") {
+		t.Errorf("the static port: %q, %v", got, err)
+	}
+	isRefused(t, other, "192.0.2.1:30001")
+	if err := d.Detach(t.Context(), "next"); err != nil {
+		t.Fatal(err)
+	}
+	d.repairServices()
+	wants(t, other, "192.0.2.1:30001", "old 192.0.2.1")
+}
+
 // TestServiceProtocols checks that a port takes only the protocols that its tags name, and both without any.
 func TestServiceProtocols(t *testing.T) {
 	d, other := online6(t)
