@@ -34,8 +34,11 @@ func (c *Core) suspend(o Order) {
 	}
 }
 
-// halted reports whether no task has a process.
+// halted reports whether no task has a process. An allocation that is ending must also have run its poststop tasks.
 func (r *Runner) halted() bool {
+	if r.Assigned().Alloc.Terminal() && !r.core.Dead() {
+		return false
+	}
 	return !slices.ContainsFunc(r.tasks, func(t *taskRun) bool { return t.status.Alive() || !isClosed(t.gone) })
 }
 

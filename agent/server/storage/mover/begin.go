@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/copies"
@@ -96,7 +98,11 @@ func (m *Mover) target(ctx context.Context, set *copies.Set, nodeID, avoid strin
 			"or steppe volume restore -node with a backup", v.NodeName), nil
 	case copies.TooOld(from):
 		return nil, fmt.Sprintf("its node %s needs a newer agent", v.NodeName), nil
-	case nodeID == "":
+	}
+	if why := lateWriter(claimants(basis.Snapshot, set.Volumes)); why != "" {
+		return nil, why, nil
+	}
+	if nodeID == "" {
 		to, why = m.choose(basis, set, standbyNode(basis.Snapshot, set), avoid)
 		return to, why, nil
 	}
@@ -107,6 +113,30 @@ func (m *Mover) target(ctx context.Context, set *copies.Set, nodeID, avoid strin
 		return nil, fmt.Sprintf("node %s cannot take it, because %s", to.Name, why), nil
 	}
 	return to, "", nil
+}
+
+// lateWriter returns why some allocations' volumes cannot move while they run, or "". A move only suspends an allocation until the
+// switch, so its poststop task would write to the outdated copy.
+func lateWriter(allocs []*model.Allocation) string {
+	for _, a := range allocs {
+		g := a.Job.Group(a.TaskGroup)
+		if g == nil || a.Terminal() {
+			continue
+		}
+		for _, t := range g.Tasks {
+			if t.Lifecycle != nil && t.Lifecycle.Hook == model.HookPoststop && writesHostVolume(g, t) {
+				return fmt.Sprintf("the poststop task %q would write to the old copy: run steppe job stop %s first, and start the job after the move",
+					t.Name, hint.InNamespace(a.Namespace, a.JobID))
+			}
+		}
+	}
+	return ""
+}
+
+func writesHostVolume(g *model.TaskGroup, t *model.Task) bool {
+	writable := func(r *model.VolumeRequest) bool { return r != nil && !r.ReadOnly && !r.IsCSI() }
+	mountsWritable := func(m *model.VolumeMount) bool { return !m.ReadOnly && writable(g.Volumes[m.Volume]) }
+	return slices.ContainsFunc(t.VolumeMounts, mountsWritable) || slices.ContainsFunc(t.NamedVolumes(), writable)
 }
 
 // beginForDrain begins the move of volumes whose node is being drained, or records why that is not possible.

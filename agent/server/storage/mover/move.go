@@ -234,6 +234,9 @@ func (a *attempt) stillFits(ctx context.Context) error {
 			return final{fmt.Errorf("a job has begun to use volume %q too: begin the move again", other.Name)}
 		}
 	}
+	if why := lateWriter(claimants(basis.Snapshot, set.Volumes)); why != "" {
+		return final{errors.New(why)}
+	}
 	if why := cmp.Or(set.Obstacle, a.refusal(basis, set, to)); why != "" {
 		return final{fmt.Errorf("node %s can no longer take it: %s", to.Name, why)}
 	}

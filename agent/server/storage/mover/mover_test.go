@@ -35,3 +35,25 @@ func TestReplicasAreVolumesOfOneBlock(t *testing.T) {
 		}
 	}
 }
+
+func TestNoMoveUnderAPoststopTaskThatWrites(t *testing.T) {
+	for name, c := range map[string]struct {
+		hook, desired string
+		readOnly      bool
+		refused       bool
+	}{
+		"writes":     {hook: model.HookPoststop, desired: model.DesiredRun, refused: true},
+		"only reads": {hook: model.HookPoststop, desired: model.DesiredRun, readOnly: true},
+		"is stopped": {hook: model.HookPoststop, desired: model.DesiredStop},
+		"prestart":   {hook: model.HookPrestart, desired: model.DesiredRun},
+	} {
+		task := &model.Task{
+			Name: "flush", Lifecycle: &model.TaskLifecycle{Hook: c.hook}, VolumeMounts: []*model.VolumeMount{{Volume: "v", ReadOnly: c.readOnly}},
+		}
+		g := &model.TaskGroup{Name: "g", Tasks: []*model.Task{task}, Volumes: map[string]*model.VolumeRequest{"v": {Source: "data"}}}
+		a := &model.Allocation{TaskGroup: "g", DesiredStatus: c.desired, Job: &model.Job{TaskGroups: []*model.TaskGroup{g}}}
+		if why := lateWriter([]*model.Allocation{a}); (why != "") != c.refused {
+			t.Errorf("%s: %q", name, why)
+		}
+	}
+}
