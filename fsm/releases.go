@@ -9,7 +9,9 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
@@ -81,7 +83,8 @@ func (x *tx) putRelease(r apps.Record) {
 }
 
 func (x *tx) capture(r *apps.Record, paths []string, past bool) {
-	r.Jobs, r.Variables = nil, nil
+	r.Jobs, r.Variables, r.Policies = nil, nil, nil
+	r.HasPolicies = !past && x.FeatureLevel() >= feature.Stacks
 	for i, part := range r.Parts {
 		job := x.Job(r.Namespace, part.Job)
 		if past {
@@ -90,6 +93,9 @@ func (x *tx) capture(r *apps.Record, paths []string, past bool) {
 		if job != nil {
 			r.Parts[i].Version = job.Version
 			r.Jobs = append(r.Jobs, x.WithSource(job))
+		}
+		if p := x.NetworkPolicy(r.Namespace, policy.ServicePrefix+part.Job); p != nil && r.HasPolicies {
+			r.Policies = append(r.Policies, *p)
 		}
 	}
 	for _, path := range paths {

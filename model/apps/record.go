@@ -27,6 +27,9 @@ type Record struct {
 	// Jobs and Variables are copies, because their own histories are short. They are empty until the release has written them.
 	Jobs      []trash.JobVersion      `msg:",omitempty"`
 	Variables []*model.SealedVariable `msg:",omitempty"`
+	// Policies are those of the jobs' Compose networks. HasPolicies is set if they were recorded, even if there were none.
+	Policies    []policy.Policy `msg:",omitempty"`
+	HasPolicies bool            `msg:",omitempty"`
 	// Loaded has the digests of the images that came from the cluster, and not from a registry.
 	Loaded []string `msg:",omitempty"`
 	// Work is set while the release is in progress, or is watched.

@@ -351,8 +351,8 @@ func (z *Prior) Msgsize() (s int) {
 func (z *Record) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(8)
-	var zb0001Mask uint8 /* 8 bits */
+	zb0001Len := uint32(10)
+	var zb0001Mask uint16 /* 10 bits */
 	_ = zb0001Mask
 	if z.Jobs == nil {
 		zb0001Len--
@@ -362,17 +362,25 @@ func (z *Record) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x4
 	}
-	if z.Loaded == nil {
+	if z.Policies == nil {
 		zb0001Len--
 		zb0001Mask |= 0x8
 	}
-	if z.Work == nil {
+	if z.HasPolicies == false {
 		zb0001Len--
 		zb0001Mask |= 0x10
 	}
+	if z.Loaded == nil {
+		zb0001Len--
+		zb0001Mask |= 0x20
+	}
+	if z.Work == nil {
+		zb0001Len--
+		zb0001Mask |= 0x40
+	}
 	if z.Deleted == 0 {
 		zb0001Len--
-		zb0001Mask |= 0x80
+		zb0001Mask |= 0x200
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -415,14 +423,31 @@ func (z *Record) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 		if (zb0001Mask & 0x8) == 0 { // if not omitted
-			// string "Loaded"
-			o = append(o, 0xa6, 0x4c, 0x6f, 0x61, 0x64, 0x65, 0x64)
-			o = msgp.AppendArrayHeader(o, uint32(len(z.Loaded)))
-			for za0003 := range z.Loaded {
-				o = msgp.AppendString(o, z.Loaded[za0003])
+			// string "Policies"
+			o = append(o, 0xa8, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x69, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Policies)))
+			for za0003 := range z.Policies {
+				o, err = z.Policies[za0003].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Policies", za0003)
+					return
+				}
 			}
 		}
 		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "HasPolicies"
+			o = append(o, 0xab, 0x48, 0x61, 0x73, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x69, 0x65, 0x73)
+			o = msgp.AppendBool(o, z.HasPolicies)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "Loaded"
+			o = append(o, 0xa6, 0x4c, 0x6f, 0x61, 0x64, 0x65, 0x64)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Loaded)))
+			for za0004 := range z.Loaded {
+				o = msgp.AppendString(o, z.Loaded[za0004])
+			}
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
 			// string "Work"
 			o = append(o, 0xa4, 0x57, 0x6f, 0x72, 0x6b)
 			if z.Work == nil {
@@ -441,7 +466,7 @@ func (z *Record) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "ModifyIndex"
 		o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
 		o = msgp.AppendUint64(o, z.ModifyIndex)
-		if (zb0001Mask & 0x80) == 0 { // if not omitted
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "Deleted"
 			o = append(o, 0xa7, 0x44, 0x65, 0x6c, 0x65, 0x74, 0x65, 0x64)
 			o = msgp.AppendUint64(o, z.Deleted)
@@ -523,22 +548,47 @@ func (z *Record) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
-		case "Loaded":
+		case "Policies":
 			var zb0004 uint32
 			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Policies")
+				return
+			}
+			if cap(z.Policies) >= int(zb0004) {
+				z.Policies = (z.Policies)[:zb0004]
+			} else {
+				z.Policies = make([]policy.Policy, zb0004)
+			}
+			for za0003 := range z.Policies {
+				bts, err = z.Policies[za0003].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Policies", za0003)
+					return
+				}
+			}
+		case "HasPolicies":
+			z.HasPolicies, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "HasPolicies")
+				return
+			}
+		case "Loaded":
+			var zb0005 uint32
+			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Loaded")
 				return
 			}
-			if cap(z.Loaded) >= int(zb0004) {
-				z.Loaded = (z.Loaded)[:zb0004]
+			if cap(z.Loaded) >= int(zb0005) {
+				z.Loaded = (z.Loaded)[:zb0005]
 			} else {
-				z.Loaded = make([]string, zb0004)
+				z.Loaded = make([]string, zb0005)
 			}
-			for za0003 := range z.Loaded {
-				z.Loaded[za0003], bts, err = msgp.ReadStringBytes(bts)
+			for za0004 := range z.Loaded {
+				z.Loaded[za0004], bts, err = msgp.ReadStringBytes(bts)
 				if err != nil {
-					err = msgp.WrapError(err, "Loaded", za0003)
+					err = msgp.WrapError(err, "Loaded", za0004)
 					return
 				}
 			}
@@ -603,9 +653,13 @@ func (z *Record) Msgsize() (s int) {
 			s += z.Variables[za0002].Msgsize()
 		}
 	}
-	s += 7 + msgp.ArrayHeaderSize
-	for za0003 := range z.Loaded {
-		s += msgp.StringPrefixSize + len(z.Loaded[za0003])
+	s += 9 + msgp.ArrayHeaderSize
+	for za0003 := range z.Policies {
+		s += z.Policies[za0003].Msgsize()
+	}
+	s += 12 + msgp.BoolSize + 7 + msgp.ArrayHeaderSize
+	for za0004 := range z.Loaded {
+		s += msgp.StringPrefixSize + len(z.Loaded[za0004])
 	}
 	s += 5
 	if z.Work == nil {

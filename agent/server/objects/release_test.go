@@ -15,7 +15,9 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/operation"
+	"github.com/steppe-project/steppe/model/policy"
 )
 
 // release makes a release that has no instances to wait for.
@@ -43,6 +45,39 @@ func TestReleaseCommandNamesTheOperationInItsWay(t *testing.T) {
 	})
 	if want := "db restore db is in progress"; !strings.Contains(fmt.Sprint(err), want) {
 		t.Errorf("got %v, want %q", err, want)
+	}
+}
+
+func TestRollbackBringsBackComposeNetworks(t *testing.T) {
+	w := newWorld(t, feature.Newest)
+	w.Must(&fsm.SetMesh{Config: mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange, Port: mesh.DefaultPort}})
+	const name = policy.ServicePrefix + "web"
+	apply := func(admitted string) {
+		r := job("web")
+		r.EnforceIndex, r.Job.TaskGroups[0].Count = false, 0
+		write := &msg.ObjectsWriteRequest{Release: &apps.Intent{Namespace: "default", App: "web", Guarded: true}}
+		if admitted == "" {
+			write.Jobs = []msg.JobRegisterRequest{r}
+		} else {
+			rules := model.NetworkPolicy{Inbound: &model.NetworkRules{Allow: []*model.NetworkRule{{Job: admitted}}}}
+			write.Policies = []policy.Policy{{Namespace: "default", Name: name, Subject: policy.Subject{Job: "web"}, Rules: rules}}
+		}
+		must(t)(w.Write(w.ctx, write))
+		must(t)(nil, w.ReleaseTask().Run(w.ctx))
+	}
+	for _, admitted := range []string{"", "api", "front"} {
+		apply(admitted)
+	}
+	for _, want := range []string{"api", ""} {
+		must(t)(w.rollback(w.ctx, &msg.RollbackRequest{Name: "web"}))
+		must(t)(nil, w.ReleaseTask().Run(w.ctx))
+		got := ""
+		if p := w.Store.Snapshot().NetworkPolicy("default", name); p != nil {
+			got = p.Rules.Inbound.Allow[0].Job
+		}
+		if got != want {
+			t.Errorf("web admits %q, want %q", got, want)
+		}
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -20,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
@@ -196,6 +198,7 @@ func (h *Handlers) planRollback(ctx context.Context, snap *state.Snapshot, jobs 
 				p.losses = append(p.losses, h.switchLosses(ctx, now)...)
 			}
 			p.write.Jobs = append(p.write.Jobs, replacing(now, then))
+			p.planNetworks(snap, now)
 			p.differs = p.differs || releases.Replaces(now, then.Job) || releases.OtherImages(snap, now, to)
 		}
 	}
@@ -213,6 +216,25 @@ func (h *Handlers) planRollback(ctx context.Context, snap *state.Snapshot, jobs 
 		}
 	}
 	return p, nil
+}
+
+// planNetworks brings back the policy that stands for a Compose service's networks.
+func (p *rollbackPlan) planNetworks(snap *state.Snapshot, job *model.Job) {
+	name := policy.ServicePrefix + job.ID
+	now := snap.NetworkPolicy(job.Namespace, name)
+	i := slices.IndexFunc(p.target.Policies, func(then policy.Policy) bool { return then.Name == name })
+	switch {
+	case !p.target.HasPolicies && now != nil:
+		p.warnings = append(p.warnings, fmt.Sprintf("v%d has no record of the networks of %s, so they stay as they are. "+
+			"To get those back, apply its file.", p.target.Number, job.ID))
+	case i < 0 && now != nil:
+		p.differs = true
+		p.write.DeletePolicies = append(p.write.DeletePolicies, msg.NameRequest{WriteOptions: msg.WriteOptions{Namespace: job.Namespace}, Name: name})
+	case i < 0 || !snap.MeshConfig().InUse():
+	case now == nil || !reflect.DeepEqual(now.Rules, p.target.Policies[i].Rules):
+		p.differs = true
+		p.write.Policies = append(p.write.Policies, p.target.Policies[i])
+	}
 }
 
 // lossesOf describes the volumes and the URLs of databases that a job has now, and would lack in the version back of a release.

@@ -111,9 +111,12 @@ func (c *Change) isRead(path string) bool {
 	return slices.ContainsFunc(c.jobs, func(job *model.Job) bool { return c.reads(job, path) })
 }
 
-// Empty reports whether the write leaves the app without jobs, or changes neither a job nor a variable that the app reads.
+// Empty reports whether the write leaves the app without jobs, or changes no job, no Compose network, and no variable that the app reads.
 func (c *Change) Empty() bool {
-	ofJob := func(prior apps.Prior) bool { return prior.Table == string(state.TableJobs) }
+	ofJob := func(prior apps.Prior) bool {
+		ofNetworks := prior.Table == string(state.TableNetworkPolicies) && strings.HasPrefix(prior.Name, policy.ServicePrefix)
+		return ofNetworks || prior.Table == string(state.TableJobs)
+	}
 	return len(c.jobs) == 0 || len(c.paths) == 0 && !slices.ContainsFunc(c.priors, ofJob) && !slices.ContainsFunc(c.jobs, c.writes) && !c.rebuilds()
 }
 
