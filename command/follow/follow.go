@@ -75,6 +75,7 @@ type Follower struct {
 
 	restarts map[string]uint64 // restart counts of tasks that were already running
 	since    time.Time         // when all instances were first seen running
+	needed   time.Duration     // how long they must run from then on
 	total    uint64            // total restart count at the time in since
 }
 
@@ -149,17 +150,20 @@ func closedPort(p *rollout.Progress) (why string) {
 	return why
 }
 
-// settling returns how much longer the new instances must keep running to count as a success.
+// settling returns how much longer new instances, and those that have crashed, must keep running to count as a success.
 func (f *Follower) settling(p *rollout.Progress, v *rollout.View) time.Duration {
 	n := rollout.TotalRestarts(v.Allocs)
-	if p.Outcome != rollout.Reached || rollout.IsBatch(v.Job) || !p.Fresh {
+	if p.Outcome != rollout.Reached || rollout.IsBatch(v.Job) {
 		f.since = time.Time{}
 		return 0
 	}
 	if f.since.IsZero() || n != f.total {
-		f.since, f.total = time.Now(), n
+		f.since, f.total, f.needed = time.Now(), n, p.Probation(v.Job, time.Now())
+		if p.Fresh {
+			f.needed = max(f.needed, Settle)
+		}
 	}
-	return max(Settle-time.Since(f.since), 0)
+	return max(f.needed-time.Since(f.since), 0)
 }
 
 // pause returns how long to wait before the next poll or redraw if nothing changes.

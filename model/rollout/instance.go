@@ -1,6 +1,7 @@
 package rollout
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -168,6 +169,23 @@ func TotalRestarts(allocs []*model.AllocListStub) uint64 {
 		}
 	}
 	return n
+}
+
+// Probation returns how much longer the tasks that were restarted after a crash must run, by their groups' min_healthy_time.
+func (p *Progress) Probation(job *model.Job, now time.Time) (rest time.Duration) {
+	for _, i := range p.Instances {
+		g := job.Group(i.TaskGroup)
+		if g == nil || i.Phase != Running {
+			continue
+		}
+		needed := cmp.Or(g.Update, model.NewUpdateStrategy()).MinHealthyTime
+		for _, st := range i.TaskStates {
+			if st != nil && st.State == model.TaskRunning && standing.LastCrash(st) != "" {
+				rest = max(rest, needed-max(now.Sub(st.StartedAt), 0))
+			}
+		}
+	}
+	return rest
 }
 
 // serviceTrouble is a suffix for Instance.State: the node's last message about the instance's services.

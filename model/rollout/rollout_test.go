@@ -333,3 +333,18 @@ func TestWaitsAreCurrent(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+func TestACrashedTaskIsOnProbation(t *testing.T) {
+	s := serviceJob().alloc(0, model.ClientRunning, nil).alloc(1, model.ClientRunning, nil)
+	if rest := Measure(&s.View).Probation(s.Job, created); rest != 0 {
+		t.Errorf("without a crash: %v", rest)
+	}
+	task := s.Allocs[1].TaskStates["t"]
+	task.Restarts, task.StartedAt = 1, created
+	task.Events = []*model.TaskEvent{{Type: model.EventTerminated, ExitCode: 1}, {Type: model.EventRestarting}, {Type: model.EventStarted}}
+	for ran, want := range map[time.Duration]time.Duration{3 * time.Second: 7 * time.Second, time.Minute: 0, -time.Hour: 10 * time.Second} {
+		if rest := Measure(&s.View).Probation(s.Job, created.Add(ran)); rest != want {
+			t.Errorf("%v after its restart: got %v, want %v", ran, rest, want)
+		}
+	}
+}
