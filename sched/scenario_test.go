@@ -274,6 +274,8 @@ func (s *scenario) eval(e *model.Evaluation) string {
 			add("blocked: classes %s%s", eligible(n.ClassEligibility), escaped(n))
 		} else if n.Status == model.EvalComplete {
 			add("done with %s: %s", n.TriggeredBy, n.StatusDescription)
+		} else if n.Status == model.EvalCancelled {
+			add("cancel %s: %s", n.TriggeredBy, n.StatusDescription)
 		} else if n.TriggeredBy == model.TriggerPreemption {
 			add("look at %s", n.JobID)
 		} else {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/rollout"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -79,6 +80,7 @@ func (p *process) delayedEvals() []*model.Evaluation {
 // delay. Allocations that are due close together share an evaluation.
 func (p *process) followFailed(list []reconcile.Followup) {
 	if len(list) == 0 {
+		p.cancelDisconnectTimers()
 		return
 	}
 	due, late := make(map[string]*model.Evaluation), make(map[string]*model.Evaluation)
@@ -99,7 +101,7 @@ func (p *process) followFailed(list []reconcile.Followup) {
 			delete(late, l.Alloc.FollowupEvalID)
 		}
 	}
-	p.cancel(late)
+	p.cancel(late, "what it was to look at is due earlier")
 	list = slices.DeleteFunc(slices.Clone(list), fits)
 	slices.SortFunc(list, func(a, b reconcile.Followup) int {
 		if c := a.At.Compare(b.At); c != 0 {
@@ -121,11 +123,27 @@ func (p *process) followFailed(list []reconcile.Followup) {
 	}
 }
 
-// cancel cancels follow-up evaluations that would run too late for all of their allocations.
-func (p *process) cancel(late map[string]*model.Evaluation) {
-	for _, id := range seq.SortedKeys(late) {
-		over := *late[id]
-		over.Status, over.StatusDescription = model.EvalCancelled, "what it was to look at is due earlier"
+// cancelDisconnectTimers cancels the evaluations that wait for a batch job's lost_after, once all its allocations are back.
+// They would keep the finished job pending.
+func (p *process) cancelDisconnectTimers() {
+	isUnknown := func(a *model.Allocation) bool { return a.ClientStatus == model.ClientUnknown }
+	if p.job == nil || !rollout.IsBatch(p.job) || slices.ContainsFunc(p.allocs, isUnknown) {
+		return
+	}
+	timers := map[string]*model.Evaluation{}
+	for _, e := range p.delayedEvals() {
+		if e.StatusDescription == reconcile.DescDisconnected {
+			timers[e.ID] = e
+		}
+	}
+	p.cancel(timers, "the allocations are back")
+}
+
+// cancel cancels follow-up evaluations.
+func (p *process) cancel(evals map[string]*model.Evaluation, why string) {
+	for _, id := range seq.SortedKeys(evals) {
+		over := *evals[id]
+		over.Status, over.StatusDescription = model.EvalCancelled, why
 		over.ModifyTime = p.env.Now.UnixNano()
 		p.plan.NewEvals = append(p.plan.NewEvals, &over)
 	}
