@@ -44,7 +44,11 @@ const (
 )
 
 // copied records the last copy of a file into a volume: its checksum, and the volume path (Part) and task for which it was made.
-type copied struct{ Sum, Part, Task string }
+type copied struct {
+	Sum, Part, Task string
+	// Left is set if the source is gone, and the copy has stayed because a task has changed it.
+	Left bool `json:",omitempty"`
+}
 
 // copier copies changed files to a path inside a volume. It never destroys data that a task has written.
 type copier struct {
@@ -231,11 +235,20 @@ func (c *copier) copyDir(from *os.Root, source, name string) error {
 	return errors.Join(unlessSquashed(dir.Chown(cmp.Or(c.uid, int(st.Uid)), cmp.Or(c.gid, int(st.Gid)))), dir.Chmod(mark.Mode().Perm()))
 }
 
-// remove deletes a copy whose source is gone, unless a task has changed it.
+// remove deletes a copy whose source is gone, unless a task has changed it. That one keeps its record, so that the task's version
+// also stays if the same source comes back, as after a rollback.
 func (c *copier) remove(name string) error {
 	last := c.copies[name]
 	delete(c.copies, name)
-	if have, _ := sumOf(c.volume, name); have != last.Sum {
+	if _, err := c.volume.Lstat(name); err != nil {
+		return nil
+	}
+	if !last.Left { // a file of data may be too large to read at each start
+		have, _ := sumOf(c.volume, name)
+		last.Left = have != last.Sum
+	}
+	if last.Left {
+		c.copies[name] = last
 		return nil
 	}
 	if c.FromImage {
@@ -277,7 +290,7 @@ func (c *copier) copyIfChanged(from *os.Root, source, name string) error {
 			return err
 		}
 	}
-	c.copies[name] = copied{sum, c.Path, c.Task}
+	c.copies[name] = copied{Sum: sum, Part: c.Path, Task: c.Task}
 	return c.volume.Rename(draftFile, name)
 }
 

@@ -33,6 +33,8 @@ func TestPart(t *testing.T) {
 		{files, "v/d/a=mine v/d/b v/d/new=mine f/c=2", "d/a=mine d/c=2 d/new=mine"},
 		{files, "f/a=2 f/c", ".steppe/replaced/d/a.1=mine .steppe/replaced/d/c.1=2 d/a=2 d/new=mine"},
 		{files, "v/.steppe/replaced v/d/a=mine f/a", "d/a=mine d/new=mine"},
+		{files, "f/a=2", "d/a=mine d/new=mine"},
+		{files, "f/a", "d/a=mine d/new=mine"},
 		{files, "v/d", "d/b=1"},
 		{built, "i/d/b=stale i/main=1 i/link>main i/mods/x=1", "d/b=1 link=1 main=1"},
 		{built, "i/link i/main i/main/x=2", "d/b=1 main/x=2"},
