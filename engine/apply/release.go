@@ -79,12 +79,13 @@ func (s *Set) intent(steps []*Step) *apps.Intent {
 	return in
 }
 
-// isGate reports whether a service of the Compose project waits for the job to complete.
+// isGate reports whether the job is a one-off service of the Compose project, or one of its services waits for the job to complete.
 func (s *Set) isGate(job *model.Job) bool {
 	awaits := func(d *model.Dependency) bool { return d.Job == job.ID && d.Condition == model.ConditionCompleted }
-	return s.objects.releases && slices.ContainsFunc(s.bundle.jobs, func(l *JobFile) bool {
+	isAwaited := slices.ContainsFunc(s.bundle.jobs, func(l *JobFile) bool {
 		return verdict.IsCompose(l.Job) && slices.ContainsFunc(l.Job.DependsOn, awaits)
 	})
+	return s.objects.releases && (isAwaited || verdict.IsCompose(job) && apps.RunsOnce(job))
 }
 
 // dropOrder removes the order of updates from a generated job, for servers that do not know it.

@@ -98,7 +98,9 @@ func completion(snap *state.Snapshot, job *model.Job) (bool, *failure) {
 			f.alloc = a.ID
 		}
 	}
-	if succeeded >= desired(job) {
+	// A sysbatch job's count is for each node, and no node's run stands in for another's.
+	lacksNodes := job.OnEveryNode() && succeeded < len(current)
+	if succeeded >= desired(job) && !lacksNodes {
 		return true, nil
 	}
 	return false, f
