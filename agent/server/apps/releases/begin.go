@@ -113,11 +113,11 @@ func (c *Change) isRead(path string) bool {
 
 // Empty reports whether the write leaves the app without jobs, or changes no job, no Compose network, and no variable that the app reads.
 func (c *Change) Empty() bool {
-	ofJob := func(prior apps.Prior) bool {
+	isReleased := func(prior apps.Prior) bool {
 		ofNetworks := prior.Table == string(state.TableNetworkPolicies) && strings.HasPrefix(prior.Name, policy.ServicePrefix)
 		return ofNetworks || prior.Table == string(state.TableJobs)
 	}
-	return len(c.jobs) == 0 || len(c.paths) == 0 && !slices.ContainsFunc(c.priors, ofJob) && !slices.ContainsFunc(c.jobs, c.writes) && !c.rebuilds()
+	return len(c.jobs) == 0 || len(c.paths) == 0 && !slices.ContainsFunc(c.priors, isReleased) && !slices.ContainsFunc(c.jobs, c.writes) && !c.rebuilds()
 }
 
 // isGate reports whether the other jobs wait for one that runs once. That also holds for a migration that a setting changes.
