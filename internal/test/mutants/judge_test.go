@@ -3,7 +3,7 @@ package mutants
 // beforeTheJudge are faults that Steppe once had, and that the judge of the real cluster finds.
 var beforeTheJudge = []mutant{
 	{"judge: a deploy passes while its site has failed", "engine/apply/release.go",
-		"slices.ContainsFunc(have.TaskGroups, (*model.TaskGroup).HasRoutes) || ", "", realAgents("TestWeek/broken-site")},
+		"have.HasRoutes() || ", "", realAgents("TestWeek/broken-site")},
 	{"judge: the check of backups passes while a log is not shipped", "command/backup/status.go",
 		`v.Unsaved != "" && !v.Deleted`, "false", realAgents("TestWeek/unshipped-log")},
 	{"judge: the status of backups passes after a failed verification", "command/backup/status.go",
