@@ -46,8 +46,10 @@ func (f front) plant(namespace, team string, number int) *tenant {
 	x.alloc = f.place(namespace, x.name)
 	fill := strings.NewReplacer("NS", namespace, "NAME", x.name, "CONTENT", x.content, "SECRET", x.secret).Replace
 	job := jobJSON("NS", "NAME", `"Meta":{"k":"CONTENT"},"Services":[{"Name":"NAME","Provider":"nomad"}],`)
+	const template = `"Templates":[{"DestPath":"local/env","Envvars":true,"EmbeddedTmpl":"A=b"}],` // beside it, settings are repeated in another
 	for _, step := range [][2]string{
-		{"PUT /v1/jobs", "{" + strings.Replace(job, `"Driver"`, `"Env":{"LATER":"SECRET"},"Driver"`, 1) + "}"},
+		{"PUT /v1/jobs", "{" + strings.Replace(job, `"Driver"`, `"Env":{"LATER":"SECRET"},`+template+`"Driver"`, 1) + "}"},
+		{"PUT /v1/app/NAME/settings?namespace=NS", `{"Env":{"LATER":"SECRET3"},"Plain":true}`},
 		{"PUT /v1/app/NAME/settings?namespace=NS", `{"Secrets":{"LATER":"SECRET"}}`},
 		{"PUT /v1/job/NAME/revert?namespace=NS", `{"JobID":"NAME","JobVersion":1}`},
 		{"PUT /v1/jobs", "{" + strings.ReplaceAll(job, "NAME", "NAME-gone") + "}"},

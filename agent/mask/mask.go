@@ -207,7 +207,7 @@ func (m *masker) job(job *model.Job) *model.Job {
 			for name, value := range t.Env {
 				if secret(name) || own.former[name+"="+value] {
 					edit()
-					out.TaskGroups[i].Tasks[j].Env[name] = Hidden
+					apps.Unit{Task: out.TaskGroups[i].Tasks[j]}.Hide(name)
 				}
 			}
 		}

@@ -174,6 +174,18 @@ func (u Unit) withhold(name string) {
 	}
 }
 
+// Hide replaces the value of a plain variable with Hidden, also where the generated template repeats it.
+func (u Unit) Hide(name string) {
+	u.Task.Env[name] = Hidden
+	for _, t := range seq.Select(u.Task.Templates, isGenerated) {
+		lines := slices.Collect(strings.Lines(t.EmbeddedTmpl))
+		if i := slices.IndexFunc(lines, func(line string) bool { return strings.HasPrefix(line, name+`="`) }); i >= 0 {
+			lines[i] = fmt.Sprintf("%s=%q\n", name, Hidden)
+			t.EmbeddedTmpl = strings.Join(lines, "")
+		}
+	}
+}
+
 // HasVariable reports whether Variables lists a name. It reads no value.
 func (u Unit) HasVariable(name string) bool {
 	_, plain := u.Task.Env[name]
