@@ -21,3 +21,17 @@ func TestMakingASecretPlainNeedsTheRightToReadIt(t *testing.T) {
 	f.perform(rootSecret, settings+" "+reveal)
 	says(t, f.want(200, agent, `GET /v1/app/shop`, ""), "open sesame")
 }
+
+func TestAValueThatWasMarkedLaterStaysHidden(t *testing.T) {
+	const settings = `PUT /v1/app/shop/settings `
+	f := startFront(t)
+	template := `"Templates":[{"DestPath":"local/env","Envvars":true,"EmbeddedTmpl":"A=b"}],"Env"`
+	f.perform(rootSecret, `PUT /v1/jobs {`+strings.Replace(idleApp("first"), `"Env"`, template, 1)+`}`,
+		settings+`{"Env":{"PARTNER":"sesame"}}`, settings+`{"MarkSecret":["PARTNER"]}`)
+	agent := f.token("agent", acl.AgentPolicy("default")).SecretID
+	says(t, f.want(200, rootSecret, "GET /v1/job/shop/versions", ""), `PARTNER=\"sesame\"`)
+	if versions := f.want(200, agent, "GET /v1/job/shop/versions?diffs=true", ""); strings.Contains(versions, "sesame") {
+		t.Errorf("the value is in %s", versions)
+	}
+	says(t, f.want(403, agent, "PUT /v1/app/shop/rollback", `{"To":2}`), "revealing the secret PARTNER")
+}

@@ -146,6 +146,10 @@ func TestAgentRoleCanBeUndone(t *testing.T) {
 
 	f.perform(rootSecret, `PUT /v1/var/others {"Items":{"k":"v"}}`)
 	f.propose(&fsm.PutVolume{Volume: model.HostVolume{ID: "v", Namespace: "default", Name: "others", NodeID: ownNode, PluginID: model.VolumePlugin}})
+	f.perform(rootSecret, `PUT /v1/app/shop/settings {"AddCron":{"Name":"tidy","Schedule":"@daily","Command":["true"]}}`,
+		`DELETE /v1/job/shop-cron-tidy?purge=true `)
+	f.post(201, "v1", "Secret", "default", "old", `,"stringData":{"k":"v"}`)
+	f.do(200, "DELETE "+collection("v1", "Secret", "default")+"/old", "")
 	release := `"Release":{"Namespace":"default","App":"shop"}`
 	for _, call := range [][2]string{
 		{"PUT /v1/app/shop/settings", `{"Env":{"A":"b"},"Force":true}`},
@@ -158,6 +162,8 @@ func TestAgentRoleCanBeUndone(t *testing.T) {
 		{"PUT /v1/apply/commit", `{"Jobs":[{` + strings.Replace(idleApp("a"), `"Config":{`, `"Config":{"volumes":["others:/a"],`, 1) + `}],` + release + `}`},
 		{"PUT /v1/apply/commit", `{"Jobs":[{` + strings.Replace(idleApp("b"), `"Config":{`, `"Config":{"volumes":["/srv:/data"],`, 1) + `}],` + release + `}`},
 		{"PUT /v1/apply/commit", `{"Jobs":[{` + strings.Replace(idleApp("c"), "shop.example.com", "new.example.com", 1) + `}],` + release + `}`},
+		{"PUT /v1/trash/job/shop-cron-tidy", ""},
+		{"PUT /v1/trash/secret/old", ""},
 		{"PUT /v1/var/any", `{"Items":{"k":"v"}}`},
 	} {
 		says(t, f.want(403, mighty, call[0], call[1]), "only what can be undone")

@@ -192,6 +192,9 @@ func (h *Handlers) planRollback(ctx context.Context, snap *state.Snapshot, jobs 
 				}
 			}
 			then.Job.SettleOrder() // with a volume or a fixed port, the earlier version cannot start first
+			if unsealed := apps.Unsealed(then.Job, now); len(unsealed) > 0 && rpc.PrincipalOf(ctx).UndoableOnly() {
+				return nil, rpc.Irreversible(fmt.Sprintf("revealing the secret %s, which v%d has as text,", unsealed[0], to.Number))
+			}
 			p.losses = append(p.losses, seq.Abridge(lossesOf(to, then.Job, now), 5)...)
 			apps.SetRevision(then.Job, now.Meta[apps.MetaRevision])
 			if apps.Replicated(now) && releases.Replaces(now, then.Job) {

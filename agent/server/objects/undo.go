@@ -74,6 +74,11 @@ func (h *Handlers) undo(ctx context.Context, r *msg.TrashRequest) (*msg.TrashRes
 		return h.commitUndo(ctx, r.RequestID, &fsm.Undelete{Item: trash.Item{Entry: trash.Entry{Ref: ref}}}, trash.Restored{})
 	}
 	item := found[len(found)-1]
+	// A Kubernetes object can let somebody in, and a cron job runs a command. The trash is no way around the refusal of either.
+	isCron := len(item.Jobs) > 0 && item.Jobs[0].Job.ActsFor != nil
+	if (item.ObjectKey != nil || isCron) && rpc.PrincipalOf(ctx).UndoableOnly() {
+		return nil, rpc.Irreversible("bringing back the " + item.Label())
+	}
 	if item.Kind == trash.App {
 		return h.undeleteApp(ctx, r.RequestID, item)
 	}
