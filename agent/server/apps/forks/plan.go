@@ -156,7 +156,7 @@ func (p *plan) chooseCode(snap *state.Snapshot, at int64) error {
 	if active := history.Active(); at == 0 && active != nil && active.Status != apps.BackingUp {
 		p.note("v%d is still %s, so the data may be ahead of the code of v%d.", active.Number, active.Status, then.Number)
 	}
-	f.Release, p.Old = then.Number, &code{settings.Code{Digests: map[string]string{}}}
+	f.Release, p.Old = then.Number, &code{settings.Code{Digests: map[string]string{}, Added: map[string][]string{}}}
 	if then != history.Present {
 		p.Old.Release = then.Number
 	}
@@ -165,7 +165,7 @@ func (p *plan) chooseCode(snap *state.Snapshot, at int64) error {
 		if now := snap.Job(f.Parent, part.Job); then == history.Present && now != nil { // it may have got a password since
 			job = now
 		} else if job != nil && now != nil {
-			job = apps.WithPresentHosts(job, now)
+			job = p.Old.Seal(apps.WithPresentHosts(job, now), now)
 		}
 		switch {
 		case job == nil:

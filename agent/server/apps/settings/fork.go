@@ -26,11 +26,25 @@ type Code struct {
 	Digests map[string]string
 	// Release is the number of the release whose variables the jobs read, or 0 for the present ones.
 	Release int
-	// Added has, by path, the names of the encrypted values that a deploy would add.
+	// Added has, by path, the names of the encrypted values that a deploy would add, or that the release had as text.
 	Added map[string][]string
 	// Commands maps the IDs of jobs to their release commands. Gates are the jobs that must succeed before the others start.
 	Commands map[string]string
 	Gates    []string
+}
+
+// Seal returns an earlier version of a job without the text of the variables that have become secrets since. A fork then gets
+// them as it gets any other secret.
+func (c *Code) Seal(earlier, now *model.Job) *model.Job {
+	job := earlier.Copy()
+	for _, name := range apps.Unsealed(earlier, now) {
+		for _, u := range seq.Select(apps.Units(job), func(u apps.Unit) bool { return u.HasVariable(name) }) {
+			u.SetSecret(name, "")
+			u.WriteTemplate()
+			c.Added[u.SecretsPath(false)] = append(c.Added[u.SecretsPath(false)], name)
+		}
+	}
+	return job
 }
 
 // NextCode returns the code that a write would release. It refuses what the write would refuse, and changes nothing.

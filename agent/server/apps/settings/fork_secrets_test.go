@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 func TestStandInsOfURLs(t *testing.T) {
@@ -37,5 +38,20 @@ func TestHoldersOfPasswords(t *testing.T) {
 	}
 	if got := holdersOfPasswords(reader("web"), variables); len(got) > 0 {
 		t.Errorf("the uploads of the web server need %v", got)
+	}
+}
+
+func TestAForkOfThePastLacksWhatHasBecomeASecret(t *testing.T) {
+	earlier := &model.Job{ID: "shop", TaskGroups: []*model.TaskGroup{{Name: "web", Tasks: []*model.Task{{Name: "web"}}}}}
+	apps.Units(earlier)[0].SetEnv("PARTNER", "sesame")
+	apps.Units(earlier)[0].SetEnv("MODE", "fast")
+	now := earlier.Copy()
+	apps.Units(now)[0].SetSecret("PARTNER", "")
+
+	code := &Code{Added: map[string][]string{}}
+	code.Jobs = []*model.Job{code.Seal(earlier, now)}
+	u := apps.Units(code.Jobs...)[0]
+	if path := u.SecretsPath(false); len(u.Task.Env) != 1 || !isCopied(code, path) || !slices.Equal(code.Added[path], []string{"PARTNER"}) {
+		t.Errorf("the fork has the text %v, and stand-ins for %v", u.Task.Env, code.Added)
 	}
 }
