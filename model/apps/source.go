@@ -56,7 +56,7 @@ func (s *EnvSource) Equip(job *model.Job) {
 	if t.Identity == nil {
 		t.Identity = &model.WorkloadIdentity{}
 	}
-	t.Identity.Env = true
+	t.Identity.Env, t.Identity.File = true, true
 	if s.Audience != "" {
 		t.Identities = append(t.Identities, &model.WorkloadIdentity{Name: "source", Audience: []string{s.Audience}, Env: true, TTL: 2 * EnvSourceTimeout})
 	}
@@ -125,6 +125,11 @@ func SourcedItems(jobs []*model.Job, v *model.Variable) map[string]string {
 		}
 	}
 	return items
+}
+
+// HoldsSourcedValues reports whether an env source has set items of the variable at a path for some jobs.
+func HoldsSourcedValues(path string, jobs ...*model.Job) bool {
+	return slices.ContainsFunc(Units(jobs...), func(u Unit) bool { return u.SecretsPath(false) == path && len(u.SourcedNames()) > 0 })
 }
 
 // SourcedValues is what a run of an env source reports.

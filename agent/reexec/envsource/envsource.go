@@ -96,7 +96,11 @@ func read(ctx context.Context, command []string, log io.Writer) (map[string]stri
 
 // report tries until the run's time is over, because the app may be in the middle of another release.
 func report(ctx context.Context, values map[string]string, log io.Writer) error {
-	client, err := api.New(api.Config{Address: "unix:///secrets/api.sock", Token: os.Getenv("NOMAD_TOKEN")})
+	token := os.Getenv("NOMAD_TOKEN")
+	if text, err := os.ReadFile("/secrets/nomad_token"); err == nil { // the app may have a variable of that name
+		token = string(text)
+	}
+	client, err := api.New(api.Config{Address: "unix:///secrets/api.sock", Token: token})
 	if err != nil {
 		return err
 	}
