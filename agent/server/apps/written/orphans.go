@@ -20,7 +20,9 @@ func (h *Handlers) orphans(_ context.Context, r *msg.KeptLayers) (*msg.KeptLayer
 	}
 	isOrphan := func(l msg.KeptLayer) bool {
 		isBehind := snap.Index() < l.JobIndex // this server has not seen the job yet
-		isItsJob := func(item *trash.Item) bool { return item.Kind == trash.Job && item.Name == l.JobID }
+		isItsJob := func(item *trash.Item) bool {
+			return item.Name == l.JobID && wasCreatedAt(seq.Map(item.Jobs, func(v trash.JobVersion) *model.Job { return v.Job }), l.JobIndex)
+		}
 		return !isBehind && !belongs(snap, l.Namespace, l.JobID, l.JobIndex) && !seq.Any(snap.Trash(l.Namespace), isItsJob)
 	}
 	return &msg.KeptLayers{Layers: seq.Select(r.Layers, isOrphan)}, nil

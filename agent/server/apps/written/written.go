@@ -137,14 +137,28 @@ func keepsWritten(a *model.Allocation) bool {
 	return slices.ContainsFunc(a.Job.Group(a.TaskGroup).Tasks, func(t *model.Task) bool { return apps.KeepsWritten(a, a.Job, t) })
 }
 
-// belongs reports whether a layer is of the present job of its name, and not of a deleted one. A job that has come out of the
-// trash has versions from before its own creation.
+// belongs reports whether a layer is of the present job of its name, and not of a deleted one.
 func belongs(snap *state.Snapshot, namespace, jobID string, jobIndex uint64) bool {
 	job := snap.Job(namespace, jobID)
 	if job == nil || job.CreateIndex == jobIndex {
 		return job != nil
 	}
-	return seq.Any(snap.JobVersions(namespace, job.ID), func(v *model.Job) bool {
-		return jobIndex <= v.JobModifyIndex && v.JobModifyIndex < job.CreateIndex
+	for _, r := range snap.Releases(namespace, apps.NameOf(job)) { // they reach further back than versions, and keep their CreateIndex
+		if first := r.Job(jobID); first != nil {
+			if jobIndex < first.CreateIndex && first.CreateIndex < job.CreateIndex {
+				return false
+			}
+			break
+		}
+	}
+	return wasCreatedAt(slices.Collect(snap.JobVersions(namespace, jobID)), jobIndex)
+}
+
+// wasCreatedAt reports whether an index is the CreateIndex of a job, or may have been before the job came out of the trash. It then
+// has versions from before its own creation.
+func wasCreatedAt(versions []*model.Job, index uint64) bool {
+	beganLater := func(v *model.Job) bool { return v.Version == 0 && index < v.JobModifyIndex }
+	return !slices.ContainsFunc(versions, beganLater) && slices.ContainsFunc(versions, func(v *model.Job) bool {
+		return index == v.CreateIndex || index <= v.JobModifyIndex && v.JobModifyIndex < v.CreateIndex
 	})
 }
