@@ -17,7 +17,7 @@ const maxLeft = 20
 
 // AddMissing moves into the directory to what from has and it lacks, and replaces nothing. It returns some of the files that it has
 // left in from, because to has others of their names. Others may write to to meanwhile, but not to from. An interrupted call can
-// be repeated.
+// be repeated. One that fails removes the files that it has added, which would otherwise hide the newer ones of a later call.
 func AddMissing(from, to string) (left []string, err error) {
 	source, err := os.Open(from)
 	if err != nil {
@@ -29,10 +29,32 @@ func AddMissing(from, to string) (left []string, err error) {
 		return nil, err
 	}
 	defer target.Close()
-	if err := addMissing(source, target, "", &left); err != nil {
-		return nil, err
+	a := &addition{added: map[string]unix.Stat_t{}}
+	if err := a.addMissing(source, target, ""); err != nil {
+		return nil, errors.Join(err, a.undo(to))
 	}
-	return left, os.NewSyscallError("syncfs", unix.Syncfs(int(target.Fd())))
+	return a.left, os.NewSyscallError("syncfs", unix.Syncfs(int(target.Fd())))
+}
+
+// addition is one call of AddMissing. Its paths are relative.
+type addition struct {
+	left  []string
+	added map[string]unix.Stat_t
+}
+
+// undo removes the added files that nobody has changed since.
+func (a *addition) undo(dir string) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	for name, was := range a.added {
+		if now, gone := root.Lstat(name); gone == nil && now.Size() == was.Size && now.ModTime().UnixNano() == was.Mtim.Nano() {
+			err = errors.Join(err, root.Remove(name))
+		}
+	}
+	return err
 }
 
 // databaseOf returns the SQLite database whose journal a file would be, or "". The journal of one copy would damage another.
@@ -45,13 +67,13 @@ func databaseOf(name string) string {
 	return ""
 }
 
-func addMissing(from, to *os.File, at string, left *[]string) error {
+func (a *addition) addMissing(from, to *os.File, at string) error {
 	names, err := from.Readdirnames(-1)
 	if err != nil {
 		return err
 	}
 	// Journals come first, while the target shows whether it has a database of its own.
-	slices.SortStableFunc(names, func(a, b string) int { return len(databaseOf(b)) - len(databaseOf(a)) })
+	slices.SortStableFunc(names, func(x, y string) int { return len(databaseOf(y)) - len(databaseOf(x)) })
 	for _, name := range names {
 		var own, other unix.Stat_t
 		if err := unix.Fstatat(int(from.Fd()), name, &own, unix.AT_SYMLINK_NOFOLLOW); err != nil {
@@ -63,14 +85,16 @@ func addMissing(from, to *os.File, at string, left *[]string) error {
 		isDir := own.Mode&unix.S_IFMT == unix.S_IFDIR
 		switch {
 		case !exists(name) && (isDir || !exists(databaseOf(name))):
-			err = moveOver(from, to, name, &own)
+			if err = moveOver(from, to, name, &own); err == nil && !isDir {
+				a.added[path.Join(at, name)] = own
+			}
 		case isDir && other.Mode&unix.S_IFMT == unix.S_IFDIR:
 			err = errNotMoved
-		case (own.Size != other.Size || own.Mtim != other.Mtim) && len(*left) < maxLeft:
-			*left = append(*left, path.Join(at, name))
+		case (own.Size != other.Size || own.Mtim != other.Mtim) && len(a.left) < maxLeft:
+			a.left = append(a.left, path.Join(at, name))
 		}
 		if errors.Is(err, errNotMoved) {
-			if err = addBelow(from, to, at, name, left); err != nil {
+			if err = a.addBelow(from, to, at, name); err != nil {
 				return err
 			}
 		} else if err != nil {
@@ -83,7 +107,7 @@ func addMissing(from, to *os.File, at string, left *[]string) error {
 // errNotMoved says that the target has the directory, and that its entries have yet to be added.
 var errNotMoved = errors.New("the directory's entries are not moved")
 
-func addBelow(from, to *os.File, at, name string, left *[]string) error {
+func (a *addition) addBelow(from, to *os.File, at, name string) error {
 	source, err := openAt(from, name, unix.O_DIRECTORY)
 	if err != nil {
 		return err
@@ -94,7 +118,7 @@ func addBelow(from, to *os.File, at, name string, left *[]string) error {
 		return err
 	}
 	defer target.Close()
-	return addMissing(source, target, path.Join(at, name), left)
+	return a.addMissing(source, target, path.Join(at, name))
 }
 
 func openAt(dir *os.File, name string, flags int) (*os.File, error) {

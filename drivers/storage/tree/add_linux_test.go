@@ -1,10 +1,16 @@
 package tree
 
 import (
+	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/test/tier"
 )
 
 func TestAddMissing(t *testing.T) {
@@ -47,5 +53,23 @@ func TestAddMissing(t *testing.T) {
 				t.Errorf("the mode is lost: %v, %v", info, err)
 			}
 		})
+	}
+}
+
+func TestAFailedAdditionLeavesNoFiles(t *testing.T) {
+	tier.CI(t, tier.Root)
+	from, to := t.TempDir(), t.TempDir()
+	if err := unix.Mount("tmpfs", to, "tmpfs", 0, "size=64k"); err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Unmount(to, 0)
+	for _, name := range []string{filepath.Join(to, "own"), filepath.Join(from, "a"), filepath.Join(from, "b"), filepath.Join(from, "c")} {
+		if err := os.WriteFile(name, bytes.Repeat([]byte("x"), 20<<10), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	_, err := AddMissing(from, to)
+	if files, _ := os.ReadDir(to); !errors.Is(err, unix.ENOSPC) || len(files) != 1 || files[0].Name() != "own" {
+		t.Errorf("%v has left %v", err, files)
 	}
 }
