@@ -25,6 +25,8 @@ type nodePort struct {
 	marker  net.PacketConn
 	problem error
 	takenAt time.Time // when another program last had the port
+	// yielded is set from when an allocation takes the port until it is a node port again. Its record is saved only later.
+	yielded bool
 }
 
 func (p *nodePort) release() {
@@ -47,6 +49,7 @@ func (p *nodePort) take(number int) {
 		return
 	}
 	switch h, proto, err := bindBoth(port); {
+	case err != nil && p.yielded:
 	case err != nil:
 		if p.takenAt.IsZero() {
 			p.problem = bindError(port, proto, err)
@@ -55,7 +58,7 @@ func (p *nodePort) take(number int) {
 	case time.Since(p.takenAt) < restartTime:
 		h.release()
 	default:
-		p.reserved, p.problem = h, nil
+		p.reserved, p.problem, p.yielded = h, nil, false
 		p.marker, _ = net.ListenPacket("unixgram", sign) // error ignored: other agents then merely report the port as taken
 	}
 }
@@ -101,6 +104,7 @@ func (d *Driver) reserveNodePorts(asked bool) (opened []*plugins.Service) {
 		case p.reserved != nil, !asked && !p.takenAt.IsZero():
 		case d.publishes(number):
 			p.problem, p.takenAt = fmt.Errorf("port %d (%q) is a published port of an allocation", number, p.service.Name), time.Time{}
+			p.yielded = true
 		default:
 			p.take(number)
 			if p.reserved != nil {
@@ -120,6 +124,7 @@ func (d *Driver) reserveOverNodePort(p plugins.PublishedPort) (*portReservation,
 	defer s.mu.Unlock()
 	if held := s.nodePorts[p.HostPort]; held != nil && held.reserved != nil && !p.Soft {
 		held.release()
+		held.yielded = true
 		d.serveNodePorts()
 		if err := d.balance([]*plugins.Service{s.all[held.service]}, nil); err != nil {
 			return nil, plugins.Recoverable(err)

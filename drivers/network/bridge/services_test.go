@@ -395,6 +395,15 @@ func TestNodePortBecomesStaticAndBack(t *testing.T) {
 	suite.Greet(t, other, 90, "old")
 	offer(t, d, atNodePort(1, "192.0.2.2:90"))
 	local := plugins.PublishedPort{Label: "http", HostIP: "127.0.0.1", HostPort: 30001, To: 80}
+	early, err := d.reserveOverNodePort(local)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.repairServices() // before a record has the port
+	early.release()
+	d.repairServices()
+	wants(t, other, "192.0.2.1:30001", "old 192.0.2.1")
+
 	next, err := d.Attach(t.Context(), &plugins.NetworkRequest{ID: "next", Ports: []plugins.PublishedPort{local}})
 	if err != nil {
 		t.Fatal(err)
