@@ -295,6 +295,9 @@ func callsForReplacement(a *model.Allocation, up *model.AllocUpdate, job *model.
 	if up.ClientStatus != model.ClientFailed {
 		return up.ClientStatus == model.ClientLost
 	}
+	if job.OnEveryNode() && a.JobVersion != job.Version {
+		return true // its node is yet to get an instance of the present version
+	}
 	return g != nil && g.ReschedulePolicy != nil && (g.ReschedulePolicy.Unlimited || g.ReschedulePolicy.Attempts > 0)
 }
 
