@@ -124,7 +124,9 @@ func (g *TaskGroup) AnyService(match func(*Service) bool) bool {
 // NeedsCatalog reports whether the group uses service features that only agents with AttrServices support.
 func (g *TaskGroup) NeedsCatalog() bool {
 	return g.AnyService(func(s *Service) bool {
-		return len(s.Connect) > 0 || s.VirtualPort != 0 || s.Headless || s.PreferLocal || s.NodePort != 0
+		hasOwnPort := s.VirtualPort != 0 || s.NodePort != 0
+		choosesInstances := s.Headless || s.PreferLocal
+		return len(s.Connect) > 0 || hasOwnPort || choosesInstances
 	})
 }
 

@@ -2,11 +2,13 @@ package alloc
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/task"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -56,5 +58,28 @@ func TestSuspension(t *testing.T) {
 		if text := strings.Join(got, ", "); text != want {
 			t.Errorf("with a new agent at %d: %s, want %s", newAgentAt, text, want)
 		}
+	}
+}
+
+func TestACopyWaitsForThePoststopTaskOfAnEndingAllocation(t *testing.T) {
+	a := newAgent(t)
+	as := allocation(1, model.JobTypeService, plainTask("work"), hooked("flush", model.HookPoststop, false))
+	a.assign(as, nil)
+	a.await(as.Alloc.ID, model.ClientRunning)
+	a.assign(as, stopped)
+	awaited := make(chan []string)
+	go func() {
+		if _, err := a.set.AwaitSuspension(t.Context(), &msg.SuspensionRequest{AllocIDs: []string{as.Alloc.ID}, Index: a.index}); err != nil {
+			t.Error(err)
+		}
+		if a.m.running("flush") != nil {
+			t.Error("the poststop task still writes")
+		}
+		awaited <- a.m.order()
+	}()
+	a.eventually("poststop runs", func() bool { return a.m.running("flush") != nil })
+	a.m.end("flush", *exitedWell)
+	if started := <-awaited; !slices.Contains(started, "flush") {
+		t.Errorf("only %v had started", started)
 	}
 }

@@ -117,7 +117,11 @@ func (c *Change) Empty() bool {
 		ofNetworks := prior.Table == string(state.TableNetworkPolicies) && strings.HasPrefix(prior.Name, policy.ServicePrefix)
 		return ofNetworks || prior.Table == string(state.TableJobs)
 	}
-	return len(c.jobs) == 0 || len(c.paths) == 0 && !slices.ContainsFunc(c.priors, isReleased) && !slices.ContainsFunc(c.jobs, c.writes) && !c.rebuilds()
+	if len(c.jobs) == 0 {
+		return true
+	}
+	changesJobs := slices.ContainsFunc(c.priors, isReleased) || slices.ContainsFunc(c.jobs, c.writes)
+	return len(c.paths) == 0 && !changesJobs && !c.rebuilds()
 }
 
 // isGate reports whether the other jobs wait for one that runs once. That also holds for a migration that a setting changes.
