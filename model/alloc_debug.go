@@ -1,6 +1,10 @@
 package model
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/steppe-project/steppe/internal/seq"
+)
 
 // MaxDebugTasks limits the debug tasks of an allocation, including those that have ended.
 const MaxDebugTasks = 16
@@ -17,12 +21,7 @@ type DebugTask struct {
 
 // DebugTask returns the debug task of that name, or nil.
 func (a *Allocation) DebugTask(name string) *DebugTask {
-	for _, d := range a.Debug {
-		if d.Task.Name == name {
-			return d
-		}
-	}
-	return nil
+	return seq.Find(slices.Values(a.Debug), func(d *DebugTask) bool { return d.Task.Name == name })
 }
 
 // DebugAfterReport returns the allocation's debug tasks with the states that its node has reported.

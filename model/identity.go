@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // APIAudience is the audience of the identities that the HTTP API accepts. The value is the one that existing
@@ -18,12 +20,7 @@ const maxAccountName = 253
 
 // AccountIdentity returns the first of the task's identities that is a service account's, or nil.
 func (t *Task) AccountIdentity() *WorkloadIdentity {
-	for _, w := range t.ExposedIdentities() {
-		if w.ServiceAccount != "" {
-			return w
-		}
-	}
-	return nil
+	return seq.Find(slices.Values(t.ExposedIdentities()), func(w *WorkloadIdentity) bool { return w.ServiceAccount != "" })
 }
 
 // ExposedIdentities returns the identities that the task receives as a file or in its environment. Name is set in

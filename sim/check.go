@@ -101,7 +101,7 @@ func (c *checks) drained(before, after *model.Node) {
 		return
 	}
 	n := c.w.nodes[slices.IndexFunc(c.w.nodes, func(n *node) bool { return n.id == after.ID })]
-	for _, id := range sortedKeys(n.procs) {
+	for _, id := range seq.SortedKeys(n.procs) {
 		if p := n.procs[id]; !p.ended && !watch.MayStay(c.Snapshot().Alloc(p.alloc), before) {
 			c.w.Fail("the drain of %s is complete, and %s runs there", n.name, p.id)
 		}
@@ -111,7 +111,7 @@ func (c *checks) drained(before, after *model.Node) {
 // started checks that no task runs twice on a node, that no port is used twice, and that a single-writer
 // volume has no second writer.
 func (c *checks) started(n *node, r *runner, p *proc) {
-	for _, id := range sortedKeys(n.procs) {
+	for _, id := range seq.SortedKeys(n.procs) {
 		o := n.procs[id]
 		if o.ended {
 			continue
@@ -251,12 +251,12 @@ func (w *world) unequal() string {
 // differs describes how the processes on a machine differ from the state, or returns "".
 func (w *world) differs(n *node, snap *state.Snapshot) string {
 	live := map[string]bool{}
-	for _, id := range sortedKeys(n.procs) {
+	for _, id := range seq.SortedKeys(n.procs) {
 		if p := n.procs[id]; !p.ended {
 			live[p.alloc] = true
 		}
 	}
-	for _, id := range sortedKeys(live) {
+	for _, id := range seq.SortedKeys(live) {
 		a := snap.Alloc(id)
 		if a == nil || a.Terminal() {
 			return fmt.Sprintf("%s runs %s, which should not run: %s", n.name, id, n.runners[id])
@@ -276,5 +276,3 @@ func (w *world) final() {
 		w.checks.Kept(u.marks, u.stopped)
 	}
 }
-
-func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return seq.SortedKeys(m) }

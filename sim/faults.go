@@ -3,6 +3,8 @@ package sim
 import (
 	"slices"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // fault is a kind of failure, which lasts between min and max. start injects it and returns a function that undoes it, or nil
@@ -222,7 +224,7 @@ func rebootMachine(w *world) func() {
 
 func crashTask(w *world) func() {
 	n := w.pickNode()
-	for _, id := range sortedKeys(n.procs) {
+	for _, id := range seq.SortedKeys(n.procs) {
 		if p := n.procs[id]; !p.ended && w.Chance(0.5) {
 			w.Tracef("%s: %s crashes", n.name, id)
 			w.checks.excuse(p.alloc)

@@ -3,6 +3,7 @@ package sim
 import (
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sim/engine"
 	"github.com/steppe-project/steppe/sim/watch"
@@ -71,7 +72,7 @@ func (c *checks) apart(n *node, r *runner) {
 		if o != n && (!o.running() || !o.leased || c.w.Now.Sub(o.steady) < resumeGrace) {
 			continue
 		}
-		for _, id := range sortedKeys(o.procs) {
+		for _, id := range seq.SortedKeys(o.procs) {
 			if p := o.procs[id]; !p.ended && c.Clash(r.assigned.Alloc, p.alloc, p.task, o == n) {
 				c.w.Fail("%s starts %s, and %s still runs %s: silent for %s", n.name, r.id, o.name, p.id, o.held.Silent(o.ticks()))
 			}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/fingerprint"
 	"github.com/steppe-project/steppe/agent/client/volume"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 )
@@ -157,11 +158,4 @@ func (c *Client) ServesTLS() {
 }
 
 // Registered reports whether the node has registered with the servers since the agent started.
-func (c *Client) Registered() bool {
-	select {
-	case <-c.started:
-		return true
-	default:
-		return false
-	}
-}
+func (c *Client) Registered() bool { return wake.Closed(c.started) }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/wake"
 )
 
 const (
@@ -85,14 +86,7 @@ func (l *locator) probe(id, addr string) *probe {
 	return p
 }
 
-func (p *probe) finished() bool {
-	select {
-	case <-p.done:
-		return true
-	default:
-		return false
-	}
-}
+func (p *probe) finished() bool { return wake.Closed(p.done) }
 
 // close waits for the running probes.
 func (l *locator) close() {

@@ -51,9 +51,6 @@ func (a *Agent) checkLosses(ctx context.Context, token string) []api.Finding {
 	if len(out.Machines) == 0 {
 		return []api.Finding{Found(check, api.FindingOK, "without any one machine, %s", loss.Harmless)}
 	}
-	var lines []string
-	for _, m := range out.Machines {
-		lines = append(lines, "without "+m.Name+", "+m.Risks[0].Text)
-	}
+	lines := seq.Map(out.Machines, func(m loss.Machine) string { return "without " + m.Name + ", " + m.Risks[0].Text })
 	return []api.Finding{Found(check, api.FindingWarning, "%s. See steppe whatif -lose any", strings.Join(seq.Abridge(lines, 2), "; "))}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/drivers/container"
 	"github.com/steppe-project/steppe/drivers/network/bridge"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/ipv6"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -107,12 +108,7 @@ func cgroups(root string) api.Finding {
 		written = root + "/memory"
 		has = func(name string) bool { return unix.Access(root+"/"+name+"/cgroup.procs", unix.F_OK) == nil }
 	}
-	var missing []string
-	for _, name := range []string{"cpu", "memory", "pids"} {
-		if !has(name) {
-			missing = append(missing, name)
-		}
-	}
+	missing := seq.Select([]string{"cpu", "memory", "pids"}, func(name string) bool { return !has(name) })
 	switch {
 	case len(missing) == 3:
 		return Found(check, api.FindingFailed,

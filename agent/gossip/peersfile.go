@@ -7,6 +7,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/durable"
 )
 
 const (
@@ -54,8 +56,5 @@ func (f *PeersFile) Write(self string, members []Member) error {
 
 // Remove deletes the file, if it exists.
 func (f *PeersFile) Remove() error {
-	if err := os.Remove(f.Path); !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	return nil
+	return durable.Remove(f.Path)
 }

@@ -2,8 +2,8 @@ package httpapi
 
 import (
 	"context"
+	"maps"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -63,9 +64,7 @@ func (r Route) with(method string, h Handler) Route {
 	if method == http.MethodPut {
 		m[http.MethodPost] = h
 	}
-	for k, v := range r.Methods {
-		m[k] = v
-	}
+	maps.Copy(m, r.Methods)
 	r.Methods = m
 	return r
 }
@@ -92,12 +91,7 @@ func (r Route) faults(status int) Route {
 
 // Verbs lists the route's methods.
 func (r Route) Verbs() string {
-	var v []string
-	for m := range r.Methods {
-		v = append(v, m)
-	}
-	slices.Sort(v)
-	return strings.Join(v, ", ")
+	return strings.Join(seq.SortedKeys(r.Methods), ", ")
 }
 
 func (s *Server) serve(r *Route) http.HandlerFunc {

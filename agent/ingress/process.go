@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/sockpath"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -130,14 +131,7 @@ func (p *process) await(child *os.Process, want func(routing.Group)) {
 	}
 }
 
-func (p *process) ended() bool {
-	select {
-	case <-p.gone:
-		return true
-	default:
-		return false
-	}
-}
+func (p *process) ended() bool { return wake.Closed(p.gone) }
 
 // awaitEnd reports whether the process ended in time.
 func (p *process) awaitEnd(ctx context.Context, patience time.Duration) bool {

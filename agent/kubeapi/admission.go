@@ -22,6 +22,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/quota"
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/agent/kubeapi/webhook"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -178,7 +179,7 @@ func (q *request) mutate(s *subject) error {
 	seen := make([]kinds.Object, len(hooks))
 	for _, again := range []bool{false, true} {
 		for i := range hooks {
-			if again && (seen[i] == s.next || valueOf(hooks[i].ReinvocationPolicy) != registrationv1.IfNeededReinvocationPolicy) {
+			if again && (seen[i] == s.next || optional.Value(hooks[i].ReinvocationPolicy) != registrationv1.IfNeededReinvocationPolicy) {
 				continue
 			}
 			if err := q.consult(&hooks[i], s); err != nil {
@@ -273,7 +274,7 @@ func (q *request) reviewOf(h *webhook.Hook, s *subject) (webhook.Request, *kinds
 	if res == nil || !selected(s.next) && !selected(s.current) {
 		return r, nil
 	}
-	meta, name := valueOf(q.snap.Namespace(q.namespace)).Meta, q.namespace
+	meta, name := optional.Value(q.snap.Namespace(q.namespace)).Meta, q.namespace
 	if q.is("Namespace") {
 		meta, name = object.GetLabels(), q.name
 	}
@@ -291,7 +292,7 @@ func (q *request) optionsOf(operation string) any {
 	}
 	options := jsontree.Map{}
 	if operation == "DELETE" {
-		options = jsontree.At(jsontree.Clone(valueOf(q.deletion)))
+		options = jsontree.At(jsontree.Clone(optional.Value(q.deletion)))
 	} else if q.r != nil && q.param("fieldManager") != "" {
 		options["fieldManager"] = q.param("fieldManager")
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/agent/loop"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/autoscale"
@@ -174,14 +175,14 @@ func policyOf(spec *autoscalingv2.HorizontalPodAutoscalerSpec) *model.ScalingPol
 			add(model.ScalingMetric{Name: e.Metric.Name, Query: query}, e.Target, 1)
 		}
 	}
-	behavior := valueOf(spec.Behavior)
+	behavior := optional.Value(spec.Behavior)
 	p.Up, p.Down = paceOf(behavior.ScaleUp, autoscale.UpPace(p)), paceOf(behavior.ScaleDown, autoscale.DownPace(p))
 	return p
 }
 
 // paceOf returns the usual pace with what some rules, which may be nil, say otherwise.
 func paceOf(rules *autoscalingv2.HPAScalingRules, pace model.ScalingPace) *model.ScalingPace {
-	r := valueOf(rules)
+	r := optional.Value(rules)
 	if r.StabilizationWindowSeconds != nil {
 		pace.Window = time.Duration(*r.StabilizationWindowSeconds) * time.Second
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -91,11 +92,11 @@ func (q *request) isRetained(row *kube.Object) bool {
 	retains := func(o *kube.Object) bool {
 		m := read(o)
 		isDefault := m.Metadata.Annotations["storageclass.kubernetes.io/is-default-class"] == "true"
-		return m.ReclaimPolicy == "Retain" && (o.Key.Name == valueOf(class) || class == nil && isDefault)
+		return m.ReclaimPolicy == "Retain" && (o.Key.Name == optional.Value(class) || class == nil && isDefault)
 	}
 	mayBind := func(o *kube.Object) bool {
 		v := read(o).Spec
-		return v.ClaimRef.Name == q.name || v.ClaimRef.Name == "" && valueOf(v.StorageClassName) == valueOf(class)
+		return v.ClaimRef.Name == q.name || v.ClaimRef.Name == "" && optional.Value(v.StorageClassName) == optional.Value(class)
 	}
 	return cmp.Or(claim.VolumeName, q.name) != q.name || claim.Selector != nil ||
 		seq.Any(q.snap.ObjectsOfKind("storage.k8s.io", "StorageClass", ""), retains) || seq.Any(q.snap.ObjectsOfKind("", "PersistentVolume", ""), mayBind)
@@ -118,7 +119,7 @@ func (q *request) deleteInstanceClaim(current kinds.Object, row *kube.Object, op
 		return false, nil
 	}
 	next := *row
-	if next.Finalizers, err = q.finalizersFor(row, valueOf(options.PropagationPolicy)); err != nil {
+	if next.Finalizers, err = q.finalizersFor(row, optional.Value(options.PropagationPolicy)); err != nil {
 		return false, err
 	}
 	if !isMounted(q.snap, volumes) && len(next.Finalizers) == 0 {

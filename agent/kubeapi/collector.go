@@ -23,6 +23,7 @@ import (
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
@@ -240,8 +241,8 @@ func (c *collector) try(key kube.Key, deletion func() error) bool {
 }
 
 func (c *collector) stateOf(key kube.Key) refusalState {
-	s := refusalState{c.snap.ObjectBasis(key.Namespace), valueOf(c.snap.Object(key)).ModifyIndex, time.Now().Unix() / 60}
-	s.writes += valueOf(c.snap.Variable(key.Namespace, key.VariablePath())).ModifyIndex
+	s := refusalState{c.snap.ObjectBasis(key.Namespace), optional.Value(c.snap.Object(key)).ModifyIndex, time.Now().Unix() / 60}
+	s.writes += optional.Value(c.snap.Variable(key.Namespace, key.VariablePath())).ModifyIndex
 	for _, kind := range []string{webhook.Mutating, webhook.Validating, policy.Kind, policy.BindingKind} {
 		for row := range c.snap.ObjectsOfKind(webhook.Group, kind, "") {
 			s.writes += row.ModifyIndex
@@ -258,7 +259,7 @@ func (c *collector) finalize(row *kube.Object) {
 		switch name {
 		case metav1.FinalizerDeleteDependents:
 			// The owner waits for the finalizers only of those dependents that ask for it.
-			blocks := func(o kube.Owner) bool { return o.UID == row.UID && valueOf(o.BlockDeletion) }
+			blocks := func(o kube.Owner) bool { return o.UID == row.UID && optional.Value(o.BlockDeletion) }
 			return !slices.ContainsFunc(c.release(row, false), func(d *kube.Object) bool { return d.DeleteTime == 0 || slices.ContainsFunc(d.Owners, blocks) })
 		case metav1.FinalizerOrphanDependents:
 			return len(c.release(row, true)) == 0 && (row.Job == "" || len(row.Finalizers) == 1) // remove keeps a job only if it sees this one

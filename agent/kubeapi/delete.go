@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/kubeapi/translate"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
@@ -100,7 +101,7 @@ func (q *request) deleteObject(options *metav1.DeleteOptions, checks ...func(kin
 			return q.notFound()
 		}
 		if p := options.Preconditions; p != nil {
-			if err := q.checkPreconditions(current, valueOf(p.UID), valueOf(p.ResourceVersion)); err != nil {
+			if err := q.checkPreconditions(current, optional.Value(p.UID), optional.Value(p.ResourceVersion)); err != nil {
 				return err
 			}
 		}
@@ -120,13 +121,6 @@ func (q *request) deleteObject(options *metav1.DeleteOptions, checks ...func(kin
 		return err
 	})
 	return answer, err
-}
-
-func valueOf[T any](p *T) (value T) {
-	if p != nil {
-		value = *p
-	}
-	return value
 }
 
 // beginDeletion starts deleting the object, and reports whether it is already gone.
@@ -153,7 +147,7 @@ func (q *request) beginDeletion(current kinds.Object, options *metav1.DeleteOpti
 		return false, nil
 	}
 	next := *row
-	if next.Finalizers, err = q.finalizersFor(row, valueOf(options.PropagationPolicy)); err != nil {
+	if next.Finalizers, err = q.finalizersFor(row, optional.Value(options.PropagationPolicy)); err != nil {
 		return false, err
 	}
 	next.DeleteTime = time.Now().UnixNano()
@@ -240,7 +234,7 @@ func (q *request) remove() error {
 	if key.VariablePath() != "" {
 		write.Variables = q.variableWrite(nil)
 	}
-	if key.Converted() && valueOf(q.snap.Object(key)).Memo[kube.MemoDefined] == "" {
+	if key.Converted() && optional.Value(q.snap.Object(key)).Memo[kube.MemoDefined] == "" {
 		if err := q.translate(change, write); err != nil {
 			return err
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/translate"
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -80,7 +81,7 @@ func (q *request) validateGrant(o *rbac.Object, old *kube.Object) error {
 		refuse(!known || s.Name == "", field, "needs a name, and the kind ServiceAccount, User or Group")
 		refuse(s.Kind == rbacv1.ServiceAccountKind && s.Namespace+q.namespace == "", field+".namespace", "Required value")
 	}
-	for _, s := range valueOf(o.AggregationRule).ClusterRoleSelectors {
+	for _, s := range optional.Value(o.AggregationRule).ClusterRoleSelectors {
 		_, err := metav1.LabelSelectorAsSelector(&s)
 		refuse(err != nil, "aggregationRule", fmt.Sprint(err))
 	}
@@ -103,7 +104,7 @@ func (q *request) checkEscalation(o *rbac.Object) error {
 		rules, known = q.roles.Rules(q.snap, o.Role())
 		waiver = rbac.Request{Verb: "bind", Group: kube.RBAC, Resource: strings.ToLower(o.RoleRef.Kind) + "s", Name: o.RoleRef.Name}
 	}
-	byRole := valueOf(q.subject).byRole
+	byRole := optional.Value(q.subject).byRole
 	if !known && byRole { // the rules may become anything
 		rules = rbac.Everything()
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
@@ -66,7 +67,7 @@ func (q *request) namespaceToDelete(current kinds.Object) (*kube.Object, error) 
 	if q.name == model.DefaultNamespace || slices.Contains(kube.SystemNamespaces, q.name) {
 		return nil, apierrors.NewForbidden(q.res.GroupResource(), q.name, errors.New("this namespace may not be deleted"))
 	}
-	if origin := valueOf(q.snap.Namespace(q.name)).Origin; q.snap.IsCopy(origin) {
+	if origin := optional.Value(q.snap.Namespace(q.name)).Origin; q.snap.IsCopy(origin) {
 		return nil, q.conflict(fmt.Sprintf("it is a read-only copy from region %q: delete its objects here, and the namespace there", origin))
 	}
 	if what := foreignContent(q.snap, q.name); what != "" {

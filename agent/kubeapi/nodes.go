@@ -20,6 +20,7 @@ import (
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -118,8 +119,8 @@ func (q *request) setNodeMeta(id string, changes map[string]*string) error {
 		return model.Errorf(model.CodeOf(err), "a node's agent keeps its labels, annotations and taints: %w", err)
 	}
 	pending := func(key string) bool {
-		value, ok := valueOf(q.snap.Node(id)).Meta[key]
-		return ok != (changes[key] != nil) || value != valueOf(changes[key])
+		value, ok := optional.Value(q.snap.Node(id)).Meta[key]
+		return ok != (changes[key] != nil) || value != optional.Value(changes[key])
 	}
 	for q.snap = q.cfg.Store.Snapshot(); seq.Any(maps.Keys(changes), pending); q.snap = q.cfg.Store.Snapshot() {
 		select {
@@ -178,7 +179,7 @@ func (e *evictor) run(ctx context.Context, now time.Time) error {
 			e.next = now.Add(poll)
 			for a := range c.snap.AllocsByNode(n.ID) {
 				g, key := a.Job.Group(a.TaskGroup), tainted{a.ID, taint}
-				if g == nil || a.Terminal() || valueOf(a.DesiredTransition.Migrate) || lacksTolerations(c.snap, a.Job) {
+				if g == nil || a.Terminal() || optional.Value(a.DesiredTransition.Migrate) || lacksTolerations(c.snap, a.Job) {
 					continue
 				}
 				e.since[key] = cmp.Or(known[key], now)

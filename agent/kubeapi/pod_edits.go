@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/kubeapi/translate"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
@@ -63,7 +64,7 @@ func (q *request) editPodStatus(edit kube.PodEdit, next, current kinds.Object) (
 		return nil, err
 	}
 	added, err := q.addedStatus(next)
-	if err != nil || string(added) == valueOf(q.snap.Alloc(edit.AllocID).Pod).Status {
+	if err != nil || string(added) == optional.Value(q.snap.Alloc(edit.AllocID).Pod).Status {
 		return current, err
 	}
 	edit.Status = new(string(added))
@@ -82,7 +83,7 @@ func (q *request) commitPod(edit kube.PodEdit, next kinds.Object) (kinds.Object,
 
 // deletePod stops a pod. It is shown as terminating until its processes have ended.
 func (q *request) deletePod(pod *corev1.Pod, options *metav1.DeleteOptions) (err error) {
-	usual := valueOf(cmp.Or(pod.DeletionGracePeriodSeconds, pod.Spec.TerminationGracePeriodSeconds))
+	usual := optional.Value(cmp.Or(pod.DeletionGracePeriodSeconds, pod.Spec.TerminationGracePeriodSeconds))
 	seconds := *cmp.Or(options.GracePeriodSeconds, &usual)
 	if seconds < 0 {
 		seconds = 1
@@ -111,7 +112,7 @@ func (q *request) deletePod(pod *corev1.Pod, options *metav1.DeleteOptions) (err
 		return nil
 	}
 	ending := &kube.Ending{Grace: grace}
-	if ending.Finalizers, err = q.finalizersFor(row, valueOf(options.PropagationPolicy)); err != nil {
+	if ending.Finalizers, err = q.finalizersFor(row, optional.Value(options.PropagationPolicy)); err != nil {
 		return err
 	}
 	write.Delete = []kube.Ref{{Key: row.Key, ModifyIndex: row.ModifyIndex, Ending: ending}}

@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/streams"
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
@@ -71,7 +72,7 @@ func (q *request) evict() error {
 	if err != nil {
 		return err
 	}
-	options := valueOf(o.(*policyv1.Eviction).DeleteOptions)
+	options := optional.Value(o.(*policyv1.Eviction).DeleteOptions)
 	if err := q.setDryRun(options.DryRun); err != nil {
 		return err
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/agent/kubeapi/webhook"
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -262,7 +263,7 @@ func (j *judgement) eachParam(ctx context.Context, kind *registrationv1.ParamKin
 		}
 		reader.Trim()
 	}
-	if found == 0 && valueOf(ref.ParameterNotFoundAction) != registrationv1.AllowAction {
+	if found == 0 && optional.Value(ref.ParameterNotFoundAction) != registrationv1.AllowAction {
 		return errors.New("no params found for policy binding with `Deny` parameterNotFoundAction")
 	}
 	return nil

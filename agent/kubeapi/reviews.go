@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/translate"
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -93,7 +94,7 @@ func (q *request) reviewOther(spec authorizationv1.SubjectAccessReviewSpec) auth
 
 func (q *request) reviewAccess(a *authorizationv1.ResourceAttributes, path *authorizationv1.NonResourceAttributes) authorizationv1.SubjectAccessReviewStatus {
 	if a == nil {
-		asked := rbac.Request{Verb: valueOf(path).Verb, Path: valueOf(path).Path}
+		asked := rbac.Request{Verb: optional.Value(path).Verb, Path: optional.Value(path).Path}
 		return authorizationv1.SubjectAccessReviewStatus{Allowed: slices.ContainsFunc(rbac.Discovery(), asked.Matches) || q.hasUnlimited(asked, "")}
 	}
 	res := seq.Find(slices.Values(q.resources(q.snap)), func(r *kinds.Resource) bool {
@@ -147,7 +148,7 @@ func (q *request) reviewRules(namespace string) (status authorizationv1.SubjectR
 		rule := &status.ResourceRules[len(status.ResourceRules)-1]
 		rule.Verbs, last = append(rule.Verbs, a.verb), a
 	}
-	for _, g := range q.roles.Grants(q.snap, valueOf(q.subject).user, namespace) {
+	for _, g := range q.roles.Grants(q.snap, optional.Value(q.subject).user, namespace) {
 		for _, r := range g.Rules {
 			if g.Dormant == nil && len(r.ResourceNames) > 0 {
 				status.ResourceRules = append(status.ResourceRules,

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/translate"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/trash"
@@ -20,7 +21,7 @@ import (
 // changes that creating the object would cause. withValues is the snapshot now plus the item's variable.
 func (f *Front) Revive(ctx context.Context, now, withValues *state.Snapshot, item *trash.Item, write *msg.ObjectsWriteRequest) ([]string, error) {
 	key := *item.ObjectKey
-	res, defined := f.resourceOf(now, key.Group, key.Kind), valueOf(item.Object).Memo[kube.MemoDefined] != ""
+	res, defined := f.resourceOf(now, key.Group, key.Kind), optional.Value(item.Object).Memo[kube.MemoDefined] != ""
 	if res == nil && !key.Converted() || defined && (res == nil || res.Custom == nil) {
 		return nil, model.Errorf(model.CodeConflict, "the kind %s of %s is not defined: first bring back its CustomResourceDefinition", key.Kind, key.Group)
 	}

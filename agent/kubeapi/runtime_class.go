@@ -10,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
@@ -21,7 +22,7 @@ func (q *request) checkRuntimeClass(o kinds.Object) error {
 	if !ok {
 		return nil
 	}
-	name := valueOf(pod.Spec.RuntimeClassName)
+	name := optional.Value(pod.Spec.RuntimeClassName)
 	if _, needsRuntime := footprint.Handler(footprint.Container, map[string]any{"runtime": name}); !needsRuntime {
 		return nil
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
@@ -232,7 +233,7 @@ func (q *request) store(verb string, next, current kinds.Object) (kinds.Object, 
 // from older command lines store no type, so the Secret may really have had next's type all along, unless this API has written it.
 func (q *request) withTypeOf(next, current kinds.Object) kinds.Object {
 	secret, ok := current.(*corev1.Secret)
-	if !ok || secret.Type != corev1.SecretTypeOpaque || len(valueOf(q.snap.Object(q.key())).Managers) > 0 {
+	if !ok || secret.Type != corev1.SecretTypeOpaque || len(optional.Value(q.snap.Object(q.key())).Managers) > 0 {
 		return current
 	}
 	typed := *secret

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -98,12 +99,7 @@ func (f *Front) resourceOf(snap *state.Snapshot, group, kind string) *kinds.Reso
 	if r := kinds.Lookup(group, kind); r != nil && group != kube.Gateway {
 		return r
 	}
-	for _, r := range f.resources(snap) {
-		if r.Group == group && r.Kind == kind {
-			return r
-		}
-	}
-	return nil
+	return seq.Find(slices.Values(f.resources(snap)), func(r *kinds.Resource) bool { return r.Group == group && r.Kind == kind })
 }
 
 // resolve returns the resource that the path names, or nil.

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/wake"
 )
 
 // Each returns a Task that keeps one goroutine with run for each key. keys is asked after one of the tables has changed, and after a
@@ -21,10 +22,7 @@ func Each[K comparable](keys func() []K, run func(ctx context.Context, key K), t
 			running.Go(func() {
 				run(ctx, key)
 				started.Delete(key)
-				select {
-				case ended <- struct{}{}:
-				default: // the task will look anyway
-				}
+				wake.Signal(ended)
 			})
 		}
 		return nil

@@ -3,6 +3,8 @@
 package reexec
 
 import (
+	"slices"
+
 	"github.com/steppe-project/steppe/agent/client/artifact"
 	"github.com/steppe-project/steppe/agent/client/driverset"
 	"github.com/steppe-project/steppe/agent/httpapi"
@@ -15,10 +17,5 @@ import (
 // Main runs the program that the arguments name, and reports whether they name one.
 func Main(args []string) bool {
 	programs := []func([]string) bool{driverset.Main, artifact.Main, httpapi.Main, ingress.Main, welcome.Main, builder.Main, envsource.Main}
-	for _, run := range programs {
-		if run(args) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(programs, func(run func([]string) bool) bool { return run(args) })
 }

@@ -50,11 +50,8 @@ func itemsOf(v *model.Variable) items {
 
 func (m items) Keys() []string { return seq.SortedKeys(m) }
 
-func (m items) Values() (out []*item) {
-	for _, k := range m.Keys() {
-		out = append(out, m[k])
-	}
-	return out
+func (m items) Values() []*item {
+	return seq.Map(m.Keys(), func(k string) *item { return m[k] })
 }
 
 type tuple struct {

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -32,6 +31,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/storage/host"
 	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/idrange"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model/join"
 )
@@ -249,10 +249,7 @@ func (m Machine) Settled() error { return m.remove(formerFile) }
 // DeleteVolumes deletes the data of the volumes that the agent has created, including their copies and old data that was kept
 // after a replacement.
 func (m Machine) DeleteVolumes(ctx context.Context) error {
-	var errs []error
-	for _, id := range m.volumeHomes() {
-		errs = append(errs, host.New(m.VolumesDir()).DeleteVolume(ctx, id))
-	}
+	errs := seq.Map(m.volumeHomes(), func(id string) error { return host.New(m.VolumesDir()).DeleteVolume(ctx, id) })
 	return errors.Join(errs...)
 }
 
@@ -291,7 +288,7 @@ func (m Machine) remove(names ...string) error {
 func (m Machine) removeAll(path string) error {
 	real := withoutLinks(path)
 	if info, err := os.Stat(real); err != nil || !info.IsDir() {
-		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := durable.Remove(path); err != nil {
 			return err
 		}
 		return nil

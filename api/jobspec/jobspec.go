@@ -189,10 +189,7 @@ func arrange(tree map[string]any) {
 	}
 	groups, _ := tree["TaskGroups"].([]any)
 	if tasks, ok := tree[keyTasks].([]any); ok {
-		var own []any
-		for _, t := range tasks {
-			own = append(own, map[string]any{"Name": t.(map[string]any)["Name"], "Tasks": []any{t}})
-		}
+		own := seq.Map(tasks, func(t any) any { return map[string]any{"Name": t.(map[string]any)["Name"], "Tasks": []any{t}} })
 		groups = append(own, groups...)
 	}
 	delete(tree, keyTasks)

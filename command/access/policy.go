@@ -115,10 +115,7 @@ func roleCommands() []*base.Command {
 		about:   "A role is a set of policies, known by its name or id.",
 		columns: []string{"ID", "Name", "Description", "Policies"},
 		fields: func(r *acl.Role) []string {
-			var names []string
-			for _, p := range r.Policies {
-				names = append(names, p.Name)
-			}
+			names := seq.Map(r.Policies, func(p *acl.PolicyLink) string { return p.Name })
 			return []string{"ID", r.ID, "Name", r.Name, "Description", base.Dash(r.Description), "Policies", strings.Join(names, ",")}
 		},
 		blank: func(r *acl.Role) acl.Role { return acl.Role{ID: r.ID, Name: r.Name} },

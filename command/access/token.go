@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/errtext"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
@@ -26,10 +27,7 @@ var tokens = noun[acl.Token]{
 	about:   "A token is a secret that grants the rights of its policies and roles. Commands refer to a token by its accessor id, which is not secret.",
 	columns: []string{"Name", "Type", "Accessor ID", "Policies", "Roles", "Expiry Time"},
 	fields: func(t *acl.Token) []string {
-		var roles []string
-		for _, r := range t.Roles {
-			roles = append(roles, r.Name)
-		}
+		roles := seq.Map(t.Roles, func(r *acl.RoleLink) string { return r.Name })
 		expiry := "never"
 		if t.ExpirationTime != nil {
 			expiry = base.Time(*t.ExpirationTime)

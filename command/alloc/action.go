@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -103,9 +104,8 @@ func findAction(job *model.Job, group, task, name string) (*model.JobAction, err
 }
 
 func describeActions(actions []model.JobAction) string {
-	var list []string
-	for _, a := range actions {
-		list = append(list, a.Name+" (-group "+a.TaskGroupName+" -task "+a.TaskName+")")
-	}
+	list := seq.Map(actions, func(a model.JobAction) string {
+		return a.Name + " (-group " + a.TaskGroupName + " -task " + a.TaskName + ")"
+	})
 	return strings.Join(list, ", ")
 }

@@ -67,9 +67,5 @@ func writeNew(path, text string, mode os.FileMode) error {
 
 // Pairs returns the keys and values of a map, one a row, in order.
 func Pairs(m map[string]string) [][]string {
-	var rows [][]string
-	for _, k := range seq.SortedKeys(m) {
-		rows = append(rows, []string{k, m[k]})
-	}
-	return rows
+	return seq.Map(seq.SortedKeys(m), func(k string) []string { return []string{k, m[k]} })
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 func (c *Command) flags(fs *flag.FlagSet, o *IO, r Runner) {
@@ -164,10 +165,7 @@ func (c *Command) lists() (own, common []*flag.Flag) {
 // FlagNames lists the command's options, for completion.
 func (c *Command) FlagNames() []string {
 	own, common := c.lists()
-	var names []string
-	for _, f := range append(slices.DeleteFunc(own, isSynonym), common...) {
-		names = append(names, "-"+f.Name)
-	}
+	names := seq.Map(append(slices.DeleteFunc(own, isSynonym), common...), func(f *flag.Flag) string { return "-" + f.Name })
 	sort.Strings(names)
 	return names
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
 )
@@ -45,10 +46,7 @@ func (o *IO) sayNamesakes(ctx context.Context, job *model.Job) {
 	if job.Meta[SetMeta] == "" {
 		return
 	}
-	var others []string
-	for _, s := range o.jobsOfService(ctx, job.ID) {
-		others = append(others, s.ID)
-	}
+	others := seq.Map(o.jobsOfService(ctx, job.ID), func(s *model.JobListStub) string { return s.ID })
 	if len(others) > 0 {
 		o.Say("This is the job %q of %s. Other projects run their service of that name as: %s",
 			Clean(job.ID), Clean(job.Meta[SetMeta]), Clean(strings.Join(others, ", ")))

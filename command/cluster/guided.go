@@ -30,6 +30,7 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/doctor"
 	"github.com/steppe-project/steppe/command/ssh"
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/version"
 )
 
@@ -110,7 +111,7 @@ func look(ctx context.Context, o *base.IO, ord order) (*state, *machine, error) 
 		return nil, nil, err
 	}
 	authority, _ := os.ReadFile(m.dir().Path(trust.CAFile)) // a new machine has none
-	s := &state{Version: version.Short(), Authority: string(authority), Unfinished: exists(filepath.Join(m.configDir, unfinishedFile))}
+	s := &state{Version: version.Short(), Authority: string(authority), Unfinished: durable.Exists(filepath.Join(m.configDir, unfinishedFile))}
 	switch {
 	case s.Authority != "" && m.before != nil:
 		m.cfg = m.before
@@ -249,7 +250,7 @@ func (g *guide) enter(ctx context.Context, o *base.IO, ord order) (any, error) {
 	if mark, _ := os.ReadFile(filepath.Join(m.configDir, unfinishedFile)); ord.First && s.Authority != "" && !bytes.HasSuffix(mark, []byte("\n"+ord.Token)) {
 		return nil, errors.New("another init or join was not finished here: repeat that one, or run there: sudo steppe reset")
 	}
-	fresh := !exists(m.configDir) && !exists(m.dataDir)
+	fresh := !durable.Exists(m.configDir) && !durable.Exists(m.dataDir)
 	added, err := install()
 	if err == nil && s.Unfinished { // the agent of the earlier attempt has the data directory locked
 		if err = m.stopService(); err == nil {
@@ -310,13 +311,13 @@ func install() (added bool, err error) {
 	if err := f.Sync(); err != nil {
 		return false, err
 	}
-	added = !exists(installedProgram)
+	added = !durable.Exists(installedProgram)
 	err = os.Rename(self, installedProgram)
 	return added && err == nil, err
 }
 
 func undo(ctx context.Context, m *machine, added bool) error {
-	if exists(m.dataDir) || exists(m.configDir) {
+	if durable.Exists(m.dataDir) || durable.Exists(m.configDir) {
 		r, err := parsed(&reset{uninstall: true}, []string{"-yes", "-force", "-data-dir", m.dataDir})
 		if err != nil {
 			return err

@@ -25,6 +25,7 @@ import (
 	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/ipnet"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model/join"
@@ -271,7 +272,7 @@ func lasting(ip netip.Addr, temporary, stable []netip.Addr) netip.Addr {
 
 // setAside backs up the state of the single-node cluster that the OS package started.
 func (c *joinCmd) setAside(o *base.IO, dir *datadir.Dir) error {
-	if !c.packaged || !exists(c.dir().Path("server/raft")) {
+	if !c.packaged || !durable.Exists(c.dir().Path("server/raft")) {
 		return nil
 	}
 	aside, err := os.MkdirTemp(dir.Path(), "before-join-")
@@ -294,13 +295,13 @@ func (c *joinCmd) readmit(ctx context.Context, o *base.IO, addr string, t join.T
 		return err
 	}
 	c.cfg = config.Default()
-	if !named && exists(c.configDir) {
+	if !named && durable.Exists(c.configDir) {
 		if err := config.Load([]string{c.configDir}, c.cfg); err != nil {
 			return err
 		}
 		c.dataDir = cmp.Or(c.cfg.DataDir, c.dataDir)
 	}
-	if !exists(c.dir().Path("agent-id")) {
+	if !durable.Exists(c.dir().Path("agent-id")) {
 		return refuse("this token readmits an existing agent, and %s holds none: name its directory with -data-dir. "+
 			"If its files are lost, use an ordinary token of steppe join-token create", c.dataDir)
 	}

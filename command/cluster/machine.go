@@ -106,11 +106,6 @@ func isPackaged(path string) bool {
 	return filepath.Base(path) == configFile && slices.Equal(words(string(text)), words(packaging.Config))
 }
 
-func exists(path string) bool {
-	_, err := os.Lstat(path)
-	return err == nil
-}
-
 // inspect checks, without changing anything, that the settings can work and that the machine has no agent yet. If the
 // argument repairs is true, an existing agent that init or join set up is accepted too.
 func (m *machine) inspect(purpose string, repairs bool) error {
@@ -130,7 +125,7 @@ func (m *machine) inspect(purpose string, repairs bool) error {
 	m.purpose = purpose + " " + m.region + " " + m.dataDir
 	mark, _ := os.ReadFile(filepath.Join(m.configDir, unfinishedFile))
 	m.packaged = isPackaged(filepath.Join(m.configDir, configFile))
-	certified := exists(m.dir().Path(trust.AgentFile)) || exists(m.dir().Path(trust.CAFile))
+	certified := durable.Exists(m.dir().Path(trust.AgentFile)) || durable.Exists(m.dir().Path(trust.CAFile))
 	if token, again := strings.CutPrefix(string(mark), m.purpose+"\n"); again && (!repairs || certified || m.packaged) {
 		m.token, m.again = token, true
 		return nil
@@ -153,7 +148,7 @@ func (m *machine) inspect(purpose string, repairs bool) error {
 	}
 	for _, name := range []string{trust.AgentFile, "server", "client"} {
 		entries, err := os.ReadDir(m.dir().Path(name)) // a reset leaves an empty directory if it is a mount point
-		used := len(entries) > 0 || err != nil && exists(m.dir().Path(name))
+		used := len(entries) > 0 || err != nil && durable.Exists(m.dir().Path(name))
 		if used && (!m.packaged || m.dataDir != base.DefaultDataDir || name == trust.AgentFile) {
 			return m.occupied(m.dataDir)
 		}
@@ -162,7 +157,7 @@ func (m *machine) inspect(purpose string, repairs bool) error {
 }
 
 func (m *machine) occupied(path string) error {
-	if m.settingsLost() && exists(m.dir().Path(trust.CAFile)) {
+	if m.settingsLost() && durable.Exists(m.dir().Path(trust.CAFile)) {
 		return refuse("this machine belongs to a cluster (%s), but %s is lost. Nothing was changed.\n"+
 			"steppe join brings it back. To begin anew, run steppe reset first, which keeps the volumes", m.dataDir, filepath.Join(m.configDir, configFile))
 	}

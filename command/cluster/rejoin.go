@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/agent/repair"
 	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/join"
 )
@@ -61,7 +62,7 @@ func (c *joinCmd) checkRunning(ctx context.Context, addr string, t join.Ticket, 
 	}
 	s := c.standing(ctx)
 	if s == nil {
-		if m.Running() && exists(c.dir().Path("server/raft")) {
+		if m.Running() && durable.Exists(c.dir().Path("server/raft")) {
 			return false, refuse(silentServer)
 		}
 		return false, nil
@@ -183,7 +184,7 @@ func (c *joinCmd) retireOld(ctx context.Context, o *base.IO, addr string, t join
 // of a recovered or restored cluster. There is no backup if the machine rejoins the same cluster as a client, because
 // a client must not keep that cluster's server keys.
 func (c *joinCmd) forgetMembership(o *base.IO, t join.Ticket, m repair.Machine) error {
-	if exists(c.dir().Path("server/raft")) && (c.server || c.otherCluster(t)) {
+	if durable.Exists(c.dir().Path("server/raft")) && (c.server || c.otherCluster(t)) {
 		aside, err := os.MkdirTemp(c.dataDir, "before-join-")
 		if err != nil {
 			return err

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/repair"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/durable"
 )
 
 // Reset is "reset".
@@ -121,7 +121,7 @@ func (r *reset) Run(ctx context.Context, o *base.IO, _ []string) error {
 // load reads the configuration. A broken one must not keep a machine from being cleaned.
 func (r *reset) load(o *base.IO) error {
 	named := r.dataDir != ""
-	if !named && r.configDir != "" && !exists(r.configDir) {
+	if !named && r.configDir != "" && !durable.Exists(r.configDir) {
 		return refuse("%s does not exist: name the agent's directory with -data-dir", r.configDir)
 	}
 	foreign := named && r.configDir == ""
@@ -146,7 +146,7 @@ func (r *reset) load(o *base.IO) error {
 	r.cfg.DataDir = r.dataDir
 	r.packaged = r.configDir != "" && isPackaged(filepath.Join(r.configDir, configFile))
 	_ = r.cfg.ResolveTemplates() // the addresses are needed only to notify the other agents
-	if os.Geteuid() != 0 && !exists(r.dataDir) {
+	if os.Geteuid() != 0 && !durable.Exists(r.dataDir) {
 		return refuse("you have no agent in %s: for the machine's own, run this with sudo", r.dataDir)
 	}
 	if os.Geteuid() == 0 {
@@ -192,7 +192,7 @@ func (r *reset) guard(ctx context.Context, o *base.IO, m repair.Machine) error {
 }
 
 func (r *reset) needed(ctx context.Context, m repair.Machine) string {
-	if !exists(r.dir().Path("server/raft")) {
+	if !durable.Exists(r.dir().Path("server/raft")) {
 		return ""
 	}
 	if s := r.standing(ctx); s != nil {
@@ -251,7 +251,7 @@ func (r *reset) leave(ctx context.Context, o *base.IO, m repair.Machine) error {
 	if err := m.StopAgent(ctx, false); err != nil {
 		return err
 	}
-	if left || !exists(r.dir().Path("agent-id")) {
+	if left || !durable.Exists(r.dir().Path("agent-id")) {
 		return nil
 	}
 	stopped := agent.OpenStopped(r.cfg)
@@ -293,7 +293,7 @@ func (r *reset) forget(ctx context.Context, m repair.Machine) error {
 		return err
 	}
 	for _, path := range r.ownFiles() {
-		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := durable.Remove(path); err != nil {
 			return err
 		}
 	}
@@ -308,7 +308,7 @@ func (r *reset) ownFiles() []string {
 	}
 	var out []string
 	for _, name := range append(slices.Clone(withNames), configFile) {
-		if path := filepath.Join(r.configDir, name); exists(path) {
+		if path := filepath.Join(r.configDir, name); durable.Exists(path) {
 			out = append(out, path)
 		}
 	}

@@ -66,7 +66,7 @@ func (m *machine) forgetCluster() error {
 	if m.configDir == "" {
 		return nil
 	}
-	if err := os.Remove(filepath.Join(m.configDir, unfinishedFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := durable.Remove(filepath.Join(m.configDir, unfinishedFile)); err != nil {
 		return err
 	}
 	f, _ := m.settings() // error ignored: no agent can start with a broken file, and join reports it

@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/durable"
 )
 
 const sharedHeader = "# The settings that steppe init -with gave the cluster. The next steppe join replaces this file; any other file here overrides it.\n"
@@ -15,7 +16,7 @@ const sharedHeader = "# The settings that steppe init -with gave the cluster. Th
 // takeShared checks the cluster's settings, which write then stores. A member that has done without them stays as it is.
 func (c *joinCmd) takeShared(o *base.IO, settings string) error {
 	path := filepath.Join(c.configDir, config.SharedFile)
-	if settings == "" || !c.takesShared || c.before != nil && c.before.Key() != "" && !exists(path) {
+	if settings == "" || !c.takesShared || c.before != nil && c.before.Key() != "" && !durable.Exists(path) {
 		return nil
 	}
 	c.shared = []byte(sharedHeader + settings)

@@ -32,7 +32,7 @@ const (
 
 // bySystemd reports whether the machine's systemd unit runs the agent with this configuration.
 func (m *machine) bySystemd() bool {
-	return m.configDir == systemConfig && os.Geteuid() == 0 && exists("/run/systemd/system")
+	return m.configDir == systemConfig && os.Geteuid() == 0 && durable.Exists("/run/systemd/system")
 }
 
 func (m *machine) startLine() string {

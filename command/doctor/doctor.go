@@ -21,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/agent/doctor"
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -66,10 +67,7 @@ func (c *command) Run(ctx context.Context, o *base.IO, _ []string) error {
 	}
 	done, err := o.Data(c.DataOptions, findings)
 	if !done {
-		var rows [][]string
-		for _, f := range findings {
-			rows = append(rows, []string{f.Check, f.Result, f.Message})
-		}
+		rows := seq.Map(findings, func(f api.Finding) []string { return []string{f.Check, f.Result, f.Message} })
 		o.Table([]string{"Check", "Result", "Message"}, rows)
 	}
 	if err == nil && slices.ContainsFunc(findings, func(f api.Finding) bool { return f.Result == api.FindingFailed }) {

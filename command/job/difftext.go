@@ -94,10 +94,7 @@ func diffNotes(list []string) string {
 
 // diffUpdates formats the planned update counts of a group.
 func diffUpdates(counts map[string]uint64) string {
-	var list []string
-	for _, what := range seq.SortedKeys(counts) {
-		list = append(list, fmt.Sprintf("%d %s", counts[what], what))
-	}
+	list := seq.Map(seq.SortedKeys(counts), func(what string) string { return fmt.Sprintf("%d %s", counts[what], what) })
 	slices.Sort(list)
 	return diffNotes(list)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/jobdiff"
 )
@@ -72,10 +73,7 @@ func (h *history) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	var rows [][]string
 	for _, v := range all {
-		var groups []string
-		for _, g := range v.TaskGroups {
-			groups = append(groups, g.Name+"="+strconv.Itoa(g.Count))
-		}
+		groups := seq.Map(v.TaskGroups, func(g *model.TaskGroup) string { return g.Name + "=" + strconv.Itoa(g.Count) })
 		rows = append(rows, []string{strconv.FormatUint(v.Version, 10), base.YesNo(v.Stable), base.Dash(tagOf(v)),
 			base.Ago(v.SubmitTime), strings.Join(groups, " "), base.YesNo(v.Stop)})
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
@@ -140,10 +141,7 @@ func (s *survey) row(l link) []string {
 }
 
 func printUncovered(o *base.IO, u *mesh.Uncovered) {
-	var rows [][]string
-	for _, n := range u.Nodes {
-		rows = append(rows, []string{"node " + n.Name, n.Reason})
-	}
+	rows := seq.Map(u.Nodes, func(n *mesh.UncoveredNode) []string { return []string{"node " + n.Name, n.Reason} })
 	for _, j := range u.Jobs {
 		rows = append(rows, []string{fmt.Sprintf("job %s (%s)", o.Name(j.Namespace, j.JobID), english.Plural(j.Allocations, "allocation", "")), j.Reason})
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
@@ -64,13 +65,13 @@ func (a *autopilotSet) Run(ctx context.Context, o *base.IO, _ []string) error {
 	if err != nil {
 		return err
 	}
-	assign(&c.CleanupDeadServers, a.cleanup)
-	assign(&c.EnableRedundancyZones, a.zones)
-	assign(&c.DisableUpgradeMigration, a.noMigration)
-	assign(&c.EnableCustomUpgrades, a.custom)
+	optional.Assign(&c.CleanupDeadServers, a.cleanup)
+	optional.Assign(&c.EnableRedundancyZones, a.zones)
+	optional.Assign(&c.DisableUpgradeMigration, a.noMigration)
+	optional.Assign(&c.EnableCustomUpgrades, a.custom)
 	c.LastContactThreshold = cmp.Or(a.contact, c.LastContactThreshold)
 	c.ServerStabilizationTime = cmp.Or(a.stabilization, c.ServerStabilizationTime)
-	assign(&c.MaxTrailingLogs, a.trailing)
+	optional.Assign(&c.MaxTrailingLogs, a.trailing)
 	if a.quorum != nil {
 		c.MinQuorum = uint(*a.quorum)
 	}
@@ -155,9 +156,6 @@ func healthZones(o *base.IO, h *api.AutopilotHealth, names map[string]string) {
 
 // listed joins the names of the servers with the given ids.
 func listed(ids []string, names map[string]string) string {
-	var out []string
-	for _, id := range ids {
-		out = append(out, cmp.Or(names[id], id))
-	}
+	out := seq.Map(ids, func(id string) string { return cmp.Or(names[id], id) })
 	return base.Dash(strings.Join(out, ", "))
 }

@@ -36,13 +36,6 @@ func errNothing(command string) error {
 	return model.Errorf(model.CodeInvalid, "nothing to change: give at least one setting; steppe %s -h lists them", command)
 }
 
-// assign copies *given to *into, unless given is nil.
-func assign[T any](into *T, given *T) {
-	if given != nil {
-		*into = *given
-	}
-}
-
 // errChanged returns the error for a failed compare-and-set.
 func errChanged() error {
 	return model.Errorf(model.CodeConflict, "somebody else has changed the configuration: nothing was changed; check it and try again")

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -131,13 +132,13 @@ func (s *schedulerSet) Run(ctx context.Context, o *base.IO, _ []string) error {
 	c.MassLoss.Threshold = cmp.Or(s.threshold, c.MassLoss.Threshold)
 	c.MassLoss.MinNodes = cmp.Or(s.nodes, c.MassLoss.MinNodes)
 	c.MassLoss.Rate = cmp.Or(s.rate, c.MassLoss.Rate)
-	assign(&c.MemoryOversubscriptionEnabled, s.oversubscription)
-	assign(&c.PreemptionConfig.ServiceSchedulerEnabled, s.service)
-	assign(&c.PreemptionConfig.BatchSchedulerEnabled, s.batch)
-	assign(&c.PreemptionConfig.SystemSchedulerEnabled, s.system)
-	assign(&c.PreemptionConfig.SysBatchSchedulerEnabled, s.sysbatch)
-	assign(&c.RejectJobRegistration, s.reject)
-	assign(&c.PauseEvalBroker, s.pause)
+	optional.Assign(&c.MemoryOversubscriptionEnabled, s.oversubscription)
+	optional.Assign(&c.PreemptionConfig.ServiceSchedulerEnabled, s.service)
+	optional.Assign(&c.PreemptionConfig.BatchSchedulerEnabled, s.batch)
+	optional.Assign(&c.PreemptionConfig.SystemSchedulerEnabled, s.system)
+	optional.Assign(&c.PreemptionConfig.SysBatchSchedulerEnabled, s.sysbatch)
+	optional.Assign(&c.RejectJobRegistration, s.reject)
+	optional.Assign(&c.PauseEvalBroker, s.pause)
 	s.move(c)
 	updated, err := o.Client.Cluster().SetSchedulerConfig(ctx, c, &index)
 	if err != nil {
@@ -159,7 +160,7 @@ func (s *schedulerSet) move(c *model.SchedulerConfiguration) {
 	if c.Rebalance == nil {
 		c.Rebalance = &model.RebalanceConfig{}
 	}
-	assign(&c.Rebalance.Enabled, s.rebalance)
+	optional.Assign(&c.Rebalance.Enabled, s.rebalance)
 	c.Rebalance.MaxMoves = cmp.Or(s.moves, c.Rebalance.MaxMoves)
 	c.Rebalance.MinGain = cmp.Or(s.gain, c.Rebalance.MinGain)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -32,10 +33,9 @@ var (
 )
 
 func listSigningKeys(o *base.IO, keys []*model.SigningKey, _ bool) {
-	var rows [][]string
-	for _, k := range keys {
-		rows = append(rows, []string{k.KeyID, k.Algorithm, k.State, base.Ago(k.CreateTime)})
-	}
+	rows := seq.Map(keys, func(k *model.SigningKey) []string {
+		return []string{k.KeyID, k.Algorithm, k.State, base.Ago(k.CreateTime)}
+	})
 	o.Table([]string{"ID", "Algorithm", "State", "Created"}, rows)
 }
 

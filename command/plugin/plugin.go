@@ -156,10 +156,7 @@ func Topology(t *model.CSITopology) string {
 	if t == nil {
 		return ""
 	}
-	var segments []string
-	for _, key := range seq.SortedKeys(t.Segments) {
-		segments = append(segments, key+"="+t.Segments[key])
-	}
+	segments := seq.Map(seq.SortedKeys(t.Segments), func(key string) string { return key + "=" + t.Segments[key] })
 	return strings.Join(segments, ", ")
 }
 

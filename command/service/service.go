@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 )
@@ -104,10 +105,7 @@ func Find(ctx context.Context, o *base.IO, name string) (*insight.Service, error
 	case len(c.Services) == 1:
 		return c.Services[0], nil
 	}
-	var rows [][]string
-	for _, s := range c.Services {
-		rows = append(rows, []string{s.Name, s.Namespace})
-	}
+	rows := seq.Map(c.Services, func(s *insight.Service) []string { return []string{s.Name, s.Namespace} })
 	return nil, base.Ambiguous("service", name, rows)
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/charmbracelet/x/ansi"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -87,13 +88,7 @@ func (t *table) add(r row, cells ...cell) {
 
 // namesakes returns the rows that have the same name as r. There can be several, because an instance and its replacement share a name.
 func (t *table) namesakes(r *row) []*row {
-	var found []*row
-	for _, other := range t.rows {
-		if other.name() == r.name() {
-			found = append(found, other)
-		}
-	}
-	return found
+	return seq.Select(t.rows, func(other *row) bool { return other.name() == r.name() })
 }
 
 // An order is the column by which a table is sorted. Numbers sort in descending order, and text alphabetically.

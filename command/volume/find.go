@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -98,10 +99,7 @@ func (all volumes) rows(o *base.IO, verbose bool) (out [][]string) {
 		out = append(out, []string{base.ShortID(v.ID, verbose), o.Name(v.Namespace, v.Name), v.NodeName, kind(v), hostState(v), backupCell(v), standbyCell(v)})
 	}
 	for _, v := range all.csi {
-		var nodes []string
-		for _, a := range v.Attachments {
-			nodes = append(nodes, a.NodeName)
-		}
+		nodes := seq.Map(v.Attachments, func(a *model.CSIAttachment) string { return a.NodeName })
 		slices.Sort(nodes)
 		out = append(out, []string{v.ID, o.Name(v.Namespace, v.ID), base.Dash(strings.Join(nodes, ",")), csiKind(v), csiState(v), "-", "-"})
 	}

@@ -44,10 +44,7 @@ func (p *printer) nodes(what string, list []*insight.NodeRef) {
 	if len(list) == 0 {
 		return
 	}
-	var names []string
-	for _, n := range list {
-		names = append(names, base.Clean(n.Name))
-	}
+	names := seq.Map(list, func(n *insight.NodeRef) string { return base.Clean(n.Name) })
 	if !p.verbose {
 		names = seq.Abridge(names, maxNodes)
 	}

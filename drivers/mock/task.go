@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -60,14 +61,7 @@ func (t *task) finish(e plugins.ExitResult, at time.Time) {
 	close(t.done)
 }
 
-func (t *task) exited() bool {
-	select {
-	case <-t.done:
-		return true
-	default:
-		return false
-	}
-}
+func (t *task) exited() bool { return wake.Closed(t.done) }
 
 // status returns a snapshot of the task's status.
 func (t *task) status() *plugins.TaskStatus {

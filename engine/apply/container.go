@@ -17,6 +17,7 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
@@ -169,10 +170,7 @@ func (c *Container) config(task *hclwrite.Body, ports []port) error {
 	task.AppendNewline()
 	body := task.AppendNewBlock("config", nil).Body()
 	body.SetAttributeValue("image", setting(c.Image))
-	var labels []string
-	for _, p := range ports {
-		labels = append(labels, p.label)
-	}
+	labels := seq.Map(ports, func(p port) string { return p.label })
 	set := func(name string, list []string) {
 		if len(list) > 0 {
 			body.SetAttributeValue(name, texts(list))

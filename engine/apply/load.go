@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/api/jobspec"
 	"github.com/steppe-project/steppe/engine/apply/workload"
 	"github.com/steppe-project/steppe/internal/confine"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/rules"
@@ -195,10 +196,7 @@ func (l *JobFile) Check(o *Session) error {
 	if l.Parsed != nil {
 		return Faults(l.Parsed.Positions.Annotate(problems).Error())
 	}
-	var lines []string
-	for _, p := range problems {
-		lines = append(lines, p.String())
-	}
+	lines := seq.Map(problems, model.Problem.String)
 	return Faults(strings.Join(lines, "\n"))
 }
 

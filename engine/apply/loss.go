@@ -10,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert/compose"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/images"
@@ -23,11 +24,7 @@ const HowToSave = `steppe exec JOB tar -C PATH -c . >backup.tar (steppe volume i
 // configTexts reads a list of strings from a task's driver config.
 func configTexts(t *model.Task, key string) []string {
 	list, _ := t.Config[key].([]any)
-	var texts []string
-	for _, item := range list {
-		texts = append(texts, fmt.Sprint(item))
-	}
-	return texts
+	return seq.Map(list, func(item any) string { return fmt.Sprint(item) })
 }
 
 // ephemeralPaths returns the paths at which a task's data is lost when its allocation ends. If its image cannot be
@@ -49,12 +46,7 @@ func taskNamed(job *model.Job, name string) *model.Task {
 	if job == nil {
 		return nil
 	}
-	for _, t := range job.TaskGroups[0].Tasks {
-		if t.Name == name {
-			return t
-		}
-	}
-	return nil
+	return seq.Find(slices.Values(job.TaskGroups[0].Tasks), func(t *model.Task) bool { return t.Name == name })
 }
 
 func pathOfJob(dir string, job *model.Job) string {

@@ -42,6 +42,20 @@ func WriteFile(path string, data []byte, perm fs.FileMode) error {
 	return SyncDir(filepath.Dir(path))
 }
 
+// Remove removes a file or an empty directory that may be missing. It does not wait for the disk.
+func Remove(path string) error {
+	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// Exists reports whether a path names anything, even a broken link.
+func Exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
 // ReadFile reads the file at path, nil when there is none.
 func ReadFile(path string) ([]byte, error) {
 	data, err := os.ReadFile(path)

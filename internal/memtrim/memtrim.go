@@ -21,6 +21,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // startupTime is how long a process may take to start.
@@ -77,11 +79,5 @@ func programPages(all []mapping, pc uintptr) []mapping {
 			program = m.file
 		}
 	}
-	var out []mapping
-	for _, m := range all {
-		if m.file == program && !m.writable && !m.modified {
-			out = append(out, m)
-		}
-	}
-	return out
+	return seq.Select(all, func(m mapping) bool { return m.file == program && !m.writable && !m.modified })
 }

@@ -30,6 +30,16 @@ func Every(ctx context.Context, d time.Duration, do func()) {
 	}
 }
 
+// Closed reports whether a channel is closed. Nobody may send on it.
+func Closed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
 // Signal wakes the reader of a channel with a buffer of one. It never blocks: several unread signals are merged into one.
 func Signal(c chan<- struct{}) {
 	select {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model"
 )
@@ -116,10 +117,7 @@ func (c Ceiling) LentBy(accessor string) bool {
 
 // Authors returns the names of the lenders, separated by commas.
 func (c Ceiling) Authors() string {
-	var names []string
-	for _, l := range c.Lenders {
-		names = append(names, cmp.Or(l.Name, l.AccessorID))
-	}
+	names := seq.Map(c.Lenders, func(l Lender) string { return cmp.Or(l.Name, l.AccessorID) })
 	return strings.Join(names, ", ")
 }
 

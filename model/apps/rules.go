@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -99,13 +100,8 @@ func applyRule(r *model.Route, kind, value string) {
 }
 
 // rulesOf returns the settings of a host's rules.
-func (u Unit) rulesOf(host string) (list []*model.Setting) {
-	for _, s := range u.Job.Settings {
-		if IsRule(s.Kind) && s.Name == host && s.Group == u.Group.Name {
-			list = append(list, s)
-		}
-	}
-	return list
+func (u Unit) rulesOf(host string) []*model.Setting {
+	return seq.Select(u.Job.Settings, func(s *model.Setting) bool { return IsRule(s.Kind) && s.Name == host && s.Group == u.Group.Name })
 }
 
 // OpenHosts returns the hosts that serve the unit to everybody.

@@ -3,6 +3,7 @@ package backup
 import (
 	"time"
 
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/operation"
 )
@@ -66,21 +67,15 @@ type Change struct {
 
 // Apply returns the settings that result from applying the change.
 func (c *Change) Apply(s Settings) Settings {
-	set(&s.Schedule, c.Schedule)
-	set(&s.TimeZone, c.TimeZone)
-	set(&s.Keep.Hours, c.KeepHours)
-	set(&s.Keep.Daily, c.KeepDaily)
-	set(&s.Keep.Weekly, c.KeepWeekly)
-	set(&s.Keep.Monthly, c.KeepMonthly)
-	set(&s.VerifyEvery, c.VerifyEvery)
-	set(&s.Disabled, c.Disabled)
+	optional.Assign(&s.Schedule, c.Schedule)
+	optional.Assign(&s.TimeZone, c.TimeZone)
+	optional.Assign(&s.Keep.Hours, c.KeepHours)
+	optional.Assign(&s.Keep.Daily, c.KeepDaily)
+	optional.Assign(&s.Keep.Weekly, c.KeepWeekly)
+	optional.Assign(&s.Keep.Monthly, c.KeepMonthly)
+	optional.Assign(&s.VerifyEvery, c.VerifyEvery)
+	optional.Assign(&s.Disabled, c.Disabled)
 	return s
-}
-
-func set[T any](field, value *T) {
-	if value != nil {
-		*field = *value
-	}
 }
 
 // Status is the state of the cluster's backups.

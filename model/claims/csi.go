@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -148,10 +149,7 @@ func (l *Ledger) csiMismatch(in *Instance, r *model.VolumeRequest, v *model.CSIV
 	case r.PluginID != "" && v.PluginID != r.PluginID:
 		return "exists already with plugin " + v.PluginID, rename
 	case csiClaim(r, v) == nil:
-		var offered []string
-		for _, c := range capabilities(v) {
-			offered = append(offered, c.AccessMode+" "+c.AttachmentMode)
-		}
+		offered := seq.Map(capabilities(v), func(c *model.CSIVolumeCapability) string { return c.AccessMode + " " + c.AttachmentMode })
 		return "has no capability " + strings.TrimSpace(r.AccessMode+" "+r.AttachmentMode),
 			fmt.Sprintf("add that capability to volume %q, or ask for one of: %s", id, strings.Join(offered, ", "))
 	}

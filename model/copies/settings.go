@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/operation"
 )
@@ -60,21 +61,15 @@ func (c Change) Apply(before *model.VolumePolicy) *model.VolumePolicy {
 		p.StandbyInterval = 0
 		p.AutoPromote = false
 	}
-	assign(&p.BeforeBackup, c.BeforeBackup)
-	assign(&p.MaxPause, c.MaxPause)
-	assign(&p.Standby, c.Standby)
-	assign(&p.StandbyInterval, c.StandbyInterval)
-	assign(&p.AutoPromote, c.AutoPromote)
+	optional.Assign(&p.BeforeBackup, c.BeforeBackup)
+	optional.Assign(&p.MaxPause, c.MaxPause)
+	optional.Assign(&p.Standby, c.Standby)
+	optional.Assign(&p.StandbyInterval, c.StandbyInterval)
+	optional.Assign(&p.AutoPromote, c.AutoPromote)
 	if p.IsDefault() {
 		return nil
 	}
 	return p
-}
-
-func assign[T any](to, from *T) {
-	if from != nil {
-		*to = *from
-	}
 }
 
 // Problem is a validation error in one setting, which is named as in a volume block.

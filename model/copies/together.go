@@ -127,20 +127,12 @@ func (set *Set) addUser(u User, v *model.HostVolume) {
 
 // on returns a node's volume with the given name, or nil.
 func on(s State, namespace, name, nodeID string) *model.HostVolume {
-	for _, v := range s.VolumesNamed(namespace, name) {
-		if v.NodeID == nodeID {
-			return v
-		}
-	}
-	return nil
+	return seq.Find(slices.Values(s.VolumesNamed(namespace, name)), func(v *model.HostVolume) bool { return v.NodeID == nodeID })
 }
 
 // Names returns the names of the volumes.
-func (set *Set) Names() (out []string) {
-	for _, v := range set.Volumes {
-		out = append(out, v.Name)
-	}
-	return out
+func (set *Set) Names() []string {
+	return seq.Map(set.Volumes, func(v *model.HostVolume) string { return v.Name })
 }
 
 // Jobs returns the IDs of the jobs that use the volumes, in order.

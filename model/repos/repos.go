@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -132,12 +133,7 @@ func (s *Source) Branches() []*Branch {
 
 // Branch returns a branch by its name, Main for "", or nil.
 func (s *Source) Branch(name string) *Branch {
-	for _, b := range s.Branches() {
-		if b.Name == cmp.Or(name, s.Main.Name) {
-			return b
-		}
-	}
-	return nil
+	return seq.Find(slices.Values(s.Branches()), func(b *Branch) bool { return b.Name == cmp.Or(name, s.Main.Name) })
 }
 
 // Request connects an app to a repository and deploys it. For a connected app, what is left out stays as it is.

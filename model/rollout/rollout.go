@@ -334,10 +334,7 @@ func (p *Progress) Summary() string {
 		Partitioned: "keep an older version", Failed: "failed",
 		RetriedLater: "failed and are tried again", Stopping: "are being stopped",
 	}
-	var parts []string
-	for _, phase := range seq.SortedKeys(p.Count) {
-		parts = append(parts, fmt.Sprintf("%d %s", p.Count[phase], words[phase]))
-	}
+	parts := seq.Map(seq.SortedKeys(p.Count), func(phase Phase) string { return fmt.Sprintf("%d %s", p.Count[phase], words[phase]) })
 	return cmp.Or(strings.Join(parts, ", "), "nothing runs")
 }
 

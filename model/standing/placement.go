@@ -17,10 +17,7 @@ const maxKept = 3
 
 // PlacementReasons says in sentences why a placement has failed.
 func PlacementReasons(m *model.AllocationMetric) []string {
-	var out []string
-	for _, w := range m.Waits {
-		out = append(out, "It "+w+".")
-	}
+	out := seq.Map(m.Waits, func(w string) string { return "It " + w + "." })
 	if len(out) > 0 && m.NodesEvaluated == 0 && len(m.Remedies) == 0 {
 		return out // the scheduler evaluated no nodes, so there is nothing to add
 	}

@@ -54,12 +54,7 @@ func (r *Runner) markSurvivor(survivor *taskRun) {
 // awaitsDrivers reports whether, after a reboot, a driver has yet to say if its task survived. Nothing is reported
 // about the allocation until then, because the servers assume that every report describes the current boot.
 func (r *Runner) awaitsDrivers() bool {
-	for _, t := range r.tasks {
-		if t.unknownSinceBoot {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.tasks, func(t *taskRun) bool { return t.unknownSinceBoot })
 }
 
 // resolveAfterBoot records that the driver has said whether a task survived the reboot. If a main task did, the

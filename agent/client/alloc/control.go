@@ -140,7 +140,7 @@ func (r *Runner) Driver(ctx context.Context, l Live) (*driverset.Driver, error) 
 	defer cancel()
 	for {
 		d, err := r.deps.Drivers.Get(ctx, l.Driver)
-		if err != nil || l.instance.process.Load() == d || isClosed(l.instance.ended) || patience.Err() != nil {
+		if err != nil || l.instance.process.Load() == d || wake.Closed(l.instance.ended) || patience.Err() != nil {
 			return d, err
 		}
 		wake.Sleep(patience, recoveryPoll)

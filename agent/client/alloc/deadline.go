@@ -1,6 +1,7 @@
 package alloc
 
 import (
+	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/task"
@@ -84,12 +85,7 @@ func (c *Core) ranSince(now time.Time) time.Time {
 
 // overran reports whether a task was stopped because of max_run_duration.
 func (c *Core) overran() bool {
-	for _, t := range c.tasks {
-		if t.status.Overran {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(c.tasks, func(t *coreTask) bool { return t.status.Overran })
 }
 
 // overruns reports whether w is a new decision to stop a task for exceeding max_run_duration. A task that was already

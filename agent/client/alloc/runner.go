@@ -16,6 +16,8 @@ import (
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/agent/client/template"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -169,12 +171,7 @@ func newRunner(deps *Deps, a *msg.AssignedAlloc, records map[string]*db.TaskReco
 }
 
 func groupOf(a *msg.AssignedAlloc) *model.TaskGroup {
-	for _, g := range a.Job.TaskGroups {
-		if g.Name == a.Alloc.TaskGroup {
-			return g
-		}
-	}
-	return nil
+	return seq.Find(slices.Values(a.Job.TaskGroups), func(g *model.TaskGroup) bool { return g.Name == a.Alloc.TaskGroup })
 }
 
 func closedChan() chan struct{} {
@@ -411,11 +408,11 @@ func (r *Runner) order() Order {
 // finished reports whether all tasks have ended and have been destroyed in their drivers.
 func (r *Runner) finished() bool {
 	for _, t := range r.tasks {
-		if t.status.Phase != task.Dead || !isClosed(t.gone) {
+		if t.status.Phase != task.Dead || !wake.Closed(t.gone) {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(r.debug, func(d *debugRun) bool { return !isClosed(d.runner.ended) })
+	return !slices.ContainsFunc(r.debug, func(d *debugRun) bool { return !wake.Closed(d.runner.ended) })
 }
 
 // conclude sends the final report, and marks the allocation as ended.

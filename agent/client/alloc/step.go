@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/db"
 	"github.com/steppe-project/steppe/agent/client/task"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -52,7 +53,7 @@ func (t *taskRun) note(e *model.TaskEvent) {
 
 // report queues the allocation's current status for the servers.
 func (r *Runner) report(urgent bool) {
-	if r.services.used && !isClosed(r.ended) {
+	if r.services.used && !wake.Closed(r.ended) {
 		urgent = r.syncServices(r.order()) || urgent
 	}
 	status, words := r.core.ClientStatus()

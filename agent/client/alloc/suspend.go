@@ -39,7 +39,7 @@ func (r *Runner) halted() bool {
 	if r.Assigned().Alloc.Terminal() && !r.core.Dead() {
 		return false
 	}
-	return !slices.ContainsFunc(r.tasks, func(t *taskRun) bool { return t.status.Alive() || !isClosed(t.gone) })
+	return !slices.ContainsFunc(r.tasks, func(t *taskRun) bool { return t.status.Alive() || !wake.Closed(t.gone) })
 }
 
 // awaitHalt waits until no task has a process, or the allocation has ended.
@@ -47,7 +47,7 @@ func (r *Runner) awaitHalt(ctx context.Context) error {
 	for {
 		halted := false
 		err := r.ask(ctx, func() { halted = r.halted() })
-		if err != nil && isClosed(r.ended) || err == nil && halted {
+		if err != nil && wake.Closed(r.ended) || err == nil && halted {
 			return nil
 		}
 		if err != nil {
@@ -118,7 +118,7 @@ func (s *Set) AwaitSuspension(ctx context.Context, req *msg.SuspensionRequest) (
 func (s *Set) awaitAssignment(ctx context.Context, id string, index uint64) (*Runner, error) {
 	for ctx.Err() == nil {
 		r, err := s.Get(id)
-		if err == nil && (r.Assigned().Alloc.AllocModifyIndex >= index || isClosed(r.ended)) {
+		if err == nil && (r.Assigned().Alloc.AllocModifyIndex >= index || wake.Closed(r.ended)) {
 			return r, nil
 		}
 		wake.Sleep(ctx, haltPoll)

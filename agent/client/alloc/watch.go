@@ -79,7 +79,7 @@ func (f *follower) once(ctx context.Context) (seen task.Observed, over bool) {
 		}
 	}
 	f.in.process.Store(d)
-	if !isClosed(f.in.known) {
+	if !wake.Closed(f.in.known) {
 		close(f.in.known)
 		if f.in.restored {
 			f.r.notify(f.index, f.in, standing.CannotStop, "")
@@ -133,7 +133,7 @@ func (f *follower) recoverTask(ctx context.Context, d *driverset.Driver) (again 
 // isDriverError reports whether an error came from the driver itself, and not from a broken connection to its
 // process.
 func isDriverError(ctx context.Context, d *driverset.Driver, err error) bool {
-	if errors.Is(err, plugins.ErrUnavailable) || isClosed(d.Gone) {
+	if errors.Is(err, plugins.ErrUnavailable) || wake.Closed(d.Gone) {
 		return false
 	}
 	_, err = d.Capabilities(ctx)
@@ -191,7 +191,7 @@ func (r *Runner) kill(ctx context.Context, t *taskRun, a task.Action) {
 		a.Timeout = r.preStop(spec, in, a.Timeout)
 		for ctx.Err() == nil {
 			err := r.stopOnce(ctx, driver, in, a)
-			if err == nil || errors.Is(err, driverset.ErrUnknown) || isClosed(in.ended) {
+			if err == nil || errors.Is(err, driverset.ErrUnknown) || wake.Closed(in.ended) {
 				return
 			}
 			if errors.Is(err, plugins.ErrTaskNotFound) {
@@ -209,15 +209,6 @@ func (r *Runner) kill(ctx context.Context, t *taskRun, a task.Action) {
 			wake.Sleep(ctx, retryPause)
 		}
 	})
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }
 
 func (r *Runner) stopOnce(ctx context.Context, driver string, in *instance, a task.Action) error {

@@ -180,8 +180,5 @@ func (c *Catalog) save() int {
 }
 
 func (c *Catalog) forget() error {
-	if err := os.Remove(c.cfg.File); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return durable.Remove(c.cfg.File)
 }

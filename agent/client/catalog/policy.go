@@ -80,10 +80,7 @@ func (v *view) guarded() *netpolicy.Catalog {
 		return &netpolicy.Catalog{Index: p.index}
 	}
 	if p.parsed == nil {
-		var all []*policy.Policy
-		for _, key := range seq.SortedKeys(p.policies) {
-			all = append(all, p.policies[key])
-		}
+		all := seq.Map(seq.SortedKeys(p.policies), func(key string) *policy.Policy { return p.policies[key] })
 		p.parsed = policy.NewSet(slices.Values(all))
 	}
 	return &netpolicy.Catalog{Index: p.index, Policies: p.parsed, Instances: slices.Collect(maps.Values(p.instances)),

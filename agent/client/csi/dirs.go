@@ -14,6 +14,7 @@ import (
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/subpath"
 )
 
@@ -156,7 +157,7 @@ func unmountIn(path string, flags int) error {
 // removeTargetDir removes an allocation's directory for a volume, which must be unmounted. If the mount point itself contains
 // files, it keeps them and fails, because they are user data.
 func removeTargetDir(dir string) error {
-	if err := os.Remove(filepath.Join(dir, targetName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := durable.Remove(filepath.Join(dir, targetName)); err != nil {
 		return err
 	}
 	entries, _ := os.ReadDir(dir) // device files, and leftovers of an interrupted seeding
@@ -165,10 +166,7 @@ func removeTargetDir(dir string) error {
 			_ = os.RemoveAll(filepath.Join(dir, e.Name())) // a failure is caught when the directory is removed below
 		}
 	}
-	if err := os.Remove(dir); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return durable.Remove(dir)
 }
 
 // CountVolumes returns how many volumes may be mounted below a Config.Dir.

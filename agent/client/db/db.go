@@ -150,7 +150,7 @@ func classify(path string, err error) error {
 func create(path string) error {
 	fresh := path + ".new"
 	for _, old := range []string{fresh, path + ".mark"} {
-		if err := os.Remove(old); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := durable.Remove(old); err != nil {
 			return err
 		}
 	}

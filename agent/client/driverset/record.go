@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/plugins/host"
 )
 
@@ -48,10 +49,7 @@ func (r record) write(data []byte) error {
 	}
 	path := string(r)
 	if data == nil {
-		if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		return nil
+		return durable.Remove(path)
 	}
 	if err := os.WriteFile(path+".new", data, 0o600); err != nil {
 		return fmt.Errorf("keep how to find a driver's process: %w", err)

@@ -94,7 +94,7 @@ func (sl *slot) runInstance(ctx context.Context) error {
 		return err
 	}
 	d, err := sl.learn(ctx, driver, done)
-	if err != nil && ended(done) {
+	if err != nil && wake.Closed(done) {
 		wake.Sleep(ctx, renewal) // the process has just exited; give its supervisor time to notice
 		return nil
 	}
@@ -117,16 +117,6 @@ func (sl *slot) runInstance(ctx context.Context) error {
 	cancel()
 	wg.Wait()
 	return nil
-}
-
-// ended reports whether a process has ended.
-func ended(done <-chan struct{}) bool {
-	select {
-	case <-done:
-		return true
-	default:
-		return false
-	}
 }
 
 // learn fetches the capabilities and task schema of a new process.

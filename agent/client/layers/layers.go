@@ -151,14 +151,7 @@ func (s *Sharer) serve(ctx context.Context, driver net.Conn) {
 }
 
 // abandoned reports whether the driver has hung up. Before it has an answer, it sends nothing else.
-func (d *download) abandoned() bool {
-	select {
-	case <-d.alive:
-		return true
-	default:
-		return false
-	}
-}
+func (d *download) abandoned() bool { return wake.Closed(d.alive) }
 
 // takeTurn asks the leader for a source, and uses it. It returns true if that was a peer which failed.
 func (d *download) takeTurn(ctx context.Context) (again bool) {

@@ -20,7 +20,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"os"
 	"reflect"
@@ -214,10 +213,7 @@ func (g *Guard) send(ctx context.Context, c *Catalog) error {
 		return nil
 	}
 	g.marked = false
-	if err := os.Remove(g.cfg.Marker); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return durable.Remove(g.cfg.Marker)
 }
 
 func (g *Guard) enforcer(ctx context.Context) (plugins.PolicyEnforcer, error) {

@@ -248,12 +248,7 @@ func publisher(nets []*Net, p *model.PortMapping) (*Net, int) {
 
 // netOf returns a task's network, or nil for the host network.
 func netOf(nets []*Net, task string) *Net {
-	for _, n := range nets {
-		if slices.Contains(n.Tasks, task) {
-			return n
-		}
-	}
-	return nil
+	return seq.Find(slices.Values(nets), func(n *Net) bool { return slices.Contains(n.Tasks, task) })
 }
 
 // networksOf returns the network of a task or, if task is "", those of all main tasks. The result is never empty;

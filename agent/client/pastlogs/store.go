@@ -269,7 +269,7 @@ func (s *Store) byRight(now time.Time) []*archive {
 }
 
 func (s *Store) drop(a *archive, reason string) {
-	if err := os.Remove(s.path(&a.Instance)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := durable.Remove(s.path(&a.Instance)); err != nil {
 		s.cfg.Logger.Warn("cannot delete an archive of logs", "error", err)
 	}
 	delete(s.archives, a.AllocID)

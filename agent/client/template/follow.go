@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/hook"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
@@ -138,10 +139,7 @@ func (s *Set) owed(modes ...string) (out []*model.Template) {
 }
 
 func rendered(list []*model.Template) string {
-	var names []string
-	for _, t := range list {
-		names = append(names, t.DestPath)
-	}
+	names := seq.Map(list, func(t *model.Template) string { return t.DestPath })
 	return fmt.Sprintf("Rendered anew: %.300s", strings.Join(names, ", "))
 }
 

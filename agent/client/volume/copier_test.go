@@ -23,6 +23,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/drivers/storage/btrfs"
 	"github.com/steppe-project/steppe/drivers/storage/host"
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/internal/test/treetest"
 	"github.com/steppe-project/steppe/model"
@@ -191,7 +192,7 @@ func TestMoveThereAndBack(t *testing.T) {
 		wantError(t, err, "no whole copy")
 		treetest.Change(r, v.HostPath, 20)
 		a.sendTo(b, v, msg.SendInstant)
-		if exists(v.PathIn(b.Dir)) {
+		if durable.Exists(v.PathIn(b.Dir)) {
 			t.Fatal("a copy is where the data is looked for")
 		}
 		treetest.Change(r, v.HostPath, 20)
@@ -215,7 +216,7 @@ func TestMoveThereAndBack(t *testing.T) {
 		user.ended.Store(true)
 		back, err := a.call(msg.CopyActivate, v, 2)
 		must(t, err)
-		if !exists(back.SetAside) {
+		if !durable.Exists(back.SetAside) {
 			t.Error("the older data was not set aside")
 		}
 		_, err = a.call(msg.CopyRetire, v, 1) // comes late, and finds newer data
@@ -224,13 +225,13 @@ func TestMoveThereAndBack(t *testing.T) {
 
 		retired, err := b.call(msg.CopyRetire, v, 2)
 		must(t, err)
-		if exists(v.PathIn(b.Dir)) {
+		if durable.Exists(v.PathIn(b.Dir)) {
 			t.Fatal("retired data is still in place")
 		}
 		for _, days := range []time.Duration{0, 2, 31} {
 			now := time.Now().Add(days * 24 * time.Hour)
 			must(t, a.sweep(t.Context(), now), b.sweep(t.Context(), now))
-			if exists(retired.SetAside) != (days == 0) || exists(back.SetAside) != (days < 30) {
+			if durable.Exists(retired.SetAside) != (days == 0) || durable.Exists(back.SetAside) != (days < 30) {
 				t.Errorf("after %d days the wrong data is left", days)
 			}
 		}
@@ -291,11 +292,11 @@ func TestReplace(t *testing.T) {
 			wantFile(t, second.SetAside, "first")
 		}
 		must(t, n.sweep(t.Context(), time.Now().Add(29*24*time.Hour)))
-		if !exists(second.SetAside) {
+		if !durable.Exists(second.SetAside) {
 			t.Error("the old data is gone early")
 		}
 		must(t, n.sweep(t.Context(), time.Now().Add(31*24*time.Hour)))
-		if exists(filepath.Dir(second.SetAside)) {
+		if durable.Exists(filepath.Dir(second.SetAside)) {
 			t.Error("the old data stays")
 		}
 		wantFile(t, v.HostPath, "second")
@@ -344,7 +345,7 @@ func TestImage(t *testing.T) {
 	other := t.TempDir()
 	must(t, unix.Mount(v.HostPath, other, "", unix.MS_BIND, ""), btrfs.UnmountAll(n.Dir))
 	defer unix.Unmount(other, 0)
-	if exists(v.HostPath) {
+	if durable.Exists(v.HostPath) {
 		t.Fatal("an image that is not mounted looks empty")
 	}
 	attacher := &Attacher{Seen: t.TempDir()}
@@ -404,7 +405,7 @@ func TestLeftoversAreRemovedAtStart(t *testing.T) {
 	n.Recover()
 	instant, err := n.Quiet(t.Context(), &v, nil)
 	must(t, err, n.sweep(t.Context(), time.Now()))
-	if left, _ := os.ReadDir(n.Dir); len(left) != 2 || exists(staging) || exists(draft) {
+	if left, _ := os.ReadDir(n.Dir); len(left) != 2 || durable.Exists(staging) || durable.Exists(draft) {
 		t.Errorf("left %v, want the volume and the new staging directory", left)
 	}
 	must(t, instant.Close())

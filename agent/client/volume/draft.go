@@ -28,7 +28,7 @@ const keepDraft = 48 * time.Hour
 func (c *Copier) fetchingPath(id string) string { return filepath.Join(c.Dir, id, fetchingName) }
 
 // keepsDraft reports whether a volume has partially restored data from which a restore can resume.
-func (c *Copier) keepsDraft(id string) bool { return exists(c.fetchingPath(id)) }
+func (c *Copier) keepsDraft(id string) bool { return durable.Exists(c.fetchingPath(id)) }
 
 func (c *Copier) dropDraft(id string) error {
 	if !c.keepsDraft(id) {
@@ -59,7 +59,7 @@ func (r *replacement) dropOtherDraft() error {
 func (r *replacement) fetch(dir, draft string) error {
 	note := r.fetchingPath(r.volume.ID)
 	err := tree.CheckRoom(dir, 0)
-	if err == nil && !exists(draft) {
+	if err == nil && !durable.Exists(draft) {
 		err = os.MkdirAll(draft, 0o700)
 	}
 	if err == nil && r.resumable {

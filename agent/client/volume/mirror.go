@@ -193,7 +193,7 @@ func (c *Copier) activate(ctx context.Context, start *msg.CopyStart, _ *msg.Copy
 	if err != nil {
 		return nil, err
 	}
-	hasData := exists(home.content())
+	hasData := durable.Exists(home.content())
 	result := &msg.CopyResult{At: at, HostPath: home.data()}
 	switch {
 	case hasData && present.number > v.Epoch:
@@ -233,7 +233,7 @@ func (c *Copier) retire(_ context.Context, start *msg.CopyStart, _ *msg.CopyConn
 		return nil, err
 	}
 	result := new(msg.CopyResult)
-	if exists(home.content()) && present.number <= v.Epoch {
+	if durable.Exists(home.content()) && present.number <= v.Epoch {
 		if err := c.checkUnused(v); err != nil {
 			return nil, err
 		}
@@ -246,7 +246,7 @@ func (c *Copier) retire(_ context.Context, start *msg.CopyStart, _ *msg.CopyConn
 		}
 		c.Logger.Info("set aside the data of a volume that is on another node now", "volume", v.Name, "path", result.SetAside)
 	}
-	if !exists(home.content()) {
+	if !durable.Exists(home.content()) {
 		for _, name := range []string{sentName, epochName, ownerFile} {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(home.dir, name)))
 		}

@@ -72,7 +72,7 @@ func checkVacant(v *model.HostVolume, path string) error {
 }
 
 func hasDraft(dir string) bool {
-	return exists(filepath.Join(dir, partialName)) || exists(filepath.Join(dir, wholeName)) || exists(filepath.Join(dir, nextName))
+	return durable.Exists(filepath.Join(dir, partialName)) || durable.Exists(filepath.Join(dir, wholeName)) || durable.Exists(filepath.Join(dir, nextName))
 }
 
 // checkFilled returns an error if a path's new data has not been completely moved into place.
@@ -168,13 +168,13 @@ func (r *replacement) commitDraft(ctx context.Context, path, receipt string) err
 // makeWay empties a mount point for the data that is committed as nextName, if any. It is idempotent.
 func makeWay(path string) error {
 	next := filepath.Join(path, nextName)
-	if !exists(next) {
+	if !durable.Exists(next) {
 		return nil
 	}
 	entries, err := os.ReadDir(path)
 	err = errors.Join(err, checkNoMountsBelow(path))
 	for _, e := range entries {
-		stays := e.Name() == nextName || e.Name() == lostFound && !exists(filepath.Join(next, lostFound))
+		stays := e.Name() == nextName || e.Name() == lostFound && !durable.Exists(filepath.Join(next, lostFound))
 		if err == nil && !stays {
 			err = os.RemoveAll(filepath.Join(path, e.Name()))
 		}
@@ -207,7 +207,7 @@ func beingFilled(home string) string {
 }
 
 func settleAt(home, path string) error {
-	if draft := filepath.Join(path, partialName); exists(draft) {
+	if draft := filepath.Join(path, partialName); durable.Exists(draft) {
 		if err := errors.Join(checkNoMountsBelow(draft), os.RemoveAll(filepath.Join(home, filledName))); err != nil {
 			return err
 		}
@@ -221,7 +221,7 @@ func settleAt(home, path string) error {
 // moveUp moves the entries of a committed draft, if any, up into the mount point, and applies the draft's metadata. It is idempotent.
 func moveUp(path string) error {
 	whole := filepath.Join(path, wholeName)
-	if err := makeWay(path); err != nil || !exists(whole) {
+	if err := makeWay(path); err != nil || !durable.Exists(whole) {
 		return err
 	}
 	top, err := tree.Dir(whole).Top()

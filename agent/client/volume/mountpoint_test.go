@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/test/treetest"
 	"github.com/steppe-project/steppe/model"
 )
@@ -178,7 +179,7 @@ func TestDisposableDataIsNotKept(t *testing.T) {
 		must(t, err, n.attach(v))
 		wantFile(t, v.HostPath, "second")
 		aside, _ := os.ReadDir(filepath.Join(v.HostPath+homeSuffix, asideName))
-		if result.SetAside != "" || len(aside) > 0 || exists(filepath.Join(v.HostPath, "deleted")) {
+		if result.SetAside != "" || len(aside) > 0 || durable.Exists(filepath.Join(v.HostPath, "deleted")) {
 			t.Errorf("volume %s keeps old data: %q, %v", v.Name, result.SetAside, aside)
 		}
 	}

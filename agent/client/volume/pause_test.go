@@ -14,6 +14,7 @@ import (
 
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/drivers/storage/tree"
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -184,7 +185,7 @@ func pauserMain() bool {
 
 func TestNoTaskStaysFrozen(t *testing.T) {
 	trees := map[string]*cgroup.Tree{"the machine's": cgroup.Detect()}
-	if unified := "/sys/fs/cgroup/unified"; exists(unified + "/cgroup.procs") {
+	if unified := "/sys/fs/cgroup/unified"; durable.Exists(unified + "/cgroup.procs") {
 		trees["version 2"] = cgroup.At(unified, cgroup.V2)
 	}
 	for name, groups := range trees {

@@ -108,7 +108,7 @@ func (c *Copier) pathOf(v *model.HostVolume) (string, error) {
 	switch {
 	case v.Managed():
 		path := c.home(v).data()
-		if v.HostPath != path && !exists(path) && exists(v.HostPath) {
+		if v.HostPath != path && !durable.Exists(path) && durable.Exists(v.HostPath) {
 			return "", model.Errorf(model.CodeConflict, "%s is not in the present host_volumes_dir", v.HostPath)
 		}
 		return path, nil
@@ -145,11 +145,6 @@ func (c *Copier) find(ctx context.Context, v *model.HostVolume) (string, error) 
 		return "", model.Errorf(model.CodeNotFound, "%s does not exist: mount its disk, or restore the volume", path)
 	}
 	return real, err
-}
-
-func exists(path string) bool {
-	_, err := os.Lstat(path)
-	return err == nil
 }
 
 // withoutLinks resolves the links in a path, if it exists.
@@ -206,7 +201,7 @@ func newAside(home holder, why string) (string, error) {
 		suffix += ".btrfs"
 	}
 	for now := time.Now().UTC(); ; now = now.Add(time.Millisecond) {
-		if path := filepath.Join(dir, now.Format(asideTime)+suffix); !exists(path) {
+		if path := filepath.Join(dir, now.Format(asideTime)+suffix); !durable.Exists(path) {
 			return path, nil
 		}
 	}
@@ -214,7 +209,7 @@ func newAside(home holder, why string) (string, error) {
 
 // setAside moves a volume's data into the set-aside directory. It returns the new path, or "" if there was no data.
 func setAside(home holder, why string) (string, error) {
-	if !exists(home.content()) {
+	if !durable.Exists(home.content()) {
 		return "", nil
 	}
 	aside, err := newAside(home, why)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -143,7 +142,7 @@ func homeNextTo(path string, usual holder) (holder, error) {
 		return home, err
 	}
 	link := filepath.Join(usual.dir, elsewhereName)
-	if err := os.Remove(link); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := durable.Remove(link); err != nil {
 		return home, err
 	}
 	return home, os.Symlink(home.dir, link)
@@ -208,7 +207,7 @@ func (c *Copier) suspend(ctx context.Context, v *model.HostVolume, path string) 
 // swap atomically exchanges a draft's data with target, and returns the path of the old data. It first moves the draft to that
 // path, so that the old data never ends up in the draft directory, where cleanup would delete it.
 func swap(home, draft holder, target, why string) (aside string, err error) {
-	if !exists(target) {
+	if !durable.Exists(target) {
 		return "", rename(draft.content(), target)
 	}
 	if aside, err = newAside(home, why); err != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/drivers/storage/backup"
 	"github.com/steppe-project/steppe/drivers/storage/tree"
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/test/treetest"
 	"github.com/steppe-project/steppe/model"
 )
@@ -95,7 +96,7 @@ func TestASetIsSavedAndRestoredAsOfOneInstant(t *testing.T) {
 			return err
 		}
 		wantError(t, d.both(restore), "is missing")
-		if exists(d.home(&d.volumes[0]).content()) {
+		if durable.Exists(d.home(&d.volumes[0]).content()) {
 			t.Fatal("one volume was restored without the other")
 		}
 		ids[1] = saved[1].BackupID
@@ -158,7 +159,7 @@ func TestTheDraftOfARestoreWaitsForTheNextTry(t *testing.T) {
 			r := &replacement{Copier: n.Copier, volume: &v, backupID: backupID, resumable: true}
 			kept := false
 			r.fill = func(dir string) error {
-				kept = exists(dir + "/f")
+				kept = durable.Exists(dir + "/f")
 				return errors.Join(fillWith("data")(dir), outcome)
 			}
 			if _, err := r.run(t.Context()); !errors.Is(err, outcome) || kept != wantKept {

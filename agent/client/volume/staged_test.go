@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/durable"
 )
 
 func TestSwapStagedData(t *testing.T) {
@@ -55,7 +56,7 @@ func TestSwapStagedData(t *testing.T) {
 			wantFile(t, v.HostPath, "old")
 			wantEarlier("", back.SetAside)
 		}
-		if exists(staged) {
+		if durable.Exists(staged) {
 			t.Error("the staged data was set aside too")
 		}
 

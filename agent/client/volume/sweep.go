@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/storage/btrfs"
+	"github.com/steppe-project/steppe/internal/durable"
 )
 
 // sweepEvery is how often expired data is looked for.
@@ -62,7 +63,7 @@ func (c *Copier) sweep(ctx context.Context, now time.Time) (err error) {
 
 func hasLeftovers(home string) bool {
 	for _, name := range []string{draftName, asideName, elsewhereName, fillingName, fetchingName, btrfs.FileName} {
-		if exists(filepath.Join(home, name)) {
+		if durable.Exists(filepath.Join(home, name)) {
 			return true
 		}
 	}
@@ -96,7 +97,7 @@ func (c *Copier) tidy(id string, now time.Time) error {
 				return err
 			}
 		}
-		if !exists(other) && exists(filepath.Dir(other)) {
+		if !durable.Exists(other) && durable.Exists(filepath.Dir(other)) {
 			_ = os.Remove(link)
 		}
 	}
@@ -114,7 +115,7 @@ func (c *Copier) sweepHome(home string, now time.Time) error {
 			err = errors.Join(err, holder{dir: path}.remove())
 		}
 	}
-	if unix.Rmdir(aside) == nil || !exists(aside) { // Rmdir removes only empty directories, so remaining data is safe
+	if unix.Rmdir(aside) == nil || !durable.Exists(aside) { // Rmdir removes only empty directories, so remaining data is safe
 		_ = unix.Rmdir(home)
 	}
 	return err

@@ -31,6 +31,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/attach"
 	"github.com/steppe-project/steppe/drivers/storage/host"
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -135,12 +136,12 @@ func (h *Attacher) makeIfNew(ctx context.Context, c *model.VolumeClaim) error {
 	if err := openImage(ctx, c.ID, c.HostPath, c.SizeMB, true, nil); err != nil {
 		return err
 	}
-	if !exists(c.HostPath) {
+	if !durable.Exists(c.HostPath) {
 		if _, err := h.Create(ctx, c.ID, nil); err != nil {
 			return err
 		}
 	}
-	if !exists(c.HostPath) { // missing if host_volumes_dir has changed; the caller reports that
+	if !durable.Exists(c.HostPath) { // missing if host_volumes_dir has changed; the caller reports that
 		return nil
 	}
 	return errors.Join(os.MkdirAll(h.Seen, 0o700), os.WriteFile(mark, nil, 0o600))
@@ -152,7 +153,7 @@ func (h *Attacher) Lacks(v *model.HostVolume) bool {
 	if v.SizeMB > 0 { // its image is mounted only on use
 		path = cmp.Or(homeOf(v.ID, v.HostPath), path)
 	}
-	return v.State == model.VolumeReady && v.Closed == "" && !exists(path) && (!v.OnFirstUse || exists(filepath.Join(h.Seen, v.ID)))
+	return v.State == model.VolumeReady && v.Closed == "" && !durable.Exists(path) && (!v.OnFirstUse || durable.Exists(filepath.Join(h.Seen, v.ID)))
 }
 
 // LacksClaimed is Lacks for the claim of an allocation. It passes over paths that Steppe has not made, whose file server may hang.

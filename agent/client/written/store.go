@@ -27,6 +27,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/volume"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 )
@@ -132,10 +133,7 @@ func (s *Store) Keep(layer string, r Record) ([]apps.Folder, error) {
 func (s *Store) Keys() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var keys []string
-	for _, e := range s.entries {
-		keys = append(keys, apps.WrittenKey(e.Namespace, e.JobID))
-	}
+	keys := seq.Map(s.entries, func(e *entry) string { return apps.WrittenKey(e.Namespace, e.JobID) })
 	slices.Sort(keys)
 	return strings.Join(slices.Compact(keys), " ")
 }

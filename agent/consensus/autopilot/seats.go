@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/go-version"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // noVersion stands in for a version that cannot be parsed. It sorts before all others.
@@ -180,12 +182,9 @@ func (p *plan) seatZones() {
 // zoneVoter returns the server that should vote for a zone, or nil if none can.
 func (p *plan) zoneVoter(zone []*Server) *Server {
 	failed := slices.ContainsFunc(zone, func(s *Server) bool { return s.Voter && s.Failed })
-	var able []*Server
-	for _, s := range zone {
-		if s.Voter && !s.Failed || !s.Voter && s.Stable && (failed || !p.blockedByVersion(s)) {
-			able = append(able, s)
-		}
-	}
+	able := seq.Select(zone, func(s *Server) bool {
+		return s.Voter && !s.Failed || !s.Voter && s.Stable && (failed || !p.blockedByVersion(s))
+	})
 	if len(able) == 0 {
 		return nil
 	}

@@ -65,12 +65,7 @@ var Builtin = sync.OnceValue(func() []*Resource {
 
 // Lookup returns the preferred version of a built-in kind, or nil.
 func Lookup(group, kind string) *Resource {
-	for _, r := range Builtin() {
-		if r.Group == group && r.Kind == kind {
-			return r
-		}
-	}
-	return nil
+	return seq.Find(slices.Values(Builtin()), func(r *Resource) bool { return r.Group == group && r.Kind == kind })
 }
 
 // typed declares a namespaced resource with a Go type. names are its plural and its short names.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -68,10 +69,7 @@ type window struct {
 
 func (w *window) credit() {
 	w.credits.Add(1)
-	select {
-	case w.credited <- struct{}{}:
-	default:
-	}
+	wake.Signal(w.credited)
 }
 
 // Write implements io.Writer.

@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
@@ -29,7 +30,7 @@ func addCluster(all map[string]layout) {
 	all["Secret"] = columns("Name|Type|Data#|Age", func(s *corev1.Secret, _ time.Time) []any { return []any{string(s.Type), int64(len(s.Data))} })
 	all["ServiceAccount"] = columns("Name|Secrets#|Age", func(a *corev1.ServiceAccount, _ time.Time) []any { return []any{int64(len(a.Secrets))} })
 	all["ResourceQuota"] = columns("Name|Request|Limit|Age", quotaCells)
-	all["Lease"] = columns("Name|Holder|Age", func(l *coordinationv1.Lease, _ time.Time) []any { return []any{valueOf(l.Spec.HolderIdentity)} })
+	all["Lease"] = columns("Name|Holder|Age", func(l *coordinationv1.Lease, _ time.Time) []any { return []any{optional.Value(l.Spec.HolderIdentity)} })
 	all["PersistentVolumeClaim"] = columns("Name|Status|Volume|Capacity|Access Modes|StorageClass|VolumeAttributesClass|Age|+VolumeMode", claimCells)
 	all["PersistentVolume"] = columns("Name|Capacity|Access Modes|Reclaim Policy|Status|Claim|StorageClass|VolumeAttributesClass|Reason|Age|+VolumeMode",
 		volumeCells)
@@ -121,8 +122,8 @@ func claimCells(c *corev1.PersistentVolumeClaim, _ time.Time) []any {
 		word = "Terminating"
 	}
 	return []any{
-		word, c.Spec.VolumeName, storage(c.Status.Capacity), accessModes(c.Status.AccessModes), valueOf(c.Spec.StorageClassName),
-		cmp.Or(valueOf(c.Spec.VolumeAttributesClassName), unset), cmp.Or(string(valueOf(c.Spec.VolumeMode)), unset),
+		word, c.Spec.VolumeName, storage(c.Status.Capacity), accessModes(c.Status.AccessModes), optional.Value(c.Spec.StorageClassName),
+		cmp.Or(optional.Value(c.Spec.VolumeAttributesClassName), unset), cmp.Or(string(optional.Value(c.Spec.VolumeMode)), unset),
 	}
 }
 
@@ -133,7 +134,7 @@ func volumeCells(v *corev1.PersistentVolume, _ time.Time) []any {
 	}
 	return []any{
 		storage(v.Spec.Capacity), accessModes(v.Spec.AccessModes), string(v.Spec.PersistentVolumeReclaimPolicy), string(v.Status.Phase), claim,
-		v.Spec.StorageClassName, cmp.Or(valueOf(v.Spec.VolumeAttributesClassName), unset), v.Status.Reason, cmp.Or(string(valueOf(v.Spec.VolumeMode)), unset),
+		v.Spec.StorageClassName, cmp.Or(optional.Value(v.Spec.VolumeAttributesClassName), unset), v.Status.Reason, cmp.Or(string(optional.Value(v.Spec.VolumeMode)), unset),
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
@@ -24,7 +25,7 @@ func addNetwork(all map[string]layout) {
 	all["Service"] = columns("Name|Type|Cluster-IP|External-IP|Port(s)|Age|+Selector", serviceCells)
 	all["Endpoints"] = columns("Name|Endpoints|Age", endpointsCells)
 	all["EndpointSlice"] = columns("Name|AddressType|Ports|Endpoints|Age", func(s *discoveryv1.EndpointSlice, _ time.Time) []any {
-		ports := seq.Map(s.Ports, func(p discoveryv1.EndpointPort) string { return fmt.Sprint(valueOf(p.Port)) })
+		ports := seq.Map(s.Ports, func(p discoveryv1.EndpointPort) string { return fmt.Sprint(optional.Value(p.Port)) })
 		addresses := seq.Map(s.Endpoints, func(e discoveryv1.Endpoint) string { return strings.Join(e.Addresses, ",") })
 		return []any{string(s.AddressType), cmp.Or(few(ports), unset), cmp.Or(few(addresses), unset)}
 	})
@@ -108,5 +109,5 @@ func ingressCells(in *networkingv1.Ingress, _ time.Time) []any {
 		ports = "80, 443"
 	}
 	addresses := seq.Map(in.Status.LoadBalancer.Ingress, func(in networkingv1.IngressLoadBalancerIngress) string { return in.IP })
-	return []any{cmp.Or(valueOf(in.Spec.IngressClassName), none), cmp.Or(few(hosts), "*"), few(addresses), ports}
+	return []any{cmp.Or(optional.Value(in.Spec.IngressClassName), none), cmp.Or(few(hosts), "*"), few(addresses), ports}
 }

@@ -91,11 +91,3 @@ func age(since metav1.Time, now time.Time) string {
 
 // list joins texts, or says that there are none.
 func list(texts []string) string { return cmp.Or(strings.Join(texts, ","), none) }
-
-// valueOf returns what p points to, or the zero value.
-func valueOf[T any](p *T) (value T) {
-	if p != nil {
-		value = *p
-	}
-	return value
-}

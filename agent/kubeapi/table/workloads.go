@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
@@ -26,11 +27,11 @@ func addWorkloads(all map[string]layout) {
 	all["Pod"] = columns("Name|Ready|Status|Restarts|Age|+IP|+Node|+Nominated Node|+Readiness Gates", podCells)
 	all["Deployment"] = columns("Name|Ready|Up-to-date#|Available#|Age"+templateHeadings, func(d *appsv1.Deployment, _ time.Time) []any {
 		s := d.Status
-		return withTemplate(&d.Spec.Template, d.Spec.Selector, ratio(s.ReadyReplicas, valueOf(d.Spec.Replicas)),
+		return withTemplate(&d.Spec.Template, d.Spec.Selector, ratio(s.ReadyReplicas, optional.Value(d.Spec.Replicas)),
 			int64(s.UpdatedReplicas), int64(s.AvailableReplicas))
 	})
 	all["StatefulSet"] = columns("Name|Ready|Age|+Containers|+Images", func(s *appsv1.StatefulSet, _ time.Time) []any {
-		return withTemplate(&s.Spec.Template, s.Spec.Selector, ratio(s.Status.ReadyReplicas, valueOf(s.Spec.Replicas)))
+		return withTemplate(&s.Spec.Template, s.Spec.Selector, ratio(s.Status.ReadyReplicas, optional.Value(s.Spec.Replicas)))
 	})
 	all["DaemonSet"] = columns("Name|Desired#|Current#|Ready#|Up-to-date#|Available#|Node Selector|Age"+templateHeadings,
 		func(d *appsv1.DaemonSet, _ time.Time) []any {
@@ -39,11 +40,11 @@ func addWorkloads(all map[string]layout) {
 				int64(s.UpdatedNumberScheduled), int64(s.NumberAvailable), labels.FormatLabels(d.Spec.Template.Spec.NodeSelector))
 		})
 	all["ReplicaSet"] = columns("Name|Desired#|Current#|Ready#|Age"+templateHeadings, func(s *appsv1.ReplicaSet, _ time.Time) []any {
-		return withTemplate(&s.Spec.Template, s.Spec.Selector, int64(valueOf(s.Spec.Replicas)), int64(s.Status.Replicas), int64(s.Status.ReadyReplicas))
+		return withTemplate(&s.Spec.Template, s.Spec.Selector, int64(optional.Value(s.Spec.Replicas)), int64(s.Status.Replicas), int64(s.Status.ReadyReplicas))
 	})
 	all["ReplicationController"] = columns("Name|Desired#|Current#|Ready#|Age"+templateHeadings, func(c *corev1.ReplicationController, _ time.Time) []any {
-		return withTemplate(new(valueOf(c.Spec.Template)), &metav1.LabelSelector{MatchLabels: c.Spec.Selector},
-			int64(valueOf(c.Spec.Replicas)), int64(c.Status.Replicas), int64(c.Status.ReadyReplicas))
+		return withTemplate(new(optional.Value(c.Spec.Template)), &metav1.LabelSelector{MatchLabels: c.Spec.Selector},
+			int64(optional.Value(c.Spec.Replicas)), int64(c.Status.Replicas), int64(c.Status.ReadyReplicas))
 	})
 	all["ControllerRevision"] = columns("Name|Controller|Revision#|Age", func(c *appsv1.ControllerRevision, _ time.Time) []any {
 		if owner := metav1.GetControllerOf(c); owner != nil {
@@ -80,8 +81,8 @@ func jobCells(j *batchv1.Job, now time.Time) []any {
 	if j.DeletionTimestamp != nil {
 		word = "Terminating"
 	}
-	completions := ratio(j.Status.Succeeded, valueOf(cmp.Or(j.Spec.Completions, new(int32(1)))))
-	if parallel := valueOf(j.Spec.Parallelism); j.Spec.Completions == nil && parallel > 1 {
+	completions := ratio(j.Status.Succeeded, optional.Value(cmp.Or(j.Spec.Completions, new(int32(1)))))
+	if parallel := optional.Value(j.Spec.Parallelism); j.Spec.Completions == nil && parallel > 1 {
 		completions += fmt.Sprintf(" of %d", parallel)
 	}
 	took := ""
@@ -96,11 +97,11 @@ func cronJobCells(c *batchv1.CronJob, now time.Time) []any {
 	if c.Status.LastScheduleTime != nil {
 		last = age(*c.Status.LastScheduleTime, now)
 	}
-	if valueOf(c.Spec.Suspend) {
+	if optional.Value(c.Spec.Suspend) {
 		suspended = "True"
 	}
 	job := &c.Spec.JobTemplate.Spec
-	return withTemplate(&job.Template, job.Selector, c.Spec.Schedule, cmp.Or(valueOf(c.Spec.TimeZone), none), suspended, int64(len(c.Status.Active)), last)
+	return withTemplate(&job.Template, job.Selector, c.Spec.Schedule, cmp.Or(optional.Value(c.Spec.TimeZone), none), suspended, int64(len(c.Status.Active)), last)
 }
 
 func autoscalerCells(o kinds.Object, _ time.Time) []any {
@@ -139,15 +140,15 @@ func metricText(m autoscalingv2.MetricSpec, s autoscalingv2.MetricStatus) string
 	var current autoscalingv2.MetricValueStatus
 	switch {
 	case m.Resource != nil:
-		label, target, current = string(m.Resource.Name)+": ", m.Resource.Target, valueOf(s.Resource).Current
+		label, target, current = string(m.Resource.Name)+": ", m.Resource.Target, optional.Value(s.Resource).Current
 	case m.ContainerResource != nil:
-		label, target, current = string(m.ContainerResource.Name)+": ", m.ContainerResource.Target, valueOf(s.ContainerResource).Current
+		label, target, current = string(m.ContainerResource.Name)+": ", m.ContainerResource.Target, optional.Value(s.ContainerResource).Current
 	case m.Pods != nil:
-		target, current = m.Pods.Target, valueOf(s.Pods).Current
+		target, current = m.Pods.Target, optional.Value(s.Pods).Current
 	case m.Object != nil:
-		target, current = m.Object.Target, valueOf(s.Object).Current
+		target, current = m.Object.Target, optional.Value(s.Object).Current
 	case m.External != nil:
-		target, current = m.External.Target, valueOf(s.External).Current
+		target, current = m.External.Target, optional.Value(s.External).Current
 	}
 	wanted, reading := cmp.Or(target.AverageValue, target.Value), cmp.Or(current.AverageValue, current.Value)
 	switch {

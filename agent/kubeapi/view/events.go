@@ -209,11 +209,9 @@ func (r *Reader) workloadEvents(w *workload) []*corev1.Event {
 		}
 		all = append(all, h)
 	}
-	var out []*corev1.Event
-	for _, h := range all {
-		out = append(out, h.event(w.reference(), corev1.EventSource{Component: fromScheduler}))
-	}
-	return out
+	return seq.Map(all, func(h happening) *corev1.Event {
+		return h.event(w.reference(), corev1.EventSource{Component: fromScheduler})
+	})
 }
 
 func nodeEvents(n *model.Node, name string) []*corev1.Event {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"path"
 	"reflect"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -86,12 +87,7 @@ func (r *Reader) boundVolume(c *corev1.PersistentVolumeClaim) string {
 // offers reports whether one of the nodes has the directory of a PersistentVolume as its host_volume of that name.
 func offers(nodes []*model.Node, name string, v *corev1.PersistentVolume) bool {
 	dir := directoryOf(v)
-	for _, n := range nodes {
-		if dir != "" && path.Clean(n.HostVolumes[name].Path) == path.Clean(dir) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(nodes, func(n *model.Node) bool { return dir != "" && path.Clean(n.HostVolumes[name].Path) == path.Clean(dir) })
 }
 
 // directoryOf returns the path of a PersistentVolume on its node, or "" if it is of another kind.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/podname"
@@ -181,12 +182,7 @@ func taskOf(g *model.TaskGroup, container string) (found *model.Task) {
 			return t
 		}
 	}
-	for _, t := range g.Tasks {
-		if podname.Container(t.Name) == container {
-			return t
-		}
-	}
-	return nil
+	return seq.Find(slices.Values(g.Tasks), func(t *model.Task) bool { return podname.Container(t.Name) == container })
 }
 
 func podSource() source {

@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/podname"
 	"github.com/steppe-project/steppe/model/rollout"
@@ -197,11 +198,7 @@ func words(setting any) []string {
 	case []string:
 		return slices.Clone(v)
 	case []any:
-		var out []string
-		for _, word := range v {
-			out = append(out, fmt.Sprint(word))
-		}
-		return out
+		return seq.Map(v, func(word any) string { return fmt.Sprint(word) })
 	}
 	return nil
 }

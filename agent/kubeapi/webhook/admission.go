@@ -24,6 +24,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/kubeapi/expression"
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
+	"github.com/steppe-project/steppe/internal/optional"
 )
 
 // The group and the kinds of admission webhooks' configurations.
@@ -66,10 +67,10 @@ func (h *Hook) Check(path *field.Path) field.ErrorList {
 			errs = append(errs, field.NotSupported(path.Child(name), value, allowed))
 		}
 	}
-	oneOf("sideEffects", string(valueOf(h.SideEffects)), "None", "NoneOnDryRun")
-	oneOf("failurePolicy", string(valueOf(h.FailurePolicy)), "", "Fail", "Ignore")
-	oneOf("matchPolicy", string(valueOf(h.MatchPolicy)), "", "Exact", "Equivalent")
-	oneOf("reinvocationPolicy", string(valueOf(h.ReinvocationPolicy)), "", "Never", "IfNeeded")
+	oneOf("sideEffects", string(optional.Value(h.SideEffects)), "None", "NoneOnDryRun")
+	oneOf("failurePolicy", string(optional.Value(h.FailurePolicy)), "", "Fail", "Ignore")
+	oneOf("matchPolicy", string(optional.Value(h.MatchPolicy)), "", "Exact", "Equivalent")
+	oneOf("reinvocationPolicy", string(optional.Value(h.ReinvocationPolicy)), "", "Never", "IfNeeded")
 	for i := range h.Rules {
 		errs = append(errs, CheckRule(path.Child("rules").Index(i), &h.Rules[i])...)
 	}
@@ -77,7 +78,7 @@ func (h *Hook) Check(path *field.Path) field.ErrorList {
 	if s := h.ClientConfig.Service; s != nil && s.Port != nil && len(validation.IsValidPortNum(int(*s.Port))) > 0 {
 		errs = append(errs, field.Invalid(path.Child("clientConfig", "service", "port"), *s.Port, "must be from 1 to 65535"))
 	}
-	if s := h.ClientConfig.Service; s != nil && valueOf(s.Path) != "" && !strings.HasPrefix(*s.Path, "/") {
+	if s := h.ClientConfig.Service; s != nil && optional.Value(s.Path) != "" && !strings.HasPrefix(*s.Path, "/") {
 		errs = append(errs, field.Invalid(path.Child("clientConfig", "service", "path"), *s.Path, "must start with a '/'"))
 	}
 	if t := h.TimeoutSeconds; t != nil && (*t < 1 || *t > maxTimeoutSeconds) {
@@ -104,7 +105,7 @@ func (h *Hook) Check(path *field.Path) field.ErrorList {
 
 // CheckRule validates a rule of a webhook or a policy.
 func CheckRule(path *field.Path, r *registrationv1.RuleWithOperations) (errs field.ErrorList) {
-	if scopes := []string{"", "*", "Cluster", "Namespaced"}; !slices.Contains(scopes, string(valueOf(r.Scope))) {
+	if scopes := []string{"", "*", "Cluster", "Namespaced"}; !slices.Contains(scopes, string(optional.Value(r.Scope))) {
 		errs = append(errs, field.NotSupported(path.Child("scope"), *r.Scope, scopes[1:]))
 	}
 	for i, operation := range r.Operations {
@@ -139,7 +140,7 @@ type Request struct {
 
 // Covers reports whether one of the webhook's rules names a request's operation and resource.
 func (h *Hook) Covers(r *Request) bool {
-	if r.Resource != r.RequestResource && valueOf(h.MatchPolicy) == registrationv1.Exact {
+	if r.Resource != r.RequestResource && optional.Value(h.MatchPolicy) == registrationv1.Exact {
 		return false
 	}
 	scope := registrationv1.NamespacedScope
@@ -151,7 +152,7 @@ func (h *Hook) Covers(r *Request) bool {
 		return has(r.Resource.Resource, name) && has(r.SubResource, part)
 	}
 	return slices.ContainsFunc(h.Rules, func(rule registrationv1.RuleWithOperations) bool {
-		return has(registrationv1.OperationType(r.Operation), rule.Operations...) && has(scope, cmp.Or(valueOf(rule.Scope), "*")) &&
+		return has(registrationv1.OperationType(r.Operation), rule.Operations...) && has(scope, cmp.Or(optional.Value(rule.Scope), "*")) &&
 			has(r.Resource.Group, rule.APIGroups...) && has(r.Resource.Version, rule.APIVersions...) && slices.ContainsFunc(rule.Resources, isResource)
 	})
 }
@@ -208,13 +209,13 @@ func (c *Caller) Admit(ctx context.Context, h *Hook, r Request) (Verdict, error)
 	if err == nil {
 		r.UID = uuid.NewUUID()
 		review := jsontree.Map{"apiVersion": "admission.k8s.io/" + version, "kind": "AdmissionReview", "request": r}
-		err = c.post(ctx, h.ClientConfig, cmp.Or(time.Duration(valueOf(h.TimeoutSeconds))*time.Second, defaultTimeout), review, &answer)
+		err = c.post(ctx, h.ClientConfig, cmp.Or(time.Duration(optional.Value(h.TimeoutSeconds))*time.Second, defaultTimeout), review, &answer)
 	}
 	if err == nil && (answer.Response == nil || answer.Response.UID != r.UID && version == "v1") {
 		err = errors.New("the answer has no response with the request's uid")
 	}
 	switch {
-	case err != nil && valueOf(h.FailurePolicy) == registrationv1.Ignore:
+	case err != nil && optional.Value(h.FailurePolicy) == registrationv1.Ignore:
 		return Verdict{Warnings: []string{fmt.Sprintf("the webhook %q %s: %v", h.Name, Skipped, err)}}, nil
 	case err != nil:
 		return Verdict{}, apierrors.NewInternalError(fmt.Errorf("failed calling webhook %q: %w; repair it, or delete its configuration", h.Name, err))

@@ -25,6 +25,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -130,12 +131,12 @@ func (c *Caller) Transport(p Peer) (*http.Transport, error) {
 func (c *Caller) Locate(client Client) (*url.URL, Peer, error) {
 	peer, s := Peer{Authority: string(client.CABundle)}, client.Service
 	if s == nil {
-		u, err := url.Parse(valueOf(client.URL))
+		u, err := url.Parse(optional.Value(client.URL))
 		return u, peer, err
 	}
 	peer.Name = s.Name + "." + s.Namespace + ".svc"
-	address, err := c.Resolve(s.Namespace, s.Name, fmt.Sprint(cmp.Or(valueOf(s.Port), httpsPort)))
-	return &url.URL{Scheme: "https", Host: address, Path: valueOf(s.Path)}, peer, err
+	address, err := c.Resolve(s.Namespace, s.Name, fmt.Sprint(cmp.Or(optional.Value(s.Port), httpsPort)))
+	return &url.URL{Scheme: "https", Host: address, Path: optional.Value(s.Path)}, peer, err
 }
 
 // post sends a review to a webhook, and decodes the answer.
@@ -220,11 +221,4 @@ func (c *Caller) Convert(ctx context.Context, client Client, versions []string, 
 	}
 	out["metadata"] = meta
 	return out, nil
-}
-
-func valueOf[T any](p *T) (value T) {
-	if p != nil {
-		value = *p
-	}
-	return value
 }

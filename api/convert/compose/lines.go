@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // document is a parsed YAML file. It keeps line numbers, which compose-go's model lacks.
@@ -165,10 +166,7 @@ func (p *project) explain(err error) error {
 		path, text = path[:last], "additional properties '"+path[last]+"'"
 	}
 	if m := find(`additional properties '([^']*)'`, text); m != nil {
-		var fields []string
-		for _, f := range regexp.MustCompile(`"(\w+)": *\{`).FindAllStringSubmatch(schema.Schema, -1) {
-			fields = append(fields, f[1])
-		}
+		fields := seq.Map(regexp.MustCompile(`"(\w+)": *\{`).FindAllStringSubmatch(schema.Schema, -1), func(f []string) string { return f[1] })
 		if len(path) == 0 {
 			fields = strings.Fields("services volumes networks secrets configs include name version")
 		} else if len(path) == 1 {

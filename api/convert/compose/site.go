@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/sets"
@@ -213,10 +214,7 @@ func (s *service) finish() *convert.Job {
 	meta := maps.Clone(labels)
 	meta[model.MetaSearch] = strings.Join(append([]string{Domain(p.site.Prefix)}, s.networks()...), ",")
 	if s.id != s.Name || len(s.guests) > 0 {
-		var names []string
-		for _, member := range s.members() {
-			names = append(names, member.Name)
-		}
+		names := seq.Map(s.members(), func(member *service) string { return member.Name })
 		meta[model.MetaServices] = strings.Join(names, ",")
 	}
 	if s.extension.Release != "" {

@@ -164,12 +164,7 @@ func (s *service) storage() {
 	for _, dir := range s.anonymous {
 		s.task.Add("volume_mount").Recent().Set("volume", s.anonymousLabel(dir)).Set("destination", dir)
 	}
-	var mounts []string
-	for _, text := range s.mounts {
-		if !slices.Contains(s.anonymous, path.Clean(text)) {
-			mounts = append(mounts, text)
-		}
-	}
+	mounts := seq.Select(s.mounts, func(text string) bool { return !slices.Contains(s.anonymous, path.Clean(text)) })
 	s.config.SetRecent("volumes", seq.Map(mounts, s.instanceSetting), seq.Map(s.mounts, s.instanceSetting)).Set("tmpfs", seq.Map(tmpfs, convert.Setting))
 }
 

@@ -292,10 +292,7 @@ func (s *service) fileAt(target string) (source string, data []byte, found bool)
 
 func (c *staticConfig) flatten(key string, n *yaml.Node) {
 	if n = resolved(n); n.Kind != yaml.MappingNode {
-		var values []string
-		for _, item := range scalars(n) {
-			values = append(values, item.Value)
-		}
+		values := seq.Map(scalars(n), func(item *yaml.Node) string { return item.Value })
 		c.set(key, strings.Join(values, ","))
 		return
 	}

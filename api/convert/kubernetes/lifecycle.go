@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -60,10 +61,7 @@ func (t *task) hook(name string, h *hook) {
 	case h == nil:
 	case h.Exec.Command != nil:
 		b := t.block.Add(name).Set("command", convert.Literal(h.Exec.Command[0]))
-		var args []string
-		for _, arg := range h.Exec.Command[1:] {
-			args = append(args, convert.Literal(arg))
-		}
+		args := seq.Map(h.Exec.Command[1:], convert.Literal)
 		b.Set("args", args)
 	case h.HTTPGet != nil:
 		get, line := h.HTTPGet, h.line("httpGet")

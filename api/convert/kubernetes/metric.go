@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -243,10 +244,7 @@ func (a *autoscaler) matchers(s *selector) (out []string) {
 		out = append(out, matcher(key, "=", s.MatchLabels[key]))
 	}
 	for _, r := range s.MatchExpressions {
-		var values []string
-		for _, v := range r.Values {
-			values = append(values, regexp.QuoteMeta(v))
-		}
+		values := seq.Map(r.Values, regexp.QuoteMeta)
 		operator := a.oneOf(r.origin, "operator", r.Operator, "In", "NotIn", "Exists", "DoesNotExist")
 		out = append(out,
 			matcher(r.Key, map[string]string{"In": "=~", "NotIn": "!~", "Exists": "!=", "DoesNotExist": "="}[operator], strings.Join(values, "|")))

@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -136,10 +137,7 @@ func (v *persistentVolume) volumeFile(d *document, c *claim) string {
 	} else if c.has("ReadOnlyMany") && len(c.AccessModes) == 1 {
 		modes = []string{model.AccessMultiNodeReader}
 	}
-	var capabilities []map[string]string
-	for _, mode := range modes {
-		capabilities = append(capabilities, map[string]string{"access_mode": mode})
-	}
+	capabilities := seq.Map(modes, func(mode string) map[string]string { return map[string]string{"access_mode": mode} })
 	file := map[string]any{
 		"type": model.VolumeTypeCSI, "id": c.source, "namespace": d.namespace, "external_id": source.VolumeHandle, "capability": capabilities,
 		"plugin_id": cmp.Or(d.all.options.PluginFor(source.Driver), source.Driver),

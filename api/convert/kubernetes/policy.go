@@ -227,10 +227,7 @@ func (d *document) selectorText(line int, s *selector) string {
 
 // text formats a selector as policy.ParseLabels and kubectl's -l take it. One that matches everything gives "".
 func (s *selector) text() string {
-	var terms []string
-	for _, key := range keys(s.MatchLabels) {
-		terms = append(terms, key+"="+s.MatchLabels[key])
-	}
+	terms := seq.Map(keys(s.MatchLabels), func(key string) string { return key + "=" + s.MatchLabels[key] })
 	for _, r := range s.MatchExpressions {
 		switch operator := cmp.Or(r.Operator, "In"); operator {
 		case "Exists":

@@ -10,6 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -113,10 +114,7 @@ func gist(value any) any {
 			return out
 		}
 	case []any:
-		var out []any
-		for _, item := range v {
-			out = append(out, gist(item))
-		}
+		out := seq.Map(v, gist)
 		if len(out) > 0 {
 			return out
 		}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/podname"
@@ -387,10 +388,7 @@ func (w *workload) network(g *convert.Block) {
 	if w.late() && !w.pod.HostNetwork && !hasWord("None Default", w.pod.DNSPolicy) { // programs read the cluster's domain from it
 		dns.Searches = slices.Concat([]string{w.namespace + ".svc.cluster.local"}, dns.Searches)
 	}
-	var options []string
-	for _, o := range dns.Options {
-		options = append(options, strings.TrimSuffix(o.Name+":"+o.Value, ":"))
-	}
+	options := seq.Map(dns.Options, func(o nameValue) string { return strings.TrimSuffix(o.Name+":"+o.Value, ":") })
 	if len(dns.Nameservers)+len(dns.Searches)+len(options) > 0 {
 		n.Add("dns").Set("servers", dns.Nameservers).Set("searches", dns.Searches).Set("options", options)
 	}

@@ -18,8 +18,10 @@ import (
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/types"
+
 	"github.com/steppe-project/steppe/drivers/container/image/registry"
 	"github.com/steppe-project/steppe/drivers/container/image/unpack"
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model/images/document"
 )
@@ -45,7 +47,7 @@ func (s *Store) Load(ctx context.Context, in io.Reader) (images []*Image, err er
 				img, err = s.grant(img.Digest, e.namespace)
 			}
 			if err == nil {
-				err = joinErrors(removeFile(cachedMark(s.o.Dir, img.Digest)), s.touch(img.Digest))
+				err = joinErrors(durable.Remove(cachedMark(s.o.Dir, img.Digest)), s.touch(img.Digest))
 			}
 			if err != nil {
 				return err

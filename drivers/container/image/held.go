@@ -94,7 +94,7 @@ func (h *Holder) Copy(w io.Writer, digest, blob string) error {
 	path := filepath.Join(h.imageDir(digest), fileOf(blob))
 	_, err := copyChecked(w, path, blob)
 	if errors.Is(err, errDamagedBlob) {
-		return joinErrors(err, removeFile(path))
+		return joinErrors(err, durable.Remove(path))
 	}
 	return err
 }
@@ -235,7 +235,7 @@ func (s *Staged) Hold() error {
 			return err
 		}
 	}
-	return joinErrors(durable.SyncDir(dir), removeFile(cachedMark(s.holder.dir, key)))
+	return joinErrors(durable.SyncDir(dir), durable.Remove(cachedMark(s.holder.dir, key)))
 }
 
 // WriteArchive writes the image as a tarred OCI layout, which Store.Load reads.

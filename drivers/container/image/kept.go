@@ -39,7 +39,7 @@ func (h *Holder) MarkCached(digest string) error {
 func (h *Holder) SetStandby(digests []string) error {
 	path := filepath.Join(h.dir, standbyFile)
 	if len(digests) == 0 {
-		return removeFile(path)
+		return durable.Remove(path)
 	}
 	return durable.WriteFile(path, []byte(strings.Join(digests, "\n")), 0o600)
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/drivers/container/image/unpack"
+	"github.com/steppe-project/steppe/internal/durable"
 )
 
 // Policy says which images Collect removes.
@@ -112,7 +113,7 @@ func (s *Store) drop(digest string) (bool, error) {
 		}
 	}
 	s.mu.Unlock()
-	if err := joinErrors(removeFile(s.recordPath(digest)), removeFile(cachedMark(s.o.Dir, digest))); err != nil {
+	if err := joinErrors(durable.Remove(s.recordPath(digest)), durable.Remove(cachedMark(s.o.Dir, digest))); err != nil {
 		return true, fmt.Errorf("image store: %w", err)
 	}
 	return true, nil

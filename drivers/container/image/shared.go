@@ -15,6 +15,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/sockpath"
 )
 
@@ -93,7 +94,7 @@ func (s Shared) trim(before time.Time, room int64) (left bool) {
 	for _, f := range s.files() {
 		room -= f.Size()
 		keep := room >= 0 && f.ModTime().After(before)
-		if keep || removeFile(filepath.Join(s.dir(), f.Name())) != nil {
+		if keep || durable.Remove(filepath.Join(s.dir(), f.Name())) != nil {
 			left = true
 		}
 	}
@@ -149,7 +150,7 @@ func (p *Partial) Write(data []byte) (int, error) {
 func (p *Partial) Missing() int64 { return p.left }
 
 // Close deletes the blob unless it is complete.
-func (p *Partial) Close() error { return joinErrors(p.file.Close(), removeFile(p.file.Name())) }
+func (p *Partial) Close() error { return joinErrors(p.file.Close(), durable.Remove(p.file.Name())) }
 
 // openLayer opens a layer's blob, which comes from another node if the agent can get it.
 func (s *Store) openLayer(ctx context.Context, l layerSource, p *pull) (io.ReadCloser, error) {

@@ -9,6 +9,8 @@ import (
 	"net/url"
 	"os"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/durable"
 )
 
 const (
@@ -126,14 +128,7 @@ func (s *Store) noteUser(digest, user string) error {
 
 func (s *Store) forgetUser(digest, user string) error {
 	path, _ := s.userPath(digest, user)
-	return removeFile(path)
-}
-
-func removeFile(path string) error {
-	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return durable.Remove(path)
 }
 
 // loadUsers reads the usage files. Tasks of earlier boots have ended, but their images count as used just now,

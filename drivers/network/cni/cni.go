@@ -30,6 +30,7 @@ import (
 	"github.com/containernetworking/cni/pkg/utils"
 	"github.com/vishvananda/netlink"
 
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
@@ -191,7 +192,7 @@ func (p *Provider) disconnect(ctx context.Context, r *record) error {
 	case err != nil:
 		p.config.Logger.Warn("a CNI program failed to remove an incomplete network", "network", list.Name, "id", r.ID, "error", err)
 	}
-	return remove(p.recordPath(r.ID))
+	return durable.Remove(p.recordPath(r.ID))
 }
 
 // Check implements plugins.NetworkAttacher.
@@ -230,9 +231,9 @@ func (p *Provider) Detach(ctx context.Context, id string) error {
 	}
 	if errors.Is(err, errDamaged) {
 		p.config.Logger.Error("DEL cannot be run for a network, so its address may stay reserved", "error", err)
-		err = remove(p.recordPath(id))
+		err = durable.Remove(p.recordPath(id))
 	}
-	return errors.Join(err, remove(p.recordPath(id)+".new"), netns.Remove(p.namespace(id))) // a crash during save can leave the .new file behind
+	return errors.Join(err, durable.Remove(p.recordPath(id)+".new"), netns.Remove(p.namespace(id))) // a crash during save can leave the .new file behind
 }
 
 // Attached implements plugins.NetworkAttacher.

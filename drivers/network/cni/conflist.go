@@ -15,6 +15,7 @@ import (
 	"github.com/containernetworking/cni/pkg/utils"
 	"github.com/containernetworking/cni/pkg/version"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -129,10 +130,7 @@ func (p *Provider) find(name string) (json.RawMessage, error) {
 	case list == nil:
 		return nil, fmt.Errorf("no valid conflist in %s has that name: steppe node status names broken files", p.config.ConfigDir)
 	}
-	var programs []json.RawMessage
-	for _, c := range list.Plugins {
-		programs = append(programs, c.Bytes)
-	}
+	programs := seq.Map(list.Plugins, func(c *libcni.PluginConfig) json.RawMessage { return c.Bytes })
 	return json.Marshal(map[string]any{"name": list.Name, "cniVersion": list.CNIVersion, "disableCheck": list.DisableCheck, "plugins": programs})
 }
 

@@ -128,11 +128,3 @@ func (p *Provider) save(r *record) error {
 	}
 	return durable.WriteFile(p.recordPath(r.ID), data, 0o600)
 }
-
-// remove deletes a file that may be missing.
-func remove(path string) error {
-	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
-}

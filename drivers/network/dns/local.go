@@ -7,6 +7,7 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -49,11 +50,7 @@ func (s *Server) local(q *dns.Msg, name string) *dns.Msg {
 }
 
 func addressRecords(q *dns.Msg, addrs ...netip.Addr) []dns.RR {
-	var out []dns.RR
-	for _, addr := range addrs {
-		out = append(out, addressRecord(q.Question[0].Name, addr, addressTTL))
-	}
-	return out
+	return seq.Map(addrs, func(addr netip.Addr) dns.RR { return addressRecord(q.Question[0].Name, addr, addressTTL) })
 }
 
 // fixed answers q with the records that match its query type.

@@ -13,6 +13,7 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
 	"github.com/steppe-project/steppe/internal/ipnet"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -270,10 +271,7 @@ func (t *Tunnel) setLimit(p *peer, mtu int) error {
 	if mtu == 0 && p.limit == 0 {
 		return nil
 	}
-	var errs []error
-	for _, block := range p.Blocks {
-		errs = append(errs, t.link.limit(block, NodeAddress(t.settings.Blocks), mtu))
-	}
+	errs := seq.Map(p.Blocks, func(block netip.Prefix) error { return t.link.limit(block, NodeAddress(t.settings.Blocks), mtu) })
 	p.limit = mtu
 	return errors.Join(errs...)
 }

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Scope is one task's cgroup. The zero Scope, and a Scope of a Tree without cgroups, has no directories, and its
@@ -145,10 +147,7 @@ const (
 // Remove deletes the scope's directories. On v1 it checks every controller, because containers join them all. A
 // directory that the task's next run already uses is kept.
 func (s *Scope) Remove() error {
-	var errs []error
-	for _, dir := range s.allDirs() {
-		errs = append(errs, removeDir(dir))
-	}
+	errs := seq.Map(s.allDirs(), removeDir)
 	return errors.Join(errs...)
 }
 

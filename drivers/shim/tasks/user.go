@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"os/user"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -133,12 +134,7 @@ func ParseIDRanges(s string) (IDRanges, error) {
 
 // Has reports whether id is in one of the ranges.
 func (r IDRanges) Has(id uint32) bool {
-	for _, x := range r {
-		if id >= x.first && id <= x.last {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r, func(x idRange) bool { return id >= x.first && id <= x.last })
 }
 
 // CheckUser refuses a user whose id or one of whose groups is denied.

@@ -177,7 +177,7 @@ func (s *Sender) newDraft() (*os.File, error) {
 		return os.NewFile(uintptr(fd), "index in memory"), nil
 	}
 	name := filepath.Join(s.dir, "draft")
-	if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := durable.Remove(name); err != nil {
 		return nil, err
 	}
 	return os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 type kind int
@@ -94,11 +96,8 @@ const invisibleCharacter = "the line has an invisible character, such as a no-br
 // invisible spares the joiner that is part of many emoji.
 func invisible(r rune) bool { return r != '\u200d' && r != '\n' && r != '\t' && !unicode.IsPrint(r) }
 
-func (n *node) texts() (all []string) {
-	for _, item := range n.items() {
-		all = append(all, item.text())
-	}
-	return all
+func (n *node) texts() []string {
+	return seq.Map(n.items(), (*node).text)
 }
 
 func (n *node) isFalse() bool {

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 const (
@@ -208,7 +210,7 @@ func (d *Disk) Image(kind Kind, dice *rand.Rand) Image {
 }
 
 func (img Image) add(n *inode, path string, names func(*inode) map[string]*inode, bytes func(*inode) content) {
-	for _, name := range sortedNames(names(n)) {
+	for _, name := range seq.SortedKeys(names(n)) {
 		child, at := names(n)[name], filepath.Join(path, name)
 		if child.dir {
 			img[at+"/"] = content{}
@@ -217,15 +219,6 @@ func (img Image) add(n *inode, path string, names func(*inode) map[string]*inode
 		}
 		img[at] = bytes(child)
 	}
-}
-
-func sortedNames(names map[string]*inode) []string {
-	out := make([]string, 0, len(names))
-	for name := range names {
-		out = append(out, name)
-	}
-	slices.Sort(out)
-	return out
 }
 
 // someNames returns the directories' entries with a random prefix of the unsynced changes applied.
@@ -303,14 +296,7 @@ func (img Image) Sum() string {
 	return fmt.Sprintf("%x", sum.Sum(nil))
 }
 
-func (img Image) paths() []string {
-	out := make([]string, 0, len(img))
-	for path := range img {
-		out = append(out, path)
-	}
-	slices.Sort(out)
-	return out
-}
+func (img Image) paths() []string { return seq.SortedKeys(img) }
 
 // Write creates the image's files and directories below dir, which must be empty.
 func (img Image) Write(dir string) error {

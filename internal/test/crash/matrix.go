@@ -15,6 +15,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // runTimeout bounds one process of a workload.
@@ -314,14 +316,7 @@ func seedOf(name string) uint64 {
 }
 
 // Points lists the fault points, sorted.
-func (m *Matrix) Points() []string {
-	out := make([]string, 0, len(m.Cells))
-	for point := range m.Cells {
-		out = append(out, point)
-	}
-	slices.Sort(out)
-	return out
-}
+func (m *Matrix) Points() []string { return seq.SortedKeys(m.Cells) }
 
 // Failures lists what went wrong.
 func (m *Matrix) Failures() []string {

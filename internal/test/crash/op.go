@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/durable"
 )
 
 // Op is one change to a file system, or a progress line that the workload printed.
@@ -146,7 +148,7 @@ func decodeRename(pid int, fromDir, from, toDir, to uint64, root string) (o Op, 
 	if o.To, inside = below(root, dst); ours != inside {
 		return o, false, fmt.Errorf("a rename across the edge of the data directory: %s to %s", src, dst)
 	}
-	return o, ours && exists(src), nil
+	return o, ours && durable.Exists(src), nil
 }
 
 func decodeUnlink(pid int, dir, name uint64, isDir bool, root string) (o Op, ours bool, err error) {
@@ -175,12 +177,7 @@ func decodeMkdir(pid int, dir, name uint64, root string) (o Op, ours bool, err e
 	}
 	o.Call = "mkdir"
 	o.Path, ours = below(root, path)
-	return o, ours && !exists(path) && exists(filepath.Dir(path)), nil
-}
-
-func exists(path string) bool {
-	_, err := os.Lstat(path)
-	return err == nil
+	return o, ours && !durable.Exists(path) && durable.Exists(filepath.Dir(path)), nil
 }
 
 // below returns path relative to root.

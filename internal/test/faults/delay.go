@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/wake"
 )
 
 const (
@@ -91,7 +93,7 @@ func relay(t testing.TB, from io.Reader, to io.Writer, by, jitter time.Duration,
 	wg.Go(func() {
 		for f := range way {
 			time.Sleep(time.Until(f.due))
-			if _, err := to.Write(f.data); err != nil && !stopped(stop) {
+			if _, err := to.Write(f.data); err != nil && !wake.Closed(stop) {
 				t.Logf("a frame is lost: %v", err) // for example because the other interface is down
 			}
 		}
@@ -100,7 +102,7 @@ func relay(t testing.TB, from io.Reader, to io.Writer, by, jitter time.Duration,
 		buf := make([]byte, maxFrame)
 		n, err := from.Read(buf)
 		if err != nil {
-			if !stopped(stop) {
+			if !wake.Closed(stop) {
 				t.Errorf("the relay of a delay ends: %v", err)
 			}
 			return
@@ -113,15 +115,6 @@ func relay(t testing.TB, from io.Reader, to io.Writer, by, jitter time.Duration,
 		case way <- f:
 		default: // the queue is full, so drop the frame
 		}
-	}
-}
-
-func stopped(stop <-chan struct{}) bool {
-	select {
-	case <-stop:
-		return true
-	default:
-		return false
 	}
 }
 

@@ -79,6 +79,7 @@ var rules = []rule{
 	{pkgs: "internal/...", only: []string{"model", "internal"}, why: "it holds small libraries; what uses the API or drivers belongs in engine"},
 	{pkgs: "internal/subpath", only: []string{"-"}, ban: []string{"os", "io", "path/filepath"}, why: "the pure core imports it"},
 	{pkgs: "internal/seq", only: []string{"-"}, ban: []string{"os", "io", "time", "sync"}, why: "the pure core imports it"},
+	{pkgs: "internal/optional", only: []string{"-"}, ban: []string{"os", "io", "time"}, why: "the pure core imports it"},
 	{pkgs: "internal/lazy", only: []string{"-"}, ban: []string{"os", "io", "time"}, why: "the pure core imports it"},
 	{pkgs: "internal/errtext", only: []string{"-"}, ban: []string{"os", "io", "time"}, why: "the pure core imports it"},
 	{pkgs: "internal/hint", only: []string{"-"}, ban: []string{"os", "io", "time"}, why: "every floor may import it"},
@@ -145,7 +146,7 @@ var rules = []rule{
 }
 
 // pure lists the packages without side effects that every floor may use.
-var pure = []string{"internal/subpath", "internal/seq", "internal/lazy", "internal/errtext", "internal/hint"}
+var pure = []string{"internal/subpath", "internal/seq", "internal/lazy", "internal/errtext", "internal/hint", "internal/optional"}
 
 // onlyAllowed lists who may import something at all.
 var onlyAllowed = map[string][]string{

@@ -3,6 +3,8 @@ package validate
 import (
 	autoscalingv2 "k8s.io/api/autoscaling/v2"
 	"k8s.io/apimachinery/pkg/api/resource"
+
+	"github.com/steppe-project/steppe/internal/optional"
 )
 
 // The longest times of an autoscaler's behavior, in seconds.
@@ -10,12 +12,12 @@ const longestWindow, longestPeriod = 3600, 1800
 
 func (c checker) autoscaler(s *autoscalingv2.HorizontalPodAutoscalerSpec) {
 	atLeast(c.at("minReplicas"), s.MinReplicas, 0)
-	atLeast(c.at("maxReplicas"), &s.MaxReplicas, max(1, valueOf(s.MinReplicas)))
+	atLeast(c.at("maxReplicas"), &s.MaxReplicas, max(1, optional.Value(s.MinReplicas)))
 	c.at("scaleTargetRef", "kind").require(s.ScaleTargetRef.Kind != "", "")
 	c.at("scaleTargetRef", "name").require(s.ScaleTargetRef.Name != "", "")
 	c.at("metrics").each(len(s.Metrics), func(c checker, i int) { c.metric(&s.Metrics[i]) })
-	c.at("behavior", "scaleUp").pace(valueOf(s.Behavior).ScaleUp)
-	c.at("behavior", "scaleDown").pace(valueOf(s.Behavior).ScaleDown)
+	c.at("behavior", "scaleUp").pace(optional.Value(s.Behavior).ScaleUp)
+	c.at("behavior", "scaleDown").pace(optional.Value(s.Behavior).ScaleDown)
 }
 
 func (c checker) metric(m *autoscalingv2.MetricSpec) {
@@ -58,7 +60,7 @@ func (c checker) pace(r *autoscalingv2.HPAScalingRules) {
 		return
 	}
 	between(c.at("stabilizationWindowSeconds"), r.StabilizationWindowSeconds, 0, longestWindow)
-	oneOf(c.at("selectPolicy"), valueOf(r.SelectPolicy), "", "Max", "Min", "Disabled")
+	oneOf(c.at("selectPolicy"), optional.Value(r.SelectPolicy), "", "Max", "Min", "Disabled")
 	c.at("policies").each(len(r.Policies), func(c checker, i int) {
 		oneOf(c.at("type"), r.Policies[i].Type, autoscalingv2.PodsScalingPolicy, autoscalingv2.PercentScalingPolicy)
 		atLeast(c.at("value"), &r.Policies[i].Value, 1)

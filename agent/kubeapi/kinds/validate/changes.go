@@ -16,6 +16,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/steppe-project/steppe/internal/optional"
 )
 
 const (
@@ -77,14 +79,14 @@ func Change(next, current any) field.ErrorList {
 func (c checker) otherChange(next, current any) {
 	switch o := next.(type) {
 	case *corev1.ConfigMap:
-		if old := current.(*corev1.ConfigMap); valueOf(old.Immutable) {
+		if old := current.(*corev1.ConfigMap); optional.Value(old.Immutable) {
 			c.at("immutable").fixed(o.Immutable, old.Immutable, frozen)
 			c.at("data").fixed(Values(o), Values(old), frozen)
 		}
 	case *corev1.Secret:
 		old := current.(*corev1.Secret)
 		c.at("type").fixed(o.Type, old.Type, immutable)
-		if valueOf(old.Immutable) {
+		if optional.Value(old.Immutable) {
 			c.at("immutable").fixed(o.Immutable, old.Immutable, frozen)
 			c.at("data").fixed(o.Data, old.Data, frozen)
 		}
@@ -120,18 +122,18 @@ func (c checker) fixedSelector(next, current *metav1.LabelSelector) {
 
 func (c checker) jobChange(o, old *batchv1.Job) {
 	s, was := &o.Spec, &old.Spec
-	if valueOf(was.Suspend) && old.Status.StartTime == nil { // a queue chooses its nodes before it lets it begin
+	if optional.Value(was.Suspend) && old.Status.StartTime == nil { // a queue chooses its nodes before it lets it begin
 		t, pod := &s.Template, &was.Template.Spec
 		was.Template.Labels, was.Template.Annotations = t.Labels, t.Annotations
 		pod.NodeSelector, pod.Tolerations, pod.SchedulingGates = t.Spec.NodeSelector, t.Spec.Tolerations, t.Spec.SchedulingGates
-		if valueOf(pod.Affinity).PodAffinity == nil && valueOf(pod.Affinity).PodAntiAffinity == nil {
+		if optional.Value(pod.Affinity).PodAffinity == nil && optional.Value(pod.Affinity).PodAntiAffinity == nil {
 			pod.Affinity = nil
-			if nodes := valueOf(t.Spec.Affinity).NodeAffinity; nodes != nil {
+			if nodes := optional.Value(t.Spec.Affinity).NodeAffinity; nodes != nil {
 				pod.Affinity = &corev1.Affinity{NodeAffinity: nodes}
 			}
 		}
 	}
-	if valueOf(s.CompletionMode) != batchv1.IndexedCompletion || valueOf(s.Completions) != valueOf(s.Parallelism) {
+	if optional.Value(s.CompletionMode) != batchv1.IndexedCompletion || optional.Value(s.Completions) != optional.Value(s.Parallelism) {
 		c.at("completions").fixed(s.Completions, was.Completions, immutable)
 	}
 	c.at("selector").fixed(s.Selector, was.Selector, immutable)

@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
@@ -18,7 +19,7 @@ type podScope struct {
 
 func (c checker) initContainer(k *corev1.Container, pod *podScope) {
 	c.container(k, pod)
-	if valueOf(k.RestartPolicy) == corev1.ContainerRestartPolicyAlways {
+	if optional.Value(k.RestartPolicy) == corev1.ContainerRestartPolicyAlways {
 		return
 	}
 	const sidecarsOnly = "an init container can have it only with restartPolicy: Always"
@@ -40,20 +41,20 @@ func (c checker) container(k *corev1.Container, pod *podScope) {
 	paths := map[string]bool{}
 	c.at("volumeMounts").each(len(k.VolumeMounts), func(c checker, i int) {
 		unique(c.at("mountPath"), paths, k.VolumeMounts[i].MountPath)
-		c.mount(&k.VolumeMounts[i], pod, valueOf(valueOf(k.SecurityContext).Privileged))
+		c.mount(&k.VolumeMounts[i], pod, optional.Value(optional.Value(k.SecurityContext).Privileged))
 	})
 	c.at("resizePolicy").each(len(k.ResizePolicy), func(c checker, i int) {
 		oneOf(c.at("resourceName"), k.ResizePolicy[i].ResourceName, corev1.ResourceCPU, corev1.ResourceMemory)
 		oneOf(c.at("restartPolicy"), k.ResizePolicy[i].RestartPolicy, corev1.NotRequired, corev1.RestartContainer)
 	})
 	c.at("resources").resources(&k.Resources)
-	c.at("securityContext").containerSecurity(valueOf(k.SecurityContext))
+	c.at("securityContext").containerSecurity(optional.Value(k.SecurityContext))
 	c.at("livenessProbe").probe(k.LivenessProbe, true)
 	c.at("startupProbe").probe(k.StartupProbe, true)
 	c.at("readinessProbe").probe(k.ReadinessProbe, false)
-	grace := valueOf(pod.spec.TerminationGracePeriodSeconds)
-	c.at("lifecycle", "postStart").hook(valueOf(k.Lifecycle).PostStart, grace)
-	c.at("lifecycle", "preStop").hook(valueOf(k.Lifecycle).PreStop, grace)
+	grace := optional.Value(pod.spec.TerminationGracePeriodSeconds)
+	c.at("lifecycle", "postStart").hook(optional.Value(k.Lifecycle).PostStart, grace)
+	c.at("lifecycle", "preStop").hook(optional.Value(k.Lifecycle).PreStop, grace)
 }
 
 func (c checker) containerPorts(ports []corev1.ContainerPort, hostNetwork bool) {
@@ -142,7 +143,7 @@ func (c checker) mount(m *corev1.VolumeMount, pod *podScope, privileged bool) {
 	c.at("subPath").relative(m.SubPath)
 	c.at("subPathExpr").relative(m.SubPathExpr)
 	c.at("subPathExpr").forbid(m.SubPath != "" && m.SubPathExpr != "", "it does not go with subPath")
-	propagation, recursive := valueOf(m.MountPropagation), valueOf(m.RecursiveReadOnly)
+	propagation, recursive := optional.Value(m.MountPropagation), optional.Value(m.RecursiveReadOnly)
 	oneOf(c.at("mountPropagation"), propagation, "", corev1.MountPropagationNone, corev1.MountPropagationHostToContainer, corev1.MountPropagationBidirectional)
 	c.at("mountPropagation").forbid(propagation == corev1.MountPropagationBidirectional && !privileged, "Bidirectional is for privileged containers")
 	oneOf(c.at("recursiveReadOnly"), recursive, "", corev1.RecursiveReadOnlyDisabled, corev1.RecursiveReadOnlyIfPossible, corev1.RecursiveReadOnlyEnabled)
@@ -195,7 +196,7 @@ func (c checker) containerSecurity(s corev1.SecurityContext) {
 	c.at("runAsUser").id(s.RunAsUser)
 	c.at("runAsGroup").id(s.RunAsGroup)
 	c.profiles(s.SeccompProfile, s.AppArmorProfile)
-	mighty := valueOf(s.Privileged) || slices.Contains(valueOf(s.Capabilities).Add, "CAP_SYS_ADMIN")
+	mighty := optional.Value(s.Privileged) || slices.Contains(optional.Value(s.Capabilities).Add, "CAP_SYS_ADMIN")
 	c.at("allowPrivilegeEscalation").forbid(s.AllowPrivilegeEscalation != nil && !*s.AllowPrivilegeEscalation && mighty,
 		"false does not go with privileged or CAP_SYS_ADMIN")
 }

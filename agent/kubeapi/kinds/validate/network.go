@@ -12,6 +12,8 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/steppe-project/steppe/internal/optional"
 )
 
 // longestAffinity is a day, in seconds.
@@ -43,7 +45,7 @@ func (c checker) service(s *corev1.ServiceSpec) {
 		c.at("port").port(p.Port)
 		c.at("protocol").protocol(p.Protocol)
 		c.at("targetPort").namedPort(p.TargetPort)
-		c.at("appProtocol").optional(valueOf(p.AppProtocol), validation.IsQualifiedName)
+		c.at("appProtocol").optional(optional.Value(p.AppProtocol), validation.IsQualifiedName)
 	})
 	c.at("clusterIPs").each(len(s.ClusterIPs), func(c checker, i int) {
 		if s.ClusterIPs[i] != corev1.ClusterIPNone {
@@ -54,11 +56,11 @@ func (c checker) service(s *corev1.ServiceSpec) {
 	c.at("selector").labels(s.Selector)
 	oneOf(c.at("sessionAffinity"), s.SessionAffinity, corev1.ServiceAffinityNone, corev1.ServiceAffinityClientIP)
 	if s.SessionAffinity == corev1.ServiceAffinityClientIP {
-		timeout := valueOf(valueOf(s.SessionAffinityConfig).ClientIP).TimeoutSeconds
+		timeout := optional.Value(optional.Value(s.SessionAffinityConfig).ClientIP).TimeoutSeconds
 		between(c.at("sessionAffinityConfig", "clientIP", "timeoutSeconds"), timeout, 1, longestAffinity)
 	}
 	oneOf(c.at("externalTrafficPolicy"), s.ExternalTrafficPolicy, "", "Cluster", "Local")
-	oneOf(c.at("trafficDistribution"), valueOf(s.TrafficDistribution), "", "PreferClose", "PreferSameZone", "PreferSameNode")
+	oneOf(c.at("trafficDistribution"), optional.Value(s.TrafficDistribution), "", "PreferClose", "PreferSameZone", "PreferSameNode")
 	c.at("externalIPs").each(len(s.ExternalIPs), func(c checker, i int) { c.address(s.ExternalIPs[i]) })
 }
 
@@ -84,7 +86,7 @@ func (c checker) endpoints(o *corev1.Endpoints) {
 			c.at(name).each(len(list), func(c checker, i int) {
 				c.at("ip").address(list[i].IP)
 				c.at("hostname").optional(list[i].Hostname, validation.IsDNS1123Label)
-				c.at("nodeName").optional(valueOf(list[i].NodeName), validation.IsDNS1123Subdomain)
+				c.at("nodeName").optional(optional.Value(list[i].NodeName), validation.IsDNS1123Subdomain)
 			})
 		}
 		c.at("ports").each(len(s.Ports), func(c checker, i int) {
@@ -98,7 +100,7 @@ func (c checker) endpoints(o *corev1.Endpoints) {
 func (c checker) endpointPort(name string, protocol corev1.Protocol, application *string) {
 	c.at("name").optional(name, validation.IsDNS1123Label)
 	c.at("protocol").protocol(protocol)
-	c.at("appProtocol").optional(valueOf(application), validation.IsQualifiedName)
+	c.at("appProtocol").optional(optional.Value(application), validation.IsQualifiedName)
 }
 
 func (c checker) endpointSlice(o *discoveryv1.EndpointSlice) {
@@ -111,20 +113,20 @@ func (c checker) endpointSlice(o *discoveryv1.EndpointSlice) {
 			fits := o.AddressType == discoveryv1.AddressTypeFQDN || err == nil && ip.Is4() == (o.AddressType == discoveryv1.AddressTypeIPv4)
 			c.want(fits, e.Addresses[i], "must be an %s address", o.AddressType)
 		})
-		c.at("hostname").optional(valueOf(e.Hostname), validation.IsDNS1123Label)
-		c.at("nodeName").optional(valueOf(e.NodeName), validation.IsDNS1123Subdomain)
-		hints := valueOf(e.Hints)
+		c.at("hostname").optional(optional.Value(e.Hostname), validation.IsDNS1123Label)
+		c.at("nodeName").optional(optional.Value(e.NodeName), validation.IsDNS1123Subdomain)
+		hints := optional.Value(e.Hints)
 		c.at("hints", "forZones").each(len(hints.ForZones), func(c checker, i int) { c.optional(hints.ForZones[i].Name, validation.IsValidLabelValue) })
 		c.at("hints", "forNodes").each(len(hints.ForNodes), func(c checker, i int) { c.text(hints.ForNodes[i].Name, validation.IsDNS1123Subdomain) })
 	})
 	c.at("ports").each(len(o.Ports), func(c checker, i int) {
-		c.endpointPort(valueOf(o.Ports[i].Name), valueOf(o.Ports[i].Protocol), o.Ports[i].AppProtocol)
+		c.endpointPort(optional.Value(o.Ports[i].Name), optional.Value(o.Ports[i].Protocol), o.Ports[i].AppProtocol)
 	})
 }
 
 func (c checker) eachPath(s *networkingv1.IngressSpec, visit func(checker, *networkingv1.HTTPIngressPath)) {
 	c.at("rules").each(len(s.Rules), func(c checker, i int) {
-		paths := valueOf(s.Rules[i].HTTP).Paths
+		paths := optional.Value(s.Rules[i].HTTP).Paths
 		c.at("http", "paths").each(len(paths), func(c checker, i int) { visit(c, &paths[i]) })
 	})
 }
@@ -141,7 +143,7 @@ func isHost(host string) []string {
 
 func (c checker) ingress(s *networkingv1.IngressSpec) {
 	c.require(len(s.Rules) > 0 || s.DefaultBackend != nil, "either `defaultBackend` or `rules` must be specified")
-	c.at("ingressClassName").optional(valueOf(s.IngressClassName), validation.IsDNS1123Subdomain)
+	c.at("ingressClassName").optional(optional.Value(s.IngressClassName), validation.IsDNS1123Subdomain)
 	if s.DefaultBackend != nil {
 		c.at("defaultBackend").backend(s.DefaultBackend)
 	}
@@ -150,7 +152,7 @@ func (c checker) ingress(s *networkingv1.IngressSpec) {
 		c.at("http", "paths").require(s.Rules[i].HTTP == nil || len(s.Rules[i].HTTP.Paths) > 0, "")
 	})
 	c.eachPath(s, func(c checker, p *networkingv1.HTTPIngressPath) {
-		kind := valueOf(p.PathType)
+		kind := optional.Value(p.PathType)
 		oneOf(c.at("pathType"), kind, networkingv1.PathTypeExact, networkingv1.PathTypePrefix, networkingv1.PathTypeImplementationSpecific)
 		omitted := p.Path == "" && kind == networkingv1.PathTypeImplementationSpecific
 		c.at("path").want(strings.HasPrefix(p.Path, "/") || omitted, p.Path, "must be an absolute path")
@@ -167,9 +169,9 @@ func (c checker) ingressClass(s *networkingv1.IngressClassSpec) {
 	c.add(validation.IsDomainPrefixedPath(c.path.Child("controller"), s.Controller)...)
 	if p := s.Parameters; p != nil {
 		c = c.at("parameters")
-		c.at("apiGroup").optional(valueOf(p.APIGroup), validation.IsDNS1123Subdomain)
-		oneOf(c.at("scope"), valueOf(p.Scope), "Cluster", "Namespace")
-		c.at("namespace").want((p.Namespace != nil) == (valueOf(p.Scope) == "Namespace"), valueOf(p.Namespace), "it goes with the scope Namespace")
+		c.at("apiGroup").optional(optional.Value(p.APIGroup), validation.IsDNS1123Subdomain)
+		oneOf(c.at("scope"), optional.Value(p.Scope), "Cluster", "Namespace")
+		c.at("namespace").want((p.Namespace != nil) == (optional.Value(p.Scope) == "Namespace"), optional.Value(p.Namespace), "it goes with the scope Namespace")
 	}
 }
 
@@ -202,12 +204,12 @@ func (c checker) networkPolicy(s *networkingv1.NetworkPolicySpec) {
 func (c checker) policyPorts(ports []networkingv1.NetworkPolicyPort) {
 	c.each(len(ports), func(c checker, i int) {
 		p := ports[i]
-		c.at("protocol").protocol(valueOf(p.Protocol))
+		c.at("protocol").protocol(optional.Value(p.Protocol))
 		if p.Port != nil {
 			c.at("port").namedPort(*p.Port)
 		}
 		c.at("endPort").forbid(p.EndPort != nil && (p.Port == nil || p.Port.Type == intstr.String), "it needs a port that is a number")
-		between(c.at("endPort"), p.EndPort, valueOf(p.Port).IntVal, 65535)
+		between(c.at("endPort"), p.EndPort, optional.Value(p.Port).IntVal, 65535)
 	})
 }
 

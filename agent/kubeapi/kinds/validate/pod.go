@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/optional"
 )
 
 // The limits of a resolv.conf.
@@ -39,7 +40,7 @@ func (c checker) pod(s *corev1.PodSpec, claims []corev1.PersistentVolumeClaim) {
 	oneOf(c.at("restartPolicy"), s.RestartPolicy, corev1.RestartPolicyAlways, corev1.RestartPolicyOnFailure, corev1.RestartPolicyNever)
 	between(c.at("activeDeadlineSeconds"), s.ActiveDeadlineSeconds, 1, math.MaxInt32)
 	c.at("serviceAccountName").optional(s.ServiceAccountName, validation.IsDNS1123Subdomain)
-	c.at("shareProcessNamespace").forbid(s.HostPID && valueOf(s.ShareProcessNamespace), "it does not go with hostPID")
+	c.at("shareProcessNamespace").forbid(s.HostPID && optional.Value(s.ShareProcessNamespace), "it does not go with hostPID")
 	c.at("hostUsers").forbid(s.HostUsers != nil && !*s.HostUsers && (s.HostNetwork || s.HostPID || s.HostIPC), "false does not go with the host's namespaces")
 	c.at("readinessGates").each(len(s.ReadinessGates), func(c checker, i int) {
 		c.at("conditionType").text(string(s.ReadinessGates[i].ConditionType), validation.IsQualifiedName)
@@ -67,7 +68,7 @@ func (c checker) names(s *corev1.PodSpec) {
 		c.at("ip").address(alias.IP)
 		c.at("hostnames").each(len(alias.Hostnames), func(c checker, i int) { c.text(alias.Hostnames[i], validation.IsDNS1123Subdomain) })
 	})
-	dns, config := c.at("dnsConfig"), valueOf(s.DNSConfig)
+	dns, config := c.at("dnsConfig"), optional.Value(s.DNSConfig)
 	dns.at("nameservers").require(s.DNSPolicy != corev1.DNSNone || len(config.Nameservers) > 0, "the dnsPolicy None needs one")
 	dns.at("nameservers").want(len(config.Nameservers) <= maxNameservers, config.Nameservers, "must not have more than %d", maxNameservers)
 	dns.at("nameservers").each(len(config.Nameservers), func(c checker, i int) { c.address(config.Nameservers[i]) })
@@ -88,8 +89,8 @@ func (c checker) podSecurity(s *corev1.PodSecurityContext) {
 	c.at("runAsGroup").id(s.RunAsGroup)
 	c.at("fsGroup").id(s.FSGroup)
 	c.at("supplementalGroups").each(len(s.SupplementalGroups), func(c checker, i int) { c.id(&s.SupplementalGroups[i]) })
-	oneOf(c.at("fsGroupChangePolicy"), valueOf(s.FSGroupChangePolicy), "", corev1.FSGroupChangeAlways, corev1.FSGroupChangeOnRootMismatch)
-	oneOf(c.at("seLinuxChangePolicy"), valueOf(s.SELinuxChangePolicy), "", corev1.SELinuxChangePolicyRecursive, corev1.SELinuxChangePolicyMountOption)
+	oneOf(c.at("fsGroupChangePolicy"), optional.Value(s.FSGroupChangePolicy), "", corev1.FSGroupChangeAlways, corev1.FSGroupChangeOnRootMismatch)
+	oneOf(c.at("seLinuxChangePolicy"), optional.Value(s.SELinuxChangePolicy), "", corev1.SELinuxChangePolicyRecursive, corev1.SELinuxChangePolicyMountOption)
 	seen := map[string]bool{}
 	c.at("sysctls").each(len(s.Sysctls), func(c checker, i int) {
 		name := s.Sysctls[i].Name
@@ -117,8 +118,8 @@ func (c checker) profiles(seccomp *corev1.SeccompProfile, apparmor *corev1.AppAr
 func (c checker) placement(s *corev1.PodSpec) {
 	c.at("nodeName").optional(s.NodeName, validation.IsDNS1123Subdomain)
 	c.at("priorityClassName").optional(s.PriorityClassName, validation.IsDNS1123Subdomain)
-	c.at("runtimeClassName").optional(valueOf(s.RuntimeClassName), validation.IsDNS1123Subdomain)
-	oneOf(c.at("preemptionPolicy"), valueOf(s.PreemptionPolicy), "", corev1.PreemptLowerPriority, corev1.PreemptNever)
+	c.at("runtimeClassName").optional(optional.Value(s.RuntimeClassName), validation.IsDNS1123Subdomain)
+	oneOf(c.at("preemptionPolicy"), optional.Value(s.PreemptionPolicy), "", corev1.PreemptLowerPriority, corev1.PreemptNever)
 	c.at("nodeSelector").labels(s.NodeSelector)
 	c.at("tolerations").each(len(s.Tolerations), func(c checker, i int) { c.toleration(&s.Tolerations[i]) })
 	seen := map[string]bool{}
@@ -127,10 +128,10 @@ func (c checker) placement(s *corev1.PodSpec) {
 		unique(c, seen, t.TopologyKey+" "+string(t.WhenUnsatisfiable))
 		c.spread(t)
 	})
-	affinity, a := c.at("affinity"), valueOf(s.Affinity)
-	affinity.at("nodeAffinity").nodeAffinity(valueOf(a.NodeAffinity))
-	affinity.at("podAffinity").podAffinity(valueOf(a.PodAffinity))
-	affinity.at("podAntiAffinity").podAffinity(corev1.PodAffinity(valueOf(a.PodAntiAffinity)))
+	affinity, a := c.at("affinity"), optional.Value(s.Affinity)
+	affinity.at("nodeAffinity").nodeAffinity(optional.Value(a.NodeAffinity))
+	affinity.at("podAffinity").podAffinity(optional.Value(a.PodAffinity))
+	affinity.at("podAntiAffinity").podAffinity(corev1.PodAffinity(optional.Value(a.PodAntiAffinity)))
 }
 
 func (c checker) toleration(t *corev1.Toleration) {
@@ -149,8 +150,8 @@ func (c checker) spread(t *corev1.TopologySpreadConstraint) {
 	c.at("minDomains").forbid(t.MinDomains != nil && t.WhenUnsatisfiable != corev1.DoNotSchedule, "it goes only with DoNotSchedule")
 	c.at("topologyKey").require(t.TopologyKey != "", "")
 	oneOf(c.at("whenUnsatisfiable"), t.WhenUnsatisfiable, corev1.DoNotSchedule, corev1.ScheduleAnyway)
-	oneOf(c.at("nodeAffinityPolicy"), valueOf(t.NodeAffinityPolicy), "", corev1.NodeInclusionPolicyHonor, corev1.NodeInclusionPolicyIgnore)
-	oneOf(c.at("nodeTaintsPolicy"), valueOf(t.NodeTaintsPolicy), "", corev1.NodeInclusionPolicyHonor, corev1.NodeInclusionPolicyIgnore)
+	oneOf(c.at("nodeAffinityPolicy"), optional.Value(t.NodeAffinityPolicy), "", corev1.NodeInclusionPolicyHonor, corev1.NodeInclusionPolicyIgnore)
+	oneOf(c.at("nodeTaintsPolicy"), optional.Value(t.NodeTaintsPolicy), "", corev1.NodeInclusionPolicyHonor, corev1.NodeInclusionPolicyIgnore)
 	c.at("labelSelector").selector(t.LabelSelector)
 	c.at("matchLabelKeys").labelKeys(t.MatchLabelKeys, t.LabelSelector != nil)
 }

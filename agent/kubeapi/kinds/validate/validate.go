@@ -33,6 +33,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
@@ -60,7 +61,7 @@ func Object(object any) field.ErrorList {
 	case *appsv1.ReplicaSet:
 		spec.replicaSet(&o.Spec)
 	case *batchv1.Job:
-		c.at("metadata", "name").want(len(o.Name) <= maxJobName || valueOf(o.Spec.ManualSelector), o.Name, "must be no more than %d characters", maxJobName)
+		c.at("metadata", "name").want(len(o.Name) <= maxJobName || optional.Value(o.Spec.ManualSelector), o.Name, "must be no more than %d characters", maxJobName)
 		spec.job(&o.Spec)
 	case *batchv1.CronJob:
 		c.at("metadata", "name").want(len(o.Name) <= maxCronJobName, o.Name, "must be no more than %d characters", maxCronJobName)
@@ -208,19 +209,12 @@ func oneOf[T ~string](c checker, value T, allowed ...T) {
 
 // atLeast checks a number, which may be nil.
 func atLeast[T int32 | int64](c checker, value *T, least T) {
-	c.want(value == nil || *value >= least, valueOf(value), "must be greater than or equal to %d", least)
+	c.want(value == nil || *value >= least, optional.Value(value), "must be greater than or equal to %d", least)
 }
 
 // between checks a number, which may be nil.
 func between[T int32 | int64](c checker, value *T, least, most T) {
-	c.want(value == nil || least <= *value && *value <= most, valueOf(value), "must be between %d and %d, inclusive", least, most)
-}
-
-func valueOf[T any](p *T) (value T) {
-	if p != nil {
-		value = *p
-	}
-	return value
+	c.want(value == nil || least <= *value && *value <= most, optional.Value(value), "must be between %d and %d, inclusive", least, most)
 }
 
 // exactlyOne checks a struct whose pointers are alternatives.

@@ -9,6 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/steppe-project/steppe/internal/optional"
 )
 
 // The least and the most seconds for which a projected token is valid.
@@ -22,7 +24,7 @@ func (c checker) volume(v *corev1.VolumeSource) {
 	}
 	if s := v.HostPath; s != nil {
 		c.at("hostPath", "path").require(s.Path != "", "")
-		oneOf(c.at("hostPath", "type"), valueOf(s.Type), "", "DirectoryOrCreate", "Directory", "FileOrCreate", "File", "Socket", "CharDevice", "BlockDevice")
+		oneOf(c.at("hostPath", "type"), optional.Value(s.Type), "", "DirectoryOrCreate", "Directory", "FileOrCreate", "File", "Socket", "CharDevice", "BlockDevice")
 		c.at("hostPath", "path").want(!slices.Contains(strings.Split(s.Path, "/"), ".."), s.Path, "must not contain '..'")
 	}
 	if s := v.NFS; s != nil {
@@ -74,7 +76,7 @@ func (c checker) projection(p *corev1.VolumeProjection) {
 }
 
 func (c checker) mode(mode *int32) {
-	c.want(mode == nil || 0 <= *mode && *mode <= 0o777, valueOf(mode), "must be between 0 and 0777 (octal): in YAML write 0644, and in JSON 420")
+	c.want(mode == nil || 0 <= *mode && *mode <= 0o777, optional.Value(mode), "must be between 0 and 0777 (octal): in YAML write 0644, and in JSON 420")
 }
 
 func (c checker) file(name string, mode *int32) {
@@ -122,15 +124,15 @@ func (c checker) claim(s *corev1.PersistentVolumeClaimSpec) {
 	modes.forbid(len(s.AccessModes) > 1 && slices.Contains(s.AccessModes, corev1.ReadWriteOncePod), "ReadWriteOncePod goes with no other mode")
 	c.at("resources", "requests", "storage").require(s.Resources.Requests.Storage().Sign() > 0, "write a size above 0, such as 1Gi")
 	c.at("selector").selector(s.Selector)
-	c.at("storageClassName").optional(valueOf(s.StorageClassName), validation.IsDNS1123Subdomain)
-	c.at("volumeAttributesClassName").optional(valueOf(s.VolumeAttributesClassName), validation.IsDNS1123Subdomain)
-	oneOf(c.at("volumeMode"), valueOf(s.VolumeMode), corev1.PersistentVolumeFilesystem, corev1.PersistentVolumeBlock)
+	c.at("storageClassName").optional(optional.Value(s.StorageClassName), validation.IsDNS1123Subdomain)
+	c.at("volumeAttributesClassName").optional(optional.Value(s.VolumeAttributesClassName), validation.IsDNS1123Subdomain)
+	oneOf(c.at("volumeMode"), optional.Value(s.VolumeMode), corev1.PersistentVolumeFilesystem, corev1.PersistentVolumeBlock)
 }
 
 func (c checker) storageClass(o *storagev1.StorageClass) {
 	c.at("provisioner").text(strings.ToLower(o.Provisioner), validation.IsQualifiedName)
-	oneOf(c.at("reclaimPolicy"), valueOf(o.ReclaimPolicy), corev1.PersistentVolumeReclaimDelete, corev1.PersistentVolumeReclaimRetain)
-	oneOf(c.at("volumeBindingMode"), valueOf(o.VolumeBindingMode), storagev1.VolumeBindingImmediate, storagev1.VolumeBindingWaitForFirstConsumer)
+	oneOf(c.at("reclaimPolicy"), optional.Value(o.ReclaimPolicy), corev1.PersistentVolumeReclaimDelete, corev1.PersistentVolumeReclaimRetain)
+	oneOf(c.at("volumeBindingMode"), optional.Value(o.VolumeBindingMode), storagev1.VolumeBindingImmediate, storagev1.VolumeBindingWaitForFirstConsumer)
 	c.at("allowedTopologies").each(len(o.AllowedTopologies), func(c checker, i int) {
 		terms := o.AllowedTopologies[i].MatchLabelExpressions
 		c.at("matchLabelExpressions").each(len(terms), func(c checker, i int) {

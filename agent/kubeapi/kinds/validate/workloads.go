@@ -14,6 +14,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/steppe-project/steppe/internal/optional"
 )
 
 const (
@@ -42,14 +44,14 @@ func (c checker) replicaSet(s *appsv1.ReplicaSetSpec) {
 
 func (c checker) replicationController(s *corev1.ReplicationControllerSpec) {
 	c.replicaSet(&appsv1.ReplicaSetSpec{
-		Replicas: s.Replicas, MinReadySeconds: s.MinReadySeconds, Selector: &metav1.LabelSelector{MatchLabels: s.Selector}, Template: valueOf(s.Template),
+		Replicas: s.Replicas, MinReadySeconds: s.MinReadySeconds, Selector: &metav1.LabelSelector{MatchLabels: s.Selector}, Template: optional.Value(s.Template),
 	})
 }
 
 func (c checker) deployment(s *appsv1.DeploymentSpec) {
 	c.replicaSet(&appsv1.ReplicaSetSpec{Replicas: s.Replicas, MinReadySeconds: s.MinReadySeconds, Selector: s.Selector, Template: s.Template})
 	atLeast(c.at("revisionHistoryLimit"), s.RevisionHistoryLimit, 0)
-	deadline := valueOf(s.ProgressDeadlineSeconds)
+	deadline := optional.Value(s.ProgressDeadlineSeconds)
 	c.at("progressDeadlineSeconds").want(deadline > s.MinReadySeconds, deadline, "must be greater than minReadySeconds")
 	oneOf(c.at("strategy", "type"), s.Strategy.Type, appsv1.RollingUpdateDeploymentStrategyType, appsv1.RecreateDeploymentStrategyType)
 	if r := s.Strategy.RollingUpdate; r != nil {
@@ -70,9 +72,9 @@ func (c checker) statefulSet(s *appsv1.StatefulSetSpec) {
 	oneOf(update.at("type"), u.Type, appsv1.RollingUpdateStatefulSetStrategyType, appsv1.OnDeleteStatefulSetStrategyType)
 	update.at("rollingUpdate").forbid(u.RollingUpdate != nil && u.Type == appsv1.OnDeleteStatefulSetStrategyType,
 		"it does not go with OnDelete: set it to null")
-	atLeast(update.at("rollingUpdate", "partition"), valueOf(u.RollingUpdate).Partition, 0)
-	atLeast(c.at("ordinals", "start"), new(valueOf(s.Ordinals).Start), 0)
-	retention, p := c.at("persistentVolumeClaimRetentionPolicy"), valueOf(s.PersistentVolumeClaimRetentionPolicy)
+	atLeast(update.at("rollingUpdate", "partition"), optional.Value(u.RollingUpdate).Partition, 0)
+	atLeast(c.at("ordinals", "start"), new(optional.Value(s.Ordinals).Start), 0)
+	retention, p := c.at("persistentVolumeClaimRetentionPolicy"), optional.Value(s.PersistentVolumeClaimRetentionPolicy)
 	oneOf(retention.at("whenDeleted"), p.WhenDeleted, "Retain", "Delete")
 	oneOf(retention.at("whenScaled"), p.WhenScaled, "Retain", "Delete")
 	c.at("volumeClaimTemplates").each(len(s.VolumeClaimTemplates), func(c checker, i int) { c.at("spec").claim(&s.VolumeClaimTemplates[i].Spec) })
@@ -99,15 +101,15 @@ func (c checker) job(s *batchv1.JobSpec) {
 	atLeast(c.at("backoffLimitPerIndex"), s.BackoffLimitPerIndex, 0)
 	atLeast(c.at("maxFailedIndexes"), s.MaxFailedIndexes, 0)
 	atLeast(c.at("ttlSecondsAfterFinished"), s.TTLSecondsAfterFinished, 0)
-	oneOf(c.at("completionMode"), valueOf(s.CompletionMode), "", batchv1.NonIndexedCompletion, batchv1.IndexedCompletion)
-	indexed := valueOf(s.CompletionMode) == batchv1.IndexedCompletion
+	oneOf(c.at("completionMode"), optional.Value(s.CompletionMode), "", batchv1.NonIndexedCompletion, batchv1.IndexedCompletion)
+	indexed := optional.Value(s.CompletionMode) == batchv1.IndexedCompletion
 	c.at("completions").require(!indexed || s.Completions != nil, "the completionMode Indexed needs it")
 	c.at("backoffLimitPerIndex").forbid(!indexed && s.BackoffLimitPerIndex != nil, "it needs the completionMode Indexed")
 	c.at("successPolicy").forbid(!indexed && s.SuccessPolicy != nil, "it needs the completionMode Indexed")
 	c.at("backoffLimitPerIndex").require(s.MaxFailedIndexes == nil || s.BackoffLimitPerIndex != nil, "maxFailedIndexes needs it")
-	oneOf(c.at("podReplacementPolicy"), valueOf(s.PodReplacementPolicy), "", batchv1.TerminatingOrFailed, batchv1.Failed)
+	oneOf(c.at("podReplacementPolicy"), optional.Value(s.PodReplacementPolicy), "", batchv1.TerminatingOrFailed, batchv1.Failed)
 	c.at("selector").selector(s.Selector)
-	c.at("selector").require(!valueOf(s.ManualSelector) || s.Selector != nil, "manualSelector needs it")
+	c.at("selector").require(!optional.Value(s.ManualSelector) || s.Selector != nil, "manualSelector needs it")
 	c.at("template").template(&s.Template, nil)
 	restart := c.at("template", "spec", "restartPolicy")
 	oneOf(restart, s.Template.Spec.RestartPolicy, corev1.RestartPolicyOnFailure, corev1.RestartPolicyNever)
@@ -126,7 +128,7 @@ func (c checker) failureRule(r *batchv1.PodFailurePolicyRule, pod *corev1.PodSpe
 		c.at("onExitCodes", "values").forbid(codes.Operator == "In" && slices.Contains(codes.Values, 0), "0 is no failure")
 		named := func(k corev1.Container) bool { return codes.ContainerName == nil || k.Name == *codes.ContainerName }
 		c.at("onExitCodes", "containerName").want(slices.ContainsFunc(slices.Concat(pod.Containers, pod.InitContainers), named),
-			valueOf(codes.ContainerName), "the pod has no such container")
+			optional.Value(codes.ContainerName), "the pod has no such container")
 	}
 	c.at("onPodConditions").each(len(r.OnPodConditions), func(c checker, i int) {
 		c.at("type").text(string(r.OnPodConditions[i].Type), validation.IsQualifiedName)
@@ -155,12 +157,12 @@ func (c checker) budget(s *policyv1.PodDisruptionBudgetSpec) {
 	c.at("minAvailable").share(s.MinAvailable, true)
 	c.at("maxUnavailable").share(s.MaxUnavailable, true)
 	c.at("selector").selector(s.Selector)
-	oneOf(c.at("unhealthyPodEvictionPolicy"), valueOf(s.UnhealthyPodEvictionPolicy), "", policyv1.IfHealthyBudget, policyv1.AlwaysAllow)
+	oneOf(c.at("unhealthyPodEvictionPolicy"), optional.Value(s.UnhealthyPodEvictionPolicy), "", policyv1.IfHealthyBudget, policyv1.AlwaysAllow)
 }
 
 func (c checker) priorityClass(o *schedulingv1.PriorityClass) {
 	if !strings.HasPrefix(o.Name, "system-") {
 		between(c.at("value"), &o.Value, math.MinInt32, highestUserPriority)
 	}
-	oneOf(c.at("preemptionPolicy"), valueOf(o.PreemptionPolicy), corev1.PreemptLowerPriority, corev1.PreemptNever)
+	oneOf(c.at("preemptionPolicy"), optional.Value(o.PreemptionPolicy), corev1.PreemptLowerPriority, corev1.PreemptNever)
 }

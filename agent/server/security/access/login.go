@@ -238,10 +238,7 @@ func (h *Handlers) grant(ctx context.Context, u user, person *acl.Person) (*msg.
 
 // claims lists the user's own mapped claims as a selector names them, so that nobody has to guess why a rule did not match.
 func (u user) claims() string {
-	var texts []string
-	for _, name := range seq.SortedKeys(u.values) {
-		texts = append(texts, fmt.Sprintf("value.%s = %.200q", name, u.values[name]))
-	}
+	texts := seq.Map(seq.SortedKeys(u.values), func(name string) string { return fmt.Sprintf("value.%s = %.200q", name, u.values[name]) })
 	for _, name := range seq.SortedKeys(u.lists) {
 		texts = append(texts, fmt.Sprintf("list.%s = %.200q", name, seq.Abridge(u.lists[name], 10)))
 	}
