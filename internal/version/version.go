@@ -10,7 +10,7 @@ const Compat = "1.11.0"
 // packaging/compile.sh sets Commit and Date with -ldflags -X, and for a release candidate also Number.
 var (
 	// Number is the semantic version of this source tree.
-	Number = "0.4.0"
+	Number = "0.5.0"
 	Commit = "unknown"
 	Date   = "unknown"
 )
