@@ -43,6 +43,33 @@ func StartedAt(a *model.Allocation) (time.Time, bool) {
 	return since, true
 }
 
+// maxRecovery is the longest that an instance must run after a crash in order to count as healthy again.
+const maxRecovery = time.Minute
+
+// Relapsed reports whether an instance has crashed since its deployment found it healthy, and has not recovered. It has recovered
+// once it has run twice as long as before the crash, because min_healthy_time has proved too short for it.
+func Relapsed(a *model.Allocation, now time.Time) bool {
+	if !a.Healthy() || a.Terminal() {
+		return false
+	}
+	var longest time.Duration
+	for _, t := range a.TaskStates {
+		started, asked := int64(0), false
+		for _, e := range t.Events {
+			switch {
+			case e.Type == model.EventStarted:
+				started, asked = e.Time, false
+			case e.Type == model.EventRestartSignal:
+				asked = e.RestartReason == ""
+			case e.Type == model.EventRestarting && !asked && !e.Repeats() && e.Time > a.DeploymentStatus.Timestamp.UnixNano():
+				longest = max(longest, min(time.Duration(e.Time-started), maxRecovery/2))
+			}
+		}
+	}
+	since, runs := StartedAt(a)
+	return longest > 0 && (!runs || now.Sub(since) < 2*longest)
+}
+
 // PassingSince is like StartedAt, but honours the health_check of an update or migrate block. With "checks", the instance must be
 // Passing too, and have no warning that a check's on_update forbids.
 func PassingSince(a *model.Allocation, healthCheck string) (time.Time, bool) {

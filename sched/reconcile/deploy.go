@@ -155,12 +155,15 @@ func (r *rollout) joinsDeployment(a *model.Allocation) bool {
 	return r.mode != byTime && r.deployment.Active() && a.DeploymentID != r.deployment.ID
 }
 
-// recordHealth counts an instance as unhealthy unless its deployment has found it healthy. A healthy instance of a
-// system job still counts as in progress until the job's stagger has passed.
+// recordHealth counts an instance as unhealthy unless its deployment has found it healthy, and it has not relapsed. A healthy
+// instance of a system job still counts as in progress until the job's stagger has passed.
 func (r *rollout) recordHealth(a *model.Allocation) {
 	if a.Healthy() && a.DeploymentID == r.deployment.ID {
 		started, runs := verdict.StartedAt(a)
-		if at := started.Add(r.stagger(r.update())); r.onNode && runs && at.After(r.in.Now) {
+		if r.update().ProgressDeadline > 0 && verdict.Relapsed(a, r.in.Now) { // only a deadline would end the wait
+			r.unhealthy++
+			r.healthyAt = later(r.healthyAt, r.in.Now.Add(relapseWait))
+		} else if at := started.Add(r.stagger(r.update())); r.onNode && runs && at.After(r.in.Now) {
 			r.unhealthy++
 			r.healthyAt = later(r.healthyAt, at)
 		}

@@ -14,6 +14,8 @@ const (
 	// rollGrace is added to the wait for a replacement that has not started yet. Most start within this time, so a
 	// single evaluation at the end of min_healthy_time is enough.
 	rollGrace = 500 * time.Millisecond
+	// relapseWait is the time between two looks at an instance that has crashed after it was healthy. Its recovery causes no evaluation.
+	relapseWait = 5 * time.Second
 )
 
 // rollout is the rolling update of one group: it replaces outdated instances a few at a time.

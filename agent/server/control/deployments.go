@@ -1,6 +1,7 @@
 package control
 
 import (
+	"maps"
 	"strconv"
 	"strings"
 	"time"
@@ -258,11 +259,27 @@ func (p *deploymentPass) running(d *model.Deployment, job *model.Job) {
 		done, rolled = done && s.Done(), rolled && s.RolledOut()
 	}
 	if done && !p.hasOutdated(d, job) && complete {
-		p.end(d, model.DeploymentSuccessful, model.DeploymentDescSuccessful)
+		p.finish(d)
 		return
 	}
 	if (done || !rolled) && p.needsEval(d) {
 		p.cmds = append(p.cmds, proposal.Of(&fsm.UpsertEvals{Evals: []*model.Evaluation{p.eval(d)}}))
+	}
+}
+
+// finish ends a deployment whose instances have all been healthy. Those that have crashed since have until its deadline to recover.
+func (p *deploymentPass) finish(d *model.Deployment) {
+	relapsed := seq.Any(p.snap.AllocsByDeployment(d.ID), func(a *model.Allocation) bool {
+		s := d.TaskGroups[a.TaskGroup]
+		return s != nil && s.ProgressDeadline > 0 && verdict.Relapsed(a, p.now)
+	})
+	switch {
+	case !relapsed:
+		p.end(d, model.DeploymentSuccessful, model.DeploymentDescSuccessful)
+	case seq.Any(maps.Values(d.TaskGroups), func(s *model.DeploymentState) bool { return p.now.Before(s.RequireProgressBy) }):
+		p.wakeAt(p.now.Add(time.Second)) // a recovery changes no table
+	default:
+		p.end(d, model.DeploymentFailed, model.DeploymentDescDeadline)
 	}
 }
 

@@ -91,7 +91,7 @@ func (s *deploymentStage) node(i int) {
 }
 
 // run registers a version of job web. Its instances behave as its name says: those of
-// "bad" fail at once, those of "slow" are never healthy.
+// "bad" fail at once, those of "slow" are never healthy, and those of "frail" crash soon after they are healthy.
 func (s *deploymentStage) run(version string, count int, change func(u *model.UpdateStrategy)) {
 	j := model.NewJob(s.kind)
 	j.ID = "web"
@@ -102,7 +102,9 @@ func (s *deploymentStage) run(version string, count int, change func(u *model.Up
 	g.Count = count
 	g.Volumes = s.volumes
 	g.Scaling = s.scaling
-	g.Update.MinHealthyTime, g.Update.ProgressDeadline = healthyAfter, deadline
+	if g.Update != nil {
+		g.Update.MinHealthyTime, g.Update.ProgressDeadline = healthyAfter, deadline
+	}
 	if change != nil {
 		change(g.Update)
 	}
@@ -189,6 +191,9 @@ func (s *deploymentStage) nodes() {
 			allocVersion(a) != "slow" && !s.now.Before(started.Add(healthyAfter)):
 			yes := true
 			up.DeploymentStatus = &model.AllocDeploymentStatus{Healthy: &yes, Timestamp: s.now, ModifyIndex: a.AllocModifyIndex}
+		case allocVersion(a) == "frail" && runs && !s.now.Before(started.Add(healthyAfter+2*time.Second)):
+			events := []*model.TaskEvent{{Type: model.EventStarted, Time: started.UnixNano()}, {Type: model.EventRestarting, Time: s.now.UnixNano()}}
+			up.TaskStates = map[string]*model.TaskState{"t": {State: model.TaskRunning, StartedAt: s.now, Events: events}}
 		default:
 			continue
 		}
@@ -241,7 +246,7 @@ func (s *deploymentStage) what() string {
 		n[key]++
 	}
 	var out []string
-	for _, v := range []string{"one", "two", "three", "bad", "slow"} {
+	for _, v := range []string{"one", "two", "three", "bad", "slow", "frail"} {
 		for _, key := range []string{v, v + "*"} {
 			if n[key] > 0 {
 				out = append(out, fmt.Sprintf("%s=%d", key, n[key]))
@@ -727,5 +732,18 @@ func TestUnplacedDeploymentCostsNoStepAndStillEnds(t *testing.T) {
 		if got := s.Store.Snapshot().Deployment(id).Status; got != want {
 			t.Errorf("the deployment is %s, want %s", got, want)
 		}
+	}
+}
+
+func TestAVersionThatCrashesOnceHealthyDoesNotSucceed(t *testing.T) {
+	for count, left := range map[int]string{2: "frail=2", 4: "one=2 frail=2"} {
+		s := newDeploymentStage(t)
+		s.run("one", count, nil)
+		s.pass(deadline)
+		s.run("frail", count, nil)
+		s.pass(deadline / 2)
+		s.want(model.DeploymentRunning, left)
+		s.pass(deadline)
+		s.want(model.DeploymentFailed, left)
 	}
 }
