@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/claims"
 	"github.com/steppe-project/steppe/model/verdict"
 )
@@ -28,10 +29,10 @@ func (r *reconciler) disconnected(g *model.TaskGroup, a *model.Allocation) bool 
 	return at.IsZero() || at.After(r.in.Now)
 }
 
-// irreplaceable reports whether a service instance can only run on its current node. Marking it lost would gain
-// nothing, and would restart it when the node returns.
+// irreplaceable reports whether an instance can only run on its current node. Marking it lost would gain nothing, and would
+// restart it when the node returns, or repeat work that it has finished meanwhile. What runs at most once is never repeated.
 func (r *reconciler) irreplaceable(g *model.TaskGroup, a *model.Allocation) bool {
-	if r.in.Tied == nil || r.in.Job.Type != model.JobTypeService || g.Gang != nil || a.NextAllocation != "" {
+	if r.in.Tied == nil || r.in.Job.OnEveryNode() || apps.AtMostOnce(r.in.Job) || g.Gang != nil || a.NextAllocation != "" {
 		return false
 	}
 	return g.StopAfter() == 0 && groupOf(a, g).StopAfter() == 0 && r.in.Tied(a, r.in.Job, g)

@@ -12,7 +12,14 @@ import (
 
 // An instance whose volume is on one node only is waited for. With a second volume it is replaced.
 func TestTiedInstanceIsWaitedFor(t *testing.T) {
+	for _, kind := range []string{model.JobTypeService, model.JobTypeBatch} {
+		t.Run(kind, func(t *testing.T) { testTiedInstance(t, kind) })
+	}
+}
+
+func testTiedInstance(t *testing.T, kind string) {
 	s := newDeploymentStage(t)
+	s.kind = kind
 	offer := func(i int) {
 		n := *s.Store.Snapshot().Node(testID(i))
 		n.Attributes = map[string]string{model.AttrHealth: s.word, model.AttrUnknown: "1", model.AttrLevel: strconv.Itoa(int(feature.Newest))}
