@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -50,13 +51,26 @@ func (t *Routes) diskSource(r *msg.DiskRequest) (*model.DiskSource, error) {
 	if i < 0 || a.NodeID != node.ID || a.ClientTerminal() || !node.HasSecret(r.SecretID) {
 		return nil, model.Errorf(model.CodeDenied, "Permission denied: this node does not run the replacement of allocation %.8s", r.From)
 	}
-	switch old := snap.Node(a.DiskFrom[i].NodeID); {
-	case old == nil || old.Status == model.NodeStatusDown || old.Status == model.NodeStatusDisconnected:
+	old := snap.Node(a.DiskFrom[i].NodeID)
+	isDown := old != nil && (old.Status == model.NodeStatusDown || old.Status == model.NodeStatusDisconnected)
+	switch {
+	case isDown && mayReturn(old, a):
+		return nil, model.Errorf(model.CodeUnavailable, "that node does not answer")
+	case old == nil || isDown:
 		return nil, model.Errorf(model.CodeNotFound, "that node is lost")
 	case old.Attributes[model.AttrVolumesDir] == "":
 		return nil, model.Errorf(model.CodeNotFound, "that node's agent is too old to send it")
 	}
 	return a.DiskFrom[i], nil
+}
+
+// diskPatience is how long a replacement waits for a node that goes down while its disk is moving.
+const diskPatience = 2 * time.Minute
+
+// mayReturn reports whether a node that is down is worth waiting for. It is not if the allocation was placed because of its loss.
+func mayReturn(n *model.Node, heir *model.Allocation) bool {
+	down := time.Unix(n.StatusUpdatedAt, 0)
+	return heir.CreateTime < down.UnixNano() && time.Since(down) < diskPatience
 }
 
 func (t *Routes) fetchDisk(ctx context.Context, down *rpc.Stream[msg.DiskPart, msg.DiskRequest]) error {

@@ -2,6 +2,7 @@ package noderelay
 
 import (
 	"testing"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -15,7 +16,11 @@ func TestOnlyTheReplacementsNodeGetsADisk(t *testing.T) {
 		x.Put(&model.Node{ID: id, SecretID: id, Status: model.NodeStatusReady, Attributes: map[string]string{model.AttrVolumesDir: "/v"}})
 	}
 	x.Put(&model.Node{ID: "restarts", Status: model.NodeStatusAway, Attributes: map[string]string{model.AttrVolumesDir: "/v"}})
-	x.Put(&model.Allocation{ID: "heir", NodeID: "new", DiskFrom: []*model.DiskSource{
+	placed := time.Now().Add(-time.Minute)
+	x.Put(&model.Node{ID: "cut off", Status: model.NodeStatusDown, StatusUpdatedAt: time.Now().Unix()})
+	x.Put(&model.Node{ID: "replaced", Status: model.NodeStatusDown, StatusUpdatedAt: placed.Unix()})
+	x.Put(&model.Allocation{ID: "heir", NodeID: "new", CreateTime: placed.UnixNano(), DiskFrom: []*model.DiskSource{
+		{AllocID: "d", NodeID: "cut off"}, {AllocID: "e", NodeID: "replaced"},
 		{AllocID: "a", NodeID: "old"}, {AllocID: "b", NodeID: "gone"}, {AllocID: "c", NodeID: "restarts"},
 	}})
 	x.Publish()
@@ -28,6 +33,10 @@ func TestOnlyTheReplacementsNodeGetsADisk(t *testing.T) {
 	}
 	if err := ask("new", "new", "c"); err != nil {
 		t.Errorf("from a node whose agent restarts: %v", err)
+	}
+	during, before := ask("new", "new", "d"), ask("new", "new", "e")
+	if model.CodeOf(during) != model.CodeUnavailable || model.CodeOf(before) != model.CodeNotFound {
+		t.Errorf("from a node that went down during the move: %v; before it: %v", during, before)
 	}
 	for i, err := range []error{ask("old", "old", "a"), ask("new", "wrong", "a"), ask("new", "new", "other")} {
 		if model.CodeOf(err) != model.CodeDenied {
