@@ -239,8 +239,13 @@ func (s *step) goAlone() *replica.Pair {
 // retire gives up a replica that can never follow the primary. There is no rewinding: its data is set aside, and copied afresh.
 func (s *step) retire() *replica.Pair {
 	r := &s.Replica
+	isEmpty := (r.State == Waiting || r.State == Copying) && r.Data == ""
 	switch {
-	case s.pair.Mode != replica.Alone || s.pair.Replica.VolumeID == "" || !s.leads():
+	case s.pair.Mode != replica.Alone || s.pair.Replica.VolumeID == "":
+		return nil
+	case isEmpty && s.Primary.Lost && !s.leads(): // its volume would keep a backup from being restored on its node
+		return s.pair.WithoutReplica(true)
+	case !s.leads():
 		return nil
 	case r.State == Primary, r.State == Waiting && r.Data != "" && !s.canFollow():
 		return s.pair.WithoutReplica(true)

@@ -163,3 +163,14 @@ func TestASlowPrimaryGoesOnWithoutALostReplica(t *testing.T) {
 		t.Errorf("its commits still wait: %+v", p)
 	}
 }
+
+func TestAnUnfinishedCopyEndsWithItsPrimary(t *testing.T) {
+	for _, data := range []string{"", "whole"} {
+		p := &replica.Pair{Mode: replica.Alone, Slot: "s", Primary: replica.Member{VolumeID: "a"}, Replica: replica.Member{VolumeID: "b", Data: data}}
+		f := &Facts{Wanted: true, Primary: Side{Lost: true}, Replica: Side{Report: Report{State: Waiting, Data: data}}}
+		next := cmp.Or(new(Loop).Step(time.Now(), p, f).Next, p)
+		if next.IsRetired("b") != (data == "") {
+			t.Errorf("a replica with the data %q: %+v", data, next)
+		}
+	}
+}
