@@ -52,7 +52,7 @@ func (c *Watch) unknown(before, after *model.Allocation) {
 		}
 		switch {
 		case c.since(c.basis(after), func(s *state.Snapshot) bool { return policy(s, after).Keeps() }):
-		case len(after.Volumes) > 0 && after.Job.Type == model.JobTypeService:
+		case len(after.Volumes) > 0 && !after.Job.OnEveryNode():
 			c.seen[WriterAwaited]++
 		default:
 			c.fail("%s (%s) is unknown, which its group does not ask for", after.Name, after.ID)
