@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -101,9 +102,10 @@ func (c *Watch) basis(a *model.Allocation) uint64 {
 	return c.store.Snapshot().Index()
 }
 
-// policy returns the disconnect policy of an allocation's group in the current job version.
+// policy returns the disconnect policy of an allocation's group in the current job version. A removed group, which runs on until
+// the deployment succeeds, keeps its own.
 func policy(s *state.Snapshot, a *model.Allocation) model.DisconnectPolicy {
-	return reconcile.Find(s.Job(a.Namespace, a.JobID), a.TaskGroup).DisconnectPolicy()
+	return cmp.Or(s.Job(a.Namespace, a.JobID).Group(a.TaskGroup), a.Job.Group(a.TaskGroup)).DisconnectPolicy()
 }
 
 // wanted reports whether an allocation's job still needs it, and nobody has asked for it to move.

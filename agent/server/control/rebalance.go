@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"strconv"
 	"time"
 
@@ -139,14 +140,12 @@ func (l *rebalancePass) underWay() int {
 		switch {
 		case a == nil || !a.Rebalancing():
 			delete(l.asked, id)
-		case a.NextAllocation != "":
-			if !l.counts(l.snap.Alloc(a.NextAllocation)) {
+		case a.NextAllocation != "" || a.Terminal(): // it may have ended otherwise, after its successor was placed
+			if !l.counts(cmp.Or(l.snap.Alloc(a.NextAllocation), l.successors.of(l.snap, a))) {
 				delete(l.asked, id)
 				continue
 			}
 			n++
-		case a.Terminal():
-			delete(l.asked, id)
 		case a.AwaitedPull() != nil && a.AwaitedPull().Error == "":
 			n++
 		default:
