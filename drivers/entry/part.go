@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/subpath"
 )
 
@@ -48,7 +49,15 @@ type copied struct {
 	Sum, Part, Task string
 	// Left is set if the source is gone, and the copy has stayed because a task has changed it.
 	Left bool `json:",omitempty"`
+	// Earlier has the sources that were copied before, the newest last.
+	Earlier []earlierCopy `json:",omitempty"`
 }
+
+// earlierCopy is a source that a rollback may bring back. Aside is where a task's changes to it went, if there were any.
+type earlierCopy struct{ Sum, Aside string }
+
+// maxEarlier is the number of releases that an app keeps.
+const maxEarlier = 20
 
 // copier copies changed files to a path inside a volume. It never destroys data that a task has written.
 type copier struct {
@@ -153,7 +162,8 @@ func (c *copier) update(image int) error {
 		maps.DeleteFunc(before, func(name string, _ copied) bool { return isWithin(name, c.Path) })
 	}
 	maps.Copy(c.copies, before)
-	if err := c.copyAll(image); err != nil || maps.Equal(before, c.copies) {
+	isSame := func(a, b copied) bool { return a.Sum == b.Sum && a.Left == b.Left }
+	if err := c.copyAll(image); err != nil || maps.EqualFunc(before, c.copies, isSame) {
 		return err
 	}
 	if c.FromImage { // an image has too many files to sync them one by one
@@ -185,9 +195,10 @@ func (c *copier) copyAll(image int) error {
 		return err
 	}
 	defer from.Close()
-	for name, last := range c.copies { // removals come first, because a directory may take a file's name
+	isEmpty := !c.FromImage && !hasSourceFiles(from, top) // as in a fresh clone, which lacks the data that Git ignores
+	for name, last := range c.copies {                    // removals come first, because a directory may take a file's name
 		rel, _ := filepath.Rel(c.Path, name)
-		if last.Part != c.Path || last.Task != c.Task {
+		if last.Part != c.Path || last.Task != c.Task || isEmpty {
 			continue
 		}
 		if info, err := from.Lstat(filepath.Join(top, rel)); err == nil && !info.IsDir() {
@@ -212,6 +223,15 @@ func (c *copier) copyAll(image int) error {
 		}
 		return nil
 	})
+}
+
+// hasSourceFiles reports whether a source has anything but directories and their marks.
+func hasSourceFiles(from *os.Root, top string) (found bool) {
+	_ = fs.WalkDir(from.FS(), top, func(_ string, d fs.DirEntry, err error) error { // the copy reports errors
+		found = found || err == nil && !d.IsDir() && d.Name() != ownDir
+		return err
+	})
+	return found
 }
 
 // copyDir makes a directory, with the mode and owner of its mark if it has one. One that is in use keeps what it has.
@@ -254,22 +274,24 @@ func (c *copier) remove(name string) error {
 	if c.FromImage {
 		return c.volume.Remove(name)
 	}
-	return c.setAside(name) // keep the file: it may be the last copy of a key
+	_, err := c.setAside(name) // keep the file: it may be the last copy of a key
+	return err
 }
 
-func (c *copier) setAside(name string) error {
+func (c *copier) setAside(name string) (string, error) {
 	for n := 1; ; n++ {
 		to := fmt.Sprintf("%s/%s.%d", replacedDir, name, n)
 		if _, err := c.volume.Lstat(to); err != nil {
 			if err := c.volume.MkdirAll(filepath.Dir(to), 0o755); err != nil {
-				return err
+				return "", err
 			}
-			return c.volume.Rename(name, to)
+			return to, c.volume.Rename(name, to)
 		}
 	}
 }
 
-// copyIfChanged copies a file or link that has changed since its last copy.
+// copyIfChanged copies a file or link that has changed since its last copy. An earlier source, as after a rollback, replaces nothing
+// that a task has written, and comes back with the changes that tasks had made to it. The launcher's standard error is the task's log.
 func (c *copier) copyIfChanged(from *os.Root, source, name string) error {
 	last := c.copies[name]
 	if c.FromImage && last.Part != "" && !isWithin(c.Path, last.Part) { // skip: a nested mount supplies this file, from a source newer than the image
@@ -279,19 +301,43 @@ func (c *copier) copyIfChanged(from *os.Root, source, name string) error {
 	if err != nil || sum == last.Sum {
 		return err
 	}
-	if err := c.makeDir(filepath.Dir(name)); err != nil {
-		return err
-	}
-	if err := c.draftCopy(from, source); err != nil {
-		return err
-	}
-	if have, err := sumOf(c.volume, name); !errors.Is(err, fs.ErrNotExist) && (err != nil || have != sum && have != last.Sum) {
-		if err := c.setAside(name); err != nil {
+	have, err := sumOf(c.volume, name)
+	isChanged := !errors.Is(err, fs.ErrNotExist) && (err != nil || have != sum && have != last.Sum)
+	returns := slices.IndexFunc(last.Earlier, func(e earlierCopy) bool { return e.Sum == sum })
+	replaced := earlierCopy{Sum: last.Sum}
+	switch {
+	case returns >= 0 && isChanged:
+		fmt.Fprintf(os.Stderr, "steppe: %s has changed in the volume, so an earlier version of its source does not replace it\n", name)
+	case returns >= 0 && c.volume.Rename(last.Earlier[returns].Aside, name) == nil:
+	default:
+		if replaced.Aside, err = c.replace(from, source, name, isChanged); err != nil {
 			return err
 		}
 	}
-	c.copies[name] = copied{Sum: sum, Part: c.Path, Task: c.Task}
-	return c.volume.Rename(draftFile, name)
+	next := copied{Sum: sum, Part: c.Path, Task: c.Task}
+	if !c.FromImage && last.Sum != "" {
+		next.Earlier = append(seq.Select(last.Earlier, func(e earlierCopy) bool { return e.Sum != sum }), replaced)
+		next.Earlier = next.Earlier[max(0, len(next.Earlier)-maxEarlier):]
+	}
+	c.copies[name] = next
+	return nil
+}
+
+// replace copies a source into the volume. If a task has changed the file there, it returns where that has gone.
+func (c *copier) replace(from *os.Root, source, name string, isChanged bool) (aside string, err error) {
+	if err := c.makeDir(filepath.Dir(name)); err != nil {
+		return "", err
+	}
+	if err := c.draftCopy(from, source); err != nil {
+		return "", err
+	}
+	if isChanged {
+		if aside, err = c.setAside(name); err != nil {
+			return "", err
+		}
+		fmt.Fprintf(os.Stderr, "steppe: %s has changed both at its source and in the volume, whose version is now %s there\n", name, aside)
+	}
+	return aside, c.volume.Rename(draftFile, name)
 }
 
 func (c *copier) draftCopy(from *os.Root, source string) error {
