@@ -136,6 +136,8 @@ type Result struct {
 	Jobs       []*Job
 	Policies   []*Policy
 	Notes      []Note
+	// Dormant are the existing jobs of services whose profile is off. They are not pruned.
+	Dormant []*model.Job
 	// NamespaceLabels has the labels of namespaces by their names, for policies to select them by.
 	NamespaceLabels map[string]map[string]string
 	// NodePortAdvice explains, for each node port that the files do not declare explicitly, where it comes from

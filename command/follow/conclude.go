@@ -42,7 +42,7 @@ func (f *Follower) conclude(ctx context.Context, v *rollout.View, p *rollout.Pro
 			what = "is stopped and deleted"
 		}
 		if v.Eval.TriggeredBy != model.TriggerJobDeregister && (v.Job == nil || v.Job.JobModifyIndex > v.Eval.JobModifyIndex) {
-			f.display.Final(base.Yellow, "Job %q %s: somebody stopped it meanwhile", id, what)
+			f.display.Final(base.Yellow, "Job %q %s: somebody stopped it meanwhile, or its release has failed", id, what)
 			return &base.Exit{Code: base.ExitError}
 		}
 		f.display.Final(base.Green, "Job %q %s", id, what)

@@ -146,13 +146,27 @@ func (a *applier) carryOut(ctx context.Context, o *base.IO, set *apply.Set, b *a
 		return nil
 	}
 	// A first release is followed job by job, which says more about a start, unless a job waits for its release command.
-	if release, guarded := set.Release(); release != nil && (guarded && release.Serving > 0 || release.Status != apps.Starting) {
+	release, guarded := set.Release()
+	if release != nil && (guarded && release.Serving > 0 || release.Status != apps.Starting) {
 		if err := follow.Release(ctx, o, release); err != nil {
 			return err
 		}
 		steps = seq.Select(steps, func(s *apply.Step) bool { return !waitsForRelease(s) && s.Verb != apply.VerbUpdate })
 	}
-	return a.follow(ctx, o, steps)
+	if err = a.follow(ctx, o, steps); err != nil && release != nil {
+		sayIfWithdrawn(ctx, o, release)
+	}
+	return err
+}
+
+// sayIfWithdrawn gives the cause if a release has failed, and has stopped its jobs for that.
+func sayIfWithdrawn(ctx context.Context, o *base.IO, begun *apps.Release) {
+	all, _, _ := o.Client.Apps().Releases(ctx, begun.App, &api.Query{Namespace: begun.Namespace}) // the command has failed anyway
+	for _, r := range all {
+		if r.Number == begun.Number && r.Unplaced {
+			o.Say("v%d has failed: %s", r.Number, base.Clean(r.Failure))
+		}
+	}
 }
 
 func waitsForRelease(s *apply.Step) bool {

@@ -263,7 +263,7 @@ func (b *Bundle) convert(ctx context.Context, format convert.Format, by converte
 	if err == nil {
 		b.Namespaces, b.Variables = append(b.Namespaces, r.Namespaces...), append(b.Variables, r.Variables...)
 		b.Jobs, b.Notes = append(b.Jobs, r.Jobs...), append(b.Notes, r.Notes...)
-		b.Policies = append(b.Policies, r.Policies...)
+		b.Policies, b.Dormant = append(b.Policies, r.Policies...), append(b.Dormant, r.Dormant...)
 		if r.NamespaceLabels != nil { // only Kubernetes manifests have namespace labels
 			b.NamespaceLabels = r.NamespaceLabels
 		}

@@ -25,6 +25,9 @@ func (s *Set) leftJobs(ctx context.Context, b *Bundle, gone []string) error {
 	for _, j := range b.Jobs { // also those that the report refuses, and -force goes on without
 		wanted[keyOf(j.Namespace, j.ID)] = true
 	}
+	for _, job := range b.Dormant {
+		wanted[keyOf(job.Namespace, job.ID)] = true
+	}
 	all, _, err := s.o.Client.Jobs().List(ctx, &api.Query{Namespace: model.AllNamespaces, Params: map[string]string{"meta": "true"}})
 	if err != nil {
 		return err

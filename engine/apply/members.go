@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/sets"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -81,7 +82,7 @@ func (s *Set) unwanted(ctx context.Context) ([]string, error) {
 }
 
 // keepRefused marks the listed objects that the files still have, although the report refuses them. -force goes on without
-// these, which must not prune them.
+// these, which must not prune them. It also marks the variables of services whose profile is off.
 func (s *Set) keepRefused() {
 	refused := map[string]bool{}
 	for _, n := range s.bundle.Notes {
@@ -90,7 +91,8 @@ func (s *Set) keepRefused() {
 	for key, what := range s.listed {
 		_, variable, _ := strings.Cut(key, "/")
 		kind, name, _ := recordName(variable)
-		if kind, _, _ = strings.Cut(kind, "."); refused[kind+" "+name] {
+		isDormant := slices.ContainsFunc(s.bundle.Dormant, func(job *model.Job) bool { return apps.Reads(job, variable) })
+		if kind, _, _ = strings.Cut(kind, "."); refused[kind+" "+name] || isDormant {
 			s.wanted[key] = what
 		}
 	}

@@ -186,6 +186,7 @@ func (s *Set) leftPolicies(b *Bundle) error {
 	for _, p := range b.Policies {
 		wanted[p.Key()] = true
 	}
+	addsJob := slices.ContainsFunc(s.steps, func(st *Step) bool { return st.Verb == VerbCreate && st.Job != nil })
 	for _, p := range stored {
 		own := p.Owner == s.name()
 		if wanted[p.Key()] || !own && !p.OfService() || b.network.state() == convert.NetworkOff {
@@ -196,6 +197,8 @@ func (s *Set) leftPolicies(b *Bundle) error {
 			s.add(VerbRemove, policyKind, p.Namespace, p.Name, remove).index = p.ModifyIndex
 		} else if own && (!p.OfService() || s.place == nil) {
 			s.left(policyKind, p.Namespace, p.Name, true, remove)
+		} else if own && addsJob && !slices.ContainsFunc(b.Dormant, func(job *model.Job) bool { return job.ID == p.Subject.Job }) {
+			s.o.warn("%s is not in these files, so its networks do not let in the new services: apply all of the project's files together", p.Subject.Job)
 		}
 	}
 	return nil

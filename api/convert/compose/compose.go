@@ -209,6 +209,11 @@ func (p *project) convert() (*convert.Result, error) {
 	for _, s := range hosts {
 		p.result.Jobs = append(p.result.Jobs, s.finish())
 	}
+	for _, name := range keys(p.DisabledServices) {
+		if job := p.ownJobs[name]; job != nil {
+			p.result.Dormant = append(p.result.Dormant, job)
+		}
+	}
 	p.isolate(hosts)
 	slices.SortStableFunc(p.result.Notes, func(a, b convert.Note) int {
 		return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line), cmp.Compare(a.Text, b.Text))

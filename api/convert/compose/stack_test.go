@@ -8,7 +8,7 @@ import (
 )
 
 func TestStacks(t *testing.T) {
-	inProject(t, nil)
+	inProject(t, map[string]string{"quoted.env": `A="b"`})
 	const overlay = "\nnetworks: {default: {driver: overlay}}"
 	for _, c := range []keyCase{
 		{"deploy: {replicas: 2, restart_policy: {condition: any}}", "read as a Compose project"},
@@ -25,6 +25,7 @@ func TestStacks(t *testing.T) {
 		{"environment: {A: '{{if .Task.Slot}}'}" + overlay, "stays text"},
 		{"environment: {DB_PASSWORD: 'hunter2{{.Task.Slot}}'}", `(env "NOMAD_ALLOC_SLOT")`},
 		{"volumes: ['data:/d']\nvolumes: {data: {driver: 'acme/disks:1', driver_opts: {size: 2}}}", `plugin_id = "disks" size = 2048`},
+		{"env_file: quoted.env" + overlay, "write {path: quoted.env, format: raw}"},
 		{"environment: {MASK: 022}", "YAML turns MASK: 022 into 18"},
 		{"environment: {SINCE: 2026-03-04}", "YAML turns SINCE: 2026-03-04 into"},
 		{"environment: {DB_PASSWORD: 01234}", "YAML changes the value of DB_PASSWORD"},
