@@ -2,6 +2,7 @@ package model
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/seq"
@@ -89,8 +90,8 @@ func (v *validator) namedNetwork(p Path, n *NetworkResource) {
 		switch {
 		case key == "" || strings.ContainsAny(key, ";=") || strings.Contains(n.CNI.Args[key], ";"):
 			v.add(at.Attr("args"), "a name has no ; or =, and a value no ;", "the argument %q cannot be passed", shorten(key))
-		case strings.HasPrefix(key, "NOMAD_"):
-			v.add(at.Attr("args"), "choose another name", "the argument %q is reserved: the node sets those that begin with NOMAD_", shorten(key))
+		case slices.Contains([]string{"NOMAD_REGION", "NOMAD_NAMESPACE", "NOMAD_JOB_ID", "NOMAD_GROUP_NAME", "NOMAD_ALLOC_ID"}, key):
+			v.add(at.Attr("args"), "choose another name", "the argument %q is reserved: the node sets it", shorten(key))
 		}
 	}
 }

@@ -17,6 +17,7 @@ func TestNamedNetworks(t *testing.T) {
 		{"bridge", "IP", "", "takes no arguments"},
 		{"cni/lan", "A", "1;B=2", "cannot be passed"},
 		{"cni/lan", "NOMAD_NAMESPACE", "other", "is reserved"},
+		{"cni/lan", "NOMAD_JOB_NAME", "web", ""},
 	} {
 		j := minimal()
 		j.TaskGroups[0].Networks = []*NetworkResource{{Mode: c.mode, CNI: &CNIConfig{Args: map[string]string{c.name: c.value}}}}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
@@ -624,5 +625,12 @@ func BenchmarkHundredStarts(b *testing.B) {
 		}
 		b.StopTimer()
 		a.stop()
+	}
+}
+
+func TestPoststopRunsAfterAFailedStart(t *testing.T) {
+	main := taskSummary{name: "dump", role: roleMain, status: task.Status{Phase: task.Dead, Failed: true}}
+	if !intents([]taskSummary{main, {name: "notify", role: rolePoststop}}, false, false)[1].start {
+		t.Error("the poststop task is skipped")
 	}
 }

@@ -150,14 +150,14 @@ func (v groupSummary) mayStop(m taskSummary) bool {
 }
 
 // poststop decides whether a poststop task should start. It runs once all other tasks have ended, but only if some task of the
-// group ever started. A started poststop task is also evidence of that, and may be the only evidence left after the state file
+// group has failed or ever started. A started poststop task is also evidence of that, and may be the only evidence left after the state file
 // was lost.
 func (v groupSummary) poststop(w *intent) {
 	if !v.othersDead {
 		return
 	}
-	w.start = v.anyStarted
-	if !v.anyStarted {
+	w.start = v.anyStarted || v.failedPresent
+	if !w.start {
 		w.stop = causeNever
 	}
 }

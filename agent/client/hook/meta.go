@@ -1,6 +1,12 @@
 package hook
 
-import "strings"
+import (
+	"cmp"
+	"maps"
+	"strings"
+
+	"github.com/steppe-project/steppe/model"
+)
 
 const metaPrefix = "NOMAD_META_"
 
@@ -23,8 +29,13 @@ type metaTable struct {
 // addMeta sets the NOMAD_META_ variables. The task's meta overrides the group's, which overrides the job's. A
 // key's exact spelling overrides the upper-cased form of another key.
 func (e *Env) addMeta(b *Build) {
+	ofJob := map[string]string{}
+	for _, key := range cmp.Or(b.Job.ParameterizedJob, &model.ParameterizedJobConfig{}).MetaOptional {
+		ofJob[key] = "" // unless the dispatch has it
+	}
+	maps.Copy(ofJob, b.Job.Meta)
 	t := &metaTable{
-		env: e, blocks: []map[string]string{b.Job.Meta, b.Group.Meta, b.Task.Meta},
+		env: e, blocks: []map[string]string{ofJob, b.Group.Meta, b.Task.Meta},
 		values: map[metaKey]string{}, open: map[metaKey]bool{}, budget: maxGrowth,
 	}
 	for _, block := range t.blocks {

@@ -23,6 +23,15 @@ func TestMetaNamesMeta(t *testing.T) {
 	}
 }
 
+func TestOptionalMetaIsEmpty(t *testing.T) {
+	b := build(t)
+	b.Job.ParameterizedJob, b.Job.Meta = &model.ParameterizedJobConfig{MetaOptional: []string{"size", "mode"}}, map[string]string{"mode": "fast"}
+	e := NewEnv(b)
+	if size, isSet := e.task["NOMAD_META_size"]; !isSet || size != "" || e.task["NOMAD_META_mode"] != "fast" {
+		t.Errorf("the task has %v", e.task)
+	}
+}
+
 func TestMetaGrowthIsBounded(t *testing.T) {
 	b := build(t)
 	b.Task.Meta = map[string]string{"k0": "x"}
