@@ -1,7 +1,9 @@
 package plugins_test
 
 import (
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -53,6 +55,10 @@ func allowed(dep string, prefixes []string) bool {
 // dependencies lists what pkg links, without the standard library.
 func dependencies(t *testing.T, pkg string) []string {
 	t.Helper()
+	// Go's cache keeps a pass until a file that the test has read changes, and it does not see what go list reads.
+	if _, err := os.ReadDir(filepath.Join("..", strings.TrimPrefix(pkg, module))); err != nil {
+		t.Fatal(err)
+	}
 	out, err := exec.Command("go", "list", "-deps", "-f", "{{if not .Standard}}{{.ImportPath}}{{end}}", pkg).CombinedOutput()
 	if err != nil {
 		t.Fatalf("go list: %v\n%s", err, out)

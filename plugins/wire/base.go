@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/wire/base"
 )
@@ -77,7 +76,7 @@ func toTopology(t *plugins.Topology) *base.ClientTopology {
 	return &base.ClientTopology{
 		NodeIds:                t.NodeIDs,
 		Distances:              slit,
-		Cores:                  seq.Map(t.Cores, toCore),
+		Cores:                  each(t.Cores, toCore),
 		OverrideTotalCompute:   t.OverrideTotalMHz,
 		OverrideWitholdCompute: t.WithheldMHz,
 	}
@@ -90,7 +89,7 @@ func fromTopology(p *base.ClientTopology) *plugins.Topology {
 	return &plugins.Topology{
 		NodeIDs:          filled(p.NodeIds),
 		Distances:        fromDistances(p.GetDistances()),
-		Cores:            seq.Map(p.Cores, fromCore),
+		Cores:            each(p.Cores, fromCore),
 		OverrideTotalMHz: p.OverrideTotalCompute,
 		WithheldMHz:      p.OverrideWitholdCompute,
 	}

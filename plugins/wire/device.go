@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/wire/device"
 )
@@ -13,7 +12,7 @@ func ToDeviceGroup(g *plugins.DeviceGroup) *device.DeviceGroup {
 	}
 	return &device.DeviceGroup{
 		Vendor: g.Vendor, DeviceType: g.Type, DeviceName: g.Name,
-		Devices:    seq.Map(g.Devices, toDetected),
+		Devices:    each(g.Devices, toDetected),
 		Attributes: eachValue(g.Attributes, ToAttribute),
 	}
 }
@@ -25,7 +24,7 @@ func FromDeviceGroup(p *device.DeviceGroup) *plugins.DeviceGroup {
 	}
 	return &plugins.DeviceGroup{
 		Vendor: p.Vendor, Type: p.DeviceType, Name: p.DeviceName,
-		Devices:    seq.Map(p.Devices, fromDetected),
+		Devices:    each(p.Devices, fromDetected),
 		Attributes: eachValue(p.Attributes, FromAttribute),
 	}
 }
@@ -58,10 +57,10 @@ func ToReservation(r *plugins.Reservation) *device.ContainerReservation {
 	}
 	return &device.ContainerReservation{
 		Envs: r.Env,
-		Mounts: seq.Map(r.Mounts, func(m *plugins.Mount) *device.Mount {
+		Mounts: each(r.Mounts, func(m *plugins.Mount) *device.Mount {
 			return &device.Mount{TaskPath: m.TaskPath, HostPath: m.HostPath, ReadOnly: m.ReadOnly}
 		}),
-		Devices: seq.Map(r.Devices, func(d *plugins.DeviceNode) *device.DeviceSpec {
+		Devices: each(r.Devices, func(d *plugins.DeviceNode) *device.DeviceSpec {
 			return &device.DeviceSpec{TaskPath: d.TaskPath, HostPath: d.HostPath, Permissions: d.Permissions}
 		}),
 	}
@@ -74,10 +73,10 @@ func FromReservation(p *device.ContainerReservation) *plugins.Reservation {
 	}
 	return &plugins.Reservation{
 		Env: filledMap(p.Envs),
-		Mounts: seq.Map(p.Mounts, func(m *device.Mount) *plugins.Mount {
+		Mounts: each(p.Mounts, func(m *device.Mount) *plugins.Mount {
 			return &plugins.Mount{TaskPath: m.GetTaskPath(), HostPath: m.GetHostPath(), ReadOnly: m.GetReadOnly()}
 		}),
-		Devices: seq.Map(p.Devices, func(d *device.DeviceSpec) *plugins.DeviceNode {
+		Devices: each(p.Devices, func(d *device.DeviceSpec) *plugins.DeviceNode {
 			return &plugins.DeviceNode{TaskPath: d.GetTaskPath(), HostPath: d.GetHostPath(), Permissions: d.GetPermissions()}
 		}),
 	}

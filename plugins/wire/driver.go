@@ -3,7 +3,6 @@ package wire
 import (
 	"errors"
 
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/wire/driver"
 )
@@ -17,7 +16,7 @@ func ToCapabilities(c *plugins.Capabilities) *driver.DriverCapabilities {
 		SendSignals:           c.SendSignals,
 		Exec:                  c.Exec,
 		FsIsolation:           driver.DriverCapabilities_FSIsolation(c.FSIsolation),
-		NetworkIsolationModes: seq.Map(c.NetModes, toNetMode),
+		NetworkIsolationModes: each(c.NetModes, toNetMode),
 		MustCreateNetwork:     c.MustCreateNetwork,
 		DisableLogCollection:  c.DisableLogCollection,
 		DynamicWorkloadUsers:  c.DynamicWorkloadUsers,
@@ -41,7 +40,7 @@ func FromCapabilities(p *driver.DriverCapabilities) *plugins.Capabilities {
 		SendSignals:          p.SendSignals,
 		Exec:                 p.Exec,
 		FSIsolation:          plugins.FSIsolation(p.FsIsolation),
-		NetModes:             seq.Map(p.NetworkIsolationModes, fromNetMode),
+		NetModes:             each(p.NetworkIsolationModes, fromNetMode),
 		MustCreateNetwork:    p.MustCreateNetwork,
 		NoMounts:             p.MountConfigs == driver.DriverCapabilities_NO_MOUNTS,
 		DisableLogCollection: p.DisableLogCollection,

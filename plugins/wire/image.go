@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/wire/image"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -94,10 +93,10 @@ func fromHealth(p *image.Health) *plugins.ImageHealth {
 }
 
 // ToImages converts a list of images.
-func ToImages(in []*plugins.Image) []*image.Image { return seq.Map(in, ToImage) }
+func ToImages(in []*plugins.Image) []*image.Image { return each(in, ToImage) }
 
 // FromImages converts a list of images.
-func FromImages(in []*image.Image) []*plugins.Image { return seq.Map(in, FromImage) }
+func FromImages(in []*image.Image) []*plugins.Image { return each(in, FromImage) }
 
 // ToImagePrune converts a prune request.
 func ToImagePrune(p *plugins.ImagePrune) *image.PruneRequest {

@@ -4,7 +4,6 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/wire/network"
 )
@@ -12,9 +11,9 @@ import (
 // ToMeshUpdate converts an update to its message.
 func ToMeshUpdate(u *plugins.MeshUpdate) *network.MeshUpdate {
 	return &network.MeshUpdate{
-		Range: addressText(u.Range), Blocks: seq.Map(u.Blocks, addressText), InUse: u.InUse, Address: addressText(u.Address),
+		Range: addressText(u.Range), Blocks: each(u.Blocks, addressText), InUse: u.InUse, Address: addressText(u.Address),
 		Port: int32Of(u.Port), Mtu: int32Of(u.MTU), PrivateKey: u.PrivateKey, Keepalive: u.Keepalive,
-		Full: u.Full, Peers: seq.Map(u.Peers, toMeshPeer), Removed: u.Removed,
+		Full: u.Full, Peers: each(u.Peers, toMeshPeer), Removed: u.Removed,
 	}
 }
 
@@ -22,10 +21,10 @@ func ToMeshUpdate(u *plugins.MeshUpdate) *network.MeshUpdate {
 func FromMeshUpdate(p *network.MeshUpdate) *plugins.MeshUpdate {
 	return &plugins.MeshUpdate{
 		MeshSettings: plugins.MeshSettings{
-			Range: fromPrefix(p.GetRange()), Blocks: seq.Map(p.GetBlocks(), fromPrefix), InUse: p.GetInUse(), Address: fromAddr(p.GetAddress()),
+			Range: fromPrefix(p.GetRange()), Blocks: each(p.GetBlocks(), fromPrefix), InUse: p.GetInUse(), Address: fromAddr(p.GetAddress()),
 			Port: int(p.GetPort()), MTU: int(p.GetMtu()), PrivateKey: p.GetPrivateKey(), Keepalive: p.GetKeepalive(),
 		},
-		Full: p.GetFull(), Peers: seq.Map(p.GetPeers(), fromMeshPeer), Removed: filled(p.GetRemoved()),
+		Full: p.GetFull(), Peers: each(p.GetPeers(), fromMeshPeer), Removed: filled(p.GetRemoved()),
 	}
 }
 
@@ -36,14 +35,14 @@ func fromPrefix(text string) netip.Prefix {
 
 func toMeshPeer(p plugins.MeshPeer) *network.MeshPeer {
 	return &network.MeshPeer{
-		Id: p.ID, PublicKey: p.PublicKey, Endpoint: addressText(p.Endpoint), Via: p.Via, Blocks: seq.Map(p.Blocks, addressText), Mtu: int32Of(p.MTU),
+		Id: p.ID, PublicKey: p.PublicKey, Endpoint: addressText(p.Endpoint), Via: p.Via, Blocks: each(p.Blocks, addressText), Mtu: int32Of(p.MTU),
 	}
 }
 
 func fromMeshPeer(p *network.MeshPeer) plugins.MeshPeer {
 	return plugins.MeshPeer{
 		ID: p.GetId(), PublicKey: p.GetPublicKey(), Endpoint: fromAddrPort(p.GetEndpoint()), Via: p.GetVia(),
-		Blocks: seq.Map(p.GetBlocks(), fromPrefix), MTU: int(p.GetMtu()),
+		Blocks: each(p.GetBlocks(), fromPrefix), MTU: int(p.GetMtu()),
 	}
 }
 
@@ -68,7 +67,7 @@ func FromMeshStatus(p *network.MeshStatus) *plugins.MeshStatus {
 
 // ToMeshLinks converts the results of a probe to their message.
 func ToMeshLinks(links []plugins.MeshLink) *network.ProbeMeshResponse {
-	return &network.ProbeMeshResponse{Links: seq.Map(links, func(l plugins.MeshLink) *network.MeshLink {
+	return &network.ProbeMeshResponse{Links: each(links, func(l plugins.MeshLink) *network.MeshLink {
 		p := &network.MeshLink{Id: l.ID, Endpoint: addressText(l.Endpoint), Via: l.Via, RoundTrip: int64(l.RoundTrip), Mtu: int32Of(l.MTU), Problem: l.Problem}
 		if !l.Handshake.IsZero() {
 			p.Handshake = l.Handshake.UnixNano()
@@ -79,7 +78,7 @@ func ToMeshLinks(links []plugins.MeshLink) *network.ProbeMeshResponse {
 
 // FromMeshLinks is the inverse of ToMeshLinks.
 func FromMeshLinks(r *network.ProbeMeshResponse) []plugins.MeshLink {
-	return seq.Map(r.GetLinks(), func(p *network.MeshLink) plugins.MeshLink {
+	return each(r.GetLinks(), func(p *network.MeshLink) plugins.MeshLink {
 		l := plugins.MeshLink{
 			ID: p.GetId(), Endpoint: fromAddrPort(p.GetEndpoint()), Via: p.GetVia(), RoundTrip: time.Duration(p.GetRoundTrip()),
 			MTU: int(p.GetMtu()), Problem: p.GetProblem(),

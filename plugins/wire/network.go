@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/wire/network"
 )
@@ -12,8 +11,8 @@ func ToNetworkRequest(r *plugins.NetworkRequest) *network.AttachRequest {
 		return nil
 	}
 	return &network.AttachRequest{
-		Id: r.ID, Isolated: r.Isolated, Ports: seq.Map(r.Ports, toPublished),
-		Namespace: r.Namespace, Upstreams: seq.Map(r.Upstreams, toUpstream), HostDns: r.HostDNS, Search: r.Search, Forwarders: r.Forwarders,
+		Id: r.ID, Isolated: r.Isolated, Ports: each(r.Ports, toPublished),
+		Namespace: r.Namespace, Upstreams: each(r.Upstreams, toUpstream), HostDns: r.HostDNS, Search: r.Search, Forwarders: r.Forwarders,
 		Name: r.Name, Args: r.Args, Adopt: r.Adopt,
 	}
 }
@@ -24,8 +23,8 @@ func FromNetworkRequest(p *network.AttachRequest) *plugins.NetworkRequest {
 		return nil
 	}
 	return &plugins.NetworkRequest{
-		ID: p.Id, Isolated: p.Isolated, Ports: seq.Map(p.Ports, fromPublished),
-		Namespace: p.Namespace, Upstreams: seq.Map(p.Upstreams, fromUpstream), HostDNS: p.HostDns, Search: p.Search, Forwarders: p.Forwarders,
+		ID: p.Id, Isolated: p.Isolated, Ports: each(p.Ports, fromPublished),
+		Namespace: p.Namespace, Upstreams: each(p.Upstreams, fromUpstream), HostDNS: p.HostDns, Search: p.Search, Forwarders: p.Forwarders,
 		Name: p.Name, Args: p.Args, Adopt: p.Adopt,
 	}
 }

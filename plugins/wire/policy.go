@@ -4,7 +4,6 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/wire/network"
 )
@@ -13,7 +12,7 @@ import (
 func ToPolicyUpdate(u *plugins.PolicyUpdate) []*network.PolicyUpdate {
 	var parts []*network.PolicyUpdate
 	for _, g := range u.Guards {
-		routed := seq.Map(g.Routed, func(port uint16) uint32 { return uint32(port) })
+		routed := each(g.Routed, func(port uint16) uint32 { return uint32(port) })
 		parts = append(parts, &network.PolicyUpdate{Guard: &network.Guard{
 			Id: g.ID, Inbound: toFilter(g.Inbound), Outbound: toFilter(g.Outbound), Routed: routed, Remote: packAddresses(g.Remote),
 		}})
@@ -27,7 +26,7 @@ func ToPolicyUpdate(u *plugins.PolicyUpdate) []*network.PolicyUpdate {
 // AddPolicyUpdate merges one message of a stream into u.
 func AddPolicyUpdate(u *plugins.PolicyUpdate, p *network.PolicyUpdate) {
 	if g := p.GetGuard(); g != nil {
-		routed := seq.Map(g.GetRouted(), func(port uint32) uint16 { return uint16(port) })
+		routed := each(g.GetRouted(), func(port uint32) uint16 { return uint16(port) })
 		u.Guards = append(u.Guards, plugins.Guard{
 			ID: g.GetId(), Inbound: fromFilter(g.GetInbound()), Outbound: fromFilter(g.GetOutbound()), Routed: routed, Remote: unpackAddresses(g.GetRemote()),
 		})
@@ -59,8 +58,8 @@ func toFilter(f *plugins.Filter) *network.Filter {
 	toPorts := func(p plugins.PortRange) *network.PortRange {
 		return &network.PortRange{Protocol: uint32(p.Protocol), First: uint32(p.First), Last: uint32(p.Last)}
 	}
-	return &network.Filter{Rules: seq.Map(f.Rules, func(r plugins.FilterRule) *network.FilterRule {
-		return &network.FilterRule{Set: int32Of(r.Set), Range: addressText(r.Range), Except: seq.Map(r.Except, addressText), Ports: seq.Map(r.Ports, toPorts)}
+	return &network.Filter{Rules: each(f.Rules, func(r plugins.FilterRule) *network.FilterRule {
+		return &network.FilterRule{Set: int32Of(r.Set), Range: addressText(r.Range), Except: each(r.Except, addressText), Ports: each(r.Ports, toPorts)}
 	})}
 }
 
@@ -71,8 +70,8 @@ func fromFilter(f *network.Filter) *plugins.Filter {
 	fromPorts := func(p *network.PortRange) plugins.PortRange {
 		return plugins.PortRange{Protocol: uint8(p.GetProtocol()), First: uint16(p.GetFirst()), Last: uint16(p.GetLast())}
 	}
-	return &plugins.Filter{Rules: seq.Map(f.GetRules(), func(r *network.FilterRule) plugins.FilterRule {
+	return &plugins.Filter{Rules: each(f.GetRules(), func(r *network.FilterRule) plugins.FilterRule {
 		return plugins.FilterRule{Set: int(r.GetSet()), Range: fromPrefix(r.GetRange()),
-			Except: seq.Map(r.GetExcept(), fromPrefix), Ports: seq.Map(r.GetPorts(), fromPorts)}
+			Except: each(r.GetExcept(), fromPrefix), Ports: each(r.GetPorts(), fromPorts)}
 	})}
 }

@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/wire/network"
 )
@@ -18,7 +17,7 @@ const partBytes = 1 << 20
 func ToServiceUpdate(u *plugins.ServiceUpdate) iter.Seq[*network.ServiceUpdate] {
 	return func(yield func(*network.ServiceUpdate) bool) {
 		part := &network.ServiceUpdate{Full: u.Full, Range: addressText(u.Range),
-			Removed: seq.Map(u.Removed, toServiceName), Members: seq.Map(u.Members, addressText)}
+			Removed: each(u.Removed, toServiceName), Members: each(u.Members, addressText)}
 		size := 0
 		for _, s := range u.Services {
 			if size > partBytes {
@@ -41,9 +40,9 @@ func AddServiceUpdate(u *plugins.ServiceUpdate, p *network.ServiceUpdate) {
 	if prefix := fromPrefix(p.GetRange()); prefix.IsValid() {
 		u.Range = prefix
 	}
-	u.Services = append(u.Services, seq.Map(p.GetServices(), fromService)...)
-	u.Removed = append(u.Removed, seq.Map(p.GetRemoved(), fromServiceName)...)
-	u.Members = append(u.Members, seq.Map(p.GetMembers(), fromAddr)...)
+	u.Services = append(u.Services, each(p.GetServices(), fromService)...)
+	u.Removed = append(u.Removed, each(p.GetRemoved(), fromServiceName)...)
+	u.Members = append(u.Members, each(p.GetMembers(), fromAddr)...)
 }
 
 func addressText[T interface {
@@ -77,14 +76,14 @@ func fromServiceName(p *network.ServiceName) plugins.ServiceName {
 func toService(s *plugins.Service) *network.Service {
 	return &network.Service{
 		Name: toServiceName(s.ServiceName), Address: addressText(s.Address), Instances: eachValue(s.Instances, addressText),
-		Headless: s.Headless, PreferLocal: s.PreferLocal, Unused: s.Unused, Endpoints: seq.Map(s.Endpoints, toEndpoint),
+		Headless: s.Headless, PreferLocal: s.PreferLocal, Unused: s.Unused, Endpoints: each(s.Endpoints, toEndpoint),
 	}
 }
 
 func fromService(p *network.Service) *plugins.Service {
 	return &plugins.Service{
 		ServiceName: fromServiceName(p.GetName()), Address: fromAddr(p.GetAddress()), Instances: eachValue(p.GetInstances(), fromAddr),
-		Headless: p.GetHeadless(), PreferLocal: p.GetPreferLocal(), Unused: p.GetUnused(), Endpoints: seq.Map(p.GetEndpoints(), fromEndpoint),
+		Headless: p.GetHeadless(), PreferLocal: p.GetPreferLocal(), Unused: p.GetUnused(), Endpoints: each(p.GetEndpoints(), fromEndpoint),
 	}
 }
 

@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/wire/hclspec"
 )
@@ -16,7 +15,7 @@ func ToSpec(s *plugins.Spec) *hclspec.Spec {
 	case s.Object != nil:
 		return &hclspec.Spec{Block: &hclspec.Spec_Object{Object: &hclspec.Object{Attributes: eachValue(s.Object, ToSpec)}}}
 	case s.Array != nil:
-		return &hclspec.Spec{Block: &hclspec.Spec_Array{Array: &hclspec.Array{Values: seq.Map(s.Array, ToSpec)}}}
+		return &hclspec.Spec{Block: &hclspec.Spec_Array{Array: &hclspec.Array{Values: each(s.Array, ToSpec)}}}
 	case s.Attr != nil:
 		a := &hclspec.Attr{Name: s.Attr.Name, Type: s.Attr.Type, Required: s.Attr.Required}
 		return &hclspec.Spec{Block: &hclspec.Spec_Attr{Attr: a}}
@@ -63,7 +62,7 @@ func FromSpec(p *hclspec.Spec) *plugins.Spec {
 		}
 		return &plugins.Spec{Object: attrs}
 	case *hclspec.Spec_Array:
-		values := seq.Map(b.Array.GetValues(), FromSpec)
+		values := each(b.Array.GetValues(), FromSpec)
 		if values == nil {
 			values = []*plugins.Spec{}
 		}

@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/wire/driver"
 )
@@ -20,8 +19,8 @@ func ToTaskConfig(c *plugins.TaskConfig) *driver.TaskConfig {
 		Env:                  c.Env,
 		DeviceEnv:            c.DeviceEnv,
 		Resources:            toResources(c.Resources),
-		Mounts:               seq.Map(c.Mounts, toMount),
-		Devices:              seq.Map(c.Devices, toDeviceNode),
+		Mounts:               each(c.Mounts, toMount),
+		Devices:              each(c.Devices, toDeviceNode),
 		User:                 c.User,
 		AllocDir:             c.AllocDir,
 		StdoutPath:           c.StdoutPath,
@@ -49,8 +48,8 @@ func FromTaskConfig(p *driver.TaskConfig) *plugins.TaskConfig {
 		Env:              filledMap(p.Env),
 		DeviceEnv:        filledMap(p.DeviceEnv),
 		Resources:        fromResources(p.Resources),
-		Mounts:           seq.Map(p.Mounts, fromMount),
-		Devices:          seq.Map(p.Devices, fromDeviceNode),
+		Mounts:           each(p.Mounts, fromMount),
+		Devices:          each(p.Devices, fromDeviceNode),
 		User:             p.User,
 		AllocDir:         p.AllocDir,
 		StdoutPath:       p.StdoutPath,
@@ -96,10 +95,10 @@ func toResources(r *plugins.Resources) *driver.Resources {
 		AllocatedResources: &driver.AllocatedTaskResources{
 			Cpu:      &driver.AllocatedCpuResources{CpuShares: r.CPUShares},
 			Memory:   &driver.AllocatedMemoryResources{MemoryMb: r.MemoryMB, MemoryMaxMb: r.MemoryMaxMB},
-			Networks: seq.Map(r.Networks, toTaskNetwork),
+			Networks: each(r.Networks, toTaskNetwork),
 		},
 		LinuxResources: toLinux(r.Linux),
-		Ports:          seq.Map(r.Ports, toPort),
+		Ports:          each(r.Ports, toPort),
 	}
 }
 
@@ -113,8 +112,8 @@ func fromResources(p *driver.Resources) *plugins.Resources {
 		MemoryMB:    a.GetMemory().GetMemoryMb(),
 		MemoryMaxMB: a.GetMemory().GetMemoryMaxMb(),
 		Linux:       fromLinux(p.LinuxResources),
-		Ports:       seq.Map(p.Ports, fromPort),
-		Networks:    seq.Map(a.GetNetworks(), fromTaskNetwork),
+		Ports:       each(p.Ports, fromPort),
+		Networks:    each(a.GetNetworks(), fromTaskNetwork),
 	}
 }
 
@@ -154,7 +153,7 @@ func toTaskNetwork(n plugins.TaskNetwork) *driver.NetworkResource {
 	}
 	return &driver.NetworkResource{
 		Device: n.Device, Cidr: n.CIDR, Ip: n.IP, Mbits: int32Of(n.MBits),
-		ReservedPorts: seq.Map(n.ReservedPorts, port), DynamicPorts: seq.Map(n.DynPorts, port),
+		ReservedPorts: each(n.ReservedPorts, port), DynamicPorts: each(n.DynPorts, port),
 	}
 }
 
@@ -164,7 +163,7 @@ func fromTaskNetwork(p *driver.NetworkResource) plugins.TaskNetwork {
 	}
 	return plugins.TaskNetwork{
 		Device: p.GetDevice(), CIDR: p.GetCidr(), IP: p.GetIp(), MBits: int(p.GetMbits()),
-		ReservedPorts: seq.Map(p.GetReservedPorts(), port), DynPorts: seq.Map(p.GetDynamicPorts(), port),
+		ReservedPorts: each(p.GetReservedPorts(), port), DynPorts: each(p.GetDynamicPorts(), port),
 	}
 }
 

@@ -56,6 +56,18 @@ func uint32Of(n int) uint32 {
 	return uint32(max(0, min(math.MaxUint32, n)))
 }
 
+// each applies convert to every element of a slice. It returns nil for an empty slice.
+func each[A, B any](in []A, convert func(A) B) []B {
+	if len(in) == 0 {
+		return nil
+	}
+	out := make([]B, len(in))
+	for i, v := range in {
+		out[i] = convert(v)
+	}
+	return out
+}
+
 // eachValue applies convert to every value of a map. It returns nil for an empty map.
 func eachValue[A, B any](in map[string]A, convert func(A) B) map[string]B {
 	if len(in) == 0 {
