@@ -198,6 +198,7 @@ func (p *project) convert() (*convert.Result, error) {
 	}
 	for _, s := range services { // names and ports depend on the files and settings of all services
 		s.claimNames()
+		s.checkAliases(services)
 	}
 	for _, s := range services {
 		s.nameAuthServers()

@@ -142,6 +142,31 @@ func (s *service) names() []string {
 	return append([]string{own}, slices.Compact(names)...)
 }
 
+// checkAliases refuses an alias that Docker gives to some callers only, if another service has that name too. A name leads all
+// callers to all services that have it.
+func (s *service) checkAliases(services []*service) {
+	for _, other := range seq.Select(services, func(other *service) bool { return other != s }) {
+		for _, name := range seq.Select(s.names(), func(name string) bool { return slices.Contains(other.names(), name) }) {
+			isLink := slices.ContainsFunc(s.p.links[s.Name], func(alias string) bool { return strings.EqualFold(alias, name) })
+			own, theirs := s.networksOfAlias(name), other.networksOfAlias(name)
+			if theirs == nil {
+				theirs = keys(other.Networks)
+			}
+			if isLink || own != nil && !slices.Equal(own, theirs) {
+				s.p.note(s.at(""), refused, "its alias %s would also lead to %s, because all services see the same names: choose another alias", name, other.Name)
+			}
+		}
+	}
+}
+
+// networksOfAlias returns the keys of the networks on which the service has an alias.
+func (s *service) networksOfAlias(name string) []string {
+	return seq.Select(keys(s.Networks), func(key string) bool {
+		n := cmp.Or(s.Networks[key], &types.ServiceNetworkConfig{})
+		return slices.ContainsFunc(n.Aliases, func(alias string) bool { return strings.EqualFold(alias, name) })
+	})
+}
+
 // hostname defaults a single container's hostname to its service name, so that it can bind to that name. It could
 // not bind to the service's virtual address.
 func (s *service) hostname() string {

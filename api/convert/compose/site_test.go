@@ -178,3 +178,20 @@ func TestSharedNetwork(t *testing.T) {
 		contains(t, outcome(t, convert.Options{}, "c.yaml"), c[1])
 	}
 }
+
+func TestAnAliasLeadsToOneServiceUnlessItIsShared(t *testing.T) {
+	inProject(t, nil)
+	const networks = "\nnetworks: {a: {}, b: {}}"
+	for yaml, isRefused := range map[string]bool{
+		"links: ['spare:db']" + db + "}\n  spare: {image: db}":                               true,
+		"links: ['db:store']" + db + "}":                                                     false,
+		"networks: {a: {aliases: [x]}}" + db + ", networks: {b: {aliases: [x]}}}" + networks: true,
+		"networks: {a: {aliases: [x]}}" + db + ", networks: {a: {aliases: [x]}}}" + networks: false,
+		"hostname: x\n    networks: [a]" + db + ", hostname: x, networks: [b]}" + networks:   false,
+		"networks: {a: {aliases: [db]}, b: {}}" + db + ", networks: {b: {}}}" + networks:     true,
+	} {
+		if got := convertService(t, yaml); strings.Contains(got, "choose another alias") != isRefused {
+			t.Errorf("%s:\n%s", yaml, got)
+		}
+	}
+}
