@@ -168,6 +168,7 @@ func (r *Runner) runChecks(s *service) {
 func (r *Runner) startCheck(s *service, c *checkSpec, from check.State) monitor {
 	ctx, stop := context.WithCancel(s.ctx)
 	m := check.NewMonitor(&c.ServiceCheck, r.masked(c.probe), from)
+	m.PassEndsGrace = s.spec.Meta[model.MetaSteers] == "true"
 	complained := false // only the runner's loop uses this variable
 	changed := func(state check.State) {
 		r.postWhile(ctx, func() {

@@ -67,6 +67,9 @@ func Ready(status string) bool { return status == model.CheckPassing || status =
 
 // Monitor repeatedly runs one check of one instance.
 type Monitor struct {
+	// PassEndsGrace makes the first pass end the grace period of check_restart, as it ends Docker's start period. Set it before Run.
+	PassEndsGrace bool
+
 	spec  *model.ServiceCheck
 	probe Probe
 
@@ -76,6 +79,7 @@ type Monitor struct {
 	// Only Run uses the fields below. The counters count consecutive results.
 	state                        State
 	successes, failures, strikes int
+	hasPassed                    bool
 }
 
 // NewMonitor returns a monitor that resumes from the given state.
@@ -186,7 +190,9 @@ func (m *Monitor) take(r Result) bool {
 // strike counts a result towards check_restart, and reports whether its limit has been reached.
 func (m *Monitor) strike(r Result, age time.Duration) bool {
 	policy := m.spec.CheckRestart
-	if policy == nil || policy.Limit <= 0 || age < policy.Grace {
+	m.hasPassed = m.hasPassed || r.Status == model.CheckPassing
+	graceHasEnded := m.PassEndsGrace && m.hasPassed
+	if policy == nil || policy.Limit <= 0 || age < policy.Grace && !graceHasEnded {
 		return false
 	}
 	bad := func(status string) bool {

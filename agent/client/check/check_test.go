@@ -158,3 +158,16 @@ func TestCancelledProbeIsNoResult(t *testing.T) {
 		t.Errorf("last status = %s, want %s", got, model.CheckPassing)
 	}
 }
+
+func TestAPassEndsDockersStartPeriod(t *testing.T) {
+	for _, docker := range []bool{false, true} {
+		m := NewMonitor(&model.ServiceCheck{CheckRestart: &model.CheckRestart{Limit: 1, Grace: time.Hour}}, nil, State{})
+		m.PassEndsGrace = docker
+		for i, status := range []string{model.CheckCritical, model.CheckPassing, model.CheckCritical} {
+			m.take(Result{Status: status})
+			if got, want := m.strike(Result{Status: status}, time.Minute), docker && i == 2; got != want {
+				t.Errorf("as Docker: %v, result %d: restarts: %v", docker, i, got)
+			}
+		}
+	}
+}
