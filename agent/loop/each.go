@@ -5,7 +5,6 @@ import (
 	"sync"
 
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/internal/wake"
 )
 
 // Each returns a Task that keeps one goroutine with run for each key. keys is asked after one of the tables has changed, and after a
@@ -22,7 +21,10 @@ func Each[K comparable](keys func() []K, run func(ctx context.Context, key K), t
 			running.Go(func() {
 				run(ctx, key)
 				started.Delete(key)
-				wake.Signal(ended)
+				select {
+				case ended <- struct{}{}:
+				default: // the task will look anyway
+				}
 			})
 		}
 		return nil

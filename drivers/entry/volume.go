@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/storage/tree"
+	"github.com/steppe-project/steppe/internal/durable"
 )
 
 // fillVolume seeds dir with the image's files at path, with owners, modes, times and extended
@@ -68,15 +69,8 @@ const unseeded = ".unseeded"
 func besideVolume(dir string) string { return filepath.Join(filepath.Dir(dir), "."+filepath.Base(dir)) }
 
 // LockVolume makes others wait who would fill a volume, until the result is closed. Tasks that share it may start at the same time.
-func LockVolume(dir string) (io.Closer, error) {
-	lock, err := os.Open(filepath.Dir(dir))
-	if err != nil {
-		return nil, err
-	}
-	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX); err != nil {
-		return nil, errors.Join(os.NewSyscallError("flock", err), lock.Close())
-	}
-	return lock, nil
+func LockVolume(dir string) (*os.File, error) {
+	return durable.LockDir(filepath.Dir(dir), unix.LOCK_EX)
 }
 
 // SeedLater reports whether a volume is new. If so, its first container adds the image's files to those that the caller is about to

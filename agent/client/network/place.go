@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/durable"
 )
 
 const (
@@ -49,7 +51,7 @@ func findPlace(base, stateDir string) (*Place, error) {
 	if err := os.MkdirAll(base, 0o711); err != nil {
 		return nil, fmt.Errorf("folder for networks: %w", err)
 	}
-	turn, err := lockDir(base, unix.LOCK_EX) // only one agent at a time chooses a slot
+	turn, err := durable.LockDir(base, unix.LOCK_EX) // only one agent at a time chooses a slot
 	if err != nil {
 		return nil, fmt.Errorf("folder for networks: %w", err)
 	}
@@ -83,22 +85,11 @@ func findPlace(base, stateDir string) (*Place, error) {
 	return free, free.claim(base, stateDir)
 }
 
-func lockDir(dir string, how int) (*os.File, error) {
-	f, err := os.Open(dir)
-	if err != nil {
-		return nil, err
-	}
-	if err := unix.Flock(int(f.Fd()), how); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
-}
-
 // reclaim frees the bridge name and subnet that were reserved for an agent whose state directory is gone. It fails if the
 // reservation is locked, which means that the agent still runs, in another mount namespace.
 func (p *Place) reclaim() bool {
 	var err error
-	p.lock, err = lockDir(p.Dir, unix.LOCK_EX|unix.LOCK_NB)
+	p.lock, err = durable.LockDir(p.Dir, unix.LOCK_EX|unix.LOCK_NB)
 	return err == nil && p.Leave() == nil
 }
 
@@ -118,7 +109,7 @@ func (p *Place) claim(base, stateDir string) error {
 		err = os.WriteFile(filepath.Join(p.Dir, ownerFile), []byte(stateDir+"\n"), 0o644)
 	}
 	if err == nil {
-		p.lock, err = lockDir(p.Dir, unix.LOCK_SH)
+		p.lock, err = durable.LockDir(p.Dir, unix.LOCK_SH)
 	}
 	if err != nil {
 		return fmt.Errorf("folder for networks: %w", err)
@@ -145,7 +136,7 @@ func (p *Place) Leave() error {
 	}
 	// Once the owner's file is gone, another agent may claim the slot. So none chooses one until the directory is gone too.
 	if p.base != "" {
-		turn, err := lockDir(p.base, unix.LOCK_EX)
+		turn, err := durable.LockDir(p.base, unix.LOCK_EX)
 		if err != nil {
 			return err
 		}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -69,7 +68,10 @@ type window struct {
 
 func (w *window) credit() {
 	w.credits.Add(1)
-	wake.Signal(w.credited)
+	select {
+	case w.credited <- struct{}{}:
+	default:
+	}
 }
 
 // Write implements io.Writer.

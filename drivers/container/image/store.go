@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"net"
 	"net/http"
@@ -18,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/container/image/unpack"
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/keylock"
 )
 
@@ -134,15 +136,20 @@ func (s *Store) makeDirs() error {
 
 // cleanTmp removes the temporary directories of processes that have exited, and creates one for this process.
 func (s *Store) cleanTmp() error {
+	turn, err := durable.LockDir(s.path("tmp"), unix.LOCK_EX) // or another process would remove the new directory before it is locked
+	if err != nil {
+		return err
+	}
+	defer turn.Close()
 	entries, err := os.ReadDir(s.path("tmp"))
 	if err != nil {
 		return err
 	}
 	for _, e := range entries {
 		old := s.path("tmp", e.Name())
-		lock, err := lockDir(old)
-		if errors.Is(err, unix.EWOULDBLOCK) {
-			continue // its process is still running
+		lock, err := durable.LockDir(old, unix.LOCK_EX|unix.LOCK_NB)
+		if errors.Is(err, unix.EWOULDBLOCK) || errors.Is(err, fs.ErrNotExist) {
+			continue // its process is still running, or has just removed it
 		}
 		if err != nil {
 			return err
@@ -154,20 +161,8 @@ func (s *Store) cleanTmp() error {
 	if s.tmp, err = os.MkdirTemp(s.path("tmp"), ""); err != nil {
 		return err
 	}
-	s.tmpLock, err = lockDir(s.tmp)
+	s.tmpLock, err = durable.LockDir(s.tmp, unix.LOCK_EX|unix.LOCK_NB)
 	return err
-}
-
-func lockDir(dir string) (*os.File, error) {
-	f, err := os.Open(dir)
-	if err != nil {
-		return nil, err
-	}
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		f.Close()
-		return nil, fmt.Errorf("lock %s: %w", dir, err)
-	}
-	return f, nil
 }
 
 // Find returns a local image by name or digest.

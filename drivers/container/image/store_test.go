@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 )
 
@@ -57,4 +58,25 @@ func TestPull(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestProcessesOpenOneStoreAtOnce(t *testing.T) {
+	dir := t.TempDir()
+	var processes sync.WaitGroup
+	for range 8 {
+		processes.Go(func() {
+			for range 50 {
+				s, err := Open(Options{Dir: dir})
+				if err == nil {
+					_, err = os.Stat(s.tmp)
+					err = errors.Join(err, s.Close())
+				}
+				if err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	processes.Wait()
 }
