@@ -134,7 +134,8 @@ func volumeCells(v *corev1.PersistentVolume, _ time.Time) []any {
 	}
 	return []any{
 		storage(v.Spec.Capacity), accessModes(v.Spec.AccessModes), string(v.Spec.PersistentVolumeReclaimPolicy), string(v.Status.Phase), claim,
-		v.Spec.StorageClassName, cmp.Or(optional.Value(v.Spec.VolumeAttributesClassName), unset), v.Status.Reason, cmp.Or(string(optional.Value(v.Spec.VolumeMode)), unset),
+		v.Spec.StorageClassName, cmp.Or(optional.Value(v.Spec.VolumeAttributesClassName), unset), v.Status.Reason,
+		cmp.Or(string(optional.Value(v.Spec.VolumeMode)), unset),
 	}
 }
 

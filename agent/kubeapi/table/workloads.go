@@ -101,7 +101,8 @@ func cronJobCells(c *batchv1.CronJob, now time.Time) []any {
 		suspended = "True"
 	}
 	job := &c.Spec.JobTemplate.Spec
-	return withTemplate(&job.Template, job.Selector, c.Spec.Schedule, cmp.Or(optional.Value(c.Spec.TimeZone), none), suspended, int64(len(c.Status.Active)), last)
+	return withTemplate(&job.Template, job.Selector, c.Spec.Schedule, cmp.Or(optional.Value(c.Spec.TimeZone), none),
+		suspended, int64(len(c.Status.Active)), last)
 }
 
 func autoscalerCells(o kinds.Object, _ time.Time) []any {

@@ -136,8 +136,8 @@ func (s *service) environment() error {
 			return err
 		}
 		if lines, _ := envfile.Lines(data); s.p.stack && !maps.Equal(values, rawEnv(lines, s.p.env)) {
-			s.note("env_file", differs, "Swarm takes the quotes, $ and # in %s literally, and Compose does not. For Swarm's values, write {path: %[1]s, format: raw}",
-				s.p.shown(file.Path))
+			s.note("env_file", differs, "Swarm takes the quotes, $ and # in %s literally, and Compose does not. "+
+				"For Swarm's values, write {path: %[1]s, format: raw}", s.p.shown(file.Path))
 		}
 		maps.Copy(all, values)
 	}

@@ -153,7 +153,8 @@ func (s *service) checkAliases(services []*service) {
 				theirs = keys(other.Networks)
 			}
 			if isLink || own != nil && !slices.Equal(own, theirs) {
-				s.p.note(s.at(""), refused, "its alias %s would also lead to %s, because all services see the same names: choose another alias", name, other.Name)
+				s.p.note(s.at(""), refused, "its alias %s would also lead to %s, because all services see the same names: choose another alias",
+					name, other.Name)
 			}
 		}
 	}

@@ -171,7 +171,8 @@ func (c checker) ingressClass(s *networkingv1.IngressClassSpec) {
 		c = c.at("parameters")
 		c.at("apiGroup").optional(optional.Value(p.APIGroup), validation.IsDNS1123Subdomain)
 		oneOf(c.at("scope"), optional.Value(p.Scope), "Cluster", "Namespace")
-		c.at("namespace").want((p.Namespace != nil) == (optional.Value(p.Scope) == "Namespace"), optional.Value(p.Namespace), "it goes with the scope Namespace")
+		c.at("namespace").want((p.Namespace != nil) == (optional.Value(p.Scope) == "Namespace"), optional.Value(p.Namespace),
+			"it goes with the scope Namespace")
 	}
 }
 

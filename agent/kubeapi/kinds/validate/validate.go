@@ -61,7 +61,8 @@ func Object(object any) field.ErrorList {
 	case *appsv1.ReplicaSet:
 		spec.replicaSet(&o.Spec)
 	case *batchv1.Job:
-		c.at("metadata", "name").want(len(o.Name) <= maxJobName || optional.Value(o.Spec.ManualSelector), o.Name, "must be no more than %d characters", maxJobName)
+		c.at("metadata", "name").want(len(o.Name) <= maxJobName || optional.Value(o.Spec.ManualSelector), o.Name,
+			"must be no more than %d characters", maxJobName)
 		spec.job(&o.Spec)
 	case *batchv1.CronJob:
 		c.at("metadata", "name").want(len(o.Name) <= maxCronJobName, o.Name, "must be no more than %d characters", maxCronJobName)

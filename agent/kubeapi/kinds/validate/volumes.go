@@ -24,7 +24,8 @@ func (c checker) volume(v *corev1.VolumeSource) {
 	}
 	if s := v.HostPath; s != nil {
 		c.at("hostPath", "path").require(s.Path != "", "")
-		oneOf(c.at("hostPath", "type"), optional.Value(s.Type), "", "DirectoryOrCreate", "Directory", "FileOrCreate", "File", "Socket", "CharDevice", "BlockDevice")
+		oneOf(c.at("hostPath", "type"), optional.Value(s.Type),
+			"", "DirectoryOrCreate", "Directory", "FileOrCreate", "File", "Socket", "CharDevice", "BlockDevice")
 		c.at("hostPath", "path").want(!slices.Contains(strings.Split(s.Path, "/"), ".."), s.Path, "must not contain '..'")
 	}
 	if s := v.NFS; s != nil {

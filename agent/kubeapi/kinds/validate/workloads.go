@@ -44,7 +44,8 @@ func (c checker) replicaSet(s *appsv1.ReplicaSetSpec) {
 
 func (c checker) replicationController(s *corev1.ReplicationControllerSpec) {
 	c.replicaSet(&appsv1.ReplicaSetSpec{
-		Replicas: s.Replicas, MinReadySeconds: s.MinReadySeconds, Selector: &metav1.LabelSelector{MatchLabels: s.Selector}, Template: optional.Value(s.Template),
+		Replicas: s.Replicas, MinReadySeconds: s.MinReadySeconds, Selector: &metav1.LabelSelector{MatchLabels: s.Selector},
+		Template: optional.Value(s.Template),
 	})
 }
 

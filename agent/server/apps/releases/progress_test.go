@@ -14,7 +14,8 @@ func TestAGateOnEveryNodeMustSucceedOnEach(t *testing.T) {
 		x := store.Begin(1)
 		for node, status := range map[string]string{"a": model.ClientComplete, "b": second} {
 			x.Put(&model.Allocation{
-				ID: node, NodeID: node, Namespace: job.Namespace, JobID: job.ID, Job: job, TaskGroup: "g", DesiredStatus: model.DesiredRun, ClientStatus: status,
+				ID: node, NodeID: node, Namespace: job.Namespace, JobID: job.ID, Job: job, TaskGroup: "g",
+				DesiredStatus: model.DesiredRun, ClientStatus: status,
 			})
 		}
 		x.Publish()
