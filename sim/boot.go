@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/coldstart"
@@ -83,12 +84,7 @@ func (n *node) tell(id, _ string) {
 
 // misses reports whether the runner still does not know, for one of its tasks, whether it survived the reboot.
 func (r *runner) misses() bool {
-	for _, in := range r.tasks {
-		if in.missed {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.tasks, func(in *instance) bool { return in.missed })
 }
 
 // found records that the runner now knows whether the i-th task survived the reboot. An allocation that is still running need

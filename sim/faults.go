@@ -41,10 +41,7 @@ var faults = []fault{
 	{"server isolated", 4, 200 * time.Millisecond, 20 * time.Second, func(w *world) func() { return isolate(w, w.pickServer().name, false) }},
 	{"node isolated", 6, 500 * time.Millisecond, 40 * time.Second, func(w *world) func() { return isolate(w, w.pickNode().name, false) }},
 	{"many nodes vanish", 3, time.Second, 40 * time.Second, func(w *world) func() {
-		var undo []func()
-		for _, i := range w.Rand.Perm(len(w.nodes))[:max(1, len(w.nodes)*2/3)] {
-			undo = append(undo, isolate(w, w.nodes[i].name, false))
-		}
+		undo := seq.Map(w.Rand.Perm(len(w.nodes))[:max(1, len(w.nodes)*2/3)], func(i int) func() { return isolate(w, w.nodes[i].name, false) })
 		return func() {
 			for _, u := range undo {
 				u()
@@ -137,13 +134,7 @@ func (w *world) pickNode() *node     { return w.nodes[w.Rand.IntN(len(w.nodes))]
 
 // kinds returns the kinds of fault that are enabled for this run.
 func (w *world) kinds() []fault {
-	var out []fault
-	for _, f := range faults {
-		if w.cfg.Faults == nil || slices.Contains(w.cfg.Faults, f.name) {
-			out = append(out, f)
-		}
-	}
-	return out
+	return seq.Select(faults, func(f fault) bool { return w.cfg.Faults == nil || slices.Contains(w.cfg.Faults, f.name) })
 }
 
 // isolate cuts a host off from all others. If deaf is true, only its incoming traffic is cut.

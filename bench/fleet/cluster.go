@@ -16,6 +16,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/bench/proc"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 const (
@@ -124,10 +125,7 @@ func (s *server) kill() error {
 
 // stop kills all servers and removes their files.
 func (c *cluster) stop() error {
-	var errs []error
-	for _, s := range c.servers {
-		errs = append(errs, s.kill())
-	}
+	errs := seq.Map(c.servers, func(s *server) error { return s.kill() })
 	return errors.Join(append(errs, os.RemoveAll(c.dir))...)
 }
 

@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // busyLoad is the load for each core above which figures say more about the machine than about Steppe. The build that precedes
@@ -40,10 +42,7 @@ func main() {
 
 // run measures the named parts. No name means all parts.
 func (r runner) run(all []part, names []string) error {
-	var known []string
-	for _, p := range all {
-		known = append(known, p.name)
-	}
+	known := seq.Map(all, func(p part) string { return p.name })
 	for _, name := range names {
 		if !slices.Contains(known, name) {
 			return fmt.Errorf("no part %q: the parts are %s", name, strings.Join(known, " "))

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/sched/explain"
@@ -99,10 +100,7 @@ func flat(list [][]*insight.Step) []*insight.Step { return slices.Concat(list...
 
 // coarse returns every change that might let the group fit, each at its maximum extent, such as a resource request lowered to its minimum.
 func (s *search) coarse() [][]*insight.Step {
-	var out [][]*insight.Step
-	for _, d := range s.dimensions() {
-		out = append(out, s.lower(d, d.slack()))
-	}
+	out := seq.Map(s.dimensions(), func(d *dimension) []*insight.Step { return s.lower(d, d.slack()) })
 	for _, p := range s.ask.Ports {
 		if p.Value != 0 {
 			out = append(out, []*insight.Step{{Do: insight.DoPort, Group: s.group.Name, What: p.Label, From: int64(p.Value)}})

@@ -68,11 +68,7 @@ func (d *decision) Remedies(group string) []*insight.Remedy {
 	}
 	s.nodes()
 	slices.SortStableFunc(s.list, func(a, b found) int { return cmp.Compare(a.cost, b.cost) })
-	var out []*insight.Remedy
-	for _, f := range s.list[:min(len(s.list), MaxRemedies)] {
-		out = append(out, f.remedy)
-	}
-	return out
+	return seq.Map(s.list[:min(len(s.list), MaxRemedies)], func(f found) *insight.Remedy { return f.remedy })
 }
 
 // Remedies returns suggested fixes for each group that a plan could not place. s must be the state that the plan was made on.

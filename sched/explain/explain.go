@@ -20,6 +20,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/sched/place"
@@ -105,11 +106,7 @@ func OnNodes(b *place.Board, a *place.Ask) []string {
 // ordered returns the texts of the suggested fixes found so far, cheapest first.
 func (s *search) ordered() []string {
 	slices.SortStableFunc(s.found, func(x, y remedy) int { return cmp.Compare(x.cost, y.cost) })
-	var out []string
-	for _, r := range s.found[:min(len(s.found), MaxRemedies)] {
-		out = append(out, r.text)
-	}
-	return out
+	return seq.Map(s.found[:min(len(s.found), MaxRemedies)], func(r remedy) string { return r.text })
 }
 
 func (s *search) add(cost float64, format string, args ...any) {

@@ -96,12 +96,7 @@ func (r *reconciler) byGroup() map[string][]*model.Allocation {
 
 // endGroups stops the allocations of every group for which unwanted returns true.
 func (r *reconciler) endGroups(byGroup map[string][]*model.Allocation, description string, unwanted func(group string) bool) {
-	var inOrder []string
-	for _, group := range seq.SortedKeys(byGroup) {
-		if unwanted(group) && r.ordered(group, byGroup[group]) {
-			inOrder = append(inOrder, group)
-		}
-	}
+	inOrder := seq.Select(seq.SortedKeys(byGroup), func(group string) bool { return unwanted(group) && r.ordered(group, byGroup[group]) })
 	for _, a := range r.in.Allocs {
 		switch {
 		case !unwanted(a.TaskGroup):

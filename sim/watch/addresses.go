@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -70,12 +71,7 @@ func inUse(snap *state.Snapshot, a *model.ServiceAddress) bool {
 			return true
 		}
 	}
-	for r := range snap.AllRegistrations() {
-		if r.Namespace == a.Namespace && r.ServiceName == a.Name {
-			return true
-		}
-	}
-	return false
+	return seq.Any(snap.AllRegistrations(), func(r *model.ServiceRegistration) bool { return r.Namespace == a.Namespace && r.ServiceName == a.Name })
 }
 
 func serviceName(a *model.ServiceAddress) string {

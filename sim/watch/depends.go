@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
@@ -93,12 +94,7 @@ func (c *Watch) free(s *state.Snapshot, a *model.Allocation) bool {
 
 // lives reports whether the allocation's group has a non-terminal allocation.
 func lives(s *state.Snapshot, a *model.Allocation) bool {
-	for o := range s.AllocsByJob(a.Namespace, a.JobID) {
-		if o.TaskGroup == a.TaskGroup && !o.Terminal() {
-			return true
-		}
-	}
-	return false
+	return seq.Any(s.AllocsByJob(a.Namespace, a.JobID), func(o *model.Allocation) bool { return o.TaskGroup == a.TaskGroup && !o.Terminal() })
 }
 
 // ready reports whether a dependency is met, as the manual defines it. It is lenient where only timing decides.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
@@ -103,12 +104,7 @@ func (c *Watch) muster() {
 
 // pending reports whether a gang's job has an evaluation that is ready to run or delayed.
 func pending(snap *state.Snapshot, key gangKey) bool {
-	for e := range snap.EvalsByJob(key.namespace, key.job) {
-		if e.Status == model.EvalPending {
-			return true
-		}
-	}
-	return false
+	return seq.Any(snap.EvalsByJob(key.namespace, key.job), func(e *model.Evaluation) bool { return e.Status == model.EvalPending })
 }
 
 // roll is the membership of an all-or-nothing group (a gang). Its size is the smaller of two counts: the current job's, and

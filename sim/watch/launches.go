@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/cron"
 )
@@ -101,10 +102,5 @@ func (c *Watch) alive(j *model.Job) bool {
 			return true
 		}
 	}
-	for e := range snap.EvalsByJob(j.Namespace, j.ID) {
-		if !e.Terminal() {
-			return true
-		}
-	}
-	return false
+	return seq.Any(snap.EvalsByJob(j.Namespace, j.ID), func(e *model.Evaluation) bool { return !e.Terminal() })
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // NodePort returns the key in Slots for a port on all addresses of the machine.
@@ -85,10 +87,9 @@ func (s *Services) addNodePorts(c *nftables.Conn, lookup []expr.Any) {
 // addSourceRanges adds a chain for each node port that has Sources, and returns the rules that jump to those.
 func (s *Services) addSourceRanges(c *nftables.Conn) (jumps []rule) {
 	for _, port := range slices.Sorted(maps.Keys(s.Sources)) {
-		var rules []rule
-		for _, block := range s.Sources[port] {
-			rules = append(rules, rule{address(sourceAddr, block), verdict(expr.VerdictReturn, "")})
-		}
+		rules := seq.Map(s.Sources[port], func(block netip.Prefix) rule {
+			return rule{address(sourceAddr, block), verdict(expr.VerdictReturn, "")}
+		})
 		name := fmt.Sprint("sources-", port)
 		chainsOf(c, s.table)(name, "", nil, nil, append(rules, rule{verdict(expr.VerdictDrop, "")})...)
 		for _, proto := range protocols {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/test/faults"
 	"github.com/steppe-project/steppe/model"
 )
@@ -117,13 +118,7 @@ func (c *Cluster) leader() *faults.Agent {
 
 // others returns all servers except a.
 func (c *Cluster) others(a *faults.Agent) []*faults.Agent {
-	var out []*faults.Agent
-	for _, s := range c.Servers {
-		if s != a {
-			out = append(out, s)
-		}
-	}
-	return out
+	return seq.Select(c.Servers, func(s *faults.Agent) bool { return s != a })
 }
 
 // register returns a job without instances that holds a value. It serves as a register in the linearizability

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -57,12 +58,7 @@ func (a *Agent) Stop(id string) {
 // Allocs lists a job's allocations that should run.
 func (a *Agent) Allocs(job string) ([]*model.AllocListStub, error) {
 	all, _, err := a.API.Jobs().Allocations(short(), job, true, nil)
-	var out []*model.AllocListStub
-	for _, x := range all {
-		if x.DesiredStatus == model.DesiredRun {
-			out = append(out, x)
-		}
-	}
+	out := seq.Select(all, func(x *model.AllocListStub) bool { return x.DesiredStatus == model.DesiredRun })
 	return out, err
 }
 

@@ -7,6 +7,8 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // schemas turns Go types into the JSON schemas of what encoding/json makes of them.
@@ -39,10 +41,7 @@ func hasMethod(t types.Type, name string) bool {
 
 // anyOf returns the schema of a response that may have any of the given types.
 func (s *schemas) anyOf(list []types.Type, nullable bool) object {
-	var all []object
-	for _, t := range list {
-		all = append(all, s.of(t))
-	}
+	all := seq.Map(list, func(t types.Type) object { return s.of(t) })
 	if nullable {
 		all = append(all, object{"type": "null"})
 	}
