@@ -14,6 +14,7 @@ package website
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"embed"
 	"fmt"
@@ -41,9 +42,7 @@ const picturePolicy = "default-src 'none'; style-src 'unsafe-inline'; sandbox"
 // ServeManual answers requests below Prefix.
 func ServeManual(w http.ResponseWriter, r *http.Request) {
 	name := strings.TrimPrefix(r.URL.Path, Prefix)
-	if name == "" {
-		name = "index.html"
-	}
+	name = cmp.Or(name, "index.html")
 	header := w.Header()
 	header.Set("Content-Security-Policy", policy)
 	header.Set("X-Content-Type-Options", "nosniff")

@@ -118,10 +118,7 @@ func runningTask(ctx context.Context, r *alloc.Runner, task string) (*alloc.Live
 	case len(live) == 1:
 		return &live[0], nil
 	case len(live) > 1:
-		names := make([]string, len(live))
-		for i, l := range live {
-			names[i] = l.Task
-		}
+		names := seq.Map(live, func(l alloc.Live) string { return l.Task })
 		return nil, model.Errorf(model.CodeInvalid, "the allocation has several tasks, name one: %s", strings.Join(names, ", "))
 	case task == "":
 		return nil, model.Errorf(model.CodeInvalid, "no task of the allocation is running")

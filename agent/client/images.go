@@ -151,11 +151,7 @@ func archiveFrom(recv func() (*msg.ImageLoadPart, error)) io.Reader {
 }
 
 func imagesOf(list []*plugins.Image) []*msg.Image {
-	out := make([]*msg.Image, len(list))
-	for n, i := range list {
-		out[n] = imageOf(i)
-	}
-	return out
+	return seq.Map(list, imageOf)
 }
 
 func imageOf(i *plugins.Image) *msg.Image {

@@ -33,10 +33,9 @@ type link struct {
 // OutwardIPs are the addresses at which other machines may reach this one, the likeliest first.
 func OutwardIPs() []netip.Addr {
 	interfaces, _ := ipnet.Links() // on an error, no address is found
-	links := make([]link, len(interfaces))
-	for i, l := range interfaces {
-		links[i] = link{Interface: l.Interface, addrs: seq.Map(l.Prefixes, netip.Prefix.Addr)}
-	}
+	links := seq.Map(interfaces, func(l ipnet.Link) link {
+		return link{Interface: l.Interface, addrs: seq.Map(l.Prefixes, netip.Prefix.Addr)}
+	})
 	leaving := append(ipnet.Floating(), ipnet.Temporary()...)
 	return slices.DeleteFunc(outward(links), func(a netip.Addr) bool { return slices.Contains(leaving, a) })
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/steppe-project/steppe/agent/consensus/diskspace"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -128,10 +129,9 @@ func disagreement(peers []Peer) error {
 func (h *Host) Servers() ([]Server, uint64) {
 	f := h.raft.GetConfiguration()
 	_, leader := h.raft.LeaderWithID()
-	var out []Server
-	for _, s := range f.Configuration().Servers {
-		out = append(out, Server{ID: string(s.ID), Addr: string(s.Address), Voter: s.Suffrage == raft.Voter, Leader: s.ID == leader})
-	}
+	out := seq.Map(f.Configuration().Servers, func(s raft.Server) Server {
+		return Server{ID: string(s.ID), Addr: string(s.Address), Voter: s.Suffrage == raft.Voter, Leader: s.ID == leader}
+	})
 	slices.SortFunc(out, func(a, b Server) int { return cmp.Compare(a.ID, b.ID) })
 	return out, f.Index()
 }

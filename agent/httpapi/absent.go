@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"net/http"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -14,9 +15,7 @@ import (
 func (q *request) emptyList() (any, error) {
 	if q.query.MinIndex >= 1 {
 		wait := q.query.MaxWait
-		if wait == 0 {
-			wait = MaxWait
-		}
+		wait = cmp.Or(wait, MaxWait)
 		if !wake.Sleep(q.r.Context(), wait) {
 			return nil, q.r.Context().Err()
 		}

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -244,9 +245,7 @@ var levelOfLine = lazy.Regexp(`^time=(\S+) level=(\w+)`)
 
 func (s *Server) monitor(q *request) (any, error) {
 	level := q.param("log_level")
-	if level == "" {
-		level = "info"
-	}
+	level = cmp.Or(level, "info")
 	asJSON, err := q.flag("log_json")
 	if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -172,10 +173,7 @@ func autopilotHealth(out *msg.ServersHealthResponse) autopilotReply {
 		}
 	}
 	for name, z := range out.Zones {
-		if r.RedundancyZones == nil {
-			r.RedundancyZones = make(map[string]api.ZoneHealth, len(out.Zones))
-		}
-		r.RedundancyZones[name] = api.ZoneHealth{Servers: orEmpty(z.Servers), Voters: orEmpty(z.Voters), FailureTolerance: z.FailureTolerance}
+		seq.Put(&r.RedundancyZones, name, api.ZoneHealth{Servers: orEmpty(z.Servers), Voters: orEmpty(z.Voters), FailureTolerance: z.FailureTolerance})
 	}
 	if u := out.Upgrade; u != nil {
 		r.Upgrade = &upgradeHealth{

@@ -80,9 +80,7 @@ func (q *request) file() (*msg.AllocFileRequest, error) {
 	if req.Limit, err = q.number("limit"); err != nil {
 		return nil, err
 	}
-	if req.Origin == "" {
-		req.Origin = "start"
-	}
+	req.Origin = cmp.Or(req.Origin, "start")
 	if req.Origin != "start" && req.Origin != "end" {
 		return nil, bad("Invalid origin: %q is neither start nor end", req.Origin)
 	}
@@ -183,9 +181,7 @@ func (s *Server) fsLogs(q *request) (any, error) {
 	if req.Type != "stdout" && req.Type != "stderr" {
 		return nil, bad("must provide log type (stdout/stderr)")
 	}
-	if req.Origin == "" {
-		req.Origin = "start"
-	}
+	req.Origin = cmp.Or(req.Origin, "start")
 	if req.Origin != "start" && req.Origin != "end" {
 		return nil, bad("Invalid origin: %q is neither start nor end", req.Origin)
 	}
@@ -322,9 +318,7 @@ func (s *Server) allocSignal(q *request) (any, error) {
 	if err := q.body(&body, false); err != nil {
 		return nil, err
 	}
-	if body.Task == "" {
-		body.Task = body.TaskName
-	}
+	body.Task = cmp.Or(body.Task, body.TaskName)
 	_, err = msg.ClientAllocSignal.Call(q.r.Context(), q.callerFor(id), &msg.AllocSignalRequest{
 		WriteOptions: q.writeOptions(), AllocID: id, Task: body.Task, Signal: body.Signal,
 	})

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -109,9 +110,7 @@ func (q *request) job(body registerBody) (*model.Job, []string, error) {
 		return nil, nil, &statusError{http.StatusBadRequest, "Job ID hasn't been provided"}
 	}
 	// A request without a region goes to the job's region. Clients fill in "global" for a job without one, so that counts as unset.
-	if q.query.Region == "" {
-		q.query.Region = body.Region
-	}
+	q.query.Region = cmp.Or(q.query.Region, body.Region)
 	if q.query.Region == "" && job.Region != model.DefaultRegion {
 		q.query.Region = job.Region
 	}

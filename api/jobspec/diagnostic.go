@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -64,10 +65,7 @@ func (d *diagnostics) err(s *sources) error {
 		list = list[:maxDiagnostics]
 		more = fmt.Sprintf("\nand %d more", n)
 	}
-	texts := make([]string, len(list))
-	for i, e := range list {
-		texts[i] = s.render(e.at, e.message, e.hint)
-	}
+	texts := seq.Map(list, func(e diagnostic) string { return s.render(e.at, e.message, e.hint) })
 	return &model.Error{Code: model.CodeInvalid, Message: strings.Join(texts, "\n") + more}
 }
 

@@ -2,6 +2,7 @@ package alloc
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -41,9 +42,7 @@ func (p *printer) add(sources []*source) {
 	defer p.mu.Unlock()
 	for _, src := range sources {
 		name := standing.Instance(src.alloc) + "/" + src.task
-		if p.first == "" {
-			p.first = name
-		}
+		p.first = cmp.Or(p.first, name)
 		p.prefix = !p.logs.noPrefix && (p.prefix || name != p.first || len(sources) > 1)
 		p.width = max(p.width, len(p.label(src)))
 	}

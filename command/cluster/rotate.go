@@ -198,10 +198,9 @@ func showRotations(ctx context.Context, o *base.IO) error {
 	if err != nil {
 		return err
 	}
-	var rows [][]string
-	for _, what := range []string{rotation.Authority, rotation.Variables, rotation.Gossip, rotation.Network} {
-		rows = append(rows, []string{what, base.Ago(s.Rotation.Finished[what])})
-	}
+	rows := base.Rows([]string{rotation.Authority, rotation.Variables, rotation.Gossip, rotation.Network}, func(what string) []string {
+		return []string{what, base.Ago(s.Rotation.Finished[what])}
+	})
 	o.Table([]string{"Key", "Replaced"}, rows)
 	switch step := s.Rotation.Step(); step {
 	case "":

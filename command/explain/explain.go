@@ -234,10 +234,9 @@ func (c *command) group(o *base.IO, e *insight.Explanation, g *insight.Group) {
 		o.Print("Nodes for one more: %s", why.Nodes(g.Fits))
 	}
 	if len(g.Excluded) > 0 {
-		var rows [][]string
-		for _, x := range g.Excluded {
-			rows = append(rows, []string{"  " + fmt.Sprint(x.Nodes), base.Dash(x.Class), x.Datacenter, x.Pool, x.Kind, x.Reason, x.Example})
-		}
+		rows := base.Rows(g.Excluded, func(x *insight.Exclusion) []string {
+			return []string{"  " + fmt.Sprint(x.Nodes), base.Dash(x.Class), x.Datacenter, x.Pool, x.Kind, x.Reason, x.Example}
+		})
 		o.Table([]string{"  Excluded", "Class", "DC", "Pool", "By", "Reason", "Such As"}, rows)
 	}
 	for _, b := range g.Binds {

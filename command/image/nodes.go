@@ -18,6 +18,7 @@ import (
 	"sync"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -120,10 +121,7 @@ func failures(nodes []*node) error {
 	if same && len(failed) == len(nodes) {
 		return first
 	}
-	lines := make([]string, len(failed))
-	for i, n := range failed {
-		lines[i] = fmt.Sprintf("  %s: %v", base.Clean(n.name), n.err)
-	}
+	lines := seq.Map(failed, func(n *node) string { return fmt.Sprintf("  %s: %v", base.Clean(n.name), n.err) })
 	return model.Errorf(model.CodeOf(first), "%d of %d nodes failed:\n%s", len(failed), len(nodes), strings.Join(lines, "\n"))
 }
 

@@ -88,9 +88,6 @@ func metaText(meta model.RawJSON) string {
 	if json.Unmarshal(meta, &values) != nil {
 		return ""
 	}
-	list := make([]string, 0, len(values))
-	for _, k := range seq.SortedKeys(values) {
-		list = append(list, k+"="+string(values[k]))
-	}
+	list := seq.Map(seq.SortedKeys(values), func(k string) string { return k + "=" + string(values[k]) })
 	return strings.Join(list, " ")
 }

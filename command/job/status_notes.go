@@ -19,10 +19,9 @@ func (s *status) changes(o *base.IO, job *model.Job, list []*model.AllocListStub
 		return
 	}
 	o.Title("Changed Variables")
-	var rows [][]string
-	for _, c := range open {
-		rows = append(rows, []string{c.Alloc.Name, base.ShortID(c.Alloc.ID, s.Verbose), c.Paths(), cmp.Or(c.Failure, "not healthy for long enough yet")})
-	}
+	rows := base.Rows(open, func(c standing.OpenChange) []string {
+		return []string{c.Alloc.Name, base.ShortID(c.Alloc.ID, s.Verbose), c.Paths(), cmp.Or(c.Failure, "not healthy for long enough yet")}
+	})
 	o.Table([]string{"Instance", "Allocation", "Variables", "State"}, rows)
 	if i := slices.IndexFunc(open, func(c standing.OpenChange) bool { return c.Failure != "" }); i >= 0 {
 		o.Print("The rollout has stopped, and the other instances keep their previous values.")

@@ -3,10 +3,12 @@ package namespace
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -71,12 +73,7 @@ func warnOfInstances(ctx context.Context, o *base.IO, after *tenancy.Namespace, 
 }
 
 func runsImage(a *model.AllocListStub) bool {
-	for _, st := range a.TaskStates {
-		if st != nil && st.Image != "" {
-			return true
-		}
-	}
-	return false
+	return seq.Any(maps.Values(a.TaskStates), func(st *model.TaskState) bool { return st != nil && st.Image != "" })
 }
 
 // lacksUserNamespaces reports whether the rule gives an instance's replacement a user namespace that its job does not ask for.

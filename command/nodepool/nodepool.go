@@ -112,10 +112,9 @@ func listNodes(ctx context.Context, o *base.IO, args []string, data base.DataOpt
 	if done, err := o.Data(data, all); done {
 		return err
 	}
-	var rows [][]string
-	for _, x := range all {
-		rows = append(rows, []string{base.ShortID(x.ID, data.Verbose), x.Datacenter, x.Name, base.Dash(x.NodeClass), x.SchedulingEligibility, x.Status})
-	}
+	rows := base.Rows(all, func(x *model.NodeListStub) []string {
+		return []string{base.ShortID(x.ID, data.Verbose), x.Datacenter, x.Name, base.Dash(x.NodeClass), x.SchedulingEligibility, x.Status}
+	})
 	o.TableOr("No nodes", []string{"ID", "DC", "Name", "Class", "Eligibility", "Status"}, rows)
 	return nil
 }

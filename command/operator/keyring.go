@@ -38,10 +38,9 @@ var KeyList = &base.Command{
 
 func listKeys(o *base.IO, ring *api.Keyring, _ bool) {
 	sayMessages(o, ring)
-	var rows [][]string
-	for _, key := range seq.SortedKeys(ring.Keys) {
-		rows = append(rows, []string{key, fmt.Sprintf("%d/%d", ring.Keys[key], ring.NumNodes), fmt.Sprintf("%d/%d", ring.PrimaryKeys[key], ring.NumNodes)})
-	}
+	rows := base.Rows(seq.SortedKeys(ring.Keys), func(key string) []string {
+		return []string{key, fmt.Sprintf("%d/%d", ring.Keys[key], ring.NumNodes), fmt.Sprintf("%d/%d", ring.PrimaryKeys[key], ring.NumNodes)}
+	})
 	o.Table([]string{"Key", "Understood by", "Used by"}, rows)
 }
 

@@ -46,10 +46,9 @@ func (l *list) Run(ctx context.Context, o *base.IO, _ []string) error {
 	if err != nil {
 		return err
 	}
-	var rows [][]string
-	for _, s := range c.Services {
-		rows = append(rows, []string{s.Name, s.Namespace, Address(s), readiness(s), base.Dash(tags(s))})
-	}
+	rows := base.Rows(c.Services, func(s *insight.Service) []string {
+		return []string{s.Name, s.Namespace, Address(s), readiness(s), base.Dash(tags(s))}
+	})
 	o.TableOr("No services", []string{"Service Name", "Namespace", "Address", "Ready", "Tags"}, rows)
 	if l.Verbose && c.Range != "" {
 		o.Print("\nRange %s: %d addresses used, %d free", c.Range, c.AddressesUsed, c.AddressesFree)

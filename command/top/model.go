@@ -2,12 +2,14 @@ package top
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
 
 	tea "charm.land/bubbletea/v2"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
@@ -184,10 +186,5 @@ func (s *screen) offers(k kind) bool {
 	if k == nodes {
 		return slices.Contains(s.may.Node, acl.Read)
 	}
-	for namespace := range s.may.Namespaces {
-		if s.allowed(namespace, acl.ReadJob) {
-			return true
-		}
-	}
-	return false
+	return seq.Any(maps.Keys(s.may.Namespaces), func(namespace string) bool { return s.allowed(namespace, acl.ReadJob) })
 }

@@ -308,10 +308,9 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	if s.short {
 		return nil
 	}
-	var claims [][]string
-	for _, a := range v.Allocations {
-		claims = append(claims, []string{base.ShortID(a.ID, s.data.Verbose), a.Name, a.DesiredStatus, a.ClientStatus})
-	}
+	claims := base.Rows(v.Allocations, func(a *model.AllocListStub) []string {
+		return []string{base.ShortID(a.ID, s.data.Verbose), a.Name, a.DesiredStatus, a.ClientStatus}
+	})
 	o.Section("Allocations", []string{"ID", "Name", "Desired", "Status"}, claims)
 	return nil
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/opencontainers/runc/libcontainer/configs"
 	seccomp "github.com/seccomp/libseccomp-golang"
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 var comparisons = map[configs.Operator]seccomp.ScmpCompareOp{
@@ -49,10 +51,9 @@ func compile(profile *configs.Seccomp) ([]byte, error) {
 			continue
 		}
 		newest = max(newest, call)
-		var conditions []seccomp.ScmpCondition
-		for _, a := range rule.Args {
-			conditions = append(conditions, seccomp.ScmpCondition{Argument: a.Index, Op: comparisons[a.Op], Operand1: a.Value, Operand2: a.ValueTwo})
-		}
+		conditions := seq.Map(rule.Args, func(a *configs.Arg) seccomp.ScmpCondition {
+			return seccomp.ScmpCondition{Argument: a.Index, Op: comparisons[a.Op], Operand1: a.Value, Operand2: a.ValueTwo}
+		})
 		if err := filter.AddRuleConditional(call, act, conditions); err != nil {
 			return nil, fmt.Errorf("rule for %s: %w", rule.Name, err)
 		}

@@ -274,10 +274,7 @@ func setting(s string) cty.Value {
 }
 
 func texts(list []string) cty.Value {
-	out := make([]cty.Value, len(list))
-	for i, s := range list {
-		out[i] = setting(s)
-	}
+	out := seq.Map(list, setting)
 	return cty.ListVal(out)
 }
 

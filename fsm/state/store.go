@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -138,10 +139,7 @@ func (w *indexWaiters) wait(index uint64, s *Store) chan struct{} {
 		close(ch)
 		return ch
 	}
-	if w.waiting == nil {
-		w.waiting = make(map[chan struct{}]uint64)
-	}
-	w.waiting[ch] = index
+	seq.Put(&w.waiting, ch, index)
 	return ch
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -63,10 +64,7 @@ func (x *Txn) group(t *tally, name string) *groupTally {
 	g := t.groups[name]
 	if g == nil {
 		g = &groupTally{}
-		if t.groups == nil {
-			t.groups = make(map[string]*groupTally, 1)
-		}
-		t.groups[name] = g
+		seq.Put(&t.groups, name, g)
 	}
 	if x.last.tally == t {
 		x.last.name, x.last.group = name, g

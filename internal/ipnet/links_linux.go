@@ -6,6 +6,8 @@ import (
 	"net/netip"
 
 	"github.com/vishvananda/netlink"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Links returns the machine's interfaces and their addresses, in the kernel's order. Interface.Addrs would list all links again for
@@ -25,9 +27,6 @@ func Links() ([]Link, error) {
 			addrs[a.LinkIndex] = append(addrs[a.LinkIndex], p)
 		}
 	}
-	links := make([]Link, len(interfaces))
-	for i, l := range interfaces {
-		links[i] = Link{Interface: l, Prefixes: addrs[l.Index]}
-	}
+	links := seq.Map(interfaces, func(l net.Interface) Link { return Link{Interface: l, Prefixes: addrs[l.Index]} })
 	return links, nil
 }

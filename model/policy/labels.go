@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Labels is a parsed selector, all of whose terms have to hold.
@@ -90,9 +92,5 @@ func (l Labels) Match(labels map[string]string) bool {
 
 // Keys returns the names of the labels that the terms read.
 func (l Labels) Keys() []string {
-	keys := make([]string, len(l))
-	for i, t := range l {
-		keys[i] = t.key
-	}
-	return keys
+	return seq.Map(l, func(t term) string { return t.key })
 }

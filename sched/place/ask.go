@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/claims"
 	"github.com/steppe-project/steppe/sched/place/device"
@@ -198,11 +199,7 @@ func (a *Ask) LimitsAcrossNodes() bool {
 
 // Constraints returns the text of each constraint that depends only on the node.
 func (a *Ask) Constraints() []string {
-	var out []string
-	for _, r := range a.rules {
-		out = append(out, r.text)
-	}
-	return out
+	return seq.Map(a.rules, func(r *predicate) string { return r.text })
 }
 
 // WithoutConstraint returns a copy of the requirements without entry i of Constraints.

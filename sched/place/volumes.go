@@ -3,6 +3,7 @@ package place
 import (
 	"slices"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/claims"
 )
@@ -60,10 +61,7 @@ func (b *Board) indexed(a *Ask) *Ask {
 }
 
 func (b *Board) addClaimant(name string) {
-	if b.claimants == nil {
-		b.claimants = map[string]bool{}
-	}
-	b.claimants[name] = true
+	seq.Put(&b.claimants, name, true)
 }
 
 func (b *Board) lacksVolume(a *Ask, n *model.Node) string {

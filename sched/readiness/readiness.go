@@ -62,10 +62,7 @@ func WaitingGroups(s State, job *model.Job, now time.Time) map[string]*Wait {
 	var out map[string]*Wait
 	for _, g := range job.TaskGroups {
 		if w := r.group(g); len(w.For) > 0 {
-			if out == nil {
-				out = make(map[string]*Wait)
-			}
-			out[g.Name] = w
+			seq.Put(&out, g.Name, w)
 		}
 	}
 	return out
@@ -102,10 +99,7 @@ func (r *reader) groupAllocs(job *model.Job, group string) []*model.Allocation {
 				byGroup[a.TaskGroup] = append(byGroup[a.TaskGroup], a)
 			}
 		}
-		if r.allocs == nil {
-			r.allocs = make(map[model.NamespacedID]map[string][]*model.Allocation)
-		}
-		r.allocs[id] = byGroup
+		seq.Put(&r.allocs, id, byGroup)
 	}
 	return byGroup[group]
 }

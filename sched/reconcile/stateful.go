@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -472,9 +473,7 @@ func (s *statefulGroup) wait(i int, why string) {
 func (s *statefulGroup) untilEnded(list []*model.Allocation) string {
 	a := list[len(list)-1]
 	node := a.NodeName
-	if node == "" {
-		node = a.NodeID
-	}
+	node = cmp.Or(node, a.NodeID)
 	if s.runsOn(s.group, a) {
 		return "until node " + node + ", which has its volume, is back or purged"
 	}

@@ -1,6 +1,9 @@
 package verify
 
-import "github.com/steppe-project/steppe/sched/place"
+import (
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/sched/place"
+)
 
 // resize books the new sizes of the instances that the plan updates in place, and records those for which there is no room any more.
 func (c *check) resize(board *place.Board) {
@@ -16,10 +19,7 @@ func (c *check) resize(board *place.Board) {
 				board.Resize(a, u.Resources)
 				continue
 			}
-			if c.cramped == nil {
-				c.cramped = map[string]string{}
-			}
-			c.cramped[a.ID] = "not enough " + lack
+			seq.Put(&c.cramped, a.ID, "not enough "+lack)
 		}
 	}
 }

@@ -32,6 +32,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/disruption"
@@ -397,10 +398,7 @@ func (c *check) result() (*model.Plan, *model.PlanResult) {
 		out.Deployment = nil
 	}
 	for node := range c.blockedNodes {
-		if result.RefusedNodes == nil {
-			result.RefusedNodes = make(map[string]string)
-		}
-		result.RefusedNodes[node] = reasonBudget
+		seq.Put(&result.RefusedNodes, node, reasonBudget)
 	}
 	if len(result.RefusedNodes) > 0 && out.Eval != nil {
 		out.Eval = c.pending(&out, queued, len(result.RefusedNodes))
@@ -420,10 +418,7 @@ func (c *check) keep(g *model.PlanGroup, result *model.PlanResult, queued map[st
 				continue
 			}
 			queued[g.TaskGroup]++
-			if result.RefusedNodes == nil {
-				result.RefusedNodes = make(map[string]string)
-			}
-			result.RefusedNodes[p.NodeID] = why
+			seq.Put(&result.RefusedNodes, p.NodeID, why)
 		}
 	}
 	kept.InPlace = nil
@@ -437,10 +432,7 @@ func (c *check) keep(g *model.PlanGroup, result *model.PlanResult, queued map[st
 			kept.InPlace = append(kept.InPlace, u)
 			continue
 		}
-		if result.RefusedNodes == nil {
-			result.RefusedNodes = make(map[string]string)
-		}
-		result.RefusedNodes[a.NodeID] = why
+		seq.Put(&result.RefusedNodes, a.NodeID, why)
 	}
 	if len(kept.Placements) == 0 && len(kept.InPlace) == 0 {
 		return nil

@@ -3,6 +3,7 @@ package watch
 import (
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -22,10 +23,7 @@ func (b *Brake) Down(id string, now time.Time) int {
 			lately++
 		}
 	}
-	if b.downs == nil {
-		b.downs = map[string]time.Time{}
-	}
-	b.downs[id] = now
+	seq.Put(&b.downs, id, now)
 	return lately
 }
 

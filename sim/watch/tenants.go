@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"cmp"
 	"path"
 	"slices"
 
@@ -111,9 +112,7 @@ func permitted(ns *tenancy.Namespace, j *model.Job) bool {
 		return true
 	}
 	own := r.Default
-	if own == "" {
-		own = "default"
-	}
+	own = cmp.Or(own, "default")
 	if j.NodePool == own {
 		return true
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/attach"
 	"github.com/steppe-project/steppe/agent/client/hook"
 	"github.com/steppe-project/steppe/agent/client/network"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps/listening"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -104,11 +105,7 @@ func (v *resolver) expand(task, text string) string {
 }
 
 func (v *resolver) expandAll(task string, texts []string) []string {
-	out := make([]string, len(texts))
-	for i, text := range texts {
-		out[i] = v.expand(task, text)
-	}
-	return out
+	return seq.Map(texts, func(text string) string { return v.expand(task, text) })
 }
 
 func (v *resolver) expandMap(task string, m map[string]string) map[string]string {

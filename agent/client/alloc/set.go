@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/db"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/keylock"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -324,12 +325,7 @@ func (s *Set) Fenced() bool {
 	if s.connected != s.cluster {
 		return false // the allocations belong to another cluster
 	}
-	for _, r := range s.runners {
-		if r.EndedAt().IsZero() && groupOf(r.Assigned()).StopAfter() > 0 {
-			return true
-		}
-	}
-	return false
+	return seq.Any(maps.Values(s.runners), func(r *Runner) bool { return r.EndedAt().IsZero() && groupOf(r.Assigned()).StopAfter() > 0 })
 }
 
 // Ended is an allocation that may be removed.

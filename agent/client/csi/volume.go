@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 
 	"github.com/steppe-project/steppe/drivers/storage/csi"
 	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -61,12 +63,7 @@ func newVolume(id string) *volume {
 
 // begun reports whether the volume may be published for any allocation.
 func (v *volume) begun() bool {
-	for _, u := range v.Users {
-		if u.Begun {
-			return true
-		}
-	}
-	return false
+	return seq.Any(maps.Values(v.Users), func(u *user) bool { return u.Begun })
 }
 
 // place gives a volume's paths below its plugin's directory, as either the agent or the plugin sees them.

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/policy"
 )
@@ -76,10 +77,7 @@ func (s *service) guard(jobsOn map[string][]string, optional bool) {
 		neighbours = map[string]bool{policy.Any: true}
 		s.note("networks", differs, "other projects can share one of them, so every instance of the namespace may connect to it")
 	}
-	var rules []*model.NetworkRule
-	for _, id := range keys(neighbours) {
-		rules = append(rules, &model.NetworkRule{Job: id})
-	}
+	rules := seq.Map(keys(neighbours), func(id string) *model.NetworkRule { return &model.NetworkRule{Job: id} })
 	out := &convert.Policy{From: s.at("networks"), Optional: optional}
 	out.Namespace, out.Name, out.Subject.Job = s.p.options.Namespace, PolicyName(s.id), s.id
 	out.Rules.Inbound = &model.NetworkRules{Allow: slices.Clone(rules)}

@@ -5,10 +5,13 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Tenant identifies the namespace on whose behalf an image is requested.
@@ -92,12 +95,7 @@ func (p *pull) reaches(r *record) bool {
 	if p.tenant == nil || r.serves(p.tenant, r.Loaded) {
 		return true
 	}
-	for name := range r.Names {
-		if inRepository(name, p.repository) {
-			return true
-		}
-	}
-	return false
+	return seq.Any(maps.Keys(r.Names), func(name string) bool { return inRepository(name, p.repository) })
 }
 
 // known returns a function that reports whether the pull may reuse the local image with a given digest.

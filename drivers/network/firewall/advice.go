@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/google/nftables"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Path is the way that a container's packets take through the machine.
@@ -152,9 +154,8 @@ func iptablesCommand(program, table string, hook int, bridge string) string {
 	if table != "filter" {
 		program += " -t " + table
 	}
-	var commands []string
-	for _, direction := range directions[hook] {
-		commands = append(commands, fmt.Sprintf("%s -I %s -%s %s -j ACCEPT", program, legacyChains[hook], direction, bridge))
-	}
+	commands := seq.Map(directions[hook], func(direction string) string {
+		return fmt.Sprintf("%s -I %s -%s %s -j ACCEPT", program, legacyChains[hook], direction, bridge)
+	})
 	return strings.Join(commands, " && ")
 }

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // WriteImage writes an image with one static program in /bin, as docker save does. Each name
@@ -22,10 +24,7 @@ func WriteImage(file, name, program string, volumes ...string) error {
 	if err != nil {
 		return err
 	}
-	declared := make([]string, len(volumes))
-	for i, path := range volumes {
-		declared[i] = fmt.Sprintf("%q: {}", path)
-	}
+	declared := seq.Map(volumes, func(path string) string { return fmt.Sprintf("%q: {}", path) })
 	return writeArchive(file, name, layer, fmt.Sprintf(`"Env": ["PATH=/bin"], "Labels": {"name": %q}, "Volumes": {%s}`, name, strings.Join(declared, ", ")))
 }
 

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // The table that holds the rules of Drop and Lose in an agent's namespace.
@@ -35,10 +37,7 @@ func (s *Site) Clear(a *Agent) {
 
 func (s *Site) rules(a *Agent, from []*Agent, verdict string) {
 	s.t.Helper()
-	addrs := make([]string, 0, len(from))
-	for _, f := range from {
-		addrs = append(addrs, f.Addr)
-	}
+	addrs := seq.Map(from, func(f *Agent) string { return f.Addr })
 	err := s.nft(a, fmt.Sprintf("add table %s\ndelete table %s\ntable %s {\n chain in {\n  type filter hook input priority 0;\n  ip saddr { %s } %s\n }\n}\n",
 		table, table, table, strings.Join(addrs, ", "), verdict))
 	if err != nil {

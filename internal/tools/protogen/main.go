@@ -11,6 +11,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -43,9 +44,7 @@ func generate(ctx context.Context, files []string, grpc bool, out string) error 
 	if err != nil {
 		return err
 	}
-	if out == "" {
-		out = root
-	}
+	out = cmp.Or(out, root)
 	request, err := compile(ctx, root, files)
 	if err != nil {
 		return err

@@ -3,6 +3,7 @@ package timeline
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -105,12 +106,7 @@ func (d *deriver) repeats(a *model.Allocation) bool {
 
 // started reports whether a task of the allocation has run. A short one may have ended before its node's first report.
 func started(a *model.Allocation) bool {
-	for _, st := range a.TaskStates {
-		if st != nil && !st.StartedAt.IsZero() {
-			return true
-		}
-	}
-	return false
+	return seq.Any(maps.Values(a.TaskStates), func(st *model.TaskState) bool { return st != nil && !st.StartedAt.IsZero() })
 }
 
 func limitExceeded(a *model.Allocation) string {

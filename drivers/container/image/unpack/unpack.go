@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path"
 	"strings"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/steppe-project/steppe/drivers/storage/tree"
 	"github.com/steppe-project/steppe/drivers/storage/untar"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 const (
@@ -267,10 +269,5 @@ func isSparse(h *tar.Header) bool {
 	if h.Typeflag == tar.TypeGNUSparse {
 		return true
 	}
-	for k := range h.PAXRecords {
-		if strings.HasPrefix(k, "GNU.sparse.") {
-			return true
-		}
-	}
-	return false
+	return seq.Any(maps.Keys(h.PAXRecords), func(k string) bool { return strings.HasPrefix(k, "GNU.sparse.") })
 }
