@@ -171,12 +171,7 @@ func (c *PutSilence) apply(x *tx) (result, error) {
 	if next.ID == "" || next.Namespace != model.AllNamespaces && x.Namespace(next.Namespace) == nil {
 		return nil, model.Errorf(model.CodeInvalid, "a silence needs an id and a namespace that exists, not %q", next.Namespace)
 	}
-	count := 0
-	for s := range x.Silences() {
-		if s.Namespace == next.Namespace {
-			count++
-		}
-	}
+	count := seq.Count(x.Silences(), func(s *alert.Silence) bool { return s.Namespace == next.Namespace })
 	if count >= alert.MaxSilences {
 		return nil, model.Errorf(model.CodeInvalid, "namespace %q has %d silences, which is the limit: remove one with steppe alert silence delete",
 			next.Namespace, count)

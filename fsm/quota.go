@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -22,13 +23,7 @@ type quotaFacts struct {
 
 // Nodes implements tenancy.Facts.
 func (f *quotaFacts) Nodes(job *model.Job) int {
-	n := 0
-	for node := range f.s.NodesByPool(job.NodePool) {
-		if inDatacenters(job.Datacenters, node.Datacenter) {
-			n++
-		}
-	}
-	return n
+	return seq.Count(f.s.NodesByPool(job.NodePool), func(node *model.Node) bool { return inDatacenters(job.Datacenters, node.Datacenter) })
 }
 
 // inDatacenters reports whether a job may run in a datacenter.

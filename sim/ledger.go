@@ -2,13 +2,14 @@ package sim
 
 import (
 	"context"
-	"github.com/steppe-project/steppe/sim/engine"
+	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/sim/engine"
 )
 
 const (
@@ -65,12 +66,7 @@ func (l *ledger) last() uint64 { return l.first + uint64(len(l.entries)) - 1 }
 
 // majority reports whether s is running and connected to a majority of the servers. All servers are voters.
 func (l *ledger) majority(s *server) bool {
-	n := 0
-	for _, o := range l.w.servers {
-		if o.running() && l.w.Linked(s.name, o.name) {
-			n++
-		}
-	}
+	n := seq.Count(slices.Values(l.w.servers), func(o *server) bool { return o.running() && l.w.Linked(s.name, o.name) })
 	return s.running() && n > len(l.w.servers)/2
 }
 

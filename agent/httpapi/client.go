@@ -70,10 +70,7 @@ func (q *request) file() (*msg.AllocFileRequest, error) {
 	if err != nil {
 		return nil, err
 	}
-	req := &msg.AllocFileRequest{QueryOptions: q.query, AllocID: id, Path: q.param("path"), Origin: q.param("origin")}
-	if req.Path == "" {
-		req.Path = "/"
-	}
+	req := &msg.AllocFileRequest{QueryOptions: q.query, AllocID: id, Path: cmp.Or(q.param("path"), "/"), Origin: q.param("origin")}
 	if req.Offset, err = q.number("offset"); err != nil {
 		return nil, err
 	}

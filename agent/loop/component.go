@@ -45,6 +45,12 @@ type Source interface {
 	Subscribe(tables ...state.Table) (*state.Snapshot, *state.Subscription)
 }
 
+// Host is the replicated log, for those who also wait for its committed writes.
+type Host interface {
+	Proposer
+	ReadIndex(ctx context.Context) (uint64, error)
+}
+
 // Proposer is the part of consensus.Proposer the Runner needs.
 type Proposer interface {
 	Propose(ctx context.Context, cmds ...fsm.Command) ([]fsm.Outcome, error)

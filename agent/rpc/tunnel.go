@@ -13,6 +13,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 	"google.golang.org/grpc"
 
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -173,10 +174,8 @@ func (c *tunnelConn) Read(p []byte) (int, error) {
 func (c *tunnelConn) Write(p []byte) (int, error) {
 	written := 0
 	for len(p) > 0 {
-		select {
-		case <-c.closed:
+		if wake.Closed(c.closed) {
 			return written, net.ErrClosed
-		default:
 		}
 		// Copy, because an in-process stream would keep p, which the caller may reuse.
 		piece := append([]byte(nil), p[:min(len(p), tunnelChunk)]...)

@@ -202,11 +202,5 @@ func (r *Result) Note(at Place, v Verdict, format string, args ...any) {
 
 // Count counts the notes of a verdict.
 func (r *Result) Count(v Verdict) int {
-	n := 0
-	for _, note := range r.Notes {
-		if note.Verdict == v {
-			n++
-		}
-	}
-	return n
+	return seq.Count(slices.Values(r.Notes), func(note Note) bool { return note.Verdict == v })
 }

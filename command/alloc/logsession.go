@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -105,13 +106,7 @@ func (s *logSession) discover(allocs []*model.AllocListStub, request api.Output)
 
 // reading counts the tasks whose output has not ended.
 func (s *logSession) reading() int {
-	n := 0
-	for _, src := range s.known {
-		if src.opened && !src.done.Load() {
-			n++
-		}
-	}
-	return n
+	return seq.Count(maps.Values(s.known), func(src *source) bool { return src.opened && !src.done.Load() })
 }
 
 // notStarted prints why a task has no output, once for each cause.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/ssh"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -145,13 +146,7 @@ func (o *IO) Section(title string, header []string, rows [][]string) {
 }
 
 // Rows makes a table row of each item.
-func Rows[T any](items []T, row func(T) []string) [][]string {
-	rows := make([][]string, len(items))
-	for i, item := range items {
-		rows[i] = row(item)
-	}
-	return rows
-}
+func Rows[T any](items []T, row func(T) []string) [][]string { return seq.Map(items, row) }
 
 // WriteTable prints rows under a header (nil: none), columns aligned.
 func WriteTable(w io.Writer, header []string, rows [][]string) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/rollout"
@@ -128,12 +129,7 @@ func (d *drain) Run(ctx context.Context, o *base.IO, args []string) error {
 
 // wanted builds the drain spec and metadata from the options.
 func (d *drain) wanted() (*model.DrainSpec, map[string]string, error) {
-	chosen := 0
-	for _, on := range []bool{d.enable, d.disable, d.monitor} {
-		if on {
-			chosen++
-		}
-	}
+	chosen := seq.Count(slices.Values([]bool{d.enable, d.disable, d.monitor}), func(on bool) bool { return on })
 	switch {
 	case chosen != 1:
 		return nil, nil, model.Errorf(model.CodeInvalid, "give one of -enable, -disable and -monitor")

@@ -59,12 +59,7 @@ func Address(s *insight.Service) string {
 
 // readiness formats the number of ready instances out of the total, ignoring those that are stopping.
 func readiness(s *insight.Service) string {
-	total := 0
-	for _, i := range s.Instances {
-		if i.Out != "stopping" && i.Out != "replica" {
-			total++
-		}
-	}
+	total := seq.Count(slices.Values(s.Instances), func(i *insight.ServiceInstance) bool { return i.Out != "stopping" && i.Out != "replica" })
 	if s.Failover != "" && s.Ready == 0 {
 		return fmt.Sprintf("0/%d (failed over to %d in %s)", total, s.FailoverReady, base.Clean(s.Failover))
 	}

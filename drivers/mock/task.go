@@ -51,10 +51,8 @@ func (t *task) run(fresh bool) {
 func (t *task) finish(e plugins.ExitResult, at time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	select {
-	case <-t.done:
+	if wake.Closed(t.done) {
 		return
-	default:
 	}
 	t.end.Stop()
 	t.exit, t.finished = e, at

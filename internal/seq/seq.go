@@ -29,6 +29,16 @@ func Find[T any](items iter.Seq[*T], match func(*T) bool) *T {
 	return nil
 }
 
+// Count returns the number of items that match.
+func Count[T any](items iter.Seq[T], match func(T) bool) (n int) {
+	for item := range items {
+		if match(item) {
+			n++
+		}
+	}
+	return n
+}
+
 // Filter yields the items that keep accepts.
 func Filter[T any](items iter.Seq[T], keep func(T) bool) iter.Seq[T] {
 	return func(yield func(T) bool) {

@@ -2,7 +2,9 @@ package advice
 
 import (
 	"fmt"
+	"slices"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/sched"
@@ -42,13 +44,7 @@ func (d *decision) older(g *model.TaskGroup) int {
 	if !failedUpdate(d.env.Deployment, d.job) {
 		return 0
 	}
-	n := 0
-	for _, a := range d.allocs[g.Name] {
-		if d.outdated(a) {
-			n++
-		}
-	}
-	return n
+	return seq.Count(slices.Values(d.allocs[g.Name]), d.outdated)
 }
 
 // outdated reports whether an instance must be replaced to run the current job version.

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/replica"
 )
 
@@ -74,13 +75,8 @@ func (w *world) fallBack(v *volume, m replica.Member, most int) {
 	w.apply(&delivery{next: w.pair.FallenBackTo(m, replica.Takeover{Cause: "forced"})})
 }
 
-func (w *world) commitsIn(v *volume) (n int) {
-	for _, c := range w.ledger {
-		if v.has(c) {
-			n++
-		}
-	}
-	return n
+func (w *world) commitsIn(v *volume) int {
+	return seq.Count(slices.Values(w.ledger), v.has)
 }
 
 // supersede lets go of all copies but those given.

@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"maps"
 	"time"
 
 	"github.com/steppe-project/steppe/fsm/state"
@@ -147,12 +148,7 @@ func (c *Watch) there(s *state.Snapshot, job *model.Job, g *model.TaskGroup, con
 			names[name] = names[name] || runs && !a.Unhealthy() && (a.Healthy() || a.DeploymentID == "" || c.old(a))
 		}
 	}
-	ready := 0
-	for _, ok := range names {
-		if ok {
-			ready++
-		}
-	}
+	ready := seq.Count(maps.Values(names), func(ok bool) bool { return ok })
 	if everywhere {
 		return g.Count == 0 || ready > 0
 	}

@@ -2,6 +2,7 @@ package watch
 
 import (
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -99,12 +100,10 @@ func (c *Watch) deployment(before, after *model.Deployment) {
 		s := after.TaskGroups[name]
 		if before != nil && before.TaskGroups[name] != nil && s.Promoted && !before.TaskGroups[name].Promoted {
 			c.promoted++
-			n := 0
-			for _, id := range s.PlacedCanaries {
-				if a := snap.Alloc(id); a != nil && a.DesiredStatus == model.DesiredRun && a.Healthy() {
-					n++
-				}
-			}
+			n := seq.Count(slices.Values(s.PlacedCanaries), func(id string) bool {
+				a := snap.Alloc(id)
+				return a != nil && a.DesiredStatus == model.DesiredRun && a.Healthy()
+			})
 			if n < s.DesiredCanaries {
 				c.fail("group %s of %s was promoted with %d of %d canaries healthy", name, after.JobID, n, s.DesiredCanaries)
 			}

@@ -3,11 +3,13 @@ package watch
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
 	"github.com/steppe-project/steppe/agent/server/schedule/whatif"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	search "github.com/steppe-project/steppe/sched/rebalance"
 )
@@ -44,12 +46,7 @@ func (c *Watch) rebalanced(before, after *model.Allocation) {
 		c.fail("%s (%s) moves to the node where it is", after.Name, after.ID)
 	}
 	c.better.at = append(c.better.at, c.time)
-	n := 0
-	for _, at := range c.better.at {
-		if c.time-at < int64(time.Minute) {
-			n++
-		}
-	}
+	n := seq.Count(slices.Values(c.better.at), func(at int64) bool { return c.time-at < int64(time.Minute) })
 	if n > set.MaxMoves {
 		c.fail("%d instances moved to better nodes within a minute, %d may", n, set.MaxMoves)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/fs"
 	"github.com/steppe-project/steppe/internal/ratelog"
 	"github.com/steppe-project/steppe/internal/retry"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 )
 
@@ -126,12 +127,7 @@ func (s *Shipper) sweep() {
 // gather reads the next batch, and adds it to the pending ones unless it is empty.
 func (s *Shipper) gather() []chunk {
 	now := time.Now()
-	sharing := 0
-	for _, st := range s.queue {
-		if st.ready && !st.alone(now) {
-			sharing++
-		}
-	}
+	sharing := seq.Count(slices.Values(s.queue), func(st *stream) bool { return st.ready && !st.alone(now) })
 	var batch []chunk
 	var marks []mark
 	var served []*stream

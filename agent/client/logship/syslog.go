@@ -95,10 +95,8 @@ func (s *syslog) advance(ctx context.Context, batch []chunk) (int, error) {
 			return 0, err
 		}
 	}
-	select {
-	case <-l.ended:
+	if wake.Closed(l.ended) {
 		return 0, cmp.Or(l.err, errClosed)
-	default:
 	}
 	if time.Since(l.began) < s.timing.settle {
 		return 0, nil

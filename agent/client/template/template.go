@@ -42,6 +42,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/hook"
 	"github.com/steppe-project/steppe/agent/render"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -232,13 +233,8 @@ func (s *Set) Prepare(ctx context.Context, b *hook.Build, ran bool) error {
 	return ctx.Err()
 }
 
-func (s *Set) absent() (n int) {
-	for _, f := range s.state.Files {
-		if f.Sum == "" {
-			n++
-		}
-	}
-	return n
+func (s *Set) absent() int {
+	return seq.Count(slices.Values(s.state.Files), func(f file) bool { return f.Sum == "" })
 }
 
 // review reconciles the state with the disk: it forgets files that are gone, and adopts existing ones whose state

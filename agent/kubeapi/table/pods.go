@@ -9,6 +9,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 func podCells(p *corev1.Pod, now time.Time) []any {
@@ -44,12 +46,9 @@ func openGates(p *corev1.Pod) string {
 	if len(p.Spec.ReadinessGates) == 0 {
 		return none
 	}
-	open := 0
-	for _, c := range p.Status.Conditions {
-		if c.Status == corev1.ConditionTrue && slices.Contains(p.Spec.ReadinessGates, corev1.PodReadinessGate{ConditionType: c.Type}) {
-			open++
-		}
-	}
+	open := seq.Count(slices.Values(p.Status.Conditions), func(c corev1.PodCondition) bool {
+		return c.Status == corev1.ConditionTrue && slices.Contains(p.Spec.ReadinessGates, corev1.PodReadinessGate{ConditionType: c.Type})
+	})
 	return ratio(open, len(p.Spec.ReadinessGates))
 }
 

@@ -30,19 +30,13 @@ import (
 	"github.com/steppe-project/steppe/model/regions"
 )
 
-// Host is the Raft host.
-type Host interface {
-	loop.Proposer
-	ReadIndex(ctx context.Context) (uint64, error)
-}
-
 // Config is what Handlers needs.
 type Config struct {
 	Region string
 	// Authoritative is the agent's setting. It counts only if the region has never followed another.
 	Authoritative string
 	Store         *state.Store
-	Host          Host
+	Host          loop.Host
 	// Others returns the names of the other regions.
 	Others func() []string
 	// In returns a caller for the servers of another region.

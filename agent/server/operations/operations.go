@@ -66,16 +66,10 @@ type Step struct {
 	Limit time.Duration
 }
 
-// Host is the replicated log.
-type Host interface {
-	loop.Proposer
-	ReadIndex(context.Context) (uint64, error)
-}
-
 // Config is what a Driver needs.
 type Config struct {
 	Store  *state.Store
-	Host   Host
+	Host   loop.Host
 	Logger *slog.Logger
 }
 

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/operations"
@@ -44,7 +45,7 @@ const maxListed = 20
 // Config is what Handlers needs.
 type Config struct {
 	Store  *state.Store
-	Host   operations.Host
+	Host   loop.Host
 	Driver *operations.Driver
 	Node   func(id string) rpc.Caller
 	Now    func() time.Time

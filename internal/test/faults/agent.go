@@ -9,11 +9,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -342,12 +344,10 @@ func (a *Agent) Nodes(n int) error {
 	if err != nil {
 		return err
 	}
-	ready := 0
-	for _, x := range nodes {
-		if d := x.Drivers["raw_exec"]; x.Status == model.NodeStatusReady && d != nil && d.Healthy {
-			ready++
-		}
-	}
+	ready := seq.Count(slices.Values(nodes), func(x *model.NodeListStub) bool {
+		d := x.Drivers["raw_exec"]
+		return x.Status == model.NodeStatusReady && d != nil && d.Healthy
+	})
 	if ready != n {
 		return fmt.Errorf("%d of %d nodes are ready", ready, n)
 	}

@@ -12,6 +12,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,6 +24,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/rpc/port"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -192,13 +194,7 @@ func (n *Node) apply(_ context.Context, a *msg.NodeAssign) error {
 
 // Fresh counts the nodes whose lease was renewed after the given time.
 func (f *Fleet) Fresh(at time.Time) int {
-	n := 0
-	for _, x := range f.Nodes {
-		if x.renewed.Load() > at.UnixNano() {
-			n++
-		}
-	}
-	return n
+	return seq.Count(slices.Values(f.Nodes), func(x *Node) bool { return x.renewed.Load() > at.UnixNano() })
 }
 
 // On counts how many nodes are connected to each server.

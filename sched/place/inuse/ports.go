@@ -2,6 +2,7 @@ package inuse
 
 import (
 	"slices"
+	"sort"
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
@@ -23,20 +24,7 @@ func (u Port) compare(ip string, port uint16) int {
 
 // findPort returns where a port is, or belongs, in the sorted list.
 func findPort(used []Port, ip string, port int) (int, bool) {
-	lo := 0
-	hi := len(used)
-	for lo < hi {
-		mid := int(uint(lo+hi) >> 1)
-		switch c := used[mid].compare(ip, uint16(port)); {
-		case c == 0:
-			return mid, true
-		case c < 0:
-			lo = mid + 1
-		default:
-			hi = mid
-		}
-	}
-	return lo, false
+	return sort.Find(len(used), func(i int) int { return -used[i].compare(ip, uint16(port)) })
 }
 
 // HasPort reports whether a port is in use on an address.

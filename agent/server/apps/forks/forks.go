@@ -19,6 +19,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/releases"
@@ -39,7 +40,7 @@ import (
 // Config is what Handlers need. All fields are required.
 type Config struct {
 	Store  *state.Store
-	Host   operations.Host
+	Host   loop.Host
 	Driver *operations.Driver
 	// Node returns a caller for a node, and Caller reaches this server's other handlers.
 	Node   func(id string) rpc.Caller

@@ -34,7 +34,7 @@ import (
 // Config is what a Keeper needs.
 type Config struct {
 	Store  *state.Store
-	Host   operations.Host
+	Host   loop.Host
 	Driver *operations.Driver
 	// Node returns a caller for a node, and Caller reaches this server's other handlers.
 	Node   func(id string) rpc.Caller

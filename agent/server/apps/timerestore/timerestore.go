@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/settings"
@@ -32,7 +33,7 @@ import (
 // Config is what Handlers need.
 type Config struct {
 	Store  *state.Store
-	Host   operations.Host
+	Host   loop.Host
 	Driver *operations.Driver
 	// Node returns a caller for a node, and Caller reaches this server's other handlers.
 	Node   func(id string) rpc.Caller

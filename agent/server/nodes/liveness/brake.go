@@ -3,9 +3,11 @@ package liveness
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -135,13 +137,7 @@ func (b *brake) lately(now time.Time) int {
 	if b.on && b.since.Before(from) {
 		from = b.since
 	}
-	n := 0
-	for _, at := range b.lost {
-		if at.After(from) {
-			n++
-		}
-	}
-	return n
+	return seq.Count(maps.Values(b.lost), func(at time.Time) bool { return at.After(from) })
 }
 
 // restrain handles a mass loss. It marks the lost nodes as disconnected, and then marks them down one by one at the configured rate.

@@ -43,12 +43,6 @@ import (
 	"github.com/steppe-project/steppe/model/alert"
 )
 
-// Host is the Raft host.
-type Host interface {
-	loop.Proposer
-	ReadIndex(ctx context.Context) (uint64, error)
-}
-
 // Secrets encrypts and decrypts the credentials of notification receivers.
 type Secrets interface {
 	SealReceiver(ctx context.Context, r alert.Receiver) (alert.Receiver, error)
@@ -59,7 +53,7 @@ type Secrets interface {
 type Config struct {
 	Region  string
 	Store   *state.Store
-	Host    Host
+	Host    loop.Host
 	Secrets Secrets
 	// Send is notify.Send.
 	Send   func(ctx context.Context, r *alert.Receiver, m *notify.Message) error

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -59,12 +60,10 @@ func minute(at int64) string { return time.Unix(0, at).UTC().Format("2006-01-02 
 
 // savedSince counts the volumes that have a newer backup than a time, if any do. Their names are not for all who see the alert.
 func (p *pass) savedSince(at int64) string {
-	count := 0
-	for v := range p.snap.BackupVolumes() {
-		if last := verdict.NewestWhole(v); last != nil && last.At > at {
-			count++
-		}
-	}
+	count := seq.Count(p.snap.BackupVolumes(), func(v *backup.Volume) bool {
+		last := verdict.NewestWhole(v)
+		return last != nil && last.At > at
+	})
 	if count == 0 {
 		return ""
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/autoscale"
 	"github.com/steppe-project/steppe/model/usage"
@@ -123,13 +124,7 @@ func (g *group) note(problem string, now time.Time) bool {
 }
 
 func readyAmong(instances []instance) int {
-	n := 0
-	for _, in := range instances {
-		if in.ready {
-			n++
-		}
-	}
-	return n
+	return seq.Count(slices.Values(instances), func(in instance) bool { return in.ready })
 }
 
 // restrain limits a scaling decision to what the cluster allows, and adds the reason. It returns a word that identifies the obstacle, or "".

@@ -31,12 +31,7 @@ func (s *simulation) conclude(ctx context.Context) error {
 	}
 	a := s.answer
 	a.After = fullness(after.Fleet())
-	live := 0
-	for x := range s.before.Snapshot.Allocs(state.Range{}) {
-		if !allocGone(x) {
-			live++
-		}
-	}
+	live := seq.Count(s.before.Snapshot.Allocs(state.Range{}), func(x *model.Allocation) bool { return !allocGone(x) })
 	a.Stays = live
 	for _, id := range proposal.SortedJobs(s.touched) {
 		s.job(id, after)

@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/sched"
@@ -322,12 +323,7 @@ func (s *simulation) ended(horizon time.Duration) error {
 	snap := s.w.Store.Snapshot()
 	for _, n := range s.answer.Drained {
 		if now := snap.Node(n.ID); now != nil && now.DrainStrategy != nil {
-			left := 0
-			for a := range snap.AllocsByNode(n.ID) {
-				if !a.ClientTerminal() {
-					left++
-				}
-			}
+			left := seq.Count(snap.AllocsByNode(n.ID), func(a *model.Allocation) bool { return !a.ClientTerminal() })
 			s.answer.Unended = fmt.Sprintf("after %s node %s is still being drained, with %d instances there: "+
 				"batch tasks leave when they end or at the deadline, the others when there is a place for them", horizon, n.Name, left)
 		}

@@ -40,7 +40,7 @@ const (
 // Handlers answers the calls about builds. All exported fields are required.
 type Handlers struct {
 	Store  *state.Store
-	Host   imagestore.Host
+	Host   loop.Host
 	Images *imagestore.Store
 	// Admit registers a job with the rights of the context's principal.
 	Admit func(context.Context, *msg.JobRegisterRequest) (*msg.JobRegisterResponse, error)

@@ -23,20 +23,14 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/proposal"
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
 )
-
-// Host is the part of the Raft host that volumes need.
-type Host interface {
-	ReadIndex(ctx context.Context) (uint64, error)
-	Propose(ctx context.Context, cmds ...fsm.Command) ([]fsm.Outcome, error)
-}
 
 // Secrets encrypts and decrypts the secrets of volumes.
 type Secrets interface {
@@ -48,7 +42,7 @@ type Secrets interface {
 // Config is what Handlers need. All fields are required.
 type Config struct {
 	Store   *state.Store
-	Host    Host
+	Host    loop.Host
 	Secrets Secrets
 	// Node returns a caller for a node.
 	Node func(id string) rpc.Caller

@@ -51,16 +51,10 @@ const (
 	leastPause = time.Second
 )
 
-// Host is the Raft host.
-type Host interface {
-	loop.Proposer
-	ReadIndex(ctx context.Context) (uint64, error)
-}
-
 // Config is what a Store needs. All fields are required.
 type Config struct {
 	State *state.Store
-	Host  Host
+	Host  loop.Host
 	// Node and ReadyNode return a caller for a node. If the node is not connected, Node's caller fails at once, while
 	// ReadyNode's waits a moment.
 	Node, ReadyNode func(id string) rpc.Caller

@@ -51,17 +51,11 @@ const (
 	maxProblem = 600
 )
 
-// Host is the Raft host.
-type Host interface {
-	loop.Proposer
-	ReadIndex(ctx context.Context) (uint64, error)
-}
-
 // Config is what a Mover needs. All fields are required.
 type Config struct {
 	Region   string
 	Store    *state.Store
-	Proposer Host
+	Proposer loop.Host
 	// Node returns a caller for a node.
 	Node func(id string) rpc.Caller
 	// Basis returns the current state with the scheduler's index.

@@ -25,6 +25,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/proposal"
@@ -35,12 +36,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing"
 )
-
-// Host is the Raft host.
-type Host interface {
-	Propose(ctx context.Context, cmds ...fsm.Command) ([]fsm.Outcome, error)
-	ReadIndex(ctx context.Context) (uint64, error)
-}
 
 // Secrets encrypts and decrypts; see package secrets.
 type Secrets interface {
@@ -53,7 +48,7 @@ type Secrets interface {
 // Config is what Handlers needs. All fields are required.
 type Config struct {
 	Store   *state.Store
-	Host    Host
+	Host    loop.Host
 	Secrets Secrets
 	Zones   Zones
 	// AwaitNodes returns once all ready nodes serve the state at an index.

@@ -38,11 +38,9 @@ func (p *pass) dispatch(ctx context.Context, wanted map[string]wish) {
 	snap := p.cfg.Store.Snapshot() // a fresh snapshot, which includes this pass's writes
 	busy := 0
 	for host, w := range p.workers.byHost {
-		select {
-		case <-w.done:
+		if wake.Closed(w.done) {
 			delete(p.workers.byHost, host)
 			continue
-		default:
 		}
 		if wish, needed := wanted[host]; !needed || !p.ordered(host, wish) || w.digest != p.digest {
 			w.cancel()
