@@ -1,9 +1,12 @@
 package model
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Completion makes a batch group work through its instances in order, and says when it ends early. A zero field has no effect.
@@ -39,12 +42,7 @@ func (c *Completion) IsFinal(a *Allocation) bool {
 		return false
 	}
 	final := func(e *TaskEvent) bool { return e.Type == EventTerminated && c.FinalExitCodes.Has(e.ExitCode) }
-	for _, t := range a.TaskStates {
-		if t != nil && t.Failed && slices.ContainsFunc(t.Events, final) {
-			return true
-		}
-	}
-	return false
+	return seq.Any(maps.Values(a.TaskStates), func(t *TaskState) bool { return t != nil && t.Failed && slices.ContainsFunc(t.Events, final) })
 }
 
 // Ranges is a set of numbers in ascending order, such as "0,2-5".

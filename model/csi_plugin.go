@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Types of a csi_plugin block. A monolith is both a controller and a node plugin.
@@ -115,13 +117,7 @@ func (n *Node) ControllerPlugin(id string) *CSIInfo {
 
 // PluginIDs lists the ids of the node's plugins for CSI volumes, in order.
 func (n *Node) PluginIDs() []string {
-	var ids []string
-	for id := range n.CSINodePlugins {
-		ids = append(ids, id)
-	}
-	for id := range n.CSIControllerPlugins {
-		ids = append(ids, id)
-	}
+	ids := slices.Concat(seq.SortedKeys(n.CSINodePlugins), seq.SortedKeys(n.CSIControllerPlugins))
 	for name := range n.Attributes {
 		if id, ok := strings.CutPrefix(name, AttrMountPlugin); ok {
 			ids = append(ids, id)

@@ -2,6 +2,7 @@ package model
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -270,10 +271,5 @@ func asksPluginSettings(g *TaskGroup) bool {
 	if g == nil {
 		return false
 	}
-	for _, v := range g.Volumes {
-		if v != nil && v.HasPluginSettings() {
-			return true
-		}
-	}
-	return false
+	return seq.Any(maps.Values(g.Volumes), func(v *VolumeRequest) bool { return v != nil && v.HasPluginSettings() })
 }

@@ -255,10 +255,13 @@ func (a *Allocation) IsCanary() bool { return a.DeploymentStatus != nil && a.Dep
 
 // HealthyCanaries counts the group's canaries that are healthy and not terminal.
 func (s *DeploymentState) HealthyCanaries(alloc func(id string) *Allocation) int {
-	return seq.Count(slices.Values(s.PlacedCanaries), func(id string) bool {
-		a := alloc(id)
-		return a != nil && !a.Terminal() && a.Healthy()
-	})
+	n := 0
+	for _, id := range s.PlacedCanaries {
+		if a := alloc(id); a != nil && !a.Terminal() && a.Healthy() {
+			n++
+		}
+	}
+	return n
 }
 
 // RolledOut reports whether the group needs no promotion and all its new instances are placed.

@@ -2,9 +2,12 @@ package model
 
 import (
 	"cmp"
+	"maps"
 	"path"
 	"slices"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Defaults and limits of a VolumePolicy.
@@ -85,12 +88,7 @@ func asksCopies(g *TaskGroup) bool {
 	if g == nil {
 		return false
 	}
-	for _, r := range g.Volumes {
-		if r != nil && (r.Policy("") != nil || !r.IsCSI() && r.SizeMB != 0) {
-			return true
-		}
-	}
-	return false
+	return seq.Any(maps.Values(g.Volumes), func(r *VolumeRequest) bool { return r != nil && (r.Policy("") != nil || !r.IsCSI() && r.SizeMB != 0) })
 }
 
 // Managed reports whether Steppe made the volume's directory, and so can move it.

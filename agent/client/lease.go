@@ -3,14 +3,13 @@ package client
 import (
 	"cmp"
 	"context"
-	"os"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/agent/client/db"
 	"github.com/steppe-project/steppe/agent/client/session"
+	"github.com/steppe-project/steppe/internal/durable"
 )
 
 // keepTimeout limits the write of the lease in case the disk hangs. The next renewal writes it again.
@@ -27,10 +26,7 @@ func sinceBoot() time.Time {
 }
 
 // bootID identifies the current boot of the machine. It is "" if the kernel does not say.
-func (c *Config) bootID() string {
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without a boot id, reboots are not detected
-	return cmp.Or(c.BootID, strings.TrimSpace(string(id)))
-}
+func (c *Config) bootID() string { return cmp.Or(c.BootID, durable.BootID()) }
 
 // openLease restores the lease that an earlier run of the agent has saved.
 func (c *Client) openLease() *session.Lease {

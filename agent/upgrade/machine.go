@@ -148,7 +148,8 @@ func (m *Machine) status(ctx context.Context) (*msg.UpkeepStatus, error) {
 	digest, err := ownDigest()
 	s := &msg.UpkeepStatus{
 		Arch: runtime.GOARCH, Version: version.Short(), Digest: digest, OnTrial: OnTrial(), Packaged: packaged(), Refusal: m.Refusal(),
-		Phase: r.Phase, NextDigest: r.Digest, NextVersion: r.Version, Failure: r.Failure, Boot: bootID(), RebootRequired: exists("/run/reboot-required"),
+		Phase: r.Phase, NextDigest: r.Digest, NextVersion: r.Version, Failure: r.Failure,
+		Boot: durable.BootID(), RebootRequired: durable.Exists("/run/reboot-required"),
 	}
 	p := m.previous(digest)
 	s.PreviousDigest, s.PreviousLevel = p.Digest, int(p.Level)
@@ -161,7 +162,7 @@ func (m *Machine) status(ctx context.Context) (*msg.UpkeepStatus, error) {
 		s.Refusal = loadErr.Error()
 	case m.restarting.Load():
 		s.Trouble = "the agent is restarting"
-	case !OnTrial() && (r.Phase == Trying || r.Phase == Running || r.Phase == Armed && !exists(r.binary())):
+	case !OnTrial() && (r.Phase == Trying || r.Phase == Running || r.Phase == Armed && !durable.Exists(r.binary())):
 		s.Phase, s.Failure = Failed, "its disk may be full: see the agent's log"
 	}
 	return s, err
@@ -333,7 +334,7 @@ func (r *record) install(ctx context.Context) (err error) {
 	if r.PackageDigest != "" {
 		// The variable keeps the package's script from restarting the service in the middle of this.
 		_, err = run(context.WithoutCancel(ctx), "env", "STEPPE_UPGRADE=1", "dpkg", "--force-confold", "--install", r.deb())
-	} else if exists(r.binary()) {
+	} else if durable.Exists(r.binary()) {
 		err = os.Rename(r.binary(), r.Installed)
 	}
 	if err != nil {
@@ -353,9 +354,4 @@ func run(ctx context.Context, program string, args ...string) ([]byte, error) {
 		return nil, fmt.Errorf("%w: %.600s", cmp.Or(ctx.Err(), err), bytes.TrimSpace(exit.Stderr))
 	}
 	return out, err
-}
-
-func exists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
 }

@@ -72,7 +72,7 @@ func (r *record) keepInstalled() error {
 
 // previous returns the binary that this one has replaced, or the zero value if that is not there.
 func (m *Machine) previous(own string) previous {
-	if p := loadPrevious(m.Config.DataDir); p.ReplacedBy == own && !OnTrial() && exists(p.Path) {
+	if p := loadPrevious(m.Config.DataDir); p.ReplacedBy == own && !OnTrial() && durable.Exists(p.Path) {
 		return p
 	}
 	return previous{}

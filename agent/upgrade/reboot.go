@@ -19,11 +19,6 @@ const reopenFile = "reopen-after-boot"
 
 const noRebootCommand = "its agent is not the systemd service steppe, and has no reboot_command in its configuration"
 
-func bootID() string {
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without it, reboot refuses
-	return strings.TrimSpace(string(id))
-}
-
 // rebootCommand has a default only for the machine's own service. Any other agent may be a guest, as in a container or a test.
 func (m *Machine) rebootCommand() []string {
 	if len(m.Config.RebootCommand) > 0 {
@@ -42,7 +37,7 @@ func (m *Machine) reboot(ctx context.Context, req *msg.UpkeepRequest) error {
 		return errors.New(noRebootCommand)
 	case req.Boot == "":
 		return errors.New("the kernel does not tell the id of its boot")
-	case req.Boot != bootID() || time.Since(m.rebooted) < time.Minute: // the order was repeated
+	case req.Boot != durable.BootID() || time.Since(m.rebooted) < time.Minute: // the order was repeated
 		return nil
 	case req.Reopen:
 		if err := durable.WriteFile(note, []byte(req.Boot), 0o600); err != nil {
@@ -61,7 +56,7 @@ func (m *Machine) reboot(ctx context.Context, req *msg.UpkeepRequest) error {
 // AfterReboot calls reopen until it succeeds, if the order for the last reboot asked for that.
 func (m *Machine) AfterReboot(ctx context.Context, reopen func() error) {
 	note := filepath.Join(m.Config.DataDir, reopenFile)
-	if boot, err := os.ReadFile(note); err != nil || string(boot) == bootID() {
+	if boot, err := os.ReadFile(note); err != nil || string(boot) == durable.BootID() {
 		return
 	}
 	for err := reopen(); err != nil; err = reopen() {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/bench/proc"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -142,8 +143,8 @@ func (a *agent) driver(ctx context.Context, name string) (bool, error) {
 		if time.Now().After(end) {
 			return false, nil
 		}
-		if err := sleep(ctx, 50*time.Millisecond); err != nil {
-			return false, err
+		if !wake.Sleep(ctx, 50*time.Millisecond) {
+			return false, ctx.Err()
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -71,8 +72,8 @@ func (m *measurer) awaitIdle(ctx context.Context, job *model.Job) error {
 			return fmt.Errorf("job %s does not become idle: %w", job.ID, err)
 		}
 		idle = now.AllIdle()
-		if err := sleep(ctx, time.Second); err != nil {
-			return err
+		if !wake.Sleep(ctx, time.Second) {
+			return ctx.Err()
 		}
 	}
 	const lasting = 3 // the agent, the network plugin and the proxy

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -113,8 +114,8 @@ func (m *measurer) perTask(ctx context.Context) error {
 	if _, err := m.submit(ctx, first); err != nil {
 		return err
 	}
-	if err := sleep(ctx, m.size.settle); err != nil {
-		return err
+	if !wake.Sleep(ctx, m.size.settle) {
+		return ctx.Err()
 	}
 	one, err := m.agent.usage()
 	if err != nil {
@@ -124,8 +125,8 @@ func (m *measurer) perTask(ctx context.Context) error {
 	if _, err := m.submit(ctx, more); err != nil {
 		return err
 	}
-	if err := sleep(ctx, m.size.settle); err != nil {
-		return err
+	if !wake.Sleep(ctx, m.size.settle) {
+		return ctx.Err()
 	}
 	all, err := m.agent.usage()
 	if err != nil {
@@ -136,13 +137,4 @@ func (m *measurer) perTask(ctx context.Context) error {
 	agent, drivers, shims := max(0, all.agent-one.agent)/n, max(0, all.drivers-one.drivers)/n, max(0, all.shims-one.shims)/n
 	row(fmt.Sprintf("each further container (agent %.2f, drivers %.2f, shims %.2f)", agent, drivers, shims), agent+drivers+shims, "MB")
 	return errors.Join(m.remove(ctx, first.ID), m.remove(ctx, more.ID))
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/wake"
 )
 
 // driverPatience is longer than an unused driver keeps running.
@@ -12,8 +14,8 @@ const driverPatience = 2 * time.Minute
 
 // node measures what an idle node costs.
 func (m *measurer) node(ctx context.Context) error {
-	if err := sleep(ctx, m.size.idle); err != nil {
-		return err
+	if !wake.Sleep(ctx, m.size.idle) {
+		return ctx.Err()
 	}
 	idle, err := m.agent.usage()
 	if err != nil {
@@ -31,8 +33,8 @@ func (m *measurer) awaitProcesses(ctx context.Context, most int) error {
 		if err != nil || u.processes <= most {
 			return err
 		}
-		if err := sleep(ctx, time.Second); err != nil {
-			return err
+		if !wake.Sleep(ctx, time.Second) {
+			return ctx.Err()
 		}
 	}
 	return errors.New("an unused driver keeps running")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/drivers/shim/settings"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -146,9 +147,7 @@ func (d *Driver) StartTask(ctx context.Context, c *plugins.TaskConfig) (*plugins
 	if err != nil {
 		return nil, nil, err
 	}
-	select {
-	case <-time.After(conf.startBlockFor):
-	case <-ctx.Done():
+	if !wake.Sleep(ctx, conf.startBlockFor) {
 		return nil, nil, context.Cause(ctx)
 	}
 	if conf.startErr != "" {

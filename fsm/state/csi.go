@@ -5,7 +5,6 @@ import (
 	"iter"
 	"strings"
 
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -111,5 +110,10 @@ func (s *Snapshot) NodeAttachments(nodeID string) iter.Seq[*model.CSIAttachment]
 
 // ConflictingAttachment returns an attachment of the same volume to another node that cannot coexist with the given attachment, or nil.
 func (s *Snapshot) ConflictingAttachment(v *model.CSIVolume, a *model.CSIAttachment) *model.CSIAttachment {
-	return seq.Find(s.CSIAttachments(v), func(other *model.CSIAttachment) bool { return other.NodeID != a.NodeID && other.Excludes(a) })
+	for other := range s.CSIAttachments(v) {
+		if other.NodeID != a.NodeID && other.Excludes(a) {
+			return other
+		}
+	}
+	return nil
 }

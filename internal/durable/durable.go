@@ -18,6 +18,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 )
 
 // suffix is appended to the name of a file while it is being written.
@@ -55,6 +56,15 @@ func Exists(path string) bool {
 	_, err := os.Lstat(path)
 	return err == nil
 }
+
+// ReadText returns the text of a file without the space around it, or "" if it cannot be read. It suits the kernel's files.
+func ReadText(path string) string {
+	data, _ := os.ReadFile(path)
+	return strings.TrimSpace(string(data))
+}
+
+// BootID returns the kernel's ID of the present boot, or "".
+func BootID() string { return ReadText("/proc/sys/kernel/random/boot_id") }
 
 // ReadFile reads the file at path, nil when there is none.
 func ReadFile(path string) ([]byte, error) {

@@ -132,7 +132,7 @@ func steadyAfter(nodes Nodes, a *model.Allocation, minHealthyTime time.Duration,
 	}
 	s.Code = Unproven
 	since, _ := StartedAt(a)
-	s.SteadyAt = later(since, checksPassSince(a)).Add(minHealthyTime)
+	s.SteadyAt = Later(since, checksPassSince(a)).Add(minHealthyTime)
 	if !s.SteadyAt.After(now) {
 		s.Level, s.Code = Steady, ""
 	}

@@ -30,7 +30,7 @@ func StartedAt(a *model.Allocation) (time.Time, bool) {
 		if s.State != model.TaskRunning && !s.Rests() {
 			return time.Time{}, false
 		}
-		since = later(s.StartedAt, since)
+		since = Later(s.StartedAt, since)
 	}
 	// The node's clock may be hours off in either direction. Clamp the time between the allocation's placement and
 	// the arrival of its last report.
@@ -83,7 +83,7 @@ func PassingSince(a *model.Allocation, healthCheck string) (time.Time, bool) {
 	if !ofTasks(a).Reaches(Passing) || slices.ContainsFunc(a.Services, hasUnmet) {
 		return time.Time{}, false
 	}
-	return later(since, checksPassSince(a)), true
+	return Later(since, checksPassSince(a)), true
 }
 
 // checksPassSince returns the last change of a check that counts, or zero if there is no such check.
@@ -91,7 +91,7 @@ func checksPassSince(a *model.Allocation) (since time.Time) {
 	for _, s := range a.Services {
 		for _, c := range s.Checks {
 			if !c.Ignored { // cap at the report's time, since the node's clock may be ahead
-				since = later(since, time.Unix(0, min(c.Since, a.ModifyTime)).UTC())
+				since = Later(since, time.Unix(0, min(c.Since, a.ModifyTime)).UTC())
 			}
 		}
 	}
@@ -101,7 +101,8 @@ func checksPassSince(a *model.Allocation) (since time.Time) {
 // HasChecks reports whether an instance has reported a check that counts.
 func HasChecks(a *model.Allocation) bool { return !checksPassSince(a).IsZero() }
 
-func later(a, b time.Time) time.Time {
+// Later returns the later of two times.
+func Later(a, b time.Time) time.Time {
 	if a.After(b) {
 		return a
 	}

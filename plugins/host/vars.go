@@ -2,12 +2,13 @@ package host
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/agext/levenshtein"
 	"github.com/hashicorp/hcl/v2"
 	"github.com/zclconf/go-cty/cty"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // maxTypoDistance is the largest edit distance at which a variable name is suggested for a misspelled one.
@@ -29,9 +30,7 @@ func evalContext(traversals []hcl.Traversal, vars map[string]string, src []byte)
 	complain := func(t hcl.Traversal, format string, args ...any) {
 		complaints++
 		p := Problem{Path: pathAt(src, t.SourceRange().Start.Byte), Message: fmt.Sprintf(format, args...)}
-		if !slices.Contains(problems, p) {
-			problems = append(problems, p)
-		}
+		seq.AddOnce(&problems, p)
 	}
 	seen := map[string]bool{}
 	for _, t := range traversals {

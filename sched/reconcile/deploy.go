@@ -162,10 +162,10 @@ func (r *rollout) recordHealth(a *model.Allocation) {
 		started, runs := verdict.StartedAt(a)
 		if r.update().ProgressDeadline > 0 && verdict.Relapsed(a, r.in.Now) { // only a deadline would end the wait
 			r.unhealthy++
-			r.healthyAt = later(r.healthyAt, r.in.Now.Add(relapseWait))
+			r.healthyAt = verdict.Later(r.healthyAt, r.in.Now.Add(relapseWait))
 		} else if at := started.Add(r.stagger(r.update())); r.onNode && runs && at.After(r.in.Now) {
 			r.unhealthy++
-			r.healthyAt = later(r.healthyAt, at)
+			r.healthyAt = verdict.Later(r.healthyAt, at)
 		}
 		return
 	}

@@ -151,9 +151,7 @@ func (r *reconciler) lost(a *model.Allocation) string {
 // marked lost. The result is zero if there is no such deadline to wait for.
 func (r *reconciler) goneAt(a *model.Allocation) time.Time {
 	n, job := r.in.Node(a.NodeID), a.Job
-	if job == nil {
-		job = r.in.Job
-	}
+	job = cmp.Or(job, r.in.Job)
 	g := Find(job, a.TaskGroup)
 	if n == nil || g == nil {
 		return time.Time{}

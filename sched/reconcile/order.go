@@ -6,6 +6,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // MaxStopStage limits how long a group of a stopped job keeps running while it waits for its dependent groups to stop. It
@@ -69,7 +70,7 @@ func (r *reconciler) needed() map[string]time.Time {
 			continue
 		}
 		for name := range job.GroupsBefore(g.Name) {
-			out[name] = later(out[name], at)
+			out[name] = verdict.Later(out[name], at)
 		}
 	}
 	return out
@@ -86,7 +87,7 @@ func (r *reconciler) stopsBy(allocs []*model.Allocation) time.Time {
 		if a.ServerTerminal() {
 			since = time.Unix(0, a.ModifyTime)
 		}
-		at = later(at, since.Add(MaxStopStage).UTC())
+		at = verdict.Later(at, since.Add(MaxStopStage).UTC())
 	}
 	return at
 }

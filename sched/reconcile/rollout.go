@@ -162,7 +162,7 @@ func (r *rollout) replace(out *Group) (spares int) {
 		return len(lacking)
 	case r.mode != byTime: // health changes trigger an evaluation; only a system job's stagger needs a timer
 		if (r.mode == byHealth || limit < r.canaries) && !r.paused && !r.healthyAt.IsZero() {
-			out.NextStep = later(r.healthyAt, r.in.Now.Add(minRollWait))
+			out.NextStep = verdict.Later(r.healthyAt, r.in.Now.Add(minRollWait))
 		}
 		return len(lacking)
 	}
@@ -170,12 +170,12 @@ func (r *rollout) replace(out *Group) (spares int) {
 	soon := r.in.Now.Add(max(u.MinHealthyTime, r.stagger(u)) + rollGrace)
 	at := r.healthyAt
 	if r.starting {
-		at = later(at, soon)
+		at = verdict.Later(at, soon)
 	}
 	if !at.IsZero() {
-		out.NextStep = later(at, r.in.Now.Add(minRollWait))
+		out.NextStep = verdict.Later(at, r.in.Now.Add(minRollWait))
 	}
-	out.NextStepIfPlaced = later(later(at, soon), r.in.Now.Add(minRollWait))
+	out.NextStepIfPlaced = verdict.Later(verdict.Later(at, soon), r.in.Now.Add(minRollWait))
 	return len(lacking)
 }
 
@@ -187,18 +187,11 @@ func (r *rollout) stagger(u *model.UpdateStrategy) time.Duration {
 	return 0
 }
 
-func later(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
-}
-
 // HealthyBy returns the deadline for an unhealthy instance to become healthy. It is counted from the placement or,
 // if the instance was healthy before, from the end of that healthy run. enough is how long a task must have run to
 // count as healthy.
 func HealthyBy(a *model.Allocation, enough, deadline time.Duration) time.Time {
-	return later(time.Unix(0, a.CreateTime), lastHealthyExit(a, enough)).UTC().Add(deadline)
+	return verdict.Later(time.Unix(0, a.CreateTime), lastHealthyExit(a, enough)).UTC().Add(deadline)
 }
 
 // lastHealthyExit returns when a task of the instance last exited after running long enough to count as healthy, or
@@ -213,7 +206,7 @@ func lastHealthyExit(a *model.Allocation, enough time.Duration) time.Time {
 			case e.Type == model.EventStarted:
 				started = e.Time
 			case e.Type == model.EventTerminated && started > 0 && e.Time-started >= int64(enough):
-				last = later(last, time.Unix(0, e.Time))
+				last = verdict.Later(last, time.Unix(0, e.Time))
 			}
 		}
 	}

@@ -155,7 +155,7 @@ func (s *statefulGroup) health(a *model.Allocation) (healthy, broken bool) {
 
 // reevaluateAt schedules another evaluation of the job at the given time, unless an earlier one is scheduled.
 func (r *reconciler) reevaluateAt(at time.Time) {
-	if at = later(at, r.in.Now.Add(minRollWait)); r.out.ReevaluateAt.IsZero() || at.Before(r.out.ReevaluateAt) {
+	if at = verdict.Later(at, r.in.Now.Add(minRollWait)); r.out.ReevaluateAt.IsZero() || at.Before(r.out.ReevaluateAt) {
 		r.out.ReevaluateAt = at
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -12,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
@@ -83,7 +83,7 @@ func usableCores() ([]uint16, error) {
 // speed returns the speed of a core in MHz and the processor's model name. It prefers the base frequency, which
 // does not vary with load.
 func speed(cpuinfo string) (mhz int64, name string) {
-	for line := range strings.Lines(readText(cpuinfo)) {
+	for line := range strings.Lines(durable.ReadText(cpuinfo)) {
 		key, value, _ := strings.Cut(line, ":")
 		value = strings.TrimSpace(value)
 		switch strings.TrimSpace(key) {
@@ -145,7 +145,7 @@ func distances(nodes []uint32) [][]uint32 {
 	const local, remote = 10, 20 // the kernel's default distances
 	out := make([][]uint32, len(nodes))
 	for i, node := range nodes {
-		fields := strings.Fields(readText(fmt.Sprintf("/sys/devices/system/node/node%d/distance", node)))
+		fields := strings.Fields(durable.ReadText(fmt.Sprintf("/sys/devices/system/node/node%d/distance", node)))
 		for j := range nodes {
 			d := uint32(remote)
 			if i == j {
@@ -162,17 +162,9 @@ func distances(nodes []uint32) [][]uint32 {
 	return out
 }
 
-func readText(path string) string {
-	data, err := os.ReadFile(path)
-	if err != nil {
-		return ""
-	}
-	return strings.TrimSpace(string(data))
-}
-
 // readInt reads a file that holds a number; 0 when it does not.
 func readInt(path string) int64 {
-	n, err := strconv.ParseInt(readText(path), 10, 64)
+	n, err := strconv.ParseInt(durable.ReadText(path), 10, 64)
 	if err != nil {
 		return 0
 	}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/ipnet"
 	"github.com/steppe-project/steppe/model"
 )
@@ -201,13 +202,13 @@ func defaultInterface(preferLoopback bool) string {
 		return loopback
 	}
 	// Columns: interface, destination, gateway, flags, ... in hexadecimal.
-	for line := range strings.Lines(readText("/proc/net/route") + "\n") {
+	for line := range strings.Lines(durable.ReadText("/proc/net/route") + "\n") {
 		if f := strings.Fields(line); len(f) > 7 && f[1] == "00000000" && f[7] == "00000000" {
 			return f[0]
 		}
 	}
 	zeros := strings.Repeat("0", 32)
-	for line := range strings.Lines(readText("/proc/net/ipv6_route") + "\n") {
+	for line := range strings.Lines(durable.ReadText("/proc/net/ipv6_route") + "\n") {
 		if f := strings.Fields(line); len(f) > 9 && f[0] == zeros && f[1] == "00" && f[9] != loopback {
 			return f[9]
 		}

@@ -40,6 +40,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/retry"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
@@ -141,9 +142,7 @@ func (s *Session) Servers() []string {
 		more = slices.Concat(more, s.cfg.Others())
 	}
 	for _, addr := range more {
-		if !slices.Contains(all, addr) {
-			all = append(all, addr)
-		}
+		seq.AddOnce(&all, addr)
 	}
 	return all
 }

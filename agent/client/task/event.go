@@ -2,6 +2,7 @@ package task
 
 import (
 	"fmt"
+	"maps"
 	"strconv"
 	"strings"
 	"time"
@@ -32,9 +33,7 @@ func SetupEvent(now time.Time, message string) *model.TaskEvent {
 // DriverEvent carries a message from the task's driver.
 func DriverEvent(now time.Time, message string, notes map[string]string) *model.TaskEvent {
 	e := Event(model.EventDriver, now, message)
-	for k, v := range notes {
-		e.Details[k] = v
-	}
+	maps.Copy(e.Details, notes)
 	e.Details["driver_message"] = message
 	return e
 }

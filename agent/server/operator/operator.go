@@ -142,9 +142,7 @@ func (h *Handlers) raftConfiguration(context.Context, *msg.StatusRequest) (*msg.
 	resp := &msg.RaftConfigurationResponse{QueryMeta: h.meta(), Index: index}
 	for _, s := range servers {
 		name := names[s.ID]
-		if name == "" {
-			name = "(unknown)"
-		}
+		name = cmp.Or(name, "(unknown)")
 		resp.Servers = append(resp.Servers, &msg.RaftServer{
 			ID: s.ID, Node: name, Address: s.Addr, Leader: s.Leader, Voter: s.Voter, RaftProtocol: "3",
 		})

@@ -9,6 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -143,7 +144,7 @@ func (d *Driver) chooseBridge() error {
 	if err := overlap(c); err != nil {
 		return err
 	}
-	d.shared = sharedState{Bridge: c.bridge, Subnet: c.subnet, Boot: bootID()}
+	d.shared = sharedState{Bridge: c.bridge, Subnet: c.subnet, Boot: durable.BootID()}
 	return d.files.write(d.files.common(), d.shared)
 }
 

@@ -3,7 +3,8 @@ package bridge
 import (
 	"errors"
 	"os"
-	"strings"
+
+	"github.com/steppe-project/steppe/internal/durable"
 )
 
 // The kernel forwards IPv6 between all links or none. Turning that on also makes each link a router's, which drops the routes that came
@@ -12,10 +13,7 @@ import (
 func setting6(link, name string) string { return "net/ipv6/conf/" + link + "/" + name }
 
 // readSysctl returns a kernel parameter of the calling thread's network namespace, or "" if it does not exist.
-func readSysctl(name string) string {
-	value, _ := os.ReadFile("/proc/sys/" + name)
-	return strings.TrimSpace(string(value))
-}
+func readSysctl(name string) string { return durable.ReadText("/proc/sys/" + name) }
 
 // ownsForwarding6 reports whether the forwarding of IPv6 is this plugin's doing, or is about to be. Whoever else turns it on, even
 // later, also changes the default for new links, and wants a router. The caller holds d.base.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -147,7 +148,7 @@ func (d *Driver) load() error {
 		c := d.settings()
 		d.shared = sharedState{Bridge: c.bridge, Subnet: c.subnet}
 	}
-	if now := bootID(); d.shared.Bridge != "" && d.shared.Boot != now {
+	if now := durable.BootID(); d.shared.Bridge != "" && d.shared.Boot != now {
 		d.shared = sharedState{Bridge: d.shared.Bridge, Subnet: d.shared.Subnet, Boot: now}
 	}
 	if d.shared.Bridge != "" && isRoot() {

@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/steppe-project/steppe/drivers/network/dns"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -76,15 +75,6 @@ type sharedState struct {
 
 // gateway is the bridge's own address, the first of its range.
 func (c sharedState) gateway() netip.Addr { return c.Subnet.Addr().Next() }
-
-// bootID returns the kernel's ID for the current boot.
-func bootID() string {
-	id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil {
-		return ""
-	}
-	return strings.TrimSpace(string(id))
-}
 
 // files is the plugin's folder.
 //

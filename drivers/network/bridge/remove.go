@@ -9,6 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -48,7 +49,7 @@ func (d *Driver) reclaimBridge() {
 		return
 	}
 	if d.shared.Bridge == "" {
-		d.shared = sharedState{Bridge: name, Subnet: d.config.subnet, Boot: bootID()}
+		d.shared = sharedState{Bridge: name, Subnet: d.config.subnet, Boot: durable.BootID()}
 	}
 	d.shared.Made = true
 }

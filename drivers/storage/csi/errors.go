@@ -3,6 +3,7 @@ package csi
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 
@@ -69,10 +70,7 @@ func explain(name string, err error, hide []string) error {
 
 // Sensitive lists the secrets and the values of the mount flags, which may hold passwords too.
 func Sensitive(secrets map[string]string, options ...*model.CSIMountOptions) []string {
-	var out []string
-	for _, value := range secrets {
-		out = append(out, value)
-	}
+	out := slices.Collect(maps.Values(secrets))
 	for _, o := range options {
 		if o == nil {
 			continue

@@ -3,6 +3,7 @@ package crash
 import (
 	"crypto/sha256"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -25,9 +26,7 @@ type content struct {
 
 func (c *content) clone() content {
 	out := content{size: c.size, pages: make(map[int64][]byte, len(c.pages))}
-	for i, p := range c.pages {
-		out.pages[i] = p
-	}
+	maps.Copy(out.pages, c.pages)
 	return out
 }
 

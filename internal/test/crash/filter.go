@@ -1,6 +1,7 @@
 package crash
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"runtime"
@@ -80,7 +81,7 @@ func receive(socket *os.File) (int, error) {
 		return got != unix.EAGAIN
 	})
 	if err != nil || got != nil {
-		return -1, fmt.Errorf("receive the listener: %w", firstOf(err, got))
+		return -1, fmt.Errorf("receive the listener: %w", cmp.Or(err, got))
 	}
 	msgs, err := unix.ParseSocketControlMessage(oob[:n])
 	if err != nil || len(msgs) != 1 {
@@ -91,15 +92,6 @@ func receive(socket *os.File) (int, error) {
 		return -1, errNoListener
 	}
 	return fds[0], nil
-}
-
-func firstOf(errs ...error) error {
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // notice is struct seccomp_notif: an intercepted system call that is waiting for a reply.

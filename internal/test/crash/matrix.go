@@ -381,10 +381,7 @@ func (m *Matrix) Table() string {
 }
 
 func sortedByCount(counts map[string]int) []string {
-	out := make([]string, 0, len(counts))
-	for text := range counts {
-		out = append(out, text)
-	}
+	out := seq.SortedKeys(counts)
 	slices.SortFunc(out, func(a, b string) int {
 		return cmp.Or(cmp.Compare(counts[b], counts[a]), cmp.Compare(a, b))
 	})
