@@ -158,7 +158,7 @@ func TestNodeLostWithTheBackups(t *testing.T) {
 	p.cli("node", "eligibility", "-enable", "m1")
 	p.cli("backup", "init", "-node", "m2", filepath.Join(p.dir, "backups"))
 	p.eventually("backup", "run")
-	p.prints(true, "backup status -check")
+	p.prints(false, "backup status -check", "ON ITS OWN MACHINE")
 	p.prints(false, "whatif -lose any", "^if m2 is lost: all backups are lost", "^if m2 is lost: wiki .* loses all data in wiki-data")
 
 	p.nodes[1].PowerOff()
