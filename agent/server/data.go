@@ -26,7 +26,9 @@ func (s *Server) serveSettings(srv *rpc.Server) {
 	changes.Register(srv)
 	changes.AddOperations(s.operations)
 	s.settings, s.restores.Logins, s.restores.Caller = changes, changes, srv.Caller()
-	dumps.New(dumps.Config{Store: d.Store, Driver: s.operations, Node: srv.Node, Settings: changes, BackUp: s.backups.Want}).Register(srv)
+	dumps.New(dumps.Config{
+		Store: d.Store, Driver: s.operations, Node: srv.Node, Settings: changes, BackUp: s.backups.Want, AwaitNodes: s.awaitNodes,
+	}).Register(srv)
 }
 
 // serveData sets up what looks after the replicas of PostgreSQL databases, restores them to an instant, and brings the data of a
