@@ -70,7 +70,7 @@ func TestConformance(t *testing.T) {
 	c.server.Env = append(c.server.Env, "KUBE_TEST_REPO_LIST="+c.dir+"/registries.yaml")
 
 	// These change or measure all nodes, or count the cluster's objects.
-	disturbing := regexp.MustCompile(`Scheduler[A-Z]|NoExecute|complex daemon|concurrent watches|endpoints latency`)
+	disturbing := regexp.MustCompile(`Scheduler[A-Z]|NoExecute|complex daemon|collection of DaemonSets|concurrent watches|endpoints latency`)
 	wanted := regexp.MustCompile(*conformanceRun)
 	for _, alone := range []bool{false, true} {
 		var running errgroup.Group
