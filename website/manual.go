@@ -41,8 +41,7 @@ const picturePolicy = "default-src 'none'; style-src 'unsafe-inline'; sandbox"
 
 // ServeManual answers requests below Prefix.
 func ServeManual(w http.ResponseWriter, r *http.Request) {
-	name := strings.TrimPrefix(r.URL.Path, Prefix)
-	name = cmp.Or(name, "index.html")
+	name := cmp.Or(strings.TrimPrefix(r.URL.Path, Prefix), "index.html")
 	header := w.Header()
 	header.Set("Content-Security-Policy", policy)
 	header.Set("X-Content-Type-Options", "nosniff")

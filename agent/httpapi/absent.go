@@ -14,8 +14,7 @@ import (
 // otherwise poll in a tight loop.
 func (q *request) emptyList() (any, error) {
 	if q.query.MinIndex >= 1 {
-		wait := q.query.MaxWait
-		wait = cmp.Or(wait, MaxWait)
+		wait := cmp.Or(q.query.MaxWait, MaxWait)
 		if !wake.Sleep(q.r.Context(), wait) {
 			return nil, q.r.Context().Err()
 		}

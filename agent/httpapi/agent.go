@@ -244,8 +244,7 @@ func (s *Server) setSchedulers(q *request) (any, error) {
 var levelOfLine = lazy.Regexp(`^time=(\S+) level=(\w+)`)
 
 func (s *Server) monitor(q *request) (any, error) {
-	level := q.param("log_level")
-	level = cmp.Or(level, "info")
+	level := cmp.Or(q.param("log_level"), "info")
 	asJSON, err := q.flag("log_json")
 	if err != nil {
 		return nil, err

@@ -157,12 +157,13 @@ func (m *Machine) status(ctx context.Context) (*msg.UpkeepStatus, error) {
 		s.RebootRefusal = noRebootCommand
 	}
 	m.Observe(ctx, s)
+	expectsTrial := r.Phase == Trying || r.Phase == Running || r.Phase == Armed && !durable.Exists(r.binary())
 	switch {
 	case loadErr != nil:
 		s.Refusal = loadErr.Error()
 	case m.restarting.Load():
 		s.Trouble = "the agent is restarting"
-	case !OnTrial() && (r.Phase == Trying || r.Phase == Running || r.Phase == Armed && !durable.Exists(r.binary())):
+	case expectsTrial && !OnTrial():
 		s.Phase, s.Failure = Failed, "its disk may be full: see the agent's log"
 	}
 	return s, err

@@ -16,7 +16,8 @@ const sharedHeader = "# The settings that steppe init -with gave the cluster. Th
 // takeShared checks the cluster's settings, which write then stores. A member that has done without them stays as it is.
 func (c *joinCmd) takeShared(o *base.IO, settings string) error {
 	path := filepath.Join(c.configDir, config.SharedFile)
-	if settings == "" || !c.takesShared || c.before != nil && c.before.Key() != "" && !durable.Exists(path) {
+	isMember := c.before != nil && c.before.Key() != ""
+	if settings == "" || !c.takesShared || isMember && !durable.Exists(path) {
 		return nil
 	}
 	c.shared = []byte(sharedHeader + settings)

@@ -32,7 +32,8 @@ func (r *reconciler) disconnected(g *model.TaskGroup, a *model.Allocation) bool 
 // irreplaceable reports whether an instance can only run on its current node. Marking it lost would gain nothing, and would
 // restart it when the node returns, or repeat work that it has finished meanwhile. What runs at most once is never repeated.
 func (r *reconciler) irreplaceable(g *model.TaskGroup, a *model.Allocation) bool {
-	if r.in.Tied == nil || r.in.Job.OnEveryNode() || apps.AtMostOnce(r.in.Job) || g.Gang != nil || a.NextAllocation != "" {
+	hasOwnRule := r.in.Job.OnEveryNode() || apps.AtMostOnce(r.in.Job) || g.Gang != nil
+	if r.in.Tied == nil || hasOwnRule || a.NextAllocation != "" {
 		return false
 	}
 	return g.StopAfter() == 0 && groupOf(a, g).StopAfter() == 0 && r.in.Tied(a, r.in.Job, g)

@@ -150,8 +150,7 @@ func (r *reconciler) lost(a *model.Allocation) string {
 // stop_on_client_after. This applies if the node is down, or if the node has reconnected after the allocation was
 // marked lost. The result is zero if there is no such deadline to wait for.
 func (r *reconciler) goneAt(a *model.Allocation) time.Time {
-	n, job := r.in.Node(a.NodeID), a.Job
-	job = cmp.Or(job, r.in.Job)
+	n, job := r.in.Node(a.NodeID), cmp.Or(a.Job, r.in.Job)
 	g := Find(job, a.TaskGroup)
 	if n == nil || g == nil {
 		return time.Time{}

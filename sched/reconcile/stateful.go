@@ -472,8 +472,7 @@ func (s *statefulGroup) wait(i int, why string) {
 // untilEnded describes the still-stopping allocation that blocks a stateful instance's replacement.
 func (s *statefulGroup) untilEnded(list []*model.Allocation) string {
 	a := list[len(list)-1]
-	node := a.NodeName
-	node = cmp.Or(node, a.NodeID)
+	node := cmp.Or(a.NodeName, a.NodeID)
 	if s.runsOn(s.group, a) {
 		return "until node " + node + ", which has its volume, is back or purged"
 	}

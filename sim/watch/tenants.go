@@ -111,8 +111,7 @@ func permitted(ns *tenancy.Namespace, j *model.Job) bool {
 	if r == nil {
 		return true
 	}
-	own := r.Default
-	own = cmp.Or(own, "default")
+	own := cmp.Or(r.Default, "default")
 	if j.NodePool == own {
 		return true
 	}

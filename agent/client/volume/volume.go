@@ -153,7 +153,9 @@ func (h *Attacher) Lacks(v *model.HostVolume) bool {
 	if v.SizeMB > 0 { // its image is mounted only on use
 		path = cmp.Or(homeOf(v.ID, v.HostPath), path)
 	}
-	return v.State == model.VolumeReady && v.Closed == "" && !durable.Exists(path) && (!v.OnFirstUse || durable.Exists(filepath.Join(h.Seen, v.ID)))
+	isOpen := v.State == model.VolumeReady && v.Closed == ""
+	hadDirectory := !v.OnFirstUse || durable.Exists(filepath.Join(h.Seen, v.ID))
+	return isOpen && hadDirectory && !durable.Exists(path)
 }
 
 // LacksClaimed is Lacks for the claim of an allocation. It passes over paths that Steppe has not made, whose file server may hang.

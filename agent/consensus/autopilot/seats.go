@@ -183,7 +183,10 @@ func (p *plan) seatZones() {
 func (p *plan) zoneVoter(zone []*Server) *Server {
 	failed := slices.ContainsFunc(zone, func(s *Server) bool { return s.Voter && s.Failed })
 	able := seq.Select(zone, func(s *Server) bool {
-		return s.Voter && !s.Failed || !s.Voter && s.Stable && (failed || !p.blockedByVersion(s))
+		if s.Voter {
+			return !s.Failed
+		}
+		return s.Stable && (failed || !p.blockedByVersion(s))
 	})
 	if len(able) == 0 {
 		return nil

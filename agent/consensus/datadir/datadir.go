@@ -156,7 +156,7 @@ func (d *Dir) identify(last string) (string, error) {
 	}
 	path := filepath.Join(d.path, idFile)
 	if id == "" {
-		damaged := exists(path) || exists(filepath.Join(d.path, serverData))
+		damaged := durable.Exists(path) || durable.Exists(filepath.Join(d.path, serverData))
 		id = last
 		if !damaged {
 			id = uuid.NewString()
@@ -172,11 +172,6 @@ func (d *Dir) identify(last string) (string, error) {
 		return "", model.Errorf(model.CodeInvalid, "%s does not hold an agent id: %w", path, err)
 	}
 	return id, nil
-}
-
-func exists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
 }
 
 func (d *Dir) checkFormat() error {

@@ -141,8 +141,7 @@ func (h *Handlers) raftConfiguration(context.Context, *msg.StatusRequest) (*msg.
 	names := h.names()
 	resp := &msg.RaftConfigurationResponse{QueryMeta: h.meta(), Index: index}
 	for _, s := range servers {
-		name := names[s.ID]
-		name = cmp.Or(name, "(unknown)")
+		name := cmp.Or(names[s.ID], "(unknown)")
 		resp.Servers = append(resp.Servers, &msg.RaftServer{
 			ID: s.ID, Node: name, Address: s.Addr, Leader: s.Leader, Voter: s.Voter, RaftProtocol: "3",
 		})

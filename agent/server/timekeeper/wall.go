@@ -3,7 +3,6 @@ package timekeeper
 import (
 	"encoding/json"
 	"os"
-	"strings"
 	"sync"
 	"time"
 
@@ -31,10 +30,9 @@ type Machine struct {
 
 // ThisMachine returns the kernel's clocks. The argument now supplies the system (wall) clock.
 func ThisMachine(now func() time.Time) Machine {
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // if unreadable, each start of the agent is treated as a reboot
 	return Machine{
 		Now:    now,
-		BootID: strings.TrimSpace(string(id)),
+		BootID: durable.BootID(), // if unreadable, each start of the agent is treated as a reboot
 		Uptime: func() time.Duration {
 			var t unix.Timespec
 			_ = unix.ClockGettime(unix.CLOCK_BOOTTIME, &t) // every supported kernel has this clock

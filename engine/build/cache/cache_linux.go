@@ -19,6 +19,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -38,11 +39,6 @@ const (
 
 	bootFile = "boot"
 )
-
-var bootID = sync.OnceValue(func() string {
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // containers do not run without it
-	return string(id)
-})
 
 // Cache is the directory of a node's cache.
 type Cache string
@@ -148,7 +144,7 @@ func (e *Entry) touch() error { return os.Chtimes(e.Dir, time.Time{}, time.Now()
 
 // Change must be called before files are added to a finished entry. It is then discarded if the machine loses power before Settle.
 func (e *Entry) Change() error {
-	if err := os.WriteFile(filepath.Join(e.Dir, bootFile), []byte(bootID()), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(e.Dir, bootFile), []byte(durable.BootID()), 0o600); err != nil {
 		return err
 	}
 	if err := os.Remove(filepath.Join(e.Dir, source.SizeFile)); !errors.Is(err, fs.ErrNotExist) {
@@ -163,7 +159,7 @@ func (e *Entry) Change() error {
 func intact(dir string) bool {
 	_, synced := source.SizeOf(dir)
 	boot, err := os.ReadFile(filepath.Join(dir, bootFile))
-	return err == nil && (synced || string(boot) == bootID())
+	return err == nil && (synced || strings.TrimSpace(string(boot)) == durable.BootID())
 }
 
 // ifUnused calls f while it has locked an entry, unless that is in use.
