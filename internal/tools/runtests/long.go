@@ -25,22 +25,21 @@ func runLong(ctx context.Context, r *results, pattern string, out io.Writer) err
 	if err != nil {
 		return fmt.Errorf("RUN must be a regular expression: %w", err)
 	}
-	queue := r.due()
+	demanded, turns := r.due().inTiers(accept), r.due().inTiers(rotating)
 	if pattern != "" {
-		queue = seq.Select(r.tests, func(t test) bool { return matches.MatchString(t.String()) })
-		if len(queue) == 0 {
+		demanded, turns = seq.Select(r.tests, func(t test) bool { return matches.MatchString(t.String()) }), nil
+		if len(demanded) == 0 {
 			return fmt.Errorf("no long test matches %q: make suites lists them", pattern)
 		}
 	}
 	deadline := time.Now().Add(acceptTime)
-	demanded := queue.inTiers(accept)
 	for _, dir := range demanded.directories() {
 		if err := runBatch(ctx, r, demanded.inDirectory(dir), out); err != nil {
 			return err
 		}
 	}
-	for _, t := range queue.inTiers(rotating) {
-		mayWait := pattern == "" && len(demanded) > 0 && r.verdict(t) != failed
+	for _, t := range turns {
+		mayWait := len(demanded) > 0 && r.verdict(t) != failed
 		if mayWait && r.expectedTime(t) > time.Until(deadline) {
 			continue
 		}
