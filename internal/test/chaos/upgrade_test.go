@@ -27,7 +27,10 @@ func TestUpgradeFromOlderVersions(t *testing.T) {
 	tier.Rotating(t, tier.Root)
 	versions := faults.Versions(t)
 	for _, version := range versions[:len(versions)-1] {
-		t.Run(version, func(t *testing.T) { testUpgrade(t, version) })
+		t.Run(version, func(t *testing.T) {
+			t.Parallel()
+			testUpgrade(t, version)
+		})
 	}
 }
 
