@@ -60,7 +60,7 @@ second_boot() {
   eventually task
 
   step "a held package survives a restart of the service, and is then installed"
-  before=$(task)
+  before=$(task) first=$(sha256sum /usr/bin/steppe)
   upgrade -hold next/steppe.deb
   systemctl restart steppe
   eventually shows 'on trial'
@@ -71,16 +71,36 @@ second_boot() {
   [[ $(dpkg-query -Wf '${Status} ${Version}' steppe) = 'install ok installed'*+next ]]
   [ "$(processes)" = "$before" ]
   main_runs_installed
+  [ -z "$(find /usr/bin -name '.steppe-*' ! -name '*-previous')" ]
+
+  step "the way back"
+  upgrade -back
+  [ "$(sha256sum /usr/bin/steppe)" = "$first" ]
+  [ "$(processes)" = "$before" ]
+  main_runs_installed
   [ -z "$(find /usr/bin -name '.steppe-*')" ]
 
   step "a reboot"
   echo "vm: going down"
   steppe node reboot -all -yes
   sleep 300
+  false
 }
 
 third_boot() {
   grep -q 'Agent.Upkeep reboot' /var/lib/steppe/audit/audit.log
+  eventually task
+
+  step "a reboot in the weekly window"
+  touch /run/reboot-required
+  echo "vm: going down"
+  steppe node reboot-window -accept '*' "$(date -u +%a)" "$(date -u +%H:%M)-$(date -u -d '1 hour' +%H:%M)" UTC
+  sleep 300
+  false
+}
+
+fourth_boot() {
+  [ "$(grep -c 'Agent.Upkeep reboot' /var/lib/steppe/audit/audit.log)" = 2 ]
   eventually task
 
   step "when the machine runs short of memory, the task beyond its reservation is killed, although it is the smaller"
@@ -97,5 +117,5 @@ third_boot() {
 }
 
 echo >>boots
-boots=(none first_boot second_boot third_boot)
+boots=(none first_boot second_boot third_boot fourth_boot)
 "${boots[$(wc -l <boots)]}"

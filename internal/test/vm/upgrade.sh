@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs steppe upgrade and steppe node reboot with the package under systemd, on a stock Debian server that boots three times.
+# Runs steppe upgrade and steppe node reboot with the package under systemd, on a stock Debian server that boots four times.
 # At last its kernel has to choose a task to kill for lack of memory.
 set -euo pipefail
 . "$(dirname "$0")/common.sh"
@@ -15,5 +15,8 @@ dpkg-deb -Zgzip -z1 -b "$work/next" "$files/next/steppe.deb" >/dev/null
 (cd "$files/next" && sha256sum steppe.deb >SHA256SUMS)
 CGO_ENABLED=0 GOARCH=amd64 go build -o "$files/bad/steppe" ./internal/test/faults/testdata/badbuild
 
-for _ in 1 2; do boot_server 900 || grep -aq '^vm: going down' "$work/console"; done
+for _ in 1 2 3; do
+  boot_server 900 || grep -aq '^vm: going down' "$work/console"
+  if grep -aq '^vm: failed' "$work/console"; then exit 1; fi
+done
 boot_server 600
