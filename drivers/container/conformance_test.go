@@ -40,7 +40,7 @@ func TestConformance(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root")
 	}
-	suite.All(t, newAsPlugin, suite.Options{Config: func(p suite.Program) map[string]any {
+	suite.All(t, newAsPlugin, suite.Options{PluginConfig: map[string]any{"data_dir": t.TempDir()}, Config: func(p suite.Program) map[string]any {
 		if p.Missing {
 			return map[string]any{"image": "test:1", "command": "/no/such/program"}
 		}

@@ -23,9 +23,6 @@ func withProbe(t *testing.T) string {
 	if _, err := os.Stat(probe); err == nil {
 		return probe
 	}
-	if _, err := os.Stat("testdata/probe.c"); err != nil {
-		t.Skip("needs the sources")
-	}
 	if out, err := exec.Command("gcc", "-pthread", "-o", probe, "testdata/probe.c").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

@@ -6,6 +6,8 @@ mount -t proc proc /proc
 mount -t sysfs sysfs /sys
 mount -t tmpfs -o mode=755 tmpfs /mnt
 cp -r "$STEPPE_WORK/." /mnt/
+mkdir /mnt/checkout
+mount --bind "$(cat /mnt/checkout-path)" /mnt/checkout # it may lie in a directory that is hidden below
 for dir in /run /var/tmp /root; do mount -t tmpfs -o mode=755 tmpfs $dir; done
 mount -t tmpfs -o mode=1777 tmpfs /tmp
 mount -t tmpfs -o mode=755 tmpfs /dev
@@ -29,9 +31,9 @@ insmod "$(find /usr/lib/uml/modules/"$(uname -r)" -name 'overlay.ko*')"
 echo "cgroup2: Linux $(uname -r), controllers: $(cat /sys/fs/cgroup/cgroup.controllers)"
 fail=0
 while read -r name dir; do
-  # Test data is read from beside the sources; /tmp hides those that are there.
-  if cd "$dir" 2>/dev/null; then :; else cd /mnt || exit 1; fi
-  if "/mnt/$name.test" -test.timeout 10m -test.run "$(cat /mnt/pattern)" -test.v >/mnt/out 2>&1 </dev/null; then
+  cd "/mnt/checkout/$dir" || exit 1
+  # The skipped test installs a package, and does not use the kernel.
+  if "/mnt/$name.test" -test.timeout 10m -test.run "$(cat /mnt/pattern)" -test.skip AppArmorRulesCompile -test.v >/mnt/out 2>&1 </dev/null; then
     echo "ok   $name: $(grep -c '^--- PASS' /mnt/out) passed, $(grep -c '^--- SKIP' /mnt/out) skipped"
     grep -A1 '^--- SKIP' /mnt/out
   else

@@ -11,8 +11,7 @@ pattern=.
 if [ "${1:-}" = -run ]; then pattern=$2; shift 2; fi
 [ $# -gt 0 ] || set -- ./drivers/shim/cgroup ./drivers/shim ./drivers/shim/tasks ./drivers/rawexec ./drivers/exec ./drivers/container
 
-command -v linux.uml >/dev/null || ./internal/tools/setup/setup.sh user-mode-linux
-command -v modprobe >/dev/null || ./internal/tools/setup/setup.sh kmod
+./internal/tools/setup/setup.sh user-mode-linux kmod
 
 work=$(mktemp -d /var/tmp/steppe-cgroup2.XXXXXX)
 trap 'rm -rf "$work"' EXIT
@@ -21,11 +20,12 @@ export CGO_ENABLED=1
 for p in "$@"; do
   name=$(tr / - <<<"${p#./}")
   ${GO:-go} test -c -ldflags '-linkmode external -extldflags "-static"' -o "$work/$name.test" "$p"
-  echo "$name $(readlink -f "$p")" >>"$work/list"
+  echo "$name $p" >>"$work/list"
 done
 memory=$work
 if [ "$(df -k --output=avail /dev/shm 2>/dev/null | tail -1)" -gt 1600000 ] 2>/dev/null; then memory=/dev/shm; fi
 printf '%s' "$pattern" >"$work/pattern"
+pwd >"$work/checkout-path"
 cp internal/test/cgroup2/init.sh "$work/init"
 chmod 755 "$work/init"
 
