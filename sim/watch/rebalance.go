@@ -3,7 +3,7 @@ package watch
 import (
 	"context"
 	"fmt"
-	"slices"
+	"maps"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
@@ -18,10 +18,10 @@ import (
 // may have been paused.
 const lateMove = time.Minute
 
-// better is the state of the rebalancing checks. It records when services were moved to better nodes (entry times
-// in Unix ns), and when rebalancing was turned off (see Watch.real).
+// better is the state of the rebalancing checks. It records when each moving instance got its last successor (entry times
+// in Unix ns), and when rebalancing was turned off (see Watch.real). A move that is called off does not count.
 type better struct {
-	at  []int64
+	at  map[string]int64
 	off int64
 }
 
@@ -30,6 +30,8 @@ func (c *Watch) rebalanced(before, after *model.Allocation) {
 	if before != nil {
 		if after.Rebalancing() && !before.Rebalancing() {
 			c.together(after)
+		} else if !after.Rebalancing() && !after.Terminal() {
+			delete(c.better.at, after.ID)
 		}
 		return
 	}
@@ -45,8 +47,8 @@ func (c *Watch) rebalanced(before, after *model.Allocation) {
 	if old.NodeID == after.NodeID && old.JobVersion == after.JobVersion {
 		c.fail("%s (%s) moves to the node where it is", after.Name, after.ID)
 	}
-	c.better.at = append(c.better.at, c.time)
-	n := seq.Count(slices.Values(c.better.at), func(at int64) bool { return c.time-at < int64(time.Minute) })
+	seq.Put(&c.better.at, old.ID, c.time)
+	n := seq.Count(maps.Values(c.better.at), func(at int64) bool { return c.time-at < int64(time.Minute) })
 	if n > set.MaxMoves {
 		c.fail("%d instances moved to better nodes within a minute, %d may", n, set.MaxMoves)
 	}
