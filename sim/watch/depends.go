@@ -121,6 +121,9 @@ func (c *Watch) ready(s *state.Snapshot, job *model.Job, d *model.Dependency) bo
 // there reports whether all instances of a group meet a condition. If the parameter present is true, only
 // instances of the current job version count.
 func (c *Watch) there(s *state.Snapshot, job *model.Job, g *model.TaskGroup, condition string, present bool) bool {
+	if now := s.Job(job.Namespace, job.ID); now != nil && now.CreateIndex == job.CreateIndex && now.Version == job.Version {
+		g = now.Group(g.Name) // the autoscaler changes its count without a new version
+	}
 	names, all := map[string]bool{}, map[string]bool{}
 	everywhere := job.Type == model.JobTypeSystem || job.Type == model.JobTypeSysbatch
 	for a := range s.AllocsByJob(job.Namespace, job.ID) {
