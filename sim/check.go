@@ -133,7 +133,9 @@ func (c *checks) started(n *node, r *runner, p *proc) {
 			}
 		}
 	}
-	c.apart(n, r)
+	if !watch.Poststop(r.assigned.Job.Group(r.assigned.Alloc.TaskGroup), p.task) { // no replacement waits for such a task
+		c.apart(n, r)
+	}
 	c.again(n, r, p)
 	t, s := r.core.Task(taskIndex(r, p.task))
 	if s.Restarts > 0 && t.Env["RUN"] == "" && !c.excused[r.id] {
