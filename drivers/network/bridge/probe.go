@@ -63,8 +63,8 @@ func (d *Driver) send(from netip.Addr, b sharedState, patience time.Duration) tr
 	p := prober{path: d.files.namespace(trialID), deadline: time.Now().Add(patience)}
 	var names, machine, world bool
 	var wg sync.WaitGroup
-	// Skip the DNS test if another process keeps the bridge only for the tunnel, because it runs no name server until a task needs one.
-	unneeded := !d.isTrying() && rules.Mesh.Tunnel != "" && !hasTaskNetworks()
+	// Skip the DNS test if another process keeps the bridge only for the tunnel or a self-test, because it runs no name server until a task needs one.
+	unneeded := !d.isTrying() && !hasTaskNetworks()
 	wg.Go(func() { names = unneeded || p.asks("udp4") && p.asks("tcp4") })
 	wg.Go(func() { machine = p.connects() })
 	wg.Go(func() { world = rules.Uplink == "" || p.forwards(table, firewall.Outside) })

@@ -193,6 +193,25 @@ func TestTrialWithoutAgent(t *testing.T) {
 	}
 }
 
+// steppe init stops the agent that the package has just started, whose plugin may be in its first self-test.
+func TestTrialBesideASelfTestThatEnds(t *testing.T) {
+	d, _ := online(t)
+	n := d.lockNetwork(trialID)
+	defer d.unlockNetwork(n)
+	d.trials.active.Store(true)
+	if found := d.tryNetwork(n); found.err != nil {
+		t.Fatal(found.err)
+	}
+	d.trials.active.Store(false)
+	d.services.stopServer()
+	if f, err := Trial(t.Context(), "", "", nil); err != nil || f.Health != plugins.Healthy {
+		t.Errorf("%+v, %v", f, err)
+	}
+	if err := d.detach(n); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestForwardingThatWasSwitchedOff(t *testing.T) {
 	d, other := online(t)
 	s := attach(t, d, "web")

@@ -27,7 +27,8 @@ started() { sql 'select pg_postmaster_start_time()'; }
 
 step "Linux $(uname -r), $(stat -fc %T /sys/fs/cgroup)"
 dpkg -i steppe_*.deb
-steppe init >init.out
+steppe init 2>&1 >init.out | tee init.err
+if grep -q 'has problems' init.err; then false; fi
 steppe doctor | tee doctor.out
 grep 'container *ok .*resolves a name, under the AppArmor label steppe-default' doctor.out
 steppe image load images.tar
