@@ -2,7 +2,7 @@
 # Runs on the server of network.sh, whose kernel has WireGuard. A second node runs in a network namespace.
 . ./common-guest.sh
 
-tunnel_of() { "$@" ip -o link | grep -o 'stwg-[0-9a-f]*'; }
+tunnel_of() { "$@" ip -o link | grep -o 'stwg-[0-9a-f]\{8\}'; }
 is_kernel() { "$@" ip -d link show "$(tunnel_of "$@")" | grep -q wireguard; }
 fetches() { [ "$(steppe exec client busybox sh -c 'busybox timeout 20 busybox wget -qO- web/busybox | busybox md5sum')" = "$(md5sum <layer/bin/busybox)" ]; }
 is_dropped() { ! steppe exec client busybox timeout 3 busybox wget -qO /dev/null web/busybox; }
