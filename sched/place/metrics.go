@@ -139,7 +139,8 @@ func (k *Checker) ClassEligibility() (classes map[string]bool, escaped bool) {
 	}
 	classes = make(map[string]bool, len(k.classes.All))
 	for _, o := range k.classes.All {
-		classes[o.name.Text()] = o.verdict.kind == kindFits
+		isHeld := k.reasons[o.verdict.reason].text == ReasonHeld // which ends without a change of the class
+		classes[o.name.Text()] = o.verdict.kind == kindFits || isHeld
 	}
 	return classes, k.ask.escaped || len(k.pods) > 0
 }

@@ -60,6 +60,18 @@ func TestSixInstancesOnThreeNodes(t *testing.T) {
 	}
 }
 
+// A hold ends without a change of the class, so a job that took the class for unfit would never be woken.
+func TestHeldClassStaysEligible(t *testing.T) {
+	n, job := testNode(0), testJob(1)
+	n.Status = model.NodeStatusDown
+	f := NewFleet()
+	f.UpsertNode(n)
+	s := NewBoard(f, Settings{HeldClasses: map[string]bool{n.ComputedClass: true}}).Select(NewAsk(job, job.TaskGroups[0]))
+	if classes, _ := s.ClassEligibility(); !classes[n.ComputedClass] {
+		t.Errorf("the eligible classes are %v", classes)
+	}
+}
+
 func BenchmarkPlace(b *testing.B) {
 	f := testFleet(10000)
 	job := testJob(1000)
