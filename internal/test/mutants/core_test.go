@@ -417,7 +417,7 @@ var core = []mutant{
 		"return s.pair.Mode != replica.Alone && r.State == Standby", tests("./sim/pairs")},
 	{"a pair's record is written without a check", "fsm/pairs.go", "now != nil && now.ModifyIndex != next.ModifyIndex {", "false {", tests("./fsm")},
 	{"a former member is no way out", "model/replica/change.go", ", Data: p.Replica.Data})", "})", tests("./sim/pairs")},
-	{"an older copy is preferred", "model/replica/pair.go", "slices.Backward(p.Retired)", "slices.All(p.Retired)", tests("./sim/pairs")},
+	{"an older copy is preferred", "model/replica/pair.go", "slices.Backward(p.Retired)", "slices.All(p.Retired)", tests("./model/replica")},
 	{"a switch is taken back after commits", "model/replica/pair.go", " || p.CanTakeBack() }", " }", tests("./sim/pairs")},
 	{"a late order is obeyed", "internal/postgres/tend/order.sh", ` && [ "$obeyed" -le "$version" ]`, "", tests("./internal/postgres/tend")},
 }
