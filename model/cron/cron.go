@@ -180,6 +180,10 @@ func (s *Spec) Next(after time.Time, zone *time.Location) time.Time {
 	from := wall(at) // the launch must be later than this wall-clock time
 	for {
 		begin, end := at.ZoneBounds()
+		if !end.IsZero() && !end.After(at) {
+			// Where a zone has only a rule, ZoneBounds ends each year after 365 days, also for an instant on the 366th.
+			end = end.Add(24 * time.Hour)
+		}
 		if !s.hourly && !begin.IsZero() {
 			// After the clocks were set back, skip the repeated wall-clock times, so that the job is not launched twice.
 			if shown := wall(begin.Add(-time.Second)); shown.After(from) {

@@ -64,6 +64,11 @@ func TestNext(t *testing.T) {
 		{"Australia/Lord_Howe", "15 2 * * *", "2026-10-03T12:00:00Z", "2026-10-03T15:30:00Z"},
 		{"America/Sao_Paulo", "0 0 * * *", "2018-11-03T12:00:00Z", "2018-11-04T03:00:00Z"},
 		{"America/Sao_Paulo", "0 0 * * *", "2018-02-17T12:00:00Z", "2018-02-18T03:00:00Z"},
+		// The last day of a leap year, in a year for which a zone has only a rule.
+		{"Europe/Berlin", "0 12 * * *", "2040-12-30T12:00:00Z", "2040-12-31T11:00:00Z"},
+		{"Europe/Berlin", "30 * * * *", "2040-12-31T23:45:00Z", "2041-01-01T00:30:00Z"},
+		{"Australia/Sydney", "0 12 * * *", "2040-12-31T00:00:00Z", "2040-12-31T01:00:00Z"},
+		{"America/New_York", "0 0 29 2 *", "2040-03-01T00:00:00Z", "2044-02-29T05:00:00Z"},
 	} {
 		s := schedule(t, c.zone, strings.Split(c.specs, "|")...)
 		if got := s.Next(at(t, c.after)).UTC().Format(time.RFC3339); got != c.want {
