@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"bytes"
+	"flag"
 	"os"
 	"runtime"
 	"runtime/pprof"
@@ -14,6 +15,9 @@ import (
 func TestMain(m *testing.M) {
 	before := runtime.NumGoroutine()
 	code := m.Run()
+	if flag.Lookup("test.fuzz").Value.String() != "" {
+		before++ // fuzzing starts the goroutine of os/signal, which never ends
+	}
 	deadline := time.Now().Add(10 * time.Second)
 	for code == 0 && runtime.NumGoroutine()-forgotten() > before {
 		if time.Now().After(deadline) {

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"flag"
 	"os"
 	"runtime"
 	"runtime/pprof"
@@ -13,6 +14,9 @@ import (
 func TestMain(m *testing.M) {
 	before := runtime.NumGoroutine()
 	code := m.Run()
+	if flag.Lookup("test.fuzz").Value.String() != "" {
+		before++ // fuzzing starts the goroutine of os/signal, which never ends
+	}
 	deadline := time.Now().Add(10 * time.Second)
 	for code == 0 && runtime.NumGoroutine() > before {
 		if time.Now().After(deadline) {

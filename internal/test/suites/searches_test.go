@@ -61,7 +61,9 @@ func TestFuzzers(t *testing.T) {
 	for _, match := range grep(t, `^func Fuzz\w+`, "*_test.go") {
 		name := strings.TrimPrefix(match.text, "func ")
 		t.Run(path.Join(match.dir, name), func(t *testing.T) {
-			tier.Run(t, "go", "test", "-vet=off", "-run=^$", "-fuzz=^"+name+"$", "-fuzztime="+cmp.Or(os.Getenv("FUZZTIME"), "20s"), match.dir)
+			// By default, shrinking the first interesting input may take a minute, which would leave no time to search.
+			tier.Run(t, "go", "test", "-vet=off", "-run=^$", "-fuzz=^"+name+"$", "-fuzzminimizetime=10x",
+				"-fuzztime="+cmp.Or(os.Getenv("FUZZTIME"), "20s"), match.dir)
 		})
 	}
 }
