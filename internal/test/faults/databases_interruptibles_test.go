@@ -180,6 +180,11 @@ var interruptibles = []interruptible{
 			s.cli("backup", "run")
 			return []string{"deploy", "-rehearse-only", "-accept-loss", s.till(migration("DROP TABLE a"))} // it fails if it runs twice
 		},
+		after: func(s *interrupted) {
+			if log := strings.Join(s.newest().Log, "\n"); !strings.Contains(log, "dropped the table") {
+				s.t.Fatalf("the rehearsal has not noticed what the migration did:\n%s", log)
+			}
+		},
 	},
 }
 

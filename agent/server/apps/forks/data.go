@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/internal/postgres"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/apps"
 )
@@ -79,8 +79,9 @@ type column struct {
 }
 
 // surveyAll runs a script in the fork's SQL databases, and returns the tables by the databases' names. One that fails has nil.
-func (h *Handlers) surveyAll(ctx context.Context, run *operations.Run, p *plan, script string) map[string][]table {
-	all := map[string][]table{}
+// The error is set if one has failed because it is away.
+func (h *Handlers) surveyAll(ctx context.Context, run *operations.Run, p *plan, script string) (all map[string][]table, away error) {
+	all = map[string][]table{}
 	for _, name := range p.Databases {
 		job, a := run.Snapshot().Job(p.Fork.Namespace, name), run.Snapshot().DatabaseServer(p.Fork.Namespace, name)
 		if job != nil && surveys[job.Meta[apps.MetaDatabase]] == "" {
@@ -88,26 +89,20 @@ func (h *Handlers) surveyAll(ctx context.Context, run *operations.Run, p *plan, 
 		}
 		all[name] = nil
 		if a == nil {
+			away = operations.Wait("waiting for %s to start", name)
 			continue
 		}
-		var out surveyBuffer
+		out := remoteexec.Output{Limit: maxSurveyBytes}
 		_, database := apps.LoginOf(a.Job)
 		args := remoteexec.Shell(surveys[a.Job.Meta[apps.MetaDatabase]]+script, database)
-		if remoteexec.Run(ctx, h.Node(a.NodeID), a, remoteexec.Command{Task: apps.MainTask(a.Job.TaskGroups[0]).Name, Args: args, Out: &out}) == nil {
-			all[name] = readSurvey(string(out))
+		err := remoteexec.Run(ctx, h.Node(a.NodeID), a, remoteexec.Command{Task: apps.MainTask(a.Job.TaskGroups[0]).Name, Args: args, Out: &out})
+		if err == nil {
+			all[name] = readSurvey(string(out.Bytes))
+		} else if retry.Transient(err) {
+			away = err
 		}
 	}
-	return all
-}
-
-type surveyBuffer []byte
-
-func (b *surveyBuffer) Write(data []byte) (int, error) {
-	if len(*b)+len(data) > maxSurveyBytes {
-		return 0, io.ErrShortWrite
-	}
-	*b = append(*b, data...)
-	return len(data), nil
+	return all, away
 }
 
 // readSurvey returns nil if the text is none.
@@ -125,7 +120,9 @@ func readSurvey(text string) []table {
 
 // judgeData says what has happened to the data since the migration began, and fails if some is lost and nobody has accepted that.
 func (h *Handlers) judgeData(ctx context.Context, run *operations.Run, p *plan) error {
-	before, after := h.surveyAll(ctx, run, p, surveyKept), h.surveyAll(ctx, run, p, surveyNow)
+	// The new code may have brought a database down, so one that is away now counts as not compared.
+	before, _ := h.surveyAll(ctx, run, p, surveyKept)
+	after, _ := h.surveyAll(ctx, run, p, surveyNow)
 	var c changes
 	for _, name := range seq.SortedKeys(after) {
 		c.compare(name, before[name], after[name])

@@ -20,7 +20,9 @@ import (
 // migrate runs the new code's migrations while the old code still runs, as a release would.
 func (h *Handlers) migrate(ctx context.Context, run *operations.Run, p *plan) error {
 	if !p.Migrating { // otherwise another leader has begun
-		h.surveyAll(ctx, run, p, surveyBefore)
+		if _, away := h.surveyAll(ctx, run, p, surveyBefore); away != nil {
+			return away
+		}
 	}
 	if len(p.New.Commands)+len(p.New.Gates) == 0 {
 		return run.Say(ctx, "The deploy has no release command.")
