@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -62,11 +63,18 @@ func TestFuzzers(t *testing.T) {
 		name := strings.TrimPrefix(match.text, "func ")
 		t.Run(path.Join(match.dir, name), func(t *testing.T) {
 			// By default, shrinking the first interesting input may take a minute, which would leave no time to search.
-			tier.Run(t, "go", "test", "-vet=off", "-run=^$", "-fuzz=^"+name+"$", "-fuzzminimizetime=10x",
-				"-fuzztime="+cmp.Or(os.Getenv("FUZZTIME"), "20s"), match.dir)
+			out, err := tier.Command("go", "test", "-vet=off", "-run=^$", "-fuzz=^"+name+"$", "-fuzzminimizetime=10x",
+				"-fuzztime="+cmp.Or(os.Getenv("FUZZTIME"), "20s"), match.dir).CombinedOutput()
+			t.Logf("%s", out)
+			if err != nil && !timeIsUp.Match(out) {
+				t.Fatal(err)
+			}
 		})
 	}
 }
+
+// timeIsUp matches a fuzzer that has found nothing. Before Go 1.27, the end of its time may count as a failure: go.dev/issue/75804.
+var timeIsUp = regexp.MustCompile(`(?m)^--- FAIL: Fuzz\w+ \(.*\)\n +context deadline exceeded\nFAIL$`)
 
 type match struct{ dir, text string }
 
