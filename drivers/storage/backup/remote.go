@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/steppe-project/steppe/drivers/storage/tree"
 )
 
 // This file implements a Store over a connection. Each call is one request, answered by one or more replies; all but the last
@@ -80,7 +82,7 @@ func readMessage(r io.Reader, header any, buffer []byte) ([]byte, error) {
 		return nil, err
 	}
 	data, err := readFrame(r, buffer, maxObjectBytes)
-	return data, noEOF(err)
+	return data, tree.Truncated(err)
 }
 
 func readFrame(r io.Reader, buffer []byte, limit uint32) ([]byte, error) {
@@ -97,14 +99,7 @@ func readFrame(r io.Reader, buffer []byte, limit uint32) ([]byte, error) {
 	}
 	buffer = buffer[:size]
 	_, err := io.ReadFull(r, buffer)
-	return buffer, noEOF(err)
-}
-
-func noEOF(err error) error {
-	if errors.Is(err, io.EOF) {
-		return io.ErrUnexpectedEOF
-	}
-	return err
+	return buffer, tree.Truncated(err)
 }
 
 // Serve answers the calls of a Remote until conn ends. The peer need not be trusted.
@@ -342,7 +337,7 @@ func (s *remoteStore) readReplies() (reply, []byte, error) {
 		var r reply
 		data, err := readMessage(s.conn, &r, nil)
 		if err != nil {
-			return r, nil, noEOF(err)
+			return r, nil, tree.Truncated(err)
 		}
 		if !r.More {
 			r.Objects = objects

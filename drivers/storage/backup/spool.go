@@ -97,7 +97,7 @@ func (c *spoolCursor) next() (err error) {
 	var to [8]byte
 	_, err = io.ReadFull(c.reader, to[:])
 	c.at.from, c.at.to = c.at.to, int64(binary.BigEndian.Uint64(to[:]))
-	return noEOF(err)
+	return tree.Truncated(err)
 }
 
 // find returns the entry with a path, or the zero value. Paths must ascend from call to call.
@@ -149,7 +149,7 @@ func (c *blockCursor) seek(index uint64) (block, error) {
 			}
 			c.unread = make([]byte, min(c.to-c.from, 1024*blockRecordBytes))
 			if _, err := c.file.ReadAt(c.unread, c.from); err != nil {
-				return block{}, noEOF(err)
+				return block{}, tree.Truncated(err)
 			}
 			c.from += int64(len(c.unread))
 		}

@@ -114,7 +114,7 @@ func newIndexReader(r *bufio.Reader) *indexReader {
 
 func (x *indexReader) fail(err error) {
 	if err != nil {
-		x.entry, x.number, x.err = nil, noBlock, unexpected(err)
+		x.entry, x.number, x.err = nil, noBlock, tree.Truncated(err)
 	}
 }
 

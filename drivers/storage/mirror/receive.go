@@ -188,11 +188,11 @@ func (c *Copy) greet(ctx context.Context, conn io.Writer, r *bufio.Reader, s *st
 	}
 	answer, err := r.ReadByte()
 	if err != nil || answer == haveIndex {
-		return unexpected(err)
+		return tree.Truncated(err)
 	}
 	var key sumKey
 	if _, err := io.ReadFull(r, key[:]); err != nil || answer != needIndex {
-		return errors.Join(errProtocol, unexpected(err))
+		return errors.Join(errProtocol, tree.Truncated(err))
 	}
 	if err := c.dropJournal(s); err != nil {
 		return err

@@ -96,7 +96,7 @@ type recordReader struct {
 
 // next returns a record, whose data is valid until the next call.
 func (rr *recordReader) next() (r record, err error) {
-	defer func() { err = unexpected(err) }()
+	defer func() { err = tree.Truncated(err) }()
 	if r.kind, err = rr.r.ReadByte(); err != nil {
 		return r, err
 	}
@@ -160,12 +160,4 @@ func (rr *recordReader) checkEntry(r record) error {
 		rr.size = e.Size
 	}
 	return nil
-}
-
-// unexpected turns io.EOF into a real error, so that a truncated stream is not mistaken for a complete one.
-func unexpected(err error) error {
-	if errors.Is(err, io.EOF) {
-		return io.ErrUnexpectedEOF
-	}
-	return err
 }

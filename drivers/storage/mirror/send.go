@@ -79,7 +79,7 @@ func Begin(conn io.ReadWriter, dir string) (*Sender, error) {
 	s := &Sender{dir: dir, conn: &counter{Writer: conn}, answers: bufio.NewReaderSize(conn, bufferBytes)}
 	var hello [1 + len(passID{})]byte
 	if _, err := io.ReadFull(s.answers, hello[:]); err != nil {
-		return nil, unexpected(err)
+		return nil, tree.Truncated(err)
 	}
 	if hello[0] != version {
 		return nil, fmt.Errorf("the other node copies volumes in format %d, and this one in format %d: upgrade the older agent", hello[0], version)
@@ -261,7 +261,7 @@ func (s *Sender) Finish(at time.Time) error {
 	}
 	answer, err := s.answers.ReadByte()
 	if err != nil {
-		return unexpected(err)
+		return tree.Truncated(err)
 	}
 	if answer != kindFinish {
 		return errProtocol

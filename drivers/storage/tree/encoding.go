@@ -151,3 +151,11 @@ func (l *List) Close() error {
 	}
 	return l.file.Close()
 }
+
+// Truncated turns io.EOF into a real error, so that a truncated stream is not mistaken for a complete one.
+func Truncated(err error) error {
+	if errors.Is(err, io.EOF) {
+		return io.ErrUnexpectedEOF
+	}
+	return err
+}
