@@ -21,14 +21,12 @@ func (s *Server) serveSettings(srv *rpc.Server) {
 	files.Register(srv)
 	changes := &settings.Handlers{
 		Store: d.Store, ReadIndex: d.Host.ReadIndex, Secrets: s.secrets, Write: s.objects.Write, Images: s.images, Caller: srv.Caller(),
-		Region: s.cfg.Region, Node: srv.Node, Written: files, Servers: func() int { return len(s.otherServers()) + 1 },
+		Region: s.cfg.Region, Node: srv.Node, AwaitNodes: s.awaitNodes, Written: files, Servers: func() int { return len(s.otherServers()) + 1 },
 	}
 	changes.Register(srv)
 	changes.AddOperations(s.operations)
 	s.settings, s.restores.Logins, s.restores.Caller = changes, changes, srv.Caller()
-	dumps.New(dumps.Config{
-		Store: d.Store, Driver: s.operations, Node: srv.Node, Settings: changes, BackUp: s.backups.Want, AwaitNodes: s.awaitNodes,
-	}).Register(srv)
+	dumps.New(dumps.Config{Store: d.Store, Driver: s.operations, Node: srv.Node, Settings: changes, BackUp: s.backups.Want}).Register(srv)
 }
 
 // serveData sets up what looks after the replicas of PostgreSQL databases, restores them to an instant, and brings the data of a

@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/loss"
 	"github.com/steppe-project/steppe/model/operation"
 )
@@ -239,11 +240,27 @@ func (in *interruption) judgeClaim() error {
 		return nil
 	}
 	err := in.trouble()
+	if err == nil && !in.keepsServer {
+		in.locked(func() { err = in.unreachable() })
+	}
 	if err == nil && in.check != nil {
 		in.locked(func() { err = in.check(in) })
 	}
 	if err != nil {
 		return fmt.Errorf("it is done, but %w", err)
+	}
+	return nil
+}
+
+// unreachable names a database that works, but whose name does not lead its apps to it yet. The caller has the lock.
+func (s *site) unreachable() error {
+	snap := s.state()
+	for job := range snap.JobsIn(model.DefaultNamespace) {
+		for _, name := range apps.DatabasesOf(job) {
+			if db := s.serving(snap, snap.Job(job.Namespace, name)); db != nil && !db.passes() {
+				return fmt.Errorf("%s cannot reach %s, whose check has not passed", job.ID, name)
+			}
+		}
 	}
 	return nil
 }
@@ -254,7 +271,8 @@ func (in *interruption) judgeEnd(op *operation.Operation) error {
 	in.takeAdvice(said)
 	in.until("the site serves", func() bool { return in.trouble() == nil })
 	var allowed []picture
-	if op.Status != operation.Done {
+	forkIsLost := in.kind == "fork" && in.fault == nodeGone // its data has no backup
+	if op.Status != operation.Done || forkIsLost {
 		allowed = append(allowed, in.before)
 	}
 	if in.fault != cancelled && !strings.Contains(strings.ToLower(op.Failure), "nothing was") {

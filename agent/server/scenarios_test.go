@@ -25,6 +25,8 @@ type scenario struct {
 	steps []string
 	// replicated gives db a replica. makesDatabase is set if the victim has a database that the operation makes.
 	replicated, makesDatabase bool
+	// keepsServer is set if the operation neither stops nor changes the database that apps use.
+	keepsServer bool
 	// prepare returns the request that starts the operation.
 	prepare func(*site) (start func())
 	// victim names the machine that a fault meets.
@@ -123,7 +125,7 @@ var scenarios = []scenario{
 		prepare: request(msg.DatabaseRestore, msg.DatabaseRestoreRequest{Name: "db", Op: msg.RestoreUndo}, (*site).restoreDump),
 	},
 	{
-		kind: "db restore -discard", victim: called("db1"), effect: func(p *picture) { p.Aside = "" },
+		kind: "db restore -discard", keepsServer: true, victim: called("db1"), effect: func(p *picture) { p.Aside = "" },
 		prepare: request(msg.DatabaseRestore, msg.DatabaseRestoreRequest{Name: "db", Op: msg.RestoreDiscard}, (*site).restoreDump),
 	},
 	{kind: "db import", prepare: importRows, victim: called("db1"), effect: swapsRows, check: backupFollows},

@@ -54,8 +54,6 @@ type Config struct {
 	Settings *settings.Handlers
 	// BackUp has volumes backed up now.
 	BackUp func(ctx context.Context, volumeIDs []string) error
-	// AwaitNodes waits until the nodes have the catalogue of a log index.
-	AwaitNodes func(ctx context.Context, index uint64) error
 }
 
 // Handlers starts restores, and passes uploads on to them.

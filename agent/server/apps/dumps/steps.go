@@ -19,7 +19,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/transfer"
-	"github.com/steppe-project/steppe/model/verdict"
 )
 
 const (
@@ -29,8 +28,6 @@ const (
 	maxLoads = 3
 	// usualStart is how long a server may be away after a swap before the reason is shown.
 	usualStart = 30 * time.Second
-	// nodePatience is how long nodes may take to learn that a server is back.
-	nodePatience = 3 * time.Second
 )
 
 // progress is what the steps pass on to each other.
@@ -261,12 +258,9 @@ func (r *restore) finish(ctx context.Context) error {
 			return fmt.Errorf("the new data is in place, but could not be checked: %w", err)
 		}
 	}
-	if !verdict.Reported(r.alloc).Reaches(verdict.Passing) { // until then, its name leads nowhere
-		return operations.Wait("waiting for %s to pass its health check", r.job.ID)
+	if err := r.handlers.cfg.Settings.AwaitReachable(ctx, r.alloc); err != nil {
+		return err
 	}
-	limited, cancel := context.WithTimeout(ctx, nodePatience)
-	defer cancel()
-	_ = r.handlers.cfg.AwaitNodes(limited, r.alloc.ModifyIndex) // a slow node is no reason to fail
 	all, err := r.engine.earlier(ctx, r)
 	if err != nil {
 		return err

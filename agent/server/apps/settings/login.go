@@ -14,8 +14,12 @@ import (
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
-// loginPatience bounds one attempt to log in.
-const loginPatience = 20 * time.Second
+const (
+	// loginPatience bounds one attempt to log in.
+	loginPatience = 20 * time.Second
+	// nodePatience is how long nodes may take to learn that a server is back.
+	nodePatience = 3 * time.Second
+)
 
 // logins has for each engine a script that logs in as the user $1 to the database $2, with $password.
 var logins = map[string]string{
@@ -24,8 +28,8 @@ var logins = map[string]string{
 	"valkey":   `[ "$(REDISCLI_AUTH=$password valkey-cli ping)" = PONG ]`,
 }
 
-// AwaitLogin is a step of an operation. It waits until a database accepts the password of its variable. A job from an earlier
-// version is first renewed, because it would keep the password that its data has.
+// AwaitLogin is a step of an operation. It waits until apps reach a database, and it accepts the password of its variable. A job
+// from an earlier version is first renewed, because it would keep the password that its data has.
 func (h *Handlers) AwaitLogin(ctx context.Context, run *operations.Run, name string) error {
 	var password string
 	err := h.edit(ctx, run, func(d *draft) error {
@@ -54,7 +58,21 @@ func (h *Handlers) AwaitLogin(ctx context.Context, run *operations.Run, name str
 	if err := h.logIn(ctx, a, password); err != nil {
 		return operations.Wait("waiting for %s to accept its password (%v): %s", name, err, explain)
 	}
+	if err := h.AwaitReachable(ctx, a); err != nil {
+		return err
+	}
 	return run.Say(ctx, "%s runs, and accepts its password.", name)
+}
+
+// AwaitReachable is for a step of an operation. A database's name leads nowhere until its check has passed and the nodes know of that.
+func (h *Handlers) AwaitReachable(ctx context.Context, a *model.Allocation) error {
+	if !verdict.Reported(a).Reaches(verdict.Passing) {
+		return operations.Wait("waiting for %s to pass its health check", a.JobID)
+	}
+	ctx, cancel := context.WithTimeout(ctx, nodePatience)
+	defer cancel()
+	_ = h.AwaitNodes(ctx, a.ModifyIndex) // a slow node is no reason to fail
+	return nil
 }
 
 // isServing reports whether apps may reach an instance of a database, and its server has started. Its check may need the login.
