@@ -52,7 +52,6 @@ func testFirstReleaseRecoversFromALateCrash(t *testing.T) {
 		})
 	}
 	awaitStable("mail")
-	time.Sleep(time.Millisecond) // in virtual time, the release could otherwise fail at the instant at which mail became healthy
 	s.exit(s.instance("mail", "a"), 3)
 	s.await(1, apps.Failed)
 	delete(s.fate, "web a")

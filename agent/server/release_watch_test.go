@@ -30,6 +30,7 @@ func (s *shop) update(up *model.AllocUpdate) {
 
 // exit reports that the task of an instance has ended after some events, and runs again.
 func (s *shop) exit(a *model.Allocation, code int, events ...string) {
+	time.Sleep(time.Millisecond) // virtual time may have stood still since the instance became healthy, or its release went live
 	task := &model.TaskState{State: model.TaskRunning, StartedAt: time.Now()}
 	for _, kind := range append(events, model.EventTerminated, model.EventRestarting, model.EventStarted) {
 		e := &model.TaskEvent{Type: kind, Time: time.Now().UnixNano(), ExitCode: code, DisplayMessage: fmt.Sprint("Exit Code: ", code)}
