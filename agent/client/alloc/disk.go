@@ -63,13 +63,14 @@ func (p *startPlan) takeDisk(ctx context.Context, from *model.DiskSource) error 
 	if !g.EphemeralDisk.Migrate {
 		return model.Errorf(model.CodeNotFound, "ephemeral_disk has no migrate = true")
 	}
-	r.post(event{task: p.index, note: task.SetupEvent(time.Now(), "Waiting for the disk from node "+from.NodeName)})
+	words := fmt.Sprintf("Waiting for the disk from node %s. If that node is gone for good: steppe node lost %[1]s", from.NodeName)
+	r.post(event{task: p.index, note: task.SetupEvent(time.Now(), words)})
 	for ctx.Err() == nil {
 		err := r.deps.FetchDisk(ctx, r.id, from.AllocID, func(in io.Reader) error { return volume.ReadDisk(in, r.dir.Path(), g) })
 		if model.CodeOf(err) != model.CodeUnavailable {
 			return err
 		}
-		wake.Sleep(ctx, retryPause) // retry until the disk's node answers or is marked as down
+		wake.Sleep(ctx, retryPause) // retry until the disk's node answers or is removed
 	}
 	return ctx.Err()
 }

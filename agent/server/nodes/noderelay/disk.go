@@ -54,7 +54,7 @@ func (t *Routes) diskSource(r *msg.DiskRequest) (*model.DiskSource, error) {
 	old := snap.Node(a.DiskFrom[i].NodeID)
 	isDown := old != nil && (old.Status == model.NodeStatusDown || old.Status == model.NodeStatusDisconnected)
 	switch {
-	case isDown && mayReturn(old, a):
+	case isDown && wentDownDuringMove(old, a):
 		return nil, model.Errorf(model.CodeUnavailable, "that node does not answer")
 	case old == nil || isDown:
 		return nil, model.Errorf(model.CodeNotFound, "that node is lost")
@@ -64,13 +64,9 @@ func (t *Routes) diskSource(r *msg.DiskRequest) (*model.DiskSource, error) {
 	return a.DiskFrom[i], nil
 }
 
-// diskPatience is how long a replacement waits for a node that goes down while its disk is moving.
-const diskPatience = 2 * time.Minute
-
-// mayReturn reports whether a node that is down is worth waiting for. It is not if the allocation was placed because of its loss.
-func mayReturn(n *model.Node, heir *model.Allocation) bool {
-	down := time.Unix(n.StatusUpdatedAt, 0)
-	return heir.CreateTime < down.UnixNano() && time.Since(down) < diskPatience
+// wentDownDuringMove reports whether a node was still up when its disk's heir was placed. Only the node's removal then gives the disk up.
+func wentDownDuringMove(n *model.Node, heir *model.Allocation) bool {
+	return heir.CreateTime < time.Unix(n.StatusUpdatedAt, 0).UnixNano()
 }
 
 func (t *Routes) fetchDisk(ctx context.Context, down *rpc.Stream[msg.DiskPart, msg.DiskRequest]) error {

@@ -16,8 +16,8 @@ func TestOnlyTheReplacementsNodeGetsADisk(t *testing.T) {
 		x.Put(&model.Node{ID: id, SecretID: id, Status: model.NodeStatusReady, Attributes: map[string]string{model.AttrVolumesDir: "/v"}})
 	}
 	x.Put(&model.Node{ID: "restarts", Status: model.NodeStatusAway, Attributes: map[string]string{model.AttrVolumesDir: "/v"}})
-	placed := time.Now().Add(-time.Minute)
-	x.Put(&model.Node{ID: "cut off", Status: model.NodeStatusDown, StatusUpdatedAt: time.Now().Unix()})
+	placed := time.Now().Add(-2 * time.Hour)
+	x.Put(&model.Node{ID: "cut off", Status: model.NodeStatusDown, StatusUpdatedAt: placed.Add(time.Minute).Unix()})
 	x.Put(&model.Node{ID: "replaced", Status: model.NodeStatusDown, StatusUpdatedAt: placed.Unix()})
 	x.Put(&model.Allocation{ID: "heir", NodeID: "new", CreateTime: placed.UnixNano(), DiskFrom: []*model.DiskSource{
 		{AllocID: "d", NodeID: "cut off"}, {AllocID: "e", NodeID: "replaced"},
