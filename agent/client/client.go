@@ -51,8 +51,9 @@ import (
 
 const (
 	// driversPatience is how long the node's registration waits for drivers to start. Slower ones are announced
-	// later.
-	driversPatience = 3 * time.Second
+	// later. A node without tasks has no lease to hurry for, and init and join must not end before it can run any.
+	driversPatience     = 3 * time.Second
+	idleDriversPatience = 30 * time.Second
 	// startsPerCore and minStarts limit how many tasks start at the same time. Enough must overlap to hide the
 	// waits for disk and drivers, but too many slow each other down: 100 containers on two cores take 4.2 s with 4
 	// at a time, and 6.2 s with 16.
@@ -433,9 +434,13 @@ func (c *Client) Run(ctx context.Context) error {
 
 // runSession opens the session to the servers, once the drivers have sent their fingerprints.
 func (c *Client) runSession(ctx context.Context) error {
+	patience := driversPatience
+	if len(c.allocs.Live()) == 0 {
+		patience = idleDriversPatience
+	}
 	select {
 	case <-both(c.drivers.Ready(), both(c.networksReady(ctx), c.devices.Ready())):
-	case <-time.After(driversPatience):
+	case <-time.After(patience):
 		c.log.Warn("some drivers are slow to start; the node registers without them")
 	case <-ctx.Done():
 		return nil

@@ -228,6 +228,12 @@ func start(t testing.TB, cfg Config) *agent {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return run(t, cl, cfg)
+}
+
+// run runs a client until the test ends, and waits for its registration.
+func run(t testing.TB, cl *Client, cfg Config) *agent {
+	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- cl.Run(ctx) }()
