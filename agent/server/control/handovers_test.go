@@ -46,14 +46,26 @@ func (s *drainStage) siteServes() {
 	}
 }
 
+// evaluateSite adds an evaluation that has nothing to do with the drain, as any other node's return does.
+func (s *drainStage) evaluateSite(id string) {
+	s.Must(&fsm.UpsertEvals{Evals: []*model.Evaluation{{
+		ID: id, Namespace: model.DefaultNamespace, JobID: "site", Type: model.JobTypeService, Priority: 50,
+		Status: model.EvalPending, TriggeredBy: model.TriggerNodeUpdate,
+	}}})
+}
+
 func TestOnlyInstanceServesUntilItsSuccessorIsSteady(t *testing.T) {
 	s := newSite(t, nil)
 	s.report = staysPending
 	s.drain(1, model.DrainSpec{})
 	s.pass(time.Minute, s.siteServes)
+	s.evaluateSite("while pending")
+	s.pass(time.Second, s.siteServes)
 	s.expectSite(1, 1, model.DrainStatusDraining)
 	s.report = nil
-	s.pass(4*time.Second, s.siteServes)
+	s.pass(2*time.Second, s.siteServes)
+	s.evaluateSite("while passing")
+	s.pass(2*time.Second, s.siteServes)
 	if s.running("site") != 2 {
 		t.Fatal("the old instance was stopped before min_healthy_time")
 	}
