@@ -48,6 +48,8 @@ type fakeMachine struct {
 	// needsReboot is set until its next boot. A reboot takes bootTime.
 	needsReboot bool
 	bootTime    time.Duration
+
+	ignoresCatalog bool
 }
 
 // fakeProcess is one start of an allocation's task.
@@ -96,7 +98,7 @@ func (m *fakeMachine) powerOn() {
 	m.boots++
 	m.needsReboot = false
 	s.region.fail(m.ID, false)
-	session := &node{Node: m.Node, c: &cluster{call: s.call}, hold: true, allocs: map[string]*model.Allocation{}}
+	session := &node{Node: m.Node, c: &cluster{call: s.call}, hold: true, ignoresCatalog: m.ignoresCatalog, allocs: map[string]*model.Allocation{}}
 	for _, work := range []func() error{
 		func() error { return session.run(ctx, make(chan struct{})) },
 		func() error {

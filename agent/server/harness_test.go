@@ -298,6 +298,8 @@ type node struct {
 	hold    bool // does not report
 	acked   uint64
 	renewed uint64
+
+	ignoresCatalog bool
 }
 
 func newNode(name string) *model.Node {
@@ -396,7 +398,7 @@ func (s *node) run(ctx context.Context, ready chan struct{}) error {
 					close(ready)
 				}
 			}
-		case down.Catalog != nil:
+		case down.Catalog != nil && !s.ignoresCatalog:
 			if err := send(&msg.NodeUp{Synced: down.Catalog.Index}); err != nil {
 				return err
 			}

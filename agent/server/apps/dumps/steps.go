@@ -258,7 +258,7 @@ func (r *restore) finish(ctx context.Context) error {
 			return fmt.Errorf("the new data is in place, but could not be checked: %w", err)
 		}
 	}
-	if err := r.handlers.cfg.Settings.AwaitReachable(ctx, r.alloc); err != nil {
+	if err := r.handlers.cfg.Settings.AwaitReachable(ctx, r.op, r.alloc); err != nil {
 		return err
 	}
 	all, err := r.engine.earlier(ctx, r)

@@ -58,20 +58,22 @@ func (h *Handlers) AwaitLogin(ctx context.Context, run *operations.Run, name str
 	if err := h.logIn(ctx, a, password); err != nil {
 		return operations.Wait("waiting for %s to accept its password (%v): %s", name, err, explain)
 	}
-	if err := h.AwaitReachable(ctx, a); err != nil {
+	if err := h.AwaitReachable(ctx, run, a); err != nil {
 		return err
 	}
 	return run.Say(ctx, "%s runs, and accepts its password.", name)
 }
 
 // AwaitReachable is for a step of an operation. A database's name leads nowhere until its check has passed and the nodes know of that.
-func (h *Handlers) AwaitReachable(ctx context.Context, a *model.Allocation) error {
+func (h *Handlers) AwaitReachable(ctx context.Context, run *operations.Run, a *model.Allocation) error {
 	if !verdict.Reported(a).Reaches(verdict.Passing) {
 		return operations.Wait("waiting for %s to pass its health check", a.JobID)
 	}
-	ctx, cancel := context.WithTimeout(ctx, nodePatience)
+	limited, cancel := context.WithTimeout(ctx, nodePatience)
 	defer cancel()
-	_ = h.AwaitNodes(ctx, a.ModifyIndex) // a slow node is no reason to fail
+	if h.AwaitNodes(limited, run.Snapshot().TableIndex(state.TableRegistrations)) != nil { // a stuck node must not hold up all apps
+		return run.Say(ctx, "Warning: some nodes have not confirmed that %s is back. Their apps reach it once they have.", a.JobID)
+	}
 	return nil
 }
 

@@ -1,0 +1,34 @@
+package server_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/operations"
+)
+
+func TestPasswordChangeWarnsOnlyOfStuckNodes(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		s := newSite(t, 1, func(*cluster, *operations.Kind) {})
+		s.open(false)
+		changeWarns := func() bool {
+			ask(s, msg.DatabasePassword, &msg.NameRequest{Name: "db"})
+			s.complete("db password")
+			return strings.Contains(describe(s.last("db password")), "some nodes have not confirmed that db is back")
+		}
+		if changeWarns() {
+			s.fail("it warns although all nodes follow the catalogue")
+		}
+
+		stuck := s.machines["db3"]
+		s.locked(func() {
+			stuck.powerOff()
+			stuck.ignoresCatalog = true
+			stuck.powerOn()
+		})
+		if !changeWarns() {
+			s.fail("it says nothing of the node that does not follow the catalogue")
+		}
+	})
+}
