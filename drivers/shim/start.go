@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
+	"github.com/steppe-project/steppe/internal/durable"
 )
 
 // selfExe is this program even after its file was replaced by an upgrade.
@@ -27,10 +28,7 @@ const shimArg = "__shim"
 // maxWarnings limits the number of warnings kept from one start.
 const maxWarnings = 32
 
-var bootID = sync.OnceValue(func() string {
-	b, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	return strings.TrimSpace(string(b))
-})
+var bootID = sync.OnceValue(durable.BootID)
 
 var devNull = sync.OnceValues(func() (*os.File, error) { return os.OpenFile(os.DevNull, os.O_RDWR, 0) })
 
