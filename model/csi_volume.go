@@ -210,7 +210,7 @@ func (a *CSIAttachment) Excludes(o *CSIAttachment) bool {
 	return a.Writes && o.Writes && (HasOneWriter(a.AccessMode) || HasOneWriter(o.AccessMode))
 }
 
-// WaitingForVolume is the prefix of the task event message that explains why a CSI volume is not mounted yet.
+// WaitingForVolume is the prefix of the task event message that explains why a CSI volume or a moving disk is not there yet.
 const WaitingForVolume = "Waiting for volume"
 
 // CSIVolumeStatus is a volume with what is derived from its plugin and its allocations. It has no secrets.

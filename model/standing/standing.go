@@ -363,7 +363,7 @@ func runningStanding(job *model.Job, allocs []*model.AllocListStub, s Standing) 
 	return s
 }
 
-// awaitedVolume says why a task of the allocation waits for a CSI volume, or returns "".
+// awaitedVolume says why a task of the allocation waits for a CSI volume or its disk, or returns "".
 func awaitedVolume(a *model.AllocListStub) string {
 	for _, task := range seq.SortedKeys(a.TaskStates) {
 		st := a.TaskStates[task]

@@ -63,7 +63,7 @@ func (p *startPlan) takeDisk(ctx context.Context, from *model.DiskSource) error 
 	if !g.EphemeralDisk.Migrate {
 		return model.Errorf(model.CodeNotFound, "ephemeral_disk has no migrate = true")
 	}
-	words := fmt.Sprintf("Waiting for the disk from node %s. If that node is gone for good: steppe node lost %[1]s", from.NodeName)
+	words := fmt.Sprintf(model.WaitingForVolume+` "ephemeral_disk" from node %s. If that node is gone for good: steppe node lost %[1]s`, from.NodeName)
 	r.post(event{task: p.index, note: task.SetupEvent(time.Now(), words)})
 	for ctx.Err() == nil {
 		err := r.deps.FetchDisk(ctx, r.id, from.AllocID, func(in io.Reader) error { return volume.ReadDisk(in, r.dir.Path(), g) })
