@@ -2,9 +2,9 @@ package mutants
 
 // inVirtualTime are faults that Steppe once had, and that the real servers in virtual time find.
 var inVirtualTime = []mutant{
-	{"virtual: node lost is done before the database passes its check", "agent/server/nodes/lost/steps.go",
+	{"virtual: a restore is done before the database passes its check", "agent/server/apps/settings/login.go",
 		"verdict.Passing", "verdict.Started",
-		test("./agent/server", "TestInterruptions/node_lost")},
+		test("./agent/server", "TestInterruptions/restore")},
 	{"virtual: db verify passes without the newest commits", "agent/server/apps/timerestore/trial.go",
 		"_ = h.cfg.Backups.ShipLog(shipping, job.Namespace, job.ID)", "_ = shipping",
 		test("./agent/server", "TestInterruptions/db_verify")},
