@@ -5,6 +5,8 @@ import (
 	"errors"
 	"io"
 	"sync"
+
+	"github.com/steppe-project/steppe/internal/wake"
 )
 
 // inproc calls the handlers of its own process.
@@ -113,28 +115,24 @@ func (p pipeCallerEnd) Send(m Message) error {
 	select {
 	case p.up <- m:
 		return nil
-	case <-p.done:
-		return io.EOF
 	case <-p.ctx.Done():
-		return p.ctx.Err()
 	}
+	if wake.Closed(p.done) { // the handler's return also cancels ctx, and Recv has its result
+		return io.EOF
+	}
+	return p.ctx.Err()
 }
 
 func (p pipeCallerEnd) Recv(func() Message) (Message, error) {
 	select {
 	case m := <-p.down:
 		return m, nil
-	case <-p.done:
-		return p.drain()
 	case <-p.ctx.Done():
-		// ctx is also cancelled when the handler returns; prefer the handler's result.
-		select {
-		case <-p.done:
-			return p.drain()
-		default:
-			return nil, p.ctx.Err()
-		}
 	}
+	if wake.Closed(p.done) { // the handler's return also cancels ctx
+		return p.drain()
+	}
+	return nil, p.ctx.Err()
 }
 
 // drain returns the messages that the handler sent before it ended, and then the handler's result.
