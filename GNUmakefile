@@ -3,7 +3,7 @@
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
 .PHONY: help setup build demo cluster package release govulncheck console docs check runner test test-ci test-race race
-.PHONY: accept suites conformance test-cgroup2 bench sim matrix mutants crash year soak fuzz generate clean
+.PHONY: accept suites conformance test-cgroup2 bench sim matrix mutants crash year fixture soak fuzz generate clean
 
 GO        ?= go
 TAGS      := seccomp,netgo,osusergo,runc_nocriu
@@ -119,6 +119,10 @@ crash: runner ## crash a server, a client and a task's shim at every change of t
 
 year: runner ## keep a cluster's applications alive through a year of events, beginning under the last release; needs root
 	@$(NAMED) ./internal/test/faults -run '^TestYear$$'
+
+fixture: runner ## have a release store things of every kind, and keep its files for the tests (VERSION=1.2.0); needs root
+	$(if $(VERSION),,$(error name a version of packaging/releases.txt, as in: make fixture VERSION=1.2.0))
+	@$(NAMED) ./internal/test/fixtures -run '^TestWrite$$' -write '$(VERSION)'
 
 soak: SEED = 0
 soak: runner ## have a cluster suffer faults at random for MINUTES (default 5); needs root

@@ -14,10 +14,11 @@ import (
 // harnesses are the packages whose tests start other programs. Go's cache does not know those, so it must not keep the results.
 // The number says how many tests run at once: more would end no sooner, and would starve one another.
 var harnesses = map[string]int{
-	"internal/test/chaos":  5,
-	"internal/test/e2e":    4,
-	"internal/test/faults": 4,
-	"internal/test/suites": 1,
+	"internal/test/chaos":    5,
+	"internal/test/e2e":      4,
+	"internal/test/faults":   4,
+	"internal/test/fixtures": 4,
+	"internal/test/suites":   1,
 }
 
 // rules are the packages that judge the source. make check runs them.
