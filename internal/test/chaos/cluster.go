@@ -18,8 +18,7 @@ type Cluster struct {
 	Servers []*faults.Agent
 	Clients []*faults.Agent
 
-	next     int    // number of the next server
-	settings string // further lines of each server block
+	next int // number of the next server
 }
 
 // New starts a cluster and waits until it is complete. The test is skipped where
@@ -55,7 +54,7 @@ func (c *Cluster) addServer(expect int) *faults.Agent {
 	for _, s := range c.Servers {
 		first += fmt.Sprintf("%q, ", s.Addr)
 	}
-	conf := "server {\n enabled = true\n" + c.settings
+	conf := "server {\n enabled = true\n"
 	if expect > 0 {
 		conf += fmt.Sprintf(" bootstrap_expect = %d\n", expect)
 	}

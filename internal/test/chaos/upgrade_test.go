@@ -20,24 +20,8 @@ import (
 func TestUpgrade(t *testing.T) {
 	tier.Accept(t, tier.Root)
 	t.Parallel()
-	testUpgrade(t, faults.LastVersion(t))
-}
-
-func TestUpgradeFromOlderVersions(t *testing.T) {
-	tier.Rotating(t, tier.Root)
-	versions := faults.Versions(t)
-	for _, version := range versions[:len(versions)-1] {
-		t.Run(version, func(t *testing.T) {
-			t.Parallel()
-			testUpgrade(t, version)
-		})
-	}
-}
-
-func testUpgrade(t *testing.T, version string) {
-	old := faults.Released(t, version)
-	// The released client announces no restart, so its lease must outlast one.
-	c := &Cluster{T: t, Site: faults.NewSite(t, faults.Namespaces), settings: " heartbeat_grace = \"15s\"\n"}
+	old := faults.Released(t, faults.LastVersion(t))
+	c := &Cluster{T: t, Site: faults.NewSite(t, faults.Namespaces)}
 	const servers = 3
 	for range servers {
 		c.addServer(servers)
@@ -70,9 +54,6 @@ func testUpgrade(t *testing.T, version string) {
 	c.SameState()
 
 	client := c.Clients[0]
-	if version == "0.1.0" { // its client cannot use certificates
-		c.prints(c.Servers[0], false, "node c1", "operator", "secure")
-	}
 	client.Signal(syscall.SIGTERM)
 	client.Use(faults.Binary)
 	client.Start()

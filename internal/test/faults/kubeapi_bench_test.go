@@ -26,7 +26,7 @@ func BenchmarkKubernetes(b *testing.B) {
 		a.Append("limits {\n rpc_max_conns_per_client = 0\n}\n")
 	}
 	s.open()
-	s.enable()
+	s.cli("network", "enable", "-range", networkRange)
 	deployments := s.kube(s.nodes[0], "deployments.v1.apps")
 	s.create(deployments, s.manifest("warm", 3*len(s.nodes))) // the container driver of every node runs
 	s.awaitField(deployments, "warm", "status.readyReplicas", 3*len(s.nodes))

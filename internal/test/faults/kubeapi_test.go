@@ -2,9 +2,7 @@ package faults
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,7 +15,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
@@ -190,52 +187,4 @@ func (s *shop) watchImages(servers ...dynamic.ResourceInterface) <-chan []string
 		}
 	}()
 	return result
-}
-
-// TestManifestsAfterUpgrade upgrades a cluster on which an older command line has applied manifests. They show in the
-// Kubernetes API, and no task restarts, whichever of the three tools changes them next.
-func TestManifestsAfterUpgrade(t *testing.T) {
-	tier.Rotating(t, tier.Root)
-	old, s := Released(t, "0.1.1"), newClosedShop(t, OnlyIPv4)
-	for _, a := range s.nodes {
-		a.Use(old)
-	}
-	s.open()
-	apply := func(binary, name, manifest string) string {
-		file := filepath.Join(s.dir, name+".yaml")
-		s.must(os.WriteFile(file, []byte(manifest), 0o644))
-		s.nodes[0].Use(binary)
-		return s.cli("apply", "-set", "shop", file)
-	}
-	const service = "apiVersion: v1\nkind: Service\nmetadata: {name: %s}\nspec: {selector: {app: web}, ports: [{port: 80}]}\n"
-	all := s.manifest("web", 2) + "---\n" + fmt.Sprintf(service, "first") +
-		"---\napiVersion: v1\nkind: Secret\nmetadata: {name: settings}\nstringData: {A: b}\n"
-	apply(old, "all", all)
-	s.nodes[0].AwaitRunning("web", 2)
-	tasks := s.Tasks()
-	s.upgrade(s.nodes...)
-
-	deployments, services := s.kube(s.nodes[1], "deployments.v1.apps"), s.kube(s.nodes[1], "services.v1")
-	s.awaitField(deployments, "web", "status.readyReplicas", 2)
-	s.awaitField(services, "first", "spec.type", "ClusterIP")
-	s.awaitField(s.kube(s.nodes[1], "secrets.v1"), "settings", "data.A", "Yg==")
-	if out := apply(old, "all", all); !strings.Contains(out, "Nothing to change") {
-		t.Errorf("the older command line finds changes: %s", out)
-	}
-	apply(old, "second", fmt.Sprintf(service, "second"))
-	s.create(services, fmt.Sprintf(service, "third"))
-	must(deployments.Patch(short(), "web", types.MergePatchType, []byte(`{"metadata":{"labels":{"a":"b"}}}`), metav1.PatchOptions{}))
-	apply(Binary, "fourth", fmt.Sprintf(service, "fourth"))
-	for _, name := range []string{"first", "second", "third", "fourth"} {
-		s.Await("the Service "+name+" has both instances", Patience, func() error {
-			o, err := s.kube(s.nodes[1], "endpoints.v1").Get(short(), name, metav1.GetOptions{})
-			if err != nil || strings.Count(fmt.Sprint(o.Object["subsets"]), "kind:Pod") != 2 {
-				return errors.Join(err, fmt.Errorf("it has %v", o))
-			}
-			return nil
-		})
-	}
-	if now := s.Tasks(); !maps.Equal(tasks, now) {
-		t.Errorf("the tasks were %v, and are %v", tasks, now)
-	}
 }

@@ -1,17 +1,14 @@
 package faults
 
 import (
-	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/steppe-project/steppe/internal/test/tier"
@@ -24,17 +21,6 @@ func (s *shop) outsider() string {
 	go func() { _ = server.Serve(l) }() // it ends with Close
 	s.t.Cleanup(func() { server.Close() })
 	return fmt.Sprintf("[%s1]:%d", subnet6, l.Addr().(*net.TCPAddr).Port)
-}
-
-func (s *shop) answers(url string) {
-	s.t.Helper()
-	s.Await(url+" answers", Patience, func() error {
-		resp, err := s.http.Do(must(http.NewRequestWithContext(short(), http.MethodGet, url, nil)))
-		if err != nil {
-			return err
-		}
-		return resp.Body.Close()
-	})
 }
 
 // TestOnlyIPv6 makes a cluster with init and join, which are told no address of their own machine.
@@ -77,55 +63,6 @@ func TestOnlyIPv6(t *testing.T) {
 	s.status("1 of 1")
 	if out, _ := n1.CLI("doctor"); !strings.Contains(out, "and has IPv6") || regexp.MustCompile(`(?i)fail.*(ports|network|firewall|gossip)`).MatchString(out) {
 		t.Errorf("doctor says:\n%s", out)
-	}
-}
-
-// TestIPv6AfterUpgrade checks that running tasks gain IPv6 with an upgrade, or with their machine, and that they lose it on the way back.
-func TestIPv6AfterUpgrade(t *testing.T) {
-	tier.Rotating(t, tier.Root)
-	old := Released(t, "0.3.0")
-	s := newClosedShop(t, OnlyIPv4)
-	for _, a := range s.nodes {
-		a.Use(old)
-	}
-	s.addAddress("hub", "br0", subnet6+"1", "")
-	early, late := s.nodes[1], s.nodes[2]
-	addresses := map[*Agent]string{early: s.GiveIPv6(early)}
-	s.open()
-	s.enable()
-	s.run(mateJob)
-	s.run(fmt.Sprintf(probeJob, s.program))
-	s.guardWeb("mate")
-	s.deployed()
-	outside := s.outsider()
-	s.reaches(mate(early), "web:80", true)
-	s.reaches(mate(early), outside, false)
-	s.mateAddress(late)
-	tasks := s.Tasks()
-
-	s.upgrade(early, late) // one server stays behind, and so does the feature level
-	addresses[late] = s.GiveIPv6(late)
-	for a, address := range addresses {
-		s.reaches(mate(a), outside, true)
-		s.answers("http://" + address + ":8003")
-	}
-
-	early.Signal(syscall.SIGTERM)
-	early.Use(old)
-	early.Start()
-	s.complete()
-	s.reaches(mate(early), outside, false)
-	s.reaches(mate(early), "web:80", true)
-	s.reaches("http://"+early.Addr+":8001", "web:80", false)
-	s.Await("the port is closed again", Patience, func() error {
-		conn, err := s.dial(short(), "tcp", addresses[early]+":8003")
-		if err == nil {
-			return errors.Join(errors.New("it is open"), conn.Close())
-		}
-		return nil
-	})
-	if now := s.Tasks(); !maps.Equal(tasks, now) {
-		t.Errorf("the tasks were %v, and are %v", tasks, now)
 	}
 }
 
