@@ -27,15 +27,9 @@ type SchedulerConfiguration struct {
 	RestoreHold bool `msg:",omitempty" json:",omitempty"`
 }
 
-const snapshotHold = "scheduling is on hold, because the state was restored from a snapshot of another cluster: " +
-	"nothing is placed, launched or given up until you run: steppe operator snapshot "
-
-const (
-	// SnapshotHoldText explains SchedulerConfiguration.RestoreHold to operators.
-	SnapshotHoldText = snapshotHold + "resume"
-	// RestoreHoldText is the same with the command's earlier name, which still works. Released programs rely on its value.
-	RestoreHoldText = snapshotHold + "release"
-)
+// SnapshotHoldText explains SchedulerConfiguration.RestoreHold to operators.
+const SnapshotHoldText = "scheduling is on hold, because the state was restored from a snapshot of another cluster: " +
+	"nothing is placed, launched or given up until you run: steppe operator snapshot resume"
 
 // MassLossConfig configures the mass-loss brake, which slows the replacement of allocations when many nodes vanish
 // together. A zero field means the default; see BrakeSettings.

@@ -41,7 +41,7 @@ const MaxSpecBytes = 1024
 // Spec is a parsed cron expression.
 type Spec struct {
 	expr   *cronexpr.Expression
-	fields *fields // a pointer keeps Spec comparable
+	fields fields
 	// hourly is true if the expression matches in every hour of the day.
 	hourly bool
 }
@@ -64,7 +64,7 @@ func Parse(text string) (*Spec, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%q is not a cron expression: %w", text, err)
 	}
-	s := &Spec{expr: expr, fields: &f, hourly: everyHour(f.hours())}
+	s := &Spec{expr: expr, fields: f, hourly: everyHour(f.hours())}
 	if s.expr.Next(probe).IsZero() {
 		return nil, fmt.Errorf("%q never comes true", text)
 	}

@@ -156,8 +156,6 @@ var onlyAllowed = map[string][]string{
 	// users' files are converted outside the agent
 	"api/convert/compose":    {"engine/apply", "engine/deploy"},
 	"api/convert/kubernetes": {"engine/apply", "engine/apply/workload", "agent/kubeapi/translate"},
-
-	"model/budget": nil, "model/depends": nil, "model/scaling": nil, // aliases for released programs
 }
 
 type pkg struct {
