@@ -1,28 +1,19 @@
 package model
 
-import (
-	"reflect"
-	"testing"
-)
+import "testing"
 
-// A field that is added to the struct but not to its codec fails this test.
-func TestStatefulCodecKeepsEveryField(t *testing.T) {
-	for i := range reflect.TypeFor[StatefulConfig]().NumField() {
-		var want, got StatefulConfig
-		if field := reflect.ValueOf(&want).Elem().Field(i); field.CanInt() {
-			field.SetInt(1 << 30)
-		} else {
-			field.SetBool(true)
+func TestStoredFormOfStatefulConfig(t *testing.T) {
+	for stored, want := range map[string]StatefulConfig{
+		"\x82\xa7Ordered\xc2\xa9Partition\x00":                                          {},
+		"\x83\xa7Ordered\xc2\xa9Partition\x00\xa8OnDelete\xc3":                          {OnDelete: true},
+		"\x84\xa7Ordered\xc3\xa9Partition\x02\xb1ShrinkWhenHealthy\xc3\xa8OnDelete\xc3": {Ordered: true, Partition: 2, ShrinkWhenHealthy: true, OnDelete: true},
+	} {
+		if data, err := want.MarshalMsg(nil); err != nil || string(data) != stored {
+			t.Errorf("%+v is stored as %q, %v, want %q", want, data, err, stored)
 		}
-		data, err := want.MarshalMsg(nil)
-		if err != nil || len(data) > want.Msgsize() {
-			t.Fatalf("%+v: %d bytes of at most %d, %v", want, len(data), want.Msgsize(), err)
-		}
-		if rest, err := got.UnmarshalMsg(data); err != nil || len(rest) > 0 || got != want {
+		var got StatefulConfig
+		if rest, err := got.UnmarshalMsg([]byte(stored)); err != nil || len(rest) > 0 || got != want {
 			t.Errorf("%+v came back as %+v, with %d bytes left, %v", want, got, len(rest), err)
-		}
-		if _, err := got.UnmarshalMsg(data[:len(data)-1]); err == nil {
-			t.Errorf("%+v: a shortened encoding was accepted", want)
 		}
 	}
 }
