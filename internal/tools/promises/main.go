@@ -1,58 +1,64 @@
-// Command promises fails if a program that was written against a release might no longer compile. It runs apidiff on
-// the promised packages, and accepts only the changes in exceptions.txt. Run it in the module's root:
+// Command promises fails if a program that uses the Go API of the last release might no longer compile. Run it in the
+// module's root:
 //
 //	go run ./internal/tools/promises
 package main
 
 import (
-	_ "embed"
 	"fmt"
 	"log"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 
 	"golang.org/x/exp/apidiff"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/tools/releases"
 )
 
-//go:embed exceptions.txt
-var exceptions string
+// whole stands for all names of a package.
+const whole = "*"
+
+// promised is the Go API: the names that the manual and the examples show, and the types in their signatures. They are spelled
+// as apidiff reports them. A type includes its fields, but not the methods of its pointer.
+var promised = map[string]string{
+	"plugins":       whole,
+	"plugins/serve": "Driver Device Network Storage Logger ProtocolVersion CookieKey CookieValue",
+	"plugins/suite": "Main All Options Program Device Storage Network NetworkMain NetworkOptions SubprocessNetwork NewNetwork NetworkMaker",
+	"api": "New FromEnv Config.At Config.Reason Query Meta.Index Client (*Client).Jobs " +
+		"Jobs.List Jobs.Get Jobs.ParseHCL Jobs.Register Registered.EvalID",
+	"model": "Job JobListStub CodeOf CodeNotFound",
+}
 
 func main() {
 	log.SetFlags(0)
 	log.SetPrefix("promises: ")
-	present, err := presentTree()
-	if err != nil {
-		log.Fatal(err)
-	}
 	released, err := releases.Read(".")
 	if err != nil {
 		log.Fatal(err)
 	}
-	failed := false
-	for _, r := range released {
-		if exec.Command("git", "cat-file", "-e", r.Commit).Run() != nil {
-			log.Printf("NOT checked against %s, which this clone lacks: run git fetch --unshallow", r.Version)
-			continue
-		}
-		changes, err := compare(r.Commit, present)
-		if err != nil {
-			log.Fatalf("%s: %v", r.Version, err)
-		}
-		for _, change := range changes {
-			log.Printf("breaks programs of %s: %s", r.Version, change)
-			failed = true
-		}
+	last := released[len(released)-1]
+	if exec.Command("git", "cat-file", "-e", last.Commit).Run() != nil {
+		log.Printf("NOT checked against %s, which this clone lacks: run git fetch --unshallow", last.Version)
+		return
 	}
-	if failed {
-		os.Exit(1)
+	changes, err := compare(last.Commit)
+	if err != nil {
+		log.Fatalf("%s: %v", last.Version, err)
+	}
+	if len(changes) > 0 {
+		log.Fatalf("these changes break programs of %s:\n%s", last.Version, strings.Join(changes, "\n"))
 	}
 }
 
-// compare returns the incompatible API changes since a commit, other than those listed in exceptions.txt.
-func compare(commit string, present *tree) (changes []string, err error) {
+// compare returns the incompatible changes of the Go API since a commit.
+func compare(commit string) (changes []string, err error) {
+	present, err := presentTree()
+	if err != nil {
+		return nil, err
+	}
 	dir, err := os.MkdirTemp("", "promises")
 	if err != nil {
 		return nil, err
@@ -62,35 +68,34 @@ func compare(commit string, present *tree) (changes []string, err error) {
 		return nil, fmt.Errorf("%w: %s", err, out)
 	}
 	released := present.at(dir)
-	names, err := released.promised()
-	if err != nil {
-		return nil, err
-	}
-	if names, err = released.withExposed(names); err != nil {
-		return nil, err
-	}
-	for _, name := range names {
+	for _, name := range seq.SortedKeys(promised) {
 		before, err := released.Import(module + name)
 		if err != nil {
 			return nil, err
 		}
 		after, err := present.Import(module + name)
 		if err != nil {
-			changes = append(changes, fmt.Sprintf("%s: %v", name, err))
-			continue
+			return nil, err
 		}
 		for _, c := range apidiff.Changes(before, after).Changes {
-			if text := name + ": " + strings.ReplaceAll(c.Message, module, ""); !c.Compatible && !excepted(text) {
-				changes = append(changes, text)
+			if !c.Compatible && concerns(c.Message, promised[name]) {
+				changes = append(changes, name+": "+strings.ReplaceAll(c.Message, module, ""))
 			}
 		}
 	}
 	return changes, nil
 }
 
-func excepted(change string) bool {
-	if constant, _, ok := strings.Cut(change, ": value changed from "); ok {
-		change = constant + ": value changed"
+// concerns reports whether a message of apidiff is about one of the names, about a member of it, or about the type that has it.
+func concerns(message, names string) bool {
+	if names == whole {
+		return true
 	}
-	return strings.Contains(exceptions, "\n"+change+"\n")
+	if strings.HasSuffix(message, "old is comparable, new is not") { // structs may gain fields of any type
+		return false
+	}
+	subject := message[:strings.IndexAny(message, ":,")]
+	return slices.ContainsFunc(strings.Fields(names), func(name string) bool {
+		return subject == name || strings.HasPrefix(subject, name+".") || strings.HasPrefix(name, subject+".")
+	})
 }

@@ -9,7 +9,6 @@ import (
 	"go/token"
 	"go/types"
 	"io"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -47,25 +46,6 @@ func presentTree() (*tree, error) {
 // at returns a tree in another directory, with the same outside packages.
 func (t *tree) at(dir string) *tree {
 	return &tree{dir: dir, files: t.files, others: t.others, packages: map[string]*types.Package{}}
-}
-
-// promised lists the folders of the packages that programs may import.
-func (t *tree) promised() ([]string, error) {
-	names := []string{"model"}
-	err := fs.WalkDir(os.DirFS(t.dir), ".", func(name string, d fs.DirEntry, err error) error {
-		if err != nil || !d.IsDir() || name == "." {
-			return err
-		}
-		top, _, _ := strings.Cut(name, "/")
-		if top != "api" && top != "plugins" || d.Name() == "internal" || d.Name() == "testdata" {
-			return fs.SkipDir
-		}
-		if p, err := build.ImportDir(filepath.Join(t.dir, name), 0); err == nil && !p.IsCommand() && len(p.GoFiles) > 0 {
-			names = append(names, name)
-		}
-		return nil
-	})
-	return names, err
 }
 
 // Import implements types.Importer.
