@@ -82,6 +82,8 @@ func TestConventionOfSuggestions(t *testing.T) {
 	for line, want := range map[string]string{
 		"rm web": "job delete", "restart web": "job restart", "var set a": "var put", "revert": "job revert", "job rollback web": "job revert",
 		"secret create a": "env", "get nodes": "node list", "delete volume a": "volume delete", "alloc rm a": "alloc stop", "scale": "job scale",
+		"backup release": "backup resume", "operator snapshot release": "operator snapshot resume",
+		"join-token revoke a": "join-token delete", "node purge a": "node delete",
 	} {
 		if _, _, talk := invoke(words(line)...); !strings.Contains(talk, "(did you mean steppe "+want+"?)") {
 			t.Errorf("%s: got %q, want the suggestion %s", line, talk, want)
@@ -126,10 +128,11 @@ func (k *keepsFlags) Flags(fs *flag.FlagSet) {
 
 func TestOldAndClearerNamesOfOptions(t *testing.T) {
 	for _, c := range []struct{ line, option, value, warning string }{
-		{"deploy -build-memory 2g", "memory", "2g", ""},
-		{"deploy -memory 2g", "memory", "2g", "limits only the build"},
+		{"deploy -build-memory 2g", "build-memory", "2g", ""},
+		{"deploy -memory 2g", "build-memory", "", "No such option: -memory (did you mean -build-memory?)"},
+		{"build -memory 2g", "memory", "2g", ""},
 		{"deploy -no-auto-rollback", "no-auto-rollback", "true", ""},
-		{"deploy -no-watch", "no-auto-rollback", "true", ""},
+		{"deploy -no-watch", "no-auto-rollback", "false", "No such option: -no-watch"},
 		{"deploy -m hotfix", "reason", "hotfix", ""},
 		{"deploy -m 512m", "reason", "512m", "sets no memory"},
 		{"run -m 512m -reason 1g nginx", "m", "512m", ""},

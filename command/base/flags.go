@@ -117,6 +117,8 @@ func optionError(fs *flag.FlagSet, err error) string {
 		text = "No such option: -" + Clean(name)
 		if s := Closest(strings.TrimPrefix(name, "-"), names); s != "" {
 			text += fmt.Sprintf(" (did you mean -%s?)", s)
+		} else if longer := seq.Select(names, func(n string) bool { return strings.HasSuffix(n, "-"+name) }); len(longer) == 1 {
+			text += fmt.Sprintf(" (did you mean -%s?)", longer[0])
 		}
 		return text
 	}

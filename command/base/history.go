@@ -51,9 +51,6 @@ func (c *Command) warnOfMeanings(fs *flag.FlagSet, o *IO) {
 	if shortReason && amountOfMemory().MatchString(o.reason.Value.String()) {
 		o.Say("Warning: -m is short for -%s here, and sets no memory. For that: steppe set APP -memory %s", o.reason.Name, o.reason.Value)
 	}
-	if c.Name == "deploy" && Given(fs, "memory") && !Given(fs, "build-memory") {
-		o.Say("Warning: -memory limits only the build, like -build-memory. For the app's memory: steppe set APP -memory")
-	}
 }
 
 // migrators are the commands whose release may run a release command.
@@ -73,7 +70,6 @@ func (c *Command) watchFlags(fs *flag.FlagSet, o *IO) {
 	if watched || name == "rollback" {
 		fs.BoolVar(&o.client.NoWatch, "no-auto-rollback", false,
 			"Let the release go live even if it answers with server errors, and never take it back after that.")
-		fs.Var(synonym{fs, "no-auto-rollback"}, "no-watch", sameAs+"no-auto-rollback.")
 	}
 	if watched || name == "git sync" {
 		fs.BoolVar(&o.WaitsForWatch, "wait-watch", false, "Also wait for the minute in which the live release is watched, and fail if it goes bad.")

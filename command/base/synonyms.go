@@ -28,7 +28,6 @@ var synonyms = map[string]map[string]string{
 
 // clearerNames maps, for each command, options whose names mean something else in other commands to the names that its help shows.
 var clearerNames = map[string]map[string]string{
-	"deploy":     {"memory": "build-memory"},
 	"run":        {"m": "memory"},
 	"node drain": {"m": "reason"},
 }

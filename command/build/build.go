@@ -54,8 +54,8 @@ type Options struct {
 	Builder string
 }
 
-// Flags registers the options.
-func (b *Options) Flags(fs *flag.FlagSet) {
+// Flags registers the options. memory is the name of the one for the build's memory limit.
+func (b *Options) Flags(fs *flag.FlagSet, memory string) {
 	fs.StringVar(&b.file, "f", "", "The Dockerfile, or - to read that `file` from standard input. Default: the one in the directory.")
 	fs.StringVar(&b.target, "target", "", "The `stage` to build. Default: the last.")
 	fs.StringVar(&b.Guesses.Start, "start", "", "The shell `command` that starts source code, in place of a guess or of the project's own.")
@@ -66,12 +66,12 @@ func (b *Options) Flags(fs *flag.FlagSet) {
 	fs.Var(&b.args, "build-arg", "Set an ARG, as `NAME=VALUE`, or as NAME to take it from the environment. Can be repeated.")
 	fs.Var(&b.secrets, "secret", "Give a `secret` to RUN --mount=type=secret, as id=ID,src=FILE or id=ID,env=VARIABLE. Can be repeated.")
 	fs.BoolVar(&b.noCache, "no-cache", false, "Run every step again, and ask registries for newer base images.")
-	fs.StringVar(&b.memory, "memory", "", "The build's memory `limit`, in MB or as in 2g. Default: three quarters of what is free, at most 4g.")
+	fs.StringVar(&b.memory, memory, "", "The build's memory `limit`, in MB or as in 2g. Default: three quarters of what is free, at most 4g.")
 	fs.StringVar(&b.arch, "arch", "", "Build on a node of this `architecture`, such as arm64.")
 }
 
 func (b *build) Flags(fs *flag.FlagSet) {
-	b.Options.Flags(fs)
+	b.Options.Flags(fs, "memory")
 	fs.Var(&b.names, "t", "The image's `name`. Default: that of the directory.")
 	fs.BoolVar(&b.push, "push", false, "Also send the image to the registry in its name, with STEPPE_REGISTRY_USER and "+
 		"STEPPE_REGISTRY_PASSWORD, or else with the login of steppe registry login if you may read it.")

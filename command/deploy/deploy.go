@@ -56,7 +56,7 @@ type deployer struct {
 
 func (d *deployer) Flags(fs *flag.FlagSet) {
 	o := &d.options
-	d.build.Flags(fs)
+	d.build.Flags(fs, "build-memory")
 	d.repository.flags(fs)
 	d.regions.Flag(fs)
 	fs.Lookup("f").Usage = "Build the directory with this Docker`file`, even if it has a Compose file."

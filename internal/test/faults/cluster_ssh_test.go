@@ -97,7 +97,7 @@ func TestSSHCluster(t *testing.T) {
 	}
 	s.laptop.sh(`mkdir web; cp "$(command -v busybox)" web; echo hello >web/index.html
 		printf 'FROM scratch\nCOPY . /\nEXPOSE 8080\nCMD ["/busybox", "httpd", "-f", "-v", "-p", "8080"]\n' >web/Dockerfile`)
-	s.steppe(0, "http://web.test", "deploy", "-domain", "web.test", "-no-watch", "web")
+	s.steppe(0, "http://web.test", "deploy", "-domain", "web.test", "-no-auto-rollback", "web")
 	page := fmt.Sprintf("curl -skLm 5 --resolve web.test:80:%s --resolve web.test:443:%[1]s http://web.test/", b.Addr)
 	s.awaitOutput("hello", page)
 	s.awaitOutput("through", `echo through | "$0" exec web /busybox cat`)

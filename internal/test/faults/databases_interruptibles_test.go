@@ -175,7 +175,7 @@ var interruptibles = []interruptible{
 	{
 		kind: "rehearsal", onlyFor: "postgres", step: "migrate", fault: leaderKilled,
 		prepare: func(s *interrupted) []string {
-			s.cli("deploy", "-no-watch", s.till("true"))
+			s.cli("deploy", "-no-auto-rollback", s.till("true"))
 			s.cli("db", "attach", "shop-db", "till")
 			s.cli("backup", "run")
 			return []string{"deploy", "-rehearse-only", "-accept-loss", s.till(migration("DROP TABLE a"))} // it fails if it runs twice

@@ -14,7 +14,7 @@ func (f *forked) rehearsals(shop string) {
 	f.prints(true, "logs -namespace fork-rehearsal--shop -since 10m shop", "is duplicated")
 
 	// From here on, the app refuses the host names of its forks.
-	f.cli("env", "set", "-no-watch", "shop/web", "ALLOWED_HOST=shop.apps.test")
+	f.cli("env", "set", "-no-auto-rollback", "shop/web", "ALLOWED_HOST=shop.apps.test")
 	releases := f.cli("releases", "-t", "{{len .}}", "shop")
 	slow := migration("BEGIN; ALTER TABLE orders RENAME total TO amount; DELETE FROM orders WHERE amount = 1; SELECT pg_sleep(10); COMMIT")
 	out := f.cli("deploy", "-rehearse-only", f.project("SELECT count(amount) FROM orders", slow))

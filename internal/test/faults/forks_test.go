@@ -71,7 +71,7 @@ func newForked(t *testing.T) *forked {
 	f.cli("network", "enable", "-range", networkRange)
 	f.cli("ingress", "set", "-domain", "apps.test")
 	f.cli("deploy", "-no-backup", f.project(countOrders, "true"))
-	f.cli("db", "create", "postgres", "-no-watch", "-for", "shop/web", "-name", "shop-db", "-image", dbimages.Name("postgres"))
+	f.cli("db", "create", "postgres", "-no-auto-rollback", "-for", "shop/web", "-name", "shop-db", "-image", dbimages.Name("postgres"))
 	f.sql("shop-db", "CREATE TABLE orders (total int); INSERT INTO orders VALUES (1), (1), (2)")
 	f.cli("env", "set", "-secret", "shop/web", "STRIPE_KEY=production-key", "COPIED_PASSWORD="+f.passwordIn("default"))
 	f.cli("cron", "add", "shop/web", "* * * * *", "true")

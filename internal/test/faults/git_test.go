@@ -146,7 +146,7 @@ func TestGit(t *testing.T) {
 	s.deployOnce()
 	roots := s.ingressAuthority()
 	s.served(roots, "https://web.test/")
-	watch := []string{"deploy", s.serveHTTP(), "-watch", "main", "-previews", "-public-previews", "-memory", "128", "-json"}
+	watch := []string{"deploy", s.serveHTTP(), "-watch", "main", "-previews", "-public-previews", "-build-memory", "128", "-json"}
 	s.fails("previews need access control", watch...)
 	s.secure()
 	out := s.cli(watch...)
@@ -166,7 +166,7 @@ func TestGit(t *testing.T) {
 		t.Log("a rollback outlasts the checks that find a preview")
 		s.cli("rollback", "web")
 		s.prints("changed since, by v", "git", "list")
-		s.fails("push there", "deploy", "-memory", "128", s.repo+"/web")
+		s.fails("push there", "deploy", "-build-memory", "128", s.repo+"/web")
 		s.preview()
 		s.ended(apps.Live, "2 production")
 
@@ -197,7 +197,7 @@ func TestGit(t *testing.T) {
 }
 
 func (s *gitShop) deployOnce() {
-	deploy := []string{"deploy", s.serveHTTP(), "-e", "TOKEN=production", "-memory", "128"}
+	deploy := []string{"deploy", s.serveHTTP(), "-e", "TOKEN=production", "-build-memory", "128"}
 	if _, err := os.Stat("/usr/sbin/sshd"); err != nil { // make does not install it, because its package starts a server
 		s.t.Log("SSH is not tested: install openssh-server")
 	} else {

@@ -268,7 +268,7 @@ func (s *shop) behindNAT() {
 	gone := s.mateAddress(hidden[1])
 	hidden[1].Freeze()
 	s.Await("the machine is purged", 2*Patience, func() error {
-		_, err := s.nodes[0].CLI("node", "purge", "h2")
+		_, err := s.nodes[0].CLI("node", "delete", "h2")
 		return err
 	})
 	s.Await("its instance is not reached", Patience, func() error {

@@ -67,7 +67,7 @@ func TestNight(t *testing.T) {
 	n.w1.AwaitRunning("agent", 2)
 
 	began := time.Now()
-	n.as("ci", "env", "set", "-no-watch", "-m", "cache more", "shop", "CACHE=enormous") // the night comes long after the watch
+	n.as("ci", "env", "set", "-no-auto-rollback", "-m", "cache more", "shop", "CACHE=enormous") // the night comes long after the watch
 	n.Await("the usage is recorded", 3*Patience, func() error { return n.says(`"Memory": \[[^\]]*[1-9]`, "stats", "-json", "shop") })
 	n.w2.PowerOff()
 	_, _ = n.w1.CLI("exec", "shop", "touch", "/alloc/load") // the task may die before the command has ended

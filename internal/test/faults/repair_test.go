@@ -150,7 +150,7 @@ func TestRepairs(t *testing.T) {
 			t.Errorf("%s is left with %v", dir, left)
 		}
 	}
-	r.says(r.server, true, "their jobs wait: rows", "node", "purge", r.machine.Name)
+	r.says(r.server, true, "their jobs wait: rows", "node", "delete", r.machine.Name)
 
 	var token struct{ AccessorID string }
 	must(r.server.API.Get(short(), "/v1/acl/token/self", nil, &token))

@@ -179,7 +179,7 @@ func (c secured) refusesTokens(t *testing.T) {
 	if won != 1 {
 		t.Errorf("%d machines joined by one single-use token", won)
 	}
-	must(c.server.CLI("join-token", "revoke", withdrawn.ID[:8]))
+	must(c.server.CLI("join-token", "delete", withdrawn.ID[:8]))
 	snapshot := must(os.Open(file))
 	defer snapshot.Close()
 	must(0, c.server.API.Cluster().RestoreSnapshot(t.Context(), snapshot)) // it brings back neither

@@ -26,7 +26,7 @@ func sqlQuery(statement string) string { return "/?sql=" + url.QueryEscape(state
 // installWeb makes an app that follows a repository, and has a volume and a database with a replica.
 func (y *year) installWeb() {
 	y.installWebWithoutVolume()
-	y.cli("set", "web", "-no-watch", "-volume", "/data")
+	y.cli("set", "web", "-no-auto-rollback", "-volume", "/data")
 	y.must(y.entrance().send(http.MethodPost, webURL+"/note", "kept").is(http.StatusOK, "web.test"))
 	y.pages[webURL+"/note"] = "kept"
 }
@@ -40,7 +40,7 @@ func (y *year) installWebWithoutVolume() {
 	y.admitVisitors()
 	y.git.sh(`git init -qb main web; cd web; git config user.name t; git config user.email t@example.com`)
 	y.commitVersion("first")
-	y.watch = []string{"deploy", y.git.serveHTTP(), "-watch", "main", "-previews", "-memory", "128"}
+	y.watch = []string{"deploy", y.git.serveHTTP(), "-watch", "main", "-previews", "-build-memory", "128"}
 	y.pages[webURL+versionPage] = "first"
 	out := y.cli(append(y.watch, "-json")...)
 	y.must(json.Unmarshal([]byte(out[strings.Index(out, "\n{"):]), &y.git.hook))

@@ -61,7 +61,7 @@ func (y *year) collected(a *app) {
 func (y *year) deploySite() (file string) {
 	file = y.render("site.yaml", 1)
 	y.pages[siteURL] = "1"
-	y.cli("deploy", "-no-watch", file)
+	y.cli("deploy", "-no-auto-rollback", file)
 	return file
 }
 
@@ -81,7 +81,7 @@ func (y *year) breakSite(*app) {
 	})
 	failsWith(y.t, "the judge", y.verdict(), siteURL)
 	y.prints(false, "app status -check site")
-	y.prints(false, "deploy -no-watch "+file, `v\d+ failed`)
+	y.prints(false, "deploy -no-auto-rollback "+file, `v\d+ failed`)
 	delete(y.pages, siteURL)
 	awaitOutput(y.Site, y.nodes[0], "= failed", "app", "status", "site")
 	y.cli("namespace", "apply", y.writeFile("open.hcl", `name = "default"`))
