@@ -69,9 +69,9 @@ func (c *initCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 		return refuse("-from, -context and -servers need machines, written as USER@HOST or ssh://HOST")
 	case example && option != "":
 		return refuse("-%s is for a new cluster, which takes no argument; steppe job init writes an example job", option)
-	case !example && option == "" && os.Geteuid() != 0: // in version 0.1.0 init meant job init, which old scripts still expect
-		o.Say("Without root this is steppe job init. For a cluster: sudo steppe init, or steppe init -data-dir DIR")
-		fallthrough
+	case !example && option == "" && os.Geteuid() != 0:
+		return refuse("a new cluster needs root: run sudo steppe init, or steppe init -data-dir DIR for one without containers. " +
+			"For an example job file: steppe job init")
 	case example:
 		return c.example.Run(ctx, o, args)
 	}

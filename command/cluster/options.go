@@ -25,7 +25,7 @@ The command refuses to change a machine that already has an agent; see steppe re
 		`The exception is the agent that the package starts: if you have not changed its configuration, that is replaced, and its jobs are kept.
 With -restore, the new cluster gets the jobs, variables, tokens and volumes of a backup, whose key the command asks for. ` +
 		`It is on hold until you run steppe backup resume. With -follow it is a standby, which restores each new backup until then.
-If you give a FILE or -short, or run it without root and without options, it acts as steppe job init and writes an example job.`,
+If you give a FILE or -short, it acts as steppe job init and writes an example job.`,
 	Example: "steppe init root@a root@b root@c\nsteppe init -context prod -from dist/1.2.0 deploy@a\n" +
 		"sudo steppe init\nsudo steppe init -email ops@example.com\nsudo steppe init -advertise 10.0.0.1 -client=false\n" +
 		"sudo -E steppe init -restore s3://backups/production\nsudo -E steppe init -restore s3://backups/production -follow",
