@@ -89,12 +89,12 @@ func Open(o Options) (*Store, error) {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
-	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil {
-		return nil, fmt.Errorf("image store: %w", err)
+	boot := durable.BootID()
+	if boot == "" {
+		return nil, errors.New("image store: the ID of this boot cannot be read: mount /proc")
 	}
 	s := &Store{
-		o: o, boot: strings.TrimSpace(string(boot)), machine: runnable(), slots: keylock.NewPool(2 * o.Parallel),
+		o: o, boot: boot, machine: runnable(), slots: keylock.NewPool(2 * o.Parallel),
 		budget: &diskBudget{disk: func() (disk, error) { return diskOf(o.Dir) }},
 		images: map[string]*record{}, names: map[string]string{}, users: map[string]string{}, layers: map[string]*layer{},
 		pulls: map[string]*pull{}, fetching: map[string]chan struct{}{}, transports: map[string]*http.Transport{},

@@ -10,11 +10,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/wake"
 )
 
@@ -35,12 +35,13 @@ type Store struct {
 // Open returns the tree of a key, and waits while somebody else has it open. Keys share nothing, so a key that includes
 // the namespace keeps teams from learning of one another's files.
 func (s Store) Open(ctx context.Context, key string) (*Tree, error) {
-	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil {
-		return nil, err
+	boot := durable.BootID()
+	if boot == "" {
+		return nil, errors.New("the ID of this boot cannot be read: mount /proc")
 	}
 	home := filepath.Join(s.Dir, fmt.Sprintf("%x", keyOf(key)))
-	t := &Tree{Dir: filepath.Join(home, "files"), store: s, home: home, manifest: filepath.Join(home, "manifest-"+strings.TrimSpace(string(boot)))}
+	t := &Tree{Dir: filepath.Join(home, "files"), store: s, home: home, manifest: filepath.Join(home, "manifest-"+boot)}
+	var err error
 	if t.lock, err = Lock(ctx, home, unix.LOCK_EX); err != nil {
 		return nil, err
 	}
