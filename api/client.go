@@ -102,10 +102,9 @@ type Client struct {
 
 // New checks the configuration; nothing is contacted yet.
 func New(cfg Config) (*Client, error) {
-	// Trim the byte order mark and trailing newline that a token read from a file may have.
-	cfg.Token = strings.TrimSpace(strings.TrimPrefix(cfg.Token, "\ufeff"))
-	if strings.ContainsFunc(cfg.Token, unicode.IsControl) {
-		return nil, model.Errorf(model.CodeInvalid, "the token has a line break or another control character inside: give its secret alone")
+	cfg.Token = strings.TrimSpace(cfg.Token)
+	if strings.ContainsFunc(cfg.Token, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return nil, model.Errorf(model.CodeInvalid, "the token has a line break, a byte order mark or another invisible character: give its secret alone")
 	}
 	cfg.Address = cmp.Or(cfg.Address, DefaultAddress)
 	if !strings.Contains(cfg.Address, "://") {

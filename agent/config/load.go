@@ -83,9 +83,9 @@ func loadFile(path string, c *Config) error {
 }
 
 func decode(path string, src []byte, c *Config) error {
-	src = textfile.Decode(src)
-	if bad := textfile.BadEncoding(path, src); bad != nil {
-		return diagError(path, src, bad)
+	src, err := textfile.Decode(path, src)
+	if err != nil {
+		return err
 	}
 	if err := checkDepth(path, src); err != nil {
 		return err

@@ -30,7 +30,10 @@ func ParsePolicy(name string, src []byte) (acl.Rules, error) {
 	if len(src) > maxPolicyBytes {
 		return nil, fmt.Errorf("%s: a policy has at most %d KB: use wildcards, or split it", name, maxPolicyBytes>>10)
 	}
-	src = textfile.Decode(src)
+	src, err := textfile.Decode(name, src)
+	if err != nil {
+		return nil, err
+	}
 	var p policyReader
 	items, diags := readPolicy(name, src)
 	if diags.HasErrors() {
@@ -79,9 +82,6 @@ func readPolicy(name string, src []byte) ([]*hcltree.Item, hcl.Diagnostics) {
 		last = t
 	}
 	if textfile.IsJSON(src) {
-		if diags := textfile.BadEncoding(name, src); diags.HasErrors() {
-			return nil, diags
-		}
 		return hcltree.ReadJSON(name, src)
 	}
 	items, d := hcltree.ReadOld(name, src)

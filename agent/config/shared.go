@@ -41,7 +41,10 @@ func (c *Config) Shared(toServer bool) (text string, left []string, err error) {
 	if os.IsNotExist(err) || !c.Managed() {
 		return "", nil, nil
 	}
-	items, diags := hcltree.Read(source, textfile.Decode(src))
+	if err == nil {
+		src, err = textfile.Decode(source, src)
+	}
+	items, diags := hcltree.Read(source, src)
 	if err != nil || diags.HasErrors() { // the details could quote a secret to the joining machine
 		return "", nil, fmt.Errorf("the server cannot read its %s, whose settings a joining machine gets: correct that file", source)
 	}

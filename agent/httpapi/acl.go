@@ -6,7 +6,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/errtext"
-	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
@@ -119,9 +118,9 @@ func ownPermissions(q *request) (any, error) {
 
 func (q *request) putACL(row acl.Row) (any, error) {
 	head := row.Head()
-	raw, err := q.rawBody(MaxBodyBytes)
+	raw, err := q.textBody()
 	if err == nil && len(raw) > 0 { // for an empty body, the servers report the missing fields
-		err = decode(textfile.Decode(raw), head.Value)
+		err = decode(raw, head.Value)
 	}
 	if err == nil && q.r.PathValue("id") != "" {
 		*head.Key, err = q.pathID("ACL "+string(head.Noun), *head.Key)

@@ -174,13 +174,24 @@ func (q *request) writeOptions() msg.WriteOptions {
 	}
 }
 
+// textBody returns the body as UTF-8, because curl sends a file in whatever encoding it was saved in.
+func (q *request) textBody() ([]byte, error) {
+	raw, err := q.rawBody(MaxBodyBytes)
+	if err != nil {
+		return nil, err
+	}
+	if raw, err = textfile.Decode("Request body", raw); err != nil {
+		return nil, bad("%v", err)
+	}
+	return raw, nil
+}
+
 // body decodes the request's JSON into v. Empty is an error unless optional.
 func (q *request) body(v any, optional bool) error {
-	raw, err := q.rawBody(MaxBodyBytes)
+	raw, err := q.textBody()
 	if err != nil {
 		return err
 	}
-	raw = textfile.Decode(raw) // curl sends a file in whatever encoding it was saved in
 	if len(bytes.TrimSpace(raw)) == 0 {
 		if optional {
 			return nil

@@ -9,7 +9,6 @@ import (
 	"io"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 
@@ -47,7 +46,7 @@ var (
 
 // Recognize detects the format of a file's content. It returns "" for a job file or anything else.
 func Recognize(data []byte) Format {
-	switch data = textfile.Decode(data); {
+	switch data = textfile.Unchecked(data); {
 	case jobStart().Match(data): // a job file may contain YAML in a template
 		return ""
 	case kubernetesKey().Match(data):
@@ -96,8 +95,11 @@ func (s Source) documents(added *expansion) ([]*yaml.Node, error) {
 	if len(s.Data) > MaxSourceBytes {
 		return nil, model.Errorf(model.CodeInvalid, "%s is too large: a file has at most %d MiB", s.Name, MaxSourceBytes>>20)
 	}
-	s.Data = textfile.Decode(s.Data)
-	text := s.Data
+	text, err := textfile.Decode(s.Name, s.Data)
+	if err != nil {
+		return nil, model.Errorf(model.CodeInvalid, "%w", err)
+	}
+	s.Data = text
 	if textfile.IsJSON(text) {
 		text = jsonEscape().ReplaceAllFunc(text, yamlEscape)
 	}
@@ -212,8 +214,6 @@ func (s Source) explain(err error) error {
 		number++
 		near := number >= at-1 && number <= at+2
 		switch indent := line[:len(line)-len(strings.TrimLeft(line, " \t"))]; {
-		case !utf8.ValidString(line):
-			return s.fault(number, "the line is not UTF-8: save the file as UTF-8")
 		case strings.ContainsFunc(line, func(r rune) bool { return r < ' ' && r != '\t' && r != '\n' && r != '\r' }):
 			return s.fault(number, "the line has a control character: delete it")
 		case near && strings.Contains(indent, "\t") && !textfile.IsJSON(s.Data):

@@ -95,7 +95,12 @@ func (v *variables) parse(src Source, shape *jsonShape) (*hclsyntax.Body, bool) 
 		v.diags.add(hcl.Range{Filename: src.Name}, "", "the file is %d bytes long; at most %d are accepted", len(src.Data), MaxSourceBytes)
 		return nil, false
 	}
-	src.Data = textfile.Decode(src.Data)
+	text, err := textfile.Decode(src.Name, src.Data)
+	if err != nil {
+		v.diags.add(hcl.Range{}, "", "%v", err)
+		return nil, false
+	}
+	src.Data = hclmeter.EndHeredoc(text)
 	v.sources.text[src.Name] = src.Data
 	if textfile.IsJSON(src.Data) {
 		return v.jsonBody(src, shape)
@@ -229,9 +234,9 @@ func ParseJSON(data []byte) (*model.Job, []string, error) {
 	if len(data) > model.MaxJobBytes {
 		return nil, nil, model.Errorf(model.CodeInvalid, "the job is %d bytes long; at most %d are accepted", len(data), model.MaxJobBytes)
 	}
-	data = textfile.Decode(data)
-	if bad := textfile.BadEncoding("input", data); bad != nil {
-		return nil, nil, model.Errorf(model.CodeInvalid, "%w", bad)
+	data, err := textfile.Decode("input", data)
+	if err != nil {
+		return nil, nil, model.Errorf(model.CodeInvalid, "%w", err)
 	}
 	if _, deep := model.TooDeep(data); deep || model.CountJSON(data).Check() != nil {
 		return model.DecodeJob(data) // for its error message, which has the position

@@ -24,10 +24,6 @@ func (e *evaluator) jsonBody(src Source, shape *jsonShape) (*hclsyntax.Body, boo
 		e.diags.add(hcl.Range{Filename: src.Name, Start: pos, End: pos}, "", "the file nests deeper than %d levels", model.MaxNesting)
 		return nil, false
 	}
-	if bad := textfile.BadEncoding(src.Name, src.Data); bad != nil {
-		e.diags.addHCL(bad)
-		return nil, false
-	}
 	top, diags := hcljson.ParseExpression(src.Data, src.Name)
 	if diags.HasErrors() {
 		e.diags.addHCL(textfile.Explain(src.Name, src.Data, diags))

@@ -25,7 +25,7 @@ var csiType = lazy.Regexp(`(?i)\btype\W{1,40}csi\b`)
 
 // IsCSIVolume reports whether a volume file has type = "csi".
 func IsCSIVolume(name string, src []byte) bool {
-	src = textfile.Decode(src)
+	src = textfile.Unchecked(src)
 	items, err := readTree(name, src)
 	if err != nil {
 		return csiType().Match(src)
@@ -45,9 +45,6 @@ func readTree(name string, src []byte) ([]*hcltree.Item, error) {
 	}
 	read := hcltree.Read
 	if textfile.IsJSON(src) {
-		if diags := textfile.BadEncoding(name, src); diags.HasErrors() {
-			return nil, firstError(name, textfile.Explain(name, src, diags))
-		}
 		read = hcltree.ReadJSON
 	} else if line := lacksValue(name, src); line > 0 {
 		return nil, model.Errorf(model.CodeInvalid, "%s:%d: a value is missing after the equals sign", name, line)
@@ -78,7 +75,11 @@ func lacksValue(name string, src []byte) int {
 // CSIVolume reads a CSI or NFS volume from HCL 1, HCL 2 or JSON. Blocks and maps are interchangeable. Errors never quote the
 // value of a secret or of a mount flag.
 func CSIVolume(name string, src []byte) (*model.CSIVolume, error) {
-	items, err := readTree(name, textfile.Decode(src))
+	src, err := textfile.Decode(name, src)
+	if err != nil {
+		return nil, model.Errorf(model.CodeInvalid, "%w", err)
+	}
+	items, err := readTree(name, src)
 	if err != nil {
 		return nil, err
 	}

@@ -39,7 +39,7 @@ func decode(name string, src []byte, v any) error {
 		}
 		parse = hcljson.ParseWithStartPos
 	}
-	file, diags := parse(src, name, hcl.InitialPos)
+	file, diags := parse(hclmeter.EndHeredoc(src), name, hcl.InitialPos)
 	if diags.HasErrors() {
 		diags = textfile.Explain(name, src, diags)
 	} else {
@@ -64,15 +64,18 @@ func firstError(name string, diags hcl.Diagnostics) error {
 
 // read reads a file in any of its forms: HCL, the API's JSON, or HCL's JSON.
 func read[T any](name string, src []byte, fromHCL func(string, []byte) (*T, error)) (*T, error) {
-	src = textfile.Decode(src)
+	src, err := textfile.Decode(name, src)
+	if err != nil {
+		return nil, model.Errorf(model.CodeInvalid, "%w", err)
+	}
 	if !textfile.IsJSON(src) {
 		return fromHCL(name, src)
 	}
-	if err := firstError(name, textfile.Explain(name, src, textfile.BadEncoding(name, src))); err != nil {
+	if err := firstError(name, textfile.Explain(name, src, nil)); err != nil {
 		return nil, err
 	}
 	v := new(T)
-	err := decodeJSON(name, src, v)
+	err = decodeJSON(name, src, v)
 	if err != nil && json.Valid(src) {
 		// Report the error for the JSON form that the author meant, if both forms fail. Capitalized keys indicate the API's
 		// form rather than HCL's.

@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/errtext"
-	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
@@ -58,8 +57,7 @@ func dataFlags(fs *flag.FlagSet) *base.DataOptions {
 }
 
 func readText(o *base.IO, path string) (string, error) {
-	raw, err := o.ReadFile(path, maxFile)
-	return string(textfile.Decode(raw)), err
+	return o.ReadText(path, maxFile)
 }
 
 // noun describes one kind of ACL object, and builds the subcommands that all kinds share.

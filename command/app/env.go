@@ -48,17 +48,17 @@ func (e *envSetting) readFile(o *base.IO, name string) error {
 	if name == "-" && base.Terminal(o.In) != nil {
 		o.Say("Paste the variables, and then press Ctrl-D.")
 	}
-	data, err := o.ReadFile(name, envfile.MaxBytes)
+	text, err := o.ReadText(name, envfile.MaxBytes)
 	if err != nil {
 		return err
 	}
 	if name == "-" {
 		name = "standard input"
 	}
-	if _, err := envfile.ParseAlone(data); err != nil {
+	if _, err := envfile.ParseAlone([]byte(text)); err != nil {
 		return model.Errorf(model.CodeInvalid, "%s, %v. Nothing was changed", name, err)
 	}
-	e.change.EnvFile, e.change.Secret = string(textfile.Decode(data)), e.secret
+	e.change.EnvFile, e.change.Secret = text, e.secret
 	return nil
 }
 
@@ -100,19 +100,25 @@ func (e *envSetting) Run(ctx context.Context, o *base.IO, args []string) error {
 	return e.send(ctx, o, args[0])
 }
 
-// readSecret reads a secret. A single line loses the line end that echo and editors add. Several lines keep theirs, which keys need.
-func readSecret(ctx context.Context, o *base.IO, name string) (value string, err error) {
+// readSecret reads a secret. A single line is decoded, and loses the line end that echo and editors add. Several lines are
+// a file, such as a key, and keep all their bytes.
+func readSecret(ctx context.Context, o *base.IO, name string) (string, error) {
 	if tty := base.Terminal(o.In); tty != nil {
-		value, err = o.AskSecret(ctx, tty, name+": ")
-	} else {
-		var data []byte
-		data, err = io.ReadAll(io.LimitReader(o.In, 4*apps.MaxValueBytes)) // still too long after decoding, if it is cut
-		value = string(textfile.Decode(data))
+		value, err := o.AskSecret(ctx, tty, name+": ")
+		return strings.TrimRight(value, "\r\n"), err
 	}
-	if line := strings.TrimRight(value, "\r\n"); !strings.Contains(line, "\n") {
-		value = line
+	data, err := io.ReadAll(io.LimitReader(o.In, 4*apps.MaxValueBytes)) // still too long after decoding, if it is cut
+	if err != nil {
+		return "", err
 	}
-	return value, err
+	text, err := textfile.Decode("standard input", data)
+	if err != nil {
+		return "", model.Errorf(model.CodeInvalid, "%w, or encode the value as base64", err)
+	}
+	if line := strings.TrimRight(string(text), "\r\n"); !strings.Contains(line, "\n") {
+		return line, nil
+	}
+	return string(data), nil
 }
 
 func readValue(ctx context.Context, o *base.IO, name string) (string, error) {

@@ -35,10 +35,25 @@ func (o *IO) ReadFile(path string, most int64) ([]byte, error) {
 	return src, nil
 }
 
+// ReadText is ReadFile for a text, which it returns as UTF-8 with \n line ends.
+func (o *IO) ReadText(path string, most int64) (string, error) {
+	src, err := o.ReadFile(path, most)
+	if err != nil {
+		return "", err
+	}
+	if path == "-" {
+		path = "standard input"
+	}
+	if src, err = textfile.Decode(path, src); err != nil {
+		return "", model.Errorf(model.CodeInvalid, "%w", err)
+	}
+	return string(src), nil
+}
+
 // ReadKey reads the key that encrypts the cluster's variables from a file, or from standard input for "-".
 func (o *IO) ReadKey(path string) (string, error) {
-	src, err := o.ReadFile(path, 256<<10)
-	key := strings.TrimSpace(string(textfile.Decode(src)))
+	text, err := o.ReadText(path, 256<<10)
+	key := strings.TrimSpace(text)
 	if err == nil && !regexp.MustCompile(`^(steppe-[\w-]+ ?)+$`).MatchString(key) {
 		err = model.Errorf(model.CodeInvalid, "%s is not a key file from steppe var key export", path)
 	}

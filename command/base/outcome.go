@@ -2,7 +2,6 @@ package base
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"flag"
 	"io"
@@ -88,7 +87,7 @@ func (o *IO) mayBeJSON(path string) bool {
 		in.Reset(f)
 	}
 	head, _ := in.Peek(in.Size()) // error ignored: the file may be shorter than the buffer
-	return textfile.IsJSON(textfile.Decode(bytes.Clone(head)))
+	return textfile.IsJSON(textfile.Unchecked(head))
 }
 
 // withOutcome calls run, reports its error, and prints one JSON object whether it has failed or not.

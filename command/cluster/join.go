@@ -79,10 +79,13 @@ func (c *joinCmd) ticket(ctx context.Context, o *base.IO, args []string) (join.T
 		return join.Ticket{}, refuse("give TOKEN or -token-file, not both")
 	case c.tokenFile != "":
 		raw, err := os.ReadFile(c.tokenFile)
+		if err == nil {
+			raw, err = textfile.Decode(c.tokenFile, raw)
+		}
 		if err != nil {
 			return join.Ticket{}, err
 		}
-		text = string(textfile.Decode(raw))
+		text = string(raw)
 	case len(args) == 2 && args[1] == "-":
 		line, err := o.ReadLine(ctx)
 		if err != nil {

@@ -20,7 +20,6 @@ import (
 	"github.com/steppe-project/steppe/engine/build/remote"
 	"github.com/steppe-project/steppe/engine/deploy"
 	"github.com/steppe-project/steppe/engine/git"
-	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/repos"
@@ -106,17 +105,17 @@ func (r *repository) read(o *base.IO, in *deploy.Options) error {
 		q.MaxPreviews = &r.most
 	}
 	for _, name := range in.EnvFiles {
-		text, err := o.ReadFile(name, maxFileBytes)
+		text, err := o.ReadText(name, maxFileBytes)
 		if err != nil {
 			return err
 		}
-		q.EnvFile = append(append(q.EnvFile, textfile.Decode(text)...), '\n')
+		q.EnvFile = append(append(q.EnvFile, text...), '\n')
 	}
 	if r.tokenFile == "" {
 		return nil
 	}
-	text, err := o.ReadFile(r.tokenFile, maxFileBytes)
-	q.Token = strings.Trim(string(textfile.Decode(text)), " \t\r\n\"'")
+	text, err := o.ReadText(r.tokenFile, maxFileBytes)
+	q.Token = strings.Trim(text, " \t\r\n\"'")
 	if err == nil && len(strings.Fields(q.Token)) != 1 {
 		err = model.Errorf(model.CodeInvalid, "%s must have one line: TOKEN or USER:TOKEN", r.tokenFile)
 	}

@@ -59,10 +59,13 @@ func (s *serving) Token() (string, error) {
 	secret := os.Getenv(base.MCPTokenVariable)
 	if s.tokenFile != "" {
 		data, err := os.ReadFile(s.tokenFile)
+		if err == nil {
+			data, err = textfile.Decode(s.tokenFile, data)
+		}
 		if err != nil {
 			return "", err
 		}
-		secret = string(textfile.Decode(data))
+		secret = string(data)
 	}
 	if secret = strings.TrimSpace(secret); secret == "" {
 		return "", model.Errorf(model.CodeInvalid, "an agent needs a token of its own: make one with steppe mcp token, and give it in -token-file or %s",

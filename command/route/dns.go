@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing"
 )
@@ -51,8 +50,8 @@ func (c *dnsConnect) Flags(fs *flag.FlagSet) {
 var keyFile = lazy.Regexp(`key\s+"?([^"\s]+)"?\s*\{\s*algorithm\s+"?([\w-]+)"?;\s*secret\s+"([^"]+)"`)
 
 func readSecret(o *base.IO, path string) (string, error) {
-	text, err := o.ReadFile(path, maxSecretFile)
-	return strings.TrimSpace(string(textfile.Decode(text))), err
+	text, err := o.ReadText(path, maxSecretFile)
+	return strings.TrimSpace(text), err
 }
 
 func (c *dnsConnect) Run(ctx context.Context, o *base.IO, args []string) (err error) {

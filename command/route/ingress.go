@@ -162,7 +162,10 @@ func (c *ingressSet) readCA(file string) (err error) {
 	if file != "" {
 		data, err = os.ReadFile(file)
 	}
-	c.changes = append(c.changes, func(s *routing.Settings) { s.DirectoryCA = string(textfile.Decode(data)) })
+	if err == nil {
+		data, err = textfile.Decode(file, data)
+	}
+	c.changes = append(c.changes, func(s *routing.Settings) { s.DirectoryCA = string(data) })
 	return err
 }
 

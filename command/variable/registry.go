@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/lazy"
-	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -78,9 +77,8 @@ func (l *login) Run(ctx context.Context, o *base.IO, args []string) error {
 	case l.stdin && (l.password != "" || l.user == ""):
 		err = invalid("-password-stdin needs -u, and excludes -p")
 	case l.stdin:
-		var src []byte
-		src, err = o.ReadFile("-", model.MaxVariableBytes)
-		l.password = strings.TrimRight(string(textfile.Decode(src)), "\n")
+		l.password, err = o.ReadText("-", model.MaxVariableBytes)
+		l.password = strings.TrimRight(l.password, "\r\n")
 	case l.user == "" || l.password == "":
 		err = l.ask(ctx, o)
 	}

@@ -66,7 +66,7 @@ func IsBundle(input *io.Reader, path string) bool {
 var jobKey = lazy.Regexp(`(?m)^\s*job[ "][^:]*\{|"(job|Job|TaskGroups)"\s*:\s*[{\[]`)
 
 // IsJobFile reports whether a text describes a job, in HCL or JSON.
-func IsJobFile(data []byte) bool { return jobKey().Match(textfile.Decode(data)) }
+func IsJobFile(data []byte) bool { return jobKey().Match(textfile.Unchecked(data)) }
 
 // ComposeFiles returns the files that Compose reads in a directory, in its order.
 func ComposeFiles(dir string) []string {

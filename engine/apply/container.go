@@ -381,10 +381,13 @@ func (c *Container) parseEnv() (values map[string]string, declared map[string]bo
 	lines := slices.Clone(c.Secrets)
 	for _, file := range c.EnvFiles {
 		data, err := os.ReadFile(file)
+		if err == nil {
+			data, err = textfile.Decode(file, data)
+		}
 		if err != nil {
 			return nil, nil, model.Errorf(model.CodeInvalid, "%w", err)
 		}
-		for line := range strings.Lines(string(textfile.Decode(data))) {
+		for line := range strings.Lines(string(data)) {
 			if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
 				lines = append(lines, line)
 			}

@@ -137,7 +137,10 @@ func ReadSource(in io.Reader, path string, limit int64) ([]byte, error) {
 		}
 		return nil, model.Errorf(model.CodeInvalid, "%s is too large: %s has at most %s", name, what, humanize.IBytes(uint64(limit)))
 	}
-	return textfile.Decode(src), nil
+	if src, err = textfile.Decode(name, src); err != nil {
+		return src, model.Errorf(model.CodeInvalid, "%w", err) // the text may still show the file's kind
+	}
+	return src, nil
 }
 
 // isAPIJSON reports whether src is a job in the API's JSON rather than in HCL-JSON, which has a top-level "job"
@@ -156,7 +159,7 @@ func isAPIJSON(src []byte) bool {
 }
 
 func fromJSON(name string, src []byte) (*JobFile, error) {
-	if bad := textfile.Explain(name, src, textfile.BadEncoding(name, src)); bad != nil {
+	if bad := textfile.Explain(name, src, nil); bad != nil {
 		return nil, model.Errorf(model.CodeInvalid, "%w", bad)
 	}
 	var wrapped struct{ Job json.RawMessage }

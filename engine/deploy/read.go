@@ -331,5 +331,8 @@ func download(ctx context.Context, address string) ([]byte, error) {
 	case err == nil && convert.Recognize(text) != convert.Compose:
 		return nil, errors.New("it is no Compose file: download it, and use steppe apply")
 	}
-	return textfile.Decode(text), err
+	if err != nil {
+		return nil, err
+	}
+	return textfile.Decode("the file", text)
 }

@@ -31,7 +31,7 @@ type config map[string]map[string]string
 
 func parseConfig(data []byte) config {
 	c, section := config{"": {}}, ""
-	for line := range strings.Lines(string(textfile.Decode(data))) {
+	for line := range strings.Lines(string(textfile.Unchecked(data))) {
 		m := configLine().FindStringSubmatch(line)
 		section = cmp.Or(strings.ToLower(m[1])+m[2], section)
 		if c[section] == nil {

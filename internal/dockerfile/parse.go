@@ -42,7 +42,10 @@ func parse(text []byte, o Options) (*file, error) {
 	if len(text) > MaxBytes {
 		return nil, fmt.Errorf("%s is larger than %d KiB: move its scripts into files", f.name, MaxBytes>>10)
 	}
-	text = textfile.Decode(text)
+	text, err := textfile.Decode(f.name, text)
+	if err != nil {
+		return nil, err
+	}
 	if syntax, _, where, ok := parser.DetectSyntax(text); ok && !o.Outline && !standardSyntax().MatchString(strings.TrimSpace(syntax)) {
 		return nil, f.at(lineOf(where), fmt.Errorf("the syntax %q is not supported: use docker/dockerfile", syntax))
 	}

@@ -29,7 +29,7 @@ func Rebase(text []byte, target string, args, images map[string]string) ([]byte,
 	if err != nil {
 		return nil, err
 	}
-	lines := strings.SplitAfter(string(textfile.Decode(text)), "\n")
+	lines := strings.SplitAfter(string(textfile.Unchecked(text)), "\n") // Outline has checked it
 	for _, use := range plan.Uses {
 		if image := images[use.Image]; image != "" && !use.replace(lines[use.line-1:], image) {
 			return nil, fmt.Errorf("line %d of the Dockerfile: %s cannot be replaced by %s: write its name in one piece", use.line, use.Image, image)

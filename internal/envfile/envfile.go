@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/compose-spec/compose-go/v2/dotenv"
 
@@ -45,10 +44,14 @@ func (e *Error) Error() string { return fmt.Sprintf("line %d: %s", e.Line, e.Tex
 
 // Lines decodes a file, and refuses one that is not text.
 func Lines(data []byte) ([]string, error) {
-	lines := strings.Split(string(textfile.Decode(data)), "\n")
+	text, err := textfile.Decode("", data)
+	if bad, ok := errors.AsType[*textfile.Error](err); ok {
+		return nil, &Error{bad.Line, bad.Text}
+	}
+	lines := strings.Split(string(text), "\n")
 	for i, line := range lines {
-		if !utf8.ValidString(line) || strings.ContainsAny(line, "\x00\r") {
-			return nil, &Error{i + 1, "the line is not plain text: save the file as UTF-8, with Unix or Windows line ends"}
+		if strings.Contains(line, "\r") {
+			return nil, &Error{i + 1, "the line has a carriage return: save the file with Unix or Windows line ends"}
 		}
 	}
 	return lines, nil

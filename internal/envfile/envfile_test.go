@@ -28,7 +28,7 @@ func TestLinesThatCannotBeRead(t *testing.T) {
 		"A=1\nB=\"planted":          "line 2: the line is not",
 		"A=1\nB=pa$planted":         "line 2: it has a $NAME",
 		"B=${A}\nA=planted":         "line 1: it has a $NAME",
-		"A=planted\xe9":             "line 1: the line is not plain text",
+		"A=planted\xe9":             "line 1: the line is not UTF-8",
 		"# planted":                 "has none",
 		strings.Repeat("${", 9999):  "has more",
 	} {

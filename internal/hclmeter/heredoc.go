@@ -2,6 +2,7 @@ package hclmeter
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
@@ -84,4 +85,12 @@ func dividerOffset(line []byte) int {
 		}
 	}
 	return at
+}
+
+// EndHeredoc adds a newline to a file that may end with a heredoc's closing marker, which the parsers see only before one.
+func EndHeredoc(src []byte) []byte {
+	if bytes.Contains(src, []byte("<<")) && !bytes.HasSuffix(src, []byte("\n")) {
+		return append(slices.Clip(src), '\n')
+	}
+	return src
 }

@@ -33,7 +33,7 @@ func Read(path string, src []byte) ([]*Item, hcl.Diagnostics) {
 	if old == nil {
 		return items, nil
 	}
-	file, diags := hclmeter.ParseConfig(src, path, hcl.InitialPos)
+	file, diags := hclmeter.ParseConfig(hclmeter.EndHeredoc(src), path, hcl.InitialPos)
 	if !diags.HasErrors() {
 		return readBody(file.Body.(*hclsyntax.Body))
 	}
@@ -122,7 +122,7 @@ func ReadOld(path string, src []byte) (items []*Item, fault *hcl.Diagnostic) {
 			fault = oldFault(path, token.Pos{Line: 1, Column: 1}, fmt.Sprint(r))
 		}
 	}()
-	file, err := hcl1.ParseBytes(src)
+	file, err := hcl1.ParseBytes(hclmeter.EndHeredoc(src))
 	if err != nil {
 		if at, ok := err.(*parser.PosError); ok {
 			return nil, oldFault(path, at.Pos, at.Err.Error())

@@ -1,4 +1,4 @@
-// Package textfile decodes text files in the encodings that editors and shells produce, and points out invisible characters
+// Package textfile decodes text files, which are UTF-8 or UTF-16 with a byte order mark, and points out invisible characters
 // that break HCL and JSON parsing. Job files, variable files, agent configurations and the files of tenants all pass through
 // it.
 package textfile
@@ -17,57 +17,59 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"golang.org/x/text/encoding"
 	utf "golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/encoding/unicode/utf32"
+	"golang.org/x/text/transform"
 )
 
-// Decode converts a text to UTF-8 with \n line endings and no byte order mark. Line numbers do not change. Bytes in an unknown
-// encoding are left as they are: see BadEncoding.
-func Decode(src []byte) []byte {
-	if e := wideEncoding(src); e != nil {
-		if text, err := e.NewDecoder().Bytes(src); err == nil {
-			src = text
-		}
-	}
-	src = bytes.TrimLeft(src, "\ufeff")
-	src = bytes.TrimSuffix(src, []byte("\x1a")) // the end mark that DOS tools append
-	if cr := bytes.Contains(src, []byte("\r")); cr && !bytes.Contains(src, []byte("\n")) {
-		src = bytes.ReplaceAll(src, []byte("\r"), []byte("\n"))
-	} else if cr {
-		src = regexp.MustCompile(`\r+\n`).ReplaceAll(src, []byte("\n"))
-	}
-	if last, _ := utf8.DecodeLastRune(src); last != '\n' && last != '}' && bytes.Contains(src, []byte("<<")) {
-		src = append(slices.Clip(src), '\n') // a heredoc's closing marker must be followed by a newline
-	}
-	return src
+// Error says at which line and why a file cannot be read as text. It quotes nothing of the file, which may hold secrets.
+type Error struct {
+	Name string
+	Line int
+	Text string
 }
 
-// wideEncoding recognises UTF-16 and UTF-32 by a byte order mark, and UTF-16 also by the
-// zero bytes of its first characters.
-func wideEncoding(src []byte) encoding.Encoding {
-	starts := func(mark string) bool { return bytes.HasPrefix(src, []byte(mark)) }
-	zeros := func(i int) bool { return len(src) >= 4 && src[i] == 0 && src[i+2] == 0 && src[1-i] != 0 }
-	switch {
-	case starts("\xff\xfe\x00\x00"), starts("\x00\x00\xfe\xff"):
-		return utf32.UTF32(utf32.LittleEndian, utf32.UseBOM)
-	case starts("\xff\xfe"), zeros(1):
-		return utf.UTF16(utf.LittleEndian, utf.UseBOM)
-	case starts("\xfe\xff"), zeros(0):
-		return utf.UTF16(utf.BigEndian, utf.UseBOM)
+// Error implements error.
+func (e *Error) Error() string { return fmt.Sprintf("%s:%d: %s", e.Name, e.Line, e.Text) }
+
+// Decode converts UTF-8, or UTF-16 with a byte order mark, to UTF-8 with \n line ends and no mark. Line numbers do not change.
+// For anything else it returns an *Error, beside the result of Unchecked.
+func Decode(name string, src []byte) ([]byte, error) {
+	text := Unchecked(src)
+	refuse := func(at int, cause string) ([]byte, error) {
+		return text, &Error{name, 1 + bytes.Count(text[:at], []byte("\n")), cause + ": save the file as UTF-8"}
 	}
-	return nil
+	zero, replaced := bytes.IndexByte(text, 0), bytes.Index(text, []byte("\ufffd"))
+	switch {
+	case bytes.HasPrefix(src, []byte("\xff\xfe\x00\x00")), bytes.HasPrefix(src, []byte("\x00\x00\xfe\xff")):
+		return refuse(0, "the file is UTF-32")
+	case zero >= 0:
+		return refuse(zero, "the line has a zero byte, so the file is binary, or UTF-16 without a byte order mark")
+	case !utf8.Valid(text):
+		return refuse(validPrefix(text), "the line is not UTF-8, but perhaps Latin-1")
+	case replaced >= 0 && !utf8.Valid(src): // the decoder puts this character in the place of broken UTF-16
+		return refuse(replaced, "the line is not valid UTF-16")
+	case bytes.IndexByte(text, '\n') < 0 && bytes.IndexByte(bytes.TrimSpace(text), '\r') >= 0:
+		return text, &Error{name, 1, "the lines end with a carriage return alone: save the file with Unix or Windows line ends"}
+	}
+	return text, nil
+}
+
+// Unchecked is Decode for those who only search a file, for example to tell its kind. Bytes that are not UTF-8 stay as they are.
+func Unchecked(src []byte) []byte {
+	text, _, _ := transform.Bytes(utf.BOMOverride(transform.Nop), src) // these decoders never fail
+	if crlf := []byte("\r\n"); bytes.Contains(text, crlf) {
+		return bytes.ReplaceAll(text, crlf, []byte("\n"))
+	}
+	return text
+}
+
+// validPrefix returns the number of bytes before the first that is not UTF-8.
+func validPrefix(text []byte) int {
+	_, n, _ := encoding.UTF8Validator.Transform(make([]byte, len(text)), text, true)
+	return n
 }
 
 // IsJSON reports whether a decoded text is JSON rather than HCL.
 func IsJSON(src []byte) bool { return bytes.HasPrefix(bytes.TrimSpace(src), []byte("{")) }
-
-// BadEncoding rejects JSON that is not valid UTF-8, because JSON parsers would silently replace the bad bytes. HCL needs no
-// such check: its parsers reject them, and Explain gives the reason.
-func BadEncoding(name string, src []byte) hcl.Diagnostics {
-	if !IsJSON(src) {
-		return nil
-	}
-	return firstBadByte(name, src)
-}
 
 // Strings is a JSON object of strings. It refuses what encoding/json would change silently:
 // null, bytes that are not UTF-8, and half a surrogate pair.
@@ -95,18 +97,7 @@ func (s *Strings) UnmarshalJSON(src []byte) error {
 	return nil
 }
 
-func firstBadByte(name string, src []byte) hcl.Diagnostics {
-	for at := 0; at < len(src); {
-		r, size := utf8.DecodeRune(src[at:])
-		if r == utf8.RuneError && size == 1 {
-			return fault(name, src, at, fmt.Sprintf("the byte 0x%02X is not UTF-8", src[at]), "save the file as UTF-8")
-		}
-		at += size
-	}
-	return nil
-}
-
-// Explain replaces a parser's errors with a clearer one if they were caused by a character that is hard to see.
+// Explain replaces a parser's errors with a clearer one if they were caused by a character that is hard to see. src has passed Decode.
 func Explain(name string, src []byte, diags hcl.Diagnostics) hcl.Diagnostics {
 	find := strayInHCL
 	if IsJSON(src) {
@@ -134,8 +125,6 @@ func strayInHCL(name string, src []byte) hcl.Diagnostics {
 		switch t.Type {
 		case hclsyntax.TokenQuotedNewline:
 			return nil // after a missing quote, string content is parsed as code
-		case hclsyntax.TokenBadUTF8:
-			return firstBadByte(name, src)
 		case hclsyntax.TokenInvalid:
 			return stray(name, src, at)
 		case hclsyntax.TokenLessThan:
@@ -153,10 +142,7 @@ func strayInHCL(name string, src []byte) hcl.Diagnostics {
 // stray describes the character at an offset, unless it is an ordinary visible one.
 func stray(name string, src []byte, at int) hcl.Diagnostics {
 	r, size := utf8.DecodeRune(src[at:])
-	switch {
-	case r == utf8.RuneError && size <= 1:
-		return firstBadByte(name, src)
-	case r < utf8.RuneSelf && (unicode.IsPrint(r) || r == '\n' || r == '\t'):
+	if r == utf8.RuneError && size <= 1 || r < utf8.RuneSelf && (unicode.IsPrint(r) || r == '\n' || r == '\t') {
 		return nil
 	}
 	what, remedy := describe(r)

@@ -63,13 +63,17 @@ func Parse(name string, src []byte, format string) (*model.Variable, error) {
 	if name == "-" {
 		name = "standard input"
 	}
-	src = textfile.Decode(src)
+	src, err := textfile.Decode(name, src)
+	if err != nil {
+		return nil, model.Errorf(model.CodeInvalid, "%w", err)
+	}
 	if len(bytes.TrimSpace(src)) == 0 {
 		return nil, model.Errorf(model.CodeInvalid, "%s is empty", name)
 	}
 	if format == "json" || format == "" && textfile.IsJSON(src) {
 		return parseJSON(name, src)
 	}
+	src = hclmeter.EndHeredoc(src)
 	tokens, _ := hclsyntax.LexConfig(src, name, hcl.InitialPos) // the parser reports any errors
 	for _, t := range tokens {
 		if t.Type != hclsyntax.TokenComment && !norm.NFC.IsNormal(t.Bytes) {
@@ -88,7 +92,7 @@ func Parse(name string, src []byte, format string) (*model.Variable, error) {
 }
 
 func parseJSON(name string, src []byte) (*model.Variable, error) {
-	if diags := textfile.Explain(name, src, textfile.BadEncoding(name, src)); diags != nil {
+	if diags := textfile.Explain(name, src, nil); diags != nil {
 		return nil, model.Errorf(model.CodeInvalid, "%w", diags)
 	}
 	var syntax *json.SyntaxError

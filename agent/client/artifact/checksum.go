@@ -1,7 +1,6 @@
 package artifact
 
 import (
-	"bufio"
 	"crypto/md5"
 	"crypto/sha1"
 	"crypto/sha256"
@@ -13,6 +12,8 @@ import (
 	"io"
 	"path"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/textfile"
 )
 
 // maxSums bounds a file of checksums.
@@ -67,14 +68,18 @@ func (s *source) listedSum(address string) (string, error) {
 	}
 	defer in.Close()
 	name := path.Base(s.url.Path)
-	lines := bufio.NewScanner(io.LimitReader(in, maxSums))
-	for lines.Scan() {
-		switch f := strings.Fields(strings.TrimPrefix(lines.Text(), "\ufeff")); {
+	data, err := io.ReadAll(io.LimitReader(in, maxSums))
+	if err != nil {
+		return "", err
+	}
+	text, unreadable := textfile.Decode(path.Base(u.Path), data) // a fault in the line of another file does not matter
+	for line := range strings.Lines(string(text)) {
+		switch f := strings.Fields(line); {
 		case len(f) == 1 && f[0][0] != '#', len(f) == 2 && path.Base(strings.TrimPrefix(f[1], "*")) == name:
 			return f[0], nil
 		case len(f) == 4 && f[1] == "("+name+")":
 			return f[3], nil
 		}
 	}
-	return "", errors.Join(lines.Err(), fmt.Errorf("it has no line for %s", name))
+	return "", errors.Join(unreadable, fmt.Errorf("it has no line for %s", name))
 }

@@ -23,8 +23,12 @@ var assignment = lazy.Regexp(`\b([A-Z][A-Z0-9_]*)=.+`)
 
 // parse reads an env file, or a JSON object. No error has a part of the output, apart from the names of variables.
 func parse(output []byte) (values map[string]string, err error) {
-	if text := bytes.TrimSpace(textfile.Decode(output)); bytes.HasPrefix(text, []byte("{")) {
-		values, err = parseJSON(text)
+	text, err := textfile.Decode("the command's output", output)
+	if err != nil {
+		return nil, err
+	}
+	if textfile.IsJSON(text) {
+		values, err = parseJSON(bytes.TrimSpace(text))
 	} else {
 		values, err = envfile.ParseAlone(output)
 	}

@@ -56,7 +56,7 @@ func (p *project) load(sources []convert.Source) error {
 			if _, name := child(doc, "name"); name != nil && name.Value != "" {
 				p.named = true
 			}
-			text := textfile.Decode(source.Data)
+			text := textfile.Unchecked(source.Data) // inspect has checked it
 			err := error(nil)
 			if p.readTemplate(source, doc) || len(docs) > 1 || textfile.IsJSON(text) || separator().Match(text) {
 				text, err = yaml.Marshal(doc)

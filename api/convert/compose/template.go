@@ -69,7 +69,7 @@ func drop(n *yaml.Node, names ...string) {
 
 // readTemplate makes a document valid Compose if it belongs to a template, and reports whether it does.
 func (p *project) readTemplate(source convert.Source, root *yaml.Node) bool {
-	text := textfile.Decode(source.Data)
+	text := textfile.Unchecked(source.Data)
 	if p.options.Template == nil || root.Kind != yaml.MappingNode || !templateSign().Match(text) {
 		return false
 	}

@@ -17,7 +17,6 @@ import (
 
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/drivers/storage/backup"
-	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -72,11 +71,11 @@ func (s *Options) S3(o *base.IO, address string) (backup.S3Options, error) {
 	options.Endpoint = cmp.Or(s.Endpoint, options.Endpoint)
 	options.Region = cmp.Or(s.Region, options.Region)
 	if file := cmp.Or(s.CACertFile, os.Getenv("AWS_CA_BUNDLE")); file != "" {
-		bundle, err := o.ReadFile(file, maxBundleBytes)
+		bundle, err := o.ReadText(file, maxBundleBytes)
 		if err != nil {
 			return options, err
 		}
-		options.CACert = string(textfile.Decode(bundle))
+		options.CACert = bundle
 	}
 	return options, nil
 }

@@ -54,6 +54,10 @@ func (k Key) String() string {
 
 // ParseKey is the inverse of String. It accepts the text as editors save it and as people copy it from paper.
 func ParseKey(text string) (Key, error) {
+	decoded, err := textfile.Decode("the backup key", []byte(text))
+	if err != nil {
+		return Key{}, err
+	}
 	letters := strings.Map(func(r rune) rune {
 		if unicode.In(r, unicode.White_Space, unicode.Dash, unicode.Cf, unicode.Quotation_Mark) {
 			return -1
@@ -62,7 +66,7 @@ func ParseKey(text string) (Key, error) {
 			return rune("OIB"[i])
 		}
 		return unicode.ToUpper(r)
-	}, string(textfile.Decode([]byte(text))))
+	}, string(decoded))
 	letters, ok := strings.CutPrefix(letters, keyPrefix)
 	if !ok {
 		return Key{}, errors.New("this is not a backup key: one begins with " + keyPrefix + "-, and `steppe backup init` has printed it")

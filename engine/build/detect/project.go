@@ -120,7 +120,11 @@ func (p *project) Read(name string) string {
 	}
 	text, err := fs.ReadFile(p.files, name)
 	p.err = cmp.Or(p.err, err)
-	p.texts[name] = strings.ReplaceAll(string(textfile.Decode(text)), "\r\n", "\n")
+	// Source code may well be in Latin-1, in which recipes still find their words. With zero bytes they find none.
+	if text, err = textfile.Decode(name, text); err != nil && slices.Contains(text, 0) {
+		p.note("%v", err)
+	}
+	p.texts[name] = string(text)
 	return p.texts[name]
 }
 

@@ -47,7 +47,7 @@ func (d *Descriptor) AsksForBuildpacks() bool {
 func ReadDescriptor(files fs.FS) (*Descriptor, error) {
 	d := new(Descriptor)
 	text, err := load(files, DescriptorFile)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !descriptorKey().Match(textfile.Decode(text)) {
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !descriptorKey().Match(textfile.Unchecked(text)) {
 		return d, nil
 	} else if err != nil {
 		return nil, err

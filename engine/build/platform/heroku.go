@@ -136,7 +136,7 @@ func (r *reader) buildpacks(all []*node) {
 func SkipsDockerfile(files fs.FS) bool {
 	var manifest struct{ Build map[string]any }
 	text, err := load(files, "heroku.yml")
-	if err != nil || yaml.Unmarshal(textfile.Decode(text), &manifest) != nil {
+	if err != nil || yaml.Unmarshal(textfile.Unchecked(text), &manifest) != nil {
 		return false
 	}
 	return manifest.Build["docker"] == nil && manifest.Build["languages"] != nil

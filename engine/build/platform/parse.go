@@ -10,7 +10,6 @@ import (
 	"slices"
 	"sort"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/BurntSushi/toml"
 	"go.yaml.in/yaml/v3"
@@ -31,11 +30,10 @@ func (r *reader) parse(text []byte, syntax func(*reader, []byte) *node) *node {
 		r.fail(1, "the file is larger than %d KiB: shorten it", maxBytes>>10)
 		return nil
 	}
-	text = textfile.Decode(text)
-	for i, line := range bytes.Split(text, newline) {
-		if !utf8.Valid(line) {
-			r.fail(i+1, "save the file as UTF-8")
-		}
+	text, err := textfile.Decode(r.File, text)
+	if err != nil {
+		r.err = cmp.Or(r.err, err)
+		return nil
 	}
 	return syntax(r, text)
 }

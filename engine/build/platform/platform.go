@@ -77,7 +77,7 @@ func Read(files fs.FS) (*Settings, error) {
 	for _, format := range formats {
 		text, err := load(files, format.file)
 		switch {
-		case errors.Is(err, fs.ErrNotExist), err == nil && format.file == "app.json" && !isHerokus(textfile.Decode(text)):
+		case errors.Is(err, fs.ErrNotExist), err == nil && format.file == "app.json" && !isHerokus(textfile.Unchecked(text)):
 			continue
 		case !reflect.DeepEqual(result, Settings{File: result.File}):
 			leftOut = append(leftOut, fmt.Sprintf("%s:1: the whole file, because %s is used", format.file, result.File))
@@ -109,7 +109,7 @@ func Read(files fs.FS) (*Settings, error) {
 // Find returns the name of the first such file without judging its content, or "".
 func Find(files fs.FS) string {
 	for _, format := range formats {
-		if text, err := load(files, format.file); err == nil && (format.file != "app.json" || isHerokus(textfile.Decode(text))) {
+		if text, err := load(files, format.file); err == nil && (format.file != "app.json" || isHerokus(textfile.Unchecked(text))) {
 			return format.file
 		}
 	}

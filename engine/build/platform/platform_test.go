@@ -132,7 +132,7 @@ func TestErrorsNameLinesAndNoValues(t *testing.T) {
 		{"render.yaml:1: the file is larger", strings.Repeat("#", maxBytes+1)},
 		{"fly.toml:2: this is not TOML", "[env]\nA = hunter2\nB = 1"},
 		{"fly.toml:2: this is not TOML", "[env]\nA = 'hunter2\nB = 1"},
-		{"fly.toml:2: save the file as UTF-8", "[env]\nA = '\xe9'"},
+		{"fly.toml:2: the line is not UTF-8", "[env]\nA = '\xe9'"},
 		{"fly.toml:2: internal_port must", "[[services]]\ninternal_port = 70000\n[[services]]\ninternal_port = 80"},
 		{"fly.toml:3: two processes", "[processes]\na_b = 'x'\na-b = 'y'"},
 		{"fly.toml:1: the file has more", strings.Repeat("a.", 100_000) + "a = 1"},

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/moby/patternmatcher"
 	"github.com/moby/patternmatcher/ignorefile"
@@ -93,25 +92,28 @@ func readText(name string) ([]byte, error) {
 		return nil, fmt.Errorf("%s must be a file of at most %d KiB", name, maxIgnoreBytes>>10)
 	}
 	text, err := os.ReadFile(name)
-	return textfile.Decode(text), err
+	if err != nil {
+		return nil, err
+	}
+	return textfile.Decode(name, text)
 }
 
 func readPatterns(name string) (patterns []string, err error) {
 	text, err := readText(name)
+	if err != nil {
+		return nil, err
+	}
 	for i, line := range bytes.Split(text, []byte("\n")) {
 		found, err := ignorefile.ReadAll(bytes.NewReader(line))
 		if err == nil {
 			_, err = patternmatcher.MatchesOrParentMatches("x", found)
-		}
-		if len(found) > 0 && !utf8.Valid(line) {
-			err = errors.New("save the file as UTF-8")
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s:%d: %.100q: %w", name, i+1, line, err)
 		}
 		patterns = append(patterns, found...)
 	}
-	return patterns, err
+	return patterns, nil
 }
 
 func newRules(patterns []string) (r *rules, err error) {

@@ -192,9 +192,15 @@ func (h *Handlers) readFile(name string) (string, error) {
 	}
 	raw, err := os.ReadFile(filepath.Join(h.cfg.Dir, name))
 	if errors.Is(err, fs.ErrNotExist) {
-		err = nil
+		return "", nil
 	}
-	return strings.TrimSpace(string(textfile.Decode(raw))), err
+	if err == nil {
+		raw, err = textfile.Decode(name, raw)
+	}
+	if err != nil {
+		return "", err
+	}
+	return strings.TrimSpace(string(raw)), nil
 }
 
 func (h *Handlers) removeFile(name string) {
