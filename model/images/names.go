@@ -20,13 +20,19 @@ func IsDigest(text string) bool {
 	return ok && len(hex) == 64 && strings.Trim(hex, "0123456789abcdef") == ""
 }
 
-// Canonical returns the digest of a reference that has one, and otherwise its fully qualified form, by the rules of
-// the container driver. It does not validate the reference.
-func Canonical(ref string) string {
+// Trim removes what may surround a reference: space, the byte order mark of a file that it was read from, and a scheme.
+func Trim(ref string) string {
 	ref = strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(ref), "\ufeff"))
 	for _, scheme := range []string{"docker://", "https://", "http://"} {
 		ref = strings.TrimPrefix(ref, scheme)
 	}
+	return ref
+}
+
+// Canonical returns the digest of a reference that has one, and otherwise its fully qualified form, by the rules of
+// the container driver. It does not validate the reference.
+func Canonical(ref string) string {
+	ref = Trim(ref)
 	if digest := ref[strings.LastIndexByte(ref, '@')+1:]; ref == "" || IsDigest(digest) {
 		return digest
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/steppe-project/steppe/drivers/container/image/registry"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/model/images"
 )
 
 // Name is a parsed image reference. A bare digest has no Host and can refer only to a local image.
@@ -33,10 +34,7 @@ func ParseName(ref string) (Name, error) {
 	bad := func(format string, args ...any) (Name, error) {
 		return Name{}, fmt.Errorf("image %q: %s", ref, fmt.Sprintf(format, args...))
 	}
-	s := strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(ref), "\ufeff"))
-	for _, scheme := range []string{"docker://", "https://", "http://"} {
-		s = strings.TrimPrefix(s, scheme)
-	}
+	s := images.Trim(ref)
 	if s == "" {
 		return Name{}, fmt.Errorf("no image is named")
 	}
