@@ -4,7 +4,6 @@ import (
 	"archive/tar"
 	"bufio"
 	"cmp"
-	"compress/gzip"
 	"crypto/sha256"
 	"debug/elf"
 	"encoding/binary"
@@ -17,8 +16,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/klauspost/compress/zstd"
-	"github.com/ulikunitz/xz"
+	"github.com/steppe-project/steppe/internal/compressed"
 )
 
 const (
@@ -140,18 +138,11 @@ func packageData(in *bufio.Reader) (*bufio.Reader, error) {
 
 // extract copies the binary of a tar archive into a temporary file.
 func (s *Set) extract(in *bufio.Reader) (_ *os.File, err error) {
-	var plain io.Reader = in
-	switch {
-	case begins(in, "\x1f\x8b"):
-		plain, err = gzip.NewReader(in)
-	case begins(in, "\xfd7zXZ"):
-		plain, err = xz.NewReader(in)
-	case begins(in, "\x28\xb5\x2f\xfd"):
-		plain, err = zstd.NewReader(in, zstd.WithDecoderConcurrency(1))
-	}
+	plain, err := compressed.Open(in)
 	if err != nil {
 		return nil, err
 	}
+	defer plain.Close()
 	for archive := tar.NewReader(plain); ; {
 		h, err := archive.Next()
 		if err != nil {

@@ -3,7 +3,6 @@ package export
 import (
 	"archive/tar"
 	"bufio"
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -12,9 +11,7 @@ import (
 	"path"
 	"strings"
 
-	"github.com/klauspost/compress/gzip"
-	"github.com/klauspost/compress/zstd"
-
+	"github.com/steppe-project/steppe/internal/compressed"
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
@@ -69,21 +66,9 @@ func (e *entry) drop(name string, layer int) {
 	}
 }
 
-func decompress(layer io.Reader) (io.ReadCloser, error) {
-	in := bufio.NewReader(layer)
-	switch magic, _ := in.Peek(4); { // reading the layer reports an error
-	case bytes.HasPrefix(magic, []byte("\x1f\x8b")):
-		return gzip.NewReader(in)
-	case string(magic) == "\x28\xb5\x2f\xfd":
-		z, err := zstd.NewReader(in, zstd.WithDecoderConcurrency(1))
-		return z.IOReadCloser(), err
-	}
-	return io.NopCloser(in), nil
-}
-
 // apply puts a layer on top.
 func (r *rootfs) apply(layer io.Reader) error {
-	plain, err := decompress(layer)
+	plain, err := compressed.Open(bufio.NewReader(layer))
 	if err != nil {
 		return err
 	}

@@ -5,7 +5,6 @@ import (
 	"archive/zip"
 	"bufio"
 	"cmp"
-	"compress/bzip2"
 	"context"
 	"errors"
 	"fmt"
@@ -19,11 +18,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/klauspost/compress/gzip"
-	"github.com/klauspost/compress/zstd"
-	"github.com/ulikunitz/xz"
-
 	"github.com/steppe-project/steppe/drivers/storage/untar"
+	"github.com/steppe-project/steppe/internal/compressed"
 )
 
 // formats are the archive file extensions, longest first. The extensions that start with "t" are tar archives.
@@ -32,8 +28,8 @@ var formats = strings.Fields("tar.gz tar.bz2 tar.xz tar.zst tgz tbz2 txz tzst ta
 // maxPath bounds the name of an entry and the target of a link, as Linux does.
 const maxPath = 4096
 
-// maxZstdWindow is the largest window size that the zstd program accepts by default.
-const maxZstdWindow = 128 << 20
+// compressions has the compression of each format, without its "tar." or "t".
+var compressions = map[string]compressed.Format{"gz": compressed.Gzip, "bz2": compressed.Bzip2, "xz": compressed.XZ, "zst": compressed.Zstd}
 
 // budget counts usage against one of the operator's limits.
 type budget struct {
@@ -108,28 +104,15 @@ func (u unpacker) archive(in *io.SectionReader, format string, single *tar.Heade
 	if format == "zip" {
 		return u.zip(in)
 	}
-	plain, err := decompress(bufio.NewReader(in), format)
-	switch {
-	case err != nil:
+	plain, err := compressions[strings.TrimPrefix(strings.TrimPrefix(format, "tar."), "t")].Open(bufio.NewReader(in))
+	if err != nil {
 		return err
-	case strings.HasPrefix(format, "t"):
+	}
+	defer plain.Close()
+	if strings.HasPrefix(format, "t") {
 		return u.tar(plain)
 	}
 	return u.put(single, plain)
-}
-
-func decompress(r io.Reader, format string) (io.Reader, error) {
-	switch {
-	case strings.HasSuffix(format, "gz"):
-		return gzip.NewReader(r)
-	case strings.HasSuffix(format, "bz2"):
-		return bzip2.NewReader(r), nil
-	case strings.HasSuffix(format, "xz"):
-		return xz.NewReader(r)
-	case strings.HasSuffix(format, "zst"):
-		return zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxZstdWindow))
-	}
-	return r, nil
 }
 
 func (u unpacker) tar(r io.Reader) error {

@@ -104,11 +104,11 @@ func (im *importer) omit(what, name string) {
 }
 
 func (im *importer) read(ctx context.Context, r *bufio.Reader) error {
-	plain, free, err := decompress(r)
+	plain, err := decompress(r)
 	if err != nil {
 		return err
 	}
-	defer free()
+	defer plain.Close()
 	err = untar.Each(ctx, wholeReader{plain}, func(h *tar.Header, data io.Reader) error {
 		if h.Typeflag == tar.TypeXGlobalHeader || h.Typeflag == typeLabel {
 			return nil

@@ -9,45 +9,42 @@ import (
 	"io"
 
 	"github.com/klauspost/compress/gzip"
-	"github.com/klauspost/compress/zstd"
 
 	"github.com/steppe-project/steppe/drivers/storage/tree"
+	"github.com/steppe-project/steppe/internal/compressed"
 )
 
 const (
-	// maxZstdWindow is what the program zstd accepts by default.
-	maxZstdWindow = 128 << 20
 	// maxTrailingBytes bounds the zeros after the end mark. Programs pad to at most a few megabytes.
 	maxTrailingBytes = 16 << 20
 	// magicOffset is where the header of a tar entry says "ustar".
 	magicOffset = 257
 )
 
-// decompress returns a reader for the tar archive in r, and a function that frees the decompressor.
-func decompress(r *bufio.Reader) (io.Reader, func(), error) {
+// decompress returns a reader for the tar archive in r.
+func decompress(r *bufio.Reader) (io.ReadCloser, error) {
 	head, err := r.Peek(magicOffset + len("ustar"))
 	if err != nil && !errors.Is(err, io.EOF) {
-		return nil, nil, err
+		return nil, err
 	}
-	begins := func(magic string) bool { return bytes.HasPrefix(head, []byte(magic)) }
 	switch {
 	case len(head) == 0:
-		return nil, nil, invalid("the archive is empty")
+		return nil, invalid("the archive is empty")
 	case len(head) > magicOffset && string(head[magicOffset:]) == "ustar": // plain tar, even if its first file name looks like a compression header
-	case begins("\x1f\x8b"):
-		z, err := gzip.NewReader(r)
-		return z, func() {}, err
-	case begins("\x28\xb5\x2f\xfd"), begins("\x50\x2a\x4d\x18"): // pzstd output begins with a skippable frame
-		z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxZstdWindow))
-		return z, z.Close, err
-	case begins("BZh"), begins("\xfd7zXZ\x00"):
-		return nil, nil, invalid("the archive is compressed with bzip2 or xz; pipe it through bzcat or xzcat")
-	case begins("PK\x03\x04"):
-		return nil, nil, invalid("this is a zip file; unpack it, and make a tar archive of its files")
-	case begins("\xff\xfe"):
-		return nil, nil, invalid("the archive was saved as UTF-16 text, as > does in PowerShell, and is ruined; have it written to a file directly")
+		return io.NopCloser(r), nil
+	case bytes.HasPrefix(head, []byte("PK\x03\x04")):
+		return nil, invalid("this is a zip file; unpack it, and make a tar archive of its files")
+	case bytes.HasPrefix(head, []byte("\xff\xfe")):
+		return nil, invalid("the archive was saved as UTF-16 text, as > does in PowerShell, and is ruined; have it written to a file directly")
 	}
-	return r, func() {}, nil
+	format, err := compressed.Detect(r)
+	if err != nil {
+		return nil, err
+	}
+	if format == compressed.Bzip2 || format == compressed.XZ {
+		return nil, invalid("the archive is compressed with bzip2 or xz; pipe it through bzcat or xzcat")
+	}
+	return format.Open(r)
 }
 
 // wholeReader turns EOF into an error, to detect truncation. archive/tar accepts an archive that ends between two entries, and
@@ -73,7 +70,7 @@ func readTrailer(r io.Reader, buffer []byte) error {
 		switch {
 		case !tree.AllZero(buffer[:n]):
 			return invalid("more data follows the end of the archive; import one archive at a time")
-		case errors.Is(err, io.EOF), errors.Is(err, gzip.ErrHeader): // bsdtar adds its padding after the compressed stream
+		case errors.Is(err, io.EOF), errors.Is(err, gzip.ErrHeader): // what follows the compressed stream is no part of the archive
 			return nil
 		case err != nil:
 			return err

@@ -26,6 +26,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/storage/archive"
 	"github.com/steppe-project/steppe/drivers/storage/tree"
 	"github.com/steppe-project/steppe/engine/build/cache"
+	"github.com/steppe-project/steppe/internal/compressed"
 	"github.com/steppe-project/steppe/internal/dockerfile"
 )
 
@@ -112,10 +113,12 @@ func (l blob) describe() (v1.Descriptor, error) {
 	}
 	defer f.Close()
 	d := v1.Descriptor{MediaType: types.OCILayerZStd, Digest: l.Digest}
-	switch head, _ := bufio.NewReader(f).Peek(2); {
+	switch format, err := compressed.Detect(bufio.NewReader(f)); {
+	case err != nil:
+		return d, err
 	case l.Digest == l.DiffID:
 		d.MediaType = types.OCIUncompressedLayer
-	case string(head) == "\x1f\x8b":
+	case format == compressed.Gzip:
 		d.MediaType = types.OCILayer
 	}
 	d.Size, err = f.Seek(0, io.SeekEnd)

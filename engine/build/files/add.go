@@ -5,9 +5,7 @@ package files
 import (
 	"archive/tar"
 	"bufio"
-	"bytes"
 	"cmp"
-	"compress/bzip2"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -21,34 +19,20 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/klauspost/compress/gzip"
-	"github.com/klauspost/compress/zstd"
-	"github.com/ulikunitz/xz"
-
 	"github.com/steppe-project/steppe/drivers/storage/tree"
 	"github.com/steppe-project/steppe/drivers/storage/untar"
+	"github.com/steppe-project/steppe/internal/compressed"
 	"github.com/steppe-project/steppe/internal/dockerfile"
 )
 
-const maxZstdWindow = 128 << 20 // the default limit of the zstd command
-
 // eachMember reads a tar archive, whose compression shows in its first bytes. It leaves the file's offset alone.
-func eachMember(ctx context.Context, f *os.File, do func(*tar.Header, io.Reader) error) (err error) {
-	packed := bufio.NewReaderSize(io.NewSectionReader(f, 0, math.MaxInt64), 64<<10)
-	var plain io.Reader = packed
-	switch head, _ := packed.Peek(6); {
-	case bytes.HasPrefix(head, []byte("\x1f\x8b")):
-		plain, err = gzip.NewReader(packed)
-	case bytes.HasPrefix(head, []byte("BZh")):
-		plain = bzip2.NewReader(packed)
-	case bytes.HasPrefix(head, []byte("\xfd7zXZ\x00")):
-		plain, err = xz.NewReader(packed)
-	case bytes.HasPrefix(head, []byte("\x28\xb5\x2f\xfd")):
-		plain, err = zstd.NewReader(packed, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxZstdWindow))
+func eachMember(ctx context.Context, f *os.File, do func(*tar.Header, io.Reader) error) error {
+	plain, err := compressed.Open(bufio.NewReaderSize(io.NewSectionReader(f, 0, math.MaxInt64), 64<<10))
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		err = untar.Each(ctx, plain, do)
-	}
+	defer plain.Close()
+	err = untar.Each(ctx, plain, do)
 	if err == nil { // the checksum comes after the archive's padding
 		_, err = io.Copy(io.Discard, io.LimitReader(plain, chunkBytes))
 	}

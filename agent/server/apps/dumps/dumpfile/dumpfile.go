@@ -13,8 +13,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/klauspost/compress/gzip"
-
+	"github.com/steppe-project/steppe/internal/compressed"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -34,10 +33,10 @@ var programs = map[string]struct{ name, command string }{
 	"valkey":   {"Valkey", "valkey-cli --rdb FILE"},
 }
 
-// unpackers has the command that unpacks a file, by its first bytes.
-var unpackers = map[string]string{
-	"\x28\xb5\x2f\xfd": "zstd -dc", "\xfd7zXZ\x00": "xz -dc", "BZh": "bzip2 -dc", "PK\x03\x04": "unzip -p", "\x04\x22\x4d\x18": "lz4 -dc",
-}
+// unpackers has the command that unpacks a file, by its first bytes, for the formats that package compressed lacks.
+var unpackers = map[string]string{"PK\x03\x04": "unzip -p", "\x04\x22\x4d\x18": "lz4 -dc"}
+
+const onlyGzip = "the file is packed, and only gzip is read: %s FILE | steppe db restore -yes DB"
 
 func refuse(format string, args ...any) error {
 	return model.Errorf(model.CodeInvalid, format, args...)
@@ -46,21 +45,28 @@ func refuse(format string, args ...any) error {
 // Open looks at the beginning of a dump for an engine, which may be compressed with gzip.
 func Open(r io.Reader, engine string) (*File, error) {
 	in := bufio.NewReaderSize(r, bufferBytes)
-	head, err := in.Peek(8 << 10)
-	if bytes.HasPrefix(head, []byte("\x1f\x8b")) {
-		plain, failure := gzip.NewReader(in)
+	format, err := compressed.Detect(in)
+	if format == compressed.Gzip {
+		plain, failure := format.Open(in) // gzip has nothing to close
 		if failure != nil {
 			return nil, refuse("the file is not a complete dump: gzip: %v", failure)
 		}
 		in = bufio.NewReaderSize(unzipped{plain}, bufferBytes)
-		head, err = in.Peek(8 << 10)
+		format, err = compressed.Detect(in)
 	}
+	if err != nil {
+		return nil, err
+	}
+	if format != compressed.None {
+		return nil, refuse(onlyGzip, format+" -dc")
+	}
+	head, err := in.Peek(8 << 10)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
 	for magic, command := range unpackers {
 		if bytes.HasPrefix(head, []byte(magic)) {
-			return nil, refuse("the file is packed, and only gzip is read: %s FILE | steppe db restore -yes DB", command)
+			return nil, refuse(onlyGzip, command)
 		}
 	}
 	want := programs[engine]
