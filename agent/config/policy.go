@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/agext/levenshtein"
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
@@ -14,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/internal/hcltree"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
+	"github.com/steppe-project/steppe/internal/typo"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
@@ -118,12 +118,9 @@ func oneOf[T ~string](p *policyReader, at hcl.Range, what string, word T, known 
 	}
 	word = word[:min(len(word), maxPattern)]
 	advice := fmt.Sprintf("use one of %q", known)
-	best := 4
-	for _, k := range known {
-		if d := levenshtein.Distance(strings.ToLower(string(word)), string(k), nil); d < best && d <= len(k)/2 {
-			advice = fmt.Sprintf("did you mean %q?", k)
-			best = d
-		}
+	names := seq.Map(known, func(k T) string { return string(k) })
+	if meant := typo.Closest(string(word), names, min(3, len(word)/2)); meant != "" {
+		advice = fmt.Sprintf("did you mean %q?", meant)
 	}
 	p.bad(at, "unknown %s %q; %s", what, word, advice)
 	return false

@@ -12,9 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/agext/levenshtein"
-
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/typo"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins/host"
 )
@@ -109,16 +108,10 @@ func (f *Findings) driver(p model.Path, name string) {
 // because plugins have such names (exec2, containerd).
 func misspelt(name string) string {
 	name = strings.ToLower(strings.Trim(name, "${} "))
-	letters := func(s string) []byte { return slices.Sorted(slices.Values([]byte(s))) }
-	for _, known := range seq.SortedKeys(decoders()) {
-		if added, ok := strings.CutPrefix(name, known); ok && !strings.HasSuffix(known, added) {
-			continue
-		}
-		if d := levenshtein.Distance(name, known, nil); d <= 1 || d == 2 && slices.Equal(letters(name), letters(known)) {
-			return known
-		}
-	}
-	return ""
+	return typo.Closest(name, slices.DeleteFunc(seq.SortedKeys(decoders()), func(known string) bool {
+		added, ok := strings.CutPrefix(name, known)
+		return ok && !strings.HasSuffix(known, added)
+	}), 1)
 }
 
 func (f *Findings) config(p model.Path, d *host.Decoder, t *model.Task, known func(string) bool) {

@@ -23,9 +23,8 @@ import (
 	"text/template/parse"
 	"unicode/utf8"
 
-	"github.com/agext/levenshtein"
-
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/typo"
 )
 
 // rootName is the outermost template's name in the errors of text/template.
@@ -242,16 +241,13 @@ func (t *Template) unknown(n *parse.IdentifierNode, known functions) *Error {
 	}
 	word := strings.ToLower(fmt.Sprintf("%.50s", n.Ident))
 	hint := otherDelimiters
-	best := min(3, 1+len(word)/3)
 	if strings.HasPrefix(word, "sprig_") {
 		hint = "the manual's page on templates lists the sprig_ functions"
 	}
-	for _, name := range slices.Concat(seq.SortedKeys(known), builtins, []string{"range", "with", "else", "end"}) {
-		lower := strings.ToLower(name)
-		if d := levenshtein.Distance(word, lower, nil); d < best || lower == "sprig_"+word && best > 0 {
-			hint = fmt.Sprintf("did you mean %q?", name)
-			best = min(d, best)
-		}
+	names := slices.Concat(seq.SortedKeys(known), builtins, []string{"range", "with", "else", "end"})
+	meant := cmp.Or(typo.Closest(word, names, 0), typo.Closest("sprig_"+word, names, 0), typo.Closest(word, names, min(2, len(word)/3)))
+	if meant != "" {
+		hint = fmt.Sprintf("did you mean %q?", meant)
 	}
 	return t.fault(int(n.Pos), fmt.Sprintf("unknown function %.50q", n.Ident), hint)
 }

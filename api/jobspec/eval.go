@@ -6,13 +6,13 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/agext/levenshtein"
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/steppe-project/steppe/internal/hclmeter"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/typo"
 )
 
 // evaluator evaluates expressions within the resource limits of its meter. References to anything but var, local
@@ -168,18 +168,10 @@ var otherWords = map[string]string{"timeout": "max_run_duration"}
 
 // suggestion is "did you mean "x"?" for the nearest of names, or "".
 func suggestion(name string, names []string) string {
-	const most = 3 // edit distance; beyond that it is a different word
-	best := ""
-	distance := min(most, len(name)/2) + 1
-	slices.Sort(names)
-	if meant := otherWords[name]; slices.Contains(names, meant) {
-		best = meant
-		distance = 0
-	}
-	for _, n := range names {
-		if d := levenshtein.Distance(name, n, nil); d < distance {
-			best, distance = n, d
-		}
+	best := otherWords[name]
+	if !slices.Contains(names, best) {
+		slices.Sort(names)
+		best = typo.Closest(name, names, min(3, len(name)/2))
 	}
 	if best == "" {
 		return ""

@@ -3,16 +3,15 @@ package base
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 	"unicode"
 
-	"github.com/agext/levenshtein"
 	"github.com/dustin/go-humanize"
 
 	"github.com/steppe-project/steppe/internal/hint"
+	"github.com/steppe-project/steppe/internal/typo"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -74,18 +73,7 @@ const maxDistance = 2
 
 // Closest returns the candidate nearest to word, or "" when none is near.
 func Closest(word string, candidates []string) string {
-	best := ""
-	dist := maxDistance + 1
-	for _, c := range candidates {
-		d := levenshtein.Distance(word, c, nil)
-		if d == 2 && slices.Equal(slices.Sorted(strings.SplitSeq(word, "")), slices.Sorted(strings.SplitSeq(c, ""))) {
-			d = 1 // swapped letters are one slip
-		}
-		if d < dist && d < len(c) {
-			best, dist = c, d
-		}
-	}
-	return best
+	return typo.Closest(word, candidates, maxDistance)
 }
 
 // Dash is "-" for an empty text.

@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/agext/levenshtein"
 	"github.com/hashicorp/hcl/v2"
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/typo"
 )
 
 // maxTypoDistance is the largest edit distance at which a variable name is suggested for a misspelled one.
@@ -137,14 +137,7 @@ func (s *scope) cty() cty.Value {
 
 // suggestion returns `, did you mean "x"?` with the most similar known name, or "".
 func suggestion(name string, vars map[string]string) string {
-	best := ""
-	distance := maxTypoDistance + 1
-	for known := range vars {
-		d := levenshtein.Distance(name, known, levenshtein.NewParams().MaxCost(distance))
-		if d < distance || d == distance && d <= maxTypoDistance && known < best {
-			best, distance = known, d
-		}
-	}
+	best := typo.Closest(name, seq.SortedKeys(vars), maxTypoDistance)
 	if best == "" {
 		return ""
 	}

@@ -7,12 +7,12 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/agext/levenshtein"
 	"github.com/compose-spec/compose-go/v2/schema"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/typo"
 )
 
 // document is a parsed YAML file. It keeps line numbers, which compose-go's model lacks.
@@ -220,15 +220,8 @@ func (p *project) split(text string) []string {
 }
 
 func suggest(word string, known []string, otherwise string) string {
-	if slices.Contains(known, word) {
-		return otherwise
-	}
-	best := 3
-	for _, k := range known {
-		if distance := levenshtein.Distance(strings.ToLower(word), k, nil); distance < best {
-			best = distance
-			otherwise = "did you mean " + strconv.Quote(k) + "?"
-		}
+	if meant := typo.Closest(word, known, 2); meant != "" && !slices.Contains(known, word) {
+		return "did you mean " + strconv.Quote(meant) + "?"
 	}
 	return otherwise
 }

@@ -8,11 +8,11 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/agext/levenshtein"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/typo"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -243,15 +243,8 @@ func (d *document) unmapped(p pair, in string, t reflect.Type) {
 }
 
 func suggest(word string, known []string, otherwise string) string {
-	best := min(4, 2+len(word)/4)
-	for _, k := range known {
-		if len(word) > len(k)+best {
-			continue
-		}
-		if distance := levenshtein.Distance(strings.ToLower(word), strings.ToLower(k), nil); distance < best {
-			best = distance
-			otherwise = fmt.Sprintf("did you mean %q?", k)
-		}
+	if meant := typo.Closest(word, known, min(3, 1+len(word)/4)); meant != "" {
+		return fmt.Sprintf("did you mean %q?", meant)
 	}
 	return otherwise
 }

@@ -83,6 +83,7 @@ var rules = []rule{
 	{pkgs: "internal/lazy", only: []string{"-"}, ban: []string{"os", "io", "time"}, why: "the pure core imports it"},
 	{pkgs: "internal/errtext", only: []string{"-"}, ban: []string{"os", "io", "time"}, why: "the pure core imports it"},
 	{pkgs: "internal/hint", only: []string{"-"}, ban: []string{"os", "io", "time"}, why: "every floor may import it"},
+	{pkgs: "internal/typo", only: []string{"-"}, ban: []string{"os", "io", "time"}, why: "every floor may import it"},
 	{pkgs: "internal/hclmeter", only: []string{"-"}, why: "the SDK and the plugin host evaluate HCL through it"},
 	{pkgs: "engine/apply/...", only: []string{"model", "api", "agent/jobcheck", "engine", "internal"},
 		ban: []string{"flag", "log", "golang.org/x/term", "github.com/mattn/go-isatty"}, why: "the engine of apply knows no terminal"},
@@ -146,7 +147,7 @@ var rules = []rule{
 }
 
 // pure lists the packages without side effects that every floor may use.
-var pure = []string{"internal/subpath", "internal/seq", "internal/lazy", "internal/errtext", "internal/hint", "internal/optional"}
+var pure = []string{"internal/subpath", "internal/seq", "internal/lazy", "internal/errtext", "internal/hint", "internal/optional", "internal/typo"}
 
 // onlyAllowed lists who may import something at all.
 var onlyAllowed = map[string][]string{
