@@ -3,7 +3,6 @@ package entry
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -13,9 +12,6 @@ import (
 
 	"github.com/steppe-project/steppe/internal/thread"
 )
-
-// errOldOverlay says that the kernel cannot take an overlay's options one by one.
-var errOldOverlay = errors.New("the options of the overlay need mount(2)")
 
 // Upper is the directory in Image.Dir that gets the changes.
 const Upper = "upper"
@@ -43,75 +39,11 @@ func (i *Image) Mount(root string) error {
 			return err
 		}
 	}
-	err := i.mountByPaths(root, upper, work)
-	if err == nil {
-		return nil
-	}
-	// Fall back to mount(2), for older kernels and for paths of more than 255 bytes.
-	second := i.mountByNames(root)
-	if second == nil || errors.Is(err, errOldOverlay) {
-		return second
-	}
-	return err // only the first error has the kernel's explanation
-}
-
-// mountByPaths uses the mount API that overlayfs has had in full since Linux 6.8.
-func (i *Image) mountByPaths(root, upper, work string) error {
-	fs, err := unix.Fsopen("overlay", unix.FSOPEN_CLOEXEC)
-	if err != nil {
-		return errOldOverlay
-	}
-	defer unix.Close(fs)
-	// Detect old kernels with a bogus option: before Linux 6.5 any option is accepted here. An unsupported one would be refused
-	// only when the file system is created, which writes a line to the kernel's log for every container.
-	if unix.FsconfigSetFlag(fs, "no-such-option") == nil {
-		return errOldOverlay
-	}
-	for _, layer := range i.Layers {
-		err := unix.FsconfigSetString(fs, "lowerdir+", layer)
-		if errors.Is(err, unix.EINVAL) {
-			return errOldOverlay
-		}
-		if err != nil {
-			return withKernelMessage(fs, err)
-		}
-	}
-	_ = unix.FsconfigSetFlag(fs, "volatile") // optional: only an optimization
-	err = unix.FsconfigSetString(fs, "upperdir", upper)
-	if err == nil {
-		err = unix.FsconfigSetString(fs, "workdir", work)
-	}
-	for _, feature := range i.featuresOff() {
-		if err == nil {
-			err = unix.FsconfigSetString(fs, feature, "off")
-		}
-	}
-	if err == nil {
-		err = unix.FsconfigCreate(fs)
-	}
-	if err != nil {
-		return withKernelMessage(fs, err)
-	}
-	fd, err := unix.Fsmount(fs, unix.FSMOUNT_CLOEXEC, 0)
-	if err != nil {
-		return withKernelMessage(fs, err)
-	}
-	defer unix.Close(fd)
-	return os.NewSyscallError("move_mount", unix.MoveMount(fd, "", unix.AT_FDCWD, root, unix.MOVE_MOUNT_F_EMPTY_PATH))
-}
-
-// withKernelMessage adds the kernel's message from the fsopen descriptor fs to a mount error.
-func withKernelMessage(fs int, err error) error {
-	var text [1024]byte
-	_, _ = unix.Read(fs, text[:]) // skip the message about no-such-option
-	if n, readErr := unix.Read(fs, text[:]); readErr == nil && n > 2 {
-		return fmt.Errorf("%w: %s", err, strings.TrimSpace(string(text[2:n])))
-	}
-	return err
+	return i.mountByNames(root)
 }
 
 // mountByNames mounts the overlay with mount(2), whose options must fit in one page. To keep them short, it refers to each
-// layer by a short symbolic link, relative to the working directory.
+// layer by a short symbolic link, relative to the working directory. The 500 layers that overlayfs allows then take half a page.
 func (i *Image) mountByNames(root string) error {
 	names := make([]string, len(i.Layers))
 	for n, layer := range i.Layers {
@@ -121,6 +53,7 @@ func (i *Image) mountByNames(root string) error {
 		if err := os.Symlink(layer, link); err != nil {
 			return err
 		}
+		defer os.Remove(link) // the kernel follows it only while it mounts
 	}
 	if err := os.Chdir(i.changesDir()); err != nil {
 		return err
