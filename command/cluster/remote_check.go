@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/ssh"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
@@ -73,7 +74,7 @@ func (s *setup) connect(ctx context.Context, h *host) (err error) {
 	if h.program, err = h.shell.Installed(ctx); err != nil || h.program == "" {
 		return err
 	}
-	found, err := h.shell.Run(ctx, "grep -qs '^ *encrypt *=' /etc/steppe.d/*.hcl || sha256sum <"+ssh.Quote(h.program))
+	found, err := h.shell.Run(ctx, "grep -qs '^ *encrypt *=' /etc/steppe.d/*.hcl || sha256sum <"+hint.Quote(h.program))
 	h.digest, _, _ = strings.Cut(found, " ")
 	h.configured = found == ""
 	return err
@@ -162,7 +163,7 @@ func (s *setup) stage(ctx context.Context, h *host, content ssh.Packed) error {
 
 func (s *setup) start(ctx context.Context, h *host) error {
 	s.o.Say("%s: checking", h.name)
-	version, err := h.shell.Run(ctx, ssh.Quote(h.program)+" version")
+	version, err := h.shell.Run(ctx, hint.Quote(h.program)+" version")
 	if errors.Is(err, ssh.ErrLost) {
 		return err
 	} else if err != nil {

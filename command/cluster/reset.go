@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/agent/repair"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/internal/hint"
 )
 
 // Reset is "reset".
@@ -107,7 +108,7 @@ func (r *reset) Run(ctx context.Context, o *base.IO, _ []string) error {
 		o.Print("Steppe is removed from this machine, except for the program itself.")
 		if wasNode {
 			host, _ := os.Hostname() // error ignored: the name is only displayed
-			o.Say("If the cluster goes on, it lists this node as down. To forget it, run there: steppe node delete %s", quoted(cmp.Or(r.cfg.Name, host)))
+			o.Say("If the cluster goes on, it lists this node as down. To forget it, run there: steppe node delete %s", hint.Word(cmp.Or(r.cfg.Name, host)))
 		}
 	case r.cfg.Managed() || r.packaged || len(r.cfg.Files) == 0 || r.settingsLost():
 		o.Print("This machine belongs to no cluster now. Next: steppe join ADDRESS TOKEN, or steppe init")

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 
 	"github.com/steppe-project/steppe/agent/doctor"
+	"github.com/steppe-project/steppe/internal/hint"
 )
 
 // checkSELinux refuses a program that SELinux would keep systemd from running as the agent. The checks of the machine cannot
@@ -32,7 +33,7 @@ func tryAsService(program string) error {
 	}
 	remedy := "restorecon " + program
 	if program != installedProgram && program != packagedProgram {
-		remedy = "install " + quoted(program) + " " + installedProgram
+		remedy = "install " + hint.Word(program) + " " + installedProgram
 	}
 	return refuse("SELinux is enforcing, and systemd may not execute %s: run %s, and repeat this command with the installed program", program, remedy)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/packaging"
 )
@@ -39,7 +40,7 @@ func (m *machine) startLine() string {
 	if m.bySystemd() && systemctl("cat", unit) == nil {
 		return "systemctl enable --now steppe"
 	}
-	return "steppe agent -background -config " + quoted(m.configDir)
+	return "steppe agent -background -config " + hint.Word(m.configDir)
 }
 
 func systemctl(args ...string) error {

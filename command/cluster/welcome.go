@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/model/join"
 )
 
@@ -44,9 +45,9 @@ func (w *welcome) invite(ctx context.Context, c *api.Client) error {
 }
 
 func (w *welcome) print(o *base.IO) {
-	o.Print("\nFor other machines and tools:\n\n  export NOMAD_ADDR=%s", quoted(w.address))
+	o.Print("\nFor other machines and tools:\n\n  export NOMAD_ADDR=%s", hint.Word(w.address))
 	if w.caFile != "" {
-		o.Print("  export NOMAD_CACERT=%s", quoted(w.caFile))
+		o.Print("  export NOMAD_CACERT=%s", hint.Word(w.caFile))
 	}
 	if w.token != "" {
 		o.Print("  export NOMAD_TOKEN=%s\n\nThis is the bootstrap token, a management token.\n"+

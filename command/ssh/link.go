@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/yamux"
+
+	"github.com/steppe-project/steppe/internal/hint"
 )
 
 // Program is the hidden command that runs Serve at the far end of a link.
@@ -69,7 +71,7 @@ type Link struct{ mux *yamux.Session }
 // Link runs Steppe as the session's last program. Closing the session ends the link.
 func (s *Session) Link(ctx context.Context, program string) (*Link, error) {
 	defer context.AfterFunc(ctx, s.abort)()
-	s.send("%s %s 2>/dev/null || echo; exit", Quote(program), Program)
+	s.send("%s %s 2>/dev/null || echo; exit", hint.Quote(program), Program)
 	switch line, err := s.lines.ReadSlice('\n'); {
 	case err != nil:
 		return nil, cmp.Or(ctx.Err(), ErrLost)

@@ -17,6 +17,8 @@ import (
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/mattn/go-isatty"
+
+	"github.com/steppe-project/steppe/internal/hint"
 )
 
 const (
@@ -185,9 +187,6 @@ func explain(err error, said string) error {
 	return fmt.Errorf("%w\n%s", err, said)
 }
 
-// Quote makes a text one word for the shell.
-func Quote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
-
 // Run runs a script without input, and returns both of its outputs. Its variables and traps stay for later scripts.
 func (s *Session) Run(ctx context.Context, script string) (string, error) {
 	s.send("{ %s\n} </dev/null 2>&1; echo %s=$?", script, s.mark)
@@ -208,7 +207,7 @@ func (s *Session) BecomeRoot(ctx context.Context, ask func(again bool) (string, 
 	}
 	// If sudo stops waiting for the password, nothing runs it as a command: exec leaves no shell of the user, and root's skips its input up to the mark.
 	script := fmt.Sprintf(`echo %[1]s=root; while read -r line; do [ "$line" != %[1]s ] || exec sh; done`, s.mark)
-	s.send("exec sudo -S -p %s sh -c %s 2>&1", Quote(s.mark+"=password\n"), Quote(script))
+	s.send("exec sudo -S -p %s sh -c %s 2>&1", hint.Quote(s.mark+"=password\n"), hint.Quote(script))
 	for again := false; ; again = true {
 		patient, cancel := context.WithTimeout(ctx, sudoPatience)
 		word, said, err := s.gather(patient)
@@ -237,7 +236,7 @@ func (s *Session) BecomeRoot(ctx context.Context, ask func(again bool) (string, 
 func (s *Session) TempDir(ctx context.Context, parent string) (string, error) {
 	// Those that a power cut has left are removed a day later.
 	return s.Run(ctx, fmt.Sprintf(`umask 022; mkdir -p %[1]s && find %[1]s -maxdepth 1 -name '%[2]s*' -user 0 -mtime +0 -exec rm -rf {} + 2>/dev/null
-		trap 'rm -rf "$temp"' EXIT; trap 'exit 1' HUP PIPE TERM; temp=$(mktemp -d %[1]s/%[2]sXXXXXX) && echo "$temp"`, Quote(parent), TempPrefix))
+		trap 'rm -rf "$temp"' EXIT; trap 'exit 1' HUP PIPE TERM; temp=$(mktemp -d %[1]s/%[2]sXXXXXX) && echo "$temp"`, hint.Quote(parent), TempPrefix))
 }
 
 // Packed is a file's content, compressed for Send.
@@ -258,7 +257,7 @@ func Pack(content io.Reader) (Packed, error) {
 func (s *Session) Send(ctx context.Context, path string, content Packed, progress func(sent int)) error {
 	// The shell exits on failure, because it would otherwise run the rest of the file as commands.
 	s.send(`echo %[1]s=ready; { head -c %[2]d | gzip -dc >%[3]s && chmod 755 %[3]s; } 2>&1 || { echo %[1]s=1; exit 1; }; echo %[1]s=0`,
-		s.mark, len(content), Quote(path))
+		s.mark, len(content), hint.Quote(path))
 	if _, _, err := s.gather(ctx); err != nil {
 		return err
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/binaries"
 	"github.com/steppe-project/steppe/command/ssh"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
@@ -155,7 +156,7 @@ func (r *request) there(ctx context.Context, o *base.IO, s *ssh.Session, files m
 	}
 	args := []string{program, "upgrade", fmt.Sprint("-hold=", r.hold), fmt.Sprint("-back=", r.back), fmt.Sprint("-timeout=", r.timeout)}
 	args = slices.Concat(args, []string{"-data-dir=" + r.dataDir}, seq.Map(r.skip, func(name string) string { return "-skip=" + name }), paths)
-	code, err := s.Follow(ctx, "STEPPE_CONTEXT="+base.NoContext+" "+strings.Join(seq.Map(args, ssh.Quote), " "), func(line string) {
+	code, err := s.Follow(ctx, "STEPPE_CONTEXT="+base.NoContext+" "+strings.Join(seq.Map(args, hint.Quote), " "), func(line string) {
 		switch {
 		case strings.HasSuffix(line, "matches SHA256SUMS."): // said already, of the user's own file
 		case strings.HasPrefix(line, "Version ") || len(paths) == 0 && !r.back:
@@ -197,7 +198,7 @@ func send(ctx context.Context, o *base.IO, s *ssh.Session, files map[string]*bin
 		if err := o.SendFile(ctx, s, dir+"/"+arch, packed); err != nil {
 			return nil, err
 		}
-		if _, err := s.Run(ctx, fmt.Sprintf("echo '%s  %s' >>%s", digest, arch, ssh.Quote(dir+"/SHA256SUMS"))); err != nil {
+		if _, err := s.Run(ctx, fmt.Sprintf("echo '%s  %s' >>%s", digest, arch, hint.Quote(dir+"/SHA256SUMS"))); err != nil {
 			return nil, err
 		}
 	}

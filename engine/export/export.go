@@ -26,6 +26,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/cnb"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -252,13 +253,4 @@ func (p *project) readme() string {
 	return text
 }
 
-var plainWord = lazy.Regexp(`^[\w@./:-]+$`)
-
-func shellLine(words []string) string {
-	return strings.Join(seq.Map(words, func(word string) string {
-		if plainWord().MatchString(word) {
-			return word
-		}
-		return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-	}), " ")
-}
+func shellLine(words []string) string { return strings.Join(seq.Map(words, hint.Word), " ") }

@@ -5,12 +5,15 @@ import "strings"
 
 // Word quotes a text for a shell, if it needs that.
 func Word(text string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_./-"
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_./:@-"
 	if text != "" && strings.Trim(text, plain) == "" {
 		return text
 	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+	return Quote(text)
 }
+
+// Quote makes any text one word for a shell.
+func Quote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
 
 // InNamespace returns a command's arguments, after the option that it needs to find the objects of a namespace.
 func InNamespace(namespace, arguments string) string {

@@ -13,3 +13,11 @@ func TestInNamespace(t *testing.T) {
 		}
 	}
 }
+
+func TestWord(t *testing.T) {
+	for text, want := range map[string]string{"root@a:22/x": "root@a:22/x", "": "''", "a b": "'a b'", "A=1": "'A=1'", "it's": `'it'\''s'`} {
+		if got := Word(text); got != want {
+			t.Errorf("%q: got %s, want %s", text, got, want)
+		}
+	}
+}

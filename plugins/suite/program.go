@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/hint"
 )
 
 // Program describes what a task, or a command executed in one, should do. Drivers that run commands use Shell;
@@ -66,10 +68,10 @@ func (p Program) Shell() string {
 		}
 	}
 	if p.Stdout != "" {
-		fmt.Fprintf(&s, "printf %%s %s\n", quote(p.Stdout))
+		fmt.Fprintf(&s, "printf %%s %s\n", hint.Quote(p.Stdout))
 	}
 	if p.Stderr != "" {
-		fmt.Fprintf(&s, "printf %%s %s >&2\n", quote(p.Stderr))
+		fmt.Fprintf(&s, "printf %%s %s >&2\n", hint.Quote(p.Stderr))
 	}
 	if p.Greet {
 		s.WriteString("printf %s \"$GREETING\"\n")
@@ -86,6 +88,3 @@ func (p Program) Shell() string {
 	fmt.Fprintf(&s, "exit %d\n", p.ExitCode)
 	return s.String()
 }
-
-// quote makes text one word of a shell script.
-func quote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }

@@ -13,6 +13,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -38,11 +39,12 @@ func (s *service) image() string {
 	return "localhost/" + strings.Trim(notInImage().ReplaceAllString(strings.ToLower(s.p.Name+"-"+s.Name), "-"), "-_.") + ":" + cmp.Or(tag, "latest")
 }
 
+// shellQuote leaves more words bare than hint.Word. Its result is part of jobs, which another spelling would restart.
 func shellQuote(word string) string {
 	if shellWord().MatchString(word) {
 		return word
 	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	return hint.Quote(word)
 }
 
 func (s *service) build() {

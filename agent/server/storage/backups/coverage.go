@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/subpath"
@@ -35,12 +36,7 @@ func command(name, namespace string, args ...string) string {
 	if namespace != model.DefaultNamespace {
 		args = append([]string{"-namespace", namespace}, args...)
 	}
-	for i, arg := range args {
-		if strings.Trim(arg, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:") != "" {
-			args[i] = "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
-		}
-	}
-	return "steppe " + name + " " + strings.Join(args, " ")
+	return "steppe " + name + " " + strings.Join(seq.Map(args, hint.Word), " ")
 }
 
 // nameOf returns the argument that identifies a volume in a CLI command.
