@@ -234,7 +234,7 @@ func hasSourceFiles(from *os.Root, top string) (found bool) {
 	return found
 }
 
-// copyDir makes a directory, with the mode and owner of its mark if it has one. One that is in use keeps what it has.
+// copyDir makes a directory, with the mode and owner of its mark if it has one. One that is in use keeps what it has, but see closeOld.
 func (c *copier) copyDir(from *os.Root, source, name string) error {
 	_, err := c.volume.Lstat(name)
 	isNew := errors.Is(err, fs.ErrNotExist)
@@ -248,11 +248,16 @@ func (c *copier) copyDir(from *os.Root, source, name string) error {
 		return err
 	}
 	defer dir.Close()
-	if !isNew {
-		return c.claimIfEmpty(dir)
+	marked := ownerOf(mark)
+	user := owner{cmp.Or(c.uid, marked.uid), cmp.Or(c.gid, marked.gid)}
+	if isNew {
+		c.copies[name+"/"] = markSeen
+		return errors.Join(unlessSquashed(dir.Chown(user.uid, user.gid)), dir.Chmod(mark.Mode().Perm()))
 	}
-	st := mark.Sys().(*syscall.Stat_t)
-	return errors.Join(unlessSquashed(dir.Chown(cmp.Or(c.uid, int(st.Uid)), cmp.Or(c.gid, int(st.Gid)))), dir.Chmod(mark.Mode().Perm()))
+	if err := c.closeOld(from, source, name, user, mark.Mode()); err != nil {
+		return err
+	}
+	return c.claimIfEmpty(dir)
 }
 
 // remove deletes a copy whose source is gone, unless a task has changed it. That one keeps its record, so that the task's version
