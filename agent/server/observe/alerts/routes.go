@@ -69,8 +69,7 @@ func (r *Rules) routes(p *pass, name string, firing *alert.Alert) report {
 		rep.findings = []finding{{kind: alert.RouteErrors, holdsOnly: true}}
 		return rep
 	}
-	var worst finding
-	outdated := firing != nil // the route that it names has recovered
+	var worst, named finding // named is of the route that firing names, until that has recovered
 	for id, history := range log {
 		history = append(history, answers{p.now, p.rates[id].Requests, p.rates[id].Errors})
 		first := slices.IndexFunc(history, func(a answers) bool { return a.failing() && p.now.Sub(a.at) < errorWindow })
@@ -81,13 +80,18 @@ func (r *Rules) routes(p *pass, name string, firing *alert.Alert) report {
 		log[id] = history[first:]
 		rep.again = tick
 		f, found := routeErrors(id, log[id])
-		outdated = outdated && !(found && strings.HasPrefix(firing.Cause, id.Address+" "))
+		if found && firing != nil && strings.HasPrefix(firing.Cause, id.Address+" ") {
+			named = f
+		}
 		if found && (worst.kind == "" || worst.holdsOnly || !f.holdsOnly && f.severity == alert.Critical) {
 			worst = f
 		}
 	}
+	if named.kind != "" && firing.Covers(worst.severity) {
+		worst = named // otherwise the alert would be reworded for another route, of which nobody is then notified
+	}
 	if worst.kind != "" {
-		worst.exact = outdated && !worst.holdsOnly
+		worst.exact = firing != nil && named.kind == "" && !worst.holdsOnly
 		rep.findings = []finding{worst}
 	}
 	return rep

@@ -31,11 +31,12 @@ func TestRouteThatAnswersWithErrors(t *testing.T) {
 
 		w.serves(1.5, 0.8)
 		w.after(70*time.Second, "critical route_errors routes of job web")
+		w.episodes(1, "shop.test/ has answered about 48 of its last 90 requests")
 		w.elect()
 		w.after(10*time.Minute, "critical route_errors routes of job web")
 		w.serves(1.5, 0)
 		w.after(4 * time.Minute)
-		w.episodes(1, "shop.test/ has answered about 48 of its last 90 requests")
+		w.episodes(1, "shop.test/ has answered")
 
 		w.after(5 * time.Minute)
 		w.serves(10, 1)
