@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/base64"
@@ -101,7 +102,7 @@ func New(cfg *config.Config, hub *logs.Hub) (*Agent, error) {
 }
 
 func (a *Agent) open() (err error) {
-	if err := a.checkCertified(); err != nil {
+	if err := cmp.Or(a.checkCertified(), CheckClosed(a.cfg)); err != nil {
 		return err
 	}
 	if a.dir, err = datadir.Open(a.cfg.DataDir); err != nil {

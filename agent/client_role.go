@@ -26,10 +26,8 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/storage/backups"
-	"github.com/steppe-project/steppe/agent/upgrade"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // clientRole holds the parts that an agent has only if it runs tasks.
@@ -212,7 +210,6 @@ func (a *Agent) clientConfig() (client.Config, error) {
 	conf.Bridge = client.Bridge{
 		Name: cl.BridgeNetworkName, Subnet: cl.BridgeNetworkSubnet, AgentPorts: cl.BridgeNetworkAgentPorts || a.portsAreGuarded(),
 		NoHairpin: cl.BridgeNetworkHairpin != nil && !*cl.BridgeNetworkHairpin, DNSForwarders: cl.DNSForwarders,
-		DeferIPv6: upgrade.MayReturnBelow(a.cfg.DataDir, feature.Postgres), // IPv6 came in the same version
 	}
 	conf.CNIConfigDir, conf.CNIPath = cmp.Or(cl.CNIConfigDir, config.DefaultCNIConfigDir), cl.CNIDirs()
 	setResources(&conf, a.cfg)

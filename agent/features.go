@@ -4,18 +4,23 @@ import (
 	"fmt"
 
 	"github.com/steppe-project/steppe/agent/config"
-	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/server/control"
+	"github.com/steppe-project/steppe/agent/server/migrate"
 	"github.com/steppe-project/steppe/agent/upgrade"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
-// checkOutdated checks whether the cluster's feature level (the version of the data that its servers write) is too new for this
-// binary. The leader does not add such a server, so the log and the health check tell the operator why.
+// checkOutdated checks whether this server and the others are of releases that cannot work together. The leader does not add a server
+// that is too old for the cluster's feature level, so the log and the health check tell the operator why.
 func (a *Agent) checkOutdated() {
+	unmigrated := migrate.Required(a.srv.store.Snapshot()) // afterwards, an old server is the one that is left out
 	why := ""
-	for _, m := range a.members() {
-		if m.ID != a.id && m.Meta.Server && m.Status == gossip.StatusAlive && m.Meta.Active > int(upgrade.NewestLevel()) {
+	for _, m := range a.liveServers() {
+		if err := feature.CheckAgent("server "+m.Meta.Name, feature.Level(m.Meta.Level)); err != nil && unmigrated {
+			why = err.Error()
+		}
+		if m.ID != a.id && m.Meta.Active > int(upgrade.NewestLevel()) {
 			why = fmt.Sprintf("the cluster is at feature level %d (%s says), and this binary understands up to %d: upgrade this server",
 				m.Meta.Active, m.Meta.Name, upgrade.NewestLevel())
 		}
@@ -26,7 +31,7 @@ func (a *Agent) checkOutdated() {
 	}
 }
 
-// outdatedText returns why this server is too old to join the cluster, or "" if it is not.
+// outdatedText returns why this server cannot work with the others, or "".
 func (a *Agent) outdatedText() string {
 	if why := a.outdated.Load(); why != nil {
 		return *why

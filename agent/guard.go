@@ -92,7 +92,7 @@ func (a *Agent) newAuditShipper(to *config.Logs) (err error) {
 // guardServer makes the guard resolve tokens from this server's own state.
 func (a *Agent) guardServer(s *serverRole) {
 	s.auth = &auth.Server{
-		Store: s.store, Latch: &a.guarded, Region: a.cfg.Region, Now: s.host.Now, Configured: a.cfg.ACL.Enabled, Waits: s.server.AccessWaits,
+		Store: s.store, Latch: &a.guarded, Region: a.cfg.Region, Now: s.host.Now, Configured: a.cfg.ACL.Enabled,
 		Leaderless: s.server.Leaderless, Preview: s.server.Preview,
 	}
 	s.auth.Register(s.rpc, s.host.ReadIndex)

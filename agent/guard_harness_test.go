@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -23,7 +22,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/join"
 )
 
@@ -126,7 +124,7 @@ func testNode(id string) *model.Node {
 		"NodeResources":{"Cpu":{"CpuShares":8000},"Memory":{"MemoryMB":8000},"Disk":{"DiskMB":80000}}}`), n))
 	n.ID = id
 	n.SecretID = nodeSecret
-	n.Attributes = map[string]string{model.AttrLevel: strconv.Itoa(int(feature.Newest))}
+	n.Attributes = model.ReleaseAttributes()
 	return n
 }
 

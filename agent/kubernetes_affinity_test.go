@@ -15,9 +15,7 @@ func (f front) addNodes(count int) {
 		n := testNode(fmt.Sprint(ownNode[:len(ownNode)-1], i))
 		n.Name = fmt.Sprint("n", i)
 		n.Drivers = map[string]*model.DriverInfo{"container": {Detected: true, Healthy: true}, "docker": {Detected: true, Healthy: true}}
-		for _, attribute := range []string{model.AttrPods, model.AttrServices, model.AttrNetwork} {
-			n.Attributes[attribute] = "1"
-		}
+		n.Attributes[model.AttrNetwork] = "1"
 		must(msg.NodeRegisterAt.Call(f.t.Context(), f.servers(), &msg.NodeRegisterRequest{Node: n}))
 	}
 }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 const (
@@ -43,7 +42,6 @@ type reply struct {
 func startFront(t *testing.T) front {
 	t.Parallel()
 	f := front{startGuarded(t, "acl {\nenabled = true\n}\n"), rootSecret}
-	f.until("the feature level is active", func() bool { return f.srv.store.Snapshot().FeatureLevel() == feature.Newest })
 	return f
 }
 

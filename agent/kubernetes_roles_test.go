@@ -22,7 +22,6 @@ import (
 	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -342,7 +341,6 @@ func TestAccountTokens(t *testing.T) {
 func TestAccountWithoutAccessControl(t *testing.T) {
 	t.Parallel()
 	f := front{guarded: startGuarded(t, "")}
-	f.until("the feature level is active", func() bool { return f.srv.store.Snapshot().FeatureLevel() == feature.Newest })
 	f.signingKey()
 	f.post(201, "v1", "Namespace", "", "shop", "")
 	a := f.account("a")

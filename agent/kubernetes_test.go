@@ -83,7 +83,6 @@ func TestObjectsComeInAnyOrder(t *testing.T) {
 		t.Fatalf("with its ConfigMap, the job is %+v", job)
 	}
 	f.want(200, rootSecret, "PUT /v1/var/configmaps/conf", `{"Items":{"MODE":"1","MORE":"2"}}`)
-	f.do(200, "POST "+inDefault+"configmaps/conf/refresh", "") // as older command lines do
 	f.do(200, "DELETE "+inDefault+"configmaps/conf", "")
 	if f.job("web").Version != job.Version {
 		t.Error("a new key or deleting the ConfigMap has changed the job")

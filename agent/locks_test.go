@@ -8,13 +8,11 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 func TestVariableLocks(t *testing.T) {
 	t.Parallel()
 	g, ctx := startGuarded(t, "acl { enabled = true }"), t.Context()
-	await(t, "the feature level", func() bool { return g.srv.store.Snapshot().FeatureLevel() >= feature.Extensions })
 	token := func(name, capabilities string) string {
 		return g.token(name, fmt.Sprintf("namespace \"default\" {\nvariables {\npath \"*\" { capabilities = [%s] }\n}\n}", capabilities)).SecretID
 	}

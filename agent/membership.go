@@ -34,6 +34,7 @@ func (a *Agent) meta() gossip.Meta {
 		m.NonVoter = a.cfg.Server.NonVoting
 		m.Zone = a.cfg.Server.RedundancyZone
 		m.Upgrade = a.cfg.Server.UpgradeVersion
+		m.OnTrial = m.OnTrial || upgrade.Returning(a.cfg.DataDir)
 		m.Holds, m.Level = a.cfg.Server.FeatureActivation == config.FeatureManual, int(upgrade.NewestLevel())
 		if m.Bootstrapped {
 			m.Active = int(a.srv.store.Snapshot().FeatureLevel())

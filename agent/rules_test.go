@@ -7,9 +7,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/steppe-project/steppe/api/convert/kubernetes"
-	"github.com/steppe-project/steppe/api/jobspec"
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 )
@@ -39,21 +36,6 @@ func TestPodSecurityAppliesToWhatIsSubmitted(t *testing.T) {
 		"volumeMounts":[{"name":"c","mountPath":"/c"},{"name":"e","mountPath":"/e"},{"name":"m","mountPath":"/m"}]`,
 		`,"automountServiceAccountToken":true,
 		"volumes":[{"name":"c","configMap":{"name":"conf"}},{"name":"e","emptyDir":{}},{"name":"m","emptyDir":{"medium":"Memory"}}]`))
-}
-
-func TestOlderWorkloadGetsNoRootCheckUnasked(t *testing.T) {
-	f := startFront(t)
-	f.do(201, "POST "+deploymentsPath, deployment("web", `,"tty":true,"securityContext":{"runAsNonRoot":true}`, ""))
-	source := kubernetes.WithoutRootCheck([]byte(f.srv.store.Snapshot().Submission("default", "web", 0).Text.Source))
-	older := must(jobspec.Parse("web.hcl", source, jobspec.Options{})).Job
-	older.Canonicalize()
-	must(f.srv.host.Propose(t.Context(), must(fsm.NewCommand(&fsm.RegisterJob{Job: older, Submission: &model.JobSubmission{Source: string(source)}}))))
-
-	f.do(201, "POST "+inDefault+"services", webService)
-	f.do(201, postIngress, webIngress("a"))
-	if got := f.job("web").TaskGroups[0].Tasks[0].Config["run_as_non_root"]; got != nil {
-		t.Errorf("after a new Ingress, run_as_non_root = %v, want it unset", got)
-	}
 }
 
 func TestHostsAreReserved(t *testing.T) {

@@ -113,7 +113,6 @@ func TestBackupsHoldNoSecret(t *testing.T) {
 
 	// A snapshot from before access control brings its own key, and the tokens stay.
 	open := startGuarded(t, "")
-	open.awaitVariables()
 	open.putVariable("db", "v")
 	must(0, g.restore(open.save(), open.exportKey()))
 	g.awaitResealed(user.AccessorID)

@@ -39,7 +39,6 @@ import (
 	"github.com/steppe-project/steppe/internal/failpoint"
 	"github.com/steppe-project/steppe/internal/memlimit"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // serverRole holds the parts that an agent has only if it is a server.
@@ -56,11 +55,8 @@ type serverRole struct {
 	front    http.Handler // the Kubernetes API
 }
 
-// author returns who a write is made for, once all servers can read that from the log.
-func (s *serverRole) author(ctx context.Context) (author, reason string) {
-	if s.store.Snapshot().FeatureLevel() < feature.Past {
-		return "", ""
-	}
+// author returns who a write is made for.
+func author(ctx context.Context) (name, reason string) {
 	return rpc.AuthorOf(ctx), rpc.CredentialOf(ctx).Reason
 }
 
@@ -126,8 +122,9 @@ func (a *Agent) newServer() error {
 	s.host, err = consensus.Open(consensus.Config{
 		ID: a.id, Addr: a.ends.RPC.Advertise, Dir: dir, Streams: s.listener.Raft(), AddrOf: a.rpcAddrOf,
 		Reserve: int64(a.cfg.Server.DiskReserveMB) << 20, Machine: fsm.NewAt(s.store, upgrade.NewestLevel()), CheckState: restorer.Check, Logger: a.log,
-		Now: wall.Now, BeforeLeading: func(ctx context.Context) { s.server.BeforeLeading(ctx) }, Author: s.author,
-		Adopt: restorer.Adopt, Deleted: func() int64 { return s.store.Churn().Deleted }, Probe: true, Backend: a.cfg.Server.RaftLogStore.Backend,
+		Now: wall.Now, BeforeLeading: func(ctx context.Context) { s.server.BeforeLeading(ctx) }, Author: author,
+		FirstCommands: func() ([]fsm.Command, error) { return s.server.Features().FirstCommands() },
+		Adopt:         restorer.Adopt, Deleted: func() int64 { return s.store.Churn().Deleted }, Probe: true, Backend: a.cfg.Server.RaftLogStore.Backend,
 	})
 	if err != nil {
 		return err
@@ -169,7 +166,7 @@ func (a *Agent) newServer() error {
 
 func (a *Agent) restorer() *operator.Restorer {
 	return &operator.Restorer{
-		Region: a.cfg.Region, Understands: upgrade.NewestLevel(), Store: a.srv.store, Members: a.members,
+		Region: a.cfg.Region, Store: a.srv.store,
 		Now:       func() time.Time { return a.srv.host.Now() },
 		Secrets:   func() *secrets.Handlers { return a.srv.server.Secrets() },
 		Certified: func() bool { return a.cert.Own.Load() != nil },
@@ -185,8 +182,8 @@ func (a *Agent) serverConfig() server.Config {
 	return server.Config{
 		ID: a.id, Addr: a.ends.RPC.Advertise, Region: a.cfg.Region, Schedulers: schedulers,
 		LeaseTTL:    config.Duration(s.MinHeartbeatTTL) + config.Duration(s.HeartbeatGrace),
-		Understands: upgrade.NewestLevel(), Installed: upgrade.InstallTime(),
-		Initial: initialSettings(a.cfg), ServiceRange: s.ServiceRange, Issuer: s.OIDCIssuer,
+		Understands: upgrade.NewestLevel(),
+		Initial:     initialSettings(a.cfg), ServiceRange: s.ServiceRange, Issuer: s.OIDCIssuer,
 		ACL: accessConfig(a.cfg, a.guarded.IsSet()), KeyDir: filepath.Join(a.dir.Path(), trust.KeysDir),
 		GC: control.GCConfig{
 			Interval: config.Duration(s.JobGCInterval), Eval: config.Duration(s.EvalGCThreshold),
@@ -230,7 +227,6 @@ func (a *Agent) serverParts() []*lifecycle.Part {
 		{Name: "rpc listener", Run: s.listener.Run},
 		{Name: "raft", Run: s.host.Run},
 		{Name: "rpc", Run: func(ctx context.Context) error { return s.rpc.Run(ctx, s.listener.RPC()) }},
-		{Name: "reboot", Run: a.finishReboot, Early: true},
 		{Name: "guard", Run: s.auth.Run},
 		{Name: "server", Run: s.server.Run},
 		{Name: "revocations", Run: a.cert.WatchRevocations},

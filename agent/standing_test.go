@@ -9,7 +9,10 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/errtext"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/model/standing"
 )
@@ -85,6 +88,26 @@ func TestPermissionsOfATask(t *testing.T) {
 		t.Error("the policy of the task does not count")
 	}
 	g.want(403, g.token("stranger", `namespace "team" { policy = "read" }`).SecretID, request+"team", "")
+}
+
+// This is the request of steppe run -d.
+func TestReleaseNeedsOnlySubmitJob(t *testing.T) {
+	t.Parallel()
+	g := startGuarded(t, withACL)
+	secret := g.token("submitter", `namespace "default" { capabilities = ["submit-job"] }`).SecretID
+	client := must(api.New(api.Config{Address: g.ends.HTTP.Advertise, Token: secret}))
+	var in struct{ Job *model.Job }
+	must(0, json.Unmarshal([]byte("{"+jobJSON("default", "web", "")+"}"), &in))
+	w := &api.ObjectsWrite{
+		Jobs:    []api.ObjectJob{{Job: in.Job, Register: api.Register{EnforceIndex: true}}},
+		Release: &apps.Intent{Namespace: "default", App: "web", Guarded: true, Supersede: true},
+	}
+	if out, err := client.Objects().Commit(t.Context(), w); err != nil || len(out.Jobs) != 1 {
+		t.Fatalf("got %+v, %v", out, err)
+	}
+	if out, err := client.Objects().Commit(t.Context(), w); !errtext.JobChanged.In(err) && (err != nil || !out.Stale) {
+		t.Errorf("got %+v, %v, want to learn that the name is taken", out, err)
+	}
 }
 
 func TestStreamWithoutPayloadsEndsWithItsToken(t *testing.T) {

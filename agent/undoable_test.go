@@ -16,7 +16,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/operation"
 )
 
@@ -109,7 +108,6 @@ func TestAgentRoleCanBeUndone(t *testing.T) {
 	f := front{g, rootSecret}
 	g.leaving.Store(true) // so that nobody ends it
 	a := g.place("default", "web")
-	f.until("the feature level is active", func() bool { return f.srv.store.Snapshot().FeatureLevel() == feature.Newest })
 	f.propose(&fsm.NodeStatus{Updates: []fsm.NodeStatusUpdate{{NodeID: ownNode, Status: model.NodeStatusInit}}})
 	f.perform(rootSecret, `PUT /v1/jobs {`+idleApp("first")+`}`, `PUT /v1/app/shop/settings {"Secrets":{"KEY":"first"}}`)
 	agent, mighty := g.token("agent", acl.AgentPolicy("default")).SecretID, g.token("mighty", everyRight).SecretID
@@ -193,7 +191,6 @@ func TestTheConsoleHasTheSameRole(t *testing.T) {
 
 func TestAnAgentDeploysANewAppWithASecret(t *testing.T) {
 	f := startFront(t)
-	f.until("the feature level is active", func() bool { return f.srv.store.Snapshot().FeatureLevel() == feature.Newest })
 	f.perform(f.token("agent", acl.AgentPolicy("default")).SecretID, `PUT /v1/app/shop {}`, `PUT /v1/app/shop/settings {"Secrets":{"KEY":"first"}}`,
 		`PUT /v1/apply/commit {"Plan":true,"Jobs":[{`+strings.Replace(idleApp("first"), `{"Hosts":["shop.example.com"]}`, ``, 1)+
 			`}],"Release":{"Namespace":"default","App":"shop","Deploy":{}}}`)
@@ -204,7 +201,6 @@ func TestAnAgentDeploysANewAppWithASecret(t *testing.T) {
 // takes back what was accepted, with the commands that the manual names.
 func TestRandomWritesOfAnAgentCanBeUndone(t *testing.T) {
 	f := startFront(t)
-	f.until("the feature level is active", func() bool { return f.srv.store.Snapshot().FeatureLevel() == feature.Newest })
 	const own = `{"Env":{"A":"mine"},"Secrets":{"KEY":"mine"}}`
 	f.perform(rootSecret, `PUT /v1/jobs {`+idleApp("first")+`}`, `PUT /v1/app/shop/settings `+own, `PUT /v1/app/draft {}`, `PUT /v1/app/draft/settings `+own,
 		`PUT /v1/var/others {"Items":{"k":"mine"}}`, `PUT /v1/jobs {`+strings.ReplaceAll(idleApp("first"), "shop", "blog")+`}`)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/httpapi"
 	"github.com/steppe-project/steppe/agent/orders"
@@ -14,7 +15,6 @@ import (
 	"github.com/steppe-project/steppe/agent/upgrade"
 	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/routing"
 )
@@ -27,8 +27,7 @@ func (a *Agent) newUpkeep() {
 	a.upkeep = &upgrade.Machine{Config: a.cfg, Log: a.log, Observe: a.observe, Refusal: a.upkeepRefusal, Restart: make(chan struct{})}
 	if a.srv != nil {
 		rpc.Handle(a.srv.rpc, msg.AgentUpkeep, a.takeOrder)
-		rpc.Handle(a.srv.rpc, msg.NodeReopen, a.reopenNode)
-		a.upkeep.SaveSnapshot = a.saveSnapshot
+		a.upkeep.SaveSnapshot, a.upkeep.Forget = a.saveSnapshot, a.srv.server.Features().Forget
 		a.serveOrders()
 	} else if a.cl != nil {
 		rpc.Handle(a.cl.handlers, msg.AgentUpkeep, a.takeOrder)
@@ -38,12 +37,18 @@ func (a *Agent) newUpkeep() {
 func (a *Agent) serveOrders() {
 	s := a.srv
 	s.orders = &orders.Relay{ID: a.id, Name: a.name, Store: s.store, Host: s.host, RPC: s.rpc, Pool: a.pool, Gossip: a.gossip, Guard: a.guard}
-	s.reboots = s.orders.Reboots(s.server.Operations(), s.server.FloatsFrom, s.server.Levels())
+	s.reboots = s.orders.Reboots(s.server.Operations(), s.server.FloatsFrom)
 	rpc.Handle(s.rpc, msg.NodeReboot, func(ctx context.Context, r *msg.RebootRequest) (*msg.RebootResponse, error) {
 		if err := a.fromOwnServer(ctx); err != nil {
 			return nil, err
 		}
 		return s.reboots.Start(ctx, r)
+	})
+	rpc.Handle(s.rpc, msg.AgentLower, func(ctx context.Context, r *msg.FeatureLowerRequest) (*msg.FeatureLowerResponse, error) {
+		if err := a.fromOwnServer(ctx); err != nil {
+			return nil, err
+		}
+		return s.server.Features().Lower(ctx, r)
 	})
 }
 
@@ -90,24 +95,23 @@ func (a *Agent) takeOrder(ctx context.Context, r *msg.UpkeepRequest) (*msg.Upkee
 	if r.AgentID != a.id {
 		return nil, model.Errorf(model.CodeUnavailable, "its address now belongs to %s", a.name)
 	}
+	if r.Op == msg.UpkeepPrevious || r.Op == msg.UpkeepBack {
+		defer a.announce() // a return keeps the feature level from rising
+	}
 	return a.upkeep.Do(ctx, r)
 }
 
-func (a *Agent) reopenNode(ctx context.Context, r *msg.HasNodeRequest) (*msg.Empty, error) {
-	err := a.fromOwnServer(ctx)
-	if err == nil {
-		_, err = msg.NodeDrain.Call(auth.AsRoot(ctx), a.servers(), &msg.NodeDrainRequest{NodeID: r.NodeID, MarkEligible: true})
+// migrationTrouble says why an upgrade must not go on, or is not complete yet. The command of the previous release knows nothing of
+// this release's migrations, but it takes a trial back if a server is not healthy, and ends only when all are.
+func (a *Agent) migrationTrouble() string {
+	status := a.srv.server.Features().Status()
+	if upgrade.OnTrial() && len(status.Obstacles) > 0 {
+		return "before the upgrade, change this:\n  " + strings.Join(status.Obstacles, "\n  ")
 	}
-	return new(msg.Empty), err
-}
-
-func (a *Agent) finishReboot(ctx context.Context) error {
-	a.upkeep.AfterReboot(ctx, func() error {
-		_, err := msg.NodeReopen.Call(ctx, a.servers(), &msg.HasNodeRequest{NodeID: a.id})
-		return err
-	})
-	<-ctx.Done()
-	return nil
+	if status.Due() {
+		return "the new feature level is not active yet"
+	}
+	return ""
 }
 
 // observe adds the agent's health to a status.
@@ -121,8 +125,7 @@ func (a *Agent) observe(ctx context.Context, s *msg.UpkeepStatus) {
 		s.Trouble = "it has not caught up with the leader"
 	}
 	if a.srv != nil {
-		level := a.srv.store.Snapshot().FeatureLevel()
-		s.Level, s.WaitingFixes = int(level), feature.WaitingFixes(level)
+		s.Trouble = cmp.Or(s.Trouble, a.migrationTrouble())
 	}
 	if a.cl == nil {
 		return

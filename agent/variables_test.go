@@ -25,7 +25,6 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 const planted = "planted-5ecret-va1ue-x"
@@ -84,10 +83,6 @@ func startPeer(t *testing.T, name string, expect int, join ...*guarded) *guarded
 	return runGuarded(t, cfg)
 }
 
-func (g *guarded) awaitVariables() {
-	await(g.t, "the feature level", func() bool { return g.srv.store.Snapshot().FeatureLevel() >= feature.Variables })
-}
-
 func (g *guarded) watcher(server func() rpc.Caller) *watch.Watcher {
 	w := watch.New(watch.Config{Node: ownProof, Server: server, Logger: g.log})
 	var wg sync.WaitGroup
@@ -129,7 +124,6 @@ func TestVariablesOutliveServers(t *testing.T) {
 	t.Parallel()
 	first := startPeer(t, "a", 3)
 	all := []*guarded{first, startPeer(t, "b", 3, first), startPeer(t, "c", 3, first)}
-	first.awaitVariables()
 	first.putVariable("db?idempotency_token=1", planted)
 	if n := len(all[0].keyFiles()) + len(all[1].keyFiles()) + len(all[2].keyFiles()); n < 2 {
 		t.Errorf("a write was acknowledged with the key on %d servers", n)
@@ -171,7 +165,6 @@ func TestVariablesOutliveServers(t *testing.T) {
 
 func restoreElsewhere(t *testing.T, archive, key string) {
 	g := startPeer(t, "elsewhere", 1)
-	g.awaitVariables()
 	g.putVariable("own", "kept")
 	ctx, c := t.Context(), g.api()
 	restore := func(key string) error {

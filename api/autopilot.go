@@ -97,15 +97,13 @@ func (c Cluster) AutopilotHealth(ctx context.Context) (*AutopilotHealth, error) 
 // Features describes the cluster's feature level, as seen by the server that answered.
 type Features struct {
 	Active      int
-	ActivatedAt int64 // unix ns, 0 at the base level
+	ActivatedAt int64 // unix ns
 	Understood  int   // the highest level that this server's binary supports
 	Possible    int   // the highest level that all servers support
 	Lacking     []string
-	HeldBy      []string // servers configured for manual activation
-	// KeptUntil, in unix ns, is set while only a request raises the level. WaitingFixes are the fixes for safety that wait for that.
-	KeptUntil    int64    `json:",omitempty"`
-	WaitingFixes []string `json:",omitempty"`
-	Levels       []struct {
+	HeldBy      []string // servers that are on trial, or configured for manual activation
+	Obstacles   []string // what an operator must change before the newest level
+	Levels      []struct {
 		Level      int
 		Name, Text string
 		Active     bool
@@ -122,8 +120,7 @@ func (c Cluster) Features(ctx context.Context) (*Features, error) {
 	return withoutMeta(getObject[Features](ctx, c.c, "/v1/operator/feature", nil))
 }
 
-// ActivateFeature activates a feature level, and returns the level that it activated. 0 selects the newest that
-// all servers support.
+// ActivateFeature activates a feature level, and returns the level that it activated. 0 selects the newest.
 func (c Cluster) ActivateFeature(ctx context.Context, level int) (int, error) {
 	var body, out struct {
 		Level *int `json:",omitempty"`
@@ -135,6 +132,21 @@ func (c Cluster) ActivateFeature(ctx context.Context, level int) (int, error) {
 		return 0, err
 	}
 	return *out.Level, nil
+}
+
+// Lowering says what the return to the previous release's feature level loses, and which protection ends.
+type Lowering struct {
+	Level        int
+	Drops, Opens []string
+	// Unready names the servers on whose data the previous release cannot start yet, each with the cause.
+	Unready []string
+}
+
+// LowerFeature takes the cluster back to the feature level of the previous release, or with dryRun only says what that would do.
+func (c Cluster) LowerFeature(ctx context.Context, dryRun bool) (*Lowering, error) {
+	out := new(Lowering)
+	_, err := c.c.Put(ctx, "/v1/operator/feature/lower", nil, struct{ DryRun bool }{dryRun}, out)
+	return out, err
 }
 
 // Prune is like ForceLeave, but also removes the member from the answering agent's member list.

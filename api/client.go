@@ -281,7 +281,7 @@ func (c *Client) send(ctx context.Context, method, path string, q *Query, body i
 		req.Header.Set(ReasonHeader, url.PathEscape(c.cfg.Reason))
 	}
 	past := req.URL.Query().Has("at")
-	if past && method != http.MethodGet && path != "/v1/search" { // an older agent would carry it out
+	if past && method != http.MethodGet && path != "/v1/search" {
 		return nil, model.Errorf(model.CodeInvalid, "only reads can be made for a time in the past")
 	}
 	if body != nil {
@@ -366,7 +366,7 @@ func answerError(resp *http.Response) error {
 // errors of many kinds.
 const CodeHeader = "X-Steppe-Error-Code"
 
-// CodeOfStatus derives an error code from an HTTP status. It is for responses that lack CodeHeader, such as those of proxies and older agents.
+// CodeOfStatus derives an error code from an HTTP status. It is for responses that lack CodeHeader, such as those of proxies.
 func CodeOfStatus(status int) model.Code {
 	switch status {
 	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusMethodNotAllowed, http.StatusNotImplemented:

@@ -10,7 +10,6 @@ import (
 
 	"github.com/gorilla/websocket"
 
-	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -83,7 +82,7 @@ func (a Allocations) Exec(ctx context.Context, id string, e Exec) (exitCode int,
 }
 
 // execSocket opens the websocket for a command. If the user, directory or environment is overridden, the command
-// is left out of the URL, so that an older agent fails instead of ignoring the overrides.
+// is left out of the URL, and sent with the overrides in the first message.
 func (a Allocations) execSocket(ctx context.Context, id string, e *Exec) (*websocket.Conn, error) {
 	path := "/v1/client/allocation/" + esc(id) + "/exec"
 	plain := e.User == "" && e.WorkDir == "" && len(e.Env) == 0
@@ -101,9 +100,6 @@ func (a Allocations) execSocket(ctx context.Context, id string, e *Exec) (*webso
 		return a.c.Socket(ctx, path, params("task", e.Task, "command", string(command), "tty", boolText(e.TTY)))
 	}
 	conn, err := a.c.Socket(ctx, path, params("task", e.Task, "setup", "true", "tty", boolText(e.TTY)))
-	if errtext.CommandList.In(err) {
-		return nil, model.Errorf(model.CodeInvalid, "the agent is too old to run a command with another user, directory or environment: upgrade it")
-	}
 	if err != nil {
 		return nil, err
 	}

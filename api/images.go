@@ -27,7 +27,7 @@ type Image struct {
 	Created, LastUsed time.Time
 	Tasks             []string // ids of the tasks that use it
 	Ports             []string // from its EXPOSE instructions, such as "80/tcp"
-	// Volumes are the paths of its VOLUME instructions. Older nodes report none, and leave VolumesKnown false.
+	// Volumes are the paths of its VOLUME instructions. If VolumesKnown is false, they could not be read.
 	Volumes      []string
 	VolumesKnown bool
 }

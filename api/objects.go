@@ -49,15 +49,11 @@ type ObjectList struct {
 	// the caller may not read the namespace's jobs.
 	Basis   *kube.Basis `json:",omitempty"`
 	Objects []StoredObject
-	// Commits is set if the cluster is new enough for Objects.Commit.
-	Commits bool
-	// Releases is set if Commit can make a release.
-	Releases bool `json:",omitempty"`
-	// Deploys is set if the servers read the Deploy of a release.
-	Deploys bool `json:",omitempty"`
-	// Stacks is set if the cluster has that feature level.
-	Stacks bool `json:",omitempty"`
-	// BindsLate is set if Services, labels and the keys of ConfigMaps are bound to new pods at run time.
+	// These are always true. 0.5.0 reads them.
+	Commits   bool
+	Releases  bool `json:",omitempty"`
+	Deploys   bool `json:",omitempty"`
+	Stacks    bool `json:",omitempty"`
 	BindsLate bool `json:",omitempty"`
 }
 
@@ -139,8 +135,7 @@ func (o Objects) Write(ctx context.Context, w *ObjectsWrite) (*ObjectsWritten, e
 	return put[ObjectsWritten](ctx, o.c, "/v1/objects", nil, w)
 }
 
-// Commit is like Write, but takes all changes of one steppe apply. An agent that is too old to support all of them answers
-// model.CodeNotFound instead of ignoring some.
+// Commit is like Write, but takes all changes of one steppe apply.
 func (o Objects) Commit(ctx context.Context, w *ObjectsWrite) (*ObjectsWritten, error) {
 	return put[ObjectsWritten](ctx, o.c, "/v1/apply/commit", nil, w)
 }

@@ -42,8 +42,8 @@ func (u UsageAPI) SumOfNodes(ctx context.Context, q *Query) (*usage.Node, error)
 	if err != nil {
 		return nil, err
 	}
-	if len(nodes) != 1 || nodes[0].ID != "" {
-		return nil, model.Errorf(model.CodeInvalid, "the agent or its server is too old to add up the usage of nodes: upgrade it")
+	if len(nodes) != 1 {
+		return nil, model.Errorf(model.CodeInvalid, "the agent answered with %d sums instead of one", len(nodes))
 	}
 	return nodes[0], nil
 }

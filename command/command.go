@@ -83,7 +83,7 @@ func Tree() []*base.Command {
 		operator.RaftList, operator.RaftRemove, operator.RaftTransfer, operator.SnapshotSave, operator.SnapshotRestore,
 		operator.SnapshotInspect, operator.SnapshotVerify, operator.SnapshotResume, operator.SchedulerGet, operator.SchedulerSet,
 		operator.Rebalance, operator.BrakeStatus, operator.BrakeRelease, operator.AutopilotGet, operator.AutopilotSet,
-		operator.AutopilotHealth, operator.FeatureList, operator.FeatureActivate, operator.API, operator.KeyGenerate,
+		operator.AutopilotHealth, operator.FeatureList, operator.FeatureActivate, operator.FeatureLower, operator.API, operator.KeyGenerate,
 		operator.KeyList, operator.KeyInstall, operator.KeyUse, operator.KeyRemove,
 		operator.SigningKeyList, operator.SigningKeyRotate, operator.SigningKeyRemove, operator.ClockStatus, operator.ClockReset,
 		undo.Command, ui.UI, kubeconfig.Command, system.GC, system.Monitor, system.EventStream, system.Version, system.Status, stats.Stats, top.Top,

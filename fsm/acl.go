@@ -7,7 +7,6 @@ import (
 	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // ErrNoACL is returned for requests about tokens and policies while access control is off.
@@ -57,14 +56,6 @@ type PutACL struct {
 	Update bool
 	// CAS, if set, is the ModifyIndex that the row must have. A mismatch fails with conflict.
 	CAS uint64
-}
-
-// needs keeps a policy that limits its tokens from older servers, which would ignore the limit.
-func (c *PutACL) needs() feature.Level {
-	if c.Row.Policy != nil && c.Row.Policy.Parsed.UndoableOnly() {
-		return feature.Postgres
-	}
-	return feature.Access
 }
 
 func (c *PutACL) apply(x *tx) (result, error) {

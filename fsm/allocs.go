@@ -2,13 +2,12 @@ package fsm
 
 import (
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // UpdateAllocs applies nodes' status reports to allocations, and creates the evaluations in Evals. A client status
 // only moves forward: pending, running, then complete, failed or lost, with unknown on the same level as running.
-// A report that would move it back is skipped, except from unknown to pending at feature level Pending.
-// From feature level Order on, a report is also skipped if it is not newer than the last one applied, or comes
+// A report that would move it back is skipped, except from unknown to pending.
+// A report is also skipped if it is not newer than the last one applied, or comes
 // from an earlier run of the agent. Value: *Skipped, which lists the allocations that do not exist, belong to
 // another node, or had a stale report.
 type UpdateAllocs struct {
@@ -19,10 +18,7 @@ type UpdateAllocs struct {
 
 func (c *UpdateAllocs) apply(x *tx) (result, error) {
 	out := &Skipped{}
-	level := x.FeatureLevel()
-	ordered := level >= feature.Order
-	deploys := level >= feature.Deployments
-	catalog := level >= feature.Services
+	ordered, deploys, catalog := x.follows(reportsAreOrdered), x.follows(healthFollowsDeployments), x.follows(reportsHaveServices)
 	tally := &tally{tx: x}
 	for _, up := range c.Updates {
 		if up == nil {
@@ -30,7 +26,7 @@ func (c *UpdateAllocs) apply(x *tx) (result, error) {
 		}
 		now := x.Alloc(up.ID)
 		late := ordered && now != nil && !now.NewReport(up, x.Node(now.NodeID))
-		if now == nil || late || c.NodeID != "" && now.NodeID != c.NodeID || !model.ClientStatusReportable(now.ClientStatus, up.ClientStatus, level) {
+		if now == nil || late || c.NodeID != "" && now.NodeID != c.NodeID || !x.reportable(now.ClientStatus, up.ClientStatus) {
 			out.add(up.ID)
 			continue
 		}
@@ -44,8 +40,8 @@ func (c *UpdateAllocs) apply(x *tx) (result, error) {
 		}
 		if up.NetworkStatus != nil {
 			next.NetworkStatus = up.NetworkStatus
-			if level < feature.Policies {
-				up.NetworkStatus.Addresses = nil // older servers drop this field, and all replicas must match
+			if !x.follows(reportsHaveAddresses) {
+				up.NetworkStatus.Addresses = nil
 			}
 		}
 		if catalog {
@@ -63,6 +59,13 @@ func (c *UpdateAllocs) apply(x *tx) (result, error) {
 	}
 	tally.put()
 	return out, x.putEvals(c.Evals, nil)
+}
+
+func (x *tx) reportable(from, to string) bool {
+	if from == model.ClientUnknown && to == model.ClientPending && !x.follows(unknownMayTurnPending) {
+		return false
+	}
+	return model.ClientStatusReportable(from, to)
 }
 
 // TransitionAllocs sets the desired transitions of allocations, such as migration or rescheduling, and creates the

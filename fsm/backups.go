@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 )
 
@@ -244,7 +243,7 @@ type BeginRecovery struct {
 	Static []model.HostVolume `msg:",omitempty"`
 	// WithLogs brings databases forward to the last commit that was shipped.
 	WithLogs bool `msg:",omitempty"`
-	// Images has the keys of the images in the backup, which were saved after its state. It needs feature level Postgres.
+	// Images has the keys of the images in the backup, which were saved after its state.
 	Images []string `msg:",omitempty"`
 }
 
@@ -304,7 +303,7 @@ func (c *BeginRecovery) apply(x *tx) (result, error) {
 // endSignOns deletes the tokens from single sign-on. Their holders may have left since the backup, which their provider knows.
 func (x *tx) endSignOns() {
 	for _, row := range slices.Collect(x.ACLRows(acl.Tokens, state.Range{})) {
-		if row.Token.Person != nil && x.FeatureLevel() >= feature.Postgres {
+		if row.Token.Person != nil && x.follows(recoveryEndsSignOns) {
 			x.Delete(row.Token)
 		}
 	}

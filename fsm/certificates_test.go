@@ -5,13 +5,12 @@ import (
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
 func TestPutCertificates(t *testing.T) {
 	m := newMachine(t)
-	m.must(&fsm.FeatureLevel{Level: feature.Ingress})
+	m.must(&fsm.FeatureLevel{Level: levelIngress})
 	put := func(rows ...*routing.Certificate) fsm.Body { return &fsm.PutCertificates{Put: rows} }
 	m.must(put(&routing.Certificate{Host: "a", Chain: []byte("1")}))
 	first := *m.snap().Certificate("a")

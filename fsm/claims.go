@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/claims"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -17,7 +16,7 @@ import (
 
 // followClaimants applies the beginning or the end of an allocation to the claims of its volumes. before and after may be nil.
 func (x *tx) followClaimants(before, after *model.Allocation) {
-	if after == nil || x.FeatureLevel() < feature.Postgres {
+	if after == nil || !x.follows(claimsFollowPods) {
 		return
 	}
 	over := func(a *model.Allocation) bool { return a.ClientTerminal() && a.ServerTerminal() }
@@ -48,11 +47,11 @@ func (x *tx) isScaledAway(a *model.Allocation, volume string) bool {
 
 // followClaimHolders applies a change of a StatefulSet or of a stored claim. before and after may be nil.
 func (x *tx) followClaimHolders(before, after *kube.Object) {
-	if x.FeatureLevel() < feature.Postgres {
+	if !x.follows(claimsFollowHolders) {
 		return
 	}
 	switch o := cmp.Or(after, before); {
-	case x.FeatureLevel() >= feature.Stacks && o.IsPlainClaim():
+	case x.follows(deletedClaimClosesVolume) && o.IsPlainClaim():
 		x.closeVolumesOf(o.Key, after != nil && after.DeletesVolumes)
 	case o.Key.Kind == kube.ClaimKind && o.DeletesVolumes:
 		x.dropCondemnedClaim(o.Key.Namespace, o.InstanceVolume())

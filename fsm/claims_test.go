@@ -7,7 +7,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -17,7 +16,7 @@ type statefulSet struct{ *machine }
 func withStatefulSet(t *testing.T, policy string, permitted bool) statefulSet {
 	s, n := statefulSet{newMachine(t)}, testNode(0)
 	n.Attributes = map[string]string{model.AttrVolumesDir: "/volumes"}
-	s.must(&fsm.FeatureLevel{Level: feature.Postgres}, &fsm.RegisterNode{Node: n})
+	s.must(&fsm.FeatureLevel{Level: levelPostgres}, &fsm.RegisterNode{Node: n})
 	s.create(policy, permitted)
 	for i := range 2 {
 		if refusal := s.tryPlace(fmt.Sprint("p", i), "db", i, 0, ""); refusal != "" {
@@ -130,7 +129,7 @@ func TestRetentionPolicy(t *testing.T) {
 }
 
 func TestControllerOpensAReadinessGate(t *testing.T) {
-	m := withPod(t, feature.Postgres, "Deployment", &model.Service{Name: model.PodChecks})
+	m := withPod(t, levelPostgres, "Deployment", &model.Service{Name: model.PodChecks})
 	status := `{"conditions":[{"type":"a","status":"True"},{"type":"b","status":"False"}]}`
 	m.must(&fsm.WriteObjects{Pods: []kube.PodEdit{{Namespace: "default", AllocID: "a", Status: &status}}})
 	m.must(m.write("default/Deployment/db", `{"spec":{"template":`+dbPod+`}}`))

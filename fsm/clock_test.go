@@ -6,12 +6,11 @@ import (
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 func TestARewindKeepsTheTimeThatWasLeft(t *testing.T) {
 	const year = 365 * 24 * time.Hour
-	m := placed(t, feature.Keeping)
+	m := placed(t, levelKeeping)
 	now := time.Unix(0, entryTime(m.index+2))
 	token := func(id string, made time.Time, ttl time.Duration) *acl.Token {
 		return &acl.Token{AccessorID: id, Digest: id, CreateTime: made, ExpirationTime: new(made.Add(ttl))}

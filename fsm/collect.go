@@ -5,7 +5,6 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // Collect deletes the rows that the garbage collector has selected, in the order of its fields. Since the
@@ -64,14 +63,6 @@ func (c *Collect) apply(x *tx) (result, error) {
 		x.collectVersion(v, out)
 	}
 	return out, nil
-}
-
-// needs returns feature.History if the command deletes job versions.
-func (c *Collect) needs() feature.Level {
-	if len(c.Versions) > 0 {
-		return feature.History
-	}
-	return feature.Base
 }
 
 // collectVersion removes a version of a job.

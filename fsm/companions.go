@@ -8,13 +8,12 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
 // awaitingDatabases makes a cron job's new run wait until the databases of its service are healthy, because it gets no second try.
 func (x *tx) awaitingDatabases(run *model.Job) *model.Job {
-	if x.FeatureLevel() < feature.Operations || run.ActsFor == nil {
+	if !x.follows(runsAwaitDatabases) || run.ActsFor == nil {
 		return run
 	}
 	service := x.Job(run.Namespace, run.ActsFor.Job)
@@ -31,7 +30,7 @@ func (x *tx) awaitingDatabases(run *model.Job) *model.Job {
 
 // purgeCompanions deletes a job's cron jobs and secrets with it, so that a later job of its name does not inherit them.
 func (x *tx) purgeCompanions(job *model.Job, forever, collected bool) {
-	if x.FeatureLevel() < feature.Apps || job.Principal() != "" {
+	if !x.follows(purgeTakesCompanions) || job.Principal() != "" {
 		return
 	}
 	remove := func(item *trash.Item) {

@@ -41,23 +41,3 @@ func TestDependencyCycles(t *testing.T) {
 	m.must(&fsm.RevertJob{Namespace: "default", ID: "b", Version: 0})
 	refused("it comes again", &fsm.RegisterJob{Job: dependent("a", "b")})
 }
-
-// Dependencies are rejected before their feature level is active.
-func TestDependenciesNeedTheirLevel(t *testing.T) {
-	m := newMachine(t)
-	m.must(&fsm.FeatureLevel{Level: feature.Dependencies - 1})
-	if out := m.apply(&fsm.RegisterJob{Job: dependent("a", "b")})[0]; model.CodeOf(out.Err) != model.CodeConflict {
-		t.Errorf("%v", out.Err)
-	}
-	before, err := dependent("a", "").MarshalMsg(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if strings.Contains(string(before), "DependsOn") {
-		t.Error("a job without dependencies is written as older servers do not")
-	}
-	m.must(&fsm.RegisterJob{Job: dependent("a", "")}, &fsm.FeatureLevel{Level: feature.Dependencies}, &fsm.RegisterJob{Job: dependent("a", "b")})
-	if r := m.restored(); r.snap().Hash() != m.snap().Hash() || len(r.snap().Job("default", "a").TaskGroups[0].DependsOn) != 1 {
-		t.Error("a snapshot loses it")
-	}
-}

@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // DeploymentResult is the result of a command that changes a deployment.
@@ -154,7 +153,7 @@ func (x *tx) rollbackTarget(d *model.Deployment, revertID string) *model.Job {
 	if err == nil {
 		err = x.requireLoginBackends(stable)
 	}
-	if err == nil && x.FeatureLevel() >= feature.Gates { // the gate would fail the whole command, and the deployment would stay active
+	if err == nil && x.follows(rollbackChecksRules) { // the gate would fail the whole command, and the deployment would stay active
 		err = CheckViolations(&x.Snapshot, stable, append(x.replacedBy(d), job)...)
 	}
 	if err != nil {
@@ -216,7 +215,7 @@ func (c *PromoteDeployment) apply(x *tx) (result, error) {
 	}
 	next.StatusDescription, next.HealthIndex = next.Describe(), x.index
 	x.putDeployment(next)
-	if x.FeatureLevel() >= feature.Promotions {
+	if x.follows(promotionRetriesEvals) {
 		x.invalidatePendingEvals(next)
 	}
 	out := &DeploymentResult{ModifyIndex: x.index}

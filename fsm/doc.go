@@ -12,7 +12,7 @@
 // Invariants:
 //   - Command kinds and the format numbers of entries and snapshots are never reused. Data from a newer version
 //     causes a FatalError and is never skipped.
-//   - A command that needs a feature level is refused until the cluster has reached it.
+//   - A command that needs the newest feature level is refused until the cluster has reached it.
 //   - Observed status only moves forward.
 //   - Applying a plan checks only that the rows it refers to still exist. The planner verifies that it fits.
 //

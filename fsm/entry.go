@@ -20,8 +20,8 @@ type Command struct {
 	RequestID string
 	Body      []byte
 
-	// Author is who asked for the command, and Reason why. Both are empty for the cluster's own commands. They need
-	// feature.Past, and reach only the change feed, not the state.
+	// Author is who asked for the command, and Reason why. Both are empty for the cluster's own commands. They
+	// reach only the change feed, not the state.
 	Author, Reason string
 
 	// Apart, if set, is a key that keeps commands in separate log entries: two commands with the same key never
@@ -79,6 +79,16 @@ type Entry struct {
 	Term     uint64
 	Time     int64
 	Commands []Command
+}
+
+// FirstError returns the error of the first command that has failed, or nil.
+func FirstError(outcomes []Outcome) error {
+	for _, out := range outcomes {
+		if out.Err != nil {
+			return out.Err
+		}
+	}
+	return nil
 }
 
 // Outcome is the result of one command: the index it was applied at, and either a value of the command's

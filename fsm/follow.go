@@ -16,7 +16,7 @@ import (
 // Follow prepares a backup of another cluster to replace the state of a standby. Unlike Rewind, it takes everything from the
 // backup, deletions too. It keeps only what belongs to the standby: its machines, the data on them, and the tokens made in it.
 type Follow struct {
-	// Live is the state of the standby, at a feature level no lower than that of the backup.
+	// Live is the state of the standby, to whose feature level the backup has been migrated.
 	Live *state.Snapshot
 	// Time is in Unix nanoseconds.
 	Time int64
@@ -28,7 +28,6 @@ type Follow struct {
 
 // Merge turns a scratch store that holds the backup's state into the next state of the standby.
 func (f Follow) Merge(scratch *state.Store) error {
-	migrate(scratch, f.Live)
 	saved := scratch.Snapshot()
 	cluster := *f.Live.ClusterMetadata()
 	if original := saved.ClusterMetadata(); original != nil { // only a younger cluster takes DNS records over

@@ -6,7 +6,6 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
 )
@@ -24,7 +23,7 @@ func (x *tx) expireForks() {
 func (x *tx) takesHostOfFork(e *routing.Entry) bool {
 	label, domain, _ := strings.Cut(e.Host, ".")
 	_, rest, _ := strings.Cut("-"+label, "-"+repos.ForkPrefix)
-	if !strings.Contains(rest, "--") || domain != cmp.Or(x.Txn.IngressSettings().Domain, "localhost") || x.FeatureLevel() < feature.Postgres {
+	if !strings.Contains(rest, "--") || domain != cmp.Or(x.Txn.IngressSettings().Domain, "localhost") || !x.follows(forkHostsAreReserved) {
 		return false
 	}
 	hasIt := seq.Any(x.RoutesOfHost(e.Host), func(other *routing.Entry) bool { return other.Namespace == e.Namespace })

@@ -93,7 +93,7 @@ func (x *tx) run(c *Command) Outcome {
 		cmd := blank(kinds[c.Kind].command)
 		err := decodeBody(cmd, c.Body)
 		if err == nil {
-			err = x.gate(c.Kind, cmd)
+			err = CheckLevel(&x.Snapshot, cmd)
 		}
 		if err == nil {
 			res, err = cmd.apply(x)

@@ -5,13 +5,12 @@ import (
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // gangMachine has two nodes, and a gang of two with an old instance of each.
 func gangMachine(t *testing.T) *machine {
 	m := newMachine(t)
-	m.must(&fsm.FeatureLevel{Level: feature.Gangs})
+	m.must(&fsm.FeatureLevel{Level: levelGangs})
 	m.must(&fsm.RegisterNode{Node: testNode(1)}, &fsm.RegisterNode{Node: testNode(2)})
 	job := testJob("train", 2)
 	job.TaskGroups[0].Gang = &model.GangConfig{MaxPartial: 1}
@@ -63,25 +62,5 @@ func TestGangPlans(t *testing.T) {
 	}
 	if r := m.restored(); r.snap().Hash() != snap.Hash() || r.snap().Job("default", "train").TaskGroups[0].Gang.MaxPartial != 1 {
 		t.Error("a snapshot loses the gang")
-	}
-}
-
-// TestGangsNeedTheirLevel checks that gang plans, and jobs that older servers would place partially or run
-// forever, are rejected until all servers support them.
-func TestGangsNeedTheirLevel(t *testing.T) {
-	gang, bounded := testJob("a", 2), testJob("b", 1)
-	gang.TaskGroups[0].Gang = &model.GangConfig{}
-	bounded.TaskGroups[0].MaxRunDuration = 1
-	for _, b := range []fsm.Body{&fsm.RegisterJob{Job: gang}, &fsm.RegisterJob{Job: bounded}, gangPlan("a", "b", "n")} {
-		if got := fsm.Needs(b); got != feature.Gangs {
-			t.Errorf("%T needs level %d", b, got)
-		}
-	}
-	m := newMachine(t)
-	m.must(&fsm.FeatureLevel{Level: feature.Gangs - 1})
-	for _, out := range m.apply(&fsm.RegisterJob{Job: gang, Eval: testEval("e", "a")}) {
-		if model.CodeOf(out.Err) != model.CodeConflict {
-			t.Errorf("taken before its level: %v", out.Err)
-		}
 	}
 }

@@ -10,16 +10,15 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/claims"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
 // identified returns a namespace with an ID, if it is to have one. The ID depends only on the cluster and the row, so a snapshot
-// from before feature level Gates gets the IDs that its cluster has given since. A copy waits for the ID of its original.
+// from before namespaces had IDs gets the IDs that its cluster has given since. A copy waits for the ID of its original.
 func (x *tx) identified(ns tenancy.Namespace) *tenancy.Namespace {
-	if ns.ID != "" || kube.IsBuiltInNamespace(ns.Name) || x.IsCopy(ns.Origin) || x.FeatureLevel() < feature.Gates {
+	if ns.ID != "" || kube.IsBuiltInNamespace(ns.Name) || x.IsCopy(ns.Origin) || !x.follows(namespacesGetIDs) {
 		return &ns
 	}
 	seed := fmt.Sprint(ns.CreateIndex)
@@ -33,12 +32,9 @@ func (x *tx) identified(ns tenancy.Namespace) *tenancy.Namespace {
 	return &ns
 }
 
-// migrateToGates follows the activation of a feature level. from is the level before it.
-func (x *tx) migrateToGates(from feature.Level) {
-	if from >= feature.Gates || x.FeatureLevel() < feature.Gates {
-		return
-	}
-	for _, p := range slices.Collect(x.ACLPolicies()) { // the right to read a job has included its crashes until now
+// grantReadCrashes keeps the rights of policies from the time when the right to read a job included its crashes.
+func (x *tx) grantReadCrashes() {
+	for _, p := range slices.Collect(x.ACLPolicies()) {
 		next := *p
 		next.Parsed = slices.Clone(p.Parsed)
 		for i, r := range p.Parsed {
@@ -48,14 +44,10 @@ func (x *tx) migrateToGates(from feature.Level) {
 		}
 		x.Put(&next)
 	}
-	x.identifyAll()
 }
 
 // identifyAll gives an ID to each namespace that lacks one, and ties the rights to them.
 func (x *tx) identifyAll() {
-	if x.FeatureLevel() < feature.Gates {
-		return
-	}
 	for _, ns := range slices.Collect(x.Namespaces(state.Range{})) {
 		if next := x.identified(*ns); next.ID != ns.ID {
 			x.Put(next)
@@ -131,7 +123,7 @@ func (x *tx) bindReceiver(r *alert.Receiver) (changed bool) {
 
 // takeName records in the trash that a name has passed to another namespace.
 func (x *tx) takeName(ns *tenancy.Namespace) {
-	if x.FeatureLevel() < feature.Gates {
+	if !x.follows(trashNotesReusedNames) {
 		return
 	}
 	for _, item := range slices.Collect(x.Trash("")) {

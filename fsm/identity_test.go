@@ -6,7 +6,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 func teamMay(snap *state.Snapshot, c acl.Capability) bool {
@@ -17,13 +16,13 @@ func TestOlderStateKeepsItsRights(t *testing.T) {
 	m := newMachine(t)
 	m.found("ours")
 	rules := acl.Rules{{Resource: acl.Namespace, Name: "team", Capabilities: []acl.Capability{acl.ReadJob}}}
-	m.must(&fsm.FeatureLevel{Level: feature.Operations}, &fsm.EnableACL{}, createTeam())
+	m.must(&fsm.FeatureLevel{Level: levelOperations}, &fsm.EnableACL{}, createTeam())
 	m.must(&fsm.PutACL{Row: acl.Row{Policy: &acl.Policy{Name: "team", Parsed: rules}}})
 	saved := m.restored()
 	if id := m.snap().NamespaceID("team"); id != "" {
 		t.Errorf("the ID %s is written while older servers would drop it", id)
 	}
-	m.must(&fsm.FeatureLevel{Level: feature.Gates})
+	m.must(&fsm.FeatureLevel{Level: levelGates})
 	id := m.snap().NamespaceID("team")
 	if id == "" || !teamMay(m.snap(), acl.ReadJob) || !teamMay(m.snap(), acl.ReadCrashes) {
 		t.Errorf("after the upgrade, the ID is %q and the rules are %v", id, m.snap().ACLPolicy("team").Parsed)
@@ -45,10 +44,10 @@ func TestNamespaceThatWasDeletedBeforeTheUpgradeKeepsItsTeam(t *testing.T) {
 	m := newMachine(t)
 	m.found("ours")
 	rules := acl.Rules{{Resource: acl.Namespace, Name: "team", Capabilities: []acl.Capability{acl.ReadJob}}}
-	m.must(&fsm.FeatureLevel{Level: feature.Operations}, &fsm.EnableACL{}, createTeam())
+	m.must(&fsm.FeatureLevel{Level: levelOperations}, &fsm.EnableACL{}, createTeam())
 	m.must(&fsm.PutACL{Row: acl.Row{Policy: &acl.Policy{Name: "team", Parsed: rules}}})
 	m.must(&fsm.DeleteNamespace{Name: "team"})
-	m.must(&fsm.FeatureLevel{Level: feature.Gates})
+	m.must(&fsm.FeatureLevel{Level: levelGates})
 	m.must(createTeam())
 	if teamMay(m.snap(), acl.ReadJob) {
 		t.Error("the earlier team reads the new namespace")

@@ -8,7 +8,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // idleJob has the groups web and api, both behind a route with an idle time.
@@ -39,7 +38,7 @@ func TestWhatEndsIdleness(t *testing.T) {
 		"a stop":                {&fsm.DeregisterJob{Namespace: "default", ID: "shop"}, "[] []"},
 	} {
 		m := newMachine(t)
-		m.must(&fsm.FeatureLevel{Level: feature.Autoscaling})
+		m.must(&fsm.FeatureLevel{Level: levelAutoscaling})
 		m.must(idleJob("1"))
 		m.must(idleJob("2"))
 		before := m.snap().Job("default", "shop")
@@ -70,7 +69,7 @@ func TestWhatEndsIdleness(t *testing.T) {
 // The count of an autoscaled group changes without a new version.
 func TestRequestsStartNoAutoscaledGroupWithCountZero(t *testing.T) {
 	m := newMachine(t)
-	m.must(&fsm.FeatureLevel{Level: feature.Autoscaling})
+	m.must(&fsm.FeatureLevel{Level: levelAutoscaling})
 	job := routedJob("default", "shop", &model.Route{Hosts: []string{"web"}, Idle: time.Minute})
 	job.Job.TaskGroups[0].Scaling = &model.ScalingPolicy{Enabled: true, Max: 3, Metrics: []*model.ScalingMetric{{Name: "queue", Query: "q", Value: 1}}}
 	m.must(job)
@@ -84,7 +83,7 @@ func TestRequestsStartNoAutoscaledGroupWithCountZero(t *testing.T) {
 
 func TestAutoscaledGroupComesBackWithItsMinimum(t *testing.T) {
 	m := newMachine(t)
-	m.must(&fsm.FeatureLevel{Level: feature.Autoscaling})
+	m.must(&fsm.FeatureLevel{Level: levelAutoscaling})
 	c := routedJob("default", "shop", &model.Route{Hosts: []string{"web"}, Idle: time.Minute})
 	c.Job.TaskGroups[0].Count = 5
 	c.Job.TaskGroups[0].Scaling = &model.ScalingPolicy{Enabled: true, Min: 2, Max: 9, Requests: 10}

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 )
 
@@ -38,19 +37,6 @@ func (c *PutImage) id() string {
 
 // Key returns the key of the record that the command writes.
 func (c *PutImage) Key() string { return cmp.Or(c.id(), c.Digest) }
-
-func (c *PutImage) needs() feature.Level {
-	if len(c.Repositories) > 0 || c.Pushed != nil {
-		return feature.Postgres
-	}
-	if c.Copied {
-		return feature.Regions
-	}
-	if c.Namespace != "" {
-		return feature.Apps
-	}
-	return feature.Keeping
-}
 
 func (*PutImage) apart() string { return "images" }
 

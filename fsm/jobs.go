@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
@@ -59,7 +58,7 @@ func (c *RegisterJob) apply(x *tx) (result, error) {
 	}
 	job, origins := model.SettleCounts(c.Job, now, x.origins(now), c.KeepScaled)
 	if now != nil {
-		if x.FeatureLevel() >= feature.Launches {
+		if x.follows(updatesKeepJobKind) {
 			if err := model.CheckJobUpdate(now, job); err != nil {
 				return nil, err
 			}
@@ -111,6 +110,7 @@ func (x *tx) putJob(next, now *model.Job) {
 	next.ModifyIndex, next.JobModifyIndex = x.index, x.index
 	next.Stable, next.VersionTag = false, nil
 	next.Idle = nil
+	next.Confined = next.Confined || x.follows(oldVersionsReturnConfined)
 	next.Status, next.StatusDescription = model.JobStatusPending, ""
 	next.SubmitTime = cmp.Or(next.SubmitTime, x.time)
 	x.Put(next)
@@ -141,7 +141,7 @@ func (x *tx) firstVersion(namespace, id string) uint64 {
 // collector chooses which to drop. Allocations keep their own reference to a dropped version.
 func (x *tx) dropOldVersions(job *model.Job) {
 	limits := model.HistoryLimits{Versions: model.DefaultKeptVersions}
-	if x.FeatureLevel() >= feature.History {
+	if x.follows(leaderDropsVersions) {
 		limits.Versions = model.MaxKeptVersions
 	}
 	for _, v := range model.ExcessVersions(slices.Collect(x.JobVersions(job.Namespace, job.ID)), nil, time.Time{}, limits) {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/join"
 )
 
@@ -54,13 +53,6 @@ type JoinAgent struct {
 	Proven bool `msg:",omitempty"`
 }
 
-func (c *JoinAgent) needs() feature.Level {
-	if c.Proven {
-		return feature.Rejoin
-	}
-	return feature.Access
-}
-
 func (c *JoinAgent) apply(x *tx) (result, error) {
 	t := x.JoinToken(c.Digest)
 	a := c.Agent
@@ -97,13 +89,6 @@ type RevokeAgent struct {
 	ID string
 	// Server is the name of a server that is to stay out as well. It still has the cluster's keys, until a rotation.
 	Server string `msg:",omitempty"`
-}
-
-func (c *RevokeAgent) needs() feature.Level {
-	if c.Server != "" {
-		return feature.Postgres
-	}
-	return feature.Access
 }
 
 func (c *RevokeAgent) apply(x *tx) (result, error) {

@@ -6,7 +6,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/alert"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/trash"
 )
@@ -33,10 +32,7 @@ func (k Kind) DiskUse() DiskUse { return kinds[k].disk }
 type kind struct {
 	command command
 	result  result // nil if the command has no result
-	// level is the feature level that introduced the command. An older server would halt on it, so it is refused until the
-	// cluster has activated that level.
-	level feature.Level
-	disk  DiskUse
+	disk    DiskUse
 }
 
 // blank returns a pointer to a new zero value of the type that sample points to.
@@ -85,154 +81,157 @@ const (
 
 // kinds lists all commands by their numbers in the log. Each family has a block of ten.
 var kinds = map[Kind]kind{
-	1: {new(RegisterNode), nil, feature.Base, Tracks},
-	2: {new(NodeStatus), new(Skipped), feature.Base, Tracks},
-	3: {new(NodeEligibility), nil, feature.Base, Tracks},
-	4: {new(DeregisterNodes), new(Skipped), feature.Base, Frees},
-	5: {new(NodeEvents), new(Skipped), feature.Base, Tracks},
-	6: {new(NodeDrain), nil, feature.Drains, Tracks},
+	1: {new(RegisterNode), nil, Tracks},
+	2: {new(NodeStatus), new(Skipped), Tracks},
+	3: {new(NodeEligibility), nil, Tracks},
+	4: {new(DeregisterNodes), new(Skipped), Frees},
+	5: {new(NodeEvents), new(Skipped), Tracks},
+	6: {new(NodeDrain), nil, Tracks},
 
-	10: {new(RegisterJob), new(JobResult), feature.Base, Adds},
-	11: {new(DeregisterJob), new(JobResult), feature.Base, Frees},
-	12: {new(ScaleJob), new(JobResult), feature.Base, Adds},
-	13: {new(JobStability), nil, feature.Base, Tracks},
-	14: {new(DispatchJob), new(Launched), feature.Launches, Tracks},
-	15: {new(LaunchJob), new(Launched), feature.Launches, Tracks},
-	16: {new(RevertJob), new(JobResult), feature.Deployments, Tracks},
-	17: {new(TagVersion), nil, feature.Deployments, Tracks},
+	10: {new(RegisterJob), new(JobResult), Adds},
+	11: {new(DeregisterJob), new(JobResult), Frees},
+	12: {new(ScaleJob), new(JobResult), Adds},
+	13: {new(JobStability), nil, Tracks},
+	14: {new(DispatchJob), new(Launched), Tracks},
+	15: {new(LaunchJob), new(Launched), Tracks},
+	16: {new(RevertJob), new(JobResult), Tracks},
+	17: {new(TagVersion), nil, Tracks},
 
-	20: {new(UpsertEvals), new(Skipped), feature.Base, Tracks},
-	21: {new(DeleteEvals), new(Skipped), feature.Base, Frees},
+	20: {new(UpsertEvals), new(Skipped), Tracks},
+	21: {new(DeleteEvals), new(Skipped), Frees},
 
-	30: {new(ApplyPlan), new(model.PlanResult), feature.Base, Tracks},
+	30: {new(ApplyPlan), new(model.PlanResult), Tracks},
 
-	40: {new(UpdateAllocs), new(Skipped), feature.Base, Tracks},
-	41: {new(TransitionAllocs), new(Skipped), feature.Base, Tracks},
+	40: {new(UpdateAllocs), new(Skipped), Tracks},
+	41: {new(TransitionAllocs), new(Skipped), Tracks},
 
-	50: {new(SchedulerConfig), new(ConfigResult), feature.Base, Tracks},
-	51: {new(AutopilotConfig), new(ConfigResult), feature.Base, Frees},
-	52: {new(ClusterMetadata), new(model.ClusterMetadata), feature.Base, Tracks},
-	53: {new(SigningKey), nil, feature.Base, Tracks},
-	54: {new(DeleteSigningKey), nil, feature.Base, Frees},
-	55: {new(FeatureLevel), nil, feature.Seats, Tracks},
+	50: {new(SchedulerConfig), new(ConfigResult), Tracks},
+	51: {new(AutopilotConfig), new(ConfigResult), Frees},
+	52: {new(ClusterMetadata), new(model.ClusterMetadata), Tracks},
+	53: {new(SigningKey), nil, Tracks},
+	54: {new(DeleteSigningKey), nil, Frees},
+	55: {new(FeatureLevel), nil, Tracks},
 
-	60: {new(UpsertNodePool), nil, feature.Base, Adds},
-	61: {new(DeleteNodePool), nil, feature.Base, Frees},
-	62: {new(UpsertNamespace), nil, feature.Base, Adds},
-	63: {new(DeleteNamespace), nil, feature.Base, Frees},
-	64: {new(UpsertQuota), nil, feature.Tenancy, Adds},
-	65: {new(DeleteQuota), nil, feature.Tenancy, Frees},
+	60: {new(UpsertNodePool), nil, Adds},
+	61: {new(DeleteNodePool), nil, Frees},
+	62: {new(UpsertNamespace), nil, Adds},
+	63: {new(DeleteNamespace), nil, Frees},
+	64: {new(UpsertQuota), nil, Adds},
+	65: {new(DeleteQuota), nil, Frees},
 
-	70: {new(Collect), new(Collected), feature.Base, Frees},
+	70: {new(Collect), new(Collected), Frees},
 
-	80: {new(DeploymentStatus), new(DeploymentResult), feature.Deployments, Tracks},
-	81: {new(PromoteDeployment), new(DeploymentResult), feature.Deployments, Tracks},
-	82: {new(AllocHealth), new(DeploymentResult), feature.Deployments, Tracks},
-	83: {new(DeploymentPull), new(DeploymentResult), feature.Rollouts, Tracks},
+	80: {new(DeploymentStatus), new(DeploymentResult), Tracks},
+	81: {new(PromoteDeployment), new(DeploymentResult), Tracks},
+	82: {new(AllocHealth), new(DeploymentResult), Tracks},
+	83: {new(DeploymentPull), new(DeploymentResult), Tracks},
 
-	90: {new(SettleAddresses), nil, feature.Services, Tracks},
-	91: {new(DeleteRegistration), nil, feature.Services, Frees},
+	90: {new(SettleAddresses), nil, Tracks},
+	91: {new(DeleteRegistration), nil, Frees},
 
-	100: {new(EnableACL), new(acl.Row), feature.Access, Frees}, // an operator needs a token to free space
-	101: {new(PutACL), new(acl.Row), feature.Access, Tracks},
-	102: {new(DeleteACL), nil, feature.Access, Frees},
+	100: {new(EnableACL), new(acl.Row), Frees}, // an operator needs a token to free space
+	101: {new(PutACL), new(acl.Row), Tracks},
+	102: {new(DeleteACL), nil, Frees},
 
-	120: {new(CreateJoinTokens), nil, feature.Access, Tracks},
-	121: {new(WithdrawJoinToken), nil, feature.Access, Frees},
-	122: {new(JoinAgent), nil, feature.Access, Tracks},
-	123: {new(RevokeAgent), nil, feature.Access, Frees},
-	124: {new(PutRotation), nil, feature.Upkeep, Frees}, // a full disk must not keep a thief in
-	125: {new(Reseal), nil, feature.Upkeep, Tracks},
+	120: {new(CreateJoinTokens), nil, Tracks},
+	121: {new(WithdrawJoinToken), nil, Frees},
+	122: {new(JoinAgent), nil, Tracks},
+	123: {new(RevokeAgent), nil, Frees},
+	124: {new(PutRotation), nil, Frees}, // a full disk must not keep a thief in
+	125: {new(Reseal), nil, Tracks},
 
-	130: {new(PutVariable), new(VariableResult), feature.Variables, Adds},
-	131: {new(DeleteVariable), new(VariableResult), feature.Variables, Frees},
-	132: {new(UseVariableKey), nil, feature.Access, Tracks}, // the key also seals token secrets
-	133: {new(AcquireLock), new(VariableResult), feature.Extensions, Tracks},
-	134: {new(RenewLock), new(VariableResult), feature.Extensions, Frees}, // lock holders must be able to keep their locks
-	135: {new(ReleaseLock), new(VariableResult), feature.Extensions, Frees},
-	136: {new(ExpireLock), nil, feature.Extensions, Frees},
+	130: {new(PutVariable), new(VariableResult), Adds},
+	131: {new(DeleteVariable), new(VariableResult), Frees},
+	132: {new(UseVariableKey), nil, Tracks}, // the key also seals token secrets
+	133: {new(AcquireLock), new(VariableResult), Tracks},
+	134: {new(RenewLock), new(VariableResult), Frees}, // lock holders must be able to keep their locks
+	135: {new(ReleaseLock), new(VariableResult), Frees},
+	136: {new(ExpireLock), nil, Frees},
 
-	140: {new(PutVolume), nil, feature.Volumes, Adds},
-	141: {new(DeleteVolume), nil, feature.Volumes, Frees},
-	142: {new(PutCSIVolume), nil, feature.CSI, Adds},
-	143: {new(DeleteCSIVolume), nil, feature.CSI, Frees},
-	144: {new(PutAttachment), nil, feature.CSI, Tracks},
+	140: {new(PutVolume), nil, Adds},
+	141: {new(DeleteVolume), nil, Frees},
+	142: {new(PutCSIVolume), nil, Adds},
+	143: {new(DeleteCSIVolume), nil, Frees},
+	144: {new(PutAttachment), nil, Tracks},
 
-	150: {new(PutCertificates), nil, feature.Ingress, Tracks},
-	151: {new(PutIngressAuthority), nil, feature.Ingress, Tracks},
-	152: {new(PutACMEAccount), nil, feature.Ingress, Tracks},
+	150: {new(PutCertificates), nil, Tracks},
+	151: {new(PutIngressAuthority), nil, Tracks},
+	152: {new(PutACMEAccount), nil, Tracks},
 
-	160: {new(IngressSettings), new(ConfigResult), feature.Ingress, Tracks},
-	161: {new(TagRoutes), nil, feature.Ingress, Tracks},
-	162: {new(PutZone), nil, feature.Upkeep, Tracks},
-	163: {new(DeleteZone), nil, feature.Upkeep, Frees},
-	164: {new(GatewayRoutes), nil, feature.Postgres, Frees}, // a full disk must not keep a deleted route open
+	160: {new(IngressSettings), new(ConfigResult), Tracks},
+	161: {new(TagRoutes), nil, Tracks},
+	162: {new(PutZone), nil, Tracks},
+	163: {new(DeleteZone), nil, Frees},
+	164: {new(GatewayRoutes), nil, Frees}, // a full disk must not keep a deleted route open
 
-	175: {new(SetIdle), nil, feature.Autoscaling, Tracks},
+	175: {new(SetIdle), nil, Tracks},
 
-	180: {new(UpdateAlerts), nil, feature.Alerts, Frees}, // the alert about the disk must go out
-	181: {new(AlertDelivery), nil, feature.Alerts, Frees},
-	182: {new(PutReceiver), nil, feature.Alerts, Tracks},
-	183: {new(DeleteReceiver), nil, feature.Alerts, Frees},
-	184: {new(PutSilence), new(alert.Silence), feature.Alerts, Tracks},
-	185: {new(DeleteSilences), nil, feature.Alerts, Frees},
+	180: {new(UpdateAlerts), nil, Frees}, // the alert about the disk must go out
+	181: {new(AlertDelivery), nil, Frees},
+	182: {new(PutReceiver), nil, Tracks},
+	183: {new(DeleteReceiver), nil, Frees},
+	184: {new(PutSilence), new(alert.Silence), Tracks},
+	185: {new(DeleteSilences), nil, Frees},
 
-	190: {new(BeginMove), nil, feature.Copies, Tracks},
-	191: {new(AdvanceMove), nil, feature.Copies, Tracks},
-	192: {new(SwitchVolumes), nil, feature.Copies, Tracks},
-	193: {new(RecordStandby), nil, feature.Copies, Tracks},
-	194: {new(ForgetLeftover), nil, feature.Copies, Tracks},
+	190: {new(BeginMove), nil, Tracks},
+	191: {new(AdvanceMove), nil, Tracks},
+	192: {new(SwitchVolumes), nil, Tracks},
+	193: {new(RecordStandby), nil, Tracks},
+	194: {new(ForgetLeftover), nil, Tracks},
 
-	200: {new(PutBackupConfig), nil, feature.Copies, Tracks},
-	201: {new(RecordBackups), nil, feature.Copies, Tracks},
-	202: {new(BeginRestore), nil, feature.Copies, Tracks},
-	203: {new(AdvanceRestore), nil, feature.Copies, Tracks},
-	204: {new(BeginRecovery), nil, feature.Copies, Tracks},
-	205: {new(EndRecovery), nil, feature.Copies, Tracks},
+	200: {new(PutBackupConfig), nil, Tracks},
+	201: {new(RecordBackups), nil, Tracks},
+	202: {new(BeginRestore), nil, Tracks},
+	203: {new(AdvanceRestore), nil, Tracks},
+	204: {new(BeginRecovery), nil, Tracks},
+	205: {new(EndRecovery), nil, Tracks},
 
-	210: {new(SetMesh), new(mesh.Config), feature.Mesh, Tracks},
-	211: {new(JoinMesh), nil, feature.Mesh, Tracks},
-	212: {new(PutNetworkPolicy), nil, feature.Policies, Adds},
-	213: {new(DeleteNetworkPolicy), nil, feature.Policies, Frees},
+	210: {new(SetMesh), new(mesh.Config), Tracks},
+	211: {new(JoinMesh), nil, Tracks},
+	212: {new(PutNetworkPolicy), nil, Adds},
+	213: {new(DeleteNetworkPolicy), nil, Frees},
 
-	220: {new(WriteObjects), new(ObjectsResult), feature.Objects, Adds},
-	221: {new(WriteObjects), new(ObjectsResult), feature.Objects, Frees},
+	220: {new(WriteObjects), new(ObjectsResult), Adds},
+	221: {new(WriteObjects), new(ObjectsResult), Frees},
 
-	230: {new(RewindClock), nil, feature.Keeping, Tracks},
+	230: {new(RewindClock), nil, Tracks},
 
-	300: {new(EraseTrash), nil, feature.Keeping, Frees},
-	301: {new(Undelete), new(trash.Entry), feature.Keeping, Adds},
+	300: {new(EraseTrash), nil, Frees},
+	301: {new(Undelete), new(trash.Entry), Adds},
 
-	320: {new(PutImage), nil, feature.Keeping, Tracks},
-	321: {new(TrackImage), nil, feature.Keeping, Tracks},
-	322: {new(RemoveImage), nil, feature.Keeping, Frees},
-	323: {new(PutBuild), nil, feature.Apps, Frees},
+	320: {new(PutImage), nil, Tracks},
+	321: {new(TrackImage), nil, Tracks},
+	322: {new(RemoveImage), nil, Frees},
+	323: {new(PutBuild), nil, Frees},
 
-	330: {new(AddDebugTasks), nil, feature.Operators, Adds},
+	330: {new(AddDebugTasks), nil, Adds},
 
-	340: {new(BeginRestores), nil, feature.Keeping, Tracks},
+	340: {new(BeginRestores), nil, Tracks},
 
-	360: {new(PutRelease), new(ReleaseResult), feature.Apps, Tracks},
-	361: {new(SkipCanaries), nil, feature.Apps, Tracks},
-	362: {new(PutApp), nil, feature.AppRecords, Adds},
-	365: {new(DeleteApp), nil, feature.AppRecords, Frees},
+	360: {new(PutRelease), new(ReleaseResult), Tracks},
+	361: {new(SkipCanaries), nil, Tracks},
+	362: {new(PutApp), nil, Adds},
+	365: {new(DeleteApp), nil, Frees},
 
-	370: {new(PutSource), nil, feature.Apps, Tracks},
+	370: {new(PutSource), nil, Tracks},
 
-	380: {new(SetReplication), nil, feature.Regions, Frees},
-	381: {new(CopyAccess), nil, feature.Regions, Frees}, // a full disk must not keep a deleted token working
-	382: {new(CopyNamespace), nil, feature.Regions, Tracks},
-	383: {new(PutFailovers), nil, feature.Regions, Tracks},
+	380: {new(SetReplication), nil, Frees},
+	381: {new(CopyAccess), nil, Frees}, // a full disk must not keep a deleted token working
+	382: {new(CopyNamespace), nil, Tracks},
+	383: {new(PutFailovers), nil, Tracks},
 
-	390: {new(BeginOperation), nil, feature.Operations, Tracks},
-	391: {new(UpdateOperation), nil, feature.Operations, Frees}, // a full disk must not leave one half done
-	392: {new(PutRebootWindow), nil, feature.Stacks, Tracks},
+	390: {new(BeginOperation), nil, Tracks},
+	391: {new(UpdateOperation), nil, Frees}, // a full disk must not leave one half done
+	392: {new(PutRebootWindow), nil, Tracks},
 
-	400: {new(TrashVolume), nil, feature.Operations, Frees},
-	401: {new(MoveTrashedVolume), nil, feature.Operations, Tracks},
+	400: {new(TrashVolume), nil, Frees},
+	401: {new(MoveTrashedVolume), nil, Tracks},
 
-	410: {new(PutPair), nil, feature.Postgres, Frees}, // a server's full disk must not keep a database from failing over
-	411: {new(AddReplica), nil, feature.Postgres, Tracks},
-	412: {new(DeletePair), nil, feature.Postgres, Frees},
-	413: {new(RecordLogs), nil, feature.Postgres, Tracks},
+	410: {new(PutPair), nil, Frees}, // a server's full disk must not keep a database from failing over
+	411: {new(AddReplica), nil, Tracks},
+	412: {new(DeletePair), nil, Frees},
+	413: {new(RecordLogs), nil, Tracks},
+
+	420: {new(LowerLevel), nil, Frees},
+	421: {new(ConfineJobs), nil, Frees},
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/repos"
 )
@@ -73,11 +72,11 @@ func (b *binder) readService(namespace, name string, before *kube.Service) *kube
 		b.refuse(model.CodeInvalid, s, "it has more than %d ports: use a headless Service, which leads to all", maxServicePorts)
 		s.Ports = s.Ports[:maxServicePorts]
 	}
-	for i := 0; i < len(s.Ports) && b.tx.FeatureLevel() < feature.Postgres; i++ {
+	for i := 0; i < len(s.Ports) && !b.tx.follows(servicePortsKeepProtocol); i++ {
 		s.Ports[i].Protocol = ""
 	}
 	var exposure kube.Exposure
-	if s.Published() && b.tx.FeatureLevel() >= feature.Gates {
+	if s.Published() && b.tx.follows(servicesHaveExposure) {
 		exposure = row.Exposure(b.tx.Txn.IngressSettings().ServedClasses()...)
 	}
 	preview := repos.OwnerOf(b.tx.Namespace(namespace)) != "" // it leaves the nodes' ports to production, as its jobs do

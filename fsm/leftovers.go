@@ -7,7 +7,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/routing"
@@ -24,12 +23,12 @@ func (x *tx) dropLeftovers(namespace string) {
 	x.dropNamespaceBuilds(namespace)
 	deleteAll(x.Txn, x.OperationsIn(namespace))
 	x.dropDatabaseRecords(namespace)
-	if x.FeatureLevel() < feature.Regions {
+	if !x.follows(namespaceTakesLeftovers) {
 		return
 	}
 	deleteAll(x.Txn, seq.Filter(x.AllocsIn(namespace), (*model.Allocation).ClientTerminal))
 	deleteAll(x.Txn, seq.Filter(x.Evals(state.Range{Namespace: namespace}), (*model.Evaluation).Terminal))
-	if x.FeatureLevel() >= feature.Gates { // the retries of its jobs, which may be an hour away
+	if x.follows(namespaceTakesRetries) { // the retries of its jobs, which may be an hour away
 		deleteAll(x.Txn, seq.Filter(x.Evals(state.Range{Namespace: namespace}), func(e *model.Evaluation) bool { return !e.WaitUntil.IsZero() }))
 	}
 	deleteAll(x.Txn, seq.Filter(x.Silences(), func(s *alert.Silence) bool { return s.Namespace == namespace }))
@@ -38,7 +37,7 @@ func (x *tx) dropLeftovers(namespace string) {
 
 // dropApplyRecords deletes the variables that steppe apply keeps for itself, so that they do not block the deletion of a namespace.
 func (x *tx) dropApplyRecords(namespace string, forever bool) error {
-	if x.FeatureLevel() < feature.Regions {
+	if !x.follows(namespaceTakesApplyRecords) {
 		return nil
 	}
 	for _, v := range slices.Collect(x.Variables(state.Range{Namespace: namespace})) {
@@ -55,7 +54,7 @@ func (x *tx) dropApplyRecords(namespace string, forever bool) error {
 // revokeGrants detaches the ACL policies from a namespace's tasks, and takes its accounts out of the bindings elsewhere. It notes
 // both in the namespace's trash item.
 func (x *tx) revokeGrants(item *trash.Item) {
-	if x.FeatureLevel() < feature.Regions {
+	if !x.follows(namespaceTakesGrants) {
 		return
 	}
 	for _, p := range slices.Collect(x.ACLPolicies()) {

@@ -71,7 +71,7 @@ func inheritance(snap *state.Snapshot) string {
 
 func TestLaterNamespaceOfTheNameInheritsNothing(t *testing.T) {
 	for _, forever := range []bool{false, true} {
-		m := departedTeam(t, feature.Regions)
+		m := departedTeam(t, levelRegions)
 		old := &model.Job{Namespace: "team", JobModifyIndex: m.index}
 		m.must(&fsm.DeleteNamespace{Name: "team", Forever: forever})
 		m.must(createTeam())
@@ -88,7 +88,7 @@ func TestLaterNamespaceOfTheNameInheritsNothing(t *testing.T) {
 }
 
 func TestUndoGivesNamespaceItsImagesAndRights(t *testing.T) {
-	m := departedTeam(t, feature.Regions)
+	m := departedTeam(t, levelRegions)
 	saved := m.restored()
 	m.must(&fsm.DeleteNamespace{Name: "team"})
 	restored, err := m.rewound(saved)
@@ -105,19 +105,19 @@ func TestUndoGivesNamespaceItsImagesAndRights(t *testing.T) {
 }
 
 func TestLeftoversWaitForTheFeatureLevel(t *testing.T) {
-	m := departedTeam(t, feature.Regions-1)
+	m := departedTeam(t, levelRegions-1)
 	m.must(&fsm.DeleteNamespace{Name: "team"})
 	if got, want := inheritance(m.snap()), "alloc binding certificate eval policy silence"; got != want {
 		t.Errorf("left %s, want %s", got, want)
 	}
-	m.must(&fsm.FeatureLevel{Level: feature.Regions}, createTeam())
+	m.must(&fsm.FeatureLevel{Level: levelRegions}, createTeam())
 	if got, want := inheritance(m.snap()), "binding policy"; got != want {
 		t.Errorf("the next namespace has %s, want %s", got, want)
 	}
 }
 
 func TestRecordsOfApplyGoWithTheirNamespace(t *testing.T) {
-	m := departedTeam(t, feature.Regions)
+	m := departedTeam(t, levelRegions)
 	m.must(&fsm.UseVariableKey{ID: "k"})
 	for _, path := range []string{sets.Projects + "app", sets.Lists + "app", "own"} {
 		m.must(&fsm.PutVariable{Namespace: "team", Path: path, KeyID: "k"})

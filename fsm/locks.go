@@ -4,17 +4,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
-
-func (c *DeleteVariable) needs() feature.Level { return lockLevel(c.LockID) }
-
-func lockLevel(id string) feature.Level {
-	if id != "" {
-		return feature.Extensions
-	}
-	return feature.Base
-}
 
 // AcquireLock writes a variable and locks it. An existing lock is always a conflict, even if the lock ID matches, because a
 // caller that sends back a variable it has read may be carrying another holder's ID. It fails like PutVariable. Value:

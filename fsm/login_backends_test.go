@@ -6,12 +6,11 @@ import (
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
 func TestALabelPutsAnOpenPodBehindALogin(t *testing.T) {
-	m := withPod(t, feature.Postgres, "Deployment", &model.Service{Name: model.PodChecks})
+	m := withPod(t, levelPostgres, "Deployment", &model.Service{Name: model.PodChecks})
 	admin := testJob("admin", 1)
 	g := admin.TaskGroups[0]
 	g.Networks = []*model.NetworkResource{{Mode: model.NetworkBridge}}
@@ -40,7 +39,7 @@ func TestNoRollbackPastTheLoginOfAnotherJob(t *testing.T) {
 	}
 	for _, c := range []struct{ stable, other func(*model.TaskGroup) }{{open, guard}, {guard, open}} {
 		m := policyMachine(t)
-		m.must(&fsm.FeatureLevel{Level: feature.Postgres}, &fsm.EnableACL{}, &fsm.IngressSettings{Settings: routing.Settings{Domain: "apps.test"}})
+		m.must(&fsm.FeatureLevel{Level: levelPostgres}, &fsm.EnableACL{}, &fsm.IngressSettings{Settings: routing.Settings{Domain: "apps.test"}})
 		m.deployWithAutoRevert("good", member("a", c.stable))
 		m.must(&fsm.DeploymentStatus{ID: "good", Status: model.DeploymentSuccessful})
 		m.deployWithAutoRevert("bad", member("a", func(*model.TaskGroup) {}))

@@ -13,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/join"
 	"github.com/steppe-project/steppe/model/mesh"
 )
@@ -31,7 +30,7 @@ func joinMesh(node, blocks int) *fsm.JoinMesh {
 // meshMachine has a network that is on, and nodes from 0 on that a token has admitted.
 func meshMachine(t testing.TB, addresses string, nodes int) *machine {
 	m := newMachine(t)
-	m.must(&fsm.FeatureLevel{Level: feature.Mesh}, setMesh(mesh.On, addresses))
+	m.must(&fsm.FeatureLevel{Level: levelMesh}, setMesh(mesh.On, addresses))
 	m.must(&fsm.CreateJoinTokens{Tokens: []join.Token{{ID: "t", Digest: "t", Role: join.Client, ExpireTime: 1 << 62}}})
 	for i := range nodes {
 		m.must(&fsm.JoinAgent{Digest: "t", Agent: join.Agent{ID: testNode(i).ID, Key: "k"}}, &fsm.RegisterNode{Node: testNode(i)})

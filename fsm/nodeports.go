@@ -6,7 +6,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // StaticPorts returns the static ports that a job requests.
@@ -28,7 +27,7 @@ func sameJob(a, b *model.Job) bool { return a.Namespace == b.Namespace && a.ID =
 // requireNodePorts checks that each node port belongs to one service and is not also a static port. A node port is
 // reserved on every node, so no placement could avoid the conflict.
 func (x *tx) requireNodePorts(j *model.Job) error {
-	if j.Stop || x.FeatureLevel() < feature.Services {
+	if j.Stop {
 		return nil
 	}
 	wanted := map[int]string{}

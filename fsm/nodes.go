@@ -6,7 +6,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/intern"
 )
 
@@ -33,10 +32,10 @@ func (c *RegisterNode) apply(x *tx) (result, error) {
 		return nil, model.Errorf(model.CodeInvalid, "a node needs an id")
 	}
 	next := *c.Node
-	if x.FeatureLevel() < feature.Order {
+	if !x.follows(nodesKeepReportOrder) {
 		next.ReportsFrom = 0
 	}
-	if x.FeatureLevel() < feature.CSI {
+	if !x.follows(nodesKeepCSIPlugins) {
 		next.CSIControllerPlugins = nil
 		next.CSINodePlugins = nil
 	}

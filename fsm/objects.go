@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -21,7 +20,7 @@ type WriteObjects struct {
 	// Put holds the objects to store. Each one's ModifyIndex must match the row it replaces, or be 0 if the object must not exist yet.
 	Put    []kube.Object
 	Delete []kube.Ref
-	// Set names the group of files being applied, and is recorded on items that are moved to the trash. It needs feature level Sharing.
+	// Set names the group of files being applied, and is recorded on items that are moved to the trash.
 	Set  string         `msg:",omitempty"`
 	Pods []kube.PodEdit `msg:",omitempty"`
 }
@@ -44,18 +43,6 @@ type ObjectsResult struct {
 
 // apart gives each write its own log index, which Kubernetes clients see as the resourceVersion.
 func (*WriteObjects) apart() string { return "objects" }
-
-func (c *WriteObjects) needs() feature.Level {
-	if slices.ContainsFunc(c.Put, func(o kube.Object) bool { return o.DeletesVolumes }) ||
-		slices.ContainsFunc(c.Pods, func(e kube.PodEdit) bool { return e.Status != nil }) ||
-		slices.ContainsFunc(c.Delete, func(r kube.Ref) bool { return r.Volume != "" && r.ModifyIndex != 0 }) {
-		return feature.Postgres
-	}
-	if len(c.Pods) > 0 || slices.ContainsFunc(c.Delete, func(r kube.Ref) bool { return r.Ending != nil || r.Volume != "" }) {
-		return feature.Operators
-	}
-	return feature.Base
-}
 
 func (c *WriteObjects) apply(x *tx) (result, error) {
 	out := &ObjectsResult{Stale: c.Stale(&x.Snapshot)}
@@ -153,7 +140,7 @@ func (x *tx) step(s Step) (result, error) {
 		return nil, err
 	}
 	cmd := body.(command)
-	if err := x.gate(Kind(s.Kind), cmd); err != nil {
+	if err := CheckLevel(&x.Snapshot, cmd); err != nil {
 		return nil, err
 	}
 	res, err := cmd.apply(x)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/mesh"
 )
@@ -46,7 +45,7 @@ func (d draw) objects() fsm.Body {
 
 func objectMachine(t *testing.T) *machine {
 	m := newMachine(t)
-	m.must(&fsm.FeatureLevel{Level: feature.Objects}, setMesh(mesh.On, mesh.DefaultRange))
+	m.must(&fsm.FeatureLevel{Level: levelObjects}, setMesh(mesh.On, mesh.DefaultRange))
 	return m
 }
 
@@ -131,10 +130,7 @@ func TestNamespaceWithObjectsStays(t *testing.T) {
 	}
 }
 
-func TestObjectsNeedTheirLevelAndSurviveSnapshots(t *testing.T) {
-	if err := policyMachine(t).apply(webWrite())[0].Err; model.CodeOf(err) != model.CodeConflict {
-		t.Errorf("below the level: %v", err)
-	}
+func TestObjectsSurviveSnapshots(t *testing.T) {
 	m, write := objectMachine(t), webWrite()
 	o := &write.Put[0]
 	o.Owners, o.Finalizers, o.DeleteTime = []kube.Owner{{Kind: "Site", Controller: new(true)}}, []string{"f"}, 1

@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/claims"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/replica"
 )
 
@@ -85,7 +84,7 @@ func (x *tx) putPair(next replica.Pair) {
 	if len(next.Retired) == 0 {
 		next.Retired = nil // as after a snapshot's restore, or the state hashes differ
 	}
-	if x.FeatureLevel() < feature.Stacks {
+	if !x.follows(pairsKeepFallbacks) {
 		next = *next.WithoutFallbacks()
 	}
 	if now != nil && now.IsRetired(next.Primary.VolumeID) {
@@ -182,7 +181,7 @@ func (x *tx) dropDatabaseRecords(namespace string) {
 // formerPrimaries returns the records of the volumes that PostgreSQL databases had earlier, without their backups. A restored cluster
 // reads those from the destination, which does not say whose they are.
 func (x *tx) formerPrimaries() (rows []*backup.Volume) {
-	if x.FeatureLevel() < feature.Postgres {
+	if !x.follows(formerPrimariesAreKept) {
 		return nil
 	}
 	for v := range x.BackupVolumes() {

@@ -7,7 +7,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/operation"
 	"github.com/steppe-project/steppe/model/replica"
 )
@@ -39,7 +38,7 @@ func replicated(t *testing.T) (*machine, *replica.Pair) {
 		j.Meta, g.Tasks[0].Env = map[string]string{apps.MetaDatabase: "postgres"}, map[string]string{replica.Env: j.ID}
 		g.Volumes = map[string]*model.VolumeRequest{"data": {Source: j.ID + apps.DataSuffix, Create: true, AccessMode: model.AccessSingleWriter}}
 	})
-	m.must(&fsm.FeatureLevel{Level: feature.Postgres})
+	m.must(&fsm.FeatureLevel{Level: levelPostgres})
 	m.tryPlace("one", "a", 0, 0, "")
 	primary := replica.Member{VolumeID: m.snap().VolumesNamed("default", "a-data")[0].ID}
 	m.must(&fsm.PutPair{Pair: replica.Pair{Namespace: "default", Name: "a", Primary: primary, Mode: replica.Alone}})

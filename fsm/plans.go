@@ -6,7 +6,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/claims"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // Why a placement of a plan was refused.
@@ -32,7 +31,7 @@ type planApply struct {
 	tx       *tx
 	plan     *model.Plan
 	job      *model.Job   // the plan's job version; nil if it is gone
-	versions []*model.Job // the plan's job version, plus the current one from feature.Again on
+	versions []*model.Job // the plan's job version, and the current one
 	deploy   string       // the deployment's id, or ""
 	replaced map[string]string
 	order    []string // keys of replaced, in insertion order
@@ -48,17 +47,17 @@ func (c *ApplyPlan) apply(x *tx) (result, error) {
 	if c.Plan == nil || c.Plan.EvalID == "" {
 		return nil, model.Errorf(model.CodeInvalid, "a plan needs an evaluation")
 	}
-	if err := c.Plan.CheckCurrent(x.Eval(c.Plan.EvalID), x.FeatureLevel() >= feature.Again); err != nil {
+	if err := c.Plan.CheckCurrent(x.Eval(c.Plan.EvalID), x.follows(outdatedPlansAreRefused)); err != nil {
 		return nil, err
 	}
 	p := &planApply{tx: x, plan: c.Plan, tally: &tally{tx: x}, out: &model.PlanResult{Index: x.index}}
 	p.job = x.JobVersion(c.Plan.Namespace, c.Plan.JobID, c.Plan.JobVersion)
 	p.versions = []*model.Job{p.job}
-	if p.tx.FeatureLevel() >= feature.Again {
+	if p.tx.follows(plansSeeNewestVersion) {
 		p.versions = append(p.versions, x.Job(c.Plan.Namespace, c.Plan.JobID))
 	}
 	p.putDeployment()
-	p.refused = p.plan.RefusedPlacements(p.refusal, p.tx.FeatureLevel() >= feature.Yields)
+	p.refused = p.plan.RefusedPlacements(p.refusal, p.tx.follows(placementsNeedTheirPreemption))
 	for _, g := range c.Plan.Groups {
 		if g == nil {
 			return nil, model.Errorf(model.CodeInvalid, "plan of evaluation %s has an empty group", c.Plan.EvalID)
@@ -84,7 +83,7 @@ func (c *ApplyPlan) apply(x *tx) (result, error) {
 func (p *planApply) evals() error {
 	evals := p.plan.NewEvals
 	if e := p.plan.Eval; e != nil {
-		if len(p.out.RefusedNodes) > 0 && (e.Status == model.EvalComplete || e.Status == model.EvalBlocked && p.tx.FeatureLevel() >= feature.Again) {
+		if len(p.out.RefusedNodes) > 0 && (e.Status == model.EvalComplete || e.Status == model.EvalBlocked && p.tx.follows(blockedEvalsAreRetried)) {
 			e.Status = model.EvalPending
 			e.StatusDescription = "part of the plan was refused"
 		}
@@ -321,7 +320,7 @@ func (p *planApply) link(id string) {
 	}
 	// One that runs on beside its successor is linked when it stops, because the move may yet be called off.
 	runsOn := now.DesiredTransition.Migrate != nil && !now.Terminal() && now.ClientStatus != model.ClientUnknown
-	if runsOn && p.tx.FeatureLevel() >= feature.Stacks {
+	if runsOn && p.tx.follows(predecessorRunsOn) {
 		return
 	}
 	next := *now

@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -28,7 +27,7 @@ type binder struct {
 
 // deriveBindings follows a command's changes to objects and allocations. It runs after every command.
 func (x *tx) deriveBindings(changes []state.Change) error {
-	if x.TableIndex(state.TableObjects) == 0 || x.FeatureLevel() < feature.Operators {
+	if x.TableIndex(state.TableObjects) == 0 || !x.follows(podsAreBound) {
 		return nil
 	}
 	b := &binder{tx: x}
@@ -56,11 +55,8 @@ func (x *tx) deriveBindings(changes []state.Change) error {
 	return b.refusal
 }
 
-// bindAll derives everything anew, for a state that is from before feature level Operators or was merged from two.
+// bindAll derives everything anew, for a state that is from before pods were bound, or was merged from two.
 func (x *tx) bindAll() {
-	if x.FeatureLevel() < feature.Operators {
-		return
-	}
 	b := &binder{tx: x}
 	for _, o := range slices.Collect(x.ObjectsOfKind("", "Service", "")) {
 		b.deriveService(o.Key.Namespace, o.Key.Name)
@@ -115,7 +111,7 @@ func (b *binder) describe(a *model.Allocation) *model.AllocPod {
 		return nil
 	}
 	row := b.tx.ObjectOfJob(a.Namespace, cmp.Or(a.Job.ParentID, a.JobID))
-	if row == nil && (a.Pod == nil || b.tx.FeatureLevel() < feature.Postgres) {
+	if row == nil && (a.Pod == nil || !b.tx.follows(orphanedPodsStayBound)) {
 		return nil
 	}
 	job := b.tx.Job(a.Namespace, a.JobID)

@@ -52,7 +52,7 @@ func withPod(t *testing.T, level feature.Level, kind string, service *model.Serv
 }
 
 func withLatePod(t *testing.T, kind string) *machine {
-	return withPod(t, feature.Operators, kind, &model.Service{Name: model.PodChecks})
+	return withPod(t, levelOperators, kind, &model.Service{Name: model.PodChecks})
 }
 
 // expectBound compares the pod's Services and the catalogue's names, also after a snapshot.
@@ -108,13 +108,13 @@ func TestServicesFollowLabels(t *testing.T) {
 }
 
 func TestUpgradeBindsRunningPods(t *testing.T) {
-	m := withPod(t, feature.Operators-1, "Job", &model.Service{Name: "old", PortLabel: "80", NodePort: 31000})
+	m := withPod(t, levelOperators-1, "Job", &model.Service{Name: "old", PortLabel: "80", NodePort: 31000})
 	m.must(m.write("default/Service/old", `{"spec":{"type":"NodePort","selector":{"app":"db"},"ports":[{"port":"80"}]}}`))
 	m.must(m.write("default/Service/ssh", `{"spec":{"type":"LoadBalancer","selector":{"job-name":"db"},"ports":[{"port":22}]}}`))
 	if m.snap().Alloc("a").Pod != nil || m.snap().Count(state.TableKubeServices) > 0 {
 		t.Fatal("something is bound that older servers do not know")
 	}
-	m.must(&fsm.FeatureLevel{Level: feature.Operators})
+	m.must(&fsm.FeatureLevel{Level: levelOperators})
 	expectBound(t, m, "ssh:22>22", "old")
 	if got := m.snap().KubeService("default", "old").NodePorts(); !slices.Equal(got, []int{31000}) || m.snap().NodePorts()[22] {
 		t.Errorf("got the node ports %v of %v, want 31000, and 22 for nobody", got, m.snap().NodePorts())
@@ -180,7 +180,7 @@ func TestLoadBalancerYieldsToItsOwnTeam(t *testing.T) {
 
 func TestServicePortsKeepTheirProtocols(t *testing.T) {
 	const ports = `{"spec":{"selector":{"app":"db"},"ports":[{"port":80},{"port":53,"protocol":"UDP"},{"port":54},{"port":54,"protocol":"UDP"}]}}`
-	for level, want := range map[feature.Level]string{feature.Postgres - 1: "80 53 54", feature.Postgres: "80/tcp 53/udp 54/tcp/udp"} {
+	for level, want := range map[feature.Level]string{levelPostgres - 1: "80 53 54", levelPostgres: "80/tcp 53/udp 54/tcp/udp"} {
 		m := withPod(t, level, "Pod", &model.Service{Name: model.PodChecks})
 		m.must(m.write("default/Service/db", ports))
 		var got []string

@@ -44,7 +44,7 @@ func (d draw) guarding() fsm.Body {
 
 func policyMachine(t *testing.T) *machine {
 	m := newMachine(t)
-	m.must(&fsm.FeatureLevel{Level: feature.Policies}, setMesh(mesh.On, mesh.DefaultRange))
+	m.must(&fsm.FeatureLevel{Level: levelPolicies}, setMesh(mesh.On, mesh.DefaultRange))
 	return m
 }
 
@@ -179,7 +179,7 @@ func TestNoRollbackToAPolicyWhileTheNetworkIsOff(t *testing.T) {
 }
 
 func TestAddressesOfTasksNeedTheLevel(t *testing.T) {
-	for level, want := range map[feature.Level]int{feature.Mesh: 0, feature.Policies: 2} {
+	for level, want := range map[feature.Level]int{levelMesh: 0, levelPolicies: 2} {
 		m, job := newMachine(t), testJob("db", 1)
 		job.TaskGroups[0].Name = "g"
 		m.must(&fsm.FeatureLevel{Level: level}, &fsm.RegisterJob{Job: job})
@@ -224,8 +224,7 @@ func TestPoliciesNeedTheLevelAndTheNetwork(t *testing.T) {
 		first fsm.Body
 		want  string
 	}{
-		{&fsm.FeatureLevel{Level: feature.Mesh}, "needs feature level"},
-		{&fsm.FeatureLevel{Level: feature.Policies}, "run steppe network enable"},
+		{&fsm.FeatureLevel{Level: levelPolicies}, "run steppe network enable"},
 		{setMesh(mesh.Trial, mesh.DefaultRange), "run steppe network enable"},
 	} {
 		m.must(step.first)
@@ -240,7 +239,7 @@ func TestPoliciesNeedTheLevelAndTheNetwork(t *testing.T) {
 
 func TestAPreviewWithALoginStaysClosed(t *testing.T) {
 	m := policyMachine(t)
-	m.must(&fsm.FeatureLevel{Level: feature.Postgres})
+	m.must(&fsm.FeatureLevel{Level: levelPostgres})
 	ns := repos.NamespaceBelow(&tenancy.Namespace{}, "preview-fix--shop", "", map[string]string{repos.MetaPreview: "default/shop", repos.MetaLogin: "on"})
 	m.must(&fsm.UpsertNamespace{Namespace: ns})
 	m.must(putPolicy(ns.Name, "peers", "worker"))

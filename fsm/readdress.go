@@ -6,13 +6,12 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // applyNodeChanges reacts to changes in a node's registration. It records node events for a full disk, a lack of memory and a new
 // address, and moves the ports of the node's allocations to the new address.
 func (x *tx) applyNodeChanges(before, next *model.Node) {
-	if x.FeatureLevel() < feature.Rollouts {
+	if !x.follows(portsFollowAddress) {
 		return
 	}
 	switch was, is := before.DiskProblem(), next.DiskProblem(); {
@@ -22,7 +21,7 @@ func (x *tx) applyNodeChanges(before, next *model.Node) {
 		x.addNodeEvent(next, "Node's disk has room again")
 	}
 	switch was, is := before.MemoryProblem(), next.MemoryProblem(); {
-	case was == is, x.FeatureLevel() < feature.Stacks:
+	case was == is, !x.follows(memoryProblemsAreEvents):
 	case is != "":
 		x.addNodeEvent(next, "Node takes no new work: "+is)
 	default:

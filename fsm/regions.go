@@ -5,7 +5,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/regions"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -120,9 +119,6 @@ func (c *PutFailovers) apply(x *tx) (result, error) {
 // keepRegion keeps what the region follows, and records the restore for the regions that follow it.
 func (r *rewinder) keepRegion() {
 	record := r.Live.Region()
-	if r.tx.FeatureLevel() < feature.Regions {
-		return
-	}
 	if record.Replication == nil && !r.past {
 		record.Replication = r.saved.Region().Replication
 	}

@@ -6,13 +6,12 @@ import (
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
 func TestRegistryHasItsHostToItself(t *testing.T) {
 	m := newMachine(t)
-	m.must(&fsm.FeatureLevel{Level: feature.Postgres})
+	m.must(&fsm.FeatureLevel{Level: levelPostgres})
 	m.must(routedJob("default", "shop", at("shop.example.com", "/")))
 	registryAt := func(host string) fsm.Body { return &fsm.IngressSettings{Settings: routing.Settings{Registry: &host}} }
 	serves := func(want bool) {

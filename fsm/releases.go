@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/trash"
@@ -84,7 +83,7 @@ func (x *tx) putRelease(r apps.Record) {
 
 func (x *tx) capture(r *apps.Record, paths []string, past bool) {
 	r.Jobs, r.Variables, r.Policies = nil, nil, nil
-	r.HasPolicies = !past && x.FeatureLevel() >= feature.Stacks
+	r.HasPolicies = !past && x.follows(releasesKeepPolicies)
 	for i, part := range r.Parts {
 		job := x.Job(r.Namespace, part.Job)
 		if past {

@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/sets"
 	"github.com/steppe-project/steppe/model/standing"
@@ -68,7 +67,7 @@ func (x *tx) dropRemains(changes []state.Change) {
 			in(was.Volume.Namespace).volumes = append(in(was.Volume.Namespace).volumes, was.Volume.Name)
 		}
 	}
-	if gone == nil || x.FeatureLevel() < feature.Operations {
+	if gone == nil || !x.follows(remainsAreDropped) {
 		return
 	}
 	for _, namespace := range seq.SortedKeys(gone) {

@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/builds"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/trash"
@@ -22,7 +21,7 @@ var shopDigest = "sha256:" + strings.Repeat("a", 64)
 func newShop(t *testing.T) *machine {
 	m := newMachine(t)
 	build := builds.Build{Namespace: "default", ID: "b", Name: "localhost/shop:built", Status: builds.Running}
-	m.must(&fsm.FeatureLevel{Level: feature.Operations}, &fsm.PutBuild{Build: build})
+	m.must(&fsm.FeatureLevel{Level: levelOperations}, &fsm.PutBuild{Build: build})
 	m.must(&fsm.PutImage{Digest: shopDigest, Names: []string{build.Name, "localhost/shop:mine"}, Blobs: []images.Blob{{Digest: shopDigest}},
 		NodeID: "node1", Namespace: "default", BuildID: "b"})
 	build.Status = builds.Complete

@@ -2,10 +2,10 @@ package fsm
 
 import (
 	"errors"
+
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // MaxRequests limits the stored outcomes of commands with a request ID, at about 200 bytes each. That is far more
@@ -19,7 +19,7 @@ func (x *tx) remember(c *Command, out Outcome) {
 		return // results of this package always encode
 	}
 	r.ID = c.RequestID
-	if foreign, ok := errors.AsType[*ForeignError](out.Err); ok && x.FeatureLevel() >= feature.Gates {
+	if foreign, ok := errors.AsType[*ForeignError](out.Err); ok && x.follows(refusalsKeepNamespace) {
 		r.Namespace, r.Public = foreign.Namespace, foreign.Public
 	}
 	_ = x.Do(func() error { // the function never fails

@@ -47,7 +47,7 @@ func TestPlanOfAVanishedEvaluationIsRefused(t *testing.T) {
 // TestPlanOfAChangedEvaluationIsRefused checks that a plan is rejected if its evaluation has been handed out again
 // since. Otherwise both plans would place allocations.
 func TestPlanOfAChangedEvaluationIsRefused(t *testing.T) {
-	for level, refused := range map[feature.Level]bool{feature.Gangs: false, feature.Again: true} {
+	for level, refused := range map[feature.Level]bool{levelGangs: false, levelAgain: true} {
 		f := fsm.New(state.New())
 		index := uint64(0)
 		run := func(body fsm.Body) fsm.Outcome {

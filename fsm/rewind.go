@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"iter"
+	"maps"
 	"slices"
 	"strings"
 
@@ -50,11 +51,10 @@ func SameCluster(a, b *state.Snapshot) bool {
 	return first != nil && second != nil && first.ClusterID == second.ClusterID
 }
 
-// Merge carries the running cluster's rows over into a scratch store that holds the snapshot. It fails with conflict if the
+// Merge carries the running cluster's rows over into a scratch store that holds the migrated snapshot. It fails with conflict if the
 // snapshot is from another cluster, and one of its volumes has the same name as a different volume in this cluster. It also
 // fails if a namespace of the snapshot would get the volumes or repositories of another namespace of its name.
 func (w Rewind) Merge(scratch *state.Store) error {
-	migrate(scratch, w.Live)
 	saved, whole := scratch.Snapshot(), w.Live
 	// Raft skips one index when it restores a snapshot, so no log entry will use this index.
 	index := max(saved.Index(), w.Live.Index()) + 1
@@ -66,6 +66,7 @@ func (w Rewind) Merge(scratch *state.Store) error {
 		if err := r.separateNamespaces(); err != nil {
 			return err
 		}
+		r.forgetOldAgents()
 		r.keepAccess()
 		r.keepRegion()
 		r.keepRotation()
@@ -115,6 +116,20 @@ func (r *rewinder) carryRows(changes []state.Change) {
 		if c.After != nil {
 			r.tx.Put(c.After)
 		}
+	}
+}
+
+// forgetOldAgents drops the version of each agent that was too old for this release when the snapshot was saved, unless it still is.
+// The leader would otherwise wait for its upgrade for ever, and never replace the work of a node that is gone.
+func (r *rewinder) forgetOldAgents() {
+	for n := range r.saved.Nodes(state.Range{}) {
+		if live := r.Live.Node(n.ID); n.CheckVersion() == nil || live != nil && live.CheckVersion() != nil {
+			continue
+		}
+		next := *n
+		next.Attributes = maps.Clone(n.Attributes)
+		delete(next.Attributes, model.AttrSteppeVersion)
+		r.tx.Put(&next)
 	}
 }
 

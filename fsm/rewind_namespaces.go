@@ -7,23 +7,10 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/trash"
 )
-
-// migrate brings a snapshot to the feature level of the running cluster, which the rows that are carried over may need.
-func migrate(scratch *state.Store, live *state.Snapshot) {
-	saved := scratch.Snapshot()
-	if live.FeatureLevel() <= saved.FeatureLevel() {
-		return
-	}
-	x := &tx{Txn: scratch.Begin(saved.Index())}
-	x.Put(live.Feature())
-	x.migrateToGates(saved.FeatureLevel())
-	x.Publish()
-}
 
 // separateNamespaces handles the snapshot's namespaces whose name another one has now. The restore treats that other one as
 // deleted, so nothing of it is carried over.
@@ -47,7 +34,7 @@ func (r *rewinder) separateNamespaces() error {
 			}
 			next.Since, others = r.tx.index, append(others, saved.Name)
 		}
-		if r.tx.FeatureLevel() >= feature.Gates && (next.Since != saved.Since || !slices.Equal(next.IDs(), saved.IDs())) {
+		if next.Since != saved.Since || !slices.Equal(next.IDs(), saved.IDs()) {
 			r.tx.Put(&next)
 		}
 	}
@@ -78,7 +65,7 @@ func (r *rewinder) returnIndex(ns *tenancy.Namespace) uint64 {
 func (r *rewinder) checkSeparable(ns *tenancy.Namespace) error {
 	in := state.Range{Namespace: ns.Name}
 	kept := exists(r.Live.Volumes(in)) || exists(r.Live.CSIVolumes(in)) || r.past && exists(r.Live.Sources(in))
-	if !kept && (!r.past || r.tx.FeatureLevel() >= feature.Gates) {
+	if !kept {
 		return nil
 	}
 	return model.Errorf(model.CodeConflict, "the namespace %q of the snapshot is not the one that has this name now, and would get its data. "+

@@ -22,6 +22,9 @@ import (
 // rewound returns the state that restoring saved into m gives.
 func (m *machine) rewound(saved *machine) (*state.Snapshot, error) {
 	scratch, evals := saved.restored(), 0
+	if level := m.snap().FeatureLevel(); scratch.snap().FeatureLevel() < level { // as migrate.Load does
+		scratch.must(&fsm.FeatureLevel{Level: level})
+	}
 	err := fsm.Rewind{Live: m.snap(), Eval: func(id model.NamespacedID, _ *model.Job) *model.Evaluation {
 		evals++
 		return testEval(fmt.Sprint("rewind-", evals), id.ID)
@@ -30,7 +33,7 @@ func (m *machine) rewound(saved *machine) (*state.Snapshot, error) {
 }
 
 func (m *machine) found(id string) {
-	m.must(&fsm.FeatureLevel{Level: feature.Keeping}, &fsm.ClusterMetadata{Metadata: &model.ClusterMetadata{ClusterID: id}})
+	m.must(&fsm.FeatureLevel{Level: levelKeeping}, &fsm.ClusterMetadata{Metadata: &model.ClusterMetadata{ClusterID: id}})
 }
 
 func TestRewindKeepsVolumes(t *testing.T) {
@@ -131,7 +134,7 @@ func TestRewindGivesBackNoRole(t *testing.T) {
 		return kube.Object{Key: key, Manifest: []byte(manifest), Ceiling: &acl.Ceiling{}, ModifyIndex: index}
 	}
 	kept, changed, deleted := role("kept", "wide", 0), role("changed", "wide", 0), role("deleted", "wide", 0)
-	m.must(&fsm.FeatureLevel{Level: feature.Operators}, &fsm.WriteObjects{Put: []kube.Object{kept, changed, deleted}})
+	m.must(&fsm.FeatureLevel{Level: levelOperators}, &fsm.WriteObjects{Put: []kube.Object{kept, changed, deleted}})
 	saved, index := m.restored(), m.snap().Index()
 	m.must(&fsm.WriteObjects{Put: []kube.Object{role("changed", "narrow", index)}, Delete: []kube.Ref{{Key: deleted.Key, ModifyIndex: index}}})
 	snap, err := m.rewound(saved)
@@ -149,7 +152,7 @@ func TestANewClusterInheritsATheft(t *testing.T) {
 	old, next := newMachine(t), newMachine(t)
 	old.found("old")
 	next.found("new")
-	old.must(&fsm.FeatureLevel{Level: feature.Upkeep}, &fsm.PutRotation{DeleteTokens: true})
+	old.must(&fsm.FeatureLevel{Level: levelUpkeep}, &fsm.PutRotation{DeleteTokens: true})
 	snap, err := next.rewound(old)
 	if err != nil {
 		t.Fatal(err)
@@ -197,5 +200,23 @@ func TestRewindKeepsDatabaseLogins(t *testing.T) {
 		if v := got.Variable("default", path); v == nil || string(v.Data) != want {
 			t.Errorf("%s = %+v, want the value of %s", path, v, want)
 		}
+	}
+}
+
+func TestRewindWaitsOnlyForOldAgentsThatAreThere(t *testing.T) {
+	old := func(i int) *fsm.RegisterNode {
+		n := testNode(i)
+		n.Attributes[model.AttrSteppeVersion] = "0.1.0"
+		return &fsm.RegisterNode{Node: n}
+	}
+	saved, live := newMachine(t), newMachine(t)
+	saved.must(old(1), old(2))
+	live.must(&fsm.FeatureLevel{Level: feature.Newest}, old(2))
+	snap, err := live.rewound(saved)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if gone, there := snap.Node(testNode(1).ID).CheckVersion(), snap.Node(testNode(2).ID).CheckVersion(); gone != nil || there == nil {
+		t.Errorf("the node that is gone gives %v, and the other %v", gone, there)
 	}
 }

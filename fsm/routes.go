@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -22,16 +21,6 @@ type IngressSettings struct {
 }
 
 func (c *IngressSettings) apart() string { return "ingress" }
-
-func (c *IngressSettings) needs() feature.Level {
-	if c.Settings.Classes != nil || c.Settings.Registry != nil || c.Settings.Login != nil {
-		return feature.Postgres
-	}
-	if c.Settings.FloatingAddress != nil || c.Settings.Binding != nil {
-		return feature.Upkeep
-	}
-	return feature.Ingress
-}
 
 func (c *IngressSettings) apply(x *tx) (result, error) {
 	now := x.Txn.IngressSettings()
@@ -166,7 +155,7 @@ func TaggedRoutes(snap *state.Snapshot, namespace, id string) []*routing.Entry {
 
 // updateRoutes updates routes after a job changes. The change may have freed a host name that another job's route is waiting for.
 func (x *tx) updateRoutes(job *model.Job) {
-	if x.FeatureLevel() >= feature.Ingress && x.deriveRoutes(job.Namespace, job.ID) {
+	if x.deriveRoutes(job.Namespace, job.ID) {
 		x.retryConflicts()
 	}
 }
@@ -278,7 +267,7 @@ func (x *tx) generateHost(e *routing.Entry) {
 // routeConflict says why another route keeps e from being served, or returns "". It does not name the job of another
 // namespace, which the readers of e may not be allowed to see.
 func (x *tx) routeConflict(e *routing.Entry) string {
-	if !e.IsLoginPage() && e.Host == x.Txn.IngressSettings().LoginHost() && x.FeatureLevel() >= feature.Postgres {
+	if !e.IsLoginPage() && e.Host == x.Txn.IngressSettings().LoginHost() && x.follows(loginHostIsReserved) {
 		return fmt.Sprintf("%s belongs to the cluster's login page: choose another host", e.Host)
 	}
 	if x.takesHostOfFork(e) {

@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -33,7 +32,7 @@ func at(hosts, path string) *model.Route {
 
 func withIngress(t *testing.T) *machine {
 	m := newMachine(t)
-	m.must(&fsm.FeatureLevel{Level: feature.Ingress})
+	m.must(&fsm.FeatureLevel{Level: levelIngress})
 	m.must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "other"}})
 	return m
 }
@@ -242,7 +241,7 @@ func TestOldInstancesKeepTheirRoute(t *testing.T) {
 
 func TestHostsOfForks(t *testing.T) {
 	m := withIngress(t)
-	m.must(routedJob("other", "old", at("fork-lift--eu.localhost", "/")), &fsm.FeatureLevel{Level: feature.Postgres})
+	m.must(routedJob("other", "old", at("fork-lift--eu.localhost", "/")), &fsm.FeatureLevel{Level: levelPostgres})
 	parent := m.snap().Namespace("default")
 	fork := repos.NamespaceBelow(parent, "fork-1--shop", "", (&repos.Fork{Parent: "default", App: "shop"}).Meta(parent))
 	fork.Closed = false // there is no network

@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/replace"
 	"github.com/steppe-project/steppe/model/repos"
@@ -20,7 +19,7 @@ import (
 )
 
 // This file is the gate of a namespace's rules. It judges the rows that a command has written, so no command has to ask for it.
-// All servers must reach the same verdict: a rule that becomes stricter or looser needs a feature level.
+// All servers must reach the same verdict: a rule that becomes stricter or looser needs an entry in replay.go.
 
 // MaxViolations limits how many violations of rules one message lists.
 const MaxViolations = 10
@@ -28,12 +27,12 @@ const MaxViolations = 10
 // enforceRules fails a command that has written a job against a rule of its namespace.
 func (x *tx) enforceRules(changes []state.Change) error {
 	for i := range changes {
-		if changes[i].Table != state.TableJobs || changes[i].After == nil || x.FeatureLevel() < feature.Gates {
+		if changes[i].Table != state.TableJobs || changes[i].After == nil || !x.follows(everyWriteMeetsRules) {
 			continue
 		}
 		before, after := state.Rows[model.Job](&changes[i])
 		ns := x.Txn.Namespace(after.Namespace)
-		if ns == nil || ns.Admits(after) == nil && len(violations(&x.Snapshot, ns, after)) == 0 {
+		if ns == nil || onlyConfines(before, after) || ns.Admits(after) == nil && len(violations(&x.Snapshot, ns, after)) == 0 {
 			continue
 		}
 		precedents := append(x.precedents(after, changes), before)
@@ -84,7 +83,7 @@ func (x *tx) isPrior(job *model.Job) bool {
 		same, err := message.SameSpec(withoutCounts(prior.Job.Job), withoutCounts(job))
 		return same && err == nil
 	}
-	return x.FeatureLevel() >= feature.Gates && slices.ContainsFunc(x.Releases(job.Namespace, apps.NameOf(job)), func(r *apps.Record) bool {
+	return x.follows(priorsMayReturn) && slices.ContainsFunc(x.Releases(job.Namespace, apps.NameOf(job)), func(r *apps.Record) bool {
 		return r.Work != nil && slices.ContainsFunc(r.Work.Priors, same)
 	})
 }
@@ -186,7 +185,7 @@ func HostViolations(snap *state.Snapshot, ns *tenancy.Namespace, job *model.Job)
 	name, _, _ := strings.Cut(repos.OwnerOf(ns), "/")
 	parent := snap.Namespace(name)
 	for _, e := range entries {
-		if parent != nil && snap.FeatureLevel() >= feature.Postgres && owners.Violation(parent, e) == "" {
+		if parent != nil && follows(snap, forksUseParentHosts) && owners.Violation(parent, e) == "" {
 			continue // what a namespace has reserved is also for its previews and forks
 		}
 		if e.Host == "" || e.Origin == "" && ns.HostViolation(e.Host) != "" {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // MaxScalingEvents is how many scaling events are kept per group: enough history for an autoscaler, without
@@ -30,7 +29,7 @@ type ScaleJob struct {
 	JobModifyIndex uint64
 	Eval           *model.Evaluation // nil to create no evaluation
 	Event          *model.ScalingEvent
-	// IfCount, if set, is the count that the group must have. It needs feature level Autoscaling.
+	// IfCount, if set, is the count that the group must have.
 	IfCount *int `msg:",omitempty"`
 }
 
@@ -154,7 +153,7 @@ func (x *tx) putOrigins(job *model.Job, origins map[string]model.CountOrigin) {
 // noteOrigin remembers the count that a group had before it was first scaled.
 func (x *tx) noteOrigin(job *model.Job, before *model.TaskGroup) {
 	origins := x.origins(job)
-	if _, known := origins[before.Name]; !known && x.FeatureLevel() >= feature.Counts {
+	if _, known := origins[before.Name]; !known && x.follows(countsKeepOrigin) {
 		origins[before.Name] = model.CountOrigin{Count: before.Count, Version: job.Version}
 		x.putOrigins(job, origins)
 	}

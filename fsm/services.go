@@ -8,7 +8,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/replica"
 )
 
@@ -71,9 +70,6 @@ func serves(n *model.Node) bool {
 }
 
 func (x *tx) registerNode(id string) {
-	if x.FeatureLevel() < feature.Services {
-		return
-	}
 	for _, a := range slices.Collect(x.AllocsByNode(id)) {
 		if len(a.Services) > 0 {
 			x.register(a, a)
@@ -111,7 +107,7 @@ func (x *tx) putRegistration(a *model.Allocation, node *model.Node, s *model.All
 		Tags: s.Tags, Address: s.Address, Port: s.Port, Route: s.Route, Status: s.Status,
 		Meta: s.Meta, TaggedAddresses: s.TaggedAddresses, Note: s.Note, CreateIndex: x.index, ModifyIndex: x.index,
 	}
-	next.Canary = a.IsCanary() && x.FeatureLevel() >= feature.Ingress
+	next.Canary = a.IsCanary() && x.follows(registrationsMarkCanaries)
 	next.Route.Sole = x.Pair(a.Namespace, a.JobID) != nil
 	if now := x.Registration(a.Namespace, s.Name, s.ID); now != nil {
 		if sameRegistration(now, next) {

@@ -80,7 +80,7 @@ func (d draw) catalog() fsm.Body {
 
 func TestCatalogIsANaiveRecount(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		a, d := placed(t, feature.Services), draw{rt}
+		a, d := placed(t, levelServices), draw{rt}
 		a.must(&fsm.SettleAddresses{Range: "240.0.0.0/29"})
 		b := a.restored()
 		for i := range 30 {
@@ -151,24 +151,8 @@ func checkAddresses(t *rapid.T, before, s *state.Snapshot) {
 	}
 }
 
-func TestServicesWaitForTheirLevel(t *testing.T) {
-	a, b := placed(t, feature.Services-1), placed(t, feature.Services-1)
-	a.must(reportOf("alloc1", "running", &model.AllocService{ID: "1", Name: "a"}))
-	b.must(reportOf("alloc1", "running"))
-	if a.snap().Hash() != b.snap().Hash() || a.snap().TableIndex(state.TableServiceAddresses) > 1 {
-		t.Error("the state differs from an older server's")
-	}
-	job := serviceJob("new", "n")
-	job.Job.TaskGroups[0].Services[0].Headless = true
-	for _, out := range a.apply(job, &fsm.SettleAddresses{}) {
-		if model.CodeOf(out.Err) != model.CodeConflict {
-			t.Errorf("below the level: %v", out.Err)
-		}
-	}
-}
-
 func TestLifeOfAddresses(t *testing.T) {
-	m := placed(t, feature.Services)
+	m := placed(t, levelServices)
 	expect := func(want string, bodies ...fsm.Body) {
 		t.Helper()
 		m.must(bodies...)
@@ -210,7 +194,7 @@ func TestLifeOfAddresses(t *testing.T) {
 }
 
 func TestNodePortHasOneService(t *testing.T) {
-	m := placed(t, feature.Services)
+	m := placed(t, levelServices)
 	for _, c := range []struct {
 		job, services string
 		stop          bool
@@ -237,7 +221,7 @@ func TestNodePortHasOneService(t *testing.T) {
 }
 
 func TestNodePortIsNoStaticPort(t *testing.T) {
-	m := placed(t, feature.Services)
+	m := placed(t, levelServices)
 	for _, c := range []struct {
 		job          string
 		node, static int

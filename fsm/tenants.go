@@ -4,9 +4,7 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/trash"
@@ -16,30 +14,6 @@ import (
 // with invalid if its quota or default node pool does not exist. It fails with conflict if its jobs exceed a newly assigned
 // quota, or if Closed is set while the cluster network is off. It returns no value.
 type UpsertNamespace struct{ Namespace *tenancy.Namespace }
-
-// needs returns the feature level for the fields that older servers would drop.
-func (c *UpsertNamespace) needs() feature.Level {
-	n := c.Namespace
-	if n != nil && n.SchedulerConfiguration != nil && n.SchedulerConfiguration.Weight != nil {
-		return feature.Stacks
-	}
-	if n != nil && n.Capabilities.RestrictsContainers() {
-		return feature.Runtimes
-	}
-	if n != nil && n.Capabilities.RestrictsContent() {
-		return feature.Sharing
-	}
-	if n != nil && n.Closed {
-		return feature.Policies
-	}
-	if n != nil && n.Capabilities != nil && (n.Capabilities.StaticPorts != "" || n.Capabilities.NodePorts != "") {
-		return feature.Boundaries
-	}
-	if n != nil && (n.Quota != "" || n.Capabilities != nil || n.NodePoolConfiguration != nil || n.SchedulerConfiguration != nil) {
-		return feature.Tenancy
-	}
-	return feature.Base
-}
 
 func (c *UpsertNamespace) apply(x *tx) (result, error) {
 	if c.Namespace == nil || c.Namespace.Name == "" || c.Namespace.Name == model.AllNamespaces {
@@ -63,7 +37,7 @@ func (x *tx) putNamespace(given tenancy.Namespace) error {
 	if now != nil {
 		next.CreateIndex, next.Since, next.ID, next.Merged = now.CreateIndex, now.Since, now.ID, now.Merged
 		next.Absorb(&given)
-	} else if x.FeatureLevel() >= feature.Tenancy && x.Count(state.TableNamespaces) >= tenancy.MaxNamespaces {
+	} else if x.Count(state.TableNamespaces) >= tenancy.MaxNamespaces {
 		return model.Errorf(model.CodeConflict, "there are %d namespaces, the most there can be: delete one first", tenancy.MaxNamespaces)
 	}
 	if pool := next.Pool(); x.NodePool(pool) == nil {
@@ -121,7 +95,7 @@ func (c *DeleteNamespace) apply(x *tx) (result, error) {
 	if err := x.checkOwn(now.Origin, "namespace "+now.Name); err != nil {
 		return nil, err
 	}
-	if x.FeatureLevel() >= feature.Tenancy {
+	if x.follows(deletedNamespaceIsEmptied) {
 		if err := x.emptyNamespace(c.Name, c.Forever); err != nil {
 			return nil, err
 		}
@@ -156,7 +130,7 @@ func (c *DeleteNamespace) apply(x *tx) (result, error) {
 			return nil, model.Errorf(model.CodeConflict, "namespace %q has non-terminal allocations, such as %s", c.Name, a.ID)
 		}
 	}
-	if c.Forever && repos.OwnerOf(now) != "" && x.FeatureLevel() >= feature.Postgres { // a preview or fork is confined to its end
+	if c.Forever && repos.OwnerOf(now) != "" && x.follows(erasedForkLosesPolicies) { // a preview or fork is confined to its end
 		deleteAll(x.Txn, x.NetworkPolicies(state.Range{Namespace: c.Name}))
 	}
 	if err := x.dropNamespacePolicies(c.Name); err != nil {
@@ -203,17 +177,6 @@ func (x *tx) emptyNamespace(name string, forever bool) error {
 // value.
 type UpsertQuota struct{ Quota *tenancy.Quota }
 
-// needs returns the feature level for the limits that older servers would drop.
-func (c *UpsertQuota) needs() feature.Level {
-	if c.Quota.LimitsImages() {
-		return feature.Postgres
-	}
-	if c.Quota.LimitsStored() {
-		return feature.Sharing
-	}
-	return feature.Base
-}
-
 func (c *UpsertQuota) apply(x *tx) (result, error) {
 	if c.Quota == nil || c.Quota.Name == "" {
 		return nil, model.Errorf(model.CodeInvalid, "a quota needs a name")
@@ -249,31 +212,6 @@ func (c *DeleteQuota) apply(x *tx) (result, error) {
 	}
 	x.Delete(now)
 	return nil, nil
-}
-
-// confine sets Confined on a new job version, ignoring the submitted value. A version that follows an unconfined
-// one stays unconfined if it only restarts the job or changes counts.
-func (x *tx) confine(next, now *model.Job) error {
-	next.Confined = x.FeatureLevel() >= feature.Boundaries
-	if !next.Confined || now == nil || now.Confined {
-		return nil
-	}
-	same, err := message.SameSpec(withoutCounts(now), withoutCounts(next))
-	next.Confined = !same
-	return err
-}
-
-// withoutCounts returns a copy of a job with Stop cleared and all counts zero, for comparison.
-func withoutCounts(job *model.Job) *model.Job {
-	out := *job
-	out.Stop = false
-	out.TaskGroups = make([]*model.TaskGroup, len(job.TaskGroups))
-	for i, g := range job.TaskGroups {
-		group := *g
-		group.Count = 0
-		out.TaskGroups[i] = &group
-	}
-	return &out
 }
 
 // admit checks a new job version, next, against its namespace's rules and its quota, and for dependency cycles.

@@ -11,14 +11,13 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/claims"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
 // discard puts an item, which may be nil, into the trash. The caller deletes its rows.
 func (x *tx) discard(item *trash.Item) {
-	if item != nil && x.FeatureLevel() >= feature.Keeping {
+	if item != nil && x.follows(deletionsGoToTrash) {
 		item.Index, item.DeleteTime = x.index, x.time
 		item.Set, item.NamespaceID = x.pruner, cmp.Or(item.NamespaceID, x.NamespaceID(item.Namespace))
 		x.Put(item)
@@ -101,7 +100,7 @@ func (x *tx) makeRoom(namespace string, added []*trash.Item) error {
 // The leader's rules could not tell such an item from one that a user has erased. They end the alert.
 func (x *tx) reportDisplaced(namespace string, items []*trash.Item) {
 	key := alert.TrashFull + "/" + namespace
-	if len(items) == 0 || x.FeatureLevel() < feature.Operations || seq.Any(x.AlertsAbout(key), (*alert.Alert).Fires) {
+	if len(items) == 0 || !x.follows(fullTrashAlerts) || seq.Any(x.AlertsAbout(key), (*alert.Alert).Fires) {
 		return
 	}
 	subject, next := "the trash of the cluster", "steppe undo"
@@ -246,7 +245,7 @@ func (c *Undelete) restoreNamespace(x *tx) error {
 		return model.Errorf(model.CodeInvalid, "a namespace needs a name")
 	}
 	next.Origin = ""
-	if x.FeatureLevel() < feature.Gates {
+	if !x.follows(undoKeepsNamespaceID) {
 		next.ID, next.Merged = "", nil
 	}
 	if err := x.putNamespace(next); err != nil || item.Index == 0 { // the indexes in a snapshot may be another cluster's

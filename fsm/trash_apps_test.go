@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/trash"
@@ -20,8 +19,8 @@ func (m *machine) putRecord(namespace string, waiting bool) string {
 	if waiting {
 		record.Waiting, record.Previews = record.Previews, nil
 	}
-	if m.snap().FeatureLevel() < feature.AppRecords {
-		m.must(&fsm.FeatureLevel{Level: feature.AppRecords})
+	if m.snap().FeatureLevel() < levelAppRecords {
+		m.must(&fsm.FeatureLevel{Level: levelAppRecords})
 	}
 	m.must(&fsm.PutApp{App: record}, &fsm.PutVariable{Namespace: namespace, Path: record.SecretPaths()[0], Data: []byte("x")})
 	return record.SecretPaths()[0]

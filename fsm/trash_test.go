@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/trash"
@@ -47,7 +46,7 @@ func (d draw) trashingVolumes() fsm.Body {
 func TestVolumesFollowTheirNamespace(t *testing.T) {
 	m := newMachine(t)
 	m.found("ours")
-	m.must(&fsm.FeatureLevel{Level: feature.Operators}, &fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "other"}}, otherVolume())
+	m.must(&fsm.FeatureLevel{Level: levelOperators}, &fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "other"}}, otherVolume())
 	saved := m.restored()
 	expect := func(when string, snap *state.Snapshot, live, trashed int) {
 		if got := [2]int{snap.Count(state.TableVolumes), snap.Count(state.TableTrashedVolumes)}; got != [2]int{live, trashed} {
@@ -77,9 +76,9 @@ func TestFullTrashDisplacesOnlyTheLargestShare(t *testing.T) {
 		m.must(&fsm.PutVariable{Namespace: namespace, Path: path, Data: make([]byte, bytes)})
 		m.must(&fsm.DeleteVariable{Namespace: namespace, Path: path})
 	}
-	m.must(&fsm.FeatureLevel{Level: feature.Keeping - 1})
+	m.must(&fsm.FeatureLevel{Level: levelKeeping - 1})
 	discard("default", "before-the-upgrade", 1)
-	m.must(&fsm.FeatureLevel{Level: feature.Keeping}, &fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "other"}})
+	m.must(&fsm.FeatureLevel{Level: levelKeeping}, &fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "other"}})
 	discard("other", "busy/other", 6<<20)
 	discard("default", "quiet/a", 1)
 	for i := range 4 {
@@ -93,7 +92,7 @@ func TestFullTrashDisplacesOnlyTheLargestShare(t *testing.T) {
 
 func TestTooLargeForTheTrashIsRefused(t *testing.T) {
 	m := newMachine(t)
-	m.must(&fsm.FeatureLevel{Level: feature.Keeping})
+	m.must(&fsm.FeatureLevel{Level: levelKeeping})
 	m.must(&fsm.RegisterJob{Job: testJob("big", 1), Submission: &model.JobSubmission{Source: strings.Repeat("x", trash.MaxBytes)}})
 	m.fails(model.CodeConflict, &fsm.DeregisterJob{Namespace: "default", ID: "big", Purge: true})
 	m.must(&fsm.DeregisterJob{Namespace: "default", ID: "big", Purge: true, Forever: true})
@@ -112,7 +111,7 @@ func undoVolume(m *machine, id string) fsm.Body {
 
 func TestDeletedVolumeReturnsUnlessItHasASuccessor(t *testing.T) {
 	m := newMachine(t)
-	m.must(&fsm.FeatureLevel{Level: feature.Operations}, volumeOn("a", "node1"), volumeOn("b", "node2"))
+	m.must(&fsm.FeatureLevel{Level: levelOperations}, volumeOn("a", "node1"), volumeOn("b", "node2"))
 	m.must(&fsm.TrashVolume{ID: "a"})
 	m.must(&fsm.TrashVolume{ID: "b"})
 	m.must(volumeOn("new", "node3"))
@@ -129,7 +128,7 @@ func TestDeletedVolumeReturnsUnlessItHasASuccessor(t *testing.T) {
 func TestTrashedVolumeCountsForTheQuotaAndOutlastsARestore(t *testing.T) {
 	m := newMachine(t)
 	m.found("ours")
-	m.must(&fsm.FeatureLevel{Level: feature.Operations}, volumeOn("a", "node1"))
+	m.must(&fsm.FeatureLevel{Level: levelOperations}, volumeOn("a", "node1"))
 	saved := m.restored()
 	m.must(&fsm.TrashVolume{ID: "a"})
 	if got := fsm.StoredUnder(m.snap(), ""); got.VolumeMB != 100 || got.Volumes != 0 {
@@ -151,7 +150,7 @@ func TestTrashedVolumeCountsForTheQuotaAndOutlastsARestore(t *testing.T) {
 
 func TestFullTrashKeepsVolumesAndRaisesAnAlert(t *testing.T) {
 	m := newMachine(t)
-	m.must(&fsm.FeatureLevel{Level: feature.Operations}, volumeOn("a", "node1"), &fsm.TrashVolume{ID: "a"})
+	m.must(&fsm.FeatureLevel{Level: levelOperations}, volumeOn("a", "node1"), &fsm.TrashVolume{ID: "a"})
 	for i := range 4 {
 		path := fmt.Sprint("big", i)
 		m.must(&fsm.PutVariable{Namespace: "default", Path: path, Data: make([]byte, 6<<20)})

@@ -7,7 +7,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/claims"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/trash"
 )
@@ -93,7 +92,7 @@ func checkVolumeReturns(snap *state.Snapshot, item *trash.Item) error {
 // discardVolumes moves the host volumes of a namespace to the trash, if the namespace is being deleted through the Kubernetes API.
 func (x *tx) discardVolumes(namespace string) error {
 	o := x.Object(kube.Key{Kind: "Namespace", Name: namespace})
-	if o == nil || o.DeleteTime == 0 || x.FeatureLevel() < feature.Operators {
+	if o == nil || o.DeleteTime == 0 || !x.follows(namespaceTakesVolumes) {
 		return nil
 	}
 	return x.trashVolumes(slices.Collect(x.Volumes(state.Range{Namespace: namespace})), trash.Ref{Kind: trash.Namespace, Name: namespace, Index: x.index})
@@ -116,7 +115,7 @@ func (x *tx) discardClaim(ref kube.Ref) error {
 	}
 	item := state.ObjectItem(&kube.Object{Key: kube.Key{Namespace: ref.Key.Namespace, Kind: "PersistentVolumeClaim", Name: ref.Key.Name}})
 	item.Object = nil
-	if row := x.Object(ref.Key); row != nil && x.FeatureLevel() >= feature.Stacks && row.IsPlainClaim() {
+	if row := x.Object(ref.Key); row != nil && x.follows(claimsGoToTrash) && row.IsPlainClaim() {
 		item = state.ObjectItem(row)
 	}
 	x.discard(item)

@@ -5,7 +5,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/trash"
 )
@@ -46,14 +45,6 @@ type PutVariable struct {
 
 func (c *PutVariable) apart() string { return "variable " + c.Namespace + " " + c.Path }
 
-// needs also keeps a longer path from servers that would refuse to read or delete it.
-func (c *PutVariable) needs() feature.Level {
-	if len(c.Path) > model.MaxVariablePath {
-		return feature.Postgres
-	}
-	return lockLevel(c.LockID)
-}
-
 func (c *PutVariable) apply(x *tx) (result, error) {
 	if x.Txn.Namespace(c.Namespace) == nil {
 		return nil, model.Errorf(model.CodeInvalid, "variable %q is in nonexistent namespace %q", c.Path, c.Namespace)
@@ -71,7 +62,7 @@ func (c *PutVariable) apply(x *tx) (result, error) {
 		v.CreateIndex, v.CreateTime = x.index, x.time
 	}
 	next := &model.SealedVariable{Variable: *v, KeyID: c.KeyID, Data: c.Data}
-	if now != nil && x.FeatureLevel() >= feature.VariableHistory {
+	if now != nil && x.follows(variablesKeepHistory) {
 		next.Previous = now.ValuesToKeep()
 		for i, old := range next.Previous {
 			next.Previous[i].KeyID = unlessKey(cmp.Or(old.KeyID, now.KeyID), c.KeyID)
@@ -134,7 +125,7 @@ func (c *UseVariableKey) apply(x *tx) (result, error) {
 func KeepVariableKey(scratch *state.Store, ours *state.Snapshot) bool {
 	theirs := scratch.Snapshot()
 	id := ours.VariableKeyID()
-	if id == "" || theirs.Count(state.TableVariables) > 0 || theirs.FeatureLevel() < feature.Access {
+	if id == "" || theirs.Count(state.TableVariables) > 0 {
 		return false
 	}
 	x := scratch.Begin(theirs.Index())

@@ -7,7 +7,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 func number(n uint64) string { return strconv.FormatUint(n, 10) }
@@ -26,21 +25,11 @@ type RevertJob struct {
 	IfVersion    uint64 // checked only if EnforcePrior is set
 	DeploymentID string // ID for the new deployment
 	Eval         *model.Evaluation
-	// KeepCounts leaves the groups their present counts, and Variables are written with the job. Both need feature level Apps.
+	// KeepCounts leaves the groups their present counts, and Variables are written with the job.
 	KeepCounts bool          `msg:",omitempty"`
 	Variables  []PutVariable `msg:",omitempty"`
 	// OnlyCode keeps all that the rollback of an app keeps, such as domains and databases.
 	OnlyCode bool `msg:",omitempty"`
-}
-
-func (c *RevertJob) needs() feature.Level {
-	if c.OnlyCode {
-		return feature.AppRecords
-	}
-	if c.KeepCounts || len(c.Variables) > 0 {
-		return feature.Apps
-	}
-	return feature.Base
 }
 
 // withCountsOf returns a job version with the counts of another.
@@ -72,7 +61,7 @@ func (c *RevertJob) apply(x *tx) (result, error) {
 	if c.KeepCounts {
 		to = withCountsOf(to, now)
 	}
-	if x.FeatureLevel() >= feature.Apps {
+	if x.follows(revertKeepsAttachments) {
 		to = apps.WithAttachments(to, now)
 	}
 	to, err := x.withLogins(to, now)
@@ -119,7 +108,7 @@ func (c *RevertJob) apply(x *tx) (result, error) {
 
 // withLogins keeps a job's return to an earlier version from opening a host.
 func (x *tx) withLogins(to, now *model.Job) (*model.Job, error) {
-	if x.FeatureLevel() < feature.Postgres {
+	if !x.follows(revertKeepsLogins) {
 		return to, nil
 	}
 	return apps.WithLogins(to, now)
@@ -136,7 +125,8 @@ func (x *tx) rollBack(now, to *model.Job, deployment string) *model.Job {
 	x.revertObject(to)
 	x.carryImages(to)
 	d := model.NewDeployment(deployment, &next, x.now(), func(*model.TaskGroup) bool { return false })
-	if d = d.WithoutPartitioned(&next, x.AllocsByJob(next.Namespace, next.ID)); d != nil && x.FeatureLevel() >= (&next).DeploymentLevel() {
+	deploys := next.Type != model.JobTypeSystem || x.follows(systemRollbackIsDeployment)
+	if d = d.WithoutPartitioned(&next, x.AllocsByJob(next.Namespace, next.ID)); d != nil && deploys {
 		d.CreateIndex = x.index
 		x.checkImagesFirst(d)
 		x.putDeployment(d)
@@ -149,7 +139,7 @@ const maxCheckingNodes = 32
 
 // checkImagesFirst makes a rollback wait for nodes to check its images, if the namespace has rules that they may not meet any more.
 func (x *tx) checkImagesFirst(d *model.Deployment) {
-	if x.Txn.Namespace(d.Namespace).NodeLevel() == 0 {
+	if !x.Txn.Namespace(d.Namespace).RestrictsContainers() {
 		return
 	}
 	for a := range x.AllocsByJob(d.Namespace, d.JobID) {

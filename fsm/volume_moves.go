@@ -7,7 +7,6 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/claims"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // DescVolumeMoved is the stop reason of an allocation whose volume has moved to another node. The scheduler matches this text,
@@ -303,7 +302,7 @@ func (x *tx) withStandbys(claims []*model.VolumeClaim) (out []*model.VolumeClaim
 // learn of a new setting, so its claims keep the setting that it last received.
 func (x *tx) promotedManually(c *model.VolumeClaim) bool {
 	v := x.Volume(c.ID)
-	if v == nil || x.FeatureLevel() < feature.Keeping {
+	if v == nil || !x.follows(manualPromotionsCount) {
 		return false
 	}
 	if n := x.Node(v.NodeID); n == nil || n.Status != model.NodeStatusReady {
@@ -342,7 +341,7 @@ func (x *tx) abandonCopies(volumeID string) {
 
 // putCopies writes the record of a volume's copies, or deletes it if it is empty.
 func (x *tx) putCopies(row model.VolumeCopies) {
-	if len(row.Leftovers) == 0 && x.FeatureLevel() >= feature.Regions {
+	if len(row.Leftovers) == 0 && x.follows(emptyLeftoversAreNil) {
 		row.Leftovers = nil // as after a snapshot restore, or the state hashes differ
 	}
 	if row.Move != nil || row.Standby != nil || len(row.Leftovers) > 0 {

@@ -18,7 +18,7 @@ func movingCluster(t *testing.T) (*machine, *model.HostVolume) {
 	m := volumeCluster(t, func(_ *model.Job, g *model.TaskGroup) {
 		g.Volumes = map[string]*model.VolumeRequest{"x": {Source: "v", Create: true}}
 	})
-	m.must(&fsm.FeatureLevel{Level: feature.Copies})
+	m.must(&fsm.FeatureLevel{Level: levelCopies})
 	m.tryPlace("first", "a", 0, 0, "")
 	v := m.snap().VolumesNamed(model.DefaultNamespace, "v")[0]
 	m.must(&fsm.BeginMove{ID: "move", VolumeIDs: []string{v.ID}, NodeID: testNode(1).ID})

@@ -5,7 +5,6 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/claims"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // PutVolume creates or updates a volume. It fails with invalid for a missing namespace, and with conflict if the
@@ -26,7 +25,7 @@ func (c *PutVolume) apply(x *tx) (result, error) {
 		}
 	}
 	x.putVolume(v)
-	if x.FeatureLevel() >= feature.Keeping {
+	if x.follows(standbysAreAnnounced) {
 		x.announceStandby(&v)
 	}
 	return nil, nil
@@ -82,7 +81,7 @@ func (x *tx) volumeInUse(name string, a *model.Allocation) error {
 // its volume is on that node.
 func (x *tx) awaitedForVolume(a *model.Allocation) bool {
 	g, n := x.Job(a.Namespace, a.JobID).Group(a.TaskGroup), x.Node(a.NodeID)
-	if x.FeatureLevel() < feature.Rollouts || a.ClientStatus != model.ClientUnknown || g == nil {
+	if !x.follows(lostInstancesHoldVolumes) || a.ClientStatus != model.ClientUnknown || g == nil {
 		return false
 	}
 	return !g.DisconnectPolicy().Keeps() && (n == nil || n.Status == model.NodeStatusDown)
@@ -93,7 +92,7 @@ func (p *planApply) claimant(g *model.PlanGroup, pl *model.Placement) *claims.In
 	job := p.plan.JobVersionFor(p.job, g, pl, p.tx.Alloc)
 	group := job.Group(g.TaskGroup)
 	requests := group.VolumeRequests()
-	if len(requests) == 0 || p.tx.FeatureLevel() < feature.Volumes {
+	if len(requests) == 0 || !p.tx.follows(placementsClaimVolumes) {
 		return nil
 	}
 	if p.volumes == nil {
@@ -137,7 +136,7 @@ func (p *planApply) claim(g *model.PlanGroup, pl *model.Placement, n *model.Node
 // allocation's claims, from which its node learns those sizes.
 func (p *planApply) growVolumes(a *model.Allocation) []*model.VolumeClaim {
 	held, g := a.Volumes, a.Job.Group(a.TaskGroup)
-	if g == nil || p.tx.FeatureLevel() < feature.Stacks {
+	if g == nil || !p.tx.follows(volumesGrowInPlace) {
 		return held
 	}
 	for i, c := range a.Volumes {

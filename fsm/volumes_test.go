@@ -8,13 +8,12 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/copies"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // volumeCluster has two nodes, each with the static volume "static", and the jobs a and b.
 func volumeCluster(t *testing.T, change func(*model.Job, *model.TaskGroup)) *machine {
 	m := newMachine(t)
-	m.must(&fsm.FeatureLevel{Level: feature.Volumes})
+	m.must(&fsm.FeatureLevel{Level: levelVolumes})
 	for i, id := range []string{"a", "b"} {
 		n, j := testNode(i), testJob(id, 2)
 		n.Name, n.Attributes = fmt.Sprint("n", i), map[string]string{model.AttrVolumesDir: "/volumes"}
@@ -102,7 +101,7 @@ func TestDiskPassesAnAllocationThatNeverStarted(t *testing.T) {
 
 func TestAVolumeGrowsWithAnUpdateInPlace(t *testing.T) {
 	m := newMachine(t)
-	m.must(&fsm.FeatureLevel{Level: feature.Stacks})
+	m.must(&fsm.FeatureLevel{Level: levelStacks})
 	n := testNode(0)
 	n.Attributes = map[string]string{model.AttrVolumesDir: "/volumes", copies.AttrImages: "true"}
 	sized := func(mb int) *fsm.RegisterJob {

@@ -61,18 +61,16 @@ type Allocation struct {
 	ModifyTime            int64
 	ReportOrder           uint64 `json:"-"`                           // AllocUpdate.Order of the newest accepted report; 0 if none had one
 	UnknownSince          int64  `msg:",omitempty" json:",omitempty"` // while the status is unknown: when its node was lost, in unix ns
-	// Services holds the services from the node's newest report. It needs feature level Services. It has a different
+	// Services holds the services from the node's newest report. It has a different
 	// name in JSON, because existing clients expect a map under "Services".
 	Services []*AllocService `msg:",omitempty" json:"ServiceStates,omitempty"`
-	// Volumes and DiskFrom are fixed at placement. They need feature level Volumes.
+	// Volumes and DiskFrom are fixed at placement.
 	Volumes  []*VolumeClaim `msg:",omitempty" json:",omitempty"`
 	DiskFrom []*DiskSource  `msg:",omitempty" json:",omitempty"`
-	// Suspended is why the node must stop the tasks and keep them from starting, without ending the allocation. It
-	// needs feature level Copies.
+	// Suspended is why the node must stop the tasks and keep them from starting, without ending the allocation.
 	Suspended string `msg:",omitempty" json:",omitempty"`
-	// Pod is set for an instance of a Kubernetes workload. It needs feature level Operators.
-	Pod *AllocPod `msg:",omitempty" json:",omitempty"`
-	// Debug needs feature level Operators.
+	// Pod is set for an instance of a Kubernetes workload.
+	Pod   *AllocPod    `msg:",omitempty" json:",omitempty"`
 	Debug []*DebugTask `msg:",omitempty" json:",omitempty"`
 }
 
@@ -152,11 +150,10 @@ type AllocNetworkStatus struct {
 	Address       string
 	AddressIPv6   string
 	DNS           *DNSConfig
-	// Direct says that the node publishes no ports, because others reach Address itself. Only the networks of
-	// feature level Extensions set it.
+	// Direct says that the node publishes no ports, because others reach Address itself. Only CNI and plugin networks
+	// set it.
 	Direct bool `msg:",omitempty" json:",omitempty"`
-	// Addresses is set instead of the other fields if several tasks have a network of their own. It needs feature level
-	// Policies.
+	// Addresses is set instead of the other fields if several tasks have a network of their own.
 	Addresses []string `msg:",omitempty" json:",omitempty"`
 }
 
@@ -210,13 +207,11 @@ type TaskState struct {
 	FinishedAt  time.Time
 	Events      []*TaskEvent
 	Overran     bool `msg:",omitempty" json:",omitempty"` // it was stopped for exceeding max_run_duration
-	// Image is the digest of the image that the task runs. It needs feature level Networks.
+	// Image is the digest of the image that the task runs.
 	Image string `msg:",omitempty" json:",omitempty"`
-	// TemplateChange is set from a change of variables until the task has been healthy with the new values. It
-	// needs feature level Rollouts.
+	// TemplateChange is set from a change of variables until the task has been healthy with the new values.
 	TemplateChange *TemplateChange `msg:",omitempty" json:",omitempty"`
-	// TemplateProblem says why a running task's rendered templates lack the current values of variables. It needs
-	// feature level Rollouts.
+	// TemplateProblem says why a running task's rendered templates lack the current values of variables.
 	TemplateProblem string `msg:",omitempty" json:",omitempty"`
 	// Warming is set while a running task has yet to pass its post_start hook or its startup_check.
 	Warming bool `msg:",omitempty" json:",omitempty"`
@@ -276,7 +271,7 @@ type TaskEvent struct {
 }
 
 // AllocUpdate is a node's report on one allocation. Order increases with every report of a node, across sessions
-// and agent restarts, so that late or duplicate reports can be recognized. Older agents send 0.
+// and agent restarts, so that late or duplicate reports can be recognized. Old log entries have 0.
 type AllocUpdate struct {
 	ID                string
 	Order             uint64

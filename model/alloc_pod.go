@@ -55,7 +55,7 @@ type AllocPod struct {
 	// Grace, if set, replaces the kill timeouts of the tasks. A deletion sets it.
 	Grace *time.Duration `msg:",omitempty" json:",omitempty"`
 	// Status is the JSON of what controllers have added to the status of a workload's pod. Conditions has the types of the added
-	// conditions that are true, for any pod. Both need feature level Postgres.
+	// conditions that are true, for any pod.
 	Status     string   `msg:",omitempty" json:"-"`
 	Conditions []string `msg:",omitempty" json:",omitempty"`
 

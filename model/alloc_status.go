@@ -1,7 +1,5 @@
 package model
 
-import "github.com/steppe-project/steppe/model/feature"
-
 // clientStatuses ranks the known client statuses. A status never moves to an earlier step, except from unknown to
 // pending.
 var clientStatuses = map[string]struct {
@@ -37,12 +35,9 @@ func ClientStatusCanAdvance(from, to string) bool {
 // ClientStatusReportable reports whether a node may report this change of status. Only the servers
 // mark an allocation unknown, with a plan. They do so to pending allocations too, so the node may answer that
 // it is still pending.
-//
-// The change from unknown to pending needs feature.Pending. level is variadic only for compatibility: released programs call
-// this function both with and without it.
-func ClientStatusReportable(from, to string, level ...feature.Level) bool {
+func ClientStatusReportable(from, to string) bool {
 	if from == ClientUnknown && to == ClientPending {
-		return len(level) > 0 && level[0] >= feature.Pending
+		return true
 	}
 	return to != ClientUnknown && ClientStatusCanAdvance(from, to)
 }

@@ -130,21 +130,3 @@ func (p *ScalingPolicy) Automatic() bool {
 
 // Autoscaled reports whether Steppe's autoscaler sets the group's count. g may be nil.
 func (g *TaskGroup) Autoscaled() bool { return g != nil && g.Scaling.Automatic() && g.Scaling.Enabled }
-
-// asksAutoscaling reports whether the leader changes the group's count by itself.
-func asksAutoscaling(g *TaskGroup) bool {
-	if g == nil {
-		return false
-	}
-	for _, s := range g.EachService {
-		if slices.ContainsFunc(s.Routes, func(r *Route) bool { return r != nil && r.Idle != 0 }) {
-			return true
-		}
-	}
-	return g.Scaling.Automatic()
-}
-
-// asksScraping reports whether nodes must scrape a metric from the group's instances.
-func asksScraping(g *TaskGroup) bool {
-	return g != nil && slices.ContainsFunc(g.Scaling.AllMetrics(), func(m *ScalingMetric) bool { return m != nil && m.Port != "" })
-}

@@ -10,14 +10,8 @@ import (
 // with none.
 const DefaultServiceRange = "240.96.0.0/16"
 
-// AttrServices is the attribute of nodes whose agent registers services and runs checks.
-const AttrServices = "steppe.services"
-
-// AttrServicesSearch is a node attribute that is set if the node's DNS server supports per-job search domains (see MetaSearch).
+// AttrServicesSearch is one of ReleaseAttributes. A constraint on it marks a job that relies on MetaSearch.
 const AttrServicesSearch = "steppe.services.search"
-
-// AttrPods is the attribute of nodes whose agent has the features of pods that came with feature level Operators.
-const AttrPods = "steppe.pods"
 
 // MetaSearch is a job meta key that holds a comma-separated list of search domains. When a container of the job
 // looks up NAME, the first existing service NAME.DOMAIN takes precedence over the service NAME.

@@ -125,15 +125,3 @@ func alternativesProblem(left, right string) (fault, hint string) {
 	}
 	return "", ""
 }
-
-// hasAlternatives reports whether a constraint or an affinity of the job has the operator any_of.
-func (j *Job) hasAlternatives() bool {
-	in := func(constraints []*Constraint, affinities []*Affinity) bool {
-		return slices.ContainsFunc(constraints, func(c *Constraint) bool { return c != nil && c.Operand == OperatorAnyOf }) ||
-			slices.ContainsFunc(affinities, func(a *Affinity) bool { return a != nil && a.Operand == OperatorAnyOf })
-	}
-	return in(j.Constraints, j.Affinities) || slices.ContainsFunc(j.TaskGroups, func(g *TaskGroup) bool {
-		return g != nil && (in(g.Constraints, g.Affinities) ||
-			slices.ContainsFunc(g.Tasks, func(t *Task) bool { return t != nil && in(t.Constraints, t.Affinities) }))
-	})
-}

@@ -84,7 +84,7 @@ func NUMAAttributes(byNode map[uint32][]uint16) map[string]string {
 }
 
 // NUMANodes decodes NUMAAttributes into the cores of each NUMA node, ordered by id. It returns nil for a machine
-// with one NUMA node. The result named known is false if the machine has several, but its agent is too old to list
+// with one NUMA node. The result named known is false if the machine has several, but the attributes do not list
 // their cores.
 func NUMANodes(attributes map[string]string) (apart [][]uint16, known bool) {
 	if n, err := strconv.Atoi(attributes[numaCountAttr]); err != nil || n <= 1 {

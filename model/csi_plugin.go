@@ -155,16 +155,3 @@ func (n *Node) mountPlugin(id string) *CSIInfo {
 func (g *TaskGroup) HasCSIPlugin() bool {
 	return g != nil && slices.ContainsFunc(g.Tasks, func(t *Task) bool { return t != nil && t.CSIPluginConfig != nil })
 }
-
-// asksCSI reports whether the group has a CSI volume or runs a CSI plugin.
-func asksCSI(g *TaskGroup) bool {
-	if g == nil {
-		return false
-	}
-	for _, v := range g.Volumes {
-		if v != nil && v.IsCSI() {
-			return true
-		}
-	}
-	return g.HasCSIPlugin()
-}

@@ -2,7 +2,6 @@ package model
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"time"
 
@@ -91,7 +90,7 @@ type CSIVolume struct {
 	CreateTime  int64
 	ModifyIndex uint64
 	ModifyTime  int64
-	// ClaimLabels are those of its claim, once the StatefulSet that gave them is deleted. They need feature level Operators.
+	// ClaimLabels are those of its claim, once the StatefulSet that gave them is deleted.
 	ClaimLabels map[string]string `msg:",omitempty" json:"-"`
 }
 
@@ -266,10 +265,3 @@ type CSISnapshot struct {
 
 // HasPluginSettings reports whether a volume block has parameters or secrets for a CSI plugin.
 func (r *VolumeRequest) HasPluginSettings() bool { return len(r.Parameters) > 0 || r.SecretsFrom != "" }
-
-func asksPluginSettings(g *TaskGroup) bool {
-	if g == nil {
-		return false
-	}
-	return seq.Any(maps.Values(g.Volumes), func(v *VolumeRequest) bool { return v != nil && v.HasPluginSettings() })
-}

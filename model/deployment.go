@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // Deployment statuses.
@@ -61,35 +60,13 @@ type DeploymentState struct {
 	UnhealthyAllocs   int
 	LiveAllocs        int `json:"-"` // placed, and neither terminal nor unknown
 	// PullOn lists the nodes that must pull the new images before any instance is replaced, and is cleared once
-	// they have. PullError is why the last attempt failed. Both need feature level Rollouts.
+	// they have. PullError is why the last attempt failed.
 	PullOn    []string `msg:",omitempty" json:",omitempty"`
 	PullError string   `msg:",omitempty" json:",omitempty"`
 }
 
 // Pulling reports whether the group, which may be nil, waits for its new images.
 func (s *DeploymentState) Pulling() bool { return s != nil && len(s.PullOn) > 0 }
-
-// DeploymentLevel returns the lowest feature level at which updates of this job are rolled out as deployments.
-func (j *Job) DeploymentLevel() feature.Level {
-	if j.Type == JobTypeSystem {
-		return feature.SystemDeployments
-	}
-	return feature.Deployments
-}
-
-// AttrHealth is the node attribute that says for which jobs the agent reports allocation health:
-// "1" for services, HealthOfAllJobs for all. For older agents the leader derives health from task
-// states.
-const (
-	AttrHealth      = "steppe.health"
-	HealthOfAllJobs = "2"
-)
-
-// ReportsHealth reports whether an agent reports the health of the job's allocations. attr is its
-// node's AttrHealth.
-func ReportsHealth(attr string, job *Job) bool {
-	return attr == HealthOfAllJobs || attr != "" && job.Type != JobTypeSystem
-}
 
 // Values of Deployment.StatusDescription.
 const (
@@ -117,25 +94,6 @@ func (j *Job) DeploymentStrategy(g *TaskGroup) *UpdateStrategy {
 		return nil
 	}
 	return u
-}
-
-// NeedsDeployment reports whether the job uses an update setting that works only with deployments.
-func (j *Job) NeedsDeployment() bool {
-	usual := NewUpdateStrategy()
-	for _, g := range j.TaskGroups {
-		if g == nil {
-			continue
-		}
-		u := j.DeploymentStrategy(g)
-		if u == nil {
-			continue
-		}
-		if u.Canary > 0 || u.AutoRevert || u.AutoPromote || u.HealthCheck == HealthCheckManual ||
-			u.HealthyDeadline != usual.HealthyDeadline || u.ProgressDeadline != usual.ProgressDeadline {
-			return true
-		}
-	}
-	return false
 }
 
 // HealthCheckChecks is the health_check value that waits for service checks to pass.

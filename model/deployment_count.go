@@ -2,7 +2,6 @@ package model
 
 import (
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/internal/seq"
@@ -14,7 +13,7 @@ func (a *Allocation) WithHealth(healthy bool, at time.Time, index uint64) *Alloc
 }
 
 // MergeHealth returns an allocation's deployment status with the health from a node's report, but with its current
-// canary flag, which the servers own. From feature.Deployments on, HealthAfterReport is used instead.
+// canary flag, which the servers own. It serves only to replay old logs; see HealthAfterReport.
 func MergeHealth(now, report *AllocDeploymentStatus, index uint64) *AllocDeploymentStatus {
 	next := *report
 	next.ModifyIndex = index
@@ -101,11 +100,6 @@ func (d *Deployment) CountAlloc(before, after *Allocation, now time.Time, index 
 	}
 }
 
-// UsesDeployment reports whether the plan carries a deployment, or places an older job version.
-func (p *Plan) UsesDeployment() bool {
-	return p.Deployment != nil || slices.ContainsFunc(p.Groups, func(g *PlanGroup) bool { return g != nil && g.OfPrevious })
-}
-
 // SetSize sets the size of a system job's group to the number of participating nodes, and caps the requested canaries at that
 // number. It reports whether anything changed. The scheduler recounts the nodes on every evaluation.
 func (s *DeploymentState) SetSize(nodes, canary int) bool {
@@ -119,8 +113,7 @@ func (s *DeploymentState) SetSize(nodes, canary int) bool {
 }
 
 // ResizeDeployment copies the group sizes from a plan's deployment to d, for system jobs only. The callback row returns a
-// writable copy of d, and is called only if a size differs. No feature level check is needed, since system jobs have no
-// deployments below feature.SystemDeployments.
+// writable copy of d, and is called only if a size differs.
 func ResizeDeployment(d, plan *Deployment, job *Job, row func(id string) *Deployment) {
 	if job.Type != JobTypeSystem {
 		return

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"time"
-
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // Values of disconnect.reconcile. They choose between an allocation that has reconnected and its
@@ -16,10 +14,6 @@ const (
 	ReconcileKeepOriginal    = "keep_original"    // keep the allocation that has reconnected
 	ReconcileKeepReplacement = "keep_replacement" // keep the replacement allocation
 )
-
-// AttrUnknown marks nodes whose agents report on unknown allocations after reconnecting. Allocations on other nodes
-// become lost instead, because they would stay unknown forever.
-const AttrUnknown = "steppe.unknown"
 
 // DisconnectPolicy says what happens to a group's allocations when their node goes down. The policy
 // of the newest job version applies.
@@ -51,20 +45,6 @@ func (g *TaskGroup) DisconnectPolicy() DisconnectPolicy {
 
 // Keeps reports whether instances become unknown, rather than lost, when their node goes down.
 func (p DisconnectPolicy) Keeps() bool { return p.LostAfter > 0 || !p.Replace }
-
-// UsesDisconnect reports whether a group has a policy other than the default, which needs
-// feature.Unknown.
-func (j *Job) UsesDisconnect() bool {
-	return slices.ContainsFunc(j.TaskGroups, func(g *TaskGroup) bool {
-		p := g.DisconnectPolicy()
-		return p.Keeps() || p.Reconcile != ReconcileBestScore
-	})
-}
-
-// MarksUnknown reports whether the plan marks an allocation unknown.
-func (p *Plan) MarksUnknown() bool {
-	return slices.ContainsFunc(p.Stops, func(s *PlanStop) bool { return s != nil && s.ClientStatus == ClientUnknown })
-}
 
 // StillHolds reports whether the stop's client status is still valid when the plan is applied. An
 // allocation becomes unknown only if its node is still down and the servers have not stopped it. An
@@ -112,8 +92,7 @@ func ClearUnknown(was, next *Allocation) {
 	}
 }
 
-// Reconnects reports whether a report ends the allocation's unknown status at a feature level. Its job then needs
-// an evaluation.
-func (was *Allocation) Reconnects(up *AllocUpdate, level ...feature.Level) bool {
-	return was.ClientStatus == ClientUnknown && ClientStatusReportable(was.ClientStatus, up.ClientStatus, level...)
+// Reconnects reports whether a report ends the allocation's unknown status. Its job then needs an evaluation.
+func (was *Allocation) Reconnects(up *AllocUpdate) bool {
+	return was.ClientStatus == ClientUnknown && ClientStatusReportable(was.ClientStatus, up.ClientStatus)
 }

@@ -73,9 +73,7 @@ type Job struct {
 	ModifyIndex              uint64 // index of the last change, including status changes
 	JobModifyIndex           uint64 // index of the last change to the specification
 	VersionTag               *JobVersionTag
-	// Confined is set on every version registered at feature level Boundaries or later. Its tasks need their
-	// agent's permission for privileged access to a node. Older versions, and those derived from them, keep the
-	// access they had.
+	// Confined is false only for a job of Steppe 0.1 that the cluster has not migrated yet. Nodes confine every task.
 	Confined bool `msg:",omitempty" json:",omitempty"`
 	// Idle names the groups that are scaled to zero until a request arrives for them. Like Status, it can change without
 	// creating a new job version.

@@ -49,10 +49,19 @@ func (t *Task) hardLimitMB() (mb int64, known bool) {
 	return int64(n), err == nil
 }
 
-// MemoryLimitMB returns the most memory that a built-in driver lets the task use with a grant, or UnlimitedMemory. confined is that of its job.
-func (t *Task) MemoryLimitMB(granted AllocatedMemoryResources, confined bool) int64 {
+// AskedMemoryLimitMB returns the memory limit that the task asks for, before the servers cap it, or UnlimitedMemory.
+func (t *Task) AskedMemoryLimitMB() int64 {
+	asked := AllocatedMemoryResources{MemoryMB: int64(t.Resources.MemoryMB)}
+	if hard, _ := t.hardLimitMB(); hard == 0 {
+		asked.MemoryMaxMB = int64(t.Resources.MemoryMaxMB)
+	}
+	return t.MemoryLimitMB(asked)
+}
+
+// MemoryLimitMB returns the most memory that a built-in driver lets the task use with a grant, or UnlimitedMemory.
+func (t *Task) MemoryLimitMB(granted AllocatedMemoryResources) int64 {
 	hard, _ := t.hardLimitMB()
-	switch hard = footprint.CapMemory(hard, granted.MemoryMaxMB, confined); {
+	switch hard = footprint.CapMemory(hard, granted.MemoryMaxMB); {
 	case hard < 0, t.Driver == footprint.RawExec:
 		return UnlimitedMemory
 	case hard > 0:
@@ -64,13 +73,6 @@ func (t *Task) MemoryLimitMB(granted AllocatedMemoryResources, confined bool) in
 // LimitsCPU reports whether a task of the group has a CPU limit.
 func (g *TaskGroup) LimitsCPU() bool {
 	return g != nil && slices.ContainsFunc(g.Tasks, func(t *Task) bool { return t != nil && t.Resources != nil && t.Resources.CPULimit != 0 })
-}
-
-// limitsThroughput reports whether a task of the group has a limit for its disks or its network.
-func limitsThroughput(g *TaskGroup) bool {
-	return g != nil && slices.ContainsFunc(g.Tasks, func(t *Task) bool {
-		return t != nil && t.Resources != nil && (t.Resources.DiskMBps != 0 || t.Resources.NetworkMbits != 0)
-	})
 }
 
 func (v *validator) limits(p Path, r *Resources) {

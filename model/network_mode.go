@@ -71,8 +71,6 @@ func (n *Node) LacksNetwork(mode string) string {
 	return fmt.Sprintf("it lacks the network %q: put the network plugin %q into its plugin_dir, name it in a plugin block, and restart the agent", mode, name)
 }
 
-func asksNamedNetwork(g *TaskGroup) bool { return g.NamedNetwork() != "" }
-
 // namedNetwork checks the mode and the cni block of a group's network.
 func (v *validator) namedNetwork(p Path, n *NetworkResource) {
 	kind, name := SplitNetworkMode(n.Mode)

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 func TestNamedNetworks(t *testing.T) {
@@ -27,9 +25,6 @@ func TestNamedNetworks(t *testing.T) {
 		problems := append(v.problems, Unsupported(j)...)
 		if (len(problems) == 0) != (c.want == "") || !strings.Contains(fmt.Sprint(problems), c.want) {
 			t.Errorf("%+v: %v", c, problems)
-		}
-		if c.want == "" && j.FeatureLevel() != feature.Extensions {
-			t.Errorf("%s needs level %d", c.mode, j.FeatureLevel())
 		}
 	}
 }

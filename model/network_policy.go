@@ -35,5 +35,3 @@ type NetworkRule struct {
 	// means both TCP and UDP. Without ports, the rule matches all protocols.
 	Ports []string `msg:",omitempty" json:",omitempty"`
 }
-
-func asksNetworkPolicy(g *TaskGroup) bool { return g != nil && g.NetworkPolicy != nil }

@@ -58,8 +58,7 @@ type Node struct {
 	// ReportsFrom separates the reports of the agent's current run, whose AllocUpdate.Order is higher, from those
 	// of earlier runs, which are ignored. It is 0 if not known.
 	ReportsFrom uint64 `json:"-" msg:",omitempty"`
-	// CSIControllerPlugins and CSINodePlugins are the CSI plugins that run as tasks, by id. They need feature level
-	// CSI.
+	// CSIControllerPlugins and CSINodePlugins are the CSI plugins that run as tasks, by id.
 	CSIControllerPlugins map[string]*CSIInfo `msg:",omitempty" json:",omitempty"`
 	CSINodePlugins       map[string]*CSIInfo `msg:",omitempty" json:",omitempty"`
 }
@@ -211,7 +210,7 @@ const MaxNodeEvents = 10
 type DrainSpec struct {
 	Deadline         time.Duration // negative forces the drain at once; 0 means no deadline
 	IgnoreSystemJobs bool
-	// MoveVolumes moves the volumes that Steppe made on the node. It needs feature level Copies.
+	// MoveVolumes moves the volumes that Steppe made on the node.
 	MoveVolumes bool `msg:",omitempty" json:",omitempty"`
 }
 

@@ -121,15 +121,6 @@ func (g *TaskGroup) AnyService(match func(*Service) bool) bool {
 	return false
 }
 
-// NeedsCatalog reports whether the group uses service features that only agents with AttrServices support.
-func (g *TaskGroup) NeedsCatalog() bool {
-	return g.AnyService(func(s *Service) bool {
-		hasOwnPort := s.VirtualPort != 0 || s.NodePort != 0
-		choosesInstances := s.Headless || s.PreferLocal
-		return len(s.Connect) > 0 || hasOwnPort || choosesInstances
-	})
-}
-
 // ServiceName returns a service's name with the variables filled in that depend only on the job. final is false if
 // it contains other variables, which the node fills in. t is nil for a service of the group.
 func (j *Job) ServiceName(g *TaskGroup, t *Task, s *Service) (name string, final bool) {

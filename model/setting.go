@@ -14,7 +14,7 @@ type Setting struct {
 	// Secret marks an environment variable that is stored encrypted. Database is set if it holds a database's URL.
 	Secret   bool   `msg:",omitempty" json:",omitempty"`
 	Database string `msg:",omitempty" json:",omitempty"`
-	// Harmless marks a secret that version 0.4.0 has made one only because it came from an env file. Forks get its value.
+	// Harmless means nothing any more. Jobs that version 0.4.0 stored have it on the secrets that came from an env file.
 	Harmless bool `msg:",omitempty" json:",omitempty"`
 	// Port serves a domain. Unless PortGiven is set, it is only used while the file does not tell the port.
 	Port      string `msg:",omitempty" json:",omitempty"`
@@ -42,17 +42,6 @@ func (g *TaskGroup) IsEnvSource() bool {
 
 // SettingVolume is the kind of a setting that mounts a volume, which all instances of an app share. Its name is the path.
 const SettingVolume = "volume"
-
-func (s *Setting) needsAppRecords() bool {
-	if s == nil {
-		return false
-	}
-	switch s.Kind {
-	case "env", "withheld", "domain", "image", "count", "cpu", "memory", "autoscale", "release":
-		return s.Own || s.Build || s.Harmless || s.Inherited || s.Part != ""
-	}
-	return true
-}
 
 // sharesVolume reports whether a setting has mounted one of a group's volumes.
 func (j *Job) sharesVolume(g *TaskGroup, r *VolumeRequest) bool {

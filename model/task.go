@@ -1,6 +1,10 @@
 package model
 
-import "time"
+import (
+	"time"
+
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
+)
 
 // Task is one process (or container) of a group.
 type Task struct {
@@ -192,4 +196,13 @@ type TaskScheduleCron struct {
 	Start    string
 	End      string
 	Timezone string
+}
+
+// InPod reports whether the task runs in a pod of containerd or CRI-O.
+func (t *Task) InPod() bool {
+	if t == nil {
+		return false
+	}
+	_, inPod := footprint.Handler(t.Driver, t.Config)
+	return inPod
 }

@@ -3,7 +3,6 @@ package model
 import (
 	"cmp"
 	"net/netip"
-	"slices"
 	"strings"
 	"time"
 )
@@ -86,27 +85,4 @@ func (v *validator) hook(p Path, g *TaskGroup, t *Task, h *TaskHook, labels map[
 	}
 }
 
-// asksPodFeatures reports whether the group uses a feature of tasks that came with feature level Operators.
-func asksPodFeatures(g *TaskGroup) bool {
-	if g == nil {
-		return false
-	}
-	for _, s := range g.EachService {
-		if slices.ContainsFunc(s.Checks, func(c *ServiceCheck) bool { return c != nil && c.InitialDelay != 0 }) {
-			return true
-		}
-	}
-	return g.RestartPolicy.backsOff() || slices.ContainsFunc(g.Tasks, (*Task).asksPodFeatures) ||
-		slices.ContainsFunc(g.Networks, func(n *NetworkResource) bool { return n != nil && n.DNS != nil && n.DNS.Direct })
-}
-
 func (r *RestartPolicy) backsOff() bool { return r != nil && r.MaxDelay != 0 }
-
-func (t *Task) asksPodFeatures() bool {
-	if t == nil {
-		return false
-	}
-	return t.Warms() || t.PreStop != nil || t.FailsAlone || t.RestartPolicy.backsOff() || t.PIDTarget() != "" ||
-		t.Config["scratch"] != nil || t.Config["fs_group"] != nil || t.Config["pause"] != nil ||
-		slices.ContainsFunc(t.Templates, func(f *Template) bool { return f != nil && f.Directory })
-}

@@ -70,8 +70,7 @@ type HostVolume struct {
 	// OnFirstUse is set if the directory is created by the first allocation that uses the volume.
 	OnFirstUse bool `json:",omitempty"`
 	// KeptBy names the sticky and stateful instances that are pinned to this volume.
-	KeptBy []string `json:",omitempty"`
-	// This field and the next three need feature level Copies.
+	KeptBy []string      `json:",omitempty"`
 	Policy *VolumePolicy `msg:",omitempty" json:",omitempty"`
 	// SizeMB is the size limit of a volume that is a file system image, and 0 for other volumes.
 	SizeMB int `msg:",omitempty" json:",omitempty"`
@@ -93,7 +92,7 @@ type HostVolume struct {
 	BackupProblem string         `msg:",omitempty" json:",omitempty"`
 	// Problem is only set in API responses, if the volume's directory is gone.
 	Problem string `msg:",omitempty" json:",omitempty"`
-	// ClaimLabels are those of its claim, once the StatefulSet that gave them is deleted. They need feature level Operators.
+	// ClaimLabels are those of its claim, once the StatefulSet that gave them is deleted.
 	ClaimLabels map[string]string `msg:",omitempty" json:"-"`
 }
 
@@ -149,10 +148,6 @@ const DiskRetention = 24 * time.Hour
 func (g *TaskGroup) KeepsDisk() bool {
 	return g != nil && g.EphemeralDisk != nil && (g.EphemeralDisk.Sticky || g.EphemeralDisk.Migrate)
 }
-
-// asksVolumes reports whether a group has volume blocks or a sticky disk. Named volumes of containers do not count,
-// because older servers accept them too.
-func asksVolumes(g *TaskGroup) bool { return g != nil && len(g.Volumes) > 0 || g.KeepsDisk() }
 
 // IsCSI reports whether the request is for a CSI volume.
 func (r *VolumeRequest) IsCSI() bool { return r.Type == VolumeTypeCSI }

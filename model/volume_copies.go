@@ -2,12 +2,9 @@ package model
 
 import (
 	"cmp"
-	"maps"
 	"path"
 	"slices"
 	"time"
-
-	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Defaults and limits of a VolumePolicy.
@@ -80,15 +77,6 @@ func (r *VolumeRequest) Policy(jobID string) *VolumePolicy {
 		return nil
 	}
 	return p
-}
-
-// asksCopies reports whether a volume block of the group sets a VolumePolicy (backups, standby copies), or requests a volume
-// backed by a disk image.
-func asksCopies(g *TaskGroup) bool {
-	if g == nil {
-		return false
-	}
-	return seq.Any(maps.Values(g.Volumes), func(r *VolumeRequest) bool { return r != nil && (r.Policy("") != nil || !r.IsCSI() && r.SizeMB != 0) })
 }
 
 // Managed reports whether Steppe made the volume's directory, and so can move it.

@@ -279,8 +279,7 @@ type TaskConfig struct {
 	DNS              *DNSConfig
 	// ImageDigest is the digest of the image that PullImage returned for this start.
 	ImageDigest string
-	// Confined is false for a job that was stored before namespaces became a security boundary. Its tasks keep the
-	// privileges that they had then.
+	// Confined is always true for a new task. It is false in the handle of one that was started for a job of Steppe 0.1.
 	Confined bool
 	// ContainerEdits holds the changes that CDI files require for the task's devices: the mounts, devices, device rules, groups
 	// and hooks of an OCI runtime configuration, as JSON. Drivers without Capabilities.ContainerEdits get Mounts and Devices

@@ -51,7 +51,6 @@ func TestBlockedEvaluationFollowsTheJob(t *testing.T) {
 // room, with the old version rather than the failed one.
 func TestMissingAfterFailedUpdate(t *testing.T) {
 	w := newWorld()
-	w.deploys = true
 	w.setNode(buildNode("a", map[string]string{"mem": "250"}, 0))
 	job := map[string]string{"count": "3", "max_parallel": "1", "mem": "100"}
 	w.setJob(buildJob("j", job, ""))

@@ -137,7 +137,7 @@ func (p *process) setPreference(want *reconcile.Place, g *model.TaskGroup) {
 // isMove reports whether a placement takes over from an instance that runs on until then, and that may wait for a pull.
 func (p *process) isMove(want *reconcile.Place) bool {
 	migrates := want.Stop != nil && want.Stop.Description == reconcile.DescMigrating && want.Previous.Migrating()
-	return migrates && p.env.Pulls && p.env.HandsOver
+	return migrates && p.env.Pulls
 }
 
 // pullsFirst reports whether a move waits until its destination has the images, because it stops an instance that works. The images

@@ -82,8 +82,13 @@ func (s *ordinalStory) node() {
 	s.decide()
 }
 
-// decide processes the due evaluations and checks each plan.
+// decide reports the health of a deployment's instances as their nodes would, processes the due evaluations, and checks each plan.
 func (s *ordinalStory) decide() {
+	for _, a := range s.w.AllocsByJob("", "db") {
+		if a.DeploymentID != "" && !a.Healthy() && s.well(a) {
+			s.w.judge(a.ID, true)
+		}
+	}
 	if s.w.jobs["db"] != nil {
 		s.w.newEval("db", model.TriggerJobRegister)
 	}
@@ -237,6 +242,7 @@ func TestOrdinals(t *testing.T) {
 		for i := range 3 {
 			s.w.setNode(buildNode(fmt.Sprintf("n%d", i+1), map[string]string{}, i))
 		}
+		s.w.deploymentsEnded = rapid.Bool().Draw(t, "by time")
 		ordered := rapid.IntRange(0, 3).Draw(t, "ordered") > 0
 		s.register(ordered)
 		t.Repeat(map[string]func(*rapid.T){

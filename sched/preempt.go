@@ -33,7 +33,7 @@ func Preempts(c *model.SchedulerConfiguration, jobType string) bool {
 // preemptor returns the search for preemption victims of a group, or nil if the job may not preempt. Instances of
 // an older job version preempt with the lower of that version's priority and the current one.
 func (p *process) preemptor(a *ask, k *place.Checker) *place.Preemptor {
-	if !p.env.Preempt || !Preempts(p.env.Config, p.job.Type) {
+	if !Preempts(p.env.Config, p.job.Type) {
 		return nil
 	}
 	p.blockingJobs = make(map[model.NamespacedID]bool)

@@ -51,7 +51,7 @@ func TestYieldingIsVerified(t *testing.T) {
 	}
 }
 
-// TestWhoMayPreempt: preemption needs both the switch for the job's type and the cluster's feature level.
+// TestWhoMayPreempt: preemption needs the switch for the job's type.
 func TestWhoMayPreempt(t *testing.T) {
 	for _, c := range []struct {
 		jobType string

@@ -140,9 +140,8 @@ func (p *process) decide() {
 	out := reconcile.Job(reconcile.Input{
 		Job: p.job, Allocs: p.allocs, Node: p.board.Node, Now: p.env.Now, Steady: p.env.Steady, Restored: p.env.Restored, Eval: p.eval,
 		InPlace: p.stillFeasible, Targets: p.targets, Rate: p.rate, Free: p.board.Free, Waits: readiness.Kinds(p.waits),
-		Deploys: p.env.Deploys, Deployment: p.env.Deployment, NewID: p.ids.next, Pulls: p.env.Pulls, Tied: p.tied,
-		LacksPermission: p.lacksPermission, ChecksImages: p.env.NodeLevel > 0, Dependents: p.env.Dependents, HandsOver: p.env.HandsOver,
-		Resizes: p.resizes,
+		Deployment: p.env.Deployment, NewID: p.ids.next, Pulls: p.env.Pulls, Tied: p.tied,
+		LacksPermission: p.lacksPermission, ChecksImages: p.env.ChecksImages, Dependents: p.env.Dependents, Resizes: p.resizes,
 	})
 	p.bookResizes(out)
 	p.setDeployment(out)
@@ -199,7 +198,7 @@ func memoryOf(g *model.TaskGroup) int {
 
 // Settings returns the placement settings for an evaluation, from the scheduler configuration and its overrides.
 func Settings(eval *model.Evaluation, env Env) place.Settings {
-	set := place.Settings{Seed: evalSeed(env.Seed, eval), Ties: jobSeed(eval), NodeLevel: env.NodeLevel, MapsUsers: env.MapsUsers, Memory: env.Memory}
+	set := place.Settings{Seed: evalSeed(env.Seed, eval), Ties: jobSeed(eval), MapsUsers: env.MapsUsers, Memory: env.Memory}
 	set.HeldClasses = env.HeldClasses
 	algorithm := ""
 	if c := env.Config; c != nil {
@@ -259,7 +258,7 @@ func (p *process) lacksPermission(a *model.Allocation, g *model.TaskGroup) bool 
 
 // tied reports whether a volume pins an allocation's replacement to the same node, in the given version of its job.
 func (p *process) tied(a *model.Allocation, job *model.Job, g *model.TaskGroup) bool {
-	return p.env.AwaitsTied && len(a.Volumes) > 0 && p.board.PinnedByVolume(p.askOf(job, g).Ask, a.Index(), a.NodeID)
+	return len(a.Volumes) > 0 && p.board.PinnedByVolume(p.askOf(job, g).Ask, a.Index(), a.NodeID)
 }
 
 // rate scores the nodes of two allocations of the same instance, as if neither allocation existed.

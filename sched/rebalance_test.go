@@ -18,7 +18,7 @@ import (
 // search looks for better places in a world as it is.
 func (w *world) search() *rebalance.Search {
 	return rebalance.NewSearch(w, func(j *model.Job) sched.Env {
-		return sched.Env{Now: w.now, Seed: w.seed, Config: w.config, Deploys: w.deploys, Deployment: w.deployed[j.ID]}
+		return sched.Env{Now: w.now, Seed: w.seed, Config: w.config, Deployment: w.deployed[j.ID]}
 	}, w.now)
 }
 

@@ -404,7 +404,7 @@ func TestEveryRemedyHelps(t *testing.T) {
 		}
 		seen++
 		before := w.fork()
-		e := advice.Explain(w, "default", "j", sched.Env{Now: w.now, Seed: w.seed, Config: w.config, Preempt: true})
+		e := advice.Explain(w, "default", "j", sched.Env{Now: w.now, Seed: w.seed, Config: w.config})
 		if diff := place.Diff(w.fleet, before.fleet); diff != "" {
 			t.Fatalf("seed %d: explaining changed the fleet: %s", seed, diff)
 		}
@@ -703,7 +703,7 @@ func TestRemediesWithPreemption(t *testing.T) {
 	}
 	w.run(w.newEval("low", model.TriggerJobRegister))
 	w.run(w.newEval("j", model.TriggerJobRegister))
-	e := advice.Explain(w, "default", "j", sched.Env{Now: w.now, Seed: w.seed, Config: w.config, Preempt: true})
+	e := advice.Explain(w, "default", "j", sched.Env{Now: w.now, Seed: w.seed, Config: w.config})
 	if g := e.Groups[0]; g.Missing != 2 || len(g.Remedies) == 0 {
 		t.Fatalf("%+v", g)
 	}
@@ -718,7 +718,6 @@ func TestRemediesWithPreemption(t *testing.T) {
 // do.
 func TestExplainHeldBack(t *testing.T) {
 	w := newWorld()
-	w.deploys = true
 	w.setNode(buildNode("a", map[string]string{"mem": "250"}, 0))
 	update := map[string]string{"count": "2", "max_parallel": "1", "mem": "100"}
 	w.setJob(buildJob("j", update, ""))
@@ -732,7 +731,7 @@ func TestExplainHeldBack(t *testing.T) {
 	w.setJob(buildJob("j", update, ""))
 	w.run(w.newEval("j", model.TriggerJobRegister))
 	w.steer("j", model.DeploymentFailed)
-	e := advice.Explain(w, "default", "j", sched.Env{Now: w.now, Seed: w.seed, Deploys: true, Deployment: w.deployed["j"]})
+	e := advice.Explain(w, "default", "j", sched.Env{Now: w.now, Seed: w.seed, Deployment: w.deployed["j"]})
 	g := e.Groups[0]
 	if g.Live != 2 || g.Missing != 1 || len(g.Waits) != 1 ||
 		!strings.Contains(g.Waits[0], "the deployment of version 1 has failed: change the job and run it again") ||

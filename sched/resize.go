@@ -27,7 +27,7 @@ type sizeChange struct {
 
 // resizes reports whether an instance of an earlier version can be given the job's sizes while it runs. Its answer never changes.
 func (p *process) resizes(a *model.Allocation) bool {
-	if !p.env.Resizes || !runsWell(a) || p.job.Group(a.TaskGroup) == nil {
+	if !runsWell(a) || p.job.Group(a.TaskGroup) == nil {
 		return false
 	}
 	r := &p.resizing
@@ -66,8 +66,8 @@ func (p *process) resized(a *model.Allocation) *model.AllocatedResources {
 	}
 	for _, t := range change.tasks {
 		old, _ := apps.UnitOf(a.Job, g.Name, t.Name) // only sizes differ, so it has the task
-		was := old.Task.MemoryLimitMB(a.AllocatedResources.Tasks[t.Name].Memory, a.Job.Confined)
-		limit := t.MemoryLimitMB(grant.Tasks[t.Name].Memory, p.job.Confined)
+		was := old.Task.MemoryLimitMB(a.AllocatedResources.Tasks[t.Name].Memory)
+		limit := t.MemoryLimitMB(grant.Tasks[t.Name].Memory)
 		lowered := limit != model.UnlimitedMemory && (limit < was || was == model.UnlimitedMemory) // the kernel would kill what does not fit
 		if lowered || !node.Resizes(t) {
 			return nil

@@ -126,8 +126,8 @@ func (s *scenario) do(d *datadriven.TestData) string {
 				}
 			}
 		}
-	case "deploys":
-		w.deploys = true
+	case "deployments-ended":
+		w.deploymentsEnded = true
 	case "healthy", "unhealthy":
 		for _, id := range s.ids(names) {
 			w.judge(id, d.Cmd == "healthy")
@@ -456,7 +456,7 @@ func wait(args map[string]string, key string) time.Duration {
 func buildNode(id string, args map[string]string, i int) *model.Node {
 	n := &model.Node{
 		ID: id, Name: id, Datacenter: "dc1", NodePool: "default", Status: model.NodeStatusReady,
-		SchedulingEligibility: model.NodeEligible, Attributes: map[string]string{"kernel.name": "linux", "driver.exec": "1", model.AttrUnknown: "1"},
+		SchedulingEligibility: model.NodeEligible, Attributes: map[string]string{"kernel.name": "linux", "driver.exec": "1"},
 		NodeResources: &model.NodeResources{
 			Cpu:    model.NodeCpuResources{CpuShares: 4000, TotalCpuCores: 4, ReservableCpuCores: []uint16{0, 1, 2, 3}},
 			Memory: model.NodeMemoryResources{MemoryMB: 4000}, Disk: model.NodeDiskResources{DiskMB: 100000},

@@ -58,30 +58,20 @@ type Env struct {
 	Config   *model.SchedulerConfiguration // nil = defaults
 	// Overrides holds the settings of the job's namespace and node pool that override Config. It may be nil.
 	Overrides *model.NodePoolSchedulerConfiguration
-	// NodeLevel is the lowest feature level of an agent that enforces the rules of the job's namespace, or 0.
-	NodeLevel int
+	// ChecksImages is set if nodes check the job's images against rules of its namespace, such as signed_images.
+	ChecksImages bool
 	// MapsUsers is set if the namespace puts the job's containers into user namespaces.
 	MapsUsers bool
 	// HeldClasses are the node classes that take no new instance of the job, because their free room is kept for other work.
 	HeldClasses map[string]bool
 	// Dependents are the allocations of other jobs that must end before those of this stopped job.
 	Dependents []*model.Allocation
-	// HandsOver is set once an instance that moves may run on until its successor serves.
-	HandsOver bool
-	// Resizes is set once the size of a running instance may change.
-	Resizes bool
-	// Preempt is set once all servers support preemption. Config still decides which job types use it.
-	Preempt bool
 	// Terse skips computing suggested fixes for failed placements. It is meant for dry runs.
 	Terse bool
-	// Deploys is set if updates of services use deployments. Deployment is the job's newest one, or nil.
-	Deploys    bool
+	// Deployment is the job's newest one, or nil.
 	Deployment *model.Deployment
 	// Pulls makes an update wait until nodes have pulled its images. Dry runs leave it unset, to show what happens after the pull.
 	Pulls bool
-	// AwaitsTied makes the scheduler mark an instance on a down node as unknown instead of lost, if a volume pins
-	// it to that node.
-	AwaitsTied bool
 	// Memory holds buffers for reuse by successive calls, never by two at once. If it is nil, new ones are
 	// allocated. It does not affect the result.
 	Memory *rank.Pool

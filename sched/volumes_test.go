@@ -3,12 +3,10 @@ package sched_test
 import (
 	"iter"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // staticVolumes is the claims.State of a world in which every node offers the same static volumes.
@@ -29,7 +27,6 @@ func TestSystemJobWaitsForTakenVolume(t *testing.T) {
 	w.fleet.SetVolumes(staticVolumes{w})
 	for i, name := range []string{"a", "b"} {
 		n := buildNode(name, nil, i)
-		n.Attributes[model.AttrLevel] = strconv.Itoa(int(feature.Newest))
 		n.HostVolumes = map[string]*model.HostVolumeInfo{"data": {Path: "/data"}}
 		w.setNode(n)
 	}

@@ -32,10 +32,11 @@ type world struct {
 	names    []string // allocation ids in order of creation: a1 is the first
 	nextEval int
 	heard    map[string]bool              // jobs with a reconnected allocation that has not been evaluated yet
-	deploys  bool                         // updates are deployments
 	deployed map[string]*model.Deployment // the newest of each job
 	memory   *rank.Pool
 	restored time.Time // when a snapshot replaced the state
+	// deploymentsEnded gives each version a deployment that has ended, so that its update goes by time.
+	deploymentsEnded bool
 }
 
 func newWorld() *world {
@@ -117,6 +118,9 @@ func (w *world) setJob(j *model.Job) {
 	j.ModifyIndex, j.JobModifyIndex = w.index, w.index
 	w.jobs[j.ID] = j
 	w.versions[versionKey(j.ID, j.CreateIndex, j.Version)] = j
+	if d := model.NewDeployment("ended", j, w.now, func(*model.TaskGroup) bool { return false }); d != nil && w.deploymentsEnded {
+		d.Status, w.deployed[j.ID] = model.DeploymentCancelled, d
+	}
 }
 
 func versionKey(id string, create, version uint64) string {
@@ -161,8 +165,7 @@ func (w *world) newEval(jobID, trigger string) *model.Evaluation {
 
 func (w *world) process(e *model.Evaluation) *model.Plan {
 	return sched.Process(w, e, sched.Env{
-		Now: w.now, Restored: w.restored, Seed: w.seed, Config: w.config, Preempt: true, Deploys: w.deploys, Deployment: w.deployed[e.JobID], Memory: w.memory,
-		Resizes: true,
+		Now: w.now, Restored: w.restored, Seed: w.seed, Config: w.config, Deployment: w.deployed[e.JobID], Memory: w.memory,
 	}).Plan
 }
 

@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sim/engine"
 	"github.com/steppe-project/steppe/sim/workload"
 )
@@ -67,10 +66,6 @@ func (u *author) write(handle func(ctx context.Context, to rpc.Caller, rid strin
 // act makes one random write, and schedules the next when the outcome is known.
 func (u *author) act() {
 	if u.cfg.over() {
-		return
-	}
-	if u.cfg.state().FeatureLevel() < feature.Newest { // jobs that use newer features would be refused
-		u.After(50*time.Millisecond, u.act)
 		return
 	}
 	next := func() { u.After(u.Between(50*time.Millisecond, 4*time.Second), u.act) }

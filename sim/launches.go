@@ -115,7 +115,7 @@ func (u *launchUser) dispatch(id string, next func()) {
 	}, next)
 }
 
-// write sends a write and ignores a refusal, since the job may be stopped or the feature level not active yet.
+// write sends a write and ignores a refusal, since the job may be stopped.
 func (u *launchUser) write(handle func(ctx context.Context, to rpc.Caller, rid string) error, next func()) {
 	u.open = true
 	u.cfg.write(handle, func(error) {

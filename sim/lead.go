@@ -73,7 +73,7 @@ func newLead(s *server) *lead {
 		Broker: broker.NewQueue(l.evals), Liveness: s.leases, GC: cfg, ClusterID: w.ID(), ServiceRange: workload.ServiceRange(w.cfg.Seed),
 		History: control.HistoryConfig{Interval: time.Minute, Limits: watch.Versions},
 	}, without...)
-	for _, c := range append(all, workload.Levels{Preempt: w.cfg.Seed%2 == 0, Rebalance: moves}) {
+	for _, c := range append(all, workload.Settings{Preempt: w.cfg.Seed%2 == 0, Rebalance: moves}) {
 		l.loops = append(l.loops, newLooper(l, c))
 	}
 	return l

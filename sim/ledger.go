@@ -158,11 +158,16 @@ func (l *ledger) append(data []byte) uint64 {
 
 // propose queues commands at a server that is the leader, or believes that it is.
 func (l *ledger) propose(s *server, cmds []fsm.Command, done func(proposed)) {
-	w := l.w
 	if s.term == 0 || s.lead == nil {
 		done(proposed{err: model.Errorf(model.CodeNotLeader, "this server does not lead")})
 		return
 	}
+	l.enqueue(s, cmds, done)
+}
+
+// enqueue is propose for a server that is elected, but need not lead yet.
+func (l *ledger) enqueue(s *server, cmds []fsm.Command, done func(proposed)) {
+	w := l.w
 	if s.diskFull {
 		done(proposed{err: model.Errorf(model.CodeUnavailable, "the log cannot be written: no space left on device")})
 		return

@@ -331,7 +331,7 @@ func (r *runner) report(urgent bool) {
 		return
 	}
 	u := &model.AllocUpdate{ID: r.id, ClientStatus: status, ClientDescription: words, TaskStates: map[string]*model.TaskState{},
-		DeploymentStatus: workload.Says(r.n.desc, r.assigned.Job, r.core.Health())}
+		DeploymentStatus: r.core.Health()}
 	for i := range r.tasks {
 		t, s := r.core.Task(i)
 		u.TaskStates[t.Name] = s.State(nil)

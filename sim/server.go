@@ -3,19 +3,22 @@ package sim
 import (
 	"bytes"
 	"context"
-	"github.com/steppe-project/steppe/sim/engine"
 	"io"
 	"log/slog"
 	"time"
 
+	"github.com/steppe-project/steppe/sim/engine"
+
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/server/admit"
+	"github.com/steppe-project/steppe/agent/server/migrate"
 	"github.com/steppe-project/steppe/agent/server/nodes/coldstart"
 	"github.com/steppe-project/steppe/agent/server/nodes/liveness"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 // server is one simulated server. It shares the simulated Raft log with the others, but has its own state, handlers and leader
@@ -177,11 +180,27 @@ func (s *server) changed() {
 	}
 }
 
-// elected begins a term. The leader's components start shortly afterwards.
+// elected begins a term.
 func (s *server) elected(term uint64) {
 	s.term, s.contact = term, s.w.Now
+	s.leadSoon(term)
+}
+
+// leadSoon starts the leader's components after a short time. As with consensus.Config.FirstCommands, it first commits the feature level.
+func (s *server) leadSoon(term uint64) {
+	if s.term != term {
+		return
+	}
 	s.life.After(s.w.Between(time.Millisecond, 20*time.Millisecond), func() {
-		if s.term == term && s.lead == nil {
+		if s.term != term || s.lead != nil {
+			return
+		}
+		switch cmds, err := migrate.Commands(s.store.Snapshot(), feature.Newest); {
+		case err != nil:
+			s.w.Fail("%s cannot migrate: %v", s.name, err)
+		case len(cmds) > 0:
+			s.w.ledger.enqueue(s, cmds, func(proposed) { s.leadSoon(term) })
+		default:
 			s.lead = newLead(s)
 		}
 	})

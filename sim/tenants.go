@@ -107,7 +107,7 @@ func (u *tenantUser) act() {
 // initialTenants are the quotas and namespaces that the user creates first.
 var initialTenants = []struct{ quota, namespace string }{{quota: "small"}, {quota: "large"}, {"small", "team"}, {"small", "lab"}, {"large", "shop"}}
 
-// settle creates the next of initialTenants. It is retried until the feature level allows it.
+// settle creates the next of initialTenants. It is retried until it succeeds.
 func (u *tenantUser) settle() {
 	f := initialTenants[u.settled]
 	u.open = true

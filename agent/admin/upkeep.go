@@ -15,6 +15,8 @@ const (
 	MachineFilePath = "/v1/local/machine/file"
 	// MachinesPath lists the region's agents, on a server.
 	MachinesPath = "/v1/local/machines"
+	// LowerPath passes a msg.FeatureLowerRequest to the leader, on a server.
+	LowerPath = "/v1/local/lower"
 	// RebootPath passes a msg.RebootRequest to the leader, on a server.
 	RebootPath = "/v1/local/reboot"
 )

@@ -133,8 +133,6 @@ type Bridge struct {
 	AgentPorts bool
 	// DNSForwarders are the upstream servers of the node's DNS server. They replace the machine's own resolvers.
 	DNSForwarders []string
-	// DeferIPv6 sets nothing up for IPv6, because a version that would neither maintain nor remove it may take over.
-	DeferIPv6 bool
 }
 
 // config is the bridge's plugin configuration.
@@ -142,7 +140,7 @@ func (b Bridge) config(p *network.Place, stateDir string) map[string]any {
 	return map[string]any{
 		"bridge_network_name": cmp.Or(b.Name, p.Bridge), "bridge_network_subnet": cmp.Or(b.Subnet, p.Subnet),
 		"bridge_network_hairpin_mode": !b.NoHairpin, "allow_agent_ports": b.AgentPorts, "dns_forwarders": b.DNSForwarders,
-		"addresses_dir": filepath.Join(stateDir, "network-addresses"), "defer_ipv6": b.DeferIPv6,
+		"addresses_dir": filepath.Join(stateDir, "network-addresses"),
 	}
 }
 

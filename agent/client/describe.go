@@ -21,9 +21,6 @@ func (c *Client) describe() {
 	maps.Copy(attrs, c.named.Attributes())
 	c.storage.Announce(attrs)
 	c.csi.Announce(attrs)
-	attrs[model.AttrServices] = "1"
-	attrs[model.AttrServicesSearch] = "1"
-	attrs[model.AttrPods] = "1"
 	if problem := c.catalog.Problem(); problem != "" {
 		attrs[model.AttrServicesProblem] = problem
 	}

@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"maps"
 	"reflect"
-	"strconv"
 	"sync"
 
 	"github.com/steppe-project/steppe/agent/client/fingerprint"
 	"github.com/steppe-project/steppe/agent/client/volume"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // nodeDescription holds the current description of the node, and notifies readers of changes.
@@ -48,7 +46,7 @@ func newNodeDescription(c *Config, id, secret string, f *fingerprint.Facts, repo
 	attrs["nomad.advertise.address"] = c.HTTPAddr
 	attrs[model.AttrVolumesDir] = c.VolumesDir
 	volume.AnnounceImages(attrs)
-	attrs[model.AttrLevel] = strconv.Itoa(int(feature.Newest))
+	maps.Copy(attrs, model.ReleaseAttributes())
 	attrs["steppe.role"] = "client"
 	if c.IsServer {
 		attrs["steppe.role"] = "server"

@@ -98,8 +98,13 @@ func (c *Client) checkExecUser(ctx context.Context, a *model.Allocation, user st
 	ctx, cancel := context.WithTimeout(ctx, execUserTimeout)
 	defer cancel()
 	_, err := atServer(c, msg.ExecCheckUser)(ctx, &msg.ExecUserRequest{NodeProof: c.proof(), AllocID: a.ID, User: user})
+	return judgeExecUser(ctx, a, user, err)
+}
+
+// judgeExecUser decides about a user, given the error of the question to the server.
+func judgeExecUser(ctx context.Context, a *model.Allocation, user string, err error) error {
 	switch {
-	case err == nil, rpc.IsUnknownMethod(err): // older servers do not restrict users, so allow it
+	case err == nil:
 		return nil
 	case model.CodeOf(err) == model.CodeInvalid:
 		return err

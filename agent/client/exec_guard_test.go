@@ -41,3 +41,18 @@ func TestExecWithTheAgentsDefaultPIDMode(t *testing.T) {
 		}
 	}
 }
+
+func TestNoErrorAllowsAnExecUser(t *testing.T) {
+	who := &acl.Principal{Rules: acl.Rules{{Resource: acl.Namespace, Name: "ns", Capabilities: []acl.Capability{acl.AllocExec}}}}
+	ctx, a := rpc.WithPrincipal(t.Context(), who), &model.Allocation{Namespace: "ns"}
+	for _, code := range []model.Code{
+		model.CodeInvalid, model.CodeNotFound, model.CodeConflict, model.CodeDenied, model.CodeUnavailable, model.CodeNotLeader, model.CodeInternal,
+	} {
+		if judgeExecUser(ctx, a, "root", model.Errorf(code, "unknown call")) == nil {
+			t.Errorf("an error with the code %q allows the user", code)
+		}
+	}
+	if err := judgeExecUser(ctx, a, "root", nil); err != nil {
+		t.Errorf("a user that the server allows: %v", err)
+	}
+}

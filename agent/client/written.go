@@ -76,18 +76,14 @@ func (c *Client) sendWritten(_ context.Context, st *rpc.Stream[msg.DiskPart, msg
 // writtenSource implements written.Source.
 type writtenSource struct{ c *Client }
 
-// Find implements written.Source. Servers of an earlier version know of no layers.
+// Find implements written.Source.
 func (s writtenSource) Find(ctx context.Context, q msg.WrittenRequest) (*apps.Written, error) {
 	server := s.c.server()
 	if server == nil {
 		return nil, model.Errorf(model.CodeUnavailable, "no server is known")
 	}
 	q.NodeProof = s.c.proof()
-	found, err := msg.WrittenFind.Call(ctx, server, &q)
-	if rpc.IsUnknownMethod(err) {
-		return &apps.Written{}, nil
-	}
-	return found, err
+	return msg.WrittenFind.Call(ctx, server, &q)
 }
 
 // Fetch implements written.Source.

@@ -12,6 +12,8 @@ type ACL struct {
 	// Enabled makes this server turn access control on when it is the leader; it then stays on. A client with
 	// Enabled requires tokens even before it has heard from a server.
 	Enabled bool `hcl:"enabled,optional"`
+	// Chosen is set by the option -acl-enabled, also if that is false.
+	Chosen bool
 	// TokenTTL is how long a client agent remembers the rights of a token. Default 5s.
 	TokenTTL string `hcl:"token_ttl,optional"`
 	// TokenMinTTL and TokenMaxTTL bound the life of tokens that expire. Default 1m and a year.
@@ -26,3 +28,6 @@ func (a *ACL) Bounds() (least, most time.Duration) {
 
 // longestToken is the default of token_max_expiration_ttl. With a shorter one, people give their teammates tokens that never expire.
 const longestToken = 365 * 24 * time.Hour
+
+// ChoosesACL reports whether the operator has said that access control is to be on, or off.
+func (c *Config) ChoosesACL() bool { return c.ACL.Enabled || c.ACL.Chosen || c.written("acl.enabled") }

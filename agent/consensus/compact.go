@@ -115,6 +115,27 @@ func (c *compactor) snapshotAndCut(ctx context.Context, upTo uint64) error {
 	return err
 }
 
+// cut is an order to the compactor.
+type cut struct {
+	upTo uint64
+	done chan error
+}
+
+// CutLog takes a snapshot, and removes the log up to an index that this server has applied. Then neither this server nor one that
+// it leads reads those entries again.
+func (h *Host) CutLog(ctx context.Context, upTo uint64) error {
+	if first, err := h.store.logs.FirstIndex(); err != nil || first == 0 || first > upTo {
+		return err // Raft takes no further snapshot of a state that it has just loaded
+	}
+	order := cut{upTo, make(chan error, 1)}
+	select {
+	case h.cuts <- order:
+		return <-order.done
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 // dropOlderSnapshot deletes the older snapshot to free space for the next one, provided that the newest one is
 // intact.
 func (c *compactor) dropOlderSnapshot() bool {

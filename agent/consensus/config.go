@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -132,6 +133,8 @@ type Config struct {
 	Now func() time.Time
 	// BeforeLeading, if set, runs after this server was elected and before it timestamps its first log entry.
 	BeforeLeading func(context.Context)
+	// FirstCommands, if set, returns commands that a new leader commits before it accepts any other. While it fails, the server does not lead.
+	FirstCommands func() ([]fsm.Command, error)
 	// Logger receives the log messages of both Raft and the Host.
 	Logger *slog.Logger
 }

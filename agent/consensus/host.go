@@ -14,6 +14,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/consensus/checksum"
 	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -35,6 +36,7 @@ type Host struct {
 	observed chan raft.Observation // from Raft: the leader changed
 	observer *raft.Observer
 	caughtUp chan catchUp
+	cuts     chan cut      // to the goroutine that compacts the log
 	failed   chan error    // receives the fatal error that stops the host
 	dead     chan struct{} // closed after a fatal error, and at shutdown
 	ended    chan struct{} // closed when Raft has shut down
@@ -73,7 +75,7 @@ func Open(cfg Config) (*Host, error) {
 	h := &Host{
 		cfg: cfg, logger: newLogger(cfg.Logger), hang: newHang(),
 		notify: make(chan bool, 16), observed: make(chan raft.Observation, 16),
-		caughtUp: make(chan catchUp, 1), failed: make(chan error, 1), dead: make(chan struct{}), ended: make(chan struct{}),
+		caughtUp: make(chan catchUp, 1), cuts: make(chan cut), failed: make(chan error, 1), dead: make(chan struct{}), ended: make(chan struct{}),
 		lease: lease{length: leaseOf(cfg.Timing.Heartbeat)},
 	}
 	h.adapter = &adapter{machine: cfg.Machine, fatal: h.fail}
@@ -350,6 +352,11 @@ func (h *Host) catchUp(ctx context.Context, term uint64) {
 		h.cfg.BeforeLeading(ctx)
 	}
 	err := h.await(h.raft.Barrier(barrierTimeout))
+	if err == nil && h.cfg.FirstCommands != nil {
+		if err = h.commitFirst(); err != nil {
+			wake.Sleep(ctx, firstCommandsPause)
+		}
+	}
 	if err == nil && h.raft.CurrentTerm() != term {
 		err = raft.ErrLeadershipLost
 	}
@@ -360,4 +367,27 @@ func (h *Host) catchUp(ctx context.Context, term uint64) {
 	case h.caughtUp <- catchUp{term, err}:
 	case <-ctx.Done():
 	}
+}
+
+// firstCommandsPause is the time between two attempts to commit Config.FirstCommands.
+const firstCommandsPause = time.Second
+
+// commitFirst goes around the batcher, which is still closed.
+func (h *Host) commitFirst() error {
+	cmds, err := h.cfg.FirstCommands()
+	if err != nil || len(cmds) == 0 {
+		return err
+	}
+	data, err := fsm.EncodeEntry(max(h.batch.now().UnixNano(), h.batch.last()), cmds)
+	if err != nil {
+		return err
+	}
+	applied := h.raft.Apply(data, barrierTimeout)
+	if err := h.await(applied); err != nil {
+		return err
+	}
+	if err, stopped := applied.Response().(error); stopped {
+		return err
+	}
+	return fsm.FirstError(applied.Response().([]fsm.Outcome))
 }

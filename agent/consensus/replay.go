@@ -45,6 +45,9 @@ func (h *Host) pace(ctx context.Context) {
 		case <-look.C:
 			c.compact(ctx)
 			continue
+		case order := <-h.cuts:
+			order.done <- c.snapshotAndCut(ctx, order.upTo)
+			continue
 		case <-ctx.Done():
 			return
 		}

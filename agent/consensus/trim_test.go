@@ -58,3 +58,30 @@ func backedOff(t *testing.T, left uint64) {
 		t.Errorf("the answer is %+v", resp)
 	}
 }
+
+func TestCutLog(t *testing.T) {
+	members := startCluster(t, 3)
+	leader := waitLeader(t, members...)
+	write := func() {
+		if _, err := leader.Propose(t.Context(), fsm.Command{Kind: 1, Body: []byte("entry")}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write()
+	upTo := leader.raft.LastIndex()
+	for _, m := range members {
+		waitFor(t, "it is current", func() bool { return len(m.all()) == 1 })
+		for range 2 {
+			if err := m.CutLog(t.Context(), upTo); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := m.store.logs.GetLog(upTo, new(raft.Log)); err == nil {
+			t.Errorf("entry %d is still in the log", upTo)
+		}
+	}
+	write()
+	for _, m := range members {
+		waitFor(t, "it goes on", func() bool { return len(m.all()) == 2 })
+	}
+}

@@ -21,7 +21,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api"
-	"github.com/steppe-project/steppe/internal/errtext"
 )
 
 const (
@@ -171,9 +170,6 @@ func (a *Agent) checkPeer(ctx context.Context, m gossip.Member, request msg.Prob
 	if m.Meta.Client {
 		request.NodeID = m.ID
 		faults, err = a.exchangeProbes(ctx, m, &request, &clock)
-		if errtext.UnknownCall.In(err) {
-			err = errors.New("it, or a server, runs an older version")
-		}
 		faults = append(faults, untried(m.Meta.Name, err)...)
 	}
 	if m.Meta.Server && clock.sent.IsZero() {

@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api"
-	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
@@ -22,10 +21,7 @@ func tryTunnels(ctx context.Context, servers rpc.Caller, self, token string) []a
 	soon, cancel := context.WithTimeout(ctx, dialPatience)
 	defer cancel()
 	out, err := msg.MeshStatus.Call(soon, servers, &msg.StatusRequest{QueryOptions: options})
-	switch {
-	case errtext.UnknownCall.In(err): // the server predates the cluster's network
-		return nil
-	case err != nil:
+	if err != nil {
 		return tunnelFinding(api.FindingWarning, "not tried: %v", err)
 	}
 	status := out.Status

@@ -23,7 +23,7 @@ func TestTryTunnels(t *testing.T) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
-	expect("[]") // the server is older
+	expect("[{tunnels warning not tried")
 
 	status := &mesh.Status{Config: mesh.Config{Mode: mesh.Off, Port: 4650}}
 	for _, id := range []string{"a", "b"} {

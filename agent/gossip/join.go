@@ -93,7 +93,7 @@ func (p *Pool) explainPool(text string) string {
 	switch {
 	case lan && p.cfg.WAN:
 		return fmt.Sprintf(": that is the port on which the agents of region %q gossip, and that agent does not federate on it: "+
-			"it is a client, stands alone (ports.wan = -1, or -dev), or is an older server, which needs steppe server join -wan HOST", region)
+			"it is a client, or stands alone (ports.wan = -1, or -dev)", region)
 	case lan:
 		return fmt.Sprintf(": the agent there belongs to region %q, this one to %q; regions are not joined but federated, through their servers: "+
 			"steppe server join -wan HOST, or server.retry_join_wan; this agent is a client or stands alone (ports.wan = -1, or -dev)",

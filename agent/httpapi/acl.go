@@ -57,9 +57,6 @@ func (q *request) listACL(r msg.ACLQuery) (rows []any, err error) {
 		return nil, err
 	}
 	out, err := call(q, &msg.ACLRead, &r)
-	if err != nil && q.at.IsZero() && q.unguarded() { // older servers lack this method; report that ACLs are disabled instead
-		err = bad(acl.Disabled)
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -68,15 +65,6 @@ func (q *request) listACL(r msg.ACLQuery) (rows []any, err error) {
 		rows = append(rows, row.Head().Value)
 	}
 	return orEmpty(rows), nil
-}
-
-// unguarded reports whether this agent believes that access control is off.
-func (q *request) unguarded() bool {
-	if q.s.cfg.Guard == nil || q.foreign() {
-		return !q.foreign()
-	}
-	who, err := q.s.cfg.Guard.Resolve(q.r.Context(), "")
-	return err == nil && who.Management
 }
 
 func (q *request) getACL(r msg.ACLQuery) (any, error) {
@@ -133,24 +121,15 @@ func (q *request) putACL(row acl.Row) (any, error) {
 
 func (q *request) writtenACL(out *msg.ACLRowResponse, err error) (any, error) {
 	if err != nil {
-		return nil, ofOldServers(err)
+		return nil, err
 	}
 	q.index(out.Index)
 	return out.Row.Head().Value, nil
 }
 
-// ofOldServers turns the "unknown call" error of servers that predate access control into the "ACL disabled"
-// error.
-func ofOldServers(err error) error {
-	if errtext.UnknownCall.Begins(err) {
-		return bad(acl.Disabled)
-	}
-	return err
-}
-
 func (q *request) deleteACL(noun acl.Noun) (any, error) {
 	out, err := call(q, &msg.ACLDelete, &msg.ACLDeleteRequest{WriteOptions: q.writeOptions(), Noun: noun, Key: q.r.PathValue("id")})
-	if err = ofOldServers(err); noun == acl.Policies && model.CodeOf(err) == model.CodeNotFound && !q.strict() {
+	if noun == acl.Policies && model.CodeOf(err) == model.CodeNotFound && !q.strict() {
 		return q.written(&msg.WriteMeta{Index: 1}, nil)
 	}
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 // TestAutopilotHealth: the status says that not all is well, and the answer says what;
@@ -126,16 +127,17 @@ func TestAutopilotSettings(t *testing.T) {
 
 // TestFeatures: the levels are told, and what cannot be activated is said in words.
 func TestFeatures(t *testing.T) {
+	const previous, newest = int(feature.Previous), int(feature.Newest)
 	asked := -1
 	h := serverOn(t, func(srv *rpc.Server) {
 		rpc.Handle(srv, msg.Features, func(context.Context, *msg.StatusRequest) (*msg.FeaturesResponse, error) {
-			return &msg.FeaturesResponse{Active: 1, Understands: 2, Possible: 2, Servers: []*msg.FeatureServer{{ID: "a", Understands: 2, Member: true}}}, nil
+			return &msg.FeaturesResponse{Active: previous, Understands: newest, Possible: newest, Servers: []*msg.FeatureServer{{ID: "a", Member: true}}}, nil
 		})
 		rpc.Handle(srv, msg.FeatureActivate, func(_ context.Context, r *msg.FeatureActivateRequest) (*msg.FeatureActivateResponse, error) {
-			if asked = r.Level; asked > 2 {
+			if asked = r.Level; asked > newest {
 				return nil, model.Errorf(model.CodeConflict, "feature level %d is not known", asked)
 			}
-			return &msg.FeatureActivateResponse{Level: 2}, nil
+			return &msg.FeatureActivateResponse{Level: newest}, nil
 		})
 	})
 	client, err := api.New(api.Config{Address: h.URL})
@@ -143,15 +145,15 @@ func TestFeatures(t *testing.T) {
 		t.Fatal(err)
 	}
 	f, err := client.Cluster().Features(t.Context())
-	if err != nil || f.Active != 1 || f.Possible != 2 || len(f.Levels) < 2 || !f.Levels[0].Active || f.Levels[1].Active || len(f.Servers) != 1 {
+	if err != nil || f.Active != previous || f.Possible != newest || len(f.Levels) < 2 || !f.Levels[0].Active || f.Levels[1].Active || len(f.Servers) != 1 {
 		t.Errorf("%+v %v", f, err)
 	}
-	for _, level := range []int{0, 2} {
-		if got, err := client.Cluster().ActivateFeature(t.Context(), level); err != nil || got != 2 || asked != level {
+	for _, level := range []int{0, newest} {
+		if got, err := client.Cluster().ActivateFeature(t.Context(), level); err != nil || got != newest || asked != level {
 			t.Errorf("level %d: %d %v, asked for %d", level, got, err, asked)
 		}
 	}
-	for level, code := range map[int]model.Code{-1: model.CodeInvalid, 9: model.CodeConflict} {
+	for level, code := range map[int]model.Code{-1: model.CodeInvalid, newest + 1: model.CodeConflict} {
 		if _, err := client.Cluster().ActivateFeature(t.Context(), level); model.CodeOf(err) != code {
 			t.Errorf("level %d: %v", level, err)
 		}

@@ -54,20 +54,9 @@ func (q *request) csiSecrets() (map[string]string, error) {
 	return secrets, nil
 }
 
-// beforeCSI explains the error from servers that predate CSI volumes.
-func beforeCSI(err error) error {
-	if rpc.IsUnknownMethod(err) {
-		return &statusError{http.StatusNotImplemented, "CSI and NFS volumes are not supported until all servers are upgraded"}
-	}
-	return err
-}
-
 func (s *Server) listCSIVolumes(q *request) (any, error) {
 	out, err := call(q, &msg.CSIVolumeList,
 		&msg.CSIVolumeQuery{QueryOptions: q.query, PluginID: q.param("plugin_id"), NodeID: q.param("node_id")})
-	if rpc.IsUnknownMethod(err) {
-		return q.emptyList()
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -77,9 +66,6 @@ func (s *Server) listCSIVolumes(q *request) (any, error) {
 
 func (s *Server) getCSIVolume(q *request) (any, error) {
 	out, err := call(q, &msg.CSIVolumeGet, &msg.CSIVolumeQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
-	if rpc.IsUnknownMethod(err) {
-		return missing("volume")(q)
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +103,7 @@ func putCSIVolumes(m rpc.Method[msg.CSIVolumeRequest, msg.CSIVolumeResponse]) Ha
 			r.RequestID = "" // one request id cannot cover several writes, which are idempotent anyway
 			out, err := call(q, &m, r)
 			if err != nil {
-				return nil, beforeCSI(err)
+				return nil, err
 			}
 			q.index(out.Index)
 			answer.Volumes = append(answer.Volumes, out.Volume)
@@ -133,7 +119,7 @@ func (q *request) changeCSIVolume(m rpc.Method[msg.CSIVolumeIDRequest, msg.Write
 	r.ID = q.r.PathValue("id")
 	out, err := call(q, &m, &r)
 	if err != nil {
-		return nil, beforeCSI(err)
+		return nil, err
 	}
 	q.index(out.Index)
 	return struct{}{}, nil
@@ -171,7 +157,7 @@ func (q *request) askPlugin(m rpc.Method[msg.CSIExternalQuery, msg.CSIExternalRe
 	}
 	out, err := callRead(q, &m, &msg.CSIExternalQuery{QueryOptions: q.query, PluginID: q.param("plugin_id"), Secrets: secrets})
 	if err != nil {
-		return nil, beforeCSI(err)
+		return nil, err
 	}
 	return out, nil
 }
@@ -213,7 +199,7 @@ func (s *Server) createCSISnapshots(q *request) (any, error) {
 		r.RequestID = "" // one request id cannot cover the several writes of this loop
 		out, err := callWrite(q, &msg.CSISnapshotCreate, r)
 		if err != nil {
-			return nil, beforeCSI(err)
+			return nil, err
 		}
 		made = append(made, out.Snapshot)
 	}
@@ -228,16 +214,13 @@ func (s *Server) deleteCSISnapshot(q *request) (any, error) {
 	snapshot := model.CSISnapshot{ID: q.param("snapshot_id"), PluginID: q.param("plugin_id"), Secrets: secrets}
 	_, err = callWrite(q, &msg.CSISnapshotDelete, &msg.CSISnapshotRequest{WriteOptions: q.writeOptions(), Snapshot: snapshot})
 	if err != nil {
-		return nil, beforeCSI(err)
+		return nil, err
 	}
 	return struct{}{}, nil
 }
 
 func (s *Server) listCSIPlugins(q *request) (any, error) {
 	out, err := call(q, &msg.CSIPluginList, &msg.IDQuery{QueryOptions: q.query})
-	if rpc.IsUnknownMethod(err) {
-		return q.emptyList()
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -250,9 +233,6 @@ func (s *Server) listCSIPlugins(q *request) (any, error) {
 
 func (s *Server) getCSIPlugin(q *request) (any, error) {
 	out, err := call(q, &msg.CSIPluginGet, &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
-	if rpc.IsUnknownMethod(err) {
-		return missing("plugin")(q)
-	}
 	if err != nil {
 		return nil, err
 	}

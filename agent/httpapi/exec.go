@@ -11,7 +11,6 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -56,7 +55,7 @@ func (q *request) execStart(id string) (start *msg.ExecStart, handshake bool, er
 		start.Setup = &msg.ExecSetup{} // sent later in a message, because variables may be secret and URLs get logged
 	default:
 		if err := json.Unmarshal([]byte(q.param("command")), &start.Command); err != nil {
-			return nil, false, bad("%s of texts: %v", errtext.CommandList, err)
+			return nil, false, bad("command is a JSON list of texts: %v", err)
 		}
 		if err := checkSetup(&msg.ExecSetup{Command: start.Command}); err != nil {
 			return nil, false, err
@@ -159,14 +158,7 @@ func (k *socket) exec(q *request, start *msg.ExecStart, handshake bool) error {
 		hand(st, &in)
 		return nil
 	})
-	err = k.execOutput(st, start.TTY)
-	if start.Setup != nil && errtext.NoCommand.In(err) {
-		return bad("the allocation's node, or a server, is too old for -u, -w and -env: upgrade it, or leave them out")
-	}
-	if start.Action != "" && errtext.NoCommand.In(err) {
-		return bad("the allocation's node is too old to run actions: upgrade it")
-	}
-	return err
+	return k.execOutput(st, start.TTY)
 }
 
 // hand forwards a client's message to the node, and drops heartbeats.

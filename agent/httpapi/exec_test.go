@@ -12,17 +12,13 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api"
-	"github.com/steppe-project/steppe/model"
 )
 
-// tell is a node whose commands print their setup. That of the task "old" does not know setups.
+// tell is a node whose commands print their setup.
 func tell(_ context.Context, st *rpc.Stream[msg.ExecOutput, msg.ExecInput]) error {
 	first, err := st.Recv()
 	if err != nil {
 		return err
-	}
-	if first.Start.Task == "old" && len(first.Start.Command) == 0 {
-		return model.Errorf(model.CodeInvalid, "no command is named")
 	}
 	return st.Send(&msg.ExecOutput{Stdout: fmt.Append(nil, first.Start.Setup), Exited: true})
 }
@@ -31,7 +27,6 @@ func TestExecSetup(t *testing.T) {
 	h := serverOn(t, func(srv *rpc.Server) { rpc.HandleStream(srv, msg.ClientExec, tell) })
 	for want, e := range map[string]api.Exec{
 		"&{[id] root /etc map[A:b]}": {User: "root", WorkDir: "/etc", Env: map[string]string{"A": "b"}},
-		"too old":                    {Task: "old", User: "root"},
 		"not an absolute path":       {WorkDir: "etc"},
 		"cannot be set":              {Env: map[string]string{"A=": ""}},
 	} {

@@ -5,7 +5,7 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 )
 
-// featureLevel describes one feature level (version of the replicated data) that this binary or the cluster knows.
+// featureLevel describes a feature level (version of the replicated data).
 type featureLevel struct {
 	Level      int
 	Name, Text string
@@ -18,29 +18,40 @@ func (s *Server) features(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	levels := []featureLevel{}
-	for _, d := range feature.All() {
-		levels = append(levels, featureLevel{int(d.Level), d.Name, d.Text, int(d.Level) <= out.Active})
-	}
+	levels := []featureLevel{{int(feature.Newest), "newest", "The data of this release.", out.Active >= int(feature.Newest)}}
 	return struct {
-		Active       int
-		ActivatedAt  int64
-		Understood   int
-		Possible     int
-		Lacking      []string
-		HeldBy       []string
-		KeptUntil    int64    `json:",omitempty"`
-		WaitingFixes []string `json:",omitempty"`
-		Levels       []featureLevel
-		Servers      []*msg.FeatureServer
+		Active      int
+		ActivatedAt int64
+		Understood  int
+		Possible    int
+		Lacking     []string
+		HeldBy      []string
+		Obstacles   []string
+		Levels      []featureLevel
+		Servers     []*msg.FeatureServer
 	}{
-		out.Active, out.ActivatedAt, out.Understands, out.Possible, orEmpty(out.Lacking), orEmpty(out.Held),
-		out.KeptUntil, feature.WaitingFixes(feature.Level(out.Active)), levels, orEmpty(out.Servers),
+		out.Active, out.ActivatedAt, out.Understands, out.Possible, orEmpty(out.Lacking), orEmpty(out.Held), orEmpty(out.Obstacles),
+		levels, orEmpty(out.Servers),
 	}, nil
 }
 
-// activateFeature raises the cluster's feature level to the one in the request body. If the body names none, it uses the newest
-// possible level.
+// lowerFeature takes the cluster back to the feature level of the previous release.
+func (s *Server) lowerFeature(q *request) (any, error) {
+	var body struct{ DryRun bool }
+	if err := q.body(&body, true); err != nil {
+		return nil, err
+	}
+	out, err := callWrite(q, &msg.FeatureLower, &msg.FeatureLowerRequest{WriteOptions: q.writeOptions(), DryRun: body.DryRun})
+	if err != nil {
+		return nil, err
+	}
+	return struct {
+		Level                 int
+		Drops, Opens, Unready []string
+	}{out.Level, orEmpty(out.Drops), orEmpty(out.Opens), orEmpty(out.Unready)}, nil
+}
+
+// activateFeature raises the cluster's feature level to the one in the request body. If the body names none, it uses the newest.
 func (s *Server) activateFeature(q *request) (any, error) {
 	var body struct{ Level *int }
 	if err := q.body(&body, true); err != nil {
@@ -49,7 +60,7 @@ func (s *Server) activateFeature(q *request) (any, error) {
 	level := 0
 	if body.Level != nil {
 		if level = *body.Level; level < 1 {
-			return nil, bad("feature level %d: levels start at 1; leave Level out for the newest that all servers understand", level)
+			return nil, bad("feature level %d: levels start at 1; leave Level out for the newest", level)
 		}
 	}
 	out, err := callWrite(q, &msg.FeatureActivate, &msg.FeatureActivateRequest{WriteOptions: q.writeOptions(), Level: level})

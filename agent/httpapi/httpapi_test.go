@@ -152,15 +152,12 @@ func TestErrorsBecomeStatuses(t *testing.T) {
 // waits as they do, for clients that watch it.
 func TestListsOfLaterVersions(t *testing.T) {
 	h := serverOn(t, func(*rpc.Server) {})
-	for _, path := range []string{"/v1/services", "/v1/service/x", "/v1/volumes?type=csi",
-		"/v1/plugins", "/v1/vars", "/v1/job/x/services", "/v1/volumes/claims"} {
-		resp, body := do(t, "GET", h.URL+path, "")
-		if resp.StatusCode != 200 || body != "[]" || resp.Header.Get("X-Nomad-Index") != "1" || resp.Header.Get("X-Nomad-Knownleader") != "true" {
-			t.Errorf("%s: %d %q %v", path, resp.StatusCode, body, resp.Header)
-		}
+	resp, body := do(t, "GET", h.URL+"/v1/volumes/claims", "")
+	if resp.StatusCode != 200 || body != "[]" || resp.Header.Get("X-Nomad-Index") != "1" || resp.Header.Get("X-Nomad-Knownleader") != "true" {
+		t.Errorf("%d %q %v", resp.StatusCode, body, resp.Header)
 	}
 	begin := time.Now()
-	if resp, body := do(t, "GET", h.URL+"/v1/services?index=1&wait=20ms", ""); resp.StatusCode != 200 ||
+	if resp, body := do(t, "GET", h.URL+"/v1/volumes/claims?index=1&wait=20ms", ""); resp.StatusCode != 200 ||
 		body != "[]" || time.Since(begin) < 20*time.Millisecond {
 		t.Errorf("a blocking query came back after %s: %d %q", time.Since(begin), resp.StatusCode, body)
 	}
@@ -170,14 +167,7 @@ func TestListsOfLaterVersions(t *testing.T) {
 func TestWhatIsNotThere(t *testing.T) {
 	h := serverOn(t, func(*rpc.Server) {})
 	for ask, want := range map[string]string{
-		"GET /v1/acl/policies": "400 ACL support disabled", "PUT /v1/acl/token": "400 ACL support disabled",
-		"GET /v1/acl/auth-methods": "400 ACL support disabled", "DELETE /v1/acl/role/x": "400 ACL support disabled",
-		"GET /v1/volume/csi/x":           "404 volume not found",
-		"DELETE /v1/volume/csi/x/delete": "501 CSI and NFS volumes are not supported until all servers are upgraded",
-		"DELETE /v1/volumes/claim/x":     "404 volume claim not found",
-		"GET /v1/plugin/csi/x":           "404 plugin not found", "GET /v1/var/a/b": "404 variable not found",
-		"PUT /v1/var/a/b?lock-acquire":    "501 locks on variables are not supported until all servers are upgraded",
-		"DELETE /v1/service/a/b":          "404 service registration not found",
+		"DELETE /v1/volumes/claim/x":      "404 volume claim not found",
 		"GET /v1/agent/schedulers/config": `200 {"enabled_schedulers":["_core","batch"],"num_schedulers":2,"server_id":"s1"}`,
 		"GET /v1/none":                    "404 ",
 	} {

@@ -137,7 +137,7 @@ func (s *Server) imagePrune(q *request) (any, error) {
 	return out, nil
 }
 
-// imageLoad loads the image archive in the request's body into the cluster. Without a leader, or with older agents, it loads it
+// imageLoad loads the image archive in the request's body into the cluster. Without a leader, it loads it
 // onto the one node only.
 func (s *Server) imageLoad(q *request) (any, error) {
 	caller, id, err := s.callerForNode(q, q.param("node_id"))

@@ -28,6 +28,7 @@ func (s *Server) operatorRoutes() []Route {
 		put("/v1/operator/clock/reset", "Set the cluster's time to that of most servers' machines.", s.resetClock),
 		get("/v1/operator/feature", "Read the cluster's feature level, and what each server understands.", s.features),
 		put("/v1/operator/feature/activate", "Activate a feature level that all servers understand.", s.activateFeature),
+		put("/v1/operator/feature/lower", "Return to the feature level of the previous release.", s.lowerFeature),
 		get("/v1/operator/autopilot/health", "Read autopilot's view of the servers.", s.autopilotHealth),
 		stream("/v1/operator/snapshot", "Save the state, or restore it.", s.saveSnapshot).with(http.MethodPut, s.restoreSnapshot),
 		put("/v1/operator/snapshot/verify", "Tell whether a saved state could be restored.", s.verifySnapshot),

@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api"
-	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/when"
 )
 
@@ -39,9 +38,7 @@ func (q *request) inThePast(servers rpc.Caller) rpc.Caller {
 		_, r.Offset = q.at.Zone()
 		r.MinIndex = 0
 		out, err := msg.HistoryRead.Call(ctx, servers, r)
-		if errtext.UnknownCall.Begins(err) {
-			return nil, bad("the past cannot be read here: that needs servers that keep a history, so upgrade them")
-		} else if err != nil {
+		if err != nil {
 			return nil, err
 		}
 		return out.Response, nil

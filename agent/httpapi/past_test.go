@@ -3,15 +3,12 @@ package httpapi
 import (
 	"context"
 	"net/http"
-	"net/http/httptest"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -28,25 +25,6 @@ func TestNoRouteAnswersThePastWithThePresent(t *testing.T) {
 			if resp, body := do(t, method, h.URL+path+"?at=2026-01-01T03:00:00Z", "{}"); resp.StatusCode < http.StatusBadRequest {
 				t.Errorf("%s %s: %s %.100s", method, r.Path, resp.Status, body)
 			}
-		}
-	}
-}
-
-func TestOlderAgentsAndServersAreNoticed(t *testing.T) {
-	oldAgent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("[]")) }))
-	defer oldAgent.Close()
-	oldServer := serverOn(t, func(srv *rpc.Server) {
-		rpc.Handle(srv, msg.JobList, func(context.Context, *msg.JobListRequest) (*msg.JobListResponse, error) {
-			return &msg.JobListResponse{}, nil
-		})
-	})
-	for _, address := range []string{oldAgent.URL, oldServer.URL} {
-		c, err := api.New(api.Config{Address: address})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, _, err := c.Jobs().List(t.Context(), &api.Query{At: time.Unix(1_700_000_000, 0)}); err == nil || !strings.Contains(err.Error(), "upgrade") {
-			t.Errorf("got %v, want the advice to upgrade", err)
 		}
 	}
 }

@@ -30,17 +30,8 @@ func (s *Server) serviceRoutes() []Route {
 	}
 }
 
-// noCatalog reports whether a call failed with "not found", as it does on servers that predate the service
-// catalogue. Such a cluster has no registrations.
-func noCatalog(err error) bool {
-	return err != nil && model.CodeOf(err) == model.CodeNotFound
-}
-
 func (s *Server) listServices(q *request) (any, error) {
 	out, err := call(q, &msg.ServiceList, &msg.ServiceQuery{QueryOptions: q.query})
-	if noCatalog(err) {
-		return q.emptyList()
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -56,14 +47,6 @@ func (s *Server) listServices(q *request) (any, error) {
 func (s *Server) registrations(q *request, r *msg.ServiceQuery) (any, error) {
 	r.QueryOptions = q.query
 	out, err := call(q, &msg.ServiceRegistrations, r)
-	if noCatalog(err) {
-		if r.AllocID != "" {
-			if _, err := s.getAlloc(q); err != nil {
-				return nil, err
-			}
-		}
-		return q.emptyList()
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -88,9 +71,6 @@ func (s *Server) serviceStatus(q *request) (any, error) {
 func (s *Server) deleteRegistration(q *request) (any, error) {
 	out, err := call(q, &msg.ServiceDelete,
 		&msg.ServiceDeleteRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("name"), ID: q.r.PathValue("id")})
-	if noCatalog(err) {
-		return nil, model.Errorf(model.CodeNotFound, "service registration not found")
-	}
 	if err != nil {
 		return nil, err
 	}

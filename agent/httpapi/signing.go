@@ -38,10 +38,6 @@ func (s *Server) rotateSigningKey(q *request) (any, error) {
 	q.index(out.Index)
 	for _, k := range all.Keys {
 		if k.CreateIndex == out.Index {
-			if algorithm != "" && k.Algorithm != algorithm {
-				return nil, model.Errorf(model.CodeConflict, "the leader is too old to know %s, and made an %s key: upgrade the servers",
-					algorithm, k.Algorithm)
-			}
 			// Clear the key's indexes. Existing clients list the keys next, and would block waiting for an index
 			// above this key's.
 			shown := *k

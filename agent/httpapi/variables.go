@@ -21,34 +21,20 @@ func (s *Server) variableRoutes() []Route {
 			with(http.MethodPut, s.putVariable).with(http.MethodDelete, s.deleteVariable).faults(http.StatusBadRequest),
 		get("/v1/var-history/{path...}", "The present and previous values of a variable, newest first. To revert, write one of them again.", s.variableHistory),
 		put("/v1/operator/variable-key/export", "Return the `Key` that encrypts the variables.", func(q *request) (any, error) {
-			out, err := call(q, &msg.VariableKeyExport, &msg.VariableKeyRequest{WriteOptions: q.writeOptions()})
-			return out, oldServers(err)
+			return call(q, &msg.VariableKeyExport, &msg.VariableKeyRequest{WriteOptions: q.writeOptions()})
 		}),
 		put("/v1/operator/variable-key/import", "Give the `Key` back to servers that all lack it.", func(q *request) (any, error) {
 			var body struct{ Key string }
 			if err := q.body(&body, false); err != nil {
 				return nil, err
 			}
-			out, err := call(q, &msg.VariableKeyImport, &msg.VariableKeyRequest{WriteOptions: q.writeOptions(), Secret: body.Key})
-			return out, oldServers(err)
+			return call(q, &msg.VariableKeyImport, &msg.VariableKeyRequest{WriteOptions: q.writeOptions(), Secret: body.Key})
 		}),
 	}
 }
 
-// oldServers explains the error from a leader that predates variables. Variable writes never return CodeNotFound
-// for any other reason.
-func oldServers(err error) error {
-	if model.CodeOf(err) == model.CodeNotFound {
-		return &statusError{http.StatusNotImplemented, "variables are not supported until all servers are upgraded: " + err.Error()}
-	}
-	return err
-}
-
 func (s *Server) listVariables(q *request) (any, error) {
 	out, err := call(q, &msg.VariableList, &msg.IDQuery{QueryOptions: q.query})
-	if model.CodeOf(err) == model.CodeNotFound { // older servers
-		return q.emptyList()
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -61,9 +47,6 @@ func (s *Server) getVariable(q *request) (any, error) {
 		return nil, bad("missing variable path")
 	}
 	out, err := call(q, &msg.VariableGet, &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("path")})
-	if model.CodeOf(err) == model.CodeNotFound { // older servers
-		return missing("variable")(q)
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -80,9 +63,6 @@ func (s *Server) variableHistory(q *request) (any, error) {
 		return nil, bad("missing variable path")
 	}
 	out, err := call(q, &msg.VariableHistory, &msg.IDQuery{QueryOptions: q.query, ID: path})
-	if model.CodeOf(err) == model.CodeNotFound { // older servers
-		return nil, &statusError{http.StatusNotImplemented, "previous values of variables are not kept until all servers are upgraded"}
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -147,11 +127,7 @@ func (s *Server) putVariable(q *request) (any, error) {
 	r.Namespace = cmp.Or(body.Namespace, r.Namespace)
 	r.Items = body.Items
 	r.Lock = body.Lock
-	out, err := call(q, &method, r)
-	if locking && model.CodeOf(err) == model.CodeNotFound {
-		return nil, &statusError{http.StatusNotImplemented, "locks on variables are not supported until all servers are upgraded"}
-	}
-	return q.variableWritten(out, err)
+	return q.variableWritten(call(q, &method, r))
 }
 
 func (s *Server) deleteVariable(q *request) (any, error) {
@@ -181,7 +157,7 @@ func (s *Server) deleteVariable(q *request) (any, error) {
 // variableWritten handles the result of a variable write. On a conflict it writes the 409 response itself.
 func (q *request) variableWritten(out *msg.VariableResponse, err error) (*model.Variable, error) {
 	if err != nil {
-		return nil, oldServers(err)
+		return nil, err
 	}
 	q.index(out.Index)
 	if out.Warning != "" {

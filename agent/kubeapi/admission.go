@@ -39,9 +39,6 @@ func (q *request) byUser() bool { return q.r != nil || q.planned }
 
 // admit returns the object to store: changed by LimitRanges and mutating webhooks, and valid by its kind's rules and the validating webhooks.
 func (q *request) admit(next, current kinds.Object) (kinds.Object, error) {
-	if err := q.needLevel(q.res.Level); err != nil {
-		return nil, err
-	}
 	if current == nil {
 		if err := q.res.CheckNew(next); err != nil {
 			return nil, err

@@ -18,7 +18,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/copies"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -38,7 +37,7 @@ func isClaimInUse(snap *state.Snapshot, row *kube.Object) bool {
 // removes only a claim's row, because whoever named its owner may not have the right to delete volumes.
 func (q *request) takesVolume(o kinds.Object) bool {
 	volume := view.InstanceVolume(o)
-	if volume == "" || q.unattended || q.snap.FeatureLevel() < feature.Postgres {
+	if volume == "" || q.unattended {
 		return false
 	}
 	return len(q.snap.VolumesNamed(q.namespace, volume)) > 0 || q.snap.CSIVolume(q.namespace, volume) != nil
@@ -53,7 +52,7 @@ func isMounted(snap *state.Snapshot, volumes []*model.HostVolume) bool {
 // reclaims reports whether the caller's deletion of a claim takes the host volume of its name to the trash. A volume that a user has
 // made beforehand is retained like a PersistentVolume. So is one that a job file uses too.
 func (q *request) reclaims(row *kube.Object) bool {
-	if !q.is(kube.ClaimKind) || q.snap.FeatureLevel() < feature.Stacks || row.Memo[kube.MemoVolumes] != "" {
+	if !q.is(kube.ClaimKind) || row.Memo[kube.MemoVolumes] != "" {
 		return false
 	}
 	volumes := q.snap.VolumesNamed(q.namespace, q.name)

@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // ephemeralContainers is the subresource of a pod that kubectl debug writes.
@@ -36,9 +35,6 @@ func (q *request) debug() error {
 func (q *request) addContainers(next, current *corev1.Pod) (kinds.Object, error) {
 	refuse := func(text string) (kinds.Object, error) {
 		return nil, translate.Refusal{{Field: "spec.ephemeralContainers", Text: text}}
-	}
-	if err := q.needLevel(feature.Operators); err != nil {
-		return nil, err
 	}
 	pod := current.DeepCopy()
 	pod.Spec.EphemeralContainers = next.Spec.EphemeralContainers

@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/translate"
 	"github.com/steppe-project/steppe/agent/kubeapi/webhook"
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -31,12 +30,6 @@ func (q *request) checkDefinition(row *kube.Object) error {
 		return err
 	}
 	own := defined[0]
-	if err := q.needLevel(feature.Operators); err != nil && own.Custom.Webhook != nil {
-		return err
-	}
-	if err := q.needLevel(feature.Postgres); err != nil && own.Group == kube.Gateway {
-		return err
-	}
 	if other := q.resourceOf(q.snap, own.Group, own.Kind); other != nil && other.Plural != own.Plural {
 		return translate.Unsupported{{Field: "spec.names.kind", Text: fmt.Sprintf("%s.%s has the kind %s already", other.Plural, other.Group, own.Kind)}}
 	}

@@ -17,7 +17,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -130,7 +129,7 @@ func (q *request) beginDeletion(current kinds.Object, options *metav1.DeleteOpti
 	case q.restoresBuiltin():
 		current.SetUID(uuid.NewUUID()) // kubectl waits until the object has another UID than the answer
 		return true, nil
-	case q.is("Pod") && (row == nil || q.snap.FeatureLevel() >= feature.Operators):
+	case q.is("Pod"):
 		return false, q.deletePod(current.(*corev1.Pod), options)
 	case q.takesVolume(current):
 		return q.deleteInstanceClaim(current, row, options)
@@ -151,12 +150,12 @@ func (q *request) beginDeletion(current kinds.Object, options *metav1.DeleteOpti
 		return false, err
 	}
 	next.DeleteTime = time.Now().UnixNano()
-	if q.snap.FeatureLevel() >= feature.Postgres && isClaimInUse(q.snap, &next) {
+	if isClaimInUse(q.snap, &next) {
 		next.Finalizers = append(next.Finalizers, kube.ClaimProtection)
 	}
 	next.DeletesVolumes = next.DeletesVolumes || !q.unattended && q.reclaims(row)
 	if len(next.Finalizers) == 0 {
-		return !q.is("Pod"), q.remove() // for a pod, clients expect the deleted object rather than a Status
+		return true, q.remove()
 	}
 	if q.is(kube.ClaimKind) && !next.DeletesVolumes && len(q.snap.VolumesNamed(q.namespace, q.name)) > 0 {
 		q.warn("its data stays, and a new claim of that name gets it: steppe volume delete removes it")
@@ -201,8 +200,6 @@ func (q *request) orphanObstacle(row *kube.Object) string {
 	switch job := q.snap.Job(row.Key.Namespace, row.Job); {
 	case row.Key.Group == kube.Batch || q.is("Pod"):
 		return "pods cannot outlive their " + q.res.Kind + ": leave out --cascade=orphan"
-	case q.snap.FeatureLevel() < feature.Postgres:
-		return "pods can outlive their workload once all servers are upgraded: see steppe operator feature list"
 	case job != nil && !job.Group(job.ID).BindsLate():
 		return "its job is from an older release or from a job file, and no workload could take it over: first run kubectl rollout restart"
 	}

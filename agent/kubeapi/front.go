@@ -284,8 +284,6 @@ func (q *request) serveSubresource() error {
 		return q.debug()
 	case "eviction":
 		return q.evict()
-	case refreshPath:
-		return q.refresh()
 	}
 	return q.stream()
 }

@@ -19,7 +19,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -32,9 +31,6 @@ func (q *request) checkGrant(e edit) (grants bool, err error) {
 	same := e.old != nil && kube.SameGrant(e.old, &e.Row)
 	switch {
 	case same && (e.old.Ceiling != nil || e.old.DeleteTime != 0):
-		return false, nil
-	case q.snap.FeatureLevel() < feature.Operators:
-		q.warn("it has no effect until all servers are upgraded, and you apply it again")
 		return false, nil
 	case q.who().App != "":
 		q.warn("a repository cannot grant rights, so it %s", view.DormantRole)

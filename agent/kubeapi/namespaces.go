@@ -17,7 +17,6 @@ import (
 	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/sets"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -109,7 +108,7 @@ func foreignContent(snap *state.Snapshot, namespace string) string {
 	}
 	const volumeAdvice = "volumes, such as %q, whose data is deleted only on request: run kubectl delete all --all -n %s, then steppe volume delete"
 	for v := range snap.Volumes(all) {
-		if snap.FeatureLevel() < feature.Operators || !wasClaimed(snap, v) {
+		if !wasClaimed(snap, v) {
 			return fmt.Sprintf(volumeAdvice, v.Name, namespace)
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/rbac"
-	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/kubestatus"
@@ -43,9 +42,7 @@ func (q *request) proxyNode() error {
 	segments := strings.Split(strings.Trim(q.r.URL.Path, "/"), "/")
 	asked := &msg.KubeletMetricsRequest{NodeID: node.ID, Path: "/" + strings.Join(segments[ownSegments:], "/")}
 	page, err := msg.ClientKubeletMetrics.Call(q.ctx, q.cfg.Servers, asked)
-	if rpc.IsUnknownMethod(err) {
-		return apierrors.NewServiceUnavailable("the node's agent is too old for container metrics: upgrade it")
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	return q.sendDocument(kubestatus.MetricsType, page.Text, nil)

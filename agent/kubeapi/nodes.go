@@ -24,7 +24,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -39,8 +38,6 @@ func (q *request) saveNode(next, current *corev1.Node) (kinds.Object, error) {
 		return nil, err
 	case len(meta) > 0 && cmp.Or(next.ResourceVersion, current.ResourceVersion) != current.ResourceVersion:
 		return nil, q.conflict("the object has been modified; please apply your changes to the latest version and try again")
-	case meta[model.MetaTaints] != nil && q.snap.FeatureLevel() < feature.Operators:
-		return nil, apierrors.NewServiceUnavailable("nodes have taints once all servers are upgraded: see steppe operator feature list")
 	case meta[model.MetaTaints] != nil:
 		q.warnOfEarlyTolerations()
 	}

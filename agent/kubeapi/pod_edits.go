@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -23,9 +22,6 @@ const maxGrace = 365 * 24 * 60 * 60
 
 // editPod saves the pod of a workload, of which only labels, annotations and a controller's additions to the status can change.
 func (q *request) editPod(next, current kinds.Object) (kinds.Object, error) {
-	if err := q.needLevel(feature.Operators); err != nil {
-		return nil, err
-	}
 	a := q.viewOf(q.snap).Alloc(q.viewName())
 	edit := kube.PodEdit{Namespace: q.namespace, AllocID: a.ID, EditIndex: cmp.Or(a.Pod, &model.AllocPod{}).EditIndex}
 	if read, _, err := kinds.ParseVersion(next.GetResourceVersion()); err == nil && read != 0 && read < edit.EditIndex {
@@ -60,9 +56,6 @@ func (q *request) editPod(next, current kinds.Object) (kinds.Object, error) {
 
 // editPodStatus saves the conditions of controllers, by which they open readiness gates.
 func (q *request) editPodStatus(edit kube.PodEdit, next, current kinds.Object) (kinds.Object, error) {
-	if err := q.needLevel(feature.Postgres); err != nil {
-		return nil, err
-	}
 	added, err := q.addedStatus(next)
 	if err != nil || string(added) == optional.Value(q.snap.Alloc(edit.AllocID).Pod).Status {
 		return current, err

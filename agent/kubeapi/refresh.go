@@ -2,11 +2,8 @@ package kubeapi
 
 import (
 	"context"
-	"net/http"
 	"strconv"
 	"strings"
-
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -14,20 +11,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 )
-
-// refreshPath is a URL suffix for a ConfigMap or Secret. Older Steppe CLIs POST to it after `var put`. API discovery does not list it.
-const refreshPath = "refresh"
-
-func (q *request) refresh() error {
-	q.subresource = ""
-	if err := q.authorize("update"); err != nil {
-		return err
-	}
-	if err := q.attempt(q.follow); err != nil {
-		return err
-	}
-	return q.send(http.StatusOK, metav1.Status{TypeMeta: coreType("Status"), Status: metav1.StatusSuccess})
-}
 
 // Follow updates the jobs that use a ConfigMap or Secret, after the Steppe variable that holds its values was written. before
 // is the variable's earlier value, or nil.

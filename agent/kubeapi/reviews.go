@@ -21,7 +21,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // The lifetimes of a requested token.
@@ -180,9 +179,6 @@ func (q *request) requestToken() error {
 
 func (q *request) signToken(r *authenticationv1.TokenRequest) (err error) {
 	reader, account := q.viewOf(q.snap), acl.Account{Namespace: q.namespace, Name: q.name}
-	if q.snap.FeatureLevel() < feature.Operators {
-		return apierrors.NewServiceUnavailable("accounts have tokens once all servers are upgraded: see steppe operator feature list")
-	}
 	if o, err := reader.Get(q.res, q.viewName()); o == nil {
 		if err != nil {
 			return err

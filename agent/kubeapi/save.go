@@ -26,7 +26,6 @@ import (
 	"github.com/steppe-project/steppe/internal/optional"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -46,9 +45,6 @@ func (q *request) attempt(change func() error) error {
 	}
 	defer unlock()
 	q.snap = q.cfg.Store.Snapshot()
-	if err := q.needLevel(feature.Objects); err != nil {
-		return err
-	}
 	warnings := slices.Clone(q.warnings)
 	for range maxAttempts {
 		if err := q.ctx.Err(); err != nil {
@@ -89,13 +85,6 @@ func (q *request) lockChanges() (unlock func(), err error) {
 		own()
 		leave()
 	}, nil
-}
-
-func (q *request) needLevel(level feature.Level) error {
-	if q.snap.FeatureLevel() < level {
-		return apierrors.NewServiceUnavailable("the Kubernetes API takes such writes once all servers are upgraded: see steppe operator feature list")
-	}
-	return nil
 }
 
 func (q *request) writeOptions() msg.WriteOptions {
@@ -245,7 +234,7 @@ func (q *request) withTypeOf(next, current kinds.Object) kinds.Object {
 func (q *request) checkWritable(current kinds.Object) error {
 	key := q.key()
 	adoptable := q.res.Group == kinds.Registration || key.VariablePath() != "" || q.is("Namespace") || q.is("ServiceAccount") ||
-		view.InstanceVolume(current) != "" && q.snap.FeatureLevel() >= feature.Postgres
+		view.InstanceVolume(current) != ""
 	if q.res.Role == kinds.Derived || current != nil && q.snap.Object(key) == nil && !adoptable {
 		return q.viewOnly(current)
 	}
@@ -254,10 +243,6 @@ func (q *request) checkWritable(current kinds.Object) error {
 	}
 	if current != nil {
 		return nil
-	}
-	if over := len(key.VariablePath()) - model.MaxVariablePath; over > 0 && q.snap.FeatureLevel() < feature.Postgres {
-		return translate.Unsupported{{Field: "metadata.name",
-			Text: fmt.Sprintf("must be no more than %d characters until all servers are upgraded", len(q.name)-over)}}
 	}
 	if q.res.Namespaced && !q.hasNamespace() && q.writer == nil { // not checked for a `steppe apply` plan, which may create the namespace
 		return apierrors.NewNotFound(schema.GroupResource{Resource: "namespaces"}, q.namespace)

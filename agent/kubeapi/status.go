@@ -1,14 +1,12 @@
 package kubeapi
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 const maxStatusBytes = 64 << 10
@@ -16,7 +14,7 @@ const maxStatusBytes = 64 << 10
 // addedStatus returns what a controller adds to a derived status, such as a condition of its own or the address of its load balancer.
 func (q *request) addedStatus(next kinds.Object) ([]byte, error) {
 	derived, err := q.viewOf(q.snap).Observed(q.res, q.viewName())
-	if err = cmp.Or(err, q.needLevel(feature.Operators)); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	if derived == nil {

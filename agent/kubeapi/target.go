@@ -114,9 +114,8 @@ func (q *request) resolve() *kinds.Resource {
 		}
 		placed := r.Namespaced && (q.namespace != "" || q.name == "") || !r.Namespaced && q.namespace == ""
 		readsStatus := q.subresource == "status" && q.r.Method == http.MethodGet && r.Custom == nil
-		refreshes := q.subresource == refreshPath && q.r.Method == http.MethodPost && r.Key(q.namespace, q.name).VariablePath() != ""
 		scrapes := q.subresource == nodeMetrics && q.r.Method == http.MethodGet && r.Group == "" && r.Kind == "Node"
-		if placed && (q.subresource == "" || readsStatus || refreshes || scrapes || slices.Contains(r.Subresources, q.subresource)) {
+		if placed && (q.subresource == "" || readsStatus || scrapes || slices.Contains(r.Subresources, q.subresource)) {
 			return r
 		}
 	}

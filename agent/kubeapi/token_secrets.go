@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -40,9 +39,6 @@ func (q *request) fillToken(next, current kinds.Object) (uid string, err error) 
 		return "", err
 	case account == nil:
 		q.warn("it gets no token, because there is no ServiceAccount %q: create that, and then the Secret again", name)
-		return "", nil
-	case q.snap.FeatureLevel() < feature.Postgres: // an older server would accept the token after the Secret's deletion
-		q.warn("it gets no token until all servers are upgraded; kubectl create token makes one")
 		return "", nil
 	case q.dryRun:
 		return "", nil

@@ -18,7 +18,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -165,7 +164,7 @@ func (m *masker) entries(v reflect.Value, namespace string) (out reflect.Value, 
 
 func (m *masker) readsOutput(namespace string) bool {
 	may := func(c acl.Capability) bool { return m.who.May(acl.Namespace, namespace, c) }
-	return may(acl.ReadLogs) || may(acl.ReadCrashes) || m.present.FeatureLevel() < feature.Gates
+	return may(acl.ReadLogs) || may(acl.ReadCrashes)
 }
 
 // SeesFormerSecrets reports whether a caller gets the plain values that have become secrets. Whoever may submit jobs can read

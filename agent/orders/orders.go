@@ -27,6 +27,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/join"
 	"github.com/steppe-project/steppe/model/rotation"
 )
@@ -51,6 +52,7 @@ func (o *Relay) Routes(mux *http.ServeMux) {
 		"GET " + admin.MachinesPath:    o.listMachines,
 		"PUT " + admin.MachinePath:     o.passOrder,
 		"PUT " + admin.MachineFilePath: o.passFile,
+		"PUT " + admin.LowerPath:       o.lowerLevel,
 		"PUT " + admin.RebootPath:      o.passReboot,
 	} {
 		mux.HandleFunc(route, admin.Handler(func(r *http.Request) (any, error) {
@@ -64,10 +66,10 @@ func (o *Relay) Routes(mux *http.ServeMux) {
 }
 
 // Reboots returns the operation that reboots machines in turn.
-func (o *Relay) Reboots(driver *operations.Driver, floats func(nodeID string) bool, levels proposal.Levels) *reboot.Handlers {
+func (o *Relay) Reboots(driver *operations.Driver, floats func(nodeID string) bool) *reboot.Handlers {
 	return reboot.New(reboot.Config{
 		Store: o.Store, Driver: driver, Now: o.Host.Now, Voters: o.voters, Order: o.sendOrder, Floats: floats,
-		Machines: o.inRebootOrder, Writer: proposal.Writer{Store: o.Store, Proposer: o.Host}, Levels: levels,
+		Machines: o.inRebootOrder, Writer: proposal.Writer{Store: o.Store, Proposer: o.Host},
 		CheckSwitch: func(ctx context.Context, namespace, name string) error {
 			return replicas.CheckLoss(auth.AsRoot(ctx), o.RPC.Caller(), namespace, name, "-force")
 		},
@@ -173,6 +175,22 @@ func (o *Relay) passReboot(r *http.Request) (any, error) {
 	out, err := msg.NodeReboot.Call(r.Context(), o.RPC.Caller(), request)
 	if request.SetsWindow {
 		o.Guard.Record(r.Context(), who, "Node.RebootWindow", &msg.NameRequest{Name: fmt.Sprint(request.Window)}, err)
+	}
+	return out, err
+}
+
+func (o *Relay) lowerLevel(r *http.Request) (any, error) {
+	request := new(msg.FeatureLowerRequest)
+	if err := json.NewDecoder(r.Body).Decode(request); err != nil {
+		return nil, err
+	}
+	if o.CaughtUp(r.Context()) && o.Store.Snapshot().FeatureLevel() < feature.Newest {
+		return new(msg.FeatureLowerResponse), nil // the leader may have gone back already, and not know the call
+	}
+	out, err := msg.AgentLower.Call(r.Context(), o.RPC.Caller(), request)
+	if !request.DryRun {
+		root, _ := o.Guard.Resolve(auth.AsRoot(r.Context()), "") // never fails for root
+		o.Guard.Record(r.Context(), root, msg.FeatureLower.Name, request, err)
 	}
 	return out, err
 }

@@ -174,8 +174,3 @@ func outcomeUnknown(name string) error {
 func protocolErrorf(format string, args ...any) error {
 	return model.Errorf(model.CodeInvalid, "protocol error: %s", fmt.Sprintf(format, args...))
 }
-
-// IsUnknownMethod reports whether err says that the agent which was called does not have the method.
-func IsUnknownMethod(err error) bool {
-	return model.CodeOf(err) == model.CodeNotFound && (errtext.UnknownCall.Begins(err) || errtext.UnknownToAgent.Begins(err))
-}

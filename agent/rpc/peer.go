@@ -24,8 +24,8 @@ type Peer struct {
 	// without encryption. Any agent could mint a certificate with any name, so Name must not be used for
 	// authorization.
 	Name string
-	// Region is the region named in the peer's certificate. It is "" if the connection is unencrypted, if the operator supplied
-	// the certificates, or if the peer runs an older version.
+	// Region is the region named in the peer's certificate. It is "" if the connection is unencrypted, or if the operator supplied
+	// the certificates.
 	Region string
 	// Role says whether the peer is a server or a client. It is RoleAny if the certificate cannot prove that, because clients
 	// hold the key of its CA too.

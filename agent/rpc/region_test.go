@@ -204,6 +204,23 @@ func TestRaftStaysInItsRegion(t *testing.T) {
 	_ = c.Close()
 }
 
+func TestCertificateWithoutARegionIsRefused(t *testing.T) {
+	east := startIn(t, "e1", keyOf(t, "e1", "east"), knows("east"))
+	nameless := startIn(t, "n1", keyOf(t, "n1", ""), knows("east"))
+	if _, err := east.lis.Raft().Dial(nameless.addr, time.Second); err == nil || !strings.Contains(err.Error(), `not "east"`) {
+		t.Errorf("dialled for Raft: %v", err)
+	}
+	pool := NewPool(keyOf(t, "e2", "east"), slog.Default())
+	defer pool.Close()
+	if _, err := echo.Call(testCtx(t), pool.At(nameless.addr), &note{}); err == nil || !strings.Contains(err.Error(), `not "east"`) {
+		t.Errorf("dialled for a call: %v", err)
+	}
+	if c, err := nameless.lis.Raft().Dial(east.addr, time.Second); err == nil { // under TLS 1.3, the dialler learns of a refusal later
+		defer c.Close()
+	}
+	waitFor(t, func() bool { return strings.Contains(east.log.String(), "refused a connection") })
+}
+
 // TestWrongRegionMovesOn: without encryption nothing but the answer tells that a
 // server is of another region.
 func TestWrongRegionMovesOn(t *testing.T) {

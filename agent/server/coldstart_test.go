@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // TestColdStart: db, api and web of one job run on a node; it boots anew. Each may begin
@@ -17,7 +16,6 @@ func TestColdStart(t *testing.T) { bubble(t, testColdStart) }
 
 func testColdStart(t *testing.T) {
 	c := start(t, server.Config{})
-	c.until("jobs may depend on others", func() bool { return c.store.Snapshot().FeatureLevel() >= feature.Dependencies })
 	n := newNode("n1")
 	n.ReportsFrom = 1000
 	before := c.join(n, true)

@@ -31,8 +31,6 @@ type Config struct {
 	LeaseTTL time.Duration
 	// Understands is the newest feature level that this binary supports; 0 means feature.Newest.
 	Understands feature.Level
-	// Installed is when this binary was installed, from which the cluster keeps its feature level for a while. Zero is long ago.
-	Installed time.Time
 	// Initial are the settings that a cluster starts with, when nobody has set any.
 	Initial control.DefaultSettings
 	// ServiceRange is the configured range of virtual service addresses. If empty, the cluster keeps its range, or

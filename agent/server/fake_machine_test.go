@@ -79,7 +79,7 @@ func (p *fakeProcess) passes() bool {
 func (s *site) addMachine(name, class string, memoryMB int64) {
 	n := containerNode(name)
 	n.NodeClass, n.NodeResources.Memory.MemoryMB = class, memoryMB
-	maps.Copy(n.Attributes, map[string]string{model.AttrServices: "1", model.AttrNetwork: "1", mesh.AttrSupported: "1", model.AttrVolumesDir: "/volumes"})
+	maps.Copy(n.Attributes, map[string]string{model.AttrNetwork: "1", mesh.AttrSupported: "1", model.AttrVolumesDir: "/volumes"})
 	m := &fakeMachine{
 		Node: n, site: s, processes: map[string]*fakeProcess{}, disks: map[string]*disk{}, standbys: map[string]*disk{}, restarts: map[string]uint64{},
 	}

@@ -209,6 +209,7 @@ func launchIn(t testing.TB, r *region, cfg server.Config, dir string) *cluster {
 	}
 	c.host, err = consensus.Open(consensus.Config{
 		ID: c.id, Addr: c.addr, Dir: logDir, Streams: listener.Raft(), Machine: fsm.NewAt(c.store, cfg.Understands), Logger: log,
+		FirstCommands: func() ([]fsm.Command, error) { return c.server.Features().FirstCommands() },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -233,7 +234,7 @@ func launchIn(t testing.TB, r *region, cfg server.Config, dir string) *cluster {
 		r.prepare(c)
 	}
 	r.set(gossip.Member{ID: c.id, Status: gossip.StatusAlive, Meta: gossip.Meta{
-		Name: "s" + c.id[:4], Region: cfg.Region, Server: true, RPCAddr: c.addr,
+		Name: "s" + c.id[:4], Region: cfg.Region, Server: true, RPCAddr: c.addr, Level: int(cfg.Understands),
 	}})
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -303,9 +304,11 @@ type node struct {
 }
 
 func newNode(name string) *model.Node {
+	attrs := model.ReleaseAttributes()
+	attrs["kernel.name"], attrs["driver.raw_exec"] = "linux", "1"
 	return &model.Node{
 		ID: proposal.RandomID(), SecretID: proposal.RandomID(), Name: name, Datacenter: "dc1", NodePool: model.DefaultNodePool,
-		Attributes: map[string]string{"kernel.name": "linux", "driver.raw_exec": "1"},
+		Attributes: attrs,
 		NodeResources: &model.NodeResources{
 			Cpu: model.NodeCpuResources{CpuShares: 4000, TotalCpuCores: 4}, Memory: model.NodeMemoryResources{MemoryMB: 8192},
 			Disk: model.NodeDiskResources{DiskMB: 100_000},

@@ -46,7 +46,6 @@ func testServerWithoutHistoryAsksAnother(t *testing.T) {
 	between := first.host.Now()
 	first.register(job("late", 1))
 	second := launch(t, first.region, server.Config{Region: model.DefaultRegion, Past: noHistory})
-	second.tell(newest)
 	second.until("the state", func() bool { return second.store.Snapshot().Job(model.DefaultNamespace, "late") != nil })
 
 	if jobs, err := second.jobsAt(between); err != nil || len(jobs) != 1 || jobs[0].ID != "early" {

@@ -11,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/agent/server/features"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
@@ -99,7 +99,7 @@ func (s *Server) knownServers() []autopilot.KnownServer {
 		out = append(out, autopilot.KnownServer{
 			ID: m.ID, Name: m.Meta.Name + "." + m.Meta.Region, Addr: m.Meta.RPCAddr, Build: m.Meta.Build,
 			Status: string(m.Status), NonVoter: m.Meta.NonVoter, Zone: m.Meta.Zone, Upgrade: m.Meta.Upgrade,
-			Understands: max(feature.Level(m.Meta.Level), feature.Base), Holds: m.Meta.Holds, OnTrial: m.Meta.OnTrial, Cluster: m.Meta.Cluster,
+			Understands: feature.Level(m.Meta.Level), Holds: m.Meta.Holds, OnTrial: m.Meta.OnTrial, Cluster: m.Meta.Cluster,
 		})
 	}
 	if !self {
@@ -107,9 +107,6 @@ func (s *Server) knownServers() []autopilot.KnownServer {
 	}
 	return out
 }
-
-// healthy reports whether autopilot considers all Raft members healthy.
-func (s *Server) healthy() bool { return s.autopilot.Health().Healthy }
 
 // featureServers returns the union of the Raft members and the servers that gossip knows.
 func (s *Server) featureServers() []feature.Server {
@@ -185,8 +182,15 @@ func AuthorizeTunnel(store *state.Store) func(context.Context, rpc.NodeHello) er
 	}
 }
 
-// AccessWaits reports whether access control cannot start yet because some agents are too old to enforce it.
-func (s *Server) AccessWaits() bool { return s.access.Waits() }
+// reachServer returns a caller for a server in Raft's configuration.
+func (s *Server) reachServer(id string) rpc.Caller {
+	servers, _ := s.deps.Host.Servers() // an unknown server cannot be reached
+	peer := consensus.Server{ID: id}
+	if i := slices.IndexFunc(servers, func(p consensus.Server) bool { return p.ID == id }); i >= 0 {
+		peer = servers[i]
+	}
+	return s.reachPeer(peer)
+}
 
-// Levels tells how far the first use of a new feature may raise the feature level.
-func (s *Server) Levels() proposal.Levels { return s.features.Usable }
+// Features returns the part that moves the cluster's feature level.
+func (s *Server) Features() *features.Handlers { return s.features }

@@ -17,7 +17,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/routing"
 )
@@ -35,10 +34,6 @@ type shop struct {
 
 func newShop(t *testing.T, servers int) *shop {
 	s := &shop{all: startMany(t, servers, server.Config{LeaseTTL: time.Hour}), node: containerNode("n1"), fate: map[string]string{}}
-	for _, c := range s.all {
-		c.tell(newest)
-	}
-	awaitLevel(feature.Newest, s.all...)
 	s.all[0].until("leader", func() bool {
 		s.cluster = leader(s.all)
 		return s.cluster != nil
@@ -47,13 +42,12 @@ func newShop(t *testing.T, servers int) *shop {
 	return s
 }
 
-// containerNode is a node of the newest version, with ports and containers.
+// containerNode is a node with ports and containers.
 func containerNode(name string) *model.Node {
 	n := newNode(name)
 	address := model.NodeNetworkAddress{Family: "ipv4", Alias: "default", Address: "127.0.0.1"}
 	n.NodeResources.NodeNetworks = []*model.NodeNetworkResource{{Mode: "host", Addresses: []model.NodeNetworkAddress{address}}}
 	n.NodeResources.MinDynamicPort, n.NodeResources.MaxDynamicPort = 20000, 21000
-	n.Attributes[model.AttrHealth], n.Attributes[model.AttrLevel] = model.HealthOfAllJobs, fmt.Sprint(int(feature.Newest))
 	n.Drivers["docker"] = &model.DriverInfo{Detected: true, Healthy: true}
 	return n
 }

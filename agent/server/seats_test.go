@@ -2,23 +2,15 @@ package server_test
 
 import (
 	"context"
-	"fmt"
-	"io"
-	"log/slog"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server"
 	"github.com/steppe-project/steppe/agent/server/proposal"
-	"github.com/steppe-project/steppe/fsm"
-	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // pilotSettings are short, and bear with a slow machine.
@@ -63,16 +55,6 @@ func (c *cluster) awaitVoters(what string, members int, want ...*cluster) {
 	})
 }
 
-// awaitLevel waits until all are at a feature level.
-func awaitLevel(want feature.Level, all ...*cluster) {
-	for _, c := range all {
-		c.t.Helper()
-		c.until("feature level", func() bool { return c.store.Snapshot().FeatureLevel() == want })
-	}
-}
-
-func newest(m *gossip.Meta) { m.Level = int(feature.Newest) }
-
 func TestZoneFailover(t *testing.T) { bubble(t, testZoneFailover) }
 
 func testZoneFailover(t *testing.T) {
@@ -80,24 +62,18 @@ func testZoneFailover(t *testing.T) {
 	lead := leader(all)
 	// Clean-up would remove the failed one once it has lost its vote.
 	zones := func(a *model.AutopilotConfiguration) { a.EnableRedundancyZones, a.CleanupDeadServers = true, false }
-	if err := lead.set(zones); model.CodeOf(err) != model.CodeConflict || !strings.Contains(err.Error(), "needs feature level 2") {
-		t.Fatalf("zones at the base level: %v", err)
-	}
 	for i, c := range all {
-		c.tell(newest)
 		c.tell(func(m *gossip.Meta) { m.Zone = string(rune('a' + i)) })
 	}
 	if err := lead.set(nil); err != nil {
 		t.Fatal(err)
 	}
-	awaitLevel(feature.Newest, all...)
 	if err := lead.set(zones); err != nil {
 		t.Fatal(err)
 	}
 	i := slices.IndexFunc(all, func(c *cluster) bool { return c != lead })
 	victim := all[i]
 	standby := launch(t, lead.region, server.Config{Region: model.DefaultRegion})
-	standby.tell(newest)
 	standby.tell(func(m *gossip.Meta) { m.Zone = string(rune('a' + i)) })
 	lead.awaitVoters("standby", 4, all...)
 	health := func() *msg.ServersHealthResponse {
@@ -118,7 +94,6 @@ func testZoneFailover(t *testing.T) {
 
 	// It is back: the one that took its place keeps it.
 	back := launchIn(t, lead.region, server.Config{ID: victim.id, Region: model.DefaultRegion}, victim.dir)
-	back.tell(newest)
 	back.tell(func(m *gossip.Meta) { m.Zone = string(rune('a' + i)) })
 	lead.until("health of four", func() bool { return health().Healthy })
 	lead.awaitVoters("it as a standby", 4, append(rest, standby)...)
@@ -217,95 +192,6 @@ func removed(t *testing.T, says func(c *cluster)) {
 	all[i].stop()
 	says(all[i])
 	lead.awaitVoters("removal", 3, slices.Delete(slices.Clone(all), i, i+1)...)
-}
-
-// TestMixedLevels: beside a server that knows no levels the cluster stays as it was,
-// whoever asks; when that one is renewed the level is activated, and an older binary
-// gets no further on such data, nor into the cluster.
-func TestMixedLevels(t *testing.T) { bubble(t, testMixedLevels) }
-
-func testMixedLevels(t *testing.T) {
-	r := newRegion(t)
-	var all []*cluster
-	var peers []consensus.Peer
-	for i := range 3 {
-		cfg := server.Config{Region: model.DefaultRegion}
-		if i == 0 {
-			cfg.Understands = feature.Base
-		}
-		c := launch(t, r, cfg)
-		if i > 0 {
-			c.tell(newest)
-		}
-		all = append(all, c)
-		peers = append(peers, consensus.Peer{ID: c.id, Addr: c.addr, Expect: 3})
-	}
-	for _, c := range all {
-		if _, err := c.host.Bootstrap(peers); err != nil {
-			t.Fatal(err)
-		}
-	}
-	all[0].until("a leader", func() bool { return leader(all) != nil })
-	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
-	defer cancel()
-	if leader(all) == all[0] {
-		if err := all[0].host.TransferLeadership(ctx, all[1].id); err != nil {
-			t.Fatal(err)
-		}
-		all[0].until("a new leader", func() bool { return leader(all[1:]) != nil })
-	}
-	lead := leader(all)
-	if err := lead.set(nil); err != nil {
-		t.Fatal(err)
-	}
-	_, err := msg.FeatureActivate.Call(ctx, lead.call, &msg.FeatureActivateRequest{})
-	if model.CodeOf(err) != model.CodeConflict || !strings.Contains(err.Error(), fmt.Sprintf("understands level 1, not %d", feature.Newest)) {
-		t.Errorf("activated beside an old server: %v", err)
-	}
-	time.Sleep(15 * pilotSettings.ServerStabilizationTime) // longer than an activation takes
-	awaitLevel(feature.Base, all...)
-	all[0].sameState(all)
-
-	// The old one is renewed.
-	all[0].stop()
-	all[0] = launchIn(t, r, server.Config{ID: all[0].id, Region: model.DefaultRegion}, all[0].dir)
-	all[0].tell(newest)
-	awaitLevel(feature.Newest, all...)
-	all[0].sameState(all)
-	out, err := msg.Features.Call(ctx, lead.call, &msg.StatusRequest{})
-	if err != nil || out.Active != int(feature.Newest) || out.Possible != out.Active || len(out.Servers) != 3 || out.ActivatedAt == 0 {
-		t.Errorf("%+v %v", out, err)
-	}
-	for level, want := range map[int]string{
-		0: "", int(feature.Newest): "", 1: "never taken back", 99: fmt.Sprintf("understands up to %d", feature.Newest), -3: "not a level",
-	} {
-		_, err := msg.FeatureActivate.Call(ctx, lead.call, &msg.FeatureActivateRequest{Level: level})
-		if want == "" != (err == nil) || err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("level %d: %v, want %q", level, err, want)
-		}
-	}
-
-	// An older binary that joins is not added.
-	old := launch(t, r, server.Config{Region: model.DefaultRegion, Understands: feature.Base})
-	time.Sleep(10 * pilotSettings.ServerStabilizationTime)
-	if _, members := lead.voters(); members != 3 {
-		t.Errorf("%d members, an old binary is among them", members)
-	}
-	old.stop()
-
-	// Nor does it start on the data.
-	if _, err := all[1].host.SaveSnapshot(ctx, io.Discard); err != nil {
-		t.Fatal(err)
-	}
-	all[1].stop()
-	_, err = consensus.Open(consensus.Config{
-		ID: all[1].id, Addr: all[1].addr, Dir: all[1].dir, Machine: fsm.NewAt(state.New(), feature.Base),
-		Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
-	})
-	if err == nil ||
-		!strings.Contains(err.Error(), fmt.Sprintf("it is of feature level %d, and this binary understands up to 1: upgrade this server", feature.Newest)) {
-		t.Errorf("an older binary starts: %v", err)
-	}
 }
 
 // sameState waits until all stand at one index, and compares.

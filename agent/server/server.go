@@ -201,11 +201,10 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.schedulers = schedulers{log: deps.Logger, count: cfg.Schedulers}
 	s.keepTime()
 	s.features = features.New(features.Config{
-		Understands: cfg.Understands, Store: deps.Store, Host: deps.Host, Servers: s.featureServers, Healthy: s.healthy, Logger: deps.Logger,
-		Installed: cfg.Installed,
+		Understands: cfg.Understands, Store: deps.Store, Host: deps.Host, Servers: s.featureServers, Reach: s.reachServer, Logger: deps.Logger,
 	})
 	s.secrets = secrets.New(secrets.Config{ID: cfg.ID, Dir: cfg.KeyDir, Store: deps.Store, Host: deps.Host,
-		Reach: s.reachPeer, WriteRecord: s.writeRecord, Follow: s.followVariable, Logger: deps.Logger})
+		Reach: s.reachPeer, Follow: s.followVariable, Logger: deps.Logger})
 	s.serveTasks()
 	s.serveOperations()
 	s.images = s.newImageStore()
@@ -227,7 +226,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.setUpScaling()
 	s.door, s.federation = s.newDoor(), s.newFederation()
 	s.access = access.New(cfg.ACL, access.Deps{
-		Store: deps.Store, Proposer: deps.Host, Secrets: s.secrets, Servers: s.featureServers, Now: deps.Now, Logger: deps.Logger,
+		Store: deps.Store, Proposer: deps.Host, Secrets: s.secrets, Now: deps.Now, Logger: deps.Logger,
 		TimeInDoubt: s.clocks.InDoubt, Unconfirmed: s.federation.Unconfirmed,
 	})
 	s.autopilot = autopilot.New(deps.Host, s.autopilotConfig())
@@ -311,7 +310,6 @@ func (s *Server) register() {
 	admission := admit.Config{
 		Store: d.Store, Proposer: d.Host, Region: s.cfg.Region, ServiceRange: s.cfg.ServiceRange, Now: d.Now, Seen: s.lease.Seen, Node: srv.Node,
 		Queries: s.cfg.Prometheus.URL != "", AwaitNodes: s.awaitNodes, PrepareIngress: s.prepareIngress, KnowsRegion: s.knowsRegion,
-		Levels: s.Levels(),
 	}
 	s.registerObjects(admission)
 	admission.CheckScale = s.objects.CheckScale
@@ -371,11 +369,6 @@ func (s *Server) register() {
 	coldstart.New(coldstart.Config{Store: d.Store, Heard: s.lease.Renewed, Now: d.Now}).Register(srv)
 }
 
-// writeRecord forwards a call from the variable handlers to the object handlers, which are constructed after them.
-func (s *Server) writeRecord(ctx context.Context, r *msg.VariableRequest) (*msg.VariableResponse, error) {
-	return s.objects.WriteRecord(ctx, r)
-}
-
 func (s *Server) followVariable(ctx context.Context, key kube.Key, before *model.SealedVariable) error {
 	if s.deps.Front == nil {
 		return nil
@@ -400,7 +393,7 @@ func (s *Server) admissionIn(w *whatif.World) *admit.Handlers {
 	}
 	return admit.New(admit.Config{
 		Store: w.Store, Proposer: w, Region: s.cfg.Region, KnowsRegion: s.knowsRegion, Queries: s.cfg.Prometheus.URL != "", Now: w.Now, NewID: newID,
-		Forecast: true, Levels: s.Levels(),
+		Forecast: true,
 	})
 }
 

@@ -28,7 +28,6 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/operation"
 	"github.com/steppe-project/steppe/model/replica/failover"
@@ -70,10 +69,6 @@ func newSite(t *testing.T, servers int, intercept func(*cluster, *operations.Kin
 		}
 	}
 	s.servers = s.region.start(t, servers, server.Config{Past: noHistory})
-	for _, c := range s.servers {
-		c.tell(newest)
-	}
-	awaitLevel(feature.Newest, s.servers...)
 	pool := rpc.NewPool(s.region.security, slog.New(slog.DiscardHandler))
 	s.call = pool.Servers(func() []string { return seq.Map(s.servers, func(c *cluster) string { return c.addr }) })
 	t.Cleanup(pool.Close)

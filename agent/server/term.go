@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/server/components"
 	"github.com/steppe-project/steppe/agent/server/control"
+	"github.com/steppe-project/steppe/agent/server/migrate"
 	"github.com/steppe-project/steppe/agent/server/observe/alerts"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/schedule/broker"
@@ -106,7 +107,6 @@ func (s *Server) leaderTasks() []loop.Task {
 		s.outlook.LeaderTask(),
 		s.builds.LeaderTask(),
 		s.operations.LeaderTask(),
-		s.objects.MigrationTask(),
 		s.objects.ReleaseTask(),
 		s.settings.RenewalTask(),
 		s.objects.VolumeTrashTask(),
@@ -114,6 +114,8 @@ func (s *Server) leaderTasks() []loop.Task {
 		loop.Continuous(s.newPuller().Run),
 		loop.Continuous(s.queries.Run),
 	})
+	writer := proposal.Writer{Store: s.deps.Store, Proposer: s.deps.Host}
+	tasks = append(tasks, migrate.Tasks(migrate.Leader{Writer: writer, Objects: s.objects, Images: s.images})...)
 	tasks = append(tasks, s.federation.LeaderTasks()...)
 	if s.deps.LeaderTasks != nil {
 		tasks = append(tasks, s.deps.LeaderTasks()...)

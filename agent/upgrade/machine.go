@@ -53,8 +53,15 @@ type Build struct {
 // NewestLevel is the newest feature level that this binary supports.
 func NewestLevel() feature.Level { return feature.Level(failpoint.FeatureLevel(int(feature.Newest))) }
 
-// ThisBuild describes the binary that runs.
-func ThisBuild() Build { return Build{version.Short(), feature.Newest, datadir.Format} }
+// Describe describes the binary that runs, to the agent of a data directory that is about to try it. It refuses one that is too old.
+func Describe(dataDir string) (Build, error) {
+	build := Build{version.Short(), feature.Newest, datadir.Format}
+	r, err := load(dataDir)
+	if err != nil || r.Phase == "" {
+		return build, err
+	}
+	return build, feature.CheckAgent("the agent that runs", r.InstalledLevel)
+}
 
 // Machine carries out the orders for one agent. Its caller checks where they come from.
 type Machine struct {
@@ -66,6 +73,8 @@ type Machine struct {
 	Refusal func() string
 	// SaveSnapshot, if set, writes the cluster's state to a file.
 	SaveSnapshot func(ctx context.Context, path string) error
+	// Forget, if set, makes a server's data readable for the previous release, or says why it is not.
+	Forget func(ctx context.Context, index uint64) error
 	// Restart is closed when the agent must stop, and the installed binary start.
 	Restart chan struct{}
 
@@ -309,6 +318,11 @@ func (m *Machine) arm(ctx context.Context, r *record) error {
 	if _, err := run(ctx, self, append(append([]string{}, os.Args[1:]...), "-describe")...); err != nil {
 		return fmt.Errorf("the old binary would not start again: %w", err)
 	}
+	if r.returns() && m.Forget != nil && loadPrevious(m.Config.DataDir).Level < NewestLevel() {
+		if err := m.Forget(ctx, 0); err != nil {
+			return err
+		}
+	}
 	if err := r.enter(Armed); err != nil {
 		return err
 	}
@@ -316,10 +330,10 @@ func (m *Machine) arm(ctx context.Context, r *record) error {
 	return nil
 }
 
-// accept ends the trial. The new binary saves the snapshot, because the old one and its command may not know of that. The feature level
-// has not changed, so the old one can restore it.
+// accept ends the trial. The new binary saves the snapshot, because the old one and its command may not know of that. The newest feature
+// level is not active yet, so the old one can restore it.
 func (m *Machine) accept(ctx context.Context, r *record) error {
-	if m.SaveSnapshot != nil && r.Phase != Accepted && !strings.HasSuffix(r.Version, returnMark) {
+	if m.SaveSnapshot != nil && r.Phase != Accepted && !r.returns() {
 		if err := m.SaveSnapshot(ctx, filepath.Join(m.Config.DataDir, SnapshotFile)); err != nil {
 			return fmt.Errorf("cannot save a snapshot: %w", err)
 		}

@@ -8,9 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/durable"
@@ -28,6 +25,14 @@ const (
 
 // Returns reports whether a machine's upgrade is a return to its previous binary.
 func Returns(s *msg.UpkeepStatus) bool { return strings.HasSuffix(s.NextVersion, returnMark) }
+
+// Returning reports whether the machine is on its way back to its previous binary.
+func Returning(dataDir string) bool {
+	r, _ := load(dataDir) // a damaged record starts nothing
+	return r.returns() && r.Phase != Failed
+}
+
+func (r *record) returns() bool { return strings.HasSuffix(r.Version, returnMark) }
 
 // previous describes the binary that the last upgrade has replaced.
 type previous struct {
@@ -56,7 +61,7 @@ func (r *record) keepInstalled() error {
 	if verify(r.Installed, r.InstalledDigest) != nil { // the order is repeated
 		return nil
 	}
-	if err := discardPrevious(dataDir); err != nil || strings.HasSuffix(r.Version, returnMark) {
+	if err := discardPrevious(dataDir); err != nil || r.returns() {
 		return err
 	}
 	p := previous{Path: r.dir() + "-previous", Digest: r.InstalledDigest, Level: r.InstalledLevel, ReplacedBy: r.Digest}
@@ -81,14 +86,8 @@ func (m *Machine) previous(own string) previous {
 // stagePrevious begins an upgrade to the previous binary, which then goes through the same trial as a new one.
 func (m *Machine) stagePrevious(ctx context.Context, old *record, req *msg.UpkeepRequest, own string) error {
 	p := m.previous(own)
-	var s msg.UpkeepStatus
-	m.Observe(ctx, &s)
-	switch {
-	case p.Digest != req.Digest || req.Digest == "":
+	if p.Digest != req.Digest || req.Digest == "" {
 		return errors.New("it does not have its previous binary any more")
-	case feature.Level(s.Level) > p.Level:
-		return fmt.Errorf("the cluster has risen to feature level %d, which the previous version cannot read: only the snapshot %s leads back, "+
-			"as the manual's page on upgrading describes", s.Level, filepath.Join(m.Config.DataDir, SnapshotFile))
 	}
 	r, err := m.begin(old, req, own)
 	if err != nil {
@@ -106,14 +105,4 @@ func (m *Machine) stagePrevious(ctx context.Context, old *record, req *msg.Upkee
 	}
 	r.Version = b.Version + returnMark
 	return r.enter(Staged)
-}
-
-// InstallTime returns when the binary that runs got its place, or zero if that is unknown. Unlike the time of its last write, which
-// packages and archives bring along, the time of its inode's last change cannot be earlier.
-func InstallTime() time.Time {
-	var info unix.Stat_t
-	if unix.Stat(self, &info) != nil {
-		return time.Time{}
-	}
-	return time.Unix(info.Ctim.Unix())
 }

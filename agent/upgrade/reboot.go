@@ -5,17 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/durable"
-	"github.com/steppe-project/steppe/internal/wake"
 )
-
-// reopenFile holds the id of the boot after which the node is to take work again.
-const reopenFile = "reopen-after-boot"
 
 const noRebootCommand = "its agent is not the systemd service steppe, and has no reboot_command in its configuration"
 
@@ -31,7 +26,7 @@ func (m *Machine) rebootCommand() []string {
 }
 
 func (m *Machine) reboot(ctx context.Context, req *msg.UpkeepRequest) error {
-	command, note := m.rebootCommand(), filepath.Join(m.Config.DataDir, reopenFile)
+	command := m.rebootCommand()
 	switch {
 	case command == nil:
 		return errors.New(noRebootCommand)
@@ -39,33 +34,12 @@ func (m *Machine) reboot(ctx context.Context, req *msg.UpkeepRequest) error {
 		return errors.New("the kernel does not tell the id of its boot")
 	case req.Boot != durable.BootID() || time.Since(m.rebooted) < time.Minute: // the order was repeated
 		return nil
-	case req.Reopen:
-		if err := durable.WriteFile(note, []byte(req.Boot), 0o600); err != nil {
-			return err
-		}
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
 	if _, err := run(ctx, command[0], command[1:]...); err != nil {
-		return errors.Join(fmt.Errorf("%s: %w", command[0], err), remove(note))
+		return fmt.Errorf("%s: %w", command[0], err)
 	}
 	m.rebooted = time.Now()
 	return nil
-}
-
-// AfterReboot calls reopen until it succeeds, if the order for the last reboot asked for that.
-func (m *Machine) AfterReboot(ctx context.Context, reopen func() error) {
-	note := filepath.Join(m.Config.DataDir, reopenFile)
-	if boot, err := os.ReadFile(note); err != nil || string(boot) == durable.BootID() {
-		return
-	}
-	for err := reopen(); err != nil; err = reopen() {
-		m.Log.Warn("the node is still closed after its reboot", "error", err)
-		if !wake.Sleep(ctx, 2*time.Second) {
-			return
-		}
-	}
-	if err := remove(note); err != nil {
-		m.Log.Warn("the next start will open the node for work again", "error", err)
-	}
 }

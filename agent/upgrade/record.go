@@ -53,7 +53,7 @@ type record struct {
 	Installed, InstalledDigest     string
 	Version, Digest, PackageDigest string
 	Timeout                        time.Duration
-	// InstalledLevel is the newest feature level of the installed binary. Version 0.3 does not set it.
+	// InstalledLevel is the newest feature level of the installed binary.
 	InstalledLevel feature.Level
 	// Working and Tasks are from the old agent's last status.
 	Working []string
@@ -99,10 +99,10 @@ func (r *record) removeFiles() error {
 
 func (r *record) discard() error { return errors.Join(r.removeFiles(), remove(r.path)) }
 
-// Discard removes what upgrades and reboots have left of an agent that is stopped.
+// Discard removes what upgrades have left of an agent that is stopped.
 func Discard(dataDir string) error {
 	r, _ := load(dataDir) // a damaged record goes too
-	return errors.Join(r.discard(), discardPrevious(dataDir), remove(filepath.Join(dataDir, reopenFile), filepath.Join(dataDir, SnapshotFile)))
+	return errors.Join(r.discard(), discardPrevious(dataDir), remove(filepath.Join(dataDir, SnapshotFile)))
 }
 
 func remove(paths ...string) error {
@@ -151,12 +151,6 @@ var trialDigest = sync.OnceValue(func() string {
 
 // OnTrial reports whether this process is a new binary under the watchdog.
 func OnTrial() bool { return trialDigest() != "" }
-
-// MayReturnBelow reports whether this process is on trial, and the machine can still go back to a binary that lacks a feature level.
-func MayReturnBelow(dataDir string, level feature.Level) bool {
-	r, _ := load(dataDir) // a damaged record names no level
-	return OnTrial() && r.Phase != Accepted && r.InstalledLevel < level
-}
 
 var ownDigest = sync.OnceValues(func() (string, error) {
 	if OnTrial() {

@@ -18,15 +18,11 @@ type Block struct {
 	head       string
 	attributes []attribute
 	blocks     []*Block
-	// A recent block was added after version 0.1, and is left out of Earlier's output. A former block was written
-	// only by version 0.1, and appears only there.
-	recent, former bool
-	meter          func(bytes int) // may be nil
+	meter      func(bytes int) // may be nil
 }
 
-// attribute is a name with its current expression (text) and the one that version 0.1 wrote (earlier). Either may
-// be empty.
-type attribute struct{ name, text, earlier string }
+// attribute is a name with its expression.
+type attribute struct{ name, text string }
 
 // NewJob begins a job file.
 func NewJob(id string) *Block { return new(Block).Add("job", id) }
@@ -71,34 +67,8 @@ func (b *Block) One(name string) *Block {
 // Set sets an attribute to a string, number, bool, time.Duration, []string or map[string]string.
 // An empty string, a nil list and an empty map set nothing. Nodes still fill in ${...}: see Literal.
 func (b *Block) Set(name string, value any) *Block {
-	text := expression(value)
-	return b.set(attribute{name, text, text})
-}
-
-// SetRecent sets an attribute whose value has changed since version 0.1. earlier is the value that version wrote,
-// or nil if it wrote none. See Job.Earlier.
-func (b *Block) SetRecent(name string, value, earlier any) *Block {
-	a := attribute{name: name, text: expression(value)}
-	if earlier != nil {
-		a.earlier = expression(earlier)
-	}
-	return b.set(a)
-}
-
-// Recent marks a block that version 0.1 did not write. See Job.Earlier.
-func (b *Block) Recent() *Block {
-	b.recent = true
-	return b
-}
-
-// Former marks a block that only version 0.1 wrote. See Job.Earlier.
-func (b *Block) Former() *Block {
-	b.former = true
-	return b
-}
-
-func (b *Block) set(a attribute) *Block {
-	if a.text == "" && a.earlier == "" {
+	a := attribute{name, expression(value)}
+	if a.text == "" {
 		return b
 	}
 	b.count(len(a.text))
@@ -198,28 +168,10 @@ func (b *Block) Bytes() []byte {
 	return out.Bytes()
 }
 
-// Earlier returns the block's text as version 0.1 wrote it.
-func (b *Block) Earlier() []byte { return b.earlier().Bytes() }
-
-func (b *Block) earlier() *Block {
-	old := &Block{head: b.head}
-	for _, a := range b.attributes {
-		old.set(attribute{a.name, a.earlier, a.earlier})
-	}
-	for _, child := range b.blocks {
-		if !child.recent {
-			old.blocks = append(old.blocks, child.earlier())
-		}
-	}
-	return old
-}
-
 func (b *Block) write(out *bytes.Buffer, indent string) {
 	width := 0
 	for _, a := range b.attributes {
-		if a.text != "" {
-			width = max(width, len(a.name))
-		}
+		width = max(width, len(a.name))
 	}
 	if width == 0 && len(b.blocks) == 0 {
 		out.WriteString(indent + b.head + " {}\n")
@@ -227,14 +179,9 @@ func (b *Block) write(out *bytes.Buffer, indent string) {
 	}
 	out.WriteString(indent + b.head + " {\n")
 	for _, a := range b.attributes {
-		if a.text != "" {
-			fmt.Fprintf(out, "%s  %-*s = %s\n", indent, width, a.name, strings.ReplaceAll(a.text, newLine, "\n  "+indent))
-		}
+		fmt.Fprintf(out, "%s  %-*s = %s\n", indent, width, a.name, strings.ReplaceAll(a.text, newLine, "\n  "+indent))
 	}
 	for i, child := range b.blocks {
-		if child.former {
-			continue
-		}
 		if i > 0 || width > 0 {
 			out.WriteByte('\n')
 		}

@@ -49,23 +49,14 @@ type Options struct {
 	Stored func(VolumeQuery) Stored
 	// Network, if set, tells whether the cluster's network is on, which network policies require. If it is nil, the network counts as off.
 	Network func() Network
-	// NoKubernetesAPI says that the cluster is too old to serve the Kubernetes API.
-	NoKubernetesAPI bool
 	// Waits lets a workload wait for an object, key or port that is missing, instead of being refused.
 	Waits bool
 	// Defined, if set, tells whether the cluster has a CustomResourceDefinition for a kind. Setting it also makes the
 	// conversion keep such definitions and their custom objects.
 	Defined func(apiVersion, kind string) bool
-	// OlderRoutes, if set, reports whether the cluster is too old to support compression and CORS on routes.
-	OlderRoutes func() bool
-	// OlderPods, if set, reports whether some servers are too old for the features of pods and claims that a job file does not hold.
-	OlderPods func() bool
-	// OlderStacks, if set, reports whether the cluster is too old for cpu_limit, image_check, on_success, and the protocol and family of ports.
-	OlderStacks func() bool
-	// LinksOnNodes, if set, reports whether the cluster's nodes set the variables of Kubernetes Services.
-	LinksOnNodes func() bool
-	// BindsLate, if set, reports whether the cluster binds labels, Services, ConfigMaps and service accounts to pods at run time.
-	BindsLate func() bool
+	// InCluster says that a cluster stores the objects, and so binds labels, Services, ConfigMaps and service accounts to pods at run
+	// time. Otherwise each job file stands by itself.
+	InCluster bool
 	// ClusterObjects, if set, returns the JSON of the cluster's Kubernetes objects of a kind: one of the classes, or APIService.
 	ClusterObjects func(group, kind string) [][]byte
 	// ServedClasses, if set, returns the classes of other controllers that Steppe serves in their place. If the caller may
@@ -155,9 +146,6 @@ type Job struct {
 	Namespace, ID string
 	From          Place
 	HCL           []byte
-	// Earlier, if set, returns the job file without the non-essential settings added since version 0.1. A running
-	// job that matches it need not be restarted just to gain those settings.
-	Earlier func() []byte
 	// FollowsTags is set if each apply has to run what the tags of its images mean then.
 	FollowsTags bool
 }

@@ -4,8 +4,6 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/routing"
 )
 
 // UsualWeight is the weight of a converted route that does not split traffic. Jobs are updated one at a time, so a route that
@@ -51,15 +49,6 @@ func (b *Block) AddRoute(r *model.Route) {
 	if c := r.Canary; c != nil {
 		route.Add("canary").Set("percent", c.Percent).Set("header", c.Header).Set("value", c.Value)
 	}
-}
-
-// FitRoute removes the route settings that the cluster is too old to support, and returns a note about them, or "".
-func (o Options) FitRoute(r *model.Route) string {
-	if r.FeatureLevel() < feature.Sharing || o.OlderRoutes == nil || !o.OlderRoutes() {
-		return ""
-	}
-	routing.ForOlderServers(r)
-	return "nothing is compressed, and no CORS preflight is answered, until the cluster has the feature \"sharing\": apply again then"
 }
 
 // setGiven sets a number, duration or bool unless it is zero.

@@ -124,9 +124,7 @@ func bootstrap(fs *flag.FlagSet) action {
 			}
 		}
 		t, err := o.Client.ACL().Bootstrap(ctx, secret, *enable)
-		if *enable && errtext.ACLDisabled.Begins(err) {
-			return errors.New("this agent or a server is too old for access control: upgrade all agents first; steppe operator feature list shows the servers")
-		} else if errtext.ResetIndex.In(err) {
+		if errtext.ResetIndex.In(err) {
 			return fmt.Errorf(
 				"%w; if all management tokens are lost, write that index to DATA_DIR/server/acl-bootstrap-reset on the leader and bootstrap again", err)
 		} else if err != nil {

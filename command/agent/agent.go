@@ -3,6 +3,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"os"
@@ -50,7 +51,7 @@ func (r *run) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&r.background, "background", false, "Return once the agent runs. Its log is agent.log in the data directory.")
 	fs.BoolVar(&r.describe, "describe", false, base.Unlisted) // steppe upgrade asks a new binary with it
 	fs.BoolVar(&r.server, "server", false, "Enable the server role.")
-	fs.Bool("acl-enabled", false, "Turn access control on, for good.")
+	fs.Bool("acl-enabled", false, "Turn access control on, for good. With =false, run without it even where other machines can connect.")
 	fs.BoolVar(&r.client, "client", false, "Enable the client role.")
 	fs.IntVar(&r.expect, "bootstrap-expect", 0, "The number of servers to wait for before founding a new cluster.")
 	fs.StringVar(&r.dataDir, "data-dir", "", "The `directory` that holds all state.")
@@ -134,7 +135,11 @@ func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
 		return &base.Exit{Code: base.ExitError, Text: "The configuration has errors:\n" + err.Error()}
 	}
 	if r.describe {
-		return o.PrintJSON(upgrade.ThisBuild())
+		build, err := upgrade.Describe(cfg.DataDir)
+		if err = cmp.Or(err, agent.CheckClosed(cfg)); err != nil {
+			return err
+		}
+		return o.PrintJSON(build)
 	}
 	if ended, err := upgrade.Supervise(ctx, cfg.DataDir); ended {
 		return err
@@ -190,7 +195,7 @@ func (r *run) apply(cfg *config.Config) error {
 	r.fs.Visit(func(f *flag.Flag) { // options that were given override the files, even when false
 		switch f.Name {
 		case "acl-enabled":
-			cfg.ACL.Enabled = f.Value.String() == "true"
+			cfg.ACL.Enabled, cfg.ACL.Chosen = f.Value.String() == "true", true
 		case "server":
 			cfg.Server.Enabled = r.server
 		case "client":

@@ -10,7 +10,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/steppe-project/steppe/agent"
 	"github.com/steppe-project/steppe/agent/config"
+	"github.com/steppe-project/steppe/agent/repair"
 )
 
 // A dev agent works below the directories it is given and removes only its own.
@@ -87,6 +89,50 @@ func TestGivenOptionsCount(t *testing.T) {
 		if got.Server.Enabled != wanted.Server.Enabled || got.Client.Enabled != wanted.Client.Enabled || got.LogJSON != wanted.LogJSON ||
 			got.Server.BootstrapExpect != wanted.Server.BootstrapExpect || got.Client.NodeClass != wanted.Client.NodeClass {
 			t.Errorf("%q was not taken", args)
+		}
+	}
+}
+
+func TestAnOpenAgentMustBeAskedFor(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for name, text := range map[string]string{
+		"base.hcl":                      "server { enabled = true }\nadvertise {\nhttp = \"192.0.2.1\"\nrpc = \"192.0.2.1\"\nserf = \"192.0.2.1\"\n}",
+		"on.hcl":                        "acl { enabled = true }",
+		"off.hcl":                       "acl { enabled = false }",
+		"off.json":                      `{"acl": {"enabled": false}}`,
+		"ttl.hcl":                       `acl { token_ttl = "1s" }`,
+		"http.hcl":                      `addresses { http = "127.0.0.1" }`,
+		"guarded/" + repair.GuardedFile: "true",
+	} {
+		if err := errors.Join(os.MkdirAll(filepath.Dir(name), 0o700), os.WriteFile(name, []byte(text), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for args, starts := range map[string]bool{
+		"":                   false,
+		"-config ttl.hcl":    false,
+		"-config http.hcl":   false, // the RPC port is still open, and not encrypted
+		"-data-dir fresh":    false,
+		"-dev":               true,
+		"-bind 127.0.0.1":    true,
+		"-config on.hcl":     true,
+		"-config off.hcl":    true,
+		"-config off.json":   true,
+		"-acl-enabled":       true,
+		"-acl-enabled=false": true,
+		"-data-dir guarded":  true,
+	} {
+		r, fs := &run{}, flag.NewFlagSet("agent", flag.ContinueOnError)
+		r.Flags(fs)
+		if err := fs.Parse(strings.Fields("-config base.hcl " + args)); err != nil {
+			t.Fatal(err)
+		}
+		cfg, err := r.configuration()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := agent.CheckClosed(cfg); starts && err != nil || !starts && !strings.Contains(fmt.Sprint(err), "acl { enabled = true }") {
+			t.Errorf("%q: got %v, want a start: %v", args, err, starts)
 		}
 	}
 }

@@ -103,7 +103,7 @@ func status(a *alert.Alert) string {
 const inSummary = 5
 
 // Summary prints the firing alerts and the notification receivers that are failing, if there are any. It only supplements
-// another command's output, so it prints nothing if the caller may not read them or the servers are too old to have alerts.
+// another command's output, so it prints nothing if the caller may not read them.
 func Summary(ctx context.Context, o *base.IO, verbose bool) {
 	if alerts, _, err := o.Client.Alerts().List(ctx, false, everywhere(o)); err == nil && len(alerts) > 0 {
 		o.Title("Alerts")

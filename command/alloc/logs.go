@@ -134,7 +134,7 @@ func (s *logSession) show(ctx context.Context, args []string) error {
 			return err
 		}
 		if s.until != "" {
-			return model.Errorf(model.CodeInvalid, "-until needs the cluster's servers, in a version that can search logs")
+			return model.Errorf(model.CodeInvalid, "-until needs the cluster's servers")
 		}
 	}
 	if err != nil {

@@ -1,10 +1,6 @@
 package alloc
 
 import (
-	"encoding/json"
-	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -44,29 +40,6 @@ func TestPrefixedLinesStayWhole(t *testing.T) {
 	p.flush(a)
 	if want := "g[10] b | two\ng[10] b | \ng[0] a  | one\ng[0] a  | rest\n"; out.String() != want {
 		t.Errorf("%q", &out)
-	}
-}
-
-func TestLogsOfAnEarlierAgent(t *testing.T) {
-	mux := http.NewServeMux()
-	for path, answer := range map[string]any{
-		"/v1/job/web": model.Job{ID: "web"},
-		"/v1/job/web/allocations": []model.AllocListStub{{
-			ID: "a", ClientStatus: model.ClientRunning, TaskStates: map[string]*model.TaskState{"t": {StartedAt: time.Now()}},
-		}},
-	} {
-		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(answer) })
-	}
-	mux.HandleFunc("/v1/client/fs/logs/a", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.FormValue("type")) })
-	agent := httptest.NewServer(mux)
-	defer agent.Close()
-	var out, errs strings.Builder
-	if code := Logs.Run([]string{"-address", agent.URL, "web"}, nil, &out, &errs); code != 0 || out.String() != "stdout" || errs.String() != "stderr" {
-		t.Errorf("%d %q %q", code, &out, &errs)
-	}
-	if code := Logs.Run([]string{"-address", agent.URL, "-since", "1m", "web"}, nil, &out, &errs); code != 1 ||
-		!strings.Contains(errs.String(), "too old to record") {
-		t.Errorf("%d %q", code, &errs)
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 )
 
 // search prints the logs of all instances that the arguments name, which the nodes find in their own records. a, job and
-// unknown are what the servers made of the name. It returns false if the servers are too old to search.
+// unknown are what the servers made of the name. It returns false if nobody can search, as on a machine's local socket.
 func (s *logSession) search(ctx context.Context, args []string, a *model.Allocation, job *model.Job, unknown error) (bool, error) {
 	name := args[0]
 	var err error

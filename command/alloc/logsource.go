@@ -3,12 +3,9 @@ package alloc
 import (
 	"context"
 	"fmt"
-	"io"
 	"iter"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
@@ -58,9 +55,6 @@ func (src *source) chunks(ctx context.Context, s *logSession) iter.Seq2[api.Outp
 					src.kept = true
 					return
 				}
-				if err = src.plain(ctx, s); err == nil {
-					return
-				}
 			}
 			if err != nil {
 				yield(api.OutputChunk{}, err)
@@ -103,47 +97,4 @@ func (src *source) follow(ctx context.Context, s *logSession) {
 		}
 		wake.Sleep(ctx, reconnectPause)
 	}
-}
-
-// plain prints stdout and stderr separately, for older agents without the merged output API.
-func (src *source) plain(ctx context.Context, s *logSession) error {
-	r := src.request
-	window := tail{follow: r.Follow, lines: r.Lines, bytes: r.Bytes}
-	streams, ctx := errgroup.WithContext(ctx)
-	for _, kind := range []string{"stdout", "stderr"} {
-		if r.Type != "" && r.Type != kind {
-			continue
-		}
-		to := &base.IO{Out: streamWriter{s.printer, src, kind == "stderr"}}
-		streams.Go(func() error {
-			return window.write(ctx, to, func(ctx context.Context, follow bool, fromEnd int64) (io.ReadCloser, error) {
-				body, err := s.o.Client.Allocations().Logs(ctx, src.alloc.ID, api.Logs{
-					Task: r.Task, Stderr: kind == "stderr", Follow: follow, FromEnd: fromEnd > 0, Offset: fromEnd,
-				})
-				if err == nil && !r.Since.IsZero() {
-					_ = body.Close() // nothing was read
-					return nil, model.Errorf(model.CodeInvalid,
-						"the agent is too old to record when lines were written: upgrade it, or use -n instead of -since")
-				}
-				return body, err
-			})
-		})
-	}
-	if err := streams.Wait(); err != nil {
-		// Return an error that is not retried: without a cursor, another attempt would print everything again.
-		return model.Errorf(model.CodeNotFound, "%v", err)
-	}
-	return nil
-}
-
-// streamWriter hands one stream of a task to the printer.
-type streamWriter struct {
-	printer *printer
-	source  *source
-	stderr  bool
-}
-
-func (w streamWriter) Write(data []byte) (int, error) {
-	w.printer.print(w.source, api.OutputChunk{Stderr: w.stderr, Data: data})
-	return len(data), w.printer.failed()
 }

@@ -104,7 +104,7 @@ func refused(ctx context.Context, o *base.IO, a *model.Allocation) []string {
 	ctx, cancel := context.WithTimeout(ctx, refusedPatience)
 	defer cancel()
 	r, err := o.Client.Network().Refused(ctx, a.ID)
-	if err != nil || r.Inbound+r.Outbound == 0 { // older agents do not count dropped packets
+	if err != nil || r.Inbound+r.Outbound == 0 {
 		return nil
 	}
 	return []string{"Refused Packets", fmt.Sprintf("%d inbound, %d outbound (steppe explain FROM TO:PORT says why)", r.Inbound, r.Outbound)}

@@ -58,7 +58,7 @@ var cronList = &base.Command{
 }
 
 func listCrons(ctx context.Context, o *base.IO, args []string, data base.DataOptions) error {
-	crons, err := readCrons(ctx, o, args[0])
+	crons, _, err := o.Client.Apps().Crons(ctx, args[0], nil)
 	if err != nil {
 		return err
 	}

@@ -22,7 +22,7 @@ import (
 
 // namedCron finds the cron job of the arguments APP [NAME]. An app's only one needs no name.
 func namedCron(ctx context.Context, o *base.IO, args []string) (*apps.CronStatus, error) {
-	crons, err := readCrons(ctx, o, args[0])
+	crons, _, err := o.Client.Apps().Crons(ctx, args[0], nil)
 	if err != nil {
 		return nil, err
 	}
@@ -35,19 +35,6 @@ func namedCron(ctx context.Context, o *base.IO, args []string) (*apps.CronStatus
 		return nil, model.Errorf(model.CodeInvalid, "name one of the cron jobs of %q: %s", args[0], strings.Join(names, ", "))
 	}
 	return &found[0], nil
-}
-
-// readCrons falls back on the app itself, because older agents do not list runs.
-func readCrons(ctx context.Context, o *base.IO, name string) ([]apps.CronStatus, error) {
-	crons, _, err := o.Client.Apps().Crons(ctx, name, nil)
-	if model.CodeOf(err) != model.CodeNotFound {
-		return crons, err
-	}
-	app, _, err := o.Client.Apps().Get(ctx, name, nil)
-	if err != nil {
-		return nil, err
-	}
-	return seq.Map(app.Crons, func(c apps.Cron) apps.CronStatus { return apps.CronStatus{Cron: c} }), nil
 }
 
 // runStatus leaves out the run's last lines, which the commands print anyway.

@@ -101,7 +101,7 @@ func newestNumber(releases []*apps.Release) (number int) {
 }
 
 func findEnvSource(ctx context.Context, o *base.IO, app string) (*apps.CronStatus, error) {
-	crons, err := readCrons(ctx, o, app)
+	crons, _, err := o.Client.Apps().Crons(ctx, app, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -120,10 +120,6 @@ func warn(o *base.IO, plan *backup.RestorePlan) {
 	for _, text := range plan.Warnings {
 		o.Say("Warning: %s", base.Clean(text))
 	}
-	if name := plan.EarlierPassword; name != "" {
-		o.Say("Warning: the password of %s was written after that backup, so its apps may be locked out. "+
-			"Once all servers are upgraded, run: steppe db password %s", base.Clean(name), base.InNamespace(plan.Volume.Namespace, name))
-	}
 }
 
 // outlast returns a context that ends a few seconds after ctx.

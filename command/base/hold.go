@@ -36,9 +36,6 @@ func (o *IO) SayHold(ctx context.Context) {
 // SayTakeover says what releasing a restored cluster takes from the original, and reports whether there is anything.
 func (o *IO) SayTakeover(ctx context.Context) (bool, error) {
 	s, err := o.Client.Ingress().DNS(ctx)
-	if model.CodeOf(err) == model.CodeNotFound { // an older agent
-		return false, nil
-	}
 	if err != nil {
 		return false, err
 	}

@@ -26,7 +26,7 @@ func (t *TrashOptions) TrashQuery(q *api.Query) *api.Query {
 	return q
 }
 
-// SayTrashed tells the user whether a deleted item is in the trash. It checks the trash, because older agents have none and ignore -forever.
+// SayTrashed tells the user whether a deleted item is in the trash.
 func (t *TrashOptions) SayTrashed(ctx context.Context, o *IO, ref trash.Ref) {
 	entries, _, err := o.Client.Trash().List(ctx, &api.Query{Namespace: ref.Namespace, Prefix: ref.Name})
 	i := slices.IndexFunc(entries, func(e trash.Entry) bool { return e.Kind == ref.Kind && e.Name == ref.Name })

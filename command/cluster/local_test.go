@@ -5,18 +5,37 @@ package cluster
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/steppe-project/steppe/agent/admin"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model/rotation"
 )
+
+func TestInitWithoutRootIsRefused(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if os.Geteuid() == 0 {
+		const nobody = 65534
+		if err := syscall.Seteuid(nobody); err != nil {
+			t.Fatal(err)
+		}
+		defer syscall.Seteuid(0)
+	}
+	c := newInit()
+	c.Flags(flag.NewFlagSet("init", flag.ContinueOnError))
+	err := c.Run(t.Context(), &base.IO{}, nil)
+	if text := fmt.Sprint(err); !strings.Contains(text, "sudo steppe init") || !strings.Contains(text, "steppe job init") {
+		t.Errorf("got %v, want a refusal that names both commands", err)
+	}
+}
 
 func TestAnInterruptedRepairSaysThatTheAgentIsStopped(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())

@@ -201,9 +201,6 @@ func (c *joinCmd) forgetMembership(o *base.IO, t join.Ticket, m repair.Machine) 
 func tellVolumes(o *base.IO, a admission) {
 	r := a.grant.Returned
 	if r == nil {
-		if len(a.past.Volumes) > 0 {
-			o.Say("Warning: the servers are too old to give this machine its volumes back. Upgrade them, then run: steppe volume adopt")
-		}
 		return
 	}
 	names := func(list []string) string { return base.Clean(strings.Join(list, ", ")) }

@@ -79,7 +79,7 @@ func (s *setup) learnCluster(ctx context.Context, c *api.Client) (servers []stri
 		return nil, err
 	}
 	s.version = self.Stats["nomad"]["version"]
-	if _, err := s.cluster.Get(ctx, programPath, nil, &s.program); err != nil && model.CodeOf(err) != model.CodeNotFound { // an older agent offers none
+	if _, err := s.cluster.Get(ctx, programPath, nil, &s.program); err != nil {
 		return nil, err
 	}
 	peers, err := c.Cluster().RaftConfiguration(ctx, nil)

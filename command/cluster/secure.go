@@ -46,9 +46,7 @@ func (s *secure) Run(ctx context.Context, o *base.IO, _ []string) error {
 	if model.CodeOf(err) == model.CodeInvalid && s.encrypt(o) == nil { // an earlier run has already disabled plain http
 		out, err = s.move(ctx, true)
 	}
-	if model.CodeOf(err) == model.CodeNotFound {
-		return refuse("nothing was changed: the agent at %s or its leader is too old. Upgrade all agents first", o.Client.Config().Address)
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	s.address, s.caFile = s.client.Config().Address, s.client.Config().TLS.CACert

@@ -70,7 +70,7 @@ func holdersOf(i *images.Status) string {
 // nodes also work without a leader.
 func loaded(ctx context.Context, o *base.IO) []*images.Status {
 	list, err := o.Client.Images().Loaded(ctx)
-	if err != nil && model.CodeOf(err) != model.CodeNotFound { // older servers do not store images
+	if err != nil {
 		o.Say("Warning: cannot read which images the cluster holds: %v", err)
 	}
 	return list

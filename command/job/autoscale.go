@@ -83,7 +83,7 @@ func (a *autoscaling) Run(ctx context.Context, o *base.IO, args []string) error 
 	if !changes {
 		return a.show(ctx, o, job, group)
 	}
-	// Older servers and the workloads of Kubernetes keep no settings.
+	// The workloads of Kubernetes keep no settings.
 	if app, _, err := o.Client.Apps().Get(ctx, apps.NameOf(job), &api.Query{Namespace: job.Namespace}); err == nil && app.Locked == "" {
 		g := job.Group(group)
 		apps.Unit{Job: job, Group: g, Task: apps.MainTask(g)}.Mark(apps.KindAutoscale, "")

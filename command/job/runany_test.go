@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -15,7 +16,7 @@ import (
 func TestDetachedRunOnlySubmits(t *testing.T) {
 	var ids []string
 	agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var in struct{ Job struct{ ID string } }
+		var in api.ObjectsWrite
 		if r.Method == http.MethodGet || json.NewDecoder(r.Body).Decode(&in) != nil {
 			http.Error(w, "Permission denied", http.StatusForbidden)
 			return
@@ -24,12 +25,12 @@ func TestDetachedRunOnlySubmits(t *testing.T) {
 			w.Write([]byte(`{"VolumesKnown": true}`))
 			return
 		}
-		ids = append(ids, in.Job.ID)
-		if in.Job.ID == "nginx" {
+		ids = append(ids, in.Jobs[0].Job.ID)
+		if in.Jobs[0].Job.ID == "nginx" {
 			http.Error(w, new(model.Job).CheckModifyIndex(0).Error(), http.StatusConflict)
 			return
 		}
-		w.Write([]byte(`{"EvalID": "e"}`))
+		w.Write([]byte(`{"Jobs": [{"EvalID": "e"}]}`))
 	}))
 	defer agent.Close()
 	var out strings.Builder

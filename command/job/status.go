@@ -21,7 +21,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
-	"github.com/steppe-project/steppe/model/tenancy"
 )
 
 // Status is "job status".
@@ -97,9 +96,9 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 		fields = append(fields, "Idle Groups", strings.Join(job.Idle, ", ")+" (until the next request)")
 	}
 	o.Fields(append(fields, launches(job)...)...)
-	warnings := tenancy.Exemptions(job)
+	var warnings []string
 	if ns, _, err := o.Client.Namespaces().Get(ctx, job.Namespace, nil); err == nil { // the token may lack permission to read the namespace
-		warnings = append(warnings, ns.Warnings(job)...)
+		warnings = ns.Warnings(job)
 	}
 	for _, text := range append(warnings, standing.Notices(allocs)...) {
 		o.Say("Warning: %s", base.Clean(text))

@@ -100,7 +100,7 @@ func outlive(ctx context.Context, o *base.IO, to *cluster) bool {
 		return false
 	}
 	known, err := o.Client.Cluster().Addresses(ctx)
-	if err != nil { // an older agent
+	if err != nil {
 		return false
 	}
 	for _, host := range known.Stable {

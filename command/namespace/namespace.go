@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/quota"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images/signing"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -79,7 +78,7 @@ func (a *apply) Run(ctx context.Context, o *base.IO, args []string) error {
 		if base.Given(a.flags, "closed") {
 			return model.Errorf(model.CodeInvalid, "-closed goes with a name; %s is a file: write closed = %t in it", arg, a.closed)
 		}
-		return a.applyFile(ctx, o, args)
+		return a.file.Run(ctx, o, args)
 	}
 	ns, _, err := o.Client.Namespaces().Get(ctx, arg, nil)
 	if model.CodeOf(err) == model.CodeNotFound {
@@ -99,18 +98,6 @@ func (a *apply) Run(ctx context.Context, o *base.IO, args []string) error {
 		ns.Closed = a.closed
 	}
 	return resource.Store(ctx, o, ns)
-}
-
-// applyFile says so if the file is the first to use a new feature, because the answer cannot.
-func (a *apply) applyFile(ctx context.Context, o *base.IO, args []string) error {
-	before, unknown := o.Client.Cluster().Features(ctx)
-	if err := a.file.Run(ctx, o, args); err != nil || unknown != nil || before.KeptUntil == 0 {
-		return err
-	}
-	if after, err := o.Client.Cluster().Features(ctx); err == nil && after.Active > before.Active {
-		o.Say("Warning: %s.", feature.RiseNotice(feature.Level(after.Active)))
-	}
-	return nil
 }
 
 // warnOfViolations names the stored jobs that break the namespace's rules, also in its previews.

@@ -53,7 +53,7 @@ func warnOfFormer(ctx context.Context, o *base.IO, name string) {
 			o.Say("The ACL policy %q is for an earlier namespace of this name. It grants nothing here unless you apply it again", base.Clean(p.Name))
 		}
 	}
-	receivers, _, _ := o.Client.Alerts().Receivers(ctx, nil) // older servers have none
+	receivers, _, _ := o.Client.Alerts().Receivers(ctx, nil) // the caller may lack the right to read them
 	for _, r := range seq.Select(receivers, func(r *alert.Receiver) bool { return r.NamespaceIDs[name] != "" }) {
 		if ns, _, err := o.Client.Namespaces().Get(ctx, name, nil); err == nil && ns.ID != r.NamespaceIDs[name] {
 			o.Say("Warning: the receiver %q is for an earlier namespace of this name. It gets no alerts of this one unless you add it again, with -replace",

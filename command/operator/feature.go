@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
@@ -16,36 +15,30 @@ import (
 // FeatureList is "operator feature list".
 var FeatureList = &base.Command{
 	Name: "operator feature list", Synopsis: "Show which feature levels the cluster has, and could have",
-	Long: "During an upgrade, servers of different versions use only the features that all of them support. " +
-		"These are numbered as feature levels. Once every server supports a new level, " +
-		"it is activated at the first use of one of its features, or after a week. Until then, you can still go back to the older binary.",
+	Long: "Each release has a feature level, which is the version of the data that its servers write. " +
+		"A new level is activated when every server has installed the release. Until then, its features are refused.",
 	Example: "steppe operator feature list",
 	New:     base.ShowCluster(api.Cluster.Features, listFeatures),
 }
 
 func listFeatures(o *base.IO, r *api.Features, _ bool) {
-	since := "from the start"
-	if r.ActivatedAt != 0 {
-		since = base.Ago(r.ActivatedAt)
-	}
 	next := "none: this is the newest level"
 	switch {
+	case len(r.Obstacles) > 0:
+		next = fmt.Sprintf("%d, once the obstacles below are removed", r.Understood)
 	case r.Possible > r.Active && len(r.HeldBy) > 0:
 		next = fmt.Sprintf("%d, by hand: steppe operator feature activate (held by %s), or when an unfinished steppe upgrade ends",
 			r.Possible, strings.Join(r.HeldBy, ", "))
-	case r.KeptUntil != 0:
-		next = fmt.Sprintf("%d, at the first use of a new feature, with steppe operator feature activate, or at %s",
-			r.Possible, base.Time(time.Unix(0, r.KeptUntil)))
 	case r.Possible > r.Active:
-		next = fmt.Sprintf("%d, automatically, once all servers have been healthy for a while", r.Possible)
+		next = fmt.Sprintf("%d, in a moment", r.Possible)
 	case len(r.Lacking) > 0:
 		next = "none yet: " + strings.Join(r.Lacking, ", ")
 	}
-	o.Fields("Level", fmt.Sprint(r.Active), "Activated", since, "Next", next)
-	if len(r.WaitingFixes) > 0 {
-		o.Title("Fixes That Wait for It")
-		for _, fix := range r.WaitingFixes {
-			o.Print("- %s", base.Clean(fix))
+	o.Fields("Level", fmt.Sprint(r.Active), "Activated", base.Ago(r.ActivatedAt), "Next", next)
+	if len(r.Obstacles) > 0 {
+		o.Title("Obstacles")
+		for _, obstacle := range r.Obstacles {
+			o.Print("- %s", base.Clean(obstacle))
 		}
 	}
 	o.Title("Levels")
@@ -72,8 +65,7 @@ func listFeatures(o *base.IO, r *api.Features, _ bool) {
 // FeatureActivate is "operator feature activate".
 var FeatureActivate = &base.Command{
 	Name: "operator feature activate", Synopsis: "Activate a feature level that all servers understand",
-	Long: "This cannot be undone: afterwards, a server whose older binary does not support the level refuses to start. Without -level, the command " +
-		"activates the highest level that all servers support. The leader does this at the first use of a new feature, or after a week, " +
+	Long: "Afterwards, a server of the previous release refuses to start. The leader does this by itself when the upgrade is installed, " +
 		"unless a server has feature_activation = \"manual\".",
 	Example: "steppe operator feature activate",
 	New:     func() base.Runner { return &featureActivate{} },
@@ -94,5 +86,40 @@ func (f *featureActivate) Run(ctx context.Context, o *base.IO, _ []string) error
 		return err
 	}
 	o.Say("Feature level %d is active", level)
+	return nil
+}
+
+// FeatureLower is "operator feature lower".
+var FeatureLower = &base.Command{
+	Name: "operator feature lower", Synopsis: "Return to the feature level of the previous release",
+	Long: "Run this before you put the previous binaries back by hand; steppe upgrade -back does it by itself. It says what is dropped, and asks. " +
+		"A server must have feature_activation = \"manual\", or the level would rise again.",
+	Example: "steppe operator feature lower",
+	New:     func() base.Runner { return &featureLower{} },
+}
+
+type featureLower struct{ yes bool }
+
+func (f *featureLower) Flags(fs *flag.FlagSet) { fs.BoolVar(&f.yes, "yes", false, "Do not ask.") }
+
+func (f *featureLower) Run(ctx context.Context, o *base.IO, _ []string) error {
+	plan, err := o.Client.Cluster().LowerFeature(ctx, true)
+	if err != nil {
+		return err
+	}
+	if o.SayLowering(plan) && !f.yes {
+		if err := o.Confirm(ctx); err != nil {
+			return err
+		}
+	}
+	done, err := o.Client.Cluster().LowerFeature(ctx, false)
+	if err != nil {
+		return err
+	}
+	if len(done.Unready) > 0 {
+		return fmt.Errorf("the feature level is lowered, but the previous version cannot start on these servers yet: %s. Repair them, and run this again",
+			base.Clean(strings.Join(done.Unready, "; ")))
+	}
+	o.Say("The cluster is at feature level %d, and every server can start the previous version.", plan.Level)
 	return nil
 }

@@ -50,11 +50,6 @@ func refuseToMerge(namespaces []string) error {
 // sayNextSteps tells the operator what follows a restore.
 func sayNextSteps(ctx context.Context, o *base.IO, otherTokens bool) {
 	config, _, err := o.Client.Cluster().SchedulerConfig(ctx)
-	if model.CodeOf(err) == model.CodeDenied { // older servers do not keep the operator's token across a restore
-		o.Say("The snapshot's tokens have replaced yours: set STEPPE_TOKEN to one of them. " +
-			"If the snapshot is of another cluster, nothing is scheduled until you run: steppe operator snapshot resume")
-		return
-	}
 	if otherTokens && o.Client.Config().Token != "" {
 		o.Say("Your token still works. All other tokens are those of the snapshot.")
 	}

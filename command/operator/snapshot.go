@@ -97,16 +97,12 @@ func (s *snapshotRestore) Run(ctx context.Context, o *base.IO, args []string) er
 	}
 	return s.upload(ctx, o, args[0], func(ctx context.Context, archive io.Reader, key string) error {
 		plan, err := preview(o.Client.Cluster(), ctx, archive, key)
-		switch {
-		case model.CodeOf(err) == model.CodeNotFound && !s.dryRun:
-			o.Say("Warning: the agent or the leader is too old to say what the restore undoes. An old leader also takes back tokens and the places of volumes.")
-		case err != nil:
+		if err != nil {
 			return err
-		default:
-			sayPlan(o, plan)
-			if len(plan.Reused) > 0 && !s.merge { // an older leader always merges
-				return refuseToMerge(plan.Reused)
-			}
+		}
+		sayPlan(o, plan)
+		if len(plan.Reused) > 0 && !s.merge {
+			return refuseToMerge(plan.Reused)
 		}
 		if s.dryRun {
 			return nil
@@ -121,7 +117,7 @@ func (s *snapshotRestore) Run(ctx context.Context, o *base.IO, args []string) er
 			return err
 		}
 		o.Say("Restored the state of %s", args[0])
-		sayNextSteps(ctx, o, plan == nil || plan.Foreign)
+		sayNextSteps(ctx, o, plan.Foreign)
 		return nil
 	})
 }

@@ -80,8 +80,6 @@ func explain(err error) error {
 		return model.Errorf(model.CodeUnavailable, "it does not answer")
 	case errtext.NoRegion.In(err):
 		return model.Errorf(model.CodeInvalid, "no such region is known: see steppe region list")
-	case model.CodeOf(err) == model.CodeNotFound:
-		return model.Errorf(model.CodeConflict, "it or the agent that is asked runs an older version: upgrade that")
 	}
 	return err
 }

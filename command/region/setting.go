@@ -62,7 +62,7 @@ func changeThere(ctx context.Context, o *base.IO, home, app string, change *apps
 	trial.DryRun = true
 	out, err := o.Client.Apps().Change(ctx, app, &trial, nil)
 	if err == nil && len(out.OtherRegions) == 0 {
-		return model.Errorf(model.CodeConflict, "%s is this region's own, or its servers run an older version", app)
+		return model.Errorf(model.CodeConflict, "%s is this region's own", app)
 	}
 	if err == nil && !change.DryRun {
 		out, err = o.Client.Apps().Change(ctx, app, change, nil)

@@ -140,7 +140,7 @@ func OfJob(ctx context.Context, o *base.IO, job *model.Job) *routing.List {
 	}
 	all, _, err := o.Client.Ingress().Routes(ctx, job.ID, &api.Query{Namespace: job.Namespace})
 	if err != nil {
-		if hasBlocks { // stay silent for routes from tags only: the servers may be too old for routes
+		if hasBlocks { // tags may be meant for another proxy
 			o.Say("The job's routes cannot be shown: %s", base.Clean(err.Error()))
 		}
 		return nil

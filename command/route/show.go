@@ -213,7 +213,7 @@ func nextAttempt(c *routing.CertificateStatus) string {
 // NodeProblems says why nodes do not serve routes, for instance because another program has port 80.
 func NodeProblems(nodes *routing.Nodes) []string {
 	if nodes.Count == 0 {
-		return []string{"No node serves routes: none is ready, or all have the ingress disabled or an older version. See: steppe node status"}
+		return []string{"No node serves routes: none is ready, or all have the ingress disabled. See: steppe node status"}
 	}
 	out := seq.Map(nodes.Problems, func(p routing.NodeProblem) string { return fmt.Sprintf("Node %s: %s", p.Node, p.Problem) })
 	if nodes.Impaired > len(out) {

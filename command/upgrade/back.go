@@ -6,11 +6,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 
+	"github.com/steppe-project/steppe/agent/admin"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/upgrade"
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/seq"
 )
@@ -41,12 +44,25 @@ func (c *upgradeCmd) goBack(ctx context.Context) error {
 	if len(todo) == 0 {
 		return errors.New("no upgrade is under way, and no machine has a previous binary to return to: see the manual's page on upgrading")
 	}
+	lowers := slices.ContainsFunc(todo, func(m *machine) bool { return m.Server && !m.OnTrial && m.PreviousLevel < int(upgrade.NewestLevel()) }) &&
+		!slices.ContainsFunc(todo, func(m *machine) bool { return m.Self && m.OnTrial }) // the previous binary does not know the request
+	if lowers {
+		if err := c.confirmLowering(ctx); err != nil {
+			return err
+		}
+	}
 	fresh := seq.Select(todo, func(m *machine) bool { return !isReturning(m) })
 	err := each(fresh, func(m *machine) error {
 		return c.order(ctx, m, msg.UpkeepRequest{Op: msg.UpkeepPrevious, Digest: m.PreviousDigest, Timeout: c.timeout})
 	})
 	if err != nil {
 		return unchanged(errors.Join(err, each(fresh, func(m *machine) error { return c.step(ctx, m, msg.UpkeepBack) })))
+	}
+	// Only now do the staged binaries keep the level from rising again. A server that is not ready refuses its trial.
+	if lowers {
+		if _, err := c.lower(ctx, false); err != nil {
+			return errors.Join(fmt.Errorf("the feature level was not lowered: %w", err), c.endTrials(ctx))
+		}
 	}
 	if err := c.tryAll(ctx, todo); err != nil {
 		return err
@@ -65,21 +81,35 @@ func (c *upgradeCmd) goBack(ctx context.Context) error {
 	return nil
 }
 
-// sayWayBack tells how long the last upgrade can be taken back, and what waits meanwhile.
+func (c *upgradeCmd) confirmLowering(ctx context.Context) error {
+	plan, err := c.lower(ctx, true)
+	switch {
+	case err != nil:
+		return unchanged(err)
+	case c.yes && os.Getenv(askVariable) != "": // the command at the other end of SSH has shown it
+	case !c.o.SayLowering(plan) || c.yes:
+	case os.Getenv(askVariable) != "":
+		return &base.Exit{Code: exitAsk}
+	default:
+		return c.o.Confirm(ctx)
+	}
+	return nil
+}
+
+func (c *upgradeCmd) lower(ctx context.Context, dryRun bool) (*api.Lowering, error) {
+	out := new(api.Lowering)
+	return out, base.Retry(ctx, c.patience, func() error {
+		_, err := c.socket.Put(ctx, admin.LowerPath, nil, &msg.FeatureLowerRequest{DryRun: dryRun}, out)
+		return err
+	})
+}
+
+// sayWayBack tells how the last upgrade can be taken back.
 func (c *upgradeCmd) sayWayBack() {
 	self := seq.Find(slices.Values(c.machines), func(m *machine) bool { return m.Self })
 	if self == nil || self.PreviousDigest == "" {
 		return
 	}
 	c.o.Say("Each server has a snapshot from the upgrade, as %s.", filepath.Join(c.dataDir, upgrade.SnapshotFile))
-	if self.Level > self.PreviousLevel {
-		return
-	}
 	c.o.Say("To return with all that was written since: steppe upgrade -back")
-	if len(self.WaitingFixes) > 0 {
-		c.o.Say("That is possible until you use a new feature or run steppe operator feature activate, and for a week at most. Until then these fixes wait:")
-		for _, fix := range self.WaitingFixes {
-			c.o.Say("  - %s", base.Clean(fix))
-		}
-	}
 }

@@ -29,7 +29,7 @@ var Upgrade = &base.Command{
 	Long: `Give a binary, tarball or package for each architecture, or the folder or URL of a release. A file SHA256SUMS beside them is checked. ` +
 		`Every machine checks the new binary, and then they try it in turn, servers first. ` +
 		`If one does not become healthy, all return to their old binary. Once all run the new one, it is installed.
-The old binary and a snapshot are kept. -back returns to it with all data, until the first use of a new feature, and for a week at most.
+The old binary and a snapshot are kept. -back returns to it with what was written since: it says what the old version cannot keep, and asks.
 Run it as root on a server. On a machine without an agent, it logs in to a server of the current context, if that goes through SSH.
 If the command is interrupted, run it again. Without a FILE it shows what each machine runs.
 Exit codes: 0 done or held; 1 refused or failed; 2 held because a machine is away.`,
@@ -37,6 +37,13 @@ Exit codes: 0 done or held; 1 refused or failed; 2 held because a machine is awa
 		"steppe upgrade -ssh root@a https://example.com/steppe/1.2.0",
 	New: func() base.Runner { return &request{} },
 }
+
+// A command that runs through SSH has no terminal. If askVariable is set, it ends with exitAsk instead of asking, and is then run
+// again with -yes. This is no option, because the program on the server may be of the previous release.
+const (
+	askVariable = "STEPPE_UPGRADE_ASK"
+	exitAsk     = 75
+)
 
 const dataDirUsage = "The `directory` of this server's state. Default: that of steppe init or join."
 
@@ -54,7 +61,7 @@ func (c *choice) Flags(fs *flag.FlagSet) {
 // request is the command line of an upgrade.
 type request struct {
 	choice
-	hold, back      bool
+	hold, back, yes bool
 	timeout         time.Duration
 	server, context string
 }
@@ -63,6 +70,7 @@ func (r *request) Flags(fs *flag.FlagSet) {
 	r.choice.Flags(fs)
 	fs.BoolVar(&r.hold, "hold", false, "Stop when all machines run the new binary, and do not install it.")
 	fs.BoolVar(&r.back, "back", false, "Return all machines to the binary that they had before the last upgrade.")
+	fs.BoolVar(&r.yes, "yes", false, "With -back, do not ask.")
 	fs.DurationVar(&r.timeout, "timeout", 30*time.Second, "The `duration` in which a new agent must become healthy.")
 	fs.StringVar(&r.server, "ssh", "", "Send the files to this `server`, written as USER@HOST, and upgrade its cluster.")
 	fs.StringVar(&r.context, "context", "", "Do that on a server of the context with this `name`, which must go through SSH.")
@@ -156,15 +164,27 @@ func (r *request) there(ctx context.Context, o *base.IO, s *ssh.Session, files m
 	}
 	args := []string{program, "upgrade", fmt.Sprint("-hold=", r.hold), fmt.Sprint("-back=", r.back), fmt.Sprint("-timeout=", r.timeout)}
 	args = slices.Concat(args, []string{"-data-dir=" + r.dataDir}, seq.Map(r.skip, func(name string) string { return "-skip=" + name }), paths)
-	code, err := s.Follow(ctx, "STEPPE_CONTEXT="+base.NoContext+" "+strings.Join(seq.Map(args, hint.Quote), " "), func(line string) {
-		switch {
-		case strings.HasSuffix(line, "matches SHA256SUMS."): // said already, of the user's own file
-		case strings.HasPrefix(line, "Version ") || len(paths) == 0 && !r.back:
-			o.Print("%s", line)
-		default:
-			o.Say("%s", line)
+	follow := func(args []string) (int, error) {
+		env := fmt.Sprintf("STEPPE_CONTEXT=%s %s=1 ", base.NoContext, askVariable)
+		return s.Follow(ctx, env+strings.Join(seq.Map(args, hint.Quote), " "), func(line string) {
+			switch {
+			case strings.HasSuffix(line, "matches SHA256SUMS."): // said already, of the user's own file
+			case strings.HasPrefix(line, "Version ") || len(paths) == 0 && !r.back:
+				o.Print("%s", line)
+			default:
+				o.Say("%s", line)
+			}
+		})
+	}
+	code, err := follow(args)
+	if err == nil && code == exitAsk {
+		if !r.yes {
+			if err := o.Confirm(ctx); err != nil {
+				return err
+			}
 		}
-	})
+		code, err = follow(append(args, "-yes"))
+	}
 	switch {
 	case err != nil:
 		exit := &base.Exit{Code: base.ExitError, Text: fmt.Sprintf("%s: %v.", s.Name, err)}

@@ -18,7 +18,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
-	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
@@ -67,9 +66,7 @@ func (f *fleet) list(ctx context.Context, o *base.IO) (err error) {
 		_, err = f.socket.Get(ctx, admin.MachinesPath, nil, &f.machines)
 		return err
 	})
-	if model.CodeOf(err) == model.CodeNotFound {
-		return errors.New("this server's agent is too old for the command: upgrade the cluster by hand this once, as the manual describes")
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	slices.SortFunc(f.machines, func(a, b *machine) int {
@@ -123,8 +120,6 @@ func (f *fleet) refresh(ctx context.Context, m *machine) {
 	switch {
 	case err == nil:
 		m.UpkeepStatus = s
-	case errtext.UnknownCall.In(err):
-		m.UpkeepStatus = msg.UpkeepStatus{Refusal: "its agent is too old for this command, and must be upgraded by hand"}
 	case model.CodeOf(err) == model.CodeDenied:
 		m.UpkeepStatus = msg.UpkeepStatus{Refusal: err.Error()}
 	default:

@@ -18,7 +18,6 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/follow"
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/operation"
 )
 
@@ -127,8 +126,5 @@ func (f *fleet) send(ctx context.Context, request *msg.RebootRequest) (*msg.Rebo
 		_, err := f.socket.Put(ctx, admin.RebootPath, nil, request, &out)
 		return err
 	})
-	if model.CodeOf(err) == model.CodeNotFound && !request.SetsWindow {
-		return nil, errors.New("the servers are too old to drive a reboot: upgrade them first")
-	}
 	return &out, err
 }

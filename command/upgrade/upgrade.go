@@ -26,16 +26,16 @@ import (
 // upgradeCmd is an upgrade that runs on a server.
 type upgradeCmd struct {
 	fleet
-	hold, back bool
-	timeout    time.Duration
-	releases   map[string]*binaries.File // by architecture
+	hold, back, yes bool
+	timeout         time.Duration
+	releases        map[string]*binaries.File // by architecture
 	// previous has the digests of the binaries that the machines return to, by their IDs. It is nil for an upgrade.
 	previous map[string]string
 }
 
 // here upgrades the cluster that this machine is a server of.
 func (r *request) here(ctx context.Context, o *base.IO, files map[string]*binaries.File) error {
-	c := &upgradeCmd{fleet: fleet{choice: r.choice}, hold: r.hold, back: r.back, timeout: r.timeout, releases: files}
+	c := &upgradeCmd{fleet: fleet{choice: r.choice}, hold: r.hold, back: r.back, yes: r.yes, timeout: r.timeout, releases: files}
 	c.patience = c.timeout + 2*answerPatience
 	switch err := c.survey(ctx, o, max(c.timeout/2, answerPatience)); {
 	case err != nil:
@@ -82,6 +82,10 @@ func (c *upgradeCmd) forward(ctx context.Context) error {
 	}
 	if err := errors.Join(seq.Map(todo, func(m *machine) error { return m.blame(c.obstacle(ctx, m)) })...); err != nil {
 		return fmt.Errorf("%w\nNothing was changed. -skip NAME leaves a machine out", err)
+	}
+	stayed := c.chosen(func(m *machine) bool { return c.installed(m) && upgrade.Returns(&m.UpkeepStatus) }) // they hold the feature level
+	if err := each(stayed, func(m *machine) error { return c.step(ctx, m, msg.UpkeepBack) }); err != nil {
+		return err
 	}
 	if err := c.stageAll(ctx, todo); err != nil {
 		return err

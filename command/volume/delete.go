@@ -95,7 +95,7 @@ func sayLeft(o *base.IO, v *model.HostVolume) {
 	o.Say("Volume %s is forgotten. %s on node %s was not deleted", base.Clean(v.Name), base.Clean(v.HostPath), base.Clean(v.NodeName))
 }
 
-// sayTrashed looks into the trash, because older agents erase a volume whatever they are asked.
+// sayTrashed looks into the trash, which tells how long it keeps the volume.
 func sayTrashed(ctx context.Context, o *base.IO, v *model.HostVolume) {
 	name := base.Clean(v.Name)
 	entries, _, err := o.Client.Trash().List(ctx, &api.Query{Namespace: v.Namespace, Prefix: v.Name})

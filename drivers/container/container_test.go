@@ -282,7 +282,7 @@ func TestPull(t *testing.T) {
 	if _, err := d.PullImage(t.Context(), &plugins.ImagePull{Task: latest}, nil); err == nil {
 		t.Error("a task took the node's copy, which does not serve its namespace")
 	}
-	latest.Confined = false // the test's image has no owners
+	d.images.(*fakeStore).image.Loaded = true // such an image serves all
 	if _, err := d.PullImage(t.Context(), &plugins.ImagePull{Task: latest}, nil); err != nil {
 		t.Error(err)
 	}

@@ -232,10 +232,10 @@ func (limitedStore) Pull(context.Context, image.Request, func(image.Progress)) (
 
 func TestRateLimitTakesTheNodesCopy(t *testing.T) {
 	d := newDriver(t, nil)
+	d.images.(*fakeStore).image.Loaded = true // such an image serves all
 	d.images = limitedStore{d.images}
 	events, _ := d.TaskEvents(t.Context())
 	forced := task(t, d, sh("", "force_pull", true))
-	forced.Confined = false // the test's image has no owners
 	if _, err := d.PullImage(t.Context(), &plugins.ImagePull{Task: forced}, nil); err != nil {
 		t.Fatal(err)
 	}

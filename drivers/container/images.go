@@ -25,7 +25,7 @@ type loader interface {
 var errNoLoader = errors.New("this image store cannot load archives")
 
 func tenantOf(c *plugins.TaskConfig) *image.Tenant {
-	return &image.Tenant{Namespace: cmp.Or(c.Namespace, "default"), Exempt: !c.Confined}
+	return &image.Tenant{Namespace: cmp.Or(c.Namespace, "default")}
 }
 
 // RecoverTask implements plugins.TaskRunner. If the task was started before image access was restricted by namespace, its
@@ -34,8 +34,7 @@ func (d *Driver) RecoverTask(ctx context.Context, h *plugins.TaskHandle) error {
 	if err := d.Set.RecoverTask(ctx, h); err != nil {
 		return err
 	}
-	conf, images, _ := d.settings()
-	tasks.WarnOfExemptions(h.Config, footprintOf(h.Config, h.Config.NetworkIsolation), conf.permissions())
+	_, images, _ := d.settings()
 	s, ok := images.(*image.Store)
 	if c := h.Config; ok && !c.Confined && c.ImageDigest != "" {
 		if err := s.Keep(c.ImageDigest, tenantOf(c).Namespace); err != nil {

@@ -25,7 +25,7 @@ import (
 
 // limit sets devices and resources.
 func (p *planner) limit(d *Driver) error {
-	processes, warnings := tasks.ProcessLimit(d.Tree(), p.c, p.conf.pidsLimit, p.t.limits.pids)
+	processes, warnings := tasks.ProcessLimit(d.Tree(), p.conf.pidsLimit, p.t.limits.pids)
 	p.plan.Warnings = append(p.plan.Warnings, warnings...)
 	l := oci.Limits{Tree: d.Tree(), Scope: p.plan.Scope, Devices: slices.Clone(p.c.Devices), PIDs: processes}
 	if p.c.Resources != nil {
@@ -72,7 +72,7 @@ func (p *planner) limit(d *Driver) error {
 // capMemory caps memory_hard_limit at the memory_max that the servers granted, and says so.
 func (p *planner) capMemory(grantedMB int64) {
 	hard := p.t.limits.memoryMB
-	if footprint.CapMemory(hard, grantedMB, p.c.Confined) != hard {
+	if footprint.CapMemory(hard, grantedMB) != hard {
 		p.warn("the memory limit is %d MB, and not memory_hard_limit = %d: that is the task's memory_max, or its memory where oversubscription is forbidden",
 			grantedMB, hard)
 		p.t.limits.memoryMB = grantedMB

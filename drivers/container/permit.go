@@ -49,7 +49,7 @@ func footprintOf(c *plugins.TaskConfig, network *plugins.NetworkIsolation) footp
 // permit checks the task against the node's permissions. It either returns an error or removes the forbidden
 // settings from the task's config.
 func (p *planner) permit() error {
-	verdict, err := tasks.Permit(p.c, footprintOf(p.c, p.network()), p.conf.permissions())
+	verdict, err := tasks.Permit(footprintOf(p.c, p.network()), p.conf.permissions())
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (p *planner) permit() error {
 		case take.Kind == footprint.Priority:
 			t.limits.oomScoreAdj = max(0, t.limits.oomScoreAdj)
 			maps.DeleteFunc(t.ulimits, func(name, _ string) bool { return footprint.IsPriorityLimit(name) })
-		case take.Kind == footprint.Protection && take.Exempt:
+		case take.Kind == footprint.Protection && !strings.Contains(take.Setting, "systempaths"):
 			t.unfiltered = false
 			if t.apparmor == unconfined {
 				t.apparmor = ""
@@ -70,9 +70,6 @@ func (p *planner) permit() error {
 		case take.Kind == footprint.Protection:
 			t.unmasked = false
 		}
-	}
-	if !p.c.Confined {
-		return nil
 	}
 	if err := t.checkNames(); err != nil {
 		return err

@@ -21,28 +21,19 @@ func TestDefaultsRefuseTheNode(t *testing.T) {
 		setting string
 		value   any
 		want    string
-		exempt  bool
 	}{
-		{"devices", []string{"/dev/full:/dev/x"}, `allow_devices = ["/dev/full"]`, true},
-		{"devices", []any{map[string]any{"host_path": "/dev/zero/../full"}}, `allow_devices = ["/dev/full"]`, true},
-		{"ipc_mode", "host", "allow_privileged = true", true},
-		{"cap_add", []string{"net_raw"}, "allow_host_network_admin = true", true},
-		{"hostname", "a\n10.0.0.1 b", "line break", true},
-		{"extra_hosts", []string{"a\nb:10.0.0.1"}, "line break", true},
-		{"dns_search_domains", []string{"a\nnameserver 10.0.0.1"}, "line break", true},
-		{"pid_mode", "host", "allow_privileged = true", false},
+		{"devices", []string{"/dev/full:/dev/x"}, `allow_devices = ["/dev/full"]`},
+		{"devices", []any{map[string]any{"host_path": "/dev/zero/../full"}}, `allow_devices = ["/dev/full"]`},
+		{"ipc_mode", "host", "allow_privileged = true"},
+		{"cap_add", []string{"net_raw"}, "allow_host_network_admin = true"},
+		{"hostname", "a\n10.0.0.1 b", "line break"},
+		{"extra_hosts", []string{"a\nb:10.0.0.1"}, "line break"},
+		{"dns_search_domains", []string{"a\nnameserver 10.0.0.1"}, "line break"},
+		{"pid_mode", "host", "allow_privileged = true"},
 	} {
-		for _, confined := range []bool{true, false} {
-			config := task(t, d, sh("echo runs", c.setting, c.value))
-			config.Confined = confined
-			if !confined && c.exempt {
-				want(t, d, config, "runs")
-				continue
-			}
-			_, _, err := d.StartTask(t.Context(), config)
-			if err == nil || !strings.Contains(err.Error(), c.setting) || !strings.Contains(err.Error(), c.want) {
-				t.Errorf("%s = %v: got %v, want %q", c.setting, c.value, err, c.want)
-			}
+		_, _, err := d.StartTask(t.Context(), task(t, d, sh("echo runs", c.setting, c.value)))
+		if err == nil || !strings.Contains(err.Error(), c.setting) || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s = %v: got %v, want %q", c.setting, c.value, err, c.want)
 		}
 	}
 	want(t, d, task(t, d, sh("test -c /dev/x && echo runs", "devices", []string{"/dev/zero:/dev/x"})), "runs")
@@ -68,26 +59,20 @@ func TestDefaultsWithhold(t *testing.T) {
 	d := defaultDriver(t, map[string]any{"pids_limit": 50})
 	greedy := sh("true", "pids_limit", -1, "oom_score_adj", -1000, "memory_hard_limit", -1, "ulimit",
 		map[string]any{"rtprio": "0"}, "security_opt", []string{"seccomp=unconfined"})
-	for _, confined := range []bool{true, false} {
-		c := task(t, d, greedy)
-		c.Confined = confined
-		c.Resources.MemoryMaxMB = c.Resources.MemoryMB
-		p := planned(t, d, c)
-		cfg := p.spec.Config
-		for what, limited := range map[string]bool{
-			"net_raw":       !strings.Contains(strings.Join(cfg.Capabilities.Bounding, " "), "NET_RAW"),
-			"processes":     cfg.Cgroups.PidsLimit != nil && *cfg.Cgroups.PidsLimit == 50,
-			"memory":        cfg.Cgroups.Memory == 64<<20,
-			"oom_score_adj": p.plan.Shim.OOMScoreAdj == nil,
-			"rtprio":        len(cfg.Rlimits) == 0,
-			"seccomp":       !p.t.unfiltered,
-		} {
-			if limited != confined {
-				t.Errorf("confined %v: %s is limited: %v", confined, what, limited)
-			}
-		}
-		if warned := strings.Contains(strings.Join(p.plan.Warnings, "\n"), "before the upgrade"); warned == confined {
-			t.Errorf("confined %v: warnings %q", confined, p.plan.Warnings)
+	c := task(t, d, greedy)
+	c.Resources.MemoryMaxMB = c.Resources.MemoryMB
+	p := planned(t, d, c)
+	cfg := p.spec.Config
+	for what, limited := range map[string]bool{
+		"net_raw":       !strings.Contains(strings.Join(cfg.Capabilities.Bounding, " "), "NET_RAW"),
+		"processes":     cfg.Cgroups.PidsLimit != nil && *cfg.Cgroups.PidsLimit == 50,
+		"memory":        cfg.Cgroups.Memory == 64<<20,
+		"oom_score_adj": p.plan.Shim.OOMScoreAdj == nil,
+		"rtprio":        len(cfg.Rlimits) == 0,
+		"seccomp":       !p.t.unfiltered,
+	} {
+		if !limited {
+			t.Errorf("%s is not limited", what)
 		}
 	}
 }

@@ -190,7 +190,6 @@ func task(t testing.TB, d *Driver, conf map[string]any) *plugins.TaskConfig {
 		ID: alloc + "/web/12345678", Name: "web", AllocID: alloc, AllocDir: dir, Msgpack: b, Env: map[string]string{"COLOR": "blue"},
 		Logs:      &plugins.LogRotation{Dir: filepath.Join(dir, "alloc/logs"), Name: "web", MaxFiles: 2, MaxBytes: 1 << 20},
 		Resources: &plugins.Resources{CPUShares: 100, MemoryMB: 64},
-		Confined:  true,
 	}
 }
 

@@ -76,7 +76,7 @@ func (d *Driver) trialRun(ctx context.Context, allocDir string, network *plugins
 	d.Set = tasks.NewSet(d.name, d.Tree(), nil) // there is no image to release afterwards
 	id := "doctor-" + rand.Text()
 	c := &plugins.TaskConfig{
-		ID: id + "/" + trialTask + "/1", Name: trialTask, AllocID: id, AllocDir: dir, Confined: true,
+		ID: id + "/" + trialTask + "/1", Name: trialTask, AllocID: id, AllocDir: dir,
 		Logs:             &plugins.LogRotation{Dir: dir, Name: trialTask, MaxFiles: 1, MaxBytes: 1 << 20},
 		NetworkIsolation: &plugins.NetworkIsolation{Mode: plugins.NetNone},
 	}

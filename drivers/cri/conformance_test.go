@@ -59,7 +59,7 @@ func TestConformance(t *testing.T) {
 			}
 			return config
 		},
-		Prepare: func(_ testing.TB, c *plugins.TaskConfig) { c.Env["PATH"], c.Confined = "/bin", true },
+		Prepare: func(_ testing.TB, c *plugins.TaskConfig) { c.Env["PATH"] = "/bin" },
 	})
 	check(t, runtime.Left())
 }

@@ -94,7 +94,7 @@ func (p *planner) spec() (*entry.Spec, error) {
 
 // limit sets devices and resources.
 func (p *planner) limit(cfg *configs.Config) error {
-	processes, capped := tasks.ProcessLimit(p.tree, p.c, p.conf.pidsLimit, p.t.pidsLimit)
+	processes, capped := tasks.ProcessLimit(p.tree, p.conf.pidsLimit, p.t.pidsLimit)
 	limits := oci.Limits{Tree: p.tree, Scope: p.scope, Resources: p.c.Resources, Devices: p.c.Devices, PIDs: processes}
 	warnings, err := limits.Apply(cfg)
 	p.warnings = slices.Concat(p.warnings, capped, warnings)

@@ -170,7 +170,7 @@ func TestInside(t *testing.T) {
 }
 
 func TestRefusals(t *testing.T) {
-	d := newDriver(t, map[string]any{"denied_host_uids": "1005"})
+	d := newDriver(t, map[string]any{"allow_host_network_admin": true, "denied_host_uids": "1005"})
 	for _, tc := range []struct {
 		conf map[string]any
 		user string
@@ -276,7 +276,7 @@ func TestNothingOfTheLauncher(t *testing.T) {
 }
 
 func TestCapabilitiesAndUser(t *testing.T) {
-	d := newDriver(t, map[string]any{"allow_caps": []any{"all"}})
+	d := newDriver(t, map[string]any{"allow_caps": []any{"all"}, "allow_host_network_admin": true, "allow_root": true})
 	c := task(t, with(sh("id -u; grep CapEff /proc/self/status"), "cap_add", []any{"net_admin", "CAP_NET_RAW"}))
 	if _, out := run(t, d, c); out != "65534\nCapEff:\t0000000000003000\n" {
 		t.Error(out)
@@ -289,7 +289,7 @@ func TestCapabilitiesAndUser(t *testing.T) {
 }
 
 func TestModes(t *testing.T) {
-	d := newDriver(t, map[string]any{"default_pid_mode": "host"})
+	d := newDriver(t, map[string]any{"default_pid_mode": "host", "allow_privileged": true})
 	c := task(t, with(sh("echo $$; (setsid sleep 1000 &); readlink /proc/self/ns/ipc; exit 3"), "ipc_mode", "host"))
 	e, out := run(t, d, c)
 	ipc, _ := os.Readlink("/proc/self/ns/ipc")

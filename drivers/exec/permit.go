@@ -1,7 +1,6 @@
 package exec
 
 import (
-	"context"
 	"fmt"
 	"io/fs"
 	"path/filepath"
@@ -39,32 +38,17 @@ func footprintOf(conf config, c *plugins.TaskConfig, user *tasks.User) footprint
 	})
 }
 
-// RecoverTask implements plugins.TaskRunner.
-func (d *Driver) RecoverTask(ctx context.Context, h *plugins.TaskHandle) error {
-	if err := d.Set.RecoverTask(ctx, h); err != nil || h.Config.Confined {
-		return err
-	}
-	conf := d.settings()
-	if user, err := resolveUser(conf, h.Config.User); err == nil { // the user may have been deleted since the task started
-		tasks.WarnOfExemptions(h.Config, footprintOf(conf, h.Config, user), conf.permissions())
-	}
-	return nil
-}
-
 // permit checks the task against the node's permissions. It returns additional paths to mask.
 func (p *planner) permit() (hidden []string, err error) {
 	user, err := resolveUser(p.conf, p.c.User)
 	if err != nil {
 		return nil, err
 	}
-	verdict, err := tasks.Permit(p.c, footprintOf(p.conf, p.c, user), p.conf.permissions())
+	verdict, err := tasks.Permit(footprintOf(p.conf, p.c, user), p.conf.permissions())
 	if err != nil {
 		return nil, err
 	}
 	p.warnings = append(p.warnings, verdict.Warnings...)
-	if !p.c.Confined {
-		return nil, nil
-	}
 	// A job can name any user, so hide the configuration files that only this user or its groups could read.
 	if p.conf.chroot == nil && p.c.User != "" && p.c.User != defaultUser && !p.conf.permissions().Allow(footprint.Root) {
 		hidden = closedToOthers(user, configDirs)

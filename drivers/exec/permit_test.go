@@ -27,19 +27,11 @@ func TestDefaultsRefuseTheNode(t *testing.T) {
 	} {
 		config := task(t, with(sh("true"), c.setting, c.value))
 		config.User = c.user
-		permit := func(d *Driver) (*planner, error) {
-			p := &planner{conf: d.settings(), c: config}
-			_, err := p.permit()
-			return p, err
-		}
-		if p, err := permit(closed); err != nil || len(p.warnings) != 1 {
-			t.Errorf("%+v from before the upgrade: %v, warnings %q", c, err, p.warnings)
-		}
-		config.Confined = true
 		if _, _, err := closed.StartTask(t.Context(), config); err == nil || !strings.Contains(err.Error(), c.needs+" = true") {
 			t.Errorf("%+v: %v", c, err)
 		}
-		if _, err := permit(newDriver(t, map[string]any{c.needs: true})); err != nil {
+		p := &planner{conf: newDriver(t, map[string]any{c.needs: true}).settings(), c: config}
+		if _, err := p.permit(); err != nil {
 			t.Errorf("%+v with %s: %v", c, c.needs, err)
 		}
 	}
@@ -48,7 +40,6 @@ func TestDefaultsRefuseTheNode(t *testing.T) {
 func TestAgentLimitsProcesses(t *testing.T) {
 	d := newDriver(t, map[string]any{"pids_limit": 10})
 	c := task(t, with(sh("for i in $(seq 20); do sleep 5 & done"), "pids_limit", 1000))
-	c.Confined = true
 	if exit, _ := run(t, d, c); exit.ExitCode == 0 {
 		t.Error("the task lifted the agent's limit")
 	}

@@ -86,7 +86,7 @@ func (d *Driver) plan(conf config, c *plugins.TaskConfig, t *taskConfig) (*tasks
 	if r := c.Resources; r != nil && r.Linux != nil && t.groupsV1["cpuset"] == "" {
 		p.Scope.LimitCores(r.Linux.CpusetCPUs)
 	}
-	processes, _ := tasks.ProcessLimit(d.Tree(), c, conf.pidsLimit, 0)
+	processes, _ := tasks.ProcessLimit(d.Tree(), conf.pidsLimit, 0)
 	p.Scope.LimitProcesses(processes)
 	s := p.Shim
 	s.Path = path

@@ -30,9 +30,6 @@ func (s *Set) rehearse(ctx context.Context, w api.ObjectsWrite) (*api.ObjectsWri
 
 // check sends the plan to the leader as a dry run, after dropping the optional steps that the leader would reject.
 func (s *Set) check(ctx context.Context) error {
-	if !s.objects.commits {
-		return s.checkAdmission(ctx, s.bundle)
-	}
 	for _, st := range s.steps {
 		if st.excuse != "" && st.part != nil {
 			_, err := s.rehearse(ctx, *st.part)
@@ -77,7 +74,7 @@ func (s *Set) checkAdmission(ctx context.Context, b *Bundle) error {
 			return ctx.Err()
 		case model.CodeOf(err) == model.CodeDenied && !s.options.DryRun:
 			return err
-		case err != nil: // older servers lack this call, and a read-only token should still get its dry run
+		case err != nil: // a read-only token should still get its dry run
 			s.o.warn("the jobs could not be checked against namespace rules and quotas beforehand: %v", err)
 		}
 		for _, r := range refused {

@@ -46,21 +46,14 @@ func (c *cluster) Records(namespace string) ([]*model.Variable, error) {
 
 // storedRecords returns the records of all Kubernetes objects applied in a namespace, oldest first.
 func (c *cluster) storedRecords(namespace string) ([]*model.Variable, error) {
-	if list, err := c.objects.list(c.ctx, namespace); err != nil {
+	if _, err := c.objects.list(c.ctx, namespace); err != nil {
 		return nil, err
-	} else if list != nil {
-		records := c.objects.records(namespace)
-		for _, v := range records {
-			c.items[keyOf(namespace, v.Path)] = v.Items
-		}
-		return records, nil
 	}
-	records, _, err := c.client.Variables().List(c.ctx, &api.Query{Namespace: namespace, Prefix: kubernetes.Records})
-	slices.SortFunc(records, func(a, b *model.Variable) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) })
+	records := c.objects.records(namespace)
 	for _, v := range records {
-		v.Items = c.Items(namespace, v.Path)
+		c.items[keyOf(namespace, v.Path)] = v.Items
 	}
-	return records, unlessAbsent(err)
+	return records, nil
 }
 
 // unlessAbsent returns nil for "not found" and "permission denied", and any other error unchanged.
@@ -128,22 +121,10 @@ func (s *Set) manifests(ctx context.Context, sources []convert.Source, o convert
 	if _, err := s.objects.list(ctx, namespaceOf(s.o)); err != nil {
 		return nil, err
 	}
-	o.NoKubernetesAPI = s.objects.inVariables
-	if s.objects.commits {
-		o.Waits = true
-		o.ClusterObjects = s.clusterObjects(ctx)
-		o.ServedClasses = sync.OnceValues(func() ([]string, bool) { return s.servedClasses(ctx) })
-		o.BindsLate = func() bool { return s.objects.bindsLate }
-		o.LinksOnNodes = func() bool { return !o.OlderStacks() }
-		o.Defined = func(apiVersion, kind string) bool { return s.isDefined(ctx, apiVersion, kind) }
-	}
-	if s.unlisted != nil && s.objects.inVariables {
-		r, err := convertWatched(kubernetes.Convert, sources, o)
-		if err == nil {
-			s.o.note("Only these files count, because the manifests of earlier commands cannot be read: %v", s.unlisted)
-		}
-		return r, err
-	}
+	o.InCluster, o.Waits = true, true
+	o.ClusterObjects = s.clusterObjects(ctx)
+	o.ServedClasses = sync.OnceValues(func() ([]string, bool) { return s.servedClasses(ctx) })
+	o.Defined = func(apiVersion, kind string) bool { return s.isDefined(ctx, apiVersion, kind) }
 	s.conversion = &conversion{sources: sources, options: o}
 	if s.options.Prune {
 		if s.conversion.pruned, err = s.unwanted(ctx); err != nil {
@@ -170,6 +151,13 @@ func (s *Set) decide(c *cluster, r *kubernetes.Applied, j *convert.Job) {
 	now, edit := workload.State{}, &workload.Edit{Whole: true}
 	if record != nil {
 		now, edit = c.state(record), nil
+	} else if w.Before != nil && (w.Kind == "Job" || w.Kind == "Pod") { // it must not run again for the settings that its job lacks
+		isOwn := func(v *model.Variable) bool {
+			return v.Namespace == j.Namespace && v.Items[kubernetes.RecordJob] == j.ID
+		}
+		if own := seq.Find(slices.Values(r.Records), isOwn); own != nil {
+			now = c.state(own)
+		}
 	}
 	d, err := workload.Decide(&w, now, edit)
 	if err != nil {

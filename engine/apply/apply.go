@@ -95,7 +95,9 @@ func (s *Set) ReadCompose(ctx context.Context, file convert.Source) (*Bundle, er
 
 // Plan computes the steps that would make the cluster match the files, and has the servers validate them. It changes nothing.
 func (s *Set) Plan(ctx context.Context) ([]*Step, error) {
-	_, _ = s.objects.list(ctx, namespaceOf(s.o)) // if this fails, the steps are taken one by one, as with older servers
+	if _, err := s.objects.list(ctx, namespaceOf(s.o)); unlessAbsent(err) != nil {
+		return nil, err
+	}
 	if err := s.checkOwner(ctx); err != nil {
 		return nil, err
 	}

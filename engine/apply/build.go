@@ -53,17 +53,14 @@ func (s *Set) build(ctx context.Context, p *remote.Project, repository string, o
 		return built, nil
 	}
 	built.Config, err = remote.Config(ctx, s.o.Client, built.Image)
-	if err != nil && (p.Buildpacks != nil || !notFound(err)) { // older servers do not tell
+	if err != nil {
 		return built, fmt.Errorf("the configuration of %s cannot be read: %w", b.Name, err)
 	}
 	return built, nil
 }
 
-// buildService builds the image of a Compose service, unless the cluster cannot, or the user has loaded one.
+// buildService builds the image of a Compose service, unless the user has loaded one.
 func (s *Set) buildService(ctx context.Context, b convert.Build) (none convert.Built, err error) {
-	if _, err := s.objects.list(ctx, namespaceOf(s.o)); err != nil || !s.objects.releases {
-		return none, err
-	}
 	if own, _ := s.o.Client.Images().Inspect(ctx, b.Image, false); own != nil { // the build reports a missing node or permission
 		s.o.warn("%s is not built, because the cluster has an image of that name. To have it built: steppe image delete %[1]s", b.Image)
 		return none, nil

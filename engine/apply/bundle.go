@@ -12,7 +12,6 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
-	"sync"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/text/unicode/norm"
@@ -24,7 +23,6 @@ import (
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/internal/varfile"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // Bundle holds the jobs, variables and network policies read from a set of files, in any format.
@@ -152,15 +150,6 @@ func (s *Set) read(ctx context.Context, paths []string, composed ...convert.Sour
 		Namespace: namespaceOf(o), Exposed: all.images.Ports, ExposedTCP: all.images.TCPPorts, Volumes: all.images.volumes, Network: all.network.state,
 		Env: confine.Environ(), EnvFiles: b.EnvFiles, Profiles: b.Profiles, Project: b.Project, Stack: b.Stack, Copied: b.Copied || b.upload != nil,
 	}
-	if o.Client != nil {
-		below := func(level feature.Level) func() bool {
-			return sync.OnceValue(func() bool {
-				features, err := o.Client.Cluster().Features(ctx) // if this is denied, the servers report unsupported features later
-				return err == nil && feature.Level(features.Active) < level
-			})
-		}
-		options.OlderRoutes, options.OlderPods = below(feature.Sharing), below(feature.Postgres)
-	}
 	if b.upload != nil { // use the upload's values instead of this process's environment
 		options.Env = files.Vars
 	}
@@ -168,7 +157,6 @@ func (s *Set) read(ctx context.Context, paths []string, composed ...convert.Sour
 	storage.offer(&options)
 	all.storage = storage
 	if !b.converts {
-		options.OlderStacks = sync.OnceValue(func() bool { return newObjectIndex(o).lacksStacks(ctx) }) // the plan needs a later list
 		options.Build = func(b convert.Build) (convert.Built, error) { return s.buildService(ctx, b) }
 	}
 	if b.Conversion != nil {
@@ -288,7 +276,7 @@ func (b *Bundle) parse(o *Session) error {
 			l.inNamespace(o)
 			l.from = j.From.String()
 			l.converted = true
-			l.earlier, l.followsTags = j.Earlier, j.FollowsTags
+			l.followsTags = j.FollowsTags
 			parsed[i] = l
 			problems[i], _ = l.problems(nil)
 			return nil

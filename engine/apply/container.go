@@ -44,11 +44,10 @@ type Container struct {
 	values, secrets map[string]string // the environment, once it is read
 	declared        map[string]bool   // the names that come from Secrets
 	present         apps.Unit         // the task that the container replaces, whose variables keep their marks
-	// fitCluster sets these: the servers know no releases, the secrets go into a variable, another job has the service's name.
-	older, hides, nameTaken bool
-	lacksStacks             bool // the cluster is below that feature level
-	exposes                 bool // the image declares a port
-	priority                int  // the namespace's highest, or 0
+	// fitCluster sets these: the secrets go into a variable, another job has the service's name.
+	hides, nameTaken bool
+	exposes          bool // the image declares a port
+	priority         int  // the namespace's highest, or 0
 }
 
 // port is a port published with -p.
@@ -108,9 +107,7 @@ func (c *Container) HCL(name string) ([]byte, error) {
 	} else { // keep it short, because somebody is waiting at a terminal
 		update := group.AppendNewBlock("update", nil).Body()
 		update.SetAttributeValue("min_healthy_time", cty.StringVal("2s"))
-		if !c.older {
-			update.SetAttributeValue("order", cty.StringVal(model.OrderAuto))
-		}
+		update.SetAttributeValue("order", cty.StringVal(model.OrderAuto))
 	}
 	if len(ports) > 0 || c.Hostname != "" {
 		c.declareNetwork(group, ports)
@@ -136,7 +133,7 @@ func (c *Container) HCL(name string) ([]byte, error) {
 		return nil, err
 	}
 	c.namedPorts(task, name, ports)
-	if !c.Once && !c.NoHealthCheck && !c.lacksStacks {
+	if !c.Once && !c.NoHealthCheck {
 		task.AppendNewBlock("image_check", nil)
 	}
 	return hclwrite.Format(f.Bytes()), nil
@@ -156,10 +153,10 @@ func (c *Container) declareNetwork(group *hclwrite.Body, ports []port) {
 		if p.network != "" {
 			b.SetAttributeValue("host_network", cty.StringVal(p.network))
 		}
-		if p.limits.Protocol != "" && !c.lacksStacks {
+		if p.limits.Protocol != "" {
 			b.SetAttributeValue("protocol", cty.StringVal(p.limits.Protocol))
 		}
-		if p.limits.Family != "" { // an older cluster refuses it
+		if p.limits.Family != "" {
 			b.SetAttributeValue("family", cty.StringVal(p.limits.Family))
 		}
 	}

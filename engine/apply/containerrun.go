@@ -26,16 +26,11 @@ func envPath(job string) string { return acl.OwnedVariables(job) + "env" }
 
 // fitCluster finds out what the cluster and the caller's token allow for the container's job under a name.
 func (c *Container) fitCluster(ctx context.Context, o *Session, name string) error {
-	index := newObjectIndex(o)
-	if _, err := index.list(ctx, namespaceOf(o)); err != nil {
-		return err
-	}
-	c.older, c.lacksStacks = !index.releases, index.lacksStacks(ctx)
 	if ns, _, err := o.Client.Namespaces().Get(ctx, namespaceOf(o), nil); err == nil && ns.SchedulerConfiguration != nil {
 		c.priority = ns.SchedulerConfiguration.MaxPriority
 	}
-	if c.Release != "" && (c.older || c.Once) {
-		return model.Errorf(model.CodeInvalid, `-release needs a container that keeps running, and a cluster with the feature "apps"`)
+	if c.Release != "" && c.Once {
+		return model.Errorf(model.CodeInvalid, "-release needs a container that keeps running")
 	}
 	if c.nameTaken = !c.Once && serviceOfOther(ctx, o, name); c.nameTaken {
 		o.warn("the name %s leads to a service of another job: choose another -name to reach this container by its name", name)
@@ -57,8 +52,8 @@ func (c *Container) fitCluster(ctx context.Context, o *Session, name string) err
 
 // tryVariable returns why the variable for a job's secrets cannot be written, or nil.
 func (c *Container) tryVariable(ctx context.Context, o *Session, name string) error {
-	if c.older || strings.Contains(name, "/") {
-		return model.Errorf(model.CodeInvalid, `that needs a cluster with the feature "apps", and a name without a slash`)
+	if strings.Contains(name, "/") {
+		return model.Errorf(model.CodeInvalid, "that needs a name without a slash")
 	}
 	trial := variableWrite(namespaceOf(o), envPath(name), map[string]string{"trial": ""}, nil)
 	trial.DryRun = true
@@ -108,10 +103,10 @@ func (c *Container) variables(job *model.Job) []*model.Variable {
 	return []*model.Variable{{Namespace: job.Namespace, Path: envPath(job.ID), Items: c.secrets}}
 }
 
-// Register registers the container's job with its secrets, as a release if the cluster has those. Both results are nil if
+// Register registers the container's job with its secrets, as a release unless it runs once. Both results are nil if
 // the request's modify index is outdated.
 func (c *Container) Register(ctx context.Context, o *Session, job *model.Job, req *api.Register) (*api.Registered, *apps.Release, error) {
-	if c.older || c.Once && !c.hides {
+	if c.Once && !c.hides {
 		out, err := o.Client.Jobs().Register(ctx, job, req)
 		return out, nil, err
 	}
@@ -141,7 +136,7 @@ func (c *Container) Register(ctx context.Context, o *Session, job *model.Job, re
 // Removed names what a job has, and loses when next replaces it. Settings stay, so they are not named.
 func Removed(ctx context.Context, o *Session, have, next *model.Job) []string {
 	kept := partsOf(next)
-	if app, _, err := o.Client.Apps().Get(ctx, have.ID, &api.Query{Namespace: have.Namespace}); err == nil { // older servers have no settings
+	if app, _, err := o.Client.Apps().Get(ctx, have.ID, &api.Query{Namespace: have.Namespace}); err == nil {
 		for _, s := range seq.Select(app.Services, func(s apps.Service) bool { return s.Job == have.ID }) {
 			kept = append(kept, settingsOf(s)...)
 		}

@@ -29,7 +29,7 @@ type joint struct {
 	pending []*Step
 }
 
-// take adds a step to the pending transaction. A step that cannot join it is written on its own.
+// take adds a step to the pending transaction. A job of another region is written on its own.
 func (j *joint) take(ctx context.Context, st *Step) error {
 	if st.first != nil {
 		if err := st.first(ctx); err != nil {
@@ -42,17 +42,15 @@ func (j *joint) take(ctx context.Context, st *Step) error {
 	case j.set.joins(st):
 		j.pending = append(j.pending, st)
 		return nil
-	case st.Verb == VerbRemove || st.kind == "job" || st.kind == "set": // keep these in order; new variables and policies may safely go first
-		if err := j.flush(ctx); err != nil {
-			return err
-		}
 	}
-	err := j.set.writeAlone(ctx, st)
-	st.done = err == nil || st.Verb == VerbRemove && notFound(err)
-	if st.done || j.set.excused(st, err) {
-		return nil
+	if err := j.flush(ctx); err != nil { // keep the steps in order
+		return err
 	}
-	return interrupted(st.What, err)
+	if err := j.set.writeAlone(ctx, st); err != nil {
+		return interrupted(st.What, err)
+	}
+	st.done = true
+	return nil
 }
 
 // flush writes the pending steps, in as few requests as their size allows.
@@ -145,13 +143,9 @@ func (j *joint) write(ctx context.Context, steps []*Step) error {
 
 // send performs a write. If other objects have changed meanwhile, it retries as long as those changes do not affect the conversion's result.
 func (j *joint) send(ctx context.Context, w *api.ObjectsWrite) (*api.ObjectsWritten, error) {
-	write := j.set.o.Client.Objects().Write
-	if j.set.objects.commits {
-		write = j.set.o.Client.Objects().Commit
-	}
 	for range maxJointAttempts {
 		w.Bases = j.bases
-		out, err := write(ctx, w)
+		out, err := j.set.o.Client.Objects().Commit(ctx, w)
 		if err != nil || !out.Stale {
 			return out, err
 		}

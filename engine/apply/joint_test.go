@@ -31,7 +31,7 @@ func (f *objectServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.URL.Path == "/v1/jobs":
 		fmt.Fprint(w, "[]")
-	case r.URL.Path != "/v1/objects":
+	case r.URL.Path != "/v1/objects" && r.URL.Path != "/v1/apply/commit":
 		http.NotFound(w, r)
 	case r.Method == http.MethodGet:
 		_ = json.NewEncoder(w).Encode(api.ObjectList{Basis: &basis, Objects: f.objects})
@@ -98,28 +98,11 @@ func TestAStaleWriteIsRepeatedIfItsConversionHolds(t *testing.T) {
 	}
 }
 
-func TestOlderServersGetRecordsAsVariables(t *testing.T) {
-	var written []string
-	older := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodGet {
-			http.NotFound(w, r)
-			return
-		}
-		written = append(written, r.URL.Path)
-		fmt.Fprint(w, "{}")
-	})
-	s := planned(t, older,
-		"{kind: ServiceAccount, metadata: {name: a}}\n---\n{kind: Service, metadata: {name: s}, spec: {selector: {a: b}, ports: [{port: 80}]}}")
-	if err := s.CarryOut(t.Context()); err != nil || !slices.Equal(written, []string{"/v1/var/steppe/kubernetes/Service/s"}) {
-		t.Errorf("got %q, %v", written, err)
-	}
-}
-
 func TestUnreadStorageClassesEndTheApply(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/v1/objects":
-			_ = json.NewEncoder(w).Encode(api.ObjectList{Commits: true})
+			_ = json.NewEncoder(w).Encode(api.ObjectList{})
 		case "/apis/storage.k8s.io/v1/storageclasses":
 			http.Error(w, "broken", http.StatusInternalServerError)
 		default:
@@ -141,7 +124,7 @@ func TestUnreadStorageClassesEndTheApply(t *testing.T) {
 func TestSplitWriteSkipsNoMigration(t *testing.T) {
 	s := planned(t, &objectServer{limit: 1 << 20}, "{kind: ServiceAccount, metadata: {name: a}}")
 	step := func() *Step { return &Step{kind: "job", part: &api.ObjectsWrite{}, migrates: true} }
-	s.conversion, s.objects.releases, s.objects.commits = nil, true, true
+	s.conversion = nil
 	s.bundle, s.steps = &Bundle{jobs: []*JobFile{{Job: &model.Job{ID: "web"}}}}, []*Step{step(), step()}
 	if err := (&joint{set: s}).write(t.Context(), s.steps[:1]); err == nil || !strings.Contains(err.Error(), "has a migration") {
 		t.Errorf("got %v, want a refusal", err)

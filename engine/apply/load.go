@@ -38,11 +38,10 @@ type JobFile struct {
 	Parsed      *jobspec.File // nil for API JSON
 	Submission  *model.JobSubmission
 	warnings    []string
-	Region      string        // the region named in the file, or ""
-	from        string        // its source location within a bundle
-	converted   bool          // it was converted, so its problems are in the bundle's report
-	earlier     func() []byte // see convert.Job
-	followsTags bool          // see convert.Job
+	Region      string // the region named in the file, or ""
+	from        string // its source location within a bundle
+	converted   bool   // it was converted, so its problems are in the bundle's report
+	followsTags bool   // see convert.Job
 }
 
 // Load reads a job file. A job with no namespace, or the default one, goes into the command's namespace, as it

@@ -16,35 +16,22 @@ import (
 type objectIndex struct {
 	o     *Session
 	lists map[string]*api.ObjectList
-	// inTable is set once the servers have returned a list of objects. inVariables is set if they turn out to store objects as
-	// variables instead.
-	inTable, inVariables bool
-	commits              bool // the leader can commit a whole plan in one transaction
-	releases             bool // and make it a release
-	deploys              bool // and add settings to that
-	bindsLate            bool
 }
 
 func newObjectIndex(o *Session) *objectIndex {
 	return &objectIndex{o: o, lists: map[string]*api.ObjectList{}}
 }
 
-// list returns a namespace's Kubernetes objects, or nil if the cluster stores such objects as variables instead.
+// list returns a namespace's Kubernetes objects.
 func (x *objectIndex) list(ctx context.Context, namespace string) (*api.ObjectList, error) {
-	if list := x.lists[namespace]; list != nil || x.inVariables {
+	if list := x.lists[namespace]; list != nil {
 		return list, nil
 	}
 	list, _, err := x.o.Client.Objects().List(ctx, &api.Query{Namespace: namespace})
-	if err != nil && unlessAbsent(err) == nil && !x.inTable {
-		x.inVariables = true
-		return nil, nil
-	} else if err != nil {
+	if err != nil {
 		return nil, err
 	}
-	x.lists[namespace], x.inTable = list, true
-	x.commits = list.Commits
-	x.releases, x.deploys = list.Releases, list.Deploys
-	x.bindsLate = list.BindsLate
+	x.lists[namespace] = list
 	return list, nil
 }
 
@@ -98,10 +85,4 @@ func (x *objectIndex) records(namespace string) []*model.Variable {
 		}
 		return v
 	})
-}
-
-// lacksStacks reports whether the cluster is below that feature level. Unlike the level itself, every token that applies can read this.
-func (x *objectIndex) lacksStacks(ctx context.Context) bool {
-	list, err := x.list(ctx, namespaceOf(x.o)) // an error comes up again with the plan
-	return err == nil && (list == nil || !list.Stacks)
 }

@@ -44,10 +44,7 @@ func newNetworkIndex(ctx context.Context, o *Session) *networkIndex {
 			return convert.NetworkUnknown
 		}
 		status, err := o.Client.Network().Status(ctx)
-		if err == nil && !status.Config.InUse() || notFound(err) { // older servers lack the calls
-			return convert.NetworkOff
-		}
-		if _, err := x.policies(); notFound(err) {
+		if err == nil && !status.Config.InUse() {
 			return convert.NetworkOff
 		}
 		if err != nil { // there is no agent, or the token may not read nodes

@@ -204,8 +204,8 @@ func (s *Set) checkChosen(sources []convert.Source) error {
 // kubernetesNames returns the service names that a namespace's Kubernetes objects have, or get while no Service selects them.
 func kubernetesNames(ctx context.Context, o *Session, namespace string) (names []string, err error) {
 	list, err := newObjectIndex(o).list(ctx, namespace)
-	if list == nil {
-		return nil, err
+	if err != nil {
+		return nil, unlessAbsent(err)
 	}
 	for _, object := range list.Objects {
 		if object.Kind == "Service" || object.Memo[kube.MemoLate] != "" {
@@ -228,28 +228,6 @@ func (c *projectFinder) site(p *projectPlace) compose.Site {
 		site.Others = append(site.Others, job)
 	}
 	return site
-}
-
-// reserveNames adds a step, ahead of all job steps, that registers a new job early so that its services get their
-// addresses. Otherwise a container that starts first could resolve one of these names to another project's
-// service.
-func (s *Set) reserveNames(st *Step) {
-	first := slices.IndexFunc(s.steps, func(other *Step) bool { return other.Client != nil })
-	if s.place == nil || !compose.Searches(st.Job) || s.steps[first] == st {
-		return
-	}
-	domain := "." + compose.Domain(s.place.prefix)
-	if !slices.ContainsFunc(st.Job.ServiceNames(), func(name string) bool { return strings.HasSuffix(name, domain) }) {
-		return
-	}
-	reserve := func(ctx context.Context) error {
-		out, err := st.Client.Jobs().Register(ctx, st.Job, &api.Register{EnforceIndex: true})
-		if err == nil {
-			st.part.Jobs[0].JobModifyIndex = out.JobModifyIndex
-		}
-		return err
-	}
-	s.steps = slices.Insert(s.steps, first, &Step{Verb: VerbCreate, What: st.What, hidden: true, first: reserve})
 }
 
 // recordProject adds the step that stores the Compose project's record. It precedes the job steps, so that a retry after a

@@ -37,11 +37,6 @@ func (s *Set) addRecords(ctx context.Context) error {
 		}}
 		switch st, job := s.record(v, d.Waiting), s.stepOf("job", v.Namespace, o.Job); {
 		case st.Verb == VerbUnchanged:
-		case !s.objects.inTable:
-			st.part = variableWrite(v.Namespace, v.Path, v.Items, nil)
-			if len(s.bundle.jobs) > 0 {
-				st.excuse, st.without = model.CodeDenied, st.What+" is not kept for later commands, so always give its files together"
-			}
 		case o.Job != "" && d.Waiting == "" && (job == nil || job.source == nil): // its job was refused, and -force continues without it
 		case job != nil && job.request != nil:
 			job.part.Put = put
@@ -104,7 +99,7 @@ func (s *Set) leftVariables(gone []string) {
 		stored := s.objects.find(namespace, path)
 		switch st := s.left(kind, namespace, name, shown || stored != nil && stored.Waiting != "", nil); {
 		case st == nil:
-		case kind == "variable" || !s.objects.inTable:
+		case kind == "variable":
 			st.part = variableWrite(namespace, path, nil, nil)
 		case strings.Contains(kind, "."):
 			st.part = &api.ObjectsWrite{Custom: []kube.Custom{{Namespace: namespace, Kind: kind, Name: name}}}

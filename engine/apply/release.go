@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/jobdiff"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
 )
@@ -25,7 +24,7 @@ func (s *Set) guarded() bool {
 // retryRelease gives a failed service a new revision if it has routes or none of its app's releases serves, so that even an unchanged
 // file makes a release, which is awaited. Other services are only started, so that a dead worker does not fail every deploy.
 func (s *Set) retryRelease(ctx context.Context, client *api.Client, job, have *model.Job) {
-	if !s.objects.releases || have.Type != model.JobTypeService || have.Stop || !s.guarded() {
+	if have.Type != model.JobTypeService || have.Stop || !s.guarded() {
 		return
 	}
 	q := &api.Query{Namespace: have.Namespace}
@@ -45,7 +44,7 @@ func (s *Set) retryRelease(ctx context.Context, client *api.Client, job, have *m
 // intent returns the release that a write of these steps makes, or nil if they make none.
 func (s *Set) intent(steps []*Step) *apps.Intent {
 	jobs := s.bundle.jobs
-	if !s.objects.releases || s.conversion != nil || len(jobs) == 0 || jobs[0].ofImage && jobs[0].Job.Type == model.JobTypeBatch {
+	if s.conversion != nil || len(jobs) == 0 || jobs[0].ofImage && jobs[0].Job.Type == model.JobTypeBatch {
 		return nil
 	}
 	in := &apps.Intent{
@@ -59,7 +58,7 @@ func (s *Set) intent(steps []*Step) *apps.Intent {
 		if s.isGate(l.Job) {
 			in.Gates = append(in.Gates, l.Job.ID)
 		}
-		if l.followsTags && s.objects.deploys {
+		if l.followsTags {
 			in.LookUp = append(in.LookUp, l.Job.ID)
 		}
 	}
@@ -85,27 +84,5 @@ func (s *Set) isGate(job *model.Job) bool {
 	isAwaited := slices.ContainsFunc(s.bundle.jobs, func(l *JobFile) bool {
 		return verdict.IsCompose(l.Job) && slices.ContainsFunc(l.Job.DependsOn, awaits)
 	})
-	return s.objects.releases && (isAwaited || verdict.IsCompose(job) && apps.RunsOnce(job))
-}
-
-// dropOrder removes the order of updates from a generated job, for servers that do not know it.
-func dropOrder(job *model.Job) {
-	for _, g := range job.TaskGroups {
-		if g.Order() != "" {
-			g.Update.Order = ""
-		}
-	}
-}
-
-// gainsOnlyOrder reports whether a job that an earlier version generated lacks nothing but its order of updates. It gets
-// that with its next change.
-func (s *Set) gainsOnlyOrder(ctx context.Context, st *Step, have *model.Job, req *api.Register) bool {
-	job := st.source.Job
-	if !verdict.IsCompose(job) || job.TaskGroups[0].Order() == "" || have.TaskGroups[0].Order() != "" || s.restartsForVariable(have) {
-		return false
-	}
-	job = job.Copy()
-	dropOrder(job)
-	plan, err := st.Client.Jobs().PlanWith(ctx, job, req, true, nil)
-	return err == nil && plan.Diff.Type == jobdiff.None
+	return isAwaited || verdict.IsCompose(job) && apps.RunsOnce(job)
 }

@@ -256,9 +256,6 @@ func variableWrite(namespace, path string, items map[string]string, cas *uint64)
 
 func (s *Set) job(ctx context.Context, l *JobFile) error {
 	job := l.Job
-	if l.converted && !s.objects.releases {
-		dropOrder(job)
-	}
 	client := s.o.Client
 	if l.Region != "" {
 		client = client.WithRegion(l.Region)
@@ -291,15 +288,10 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 		if err != nil {
 			return err
 		}
-		if !have.Stop && s.gainsOnlyOrder(ctx, st, have, req) {
-			return s.unchanged(ctx, st, have)
-		}
 		if l.converted && plan.Diff.Type != jobdiff.None {
-			u := &upgrade{set: s, step: st, have: have, request: req}
-			if l, plan, err = u.choose(ctx, l, plan); err != nil {
+			if err := (&upgrade{set: s, step: st, have: have}).protect(ctx, job); err != nil {
 				return err
 			}
-			job = l.Job
 		}
 		if plan.Diff.Type == jobdiff.None && !have.Stop {
 			s.noteSettings(have, plan)
@@ -319,9 +311,6 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 	st.Job = job
 	st.request = req
 	st.part = &api.ObjectsWrite{Jobs: []api.ObjectJob{{Job: job, Register: *req}}}
-	if st.Verb == VerbCreate && !s.joins(st) {
-		s.reserveNames(st)
-	}
 	return nil
 }
 

@@ -22,12 +22,10 @@ func (s *Set) addDeploy() error {
 	deploy := s.options.Deploy
 	switch {
 	case deploy == nil && !s.FollowsTags():
-	case s.objects.deploys && s.intent([]*Step{{kind: kindDeploy}}) != nil:
+	case s.intent([]*Step{{kind: kindDeploy}}) != nil:
 		s.add(VerbUpdate, kindDeploy, "", s.Name(), &api.ObjectsWrite{}).hidden = true
-	case deploy.HasSettings() && s.objects.deploys:
-		return model.Errorf(model.CodeInvalid, "these files are no app of one namespace and region, so they take no settings")
 	case deploy.HasSettings():
-		return model.Errorf(model.CodeConflict, "the cluster is older than this command: upgrade it, or deploy without -e, -env-file, -db and -domain")
+		return model.Errorf(model.CodeInvalid, "these files are no app of one namespace and region, so they take no settings")
 	}
 	return nil
 }
@@ -35,7 +33,7 @@ func (s *Set) addDeploy() error {
 // checkOwner keeps files that happen to have an app's name from taking the place of its source code or its repository.
 func (s *Set) checkOwner(ctx context.Context) error {
 	isProcess := func(l *JobFile) bool { return l.Job.Meta[apps.MetaProcess] != "" }
-	if s.options.Force || !s.objects.releases || s.Name() == "" || len(s.bundle.jobs) == 0 || slices.ContainsFunc(s.bundle.jobs, isProcess) {
+	if s.options.Force || s.Name() == "" || len(s.bundle.jobs) == 0 || slices.ContainsFunc(s.bundle.jobs, isProcess) {
 		return nil
 	}
 	rename := "-name"

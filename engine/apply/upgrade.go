@@ -5,51 +5,42 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert/compose"
-	"github.com/steppe-project/steppe/engine/apply/workload"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/jobdiff"
-	"github.com/steppe-project/steppe/model/rollout"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
-// upgrade is the update of a converted job that may still be running in the form that version 0.1 generated.
+// upgrade is the update of a converted job, whose instances may have data.
 type upgrade struct {
-	set     *Set
-	step    *Step
-	have    *model.Job
-	request *api.Register
+	set  *Set
+	step *Step
+	have *model.Job
 
 	// nodes are the nodes of the running instances or, if none runs, the node of the last one.
 	nodes []string
 	runs  bool
 }
 
-// choose returns the job to register, and its plan. A converted job stays in the form that version 0.1 generated as
-// long as that avoids a restart. It gets the new form with the first change that replaces its instances anyway.
-func (u *upgrade) choose(ctx context.Context, l *JobFile, plan *api.JobPlan) (*JobFile, *api.JobPlan, error) {
+// protect records the data that the next job would lose or leave behind. A job that version 0.1 generated is kept on its nodes.
+func (u *upgrade) protect(ctx context.Context, next *model.Job) error {
 	if err := u.findNodes(ctx); err != nil {
-		return nil, nil, err
+		return err
 	}
 	if !verdict.IsCompose(u.have) {
-		u.placeMarkers(l.Job)
-		if old, oldPlan, err := u.earlier(ctx, l, plan); err != nil || old != nil {
-			return old, oldPlan, err
-		}
+		u.placeMarkers(next)
 	}
-	if !verdict.IsCompose(l.Job) {
-		return l, plan, nil
+	if !verdict.IsCompose(next) {
+		return nil
 	}
-	u.set.noteDetached(u.have, l.Job)
-	u.set.noteUnmounted(u.have, l.Job)
+	u.set.noteDetached(u.have, next)
+	u.set.noteUnmounted(u.have, next)
 	if u.runs {
-		u.set.endangered = append(u.set.endangered, u.set.unkept(u.have, l.Job)...)
+		u.set.endangered = append(u.set.endangered, u.set.unkept(u.have, next)...)
 	}
-	return l, plan, nil
+	return nil
 }
 
 func (u *upgrade) findNodes(ctx context.Context) error {
@@ -70,42 +61,6 @@ func (u *upgrade) findNodes(ctx context.Context) error {
 	slices.Sort(u.nodes)
 	u.nodes = slices.Compact(u.nodes)
 	return nil
-}
-
-// earlier returns the job in the form that version 0.1 generated, if that avoids replacing its instances, and nil
-// otherwise.
-func (u *upgrade) earlier(ctx context.Context, l *JobFile, plan *api.JobPlan) (*JobFile, *api.JobPlan, error) {
-	if l.earlier == nil || u.have.Stop || !u.runs && !rollout.IsBatch(u.have) {
-		return nil, nil, nil
-	}
-	if u.runs && verdict.IsCompose(l.Job) && u.set.restartsForVariable(u.have) {
-		return nil, nil, nil
-	}
-	old, err := new(FileOptions).parse(l.Job.ID+".hcl", l.earlier())
-	if err != nil || old.Submission.Source == l.Submission.Source {
-		return nil, nil, err
-	}
-	old.inNamespace(u.set.o)
-	workload.JoinSet(old.Job, l.Job.Meta[setMeta])
-	// Pin the job to its nodes with a constraint, which unlike a volume needs no restart.
-	if len(markers(l.Job)) > 0 && !rollout.IsBatch(u.have) {
-		here := &model.Constraint{LTarget: "${node.unique.id}", Operand: "set_contains_any", RTarget: strings.Join(u.nodes, ",")}
-		old.Job.Constraints = append(old.Job.Constraints, here)
-	}
-	oldPlan, err := u.step.Client.Jobs().PlanWith(ctx, old.Job, u.request, true, nil)
-	if err != nil || oldPlan.Diff.Type != jobdiff.None && (len(oldPlan.Replaced) > 0 || len(plan.Replaced) == 0) {
-		return nil, nil, err
-	}
-	if u.runs {
-		u.step.What += ": it is not restarted, and gets this version's settings with its next change"
-	}
-	if u.runs && verdict.IsCompose(l.Job) {
-		for _, where := range u.set.unkept(u.have, l.Job) {
-			u.set.o.warn("%s", where+" is in no volume yet. A container that version 0.1 started loses it at any restart, "+
-				"also after a crash or a reboot. Save it now: "+HowToSave)
-		}
-	}
-	return old, oldPlan, nil
 }
 
 func markers(job *model.Job) []*model.VolumeRequest {

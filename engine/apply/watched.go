@@ -34,10 +34,6 @@ func convertWatched(run func([]convert.Source, convert.Options) (*convert.Result
 		o.Exposed = offTheClock(clock, o.Exposed)
 		o.Volumes = offTheClock(clock, o.Volumes)
 		o.Network = askOffTheClock(clock, o.Network)
-		o.OlderRoutes = askOffTheClock(clock, o.OlderRoutes)
-		o.OlderPods = askOffTheClock(clock, o.OlderPods)
-		o.OlderStacks = askOffTheClock(clock, o.OlderStacks)
-		o.LinksOnNodes = askOffTheClock(clock, o.LinksOnNodes)
 		o.Plugins = askOffTheClock(clock, o.Plugins)
 		if stored := o.Stored; stored != nil {
 			o.Stored = func(q convert.VolumeQuery) convert.Stored {

@@ -208,7 +208,7 @@ func (r *run) chosenPort() (int, error) {
 // createApp makes the app before its first build, so that it can be given what a failed build has lacked.
 func (r *run) createApp(ctx context.Context) {
 	if r.before.Name == "" && r.Spread == nil {
-		_, _ = r.client.Apps().Create(ctx, r.Name, nil) // older servers cannot, and the release reports any other obstacle
+		_, _ = r.client.Apps().Create(ctx, r.Name, nil) // the release reports any obstacle
 	}
 }
 
@@ -292,9 +292,6 @@ func (r *run) serve(s fields, exposed []int, chosen int) int {
 	s["environment"].(fields)[apps.EnvPort] = port
 	if file, err := filepath.Abs(r.code.File); err == nil && r.code.File != "" { // for its HEALTHCHECK
 		s["build"] = fields{"dockerfile": file, "target": r.Build.Input.Target, "args": r.Build.Input.Args}
-	}
-	if before := r.web(); before.Job != "" && before.Process == "" { // older servers do not have the route follow PORT
-		port = cmp.Or(chosen, port)
 	}
 	s["expose"] = []int{port}
 	return port

@@ -86,34 +86,30 @@ func TestGuardedHostIsNotExported(t *testing.T) {
 }
 
 func TestOnlyWhatTheTaskMayRead(t *testing.T) {
-	for _, older := range []bool{false, true} {
-		agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			switch q := r.URL.Query(); {
-			case r.URL.Path != "/v1/acl/permissions":
-				fmt.Fprintf(w, `{"Items": {"key": "of %s"}}`, q.Get("namespace"))
-			case older:
-				fmt.Fprint(w, `{"Management": true, "Variable": ["read"]}`)
-			case q.Get("namespace") == q.Get("job_namespace") && q.Get("job")+q.Get("group")+q.Get("task") == "shopwebapp":
-				fmt.Fprint(w, `{"Variable": ["read"]}`)
-			default:
-				fmt.Fprint(w, `{}`)
-			}
-		}))
-		defer agent.Close()
-		client, err := api.New(api.Config{Address: agent.URL})
-		if err != nil {
-			t.Fatal(err)
+	agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch q := r.URL.Query(); {
+		case r.URL.Path != "/v1/acl/permissions":
+			fmt.Fprintf(w, `{"Items": {"key": "of %s"}}`, q.Get("namespace"))
+		case q.Get("namespace") == q.Get("job_namespace") && q.Get("job")+q.Get("group")+q.Get("task") == "shopwebapp":
+			fmt.Fprint(w, `{"Variable": ["read"]}`)
+		default:
+			fmt.Fprint(w, `{}`)
 		}
-		own := &model.Template{DestPath: "own", EmbeddedTmpl: `{{ with nomadVar "pay" }}{{ .key }}{{ end }}`}
-		other := &model.Template{DestPath: "other", EmbeddedTmpl: `{{ with nomadVar "pay@b" }}{{ .key }}{{ end }}`}
-		task := &model.Task{Name: "app", Templates: []*model.Template{own, other}}
-		group := &model.TaskGroup{Name: "web", Tasks: []*model.Task{task}}
-		p := &project{client: client}
-		job := &model.Job{Namespace: "a", ID: "shop", TaskGroups: []*model.TaskGroup{group}}
-		v, err := p.valuesOf(t.Context(), apps.Unit{Job: job, Group: group, Task: task})
-		if err != nil || len(v.files) != 1 || v.files[own] != "of a" || !strings.Contains(fmt.Sprint(p.leftOut), `"pay" of the namespace "b"`) {
-			t.Errorf("older = %v: files %v, left out %q, %v", older, v.files, p.leftOut, err)
-		}
+	}))
+	defer agent.Close()
+	client, err := api.New(api.Config{Address: agent.URL})
+	if err != nil {
+		t.Fatal(err)
+	}
+	own := &model.Template{DestPath: "own", EmbeddedTmpl: `{{ with nomadVar "pay" }}{{ .key }}{{ end }}`}
+	other := &model.Template{DestPath: "other", EmbeddedTmpl: `{{ with nomadVar "pay@b" }}{{ .key }}{{ end }}`}
+	task := &model.Task{Name: "app", Templates: []*model.Template{own, other}}
+	group := &model.TaskGroup{Name: "web", Tasks: []*model.Task{task}}
+	p := &project{client: client}
+	job := &model.Job{Namespace: "a", ID: "shop", TaskGroups: []*model.TaskGroup{group}}
+	v, err := p.valuesOf(t.Context(), apps.Unit{Job: job, Group: group, Task: task})
+	if err != nil || len(v.files) != 1 || v.files[own] != "of a" || !strings.Contains(fmt.Sprint(p.leftOut), `"pay" of the namespace "b"`) {
+		t.Errorf("files %v, left out %q, %v", v.files, p.leftOut, err)
 	}
 }
 

@@ -65,9 +65,6 @@ func (p *project) taskMayRead(ctx context.Context, u apps.Unit, namespace, path 
 	if err != nil {
 		return false, err
 	}
-	if rights.Management || rights.AccessorID != "" || rights.Anonymous { // an older agent has answered for the caller
-		return (&acl.Principal{Workload: task}).MayVariable(namespace, path, acl.Read), nil
-	}
 	return slices.Contains(rights.Variable, acl.Read), nil
 }
 

@@ -22,7 +22,7 @@ const namedFolders = 3
 // clean them for a terminal.
 func Files(ctx context.Context, client *api.Client, r *apps.Release) (lines []string) {
 	written, err := client.Apps().Written(ctx, r.App, &api.Query{Namespace: r.Namespace})
-	if err != nil { // older servers keep nothing, and app status tells the same
+	if err != nil { // app status tells the same
 		return nil
 	}
 	var replaced []*apps.Layer

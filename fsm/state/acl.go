@@ -140,16 +140,13 @@ func (s *Snapshot) ACLRows(n acl.Noun, r Range) iter.Seq[acl.Row] {
 	return func(yield func(acl.Row) bool) { aclTables[n].scan(s, r, yield) }
 }
 
-// KeepAccess copies the running cluster's access control tables and feature level into a restored state in which
+// KeepAccess copies the running cluster's access control tables into a restored state in which
 // access control is off. It reports whether it did.
 func KeepAccess(scratch *Store, ours *Snapshot) bool {
 	if ours.ACLSettings() == nil || scratch.Snapshot().ACLSettings() != nil {
 		return false
 	}
 	x := scratch.Begin(scratch.Snapshot().Index())
-	if ours.FeatureLevel() > x.FeatureLevel() {
-		x.Put(ours.Feature())
-	}
 	for _, sec := range sections {
 		if strings.HasPrefix(sec.name, "acl_") {
 			_ = sec.visit(ours, copier{x}) // copier never returns an error

@@ -6,9 +6,7 @@ import (
 	"iter"
 	"strings"
 
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -78,20 +76,6 @@ func (s *Snapshot) ObjectOfJob(namespace, id string) *kube.Object {
 	return objectSchema.tree(s, objectsByJob).Get(func(o *kube.Object) int { return comparePair(o.Key.Namespace, o.Job, namespace, id) })
 }
 
-// ObjectOfRecord returns the Kubernetes object that corresponds to a variable path below kube.Records, or nil.
-func (s *Snapshot) ObjectOfRecord(namespace, path string) *kube.Object {
-	kind, name, _ := strings.Cut(strings.TrimPrefix(path, kube.Records), "/")
-	key, ok := kube.KeyOf(namespace, kind, name)
-	if !ok || !strings.HasPrefix(path, kube.Records) {
-		return nil
-	}
-	if len(path) < model.MaxVariablePath {
-		return s.Object(key)
-	}
-	// Long names are shortened in the path, so search for the object whose name produces this path.
-	return seq.Find(s.ObjectsOfKind(key.Group, kind, namespace), func(o *kube.Object) bool { return kube.RecordPath(kind, o.Key.Name) == path })
-}
-
 // OwnedObjects yields the objects that have owners.
 func (s *Snapshot) OwnedObjects() iter.Seq[*kube.Object] {
 	return objectSchema.tree(s, objectsOwned).All()
@@ -123,13 +107,4 @@ func (s *Snapshot) UnusedStore(key kube.Key) bool {
 		}
 	}
 	return true
-}
-
-// BindsLate reports whether new pods can be bound to their labels, Services, ConfigMaps and service accounts at run time.
-// That needs every running machine to be upgraded.
-func (s *Snapshot) BindsLate() bool {
-	older := func(n *model.Node) bool {
-		return n.Status == model.NodeStatusReady && n.Attributes[model.AttrPods] == ""
-	}
-	return s.FeatureLevel() >= feature.Operators && !seq.Any(s.Nodes(Range{}), older)
 }

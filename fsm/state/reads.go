@@ -203,7 +203,7 @@ func (s *Snapshot) FeatureLevel() feature.Level {
 	if active := s.Feature(); active != nil {
 		return active.Level
 	}
-	return feature.Base
+	return 1 // the first level, which has no row
 }
 
 // SigningKeys yields the keys that sign workload identities, ordered by id.

@@ -28,7 +28,7 @@ type Request struct {
 	Value   []byte     // the result's msgpack form, empty for none
 	Code    model.Code // the error's code, empty for success
 	Message string     // the error's message
-	// Namespace and Public are those of an fsm.ForeignError, from feature level Gates.
+	// Namespace and Public are those of an fsm.ForeignError.
 	Namespace string `msg:",omitempty"`
 	Public    string `msg:",omitempty"`
 }
@@ -40,7 +40,7 @@ type ScalingEvents struct {
 	JobID       string
 	Groups      map[string][]*model.ScalingEvent
 	ModifyIndex uint64
-	// Origins holds the original counts of the groups that were scaled. It needs feature level Counts.
+	// Origins holds the original counts of the groups that were scaled.
 	Origins map[string]model.CountOrigin `msg:",omitempty"`
 }
 

@@ -22,8 +22,6 @@ const (
 	UnknownCall      Phrase = "unknown call"
 	UnknownToAgent   Phrase = "the agent does not know this call"
 	ConnectionFailed Phrase = "connection failed"
-	NoCommand        Phrase = "no command is named"
-	CommandList      Phrase = "command is a JSON list"
 	BodyTooLarge     Phrase = "request body is"
 	Token            Phrase = "ACL token"
 	NoRegion         Phrase = "No path to region"

@@ -14,8 +14,6 @@ func TestPhrasesAreThoseOfReleasedVersions(t *testing.T) {
 		errtext.UnknownCall:      "unknown call",
 		errtext.UnknownToAgent:   "the agent does not know this call",
 		errtext.ConnectionFailed: "connection failed",
-		errtext.NoCommand:        "no command is named",
-		errtext.CommandList:      "command is a JSON list",
 		errtext.BodyTooLarge:     "request body is",
 		errtext.Token:            "ACL token",
 		errtext.ACLDisabled:      "ACL support disabled",

@@ -75,8 +75,7 @@ func (a *Account) User() string { return AccountPrefix + a.Namespace + ":" + a.N
 
 // Ceiling is the most that a Kubernetes role or binding can give: what each of its authors was allowed. A management token adds no limit.
 type Ceiling struct {
-	Limits []Rules
-	// Lenders needs feature level Gates.
+	Limits  []Rules
 	Lenders []Lender `msg:",omitempty"`
 	within  string
 }

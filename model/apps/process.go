@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // The environment variables that Steppe gives to an app.
@@ -228,13 +227,9 @@ func (u Unit) putHealth(path string) {
 	for _, s := range u.Group.EachService {
 		s.Checks = slices.DeleteFunc(s.Checks, isHealthCheck)
 	}
-	// Older nodes do not fill in the host.
-	newNode := model.Constraint{LTarget: "${attr." + model.AttrLevel + "}", Operand: ">=", RTarget: strconv.Itoa(int(feature.AppRecords))}
-	u.Task.Constraints = slices.DeleteFunc(u.Task.Constraints, func(c *model.Constraint) bool { return *c == newNode })
 	if path == "" || u.mainPort() == "" {
 		return
 	}
-	u.Task.Constraints = append(u.Task.Constraints, &newNode)
 	s := u.serviceAt(u.mainPort())
 	s.Checks = append(s.Checks, &model.ServiceCheck{
 		Name: healthCheck, Type: "http", Path: path, Interval: 10 * time.Second, Timeout: 5 * time.Second, FailuresBeforeCritical: 3,

@@ -51,10 +51,7 @@ func (u Unit) BoundMemory(mb int) {
 }
 
 // MemoryLimitMB returns the memory limit that the unit's task asks for, or model.UnlimitedMemory.
-func (u Unit) MemoryLimitMB() int {
-	r := u.Task.Resources
-	return int(u.Task.MemoryLimitMB(model.AllocatedMemoryResources{MemoryMB: int64(r.MemoryMB), MemoryMaxMB: int64(r.MemoryMaxMB)}, false))
-}
+func (u Unit) MemoryLimitMB() int { return int(u.Task.AskedMemoryLimitMB()) }
 
 // ReserveMemory sets the memory that is reserved for the unit. Its limit stays, unless that is lower.
 func (u Unit) ReserveMemory(mb int) {

@@ -148,9 +148,6 @@ type RestorePlan struct {
 	// Others names the volumes that share a writer with this volume but are not restored with it. Job is one of the jobs that write to both.
 	Others []string `json:",omitempty"`
 	Job    string   `json:",omitempty"`
-	// EarlierPassword names the database whose data this is, if its password was written after the backup, and if no
-	// Operation sets it again, because the servers are not all upgraded.
-	EarlierPassword string `json:",omitempty"`
 	// Warnings name the releases since the backup.
 	Warnings []string `json:",omitempty"`
 	// Operation follows the restore until the volume's apps can work again. A dry run has none.

@@ -39,7 +39,7 @@ type Config struct {
 	ModifyIndex uint64
 }
 
-// Wanted is a type of its own, so that a Config stays comparable for released programs.
+// Wanted has the requests for a backup that no run has served yet.
 type Wanted struct {
 	// Volumes has the IDs of the volumes that a release has migrated or a fork needs, each with the log index at which it asked.
 	Volumes map[string]uint64

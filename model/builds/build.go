@@ -108,7 +108,7 @@ type Login struct{ Username, Password string }
 // Receipt answers an upload. After the manifest, Wanted has a bit for each file that the node lacks.
 type Receipt struct {
 	Wanted []byte
-	// Variables counts those of the Input that the build has understood. Older nodes ignore them.
+	// Variables counts those of the Input that the build has understood. 0.5.0 reads this and Buildpacks.
 	Variables int `json:",omitempty"`
 	// Buildpacks is set if the build has understood that field of the Input.
 	Buildpacks bool `json:",omitempty"`

@@ -193,7 +193,7 @@ func (l *Ledger) Tied(in *Instance, nodeID string) bool {
 }
 
 // lacksNamedVolumes reports whether r is a container's named volume and the node's agent is too old to support
-// those. Such an agent uses a directory of the task instead.
+// those. Such an agent used a directory of the task instead, and old log entries still have such placements.
 func lacksNamedVolumes(n *model.Node, r *model.VolumeRequest) bool {
 	return r.Name == "" && n.Attributes[model.AttrVolumesDir] == ""
 }
@@ -446,7 +446,7 @@ func (l *Ledger) Remedies(in *Instance, nodes iter.Seq[*model.Node]) (out []stri
 	return out
 }
 
-// Released is the HostVolume.Closed of a volume whose Kubernetes claim is being deleted. It needs feature level Stacks.
+// Released is the HostVolume.Closed of a volume whose Kubernetes claim is being deleted.
 const Released = "released"
 
 // InTransit reports whether a volume is closed because its data is being moved or restored.

@@ -5,13 +5,11 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -165,19 +163,6 @@ func (set *Set) Unfenced() *User {
 	return nil
 }
 
-// TooOld reports whether a node's agent cannot copy volumes.
-func TooOld(n *model.Node) bool {
-	return levelOf(n) < feature.Copies || n.Attributes[model.AttrVolumesDir] == ""
-}
-
-// KnowsSets reports whether a node's agent can copy and restore several volumes as of one instant.
-func KnowsSets(n *model.Node) bool { return levelOf(n) >= feature.Keeping }
-
-func levelOf(n *model.Node) feature.Level {
-	level, _ := strconv.Atoi(n.Attributes[model.AttrLevel])
-	return feature.Level(level)
-}
-
 // Refusal returns why the volumes cannot be placed on a node, or "" if they can. It does not check whether their jobs could run there.
 func (set *Set) Refusal(s State, n *model.Node) string {
 	first := set.Volumes[0]
@@ -189,8 +174,6 @@ func (set *Set) Refusal(s State, n *model.Node) string {
 		return "it is " + n.Status
 	case !n.Ready():
 		return "it is draining or ineligible"
-	case TooOld(n):
-		return "it needs a newer agent"
 	case n.DiskProblem() != "":
 		return n.DiskProblem()
 	case ns == nil || !ns.AllowsPool(n.NodePool):

@@ -1,21 +1,10 @@
 package feature
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
-
-func TestLevelsAreDescribed(t *testing.T) {
-	all := All()
-	if len(all) != int(Newest) {
-		t.Fatalf("%d descriptions of %d levels", len(all), Newest)
-	}
-	for i, d := range all {
-		if d.Level != Level(i+1) || d.Name == "" || !strings.HasSuffix(d.Text, ".") {
-			t.Errorf("level %d: %+v", i+1, d)
-		}
-	}
-}
 
 func TestCommon(t *testing.T) {
 	srv := func(name string, understands Level, status string, member bool) Server {
@@ -38,21 +27,22 @@ func TestCommon(t *testing.T) {
 		{"an old one that has not joined", []Server{srv("a", 3, "alive", true), srv("b", 1, "alive", false)}, 1, "b understands level 1, not 3"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			got, lacking := Common(Base, 3, tt.servers)
+			got, lacking := Common(1, 3, tt.servers)
 			if why := strings.Join(lacking, "; "); got != tt.want || why != tt.why {
 				t.Errorf("level %d (%s), want %d (%s)", got, why, tt.want, tt.why)
 			}
-			if err := Check(3, Base, 3, tt.servers); (err == nil) != (tt.want == 3) {
+			if err := Check(3, 1, 3, tt.servers); (err == nil) != (tt.want == 3) {
 				t.Errorf("check: %v", err)
 			}
 		})
 	}
-	for want, err := range map[string]error{"never taken back": Check(2, 2, 3, nil), "understands up to 3": Check(4, 2, 3, nil)} {
+	for want, err := range map[string]error{"at feature level 2 already": Check(2, 2, 3, nil), "understands up to 3": Check(4, 2, 3, nil)} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
-	if held := Held([]Server{{Name: "b", Holds: true, Status: "alive"}, {Name: "a", Holds: true, Status: "failed"}}); len(held) != 1 || held[0] != "b" {
+	servers := []Server{{Name: "b", Holds: true, Status: "alive"}, {Name: "a", Holds: true, Status: "failed"}, {Name: "c", Holds: true, Status: "left"}}
+	if held := Held(servers); !slices.Equal(held, []string{"a", "b"}) {
 		t.Errorf("held by %v", held)
 	}
 }

@@ -14,7 +14,7 @@ const Copies = 2
 type Image struct {
 	Digest string
 	// ID is set, as by OwnID, for an image that was pushed or promoted. Several namespaces can have the same such image, and each has
-	// its own record and copies. It needs feature level Postgres.
+	// its own record and copies.
 	ID string `msg:",omitempty"`
 	// Repositories are the paths below the namespace to which such an image was pushed or promoted.
 	Repositories []string `msg:",omitempty"`

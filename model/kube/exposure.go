@@ -10,7 +10,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Apply calls this file from feature level Gates, so its results may change only with another level.
+// Apply calls this file too, so its results may change only with a feature level.
 
 const (
 	// PublicAnnotation, as "true" or "false", overrules what Steppe concludes about whether to open a Service or an Ingress.

@@ -46,7 +46,7 @@ type Object struct {
 	Finalizers []string `msg:",omitempty"`
 	// Sealed is the encrypted annotation in which kubectl keeps a copy of a ConfigMap or Secret.
 	Sealed string `msg:",omitempty"`
-	// Status is the JSON of what controllers have added to a status that is otherwise derived. It needs feature level Operators.
+	// Status is the JSON of what controllers have added to a status that is otherwise derived.
 	Status []byte `msg:",omitempty"`
 
 	// Ceiling has the rights of the author of a role or binding. Without one, the object has no effect.
@@ -61,11 +61,11 @@ type Object struct {
 	Waiting string `msg:",omitempty"`
 	// Revisions are the pod templates that a workload has had, oldest first. The last is the current one.
 	Revisions []Revision `msg:",omitempty"`
-	// Ending is set for a deleted Pod, whose job is gone. It needs feature level Operators.
+	// Ending is set for a deleted Pod, whose job is gone.
 	Ending *Ending `msg:",omitempty"`
 
 	// DeletesVolumes says that somebody who may delete host volumes has written a StatefulSet's retention policy, or has deleted a
-	// claim. Only then do volumes go to the trash. It needs feature level Postgres, and for a plain claim Stacks.
+	// claim. Only then do volumes go to the trash.
 	DeletesVolumes bool `msg:",omitempty"`
 
 	// Generation counts the changes of everything but metadata and status.
@@ -127,7 +127,7 @@ type Ending struct {
 type PodEdit struct {
 	Namespace, AllocID string
 	Grace              *time.Duration `msg:",omitempty"`
-	// Status is as in model.AllocPod, and needs feature level Postgres.
+	// Status is as in model.AllocPod.
 	Status *string `msg:",omitempty"`
 	// EditIndex must be that of the pod.
 	EditIndex   uint64
@@ -145,7 +145,7 @@ type Service struct {
 	Backends              []Backend         `msg:",omitempty"`
 	// Alias is the host of an ExternalName.
 	Alias string `msg:",omitempty"`
-	// Sources are the tags of its source ranges. They need feature level Gates.
+	// Sources are the tags of its source ranges.
 	Sources []string `msg:",omitempty"`
 }
 
@@ -154,7 +154,7 @@ type ServicePort struct {
 	Name, Target string
 	Port         int
 	NodePorts    []int `msg:",omitempty"`
-	// Protocol is tcp, udp or sctp, and needs feature level Postgres. Without it the port takes TCP and UDP.
+	// Protocol is tcp, udp or sctp. Without it the port takes TCP and UDP.
 	Protocol string `msg:",omitempty" json:",omitempty"`
 }
 

@@ -89,7 +89,7 @@ func (o *Object) Pods(job *model.Job, current bool) *Pods {
 		decode([]byte(o.Memo[MemoFirstMeta]), &first)
 		p.former = first.Labels
 		p.shared.Name, p.shared.UID = p.name, o.UID
-		if job.Group(job.ID).ReadinessGates() != nil { // older servers derive no conditions, and run no such job
+		if job.Group(job.ID).ReadinessGates() != nil { // only then, so that old log entries give the same rows
 			p.shared.Conditions = TrueConditions(o.Status)
 		}
 		p.shared.Hostname = fmt.Sprintf("%.63s", cmp.Or(p.shared.Hostname, p.name))

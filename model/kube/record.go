@@ -10,8 +10,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// A record is a Kubernetes object stored as a variable. steppe apply stores objects this way below feature level Objects, and
-// older CLI versions support only this form.
+// A record is a Kubernetes object in the form of a variable. The converter takes objects in this form, and older releases stored them so.
 const (
 	// Records is the path prefix of records, the variables that represent applied Kubernetes objects. It is followed by KIND/NAME.
 	Records = "steppe/kubernetes/"
@@ -60,8 +59,7 @@ func FromRecord(v *model.Variable) (*Object, error) {
 	return o, nil
 }
 
-// printable escapes the characters that JSON allows unescaped but YAML does not, since older versions of the CLI parse stored
-// manifests as YAML.
+// printable escapes the characters that JSON allows unescaped but YAML does not. Stored manifests have these escapes.
 func printable(text string) string {
 	var out strings.Builder
 	for _, r := range text {

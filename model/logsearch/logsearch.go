@@ -112,7 +112,6 @@ type Note struct {
 // The kinds of notes.
 const (
 	Unanswered = "unanswered"
-	Old        = "old"     // the node's version cannot search
 	Dropped    = "dropped" // the node has deleted logs of ended instances
 	Rotated    = "rotated" // a task has written more than its logs block keeps
 	Damaged    = "damaged"

@@ -2,10 +2,8 @@ package mesh
 
 import (
 	"slices"
-	"strconv"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
@@ -81,14 +79,11 @@ func (s *Status) Testable() []*NodeStatus {
 
 // WhyAbsent says why a node has not joined an active network.
 func WhyAbsent(n *model.Node) string {
-	level, _ := strconv.Atoi(n.Attributes[model.AttrLevel])
 	switch {
 	case n.Attributes[AttrProblem] != "":
 		return n.Attributes[AttrProblem]
 	case n.Attributes[AttrSupported] != "":
 		return "it has not joined yet"
-	case feature.Level(level) < feature.Mesh:
-		return "its agent is older than the network: upgrade it"
 	}
 	return "its agent cannot make networks, which needs root"
 }

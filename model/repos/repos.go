@@ -51,9 +51,9 @@ type Source struct {
 	MaxPreviews int
 	CopyData    bool
 	Previews    []Branch
-	// PublicPreviews leaves out the login that new previews get. It needs feature level Postgres.
+	// PublicPreviews leaves out the login that new previews get.
 	PublicPreviews bool `msg:",omitempty" json:",omitempty"`
-	// Rehearse, if set, has each commit of Main tried on a fork first. It needs feature level Postgres.
+	// Rehearse, if set, has each commit of Main tried on a fork first.
 	Rehearse *ForkAccess `msg:",omitempty" json:",omitempty"`
 	// LeftOut counts the branches that have no preview.
 	LeftOut int

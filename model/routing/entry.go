@@ -42,7 +42,6 @@ type Entry struct {
 	IdleGroup string        `msg:",omitempty" json:",omitempty"`
 	IdleTime  time.Duration `msg:",omitempty" json:",omitempty"`
 	// Gateway is set if the entry comes from an HTTPRoute or GRPCRoute. There is no job then, and JobID is an ObjectID.
-	// It needs feature level Postgres.
 	Gateway *GatewayRule `msg:",omitempty" json:",omitempty"`
 }
 

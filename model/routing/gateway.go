@@ -5,8 +5,7 @@ import (
 	"strings"
 )
 
-// The routes of Gateway API match on more than headers. They do so through keys of Route.MatchHeaders that no header can have,
-// and that an older proxy therefore never matches.
+// The routes of Gateway API match on more than headers. They do so through keys of Route.MatchHeaders that no header can have.
 const (
 	MatchMethod = ":method"
 	MatchScheme = ":scheme"

@@ -56,13 +56,12 @@ type Settings struct {
 	FloatingAddress *string  `msg:",omitempty" json:",omitempty"`
 	Binding         *Binding `msg:",omitempty" json:",omitempty"`
 	// Classes names the IngressClasses, GatewayClasses and loadBalancerClasses of other controllers that Steppe serves in their
-	// place. A write without it keeps the stored list. It needs feature level Postgres.
+	// place. A write without it keeps the stored list.
 	Classes *[]string `msg:",omitempty" json:",omitempty"`
 	// Registry is the host name at which every node's ingress serves the cluster's registry. A write without it keeps the stored
-	// one. It needs feature level Postgres.
+	// one.
 	Registry *string `msg:",omitempty" json:",omitempty"`
-	// Login is the host name of the login page, if that is not to be below Domain. A write without it keeps the stored one. It needs
-	// feature level Postgres.
+	// Login is the host name of the login page, if that is not to be below Domain. A write without it keeps the stored one.
 	Login *string `msg:",omitempty" json:",omitempty"`
 
 	ModifyIndex uint64

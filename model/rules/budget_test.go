@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/rules"
 )
 
@@ -49,8 +48,8 @@ func TestBudgets(t *testing.T) {
 		if text := strings.Join(got, "\n"); len(got) > 1 || (c.want == "") != (text == "") || !strings.HasPrefix(text, c.want) {
 			t.Errorf("%s: got %q, want %q", c.name, text, c.want)
 		}
-		if n := len(rules.Warnings(j)); n != c.warnings || j.FeatureLevel() != feature.Budgets {
-			t.Errorf("%s: %d warnings, want %d; level %d", c.name, n, c.warnings, j.FeatureLevel())
+		if n := len(rules.Warnings(j)); n != c.warnings {
+			t.Errorf("%s: %d warnings, want %d", c.name, n, c.warnings)
 		}
 	}
 }

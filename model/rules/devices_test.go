@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/rules"
 )
 
@@ -54,9 +53,6 @@ func TestDevices(t *testing.T) {
 		}
 		if len(got) > 1 || (want == "") != (text == "") || !strings.HasPrefix(text, want) {
 			t.Errorf("%+v: got %q, want %q", c.device, text, want)
-		}
-		if l := j.FeatureLevel(); l != feature.Devices {
-			t.Errorf("it needs feature level %d", l)
 		}
 	}
 }

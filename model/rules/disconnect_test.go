@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/rules"
 )
 
@@ -33,31 +32,29 @@ func block(change func(d *model.DisconnectStrategy)) func(g *model.TaskGroup) {
 	}
 }
 
-// TestPolicy: the disconnect block and the deprecated attributes give the same policy and need the same feature
-// level.
+// TestPolicy: the disconnect block and the deprecated attributes give the same policy.
 func TestPolicy(t *testing.T) {
 	const d = time.Minute
 	for name, c := range map[string]struct {
 		change func(g *model.TaskGroup)
 		want   model.DisconnectPolicy
 		keeps  bool
-		level  feature.Level
 	}{
-		"nothing": {func(*model.TaskGroup) {}, model.DisconnectPolicy{Replace: true, Reconcile: "best_score"}, false, feature.Base},
+		"nothing": {func(*model.TaskGroup) {}, model.DisconnectPolicy{Replace: true, Reconcile: "best_score"}, false},
 		"fence": {block(func(b *model.DisconnectStrategy) { b.StopOnClientAfter = d }),
-			model.DisconnectPolicy{Replace: true, Reconcile: "best_score"}, false, feature.Base},
+			model.DisconnectPolicy{Replace: true, Reconcile: "best_score"}, false},
 		"new": {block(func(b *model.DisconnectStrategy) { b.LostAfter = d }),
-			model.DisconnectPolicy{LostAfter: d, Replace: true, Reconcile: "best_score"}, true, feature.Unknown},
+			model.DisconnectPolicy{LostAfter: d, Replace: true, Reconcile: "best_score"}, true},
 		"old": {func(g *model.TaskGroup) { g.MaxClientDisconnect = d },
-			model.DisconnectPolicy{LostAfter: d, Replace: true, Reconcile: "best_score"}, true, feature.Unknown},
-		"waits":      {block(func(b *model.DisconnectStrategy) { b.Replace = false }), model.DisconnectPolicy{Reconcile: "best_score"}, true, feature.Unknown},
-		"waits, old": {func(g *model.TaskGroup) { g.PreventRescheduleOnLost = true }, model.DisconnectPolicy{Reconcile: "best_score"}, true, feature.Unknown},
+			model.DisconnectPolicy{LostAfter: d, Replace: true, Reconcile: "best_score"}, true},
+		"waits":      {block(func(b *model.DisconnectStrategy) { b.Replace = false }), model.DisconnectPolicy{Reconcile: "best_score"}, true},
+		"waits, old": {func(g *model.TaskGroup) { g.PreventRescheduleOnLost = true }, model.DisconnectPolicy{Reconcile: "best_score"}, true},
 		"choice": {block(func(b *model.DisconnectStrategy) { b.Reconcile = "keep_original" }),
-			model.DisconnectPolicy{Replace: true, Reconcile: "keep_original"}, false, feature.Unknown},
+			model.DisconnectPolicy{Replace: true, Reconcile: "keep_original"}, false},
 	} {
 		j := disconnectJob(c.change)
-		if got := j.TaskGroups[0].DisconnectPolicy(); got != c.want || got.Keeps() != c.keeps || j.FeatureLevel() != c.level {
-			t.Errorf("%s: %+v keeps %v, level %d", name, got, got.Keeps(), j.FeatureLevel())
+		if got := j.TaskGroups[0].DisconnectPolicy(); got != c.want || got.Keeps() != c.keeps {
+			t.Errorf("%s: %+v keeps %v", name, got, got.Keeps())
 		}
 		if problems := rules.Problems(j); len(problems) > 0 {
 			t.Errorf("%s: %v", name, problems)

@@ -5,25 +5,23 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/rules"
 )
 
-// Invalid NUMA settings are rejected with the attribute's name, and valid ones need their feature level.
+// Invalid NUMA settings are rejected with the attribute's name.
 func TestMemoryNodes(t *testing.T) {
 	for _, c := range []struct {
 		cores int
 		numa  model.NUMAResource
 		want  string // "" for nothing
-		level feature.Level
 	}{
-		{4, model.NUMAResource{}, "", feature.Base},
-		{4, model.NUMAResource{Affinity: "none"}, "", feature.Base},
-		{4, model.NUMAResource{Affinity: "prefer"}, "", feature.NUMA},
-		{4, model.NUMAResource{Affinity: "require"}, "", feature.NUMA},
-		{4, model.NUMAResource{Affinity: "must"}, `.affinity: "must" is not a valid value (one of: none, prefer, require)`, feature.NUMA},
-		{0, model.NUMAResource{Affinity: "require"}, `: the task reserves no cores that could be of one memory node`, feature.NUMA},
-		{4, model.NUMAResource{Affinity: "require", Devices: []string{"gpu"}}, `.devices: devices is not supported by this version`, feature.NUMA},
+		{4, model.NUMAResource{}, ""},
+		{4, model.NUMAResource{Affinity: "none"}, ""},
+		{4, model.NUMAResource{Affinity: "prefer"}, ""},
+		{4, model.NUMAResource{Affinity: "require"}, ""},
+		{4, model.NUMAResource{Affinity: "must"}, `.affinity: "must" is not a valid value (one of: none, prefer, require)`},
+		{0, model.NUMAResource{Affinity: "require"}, `: the task reserves no cores that could be of one memory node`},
+		{4, model.NUMAResource{Affinity: "require", Devices: []string{"gpu"}}, `.devices: devices is not supported by this version`},
 	} {
 		j := model.NewJob("batch")
 		j.ID = "train"
@@ -48,9 +46,6 @@ func TestMemoryNodes(t *testing.T) {
 		}
 		if len(got) > 1 || (want == "") != (text == "") || !strings.HasPrefix(text, want) {
 			t.Errorf("%+v: got %q, want %q", c.numa, text, want)
-		}
-		if l := j.FeatureLevel(); l != c.level {
-			t.Errorf("%+v needs feature level %d", c.numa, l)
 		}
 	}
 }

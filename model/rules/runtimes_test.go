@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/rules"
 )
 
@@ -17,15 +16,14 @@ func TestRuntimes(t *testing.T) {
 		first, second string
 		configs       [2]config
 		want          string // "" for no problem
-		inPod         bool
 	}{
-		{"docker", "exec", [2]config{{"runtime": "runc", "init": true}}, "", false},
-		{"cri", "exec", [2]config{{"init": false}}, "", true},
-		{"docker", "cri", [2]config{runsc, runsc}, "", true},
-		{"docker", "docker", [2]config{runsc}, "different runtimes", true},
-		{"cri", "cri", [2]config{{"runtime": "${meta.r}"}, {"runtime": "${meta.r}"}}, "not the name of a handler", true},
-		{"cri", "cri", [2]config{{"ulimit": config{"nofile": "9"}}}, "ulimit is not possible", true},
-		{"docker", "docker", [2]config{runsc, {"runtime": "runsc", "init": true}}, "init is not possible", true},
+		{"docker", "exec", [2]config{{"runtime": "runc", "init": true}}, ""},
+		{"cri", "exec", [2]config{{"init": false}}, ""},
+		{"docker", "cri", [2]config{runsc, runsc}, ""},
+		{"docker", "docker", [2]config{runsc}, "different runtimes"},
+		{"cri", "cri", [2]config{{"runtime": "${meta.r}"}, {"runtime": "${meta.r}"}}, "not the name of a handler"},
+		{"cri", "cri", [2]config{{"ulimit": config{"nofile": "9"}}}, "ulimit is not possible"},
+		{"docker", "docker", [2]config{runsc, {"runtime": "runsc", "init": true}}, "init is not possible"},
 	} {
 		j := model.NewJob("batch")
 		j.ID = "j"
@@ -40,9 +38,6 @@ func TestRuntimes(t *testing.T) {
 		j.Canonicalize()
 		if got := rules.Problems(j); (len(got) == 0) != (c.want == "") || !strings.Contains(fmt.Sprint(got), c.want) {
 			t.Errorf("%v: got %v, want %q", c.configs, got, c.want)
-		}
-		if level := j.FeatureLevel(); (level == feature.Runtimes) != c.inPod {
-			t.Errorf("%v needs the level %d", c.configs, level)
 		}
 	}
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/steppe-project/steppe/api/jobspec"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/jobdiff"
 )
 
@@ -38,9 +37,6 @@ func TestSettingsOfVolumes(t *testing.T) {
 	} {
 		job := volumeJob(t, settings)
 		wantProblem(t, job, want)
-		if job.FeatureLevel() != feature.Copies {
-			t.Errorf("%q needs only level %d", settings, job.FeatureLevel())
-		}
 	}
 }
 

@@ -184,39 +184,3 @@ func unlimitedTask(job *model.Job) string {
 	}
 	return ""
 }
-
-// Exemptions returns warnings for an older job that is exempt from agents' permission checks (Confined is false). They list the
-// host access that it has without permission, and would lose on its next update.
-func Exemptions(job *model.Job) []string {
-	if job.Confined {
-		return nil
-	}
-	var out []string
-	keeps := func(who, setting, needs string) {
-		out = append(out, fmt.Sprintf("%s keeps %s because the job was stored before the upgrade; once the job changes, %s", who, setting, needs))
-	}
-	for _, g := range job.TaskGroups {
-		for _, t := range g.Tasks {
-			f := Footprint(g, t)
-			who := fmt.Sprintf("task %q", t.Name)
-			for _, take := range f.Takes {
-				switch {
-				case !take.Exempt:
-				case take.Uncertain:
-					keeps(who, take.Setting, "its nodes check the value, and may need a permission for it")
-				default:
-					keeps(who, take.Setting, fmt.Sprintf("its nodes need plugin %q { config { %s } }", t.Driver, take.Needs.Setting()))
-				}
-			}
-			if f.ManyProcesses != "" {
-				keeps(who, f.ManyProcesses, fmt.Sprintf("its nodes need plugin %q { config { %s } }", t.Driver, f.ManyProcesses))
-			}
-		}
-		for _, s := range g.EachService {
-			if reservedFor(s.NodePort) != "" {
-				keeps(fmt.Sprintf("service %q", s.Name), fmt.Sprint("node_port = ", s.NodePort), "its namespace must list that port in node_ports")
-			}
-		}
-	}
-	return out
-}

@@ -64,7 +64,7 @@ func (n *Namespace) Admits(job *model.Job) error {
 	return nil
 }
 
-// admitsNames checks an older job, for which Confined is false, against the namespace's rules. Like older servers, it only
+// admitsNames is the rule for a job that is not Confined, which only old logs and unmigrated states have. It only
 // compares driver names and network modes literally.
 func (n *Namespace) admitsNames(job *model.Job, g *model.TaskGroup) error {
 	c := n.Capabilities

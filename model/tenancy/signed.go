@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images/signing"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
@@ -12,17 +11,14 @@ import (
 // MaxSigningKeys limits the keys of a namespace, which travel with each of its allocations.
 const MaxSigningKeys = 16
 
-// RestrictsContainers reports whether the capabilities have a rule that nodes enforce, and that needs feature level Runtimes.
+// RestrictsContainers reports whether the capabilities have a rule that nodes enforce.
 func (c *Capabilities) RestrictsContainers() bool {
 	return c != nil && (c.SignedImages != nil || c.UserNamespaces)
 }
 
-// NodeLevel returns the lowest feature level at which a node enforces the namespace's rules, or 0 if any node will do. n may be nil.
-func (n *Namespace) NodeLevel() feature.Level {
-	if n != nil && n.Capabilities.RestrictsContainers() {
-		return feature.Runtimes
-	}
-	return 0
+// RestrictsContainers reports whether the namespace has a rule that nodes enforce. n may be nil.
+func (n *Namespace) RestrictsContainers() bool {
+	return n != nil && n.Capabilities.RestrictsContainers()
 }
 
 // SignedImages returns the namespace's rule on signatures, or nil. n may be nil.

@@ -2,8 +2,7 @@ package tenancy
 
 //go:generate go tool msgp -file types.go -o codec_gen.go -tests=false -io=false
 
-// Namespace separates the jobs of different owners. The fields added at feature level Tenancy are omitted from the
-// encoding when they are not set.
+// Namespace separates the jobs of different owners. Its optional fields are omitted from the encoding when they are not set.
 type Namespace struct {
 	Name        string
 	Description string
@@ -17,13 +16,12 @@ type Namespace struct {
 	NodePoolConfiguration  *NodePoolRules   `msg:",omitempty"`
 	SchedulerConfiguration *SchedulingRules `msg:",omitempty" json:",omitempty"`
 	// Closed blocks connections to the namespace's instances, except from its own instances and routes, or where a policy
-	// allows them. It needs feature level Policies.
+	// allows them.
 	Closed bool `msg:",omitempty" json:",omitempty"`
 	// Origin is the region that it was copied from. The servers set it.
 	Origin string `msg:",omitempty" json:",omitempty"`
 
-	// ID tells the namespace from others that have had its name. The servers set it, from feature level Gates. It is empty for
-	// the namespaces that every cluster has.
+	// ID tells the namespace from others that have had its name. The servers set it. It is empty for the namespaces that every cluster has.
 	ID string `msg:",omitempty" json:",omitempty"`
 	// Merged has the IDs of the namespaces that an operator has declared to be this one.
 	Merged []string `msg:",omitempty" json:"-"`
@@ -42,12 +40,11 @@ type Capabilities struct {
 	EnabledNetworkModes  []string
 	DisabledNetworkModes []string
 	// StaticPorts and NodePorts are the ports that jobs may request: a list such as "80,8000-8100", or "none". An empty
-	// StaticPorts allows all ports. An empty NodePorts allows all but those reserved for the machine. Both need feature level
-	// Boundaries.
+	// StaticPorts allows all ports. An empty NodePorts allows all but those reserved for the machine.
 	StaticPorts string `msg:",omitempty" json:",omitempty"`
 	NodePorts   string `msg:",omitempty" json:",omitempty"`
 
-	// The remaining fields need feature level Sharing. An empty list allows everything, and ["none"] allows nothing.
+	// In the remaining fields, an empty list allows everything, and ["none"] allows nothing.
 
 	// RouteHosts are the names and patterns, such as *.example.com, that routes may have. Other namespaces may not take them.
 	RouteHosts []string `msg:",omitempty" json:",omitempty"`
@@ -61,9 +58,8 @@ type Capabilities struct {
 	// NoRoot refuses tasks that may start as root.
 	NoRoot bool `msg:",omitempty" json:",omitempty"`
 
-	// SignedImages needs feature level Runtimes.
 	SignedImages *SignedImages `msg:",omitempty" json:",omitempty"`
-	// UserNamespaces puts every container into a user namespace, and refuses other tasks. It needs feature level Runtimes.
+	// UserNamespaces puts every container into a user namespace, and refuses other tasks.
 	UserNamespaces bool `msg:",omitempty" json:",omitempty"`
 }
 
@@ -89,7 +85,7 @@ type SchedulingRules struct {
 	SchedulerAlgorithm            string // "" uses the node pool's setting
 	MemoryOversubscriptionEnabled *bool  // nil uses the node pool's setting
 	MaxPriority                   int    // highest job priority allowed; 0 for no extra limit
-	// Weight scales the namespace's fair share; nil counts as 1. It needs feature level Stacks.
+	// Weight scales the namespace's fair share; nil counts as 1.
 	Weight *float64 `msg:",omitempty" json:",omitempty"`
 }
 
@@ -128,13 +124,13 @@ type Resources struct {
 	DiskMB      int
 	Count       int // allocations
 
-	// These fields measure stored data (see Stored), and need feature level Sharing.
+	// These fields measure stored data (see Stored).
 	Objects      int `msg:",omitempty" json:",omitempty"`
 	Variables    int `msg:",omitempty" json:",omitempty"`
 	Volumes      int `msg:",omitempty" json:",omitempty"`
 	VolumeSizeMB int `msg:",omitempty" json:",omitempty"`
 	StateMB      int `msg:",omitempty" json:",omitempty"`
-	// ImagesMB is the size of built and pushed images. It needs feature level Postgres.
+	// ImagesMB is the size of built and pushed images.
 	ImagesMB int `msg:",omitempty" json:",omitempty"`
 }
 

@@ -7,7 +7,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// RestrictsContent reports whether the capabilities have a rule that needs feature level Sharing.
+// RestrictsContent reports whether the capabilities have a rule on hosts, registries, backends, exports or root.
 func (c *Capabilities) RestrictsContent() bool {
 	return c != nil && (c.NoRoot || len(c.RouteHosts)+len(c.OutsideBackends)+len(c.Registries)+len(c.NFSExports) > 0)
 }

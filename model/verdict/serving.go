@@ -127,7 +127,7 @@ func steadyAfter(nodes Nodes, a *model.Allocation, minHealthyTime time.Duration,
 		return Serving{Code: NodeDown, alloc: a}
 	case !s.Reaches(Passing):
 		return s
-	case len(a.Services) == 0 && n.Attributes[model.AttrServices] != "" && declaresServices(a):
+	case len(a.Services) == 0 && declaresServices(a):
 		return Serving{Level: Started, Code: Unregistered, alloc: a} // a node also withdraws them before it restarts a task
 	}
 	s.Code = Unproven

@@ -27,7 +27,7 @@ func storeOf(rows ...any) *state.Store {
 }
 
 func newNode(name string) *model.Node {
-	return &model.Node{ID: name, Name: name, Status: model.NodeStatusReady, Attributes: map[string]string{model.AttrServices: "1"}}
+	return &model.Node{ID: name, Name: name, Status: model.NodeStatusReady}
 }
 
 func newService(id string) *model.Job {

@@ -5,11 +5,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/sched/explain"
 	"github.com/steppe-project/steppe/sched/place"
@@ -199,13 +197,14 @@ func (s *search) tailored(nodes int, room place.Amounts) *insight.Step {
 func hypotheticalNode(job *model.Job, g *model.TaskGroup, z *insight.Size) *model.Node {
 	n := &model.Node{
 		Datacenter: z.Datacenter, NodePool: z.Pool, NodeClass: z.Class, Meta: map[string]string{},
-		Attributes: map[string]string{model.AttrNetwork: "1", model.AttrServices: "1", model.AttrLevel: strconv.Itoa(int(feature.Newest))},
+		Attributes: model.ReleaseAttributes(),
 		Drivers:    map[string]*model.DriverInfo{},
 		NodeResources: &model.NodeResources{
 			Cpu:    model.NodeCpuResources{CpuShares: z.CPU, TotalCpuCores: uint16(max(1, z.Cores)), CoreMHz: coreMHz},
 			Memory: model.NodeMemoryResources{MemoryMB: z.Memory}, Disk: model.NodeDiskResources{DiskMB: z.Disk},
 		},
 	}
+	n.Attributes[model.AttrNetwork] = "1"
 	for i := range z.Cores {
 		n.NodeResources.Cpu.ReservableCpuCores = append(n.NodeResources.Cpu.ReservableCpuCores, uint16(i))
 	}

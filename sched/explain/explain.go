@@ -231,9 +231,8 @@ func (s *search) devices() {
 
 func (s *search) constraints() {
 	for i, text := range s.ask.Constraints() {
-		if n, on := s.fits(s.ask.WithoutConstraint(i)); n > 0 && s.ask.Group.NeedsCatalog() && strings.Contains(text, model.AttrServices) {
-			s.add(CostDriver, "upgrade the agent of a client such as node %s: a service has connect, virtual_port, node_port, headless or prefer_local", on)
-		} else if setting, missing := place.MissingPermission(text); n > 0 && missing {
+		n, on := s.fits(s.ask.WithoutConstraint(i))
+		if setting, missing := place.MissingPermission(text); n > 0 && missing {
 			s.add(CostDriver, "add %s to the agent's configuration on a node such as %s, and restart the agent", setting, on)
 		} else if n > 0 {
 			s.add(CostConstraint, "remove the constraint %s (fits on node %s%s)", text, on, others(n, " and ", " and "))

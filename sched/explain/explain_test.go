@@ -88,8 +88,6 @@ func TestRemedies(t *testing.T) {
 		}), []*model.Node{changed(func(n *model.Node) {
 			n.Attributes = map[string]string{"driver.docker": "1", model.AttrWithoutIPv4: "default"}
 		})}, "give node n1 an IPv4 address"},
-		"old agent": {with(func(j *model.Job) { j.TaskGroups[0].Services = []*model.Service{{Headless: true}} }),
-			[]*model.Node{n1}, "upgrade the agent of a client such as node n1"},
 		"constraint": {with(func(j *model.Job) {
 			j.Constraints = []*model.Constraint{{LTarget: "${attr.kernel.name}", Operand: "=", RTarget: "windows"}}
 		}), []*model.Node{n1}, "remove the constraint ${attr.kernel.name} = windows"},

@@ -67,12 +67,6 @@ func NewAsk(job *model.Job, group *model.TaskGroup) *Ask {
 	a.Pool = cmp.Or(a.Pool, model.DefaultNodePool)
 	a.addConstraints(job.Constraints, true)
 	a.addConstraints(group.Constraints, false)
-	if group.NeedsCatalog() {
-		a.addConstraints([]*model.Constraint{{LTarget: "${attr." + model.AttrServices + "}", Operand: "is_set"}}, false)
-	}
-	if level := group.NodeLevel(); level > 0 {
-		a.addConstraints([]*model.Constraint{{LTarget: "${attr." + model.AttrLevel + "}", Operand: ">=", RTarget: strconv.Itoa(int(level))}}, false)
-	}
 	a.addAffinities(job.Affinities)
 	a.addAffinities(group.Affinities)
 	a.addSpreads(job.Spreads, group.Spreads)

@@ -21,8 +21,6 @@ type Settings struct {
 	// CapMemory is set where the namespace or the node pool forbids oversubscription. A memory
 	// limit in a task's config is then capped too.
 	CapMemory bool
-	// NodeLevel is the lowest feature level of an agent that enforces the rules of the job's namespace, or 0.
-	NodeLevel int
 	// MapsUsers is set if the namespace puts the job's containers into user namespaces.
 	MapsUsers bool
 	// HeldClasses are the node classes that take no new instance, because their free room is kept for other work.

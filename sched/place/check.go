@@ -38,8 +38,6 @@ const (
 	ReasonNoIPv4      = "no IPv4 address to publish ports at"
 	// ReasonHeld rejects new placements on the nodes of Settings.HeldClasses.
 	ReasonHeld = "free room is held for a larger job of another namespace"
-	// ReasonOldAgent rejects new placements only, because a new rule stops nothing that runs.
-	ReasonOldAgent = "the agent is too old to enforce the namespace's rules"
 	// missingNamed is the prefix of a reason that names a network mode. It rejects only new placements, so that a mistake in a
 	// CNI conflist does not stop running allocations.
 	missingNamed = "missing network "
@@ -277,9 +275,6 @@ func (k *Checker) checkClass(info *nodeInfo) verdict {
 			return k.reject(kindFiltered, untolerated+taint.String())
 		}
 	}
-	if level, _ := strconv.Atoi(n.Attributes[model.AttrLevel]); level < k.board.set.NodeLevel {
-		return k.reject(kindFiltered, ReasonOldAgent)
-	}
 	if k.lacksUserNamespaces(n) {
 		return k.reject(kindFiltered, ReasonNoUserNamespaces)
 	}
@@ -364,7 +359,7 @@ func (k *Checker) CheckNode(nodeID string, ready bool) string {
 
 // sparesRunning reports whether a reason rejects new placements only.
 func sparesRunning(why string) bool {
-	return why == ReasonNetworkFailed || isShortage(why) || why == ReasonOldAgent || why == ReasonNoUserNamespaces ||
+	return why == ReasonNetworkFailed || isShortage(why) || why == ReasonNoUserNamespaces ||
 		why == ReasonHeld || strings.HasPrefix(why, missingNamed) || strings.HasPrefix(why, untolerated)
 }
 

@@ -74,7 +74,7 @@ func (b *Board) newGrant(a *Ask, info *nodeInfo) *model.AllocatedResources {
 		got.Memory.MemoryMB = int64(r.MemoryMB)
 		if b.set.Oversubscribe {
 			got.Memory.MemoryMaxMB = int64(r.MemoryMaxMB)
-		} else if b.set.CapMemory && a.Job.Confined && tenancy.Footprint(a.Group, t).MemoryMB > got.Memory.MemoryMB {
+		} else if b.set.CapMemory && tenancy.Footprint(a.Group, t).MemoryMB > got.Memory.MemoryMB {
 			got.Memory.MemoryMaxMB = got.Memory.MemoryMB
 		}
 		g.Tasks[t.Name] = got

@@ -30,7 +30,7 @@ func (a *Ask) Permissions(n *model.Node) []string {
 // addPermissions keeps a task off the nodes whose driver would refuse it. Nodes that do not
 // list their permissions pass.
 func (a *Ask) addPermissions(t *model.Task) {
-	if !a.Job.Confined {
+	if !a.Job.Confined { // its tasks must run on while a missing permission stops the upgrade that would confine it
 		return
 	}
 	for _, take := range tenancy.Footprint(a.Group, t).Takes {
@@ -70,7 +70,7 @@ func (a *Ask) WithoutPermissions() *Ask {
 }
 
 // ReasonNoUserNamespaces rejects a node for a container in a user namespace.
-const ReasonNoUserNamespaces = "no user namespaces: they need Linux 5.19 and a current agent (see steppe doctor)"
+const ReasonNoUserNamespaces = "no user namespaces: they need Linux 5.19 (see steppe doctor)"
 
 func (k *Checker) lacksUserNamespaces(n *model.Node) bool {
 	return slices.ContainsFunc(k.ask.Group.Tasks, func(t *model.Task) bool {

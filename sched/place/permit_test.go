@@ -5,14 +5,13 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/sched/place/class"
 )
 
 func TestPermissionsFilterNodes(t *testing.T) {
 	task := &model.Task{Name: "t", Driver: "podman", Config: map[string]any{"devices": []any{"/dev/fuse"}, "privileged": "${X}"}}
 	group := &model.TaskGroup{Name: "g", Tasks: []*model.Task{task}}
 	if rules := NewAsk(&model.Job{}, group).rules; len(rules) != 0 {
-		t.Errorf("a job from before the upgrade has %d rules", len(rules))
+		t.Errorf("a job that awaits its migration has %d rules, which would stop its instances", len(rules))
 	}
 	rules := NewAsk(&model.Job{Confined: true}, group).rules
 	if len(rules) != 1 {
@@ -59,7 +58,7 @@ func TestForbiddenOversubscriptionCapsTheHardLimit(t *testing.T) {
 
 func TestARuntimeFiltersNodes(t *testing.T) {
 	task := &model.Task{Name: "t", Driver: "docker", Config: map[string]any{"runtime": "runsc"}}
-	ask := NewAsk(&model.Job{}, &model.TaskGroup{Name: "g", Tasks: []*model.Task{task}})
+	ask := NewAsk(&model.Job{Confined: true}, &model.TaskGroup{Name: "g", Tasks: []*model.Task{task}})
 	if len(ask.rules) != 1 || !slices.Contains(ask.Drivers, "cri") {
 		t.Fatalf("%d rules, and the drivers %q", len(ask.rules), ask.Drivers)
 	}
@@ -67,18 +66,5 @@ func TestARuntimeFiltersNodes(t *testing.T) {
 		if ask.rules[0].met(&model.Node{Attributes: map[string]string{"driver.cri.runtimes": has}}, "") != want {
 			t.Errorf("a node with the runtimes %q: want %v", has, want)
 		}
-	}
-}
-
-func TestOlderAgentGetsNoNewWorkUnderRulesThatItIgnores(t *testing.T) {
-	f, job := testFleet(1), testJob(1)
-	current := testNode(1)
-	current.Attributes[model.AttrLevel] = "50"
-	current.ComputedClass = class.Computed(current)
-	f.UpsertNode(current)
-	k := NewBoard(f.Fork(), Settings{NodeLevel: 50}).Checker(NewAsk(job, job.TaskGroups[0]))
-	old := testNode(0).ID
-	if got := [3]string{k.CheckNode(old, true), k.CheckNode(old, false), k.CheckNode(current.ID, true)}; got != [3]string{ReasonOldAgent} {
-		t.Errorf("new work on the older node, its running work, and new work on the current node: %q", got)
 	}
 }

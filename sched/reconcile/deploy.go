@@ -21,9 +21,6 @@ const (
 // deploy finds the deployment of the current job version, or creates one if the version has no instances yet or
 // instances of another version still run.
 func (r *reconciler) deploy(byGroup map[string][]*model.Allocation) {
-	if !r.in.Deploys {
-		return
-	}
 	if r.in.Deployment.IsOf(r.in.Job) {
 		r.deployment = r.in.Deployment
 	} else if r.needsDeployment(byGroup) {

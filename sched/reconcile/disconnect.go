@@ -20,8 +20,6 @@ func (r *reconciler) disconnected(g *model.TaskGroup, a *model.Allocation) bool 
 		return false
 	case n.Status != model.NodeStatusDown:
 		return a.ClientStatus == model.ClientUnknown
-	case n.Attributes[model.AttrUnknown] == "":
-		return false
 	case !g.DisconnectPolicy().Keeps():
 		return r.irreplaceable(g, a)
 	}
@@ -43,7 +41,7 @@ func (r *reconciler) irreplaceable(g *model.TaskGroup, a *model.Allocation) bool
 // came back. Its volume allows no other node, so marking it lost would only restart it.
 func (r *reconciler) runsOn(g *model.TaskGroup, a *model.Allocation) bool {
 	n := r.in.Node(a.NodeID)
-	if n == nil || n.Status != model.NodeStatusDown && a.ClientStatus != model.ClientUnknown || n.Attributes[model.AttrUnknown] == "" {
+	if n == nil || n.Status != model.NodeStatusDown && a.ClientStatus != model.ClientUnknown {
 		return false
 	}
 	wanted := !a.Terminal() && !moving(a) && a.Index() < g.Count

@@ -28,7 +28,7 @@ func (r *reconciler) group(g *model.TaskGroup, allocs []*model.Allocation) *Grou
 	slots, canaries := make([]slot, roll.slotCount(allocs)), make([]slot, roll.desiredCanaries())
 	for _, a := range allocs {
 		switch {
-		case !a.IsCanary() || !r.in.Deploys:
+		case !a.IsCanary():
 			r.classify(out, slots, a)
 		case roll.awaitsPromotion() && a.DeploymentID == r.deployment.ID:
 			r.classify(out, canaries, a)

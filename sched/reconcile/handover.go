@@ -15,16 +15,12 @@ func StartsFirst(old *model.Allocation, job *model.Job) bool {
 	return allowed && !old.IsCanary() && verdict.Reported(old).Reaches(verdict.Passing)
 }
 
-func (r *reconciler) startsFirst(old *model.Allocation) bool {
-	return r.in.HandsOver && StartsFirst(old, r.in.Job)
-}
-
 // successorOf returns the placement that takes over from an allocation that is asked to move.
 func (r *rollout) successorOf(old *model.Allocation) Place {
 	optional := r.moveIsOptional(old)
 	return Place{
 		Index: old.Index(), Previous: old, OldVersion: r.keepsOldVersion(old), Stop: &Stop{Alloc: old, Description: DescMigrating},
-		StartFirst: r.startsFirst(old), Optional: optional, OnlyIfBetter: optional && old.Rebalancing(),
+		StartFirst: StartsFirst(old, r.in.Job), Optional: optional, OnlyIfBetter: optional && old.Rebalancing(),
 		FreesPrevious: !old.HandingOver(), // the successor of a restart may run on the same node
 	}
 }
@@ -36,7 +32,7 @@ func (r *reconciler) Node(id string) *model.Node { return r.in.Node(id) }
 // is then rescheduled or updated like any other instance, while the old one serves.
 func (r *reconciler) handOver(out *Group, s *slot) {
 	old := s.migrating
-	if old == nil || !r.startsFirst(old) {
+	if old == nil || !StartsFirst(old, r.in.Job) {
 		return
 	}
 	successor := cmp.Or(s.live, s.fenced, s.failed, s.disconnected)

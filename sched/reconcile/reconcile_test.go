@@ -232,7 +232,8 @@ func TestNames(t *testing.T) {
 			})
 		}
 		out := Job(Input{
-			Job: job, Allocs: allocs, Now: time.Unix(1000, 0), Eval: &model.Evaluation{},
+			NewID: func() string { return "d" },
+			Job:   job, Allocs: allocs, Now: time.Unix(1000, 0), Eval: &model.Evaluation{},
 			Node: func(id string) *model.Node {
 				return map[string]*model.Node{"up": {Status: model.NodeStatusReady}, "down": {Status: model.NodeStatusDown}}[id]
 			},

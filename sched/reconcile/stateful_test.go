@@ -54,9 +54,10 @@ func TestUpdateWaitsForUnfencedInstance(t *testing.T) {
 		ID: "a", Name: old.ID + ".g[0]", Job: old, TaskGroup: g.Name, NodeID: "n", Volumes: []*model.VolumeClaim{{ID: "v"}},
 		DesiredStatus: model.DesiredRun, ClientStatus: model.ClientRunning,
 	}
-	down := &model.Node{ID: "n", Status: model.NodeStatusDown, Attributes: map[string]string{model.AttrUnknown: "1"}}
+	down := &model.Node{ID: "n", Status: model.NodeStatusDown}
 	out := Job(Input{
-		Job: next, Allocs: []*model.Allocation{a}, Now: time.Unix(86400, 0), Eval: &model.Evaluation{},
+		NewID: func() string { return "d" },
+		Job:   next, Allocs: []*model.Allocation{a}, Now: time.Unix(86400, 0), Eval: &model.Evaluation{},
 		Node: func(string) *model.Node { return down },
 		Tied: func(_ *model.Allocation, job *model.Job, _ *model.TaskGroup) bool { return job == old },
 	})

@@ -59,17 +59,13 @@ type Input struct {
 	LacksPermission func(a *model.Allocation, g *model.TaskGroup) bool
 	// Targets returns the ids of the nodes that should run a group in the given version of a system job.
 	Targets func(job *model.Job, g *model.TaskGroup) []string
-	// Deploys is set if updates of the job use deployments. Deployment is the job's newest one, or nil. NewID
-	// returns the id for a new deployment.
-	Deploys    bool
+	// Deployment is the job's newest one, or nil. NewID returns the id for a new deployment.
 	Deployment *model.Deployment
 	NewID      func() string
 	// Pulls makes an update wait until nodes have pulled its images.
 	Pulls bool
 	// ChecksImages extends that to images whose names stay the same, because nodes check them against rules of the namespace.
 	ChecksImages bool
-	// HandsOver lets an instance that moves run on until its successor serves.
-	HandsOver bool
 	// Waits holds, by name, the groups that are waiting for their dependencies.
 	Waits map[string]Wait
 	// Dependents are the allocations of other jobs that must end before those of this stopped job.

@@ -21,7 +21,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -50,7 +49,6 @@ type world struct {
 func newWorld(t *testing.T, seed uint64, nodes, slotsEach int, weights map[string]float64) *world {
 	w := &world{t: t, dice: rand.New(rand.NewPCG(seed, 0)), log: memlog.New(), broker: broker.New(), runTime: time.Minute, ends: map[string]time.Time{}}
 	w.now = w.log.Now()
-	w.log.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	for name, weight := range weights {
 		w.log.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: name, SchedulerConfiguration: &tenancy.SchedulingRules{Weight: &weight}}})
 	}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -25,7 +24,7 @@ func mayRunTwice(job *model.Job, group string) bool {
 // handedOver checks a plan's stop for a move. It judges only what has not changed since the plan was decided.
 func (c *Watch) handedOver(plan *model.Plan, s *model.PlanStop, a *model.Allocation) {
 	snap := c.spared.before
-	if a == nil || s.Description != reconcile.DescMigrating || a.IsCanary() || snap.FeatureLevel() < feature.Stacks {
+	if a == nil || s.Description != reconcile.DescMigrating || a.IsCanary() {
 		return
 	}
 	job, n := snap.Job(a.Namespace, a.JobID), snap.Node(a.NodeID)

@@ -71,7 +71,7 @@ func (c *Watch) unknown(before, after *model.Allocation) {
 func (c *Watch) givenUp(before, after *model.Allocation) {
 	snap := c.store.Snapshot()
 	n := snap.Node(after.NodeID)
-	if n == nil || n.Attributes[model.AttrUnknown] == "" {
+	if n == nil {
 		return
 	}
 	since, down := c.unknowns.down[n.ID]

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"maps"
 	"math/rand/v2"
 	"strconv"
 
@@ -31,20 +32,6 @@ func Node(dice *rand.Rand, i int, id, secret string) *model.Node {
 		},
 		Drivers: map[string]*model.DriverInfo{"raw_exec": {Detected: true, Healthy: true}},
 	}
-	if chance(dice, 0.85) { // the other nodes simulate an older agent version
-		n.Attributes[model.AttrHealth], n.Attributes[model.AttrUnknown] = model.HealthOfAllJobs, "1"
-		if i%3 == 1 {
-			n.Attributes[model.AttrHealth] = "1" // an agent version that reports health only for services
-		}
-	}
+	maps.Copy(n.Attributes, model.ReleaseAttributes())
 	return n
-}
-
-// Says returns the health report for an allocation, or nil if the node's agent version does not report health for
-// such a job.
-func Says(n *model.Node, job *model.Job, word *model.AllocDeploymentStatus) *model.AllocDeploymentStatus {
-	if !model.ReportsHealth(n.Attributes[model.AttrHealth], job) {
-		return nil
-	}
-	return word
 }

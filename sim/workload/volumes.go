@@ -2,10 +2,8 @@ package workload
 
 import (
 	"math/rand/v2"
-	"strconv"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // volumeLabel is the label of a group's only volume block.
@@ -43,8 +41,7 @@ func AddVolumes(dice *rand.Rand, j *model.Job) {
 	}
 }
 
-// AllowVolumes gives a node the attributes that jobs with volumes require.
+// AllowVolumes gives a node the attribute that jobs with volumes require.
 func AllowVolumes(n *model.Node) {
 	n.Attributes[model.AttrVolumesDir] = "/volumes"
-	n.Attributes[model.AttrLevel] = strconv.Itoa(int(feature.Newest))
 }

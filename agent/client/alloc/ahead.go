@@ -45,7 +45,7 @@ func (s *Set) PullAhead(ctx context.Context, r *msg.PullAheadRequest) (*msg.Pull
 	}
 	want := &plugins.ImagePull{Digest: r.Digest, AskLogin: r.Login == nil, Trust: (*plugins.ImageTrust)(r.Trust), Task: &plugins.TaskConfig{
 		ID: b.TaskID, Name: r.Task, AllocID: r.Alloc.ID, Namespace: r.Alloc.Namespace, JobID: r.Job.ID, JobName: r.Job.Name, GroupName: b.Group.Name,
-		Msgpack: encoded, User: b.Task.User, Confined: r.Job.Confined,
+		Msgpack: encoded, User: b.Task.User, Confined: true,
 	}}
 	want.NamespaceIndex = r.NamespaceIndex
 	if r.Login != nil {

@@ -47,7 +47,7 @@ func (r *Runner) addDebugRuns(records map[string]*db.TaskRecord) {
 // debugAssignment describes a debug task as a batch allocation with nothing else in it.
 func debugAssignment(of *msg.AssignedAlloc, t *model.Task) *msg.AssignedAlloc {
 	a, job := of.Alloc, *of.Job
-	job.Type, job.Confined = model.JobTypeBatch, true
+	job.Type = model.JobTypeBatch
 	job.TaskGroups = []*model.TaskGroup{{Name: a.TaskGroup, Tasks: []*model.Task{t}}}
 	return &msg.AssignedAlloc{Job: &job, MapsUsers: of.MapsUsers, Trust: of.Trust, NamespaceIndex: of.NamespaceIndex, Alloc: &model.Allocation{
 		ID: a.ID, Namespace: a.Namespace, Name: a.Name, JobID: a.JobID, TaskGroup: a.TaskGroup, NodeID: a.NodeID,

@@ -131,7 +131,7 @@ func (p *startPlan) pullWithLogin(ctx context.Context, images plugins.ImageKeepe
 		want.Username, want.Password = login.Username, login.Password
 	}
 	image, err := images.PullImage(ctx, &want, report)
-	if err != nil && unknown != nil && model.CodeOf(unknown) != model.CodeNotFound { // older servers do not support registry logins
+	if err != nil && unknown != nil {
 		err = plugins.Recoverable(fmt.Errorf("%w; the servers did not say whether there is a registry login: %v", err, unknown))
 	}
 	return image, err

@@ -33,8 +33,8 @@ func Judge(have, next *msg.AssignedAlloc, stray bool) (Verdict, error) {
 	if have.Alloc.IsCanary() != a.IsCanary() && groupOf(next) != nil {
 		return Update, nil // promoting a canary changes service tags, but not AllocModifyIndex
 	}
-	if have.Job != nil && groupOf(next) != nil && (have.Job.Confined != next.Job.Confined || have.Alloc.Pod == nil && a.Pod != nil) {
-		return Update, nil // an older agent stored it without these fields
+	if have.Job != nil && groupOf(next) != nil && have.Alloc.Pod == nil && a.Pod != nil {
+		return Update, nil // an older agent stored it without this field
 	}
 	if have.Job != nil && groupOf(next).LimitsCPU() && !groupOf(have).LimitsCPU() {
 		return Update, nil // likewise

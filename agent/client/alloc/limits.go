@@ -47,7 +47,7 @@ func sizeOf(b build, name string) (*model.Task, size) {
 		volumesMB += claim.SizeMB
 	}
 	return t, size{
-		mhz: granted.Cpu.CpuShares, memoryMB: granted.Memory.MemoryMB, memoryLimitMB: max(0, t.MemoryLimitMB(granted.Memory, b.job.Confined)),
+		mhz: granted.Cpu.CpuShares, memoryMB: granted.Memory.MemoryMB, memoryLimitMB: max(0, t.MemoryLimitMB(granted.Memory)),
 		cores: asked.CPULimit, diskMBps: asked.DiskMBps, networkMbits: asked.NetworkMbits, volumesMB: volumesMB,
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/wake"
-	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -46,7 +45,7 @@ func (serviceLinks) Fetch(ctx context.Context, p *startPlan) error {
 				p.note(task.SetupEvent(time.Now(), fmt.Sprintf(text, answer.Omitted)))
 			}
 			return nil
-		case p.ran, model.CodeOf(err) == model.CodeNotFound: // older servers lack the method
+		case p.ran:
 			p.recallLinks()
 			return nil
 		case !told:

@@ -154,7 +154,7 @@ func (s *Set) apply(ctx context.Context, a *msg.NodeAssign) {
 	var fresh []*Runner
 	named := make(map[string]bool, len(a.Allocs))
 	for _, as := range a.Allocs {
-		as, _ := s.readdressed(as) // older servers do not update the ports after a change of address
+		as, _ := s.readdressed(as) // the servers may not know of a change of address yet
 		named[as.Alloc.ID] = true
 		s.deps.Reports.Beyond(as.Alloc.ReportOrder)
 		r, changed, err := s.admit(as)

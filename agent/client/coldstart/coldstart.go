@@ -11,8 +11,7 @@
 //   - Only a reboot holds allocations back. An agent that merely restarts keeps holding those that were
 //     already held, and no others.
 //   - Nothing that runs is touched.
-//   - Every allocation starts eventually: when the servers allow it, when they are too old to know the
-//     request, or MaxWait after the reboot was noticed.
+//   - Every allocation starts eventually: when the servers allow it, or MaxWait after the reboot was noticed.
 //
 // Example:
 //
@@ -206,17 +205,13 @@ func (g *Gate) round(ctx context.Context, ids []string, left time.Duration) {
 	defer cancel()
 	for some := range slices.Chunk(ids, maxAsked) {
 		resp, err := g.cfg.Ask(ctx, &msg.NodeMayBeginRequest{AllocIDs: some})
-		switch {
-		case err == nil:
+		if err == nil {
 			g.answer(some, resp)
-		case model.CodeOf(err) == model.CodeNotFound:
-			g.cfg.Logger.Warn("the servers are too old to order allocations after a boot; all are started at once", "error", err)
-			g.answer(some, &msg.NodeMayBeginResponse{})
-		default:
-			g.cfg.Logger.Debug("no server answers whether allocations may start", "error", err)
-			for _, id := range some {
-				g.explain(id, "")
-			}
+			continue
+		}
+		g.cfg.Logger.Debug("no server answers whether allocations may start", "error", err)
+		for _, id := range some {
+			g.explain(id, "")
 		}
 	}
 }

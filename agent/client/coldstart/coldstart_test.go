@@ -171,17 +171,6 @@ func TestNobodyAnswers(t *testing.T) {
 	}
 }
 
-// TestOlderServers do not know the question: all begins at once.
-func TestOlderServers(t *testing.T) {
-	n := &node{err: model.Errorf(model.CodeNotFound, "unknown call")}
-	play(t, n, func(g *Gate) {
-		pass(settled + time.Second)
-		if g.Holds("web") {
-			t.Error("it waits for servers that never answer")
-		}
-	})
-}
-
 // TestOpened: what was never gone does not wait, nor when the agent is started anew.
 func TestOpened(t *testing.T) {
 	n := &node{waits: map[string]string{"web": "waits"}}

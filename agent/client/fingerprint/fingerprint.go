@@ -104,7 +104,6 @@ func system() part {
 	attrs := map[string]string{
 		"kernel.name": runtime.GOOS, "cpu.arch": runtime.GOARCH, "kernel.arch": runtime.GOARCH,
 		model.AttrVersion: version.Compat, "nomad.revision": version.Commit, model.AttrSteppeVersion: version.Number,
-		model.AttrHealth: model.HealthOfAllJobs, model.AttrUnknown: "1",
 	}
 	var u unix.Utsname
 	if err := unix.Uname(&u); err == nil {

@@ -92,6 +92,6 @@ func identity(_ context.Context, b *Build) error {
 	c.ParentJobID = b.Job.ParentID
 	c.GroupName, c.Namespace = b.Group.Name, b.Alloc.Namespace
 	c.NodeID, c.NodeName = b.Node.ID, b.Node.Name
-	c.Confined = b.Job.Confined
+	c.Confined = true
 	return nil
 }

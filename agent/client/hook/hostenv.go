@@ -37,7 +37,7 @@ var harmless = []string{"PATH", "LANG", "LANGUAGE", "TZ", "SSL_CERT_FILE", "SSL_
 // inherited returns the part of HostEnv that the task sees, and that its job can interpolate.
 func (b *Build) inherited() map[string]string {
 	onMachine := b.Task.Driver == footprint.RawExec || b.Caps != nil && b.Caps.FSIsolation == plugins.FSNone
-	if onMachine || !b.Job.Confined {
+	if onMachine {
 		return b.HostEnv
 	}
 	out := map[string]string{}

@@ -9,11 +9,11 @@ import (
 
 func TestIsolatedTasksInheritNoSecret(t *testing.T) {
 	for _, c := range []struct {
-		driver             string
-		confined, inherits bool
-	}{{"exec", true, false}, {"docker", true, false}, {"raw_exec", true, true}, {"exec", false, true}} {
+		driver   string
+		inherits bool
+	}{{"exec", false}, {"docker", false}, {"raw_exec", true}} {
 		env := NewEnv(&Build{
-			Alloc: &model.Allocation{}, Node: &model.Node{}, Job: &model.Job{Confined: c.confined},
+			Alloc: &model.Allocation{}, Node: &model.Node{}, Job: &model.Job{},
 			Group: &model.TaskGroup{}, Task: &model.Task{Driver: c.driver},
 			Dir: &allocdir.Dir{}, HostEnv: map[string]string{"DB_PASSWORD": "secret", "LC_ALL": "C"},
 		})

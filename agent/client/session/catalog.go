@@ -30,8 +30,7 @@ type Catalog interface {
 	Synced() (index uint64, draining []string, advanced <-chan struct{})
 }
 
-// confirmCatalog acknowledges each applied catalogue to the server. It sends nothing unless this server has sent a catalogue,
-// because older servers do not know the message and would end the session.
+// confirmCatalog acknowledges each applied catalogue to the server. It sends nothing unless this server has sent a catalogue.
 func (c *connection) confirmCatalog(ctx context.Context) error {
 	for {
 		index, draining, advanced := c.s.cfg.Catalog.Synced()

@@ -94,8 +94,7 @@ type Config struct {
 	// committed.
 	Apply     func(context.Context, *msg.NodeAssign) error
 	Confirmed func([]*model.AllocUpdate)
-	// Catalog receives the cluster's service catalogue. It is nil for a node that does not support services
-	// (model.AttrServices).
+	// Catalog receives the cluster's service catalogue. It may be nil.
 	Catalog Catalog
 	// Handlers serves the servers' calls through the tunnel. If it is nil, no tunnel is opened.
 	Handlers *rpc.Server

@@ -25,7 +25,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/ingress"
-	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
@@ -36,8 +35,6 @@ import (
 const (
 	// sendPatience is the timeout for sending a report, so that a hanging server does not delay the next sample.
 	sendPatience = usage.Step / 2
-	// oldServerPause is how long reporting pauses after an older server has rejected the RPC method as unknown.
-	oldServerPause = time.Minute
 	// bufferBytes is a buffer size that fits the longest cgroup file.
 	bufferBytes = 16 << 10
 )
@@ -74,15 +71,14 @@ type Sampler struct {
 	cfg Config
 
 	// Only Run's goroutine uses these fields.
-	tree       func() *cgroup.Tree
-	proc       string // where the proc file system is
-	buf        []byte
-	probes     map[taskKey]*probe
-	networks   map[string]*traffic // by the namespace's path
-	machine    machine
-	routes     routeCounters
-	quietUntil time.Time
-	followers  sync.WaitGroup
+	tree      func() *cgroup.Tree
+	proc      string // where the proc file system is
+	buf       []byte
+	probes    map[taskKey]*probe
+	networks  map[string]*traffic // by the namespace's path
+	machine   machine
+	routes    routeCounters
+	followers sync.WaitGroup
 
 	mu        sync.Mutex
 	histories map[taskKey]*usage.History
@@ -104,10 +100,9 @@ func (s *Sampler) Run(ctx context.Context) error {
 	// Take a first sample without sending it. It has no rates yet, so it would make the servers' totals dip whenever an agent restarts.
 	s.pass(ctx, time.Now())
 	for wake.Sleep(ctx, usage.UntilNext(time.Now(), offset)) {
-		now := time.Now()
-		report := s.pass(ctx, now)
+		report := s.pass(ctx, time.Now())
 		report.Scraped = s.cfg.Scrape(ctx)
-		s.send(ctx, now, report)
+		s.send(ctx, report)
 	}
 	return nil
 }
@@ -120,15 +115,10 @@ func (s *Sampler) close() {
 }
 
 // send sends a report. A failure is not retried, because the next report supersedes this one.
-func (s *Sampler) send(ctx context.Context, now time.Time, report usage.Report) {
-	if now.Before(s.quietUntil) {
-		return
-	}
+func (s *Sampler) send(ctx context.Context, report usage.Report) {
 	ctx, cancel := context.WithTimeout(ctx, sendPatience)
 	defer cancel()
-	if rpc.IsUnknownMethod(s.cfg.Send(ctx, report)) {
-		s.quietUntil = now.Add(oldServerPause)
-	}
+	_ = s.cfg.Send(ctx, report)
 }
 
 // pass measures everything once, and records it.

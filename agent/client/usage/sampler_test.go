@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/ingress"
-	"github.com/steppe-project/steppe/agent/rpc"
-	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/usage"
@@ -146,23 +144,4 @@ func TestThirdPartyDriver(t *testing.T) {
 			synctest.Wait()
 		}
 	})
-}
-
-func TestOldServerIsSeldomCalled(t *testing.T) {
-	_, unknown := msg.UsageReport.Call(t.Context(), rpc.NewServer(rpc.Config{}).Caller(), &msg.UsageReportRequest{})
-	for answer, want := range map[error]int{nil: 12, unknown: 2} {
-		r := newRig(t, cgroup.V2)
-		calls := 0
-		r.cfg.Send = func(context.Context, usage.Report) error {
-			calls++
-			return answer
-		}
-		for range 12 {
-			report := r.step()
-			r.send(t.Context(), r.now, report)
-		}
-		if calls != want {
-			t.Errorf("with the answer %v: %d calls in two minutes, want %d", answer, calls, want)
-		}
-	}
 }

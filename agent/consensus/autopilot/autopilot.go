@@ -198,8 +198,8 @@ func (a *Autopilot) servers() []KnownServer {
 // must not belong to another cluster. Each reason is logged once; the rejected server's own agent logs it too.
 func (a *Autopilot) eligible(s KnownServer) bool {
 	why := ""
-	if level := a.cfg.Level(); max(s.Understands, feature.Base) < level {
-		why = fmt.Sprintf("it understands feature level %d, and the cluster is at %d: upgrade its binary", max(s.Understands, feature.Base), level)
+	if level := a.cfg.Level(); s.Understands < level {
+		why = fmt.Sprintf("it understands feature level %d, and the cluster is at %d: upgrade its binary", s.Understands, level)
 	}
 	if own := a.host.Cluster(); own != "" && s.Cluster != "" && s.Cluster != own {
 		why = "it belongs to another cluster: run steppe reset on its machine, then join it again"

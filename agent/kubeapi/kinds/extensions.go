@@ -16,7 +16,6 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/policy"
 	"github.com/steppe-project/steppe/agent/kubeapi/quota"
 	"github.com/steppe-project/steppe/agent/kubeapi/webhook"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -26,7 +25,8 @@ const APIServiceKind = "APIService"
 // extensionResources are the kinds with which administrators and operators extend and limit the API.
 func extensionResources() []*Resource {
 	const storage, hooks = "storage.k8s.io/v1", webhook.Group + "/v1"
-	all := []*Resource{
+	const ownPlugins = "a CSI plugin tells the servers about its nodes itself: see steppe plugin status"
+	return []*Resource{
 		typed[corev1.LimitRange]("v1", "LimitRange", "limitranges limits", Stored),
 		typed[corev1.PodTemplate]("v1", "PodTemplate", "podtemplates", Stored),
 		typed[corev1.ResourceQuota]("v1", "ResourceQuota", "resourcequotas quota", Stored),
@@ -40,24 +40,12 @@ func extensionResources() []*Resource {
 		typed[storagev1.StorageClass](storage, "StorageClass", "storageclasses sc", Stored).clusterWide(),
 		typed[storagev1.VolumeAttachment](storage, "VolumeAttachment", "volumeattachments", Inert).clusterWide().with("status").
 			because("the servers attach CSI volumes themselves: see steppe volume status"),
-	}
-	for _, r := range all {
-		r.Level = feature.Operators
-	}
-	runtimes := typed[nodev1.RuntimeClass]("node.k8s.io/v1", "RuntimeClass", "runtimeclasses", Stored).clusterWide()
-	runtimes.Level = feature.Runtimes
-	policies := typed[registrationv1.ValidatingAdmissionPolicy](hooks, policy.Kind, "validatingadmissionpolicies", Stored).clusterWide().with("status")
-	bindings := typed[registrationv1.ValidatingAdmissionPolicyBinding](hooks, policy.BindingKind, "validatingadmissionpolicybindings", Stored).clusterWide()
-	const ownPlugins = "a CSI plugin tells the servers about its nodes itself: see steppe plugin status"
-	newest := []*Resource{
-		policies, bindings,
+		typed[nodev1.RuntimeClass]("node.k8s.io/v1", "RuntimeClass", "runtimeclasses", Stored).clusterWide(),
+		typed[registrationv1.ValidatingAdmissionPolicy](hooks, policy.Kind, "validatingadmissionpolicies", Stored).clusterWide().with("status"),
+		typed[registrationv1.ValidatingAdmissionPolicyBinding](hooks, policy.BindingKind, "validatingadmissionpolicybindings", Stored).clusterWide(),
 		typed[storagev1.CSINode](storage, "CSINode", "csinodes", Inert).clusterWide().because(ownPlugins),
 		typed[storagev1.CSIStorageCapacity](storage, "CSIStorageCapacity", "csistoragecapacities", Inert).because(ownPlugins),
 	}
-	for _, r := range newest {
-		r.Level = feature.Postgres
-	}
-	return slices.Concat(all, []*Resource{runtimes}, newest)
 }
 
 // IsBuiltinGroup reports whether Steppe itself serves an API group.

@@ -15,7 +15,6 @@ import (
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/custom"
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -50,8 +49,6 @@ type Resource struct {
 	ShortNames, Categories []string
 	Namespaced             bool
 	Role                   Role
-	// Level is the feature level from which its objects can be written.
-	Level feature.Level
 	// NoEffect is the warning that tells the user that Steppe stores objects of this kind but does not act on them.
 	NoEffect string
 	// Subresources are the last parts of paths such as deployments/NAME/scale.

@@ -20,7 +20,7 @@ import (
 
 // The transport buffers megabytes for each stream, which many slow watches would fill. So GET requests use credit-based flow
 // control. The client agent sends an empty message as a credit at the start, and after every creditBytes that it has passed on.
-// Once the server has seen a credit, it stays at most windowCredits ahead. Older agents neither send nor honor credits.
+// Once the server has seen a credit, it stays at most windowCredits ahead.
 const (
 	creditBytes   = 64 << 10
 	windowCredits = 8
@@ -42,10 +42,7 @@ func New(servers rpc.Caller, log *slog.Logger) http.Handler {
 
 func fail(w http.ResponseWriter, r *http.Request, err error) {
 	text := "no server answered: " + err.Error()
-	switch {
-	case rpc.IsUnknownMethod(err):
-		text = "the server that was asked is too old for the Kubernetes API: upgrade the servers"
-	case r.Method != http.MethodGet && !errors.Is(err, rpc.ErrNotSent):
+	if r.Method != http.MethodGet && !errors.Is(err, rpc.ErrNotSent) {
 		text += "; the change may yet be applied"
 	}
 	kubestatus.Write(w, http.StatusServiceUnavailable, text)

@@ -8,7 +8,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -88,8 +87,6 @@ func (q *request) passInput(s *session, c container, over func(error)) {
 		switch _, err := st.Recv(); {
 		case ended(err) == nil:
 			over(errEnough)
-		case errtext.NoCommand.In(err):
-			over(bad("the pod's node cannot pass input to a container: upgrade its agent, or use kubectl exec -it"))
 		default:
 			over(err)
 		}

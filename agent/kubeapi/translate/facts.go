@@ -13,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -31,12 +30,7 @@ type facts struct {
 
 func (f *facts) options() convert.Options {
 	return convert.Options{
-		Namespace: f.namespace, Exposed: f.exposed, Plugins: sync.OnceValue(f.plugins),
-		OlderRoutes:   func() bool { return f.State.FeatureLevel() < feature.Sharing },
-		OlderPods:     func() bool { return f.State.FeatureLevel() < feature.Postgres },
-		OlderStacks:   func() bool { return f.State.FeatureLevel() < feature.Stacks },
-		LinksOnNodes:  func() bool { return f.State.FeatureLevel() >= feature.Stacks },
-		BindsLate:     sync.OnceValue(f.State.BindsLate),
+		Namespace: f.namespace, InCluster: true, Exposed: f.exposed, Plugins: sync.OnceValue(f.plugins),
 		ServedClasses: func() ([]string, bool) { return f.State.IngressSettings().ServedClasses(), true },
 		ClusterObjects: func(group, kind string) [][]byte {
 			return seq.Map(slices.Collect(f.State.ObjectsOfKind(group, kind, "")), func(o *kube.Object) []byte { return o.Manifest })

@@ -39,7 +39,7 @@ func (t *translation) workload(w *kubernetes.Workload) error {
 	if edit != nil && w.AwaitClaims(cmp.Or(t.Revived, now.Job)) {
 		t.warn("%s", w.Waiting)
 	}
-	loses := t.TakesVolume && slices.Contains(w.Unclaimed(), t.Key.Name)
+	loses := t.TakesVolume && slices.Contains(w.Unclaimed, t.Key.Name)
 	d, err := workload.Decide(w, now, edit)
 	if loses && err == nil && d.Waiting == "" && now.Job != nil && !now.Job.Stop && !workload.Finished(now.Job) {
 		// Its next pod would make an empty volume, and so stand in the way of an undo.

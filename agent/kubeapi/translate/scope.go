@@ -74,9 +74,8 @@ func (t *translation) records() (records []*model.Variable) {
 	if t.Next != nil || edited == nil {
 		edited = append(edited, kubernetes.LinksOf(cmp.Or(t.Next, &kube.Object{Key: t.Key})))
 	}
-	whole := t.Key.VariablePath() == "" && !t.State.BindsLate() // a new workload gets the early form
 	for i, needed := range kubernetes.Scope(seq.Map(rows, linksOf), edited...) {
-		if (needed || whole) && !t.isIdleStore(rows[i]) {
+		if needed && !t.isIdleStore(rows[i]) {
 			v := rows[i].Record()
 			v.Namespace = t.namespace
 			records = append(records, v)

@@ -25,7 +25,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/sched"
 )
@@ -50,7 +49,6 @@ func newStage(t testing.TB, nodes int) *stage {
 	s.Now = func() time.Time { return s.now }
 	s.fleet = fleet.New(s.Store)
 	t.Cleanup(s.fleet.Close)
-	s.do(&fsm.FeatureLevel{Level: feature.Newest})
 	s.do(&fsm.UseVariableKey{ID: "key"})
 	s.do(&fsm.SettleAddresses{Range: model.DefaultServiceRange})
 	for i := range nodes {
@@ -100,8 +98,8 @@ func (s *stage) addNode(id, name, address string) {
 		ID: id, Name: name, Datacenter: "dc1", Status: model.NodeStatusReady, HTTPAddr: address + ":4646",
 		Meta: map[string]string{"disk": "ssd", "note": "no label"},
 		Attributes: map[string]string{
-			"kernel.name": "linux", "cpu.arch": "amd64", "driver.docker": "1", model.AttrServices: "1", model.AttrHealth: model.HealthOfAllJobs,
-			model.AttrLevel: fmt.Sprint(int(feature.Newest)), model.AttrNetwork: "1", model.AttrVolumesDir: "/volumes",
+			"kernel.name": "linux", "cpu.arch": "amd64", "driver.docker": "1",
+			model.AttrNetwork: "1", model.AttrVolumesDir: "/volumes",
 		},
 		Drivers: map[string]*model.DriverInfo{"docker": {Detected: true, Healthy: true}},
 		NodeResources: &model.NodeResources{

@@ -44,7 +44,7 @@ type ACLDeleteRequest struct {
 	Key  string
 }
 
-// ACLDeleteResponse extends WriteMeta, which older servers answer with.
+// ACLDeleteResponse is a WriteMeta that also says what the deletion leaves behind.
 type ACLDeleteResponse struct {
 	Index uint64
 	// Remnants is set for a token or an auth method.

@@ -105,9 +105,9 @@ type CatalogEndpoint struct {
 	JobID               string   `msg:",omitempty"`
 	Canary              bool     `msg:",omitempty"`
 	Claimed             bool     `msg:",omitempty"` // the job chose this address itself, so it is untrusted; see routing.Claimed
-	// Failover marks a ready instance of another region. Ready is not set, so that older nodes leave it alone.
+	// Failover marks a ready instance of another region. Ready is not set.
 	Failover bool `msg:",omitempty"`
-	// LimitedPort is the node port of a service with source ranges. Route lacks it, so that older nodes keep it closed.
+	// LimitedPort is the node port of a service with source ranges. Route lacks it.
 	LimitedPort int `msg:",omitempty"`
 	// Returns is set with Removed if the instance is being replaced or restarted, so that requests may wait for the next one.
 	Returns bool `msg:",omitempty"`

@@ -33,7 +33,7 @@ const (
 	CopyExport = "export"
 	CopyImport = "import"
 	// CopySwap replaces a volume's data with its directory StagedName, or with the data at Earlier, and sets the old data aside. It
-	// happens once for each Tag. CopyEarlier lists what it has set aside, after removing Earlier. Both need feature.Operations.
+	// happens once for each Tag. CopyEarlier lists what it has set aside, after removing Earlier.
 	CopySwap    = "swap"
 	CopyEarlier = "earlier"
 )
@@ -67,8 +67,7 @@ type CopyStart struct {
 	Op     string
 	Volume model.HostVolume
 	// Set groups SetSize operations of the same kind, which the server runs on this node concurrently. They read their volumes
-	// at the same point in time, or put all of their new data in place together. If one fails before that, all fail. Nodes
-	// below feature.Keeping ignore Set.
+	// at the same point in time, or put all of their new data in place together. If one fails before that, all fail.
 	Set     string `msg:",omitempty"`
 	SetSize int    `msg:",omitempty"`
 	// Mode is for CopySend, and KeepCopy for CopyRetire.
@@ -86,7 +85,7 @@ type CopyStart struct {
 	// Tag and Earlier are for CopySwap and CopyEarlier.
 	Tag     string `msg:",omitempty"`
 	Earlier string `msg:",omitempty"`
-	// Server is for CopyBackup, and Log for CopyRestore. Both need a node at feature.Postgres.
+	// Server is for CopyBackup, and Log for CopyRestore.
 	Server *CopyServer `msg:",omitempty"`
 	Log    *CopyLog    `msg:",omitempty"`
 }

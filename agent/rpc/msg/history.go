@@ -8,8 +8,7 @@ import (
 )
 
 var (
-	// HistoryRead answers another read from the state of a time in the past. It is a method of its own so that an older server
-	// refuses it: an option of that read would be ignored.
+	// HistoryRead answers another read from the state of a time in the past.
 	HistoryRead = rpc.Method[HistoryReadRequest, HistoryReadResponse]{Name: "History.Read", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
 	// HistoryEvents reads the events that one server has recorded.
 	HistoryEvents = rpc.StreamMethod[HistoryRange, HistoryRecords]{Name: "History.Events", Inside: true, Needs: rpc.ServerOnly}

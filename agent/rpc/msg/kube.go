@@ -21,7 +21,7 @@ var (
 	ObjectsWrite = rpc.Method[ObjectsWriteRequest, ObjectsWriteResponse]{Name: "Objects.Write",
 		Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides.Undoable()}
 	// ObjectsList lists the Kubernetes objects that the caller may read, of the kinds that Steppe converts to jobs, variables
-	// or policies. The list is empty until the cluster has activated the feature level Objects.
+	// or policies.
 	ObjectsList = rpc.Method[StatusRequest, ObjectsListResponse]{Name: "Objects.List", Forward: rpc.LeaderOrStale, Needs: rows(acl.ReadJob)}
 	// ObjectRows lists the objects of all kinds but Event that the caller may read, for the console.
 	ObjectRows = rpc.Method[ObjectRowsQuery, ObjectRowsResponse]{Name: "Standing.Objects", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
@@ -36,15 +36,11 @@ type ObjectsListResponse struct {
 	// Basis is a fingerprint of the objects from which the namespace's jobs were converted. It is nil if the caller may not read those jobs.
 	Basis   *kube.Basis
 	Objects []kube.Object
-	// Commits is set if the cluster accepts an ObjectsWriteRequest that uses the fields Custom and Set, or that writes arbitrary variables.
-	Commits bool `msg:",omitempty"`
-	// Releases is set if it also accepts the field Release.
-	Releases bool `msg:",omitempty"`
-	// Deploys is set if the servers read the Deploy of a release.
-	Deploys bool `msg:",omitempty"`
-	// Stacks is set if the cluster has that feature level.
-	Stacks bool `msg:",omitempty"`
-	// BindsLate is set if Services, labels and the keys of ConfigMaps are bound to new pods at run time.
+	// These are always true. 0.5.0 reads them.
+	Commits   bool `msg:",omitempty"`
+	Releases  bool `msg:",omitempty"`
+	Deploys   bool `msg:",omitempty"`
+	Stacks    bool `msg:",omitempty"`
 	BindsLate bool `msg:",omitempty"`
 }
 
@@ -141,8 +137,6 @@ type ObjectsWriteResponse struct {
 	// Warnings are about the parts of the request other than its jobs.
 	Warnings []string
 	Notes    []string `msg:",omitempty"`
-	// Raises is the feature level that a rehearsal has had to activate, or 0.
-	Raises int `msg:"-"`
 }
 
 // CheckObject refuses a caller that may not read, write or destroy a Kubernetes object.

@@ -152,6 +152,7 @@ var (
 	AutopilotSet    = rpc.Method[AutopilotConfigRequest, CASResponse]{Name: "Operator.AutopilotSet", Forward: rpc.Leader, Keyed: true, Needs: operatorWrite}
 	Features        = rpc.Method[StatusRequest, FeaturesResponse]{Name: "Operator.Features", Idempotent: true, Needs: operatorRead}
 	FeatureActivate = rpc.Method[FeatureActivateRequest, FeatureActivateResponse]{Name: "Operator.FeatureActivate", Forward: rpc.Leader, Needs: operatorWrite}
+	FeatureLower    = rpc.Method[FeatureLowerRequest, FeatureLowerResponse]{Name: "Operator.FeatureLower", Forward: rpc.Leader, Needs: operatorWrite}
 	AutopilotHealth = rpc.Method[StatusRequest, ServersHealthResponse]{Name: "Operator.AutopilotHealth", Forward: rpc.LeaderOrStale, Needs: operatorRead}
 	SnapshotSave    = rpc.StreamMethod[StatusRequest, Chunk]{Name: "Operator.SnapshotSave",
 		Forward: rpc.LeaderOrStale, Needs: rpc.Can(acl.Operator, acl.SnapshotSave).Audited()}

@@ -44,7 +44,7 @@ type NodeDown struct {
 	Renewed    *NodeRenewed
 	Reported   *NodeReported
 	Move       *NodeMove
-	Catalog    *CatalogUpdate `msg:",omitempty"` // sent only to nodes that support services (model.AttrServices)
+	Catalog    *CatalogUpdate `msg:",omitempty"`
 	Guarded    bool           `msg:",omitempty"` // access control is on; may be set together with any field above
 }
 
@@ -165,8 +165,7 @@ type NodeRenewRequest struct {
 }
 
 // NodeRenewResponse lists the nodes that the leader considers down or does not know; they must register again. The
-// other leases last for TTL. An older leader sends a TTL of 0, which means the TTL that each server gave its
-// nodes.
+// other leases last for TTL.
 type NodeRenewResponse struct {
 	WriteMeta
 	Unknown []string

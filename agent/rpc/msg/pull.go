@@ -30,7 +30,7 @@ type PullAheadRequest struct {
 
 // PullAheadResponse is empty if the task has no image to pull ahead.
 type PullAheadResponse struct {
-	// Digest is the image that the node has now. Older nodes leave it out.
+	// Digest is the image that the node has now.
 	Digest string
 	// NeedsLogin asks the server to repeat the request with Login, because the node must contact the registry. Its value is the image's name.
 	NeedsLogin string

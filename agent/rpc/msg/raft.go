@@ -77,13 +77,18 @@ type UpgradeHealth struct {
 type FeaturesResponse struct {
 	QueryMeta
 	Active      int
-	ActivatedAt int64 // unix ns; 0 if no level above the initial one was ever activated
+	ActivatedAt int64 // unix ns
 	Understands int   // the highest level that the answering server supports
 	Possible    int   // the highest level that all relevant servers support
 	Lacking     []string
-	Held        []string // servers configured to require manual activation
-	KeptUntil   int64    // unix ns; set while only a request raises the level
+	Held        []string // servers that are on trial, or configured for manual activation
+	Obstacles   []string // what an operator must change before the migration
 	Servers     []*FeatureServer
+}
+
+// Due reports whether the leader is about to activate the level Possible.
+func (r *FeaturesResponse) Due() bool {
+	return r.Possible > r.Active && len(r.Held)+len(r.Obstacles) == 0
 }
 
 // FeatureServer is the feature level that one server supports.
@@ -96,7 +101,7 @@ type FeatureServer struct {
 	Holds       bool
 }
 
-// FeatureActivateRequest activates a feature level; 0 means the highest that all servers support.
+// FeatureActivateRequest activates a feature level; 0 means the newest.
 type FeatureActivateRequest struct {
 	WriteOptions
 	Level int
@@ -107,6 +112,24 @@ type FeatureActivateResponse struct {
 	WriteMeta
 	Level int
 }
+
+// FeatureLowerRequest takes the cluster back to the feature level of the previous release.
+type FeatureLowerRequest struct {
+	WriteOptions
+	DryRun bool
+}
+
+// FeatureLowerResponse says what the way back loses, and which protection ends. Both are empty if the level is low already.
+type FeatureLowerResponse struct {
+	WriteMeta
+	Level        int
+	Drops, Opens []string
+	// Unready names the servers on whose data the previous release cannot start yet, each with the cause.
+	Unready []string
+}
+
+// FeatureForget has a server replace its log by a snapshot, up to the index at which the feature level was lowered.
+var FeatureForget = rpc.Method[WriteMeta, Empty]{Name: "Operator.FeatureForget", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 
 // StateHash returns a digest of the answering server's state. Servers that have applied the log up to the same
 // index have the same digest.

@@ -12,8 +12,10 @@ import (
 var (
 	AgentUpkeep = rpc.Method[UpkeepRequest, UpkeepStatus]{Name: "Agent.Upkeep", Needs: rpc.ServerOnly, Idempotent: true, Inside: true}
 	NodeReboot  = rpc.Method[RebootRequest, RebootResponse]{Name: "Node.Reboot", Needs: rpc.ServerOnly, Forward: rpc.Leader, Idempotent: true, Inside: true}
-	// NodeReopen ends the drain of a server that the command of 0.3.0 has rebooted, which drove its reboots itself.
-	NodeReopen = rpc.Method[HasNodeRequest, Empty]{Name: "Node.Reopen", Needs: rpc.ServerOnly, Forward: rpc.Leader, Idempotent: true, Inside: true}
+	// AgentLower is FeatureLower for root, who has no token.
+	AgentLower = rpc.Method[FeatureLowerRequest, FeatureLowerResponse]{
+		Name: "Agent.Lower", Needs: rpc.ServerOnly, Forward: rpc.Leader, Idempotent: true, Inside: true,
+	}
 )
 
 // The operations of an UpkeepRequest. Each may be repeated. A request without one only reads the status.
@@ -46,9 +48,8 @@ type UpkeepRequest struct {
 	Offset  int64
 	Package bool
 
-	// Boot is the id of the boot to end. With Reopen, a server opens its node for work after the next one.
-	Boot   string
-	Reopen bool
+	// Boot is the id of the boot to end.
+	Boot string
 }
 
 // UpkeepStatus describes an agent's binary and health.
@@ -64,12 +65,9 @@ type UpkeepStatus struct {
 	Refusal, RebootRefusal string
 	Boot                   string
 	RebootRequired         bool
-	// PreviousDigest is that of the binary to which the machine can return, while the cluster is at PreviousLevel or below.
+	// PreviousDigest is that of the binary to which the machine can return, and PreviousLevel the newest that it understands.
 	PreviousDigest string
 	PreviousLevel  int
-	// Level is the cluster's feature level, and WaitingFixes are those that need a higher one. Only servers set them.
-	Level        int
-	WaitingFixes []string
 
 	// Trouble says why the agent is not healthy.
 	Trouble string

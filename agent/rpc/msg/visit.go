@@ -2,8 +2,6 @@ package msg
 
 import (
 	"time"
-
-	"github.com/steppe-project/steppe/internal/errtext"
 )
 
 // ExecStart names a command to run in a running task.
@@ -13,8 +11,7 @@ type ExecStart struct {
 	Task    string // may be "" if there is only one task
 	Command []string
 	TTY     bool
-	// Setup is sent instead of Command. An older agent then finds no command and refuses, instead of running it as
-	// the wrong user.
+	// Setup is sent instead of Command.
 	Setup *ExecSetup `msg:",omitempty"`
 	// Action is sent instead of Command, and names an action of the task.
 	Action string `msg:",omitempty"`
@@ -35,8 +32,8 @@ type ExecSetup struct {
 	Env     map[string]string `json:"env"`
 }
 
-// NoCommand is the error text with which agents of every version refuse an ExecStart without a command.
-const NoCommand = string(errtext.NoCommand)
+// NoCommand is the error text for an ExecStart without a command.
+const NoCommand = "no command is named"
 
 // TerminalSize is the size of a terminal, in character cells.
 type TerminalSize struct{ Height, Width int }
@@ -82,7 +79,7 @@ type Image struct {
 	Created, LastUsed time.Time
 	Tasks             []string // ids of the tasks that use the image
 	Ports             []string // from its EXPOSE instructions, such as "80/tcp"
-	// Volumes are the paths of its VOLUME instructions. Older nodes report none, and leave VolumesKnown false.
+	// Volumes are the paths of its VOLUME instructions. VolumesKnown is false if they could not be read.
 	Volumes      []string
 	VolumesKnown bool
 }

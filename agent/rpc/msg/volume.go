@@ -53,8 +53,7 @@ type VolumeResponse struct {
 	WriteMeta
 	Volume   *model.HostVolume
 	Warnings string
-	// Copy describes the node's data of the volume, if ClientVolumeRequest.Survey asked for that. Older nodes leave
-	// it out.
+	// Copy describes the node's data of the volume, if ClientVolumeRequest.Survey asked for that.
 	Copy *VolumeCopy `json:",omitempty"`
 }
 

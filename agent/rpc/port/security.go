@@ -227,8 +227,7 @@ func (p peerCheck) verify(cs tls.ConnectionState) error {
 	if err != nil {
 		return err
 	}
-	// Accept a certificate that names no region, since older versions issue such certificates.
-	if is := authority.RegionOf(cs.PeerCertificates[0]); p.region != "" && is != "" && is != p.region {
+	if is := authority.RegionOf(cs.PeerCertificates[0]); p.region != "" && is != p.region {
 		return &strangerError{fmt.Sprintf("belongs to region %q, not %q", is, p.region)}
 	}
 	return nil

@@ -52,8 +52,6 @@ type Config struct {
 	CheckScale func(context.Context, *state.Snapshot, *fsm.ScaleJob) error
 	// CheckCopies, if set, refuses to delete a namespace that is in use in another region.
 	CheckCopies func(ctx context.Context, namespace string) error
-	// Levels, if set, lets the first use of a new feature raise the feature level.
-	Levels proposal.Levels
 	// Rehearsal is set if the writes are parts of a larger one, whose effects the caller judges as a whole.
 	Rehearsal bool
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 type stage struct {
@@ -112,9 +111,6 @@ func TestRegister(t *testing.T) {
 
 func TestRegisterKeepsASettingThatOvertakesIt(t *testing.T) {
 	s := newStage()
-	if _, err := (proposal.Writer{Store: s.Store, Proposer: s}).Propose(t.Context(), "", &fsm.FeatureLevel{Level: feature.Newest}); err != nil {
-		t.Fatal(err)
-	}
 	s.register(t, &msg.JobRegisterRequest{Job: web()})
 	s.overtake = func() {
 		set := web()
@@ -405,12 +401,11 @@ func TestReturned(t *testing.T) {
 		}
 	}
 	register()
-	s.Must(&fsm.FeatureLevel{Level: feature.Unknown})
 	s.register(t, &msg.JobRegisterRequest{Job: web()})
 	plan := &model.Plan{EvalID: "e", Namespace: model.DefaultNamespace, JobID: "web",
 		Groups: []*model.PlanGroup{{TaskGroup: "g", Resources: &model.AllocatedResources{}}}}
 	down := &model.Plan{EvalID: "f", Namespace: model.DefaultNamespace, JobID: "web"}
-	for i, id := range []string{"a", "b", "c"} {
+	for i, id := range []string{"a", "b", "c", "d"} {
 		plan.Groups[0].Placements = append(plan.Groups[0].Placements, &model.Placement{ID: id, Index: i, NodeID: n.ID})
 		down.Stops = append(down.Stops, &model.PlanStop{ID: id, ClientStatus: model.ClientUnknown, KeepDesired: true, Since: 1})
 	}
@@ -438,7 +433,7 @@ func TestReturned(t *testing.T) {
 			}
 		}
 	}
-	said("", model.ClientPending, "a", "b", "c")
+	said(model.TriggerReconnect, model.ClientPending, "d")
 	said(model.TriggerReconnect, model.ClientRunning, "a", "b")
 	said("", model.ClientRunning, "a", "b")
 	said(model.TriggerRetryFailed, model.ClientFailed, "c")

@@ -16,7 +16,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/join"
 )
 
@@ -76,7 +75,7 @@ func (h *Handlers) nodeReplace(ctx context.Context, r *msg.NodeReplaceRequest) (
 	}
 	for v := range snap.TrashedVolumes() {
 		inherited, hasData := claim(&v.Volume)
-		if !inherited || !hasData && v.Volume.PluginID == model.VolumePlugin || snap.FeatureLevel() < feature.Operations {
+		if !inherited || !hasData && v.Volume.PluginID == model.VolumePlugin {
 			continue
 		}
 		moved := movedTo(v.Volume, heir.ID, heir.Name, r.Return.VolumesDir)

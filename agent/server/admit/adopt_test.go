@@ -6,13 +6,11 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/join"
 )
 
 func TestTrashedVolumesFollowAMachineThatJoinsAgain(t *testing.T) {
 	s, n := newStage(), goodNode()
-	s.Must(&fsm.FeatureLevel{Level: feature.Operations})
 	s.Must(&fsm.RegisterNode{Node: n})
 	for _, id := range []string{"kept", "lost"} {
 		v := model.HostVolume{ID: id, Namespace: "default", Name: id, NodeID: n.ID, NodeName: n.Name, PluginID: model.VolumePlugin, State: model.VolumeReady}

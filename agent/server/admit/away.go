@@ -8,18 +8,17 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // nodeAway records that a node's agent is stopping for a planned restart. The node gets no new allocations until it registers again.
 func (h *Handlers) nodeAway(ctx context.Context, r *msg.NodeAwayRequest) (*msg.NodeAwayResponse, error) {
-	snap, now, err := h.node(r.NodeID)
+	_, now, err := h.node(r.NodeID)
 	if err != nil {
 		return nil, err
 	}
 	sameRun := now.ReportsFrom == 0 || now.ReportsFrom == r.Run
 	resp := &msg.NodeAwayResponse{}
-	if sameRun && snap.FeatureLevel() >= feature.Holds {
+	if sameRun {
 		resp.Promised = r.Grace
 	}
 	switch {

@@ -6,13 +6,11 @@ import (
 	"github.com/steppe-project/steppe/agent/server/memlog"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 func TestCanaryOnAVolumeWithOneWriter(t *testing.T) {
 	for mode, refused := range map[string]bool{model.AccessWriter: true, model.AccessMultiNodeMultiWriter: false} {
 		log := memlog.New()
-		log.Must(&fsm.FeatureLevel{Level: feature.CSI})
 		log.Must(&fsm.PutCSIVolume{Volume: model.CSIVolume{
 			Namespace: model.DefaultNamespace, ID: "data", PluginID: "disks", RequestedCapabilities: []*model.CSIVolumeCapability{{AccessMode: mode}},
 		}})

@@ -5,11 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
@@ -26,7 +24,7 @@ func checkNodePorts(snap *state.Snapshot, job *model.Job) error {
 			delete(wanted, port)
 		}
 	}
-	if len(wanted) == 0 || snap.FeatureLevel() < feature.Boundaries {
+	if len(wanted) == 0 {
 		return nil
 	}
 	for a := range snap.Allocs(state.Range{}) {
@@ -51,7 +49,7 @@ func isStatic(a *model.Allocation, port int) bool {
 }
 
 // checkUserNamespaces refuses a task that asks for a user namespace and cannot have one.
-func checkUserNamespaces(snap *state.Snapshot, job *model.Job) error {
+func checkUserNamespaces(job *model.Job) error {
 	for _, g := range job.TaskGroups {
 		for _, t := range g.Tasks {
 			// Only the node knows the values of variables, and whether its podman is a plugin with other words for userns.
@@ -64,28 +62,19 @@ func checkUserNamespaces(snap *state.Snapshot, job *model.Job) error {
 			if problem := tenancy.UserNamespaceProblem(g, t); problem != "" {
 				return model.Errorf(model.CodeInvalid, "task %q in group %q has userns = true (hostUsers: false), and %s", t.Name, g.Name, problem)
 			}
-			if err := fsm.Gate(feature.Runtimes, snap.FeatureLevel()); err != nil {
-				return err
-			}
 		}
 	}
 	return nil
 }
 
-// confinementWarnings returns warnings for a job that was just registered. For a job that predates the restrictions on host
-// access, they list the exemptions that it keeps. For any other job, they list the settings that will have no effect. before is
-// the job's previous version, if any.
-func confinementWarnings(snap *state.Snapshot, job, before *model.Job) []string {
+// confinementWarnings lists the settings of a job that was just registered that will have no effect.
+func confinementWarnings(snap *state.Snapshot, job *model.Job) []string {
 	job = snap.Job(job.Namespace, job.ID)
-	if job == nil || snap.FeatureLevel() < feature.Boundaries {
+	if job == nil {
 		return nil
-	}
-	if !job.Confined {
-		return tenancy.Exemptions(job)
 	}
 	o := tenancy.Overrides(snap.Namespace(job.Namespace), snap.NodePool(job.NodePool))
 	capsMemory := o != nil && o.MemoryOversubscriptionEnabled != nil && !*o.MemoryOversubscriptionEnabled
-	newlyConfined := before != nil && !before.Confined
 	var list []string
 	for _, g := range job.TaskGroups {
 		for _, t := range g.Tasks {
@@ -98,9 +87,6 @@ func confinementWarnings(snap *state.Snapshot, job, before *model.Job) []string 
 			if f.ManyProcesses != "" {
 				problems = append(problems, fmt.Sprintf("gets at most %d processes despite %s, unless its node has plugin %q { config { %s } }",
 					footprint.DefaultProcesses, f.ManyProcesses, footprint.Block(t.Driver), f.ManyProcesses))
-			}
-			if newlyConfined && t.Driver == footprint.Exec {
-				problems = append(problems, "no longer inherits the agent's environment, as it did before the upgrade: set what it needs in its env block")
 			}
 			for _, problem := range problems {
 				list = append(list, fmt.Sprintf("task %q in group %q %s", t.Name, g.Name, problem))

@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -23,8 +22,7 @@ func jobWith(driver, setting string, value any) *model.Job {
 
 // bounded is a stage whose default namespace has rules.
 func bounded(ns tenancy.Namespace) *stage {
-	s := newStage()
-	s.Must(&fsm.FeatureLevel{Level: feature.Boundaries})
+	s := shared()
 	s.Must(&fsm.UpsertQuota{Quota: &tenancy.Quota{Name: "q", Limits: []*tenancy.Limit{{Region: "global", RegionLimit: &tenancy.Resources{MemoryMaxMB: 100}}}}})
 	ns.Name = model.DefaultNamespace
 	s.Must(&fsm.UpsertNamespace{Namespace: &ns})
@@ -79,49 +77,13 @@ func TestRulesSeeIntoTheConfig(t *testing.T) {
 }
 
 func TestPortRulesAreChecked(t *testing.T) {
-	for list, want := range map[string]string{"80": "feature level", "90-80": "no port or range", "http": "no port or range"} {
+	for list, want := range map[string]string{"90-80": "no port or range", "http": "no port or range"} {
 		ns := &tenancy.Namespace{Name: "n", Capabilities: &tenancy.Capabilities{StaticPorts: list}}
 		err := second(msg.NamespaceUpsert.Call(t.Context(), shared().call, &msg.NamespaceUpsertRequest{Tenant: ns}))
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", list, err, want)
 		}
 	}
-}
-
-func TestOnlyStoredJobsAreExempt(t *testing.T) {
-	s := shared()
-	old := func() *model.Job { return jobWith("exec", "pid_mode", "host") }
-	expect := func(after, id string, confined bool) {
-		t.Helper()
-		if got := s.Store.Snapshot().Job(model.DefaultNamespace, id).Confined; got != confined {
-			t.Errorf("after %s, Confined is %v", after, got)
-		}
-	}
-	s.register(t, &msg.JobRegisterRequest{Job: old()})
-	s.Must(&fsm.FeatureLevel{Level: feature.Boundaries})
-
-	resp := s.register(t, &msg.JobRegisterRequest{Job: old()})
-	expect("the same file", "web", false)
-	if !strings.Contains(resp.Warnings, `keeps pid_mode = "host"`) {
-		t.Errorf("warnings: %q", resp.Warnings)
-	}
-	s.Must(&fsm.DeregisterJob{Namespace: model.DefaultNamespace, ID: "web"})
-	more := old()
-	more.TaskGroups[0].Count = 3
-	s.register(t, &msg.JobRegisterRequest{Job: more})
-	expect("a stop, and a start with another count", "web", false)
-
-	other := old()
-	other.ID = "other"
-	s.register(t, &msg.JobRegisterRequest{Job: other})
-	expect("a copy", "other", true)
-
-	changed := old()
-	changed.Meta = map[string]string{"a": "b"}
-	s.register(t, &msg.JobRegisterRequest{Job: changed})
-	expect("a change", "web", true)
-	s.Must(&fsm.RevertJob{Namespace: model.DefaultNamespace, ID: "web", Version: 0})
-	expect("a revert", "web", false)
 }
 
 func TestNodePortOfARunningAllocation(t *testing.T) {
@@ -147,33 +109,25 @@ func TestWarningsAboutTheBoundary(t *testing.T) {
 	periodic.TaskGroups[0].Migrate = nil
 	periodic.Periodic = &model.PeriodicConfig{Enabled: true, SpecType: "cron", Spec: "@daily"}
 	for name, c := range map[string]struct {
-		job             *model.Job
-		stored, changed string // in the warnings while the job is exempt, and after its next change
+		job  *model.Job
+		want string
 	}{
-		"periodic":  {periodic, `keeps pid_mode = "host"`, `cannot be placed with pid_mode = "host": no node has plugin "exec"`},
-		"processes": {jobWith("docker", "pids_limit", 20000), "keeps pids_limit = 20000", "at most 8192 processes despite pids_limit = 20000"},
-		"seccomp":   {jobWith("docker", "security_opt", []string{"seccomp=unconfined"}), "keeps", "runs without"},
-		"unknown":   {jobWith("docker", "devices", []string{"${NOMAD_META_d}"}), "its nodes check the value", ""},
-		"exec":      {jobWith("exec", "command", "true"), "", "no longer inherits the agent's environment"},
+		"periodic":  {periodic, `cannot be placed with pid_mode = "host": no node has plugin "exec"`},
+		"processes": {jobWith("docker", "pids_limit", 20000), "at most 8192 processes despite pids_limit = 20000"},
+		"seccomp":   {jobWith("docker", "security_opt", []string{"seccomp=unconfined"}), "runs without"},
+		"unknown":   {jobWith("docker", "devices", []string{"${NOMAD_META_d}"}), ""},
+		"exec":      {jobWith("exec", "command", "true"), ""},
 	} {
 		s := shared()
 		s.register(t, &msg.JobRegisterRequest{Job: c.job})
-		s.Must(&fsm.FeatureLevel{Level: feature.Boundaries})
 		txn := s.Store.Begin(s.Store.Snapshot().Index() + 1)
 		txn.Put(&model.Node{
 			ID: "n", NodePool: model.DefaultNodePool,
 			Drivers:    map[string]*model.DriverInfo{"exec": {Detected: true}, "docker": {Detected: true}},
 			Attributes: map[string]string{"driver.exec.allows": "nothing", "driver.docker.allows": "nothing"},
 		})
-		before := s.Store.Snapshot().Job(model.DefaultNamespace, "web")
-		if got := strings.Join(tenancy.Exemptions(before), "\n"); !strings.Contains(got, c.stored) || c.stored == "" && got != "" {
-			t.Errorf("%s, as stored: %q", name, got)
-		}
-		changed := before.Copy()
-		changed.Confined = true
-		txn.Put(changed)
-		if got := strings.Join(confinementWarnings(&txn.Snapshot, changed, before), "\n"); !strings.Contains(got, c.changed) || c.changed == "" && got != "" {
-			t.Errorf("%s, once changed: %q", name, got)
+		if got := strings.Join(confinementWarnings(&txn.Snapshot, c.job), "\n"); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }
@@ -181,7 +135,6 @@ func TestWarningsAboutTheBoundary(t *testing.T) {
 func TestUserNamespaceThatCannotStartIsRefused(t *testing.T) {
 	type config = map[string]any
 	s := newStage()
-	s.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	for _, c := range []struct {
 		user   string
 		config config

@@ -45,9 +45,6 @@ func (h *Handlers) checkCopy(ctx context.Context, snap *state.Snapshot, v *model
 	if err != nil {
 		return "", err
 	}
-	if out.Copy == nil {
-		return fmt.Sprintf("the copy was not checked, because node %s runs an older version", heir.Name), nil
-	}
 	if fault := copyFault(v, out.Copy, original); fault != "" {
 		return "", model.Errorf(model.CodeConflict, "the copy of volume %q on node %s %s. "+
 			"Replace it with a complete and current one, or take it as it is: steppe volume adopt -force -node %[2]s %[1]s",

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -14,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/rules"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
@@ -35,10 +33,6 @@ func (h *Handlers) allocDebug(ctx context.Context, r *msg.AllocDebugRequest) (*m
 	a := snap.Alloc(r.AllocID)
 	if a == nil || snap.Node(a.NodeID) == nil {
 		return nil, model.Errorf(model.CodeNotFound, "alloc not found")
-	}
-	needed := max(feature.Operators, snap.Namespace(a.Namespace).NodeLevel())
-	if level, _ := strconv.Atoi(snap.Node(a.NodeID).Attributes[model.AttrLevel]); feature.Level(level) < needed {
-		return nil, model.Errorf(model.CodeInvalid, "node %s cannot add containers to an instance: upgrade its agent", a.NodeName)
 	}
 	if err := a.CheckDebugTasks(r.Tasks); err != nil {
 		return nil, err
@@ -85,7 +79,7 @@ func debugTask(ctx context.Context, snap *state.Snapshot, a *model.Allocation, a
 	if err := model.ProblemsError(rules.Problems(job)); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(checkDebugRights(rpc.PrincipalOf(ctx), a.Namespace, g, t), checkUserNamespaces(snap, job)); err != nil {
+	if err := cmp.Or(checkDebugRights(rpc.PrincipalOf(ctx), a.Namespace, g, t), checkUserNamespaces(job)); err != nil {
 		return nil, err
 	}
 	if ns := snap.Namespace(a.Namespace); ns != nil {

@@ -9,13 +9,11 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
 func TestDebugTaskGivesNoMoreRights(t *testing.T) {
 	s := newStage()
-	s.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	s.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "strict", Capabilities: &tenancy.Capabilities{NoRoot: true}}})
 	type config = map[string]any
 	for _, c := range []struct {

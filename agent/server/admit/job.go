@@ -18,7 +18,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/rules"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -99,7 +98,7 @@ func (h *Handlers) register(ctx context.Context, snap *state.Snapshot, r *msg.Jo
 	if keep {
 		notes = append(notes, countNotes(snap, job, now)...)
 	}
-	if now != nil && snap.FeatureLevel() >= feature.Apps { // without it, an unchanged file would replace the instances
+	if now != nil { // without it, an unchanged file would replace the instances
 		apps.SetRevision(job, cmp.Or(job.Meta[apps.MetaRevision], now.Meta[apps.MetaRevision]))
 	}
 	// The leader must start neither a database that it renews, nor a stopped process that it gives its app's settings.
@@ -109,30 +108,26 @@ func (h *Handlers) register(ctx context.Context, snap *state.Snapshot, r *msg.Jo
 	clearServerFields(job)
 	job.Stop = staysStopped
 	job.SubmitTime = h.cfg.Now().UnixNano()
-	rise, err := h.cfg.Levels.Use(ctx, h.writer(), &fsm.RegisterJob{Job: job})
-	if err != nil {
-		return nil, err
-	}
 	out, err := h.propose(ctx, r.RequestID, &fsm.RegisterJob{
 		Job: job, EnforceIndex: r.EnforceIndex, JobModifyIndex: r.JobModifyIndex,
 		Eval: h.eval(job, model.TriggerJobRegister, r.EvalPriority, r.RequestID), Submission: r.Submission,
-		KeepScaled: keep && snap.FeatureLevel() >= feature.Counts,
+		KeepScaled: keep,
 	})
 	if err != nil {
 		return nil, err
 	}
 	resp := registered(out)
-	resp.Warnings, resp.Notes = h.remarks(ctx, snap, r.Job, job, rise)
+	resp.Warnings, resp.Notes = h.remarks(ctx, snap, r.Job, job)
 	resp.Notes = append(notes, resp.Notes...)
 	return resp, nil
 }
 
 // remarks returns the warnings and notes for a job that was registered since snap, as it was submitted and as it is stored.
-func (h *Handlers) remarks(ctx context.Context, snap *state.Snapshot, submitted, job *model.Job, warnings []string) (string, []string) {
+func (h *Handlers) remarks(ctx context.Context, snap *state.Snapshot, submitted, job *model.Job) (string, []string) {
 	now := snap.Job(job.Namespace, job.ID)
-	warnings = append(warnings, jobWarnings(job, oversubscribes(snap, job))...)
+	warnings := jobWarnings(job, oversubscribes(snap, job))
 	warnings = slices.Concat(warnings, secretWarnings(snap, job, now), sizeWarnings(submitted, job, now), resizeWarnings(snap, job, now))
-	warnings = slices.Concat(warnings, cpuLimitWarnings(snap, job), confinementWarnings(h.cfg.Store.Snapshot(), job, now), sharingWarnings(snap, job, now))
+	warnings = slices.Concat(warnings, confinementWarnings(h.cfg.Store.Snapshot(), job), sharingWarnings(snap, job, now))
 	if snap.SchedulerConfig().RestoreHold {
 		warnings = append(warnings, snap.HoldText())
 	}
@@ -180,9 +175,6 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	if err := h.checkLaunches(job); err != nil {
 		return err
 	}
-	if err := fsm.Gate(fsm.Needs(&fsm.RegisterJob{Job: job}), h.cfg.Levels.Usable(snap)); err != nil {
-		return err
-	}
 	if err := h.checkQueries(job); err != nil {
 		return err
 	}
@@ -204,7 +196,7 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	if err := cmp.Or(checkMeshPort(snap, job), checkPolicies(job), checkLoginPorts(snap, job)); err != nil {
 		return err
 	}
-	return cmp.Or(checkUserNamespaces(snap, job), checkPlace(snap, job), checkStopped(snap, job), checkRules(ctx, snap, job))
+	return cmp.Or(checkUserNamespaces(job), checkPlace(snap, job), checkStopped(snap, job), checkRules(ctx, snap, job))
 }
 
 // maxStoppedJobs is the number of stopped jobs at which a namespace accepts no new job. Stopped jobs are not garbage collected,

@@ -61,7 +61,7 @@ func idleBackends(snap *state.Snapshot, s *kube.Service) []string {
 func (h *Handlers) followPause(ctx context.Context, next *kube.Object) (err error) {
 	snap, paused := h.cfg.Store.Snapshot(), next.Memo[kube.MemoPaused] != ""
 	old := snap.Object(next.Key)
-	if old == nil || next.Key.Kind != "Deployment" || paused == (old.Memo[kube.MemoPaused] != "") || !snap.BindsLate() && paused {
+	if old == nil || next.Key.Kind != "Deployment" || paused == (old.Memo[kube.MemoPaused] != "") {
 		return nil
 	}
 	status := model.DeploymentRunning

@@ -7,7 +7,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 func template(change func(*model.Job)) *model.Job {
@@ -25,35 +24,8 @@ func daily(j *model.Job) {
 }
 func param(j *model.Job) { j.ID, j.ParameterizedJob = "param", &model.ParameterizedJobConfig{} }
 
-// Before the servers have agreed to it, such jobs are refused with what to do about it.
-func TestLaunchesNeedTheirLevel(t *testing.T) {
-	s := newStage()
-	for name, call := range map[string]func() error{
-		"register": func() error {
-			_, err := msg.JobRegister.Call(t.Context(), s.call, &msg.JobRegisterRequest{Job: template(daily)})
-			return err
-		},
-		"dispatch": func() error {
-			_, err := msg.JobDispatch.Call(t.Context(), s.call, &msg.JobDispatchRequest{JobID: "param"})
-			return err
-		},
-		"force": func() error {
-			_, err := msg.JobForce.Call(t.Context(), s.call, &msg.JobForceRequest{JobID: "daily"})
-			return err
-		},
-	} {
-		if err := call(); model.CodeOf(err) != model.CodeConflict || !strings.Contains(err.Error(), "feature level 4") {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
-	if n := len(s.Entries()); n > 0 {
-		t.Errorf("%d entries", n)
-	}
-}
-
 func TestLaunch(t *testing.T) {
 	s := newStage()
-	s.Must(&fsm.FeatureLevel{Level: feature.Launches})
 	for _, j := range []*model.Job{template(daily), template(param)} {
 		if r := s.register(t, &msg.JobRegisterRequest{Job: j}); r.EvalID != "" {
 			t.Errorf("%s: evaluation %s", j.ID, r.EvalID)
@@ -88,7 +60,6 @@ func TestLaunch(t *testing.T) {
 
 func TestRefusedLaunches(t *testing.T) {
 	s := newStage()
-	s.Must(&fsm.FeatureLevel{Level: feature.Launches})
 	s.register(t, &msg.JobRegisterRequest{Job: template(daily)})
 	s.register(t, &msg.JobRegisterRequest{Job: template(param)})
 	for name, c := range map[string]struct {

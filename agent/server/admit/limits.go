@@ -1,15 +1,8 @@
 package admit
 
 import (
-	"fmt"
-	"slices"
-	"strconv"
-	"strings"
-
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // checkCPULimits refuses a task whose CPU limit is below its reservation on every node. The one is in cores and the other in MHz, so a job
@@ -28,25 +21,6 @@ func checkCPULimits(snap *state.Snapshot, job *model.Job) error {
 		}
 	}
 	return nil
-}
-
-// cpuLimitWarnings names the nodes that would run a job without its CPU limits.
-func cpuLimitWarnings(snap *state.Snapshot, job *model.Job) []string {
-	if !slices.ContainsFunc(job.TaskGroups, (*model.TaskGroup).LimitsCPU) {
-		return nil
-	}
-	var old []string
-	for n := range snap.Nodes(state.Range{}) {
-		level, _ := strconv.Atoi(n.Attributes[model.AttrLevel]) // the oldest agents have none
-		if n.Ready() && level < int(feature.Stacks) {
-			old = append(old, n.Name)
-		}
-	}
-	if len(old) == 0 {
-		return nil
-	}
-	slices.Sort(old)
-	return []string{fmt.Sprintf("CPU limits do not hold on nodes with an older version (%s): run steppe upgrade", strings.Join(seq.Abridge(old, 5), ", "))}
 }
 
 func mhzOf(cores float64, coreMHz int64) int { return int(cores*float64(coreMHz) + 0.5) }

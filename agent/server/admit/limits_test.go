@@ -2,36 +2,17 @@ package admit
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
-	"strings"
 	"testing"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
-
-func TestCPULimitWarnsOfOlderNodes(t *testing.T) {
-	for level, warns := range map[feature.Level]bool{feature.Stacks - 1: true, feature.Stacks: false} {
-		s, n, job := newStage(), goodNode(), web()
-		s.Must(&fsm.FeatureLevel{Level: feature.Stacks})
-		n.Status, n.SchedulingEligibility = model.NodeStatusReady, model.NodeEligible
-		n.Attributes = map[string]string{model.AttrLevel: fmt.Sprint(int(level))}
-		s.Must(&fsm.RegisterNode{Node: n})
-		job.TaskGroups[0].Tasks[0].Resources.CPULimit = 1
-		got := s.register(t, &msg.JobRegisterRequest{Job: job}).Warnings
-		if strings.Contains(got, "an older version (n1)") != warns {
-			t.Errorf("at level %d, the warnings are %q", level, got)
-		}
-	}
-}
 
 func TestVolumeGrowsOnlyWithinItsDisk(t *testing.T) {
 	s, n := newStage(), goodNode()
-	s.Must(&fsm.FeatureLevel{Level: feature.Stacks})
 	n.Attributes = map[string]string{model.AttrResizes: "exec"}
 	node := rpc.NewServer(rpc.Config{Logger: slog.New(slog.DiscardHandler)})
 	rpc.Handle(node, msg.ClientVolume, func(_ context.Context, r *msg.ClientVolumeRequest) (*msg.VolumeResponse, error) {

@@ -7,7 +7,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
@@ -16,7 +15,6 @@ import (
 
 func TestPublishedPortBesideALogin(t *testing.T) {
 	s := newStage()
-	s.Must(&fsm.FeatureLevel{Level: feature.Postgres})
 	s.Must(&fsm.SetMesh{Config: mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange, Port: mesh.DefaultPort}})
 	s.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "closed", Closed: true}})
 	preview := repos.NamespaceBelow(&tenancy.Namespace{}, "preview-fix--shop", "", map[string]string{repos.MetaPreview: "default/shop", repos.MetaLogin: "on"})
@@ -60,7 +58,6 @@ func TestPublishedPortBesideALogin(t *testing.T) {
 
 func TestAPreviewWithDataAdmitsOnlyTheRolesOfItsApp(t *testing.T) {
 	s := newStage()
-	s.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	s.Must(&fsm.EnableACL{})
 	s.Must(&fsm.SetMesh{Config: mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange, Port: mesh.DefaultPort}})
 	s.Must(&fsm.IngressSettings{Settings: routing.Settings{Domain: "apps.test"}})

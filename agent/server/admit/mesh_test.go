@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
@@ -26,7 +25,6 @@ func expectRefusal(t *testing.T, err error, want string) {
 
 func TestMeshJoin(t *testing.T) {
 	s := newStage()
-	s.Must(&fsm.FeatureLevel{Level: feature.Mesh})
 	s.Must(&fsm.RegisterNode{Node: &model.Node{ID: "a", SecretID: "secret"}})
 	join := func(secret string) error {
 		peer := mesh.Peer{NodeID: "other", PublicKey: base64.StdEncoding.EncodeToString(make([]byte, 32)),
@@ -50,8 +48,6 @@ func TestMeshJoin(t *testing.T) {
 
 func TestMeshAvoidsWhatIsInUse(t *testing.T) {
 	s := newStage()
-	expectRefusal(t, s.setMesh(t, mesh.Config{Mode: mesh.On}), "needs feature level")
-	s.Must(&fsm.FeatureLevel{Level: feature.Mesh})
 	expectRefusal(t, s.setMesh(t, mesh.Config{Mode: mesh.On, Range: "240.0.0.0/8"}), "overlaps the service_range")
 	register := func(port int) error {
 		job := web()

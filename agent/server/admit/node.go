@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strconv"
 	"strings"
 	"unicode"
 
@@ -14,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched/place/class"
 )
 
@@ -35,14 +33,13 @@ func (h *Handlers) nodeRegister(ctx context.Context, r *msg.NodeRegisterRequest)
 	if err := checkNode(r.Node); err != nil {
 		return nil, err
 	}
+	if err := r.Node.CheckVersion(); err != nil {
+		return nil, model.Errorf(model.CodeConflict, "%w", err)
+	}
 	snap := h.cfg.Store.Snapshot()
 	now := snap.Node(r.Node.ID)
 	if now != nil && !now.HasSecret(r.Node.SecretID) {
 		return nil, deniedNode(r.Node.ID)
-	}
-	if snap.ACLSettings() != nil && !EnforcesACL(r.Node) {
-		return nil, model.Errorf(model.CodeConflict, "node %s: the cluster has access control on, and this agent is too old to enforce it: upgrade the agent",
-			r.Node.Name)
 	}
 	if now != nil && now.Status == model.NodeStatusAway && now.ReportsFrom != 0 && now.ReportsFrom == r.Node.ReportsFrom {
 		// A leftover session of the stopped agent must not make the node ready again.
@@ -61,10 +58,6 @@ func (h *Handlers) nodeRegister(ctx context.Context, r *msg.NodeRegisterRequest)
 	node.Status, node.StatusDescription = model.NodeStatusReady, ""
 	if node.SchedulingEligibility == model.NodeIneligible { // a node registers as ineligible only when it is leaving the cluster
 		node.Status, node.StatusDescription = model.NodeStatusInit, "the node leaves the cluster"
-	}
-	if snap.FeatureLevel() < feature.CSI {
-		node.CSIControllerPlugins = nil
-		node.CSINodePlugins = nil
 	}
 	node.ComputedClass = class.Computed(&node)
 	if now != nil {
@@ -85,12 +78,6 @@ func (h *Handlers) nodeRegister(ctx context.Context, r *msg.NodeRegisterRequest)
 	}
 	h.cfg.Seen(node.ID)
 	return &msg.NodeWriteResponse{WriteMeta: msg.WriteMeta{Index: out.Index}, NodeModifyIndex: out.Index}, nil
-}
-
-// EnforcesACL reports whether a node's agent is new enough to enforce access control.
-func EnforcesACL(n *model.Node) bool {
-	level, _ := strconv.Atoi(n.Attributes[model.AttrLevel])
-	return feature.Level(level) >= feature.Access
 }
 
 // checkNode refuses a node whose identity, names or resources are missing or invalid.
@@ -239,15 +226,12 @@ func (h *Handlers) updateAllocs(snap *state.Snapshot, r *msg.NodeUpdateAllocsReq
 		if a == nil || a.NodeID != r.NodeID || !a.NewReport(up, node) {
 			continue // skip it: the allocation is gone, on another node, or unchanged
 		}
-		if snap.FeatureLevel() < feature.Rollouts {
-			up = atLevel(up, snap.FeatureLevel())
-		}
-		cmd.Updates = append(cmd.Updates, boundServices(up, snap.FeatureLevel()))
+		cmd.Updates = append(cmd.Updates, boundServices(up))
 		job := snap.Job(a.Namespace, a.JobID)
-		if key := [2]string{a.Namespace, a.JobID}; !asked[key] && callsForReplacement(a, up, job, snap.FeatureLevel()) {
+		if key := [2]string{a.Namespace, a.JobID}; !asked[key] && callsForReplacement(a, up, job) {
 			asked[key] = true
 			trigger := model.TriggerRetryFailed
-			if a.Reconnects(up, snap.FeatureLevel()) && up.ClientStatus != model.ClientFailed {
+			if a.Reconnects(up) && up.ClientStatus != model.ClientFailed {
 				trigger = model.TriggerReconnect
 			}
 			cmd.Evals = append(cmd.Evals, h.eval(job, trigger, 0, ""))
@@ -256,33 +240,14 @@ func (h *Handlers) updateAllocs(snap *state.Snapshot, r *msg.NodeUpdateAllocsReq
 	return cmd, nil
 }
 
-// atLevel returns a copy of a report without the fields that older servers would not store.
-func atLevel(up *model.AllocUpdate, level feature.Level) *model.AllocUpdate {
-	out := *up
-	out.TaskStates = make(map[string]*model.TaskState, len(up.TaskStates))
-	for name, t := range up.TaskStates {
-		if t == nil {
-			continue
-		}
-		state := *t
-		state.TemplateChange = nil
-		state.TemplateProblem = ""
-		if level < feature.Networks {
-			state.Image = ""
-		}
-		out.TaskStates[name] = &state
-	}
-	return &out
-}
-
 // callsForReplacement reports whether an allocation update needs an evaluation. There are three cases. The allocation has just
 // failed, and its reschedule policy allows attempts. Or its node stopped it after losing contact with the servers. Or its
 // status was unknown and its node has reconnected, so the scheduler must decide whether it keeps running.
-func callsForReplacement(a *model.Allocation, up *model.AllocUpdate, job *model.Job, level feature.Level) bool {
+func callsForReplacement(a *model.Allocation, up *model.AllocUpdate, job *model.Job) bool {
 	if a.ClientTerminal() || a.ServerTerminal() || job == nil || job.Stop {
 		return false
 	}
-	if a.Reconnects(up, level) {
+	if a.Reconnects(up) {
 		return true
 	}
 	g := job.Group(a.TaskGroup)

@@ -13,7 +13,7 @@ import (
 // caller checks the permission.
 func (h *Handlers) WriteNamespaces(ctx context.Context, r *msg.ObjectsWriteRequest) (warnings []string, err error) {
 	for _, n := range r.Namespaces {
-		// These writes only set labels, and an older client has dropped the rules that it does not know.
+		// These writes only set labels, and must not drop the rules on containers.
 		if now := h.cfg.Store.Snapshot().Namespace(n.Name); now != nil && now.Capabilities.RestrictsContainers() {
 			n = new(*n)
 			n.Capabilities = now.Capabilities

@@ -7,13 +7,11 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
 func TestAdmissionOfPolicies(t *testing.T) {
 	s := newStage()
-	s.Must(&fsm.FeatureLevel{Level: feature.Policies})
 	register := func(mode string) (*msg.JobRegisterResponse, error) {
 		job := web()
 		g := job.TaskGroups[0]

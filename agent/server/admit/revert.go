@@ -14,14 +14,10 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // revertCode makes a revert do for one job what a rollback does for an app. It returns warnings about what it cannot do.
 func revertCode(ctx context.Context, snap *state.Snapshot, c *fsm.RevertJob, target *model.Job) (warnings []string) {
-	if snap.FeatureLevel() < feature.Apps {
-		return []string{"the counts are those of that version too, until all servers are upgraded"}
-	}
 	c.KeepCounts = !countsAwaitPromotion(snap, target)
 	return revertValues(ctx, snap, c, target)
 }
@@ -62,7 +58,7 @@ func checkRevert(snap *state.Snapshot, c *fsm.RevertJob, now, target *model.Job,
 			err = releases.CheckImages(snap, r, target.ID) // the newest such release counts
 		}
 	}
-	if host := apps.LostLogin(target, now); err == nil && host != "" && snap.FeatureLevel() >= feature.Postgres {
+	if host := apps.LostLogin(target, now); err == nil && host != "" {
 		return []string{fmt.Sprintf("version %d lacks the login of %s, so the job keeps its present hosts, logins and counts", target.Version, host)}, nil
 	}
 	lost := seq.Select(now.Settings, func(s *model.Setting) bool {
@@ -74,14 +70,11 @@ func checkRevert(snap *state.Snapshot, c *fsm.RevertJob, now, target *model.Job,
 	if err != nil || len(lost) == 0 {
 		return nil, err
 	}
-	if onlyCode && snap.FeatureLevel() >= feature.AppRecords {
+	if onlyCode {
 		c.OnlyCode = true
 		return nil, nil
 	}
 	text := fmt.Sprintf("version %d lacks the setting of %s", target.Version, strings.Join(seq.Map(lost, apps.Describe), ", "))
-	if onlyCode {
-		return nil, model.Errorf(model.CodeConflict, "%s, which a revert keeps only once all servers are upgraded: name the version to do without", text)
-	}
 	return []string{text + ": set it again with steppe domain or steppe db attach"}, nil
 }
 

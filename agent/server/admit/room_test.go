@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -53,7 +52,6 @@ func TestFullNamespaceLeavesRoomForOthers(t *testing.T) {
 
 func TestOlderClientsRemoveNoLimit(t *testing.T) {
 	s := bounded(tenancy.Namespace{})
-	s.Must(&fsm.FeatureLevel{Level: feature.Sharing})
 	put := func(limit tenancy.Resources, knows bool) error {
 		quota := &tenancy.Quota{Name: "team", Limits: []*tenancy.Limit{{RegionLimit: &limit}}}
 		_, err := msg.QuotaUpsert.Call(t.Context(), s.call, &msg.QuotaUpsertRequest{Quota: quota, DropLimits: knows})
@@ -72,7 +70,6 @@ func TestOlderClientsRemoveNoLimit(t *testing.T) {
 
 func TestVolumesTakeTurnsUnderAQuota(t *testing.T) {
 	s := bounded(tenancy.Namespace{})
-	s.Must(&fsm.FeatureLevel{Level: feature.Sharing})
 	s.Must(&fsm.UpsertQuota{Quota: &tenancy.Quota{Name: "team", Limits: []*tenancy.Limit{{RegionLimit: &tenancy.Resources{Volumes: 1}}}}})
 	s.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "default", Quota: "team"}})
 	w := proposal.Writer{Store: s.Store}

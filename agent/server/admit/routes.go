@@ -15,7 +15,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
@@ -25,7 +24,7 @@ import (
 func (h *Handlers) ingressSet(ctx context.Context, r *msg.IngressSettingsRequest) (*msg.CASResponse, error) {
 	cmd := &fsm.IngressSettings{Settings: r.Settings, CAS: r.CAS}
 	cmd.Settings.Canonicalize()
-	if err := cmp.Or(cmd.Settings.Validate(), fsm.Gate(fsm.Needs(cmd), h.cfg.Store.Snapshot().FeatureLevel())); err != nil {
+	if err := cmd.Settings.Validate(); err != nil {
 		return nil, err
 	}
 	if who := rpc.PrincipalOf(ctx); cmd.Settings.RegistryHost() != "" && who.Kind == acl.KindAnonymous && who.Management {
@@ -143,7 +142,7 @@ func routeRemarks(snap *state.Snapshot, job *model.Job) (warnings, notes []strin
 		}
 	}
 	warnings = slices.Compact(warnings)
-	if snap.FeatureLevel() < feature.Ingress || !tags.Uses(job) {
+	if !tags.Uses(job) {
 		return warnings, nil
 	}
 	entries, differences := tags.Entries(job, snap.Middlewares(job.Namespace))

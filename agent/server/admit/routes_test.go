@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/routing"
 )
@@ -30,7 +29,6 @@ func withStaticPort(id, pool string, port int) *model.Job {
 
 func TestPortsOfTheIngress(t *testing.T) {
 	s := newStage()
-	s.Must(&fsm.FeatureLevel{Level: feature.Ingress})
 	s.Must(&fsm.UpsertNodePool{Pool: &model.NodePool{Name: "edge"}})
 	node := goodNode()
 	node.Status, node.NodePool = model.NodeStatusReady, model.DefaultNodePool
@@ -60,7 +58,6 @@ func TestPortsOfTheIngress(t *testing.T) {
 
 func TestRemarksOnTags(t *testing.T) {
 	s := newStage()
-	s.Must(&fsm.FeatureLevel{Level: feature.Ingress})
 	job := withService("shop", &model.Service{Name: "shop", PortLabel: "80", Tags: []string{
 		"traefik.enable=true", "traefik.http.routers.shop.rule=Host(`a.com`)", "traefik.http.routers.shop.middlewares=sso@file",
 	}})
@@ -76,7 +73,6 @@ func TestRemarksOnTags(t *testing.T) {
 
 func TestLostGuardsAreNamed(t *testing.T) {
 	s := newStage()
-	s.Must(&fsm.FeatureLevel{Level: feature.Ingress})
 	run := func(id string, r model.Route) string {
 		r.Hosts = []string{"a.com"}
 		return s.register(t, &msg.JobRegisterRequest{Job: withService(id, &model.Service{Name: id, PortLabel: "80", Routes: []*model.Route{&r}})}).Warnings
@@ -124,7 +120,6 @@ func settled(s *stage) *control.TagRoutes {
 
 func TestClassesLeaveTheIngressItsPorts(t *testing.T) {
 	s := newStage()
-	s.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	node := goodNode()
 	node.Status, node.Attributes = model.NodeStatusReady, map[string]string{routing.AttrHTTPPort: "80"}
 	s.Must(&fsm.RegisterNode{Node: node})

@@ -16,7 +16,7 @@ import (
 )
 
 // checkRules refuses a job that uses an NFS export of another namespace. It also gives the state machine's verdict on the
-// namespace's rules, which plans need, and clusters below feature level Gates. job may be nil.
+// namespace's rules, which plans need. job may be nil.
 func checkRules(ctx context.Context, snap *state.Snapshot, job *model.Job) error {
 	if job == nil || snap.Namespace(job.Namespace) == nil {
 		return nil

@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -24,7 +23,6 @@ func TestFileKeepsPodSecurity(t *testing.T) {
 
 func TestStoredJobGetsNoNewBackend(t *testing.T) {
 	s := bounded(tenancy.Namespace{})
-	s.Must(&fsm.FeatureLevel{Level: feature.Sharing})
 	run := func(port string, want model.Code) {
 		t.Helper()
 		job := web()
@@ -41,7 +39,6 @@ func TestStoredJobGetsNoNewBackend(t *testing.T) {
 
 func TestUpdateWithoutDeploymentWarnsWhereImagesAreSigned(t *testing.T) {
 	s := bounded(tenancy.Namespace{})
-	s.Must(&fsm.FeatureLevel{Level: feature.Runtimes})
 	rule := &tenancy.Capabilities{SignedImages: &tenancy.SignedImages{TrustBuilds: true}}
 	s.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "default", Capabilities: rule}})
 	for parallel, want := range []bool{true, false} {

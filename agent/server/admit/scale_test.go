@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // plan applies a decision on job web as it is now: a deployment, and an instance.
@@ -36,7 +35,6 @@ func TestScaleKeepsOperatorsWord(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := newStage()
-			s.Must(&fsm.FeatureLevel{Level: feature.Newest})
 			n := goodNode()
 			n.Status, n.NodePool = model.NodeStatusReady, model.DefaultNodePool
 			s.Must(&fsm.RegisterNode{Node: n})
@@ -86,12 +84,8 @@ func TestScaledCountStays(t *testing.T) {
 		"run 2 scale 5 scale 7 revert 1 = 5 run 2 = 5",
 		"run 3 run 2 scale 5 revert 0 = 3 run 2 = 2",
 		"run 2 scale 5 stop 1 run 2 = 2",
-		"old 0 run 2 scale 5 run 2 = 2",
 	} {
 		s := newStage()
-		if !strings.HasPrefix(story, "old") {
-			s.Must(&fsm.FeatureLevel{Level: feature.Newest})
-		}
 		for step := range slices.Chunk(strings.Fields(story), 2) {
 			n, _ := strconv.Atoi(step[1])
 			if step[0] != "=" {

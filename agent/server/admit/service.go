@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // Limits of the services in one allocation's report, which every server and node stores.
@@ -21,15 +20,12 @@ const (
 
 // boundServices returns a copy of a report with its services cut down to the limits. The excess is dropped rather
 // than refused, because the rest of the report must get through.
-func boundServices(up *model.AllocUpdate, level feature.Level) *model.AllocUpdate {
+func boundServices(up *model.AllocUpdate) *model.AllocUpdate {
 	if len(up.Services) == 0 {
 		return up
 	}
 	out := *up
 	out.Services = nil
-	if level < feature.Services {
-		return &out
-	}
 	room := maxReportedBytes
 	cut := false
 	for _, reported := range up.Services {
@@ -60,7 +56,6 @@ func boundServices(up *model.AllocUpdate, level feature.Level) *model.AllocUpdat
 }
 
 func (h *Handlers) serviceDelete(ctx context.Context, r *msg.ServiceDeleteRequest) (*msg.WriteMeta, error) {
-	// This check also protects older servers from a command that they do not know: no registrations exist until all servers support them.
 	snap := h.cfg.Store.Snapshot()
 	if snap.Registration(r.RequestNamespace(), r.Name, r.ID) == nil && !wasDone(snap, r.RequestID) {
 		return nil, model.Errorf(model.CodeNotFound, "service registration not found")
@@ -71,9 +66,6 @@ func (h *Handlers) serviceDelete(ctx context.Context, r *msg.ServiceDeleteReques
 // serviceRenumber moves all services to a new address range. It accepts only the leader's configured range,
 // because that one was checked against the machine's routes at startup.
 func (h *Handlers) serviceRenumber(ctx context.Context, r *msg.ServiceRenumberRequest) (*msg.WriteMeta, error) {
-	if err := fsm.Gate(feature.Services, h.cfg.Store.Snapshot().FeatureLevel()); err != nil {
-		return nil, err
-	}
 	if _, err := model.ParseServiceRange(r.Range); err != nil {
 		return nil, err
 	}

@@ -5,18 +5,17 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 func TestBoundServices(t *testing.T) {
 	long := strings.Repeat("x", maxReportedBytes)
 	up := &model.AllocUpdate{Services: []*model.AllocService{nil, {Name: "huge", Tags: []string{long}},
 		{Name: "loud", Checks: []*model.CheckState{nil, {Output: long}}}}}
-	got := boundServices(up, feature.Services)
+	got := boundServices(up)
 	if len(got.Services) != 1 || len(got.Services[0].Checks[0].Output) != maxCheckOutput || !strings.Contains(got.ClientDescription, "not registered") {
 		t.Errorf("kept %d services, and said %q", len(got.Services), got.ClientDescription)
 	}
-	if boundServices(up, feature.Services-1).Services != nil || up.Services[2].Checks[1].Output != long {
-		t.Error("services below their level, or the node's report was changed")
+	if up.Services[2].Checks[1].Output != long {
+		t.Error("the node's report was changed")
 	}
 }

@@ -37,11 +37,11 @@ func (h *Handlers) namespaceApply(ctx context.Context, r *msg.NamespaceUpsertReq
 		if now := h.cfg.Store.Snapshot().Namespace(r.Tenant.Name); now != nil {
 			if now.Capabilities.RestrictsContent() && !r.Tenant.Capabilities.RestrictsContent() && !r.DropRules {
 				return nil, model.Errorf(model.CodeConflict, "this would remove the rules of namespace %q on hosts, registries, backends, exports and root, "+
-					"which older clients do not know: upgrade the command line and this agent, or add ?drop_rules=true to remove them", now.Name)
+					"which some clients do not know: send them too, or add ?drop_rules=true to remove them", now.Name)
 			}
 			if now.Capabilities.RestrictsContainers() && !r.Tenant.Capabilities.RestrictsContainers() && !r.DropContainerRules {
 				return nil, model.Errorf(model.CodeConflict, "this would remove the rules of namespace %q on containers, such as signed_images, "+
-					"which older clients do not know: upgrade the command line and this agent, or add ?drop_container_rules=true to remove them", now.Name)
+					"which some clients do not know: send them too, or add ?drop_container_rules=true to remove them", now.Name)
 			}
 			maps.Copy(kept, now.Meta)
 		}
@@ -63,11 +63,7 @@ func (h *Handlers) namespaceUpsert(ctx context.Context, r *msg.NamespaceUpsertRe
 	if err := r.Tenant.Validate(); err != nil {
 		return nil, err
 	}
-	upsert := &fsm.UpsertNamespace{Namespace: r.Tenant}
-	if _, err := h.cfg.Levels.Use(ctx, h.writer(), upsert); err != nil { // the answer has no room for the notice, so the command looks at the level
-		return nil, err
-	}
-	return h.write(ctx, r.RequestID, upsert)
+	return h.write(ctx, r.RequestID, &fsm.UpsertNamespace{Namespace: r.Tenant})
 }
 
 // quotaUpsert creates or changes a quota. A limit that names no region is for this one.
@@ -77,7 +73,7 @@ func (h *Handlers) quotaUpsert(ctx context.Context, r *msg.QuotaUpsertRequest) (
 	}
 	if h.cfg.Store.Snapshot().Quota(r.Quota.Name).LimitsStored() && !r.Quota.LimitsStored() && !r.DropLimits {
 		return nil, model.Errorf(model.CodeConflict, "this would remove the limits of quota %q on objects, variables and volumes, "+
-			"which older clients do not know: upgrade the command line and this agent, or add ?drop_limits=true to remove them", r.Quota.Name)
+			"which some clients do not know: send them too, or add ?drop_limits=true to remove them", r.Quota.Name)
 	}
 	quota := *r.Quota
 	quota.Limits = nil

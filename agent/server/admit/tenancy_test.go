@@ -8,22 +8,13 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
-// shared is a stage whose cluster has the level.
+// shared is a stage whose cluster has the newest feature level.
 func shared() *stage {
 	s := newStage()
-	s.Must(&fsm.FeatureLevel{Level: feature.Tenancy})
 	return s
-}
-
-func TestQuotasNeedTheirLevel(t *testing.T) {
-	_, err := msg.QuotaDelete.Call(t.Context(), newStage().call, &msg.NameRequest{Name: "q"})
-	if model.CodeOf(err) != model.CodeConflict || !strings.Contains(err.Error(), "feature level 7") {
-		t.Errorf("got %v, want a refusal that names level 7", err)
-	}
 }
 
 func second[T any](_ T, err error) error { return err }
@@ -132,7 +123,7 @@ func TestRevertToLostPool(t *testing.T) {
 	}
 }
 
-func TestOlderClientsAndServersDoNotDropSignedImages(t *testing.T) {
+func TestSignedImagesAreDroppedOnlyOnRequest(t *testing.T) {
 	s := shared()
 	signed := &tenancy.Namespace{Name: "a", Capabilities: &tenancy.Capabilities{SignedImages: &tenancy.SignedImages{TrustBuilds: true}}}
 	apply := func(r msg.NamespaceUpsertRequest, want string) {
@@ -141,8 +132,6 @@ func TestOlderClientsAndServersDoNotDropSignedImages(t *testing.T) {
 			t.Errorf("error = %v, want %s", err, want)
 		}
 	}
-	apply(msg.NamespaceUpsertRequest{Tenant: signed}, "feature level 50")
-	s.Must(&fsm.FeatureLevel{Level: feature.Runtimes})
 	apply(msg.NamespaceUpsertRequest{Tenant: signed}, "<nil>")
 	apply(msg.NamespaceUpsertRequest{Tenant: &tenancy.Namespace{Name: "a"}, DropRules: true}, "drop_container_rules")
 	apply(msg.NamespaceUpsertRequest{Tenant: &tenancy.Namespace{Name: "a"}, DropContainerRules: true}, "<nil>")
@@ -150,7 +139,6 @@ func TestOlderClientsAndServersDoNotDropSignedImages(t *testing.T) {
 
 func TestRefusedNamespaceDeletionNamesAllObstacles(t *testing.T) {
 	s := newStage()
-	s.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	s.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "team"}})
 	s.Must(&fsm.PutVolume{Volume: model.HostVolume{ID: "v", Namespace: "team", Name: "data", NodeID: "n"}})
 	s.Must(&fsm.UseVariableKey{ID: "k"})

@@ -7,7 +7,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // TestUnknownIsPendingAgain: an allocation that never started leaves the status unknown when its node is back.
@@ -43,7 +42,6 @@ func TestUnknownIsPendingAgain(t *testing.T) {
 		return a
 	}
 	register()
-	s.Must(&fsm.FeatureLevel{Level: feature.Pending - 1})
 	s.register(t, &msg.JobRegisterRequest{Job: web()})
 	s.Must(&fsm.ApplyPlan{Plan: &model.Plan{EvalID: "e", Namespace: model.DefaultNamespace, JobID: "web", Groups: []*model.PlanGroup{
 		{TaskGroup: "g", Resources: &model.AllocatedResources{}, Placements: []*model.Placement{{ID: "a", NodeID: n.ID}}},
@@ -54,8 +52,6 @@ func TestUnknownIsPendingAgain(t *testing.T) {
 	}}})
 	register()
 
-	report(1, model.ClientPending, model.ClientUnknown, 0) // older servers skip it, so all must
-	s.Must(&fsm.FeatureLevel{Level: feature.Pending})
 	a := report(2, model.ClientPending, model.ClientPending, 1)
 	if a.UnknownSince != 0 || a.TaskStates["t"] == nil || a.TaskStates["t"].Restarts != 3 {
 		t.Errorf("unknown since %d, with tasks %v", a.UnknownSince, a.TaskStates)

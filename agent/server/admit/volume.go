@@ -15,7 +15,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/claims"
 	"github.com/steppe-project/steppe/model/copies"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched/place"
 )
 
@@ -35,16 +34,11 @@ func (h *Handlers) volumeRegister(ctx context.Context, r *msg.VolumeRequest) (*m
 // volume has its directory.
 func (h *Handlers) putVolume(ctx context.Context, o *msg.WriteOptions, asked *model.HostVolume) (*msg.VolumeResponse, error) {
 	snap := h.cfg.Store.Snapshot()
-	if err := cmp.Or(fsm.Gate(feature.Volumes, snap.FeatureLevel()), model.CheckConstraintsSize(asked.Constraints)); err != nil {
+	if err := model.CheckConstraintsSize(asked.Constraints); err != nil {
 		return nil, err
 	}
 	if err := claims.Validate(asked); err != nil {
 		return nil, err
-	}
-	if asked.External() {
-		if err := fsm.Gate(feature.Extensions, snap.FeatureLevel()); err != nil {
-			return nil, err
-		}
 	}
 	asked.Namespace = o.RequestNamespace()
 	id := cmp.Or(asked.ID, proposal.ID("volume", asked.Namespace, asked.Name, cmp.Or(o.RequestID, h.cfg.NewID())))
@@ -63,7 +57,7 @@ func (h *Handlers) putVolume(ctx context.Context, o *msg.WriteOptions, asked *mo
 	v.RequestedCapacityMaxBytes = asked.RequestedCapacityMaxBytes
 	v.CapacityBytes = asked.CapacityBytes
 	if asked.SizeMB != 0 || !asked.Policy.IsDefault() {
-		if v, err = withSettings(ctx, snap, v, asked); err != nil {
+		if v, err = withSettings(ctx, v, asked); err != nil {
 			return nil, err
 		}
 	}
@@ -140,8 +134,6 @@ func (h *Handlers) volumeNode(snap *state.Snapshot, v *model.HostVolume) (best *
 			why = fmt.Sprintf("node %s is in node pool %q, which the volume or its namespace excludes", n.Name, n.NodePool)
 		case n.Status != model.NodeStatusReady || v.NodeID == "" && !n.Ready():
 			why = "node " + n.Name + " is not ready"
-		case n.Attributes[model.AttrVolumesDir] == "":
-			why = "node " + n.Name + " needs a newer agent"
 		case v.External() && n.Attributes[model.AttrStoragePlugin+v.PluginID] == "":
 			why = fmt.Sprintf("node %s has no storage plugin %q: put it into plugin_dir, or write plugin_id = %q", n.Name, v.PluginID, model.VolumePlugin)
 		case v.SizeMB > 0 && n.Attributes[copies.AttrImages] != "true":
@@ -191,7 +183,7 @@ func (h *Handlers) VolumeDelete(ctx context.Context, r *msg.VolumeDeleteRequest)
 			"A job that makes the volume on first use then starts empty. "+
 			"If you have a backup or a copy of the data, use steppe volume restore or steppe volume adopt instead", v.Name, v.NodeName)
 	}
-	switch obstacle := trashObstacle(snap, v); {
+	switch obstacle := trashObstacle(v); {
 	case r.Forever && r.Trash:
 		return nil, model.Errorf(model.CodeInvalid, "give either forever or trash")
 	case !r.Forever && obstacle == "":
@@ -211,14 +203,12 @@ func (h *Handlers) VolumeDelete(ctx context.Context, r *msg.VolumeDeleteRequest)
 }
 
 // trashObstacle returns why the trash cannot keep a volume's data, or "".
-func trashObstacle(snap *state.Snapshot, v *model.HostVolume) string {
+func trashObstacle(v *model.HostVolume) string {
 	switch {
 	case v.External():
 		return "the plugin " + v.PluginID + " has its data"
 	case v.State != model.VolumeReady:
 		return "it may be erased in part already"
-	case snap.FeatureLevel() < feature.Operations:
-		return "the upgrade of the servers is not finished"
 	}
 	return ""
 }

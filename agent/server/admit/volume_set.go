@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/copies"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // growthPatience is short, because a write may hold its namespace's turn meanwhile.
@@ -26,9 +25,6 @@ func (h *Handlers) volumeSet(ctx context.Context, r *msg.VolumeSetRequest) (*msg
 	now := snap.Volume(r.ID)
 	if now == nil || now.Namespace != r.RequestNamespace() {
 		return nil, model.Errorf(model.CodeNotFound, "volume not found")
-	}
-	if err := fsm.Gate(feature.Copies, snap.FeatureLevel()); err != nil {
-		return nil, err
 	}
 	v, err := changedVolume(snap, *now, r.Change)
 	if err != nil {
@@ -66,10 +62,7 @@ func mayRunCommand(ctx context.Context, v *model.HostVolume) error {
 
 // withSettings applies the request's size and copy policy to a new volume. An existing volume keeps its settings, which only
 // volumeSet changes.
-func withSettings(ctx context.Context, snap *state.Snapshot, v model.HostVolume, asked *model.HostVolume) (none model.HostVolume, err error) {
-	if err := fsm.Gate(feature.Copies, snap.FeatureLevel()); err != nil {
-		return none, err
-	}
+func withSettings(ctx context.Context, v model.HostVolume, asked *model.HostVolume) (none model.HostVolume, err error) {
 	switch {
 	case v.CreateIndex != 0 && (cmp.Or(asked.SizeMB, v.SizeMB) != v.SizeMB || asked.Policy != nil && !asked.Policy.Equal(v.Policy)):
 		return none, model.Errorf(model.CodeInvalid, "volume %q exists: change its size and its copies with steppe volume set", v.Name)
@@ -134,10 +127,10 @@ func sizeRefusal(v *model.HostVolume, sizeMB int) string {
 }
 
 // checkGrowth asks a volume's node whether it has room for a larger size, because the size that is recorded never shrinks again. A node
-// that does not answer, or does not know the question, cannot object.
+// that does not answer cannot object.
 func (h *Handlers) checkGrowth(ctx context.Context, snap *state.Snapshot, v model.HostVolume, sizeMB int) error {
 	n := snap.Node(v.NodeID)
-	if h.cfg.Node == nil || n == nil || n.Attributes[model.AttrResizes] == "" || sizeMB <= v.SizeMB {
+	if h.cfg.Node == nil || n == nil || sizeMB <= v.SizeMB {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, growthPatience)

@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
@@ -65,9 +64,6 @@ func (k *Addresses) Observe(changes []state.Change) {
 
 // Step implements loop.Component.
 func (k *Addresses) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
-	if snap.FeatureLevel() < feature.Services {
-		return nil, time.Time{}
-	}
 	if soon := now.Add(projectInterval); k.hurried && soon.Before(k.next) {
 		k.next = soon
 	}

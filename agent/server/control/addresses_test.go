@@ -8,17 +8,12 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
-// A job from before the feature level gets its address, and no leader's setting changes it.
+// A stored job without an address gets one, and no leader's setting changes it.
 func TestAddressesFollowTheSetting(t *testing.T) {
 	log := memlog.New()
 	log.Must(&fsm.RegisterJob{Job: &model.Job{ID: "j", Namespace: "default", TaskGroups: []*model.TaskGroup{{Services: []*model.Service{{Name: "web"}}}}}})
-	if cmds, _ := NewAddresses("").Step(time.Now(), log.Store.Snapshot()); len(cmds) > 0 {
-		t.Fatal("a command below the feature level")
-	}
-	log.Must(&fsm.FeatureLevel{Level: feature.Services})
 	for _, c := range []struct {
 		setting, want string
 		commands      int
@@ -44,7 +39,6 @@ func TestAddressesOfProjectsAreMarkedSoon(t *testing.T) {
 	log := memlog.New()
 	k := NewAddresses("")
 	now := time.Now()
-	log.Must(&fsm.FeatureLevel{Level: feature.Services})
 	k.Step(now, log.Store.Snapshot())
 	k.Observe([]state.Change{{Before: &model.Job{Meta: map[string]string{model.MetaSearch: "x_default"}}}})
 	if _, next := k.Step(now, log.Store.Snapshot()); next.Sub(now) != projectInterval {

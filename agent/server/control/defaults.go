@@ -17,7 +17,7 @@ type DefaultSettings struct {
 }
 
 // Defaults is the control loop that gives a new cluster the settings from the agent's configuration. It replaces only settings
-// that were never written. A setting that older servers do not support is applied once the cluster has activated that feature.
+// that were never written.
 type Defaults struct{ settings DefaultSettings }
 
 // NewDefaults makes the component.
@@ -38,16 +38,11 @@ func (*Defaults) Observe([]state.Change) {}
 // Step implements loop.Component.
 func (i *Defaults) Step(_ time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
 	var cmds []fsm.Command
-	propose := func(body fsm.Body) {
-		if fsm.Needs(body) <= snap.FeatureLevel() {
-			cmds = append(cmds, proposal.Of(body))
-		}
-	}
 	if now := snap.AutopilotConfig(); i.settings.Autopilot != nil && now.ModifyIndex == state.SeedIndex {
 		next := *i.settings.Autopilot
 		next.CreateIndex, next.ModifyIndex = now.CreateIndex, now.ModifyIndex
 		if next != *now {
-			propose(&fsm.AutopilotConfig{Config: &next, CAS: true, Index: now.ModifyIndex})
+			cmds = append(cmds, proposal.Of(&fsm.AutopilotConfig{Config: &next, CAS: true, Index: now.ModifyIndex}))
 		}
 	}
 	if now := snap.SchedulerConfig(); i.settings.Scheduler != nil && now.ModifyIndex == state.SeedIndex {
@@ -55,7 +50,7 @@ func (i *Defaults) Step(_ time.Time, snap *state.Snapshot) ([]fsm.Command, time.
 		next.MassLoss, next.Rebalance = now.MassLoss, now.Rebalance // keep these: the agent's configuration cannot set them
 		next.CreateIndex, next.ModifyIndex = now.CreateIndex, now.ModifyIndex
 		if next != *now {
-			propose(&fsm.SchedulerConfig{Config: &next, CAS: true, Index: now.ModifyIndex})
+			cmds = append(cmds, proposal.Of(&fsm.SchedulerConfig{Config: &next, CAS: true, Index: now.ModifyIndex}))
 		}
 	}
 	return cmds, time.Time{}

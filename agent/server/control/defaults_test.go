@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -25,6 +26,7 @@ func TestInitialSettings(t *testing.T) {
 		cmds, _ := c.Step(time.Time{}, m.Store().Snapshot())
 		return cmds
 	}
+	apply(proposal.Of(&fsm.FeatureLevel{Level: feature.Newest}))
 	same := *m.Store().Snapshot().AutopilotConfig()
 	if cmds := step(NewDefaults(DefaultSettings{Autopilot: &same})); len(cmds) > 0 {
 		t.Errorf("the defaults are proposed: %v", cmds)
@@ -34,21 +36,11 @@ func TestInitialSettings(t *testing.T) {
 	c := NewDefaults(DefaultSettings{Autopilot: &zones, Scheduler: &model.SchedulerConfiguration{
 		SchedulerAlgorithm: model.AlgorithmSpread, PreemptionConfig: model.PreemptionConfig{ServiceSchedulerEnabled: true},
 	}})
-	cmds := step(c)
-	if len(cmds) != 1 || cmds[0].Kind != fsm.KindSchedulerConfig {
-		t.Fatalf("zones need a level first: %v", cmds)
-	}
-	apply(cmds...)
+	apply(step(c)...)
 	if s := m.Store().Snapshot().SchedulerConfig(); s.SchedulerAlgorithm != model.AlgorithmSpread ||
 		!s.PreemptionConfig.ServiceSchedulerEnabled || s.PreemptionConfig.SystemSchedulerEnabled {
 		t.Errorf("%+v", s)
 	}
-	level, err := fsm.NewCommand(&fsm.FeatureLevel{Level: feature.Seats})
-	if err != nil {
-		t.Fatal(err)
-	}
-	apply(level)
-	apply(step(c)...)
 	if !m.Store().Snapshot().AutopilotConfig().EnableRedundancyZones {
 		t.Error("zones are off")
 	}

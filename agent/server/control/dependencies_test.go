@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/readiness"
 	"github.com/steppe-project/steppe/sched/reconcile"
@@ -34,7 +33,6 @@ func newDependencyScene(t *testing.T) *dependencyScene {
 	s := &dependencyScene{Log: memlog.New(), t: t}
 	s.now = s.Log.Now()
 	s.Log.Now = func() time.Time { return s.now }
-	s.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	s.Must(&fsm.RegisterNode{Node: &model.Node{
 		ID: dependencyNode, Name: "n1", Datacenter: "dc1", NodePool: model.DefaultNodePool,
 		Status: model.NodeStatusReady, SchedulingEligibility: model.NodeEligible,

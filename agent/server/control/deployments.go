@@ -31,10 +31,8 @@ import (
 //
 // An ineligible node keeps its old instance of a system job, and takes no part in the deployment.
 type Deployments struct {
-	active      map[string]bool
-	healthAttrs map[string]string // by node, the model.AttrHealth of old agents with limited health reporting
-	derivedAt   map[string]time.Time
-	closed      uint64 // index of the latest change to a node that accepts no new work
+	active map[string]bool
+	closed uint64 // index of the latest change to a node that accepts no new work
 	// unplaced holds the IDs of deployments that wait for their first allocation, by job. They are kept out of active, so that
 	// unschedulable jobs do not slow down every step. firstDeadline is their earliest deadline.
 	unplaced      map[model.NamespacedID]string
@@ -43,10 +41,7 @@ type Deployments struct {
 
 // NewDeployments makes the component.
 func NewDeployments() *Deployments {
-	return &Deployments{
-		active: make(map[string]bool), healthAttrs: make(map[string]string), derivedAt: make(map[string]time.Time),
-		unplaced: make(map[model.NamespacedID]string),
-	}
+	return &Deployments{active: make(map[string]bool), unplaced: make(map[model.NamespacedID]string)}
 }
 
 // Name implements loop.Component.
@@ -63,10 +58,8 @@ func (w *Deployments) Reset(snap *state.Snapshot) {
 	clear(w.active)
 	clear(w.unplaced)
 	w.firstDeadline = alarm{}
-	clear(w.healthAttrs)
-	clear(w.derivedAt)
 	for n := range snap.Nodes(state.Range{}) {
-		w.noteNode(n.ID, n, n.ModifyIndex)
+		w.noteNode(n, n.ModifyIndex)
 	}
 	for d := range snap.Deployments(state.Range{}) {
 		w.note(d.ID, d)
@@ -89,27 +82,16 @@ func (w *Deployments) Observe(changes []state.Change) {
 			}
 		case state.TableNodes:
 			n, _ := changes[i].After.(*model.Node)
-			w.noteNode(changes[i].Key, n, changes[i].Index)
+			w.noteNode(n, changes[i].Index)
 		}
 	}
 }
 
-// noteNode records whether a node's agent reports health, and whether the node takes new work.
-func (w *Deployments) noteNode(id string, n *model.Node, index uint64) {
+// noteNode records whether a node takes new work.
+func (w *Deployments) noteNode(n *model.Node, index uint64) {
 	if n != nil && !n.Ready() {
 		w.closed = max(w.closed, index)
 	}
-	if n != nil && n.Attributes[model.AttrHealth] != model.HealthOfAllJobs {
-		w.healthAttrs[id] = n.Attributes[model.AttrHealth]
-	} else {
-		delete(w.healthAttrs, id)
-	}
-}
-
-// reportsNoHealth tells whether a node's agent is too old to report the health of the job's allocations.
-func (w *Deployments) reportsNoHealth(node string, job *model.Job) bool {
-	says, some := w.healthAttrs[node]
-	return some && !model.ReportsHealth(says, job)
 }
 
 func (w *Deployments) note(id string, d *model.Deployment) {
@@ -117,7 +99,6 @@ func (w *Deployments) note(id string, d *model.Deployment) {
 		w.active[id] = true
 	} else {
 		delete(w.active, id)
-		delete(w.derivedAt, id)
 	}
 }
 
@@ -188,58 +169,8 @@ func (p *deploymentPass) deployment(d *model.Deployment) {
 		p.end(d, model.DeploymentCancelled, model.DeploymentDescStopped)
 	case d.Status == model.DeploymentPaused:
 	default:
-		if !p.deriveHealth(d, job) {
-			p.running(d, job)
-		}
+		p.running(d, job)
 	}
-}
-
-const (
-	// maxVerdicts bounds the allocations in one AllocHealth command.
-	maxVerdicts = 1024
-	// deriveHealthInterval is the least time between two runs of deriveHealth on a deployment.
-	deriveHealthInterval = time.Second
-)
-
-// deriveHealth judges allocations by their task states, on nodes that report no health. It tells whether
-// it added a command.
-func (p *deploymentPass) deriveHealth(d *model.Deployment, job *model.Job) bool {
-	if len(p.healthAttrs) == 0 {
-		return false
-	}
-	if next := p.derivedAt[d.ID].Add(deriveHealthInterval); p.now.Before(next) {
-		p.wakeAt(next)
-		return false
-	}
-	p.derivedAt[d.ID] = p.now
-	c := &fsm.AllocHealth{ID: d.ID}
-	for a := range p.snap.AllocsByDeployment(d.ID) {
-		if a.Terminal() || a.Healthy() || a.Unhealthy() || !p.reportsNoHealth(a.NodeID, job) || len(c.Healthy)+len(c.Unhealthy) >= maxVerdicts {
-			continue
-		}
-		g := reconcile.Find(job, a.TaskGroup)
-		u := job.DeploymentStrategy(g)
-		if u == nil || u.HealthCheck == model.HealthCheckManual {
-			continue
-		}
-		due := time.Unix(0, max(a.CreateTime, d.CreateTime)).Add(u.HealthyDeadline)
-		since, runs := verdict.StartedAt(a)
-		switch well := since.Add(u.MinHealthyTime); {
-		case runs && !well.After(p.now):
-			c.Healthy = append(c.Healthy, a.ID)
-		case !due.After(p.now):
-			c.Unhealthy = append(c.Unhealthy, a.ID)
-		case runs && well.Before(due):
-			p.wakeAt(well)
-		default:
-			p.wakeAt(due)
-		}
-	}
-	if len(c.Healthy)+len(c.Unhealthy) == 0 {
-		return false
-	}
-	p.cmds = append(p.cmds, proposal.Of(c))
-	return true
 }
 
 // running decides the next step of a running deployment.

@@ -6,20 +6,18 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/uuid"
 	"pgregory.net/rapid"
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/verdict"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
 // newSystemStage is a cluster of three nodes with a system job to be.
-func newSystemStage(t testing.TB, word string) *deploymentStage {
-	s := newStageOf(t, word)
+func newSystemStage(t testing.TB) *deploymentStage {
+	s := newDeploymentStage(t)
 	s.kind = model.JobTypeSystem
 	return s
 }
@@ -42,42 +40,40 @@ func (s *deploymentStage) status(node, status string) {
 // noStagger has no time between steps.
 func noStagger(u *model.UpdateStrategy) { u.Stagger = 0 }
 
-// A system job is updated node by node, also where agents say nothing of its health.
+// A system job is updated node by node.
 func TestSystemRolling(t *testing.T) {
-	for _, word := range []string{model.HealthOfAllJobs, "1", ""} {
-		s := newSystemStage(t, word)
-		s.run("one", 1, noStagger)
-		s.want("running", "one=3")
-		s.pass(6 * time.Second)
-		s.want("successful", "one=3")
-		s.least = 3
-		s.run("two", 1, noStagger)
-		s.want("running", "one=2 two=1")
-		s.look()
-		s.want("running", "one=2 two=1")
-		s.lead()
-		s.pass(7 * time.Second)
-		s.want("running", "one=1 two=2")
-		s.pass(14 * time.Second)
-		s.want("successful", "two=3")
-		if s.least != 2 {
-			t.Errorf("at least %d were healthy, want 2", s.least)
-		}
-		if d := s.newest().TaskGroups["g"]; d.DesiredTotal != 3 || d.HealthyAllocs != 3 {
-			t.Errorf("%+v", d)
-		}
-		s.run("three", 1, func(u *model.UpdateStrategy) { u.Stagger = time.Minute })
-		s.pass(time.Minute - time.Second)
-		s.want("running", "two=2 three=1")
-		s.pass(3 * time.Second)
-		s.want("running", "two=1 three=2")
+	s := newSystemStage(t)
+	s.run("one", 1, noStagger)
+	s.want("running", "one=3")
+	s.pass(6 * time.Second)
+	s.want("successful", "one=3")
+	s.least = 3
+	s.run("two", 1, noStagger)
+	s.want("running", "one=2 two=1")
+	s.look()
+	s.want("running", "one=2 two=1")
+	s.lead()
+	s.pass(7 * time.Second)
+	s.want("running", "one=1 two=2")
+	s.pass(14 * time.Second)
+	s.want("successful", "two=3")
+	if s.least != 2 {
+		t.Errorf("at least %d were healthy, want 2", s.least)
 	}
+	if d := s.newest().TaskGroups["g"]; d.DesiredTotal != 3 || d.HealthyAllocs != 3 {
+		t.Errorf("%+v", d)
+	}
+	s.run("three", 1, func(u *model.UpdateStrategy) { u.Stagger = time.Minute })
+	s.pass(time.Minute - time.Second)
+	s.want("running", "two=2 three=1")
+	s.pass(3 * time.Second)
+	s.want("running", "two=1 three=2")
 }
 
 // Nodes that join get the right version; those that go down, or take no new work, hold
 // nothing up.
 func TestSystemNodesComeAndGo(t *testing.T) {
-	s := newSystemStage(t, model.HealthOfAllJobs)
+	s := newSystemStage(t)
 	s.run("one", 1, noStagger)
 	s.pass(6 * time.Second)
 	s.run("two", 1, func(u *model.UpdateStrategy) { u.Stagger, u.Canary = 0, 2 })
@@ -113,7 +109,7 @@ func TestSystemNodesComeAndGo(t *testing.T) {
 // A deployment does not wait for a node that has stopped taking work, whatever it waits for
 // beside that.
 func TestSystemNodeCloses(t *testing.T) {
-	s := newSystemStage(t, model.HealthOfAllJobs)
+	s := newSystemStage(t)
 	s.run("one", 1, noStagger)
 	s.pass(6 * time.Second)
 	s.run("two", 1, func(u *model.UpdateStrategy) { u.Stagger, u.MaxParallel = time.Minute, 2 })
@@ -131,7 +127,7 @@ func TestSystemNodeCloses(t *testing.T) {
 // A version that fails takes the job back, and no more than max_parallel nodes with it;
 // when no node is left it is not successful.
 func TestSystemAutoRevert(t *testing.T) {
-	s := newSystemStage(t, model.HealthOfAllJobs)
+	s := newSystemStage(t)
 	revert := func(u *model.UpdateStrategy) { u.Stagger, u.AutoRevert = 0, true }
 	s.run("one", 1, revert)
 	s.pass(6 * time.Second)
@@ -156,7 +152,7 @@ func TestSystemAutoRevert(t *testing.T) {
 // one comes to that first.
 func TestSystemKeepsFailing(t *testing.T) {
 	for _, canary := range []int{0, 1} {
-		s := newSystemStage(t, model.HealthOfAllJobs)
+		s := newSystemStage(t)
 		change := func(u *model.UpdateStrategy) { u.Stagger, u.Canary = 0, canary }
 		s.run("one", 1, change)
 		s.pass(6 * time.Second)
@@ -179,41 +175,11 @@ func TestSystemKeepsFailing(t *testing.T) {
 	}
 }
 
-// Below the feature level system jobs are rolled by time, without a deployment, and a way
-// back has none either.
-func TestSystemBefore(t *testing.T) {
-	s := newStageAt(t, model.HealthOfAllJobs, feature.SystemDeployments-1)
-	s.kind = model.JobTypeSystem
-	quick := func(u *model.UpdateStrategy) {
-		u.Stagger, u.ProgressDeadline = 0, model.NewUpdateStrategy().ProgressDeadline
-	}
-	for _, v := range []string{"one", "two", "three"} {
-		s.run(v, 1, quick)
-		s.pass(20 * time.Second)
-	}
-	s.Must(&fsm.RevertJob{Namespace: "default", ID: "web", Version: 1, DeploymentID: uuid.NewString()})
-	s.look()
-	s.settle()
-	if got := s.what(); got != "two=1 three=2" {
-		t.Errorf("there is %s", got)
-	}
-	s.pass(20 * time.Second)
-	if got := s.what(); got != "two=3" || s.newest() != nil {
-		t.Errorf("there is %s, deployment %v", got, s.newest())
-	}
-	// The level is reached in the middle of an update, which goes on as a deployment.
-	s.run("three", 1, quick)
-	s.pass(time.Second)
-	s.Must(&fsm.FeatureLevel{Level: feature.Newest})
-	s.pass(30 * time.Second)
-	s.want("successful", "three=3")
-}
-
 // Whatever happens to nodes, updates and leaders: an update keeps no more than max_parallel
 // nodes from having a healthy instance, and in the end every deployment has ended.
 func TestSystemProperties(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		s := newSystemStage(t, rapid.SampledFrom([]string{model.HealthOfAllJobs, "1"}).Draw(rt, "word"))
+		s := newSystemStage(t)
 		s.run("one", 1, noStagger)
 		s.pass(7 * time.Second)
 		nodes, parallel := 3, 1

@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/verdict"
 	"github.com/steppe-project/steppe/sched"
 )
@@ -28,7 +27,6 @@ type deploymentStage struct {
 	c    *Deployments
 	sub  *state.Subscription
 	view *fleet.View
-	word string // of nodes: that their agents say something of health
 	// least is the fewest instances that were healthy at any time since it was set.
 	least int
 	// kind is the job's type.
@@ -45,18 +43,9 @@ const (
 )
 
 func newDeploymentStage(t testing.TB) *deploymentStage {
-	return newStageOf(t, "1")
-}
-
-func newStageOf(t testing.TB, word string) *deploymentStage {
-	return newStageAt(t, word, feature.Newest)
-}
-
-func newStageAt(t testing.TB, word string, level feature.Level) *deploymentStage {
-	s := &deploymentStage{Log: memlog.New(), t: t, c: NewDeployments(), word: word, kind: model.JobTypeService}
+	s := &deploymentStage{Log: memlog.New(), t: t, c: NewDeployments(), kind: model.JobTypeService}
 	s.now = s.Log.Now()
 	s.Log.Now = func() time.Time { return s.now }
-	s.Must(&fsm.FeatureLevel{Level: level})
 	for i := range 3 {
 		s.node(i)
 	}
@@ -81,7 +70,7 @@ func (s *deploymentStage) node(i int) {
 	s.Must(&fsm.RegisterNode{Node: &model.Node{
 		ID: uuid.NewSHA1(uuid.Nil, fmt.Append(nil, i)).String(), Name: fmt.Sprint("n", i), Datacenter: "dc1",
 		NodePool: model.DefaultNodePool, Status: model.NodeStatusReady,
-		Attributes: map[string]string{"driver.mock_driver": "1", model.AttrHealth: s.word},
+		Attributes: map[string]string{"driver.mock_driver": "1"},
 		Drivers:    map[string]*model.DriverInfo{"mock_driver": {Detected: true, Healthy: true}},
 		NodeResources: &model.NodeResources{
 			Cpu: model.NodeCpuResources{CpuShares: 100_000}, Memory: model.NodeMemoryResources{MemoryMB: 100_000},
@@ -187,7 +176,7 @@ func (s *deploymentStage) nodes() {
 			up.TaskStates = map[string]*model.TaskState{"t": {State: model.TaskRunning, StartedAt: s.now}}
 		case allocVersion(a) == "bad":
 			up.ClientStatus = model.ClientFailed
-		case model.ReportsHealth(s.word, a.Job) && a.DeploymentID != "" && !a.Healthy() && runs &&
+		case a.DeploymentID != "" && !a.Healthy() && runs &&
 			allocVersion(a) != "slow" && !s.now.Before(started.Add(healthyAfter)):
 			yes := true
 			up.DeploymentStatus = &model.AllocDeploymentStatus{Healthy: &yes, Timestamp: s.now, ModifyIndex: a.AllocModifyIndex}
@@ -341,23 +330,6 @@ func TestStateful(t *testing.T) {
 	s.run("two", 3, nil)
 	pass(20 * time.Second)
 	s.want("successful", "two=3")
-}
-
-// Of nodes whose agents say nothing of health, what they say of tasks counts.
-func TestMuteNodes(t *testing.T) {
-	s := newStageOf(t, "")
-	s.run("one", 3, nil)
-	s.pass(4 * time.Second)
-	s.want("running", "one=3")
-	s.pass(2 * time.Second)
-	s.want("successful", "one=3")
-	s.least = 3
-	s.run("two", 3, nil)
-	s.pass(20 * time.Second)
-	s.want("successful", "two=3")
-	if s.least != 2 {
-		t.Errorf("at least %d were healthy, want 2", s.least)
-	}
 }
 
 // A version whose instances fail is given up, and the job goes back; what fails after

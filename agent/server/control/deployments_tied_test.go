@@ -1,13 +1,11 @@
 package control
 
 import (
-	"strconv"
 	"testing"
 	"time"
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // An instance whose volume is on one node only is waited for. With a second volume it is replaced.
@@ -22,7 +20,6 @@ func testTiedInstance(t *testing.T, kind string) {
 	s.kind = kind
 	offer := func(i int) {
 		n := *s.Store.Snapshot().Node(testID(i))
-		n.Attributes = map[string]string{model.AttrHealth: s.word, model.AttrUnknown: "1", model.AttrLevel: strconv.Itoa(int(feature.Newest))}
 		n.HostVolumes = map[string]*model.HostVolumeInfo{"data": {Path: "/data"}}
 		n.Status, n.ComputedClass = model.NodeStatusReady, "with a volume"
 		s.Must(&fsm.RegisterNode{Node: &n})

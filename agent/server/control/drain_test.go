@@ -13,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched"
 )
 
@@ -35,7 +34,6 @@ func newDrainStage(t testing.TB) *drainStage {
 	s := &drainStage{Log: memlog.New(), t: t, c: NewDrainer(), handovers: NewHandovers()}
 	s.now = s.Log.Now()
 	s.Log.Now = func() time.Time { return s.now }
-	s.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	snap, sub := s.Store.Subscribe(s.c.Reads()...)
 	s.sub, s.view = sub, fleet.New(s.Store)
 	s.c.Reset(snap)
@@ -46,7 +44,7 @@ func newDrainStage(t testing.TB) *drainStage {
 func (s *drainStage) node(i int, memory int64) {
 	s.Must(&fsm.RegisterNode{Node: &model.Node{
 		ID: testID(i), Name: fmt.Sprint("n", i), Datacenter: "dc1", NodePool: model.DefaultNodePool, Status: model.NodeStatusReady,
-		Attributes: map[string]string{"driver.mock_driver": "1", model.AttrLevel: fmt.Sprint(int(feature.Newest))},
+		Attributes: map[string]string{"driver.mock_driver": "1"},
 		Drivers:    map[string]*model.DriverInfo{"mock_driver": {Detected: true, Healthy: true}},
 		NodeResources: &model.NodeResources{
 			Cpu: model.NodeCpuResources{CpuShares: 100_000}, Memory: model.NodeMemoryResources{MemoryMB: memory},
@@ -146,6 +144,9 @@ func (s *drainStage) nodes() {
 			}
 		case a.ClientStatus == model.ClientPending:
 			up.ClientStatus = model.ClientRunning
+			for _, service := range a.Job.Group(a.TaskGroup).Services {
+				up.Services = append(up.Services, &model.AllocService{ID: a.ID, Name: service.Name, Status: model.CheckPassing})
+			}
 			if s.report != nil {
 				s.report(a, up)
 			}

@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/sched/reconcile"
@@ -171,7 +170,6 @@ func TestInterval(t *testing.T) {
 // deployment that failed must not begin again. Those of older versions go.
 func TestDeployments(t *testing.T) {
 	w := &gcWorld{Log: memlog.New(), t: t}
-	w.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	for range 2 {
 		j := w.job("web", model.JobTypeService)
 		d := &model.Deployment{
@@ -235,7 +233,6 @@ func missingStays(t *testing.T, kind string) {
 
 func TestCollectorKeepsWhatUsersMade(t *testing.T) {
 	w := &gcWorld{memlog.New(), t}
-	w.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	w.Must(&fsm.RegisterNode{Node: &model.Node{ID: "n1", Status: model.NodeStatusReady}})
 	const ns = model.DefaultNamespace
 	for _, kind := range []string{model.JobTypeService, model.JobTypeSystem, model.JobTypeBatch} {

@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // maxDroppedVersions bounds the versions that one command drops, so that applying it takes
@@ -27,8 +26,7 @@ type HistoryConfig struct {
 // version. It checks all jobs when leadership begins and once an interval, to find versions that
 // have aged.
 //
-// The state machine never drops a pinned version (model.VersionPinned), whatever is proposed. Until the cluster has activated
-// feature.History, this loop does nothing, and the state machine itself keeps model.DefaultKeptVersions versions.
+// The state machine never drops a pinned version (model.VersionPinned), whatever is proposed.
 type History struct {
 	cfg  HistoryConfig
 	next time.Time // time of the next check of all jobs
@@ -69,9 +67,6 @@ func (k *History) Observe(changes []state.Change) {
 
 // Step implements loop.Component.
 func (k *History) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
-	if snap.FeatureLevel() < feature.History {
-		return nil, now.Add(k.cfg.Interval)
-	}
 	if !now.Before(k.next) {
 		k.next = now.Add(k.cfg.Interval)
 		for j := range snap.Jobs(state.Range{}) {

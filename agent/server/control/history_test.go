@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // historyWorld is a log with jobs that get versions, and the component that watches it.
@@ -21,9 +20,8 @@ type historyWorld struct {
 	keep *History
 }
 
-func newHistoryWorld(t *testing.T, cfg HistoryConfig, level feature.Level) *historyWorld {
+func newHistoryWorld(t *testing.T, cfg HistoryConfig) *historyWorld {
 	w := &historyWorld{Log: memlog.New(), t: t, keep: NewHistory(cfg)}
-	w.Must(&fsm.FeatureLevel{Level: level})
 	w.keep.Reset(w.Store.Snapshot())
 	return w
 }
@@ -87,7 +85,7 @@ func (w *historyWorld) want(id string, versions ...uint64) {
 var historyEpoch = time.Unix(1_700_000_000, 0)
 
 func TestByNumber(t *testing.T) {
-	w := newHistoryWorld(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 2}}, feature.Newest)
+	w := newHistoryWorld(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 2}})
 	for n := range 5 {
 		w.version("web", n, 1)
 		w.version("api", n, 1)
@@ -99,7 +97,7 @@ func TestByNumber(t *testing.T) {
 
 // TestMoreThanUsual: as many are kept as the operator wants.
 func TestMoreThanUsual(t *testing.T) {
-	w := newHistoryWorld(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 9}}, feature.Newest)
+	w := newHistoryWorld(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 9}})
 	for n := range 12 {
 		w.version("web", n, 1)
 	}
@@ -109,7 +107,7 @@ func TestMoreThanUsual(t *testing.T) {
 
 // TestMost: the state machine keeps no more than there may be, also when no leader looks.
 func TestMost(t *testing.T) {
-	w := newHistoryWorld(t, HistoryConfig{}, feature.Newest)
+	w := newHistoryWorld(t, HistoryConfig{})
 	for n := range model.MaxKeptVersions + 5 {
 		w.version("web", n, 1)
 	}
@@ -119,7 +117,7 @@ func TestMost(t *testing.T) {
 }
 
 func TestByAge(t *testing.T) {
-	w := newHistoryWorld(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 9, Age: 3 * time.Minute}}, feature.Newest)
+	w := newHistoryWorld(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 9, Age: 3 * time.Minute}})
 	for n := range 5 {
 		w.version("web", n, 1)
 	}
@@ -133,7 +131,7 @@ func TestByAge(t *testing.T) {
 }
 
 func TestByBytes(t *testing.T) {
-	w := newHistoryWorld(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 9, Bytes: 10_000}}, feature.Newest)
+	w := newHistoryWorld(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 9, Bytes: 10_000}})
 	for n, size := range []int{100, 100, 2000, 4000, 2000} {
 		w.version("web", n, size)
 	}
@@ -146,7 +144,7 @@ func TestByBytes(t *testing.T) {
 
 // TestKept: a tag and the last stable version outlast all limits.
 func TestKept(t *testing.T) {
-	w := newHistoryWorld(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 1, Age: time.Second, Bytes: 1}}, feature.Newest)
+	w := newHistoryWorld(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 1, Age: time.Second, Bytes: 1}})
 	w.version("web", 0, 1)
 	w.Must(&fsm.TagVersion{Namespace: "default", ID: "web", Name: "first"})
 	w.version("web", 1, 1)
@@ -160,16 +158,4 @@ func TestKept(t *testing.T) {
 		t.Fatalf("the state machine let them go: %v %+v", err, out)
 	}
 	w.want("web", 2, 0)
-}
-
-// TestOlderServers: before all servers know of it, the state machine does what it did.
-func TestOlderServers(t *testing.T) {
-	w := newHistoryWorld(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 2}}, feature.History-1)
-	for n := range 8 {
-		w.version("web", n, 1)
-	}
-	w.step(historyEpoch)
-	if got := len(w.versions("web")); got != model.DefaultKeptVersions {
-		t.Fatalf("%d versions", got)
-	}
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 func TestLocksExpire(t *testing.T) {
@@ -40,9 +39,6 @@ func TestLocksExpire(t *testing.T) {
 	put := fsm.PutVariable{Namespace: "default", Path: "p"}
 	renew := &fsm.RenewLock{Namespace: "default", Path: "p", ID: "first"}
 	second := &fsm.AcquireLock{Put: put, ID: "second", TTL: time.Second}
-	if log.Store.Snapshot().FeatureLevel() < feature.Extensions {
-		propose(proposal.Of(&fsm.FeatureLevel{Level: feature.Extensions}))
-	}
 	expect(&fsm.AcquireLock{Put: put, ID: "first", TTL: 10 * time.Second, Delay: 5 * time.Second}, "")
 
 	// An expiry that a renewal has overtaken does nothing.

@@ -16,7 +16,6 @@ import (
 	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/cron"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // periodicStage has a log whose clock the test moves.
@@ -32,7 +31,6 @@ type periodicStage struct {
 func newPeriodicStage(t rapid.TB) *periodicStage {
 	s := &periodicStage{Log: memlog.New(), t: t, now: time.Date(2026, 1, 1, 0, 0, 30, 0, time.UTC), c: NewLauncher()}
 	s.Now = func() time.Time { return s.now }
-	s.Must(&fsm.FeatureLevel{Level: feature.Launches})
 	s.lead()
 	return s
 }
@@ -293,7 +291,6 @@ func TestPeriodicProperties(t *testing.T) {
 
 // cronOfApp registers a service with a database, and its cron job.
 func (s *periodicStage) cronOfApp() {
-	s.Must(&fsm.FeatureLevel{Level: feature.Operations})
 	for _, id := range []string{"db", "shop"} {
 		job := model.NewJob(model.JobTypeService)
 		job.ID, job.Name, job.Settings = id, id, []*model.Setting{{Kind: "env", Name: "DATABASE_URL", Database: "db"}}

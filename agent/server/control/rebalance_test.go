@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched"
 )
 
@@ -32,7 +31,6 @@ func newRebalanceStage(t testing.TB) *rebalanceStage {
 	s := &rebalanceStage{Log: memlog.New(), t: t}
 	s.now = s.Log.Now()
 	s.Log.Now = func() time.Time { return s.now }
-	s.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	s.view = fleet.New(s.Store)
 	s.elect()
 	return s

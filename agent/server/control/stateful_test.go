@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 type ordinalScene struct {
@@ -20,7 +19,6 @@ type ordinalScene struct {
 
 func newOrdinalScene(t *testing.T) *ordinalScene {
 	s := &ordinalScene{Log: memlog.New(), t: t, c: NewOrdinals()}
-	s.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	for _, id := range []string{"n1", "n2"} {
 		s.Must(&fsm.RegisterNode{Node: &model.Node{ID: id, NodePool: model.DefaultNodePool,
 			Status: model.NodeStatusReady, SchedulingEligibility: model.NodeEligible}})

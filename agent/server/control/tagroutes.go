@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/routing/tags"
 )
@@ -41,7 +40,7 @@ func (k *TagRoutes) Reset(*state.Snapshot) { *k = TagRoutes{changed: map[string]
 func (k *TagRoutes) Observe(changes []state.Change) {
 	for i := range changes {
 		if changes[i].Table != state.TableJobs {
-			k.enabled = false // force a rescan: tags may have been toggled, or the feature level raised
+			k.enabled = false // force a rescan: tags may have been toggled
 		}
 		if !k.enabled {
 			continue
@@ -87,11 +86,6 @@ func tagRoutesDue(snap *state.Snapshot, namespace string) []fsm.Command {
 		var entries []*routing.Entry
 		if routing.Publishes(job) && tags.Uses(job) {
 			entries, _ = tags.Entries(job, shared)
-		}
-		if snap.FeatureLevel() < feature.Sharing {
-			for _, e := range entries {
-				routing.ForOlderServers(e.Route)
-			}
 		}
 		if len(entries) > model.MaxJobRoutes {
 			problem := fmt.Sprintf("the tags have %d routes, and the limit is %d: use several jobs", len(entries), model.MaxJobRoutes)

@@ -7,13 +7,11 @@ import (
 	"github.com/steppe-project/steppe/agent/server/memlog"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
 func TestTagRoutes(t *testing.T) {
 	log := memlog.New()
-	log.Must(&fsm.FeatureLevel{Level: feature.Ingress})
 	k := NewTagRoutes()
 	snap, changes := log.Store.Subscribe(k.Reads()...)
 	defer changes.Close()
@@ -59,7 +57,6 @@ func TestTagRoutes(t *testing.T) {
 	expect("a.com 10.0.0.0/8", job("shared", "traefik.http.middlewares.office.ipallowlist.sourcerange=10.0.0.0/8"))
 	expect("", &fsm.DeregisterJob{Namespace: "default", ID: "shared", Purge: true})
 	expect("a.com", job("web", enable, rule))
-	expect("a.com", job("web", enable, rule, "traefik.http.routers.web.middlewares=z", "traefik.http.middlewares.z.compress=true"))
-	expect("a.com compressed", &fsm.FeatureLevel{Level: feature.Sharing})
+	expect("a.com compressed", job("web", enable, rule, "traefik.http.routers.web.middlewares=z", "traefik.http.middlewares.z.compress=true"))
 	expect("", job("web"))
 }

@@ -1,15 +1,13 @@
-// Package features manages the cluster's feature level, the version of the data that its servers write. It raises the level to
-// the newest that all servers support, and reports the progress.
+// Package features moves the cluster's feature level, the version of the data that its servers write.
 //
 // Contract and invariants:
 //
-//   - A level is activated only if every server supports it: those in the Raft configuration, and any others
-//     that gossip lists as alive or failed.
-//   - The leader activates a level automatically once that has been true, and all servers have been healthy, for
-//     autopilot's stabilization time. A new cluster does not wait, because nobody would downgrade it. Nothing
-//     is activated automatically while a live server is configured for manual activation.
-//   - For a week after the leader's binary was installed, only a request activates a level: an operator's, or the first that needs it.
-//   - The level is never lowered.
+//   - A leader takes older data to feature.Previous before it accepts anything else.
+//   - The newest level is activated as soon as every server has installed a binary that supports it: those in the Raft
+//     configuration, and any others that gossip lists as alive or failed.
+//   - It waits while a server may return to its old binary, or a migration has an obstacle. While a server is
+//     configured for manual activation, only an operator activates it.
+//   - It is lowered only while something keeps it from rising again.
 //
 // Example:
 //
@@ -19,8 +17,8 @@
 package features
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
 	"strings"
 	"time"
@@ -28,45 +26,43 @@ import (
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/agent/server/migrate"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 )
 
-// proposeTimeout bounds one attempt to activate a level. A failed attempt is retried.
-const proposeTimeout = 5 * time.Second
+const (
+	// proposeTimeout bounds one attempt to change the level. A failed attempt is retried.
+	proposeTimeout = 5 * time.Second
+	// namedObstacles is how many obstacles an answer lists.
+	namedObstacles = 20
+)
 
-// keptFor is how long a cluster keeps its level after an upgrade, unless somebody uses a new feature.
-const keptFor = 7 * 24 * time.Hour
+// Host is the replicated log.
+type Host interface {
+	consensus.Proposer
+	CutLog(ctx context.Context, upTo uint64) error
+}
 
-// maxGap is the longest expected time between two calls of Maintain. A longer gap means that this server was not
-// leader meanwhile, so the stabilization time starts again.
-const maxGap = 15 * time.Second
-
-// Config is what Handlers needs. All fields are required but Installed.
+// Config is what Handlers needs. All fields are required.
 type Config struct {
 	// Understands is the newest feature level that this binary supports.
 	Understands feature.Level
 	Store       *state.Store
-	Host        consensus.Proposer
-	// Servers returns the servers known to gossip or Raft, including this one.
+	Host        Host
+	// Servers returns the servers known to gossip or Raft, including this one, and Reach a caller for one of them.
 	Servers func() []feature.Server
-	// Healthy reports whether autopilot considers all servers healthy.
-	Healthy func() bool
-	// Installed is when this binary was installed.
-	Installed time.Time
-	Logger    *slog.Logger
+	Reach   func(id string) rpc.Caller
+	Logger  *slog.Logger
 }
 
 // Handlers answers the calls of this package. Maintain is called by one goroutine at a time.
 type Handlers struct {
 	cfg        Config
-	wants      feature.Level // the level that could be activated; the field since says from when
-	since      time.Time
-	last       time.Time // when Maintain last ran
-	lastLogged string    // the last logged reason for not activating
+	lastLogged string // the last logged reason for not activating
 }
 
 // New makes the handlers.
@@ -74,144 +70,125 @@ func New(cfg Config) *Handlers { return &Handlers{cfg: cfg} }
 
 // Register adds the handlers to srv.
 func (h *Handlers) Register(srv *rpc.Server) {
-	rpc.Handle(srv, msg.Features, h.features)
+	rpc.Handle(srv, msg.Features, func(context.Context, *msg.StatusRequest) (*msg.FeaturesResponse, error) { return h.Status(), nil })
 	rpc.Handle(srv, msg.FeatureActivate, h.activate)
+	rpc.Handle(srv, msg.FeatureLower, h.Lower)
+	rpc.Handle(srv, msg.FeatureForget, func(ctx context.Context, r *msg.WriteMeta) (*msg.Empty, error) {
+		return new(msg.Empty), h.Forget(ctx, r.Index)
+	})
 }
 
-// Maintain activates the newest level that all servers support, once they have been stable for long enough. The leader
-// calls it every few seconds.
-func (h *Handlers) Maintain(ctx context.Context) {
-	snap := h.cfg.Store.Snapshot()
-	now := snap.FeatureLevel()
-	servers := h.cfg.Servers()
-	level, lacking := feature.Common(now, h.cfg.Understands, servers)
-	if len(lacking) > 0 {
-		h.logOnce("a newer feature level is waiting for other servers to be upgraded", "reason", strings.Join(lacking, ", "))
-	}
-	held := feature.Held(servers)
-	if level > now && len(held) > 0 {
-		h.logOnce("a feature level waits for steppe upgrade to finish, or for steppe operator feature activate",
-			"level", int(level), "held_by", strings.Join(held, ", "))
-	}
-	gap := time.Since(h.last)
-	h.last = time.Now()
-	fresh := unused(snap)
-	kept := time.Now().Before(h.keptUntil(now))
-	if level > now && len(held) == 0 && kept {
-		h.logOnce("the feature level stays, so that steppe upgrade -back is possible; steppe operator feature activate ends that",
-			"until", h.keptUntil(now).Format(time.RFC3339), "waiting_fixes", strings.Join(feature.WaitingFixes(now), "; "))
-	}
-	mayRise := level > now && len(held) == 0 && !kept
-	if !mayRise || !fresh && !h.cfg.Healthy() {
-		h.wants = 0
-		return
-	}
-	if h.wants != level || gap > maxGap {
-		h.wants, h.since = level, time.Now()
-	}
-	if !fresh && time.Since(h.since) < snap.AutopilotConfig().ServerStabilizationTime {
-		return
-	}
-	if _, err := h.propose(ctx, level); err != nil && ctx.Err() == nil {
-		h.cfg.Logger.Warn("a feature level was not activated", "level", int(level), "error", err)
-	}
-}
-
-// keptUntil returns until when a cluster stays at a level that nothing has outgrown.
-func (h *Handlers) keptUntil(active feature.Level) time.Time {
-	if active < feature.OldestKept || h.cfg.Installed.IsZero() {
-		return time.Time{}
-	}
-	return h.cfg.Installed.Add(keptFor)
-}
-
-// Usable implements proposal.Levels.
-func (h *Handlers) Usable() feature.Level {
-	now, servers := h.cfg.Store.Snapshot().FeatureLevel(), h.cfg.Servers()
-	if now < feature.OldestKept || len(feature.Held(servers)) > 0 {
-		return now
-	}
-	level, _ := feature.Common(now, h.cfg.Understands, servers)
-	return level
-}
-
-// unused reports whether the cluster is new: it has no activated feature level and no job.
-func unused(snap *state.Snapshot) bool {
-	if snap.Feature() != nil {
-		return false
-	}
-	for range snap.Jobs(state.Range{}) {
-		return false
-	}
-	return true
-}
-
-// logOnce logs why an activation is waiting, unless that was the last message logged.
-func (h *Handlers) logOnce(what string, args ...any) {
-	if text := fmt.Sprint(append([]any{what}, args...)...); text != h.lastLogged {
-		h.lastLogged = text
-		h.cfg.Logger.Info(what, args...)
-	}
-}
-
-func (h *Handlers) propose(ctx context.Context, level feature.Level) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
-	defer cancel()
-	out, err := proposal.Writer{Store: h.cfg.Store, Proposer: h.cfg.Host}.Propose(ctx, "", &fsm.FeatureLevel{Level: level})
-	if err != nil {
-		return 0, err
-	}
-	h.cfg.Logger.Info("activated a feature level: the servers can no longer be downgraded", "level", int(level))
-	return out.Index, nil
-}
-
-// activate activates a level at an operator's request.
-func (h *Handlers) activate(ctx context.Context, r *msg.FeatureActivateRequest) (*msg.FeatureActivateResponse, error) {
-	now, servers := h.cfg.Store.Snapshot().FeatureLevel(), h.cfg.Servers()
-	level := feature.Level(r.Level)
-	switch {
-	case level < 0:
-		return nil, model.Errorf(model.CodeInvalid, "feature level %d is not a level; see steppe operator feature list", level)
-	case level == 0 && now >= h.cfg.Understands:
-		return &msg.FeatureActivateResponse{WriteMeta: msg.WriteMeta{Index: h.cfg.Store.Snapshot().Index()}, Level: int(now)}, nil
-	case level == 0:
-		if level, _ = feature.Common(now, h.cfg.Understands, servers); level <= now {
-			level = h.cfg.Understands // so that feature.Check below explains why it is impossible
-		}
-	case level == now:
-		return &msg.FeatureActivateResponse{WriteMeta: msg.WriteMeta{Index: h.cfg.Store.Snapshot().Index()}, Level: int(now)}, nil
-	}
-	if err := feature.Check(level, now, h.cfg.Understands, servers); err != nil {
-		return nil, model.Errorf(model.CodeConflict, "%w", err)
-	}
-	index, err := h.propose(ctx, level)
-	if err != nil {
-		return nil, err
-	}
-	return &msg.FeatureActivateResponse{WriteMeta: msg.WriteMeta{Index: index}, Level: int(level)}, nil
-}
-
-// features returns the active level, and the level that each server supports, as this server sees them.
-func (h *Handlers) features(context.Context, *msg.StatusRequest) (*msg.FeaturesResponse, error) {
+// Status returns the active level, and what the next one waits for, as this server sees it.
+func (h *Handlers) Status() *msg.FeaturesResponse {
 	snap := h.cfg.Store.Snapshot()
 	servers := h.cfg.Servers()
 	lead := h.cfg.Host.Leadership()
+	possible, lacking := feature.Common(snap.FeatureLevel(), h.cfg.Understands, servers)
 	out := &msg.FeaturesResponse{
 		QueryMeta: msg.QueryMeta{Index: max(snap.Index(), 1), KnownLeader: lead.Self || lead.Addr != ""},
-		Active:    int(snap.FeatureLevel()), Understands: int(h.cfg.Understands), Held: feature.Held(servers),
+		Active:    int(snap.FeatureLevel()), Understands: int(h.cfg.Understands), Possible: int(possible),
+		Lacking: lacking, Held: feature.Held(servers), Obstacles: seq.Abridge(migrate.Obstacles(snap), namedObstacles),
 	}
 	if active := snap.Feature(); active != nil {
 		out.ActivatedAt = active.ActivatedAt
-	}
-	possible, lacking := feature.Common(snap.FeatureLevel(), h.cfg.Understands, servers)
-	out.Possible, out.Lacking = int(possible), lacking
-	if until := h.keptUntil(snap.FeatureLevel()); possible > snap.FeatureLevel() && time.Now().Before(until) {
-		out.KeptUntil = until.UnixNano()
 	}
 	for _, s := range servers {
 		out.Servers = append(out.Servers, &msg.FeatureServer{
 			ID: s.ID, Name: s.Name, Understands: int(s.Understands), Status: s.Status, Member: s.Member, Holds: s.Holds,
 		})
 	}
-	return out, nil
+	return out
+}
+
+// FirstCommands returns the first log entry of a new leader, for consensus.Config. It fails while a server runs that the
+// entry would stop.
+func (h *Handlers) FirstCommands() ([]fsm.Command, error) {
+	snap := h.cfg.Store.Snapshot()
+	if !migrate.Required(snap) {
+		return nil, nil
+	}
+	for _, s := range h.cfg.Servers() {
+		if err := feature.CheckAgent("server "+s.Name, s.Understands); err != nil && s.Status == "alive" {
+			return nil, err
+		}
+	}
+	level := feature.Previous
+	if status := h.Status(); status.Due() {
+		level = max(level, feature.Level(status.Possible))
+	}
+	return migrate.Commands(snap, level)
+}
+
+// Maintain activates the newest level once nothing stands in its way. The leader calls it every few seconds.
+func (h *Handlers) Maintain(ctx context.Context) {
+	if h.cfg.Store.Snapshot().FeatureLevel() >= h.cfg.Understands {
+		return
+	}
+	switch status := h.Status(); {
+	case status.Due():
+		if _, err := h.raise(ctx, feature.Level(status.Possible)); err != nil && ctx.Err() == nil {
+			h.cfg.Logger.Warn("the new feature level was not activated", "level", status.Possible, "error", err)
+		}
+	case len(status.Obstacles) > 0:
+		h.logOnce(slog.LevelWarn, "the upgrade cannot be finished", status.Obstacles)
+	case len(status.Lacking) > 0:
+		h.logOnce(slog.LevelInfo, "the new feature level waits for other servers to be upgraded", status.Lacking)
+	default:
+		h.logOnce(slog.LevelInfo, "the new feature level waits for steppe upgrade to finish, or for steppe operator feature activate", status.Held)
+	}
+}
+
+// logOnce logs why an activation is waiting, unless that was the last message logged.
+func (h *Handlers) logOnce(severity slog.Level, what string, causes []string) {
+	if cause := strings.Join(causes, "; "); what+cause != h.lastLogged {
+		h.lastLogged = what + cause
+		h.cfg.Logger.Log(context.Background(), severity, what, "cause", cause)
+	}
+}
+
+func (h *Handlers) raise(ctx context.Context, level feature.Level) (uint64, error) {
+	cmds, err := migrate.Commands(h.cfg.Store.Snapshot(), level)
+	if err != nil {
+		return 0, err
+	}
+	if len(cmds) > 0 { // otherwise another request was first
+		err = h.commit(ctx, cmds)
+	}
+	if err == nil {
+		h.cfg.Logger.Info("activated a feature level", "level", int(level))
+	}
+	return h.cfg.Store.Snapshot().Index(), err
+}
+
+func (h *Handlers) commit(ctx context.Context, cmds []fsm.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+	defer cancel()
+	outcomes, err := h.cfg.Host.Propose(ctx, cmds...)
+	if err != nil {
+		return err
+	}
+	return fsm.FirstError(outcomes)
+}
+
+// activate activates a level at an operator's request.
+func (h *Handlers) activate(ctx context.Context, r *msg.FeatureActivateRequest) (*msg.FeatureActivateResponse, error) {
+	snap := h.cfg.Store.Snapshot()
+	level := cmp.Or(feature.Level(r.Level), h.cfg.Understands)
+	switch {
+	case level < 0:
+		return nil, model.Errorf(model.CodeInvalid, "feature level %d is not a level; see steppe operator feature list", level)
+	case level == snap.FeatureLevel():
+		return &msg.FeatureActivateResponse{WriteMeta: msg.WriteMeta{Index: snap.Index()}, Level: int(level)}, nil
+	}
+	if err := feature.Check(level, snap.FeatureLevel(), h.cfg.Understands, h.cfg.Servers()); err != nil {
+		return nil, model.Errorf(model.CodeConflict, "%w", err)
+	}
+	if obstacles := h.Status().Obstacles; len(obstacles) > 0 {
+		return nil, model.Errorf(model.CodeConflict, "feature level %d cannot be activated: %s", level, strings.Join(obstacles, "; "))
+	}
+	index, err := h.raise(ctx, level)
+	if err != nil {
+		return nil, err
+	}
+	return &msg.FeatureActivateResponse{WriteMeta: msg.WriteMeta{Index: index}, Level: int(level)}, nil
 }

@@ -3,23 +3,43 @@ package features
 import (
 	"context"
 	"log/slog"
+	"slices"
+	"strings"
 	"testing"
-	"time"
 
 	"github.com/steppe-project/steppe/agent/consensus"
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/memlog"
-	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 )
 
-// lone is a leader without a log.
+// lone is a leader without a log, beside the servers a and b.
 type lone struct {
 	*fsm.FSM
-	index uint64
+	*Handlers
+	t       *testing.T
+	index   uint64
+	servers []feature.Server
+	cuts    []uint64
+}
+
+func newLone(t *testing.T, level feature.Level) *lone {
+	l := &lone{FSM: fsm.New(state.New()), t: t, servers: []feature.Server{
+		{ID: "a", Name: "a", Understands: feature.Newest, Status: "alive", Member: true},
+		{ID: "b", Name: "b", Understands: feature.Newest, Status: "alive", Member: true},
+	}}
+	logger := slog.New(slog.DiscardHandler)
+	srv := rpc.NewServer(rpc.Config{Logger: logger})
+	l.Handlers = New(Config{
+		Understands: feature.Newest, Store: l.Store(), Host: l, Logger: logger,
+		Servers: func() []feature.Server { return l.servers }, Reach: func(string) rpc.Caller { return srv.Caller() },
+	})
+	l.Register(srv)
+	l.must(&fsm.FeatureLevel{Level: level})
+	return l
 }
 
 func (l *lone) Propose(_ context.Context, cmds ...fsm.Command) ([]fsm.Outcome, error) {
@@ -29,125 +49,120 @@ func (l *lone) Propose(_ context.Context, cmds ...fsm.Command) ([]fsm.Outcome, e
 func (l *lone) ReadIndex(context.Context) (uint64, error) { return l.index, nil }
 func (l *lone) Leadership() consensus.Leadership          { return consensus.Leadership{Self: true} }
 
-// TestMaintain: what holds an activation up, one after the other, and that it takes the
-// stabilization time without a break.
-func TestMaintain(t *testing.T) {
-	l := &lone{FSM: fsm.New(state.New()), index: 10}
-	set := func(stabilization time.Duration) {
-		t.Helper()
-		cmd, err := fsm.NewCommand(&fsm.AutopilotConfig{Config: &model.AutopilotConfiguration{ServerStabilizationTime: stabilization}})
-		if err == nil {
-			_, err = l.Propose(t.Context(), cmd)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	healthy := true
-	servers := []feature.Server{
-		{ID: "a", Name: "a", Understands: feature.Newest, Status: "alive", Member: true},
-		{ID: "b", Name: "b", Understands: feature.Base, Status: "failed"},
-	}
-	d := New(Config{
-		Understands: feature.Newest, Store: l.Store(), Host: l, Servers: func() []feature.Server { return servers },
-		Healthy: func() bool { return healthy }, Logger: slog.New(slog.DiscardHandler),
-	})
-	look := func(what string, want feature.Level) {
-		t.Helper()
-		d.Maintain(t.Context())
-		if got := l.Store().Snapshot().FeatureLevel(); got != want {
-			t.Fatalf("%s: level %d, want %d", what, got, want)
-		}
-	}
-	set(0)
-	look("a failed old server", feature.Base)
-	job := &model.Job{Namespace: "default", ID: "j", Name: "j", Type: model.JobTypeService}
-	cmd, err := fsm.NewCommand(&fsm.RegisterJob{Job: job})
+func (l *lone) CutLog(_ context.Context, upTo uint64) error {
+	l.cuts = append(l.cuts, upTo)
+	return nil
+}
+
+func (l *lone) must(body fsm.Body) {
+	l.t.Helper()
+	cmd, err := fsm.NewCommand(body)
 	if err == nil {
-		_, err = l.Propose(t.Context(), cmd)
+		err = l.commit(l.t.Context(), []fsm.Command{cmd})
 	}
 	if err != nil {
-		t.Fatal(err)
-	}
-	servers[1].Status = "left"
-	servers[0].Holds = true
-	look("held by an operator", feature.Base)
-	servers[0].Holds, healthy = false, false
-	look("not all are well", feature.Base)
-	healthy = true
-	set(time.Hour)
-	look("not for long enough", feature.Base)
-	d.since = d.since.Add(-2 * time.Hour)
-	d.last = d.last.Add(-time.Hour)
-	look("another server led meanwhile", feature.Base)
-	d.since = d.since.Add(-2 * time.Hour)
-	look("long enough", feature.Newest)
-	index := l.index
-	look("there is nothing more", feature.Newest)
-	if l.index != index {
-		t.Error("something was proposed")
-	}
-	// By hand it is said that there is nothing to do.
-	if out, err := d.activate(t.Context(), &msg.FeatureActivateRequest{}); err != nil || out.Level != int(feature.Newest) {
-		t.Errorf("%+v %v", out, err)
+		l.t.Fatal(err)
 	}
 }
 
-// TestNewCluster: what has never been used has nothing to go back to, and waits for
-// nothing but servers that understand less.
-func TestNewCluster(t *testing.T) {
-	l := &lone{FSM: fsm.New(state.New()), index: 10}
-	servers := []feature.Server{{ID: "a", Name: "a", Understands: feature.Newest, Status: "alive", Member: true, Holds: true}}
-	d := New(Config{
-		Understands: feature.Newest, Store: l.Store(), Host: l, Servers: func() []feature.Server { return servers },
-		Healthy: func() bool { return false }, Logger: slog.New(slog.DiscardHandler),
-	})
-	d.Maintain(t.Context())
-	if got := l.Store().Snapshot().FeatureLevel(); got != feature.Base {
-		t.Errorf("level %d while an operator holds it", got)
-	}
-	servers[0].Holds = false
-	d.Maintain(t.Context())
-	if got := l.Store().Snapshot().FeatureLevel(); got != feature.Newest {
-		t.Errorf("level %d, want the newest at once", got)
-	}
-}
+func (l *lone) level() feature.Level { return l.Store().Snapshot().FeatureLevel() }
 
-func TestLevelIsKeptForAWeek(t *testing.T) {
+func TestLevelRisesWhenAllHaveInstalled(t *testing.T) {
 	for name, c := range map[string]struct {
-		from     feature.Level
-		age      time.Duration
-		onTrial  bool
-		byItself feature.Level
-		byUse    feature.Level
+		b        feature.Server
+		byItself bool
+		refusal  string // of an operator's request
 	}{
-		"just upgraded": {feature.OldestKept, 6 * 24 * time.Hour, false, feature.OldestKept, feature.Newest},
-		"a week later":  {feature.OldestKept, 7 * 24 * time.Hour, false, feature.Newest, feature.Newest},
-		"on trial":      {feature.OldestKept, 8 * 24 * time.Hour, true, feature.OldestKept, feature.OldestKept},
-		"much older":    {feature.Regions, time.Minute, false, feature.Newest, feature.Newest},
+		"installed":         {feature.Server{Understands: feature.Newest, Status: "alive"}, true, ""},
+		"installed and off": {feature.Server{Understands: feature.Newest, Status: "failed"}, true, ""},
+		"old":               {feature.Server{Understands: feature.Previous, Status: "alive"}, false, "b understands level"},
+		"old and off":       {feature.Server{Understands: feature.Previous, Status: "failed"}, false, "b understands level"},
+		"unknown":           {feature.Server{Status: "unknown"}, false, "b is not seen by gossip"},
+		"on trial":          {feature.Server{Understands: feature.Newest, Status: "alive", OnTrial: true}, false, "finish steppe upgrade first"},
+		"manual":            {feature.Server{Understands: feature.Newest, Status: "alive", Holds: true}, false, ""},
 	} {
-		log := memlog.New()
-		log.Must(&fsm.FeatureLevel{Level: c.from})
-		log.Must(&fsm.AutopilotConfig{Config: &model.AutopilotConfiguration{}})
-		servers := []feature.Server{{ID: "a", Understands: feature.Newest, Status: "alive", Member: true, OnTrial: c.onTrial}}
-		h := New(Config{
-			Understands: feature.Newest, Store: log.Store, Host: leading{log}, Servers: func() []feature.Server { return servers },
-			Healthy: func() bool { return true }, Installed: time.Now().Add(-c.age), Logger: slog.New(slog.DiscardHandler),
-		})
-		h.Maintain(t.Context())
-		levels, writer := proposal.Levels(h.Usable), proposal.Writer{Store: log.Store, Proposer: log}
-		notice, err := levels.Use(t.Context(), writer, &fsm.RegisterJob{Job: &model.Job{}})
-		if log.Store.Snapshot().FeatureLevel() != c.byItself {
-			t.Errorf("%s: after ordinary work, the level is %d (%v, %v)", name, log.Store.Snapshot().FeatureLevel(), notice, err)
+		l := newLone(t, feature.Previous)
+		c.b.ID, c.b.Name, c.b.Member = "b", "b", true
+		l.servers[1] = c.b
+		l.Maintain(t.Context())
+		if risen := l.level() == feature.Newest; risen != c.byItself {
+			t.Errorf("%s: got level %d", name, l.level())
 		}
-		notice, err = levels.Use(t.Context(), writer, &fsm.PutRebootWindow{})
-		got := log.Store.Snapshot().FeatureLevel()
-		if got != c.byUse || (err == nil) != (got == feature.Newest) || (len(notice) > 0) != (got > c.byItself) {
-			t.Errorf("%s: after a new feature, the level is %d (%v, %v)", name, got, notice, err)
+		_, err := l.activate(t.Context(), &msg.FeatureActivateRequest{})
+		if c.refusal == "" && (err != nil || l.level() != feature.Newest) || c.refusal != "" && (err == nil || !strings.Contains(err.Error(), c.refusal)) {
+			t.Errorf("%s: an operator gets level %d and %v, want the refusal %q", name, l.level(), err, c.refusal)
 		}
 	}
 }
 
-type leading struct{ *memlog.Log }
+func TestFirstCommands(t *testing.T) {
+	for name, c := range map[string]struct {
+		b    feature.Server
+		want feature.Level // 0 if the server must not lead
+	}{
+		"all are new":             {feature.Server{Understands: feature.Newest, Status: "alive"}, feature.Newest},
+		"one is of the last":      {feature.Server{Understands: feature.Previous, Status: "alive"}, feature.Previous},
+		"one is manual":           {feature.Server{Understands: feature.Newest, Status: "alive", Holds: true}, feature.Previous},
+		"one is still stopped":    {feature.Server{Status: "unknown"}, feature.Previous},
+		"one is too old, and off": {feature.Server{Understands: feature.Previous - 1, Status: "failed"}, feature.Previous},
+		"one is too old":          {feature.Server{Understands: feature.Previous - 1, Status: "alive"}, 0},
+	} {
+		l := newLone(t, feature.Previous-1)
+		c.b.ID, c.b.Name, c.b.Member = "b", "b", true
+		l.servers[1] = c.b
+		cmds, err := l.FirstCommands()
+		if c.want == 0 {
+			if err == nil || !strings.Contains(err.Error(), "server b is older than") {
+				t.Errorf("%s: got %v, want a refusal", name, err)
+			}
+		} else if err != nil || l.commit(t.Context(), cmds) != nil || l.level() != c.want {
+			t.Errorf("%s: got level %d (%v), want %d", name, l.level(), err, c.want)
+		}
+	}
+}
 
-func (leading) Leadership() consensus.Leadership { return consensus.Leadership{Self: true} }
+func TestObstacleHoldsTheLevel(t *testing.T) {
+	l := newLone(t, 21)
+	task := &model.Task{Name: "t", Driver: "exec", Config: map[string]any{"pid_mode": "host"}}
+	job := &model.Job{Namespace: "default", ID: "j", Type: model.JobTypeService, TaskGroups: []*model.TaskGroup{{Name: "g", Count: 1, Tasks: []*model.Task{task}}}}
+	l.must(&fsm.RegisterJob{Job: job})
+	l.must(&fsm.FeatureLevel{Level: feature.Previous})
+	l.Maintain(t.Context())
+	if _, err := l.activate(t.Context(), &msg.FeatureActivateRequest{}); err == nil || !strings.Contains(err.Error(), "pid_mode") || l.level() != feature.Previous {
+		t.Errorf("got level %d and %v, want a refusal that names the setting", l.level(), err)
+	}
+	l.must(&fsm.DeregisterJob{Namespace: "default", ID: "j"})
+	if l.Maintain(t.Context()); l.level() != feature.Newest {
+		t.Errorf("without the job: got level %d", l.level())
+	}
+}
+
+func TestLower(t *testing.T) {
+	l := newLone(t, feature.Newest)
+	plan, err := l.Lower(t.Context(), &msg.FeatureLowerRequest{DryRun: true})
+	if err != nil || len(plan.Drops) == 0 || len(plan.Opens) == 0 || l.level() != feature.Newest {
+		t.Fatalf("a dry run: got %+v, %v and level %d", plan, err, l.level())
+	}
+	if _, err := l.Lower(t.Context(), &msg.FeatureLowerRequest{}); model.CodeOf(err) != model.CodeConflict || l.level() != feature.Newest {
+		t.Errorf("while nothing holds the level: got %v and level %d", err, l.level())
+	}
+	if err := l.Forget(t.Context(), 0); model.CodeOf(err) != model.CodeConflict {
+		t.Errorf("a server is ready for the old binary at the new level: %v", err)
+	}
+
+	l.servers[0].OnTrial = true
+	for range 2 {
+		l.cuts = nil
+		done, err := l.Lower(t.Context(), &msg.FeatureLowerRequest{})
+		if err != nil || len(done.Unready) > 0 || !slices.Equal(l.cuts, []uint64{2, 2}) {
+			t.Fatalf("got %+v, %v and the cuts %v, want both logs cut at the entry that lowers", done, err, l.cuts)
+		}
+		if l.Maintain(t.Context()); l.level() != feature.Previous {
+			t.Fatalf("got level %d, want it to stay low", l.level())
+		}
+	}
+	l.servers[0].OnTrial = false
+	if l.Maintain(t.Context()); l.level() != feature.Newest {
+		t.Errorf("after the return was abandoned: got level %d", l.level())
+	}
+}

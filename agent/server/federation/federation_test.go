@@ -66,7 +66,6 @@ func found(t *testing.T, world map[string]*region, name, cluster string) *region
 		In: func(other string) rpc.Caller { return world[other] },
 	})
 	r.Register(r.srv)
-	r.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	r.Must(&fsm.ClusterMetadata{Metadata: &model.ClusterMetadata{ClusterID: cluster}})
 	r.Must(&fsm.EnableACL{})
 	world[name] = r
@@ -430,5 +429,21 @@ func TestWhatACutOffRegionKeepsIsNotTheNextTeams(t *testing.T) {
 	us.cut = false
 	if us.mayRead("second") || !us.mayRead("first") {
 		t.Errorf("the next team reads it: %v; the first: %v", us.mayRead("second"), us.mayRead("first"))
+	}
+}
+
+func TestRegionsOfTwoReleasesShareNamespaces(t *testing.T) {
+	eu, us := pair(t)
+	shared, err := eu.share(t.Context(), &msg.SharedRequest{Rows: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if shared.Level != int(feature.Previous) {
+		t.Errorf("the namespaces need level %d, so a region of the previous release copies none", shared.Level)
+	}
+	p := &plan{snap: us.Log.Store.Snapshot()}
+	p.planNamespaces(&msg.Shared{Level: int(feature.Newest) + 1, Namespaces: shared.Namespaces}, false)
+	if len(p.namespaces) > 0 || len(p.skipped) != 1 {
+		t.Errorf("got %d copies and skipped %q, want no copy of namespaces that need a later level", len(p.namespaces), p.skipped)
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -112,9 +111,6 @@ func (p *plan) admit(row acl.Row) bool {
 		return true
 	}
 	t := row.Token
-	if p.snap.FeatureLevel() < feature.Gates {
-		t.Person = nil
-	}
 	t.Policies = slices.DeleteFunc(t.Policies, func(name string) bool { return !p.usable[name] })
 	t.Roles = slices.DeleteFunc(t.Roles, func(l *acl.RoleLink) bool { return !p.copied[[2]string{string(acl.Roles), l.ID}] })
 	own, twin := p.snap.ACLToken(t.AccessorID), p.snap.ACLTokenByDigest(t.Digest)
@@ -124,17 +120,14 @@ func (p *plan) admit(row acl.Row) bool {
 	return true
 }
 
-// translate keeps a policy from granting anything in a namespace that only has the name of the source's. From feature level Gates
-// in both regions, the IDs in its rules do that.
+// translate keeps a policy from granting anything in a namespace that only has the name of the source's. A rule that has
+// its namespace's ID does that by itself.
 func (p *plan) translate(policy *acl.Policy) {
 	if policy.JobACL != nil && p.others[policy.JobACL.Namespace] {
 		policy.JobACL = nil
 	}
 	policy.Parsed = slices.Clone(policy.Parsed)
 	for i, r := range policy.Parsed {
-		if p.snap.FeatureLevel() < feature.Gates {
-			r.NamespaceID = ""
-		}
 		if r.InNamespaces() && r.NamespaceID == "" && p.others[r.Name] {
 			r = r.Suspended()
 		}

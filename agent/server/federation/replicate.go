@@ -16,7 +16,6 @@ import (
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/regions"
 )
 
@@ -40,7 +39,7 @@ var ownTables = []state.Table{
 // obeySetting starts to follow the agent's authoritative_region.
 func (h *Handlers) obeySetting(ctx context.Context) error {
 	source := h.cfg.Authoritative
-	if source == "" || source == h.cfg.Region || h.cfg.Store.Snapshot().FeatureLevel() < feature.Regions {
+	if source == "" || source == h.cfg.Region {
 		return nil
 	}
 	h.copying.Lock()
@@ -71,7 +70,7 @@ func (h *Handlers) follow(ctx context.Context, r *msg.RegionFollowRequest) (*msg
 	h.copying.Lock()
 	defer h.copying.Unlock()
 	snap, err := h.current(ctx)
-	if err := cmp.Or(err, h.writer.Gate(&fsm.SetReplication{})); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	var shared *msg.Shared
@@ -104,8 +103,6 @@ func (h *Handlers) ask(ctx context.Context, source string, r *msg.SharedRequest)
 		return out, nil
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return nil, model.Errorf(model.CodeUnavailable, "region %.64q does not answer", source)
-	case model.CodeOf(err) == model.CodeNotFound:
-		return nil, model.Errorf(model.CodeConflict, "region %.64q runs an older version: upgrade it", source)
 	case errtext.NoRegion.In(err):
 		return nil, model.Errorf(model.CodeInvalid, "no region %.64q is known here: see steppe region list", source)
 	}

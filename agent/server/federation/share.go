@@ -20,6 +20,10 @@ import (
 // pollWait is how long a follower's question waits for a change. It is short, so that a follower soon notices a dead connection.
 const pollWait = 2 * time.Second
 
+// sharedLevel is the feature level that a follower needs in order to understand the shared namespaces. Below it, a follower copies
+// none. It is not the active level, so that regions can be upgraded one at a time. A new field of a namespace must raise it.
+const sharedLevel = feature.Previous
+
 var (
 	sharedNouns  = []acl.Noun{acl.Policies, acl.Roles, acl.Tokens}
 	sharedTables = []state.Table{state.TableNamespaces, state.TableACLPolicies, state.TableACLRoles, state.TableACLTokens, state.TableRegion}
@@ -57,12 +61,12 @@ func (h *Handlers) share(ctx context.Context, r *msg.SharedRequest) (*msg.Shared
 		return nil, err
 	case snap.Follows() != "":
 		return nil, model.Errorf(model.CodeConflict, "region %q follows %q itself: follow that one", h.cfg.Region, snap.Follows())
-	case snap.ClusterMetadata() == nil || snap.FeatureLevel() < feature.Regions: // it would not record a restore yet
-		return nil, model.Errorf(model.CodeConflict, "region %q is starting, or not all of its servers are upgraded", h.cfg.Region)
+	case snap.ClusterMetadata() == nil: // it would not record a restore yet
+		return nil, model.Errorf(model.CodeConflict, "region %q is starting", h.cfg.Region)
 	}
 	out := &msg.Shared{
 		Lineage: regions.Lineage{ClusterID: snap.ClusterMetadata().ClusterID, Restores: snap.Region().Restores},
-		Index:   snap.Index(), Changed: lastChange(snap, sharedTables), Level: int(snap.FeatureLevel()),
+		Index:   snap.Index(), Changed: lastChange(snap, sharedTables), Level: int(sharedLevel),
 	}
 	if !r.Rows {
 		return out, nil

@@ -21,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 // Log is the log with its state machine.
@@ -37,13 +38,14 @@ type Log struct {
 	entries []fsm.Entry
 }
 
-// New makes an empty log whose clock stands still.
+// New makes the log of a new cluster. Its clock stands still.
 func New() *Log {
 	store := state.New()
 	at := time.Unix(1_700_000_000, 0)
-	return &Log{
-		Store: store, Now: func() time.Time { return at }, machine: fsm.New(store), index: store.Snapshot().Index(),
-	}
+	l := &Log{Store: store, Now: func() time.Time { return at }, machine: fsm.New(store), index: store.Snapshot().Index()}
+	l.Must(&fsm.FeatureLevel{Level: feature.Newest})
+	l.entries = nil
+	return l
 }
 
 // Propose applies the commands as one entry.

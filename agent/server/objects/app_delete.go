@@ -17,7 +17,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/operation"
 )
 
@@ -35,9 +34,6 @@ func (h *Handlers) deleteApp(ctx context.Context, r *msg.AppDeleteRequest) (*app
 		return nil, err
 	}
 	defer end()
-	if err := fsm.Gate(feature.AppRecords, snap.FeatureLevel()); err != nil {
-		return nil, err
-	}
 	if first := operations.StartedBy(snap, r.RequestID); first != nil && first.Namespace == r.RequestNamespace() {
 		return &apps.RemovalPlan{Operation: first}, nil
 	}

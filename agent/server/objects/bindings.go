@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -42,8 +41,8 @@ func markDeletion(who *acl.Principal, snap *state.Snapshot, next *kube.Object) e
 	case policy.Deletes() && policy.Equal(old.Retention()):
 		next.DeletesVolumes = old.DeletesVolumes
 	case policy.Deletes():
-		next.DeletesVolumes = snap.FeatureLevel() >= feature.Postgres && msg.VolumeDelete.Needs.Check(who, next.Key.Namespace) == nil
-	case next.InstanceVolume() == "" && !(next.IsPlainClaim() && next.DeleteTime != 0 && snap.FeatureLevel() >= feature.Stacks):
+		next.DeletesVolumes = msg.VolumeDelete.Needs.Check(who, next.Key.Namespace) == nil
+	case next.InstanceVolume() == "" && !(next.IsPlainClaim() && next.DeleteTime != 0):
 		next.DeletesVolumes = false
 	case old != nil && old.DeletesVolumes:
 		next.DeletesVolumes, next.DeleteTime = true, old.DeleteTime
@@ -58,7 +57,7 @@ func retentionWarnings(written []kube.Object) (warnings []string) {
 	for i := range written {
 		if o := &written[i]; !o.DeletesVolumes && o.DeleteTime == 0 && o.Retention().Deletes() {
 			warnings = append(warnings, fmt.Sprintf("the volumes of the StatefulSet %q stay, despite its persistentVolumeClaimRetentionPolicy: "+
-				"once all servers are upgraded, write Retain and then Delete with a token that has host-volume-delete", o.Key.Name))
+				"write Retain and then Delete with a token that has host-volume-delete", o.Key.Name))
 		}
 	}
 	return warnings
@@ -75,12 +74,6 @@ func (h *Handlers) rehearseBindings(ctx context.Context, snap *state.Snapshot, w
 		return proposal.Conceal(rpc.PrincipalOf(ctx), err)
 	}
 	for _, o := range services {
-		if err := fsm.Gate(feature.Operators, snap.FeatureLevel()); err != nil && !o.Key.Converted() {
-			return err
-		}
-		if e := o.Exposure(); (e.Private != "" || e.Ranges != nil) && snap.FeatureLevel() < feature.Gates { // the port would be open to all
-			return fsm.Gate(feature.Gates, snap.FeatureLevel())
-		}
 		warnings, err := admit.CheckService(snap, stage.machine.Store().Snapshot(), &o)
 		if err != nil {
 			return err

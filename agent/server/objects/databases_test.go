@@ -15,7 +15,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -28,8 +27,8 @@ type databaseWorld struct {
 
 var earlierDigest, presentDigest = "sha256:" + strings.Repeat("1", 64), "sha256:" + strings.Repeat("2", 64)
 
-func newDatabaseWorld(t *testing.T, level feature.Level) databaseWorld {
-	w := newWorld(t, level)
+func newDatabaseWorld(t *testing.T) databaseWorld {
+	w := newWorld(t)
 	srv := rpc.NewServer(rpc.Config{Logger: slog.New(slog.DiscardHandler)})
 	h := &settings.Handlers{Store: w.Store, Region: "global", ReadIndex: w.ReadIndex, Secrets: w.cfg.Secrets, Write: w.Write, Caller: srv.Caller()}
 	h.Register(srv)
@@ -48,13 +47,29 @@ func (w databaseWorld) create(t *testing.T, d apps.NewDatabase) apps.Database {
 	return out.Result.Database
 }
 
+// createOlder makes a PostgreSQL database as 0.3 left it, whose apps log in as the superuser, and returns its URL.
+func (w databaseWorld) createOlder(t *testing.T, name string) string {
+	t.Helper()
+	w.Must(&fsm.RegisterNode{Node: &model.Node{ID: "n", Name: "n", NodePool: "default", Status: model.NodeStatusReady}})
+	w.Must(&fsm.PutVolume{Volume: model.HostVolume{ID: "v", Namespace: "default", Name: name + "-data", NodeID: "n"}})
+	stored := &msg.VariableRequest{Path: "nomad/jobs/" + name, Items: items{"format": "postgres 17", "password": "hunter2"}}
+	must(t)(msg.VariablePut.Call(w.ctx, w.call, stored))
+	url := w.create(t, apps.NewDatabase{Engine: "postgres", Version: "17", Name: name}).URL
+	job := w.unit(name).Job.Copy()
+	task := apps.Units(job)[0].Task
+	delete(job.Meta, apps.MetaTuned)
+	task.Config, task.Templates, task.PostStart = map[string]any{"image": "postgres:17"}, task.Templates[:1], nil
+	w.Must(&fsm.RegisterJob{Job: job})
+	return url
+}
+
 func (w databaseWorld) unit(name string) apps.Unit {
 	return apps.Units(w.Store.Snapshot().Job("default", name))[0]
 }
 
 func TestImageOfADatabaseChangesOnlyByCommand(t *testing.T) {
 	const image = "pgvector/pgvector:0.8.1-pg16"
-	w := newDatabaseWorld(t, feature.Operations)
+	w := newDatabaseWorld(t)
 	if got := w.create(t, apps.NewDatabase{Engine: "postgres", Name: "pg", Image: image}); got.Version != "16" {
 		t.Errorf("got the version %s, want 16", got.Version)
 	}
@@ -68,7 +83,7 @@ func TestImageOfADatabaseChangesOnlyByCommand(t *testing.T) {
 }
 
 func TestPostgresStaysWithItsCLibrary(t *testing.T) {
-	w := newDatabaseWorld(t, feature.Operations)
+	w := newDatabaseWorld(t)
 	w.create(t, apps.NewDatabase{Engine: "postgres", Name: "pg"})
 	_, err := msg.AppChange.Call(w.ctx, w.handlers.Caller, &msg.AppChangeRequest{Name: "pg", Change: apps.Change{Image: "postgres:17-alpine"}})
 	if err == nil || !strings.Contains(err.Error(), "steppe db upgrade -image postgres:17-alpine pg") {
@@ -77,7 +92,7 @@ func TestPostgresStaysWithItsCLibrary(t *testing.T) {
 }
 
 func TestDatabaseGetsTheSizeThatAQuotaDemands(t *testing.T) {
-	w := newDatabaseWorld(t, feature.Operations)
+	w := newDatabaseWorld(t)
 	limit := &tenancy.Resources{VolumeSizeMB: 4000, MemoryMaxMB: 512}
 	w.Must(&fsm.UpsertQuota{Quota: &tenancy.Quota{Name: "small", Limits: []*tenancy.Limit{{Region: "global", RegionLimit: limit}}}})
 	w.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "default", Quota: "small"}})
@@ -88,9 +103,8 @@ func TestDatabaseGetsTheSizeThatAQuotaDemands(t *testing.T) {
 }
 
 func TestOlderDatabaseKeepsItsLogin(t *testing.T) {
-	w := newDatabaseWorld(t, feature.Operations-1)
-	url := w.create(t, apps.NewDatabase{Engine: "postgres", Name: "pg"}).URL
-	w.Must(&fsm.FeatureLevel{Level: feature.Operations})
+	w := newDatabaseWorld(t)
+	url := w.createOlder(t, "pg")
 	warnings := strings.Join(settings.DatabaseView(w.Store.Snapshot(), w.cfg.Secrets, w.unit("pg").Job).Warnings, "\n")
 	if !strings.Contains(warnings, "steppe job restart pg") || !strings.Contains(warnings, "superuser") {
 		t.Errorf("got the warnings %q, want what it lacks", warnings)
@@ -120,8 +134,6 @@ func TestOlderDatabaseKeepsItsLogin(t *testing.T) {
 		t.Error("the renewal has started it")
 	}
 
-	w.Must(&fsm.RegisterNode{Node: &model.Node{ID: "n", Name: "n", NodePool: "default", Status: model.NodeStatusReady}})
-	w.Must(&fsm.PutVolume{Volume: model.HostVolume{ID: "v", Namespace: "default", Name: "pg-data", NodeID: "n"}})
 	w.Must(&fsm.DeregisterJob{Namespace: "default", ID: "pg", Purge: true})
 	if got := w.create(t, apps.NewDatabase{Engine: "postgres", Name: "pg"}).URL; got != url {
 		t.Errorf("the database that takes over its data has the URL %s, want %s", got, url)
@@ -129,9 +141,8 @@ func TestOlderDatabaseKeepsItsLogin(t *testing.T) {
 }
 
 func TestCopyOfADatabaseHasItsLoginAndOtherPasswords(t *testing.T) {
-	w := newDatabaseWorld(t, feature.Operations-1)
-	w.create(t, apps.NewDatabase{Engine: "postgres", Name: "old"})
-	w.Must(&fsm.FeatureLevel{Level: feature.Operations})
+	w := newDatabaseWorld(t)
+	w.createOlder(t, "old")
 	w.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "preview"}})
 	w.create(t, apps.NewDatabase{Engine: "postgres", Name: "new"})
 	items := func(namespace, name string) map[string]string {
@@ -156,7 +167,7 @@ func TestCopyOfADatabaseHasItsLoginAndOtherPasswords(t *testing.T) {
 }
 
 func TestForkIsCheckedWithTheSizeOfItsDatabase(t *testing.T) {
-	w := newDatabaseWorld(t, feature.Postgres)
+	w := newDatabaseWorld(t)
 	w.create(t, apps.NewDatabase{Engine: "postgres", Name: "pg", SizeMB: 600})
 	x := w.Store.Begin(w.Store.Snapshot().Index())
 	x.Put(&model.HostVolume{ID: "v", Namespace: "default", Name: "pg-data", NodeID: "n", State: model.VolumeReady, SizeMB: 600})

@@ -5,13 +5,12 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // isIndependent reports whether a write stores one object that bears on nothing else, and that no quota counts. Such writes need
 // not see one another's results, so they can share the log's syncs. The state machine refuses the second of two for one object.
 func isIndependent(snap *state.Snapshot, r *msg.ObjectsWriteRequest) bool {
-	if len(r.Put) != 1 || countParts(r) != 1+len(r.Variables) || r.Plan || len(r.Later) > 0 || snap.FeatureLevel() < feature.Objects {
+	if len(r.Put) != 1 || countParts(r) != 1+len(r.Variables) || r.Plan || len(r.Later) > 0 {
 		return false
 	}
 	put := &r.Put[0]

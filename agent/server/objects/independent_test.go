@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -19,7 +18,7 @@ func (w *world) configMap(name string) *request {
 }
 
 func TestUnusedConfigMapsAreWrittenSideBySide(t *testing.T) {
-	w := newWorld(t, feature.Objects)
+	w := newWorld(t)
 	for _, other := range []string{"other", "same"} {
 		first, second := w.configMap(map[string]string{"other": "first", "same": "same"}[other]), w.configMap(other)
 		w.between = func() {
@@ -34,7 +33,7 @@ func TestUnusedConfigMapsAreWrittenSideBySide(t *testing.T) {
 }
 
 func TestAConfigMapThatGainsAUserIsStale(t *testing.T) {
-	w := newWorld(t, feature.Objects)
+	w := newWorld(t)
 	used, unused, user := w.configMap("settings"), w.configMap("unused"), put("Deployment", "web", "")
 	user.Object.Manifest = []byte(`{"kind":"Deployment","metadata":{"name":"web"},"spec":{"configMapRef":{"name":"settings"}}}`)
 	w.write(&request{Put: []msg.ObjectPut{user}})
@@ -44,7 +43,7 @@ func TestAConfigMapThatGainsAUserIsStale(t *testing.T) {
 }
 
 func TestWritesUnderAQuotaTakeTurns(t *testing.T) {
-	w := newWorld(t, feature.Objects)
+	w := newWorld(t)
 	quota := kube.Object{Key: kube.Key{Namespace: "default", Kind: "ResourceQuota", Name: "q"}, Manifest: []byte(`{}`)}
 	w.write(&request{Put: []msg.ObjectPut{{Object: quota}}})
 	if isIndependent(w.Store.Snapshot(), w.configMap("counted")) {

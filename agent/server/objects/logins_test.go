@@ -14,13 +14,12 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
 func newWorldWithLogins(t *testing.T) *world {
-	w := newWorld(t, feature.Newest)
+	w := newWorld(t)
 	w.Must(&fsm.EnableACL{})
 	w.Must(&fsm.IngressSettings{Settings: routing.Settings{Domain: "apps.test"}})
 	return w
@@ -146,7 +145,7 @@ func TestNoGuardedAddressOpensUnasked(t *testing.T) {
 }
 
 func TestAnAgentStopsNoReleaseCommand(t *testing.T) {
-	w := newWorld(t, feature.Newest)
+	w := newWorld(t)
 	intent := &apps.Intent{Namespace: "default", App: "shop", Guarded: true, Commands: map[string]string{"shop": "migrate"}}
 	w.write(&msg.ObjectsWriteRequest{Jobs: []msg.JobRegisterRequest{routedJob("shop", "shop", bridge)}, Release: intent})
 	_, err := w.rollback(w.as([]acl.Capability{acl.SubmitJob, acl.ReadJob, acl.UndoableOnly}), &msg.RollbackRequest{Name: "shop"})

@@ -6,8 +6,7 @@
 //
 //   - Every part of a change passes the admission and needs the permission that it would by itself. The parts are
 //     rehearsed on a fork of the state, and the commands that succeeded there become the steps of one command.
-//   - Once the cluster has reached feature level Objects, no record is kept as a variable. Older command lines still
-//     read and write records, which are then views of the table.
+//   - No object is kept as a variable. MigrationTask moves those that older releases stored so.
 package objects
 
 import (
@@ -30,7 +29,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/usage"
@@ -135,9 +133,6 @@ func (h *Handlers) writeInTurn(ctx context.Context, r *msg.ObjectsWriteRequest) 
 		return nil, err
 	}
 	defer end()
-	if err := fsm.Gate(feature.Objects, snap.FeatureLevel()); err != nil {
-		return nil, err
-	}
 	out, err := h.write(ctx, snap, new(*r), nil) // pass a copy: write adds to the request, and a retry needs the original
 	if err != nil || out.Stale {
 		return out, err
@@ -168,11 +163,7 @@ func (h *Handlers) write(ctx context.Context, snap *state.Snapshot, r *msg.Objec
 	if err := h.expand(ctx, snap, r); err != nil {
 		return nil, err
 	}
-	sent := *r // a release adds jobs to the request
 	write, out, err := h.rehearseRelease(ctx, snap, r, target)
-	if err == nil && out.Raises > 0 && !r.DryRun {
-		write, out, err = h.rehearseAtLevel(ctx, feature.Level(out.Raises), &sent, target)
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -191,21 +182,6 @@ func (h *Handlers) write(ctx context.Context, snap *state.Snapshot, r *msg.Objec
 		cmd.Kind = fsm.KindWriteObjects // a server with a full disk rejects commands of this kind
 	}
 	return h.commit(ctx, cmd, r.Release, out)
-}
-
-// rehearseAtLevel raises the feature level for a write that has passed its rehearsal, and repeats that. The level is none of the
-// write's steps, because a release may keep those for later.
-func (h *Handlers) rehearseAtLevel(ctx context.Context, level feature.Level, r *msg.ObjectsWriteRequest,
-	target *apps.Record) (*fsm.WriteObjects, *msg.ObjectsWriteResponse, error) {
-	notice, err := h.cfg.Admission.Levels.Raise(ctx, proposal.Writer{Store: h.cfg.Store, Proposer: h.cfg.Host}, level)
-	if err != nil {
-		return nil, nil, err
-	}
-	write, out, err := h.rehearseRelease(ctx, h.cfg.Store.Snapshot(), r, target)
-	if err == nil {
-		out.Warnings = append(out.Warnings, notice...)
-	}
-	return write, out, err
 }
 
 // checkRoom rejects a write whose objects and variables would exceed a storage limit.

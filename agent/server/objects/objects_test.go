@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -19,7 +18,7 @@ import (
 type request = msg.ObjectsWriteRequest
 
 func TestOneEntryHasAllParts(t *testing.T) {
-	w, r := newWorld(t, feature.Objects), shop()
+	w, r := newWorld(t), shop()
 	r.Put[0].LastApplied = "hunter2"
 	before := w.index()
 	out := w.write(r)
@@ -40,21 +39,21 @@ func TestOneEntryHasAllParts(t *testing.T) {
 }
 
 func TestAFaultInAnyPartWritesNothing(t *testing.T) {
-	w := newWorld(t, feature.Objects)
+	w := newWorld(t)
 	manifest := func(text string) func(*request) { return func(r *request) { r.Put[3].Object.Manifest = []byte(text) } }
 	for want, spoil := range map[string]func(*request){
 		`job "web"`: func(r *request) { r.Jobs[0].Job.Priority = -1 },
 		`job "later"`: func(r *request) {
 			r.Later = []msg.JobRegisterRequest{{Job: &model.Job{ID: "later", Namespace: "default"}}}
 		},
-		"name":                    func(r *request) { r.Policies[0].Name = "" },
-		"belongs to no ConfigMap": func(r *request) { r.Variables[0].Path = "other" },
-		`namespace "none"`:        func(r *request) { r.Put[3].Object.Key.Namespace = "none" },
-		"not found":               func(r *request) { r.Purge = []msg.JobDeregisterRequest{{JobID: "none", Purge: true}} },
-		"not the JSON":            manifest(`[]`),
-		"another kind or name":    manifest(`{"kind":"Service","metadata":{"name":"x"}}`),
-		"metadata.finalizers":     manifest(`{"kind":"Service","metadata":{"name":"a","finalizers":["f"]}}`),
-		"the limit is":            manifest(strings.Repeat(" ", kube.MaxObjectBytes+1)),
+		"name":                 func(r *request) { r.Policies[0].Name = "" },
+		"is reserved":          func(r *request) { r.Variables[0].Path = kube.Records + "Secret/db" },
+		`namespace "none"`:     func(r *request) { r.Put[3].Object.Key.Namespace = "none" },
+		"not found":            func(r *request) { r.Purge = []msg.JobDeregisterRequest{{JobID: "none", Purge: true}} },
+		"not the JSON":         manifest(`[]`),
+		"another kind or name": manifest(`{"kind":"Service","metadata":{"name":"x"}}`),
+		"metadata.finalizers":  manifest(`{"kind":"Service","metadata":{"name":"a","finalizers":["f"]}}`),
+		"the limit is":         manifest(strings.Repeat(" ", kube.MaxObjectBytes+1)),
 	} {
 		r, before := shop(), w.index()
 		spoil(r)
@@ -67,9 +66,6 @@ func TestAFaultInAnyPartWritesNothing(t *testing.T) {
 	if w.write(r).Stale || w.index() != before {
 		t.Error("a dry run is stale, or writes")
 	}
-	if _, err := newWorld(t, feature.Policies).Write(w.ctx, shop()); model.CodeOf(err) != model.CodeConflict {
-		t.Errorf("below the feature level: %v", err)
-	}
 }
 
 func TestChangesInBetweenMakeAWriteStale(t *testing.T) {
@@ -81,7 +77,7 @@ func TestChangesInBetweenMakeAWriteStale(t *testing.T) {
 		},
 	} {
 		for _, afterRehearsal := range []bool{false, true} {
-			w := newWorld(t, feature.Objects)
+			w := newWorld(t)
 			if afterRehearsal {
 				w.between = func() { change(w) }
 			} else {
@@ -95,7 +91,7 @@ func TestChangesInBetweenMakeAWriteStale(t *testing.T) {
 }
 
 func TestARepeatedRequestGetsItsFirstAnswer(t *testing.T) {
-	w, r := newWorld(t, feature.Objects), shop()
+	w, r := newWorld(t), shop()
 	r.RequestID = "once"
 	first, again := w.write(r), w.write(r)
 	first.Jobs[0].Warnings = ""
@@ -111,7 +107,7 @@ func TestARepeatedRequestGetsItsFirstAnswer(t *testing.T) {
 }
 
 func TestEachPartNeedsItsPermission(t *testing.T) {
-	w := newWorld(t, feature.Objects)
+	w := newWorld(t)
 	written, s := w.write(shop()).Index, shop()
 	s.Variables[0].CAS = nil
 	reader := w.as([]acl.Capability{acl.ReadJob}, acl.Read, acl.List)
@@ -150,7 +146,7 @@ func TestEachPartNeedsItsPermission(t *testing.T) {
 }
 
 func TestOverwritingKeepsWhatKubectlHasSet(t *testing.T) {
-	w, first := newWorld(t, feature.Objects), put("Deployment", "web", "web")
+	w, first := newWorld(t), put("Deployment", "web", "web")
 	first.Overwrite, first.LastApplied = false, "{}"
 	o := &first.Object
 	o.Managers, o.Owners, o.Finalizers, o.Waiting = []byte("[]"), []kube.Owner{{Kind: "Site"}}, []string{"f"}, "a Secret"
@@ -165,7 +161,7 @@ func TestOverwritingKeepsWhatKubectlHasSet(t *testing.T) {
 }
 
 func TestObjectsGoWithTheirJobsAndVariables(t *testing.T) {
-	w := newWorld(t, feature.Objects)
+	w := newWorld(t)
 	w.write(shop())
 	uid := w.object("Secret", "db").UID
 	w.write(&request{Put: []msg.ObjectPut{{Object: *w.object("Secret", "db")}}, Variables: []msg.VariableRequest{{Path: "secrets/db"}}})

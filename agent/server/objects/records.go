@@ -8,57 +8,19 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/loop"
-	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
-
-// WriteRecord serves older CLIs, which store each object as a variable, called a record. It stores the corresponding object, or
-// deletes it if the variable has no items.
-func (h *Handlers) WriteRecord(ctx context.Context, r *msg.VariableRequest) (*msg.VariableResponse, error) {
-	if r.CAS != nil || r.Lock != nil {
-		return nil, model.Errorf(model.CodeInvalid,
-			"%q stands for a Kubernetes object, and takes neither a check index nor a lock: use kubectl or steppe apply", r.Path)
-	}
-	if r.Forever {
-		return nil, model.Errorf(model.CodeInvalid, "%q stands for a Kubernetes object: delete it without -forever, and then run steppe undo -erase", r.Path)
-	}
-	v := &model.Variable{Namespace: r.RequestNamespace(), Path: r.Path, Items: r.Items}
-	write := &msg.ObjectsWriteRequest{WriteOptions: r.WriteOptions}
-	if len(r.Items) > 0 {
-		o, err := kube.FromRecord(v)
-		if err != nil {
-			return nil, err
-		}
-		write.Put = []msg.ObjectPut{{Object: *o, Overwrite: true}}
-	} else if o := h.cfg.Store.Snapshot().ObjectOfRecord(v.Namespace, v.Path); o != nil {
-		write.Delete = []kube.Ref{{Key: o.Key, ModifyIndex: o.ModifyIndex}}
-	} else {
-		return &msg.VariableResponse{WriteMeta: msg.WriteMeta{Index: h.cfg.Store.Snapshot().Index()}, Variable: v}, nil
-	}
-	out, err := h.Write(ctx, write)
-	if err != nil {
-		return nil, err
-	}
-	if out.Stale {
-		return nil, model.Errorf(model.CodeUnavailable, "the object of %q changed during the write; try again", v.Path)
-	}
-	v.ModifyIndex = out.Index
-	return &msg.VariableResponse{WriteMeta: out.WriteMeta, Variable: v}, nil
-}
 
 // MigrationTask returns the leader task that migrates applied manifests from their older storage, in variables, to the table of
 // Kubernetes objects.
 func (h *Handlers) MigrationTask() loop.Task {
 	return loop.Task{
-		Run: h.migrate,
-		// TableConfig holds the feature level. Variables are watched too: a snapshot restore changes both tables, and a write
-		// checked just before the level was reached may be committed after it.
-		Tables:     []state.Table{state.TableConfig, state.TableVariables},
+		Run:        h.migrate,
+		Tables:     []state.Table{state.TableVariables},
 		MaxBackoff: time.Minute,
 		Failure:    "cannot move the records of applied manifests out of their variables",
 	}
@@ -66,9 +28,6 @@ func (h *Handlers) MigrationTask() loop.Task {
 
 func (h *Handlers) migrate(ctx context.Context) error {
 	snap := h.cfg.Store.Snapshot()
-	if snap.FeatureLevel() < feature.Objects {
-		return nil
-	}
 	var failures []error
 	for ns := range snap.Namespaces(state.Range{}) {
 		for _, v := range slices.Collect(snap.Variables(state.Range{Namespace: ns.Name, Prefix: kube.Records})) {

@@ -1,17 +1,16 @@
 package objects
 
 import (
-	"context"
+	"crypto/aes"
+	"crypto/cipher"
+	"encoding/hex"
 	"maps"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -34,34 +33,30 @@ func released() []*msg.VariableRequest {
 	}
 }
 
-// records reads the records as an older command line does.
-func (w *world) records(ctx context.Context) map[string]items {
+// storeRecord stores a record as version 0.1 did.
+func (w *world) storeRecord(r *msg.VariableRequest) {
 	w.t.Helper()
-	list, err := msg.VariableList.Call(ctx, w.call, &msg.IDQuery{QueryOptions: msg.QueryOptions{Prefix: kube.Records}})
-	must(w.t)(list, err)
-	all := map[string]items{}
-	for _, v := range list.Variables {
-		out, err := msg.VariableGet.Call(ctx, w.call, &msg.IDQuery{ID: v.Path})
-		must(w.t)(out, err)
-		all[strings.TrimPrefix(v.Path, kube.Records)] = out.Variables[0].Items
-	}
-	return all
+	key, err := msg.VariableKeyExport.Call(w.ctx, w.call, &msg.VariableKeyRequest{})
+	must(w.t)(key, err)
+	raw, err := hex.DecodeString(key.Key[len(key.Key)-64:])
+	must(w.t)(raw, err)
+	block, err := aes.NewCipher(raw)
+	must(w.t)(block, err)
+	aead, err := cipher.NewGCMWithRandomNonce(block)
+	must(w.t)(aead, err)
+	plain, err := (&model.Variable{Items: r.Items}).MarshalMsg(nil)
+	must(w.t)(plain, err)
+	w.Must(&fsm.PutVariable{Namespace: "default", Path: r.Path, KeyID: key.ID, Data: aead.Seal(nil, nil, plain, []byte("default\x00"+r.Path))})
 }
 
 func TestMigration(t *testing.T) {
-	w := newWorld(t, feature.Policies)
+	w := newWorld(t)
 	must(t)(msg.JobRegister.Call(w.ctx, w.call, new(job("web"))))
 	damaged := &msg.VariableRequest{Path: kube.Records + "Pod/damaged", Items: items{"manifest": "{"}}
 	for _, r := range append(released(), damaged) {
-		must(t)(msg.VariablePut.Call(w.ctx, w.call, r))
+		w.storeRecord(r)
 	}
-	want, web, before := w.records(w.ctx), w.Store.Snapshot().Job("default", "web"), w.index()
-	_, unlisted := msg.ObjectsList.Call(w.ctx, w.call, &msg.StatusRequest{})
-	if err := w.migrate(w.ctx); err != nil || w.index() != before || model.CodeOf(unlisted) != model.CodeNotFound {
-		t.Fatalf("below the feature level: %v, %v, %d entries", err, unlisted, w.index()-before)
-	}
-
-	w.Must(&fsm.FeatureLevel{Level: feature.Objects})
+	web := w.Store.Snapshot().Job("default", "web")
 	if err := w.migrate(w.ctx); err == nil || !strings.Contains(err.Error(), "Pod/damaged") || w.object("Service", "a") == nil {
 		t.Fatalf("the damaged record gives %v, or holds up the others", err)
 	}
@@ -72,44 +67,32 @@ func TestMigration(t *testing.T) {
 	must(t)(nil, w.migrate(w.ctx))
 
 	w.expectListed(w.ctx, "Secret/db", "Deployment/web", "Service/b", "Service/a")
-	delete(want, "Pod/damaged")
-	delete(want, "Deployment/purged")
-	if got := w.records(w.ctx); !maps.EqualFunc(got, want, maps.Equal) {
-		t.Errorf("got %v, want %v", got, want)
+	for _, want := range released()[:4] {
+		kind, name, _ := strings.Cut(strings.TrimPrefix(want.Path, kube.Records), "/")
+		if got := w.object(kind, name).Record().Items; !maps.Equal(got, want.Items) {
+			t.Errorf("got %v, want %v", got, want.Items)
+		}
 	}
 	if o := w.object("Deployment", "web"); w.Store.Snapshot().Job("default", "web") != web || o.UID == "" || len(o.Revisions) != 1 {
 		t.Errorf("the job has changed, or its object is incomplete: %+v", o)
 	}
 }
 
-func TestRecordsAreViewsOfObjects(t *testing.T) {
-	w := newWorld(t, feature.Objects)
-	for _, r := range released()[:3] {
-		must(t)(msg.VariablePut.Call(w.ctx, w.call, r))
-		if w.Store.Snapshot().Variable("default", r.Path) != nil {
-			t.Errorf("%s is a variable", r.Path)
+func TestObjectsAreNoVariables(t *testing.T) {
+	w, record := newWorld(t), released()[2]
+	w.write(&request{Put: []msg.ObjectPut{put("Service", "b", "")}})
+	before := w.index()
+	_, putErr := msg.VariablePut.Call(w.ctx, w.call, record)
+	_, lockErr := msg.VariableAcquire.Call(w.ctx, w.call, record)
+	_, deleteErr := msg.VariableDelete.Call(w.ctx, w.call, &msg.VariableRequest{Path: record.Path})
+	_, writeErr := w.Write(w.ctx, &request{Variables: []msg.VariableRequest{*record}})
+	for i, err := range []error{putErr, lockErr, deleteErr, writeErr} {
+		if model.CodeOf(err) != model.CodeInvalid || !strings.Contains(err.Error(), "use kubectl") {
+			t.Errorf("call %d: got %v, want a refusal", i, err)
 		}
 	}
-	w.write(&request{Put: []msg.ObjectPut{put("Ingress", "unknown-to-them", "")}})
-	expect := func(ctx context.Context, want ...string) {
-		t.Helper()
-		if got := slices.Sorted(maps.Keys(w.records(ctx))); !slices.Equal(got, want) {
-			t.Errorf("got %q, want %q", got, want)
-		}
+	out, err := msg.VariableGet.Call(w.ctx, w.call, &msg.IDQuery{ID: record.Path})
+	if err != nil || len(out.Variables) > 0 || w.index() != before {
+		t.Errorf("got %+v, %v and %d entries, want no variable and no entry", out, err, w.index()-before)
 	}
-	expect(w.ctx, "Deployment/web", "Secret/db", "Service/b")
-	variablesOnly := w.as(nil, acl.List, acl.Read, acl.Write)
-	expect(variablesOnly, "Secret/db")
-	for want, r := range map[model.Code]*msg.VariableRequest{
-		model.CodeDenied:  released()[3],
-		model.CodeInvalid: {Path: kube.Records + "Service/a", Items: items{"k": "v"}},
-	} {
-		if _, err := msg.VariablePut.Call(variablesOnly, w.call, r); model.CodeOf(err) != want {
-			t.Errorf("%v: got %v, want %s", r.Items, err, want)
-		}
-	}
-	for range 2 {
-		must(t)(msg.VariableDelete.Call(w.ctx, w.call, &msg.VariableRequest{Path: kube.Records + "Service/b"}))
-	}
-	expect(w.ctx, "Deployment/web", "Secret/db")
 }

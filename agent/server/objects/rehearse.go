@@ -15,7 +15,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -34,9 +33,7 @@ func (r *rehearsal) ReadIndex(context.Context) (uint64, error) {
 // Propose implements admit.Proposer.
 func (r *rehearsal) Propose(_ context.Context, cmds ...fsm.Command) ([]fsm.Outcome, error) {
 	for _, c := range cmds {
-		if c.Kind != fsm.KindFeatureLevel { // see rehearseAtLevel
-			r.steps = append(r.steps, fsm.Step{Kind: uint16(c.Kind), Body: c.Body})
-		}
+		r.steps = append(r.steps, fsm.Step{Kind: uint16(c.Kind), Body: c.Body})
 	}
 	return r.machine.Apply(fsm.Entry{Index: r.machine.Store().Snapshot().Index() + 1, Term: 1, Time: r.now.UnixNano(), Commands: cmds}), nil
 }
@@ -62,7 +59,7 @@ func (h *Handlers) stage(snap *state.Snapshot) (*rehearsal, *admit.Handlers) {
 // rehearse dry-runs a request. It returns the command to propose, and the part of the response that is known before the commit.
 func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.ObjectsWriteRequest) (*fsm.WriteObjects, *msg.ObjectsWriteResponse, error) {
 	write := &fsm.WriteObjects{Bases: r.Bases, Delete: r.Delete, Pods: r.Pods}
-	if r.Set != nil { // needs no feature check: older clusters reject the set's variable anyway
+	if r.Set != nil {
 		write.Set = r.Set.Namespace + "/" + r.Set.Name
 	}
 	now := h.cfg.Now().UnixNano()
@@ -130,24 +127,10 @@ func (h *Handlers) checkRehearsed(ctx context.Context, r *msg.ObjectsWriteReques
 	if err := h.judge(ctx, r, before, after, write.Put); err != nil {
 		return err
 	}
-	if after.FeatureLevel() > before.FeatureLevel() {
-		out.Raises = int(after.FeatureLevel())
-	}
-	before = h.withLevel(ctx, before, out.Raises)
 	if err := h.rehearseWhole(ctx, before, r, write); err != nil {
 		return err
 	}
 	return h.rehearseBindings(ctx, before, write, out)
-}
-
-// withLevel returns the state as it would be at a feature level, if that is higher.
-func (h *Handlers) withLevel(ctx context.Context, snap *state.Snapshot, level int) *state.Snapshot {
-	if feature.Level(level) <= snap.FeatureLevel() {
-		return snap
-	}
-	stage, _ := h.stage(snap)
-	_, _ = stage.apply(ctx, &fsm.FeatureLevel{Level: feature.Level(level)}) // a higher level is never refused
-	return stage.machine.Store().Snapshot()
 }
 
 // judge checks the state after a whole write. What an agent's release may do depends on what that keeps, so it is judged later.

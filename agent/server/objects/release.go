@@ -20,7 +20,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
@@ -44,13 +43,7 @@ func (h *Handlers) rehearseRelease(ctx context.Context, snap *state.Snapshot, r 
 	c := &releases.Change{Intent: *r.Release, Author: who.Label(), NoBackup: r.NoBackup, Target: target, Revision: strconv.FormatUint(snap.Index(), 10)}
 	c.NoWatch, c.ByAgent = r.NoWatch, who.UndoableOnly()
 	c.Reason = strings.ToValidUTF8(c.Reason[:min(len(c.Reason), maxReasonBytes)], "")
-	if err := fsm.Gate(feature.Apps, snap.FeatureLevel()); err != nil {
-		return nil, nil, err
-	}
 	if err := h.catchUp(ctx, c.Namespace, c.App); err != nil {
-		return nil, nil, err
-	}
-	if err := fsm.Gate(feature.Operations, snap.FeatureLevel()); err != nil && c.NoBackup {
 		return nil, nil, err
 	}
 	for _, sent := range seq.Select(r.Jobs, func(sent msg.JobRegisterRequest) bool { return sent.Job != nil }) {
@@ -95,7 +88,7 @@ func (h *Handlers) compare(ctx context.Context, r *msg.ObjectsWriteRequest, c *r
 	if err != nil || out.Stale {
 		return write, out, err
 	}
-	before := h.withLevel(ctx, h.cfg.Store.Snapshot(), out.Raises)
+	before := h.cfg.Store.Snapshot()
 	stage, _ := h.stage(before)
 	if result, err := stage.apply(ctx, write); err != nil || result.(*fsm.ObjectsResult).Stale {
 		return nil, &msg.ObjectsWriteResponse{WriteMeta: out.WriteMeta, Stale: true}, nil

@@ -13,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/operation"
@@ -35,7 +34,7 @@ func (w *world) release(ctx context.Context, image, secret string) error {
 }
 
 func TestReleaseCommandNamesTheOperationInItsWay(t *testing.T) {
-	w := newWorld(t, feature.Newest)
+	w := newWorld(t)
 	must(t)(nil, w.release(w.ctx, "web:1", "one"))
 	w.Must(&fsm.BeginOperation{Operation: operation.Operation{ID: "0123abcd", Namespace: "default", Kind: "db restore", Subject: "db", Apps: []string{"web"}}})
 	r := job("web")
@@ -49,7 +48,7 @@ func TestReleaseCommandNamesTheOperationInItsWay(t *testing.T) {
 }
 
 func TestRollbackBringsBackComposeNetworks(t *testing.T) {
-	w := newWorld(t, feature.Newest)
+	w := newWorld(t)
 	w.Must(&fsm.SetMesh{Config: mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange, Port: mesh.DefaultPort}})
 	const name = policy.ServicePrefix + "web"
 	apply := func(admitted string) {
@@ -83,7 +82,7 @@ func TestRollbackBringsBackComposeNetworks(t *testing.T) {
 
 func TestRollbackNeedsTheImageAndTheRights(t *testing.T) {
 	const name = "localhost/web:latest"
-	w := newWorld(t, feature.Newest)
+	w := newWorld(t)
 	first, second := "sha256:"+strings.Repeat("a", 64), "sha256:"+strings.Repeat("b", 64)
 	for _, digest := range []string{first, second} {
 		w.Must(&fsm.PutImage{Digest: digest, Names: []string{name}, Blobs: []images.Blob{{Digest: digest}}, NodeID: "n"})
@@ -114,7 +113,7 @@ func TestRollbackPinsARegistrysImage(t *testing.T) {
 }
 
 func testRollbackPins(t *testing.T, held bool) {
-	w, reported := newWorld(t, feature.Newest), "sha256:"+strings.Repeat("a", 64)
+	w, reported := newWorld(t), "sha256:"+strings.Repeat("a", 64)
 	if held {
 		w.Must(&fsm.PutImage{Digest: reported, Names: []string{"localhost/other:1"}, Blobs: []images.Blob{{Digest: reported}}, NodeID: "n"})
 	}
@@ -130,11 +129,8 @@ func testRollbackPins(t *testing.T, held bool) {
 	}
 }
 
-func TestReleaseNeedsItsLevelAndItsNamespace(t *testing.T) {
-	w := newWorld(t, feature.Apps-1)
-	if err := w.release(w.ctx, "web:1", "one"); !strings.Contains(fmt.Sprint(err), "feature level") {
-		t.Errorf("an older cluster answers %v, want a refusal", err)
-	}
+func TestReleaseNeedsItsNamespace(t *testing.T) {
+	w := newWorld(t)
 	foreign := &msg.ObjectsWriteRequest{Jobs: []msg.JobRegisterRequest{job("web")}, Release: &apps.Intent{Namespace: "other", App: "web"}}
 	if _, err := w.Write(w.as([]acl.Capability{acl.SubmitJob}), foreign); model.CodeOf(err) != model.CodeDenied {
 		t.Errorf("a release in another team's namespace gets %v, want a refusal", err)

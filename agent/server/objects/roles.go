@@ -6,7 +6,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -15,29 +14,24 @@ import (
 // keeps the ceiling, so that an administrator's label, or the collector's work on finalizers, does not widen a team's role.
 func ceilingOf(who *acl.Principal, snap *state.Snapshot, put *msg.ObjectPut) *acl.Ceiling {
 	switch old := snap.Object(put.Object.Key); {
-	case put.Object.Key.Group != kube.RBAC || snap.FeatureLevel() < feature.Operators:
+	case put.Object.Key.Group != kube.RBAC:
 	case old != nil && old.Ceiling != nil && kube.SameGrant(old, &put.Object):
 		return old.Ceiling
 	case put.Grants && who.App == "": // a ceiling could not hold a repository to its app
-		return stored(snap, who.Ceiling())
+		return stored(who.Ceiling())
 	}
 	return nil
 }
 
-// stored returns a ceiling with the fields that all servers know.
-func stored(snap *state.Snapshot, c acl.Ceiling) *acl.Ceiling {
-	if snap.FeatureLevel() < feature.Gates {
-		c.Lenders = nil
-	}
-	return &acl.Ceiling{Limits: c.Limits, Lenders: c.Lenders}
-}
+// stored returns the part of a ceiling that a role or binding keeps.
+func stored(c acl.Ceiling) *acl.Ceiling { return &acl.Ceiling{Limits: c.Limits, Lenders: c.Lenders} }
 
 // lowerCeiling holds a role or binding that comes back from the trash to the rights of whoever brings it back. o may be nil.
-func lowerCeiling(who *acl.Principal, snap *state.Snapshot, o *kube.Object) (notes []string) {
+func lowerCeiling(who *acl.Principal, o *kube.Object) (notes []string) {
 	if o == nil || o.Ceiling == nil || who.Management {
 		return nil
 	}
-	o.Ceiling = stored(snap, o.Ceiling.And(who.Ceiling()))
+	o.Ceiling = stored(o.Ceiling.And(who.Ceiling()))
 	if who.App != "" {
 		o.Ceiling = nil
 	}

@@ -14,13 +14,11 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/releases"
 	"github.com/steppe-project/steppe/agent/server/storage/restores"
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/trash"
 )
@@ -33,7 +31,7 @@ func (h *Handlers) rollback(ctx context.Context, r *msg.RollbackRequest) (*msg.R
 	defer end()
 	namespace := r.RequestNamespace()
 	app, err := releases.Find(snap, namespace, r.Name)
-	if err := cmp.Or(fsm.Gate(feature.Apps, snap.FeatureLevel()), err); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	if err := h.catchUp(ctx, namespace, app); err != nil {

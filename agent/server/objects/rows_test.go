@@ -9,13 +9,12 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
 func TestRowsSayWhatObjectsHaveBecome(t *testing.T) {
-	w := newWorld(t, feature.Objects)
+	w := newWorld(t)
 	w.write(shop())
 	w.write(&request{Namespaces: []*tenancy.Namespace{{Name: "other"}}})
 	stored := func(namespace, group, kind string) msg.ObjectPut {

@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model/usage"
 )
 
-// senses implements releases.Senses, with calls that older nodes answer too.
+// senses implements releases.Senses.
 type senses struct {
 	*probe.Prober
 	answers func(*routing.Entry) []usage.Answers

@@ -17,13 +17,12 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
 // settingsWorld has the projects shop and blog, each with a service web, and a workload of Helm.
 func settingsWorld(t *testing.T) (*world, rpc.Caller) {
-	w := newWorld(t, feature.Apps)
+	w := newWorld(t)
 	srv := rpc.NewServer(rpc.Config{Logger: slog.New(slog.DiscardHandler)})
 	(&settings.Handlers{Store: w.Store, ReadIndex: w.ReadIndex, Secrets: w.cfg.Secrets, Write: w.Write, Caller: srv.Caller()}).Register(srv)
 	rpc.Handle(srv, msg.ImageInspect, func(_ context.Context, r *msg.ImageInspectRequest) (*msg.ImagesResponse, error) {
@@ -159,7 +158,7 @@ func TestCronActsOnlyForItsRunningApp(t *testing.T) {
 }
 
 func TestNoRehearsalOfAChangedFile(t *testing.T) {
-	w := newWorld(t, feature.Newest)
+	w := newWorld(t)
 	deploy := func(text string) *msg.ObjectsWriteRequest {
 		web := job("web")
 		web.EnforceIndex, web.Job.TaskGroups[0].Count = false, 0

@@ -7,12 +7,11 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
 func TestWhoWaitsForAWrite(t *testing.T) {
-	w := newWorld(t, feature.Newest)
+	w := newWorld(t)
 	w.Must(&fsm.UpsertQuota{Quota: &tenancy.Quota{Name: "shared"}})
 	for name, quota := range map[string]string{"a": "shared", "b": "shared", "c": ""} {
 		w.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: name, Quota: quota}})

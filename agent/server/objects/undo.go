@@ -1,7 +1,6 @@
 package objects
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -17,7 +16,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/trash"
@@ -43,7 +41,7 @@ func (h *Handlers) find(ctx context.Context, r *msg.TrashRequest, c acl.Capabili
 	if len(found) > 0 {
 		return found, nil
 	}
-	if err := cmp.Or(msg.CheckTrash(who, &trash.Entry{Ref: ref}, c), fsm.Gate(feature.Keeping, snap.FeatureLevel())); err != nil {
+	if err := msg.CheckTrash(who, &trash.Entry{Ref: ref}, c); err != nil {
 		return nil, err
 	}
 	return nil, model.Errorf(model.CodeNotFound, "no such %s is in the trash of namespace %q: steppe undo lists what is, and -from takes it out of a backup",
@@ -162,12 +160,7 @@ func (h *Handlers) prepareUndo(ctx context.Context, snap *state.Snapshot, comman
 	if err != nil {
 		return nil, err
 	}
-	notes = append(notes, lowerCeiling(rpc.PrincipalOf(ctx), snap, item.Object)...)
-	if item.Tenant != nil && item.Index != 0 && snap.FeatureLevel() < feature.Gates {
-		if err := checkNameUnused(snap, item); err != nil {
-			return nil, err
-		}
-	}
+	notes = append(notes, lowerCeiling(rpc.PrincipalOf(ctx), item.Object)...)
 	if err := h.rehearseUndo(ctx, snap, command, parts); err != nil {
 		return nil, err
 	}
@@ -179,16 +172,6 @@ func (h *Handlers) prepareUndo(ctx context.Context, snap *state.Snapshot, comman
 		Notes:      slices.Concat(notes, remarks(snap, command), removedImages(snap, command.Images), missing),
 		Incomplete: len(missing)+len(parts.Later) > 0,
 	}, nil
-}
-
-// checkNameUnused refuses to bring a namespace without an ID back after another one of its name, whose logs and backups it would get.
-func checkNameUnused(snap *state.Snapshot, item *trash.Item) error {
-	if seq.Any(snap.Trash(""), func(other *trash.Item) bool {
-		return other.Tenant != nil && other.Name == item.Name && other.Index > item.Index
-	}) {
-		return fsm.Gate(feature.Gates, snap.FeatureLevel())
-	}
-	return nil
 }
 
 // entailed returns the jobs, policies and objects that change when a trash item is restored.

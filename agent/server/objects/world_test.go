@@ -17,7 +17,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/policy"
@@ -46,15 +45,11 @@ func (w *world) Propose(ctx context.Context, cmds ...fsm.Command) ([]fsm.Outcome
 	return w.Log.Propose(ctx, cmds...)
 }
 
-func newWorld(t *testing.T, level feature.Level) *world {
+func newWorld(t *testing.T) *world {
 	w := &world{Log: memlog.New(), t: t, ctx: t.Context()}
-	w.Must(&fsm.FeatureLevel{Level: level})
 	w.Must(&fsm.SetMesh{Config: mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange, Port: mesh.DefaultPort}})
 	logger := slog.New(slog.DiscardHandler)
-	writeRecord := func(ctx context.Context, r *msg.VariableRequest) (*msg.VariableResponse, error) {
-		return w.WriteRecord(ctx, r)
-	}
-	vault := secrets.New(secrets.Config{ID: "self", Store: w.Store, Host: w, WriteRecord: writeRecord, Logger: logger})
+	vault := secrets.New(secrets.Config{ID: "self", Store: w.Store, Host: w, Logger: logger})
 	admission := admit.Config{Store: w.Store, Proposer: w, Region: model.DefaultRegion, Now: w.Now}
 	w.Handlers = New(Config{Store: w.Store, Host: w, Secrets: vault, Admission: admission, Now: w.Now})
 	srv := rpc.NewServer(rpc.Config{Logger: logger})

@@ -142,9 +142,6 @@ func (d *Driver) Start(ctx context.Context, r Request) (*operation.Operation, er
 	if err != nil {
 		return nil, err
 	}
-	if err := d.writer().Gate(begin); err != nil {
-		return nil, err
-	}
 	if len(r.With) > 0 && !r.DryRun {
 		release, err := d.writer().HoldRoom(ctx, r.With[0])
 		if err != nil {

@@ -19,7 +19,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/operation"
 )
 
@@ -34,7 +33,6 @@ type world struct {
 
 func newWorld(t *testing.T) *world {
 	w := &world{t: t, log: memlog.New(), calls: make(chan string), answers: make(chan error)}
-	w.log.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	w.Driver = New(Config{Store: w.log.Store, Host: w.log, Logger: slog.New(slog.DiscardHandler)})
 	w.Add(Kind{Name: "copy", Needs: rpc.Can(acl.Namespace, acl.AllocExec), Undo: w.step("undo"), Steps: []Step{
 		{Name: "load", Run: w.step("load")}, {Name: "swap", Run: w.step("swap"), Final: true},

@@ -6,7 +6,6 @@ import (
 	"github.com/steppe-project/steppe/agent/consensus/autopilot"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
-	"github.com/steppe-project/steppe/model"
 )
 
 func (h *Handlers) autopilotSet(ctx context.Context, r *msg.AutopilotConfigRequest) (*msg.CASResponse, error) {
@@ -15,11 +14,6 @@ func (h *Handlers) autopilotSet(ctx context.Context, r *msg.AutopilotConfigReque
 		return nil, err
 	}
 	body := &fsm.AutopilotConfig{Config: &config, CAS: r.CAS, Index: r.Config.ModifyIndex}
-	// Check here that all servers support these settings. Older servers would apply the command instead of rejecting it, so it
-	// must not reach the log.
-	if err := fsm.Gate(fsm.Needs(body), h.cfg.Store.Snapshot().FeatureLevel()); err != nil {
-		return nil, model.Errorf(model.CodeConflict, "EnableRedundancyZones and EnableCustomUpgrades: %w", err)
-	}
 	return h.set(ctx, r.RequestID, body)
 }
 

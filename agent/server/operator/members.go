@@ -9,7 +9,6 @@ import (
 
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // Member converts a gossip member to the Serf format that API clients expect.
@@ -44,7 +43,7 @@ func Member(m gossip.Member) *msg.Member {
 		if m.Meta.NonVoter {
 			tags["nonvoter"] = "1"
 		}
-		tags["feature_level"] = strconv.Itoa(max(m.Meta.Level, int(feature.Base)))
+		tags["feature_level"] = strconv.Itoa(m.Meta.Level)
 	}
 	if m.Meta.OnTrial {
 		tags["on_trial"] = "1"

@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/migrate"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -121,8 +122,12 @@ func (h *Handlers) snapshotPlan(ctx context.Context, st *rpc.Stream[rewind.Plan,
 func (h *Handlers) snapshotTake(ctx context.Context, st *rpc.Stream[msg.TrashResponse, msg.Chunk]) error {
 	ctx, archive := upload(ctx, st)
 	ref := archive.take
-	saved := state.New()
-	if _, err := h.cfg.Host.ReadSnapshot(ctx, archive, func(_ context.Context, r io.Reader) error { return saved.Restore(r) }); err != nil {
+	var saved *state.Store
+	_, err := h.cfg.Host.ReadSnapshot(ctx, archive, func(_ context.Context, r io.Reader) (err error) {
+		saved, err = migrate.Load(r, h.cfg.Store, h.cfg.Host.Now())
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	if ref == nil || ref.Kind == "" || ref.Name == "" || ref.Namespace == model.AllNamespaces {

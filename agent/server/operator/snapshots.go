@@ -6,36 +6,33 @@ import (
 	"strings"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/server/effects"
+	"github.com/steppe-project/steppe/agent/server/migrate"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/rewind"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
 // Restorer turns a snapshot into the state that a restore installs.
 type Restorer struct {
-	Region      string
-	Understands feature.Level
-	Store       *state.Store
-	Now         func() time.Time
-	Members     func() []gossip.Member
-	Secrets     func() *secrets.Handlers
+	Region  string
+	Store   *state.Store
+	Now     func() time.Time
+	Secrets func() *secrets.Handlers
 	// Certified reports whether the agent has a certificate of the cluster's own authority.
 	Certified func() bool
 }
 
-// load reads a snapshot into a scratch store, and refuses one that is unreadable or from another region.
+// load reads a snapshot into a scratch store and migrates it. It refuses one that is unreadable or from another region.
 func (r *Restorer) load(ctx context.Context, from io.Reader) (*state.Store, error) {
-	s := state.New()
-	if err := fsm.NewAt(s, r.Understands).Restore(from); err != nil {
+	s, err := migrate.Load(from, r.Store, r.Now())
+	if err != nil {
 		return nil, err
 	}
 	for j := range s.Snapshot().Jobs(state.Range{}) {
@@ -131,12 +128,6 @@ func (r *Restorer) Adopt(ctx context.Context, from io.Reader) (io.WriterTo, erro
 	}
 	if fsm.SameCluster(s.Snapshot(), live) {
 		return s.Snapshot(), nil
-	}
-	for _, m := range r.Members() {
-		if m.Meta.Server && m.Status != gossip.StatusLeft && feature.Level(m.Meta.Level) < feature.Holds {
-			return nil, model.Errorf(model.CodeConflict,
-				"the snapshot is of another cluster, and server %s is too old to keep its jobs on hold: upgrade that server first", m.Meta.Name)
-		}
 	}
 	ours := live.ClusterMetadata()
 	if ours == nil { // the cluster has only just been bootstrapped

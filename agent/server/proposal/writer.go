@@ -14,16 +14,7 @@ type Writer struct {
 	Proposer loop.Proposer
 }
 
-// Gate refuses a command that needs a feature level that the cluster has not reached. Such a
-// command must stay out of the log, because an older server would stop at it or misapply it.
-func (w Writer) Gate(body fsm.Body) error {
-	if _, activates := body.(*fsm.FeatureLevel); activates {
-		return nil // always allowed, or a cluster could never activate its first feature level
-	}
-	return fsm.Gate(fsm.Needs(body), w.Store.Snapshot().FeatureLevel())
-}
-
-// Propose checks a command with Gate and CheckRoom, commits it, and returns its outcome. A refusal by the state
+// Propose checks a command with fsm.CheckLevel and CheckRoom, commits it, and returns its outcome. A refusal by the state
 // machine is returned as the error. Commands with the same requestID are applied only once; it may be empty.
 // The commands in before are applied first, in the same log entry; the first refusal is returned.
 func (w Writer) Propose(ctx context.Context, requestID string, body fsm.Body, before ...fsm.Body) (fsm.Outcome, error) {
@@ -37,7 +28,7 @@ func (w Writer) Propose(ctx context.Context, requestID string, body fsm.Body, be
 	}
 	var cmds []fsm.Command
 	for _, b := range append(before, body) {
-		if err := w.Gate(b); err != nil {
+		if err := fsm.CheckLevel(w.Store.Snapshot(), b); err != nil {
 			return fsm.Outcome{}, err
 		}
 		cmd, err := fsm.NewCommand(b)

@@ -11,6 +11,7 @@ import (
 
 func TestWriter(t *testing.T) {
 	log := memlog.New()
+	log.Must(&fsm.LowerLevel{Level: feature.Previous})
 	w := Writer{Store: log.Store, Proposer: log}
 	for _, c := range []struct {
 		name      string
@@ -19,11 +20,11 @@ func TestWriter(t *testing.T) {
 		code      model.Code
 		logged    bool
 	}{
-		{"a command of a later level stays out of the log", "", &fsm.UseVariableKey{ID: "k"}, model.CodeConflict, false},
-		{"the first level can be activated", "r", &fsm.FeatureLevel{Level: feature.Newest}, "", true},
+		{"a command of the newest level stays out of the log", "", &fsm.ConfineJobs{}, model.CodeConflict, false},
+		{"that level can be activated", "r", &fsm.FeatureLevel{Level: feature.Newest}, "", true},
 		{"a repeated request gets its first outcome", "r", &fsm.FeatureLevel{Level: feature.Newest}, "", true},
 		{"a refusal is the error", "", &fsm.FeatureLevel{Level: feature.Newest}, model.CodeConflict, true},
-		{"the command passes at its level", "", &fsm.UseVariableKey{ID: "k"}, "", true},
+		{"the command passes at its level", "", &fsm.ConfineJobs{}, "", true},
 	} {
 		before := len(log.Entries())
 		_, err := w.Propose(t.Context(), c.requestID, c.body)

@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
@@ -20,8 +19,7 @@ func meshState(mode string) *state.Snapshot {
 	x.Put(&mesh.Config{Mode: mode})
 	for name, attributes := range map[string]map[string]string{
 		"joined":   {mesh.AttrSupported: "1"},
-		"old":      {},
-		"rootless": {model.AttrLevel: fmt.Sprint(int(feature.Mesh))},
+		"rootless": {},
 		"troubled": {mesh.AttrSupported: "1", mesh.AttrProblem: "a route overlaps"},
 	} {
 		x.Put(&model.Node{ID: name, Name: name, Status: model.NodeStatusReady, Attributes: attributes})
@@ -30,7 +28,7 @@ func meshState(mode string) *state.Snapshot {
 	x.Put(&mesh.Peer{NodeID: "joined", PublicKey: "k", Blocks: []string{"10.208.0.0/24"}})
 	for i, a := range []struct{ namespace, job, node, group, driver, task, status string }{
 		{"default", "container", "joined", "", "docker", "", model.ClientRunning},
-		{"default", "container", "old", "", "docker", "", model.ClientRunning},
+		{"default", "container", "rootless", "", "docker", "", model.ClientRunning},
 		{"default", "container", "troubled", "", "docker", "", model.ClientRunning},
 		{"default", "bridged", "joined", "bridge", "exec", "", model.ClientRunning},
 		{"default", "ended", "joined", "", "exec", "", model.ClientComplete},
@@ -64,7 +62,7 @@ func TestMeshNamesWhatIsNotCovered(t *testing.T) {
 		return b.String()
 	}
 	const (
-		nodes = "old: its agent is older than the network: upgrade it\nrootless: its agent cannot make networks, which needs root\ntroubled: a route overlaps\n"
+		nodes = "rootless: its agent cannot make networks, which needs root\ntroubled: a route overlaps\n"
 		first = "default/container 2: its node has not joined\ndefault/host 1: it uses the machine's network\n"
 		team  = "team/cni 1: it uses the network cni/lan\nteam/plain 1: it uses the machine's network\n"
 	)

@@ -9,11 +9,9 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -30,12 +28,7 @@ func (q *Queries) objectsList(ctx context.Context, r *msg.StatusRequest) (*msg.O
 }
 
 func objectsOf(who *acl.Principal, snap *state.Snapshot, namespace string) (*msg.ObjectsListResponse, error) {
-	if err := fsm.Gate(feature.Objects, snap.FeatureLevel()); err != nil {
-		return nil, model.Errorf(model.CodeNotFound, "%v", err) // same code as older servers return, so clients need only one fallback
-	}
-	out := &msg.ObjectsListResponse{Commits: snap.FeatureLevel() >= feature.Sharing, Releases: snap.FeatureLevel() >= feature.Apps}
-	out.Stacks = snap.FeatureLevel() >= feature.Stacks
-	out.BindsLate, out.Deploys = snap.BindsLate(), snap.FeatureLevel() >= feature.Apps
+	out := &msg.ObjectsListResponse{Commits: true, Releases: true, Deploys: true, Stacks: true, BindsLate: true} // 0.5.0 reads these
 	if !who.May(acl.Namespace, namespace, acl.ReadJob) {
 		return out, nil
 	}

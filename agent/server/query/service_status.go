@@ -13,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/insight"
 )
 
@@ -258,10 +257,6 @@ func (d *describer) silent(j *model.Job, a *model.Allocation, t *model.Task) *in
 		return p
 	}
 	switch {
-	case d.snap.Node(a.NodeID).Attributes[model.AttrServices] == "":
-		return problem("upgrade that agent", "%s is on node %s, whose agent is too old to register services", a.Name, a.NodeName)
-	case d.snap.FeatureLevel() < feature.Services:
-		return nil // the finish method reports that the feature level is too low
 	case a.JobVersion != j.Version:
 		return problem("see steppe job status "+j.ID, "%s still runs version %d of the job", a.Name, a.JobVersion)
 	case t != nil && a.TaskStates[t.Name] != nil && a.TaskStates[t.Name].State == "dead":
@@ -359,9 +354,6 @@ func (d *describer) finish(s *insight.Service) {
 		return cmp.Or(strings.Compare(a.NodeName, b.NodeName), strings.Compare(a.ID, b.ID))
 	})
 	switch address := d.snap.ServiceAddress(s.Namespace, s.Name, ""); {
-	case d.snap.FeatureLevel() < feature.Services:
-		s.Problems = append(s.Problems, problem("upgrade all servers; see steppe operator feature list",
-			"the catalogue needs feature level %d, and the cluster is at %d", feature.Services, d.snap.FeatureLevel()))
 	case address != nil:
 		long := s.Name + "." + s.Namespace
 		s.Address, s.Names = address.Address, []string{s.Name, long, long + ".svc.steppe"}

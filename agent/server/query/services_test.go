@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 func shopJob(count int) fsm.Body {
@@ -41,11 +40,9 @@ func TestWhyNoEndpoint(t *testing.T) {
 		body fsm.Body
 		want string
 	}{
-		{shopJob(1), "needs feature level"},
-		{&fsm.FeatureLevel{Level: feature.Services}, "is not placed"},
+		{shopJob(1), "is not placed"},
 		{&fsm.SettleAddresses{Range: model.DefaultServiceRange}, "is not placed"},
-		{shopPlan("a"), "too old"},
-		{shopNode(map[string]string{model.AttrServices: "1"}), "is starting"},
+		{shopPlan("a"), "is starting"},
 		{shopReport("a", "web", "critical", 80), `check "alive" of shop.g[0] on node n1 fails: refused`},
 		{shopReport("a", "web", "passing", 0), "has no port"},
 		{shopReport("a", "web", "passing", 80), ""},
@@ -70,7 +67,7 @@ func TestWhyNoEndpoint(t *testing.T) {
 
 func TestReadyInstances(t *testing.T) {
 	s := newStage()
-	for _, b := range []fsm.Body{&fsm.FeatureLevel{Level: feature.Services}, shopNode(nil), shopJob(5)} {
+	for _, b := range []fsm.Body{shopNode(nil), shopJob(5)} {
 		s.Must(b)
 	}
 	for id, v := range map[string][2]string{"a": {"web", "passing"}, "b": {"web", "critical"},

@@ -41,9 +41,6 @@ func (q *Queries) openVariable(ctx context.Context, r *msg.IDQuery,
 				return res, err
 			}
 			if sealed == nil {
-				if o := snap.ObjectOfRecord(ns, r.ID); o != nil && mayReadRecord(rpc.PrincipalOf(ctx), o) {
-					res.resp.Variables = []*model.Variable{o.Record()}
-				}
 				return res, nil
 			}
 			res.index = sealed.ModifyIndex
@@ -75,7 +72,7 @@ func (q *Queries) variableList(ctx context.Context, r *msg.IDQuery) (*msg.Variab
 	return run(ctx, q, &r.QueryOptions, table(state.TableVariables),
 		func(snap *state.Snapshot) (result[msg.VariablesResponse], error) {
 			part := state.Range{Namespace: namespaceOf(&r.QueryOptions), Prefix: r.Prefix, From: from, Reverse: r.Reverse}
-			rows := withRecords(ctx, snap, part, listable(ctx, snap, part))
+			rows := listable(ctx, snap, part)
 			list, next, err := page(rows, &r.QueryOptions, nil, func(v *model.Variable) string { return v.Namespace + "." + v.Path })
 			return result[msg.VariablesResponse]{&msg.VariablesResponse{Variables: list}, snap.TableIndex(state.TableVariables), next}, err
 		})

@@ -3,14 +3,12 @@ package restarts
 import (
 	"cmp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/restart"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -132,11 +130,8 @@ func stateOf(a *model.Allocation, task string) *model.TaskState {
 
 // methodFor chooses the way in which an instance restarts.
 func (p *progress) methodFor(snap *state.Snapshot, a *model.Allocation) method {
-	// An older node would hold a successor back until its predecessor has ended.
-	nodeLevel, _ := strconv.Atoi(cmp.Or(snap.Node(a.NodeID), &model.Node{}).Attributes[model.AttrLevel])
-	schedules := min(snap.FeatureLevel(), feature.Level(nodeLevel)) >= feature.Stacks && !snap.SchedulerConfig().RestoreHold
 	startsFirst := reconcile.StartsFirst(a, snap.Job(a.Namespace, a.JobID)) && !a.Migrating() && cannotStart(a) == ""
-	if schedules && startsFirst && !p.KeepsAllocations() {
+	if startsFirst && !p.KeepsAllocations() && !snap.SchedulerConfig().RestoreHold {
 		return handOver
 	}
 	return p.stopFirst()

@@ -125,7 +125,7 @@ func (s *service) anonymousVolume(dir string) string { return s.p.Name + "_" + s
 // only one instance, so that it keeps its data when the service is scaled.
 func (s *service) declareAnonymous() {
 	for _, dir := range s.anonymous {
-		b := s.host.group.Add("volume", s.anonymousLabel(dir)).Recent().Set("type", "host").Set("source", s.anonymousVolume(dir))
+		b := s.host.group.Add("volume", s.anonymousLabel(dir)).Set("type", "host").Set("source", s.anonymousVolume(dir))
 		b.Set("create", true).Set("access_mode", model.AccessSingleWriter)
 		setNonZero(b, "per_alloc", !s.host.everywhere())
 	}

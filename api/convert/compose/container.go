@@ -108,7 +108,7 @@ func (s *service) process() {
 	}
 	setNonZero(s.config, "interactive", s.StdinOpen || s.Tty)
 	if s.Tty {
-		s.config.SetRecent("tty", true, nil)
+		s.config.Set("tty", true)
 	}
 }
 
@@ -143,8 +143,7 @@ func (s *service) container() {
 func (s *service) resolver() {
 	c, h := s.config, s.host
 	c.Set("hostname", h.instanceSetting(h.hostname())).Set("extra_hosts", slices.Sorted(slices.Values(h.ExtraHosts.AsList(":"))))
-	servers, earlier := h.nameServers()
-	c.SetRecent("dns_servers", servers, earlier).Set("dns_search_domains", []string(h.DNSSearch)).Set("dns_options", h.DNSOpts)
+	c.Set("dns_servers", h.nameServers()).Set("dns_search_domains", []string(h.DNSSearch)).Set("dns_options", h.DNSOpts)
 	if strings.Contains(h.NetworkMode, ":") { // service.join has already reported this network mode as unsupported
 		return
 	}
@@ -260,16 +259,12 @@ func (s *service) cpu(b *convert.Block, reserved, limit float64) {
 	mhzOf := func(cores float64) int64 { return int64(math.Round(cores * model.NominalCoreMHz)) }
 	mhz := cmp.Or(mhzOf(reserved), (s.CPUShares*usualCPU+usualShares-1)/usualShares)
 	most := mhzOf(cmp.Or(limit, float64(s.CPUS), float64(s.CPUQuota)/float64(cmp.Or(s.CPUPeriod, usualPeriod))))
-	if most > 0 && s.p.isOlder() {
-		s.note("cpus", differs, `the limit does not hold until the cluster has the feature "stacks"`)
-		most = 0
-	}
 	if most > 0 && mhz > max(most, usualCPU) {
 		s.note("cpus", differs, "the service reserves %d MHz and not %d, because this limit allows no more", max(most, usualCPU), mhz)
 		mhz = max(most, usualCPU)
 	}
 	setNonZero(b, "cpu", mhz)
 	if most > 0 {
-		b.SetRecent("cpu_limit", convert.CPULimit(most), nil)
+		b.Set("cpu_limit", convert.CPULimit(most))
 	}
 }

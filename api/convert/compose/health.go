@@ -54,10 +54,8 @@ func (s *service) writeHealth() {
 	case probe(s.HealthCheck) != nil:
 		s.writeCheck(settings)
 	case !s.checksImage(), s.ends():
-	case s.p.isOlder():
-		s.p.note(s.p.at("services"), differs, `an image's own HEALTHCHECK is not run until the cluster has the feature "stacks"`)
 	default:
-		b := s.task.Add("image_check").Recent()
+		b := s.task.Add("image_check")
 		setNonZero(b, "interval", settings.Interval)
 		setNonZero(b, "timeout", settings.Timeout)
 		setNonZero(b, "start_period", settings.StartPeriod)

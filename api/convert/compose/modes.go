@@ -12,7 +12,6 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/confine"
-	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -82,7 +81,7 @@ func (s *service) markedDirectories(b *bindMount, written bool) []string {
 			dirs[dir] = true
 		}
 	}
-	if written && s.p.hasOwners() && !s.predatesMarks() {
+	if written && s.p.hasOwners() {
 		return keys(dirs)
 	}
 	return slices.DeleteFunc(keys(dirs), func(dir string) bool {
@@ -90,21 +89,6 @@ func (s *service) markedDirectories(b *bindMount, written bool) []string {
 		return err != nil || !s.p.isRestricted(info)
 	})
 }
-
-// predatesMarks reports whether a version up to 0.4 has made the service's directories in the project's volume. They keep their
-// modes, so marks would only restart it.
-func (s *service) predatesMarks() bool {
-	job := s.p.ownJobs[s.host.Name]
-	if job == nil || job.TaskGroups[0].Volumes[projectVolume] == nil {
-		return false
-	}
-	return !slices.ContainsFunc(job.TaskGroups[0].Tasks, func(t *model.Task) bool {
-		return slices.ContainsFunc(t.Templates, func(f *model.Template) bool { return f.EmbeddedTmpl == markText && openMode().MatchString(f.Perms) })
-	})
-}
-
-// openMode matches the modes of directories that are not restricted, which get marks only since then.
-var openMode = lazy.Regexp(`^07[57][57]$`)
 
 // markText is the template of a mark, which is an empty file.
 const markText = "{{/* the mode of this directory */}}"

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"net/netip"
 	"regexp"
 	"slices"
 	"strconv"
@@ -105,18 +104,10 @@ func (s *service) fixedAddresses() {
 	}
 }
 
-// nameServers returns the servers of the dns field, and the value that version 0.1 wrote for it. That version
-// omitted servers that would have hidden service names; now the node resolves those names first, as Docker does.
-func (s *service) nameServers() (now []string, earlier any) {
+// nameServers returns the servers of the dns field. The node resolves service names before it asks them, as Docker does.
+func (s *service) nameServers() []string {
 	s.p.texts = append(append(s.p.texts, s.DNS...), s.ExtraHosts.AsList(" ")...)
-	public := !slices.ContainsFunc(s.DNS, func(text string) bool {
-		addr, _ := netip.ParseAddr(text)
-		return !addr.IsGlobalUnicast() || addr.IsPrivate()
-	})
-	if len(s.p.services) > 1 && s.NetworkMode == "" && (public || len(s.DependsOn) > 0) {
-		return s.DNS, nil
-	}
-	return s.DNS, []string(s.DNS)
+	return s.DNS
 }
 
 // names returns the service's name followed by its aliases. As in Docker, a service that shares another's network
@@ -216,7 +207,8 @@ func (s *service) listenPorts(names []string) []int {
 
 // writeServices writes the blocks for one name in the catalogue: one for each port and node port. Node ports are
 // written only for the service's first name.
-func (s *service) writeServices(name string, first bool, ports []int) (blocks []*convert.Block) {
+func (s *service) writeServices(name string, first bool, ports []int) {
+	var blocks []*convert.Block
 	headless := s.oneOf("deploy.endpoint_mode", s.Deploy.EndpointMode, "vip", "dnsrr") == "dnsrr" || strings.HasPrefix(name, tasksPrefix)
 	if len(ports) == 0 && s.hasAddress() && !s.ends() {
 		blocks = append(blocks, s.tag(s.task.Add("service").Set("name", name), name, first, nil))
@@ -232,7 +224,7 @@ func (s *service) writeServices(name string, first bool, ports []int) (blocks []
 			if i == 0 && s.hasAddress() {
 				s.tag(b, name, first, nodePort.tags)
 			} else {
-				b.SetRecent("tags", nodePort.tags, nil)
+				b.Set("tags", nodePort.tags)
 			}
 			setNonZero(b, "node_port", nodePort.number)
 			setNonZero(b, "headless", headless)
@@ -250,7 +242,6 @@ func (s *service) writeServices(name string, first bool, ports []int) (blocks []
 			blocks[0].AddRoute(r)
 		}
 	}
-	return blocks
 }
 
 // tag sets a service block's tags. "all-ports" makes every port reachable, at least from the same node. The service's first
@@ -264,7 +255,7 @@ func (s *service) tag(b *convert.Block, name string, first bool, more []string) 
 	if strings.HasSuffix(name, "."+Domain(s.p.site.Prefix)) {
 		tags = append(tags, seq.Map(s.networks(), func(network string) string { return networkTag + strings.ReplaceAll(network, ".", "_") })...)
 	}
-	return b.SetRecent("tags", append(tags, more...), tags[:1])
+	return b.Set("tags", append(tags, more...))
 }
 
 func (s *service) hasAddress() bool { return s.NetworkMode != "none" && s.NetworkMode != "host" }
@@ -289,16 +280,11 @@ func (s *service) registerNames() {
 	}
 	var moved []string
 	for i, name := range names {
-		plain := s.catalog[name][0] == name
-		if !plain {
+		if s.catalog[name][0] != name {
 			moved = append(moved, s.catalog[name][0])
 		}
 		for k, announced := range s.catalog[name] {
-			for _, b := range s.writeServices(announced, i+k == 0, ports) {
-				if plain && k > 0 || strings.HasPrefix(name, tasksPrefix) {
-					b.Recent()
-				}
-			}
+			s.writeServices(announced, i+k == 0, ports)
 		}
 	}
 	if len(ports) > 0 {

@@ -157,7 +157,7 @@ func (s *service) sharedVolumes() []string {
 func (s *service) declareMarkers() {
 	slices.Sort(s.markers)
 	for _, name := range slices.Compact(s.markers) {
-		b := s.group.Add("volume", name).Recent().Set("type", "host").Set("source", name).Set("create", true)
+		b := s.group.Add("volume", name).Set("type", "host").Set("source", name).Set("create", true)
 		b.Set("access_mode", model.AccessMultiWriter).Set("sticky", true)
 		setNonZero(b, "per_alloc", s.spreads())
 	}

@@ -105,13 +105,7 @@ func (s *service) addPort(at convert.Place, port types.ServicePortConfig, label 
 	b := s.group.One("network").Add("port", label).Set("to", port.Target).Set("host_network", hostNetworks[port.HostIP])
 	setNonZero(b, "static", static)
 	protocol, family := s.limits(port)
-	if !s.p.isOlder() {
-		b.SetRecent("protocol", protocol, nil).SetRecent("family", family, nil)
-	} else if family != "" {
-		s.p.note(at, differs, `ports: it is open for IPv4 and IPv6, and for TCP and UDP, until the cluster has the feature "stacks"`)
-	} else if protocol != "" {
-		s.p.note(s.p.at("services"), differs, `ports are open for TCP and UDP until the cluster has the feature "stacks"`)
-	}
+	b.Set("protocol", protocol).Set("family", family)
 	if why := s.whyOnOwnNode(port); why != "" && s.p.stack && port.Mode != "host" {
 		s.p.note(at, differs, "ports: it is open only on the nodes that run the service, because %s", why)
 	}

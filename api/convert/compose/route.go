@@ -183,9 +183,6 @@ func (s *service) addRoute(r tags.Route) {
 			other, convert.DescribeRoute(r.Route))
 	}
 	r.Weight = cmp.Or(r.Weight, convert.UsualWeight)
-	if note := s.p.options.FitRoute(r.Route); note != "" {
-		s.note(field, differs, "%s", note)
-	}
 	for _, host := range r.Hosts {
 		s.p.proxy.placed[host] = append(s.p.proxy.placed[host], &routing.Entry{Service: "service " + s.Name, Route: r.Route})
 	}

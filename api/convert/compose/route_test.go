@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/routing"
 )
 
 const (
@@ -245,12 +244,4 @@ func TestAutoscalingDoesNotEndSilently(t *testing.T) {
 		convert.Options{}, func(Outline) (Site, error) { return site, nil })
 	must(t, err)
 	contains(t, fmt.Sprint(seq.Map(r.Notes, func(n convert.Note) string { return n.Text })), "autoscaling ends", field)
-}
-
-func TestRoutesForOlderServers(t *testing.T) {
-	text := "services:" + webService + usesGuard + guard + "headers.accesscontrolalloworiginlist=https://a.test"
-	job := listOf(applied(t, Site{Name: "shop"}, convert.Options{OlderRoutes: func() bool { return true }}, text))[0]
-	if r := routing.Blocks(job)[0].Route; r.CORS != nil || r.ResponseHeaders["Access-Control-Allow-Origin"] != "https://a.test" {
-		t.Errorf("got %+v, want a fixed header in place of CORS", r)
-	}
 }

@@ -54,7 +54,7 @@ func (s *service) schedule() {
 	}
 	s.placement()
 	s.autoscale()
-	s.group.SetRecent("on_success", s.onSuccess(), nil)
+	s.group.Set("on_success", s.onSuccess())
 	staysDown := s.restart(s.group) >= 0 || s.onSuccess() == model.SuccessFails
 	if staysDown && !s.everywhere() {
 		s.group.Add("reschedule").Set("attempts", 0).Set("unlimited", false)
@@ -109,7 +109,7 @@ func (s *service) dependencies() {
 			condition = "healthy"
 			switch {
 			case probe(other.HealthCheck) != nil:
-			case other.checksImage() && !s.p.isOlder():
+			case other.checksImage():
 				s.note("depends_on."+name, differs, "if the image of %s has no HEALTHCHECK, it counts as healthy once it runs", name)
 			default:
 				s.note("depends_on."+name, refused, "it has no health check: give %s a healthcheck with a test", name)
@@ -157,7 +157,7 @@ func (s *service) isPeriodic() bool {
 func (s *service) onSuccess() string {
 	serves := len(s.Ports)+len(s.Expose)+len(s.routes) > 0 || probe(s.HealthCheck) != nil
 	switch {
-	case s.isGuest() || s.ends() || s.p.isOlder():
+	case s.isGuest() || s.ends():
 		return ""
 	case s.isPeriodic() && !serves:
 		return model.SuccessRepeats
@@ -232,7 +232,7 @@ func (s *service) update() {
 		b.Set("max_parallel", parallel)
 	}
 	if s.p.stack && s.everywhere() { // Swarm makes no pause between nodes besides the delay
-		b.SetRecent("stagger", wait, nil)
+		b.Set("stagger", wait)
 	}
 	wait += s.timeToFail()
 	if wait > usualDeadline/2 { // leave time for the image pull, which counts towards the deadline
@@ -243,7 +243,7 @@ func (s *service) update() {
 		s.note(field+"failure_action", differs, "a failure halts the update, and the release is taken back")
 	}
 	if u.Order != "start-first" && !s.everywhere() {
-		b.SetRecent("order", cmp.Or(u.Order, model.OrderAuto), nil)
+		b.Set("order", cmp.Or(u.Order, model.OrderAuto))
 	}
 	if u.Order == "start-first" && (s.everywhere() || s.hasStaticPort()) {
 		s.note(field+"order", differs, "the old instance stops first, because a node has room for one")

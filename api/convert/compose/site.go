@@ -189,15 +189,15 @@ func (s *service) claimNames() {
 	}
 }
 
-// Searches reports whether a converted job needs a node whose name server supports search domains.
-func Searches(job *model.Job) bool {
+// hasSearchConstraint reports whether a converted job needs a node whose name server supports search domains.
+func hasSearchConstraint(job *model.Job) bool {
 	return slices.ContainsFunc(job.Constraints, func(c *model.Constraint) bool { return strings.Contains(c.LTarget, model.AttrServicesSearch) })
 }
 
 // searches reports whether the project needs search domains because other projects register names on its networks.
 // Once true it stays true, so that the project's jobs do not change whenever another project comes or goes.
 func (p *project) searches() bool {
-	if slices.ContainsFunc(p.site.Own, Searches) {
+	if slices.ContainsFunc(p.site.Own, hasSearchConstraint) {
 		return true
 	}
 	for name := range p.taken {
@@ -210,8 +210,7 @@ func (p *project) searches() bool {
 
 // finish writes the job's meta, and returns the job.
 func (s *service) finish() *convert.Job {
-	p, labels := s.p, eachValue(s.otherLabels(s.Deploy.Labels), convert.Literal)
-	meta := maps.Clone(labels)
+	p, meta := s.p, eachValue(s.otherLabels(s.Deploy.Labels), convert.Literal)
 	meta[model.MetaSearch] = strings.Join(append([]string{Domain(p.site.Prefix)}, s.networks()...), ",")
 	if s.id != s.Name || len(s.guests) > 0 {
 		names := seq.Map(s.members(), func(member *service) string { return member.Name })
@@ -220,12 +219,11 @@ func (s *service) finish() *convert.Job {
 	if s.extension.Release != "" {
 		meta[apps.MetaRelease] = s.extension.Release
 	}
-	s.job.SetRecent("meta", meta, labels)
-	job := &convert.Job{Namespace: p.options.Namespace, ID: s.id, From: s.at(""), Earlier: s.job.Earlier}
+	s.job.Set("meta", meta)
+	job := &convert.Job{Namespace: p.options.Namespace, ID: s.id, From: s.at("")}
 	job.FollowsTags = p.stack || slices.ContainsFunc(s.members(), func(m *service) bool { return m.PullPolicy == "always" })
-	if p.needsSearch { // an older node ignores search domains, and would resolve to the other project
+	if p.needsSearch { // every node has the attribute, but stored jobs have this constraint: without it, the next apply would change them
 		s.job.AddBefore(s.group, "constraint").Set("attribute", "${attr."+model.AttrServicesSearch+"}").Set("operator", "is_set")
-		job.Earlier = nil
 	}
 	job.HCL = s.job.Bytes()
 	return job

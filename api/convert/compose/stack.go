@@ -103,6 +103,3 @@ func (s *service) composeSign() *sign {
 	}
 	return nil
 }
-
-// isOlder reports whether the cluster lacks the feature level Stacks.
-func (p *project) isOlder() bool { return p.options.OlderStacks != nil && p.options.OlderStacks() }

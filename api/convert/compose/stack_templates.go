@@ -67,9 +67,6 @@ func (s *service) fillService(field, text string) string {
 	if !understood {
 		s.note(field, differs, "a {{...}} in it stays text: only plain fields such as %s, and index .Service.Labels, are filled in", slotTemplate)
 	}
-	if strings.Contains(text, slotTemplate) && s.p.isOlder() {
-		s.note(field, refused, `%s needs a cluster with the feature "stacks": see steppe operator feature list`, slotTemplate)
-	}
 	return text
 }
 

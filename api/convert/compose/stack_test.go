@@ -1,10 +1,7 @@
 package compose
 
 import (
-	"strings"
 	"testing"
-
-	"github.com/steppe-project/steppe/api/convert"
 )
 
 func TestStacks(t *testing.T) {
@@ -39,17 +36,6 @@ func TestStacks(t *testing.T) {
 		{"restart: on-failure\n    expose: [80]", `on_success = "fail"`},
 	} {
 		contains(t, convertService(t, c.yaml), c.want)
-	}
-}
-
-func TestAnOlderClusterGetsNoNewSettings(t *testing.T) {
-	inProject(t, map[string]string{"c.yaml": "services: {a: {image: a, ports: ['0.0.0.0:80:80', '81:81'], restart: on-failure, cpus: 2}}"})
-	got := outcome(t, convert.Options{OlderStacks: func() bool { return true }}, "c.yaml")
-	contains(t, got, "open for IPv4 and IPv6", "ports are open for TCP and UDP until", "HEALTHCHECK is not run until", "also restarts after exit code 0")
-	for _, setting := range []string{"image_check", "on_success", "protocol", "family", "cpu_limit"} {
-		if strings.Contains(got, setting) {
-			t.Errorf("it has %s:\n%s", setting, got)
-		}
 	}
 }
 

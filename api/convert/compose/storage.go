@@ -149,8 +149,7 @@ func (s *service) storage() {
 		case v.Volume != nil && v.Volume.Subpath != "":
 			s.volumePath(v.Source, v.Volume.Subpath, v)
 		case v.Volume != nil && v.Volume.NoCopy: // mounting a subpath keeps the image's files from being copied in
-			s.volumePath(v.Source, ".", v).Recent()
-			setNonZero(s.task.Add("volume_mount").Former().Set("volume", v.Source).Set("destination", v.Target), "read_only", v.ReadOnly)
+			s.volumePath(v.Source, ".", v)
 		default:
 			setNonZero(s.task.Add("volume_mount").Set("volume", v.Source).Set("destination", v.Target), "read_only", v.ReadOnly)
 		}
@@ -162,10 +161,10 @@ func (s *service) storage() {
 		s.object("configs", "/", types.FileReferenceConfig(ref), types.FileObjectConfig(s.p.Configs[ref.Source]))
 	}
 	for _, dir := range s.anonymous {
-		s.task.Add("volume_mount").Recent().Set("volume", s.anonymousLabel(dir)).Set("destination", dir)
+		s.task.Add("volume_mount").Set("volume", s.anonymousLabel(dir)).Set("destination", dir)
 	}
 	mounts := seq.Select(s.mounts, func(text string) bool { return !slices.Contains(s.anonymous, path.Clean(text)) })
-	s.config.SetRecent("volumes", seq.Map(mounts, s.instanceSetting), seq.Map(s.mounts, s.instanceSetting)).Set("tmpfs", seq.Map(tmpfs, convert.Setting))
+	s.config.Set("volumes", seq.Map(mounts, s.instanceSetting)).Set("tmpfs", seq.Map(tmpfs, convert.Setting))
 }
 
 func (s *service) tmpfs(text string) string {

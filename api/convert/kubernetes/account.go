@@ -39,11 +39,6 @@ func (w *workload) asksAccountFiles() bool {
 	return valueOr(cmp.Or(w.pod.AutomountServiceAccountToken, usual), w.late())
 }
 
-// hasAccountFiles reports whether the pod's containers get the files of its service account.
-func (w *workload) hasAccountFiles() bool {
-	return w.asksAccountFiles() && !w.all.options.NoKubernetesAPI
-}
-
 // noteAccount adds a note to the report on how a pod's service account is converted, if the pod names an account or asks for
 // the account's files to be mounted.
 func (w *workload) noteAccount() {
@@ -53,10 +48,8 @@ func (w *workload) noteAccount() {
 		if w.account() != kube.DefaultAccount && w.all.named[w.sibling(accountKind, w.account())] == nil {
 			w.note(line, differs, "service account %q does not exist: the pod starts, and its token works once you create the account", w.account())
 		}
-	case w.hasAccountFiles():
-		w.note(line, mapped, "service account %q: the pod may do what the ACL policies of job %q allow", w.account(), w.id)
 	case w.asksAccountFiles():
-		w.note(line, differs, "service account %q: its files are missing until the cluster has the feature \"kubernetes objects\"", w.account())
+		w.note(line, mapped, "service account %q: the pod may do what the ACL policies of job %q allow", w.account(), w.id)
 	case w.account() != kube.DefaultAccount:
 		w.note(line, dropped, "service account %q: the pod gets its files only with automountServiceAccountToken: true", w.account())
 	}
@@ -66,9 +59,9 @@ func (w *workload) noteAccount() {
 func (t *task) accountFiles() {
 	own := func(m volumeMount) bool { return strings.TrimPrefix(path.Clean(m.MountPath), "/var") == accountMount }
 	switch {
-	case !t.hasAccountFiles():
+	case !t.asksAccountFiles():
 	case !t.late():
-		t.block.Add("identity").Recent().Set("kubernetes", true)
+		t.block.Add("identity").Set("kubernetes", true)
 	case !slices.ContainsFunc(t.c.VolumeMounts, own):
 		t.block.Add("identity").Set("kubernetes", true).Set("service_account", t.account())
 	}

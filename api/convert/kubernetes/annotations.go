@@ -347,12 +347,5 @@ func (o *annotations) cors() {
 		o.note(o.lineOf("enable-cors"), differs, "enable-cors: no CORS headers are added: %s", problems[0])
 		return
 	}
-	o.setCORS(&o.route, c, o.lineOf("enable-cors"))
-}
-
-func (d *document) setCORS(r *model.Route, c *model.RouteCORS, line int) {
-	r.CORS = c
-	if note := d.all.options.FitRoute(r); note != "" {
-		d.note(line, differs, "%s", note)
-	}
+	o.route.CORS = c
 }

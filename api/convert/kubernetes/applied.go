@@ -61,8 +61,6 @@ type Applied struct {
 	EarlierPolicies map[*convert.Policy]bool
 	// Before holds the previous job file of each job that the sources affect but do not define.
 	Before map[*convert.Job][]byte
-	// BeforeEarlier holds the same job files as Before, in the form in which version 0.1 wrote them.
-	BeforeEarlier map[*convert.Job][]byte
 }
 
 // Apply converts sources together with the objects that were applied before, so that applying
@@ -125,7 +123,7 @@ func (c *converter) hasClaims(records []*model.Variable) bool {
 // conversion in the argument "before".
 func (c *converter) since(before *converter) (*Applied, error) {
 	out := &Applied{
-		Result: c.result, Before: map[*convert.Job][]byte{}, BeforeEarlier: map[*convert.Job][]byte{},
+		Result: c.result, Before: map[*convert.Job][]byte{},
 		Released: map[*convert.Job]*model.Variable{}, EarlierPolicies: map[*convert.Policy]bool{},
 		Workloads: map[*convert.Job]Workload{}, Affected: map[*convert.Job]*model.Variable{}, Custom: c.custom,
 	}
@@ -139,9 +137,7 @@ func (c *converter) since(before *converter) (*Applied, error) {
 	}
 	out.Notes = slices.DeleteFunc(out.Notes, func(n convert.Note) bool { return before.noted[n] })
 	for _, d := range c.documents {
-		// Older CLIs fail when they read a record of a kind that they do not convert.
-		unwanted := c.options.NoKubernetesAPI && (d.Kind == policyKind || d.Kind == accountKind)
-		if !d.earlier && d.Kind != "Namespace" && !unwanted {
+		if !d.earlier && d.Kind != "Namespace" {
 			v, err := d.record(sameJobs[d])
 			if err != nil {
 				return nil, err
@@ -174,7 +170,7 @@ func (c *converter) jobsSince(before *converter, out *Applied) (same map[*docume
 		case !both.Changed():
 			continue
 		default:
-			out.Before[job], out.BeforeEarlier[job] = old.HCL, old.Earlier()
+			out.Before[job] = old.HCL
 		}
 		out.Jobs = append(out.Jobs, job)
 	}
@@ -205,7 +201,7 @@ func (c *converter) recall(records []*model.Variable) {
 
 func (c *converter) readRecord(v *model.Variable) *document {
 	d := &document{all: c, earlier: true, namespace: v.Namespace, place: convert.Place{File: v.Path, Line: 1}}
-	d.stray = fmt.Sprintf("; to forget the object: steppe var purge -namespace %s %s", v.Namespace, v.Path)
+	d.stray = fmt.Sprintf("; to forget the object: kubectl delete -n %s %s", v.Namespace, strings.TrimPrefix(v.Path, Records))
 	d.stored = []byte(v.Items[kube.RecordManifest])
 	d.waits, d.isManaged = v.Items[RecordWaiting] != "", v.Items[RecordManaged] != ""
 	manifest, err := c.readStored(v, d.stored)

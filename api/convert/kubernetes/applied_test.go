@@ -94,10 +94,6 @@ func TestServiceAccountDecidesUnlessThePodDoes(t *testing.T) {
 				t.Errorf("%+v: got %v", c, got)
 			}
 		}
-		r, err := Apply([]convert.Source{{Name: "f", Data: []byte(account + workload)}}, convert.Options{NoKubernetesAPI: true}, &memory{})
-		if err != nil || len(r.Records) != 1 || strings.Contains(string(r.Jobs[0].HCL), "identity") {
-			t.Errorf("%+v: older servers get what they do not know, or %v", c, err)
-		}
 	}
 }
 

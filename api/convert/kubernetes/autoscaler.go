@@ -81,7 +81,7 @@ func (d *document) readAutoscaler() {
 		return w.namespace == d.namespace && w.name == target.Name && strings.EqualFold(w.Kind, target.Kind)
 	})
 	switch group, _, _ := strings.Cut(target.APIVersion, "/"); {
-	case strings.Contains(group, ".") && d.all.bindsLate():
+	case strings.Contains(group, ".") && d.all.options.InCluster:
 		a.checkForCustomKind(target)
 	case !hasWord("deployment statefulset replicaset replicationcontroller", strings.ToLower(target.Kind)):
 		d.note(target.line("kind"), refused, "scaleTargetRef: a %s has no replicas to change: name a Deployment or a StatefulSet", target.Kind)
@@ -100,7 +100,6 @@ func (d *document) readAutoscaler() {
 // checkForCustomKind judges an autoscaler that is part of no job. The leader writes its target's subresource scale.
 func (a *autoscaler) checkForCustomKind(target objectReference) {
 	a.note(0, mapped, "scaling of the %s %q, from %d to %d replicas", target.Kind, target.Name, a.min, a.max)
-	a.awaitsUpgrade(target.line("kind"), refused, "scaling a custom kind")
 	for _, m := range a.spec.Metrics {
 		if m.Type == "Pods" || m.Type == "Object" {
 			a.note(m.line("type"), refused, "a %s is scaled by Resource, ContainerResource and External metrics: write one of these", target.Kind)

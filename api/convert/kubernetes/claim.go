@@ -102,7 +102,6 @@ func (d *document) checkPluginFields(c *claim) {
 	if !c.isBlock() && from == nil {
 		return
 	}
-	d.awaitsUpgrade(c.line(""), refused, "volumeMode: Block or dataSource")
 	stored := d.all.options.Existing(convert.VolumeQuery{Namespace: d.namespace, Name: c.source, PerAlloc: c.perAlloc, WantsCSI: true})
 	b, line := cmp.Or(c.backing, &backing{}), c.line("volumeMode")
 	switch {

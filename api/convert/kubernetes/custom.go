@@ -21,7 +21,7 @@ func (c *converter) mayStore(group, kind string, unmapped *rule) bool {
 	case group == gatewayGroup, strings.Contains(group, ".") && !strings.HasSuffix(group, ".k8s.io"):
 		return true
 	case hasWord(storedKinds, kind):
-		return c.options.BindsLate != nil && c.options.BindsLate()
+		return c.options.InCluster
 	}
 	return strings.Contains(group, ".") && unmapped == nil && !slices.Contains(kinds, kind)
 }

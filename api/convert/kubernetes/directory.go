@@ -146,7 +146,7 @@ func (t *task) expandSubPaths(mounts []mount) {
 		case !v.rendered() && filepath.IsLocal(text) && !strings.ContainsAny(text, "$:"):
 			m.SubPath = path.Clean(text)
 		case !t.late():
-			t.note(line, refused, "subPathExpr: write a fixed subPath, or apply the manifest to a cluster whose agents are all upgraded")
+			t.note(line, refused, "subPathExpr: write a fixed subPath, or apply the manifest with steppe apply")
 		default:
 			m.subPathEnv = fmt.Sprint("STEPPE_SUBPATH_", i)
 			t.env[m.subPathEnv] = value{{call: "localPath (" + v.pipeline() + ")"}}

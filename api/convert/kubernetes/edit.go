@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -62,16 +61,8 @@ type Workload struct {
 	Before, After *convert.Job
 	// Waiting describes the missing object that the workload waits for, or is empty.
 	Waiting string
-	// unclaimed is a pointer, because released programs may compare workloads.
-	unclaimed *[]string
-}
-
-// Unclaimed names the claims that the workload mounts, and that do not exist.
-func (w *Workload) Unclaimed() []string {
-	if w.unclaimed == nil {
-		return nil
-	}
-	return *w.unclaimed
+	// Unclaimed names the claims that the workload mounts, and that do not exist.
+	Unclaimed []string
 }
 
 // ClaimHold returns the constraint that keeps a job from being placed after its claim's data has gone to the trash.
@@ -83,7 +74,7 @@ func ClaimHold() *model.Constraint {
 // Such a job is from steppe apply or from an earlier release. It reports whether it has begun a wait.
 func (w *Workload) AwaitClaims(job *model.Job) bool {
 	held := job == nil || slices.ContainsFunc(job.Constraints, func(c *model.Constraint) bool { return *c == *ClaimHold() })
-	for _, name := range w.Unclaimed() {
+	for _, name := range w.Unclaimed {
 		has := func(v *model.VolumeRequest) bool { return v.Source == name }
 		if w.Waiting == "" && (held || !slices.ContainsFunc(job.Group(job.ID).VolumeRequests(), has)) {
 			w.Waiting = fmt.Sprintf("it waits for the claim %q", name)
@@ -111,10 +102,30 @@ func SameJobFile(a, b []byte) bool {
 	return bytes.Equal(a, b) || bytes.Equal(essence(a), essence(b))
 }
 
-// WithoutRootCheck returns a job file without its run_as_non_root settings, as older versions converted it. An existing
-// workload keeps that form until its pods change, because adding the setting would restart it, or stop it if it runs as root.
-func WithoutRootCheck(file []byte) []byte {
-	return regexp.MustCompile(`(?m)^        run_as_non_root += true\n`).ReplaceAll(file, nil)
+// laterSettings are those that the stored job files of older releases may lack.
+var laterSettings = lazy.Regexp(`(?m)^ +(run_as_non_root|cpu_limit|force_pull|tty|ipc_mode|termination_log) += .*\n|` +
+	`^ +identity \{\n +kubernetes = true\n +\}\n`)
+
+// Recognize reports whether a stored job file was converted from the workload, by any release. If so, it also returns the new
+// job file without the settings that the stored one has never got.
+func (w *Workload) Recognize(stored []byte) (alike []byte, ok bool) {
+	if w.Before == nil {
+		return nil, false
+	}
+	if SameJobFile(stored, w.Before.HCL) || SameJobFile(stored, w.After.HCL) {
+		return w.After.HCL, true
+	}
+	ifStored := func(setting []byte) []byte {
+		name := fmt.Appendf(nil, " %s ", bytes.Fields(setting)[0])
+		if bytes.Contains(w.Before.HCL, name) && !bytes.Contains(stored, name) {
+			return nil
+		}
+		return setting
+	}
+	if !SameJobFile(stored, laterSettings().ReplaceAllFunc(w.Before.HCL, ifStored)) {
+		return nil, false
+	}
+	return laterSettings().ReplaceAllFunc(w.After.HCL, ifStored), true
 }
 
 // editedCluster gives a conversion the variables of an Edit.
@@ -255,7 +266,7 @@ func workloadsOf(before, after *converter) []Workload {
 		job := after.result.Jobs[i]
 		out = append(out, Workload{
 			Kind: w.Kind, Name: w.name, Before: former[w.sibling(w.Kind, w.name)], After: job, Waiting: strings.Join(w.awaited, "; "),
-			unclaimed: new(w.unclaimed),
+			Unclaimed: w.unclaimed,
 		})
 	}
 	return out

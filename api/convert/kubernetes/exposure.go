@@ -40,8 +40,8 @@ func (d *document) checkExposure(s *service, found []*workload) {
 	case len(s.exposure.Ranges) > kube.MaxSourceRanges:
 		d.note(line, refused, "it has more than %d source ranges: join some", kube.MaxSourceRanges)
 	case !d.late() || slices.ContainsFunc(found, func(w *workload) bool { return !w.late() }):
-		d.note(line, refused, "a job file has no source ranges, so the port would be open to all: apply the manifests to an upgraded cluster, "+
-			"and restart a workload that is older than that")
+		d.note(line, refused, "a job file has no source ranges, so the port would be open to all: use steppe apply, "+
+			"with the files of the workloads too")
 	}
 }
 

@@ -21,11 +21,12 @@ const workloadKinds = "Deployment StatefulSet DaemonSet ReplicaSet ReplicationCo
 // form is what a workload remembers so that its job, and with it its pods, change no sooner than in Kubernetes.
 //
 // A job has one of two forms. The early one stands by itself: it has its Services and the keys of its ConfigMaps. The late one
-// leaves those to the cluster. A workload takes the late form when it is new or its pods change anyway, and then keeps it.
+// leaves those to the cluster. A workload takes the late form when it is new, its pods change anyway or its file is applied, and
+// then keeps it.
 type form struct {
-	isLate, staysEarly bool
-	// Likewise, jobs used to hold the variables of Services, and to lack CPU limits. That stays so while keepsPods is set.
-	leftLinks, tookCPULimits, keepsPods bool
+	// isLate and nodeLinks describe the stored job. Older releases wrote jobs without either, and such a job stays as it is while
+	// keepsPods is set.
+	isLate, nodeLinks, keepsPods bool
 	// firstMeta, if set, has the labels and annotations with which a Pod, or the template of a ReplicaSet, began. Its job keeps them.
 	firstMeta *podMeta
 	// pausedTemplate, if set, is the JSON of the pod template that a paused Deployment runs.
@@ -38,42 +39,20 @@ type form struct {
 type podMeta struct{ Labels, Annotations labels }
 
 // late reports whether the object is converted to the form that a cluster binds at run time.
-func (d *document) late() bool { return d.isLate || !d.staysEarly && d.all.bindsLate() }
+func (d *document) late() bool { return d.isLate || !d.keepsPods && d.all.options.InCluster }
 
 // memoLinks marks a workload for which linksOnNode is true.
 const memoLinks = "links"
 
 // linksOnNode reports whether the job leaves all variables of Services to the node.
-func (d *document) linksOnNode() bool {
-	possible := d.all.options.LinksOnNodes
-	return d.late() && (d.leftLinks || !d.keepsPods && possible != nil && possible())
-}
+func (d *document) linksOnNode() bool { return d.late() && (d.nodeLinks || !d.keepsPods) }
 
-// memoCPULimits marks a workload for which limitsCPU is true.
+// memoCPULimits marks every workload. 0.5.0 reads this, and without it would leave out the CPU limits.
 const memoCPULimits = "cpu_limits"
-
-// limitsCPU reports whether the job gets the CPU limits of its containers.
-func (d *document) limitsCPU() bool {
-	older := d.all.options.OlderStacks
-	return d.tookCPULimits || !d.keepsPods && (older == nil || !older())
-}
-
-func (c *converter) bindsLate() bool { return c.options.BindsLate != nil && c.options.BindsLate() }
-
-// awaitsUpgrade reports whether an older server may still become the leader, and notes that with a verdict. Such a one would pass over a field.
-func (d *document) awaitsUpgrade(line int, verdict convert.Verdict, field string) bool {
-	older := d.all.options.OlderPods != nil && d.all.options.OlderPods()
-	if older {
-		d.note(line, verdict, "%s: it works once all servers are upgraded: see steppe operator feature list", field)
-	}
-	return older
-}
 
 func (f *form) recallForm(items map[string]string) error {
 	f.isLate, f.pausedTemplate = items[kube.MemoLate] != "", items[kube.MemoPaused]
-	f.staysEarly = items[RecordJob] != "" && !f.isLate
-	f.leftLinks, f.keepsPods = items[memoLinks] != "", items[RecordJob] != ""
-	f.tookCPULimits = items[memoCPULimits] != ""
+	f.nodeLinks, f.keepsPods = items[memoLinks] != "", items[RecordJob] != ""
 	if err := json.Unmarshal([]byte(cmp.Or(items[kube.MemoClasses], "{}")), &f.terms); err != nil {
 		return err
 	}
@@ -87,7 +66,7 @@ func (d *document) memoForm(items map[string]string, structured map[string]any) 
 	if d.job != "" && d.linksOnNode() {
 		items[memoLinks] = "true"
 	}
-	if d.job != "" && d.limitsCPU() {
+	if d.job != "" {
 		items[memoCPULimits] = "true"
 	}
 	if d.pausedTemplate != "" {
@@ -115,7 +94,7 @@ func (d *document) succeed(last *document) {
 	}
 	same := reflect.DeepEqual(containersGist(plainAt(d.manifest(), "spec")), containersGist(running))
 	switch {
-	case d.paused() && (last.pausedTemplate != "" || !last.paused() && d.all.bindsLate()):
+	case d.paused() && (last.pausedTemplate != "" || !last.paused() && d.all.options.InCluster):
 		text, _ := json.Marshal(running["template"]) // cannot fail: it has only maps, lists and scalars
 		d.pausedTemplate, same = string(text), true
 		d.inherit(last, true)
@@ -124,8 +103,8 @@ func (d *document) succeed(last *document) {
 	case hasWord("ReplicaSet ReplicationController", d.Kind) && d.isLate:
 		same = d.keepTemplateMeta(last) || same
 	}
-	d.staysEarly = same && !d.isLate
-	d.leftLinks, d.tookCPULimits, d.keepsPods = last.leftLinks, last.tookCPULimits, same
+	// Controllers write through the API at any time, and a new form would run a Job or a Pod that has ended again.
+	d.nodeLinks, d.keepsPods = last.nodeLinks, same && (d.all.editing || d.paused() || hasWord("Job Pod", d.Kind))
 	d.terms, d.keepsTerms = last.terms, same
 }
 
@@ -157,7 +136,7 @@ func (d *document) keepFirstMeta(last *document) bool {
 	first, now := cmp.Or(last.firstMeta, last.podMeta()), d.podMeta()
 	switch {
 	case maps.Equal(first.Labels, now.Labels) && maps.Equal(first.Annotations, now.Annotations):
-	case d.isLate, last.firstMeta != nil, d.all.bindsLate() && !bytes.Contains(last.stored, []byte(`"downwardAPI"`)):
+	case d.isLate, last.firstMeta != nil, d.all.options.InCluster && !bytes.Contains(last.stored, []byte(`"downwardAPI"`)):
 		d.firstMeta = first
 	default: // only a new job brings them into its files
 		d.note(0, differs, "its containers restart for this change")
@@ -195,7 +174,7 @@ func (w *workload) holdTemplate() {
 		}
 		w.spec.Template = podTemplate{}
 		w.read(template.root, "template", &w.spec.Template)
-	case w.spec.Paused && !(w.all.bindsLate() && w.awaits(line, resumed)):
+	case w.spec.Paused && !(w.all.options.InCluster && w.awaits(line, resumed)):
 		w.note(line, refused, "paused: delete the line, and use steppe deployment pause")
 	}
 }

@@ -19,7 +19,6 @@ import (
 type editor struct {
 	t           *testing.T
 	late, whole bool
-	links       bool
 	rows        []*kube.Object
 	written     map[string]string // jobs and policies by name
 	converted   int               // the stored objects in the last edit
@@ -46,8 +45,7 @@ func (n *editor) send(text string, deletes bool) {
 		}
 	}
 	out, err := edit.Convert(convert.Options{
-		Namespace: "default", BindsLate: func() bool { return n.late }, Network: func() convert.Network { return convert.NetworkOn },
-		LinksOnNodes: func() bool { return n.links }, OlderStacks: func() bool { return !n.links },
+		Namespace: "default", InCluster: n.late, Network: func() convert.Network { return convert.NetworkOn },
 	})
 	if err != nil || len(out.Refusals) > 0 {
 		n.t.Fatalf("%s: got %v and %+v, want no refusal", text, err, out)
@@ -162,24 +160,13 @@ func TestScopeDoesNotGrowWithTheNamespace(t *testing.T) {
 	}
 }
 
-func TestOlderServersWouldPassOverSomeFields(t *testing.T) {
-	o := convert.Options{Waits: true, BindsLate: func() bool { return true }, OlderPods: func() bool { return true }}
-	for _, text := range []string{
-		inCronJob("schedule: '@daily', concurrencyPolicy: Replace"), inPod("priorityClassName: system-node-critical"), claimWith("volumeMode: Block"),
-		"{kind: Pod, metadata: {name: p}, spec: {schedulingGates: [{name: a}], containers: [{name: c, image: i}]}}",
-	} {
-		if got := outcomeWith(t, text, o); !strings.Contains(got, "once all servers are upgraded") || strings.Contains(got, "priority =") {
-			t.Errorf("%s\ngot %s", text, got)
-		}
-	}
-}
-
 func TestServiceVariablesLeaveAJobOnlyWithItsPods(t *testing.T) {
 	n := &editor{t: t, late: true, written: map[string]string{}}
 	old := app("web", "", "args: [$(DB_SERVICE_PORT), $(DB_PORT)]", "enableServiceLinks: false")
 	n.send(serviceFor("db", "app: db"), false)
 	n.send(old, false)
-	n.links = true
+	delete(n.rows[1].Memo, memoLinks) // as an older release has stored it
+	n.send(old, false)
 	for _, step := range []struct {
 		text, want string
 		changes    bool
@@ -195,26 +182,6 @@ func TestServiceVariablesLeaveAJobOnlyWithItsPods(t *testing.T) {
 		n.send(step.text, false)
 		if job := n.written["web"]; (job != before) != step.changes || !strings.Contains(job, step.want) {
 			t.Fatalf("want %+v, got\n%s\nafter\n%s", step, job, before)
-		}
-	}
-}
-
-func TestAWorkloadGetsItsCPULimitOnlyWithNewPods(t *testing.T) {
-	const limit = "resources: {limits: {cpu: 1500m}}"
-	n := &editor{t: t, late: true, written: map[string]string{}}
-	for i, step := range []struct {
-		text              string
-		upgraded, limited bool
-	}{
-		{app("web", "", limit, ""), false, false},
-		{app("web", "replicas: 3", limit, ""), true, false},
-		{app("web", "replicas: 3", limit+", args: [a]", ""), true, true},
-		{app("web", "replicas: 4", limit+", args: [a]", ""), true, true},
-	} {
-		n.links = step.upgraded
-		n.send(step.text, false)
-		if got := strings.Contains(n.written["web"], "cpu_limit = 1.5"); got != step.limited {
-			t.Errorf("step %d:\n%s", i, n.written["web"])
 		}
 	}
 }

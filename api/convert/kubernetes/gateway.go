@@ -357,7 +357,7 @@ func (d *document) corsFilter(r *route, f httpFilter) {
 	if strings.Contains(strings.Join(c.AllowOrigins, " "), "//*.") {
 		d.note(f.line("cors"), differs, "cors: a wildcard stands for one label, not for several")
 	}
-	d.setCORS(&r.Route, cors, f.line("cors"))
+	r.Route.CORS = cors
 }
 
 func (d *document) modifyHeaders(f httpFilter, headers map[string]string, m headerModifier) map[string]string {

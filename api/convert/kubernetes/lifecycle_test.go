@@ -10,7 +10,7 @@ import (
 
 func latePod(t *testing.T, inPod, inContainer, more string) string {
 	text := fmt.Sprintf("{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{name: c, image: i, %s}], %s}}\n%s", inContainer, inPod, more)
-	return strings.Join(strings.Fields(outcomeWith(t, text, convert.Options{BindsLate: func() bool { return true }})), " ")
+	return strings.Join(strings.Fields(outcomeWith(t, text, convert.Options{InCluster: true})), " ")
 }
 
 func TestLatePods(t *testing.T) {
@@ -67,7 +67,7 @@ func TestLatestWithoutAPolicyIsWarnedOf(t *testing.T) {
 	for image, want := range map[string]bool{`"i"`: true, `"i:latest"`: true, `"i:1"`: false, `"localhost/i"`: false, `"i","imagePullPolicy":"Always"`: false} {
 		manifest := `{"apiVersion":"v1","kind":"Pod","metadata":{"name":"p"},"spec":{"containers":[{"name":"c","image":` + image + `}]}}`
 		edit := &Edit{Kind: "Pod", Name: "p", Manifest: []byte(manifest), Items: func(string) map[string]string { return nil }}
-		out, err := edit.Convert(convert.Options{Namespace: "default", BindsLate: func() bool { return true }})
+		out, err := edit.Convert(convert.Options{Namespace: "default", InCluster: true})
 		if err != nil || strings.Contains(fmt.Sprint(out.Warnings), "latest is pulled") != want {
 			t.Errorf("%s: got %+v and %v, want a warning: %v", image, out, err, want)
 		}

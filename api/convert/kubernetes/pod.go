@@ -16,7 +16,6 @@ import (
 const (
 	stopsWhenCutOff = "an instance stops when its node has not reached the servers for 30s, so that it never runs twice, " +
 		"unless a host volume without auto_promote ties it to that node"
-	lateCPULimit  = `it holds from the next change of the pods on, once the cluster has the feature "stacks"`
 	softClaimSize = "the volume is a directory on one node, and its size is not limited unless a quota demands that"
 	softLimit     = "the limit is not enforced"
 	lateRemoval   = "the servers' job_gc_threshold says when finished jobs are removed"
@@ -25,7 +24,7 @@ const (
 
 // IsGeneral reports whether a warning describes Steppe rather than its object, so that one for a whole chart is enough.
 func IsGeneral(warning string) bool {
-	general := []string{stopsWhenCutOff, lateCPULimit, softClaimSize, softLimit, lateRemoval, softRecreate}
+	general := []string{stopsWhenCutOff, softClaimSize, softLimit, lateRemoval, softRecreate}
 	return slices.ContainsFunc(general, func(text string) bool { return strings.HasSuffix(warning, text) })
 }
 
@@ -97,7 +96,6 @@ func (w *workload) readinessGates(g *convert.Block) {
 func (w *workload) schedulingGates() {
 	line := w.pod.line("schedulingGates")
 	for _, gate := range w.pod.SchedulingGates {
-		w.awaitsUpgrade(line, refused, "schedulingGates")
 		if w.Kind != "Pod" || !w.awaits(line, "the removal of its scheduling gate %q", gate.Name) {
 			w.note(line, refused, "schedulingGates: a controller can open them only for a Pod that is applied by itself: delete them")
 		}

@@ -31,11 +31,12 @@ func (w *workload) checks(service *convert.Block, e endpoint, restarts bool) {
 				check.Set("address_mode", "alloc") // a program that listens only on localhost is not ready
 			}
 		}
-		if c.LivenessProbe != nil && restarts {
-			check := w.liveness(service, e, c)
-			if w.livenessGrace(c) > 0 {
-				check.Former()
-			}
+		switch {
+		case c.LivenessProbe == nil || !restarts:
+		case w.livenessGrace(c) == 0:
+			w.liveness(service, e, c)
+		default: // the check is in writeLiveness's service, but stored jobs have the meta here too
+			failOnWarnings(service, e, c.LivenessProbe)
 		}
 		switch p := c.StartupProbe; {
 		case p == nil, w.late():
@@ -59,10 +60,15 @@ func (w *workload) delay(check *convert.Block, p *probe) {
 	}
 }
 
-func (w *workload) probe(service *convert.Block, e endpoint, c container, name string, p *probe) *convert.Block {
+// failOnWarnings makes exit code 1 of a probe's command a failure, as in Kubernetes, instead of a warning.
+func failOnWarnings(service *convert.Block, e endpoint, p *probe) {
 	if p.Exec != nil && len(p.Exec.Command) > 0 {
-		service.Set("meta", literals(e.labels, labels{"steppe.warnings": "critical"})) // make exit code 1 a failure, as in Kubernetes, instead of a warning
+		service.Set("meta", literals(e.labels, labels{"steppe.warnings": "critical"}))
 	}
+}
+
+func (w *workload) probe(service *convert.Block, e endpoint, c container, name string, p *probe) *convert.Block {
+	failOnWarnings(service, e, p)
 	return w.fillCheck(service.Add("check").Set("name", c.Name+"-"+name), e, c, p)
 }
 
@@ -147,7 +153,7 @@ func (w *workload) writeLiveness(g *convert.Block) {
 			continue
 		}
 		if b == nil {
-			b = g.Add("service").Recent().Set("name", w.id+"-liveness").Set("headless", true).Set("on_update", "ignore")
+			b = g.Add("service").Set("name", w.id+"-liveness").Set("headless", true).Set("on_update", "ignore")
 		}
 		if w.late() {
 			b.Set("name", model.PodChecks+".liveness")
@@ -156,12 +162,11 @@ func (w *workload) writeLiveness(g *convert.Block) {
 	}
 }
 
-func (w *workload) liveness(service *convert.Block, e endpoint, c container) *convert.Block {
+func (w *workload) liveness(service *convert.Block, e endpoint, c container) {
 	grace := seconds(max(1, w.livenessGrace(c)))
 	check := w.probe(service, e, c, "live", c.LivenessProbe)
 	if w.late() {
 		w.delay(check, c.LivenessProbe)
 	}
 	check.Add("check_restart").Set("limit", 1).Set("grace", grace) // 1 is enough: failures count only once the check is critical
-	return check
 }

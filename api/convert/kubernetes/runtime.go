@@ -46,9 +46,6 @@ func (w *workload) applyClasses() {
 	if !w.earlier && !w.keepsTerms {
 		w.terms = classTerms{Priority: w.priority()}
 		w.readRuntimeClass()
-		if !w.terms.isZero() && w.awaitsUpgrade(0, differs, "a class's priority, scheduling or overhead") {
-			w.terms = classTerms{}
-		}
 	}
 	w.pod.NodeSelector = merged(w.pod.NodeSelector, w.terms.NodeSelector)
 	w.pod.Tolerations = slices.Concat(w.pod.Tolerations, w.terms.Tolerations)

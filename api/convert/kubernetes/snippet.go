@@ -46,7 +46,6 @@ func (o *annotations) snippets() {
 		case !ok:
 			o.refuse(name, "only gzip and fixed headers are understood, and skipping the rest could drop a protection: "+
 				"delete it if the service is safe without it")
-		case o.awaitsUpgrade(o.lineOf(name), refused, name):
 		case name == "server-snippet":
 			o.note(o.lineOf(name), differs, "server-snippet: it applies to the paths of this Ingress, and not to others of its hosts")
 		}

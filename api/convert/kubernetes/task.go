@@ -72,7 +72,7 @@ func (t *task) write(index int, mounts []mount) {
 		case strings.HasPrefix(c.Image, "localhost/"):
 			t.note(c.line("imagePullPolicy"), differs, "Always: no registry has this image, so the one that was loaded runs")
 		default:
-			t.config.SetRecent("force_pull", true, nil)
+			t.config.Set("force_pull", true)
 		}
 	case "Never":
 		t.note(c.line("imagePullPolicy"), differs, "Never: a node that lacks the image pulls it; load it first: docker save %s | steppe image load -", c.Image)
@@ -81,10 +81,10 @@ func (t *task) write(index int, mounts []mount) {
 		t.config.Set("interactive", true)
 	}
 	if c.Tty {
-		t.config.SetRecent("tty", true, nil)
+		t.config.Set("tty", true)
 	}
 	if len(t.containers()) > 1 && !t.pod.HostIPC {
-		t.config.SetRecent("ipc_mode", "group", nil)
+		t.config.Set("ipc_mode", "group")
 	}
 	t.pod.mapUsers(t.config)
 	if t.pod.ShareProcessNamespace {
@@ -93,7 +93,7 @@ func (t *task) write(index int, mounts []mount) {
 	if t.late() {
 		c.TerminationMessagePath = cmp.Or(c.TerminationMessagePath, "/dev/termination-log")
 	}
-	t.config.SetRecent("termination_log", convert.Setting(c.TerminationMessagePath), nil)
+	t.config.Set("termination_log", convert.Setting(c.TerminationMessagePath))
 	t.runtime()
 	t.names()
 	t.user()
@@ -169,7 +169,7 @@ func (t *task) user() {
 		t.note(line("runAsGroup"), differs, "runAsGroup: without runAsUser it is an additional group")
 	}
 	if nonRoot := valueOr(cmp.Or(own.RunAsNonRoot, pod.RunAsNonRoot), false); nonRoot && user == nil {
-		t.config.SetRecent("run_as_non_root", true, nil)
+		t.config.Set("run_as_non_root", true)
 	} else if nonRoot && *user == 0 {
 		t.note(line("runAsUser"), refused, "runAsUser: 0 contradicts runAsNonRoot: change one")
 	}
@@ -220,7 +220,6 @@ func (t *task) privileges() {
 		if !filepath.IsLocal(p.LocalhostProfile) {
 			t.fail(p.line("localhostProfile"), "localhostProfile must be a path below the nodes' /var/lib/kubelet/seccomp, such as profiles/web.json")
 		}
-		t.awaitsUpgrade(p.line("type"), refused, "seccompProfile")
 		options = append(options, "seccomp=localhost/"+convert.Setting(p.LocalhostProfile))
 	} else if special(p) {
 		options = append(options, "seccomp=unconfined")
@@ -284,10 +283,8 @@ func (t *task) resources() {
 	if cpu+overhead.CPU > 0 {
 		b.Set("cpu", cpu+overhead.CPU)
 	}
-	if cpuLimit > 0 && t.limitsCPU() {
-		b.SetRecent("cpu_limit", convert.CPULimit(int64(cpuLimit+overhead.CPU)), nil)
-	} else if cpuLimit > 0 {
-		t.note(r.lineOf("limits", "cpu"), differs, "limits.cpu: "+lateCPULimit)
+	if cpuLimit > 0 {
+		b.Set("cpu_limit", convert.CPULimit(int64(cpuLimit+overhead.CPU)))
 	}
 	memory, limit := t.amounts(r, "memory", mebibyte)
 	memory = max(leastMemory, cmp.Or(memory, min(limit, unstatedMemory), unstatedMemory))

@@ -142,7 +142,7 @@ var unmappedKinds = []rule{
 	{"Role ClusterRole", dropped, noRoles},
 	{"RoleBinding ClusterRoleBinding", differs, noRoles + "; the application may need it, such as for discovery"},
 	{"CustomResourceDefinition APIService MutatingWebhookConfiguration ValidatingWebhookConfiguration", refused,
-		"no job file stands for it: use kubectl, or steppe apply once all servers are upgraded"},
+		"no job file stands for it: use kubectl, or steppe apply"},
 	{"RuntimeClass", mapped, "the pods of these files that name it run under its handler"},
 	{"PriorityClass", mapped, "the pods of these files that name it get a priority from its value"},
 	{"StorageClass PodSecurityPolicy PodTemplate ControllerRevision Event Node Lease",

@@ -180,7 +180,7 @@ func (w *workload) write() {
 	w.ownPorts()
 	w.group(job.Add("group", w.id), w.count)
 	w.notePermissions()
-	w.all.result.Jobs = append(w.all.result.Jobs, &convert.Job{Namespace: w.namespace, ID: w.id, From: w.place, HCL: job.Bytes(), Earlier: job.Earlier})
+	w.all.result.Jobs = append(w.all.result.Jobs, &convert.Job{Namespace: w.namespace, ID: w.id, From: w.place, HCL: job.Bytes()})
 }
 
 func (w *workload) group(g *convert.Block, count int) {
@@ -283,7 +283,7 @@ func (w *workload) rollout(g *convert.Block, count int, staticPort bool) {
 func (w *workload) statefulness(b *convert.Block, s *strategy) int {
 	r := s.RollingUpdate
 	w.note(0, differs, stopsWhenCutOff)
-	if !w.all.bindsLate() { // otherwise apply follows the stored policy
+	if !w.all.options.InCluster { // otherwise apply follows the stored policy
 		w.noteKeptVolumes("volumes")
 	}
 	if s.Type == "OnDelete" {
@@ -356,8 +356,7 @@ func (w *workload) periodic(b *convert.Block) {
 	case "Forbid":
 		b.Set("prohibit_overlap", true)
 	case "Replace": // the leader deletes the earlier runs of a stored CronJob
-		w.awaitsUpgrade(s.line("concurrencyPolicy"), refused, "Replace")
-		if !w.all.bindsLate() {
+		if !w.all.options.InCluster {
 			b.Set("prohibit_overlap", true)
 			w.note(s.line("concurrencyPolicy"), refused, "Replace: a job file stops no run for the next: apply the manifest, or write Forbid")
 		}

@@ -17,11 +17,8 @@ import (
 // Tenant identifies the namespace on whose behalf an image is requested.
 type Tenant struct {
 	Namespace string
-	// Index tells the namespace from others that had its name. It is 0 if the servers are too old to say.
+	// Index tells the namespace from others that had its name. It is 0 if that is not known.
 	Index uint64
-	// Exempt marks a job that was stored before access to images was restricted by namespace. It may use the
-	// images that were stored then, which have no owner.
-	Exempt bool
 }
 
 // Key returns the form in which an image's record lists the tenant.
@@ -68,7 +65,7 @@ func (a audience) serves(t *Tenant, loaded bool) bool {
 	switch {
 	case a.Access == public:
 		return true
-	case a.Access == "" && (t == nil || t.Exempt || loaded): // an image from an archive has no registry that could grant access
+	case a.Access == "" && (t == nil || loaded): // an image from an archive has no registry that could grant access
 		return true
 	}
 	return t != nil && slices.ContainsFunc(a.Namespaces, t.is)

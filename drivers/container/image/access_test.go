@@ -52,10 +52,8 @@ func TestPrivateImageServesThoseWhoCanPullIt(t *testing.T) {
 		})
 	})
 	for _, name := range []string{ref, img.digest(), h.host + "/private@" + img.digest(), other.push(t, "copy", "1", img)} {
-		for _, tenant := range []*Tenant{teamA, {Namespace: "a", Exempt: true}} {
-			if _, err := s.Pull(t.Context(), Request{Ref: name, Tenant: tenant}, nil); err == nil {
-				t.Errorf("%s serves %+v", name, tenant)
-			}
+		if _, err := s.Pull(t.Context(), Request{Ref: name, Tenant: teamA}, nil); err == nil {
+			t.Errorf("%s serves another namespace", name)
 		}
 	}
 	if _, err := s.LoadOwn(t.Context(), dockerArchive(t, "x", layer, tarOf(t)), "x", *teamA); err == nil {
@@ -109,13 +107,18 @@ func TestImageFromBeforeOwners(t *testing.T) {
 	}
 	s.background.Wait()
 	s.images[img.digest()].audience = audience{}
-	for _, c := range []struct {
-		tenant *Tenant
-		serves bool
-	}{{teamB, false}, {&Tenant{Namespace: "b", Exempt: true}, true}, {teamB, true}, {teamA, false}} {
-		if _, err := s.Pull(t.Context(), Request{Ref: ref, Tenant: c.tenant}, nil); (err == nil) != c.serves {
-			t.Errorf("%+v: %v", c.tenant, err)
-		}
+	serves := func(tenant *Tenant) bool {
+		_, err := s.Pull(t.Context(), Request{Ref: ref, Tenant: tenant}, nil)
+		return err == nil
+	}
+	if serves(teamB) {
+		t.Error("it serves a namespace that has not used it")
+	}
+	if err := s.Keep(img.digest(), teamB.Namespace); err != nil {
+		t.Fatal(err)
+	}
+	if !serves(teamB) || serves(teamA) {
+		t.Error("it must serve the namespace whose task runs it, and no other")
 	}
 }
 

@@ -75,11 +75,8 @@ func (s *Store) Pull(ctx context.Context, r Request, report func(Progress)) (*Im
 	}
 	img, err := s.Find(n.String())
 	if err == nil && img.Serves(r.Tenant) && r.accepts(n, img) && Supply(s.o.Dir, img.Digest, r.BlobDir, r.Tenant) {
-		if t := r.Tenant; t != nil && t.Exempt {
-			err = s.Keep(img.Digest, t.Namespace)
-		}
 		if img.Meets(n, r.Trust) {
-			return img, joinErrors(err, s.touch(img.Digest))
+			return img, s.touch(img.Digest)
 		}
 		if img.Loaded && !r.Fresh && !r.Local {
 			return nil, refuseLoaded(r.Ref, img)

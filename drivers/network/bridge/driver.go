@@ -89,7 +89,6 @@ type config struct {
 	hairpin         bool
 	allowAgentPorts bool
 	forwarders      []netip.AddrPort
-	deferIPv6       bool
 	keptDir         string
 	// minPort and maxPort bound the dynamic port range, which the scheduler allocates from.
 	minPort, maxPort int
@@ -130,7 +129,6 @@ func (d *Driver) ConfigSchema(context.Context) (*plugins.Spec, error) {
 		"allow_agent_ports":           plugins.WithDefault(plugins.Attr("allow_agent_ports", "bool", false), "false"),
 		"dns_forwarders":              plugins.Attr("dns_forwarders", "list(string)", false),
 		"addresses_dir":               plugins.Attr("addresses_dir", "string", false),
-		"defer_ipv6":                  plugins.Attr("defer_ipv6", "bool", false),
 	}}, nil
 }
 
@@ -140,7 +138,7 @@ const maxLinkName = 15
 func parseConfig(msgpack []byte) (config, error) {
 	b := settings.Parse(msgpack)
 	c := config{bridge: b.String("bridge_network_name"), hairpin: b.Bool("bridge_network_hairpin_mode"), allowAgentPorts: b.Bool("allow_agent_ports")}
-	c.keptDir, c.deferIPv6 = b.String("addresses_dir"), b.Bool("defer_ipv6")
+	c.keptDir = b.String("addresses_dir")
 	subnet := b.String("bridge_network_subnet")
 	for _, text := range b.Strings("dns_forwarders") {
 		server, err := plugins.ParseForwarder(text)

@@ -86,9 +86,8 @@ func (d *Driver) followIPv6(needed bool) {
 	defer v.following.Unlock()
 	way := linkTo(firewall.Outside6)
 	addresses, alone := ownIPv6(way), uplink() == ""
-	deferred := d.settings().deferIPv6
 	d.base.Lock()
-	wants := d.shared.IPv6 || !deferred && len(addresses) > 0 && (way != "" || alone || needed) && uplinkMTU() >= nat64.LeastMTU
+	wants := d.shared.IPv6 || len(addresses) > 0 && (way != "" || alone || needed) && uplinkMTU() >= nat64.LeastMTU
 	due := v.problem == nil || time.Since(v.failedAt) > ipv6Pause
 	changed := !slices.Equal(addresses, v.addresses)
 	v.addresses = addresses

@@ -172,18 +172,6 @@ func translated(addr string) string {
 // standIn is how a program that listens over IPv4 sees an IPv6 client.
 const standIn = " 254.64."
 
-func TestDeferredIPv6(t *testing.T) {
-	d, other := online(t)
-	configure(t, d, map[string]any{"defer_ipv6": true})
-	suite.Greet(t, attach(t, d, "web", port(8080, 80)).Path, 80, "web")
-	giveIPv6(t, d, other)
-	isClosed(t, other, at6(here6, 8080))
-
-	configure(t, d, nil)
-	d.reconcile()
-	answers(t, other, at6(here6, 8080), "web"+standIn)
-}
-
 func TestIPv6PortsAndHosts(t *testing.T) {
 	d, other := online6(t)
 	web := attach(t, d, "web", port(8080, 80), plugins.PublishedPort{Label: "four", HostIP: "192.0.2.1", HostPort: 8081, To: 80},

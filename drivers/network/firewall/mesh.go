@@ -34,8 +34,8 @@ const (
 )
 
 // BeaconPort is the closed TCP port that machines connect to when they test connectivity. At its own tunnel address, a machine
-// refuses the connection with a TCP reset instead of an ICMP error. The reset tells its peers that it has a beacon, an empty
-// container network for them to probe, which older agents lack.
+// refuses the connection with a TCP reset instead of an ICMP error. 0.5.0 reads this: without the reset, it does not
+// probe the machine's beacon, an empty container network.
 const BeaconPort = 9
 
 // aliasChain is the name of the NAT chain for aliases, the cluster network addresses of containers that were started without one.

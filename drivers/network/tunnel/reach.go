@@ -23,9 +23,6 @@ func BeaconAddress(blocks []netip.Prefix) netip.Addr { return blocks[0].Addr() }
 // tryBeacon tests the connection to a peer's beacon, an empty container network that exists to be probed. from is the path of
 // the network namespace to test from. It returns what is wrong, or "".
 func tryBeacon(ctx context.Context, from string, blocks []netip.Prefix) string {
-	if errors.Is(knock(ctx, NodeAddress(blocks)), unix.EHOSTUNREACH) {
-		return "" // an older agent has no test network to probe; see firewall.BeaconPort
-	}
 	var failure error
 	err := netns.Within(from, func() error {
 		failure = reach(ctx, BeaconAddress(blocks))

@@ -22,8 +22,7 @@ import (
 // This file implements a Store over a connection. Each call is one request, answered by one or more replies; all but the last
 // have More set. Every message is a frame of JSON followed by a frame of data, and each frame begins with its length.
 //
-// Replies repeat the ID of their request, so reads may overtake each other. An older peer sends no IDs, and answers
-// in the order of the requests.
+// Replies repeat the ID of their request, so reads may overtake each other.
 
 const (
 	maxHeaderBytes  = 1 << 20
@@ -128,7 +127,7 @@ func Serve(ctx context.Context, s Store, conn io.ReadWriter) error {
 		if err != nil {
 			return err
 		}
-		if req.Op == "get" && req.ID != 0 {
+		if req.Op == "get" {
 			reads.Go(func() error { return respond(req, nil) })
 		} else if err := respond(req, buffer); err != nil {
 			return err
@@ -293,7 +292,7 @@ func (s *remoteStore) receive() {
 func (s *remoteStore) deliver(r reply, data []byte) (more bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i := slices.IndexFunc(s.pending, func(c *remoteCall) bool { return r.ID == 0 || r.ID == c.id })
+	i := slices.IndexFunc(s.pending, func(c *remoteCall) bool { return r.ID == c.id })
 	if i < 0 {
 		return false, errors.New("the machine with the backups has answered a request that was not made")
 	}

@@ -124,27 +124,3 @@ func TestANodeWaitsForABucketThatIsRetried(t *testing.T) {
 		calls.Wait()
 	})
 }
-
-func TestAPeerWithoutIDsAnswersInOrder(t *testing.T) {
-	near, far := net.Pipe()
-	var peer, calls sync.WaitGroup
-	defer peer.Wait()
-	defer near.Close()
-	peer.Go(func() {
-		for {
-			var req request
-			if _, err := readMessage(far, &req, nil); err != nil || writeReplies(far, 0, nil, []byte(req.Name), nil) != nil {
-				return
-			}
-		}
-	})
-	store := Remote(near)
-	for i := range 50 {
-		calls.Go(func() {
-			if got, err := store.Get(t.Context(), fmt.Sprint(i), 0, -1); string(got) != fmt.Sprint(i) {
-				t.Errorf("got %q and %v, want %d", got, err, i)
-			}
-		})
-	}
-	calls.Wait()
-}

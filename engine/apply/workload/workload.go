@@ -7,6 +7,9 @@
 //   - A workload that lacks something waits, and its job stays as it is meanwhile.
 //   - A job that was changed by other means since its manifest was applied is overwritten only by a change to its own
 //     workload. A finished batch job is run again only by its own file.
+//   - A job that an older release converted gets the settings that it lacks from its own file, or an update of its own workload.
+//     Scaling and changes of other objects do not add them, because controllers make those. Nor does a job that runs once get
+//     them, because it would run again.
 package workload
 
 import (
@@ -66,6 +69,11 @@ func Decide(w *kubernetes.Workload, now State, edit *Edit) (d Decision, err erro
 	case edit == nil:
 		err = d.follow(w, now)
 	case edit.Whole:
+		if now.Job != nil && !w.Changed() {
+			if file := successor(w, now, false); file != nil {
+				d.File = file
+			}
+		}
 	case now.Row == nil && now.Job != nil && !now.Job.Stop && !isOrphan(now.Job, w.Kind):
 		err = model.Errorf(model.CodeConflict, "a job %q exists that is no %s: choose another name, or remove it with steppe job delete",
 			now.Job.ID, w.Kind)
@@ -97,7 +105,7 @@ func (d *Decision) follow(w *kubernetes.Workload, now State) error {
 	case w.Waiting != "", !waits && !w.Changed():
 		d.File = nil
 	case !waits:
-		d.File, d.KeepCount = inFormOf(w, now.Source), now.Row.Key.Scalable()
+		d.File, d.KeepCount = successor(w, now, true), now.Row.Key.Scalable()
 		if d.File == nil {
 			return model.Errorf(model.CodeConflict, "the job %q has been changed by other means since its %s was applied, so it is not changed: "+
 				"first apply that again with steppe apply, or run kubectl rollout restart", now.Job.ID, w.Kind)
@@ -108,17 +116,17 @@ func (d *Decision) follow(w *kubernetes.Workload, now State) error {
 
 // update fills in the decision for an API client's update of a workload whose job already exists.
 func (d *Decision) update(w *kubernetes.Workload, now State, edit *Edit) {
-	job, sameForm := now.Job, inFormOf(w, now.Source)
+	job, file := now.Job, successor(w, now, edit.Rescales)
 	d.KeepCount = now.Row.Key.Scalable() && !edit.Rescales
-	if edit.SamePods && sameForm != nil {
-		d.File = sameForm
+	if edit.SamePods && file != nil {
+		d.File = file
 	}
 	switch {
 	case job.Stop && edit.SamePods && !edit.Rescales:
 		*d = Decision{Warning: "its job is stopped, and stays so: kubectl rollout restart or steppe job start starts it"}
 	case !job.Stop && w.Before != nil && !w.Changed() && !edit.Rescales:
 		d.File = nil
-		if sameForm == nil {
+		if file == nil {
 			d.Warning = "its job has been changed by other means, and stays so: kubectl rollout restart makes it match again"
 		}
 	case !job.Stop && Finished(job):
@@ -128,21 +136,14 @@ func (d *Decision) update(w *kubernetes.Workload, now State, edit *Edit) {
 	}
 }
 
-// inFormOf returns a workload's new job file in the same converter format as the job's submitted source. That may be an older
-// version's format, since switching formats would restart the tasks. It returns nil if source matches no known conversion of
-// the manifest.
-func inFormOf(w *kubernetes.Workload, source string) []byte {
-	is := func(file []byte) bool { return kubernetes.SameJobFile([]byte(source), file) }
-	switch {
-	case w.Before == nil:
-	case is(w.Before.HCL), is(w.After.HCL):
-		return w.After.HCL
-	case is(kubernetes.WithoutRootCheck(w.Before.HCL)):
-		return kubernetes.WithoutRootCheck(w.After.HCL)
-	case is(w.Before.Earlier()), is(w.After.Earlier()):
-		return w.After.Earlier()
+// successor returns the file that replaces a job whose pods are meant to stay, or nil if the job was not converted from its workload.
+// With keepsSettings, the file lacks the settings that the job has lacked.
+func successor(w *kubernetes.Workload, now State, keepsSettings bool) []byte {
+	alike, ok := w.Recognize([]byte(now.Source))
+	if !ok || keepsSettings || now.Job.Type == model.JobTypeBatch && now.Job.Periodic == nil {
+		return alike
 	}
-	return nil
+	return w.After.HCL
 }
 
 // Finished reports whether a batch job has run to completion. A suspended job has no instances, but is not finished.

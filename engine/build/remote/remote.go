@@ -190,12 +190,6 @@ func (f *follower) upload(ctx context.Context, input []byte, files *source.Conte
 	if err != nil {
 		return err
 	}
-	if receipt.Buildpacks != (f.input.Buildpacks != nil) {
-		return fmt.Errorf("the agent of %s, or the one that was asked, is too old to build with buildpacks: upgrade it", f.build.NodeName)
-	}
-	if receipt.Variables != len(f.input.Variables) {
-		return fmt.Errorf("the agent of %s, or the one that was asked, is too old to give a build the app's variables: upgrade it", f.build.NodeName)
-	}
 	count, size := files.Size(receipt.Wanted)
 	leftOut := ""
 	if len(files.LeftOut) > 0 {

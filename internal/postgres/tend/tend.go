@@ -1,7 +1,7 @@
 // Package tend looks after one PostgreSQL server from outside its container. It keeps one connection, over which it learns whether the
 // server can write and, for a member of a pair, how the replication stands. It also carries out the orders of package failover.
 //
-// A node tends its own servers. The leader tends those on nodes of 0.4.0, through their forwarded ports.
+// A node tends its own servers.
 //
 // Contract and invariants:
 //

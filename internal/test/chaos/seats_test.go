@@ -159,8 +159,8 @@ func TestZonesAndMigration(t *testing.T) {
 func TestFeatureLevels(t *testing.T) {
 	tier.CI(t)
 	t.Parallel()
-	const older = "STEPPE_FAULTS_FEATURE_LEVEL=1"
-	lacks := fmt.Sprintf("understands level 1, not %d", feature.Newest)
+	older := fmt.Sprint("STEPPE_FAULTS_FEATURE_LEVEL=", int(feature.Previous))
+	lacks := fmt.Sprintf("understands level %d, not %d", feature.Previous, feature.Newest)
 	c := &Cluster{T: t, Site: faults.NewSite(t, faults.Namespaces)}
 	for range 3 {
 		s := c.addServer(3)
@@ -196,16 +196,8 @@ func TestFeatureLevels(t *testing.T) {
 	})
 	time.Sleep(5 * time.Second) // longer than an activation takes
 	f := list()
-	if f.Active != 1 || f.Possible != 1 || len(f.Lacking) != 1 || f.Lacking[0] != old.Name+".global "+lacks {
+	if f.Active != int(feature.Previous) || f.Possible != f.Active || len(f.Lacking) != 1 || f.Lacking[0] != old.Name+".global "+lacks {
 		t.Errorf("beside an older server: %+v", f)
-	}
-	conf, err := c.Servers[0].API.Cluster().AutopilotConfig(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
-	conf.EnableRedundancyZones = true
-	if _, err := c.Servers[0].API.Cluster().SetAutopilotConfig(ctx, conf); err == nil || !strings.Contains(err.Error(), "feature level 2") {
-		t.Errorf("zones at level 1: %v", err)
 	}
 	if _, err := c.Servers[0].API.Cluster().ActivateFeature(ctx, 0); err == nil || !strings.Contains(err.Error(), lacks) {
 		t.Errorf("activated: %v", err)
@@ -225,7 +217,7 @@ func TestFeatureLevels(t *testing.T) {
 	c.SameState()
 	old.Signal(syscall.SIGTERM)
 	old.Faults = []string{older}
-	if said := old.Fails(); !strings.Contains(said, "understands up to 1: upgrade this server") {
+	if said := old.Fails(); !strings.Contains(said, fmt.Sprintf("understands up to %d: upgrade this server", feature.Previous)) {
 		t.Errorf("the older binary, put back, said: %s", said)
 	}
 	old.Faults = nil

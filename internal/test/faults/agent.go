@@ -133,6 +133,9 @@ func (a *Agent) Configure(conf string) {
 	if !strings.Contains(conf, "encrypt") {
 		text += fmt.Sprintf("encrypt = %q\n", a.site.key)
 	}
+	if !strings.Contains(conf, "acl {") {
+		text += "acl { enabled = false }\n"
+	}
 	if err := os.WriteFile(a.conf, []byte(text+conf), 0o644); err != nil {
 		a.site.t.Fatal(err)
 	}

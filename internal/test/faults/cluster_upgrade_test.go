@@ -35,10 +35,15 @@ func (u *upkept) file(a *Agent, name string) string { return filepath.Join(u.dir
 
 // newUpkept makes a cluster whose binary is one feature level behind that of build.
 func newUpkept(t *testing.T, servers, clients int) *upkept {
-	return newUpkeptAt(t, servers, clients, feature.Newest-1)
+	return newUpkeptAt(t, servers, clients, feature.Previous)
 }
 
 func newUpkeptAt(t *testing.T, servers, clients int, level feature.Level, faults ...string) *upkept {
+	levels := []string{fmt.Sprint("STEPPE_FAULTS_FEATURE_LEVEL=", int(level)), fmt.Sprint("STEPPE_FAULTS_FEATURE_SIZE=", must(os.Stat(Binary)).Size())}
+	return newUpkeptOf(t, Binary, servers, clients, append(levels, faults...)...)
+}
+
+func newUpkeptOf(t *testing.T, binary string, servers, clients int, faults ...string) *upkept {
 	u := &upkept{shop: &shop{Site: NewSite(t, Namespaces)}}
 	with := filepath.Join(u.dir, "with.hcl")
 	u.must(os.WriteFile(with, []byte(`reboot_command = ["sh", "-c", "touch $TMPDIR/rebooting"]
@@ -48,12 +53,11 @@ func newUpkeptAt(t *testing.T, servers, clients int, level feature.Level, faults
 		a := u.Agent(fmt.Sprint("m", i+1), "")
 		u.nodes = append(u.nodes, a)
 		u.first = u.nodes[0]
+		a.Use(binary)
 		u.must(os.Link(Binary, u.file(a, "good")))
 		a.conf = u.file(a, "conf")
 		a.Env = []string{"XDG_CONFIG_HOME=" + u.file(a, "user")}
-		a.Faults = []string{"FAULT=" + u.file(a, "fault"), "GOOD=" + u.file(a, "good"),
-			fmt.Sprint("STEPPE_FAULTS_FEATURE_LEVEL=", int(level)), fmt.Sprint("STEPPE_FAULTS_FEATURE_SIZE=", must(os.Stat(Binary)).Size())}
-		a.Faults = append(a.Faults, faults...)
+		a.Faults = append([]string{"FAULT=" + u.file(a, "fault"), "GOOD=" + u.file(a, "good")}, faults...)
 		args := []string{"init", "-with", with}
 		role := map[bool]string{true: join.Server, false: join.Client}[i < servers]
 		if i > 0 { // the settings pass from server to server
@@ -138,22 +142,12 @@ func (u *upkept) allRun(binary string) {
 	}
 }
 
-func (u *upkept) activate() {
-	u.Await("the newest feature level", Patience, func() error {
-		_, err := u.first.API.Cluster().ActivateFeature(short(), int(feature.Newest))
-		return err
-	})
-}
-
+// level checks the cluster's feature level, which a command that has ended must have left in force.
 func (u *upkept) level(want feature.Level) {
 	u.t.Helper()
-	u.Await("the feature level", Patience, func() error {
-		got, err := u.first.API.Cluster().Features(short())
-		if err == nil && got.Active != int(want) {
-			return fmt.Errorf("got %d, want %d", got.Active, want)
-		}
-		return err
-	})
+	if got := must(u.first.API.Cluster().Features(short())); got.Active != int(want) {
+		u.t.Fatalf("got feature level %d, want %d", got.Active, want)
+	}
 }
 
 func TestUpgradeCommand(t *testing.T) {
@@ -181,8 +175,9 @@ func TestUpgradeCommand(t *testing.T) {
 	u.upgrade(0, "is held", "-hold", next)
 	_, err := u.first.API.Cluster().ActivateFeature(short(), 0)
 	failsWith(t, "activating the level by hand", err, "finish steppe upgrade first")
-	u.level(feature.Newest - 1)
+	u.level(feature.Previous)
 	u.upgrade(0, "runs on m1 m2", next)
+	u.level(feature.Newest)
 	u.allRun(next)
 }
 
@@ -195,24 +190,21 @@ func TestUpgradeBack(t *testing.T) {
 	u.tasks = u.Tasks()
 	next := u.build("next")
 	u.upgrade(1, "no machine has a previous binary", "-back")
-	u.upgrade(0, "runs on m1.*steppe upgrade -back.*these fixes wait", next)
+	u.upgrade(0, "runs on m1.*steppe upgrade -back", next)
+	u.level(feature.Newest)
 	must(u.first.CLI("var", "put", "shop/db", "password=since"))
 	must(u.first.CLI("operator", "snapshot", "verify", filepath.Join(u.first.DataDir, upgrade.SnapshotFile)))
-	u.upgrade(0, "m1 has installed", "-back")
+	u.upgrade(1, "cannot restore.*open again.*Go on.*Nothing was changed", "-back")
+	u.level(feature.Newest)
+	u.upgrade(0, "open again.*m1 has installed", "-back", "-yes")
+	u.level(feature.Previous)
 	u.allRun(Binary)
 	if out := must(u.first.CLI("var", "get", "-item", "password", "shop/db")); !strings.Contains(out, "since") {
 		t.Errorf("the variable has %q", out)
 	}
 
 	u.upgrade(0, "runs on m1", next)
-	for _, dryRun := range []bool{true, false} {
-		out, err := u.first.CLI("set", "-cpu-limit", "1", fmt.Sprint("-dry-run=", dryRun), "kept")
-		if err != nil || !strings.Contains(out, "raises the cluster to feature level") {
-			t.Fatalf("the first use of a new feature says %q (%v)", out, err)
-		}
-		u.level(map[bool]feature.Level{true: feature.Newest - 1, false: feature.Newest}[dryRun])
-	}
-	u.upgrade(1, "has risen to feature level.*before-upgrade.snap.*Nothing was changed", "-back")
+	u.level(feature.Newest)
 	u.allRun(next)
 }
 
@@ -354,9 +346,9 @@ func (u *upkept) absence(next string) {
 	u.allRun(Binary)
 	spare.PowerOff()
 	u.upgrade(2, "away: m6", next)
-	u.level(feature.Newest - 1)
+	u.level(feature.Previous)
 	u.upgrade(0, "Left out: m6", "-skip", "m6", next)
-	u.activate()
+	u.level(feature.Newest)
 	spare.Start()
 	u.upgrade(0, "m6 has installed", next)
 	u.allRun(next)

@@ -33,7 +33,7 @@ func testConsole(t *testing.T, screenshots string) {
 	t.Parallel()
 	busybox := must(exec.LookPath("busybox"))
 	s := NewSite(t, Namespaces)
-	first := s.Agent("n1", bothRoles+"acl {\n token_min_expiration_ttl = \"1s\"\n}\n")
+	first := s.Agent("n1", bothRoles+"acl {\n enabled = false\n token_min_expiration_ttl = \"1s\"\n}\n")
 	first.Start()
 	second := s.Agent("n2", clientOf(first))
 	second.Start()

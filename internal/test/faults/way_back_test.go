@@ -16,12 +16,12 @@ import (
 // TestWayBackFromAnUpgrade follows the manual's page. The older version is this binary without its newest feature level.
 func TestWayBackFromAnUpgrade(t *testing.T) {
 	tier.CI(t)
-	testWayBackFromAnUpgrade(t, Binary, fmt.Sprint("STEPPE_FAULTS_FEATURE_LEVEL=", int(feature.Newest)-1))
+	testWayBackFromAnUpgrade(t, Binary, fmt.Sprint("STEPPE_FAULTS_FEATURE_LEVEL=", int(feature.Previous)))
 }
 
 func TestWayBackFromAnUpgradeToARelease(t *testing.T) {
 	tier.Rotating(t, tier.Root)
-	testWayBackFromAnUpgrade(t, Released(t, "0.2.0"))
+	testWayBackFromAnUpgrade(t, Released(t, LastVersion(t)))
 }
 
 func testWayBackFromAnUpgrade(t *testing.T, older string, olderLevel ...string) {
@@ -60,10 +60,6 @@ func testWayBackFromAnUpgrade(t *testing.T, older string, olderLevel ...string) 
 		a.Use(Binary)
 		a.Start()
 	}
-	r.Await("the new level is active", Patience, func() error {
-		_, err := r.server.API.Cluster().ActivateFeature(short(), int(feature.Newest))
-		return err
-	})
 	r.holds(0)
 
 	follow(r.machine, "uninstall -force", "-yes", "-config-dir", r.machine.conf)
@@ -79,7 +75,7 @@ func testWayBackFromAnUpgrade(t *testing.T, older string, olderLevel ...string) 
 		_, _, err := r.server.API.Nodes().Get(short(), id, nil)
 		return err
 	})
-	follow(r.server, "operator snapshot release")
+	follow(r.server, "operator snapshot resume")
 	r.holds(1)
 	r.says(r.server, true, "hunter2", "var", "get", "-item", "password", "shop/db")
 }

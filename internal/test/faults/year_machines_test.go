@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/upgrade"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/join"
 )
 
@@ -113,7 +114,7 @@ func (y *year) upgrade(*app) {
 			y.t.Errorf("%s does not run the new binary", m.Name)
 		}
 	}
-	u.activate()
+	u.level(feature.Newest)
 	y.awaitVoters()
 }
 

@@ -5,14 +5,12 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"net/netip"
-	"strconv"
 	"sync"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
@@ -33,11 +31,7 @@ type peer struct {
 	advanced chan struct{}
 }
 
-// newPeer creates a peer, and adds the attributes to the node by which a real agent announces its capabilities.
 func newPeer(n *model.Node, i int) *peer {
-	n.Attributes[model.AttrServices] = "1"
-	n.Attributes[model.AttrLevel] = strconv.Itoa(int(feature.Newest))
-	n.Attributes[mesh.AttrSupported] = "1"
 	key := sha256.Sum256([]byte(n.ID))
 	address := netip.AddrFrom4([4]byte{198, 18, byte(i >> 8), byte(i)}) // RFC 2544 reserves it for benchmarks
 	row := mesh.Peer{NodeID: n.ID, PublicKey: base64.StdEncoding.EncodeToString(key[:]), Address: address.String(), MTU: tunnelMTU}

@@ -26,6 +26,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/mesh"
 )
 
 // attributes is the number of filler attributes that make a node as large as a real one.
@@ -37,7 +38,7 @@ type Config struct {
 	Servers []string
 	Key     []byte
 	Nodes   int
-	// Network makes the nodes subscribe to the service catalogue and join the cluster's network, which must be enabled.
+	// Network makes the nodes join the cluster's network, which must be enabled.
 	Network bool
 	Logger  *slog.Logger
 }
@@ -52,7 +53,8 @@ type Fleet struct {
 
 // Node is one simulated machine.
 type Node struct {
-	peer    *peer // nil without Config.Network
+	peer    *peer
+	joins   bool // Config.Network
 	desc    *model.Node
 	pool    *rpc.Pool
 	session *session.Session
@@ -117,9 +119,10 @@ func New(c Config) (*Fleet, error) {
 			Lease:    session.NewLease(time.Time{}, 0, time.Now, func(from time.Time, _ time.Duration) { n.renewed.Store(from.UnixNano()) }),
 			Logger:   log,
 		}
-		if c.Network {
-			n.peer = newPeer(n.desc, i)
-			config.Catalog = n.peer
+		n.peer, n.joins = newPeer(n.desc, i), c.Network
+		config.Catalog = n.peer
+		if n.joins {
+			n.desc.Attributes[mesh.AttrSupported] = "1"
 		}
 		n.session = session.New(config)
 		f.Nodes = append(f.Nodes, n)
@@ -128,7 +131,8 @@ func New(c Config) (*Fleet, error) {
 }
 
 func describe(i int) *model.Node {
-	attrs := map[string]string{"kernel.name": "linux", "driver.raw_exec": "1"}
+	attrs := model.ReleaseAttributes()
+	attrs["kernel.name"], attrs["driver.raw_exec"] = "linux", "1"
 	for k := range attributes {
 		attrs[fmt.Sprintf("platform.simulated.attribute%d", k)] = fmt.Sprintf("value-%d", k)
 	}
@@ -147,7 +151,7 @@ func describe(i int) *model.Node {
 func (f *Fleet) Start(nodes ...*Node) {
 	for _, n := range nodes {
 		f.wg.Go(func() { _ = n.session.Run(f.ctx) }) // Run returns only when ctx is canceled
-		if n.peer != nil {
+		if n.joins {
 			f.wg.Go(func() { n.join(f.ctx) })
 		}
 	}
@@ -181,7 +185,7 @@ func (n *Node) apply(_ context.Context, a *msg.NodeAssign) error {
 			}
 		}
 		update := &model.AllocUpdate{ID: x.Alloc.ID, ClientStatus: model.ClientRunning, TaskStates: states}
-		if n.peer != nil {
+		if n.joins {
 			update.NetworkStatus = &model.AllocNetworkStatus{Address: n.peer.nextAddress()}
 		}
 		if x.Alloc.DeploymentID != "" {

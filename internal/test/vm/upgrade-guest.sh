@@ -74,7 +74,7 @@ second_boot() {
   [ -z "$(find /usr/bin -name '.steppe-*' ! -name '*-previous')" ]
 
   step "the way back"
-  upgrade -back
+  upgrade -back -yes
   [ "$(sha256sum /usr/bin/steppe)" = "$first" ]
   [ "$(processes)" = "$before" ]
   main_runs_installed

@@ -1,13 +1,10 @@
 package main
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 const docs = "../../../website/docs"
@@ -67,17 +64,5 @@ func TestWritingReplacesStalePages(t *testing.T) {
 	}
 	if got, err := os.ReadFile(filepath.Join(dir, "cli", "job.md")); err != nil || string(got) != "y" {
 		t.Errorf("%q, %v", got, err)
-	}
-}
-
-func TestFeatureLevelsAreListed(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(docs, "versions.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range feature.All() {
-		if row := fmt.Sprintf("| %d | %s | ", f.Level, f.Name); !strings.Contains(string(page), row) {
-			t.Errorf("versions.md has no row %q", row)
-		}
 	}
 }

@@ -47,11 +47,11 @@ const (
 // Unlimited is the MemoryMB of a task whose memory has no known limit.
 const Unlimited = math.MaxInt64
 
-// CapMemory returns the memory_hard_limit that a container gets: in a confined job, no more than the memory_max that the servers have
+// CapMemory returns the memory_hard_limit that a container gets: no more than the memory_max that the servers have
 // granted, if any. Where the namespace or the node pool forbids oversubscription, the granted memory_max equals memory.
-func CapMemory(hardMB, grantedMB int64, confined bool) int64 {
+func CapMemory(hardMB, grantedMB int64) int64 {
 	exceeds := hardMB < 0 || hardMB > grantedMB
-	if confined && grantedMB > 0 && exceeds {
+	if grantedMB > 0 && exceeds {
 		return grantedMB
 	}
 	return hardMB
@@ -106,9 +106,8 @@ type Take struct {
 	Implied bool
 	// Uncertain is set if the access depends on a ${...} reference, so that only the node can decide.
 	Uncertain bool
-	// Exempt is set if earlier versions of Steppe allowed this access without a permission. Jobs that are not
-	// marked as Confined keep it.
-	Exempt bool
+	// WasExempt is set if Steppe 0.1 allowed this access without a permission, so that a stored job may have it unseen.
+	WasExempt bool
 }
 
 // Footprint is all the host access that a task requires, apart from its resources block.

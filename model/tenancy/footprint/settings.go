@@ -39,7 +39,7 @@ var drivers = map[string]*driver{
 			{name: "network_mode", read: func(*reading, string, any) {}}, // already handled by containerNetwork
 			{name: "privileged", read: privileged},
 			{name: "pid_mode", read: hostMode(Take{Kind: Processes, Needs: Privileged})},
-			{name: "ipc_mode", read: hostMode(Take{Kind: Namespaces, Needs: Privileged, Exempt: true})},
+			{name: "ipc_mode", read: hostMode(Take{Kind: Namespaces, Needs: Privileged, WasExempt: true})},
 			{name: "uts_mode", read: hostMode(Take{Kind: Namespaces, Needs: Privileged})},
 			{name: "cgroupns", read: hostMode(Take{Kind: ControlGroups, Needs: Privileged})},
 			{name: "cap_add", read: capabilities},
@@ -58,8 +58,8 @@ var drivers = map[string]*driver{
 	Exec: {
 		always: execUser,
 		settings: []takingSetting{
-			{name: "pid_mode", read: hostMode(Take{Kind: Processes, Needs: HostPID, Exempt: true})},
-			{name: "ipc_mode", read: hostMode(Take{Kind: Namespaces, Needs: HostIPC, Exempt: true})},
+			{name: "pid_mode", read: hostMode(Take{Kind: Processes, Needs: HostPID, WasExempt: true})},
+			{name: "ipc_mode", read: hostMode(Take{Kind: Namespaces, Needs: HostIPC, WasExempt: true})},
 			{name: "cap_add", read: capabilities},
 			{name: "cgroup_v1_override", read: controlGroups},
 		},
@@ -122,7 +122,7 @@ func containerNetwork(r *reading) {
 		return Capability(name) == Capability("net_raw") || Capability(name) == Capability("all")
 	})
 	if on := r.sharedNetwork(); on != "" && !dropped {
-		r.take(Take{Kind: Traffic, Setting: "the capability net_raw on " + on, Needs: HostNetworkAdmin, Optional: true, Implied: true, Exempt: true})
+		r.take(Take{Kind: Traffic, Setting: "the capability net_raw on " + on, Needs: HostNetworkAdmin, Optional: true, Implied: true, WasExempt: true})
 	}
 }
 
@@ -143,7 +143,7 @@ func execUser(r *reading) {
 	user, group, _ := strings.Cut(r.task.User, ":")
 	isRoot := func(name string) bool { return name == "root" || name != "" && strings.Trim(name, "0") == "" }
 	if unknown := r.unknown(r.task.User); unknown || isRoot(user) || isRoot(group) {
-		r.take(Take{Kind: Paths, Setting: `user = "root"`, Needs: Root, Uncertain: unknown, Exempt: true})
+		r.take(Take{Kind: Paths, Setting: `user = "root"`, Needs: Root, Uncertain: unknown, WasExempt: true})
 	}
 }
 
@@ -178,10 +178,10 @@ func capabilities(r *reading, name string, value any) {
 		setting := fmt.Sprintf("%s = [%q]", name, v)
 		r.take(Take{Kind: Capabilities, Setting: setting, Needs: c, Uncertain: unknown})
 		if on := r.sharedNetwork(); on != "" && (unknown || slices.Contains(trafficCapabilities, c)) {
-			r.take(Take{Kind: Traffic, Setting: setting + " on " + on, Needs: HostNetworkAdmin, Uncertain: unknown, Exempt: true})
+			r.take(Take{Kind: Traffic, Setting: setting + " on " + on, Needs: HostNetworkAdmin, Uncertain: unknown, WasExempt: true})
 		}
 		if Driver(r.task.Driver) == Exec && (unknown || slices.Contains(rootCapabilities, c)) {
-			r.take(Take{Kind: Paths, Setting: setting, Needs: Root, Uncertain: unknown, Exempt: true})
+			r.take(Take{Kind: Paths, Setting: setting, Needs: Root, Uncertain: unknown, WasExempt: true})
 		}
 	}
 }
@@ -198,7 +198,7 @@ func securityOptions(r *reading, name string, value any) {
 			// "unconfined" needs the agent's permission, because without seccomp a task could use a user namespace to rewrite
 			// its own limits. If the permission is missing, the task runs without this option.
 			take.Optional = true
-			take.Exempt = key != "systempaths"
+			take.WasExempt = key != "systempaths"
 		default:
 			continue
 		}
@@ -208,7 +208,7 @@ func securityOptions(r *reading, name string, value any) {
 
 func appArmorProfile(r *reading, name string, value any) {
 	if v := text(value); v == "unconfined" || r.unknown(v) {
-		r.take(Take{Kind: Protection, Setting: fmt.Sprintf("%s = %q", name, v), Needs: Privileged, Optional: true, Uncertain: r.unknown(v), Exempt: true})
+		r.take(Take{Kind: Protection, Setting: fmt.Sprintf("%s = %q", name, v), Needs: Privileged, Optional: true, Uncertain: r.unknown(v), WasExempt: true})
 	}
 }
 
@@ -219,7 +219,7 @@ func devices(r *reading, name string, value any) {
 		if block, ok := asBlock(item); ok {
 			host = text(block["host_path"])
 		}
-		r.take(Take{Kind: Devices, Setting: name + " " + host, Needs: Device(host), Uncertain: r.unknown(host), Exempt: true})
+		r.take(Take{Kind: Devices, Setting: name + " " + host, Needs: Device(host), Uncertain: r.unknown(host), WasExempt: true})
 	}
 }
 
@@ -288,7 +288,7 @@ func memoryLimit(r *reading, name string, value any) {
 func oomScore(r *reading, name string, value any) {
 	v := text(value)
 	if n, err := strconv.ParseFloat(v, 64); err != nil || n < 0 {
-		r.take(Take{Kind: Priority, Setting: name + " = " + v, Needs: Privileged, Optional: true, Uncertain: r.unknown(v), Exempt: true})
+		r.take(Take{Kind: Priority, Setting: name + " = " + v, Needs: Privileged, Optional: true, Uncertain: r.unknown(v), WasExempt: true})
 	}
 }
 
@@ -300,7 +300,7 @@ func IsPriorityLimit(name string) bool {
 
 func ulimits(r *reading, name string, value any) {
 	for _, limit := range seq.Select(Keys(value), IsPriorityLimit) {
-		r.take(Take{Kind: Priority, Setting: name + " " + limit, Needs: Privileged, Optional: true, Exempt: true})
+		r.take(Take{Kind: Priority, Setting: name + " " + limit, Needs: Privileged, Optional: true, WasExempt: true})
 	}
 }
 
@@ -317,7 +317,7 @@ func controlGroups(r *reading, name string, value any) {
 		}
 	}
 	if overrides {
-		r.take(Take{Kind: ControlGroups, Setting: name, Needs: Privileged, Exempt: true})
+		r.take(Take{Kind: ControlGroups, Setting: name, Needs: Privileged, WasExempt: true})
 	}
 	if memory {
 		r.MemoryMB = Unlimited

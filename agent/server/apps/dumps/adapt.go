@@ -87,7 +87,8 @@ const sparesUser = `relrowsecurity AND NOT relforcerowsecurity AND pg_has_role(%
 // checkPolicies refuses to make the apps the owner of such tables unasked. A foreign dump does not tell which role its own apps were,
 // so they might see every tenant's rows.
 func (r *restore) checkPolicies(ctx context.Context) error {
-	if r.AsOwner || !r.Plan.Foreign || r.Plan.User == "postgres" { // nothing has ever limited a superuser
+	// Nothing has ever limited a superuser, which the apps of an upgrade were if their login changes.
+	if r.AsOwner || !r.Plan.Foreign || r.Plan.User == "postgres" || r.Upgrade != nil {
 		return nil
 	}
 	tables, err := r.tablesOf(r.Plan.Databases, func(d dumpfile.Database) ([]string, error) { return r.newlyExposed(ctx, d) })

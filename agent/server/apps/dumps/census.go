@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 // asker runs a script of psql in a server, and returns its rows.
@@ -69,11 +70,17 @@ func (c census) add(ctx context.Context, ask asker, script, suffix string) error
 // ownDatabases is the condition for the databases that an upgrade copies.
 const ownDatabases = `datallowconn AND datname !~ '^(template[01]$|` + loadPrefix + `)'`
 
-// countServer takes the census of a whole server.
-func (r *restore) countServer(ctx context.Context) (census, error) {
+// countServer takes the census of a whole server. In it, the apps' database has the name that it has in the server of another restore.
+func (r *restore) countServer(ctx context.Context, like *restore) (census, error) {
 	all := census{}
+	_, own := apps.LoginOf(r.job)
+	_, alias := apps.LoginOf(like.job)
 	err := r.eachDatabase(ctx, func(name string) error {
-		return all.add(ctx, r.within(name), exclusion{}.variables()+countObjects, " in "+name)
+		label := name
+		if name == own {
+			label = alias
+		}
+		return all.add(ctx, r.within(name), exclusion{}.variables()+countObjects, " in "+label)
 	})
 	if err != nil {
 		return nil, err

@@ -14,7 +14,6 @@ package dumps
 
 import (
 	"context"
-	"strconv"
 	"sync"
 	"time"
 
@@ -26,7 +25,6 @@ import (
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/operation"
 )
 
@@ -129,12 +127,8 @@ func (h *Handlers) start(ctx context.Context, req *msg.DatabaseRestoreRequest) (
 // checkEntry refuses an operation whose steps could not work, or whose author could not run them.
 func (c *container) checkEntry(ctx context.Context, snap *state.Snapshot, kind string) error {
 	if !c.isPostgres() {
-		node := snap.Node(c.volume.NodeID)
-		if node == nil {
+		if snap.Node(c.volume.NodeID) == nil {
 			return model.Errorf(model.CodeConflict, "the node of volume %s is gone: restore the volume first", c.volume.Name)
-		}
-		if level, _ := strconv.Atoi(node.Attributes[model.AttrLevel]); feature.Level(level) < feature.Operations {
-			return model.Errorf(model.CodeConflict, "node %s is too old to put a dump in place: upgrade it", node.Name)
 		}
 		if kind == kindUndo { // the way back must be open when the server does not start
 			return nil

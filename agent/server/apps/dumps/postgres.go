@@ -86,7 +86,7 @@ func preparePostgres(ctx context.Context, r *restore) error {
 }
 
 func (r *restore) rewriter() *dumpfile.Postgres {
-	p := &dumpfile.Postgres{Succeeds: r.Upgrade != nil}
+	p := &dumpfile.Postgres{}
 	p.User, p.Database = apps.LoginOf(r.job)
 	return p
 }
@@ -96,7 +96,10 @@ func storePostgres(ctx context.Context, r *restore, file *dumpfile.File) error {
 	if file.Archive {
 		return storeUnchanged(ctx, r, file)
 	}
-	p := r.rewriter()
+	return r.storeRewritten(ctx, r.rewriter(), file)
+}
+
+func (r *restore) storeRewritten(ctx context.Context, p *dumpfile.Postgres, file *dumpfile.File) error {
 	if err := r.writeDump(ctx, func(w io.Writer) error { return p.Rewrite(w, file.Reader) }); err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -14,12 +15,10 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/dumps/dumpfile"
 	"github.com/steppe-project/steppe/agent/server/operations"
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/operation"
 	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/model/transfer"
@@ -96,9 +95,6 @@ func patient(run func(context.Context, *operations.Run) error) func(context.Cont
 
 // enter returns a PostgreSQL database for a plan, if the author of ctx may run commands in it.
 func (h *Handlers) enter(ctx context.Context, snap *state.Snapshot, namespace, name string) (*restore, error) {
-	if err := fsm.Gate(feature.Postgres, snap.FeatureLevel()); err != nil {
-		return nil, err
-	}
 	c, err := h.containerOf(snap, namespace, name)
 	switch {
 	case err != nil:
@@ -157,6 +153,10 @@ func (h *Handlers) startUpgrade(ctx context.Context, req *msg.UpgradeDatabaseReq
 	if plan.Warnings, err = h.cfg.Settings.PlanSuccessor(ctx, old.job, &want); err != nil {
 		return nil, err
 	}
+	login, err := old.planLogin(ctx, snap)
+	if err != nil {
+		return nil, err
+	}
 	major, bytes, err := measure(ctx, old.within("template1"), serverSize)
 	if err != nil {
 		return nil, err
@@ -166,7 +166,7 @@ func (h *Handlers) startUpgrade(ctx context.Context, req *msg.UpgradeDatabaseReq
 		return nil, err
 	}
 	plan.Name, plan.FromVersion, plan.Version, plan.Image = want.Name, strconv.Itoa(major), want.Version, want.Image
-	plan.Bytes, plan.Pause, plan.Warnings = bytes, pauseFor(bytes), append(plan.Warnings, left...)
+	plan.Bytes, plan.Pause, plan.Warnings = bytes, pauseFor(bytes), slices.Concat(plan.Warnings, login, left)
 	start.Holds, start.Apps = append(start.Holds, operation.HoldJob(want.Name)), append(start.Apps, want.Name)
 	start.DryRun, start.Data = want.DryRun, progress{Upgrade: &want}
 	plan.Operation, err = h.cfg.Driver.Start(ctx, start)
@@ -253,7 +253,7 @@ func (u *upgrade) dump(ctx context.Context) error {
 	if u.Stored > 0 {
 		return nil
 	}
-	before, err := u.old.countServer(ctx)
+	before, err := u.old.countServer(ctx, u.restore)
 	if err != nil {
 		return err
 	}
@@ -277,7 +277,7 @@ func (u *upgrade) dump(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return storePostgres(ctx, u.restore, file)
+		return u.storeRewritten(ctx, u.successorRewriter(), file)
 	})
 	if err != nil {
 		return err
@@ -295,6 +295,9 @@ const manageRoles = `SELECT format('GRANT %%I TO %%I WITH ADMIN TRUE%%s', r.roln
 
 // compareServers first removes what the restore has left in the new server.
 func (u *upgrade) compareServers(ctx context.Context) error {
+	if err := reviewPostgres(ctx, u.restore); err != nil {
+		return err
+	}
 	u.Plan = nil // its roles stay
 	if err := u.clean(ctx); err != nil {
 		return err
@@ -312,14 +315,14 @@ func (u *upgrade) compareServers(ctx context.Context) error {
 			return err
 		}
 	}
-	copied, err := u.countServer(ctx)
+	copied, err := u.countServer(ctx, u.restore)
 	if err != nil {
 		return err
 	}
 	if err := u.old.close(ctx); err != nil { // a session may have been logging in when it was closed
 		return err
 	}
-	original, err := u.old.countServer(ctx)
+	original, err := u.old.countServer(ctx, u.restore)
 	if err != nil {
 		return err
 	}

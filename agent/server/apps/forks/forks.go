@@ -33,7 +33,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 )
 
@@ -103,7 +102,7 @@ func checkCluster(snap *state.Snapshot, namespace string) error {
 	case !snap.MeshConfig().InUse():
 		return conflict("a fork needs the cluster's network, which keeps it from production: see steppe network enable -help")
 	}
-	return fsm.Gate(feature.Postgres, snap.FeatureLevel())
+	return nil
 }
 
 // repeated returns the answer to a request that has come before, or nil.

@@ -16,9 +16,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
-	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -129,14 +127,9 @@ func (h *Handlers) erase(ctx context.Context, snap *state.Snapshot, namespace st
 			err = h.propose(ctx, &fsm.WriteObjects{Delete: []kube.Ref{{Key: o.Key, ModifyIndex: o.ModifyIndex}}})
 		}
 	}
-	// Newer servers drop the policies with the namespace, so that they stay if a job has appeared meanwhile, as after a restore.
-	for p := range seq.Filter(snap.NetworkPolicies(all), func(p *policy.Policy) bool { return !p.Derived() }) {
-		if err == nil && snap.FeatureLevel() < feature.Postgres {
-			err = h.propose(ctx, &fsm.DeleteNetworkPolicy{Namespace: namespace, Name: p.Name})
-		}
-	}
 	if err != nil {
 		return err
 	}
+	// The policies go with the namespace, so that they stay if a job has appeared meanwhile, as after a restore.
 	return h.propose(ctx, &fsm.DeleteNamespace{Name: namespace, Forever: true})
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -16,7 +15,6 @@ import (
 
 func TestPreviewsAndForksFollowTheRulesOfTheirNamespace(t *testing.T) {
 	log := memlog.New()
-	log.Must(&fsm.FeatureLevel{Level: feature.Postgres})
 	log.Must(&fsm.SetMesh{Config: mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange, Port: mesh.DefaultPort}})
 	h := &Handlers{Config: Config{Store: log.Store, Host: log, Now: time.Now}}
 	source := repos.Source{Namespace: "default", App: "shop", Previews: []repos.Branch{{Name: "fix", Namespace: "preview-fix--shop"}}}
@@ -43,7 +41,6 @@ func TestPreviewsAndForksFollowTheRulesOfTheirNamespace(t *testing.T) {
 
 func newForkOn(t *testing.T, nodeID string) (*memlog.Log, *Handlers, *repos.Fork) {
 	log := memlog.New()
-	log.Must(&fsm.FeatureLevel{Level: feature.Postgres})
 	log.Must(&fsm.SetMesh{Config: mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange, Port: mesh.DefaultPort}})
 	f := &repos.Fork{Parent: "default", App: "shop", Name: "1", Namespace: "fork-1--shop", ExpireTime: time.Now().Add(time.Hour).UnixNano()}
 	commands, err := confinement(log.Store.Snapshot(), f)

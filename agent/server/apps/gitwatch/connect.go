@@ -16,12 +16,10 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/security/auth"
 	"github.com/steppe-project/steppe/engine/git"
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 )
 
@@ -131,11 +129,6 @@ func checkRequest(snap *state.Snapshot, s *repos.Source, r *repos.Request) error
 	}
 	if r.PublicPreviews != nil && *r.PublicPreviews != s.PublicPreviews && len(s.Previews) > 0 {
 		return conflict("-public-previews changes only while %s has no previews: first delete them with steppe preview delete", s.App)
-	}
-	if r.Rehearse != nil || r.PublicPreviews != nil {
-		if err := fsm.Gate(feature.Postgres, snap.FeatureLevel()); err != nil {
-			return err
-		}
 	}
 	if _, err := r.Access.Rules(""); err != nil {
 		return err

@@ -27,7 +27,6 @@ import (
 	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/builds"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 )
 
@@ -97,8 +96,7 @@ func conflict(format string, args ...any) error {
 
 func (h *Handlers) current(ctx context.Context) (*state.Snapshot, error) {
 	_, err := h.Host.ReadIndex(ctx)
-	snap := h.Store.Snapshot()
-	return snap, cmp.Or(err, fsm.Gate(feature.Apps, snap.FeatureLevel()))
+	return h.Store.Snapshot(), err
 }
 
 func (h *Handlers) propose(ctx context.Context, body fsm.Body) error {

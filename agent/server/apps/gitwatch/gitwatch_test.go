@@ -24,14 +24,12 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/builds"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/repos"
 )
 
 func newChange() (*Handlers, *memlog.Log, *change) {
 	log := memlog.New()
-	log.Must(&fsm.FeatureLevel{Level: feature.Apps})
 	s := &repos.Source{Namespace: "default", App: "shop", Watch: true, Managed: true, MaxPreviews: 2, Main: repos.Branch{Name: "main", Namespace: "default"}}
 	servers := func() []string { return []string{"203.0.113.1"} }
 	h := New(Config{Store: log.Store, Host: log, Region: "global", Now: time.Now, Servers: servers})
@@ -79,7 +77,6 @@ func TestOnlyNewPreviewsGetALogin(t *testing.T) {
 	c.record(heads("main=1 old=1 new=1"))
 	old, fresh := &c.Previews[0], &c.Previews[1]
 	log.Must(&fsm.SetMesh{Config: mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange, Port: mesh.DefaultPort}})
-	log.Must(&fsm.FeatureLevel{Level: feature.Postgres})
 	c.PublicPreviews = true
 	log.Must(&fsm.UpsertNamespace{Namespace: previewNamespace(log.Store.Snapshot(), c.Source, old)})
 	c.PublicPreviews = false
@@ -228,7 +225,6 @@ func TestSyncLeavesADeletedAppToUndo(t *testing.T) {
 	h, log, c := newChange()
 	job := h.jobOf(c)
 	job.ID, job.Type, c.Main.Deployed = "shop", model.JobTypeService, "1"
-	log.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	wantError(t, c.checkDeleted(), "")
 	log.Must(&fsm.RegisterJob{Job: job})
 	log.Must(&fsm.DeregisterJob{Namespace: job.Namespace, ID: job.ID, Purge: true})
@@ -238,7 +234,6 @@ func TestSyncLeavesADeletedAppToUndo(t *testing.T) {
 
 func TestNewVariablesAreDeployedFromTheStateAlone(t *testing.T) {
 	_, log, c := newChange()
-	log.Must(&fsm.FeatureLevel{Level: feature.AppRecords})
 	found := heads("main=a fix=b")
 	c.record(found)
 	expect := func(want string) {
@@ -308,7 +303,6 @@ func TestOnlyTheBuildsOfAPreviewWithDataReachTheInternet(t *testing.T) {
 	_, log, c := newChange()
 	c.record(heads("main=1 fix=1"))
 	log.Must(&fsm.SetMesh{Config: mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange, Port: mesh.DefaultPort}})
-	log.Must(&fsm.FeatureLevel{Level: feature.Postgres})
 	for withData, want := range map[bool]string{false: "", true: builds.Task} {
 		c.CopyData = withData
 		var open []string
@@ -326,7 +320,6 @@ func TestOnlyTheBuildsOfAPreviewWithDataReachTheInternet(t *testing.T) {
 
 func TestPreviewWaitsOnlyForBackupsThatItCopies(t *testing.T) {
 	h, log, c := newChange()
-	log.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	for id, secret := range map[string]string{"web": "SECRET_KEY", "db": "POSTGRES_PASSWORD"} {
 		job := h.jobOf(c)
 		job.ID, job.Meta[apps.MetaApp] = id, "shop"

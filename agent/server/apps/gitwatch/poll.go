@@ -21,12 +21,10 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/engine/git"
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 )
 
@@ -160,9 +158,6 @@ func (h *Handlers) list(ctx context.Context, s *repos.Source, login repos.Creden
 	defer release()
 	snap := h.Store.Snapshot()
 	_, followsTags := git.ParseTagChoice(s.Main.Name)
-	if err := fsm.Gate(feature.AppRecords, snap.FeatureLevel()); err != nil && followsTags {
-		return listing{err: err}
-	}
 	trusted := s.Managed || snap.ACLSettings() == nil
 	if ns := snap.Namespace(s.Namespace); ns != nil && !trusted && ns.BackendViolation(remote.URL.Hostname()) != "" {
 		return listing{err: errors.New(ns.BackendViolation(remote.URL.Hostname()))}

@@ -16,7 +16,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -118,7 +117,7 @@ func previewNamespace(snap *state.Snapshot, s *repos.Source, b *repos.Branch) *t
 	meta := map[string]string{repos.MetaPreview: s.Key()}
 	now := snap.Namespace(b.Namespace)
 	for key, wanted := range map[string]bool{repos.MetaLogin: !s.PublicPreviews, repos.MetaClosed: s.CopyData} {
-		if wanted && (now == nil && snap.FeatureLevel() >= feature.Postgres || now != nil && now.Meta[key] != "") {
+		if wanted && (now == nil || now.Meta[key] != "") {
 			meta[key] = "on"
 		}
 	}

@@ -23,7 +23,6 @@ import (
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/builds"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
@@ -165,14 +164,6 @@ func (h *Handlers) jobOf(c *change) *model.Job {
 	job.Priority = model.MinPriority
 	job.SubmitTime = c.now.UnixNano()
 	job.Meta = map[string]string{alert.MetaAlerts: alert.Off}
-	level := feature.Apps
-	if _, followsTags := git.ParseTagChoice(c.Main.Name); followsTags {
-		level = feature.AppRecords
-	}
-	if c.Rehearse != nil { // an older node would deploy without one
-		level = feature.Postgres
-	}
-	job.Constraints = []*model.Constraint{{LTarget: "${attr." + model.AttrLevel + "}", Operand: ">=", RTarget: fmt.Sprint(int(level))}}
 	g := model.NewTaskGroup(job)
 	g.Name = repos.Task
 	g.RestartPolicy.Attempts = 0

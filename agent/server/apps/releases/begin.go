@@ -13,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/policy"
 )
@@ -211,7 +210,7 @@ func (c *Change) Begin(steps []fsm.Step, now time.Time) (*apps.Release, []fsm.St
 			Reason: cmp.Or(c.Reason, c.summary()), CreateTime: now.UnixNano()},
 		Work: &apps.Work{Guarded: c.Guarded, Rollback: c.Target != nil, Revision: c.Revision, Since: c.Before.Index(), Began: now.UnixNano()},
 	}}
-	p.Work.Watch = c.Guarded && !c.NoWatch && c.Before.FeatureLevel() >= feature.AppRecords
+	p.Work.Watch = c.Guarded && !c.NoWatch
 	if c.Target != nil {
 		p.Restores = c.Target.Number
 	}

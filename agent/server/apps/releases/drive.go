@@ -16,7 +16,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // StageLimit is how long a backup, a release command or any other stage may take. A deployment that is under way has its own deadline.
@@ -115,7 +114,7 @@ func (p *pass) step() {
 
 // noteMigration records the time at which the last stage with a release command has succeeded.
 func (p *pass) noteMigration() {
-	if p.snap.FeatureLevel() >= feature.Operations && awaitsCommand(p.snap, &p.Record) && !slices.ContainsFunc(p.Work.Stages, hasCommand) {
+	if awaitsCommand(p.snap, &p.Record) && !slices.ContainsFunc(p.Work.Stages, hasCommand) {
 		p.Migrated = p.now.UnixNano()
 	}
 }

@@ -20,7 +20,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/trash"
 	"github.com/steppe-project/steppe/sched/reconcile"
@@ -51,7 +50,7 @@ func HistoryOfJobs(snap *state.Snapshot, namespace, app string, jobs []*model.Jo
 	case len(h.Jobs) == 0:
 	case active != nil && active.Status == apps.Starting:
 		h.Present = active
-	case active == nil && snap.FeatureLevel() >= feature.AppRecords && h.addUnrecorded(snap, namespace, app):
+	case active == nil && h.addUnrecorded(snap, namespace, app):
 	case live != nil && (h.matches(snap, live) || active != nil):
 		h.Present = live
 	case active == nil:

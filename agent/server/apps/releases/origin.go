@@ -11,15 +11,11 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
 // identify gives a new release the commit and the URL that its instances are told, and the variables that its image lacks.
 func (c *Change) identify(r *apps.Release, h *History) {
-	if c.Before.FeatureLevel() < feature.AppRecords {
-		return
-	}
 	sameCode := !slices.ContainsFunc(c.jobs, func(job *model.Job) bool {
 		return !slices.Equal(seq.SortedKeys(imagesOf(job, nil)), seq.SortedKeys(imagesOf(cmp.Or(c.was(job), &model.Job{}), nil)))
 	})

@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
@@ -50,9 +49,7 @@ func (p *pass) fail(f *failure) {
 		}
 		p.add(again)
 	}
-	if p.snap.FeatureLevel() >= feature.AppRecords {
-		p.Dropped = p.dropped()
-	}
+	p.Dropped = p.dropped()
 	if len(restored) > 0 {
 		p.say("taking back %s", listed(restored))
 		p.Status = apps.TakingBack
@@ -132,7 +129,7 @@ func opensPorts(job *model.Job) bool {
 }
 
 // keepSettings writes, as stopped, the jobs of a first release that are still waiting and have settings, so that the next attempt finds those.
-// That is only for settings that are not in the app's record, such as those of an older command line.
+// That is only for settings that are not in the app's record.
 func (p *pass) keepSettings() {
 	recorded := len(p.snap.App(p.Namespace, p.App).WaitingJobs()) > 0
 	if recorded || len(p.Work.Stages) == 0 || !neverLive(p.snap, p.Namespace, p.App) {

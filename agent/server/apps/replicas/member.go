@@ -36,8 +36,6 @@ type member struct {
 	alloc  *model.Allocation
 	volume *model.HostVolume
 	link   link
-	// byNode is set if its node tends the server.
-	byNode bool
 	close  context.CancelFunc
 	// joined is the version of the record for which an order to join has last succeeded.
 	joined atomic.Uint64
@@ -53,9 +51,9 @@ type member struct {
 	refusal string
 }
 
-func connect(ctx context.Context, t *tender, a *model.Allocation, v *model.HostVolume, n *model.Node) *member {
+func connect(ctx context.Context, t *tender, a *model.Allocation, v *model.HostVolume) *member {
 	ctx, cancel := context.WithCancel(ctx)
-	m := &member{tender: t, alloc: a, volume: v, link: t.linkTo(a, n), byNode: tendsItself(n), withdraw: func() {}}
+	m := &member{tender: t, alloc: a, volume: v, link: link{node: t.cfg.Node(a.NodeID), alloc: a}, withdraw: func() {}}
 	m.close = func() {
 		cancel()
 		m.withdraw()

@@ -26,7 +26,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/model/replica/failover"
 )
@@ -94,9 +93,6 @@ func (k *Keeper) tend(ctx context.Context, id model.NamespacedID) {
 // pairs returns the databases that have a record, or need one. Some may be named twice.
 func (k *Keeper) pairs() (ids []model.NamespacedID) {
 	snap := k.cfg.Store.Snapshot()
-	if snap.FeatureLevel() < feature.Postgres {
-		return nil
-	}
 	for p := range snap.Pairs() {
 		ids = append(ids, model.NamespacedID{Namespace: p.Namespace, ID: p.Name})
 	}

@@ -152,8 +152,7 @@ func (t *tender) side(ctx context.Context, snap *state.Snapshot, volumeID string
 	s.Removed, s.Draining = n == nil, n != nil && n.DrainStrategy != nil
 	a := instanceOn(snap, v, t.id.ID)
 	m := t.members[volumeID]
-	isOutdated := m != nil && (a == nil || m.alloc.ID != a.ID || m.byNode != tendsItself(n))
-	if isOutdated {
+	if m != nil && (a == nil || m.alloc.ID != a.ID) {
 		m.close()
 		delete(t.members, volumeID)
 		m = nil
@@ -162,7 +161,7 @@ func (t *tender) side(ctx context.Context, snap *state.Snapshot, volumeID string
 		return s
 	}
 	if m == nil {
-		m = connect(ctx, t, a, v, n)
+		m = connect(ctx, t, a, v)
 		t.members[volumeID] = m
 	}
 	s.Report, s.Refusal = m.last()

@@ -41,7 +41,8 @@ func (k *Keeper) unreplicated(ctx context.Context, snap *state.Snapshot, p *repl
 	}
 	ctx, cancel := context.WithTimeout(rpc.AsLeader(ctx, "steppe"), surveyLimit)
 	defer cancel()
-	out, err := k.linkTo(a, snap.Node(a.NodeID)).Obey(ctx, &failover.Request{Order: failover.Order{Action: failover.Survey}})
+	primary := link{node: k.cfg.Node(a.NodeID), alloc: a}
+	out, err := primary.Obey(ctx, &failover.Request{Order: failover.Order{Action: failover.Survey}})
 	if err != nil {
 		return nil, model.Errorf(model.CodeConflict,
 			"the primary of %s cannot be asked for unlogged tables, which a switch would empty (%s)", p.Name, err.Error())

@@ -160,7 +160,7 @@ func (d *draft) detach(database string) error {
 	}
 	for _, u := range units {
 		for _, s := range seq.Select(u.EnvSettings(), func(s *model.Setting) bool { return s.Database == database }) {
-			if u.Job.Stop && (!d.hasRecords() || !slices.ContainsFunc(d.app.Jobs, isStarted)) {
+			if u.Job.Stop && !slices.ContainsFunc(d.app.Jobs, isStarted) {
 				return errStopped(u.Job)
 			}
 			u.Unset(s)

@@ -140,7 +140,7 @@ func (d *draft) buildAgain(ctx context.Context) {
 		_ = d.Redeploy(ctx, d.namespace, d.app.App) // the leader tries again
 		d.note("Its previews are deployed again: see steppe preview list.")
 	case names == "" || d.result.Release == nil:
-	case source == nil || !d.hasRecords():
+	case source == nil:
 		d.warn("the image of %s keeps its %s until it is built again: run steppe deploy in its directory", d.app.App, names)
 	default:
 		if err := d.Redeploy(ctx, d.namespace, d.app.App); err != nil {

@@ -4,10 +4,8 @@ import (
 	"context"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // CopyDatabase gives an app in another namespace a database like an existing one, unless it has one. It has passwords of
@@ -19,9 +17,6 @@ func (h *Handlers) CopyDatabase(ctx context.Context, like *model.Job, namespace,
 		return nil
 	}
 	if restore != nil {
-		if err := fsm.Gate(feature.Operations, h.Store.Snapshot().FeatureLevel()); err != nil { // it would keep production's password
-			return err
-		}
 		if err := restore(volumeName(like.ID), volumeName(want.Name)); err != nil {
 			return err
 		}

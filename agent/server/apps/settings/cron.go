@@ -8,12 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // These limit an app's cron jobs, which every release writes anew.
@@ -56,8 +54,6 @@ func (d *draft) addCron(ctx context.Context, c *apps.Cron) error {
 		return invalid("a schedule with its time zone has at most %d bytes", maxScheduleBytes)
 	case c.Timeout != 0 && c.Timeout < time.Second:
 		return invalid("a run's time limit is at least a second, and not %v", c.Timeout)
-	case c.Timeout != 0 && d.snap.FeatureLevel() < feature.AppRecords: // an older leader would drop it at the next release
-		return fsm.Gate(feature.AppRecords, d.snap.FeatureLevel())
 	}
 	units, err := d.services()
 	if err != nil {

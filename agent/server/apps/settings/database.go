@@ -17,7 +17,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/verdict"
 )
@@ -181,7 +180,7 @@ func (d *draft) claim(ctx context.Context, e engine, r apps.NewDatabase) (*model
 		return nil, err
 	}
 	format, volume := r.Engine+" "+r.Version, volumeName(r.Name)
-	owned := e.superuser != "" && d.snap.FeatureLevel() >= feature.Operations
+	owned := e.superuser != ""
 	switch hasData := len(d.snap.VolumesNamed(d.namespace, volume)) > 0; {
 	case hasData && v.Items[itemFormat] == format && r.SizeMB != 0:
 		return nil, conflict("the volume %s has the data of an earlier database of this name, and keeps its size: leave out -size", volume)

@@ -89,7 +89,7 @@ func (h *Handlers) derive(ctx context.Context, r *msg.ObjectsWriteRequest) (*der
 	if err := d.followParent(ctx); err != nil {
 		return nil, err
 	}
-	v.warnOfLosses(record)
+	v.warnOfLosses()
 	d.reasons = nil
 	if err := d.applyAsked(ctx, v.asked); err != nil {
 		return nil, err
@@ -97,14 +97,14 @@ func (h *Handlers) derive(ctx context.Context, r *msg.ObjectsWriteRequest) (*der
 	if len(r.Jobs) == 0 {
 		d.intent.Reason = cmp.Or(d.intent.Reason, d.reason())
 	}
-	if d.hasRecords() && (record.Waiting != nil || r.Release.Deploy != nil && !slices.Equal(record.BuildArgs, v.asked.BuildArgs)) {
+	if record.Waiting != nil || r.Release.Deploy != nil && !slices.Equal(record.BuildArgs, v.asked.BuildArgs) {
 		record.Waiting, record.BuildArgs, d.write.App = nil, v.asked.BuildArgs, record
 	}
 	return v, v.registerEdited(ctx)
 }
 
-// warnOfLosses names the settings that go with a process, and the variables that a build of an older command line has not had.
-func (v *derivation) warnOfLosses(record *apps.Definition) {
+// warnOfLosses names the settings that go with a process.
+func (v *derivation) warnOfLosses() {
 	for _, u := range seq.Select(apps.Units(v.present.Jobs...), func(u apps.Unit) bool { return u.Process() != "" }) {
 		if v.stored(u.Job.ID) == nil {
 			own := seq.Map(seq.Select(u.Settings(), func(s *model.Setting) bool { return s.Own || !isShared(s.Kind) }), apps.Describe)
@@ -115,10 +115,6 @@ func (v *derivation) warnOfLosses(record *apps.Definition) {
 				v.warn("the process %s goes to the trash with its %s. If you have renamed it, set these again; steppe undo %s brings it back",
 					u.Process(), strings.Join(seq.Abridge(own, 10), ", "), hint.InNamespace(v.namespace, "job "+u.Job.ID))
 			}
-		}
-		built := func(s *model.Setting) bool { return record.BuildsGet(s.Name, s.Build) }
-		if v.intent.Deploy == nil && v.sent(u.Job.ID) != nil && slices.ContainsFunc(u.EnvSettings(), built) {
-			v.warn("this image was built WITHOUT the app's variables for builds, because the steppe command is older than the cluster: upgrade it")
 		}
 	}
 }
@@ -227,7 +223,7 @@ func (d *draft) applyAsked(ctx context.Context, asked *apps.Deploy) error {
 
 // keepAsked stores the settings of a first deploy in the app's record, where they outlast a release command that fails.
 func (v *derivation) keepAsked(ctx context.Context) (wrote bool, err error) {
-	if !v.asked.HasSettings() || !v.hasRecords() || len(v.present.Jobs) > 0 && waitingJob(v.snap, v.namespace, v.app.App) == nil {
+	if !v.asked.HasSettings() || len(v.present.Jobs) > 0 && waitingJob(v.snap, v.namespace, v.app.App) == nil {
 		return false, nil
 	}
 	_, err = v.commit(ctx, msg.WriteOptions{Namespace: v.namespace}, v.app.App, func(d *draft) error {

@@ -216,7 +216,7 @@ func (d *draft) mark(ctx context.Context, units []apps.Unit, name string, secret
 			return invalid("%s cannot be a secret, because the app's routes show it", name)
 		}
 		if fromFile { // a new service must not get the value of another's file
-			u.Setting(apps.KindEnv, name).Own = d.hasRecords()
+			u.Setting(apps.KindEnv, name).Own = true
 		}
 	}
 	if len(holders) > 0 && secret {

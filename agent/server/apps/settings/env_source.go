@@ -33,7 +33,7 @@ func (d *draft) addEnvSource(ctx context.Context, u apps.Unit, job *model.Job, s
 	if err := canHaveSecrets(ctx, u, u.SecretsPath(false)); err != nil {
 		return err
 	}
-	if source.Image != "" { // a mistyped name must not replace a source that works, or raise the feature level
+	if source.Image != "" { // a mistyped name must not replace a source that works
 		if _, err := d.pull(ctx, source.Image, false); err != nil {
 			return err
 		}

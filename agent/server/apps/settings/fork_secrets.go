@@ -179,16 +179,7 @@ func (s *forkSecrets) write(ctx context.Context) error {
 	}
 	wanted := map[string]map[string]string{}
 	for _, v := range opened {
-		path := v.Path
-		wanted[path] = maps.Clone(v.Items)
-		for name, value := range v.Items {
-			asked := gets(s.fork, secretName(path, name))
-			if own := passwords.Replace(value); own != value && (asked || s.standIns[value] == own) {
-				wanted[path][name] = own
-			} else if !asked && !isMarkedHarmless(s.code, path, name) && !isPlainFile(path, name, value) {
-				wanted[path][name] = s.standIn(path, name, value)
-			}
-		}
+		wanted[v.Path] = s.itemsOf(v, passwords)
 	}
 	add := func(path, name, value string) {
 		if wanted[path] == nil {
@@ -212,6 +203,20 @@ func (s *forkSecrets) write(ctx context.Context) error {
 		return err
 	}
 	return s.storeMissing(ctx, wanted)
+}
+
+// itemsOf returns what the fork gets in place of the items of one of its app's variables.
+func (s *forkSecrets) itemsOf(v *model.Variable, passwords *strings.Replacer) map[string]string {
+	items := maps.Clone(v.Items)
+	for name, value := range v.Items {
+		asked := gets(s.fork, secretName(v.Path, name))
+		if own := passwords.Replace(value); own != value && (asked || s.standIns[value] == own) {
+			items[name] = own
+		} else if !asked && !isPlainFile(v.Path, name, value) {
+			items[name] = s.standIn(v.Path, name, value)
+		}
+	}
+	return items
 }
 
 // databasePasswords turns the passwords of the app's databases into those of the fork's, and makes these their stand-ins. Many apps
@@ -244,13 +249,6 @@ func secretName(variable, item string) string {
 		return variable[strings.LastIndexByte(variable, '/')+1:]
 	}
 	return item
-}
-
-// isMarkedHarmless reports whether version 0.4.0 has marked a secret as one that forks get.
-func isMarkedHarmless(code *Code, path, name string) bool {
-	return slices.ContainsFunc(apps.Units(code.Jobs...), func(u apps.Unit) bool {
-		return path == u.SecretsPath(false) && cmp.Or(u.Setting(apps.KindEnv, name), &model.Setting{}).Harmless
-	})
 }
 
 // standIn returns the replacement of a secret. The URL of another service of the app still leads there.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/repos"
 )
 
 func TestStandInsOfURLs(t *testing.T) {
@@ -21,6 +22,24 @@ func TestStandInsOfURLs(t *testing.T) {
 		if got := s.standIn("web", "URL", original); strings.Contains(got, "hidden") {
 			t.Errorf("%s becomes %s", original, got)
 		}
+	}
+}
+
+func TestAForkLacksASecretThatWasMarkedHarmless(t *testing.T) {
+	job := &model.Job{ID: "shop", TaskGroups: []*model.TaskGroup{{Name: "web", Tasks: []*model.Task{{Name: "web"}}}}}
+	u := apps.Units(job)[0]
+	for _, name := range []string{"PARTNER", "MODE"} {
+		u.SetSecret(name, "")
+		u.Setting(apps.KindEnv, name).Harmless = true
+	}
+	s := &forkSecrets{
+		draft: &draft{}, fork: &repos.Fork{ForkAccess: repos.ForkAccess{Secrets: []string{"MODE"}}}, code: &Code{},
+		standIns: map[string]string{}, replaced: map[string]bool{},
+	}
+	s.code.Jobs = []*model.Job{job}
+	got := s.itemsOf(&model.Variable{Path: u.SecretsPath(false), Items: map[string]string{"PARTNER": "sesame", "MODE": "fast"}}, strings.NewReplacer())
+	if got["PARTNER"] == "" || got["PARTNER"] == "sesame" || !s.replaced["PARTNER"] || got["MODE"] != "fast" {
+		t.Errorf("the fork gets %v, want a stand-in for PARTNER, and the MODE that it has asked for", got)
 	}
 }
 

@@ -21,7 +21,7 @@ func isShared(kind string) bool {
 // markScope records whether a shared setting was made for one service alone.
 func (d *draft) markScope(u apps.Unit, kind, name string) {
 	if s := u.Setting(kind, name); s != nil {
-		s.Own = len(d.app.Named) > 0 && d.hasRecords()
+		s.Own = len(d.app.Named) > 0
 	}
 }
 

@@ -61,7 +61,7 @@ func (d *draft) inheritedLogins(parent string) (list []inheritance) {
 
 // followParent brings what a preview has from its app up to date. What was set in the preview itself stays.
 func (d *draft) followParent(ctx context.Context) error {
-	if parentOf(d.snap, d.namespace, d.app.App) == "" || !d.hasRecords() {
+	if parentOf(d.snap, d.namespace, d.app.App) == "" {
 		return nil
 	}
 	wanted := d.inheritances()

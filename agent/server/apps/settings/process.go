@@ -101,7 +101,7 @@ func (d *draft) beforeNewPort(u apps.Unit, value string) error {
 		return invalid("PORT: %w", u.CheckPort(port))
 	case value == "" && moved != nil:
 		u.Unset(moved)
-	case value != "" && u.Process() == "" && d.hasRecords() && (d.role == "" || moved != nil):
+	case value != "" && u.Process() == "" && (d.role == "" || moved != nil):
 		u.Set(apps.KindPort, value)
 	}
 	return nil

@@ -7,12 +7,10 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/rules"
 )
@@ -36,7 +34,7 @@ func waitingJob(snap *state.Snapshot, namespace, app string) *model.Job {
 	}
 	source := snap.Source(namespace, app)
 	exists := record != nil || source != nil && source.Main.Deployed == "" || len(snap.Releases(namespace, app)) > 0 || parentOf(snap, namespace, app) != ""
-	if !exists || snap.FeatureLevel() < feature.AppRecords || len(apps.Of(snap.JobsIn(namespace), app).Jobs) > 0 {
+	if !exists || len(apps.Of(snap.JobsIn(namespace), app).Jobs) > 0 {
 		return nil
 	}
 	return apps.StandIn(namespace, app, roleWaiting)
@@ -62,9 +60,6 @@ func (h *Handlers) create(ctx context.Context, r *msg.NameRequest) (*msg.AppChan
 		return nil, err
 	}
 	return h.commit(ctx, r.WriteOptions, r.Name, func(d *draft) error {
-		if err := fsm.Gate(feature.AppRecords, d.snap.FeatureLevel()); err != nil {
-			return err
-		}
 		switch found, err := find(d.snap, d.namespace, r.Name); {
 		case err == nil && found.App == r.Name:
 			return conflict("the app %q exists: see steppe app status %[1]s", r.Name)
@@ -95,9 +90,6 @@ func standInOf(record *apps.Definition, role string) **model.Job {
 // storeStandIn adds the edited record and its secrets to the write.
 func (d *draft) storeStandIn(ctx context.Context) error {
 	job, record := d.app.Jobs[0], recordOf(d.snap, d.namespace, d.app.App)
-	if err := fsm.Gate(feature.AppRecords, d.snap.FeatureLevel()); err != nil {
-		return err
-	}
 	if len(job.Settings) > apps.MaxSettings {
 		return invalid("%s would have more than %d settings", job.ID, apps.MaxSettings)
 	}

@@ -17,7 +17,6 @@ import (
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 )
 
@@ -71,9 +70,6 @@ func (d *draft) renewDatabase(job *model.Job) (*model.Job, error) {
 
 // renew tunes a database's job unless that is done, and has it obey the rules of its namespace.
 func (d *draft) renew(e engine, job *model.Job) {
-	if d.snap.FeatureLevel() < feature.Operations {
-		return
-	}
 	t := serverOf(job).Task
 	if job.Meta[apps.MetaTuned] == "" {
 		job.Meta[apps.MetaTuned] = "1"
@@ -111,7 +107,7 @@ func lastDigest(snap *state.Snapshot, job *model.Job, image string) string {
 // pin writes a digest into a database's job. A tag may move to another C library, which sorts text differently than the indexes.
 // A registry's digest covers all architectures. That of a loaded or built image is for one, so the job is tied to it.
 func (d *draft) pin(u apps.Unit, digest string) {
-	if digest == "" || d.snap.FeatureLevel() < feature.Operations {
+	if digest == "" {
 		return
 	}
 	name, _, _ := strings.Cut(u.Image(), "@")

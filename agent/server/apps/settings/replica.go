@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/server/apps/replicas"
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/internal/hint"
@@ -14,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -66,9 +64,6 @@ func (d *draft) checkRollout(ctx context.Context, job *model.Job) error {
 
 // checkReplica says why a database cannot have a replica.
 func (d *draft) checkReplica(job *model.Job) error {
-	if err := fsm.Gate(feature.Postgres, d.snap.FeatureLevel()); err != nil {
-		return err
-	}
 	ns := cmp.Or(d.snap.Namespace(d.namespace), &tenancy.Namespace{})
 	pool := cmp.Or(job.NodePool, ns.Pool())
 	nodes := slices.Collect(seq.Filter(d.snap.Nodes(state.Range{}), func(n *model.Node) bool {

@@ -15,7 +15,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/operation"
 	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -107,7 +106,6 @@ func (r *renewer) renewIfDue(ctx context.Context, d *draft, name string) error {
 // because one that is still starting may ignore the signal to stop. A pair waits until both of its servers have restarted.
 func (r *renewer) due(snap *state.Snapshot, job *model.Job) bool {
 	server, pair := serverOf(job), snap.Pair(job.Namespace, job.ID)
-	active := snap.FeatureLevel() >= feature.Operations
 	due := pair == nil || pair.Mode == replica.InSync || job.Stop
 	for a := range seq.Filter(snap.AllocsByJob(job.Namespace, job.ID), func(a *model.Allocation) bool { return !a.Terminal() }) {
 		id, task := serverID{namespace: job.Namespace, job: job.ID}, a.TaskStates[server.Task.Name]
@@ -118,7 +116,7 @@ func (r *renewer) due(snap *state.Snapshot, job *model.Job) bool {
 			due = false
 			continue
 		}
-		if task.State == model.TaskRunning && (r.started[id].IsZero() || !active) {
+		if task.State == model.TaskRunning && r.started[id].IsZero() {
 			r.started[id] = task.StartedAt
 		}
 		_, healthy := verdict.PassingSince(a, model.HealthCheckChecks)
@@ -131,5 +129,5 @@ func (r *renewer) due(snap *state.Snapshot, job *model.Job) bool {
 	})
 	released := slices.ContainsFunc(snap.Releases(job.Namespace, job.ID), func(r *apps.Record) bool { return r.Status.Active() })
 	isBusy := held || released || snap.SchedulerConfig().RestoreHold
-	return due && active && !isBusy
+	return due && !isBusy
 }

@@ -19,13 +19,11 @@ import (
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/agent/server/storage/imagestore"
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -109,10 +107,8 @@ func (h *Handlers) newDraft(ctx context.Context, o msg.WriteOptions) (*draft, er
 	}
 	d := &draft{Handlers: h, snap: h.Store.Snapshot(), namespace: o.RequestNamespace(), values: map[string]map[string]string{}}
 	d.write.WriteOptions, d.opened = o, map[*model.SealedVariable]map[string]string{}
-	return d, fsm.Gate(feature.Apps, d.snap.FeatureLevel())
+	return d, nil
 }
-
-func (d *draft) hasRecords() bool { return d.snap.FeatureLevel() >= feature.AppRecords }
 
 // attempts is how often a change is made anew because its jobs were written meanwhile.
 const attempts = 3
@@ -214,8 +210,6 @@ func (d *draft) services() ([]apps.Unit, error) {
 		switch {
 		case len(d.app.Named) > 0 || u == main || u.Image() == "" || u.Image() != main.Image():
 		case setOf(u.Job) != setOf(main.Job) || u.Job.Meta[apps.MetaApp] != "" || locked(d.snap, u.Job) != "":
-		case u.Job.Stop && !d.hasRecords(): // an older leader's release would wait for it
-			d.warn("%s is stopped, and is left as it is", u.Name())
 		default:
 			units = append(units, u)
 		}

@@ -65,7 +65,7 @@ func completeUpgrade(old *model.Job, want *transfer.Upgrade) error {
 		return invalid("say which major version %s is to get, as in -version 18", old.ID)
 	case to < from:
 		return invalid("%s has PostgreSQL %s, and %s may not read a dump of that: choose a newer version", old.ID, version, want.Version)
-	case to == from && want.Image == "":
+	case to == from && want.Image == "" && hasOwner(old):
 		return invalid("%s has PostgreSQL %s already. For its newest release: steppe set -image IMAGE %s",
 			old.ID, major, hint.InNamespace(old.Namespace, old.ID))
 	case want.Image != "" && !imageName().MatchString(want.Image):
@@ -82,7 +82,8 @@ func completeUpgrade(old *model.Job, want *transfer.Upgrade) error {
 	return nil
 }
 
-// addSuccessor adds a database with the passwords, the login, the size and the place of another.
+// addSuccessor adds a database with the passwords, the size and the place of another. If the apps were that one's superuser, they keep
+// their password for a login of their own, and the superuser gets a new one.
 func (d *draft) addSuccessor(ctx context.Context, name string, want *transfer.Upgrade) (*model.Job, error) {
 	old := d.snap.Job(d.namespace, name)
 	if old == nil {
@@ -112,7 +113,7 @@ func (d *draft) addSuccessor(ctx context.Context, name string, want *transfer.Up
 		r.SizeMB = d.sizeUnderQuota(volumeName(want.Name))
 	}
 	e := engines[r.Engine]
-	job := e.job(d.namespace, &r, hasOwner(old))
+	job := e.job(d.namespace, &r, true)
 	d.takeAfter(job, old.Copy())
 	d.renew(e, job)
 	if err := d.pinImage(ctx, serverOf(job), false); err != nil {
@@ -121,7 +122,7 @@ func (d *draft) addSuccessor(ctx context.Context, name string, want *transfer.Up
 	if err := d.setReplica(job, apps.Replicated(old)); err != nil {
 		return nil, err
 	}
-	items, err := completeItems(job, map[string]string{itemPassword: login.Items[itemPassword], superuserItem(job): login.Items[superuserItem(job)]})
+	items, err := completeItems(job, map[string]string{itemPassword: login.Items[itemPassword], itemSuperuser: login.Items[itemSuperuser]})
 	d.store(&model.Variable{Path: passwordPath(want.Name)}, items)
 	d.register(job)
 	return job, err

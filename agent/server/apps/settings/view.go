@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/standing"
@@ -40,9 +39,6 @@ func setOf(job *model.Job) string { return job.Meta[standing.SetMeta] }
 
 // locked says why none of the jobs takes settings, or returns "".
 func locked(snap *state.Snapshot, jobs ...*model.Job) (why string) {
-	if snap.FeatureLevel() < feature.Apps {
-		return "settings need a newer version on every server: see steppe operator feature list"
-	}
 	for _, job := range jobs {
 		o := snap.ObjectOfJob(job.Namespace, job.ID)
 		if o == nil {
@@ -251,10 +247,7 @@ func oldURLs(snap *state.Snapshot, keys *secrets.Handlers, database, job *model.
 }
 
 // shortcomings names what a database lacks that a new one would have, and the cure.
-func shortcomings(snap *state.Snapshot, job *model.Job) (warnings []string) {
-	if snap.FeatureLevel() < feature.Operations {
-		return nil
-	}
+func shortcomings(job *model.Job) (warnings []string) {
 	restart := "steppe job restart " + hint.InNamespace(job.Namespace, job.ID)
 	switch {
 	case job.Meta[apps.MetaTuned] == "":
@@ -263,9 +256,8 @@ func shortcomings(snap *state.Snapshot, job *model.Job) (warnings []string) {
 		addOnce(&warnings, "a move or a restore could give it a newer build of its image. To tie it to the one that it runs now: %s", restart)
 	}
 	if job.Meta[apps.MetaDatabase] == "postgres" && !hasOwner(job) {
-		addOnce(&warnings, "its apps log in as the superuser, and it was made without TLS or a demand for checksums. For these, copy it to a new one: "+
-			"steppe db create postgres %s, and then db dump, db restore and db attach",
-			hint.InNamespace(job.Namespace, "-name NEW -version "+job.Meta[apps.MetaVersion]))
+		addOnce(&warnings, "its apps log in as the superuser, and it was made without TLS or a demand for checksums. An upgrade ends that, "+
+			"also to the same version: steppe db upgrade -version %s %s", job.Meta[apps.MetaVersion], hint.InNamespace(job.Namespace, job.ID))
 	}
 	return warnings
 }
@@ -302,7 +294,7 @@ func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) 
 		d.Warnings = append(d.Warnings, text)
 		return d
 	}
-	d.Warnings = append(d.Warnings, shortcomings(snap, job)...)
+	d.Warnings = append(d.Warnings, shortcomings(job)...)
 	if r := d.Replication; r != nil && r.Problem != "" && !job.Stop {
 		seq.AddOnce(&d.Warnings, replicaWarning(r))
 	}

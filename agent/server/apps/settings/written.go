@@ -23,7 +23,7 @@ func (d *draft) checkWritten(ctx context.Context, u apps.Unit, dir string) error
 		_, started := verdict.StartedAt(a)
 		isListed := slices.ContainsFunc(found.Layers, func(l *apps.Layer) bool { return l.AllocID == a.ID && l.Task == u.Task.Name })
 		if started && !a.Terminal() && a.TaskGroup == u.Group.Name && !isListed {
-			return conflict("the volume would not get what instance %.8s has written to %s, because node %s does not answer, has an older agent, "+
+			return conflict("the volume would not get what instance %.8s has written to %s, because node %s does not answer "+
 				"or runs it in another runtime. To do without those files, give -force", a.ID, dir, a.NodeName)
 		}
 	}

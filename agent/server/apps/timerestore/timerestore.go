@@ -18,14 +18,12 @@ import (
 	"github.com/steppe-project/steppe/agent/server/apps/settings"
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/agent/server/storage/backups"
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/operation"
 	"github.com/steppe-project/steppe/model/verdict"
 )
@@ -78,7 +76,7 @@ func (h *Handlers) database(ctx context.Context, namespace, name string) (*model
 		return nil, model.Errorf(model.CodeInvalid, "only postgres has a log. To go back to a backup of %s: steppe job restore %s",
 			name, hint.InNamespace(namespace, name))
 	default:
-		return job, fsm.Gate(feature.Postgres, snap.FeatureLevel())
+		return job, nil
 	}
 }
 

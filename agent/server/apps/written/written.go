@@ -74,7 +74,7 @@ func (h *Handlers) ask(ctx context.Context, snap *state.Snapshot, jobs []*model.
 				out.Silent = append(out.Silent, n.Name)
 			}
 			isGone := n.Status == model.NodeStatusDown || n.Status == model.NodeStatusDisconnected
-			if err == nil || isGone || rpc.IsUnknownMethod(err) {
+			if err == nil || isGone {
 				return nil
 			}
 			return model.Errorf(model.CodeUnavailable, "node %s: %v", n.Name, err)

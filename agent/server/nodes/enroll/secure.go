@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -19,7 +18,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/join"
 )
 
@@ -44,15 +42,9 @@ type agent struct {
 func (h *Handlers) secure(ctx context.Context, r *msg.SecureRequest) (*join.Secured, error) {
 	h.securing.Lock()
 	defer h.securing.Unlock()
-	if err := h.upgraded(); err != nil {
-		return nil, err
-	}
 	self, err := h.ask(ctx, gossip.Member{ID: h.ID}, &msg.TrustRequest{})
 	if err == nil && !self.Files {
 		err = h.securable(self)
-	}
-	if err == nil {
-		err = h.activate(ctx)
 	}
 	if err != nil || self.Files {
 		return &join.Secured{}, err
@@ -85,40 +77,6 @@ func (h *Handlers) switchOver(ctx context.Context, all []*agent) error {
 	}
 	// Ignore cancellation: the operator's own call may have arrived on a connection that this closes.
 	return h.move(context.WithoutCancel(ctx), all, msg.TrustRequest{Stage: int(port.StageOwn)})
-}
-
-// activate activates the feature level that secure needs, so that the operator need not wait for it after an
-// upgrade.
-func (h *Handlers) activate(ctx context.Context) error {
-	err := fsm.Gate(feature.Access, h.Store.Snapshot().FeatureLevel())
-	if err != nil && !slices.ContainsFunc(h.Members(), func(m gossip.Member) bool { return m.Meta.Holds && m.Status == gossip.StatusAlive }) {
-		_, err = msg.FeatureActivate.Call(ctx, h.Reach(gossip.Member{ID: h.ID}), &msg.FeatureActivateRequest{})
-	}
-	if h.Store.Snapshot().FeatureLevel() >= feature.Access {
-		return nil
-	}
-	return err
-}
-
-// upgraded returns an error that names the agents that are too old to be secured, if there are any.
-func (h *Handlers) upgraded() error {
-	var old []string
-	for _, m := range h.Members() {
-		if m.Meta.Server && m.Status != gossip.StatusLeft && feature.Level(m.Meta.Level) < feature.Access {
-			old = append(old, "server "+m.Meta.Name)
-		}
-	}
-	snap := h.Store.Snapshot()
-	for n := range snap.Nodes(state.Range{}) {
-		if n.Attributes[model.AttrLevel] == "" && n.Status != model.NodeStatusDown {
-			old = append(old, "node "+n.Name)
-		}
-	}
-	if len(old) > 0 {
-		return model.Errorf(model.CodeConflict, "nothing was changed: upgrade these agents first, or remove them if they are gone for good: %s",
-			strings.Join(old, ", "))
-	}
-	return nil
 }
 
 func (h *Handlers) securable(self *msg.TrustResponse) error {

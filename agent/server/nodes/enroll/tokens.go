@@ -201,7 +201,7 @@ func (h *Handlers) readmit(ctx context.Context, cmd *fsm.JoinAgent, r *join.Retu
 	}
 	cmd.Proven = true
 	if !r.Stopped { // only validate for now: a new key would lock out the still running agent
-		return fsm.Gate(fsm.Needs(cmd), snap.FeatureLevel())
+		return nil
 	}
 	if err := h.propose(ctx, cmd); err != nil {
 		return err

@@ -24,6 +24,7 @@
 //     that period. It ends early if the node registers, or its machine is powered off (off.go).
 //   - A node that tries a new binary gets the time to return to its old one, unless its machine is off (trial.go).
 //   - When many nodes vanish together, the brake holds them as disconnected (brake.go).
+//   - A node whose agent is too old has no lease, and is away until that has been upgraded (outdated.go).
 //   - Only nodes in the state have leases. A node gets one when it becomes ready.
 //
 // Example:
@@ -71,18 +72,19 @@ type Members interface {
 
 // Liveness is the leader component that tracks node leases and marks nodes down when they expire.
 type Liveness struct {
-	ttl     time.Duration
-	members Members
-	leases  map[string]time.Time // lease expiry of each node that is not down; zero until the next step starts the lease
-	due     time.Time            // when the next step is expected; zero if unknown
-	decided map[string]bool      // nodes that the last step marked down
-	away    map[string]bool      // nodes whose agent announced a restart; true if the machine is powered off
-	off     func(nodeID string) bool
-	onTrial func(nodeID string) bool
-	trials  map[string]bool // nodes whose lease has expired during the trial of a new binary
-	brake   brake
-	surge   surge
-	ahead   time.Duration // how far the cluster's clock, used for timestamps in the state, is ahead of this machine's
+	ttl      time.Duration
+	members  Members
+	leases   map[string]time.Time // lease expiry of each node that is not down; zero until the next step starts the lease
+	due      time.Time            // when the next step is expected; zero if unknown
+	decided  map[string]bool      // nodes that the last step marked down
+	away     map[string]bool      // nodes whose agent announced a restart; true if the machine is powered off
+	off      func(nodeID string) bool
+	onTrial  func(nodeID string) bool
+	trials   map[string]bool // nodes whose lease has expired during the trial of a new binary
+	outdated []string        // nodes to be marked away because their agents are too old
+	brake    brake
+	surge    surge
+	ahead    time.Duration // how far the cluster's clock, used for timestamps in the state, is ahead of this machine's
 }
 
 // New makes the component.
@@ -102,12 +104,14 @@ func (l *Liveness) Reads() []state.Table {
 func (l *Liveness) Reset(snap *state.Snapshot) {
 	clear(l.leases)
 	clear(l.away)
+	l.outdated = nil
 	l.due = time.Time{}
 	l.brake, l.surge = newBrake(), surge{}
 	for n := range snap.Nodes(state.Range{}) {
 		l.brake.note(n)
 		l.noteAway(n.ID, n)
-		if n.Status != model.NodeStatusDown {
+		l.noteOutdated(n)
+		if hasLease(n) {
 			l.leases[n.ID] = time.Time{}
 		}
 	}
@@ -124,8 +128,9 @@ func (l *Liveness) Observe(changes []state.Change) {
 			l.brake.forget(changes[i].Key)
 		} else {
 			l.brake.note(n)
+			l.noteOutdated(n)
 		}
-		if n == nil || n.Status == model.NodeStatusDown {
+		if n == nil || !hasLease(n) {
 			delete(l.leases, changes[i].Key)
 		} else if _, known := l.leases[n.ID]; !known || returned(before, n) || before.RestartGrace() != n.RestartGrace() {
 			l.leases[n.ID] = time.Time{}
@@ -165,7 +170,7 @@ func (l *Liveness) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, tim
 		wake = again
 	}
 	l.due = wake
-	return cmds, wake
+	return append(cmds, l.setAside(snap)...), wake
 }
 
 // forgive restarts all leases if this server's process or machine was paused, because no node could renew during

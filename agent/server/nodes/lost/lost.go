@@ -23,11 +23,9 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/agent/server/proposal"
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/loss"
 	"github.com/steppe-project/steppe/model/replica"
 )
@@ -96,9 +94,6 @@ func (h *Handlers) start(ctx context.Context, r *msg.NodeLostRequest) (*loss.Pla
 		err := operations.DataOf(first, plan)
 		plan.Operation = first
 		return plan, err
-	}
-	if err := fsm.Gate(feature.Postgres, snap.FeatureLevel()); err != nil {
-		return nil, err
 	}
 	if snap.SchedulerConfig().RestoreHold {
 		return nil, model.Errorf(model.CodeConflict, "%s", snap.HoldText())

@@ -89,6 +89,7 @@ func (h *Handlers) checkStillGone(snap *state.Snapshot, p *loss.Plan) error {
 // checkGone refuses a machine that may still be at work.
 func (h *Handlers) checkGone(snap *state.Snapshot, id, name string) error {
 	switch n := snap.Node(id); {
+	case n != nil && n.CheckVersion() != nil && n.RestartGrace() == 0 && h.member(id).Status != gossip.StatusAlive: // it is never marked down
 	case n != nil && n.Status == model.NodeStatusAway:
 		return model.Errorf(model.CodeConflict, "the agent of %s was stopped on purpose, and its tasks may be running: "+
 			"switch the machine off, and wait until steppe node list shows it as down", name)

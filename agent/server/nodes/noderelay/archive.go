@@ -11,11 +11,9 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/claims"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 const (
@@ -39,9 +37,6 @@ func (t *Routes) beginArchive(ctx context.Context, down *archiveStream, op strin
 	}
 	node := snap.Node(v.NodeID)
 	if err := checkArchiveAccess(rpc.PrincipalOf(ctx), v, op); err != nil {
-		return nil, nil, err
-	}
-	if err := fsm.Gate(feature.Copies, snap.FeatureLevel()); err != nil {
 		return nil, nil, err
 	}
 	switch {

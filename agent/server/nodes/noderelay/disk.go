@@ -58,8 +58,6 @@ func (t *Routes) diskSource(r *msg.DiskRequest) (*model.DiskSource, error) {
 		return nil, model.Errorf(model.CodeUnavailable, "that node does not answer")
 	case old == nil || isDown:
 		return nil, model.Errorf(model.CodeNotFound, "that node is lost")
-	case old.Attributes[model.AttrVolumesDir] == "":
-		return nil, model.Errorf(model.CodeNotFound, "that node's agent is too old to send it")
 	}
 	return a.DiskFrom[i], nil
 }

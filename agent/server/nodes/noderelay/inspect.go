@@ -56,7 +56,7 @@ func (t *Routes) findImage(ctx context.Context, r *msg.ImageInspectRequest) (*ms
 		out, err := msg.ClientImageInspect.Call(soon, t.cfg.Server.ReadyNode(id), ask)
 		cancel()
 		switch {
-		case err != nil: // the node is too old for this call, or unreachable
+		case err != nil: // the node is unreachable
 		case len(out.Images) > 0 && !r.Fresh:
 			return out, nil
 		case answered == "":

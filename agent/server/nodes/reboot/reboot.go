@@ -26,7 +26,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/operation"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -56,8 +55,6 @@ type Config struct {
 	// Voters returns the servers that vote, and Machines all agents, the leader last.
 	Voters, Machines func() []msg.RebootMachine
 	Writer           proposal.Writer
-	// Levels raises the feature level at the first use of a window.
-	Levels proposal.Levels
 	// Floats, if set, reports whether the floating address may still be leaving a node.
 	Floats func(nodeID string) bool
 	Now    func() time.Time
@@ -163,7 +160,7 @@ func interruptions(snap *state.Snapshot, m msg.RebootMachine, force bool) (list 
 		promotes := slices.ContainsFunc(a.Volumes, func(v *model.VolumeClaim) bool { return v.Standby && !v.ManualPromotion })
 		switch {
 		case !stays(snap, a):
-			handsOver := snap.FeatureLevel() >= feature.Stacks && reconcile.StartsFirst(a, snap.Job(a.Namespace, a.JobID))
+			handsOver := reconcile.StartsFirst(a, snap.Job(a.Namespace, a.JobID))
 			if a.Job.Type == model.JobTypeService && g.Count == 1 && !handsOver {
 				list = append(list, interruption{name + " is the only instance, and may be interrupted while it moves.", down})
 			}

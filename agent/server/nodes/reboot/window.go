@@ -63,13 +63,7 @@ func (h *Handlers) setWindow(ctx context.Context, r *msg.RebootRequest) (*msg.Re
 		}
 		out.Notes = seq.Abridge(out.Notes, 20)
 	}
-	put := &fsm.PutRebootWindow{Window: w}
-	notice, err := h.cfg.Levels.Use(ctx, h.cfg.Writer, put)
-	if err != nil {
-		return nil, err
-	}
-	out.Notes = append(out.Notes, notice...)
-	_, err = h.cfg.Writer.Propose(ctx, "", put)
+	_, err := h.cfg.Writer.Propose(ctx, "", &fsm.PutRebootWindow{Window: w})
 	return out, err
 }
 

@@ -32,7 +32,7 @@ func appEnv(snap *state.Snapshot, job *model.Job) map[string]string {
 	}
 	jobs := seq.Map(r.Jobs, func(v trash.JobVersion) *model.Job { return v.Job })
 	address := r.URL
-	if address == "" { // an older server has made the release, or it was only recorded afterwards
+	if address == "" { // the release is from an earlier version, or was only recorded afterwards
 		address = releases.MainURL(snap, jobs)
 	}
 	if parsed, err := url.Parse(address); err == nil && address != "" {

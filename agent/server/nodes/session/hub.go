@@ -51,7 +51,7 @@ type Config struct {
 	// Withdrawn, which may be nil, returns an error while this server's state is not keeping up with the cluster's.
 	// Its nodes are then sent to other servers.
 	Withdrawn func() error
-	// Catalog, which may be nil, is the service catalogue that is streamed to the nodes that support services.
+	// Catalog, which may be nil, is the service catalogue that is streamed to the nodes.
 	Catalog *catalog.Feed
 	// LeaseTTL is the lease duration announced to nodes.
 	LeaseTTL time.Duration
@@ -337,7 +337,7 @@ func (h *Hub) sendRenewals(ctx context.Context, ids []string, batch map[string]*
 			s.registerAgain()
 		}
 	}
-	done := msg.NodeRenewed{TTL: resp.TTL, Every: h.every(cmp.Or(resp.TTL, h.cfg.LeaseTTL))}
+	done := msg.NodeRenewed{TTL: resp.TTL, Every: h.every(resp.TTL)}
 	for id, seq := range seqs {
 		done.Seq = seq
 		batch[id].ackRenewal(done)

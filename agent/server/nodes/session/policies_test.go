@@ -3,6 +3,7 @@ package session
 import (
 	"testing"
 
+	"github.com/steppe-project/steppe/agent/server/traffic/catalog"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model/policy"
 )
@@ -14,7 +15,7 @@ func TestANodeWaitsOnlyForPoliciesThatItGets(t *testing.T) {
 		x := store.Begin(index)
 		change(x, policy.Closed("default"))
 		x.Publish()
-		follower, other := &session{follows: true}, &session{}
+		follower, other := &session{hub: &Hub{cfg: Config{Catalog: &catalog.Feed{}}}}, &session{hub: &Hub{}}
 		if got := follower.policyIndex(store.Snapshot()); got != want || other.policyIndex(store.Snapshot()) != 0 {
 			t.Errorf("got %d, want %d", got, want)
 		}

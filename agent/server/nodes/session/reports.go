@@ -182,8 +182,7 @@ func (h *Hub) forwardOnce(ctx context.Context, batch []pendingReport) error {
 	return nil
 }
 
-// forwardEach sends the reports individually, either because the leader is too old to accept batches, or to find
-// out which report it rejects.
+// forwardEach sends the reports individually, to find out which one the leader rejects.
 func (h *Hub) forwardEach(ctx context.Context, batch []pendingReport) {
 	var g errgroup.Group
 	g.SetLimit(oneByOne)

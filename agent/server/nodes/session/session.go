@@ -40,9 +40,6 @@ type session struct {
 	end    context.CancelCauseFunc
 	work   sync.WaitGroup
 
-	// follows is true if the node gets the catalogue.
-	follows bool
-
 	renewSeq atomic.Uint64
 
 	mu       sync.Mutex
@@ -96,7 +93,7 @@ func (h *Hub) serve(ctx context.Context, st *stream) error {
 		return err
 	}
 	defer h.leave(s)
-	if s.follows {
+	if h.cfg.Catalog != nil {
 		defer s.followCatalog().Close()
 	}
 	h.renew(s)
@@ -110,7 +107,6 @@ func (h *Hub) newSession(ctx context.Context, node *model.Node, st *stream) *ses
 		hub: h, id: node.ID, stream: st, node: node, full: true,
 		deltas: make(map[string]delta), reports: make(map[string]*model.AllocUpdate),
 	}
-	s.follows = h.cfg.Catalog != nil && node.Attributes[model.AttrServices] != ""
 	s.ctx, s.end = context.WithCancelCause(ctx)
 	return s
 }
@@ -299,10 +295,10 @@ func (s *session) take() []msg.NodeDown {
 	return out
 }
 
-// policyIndex returns the value for NodeAssign.PolicyIndex. It is 0 for a node that does not receive the catalogue, because
-// that node would wait forever for the network policies.
+// policyIndex returns the value for NodeAssign.PolicyIndex. It is 0 if the hub sends no catalogue, because
+// the node would wait forever for the network policies.
 func (s *session) policyIndex(snap *state.Snapshot) uint64 {
-	if !s.follows || !snap.HasNetworkPolicies() {
+	if s.hub.cfg.Catalog == nil || !snap.HasNetworkPolicies() {
 		return 0
 	}
 	return snap.TableIndex(state.TableNetworkPolicies)

@@ -86,12 +86,6 @@ func (h *Handlers) putReceiver(ctx context.Context, req *msg.ReceiverRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	if err := h.writer.Gate(&fsm.PutReceiver{}); err != nil {
-		return nil, err
-	}
-	if err := fsm.Gate(notify.Needs(&r), h.cfg.Store.Snapshot().FeatureLevel()); err != nil {
-		return nil, err
-	}
 	for _, name := range r.Namespaces {
 		if h.cfg.Store.Snapshot().Namespace(name) == nil {
 			return nil, model.Errorf(model.CodeInvalid, "there is no namespace %q: see steppe namespace list", name)

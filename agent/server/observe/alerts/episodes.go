@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/alert"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // This file turns the findings about one subject into alerts that begin, get a new text, and end.
@@ -41,8 +40,7 @@ func (p *pass) begin(t *tracked, rep *report, firing []*alert.Alert) {
 	var present, ripe []finding
 	for _, f := range rep.findings {
 		reported := func(a *alert.Alert) bool { return f.event != 0 && a.EndedAt >= f.event }
-		early := p.snap.FeatureLevel() < feature.Sharing && slices.Contains(sharingKinds, f.kind)
-		mayBegin := !f.holdsOnly && !f.past && !early
+		mayBegin := !f.holdsOnly && !f.past
 		if !mayBegin || seq.Any(p.snap.AlertsAbout(rep.about.Key), reported) {
 			continue
 		}
@@ -80,7 +78,7 @@ func (p *pass) begin(t *tracked, rep *report, firing []*alert.Alert) {
 
 // reword gives the alerts that fire the present text of their problems.
 func (p *pass) reword(t *tracked, rep *report, firing []*alert.Alert) {
-	if p.now.Sub(t.worded) < rewordEvery || p.snap.FeatureLevel() < feature.Stacks {
+	if p.now.Sub(t.worded) < rewordEvery {
 		return
 	}
 	for _, a := range firing {

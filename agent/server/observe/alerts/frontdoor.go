@@ -6,7 +6,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model/alert"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 const (
@@ -26,7 +25,7 @@ func (r *Rules) With(troubles Troubles) *Rules {
 }
 
 func (r *Rules) noteTroubles(p *pass) {
-	if r.troubles == nil || p.snap.FeatureLevel() < feature.Upkeep {
+	if r.troubles == nil {
 		return
 	}
 	p.troubles = r.troubles(p.snap)

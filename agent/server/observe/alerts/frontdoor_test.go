@@ -4,8 +4,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 func TestAlertOfADeadHost(t *testing.T) {
@@ -14,8 +12,6 @@ func TestAlertOfADeadHost(t *testing.T) {
 		w.with(func() {
 			w.troubles = map[string]string{"host_down/shop.example.com": "it points only to dead machines"}
 		})
-		w.after(2 * time.Minute) // an older leader would end the alert
-		w.put(&feature.Active{Level: feature.Upkeep})
 		w.after(2*time.Minute, "critical host_down host shop.example.com")
 		w.with(func() { w.troubles = nil })
 		w.after(2 * time.Minute)

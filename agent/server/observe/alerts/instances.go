@@ -180,7 +180,7 @@ func outOfMemory(a *model.Allocation, c crashes) finding {
 		}
 		advice = fmt.Sprintf("its limit is %d MB, so raise %s in its resources", max(memory.MemoryMB, memory.MemoryMaxMB), setting)
 		if u, found := apps.UnitOf(a.Job, a.TaskGroup, c.killedTask); found {
-			if limit := u.Task.MemoryLimitMB(memory, a.Job.Confined); limit > max(memory.MemoryMB, memory.MemoryMaxMB) { // it is in the config
+			if limit := u.Task.MemoryLimitMB(memory); limit > max(memory.MemoryMB, memory.MemoryMaxMB) { // it is in the config
 				advice = fmt.Sprintf("its limit is %d MB, so raise that", limit)
 			}
 		}

@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -21,7 +20,7 @@ const releaseMemory = time.Hour
 func (p *pass) release(key string, firing []*alert.Alert) report {
 	namespace, app, _ := strings.Cut(key, "/")
 	history := p.snap.Releases(namespace, app)
-	if len(history) == 0 || p.snap.FeatureLevel() < feature.AppRecords {
+	if len(history) == 0 {
 		return report{gone: "the app was deleted"}
 	}
 	rep := report{about: alert.Alert{Subject: "app " + app, Namespace: namespace}}

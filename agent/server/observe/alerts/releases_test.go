@@ -6,13 +6,11 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 func TestAlertsOfReleases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.put(&feature.Active{Level: feature.AppRecords})
 		var steps []string
 		end := func(number int, status apps.Status) {
 			w.put(&apps.Record{Bytes: 1, Release: apps.Release{

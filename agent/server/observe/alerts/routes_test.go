@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/usage"
 )
@@ -70,10 +69,7 @@ func TestHostWithoutACertificateOrARenewal(t *testing.T) {
 		}
 		put(routing.SourceCluster, "")
 		w.after(5 * time.Minute)
-		w.put(&feature.Active{Level: feature.Alerts})
 		put(routing.SourceCluster, "the directory is down")
-		w.after(5 * time.Minute)
-		w.put(&feature.Active{Level: feature.Sharing})
 		w.after(70*time.Second, "warning certificate_missing host a.test")
 		w.episodes(1, "the directory is down")
 		put(routing.SourceACME, "the challenge failed")

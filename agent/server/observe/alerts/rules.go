@@ -16,7 +16,6 @@ import (
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/operation"
 	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/model/repos"
@@ -61,9 +60,6 @@ const (
 	trashKey   = alert.TrashFull + "/"
 	backupKey  = "backup/" // followed by a namespace, or by nothing for the cluster
 )
-
-// sharingKinds are the alert kinds that are raised only once feature.Sharing is active, because an older leader would end such alerts.
-var sharingKinds = []string{alert.InstanceDown, alert.RouteErrors, alert.NoCertificate, alert.RenewalFailed, alert.LogsStuck, alert.LogsLost}
 
 // finding is a problem that a rule detects while checking a subject, such as a job or a machine.
 type finding struct {
@@ -296,7 +292,7 @@ func (r *Rules) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.T
 	r.next = now.Add(tick)
 	r.touchUsers(snap)
 	held := snap.SchedulerConfig().RestoreHold
-	if snap.FeatureLevel() < feature.Alerts || held && !snap.BackupConfig().Follows() {
+	if held && !snap.BackupConfig().Follows() {
 		return nil, r.next
 	}
 	p := &pass{now: now, snap: snap, passed: r.passed, servers: map[string]Server{}, room: maxRows - snap.Count(state.TableAlerts)}

@@ -13,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/standing"
@@ -200,7 +199,6 @@ func TestMachines(t *testing.T) {
 		w.after(2*time.Minute, "critical disk_full server n1")
 	})
 	story(t, "the text follows the facts", func(w *world) {
-		w.put(&feature.Active{Level: feature.Stacks})
 		for _, disk := range []string{"65 MiB free", "0 B free"} {
 			w.with(func() { w.servers = []Server{{ID: "s1", Name: "s1", Disk: disk}} })
 			w.after(2*time.Minute, "critical disk_full server s1")

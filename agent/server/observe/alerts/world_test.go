@@ -50,7 +50,7 @@ type sending struct {
 func newWorld(t *testing.T) *world {
 	w := &world{t: t, store: state.New(), answer: map[string]func(context.Context) error{}}
 	w.machine = fsm.New(w.store)
-	w.put(&feature.Active{Level: feature.Sharing}, newNode("home", model.NodeStatusReady))
+	w.put(&feature.Active{Level: feature.Newest}, newNode("home", model.NodeStatusReady))
 	w.handlers = New(Config{Store: w.store, Host: w, Secrets: w, Send: w.send, Now: time.Now, Logger: slog.New(slog.NewTextHandler(w, nil))})
 	w.elect()
 	t.Cleanup(func() { w.resign() })

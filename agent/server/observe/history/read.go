@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/query"
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/timeline"
@@ -85,7 +84,7 @@ func (r *Recorder) readElsewhere(ctx context.Context, req *msg.HistoryReadReques
 			return out, nil
 		case err == nil:
 			gap.From, gap.To = max(gap.From, out.Gap.From), min(gap.To, out.Gap.To)
-		case code == model.CodeDenied || code == model.CodeInvalid || code == model.CodeNotFound && !errtext.UnknownCall.Begins(err):
+		case code == model.CodeDenied || code == model.CodeInvalid || code == model.CodeNotFound:
 			return nil, err
 		default:
 			silent = "; a server that may have it does not answer"

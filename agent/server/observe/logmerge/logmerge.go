@@ -296,9 +296,5 @@ func (n *nodeStream) fail(err error) {
 	if model.CodeOf(err) == model.CodeInvalid {
 		note.Text = fmt.Sprintf("Node %s has stopped the search, so lines are missing: %v.", n.name, err)
 	}
-	if model.CodeOf(err) == model.CodeNotFound {
-		note.Kind = logsearch.Old
-		note.Text = fmt.Sprintf("Node %s is too old to search its logs: upgrade it, or read its allocations by their ids.", n.name)
-	}
 	n.answer.add(0, note)
 }

@@ -112,7 +112,8 @@ func TestFailingNodesAreNamed(t *testing.T) {
 		}
 		c := newCluster(writes(ends, 1, 4, 6), writes(hangs, 2, 5), nil, hangs, writes(lies, 3), writes(ends))
 		times, notes := c.search(t, logsearch.Query{Name: "web"})
-		if !slices.Equal(times, []int64{1, 2, 3, 4, 5, 6}) || !slices.Equal(notes, []string{"unanswered n1", "old n2", "unanswered n3", "unanswered n4"}) {
+		want := []string{"unanswered n1", "unanswered n2", "unanswered n3", "unanswered n4"}
+		if !slices.Equal(times, []int64{1, 2, 3, 4, 5, 6}) || !slices.Equal(notes, want) {
 			t.Errorf("%v, %q", times, notes)
 		}
 	})

@@ -153,7 +153,7 @@ func because(text, cause string) string {
 // setting reports what a user has written to any other table of users' objects.
 func (d *deriver) setting(c *state.Change) {
 	if before, after := state.Rows[feature.Active](c); before != nil && after != nil && after.Level != before.Level {
-		d.add(timeline.Event{Kind: timeline.Upgrade, Subject: "the cluster"}, fmt.Sprintf("activated feature level %d", after.Level))
+		d.add(timeline.Event{Kind: timeline.Upgrade, Subject: "the cluster"}, fmt.Sprintf("went from feature level %d to %d", before.Level, after.Level))
 		return
 	}
 	if d.author == "" {

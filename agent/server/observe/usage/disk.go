@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/timelog"
-	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/usage"
 )
 
@@ -174,9 +173,7 @@ func (d *disk) complete(ctx context.Context, end time.Time, peers []rpc.Caller) 
 	missing = slices.DeleteFunc(missing, func(hour int64) bool { return own[hour] != nil })
 	for _, peer := range peers { // first, because their hours are usually older, and a log deletes in the order of writing
 		missing, err = d.fetch(ctx, peer, missing)
-		if model.CodeOf(err) != model.CodeNotFound { // an older server has no such call
-			errs = append(errs, err)
-		}
+		errs = append(errs, err)
 	}
 	for _, hour := range seq.SortedKeys(own) {
 		errs = append(errs, d.hourly.Append(time.Unix(hour, 0), own[hour]))

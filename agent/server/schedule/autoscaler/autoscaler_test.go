@@ -2,7 +2,6 @@ package autoscaler
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -14,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/usage"
 	"github.com/steppe-project/steppe/sched"
@@ -45,10 +43,9 @@ func newRig(t *testing.T, count int, change func(*model.TaskGroup)) *rig {
 	r := &rig{Log: memlog.New(), t: t, silent: -1, stuck: -1}
 	r.now = r.Log.Now()
 	r.Log.Now = func() time.Time { return r.now }
-	r.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	r.Must(&fsm.RegisterNode{Node: &model.Node{
 		ID: proposal.ID("node"), Name: "n1", Datacenter: "dc1", NodePool: model.DefaultNodePool, Status: model.NodeStatusReady,
-		Attributes: map[string]string{"driver.exec": "1", model.AttrLevel: fmt.Sprint(int(feature.Newest))},
+		Attributes: map[string]string{"driver.exec": "1"},
 		Drivers:    map[string]*model.DriverInfo{"exec": {Detected: true, Healthy: true}},
 		NodeResources: &model.NodeResources{
 			Cpu: model.NodeCpuResources{CpuShares: 100_000}, Memory: model.NodeMemoryResources{MemoryMB: 100_000},

@@ -7,7 +7,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched"
 )
 
@@ -176,11 +175,8 @@ func (b *Broker) Observe(changes []state.Change) {
 		case state.TableVolumes, state.TableCSIVolumes:
 			b.blocked.observeAll(c.Index)
 		case state.TableConfig:
-			switch after := c.After.(type) {
-			case *model.SchedulerConfiguration:
+			if after, ok := c.After.(*model.SchedulerConfiguration); ok {
 				b.observeConfig(after)
-				b.blocked.observeAll(c.Index)
-			case *feature.Active: // a new feature level may enable preemption
 				b.blocked.observeAll(c.Index)
 			}
 		}

@@ -31,6 +31,9 @@ func newScene() *scene {
 	s := &scene{b: New(), store: state.New(), now: start}
 	s.index = s.store.Snapshot().Index()
 	s.fsm = fsm.New(s.store)
+	txn := s.store.Begin(s.index)
+	txn.Put(&feature.Active{Level: feature.Newest})
+	txn.Publish()
 	s.reset()
 	return s
 }
@@ -276,8 +279,7 @@ func TestScenarios(t *testing.T) {
 				arg(d, "prio", &j.Priority)
 				s.apply(must(&fsm.RegisterJob{Job: &j}))
 				return fmt.Sprintf("index %d\n", s.index)
-			case "feature": // and everybody may preempt
-				s.apply(must(&fsm.FeatureLevel{Level: feature.Newest}))
+			case "preempt":
 				s.apply(
 					must(&fsm.SchedulerConfig{Config: &model.SchedulerConfiguration{PreemptionConfig: model.PreemptionConfig{ServiceSchedulerEnabled: true}}}))
 				return ""

@@ -32,7 +32,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/place"
@@ -90,18 +89,12 @@ func (b *Basis) EvalsByJob(namespace, id string) []*model.Evaluation {
 func (b *Basis) Env(eval *model.Evaluation, now time.Time) sched.Env {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%s/%d", eval.ID, b.Snapshot.Index())
-	env := sched.Env{Now: now, Seed: h.Sum64(), Config: b.Snapshot.SchedulerConfig(), Preempt: b.Snapshot.FeatureLevel() >= feature.Preemption}
+	env := sched.Env{Now: now, Seed: h.Sum64(), Config: b.Snapshot.SchedulerConfig()}
 	env.Dependents = b.StoppingDependents(eval.Namespace, eval.JobID)
-	env.HandsOver = b.Snapshot.FeatureLevel() >= feature.Stacks
-	env.Resizes = b.Snapshot.FeatureLevel() >= feature.Stacks
-	env.AwaitsTied = b.Snapshot.FeatureLevel() >= feature.Rollouts
 	if job := b.Snapshot.Job(eval.Namespace, eval.JobID); job != nil {
 		env.Overrides = tenancy.Overrides(b.Snapshot.Namespace(job.Namespace), b.Snapshot.NodePool(job.NodePool))
-		env.NodeLevel = int(b.Snapshot.Namespace(job.Namespace).NodeLevel())
+		env.ChecksImages = b.Snapshot.Namespace(job.Namespace).RestrictsContainers()
 		env.MapsUsers = b.Snapshot.Namespace(job.Namespace).MapsUsers(job)
-		env.Deploys = b.Snapshot.FeatureLevel() >= job.DeploymentLevel()
-	}
-	if env.Deploys {
 		for d := range b.Snapshot.DeploymentsByJob(eval.Namespace, eval.JobID) {
 			env.Deployment = d
 			break
@@ -191,9 +184,7 @@ func (v *View) At(ctx context.Context, index uint64) (*Basis, error) {
 	v.advance()
 	fork := v.fleet.Fork()
 	fork.SetNodePorts(v.snap)
-	if v.snap.FeatureLevel() >= feature.Volumes {
-		fork.SetVolumes(v.snap)
-	}
+	fork.SetVolumes(v.snap)
 	basis := &Basis{Snapshot: v.snap, fleet: fork, leaving: v.leaving, podPlans: v.podPlans}
 	fork.SetPods(basis)
 	return basis, nil

@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/sched/place"
 )
@@ -183,7 +182,6 @@ func TestSeed(t *testing.T) {
 func TestEnv(t *testing.T) {
 	log := memlog.New()
 	yes := true
-	log.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	log.Must(&fsm.UpsertNodePool{Pool: &model.NodePool{Name: "p", SchedulerConfiguration: &model.NodePoolSchedulerConfiguration{
 		SchedulerAlgorithm: model.AlgorithmBinpack, MemoryOversubscriptionEnabled: &yes,
 	}}})

@@ -153,7 +153,6 @@ func (h *Handlers) command(job *model.Job, group string, idle bool, message stri
 	return proposal.Of(&fsm.SetIdle{Group: group, Idle: idle, Message: message, Eval: eval})
 }
 
-// propose commits cmds. It need not check the feature level, because jobs cannot have an idle timeout until that level is active.
 func (h *Handlers) propose(ctx context.Context, cmds []fsm.Command) error {
 	if len(cmds) == 0 {
 		return nil

@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -40,7 +39,6 @@ func withRig(t *testing.T, name string, test func(*rig)) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r := &rig{t: t, log: memlog.New()}
-			r.log.Must(&fsm.FeatureLevel{Level: feature.Autoscaling})
 			r.log.Must(&fsm.RegisterNode{Node: &model.Node{ID: "n", SecretID: "secret"}})
 			r.log.Must(&fsm.RegisterJob{Job: webJob()})
 			r.Handlers = New(Config{Store: r.log.Store, Proposer: r.log, Now: time.Now, Quiet: func(_, _, _ string) (time.Time, time.Time, bool) {

@@ -13,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched"
 )
 
@@ -207,7 +206,6 @@ func (f *failOnce) Propose(ctx context.Context, cmds ...fsm.Command) ([]fsm.Outc
 // nothing, and the evaluation is left to whoever is handed it now.
 func TestOvertaken(t *testing.T) {
 	s := newStage(t, 2)
-	s.log.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	eval, plan := s.decide("job")
 	p := New(Config{View: s.view, Proposer: &overtaker{Log: s.log, eval: *eval}, Logger: quiet})
 	other, otherPlan := s.decide("other")
@@ -241,7 +239,6 @@ func (o *overtaker) Propose(ctx context.Context, cmds ...fsm.Command) ([]fsm.Out
 // spare one: the second is refused although the first is still on its way.
 func TestBudget(t *testing.T) {
 	s := newStage(t, 2)
-	s.log.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	other := *s.log.Store.Snapshot().Node("n1")
 	other.ID, other.Name = "n2", "n2"
 	s.log.Must(&fsm.RegisterNode{Node: &other})

@@ -7,7 +7,7 @@
 //   - An image that a registry refuses fails the deployment. Other errors are shown, and tried again
 //     until progress_deadline.
 //   - For a move the scheduler names the node in DesiredTransition.Pull. Every error is shown and tried again, while the instance stays.
-//   - A node that is not ready, or too old to pull ahead, is skipped.
+//   - A node that is not ready is skipped.
 //   - A new leader restarts the pulls. Nodes keep the images that they already have.
 //
 // Example:
@@ -34,7 +34,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -181,7 +180,7 @@ func (p *Puller) pullGroup(ctx context.Context, snap *state.Snapshot, d *model.D
 		if a.TaskGroup != group || a.Terminal() || a.DeploymentID == d.ID || !reconcile.Changed(a.Job, job, group) && a.Job.CreateIndex == job.CreateIndex {
 			continue
 		}
-		for _, t := range reconcile.NewImages(job.Group(group), a, snap.Namespace(d.Namespace).NodeLevel() > 0) {
+		for _, t := range reconcile.NewImages(job.Group(group), a, snap.Namespace(d.Namespace).RestrictsContainers()) {
 			old, tasks[t.Name] = a, t
 		}
 	}
@@ -210,9 +209,6 @@ func (p *Puller) PullOn(ctx context.Context, nodeID string, a *model.Allocation,
 func (p *Puller) PullDigest(ctx context.Context, nodeID string, a *model.Allocation, t *model.Task, digest string) (string, error) {
 	n := p.cfg.Store.Snapshot().Node(nodeID)
 	if n == nil || n.Status != model.NodeStatusReady {
-		return "", nil
-	}
-	if level, _ := strconv.Atoi(n.Attributes[model.AttrLevel]); feature.Level(level) < feature.Rollouts {
 		return "", nil
 	}
 	if err := p.cfg.Deliver(ctx, nodeID, a.Namespace, digest); err != nil {

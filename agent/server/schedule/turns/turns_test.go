@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/operation"
 )
 
@@ -61,7 +60,6 @@ func TestOnlyTheURLOfAnOperationIsNotPaced(t *testing.T) {
 	begin := func(database string) fsm.Body {
 		return &fsm.BeginOperation{Operation: operation.Operation{ID: database, Namespace: job.Namespace, Holds: []string{operation.HoldJob(database)}}}
 	}
-	log.Must(&fsm.FeatureLevel{Level: feature.Operations})
 	for i, command := range []fsm.Body{begin("other-db"), urls, begin("shop-db"), urls} {
 		log.Must(command)
 		if got := isLockedOut(log.Store.Snapshot(), job); got != (i == 3) {

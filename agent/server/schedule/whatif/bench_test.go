@@ -17,7 +17,6 @@ import (
 	"github.com/steppe-project/steppe/bench/proc"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched"
 )
 
@@ -31,7 +30,6 @@ type large struct {
 
 func newLarge(b testing.TB, nodes, jobs, count int) *large {
 	l := &large{Log: memlog.New()}
-	l.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	l.source = whatif.NewSource(l.Store)
 	b.Cleanup(l.source.Close)
 	srv := rpc.NewServer(rpc.Config{Logger: quiet})

@@ -26,10 +26,8 @@ import (
 	"github.com/steppe-project/steppe/agent/server/schedule/planner"
 	"github.com/steppe-project/steppe/agent/server/schedule/whatif"
 	"github.com/steppe-project/steppe/agent/server/schedule/worker"
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/sim/workload"
 )
@@ -67,7 +65,6 @@ func (clock) Now() time.Time { return time.Now() }
 func start(t testing.TB, seed uint64, workers int) *cluster {
 	c := &cluster{Log: memlog.New(), t: t, dice: rand.New(rand.NewPCG(seed, 5)), pace: rand.New(rand.NewPCG(seed, 7)), lost: map[string]bool{}}
 	c.Now = time.Now
-	c.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	c.source = whatif.NewSource(c.Store)
 	leases := liveness.NewInbox(liveness.New(liveness.DefaultTTL, c), c.Store, c.Log, time.Now, quiet)
 	srv := rpc.NewServer(rpc.Config{Logger: quiet})
@@ -185,7 +182,7 @@ func (c *cluster) say(ctx context.Context, a *model.Allocation, after time.Durat
 	if err != nil && ctx.Err() == nil {
 		c.t.Error(err)
 	}
-	if u := strategy(a); u != nil && !a.ServerTerminal() && model.ReportsHealth(n.Attributes[model.AttrHealth], a.Job) {
+	if u := strategy(a); u != nil && !a.ServerTerminal() {
 		c.judge(ctx, a.ID, u.MinHealthyTime)
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 func (s *forecastStage) explain(t *testing.T, kind, id string) *msg.ExplainResponse {
@@ -24,7 +23,6 @@ func (s *forecastStage) explain(t *testing.T, kind, id string) *msg.ExplainRespo
 // One group waits for room, another for the first: both are said.
 func TestExplainBoth(t *testing.T) {
 	s := newStage(t)
-	s.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	s.node(1, 4000)
 	j := web(6, 1000, "1")
 	next := *j.TaskGroups[0]
@@ -148,7 +146,6 @@ func TestSource(t *testing.T) {
 // missing and what lifts it, and that of a changed one is as ever.
 func TestPlanTellsOfAFailedDeployment(t *testing.T) {
 	s := newStage(t)
-	s.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	s.node(1, 4000)
 	version := func(count int, v string) *model.Job {
 		j := web(count, 1000, v)

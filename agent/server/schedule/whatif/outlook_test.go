@@ -141,7 +141,7 @@ func TestTheOnlyServerIsARisk(t *testing.T) {
 		defer c.stop()
 		c.storageNodes(2)
 		fenced := keeper("fenced", 1, 10, false)
-		fenced.TaskGroups[0].Disconnect = &model.DisconnectStrategy{StopOnClientAfter: 10 * time.Second}
+		fenced.TaskGroups[0].Disconnect = &model.DisconnectStrategy{StopOnClientAfter: 10 * time.Second, Replace: true}
 		c.run(fenced)
 		c.run(keeper("web", 1, 10, false))
 		time.Sleep(time.Minute)

@@ -19,7 +19,6 @@ import (
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/jobdiff"
 	"github.com/steppe-project/steppe/sched"
 )
@@ -158,9 +157,6 @@ func TestPlanIsWhatRunDoes(t *testing.T) {
 			s.node(i, 1000*rapid.Int64Range(1, 4).Draw(rt, "memory"))
 		}
 		deployed := rapid.Bool().Draw(rt, "deployed")
-		if deployed {
-			s.Must(&fsm.FeatureLevel{Level: feature.Newest})
-		}
 		for range rapid.IntRange(1, 4).Draw(rt, "versions") {
 			job := web(rapid.IntRange(0, 8).Draw(rt, "count"), rapid.IntRange(100, 1500).Draw(rt, "size"),
 				rapid.SampledFrom([]string{"1", "2"}).Draw(rt, "version"))
@@ -192,9 +188,9 @@ func TestPlanTellsWhatChanges(t *testing.T) {
 	if same := s.plan(t, web(2, 1000, "1")); same.Diff.Type != jobdiff.None || len(same.Placements)+len(same.Stops) != 0 || same.JobModifyIndex == 0 {
 		t.Errorf("the same again: %s, %d placements", same.Diff.Type, len(same.Placements))
 	}
-	next := s.plan(t, web(5, 1000, "2"))
+	next := s.plan(t, web(5, 1000, "2")) // the two instances have not started, so the deployment replaces both at once
 	g := next.Diff.TaskGroups[0]
-	if next.Diff.Type != jobdiff.Edited || g.Updates["create/destroy update"] != 0 || g.Updates["ignore"] != 2 ||
+	if next.Diff.Type != jobdiff.Edited || g.Updates["create/destroy update"] != 2 || g.Updates["ignore"] != 0 ||
 		g.Updates["create"] != 3 || g.Tasks[0].Annotations[0] != jobdiff.ForcesReplace {
 		t.Errorf("an update: %+v", g)
 	}

@@ -134,14 +134,14 @@ func (s *simulation) reportingNode(snap *state.Snapshot, a *model.Allocation) *m
 }
 
 // healthy adds a report that an allocation is healthy, unless its health is already known or its node cannot
-// report. For nodes too old to report health, the servers derive it.
+// report.
 func (s *simulation) healthy(req *msg.NodeReportRequest, snap *state.Snapshot, id string) {
 	a := snap.Alloc(id)
 	if a == nil || a.Terminal() || a.DeploymentID == "" || a.Healthy() || a.Unhealthy() {
 		return
 	}
 	n := s.reportingNode(snap, a)
-	if n == nil || !model.ReportsHealth(n.Attributes[model.AttrHealth], a.Job) {
+	if n == nil {
 		return
 	}
 	up := &model.AllocUpdate{

@@ -32,7 +32,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/place/rank"
 )
@@ -161,7 +160,7 @@ func (w *Workers) plan(basis *fleet.Basis, eval *model.Evaluation) (plan *model.
 	// Many evaluations are named after a log index. Without this, two clusters on one machine could give instances the same control group.
 	env.Seed = uint64(eval.CreateTime)
 	env.HeldClasses = eval.HeldClasses
-	env.Pulls = basis.Snapshot.FeatureLevel() >= feature.Rollouts
+	env.Pulls = true
 	if env.Memory, _ = w.memory.Get().(*rank.Pool); env.Memory == nil {
 		env.Memory = new(rank.Pool)
 	}

@@ -32,7 +32,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // Config comes from the agent's configuration. Zero durations mean the defaults.
@@ -60,7 +59,6 @@ type Deps struct {
 	Store    *state.Store
 	Proposer admit.Proposer
 	Secrets  *secrets.Handlers
-	Servers  func() []feature.Server
 	Now      func() time.Time
 	Logger   *slog.Logger
 }

@@ -13,15 +13,12 @@ import (
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/admit"
 	"github.com/steppe-project/steppe/agent/server/memlog"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/regions"
 )
 
@@ -49,15 +46,11 @@ func newRig(t *testing.T) *rig {
 	r.d = New(Config{Enabled: true, Dir: t.TempDir(), Parse: config.ParsePolicy}, Deps{
 		Store: r.log.Store, Proposer: r.log, Now: func() time.Time { return r.now }, Logger: slog.New(slog.DiscardHandler),
 		Secrets: secrets.New(secrets.Config{Store: r.log.Store, Host: alone{r.log}, Logger: slog.New(slog.DiscardHandler)}),
-		Servers: func() []feature.Server {
-			return []feature.Server{{Name: "elder", Understands: feature.Counts, Member: true}}
-		},
 	})
 	return r
 }
 
 func (r *rig) start() *rig {
-	r.log.Must(&fsm.FeatureLevel{Level: feature.Access})
 	r.runTasks()
 	return r
 }
@@ -98,32 +91,9 @@ func (r *rig) write(name string, text any) {
 	r.check(os.WriteFile(filepath.Join(r.d.cfg.Dir, name), fmt.Appendln(nil, text), 0o600))
 }
 
-func TestOldAgentsKeepItOff(t *testing.T) {
-	r := newRig(t)
-	r.fails("elder")(r.bootstrap())
-	srv := rpc.NewServer(rpc.Config{Logger: r.d.deps.Logger})
-	admit.New(admit.Config{Store: r.log.Store, Proposer: r.log, Now: r.d.deps.Now}).Register(srv)
-	node := &model.Node{ID: proposal.RandomID(), SecretID: proposal.RandomID(), Name: "ancient", Datacenter: "a", NodeResources: &model.NodeResources{}}
-	register := func() error {
-		_, err := msg.NodeRegisterAt.Call(t.Context(), srv.Caller(), &msg.NodeRegisterRequest{Node: node})
-		return err
-	}
-	r.check(register())
-	r.start().fails("node ancient")(r.bootstrap())
-	if r.snap().ACLSettings() != nil {
-		t.Fatal("it started")
-	}
-	r.log.Must(&fsm.NodeStatus{Updates: []fsm.NodeStatusUpdate{{NodeID: node.ID, Status: model.NodeStatusDown}}})
-	r.ok(r.bootstrap())
-	r.fails("upgrade the agent")(nil, register())
-	node.Attributes = map[string]string{model.AttrLevel: fmt.Sprint(int(feature.Access))}
-	r.check(register())
-}
-
 func TestBootstrapFiles(t *testing.T) {
 	r, secret := newRig(t), proposal.RandomID()
 	r.write(tokenFile, secret)
-	r.log.Must(&fsm.FeatureLevel{Level: feature.Access})
 	r.fails("already done")(r.bootstrap()) // before the leader's tasks have run
 	first := r.snap().ACLTokenOf(secret)
 	if first == nil || first.CreateIndex != r.snap().ACLSettings().CreateIndex {
@@ -171,7 +141,6 @@ func TestTokenLife(t *testing.T) {
 	}
 	r.fails("not found")(r.put(short))
 	r.ok(r.put(&acl.Token{Type: acl.TokenManagement, Global: true}))
-	r.log.Must(&fsm.FeatureLevel{Level: feature.Regions})
 	r.log.Must(&fsm.SetReplication{Replication: regions.Replication{Source: "eu"}})
 	r.fails("add -region eu")(r.put(&acl.Token{Type: acl.TokenManagement, Global: true}))
 }

@@ -4,26 +4,19 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/admit"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
-	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
-	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 const (
@@ -32,12 +25,10 @@ const (
 	tokenFile = "acl-bootstrap-token"
 	// resetFile lets an operator bootstrap access control again, by writing the index of the last bootstrap into it.
 	resetFile = "acl-bootstrap-reset"
-	// startTimeout bounds an attempt to start access control, and the wait for a new cluster's feature level.
+	// startTimeout bounds an attempt to start access control.
 	startTimeout = 5 * time.Second
-	// startInterval is how often the leader checks for tokenFile, and whether any agents are still too old to enforce access control.
+	// startInterval is how often the leader checks for tokenFile.
 	startInterval = 2 * time.Second
-	// maxNamed is the most agent names that a message for the operator lists.
-	maxNamed = 20
 )
 
 // LeaderTasks start access control when the configuration asks for it, and delete expired tokens.
@@ -48,7 +39,6 @@ func (h *Handlers) LeaderTasks() []loop.Task {
 	}
 	return append(tasks, loop.Task{
 		Run:        h.start,
-		Tables:     []state.Table{state.TableConfig}, // run again when the feature level changes
 		Interval:   startInterval,
 		MaxBackoff: startInterval,
 		Failure:    "acl.enabled is set, but starting access control failed",
@@ -66,9 +56,6 @@ func (h *Handlers) start(ctx context.Context) error {
 		fault = invalid("%s in the leader's data directory is not a UUID: correct or delete it", tokenFile)
 	}
 	if now := snap.ACLSettings(); now == nil || now.BootstrapIndex == 0 && secret != "" {
-		if err := h.ready(snap); err != nil {
-			return err
-		}
 		cmd := &fsm.EnableACL{}
 		if secret != "" {
 			cmd.Token = h.bootstrapToken(secret)
@@ -84,50 +71,6 @@ func (h *Handlers) start(ctx context.Context) error {
 	return fault // with a damaged file, access control is on but has no token yet
 }
 
-// ready returns an error if access control cannot start yet.
-func (h *Handlers) ready(snap *state.Snapshot) error {
-	if snap.ACLSettings() != nil {
-		return nil
-	}
-	return cmp.Or(h.oldAgents(snap), fsm.Gate(feature.Access, snap.FeatureLevel()))
-}
-
-// Waits reports whether access control cannot start yet because some agents are too old to enforce it.
-func (h *Handlers) Waits() bool { return h.oldAgents(h.deps.Store.Snapshot()) != nil }
-
-// oldAgents returns an error that names the agents too old to enforce access control, if there are any.
-func (h *Handlers) oldAgents(snap *state.Snapshot) error {
-	var old []string
-	if level := snap.FeatureLevel(); level < feature.Access {
-		_, old = feature.Common(level, feature.Access, h.deps.Servers())
-	}
-	for n := range snap.Nodes(state.Range{}) {
-		if n.Status != model.NodeStatusDown && !admit.EnforcesACL(n) {
-			old = append(old, fmt.Sprintf("node %s (%.8s)", n.Name, n.ID))
-		}
-	}
-	if len(old) == 0 {
-		return nil
-	}
-	slices.Sort(old)
-	return model.Errorf(model.CodeConflict, "access control stays off while older agents would answer everybody; upgrade or remove these: %s",
-		strings.Join(seq.Abridge(old, maxNamed), ", "))
-}
-
-// awaitLevel gives a leader that was just elected the time to activate the feature level.
-func (h *Handlers) awaitLevel(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
-	defer cancel()
-	w := h.deps.Store.Watch(state.TopicKey(state.TableConfig, state.KeyFeature))
-	defer w.Close()
-	if snap := h.deps.Store.Snapshot(); snap.FeatureLevel() < feature.Access && h.oldAgents(snap) == nil {
-		select {
-		case <-w.C():
-		case <-ctx.Done():
-		}
-	}
-}
-
 func (h *Handlers) bootstrap(ctx context.Context, r *msg.ACLSecretRequest) (*msg.ACLRowResponse, error) {
 	if _, err := h.deps.Proposer.ReadIndex(ctx); err != nil {
 		return nil, err
@@ -138,7 +81,6 @@ func (h *Handlers) bootstrap(ctx context.Context, r *msg.ACLSecretRequest) (*msg
 	case r.Secret != "" && !isUUID(r.Secret):
 		return nil, invalid("invalid acl token")
 	}
-	h.awaitLevel(ctx)
 	if secret, err := h.readFile(tokenFile); secret != "" || err != nil { // the token in the file takes precedence
 		if err := h.start(ctx); err != nil {
 			return nil, err
@@ -151,9 +93,8 @@ func (h *Handlers) bootstrap(ctx context.Context, r *msg.ACLSecretRequest) (*msg
 			err = invalid("%s in the leader's data directory must hold the reset index and nothing else", resetFile)
 		}
 	}
-	snap := h.deps.Store.Snapshot()
 	if err == nil {
-		err = cmp.Or(h.ready(snap), cmd.Check(snap))
+		err = cmd.Check(h.deps.Store.Snapshot())
 	}
 	if err != nil { // checked here so that anonymous callers cannot fill the log
 		return nil, err

@@ -25,7 +25,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // browserTime is how long a user may take to log in at the identity provider.
@@ -208,11 +207,8 @@ func (h *Handlers) grant(ctx context.Context, u user, person *acl.Person) (*msg.
 	name, _ := u.fill(m.TokenNameFormat)
 	t := &acl.Token{
 		AccessorID: proposal.RandomID(), SecretID: proposal.RandomID(), Name: plainText(name), Type: acl.TokenClient,
-		Global: m.TokenLocality == "global" && snap.Follows() == "", CreateTime: now,
+		Global: m.TokenLocality == "global" && snap.Follows() == "", CreateTime: now, Person: person,
 		ExpirationTTL: m.MaxTokenTTL, ExpirationTime: new(now.Add(time.Duration(m.MaxTokenTTL))),
-	}
-	if snap.FeatureLevel() >= feature.Gates {
-		t.Person = person
 	}
 	for row := range snap.ACLRows(acl.BindingRules, state.Range{}) {
 		if row.Binding.AuthMethod != m.Name {

@@ -23,7 +23,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 type object = map[string]any
@@ -205,7 +204,6 @@ func TestTheftSuspendsLogins(t *testing.T) {
 	m := is.method(acl.MethodJWT, acl.AuthConfig{JWKSURL: is.url + "/keys", JWKSCACert: is.ca, BoundAudiences: []string{"steppe"}})
 	is.ok(is.login(is.sign(nil)))
 
-	is.log.Must(&fsm.FeatureLevel{Level: feature.Upkeep})
 	is.log.Must(&fsm.PutRotation{DeleteTokens: true})
 	is.fails("steppe acl auth-method update m")(is.login(is.sign(nil)))
 	is.fails("is suspended")(is.d.grant(is.Context(), user{method: m}, nil))

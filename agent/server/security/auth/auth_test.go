@@ -2,6 +2,7 @@ package auth
 
 import (
 	"context"
+	"io"
 	"testing"
 	"time"
 
@@ -38,8 +39,9 @@ func TestClientGoesOnWithWhatItKnows(t *testing.T) {
 		}
 	}
 	expect("before any answer", 0, "", false)
-	fails = model.Errorf(model.CodeNotFound, "unknown call")
-	expect("old servers", 0, "", true)
+	fails = nil
+	expect("servers without access control", 0, "", true)
+	fails = away
 	c.Latch.Set()
 	expect("once on", 0, "", false)
 	says, fails = &acl.Principal{Kind: acl.KindToken, Management: true, Expires: now.Add(time.Hour).UnixNano()}, nil
@@ -57,7 +59,7 @@ func TestClientGoesOnWithWhatItKnows(t *testing.T) {
 func TestServerWaitsForANewToken(t *testing.T) {
 	now := time.Unix(1000, 0)
 	ends := now.Add(time.Minute)
-	s := &Server{Store: state.New(), Latch: new(Latch), Now: func() time.Time { return now }, Configured: true, Waits: func() bool { return false }}
+	s := &Server{Store: state.New(), Latch: new(Latch), Now: func() time.Time { return now }, Configured: true}
 	s.Register(rpc.NewServer(rpc.Config{}), func(context.Context) (uint64, error) {
 		x := s.Store.Begin(1)
 		x.Put(&acl.Policy{Name: "p", Parsed: acl.Rules{{Resource: acl.Node, Capabilities: []acl.Capability{acl.Read}}}})
@@ -73,9 +75,41 @@ func TestServerWaitsForANewToken(t *testing.T) {
 	if _, err := s.Resolve(t.Context(), "s"); err == nil || err.Error() != "ACL token expired" {
 		t.Fatal(err)
 	}
-	s.Waits = func() bool { return true }
-	if who, _ := s.Resolve(t.Context(), ""); who != everybody {
-		t.Fatal("a cluster with old agents is closed")
+}
+
+// everyError returns an error of each code, with the text of an unknown call, and one without a code.
+func everyError() []error {
+	all := []error{io.ErrUnexpectedEOF}
+	for _, code := range []model.Code{
+		model.CodeInvalid, model.CodeNotFound, model.CodeConflict, model.CodeDenied, model.CodeUnavailable, model.CodeNotLeader, model.CodeInternal,
+	} {
+		all = append(all, model.Errorf(code, "unknown call"))
+	}
+	return all
+}
+
+func TestNoErrorTurnsAccessControlOffOnAClient(t *testing.T) {
+	for _, failure := range everyError() {
+		servers := rpc.Packed(func(context.Context, string, []byte) ([]byte, error) { return nil, failure })
+		c := &Client{Servers: servers, Latch: new(Latch), Configured: true, TTL: time.Second, Now: time.Now}
+		for _, secret := range []string{"", "unknown"} {
+			if who, err := c.Resolve(t.Context(), secret); !c.On() || err == nil && (secret != "" || who.Management) {
+				t.Errorf("after the code %q, the secret %q is %+v, and access control is on: %v", model.CodeOf(failure), secret, who, c.On())
+			}
+		}
+	}
+}
+
+func TestNoErrorTurnsAccessControlOffOnAServer(t *testing.T) {
+	for _, failure := range everyError() {
+		s := &Server{Store: state.New(), Latch: new(Latch), Now: time.Now, Configured: true}
+		s.leader = rpc.Packed(func(context.Context, string, []byte) ([]byte, error) { return nil, failure })
+		if who, err := s.Resolve(t.Context(), "unknown"); model.CodeOf(err) != model.CodeUnavailable || s.caughtUp.Load() {
+			t.Errorf("after the code %q: got %+v and %v, want that no leader answers", model.CodeOf(failure), who, err)
+		}
+		if who, err := s.Resolve(t.Context(), ""); err == nil && who.Management {
+			t.Errorf("after the code %q, a caller without a token may do everything", model.CodeOf(failure))
+		}
 	}
 }
 

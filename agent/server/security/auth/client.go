@@ -109,10 +109,6 @@ func (c *Client) ask(ctx context.Context, secret string, patience time.Duration)
 	defer cancel()
 	always := identity.IsAccountToken(secret)
 	resp, err := msg.AuthResolve.Call(ctx, c.Servers, &msg.AuthResolveRequest{Secret: secret, Always: always})
-	if model.CodeOf(err) == model.CodeNotFound { // the server is too old to support access control
-		resp = &msg.AuthResolveResponse{}
-		err = nil
-	}
 	if err != nil {
 		return nil, err
 	}

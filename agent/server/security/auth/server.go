@@ -43,10 +43,8 @@ type Server struct {
 	Region string
 	Now    func() time.Time
 	// Configured is the agent's acl.enabled setting. It is enforced even before the leader has recorded it in the
-	// state, unless Waits returns true.
+	// state.
 	Configured bool
-	// Waits reports whether access control cannot start yet because some agents are too old to enforce it.
-	Waits func() bool
 	// Preview returns the state with all of this server's log applied, committed or not. Leaderless returns the same
 	// while no leader is known, and nil otherwise. Both functions may be nil.
 	Preview, Leaderless func() *state.Snapshot
@@ -74,7 +72,7 @@ func (s *Server) Register(srv *rpc.Server, readIndex func(context.Context) (uint
 		who, err := s.Resolve(ctx, r.Secret)
 		if who == everybody && r.Always {
 			who, err = s.check(ctx, r.Secret)
-		} else if who == everybody || !r.Always && identity.IsAccountToken(r.Secret) && !s.enforces(ctx) { // an older client would take access control to be on
+		} else if who == everybody {
 			who = nil
 		}
 		return &msg.AuthResolveResponse{Principal: who}, err
@@ -103,19 +101,7 @@ func (s *Server) On() bool {
 	return s.Latch.IsSet()
 }
 
-func (s *Server) enforces(ctx context.Context) bool {
-	switch {
-	case s.On():
-		return true
-	case !s.Configured:
-		return false
-	case !s.Waits():
-		return true
-	}
-	// The agents that seem too old may have been upgraded in a part of the log that has not been replayed yet, so
-	// catch up first.
-	return !s.caughtUp.Load() && s.catchUp(ctx) != nil || s.On()
-}
+func (s *Server) enforces() bool { return s.On() || s.Configured }
 
 // catchUp waits until this server has applied what the leader has.
 func (s *Server) catchUp(ctx context.Context) error {
@@ -128,7 +114,7 @@ func (s *Server) catchUp(ctx context.Context) error {
 	if err == nil {
 		_, err = s.Store.SnapshotAt(ctx, at.Index)
 	}
-	if err != nil && model.CodeOf(err) != model.CodeNotFound { // NotFound is fine: it comes from a leader too old to have access control
+	if err != nil {
 		return err
 	}
 	s.caughtUp.Store(true)
@@ -137,7 +123,7 @@ func (s *Server) catchUp(ctx context.Context) error {
 
 // Resolve implements Source.
 func (s *Server) Resolve(ctx context.Context, secret string) (*acl.Principal, error) {
-	if !s.enforces(ctx) && !identity.IsAccountToken(secret) {
+	if !s.enforces() && !identity.IsAccountToken(secret) {
 		return everybody, nil
 	}
 	return s.check(ctx, secret)

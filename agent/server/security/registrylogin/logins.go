@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 )
 
@@ -32,9 +31,7 @@ func (h *Handlers) Register(srv *rpc.Server) { rpc.Handle(srv, msg.RegistryLogin
 
 // Login returns the cluster's login for the registry of an image. It is empty if there is none.
 func (h *Handlers) Login(ctx context.Context, image string) (*msg.RegistryLogin, error) {
-	if h.Store.Snapshot().FeatureLevel() >= feature.Variables {
-		h.Refresh(ctx)
-	}
+	h.Refresh(ctx)
 	sealed := h.Store.Snapshot().Variable(model.DefaultNamespace, model.RegistryLoginPath(registryOf(image)))
 	if sealed == nil || isOwnRegistry(h.Store.Snapshot(), registryOf(image)) {
 		return &msg.RegistryLogin{}, nil

@@ -7,7 +7,6 @@ import (
 	"github.com/steppe-project/steppe/drivers/container/image"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -34,7 +33,6 @@ func TestNamesRegistry(t *testing.T) {
 
 func TestOwnRegistryGetsNoLogin(t *testing.T) {
 	log := memlog.New()
-	log.Must(&fsm.FeatureLevel{Level: feature.Postgres})
 	log.Must(&fsm.IngressSettings{Settings: routing.Settings{Registry: new("images.test")}})
 	log.Must(&fsm.RegisterNode{Node: &model.Node{ID: "n", HTTPAddr: "10.0.0.1:4646"}})
 	for host, want := range map[string]bool{"images.test": true, "images.test:443": true, "10.0.0.1:4646": true, "10.0.0.1:5000": false, "other.test": false} {

@@ -13,7 +13,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -32,7 +31,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/join"
 	"github.com/steppe-project/steppe/model/rotation"
 )
@@ -166,22 +164,10 @@ func (h *Handlers) next(before *rotation.Rotation, what string, steps []string) 
 
 // prepare refuses a rotation that the agents cannot follow. It notes who is away, and records the keys that have no record yet.
 func (h *Handlers) prepare(ctx context.Context, cmd *fsm.PutRotation) error {
-	r, snap := &cmd.Rotation, h.Store.Snapshot()
-	if err := fsm.Gate(fsm.Needs(cmd), snap.FeatureLevel()); err != nil || r.What == rotation.Variables {
-		return err
-	}
-	var old []string
-	for n := range snap.Nodes(state.Range{}) {
-		level, _ := strconv.Atoi(n.Attributes[model.AttrLevel])
-		if feature.Level(level) < feature.Upkeep && !has(r.Lost, n.ID) && (n.Status != model.NodeStatusDown || r.What != rotation.Stolen) {
-			old = append(old, n.Name)
-		}
-	}
+	r := &cmd.Rotation
 	const byHand = ". steppe operator gossip keyring changes the gossip key by hand"
 	switch {
-	case len(old) > 0:
-		return refuse("these nodes are too old to change their keys: %s. Upgrade or delete them", names(old))
-	case r.What == rotation.Network:
+	case r.What == rotation.Variables, r.What == rotation.Network:
 		return nil
 	case h.Keeper.Keys().Signer == nil:
 		return refuse("the cluster has no authority of its own, which steppe operator secure makes" + byHand)

@@ -16,7 +16,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/alert"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 const plainText = "the plain text"
@@ -34,7 +33,6 @@ func (c *cluster) Servers() ([]consensus.Server, uint64) {
 
 func newCluster(down string) *cluster {
 	c := &cluster{Log: memlog.New(), servers: map[string]*Handlers{}, down: down}
-	c.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	for _, id := range []string{"a", "b", "c", "d"} {
 		c.wipe(id)
 	}

@@ -29,9 +29,6 @@ func (h *Handlers) LeaderTask() loop.Task {
 }
 
 func (h *Handlers) tend(ctx context.Context) error {
-	if h.writer.Gate(&fsm.UseVariableKey{}) != nil {
-		return nil
-	}
 	if _, err := h.cfg.Host.ReadIndex(ctx); err != nil {
 		return err
 	}
@@ -39,8 +36,7 @@ func (h *Handlers) tend(ctx context.Context) error {
 }
 
 // tendSigningKeys makes sure that there is a usable signing key. An active key that cannot be decrypted is
-// replaced, and its public half still verifies old tokens. Keys that version 0.1.0 stored unencrypted, and never
-// used, are deleted.
+// replaced, and its public half still verifies old tokens.
 func (h *Handlers) tendSigningKeys(ctx context.Context) (err error) {
 	h.signing.Lock()
 	defer h.signing.Unlock()
@@ -49,11 +45,6 @@ func (h *Handlers) tendSigningKeys(ctx context.Context) (err error) {
 		_, err = h.newSigningKey(ctx, "", cmp.Or(snap.Rotation().Algorithm, model.SigningEdDSA))
 	} else if _, lost := h.OpenSigningKey(ctx, k); lost != nil {
 		_, err = h.newSigningKey(ctx, "", k.Algorithm)
-	}
-	for k := range snap.SigningKeys() {
-		if err == nil && identity.InClear(k) {
-			_, err = h.writer.Propose(ctx, "", &fsm.DeleteSigningKey{KeyID: k.KeyID})
-		}
 	}
 	return err
 }
@@ -83,15 +74,11 @@ func (h *Handlers) newSigningKey(ctx context.Context, requestID, algorithm strin
 		return fsm.Outcome{}, err
 	}
 	key := model.SigningKey{KeyID: proposal.RandomID(), Algorithm: algorithm, Public: public}
-	command := &fsm.SigningKey{Key: &key}
-	if err := h.writer.Gate(command); err != nil {
-		return fsm.Outcome{}, err
-	}
 	sealing, err := h.sealingKey(ctx, true)
 	if err != nil {
 		return fsm.Outcome{}, err
 	}
 	key.State = "active"
 	key.Private = []byte(sealing.sealText("signing key "+key.KeyID, string(private)))
-	return h.writer.Propose(ctx, requestID, command)
+	return h.writer.Propose(ctx, requestID, &fsm.SigningKey{Key: &key})
 }

@@ -54,7 +54,7 @@ func (h *Handlers) Reseal(ctx context.Context) error {
 	h.resealing.Lock()
 	defer h.resealing.Unlock()
 	now := h.fetch(ctx, h.cfg.Store.Snapshot().VariableKeyID())
-	if now == nil || h.writer.Gate(&fsm.Reseal{}) != nil {
+	if now == nil {
 		return nil
 	}
 	keys := map[string]*key{}   // also remembers those that no server has

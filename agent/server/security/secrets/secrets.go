@@ -38,7 +38,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/sets"
 )
@@ -58,8 +57,6 @@ type Config struct {
 	Host    Host
 	// Reach calls another member of Raft.
 	Reach func(consensus.Server) rpc.Caller
-	// WriteRecord stores or deletes the Kubernetes object that a variable stands for. It may be nil.
-	WriteRecord func(context.Context, *msg.VariableRequest) (*msg.VariableResponse, error)
 	// Follow, if set, updates the jobs of a ConfigMap or Secret whose variable was written. before is nil for a new one.
 	Follow func(ctx context.Context, key kube.Key, before *model.SealedVariable) error
 	Logger *slog.Logger
@@ -144,9 +141,6 @@ func (h *Handlers) put(ctx context.Context, r *msg.VariableRequest) (*msg.Variab
 	if err := Authorize(ctx, v.Namespace, v.Path, acl.Write); err != nil {
 		return nil, err
 	}
-	if h.isRecord(r) && len(r.Items) > 0 {
-		return h.cfg.WriteRecord(ctx, r)
-	}
 	if err := h.checkLockUnchanged(r); err != nil {
 		return nil, err
 	}
@@ -165,9 +159,12 @@ func (h *Handlers) put(ctx context.Context, r *msg.VariableRequest) (*msg.Variab
 	return out, err
 }
 
-// isRecord reports whether a request is about a Kubernetes object in the form of a variable.
-func (h *Handlers) isRecord(r *msg.VariableRequest) bool {
-	return h.cfg.WriteRecord != nil && strings.HasPrefix(r.Path, kube.Records) && h.cfg.Store.Snapshot().FeatureLevel() >= feature.Objects
+// checkReserved refuses the paths at which older releases stored Kubernetes objects. The leader would take a variable there for one.
+func checkReserved(path string) error {
+	if strings.HasPrefix(path, kube.Records) {
+		return model.Errorf(model.CodeInvalid, "%q is reserved for a Kubernetes object, which is no variable: use kubectl or steppe apply", path)
+	}
+	return nil
 }
 
 // Command returns the command that writes a variable, so that the caller can propose it together with other commands. If there
@@ -176,11 +173,8 @@ func (h *Handlers) isRecord(r *msg.VariableRequest) bool {
 func (h *Handlers) Command(ctx context.Context, r *msg.VariableRequest) (fsm.Body, error) {
 	v := &model.Variable{Namespace: r.RequestNamespace(), Path: r.Path, Items: r.Items}
 	_, ofObject := kube.KeyOfVariable(v.Namespace, v.Path)
-	if h.isRecord(r) {
-		return nil, model.Errorf(model.CodeInvalid, "%q is reserved for a Kubernetes object: apply its manifest instead", v.Path)
-	}
-	if !ofObject && h.cfg.Store.Snapshot().FeatureLevel() < feature.Sharing {
-		return nil, model.Errorf(model.CodeInvalid, "the variable %q belongs to no ConfigMap or Secret", v.Path)
+	if err := checkReserved(v.Path); err != nil {
+		return nil, err
 	}
 	err := Authorize(ctx, v.Namespace, v.Path, acl.Write)
 	if len(v.Items) == 0 && (err != nil || !ofObject) {
@@ -205,7 +199,7 @@ func (h *Handlers) checkApp(ctx context.Context, v *model.Variable) error {
 
 // putCommand validates and encrypts a variable.
 func (h *Handlers) putCommand(ctx context.Context, v *model.Variable, cas *uint64) (*fsm.PutVariable, error) {
-	if err := cmp.Or(v.Validate(), h.checkApp(ctx, v)); err != nil {
+	if err := cmp.Or(v.Validate(), checkReserved(v.Path), h.checkApp(ctx, v)); err != nil {
 		return nil, err
 	}
 	k, err := h.sealingKey(ctx, false)
@@ -234,8 +228,8 @@ func (h *Handlers) delete(ctx context.Context, r *msg.VariableRequest) (*msg.Var
 	if r.Namespace == model.AllNamespaces {
 		return nil, model.Errorf(model.CodeInvalid, `variable %q needs one namespace, not "*"`, r.Path)
 	}
-	if h.isRecord(r) && h.cfg.Store.Snapshot().Variable(r.RequestNamespace(), r.Path) == nil {
-		return h.cfg.WriteRecord(ctx, &msg.VariableRequest{WriteOptions: r.WriteOptions, Path: r.Path, CAS: r.CAS, Forever: r.Forever})
+	if err := checkReserved(r.Path); err != nil && h.cfg.Store.Snapshot().Variable(r.RequestNamespace(), r.Path) == nil {
+		return nil, err
 	}
 	return h.write(ctx, r, &fsm.DeleteVariable{Namespace: r.RequestNamespace(), Path: r.Path, CAS: r.CAS, LockID: lockID(r), Forever: r.Forever})
 }

@@ -112,9 +112,6 @@ func (h *Handlers) sealingKey(ctx context.Context, orSpare bool) (*key, error) {
 	if _, err := h.cfg.Host.ReadIndex(ctx); err != nil {
 		return nil, err
 	}
-	if err := h.writer.Gate(&fsm.UseVariableKey{}); err != nil {
-		return nil, err
-	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	snap := h.cfg.Store.Snapshot()

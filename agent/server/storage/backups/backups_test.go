@@ -18,7 +18,6 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -131,7 +130,6 @@ func TestOnlyTheOwnerWrites(t *testing.T) {
 func TestNothingIsSavedWithAStolenKey(t *testing.T) {
 	w, address, key := newCluster(t)
 	before := stored(address)
-	w.Must(&fsm.FeatureLevel{Level: feature.Upkeep})
 	w.Must(&fsm.PutRotation{DeleteTokens: true})
 	if got := w.after(24 * time.Hour).Saving; got.OK() || stored(address) != before {
 		t.Errorf("got %+v, want a failure that writes nothing", got)
@@ -151,7 +149,6 @@ func TestNothingIsSavedWithAStolenKey(t *testing.T) {
 func TestRestoreObeysTheQuota(t *testing.T) {
 	w, _, _ := newCluster(t)
 	w.after(aDay)
-	w.Must(&fsm.FeatureLevel{Level: feature.Sharing})
 	w.Must(&fsm.UpsertQuota{Quota: &tenancy.Quota{Name: "team", Limits: []*tenancy.Limit{{RegionLimit: &tenancy.Resources{Volumes: 1}}}}})
 	w.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "default", Quota: "team"}})
 	for _, dry := range []bool{true, false} {

@@ -197,7 +197,7 @@ var mayRegister = rpc.Can(acl.Namespace, acl.HostVolumeRegister)
 // also creates a volume record.
 func (h *Handlers) include(ctx context.Context, r *msg.BackupIncludeRequest) (*msg.VolumesResponse, error) {
 	snap, err := h.current(ctx)
-	if err := cmp.Or(err, h.writer.Gate(&fsm.PutBackupConfig{})); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	in, namespace := r.Inclusion, r.RequestNamespace()

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/migrate"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	engine "github.com/steppe-project/steppe/drivers/storage/backup"
 	"github.com/steppe-project/steppe/fsm"
@@ -22,7 +23,6 @@ import (
 	"github.com/steppe-project/steppe/internal/savedstate"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 const (
@@ -39,9 +39,7 @@ const (
 func (h *Handlers) beginFollowing(ctx context.Context, next backup.Config, in *backup.Setup) (_ *msg.BackupSetupResponse, err error) {
 	snap := h.cfg.Store.Snapshot()
 	now := snap.BackupConfig()
-	switch err := fsm.Gate(feature.Regions, snap.FeatureLevel()); {
-	case err != nil:
-		return nil, err
+	switch {
 	case in.RunID != "":
 		return nil, invalid("a standby cluster takes the newest backup, so none can be chosen")
 	case now.Follows() && now.Destination.Address == next.Destination.Address: // the request is repeated
@@ -245,9 +243,8 @@ func (h *Handlers) merge(ctx context.Context, r io.Reader, first *backup.Config,
 	if !next.Follows() || next.Settings.Disabled || !h.isNews(run.ID, &next) {
 		return nil, errOvertaken
 	}
-	scratch := state.New()
-	scratch.SetMaxLevel(live.FeatureLevel()) // a level that only the leader understands would stop the other servers
-	switch err := scratch.Restore(r); {
+	scratch, err := migrate.Load(r, h.cfg.Store, h.cfg.Now())
+	switch {
 	case errors.Is(err, state.ErrSnapshotNewer):
 		return nil, errors.New("a newer version of Steppe has made it: upgrade the standby cluster with steppe upgrade")
 	case err != nil:
@@ -267,7 +264,7 @@ func (h *Handlers) merge(ctx context.Context, r io.Reader, first *backup.Config,
 	if at, ok := engine.TimeOf(run.State); ok && isBehind(at.UnixNano(), run.Started) { // the run failed to save the state, and names an earlier one
 		next.Recovery.At = at.UnixNano()
 	}
-	err := fsm.Follow{
+	err = fsm.Follow{
 		Live: live, Time: h.cfg.Now().UnixNano(), Begin: fsm.BeginRecovery{Config: next, Points: points, Static: staticInUse(saved)},
 		Images: seq.Map(run.Images, func(i engine.RunImage) string { return i.Digest }),
 	}.Merge(scratch)

@@ -32,7 +32,6 @@ type pair struct {
 func newPair(t *testing.T) *pair {
 	p := &pair{world: newWorld(t, "second")}
 	p.old, p.address, p.key = newCluster(t)
-	p.Must(&fsm.FeatureLevel{Level: feature.Regions})
 	p.node("x", "m1", "")
 	p.node("y", "m2", "")
 	p.put(&acl.Settings{}, token("operator", 1))
@@ -174,7 +173,6 @@ func TestStandbyPlacesVolumesWithoutNamesakes(t *testing.T) {
 
 func TestStandbyIsReleasedOnTheNewestBackup(t *testing.T) {
 	p := newPair(t)
-	p.old.Must(&fsm.FeatureLevel{Level: feature.Regions})
 	p.old.put(&routing.Settings{FloatingAddress: new("192.0.2.7")})
 	p.old.write("db", "last")
 	p.old.after(aDay)
@@ -294,7 +292,6 @@ func TestStandbyRefuses(t *testing.T) {
 	}
 
 	used := newWorld(t, "third")
-	used.Must(&fsm.FeatureLevel{Level: feature.Regions})
 	used.node("z", "m1", "")
 	used.volume("own", "z")
 	_, err := used.begin(backup.Setup{Address: p.address, Key: p.key, Follow: true})
@@ -319,13 +316,11 @@ func TestResumeNamesTheTokensOfTheBackup(t *testing.T) {
 
 func TestStandbyInheritsATheft(t *testing.T) {
 	old, _, _ := newCluster(t)
-	old.Must(&fsm.FeatureLevel{Level: feature.Upkeep})
 	old.Must(&fsm.PutRotation{DeleteTokens: true})
 	fresh := backup.Setup{Address: t.TempDir(), Replace: true}
 	fresh.Key = must(old.begin(fresh))
 	old.after(aDay)
 	p := &pair{world: newWorld(t, "second"), old: old}
-	p.Must(&fsm.FeatureLevel{Level: feature.Regions})
 	p.node("x", "m1", "")
 	p.node("y", "m2", "")
 	must(p.begin(backup.Setup{Address: fresh.Address, Key: fresh.Key, Follow: true}))
@@ -375,7 +370,6 @@ func TestReleaseNamesJobsWithoutTheirNode(t *testing.T) {
 
 func TestATheftFailsBackupsAtOnce(t *testing.T) {
 	w, _, _ := newCluster(t)
-	w.Must(&fsm.FeatureLevel{Level: feature.Upkeep})
 	w.after(aDay)
 	w.Must(&fsm.PutRotation{DeleteTokens: true})
 	has(t, w.after(time.Second).Saving.Problem, "stolen server")

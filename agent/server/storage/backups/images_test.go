@@ -14,7 +14,6 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 )
 
@@ -36,9 +35,6 @@ func (o *oneBlob) ReadBlob(_ context.Context, _ *images.Image, _ images.Blob, co
 
 func TestImagesAreSavedVerifiedAndPruned(t *testing.T) {
 	w, address, _ := newCluster(t)
-	if w.Store.Snapshot().FeatureLevel() < feature.Keeping {
-		w.Must(&fsm.FeatureLevel{Level: feature.Keeping})
-	}
 	holder := &oneBlob{content: bytes.Repeat([]byte("two pieces"), 1<<20), down: true}
 	w.cfg.Images = holder
 	blob := images.Blob{Digest: fmt.Sprintf("sha256:%x", sha256.Sum256(holder.content)), Size: int64(len(holder.content))}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -16,24 +15,16 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
-	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 )
-
-// knowsLogs reports whether a node, which may be nil, can make a base and apply a log to it.
-func knowsLogs(n *model.Node) bool {
-	level, _ := strconv.Atoi(cmp.Or(n, &model.Node{}).Attributes[model.AttrLevel])
-	return feature.Level(level) >= feature.Postgres
-}
 
 // prepareBase has a database's volume saved without a pause, if its server runs. It returns the ID of the log that is to continue
 // the backup, or "".
 func (h *Handlers) prepareBase(ctx context.Context, p *part) (logID string) {
 	snap, v := h.cfg.Store.Snapshot(), &p.start.Volume
 	job := snap.DatabaseOn(v)
-	if !hasLog(snap, job) || !knowsLogs(snap.Node(v.NodeID)) {
+	if !hasLog(snap, job) {
 		return ""
 	}
 	a := snap.DatabaseServer(job.Namespace, job.ID)
@@ -107,9 +98,6 @@ func (h *Handlers) adoptLogs(ctx context.Context, snap *state.Snapshot, c *backu
 // pruneLogs keeps each log back to the newest backup that is older than the retention's LogAge, which counts from this run.
 func (r *run) pruneLogs(ctx context.Context, kept []*engine.Run, keep backup.Retention) error {
 	snap := r.cfg.Store.Snapshot()
-	if snap.FeatureLevel() < feature.Postgres {
-		return nil
-	}
 	stored, err := r.site.LogIDs(ctx)
 	if err != nil {
 		return err

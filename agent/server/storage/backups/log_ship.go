@@ -15,7 +15,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // The leader ships a database's log by reading its files, as far as the server has flushed them and its replica has replayed them.
@@ -45,8 +44,7 @@ func shippedVolume(snap *state.Snapshot, job *model.Job) *model.HostVolume {
 
 // hasLog reports whether a job, which may be nil, is a database whose log could be shipped.
 func hasLog(snap *state.Snapshot, job *model.Job) bool {
-	return snap.BackupConfig() != nil && snap.FeatureLevel() >= feature.Postgres && apps.IsPostgres(job) &&
-		postgres.Supported(job.Meta[apps.MetaVersion]) && apps.DataDir(job) != ""
+	return snap.BackupConfig() != nil && apps.IsPostgres(job) && postgres.Supported(job.Meta[apps.MetaVersion]) && apps.DataDir(job) != ""
 }
 
 // shipment is one round of shipping for a database.

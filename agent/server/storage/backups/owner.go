@@ -8,7 +8,6 @@ import (
 
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // ownerPatience is for how long a new leader lets other work wait for the name of the destination's owner.
@@ -67,7 +66,7 @@ func (h *Handlers) noteOwner(c *backup.Config, fault error) {
 	switch released := cmp.Or(c.Recovery, &backup.Recovery{}).ReleasedAt; {
 	case fault == nil:
 		c.Yielded = ""
-	case c.Displaced && displaced.owner.Since > released && h.cfg.Store.Snapshot().FeatureLevel() >= feature.Regions:
+	case c.Displaced && displaced.owner.Since > released:
 		c.Yielded = displaced.owner.Floating
 	}
 }

@@ -11,14 +11,12 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // migrate has a release go live that has changed a volume.
 func (w *world) migrate(number int, volume string) {
 	w.write(volume, fmt.Sprint("migration ", number))
 	release := apps.Release{Namespace: model.DefaultNamespace, App: "shop", Number: number, Status: apps.Live}
-	w.Must(&fsm.FeatureLevel{Level: feature.Operations})
 	w.Must(&fsm.PutRelease{Release: release, Backup: []string{volume}})
 }
 

@@ -13,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/copies"
 )
 
 // presence returns a function that reports whether a node, which may be nil, is active in this cluster. During the pause after
@@ -39,8 +38,6 @@ func obstacle(snap *state.Snapshot, v *model.HostVolume, n *model.Node) string {
 	switch other := volumeOn(snap, v.Namespace, v.Name, n.ID); {
 	case ns == nil || !ns.AllowsPool(n.NodePool):
 		return fmt.Sprintf("namespace %q does not allow its node pool %q", v.Namespace, n.NodePool)
-	case copies.TooOld(n):
-		return "it needs a newer agent"
 	case other != nil && other.ID != v.ID:
 		return "it has another volume of that name"
 	case offers && !v.Static:

@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 const (
@@ -76,7 +75,7 @@ func (h *Handlers) otherCluster(run *engine.Run) string {
 
 func (h *Handlers) summarize(run *engine.Run) backup.Run {
 	out := backup.Run{ID: run.ID, Started: run.Started, Ended: run.Ended, Volumes: len(run.Volumes), OtherCluster: h.otherCluster(run)}
-	out.Unfinished = run.Unfinished && h.keeping()
+	out.Unfinished = run.Unfinished
 	for _, v := range run.Volumes {
 		out.Size += v.Size
 		out.Stored += v.Stored
@@ -84,9 +83,7 @@ func (h *Handlers) summarize(run *engine.Run) backup.Run {
 			out.Failed++
 		}
 	}
-	if h.cfg.Store.Snapshot().FeatureLevel() >= feature.Operations {
-		out.Partial, out.Older, out.Oldest = run.IsPartial(), len(seq.Select(run.Volumes, run.IsOlder)), oldestOf(run)
-	}
+	out.Partial, out.Older, out.Oldest = run.IsPartial(), len(seq.Select(run.Volumes, run.IsOlder)), oldestOf(run)
 	return out
 }
 
@@ -100,17 +97,12 @@ func oldestOf(run *engine.Run) (at int64) {
 
 func (h *Handlers) pointOf(run *engine.Run, v engine.RunVolume) backup.Point {
 	p := backup.Point{ID: v.BackupID, At: v.At, Files: v.Files, Size: v.Size, Stored: v.Stored, RunID: run.ID, OtherCluster: h.otherCluster(run)}
-	if h.keeping() {
-		p.Set, p.Paused = v.Set, v.Paused
-	}
-	if b := v.Base; b != nil && h.cfg.Store.Snapshot().FeatureLevel() >= feature.Postgres {
+	p.Set, p.Paused = v.Set, v.Paused
+	if b := v.Base; b != nil {
 		p.Base = &backup.LogBase{LogID: b.LogID, Position: b.Position, Dir: b.Dir}
 	}
 	return p
 }
-
-// keeping reports whether all servers support the feature level feature.Keeping, so that the fields added with it may be written.
-func (h *Handlers) keeping() bool { return h.cfg.Store.Snapshot().FeatureLevel() >= feature.Keeping }
 
 // keptPoint describes a volume's backup in a run. It prefers the entry that the state already has, because that records any
 // damage found, and the original run even if it has since been pruned.

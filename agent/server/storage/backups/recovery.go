@@ -18,7 +18,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // beginRecovery starts restoring a backup run's volumes, after the cluster has restored that run's state. It only reads the
@@ -49,11 +48,9 @@ func (h *Handlers) beginRecovery(ctx context.Context, next backup.Config, in *ba
 	}
 	h.recoverFrom(&next, run)
 	return h.install(ctx, next, runs, func(c backup.Config) fsm.Body {
-		withLogs := run == runs[len(runs)-1] && !in.WithoutLogs && snap.FeatureLevel() >= feature.Postgres
+		withLogs := run == runs[len(runs)-1] && !in.WithoutLogs
 		begin := &fsm.BeginRecovery{Config: c, Points: h.pointsOf(run), Static: staticInUse(snap), WithLogs: withLogs}
-		if snap.FeatureLevel() >= feature.Postgres {
-			begin.Images = seq.Map(run.Images, func(i engine.RunImage) string { return i.Digest })
-		}
+		begin.Images = seq.Map(run.Images, func(i engine.RunImage) string { return i.Digest })
 		return begin
 	})
 }

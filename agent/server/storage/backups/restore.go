@@ -19,9 +19,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 var (
@@ -290,23 +288,7 @@ func (h *Handlers) planRestore(q *restoreRequest, plan *backup.RestorePlan) (fsm
 	plan.Volume = new(v.MovedTo(n))
 	plan.Restore = backup.Restore{ID: proposal.RandomID(), Phase: backup.Waiting, Source: source.ID, Point: point}
 	q.addLog(plan)
-	if q.snap.FeatureLevel() < feature.Operations {
-		plan.EarlierPassword = q.databaseWithLaterPassword(&v, point.At)
-	}
 	return &fsm.BeginRestore{Volume: v, NodeID: n.ID, Restore: plan.Restore}, nil
-}
-
-// databaseWithLaterPassword returns the database that keeps its password in a volume, if that was written after a time.
-func (q *restoreRequest) databaseWithLaterPassword(v *model.HostVolume, at int64) string {
-	name, named := strings.CutSuffix(v.Name, apps.DataSuffix)
-	job, password := q.snap.Job(v.Namespace, name), q.snap.Variable(v.Namespace, acl.JobVariables+"/"+name)
-	if !named || job == nil || password == nil || password.ModifyTime <= at || mayReadJob.Check(q.who, v.Namespace) != nil {
-		return ""
-	}
-	if engine := job.Meta[apps.MetaDatabase]; engine == "" || engine == "valkey" { // Valkey keeps no password in its data
-		return ""
-	}
-	return name
 }
 
 // newVolume returns the record of a volume that gets a backup under a new name, or comes back after its deletion.

@@ -10,13 +10,11 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/storage/restores"
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
@@ -64,7 +62,7 @@ func (a *appRestore) check() error {
 	if a.snap.SchedulerConfig().RestoreHold {
 		return conflict("the cluster is on hold, so no release can start: use steppe job restore, or first steppe backup resume")
 	}
-	return fsm.Gate(feature.AppRecords, a.snap.FeatureLevel())
+	return nil
 }
 
 // findData resolves the volumes of the app and of its databases. It refuses those of other apps too, unless the request decides.

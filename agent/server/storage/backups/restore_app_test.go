@@ -7,15 +7,12 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 func TestAppRestoreTakesOneWholeBackup(t *testing.T) {
 	w, _, _ := newCluster(t)
-	w.Must(&fsm.FeatureLevel{Level: feature.AppRecords})
 	w.job("shop", "db", "files")
 	w.after(aDay)
 	whole := w.row("files").Last().RunID

@@ -18,7 +18,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/copies"
 )
 
 var mayReadJob = rpc.Can(acl.Namespace, acl.ReadJob)
@@ -28,7 +27,7 @@ func (h *Handlers) requestJobRestore(ctx context.Context, r *msg.BackupRestoreJo
 	in := r.Restore
 	snap, err := h.stateFor(ctx, r.RequestNamespace(), in.At)
 	j := &jobRestore{JobRestoreRequest: in, who: rpc.PrincipalOf(ctx), snap: snap, namespace: r.RequestNamespace()}
-	if err := cmp.Or(err, mayReadJob.Check(j.who, j.namespace), h.writer.Gate(&fsm.BeginRestores{})); err != nil {
+	if err := cmp.Or(err, mayReadJob.Check(j.who, j.namespace)); err != nil {
 		return nil, err
 	}
 	if err := j.find(); err != nil {
@@ -70,9 +69,6 @@ func (h *Handlers) planTogether(ctx context.Context, j *jobRestore) (*fsm.BeginR
 		j.plan.Warnings = append(j.plan.Warnings, inherited...)
 		if h.occupied(ctx, q, plan.Volume) {
 			plan.Replaces, plan.Occupied = true, true
-		}
-		if n := snap.Node(plan.Volume.NodeID); !copies.KnowsSets(n) {
-			return nil, conflict("node %s needs a newer agent to restore volumes together: upgrade it, or stop the job and restore each volume", n.Name)
 		}
 		plan.Restore.ID, plan.Restore.Job = id, j.Job
 		begin := one.(*fsm.BeginRestore)

@@ -287,9 +287,6 @@ func (r *restorer) prepare(ctx context.Context, c *backup.Config, t *target) err
 	if !r.presence(snap)(snap.Node(v.NodeID)) {
 		return model.Errorf(model.CodeUnavailable, "its node %s does not answer", v.NodeName)
 	}
-	if restore.Until != 0 && !knowsLogs(snap.Node(v.NodeID)) {
-		return conflict("its node %s needs a newer agent to apply the database's log", v.NodeName)
-	}
 	t.start = &msg.CopyStart{Op: msg.CopyRestore, Volume: withPresentPath(snap, *v), BackupID: restore.Point.ID}
 	t.repository = engine.VolumeRepository(restore.Source)
 	// A path that was empty and then got files from a backup is not on storage that the original uses.

@@ -20,15 +20,12 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	engine "github.com/steppe-project/steppe/drivers/storage/backup"
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/claims"
-	"github.com/steppe-project/steppe/model/copies"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/transfer"
 )
 
@@ -75,8 +72,6 @@ func unavailable(snap *state.Snapshot, v *model.HostVolume) error {
 		return fmt.Errorf("its node %s is gone", v.NodeName)
 	case n.Status != model.NodeStatusReady:
 		return fmt.Errorf("its node %s is %s", n.Name, n.Status)
-	case copies.TooOld(n):
-		return fmt.Errorf("its node %s needs a newer agent", n.Name)
 	}
 	return nil
 }
@@ -186,8 +181,8 @@ var errCanceled = errors.New("it was canceled")
 // cancelRun answers msg.BackupCancel. It records the run as ended, so that no later leader repeats it.
 func (h *Handlers) cancelRun(ctx context.Context, _ *msg.BackupStartRequest) (*msg.BackupConfigResponse, error) {
 	saving := h.saving.Load()
-	snap, c, err := h.configured(ctx)
-	if err := cmp.Or(err, fsm.Gate(feature.Keeping, snap.FeatureLevel())); err != nil {
+	_, c, err := h.configured(ctx)
+	if err != nil {
 		return nil, err
 	}
 	if a := c.Saving; !saving && a.Requested <= a.Served && (a.OK() || a.Canceled) {

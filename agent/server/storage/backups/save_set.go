@@ -80,15 +80,8 @@ func (r *run) saveSet(ctx context.Context, set []*model.HostVolume) []*outcome {
 		}
 		return seq.Map(set, func(v *model.HostVolume) *outcome { return &outcome{volume: v, tried: true, err: err} })
 	}
-	apart := slices.ContainsFunc(parts, func(p *part) bool { return p.result.At != parts[0].result.At })
 	return seq.Map(parts, func(p *part) *outcome {
-		o := &outcome{volume: &p.start.Volume, tried: true, result: p.result, set: p.start.Set, base: p.base}
-		if apart {
-			o.set = ""
-			o.result.Warnings = slices.Insert(o.result.Warnings, 0,
-				"it is not of one instant with the other volumes of its writers: upgrade the agent of node "+o.volume.NodeName)
-		}
-		return o
+		return &outcome{volume: &p.start.Volume, tried: true, result: p.result, set: p.start.Set, base: p.base}
 	})
 }
 

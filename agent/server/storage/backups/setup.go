@@ -97,7 +97,7 @@ func (h *Handlers) setUp(ctx context.Context, r *msg.BackupSetupRequest) (*msg.B
 	defer cancel()
 	in := &r.Setup
 	snap, err := h.current(ctx)
-	if err := cmp.Or(err, h.writer.Gate(&fsm.PutBackupConfig{})); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	if h.clusterID() == "" {

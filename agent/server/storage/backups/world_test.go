@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -31,7 +30,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 func must[T any](v T, err error) T {
@@ -115,7 +113,6 @@ func newWorld(t *testing.T, clusterID string) *world {
 		return &msg.VolumeResponse{Volume: &r.Volume, Copy: &msg.VolumeCopy{Files: 1}}, nil
 	})
 	w.members = []gossip.Member{{ID: "server", Status: gossip.StatusAlive, Meta: gossip.Meta{Name: "server", Server: true}}}
-	w.Must(&fsm.FeatureLevel{Level: feature.Keeping})
 	w.Must(&fsm.ClusterMetadata{Metadata: &model.ClusterMetadata{ClusterID: clusterID}})
 	return w
 }
@@ -172,7 +169,7 @@ func (w *world) copy(ctx context.Context, stream *rpc.Stream[msg.CopyMessage, ms
 }
 
 func (w *world) node(id, name, pool string) {
-	attributes := map[string]string{model.AttrVolumesDir: "/volumes", model.AttrLevel: strconv.Itoa(int(feature.Keeping))}
+	attributes := map[string]string{model.AttrVolumesDir: "/volumes"}
 	w.Must(&fsm.RegisterNode{Node: &model.Node{ID: id, Name: name, NodePool: pool, Status: model.NodeStatusReady, Attributes: attributes}})
 	w.members = append(w.members, gossip.Member{ID: id, Status: gossip.StatusAlive, Meta: gossip.Meta{Name: name}})
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/builds"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -21,7 +20,6 @@ import (
 // withBuild returns a cluster in which the namespace team runs a build.
 func withBuild() (*memlog.Log, builds.Build) {
 	log := memlog.New()
-	log.Must(&fsm.FeatureLevel{Level: feature.Apps})
 	log.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "team"}})
 	b := builds.Build{Namespace: "team", ID: "b", Name: "web", Status: builds.Running, JobIndex: 7, MemoryMB: 256}
 	log.Must(&fsm.PutBuild{Build: b})
@@ -122,7 +120,6 @@ func TestImagesAreBoundedInBytes(t *testing.T) {
 
 func TestServersAndTheFloatingAddressCountAsMachines(t *testing.T) {
 	log, _ := withBuild()
-	log.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	log.Must(&fsm.IngressSettings{Settings: routing.Settings{FloatingAddress: new("192.0.2.9")}})
 	if got := log.Store.Snapshot().MachineAddresses([]string{"192.0.2.1"}); !slices.Equal(got, []string{"192.0.2.1", "192.0.2.9"}) {
 		t.Errorf("a build is kept only from %v", got)

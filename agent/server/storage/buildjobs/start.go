@@ -3,9 +3,7 @@ package buildjobs
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -21,7 +19,6 @@ import (
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/builds"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -63,7 +60,7 @@ func (h *Handlers) Start(ctx context.Context, req *msg.BuildStartRequest) (*msg.
 	if ns == nil {
 		return nil, model.Errorf(model.CodeNotFound, "namespace %q not found", req.RequestNamespace())
 	}
-	if err := cmp.Or(fsm.Gate(feature.Apps, snap.FeatureLevel()), check(ns, r), checkRoom(snap, ns, r), checkApp(ctx, snap, ns, r)); err != nil {
+	if err := cmp.Or(check(ns, r), checkRoom(snap, ns, r), checkApp(ctx, snap, ns, r)); err != nil {
 		return nil, err
 	}
 	if rpc.PrincipalOf(ctx).UndoableOnly() && !images.IsOfApp(r.Name) {
@@ -202,9 +199,8 @@ func freeMemory(snap *state.Snapshot, n *model.Node) int {
 // preferredNode returns the node that has the cache of the name's last build, or else the one with the most free memory.
 func preferredNode(snap *state.Snapshot, ns *tenancy.Namespace, r *builds.Request, earlier []*builds.Build) (best *model.Node, err error) {
 	able := func(n *model.Node) bool {
-		level, _ := strconv.Atoi(n.Attributes[model.AttrLevel])
 		d := n.Drivers[footprint.Container]
-		return n.Ready() && d != nil && d.Healthy && feature.Level(level) >= feature.Apps && (r.Arch == "" || r.Arch == n.Attributes[attrArch])
+		return n.Ready() && d != nil && d.Healthy && (r.Arch == "" || r.Arch == n.Attributes[attrArch])
 	}
 	repository := func(name string) string {
 		name = images.Canonical(name)
@@ -251,10 +247,7 @@ func jobOf(ns *tenancy.Namespace, b *builds.Build, preferred *model.Node) *model
 	job.Priority = model.MinPriority
 	job.Meta = map[string]string{alert.MetaAlerts: alert.Off}
 	job.Affinities = []*model.Affinity{{LTarget: "${node.unique.id}", Operand: "=", RTarget: preferred.ID, Weight: 100}}
-	job.Constraints = []*model.Constraint{
-		{LTarget: "${attr." + model.AttrLevel + "}", Operand: ">=", RTarget: fmt.Sprint(int(feature.Apps))},
-		{LTarget: "${attr." + attrArch + "}", Operand: "=", RTarget: preferred.Attributes[attrArch]},
-	}
+	job.Constraints = []*model.Constraint{{LTarget: "${attr." + attrArch + "}", Operand: "=", RTarget: preferred.Attributes[attrArch]}}
 	g := model.NewTaskGroup(job)
 	g.Name = builds.Task
 	g.RestartPolicy.Attempts = 0

@@ -22,7 +22,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched"
 )
 
@@ -81,7 +80,6 @@ func play(t *testing.T, scene func(s *stage)) {
 			attached: map[string]bool{}, mounts: map[string]*model.Allocation{}, off: map[string]bool{}, broken: map[string]bool{},
 		}
 		s.Log.Now = time.Now
-		s.Must(&fsm.FeatureLevel{Level: feature.Newest})
 		s.view = fleet.New(s.Store)
 		defer s.view.Close()
 		servers := map[string]rpc.Caller{}
@@ -122,7 +120,7 @@ func (s *stage) register(name string, change func(*model.Node)) {
 	}
 	n := &model.Node{
 		ID: name, SecretID: name, Name: name, Datacenter: "dc1", NodePool: model.DefaultNodePool, Status: model.NodeStatusReady, ComputedClass: name,
-		Attributes:     map[string]string{model.AttrLevel: fmt.Sprint(int(feature.Newest))},
+		Attributes:     model.ReleaseAttributes(),
 		Drivers:        map[string]*model.DriverInfo{"mock_driver": {Detected: true, Healthy: true}},
 		CSINodePlugins: map[string]*model.CSIInfo{plugin: info}, CSIControllerPlugins: map[string]*model.CSIInfo{plugin: info},
 		NodeResources: &model.NodeResources{

@@ -35,7 +35,7 @@ func (h *Handlers) register(ctx context.Context, r *msg.CSIVolumeRequest) (*msg.
 // put writes the volume of a request. If the volume is new, put calls fresh to fill in its remaining fields.
 func (h *Handlers) put(ctx context.Context, r *msg.CSIVolumeRequest, fresh func(context.Context, *model.CSIVolume) error) (*msg.CSIVolumeResponse, error) {
 	v := requested(r)
-	if err := cmp.Or(h.writer.Gate(&fsm.PutCSIVolume{}), claims.ValidateCSI(v)); err != nil {
+	if err := claims.ValidateCSI(v); err != nil {
 		return nil, err
 	}
 	unlock, err := h.lock(ctx, keyOf(v))

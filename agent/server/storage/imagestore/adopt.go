@@ -6,7 +6,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
+	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -15,22 +17,28 @@ import (
 	"github.com/steppe-project/steppe/model/images"
 )
 
-// adoption adds to the cluster's image store the images that were loaded onto single nodes before the feature level
-// feature.Keeping. It adopts only local image names that jobs use, so that a node cannot substitute its own image for one from
+// adoption adds to the cluster's image store the images that were loaded onto single nodes up to
+// version 0.2.0. It adopts only local image names that jobs use, so that a node cannot substitute its own image for one from
 // a registry.
 type adoption struct {
 	*Store
 	asked map[string]bool // the nodes that this leader has asked
 }
 
-func (a *adoption) adopt(ctx context.Context) (failure error) {
-	if a.writer.Gate(&fsm.PutImage{}) != nil {
-		return nil
+// AdoptionTask returns the leader's task that does this migration.
+func (s *Store) AdoptionTask() loop.Task {
+	a := &adoption{Store: s, asked: map[string]bool{}}
+	return loop.Task{
+		Run: paced(a.adopt), Tables: []state.Table{state.TableNodes, state.TableConfig},
+		Interval: time.Minute, Failure: "cannot take over an image that was loaded before the upgrade",
 	}
+}
+
+func (a *adoption) adopt(ctx context.Context) (failure error) {
 	snap := a.cfg.State.Snapshot()
 	wanted := sync.OnceValue(func() map[string]string { return localNames(snap) })
 	for _, n := range containerNodes(snap) {
-		if a.asked[n.ID] || !understands(n) {
+		if a.asked[n.ID] {
 			continue
 		}
 		a.asked[n.ID] = true
@@ -119,7 +127,7 @@ func (a *adoption) take(ctx context.Context, n *model.Node, name, digest string)
 
 // successorOf returns the digest of the repacked version of a task's image, or the original digest if it was not repacked.
 func successorOf(snap *state.Snapshot, ref, digest string, n *model.Node) string {
-	if !isLocal(ref) || !understands(n) {
+	if !isLocal(ref) || n == nil {
 		return digest
 	}
 	for img := range snap.Images() {

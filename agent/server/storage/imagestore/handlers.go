@@ -37,7 +37,7 @@ func (s *Store) load(ctx context.Context, st *loadStream) error {
 		return model.Errorf(model.CodeInvalid, "the request names no node")
 	}
 	n := s.cfg.State.Snapshot().Node(first.Start.NodeID)
-	if !isReady(n) || !understands(n) || s.writer.Gate(&fsm.PutImage{}) != nil {
+	if !isReady(n) {
 		return model.Errorf(model.CodeUnavailable, "this node cannot hold images for the cluster now")
 	}
 	s.loading.RLock()
@@ -121,7 +121,7 @@ func (s *Store) put(ctx context.Context, put *fsm.PutImage) error {
 
 // copyNow gives a new image its second copy. If that fails, the leader keeps trying.
 func (s *Store) copyNow(ctx context.Context, key string) {
-	if err := s.tend(ctx, key, seq.Select(containerNodes(s.cfg.State.Snapshot()), understands), false); err != nil {
+	if err := s.tend(ctx, key, containerNodes(s.cfg.State.Snapshot()), false); err != nil {
 		s.cfg.Logger.Warn("a loaded image has no second copy yet", "image", cmp.Or(s.cfg.State.Snapshot().Image(key), &images.Image{}).String(), "error", err)
 	}
 }

@@ -121,12 +121,7 @@ func (s *Store) Register(srv *rpc.Server) {
 // pull images onto the nodes that have standby copies of volumes.
 func (s *Store) LeaderTasks() []loop.Task {
 	standbys := &standbys{Store: s, nodes: map[string]*standbyNode{}}
-	older := &adoption{Store: s, asked: map[string]bool{}}
 	return []loop.Task{
-		{
-			Run: paced(older.adopt), Tables: []state.Table{state.TableNodes, state.TableConfig},
-			Interval: time.Minute, Failure: "cannot take over an image that was loaded before the upgrade",
-		},
 		{
 			Run: paced(s.keep), Tables: []state.Table{state.TableImages, state.TableNodes, state.TableBackupConfig},
 			Interval: time.Minute, Wake: s.wake, Close: s.surveys.Clear, Failure: "cannot keep the copies of loaded images: see steppe image list",

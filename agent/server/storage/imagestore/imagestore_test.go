@@ -13,22 +13,20 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/copies"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 func TestTwoNodesHoldEachImage(t *testing.T) {
 	w := newWorld(t, "a")
-	w.join("old", feature.Keeping-1, "amd64")
 	w.loadOn("a", "one")
 	w.heldBy("one", "a")
 
-	w.join("b", feature.Keeping, "amd64").full = true
+	w.join("b", "amd64").full = true
 	w.heldBy("one", "a")
 	says(t, w.log.Store.Snapshot().Image(digestOf("one")).Problem, "the disk is full")
 	w.nodes["b"].full = false
 	w.heldBy("one", "a", "b")
 
-	w.join("c", feature.Keeping, "amd64")
+	w.join("c", "amd64")
 	w.heldBy("one", "a", "b")
 	w.setStatus("a", model.NodeStatusDown)
 	w.heldBy("one", "a", "b", "c")
@@ -58,12 +56,12 @@ func TestLostImageIsNamedAndFoundAgain(t *testing.T) {
 
 	w.log.Must(&fsm.DeregisterNodes{NodeIDs: []string{"a"}})
 	delete(w.nodes, "a")
-	w.join("b", feature.Keeping, "amd64")
+	w.join("b", "amd64")
 	w.heldBy("one")
 	says(t, w.Deliver(t.Context(), "b", "default", digestOf("one")),
 		"is gone, because no node holds it and no backup has it: load the same archive again with steppe image load")
 
-	w.join("repaired", feature.Keeping, "amd64").held[digestOf("one")] = "one"
+	w.join("repaired", "amd64").held[digestOf("one")] = "one"
 	w.heldBy("one", "b", "repaired")
 }
 
@@ -120,7 +118,7 @@ func TestJobFromASnapshotAsksForItsOwnImage(t *testing.T) {
 
 func TestBuildsForTwoProcessorsShareAName(t *testing.T) {
 	w := newWorld(t, "a")
-	w.join("b", feature.Keeping, "arm64")
+	w.join("b", "arm64")
 	w.loadOn("a", "for amd64")
 	w.loadOn("b", "for arm64")
 	job := w.run(web)
@@ -158,8 +156,8 @@ func TestNodeFetchesOnlyWhatItsTaskNames(t *testing.T) {
 		w.loadOn("a", "one")
 		job := w.run(image)
 		a := successor(copies.User{Job: job, Group: job.TaskGroups[0]}, "b")
-		w.join("b", feature.Keeping, "amd64")
-		w.join("c", feature.Keeping, "amd64")
+		w.join("b", "amd64")
+		w.join("c", "amd64")
 		txn := w.log.Store.Begin(w.log.Store.Snapshot().Index() + 1)
 		txn.Put(a)
 		txn.Publish()
@@ -223,7 +221,6 @@ func TestScalingAndStoppingKeepTheImage(t *testing.T) {
 
 func TestCronRunsTheImageOfTheLiveRelease(t *testing.T) {
 	w := newWorld(t, "a")
-	w.log.Must(&fsm.FeatureLevel{Level: feature.Postgres})
 	w.loadOn("a", "released")
 	job := w.run(web)
 	part := apps.Part{Job: job.ID, Version: job.Version, Images: map[string]string{web: digestOf("released")}}

@@ -119,7 +119,7 @@ func (s *Store) reachable(ctx context.Context) ([]*model.Node, error) {
 			holders[id] = true
 		}
 	}
-	nodes := seq.Select(containerNodes(snap), understands)
+	nodes := containerNodes(snap)
 	var g errgroup.Group
 	g.SetLimit(nodesAtOnce)
 	for i, n := range nodes {
@@ -211,9 +211,6 @@ func (s *Store) tend(ctx context.Context, key string, nodes []*model.Node, trim 
 	img := snap.Image(key)
 	if img == nil {
 		return nil
-	}
-	if img.ID != "" {
-		nodes = seq.Select(nodes, holdsPushed)
 	}
 	var chosen []*model.Node
 	var failure error
@@ -332,7 +329,7 @@ func (s *Store) trim(ctx context.Context, img *images.Image, chosen []*model.Nod
 func (s *Store) purge(ctx context.Context, img *images.Image) {
 	var g errgroup.Group
 	g.SetLimit(nodesAtOnce)
-	for _, n := range seq.Select(containerNodes(s.cfg.State.Snapshot()), understands) {
+	for _, n := range containerNodes(s.cfg.State.Snapshot()) {
 		g.Go(func() error {
 			_, err := s.askHeld(ctx, &msg.ImagesHeldRequest{NodeID: n.ID, Purge: img.Digest})
 			return err

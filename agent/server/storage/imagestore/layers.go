@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
@@ -81,7 +80,7 @@ func mayName(written, repository string) bool {
 // hasPeer reports whether any other node could take a layer.
 func hasPeer(snap *state.Snapshot, nodeID string) bool {
 	for n := range snap.Nodes(state.Range{}) {
-		if d := n.Drivers[footprint.Container]; n.ID != nodeID && isReady(n) && d != nil && d.Healthy && levelOf(n) >= feature.Runtimes {
+		if d := n.Drivers[footprint.Container]; n.ID != nodeID && isReady(n) && d != nil && d.Healthy {
 			return true
 		}
 	}

@@ -25,7 +25,6 @@ import (
 	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/copies"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -83,7 +82,7 @@ func (s *swarm) addPeer(id string) {
 		out := bufio.NewWriter(msg.ImagePartWriter(st.Send))
 		return errors.Join(sharer.Send(out, r.Shared, r.Blob), out.Flush())
 	})
-	s.join(id, feature.Runtimes, "amd64").caller = srv.Caller()
+	s.join(id, "amd64").caller = srv.Caller()
 	var err error
 	if p.store, err = image.Open(image.Options{Dir: p.dir, Share: true}); err != nil {
 		s.t.Fatal(err)
@@ -143,7 +142,6 @@ func TestNodesPullALayerOnce(t *testing.T) {
 
 func TestSingleNodeKeepsNothing(t *testing.T) {
 	s := newSwarm(t, "a")
-	s.join("old", feature.Past, "amd64")
 	s.pull(1, s.place("a", "default", "web", nil))
 	if files, _ := filepath.Glob(s.peers["a"].dir + "/shared/*"); len(files) != 1 {
 		t.Errorf("files = %v, want only the socket", files)
@@ -179,7 +177,7 @@ func zeros(w msg.ImagePartWriter, n int) error {
 
 func TestPullWithoutServers(t *testing.T) {
 	s := newSwarm(t, "a", "b")
-	s.server = rpc.NewServer(rpc.Config{Logger: s.cfg.Logger}).Caller() // an older one
+	s.server = rpc.NewServer(rpc.Config{Logger: s.cfg.Logger}).Caller() // it refuses every call
 	s.pull(1, s.place("a", "default", "web", nil))
 	s = newSwarm(t, "a", "b")
 	s.server = nil
@@ -291,8 +289,8 @@ func TestSilentFirstNodeIsNotWaitedFor(t *testing.T) {
 		s := &swarm{world: newWorld(t), host: "r.example"}
 		srv := rpc.NewServer(rpc.Config{Logger: s.cfg.Logger})
 		s.Register(srv)
-		s.join("a", feature.Runtimes, "amd64")
-		s.join("b", feature.Runtimes, "amd64")
+		s.join("a", "amd64")
+		s.join("b", "amd64")
 		began := time.Now()
 		for _, id := range []string{"a", "b"} {
 			s.place(id, "default", "web", nil)
@@ -320,7 +318,6 @@ func TestSilentFirstNodeIsNotWaitedFor(t *testing.T) {
 
 func TestOnlyTheNamespacesOwnBuildsAreTrusted(t *testing.T) {
 	w := newWorld(t, "a")
-	w.log.Must(&fsm.FeatureLevel{Level: feature.Runtimes})
 	w.log.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "other"}})
 	w.loadOn("a", "loaded")
 	txn := w.log.Store.Begin(w.log.Store.Snapshot().Index() + 1)

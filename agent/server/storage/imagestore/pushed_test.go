@@ -9,7 +9,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -17,7 +16,6 @@ import (
 
 func pushedWorld(t *testing.T) *world {
 	w := newWorld(t)
-	w.log.Must(&fsm.FeatureLevel{Level: feature.Postgres})
 	w.log.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "other"}})
 	return w
 }
@@ -48,7 +46,7 @@ func (w *world) keeps(want map[string]bool) {
 
 func TestSignaturesAndAttestationsFollowTheirImage(t *testing.T) {
 	w := pushedWorld(t)
-	w.join("a", feature.Postgres, "amd64")
+	w.join("a", "amd64")
 	const name = "r.test/default/shop:1"
 	old, twin := w.pushed("default", "old", images.Pushed{}, name), w.pushed("other", "old", images.Pushed{}, "r.test/other/shop:1")
 	attestation := w.pushed("default", "report", images.Pushed{Subject: digestOf("old")})
@@ -61,7 +59,7 @@ func TestSignaturesAndAttestationsFollowTheirImage(t *testing.T) {
 
 func TestBlobThatAClientCountsOnIsNotCollected(t *testing.T) {
 	w := pushedWorld(t)
-	w.join("a", feature.Postgres, "amd64")
+	w.join("a", "amd64")
 	key := w.pushed("default", "untagged", images.Pushed{})
 	g := &registry{w.Store, w.log.Store.Snapshot(), &tenancy.Namespace{Name: "default"}}
 	if found, err := g.locate(t.Context(), digestOf("untagged")); err != nil || len(found) != 1 {
@@ -108,7 +106,7 @@ func TestManifestsThatAreRefused(t *testing.T) {
 
 func TestPushedImageWaitsForTheUndoOfItsNamespace(t *testing.T) {
 	w := pushedWorld(t)
-	w.join("a", feature.Postgres, "amd64")
+	w.join("a", "amd64")
 	key := w.pushed("other", "shop", images.Pushed{}, "r.test/other/shop:1")
 	w.log.Must(&fsm.DeleteNamespace{Name: "other"})
 	w.keeps(map[string]bool{key: true})
@@ -131,7 +129,7 @@ func TestNewTagLeavesThePromotedSignatures(t *testing.T) {
 
 func TestForcePullFindsOnlyPushedImages(t *testing.T) {
 	w := pushedWorld(t)
-	w.join("a", feature.Postgres, "amd64")
+	w.join("a", "amd64")
 	w.loadOn("a", "loaded")
 	w.pushed("default", "pushed", images.Pushed{}, "r.test/default/shop:1")
 	for name, want := range map[string]string{web: "", "r.test/default/shop:1": digestOf("pushed")} {
@@ -146,7 +144,7 @@ func TestForcePullFindsOnlyPushedImages(t *testing.T) {
 
 func TestForkGetsAPushedImageUnderAnAllowedName(t *testing.T) {
 	w := pushedWorld(t)
-	w.join("a", feature.Postgres, "amd64")
+	w.join("a", "amd64")
 	parent := &tenancy.Namespace{Name: "other", Capabilities: &tenancy.Capabilities{Registries: []string{"localhost/other"}}}
 	fork := repos.NamespaceBelow(parent, "fork-1--shop--other", "", (&repos.Fork{Parent: "other", App: "shop"}).Meta(parent))
 	fork.Closed = false // there is no network

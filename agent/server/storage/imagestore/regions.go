@@ -1,7 +1,6 @@
 package imagestore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,7 +57,7 @@ func sendBlob(send func(*msg.ImagePart) error, in io.Reader) error {
 // copyImage takes an image from the first of the given regions that has it, unless that is this one.
 func (s *Store) copyImage(ctx context.Context, r *msg.ImageCopyRequest) (*msg.BoolResponse, error) {
 	snap, err := s.current(ctx)
-	if err := cmp.Or(err, s.writer.Gate(&fsm.PutImage{Copied: true})); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	ask := msg.ImageExportRequest{QueryOptions: msg.QueryOptions{Namespace: r.RequestNamespace()}, Name: r.Name}
@@ -87,10 +86,7 @@ func (s *Store) takeAll(ctx context.Context, r *msg.ImageCopyRequest, region str
 	snap := s.cfg.State.Snapshot()
 	for _, img := range lacking {
 		n := seq.Find(slices.Values(containerNodes(snap)), func(n *model.Node) bool {
-			if img.ID != "" {
-				return holdsPushed(n)
-			}
-			return understands(n) && slices.ContainsFunc(img.Names, func(name images.Name) bool { return name.Arch == archOf(n) })
+			return img.ID != "" || slices.ContainsFunc(img.Names, func(name images.Name) bool { return name.Arch == archOf(n) })
 		})
 		if n == nil {
 			continue

@@ -4,13 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/images/signing"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
@@ -24,17 +22,6 @@ const maxSiblings = 32
 func archOf(n *model.Node) string { return n.Attributes["cpu.arch"] }
 
 func isReady(n *model.Node) bool { return n != nil && n.Status == model.NodeStatusReady }
-
-// understands reports whether a node's agent is new enough to hold and receive images.
-func understands(n *model.Node) bool { return n != nil && levelOf(n) >= feature.Keeping }
-
-// holdsPushed reports whether it is new enough for those that were pushed or promoted.
-func holdsPushed(n *model.Node) bool { return n != nil && levelOf(n) >= feature.Postgres }
-
-func levelOf(n *model.Node) feature.Level {
-	level, _ := strconv.Atoi(n.Attributes[model.AttrLevel])
-	return feature.Level(level)
-}
 
 // containerNodes returns the ready nodes that run containers.
 func containerNodes(snap *state.Snapshot) []*model.Node {
@@ -77,7 +64,7 @@ func Digest(snap *state.Snapshot, a *model.Allocation, t *model.Task, nodeID str
 	}
 	if t.Config["force_pull"] == true {
 		n := snap.Node(nodeID)
-		if !understands(n) {
+		if n == nil {
 			return ""
 		}
 		return cmp.Or(latestPush(snap, a, t, archOf(n)), &images.Image{}).Digest
@@ -102,7 +89,7 @@ func Digest(snap *state.Snapshot, a *model.Allocation, t *model.Task, nodeID str
 	if digest != "" && !isLoadedAs(snap.ImageIn(a.Namespace, digest), images.Ref(a.Job, a.Job.Group(a.TaskGroup), t)) {
 		return digest
 	}
-	if n := snap.Node(nodeID); understands(n) {
+	if n := snap.Node(nodeID); n != nil {
 		if img := images.Resolve(snap.Images(), refOf(snap, a, t), a.Job, archOf(n)); img != nil {
 			return img.Digest
 		}

@@ -157,7 +157,7 @@ func (s *standbys) prepareNode(ctx context.Context, n *model.Node, node *standby
 			digests = append(digests, digest)
 		}
 	}
-	if !node.told && understands(n) { // older nodes need no list: each check counts as a use, so they keep the images
+	if !node.told {
 		if _, err := s.askHeld(ctx, &msg.ImagesHeldRequest{NodeID: n.ID, Standby: digests, SetStandby: true}); err != nil {
 			return nodeError(n, err)
 		}

@@ -140,29 +140,21 @@ func nodeUnavailable(n *model.Node, err error) error {
 	return model.Errorf(model.CodeUnavailable, "%v", nodeError(n, err))
 }
 
-// Deliver brings an image to a node, unless the image is not the cluster's or the node is too old.
+// Deliver brings an image to a node, unless the image is not the cluster's.
 func (s *Store) Deliver(ctx context.Context, nodeID, namespace, digest string) error {
 	snap := s.cfg.State.Snapshot()
 	img, n := snap.ImageIn(namespace, digest), snap.Node(nodeID)
-	if img == nil || img.Removed || !understands(n) {
+	if img == nil || img.Removed || n == nil {
 		return nil
 	}
-	return s.sendTo(ctx, n, s.offerOf(img, n), img, func(int64) {})
+	return s.send(ctx, s.cfg.ReadyNode(n.ID), s.offerOf(img, n), img, func(int64) {})
 }
 
 // Lend brings an image with its blobs to a node that builds on it. The node's next survey finds the copy, which is then trimmed.
 func (s *Store) Lend(ctx context.Context, n *model.Node, img *images.Image) error {
 	offer := s.offerOf(img, n)
 	offer.Hold = true
-	return s.sendTo(ctx, n, offer, img, func(int64) {})
-}
-
-// sendTo is send for a node that will use the image.
-func (s *Store) sendTo(ctx context.Context, n *model.Node, offer *msg.ImageOffer, img *images.Image, progress func(left int64)) error {
-	if img.ID != "" && !holdsPushed(n) { // it would give the image any layer that its configuration names
-		return fmt.Errorf("node %s is too old for %s: upgrade it", n.Name, describe(img))
-	}
-	return s.send(ctx, s.cfg.ReadyNode(n.ID), offer, img, progress)
+	return s.send(ctx, s.cfg.ReadyNode(n.ID), offer, img, func(int64) {})
 }
 
 func (s *Store) offerOf(img *images.Image, n *model.Node) *msg.ImageOffer {
@@ -257,7 +249,7 @@ func (s *Store) fetch(ctx context.Context, st *rpc.Stream[msg.ImageFetchReport, 
 		}
 	}
 	progress(img.Size())
-	switch err := s.sendTo(ctx, n, s.offerOf(img, n), img, progress); {
+	switch err := s.send(ctx, s.cfg.ReadyNode(n.ID), s.offerOf(img, n), img, progress); {
 	case model.CodeOf(err) == model.CodeConflict:
 		return model.Errorf(model.CodeConflict, "%s cannot run: %v", describe(img), err)
 	case err != nil:

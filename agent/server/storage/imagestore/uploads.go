@@ -9,11 +9,9 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -29,9 +27,6 @@ type registry struct {
 func (s *Store) registryOf(ctx context.Context, namespace string) (*registry, error) {
 	snap, err := s.current(ctx)
 	if err != nil {
-		return nil, err
-	}
-	if err := fsm.Gate(feature.Postgres, snap.FeatureLevel()); err != nil {
 		return nil, err
 	}
 	if rpc.PrincipalOf(ctx).App != "" {
@@ -51,12 +46,12 @@ func (g *registry) uploader() msg.Uploader {
 // inbox returns the node that takes the namespace's uploads. It follows from the state alone, so the requests of one push meet
 // there whichever agents they reach, and whoever leads.
 func (g *registry) inbox() (*model.Node, error) {
-	nodes := seq.Select(containerNodes(g.snap), holdsPushed)
+	nodes := containerNodes(g.snap)
 	if inPool := seq.Select(nodes, func(n *model.Node) bool { return n.NodePool == g.ns.Pool() }); len(inPool) > 0 {
 		nodes = inPool
 	}
 	if len(nodes) == 0 {
-		return nil, model.Errorf(model.CodeUnavailable, "no node can hold images: that needs a ready one that runs containers and this version of Steppe")
+		return nil, model.Errorf(model.CodeUnavailable, "no node can hold images: that needs a ready one that runs containers")
 	}
 	return ranked(g.snap, &images.Image{ID: "any", Namespace: g.ns.Name}, nodes)[0], nil
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -18,7 +17,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/builds"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 )
 
@@ -102,14 +100,13 @@ func newWorld(t *testing.T, nodes ...string) *world {
 	w := &world{t: t, log: memlog.New(), nodes: map[string]*fakeNode{}}
 	reach := func(id string) rpc.Caller { return w.nodes[id].caller }
 	w.Store = New(Config{State: w.log.Store, Host: w.log, Node: reach, ReadyNode: reach, Logger: slog.New(slog.DiscardHandler)})
-	w.log.Must(&fsm.FeatureLevel{Level: feature.Keeping})
 	for _, id := range nodes {
-		w.join(id, feature.Keeping, "amd64")
+		w.join(id, "amd64")
 	}
 	return w
 }
 
-func (w *world) join(id string, level feature.Level, arch string) *fakeNode {
+func (w *world) join(id string, arch string) *fakeNode {
 	srv := rpc.NewServer(rpc.Config{Logger: w.cfg.Logger})
 	n := &fakeNode{held: map[string]string{}, caller: srv.Caller()}
 	rpc.Handle(srv, msg.ClientImagesHeld, n.list)
@@ -118,7 +115,7 @@ func (w *world) join(id string, level feature.Level, arch string) *fakeNode {
 	w.nodes[id] = n
 	w.log.Must(&fsm.RegisterNode{Node: &model.Node{
 		ID: id, Name: id, SecretID: "secret", Status: model.NodeStatusReady, SchedulingEligibility: "eligible",
-		Attributes: map[string]string{model.AttrLevel: strconv.Itoa(int(level)), "cpu.arch": arch},
+		Attributes: map[string]string{"cpu.arch": arch},
 		Drivers:    map[string]*model.DriverInfo{"container": {Healthy: true}},
 	}})
 	return n

@@ -96,8 +96,6 @@ func (m *Mover) target(ctx context.Context, set *copies.Set, nodeID, avoid strin
 	case from == nil || from.Status != model.NodeStatusReady:
 		return nil, fmt.Sprintf("its node %s is down. If that node is lost, use steppe volume promote with a standby, "+
 			"or steppe volume restore -node with a backup", v.NodeName), nil
-	case copies.TooOld(from):
-		return nil, fmt.Sprintf("its node %s needs a newer agent", v.NodeName), nil
 	}
 	if why := lateWriter(claimants(basis.Snapshot, set.Volumes)); why != "" {
 		return nil, why, nil

@@ -108,7 +108,7 @@ func (m *Mover) requested(ctx context.Context, namespace, id string) (*state.Sna
 	case snap.SchedulerConfig().RestoreHold:
 		return nil, nil, model.Errorf(model.CodeConflict, "%s", snap.HoldText())
 	}
-	return snap, v, m.writer.Gate(&fsm.BeginMove{})
+	return snap, v, nil
 }
 
 // acquire takes a concurrency slot for the namespace of a set of volumes.

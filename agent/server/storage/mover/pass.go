@@ -18,7 +18,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/copies"
 )
 
 const (
@@ -159,7 +158,7 @@ func (m *Mover) retire(ctx context.Context, volumeID, nodeID string) error {
 	if v == nil {
 		v = &model.HostVolume{ID: volumeID, Name: volumeID, PluginID: model.VolumePlugin, Epoch: math.MaxUint64}
 	}
-	if n != nil && n.ID != v.NodeID && v.Managed() && !copies.TooOld(n) {
+	if n != nil && n.ID != v.NodeID && v.Managed() {
 		start := msg.CopyStart{Op: msg.CopyRetire, Volume: v.MovedTo(n)}
 		start.KeepCopy = row.Standby != nil && row.Standby.NodeID == n.ID
 		start.Lossless = row.Move != nil && row.Move.Phase == model.MoveDone && row.Move.AsOf == 0 && row.Move.FromNodeName == n.Name

@@ -13,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/copies"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 const (
@@ -70,9 +69,6 @@ func (m *Mover) standbyTarget(ctx context.Context, set *copies.Set) (to *model.N
 	}
 	if err := m.absent(v.NodeID, v.NodeName); err != nil {
 		return to, err.Error(), nil // keep the standby: it may be the only remaining copy
-	}
-	if copies.TooOld(snap.Node(v.NodeID)) {
-		return to, "node " + v.NodeName + " needs a newer agent", nil
 	}
 	if to != nil && to.Status != model.NodeStatusReady && m.cfg.Now().Sub(time.Unix(to.StatusUpdatedAt, 0)) < replaceAfter {
 		return to, "node " + to.Name + " is " + to.Status, nil
@@ -154,9 +150,7 @@ func (m *Mover) renew(ctx context.Context, set *copies.Set, to *model.Node) erro
 			next.Problem = problem(failure)
 		} else {
 			next.At, next.Problem = results[i].At, ""
-			if snap.FeatureLevel() >= feature.Keeping {
-				next.Paused = time.Duration(results[i].Paused)
-			}
+			next.Paused = time.Duration(results[i].Paused)
 		}
 		if next != *before {
 			_, err := m.propose(ctx, &fsm.RecordStandby{Volume: fsm.EpochOf(v), Standby: &next})

@@ -58,7 +58,7 @@ func jobRefusal(basis *fleet.Basis, set *copies.Set, n *model.Node) string {
 			continue
 		}
 		rules := basis.Snapshot.Namespace(job.Namespace)
-		board := place.NewBoard(nodes.Fork(), place.Settings{NodeLevel: int(rules.NodeLevel()), MapsUsers: rules.MapsUsers(job)})
+		board := place.NewBoard(nodes.Fork(), place.Settings{MapsUsers: rules.MapsUsers(job)})
 		for _, a := range basis.AllocsByJob(job.Namespace, id) {
 			board.Add(a)
 		}

@@ -22,7 +22,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/operation"
 )
 
@@ -101,8 +100,8 @@ func Of(v *model.HostVolume, at int64) Volume {
 	return Volume{ID: v.ID, Namespace: v.Namespace, Name: v.Name, At: at}
 }
 
-// Begin commits a change, or in a dry run only checks it. The operation is nil in a dry run, before all servers are upgraded, and
-// while the cluster is on hold, when no job runs.
+// Begin commits a change, or in a dry run only checks it. The operation is nil in a dry run, and while
+// the cluster is on hold, when no job runs.
 func (s *Starter) Begin(ctx context.Context, c Change) (*operation.Operation, error) {
 	snap := s.writer.Store.Snapshot()
 	if c.DryRun && c.Command != nil {
@@ -110,7 +109,7 @@ func (s *Starter) Begin(ctx context.Context, c Change) (*operation.Operation, er
 			return nil, err
 		}
 	}
-	if snap.FeatureLevel() < feature.Operations || snap.SchedulerConfig().RestoreHold {
+	if snap.SchedulerConfig().RestoreHold {
 		if c.DryRun {
 			return nil, nil
 		}

@@ -29,7 +29,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
@@ -89,7 +88,7 @@ func (f *Feed) Run(ctx context.Context) error {
 // setup holds the settings that incremental updates cannot express. When it changes, all followers get the full
 // catalogue again.
 type setup struct {
-	enabled, used bool
+	used bool
 	// logins is set while a route has a login.
 	logins    bool
 	addresses string
@@ -100,7 +99,6 @@ type setup struct {
 
 func setupOf(snap *state.Snapshot) setup {
 	s := setup{
-		enabled: snap.FeatureLevel() >= feature.Services,
 		used:    lastChange(snap, contents) > 0 || snap.MeshConfig().Active(),
 		network: snap.MeshConfig(),
 		logins:  snap.HasLogins(),

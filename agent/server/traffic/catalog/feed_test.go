@@ -85,13 +85,12 @@ func TestWithdrawnWaitsForEveryNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := state.New()
 		node := func(id, status string) *model.Node {
-			return &model.Node{ID: id, Status: status, StatusUpdatedAt: time.Now().Unix(), Attributes: map[string]string{model.AttrServices: "1"}}
+			return &model.Node{ID: id, Status: status, StatusUpdatedAt: time.Now().Unix()}
 		}
 		write(t, store, func(x *state.Txn) {
 			x.Put(node("a", model.NodeStatusReady))
 			x.Put(node("b", model.NodeStatusReady))
 			x.Put(node("c", model.NodeStatusDown))
-			x.Put(&model.Node{ID: "d", Status: model.NodeStatusReady}) // an older agent
 			x.Put(instance(1, 80))
 		})
 		var servers [2]*rpc.Server

@@ -31,13 +31,13 @@ type census struct {
 }
 
 func (c *census) change(before, after *model.Node) {
-	if before != nil && before.Attributes[model.AttrServices] != "" {
+	if before != nil {
 		delete(c.away, before.ID)
 		if before.Status == model.NodeStatusReady {
 			c.ready--
 		}
 	}
-	if after != nil && after.Attributes[model.AttrServices] != "" {
+	if after != nil {
 		switch after.Status {
 		case model.NodeStatusReady:
 			c.ready++

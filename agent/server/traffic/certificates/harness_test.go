@@ -22,7 +22,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -49,7 +48,6 @@ type cluster struct {
 
 func newCluster(t *testing.T) *cluster {
 	c := &cluster{Log: memlog.New(), t: t, stop: func() {}}
-	c.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	c.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "other"}})
 	c.Must(&fsm.RegisterNode{Node: &model.Node{ID: proof.NodeID, SecretID: proof.SecretID, Name: "one"}})
 	c.served.Store(c.Store.Snapshot())

@@ -103,7 +103,7 @@ func (d *Door) try(ctx context.Context, z *routing.Zone) error {
 
 func (d *Door) connect(ctx context.Context, r *msg.ZoneRequest) (*msg.WriteMeta, error) {
 	_, err := d.cfg.Host.ReadIndex(ctx)
-	if err = cmp.Or(err, d.writer.Gate(&fsm.PutZone{})); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	snap := d.cfg.Store.Snapshot()

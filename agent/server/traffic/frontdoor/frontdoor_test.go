@@ -25,7 +25,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/ipv6"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -50,7 +49,6 @@ func newWorld(t *testing.T) *world {
 	w := &world{Log: memlog.New(), t: t, api: &cloudflare{}, now: time.Now()}
 	server := httptest.NewServer(w.api)
 	t.Cleanup(server.Close)
-	w.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	w.put(&model.ClusterMetadata{ClusterID: "first", CreateTime: 1})
 	logger := slog.New(slog.DiscardHandler)
 	w.door = New(Config{

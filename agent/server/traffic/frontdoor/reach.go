@@ -152,7 +152,7 @@ func (s *survey) run(ctx context.Context, node func(id string) rpc.Caller) {
 	var mu sync.Mutex
 	for _, door := range s.doors {
 		asking.Go(func() {
-			if answer, err := msg.ClientKnock.Call(ctx, node(door.ID), request); err == nil { // an older or absent agent tells nothing
+			if answer, err := msg.ClientKnock.Call(ctx, node(door.ID), request); err == nil { // an absent agent tells nothing
 				mu.Lock()
 				defer mu.Unlock()
 				s.answers[door.ID] = answer

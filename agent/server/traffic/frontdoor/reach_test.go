@@ -68,7 +68,7 @@ func TestADoorWithoutItsGatewayIsAvoided(t *testing.T) {
 		"it answers the other door":    {&msg.Gateway{Address: "one"}, answering, "it does not reach its gateway one"},
 		"another router ignores pings": {&msg.Gateway{Address: "two"}, answering, ""},
 		"the router itself is down":    {lost, lost, ""},
-		"an older agent":               {nil, answering, ""},
+		"an absent agent":              {nil, answering, ""},
 	} {
 		s := &survey{answers: map[string]*msg.KnockResponse{}}
 		for id, gateway := range map[string]*msg.Gateway{"a": c.a, "b": c.b} {

@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -36,7 +35,6 @@ type cluster struct {
 func newCluster(t *testing.T) *cluster {
 	c := &cluster{Log: memlog.New(), t: t}
 	c.run = LeaderTask(Config{Writer: proposal.Writer{Store: c.Store, Proposer: c.Log}, Now: time.Now}).Run
-	c.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	c.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "shop"}})
 	for _, kind := range []string{classKind, gatewayKind, httpKind, grpcKind, grantKind, tlsPolicyKind} {
 		c.store(kube.GatewayDefinition(kind), `{}`)

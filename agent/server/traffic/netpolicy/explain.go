@@ -144,9 +144,6 @@ func (v *View) whyOpen(own, other *end, d policy.Direction) string {
 	if policies, _ := v.restrictions(own.Instance, d); len(policies) == 0 {
 		return fmt.Sprintf("no policy restricts its %s connections", d)
 	}
-	if own.self.AllocID != "" {
-		return v.tooOld(own.self.NodeID)
-	}
 	return ""
 }
 
@@ -154,12 +151,6 @@ func (v *View) whyOpen(own, other *end, d policy.Direction) string {
 func (x *explaining) noteLimits(own, other *end, d policy.Direction, rules []*policy.Rule) {
 	if own.outside != "" {
 		x.note("%s is guarded only in part: %s", own.name, own.outside)
-	}
-	for a := range x.snap.AllocsByJob(own.namespace, own.job.ID) {
-		if why := x.tooOld(a.NodeID); why != "" && a.TaskGroup == own.group.Name && !a.ClientTerminal() {
-			x.note("some instances of %s are not guarded: %s", own.name, why)
-			break
-		}
 	}
 	if own.group == other.group {
 		x.note("this is about two instances of %s: one always reaches itself", own.group.Name)

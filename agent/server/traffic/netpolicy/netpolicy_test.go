@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -44,7 +43,7 @@ func shop() *state.Snapshot {
 	x := store.Begin(2)
 	for _, row := range []any{
 		&mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange}, &tenancy.Namespace{Name: "shop"}, &tenancy.Namespace{Name: "ops"},
-		&model.Node{ID: "new", Attributes: map[string]string{model.AttrLevel: fmt.Sprint(int(feature.Policies))}},
+		&model.Node{ID: "new"},
 		&model.Node{ID: "old", Name: "old", Attributes: map[string]string{mesh.AttrUnreached: "new"}},
 		&mesh.Peer{NodeID: "new", PublicKey: "k", Aliases: map[string]string{"172.26.64.9": "10.208.0.9"}}, running("dddd", probe, "new", "172.26.64.9"),
 		&model.ServiceAddress{Namespace: "shop", Name: "sql", Address: "240.96.0.5"},
@@ -82,7 +81,6 @@ func explained(ctx context.Context, ends string) string {
 func TestExplain(t *testing.T) {
 	for _, c := range [][2]string{
 		{"web db:5432", `true 5432: web.g [job/web/g] allow { service = "sql", ports = ["5000-6000/tcp", "53"] }; db.g [namespace/closed] allow { job = "*" }`},
-		{"web db:5432", "some instances of web.g are not guarded: the agent of node old"},
 		{"web.g sql:1", "true 5432"},
 		{"10.208.0.2 240.96.0.5:1", "true 5432: web.g[0]"},
 		{"web db:1", "false 1"},
@@ -94,7 +92,6 @@ func TestExplain(t *testing.T) {
 		{"bbbb host:80", "true 80: probe.g[0] no policy restricts its outbound connections; host.g task \"t\" uses the machine's network"},
 		{"host db:80", "only a cidr matches host.g"},
 		{"aaaa1 aaaa1:80", "true 80: web.g[0] both ends are one allocation"},
-		{"aaaa2 db:80", "true 80: web.g[0] the agent of node old"},
 		{"aaaa1 aaaa2:80", "does not answer, so no connection works"},
 		{"web db:8081", "8081 is the published number of port 81"},
 		{"db db:80", "one always reaches itself"},
@@ -151,8 +148,7 @@ func TestWhatIsNotGuardedIsNamed(t *testing.T) {
 	v := NewView(t.Context(), shop())
 	s := v.Status(policy.Closed("shop"))
 	got := strings.Join(s.Warnings, "\n")
-	if len(s.Instances) != 3 || len(s.Warnings) != 2 || !strings.Contains(got, "web.g are not guarded: the agent") ||
-		!strings.Contains(got, "host.g are not guarded: task") {
+	if len(s.Instances) != 3 || len(s.Warnings) != 1 || !strings.Contains(got, "host.g are not guarded: task") {
 		t.Errorf("%d instances: %s", len(s.Instances), got)
 	}
 	if got := fmt.Sprint(v.JobWarnings(v.snap.Job("shop", "host"))); !strings.Contains(got, `"namespace/closed" does not guard group "g"`) {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -19,8 +18,7 @@ func threeNodes(mode string, rules ...*rule) *state.Snapshot {
 	store := state.New()
 	x := store.Begin(2)
 	for i := 1; i <= 3; i++ {
-		n := &model.Node{ID: fmt.Sprint(i), HTTPAddr: fmt.Sprintf("192.0.2.%d:4646", i),
-			Attributes: map[string]string{model.AttrLevel: fmt.Sprint(int(feature.Policies))}}
+		n := &model.Node{ID: fmt.Sprint(i), HTTPAddr: fmt.Sprintf("192.0.2.%d:4646", i), Attributes: map[string]string{}}
 		if i == 3 {
 			n.Attributes[mesh.AttrUnreached] = "2"
 		}

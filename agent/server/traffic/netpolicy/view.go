@@ -11,13 +11,11 @@ package netpolicy
 import (
 	"context"
 	"fmt"
-	"strconv"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
@@ -88,17 +86,4 @@ func Outside(g *model.TaskGroup) (why string, whole bool) {
 		}
 	}
 	return why, whole && why != ""
-}
-
-// tooOld says why a node enforces no policy, or returns "".
-func (v *View) tooOld(nodeID string) string {
-	n := v.snap.Node(nodeID)
-	if n == nil {
-		return ""
-	}
-	level, _ := strconv.Atoi(n.Attributes[model.AttrLevel]) // 0 for the oldest agents
-	if level >= int(feature.Policies) {
-		return ""
-	}
-	return fmt.Sprintf("the agent of node %s is older than network policies: upgrade it", n.Name)
 }

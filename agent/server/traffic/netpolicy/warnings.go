@@ -35,7 +35,6 @@ func (v *View) Status(p *policy.Policy) *policy.Status {
 			continue
 		}
 		why, _ := Outside(a.Job.Group(a.TaskGroup))
-		why = cmp.Or(why, v.tooOld(a.NodeID))
 		s.Instances = append(s.Instances, &policy.Selected{AllocID: a.ID, Name: a.Name, NodeName: a.NodeName, Unguarded: why})
 		if why == "" {
 			continue

@@ -120,8 +120,6 @@ export interface RestorePlan {
   /** Others share a writer with the volume, and are not restored with it. Job is such a writer. */
   Others?: string[];
   Job?: string;
-  /** EarlierPassword names the database whose password was written after the backup. */
-  EarlierPassword?: string;
   /** Warnings name the releases since the backup. */
   Warnings?: string[];
 }

@@ -1,6 +1,7 @@
 package dumpfile
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -46,7 +47,7 @@ func (p *Postgres) Plan(exists map[string]bool) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	plan := &Plan{User: p.User, Foreign: !p.Succeeds && !p.native(main, exists), Extended: main.extended}
+	plan := &Plan{User: p.User, Foreign: p.Former != "" || !p.Succeeds && !p.native(main, exists), Extended: main.extended}
 	p.planRoles(plan, main, exists)
 	for _, d := range p.databases {
 		planned := Database{Number: d.number, Name: d.name, Owner: p.User, Options: d.options, Described: d.described}
@@ -86,8 +87,11 @@ func (d *database) counts() bool {
 
 // main returns the database of the dump that the apps are to use.
 func (p *Postgres) main() (*database, error) {
+	if p.Former != "" && p.namesLogin() {
+		return nil, refuse("the apps are to get the role %s and the database %s, and the dump has one of these already: rename that", p.User, p.Database)
+	}
 	if p.Succeeds {
-		return p.database(p.Database), nil
+		return p.database(cmp.Or(p.Former, p.Database)), nil
 	}
 	var candidates []string
 	for _, d := range p.databases {
@@ -117,6 +121,12 @@ func (p *Postgres) main() (*database, error) {
 		strings.Join(candidates, ", "), programs["postgres"].command)
 }
 
+// namesLogin reports whether the dump has the role or the database of the apps.
+func (p *Postgres) namesLogin() bool {
+	return slices.ContainsFunc(p.roles, func(r *role) bool { return r.name == p.User }) ||
+		slices.ContainsFunc(p.databases, func(d *database) bool { return d.name == p.Database })
+}
+
 // native reports whether the dump's apps had the same login as the present ones, so that all names can stay.
 func (p *Postgres) native(main *database, exists map[string]bool) bool {
 	if main.owner == nil {
@@ -126,9 +136,17 @@ func (p *Postgres) native(main *database, exists map[string]bool) bool {
 }
 
 // isApps reports whether the apps of a foreign dump may have been a role: the owner of the database, or a superuser. If that owner
-// has no objects or is not known, they were whoever owns any and is a stranger here.
-func (d *database) isApps(r *role, exists bool) bool {
+// has no objects or is not known, they were whoever owns any and is a stranger here. A successor need not guess.
+func (p *Postgres) isApps(d *database, r *role, exists bool) bool {
+	if p.Former != "" {
+		return r.name == p.Former
+	}
 	return r == d.owner || r.name == "postgres" || d.owners[r] && (r.superuser || !d.owners[d.owner] && !exists)
+}
+
+// servesApps reports whether a role owns objects that the apps of a foreign dump have used. A successor's have used every database.
+func (p *Postgres) servesApps(main *database, r *role) bool {
+	return main.owners[r] || p.Former != "" && slices.ContainsFunc(p.databases, func(d *database) bool { return d.owner == r || d.owners[r] })
 }
 
 // planRoles gives the apps what the apps of the dump's own server had.
@@ -139,7 +157,7 @@ func (p *Postgres) planRoles(plan *Plan, main *database, exists map[string]bool)
 		switch {
 		case r.name == p.User:
 			planned.New = p.Succeeds && r.name != "postgres"
-		case plan.Foreign && main.isApps(r, exists[r.name]):
+		case plan.Foreign && p.isApps(main, r, exists[r.name]):
 			planned.Name = p.User
 			plan.Replaced = append(plan.Replaced, r.name)
 		case !exists[r.name]:
@@ -155,7 +173,7 @@ func (p *Postgres) planRoles(plan *Plan, main *database, exists map[string]bool)
 		case r.defined && r.name != "postgres":
 			kept = append(kept, r.name)
 		}
-		planned.Shared = plan.Foreign && main.owners[r] && planned.Name != p.User && p.User != "postgres"
+		planned.Shared = plan.Foreign && p.servesApps(main, r) && planned.Name != p.User && p.User != "postgres"
 		if planned.Shared {
 			shared = append(shared, r.name)
 		}

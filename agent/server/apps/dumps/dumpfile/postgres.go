@@ -22,6 +22,8 @@ type Postgres struct {
 	User, Database string
 	// Succeeds is set if the server takes the place of the dump's own. All names then stay, and User gets the attributes that it had.
 	Succeeds bool
+	// Former goes with Succeeds if the apps get another login. It names the role and the database that User and Database replace.
+	Former string
 	// Shared collects the statements about roles and databases themselves, which must wait until the data is in place.
 	Shared bytes.Buffer
 

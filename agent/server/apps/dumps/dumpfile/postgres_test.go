@@ -2,6 +2,7 @@ package dumpfile
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -88,6 +89,36 @@ func TestSuccessorKeepsAllNames(t *testing.T) {
 	plan, err := p.Plan(map[string]bool{"postgres": true})
 	if err != nil || plan.Foreign || len(plan.Databases) != 2 || plan.Databases[1].Name != "other" || plan.Databases[1].Owner != "keeper" {
 		t.Errorf("got %+v and %v, want the database other, of keeper, beside an empty one for the apps", plan, err)
+	}
+}
+
+func TestSuccessorGivesTheAppsALoginOfTheirOwn(t *testing.T) {
+	const dump = "CREATE ROLE postgres; ALTER ROLE postgres WITH SUPERUSER LOGIN; CREATE ROLE keeper; CREATE ROLE clerk;\n" +
+		"CREATE DATABASE other; ALTER DATABASE other OWNER TO postgres;\n\\connect other\nCREATE TABLE t (); ALTER TABLE t OWNER TO clerk;\n" +
+		"CREATE DATABASE postgres; ALTER DATABASE postgres OWNER TO postgres;\n\\connect postgres\nCREATE TABLE t (); ALTER TABLE t OWNER TO keeper;\n"
+	planOf := func(more string) (*Plan, error) {
+		p := &Postgres{User: "app", Database: "app", Succeeds: true, Former: "postgres"}
+		if _, err := rewrite(p, dump+more+complete); err != nil {
+			t.Fatal(err)
+		}
+		return p.Plan(map[string]bool{"postgres": true, "app": true})
+	}
+	plan, err := planOf("")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if d := plan.Databases; len(d) != 2 || d[0].Name != "app" || d[0].Owner != "app" || d[1].Name != "other" || d[1].Owner != "app" {
+		t.Errorf("got the databases %+v, want app and other, both of app", d)
+	}
+	// If the first were new, it would get the superuser's attributes.
+	want := []Role{{Name: "app"}, {Name: "keeper", New: true, Shared: true}, {Name: "clerk", New: true, Shared: true}}
+	if !slices.Equal(plan.Roles, want) {
+		t.Errorf("got the roles %+v, want %+v", plan.Roles, want)
+	}
+	for _, taken := range []string{"CREATE ROLE app;", "CREATE DATABASE app;"} {
+		if _, err := planOf(taken); err == nil || !strings.Contains(err.Error(), "rename that") {
+			t.Errorf("with %s got %v, want a refusal", taken, err)
+		}
 	}
 }
 

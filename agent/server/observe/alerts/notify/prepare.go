@@ -14,7 +14,6 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // Limits on the settings of a notification receiver.
@@ -67,17 +66,6 @@ func Prepare(in alert.Receiver) (alert.Receiver, error) {
 		return r, checkMail(&r, u)
 	}
 	return r, checkHTTP(&r, u)
-}
-
-// Needs returns the lowest cluster feature level at which all servers know how to send to this receiver. The receiver must have
-// passed Prepare.
-func Needs(r *alert.Receiver) feature.Level {
-	named := func(text string) bool { return mailbox(text).Address != text }
-	newKind := slices.Contains([]string{alert.Telegram, alert.Teams, alert.PagerDuty, alert.Mattermost}, r.Kind)
-	if newKind || r.CA != "" || named(r.From) || slices.ContainsFunc(r.To, named) {
-		return feature.Sharing
-	}
-	return feature.Alerts
 }
 
 // authorities returns the certificates in a PEM text. They are stored unencrypted, so it refuses a text that also contains a key.

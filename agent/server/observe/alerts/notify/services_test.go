@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model/alert"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 func TestTelegramIsOnePreformattedText(t *testing.T) {
@@ -92,8 +91,8 @@ func TestAPrivateReceiverGivesItsReasonWithoutSecrets(t *testing.T) {
 		}))
 		address := strings.Replace(server.URL, "//", "//me:hush%221@", 1) + "/bot1:hush-2/x?sig=hush%263"
 		r, err := Prepare(alert.Receiver{Kind: alert.Ntfy, URL: address, CA: authorityOf(server)})
-		if err != nil || Needs(&r) != feature.Sharing {
-			t.Fatalf("got level %d, %v, want %d", Needs(&r), err, feature.Sharing)
+		if err != nil {
+			t.Fatal(err)
 		}
 		r.Kind, r.Secret = alert.PagerDuty, key
 		got := fmt.Sprint(Send(t.Context(), &r, message(1)))

@@ -7,34 +7,29 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
-// Levels is a leader control loop that activates the newest feature level at once, since all simulated servers support it. (In
-// production, the leader waits for each server to report support.) Preempt enables preemption for all job types. Rebalance
+// Settings is a leader control loop that sets the scheduler's configuration. Preempt enables preemption for all job types. Rebalance
 // enables rebalancing for most of the run.
-type Levels struct {
+type Settings struct {
 	Preempt   bool
 	Rebalance *model.RebalanceConfig
 }
 
 // Name implements loop.Component.
-func (Levels) Name() string { return "levels" }
+func (Settings) Name() string { return "settings" }
 
 // Reads implements loop.Component.
-func (Levels) Reads() []state.Table { return []state.Table{state.TableConfig} }
+func (Settings) Reads() []state.Table { return []state.Table{state.TableConfig} }
 
 // Reset implements loop.Component.
-func (Levels) Reset(*state.Snapshot) {}
+func (Settings) Reset(*state.Snapshot) {}
 
 // Observe implements loop.Component.
-func (Levels) Observe([]state.Change) {}
+func (Settings) Observe([]state.Change) {}
 
 // Step implements loop.Component.
-func (l Levels) Step(at time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
-	if snap.FeatureLevel() < feature.Newest {
-		return []fsm.Command{propose.Of(&fsm.FeatureLevel{Level: feature.Newest})}, time.Time{}
-	}
+func (l Settings) Step(at time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
 	if config := *snap.SchedulerConfig(); l.Preempt && !config.PreemptionConfig.ServiceSchedulerEnabled {
 		config.PreemptionConfig = model.PreemptionConfig{
 			SystemSchedulerEnabled: true, SysBatchSchedulerEnabled: true, BatchSchedulerEnabled: true, ServiceSchedulerEnabled: true,

@@ -1,0 +1,38 @@
+package migrate
+
+import (
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/transfer"
+)
+
+// Return is the way from feature.Newest back to feature.Previous. Each release writes this file anew.
+type Return struct {
+	// Commands are one log entry. They remove all that the previous release cannot read, and lower the level.
+	Commands []fsm.Command
+	// Drops says what is lost, and Opens which protection ends.
+	Drops, Opens []string
+}
+
+// Back returns the way back from a state at the newest level, or what must end first.
+func Back(snap *state.Snapshot) (*Return, error) {
+	for op := range snap.ActiveOperations() {
+		if op.Kind == transfer.KindUpgrade { // the previous release would not give the apps their new login
+			return nil, model.Errorf(model.CodeConflict, "%s is under way in namespace %q: wait for its end", op.Name(), op.Namespace)
+		}
+	}
+	cmds, err := encode([]fsm.Body{&fsm.LowerLevel{Level: feature.Previous}})
+	return &Return{
+		Commands: cmds,
+		Drops: []string{
+			feature.PreviousRelease + " cannot restore the cluster from the snapshots and backups that were made since the upgrade, so make new ones",
+		},
+		Opens: []string{
+			"an agent starts without access control on an address that other machines can reach",
+			"a job of 0.1 that is reverted to an old version, or taken out of the trash, has its old privileges again",
+			"forks get the secrets that 0.4.0 has marked as harmless",
+		},
+	}, err
+}
