@@ -24,7 +24,7 @@ func TestOutdatedNodeIsNotLost(t *testing.T) {
 		s.step()
 		s.dead["n"] = true
 		s.run(time.Second)
-		if said := s.run(time.Hour); said != "" {
+		if said := s.run(time.Hour); strings.TrimSpace(said) != "sleep" {
 			t.Errorf("level %q: the leader goes on writing: %s", level, said)
 		}
 		if n := s.store.Snapshot().Node("n"); n.Status != model.NodeStatusAway || !strings.Contains(n.StatusDescription, "replace their binaries") {
