@@ -2,8 +2,10 @@ package agent
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/steppe-project/steppe/agent/config"
+	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/migrate"
 	"github.com/steppe-project/steppe/agent/upgrade"
@@ -11,16 +13,28 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 )
 
-// checkOutdated checks whether this server and the others are of releases that cannot work together. The leader does not add a server
-// that is too old for the cluster's feature level, so the log and the health check tell the operator why.
-func (a *Agent) checkOutdated() {
-	unmigrated := migrate.Required(a.srv.store.Snapshot()) // afterwards, an old server is the one that is left out
-	why := ""
-	for _, m := range a.liveServers() {
-		if err := feature.CheckAgent("server "+m.Meta.Name, feature.Level(m.Meta.Level)); err != nil && unmigrated {
-			why = err.Error()
+// checkOthersAreRecent returns an error if this server has come into a cluster that still runs under too old a release. It must
+// then stop at once: as their leader it could accept no write, and the others can go on without it.
+func (a *Agent) checkOthersAreRecent() error {
+	servers := a.liveServers()
+	migrated := func(m gossip.Member) bool { return !migrate.Required(feature.Level(m.Meta.Active)) }
+	if slices.ContainsFunc(servers, migrated) { // then an old server is the one that is left out
+		return nil
+	}
+	for _, m := range servers {
+		if err := feature.CheckAgent("server "+m.Meta.Name, feature.Level(m.Meta.Level)); err != nil {
+			return err
 		}
-		if m.ID != a.id && m.Meta.Active > int(upgrade.NewestLevel()) {
+	}
+	return nil
+}
+
+// checkOutdated checks whether the cluster's feature level (the version of the data that its servers write) is too new for this
+// binary. The leader does not add such a server, so the log and the health check tell the operator why.
+func (a *Agent) checkOutdated() {
+	why := ""
+	for _, m := range a.members() {
+		if m.ID != a.id && m.Meta.Server && m.Status == gossip.StatusAlive && m.Meta.Active > int(upgrade.NewestLevel()) {
 			why = fmt.Sprintf("the cluster is at feature level %d (%s says), and this binary understands up to %d: upgrade this server",
 				m.Meta.Active, m.Meta.Name, upgrade.NewestLevel())
 		}
@@ -31,7 +45,7 @@ func (a *Agent) checkOutdated() {
 	}
 }
 
-// outdatedText returns why this server cannot work with the others, or "".
+// outdatedText returns why this server is too old to join the cluster, or "" if it is not.
 func (a *Agent) outdatedText() string {
 	if why := a.outdated.Load(); why != nil {
 		return *why

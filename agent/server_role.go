@@ -248,6 +248,9 @@ func (a *Agent) watchMembers(ctx context.Context) error {
 	defer sub.Close()
 	a.meet()
 	for {
+		if err := a.checkOthersAreRecent(); err != nil {
+			return err
+		}
 		rest := bootstrapRetry
 		if !a.gossip.JoinAttempted() {
 			rest = joinRest

@@ -194,20 +194,6 @@ func removed(t *testing.T, says func(c *cluster)) {
 	lead.awaitVoters("removal", 3, slices.Delete(slices.Clone(all), i, i+1)...)
 }
 
-// sameState waits until all stand at one index, and compares.
-func (c *cluster) sameState(all []*cluster) {
-	c.t.Helper()
-	c.until("the same state", func() bool {
-		want := all[0].store.Snapshot()
-		for _, o := range all[1:] {
-			if snap := o.store.Snapshot(); snap.Index() != want.Index() || snap.Hash() != want.Hash() {
-				return false
-			}
-		}
-		return true
-	})
-}
-
 // TestGossipIsNotAll: a server that gossip calls failed, and that follows, keeps its seat and
 // is healthy; one that gossip calls alive, and that nothing is heard of, is not.
 func TestGossipIsNotAll(t *testing.T) { bubble(t, testGossipIsNotAll) }

@@ -47,6 +47,10 @@ func (c *upgradeCmd) goBack(ctx context.Context) error {
 	lowers := slices.ContainsFunc(todo, func(m *machine) bool { return m.Server && !m.OnTrial && m.PreviousLevel < int(upgrade.NewestLevel()) }) &&
 		!slices.ContainsFunc(todo, func(m *machine) bool { return m.Self && m.OnTrial }) // the previous binary does not know the request
 	if lowers {
+		// What the lowering drops must not go for a return that cannot even begin.
+		if err := errors.Join(seq.Map(todo, func(m *machine) error { return m.blame(c.spare(ctx, m, 0)) })...); err != nil {
+			return unchanged(err)
+		}
 		if err := c.confirmLowering(ctx); err != nil {
 			return err
 		}
@@ -79,6 +83,18 @@ func (c *upgradeCmd) goBack(ctx context.Context) error {
 		return fmt.Errorf("%s did not go back, for lack of a previous binary: install version %s there by hand", namesOf(others), todo[0].Version)
 	}
 	return nil
+}
+
+// abandonReturn ends a return that was interrupted. It would keep the feature level low.
+func (c *upgradeCmd) abandonReturn(ctx context.Context) error {
+	returning := c.chosen(func(m *machine) bool { return upgrade.Returns(&m.UpkeepStatus) })
+	switch {
+	case len(returning) == 0:
+		return nil
+	case slices.ContainsFunc(returning, accepted):
+		return errors.New("the previous version is being installed: finish with steppe upgrade -back, and upgrade then")
+	}
+	return c.endTrials(ctx)
 }
 
 func (c *upgradeCmd) confirmLowering(ctx context.Context) error {

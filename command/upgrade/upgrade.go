@@ -74,6 +74,9 @@ func (c *upgradeCmd) installed(m *machine) bool {
 }
 
 func (c *upgradeCmd) forward(ctx context.Context) error {
+	if err := c.abandonReturn(ctx); err != nil {
+		return err
+	}
 	absent := c.chosen(away)
 	todo := c.chosen(func(m *machine) bool { return !m.Away && !c.installed(m) })
 	failed := seq.Select(todo, func(m *machine) bool { return m.Phase == upgrade.Failed })
@@ -82,10 +85,6 @@ func (c *upgradeCmd) forward(ctx context.Context) error {
 	}
 	if err := errors.Join(seq.Map(todo, func(m *machine) error { return m.blame(c.obstacle(ctx, m)) })...); err != nil {
 		return fmt.Errorf("%w\nNothing was changed. -skip NAME leaves a machine out", err)
-	}
-	stayed := c.chosen(func(m *machine) bool { return c.installed(m) && upgrade.Returns(&m.UpkeepStatus) }) // they hold the feature level
-	if err := each(stayed, func(m *machine) error { return c.step(ctx, m, msg.UpkeepBack) }); err != nil {
-		return err
 	}
 	if err := c.stageAll(ctx, todo); err != nil {
 		return err
@@ -316,6 +315,10 @@ func (c *upgradeCmd) summarize() {
 		c.o.Print("Version %s runs on %s.", base.Clean(build), namesOf(by[build]))
 	}
 	if len(c.skip) > 0 {
-		c.o.Say("Left out: %s. The same command does the rest later.", strings.Join(c.skip, " "))
+		again := "The same command"
+		if c.back {
+			again = "steppe upgrade -back" // the previous version's command may lack this one's options
+		}
+		c.o.Say("Left out: %s. %s does the rest later.", strings.Join(c.skip, " "), again)
 	}
 }

@@ -104,7 +104,7 @@ func (h *Handlers) Status() *msg.FeaturesResponse {
 // entry would stop.
 func (h *Handlers) FirstCommands() ([]fsm.Command, error) {
 	snap := h.cfg.Store.Snapshot()
-	if !migrate.Required(snap) {
+	if !migrate.Required(snap.FeatureLevel()) {
 		return nil, nil
 	}
 	for _, s := range h.cfg.Servers() {

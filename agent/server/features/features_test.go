@@ -124,15 +124,18 @@ func TestFirstCommands(t *testing.T) {
 func TestObstacleHoldsTheLevel(t *testing.T) {
 	l := newLone(t, 21)
 	task := &model.Task{Name: "t", Driver: "exec", Config: map[string]any{"pid_mode": "host"}}
-	job := &model.Job{Namespace: "default", ID: "j", Type: model.JobTypeService, TaskGroups: []*model.TaskGroup{{Name: "g", Count: 1, Tasks: []*model.Task{task}}}}
+	group := &model.TaskGroup{Name: "g", Count: 1, Tasks: []*model.Task{task}}
+	job := &model.Job{Namespace: "default", ID: "j", Type: model.JobTypeService, TaskGroups: []*model.TaskGroup{group}}
 	l.must(&fsm.RegisterJob{Job: job})
 	l.must(&fsm.FeatureLevel{Level: feature.Previous})
 	l.Maintain(t.Context())
-	if _, err := l.activate(t.Context(), &msg.FeatureActivateRequest{}); err == nil || !strings.Contains(err.Error(), "pid_mode") || l.level() != feature.Previous {
+	_, err := l.activate(t.Context(), &msg.FeatureActivateRequest{})
+	if err == nil || !strings.Contains(err.Error(), "pid_mode") || l.level() != feature.Previous {
 		t.Errorf("got level %d and %v, want a refusal that names the setting", l.level(), err)
 	}
 	l.must(&fsm.DeregisterJob{Namespace: "default", ID: "j"})
-	if l.Maintain(t.Context()); l.level() != feature.Newest {
+	l.Maintain(t.Context())
+	if l.level() != feature.Newest {
 		t.Errorf("without the job: got level %d", l.level())
 	}
 }
@@ -157,12 +160,14 @@ func TestLower(t *testing.T) {
 		if err != nil || len(done.Unready) > 0 || !slices.Equal(l.cuts, []uint64{2, 2}) {
 			t.Fatalf("got %+v, %v and the cuts %v, want both logs cut at the entry that lowers", done, err, l.cuts)
 		}
-		if l.Maintain(t.Context()); l.level() != feature.Previous {
+		l.Maintain(t.Context())
+		if l.level() != feature.Previous {
 			t.Fatalf("got level %d, want it to stay low", l.level())
 		}
 	}
 	l.servers[0].OnTrial = false
-	if l.Maintain(t.Context()); l.level() != feature.Newest {
+	l.Maintain(t.Context())
+	if l.level() != feature.Newest {
 		t.Errorf("after the return was abandoned: got level %d", l.level())
 	}
 }

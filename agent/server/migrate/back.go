@@ -23,11 +23,17 @@ func Back(snap *state.Snapshot) (*Return, error) {
 			return nil, model.Errorf(model.CodeConflict, "%s is under way in namespace %q: wait for its end", op.Name(), op.Namespace)
 		}
 	}
-	cmds, err := encode([]fsm.Body{&fsm.LowerLevel{Level: feature.Previous}})
+	bodies := []fsm.Body{&fsm.LowerLevel{Level: feature.Previous}}
+	if c := snap.BackupConfig(); c != nil && !c.Follows() { // so that the newest backup is one that the previous release can restore
+		next := *c
+		next.Saving.Requested++
+		bodies = append(bodies, &fsm.PutBackupConfig{Config: next})
+	}
+	cmds, err := encode(bodies)
 	return &Return{
 		Commands: cmds,
 		Drops: []string{
-			feature.PreviousRelease + " cannot restore the cluster from the snapshots and backups that were made since the upgrade, so make new ones",
+			feature.PreviousRelease + " cannot restore the cluster from the snapshots and backups since the upgrade; if backups are on, a new one begins",
 		},
 		Opens: []string{
 			"an agent starts without access control on an address that other machines can reach",

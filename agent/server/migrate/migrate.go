@@ -50,8 +50,8 @@ var steps = []step{
 	{level: 57, commands: confineJobs, obstacles: ungrantedPrivileges},
 }
 
-// Required reports whether a state is older than the code outside of fsm can work with.
-func Required(snap *state.Snapshot) bool { return snap.FeatureLevel() < feature.Previous }
+// Required reports whether a state at a level is older than the code outside of fsm can work with.
+func Required(level feature.Level) bool { return level < feature.Previous }
 
 // pending returns the steps whose commands take the state to a level.
 func pending(snap *state.Snapshot, level feature.Level) (list []step) {

@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/operation"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -83,7 +84,7 @@ func TestUngrantedPrivilegesAreObstacles(t *testing.T) {
 	}{
 		"no privilege":            {nil, [2]string{}, true, ""},
 		"granted":                 {hostPID, [2]string{granted, ""}, true, ""},
-		"granted on another node": {hostPID, [2]string{"", granted}, true, `has pid_mode = "host", for which node a needs plugin "exec" { config { allow_privileged = true } }`},
+		"granted on another node": {hostPID, [2]string{"", granted}, true, `"host", for which node a needs plugin "exec" { config { allow_privileged = true } }`},
 		"a node could run it":     {hostPID, [2]string{"", granted}, false, ""},
 		"no node could":           {hostPID, [2]string{}, false, "for which a node needs plugin"},
 	} {
@@ -159,6 +160,19 @@ func TestPreviousReleaseReadsTheStateAfterBack(t *testing.T) {
 	previous := fsm.NewAt(state.New(), feature.Previous)
 	if err := previous.Restore(c.saved()); err != nil || previous.Store().Snapshot().Job("default", "old") == nil {
 		t.Errorf("the job is not there: %v", err)
+	}
+}
+
+func TestBackAsksForABackup(t *testing.T) {
+	c := clusterAt(t, feature.Newest)
+	c.must(&fsm.PutBackupConfig{Config: backup.Config{Destination: backup.Destination{Address: "/backups"}, Sealed: "key"}})
+	back, err := migrate.Back(c.snap())
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.commit(back.Commands, nil)
+	if saving := c.snap().BackupConfig().Saving; saving.Requested <= saving.Served {
+		t.Errorf("got %+v, want a request", saving)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -177,4 +178,37 @@ func TestPowerCutsOnTheWayBack(t *testing.T) {
 	}
 	u.level(feature.Previous)
 	u.allRun(last)
+}
+
+func TestInterruptedReturnIsAbandoned(t *testing.T) {
+	tier.Accept(t, tier.Root)
+	u := newUpkeptOf(t, Released(t, LastVersion(t)), 3, 0)
+	u.upgrade(0, "runs on m. m. m.", Binary)
+	u.tasks = u.Tasks()
+
+	u.nodes[2].PowerOff()
+	u.upgrade(1, "no majority.*Nothing was changed", "-back", "-yes", "-skip", "m3")
+	u.level(feature.Newest)
+	u.nodes[2].Start()
+	u.ready()
+
+	u.during(func() bool {
+		return slices.ContainsFunc(u.nodes, func(a *Agent) bool { return u.phase(a) == upgrade.Running })
+	}, "upgrade", "-back", "-yes")
+	u.upgrade(0, "returns", Binary)
+	u.level(feature.Newest)
+	u.allRun(Binary)
+}
+
+func TestNewServerLeavesTooOldOnesAlone(t *testing.T) {
+	tier.Accept(t, tier.Root)
+	versions := Versions(t)
+	u := newUpkeptOf(t, Released(t, versions[len(versions)-2]), 3, 0)
+	early := u.nodes[2]
+	early.Signal(syscall.SIGTERM)
+	early.Use(Binary)
+	if said := early.Fails(); !strings.Contains(said, "stop all agents, replace their binaries") {
+		t.Errorf("the new server says: %s", said)
+	}
+	u.cli("var", "put", "shop/db", "password=later")
 }

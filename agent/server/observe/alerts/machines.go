@@ -63,7 +63,7 @@ func (p *pass) machine(id string, firing []*alert.Alert) report {
 		rep.about.NodeID = id
 		rep.about.Subject = cmp.Or(rep.about.Subject, "node "+node.Name)
 	}
-	lost := isLost(node)
+	lost := isLost(node) || node != nil && node.CheckVersion() != nil // nobody knows whether the tasks of a node that is too old still run
 	retired := node != nil && node.SchedulingEligibility == model.NodeIneligible
 	after := patienceFor(node)
 	hold := func(kind string) { rep.findings = append(rep.findings, finding{kind: kind, holdsOnly: true}) }

@@ -172,6 +172,13 @@ func TestOrdinaryLifeRaisesNothing(t *testing.T) {
 }
 
 func TestMachines(t *testing.T) {
+	story(t, "a node whose agent is too old", func(w *world) {
+		n := newNode("n1", model.NodeStatusAway)
+		n.Attributes, n.StatusDescription = map[string]string{model.AttrSteppeVersion: "0.1.0"}, "its agent is too old"
+		w.put(n)
+		w.after(30*time.Second, "critical node_down node n1")
+		w.episodes(1, "it is away: its agent is too old")
+	})
 	story(t, "a node that comes and goes is one alert", func(w *world) {
 		w.put(newNode("n1", model.NodeStatusDown))
 		w.after(10 * time.Second)
