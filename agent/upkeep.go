@@ -106,7 +106,7 @@ func (a *Agent) takeOrder(ctx context.Context, r *msg.UpkeepRequest) (*msg.Upkee
 func (a *Agent) migrationTrouble() string {
 	status := a.srv.server.Features().Status()
 	if upgrade.OnTrial() && len(status.Obstacles) > 0 {
-		return "before the upgrade, change this:\n  " + strings.Join(status.Obstacles, "\n  ")
+		return "before the upgrade, change this, and restart each agent whose settings you change:\n  " + strings.Join(status.Obstacles, "\n  ")
 	}
 	if status.Due() {
 		return "the new feature level is not active yet"

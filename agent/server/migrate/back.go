@@ -37,6 +37,7 @@ func Back(snap *state.Snapshot) (*Return, error) {
 		},
 		Opens: []string{
 			"an agent starts without access control on an address that other machines can reach",
+			"a node takes some errors of a server to mean that access control is off, or that exec -u is allowed",
 			"a job of 0.1 that is reverted to an old version, or taken out of the trash, has its old privileges again",
 			"forks get the secrets that 0.4.0 has marked as harmless",
 		},

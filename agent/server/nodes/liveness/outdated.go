@@ -7,7 +7,11 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 )
+
+const outdatedText = "its agent is older than Steppe " + feature.PreviousRelease + ", so the servers leave its work alone, " +
+	"and cannot tell whether that runs: upgrade the agent, or run steppe node lost if the machine is gone"
 
 // maxOutdated bounds the nodes that one step marks, so that its commands fit into one log entry.
 const maxOutdated = 64
@@ -20,12 +24,11 @@ func asOutdated(n *model.Node) *model.Node {
 	if n == nil || n.Status != model.NodeStatusReady && n.Status != model.NodeStatusAway {
 		return nil
 	}
-	err := n.CheckVersion()
-	if err == nil || n.StatusDescription == err.Error() {
+	if n.CheckVersion() == nil || n.StatusDescription == outdatedText {
 		return nil
 	}
 	next := *n
-	next.Status, next.StatusDescription = model.NodeStatusAway, err.Error()
+	next.Status, next.StatusDescription = model.NodeStatusAway, outdatedText
 	return &next
 }
 

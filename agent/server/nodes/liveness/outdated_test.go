@@ -27,7 +27,7 @@ func TestOutdatedNodeIsNotLost(t *testing.T) {
 		if said := s.run(time.Hour); strings.TrimSpace(said) != "sleep" {
 			t.Errorf("level %q: the leader goes on writing: %s", level, said)
 		}
-		if n := s.store.Snapshot().Node("n"); n.Status != model.NodeStatusAway || !strings.Contains(n.StatusDescription, "replace their binaries") {
+		if n := s.store.Snapshot().Node("n"); n.Status != model.NodeStatusAway || !strings.Contains(n.StatusDescription, "upgrade the agent") {
 			t.Errorf("level %q: got %s (%s), want it away, with the way to upgrade it", level, n.Status, n.StatusDescription)
 		}
 
