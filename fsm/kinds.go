@@ -234,4 +234,6 @@ var kinds = map[Kind]kind{
 
 	420: {new(LowerLevel), nil, Frees},
 	421: {new(ConfineJobs), nil, Frees},
+	422: {new(WriteOpenness), nil, Frees},
+	423: {new(DropOpenness), nil, Frees},
 }

@@ -375,8 +375,8 @@ func (z *AllocDeploymentStatus) Msgsize() (s int) {
 func (z *AllocListStub) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(32)
-	var zb0001Mask uint32 /* 32 bits */
+	zb0001Len := uint32(33)
+	var zb0001Mask uint64 /* 33 bits */
 	_ = zb0001Mask
 	if z.NetworkStatus == nil {
 		zb0001Len--
@@ -397,6 +397,10 @@ func (z *AllocListStub) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Spare == false {
 		zb0001Len--
 		zb0001Mask |= 0x80000000
+	}
+	if z.Reach == nil {
+		zb0001Len--
+		zb0001Mask |= 0x100000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -572,6 +576,44 @@ func (z *AllocListStub) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Spare"
 			o = append(o, 0xa5, 0x53, 0x70, 0x61, 0x72, 0x65)
 			o = msgp.AppendBool(o, z.Spare)
+		}
+		if (zb0001Mask & 0x100000000) == 0 { // if not omitted
+			// string "Reach"
+			o = append(o, 0xa5, 0x52, 0x65, 0x61, 0x63, 0x68)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Reach)))
+			for za0005 := range z.Reach {
+				// check for omitted fields
+				zb0003Len := uint32(3)
+				var zb0003Mask uint8 /* 3 bits */
+				_ = zb0003Mask
+				if z.Reach[za0005].Task == "" {
+					zb0003Len--
+					zb0003Mask |= 0x1
+				}
+				if z.Reach[za0005].At == "" {
+					zb0003Len--
+					zb0003Mask |= 0x2
+				}
+				// variable map header, size zb0003Len
+				o = append(o, 0x80|uint8(zb0003Len))
+
+				// skip if no fields are to be emitted
+				if zb0003Len != 0 {
+					if (zb0003Mask & 0x1) == 0 { // if not omitted
+						// string "Task"
+						o = append(o, 0xa4, 0x54, 0x61, 0x73, 0x6b)
+						o = msgp.AppendString(o, z.Reach[za0005].Task)
+					}
+					if (zb0003Mask & 0x2) == 0 { // if not omitted
+						// string "At"
+						o = append(o, 0xa2, 0x41, 0x74)
+						o = msgp.AppendString(o, z.Reach[za0005].At)
+					}
+					// string "Who"
+					o = append(o, 0xa3, 0x57, 0x68, 0x6f)
+					o = msgp.AppendString(o, z.Reach[za0005].Who)
+				}
+			}
 		}
 	}
 	return
@@ -930,6 +972,60 @@ func (z *AllocListStub) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Spare")
 				return
 			}
+		case "Reach":
+			var zb0006 uint32
+			zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Reach")
+				return
+			}
+			if cap(z.Reach) >= int(zb0006) {
+				z.Reach = (z.Reach)[:zb0006]
+			} else {
+				z.Reach = make([]Reach, zb0006)
+			}
+			for za0005 := range z.Reach {
+				var zb0007 uint32
+				zb0007, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Reach", za0005)
+					return
+				}
+				for zb0007 > 0 {
+					zb0007--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Reach", za0005)
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "Task":
+						z.Reach[za0005].Task, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Reach", za0005, "Task")
+							return
+						}
+					case "At":
+						z.Reach[za0005].At, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Reach", za0005, "At")
+							return
+						}
+					case "Who":
+						z.Reach[za0005].Who, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Reach", za0005, "Who")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Reach", za0005)
+							return
+						}
+					}
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -992,7 +1088,10 @@ func (z *AllocListStub) Msgsize() (s int) {
 	for za0004 := range z.PreemptedAllocations {
 		s += msgp.StringPrefixSize + len(z.PreemptedAllocations[za0004])
 	}
-	s += 22 + msgp.StringPrefixSize + len(z.PreemptedByAllocation) + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 11 + msgp.Int64Size + 11 + msgp.Int64Size + 13 + msgp.Int64Size + 13 + msgp.StringPrefixSize + len(z.FailingCheck) + 9 + msgp.StringPrefixSize + len(z.Starting) + 6 + msgp.BoolSize
+	s += 22 + msgp.StringPrefixSize + len(z.PreemptedByAllocation) + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 11 + msgp.Int64Size + 11 + msgp.Int64Size + 13 + msgp.Int64Size + 13 + msgp.StringPrefixSize + len(z.FailingCheck) + 9 + msgp.StringPrefixSize + len(z.Starting) + 6 + msgp.BoolSize + 6 + msgp.ArrayHeaderSize
+	for za0005 := range z.Reach {
+		s += 1 + 5 + msgp.StringPrefixSize + len(z.Reach[za0005].Task) + 3 + msgp.StringPrefixSize + len(z.Reach[za0005].At) + 4 + msgp.StringPrefixSize + len(z.Reach[za0005].Who)
+	}
 	return
 }
 
@@ -23864,6 +23963,97 @@ func (z *RawJSON) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z RawJSON) Msgsize() (s int) {
 	s = msgp.BytesPrefixSize + len([]byte(z))
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z Reach) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.Task == "" {
+		zb0001Len--
+		zb0001Mask |= 0x1
+	}
+	if z.At == "" {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		if (zb0001Mask & 0x1) == 0 { // if not omitted
+			// string "Task"
+			o = append(o, 0xa4, 0x54, 0x61, 0x73, 0x6b)
+			o = msgp.AppendString(o, z.Task)
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "At"
+			o = append(o, 0xa2, 0x41, 0x74)
+			o = msgp.AppendString(o, z.At)
+		}
+		// string "Who"
+		o = append(o, 0xa3, 0x57, 0x68, 0x6f)
+		o = msgp.AppendString(o, z.Who)
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Reach) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Task":
+			z.Task, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Task")
+				return
+			}
+		case "At":
+			z.At, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "At")
+				return
+			}
+		case "Who":
+			z.Who, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Who")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z Reach) Msgsize() (s int) {
+	s = 1 + 5 + msgp.StringPrefixSize + len(z.Task) + 3 + msgp.StringPrefixSize + len(z.At) + 4 + msgp.StringPrefixSize + len(z.Who)
 	return
 }
 

@@ -21,6 +21,7 @@ func MetadataRanges() []string {
 	}
 }
 
-func isMetadata(address netip.Addr) bool {
+// IsMetadata reports whether an address is in MetadataRanges.
+func IsMetadata(address netip.Addr) bool {
 	return slices.ContainsFunc(MetadataRanges(), func(text string) bool { return netip.MustParsePrefix(text).Contains(address.WithZone("")) })
 }

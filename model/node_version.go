@@ -27,3 +27,9 @@ func (n *Node) CheckVersion() error {
 	level, _ := strconv.Atoi(n.Attributes[AttrLevel]) // 0.1.0 announces none
 	return feature.CheckAgent("the agent of node "+n.Name, feature.Level(level))
 }
+
+// IsUpgraded reports whether the node's agent is of this release.
+func (n *Node) IsUpgraded() bool {
+	level, _ := strconv.Atoi(n.Attributes[AttrLevel])
+	return n.Attributes[AttrSteppeVersion] == "" || feature.Level(level) >= feature.Newest
+}

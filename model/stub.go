@@ -81,6 +81,18 @@ type AllocListStub struct {
 	Starting string `msg:",omitempty" json:",omitempty"`
 	// Spare is set for the replica of a database, which does not serve.
 	Spare bool `msg:",omitempty" json:",omitempty"`
+	// Reach is set if the list was asked for it.
+	Reach []Reach `msg:",omitempty" json:",omitempty"`
+}
+
+// Reach says who can connect to an allocation.
+type Reach struct {
+	// Task is "" for all tasks.
+	Task string `msg:",omitempty" json:",omitempty"`
+	// At is the number of a node's port, or the host name of a route. It is "" for the ports that are not published.
+	At string `msg:",omitempty" json:",omitempty"`
+	// Who is a reach.Scope.
+	Who string
 }
 
 // Stub returns the allocation as lists show it.

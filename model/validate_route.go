@@ -92,7 +92,7 @@ func (v *validator) routeLists(p Path, r *Route) {
 // publish those.
 func NodeLocal(address netip.Addr) bool {
 	address = address.Unmap()
-	return address.IsLoopback() || address.IsUnspecified() || isMetadata(address)
+	return address.IsLoopback() || address.IsUnspecified() || IsMetadata(address)
 }
 
 func (v *validator) route(p Path, r *Route) {

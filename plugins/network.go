@@ -52,6 +52,10 @@ type NetworkRequest struct {
 	// Search lists domains within the namespace. A lookup of NAME from inside the network returns the service
 	// NAME.DOMAIN of the first domain that has one, and otherwise the service NAME.
 	Search []string
+	// Networks are those on which the caller looks up bare names. If it is empty, they are Search and SharedNetwork.
+	Networks []string
+	// Pod is set for a Kubernetes pod, for which a service's name always wins over a public domain.
+	Pod bool
 	// Forwarders are the name servers for names that are not services. They are queried from inside the network.
 	// If the list is empty, the machine's servers are used.
 	Forwarders []string

@@ -30,6 +30,11 @@ type PolicyUpdate struct {
 	Guards []Guard
 	// Sets holds sorted IPv4 addresses, for the rules to refer to.
 	Sets [][]netip.Addr
+	// Locals has, for each set, the IDs of the guards whose networks belong to it too, from the moment that they get an address.
+	Locals [][]string `json:",omitempty"`
+	// Metadata has the ranges that only the networks of MetadataNamespaces may connect to. Name servers there stay open.
+	Metadata           []netip.Prefix `json:",omitempty"`
+	MetadataNamespaces []string       `json:",omitempty"`
 }
 
 // Guard filters the network with the same ID, and all networks whose IDs start with that ID and a dot. The guard's own ID
@@ -42,7 +47,13 @@ type Guard struct {
 	// Remote makes this the guard of no network here, but of instances on other machines, which have these addresses. Inbound then
 	// filters the clients that a node port forwards to them, because their own machines see only this machine's address.
 	Remote []netip.Addr
+	// Published makes this the guard of ports of other machines. Inbound then filters this machine's networks, which those machines
+	// would take for this one.
+	Published []netip.AddrPort `json:",omitempty"`
 }
+
+// IsLocal reports whether the guard filters networks of this machine.
+func (g *Guard) IsLocal() bool { return len(g.Remote)+len(g.Published) == 0 }
 
 // Filter drops the connections that none of its rules matches.
 type Filter struct{ Rules []FilterRule }
@@ -53,6 +64,9 @@ type FilterRule struct {
 	Set    int
 	Range  netip.Prefix
 	Except []netip.Prefix
+	// Machines replaces both. It matches the programs of the cluster's machines, except IngressUser and ErrandGroup, and the
+	// clients that a published port has let in.
+	Machines bool `json:",omitempty"`
 	// Ports is empty for all ports and protocols.
 	Ports []PortRange
 }

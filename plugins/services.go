@@ -121,7 +121,29 @@ type Service struct {
 	Endpoints   []Endpoint
 	// Unused is true if no job declares the service any more. Its address is retained in case it returns.
 	Unused bool
+	// Networks, unless it is empty, hides the plain name from the callers of its namespace that are on none of them. See NetworkRequest.Networks.
+	Networks []string
+	// Ambiguous says what NAME.NAMESPACE means in other namespaces if it could be a public domain too. For pods, and in the
+	// namespaces of Trusted, it always means the service.
+	Ambiguous Meaning
+	Trusted   []string
 }
+
+// Meaning says what a name means that fits both a service and a public domain.
+type Meaning int
+
+// The meanings.
+const (
+	MeansService Meaning = iota
+	MeansDomain
+	MeansNothing
+)
+
+// SharedNetwork is the network of all jobs of a namespace that are not closed into Compose networks.
+const SharedNetwork = "*"
+
+// BareLabel begins the search domain of a caller that is not on SharedNetwork. By it, the name server tells a bare name from a full one.
+const BareLabel = "compose"
 
 // Endpoint is one port of one instance, TCP and UDP.
 type Endpoint struct {

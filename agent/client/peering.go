@@ -26,7 +26,7 @@ func (c *Client) assemblePeering(node msg.NodeProof) {
 	})
 	c.guard = netpolicy.New(netpolicy.Config{
 		NodeID: node.NodeID, Marker: filepath.Join(c.cfg.StateDir, "has-policies"), Plugin: c.networks.Get, Allocs: c.allocs.LiveAssignments,
-		ProblemChanged: c.describe, Logger: c.log,
+		Metadata: c.cfg.MetadataRanges, ProblemChanged: c.describe, Logger: c.log,
 	})
 	c.nets.Admit = c.admitNetworks
 	c.nets.Changed = func() {

@@ -75,6 +75,11 @@ func (k *checker) client() {
 			k.bad("client.dns_forwarders", "%v", err)
 		}
 	}
+	for _, text := range cl.MetadataRanges {
+		if _, err := netip.ParsePrefix(text); err != nil {
+			k.bad("client.metadata_ranges", "%q is not a range of addresses such as 192.0.2.80/32", text)
+		}
+	}
 	if dir := cl.HostVolumesDir; dir != "" && !filepath.IsAbs(dir) {
 		k.bad("client.host_volumes_dir", "%q is not an absolute path", dir)
 	}

@@ -311,6 +311,9 @@ type Client struct {
 	// DNSForwarders resolve the names that are not services, as "address" or "address:port". Default: the servers
 	// in /etc/resolv.conf.
 	DNSForwarders []string `hcl:"dns_forwarders,optional"`
+	// MetadataRanges are further ranges, such as "192.0.2.80/32", at which your cloud hands out the machine's credentials. Like the
+	// usual ones, they are closed to containers unless their namespace has cloud_metadata.
+	MetadataRanges []string `hcl:"metadata_ranges,optional"`
 
 	Ingress      *Ingress       `hcl:"ingress,block"`
 	Logs         *Logs          `hcl:"logs,block"`

@@ -88,6 +88,7 @@ func (a *Agent) Check(ctx context.Context, options msg.WriteOptions) []api.Findi
 		}
 	}
 	findings = append(findings, a.checkVolumes(ctx, options.AuthToken)...)
+	findings = append(findings, a.checkNamespaces(ctx, options.AuthToken)...)
 	if len(peers) == 0 {
 		return findings
 	}

@@ -23,6 +23,10 @@ func (s *Server) listAllocs(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	reach, err := q.flag("reach")
+	if err != nil {
+		return nil, err
+	}
 	states := true
 	if q.r.URL.Query().Has("task_states") {
 		if states, err = q.flag("task_states"); err != nil {
@@ -30,7 +34,7 @@ func (s *Server) listAllocs(q *request) (any, error) {
 		}
 	}
 	out, err := callList(q, &msg.AllocList, &msg.AllocListRequest{
-		QueryOptions: q.query, Resources: resources, TaskStates: states,
+		QueryOptions: q.query, Resources: resources, TaskStates: states, Reach: reach,
 	})
 	return orEmpty(out.Allocs), err
 }

@@ -145,7 +145,7 @@ func TestFeatures(t *testing.T) {
 		t.Fatal(err)
 	}
 	f, err := client.Cluster().Features(t.Context())
-	if err != nil || f.Active != previous || f.Possible != newest || len(f.Levels) < 2 || !f.Levels[0].Active || f.Levels[1].Active || len(f.Servers) != 1 {
+	if err != nil || f.Active != previous || f.Possible != newest || len(f.Levels) != 1 || f.Levels[0].Active || len(f.Servers) != 1 {
 		t.Errorf("%+v %v", f, err)
 	}
 	for _, level := range []int{0, newest} {

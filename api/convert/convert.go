@@ -76,6 +76,8 @@ type Options struct {
 	Standalone bool
 	// Stack, if set, says whether Compose files are a stack for Swarm. Otherwise their fields decide.
 	Stack *bool
+	// SharesNamespace is set if the services are the processes of source code, which the other jobs of their namespace reach.
+	SharesNamespace bool
 	// Copied is set if the files come from an upload or a commit, so that their modes and owners are not the user's.
 	Copied bool
 }

@@ -137,7 +137,9 @@ func namespaceOf(name string, src []byte) (*tenancy.Namespace, error) {
 		Name         string     `hcl:"name"`
 		Description  string     `hcl:"description,optional"`
 		Quota        string     `hcl:"quota,optional"`
-		Closed       bool       `hcl:"closed,optional"`
+		Closed       *bool      `hcl:"closed,optional"`
+		ReachesAll   bool       `hcl:"reaches_all,optional"`
+		Metadata     bool       `hcl:"cloud_metadata,optional"`
 		Meta         *metaBlock `hcl:"meta,block"`
 		Capabilities *struct {
 			EnabledDrivers  []string `hcl:"enabled_task_drivers,optional"`
@@ -167,7 +169,10 @@ func namespaceOf(name string, src []byte) (*tenancy.Namespace, error) {
 	if err := decode(name, src, &f); err != nil {
 		return nil, err
 	}
-	n := &tenancy.Namespace{Name: f.Name, Description: f.Description, Quota: f.Quota, Closed: f.Closed}
+	n := &tenancy.Namespace{Name: f.Name, Description: f.Description, Quota: f.Quota, ReachesAll: f.ReachesAll, CloudMetadata: f.Metadata}
+	if f.Closed != nil {
+		n.Closed, n.Open = *f.Closed, !*f.Closed
+	}
 	if c := f.Capabilities; c != nil {
 		n.Capabilities = &tenancy.Capabilities{
 			EnabledTaskDrivers: c.EnabledDrivers, DisabledTaskDrivers: c.DisabledDrivers,

@@ -8,11 +8,12 @@ import (
 
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/reach"
 )
 
 const connectionHelp = `
 
-With two arguments, says whether network policies allow a connection, and by which rule at each end. ` +
+With two arguments, says whether a connection is allowed, and by which rule at each end. ` +
 	`For a refusal it prints the allow block that would lift it. FROM and TO are a job, JOB.GROUP or a service, ` +
 	`with NAMESPACE/ before it if that is another one, or else the id of an allocation or an IP address. No instance has to run. ` +
 	`PORT is TCP unless it ends with /udp, and for a service it may be its virtual port. ` +
@@ -66,6 +67,8 @@ func verdict(v *policy.Verdict) string {
 	switch {
 	case v.Open != "":
 		return "open: " + v.Open
+	case v.Shut != "":
+		return "refused: " + v.Shut
 	case v.Allowed:
 		return fmt.Sprintf("allowed by policy %s: %s", policies, policy.Text(v.Rule))
 	}
@@ -76,14 +79,28 @@ func printLift(o *base.IO, name string, v *policy.Verdict, d policy.Direction) {
 	if v.Allowed || v.Rule == nil {
 		return
 	}
-	if v.Rule.Job != "" && slices.ContainsFunc(v.Policies, func(name string) bool { return strings.HasPrefix(name, "compose.") }) {
-		o.Print("\nTo allow it, put both services on one network of the Compose project of %s.", name)
+	switch {
+	case v.Rule.Job != "" && v.Rule.Namespace == "" && slices.ContainsFunc(v.Policies, isOfNetworks):
+		o.Print("\nTo allow it, put both services on one network of the Compose project of %s. "+
+			"Another project joins it as an external network, steppe run with -network, and a job file with the meta %s.", name, reach.MetaJoins)
 		return
+	case len(v.Keep) > 0 && v.Rule.Namespace != "" && d == policy.Inbound:
+		o.Print("\nAn administrator can let that namespace reach all others: steppe namespace apply -reaches-all %s", base.Clean(v.Rule.Namespace))
 	}
-	o.Print("\nTo allow it, add this to the network_policy block of %s:", name)
-	o.Print("  %s {\n    allow {", d)
-	for _, line := range policy.Lines(v.Rule) {
-		o.Print("      %s", base.Clean(line))
+	if len(v.Keep) > 0 {
+		o.Print("\nTo allow it, give %s this network_policy block, which replaces the default:", name)
+	} else {
+		o.Print("\nTo allow it, add this to the network_policy block of %s:", name)
 	}
-	o.Print("    }\n  }")
+	o.Print("  %s {", d)
+	for _, rule := range append(v.Keep, v.Rule) {
+		o.Print("    allow {")
+		for _, line := range policy.Lines(rule) {
+			o.Print("      %s", base.Clean(line))
+		}
+		o.Print("    }")
+	}
+	o.Print("  }")
 }
+
+func isOfNetworks(name string) bool { return strings.HasPrefix(name, policy.ServicePrefix) }

@@ -16,8 +16,10 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps/overview"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -26,6 +28,7 @@ var PS = &base.Command{
 	Name: "ps", Synopsis: "List the tasks that run", Args: "[JOB]", MaxArgs: 1,
 	Local: base.LocalTasks,
 	Long: "Lists the running tasks of all jobs or of one job, with their images or commands and their ports. " +
+		"REACH says who can connect to a task, and who else at which of its ports and hosts. " +
 		"The id is that of the allocation, which you can give to logs, exec and alloc status.",
 	Example: "steppe ps\nsteppe ps -a web",
 	New:     func() base.Runner { return &ps{} },
@@ -49,6 +52,7 @@ func (p *ps) Flags(fs *flag.FlagSet) {
 type psRow struct {
 	ID, Job, Task, Runs, Status, Node string
 	Ports                             []string
+	Reach                             []model.Reach
 	Since                             time.Time
 }
 
@@ -56,7 +60,7 @@ func (p *ps) Run(ctx context.Context, o *base.IO, args []string) error {
 	if p.quiet && (p.JSON || p.Template != "") {
 		return model.Errorf(model.CodeInvalid, "-q excludes -json and -t")
 	}
-	q := &api.Query{Params: map[string]string{"resources": "true", "task_states": "true"}}
+	q := &api.Query{Params: map[string]string{"resources": "true", "task_states": "true", "reach": "true"}}
 	if len(args) == 1 {
 		job, err := o.Job(ctx, args[0])
 		if err != nil {
@@ -91,7 +95,7 @@ func (p *ps) Run(ctx context.Context, o *base.IO, args []string) error {
 		if !p.Verbose {
 			r.Runs = overview.ShortImage(r.Runs)
 		}
-		table[i] = []string{r.ID, r.Runs, r.Status, strings.Join(r.Ports, ", "), r.Job, r.Task, r.Node}
+		table[i] = []string{r.ID, r.Runs, r.Status, strings.Join(r.Ports, ", "), r.Job, r.Task, r.Node, base.Clean(reach.Text(r.Reach))}
 	}
 	if len(rows) == 0 && o.OnlyLocal {
 		o.Say("Nothing runs on this machine. Other machines may run tasks: run steppe ps there.")
@@ -105,7 +109,7 @@ func (p *ps) Run(ctx context.Context, o *base.IO, args []string) error {
 		o.Say("Nothing runs. Start something with: steppe run IMAGE")
 		return nil
 	}
-	o.Table([]string{"ID", "RUNS", "STATUS", "PORTS", "JOB", "TASK", "NODE"}, table)
+	o.Table([]string{"ID", "RUNS", "STATUS", "PORTS", "JOB", "TASK", "NODE", "REACH"}, table)
 	return nil
 }
 
@@ -138,6 +142,7 @@ func (p *ps) rows(ctx context.Context, o *base.IO, allocs []*model.AllocListStub
 			rows = append(rows, psRow{
 				ID: base.ShortID(a.ID, p.Verbose), Job: a.JobID, Task: name, Runs: runs(jobs[id], a.TaskGroup, name), Status: upFor(a, name),
 				Node: a.NodeName, Ports: taskPorts(a, name), Since: state.StartedAt,
+				Reach: seq.Select(a.Reach, func(r model.Reach) bool { return r.Task == "" || r.Task == name }),
 			})
 		}
 	}

@@ -79,7 +79,7 @@ func (r *runAny) Flags(fs *flag.FlagSet) {
 		return nil
 	})
 	fs.BoolVar(&c.Init, "init", false, "Run an init process as process 1, which forwards signals and reaps zombies.")
-	fs.StringVar(&c.Network, "network", "", "The `network`: host is the machine's, none has none.")
+	fs.StringVar(&c.Network, "network", "", "The `network`: host is the machine's, none has none, and any other is a Compose network to join.")
 	fs.StringVar(&c.Hostname, "hostname", "", "The container's host `name`.")
 	fs.BoolVar(&c.Privileged, "privileged", false, "Give the container nearly all privileges of the machine, if the agent allows it.")
 	fs.BoolVar(&c.NoHealthCheck, "no-healthcheck", false, "Do not run the image's HEALTHCHECK.")

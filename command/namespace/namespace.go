@@ -48,16 +48,17 @@ var Apply = &base.Command{
 	Name: "namespace apply", Synopsis: "Create or change a namespace", Args: "FILE|NAME", MinArgs: 1, MaxArgs: 1,
 	Long: `Give either a file that describes the namespace (- is standard input), or the namespace's name with options. ` +
 		`A file replaces all settings, so anything that it leaves out is removed. Options change only the settings that they name.
-A namespace's rules apply to jobs that are submitted after the change. Closing it applies to running instances too, and needs the cluster's network.`,
+A namespace's rules apply to jobs that are submitted after the change. Who may connect changes for running instances too. ` +
+		`By default, other namespaces reach only its pods and its public ports.`,
 	Example: "steppe namespace apply team-a.hcl\nsteppe namespace apply -description 'Team A' -quota team-a team-a",
 	New:     func() base.Runner { return &apply{file: resource.Apply()} },
 }
 
 type apply struct {
-	description, quota string
-	closed             bool
-	flags              *flag.FlagSet
-	file               base.Runner
+	description, quota                 string
+	closed, open, reachesAll, metadata bool
+	flags                              *flag.FlagSet
+	file                               base.Runner
 }
 
 func (a *apply) Flags(fs *flag.FlagSet) {
@@ -65,7 +66,10 @@ func (a *apply) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&a.description, "description", "", "A descriptive `text`.")
 	fs.StringVar(&a.quota, "quota", "", "The `name` of the quota that bounds the namespace; empty for none.")
 	fs.BoolVar(&a.closed, "closed", false,
-		"Let only the namespace's own instances and routes connect to its instances, and what a network policy allows. -closed=false opens it again.")
+		"Close its pods and public ports too: only its own instances and routes connect, and what a network policy allows. -closed=false is -open.")
+	fs.BoolVar(&a.open, "open", false, "Let the instances of all namespaces connect to it. -open=false returns to the default.")
+	fs.BoolVar(&a.reachesAll, "reaches-all", false, "Let its instances connect to all namespaces and Compose projects, as monitoring must.")
+	fs.BoolVar(&a.metadata, "cloud-metadata", false, "Let its containers reach the cloud's metadata service, which has the machine's credentials.")
 	a.file.Flags(fs)
 }
 
@@ -75,8 +79,10 @@ func (a *apply) Run(ctx context.Context, o *base.IO, args []string) error {
 		if base.Given(a.flags, "description") || base.Given(a.flags, "quota") {
 			return model.Errorf(model.CodeInvalid, "-description and -quota go with a name; %s is a file, which says both", arg)
 		}
-		if base.Given(a.flags, "closed") {
-			return model.Errorf(model.CodeInvalid, "-closed goes with a name; %s is a file: write closed = %t in it", arg, a.closed)
+		for _, name := range []string{"closed", "open", "reaches-all", "cloud-metadata"} {
+			if base.Given(a.flags, name) {
+				return model.Errorf(model.CodeInvalid, "-%s goes with a name; %s is a file: write closed, reaches_all or cloud_metadata in it", name, arg)
+			}
 		}
 		return a.file.Run(ctx, o, args)
 	}
@@ -95,7 +101,16 @@ func (a *apply) Run(ctx context.Context, o *base.IO, args []string) error {
 		ns.Quota = a.quota
 	}
 	if base.Given(a.flags, "closed") {
-		ns.Closed = a.closed
+		ns.Closed, ns.Open = a.closed, !a.closed
+	}
+	if base.Given(a.flags, "open") {
+		ns.Open, ns.Closed = a.open, ns.Closed && (a.closed || !a.open)
+	}
+	if base.Given(a.flags, "reaches-all") {
+		ns.ReachesAll = a.reachesAll
+	}
+	if base.Given(a.flags, "cloud-metadata") {
+		ns.CloudMetadata = a.metadata
 	}
 	return resource.Store(ctx, o, ns)
 }
@@ -259,9 +274,15 @@ func rules(n *tenancy.Namespace) []string {
 			out = append(out, name, strings.Join(list, ", "))
 		}
 	}
-	if n.Closed {
-		out = append(out, "Closed", base.YesNo(true))
+	mark := func(name string, set bool) {
+		if set {
+			out = append(out, name, base.YesNo(true))
+		}
 	}
+	mark("Closed", n.Closed)
+	mark("Open to All Namespaces", n.Open)
+	mark("Reaches All Namespaces", n.ReachesAll)
+	mark("Reaches Cloud Metadata", n.CloudMetadata)
 	if c := n.Capabilities; c != nil {
 		add("Enabled Drivers", c.EnabledTaskDrivers)
 		add("Disabled Drivers", c.DisabledTaskDrivers)
@@ -273,12 +294,8 @@ func rules(n *tenancy.Namespace) []string {
 		add("Outside Backends", c.OutsideBackends)
 		add("Registries", c.Registries)
 		add("NFS Exports", c.NFSExports)
-		if c.NoRoot {
-			out = append(out, "No Root", base.YesNo(true))
-		}
-		if c.UserNamespaces {
-			out = append(out, "User Namespaces", base.YesNo(true))
-		}
+		mark("No Root", c.NoRoot)
+		mark("User Namespaces", c.UserNamespaces)
 		add("Images Signed By", signers(c.SignedImages))
 	}
 	if r := n.NodePoolConfiguration; r != nil {

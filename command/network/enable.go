@@ -28,7 +28,8 @@ const (
 var enableCommand = &base.Command{
 	Name: "network enable", Synopsis: "Test and turn on the encrypted network between nodes", StopsSlowly: true,
 	Long: `Sets up WireGuard tunnels between the nodes, and tests every pair of them, or a sample if there are more than 100 nodes. ` +
-		`If all work, it turns the network on: every allocation with a network of its own then has an address that works on all nodes. No task is restarted.
+		`If all work, it turns the network on: every allocation with a network of its own then has an address that works on all nodes. ` +
+		`No task is restarted, but namespaces and Compose projects are then closed to each other.
 If a node has a problem or a pair fails, the command says what to do, turns the network off again and exits with 1. ` +
 		`Ctrl-C turns it off too. Nodes that cannot take part are named, and go on using published ports.
 If the network is on, the command changes its port or MTU, and goes back to the previous ones if the test fails. ` +

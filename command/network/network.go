@@ -27,7 +27,8 @@ var disableCommand = &base.Command{
 	Name: "network disable", Synopsis: "Turn the cluster's network off",
 	Long: `Ends the tunnels between the nodes. Services are then reached through published ports, in the clear, ` +
 		`and ports that no job declares work only within a node. No task is restarted, but open connections between nodes break.
-The nodes keep their address blocks for the next steppe network enable. It is refused while there is a network policy.`,
+The nodes keep their address blocks for the next steppe network enable. Until then, namespaces and Compose projects are open to each other. ` +
+		`It is refused while there is a network policy or an internal network.`,
 	Example: "steppe network disable",
 	New:     func() base.Runner { return &disable{} },
 }
@@ -51,6 +52,7 @@ func (c *disable) run(ctx context.Context, o *base.IO, api cluster) error {
 	}
 	if s.Config.InUse() {
 		o.Say("Without the network, traffic between nodes is in the clear, through published ports.")
+		o.Say("Namespaces and Compose projects are no longer closed to each other.")
 		o.Say("Ports that no job declares work only within a node, and open connections between nodes break.")
 		if !c.yes {
 			if err := o.Confirm(ctx); err != nil {

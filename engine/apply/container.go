@@ -22,6 +22,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/reach"
 )
 
 // Container holds the Docker-style options of `steppe run IMAGE`.
@@ -86,10 +87,9 @@ func (c *Container) HCL(name string) ([]byte, error) {
 	job := f.Body().AppendNewBlock("job", []string{name}).Body()
 	if c.Once {
 		job.SetAttributeValue("type", cty.StringVal(model.JobTypeBatch))
-		// Turn off alerts, because the user who runs this one-off job sees its result directly.
-		job.SetAttributeValue("meta", cty.ObjectVal(map[string]cty.Value{alert.MetaAlerts: cty.StringVal(alert.Off), apps.MetaOnce: cty.StringVal("true")}))
-	} else if c.Release != "" {
-		job.SetAttributeValue("meta", cty.ObjectVal(map[string]cty.Value{apps.MetaRelease: cty.StringVal(c.Release)}))
+	}
+	if meta := c.meta(ports); len(meta) > 0 {
+		job.SetAttributeValue("meta", cty.ObjectVal(meta))
 	}
 	if c.priority > 0 && c.priority < model.DefaultPriority {
 		job.SetAttributeValue("priority", cty.NumberIntVal(int64(c.priority)))
@@ -137,6 +137,30 @@ func (c *Container) HCL(name string) ([]byte, error) {
 		task.AppendNewBlock("image_check", nil)
 	}
 	return hclwrite.Format(f.Bytes()), nil
+}
+
+func (c *Container) meta(ports []port) map[string]cty.Value {
+	meta := map[string]cty.Value{}
+	if c.Once { // its user sees the result directly, and needs no alert
+		meta[alert.MetaAlerts], meta[apps.MetaOnce] = cty.StringVal(alert.Off), cty.StringVal("true")
+	} else if c.Release != "" {
+		meta[apps.MetaRelease] = cty.StringVal(c.Release)
+	}
+	if dynamic := seq.Select(ports, func(p port) bool { return p.host == 0 && p.network == "" }); len(dynamic) > 0 {
+		meta[reach.MetaPublished] = cty.StringVal(strings.Join(seq.Map(dynamic, func(p port) string { return p.label }), ","))
+	}
+	if c.networkMode() != c.Network {
+		meta[reach.MetaJoins] = cty.StringVal(literal(c.Network))
+	}
+	return meta
+}
+
+// networkMode returns the value of -network, unless that names a Compose network.
+func (c *Container) networkMode() string {
+	if slices.Contains([]string{model.NetworkBridge, model.NetworkHost, model.NetworkNone, "default"}, c.Network) || strings.ContainsAny(c.Network, ":/") {
+		return c.Network
+	}
+	return ""
 }
 
 func (c *Container) declareNetwork(group *hclwrite.Body, ports []port) {
@@ -194,7 +218,7 @@ func (c *Container) config(task *hclwrite.Body, ports []port) error {
 		}
 	}
 	set("volumes", c.Volumes)
-	for _, s := range [][2]string{{"work_dir", c.WorkDir}, {"network_mode", c.Network}} {
+	for _, s := range [][2]string{{"work_dir", c.WorkDir}, {"network_mode", c.networkMode()}} {
 		if s[1] != "" {
 			body.SetAttributeValue(s[0], setting(s[1]))
 		}

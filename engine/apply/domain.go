@@ -103,7 +103,7 @@ var serviceName = lazy.Regexp(`^[a-zA-Z0-9]([\w.-]{0,61}[a-zA-Z0-9])?$`)
 
 // namedPorts writes the service blocks by which other containers reach the ports that no route leads to.
 func (c *Container) namedPorts(task *hclwrite.Body, name string, ports []port) {
-	if c.Once || c.nameTaken || c.Network != "" && c.Network != "bridge" || !serviceName().MatchString(name) {
+	if c.Once || c.nameTaken || c.networkMode() != "" && c.Network != "bridge" || !serviceName().MatchString(name) {
 		return
 	}
 	add := func() *hclwrite.Body {

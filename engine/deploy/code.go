@@ -79,7 +79,7 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 	var image convert.Built
 	r.newSet(func(o *convert.Options) {
 		o.Env, o.EnvFiles = nil, []string{os.DevNull} // the code's .env is for development
-		o.Stack = new(false)
+		o.Stack, o.SharesNamespace = new(false), true
 		o.Build = func(convert.Build) (convert.Built, error) { return image, nil }
 	})
 	if image, err = r.set.Build(ctx, r.code, "localhost/"+r.Name, r.Build); err != nil {

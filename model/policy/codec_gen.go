@@ -10,8 +10,8 @@ import (
 func (z *Instance) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(12)
+	var zb0001Mask uint16 /* 12 bits */
 	_ = zb0001Mask
 	if z.NodeID == "" {
 		zb0001Len--
@@ -48,6 +48,14 @@ func (z *Instance) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Addresses == nil {
 		zb0001Len--
 		zb0001Mask |= 0x200
+	}
+	if z.Pod == false {
+		zb0001Len--
+		zb0001Mask |= 0x400
+	}
+	if z.Private == nil {
+		zb0001Len--
+		zb0001Mask |= 0x800
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -114,6 +122,19 @@ func (z *Instance) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Addresses)))
 			for za0006 := range z.Addresses {
 				o = msgp.AppendString(o, z.Addresses[za0006])
+			}
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "Pod"
+			o = append(o, 0xa3, 0x50, 0x6f, 0x64)
+			o = msgp.AppendBool(o, z.Pod)
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "Private"
+			o = append(o, 0xa7, 0x50, 0x72, 0x69, 0x76, 0x61, 0x74, 0x65)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Private)))
+			for za0007 := range z.Private {
+				o = msgp.AppendUint16(o, z.Private[za0007])
 			}
 		}
 	}
@@ -268,6 +289,31 @@ func (z *Instance) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Pod":
+			z.Pod, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Pod")
+				return
+			}
+		case "Private":
+			var zb0006 uint32
+			zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Private")
+				return
+			}
+			if cap(z.Private) >= int(zb0006) {
+				z.Private = (z.Private)[:zb0006]
+			} else {
+				z.Private = make([]uint16, zb0006)
+			}
+			for za0007 := range z.Private {
+				z.Private[za0007], bts, err = msgp.ReadUint16Bytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Private", za0007)
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -304,6 +350,7 @@ func (z *Instance) Msgsize() (s int) {
 	for za0006 := range z.Addresses {
 		s += msgp.StringPrefixSize + len(z.Addresses[za0006])
 	}
+	s += 4 + msgp.BoolSize + 8 + msgp.ArrayHeaderSize + (len(z.Private) * (msgp.Uint16Size))
 	return
 }
 

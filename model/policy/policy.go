@@ -52,6 +52,10 @@ type Instance struct {
 	NamespaceLabels map[string]string `msg:",omitempty"`
 	// Addresses are the node-local addresses of the allocation's networks.
 	Addresses []string `msg:",omitempty"`
+	// Pod is set for an instance of a Kubernetes workload.
+	Pod bool `msg:",omitempty"`
+	// Private has the ports of its node that lead to it, and that its job has not opened to everybody.
+	Private []uint16 `msg:",omitempty"`
 }
 
 // Refused counts the packets that tried to open a connection to or from an instance, and that a policy has dropped.
@@ -60,7 +64,7 @@ type Refused struct{ Inbound, Outbound uint64 }
 // InstanceOf describes an allocation of a job, without NamespaceLabels. It keeps the labels for which keep is true.
 func InstanceOf(a *model.Allocation, job *model.Job, keep func(key string) bool) *Instance {
 	i := &Instance{AllocID: a.ID, NodeID: a.NodeID, Namespace: a.Namespace, JobID: a.JobID, ParentID: job.Principal(), Group: a.TaskGroup}
-	i.Addresses = a.NetworkStatus.OwnAddresses()
+	i.Addresses, i.Pod = a.NetworkStatus.OwnAddresses(), a.Pod != nil
 	metas := []map[string]string{job.Meta}
 	if g := job.Group(a.TaskGroup); g != nil {
 		metas = append(metas, g.Meta)
@@ -100,7 +104,7 @@ func Keep(keep func(key string) bool, all ...map[string]string) map[string]strin
 	return out
 }
 
-// ServicePrefix and a job's ID form the name of the policy of a Compose service.
+// ServicePrefix and a job's ID form the name of the policy of a Compose service. Up to 0.5.0 it was stored, until the next apply.
 const ServicePrefix = "compose."
 
 // OfService reports whether the policy was generated from the networks setting of a Compose service.

@@ -44,10 +44,14 @@ type Verdict struct {
 	Allowed         bool
 	// Open says why the connection is allowed without checking any rule, or is "".
 	Open string `json:",omitempty"`
+	// Shut says why it is refused whatever the policies allow, or is "".
+	Shut string `json:",omitempty"`
 	// Policies names the policy that allows the connection or, if it is denied, all policies that restrict the direction.
 	Policies []string `json:",omitempty"`
 	// Rule is the rule that allows the connection or, if it is denied, a suggested rule that would allow it.
 	Rule *model.NetworkRule `json:",omitempty"`
+	// Keep has the default rules that a written policy would replace, if the connection is denied by those.
+	Keep []*model.NetworkRule `json:",omitempty"`
 }
 
 // Graph says which groups of a namespace may connect to which.

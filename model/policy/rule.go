@@ -69,6 +69,12 @@ type Selector struct {
 	labels, namespaceLabels        Labels
 }
 
+// Namespace returns the namespace of the instances that it selects, or Any.
+func (s *Selector) Namespace() string { return s.namespace }
+
+// ReadsNamespaceLabels reports whether it selects by the labels of namespaces.
+func (s *Selector) ReadsNamespaceLabels() bool { return len(s.namespaceLabels) > 0 }
+
 // Matches reports whether an instance is selected.
 func (s *Selector) Matches(i *Instance) bool {
 	switch {
@@ -98,6 +104,8 @@ type Rule struct {
 	Selector *Selector
 	Range    netip.Prefix
 	Except   []netip.Prefix
+	// Machines makes it match only the programs on the cluster's machines. Only default rules have it.
+	Machines bool
 	// Ports is empty for all ports and protocols.
 	Ports []Ports
 }
@@ -158,6 +166,8 @@ type End struct {
 	// Instance is nil if the remote end is not an instance, or has no network of its own. Address is invalid if it is unknown.
 	Instance *Instance
 	Address  netip.Addr
+	// Machine is set for a program on one of the cluster's machines.
+	Machine bool
 }
 
 // Allows reports whether the rule matches a connection to a port.
@@ -167,6 +177,8 @@ func (r *Rule) Allows(other End, protocol string, port uint16) bool {
 	switch {
 	case len(r.Ports) > 0 && !slices.ContainsFunc(r.Ports, hasPort):
 		return false
+	case r.Machines:
+		return other.Machine
 	case r.Selector != nil:
 		return other.Instance != nil && r.Selector.Matches(other.Instance)
 	case r.Range.IsValid():

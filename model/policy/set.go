@@ -30,7 +30,7 @@ func (d Direction) Of(p *model.NetworkPolicy) *model.NetworkRules {
 // Set holds parsed policies. The zero value has none.
 type Set struct {
 	byNamespace map[string][]*parsed
-	// These are the keys of the instance labels and namespace labels that the rules refer to.
+	// These are the keys of the instance labels and namespace labels that the policies refer to.
 	LabelKeys, NamespaceLabelKeys map[string]bool
 }
 
@@ -49,6 +49,9 @@ func NewSet(policies iter.Seq[*Policy]) *Set {
 		var err error
 		if next.subject, err = p.Selector(); err != nil {
 			next.subject = &Selector{namespace: p.Namespace}
+		}
+		for _, key := range next.subject.labels.Keys() {
+			s.LabelKeys[key] = true
 		}
 		for _, d := range []Direction{Inbound, Outbound} {
 			if rules := d.Of(&p.Rules); rules != nil && err == nil {
@@ -125,4 +128,12 @@ func (p *Policy) AdmitsAddresses() bool {
 		r, _, err := ParseRule(p.Namespace, source)
 		return err != nil || r.Selector == nil
 	})
+}
+
+// AdmitsOthers reports whether a valid policy has an inbound rule that can match an instance of another namespace.
+func (p *Policy) AdmitsOthers() bool {
+	namesOther := func(r *model.NetworkRule) bool {
+		return r.NamespaceLabels != "" || r.Namespace != "" && r.Namespace != p.Namespace
+	}
+	return p.AdmitsAddresses() || p.Rules.Inbound != nil && slices.ContainsFunc(p.Rules.Inbound.Allow, namesOther)
 }

@@ -14,10 +14,16 @@ const (
 	App Scope = "app"
 	// Namespace has the instances of one namespace, and the programs on the cluster's machines.
 	Namespace Scope = "namespace"
+	// Closed has only the instances of one namespace.
+	Closed Scope = "closed"
 	// Cluster has the instances of all namespaces, and the programs on the cluster's machines.
 	Cluster Scope = "cluster"
 	// Machines has the programs on the cluster's machines, and no containers.
 	Machines Scope = "machines"
+	// Network has all who reach the address of a private host network, besides those whom the instance admits anyway.
+	Network Scope = "network"
+	// Unfiltered is the scope of a task on its machine's network or on a CNI network, where only the machine's own firewall decides.
+	Unfiltered Scope = "unfiltered"
 	// Policy has the callers that a written network policy allows.
 	Policy Scope = "policy"
 	// Everybody has all who can send a packet to the address.

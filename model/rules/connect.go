@@ -205,7 +205,7 @@ func (c *checker) noMesh() {
 	if first == "" {
 		return
 	}
-	text := "connect runs without a proxy: there is no mutual TLS and there are no intentions"
+	text := "connect runs without a proxy: there is no mutual TLS, and upstreams take the place of intentions"
 	if len(idle) > 0 {
 		text += "; without effect: " + strings.Join(seq.SortedKeys(idle), ", ")
 	}

@@ -554,8 +554,8 @@ func (z *Limit) Msgsize() (s int) {
 func (z *Namespace) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(14)
-	var zb0001Mask uint16 /* 14 bits */
+	zb0001Len := uint32(17)
+	var zb0001Mask uint32 /* 17 bits */
 	_ = zb0001Mask
 	if z.Quota == "" {
 		zb0001Len--
@@ -577,24 +577,36 @@ func (z *Namespace) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.Origin == "" {
+	if z.Open == false {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.ID == "" {
+	if z.ReachesAll == false {
 		zb0001Len--
 		zb0001Mask |= 0x800
 	}
-	if z.Merged == nil {
+	if z.CloudMetadata == false {
 		zb0001Len--
 		zb0001Mask |= 0x1000
 	}
-	if z.Since == 0 {
+	if z.Origin == "" {
 		zb0001Len--
 		zb0001Mask |= 0x2000
 	}
+	if z.ID == "" {
+		zb0001Len--
+		zb0001Mask |= 0x4000
+	}
+	if z.Merged == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8000
+	}
+	if z.Since == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x10000
+	}
 	// variable map header, size zb0001Len
-	o = append(o, 0x80|uint8(zb0001Len))
+	o = msgp.AppendMapHeader(o, zb0001Len)
 
 	// skip if no fields are to be emitted
 	if zb0001Len != 0 {
@@ -667,16 +679,31 @@ func (z *Namespace) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendBool(o, z.Closed)
 		}
 		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "Open"
+			o = append(o, 0xa4, 0x4f, 0x70, 0x65, 0x6e)
+			o = msgp.AppendBool(o, z.Open)
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "ReachesAll"
+			o = append(o, 0xaa, 0x52, 0x65, 0x61, 0x63, 0x68, 0x65, 0x73, 0x41, 0x6c, 0x6c)
+			o = msgp.AppendBool(o, z.ReachesAll)
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "CloudMetadata"
+			o = append(o, 0xad, 0x43, 0x6c, 0x6f, 0x75, 0x64, 0x4d, 0x65, 0x74, 0x61, 0x64, 0x61, 0x74, 0x61)
+			o = msgp.AppendBool(o, z.CloudMetadata)
+		}
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "Origin"
 			o = append(o, 0xa6, 0x4f, 0x72, 0x69, 0x67, 0x69, 0x6e)
 			o = msgp.AppendString(o, z.Origin)
 		}
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
 			// string "ID"
 			o = append(o, 0xa2, 0x49, 0x44)
 			o = msgp.AppendString(o, z.ID)
 		}
-		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
 			// string "Merged"
 			o = append(o, 0xa6, 0x4d, 0x65, 0x72, 0x67, 0x65, 0x64)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Merged)))
@@ -684,7 +711,7 @@ func (z *Namespace) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, z.Merged[za0003])
 			}
 		}
-		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
 			// string "Since"
 			o = append(o, 0xa5, 0x53, 0x69, 0x6e, 0x63, 0x65)
 			o = msgp.AppendUint64(o, z.Since)
@@ -826,6 +853,24 @@ func (z *Namespace) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Closed")
 				return
 			}
+		case "Open":
+			z.Open, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Open")
+				return
+			}
+		case "ReachesAll":
+			z.ReachesAll, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ReachesAll")
+				return
+			}
+		case "CloudMetadata":
+			z.CloudMetadata, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CloudMetadata")
+				return
+			}
 		case "Origin":
 			z.Origin, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -877,7 +922,7 @@ func (z *Namespace) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Namespace) Msgsize() (s int) {
-	s = 1 + 5 + msgp.StringPrefixSize + len(z.Name) + 12 + msgp.StringPrefixSize + len(z.Description) + 5 + msgp.MapHeaderSize
+	s = 3 + 5 + msgp.StringPrefixSize + len(z.Name) + 12 + msgp.StringPrefixSize + len(z.Description) + 5 + msgp.MapHeaderSize
 	if z.Meta != nil {
 		for za0001, za0002 := range z.Meta {
 			_ = za0002
@@ -902,7 +947,7 @@ func (z *Namespace) Msgsize() (s int) {
 	} else {
 		s += z.SchedulerConfiguration.Msgsize()
 	}
-	s += 7 + msgp.BoolSize + 7 + msgp.StringPrefixSize + len(z.Origin) + 3 + msgp.StringPrefixSize + len(z.ID) + 7 + msgp.ArrayHeaderSize
+	s += 7 + msgp.BoolSize + 5 + msgp.BoolSize + 11 + msgp.BoolSize + 14 + msgp.BoolSize + 7 + msgp.StringPrefixSize + len(z.Origin) + 3 + msgp.StringPrefixSize + len(z.ID) + 7 + msgp.ArrayHeaderSize
 	for za0003 := range z.Merged {
 		s += msgp.StringPrefixSize + len(z.Merged[za0003])
 	}

@@ -18,6 +18,12 @@ type Namespace struct {
 	// Closed blocks connections to the namespace's instances, except from its own instances and routes, or where a policy
 	// allows them.
 	Closed bool `msg:",omitempty" json:",omitempty"`
+	// Open admits the instances of all namespaces. If neither is set, only pods and public ports do.
+	Open bool `msg:",omitempty" json:",omitempty"`
+	// ReachesAll lets its instances into all other namespaces and Compose projects, though not past a written policy.
+	ReachesAll bool `msg:",omitempty" json:",omitempty"`
+	// CloudMetadata lets its containers reach the addresses at which clouds hand out a machine's credentials.
+	CloudMetadata bool `msg:",omitempty" json:",omitempty"`
 	// Origin is the region that it was copied from. The servers set it.
 	Origin string `msg:",omitempty" json:",omitempty"`
 

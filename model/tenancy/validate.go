@@ -57,6 +57,9 @@ func (n *Namespace) Validate() error {
 	if err := validateCommon("namespace", n.Name, "-_", n.Description, n.Meta); err != nil {
 		return err
 	}
+	if n.Open && n.Closed {
+		return invalid("namespace %q is both open and closed: choose one, or neither for the default", n.Name)
+	}
 	if n.Quota != "" && !model.PlainName(n.Quota, MaxNameBytes, "-_") {
 		return invalid("namespace %q: %q is not a quota's name", n.Name, n.Quota)
 	}

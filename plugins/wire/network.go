@@ -13,6 +13,7 @@ func ToNetworkRequest(r *plugins.NetworkRequest) *network.AttachRequest {
 	return &network.AttachRequest{
 		Id: r.ID, Isolated: r.Isolated, Ports: each(r.Ports, toPublished),
 		Namespace: r.Namespace, Upstreams: each(r.Upstreams, toUpstream), HostDns: r.HostDNS, Search: r.Search, Forwarders: r.Forwarders,
+		Networks: r.Networks, Pod: r.Pod,
 		Name: r.Name, Args: r.Args, Adopt: r.Adopt,
 	}
 }
@@ -25,6 +26,7 @@ func FromNetworkRequest(p *network.AttachRequest) *plugins.NetworkRequest {
 	return &plugins.NetworkRequest{
 		ID: p.Id, Isolated: p.Isolated, Ports: each(p.Ports, fromPublished),
 		Namespace: p.Namespace, Upstreams: each(p.Upstreams, fromUpstream), HostDNS: p.HostDns, Search: p.Search, Forwarders: p.Forwarders,
+		Networks: p.Networks, Pod: p.Pod,
 		Name: p.Name, Args: p.Args, Adopt: p.Adopt,
 	}
 }

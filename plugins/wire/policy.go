@@ -15,10 +15,18 @@ func ToPolicyUpdate(u *plugins.PolicyUpdate) []*network.PolicyUpdate {
 		routed := each(g.Routed, func(port uint16) uint32 { return uint32(port) })
 		parts = append(parts, &network.PolicyUpdate{Guard: &network.Guard{
 			Id: g.ID, Inbound: toFilter(g.Inbound), Outbound: toFilter(g.Outbound), Routed: routed, Remote: packAddresses(g.Remote),
+			Published: each(g.Published, addressText),
 		}})
 	}
-	for _, set := range u.Sets {
-		parts = append(parts, &network.PolicyUpdate{Set: packAddresses(set)})
+	for i, set := range u.Sets {
+		part := &network.PolicyUpdate{Set: packAddresses(set)}
+		if i < len(u.Locals) {
+			part.Locals = u.Locals[i]
+		}
+		parts = append(parts, part)
+	}
+	if len(u.Metadata) > 0 {
+		parts = append(parts, &network.PolicyUpdate{Metadata: each(u.Metadata, addressText), MetadataNamespaces: u.MetadataNamespaces})
 	}
 	return parts
 }
@@ -29,10 +37,15 @@ func AddPolicyUpdate(u *plugins.PolicyUpdate, p *network.PolicyUpdate) {
 		routed := each(g.GetRouted(), func(port uint32) uint16 { return uint16(port) })
 		u.Guards = append(u.Guards, plugins.Guard{
 			ID: g.GetId(), Inbound: fromFilter(g.GetInbound()), Outbound: fromFilter(g.GetOutbound()), Routed: routed, Remote: unpackAddresses(g.GetRemote()),
+			Published: each(g.GetPublished(), fromAddrPort),
 		})
 		return
 	}
-	u.Sets = append(u.Sets, unpackAddresses(p.GetSet()))
+	if len(p.GetMetadata()) > 0 {
+		u.Metadata, u.MetadataNamespaces = each(p.GetMetadata(), fromPrefix), p.GetMetadataNamespaces()
+		return
+	}
+	u.Sets, u.Locals = append(u.Sets, unpackAddresses(p.GetSet())), append(u.Locals, p.GetLocals())
 }
 
 func packAddresses(all []netip.Addr) (packed []byte) {
@@ -59,7 +72,8 @@ func toFilter(f *plugins.Filter) *network.Filter {
 		return &network.PortRange{Protocol: uint32(p.Protocol), First: uint32(p.First), Last: uint32(p.Last)}
 	}
 	return &network.Filter{Rules: each(f.Rules, func(r plugins.FilterRule) *network.FilterRule {
-		return &network.FilterRule{Set: int32Of(r.Set), Range: addressText(r.Range), Except: each(r.Except, addressText), Ports: each(r.Ports, toPorts)}
+		return &network.FilterRule{Set: int32Of(r.Set), Range: addressText(r.Range), Except: each(r.Except, addressText),
+			Machines: r.Machines, Ports: each(r.Ports, toPorts)}
 	})}
 }
 
@@ -72,6 +86,6 @@ func fromFilter(f *network.Filter) *plugins.Filter {
 	}
 	return &plugins.Filter{Rules: each(f.GetRules(), func(r *network.FilterRule) plugins.FilterRule {
 		return plugins.FilterRule{Set: int(r.GetSet()), Range: fromPrefix(r.GetRange()),
-			Except: each(r.GetExcept(), fromPrefix), Ports: each(r.GetPorts(), fromPorts)}
+			Except: each(r.GetExcept(), fromPrefix), Machines: r.GetMachines(), Ports: each(r.GetPorts(), fromPorts)}
 	})}
 }

@@ -77,6 +77,7 @@ func toService(s *plugins.Service) *network.Service {
 	return &network.Service{
 		Name: toServiceName(s.ServiceName), Address: addressText(s.Address), Instances: eachValue(s.Instances, addressText),
 		Headless: s.Headless, PreferLocal: s.PreferLocal, Unused: s.Unused, Endpoints: each(s.Endpoints, toEndpoint),
+		Networks: s.Networks, Ambiguous: int32Of(int(s.Ambiguous)), Trusted: s.Trusted,
 	}
 }
 
@@ -84,6 +85,7 @@ func fromService(p *network.Service) *plugins.Service {
 	return &plugins.Service{
 		ServiceName: fromServiceName(p.GetName()), Address: fromAddr(p.GetAddress()), Instances: eachValue(p.GetInstances(), fromAddr),
 		Headless: p.GetHeadless(), PreferLocal: p.GetPreferLocal(), Unused: p.GetUnused(), Endpoints: each(p.GetEndpoints(), fromEndpoint),
+		Networks: p.GetNetworks(), Ambiguous: plugins.Meaning(p.GetAmbiguous()), Trusted: p.GetTrusted(),
 	}
 }
 

@@ -161,7 +161,7 @@ func (v *resolver) service(in string, s *model.Service) *serviceSpec {
 		out.Route.Instance = a.ID[:min(shortIDLength, len(a.ID))]
 	}
 	if len(s.Connect) > 0 {
-		out.note("connect: connections are direct, without mutual TLS or intentions")
+		out.note("connect: connections are direct, without mutual TLS")
 	}
 	out.owner = task
 	switch {

@@ -117,7 +117,7 @@ func (c *Catalog) restore() {
 func hasEmptyRow(u *msg.CatalogUpdate) bool {
 	return slices.Contains(u.Addresses, nil) || slices.Contains(u.Endpoints, nil) || slices.Contains(u.Nodes, nil) ||
 		slices.Contains(u.Routes, nil) || slices.Contains(u.Certificates, nil) || slices.Contains(u.Peers, nil) ||
-		slices.Contains(u.Policies, nil) || slices.Contains(u.Instances, nil)
+		slices.Contains(u.Policies, nil) || slices.Contains(u.Instances, nil) || slices.Contains(u.Jobs, nil)
 }
 
 // snapshot returns the view as one full update. It has no index, because a restored catalogue must not count as an
@@ -137,6 +137,7 @@ func (v *view) snapshot() *msg.CatalogUpdate {
 	v.ingress.addTo(u)
 	v.mesh.addTo(u)
 	v.policy.addTo(u)
+	v.names.addTo(u)
 	return u
 }
 
@@ -161,7 +162,7 @@ func (c *Catalog) save() int {
 	u := c.view.snapshot()
 	c.mu.Unlock()
 	var err error
-	if len(u.Addresses)+len(u.Endpoints) == 0 && u.Mesh == nil {
+	if len(u.Addresses)+len(u.Endpoints) == 0 && u.Mesh == nil && u.Boundaries == nil {
 		err = c.forget()
 	} else {
 		var data []byte

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
@@ -11,14 +12,16 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/plugins"
 )
 
 // policyView is the part of the node's service catalogue that network policies need.
 type policyView struct {
-	index     uint64
-	policies  map[string]*policy.Policy
-	instances map[string]*policy.Instance
+	index      uint64
+	boundaries *reach.Boundaries
+	policies   map[string]*policy.Policy
+	instances  map[string]*policy.Instance
 
 	parsed  *policy.Set // nil after a change to policies
 	changed bool        // there are changes that netpolicy.Guard has not received
@@ -32,9 +35,7 @@ func newPolicyView() policyView {
 }
 
 func (p *policyView) apply(u *msg.CatalogUpdate) {
-	if u.PolicyIndex != 0 {
-		p.index = u.PolicyIndex
-	}
+	p.index, p.boundaries = max(p.index, u.PolicyIndex), cmp.Or(u.Boundaries, p.boundaries)
 	for _, row := range u.Policies {
 		p.parsed = nil
 		p.policies[row.Key] = row.Policy
@@ -49,11 +50,14 @@ func (p *policyView) apply(u *msg.CatalogUpdate) {
 		}
 	}
 	p.registered = p.registered || len(u.Endpoints) > 0
-	p.changed = p.changed || u.PolicyIndex != 0 || len(u.Policies)+len(u.Instances) > 0 || len(p.policies) > 0 && len(u.Peers)+len(u.Routes) > 0
+	p.changed = p.changed || u.PolicyIndex != 0 || len(u.Policies)+len(u.Instances) > 0 || p.filters() && len(u.Peers)+len(u.Routes)+len(u.Nodes) > 0
 }
 
+// filters reports whether any instance may have rules.
+func (p *policyView) filters() bool { return len(p.policies) > 0 || p.boundaries.Closes() }
+
 func (p *policyView) addTo(u *msg.CatalogUpdate) {
-	u.PolicyIndex = p.index
+	u.PolicyIndex, u.Boundaries = p.index, p.boundaries
 	u.Instances = slices.Collect(maps.Values(p.instances))
 	for key, row := range p.policies {
 		u.Policies = append(u.Policies, &msg.CatalogPolicy{Key: key, Policy: row})
@@ -67,7 +71,7 @@ func (v *view) guarded() *netpolicy.Catalog {
 		return nil
 	}
 	var routed []netpolicy.Routed
-	if len(p.policies) > 0 {
+	if p.filters() {
 		routed = v.routedPorts()
 	}
 	same := !p.changed && slices.Equal(routed, p.routed)
@@ -76,15 +80,15 @@ func (v *view) guarded() *netpolicy.Catalog {
 	if same {
 		return nil
 	}
-	if len(p.policies) == 0 {
-		return &netpolicy.Catalog{Index: p.index}
+	if !p.filters() {
+		return &netpolicy.Catalog{Index: p.index, Boundaries: p.boundaries}
 	}
 	if p.parsed == nil {
 		all := seq.Map(seq.SortedKeys(p.policies), func(key string) *policy.Policy { return p.policies[key] })
 		p.parsed = policy.NewSet(slices.Values(all))
 	}
-	return &netpolicy.Catalog{Index: p.index, Policies: p.parsed, Instances: slices.Collect(maps.Values(p.instances)),
-		Peers: maps.Clone(v.mesh.peers), Routed: routed}
+	return &netpolicy.Catalog{Index: p.index, Boundaries: p.boundaries, Policies: p.parsed, Instances: slices.Collect(maps.Values(p.instances)),
+		Peers: maps.Clone(v.mesh.peers), Members: maps.Clone(v.members), Routed: routed}
 }
 
 // routedPorts lists the ports on this node that are targets of routes, including those of instances that are not ready.

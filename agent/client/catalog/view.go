@@ -30,6 +30,7 @@ type view struct {
 	ingress    ingressView
 	mesh       meshView
 	policy     policyView
+	names      nameView
 	loginPorts map[netip.AddrPort]bool // the targets of routes with a login
 	restored   bool                    // the view was loaded from disk, not received from the servers
 	local      *local                  // nil while a leader keeps the catalogue current
@@ -49,7 +50,7 @@ func newView(self, addresses string) *view {
 	v := &view{
 		self: self, services: map[plugins.ServiceName]*service{}, members: map[string][]string{},
 		away: map[string]time.Time{}, doubtful: map[string]bool{}, changed: map[plugins.ServiceName]bool{}, ingress: newIngressView(),
-		mesh: newMeshView(), policy: newPolicyView(), awaited: map[plugins.ServiceName]time.Time{},
+		mesh: newMeshView(), policy: newPolicyView(), names: newNameView(), awaited: map[plugins.ServiceName]time.Time{},
 	}
 	v.addresses, _ = netip.ParsePrefix(addresses) // there is no address range until the first service exists
 	return v
@@ -60,6 +61,7 @@ func (v *view) apply(u *msg.CatalogUpdate, now time.Time) {
 	v.ingress.apply(u)
 	v.applyMesh(u)
 	v.policy.apply(u)
+	v.applyNames(u)
 	for _, a := range u.Addresses {
 		v.edit(a.Namespace, a.Name, func(s *service) {
 			if a.Instance == "" {
@@ -205,6 +207,7 @@ func (v *view) endpoints(name plugins.ServiceName, s *service) map[string]*msg.C
 func (v *view) describe(name plugins.ServiceName, s *service) *plugins.Service {
 	out := &plugins.Service{ServiceName: name, Address: s.addresses[""], Instances: maps.Clone(s.addresses), Unused: s.unused}
 	delete(out.Instances, "")
+	v.describeNames(out)
 	endpoints := v.endpoints(name, s)
 	best := v.bestRanks(endpoints)
 	for _, id := range seq.SortedKeys(endpoints) {

@@ -11,29 +11,63 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/plugins"
 )
 
 var protocols = map[string]uint8{policy.TCP: unix.IPPROTO_TCP, policy.UDP: unix.IPPROTO_UDP, policy.SCTP: unix.IPPROTO_SCTP}
 
+// memo is what one compilation keeps for the next.
+type memo struct {
+	targets map[*msg.AssignedAlloc]*reach.Target
+	// sets has the position of each address set, by its key. A set keeps its position, so that a change touches only its own rules.
+	sets map[string]int
+}
+
 // compiler builds one policy update for the network plugin.
 type compiler struct {
 	*Catalog
+	rules  reach.Rules
 	self   string
+	locals []*reach.Target
 	update plugins.PolicyUpdate
-	sets   map[string]int // positions of the address sets, by selector key
+	// byNamespace indexes Instances.
+	byNamespace map[string][]*policy.Instance
+	was, sets   map[string]int
+	taken       map[int]bool
 }
 
 // compile returns the filters of a node's allocations.
-func compile(catalog *Catalog, self string, allocs []*msg.AssignedAlloc, routed routedPorts) *plugins.PolicyUpdate {
-	c := compiler{Catalog: catalog, self: self, sets: map[string]int{}}
+func compile(catalog *Catalog, self string, allocs []*msg.AssignedAlloc, routed routedPorts, m *memo) *plugins.PolicyUpdate {
+	c := compiler{
+		Catalog: catalog, rules: reach.Rules{Policies: catalog.Policies, Boundaries: catalog.Boundaries}, self: self,
+		byNamespace: map[string][]*policy.Instance{}, was: m.sets, sets: map[string]int{}, taken: map[int]bool{},
+	}
+	slices.SortFunc(allocs, func(a, b *msg.AssignedAlloc) int { return strings.Compare(a.Alloc.ID, b.Alloc.ID) })
+	known := m.targets
+	*m = memo{targets: map[*msg.AssignedAlloc]*reach.Target{}, sets: c.sets}
+	for _, a := range allocs {
+		if m.targets[a] = known[a]; known[a] == nil {
+			m.targets[a] = reach.TargetOf(a.Alloc, a.Job)
+		}
+		if _, isOutside := reach.Outside(a.Job.Group(a.Alloc.TaskGroup)); !isOutside {
+			c.locals = append(c.locals, m.targets[a])
+		}
+	}
 	if c.Policies == nil {
 		return &c.update
 	}
-	slices.SortFunc(allocs, func(a, b *msg.AssignedAlloc) int { return strings.Compare(a.Alloc.ID, b.Alloc.ID) })
-	for _, a := range allocs {
-		own := policy.InstanceOf(a.Alloc, a.Job, func(string) bool { return true })
-		g := plugins.Guard{ID: a.Alloc.ID, Inbound: c.filter(own, policy.Inbound), Outbound: c.filter(own, policy.Outbound)}
+	if c.Peers[self] == nil { // outside of the cluster's network, it cannot tell its callers apart
+		c.rules.Boundaries = nil
+	}
+	for _, i := range c.Instances {
+		c.byNamespace[i.Namespace] = append(c.byNamespace[i.Namespace], i)
+	}
+	for _, position := range c.was {
+		c.taken[position] = true
+	}
+	for _, own := range c.locals {
+		g := plugins.Guard{ID: own.AllocID, Inbound: c.filter(own, policy.Inbound), Outbound: c.filter(own, policy.Outbound)}
 		if g.Inbound != nil {
 			g.Routed = routed.of(g.ID)
 		}
@@ -41,23 +75,26 @@ func compile(catalog *Catalog, self string, allocs []*msg.AssignedAlloc, routed 
 			c.update.Guards = append(c.update.Guards, g)
 		}
 	}
-	c.update.Guards = append(c.update.Guards, c.remoteGuards()...)
+	c.update.Guards = slices.Concat(c.update.Guards, c.remoteGuards(), c.publishedGuards())
 	return &c.update
 }
 
-func (c *compiler) filter(own *policy.Instance, d policy.Direction) *plugins.Filter {
-	policies, rules := c.Policies.For(own, d)
+func (c *compiler) filter(own *reach.Target, d policy.Direction) *plugins.Filter {
+	policies, rules := c.rules.For(own, d)
 	if len(policies) == 0 {
 		return nil
 	}
 	f := &plugins.Filter{}
 	for _, r := range rules {
 		ports := portsOf(r)
-		if r.Selector != nil {
+		switch {
+		case r.Machines:
+			f.Rules = append(f.Rules, plugins.FilterRule{Machines: true, Ports: ports})
+		case r.Selector != nil:
 			f.Rules = append(f.Rules, plugins.FilterRule{Set: c.set(r.Selector), Ports: ports})
-			continue
+		default:
+			f.Rules = append(f.Rules, rangeRules(r)...)
 		}
-		f.Rules = append(f.Rules, rangeRules(r)...)
 		if d == policy.Inbound && r.Range.IsValid() {
 			if nodes := c.nodes(r); nodes != 0 {
 				f.Rules = append(f.Rules, plugins.FilterRule{Set: nodes, Ports: ports})
@@ -65,6 +102,23 @@ func (c *compiler) filter(own *policy.Instance, d policy.Direction) *plugins.Fil
 		}
 	}
 	return f
+}
+
+// addSet adds an address set, and returns its position.
+func (c *compiler) addSet(key string, members []netip.Addr, locals []string) int {
+	position := c.was[key]
+	if position == 0 {
+		for position = 1; c.taken[position]; {
+			position++
+		}
+	}
+	for len(c.update.Sets) < position {
+		c.update.Sets, c.update.Locals = append(c.update.Sets, nil), append(c.update.Locals, nil)
+	}
+	slices.SortFunc(members, netip.Addr.Compare)
+	c.update.Sets[position-1], c.update.Locals[position-1] = slices.Compact(members), locals
+	c.sets[key], c.taken[position] = position, true
+	return position
 }
 
 func portsOf(r *policy.Rule) []plugins.PortRange {
@@ -95,16 +149,23 @@ func (c *compiler) set(s *policy.Selector) int {
 	if n := c.sets[s.Key]; n != 0 {
 		return n
 	}
+	candidates := c.Instances
+	if s.Namespace() != policy.Any {
+		candidates = c.byNamespace[s.Namespace()]
+	}
 	var members []netip.Addr
-	for _, i := range c.Instances {
+	for _, i := range candidates {
 		if s.Matches(i) {
 			members = append(members, c.addresses(i)...)
 		}
 	}
-	slices.SortFunc(members, netip.Addr.Compare)
-	c.update.Sets = append(c.update.Sets, slices.Compact(members))
-	c.sets[s.Key] = len(c.update.Sets)
-	return len(c.update.Sets)
+	var locals []string
+	for _, own := range c.locals {
+		if !s.ReadsNamespaceLabels() && s.Matches(own.Instance) { // only the catalogue's instances have those labels
+			locals = append(locals, own.AllocID)
+		}
+	}
+	return c.addSet(s.Key, members, locals)
 }
 
 // nodes returns the position of an address set for the other nodes whose addresses are in the rule's range, or 0 if there are
@@ -119,16 +180,14 @@ func (c *compiler) nodes(r *policy.Rule) int {
 	for id, p := range c.Peers {
 		own, _ := netip.ParseAddr(p.Address)
 		if inside := p.NodeAddress(); id != c.self && inside.IsValid() && inRange(r, own) && !inRange(r, inside) {
-			members = append(members, inside)
+			members = append(members, inside, inside.Prev()) // the second is the source of its errands
 		}
 	}
-	c.sets[key] = 0
-	if len(members) > 0 {
-		slices.SortFunc(members, netip.Addr.Compare)
-		c.update.Sets = append(c.update.Sets, members)
-		c.sets[key] = len(c.update.Sets)
+	if len(members) == 0 {
+		c.sets[key] = 0
+		return 0
 	}
-	return c.sets[key]
+	return c.addSet(key, members, nil)
 }
 
 // addresses returns an instance's addresses as this node's rules see them. For an instance on another node's bridge only the

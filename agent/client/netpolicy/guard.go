@@ -6,7 +6,7 @@
 //   - The plugin is told nothing before the first Apply: it keeps what an earlier run of the agent told it.
 //   - Admit succeeds only once the plugin has the filters that follow from all policies older than the node's
 //     assignment. That also holds after a boot without servers.
-//   - Without policies, the plugin is not called.
+//   - Without policies and boundaries, the plugin is not called.
 //
 // Example:
 //
@@ -21,8 +21,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"os"
 	"reflect"
+	"slices"
 	"sync"
 	"time"
 
@@ -31,6 +33,7 @@ import (
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -47,11 +50,13 @@ const (
 // Config holds the dependencies of a Guard. All fields are required.
 type Config struct {
 	NodeID string
-	// Marker is the path of a file that exists while the cluster has network policies.
+	// Marker is the path of a file that exists while the cluster has network policies or boundaries.
 	Marker string
 	Plugin func(context.Context) (plugins.Network, error)
 	// Allocs lists the node's allocations that have not ended.
 	Allocs func() []*msg.AssignedAlloc
+	// Metadata has the ranges at which clouds hand out the machine's credentials.
+	Metadata []netip.Prefix
 	// ProblemChanged is called when the result of Problem changes.
 	ProblemChanged func()
 	Logger         *slog.Logger
@@ -60,13 +65,18 @@ type Config struct {
 // Catalog is the part of the catalogue that network policies need. It must not be changed once it has been passed to Apply.
 type Catalog struct {
 	// Index is msg.CatalogUpdate.PolicyIndex.
-	Index    uint64
-	Policies *policy.Set
-	// If the cluster has no policies, Policies is nil and the other fields are empty.
+	Index      uint64
+	Boundaries *reach.Boundaries
+	// If no instance can have rules, Policies is nil and the fields below are empty.
+	Policies  *policy.Set
 	Instances []*policy.Instance
 	Peers     map[string]*mesh.Peer
-	Routed    []Routed
+	// Members has the addresses of each node.
+	Members map[string][]string
+	Routed  []Routed
 }
+
+func (c *Catalog) isEmpty() bool { return c.Policies == nil && c.Boundaries == nil }
 
 // Guard keeps the network plugin's packet filters in sync with the network policies.
 type Guard struct {
@@ -85,6 +95,9 @@ type Guard struct {
 	sent    *plugins.PolicyUpdate // the update that the plugin currently has, or nil
 	marked  bool
 	routed  routedPorts
+	memo    memo
+	// sentIndex is the Catalog.Index of sent.
+	sentIndex uint64
 }
 
 // New returns a guard that knows no policy yet.
@@ -129,10 +142,11 @@ func (g *Guard) Admit(ctx context.Context) error {
 		g.mu.Lock()
 		c, applied := g.catalog, g.applied
 		unused := c == nil && !g.expected && g.required == 0
-		current := c != nil && c.Index >= g.required
+		required := g.required
+		current := c != nil && c.Index >= required
 		g.mu.Unlock()
 		switch {
-		case unused, current && c.Policies == nil:
+		case unused, current && (c.isEmpty() || g.covers(required)):
 			return nil
 		case current:
 			return plugins.Recoverable(g.sync(ctx))
@@ -143,6 +157,14 @@ func (g *Guard) Admit(ctx context.Context) error {
 			return plugins.Recoverable(errors.New("the node has not yet got the cluster's network policies from the servers"))
 		}
 	}
+}
+
+// covers reports whether the plugin has the filters of all allocations already, from a catalogue that is not older than index.
+func (g *Guard) covers(index uint64) bool {
+	g.syncing.Lock()
+	defer g.syncing.Unlock()
+	isNew := func(a *msg.AssignedAlloc) bool { return g.memo.targets[a] == nil }
+	return g.sent != nil && g.sentIndex >= index && !slices.ContainsFunc(g.cfg.Allocs(), isNew)
 }
 
 // Run passes changes on to the plugin until ctx ends.
@@ -170,7 +192,7 @@ func (g *Guard) sync(ctx context.Context) error {
 	g.mu.Lock()
 	c := g.catalog
 	g.mu.Unlock()
-	if c == nil || c.Policies == nil && !g.marked {
+	if c == nil || c.isEmpty() && !g.marked {
 		return nil
 	}
 	err := g.send(ctx, c)
@@ -195,7 +217,10 @@ func (g *Guard) send(ctx context.Context, c *Catalog) error {
 	if g.routed.follow(c.Routed, time.Now()) {
 		time.AfterFunc(routedGrace, g.Wake)
 	}
-	u := compile(c, g.cfg.NodeID, g.cfg.Allocs(), g.routed)
+	u := compile(c, g.cfg.NodeID, g.cfg.Allocs(), g.routed, &g.memo)
+	if c.Boundaries != nil {
+		u.Metadata, u.MetadataNamespaces = g.cfg.Metadata, c.Boundaries.Metadata
+	}
 	if !reflect.DeepEqual(u, g.sent) {
 		ctx, cancel := context.WithTimeout(ctx, patience)
 		defer cancel()
@@ -209,7 +234,8 @@ func (g *Guard) send(ctx context.Context, c *Catalog) error {
 		}
 		g.sent = u
 	}
-	if c.Policies != nil {
+	g.sentIndex = c.Index
+	if !c.isEmpty() {
 		return nil
 	}
 	g.marked = false

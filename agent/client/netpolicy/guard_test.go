@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -15,13 +16,15 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/plugins"
 )
 
 func assigned(jobs ...string) []*msg.AssignedAlloc {
 	var out []*msg.AssignedAlloc
 	for _, id := range jobs {
-		out = append(out, &msg.AssignedAlloc{Alloc: &model.Allocation{ID: id, Namespace: "shop", JobID: id}, Job: &model.Job{ID: id}})
+		job := &model.Job{ID: id, TaskGroups: []*model.TaskGroup{{}}}
+		out = append(out, &msg.AssignedAlloc{Alloc: &model.Allocation{ID: id, Namespace: "shop", JobID: id}, Job: job})
 	}
 	return out
 }
@@ -45,11 +48,12 @@ func catalogue(index uint64) *Catalog {
 }
 
 func TestCompile(t *testing.T) {
-	u := compile(catalogue(1), "1", assigned("web", "db"), nil)
+	u := compile(catalogue(1), "1", assigned("web", "db"), nil, &memo{})
 	if len(u.Guards) != 1 || u.Guards[0].ID != "db" || u.Guards[0].Outbound != nil {
 		t.Fatalf("%+v", u)
 	}
-	const want = "[{1 invalid Prefix [] [{6 5432 5432}]} {0 2001:db8::/32 [] []} {0 ::/0 [] [{17 53 53}]} {0 0.0.0.0/0 [] [{17 53 53}]}] " +
+	const want = "[{1 invalid Prefix [] false [{6 5432 5432}]} {0 2001:db8::/32 [] false []} " +
+		"{0 ::/0 [] false [{17 53 53}]} {0 0.0.0.0/0 [] false [{17 53 53}]}] " +
 		"[[10.208.2.2 10.208.2.9 172.26.64.2]]"
 	if got := fmt.Sprint(u.Guards[0].Inbound.Rules, u.Sets); got != want {
 		t.Errorf("%s, want %s", got, want)
@@ -63,8 +67,8 @@ func TestARangeMatchesNodesInTheTunnel(t *testing.T) {
 	for i, address := range []string{"192.0.2.1", "192.0.2.2", "192.0.2.3", "198.51.100.4"} {
 		c.Peers[fmt.Sprint(i+1)] = &mesh.Peer{Address: address, Blocks: []string{fmt.Sprintf("10.208.%d.0/24", i+1)}}
 	}
-	u := compile(c, "1", assigned("db"), nil)
-	if got := fmt.Sprint(u.Guards[0].Inbound.Rules[1:], u.Sets); got != "[{1 invalid Prefix [] [{6 80 80}]}] [[10.208.2.1]]" {
+	u := compile(c, "1", assigned("db"), nil, &memo{})
+	if got := fmt.Sprint(u.Guards[0].Inbound.Rules[1:], u.Sets); got != "[{1 invalid Prefix [] false [{6 80 80}]}] [[10.208.2.0 10.208.2.1]]" {
 		t.Error(got)
 	}
 }
@@ -78,7 +82,7 @@ func TestRoutedPortsCloseAfterAWhile(t *testing.T) {
 		want    string
 	}{{0, []Routed{own, other}, "[80]"}, {time.Hour, nil, "[80]"}, {time.Hour + routedGrace/2, nil, "[80]"}, {time.Hour + routedGrace, nil, "[]"}} {
 		routed.follow(step.current, start.Add(step.at))
-		if got := fmt.Sprint(compile(catalogue(1), "1", assigned("db"), routed).Guards[0].Routed); got != step.want {
+		if got := fmt.Sprint(compile(catalogue(1), "1", assigned("db"), routed, &memo{}).Guards[0].Routed); got != step.want {
 			t.Errorf("after %v: %s, want %s", step.at, got, step.want)
 		}
 	}
@@ -148,10 +152,38 @@ func TestANodeJudgesTheClientsOfInstancesThatAdmitIt(t *testing.T) {
 		c.Instances = append(c.Instances, &policy.Instance{Namespace: "shop", JobID: job, NodeID: "2", Addresses: []string{fmt.Sprint("10.208.2.", 9-i)}})
 	}
 	var got []string
-	for _, g := range compile(c, "1", nil, nil).Guards {
+	for _, g := range compile(c, "1", nil, nil, &memo{}).Guards {
 		got = append(got, fmt.Sprint(g.Remote, g.Inbound.Rules))
 	}
-	if want := []string{"[10.208.2.8 10.208.2.9] [{0 10.0.0.0/8 [] []}]", "[10.208.2.7] [{0 192.0.2.0/24 [] []}]"}; !slices.Equal(got, want) {
+	if want := []string{"[10.208.2.8 10.208.2.9] [{0 10.0.0.0/8 [] false []}]", "[10.208.2.7] [{0 192.0.2.0/24 [] false []}]"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
+	}
+}
+
+func TestANodeKeepsItsContainersFromClosedPortsOfOthers(t *testing.T) {
+	c := &Catalog{
+		Policies: policy.NewSet(slices.Values([]*policy.Policy{})), Boundaries: &reach.Boundaries{Enforced: true, Open: []string{"open"}},
+		Peers: map[string]*mesh.Peer{"1": {}, "2": {}}, Members: map[string][]string{"2": {"127.0.0.1", "192.0.2.2"}},
+	}
+	for i, namespace := range []string{"shop", "blog", "wiki", "open"} {
+		c.Instances = append(c.Instances, &policy.Instance{Namespace: namespace, NodeID: "2", Private: []uint16{20000 + uint16(i)}})
+	}
+	u := compile(c, "1", assigned("web"), nil, &memo{})
+	var got []string
+	for _, g := range u.Guards[1:] {
+		got = append(got, fmt.Sprint(g.Published, u.Locals[g.Inbound.Rules[0].Set-1]))
+	}
+	if want := []string{"[192.0.2.2:20001 192.0.2.2:20002] []", "[192.0.2.2:20000] [web]"}; !slices.Equal(got, want) {
+		t.Errorf("%q, want %q", got, want)
+	}
+}
+
+func TestSetsKeepTheirPositions(t *testing.T) {
+	c := &Catalog{Policies: policy.NewSet(slices.Values([]*policy.Policy{})), Boundaries: &reach.Boundaries{Enforced: true}, Peers: map[string]*mesh.Peer{"1": {}}}
+	allocs, m := assigned("a", "b"), &memo{}
+	allocs[0].Alloc.Namespace = "blog"
+	before := compile(c, "1", allocs, nil, m).Guards[1]
+	if after := compile(c, "1", allocs[1:], nil, m).Guards[0]; !reflect.DeepEqual(before, after) {
+		t.Errorf("the end of another instance changes %+v to %+v", before.Inbound, after.Inbound)
 	}
 }

@@ -138,7 +138,7 @@ func (c Created) list() (ids []string) {
 // attachNet has a plugin make one network of an allocation, in the namespace of a driver that insists on its own.
 func (h *Attacher) attachNet(ctx context.Context, plugin plugins.Network, a attach.Alloc, n *Net) (*plugins.NetworkStatus, error) {
 	request := n.Request
-	request.Ports = h.Exposure.widen(a, withLimits(a, request.Ports))
+	request.Ports = h.Exposure.open(a, withLimits(a, request.Ports))
 	driver, err := h.creatorOf(ctx, a, n)
 	if err != nil {
 		return nil, err

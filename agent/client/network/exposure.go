@@ -6,10 +6,11 @@ import (
 	"github.com/steppe-project/steppe/agent/client/attach"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// Exposure lists the additional addresses at which ports without a host_network are published, besides the address
+// Exposure lists the additional addresses at which public ports without a host_network are published, besides the address
 // that the scheduler assigned.
 type Exposure struct {
 	// Wildcard publishes the ports on all of the machine's addresses.
@@ -36,30 +37,35 @@ func ExposureIPv6(resources *model.NodeResources, confined bool) (all []netip.Ad
 	return all
 }
 
-// widen returns the ports to publish, extended to the additional addresses.
-func (e Exposure) widen(a attach.Alloc, ports []plugins.PublishedPort) []plugins.PublishedPort {
-	if !e.Wildcard && !e.Public.IsValid() && len(e.IPv6) == 0 {
-		return ports
+// open returns the ports to publish, each for those whom its job asks for.
+func (e Exposure) open(a attach.Alloc, ports []plugins.PublishedPort) []plugins.PublishedPort {
+	declared := map[int]reach.Port{}
+	for _, p := range declaredPorts(a) {
+		declared[p.Host] = p
 	}
-	named := map[string]bool{}
-	for _, p := range a.Group.Ports() {
-		named[p.Label] = named[p.Label] || namesNetwork(p)
-	}
+	builtIn := a.Group.NamedNetwork() == ""
 	var out []plugins.PublishedPort
 	for _, p := range ports {
+		asked := declared[p.HostPort]
+		p.MembersOnly = p.MembersOnly || builtIn && asked.Asks == reach.Cluster
+		isWildcard := e.Wildcard && (asked.Spreads || asked.Asks == reach.Cluster && builtIn)
 		switch {
-		case p.MembersOnly || named[p.Label]:
-		case e.Wildcard && p.Soft:
-			continue // the wildcard address already covers localhost
-		case e.Wildcard:
+		case isWildcard && p.Soft: // the wildcard address already covers localhost
+		case isWildcard:
 			p.HostIP = ""
+			out = append(out, p)
+		case asked.Spreads:
+			out = append(out, e.spread(p, builtIn)...)
 		default:
-			out = append(out, e.spread(p, a.Group.NamedNetwork() == "")...)
-			continue
+			out = append(out, p)
 		}
-		out = append(out, p)
 	}
 	return out
+}
+
+// declaredPorts returns the ports of an allocation's network blocks.
+func declaredPorts(a attach.Alloc) []reach.Port {
+	return seq.Select(reach.Ports(a.Alloc, a.Job), func(p reach.Port) bool { return p.Label != "" })
 }
 
 // spread returns a port of the default host network at all its addresses. Only the built-in bridge gets those of IPv6.
@@ -84,8 +90,6 @@ func (e Exposure) spread(p plugins.PublishedPort, builtIn bool) []plugins.Publis
 	}
 	return out
 }
-
-func namesNetwork(p model.GroupPort) bool { return p.HostNetwork != "" && p.HostNetwork != "default" }
 
 // withLimits returns the ports with the protocol and family that the job gives each. Tasks may use the same label, but not the same number.
 func withLimits(a attach.Alloc, published []plugins.PublishedPort) []plugins.PublishedPort {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/attach"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -71,7 +72,7 @@ func Plan(a attach.Alloc, contained func(driver string) bool) ([]*Net, error) {
 	}
 	for _, n := range nets {
 		n.Request.Forwarders = forwarders(a, n)
-		n.Request.Search = a.Job.SearchDomains()
+		n.Request.Search, n.Request.Networks, n.Request.Pod = reach.Search(a.Job), reach.Networks(a.Job), a.Alloc.Pod != nil
 	}
 	if len(nets) > 0 {
 		planServices(a, nets)

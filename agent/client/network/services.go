@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/attach"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -74,10 +75,13 @@ func Needs(a attach.Alloc) []Need {
 type Wishes struct {
 	Services []Need
 	Ports    []model.GroupPort
+	Reach    []reach.Port
 }
 
 // WishesOf returns those of an allocation's present job version.
-func WishesOf(a attach.Alloc) Wishes { return Wishes{Services: Needs(a), Ports: a.Group.Ports()} }
+func WishesOf(a attach.Alloc) Wishes {
+	return Wishes{Services: Needs(a), Ports: a.Group.Ports(), Reach: declaredPorts(a)}
+}
 
 // planServices adds the ports and upstreams of services to the networks.
 func planServices(a attach.Alloc, nets []*Net) {

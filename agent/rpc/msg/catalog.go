@@ -5,6 +5,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -39,10 +40,14 @@ type CatalogUpdate struct {
 	// Peers are the nodes of the cluster's overlay network. An entry without a PublicKey means that the peer was removed.
 	Peers []*mesh.Peer `msg:",omitempty"`
 
-	// PolicyIndex is the index of the last change to any network policy, or 0 if this update does not change it.
+	// PolicyIndex is that of state.Snapshot, or 0 if this update does not change it.
 	PolicyIndex uint64           `msg:",omitempty"`
 	Policies    []*CatalogPolicy `msg:",omitempty"`
-	// Instances are sent only while a network policy exists, and carry the labels that policy rules use. An instance without
+	// Boundaries is set only with Full.
+	Boundaries *reach.Boundaries `msg:",omitempty"`
+	// Jobs are sent with Boundaries.
+	Jobs []*CatalogJob `msg:",omitempty"`
+	// Instances are sent only while a policy or a boundary is enforced, and carry the labels that policy rules use. An instance without
 	// Addresses is removed.
 	Instances []*policy.Instance `msg:",omitempty"`
 }
@@ -51,6 +56,16 @@ type CatalogUpdate struct {
 type CatalogPolicy struct {
 	Key    string
 	Policy *policy.Policy
+}
+
+// CatalogJob says where the bare names of a job's services resolve. Kubernetes workloads have none. One without Services is removed.
+type CatalogJob struct {
+	Namespace, ID string
+	Services      []string `msg:",omitempty"`
+	// Networks is the result of reach.NameNetworks.
+	Networks []string `msg:",omitempty"`
+	// Public is set if it opens a port to everybody.
+	Public bool `msg:",omitempty"`
 }
 
 // CatalogRoute is a route that serves or blocks a path. A nil Entry removes the route.

@@ -6,6 +6,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/tinylib/msgp/msgp"
 )
@@ -617,6 +618,161 @@ func (z *CatalogIngress) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *CatalogJob) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
+	_ = zb0001Mask
+	if z.Services == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.Networks == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	if z.Public == false {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Namespace"
+		o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+		o = msgp.AppendString(o, z.Namespace)
+		// string "ID"
+		o = append(o, 0xa2, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ID)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Services"
+			o = append(o, 0xa8, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Services)))
+			for za0001 := range z.Services {
+				o = msgp.AppendString(o, z.Services[za0001])
+			}
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Networks"
+			o = append(o, 0xa8, 0x4e, 0x65, 0x74, 0x77, 0x6f, 0x72, 0x6b, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Networks)))
+			for za0002 := range z.Networks {
+				o = msgp.AppendString(o, z.Networks[za0002])
+			}
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Public"
+			o = append(o, 0xa6, 0x50, 0x75, 0x62, 0x6c, 0x69, 0x63)
+			o = msgp.AppendBool(o, z.Public)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CatalogJob) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Namespace":
+			z.Namespace, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Namespace")
+				return
+			}
+		case "ID":
+			z.ID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ID")
+				return
+			}
+		case "Services":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Services")
+				return
+			}
+			if cap(z.Services) >= int(zb0002) {
+				z.Services = (z.Services)[:zb0002]
+			} else {
+				z.Services = make([]string, zb0002)
+			}
+			for za0001 := range z.Services {
+				z.Services[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Services", za0001)
+					return
+				}
+			}
+		case "Networks":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Networks")
+				return
+			}
+			if cap(z.Networks) >= int(zb0003) {
+				z.Networks = (z.Networks)[:zb0003]
+			} else {
+				z.Networks = make([]string, zb0003)
+			}
+			for za0002 := range z.Networks {
+				z.Networks[za0002], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Networks", za0002)
+					return
+				}
+			}
+		case "Public":
+			z.Public, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Public")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *CatalogJob) Msgsize() (s int) {
+	s = 1 + 10 + msgp.StringPrefixSize + len(z.Namespace) + 3 + msgp.StringPrefixSize + len(z.ID) + 9 + msgp.ArrayHeaderSize
+	for za0001 := range z.Services {
+		s += msgp.StringPrefixSize + len(z.Services[za0001])
+	}
+	s += 9 + msgp.ArrayHeaderSize
+	for za0002 := range z.Networks {
+		s += msgp.StringPrefixSize + len(z.Networks[za0002])
+	}
+	s += 7 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *CatalogLogins) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
@@ -1067,8 +1223,8 @@ func (z *CatalogRoute) Msgsize() (s int) {
 func (z *CatalogUpdate) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(16)
-	var zb0001Mask uint16 /* 16 bits */
+	zb0001Len := uint32(18)
+	var zb0001Mask uint32 /* 18 bits */
 	_ = zb0001Mask
 	if z.Full == false {
 		zb0001Len--
@@ -1126,9 +1282,17 @@ func (z *CatalogUpdate) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x4000
 	}
-	if z.Instances == nil {
+	if z.Boundaries == nil {
 		zb0001Len--
 		zb0001Mask |= 0x8000
+	}
+	if z.Jobs == nil {
+		zb0001Len--
+		zb0001Mask |= 0x10000
+	}
+	if z.Instances == nil {
+		zb0001Len--
+		zb0001Mask |= 0x20000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -1330,16 +1494,45 @@ func (z *CatalogUpdate) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+			// string "Boundaries"
+			o = append(o, 0xaa, 0x42, 0x6f, 0x75, 0x6e, 0x64, 0x61, 0x72, 0x69, 0x65, 0x73)
+			if z.Boundaries == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Boundaries.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Boundaries")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
+			// string "Jobs"
+			o = append(o, 0xa4, 0x4a, 0x6f, 0x62, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Jobs)))
+			for za0008 := range z.Jobs {
+				if z.Jobs[za0008] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = z.Jobs[za0008].MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Jobs", za0008)
+						return
+					}
+				}
+			}
+		}
+		if (zb0001Mask & 0x20000) == 0 { // if not omitted
 			// string "Instances"
 			o = append(o, 0xa9, 0x49, 0x6e, 0x73, 0x74, 0x61, 0x6e, 0x63, 0x65, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Instances)))
-			for za0008 := range z.Instances {
-				if z.Instances[za0008] == nil {
+			for za0009 := range z.Instances {
+				if z.Instances[za0009] == nil {
 					o = msgp.AppendNil(o)
 				} else {
-					o, err = z.Instances[za0008].MarshalMsg(o)
+					o, err = z.Instances[za0009].MarshalMsg(o)
 					if err != nil {
-						err = msgp.WrapError(err, "Instances", za0008)
+						err = msgp.WrapError(err, "Instances", za0009)
 						return
 					}
 				}
@@ -1738,32 +1931,79 @@ func (z *CatalogUpdate) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
-		case "Instances":
+		case "Boundaries":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Boundaries = nil
+			} else {
+				if z.Boundaries == nil {
+					z.Boundaries = new(reach.Boundaries)
+				}
+				bts, err = z.Boundaries.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Boundaries")
+					return
+				}
+			}
+		case "Jobs":
 			var zb0011 uint32
 			zb0011, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
-				err = msgp.WrapError(err, "Instances")
+				err = msgp.WrapError(err, "Jobs")
 				return
 			}
-			if cap(z.Instances) >= int(zb0011) {
-				z.Instances = (z.Instances)[:zb0011]
+			if cap(z.Jobs) >= int(zb0011) {
+				z.Jobs = (z.Jobs)[:zb0011]
 			} else {
-				z.Instances = make([]*policy.Instance, zb0011)
+				z.Jobs = make([]*CatalogJob, zb0011)
 			}
-			for za0008 := range z.Instances {
+			for za0008 := range z.Jobs {
 				if msgp.IsNil(bts) {
 					bts, err = msgp.ReadNilBytes(bts)
 					if err != nil {
 						return
 					}
-					z.Instances[za0008] = nil
+					z.Jobs[za0008] = nil
 				} else {
-					if z.Instances[za0008] == nil {
-						z.Instances[za0008] = new(policy.Instance)
+					if z.Jobs[za0008] == nil {
+						z.Jobs[za0008] = new(CatalogJob)
 					}
-					bts, err = z.Instances[za0008].UnmarshalMsg(bts)
+					bts, err = z.Jobs[za0008].UnmarshalMsg(bts)
 					if err != nil {
-						err = msgp.WrapError(err, "Instances", za0008)
+						err = msgp.WrapError(err, "Jobs", za0008)
+						return
+					}
+				}
+			}
+		case "Instances":
+			var zb0012 uint32
+			zb0012, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Instances")
+				return
+			}
+			if cap(z.Instances) >= int(zb0012) {
+				z.Instances = (z.Instances)[:zb0012]
+			} else {
+				z.Instances = make([]*policy.Instance, zb0012)
+			}
+			for za0009 := range z.Instances {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Instances[za0009] = nil
+				} else {
+					if z.Instances[za0009] == nil {
+						z.Instances[za0009] = new(policy.Instance)
+					}
+					bts, err = z.Instances[za0009].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Instances", za0009)
 						return
 					}
 				}
@@ -1866,12 +2106,26 @@ func (z *CatalogUpdate) Msgsize() (s int) {
 			}
 		}
 	}
-	s += 10 + msgp.ArrayHeaderSize
-	for za0008 := range z.Instances {
-		if z.Instances[za0008] == nil {
+	s += 11
+	if z.Boundaries == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Boundaries.Msgsize()
+	}
+	s += 5 + msgp.ArrayHeaderSize
+	for za0008 := range z.Jobs {
+		if z.Jobs[za0008] == nil {
 			s += msgp.NilSize
 		} else {
-			s += z.Instances[za0008].Msgsize()
+			s += z.Jobs[za0008].Msgsize()
+		}
+	}
+	s += 10 + msgp.ArrayHeaderSize
+	for za0009 := range z.Instances {
+		if z.Instances[za0009] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Instances[za0009].Msgsize()
 		}
 	}
 	return

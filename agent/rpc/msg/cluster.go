@@ -17,6 +17,7 @@ type AllocListRequest struct {
 	EvalID     string
 	Resources  bool
 	TaskStates bool
+	Reach      bool
 
 	DeploymentID string
 }

@@ -193,7 +193,7 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	if err := checkIngressPorts(snap, job); err != nil {
 		return err
 	}
-	if err := cmp.Or(checkMeshPort(snap, job), checkPolicies(job), checkLoginPorts(snap, job)); err != nil {
+	if err := cmp.Or(checkMeshPort(snap, job), checkPolicies(job), checkNetworks(snap, job), checkLoginPorts(snap, job)); err != nil {
 		return err
 	}
 	return cmp.Or(checkUserNamespaces(job), checkPlace(snap, job), checkStopped(snap, job), checkRules(ctx, snap, job))

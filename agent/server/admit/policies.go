@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/reach"
 )
 
 func (h *Handlers) policyPut(ctx context.Context, r *msg.NetworkPolicyPutRequest) (*msg.NetworkPolicyPutResponse, error) {
@@ -44,7 +45,7 @@ func checkPolicies(job *model.Job) error {
 		if job.ID == policy.Any {
 			return model.Errorf(model.CodeInvalid, "a job with a network_policy block cannot have the id %q, which stands for all jobs: rename it", job.ID)
 		}
-		if why, _ := netpolicy.Outside(g); why != "" {
+		if why, _ := reach.Outside(g); why != "" {
 			return model.Errorf(model.CodeInvalid, `the network_policy block of group %q cannot be enforced, because %s: `+
 				`give the group network { mode = "bridge" } and its tasks no network_mode, or remove the block`, g.Name, why)
 		}
@@ -55,12 +56,36 @@ func checkPolicies(job *model.Job) error {
 	return nil
 }
 
+// checkNetworks refuses Compose networks that nothing would keep apart. A project with only its default network is closed as soon as that is possible.
+func checkNetworks(snap *state.Snapshot, job *model.Job) error {
+	if job.Meta[reach.MetaInternal] == "true" {
+		if err := fsm.RequireNetwork(snap, "an internal network"); err != nil {
+			return err
+		}
+		return fsm.RequireNewest(snap)
+	}
+	if own := job.Meta[reach.MetaNetworks]; own != "" && own != append(job.SearchDomains(), "")[0] && snap.MeshConfig().InUse() {
+		return fsm.RequireNewest(snap)
+	}
+	return nil
+}
+
 // namedPolicies limits how many policies an error message lists.
 const namedPolicies = 3
 
 // keepNetwork refuses to turn off the cluster's network while network policies exist. The state machine checks that too, but
 // cannot know which policies the caller may see named in the error.
 func keepNetwork(ctx context.Context, snap *state.Snapshot) error {
+	for job := range snap.Jobs(state.Range{}) {
+		if job.Meta[reach.MetaInternal] != "true" {
+			continue
+		}
+		which := "a Compose service"
+		if rpc.PrincipalOf(ctx).May(acl.Namespace, job.Namespace, acl.ReadJob) {
+			which = fmt.Sprintf("job %q in namespace %q", job.ID, job.Namespace)
+		}
+		return model.Errorf(model.CodeConflict, "the network stays on while %s has only internal networks: apply its project without internal, or delete it", which)
+	}
 	if !snap.HasNetworkPolicies() {
 		return nil
 	}
@@ -78,7 +103,7 @@ func removal(snap *state.Snapshot, p *policy.Policy) string {
 	job := snap.Job(p.Namespace, p.Subject.Job)
 	switch {
 	case p.Name == policy.ClosedName:
-		return "steppe namespace apply -closed=false " + p.Namespace
+		return "steppe namespace apply -closed=false -open=false " + p.Namespace
 	case p.Derived() && job == nil && seq.Any(snap.JobsByParent(p.Namespace, p.Subject.Job), func(*model.Job) bool { return true }):
 		return "it goes when the children of its job are purged"
 	case !p.Derived() || job.Group(p.Subject.Group) == nil:

@@ -63,7 +63,11 @@ func (h *Handlers) namespaceUpsert(ctx context.Context, r *msg.NamespaceUpsertRe
 	if err := r.Tenant.Validate(); err != nil {
 		return nil, err
 	}
-	return h.write(ctx, r.RequestID, &fsm.UpsertNamespace{Namespace: r.Tenant})
+	next := *r.Tenant
+	if h.cfg.Store.Snapshot().Boundaries() == nil { // it is open until the upgrade is finished, which then writes that
+		next.Open = false
+	}
+	return h.write(ctx, r.RequestID, &fsm.UpsertNamespace{Namespace: &next})
 }
 
 // quotaUpsert creates or changes a quota. A limit that names no region is for this one.

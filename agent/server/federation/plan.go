@@ -165,6 +165,9 @@ func (p *plan) planNamespaces(shared *msg.Shared, deletes bool) {
 	}
 	there := map[string]bool{}
 	for _, ns := range shared.Namespaces {
+		if shared.Level < int(p.snap.FeatureLevel()) { // this region is upgraded first, and a copy must not close what is open there
+			ns = ns.Upgraded()
+		}
 		there[ns.Name] = true
 		ns.Origin = p.source
 		p.planNamespace(ns, deletes && ns.CreateIndex > p.snap.Region().Replication.Index)

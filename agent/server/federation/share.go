@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/regions"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -19,10 +18,6 @@ import (
 
 // pollWait is how long a follower's question waits for a change. It is short, so that a follower soon notices a dead connection.
 const pollWait = 2 * time.Second
-
-// sharedLevel is the feature level that a follower needs in order to understand the shared namespaces. Below it, a follower copies
-// none. It is not the active level, so that regions can be upgraded one at a time. A new field of a namespace must raise it.
-const sharedLevel = feature.Previous
 
 var (
 	sharedNouns  = []acl.Noun{acl.Policies, acl.Roles, acl.Tokens}
@@ -66,7 +61,7 @@ func (h *Handlers) share(ctx context.Context, r *msg.SharedRequest) (*msg.Shared
 	}
 	out := &msg.Shared{
 		Lineage: regions.Lineage{ClusterID: snap.ClusterMetadata().ClusterID, Restores: snap.Region().Restores},
-		Index:   snap.Index(), Changed: lastChange(snap, sharedTables), Level: int(sharedLevel),
+		Index:   snap.Index(), Changed: lastChange(snap, sharedTables), Level: int(snap.FeatureLevel()),
 	}
 	if !r.Rows {
 		return out, nil

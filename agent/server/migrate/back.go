@@ -23,7 +23,7 @@ func Back(snap *state.Snapshot) (*Return, error) {
 			return nil, model.Errorf(model.CodeConflict, "%s is under way in namespace %q: wait for its end", op.Name(), op.Namespace)
 		}
 	}
-	bodies := []fsm.Body{&fsm.LowerLevel{Level: feature.Previous}}
+	bodies := []fsm.Body{&fsm.DropOpenness{}, &fsm.LowerLevel{Level: feature.Previous}}
 	if c := snap.BackupConfig(); c != nil && !c.Follows() { // so that the newest backup is one that the previous release can restore
 		next := *c
 		next.Saving.Requested++
@@ -34,8 +34,12 @@ func Back(snap *state.Snapshot) (*Return, error) {
 		Commands: cmds,
 		Drops: []string{
 			feature.PreviousRelease + " cannot restore the cluster from the snapshots and backups since the upgrade; if backups are on, a new one begins",
+			"namespaces lose the settings reaches_all and cloud_metadata, and a later upgrade opens all that lack closed = true",
 		},
 		Opens: []string{
+			"all namespaces without closed = true, and the clouds' metadata addresses",
+			"Compose projects; one with several or internal networks gets its policies again when " + feature.PreviousRelease + " applies it",
+			"dynamic ports, at all addresses of their nodes",
 			"an agent starts without access control on an address that other machines can reach",
 			"a node takes some errors of a server to mean that access control is off, or that exec -u is allowed",
 			"a job of 0.1 that is reverted to an old version, or taken out of the trash, has its old privileges again",

@@ -48,6 +48,15 @@ var steps = []step{
 	{task: func(l Leader) loop.Task { return l.Images.AdoptionTask() }},
 	// Jobs of 0.1 were exempt from isolation.
 	{level: 57, commands: confineJobs, obstacles: ungrantedPrivileges},
+	// Up to 0.5.0, a namespace was open unless it was closed.
+	{level: 57, commands: keepNamespacesOpen},
+}
+
+func keepNamespacesOpen(snap *state.Snapshot) []fsm.Body {
+	if snap.ClusterMetadata() == nil { // a new cluster has no connections to keep
+		return nil
+	}
+	return []fsm.Body{&fsm.WriteOpenness{}}
 }
 
 // Required reports whether a state at a level is older than the code outside of fsm can work with.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/traffic/netpolicy"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -36,8 +37,13 @@ func (q *Queries) allocList(ctx context.Context, r *msg.AllocListRequest) (*msg.
 			allocs, next, err := page(masked(ctx, q, &r.QueryOptions, permitted(ctx, readJob, rows)), &r.QueryOptions, nil,
 				func(a *model.Allocation) string { return createdToken(a.CreateIndex, a.ID) })
 			resp := &msg.AllocListResponse{Allocs: make([]*model.AllocListStub, 0, len(allocs))}
+			network := netpolicy.NewView(ctx, snap)
 			for _, a := range allocs {
-				resp.Allocs = append(resp.Allocs, verdict.Stub(snap, a, r.Resources, r.TaskStates))
+				stub := verdict.Stub(snap, a, r.Resources, r.TaskStates)
+				if r.Reach {
+					stub.Reach = network.Reach(snap.Alloc(a.ID)) // without the mask, which may hide a task's network_mode
+				}
+				resp.Allocs = append(resp.Allocs, stub)
 			}
 			return result[msg.AllocListResponse]{resp, index, next}, err
 		})

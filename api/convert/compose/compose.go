@@ -101,6 +101,7 @@ type service struct {
 	binds                    map[string]*bindMount // by target
 	mounts, copies           []string
 	nodePorts                []nodePort
+	published                []string          // labels of the public ports without a fixed number
 	hidden                   map[string]string // secret environment values, passed through a variable
 	routes                   []route           // routes of all tasks in its job
 	routed                   bool              // its labels have become routes
@@ -215,7 +216,6 @@ func (p *project) convert() (*convert.Result, error) {
 			p.result.Dormant = append(p.result.Dormant, job)
 		}
 	}
-	p.isolate(hosts)
 	slices.SortStableFunc(p.result.Notes, func(a, b convert.Note) int {
 		return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line), cmp.Compare(a.Text, b.Text))
 	})

@@ -68,7 +68,7 @@ func (p *project) reviewNetworks() {
 		maps.Copy(used, s.Networks)
 	}
 	if len(used) > 1 && p.options.NetworkIs(convert.NetworkOff) {
-		p.note(p.at("networks"), differs, "networks do not isolate: every service reaches every other by its name; to keep them apart, %s",
+		p.note(p.at("networks"), differs, "networks hide only names: every container reaches every address; to keep them apart, %s",
 			convert.EnableNetwork)
 	}
 	for name, n := range p.Networks {
@@ -81,7 +81,7 @@ func (p *project) reviewNetworks() {
 		} else if bool(n.External) && p.servesProxy(name) {
 			p.note(p.at("networks", name, "external"), dropped, "external: the ingress reaches services without a shared network, so it need not exist")
 		} else if n.External {
-			p.note(p.at("networks", name, "external"), differs, "external: it leads to the cluster's other projects and jobs, and to no containers of Docker")
+			p.note(p.at("networks", name, "external"), differs, "external: it leads to the namespace's other projects on it, and to no containers of Docker")
 		}
 	}
 }

@@ -104,6 +104,9 @@ func (s *service) addNodePort(port types.ServicePortConfig, number int) {
 func (s *service) addPort(at convert.Place, port types.ServicePortConfig, label string, static int) {
 	b := s.group.One("network").Add("port", label).Set("to", port.Target).Set("host_network", hostNetworks[port.HostIP])
 	setNonZero(b, "static", static)
+	if static == 0 && hostNetworks[port.HostIP] == "" {
+		s.published = append(s.published, label)
+	}
 	protocol, family := s.limits(port)
 	b.Set("protocol", protocol).Set("family", family)
 	if why := s.whyOnOwnNode(port); why != "" && s.p.stack && port.Mode != "host" {

@@ -219,6 +219,7 @@ func (s *service) finish() *convert.Job {
 	if s.extension.Release != "" {
 		meta[apps.MetaRelease] = s.extension.Release
 	}
+	s.isolate(meta)
 	s.job.Set("meta", meta)
 	job := &convert.Job{Namespace: p.options.Namespace, ID: s.id, From: s.at("")}
 	job.FollowsTags = p.stack || slices.ContainsFunc(s.members(), func(m *service) bool { return m.PullPolicy == "always" })

@@ -1,4 +1,4 @@
-// Package converttest lets the converters' tests check which connections the converted network policies allow.
+// Package converttest lets the converters' tests check which connections converted files allow.
 package converttest
 
 import (
@@ -11,6 +11,8 @@ import (
 	"github.com/steppe-project/steppe/api/jobspec"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/reach"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // Check fails a test unless each connection is allowed, or refused if it begins with "!". Connections are separated
@@ -25,7 +27,7 @@ func Check(t *testing.T, r *convert.Result, connections string) {
 		}
 		policies = append(policies, &p.Policy)
 	}
-	set := policy.NewSet(slices.Values(policies))
+	all := reach.Rules{Policies: policy.NewSet(slices.Values(policies)), Boundaries: &reach.Boundaries{Enforced: true}}
 	for text := range strings.FieldsSeq(connections) {
 		rest, refused := strings.CutPrefix(text, "!")
 		source, rest, _ := strings.Cut(rest, ">")
@@ -34,24 +36,25 @@ func Check(t *testing.T, r *convert.Result, connections string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		consents := func(own, other policy.End, d policy.Direction) bool {
-			if own.Instance == nil {
+		consents := func(own *reach.Target, other policy.End, d policy.Direction) bool {
+			if own == nil {
 				return true
 			}
-			restricting, rules := set.For(own.Instance, d)
+			restricting, rules := all.For(own, d)
 			return restricting == nil || slices.ContainsFunc(rules, func(r *policy.Rule) bool { return r.Allows(other, ports[0].Protocol, ports[0].First) })
 		}
-		from, to := end(t, r, source), end(t, r, target)
-		if allowed := consents(from, to, policy.Outbound) && consents(to, from, policy.Inbound); allowed == refused {
+		from, caller := end(t, r, source)
+		to, receiver := end(t, r, target)
+		if allowed := consents(caller, to, policy.Outbound) && consents(receiver, from, policy.Inbound); allowed == refused {
 			t.Errorf("%s: allowed is %v", text, allowed)
 		}
 	}
 }
 
-func end(t *testing.T, r *convert.Result, name string) policy.End {
+func end(t *testing.T, r *convert.Result, name string) (policy.End, *reach.Target) {
 	t.Helper()
 	if address, err := netip.ParseAddr(name); err == nil {
-		return policy.End{Address: address}
+		return policy.End{Address: address}, nil
 	}
 	for _, j := range r.Jobs {
 		if strings.TrimPrefix(j.Namespace+"/"+j.ID, model.DefaultNamespace+"/") != name {
@@ -62,10 +65,13 @@ func end(t *testing.T, r *convert.Result, name string) policy.End {
 			t.Fatal(err)
 		}
 		a := &model.Allocation{Namespace: j.Namespace, JobID: j.ID, TaskGroup: file.Job.TaskGroups[0].Name}
-		i := policy.InstanceOf(a, file.Job, func(string) bool { return true })
-		i.NamespaceLabels = r.NamespaceLabels[j.Namespace]
-		return policy.End{Instance: i, Address: netip.MustParseAddr("10.208.0.2")}
+		if !verdict.IsCompose(file.Job) {
+			a.Pod = &model.AllocPod{}
+		}
+		target := reach.TargetOf(a, file.Job)
+		target.NamespaceLabels = r.NamespaceLabels[j.Namespace]
+		return policy.End{Instance: target.Instance, Address: netip.MustParseAddr("10.208.0.2")}, target
 	}
 	t.Fatalf("there is no job %q", name)
-	return policy.End{}
+	return policy.End{}, nil
 }

@@ -170,7 +170,7 @@ func canPublish(addr netip.Addr) bool {
 // attach creates a network, or the parts of it that are missing.
 func (d *Driver) attach(n *network, r *plugins.NetworkRequest) error {
 	next := &record{Isolated: r.Isolated, Ports: slices.Clone(r.Ports), Namespace: r.Namespace, Upstreams: slices.Clone(r.Upstreams), HostDNS: r.HostDNS}
-	next.Search = slices.Clone(r.Search)
+	next.Search, next.Networks, next.Pod = slices.Clone(r.Search), slices.Clone(r.Networks), r.Pod
 	next.Forwarders, next.forwarder = slices.Clone(r.Forwarders), d.newForwarder(n.id, r.Forwarders)
 	if n.record != nil {
 		if n.record.Isolated != r.Isolated {
@@ -389,12 +389,12 @@ func (d *Driver) status(n *network) *plugins.NetworkStatus {
 	s := &plugins.NetworkStatus{ID: n.id, Path: d.files.namespace(n.id)}
 	if n.record.Isolated {
 		if n.record.HostDNS {
-			s.DNS = taskDNS(plugins.HostResolver, n.record.Namespace)
+			s.DNS = taskDNS(plugins.HostResolver, n.record)
 		}
 		return s
 	}
 	s.Interface, s.Address = containerLink, n.record.Address.String()
-	s.Gateway, s.DNS = d.used().gateway().String(), taskDNS(plugins.BridgeResolver, n.record.Namespace)
+	s.Gateway, s.DNS = d.used().gateway().String(), taskDNS(plugins.BridgeResolver, n.record)
 	s.Chosen = maps.Clone(n.record.Chosen)
 	return s
 }

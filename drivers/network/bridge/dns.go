@@ -25,11 +25,11 @@ const (
 // taskDNS returns a task's resolver settings. There is no second server, because musl queries all servers at once
 // and accepts the first NXDOMAIN. The namespace's domain is searched first, so that looking up a service never
 // waits for a forwarder.
-func taskDNS(server, namespace string) *plugins.DNSConfig {
+func taskDNS(server string, r *record) *plugins.DNSConfig {
 	c := resolvconf.Read(resolvConf)
 	const zone = "." + plugins.ServiceDomain
 	others := slices.DeleteFunc(c.Searches, func(domain string) bool { return strings.HasSuffix(domain, zone) })
-	c.Servers, c.Searches = []string{server}, slices.Insert(others, 0, cmp.Or(namespace, defaultNamespace)+zone)
+	c.Servers, c.Searches = []string{server}, slices.Insert(others, 0, r.caller().SearchDomain())
 	return c
 }
 
@@ -45,27 +45,21 @@ func (d *Driver) needsDNS() bool {
 	return !d.sparedAt.IsZero()
 }
 
-// clientNamespace returns the namespace of the DNS client at addr: "" for the host, and false for an unknown client.
-func (d *Driver) clientNamespace(addr netip.Addr) (string, bool) {
-	if addr.IsLoopback() || addr == firewall.Resolver {
-		return "", true
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if r := d.byAddress[addr]; r != nil {
-		return cmp.Or(r.Namespace, defaultNamespace), true
-	}
-	return "", false
+func (r *record) caller() dns.Caller {
+	return dns.Caller{Namespace: cmp.Or(r.Namespace, defaultNamespace), Search: r.Search, Networks: r.Networks, Pod: r.Pod}
 }
 
-// search returns the search domains of the DNS client at addr.
-func (d *Driver) search(addr netip.Addr) []string {
+// caller returns the DNS client at addr: the zero value for the host, and false for an unknown client.
+func (d *Driver) caller(addr netip.Addr) (dns.Caller, bool) {
+	if addr.IsLoopback() || addr == firewall.Resolver {
+		return dns.Caller{}, true
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if r := d.byAddress[addr]; r != nil {
-		return r.Search
+		return r.caller(), true
 	}
-	return nil
+	return dns.Caller{}, false
 }
 
 // forwarders returns the upstream name servers, configured or else the host's, and the host's search domains.

@@ -21,7 +21,7 @@ import (
 type policy struct {
 	// syncing serializes updates. It is taken before any other lock.
 	syncing sync.Mutex
-	// inUse is set while there is any guard, also a remote one.
+	// inUse is set while there is any guard, also a remote one, or closed metadata.
 	inUse atomic.Bool
 	// strict is set while a policy applies to a network here. Networks must then send all traffic through the host, so that its firewall
 	// sees every packet.
@@ -41,12 +41,14 @@ var _ plugins.PolicyEnforcer = (*Driver)(nil)
 
 // set takes an update, and returns the new value of strict.
 func (p *policy) set(u *plugins.PolicyUpdate) (strict bool) {
-	strict = slices.ContainsFunc(u.Guards, func(g plugins.Guard) bool { return len(g.Remote) == 0 })
+	strict = slices.ContainsFunc(u.Guards, func(g plugins.Guard) bool { return g.IsLocal() })
 	p.update = *u
-	p.inUse.Store(len(u.Guards) > 0)
+	p.inUse.Store(!isEmpty(u))
 	p.strict.Store(strict)
 	return strict
 }
+
+func isEmpty(u *plugins.PolicyUpdate) bool { return len(u.Guards)+len(u.Metadata) == 0 }
 
 // SyncPolicy implements plugins.PolicyEnforcer.
 func (d *Driver) SyncPolicy(_ context.Context, u *plugins.PolicyUpdate) error {
@@ -59,7 +61,7 @@ func (d *Driver) SyncPolicy(_ context.Context, u *plugins.PolicyUpdate) error {
 	p := &d.policy
 	p.syncing.Lock()
 	defer p.syncing.Unlock()
-	if len(u.Guards) == 0 && !p.inUse.Load() {
+	if isEmpty(u) && !p.inUse.Load() {
 		return nil
 	}
 	if err := d.savePolicy(u); err != nil {
@@ -85,7 +87,7 @@ func (d *Driver) SyncPolicy(_ context.Context, u *plugins.PolicyUpdate) error {
 func checkPolicy(u *plugins.PolicyUpdate) error {
 	isInvalid := func(r plugins.FilterRule) bool {
 		otherFamily := func(p netip.Prefix) bool { return !p.IsValid() || p.Addr().Is6() != isForIPv6(r) }
-		return r.Set < 0 || r.Set > len(u.Sets) || r.Set == 0 && !r.Range.IsValid() || slices.ContainsFunc(r.Except, otherFamily)
+		return r.Set < 0 || r.Set > len(u.Sets) || r.Set == 0 && !r.Range.IsValid() && !r.Machines || slices.ContainsFunc(r.Except, otherFamily)
 	}
 	for _, g := range u.Guards {
 		rules := slices.Concat(cmp.Or(g.Inbound, &plugins.Filter{}).Rules, cmp.Or(g.Outbound, &plugins.Filter{}).Rules)
@@ -115,13 +117,15 @@ func withoutIPv6(g plugins.Guard) plugins.Guard {
 }
 
 func (d *Driver) savePolicy(u *plugins.PolicyUpdate) error {
-	if len(u.Guards) == 0 {
+	if isEmpty(u) {
 		return remove(d.files.policy())
 	}
 	if err := d.files.prepare(); err != nil {
 		return err
 	}
-	return d.files.write(d.files.policy(), storedPolicy{plugins.PolicyUpdate{Guards: seq.Map(u.Guards, withoutIPv6), Sets: u.Sets}, u.Guards})
+	stored := storedPolicy{*u, u.Guards}
+	stored.Guards = seq.Map(u.Guards, withoutIPv6)
+	return d.files.write(d.files.policy(), stored)
 }
 
 // loadPolicy loads the policy rules that an earlier plugin process enforced.
@@ -189,22 +193,47 @@ func (d *Driver) syncTable() error {
 	if d.lease().Peers {
 		config.Tunnel = d.mesh.tunnel.Name()
 	}
+	u := &d.policy.update
+	if d.hasWork() {
+		config.Metadata = u.Metadata
+	}
 	addresses := map[string][]netip.Addr{}
-	if len(d.policy.update.Guards) > 0 {
-		for id, r := range d.addressed() {
-			guard, _, _ := strings.Cut(id, ".")
-			addresses[guard] = append(addresses[guard], r.Address)
+	var withMetadata []netip.Addr
+	for id, r := range d.addressed() {
+		guard, _, _ := strings.Cut(id, ".")
+		addresses[guard] = append(addresses[guard], r.Address)
+		if slices.Contains(u.MetadataNamespaces, r.Namespace) {
+			withMetadata = append(withMetadata, r.Address)
 		}
 	}
-	for _, g := range d.policy.update.Guards {
-		if len(g.Remote) > 0 && config.Tunnel != "" {
+	for _, g := range u.Guards {
+		switch own := addresses[g.ID]; {
+		case len(g.Remote) > 0 && config.Tunnel != "", len(g.Published) > 0 && d.hasWork():
 			config.Guards = append(config.Guards, firewall.Guarded{Guard: g, Addresses: g.Remote})
-		} else if own := addresses[g.ID]; len(own) > 0 {
-			slices.SortFunc(own, netip.Addr.Compare)
-			config.Guards = append(config.Guards, firewall.Guarded{Guard: g, Addresses: own})
+		case len(own) > 0:
+			config.Guards = append(config.Guards, firewall.Guarded{Guard: g, Addresses: sorted(own)})
 		}
 	}
-	return errors.Join(seq.Map(d.policy.tables(), func(t *firewall.Policy) error { return t.Sync(config, d.policy.update.Sets) })...)
+	locals := [][]netip.Addr{sorted(withMetadata)}
+	all := slices.Clone(locals)
+	for i, members := range u.Sets {
+		var own []netip.Addr
+		if i < len(u.Locals) {
+			own = slices.Concat(seq.Map(u.Locals[i], func(id string) []netip.Addr { return addresses[id] })...)
+		}
+		locals, all = append(locals, sorted(own)), append(all, sorted(slices.Concat(members, own)))
+	}
+	return errors.Join(seq.Map(d.policy.tables(), func(t *firewall.Policy) error {
+		if t.IPv6 {
+			return t.Sync(config, locals)
+		}
+		return t.Sync(config, all)
+	})...)
+}
+
+func sorted(addresses []netip.Addr) []netip.Addr {
+	slices.SortFunc(addresses, netip.Addr.Compare)
+	return slices.Compact(addresses)
 }
 
 // Refused implements plugins.PolicyEnforcer.

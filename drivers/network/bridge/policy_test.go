@@ -133,6 +133,37 @@ func TestInboundGuard(t *testing.T) {
 	}
 }
 
+// Guards come and go without a new table, and the result is what a repair would install.
+func TestGuardsAreAmended(t *testing.T) {
+	tier.CI(t)
+	d, other := online(t)
+	t.Cleanup(func() { syncPolicy(t, d, plugins.PolicyUpdate{}) })
+	inbound := &plugins.Filter{Rules: []plugins.FilterRule{{Set: 1}, {Machines: true}}}
+	u := plugins.PolicyUpdate{Guards: []plugins.Guard{{ID: "db", Inbound: inbound}}, Sets: [][]netip.Addr{nil}, Locals: [][]string{{"db", "web"}}}
+	syncPolicy(t, d, u)
+	db, evil := attach(t, d, "db", port(8080, 80)), attach(t, d, "evil")
+	suite.Greet(t, db.Path, 80, "db")
+	u.Guards = append(u.Guards, plugins.Guard{ID: "web", Inbound: inbound})
+	syncPolicy(t, d, u)
+	web := attach(t, d, "web")
+	suite.Greet(t, web.Path, 80, "web")
+	wants(t, web.Path, db.Address+":80", "db "+web.Address)
+	wants(t, other, "192.0.2.1:8080", "db 192.0.2.2")
+	isDropped(t, evil.Path, db.Address+":80", web.Address+":80")
+	if !dialsAs(65534, 0, db.Address+":80") || dialsAs(plugins.IngressUser, 0, db.Address+":80") || dialsAs(0, plugins.ErrandGroup, db.Address+":80") {
+		t.Error("the machine's users should reach it, but neither the ingress nor an errand")
+	}
+	u.Guards = u.Guards[:1]
+	syncPolicy(t, d, u)
+	wants(t, evil.Path, web.Address+":80", "web "+evil.Address)
+	if in, _, _ := d.Refused(t.Context(), "db"); in != 1 {
+		t.Errorf("%d were refused, want 1", in)
+	}
+	if repaired := d.repairPolicy(); repaired != nil {
+		t.Errorf("the table is not as it should be: %v", repaired)
+	}
+}
+
 // addNeighbour has the calling thread's network send the packets for an address straight to its owner.
 func addNeighbour(addr netip.Addr) error {
 	link, err := netlink.LinkByName(containerLink)

@@ -29,6 +29,8 @@ type record struct {
 	Forwarders []string `json:"forwarders,omitempty"`
 	forwarder  *dns.Forwarder
 	Search     []string `json:"search,omitempty"`
+	Networks   []string `json:"networks,omitempty"`
+	Pod        bool     `json:"pod,omitempty"`
 }
 
 // storedRecord is a record as its file has it. The ports at IPv6 addresses are kept apart, because the version that an operator may go

@@ -150,7 +150,7 @@ func (d *Driver) balance(changed []*plugins.Service, removed []plugins.ServiceNa
 			return err
 		}
 		server, err := dns.Listen(firewall.Resolver, dns.Config{
-			Names: s.names, Asker: d.clientNamespace, Search: d.search, Forwarders: d.forwarders, Own: d.ownForwarder, Ranges: d.ranges,
+			Names: s.names, Asker: d.caller, Forwarders: d.forwarders, Own: d.ownForwarder, Ranges: d.ranges,
 			LacksRoute: d.lacksRoute, Log: d.log,
 		})
 		if err != nil {

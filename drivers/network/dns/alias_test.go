@@ -23,7 +23,7 @@ func TestAliasesAndPodNames(t *testing.T) {
 	}
 	add("peers", pod("peers-0", "10.208.0.1"), pod("other-0", "10.208.0.2"))
 	s, err := Listen(askers[""], Config{
-		Names: names, Log: slog.New(slog.DiscardHandler), Asker: func(netip.Addr) (string, bool) { return "", true },
+		Names: names, Log: slog.New(slog.DiscardHandler), Asker: func(netip.Addr) (Caller, bool) { return Caller{}, true },
 		Forwarders: func() ([]netip.AddrPort, []string) { return []netip.AddrPort{machine}, nil },
 	})
 	if err != nil {

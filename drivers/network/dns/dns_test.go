@@ -42,7 +42,7 @@ func catalogue() *Names {
 	db := add("default", "db", plugins.Endpoint{Port: 1, Instance: "0", Ready: true}, plugins.Endpoint{Port: 1, Instance: "1"})
 	db.Headless, db.Instances = true, map[string]netip.Addr{"0": ip("240.96.1.0"), "1": ip("240.96.1.1")}
 	add("default", "My_App.v2")
-	add("com", "example")
+	add("com", "example").Ambiguous = plugins.MeansDomain
 	add("default", "example.com")
 	add("Default", "twin")
 	add("site", "web.office")
@@ -91,8 +91,8 @@ func listen(t *testing.T, forwarders ...netip.AddrPort) (*Server, *bytes.Buffer)
 	s, err := Listen(askers[""], Config{
 		Names: catalogue(), Log: slog.New(slog.NewTextHandler(log, nil)),
 		Forwarders: func() ([]netip.AddrPort, []string) { return forwarders, []string{"office.site"} },
-		Asker: func(from netip.Addr) (string, bool) {
-			return map[netip.Addr]string{askers["shop"]: "shop", askers["default"]: "default"}[from], from != askers["stranger"]
+		Asker: func(from netip.Addr) (Caller, bool) {
+			return map[netip.Addr]Caller{askers["shop"]: {Namespace: "shop"}, askers["default"]: {Namespace: "default"}}[from], from != askers["stranger"]
 		},
 	})
 	if err != nil {

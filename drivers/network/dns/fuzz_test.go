@@ -25,8 +25,7 @@ func FuzzQuery(f *testing.F) {
 	config := Config{
 		Names: catalogue(), Log: slog.New(slog.DiscardHandler),
 		Forwarders: func() ([]netip.AddrPort, []string) { return nil, []string{"office.site"} },
-		Asker:      func(netip.Addr) (string, bool) { return "default", true },
-		Search:     func(netip.Addr) []string { return []string{"shop"} },
+		Asker:      func(netip.Addr) (Caller, bool) { return Caller{Namespace: "default", Search: []string{"shop"}}, true },
 	}
 	s := &Server{config: config, forward: newForwarder(config)}
 	f.Fuzz(func(t *testing.T, packed []byte) {

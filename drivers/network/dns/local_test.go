@@ -19,8 +19,10 @@ func TestOwnNames(t *testing.T) {
 	s, err := Listen(askers[""], Config{
 		Names: catalogue(), Log: log,
 		Forwarders: func() ([]netip.AddrPort, []string) { return []netip.AddrPort{machine}, nil },
-		Asker:      func(from netip.Addr) (string, bool) { return map[netip.Addr]string{askers["shop"]: "shop"}[from], true },
-		Own:        func(from netip.Addr) *Forwarder { return map[netip.Addr]*Forwarder{askers["shop"]: own}[from] },
+		Asker: func(from netip.Addr) (Caller, bool) {
+			return map[netip.Addr]Caller{askers["shop"]: {Namespace: "shop"}}[from], true
+		},
+		Own: func(from netip.Addr) *Forwarder { return map[netip.Addr]*Forwarder{askers["shop"]: own}[from] },
 		Ranges: func() []netip.Prefix {
 			return []netip.Prefix{netip.MustParsePrefix("240.96.0.0/16"), netip.MustParsePrefix("172.26.64.0/20")}
 		},

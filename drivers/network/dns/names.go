@@ -103,12 +103,18 @@ func mayBePublic(name string) bool {
 	return icann || suffix != top || slices.Contains(privateDomains, top)
 }
 
-// find resolves a lower-case name for a client, using its search domains. asker is the client's namespace. zone is
-// set if the name is in one of our zones.
-func (n *Names) find(name, asker string, search ...string) (found *match, zone string) {
+// find resolves a lower-case name for a client, using its search domains. zone is set if the name is in one of our zones.
+func (n *Names) find(name string, caller Caller) (found *match, zone string) {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
-	l := lookup{n, cmp.Or(asker, defaultNamespace), search}
+	bare := lookup{n, cmp.Or(caller.Namespace, defaultNamespace), caller.Search, caller.networks()}
+	l := bare
+	if caller.inProject() { // with a full name, it reaches the other jobs of its namespace too
+		l.networks = append(slices.Clip(l.networks), plugins.SharedNetwork)
+		if rest, ok := below(name, strings.ToLower(caller.SearchDomain())); ok && rest != "" {
+			return bare.in(bare.asker, rest), plugins.ServiceDomain
+		}
+	}
 	if text, ok := below(name, addrZone); ok && text != "" {
 		b, err := hex.DecodeString(text)
 		if addr, ok := netip.AddrFromSlice(b); ok && err == nil {
@@ -134,7 +140,7 @@ func (n *Names) find(name, asker string, search ...string) (found *match, zone s
 	if _, ok := below(name, "localhost"); ok {
 		return nil, ""
 	}
-	found = cmp.Or(l.in(l.asker, name), l.qualified(name))
+	found = cmp.Or(bare.in(l.asker, name), l.qualified(name))
 	for _, zone := range []string{"steppe", "cluster.local", defaultNamespace} {
 		if _, ok := below(name, zone); ok {
 			return cmp.Or(found, parents[name]), zone
@@ -156,6 +162,14 @@ type lookup struct {
 	asker string
 	// search are the domains that are tried first for names in the client's own namespace.
 	search []string
+	// networks are those on which it sees the plain names of its own namespace.
+	networks []string
+}
+
+// sees reports whether the client may find a service, which may be nil, by a plain name.
+func (l lookup) sees(s *plugins.Service) bool {
+	return s == nil || len(s.Networks) == 0 || s.Namespace != l.asker ||
+		slices.ContainsFunc(s.Networks, func(network string) bool { return slices.Contains(l.networks, network) })
 }
 
 // hasJob reports whether a job still declares or runs the service. A service that only keeps its address after its job is gone must not
@@ -172,24 +186,28 @@ func (l lookup) service(namespace, name string) *plugins.Service {
 		search = l.search
 	}
 	for _, domain := range search {
-		if s := l.named(namespace, name+"."+domain); hasJob(s) {
+		if s := l.named(namespace, name+"."+domain); hasJob(s) && l.sees(s) {
 			return s
 		}
 	}
+	key := plugins.ServiceName{Namespace: strings.ToLower(namespace), Name: name}
+	plain, project, namesProject := inProject(key)
 	exact := l.named(namespace, name)
+	if !namesProject && !l.sees(exact) {
+		exact = nil
+	}
 	if hasJob(exact) {
 		return exact
 	}
-	key := plugins.ServiceName{Namespace: strings.ToLower(namespace), Name: name}
 	for _, network := range search { // fall back to another project that has joined the same Compose network
 		for _, domain := range l.names.projects[key] {
-			if s := l.named(namespace, name+"."+domain); hasTag(s, plugins.NetworkTag+strings.ReplaceAll(network, ".", "_")) {
+			if s := l.named(namespace, name+"."+domain); hasTag(s, plugins.NetworkTag+strings.ReplaceAll(network, ".", "_")) && l.sees(s) {
 				return s
 			}
 		}
 	}
-	if plain, domain, ok := inProject(key); ok { // try the plain name: a project that owns it does not register the qualified one
-		if s := l.named(namespace, plain.Name); hasTag(s, plugins.ProjectTag+strings.TrimSuffix(domain, plugins.ProjectDomain)) {
+	if namesProject { // try the plain name: a project that owns it does not register the qualified one
+		if s := l.named(namespace, plain.Name); hasTag(s, plugins.ProjectTag+strings.TrimSuffix(project, plugins.ProjectDomain)) {
 			return s
 		}
 	}

@@ -41,7 +41,7 @@ func TestNamesOfComposeProjects(t *testing.T) {
 		{"tasks.absent", "", nil},
 	} {
 		got := ""
-		if m, _ := names.find(c.name, "default", c.search...); m != nil {
+		if m, _ := names.find(c.name, Caller{Namespace: "default", Search: c.search}); m != nil {
 			got = m.service.Name
 		}
 		if got != c.want {
@@ -72,7 +72,7 @@ func TestNameWithoutJobHidesNoOther(t *testing.T) {
 		{service("api.shared", false), "api.shared"},
 	} {
 		names.Update([]*plugins.Service{c.change}, nil)
-		if m, _ := names.find("api", "default", "proxy_default", "shared"); m == nil || m.service.Name != c.want {
+		if m, _ := names.find("api", Caller{Namespace: "default", Search: []string{"proxy_default", "shared"}}); m == nil || m.service.Name != c.want {
 			t.Errorf("after %+v: %+v, want %s", c.change, m, c.want)
 		}
 	}

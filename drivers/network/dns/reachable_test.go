@@ -22,7 +22,9 @@ func TestUnreachableIPv4IsLeftOut(t *testing.T) {
 	})
 	s, err := Listen(askers[""], Config{
 		Names: catalogue(), Log: slog.New(slog.DiscardHandler), LacksRoute: func(a netip.Addr) bool { return !a.IsPrivate() },
-		Asker:      func(from netip.Addr) (string, bool) { return map[netip.Addr]string{askers["shop"]: "shop"}[from], true },
+		Asker: func(from netip.Addr) (Caller, bool) {
+			return map[netip.Addr]Caller{askers["shop"]: {Namespace: "shop"}}[from], true
+		},
 		Forwarders: func() ([]netip.AddrPort, []string) { return []netip.AddrPort{machine}, nil },
 	})
 	if err != nil {

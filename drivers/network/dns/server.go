@@ -7,9 +7,8 @@
 // Invariants:
 //   - The zones steppe, svc, default, cluster.local and consul are never forwarded to the host's servers. Neither
 //     are localhost and the reverse names of containers and services.
-//   - A service cannot shadow a public name for the host or for another namespace. A short name that ends in a
-//     public suffix resolves to a service only after a forwarder has answered NXDOMAIN.
-//   - No other lookup of a service waits for a forwarder.
+//   - What a name means follows from the catalogue alone, and no lookup of a service waits for a forwarder. A short name that
+//     could be a public domain too means what plugins.Service.Ambiguous says.
 //   - Queries in flight and TCP connections are bounded.
 package dns
 
@@ -26,6 +25,8 @@ import (
 
 	"github.com/miekg/dns"
 	"golang.org/x/net/netutil"
+
+	"github.com/steppe-project/steppe/plugins"
 )
 
 const (
@@ -39,10 +40,8 @@ const (
 // Config configures a Server.
 type Config struct {
 	Names *Names
-	// Asker returns the namespace of the client at an address: "" for the host, and false for an unknown client.
-	Asker func(netip.Addr) (namespace string, ok bool)
-	// Search, if set, returns the domains that are searched first for a container.
-	Search func(netip.Addr) []string
+	// Asker returns the client at an address, and false for an unknown one.
+	Asker func(netip.Addr) (Caller, bool)
 	// Forwarders returns the servers for other names, and the machine's search domains.
 	// It is called at most once a second.
 	Forwarders func() (servers []netip.AddrPort, searches []string)
@@ -136,7 +135,7 @@ func reply(q *dns.Msg, code int) *dns.Msg {
 }
 
 func (s *Server) answer(q *dns.Msg, from netip.Addr, network string) *dns.Msg {
-	namespace, known := s.config.Asker(from)
+	caller, known := s.config.Asker(from)
 	switch {
 	case !known:
 		return reply(q, dns.RcodeRefused)
@@ -159,11 +158,7 @@ func (s *Server) answer(q *dns.Msg, from netip.Addr, network string) *dns.Msg {
 	if m := s.local(q, name); m != nil {
 		return m
 	}
-	var search []string
-	if s.config.Search != nil {
-		search = s.config.Search(from)
-	}
-	found, zone := s.config.Names.find(name, namespace, search...)
+	found, zone := s.config.Names.find(name, caller)
 	switch {
 	case zone != "" && found == nil && forward != s.forward && !strings.HasSuffix(zone, "steppe"):
 		return forward.ask(q, from, network) // the container's own server may be Consul or a Kubernetes cluster's DNS
@@ -172,30 +167,40 @@ func (s *Server) answer(q *dns.Msg, from netip.Addr, network string) *dns.Msg {
 	case zone != "":
 		return found.answer(q, zone)
 	}
-	if found == nil && namespace != "" && forward == s.forward {
+	switch meaning := s.meaning(name, found, caller); {
+	case meaning == plugins.MeansDomain && caller.Namespace != "" && forward == s.forward:
 		return s.reachable(forward.ask(q, from, network), q, from, network)
-	}
-	if found == nil || asksForZone(q.Question[0].Qtype) {
+	case meaning == plugins.MeansDomain || asksForZone(q.Question[0].Qtype):
 		return forward.ask(q, from, network)
+	case meaning == plugins.MeansNothing:
+		return (*match)(nil).answer(q, name)
 	}
-	if !strings.Contains(name, ".") || found.service.Namespace == namespace {
-		return found.answer(q, name)
+	return found.answer(q, name)
+}
+
+// meaning says what a name outside of our zones means, for which found is the service, or nil.
+func (s *Server) meaning(name string, found *match, caller Caller) plugins.Meaning {
+	if found == nil {
+		return plugins.MeansDomain
 	}
-	servers, _ := forward.current()
+	if !strings.Contains(name, ".") || found.service.Namespace == caller.Namespace {
+		return plugins.MeansService
+	}
 	_, searches := s.forward.current()
 	for _, domain := range searches {
 		// Never resolve a name under one of the host's search domains to a service, because resolvers append those domains to
 		// every short name.
 		if _, ok := below(name, strings.ToLower(strings.TrimSuffix(domain, "."))); ok {
-			return forward.ask(q, from, network)
+			return plugins.MeansDomain
 		}
 	}
-	if len(servers) > 0 && mayBePublic(name) {
-		if m := forward.ask(q, from, network); m.Rcode != dns.RcodeNameError || len(m.Answer) > 0 {
-			return m
-		}
+	if !mayBePublic(name) {
+		return plugins.MeansService
 	}
-	return found.answer(q, name)
+	if _, namespace := cutLast(name, "."); !strings.EqualFold(namespace, found.service.Namespace) { // the machine asks for a service named like a domain
+		return plugins.MeansDomain
+	}
+	return caller.meaningOf(found.service)
 }
 
 // asksForZone reports whether a query type concerns a zone. A resolver's query about "com" must not be answered

@@ -161,6 +161,8 @@ func addTunnelRules(c *nftables.Conn, t *nftables.Table, r Config) (sources []ru
 		rule{from, isNewConnection(), {&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: prohibited}}})
 	chain("mesh-segments", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, nftables.ChainPriorityMangle, rule{to, clampSegments()})
 	sources = append(sources, rule{to, sentBy(plugins.IngressUser), translate(expr.NATTypeSourceNAT, m.Ingress)})
+	// An errand must not pass for one of the machine's own programs.
+	sources = append(sources, rule{to, sentByErrand(expr.CmpOpEq), translate(expr.NATTypeSourceNAT, m.Blocks[0].Addr())})
 	// SNAT to the same source address keeps later chains from masquerading the packet.
 	return append(sources, rule{to, address(sourceAddr, m.Range), snatTo(sourceAddr)}, rule{to, {&expr.Masq{}}})
 }

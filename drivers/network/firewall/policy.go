@@ -3,11 +3,9 @@ package firewall
 import (
 	"crypto/sha256"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
-	"reflect"
 	"slices"
 
 	"github.com/google/nftables"
@@ -15,6 +13,7 @@ import (
 	"github.com/google/nftables/expr"
 	"github.com/google/nftables/userdata"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -27,6 +26,16 @@ type PolicyConfig struct {
 	Guards         []Guarded
 	// Translated is set if the machine has IPv6, and a twin of the table judges the packets of that family.
 	Translated bool
+	// Metadata has the ranges that only the addresses in the first set may connect to.
+	Metadata []netip.Prefix
+}
+
+func (c *PolicyConfig) isEmpty() bool { return len(c.Guards)+len(c.Metadata) == 0 }
+
+// sameFrame reports whether two configurations have the same base chains.
+func (c *PolicyConfig) sameFrame(other *PolicyConfig) bool {
+	return c.Bridge == other.Bridge && c.Tunnel == other.Tunnel && c.Translated == other.Translated &&
+		slices.Equal(c.Metadata, other.Metadata) && c.isEmpty() == other.isEmpty()
 }
 
 // Guarded is a set of policy rules (a guard) with the addresses of the networks that it applies to.
@@ -45,7 +54,7 @@ type Guarded struct {
 //
 // It is not safe for concurrent use.
 type Policy struct {
-	// IPv6 makes it the table of that family, where only the rules with an IPv6 range count: instances know each other by IPv4 alone.
+	// IPv6 makes it the table of that family, whose sets have only this machine's networks: those of others are known by IPv4 alone.
 	IPv6 bool
 
 	socket
@@ -71,46 +80,50 @@ func (p *Policy) table() *nftables.Table {
 	return t
 }
 
-// peerSet returns a policy table's nftables set with the given number. Numbers start at 1.
+// peerSet returns a policy table's nftables set with the given number. Rules refer to those from 1.
 func peerSet(t *nftables.Table, n int) *nftables.Set {
-	return &nftables.Set{Table: t, ID: uint32(3 + n), Name: fmt.Sprint("set-", n), KeyType: nftables.TypeIPAddr, KeyByteOrder: binaryutil.BigEndian}
+	return &nftables.Set{Table: t, ID: uint32(10 + n), Name: fmt.Sprint("set-", n), KeyType: addressType(t), KeyByteOrder: binaryutil.BigEndian}
 }
 
-// Sync installs a configuration in the kernel. If no policy applies, the table is removed.
+// Sync installs a configuration in the kernel, with sorted sets of IPv4 addresses. If nothing is restricted, the table is removed.
 func (p *Policy) Sync(config PolicyConfig, sets [][]netip.Addr) error {
-	if len(config.Guards) == 0 || p.IPv6 {
-		config.Tunnel, sets = "", nil
+	if config.isEmpty() || p.IPv6 {
+		config.Tunnel = ""
 	}
-	was, same := p.sets, p.installed && len(p.sets) == len(sets) && reflect.DeepEqual(p.config, config)
+	if config.isEmpty() {
+		sets = nil
+	}
+	sets = seq.Map(sets, func(members []netip.Addr) []netip.Addr { return inTable(p.table(), members) })
+	was, wereSets := p.config, p.sets
+	if !p.installed || !was.sameFrame(&config) {
+		p.config, p.sets = config, sets
+		return p.replace()
+	}
+	for len(sets) < len(wereSets) { // an empty set costs less than its removal
+		sets = append(sets, nil)
+	}
 	p.config, p.sets = config, sets
-	if same && (slices.EqualFunc(was, sets, slices.Equal) || p.changeMembers(was) == nil) {
+	if p.amend(was.Guards, wereSets) == nil {
 		return nil
 	}
 	return p.replace()
 }
 
-func (p *Policy) changeMembers(was [][]netip.Addr) error {
-	return p.run(func(c *nftables.Conn) error {
-		var errs []error
-		for i, members := range p.sets {
-			set := peerSet(p.table(), i+1)
-			errs = append(errs, chunked(c.SetDeleteElements, set, membersBut(was[i], members)), chunked(c.SetAddElements, set, membersBut(members, was[i])))
-		}
-		return errors.Join(errs...)
-	})
+func (p *Policy) restamp() {
+	described, _ := json.Marshal(p.config) // these types always encode successfully
+	p.stamp = fmt.Sprintf("%x", sha256.Sum256(described))
 }
 
 // replace swaps the whole table, and carries the counters over.
 func (p *Policy) replace() error {
 	p.installed = false
-	described, _ := json.Marshal(p.config) // these types always encode successfully
-	p.stamp = fmt.Sprintf("%x", sha256.Sum256(described))
+	p.restamp()
 	counts := map[string]uint64{}
 	for _, g := range p.config.Guards {
 		counts[inboundChain(g.ID)], counts[outboundChain(g.ID)] = p.Refused(g.ID)
 	}
 	var err error
-	if len(p.config.Guards) == 0 {
+	if p.config.isEmpty() {
 		err = p.removeTable(p.table())
 	} else {
 		err = p.replaceTable(p.table(), func(c *nftables.Conn, t *nftables.Table) error { return p.addRules(c, t, counts) })
@@ -136,21 +149,22 @@ func listHandles(c *nftables.Conn, t *nftables.Table) (handles, error) {
 // Refused returns how many packets one set of policy rules (a guard) has dropped in each direction. The count is 0 for an
 // unrestricted direction.
 func (p *Policy) Refused(id string) (inbound, outbound uint64) {
-	count := func(chain string) (packets uint64) {
-		_ = p.withConn(func(c *nftables.Conn) error { // a chain that does not exist has dropped nothing
-			rules, _ := c.GetRules(p.table(), &nftables.Chain{Name: chain})
-			for _, r := range rules {
-				for _, e := range r.Exprs {
-					if counter, ok := e.(*expr.Counter); ok {
-						packets = counter.Packets
-					}
+	return p.count(inboundChain(id)), p.count(outboundChain(id))
+}
+
+func (p *Policy) count(chain string) (packets uint64) {
+	_ = p.withConn(func(c *nftables.Conn) error { // a chain that does not exist has dropped nothing
+		rules, _ := c.GetRules(p.table(), &nftables.Chain{Name: chain})
+		for _, r := range rules {
+			for _, e := range r.Exprs {
+				if counter, ok := e.(*expr.Counter); ok {
+					packets = counter.Packets
 				}
 			}
-			return nil
-		})
-		return packets
-	}
-	return count(inboundChain(id)), count(outboundChain(id))
+		}
+		return nil
+	})
+	return packets
 }
 
 // Reconcile replaces the table if others have changed it, and reports that. If no rule has changed, it costs one netlink
@@ -178,7 +192,7 @@ func (p *Policy) compare(c *nftables.Conn) error {
 	if err != nil || !maps.EqualFunc(found, p.handles, slices.Equal) {
 		return errChanged
 	}
-	if len(p.config.Guards) == 0 {
+	if p.config.isEmpty() {
 		return nil
 	}
 	if t, err := c.ListTableOfFamily(p.table().Name, p.table().Family); err != nil || t.Flags != 0 {
@@ -192,7 +206,7 @@ func (p *Policy) compare(c *nftables.Conn) error {
 		return errChanged
 	}
 	for i, members := range p.sets {
-		if !hasElements(c, peerSet(p.table(), i+1), membersBut(members, nil)) {
+		if !hasElements(c, peerSet(p.table(), i), membersBut(members, nil)) {
 			return errChanged
 		}
 	}

@@ -73,6 +73,8 @@ type AttachRequest struct {
 	Name          string                 `protobuf:"bytes,9,opt,name=name,proto3" json:"name,omitempty"`
 	Args          map[string]string      `protobuf:"bytes,10,rep,name=args,proto3" json:"args,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Adopt         string                 `protobuf:"bytes,11,opt,name=adopt,proto3" json:"adopt,omitempty"`
+	Networks      []string               `protobuf:"bytes,12,rep,name=networks,proto3" json:"networks,omitempty"`
+	Pod           bool                   `protobuf:"varint,13,opt,name=pod,proto3" json:"pod,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -182,6 +184,20 @@ func (x *AttachRequest) GetAdopt() string {
 		return x.Adopt
 	}
 	return ""
+}
+
+func (x *AttachRequest) GetNetworks() []string {
+	if x != nil {
+		return x.Networks
+	}
+	return nil
+}
+
+func (x *AttachRequest) GetPod() bool {
+	if x != nil {
+		return x.Pod
+	}
+	return false
 }
 
 type Upstream struct {
@@ -831,14 +847,18 @@ func (x *ServiceName) GetName() string {
 }
 
 type Service struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          *ServiceName           `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
-	Instances     map[string]string      `protobuf:"bytes,3,rep,name=instances,proto3" json:"instances,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Headless      bool                   `protobuf:"varint,4,opt,name=headless,proto3" json:"headless,omitempty"`
-	PreferLocal   bool                   `protobuf:"varint,5,opt,name=prefer_local,json=preferLocal,proto3" json:"prefer_local,omitempty"`
-	Endpoints     []*Endpoint            `protobuf:"bytes,6,rep,name=endpoints,proto3" json:"endpoints,omitempty"`
-	Unused        bool                   `protobuf:"varint,7,opt,name=unused,proto3" json:"unused,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Name        *ServiceName           `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Address     string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	Instances   map[string]string      `protobuf:"bytes,3,rep,name=instances,proto3" json:"instances,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Headless    bool                   `protobuf:"varint,4,opt,name=headless,proto3" json:"headless,omitempty"`
+	PreferLocal bool                   `protobuf:"varint,5,opt,name=prefer_local,json=preferLocal,proto3" json:"prefer_local,omitempty"`
+	Endpoints   []*Endpoint            `protobuf:"bytes,6,rep,name=endpoints,proto3" json:"endpoints,omitempty"`
+	Unused      bool                   `protobuf:"varint,7,opt,name=unused,proto3" json:"unused,omitempty"`
+	Networks    []string               `protobuf:"bytes,8,rep,name=networks,proto3" json:"networks,omitempty"`
+	// 0: the service; 1: the public domain; 2: nothing.
+	Ambiguous     int32    `protobuf:"varint,9,opt,name=ambiguous,proto3" json:"ambiguous,omitempty"`
+	Trusted       []string `protobuf:"bytes,10,rep,name=trusted,proto3" json:"trusted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -920,6 +940,27 @@ func (x *Service) GetUnused() bool {
 		return x.Unused
 	}
 	return false
+}
+
+func (x *Service) GetNetworks() []string {
+	if x != nil {
+		return x.Networks
+	}
+	return nil
+}
+
+func (x *Service) GetAmbiguous() int32 {
+	if x != nil {
+		return x.Ambiguous
+	}
+	return 0
+}
+
+func (x *Service) GetTrusted() []string {
+	if x != nil {
+		return x.Trusted
+	}
+	return nil
 }
 
 type Endpoint struct {
@@ -1555,14 +1596,17 @@ func (x *MeshLink) GetProblem() string {
 	return ""
 }
 
-// The messages of one stream are one update. A message has one guard or one set.
+// The messages of one stream are one update. A message has one guard, one set, or the metadata.
 type PolicyUpdate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Guard *Guard                 `protobuf:"bytes,1,opt,name=guard,proto3" json:"guard,omitempty"`
 	// IPv4 addresses of four bytes each.
-	Set           []byte `protobuf:"bytes,2,opt,name=set,proto3" json:"set,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Set                []byte   `protobuf:"bytes,2,opt,name=set,proto3" json:"set,omitempty"`
+	Locals             []string `protobuf:"bytes,3,rep,name=locals,proto3" json:"locals,omitempty"`
+	Metadata           []string `protobuf:"bytes,4,rep,name=metadata,proto3" json:"metadata,omitempty"`
+	MetadataNamespaces []string `protobuf:"bytes,5,rep,name=metadata_namespaces,json=metadataNamespaces,proto3" json:"metadata_namespaces,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *PolicyUpdate) Reset() {
@@ -1609,6 +1653,27 @@ func (x *PolicyUpdate) GetSet() []byte {
 	return nil
 }
 
+func (x *PolicyUpdate) GetLocals() []string {
+	if x != nil {
+		return x.Locals
+	}
+	return nil
+}
+
+func (x *PolicyUpdate) GetMetadata() []string {
+	if x != nil {
+		return x.Metadata
+	}
+	return nil
+}
+
+func (x *PolicyUpdate) GetMetadataNamespaces() []string {
+	if x != nil {
+		return x.MetadataNamespaces
+	}
+	return nil
+}
+
 type Guard struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Id       string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1616,7 +1681,8 @@ type Guard struct {
 	Outbound *Filter                `protobuf:"bytes,3,opt,name=outbound,proto3" json:"outbound,omitempty"`
 	Routed   []uint32               `protobuf:"varint,4,rep,packed,name=routed,proto3" json:"routed,omitempty"`
 	// IPv4 addresses of four bytes each.
-	Remote        []byte `protobuf:"bytes,5,opt,name=remote,proto3" json:"remote,omitempty"`
+	Remote        []byte   `protobuf:"bytes,5,opt,name=remote,proto3" json:"remote,omitempty"`
+	Published     []string `protobuf:"bytes,6,rep,name=published,proto3" json:"published,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1686,6 +1752,13 @@ func (x *Guard) GetRemote() []byte {
 	return nil
 }
 
+func (x *Guard) GetPublished() []string {
+	if x != nil {
+		return x.Published
+	}
+	return nil
+}
+
 type Filter struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Rules         []*FilterRule          `protobuf:"bytes,1,rep,name=rules,proto3" json:"rules,omitempty"`
@@ -1736,6 +1809,7 @@ type FilterRule struct {
 	Range         string                 `protobuf:"bytes,2,opt,name=range,proto3" json:"range,omitempty"`
 	Except        []string               `protobuf:"bytes,3,rep,name=except,proto3" json:"except,omitempty"`
 	Ports         []*PortRange           `protobuf:"bytes,4,rep,name=ports,proto3" json:"ports,omitempty"`
+	Machines      bool                   `protobuf:"varint,5,opt,name=machines,proto3" json:"machines,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1796,6 +1870,13 @@ func (x *FilterRule) GetPorts() []*PortRange {
 		return x.Ports
 	}
 	return nil
+}
+
+func (x *FilterRule) GetMachines() bool {
+	if x != nil {
+		return x.Machines
+	}
+	return false
 }
 
 type PortRange struct {
@@ -1995,7 +2076,7 @@ var File_plugins_wire_network_network_proto protoreflect.FileDescriptor
 const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\n" +
 	"\"plugins/wire/network/network.proto\x12\x19steppe.plugins.network.v1\x1a plugins/wire/driver/driver.proto\"\x14\n" +
-	"\x12FingerprintRequest\"\xda\x03\n" +
+	"\x12FingerprintRequest\"\x88\x04\n" +
 	"\rAttachRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bisolated\x18\x02 \x01(\bR\bisolated\x12>\n" +
@@ -2010,7 +2091,9 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\x04name\x18\t \x01(\tR\x04name\x12F\n" +
 	"\x04args\x18\n" +
 	" \x03(\v22.steppe.plugins.network.v1.AttachRequest.ArgsEntryR\x04args\x12\x14\n" +
-	"\x05adopt\x18\v \x01(\tR\x05adopt\x1a7\n" +
+	"\x05adopt\x18\v \x01(\tR\x05adopt\x12\x1a\n" +
+	"\bnetworks\x18\f \x03(\tR\bnetworks\x12\x10\n" +
+	"\x03pod\x18\r \x01(\bR\x03pod\x1a7\n" +
 	"\tArgsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"p\n" +
@@ -2058,7 +2141,7 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\amembers\x18\x05 \x03(\tR\amembers\"?\n" +
 	"\vServiceName\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"\x88\x03\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\xdc\x03\n" +
 	"\aService\x12:\n" +
 	"\x04name\x18\x01 \x01(\v2&.steppe.plugins.network.v1.ServiceNameR\x04name\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12O\n" +
@@ -2066,7 +2149,11 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\bheadless\x18\x04 \x01(\bR\bheadless\x12!\n" +
 	"\fprefer_local\x18\x05 \x01(\bR\vpreferLocal\x12A\n" +
 	"\tendpoints\x18\x06 \x03(\v2#.steppe.plugins.network.v1.EndpointR\tendpoints\x12\x16\n" +
-	"\x06unused\x18\a \x01(\bR\x06unused\x1a<\n" +
+	"\x06unused\x18\a \x01(\bR\x06unused\x12\x1a\n" +
+	"\bnetworks\x18\b \x03(\tR\bnetworks\x12\x1c\n" +
+	"\tambiguous\x18\t \x01(\x05R\tambiguous\x12\x18\n" +
+	"\atrusted\x18\n" +
+	" \x03(\tR\atrusted\x1a<\n" +
 	"\x0eInstancesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa7\x02\n" +
@@ -2130,24 +2217,29 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\n" +
 	"round_trip\x18\x05 \x01(\x03R\troundTrip\x12\x10\n" +
 	"\x03mtu\x18\x06 \x01(\x05R\x03mtu\x12\x18\n" +
-	"\aproblem\x18\a \x01(\tR\aproblem\"X\n" +
+	"\aproblem\x18\a \x01(\tR\aproblem\"\xbd\x01\n" +
 	"\fPolicyUpdate\x126\n" +
 	"\x05guard\x18\x01 \x01(\v2 .steppe.plugins.network.v1.GuardR\x05guard\x12\x10\n" +
-	"\x03set\x18\x02 \x01(\fR\x03set\"\xc3\x01\n" +
+	"\x03set\x18\x02 \x01(\fR\x03set\x12\x16\n" +
+	"\x06locals\x18\x03 \x03(\tR\x06locals\x12\x1a\n" +
+	"\bmetadata\x18\x04 \x03(\tR\bmetadata\x12/\n" +
+	"\x13metadata_namespaces\x18\x05 \x03(\tR\x12metadataNamespaces\"\xe1\x01\n" +
 	"\x05Guard\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12;\n" +
 	"\ainbound\x18\x02 \x01(\v2!.steppe.plugins.network.v1.FilterR\ainbound\x12=\n" +
 	"\boutbound\x18\x03 \x01(\v2!.steppe.plugins.network.v1.FilterR\boutbound\x12\x16\n" +
 	"\x06routed\x18\x04 \x03(\rR\x06routed\x12\x16\n" +
-	"\x06remote\x18\x05 \x01(\fR\x06remote\"E\n" +
+	"\x06remote\x18\x05 \x01(\fR\x06remote\x12\x1c\n" +
+	"\tpublished\x18\x06 \x03(\tR\tpublished\"E\n" +
 	"\x06Filter\x12;\n" +
-	"\x05rules\x18\x01 \x03(\v2%.steppe.plugins.network.v1.FilterRuleR\x05rules\"\x88\x01\n" +
+	"\x05rules\x18\x01 \x03(\v2%.steppe.plugins.network.v1.FilterRuleR\x05rules\"\xa4\x01\n" +
 	"\n" +
 	"FilterRule\x12\x10\n" +
 	"\x03set\x18\x01 \x01(\x05R\x03set\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\tR\x05range\x12\x16\n" +
 	"\x06except\x18\x03 \x03(\tR\x06except\x12:\n" +
-	"\x05ports\x18\x04 \x03(\v2$.steppe.plugins.network.v1.PortRangeR\x05ports\"Q\n" +
+	"\x05ports\x18\x04 \x03(\v2$.steppe.plugins.network.v1.PortRangeR\x05ports\x12\x1a\n" +
+	"\bmachines\x18\x05 \x01(\bR\bmachines\"Q\n" +
 	"\tPortRange\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\rR\x05first\x12\x12\n" +

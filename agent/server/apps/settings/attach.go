@@ -9,12 +9,12 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
-	"github.com/steppe-project/steppe/agent/server/traffic/netpolicy"
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
@@ -134,7 +134,7 @@ func (d *draft) link(ctx context.Context, units []apps.Unit, r *apps.NewDatabase
 		seq.AddOnce(&d.intent.Gates, r.Name)
 	}
 	for _, u := range units {
-		switch why, _ := netpolicy.Outside(u.Group); {
+		switch why, _ := reach.Outside(u.Group); {
 		case verdict.IsDatabase(u.Job):
 			return invalid("%s is a database, and not an app that uses one", u.Name())
 		case why != "" && d.snap.MeshConfig().InUse():

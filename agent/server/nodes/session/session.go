@@ -298,10 +298,10 @@ func (s *session) take() []msg.NodeDown {
 // policyIndex returns the value for NodeAssign.PolicyIndex. It is 0 if the hub sends no catalogue, because
 // the node would wait forever for the network policies.
 func (s *session) policyIndex(snap *state.Snapshot) uint64 {
-	if s.hub.cfg.Catalog == nil || !snap.HasNetworkPolicies() {
+	if s.hub.cfg.Catalog == nil {
 		return 0
 	}
-	return snap.TableIndex(state.TableNetworkPolicies)
+	return snap.PolicyIndex()
 }
 
 // FullSet returns all allocations assigned to a node.

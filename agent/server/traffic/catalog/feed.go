@@ -5,7 +5,7 @@
 //   - A Follower gets the whole catalogue, then its changes in order. One that is too slow
 //     gets the whole again.
 //   - All followers share the same updates, and have no goroutine.
-//   - A cluster without services and without a network sends one empty update.
+//   - A cluster without services, dynamic ports and a network sends one update, which has only the boundaries.
 //
 // Example:
 //
@@ -29,6 +29,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
@@ -91,6 +92,8 @@ type setup struct {
 	used bool
 	// logins is set while a route has a login.
 	logins    bool
+	filters   bool
+	level     feature.Level
 	addresses string
 	// network points to the row in the state, so every write of that row counts as a change, even one that restores old values.
 	// That is needed because a node may have received the full catalogue while the network was briefly on.
@@ -102,6 +105,8 @@ func setupOf(snap *state.Snapshot) setup {
 		used:    lastChange(snap, contents) > 0 || snap.MeshConfig().Active(),
 		network: snap.MeshConfig(),
 		logins:  snap.HasLogins(),
+		filters: snap.FiltersInstances(),
+		level:   snap.FeatureLevel(),
 	}
 	if n := snap.ServiceNetwork(); n != nil {
 		s.addresses = n.Range
@@ -112,21 +117,21 @@ func setupOf(snap *state.Snapshot) setup {
 // follow has the full catalogue sent to every node again, and then distributes changes until the settings in setup change or
 // the subscription fails.
 func (f *Feed) follow(ctx context.Context) error {
-	tables := slices.Concat(contents, meshTables, []state.Table{state.TableServiceNetwork, state.TableNodes, state.TableConfig})
-	guarded, logins := f.store.Snapshot().HasNetworkPolicies(), f.store.Snapshot().HasLogins()
+	tables := slices.Concat(contents, meshTables, []state.Table{state.TableServiceNetwork, state.TableNodes, state.TableConfig}, boundaryTables)
+	guarded, logins := f.store.Snapshot().FiltersInstances(), f.store.Snapshot().HasLogins()
 	if guarded {
-		tables = append(tables, instanceTables...)
+		tables = append(tables, state.TableAllocs)
 	}
 	if logins {
 		tables = slices.Compact(slices.Sorted(slices.Values(append(tables, loginTables...))))
 	}
 	snap, sub := f.store.Subscribe(tables...)
 	defer sub.Close()
-	if snap.HasNetworkPolicies() != guarded || snap.HasLogins() != logins {
+	if snap.FiltersInstances() != guarded || snap.HasLogins() != logins {
 		return nil
 	}
 	now := setupOf(snap)
-	demand := demandOf(snap)
+	demand, used := demandOf(snap), now.used || hasDynamicPorts(snap)
 	f.begin(snap)
 	for news := true; ; {
 		pause := minPause
@@ -137,10 +142,10 @@ func (f *Feed) follow(ctx context.Context) error {
 			return ctx.Err()
 		}
 		changes, err := sub.Next(ctx)
-		if err != nil || setupOf(f.store.Snapshot()) != now || !demand.follow(changes) {
+		if err != nil || setupOf(f.store.Snapshot()) != now || !demand.follow(changes) || !used && addsDynamicPorts(changes) {
 			return err
 		}
-		news = now.used && f.add(changes, updateOf(changes, now, f.store.Snapshot(), demand))
+		news = used && f.add(changes, updateOf(changes, now, f.store.Snapshot(), demand))
 	}
 }
 
@@ -170,7 +175,7 @@ func (f *Feed) add(changes []state.Change, parts []*msg.CatalogUpdate) bool {
 	}
 	for _, u := range parts {
 		f.recent, f.rows = append(f.recent, u), f.rows+rowsOf(u)
-		if len(u.Instances) > 0 || u.Logins != nil {
+		if len(u.Instances)+len(u.Jobs) > 0 || u.Logins != nil {
 			f.whole = nil // invalidate explicitly: the indexes of their tables also change for other reasons
 		}
 	}

@@ -10,15 +10,12 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
-// instanceTables are part of the service catalogue only while a network policy exists.
-var instanceTables = []state.Table{state.TableAllocs, state.TableNamespaces}
-
 // demand tracks which information about instances the network policies need.
 type demand struct {
-	policies int
 	// How many policies read each label of instances, and of namespaces.
 	labels, namespaceLabels map[string]int
 }
@@ -37,8 +34,6 @@ func (d *demand) count(p *policy.Policy, by int) (changed bool) {
 	if p == nil {
 		return false
 	}
-	changed = d.policies == 0 || d.policies+by == 0
-	d.policies += by
 	add := func(counts map[string]int, keys map[string]bool) {
 		for key := range keys {
 			changed = changed || counts[key] == 0 || counts[key]+by == 0
@@ -63,7 +58,7 @@ func (d *demand) follow(changes []state.Change) bool {
 			}
 		case state.TableNamespaces:
 			before, after := state.Rows[tenancy.Namespace](c)
-			if !maps.Equal(d.labelsOf(before), d.labelsOf(after)) {
+			if !maps.Equal(d.labelsOf(before), d.labelsOf(after)) || exceptionsOf(before) != exceptionsOf(after) {
 				return false
 			}
 		}
@@ -78,14 +73,13 @@ func (d *demand) labelsOf(n *tenancy.Namespace) map[string]string {
 	return policy.Keep(func(key string) bool { return d.namespaceLabels[key] > 0 }, n.Meta)
 }
 
-// policies adds all network policies. If there is at least one, it also adds the instances.
+// policies adds all network policies, and the instances if nodes need them.
 func (b *builder) policies() {
-	index := b.snap.TableIndex(state.TableNetworkPolicies)
-	b.parts[0].PolicyIndex = index
+	index := b.snap.PolicyIndex()
 	for p := range b.snap.NetworkPolicies(state.Range{}) {
 		b.policy(index, nil, p)
 	}
-	if b.demand.policies == 0 {
+	if !b.snap.FiltersInstances() {
 		return
 	}
 	for a := range b.snap.Allocs(state.Range{}) {
@@ -103,7 +97,7 @@ func (b *builder) policy(index uint64, before, after *policy.Policy) {
 
 func (b *builder) instance(before, after *model.Allocation) {
 	was, is := addressesOf(before), addressesOf(after)
-	if slices.Equal(was, is) && (len(is) == 0 || before.Job == after.Job && before.Pod == after.Pod) {
+	if slices.Equal(was, is) && (len(is) == 0 || before.Job == after.Job && before.Pod == after.Pod && sameRoutes(before, after)) {
 		return
 	}
 	row := &policy.Instance{AllocID: cmp.Or(after, before).ID}
@@ -118,6 +112,10 @@ func (b *builder) instance(before, after *model.Allocation) {
 	b.extra += row.Msgsize() / bytesPerRow
 }
 
+func sameRoutes(a, b *model.Allocation) bool {
+	return slices.EqualFunc(a.Services, b.Services, func(a, b *model.AllocService) bool { return a.Route == b.Route })
+}
+
 // addressesOf returns the addresses at which rules match an allocation, which may be nil.
 func addressesOf(a *model.Allocation) []string {
 	if a == nil || a.Job == nil || a.ClientTerminal() {
@@ -127,7 +125,12 @@ func addressesOf(a *model.Allocation) []string {
 }
 
 func (b *builder) describe(a *model.Allocation) *policy.Instance {
-	i := policy.InstanceOf(a, a.Job, func(key string) bool { return b.demand.labels[key] > 0 })
+	i := reach.Instance(a, a.Job, func(key string) bool { return b.demand.labels[key] > 0 })
 	i.NamespaceLabels = b.demand.labelsOf(b.snap.Namespace(a.Namespace))
+	for _, p := range reach.Ports(a, a.Job) {
+		if p.Asks == reach.Cluster || p.Asks == reach.Network {
+			i.Private = append(i.Private, uint16(p.Host))
+		}
+	}
 	return i
 }

@@ -40,6 +40,7 @@ type builder struct {
 
 func rowsOf(u *msg.CatalogUpdate) int {
 	rows := len(u.Addresses) + len(u.Endpoints) + len(u.Nodes) + len(u.Routes) + len(u.Certificates) + len(u.Peers) + len(u.Policies) + len(u.Instances)
+	rows += len(u.Jobs)
 	if u.Logins != nil {
 		rows += len(u.Logins.Members)
 	}
@@ -64,7 +65,8 @@ func wholeOf(snap *state.Snapshot) []*msg.CatalogUpdate {
 	now := setupOf(snap)
 	b := builder{index: snap.Index(), mesh: now.network.Active(), snap: snap, demand: demandOf(snap)}
 	b.part().Full, b.part().Range = true, now.addresses
-	if !now.used {
+	b.part().Boundaries, b.part().PolicyIndex = snap.Boundaries(), snap.PolicyIndex()
+	if !now.used && !hasDynamicPorts(snap) {
 		return b.parts
 	}
 	for a := range snap.AllServiceAddresses() {
@@ -81,6 +83,9 @@ func wholeOf(snap *state.Snapshot) []*msg.CatalogUpdate {
 	}
 	b.ingress(snap)
 	b.policies()
+	for job := range snap.Jobs(state.Range{}) {
+		b.job(nil, job)
+	}
 	if now.logins {
 		b.logins().Keys = identity.PublicKeys(snap)
 		b.allTeammates()
@@ -118,6 +123,8 @@ func updateOf(changes []state.Change, now setup, snap *state.Snapshot, d *demand
 		case state.TableNetworkPolicies:
 			before, after := state.Rows[policy.Policy](&c)
 			b.policy(c.Index, before, after)
+		case state.TableJobs:
+			b.job(state.Rows[model.Job](&c))
 		case state.TableAllocs:
 			b.instance(state.Rows[model.Allocation](&c))
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/reach"
 )
 
 // defaultVirtualPort is the port at a service's address if the job gives no number.
@@ -31,6 +32,7 @@ type end struct {
 	group *model.TaskGroup
 	// self describes the group's instance. Unlike End.Instance, it is also set if the group is outside the cluster's network.
 	self    *policy.Instance
+	target  *reach.Target
 	outside string
 	// alloc is the allocation that was named, or else a live one of the group if there is any.
 	alloc *model.Allocation
@@ -42,15 +44,17 @@ func (v *View) groupEnd(job *model.Job, g *model.TaskGroup) *end {
 	a := &model.Allocation{Namespace: job.Namespace, JobID: job.ID, TaskGroup: g.Name}
 	if live := seq.Find(v.snap.AllocsByJob(job.Namespace, job.ID), func(a *model.Allocation) bool { return !a.Terminal() }); live != nil {
 		a.Pod = live.Pod // one pod stands for its workload, whose job has no Services
+	} else if v.snap.ObjectOfJob(job.Namespace, cmp.Or(job.ParentID, job.ID)) != nil {
+		a.Pod = &model.AllocPod{}
 	}
 	return v.newEnd(a, job, job.ID+"."+g.Name)
 }
 
 func (v *View) newEnd(a *model.Allocation, job *model.Job, name string) *end {
-	e := &end{namespace: a.Namespace, name: name, job: job, group: job.Group(a.TaskGroup), self: v.instance(a, job)}
-	var whole bool
-	e.outside, whole = Outside(e.group)
-	if !whole {
+	e := &end{namespace: a.Namespace, name: name, job: job, group: job.Group(a.TaskGroup), target: v.target(a, job)}
+	e.self = e.target.Instance
+	e.outside, e.Machine = reach.Outside(e.group)
+	if !e.Machine {
 		e.Instance = e.self
 	}
 	return e

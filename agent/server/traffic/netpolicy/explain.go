@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/reach"
 )
 
 // maxConnections bounds the pairs of groups in one explanation.
@@ -90,9 +91,11 @@ func (x *explaining) add(from, to *end, asked policy.Ports) {
 		x.note("the cluster's network is off, so a port that %s does not declare works only within its node", to.name)
 	}
 	x.noteTunnels(from, to)
+	x.noteName(from, to)
 	c := &policy.Connection{Protocol: asked.Protocol, Port: port}
 	c.From = x.judge(from, to, policy.Outbound, c)
 	c.To = x.judge(to, from, policy.Inbound, c)
+	x.judgeMetadata(from, to, c)
 	if inside := to.published(port); inside != 0 {
 		x.note("%d is the published number of port %d of %s, which is the one that rules and other instances use", port, inside, to.name)
 		for _, v := range []policy.Verdict{c.From, c.To} {
@@ -102,6 +105,35 @@ func (x *explaining) add(from, to *end, asked policy.Ports) {
 		}
 	}
 	x.keep(c)
+}
+
+// noteName says by which name a service must be called, if its bare name does not do.
+func (x *explaining) noteName(from, to *end) {
+	if from.job == nil || to.service == "" || x.boundaries() == nil {
+		return
+	}
+	networks := reach.NameNetworks(to.job)
+	isShared := func(network string) bool { return slices.Contains(networks, network) }
+	switch {
+	case from.namespace != to.namespace:
+		x.note("from another namespace, call it %s.%s.svc", to.service, to.namespace)
+	case networks == nil || slices.ContainsFunc(reach.Networks(from.job), isShared):
+	case isShared(reach.Shared):
+		x.note("a bare name resolves only within the networks of %s: call it %s.%s.svc", from.name, to.service, to.namespace)
+	default:
+		x.note("the bare name %s resolves only on its networks, which are %s", to.service, strings.Join(networks, ", "))
+	}
+}
+
+// judgeMetadata refuses an instance's connection to a cloud's metadata service, unless its namespace may.
+func (x *explaining) judgeMetadata(from, to *end, c *policy.Connection) {
+	const dnsPort = 53
+	b := x.boundaries()
+	if from.Instance == nil || b == nil || !model.IsMetadata(to.Address) || c.Port == dnsPort || slices.Contains(b.Metadata, from.namespace) {
+		return
+	}
+	c.From = policy.Verdict{Namespace: from.namespace, Name: from.name, Shut: fmt.Sprintf(
+		"clouds hand out the machine's credentials there. An administrator opens that with: steppe namespace apply -cloud-metadata %s", from.namespace)}
 }
 
 func (x *explaining) keep(c *policy.Connection) {
@@ -115,9 +147,13 @@ func (x *explaining) judge(own, other *end, d policy.Direction, c *policy.Connec
 	if out.Open = x.whyOpen(own, other, d); out.Open != "" {
 		return out
 	}
-	policies, rules := x.restrictions(own.Instance, d)
+	policies, rules := x.restrictions(own, d)
 	x.noteLimits(own, other, d, rules)
 	for _, r := range rules {
+		if r.Machines && other.matches(r, d, c) {
+			out.Open = "it admits the programs on the cluster's machines"
+			return out
+		}
 		if other.matches(r, d, c) {
 			out.Policies = []string{r.Policy.Name}
 			out.Rule = r.Source
@@ -127,6 +163,11 @@ func (x *explaining) judge(own, other *end, d policy.Direction, c *policy.Connec
 	out.Allowed = false
 	out.Policies = seq.Map(policies, func(p *policy.Policy) string { return p.Name })
 	out.Rule = lift(own, other, c)
+	for _, r := range rules {
+		if isDefault := r.Policy.CreateIndex == 0; isDefault && !r.Machines {
+			out.Keep = append(out.Keep, r.Source)
+		}
+	}
 	return out
 }
 
@@ -141,7 +182,7 @@ func (v *View) whyOpen(own, other *end, d policy.Direction) string {
 		own.group == other.group && own.self.AllocID == "" && own.job == other.job && own.single():
 		return "both ends are one allocation"
 	}
-	if policies, _ := v.restrictions(own.Instance, d); len(policies) == 0 {
+	if policies, _ := v.restrictions(own, d); len(policies) == 0 {
 		return fmt.Sprintf("no policy restricts its %s connections", d)
 	}
 	return ""

@@ -44,7 +44,7 @@ func (v *View) openPorts(own, other *end, d policy.Direction) []policy.Ports {
 	if own.Instance == nil {
 		return allPorts
 	}
-	policies, rules := v.restrictions(own.Instance, d)
+	policies, rules := v.restrictions(own, d)
 	if len(policies) == 0 {
 		return allPorts
 	}

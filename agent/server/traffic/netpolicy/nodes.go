@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/model/ipv6"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/reach"
 )
 
 // nodeAt returns the node that has an address, preferably a ready one, or nil.
@@ -29,7 +30,7 @@ func (v *View) nodeAt(address netip.Addr) (found *model.Node) {
 // callsFrom marks an end of a connection as a caller on a node's host network. For traffic through the WireGuard tunnel, an
 // address range matches such a caller by the node's advertised address and by its tunnel address.
 func (v *View) callsFrom(e *end, n *model.Node) *end {
-	e.node = n
+	e.node, e.Machine = n, true
 	if p := v.snap.MeshPeer(n.ID); p != nil && v.snap.MeshConfig().InUse() {
 		e.advertised, _ = netip.ParseAddr(p.Address) // an invalid address matches no range
 		e.tunnel = p.NodeAddress()
@@ -39,7 +40,7 @@ func (v *View) callsFrom(e *end, n *model.Node) *end {
 
 // matches reports whether a rule of the opposite end allows a connection with e.
 func (e *end) matches(r *policy.Rule, d policy.Direction, c *policy.Connection) bool {
-	if d == policy.Inbound && e.tunnel.IsValid() {
+	if d == policy.Inbound && e.tunnel.IsValid() && !r.Machines {
 		return r.Allows(policy.End{Address: e.advertised}, c.Protocol, c.Port) || r.Allows(policy.End{Address: e.tunnel}, c.Protocol, c.Port)
 	}
 	return r.Allows(e.End, c.Protocol, c.Port)
@@ -120,7 +121,15 @@ func (x *explaining) addThrough(from, at *end, to entrance, asked policy.Ports) 
 		x.add(from, to.end, policy.Ports{Protocol: asked.Protocol, First: to.port})
 		return
 	}
-	client := &end{End: policy.End{Address: from.Address}, name: from.name}
+	asks := reach.Everybody
+	if i := slices.IndexFunc(to.target.Ports, func(p reach.Port) bool { return p.Host == int(asked.First) }); i >= 0 {
+		asks = to.target.Ports[i].Asks
+	}
+	if from.Instance != nil && asks != reach.Everybody && x.rules(to.namespace, to.alloc.NodeID).AdmitsMachines(to.self) { // the caller's node judges
+		x.add(from, to.end, policy.Ports{Protocol: asked.Protocol, First: to.port})
+		return
+	}
+	client := &end{End: policy.End{Address: from.Address, Machine: true}, name: from.name} // as all who have passed a node's port
 	if from.Instance != nil {
 		client.Address = x.nodeAddress(home)
 		x.note("the port sees the address of the caller's node, which only a cidr matches")
@@ -129,6 +138,10 @@ func (x *explaining) addThrough(from, at *end, to entrance, asked policy.Ports) 
 	c.From = x.judge(from, at, policy.Outbound, c)
 	c.Port = to.port
 	c.To = x.judge(to.end, client, policy.Inbound, c)
+	if asks == reach.Cluster && from.self == nil && !from.Machine {
+		c.To = policy.Verdict{Namespace: to.namespace, Name: to.name,
+			Shut: "a dynamic port admits only the cluster's nodes. Give the service a route, a node_port or a static port"}
+	}
 	if to.alloc.NodeID != at.node.ID {
 		node := x.callsFrom(&end{End: at.End, name: at.name}, at.node)
 		x.note("%s is on another node, so its rules must admit both the client and %s", to.name, at.name)

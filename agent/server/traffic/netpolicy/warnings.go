@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/reach"
 )
 
 // maxWarnings bounds the warnings of one kind.
@@ -34,7 +35,7 @@ func (v *View) Status(p *policy.Policy) *policy.Status {
 		if a.ClientTerminal() || a.Job.Group(a.TaskGroup) == nil || !subject.Matches(v.instance(a, a.Job)) {
 			continue
 		}
-		why, _ := Outside(a.Job.Group(a.TaskGroup))
+		why, _ := reach.Outside(a.Job.Group(a.TaskGroup))
 		s.Instances = append(s.Instances, &policy.Selected{AllocID: a.ID, Name: a.Name, NodeName: a.NodeName, Unguarded: why})
 		if why == "" {
 			continue
@@ -73,13 +74,13 @@ func (v *View) JobWarnings(job *model.Job) []string {
 		if p := v.BarsFailover(job, g); p != nil {
 			warnings = append(warnings, noFailover(job, g, p))
 		}
-		why, _ := Outside(g)
+		why, _ := reach.Outside(g)
 		if why == "" {
 			continue
 		}
 		self := v.groupEnd(job, g).self
-		inbound, _ := v.restrictions(self, policy.Inbound)
-		outbound, _ := v.restrictions(self, policy.Outbound)
+		inbound, _ := v.written(job.Namespace).For(self, policy.Inbound)
+		outbound, _ := v.written(job.Namespace).For(self, policy.Outbound)
 		if all := slices.Concat(inbound, outbound); len(all) > 0 {
 			warnings = append(warnings, fmt.Sprintf("network policy %q does not guard group %q: %s", all[0].Name, g.Name, why))
 		}
@@ -93,7 +94,7 @@ func (v *View) BarsFailover(job *model.Job, g *model.TaskGroup) *policy.Policy {
 	if !g.HasFailover() {
 		return nil
 	}
-	if inbound, _ := v.restrictions(v.groupEnd(job, g).self, policy.Inbound); len(inbound) > 0 {
+	if inbound, _ := v.written(job.Namespace).For(v.groupEnd(job, g).self, policy.Inbound); len(inbound) > 0 {
 		return inbound[0]
 	}
 	return nil

@@ -1,6 +1,10 @@
 // Namespaces, quotas, and who may do what.
 
 export interface Namespace {
+  Open?: boolean;
+  Closed?: boolean;
+  ReachesAll?: boolean;
+  CloudMetadata?: boolean;
   Name: string;
   Description: string;
   Quota: string;

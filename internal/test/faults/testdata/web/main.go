@@ -2,6 +2,7 @@
 // other services on request.
 //
 //	web PORT [RESOLVER]
+//	web ask ADDRESS...    print the addresses that answer
 package main
 
 import (
@@ -30,6 +31,18 @@ const maxInFlight = 2
 func main() {
 	fmt.Print(os.Getenv("GREETING"))
 	if len(os.Args) == 1 { // when run as a health probe, just succeed
+		return
+	}
+	if os.Args[1] == "ask" {
+		var wg sync.WaitGroup
+		for _, address := range os.Args[2:] {
+			wg.Go(func() {
+				if _, err := ask("tcp", address, 1500*time.Millisecond); err == nil {
+					fmt.Println(address)
+				}
+			})
+		}
+		wg.Wait()
 		return
 	}
 	if len(os.Args) > 2 {

@@ -2,6 +2,7 @@
   import { path, url } from '../../api/client';
   import type { InstanceRow } from '../../api/cluster';
   import { isLive, tasksOf, type Allocation, type Check, type TaskUsage } from '../../api/instances';
+  import { readReach, whoIs } from '../../api/reach';
   import { merge } from '../../api/usage';
   import { printable } from '../../lib/bytes';
   import { bytes, bytesPerSecond, megabyte, megahertz, shortID } from '../../lib/format';
@@ -36,6 +37,8 @@
   const cpu = $derived(reserved.reduce((sum, task) => sum + task.Cpu.CpuShares, 0));
   const memory = $derived(reserved.reduce((sum, task) => sum + task.Memory.MemoryMB, 0) * megabyte);
   const ports = $derived(allocation.AllocatedResources?.Shared.Ports ?? []);
+  const reach = readReach(() => isLive(row) && row);
+  const circles = $derived([...new Set(reach.all.map((each) => (each.At ? `${whoIs(each)} at ${each.At}` : whoIs(each))))]);
   const results = $derived(Object.entries(checks.data ?? {}));
 </script>
 
@@ -123,6 +126,7 @@
           ['Node', row.NodeName, session.mayOn('Node', 'read') ? links.node(row.NodeID) : undefined],
           ['Address', isLive(row) && allocation.NetworkStatus?.Address],
           ['Ports', isLive(row) && ports.length > 0 && published],
+          ['Reached by', circles.join('; ')],
           ['Created', created],
           ['Stopped because', row.DesiredStatus !== 'run' && allocation.DesiredDescription],
           ['Replaces', shortID(allocation.PreviousAllocation), links.instance(allocation.PreviousAllocation)],

@@ -26,10 +26,14 @@
   const jobsIn = ({ Name }: Namespace) =>
     session.may(Name, 'read-job') ? jobs.data?.filter((job) => job.Namespace === Name).length : undefined;
 
-  function rulesOf({ Capabilities: rules, Meta }: Namespace): string {
+  function rulesOf({ Capabilities: rules, Meta, Open, Closed, ReachesAll, CloudMetadata }: Namespace): string {
     const level = Meta?.['pod-security.kubernetes.io/enforce'];
     const list = (label: string, names?: string[]) => names && `${label}: ${names.join(', ')}`;
     const parts = [
+      Open && 'open to all namespaces',
+      Closed && 'closed',
+      ReachesAll && 'reaches all namespaces',
+      CloudMetadata && 'reaches the cloud’s metadata',
       level && `Pod Security: ${level}`,
       rules?.NoRoot && 'no root',
       rules?.UserNamespaces && 'user namespaces',

@@ -1,0 +1,71 @@
+package catalog
+
+import (
+	"cmp"
+	"reflect"
+	"slices"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/reach"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+// boundaryTables are those from which the boundaries and the networks of names are derived.
+var boundaryTables = []state.Table{state.TableNamespaces, state.TableJobs}
+
+// exceptionsOf returns what a namespace, which may be nil, adds to reach.Boundaries.
+func exceptionsOf(n *tenancy.Namespace) [3]bool {
+	if n == nil {
+		return [3]bool{}
+	}
+	return [3]bool{n.Open, n.ReachesAll, n.CloudMetadata}
+}
+
+func (b *builder) job(before, after *model.Job) {
+	if before != nil && after != nil && before.Version == after.Version {
+		return
+	}
+	row := b.namesOf(cmp.Or(after, before), after)
+	if !reflect.DeepEqual(row, b.namesOf(cmp.Or(after, before), before)) {
+		u := b.part()
+		u.Jobs = append(u.Jobs, row)
+	}
+}
+
+// namesOf returns the row of a job as it is in one version, which may be nil.
+func (b *builder) namesOf(job, version *model.Job) *msg.CatalogJob {
+	row := &msg.CatalogJob{Namespace: job.Namespace, ID: job.ID}
+	if job.ParentID != "" || b.snap.ObjectOfJob(job.Namespace, job.ID) != nil {
+		return row
+	}
+	if row.Services = version.ServiceNames(); len(row.Services) == 0 {
+		return row
+	}
+	row.Networks = reach.NameNetworks(version)
+	for _, g := range version.TaskGroups {
+		ports := reach.Ports(&model.Allocation{TaskGroup: g.Name}, version)
+		row.Public = row.Public || slices.ContainsFunc(ports, func(p reach.Port) bool { return p.Asks == reach.Everybody })
+	}
+	return row
+}
+
+// hasDynamicPorts reports whether any job has a port that admits only nodes, which must then know each other's addresses.
+func hasDynamicPorts(snap *state.Snapshot) bool {
+	return seq.Any(snap.Jobs(state.Range{}), hasDynamicPort)
+}
+
+func addsDynamicPorts(changes []state.Change) bool {
+	return slices.ContainsFunc(changes, func(c state.Change) bool {
+		job, _ := c.After.(*model.Job)
+		return c.Table == state.TableJobs && job != nil && hasDynamicPort(job)
+	})
+}
+
+func hasDynamicPort(job *model.Job) bool {
+	return slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool {
+		return slices.ContainsFunc(g.Ports(), func(p model.GroupPort) bool { return !p.Static })
+	})
+}
