@@ -3,6 +3,7 @@ package admit
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/routing"
 )
 
 // checkRegions refuses a multiregion block that the command line has not expanded, and a failover to a region that nobody knows.
@@ -38,14 +40,43 @@ func failoverRegions(job *model.Job) (names []string) {
 	return slices.Compact(names)
 }
 
+// publicFailovers names the services with a failover whose port would be at a public address. Each region knows only its own.
+func publicFailovers(snap *state.Snapshot, job *model.Job) (out []string) {
+	for _, g := range job.TaskGroups {
+		for _, s := range g.EachService {
+			i := slices.IndexFunc(g.Ports(), func(p model.GroupPort) bool { return p.Label == s.PortLabel })
+			if len(s.Failover) == 0 || i < 0 {
+				continue
+			}
+			isPublic := func(n *model.Node) bool {
+				return (job.NodePool == model.AllNodePool || job.NodePool == n.NodePool) && hasPublicAddress(n, g.Ports()[i].HostNetwork)
+			}
+			if n := seq.Find(snap.Nodes(state.Range{}), isPublic); n != nil {
+				out = append(out, fmt.Sprintf("service %q: no region fails over to its instances at public addresses, as on node %s, because those "+
+					"connections would not be encrypted. Give port %q the host_network of a private network or a VPN", s.Name, n.Name, s.PortLabel))
+			}
+		}
+	}
+	return out
+}
+
+func hasPublicAddress(n *model.Node, hostNetwork string) bool {
+	for _, network := range cmp.Or(n.NodeResources, &model.NodeResources{}).NodeNetworks {
+		for _, a := range network.Addresses {
+			if address, err := netip.ParseAddr(a.Address); err == nil && cmp.Or(a.Alias, "default") == cmp.Or(hostNetwork, "default") {
+				return routing.PublicAddress(address) // a port gets the first address
+			}
+		}
+	}
+	return false
+}
+
 // regionWarnings compares a job with the version that it replaces, which may be nil.
 func regionWarnings(snap *state.Snapshot, job, now *model.Job) (out []string) {
 	elsewhere := func(names []string) string {
 		return strings.Join(seq.Select(names, func(name string) bool { return name != job.Region }), ", ")
 	}
-	if names := elsewhere(failoverRegions(job)); names != "" {
-		out = append(out, fmt.Sprintf("job %q: connections that fail over to %s go to published ports there, and Steppe does not encrypt them", job.ID, names))
-	}
+	out = publicFailovers(snap, job)
 	if now != nil && len(job.Multiregion.Names()) > max(1, len(now.Multiregion.Names())) {
 		for ref := range images.Refs(now) {
 			name := images.Canonical(ref)

@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/regions"
+	"github.com/steppe-project/steppe/model/routing"
 )
 
 const (
@@ -36,7 +37,7 @@ func (h *Handlers) endpoints(_ context.Context, r *msg.EndpointsRequest) (*msg.E
 		f := regions.Failover{Namespace: id.Namespace, Name: id.ID, Region: h.cfg.Region}
 		byPort := map[int]int{}
 		for i := range snap.Registrations(id.Namespace, id.ID) {
-			if byPort[i.Route.VirtualPort] < maxEndpoints && i.Ready() && !i.Canary && published(snap, i) {
+			if byPort[i.Route.VirtualPort] < maxEndpoints && i.Ready() && !i.Canary && published(snap, i) && !isPublic(i.Route.Remote) {
 				byPort[i.Route.VirtualPort]++
 				f.Endpoints = append(f.Endpoints, regions.Endpoint{
 					ID: i.ID, JobID: i.JobID, Address: i.Route.Remote, VirtualPort: i.Route.VirtualPort, Weight: i.Route.Weight, NodePort: i.Route.NodePort,
@@ -61,6 +62,13 @@ func published(snap *state.Snapshot, i *model.ServiceRegistration) bool {
 	return slices.ContainsFunc(a.AllocatedResources.Shared.Ports, func(p model.PortMapping) bool {
 		return p.Value == int(at.Port()) && p.HostIP == at.Addr().String()
 	})
+}
+
+// isPublic reports whether connections to an instance's address and port would cross the internet. Nothing encrypts those between
+// regions, so no service fails over to such an address.
+func isPublic(address string) bool {
+	at, err := netip.ParseAddrPort(address)
+	return err == nil && routing.PublicAddress(at.Addr().Unmap())
 }
 
 // wishes returns the regions to which each service fails over. A group that sleeps gets none, or no request would wake it.
@@ -142,10 +150,14 @@ func (h *Handlers) askRegions(ctx context.Context, snap *state.Snapshot, wishes 
 	calls.Wait()
 }
 
+// newAnswer does not rely on the other region to leave out its public addresses.
 func newAnswer(services []regions.Failover) *answer {
 	a := &answer{at: time.Now(), services: map[model.NamespacedID]regions.Failover{}}
 	for _, f := range services {
-		a.services[model.NamespacedID{Namespace: f.Namespace, ID: f.Name}] = f
+		f.Endpoints = seq.Select(f.Endpoints, func(e regions.Endpoint) bool { return !isPublic(e.Address) })
+		if len(f.Endpoints) > 0 {
+			a.services[model.NamespacedID{Namespace: f.Namespace, ID: f.Name}] = f
+		}
 	}
 	return a
 }

@@ -356,6 +356,12 @@ func TestFailoverTakesTheFirstRegionThatServes(t *testing.T) {
 	expect("ap")
 	answers["ap"] = newAnswer(nil)
 	expect("")
+	for address, want := range map[string]string{
+		"10.0.0.1:80": "ap", "100.64.0.1:80": "ap", "[fd00::1]:80": "ap", "203.0.113.1:80": "", "[2001:db8::1]:80": "", "[::ffff:203.0.113.1]:80": "",
+	} {
+		answers["ap"] = newAnswer([]regions.Failover{{Namespace: "default", Name: "web", Region: "ap", Endpoints: []regions.Endpoint{{Address: address}}}})
+		expect(want)
+	}
 }
 
 func TestAGuardedGroupDoesNotFailOver(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
+	"github.com/steppe-project/steppe/model/routing"
 )
 
 // maxServiceProblems bounds the problems listed for a service. Even a thousand instances fail for only a few
@@ -134,8 +136,10 @@ func (d *describer) job(j *model.Job) {
 			if model.IsPodChecks(name) || g.BindsLate() && idle == nil {
 				continue
 			}
-			if p := d.failover(j, g, name, block); p != nil {
-				note(d.service(j.Namespace, name, j.ID), p)
+			for _, p := range []*insight.ServiceProblem{d.failover(j, g, name, block), d.unoffered(j, name, block)} {
+				if p != nil {
+					note(d.service(j.Namespace, name, j.ID), p)
+				}
 			}
 			if idle != nil {
 				note(d.service(j.Namespace, name, j.ID), idle)
@@ -160,7 +164,22 @@ func (d *describer) failover(j *model.Job, g *model.TaskGroup, name string, s *m
 	if p := netpolicy.NewView(context.Background(), d.snap).BarsFailover(j, g); p != nil {
 		return problem("remove the failover or the policy", "it cannot fail over, because another region cannot enforce network policy %q", p.Name)
 	}
-	return problem("run the service there, and publish its port", "it cannot fail over: no ready instance is offered by %s", strings.Join(others, ", "))
+	return problem("run the service there, with its port on a private network or a VPN that joins the regions",
+		"it cannot fail over: no ready instance at a private address is offered by %s", strings.Join(others, ", "))
+}
+
+// unoffered returns why other regions cannot fail over to the instances of a service, or nil.
+func (d *describer) unoffered(j *model.Job, name string, s *model.Service) *insight.ServiceProblem {
+	if len(s.Failover) == 0 {
+		return nil
+	}
+	for r := range d.snap.Registrations(j.Namespace, name) {
+		if at, err := netip.ParseAddrPort(r.Route.Remote); err == nil && routing.PublicAddress(at.Addr()) {
+			return problem("give its port the host_network of a private network or a VPN that joins the regions",
+				"no region fails over to its instances at public addresses, because those connections would not be encrypted")
+		}
+	}
+	return nil
 }
 
 // undeclared adds the services that no current job declares: instances of older job versions, and addresses that

@@ -141,7 +141,6 @@ func TestOneAppInThreeRegions(t *testing.T) {
 	s.says(true, "loaded", "image", "load", program+".tar")
 
 	s.says(true, `(?s)eu: .*runs: 1 of 1.*us: The image .* is copied.*runs: 2 of 2.*ap: .*runs: 1 of 1`, "run", "-var", "v=1", s.file)
-	s.says(true, "does not encrypt", "plan", "-var", "v=1", s.file)
 	s.failover()
 	s.says(false, `us: Not started`, "run", "-var", "v=2", "-var", "broken=eu", s.file)
 	s.runs("121 1 1")
