@@ -57,6 +57,10 @@ func checkLoginBackend(snap *state.Snapshot, e *routing.Entry, job *model.Job) e
 	if job.Stop {
 		return nil
 	}
+	isOpen := func(g *model.TaskGroup, port string) bool { return apps.Exposes(job, g, port) }
+	if !follows(snap, loginsAllowDynamicPorts) {
+		isOpen = apps.Publishes
+	}
 	for _, g := range job.TaskGroups {
 		owner, found := backendIn(snap, e, job, g)
 		switch {
@@ -64,7 +68,7 @@ func checkLoginBackend(snap *state.Snapshot, e *routing.Entry, job *model.Job) e
 		case apps.OutsideBridge(g, owner) != nil:
 			return model.Errorf(model.CodeInvalid, "the login of %s leads to service %q of job %q, which is not on the bridge network, so anybody "+
 				"gets past the login by connecting to its port. Put it on the bridge network, or take it out of the service", e.Host, e.Service, job.ID)
-		case apps.Publishes(g, apps.ListensAt(g, e.Port)) && !repos.IsSealed(snap.Namespace(job.Namespace)):
+		case isOpen(g, apps.ListensAt(g, e.Port)) && !repos.IsSealed(snap.Namespace(job.Namespace)):
 			return model.Errorf(model.CodeInvalid, "the login of %s leads to service %q of job %q, which publishes that port on its node, where "+
 				"anybody gets past the login. Remove the published port, or take the job out of the service", e.Host, e.Service, job.ID)
 		}

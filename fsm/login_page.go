@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -39,7 +40,7 @@ func (x *tx) requireLoginPage(e *routing.Entry) error {
 			"the login of %s is for teammates, and this cluster has no access control: see steppe acl bootstrap -help", e.Host)
 	case page == "":
 		return model.Errorf(model.CodeConflict, "the login of %s needs the login page, whose host name a route has: give it another, with %s", e.Host, choose)
-	case routing.IsLocalhost(page) && !routing.IsLocalhost(e.Host):
+	case reach.OfHost(page) == reach.Machines && reach.OfHost(e.Host) != reach.Machines:
 		return model.Errorf(model.CodeConflict, "the login of %s needs a host name for the cluster's login page: point one at the cluster, and run %s",
 			e.Host, choose)
 	}

@@ -77,6 +77,8 @@ const (
 	claimsGoToTrash
 	volumesGrowInPlace
 	oldVersionsReturnConfined
+	stoppedJobsKeepGuards
+	loginsAllowDynamicPorts
 )
 
 // since has the level from which each rule holds. Up to 0.4.0 a release had several levels, and an operator could stop at any.
@@ -148,6 +150,8 @@ var since = [...]feature.Level{
 	claimsGoToTrash:               56,
 	volumesGrowInPlace:            56,
 	oldVersionsReturnConfined:     57,
+	stoppedJobsKeepGuards:         57,
+	loginsAllowDynamicPorts:       57,
 }
 
 func follows(snap *state.Snapshot, r rule) bool { return snap.FeatureLevel() >= since[r] }

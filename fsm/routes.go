@@ -193,11 +193,15 @@ func jobsOf(entries []*routing.Entry) []model.NamespacedID {
 func (x *tx) putRoutes(namespace, id string, tagged []*routing.Entry) (changed bool) {
 	var entries []*routing.Entry
 	job := x.Job(namespace, id)
-	if routing.Publishes(job) {
+	keepsGuards := job != nil && job.Stop && job.ParentID == "" && x.follows(stoppedJobsKeepGuards)
+	if routing.Publishes(job) || keepsGuards {
 		entries = routing.Blocks(job)
 		if x.Txn.IngressSettings().Tags {
 			entries = append(entries, tagged...)
 		}
+	}
+	if keepsGuards { // so that the requests for those paths do not go to a broader route
+		return x.putEntries(namespace, id, seq.Select(entries, func(e *routing.Entry) bool { return e.Route.Guarded() }))
 	}
 	byHost := map[string][]*routing.Entry{}
 	for e := range x.RoutesOfJob(namespace, id) {
@@ -244,6 +248,9 @@ func (x *tx) completeRoute(e *routing.Entry) {
 	}
 	if e.Problem == "" && e.Host == "" {
 		x.generateHost(e)
+	}
+	if job := x.Job(e.Namespace, e.JobID); e.Problem == "" && job != nil && job.Stop {
+		e.Problem = routing.JobStopped
 	}
 	if e.Problem == "" {
 		e.Problem = x.routeConflict(e)
@@ -308,7 +315,7 @@ func (x *tx) requireRoutes(job *model.Job) error {
 		if err := x.requireLoginPage(e); err != nil {
 			return err
 		}
-		if e.Origin != "" || e.Served() || e.Route.Closed != "" {
+		if job.Stop || e.Origin != "" || e.Served() || e.Route.Closed != "" {
 			continue
 		}
 		code := model.CodeInvalid

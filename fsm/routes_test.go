@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -113,6 +114,48 @@ func TestRoutesFollowJobsAndSettings(t *testing.T) {
 	expect("a.com/=web", settings("", false))
 	expect("a.com/=web", tagged)
 	expect("", &fsm.DeregisterJob{Namespace: "default", ID: "web"})
+}
+
+func TestAStoppedJobKeepsItsGuards(t *testing.T) {
+	m := withIngress(t)
+	m.must(&fsm.FeatureLevel{Level: feature.Newest})
+	admin := func() *fsm.RegisterJob {
+		return routedJob("default", "admin", at("open.com", "/"), &model.Route{Hosts: []string{"a.com"}, Path: "/admin", Allow: []string{"10.0.0.1"}})
+	}
+	expect := func(want string, bodies ...fsm.Body) {
+		t.Helper()
+		m.must(bodies...)
+		var got []string
+		for e := range m.snap().RoutesOfJob("default", "admin") {
+			got = append(got, fmt.Sprint(e.Host, e.Route.Path, " ", e.Closes()))
+		}
+		if strings.Join(got, ", ") != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	expect("a.com/admin true", admin(), &fsm.DeregisterJob{Namespace: "default", ID: "admin"})
+	expect("open.com/ false, a.com/admin false", admin())
+	stopped := admin()
+	stopped.Job.Stop = true
+	expect("a.com/admin true", stopped, routedJob("other", "next", at("a.com", "/"))) // it claims no host
+	expect("", &fsm.DeregisterJob{Namespace: "default", ID: "admin", Purge: true})
+}
+
+func TestNamesThatADeployHasChosen(t *testing.T) {
+	m := withIngress(t)
+	template := routedJob("default", "notes", at("notes.x.org notes-api.x.org notes.a.com", "/"))
+	template.Job.TaskGroups[0].Tasks = []*model.Task{{Name: "t", Env: map[string]string{"SERVICE_URL_API": "http://notes-api.x.org"}}}
+	m.must(&fsm.IngressSettings{Settings: routing.Settings{Domain: "x.org"}}, template,
+		routedJob("default", "shop", at("shop.localhost www.localhost shop.x.org shop.a.com", "/")), routedJob("default", "auto", at("", "/")))
+	var got []string
+	for _, e := range m.snap().MarkedRoutes("default") {
+		if e.Generated {
+			got = append(got, e.Host)
+		}
+	}
+	if want := "auto.x.org notes.x.org notes-api.x.org shop.localhost"; strings.Join(got, " ") != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
 }
 
 func TestRoutesAnnounceTheirUsers(t *testing.T) {

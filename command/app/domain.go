@@ -8,6 +8,7 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/reach"
 )
 
 var domainAdd = &base.Command{
@@ -86,9 +87,12 @@ func (d *domainAdding) Run(ctx context.Context, o *base.IO, args []string) error
 	if err := d.send(ctx, o, args[0]); err != nil || d.change.DryRun || d.stored {
 		return err
 	}
-	if args[1] == apps.AutoHost {
+	switch {
+	case args[1] == apps.AutoHost:
 		o.Say("For its name: steppe domain list %s", base.Clean(args[0]))
-	} else {
+	case reach.OfHost(model.CanonicalHost(args[1])) == reach.Machines:
+		o.Say("%s works only on the cluster's own machines.", base.Clean(args[1]))
+	default:
 		o.Say("To check its address and certificate: steppe explain https://%s", base.Clean(args[1]))
 	}
 	return nil
@@ -148,6 +152,12 @@ func rulesOf(d apps.Domain) string {
 	}
 	if d.Team != nil {
 		rules = append(rules, "login for "+d.Team.Describe())
+	}
+	if d.TakesGuards {
+		rules = append(rules, "guarded like the other hosts")
+	}
+	if reach.OfHost(d.Host) == reach.Machines {
+		rules = append(rules, "only on the cluster's machines")
 	}
 	if d.Compress {
 		rules = append(rules, "compressed")

@@ -212,12 +212,13 @@ func (d *deployer) follow(ctx context.Context, o *base.IO, out *outcome) (err er
 		}
 	}
 	out.URLs, err = deploy.URLs(ctx, o.Client, out.ApplyResult)
-	local := func(url string) bool { return strings.Contains(url, ".localhost") }
-	if public := slices.DeleteFunc(slices.Clone(out.URLs), local); len(public) > 0 {
+	if public := slices.DeleteFunc(slices.Clone(out.URLs), route.IsForMachines); len(public) > 0 {
 		out.URLs = public
-	} else if len(out.URLs) > 0 && out.Release != nil && out.Release.Number == 1 {
+	} else if len(out.URLs) > 0 {
 		o.Say("This address works on the cluster's own machines. For others, deploy with -domain HOST.")
-		o.Say("For HTTPS there that browsers trust: steppe ingress set -email you@example.com")
+		if out.Release != nil && out.Release.Number == 1 {
+			o.Say("For HTTPS there that browsers trust: steppe ingress set -email you@example.com")
+		}
 	}
 	if len(out.URLs) == 0 {
 		return err

@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -74,7 +75,7 @@ func Explain(ctx context.Context, o *base.IO, text string, data base.DataOptions
 }
 
 func answers(s *routing.Status) bool {
-	return s.Served() && !s.AuthDown && (s.Ready > 0 || s.Idle || s.Route.Redirect != nil)
+	return !s.RefusesAll() && !s.AuthDown && (s.Ready > 0 || s.Idle || s.Route.Redirect != nil)
 }
 
 func (e *Explanation) print(o *base.IO, all *routing.List) {
@@ -93,11 +94,11 @@ func (e *Explanation) print(o *base.IO, all *routing.List) {
 
 func explain(all *routing.List, u *url.URL) *Explanation {
 	host := model.CanonicalHost(u.Hostname())
-	statuses := map[*routing.Entry]*routing.Status{}
+	statuses := map[string]*routing.Status{}
 	var entries []*routing.Entry
 	var refused []*routing.Status
 	for _, s := range all.Routes {
-		statuses[&s.Entry] = s
+		statuses[s.Key()] = cmp.Or(statuses[s.Key()], s)
 		entries = append(entries, &s.Entry)
 		if !s.Served() && (s.Host == host || s.Host == "") {
 			refused = append(refused, s)
@@ -109,7 +110,11 @@ func explain(all *routing.List, u *url.URL) *Explanation {
 		value, _ := routing.RequestValue(key, http.MethodGet, u.Scheme, u.Query().Get)
 		return value
 	})
-	e.Routes = seq.Map(match.Entries, func(entry *routing.Entry) *routing.Status { return statuses[entry] })
+	e.Routes = seq.Map(match.Entries, func(entry *routing.Entry) *routing.Status {
+		s := *statuses[entry.Key()]
+		s.Entry = *entry
+		return &s
+	})
 	relevant := *all
 	relevant.Routes = e.Routes
 	switch {
@@ -173,7 +178,10 @@ func schemeProblems(nodes *routing.Nodes, u *url.URL, routes []*routing.Status) 
 
 // lookUp resolves a host in DNS and describes where it points. nodes holds the nodes' addresses, from routing.Nodes.Addresses.
 func lookUp(ctx context.Context, host string, nodes map[string]string, redirects bool) string {
-	if _, err := netip.ParseAddr(host); err == nil || host == "localhost" || strings.HasSuffix(host, ".localhost") {
+	if reach.OfHost(host) == reach.Machines {
+		return host + " works only on the cluster's own machines, outside of containers. Everybody else gets 404."
+	}
+	if _, err := netip.ParseAddr(host); err == nil {
 		return ""
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)

@@ -12,8 +12,10 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -45,8 +47,12 @@ func ingressStatus(ctx context.Context, o *base.IO, _ []string, data base.DataOp
 		return nil
 	}
 	port := func(n int) string { return cmp.Or(strings.TrimPrefix(strconv.Itoa(n), "0"), "none") }
+	routes := strconv.Itoa(len(all.Routes))
+	if local := seq.Select(all.Routes, func(s *routing.Status) bool { return reach.OfHost(s.Host) == reach.Machines }); len(local) > 0 {
+		routes += fmt.Sprintf(" (%d only on the cluster's machines)", len(local))
+	}
 	o.Fields(append(fields,
-		"Routes", strconv.Itoa(len(all.Routes)), "Nodes", strconv.Itoa(all.Nodes.Count),
+		"Routes", routes, "Nodes", strconv.Itoa(all.Nodes.Count),
 		"HTTP Port", port(all.Nodes.HTTPPort), "HTTPS Port", port(all.Nodes.HTTPSPort),
 	)...)
 	printProblems(o, NodeProblems(&all.Nodes))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -58,6 +60,12 @@ func Announce(o *base.IO, all *routing.List) {
 	for _, problem := range problems(all) {
 		o.Say("* %s", base.Clean(problem))
 	}
+}
+
+// IsForMachines reports whether a URL works only on the cluster's own machines.
+func IsForMachines(address string) bool {
+	u, err := url.Parse(address)
+	return err == nil && reach.OfHost(u.Hostname()) == reach.Machines
 }
 
 func awaitsCertificate(s *routing.Status) bool {
@@ -131,6 +139,9 @@ func access(s *routing.Status) string {
 	if s.Route.ForwardAuth != nil {
 		words = append(words, "forward auth")
 	}
+	if reach.OfHost(s.Host) == reach.Machines {
+		words = append(words, "machines only")
+	}
 	if len(words) == 0 {
 		words = append(words, public)
 	}
@@ -171,7 +182,9 @@ func problems(all *routing.List) []string {
 			add("%s of job %q is not served: %s", cmp.Or(s.Origin, "The route "+s.Host+s.Route.Path), s.JobID, s.Problem)
 			continue
 		}
-		if s.Gateway != nil && s.Ready == 0 && s.Route.Redirect == nil {
+		if s.RefusesAll() {
+			add("%s%s is closed, as that path is at another host of service %q: %s", s.Host, s.Route.Path, s.Service, s.Route.Closed)
+		} else if s.Gateway != nil && s.Ready == 0 && s.Route.Redirect == nil {
 			add("A rule of the %s has no valid backend that is ready. See: kubectl describe -n %s %[1]s", s.JobID, s.Namespace)
 		} else if s.Foreign > 0 {
 			add("Service %q has an address that belongs to another namespace, where a route cannot lead: change the service's address or port", s.Service)

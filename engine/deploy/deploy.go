@@ -312,7 +312,7 @@ func URLs(ctx context.Context, client *api.Client, r *api.ApplyResult) (urls []s
 	}
 	for _, route := range all.Routes {
 		own := slices.ContainsFunc(r.Jobs, func(j api.JobFile) bool { return j.ID == route.JobID && j.Namespace == route.Namespace })
-		if url := strings.TrimSuffix(route.URL, "/"); own && route.Served() && !slices.Contains(urls, url) {
+		if url := strings.TrimSuffix(route.URL, "/"); own && route.Served() && route.PartOf == "" && !slices.Contains(urls, url) {
 			urls = append(urls, url)
 		}
 	}

@@ -116,6 +116,8 @@ type Domain struct {
 	Compress       bool   `json:",omitempty"`
 	// Team is set if the host serves only teammates.
 	Team *model.RouteLogin `json:",omitempty"`
+	// TakesGuards is set for a generated name that has a password, a login or an allow list because another host has it.
+	TakesGuards bool `json:",omitempty"`
 }
 
 // DomainRules change how hosts are served. A nil field stays as it is, and an empty text ends the rule.

@@ -3,6 +3,7 @@ package apps
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -45,8 +46,22 @@ func LostLogin(earlier, now *model.Job) string {
 
 // Publishes reports whether a group opens a port, which is a result of ListensAt, on its node's default or public network.
 func Publishes(g *model.TaskGroup, port string) bool {
-	hasNodePort := g.AnyService(func(s *model.Service) bool { return s.NodePort != 0 && ListensAt(g, s.PortLabel) == port })
-	return hasNodePort || slices.ContainsFunc(g.Ports(), func(p model.GroupPort) bool { return opens(g, p.Port, port) })
+	return hasNodePort(g, port) || slices.ContainsFunc(g.Ports(), func(p model.GroupPort) bool { return opens(g, p.Port, port) })
+}
+
+// Exposes is like Publishes, but leaves out the dynamic ports that only the cluster's own machines reach.
+func Exposes(job *model.Job, g *model.TaskGroup, port string) bool {
+	published := strings.Fields(strings.ReplaceAll(job.Meta["steppe.published"], ",", " "))
+	return hasNodePort(g, port) || slices.ContainsFunc(g.Ports(), func(p model.GroupPort) bool {
+		failsOver := g.AnyService(func(s *model.Service) bool {
+			return len(s.Failover) > 0 && ListensAt(g, s.PortLabel) == ListensAt(g, p.Label)
+		})
+		return (p.Static || p.HostNetwork == "public" || slices.Contains(published, p.Label) || failsOver) && opens(g, p.Port, port)
+	})
+}
+
+func hasNodePort(g *model.TaskGroup, port string) bool {
+	return g.AnyService(func(s *model.Service) bool { return s.NodePort != 0 && ListensAt(g, s.PortLabel) == port })
 }
 
 // opens reports whether one of a group's ports leads from a public address to port, which is a result of ListensAt.

@@ -2,7 +2,7 @@
 // certificates, and the table that a node's proxy serves. Like the rest of the model, it has no side effects.
 //
 // A route travels as follows. Apply derives an Entry for each host of a job's route blocks. The service catalogue
-// carries the entries to every node, which adds instances and secrets to make a Table for its proxy.
+// carries the entries to every node, which derives those that are InForce, and adds instances and secrets to make a Table for its proxy.
 //
 // Invariants: the served entries of a host all belong to one namespace, and so do a wildcard and the names that it
 // covers.

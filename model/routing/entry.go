@@ -1,7 +1,6 @@
 package routing
 
 import (
-	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,7 +24,8 @@ type Entry struct {
 	Earlier []Target `msg:",omitempty" json:",omitempty"`
 	// Host is a name, a wildcard or model.AnyHost. It may be empty if there is a Problem.
 	Host string
-	// Generated is set if the job names no host, so that Host follows the cluster's domain.
+	// Generated is set if the job names no host, so that Host follows the cluster's domain. Outside of the state, it is
+	// also set for the other names that Steppe has chosen: see state.Snapshot.MarkGenerated.
 	Generated bool `msg:",omitempty" json:",omitempty"`
 	// Route is never nil. Its Hosts are empty.
 	Route *model.Route
@@ -41,6 +41,8 @@ type Entry struct {
 	// is running, so the proxy makes a request wait whenever there is no instance.
 	IdleGroup string        `msg:",omitempty" json:",omitempty"`
 	IdleTime  time.Duration `msg:",omitempty" json:",omitempty"`
+	// PartOf is set if TakeGuards has split the entry off another, and is that one's path. Its requests are counted there. It is not stored.
+	PartOf string `msg:"-" json:",omitempty"`
 	// Gateway is set if the entry comes from an HTTPRoute or GRPCRoute. There is no job then, and JobID is an ObjectID.
 	Gateway *GatewayRule `msg:",omitempty" json:",omitempty"`
 }
@@ -82,21 +84,10 @@ func (e *Entry) Key() string { return e.Namespace + "/" + e.JobID + "/" + strcon
 // Served reports whether nodes answer requests for the entry.
 func (e *Entry) Served() bool { return e.Problem == "" }
 
-// Closes reports whether the entry blocks its requests: it is not served, and they do not fall through to a broader route. Such
-// an entry claims no host and gets no certificate.
-func (e *Entry) Closes() bool { return e.Route.Closed != "" && e.Host != "" }
-
-// InForce returns the entries that a proxy needs: the served ones, and those that block paths of a host that their own namespace serves.
-func InForce(entries []*Entry) []*Entry {
-	owners := map[string]string{}
-	for _, e := range entries {
-		if e.Served() {
-			owners[e.Host] = e.Namespace
-		}
-	}
-	return seq.Select(entries, func(e *Entry) bool {
-		return e.Served() || e.Closes() && cmp.Or(owners[e.Host], owners[Wildcard(e.Host)], owners[model.AnyHost]) == e.Namespace
-	})
+// Closes reports whether the entry blocks its requests: it is closed, or guarded and not served, and they do not fall through to a
+// broader route. One that is not served claims no host and gets no certificate.
+func (e *Entry) Closes() bool {
+	return e.Host != "" && (e.Route.Closed != "" || !e.Served() && e.Route.Guarded())
 }
 
 // Selects reports whether a service registration is a backend of this route. The registration must come from the given job, in

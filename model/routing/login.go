@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/reach"
 )
 
 const (
@@ -36,14 +37,11 @@ func (s *Settings) LoginHost() string {
 // LoginEntries returns the route of the login page.
 func (s *Settings) LoginEntries() []*Entry {
 	route := &model.Route{Path: "/", Rewrite: LoginPrefix, HTTPS: model.HTTPSRequired, MaxBodyBytes: 16 << 10}
-	if IsLocalhost(s.LoginHost()) {
+	if reach.OfHost(s.LoginHost()) == reach.Machines { // browsers treat HTTP to their own machine as secure
 		route.HTTPS = model.HTTPSOptional
 	}
 	return []*Entry{{Service: LoginID, Host: s.LoginHost(), Route: route}}
 }
-
-// IsLocalhost reports whether browsers take a host name for their own machine, and so treat HTTP to it as secure.
-func IsLocalhost(host string) bool { return strings.HasSuffix("."+host, ".localhost") }
 
 // IsLoginPage reports whether the entry is that of the cluster's login page.
 func (e *Entry) IsLoginPage() bool { return e.JobID == LoginID }
@@ -53,7 +51,7 @@ func (e *Entry) LeadsToAgent() bool { return e.IsRegistry() || e.IsLoginPage() }
 
 // ForNodes returns the entry as the catalogue carries it.
 func (e *Entry) ForNodes() *Entry {
-	if e.Route.Login == nil || e.Route.Closed != "" {
+	if e.Route.Login == nil || e.Closes() {
 		return e
 	}
 	out, route := *e, *e.Route
@@ -63,7 +61,7 @@ func (e *Entry) ForNodes() *Entry {
 
 // RefusesAll reports whether a proxy is to serve nobody at the entry.
 func (e *Entry) RefusesAll() bool {
-	return e.Route.Closed != "" && (e.Route.Login == nil || e.Route.Closed != ClosedToOlderNodes || !e.Served())
+	return !e.Served() || e.Route.Closed != "" && (e.Route.Login == nil || e.Route.Closed != ClosedToOlderNodes)
 }
 
 func (s *Settings) checkLogin() error {

@@ -168,12 +168,11 @@ func TestOpenRoutesYieldToGuardedOnes(t *testing.T) {
 	m := NewMatcher(InForce([]*Entry{
 		entry("a", "a.com", model.Route{Path: "/", Weight: 1}), guarded, closed,
 		entry("b", "a.com", model.Route{Path: "/shop", Closed: "another namespace's"}),
-		entry("a", "alone.com", model.Route{Path: "/", Closed: "nothing else serves the host"}),
 	}))
 	for _, c := range []struct {
 		host, path string
 		want       []*Entry
-	}{{"a.com", "/", []*Entry{guarded}}, {"a.com", "/admin/x", []*Entry{closed}}, {"a.com", "/shop", []*Entry{guarded}}, {"alone.com", "/", nil}} {
+	}{{"a.com", "/", []*Entry{guarded}}, {"a.com", "/admin/x", []*Entry{closed}}, {"a.com", "/shop", []*Entry{guarded}}} {
 		if got, err := m.Match(c.host, c.path, nil); err != nil || !slices.Equal(got.Entries, c.want) {
 			t.Errorf("%s%s: %v, %v", c.host, c.path, got.Entries, err)
 		}

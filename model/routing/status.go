@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/reach"
 )
 
 // The ports that an ingress has unless its node's configuration says otherwise.
@@ -90,7 +91,7 @@ func (n *Nodes) URL(e *Entry, certificate *CertificateStatus) string {
 	}
 	scheme, port, usual := "http", n.HTTPPort, DefaultHTTPPort
 	prefersHTTPS := certificate.Trusted() || certificate != nil && certificate.Lapsed != 0 || e.Route.HTTPS == model.HTTPSRequired || n.HTTPPort == 0 ||
-		e.Route.Login != nil && !IsLocalhost(e.Host)
+		e.Route.Login != nil && reach.OfHost(e.Host) != reach.Machines
 	if prefersHTTPS && n.HTTPSPort != 0 && e.Route.HTTPS != model.HTTPSOff {
 		scheme, port, usual = "https", n.HTTPSPort, DefaultHTTPSPort
 	}

@@ -26,7 +26,7 @@ func Reach(s Routes, job *model.Job, ingress *routing.Nodes) (f Finding) {
 	}
 	for e := range s.RoutesOfJob(job.Namespace, job.ID) {
 		switch {
-		case e.Closes():
+		case e.Route.Closed != "" && e.Closes():
 		case !e.Served():
 			f = Finding{NotRouted, "its route is not served: " + e.Problem, "see steppe route status " + hint.InNamespace(job.Namespace, hint.Word(job.ID))}
 		case ingress.Count == 0:

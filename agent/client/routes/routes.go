@@ -27,6 +27,7 @@ import (
 	"github.com/steppe-project/steppe/agent/ingress"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -275,7 +276,7 @@ func (m *Manager) recordClosed() {
 	if proxied {
 		closed = m.firewall
 	}
-	if !slices.ContainsFunc(m.catalog.Entries, func(e *routing.Entry) bool { return !routing.IsLocalhost(e.Host) }) {
+	if !slices.ContainsFunc(m.catalog.Entries, func(e *routing.Entry) bool { return e.Served() && reach.OfHost(e.Host) == reach.Everybody }) {
 		closed = ""
 	}
 	m.mu.Lock()

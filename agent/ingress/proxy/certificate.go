@@ -79,7 +79,11 @@ func (p *Proxy) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error
 	if local, err := netip.ParseAddrPort(hello.Conn.LocalAddr().String()); host == "" && err == nil {
 		host = plain(local.Addr()).String() // clients send no SNI name when they connect to an IP address
 	}
-	if c := t.handshakeCertificate(host); c != nil {
+	c := t.handshakeCertificate(host)
+	if isForMachines(host) && !clientOf(hello.Conn).fromOwnMachine() { // its own certificate would show that the name exists
+		c = t.certificates[model.AnyHost]
+	}
+	if c != nil {
 		return &c.Certificate, nil
 	}
 	return nil, fmt.Errorf("%q has no certificate", host)

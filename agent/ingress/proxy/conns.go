@@ -36,6 +36,8 @@ type clientConn struct {
 	// peer is the client address whose connection limit this connection counts against. It is the zero value for a trusted
 	// proxy, which is exempt.
 	peer netip.Addr
+	// proxied reads the PROXY protocol from this connection. It is nil unless the peer is a trusted proxy.
+	proxied *proxyproto.Conn
 
 	// requests counts the requests in flight. uploads counts those whose body may fill the HTTP/2 receive buffer.
 	requests, uploads atomic.Int32

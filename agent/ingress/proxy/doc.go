@@ -10,6 +10,7 @@
 //   - A new table replaces the old one at once, and disturbs no connection. Balancers, rate limits and connections
 //     to instances carry over.
 //   - After Update has returned, no request begins at an instance that has left.
+//   - A name for the cluster's machines is unknown to all but the programs of this one.
 //   - A route whose protection cannot be checked refuses its requests.
 //   - Connections, unfinished headers and requests in flight are bounded, and no client or namespace can take them
 //     all. A connection with a request is never closed to make room.

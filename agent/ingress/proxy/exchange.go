@@ -44,6 +44,8 @@ type exchange struct {
 	// peer is the other end of the connection. client is the original client's address, behind any trusted proxies.
 	peer, client netip.Addr
 	trusted      bool
+	// ownMachine is set if the client is a program of this machine.
+	ownMachine bool
 
 	match routing.Match
 	route *route

@@ -51,6 +51,7 @@ func (x *exchange) identifyClient() {
 	x.peer = plain(peer.Addr())
 	x.client = x.peer
 	x.trusted = x.table.trusts(x.peer)
+	x.ownMachine = x.conn.fromOwnMachine() && !isRelayed(r.Header)
 	x.scheme = "http"
 	if r.TLS != nil {
 		x.scheme = "https"

@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/agent/ingress/pass"
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/routing"
 )
 
 const (
@@ -176,7 +175,7 @@ func wordCookieOf(state string) string { return wordCookie + state[:min(8, len(s
 
 // answerLogin serves the paths that belong to the login on its hosts, and reports whether the request was for one.
 func (x *exchange) answerLogin() bool {
-	if !x.table.loginHosts[x.host] || x.table.loginPage == nil || x.scheme != "https" && !routing.IsLocalhost(x.host) {
+	if !x.table.loginHosts[x.host] || x.table.loginPage == nil || x.scheme != "https" && !isForMachines(x.host) {
 		return false
 	}
 	switch x.request.URL.Path {

@@ -143,7 +143,8 @@ func (l boundedListener) Accept() (net.Conn, error) {
 		c := &clientConn{socket: conn.(socket), proxy: l.proxy}
 		peer := plain(conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr())
 		if l.proxy.table.Load().trusts(peer) {
-			conn = proxyproto.NewConn(c, proxyproto.WithPolicy(proxyproto.USE), proxyproto.SetReadHeaderTimeout(l.proxy.clientPatience))
+			c.proxied = proxyproto.NewConn(c, proxyproto.WithPolicy(proxyproto.USE), proxyproto.SetReadHeaderTimeout(l.proxy.clientPatience))
+			conn = c.proxied
 		} else {
 			c.peer = customer(peer)
 			conn = c

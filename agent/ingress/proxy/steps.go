@@ -52,7 +52,14 @@ func (x *exchange) checkRequest() bool {
 	if upgrade := r.Header["Upgrade"]; upgrade != nil && strings.Contains(strings.ToLower(strings.Join(upgrade, ",")), "h2") {
 		delete(r.Header, "Upgrade")
 	}
+	if isForMachines(x.host) && !x.ownMachine {
+		return x.refuseUnknown()
+	}
 	return true
+}
+
+func (x *exchange) refuseUnknown() bool {
+	return x.refuse(http.StatusNotFound, "No route matches this host and path. On the cluster, steppe explain URL says why.")
 }
 
 // dispatch finds the request's route and serves the request with it. If the route has just been replaced, it returns false and
@@ -96,7 +103,7 @@ func (x *exchange) findRoute() bool {
 		return x.refuse(http.StatusBadRequest, "The request was refused: %v.", err)
 	}
 	if len(x.match.Entries) == 0 {
-		return x.refuse(http.StatusNotFound, "No route matches this host and path. On the cluster, steppe explain URL says why.")
+		return x.refuseUnknown()
 	}
 	x.route = x.split(x.match.Entries)
 	x.count(x.route.meter)
@@ -128,7 +135,7 @@ func (x *exchange) checkAddress() bool {
 
 func (x *exchange) checkScheme() bool {
 	mode := cmp.Or(x.route.HTTPS, model.HTTPSAuto)
-	if x.route.Login != nil && !routing.IsLocalhost(x.host) {
+	if x.route.Login != nil && !isForMachines(x.host) {
 		mode = model.HTTPSRequired
 	}
 	if mode == model.HTTPSOff && x.request.TLS != nil {

@@ -150,7 +150,7 @@ func (c compiler) route(e *routing.Entry) *route {
 	} else {
 		r.routeState = &routeState{id: lastRouteID.Add(1)}
 	}
-	labels := Labels{e.Namespace, e.JobID, e.Service, e.Host, r.Path}
+	labels := Labels{e.Namespace, e.JobID, e.Service, e.Host, cmp.Or(e.PartOf, r.Path)}
 	r.meter = cmp.Or(c.next.meters[labels], c.old.meters[labels], &meter{Metrics: Metrics{Labels: labels, Serial: lastRouteID.Add(1)}})
 	for _, text := range r.Allow {
 		if allowed, err := model.ParseAddressRange(text); err == nil { // admission rejects invalid ranges; here they match nobody

@@ -137,7 +137,7 @@ func (h *Handlers) propose(ctx context.Context, requestID string, body fsm.Body,
 	writer := h.writer()
 	if snap := h.cfg.Store.Snapshot(); !h.cfg.Rehearsal && !wasDone(snap, requestID) {
 		if namespaces := guardedBy(snap, body); len(namespaces) > 0 {
-			if err := effects.CheckRoutes(snap, writer.Rehearse(snap, body), namespaces...); err != nil {
+			if err := checkRoutes(snap, writer.Rehearse(snap, body), body, namespaces); err != nil {
 				return fsm.Outcome{}, err
 			}
 		}
@@ -151,6 +151,13 @@ func (h *Handlers) propose(ctx context.Context, requestID string, body fsm.Body,
 
 func (h *Handlers) writer() proposal.Writer {
 	return proposal.Writer{Store: h.cfg.Store, Proposer: h.cfg.Proposer}
+}
+
+func checkRoutes(before, after *state.Snapshot, body fsm.Body, namespaces []string) error {
+	if c, ok := body.(*fsm.DeregisterJob); ok && c.Purge {
+		return effects.CheckDeletion(before, after, c.Namespace, c.ID)
+	}
+	return effects.CheckRoutes(before, after, namespaces...)
 }
 
 // guardedBy returns the namespaces with guarded addresses in which a command may change routes.

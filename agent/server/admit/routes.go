@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/traffic/frontdoor"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
@@ -141,7 +142,7 @@ func routeRemarks(snap *state.Snapshot, job *model.Job) (warnings, notes []strin
 				"remove it from the ports and give the service the container's port number, or publish it on a private host_network", e.Service, e.Port))
 		}
 	}
-	warnings = slices.Compact(warnings)
+	warnings = slices.Compact(append(warnings, heldPaths(snap, job)...))
 	if !tags.Uses(job) {
 		return warnings, nil
 	}
@@ -160,10 +161,28 @@ func routeRemarks(snap *state.Snapshot, job *model.Job) (warnings, notes []strin
 	return slices.Compact(warnings), differences
 }
 
-// isPublished reports whether a route's port is open at its node.
+// isPublished reports whether a route's port is open to everybody at its node. A task outside of the bridge chooses where it listens.
 func isPublished(snap *state.Snapshot, job *model.Job, e *routing.Entry) bool {
-	return !repos.IsSealed(snap.Namespace(job.Namespace)) &&
-		slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return apps.Publishes(g, apps.ListensAt(g, e.Port)) })
+	return !repos.IsSealed(snap.Namespace(job.Namespace)) && slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool {
+		port := apps.ListensAt(g, e.Port)
+		return apps.Exposes(job, g, port) || apps.Publishes(g, port) && apps.OutsideBridge(g, nil) != nil
+	})
+}
+
+// heldPaths names the open routes of a job that get no requests, because another job's guarded route still closes their path.
+func heldPaths(snap *state.Snapshot, job *model.Job) (warnings []string) {
+	if !job.HasRoutes() {
+		return nil
+	}
+	holders := seq.Select(snap.MarkedRoutes(job.Namespace), func(e *routing.Entry) bool { return e.Closes() && e.JobID != job.ID })
+	for e := range snap.RoutesOfJob(job.Namespace, job.ID) {
+		holder := seq.Find(slices.Values(holders), func(other *routing.Entry) bool { return other.Host == e.Host && other.Collides(e) })
+		if holder != nil && !e.Route.Guarded() {
+			warnings = append(warnings, fmt.Sprintf("service %q: %s%s answers 503, because %s has a guarded route there that is not served. "+
+				"Give this one a guard too, or take the other out of its job", e.Service, e.Host, e.Route.Path, holder.Owner()))
+		}
+	}
+	return warnings
 }
 
 // checkLoginPorts refuses a job whose login could be bypassed. Network policies do not count, because they can change without the job.
@@ -176,7 +195,7 @@ func checkLoginPorts(snap *state.Snapshot, job *model.Job) error {
 	}
 	for _, g := range job.TaskGroups {
 		for _, port := range apps.LoginPorts(g) {
-			if apps.Publishes(g, port) {
+			if apps.Exposes(job, g, port) {
 				return model.Errorf(model.CodeInvalid, "group %q has a login for port %s, but also publishes that port on its node, where anybody "+
 					"gets past the login. A route needs no published port: remove it from the ports, and give the service or the route the "+
 					"container's port number. Or publish it at 127.0.0.1, or on a private host_network", g.Name, port)

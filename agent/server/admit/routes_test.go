@@ -97,7 +97,14 @@ func TestLostGuardsAreNamed(t *testing.T) {
 	expect("", stop("admin")) // nothing else serves the host
 	expect("", run("site", model.Route{})+run("admin", guarded))
 	expect("", run("admin", model.Route{Path: "/admin", Closed: "for now"}))
-	expect(`a.com/admin is no longer closed: job "site"`, stop("admin"))
+	expect("", stop("admin"))
+	_, err := msg.JobDeregister.Call(t.Context(), s.call, &msg.JobDeregisterRequest{JobID: "admin", Purge: true})
+	expect(`a.com/admin is no longer closed: job "site" serves it to everybody. Stop job "admin" instead`, fmt.Sprint(err))
+	expect(`a.com/admin answers 503, because job "admin"`, run("open", model.Route{Path: "/admin"}))
+	expect("", run("open", guarded))
+	if _, err := msg.JobDeregister.Call(t.Context(), s.call, &msg.JobDeregisterRequest{JobID: "admin", Purge: true}); err != nil {
+		t.Errorf("another job guards the path: %v", err)
+	}
 
 	s.Must(&fsm.IngressSettings{Settings: routing.Settings{Tags: true}})
 	tagged := func(id string, tags ...string) {
@@ -110,6 +117,13 @@ func TestLostGuardsAreNamed(t *testing.T) {
 	tagged("proxy", "traefik.http.routers.p.rule=Host(`p.com`)", "traefik.http.middlewares.office.ipallowlist.sourcerange=10.0.0.0/8")
 	tagged("wiki", "traefik.http.routers.w.rule=Host(`w.com`)", "traefik.http.routers.w.middlewares=office")
 	expect(`w.com/ of job "wiki" is no longer served`, stop("proxy"))
+	tagged("keys", "traefik.http.routers.k.rule=Host(`a.com`) && PathPrefix(`/keys`)", "traefik.http.routers.k.middlewares=own",
+		"traefik.http.middlewares.own.ipallowlist.sourcerange=10.0.0.0/8")
+	expect("", stop("keys"))
+	cmds, _ := settled(s).Step(s.Now(), s.Store.Snapshot())
+	if kept := fsm.TaggedRoutes(s.Store.Snapshot(), "default", "keys"); len(cmds) > 0 || len(kept) != 1 || !kept[0].Closes() {
+		t.Errorf("the stopped job has the routes %v, and %d commands are due", kept, len(cmds))
+	}
 }
 
 func settled(s *stage) *control.TagRoutes {

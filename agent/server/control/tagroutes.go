@@ -83,6 +83,9 @@ func tagRoutesDue(snap *state.Snapshot, namespace string) []fsm.Command {
 	var cmds []fsm.Command
 	shared := snap.Middlewares(namespace)
 	for job := range snap.Jobs(state.Range{Namespace: namespace}) {
+		if job.Stop { // it keeps the guarded routes that it had, even if a middleware of theirs is gone
+			continue
+		}
 		var entries []*routing.Entry
 		if routing.Publishes(job) && tags.Uses(job) {
 			entries, _ = tags.Entries(job, shared)

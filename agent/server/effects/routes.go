@@ -33,7 +33,8 @@ func Guarded(snap *state.Snapshot) (namespaces []string) {
 // mayDiffer reports whether a write may have changed a route. Rows are immutable, but those of tags follow their job later.
 func mayDiffer(before, after *state.Snapshot) bool {
 	usesTags := before.IngressSettings().Tags || after.IngressSettings().Tags
-	return usesTags || !slices.Equal(slices.Collect(before.Routes()), slices.Collect(after.Routes()))
+	newDomain := before.IngressSettings().Domain != after.IngressSettings().Domain
+	return usesTags || newDomain || !slices.Equal(slices.Collect(before.Routes()), slices.Collect(after.Routes()))
 }
 
 // Openings returns the addresses of some namespaces that admit more people after a write.
@@ -62,9 +63,26 @@ func CheckRoutes(before, after *state.Snapshot, namespaces ...string) error {
 	return nil
 }
 
+// CheckDeletion refuses to delete one job by name if an address would then admit more people. Unlike a file, that command says
+// nothing about the rest of its app.
+func CheckDeletion(before, after *state.Snapshot, namespace, id string) error {
+	if opened := Openings(before, after, namespace); len(opened) > 0 {
+		return model.Errorf(model.CodeConflict, "nothing was changed, because afterwards %s. %s", opened[0], instead(id))
+	}
+	return nil
+}
+
+func instead(id string) string {
+	return fmt.Sprintf("Stop job %q instead, and the address answers 503. To delete it, first give the address another guarded or closed route, "+
+		"remove the open route, or run the job without its guard", id)
+}
+
 // unasked returns how to say that an opening is meant, or "" if the write has said that. A file speaks for the guards of its own app.
 func unasked(before, after *state.Snapshot, o routing.Opening) (cure string) {
 	was, now := before.Job(o.Was.Namespace, o.Was.JobID), after.Job(o.Now.Namespace, o.Now.JobID)
+	if o.Was.JobID == o.Now.JobID && was == now && o.Was.Generated && !o.Now.Generated {
+		return "That name has its guard only while it is below the cluster's domain: first give it one of its own, or remove it"
+	}
 	if o.Was.JobID == o.Now.JobID {
 		return ""
 	}
@@ -77,6 +95,8 @@ func unasked(before, after *state.Snapshot, o routing.Opening) (cure string) {
 	takesFromLogin := o.Was.Route.Login != nil && !hasRoute(before, o.Now) && hasRoute(after, o.Was)
 	switch {
 	case ofOneFile:
+	case was != nil && after.Job(was.Namespace, was.ID) == nil:
+		return instead(was.ID)
 	case takesFromLogin:
 		return fmt.Sprintf("Give that route the same login, or first make %s an open path of the login of %s", o.Now.Route.Path, o.Was.Owner())
 	case o.Was.Service == o.Now.Service && hasRoute(before, o.Now):
@@ -154,7 +174,9 @@ func Warnings(before, after *state.Snapshot, namespace, jobID string) (warnings 
 
 // expectedRoutes returns a namespace's ingress routes, including those that the leader has yet to derive from its jobs' Traefik or Fabio tags.
 func expectedRoutes(snap *state.Snapshot, namespace string) []*routing.Entry {
-	entries := slices.Collect(seq.Filter(snap.Routes(), func(e *routing.Entry) bool { return e.Namespace == namespace && e.Origin == "" }))
+	entries := seq.Select(snap.MarkedRoutes(namespace), func(e *routing.Entry) bool {
+		return e.Origin == "" || !routing.Publishes(snap.Job(namespace, e.JobID))
+	})
 	settings := snap.IngressSettings()
 	if !settings.Tags {
 		return entries
@@ -168,10 +190,10 @@ func expectedRoutes(snap *state.Snapshot, namespace string) []*routing.Entry {
 		for _, e := range tagged {
 			e.Namespace, e.JobID = namespace, job.ID
 			if e.Host == "" && e.Served() {
-				e.Host = routing.GeneratedHost(settings.Domain, namespace, e.Service)
+				e.Host, e.Generated = routing.GeneratedHost(settings.Domain, namespace, e.Service), true
 			}
+			entries = append(entries, snap.MarkGenerated(e))
 		}
-		entries = append(entries, tagged...)
 	}
 	return entries
 }

@@ -43,6 +43,10 @@ func Back(snap *state.Snapshot) (*Return, error) {
 			"an agent starts without access control on an address that other machines can reach",
 			"a node takes some errors of a server to mean that access control is off, or that exec -u is allowed",
 			"a job of 0.1 that is reverted to an old version, or taken out of the trash, has its old privileges again",
+			"a .localhost name is served to everybody, and a generated name loses the guards of its app's domains",
+			"the guarded paths of a stopped job go to the public routes of their hosts",
+			"a dynamic port leads past the login of its route",
+			"a service fails over to public addresses, without encryption",
 			"forks get the secrets that 0.4.0 has marked as harmless",
 		},
 	}, err

@@ -57,13 +57,15 @@ func (w *world) expectRefusal(err error, want string) {
 
 func TestASecondJobOfAServiceWithALogin(t *testing.T) {
 	for want, network := range map[string]model.NetworkResource{
-		"publishes that port":       {Mode: model.NetworkBridge, DynamicPorts: []model.Port{{Label: "http", To: 80}}},
+		"publishes that port":       {Mode: model.NetworkBridge, ReservedPorts: []model.Port{{Label: "http", Value: 8080, To: 80}}},
 		"not on the bridge network": {Mode: "cni/lan"},
 	} {
 		w := newWorldWithLogins(t)
 		must(t)(nil, w.serveAdmin())
 		w.expectRefusal(w.serve(w.ctx, "second", "admin", network), want)
 		must(t)(nil, w.serve(w.ctx, "second", "admin", bridge))
+		dynamic := model.NetworkResource{Mode: model.NetworkBridge, DynamicPorts: []model.Port{{Label: "http", To: 80}}}
+		must(t)(nil, w.serve(w.ctx, "second", "admin", dynamic))
 		must(t)(nil, w.serve(w.ctx, "third", "other", network))
 
 		w = newWorldWithLogins(t)
@@ -82,7 +84,7 @@ func TestAnAgentOpensNoOtherApp(t *testing.T) {
 }
 
 // TestNoGuardedAddressOpensUnasked sends random writes of routes. An address may lose its login only if the write is of the job that
-// had the login: its new file then says so, or its service is gone and another answers.
+// had the login, and its new file says so. Stopping or deleting the job says nothing.
 func TestNoGuardedAddressOpensUnasked(t *testing.T) {
 	paths, refusals := []string{"/", "/admin", "/admin/keys", "/hooks"}, 0
 	answers := func(w *world) map[string]*routing.Entry {
@@ -108,7 +110,8 @@ func TestNoGuardedAddressOpensUnasked(t *testing.T) {
 			r := routedJob(id, rapid.SampledFrom([]string{id, "shared"}).Draw(dice, "service"), bridge, route)
 			before := answers(w)
 			var err error
-			switch rapid.SampledFrom([]string{"run", "run", "apply", "stop", "delete", "prune", "revert", "undo"}).Draw(dice, "write") {
+			write := rapid.SampledFrom([]string{"run", "run", "apply", "stop", "delete", "prune", "revert", "undo"}).Draw(dice, "write")
+			switch write {
 			case "run":
 				_, err = msg.JobRegister.Call(w.ctx, w.call, &r)
 			case "apply":
@@ -129,11 +132,12 @@ func TestNoGuardedAddressOpensUnasked(t *testing.T) {
 			}
 			for path, now := range answers(w) {
 				was := before[path]
-				if was == nil || was.Route.Login == nil {
+				if was == nil || was.Route.Login == nil || now.RefusesAll() {
 					continue
 				}
 				opened := now.Route.Login == nil || !admitsViewers(was, path) && admitsViewers(now, path)
-				if asked := was.JobID == id && (now.JobID == id || now.Service != was.Service); opened && !asked {
+				removes := write == "stop" || write == "delete" || write == "prune"
+				if asked := !removes && was.JobID == id && (now.JobID == id || now.Service != was.Service); opened && !asked {
 					dice.Fatalf("a write of %s has opened %s: job %s answers instead of %s", id, path, now.JobID, was.JobID)
 				}
 			}

@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps/overview"
 	"github.com/steppe-project/steppe/model/builds"
 	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/standing"
@@ -304,7 +305,7 @@ func urlsOf(snap *state.Snapshot, jobs []*model.Job, nodes *routing.Nodes) []str
 			url := strings.TrimSuffix(nodes.URL(e, certificateOf(snap, e)), "/")
 			switch {
 			case seen[url]:
-			case e.Generated || e.Route.Redirect != nil || strings.HasSuffix(e.Host, ".localhost"):
+			case e.Generated || e.Route.Redirect != nil || reach.OfHost(e.Host) == reach.Machines:
 				others = append(others, url)
 			default:
 				chosen = append(chosen, url)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strconv"
 	"sync"
 
@@ -39,13 +40,14 @@ func (q *Queries) routeList(ctx context.Context, r *msg.RouteQuery) (*msg.RouteL
 				list.Authority = string(authority.Certificate)
 			}
 			owners := sync.OnceValue(func() *routing.Owners { return ownersOf(snap) })
-			for e := range permitted(ctx, readJob, snap.Routes()) {
+			marked := seq.Map(slices.Collect(permitted(ctx, readJob, snap.Routes())), snap.MarkGenerated)
+			for _, e := range routing.TakeGuards(marked) {
 				if visible(&r.QueryOptions, e.Namespace) && (r.JobID == "" || r.JobID == e.JobID) {
 					list.Routes = append(list.Routes, routeStatus(snap, e, &list.Nodes, owners))
 				}
 			}
 			list.Routes, res.next, err = pageOf(list.Routes, &r.QueryOptions, func(s *routing.Status) string {
-				return fmt.Sprintf("%s %s %s %s %04d", s.Host, s.Route.Path, s.Namespace, s.JobID, s.Number)
+				return fmt.Sprintf("%s %s %s %s %04d %t", s.Host, s.Route.Path, s.Namespace, s.JobID, s.Number, s.Route.Exact)
 			})
 			q.checkUsers(snap, list.Routes)
 			res.resp = &msg.RouteListResponse{List: list}

@@ -128,7 +128,8 @@ async function deleteAndUndo() {
   await press(page.getByRole('row', { name: /^mine App/ }), 'Bring back mine');
   await confirm(page, 'Bring back');
   await until('it runs again', async () => (await api('/v1/app/mine/status')).Running === 2);
-  await serves('mine.localhost', 'first green');
+  // The generated name has the password of staff.localhost.
+  await until('it serves', async () => (await request('mine.localhost', 'anna:correct-horse')).body === 'first green\n');
   assert.equal(readFileSync(await upload(), 'utf8'), 'a cat\n');
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -58,7 +59,7 @@ func MainURL(snap *state.Snapshot, jobs []*model.Job) string {
 				continue
 			}
 			rank := slices.IndexFunc(job.Settings, func(s *model.Setting) bool { return s.Kind == apps.KindDomain && s.Name == e.Host })
-			if rank < 0 && (e.Generated || strings.HasSuffix(e.Host, ".localhost")) {
+			if rank < 0 && (e.Generated || reach.OfHost(e.Host) == reach.Machines) {
 				rank = apps.MaxSettings + 1
 			} else if rank < 0 {
 				rank = apps.MaxSettings

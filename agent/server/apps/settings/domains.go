@@ -13,9 +13,12 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/releases"
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/reach"
+	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -112,16 +115,41 @@ func hasLogin(u apps.Unit) bool {
 	return slices.ContainsFunc(u.Settings(), func(s *model.Setting) bool { return apps.IsGuard(s.Kind) })
 }
 
+// guardedNames returns the hosts of a service, as its job has them, that take a guard from another host.
+func guardedNames(snap *state.Snapshot, u apps.Unit) (hosts []string) {
+	entries, auto := routing.Blocks(u.Job), generatedHost(snap, u)
+	inCopy := repos.OwnerOf(snap.Namespace(u.Job.Namespace)) != ""
+	for i, e := range entries {
+		e.Number, e.Generated = i, e.Host == "" || inCopy || apps.IsGenerated(u.Job, e.Host, snap.IngressSettings().Domain)
+	}
+	written := seq.Map(entries, func(e *routing.Entry) string { return cmp.Or(e.Host, apps.AutoHost) })
+	for _, e := range entries {
+		e.Host = cmp.Or(e.Host, auto)
+	}
+	for _, e := range routing.TakeGuards(entries) {
+		if e != entries[e.Number] && routing.Provides(u.Job, u.Group, e.Service) {
+			seq.AddOnce(&hosts, written[e.Number])
+		}
+	}
+	return hosts
+}
+
+// openHosts returns the hosts of a service that ask nobody who they are.
+func openHosts(snap *state.Snapshot, u apps.Unit) []string {
+	guarded := guardedNames(snap, u)
+	return slices.DeleteFunc(u.OpenHosts(), func(host string) bool { return slices.Contains(guarded, host) })
+}
+
 // isOpen reports whether a service has a public host name that asks for no login.
-func isOpen(u apps.Unit) bool {
-	return slices.ContainsFunc(u.OpenHosts(), func(host string) bool { return !strings.HasSuffix(host, ".localhost") })
+func isOpen(snap *state.Snapshot, u apps.Unit) bool {
+	return slices.ContainsFunc(openHosts(snap, u), func(host string) bool { return reach.OfHost(host) == reach.Everybody })
 }
 
 // settleLogin decides on the password and the login that a new host has taken from another. They stay if the host replaces one, or
 // if the app is open nowhere.
 func (d *draft) settleLogin(u apps.Unit, host string, c *apps.Change) {
 	rules := cmp.Or(c.DomainRules, &apps.DomainRules{})
-	opens := len(c.RemoveDomains) == 0 && c.DomainPort == 0 && isOpen(u)
+	opens := len(c.RemoveDomains) == 0 && c.DomainPort == 0 && isOpen(d.snap, u)
 	settle := func(kind, option string, given bool) {
 		switch s := u.Setting(kind, host); {
 		case s == nil || given:
@@ -208,9 +236,9 @@ func (d *draft) setRules(u apps.Unit, hosts []string, rules *apps.DomainRules) (
 	return nil
 }
 
-// warnOfOpenHosts names the hosts that lead around the password of another.
+// warnOfOpenHosts names the domains that their author has left open beside one with a password.
 func (d *draft) warnOfOpenHosts(u apps.Unit) {
-	open := u.OpenHosts()
+	open := openHosts(d.snap, u)
 	if i := slices.Index(open, apps.AutoHost); i >= 0 {
 		open[i] = generatedHost(d.snap, u)
 	}

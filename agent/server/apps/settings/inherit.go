@@ -104,11 +104,12 @@ func (d *draft) takeWaiting(ctx context.Context, from apps.Unit) error {
 		}
 	}
 	if len(from.OpenHosts()) == 0 { // its author could not protect the names that come with the release
+		needsCopy := len(openHosts(d.snap, units[0])) > 0
 		for _, s := range seq.Select(others, func(s *model.Setting) bool { return apps.IsGuard(s.Kind) }) {
-			if len(units[0].OpenHosts()) > 0 {
+			if needsCopy {
 				d.note("The app's other host names ask for the %s of %s too: see steppe domain list %s.", s.Kind, s.Name, d.app.App)
+				units[0].KeepLogin(from, s.Name)
 			}
-			units[0].KeepLogin(from, s.Name)
 		}
 	}
 	d.warnOfOpenHosts(units[0])

@@ -40,7 +40,7 @@ func (d *draft) inheritances() (list []inheritance) {
 // inheritedLogins gives a preview's hosts the password of an app that is open nowhere.
 func (d *draft) inheritedLogins(parent string) (list []inheritance) {
 	app, err := apps.Of(d.snap.JobsIn(parent), d.app.App).Lead()
-	if err != nil || isOpen(app) {
+	if err != nil || isOpen(d.snap, app) {
 		return nil
 	}
 	login := seq.Find(slices.Values(app.Settings()), func(s *model.Setting) bool { return s.Kind == apps.KindLogin })

@@ -162,12 +162,13 @@ func domainsOf(snap *state.Snapshot, u apps.Unit) []apps.Domain {
 	if u.Task != apps.MainTask(u.Group) {
 		return nil
 	}
+	guarded := guardedNames(snap, u)
 	return seq.Map(u.Hosts(), func(host string) apps.Domain {
 		d := apps.Domain{Host: host, Source: apps.FromFile, Redirect: u.Rule(apps.KindRedirect, host), Compress: u.Rule(apps.KindCompress, host) != ""}
 		if user, _, inline := strings.Cut(u.Rule(apps.KindLogin, host), ":"); inline {
 			d.User = user
 		}
-		d.Team = u.Team(host)
+		d.Team, d.TakesGuards = u.Team(host), slices.Contains(guarded, host)
 		if u.Setting(apps.KindDomain, host) != nil {
 			d.Source = apps.FromSetting
 		}

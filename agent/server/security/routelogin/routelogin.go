@@ -77,7 +77,7 @@ func (h *Handlers) visit(ctx context.Context, r *msg.LoginRequest) (*msg.LoginRe
 	if err != nil {
 		return nil, err
 	}
-	routes := slices.Collect(seq.Filter(snap.RoutesOfHost(r.Host), func(e *routing.Entry) bool { return e.Route.Login != nil }))
+	routes := loginsAt(snap, r.Host)
 	if r.Host != "" && len(routes) == 0 || len(r.State) > maxState {
 		return nil, model.Errorf(model.CodeNotFound, "%.100s is no address of this cluster that has a login", r.Host)
 	}
@@ -93,6 +93,15 @@ func (h *Handlers) visit(ctx context.Context, r *msg.LoginRequest) (*msg.LoginRe
 		h.record(ctx, r, t, routes, accepted)
 	}
 	return out, err
+}
+
+// loginsAt returns the routes of a host that have a login, which a generated name may have taken from another host.
+func loginsAt(snap *state.Snapshot, host string) []*routing.Entry {
+	routes := slices.Collect(snap.RoutesOfHost(host))
+	if slices.ContainsFunc(routes, func(e *routing.Entry) bool { return snap.MarkGenerated(e).Generated }) {
+		routes = routing.TakeGuards(snap.MarkedRoutes(routes[0].Namespace))
+	}
+	return seq.Select(routes, func(e *routing.Entry) bool { return e.Host == host && e.Served() && e.Route.Login != nil })
 }
 
 // record writes a login to the audit log. The RPC server cannot, because it takes a refusal for an ordinary answer.

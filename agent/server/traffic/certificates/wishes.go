@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -75,7 +76,7 @@ func Orders(settings *routing.Settings, host string) bool {
 // orderable reports whether the ACME server may issue a certificate for a name. Only Let's Encrypt is known to refuse names
 // that are not public.
 func orderable(settings *routing.Settings, name string) bool {
-	if name == model.AnyHost || name == "localhost" || strings.HasSuffix(name, ".localhost") {
+	if name == model.AnyHost || reach.OfHost(name) == reach.Machines {
 		return false
 	}
 	return !strings.Contains(settings.DirectoryURL(), ".api.letsencrypt.org/") || public(strings.TrimPrefix(name, "*."))

@@ -23,6 +23,8 @@ export interface Domain {
   Compress?: boolean;
   /** Team is set if the host serves only teammates. */
   Team?: { Roles?: string[]; Open?: string[] };
+  /** TakesGuards is set for a generated name that is guarded because another host is. */
+  TakesGuards?: boolean;
 }
 
 /** DomainRules that are left out stay as they are, and an empty text ends one. */

@@ -103,7 +103,7 @@ export interface Route {
   Service: string;
   Port: string;
   Host: string;
-  Route: { Path?: string; Compress?: boolean; CORS?: { Origins: string[] } };
+  Route: { Path?: string; Exact?: boolean; Closed?: string; Compress?: boolean; CORS?: { Origins: string[] } };
   URL: string;
   Instances: number;
   Ready: number;

@@ -30,7 +30,7 @@
   {/snippet}
   <ul class="list">
     {#each domains as { owner, ...domain }, i (i)}
-      {const { Host, Source, Redirect, User, Compress, Team } = $derived(domain)}
+      {const { Host, Source, Redirect, User, Compress, Team, TakesGuards } = $derived(domain)}
       {const target = $derived(owner.Main ? '' : owner.Name)}
       {const route = $derived(routes.find((each) => each.Host === Host && each.JobID === owner.Job))}
       {const standing = $derived(route && stateOf(route))}
@@ -47,6 +47,7 @@
               Only for {Team.Roles?.join(' or ') ?? 'teammates'}{Team.Open ? `, except at ${Team.Open.join(' and ')}` : ''}
             </p>
           {/if}
+          {#if TakesGuards}<p class="small muted">Guarded like the app's other hosts</p>{/if}
           {#if standing?.problem}<p>{sentence(standing.problem)}</p>{/if}
         </div>
         <div class="row">

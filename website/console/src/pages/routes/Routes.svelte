@@ -88,7 +88,7 @@
         <Table
           label="Routes"
           {rows}
-          key={(route) => `${route.Namespace} ${route.JobID} ${route.Number}`}
+          key={(route) => `${route.Namespace} ${route.JobID} ${route.Number} ${route.Route.Path} ${route.Route.Exact}`}
           sortBy="Address"
           columns={[
             { title: 'Address', value: addressOf, cell: address },

@@ -6,8 +6,8 @@ export function addressOf(route: Route): string {
 }
 
 export function stateOf(route: Route): { word: string; tone: Tone; problem?: string } {
-  if (route.Problem) {
-    return { word: 'not served', tone: 'bad', problem: route.Problem };
+  if (route.Problem || route.Route.Closed) {
+    return { word: 'not served', tone: 'bad', problem: route.Problem || route.Route.Closed };
   }
   if (route.Foreign) {
     return { word: 'not served', tone: 'bad', problem: 'The address of its service belongs to another namespace.' };
