@@ -39,6 +39,8 @@ func TestPublishedPortBesideALogin(t *testing.T) {
 		"a node port":         {func(_ *model.Job, g *model.TaskGroup) { g.Services[0].PortLabel, g.Services[0].NodePort = "81", 30081 }, true},
 		"on loopback":         {func(_ *model.Job, g *model.TaskGroup) { g.Networks[0].DynamicPorts[0].HostNetwork = "loopback" }, false},
 		"on a public address": {func(_ *model.Job, g *model.TaskGroup) { g.Networks[0].DynamicPorts[0].HostNetwork = "public" }, true},
+		"a dynamic port":      {func(j *model.Job, _ *model.TaskGroup) { j.Meta = nil }, false},
+		"with a failover":     {func(j *model.Job, g *model.TaskGroup) { j.Meta, g.Services[0].Failover = nil, []string{"us"} }, true},
 		"a bridged process":   {on(model.NetworkBridge), false},
 		"a plain process":     {on(""), true},
 		"on a CNI network":    {on("cni/lan"), true},
@@ -49,6 +51,7 @@ func TestPublishedPortBesideALogin(t *testing.T) {
 		job := withService("admin", &model.Service{Name: "admin", PortLabel: "http", Routes: []*model.Route{{Login: &model.RouteLogin{}}}})
 		g := job.TaskGroups[0]
 		g.Networks = []*model.NetworkResource{{Mode: model.NetworkBridge, DynamicPorts: []model.Port{{Label: "http", To: 80}}}}
+		job.Meta = map[string]string{"steppe.published": "http"}
 		c.edit(job, g)
 		if err := checkLoginPorts(s.Store.Snapshot(), job); c.refused != (err != nil) {
 			t.Errorf("%s: %v", why, err)
