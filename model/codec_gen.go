@@ -31614,6 +31614,328 @@ func (z *StatefulConfig) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *StoredTemplate) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(18)
+	var zb0001Mask uint32 /* 18 bits */
+	_ = zb0001Mask
+	if z.Directory == false {
+		zb0001Len--
+		zb0001Mask |= 0x20000
+	}
+	// variable map header, size zb0001Len
+	o = msgp.AppendMapHeader(o, zb0001Len)
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "SourcePath"
+		o = append(o, 0xaa, 0x53, 0x6f, 0x75, 0x72, 0x63, 0x65, 0x50, 0x61, 0x74, 0x68)
+		o = msgp.AppendString(o, z.SourcePath)
+		// string "DestPath"
+		o = append(o, 0xa8, 0x44, 0x65, 0x73, 0x74, 0x50, 0x61, 0x74, 0x68)
+		o = msgp.AppendString(o, z.DestPath)
+		// string "EmbeddedTmpl"
+		o = append(o, 0xac, 0x45, 0x6d, 0x62, 0x65, 0x64, 0x64, 0x65, 0x64, 0x54, 0x6d, 0x70, 0x6c)
+		o = msgp.AppendString(o, z.EmbeddedTmpl)
+		// string "ChangeMode"
+		o = append(o, 0xaa, 0x43, 0x68, 0x61, 0x6e, 0x67, 0x65, 0x4d, 0x6f, 0x64, 0x65)
+		o = msgp.AppendString(o, z.ChangeMode)
+		// string "ChangeScript"
+		o = append(o, 0xac, 0x43, 0x68, 0x61, 0x6e, 0x67, 0x65, 0x53, 0x63, 0x72, 0x69, 0x70, 0x74)
+		if z.ChangeScript == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.ChangeScript.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "ChangeScript")
+				return
+			}
+		}
+		// string "ChangeSignal"
+		o = append(o, 0xac, 0x43, 0x68, 0x61, 0x6e, 0x67, 0x65, 0x53, 0x69, 0x67, 0x6e, 0x61, 0x6c)
+		o = msgp.AppendString(o, z.ChangeSignal)
+		// string "Once"
+		o = append(o, 0xa4, 0x4f, 0x6e, 0x63, 0x65)
+		o = msgp.AppendBool(o, z.Once)
+		// string "Splay"
+		o = append(o, 0xa5, 0x53, 0x70, 0x6c, 0x61, 0x79)
+		o = msgp.AppendDuration(o, z.Splay)
+		// string "Perms"
+		o = append(o, 0xa5, 0x50, 0x65, 0x72, 0x6d, 0x73)
+		o = msgp.AppendString(o, z.Perms)
+		// string "Uid"
+		o = append(o, 0xa3, 0x55, 0x69, 0x64)
+		o = msgp.AppendInt(o, z.Uid)
+		// string "Gid"
+		o = append(o, 0xa3, 0x47, 0x69, 0x64)
+		o = msgp.AppendInt(o, z.Gid)
+		// string "LeftDelim"
+		o = append(o, 0xa9, 0x4c, 0x65, 0x66, 0x74, 0x44, 0x65, 0x6c, 0x69, 0x6d)
+		o = msgp.AppendString(o, z.LeftDelim)
+		// string "RightDelim"
+		o = append(o, 0xaa, 0x52, 0x69, 0x67, 0x68, 0x74, 0x44, 0x65, 0x6c, 0x69, 0x6d)
+		o = msgp.AppendString(o, z.RightDelim)
+		// string "Envvars"
+		o = append(o, 0xa7, 0x45, 0x6e, 0x76, 0x76, 0x61, 0x72, 0x73)
+		o = msgp.AppendBool(o, z.Envvars)
+		// string "VaultGrace"
+		o = append(o, 0xaa, 0x56, 0x61, 0x75, 0x6c, 0x74, 0x47, 0x72, 0x61, 0x63, 0x65)
+		o = msgp.AppendDuration(o, z.VaultGrace)
+		// string "Wait"
+		o = append(o, 0xa4, 0x57, 0x61, 0x69, 0x74)
+		if z.Wait == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			// map header, size 2
+			// string "Min"
+			o = append(o, 0x82, 0xa3, 0x4d, 0x69, 0x6e)
+			o = msgp.AppendDuration(o, z.Wait.Min)
+			// string "Max"
+			o = append(o, 0xa3, 0x4d, 0x61, 0x78)
+			o = msgp.AppendDuration(o, z.Wait.Max)
+		}
+		// string "ErrMissingKey"
+		o = append(o, 0xad, 0x45, 0x72, 0x72, 0x4d, 0x69, 0x73, 0x73, 0x69, 0x6e, 0x67, 0x4b, 0x65, 0x79)
+		if z.ErrMissingKey == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o = msgp.AppendBool(o, *z.ErrMissingKey)
+		}
+		if (zb0001Mask & 0x20000) == 0 { // if not omitted
+			// string "Directory"
+			o = append(o, 0xa9, 0x44, 0x69, 0x72, 0x65, 0x63, 0x74, 0x6f, 0x72, 0x79)
+			o = msgp.AppendBool(o, z.Directory)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *StoredTemplate) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "SourcePath":
+			z.SourcePath, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SourcePath")
+				return
+			}
+		case "DestPath":
+			z.DestPath, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "DestPath")
+				return
+			}
+		case "EmbeddedTmpl":
+			z.EmbeddedTmpl, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "EmbeddedTmpl")
+				return
+			}
+		case "ChangeMode":
+			z.ChangeMode, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ChangeMode")
+				return
+			}
+		case "ChangeScript":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.ChangeScript = nil
+			} else {
+				if z.ChangeScript == nil {
+					z.ChangeScript = new(ChangeScript)
+				}
+				bts, err = z.ChangeScript.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "ChangeScript")
+					return
+				}
+			}
+		case "ChangeSignal":
+			z.ChangeSignal, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ChangeSignal")
+				return
+			}
+		case "Once":
+			z.Once, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Once")
+				return
+			}
+		case "Splay":
+			z.Splay, bts, err = msgp.ReadDurationBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Splay")
+				return
+			}
+		case "Perms":
+			z.Perms, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Perms")
+				return
+			}
+		case "Uid":
+			z.Uid, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Uid")
+				return
+			}
+		case "Gid":
+			z.Gid, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Gid")
+				return
+			}
+		case "LeftDelim":
+			z.LeftDelim, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "LeftDelim")
+				return
+			}
+		case "RightDelim":
+			z.RightDelim, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RightDelim")
+				return
+			}
+		case "Envvars":
+			z.Envvars, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Envvars")
+				return
+			}
+		case "VaultGrace":
+			z.VaultGrace, bts, err = msgp.ReadDurationBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "VaultGrace")
+				return
+			}
+		case "Wait":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Wait = nil
+			} else {
+				if z.Wait == nil {
+					z.Wait = new(WaitConfig)
+				}
+				var zb0002 uint32
+				zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Wait")
+					return
+				}
+				for zb0002 > 0 {
+					zb0002--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Wait")
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "Min":
+						z.Wait.Min, bts, err = msgp.ReadDurationBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Wait", "Min")
+							return
+						}
+					case "Max":
+						z.Wait.Max, bts, err = msgp.ReadDurationBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Wait", "Max")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Wait")
+							return
+						}
+					}
+				}
+			}
+		case "ErrMissingKey":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.ErrMissingKey = nil
+			} else {
+				if z.ErrMissingKey == nil {
+					z.ErrMissingKey = new(bool)
+				}
+				*z.ErrMissingKey, bts, err = msgp.ReadBoolBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "ErrMissingKey")
+					return
+				}
+			}
+		case "Directory":
+			z.Directory, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Directory")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *StoredTemplate) Msgsize() (s int) {
+	s = 3 + 11 + msgp.StringPrefixSize + len(z.SourcePath) + 9 + msgp.StringPrefixSize + len(z.DestPath) + 13 + msgp.StringPrefixSize + len(z.EmbeddedTmpl) + 11 + msgp.StringPrefixSize + len(z.ChangeMode) + 13
+	if z.ChangeScript == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.ChangeScript.Msgsize()
+	}
+	s += 13 + msgp.StringPrefixSize + len(z.ChangeSignal) + 5 + msgp.BoolSize + 6 + msgp.DurationSize + 6 + msgp.StringPrefixSize + len(z.Perms) + 4 + msgp.IntSize + 4 + msgp.IntSize + 10 + msgp.StringPrefixSize + len(z.LeftDelim) + 11 + msgp.StringPrefixSize + len(z.RightDelim) + 8 + msgp.BoolSize + 11 + msgp.DurationSize + 5
+	if z.Wait == nil {
+		s += msgp.NilSize
+	} else {
+		s += 1 + 4 + msgp.DurationSize + 4 + msgp.DurationSize
+	}
+	s += 14
+	if z.ErrMissingKey == nil {
+		s += msgp.NilSize
+	} else {
+		s += msgp.BoolSize
+	}
+	s += 10 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *Task) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
@@ -35801,307 +36123,6 @@ func (z *TaskState) Msgsize() (s int) {
 		s += 8 + msgp.StringPrefixSize + len(z.TemplateChange.Failure)
 	}
 	s += 16 + msgp.StringPrefixSize + len(z.TemplateProblem) + 8 + msgp.BoolSize
-	return
-}
-
-// MarshalMsg implements msgp.Marshaler
-func (z *Template) MarshalMsg(b []byte) (o []byte, err error) {
-	o = msgp.Require(b, z.Msgsize())
-	// check for omitted fields
-	zb0001Len := uint32(18)
-	var zb0001Mask uint32 /* 18 bits */
-	_ = zb0001Mask
-	if z.Directory == false {
-		zb0001Len--
-		zb0001Mask |= 0x20000
-	}
-	// variable map header, size zb0001Len
-	o = msgp.AppendMapHeader(o, zb0001Len)
-
-	// skip if no fields are to be emitted
-	if zb0001Len != 0 {
-		// string "SourcePath"
-		o = append(o, 0xaa, 0x53, 0x6f, 0x75, 0x72, 0x63, 0x65, 0x50, 0x61, 0x74, 0x68)
-		o = msgp.AppendString(o, z.SourcePath)
-		// string "DestPath"
-		o = append(o, 0xa8, 0x44, 0x65, 0x73, 0x74, 0x50, 0x61, 0x74, 0x68)
-		o = msgp.AppendString(o, z.DestPath)
-		// string "EmbeddedTmpl"
-		o = append(o, 0xac, 0x45, 0x6d, 0x62, 0x65, 0x64, 0x64, 0x65, 0x64, 0x54, 0x6d, 0x70, 0x6c)
-		o = msgp.AppendString(o, z.EmbeddedTmpl)
-		// string "ChangeMode"
-		o = append(o, 0xaa, 0x43, 0x68, 0x61, 0x6e, 0x67, 0x65, 0x4d, 0x6f, 0x64, 0x65)
-		o = msgp.AppendString(o, z.ChangeMode)
-		// string "ChangeScript"
-		o = append(o, 0xac, 0x43, 0x68, 0x61, 0x6e, 0x67, 0x65, 0x53, 0x63, 0x72, 0x69, 0x70, 0x74)
-		if z.ChangeScript == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			o, err = z.ChangeScript.MarshalMsg(o)
-			if err != nil {
-				err = msgp.WrapError(err, "ChangeScript")
-				return
-			}
-		}
-		// string "ChangeSignal"
-		o = append(o, 0xac, 0x43, 0x68, 0x61, 0x6e, 0x67, 0x65, 0x53, 0x69, 0x67, 0x6e, 0x61, 0x6c)
-		o = msgp.AppendString(o, z.ChangeSignal)
-		// string "Once"
-		o = append(o, 0xa4, 0x4f, 0x6e, 0x63, 0x65)
-		o = msgp.AppendBool(o, z.Once)
-		// string "Splay"
-		o = append(o, 0xa5, 0x53, 0x70, 0x6c, 0x61, 0x79)
-		o = msgp.AppendDuration(o, z.Splay)
-		// string "Perms"
-		o = append(o, 0xa5, 0x50, 0x65, 0x72, 0x6d, 0x73)
-		o = msgp.AppendString(o, z.Perms)
-		// string "Uid"
-		o = append(o, 0xa3, 0x55, 0x69, 0x64)
-		o = msgp.AppendInt(o, z.Uid)
-		// string "Gid"
-		o = append(o, 0xa3, 0x47, 0x69, 0x64)
-		o = msgp.AppendInt(o, z.Gid)
-		// string "LeftDelim"
-		o = append(o, 0xa9, 0x4c, 0x65, 0x66, 0x74, 0x44, 0x65, 0x6c, 0x69, 0x6d)
-		o = msgp.AppendString(o, z.LeftDelim)
-		// string "RightDelim"
-		o = append(o, 0xaa, 0x52, 0x69, 0x67, 0x68, 0x74, 0x44, 0x65, 0x6c, 0x69, 0x6d)
-		o = msgp.AppendString(o, z.RightDelim)
-		// string "Envvars"
-		o = append(o, 0xa7, 0x45, 0x6e, 0x76, 0x76, 0x61, 0x72, 0x73)
-		o = msgp.AppendBool(o, z.Envvars)
-		// string "VaultGrace"
-		o = append(o, 0xaa, 0x56, 0x61, 0x75, 0x6c, 0x74, 0x47, 0x72, 0x61, 0x63, 0x65)
-		o = msgp.AppendDuration(o, z.VaultGrace)
-		// string "Wait"
-		o = append(o, 0xa4, 0x57, 0x61, 0x69, 0x74)
-		if z.Wait == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			// map header, size 2
-			// string "Min"
-			o = append(o, 0x82, 0xa3, 0x4d, 0x69, 0x6e)
-			o = msgp.AppendDuration(o, z.Wait.Min)
-			// string "Max"
-			o = append(o, 0xa3, 0x4d, 0x61, 0x78)
-			o = msgp.AppendDuration(o, z.Wait.Max)
-		}
-		// string "ErrMissingKey"
-		o = append(o, 0xad, 0x45, 0x72, 0x72, 0x4d, 0x69, 0x73, 0x73, 0x69, 0x6e, 0x67, 0x4b, 0x65, 0x79)
-		o = msgp.AppendBool(o, z.ErrMissingKey)
-		if (zb0001Mask & 0x20000) == 0 { // if not omitted
-			// string "Directory"
-			o = append(o, 0xa9, 0x44, 0x69, 0x72, 0x65, 0x63, 0x74, 0x6f, 0x72, 0x79)
-			o = msgp.AppendBool(o, z.Directory)
-		}
-	}
-	return
-}
-
-// UnmarshalMsg implements msgp.Unmarshaler
-func (z *Template) UnmarshalMsg(bts []byte) (o []byte, err error) {
-	var field []byte
-	_ = field
-	var zb0001 uint32
-	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
-	if err != nil {
-		err = msgp.WrapError(err)
-		return
-	}
-	for zb0001 > 0 {
-		zb0001--
-		field, bts, err = msgp.ReadMapKeyZC(bts)
-		if err != nil {
-			err = msgp.WrapError(err)
-			return
-		}
-		switch msgp.UnsafeString(field) {
-		case "SourcePath":
-			z.SourcePath, bts, err = msgp.ReadStringBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "SourcePath")
-				return
-			}
-		case "DestPath":
-			z.DestPath, bts, err = msgp.ReadStringBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "DestPath")
-				return
-			}
-		case "EmbeddedTmpl":
-			z.EmbeddedTmpl, bts, err = msgp.ReadStringBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "EmbeddedTmpl")
-				return
-			}
-		case "ChangeMode":
-			z.ChangeMode, bts, err = msgp.ReadStringBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "ChangeMode")
-				return
-			}
-		case "ChangeScript":
-			if msgp.IsNil(bts) {
-				bts, err = msgp.ReadNilBytes(bts)
-				if err != nil {
-					return
-				}
-				z.ChangeScript = nil
-			} else {
-				if z.ChangeScript == nil {
-					z.ChangeScript = new(ChangeScript)
-				}
-				bts, err = z.ChangeScript.UnmarshalMsg(bts)
-				if err != nil {
-					err = msgp.WrapError(err, "ChangeScript")
-					return
-				}
-			}
-		case "ChangeSignal":
-			z.ChangeSignal, bts, err = msgp.ReadStringBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "ChangeSignal")
-				return
-			}
-		case "Once":
-			z.Once, bts, err = msgp.ReadBoolBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "Once")
-				return
-			}
-		case "Splay":
-			z.Splay, bts, err = msgp.ReadDurationBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "Splay")
-				return
-			}
-		case "Perms":
-			z.Perms, bts, err = msgp.ReadStringBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "Perms")
-				return
-			}
-		case "Uid":
-			z.Uid, bts, err = msgp.ReadIntBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "Uid")
-				return
-			}
-		case "Gid":
-			z.Gid, bts, err = msgp.ReadIntBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "Gid")
-				return
-			}
-		case "LeftDelim":
-			z.LeftDelim, bts, err = msgp.ReadStringBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "LeftDelim")
-				return
-			}
-		case "RightDelim":
-			z.RightDelim, bts, err = msgp.ReadStringBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "RightDelim")
-				return
-			}
-		case "Envvars":
-			z.Envvars, bts, err = msgp.ReadBoolBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "Envvars")
-				return
-			}
-		case "VaultGrace":
-			z.VaultGrace, bts, err = msgp.ReadDurationBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "VaultGrace")
-				return
-			}
-		case "Wait":
-			if msgp.IsNil(bts) {
-				bts, err = msgp.ReadNilBytes(bts)
-				if err != nil {
-					return
-				}
-				z.Wait = nil
-			} else {
-				if z.Wait == nil {
-					z.Wait = new(WaitConfig)
-				}
-				var zb0002 uint32
-				zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
-				if err != nil {
-					err = msgp.WrapError(err, "Wait")
-					return
-				}
-				for zb0002 > 0 {
-					zb0002--
-					field, bts, err = msgp.ReadMapKeyZC(bts)
-					if err != nil {
-						err = msgp.WrapError(err, "Wait")
-						return
-					}
-					switch msgp.UnsafeString(field) {
-					case "Min":
-						z.Wait.Min, bts, err = msgp.ReadDurationBytes(bts)
-						if err != nil {
-							err = msgp.WrapError(err, "Wait", "Min")
-							return
-						}
-					case "Max":
-						z.Wait.Max, bts, err = msgp.ReadDurationBytes(bts)
-						if err != nil {
-							err = msgp.WrapError(err, "Wait", "Max")
-							return
-						}
-					default:
-						bts, err = msgp.Skip(bts)
-						if err != nil {
-							err = msgp.WrapError(err, "Wait")
-							return
-						}
-					}
-				}
-			}
-		case "ErrMissingKey":
-			z.ErrMissingKey, bts, err = msgp.ReadBoolBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "ErrMissingKey")
-				return
-			}
-		case "Directory":
-			z.Directory, bts, err = msgp.ReadBoolBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "Directory")
-				return
-			}
-		default:
-			bts, err = msgp.Skip(bts)
-			if err != nil {
-				err = msgp.WrapError(err)
-				return
-			}
-		}
-	}
-	o = bts
-	return
-}
-
-// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *Template) Msgsize() (s int) {
-	s = 3 + 11 + msgp.StringPrefixSize + len(z.SourcePath) + 9 + msgp.StringPrefixSize + len(z.DestPath) + 13 + msgp.StringPrefixSize + len(z.EmbeddedTmpl) + 11 + msgp.StringPrefixSize + len(z.ChangeMode) + 13
-	if z.ChangeScript == nil {
-		s += msgp.NilSize
-	} else {
-		s += z.ChangeScript.Msgsize()
-	}
-	s += 13 + msgp.StringPrefixSize + len(z.ChangeSignal) + 5 + msgp.BoolSize + 6 + msgp.DurationSize + 6 + msgp.StringPrefixSize + len(z.Perms) + 4 + msgp.IntSize + 4 + msgp.IntSize + 10 + msgp.StringPrefixSize + len(z.LeftDelim) + 11 + msgp.StringPrefixSize + len(z.RightDelim) + 8 + msgp.BoolSize + 11 + msgp.DurationSize + 5
-	if z.Wait == nil {
-		s += msgp.NilSize
-	} else {
-		s += 1 + 4 + msgp.DurationSize + 4 + msgp.DurationSize
-	}
-	s += 14 + msgp.BoolSize + 10 + msgp.BoolSize
 	return
 }
 

@@ -89,25 +89,26 @@ const RootsFiles = "root.only"
 
 // Template renders a file or the environment.
 type Template struct {
-	SourcePath    string
-	DestPath      string
-	EmbeddedTmpl  string
-	ChangeMode    string
-	ChangeScript  *ChangeScript
-	ChangeSignal  string
-	Once          bool
-	Splay         time.Duration
-	Perms         string
-	Uid           int // -1 = the task's user
-	Gid           int
-	LeftDelim     string
-	RightDelim    string
-	Envvars       bool
-	VaultGrace    time.Duration
-	Wait          *WaitConfig
-	ErrMissingKey bool
+	SourcePath   string
+	DestPath     string
+	EmbeddedTmpl string
+	ChangeMode   string
+	ChangeScript *ChangeScript
+	ChangeSignal string
+	Once         bool
+	Splay        time.Duration
+	Perms        string
+	Uid          int // -1 = the task's user
+	Gid          int
+	LeftDelim    string
+	RightDelim   string
+	Envvars      bool
+	VaultGrace   time.Duration
+	Wait         *WaitConfig
+	// ErrMissingKey says what an absent item of a variable causes: true an error, false an empty value, and nil a wait if it is printed.
+	ErrMissingKey *bool
 	// Directory makes DestPath a directory with the files that the template prints with toFile. They all change at once.
-	Directory bool `msg:",omitempty" json:",omitempty"`
+	Directory bool `json:",omitempty"`
 }
 
 // ChangeScript runs when a template changes.

@@ -82,6 +82,9 @@ func (r *run) data(name string, required, wantsBinary bool) map[string]string {
 			out[key] = string(decoded)
 		}
 	}
+	if required && only == "" {
+		r.absent.remember(variable, out)
+	}
 	return out
 }
 

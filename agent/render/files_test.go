@@ -39,7 +39,7 @@ func TestFiles(t *testing.T) {
 		`{{toFile (sprig_repeat 20000 "a/") ""}}`:  "at most 10000",
 		`a secret`: "text that toFile did not print",
 	} {
-		if got := fmt.Sprint(Files(outcome(text, false), 0o640)); !strings.Contains(got, want) {
+		if got := fmt.Sprint(Files(outcome(text, nil), 0o640)); !strings.Contains(got, want) {
 			t.Errorf("%s: got %.200s, want %s", text, got, want)
 		}
 	}

@@ -13,7 +13,7 @@ type example struct{ template, want string }
 func wantOutputs(t *testing.T, examples []example) {
 	t.Helper()
 	for _, e := range examples {
-		if got := outcome(e.template, false); got != e.want {
+		if got := outcome(e.template, nil); got != e.want {
 			t.Errorf("%.200s\n got %.200q\nwant %.200q", e.template, got, e.want)
 		}
 	}
@@ -22,7 +22,7 @@ func wantOutputs(t *testing.T, examples []example) {
 func wantErrors(t *testing.T, examples []example) {
 	t.Helper()
 	for _, e := range examples {
-		got := outcome(e.template, false)
+		got := outcome(e.template, nil)
 		if !strings.HasPrefix(got, "line ") || !strings.Contains(got, e.want) {
 			t.Errorf("%.200s\n got %.200q\nwant an error with its place and %q", e.template, got, e.want)
 		}
@@ -189,7 +189,7 @@ func TestParseErrorsQuoteNothing(t *testing.T) {
 		"parseJSON": "JSON", "sprig_fromJson": "JSON", "parseYAML": "YAML",
 		"base64Decode": "base64", "base64URLDecode": "base64", "sprig_b64dec": "base64",
 	} {
-		got := outcome(`{{`+function+` "[hunter2"}}`, false)
+		got := outcome(`{{`+function+` "[hunter2"}}`, nil)
 		if want := "line 1, column 3: " + function + ": the text is not " + what; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}

@@ -20,7 +20,7 @@ func FuzzTemplate(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		got := outcome(text, false)
+		got := outcome(text, nil)
 		if len(got) > MaxBytes+len(text)+1<<10 {
 			t.Errorf("%d bytes", len(got))
 		}

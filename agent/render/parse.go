@@ -18,7 +18,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"text/template/parse"
 	"unicode/utf8"
@@ -166,6 +165,11 @@ func (t *Template) visit(node parse.Node, known functions, depth int) *Error {
 		n.List.Nodes = slices.Insert(n.List.Nodes, 0, action(n.Pos, "_step"))
 	case *parse.ActionNode:
 		noteEmpty(n.Pipe)
+		follow(n.Pipe, seq.Map(n.Pipe.Decl, (*parse.VariableNode).String)...)
+	case *parse.TemplateNode:
+		if n.Pipe != nil {
+			follow(n.Pipe, ".", "$")
+		}
 	}
 	return nil
 }
@@ -209,8 +213,7 @@ func noteEmpty(p *parse.PipeNode) {
 	if kind := first.Args[0].Type(); len(p.Decl) > 0 || kind != parse.NodeField && kind != parse.NodeVariable || strings.Contains(p.String(), "sprig_default") {
 		return
 	}
-	name := &parse.StringNode{NodeType: parse.NodeString, Pos: first.Pos, Text: first.String(), Quoted: strconv.Quote(first.String())}
-	p.Cmds = slices.Insert(p.Cmds, 1, command(first.Pos, "_field", name))
+	p.Cmds = slices.Insert(p.Cmds, 1, command(first.Pos, "_field", literals(first.Pos, []string{first.String()})...))
 }
 
 func command(at parse.Pos, function string, args ...parse.Node) *parse.CommandNode {
@@ -218,8 +221,7 @@ func command(at parse.Pos, function string, args ...parse.Node) *parse.CommandNo
 }
 
 func action(at parse.Pos, function string) parse.Node {
-	pipe := &parse.PipeNode{NodeType: parse.NodePipe, Pos: at, Cmds: []*parse.CommandNode{command(at, function)}}
-	return &parse.ActionNode{NodeType: parse.NodeAction, Pos: at, Pipe: pipe}
+	return &parse.ActionNode{NodeType: parse.NodeAction, Pos: at, Pipe: pipeline(at, command(at, function))}
 }
 
 // builtins are the functions of text/template that allocate nothing, and so need no replacement that enforces memory limits.

@@ -35,8 +35,9 @@ type Input struct {
 	Source
 	Instance Instance
 	Now      time.Time
-	// Strict makes an absent item or map key an error.
-	Strict bool
+	// ErrMissingKey is the template's option. If it is nil, an absent item of a variable that is printed is added to Result.Missing.
+	// True makes any absent field an error.
+	ErrMissingKey *bool
 }
 
 // Result is the outcome of rendering a template. Text is valid only if Missing is empty.
@@ -60,6 +61,7 @@ type run struct {
 	set     *template.Template
 	result  Result
 	scratch map[string]any
+	absent  absences
 }
 
 // Render executes the template. It continues after a missing value, so that all needed values are requested at once.
@@ -67,6 +69,7 @@ func (t *Template) Render(in Input) (Result, error) {
 	r := &run{in: in, text: t.text, scratch: map[string]any{}, budget: budget{deadline: time.Now().Add(maxTime)}}
 	r.set = r.bind(t, r.functions())
 	text, err := r.execute(r.set, rootName, nil)
+	r.result.Missing = named(r.result.Missing, r.absent.pending...) // those of an action that has failed
 	if len(r.result.Missing) > 0 {
 		return Result{Missing: r.result.Missing}, nil // report the missing values instead of any error, which they may have caused
 	}
@@ -94,7 +97,7 @@ func oncePerPath(read func(...any) (any, error)) func(...any) (any, error) {
 
 // bind gives a template the functions that it uses.
 func (r *run) bind(t *Template, known functions) *template.Template {
-	bound := functions{"_step": r.step, "_enter": r.enter, "_leave": r.leave, "_field": r.field}
+	bound := functions{"_step": r.step, "_enter": r.enter, "_leave": r.leave, "_field": r.field, "_get": r.get, "_index": r.index, "_put": r.put}
 	for name := range t.used {
 		if f := known[name]; f != nil {
 			bound[name] = r.metered(f)
@@ -104,7 +107,7 @@ func (r *run) bind(t *Template, known functions) *template.Template {
 		bound["nomadVar"] = oncePerPath(read)
 	}
 	set := template.New(rootName).Funcs(bound).Option("missingkey=zero")
-	if r.in.Strict {
+	if strict := r.in.ErrMissingKey; strict != nil && *strict {
 		set.Option("missingkey=error")
 	}
 	for name, tree := range t.trees {
@@ -141,11 +144,13 @@ func (r *run) miss(name, format string, args ...any) {
 	}
 }
 
-func named(list []string, name string) []string {
-	if len(list) == maxNamed || slices.Contains(list, name) {
-		return list
+func named(list []string, names ...string) []string {
+	for _, name := range names {
+		if len(list) < maxNamed && !slices.Contains(list, name) {
+			list = append(list, name)
+		}
 	}
-	return append(list, name)
+	return list
 }
 
 func (r *run) field(name string, v any) any {

@@ -41,12 +41,12 @@ func (cluster) Instances(string) ([]*model.ServiceRegistration, error) {
 func (cluster) Env(name string) (string, bool) { return map[string]string{"A": "1"}[name], name == "A" }
 func (cluster) File(string) (string, error)    { return "", fs.ErrNotExist }
 
-func outcome(text string, strict bool) string {
+func outcome(text string, errMissingKey *bool) string {
 	t, err := Parse(text, "", "")
 	if err != nil {
 		return err.Error()
 	}
-	r, err := t.Render(Input{Now: time.Unix(86400, 0), Strict: strict, Instance: testPod{}, Source: cluster{
+	r, err := t.Render(Input{Now: time.Unix(86400, 0), ErrMissingKey: errMissingKey, Instance: testPod{}, Source: cluster{
 		"kv/db": {"user": "app", "pw": `s"x`}, "kv/port": {"value": "80"}, "kv": {"top": "1"}, "kvx": {"value": "no"},
 	}})
 	if err != nil {
@@ -103,11 +103,14 @@ func TestLanguage(t *testing.T) {
 		{"{{1}} {{end}} {{2}}", "line 1, column 7: unexpected {{end}}"},
 		{"{{1}} {{ env \"A\"\n{{2}}", "line 1, column 7: unclosed action; close it with }}"},
 	} {
-		if got := outcome(c[0], false); got != c[1] {
+		if got := outcome(c[0], new(false)); got != c[1] {
 			t.Errorf("%s\n got %q\nwant %q", c[0], got, c[1])
 		}
+		if got := outcome(c[0], nil); got != c[1] && !strings.Contains(c[0], ".typo") {
+			t.Errorf("%s without the option\n got %q\nwant %q", c[0], got, c[1])
+		}
 	}
-	if got := outcome(db("{{.typo}}"), true); !strings.Contains(got, `no entry for key "typo"`) {
+	if got := outcome(db("{{.typo}}"), new(true)); !strings.Contains(got, `no entry for key "typo"`) {
 		t.Errorf("error_on_missing_key: %q", got)
 	}
 }
@@ -130,7 +133,7 @@ func TestBounds(t *testing.T) {
 		{`{{_leave}}`, "unknown function"}, {`{{plugin "x"}}`, "not supported"}, {`{{divide 0 1}}`, "divide by zero"},
 		{`{{secret "database/creds/x"}}`, `engine "database"`},
 	} {
-		if got := outcome(c[0], false); !strings.Contains(got, c[1]) {
+		if got := outcome(c[0], nil); !strings.Contains(got, c[1]) {
 			t.Errorf("%.100s: %.200q lacks %q", c[0], got, c[1])
 		}
 	}

@@ -142,7 +142,9 @@ func (r *run) variable(name string, others ...string) (v *model.Variable, answer
 			v, _ = r.in.Variable(splitName(other))
 		}
 	}
-	if v == nil && err != nil {
+	if v != nil {
+		r.absent.remember(v.Path, v.Items)
+	} else if err != nil {
 		r.miss(name, "variable %s (%v)", name, err)
 	}
 	return v, v != nil || err == nil

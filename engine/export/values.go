@@ -113,7 +113,7 @@ func (v *values) render(t *model.Template) bool {
 		return false
 	}
 	v.askedForOther = false
-	out, err := parsed.Render(render.Input{Source: v, Now: time.Now(), Strict: t.ErrMissingKey})
+	out, err := parsed.Render(render.Input{Source: v, Now: time.Now(), ErrMissingKey: t.ErrMissingKey})
 	if err != nil || len(out.Missing) > 0 {
 		return false
 	}

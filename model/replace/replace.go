@@ -13,9 +13,10 @@ import (
 //
 // These settings are updated in place: count (except of a gang), priority, constraints, services (except their
 // upstreams), policies (restart, reschedule, update, migrate, disruption_budget, network_policy), shutdown delays,
-// kill timeouts, max_run_duration, completion, tolerations, actions, scaling, dependencies, on_success, image_check, and the
-// protocol and family of ports on the built-in bridge. So is a task's first CPU limit, because unchanged Compose and Kubernetes
-// files gain one with an upgrade. Whether other sizes can change in place depends on the node: see WithSizes.
+// kill timeouts, max_run_duration, completion, tolerations, actions, scaling, dependencies, on_success, image_check,
+// whether error_on_missing_key is false or left out, and the protocol and family of ports on the built-in bridge.
+// So is a task's first CPU limit, because unchanged Compose and Kubernetes files gain one with an upgrade.
+// Whether other sizes can change in place depends on the node: see WithSizes.
 // Everything else is destructive. So is a disconnect policy
 // that makes the servers expect a lost node to stop its instance sooner than before: a node that is cut off at that
 // moment would never learn the new deadline.
@@ -111,6 +112,13 @@ func destructiveTaskFields(t *model.Task) model.Task {
 	e.RestartPolicy, e.Services, e.ScalingPolicies, e.Actions = nil, nil, nil, nil
 	e.ImageCheck = nil
 	e.KillTimeout, e.ShutdownDelay = 0, 0
+	e.Templates = seq.Map(t.Templates, func(f *model.Template) *model.Template {
+		if f != nil && f.ErrMissingKey == nil { // waiting for an item changes no file that the task has
+			f = new(*f)
+			f.ErrMissingKey = new(false)
+		}
+		return f
+	})
 	return e
 }
 

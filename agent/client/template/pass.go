@@ -149,7 +149,7 @@ func (p *pass) one(ctx context.Context, index int, t *model.Template, force bool
 	defer release()
 	p.size += len(f.Source)
 	p.restarts = t.ChangeMode == "restart"
-	in := render.Input{Source: p, Instance: p, Now: f.Now, Strict: t.ErrMissingKey}
+	in := render.Input{Source: p, Instance: p, Now: f.Now, ErrMissingKey: t.ErrMissingKey}
 	p.unanswered = false
 	if f.Sum != "" && !force {
 		if r, err := f.parsed.Render(in); err == nil && len(r.Missing) == 0 && sum(r.Text) == f.Sum {

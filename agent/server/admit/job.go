@@ -107,6 +107,7 @@ func (h *Handlers) register(ctx context.Context, snap *state.Snapshot, r *msg.Jo
 	staysStopped := leaderWritesStopped && (verdict.IsDatabase(job) || wasStopped)
 	clearServerFields(job)
 	job.Stop = staysStopped
+	job = withoutNeedlessRun(job, now)
 	job.SubmitTime = h.cfg.Now().UnixNano()
 	out, err := h.propose(ctx, r.RequestID, &fsm.RegisterJob{
 		Job: job, EnforceIndex: r.EnforceIndex, JobModifyIndex: r.JobModifyIndex,

@@ -35,6 +35,7 @@ func Back(snap *state.Snapshot) (*Return, error) {
 		Drops: []string{
 			feature.PreviousRelease + " cannot restore the cluster from the snapshots and backups since the upgrade; if backups are on, a new one begins",
 			"namespaces lose the settings reaches_all and cloud_metadata, and a later upgrade opens all that lack closed = true",
+			"a job with templates that was written since the upgrade restarts once at its next run or apply",
 		},
 		Opens: []string{
 			"all namespaces without closed = true, and the clouds' metadata addresses",
@@ -47,6 +48,8 @@ func Back(snap *state.Snapshot) (*Return, error) {
 			"the guarded paths of a stopped job go to the public routes of their hosts",
 			"a dynamic port leads past the login of its route",
 			"a service fails over to public addresses, without encryption",
+			"a template prints an empty value for a missing item of a variable",
+			"teammates see the names of other teams' public images, and the last lasting management token can be deleted",
 			"forks get the secrets that 0.4.0 has marked as harmless",
 		},
 	}, err

@@ -151,7 +151,7 @@ func superuserItem(job *model.Job) string {
 // addTemplate gives a task a file. Its text may use $v for the database's variable, and $mb for its memory.
 func addTemplate(job *model.Job, t *model.Task, path, text string) *model.Template {
 	f := model.NewTemplate()
-	f.DestPath, f.EmbeddedTmpl, f.ErrMissingKey = path, templateHead(job)+text, true
+	f.DestPath, f.EmbeddedTmpl, f.ErrMissingKey = path, templateHead(job)+text, new(true)
 	t.Templates = append(t.Templates, f)
 	return f
 }
@@ -206,7 +206,7 @@ func (e engine) job(namespace string, r *apps.NewDatabase, owned bool) *model.Jo
 		passwords += fmt.Sprintf(line, e.superuser, superuserItem(job))
 	}
 	env := model.NewTemplate()
-	env.DestPath, env.Envvars, env.ErrMissingKey = "secrets/env", true, true
+	env.DestPath, env.Envvars, env.ErrMissingKey = "secrets/env", true, new(true)
 	env.EmbeddedTmpl = fmt.Sprintf("{{ with nomadVar %q }}\n%s{{ end }}\n", passwordPath(r.Name), passwords)
 	t.Templates = []*model.Template{env}
 	t.VolumeMounts = []*model.VolumeMount{{Volume: "data", Destination: e.prepare(t, r.Version), PropagationMode: "private"}}
