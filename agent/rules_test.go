@@ -63,6 +63,25 @@ func TestHostsAreReserved(t *testing.T) {
 	}
 }
 
+func TestTeammateReadsOwnQuotaOnly(t *testing.T) {
+	f := startFront(t)
+	for _, name := range []string{"own", "other"} {
+		f.want(200, rootSecret, "PUT /v1/quota", `{"Name":"`+name+`","Limits":[{"RegionLimit":{"CPU":100}}]}`)
+		f.want(200, rootSecret, "PUT /v1/namespace", `{"Name":"`+name+`","Quota":"`+name+`"}`)
+	}
+	const rules = `namespace "own" { policy = "read" }`
+	member := f.token("member", rules).SecretID
+	for _, list := range []string{"GET /v1/quotas", "GET /v1/quota-usages"} {
+		if got := f.want(200, member, list, ""); !strings.Contains(got, `"own"`) || strings.Contains(got, `"other"`) {
+			t.Errorf("%s: %s", list, got)
+		}
+		f.want(403, "", list, "")
+	}
+	f.want(200, member, "GET /v1/quota/usage/own", "")
+	f.want(404, member, "GET /v1/quota/other", "")
+	f.want(403, f.token("denied", rules+"\nquota { policy = \"deny\" }").SecretID, "GET /v1/quota/own", "")
+}
+
 func TestQuotaCountsStoredThings(t *testing.T) {
 	f := startFront(t)
 	f.want(200, rootSecret, "PUT /v1/quota", `{"Name":"q","Limits":[{"RegionLimit":{"Objects":1,"Variables":2,"Volumes":1,"VolumeSizeMB":500}}]}`)

@@ -26,6 +26,7 @@ type Image struct {
 	Size              int64 // bytes
 	Created, LastUsed time.Time
 	Tasks             []string // ids of the tasks that use it
+	HiddenTasks       int      `json:",omitempty"` // how many more do, which the caller may not read
 	Ports             []string // from its EXPOSE instructions, such as "80/tcp"
 	// Volumes are the paths of its VOLUME instructions. If VolumesKnown is false, they could not be read.
 	Volumes      []string

@@ -47,21 +47,27 @@ func (c *Client) images(ctx context.Context, _ *msg.ImagesRequest) (*msg.ImagesR
 	}
 	defer release()
 	list, err := k.Images(ctx)
-	return &msg.ImagesResponse{Images: imagesOf(c.visibleImages(rpc.PrincipalOf(ctx), list))}, err
+	who := rpc.PrincipalOf(ctx)
+	readable := seq.Select(c.allocs.All(), func(r *alloc.Runner) bool { return who.May(acl.Namespace, r.Assigned().Alloc.Namespace, acl.ReadJob) })
+	ids := seq.Map(readable, func(r *alloc.Runner) string { return r.Assigned().Alloc.ID })
+	return &msg.ImagesResponse{Images: visibleImages(who, ids, list)}, err
 }
 
-// visibleImages leaves out the tasks that a caller may not read, and the private images that none of the others uses.
-func (c *Client) visibleImages(who *acl.Principal, list []*plugins.Image) (visible []*plugins.Image) {
+// visibleImages returns the images that the allocations which a caller may read use. A caller who looks after nodes also gets the others,
+// unless they are private.
+func visibleImages(who *acl.Principal, readable []string, list []*plugins.Image) (visible []*msg.Image) {
 	if who.Management {
-		return list
+		return imagesOf(list)
 	}
-	readable := seq.Select(c.allocs.All(), func(r *alloc.Runner) bool { return who.May(acl.Namespace, r.Assigned().Alloc.Namespace, acl.ReadJob) })
+	seesPublic := who.Kind == acl.KindServer || who.May(acl.Node, "", acl.Write)
 	for _, img := range list {
-		img.Tasks = seq.Select(img.Tasks, func(task string) bool {
-			return slices.ContainsFunc(readable, func(r *alloc.Runner) bool { return strings.HasPrefix(task, r.Assigned().Alloc.ID) })
+		out := imageOf(img)
+		out.Tasks = seq.Select(img.Tasks, func(task string) bool {
+			return slices.ContainsFunc(readable, func(id string) bool { return strings.HasPrefix(task, id) })
 		})
-		if !img.Private || len(img.Tasks) > 0 {
-			visible = append(visible, img)
+		out.HiddenTasks = len(img.Tasks) - len(out.Tasks)
+		if len(out.Tasks) > 0 || seesPublic && !img.Private {
+			visible = append(visible, out)
 		}
 	}
 	return visible

@@ -150,6 +150,7 @@ func merge(images map[string]*entry, i *api.Image, node string) {
 		slices.Sort(e.Names)
 		e.Names = slices.Compact(e.Names)
 		e.Tasks = append(e.Tasks, i.Tasks...)
+		e.HiddenTasks += i.HiddenTasks
 		if i.LastUsed.After(e.LastUsed) {
 			e.LastUsed = i.LastUsed
 		}
@@ -167,15 +168,15 @@ func (l *list) table(o *base.IO, all []*entry) {
 				where = fmt.Sprintf("%d nodes", len(e.Nodes))
 			}
 		}
-		used := "now"
-		if len(e.Tasks) == 0 {
+		used, tasks := "now", len(e.Tasks)+e.HiddenTasks
+		if tasks == 0 {
 			used = base.Age(time.Since(e.LastUsed)) + " ago"
 		}
 		names := e.Names
 		if len(names) == 0 {
 			names = []string{"-"}
 		}
-		rows = append(rows, []string{names[0], digest, base.Bytes(e.Size), fmt.Sprint(len(e.Tasks)), used, where})
+		rows = append(rows, []string{names[0], digest, base.Bytes(e.Size), fmt.Sprint(tasks), used, where})
 		for _, name := range names[1:] {
 			rows = append(rows, []string{name, "", "", "", "", ""})
 		}

@@ -260,7 +260,7 @@ func show(ctx context.Context, o *base.IO, n *tenancy.Namespace) error {
 	}
 	err := quota.ShowUse(ctx, o, n.Quota)
 	if model.CodeOf(err) == model.CodeDenied {
-		o.Say("The limits and the use of quota %q are left out: they need the permission quota:read.", n.Quota)
+		o.Say("The limits and the use of quota %q are left out: your token may not read quotas.", n.Quota)
 		return nil
 	}
 	return err

@@ -83,8 +83,11 @@ func (x *ImageIndex) find(ref string) *api.Image {
 		x.found[ref] = x.images[i]
 	} else if x.denied != nil || x.found[ref] != nil {
 		x.found[ref] = x.inspect(ref)
-	} else if x.pull && len(x.nodes) > 0 {
-		x.found[ref] = x.fetch(ref)
+	} else if len(x.nodes) > 0 {
+		// A node lists only the images of the caller's own tasks, unless the caller looks after nodes.
+		if x.found[ref], _ = x.o.Client.Images().Inspect(x.ctx, ref, false); x.found[ref] == nil && x.pull {
+			x.found[ref] = x.fetch(ref)
+		}
 	}
 	return x.found[ref]
 }

@@ -99,6 +99,9 @@ func (r Rule) Suspended() Rule {
 // Rules are the rules of one or more policies.
 type Rules []Rule
 
+// Deny reports whether the rules expressly deny a resource that is not selected by name.
+func (rules Rules) Deny(resource Resource) bool { return rules.evaluate(resource, "", "", "").denied }
+
 // Equal reports whether two lists have the same rules, whichever namespaces these are tied to.
 func (rules Rules) Equal(other Rules) bool {
 	return slices.EqualFunc(rules, other, func(a, b Rule) bool {

@@ -108,10 +108,10 @@ var (
 	Namespaces      = rpc.Method[StatusRequest, NamespacesResponse]{Name: "Namespace.List", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
 	NamespaceUpsert = rpc.Method[NamespaceUpsertRequest, WriteMeta]{Name: "Namespace.Upsert", Forward: rpc.Leader, Keyed: true, Needs: rpc.Management}
 	NamespaceDelete = rpc.Method[NameRequest, WriteMeta]{Name: "Namespace.Delete", Forward: rpc.Leader, Keyed: true, Needs: rpc.Management}
-	Quotas          = rpc.Method[StatusRequest, QuotasResponse]{Name: "Quota.List", Forward: rpc.LeaderOrStale, Needs: rpc.Can(acl.Quota, acl.Read)}
+	Quotas          = rpc.Method[StatusRequest, QuotasResponse]{Name: "Quota.List", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
 	QuotaUpsert     = rpc.Method[QuotaUpsertRequest, WriteMeta]{Name: "Quota.Upsert", Forward: rpc.Leader, Keyed: true, Needs: rpc.Can(acl.Quota, acl.Write)}
 	QuotaDelete     = rpc.Method[NameRequest, WriteMeta]{Name: "Quota.Delete", Forward: rpc.Leader, Keyed: true, Needs: rpc.Can(acl.Quota, acl.Write)}
-	QuotaUsages     = rpc.Method[StatusRequest, UsagesResponse]{Name: "Quota.Usages", Forward: rpc.LeaderOrStale, Needs: rpc.Can(acl.Quota, acl.Read)}
+	QuotaUsages     = rpc.Method[StatusRequest, UsagesResponse]{Name: "Quota.Usages", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
 )
 
 // The node's session stream, and the calls with which its server forwards to the leader.

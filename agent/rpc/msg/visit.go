@@ -78,6 +78,7 @@ type Image struct {
 	Size              int64 // bytes
 	Created, LastUsed time.Time
 	Tasks             []string // ids of the tasks that use the image
+	HiddenTasks       int      `msg:",omitempty" json:",omitempty"` // how many more do, which the caller may not read
 	Ports             []string // from its EXPOSE instructions, such as "80/tcp"
 	// Volumes are the paths of its VOLUME instructions. VolumesKnown is false if they could not be read.
 	Volumes      []string

@@ -3,11 +3,13 @@ package query
 import (
 	"context"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -50,16 +52,29 @@ func (q *Queries) checkExecUser(_ context.Context, r *msg.ExecUserRequest) (*msg
 }
 
 func (q *Queries) quotas(ctx context.Context, r *msg.StatusRequest) (*msg.QuotasResponse, error) {
-	return run(ctx, q, &r.QueryOptions, table(state.TableQuotas),
+	return run(ctx, q, &r.QueryOptions, table(state.TableQuotas, state.TableNamespaces),
 		func(snap *state.Snapshot) (result[msg.QuotasResponse], error) {
-			list, next, err := quotaPage(snap, &r.QueryOptions)
-			return result[msg.QuotasResponse]{&msg.QuotasResponse{Quotas: list}, snap.TableIndex(state.TableQuotas), next}, err
+			list, next, err := quotaPage(ctx, snap, &r.QueryOptions)
+			return result[msg.QuotasResponse]{&msg.QuotasResponse{Quotas: list}, tableIndex(snap, state.TableQuotas, state.TableNamespaces), next}, err
 		})
 }
 
-func quotaPage(snap *state.Snapshot, o *msg.QueryOptions) ([]*tenancy.Quota, string, error) {
+// quotaPage lists all quotas for a caller with quota:read, and otherwise those of the caller's namespaces.
+func quotaPage(ctx context.Context, snap *state.Snapshot, o *msg.QueryOptions) ([]*tenancy.Quota, string, error) {
+	who := rpc.PrincipalOf(ctx)
+	var keep func(*tenancy.Quota) bool
+	if denied := rpc.Can(acl.Quota, acl.Read).Check(who, ""); denied != nil {
+		if len(who.Rules) == 0 || who.Rules.Deny(acl.Quota) {
+			return nil, "", denied
+		}
+		own := map[string]bool{}
+		for ns := range permitted(ctx, seeNamespace, snap.Namespaces(state.Range{})) {
+			own[ns.Quota] = true
+		}
+		keep = func(quota *tenancy.Quota) bool { return own[quota.Name] }
+	}
 	rows := snap.Quotas(state.Range{Prefix: o.Prefix, From: state.Key{ID: o.NextToken}, Reverse: o.Reverse})
-	return page(rows, o, nil, func(n *tenancy.Quota) string { return n.Name })
+	return page(rows, o, keep, func(n *tenancy.Quota) string { return n.Name })
 }
 
 // usedBy lists the tables from which quota usage is computed.
@@ -69,7 +84,7 @@ var usedBy = []state.Table{state.TableQuotas, state.TableNamespaces, state.Table
 func (q *Queries) quotaUsages(ctx context.Context, r *msg.StatusRequest) (*msg.UsagesResponse, error) {
 	return run(ctx, q, &r.QueryOptions, table(usedBy...),
 		func(snap *state.Snapshot) (result[msg.UsagesResponse], error) {
-			list, next, err := quotaPage(snap, &r.QueryOptions)
+			list, next, err := quotaPage(ctx, snap, &r.QueryOptions)
 			resp := &msg.UsagesResponse{}
 			for _, quota := range list {
 				resp.Usages = append(resp.Usages, fsm.QuotaUsage(snap, quota))

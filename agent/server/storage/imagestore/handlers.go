@@ -175,8 +175,13 @@ func (s *Store) list(ctx context.Context, r *msg.StatusRequest) (*msg.ImageListR
 	}
 	slices.SortFunc(all, func(a, b *images.Image) int { return strings.Compare(a.String(), b.String()) })
 	used := users(snap)
+	who := rpc.PrincipalOf(ctx)
 	for _, img := range all {
-		out.Images = append(out.Images, status(rpc.PrincipalOf(ctx), snap, img, used[img.Key()]))
+		st := status(who, snap, img, used[img.Key()])
+		// A loaded image belongs to no namespace. It counts as another team's while only their jobs use it.
+		if img.Namespace != "" || len(st.Jobs) > 0 || st.HiddenJobs == 0 || who.May(acl.Node, "", acl.Write) {
+			out.Images = append(out.Images, st)
+		}
 	}
 	return out, nil
 }

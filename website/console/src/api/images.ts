@@ -6,6 +6,7 @@ export interface Image {
   Size: number;
   LastUsed: string;
   Tasks: string[] | null;
+  HiddenTasks?: number;
 }
 
 export interface Pruned {

@@ -116,6 +116,11 @@ class Session {
     return Object.keys(this.permissions?.Namespaces ?? {}).filter((name) => this.may(name, ...capabilities));
   }
 
+  /** seesQuotas reports whether the token may read all quotas, or those of its namespaces. */
+  get seesQuotas(): boolean {
+    return this.mayOn('Quota', 'read') || Object.values(this.permissions?.Namespaces ?? {}).some((has) => has?.length);
+  }
+
   /** mayOn is may for what belongs to no namespace: session.mayOn('Node', 'write'). */
   mayOn(resource: Resource, capability: string): boolean {
     return this.management || (this.permissions?.[resource]?.includes(capability) ?? false);

@@ -59,7 +59,7 @@ export function sections(): Section[] {
     ['Access', 'tokens', 'People and tokens', KeyRound, session.management],
     ['Access', 'audit', 'Audit log', ScrollText, session.management],
     ['Access', 'namespaces', 'Namespaces', FolderTree, jobs],
-    ['Access', 'quotas', 'Quotas', Gauge, session.mayOn('Quota', 'read')],
+    ['Access', 'quotas', 'Quotas', Gauge, session.seesQuotas],
     ['Inventory', 'operations', 'Operations', ListChecks, jobs],
     ['Inventory', 'builds', 'Builds', Hammer, jobs],
     ['Inventory', 'jobs', 'Jobs', Layers, jobs],

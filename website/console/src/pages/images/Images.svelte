@@ -24,6 +24,8 @@
   import PullImage from './PullImage.svelte';
   import Registries from './Registries.svelte';
 
+  const tasksOf = (image: Image) => (image.Tasks?.length ?? 0) + (image.HiddenTasks ?? 0);
+
   const nodes = nodeRows();
   const ready = $derived(
     (nodes.data ?? [])
@@ -34,7 +36,7 @@
   const images = query<Image[] | null>(() => node && url('/v1/client/images', { node_id: node.ID }));
   const all = $derived(images.data ?? []);
   const rows = $derived(narrowed(all, [], (image) => [image.Digest, ...(image.Names ?? [])]));
-  const unused = $derived(all.filter((image) => !image.Tasks?.length));
+  const unused = $derived(all.filter((image) => !tasksOf(image)));
   const mayWrite = $derived(session.mayOn('Node', 'write'));
 
   const nameOf = (image: Image) => shortNames(image.Names) || shortDigest(image.Digest);
@@ -51,14 +53,11 @@
 {#snippet name(image: Image)}<strong title={nameOf(image)}>{nameOf(image)}</strong>
   <span class="mono muted wide">{shortDigest(image.Digest)}</span>{/snippet}
 {#snippet use(image: Image)}
-  <Status
-    word={image.Tasks?.length ? count(image.Tasks.length, 'task') : 'unused'}
-    tone={image.Tasks?.length ? 'good' : 'neutral'}
-  />
+  <Status word={tasksOf(image) ? count(tasksOf(image), 'task') : 'unused'} tone={tasksOf(image) ? 'good' : 'neutral'} />
 {/snippet}
 {#snippet used(image: Image)}<Time at={image.LastUsed} />{/snippet}
 {#snippet buttons(image: Image)}
-  {#if !image.Tasks?.length}
+  {#if !tasksOf(image)}
     <Action label="Remove {nameOf(image)}" icon={Trash2} kind="danger" small iconOnly confirm="Remove" run={() => prune([image])}>
       <p>The node gets it again when a task needs it, provided that a registry has it or the cluster holds it.</p>
     </Action>
@@ -108,7 +107,7 @@
               sortBy="Image"
               columns={[
                 { title: 'Image', value: nameOf, cell: name },
-                { title: 'Used by', value: (image) => image.Tasks?.length ?? 0, cell: use, width: 110 },
+                { title: 'Used by', value: tasksOf, cell: use, width: 110 },
                 {
                   title: 'Size',
                   value: (image) => image.Size,
@@ -140,7 +139,7 @@
                 {#if all.length > 0}
                   <NoMatch noun="image" />
                 {:else}
-                  <Empty icon={Container} title="{node.Name} has no images">
+                  <Empty icon={Container} title="{node.Name} has no images{mayWrite ? '' : ' of your apps'}">
                     <p>A node pulls an <a href={links.manual('images')}>image</a> when a task first needs it.</p>
                   </Empty>
                 {/if}

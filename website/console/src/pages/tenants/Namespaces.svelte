@@ -66,7 +66,7 @@
 
 {#snippet name({ Name }: Namespace)}<a href={url('/ui/jobs', { namespace: Name })} title={Name}>{Name}</a>{/snippet}
 {#snippet quota({ Quota }: Namespace)}
-  {#if Quota && session.mayOn('Quota', 'read')}<a href={url('/ui/quotas', { q: Quota })}>{Quota}</a>{:else}{Quota}{/if}
+  {#if Quota}<a href={url('/ui/quotas', { q: Quota })}>{Quota}</a>{/if}
 {/snippet}
 {#snippet buttons(namespace: Namespace)}
   {#if namespace.Name !== 'default'}

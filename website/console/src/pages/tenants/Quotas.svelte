@@ -47,7 +47,7 @@
     }));
   }
 
-  const allowed = $derived(session.mayOn('Quota', 'read'));
+  const allowed = $derived(session.seesQuotas);
   const quotas = query(() => allowed && '/v1/quotas', { topics: ['Job'], load });
   const all = $derived(quotas.data ?? []);
   const rows = $derived(narrowed(all, [], (quota) => [quota.Name, quota.Description, ...quota.namespaces]));
@@ -86,6 +86,8 @@
         <Card flush>
           {#if all.length > 0}
             <NoMatch noun="quota" />
+          {:else if !session.mayOn('Quota', 'read')}
+            <Empty icon={Gauge} title="Your namespaces have no quota"><p>An administrator can give them one.</p></Empty>
           {:else}
             <Empty icon={Gauge} title="There are no quotas">
               <p>
