@@ -1,8 +1,13 @@
 package agent
 
 import (
+	"fmt"
 	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 
+	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/model"
 )
@@ -28,6 +33,9 @@ func (a *Agent) checkCertified() error {
 // in which the first caller could claim the management token. Bootstrapping is allowed only while the file with the operator's
 // token exists. `steppe init` writes that file, and the bootstrap removes it.
 func (a *Agent) checkFounding() error {
+	if err := a.seedToken(); err != nil {
+		return err
+	}
 	if a.srv.host.Bootstrapped() || a.cfg.Dev || !a.cfg.Managed() {
 		return nil
 	}
@@ -39,4 +47,18 @@ func (a *Agent) checkFounding() error {
 	}
 	a.cfg.Server.BootstrapExpect = 0
 	return nil
+}
+
+// seedToken hands the package's token to a server that is about to turn access control on, also after a reset. Otherwise the first
+// caller could claim the management token.
+func (a *Agent) seedToken() error {
+	i := slices.IndexFunc(a.cfg.Files, func(path string) bool { return filepath.Base(path) == config.PackageFile })
+	if i < 0 || a.cfg.Dev || !a.cfg.ACL.Enabled || a.srv.host.Bootstrapped() && a.guarded.IsSet() {
+		return nil
+	}
+	token, err := os.ReadFile(filepath.Join(filepath.Dir(a.cfg.Files[i]), config.TokenFile))
+	if err != nil {
+		return fmt.Errorf("the first management token cannot be read: %w. Write a new UUID into that file, which only root should read", err)
+	}
+	return a.dir.Write(trust.FoundingFile, strings.TrimSpace(string(token)))
 }

@@ -7,6 +7,12 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
+// The package writes these files into the configuration directory: settings that turn access control on, and the first management token.
+const (
+	PackageFile = "00-package.hcl"
+	TokenFile   = "token"
+)
+
 // ACL configures access control. Clients adopt their servers' setting.
 type ACL struct {
 	// Enabled makes this server turn access control on when it is the leader; it then stays on. A client with

@@ -47,6 +47,8 @@ const (
 
 	// FoundingFile holds the operator's token from steppe init until the cluster is founded.
 	FoundingFile = "server/acl-bootstrap-token"
+	// ReplacedFile makes that token count in a cluster that has had a bootstrap token, which it names.
+	ReplacedFile = "server/acl-bootstrap-replaces"
 
 	// KeysDir holds the server keys, below the data directory.
 	KeysDir = "server/keys"

@@ -24,7 +24,18 @@ import (
 // DefaultDataDir is where init and join keep the state of a machine's agent.
 const DefaultDataDir = "/var/lib/steppe"
 
+// DefaultConfigDir is the configuration directory of an agent that runs as root.
+const DefaultConfigDir = "/etc/steppe.d"
+
 const credentialsFile = "credentials.json"
+
+// packageToken is the file with the token of the package's agent. Root and the group steppe can read it.
+var packageToken = DefaultConfigDir + "/token"
+
+// isPackageAgent reports whether a client calls the address at which the package's agent listens.
+func isPackageAgent(cfg api.Config) bool {
+	return cfg.Dial == nil && addressKey(cfg.Address) == addressKey("")
+}
 
 // credentials holds a user's saved tokens and CA certificates, by agent address.
 type credentials struct {
@@ -97,6 +108,10 @@ func (o *IO) WithSaved(cfg api.Config) api.Config {
 		}
 	}
 	cfg.Token = cmp.Or(cfg.Token, o.contextToken(cfg.Address), c.Tokens[key])
+	if cfg.Token == "" && isPackageAgent(cfg) {
+		text, _ := os.ReadFile(packageToken) // explainSavedToken tells a user who may not read it
+		cfg.Token = strings.TrimSpace(string(text))
+	}
 	return cfg
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/url"
 	"os"
@@ -121,14 +122,23 @@ func SaveDataDir(address, dir string) error {
 	return err
 }
 
-// explainSavedToken tells the user which file a token came from, if the cluster rejected a saved one.
+// explainSavedToken tells the user which file a token came from, if the cluster rejected a saved one, or how to get the package's.
 func (o *IO) explainSavedToken(err error) {
-	if o.Client == nil || o.client.Token != "" || o.Client.Config().Token == "" || model.CodeOf(err) != model.CodeDenied || !errtext.Token.In(err) {
+	if o.Client == nil || o.client.Token != "" || model.CodeOf(err) != model.CodeDenied {
 		return
 	}
-	if o.ContextName != "" {
+	const replace = "That token is saved in %s. Put a valid one there, or set STEPPE_TOKEN, which takes precedence."
+	cfg := o.Client.Config()
+	packaged, unread := os.ReadFile(packageToken)
+	switch dir, dirErr := UserDir(); {
+	case cfg.Token == "" && isPackageAgent(cfg) && errors.Is(unread, fs.ErrPermission):
+		o.Say("Only root and the group steppe may use this machine's agent. Use sudo, or run sudo usermod -aG steppe $USER and log in again.")
+	case cfg.Token == "" || !errtext.Token.In(err):
+	case o.ContextName != "":
 		o.Say("To give the context a valid token: steppe login -with-token -context %s", Clean(o.ContextName))
-	} else if dir, err := UserDir(); err == nil {
-		o.Say("That token is saved in %s. Put a valid one there, or set STEPPE_TOKEN, which takes precedence.", filepath.Join(dir, credentialsFile))
+	case cfg.Token == strings.TrimSpace(string(packaged)):
+		o.Say(replace, packageToken)
+	case dirErr == nil:
+		o.Say(replace, filepath.Join(dir, credentialsFile))
 	}
 }

@@ -36,6 +36,8 @@ type initCmd struct {
 	recovery recovery
 	network  firstNetwork
 	remote   overSSH
+	// forPackage is set by the script that installs the package.
+	forPackage bool
 }
 
 func (c *initCmd) Flags(fs *flag.FlagSet) {
@@ -46,6 +48,7 @@ func (c *initCmd) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&c.recovery.follow, "follow", false, "With -restore, make a standby cluster: it restores each new backup until you resume it.")
 	c.example.Flags(fs)
 	fs.Lookup("short").Usage = base.Unlisted
+	fs.BoolVar(&c.forPackage, "package", false, base.Unlisted)
 }
 
 func (c *initCmd) Run(ctx context.Context, o *base.IO, args []string) error {
@@ -59,6 +62,8 @@ func (c *initCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 		}
 	})
 	switch {
+	case c.forPackage:
+		return c.closePackaged()
 	case namesMachines(args) && !base.Given(c.flags, "short"):
 		return c.remote.run(ctx, o, &c.options, args)
 	case len(args) > 1:

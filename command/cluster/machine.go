@@ -31,8 +31,7 @@ import (
 )
 
 const (
-	// systemConfig is the configuration directory of an agent that runs as root.
-	systemConfig = "/etc/steppe.d"
+	systemConfig = base.DefaultConfigDir
 	configFile   = "steppe.hcl"
 	// unfinishedFile marks a setup that has not completed, whose files the same command may overwrite. It contains
 	// the command's purpose and the operator's token.
@@ -339,6 +338,9 @@ func (m *machine) write(credentials func(*datadir.Dir) error) error {
 		return err
 	}
 	if err := credentials(dir); err != nil {
+		return err
+	}
+	if err := m.dropPackaged(dir); err != nil {
 		return err
 	}
 	if m.shared != nil {

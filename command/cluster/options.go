@@ -22,7 +22,7 @@ Without arguments, it sets up this machine, which needs Linux. It writes the con
 		`It prints a management token, which is shown only this once, and the commands that join further machines. ` +
 		`Afterwards, your steppe commands on this machine work without further setup.
 The command refuses to change a machine that already has an agent; see steppe reset. ` +
-		`The exception is the agent that the package starts: if you have not changed its configuration, that is replaced, and its jobs are kept.
+		`The exception is the agent that the package starts: if you have not changed its configuration, that is replaced with its token, and its jobs are kept.
 With -restore, the new cluster gets the jobs, variables, tokens and volumes of a backup, whose key the command asks for. ` +
 		`It is on hold until you run steppe backup resume. With -follow it is a standby, which restores each new backup until then.
 If you give a FILE or -short, it acts as steppe job init and writes an example job.`,

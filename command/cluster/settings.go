@@ -21,12 +21,13 @@ import (
 // withNames are the names under which the file given with -with, here or to init, may be copied into the configuration directory.
 var withNames = []string{"with.hcl", "with.json", config.SharedFile}
 
-// configFiles returns the files of the configuration directory, in the order in which the agent reads them.
+// configFiles returns the files of the configuration directory, in the order in which the agent reads them. It leaves out
+// config.PackageFile, which is no setting of the operator, and which init and join remove.
 func (m *machine) configFiles() []string {
 	var out []string
 	entries, _ := os.ReadDir(m.configDir) // a new machine has none
 	for _, e := range entries {
-		if ext := filepath.Ext(e.Name()); !e.IsDir() && (ext == ".hcl" || ext == ".json") {
+		if ext := filepath.Ext(e.Name()); !e.IsDir() && e.Name() != config.PackageFile && (ext == ".hcl" || ext == ".json") {
 			out = append(out, filepath.Join(m.configDir, e.Name()))
 		}
 	}

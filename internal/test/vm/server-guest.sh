@@ -27,7 +27,21 @@ started() { sql 'select pg_postmaster_start_time()'; }
 
 step "Linux $(uname -r), $(stat -fc %T /sys/fs/cgroup)"
 dpkg -i steppe_*.deb
+useradd -m -G steppe member
+useradd -m stranger
+eventually steppe var put kept before=init
+su member -c 'steppe var get kept'
+if su stranger -c 'steppe var get kept' 2>denied.out; then false; fi
+grep 'group steppe' denied.out
+if su stranger -c 'steppe acl bootstrap'; then false; fi
+if su stranger -c 'cat /etc/steppe.d/00-package.hcl'; then false; fi
+packaged=$(cat /etc/steppe.d/token)
+dpkg -i steppe_*.deb
+[ "$(cat /etc/steppe.d/token)" = "$packaged" ]
+eventually steppe var get kept
 steppe init 2>&1 >init.out | tee init.err
+steppe var get kept
+if STEPPE_TOKEN=$packaged steppe var get kept; then false; fi
 if grep -q 'has problems' init.err; then false; fi
 steppe doctor | tee doctor.out
 grep 'container *ok .*resolves a name, under the AppArmor label steppe-default' doctor.out

@@ -68,6 +68,9 @@ type Handlers struct {
 	cfg  Config
 	deps Deps
 
+	// ending is held from checkNotLast until the write, so that two requests cannot each rely on the other's token.
+	ending sync.Mutex
+
 	key     string // the HMAC key that derive uses
 	mu      sync.Mutex
 	issuers map[*acl.AuthMethod]*issuer

@@ -116,6 +116,41 @@ func TestBootstrapFiles(t *testing.T) {
 	r.fails("not a UUID")(r.bootstrap())
 }
 
+func TestInitReplacesThePackagesToken(t *testing.T) {
+	r, packaged, ignored, own := newRig(t), proposal.RandomID(), proposal.RandomID(), proposal.RandomID()
+	for _, secret := range []string{packaged, ignored} {
+		r.write(tokenFile, secret)
+		r.runTasks()
+	}
+	r.write(tokenFile, own)
+	r.write(replacesFile, "replaces "+packaged)
+	r.runTasks()
+	if left, _ := os.ReadDir(r.d.cfg.Dir); r.snap().ACLTokenOf(own) == nil || r.snap().Count(state.TableACLTokens) != 1 || len(left) > 0 {
+		t.Errorf("%d tokens and the files %v are left", r.snap().Count(state.TableACLTokens), left)
+	}
+}
+
+func TestLastLastingManagementTokenStays(t *testing.T) {
+	r := newRig(t).start()
+	remove := func(t *acl.Token) (any, error) {
+		return r.d.delete(r.Context(), r.snap(), &msg.ACLDeleteRequest{Noun: acl.Tokens, Key: t.AccessorID})
+	}
+	first := r.ok(r.bootstrap()).Token
+	brief := r.ok(r.put(&acl.Token{Type: acl.TokenManagement, ExpirationTTL: acl.Duration(time.Hour)})).Token
+	const refusal = "last management token that does not expire"
+	r.fails(refusal)(remove(first))
+	r.fails(refusal)(r.put(&acl.Token{AccessorID: first.AccessorID, Global: true, Type: acl.TokenClient, Policies: []string{"p"}}))
+	r.fails("cannot update a token's expiration")(r.put(&acl.Token{
+		AccessorID: first.AccessorID, Global: true, Type: acl.TokenManagement, ExpirationTTL: acl.Duration(time.Hour),
+	}))
+	second := r.ok(r.put(&acl.Token{Type: acl.TokenManagement})).Token
+	for _, token := range []*acl.Token{brief, first} {
+		_, err := remove(token)
+		r.check(err)
+	}
+	r.fails(refusal)(remove(second))
+}
+
 func TestTokenLife(t *testing.T) {
 	r := newRig(t).start()
 	token := func(ttl time.Duration) *acl.Token {

@@ -23,6 +23,9 @@ const (
 	// tokenFile holds the secret for the first management token. The leader deletes it once it has created that
 	// token.
 	tokenFile = "acl-bootstrap-token"
+	// replacesFile makes tokenFile count after an earlier bootstrap. It has the word "replaces" and the secret of a token that then
+	// ends. steppe init writes it when it takes over the package's agent.
+	replacesFile = "acl-bootstrap-replaces"
 	// resetFile lets an operator bootstrap access control again, by writing the index of the last bootstrap into it.
 	resetFile = "acl-bootstrap-reset"
 	// startTimeout bounds an attempt to start access control.
@@ -66,9 +69,33 @@ func (h *Handlers) start(ctx context.Context) error {
 		h.deps.Logger.Info("access control is on", "bootstrapped", secret != "")
 	}
 	if secret != "" {
+		if err := h.replaceToken(ctx, secret); err != nil {
+			return err
+		}
 		h.removeFile(tokenFile)
 	}
 	return fault // with a damaged file, access control is on but has no token yet
+}
+
+// replaceToken follows replacesFile, if that exists. It can be repeated after a failure.
+func (h *Handlers) replaceToken(ctx context.Context, secret string) error {
+	order, err := h.readFile(replacesFile)
+	if order == "" {
+		return err
+	}
+	snap := h.deps.Store.Snapshot()
+	if snap.ACLTokenOf(secret) == nil {
+		if _, err := h.enable(ctx, &fsm.EnableACL{Token: h.bootstrapToken(secret), Reset: snap.ACLSettings().BootstrapIndex}); err != nil {
+			return err
+		}
+	}
+	if _, former, _ := strings.Cut(order, " "); former != "" && snap.ACLTokenOf(former) != nil {
+		if _, err := h.propose(ctx, "", &fsm.DeleteACL{Noun: acl.Tokens, Keys: []string{snap.ACLTokenOf(former).AccessorID}}); err != nil {
+			return err
+		}
+	}
+	h.removeFile(replacesFile)
+	return nil
 }
 
 func (h *Handlers) bootstrap(ctx context.Context, r *msg.ACLSecretRequest) (*msg.ACLRowResponse, error) {

@@ -40,6 +40,11 @@ func (h *Handlers) put(ctx context.Context, snap *state.Snapshot, r *msg.ACLPutR
 	case in.Token != nil:
 		cmd.Row.Token, cmd.Update = new(*in.Token), snap.ACLToken(in.Token.AccessorID) != nil
 		sealed, err = cmd.Update, h.admitToken(snap, cmd.Row.Token)
+		if err == nil && cmd.Update && in.Token.Type != acl.TokenManagement {
+			h.ending.Lock()
+			defer h.ending.Unlock()
+			err = h.checkNotLast(in.Token.AccessorID)
+		}
 	case in.Method != nil:
 		cmd.Row.Method = new(*in.Method)
 		sealed = in.Method.Config == nil || in.Method.Config.OIDCClientSecret == acl.Redacted
@@ -60,7 +65,7 @@ func (h *Handlers) put(ctx context.Context, snap *state.Snapshot, r *msg.ACLPutR
 }
 
 func (h *Handlers) delete(ctx context.Context, snap *state.Snapshot, r *msg.ACLDeleteRequest) (*msg.ACLDeleteResponse, error) {
-	out, err := h.propose(ctx, r.RequestID, &fsm.DeleteACL{Noun: r.Noun, Keys: []string{r.Key}})
+	out, err := h.deleteRow(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -71,6 +76,17 @@ func (h *Handlers) delete(ctx context.Context, snap *state.Snapshot, r *msg.ACLD
 		resp.Remnants = h.tokensOfMethod(snap, r.Key)
 	}
 	return resp, nil
+}
+
+func (h *Handlers) deleteRow(ctx context.Context, r *msg.ACLDeleteRequest) (*msg.ACLRowResponse, error) {
+	if r.Noun == acl.Tokens {
+		h.ending.Lock()
+		defer h.ending.Unlock()
+		if err := h.checkNotLast(r.Key); err != nil {
+			return nil, err
+		}
+	}
+	return h.propose(ctx, r.RequestID, &fsm.DeleteACL{Noun: r.Noun, Keys: []string{r.Key}})
 }
 
 func checkName(n acl.Noun, name string) error {

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
 
@@ -121,6 +122,22 @@ func keepFixed(t, now *acl.Token) error {
 	t.ExpirationTime = now.ExpirationTime
 	t.ExpirationTTL = now.ExpirationTTL
 	return nil
+}
+
+// checkNotLast refuses to end the rights of the last management token that does not expire.
+func (h *Handlers) checkNotLast(accessor string) error {
+	lasts := func(t *acl.Token) bool { return t != nil && t.Type == acl.TokenManagement && t.ExpirationTime == nil }
+	snap := h.deps.Store.Snapshot()
+	if !lasts(snap.ACLToken(accessor)) {
+		return nil
+	}
+	for row := range snap.ACLRows(acl.Tokens, state.Range{}) {
+		if lasts(row.Token) && row.Token.AccessorID != accessor {
+			return nil
+		}
+	}
+	return model.Errorf(model.CodeConflict, "%q is the last management token that does not expire, and without one nobody could manage the cluster: "+
+		"first create another that never expires, as with steppe acl token create -type management -name NAME", cmp.Or(snap.ACLToken(accessor).Name, accessor))
 }
 
 // oneTime creates a secret that can be exchanged once for the caller's token, for use in a link.
