@@ -25,6 +25,9 @@ func fill(t *rapid.T, v reflect.Value, depth int) {
 			}
 			fill(t, f, depth+1)
 		}
+		if template, ok := v.Addr().Interface().(*Template); ok { // its sign has a meaning of its own: see StoredTemplate
+			template.VaultGrace = template.VaultGrace.Abs()
+		}
 	case reflect.Slice:
 		n := rapid.IntRange(0, 2).Draw(t, "len")
 		if n == 0 {
