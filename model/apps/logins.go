@@ -3,10 +3,10 @@ package apps
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
@@ -51,13 +51,13 @@ func Publishes(g *model.TaskGroup, port string) bool {
 
 // Exposes is like Publishes, but leaves out the dynamic ports that only the cluster's own machines reach.
 func Exposes(job *model.Job, g *model.TaskGroup, port string) bool {
-	published := strings.Fields(strings.ReplaceAll(job.Meta["steppe.published"], ",", " "))
-	return hasNodePort(g, port) || slices.ContainsFunc(g.Ports(), func(p model.GroupPort) bool {
-		failsOver := g.AnyService(func(s *model.Service) bool {
-			return len(s.Failover) > 0 && ListensAt(g, s.PortLabel) == ListensAt(g, p.Label)
-		})
-		return (p.Static || p.HostNetwork == "public" || slices.Contains(published, p.Label) || failsOver) && opens(g, p.Port, port)
-	})
+	asked := reach.Ports(&model.Allocation{TaskGroup: g.Name}, job)
+	for i, p := range g.Ports() {
+		if asked[i].Asks != reach.Cluster && opens(g, p.Port, port) {
+			return true
+		}
+	}
+	return hasNodePort(g, port)
 }
 
 func hasNodePort(g *model.TaskGroup, port string) bool {

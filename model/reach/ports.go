@@ -28,7 +28,8 @@ type Port struct {
 	Spreads bool
 }
 
-// Ports returns the ports that lead to an allocation of a job. The allocation need not be placed.
+// Ports returns the ports that lead to an allocation of a job. They begin with those of TaskGroup.Ports, in that order.
+// The allocation need not be placed.
 func Ports(a *model.Allocation, job *model.Job) []Port {
 	g := job.Group(a.TaskGroup)
 	if g == nil {

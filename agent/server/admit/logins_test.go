@@ -8,6 +8,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/mesh"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -51,7 +52,7 @@ func TestPublishedPortBesideALogin(t *testing.T) {
 		job := withService("admin", &model.Service{Name: "admin", PortLabel: "http", Routes: []*model.Route{{Login: &model.RouteLogin{}}}})
 		g := job.TaskGroups[0]
 		g.Networks = []*model.NetworkResource{{Mode: model.NetworkBridge, DynamicPorts: []model.Port{{Label: "http", To: 80}}}}
-		job.Meta = map[string]string{"steppe.published": "http"}
+		job.Meta = map[string]string{reach.MetaPublished: "http"}
 		c.edit(job, g)
 		if err := checkLoginPorts(s.Store.Snapshot(), job); c.refused != (err != nil) {
 			t.Errorf("%s: %v", why, err)

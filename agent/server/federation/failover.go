@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/model/regions"
 	"github.com/steppe-project/steppe/model/routing"
 )
@@ -51,15 +52,16 @@ func (h *Handlers) endpoints(_ context.Context, r *msg.EndpointsRequest) (*msg.E
 	return out, nil
 }
 
-// published reports whether an instance is at a port that the scheduler has given to its allocation. Other ports admit only
-// this region's nodes, and an address that a job names may be anything.
+// published reports whether an instance is at a port that the scheduler has given to its allocation, and that its job opens.
+// Other ports admit only this region's nodes, and an address that a job names may be anything.
 func published(snap *state.Snapshot, i *model.ServiceRegistration) bool {
 	at, err := netip.ParseAddrPort(i.Route.Remote)
 	a := snap.Alloc(i.AllocID)
 	if err != nil || a == nil || a.AllocatedResources == nil {
 		return false
 	}
-	return slices.ContainsFunc(a.AllocatedResources.Shared.Ports, func(p model.PortMapping) bool {
+	isOpen := func(p reach.Port) bool { return p.Host == int(at.Port()) && p.Asks != reach.Cluster }
+	return slices.ContainsFunc(reach.Ports(a, a.Job), isOpen) && slices.ContainsFunc(a.AllocatedResources.Shared.Ports, func(p model.PortMapping) bool {
 		return p.Value == int(at.Port()) && p.HostIP == at.Addr().String()
 	})
 }

@@ -164,7 +164,7 @@ func (d *describer) failover(j *model.Job, g *model.TaskGroup, name string, s *m
 	if p := netpolicy.NewView(context.Background(), d.snap).BarsFailover(j, g); p != nil {
 		return problem("remove the failover or the policy", "it cannot fail over, because another region cannot enforce network policy %q", p.Name)
 	}
-	return problem("run the service there, with its port on a private network or a VPN that joins the regions",
+	return problem("run the service there, with a failover and with its port on a private network or a VPN that joins the regions",
 		"it cannot fail over: no ready instance at a private address is offered by %s", strings.Join(others, ", "))
 }
 

@@ -32,7 +32,7 @@ func (b *builder) settings(s *routing.Settings) {
 func (b *builder) route(before, after *routing.Entry) {
 	row := &msg.CatalogRoute{Key: cmp.Or(after, before).Key()}
 	if after != nil && (after.Served() || after.Closes()) {
-		row.Entry = after.ForNodes()
+		row.Entry = b.snap.MarkGenerated(after).ForNodes()
 	}
 	u := b.part()
 	u.Routes = append(u.Routes, row)
