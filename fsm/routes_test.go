@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
@@ -148,7 +149,7 @@ func TestNamesThatADeployHasChosen(t *testing.T) {
 	m.must(&fsm.IngressSettings{Settings: routing.Settings{Domain: "x.org"}}, template,
 		routedJob("default", "shop", at("shop.localhost www.localhost shop.x.org shop.a.com", "/")), routedJob("default", "auto", at("", "/")))
 	var got []string
-	for _, e := range m.snap().MarkedRoutes("default") {
+	for _, e := range apps.MarkedRoutes(m.snap(), "default") {
 		if e.Generated {
 			got = append(got, e.Host)
 		}

@@ -54,32 +54,7 @@ func (k *checker) client() {
 	k.ranges("client.reserved.cores", cl.Reserved.Cores, 0, maxCore)
 	k.ranges("client.reservable_cores", cl.ReservableCores, 0, maxCore)
 	k.ranges("client.reserved.reserved_ports", cl.Reserved.ReservedPorts, 1, 65535)
-	for _, n := range cl.HostNetworks {
-		k.ranges("client.host_network["+n.Name+"].reserved_ports", n.ReservedPorts, 1, 65535)
-		if _, err := regexp.Compile(n.Interface); err != nil {
-			k.bad("client.host_network["+n.Name+"].interface", "%q is not an interface's name or a pattern for such: %v", n.Interface, err)
-		}
-		if (n.CIDR == "") == (n.Interface == "") {
-			k.bad("client.host_network["+n.Name+"]", "give either cidr or interface")
-		} else if n.CIDR != "" {
-			if _, _, err := net.ParseCIDR(n.CIDR); err != nil {
-				k.bad("client.host_network["+n.Name+"].cidr", "%q is not a CIDR", n.CIDR)
-			}
-		}
-	}
-	if p, err := netip.ParsePrefix(cl.BridgeNetworkSubnet); cl.BridgeNetworkSubnet != "" && (err != nil || !p.Addr().Is4()) {
-		k.bad("client.bridge_network_subnet", "%q is not a range of IPv4 addresses such as 172.26.64.0/20", cl.BridgeNetworkSubnet)
-	}
-	for _, text := range cl.DNSForwarders {
-		if _, err := plugins.ParseForwarder(text); err != nil {
-			k.bad("client.dns_forwarders", "%v", err)
-		}
-	}
-	for _, text := range cl.MetadataRanges {
-		if _, err := netip.ParsePrefix(text); err != nil {
-			k.bad("client.metadata_ranges", "%q is not a range of addresses such as 192.0.2.80/32", text)
-		}
-	}
+	k.networks(cl)
 	if dir := cl.HostVolumesDir; dir != "" && !filepath.IsAbs(dir) {
 		k.bad("client.host_volumes_dir", "%q is not an absolute path", dir)
 	}
@@ -194,6 +169,35 @@ func (k *checker) ranges(path, list string, least, most int) {
 		hi, err2 := strconv.Atoi(strings.TrimSpace(last))
 		if err != nil || err2 != nil || lo < least || hi > most || lo > hi {
 			k.bad(path, "%q is not a number from %d to %d, or a range such as %d-%d", item, least, most, least, least+9)
+		}
+	}
+}
+
+func (k *checker) networks(cl *Client) {
+	for _, n := range cl.HostNetworks {
+		k.ranges("client.host_network["+n.Name+"].reserved_ports", n.ReservedPorts, 1, 65535)
+		if _, err := regexp.Compile(n.Interface); err != nil {
+			k.bad("client.host_network["+n.Name+"].interface", "%q is not an interface's name or a pattern for such: %v", n.Interface, err)
+		}
+		if (n.CIDR == "") == (n.Interface == "") {
+			k.bad("client.host_network["+n.Name+"]", "give either cidr or interface")
+		} else if n.CIDR != "" {
+			if _, _, err := net.ParseCIDR(n.CIDR); err != nil {
+				k.bad("client.host_network["+n.Name+"].cidr", "%q is not a CIDR", n.CIDR)
+			}
+		}
+	}
+	if p, err := netip.ParsePrefix(cl.BridgeNetworkSubnet); cl.BridgeNetworkSubnet != "" && (err != nil || !p.Addr().Is4()) {
+		k.bad("client.bridge_network_subnet", "%q is not a range of IPv4 addresses such as 172.26.64.0/20", cl.BridgeNetworkSubnet)
+	}
+	for _, text := range cl.DNSForwarders {
+		if _, err := plugins.ParseForwarder(text); err != nil {
+			k.bad("client.dns_forwarders", "%v", err)
+		}
+	}
+	for _, text := range cl.MetadataRanges {
+		if _, err := netip.ParsePrefix(text); err != nil {
+			k.bad("client.metadata_ranges", "%q is not a range of addresses such as 192.0.2.80/32", text)
 		}
 	}
 }

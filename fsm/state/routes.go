@@ -6,8 +6,6 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/routing/tags"
 )
@@ -119,23 +117,9 @@ func (s *Snapshot) RoutesWithUsers(namespace, path string) iter.Seq[*routing.Ent
 	}, nil, false)
 }
 
-// MarkGenerated returns an entry with Generated set if Steppe has chosen its host, also if it has then written that into the job.
-func (s *Snapshot) MarkGenerated(e *routing.Entry) *routing.Entry {
-	job := s.Job(e.Namespace, e.JobID)
-	if e.Generated || job == nil || repos.OwnerOf(s.Namespace(e.Namespace)) == "" && !apps.IsGenerated(job, e.Host, s.IngressSettings().Domain) {
-		return e
-	}
-	marked := *e
-	marked.Generated = true
-	return &marked
-}
-
-// MarkedRoutes returns the routes of a namespace, served or not, each as MarkGenerated returns it.
-func (s *Snapshot) MarkedRoutes(namespace string) (entries []*routing.Entry) {
-	for e := range routeSchema.tree(s, byKey).Scan(func(e *routing.Entry) int { return strings.Compare(e.Namespace, namespace) }, nil, false) {
-		entries = append(entries, s.MarkGenerated(e))
-	}
-	return entries
+// RoutesIn yields the routes of a namespace, served or not.
+func (s *Snapshot) RoutesIn(namespace string) iter.Seq[*routing.Entry] {
+	return routeSchema.tree(s, byKey).Scan(func(e *routing.Entry) int { return strings.Compare(e.Namespace, namespace) }, nil, false)
 }
 
 // IngressSettings returns the ingress's settings, which are never nil.

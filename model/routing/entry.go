@@ -25,7 +25,7 @@ type Entry struct {
 	// Host is a name, a wildcard or model.AnyHost. It may be empty if there is a Problem.
 	Host string
 	// Generated is set if the job names no host, so that Host follows the cluster's domain. Outside of the state, it is
-	// also set for the other names that Steppe has chosen: see state.Snapshot.MarkGenerated.
+	// also set for the other names that Steppe has chosen: see apps.MarkGenerated.
 	Generated bool `msg:",omitempty" json:",omitempty"`
 	// Route is never nil. Its Hosts are empty.
 	Route *model.Route

@@ -15,7 +15,7 @@ import (
 const JobStopped = "its job is stopped, and the guarded path answers 503 until the job is started or deleted"
 
 // InForce returns the entries as a proxy needs them: the served ones, with the guards that generated names take, and those that
-// block paths. The entries must have passed state.Snapshot.MarkGenerated.
+// block paths. The entries must have passed apps.MarkGenerated.
 func InForce(entries []*Entry) []*Entry {
 	owners := map[string]string{}
 	for _, e := range seq.Select(entries, (*Entry).Served) {

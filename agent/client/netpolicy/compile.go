@@ -47,7 +47,8 @@ func compile(catalog *Catalog, self string, allocs []*msg.AssignedAlloc, routed 
 	known := m.targets
 	*m = memo{targets: map[*msg.AssignedAlloc]*reach.Target{}, sets: c.sets}
 	for _, a := range allocs {
-		if m.targets[a] = known[a]; known[a] == nil {
+		m.targets[a] = known[a]
+		if known[a] == nil {
 			m.targets[a] = reach.TargetOf(a.Alloc, a.Job)
 		}
 		if _, isOutside := reach.Outside(a.Job.Group(a.Alloc.TaskGroup)); !isOutside {

@@ -179,7 +179,8 @@ func TestANodeKeepsItsContainersFromClosedPortsOfOthers(t *testing.T) {
 }
 
 func TestSetsKeepTheirPositions(t *testing.T) {
-	c := &Catalog{Policies: policy.NewSet(slices.Values([]*policy.Policy{})), Boundaries: &reach.Boundaries{Enforced: true}, Peers: map[string]*mesh.Peer{"1": {}}}
+	c := &Catalog{Policies: policy.NewSet(slices.Values([]*policy.Policy{})), Boundaries: &reach.Boundaries{Enforced: true}}
+	c.Peers = map[string]*mesh.Peer{"1": {}}
 	allocs, m := assigned("a", "b"), &memo{}
 	allocs[0].Alloc.Namespace = "blog"
 	before := compile(c, "1", allocs, nil, m).Guards[1]

@@ -13,7 +13,8 @@ import (
 
 // opened returns the ports that a node publishes for a network block, whose ports have been granted.
 func opened(e Exposure, block *model.NetworkResource, granted ...model.PortMapping) []plugins.PublishedPort {
-	a := attach.Alloc{Alloc: &model.Allocation{AllocatedResources: &model.AllocatedResources{}}, Group: &model.TaskGroup{Networks: []*model.NetworkResource{block}}}
+	a := attach.Alloc{Alloc: &model.Allocation{AllocatedResources: &model.AllocatedResources{}}}
+	a.Group = &model.TaskGroup{Networks: []*model.NetworkResource{block}}
 	a.Job, a.Alloc.AllocatedResources.Shared.Ports = &model.Job{TaskGroups: []*model.TaskGroup{a.Group}}, granted
 	return e.open(a, publish(granted, nil))
 }

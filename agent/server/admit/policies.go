@@ -84,7 +84,8 @@ func keepNetwork(ctx context.Context, snap *state.Snapshot) error {
 		if rpc.PrincipalOf(ctx).May(acl.Namespace, job.Namespace, acl.ReadJob) {
 			which = fmt.Sprintf("job %q in namespace %q", job.ID, job.Namespace)
 		}
-		return model.Errorf(model.CodeConflict, "the network stays on while %s has only internal networks: apply its project without internal, or delete it", which)
+		return model.Errorf(model.CodeConflict,
+			"the network stays on while %s has only internal networks: apply its project without internal, or delete it", which)
 	}
 	if !snap.HasNetworkPolicies() {
 		return nil

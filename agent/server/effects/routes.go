@@ -174,7 +174,7 @@ func Warnings(before, after *state.Snapshot, namespace, jobID string) (warnings 
 
 // expectedRoutes returns a namespace's ingress routes, including those that the leader has yet to derive from its jobs' Traefik or Fabio tags.
 func expectedRoutes(snap *state.Snapshot, namespace string) []*routing.Entry {
-	entries := seq.Select(snap.MarkedRoutes(namespace), func(e *routing.Entry) bool {
+	entries := seq.Select(apps.MarkedRoutes(snap, namespace), func(e *routing.Entry) bool {
 		return e.Origin == "" || !routing.Publishes(snap.Job(namespace, e.JobID))
 	})
 	settings := snap.IngressSettings()
@@ -192,7 +192,7 @@ func expectedRoutes(snap *state.Snapshot, namespace string) []*routing.Entry {
 			if e.Host == "" && e.Served() {
 				e.Host, e.Generated = routing.GeneratedHost(settings.Domain, namespace, e.Service), true
 			}
-			entries = append(entries, snap.MarkGenerated(e))
+			entries = append(entries, apps.MarkGenerated(snap, e))
 		}
 	}
 	return entries

@@ -444,10 +444,15 @@ func TestRegionsOfTwoReleasesShareNamespaces(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if shared.Level != int(feature.Previous) {
-		t.Errorf("the namespaces need level %d, so a region of the previous release copies none", shared.Level)
+	if shared.Level != int(feature.Newest) {
+		t.Errorf("the namespaces need only level %d, so a region of the previous release would take a closed one as open", shared.Level)
 	}
-	p := &plan{snap: us.Log.Store.Snapshot()}
+	p := &plan{snap: us.Log.Store.Snapshot(), source: "eu", others: map[string]bool{}}
+	p.planNamespaces(&msg.Shared{Level: int(feature.Previous), Namespaces: []*tenancy.Namespace{{Name: "team"}}}, false)
+	if len(p.namespaces) != 1 || !p.namespaces[0].Namespace.Open {
+		t.Errorf("got %+v, want an open copy of a namespace of the previous release", p.namespaces)
+	}
+	p = &plan{snap: us.Log.Store.Snapshot()}
 	p.planNamespaces(&msg.Shared{Level: int(feature.Newest) + 1, Namespaces: shared.Namespaces}, false)
 	if len(p.namespaces) > 0 || len(p.skipped) != 1 {
 		t.Errorf("got %d copies and skipped %q, want no copy of namespaces that need a later level", len(p.namespaces), p.skipped)

@@ -2,6 +2,8 @@ package migrate_test
 
 import (
 	"bytes"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -84,14 +86,15 @@ func TestUngrantedPrivilegesAreObstacles(t *testing.T) {
 	}{
 		"no privilege":            {nil, [2]string{}, true, ""},
 		"granted":                 {hostPID, [2]string{granted, ""}, true, ""},
-		"granted on another node": {hostPID, [2]string{"", granted}, true, `"host", for which node a needs plugin "exec" { config { allow_privileged = true } }`},
+		"granted on another node": {hostPID, [2]string{"", granted}, true, `node a needs plugin "exec" { config { allow_privileged = true } }`},
 		"a node could run it":     {hostPID, [2]string{"", granted}, false, ""},
 		"no node could":           {hostPID, [2]string{}, false, "for which a node needs plugin"},
 	} {
 		c := clusterAt(t, firstRelease)
 		c.must(&fsm.RegisterJob{Job: oldJob("exec", tc.config)})
 		for i, id := range []string{"a", "b"} {
-			c.must(&fsm.RegisterNode{Node: &model.Node{ID: id, Name: id, Attributes: map[string]string{footprint.Attribute("exec"): tc.allows[i]}}})
+			attributes := map[string]string{footprint.Attribute("exec"): tc.allows[i]}
+			c.must(&fsm.RegisterNode{Node: &model.Node{ID: id, Name: id, Attributes: attributes}})
 		}
 		if tc.runsOnA {
 			c.put(&model.Allocation{
@@ -148,15 +151,41 @@ func TestLoadRefusesALevelThatIsNotActive(t *testing.T) {
 	}
 }
 
+func TestNamespacesStayAsOpenAsTheyWere(t *testing.T) {
+	c := clusterAt(t, feature.Previous)
+	c.put(&model.ClusterMetadata{ClusterID: "old"}, &tenancy.Namespace{Name: "team"}, &tenancy.Namespace{Name: "vault", Closed: true})
+	if fsm.CheckLevel(c.snap(), &fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "team", ReachesAll: true}}) == nil {
+		t.Error("a new setting can be written before the upgrade is finished")
+	}
+	c.commit(migrate.Commands(c.snap(), feature.Newest))
+	c.must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "later"}})
+	if b := c.snap().Boundaries(); fmt.Sprint(b.Open, b.Metadata, b.ReachAll) != "[default team] [default] []" || c.snap().HasNetworkPolicies() {
+		t.Errorf("got %+v", b)
+	}
+	founded := cluster{fsm.New(state.New()), t}
+	founded.commit(migrate.Commands(founded.snap(), feature.Newest))
+	if founded.snap().Namespace("default").HasExceptions() {
+		t.Error("the default namespace of a new cluster is open")
+	}
+}
+
 // Once this release stores something new, this test must store it too.
 func TestPreviousReleaseReadsTheStateAfterBack(t *testing.T) {
 	c := clusterAt(t, feature.Newest)
 	c.must(&fsm.RegisterJob{Job: oldJob("exec", nil)})
+	for _, name := range []string{"kept", "deleted"} {
+		c.must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: name, Open: true, ReachesAll: true, CloudMetadata: true}})
+	}
+	c.must(&fsm.DeleteNamespace{Name: "deleted"})
 	back, err := migrate.Back(c.snap())
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.commit(back.Commands, nil)
+	trashed := slices.Collect(c.snap().Trash(model.AllNamespaces))
+	if len(trashed) != 1 || trashed[0].Tenant.HasExceptions() || c.snap().Namespace("kept").HasExceptions() {
+		t.Errorf("a namespace keeps settings that the previous release does not know: %v", trashed)
+	}
 	previous := fsm.NewAt(state.New(), feature.Previous)
 	if err := previous.Restore(c.saved()); err != nil || previous.Store().Snapshot().Job("default", "old") == nil {
 		t.Errorf("the job is not there: %v", err)

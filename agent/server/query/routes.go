@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/ipv6"
 	"github.com/steppe-project/steppe/model/regions"
 	"github.com/steppe-project/steppe/model/routing"
@@ -40,7 +41,7 @@ func (q *Queries) routeList(ctx context.Context, r *msg.RouteQuery) (*msg.RouteL
 				list.Authority = string(authority.Certificate)
 			}
 			owners := sync.OnceValue(func() *routing.Owners { return ownersOf(snap) })
-			marked := seq.Map(slices.Collect(permitted(ctx, readJob, snap.Routes())), snap.MarkGenerated)
+			marked := seq.Map(slices.Collect(permitted(ctx, readJob, snap.Routes())), func(e *routing.Entry) *routing.Entry { return apps.MarkGenerated(snap, e) })
 			for _, e := range routing.TakeGuards(marked) {
 				if visible(&r.QueryOptions, e.Namespace) && (r.JobID == "" || r.JobID == e.JobID) {
 					list.Routes = append(list.Routes, routeStatus(snap, e, &list.Nodes, owners))

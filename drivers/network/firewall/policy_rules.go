@@ -54,8 +54,9 @@ func directionsOf(t *nftables.Table) []direction {
 	addresses, ports := addressType(t), nftables.MustConcatSetType(addressType(t), nftables.TypeInetService)
 	published := inboundIf(jumps(4, "published", ports), func(g Guarded) bool { return len(g.Published) > 0 })
 	published.byPort = true
+	outbound := func(g Guarded) *plugins.Filter { return g.Outbound }
 	return []direction{
-		{jumps: jumps(1, "outbound", addresses), chain: outboundChain, filter: func(g Guarded) *plugins.Filter { return g.Outbound }, own: sourceAddr, other: destAddr},
+		{jumps: jumps(1, "outbound", addresses), chain: outboundChain, filter: outbound, own: sourceAddr, other: destAddr},
 		inboundIf(jumps(2, "inbound", addresses), func(g Guarded) bool { return g.IsLocal() }),
 		inboundIf(jumps(3, "remote", addresses), func(g Guarded) bool { return len(g.Remote) > 0 && !isIPv6(t) }),
 		published,

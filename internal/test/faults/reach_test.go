@@ -41,7 +41,8 @@ const reachJob = `job %q {
   }
 }`
 
-const reachPod = `{apiVersion: apps/v1, kind: Deployment, metadata: {name: pod}, spec: {selector: {matchLabels: {app: pod}}, template: {metadata: {labels: {app: pod}},
+const reachPod = `{apiVersion: apps/v1, kind: Deployment, metadata: {name: pod},
+  spec: {selector: {matchLabels: {app: pod}}, template: {metadata: {labels: {app: pod}},
   spec: {containers: [{name: c, image: "` + webImage + `", command: [web, "80"], env: [{name: %s, value: %s}]}]}}}}`
 
 // The callers. Those in containers are jobs with an instance on every node.
@@ -74,7 +75,8 @@ func TestWhoReachesWhat(t *testing.T) {
 	s.nodes = s.nodes[:2]
 	for i, a := range s.nodes {
 		s.GiveIPv6(a)
-		a.Configure(fmt.Sprintf("server {\n enabled = %t\n bootstrap_expect = %d\n}\nclient {\n enabled = true\n servers = [%q]\n metadata_ranges = [%q]\n%s}\n",
+		a.Configure(fmt.Sprintf("server {\n enabled = %t\n bootstrap_expect = %d\n}\n"+
+			"client {\n enabled = true\n servers = [%q]\n metadata_ranges = [%q]\n%s}\n",
 			i == 0, 1-i, s.machine(11), "192.0.2.0/24", options))
 	}
 	s.open()
@@ -307,7 +309,8 @@ func (s *shop) tryOpenings(caller string, node *Agent, openings []opening, route
 		if !d.inner || routesInward {
 			add(d.address, d.admits(caller))
 		}
-		if _, port, _ := net.SplitHostPort(d.address); !d.inner && caller == byOutsider {
+		if !d.inner && caller == byOutsider {
+			_, port, _ := net.SplitHostPort(d.address)
 			add(net.JoinHostPort(subnet6+"11", port), d.scope == reach.Everybody)
 		}
 	}

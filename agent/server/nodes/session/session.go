@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/traffic/catalog"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/intern"
 )
 
@@ -298,7 +299,7 @@ func (s *session) take() []msg.NodeDown {
 // policyIndex returns the value for NodeAssign.PolicyIndex. It is 0 if the hub sends no catalogue, because
 // the node would wait forever for the network policies.
 func (s *session) policyIndex(snap *state.Snapshot) uint64 {
-	if s.hub.cfg.Catalog == nil {
+	if s.hub.cfg.Catalog == nil || !snap.HasNetworkPolicies() && snap.FeatureLevel() < feature.Newest {
 		return 0
 	}
 	return snap.PolicyIndex()

@@ -20,6 +20,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -98,8 +99,8 @@ func (h *Handlers) visit(ctx context.Context, r *msg.LoginRequest) (*msg.LoginRe
 // loginsAt returns the routes of a host that have a login, which a generated name may have taken from another host.
 func loginsAt(snap *state.Snapshot, host string) []*routing.Entry {
 	routes := slices.Collect(snap.RoutesOfHost(host))
-	if slices.ContainsFunc(routes, func(e *routing.Entry) bool { return snap.MarkGenerated(e).Generated }) {
-		routes = routing.TakeGuards(snap.MarkedRoutes(routes[0].Namespace))
+	if slices.ContainsFunc(routes, func(e *routing.Entry) bool { return apps.MarkGenerated(snap, e).Generated }) {
+		routes = routing.TakeGuards(apps.MarkedRoutes(snap, routes[0].Namespace))
 	}
 	return seq.Select(routes, func(e *routing.Entry) bool { return e.Host == host && e.Served() && e.Route.Login != nil })
 }

@@ -92,7 +92,6 @@ type setup struct {
 	used bool
 	// logins is set while a route has a login.
 	logins    bool
-	filters   bool
 	level     feature.Level
 	addresses string
 	// network points to the row in the state, so every write of that row counts as a change, even one that restores old values.
@@ -105,7 +104,6 @@ func setupOf(snap *state.Snapshot) setup {
 		used:    lastChange(snap, contents) > 0 || snap.MeshConfig().Active(),
 		network: snap.MeshConfig(),
 		logins:  snap.HasLogins(),
-		filters: snap.FiltersInstances(),
 		level:   snap.FeatureLevel(),
 	}
 	if n := snap.ServiceNetwork(); n != nil {

@@ -16,6 +16,7 @@ import (
 
 // demand tracks which information about instances the network policies need.
 type demand struct {
+	policies int
 	// How many policies read each label of instances, and of namespaces.
 	labels, namespaceLabels map[string]int
 }
@@ -34,6 +35,8 @@ func (d *demand) count(p *policy.Policy, by int) (changed bool) {
 	if p == nil {
 		return false
 	}
+	changed = d.policies == 0 || d.policies+by == 0
+	d.policies += by
 	add := func(counts map[string]int, keys map[string]bool) {
 		for key := range keys {
 			changed = changed || counts[key] == 0 || counts[key]+by == 0

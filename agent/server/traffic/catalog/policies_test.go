@@ -9,7 +9,9 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -130,5 +132,41 @@ func TestStatusReportsCauseNoRows(t *testing.T) {
 			t.Errorf("%d instances", got)
 		}
 		f.expect("", all(model.ClientRunning)...)
+	})
+}
+
+func TestBoundariesAndNames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newPolicyFeed(t)
+		expect := func(want string, rows ...any) {
+			t.Helper()
+			f.put(rows...)
+			time.Sleep(time.Second)
+			var words []string
+			for _, u := range f.follower.Take() {
+				if u.Boundaries != nil {
+					words = append(words, fmt.Sprint("open", u.Boundaries.Open))
+				}
+				for _, job := range u.Jobs {
+					words = append(words, fmt.Sprint(job.Services, job.Networks))
+				}
+				if len(u.Nodes) > 0 {
+					words = append(words, "nodes")
+				}
+			}
+			if got := strings.Join(words, " "); got != want {
+				t.Errorf("got %q, want %q", got, want)
+			}
+		}
+		job := func(version uint64, networks string) *model.Job {
+			g := &model.TaskGroup{Networks: []*model.NetworkResource{{DynamicPorts: []model.Port{{Label: "db"}}}}, Services: []*model.Service{{Name: "db"}}}
+			meta := map[string]string{reach.MetaNetworks: networks}
+			return &model.Job{Namespace: "default", ID: "db", Version: version, Meta: meta, TaskGroups: []*model.TaskGroup{g}}
+		}
+		expect("open[]", &feature.Active{Level: feature.Newest}, &model.Node{ID: "n", HTTPAddr: "192.0.2.1:4646"})
+		expect("open[team]", &tenancy.Namespace{Name: "team", Open: true})
+		expect("open[team] [db] [*] nodes", job(0, ""))
+		expect("[db] [shop_default]", job(1, "shop_default"))
+		expect("", job(2, "shop_default"))
 	})
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -32,7 +33,7 @@ func (b *builder) settings(s *routing.Settings) {
 func (b *builder) route(before, after *routing.Entry) {
 	row := &msg.CatalogRoute{Key: cmp.Or(after, before).Key()}
 	if after != nil && (after.Served() || after.Closes()) {
-		row.Entry = b.snap.MarkGenerated(after).ForNodes()
+		row.Entry = apps.MarkGenerated(b.snap, after).ForNodes()
 	}
 	u := b.part()
 	u.Routes = append(u.Routes, row)
