@@ -108,7 +108,7 @@ func TestWhoReachesWhat(t *testing.T) {
 	s.agreesWithPackets(want)
 
 	t.Log("without the cluster's network")
-	s.cli("network", "disable")
+	s.cli("network", "disable", "-yes")
 	for job, text := range want {
 		want[job] = strings.NewReplacer("namespace", "cluster", "app", "cluster").Replace(text)
 	}
