@@ -60,7 +60,10 @@ func (p *ps) Run(ctx context.Context, o *base.IO, args []string) error {
 	if p.quiet && (p.JSON || p.Template != "") {
 		return model.Errorf(model.CodeInvalid, "-q excludes -json and -t")
 	}
-	q := &api.Query{Params: map[string]string{"resources": "true", "task_states": "true", "reach": "true"}}
+	q := &api.Query{Params: map[string]string{"resources": "true", "task_states": "true"}}
+	if o.Client.Config().At.IsZero() { // the history lacks the policies of that time
+		q.Params["reach"] = "true"
+	}
 	if len(args) == 1 {
 		job, err := o.Job(ctx, args[0])
 		if err != nil {

@@ -204,6 +204,9 @@ func (p *Policy) addStamp(c *nftables.Conn, t *nftables.Table) {
 // metadataRules refuse connections to the clouds' metadata services. Name servers in those ranges stay open, and so does the machine
 // at the address of ours.
 func (p *Policy) metadataRules(t *nftables.Table) []rule {
+	if len(p.config.Metadata) == 0 {
+		return nil
+	}
 	allow := verdict(expr.VerdictReturn, "")
 	rules := []rule{{isOneOf(sourceAddr, peerSet(t, 0)), allow}}
 	for _, proto := range protocols {
