@@ -200,7 +200,11 @@ func (u Unit) WriteTemplate() {
 	repeats := len(u.fileTemplates()) > 0
 	for _, s := range u.EnvSettings() {
 		if s.Secret {
-			lines = append(lines, fmt.Sprintf("%s={{ with nomadVar %q }}{{ index . %[1]q | toJSON }}{{ end }}\n", s.Name, u.SecretsPath(s.Database != "")))
+			value := fmt.Sprintf("index . %q", s.Name)
+			if s.Sourced { // after a rollback, the source may no longer have it
+				value = fmt.Sprintf(`or (%s) ""`, value)
+			}
+			lines = append(lines, fmt.Sprintf("%s={{ with nomadVar %q }}{{ %s | toJSON }}{{ end }}\n", s.Name, u.SecretsPath(s.Database != ""), value))
 		} else if repeats && u.get(s) != "" {
 			quoted, _ := json.Marshal(u.envValue(s.Name)) // a string always has a JSON form
 			lines = append(lines, s.Name+"="+strings.ReplaceAll(string(quoted), "{", `\u007b`)+"\n")

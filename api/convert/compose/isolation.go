@@ -14,6 +14,9 @@ func (s *service) isolate(meta map[string]string) {
 	if len(s.published) > 0 {
 		meta[reach.MetaPublished] = strings.Join(s.published, ",")
 	}
+	if s.NetworkMode == "host" && len(s.p.services) > 1 {
+		s.note("network_mode", differs, "it is on none of the project's networks, so it reaches the other services only at the ports that they publish")
+	}
 	if s.p.options.SharesNamespace || !s.hasAddress() {
 		return
 	}
