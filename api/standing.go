@@ -2,11 +2,10 @@ package api
 
 import (
 	"context"
+	"encoding/json/v2"
 	"io"
 	"net/http"
 	"strconv"
-
-	jsonv2 "github.com/go-json-experiment/json"
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -43,10 +42,9 @@ func (s Standings) Allocations(ctx context.Context, f AllocFilter, q *Query) ([]
 		return nil, Meta{}, err
 	}
 	defer resp.Body.Close()
-	// With encoding/json, decoding 10,000 rows takes two thirds of the time that steppe top needs for its first screen. This
-	// decoder, the future encoding/json/v2, takes half as long and starts while the response is still arriving.
+	// Decoding 10,000 rows is most of the time that steppe top needs for its first screen, so it starts while they are still arriving.
 	var rows []*standing.AllocRow
-	if err := jsonv2.UnmarshalRead(resp.Body, &rows); err != nil {
+	if err := json.UnmarshalRead(resp.Body, &rows); err != nil {
 		return nil, Meta{}, answerFault(ctx, path, err)
 	}
 	return rows, metaOf(resp.Header), nil

@@ -22,10 +22,10 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
       - run: sudo git config --system --add safe.directory "$PWD"
       # The tests of real agents need root. Ubuntu has no package of Chromium's headless shell, but the runner has Chrome.
       - run: sudo env "PATH=$PATH" CHROMIUM=google-chrome .ci/run
@@ -39,7 +39,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
       - run: make govulncheck
 
@@ -53,5 +53,5 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - run: make test PKG=./engine/build/detect RUN=TestDefaultsAreSupported ARGS="-today=$(date -u +%F)"

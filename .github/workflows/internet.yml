@@ -18,7 +18,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - run: sudo git config --system --add safe.directory "$PWD"
       - run: sudo env "PATH=$PATH" make accept SUITE=internet
       - uses: actions/upload-artifact@v6

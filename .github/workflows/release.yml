@@ -11,7 +11,7 @@ jobs:
   build:
     runs-on: ubuntu-24.04
     # The binaries link Debian's C libraries, whose archive has both architectures and their sources.
-    container: golang:1.26-bookworm
+    container: golang:1.27-bookworm
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5

@@ -1,6 +1,6 @@
 module github.com/steppe-project/steppe/compat/kubernetes
 
-go 1.26.0
+go 1.27.0
 
 require (
 	gomodules.xyz/jsonpatch/v2 v2.4.0

@@ -1,7 +1,7 @@
 // The conformance tests of the OCI distribution specification, for TestRegistryClients.
 module github.com/steppe-project/steppe/compat/registry
 
-go 1.26.4
+go 1.27.0
 
 tool github.com/opencontainers/distribution-spec/conformance
 

@@ -1,7 +1,7 @@
 // The programs that make and check a release. They have a module of their own, so that they raise no version in the binary.
 module github.com/steppe-project/steppe/packaging/tools
 
-go 1.26.4
+go 1.27.0
 
 tool (
 	github.com/goreleaser/nfpm/v2/cmd/nfpm

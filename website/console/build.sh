@@ -6,8 +6,12 @@ set -euo pipefail
 cd "$(dirname "$0")"
 setup=../../internal/tools/setup/setup.sh
 
+if [ "$(printf '%s\n' v26 "$(node --version)" | sort -V | head -n 1)" != v26 ]; then
+  echo "console: it needs Node.js 26 or later: see https://nodejs.org/en/download" >&2
+  exit 1
+fi
+
 if ! cmp -s package-lock.json node_modules/.installed; then
-  command -v npm >/dev/null || $setup nodejs npm
   npm ci --silent
   cp package-lock.json node_modules/.installed
 fi
@@ -16,12 +20,6 @@ if [ "${1:-}" = browser ]; then
   $setup busybox-static curl
   command -v "${CHROMIUM:-chromium-headless-shell}" >/dev/null || $setup chromium-headless-shell fonts-dejavu-core
   exit
-fi
-
-# The tests run on the Node.js 18 of Debian 12, but Vite does not.
-if [ "$(printf '%s\n' v20.19 "$(node --version)" | sort -V | head -n 1)" != v20.19 ]; then
-  echo "console: building it needs Node.js 20.19 or later, and this is $(node --version): see https://nodejs.org/en/download" >&2
-  exit 1
 fi
 
 if [ "${1:-}" != check ]; then

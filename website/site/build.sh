@@ -5,7 +5,6 @@ set -euo pipefail
 cd "$(dirname "$0")"
 
 if ! cmp -s package-lock.json node_modules/.installed; then
-  command -v npm >/dev/null || ../../internal/tools/setup/setup.sh nodejs npm
   npm ci --silent
   cp package-lock.json node_modules/.installed
 fi

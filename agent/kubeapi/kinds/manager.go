@@ -7,7 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/managedfields"
-	smd "sigs.k8s.io/structured-merge-diff/v6/typed"
+	smd "sigs.k8s.io/structured-merge-diff/v7/typed"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/openapi"
 )

@@ -1,8 +1,8 @@
 package kinds
 
 import (
-	smd "sigs.k8s.io/structured-merge-diff/v6/typed"
-	"sigs.k8s.io/structured-merge-diff/v6/value"
+	smd "sigs.k8s.io/structured-merge-diff/v7/typed"
+	"sigs.k8s.io/structured-merge-diff/v7/value"
 )
 
 // inKeyOrder returns an object whose maps are walked in the order of their keys. The field manager inserts each key

@@ -99,7 +99,7 @@ func (s *nameSet) addInstanceClaim(namespace, volume string) {
 // instanceClaim returns the PersistentVolumeClaim that a StatefulSet's volumeClaimTemplates would have created for one
 // instance's volume, or nil if there is no such volume.
 func (r *Reader) instanceClaim(res *kinds.Resource, name Name) kinds.Object {
-	source, index, _ := cutLast(name.Name, "-")
+	source, index, _ := strings.CutLast(name.Name, "-")
 	volume := source + "[" + index + "]"
 	if strconv.Itoa(model.AllocIndex(volume)) != index || len(validation.IsDNS1123Subdomain(name.Name)) > 0 {
 		return nil

@@ -32,7 +32,7 @@ func (r *Reader) event(res *kinds.Resource, name Name) (kinds.Object, error) {
 	if o, err := r.stored(res, name); o != nil || err != nil {
 		return o, err
 	}
-	subject, _, _ := cutLast(name.Name, ".")
+	subject, _, _ := strings.CutLast(name.Name, ".")
 	for _, e := range r.eventsOf(Name{name.Namespace, subject}) {
 		if e.Name == name.Name {
 			return e, nil

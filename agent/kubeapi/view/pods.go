@@ -128,7 +128,7 @@ func (r *Reader) findPod(name Name) (bare *workload, found *model.Allocation) {
 		}
 		return bare, r.podsOfJob(Name{name.Namespace, job})[name.Name]
 	}
-	prefix, suffix, _ := cutLast(name.Name, "-")
+	prefix, suffix, _ := strings.CutLast(name.Name, "-")
 	if len(suffix) == podname.ShortID {
 		for a := range r.snap.Allocs(state.Range{Namespace: name.Namespace, Prefix: suffix}) {
 			if o := r.origin(a); !o.names.Ordinal && !o.is("Pod") && o.names.Prefix == prefix && o.shows(a) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -34,7 +35,7 @@ func (s *nameSet) addRevisions(row *kube.Object) {
 // revisionOf returns the ReplicaSet or ControllerRevision (as res says) for one of a workload's pod templates, with only its
 // metadata, and the newest revision that has this template. All results are nil if there is none.
 func (r *Reader) revisionOf(res *kinds.Resource, kind string, name Name) (kinds.Object, *workload, *kube.Revision) {
-	owner, hash, _ := cutLast(name.Name, "-")
+	owner, hash, _ := strings.CutLast(name.Name, "-")
 	w := r.workload(kind, Name{name.Namespace, owner})
 	if w == nil {
 		return nil, nil, nil

@@ -3,7 +3,6 @@ package view
 import (
 	"fmt"
 	"maps"
-	"strings"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -135,15 +134,6 @@ func validLabels(metas ...map[string]string) map[string]string {
 		}
 	}
 	return out
-}
-
-// cutLast splits a text around the last separator.
-func cutLast(text, separator string) (before, after string, found bool) {
-	i := strings.LastIndex(text, separator)
-	if i < 0 {
-		return text, "", false
-	}
-	return text[:i], text[i+len(separator):], true
 }
 
 // choose returns yes if condition is true, and otherwise no.

@@ -73,7 +73,7 @@ func (r *Reader) workload(kind string, name Name) *workload {
 	if kind != "Job" {
 		return nil
 	}
-	parent, slot, _ := cutLast(name.Name, "-")
+	parent, slot, _ := strings.CutLast(name.Name, "-")
 	cron := r.workload("CronJob", Name{name.Namespace, parent})
 	if cron == nil {
 		return nil

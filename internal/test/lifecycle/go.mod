@@ -1,7 +1,7 @@
 // The lifecycle of Cloud Native Buildpacks, for the builder image of the tests. It is a module of its own, so that Steppe links none of this.
 module github.com/steppe-project/steppe/internal/test/lifecycle
 
-go 1.26.4
+go 1.27.0
 
 tool (
 	github.com/buildpacks/lifecycle/cmd/launcher
