@@ -3,8 +3,8 @@ module github.com/steppe-project/steppe/compat
 go 1.27.0
 
 require (
-	github.com/getkin/kin-openapi v0.153.0
-	github.com/hashicorp/nomad/api v0.0.0-20260907080526-08ef8f3d26da
+	github.com/getkin/kin-openapi v0.154.0
+	github.com/hashicorp/nomad/api v0.0.0-20261016150620-df630b26e78a
 )
 
 require (
