@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -27,7 +26,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/storage/backups"
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
@@ -213,7 +211,7 @@ func (a *Agent) clientConfig() (client.Config, error) {
 		Name: cl.BridgeNetworkName, Subnet: cl.BridgeNetworkSubnet, AgentPorts: cl.BridgeNetworkAgentPorts || a.portsAreGuarded(),
 		NoHairpin: cl.BridgeNetworkHairpin != nil && !*cl.BridgeNetworkHairpin, DNSForwarders: cl.DNSForwarders,
 	}
-	conf.MetadataRanges = seq.Map(slices.Concat(model.MetadataRanges(), cl.MetadataRanges), netip.MustParsePrefix) // they are validated
+	conf.MetadataRanges = cl.MetadataRanges
 	conf.CNIConfigDir, conf.CNIPath = cmp.Or(cl.CNIConfigDir, config.DefaultCNIConfigDir), cl.CNIDirs()
 	setResources(&conf, a.cfg)
 	conf.NetworkInterface = cl.NetworkInterface

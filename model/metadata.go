@@ -3,6 +3,7 @@ package model
 import (
 	"net/netip"
 	"slices"
+	"strings"
 )
 
 // MetadataRanges returns the ranges at which clouds hand out a machine's credentials.
@@ -24,4 +25,15 @@ func MetadataRanges() []string {
 // IsMetadata reports whether an address is in MetadataRanges.
 func IsMetadata(address netip.Addr) bool {
 	return slices.ContainsFunc(MetadataRanges(), func(text string) bool { return netip.MustParsePrefix(text).Contains(address.WithZone("")) })
+}
+
+// AttrMetadataRanges is the node attribute with the further ranges of its agent's configuration, separated by spaces.
+const AttrMetadataRanges = "network.metadata_ranges"
+
+// HasMetadataAt reports whether an address is in the node's AttrMetadataRanges.
+func (n *Node) HasMetadataAt(address netip.Addr) bool {
+	return slices.ContainsFunc(strings.Fields(n.Attributes[AttrMetadataRanges]), func(text string) bool {
+		block, err := netip.ParsePrefix(text)
+		return err == nil && block.Contains(address)
+	})
 }

@@ -35,7 +35,12 @@ type PolicyUpdate struct {
 	// Metadata has the ranges that only the networks of MetadataNamespaces may connect to. Name servers there stay open.
 	Metadata           []netip.Prefix `json:",omitempty"`
 	MetadataNamespaces []string       `json:",omitempty"`
+	// Shortcuts are sorted by From.
+	Shortcuts []Shortcut `json:",omitempty"`
 }
+
+// Shortcut leads this machine's networks from another machine's IPv4 port straight to the instance behind it, through the tunnel.
+type Shortcut struct{ From, To netip.AddrPort }
 
 // Guard filters the network with the same ID, and all networks whose IDs start with that ID and a dot. The guard's own ID
 // contains no dot. A nil filter leaves its direction unrestricted.

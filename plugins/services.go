@@ -100,6 +100,18 @@ type ServiceUpdate struct {
 	Removed  []ServiceName
 	// Members are the addresses of all nodes. In an incremental update, an empty list means no change.
 	Members []netip.Addr
+	// Zones is set only with Full.
+	Zones []Zone
+}
+
+// Zone is a namespace whose name is a top-level domain too. A short name in it, such as api.shop, is never forwarded, except for pods.
+type Zone struct {
+	Name string
+	// In other namespaces, such a name leads to its service only if Open is set or the caller's namespace is in Trusted.
+	Open    bool
+	Trusted []string
+	// Public has the names that are forwarded all the same.
+	Public []string
 }
 
 // ServiceName names a service.
@@ -123,21 +135,7 @@ type Service struct {
 	Unused bool
 	// Networks, unless it is empty, hides the plain name from the callers of its namespace that are on none of them. See NetworkRequest.Networks.
 	Networks []string
-	// Ambiguous says what NAME.NAMESPACE means in other namespaces if it could be a public domain too. For pods, and in the
-	// namespaces of Trusted, it always means the service.
-	Ambiguous Meaning
-	Trusted   []string
 }
-
-// Meaning says what a name means that fits both a service and a public domain.
-type Meaning int
-
-// The meanings.
-const (
-	MeansService Meaning = iota
-	MeansDomain
-	MeansNothing
-)
 
 // SharedNetwork is the network of all jobs of a namespace that are not closed into Compose networks.
 const SharedNetwork = "*"

@@ -68,8 +68,8 @@ type Config struct {
 
 	Reserved     Reserved
 	HostNetworks []*model.HostNetworkInfo
-	// MetadataRanges are closed to containers.
-	MetadataRanges []netip.Prefix
+	// MetadataRanges are valid ranges that are closed to containers, beside the usual ones.
+	MetadataRanges []string
 	// IsServer is set if the agent is a server too.
 	IsServer    bool
 	HostVolumes map[string]*model.HostVolumeInfo

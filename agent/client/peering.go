@@ -3,12 +3,17 @@ package client
 import (
 	"cmp"
 	"context"
+	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/client/netpolicy"
 	"github.com/steppe-project/steppe/agent/client/peering"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
@@ -24,9 +29,10 @@ func (c *Client) assemblePeering(node msg.NodeProof) {
 			return err
 		},
 	})
+	metadata := seq.Map(slices.Concat(model.MetadataRanges(), c.cfg.MetadataRanges), netip.MustParsePrefix)
 	c.guard = netpolicy.New(netpolicy.Config{
 		NodeID: node.NodeID, Marker: filepath.Join(c.cfg.StateDir, "has-policies"), Plugin: c.networks.Get, Allocs: c.allocs.LiveAssignments,
-		Metadata: c.cfg.MetadataRanges, ProblemChanged: c.describe, Logger: c.log,
+		Metadata: metadata, ProblemChanged: c.describe, Logger: c.log,
 	})
 	c.nets.Admit = c.admitNetworks
 	c.nets.Changed = func() {
@@ -57,6 +63,9 @@ func (c *Client) describePeering(attrs map[string]string) {
 		return
 	}
 	attrs[mesh.AttrSupported] = "1"
+	if len(c.cfg.MetadataRanges) > 0 {
+		attrs[model.AttrMetadataRanges] = strings.Join(c.cfg.MetadataRanges, " ")
+	}
 	if problem := cmp.Or(c.guard.Problem(), c.peering.Problem()); problem != "" {
 		attrs[mesh.AttrProblem] = problem
 	}

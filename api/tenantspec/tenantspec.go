@@ -140,6 +140,7 @@ func namespaceOf(name string, src []byte) (*tenancy.Namespace, error) {
 		Closed       *bool      `hcl:"closed,optional"`
 		ReachesAll   bool       `hcl:"reaches_all,optional"`
 		Metadata     bool       `hcl:"cloud_metadata,optional"`
+		PublicNames  []string   `hcl:"public_names,optional"`
 		Meta         *metaBlock `hcl:"meta,block"`
 		Capabilities *struct {
 			EnabledDrivers  []string `hcl:"enabled_task_drivers,optional"`
@@ -169,7 +170,7 @@ func namespaceOf(name string, src []byte) (*tenancy.Namespace, error) {
 	if err := decode(name, src, &f); err != nil {
 		return nil, err
 	}
-	n := &tenancy.Namespace{Name: f.Name, Description: f.Description, Quota: f.Quota, ReachesAll: f.ReachesAll, CloudMetadata: f.Metadata}
+	n := &tenancy.Namespace{Name: f.Name, Description: f.Description, Quota: f.Quota, ReachesAll: f.ReachesAll, CloudMetadata: f.Metadata, PublicNames: f.PublicNames}
 	if f.Closed != nil {
 		n.Closed, n.Open = *f.Closed, !*f.Closed
 	}

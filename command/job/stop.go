@@ -76,10 +76,11 @@ func (s *stop) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	return region.Each(ctx, shares, func(in *region.Share) error {
-		if s.purge {
-			defer sayWhatStays(ctx, in.IO, in.Jobs)
+		err := s.each(ctx, in.IO, dependentsFirst(in.Jobs), s.stop)
+		if s.purge && err == nil {
+			sayWhatStays(ctx, in.IO, in.Jobs)
 		}
-		return s.each(ctx, in.IO, dependentsFirst(in.Jobs), s.stop)
+		return err
 	})
 }
 

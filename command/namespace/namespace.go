@@ -13,6 +13,8 @@ import (
 	"github.com/steppe-project/steppe/api/tenantspec"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/quota"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/topdomain"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/images/signing"
 	"github.com/steppe-project/steppe/model/policy"
@@ -26,6 +28,7 @@ var resource = base.Resource[tenancy.Namespace]{
 	Parse: tenantspec.Namespace,
 	Name:  func(n *tenancy.Namespace) string { return n.Name },
 	Stored: func(ctx context.Context, o *base.IO, n *tenancy.Namespace) {
+		sayWhoConnects(o, n)
 		warnUnguarded(ctx, o, n)
 		warnOfViolations(ctx, o, n)
 		warnOfServedHosts(ctx, o, n)
@@ -57,6 +60,7 @@ A namespace's rules apply to jobs that are submitted after the change. Who may c
 type apply struct {
 	description, quota                 string
 	closed, open, reachesAll, metadata bool
+	publicNames                        base.Strings
 	flags                              *flag.FlagSet
 	file                               base.Runner
 }
@@ -70,6 +74,7 @@ func (a *apply) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&a.open, "open", false, "Let the instances of all namespaces connect to it. -open=false returns to the default.")
 	fs.BoolVar(&a.reachesAll, "reaches-all", false, "Let its instances connect to all namespaces and Compose projects, as monitoring must.")
 	fs.BoolVar(&a.metadata, "cloud-metadata", false, "Let its containers reach the cloud's metadata service, which has the machine's credentials.")
+	fs.Var(&a.publicNames, "public-name", "A `name` such as web.dev that stays the internet's, although the namespace is called dev. Repeatable.")
 	a.file.Flags(fs)
 }
 
@@ -79,9 +84,9 @@ func (a *apply) Run(ctx context.Context, o *base.IO, args []string) error {
 		if base.Given(a.flags, "description") || base.Given(a.flags, "quota") {
 			return model.Errorf(model.CodeInvalid, "-description and -quota go with a name; %s is a file, which says both", arg)
 		}
-		for _, name := range []string{"closed", "open", "reaches-all", "cloud-metadata"} {
+		for _, name := range []string{"closed", "open", "reaches-all", "cloud-metadata", "public-name"} {
 			if base.Given(a.flags, name) {
-				return model.Errorf(model.CodeInvalid, "-%s goes with a name; %s is a file: write closed, reaches_all or cloud_metadata in it", name, arg)
+				return model.Errorf(model.CodeInvalid, "-%s goes with a name; %s is a file: write that setting in it", name, arg)
 			}
 		}
 		return a.file.Run(ctx, o, args)
@@ -112,7 +117,19 @@ func (a *apply) Run(ctx context.Context, o *base.IO, args []string) error {
 	if base.Given(a.flags, "cloud-metadata") {
 		ns.CloudMetadata = a.metadata
 	}
+	for _, name := range a.publicNames {
+		seq.AddOnce(&ns.PublicNames, name)
+	}
 	return resource.Store(ctx, o, ns)
+}
+
+func sayWhoConnects(o *base.IO, n *tenancy.Namespace) {
+	if n.Open {
+		o.Say("All other namespaces can connect to %s. To close it: steppe namespace apply -open=false %[1]s", n.Name)
+	}
+	if topdomain.IsTakenBy(n.Name) {
+		o.Say("Names such as web.%s belong to the cluster, and its jobs reach no public domain of that form. To keep one: -public-name NAME", n.Name)
+	}
 }
 
 // warnOfViolations names the stored jobs that break the namespace's rules, also in its previews.
@@ -283,6 +300,7 @@ func rules(n *tenancy.Namespace) []string {
 	mark("Open to All Namespaces", n.Open)
 	mark("Reaches All Namespaces", n.ReachesAll)
 	mark("Reaches Cloud Metadata", n.CloudMetadata)
+	add("Public Names", n.PublicNames)
 	if c := n.Capabilities; c != nil {
 		add("Enabled Drivers", c.EnabledTaskDrivers)
 		add("Disabled Drivers", c.DisabledTaskDrivers)

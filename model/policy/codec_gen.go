@@ -134,7 +134,13 @@ func (z *Instance) MarshalMsg(b []byte) (o []byte, err error) {
 			o = append(o, 0xa7, 0x50, 0x72, 0x69, 0x76, 0x61, 0x74, 0x65)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Private)))
 			for za0007 := range z.Private {
-				o = msgp.AppendUint16(o, z.Private[za0007])
+				// map header, size 2
+				// string "Host"
+				o = append(o, 0x82, 0xa4, 0x48, 0x6f, 0x73, 0x74)
+				o = msgp.AppendUint16(o, z.Private[za0007].Host)
+				// string "Inside"
+				o = append(o, 0xa6, 0x49, 0x6e, 0x73, 0x69, 0x64, 0x65)
+				o = msgp.AppendUint16(o, z.Private[za0007].Inside)
 			}
 		}
 	}
@@ -305,13 +311,42 @@ func (z *Instance) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			if cap(z.Private) >= int(zb0006) {
 				z.Private = (z.Private)[:zb0006]
 			} else {
-				z.Private = make([]uint16, zb0006)
+				z.Private = make([]PortPair, zb0006)
 			}
 			for za0007 := range z.Private {
-				z.Private[za0007], bts, err = msgp.ReadUint16Bytes(bts)
+				var zb0007 uint32
+				zb0007, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Private", za0007)
 					return
+				}
+				for zb0007 > 0 {
+					zb0007--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Private", za0007)
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "Host":
+						z.Private[za0007].Host, bts, err = msgp.ReadUint16Bytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Private", za0007, "Host")
+							return
+						}
+					case "Inside":
+						z.Private[za0007].Inside, bts, err = msgp.ReadUint16Bytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Private", za0007, "Inside")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Private", za0007)
+							return
+						}
+					}
 				}
 			}
 		default:
@@ -350,7 +385,7 @@ func (z *Instance) Msgsize() (s int) {
 	for za0006 := range z.Addresses {
 		s += msgp.StringPrefixSize + len(z.Addresses[za0006])
 	}
-	s += 4 + msgp.BoolSize + 8 + msgp.ArrayHeaderSize + (len(z.Private) * (msgp.Uint16Size))
+	s += 4 + msgp.BoolSize + 8 + msgp.ArrayHeaderSize + (len(z.Private) * (13 + msgp.Uint16Size + msgp.Uint16Size))
 	return
 }
 
@@ -480,6 +515,67 @@ func (z *Policy) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Policy) Msgsize() (s int) {
 	s = 1 + 10 + msgp.StringPrefixSize + len(z.Namespace) + 5 + msgp.StringPrefixSize + len(z.Name) + 8 + z.Subject.Msgsize() + 6 + z.Rules.Msgsize() + 6 + msgp.StringPrefixSize + len(z.Owner) + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z PortPair) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "Host"
+	o = append(o, 0x82, 0xa4, 0x48, 0x6f, 0x73, 0x74)
+	o = msgp.AppendUint16(o, z.Host)
+	// string "Inside"
+	o = append(o, 0xa6, 0x49, 0x6e, 0x73, 0x69, 0x64, 0x65)
+	o = msgp.AppendUint16(o, z.Inside)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *PortPair) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Host":
+			z.Host, bts, err = msgp.ReadUint16Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Host")
+				return
+			}
+		case "Inside":
+			z.Inside, bts, err = msgp.ReadUint16Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Inside")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z PortPair) Msgsize() (s int) {
+	s = 1 + 5 + msgp.Uint16Size + 7 + msgp.Uint16Size
 	return
 }
 

@@ -55,8 +55,11 @@ type Instance struct {
 	// Pod is set for an instance of a Kubernetes workload.
 	Pod bool `msg:",omitempty"`
 	// Private has the ports of its node that lead to it, and that its job has not opened to everybody.
-	Private []uint16 `msg:",omitempty"`
+	Private []PortPair `msg:",omitempty"`
 }
+
+// PortPair is a port of a node, and the port of an instance to which it leads.
+type PortPair struct{ Host, Inside uint16 }
 
 // Refused counts the packets that tried to open a connection to or from an instance, and that a policy has dropped.
 type Refused struct{ Inbound, Outbound uint64 }

@@ -129,11 +129,3 @@ func (p *Policy) AdmitsAddresses() bool {
 		return err != nil || r.Selector == nil
 	})
 }
-
-// AdmitsOthers reports whether a valid policy has an inbound rule that can match an instance of another namespace.
-func (p *Policy) AdmitsOthers() bool {
-	namesOther := func(r *model.NetworkRule) bool {
-		return r.NamespaceLabels != "" || r.Namespace != "" && r.Namespace != p.Namespace
-	}
-	return p.AdmitsAddresses() || p.Rules.Inbound != nil && slices.ContainsFunc(p.Rules.Inbound.Allow, namesOther)
-}

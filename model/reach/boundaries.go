@@ -19,6 +19,14 @@ type Boundaries struct {
 	ReachAll []string `msg:",omitempty"`
 	// Metadata has the namespaces whose containers reach the clouds' metadata addresses.
 	Metadata []string `msg:",omitempty"`
+	// Domains has the namespaces whose name is a top-level domain too. Only the catalogue sets it.
+	Domains []Domain `msg:",omitempty"`
+}
+
+// Domain is a namespace that has taken the short names below a top-level domain, except those in Public.
+type Domain struct {
+	Namespace string
+	Public    []string `msg:",omitempty"`
 }
 
 // BoundariesOf collects the exceptions of namespaces that are sorted by name.

@@ -10,8 +10,8 @@ import (
 func (z *Boundaries) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
 	_ = zb0001Mask
 	if z.Enforced == false {
 		zb0001Len--
@@ -28,6 +28,10 @@ func (z *Boundaries) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Metadata == nil {
 		zb0001Len--
 		zb0001Mask |= 0x8
+	}
+	if z.Domains == nil {
+		zb0001Len--
+		zb0001Mask |= 0x10
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -61,6 +65,38 @@ func (z *Boundaries) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Metadata)))
 			for za0003 := range z.Metadata {
 				o = msgp.AppendString(o, z.Metadata[za0003])
+			}
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Domains"
+			o = append(o, 0xa7, 0x44, 0x6f, 0x6d, 0x61, 0x69, 0x6e, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Domains)))
+			for za0004 := range z.Domains {
+				// check for omitted fields
+				zb0002Len := uint32(2)
+				var zb0002Mask uint8 /* 2 bits */
+				_ = zb0002Mask
+				if z.Domains[za0004].Public == nil {
+					zb0002Len--
+					zb0002Mask |= 0x2
+				}
+				// variable map header, size zb0002Len
+				o = append(o, 0x80|uint8(zb0002Len))
+
+				// skip if no fields are to be emitted
+				if zb0002Len != 0 {
+					// string "Namespace"
+					o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+					o = msgp.AppendString(o, z.Domains[za0004].Namespace)
+					if (zb0002Mask & 0x2) == 0 { // if not omitted
+						// string "Public"
+						o = append(o, 0xa6, 0x50, 0x75, 0x62, 0x6c, 0x69, 0x63)
+						o = msgp.AppendArrayHeader(o, uint32(len(z.Domains[za0004].Public)))
+						for za0005 := range z.Domains[za0004].Public {
+							o = msgp.AppendString(o, z.Domains[za0004].Public[za0005])
+						}
+					}
+				}
 			}
 		}
 	}
@@ -148,6 +184,67 @@ func (z *Boundaries) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Domains":
+			var zb0005 uint32
+			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Domains")
+				return
+			}
+			if cap(z.Domains) >= int(zb0005) {
+				z.Domains = (z.Domains)[:zb0005]
+			} else {
+				z.Domains = make([]Domain, zb0005)
+			}
+			for za0004 := range z.Domains {
+				var zb0006 uint32
+				zb0006, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Domains", za0004)
+					return
+				}
+				for zb0006 > 0 {
+					zb0006--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Domains", za0004)
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "Namespace":
+						z.Domains[za0004].Namespace, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Domains", za0004, "Namespace")
+							return
+						}
+					case "Public":
+						var zb0007 uint32
+						zb0007, bts, err = msgp.ReadArrayHeaderBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Domains", za0004, "Public")
+							return
+						}
+						if cap(z.Domains[za0004].Public) >= int(zb0007) {
+							z.Domains[za0004].Public = (z.Domains[za0004].Public)[:zb0007]
+						} else {
+							z.Domains[za0004].Public = make([]string, zb0007)
+						}
+						for za0005 := range z.Domains[za0004].Public {
+							z.Domains[za0004].Public[za0005], bts, err = msgp.ReadStringBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Domains", za0004, "Public", za0005)
+								return
+							}
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Domains", za0004)
+							return
+						}
+					}
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -173,6 +270,108 @@ func (z *Boundaries) Msgsize() (s int) {
 	s += 9 + msgp.ArrayHeaderSize
 	for za0003 := range z.Metadata {
 		s += msgp.StringPrefixSize + len(z.Metadata[za0003])
+	}
+	s += 8 + msgp.ArrayHeaderSize
+	for za0004 := range z.Domains {
+		s += 1 + 10 + msgp.StringPrefixSize + len(z.Domains[za0004].Namespace) + 7 + msgp.ArrayHeaderSize
+		for za0005 := range z.Domains[za0004].Public {
+			s += msgp.StringPrefixSize + len(z.Domains[za0004].Public[za0005])
+		}
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *Domain) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(2)
+	var zb0001Mask uint8 /* 2 bits */
+	_ = zb0001Mask
+	if z.Public == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Namespace"
+		o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+		o = msgp.AppendString(o, z.Namespace)
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Public"
+			o = append(o, 0xa6, 0x50, 0x75, 0x62, 0x6c, 0x69, 0x63)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Public)))
+			for za0001 := range z.Public {
+				o = msgp.AppendString(o, z.Public[za0001])
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Domain) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Namespace":
+			z.Namespace, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Namespace")
+				return
+			}
+		case "Public":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Public")
+				return
+			}
+			if cap(z.Public) >= int(zb0002) {
+				z.Public = (z.Public)[:zb0002]
+			} else {
+				z.Public = make([]string, zb0002)
+			}
+			for za0001 := range z.Public {
+				z.Public[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Public", za0001)
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Domain) Msgsize() (s int) {
+	s = 1 + 10 + msgp.StringPrefixSize + len(z.Namespace) + 7 + msgp.ArrayHeaderSize
+	for za0001 := range z.Public {
+		s += msgp.StringPrefixSize + len(z.Public[za0001])
 	}
 	return
 }

@@ -48,27 +48,24 @@ func (r Rules) For(t *Target, d policy.Direction) ([]*policy.Policy, []*policy.R
 	inProject := t.Labels[MetaNetworks] != ""
 	var b *builder
 	switch {
-	case !isWritten && inProject && (d == policy.Inbound || t.Labels[MetaInternal] == "true"):
+	case isWritten:
+		return policies, rules
+	case inProject && (d == policy.Inbound || t.Labels[MetaInternal] == "true"):
 		b = newBuilder(t, policy.ServicePrefix+t.JobID)
 		b.allowNetworks()
-		if d == policy.Inbound && closed == nil {
-			b.allowPublished()
-		}
-	case closed != nil:
-		b = &builder{Target: t, policy: closed, policies: policies, rules: rules}
-	case !isWritten && d == policy.Inbound && r.followsNamespace(t.Instance):
+	case closed == nil && d == policy.Inbound && r.followsNamespace(t.Instance):
 		b = newBuilder(t, NamespaceDefault)
 		b.allowNamespace()
-		b.allowPublished()
 	default:
 		return policies, rules
 	}
-	if d == policy.Inbound {
+	if closed == nil && d == policy.Inbound {
+		b.allowPublished()
 		for _, namespace := range r.Boundaries.ReachAll {
 			b.allow(&model.NetworkRule{Namespace: namespace})
 		}
 	}
-	return b.policies, b.rules
+	return []*policy.Policy{b.policy}, b.rules
 }
 
 func (r Rules) followsNamespace(i *policy.Instance) bool {
@@ -84,17 +81,28 @@ func (r Rules) AdmitsMachines(i *policy.Instance) bool {
 	return len(written) == 0
 }
 
+// TakesShortcut reports whether containers of other nodes that dial one of an instance's private ports go through the tunnel instead,
+// so that its rules see who calls. A rule with a range may rely on the address of the caller's node.
+func (r Rules) TakesShortcut(i *policy.Instance) bool {
+	if !r.Boundaries.Closes() || len(i.Addresses) != 1 {
+		return false
+	}
+	written, rules := r.Policies.For(i, policy.Inbound)
+	if len(written) == 0 {
+		return i.Labels[MetaNetworks] != "" || r.followsNamespace(i)
+	}
+	return !slices.ContainsFunc(rules, func(rule *policy.Rule) bool { return rule.Range.IsValid() })
+}
+
 // builder collects the rules of a default policy.
 type builder struct {
 	*Target
-	policy   *policy.Policy
-	policies []*policy.Policy
-	rules    []*policy.Rule
+	policy *policy.Policy
+	rules  []*policy.Rule
 }
 
 func newBuilder(t *Target, name string) *builder {
-	p := &policy.Policy{Namespace: t.Namespace, Name: name}
-	return &builder{Target: t, policy: p, policies: []*policy.Policy{p}}
+	return &builder{Target: t, policy: &policy.Policy{Namespace: t.Namespace, Name: name}}
 }
 
 // allow adds a rule. One that is invalid, as with a network whose name is no label, allows nothing.

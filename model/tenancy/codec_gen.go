@@ -554,8 +554,8 @@ func (z *Limit) Msgsize() (s int) {
 func (z *Namespace) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(17)
-	var zb0001Mask uint32 /* 17 bits */
+	zb0001Len := uint32(18)
+	var zb0001Mask uint32 /* 18 bits */
 	_ = zb0001Mask
 	if z.Quota == "" {
 		zb0001Len--
@@ -589,21 +589,25 @@ func (z *Namespace) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x1000
 	}
-	if z.Origin == "" {
+	if z.PublicNames == nil {
 		zb0001Len--
 		zb0001Mask |= 0x2000
 	}
-	if z.ID == "" {
+	if z.Origin == "" {
 		zb0001Len--
 		zb0001Mask |= 0x4000
 	}
-	if z.Merged == nil {
+	if z.ID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x8000
 	}
-	if z.Since == 0 {
+	if z.Merged == nil {
 		zb0001Len--
 		zb0001Mask |= 0x10000
+	}
+	if z.Since == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x20000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -694,24 +698,32 @@ func (z *Namespace) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendBool(o, z.CloudMetadata)
 		}
 		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+			// string "PublicNames"
+			o = append(o, 0xab, 0x50, 0x75, 0x62, 0x6c, 0x69, 0x63, 0x4e, 0x61, 0x6d, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.PublicNames)))
+			for za0003 := range z.PublicNames {
+				o = msgp.AppendString(o, z.PublicNames[za0003])
+			}
+		}
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
 			// string "Origin"
 			o = append(o, 0xa6, 0x4f, 0x72, 0x69, 0x67, 0x69, 0x6e)
 			o = msgp.AppendString(o, z.Origin)
 		}
-		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
 			// string "ID"
 			o = append(o, 0xa2, 0x49, 0x44)
 			o = msgp.AppendString(o, z.ID)
 		}
-		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
 			// string "Merged"
 			o = append(o, 0xa6, 0x4d, 0x65, 0x72, 0x67, 0x65, 0x64)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Merged)))
-			for za0003 := range z.Merged {
-				o = msgp.AppendString(o, z.Merged[za0003])
+			for za0004 := range z.Merged {
+				o = msgp.AppendString(o, z.Merged[za0004])
 			}
 		}
-		if (zb0001Mask & 0x10000) == 0 { // if not omitted
+		if (zb0001Mask & 0x20000) == 0 { // if not omitted
 			// string "Since"
 			o = append(o, 0xa5, 0x53, 0x69, 0x6e, 0x63, 0x65)
 			o = msgp.AppendUint64(o, z.Since)
@@ -871,6 +883,25 @@ func (z *Namespace) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "CloudMetadata")
 				return
 			}
+		case "PublicNames":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PublicNames")
+				return
+			}
+			if cap(z.PublicNames) >= int(zb0003) {
+				z.PublicNames = (z.PublicNames)[:zb0003]
+			} else {
+				z.PublicNames = make([]string, zb0003)
+			}
+			for za0003 := range z.PublicNames {
+				z.PublicNames[za0003], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "PublicNames", za0003)
+					return
+				}
+			}
 		case "Origin":
 			z.Origin, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -884,21 +915,21 @@ func (z *Namespace) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		case "Merged":
-			var zb0003 uint32
-			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Merged")
 				return
 			}
-			if cap(z.Merged) >= int(zb0003) {
-				z.Merged = (z.Merged)[:zb0003]
+			if cap(z.Merged) >= int(zb0004) {
+				z.Merged = (z.Merged)[:zb0004]
 			} else {
-				z.Merged = make([]string, zb0003)
+				z.Merged = make([]string, zb0004)
 			}
-			for za0003 := range z.Merged {
-				z.Merged[za0003], bts, err = msgp.ReadStringBytes(bts)
+			for za0004 := range z.Merged {
+				z.Merged[za0004], bts, err = msgp.ReadStringBytes(bts)
 				if err != nil {
-					err = msgp.WrapError(err, "Merged", za0003)
+					err = msgp.WrapError(err, "Merged", za0004)
 					return
 				}
 			}
@@ -947,9 +978,13 @@ func (z *Namespace) Msgsize() (s int) {
 	} else {
 		s += z.SchedulerConfiguration.Msgsize()
 	}
-	s += 7 + msgp.BoolSize + 5 + msgp.BoolSize + 11 + msgp.BoolSize + 14 + msgp.BoolSize + 7 + msgp.StringPrefixSize + len(z.Origin) + 3 + msgp.StringPrefixSize + len(z.ID) + 7 + msgp.ArrayHeaderSize
-	for za0003 := range z.Merged {
-		s += msgp.StringPrefixSize + len(z.Merged[za0003])
+	s += 7 + msgp.BoolSize + 5 + msgp.BoolSize + 11 + msgp.BoolSize + 14 + msgp.BoolSize + 12 + msgp.ArrayHeaderSize
+	for za0003 := range z.PublicNames {
+		s += msgp.StringPrefixSize + len(z.PublicNames[za0003])
+	}
+	s += 7 + msgp.StringPrefixSize + len(z.Origin) + 3 + msgp.StringPrefixSize + len(z.ID) + 7 + msgp.ArrayHeaderSize
+	for za0004 := range z.Merged {
+		s += msgp.StringPrefixSize + len(z.Merged[za0004])
 	}
 	s += 6 + msgp.Uint64Size
 	return

@@ -3,11 +3,13 @@ package tenancy
 import "github.com/steppe-project/steppe/model"
 
 // HasExceptions reports whether an administrator has opened anything for the namespace.
-func (n *Namespace) HasExceptions() bool { return n.Open || n.ReachesAll || n.CloudMetadata }
+func (n *Namespace) HasExceptions() bool {
+	return n.Open || n.ReachesAll || n.CloudMetadata || len(n.PublicNames) > 0
+}
 
 // WithoutExceptions returns a copy for which nothing is opened.
 func (n Namespace) WithoutExceptions() *Namespace {
-	n.Open, n.ReachesAll, n.CloudMetadata = false, false, false
+	n.Open, n.ReachesAll, n.CloudMetadata, n.PublicNames = false, false, false, nil
 	return &n
 }
 

@@ -20,10 +20,12 @@ type Namespace struct {
 	Closed bool `msg:",omitempty" json:",omitempty"`
 	// Open admits the instances of all namespaces. If neither is set, only pods and public ports do.
 	Open bool `msg:",omitempty" json:",omitempty"`
-	// ReachesAll lets its instances into all other namespaces and Compose projects, though not past a written policy.
+	// ReachesAll lets its instances into all other namespaces and Compose projects, though not past Closed or a written policy.
 	ReachesAll bool `msg:",omitempty" json:",omitempty"`
 	// CloudMetadata lets its containers reach the addresses at which clouds hand out a machine's credentials.
 	CloudMetadata bool `msg:",omitempty" json:",omitempty"`
+	// PublicNames are the names such as web.dev that stay the internet's, although the namespace is called dev.
+	PublicNames []string `msg:",omitempty" json:",omitempty"`
 	// Origin is the region that it was copied from. The servers set it.
 	Origin string `msg:",omitempty" json:",omitempty"`
 

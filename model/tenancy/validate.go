@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/model"
 )
@@ -56,6 +57,11 @@ func charactersOf(also string) string {
 func (n *Namespace) Validate() error {
 	if err := validateCommon("namespace", n.Name, "-_", n.Description, n.Meta); err != nil {
 		return err
+	}
+	for _, name := range n.PublicNames {
+		if host, below := strings.CutSuffix(name, "."+strings.ToLower(n.Name)); !below || host != strings.ToLower(host) || !model.PlainName(host, 253, "-_.") {
+			return invalid("namespace %q: public_names has %.300q: write a lower-case name such as example.%s", n.Name, name, strings.ToLower(n.Name))
+		}
 	}
 	if n.Open && n.Closed {
 		return invalid("namespace %q is both open and closed: choose one, or neither for the default", n.Name)

@@ -8,6 +8,9 @@ import (
 	"github.com/steppe-project/steppe/plugins/wire/network"
 )
 
+// maxShortcuts bounds those of one message.
+const maxShortcuts = 10_000
+
 // ToPolicyUpdate converts an update to the messages of a stream.
 func ToPolicyUpdate(u *plugins.PolicyUpdate) []*network.PolicyUpdate {
 	var parts []*network.PolicyUpdate
@@ -25,6 +28,13 @@ func ToPolicyUpdate(u *plugins.PolicyUpdate) []*network.PolicyUpdate {
 		}
 		parts = append(parts, part)
 	}
+	for some := range slices.Chunk(u.Shortcuts, maxShortcuts) {
+		part := &network.PolicyUpdate{}
+		for _, s := range some {
+			part.Shortcuts = append(part.Shortcuts, s.From.String(), s.To.String())
+		}
+		parts = append(parts, part)
+	}
 	if len(u.Metadata) > 0 {
 		parts = append(parts, &network.PolicyUpdate{Metadata: each(u.Metadata, addressText), MetadataNamespaces: u.MetadataNamespaces})
 	}
@@ -39,6 +49,12 @@ func AddPolicyUpdate(u *plugins.PolicyUpdate, p *network.PolicyUpdate) {
 			ID: g.GetId(), Inbound: fromFilter(g.GetInbound()), Outbound: fromFilter(g.GetOutbound()), Routed: routed, Remote: unpackAddresses(g.GetRemote()),
 			Published: each(g.GetPublished(), fromAddrPort),
 		})
+		return
+	}
+	if texts := p.GetShortcuts(); len(texts) > 0 {
+		for i := 1; i < len(texts); i += 2 {
+			u.Shortcuts = append(u.Shortcuts, plugins.Shortcut{From: fromAddrPort(texts[i-1]), To: fromAddrPort(texts[i])})
+		}
 		return
 	}
 	if len(p.GetMetadata()) > 0 {

@@ -17,7 +17,7 @@ const partBytes = 1 << 20
 func ToServiceUpdate(u *plugins.ServiceUpdate) iter.Seq[*network.ServiceUpdate] {
 	return func(yield func(*network.ServiceUpdate) bool) {
 		part := &network.ServiceUpdate{Full: u.Full, Range: addressText(u.Range),
-			Removed: each(u.Removed, toServiceName), Members: each(u.Members, addressText)}
+			Removed: each(u.Removed, toServiceName), Members: each(u.Members, addressText), Zones: each(u.Zones, toZone)}
 		size := 0
 		for _, s := range u.Services {
 			if size > partBytes {
@@ -43,6 +43,15 @@ func AddServiceUpdate(u *plugins.ServiceUpdate, p *network.ServiceUpdate) {
 	u.Services = append(u.Services, each(p.GetServices(), fromService)...)
 	u.Removed = append(u.Removed, each(p.GetRemoved(), fromServiceName)...)
 	u.Members = append(u.Members, each(p.GetMembers(), fromAddr)...)
+	u.Zones = append(u.Zones, each(p.GetZones(), fromZone)...)
+}
+
+func toZone(z plugins.Zone) *network.Zone {
+	return &network.Zone{Name: z.Name, Open: z.Open, Trusted: z.Trusted, Public: z.Public}
+}
+
+func fromZone(p *network.Zone) plugins.Zone {
+	return plugins.Zone{Name: p.GetName(), Open: p.GetOpen(), Trusted: p.GetTrusted(), Public: p.GetPublic()}
 }
 
 func addressText[T interface {
@@ -77,7 +86,7 @@ func toService(s *plugins.Service) *network.Service {
 	return &network.Service{
 		Name: toServiceName(s.ServiceName), Address: addressText(s.Address), Instances: eachValue(s.Instances, addressText),
 		Headless: s.Headless, PreferLocal: s.PreferLocal, Unused: s.Unused, Endpoints: each(s.Endpoints, toEndpoint),
-		Networks: s.Networks, Ambiguous: int32Of(int(s.Ambiguous)), Trusted: s.Trusted,
+		Networks: s.Networks,
 	}
 }
 
@@ -85,7 +94,7 @@ func fromService(p *network.Service) *plugins.Service {
 	return &plugins.Service{
 		ServiceName: fromServiceName(p.GetName()), Address: fromAddr(p.GetAddress()), Instances: eachValue(p.GetInstances(), fromAddr),
 		Headless: p.GetHeadless(), PreferLocal: p.GetPreferLocal(), Unused: p.GetUnused(), Endpoints: each(p.GetEndpoints(), fromEndpoint),
-		Networks: p.GetNetworks(), Ambiguous: plugins.Meaning(p.GetAmbiguous()), Trusted: p.GetTrusted(),
+		Networks: p.GetNetworks(),
 	}
 }
 

@@ -3,6 +3,7 @@ package catalog
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -15,15 +16,12 @@ import (
 type nameView struct {
 	jobs      map[model.NamespacedID]*msg.CatalogJob
 	declarers map[plugins.ServiceName][]*msg.CatalogJob
-	// sharing has the namespaces with a policy that admits others.
-	sharing map[string]bool
 }
 
 func newNameView() nameView {
 	return nameView{jobs: map[model.NamespacedID]*msg.CatalogJob{}, declarers: map[plugins.ServiceName][]*msg.CatalogJob{}}
 }
 
-// applyNames follows the update of the policies.
 func (v *view) applyNames(u *msg.CatalogUpdate) {
 	for _, row := range u.Jobs {
 		id := model.NamespacedID{Namespace: row.Namespace, ID: row.ID}
@@ -38,19 +36,6 @@ func (v *view) applyNames(u *msg.CatalogUpdate) {
 			delete(v.names.jobs, id)
 		}
 	}
-	if len(u.Policies) == 0 {
-		return
-	}
-	sharing := map[string]bool{}
-	for _, p := range v.policy.policies {
-		sharing[p.Namespace] = sharing[p.Namespace] || p.AdmitsOthers()
-	}
-	for name := range v.services {
-		if sharing[name.Namespace] != v.names.sharing[name.Namespace] {
-			v.changed[name] = true
-		}
-	}
-	v.names.sharing = sharing
 }
 
 func (v *view) editDeclarers(job *msg.CatalogJob, edit func([]*msg.CatalogJob) []*msg.CatalogJob) {
@@ -68,27 +53,24 @@ func (v *view) editDeclarers(job *msg.CatalogJob, edit func([]*msg.CatalogJob) [
 
 func (n *nameView) addTo(u *msg.CatalogUpdate) { u.Jobs = slices.Collect(maps.Values(n.jobs)) }
 
-// describeNames sets the fields of a service that say for whom its short names resolve.
-func (v *view) describeNames(s *plugins.Service) {
+// networksOf returns those on which a service's bare name resolves, or nil for all.
+func (v *view) networksOf(name plugins.ServiceName) []string {
+	jobs := v.names.declarers[name]
+	switch {
+	case v.policy.boundaries == nil, slices.ContainsFunc(jobs, func(job *msg.CatalogJob) bool { return job.Networks == nil }):
+		return nil
+	case len(jobs) == 0: // as for a service of Kubernetes
+		return []string{reach.Shared}
+	}
+	return slices.Concat(seq.Map(jobs, func(job *msg.CatalogJob) []string { return job.Networks })...)
+}
+
+func (v *view) zones() []plugins.Zone {
 	b := v.policy.boundaries
 	if b == nil {
-		return
+		return nil
 	}
-	jobs := v.names.declarers[s.ServiceName]
-	isForAll := slices.ContainsFunc(jobs, func(job *msg.CatalogJob) bool { return job.Networks == nil })
-	if len(jobs) == 0 {
-		s.Networks = []string{reach.Shared}
-	} else if !isForAll {
-		s.Networks = slices.Concat(seq.Map(jobs, func(job *msg.CatalogJob) []string { return job.Networks })...)
-	}
-	// A service that no job declares is one of Kubernetes, whose pods admit everybody.
-	admitsOthers := !b.Enforced || len(jobs) == 0 || v.names.sharing[s.Namespace] ||
-		slices.ContainsFunc(jobs, func(job *msg.CatalogJob) bool { return job.Public })
-	switch {
-	case b.IsOpen(s.Namespace):
-	case admitsOthers:
-		s.Ambiguous, s.Trusted = plugins.MeansNothing, b.ReachAll
-	default:
-		s.Ambiguous, s.Trusted = plugins.MeansDomain, b.ReachAll
-	}
+	return seq.Map(b.Domains, func(d reach.Domain) plugins.Zone {
+		return plugins.Zone{Name: strings.ToLower(d.Namespace), Open: b.IsOpen(d.Namespace), Trusted: b.ReachAll, Public: d.Public}
+	})
 }

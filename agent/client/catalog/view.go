@@ -147,7 +147,7 @@ func (v *view) update(full bool, now time.Time) *plugins.ServiceUpdate {
 	u := &plugins.ServiceUpdate{Full: full || len(v.services) == 0, Range: v.addresses}
 	names := maps.Keys(v.changed)
 	if u.Full {
-		names = maps.Keys(v.services)
+		names, u.Zones = maps.Keys(v.services), v.zones()
 	}
 	for name := range names {
 		if s := v.services[name]; s != nil {
@@ -207,7 +207,7 @@ func (v *view) endpoints(name plugins.ServiceName, s *service) map[string]*msg.C
 func (v *view) describe(name plugins.ServiceName, s *service) *plugins.Service {
 	out := &plugins.Service{ServiceName: name, Address: s.addresses[""], Instances: maps.Clone(s.addresses), Unused: s.unused}
 	delete(out.Instances, "")
-	v.describeNames(out)
+	out.Networks = v.networksOf(name)
 	endpoints := v.endpoints(name, s)
 	best := v.bestRanks(endpoints)
 	for _, id := range seq.SortedKeys(endpoints) {

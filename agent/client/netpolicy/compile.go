@@ -76,7 +76,8 @@ func compile(catalog *Catalog, self string, allocs []*msg.AssignedAlloc, routed 
 			c.update.Guards = append(c.update.Guards, g)
 		}
 	}
-	c.update.Guards = slices.Concat(c.update.Guards, c.remoteGuards(), c.publishedGuards())
+	c.update.Guards = append(c.update.Guards, c.remoteGuards()...)
+	c.guardPublished()
 	return &c.update
 }
 

@@ -163,12 +163,17 @@ func TestANodeJudgesTheClientsOfInstancesThatAdmitIt(t *testing.T) {
 func TestANodeKeepsItsContainersFromClosedPortsOfOthers(t *testing.T) {
 	c := &Catalog{
 		Policies: policy.NewSet(slices.Values([]*policy.Policy{})), Boundaries: &reach.Boundaries{Enforced: true, Open: []string{"open"}},
-		Peers: map[string]*mesh.Peer{"1": {}, "2": {}}, Members: map[string][]string{"2": {"127.0.0.1", "192.0.2.2"}},
+		Peers: map[string]*mesh.Peer{"1": {}, "2": {Blocks: []string{"10.208.2.0/24"}}}, Members: map[string][]string{"2": {"127.0.0.1", "192.0.2.2"}},
 	}
 	for i, namespace := range []string{"shop", "blog", "wiki", "open"} {
-		c.Instances = append(c.Instances, &policy.Instance{Namespace: namespace, NodeID: "2", Private: []uint16{20000 + uint16(i)}})
+		c.Instances = append(c.Instances, &policy.Instance{Namespace: namespace, NodeID: "2", Private: []policy.PortPair{{Host: 20000 + uint16(i)}}})
 	}
+	c.Instances = append(c.Instances,
+		&policy.Instance{Namespace: "blog", NodeID: "2", Addresses: []string{"10.208.2.2"}, Private: []policy.PortPair{{Host: 21000, Inside: 80}}})
 	u := compile(c, "1", assigned("web"), nil, &memo{})
+	if got := fmt.Sprint(u.Shortcuts); got != "[{192.0.2.2:21000 10.208.2.2:80}]" {
+		t.Errorf("got the shortcuts %s", got)
+	}
 	var got []string
 	for _, g := range u.Guards[1:] {
 		got = append(got, fmt.Sprint(g.Published, u.Locals[g.Inbound.Rules[0].Set-1]))

@@ -3,6 +3,7 @@ package netpolicy
 import (
 	"crypto/sha256"
 	"fmt"
+	"iter"
 	"net/netip"
 	"slices"
 
@@ -12,9 +13,10 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// publishedGuards returns the guards of the ports at which other nodes lead to the instances of closed namespaces. Those admit
-// the cluster's machines. A container's connection leaves with the address of its machine, so only this node can refuse it.
-func (c *compiler) publishedGuards() (guards []plugins.Guard) {
+// guardPublished deals with the ports at which other nodes lead to guarded instances. A container's connection would leave with the
+// address of its machine, which a closed namespace admits and other rules refuse. So it takes a shortcut through the tunnel. Where
+// there is none, as for IPv6, this node refuses the containers of other namespaces itself.
+func (c *compiler) guardPublished() {
 	rules := reach.Rules{Policies: c.Policies, Boundaries: c.Boundaries}
 	present := map[string]bool{}
 	for _, own := range c.locals {
@@ -22,42 +24,50 @@ func (c *compiler) publishedGuards() (guards []plugins.Guard) {
 	}
 	taken := map[netip.AddrPort]bool{} // an instance that has ended may still be listed with the port of a new one
 	byNamespace := map[string][]netip.AddrPort{}
-	for _, namespace := range seq.SortedKeys(c.byNamespace) {
-		key := namespace
-		if !present[namespace] { // all that have no caller here share one guard
-			key = ""
+	for _, i := range c.Instances {
+		if i.NodeID == c.self || len(i.Private) == 0 {
+			continue
 		}
-		for _, i := range c.byNamespace[namespace] {
-			if i.NodeID == c.self || len(i.Private) == 0 || !rules.AdmitsMachines(i) {
+		namespace := i.Namespace
+		if !present[namespace] { // all that have no caller here share one guard
+			namespace = ""
+		}
+		isDirect := c.rules.TakesShortcut(i) && len(c.addresses(i)) == 1
+		for at, inside := range c.publishedAt(i) {
+			switch {
+			case taken[at]:
+			case isDirect && at.Addr().Is4():
+				taken[at] = true
+				c.update.Shortcuts = append(c.update.Shortcuts, plugins.Shortcut{From: at, To: netip.AddrPortFrom(c.addresses(i)[0], inside)})
+			case rules.AdmitsMachines(i):
+				taken[at] = true
+				byNamespace[namespace] = append(byNamespace[namespace], at)
+			}
+		}
+	}
+	slices.SortFunc(c.update.Shortcuts, func(a, b plugins.Shortcut) int { return a.From.Compare(b.From) })
+	for _, namespace := range seq.SortedKeys(byNamespace) {
+		slices.SortFunc(byNamespace[namespace], netip.AddrPort.Compare)
+		id := fmt.Sprintf("ports-%.8x", sha256.Sum256([]byte(namespace)))
+		c.update.Guards = append(c.update.Guards, plugins.Guard{ID: id, Published: byNamespace[namespace], Inbound: c.callersOf(namespace)})
+	}
+}
+
+// publishedAt yields an instance's private ports at all addresses of its node, each with the port inside.
+func (c *compiler) publishedAt(i *policy.Instance) iter.Seq2[netip.AddrPort, uint16] {
+	return func(yield func(netip.AddrPort, uint16) bool) {
+		for _, text := range c.Members[i.NodeID] {
+			address, _ := netip.ParseAddr(text)
+			if !address.IsGlobalUnicast() || slices.Contains(c.Members[c.self], text) { // machines behind two routers may share an address
 				continue
 			}
-			for _, at := range c.publishedAt(i) {
-				if !taken[at] {
-					byNamespace[key], taken[at] = append(byNamespace[key], at), true
+			for _, port := range i.Private {
+				if !yield(netip.AddrPortFrom(address, port.Host), port.Inside) {
+					return
 				}
 			}
 		}
 	}
-	for _, namespace := range seq.SortedKeys(byNamespace) {
-		slices.SortFunc(byNamespace[namespace], netip.AddrPort.Compare)
-		id := fmt.Sprintf("ports-%.8x", sha256.Sum256([]byte(namespace)))
-		guards = append(guards, plugins.Guard{ID: id, Published: byNamespace[namespace], Inbound: c.callersOf(namespace)})
-	}
-	return guards
-}
-
-// publishedAt returns an instance's private ports at all addresses of its node.
-func (c *compiler) publishedAt(i *policy.Instance) (all []netip.AddrPort) {
-	for _, text := range c.Members[i.NodeID] {
-		address, _ := netip.ParseAddr(text)
-		if !address.IsGlobalUnicast() {
-			continue
-		}
-		for _, port := range i.Private {
-			all = append(all, netip.AddrPortFrom(address, port))
-		}
-	}
-	return all
 }
 
 // callersOf returns a filter that admits this node's instances of a namespace, and those that reach all namespaces.

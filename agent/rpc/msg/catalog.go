@@ -64,8 +64,6 @@ type CatalogJob struct {
 	Services      []string `msg:",omitempty"`
 	// Networks is the result of reach.NameNetworks.
 	Networks []string `msg:",omitempty"`
-	// Public is set if it opens a port to everybody.
-	Public bool `msg:",omitempty"`
 }
 
 // CatalogRoute is a route that serves or blocks a path. A nil Entry removes the route.

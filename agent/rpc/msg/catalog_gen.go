@@ -621,8 +621,8 @@ func (z *CatalogIngress) Msgsize() (s int) {
 func (z *CatalogJob) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(5)
-	var zb0001Mask uint8 /* 5 bits */
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
 	_ = zb0001Mask
 	if z.Services == nil {
 		zb0001Len--
@@ -631,10 +631,6 @@ func (z *CatalogJob) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Networks == nil {
 		zb0001Len--
 		zb0001Mask |= 0x8
-	}
-	if z.Public == false {
-		zb0001Len--
-		zb0001Mask |= 0x10
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -662,11 +658,6 @@ func (z *CatalogJob) MarshalMsg(b []byte) (o []byte, err error) {
 			for za0002 := range z.Networks {
 				o = msgp.AppendString(o, z.Networks[za0002])
 			}
-		}
-		if (zb0001Mask & 0x10) == 0 { // if not omitted
-			// string "Public"
-			o = append(o, 0xa6, 0x50, 0x75, 0x62, 0x6c, 0x69, 0x63)
-			o = msgp.AppendBool(o, z.Public)
 		}
 	}
 	return
@@ -740,12 +731,6 @@ func (z *CatalogJob) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
-		case "Public":
-			z.Public, bts, err = msgp.ReadBoolBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "Public")
-				return
-			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -768,7 +753,6 @@ func (z *CatalogJob) Msgsize() (s int) {
 	for za0002 := range z.Networks {
 		s += msgp.StringPrefixSize + len(z.Networks[za0002])
 	}
-	s += 7 + msgp.BoolSize
 	return
 }
 

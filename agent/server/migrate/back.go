@@ -34,7 +34,7 @@ func Back(snap *state.Snapshot) (*Return, error) {
 		Commands: cmds,
 		Drops: []string{
 			feature.PreviousRelease + " cannot restore the cluster from the snapshots and backups since the upgrade; if backups are on, a new one begins",
-			"namespaces lose the settings reaches_all and cloud_metadata, and a later upgrade opens all that lack closed = true",
+			"namespaces lose the settings reaches_all, cloud_metadata and public_names, and a later upgrade opens all that lack closed = true",
 			"a job with templates that was written since the upgrade restarts once at its next run or apply",
 		},
 		Opens: []string{

@@ -89,6 +89,9 @@ func checkPolicy(u *plugins.PolicyUpdate) error {
 		otherFamily := func(p netip.Prefix) bool { return !p.IsValid() || p.Addr().Is6() != isForIPv6(r) }
 		return r.Set < 0 || r.Set > len(u.Sets) || r.Set == 0 && !r.Range.IsValid() && !r.Machines || slices.ContainsFunc(r.Except, otherFamily)
 	}
+	if slices.ContainsFunc(u.Shortcuts, func(s plugins.Shortcut) bool { return !s.From.Addr().Is4() || !s.To.Addr().Is4() }) {
+		return errors.New("a shortcut has an address that is not IPv4")
+	}
 	for _, g := range u.Guards {
 		rules := slices.Concat(cmp.Or(g.Inbound, &plugins.Filter{}).Rules, cmp.Or(g.Outbound, &plugins.Filter{}).Rules)
 		if !validID(g.ID) || slices.ContainsFunc(rules, isInvalid) {
@@ -196,6 +199,9 @@ func (d *Driver) syncTable() error {
 	u := &d.policy.update
 	if d.hasWork() {
 		config.Metadata = u.Metadata
+	}
+	if config.Tunnel != "" {
+		config.Shortcuts = u.Shortcuts
 	}
 	addresses := map[string][]netip.Addr{}
 	var withMetadata []netip.Addr

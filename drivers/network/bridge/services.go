@@ -63,7 +63,7 @@ func (d *Driver) SyncServices(_ context.Context, u *plugins.ServiceUpdate) error
 		// Keep using the current range even if a conflicting route has appeared since. Reject a new range that
 		// conflicts, and drop the services so that no name resolves into it.
 		if refusal = checkRange(next, d.settings()); refusal != nil && next != s.addresses {
-			u = &plugins.ServiceUpdate{Full: true, Members: s.membersAfter(u)}
+			u = &plugins.ServiceUpdate{Full: true, Members: s.membersAfter(u), Zones: u.Zones}
 		}
 	}
 	err := d.update(u)
@@ -94,6 +94,7 @@ func (d *Driver) update(u *plugins.ServiceUpdate) error {
 	removed := u.Removed
 	if u.Full {
 		removed = slices.Collect(maps.Keys(s.all))
+		s.names.SetZones(u.Zones)
 	}
 	for _, name := range removed {
 		delete(s.all, name)
@@ -262,7 +263,7 @@ func (d *Driver) save() error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
 	s.mu.Lock()
-	u := &plugins.ServiceUpdate{Full: true, Range: s.addresses, Members: s.members, Services: slices.Collect(maps.Values(s.all))}
+	u := &plugins.ServiceUpdate{Full: true, Range: s.addresses, Members: s.members, Zones: s.names.Zones(), Services: slices.Collect(maps.Values(s.all))}
 	s.mu.Unlock()
 	if len(u.Services) == 0 {
 		return remove(d.files.services())

@@ -33,11 +33,3 @@ func (c Caller) SearchDomain() string {
 	}
 	return domain
 }
-
-// meaningOf says what the short name of a service means to the caller, if that could be a public domain too.
-func (c Caller) meaningOf(s *plugins.Service) plugins.Meaning {
-	if c.Pod || s.Namespace == c.Namespace || slices.Contains(s.Trusted, c.Namespace) {
-		return plugins.MeansService
-	}
-	return s.Ambiguous
-}

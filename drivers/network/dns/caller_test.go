@@ -48,26 +48,30 @@ func TestBareNamesStayOnTheirNetworks(t *testing.T) {
 	}
 }
 
-func TestANameThatMayBePublicMeansOneThing(t *testing.T) {
-	// The upstream server knows the domain, and must not change any answer.
-	stranger := upstream(t, public)
+// The upstream server knows every name, and no service that a team runs changes whether a name goes there.
+func TestOnlyAnAdministratorDecidesWhatLeavesTheCluster(t *testing.T) {
+	const service, domain, nothing = "240.96.0.1", "203.0.113.1", "NXDOMAIN"
+	stranger, blog := upstream(t, public), Caller{Namespace: "blog"}
 	for _, c := range []struct {
-		meaning plugins.Meaning
-		caller  Caller
-		want    string
+		caller        Caller
+		open          bool
+		name          string
+		without, with string // the service
 	}{
-		{plugins.MeansService, Caller{Namespace: "blog"}, "240.96.0.1"},
-		{plugins.MeansDomain, Caller{Namespace: "blog"}, "203.0.113.1"},
-		{plugins.MeansNothing, Caller{Namespace: "blog"}, "NXDOMAIN"},
-		{plugins.MeansNothing, Caller{}, "NXDOMAIN"},
-		{plugins.MeansDomain, Caller{Namespace: "blog", Pod: true}, "240.96.0.1"},
-		{plugins.MeansDomain, Caller{Namespace: "monitoring"}, "240.96.0.1"},
-		{plugins.MeansDomain, Caller{Namespace: "dev"}, "240.96.0.1"},
+		{blog, false, "api.dev", nothing, nothing},
+		{Caller{}, false, "api.dev", nothing, nothing},
+		{blog, false, "api-0.api.dev", nothing, nothing},
+		{blog, true, "api.dev", nothing, service},
+		{Caller{Namespace: "monitoring"}, false, "api.dev", nothing, service},
+		{Caller{Namespace: "dev"}, false, "api.dev", nothing, service},
+		{blog, false, "api.dev.svc", nothing, service},
+		{blog, true, "web.dev", domain, domain},
+		{blog, true, "pkg.go.dev", domain, domain},
+		{blog, true, "api.com", domain, domain},
+		{Caller{Namespace: "blog", Pod: true}, false, "api.dev", domain, service},
 	} {
 		names := NewNames()
-		names.Update([]*plugins.Service{{
-			ServiceName: plugins.ServiceName{Namespace: "dev", Name: "api"}, Address: ip("240.96.0.1"), Ambiguous: c.meaning, Trusted: []string{"monitoring"},
-		}}, nil)
+		names.SetZones([]plugins.Zone{{Name: "dev", Open: c.open, Trusted: []string{"monitoring"}, Public: []string{"web.dev"}}})
 		s, err := Listen(askers[""], Config{
 			Names: names, Log: slog.New(slog.DiscardHandler), Asker: func(netip.Addr) (Caller, bool) { return c.caller, true },
 			Forwarders: func() ([]netip.AddrPort, []string) { return []netip.AddrPort{stranger}, nil },
@@ -75,8 +79,12 @@ func TestANameThatMayBePublicMeansOneThing(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if short, full := ask(s, "", "A", "api.dev"), ask(s, "", "A", "api.dev.svc"); short != c.want || full != "240.96.0.1" {
-			t.Errorf("%+v: api.dev is %s, and api.dev.svc is %s", c, short, full)
+		without := ask(s, "", "A", c.name)
+		for _, name := range [][2]string{{"dev", "api"}, {"dev", "web"}, {"dev", "pkg.go"}, {"com", "api"}} {
+			names.Update([]*plugins.Service{{ServiceName: plugins.ServiceName{Namespace: name[0], Name: name[1]}, Address: ip(service)}}, nil)
+		}
+		if with := ask(s, "", "A", c.name); without != c.without || with != c.with {
+			t.Errorf("%+v: got %s, and then %s", c, without, with)
 		}
 		s.Close()
 	}

@@ -42,7 +42,7 @@ func catalogue() *Names {
 	db := add("default", "db", plugins.Endpoint{Port: 1, Instance: "0", Ready: true}, plugins.Endpoint{Port: 1, Instance: "1"})
 	db.Headless, db.Instances = true, map[string]netip.Addr{"0": ip("240.96.1.0"), "1": ip("240.96.1.1")}
 	add("default", "My_App.v2")
-	add("com", "example").Ambiguous = plugins.MeansDomain
+	add("com", "example")
 	add("default", "example.com")
 	add("Default", "twin")
 	add("site", "web.office")

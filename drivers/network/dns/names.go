@@ -9,8 +9,6 @@ import (
 	"strings"
 	"sync"
 
-	"golang.org/x/net/publicsuffix"
-
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -27,6 +25,7 @@ type Names struct {
 	services map[plugins.ServiceName][]*plugins.Service
 	// projects maps NAME to the sorted domains PROJECT_default that have a service NAME.PROJECT_default.
 	projects map[plugins.ServiceName][]string
+	zones    []plugins.Zone
 }
 
 // NewNames returns an empty Names.
@@ -91,16 +90,6 @@ func below(name, zone string) (string, bool) {
 func cutLast(name, separator string) (before, last string) {
 	i := strings.LastIndex(name, separator)
 	return name[:max(i, 0)], name[i+1:]
-}
-
-// privateDomains are top-level domains that sites use for themselves.
-var privateDomains = []string{"corp", "example", "home", "internal", "intranet", "lan", "local", "localdomain", "private", "test"}
-
-// mayBePublic reports whether a name ends in a top-level domain that is in use elsewhere.
-func mayBePublic(name string) bool {
-	_, top := cutLast(name, ".")
-	suffix, icann := publicsuffix.PublicSuffix(name)
-	return icann || suffix != top || slices.Contains(privateDomains, top)
 }
 
 // find resolves a lower-case name for a client, using its search domains. zone is set if the name is in one of our zones.

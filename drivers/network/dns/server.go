@@ -8,7 +8,7 @@
 //   - The zones steppe, svc, default, cluster.local and consul are never forwarded to the host's servers. Neither
 //     are localhost and the reverse names of containers and services.
 //   - What a name means follows from the catalogue alone, and no lookup of a service waits for a forwarder. A short name that
-//     could be a public domain too means what plugins.Service.Ambiguous says.
+//     could be a public domain too follows its plugins.Zone.
 //   - Queries in flight and TCP connections are bounded.
 package dns
 
@@ -25,8 +25,6 @@ import (
 
 	"github.com/miekg/dns"
 	"golang.org/x/net/netutil"
-
-	"github.com/steppe-project/steppe/plugins"
 )
 
 const (
@@ -168,39 +166,14 @@ func (s *Server) answer(q *dns.Msg, from netip.Addr, network string) *dns.Msg {
 		return found.answer(q, zone)
 	}
 	switch meaning := s.meaning(name, found, caller); {
-	case meaning == plugins.MeansDomain && caller.Namespace != "" && forward == s.forward:
+	case meaning == meansDomain && caller.Namespace != "" && forward == s.forward:
 		return s.reachable(forward.ask(q, from, network), q, from, network)
-	case meaning == plugins.MeansDomain || asksForZone(q.Question[0].Qtype):
+	case meaning == meansDomain || asksForZone(q.Question[0].Qtype):
 		return forward.ask(q, from, network)
-	case meaning == plugins.MeansNothing:
+	case meaning == meansNothing:
 		return (*match)(nil).answer(q, name)
 	}
 	return found.answer(q, name)
-}
-
-// meaning says what a name outside of our zones means, for which found is the service, or nil.
-func (s *Server) meaning(name string, found *match, caller Caller) plugins.Meaning {
-	if found == nil {
-		return plugins.MeansDomain
-	}
-	if !strings.Contains(name, ".") || found.service.Namespace == caller.Namespace {
-		return plugins.MeansService
-	}
-	_, searches := s.forward.current()
-	for _, domain := range searches {
-		// Never resolve a name under one of the host's search domains to a service, because resolvers append those domains to
-		// every short name.
-		if _, ok := below(name, strings.ToLower(strings.TrimSuffix(domain, "."))); ok {
-			return plugins.MeansDomain
-		}
-	}
-	if !mayBePublic(name) {
-		return plugins.MeansService
-	}
-	if _, namespace := cutLast(name, "."); !strings.EqualFold(namespace, found.service.Namespace) { // the machine asks for a service named like a domain
-		return plugins.MeansDomain
-	}
-	return caller.meaningOf(found.service)
 }
 
 // asksForZone reports whether a query type concerns a zone. A resolver's query about "com" must not be answered

@@ -27,7 +27,8 @@ type PolicyConfig struct {
 	// Translated is set if the machine has IPv6, and a twin of the table judges the packets of that family.
 	Translated bool
 	// Metadata has the ranges that only the addresses in the first set may connect to.
-	Metadata []netip.Prefix
+	Metadata  []netip.Prefix
+	Shortcuts []plugins.Shortcut
 }
 
 func (c *PolicyConfig) isEmpty() bool { return len(c.Guards)+len(c.Metadata) == 0 }
@@ -88,7 +89,7 @@ func peerSet(t *nftables.Table, n int) *nftables.Set {
 // Sync installs a configuration in the kernel, with sorted sets of IPv4 addresses. If nothing is restricted, the table is removed.
 func (p *Policy) Sync(config PolicyConfig, sets [][]netip.Addr) error {
 	if config.isEmpty() || p.IPv6 {
-		config.Tunnel = ""
+		config.Tunnel, config.Shortcuts = "", nil
 	}
 	if config.isEmpty() {
 		sets = nil
@@ -103,7 +104,7 @@ func (p *Policy) Sync(config PolicyConfig, sets [][]netip.Addr) error {
 		sets = append(sets, nil)
 	}
 	p.config, p.sets = config, sets
-	if p.amend(was.Guards, wereSets) == nil {
+	if p.amend(&was, wereSets) == nil {
 		return nil
 	}
 	return p.replace()
@@ -209,6 +210,9 @@ func (p *Policy) compare(c *nftables.Conn) error {
 		if !hasElements(c, peerSet(p.table(), i), membersBut(members, nil)) {
 			return errChanged
 		}
+	}
+	if p.config.Tunnel != "" && !hasElements(c, shortcutMap(p.table()), shortcutsBut(p.config.Shortcuts, nil)) {
+		return errChanged
 	}
 	for _, d := range directionsOf(p.table()) {
 		if got, err := c.GetSetElements(d.jumps); err != nil || len(got) != len(d.elements(p.config.Guards)) {

@@ -14,20 +14,24 @@ import (
 
 // amend takes the installed table from earlier guards and sets to the present ones, in one transaction that touches only what
 // differs. Every container has a guard, so a start must not cost a new table.
-func (p *Policy) amend(was []Guarded, wereSets [][]netip.Addr) error {
-	sameGuards := reflect.DeepEqual(was, p.config.Guards)
-	if sameGuards && slices.EqualFunc(wereSets, p.sets, slices.Equal) {
+func (p *Policy) amend(was *PolicyConfig, wereSets [][]netip.Addr) error {
+	sameConfig := reflect.DeepEqual(was.Guards, p.config.Guards) && slices.Equal(was.Shortcuts, p.config.Shortcuts)
+	if sameConfig && slices.EqualFunc(wereSets, p.sets, slices.Equal) {
 		return nil
 	}
 	t := p.table()
 	var written []*nftables.Chain
 	var changes []guardChanges
-	if !sameGuards {
+	if !sameConfig {
 		p.restamp()
-		changes = seq.Map(directionsOf(t), func(d direction) guardChanges { return p.changesOf(d, was) })
+		changes = seq.Map(directionsOf(t), func(d direction) guardChanges { return p.changesOf(d, was.Guards) })
 	}
 	err := p.run(func(c *nftables.Conn) error {
-		errs := []error{p.amendSets(c, wereSets)}
+		errs := []error{
+			p.amendSets(c, wereSets),
+			chunked(c.SetDeleteElements, shortcutMap(t), shortcutsBut(was.Shortcuts, p.config.Shortcuts)),
+			chunked(c.SetAddElements, shortcutMap(t), shortcutsBut(p.config.Shortcuts, was.Shortcuts)),
+		}
 		for _, change := range changes {
 			errs = append(errs, chunked(c.SetDeleteElements, change.jumps, change.goneJumps))
 			for _, name := range change.goneChains {
@@ -41,7 +45,7 @@ func (p *Policy) amend(was []Guarded, wereSets [][]netip.Addr) error {
 			}
 			errs = append(errs, chunked(c.SetAddElements, change.jumps, change.newJumps))
 		}
-		if !sameGuards {
+		if !sameConfig {
 			written = append(written, rewriteChain(c, t, stampChain))
 			p.addStamp(c, t)
 		}

@@ -191,6 +191,9 @@ func (p *Policy) addRules(c *nftables.Conn, t *nftables.Table, counts map[string
 	// The last packets of a closed socket have no UID, so the host's own connections are checked only when they start.
 	chain("policy-output", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter, output...)
 	p.addStamp(c, t)
+	if p.config.Tunnel != "" {
+		errs = append(errs, p.addShortcuts(c, t))
+	}
 	return errors.Join(errs...)
 }
 

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -94,6 +95,9 @@ func TestWhoReachesWhat(t *testing.T) {
 	s.prints(false, "explain other/stranger job:80", "no rule matches in namespace/default", `namespace = "other"`, `job = "\*"`)
 	s.prints(false, "explain colleague db:80", "put both services on one network")
 
+	s.prints(false, "explain colleague 192.0.2.80:80", "-cloud-metadata default")
+	s.checkAnnounced()
+
 	t.Log("after a restore and a reboot")
 	snapshot := filepath.Join(s.dir, "snapshot")
 	s.cli("operator", "snapshot", "save", snapshot)
@@ -106,6 +110,18 @@ func TestWhoReachesWhat(t *testing.T) {
 	}
 	s.complete()
 	s.agreesWithPackets(want)
+
+	t.Log("after a reboot without the server")
+	s.nodes[0].Signal(syscall.SIGTERM)
+	s.nodes[1].PowerOff()
+	s.nodes[1].Start()
+	s.Await("a closed project runs, and reaches its own", Patience, func() error {
+		var answers map[string]int
+		err := s.get("http://"+s.nodes[1].Addr+":8085/ask?n=1&patience=1s&net=tcp&to=edge:80", &answers)
+		return errors.Join(err, noError(answers))
+	})
+	s.nodes[0].Start()
+	s.complete()
 
 	t.Log("without the cluster's network")
 	s.cli("network", "disable", "-yes")
@@ -127,6 +143,7 @@ func (s *shop) runEveryKind() {
 		s.must(os.WriteFile(path, []byte(text), 0o644))
 		return path
 	}
+	const partner = `restart: always, deploy: {mode: global}, networks: [outer], ports: ["8085:80"]`
 	const outer = "networks: {outer: {external: true}}\n"
 	s.cli("namespace", "apply", "other")
 	s.cli("namespace", "apply", "-reaches-all", "monitoring")
@@ -143,7 +160,7 @@ func (s *shop) runEveryKind() {
 	s.cli("apply", "-stack", write("stack/compose.yaml", "services:\n  swarm: "+service(`ports: ["8084:80"]`)))
 	s.cli("apply", write("pod.yaml", fmt.Sprintf(reachPod, Mark, s.tag)))
 	s.cli("node", "eligibility", "-enable", s.nodes[1].Name)
-	s.cli("apply", write("blog/compose.yaml", "services:\n  partner: "+service("deploy: {mode: global}, networks: [outer]")+"\n"+outer))
+	s.cli("apply", write("blog/compose.yaml", "services:\n  partner: "+service(partner)+"\n"+outer))
 	for _, id := range []string{byNamespace, byOther, byMonitor} {
 		s.run(fmt.Sprintf(reachJob, id, callerNamespaces[id], "system", ""))
 	}
@@ -325,6 +342,28 @@ func (s *shop) checkNames() {
 	if out := s.cli("exec", "front", "web", "ask", "db:80"); !strings.Contains(out, "db:80") {
 		s.t.Errorf("a service does not reach its own project: %s", out)
 	}
+}
+
+func noError(answers map[string]int) error {
+	for answer := range answers {
+		if strings.HasPrefix(answer, "error") {
+			return errors.New(answer)
+		}
+	}
+	return nil
+}
+
+// checkAnnounced dials a Compose service from the other node, at the port of its node that service discovery gives out.
+func (s *shop) checkAnnounced() {
+	s.t.Helper()
+	var instances []*model.ServiceRegistration
+	s.must(s.get(s.nodes[0].URL()+"/v1/service/edge", &instances))
+	at := net.JoinHostPort(instances[0].Address, fmt.Sprint(instances[0].Port))
+	s.reachedBy(byProject, s.nodes[1], []string{at}, at)
+	s.reachedBy(byMonitor, s.nodes[1], []string{at}, at)
+	s.reachedBy(byNamespace, s.nodes[1], []string{at})
+	s.reachedBy(byMachine, s.nodes[1], []string{at})
+	s.prints(false, "explain colleague "+at, "no rule matches in compose.edge")
 }
 
 // checkMetadata lets a range for documentation stand for a cloud's addresses.

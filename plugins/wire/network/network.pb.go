@@ -725,6 +725,7 @@ type ServiceUpdate struct {
 	Services      []*Service             `protobuf:"bytes,3,rep,name=services,proto3" json:"services,omitempty"`
 	Removed       []*ServiceName         `protobuf:"bytes,4,rep,name=removed,proto3" json:"removed,omitempty"`
 	Members       []string               `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`
+	Zones         []*Zone                `protobuf:"bytes,6,rep,name=zones,proto3" json:"zones,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -794,6 +795,81 @@ func (x *ServiceUpdate) GetMembers() []string {
 	return nil
 }
 
+func (x *ServiceUpdate) GetZones() []*Zone {
+	if x != nil {
+		return x.Zones
+	}
+	return nil
+}
+
+type Zone struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Open          bool                   `protobuf:"varint,2,opt,name=open,proto3" json:"open,omitempty"`
+	Trusted       []string               `protobuf:"bytes,3,rep,name=trusted,proto3" json:"trusted,omitempty"`
+	Public        []string               `protobuf:"bytes,4,rep,name=public,proto3" json:"public,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Zone) Reset() {
+	*x = Zone{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Zone) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Zone) ProtoMessage() {}
+
+func (x *Zone) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Zone.ProtoReflect.Descriptor instead.
+func (*Zone) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *Zone) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Zone) GetOpen() bool {
+	if x != nil {
+		return x.Open
+	}
+	return false
+}
+
+func (x *Zone) GetTrusted() []string {
+	if x != nil {
+		return x.Trusted
+	}
+	return nil
+}
+
+func (x *Zone) GetPublic() []string {
+	if x != nil {
+		return x.Public
+	}
+	return nil
+}
+
 type ServiceName struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
@@ -804,7 +880,7 @@ type ServiceName struct {
 
 func (x *ServiceName) Reset() {
 	*x = ServiceName{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[12]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -816,7 +892,7 @@ func (x *ServiceName) String() string {
 func (*ServiceName) ProtoMessage() {}
 
 func (x *ServiceName) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[12]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -829,7 +905,7 @@ func (x *ServiceName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceName.ProtoReflect.Descriptor instead.
 func (*ServiceName) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{12}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ServiceName) GetNamespace() string {
@@ -847,25 +923,22 @@ func (x *ServiceName) GetName() string {
 }
 
 type Service struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	Name        *ServiceName           `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Address     string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
-	Instances   map[string]string      `protobuf:"bytes,3,rep,name=instances,proto3" json:"instances,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Headless    bool                   `protobuf:"varint,4,opt,name=headless,proto3" json:"headless,omitempty"`
-	PreferLocal bool                   `protobuf:"varint,5,opt,name=prefer_local,json=preferLocal,proto3" json:"prefer_local,omitempty"`
-	Endpoints   []*Endpoint            `protobuf:"bytes,6,rep,name=endpoints,proto3" json:"endpoints,omitempty"`
-	Unused      bool                   `protobuf:"varint,7,opt,name=unused,proto3" json:"unused,omitempty"`
-	Networks    []string               `protobuf:"bytes,8,rep,name=networks,proto3" json:"networks,omitempty"`
-	// 0: the service; 1: the public domain; 2: nothing.
-	Ambiguous     int32    `protobuf:"varint,9,opt,name=ambiguous,proto3" json:"ambiguous,omitempty"`
-	Trusted       []string `protobuf:"bytes,10,rep,name=trusted,proto3" json:"trusted,omitempty"`
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          *ServiceName           `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	Instances     map[string]string      `protobuf:"bytes,3,rep,name=instances,proto3" json:"instances,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Headless      bool                   `protobuf:"varint,4,opt,name=headless,proto3" json:"headless,omitempty"`
+	PreferLocal   bool                   `protobuf:"varint,5,opt,name=prefer_local,json=preferLocal,proto3" json:"prefer_local,omitempty"`
+	Endpoints     []*Endpoint            `protobuf:"bytes,6,rep,name=endpoints,proto3" json:"endpoints,omitempty"`
+	Unused        bool                   `protobuf:"varint,7,opt,name=unused,proto3" json:"unused,omitempty"`
+	Networks      []string               `protobuf:"bytes,8,rep,name=networks,proto3" json:"networks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[13]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -877,7 +950,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[13]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -890,7 +963,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{13}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Service) GetName() *ServiceName {
@@ -949,20 +1022,6 @@ func (x *Service) GetNetworks() []string {
 	return nil
 }
 
-func (x *Service) GetAmbiguous() int32 {
-	if x != nil {
-		return x.Ambiguous
-	}
-	return 0
-}
-
-func (x *Service) GetTrusted() []string {
-	if x != nil {
-		return x.Trusted
-	}
-	return nil
-}
-
 type Endpoint struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Port          int32                  `protobuf:"varint,1,opt,name=port,proto3" json:"port,omitempty"`
@@ -983,7 +1042,7 @@ type Endpoint struct {
 
 func (x *Endpoint) Reset() {
 	*x = Endpoint{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[14]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -995,7 +1054,7 @@ func (x *Endpoint) String() string {
 func (*Endpoint) ProtoMessage() {}
 
 func (x *Endpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[14]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1008,7 +1067,7 @@ func (x *Endpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Endpoint.ProtoReflect.Descriptor instead.
 func (*Endpoint) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{14}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Endpoint) GetPort() int32 {
@@ -1103,7 +1162,7 @@ type SyncServicesResponse struct {
 
 func (x *SyncServicesResponse) Reset() {
 	*x = SyncServicesResponse{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[15]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1115,7 +1174,7 @@ func (x *SyncServicesResponse) String() string {
 func (*SyncServicesResponse) ProtoMessage() {}
 
 func (x *SyncServicesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[15]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1128,7 +1187,7 @@ func (x *SyncServicesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncServicesResponse.ProtoReflect.Descriptor instead.
 func (*SyncServicesResponse) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{15}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{16}
 }
 
 type MeshUpdate struct {
@@ -1150,7 +1209,7 @@ type MeshUpdate struct {
 
 func (x *MeshUpdate) Reset() {
 	*x = MeshUpdate{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[16]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1162,7 +1221,7 @@ func (x *MeshUpdate) String() string {
 func (*MeshUpdate) ProtoMessage() {}
 
 func (x *MeshUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[16]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1175,7 +1234,7 @@ func (x *MeshUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeshUpdate.ProtoReflect.Descriptor instead.
 func (*MeshUpdate) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{16}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *MeshUpdate) GetRange() string {
@@ -1269,7 +1328,7 @@ type MeshPeer struct {
 
 func (x *MeshPeer) Reset() {
 	*x = MeshPeer{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[17]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1281,7 +1340,7 @@ func (x *MeshPeer) String() string {
 func (*MeshPeer) ProtoMessage() {}
 
 func (x *MeshPeer) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[17]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1294,7 +1353,7 @@ func (x *MeshPeer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeshPeer.ProtoReflect.Descriptor instead.
 func (*MeshPeer) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{17}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *MeshPeer) GetId() string {
@@ -1352,7 +1411,7 @@ type MeshStatus struct {
 
 func (x *MeshStatus) Reset() {
 	*x = MeshStatus{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[18]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1364,7 +1423,7 @@ func (x *MeshStatus) String() string {
 func (*MeshStatus) ProtoMessage() {}
 
 func (x *MeshStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[18]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1377,7 +1436,7 @@ func (x *MeshStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeshStatus.ProtoReflect.Descriptor instead.
 func (*MeshStatus) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{18}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *MeshStatus) GetMtu() int32 {
@@ -1424,7 +1483,7 @@ type ProbeMeshRequest struct {
 
 func (x *ProbeMeshRequest) Reset() {
 	*x = ProbeMeshRequest{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[19]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1436,7 +1495,7 @@ func (x *ProbeMeshRequest) String() string {
 func (*ProbeMeshRequest) ProtoMessage() {}
 
 func (x *ProbeMeshRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[19]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1449,7 +1508,7 @@ func (x *ProbeMeshRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeMeshRequest.ProtoReflect.Descriptor instead.
 func (*ProbeMeshRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{19}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ProbeMeshRequest) GetIds() []string {
@@ -1468,7 +1527,7 @@ type ProbeMeshResponse struct {
 
 func (x *ProbeMeshResponse) Reset() {
 	*x = ProbeMeshResponse{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[20]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1480,7 +1539,7 @@ func (x *ProbeMeshResponse) String() string {
 func (*ProbeMeshResponse) ProtoMessage() {}
 
 func (x *ProbeMeshResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[20]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1493,7 +1552,7 @@ func (x *ProbeMeshResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeMeshResponse.ProtoReflect.Descriptor instead.
 func (*ProbeMeshResponse) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{20}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ProbeMeshResponse) GetLinks() []*MeshLink {
@@ -1519,7 +1578,7 @@ type MeshLink struct {
 
 func (x *MeshLink) Reset() {
 	*x = MeshLink{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[21]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1531,7 +1590,7 @@ func (x *MeshLink) String() string {
 func (*MeshLink) ProtoMessage() {}
 
 func (x *MeshLink) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[21]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1544,7 +1603,7 @@ func (x *MeshLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeshLink.ProtoReflect.Descriptor instead.
 func (*MeshLink) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{21}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *MeshLink) GetId() string {
@@ -1596,7 +1655,7 @@ func (x *MeshLink) GetProblem() string {
 	return ""
 }
 
-// The messages of one stream are one update. A message has one guard, one set, or the metadata.
+// The messages of one stream are one update. A message has one guard, one set, some shortcuts, or the metadata.
 type PolicyUpdate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Guard *Guard                 `protobuf:"bytes,1,opt,name=guard,proto3" json:"guard,omitempty"`
@@ -1605,13 +1664,15 @@ type PolicyUpdate struct {
 	Locals             []string `protobuf:"bytes,3,rep,name=locals,proto3" json:"locals,omitempty"`
 	Metadata           []string `protobuf:"bytes,4,rep,name=metadata,proto3" json:"metadata,omitempty"`
 	MetadataNamespaces []string `protobuf:"bytes,5,rep,name=metadata_namespaces,json=metadataNamespaces,proto3" json:"metadata_namespaces,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Pairs of an address with a port, and where it leads.
+	Shortcuts     []string `protobuf:"bytes,6,rep,name=shortcuts,proto3" json:"shortcuts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PolicyUpdate) Reset() {
 	*x = PolicyUpdate{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[22]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1623,7 +1684,7 @@ func (x *PolicyUpdate) String() string {
 func (*PolicyUpdate) ProtoMessage() {}
 
 func (x *PolicyUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[22]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1636,7 +1697,7 @@ func (x *PolicyUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyUpdate.ProtoReflect.Descriptor instead.
 func (*PolicyUpdate) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{22}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PolicyUpdate) GetGuard() *Guard {
@@ -1674,6 +1735,13 @@ func (x *PolicyUpdate) GetMetadataNamespaces() []string {
 	return nil
 }
 
+func (x *PolicyUpdate) GetShortcuts() []string {
+	if x != nil {
+		return x.Shortcuts
+	}
+	return nil
+}
+
 type Guard struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Id       string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1689,7 +1757,7 @@ type Guard struct {
 
 func (x *Guard) Reset() {
 	*x = Guard{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[23]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1701,7 +1769,7 @@ func (x *Guard) String() string {
 func (*Guard) ProtoMessage() {}
 
 func (x *Guard) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[23]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1714,7 +1782,7 @@ func (x *Guard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Guard.ProtoReflect.Descriptor instead.
 func (*Guard) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{23}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Guard) GetId() string {
@@ -1768,7 +1836,7 @@ type Filter struct {
 
 func (x *Filter) Reset() {
 	*x = Filter{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[24]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1780,7 +1848,7 @@ func (x *Filter) String() string {
 func (*Filter) ProtoMessage() {}
 
 func (x *Filter) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[24]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1793,7 +1861,7 @@ func (x *Filter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filter.ProtoReflect.Descriptor instead.
 func (*Filter) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{24}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Filter) GetRules() []*FilterRule {
@@ -1816,7 +1884,7 @@ type FilterRule struct {
 
 func (x *FilterRule) Reset() {
 	*x = FilterRule{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[25]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1828,7 +1896,7 @@ func (x *FilterRule) String() string {
 func (*FilterRule) ProtoMessage() {}
 
 func (x *FilterRule) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[25]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1841,7 +1909,7 @@ func (x *FilterRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilterRule.ProtoReflect.Descriptor instead.
 func (*FilterRule) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{25}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FilterRule) GetSet() int32 {
@@ -1890,7 +1958,7 @@ type PortRange struct {
 
 func (x *PortRange) Reset() {
 	*x = PortRange{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[26]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1902,7 +1970,7 @@ func (x *PortRange) String() string {
 func (*PortRange) ProtoMessage() {}
 
 func (x *PortRange) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[26]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1915,7 +1983,7 @@ func (x *PortRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortRange.ProtoReflect.Descriptor instead.
 func (*PortRange) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{26}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PortRange) GetProtocol() uint32 {
@@ -1947,7 +2015,7 @@ type SyncPolicyResponse struct {
 
 func (x *SyncPolicyResponse) Reset() {
 	*x = SyncPolicyResponse{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[27]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1959,7 +2027,7 @@ func (x *SyncPolicyResponse) String() string {
 func (*SyncPolicyResponse) ProtoMessage() {}
 
 func (x *SyncPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[27]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1972,7 +2040,7 @@ func (x *SyncPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncPolicyResponse.ProtoReflect.Descriptor instead.
 func (*SyncPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{27}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{28}
 }
 
 type RefusedRequest struct {
@@ -1984,7 +2052,7 @@ type RefusedRequest struct {
 
 func (x *RefusedRequest) Reset() {
 	*x = RefusedRequest{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[28]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1996,7 +2064,7 @@ func (x *RefusedRequest) String() string {
 func (*RefusedRequest) ProtoMessage() {}
 
 func (x *RefusedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[28]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2009,7 +2077,7 @@ func (x *RefusedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedRequest.ProtoReflect.Descriptor instead.
 func (*RefusedRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{28}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RefusedRequest) GetGuardId() string {
@@ -2029,7 +2097,7 @@ type RefusedResponse struct {
 
 func (x *RefusedResponse) Reset() {
 	*x = RefusedResponse{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[29]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2041,7 +2109,7 @@ func (x *RefusedResponse) String() string {
 func (*RefusedResponse) ProtoMessage() {}
 
 func (x *RefusedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[29]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2054,7 +2122,7 @@ func (x *RefusedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedResponse.ProtoReflect.Descriptor instead.
 func (*RefusedResponse) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{29}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RefusedResponse) GetInbound() uint64 {
@@ -2132,16 +2200,22 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\x0eDetachResponse\"\x11\n" +
 	"\x0fAttachedRequest\"$\n" +
 	"\x10AttachedResponse\x12\x10\n" +
-	"\x03ids\x18\x01 \x03(\tR\x03ids\"\xd5\x01\n" +
+	"\x03ids\x18\x01 \x03(\tR\x03ids\"\x8c\x02\n" +
 	"\rServiceUpdate\x12\x12\n" +
 	"\x04full\x18\x01 \x01(\bR\x04full\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\tR\x05range\x12>\n" +
 	"\bservices\x18\x03 \x03(\v2\".steppe.plugins.network.v1.ServiceR\bservices\x12@\n" +
 	"\aremoved\x18\x04 \x03(\v2&.steppe.plugins.network.v1.ServiceNameR\aremoved\x12\x18\n" +
-	"\amembers\x18\x05 \x03(\tR\amembers\"?\n" +
+	"\amembers\x18\x05 \x03(\tR\amembers\x125\n" +
+	"\x05zones\x18\x06 \x03(\v2\x1f.steppe.plugins.network.v1.ZoneR\x05zones\"`\n" +
+	"\x04Zone\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04open\x18\x02 \x01(\bR\x04open\x12\x18\n" +
+	"\atrusted\x18\x03 \x03(\tR\atrusted\x12\x16\n" +
+	"\x06public\x18\x04 \x03(\tR\x06public\"?\n" +
 	"\vServiceName\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"\xdc\x03\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\xa4\x03\n" +
 	"\aService\x12:\n" +
 	"\x04name\x18\x01 \x01(\v2&.steppe.plugins.network.v1.ServiceNameR\x04name\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12O\n" +
@@ -2150,10 +2224,7 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\fprefer_local\x18\x05 \x01(\bR\vpreferLocal\x12A\n" +
 	"\tendpoints\x18\x06 \x03(\v2#.steppe.plugins.network.v1.EndpointR\tendpoints\x12\x16\n" +
 	"\x06unused\x18\a \x01(\bR\x06unused\x12\x1a\n" +
-	"\bnetworks\x18\b \x03(\tR\bnetworks\x12\x1c\n" +
-	"\tambiguous\x18\t \x01(\x05R\tambiguous\x12\x18\n" +
-	"\atrusted\x18\n" +
-	" \x03(\tR\atrusted\x1a<\n" +
+	"\bnetworks\x18\b \x03(\tR\bnetworks\x1a<\n" +
 	"\x0eInstancesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa7\x02\n" +
@@ -2217,13 +2288,14 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\n" +
 	"round_trip\x18\x05 \x01(\x03R\troundTrip\x12\x10\n" +
 	"\x03mtu\x18\x06 \x01(\x05R\x03mtu\x12\x18\n" +
-	"\aproblem\x18\a \x01(\tR\aproblem\"\xbd\x01\n" +
+	"\aproblem\x18\a \x01(\tR\aproblem\"\xdb\x01\n" +
 	"\fPolicyUpdate\x126\n" +
 	"\x05guard\x18\x01 \x01(\v2 .steppe.plugins.network.v1.GuardR\x05guard\x12\x10\n" +
 	"\x03set\x18\x02 \x01(\fR\x03set\x12\x16\n" +
 	"\x06locals\x18\x03 \x03(\tR\x06locals\x12\x1a\n" +
 	"\bmetadata\x18\x04 \x03(\tR\bmetadata\x12/\n" +
-	"\x13metadata_namespaces\x18\x05 \x03(\tR\x12metadataNamespaces\"\xe1\x01\n" +
+	"\x13metadata_namespaces\x18\x05 \x03(\tR\x12metadataNamespaces\x12\x1c\n" +
+	"\tshortcuts\x18\x06 \x03(\tR\tshortcuts\"\xe1\x01\n" +
 	"\x05Guard\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12;\n" +
 	"\ainbound\x18\x02 \x01(\v2!.steppe.plugins.network.v1.FilterR\ainbound\x12=\n" +
@@ -2275,7 +2347,7 @@ func file_plugins_wire_network_network_proto_rawDescGZIP() []byte {
 	return file_plugins_wire_network_network_proto_rawDescData
 }
 
-var file_plugins_wire_network_network_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_plugins_wire_network_network_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_plugins_wire_network_network_proto_goTypes = []any{
 	(*FingerprintRequest)(nil),         // 0: steppe.plugins.network.v1.FingerprintRequest
 	(*AttachRequest)(nil),              // 1: steppe.plugins.network.v1.AttachRequest
@@ -2289,75 +2361,77 @@ var file_plugins_wire_network_network_proto_goTypes = []any{
 	(*AttachedRequest)(nil),            // 9: steppe.plugins.network.v1.AttachedRequest
 	(*AttachedResponse)(nil),           // 10: steppe.plugins.network.v1.AttachedResponse
 	(*ServiceUpdate)(nil),              // 11: steppe.plugins.network.v1.ServiceUpdate
-	(*ServiceName)(nil),                // 12: steppe.plugins.network.v1.ServiceName
-	(*Service)(nil),                    // 13: steppe.plugins.network.v1.Service
-	(*Endpoint)(nil),                   // 14: steppe.plugins.network.v1.Endpoint
-	(*SyncServicesResponse)(nil),       // 15: steppe.plugins.network.v1.SyncServicesResponse
-	(*MeshUpdate)(nil),                 // 16: steppe.plugins.network.v1.MeshUpdate
-	(*MeshPeer)(nil),                   // 17: steppe.plugins.network.v1.MeshPeer
-	(*MeshStatus)(nil),                 // 18: steppe.plugins.network.v1.MeshStatus
-	(*ProbeMeshRequest)(nil),           // 19: steppe.plugins.network.v1.ProbeMeshRequest
-	(*ProbeMeshResponse)(nil),          // 20: steppe.plugins.network.v1.ProbeMeshResponse
-	(*MeshLink)(nil),                   // 21: steppe.plugins.network.v1.MeshLink
-	(*PolicyUpdate)(nil),               // 22: steppe.plugins.network.v1.PolicyUpdate
-	(*Guard)(nil),                      // 23: steppe.plugins.network.v1.Guard
-	(*Filter)(nil),                     // 24: steppe.plugins.network.v1.Filter
-	(*FilterRule)(nil),                 // 25: steppe.plugins.network.v1.FilterRule
-	(*PortRange)(nil),                  // 26: steppe.plugins.network.v1.PortRange
-	(*SyncPolicyResponse)(nil),         // 27: steppe.plugins.network.v1.SyncPolicyResponse
-	(*RefusedRequest)(nil),             // 28: steppe.plugins.network.v1.RefusedRequest
-	(*RefusedResponse)(nil),            // 29: steppe.plugins.network.v1.RefusedResponse
-	nil,                                // 30: steppe.plugins.network.v1.AttachRequest.ArgsEntry
-	nil,                                // 31: steppe.plugins.network.v1.AttachResponse.ChosenEntry
-	nil,                                // 32: steppe.plugins.network.v1.Service.InstancesEntry
-	nil,                                // 33: steppe.plugins.network.v1.MeshStatus.AliasesEntry
-	(*driver.DNSConfig)(nil),           // 34: hashicorp.nomad.plugins.drivers.proto.DNSConfig
-	(*driver.FingerprintResponse)(nil), // 35: hashicorp.nomad.plugins.drivers.proto.FingerprintResponse
+	(*Zone)(nil),                       // 12: steppe.plugins.network.v1.Zone
+	(*ServiceName)(nil),                // 13: steppe.plugins.network.v1.ServiceName
+	(*Service)(nil),                    // 14: steppe.plugins.network.v1.Service
+	(*Endpoint)(nil),                   // 15: steppe.plugins.network.v1.Endpoint
+	(*SyncServicesResponse)(nil),       // 16: steppe.plugins.network.v1.SyncServicesResponse
+	(*MeshUpdate)(nil),                 // 17: steppe.plugins.network.v1.MeshUpdate
+	(*MeshPeer)(nil),                   // 18: steppe.plugins.network.v1.MeshPeer
+	(*MeshStatus)(nil),                 // 19: steppe.plugins.network.v1.MeshStatus
+	(*ProbeMeshRequest)(nil),           // 20: steppe.plugins.network.v1.ProbeMeshRequest
+	(*ProbeMeshResponse)(nil),          // 21: steppe.plugins.network.v1.ProbeMeshResponse
+	(*MeshLink)(nil),                   // 22: steppe.plugins.network.v1.MeshLink
+	(*PolicyUpdate)(nil),               // 23: steppe.plugins.network.v1.PolicyUpdate
+	(*Guard)(nil),                      // 24: steppe.plugins.network.v1.Guard
+	(*Filter)(nil),                     // 25: steppe.plugins.network.v1.Filter
+	(*FilterRule)(nil),                 // 26: steppe.plugins.network.v1.FilterRule
+	(*PortRange)(nil),                  // 27: steppe.plugins.network.v1.PortRange
+	(*SyncPolicyResponse)(nil),         // 28: steppe.plugins.network.v1.SyncPolicyResponse
+	(*RefusedRequest)(nil),             // 29: steppe.plugins.network.v1.RefusedRequest
+	(*RefusedResponse)(nil),            // 30: steppe.plugins.network.v1.RefusedResponse
+	nil,                                // 31: steppe.plugins.network.v1.AttachRequest.ArgsEntry
+	nil,                                // 32: steppe.plugins.network.v1.AttachResponse.ChosenEntry
+	nil,                                // 33: steppe.plugins.network.v1.Service.InstancesEntry
+	nil,                                // 34: steppe.plugins.network.v1.MeshStatus.AliasesEntry
+	(*driver.DNSConfig)(nil),           // 35: hashicorp.nomad.plugins.drivers.proto.DNSConfig
+	(*driver.FingerprintResponse)(nil), // 36: hashicorp.nomad.plugins.drivers.proto.FingerprintResponse
 }
 var file_plugins_wire_network_network_proto_depIdxs = []int32{
 	3,  // 0: steppe.plugins.network.v1.AttachRequest.ports:type_name -> steppe.plugins.network.v1.PublishedPort
 	2,  // 1: steppe.plugins.network.v1.AttachRequest.upstreams:type_name -> steppe.plugins.network.v1.Upstream
-	30, // 2: steppe.plugins.network.v1.AttachRequest.args:type_name -> steppe.plugins.network.v1.AttachRequest.ArgsEntry
-	34, // 3: steppe.plugins.network.v1.AttachResponse.dns:type_name -> hashicorp.nomad.plugins.drivers.proto.DNSConfig
-	31, // 4: steppe.plugins.network.v1.AttachResponse.chosen:type_name -> steppe.plugins.network.v1.AttachResponse.ChosenEntry
-	13, // 5: steppe.plugins.network.v1.ServiceUpdate.services:type_name -> steppe.plugins.network.v1.Service
-	12, // 6: steppe.plugins.network.v1.ServiceUpdate.removed:type_name -> steppe.plugins.network.v1.ServiceName
-	12, // 7: steppe.plugins.network.v1.Service.name:type_name -> steppe.plugins.network.v1.ServiceName
-	32, // 8: steppe.plugins.network.v1.Service.instances:type_name -> steppe.plugins.network.v1.Service.InstancesEntry
-	14, // 9: steppe.plugins.network.v1.Service.endpoints:type_name -> steppe.plugins.network.v1.Endpoint
-	17, // 10: steppe.plugins.network.v1.MeshUpdate.peers:type_name -> steppe.plugins.network.v1.MeshPeer
-	33, // 11: steppe.plugins.network.v1.MeshStatus.aliases:type_name -> steppe.plugins.network.v1.MeshStatus.AliasesEntry
-	21, // 12: steppe.plugins.network.v1.ProbeMeshResponse.links:type_name -> steppe.plugins.network.v1.MeshLink
-	23, // 13: steppe.plugins.network.v1.PolicyUpdate.guard:type_name -> steppe.plugins.network.v1.Guard
-	24, // 14: steppe.plugins.network.v1.Guard.inbound:type_name -> steppe.plugins.network.v1.Filter
-	24, // 15: steppe.plugins.network.v1.Guard.outbound:type_name -> steppe.plugins.network.v1.Filter
-	25, // 16: steppe.plugins.network.v1.Filter.rules:type_name -> steppe.plugins.network.v1.FilterRule
-	26, // 17: steppe.plugins.network.v1.FilterRule.ports:type_name -> steppe.plugins.network.v1.PortRange
-	0,  // 18: steppe.plugins.network.v1.Network.Fingerprint:input_type -> steppe.plugins.network.v1.FingerprintRequest
-	1,  // 19: steppe.plugins.network.v1.Network.Attach:input_type -> steppe.plugins.network.v1.AttachRequest
-	5,  // 20: steppe.plugins.network.v1.Network.Check:input_type -> steppe.plugins.network.v1.CheckRequest
-	7,  // 21: steppe.plugins.network.v1.Network.Detach:input_type -> steppe.plugins.network.v1.DetachRequest
-	9,  // 22: steppe.plugins.network.v1.Network.Attached:input_type -> steppe.plugins.network.v1.AttachedRequest
-	11, // 23: steppe.plugins.network.v1.Network.SyncServices:input_type -> steppe.plugins.network.v1.ServiceUpdate
-	16, // 24: steppe.plugins.network.v1.Network.SyncMesh:input_type -> steppe.plugins.network.v1.MeshUpdate
-	19, // 25: steppe.plugins.network.v1.Network.ProbeMesh:input_type -> steppe.plugins.network.v1.ProbeMeshRequest
-	22, // 26: steppe.plugins.network.v1.Network.SyncPolicy:input_type -> steppe.plugins.network.v1.PolicyUpdate
-	28, // 27: steppe.plugins.network.v1.Network.Refused:input_type -> steppe.plugins.network.v1.RefusedRequest
-	35, // 28: steppe.plugins.network.v1.Network.Fingerprint:output_type -> hashicorp.nomad.plugins.drivers.proto.FingerprintResponse
-	4,  // 29: steppe.plugins.network.v1.Network.Attach:output_type -> steppe.plugins.network.v1.AttachResponse
-	6,  // 30: steppe.plugins.network.v1.Network.Check:output_type -> steppe.plugins.network.v1.CheckResponse
-	8,  // 31: steppe.plugins.network.v1.Network.Detach:output_type -> steppe.plugins.network.v1.DetachResponse
-	10, // 32: steppe.plugins.network.v1.Network.Attached:output_type -> steppe.plugins.network.v1.AttachedResponse
-	15, // 33: steppe.plugins.network.v1.Network.SyncServices:output_type -> steppe.plugins.network.v1.SyncServicesResponse
-	18, // 34: steppe.plugins.network.v1.Network.SyncMesh:output_type -> steppe.plugins.network.v1.MeshStatus
-	20, // 35: steppe.plugins.network.v1.Network.ProbeMesh:output_type -> steppe.plugins.network.v1.ProbeMeshResponse
-	27, // 36: steppe.plugins.network.v1.Network.SyncPolicy:output_type -> steppe.plugins.network.v1.SyncPolicyResponse
-	29, // 37: steppe.plugins.network.v1.Network.Refused:output_type -> steppe.plugins.network.v1.RefusedResponse
-	28, // [28:38] is the sub-list for method output_type
-	18, // [18:28] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	31, // 2: steppe.plugins.network.v1.AttachRequest.args:type_name -> steppe.plugins.network.v1.AttachRequest.ArgsEntry
+	35, // 3: steppe.plugins.network.v1.AttachResponse.dns:type_name -> hashicorp.nomad.plugins.drivers.proto.DNSConfig
+	32, // 4: steppe.plugins.network.v1.AttachResponse.chosen:type_name -> steppe.plugins.network.v1.AttachResponse.ChosenEntry
+	14, // 5: steppe.plugins.network.v1.ServiceUpdate.services:type_name -> steppe.plugins.network.v1.Service
+	13, // 6: steppe.plugins.network.v1.ServiceUpdate.removed:type_name -> steppe.plugins.network.v1.ServiceName
+	12, // 7: steppe.plugins.network.v1.ServiceUpdate.zones:type_name -> steppe.plugins.network.v1.Zone
+	13, // 8: steppe.plugins.network.v1.Service.name:type_name -> steppe.plugins.network.v1.ServiceName
+	33, // 9: steppe.plugins.network.v1.Service.instances:type_name -> steppe.plugins.network.v1.Service.InstancesEntry
+	15, // 10: steppe.plugins.network.v1.Service.endpoints:type_name -> steppe.plugins.network.v1.Endpoint
+	18, // 11: steppe.plugins.network.v1.MeshUpdate.peers:type_name -> steppe.plugins.network.v1.MeshPeer
+	34, // 12: steppe.plugins.network.v1.MeshStatus.aliases:type_name -> steppe.plugins.network.v1.MeshStatus.AliasesEntry
+	22, // 13: steppe.plugins.network.v1.ProbeMeshResponse.links:type_name -> steppe.plugins.network.v1.MeshLink
+	24, // 14: steppe.plugins.network.v1.PolicyUpdate.guard:type_name -> steppe.plugins.network.v1.Guard
+	25, // 15: steppe.plugins.network.v1.Guard.inbound:type_name -> steppe.plugins.network.v1.Filter
+	25, // 16: steppe.plugins.network.v1.Guard.outbound:type_name -> steppe.plugins.network.v1.Filter
+	26, // 17: steppe.plugins.network.v1.Filter.rules:type_name -> steppe.plugins.network.v1.FilterRule
+	27, // 18: steppe.plugins.network.v1.FilterRule.ports:type_name -> steppe.plugins.network.v1.PortRange
+	0,  // 19: steppe.plugins.network.v1.Network.Fingerprint:input_type -> steppe.plugins.network.v1.FingerprintRequest
+	1,  // 20: steppe.plugins.network.v1.Network.Attach:input_type -> steppe.plugins.network.v1.AttachRequest
+	5,  // 21: steppe.plugins.network.v1.Network.Check:input_type -> steppe.plugins.network.v1.CheckRequest
+	7,  // 22: steppe.plugins.network.v1.Network.Detach:input_type -> steppe.plugins.network.v1.DetachRequest
+	9,  // 23: steppe.plugins.network.v1.Network.Attached:input_type -> steppe.plugins.network.v1.AttachedRequest
+	11, // 24: steppe.plugins.network.v1.Network.SyncServices:input_type -> steppe.plugins.network.v1.ServiceUpdate
+	17, // 25: steppe.plugins.network.v1.Network.SyncMesh:input_type -> steppe.plugins.network.v1.MeshUpdate
+	20, // 26: steppe.plugins.network.v1.Network.ProbeMesh:input_type -> steppe.plugins.network.v1.ProbeMeshRequest
+	23, // 27: steppe.plugins.network.v1.Network.SyncPolicy:input_type -> steppe.plugins.network.v1.PolicyUpdate
+	29, // 28: steppe.plugins.network.v1.Network.Refused:input_type -> steppe.plugins.network.v1.RefusedRequest
+	36, // 29: steppe.plugins.network.v1.Network.Fingerprint:output_type -> hashicorp.nomad.plugins.drivers.proto.FingerprintResponse
+	4,  // 30: steppe.plugins.network.v1.Network.Attach:output_type -> steppe.plugins.network.v1.AttachResponse
+	6,  // 31: steppe.plugins.network.v1.Network.Check:output_type -> steppe.plugins.network.v1.CheckResponse
+	8,  // 32: steppe.plugins.network.v1.Network.Detach:output_type -> steppe.plugins.network.v1.DetachResponse
+	10, // 33: steppe.plugins.network.v1.Network.Attached:output_type -> steppe.plugins.network.v1.AttachedResponse
+	16, // 34: steppe.plugins.network.v1.Network.SyncServices:output_type -> steppe.plugins.network.v1.SyncServicesResponse
+	19, // 35: steppe.plugins.network.v1.Network.SyncMesh:output_type -> steppe.plugins.network.v1.MeshStatus
+	21, // 36: steppe.plugins.network.v1.Network.ProbeMesh:output_type -> steppe.plugins.network.v1.ProbeMeshResponse
+	28, // 37: steppe.plugins.network.v1.Network.SyncPolicy:output_type -> steppe.plugins.network.v1.SyncPolicyResponse
+	30, // 38: steppe.plugins.network.v1.Network.Refused:output_type -> steppe.plugins.network.v1.RefusedResponse
+	29, // [29:39] is the sub-list for method output_type
+	19, // [19:29] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_plugins_wire_network_network_proto_init() }
@@ -2371,7 +2445,7 @@ func file_plugins_wire_network_network_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_plugins_wire_network_network_proto_rawDesc), len(file_plugins_wire_network_network_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   34,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -2,12 +2,14 @@ package catalog
 
 import (
 	"cmp"
+	"fmt"
 	"reflect"
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/topdomain"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -16,12 +18,23 @@ import (
 // boundaryTables are those from which the boundaries and the networks of names are derived.
 var boundaryTables = []state.Table{state.TableNamespaces, state.TableJobs}
 
-// exceptionsOf returns what a namespace, which may be nil, adds to reach.Boundaries.
-func exceptionsOf(n *tenancy.Namespace) [3]bool {
-	if n == nil {
-		return [3]bool{}
+// boundariesOf returns the boundaries as nodes need them.
+func boundariesOf(snap *state.Snapshot) *reach.Boundaries {
+	b := snap.Boundaries()
+	for n := range snap.Namespaces(state.Range{}) {
+		if b != nil && topdomain.IsTakenBy(n.Name) {
+			b.Domains = append(b.Domains, reach.Domain{Namespace: n.Name, Public: n.PublicNames})
+		}
 	}
-	return [3]bool{n.Open, n.ReachesAll, n.CloudMetadata}
+	return b
+}
+
+// boundaryOf describes what a namespace, which may be nil, adds to boundariesOf.
+func boundaryOf(n *tenancy.Namespace) string {
+	if n == nil || !n.HasExceptions() && !topdomain.IsTakenBy(n.Name) {
+		return ""
+	}
+	return fmt.Sprint(n.Open, n.ReachesAll, n.CloudMetadata, n.PublicNames)
 }
 
 func (b *builder) job(before, after *model.Job) {
@@ -45,10 +58,6 @@ func (b *builder) namesOf(job, version *model.Job) *msg.CatalogJob {
 		return row
 	}
 	row.Networks = reach.NameNetworks(version)
-	for _, g := range version.TaskGroups {
-		ports := reach.Ports(&model.Allocation{TaskGroup: g.Name}, version)
-		row.Public = row.Public || slices.ContainsFunc(ports, func(p reach.Port) bool { return p.Asks == reach.Everybody })
-	}
 	return row
 }
 

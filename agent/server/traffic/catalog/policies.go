@@ -61,7 +61,7 @@ func (d *demand) follow(changes []state.Change) bool {
 			}
 		case state.TableNamespaces:
 			before, after := state.Rows[tenancy.Namespace](c)
-			if !maps.Equal(d.labelsOf(before), d.labelsOf(after)) || exceptionsOf(before) != exceptionsOf(after) {
+			if !maps.Equal(d.labelsOf(before), d.labelsOf(after)) || boundaryOf(before) != boundaryOf(after) {
 				return false
 			}
 		}
@@ -132,7 +132,7 @@ func (b *builder) describe(a *model.Allocation) *policy.Instance {
 	i.NamespaceLabels = b.demand.labelsOf(b.snap.Namespace(a.Namespace))
 	for _, p := range reach.Ports(a, a.Job) {
 		if p.Asks == reach.Cluster || p.Asks == reach.Network {
-			i.Private = append(i.Private, uint16(p.Host))
+			i.Private = append(i.Private, policy.PortPair{Host: uint16(p.Host), Inside: uint16(p.Inside)})
 		}
 	}
 	return i

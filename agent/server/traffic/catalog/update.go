@@ -65,7 +65,7 @@ func wholeOf(snap *state.Snapshot) []*msg.CatalogUpdate {
 	now := setupOf(snap)
 	b := builder{index: snap.Index(), mesh: now.network.Active(), snap: snap, demand: demandOf(snap)}
 	b.part().Full, b.part().Range = true, now.addresses
-	b.part().Boundaries, b.part().PolicyIndex = snap.Boundaries(), snap.PolicyIndex()
+	b.part().Boundaries, b.part().PolicyIndex = boundariesOf(snap), snap.PolicyIndex()
 	if !now.used && !hasDynamicPorts(snap) {
 		return b.parts
 	}

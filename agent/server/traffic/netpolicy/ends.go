@@ -300,7 +300,7 @@ func (e *end) published(port uint16) uint16 {
 	if e.alloc == nil {
 		return 0
 	}
-	if inside := cmp.Or(behindNodePort(e.alloc, port), behindPublished(e.alloc, port, "")); inside != port {
+	if inside := cmp.Or(behindNodePort(e.alloc, port), behindPublished(e.alloc, port)); inside != port {
 		return inside
 	}
 	return 0

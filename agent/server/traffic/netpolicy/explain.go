@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/policy"
@@ -129,11 +130,19 @@ func (x *explaining) noteName(from, to *end) {
 func (x *explaining) judgeMetadata(from, to *end, c *policy.Connection) {
 	const dnsPort = 53
 	b := x.boundaries()
-	if from.Instance == nil || b == nil || !model.IsMetadata(to.Address) || c.Port == dnsPort || slices.Contains(b.Metadata, from.namespace) {
+	if from.Instance == nil || b == nil || c.Port == dnsPort || slices.Contains(b.Metadata, from.namespace) || !x.isMetadata(from, to.Address) {
 		return
 	}
 	c.From = policy.Verdict{Namespace: from.namespace, Name: from.name, Shut: fmt.Sprintf(
 		"clouds hand out the machine's credentials there. An administrator opens that with: steppe namespace apply -cloud-metadata %s", from.namespace)}
+}
+
+// isMetadata reports whether an address is that of a metadata service on a caller's node, or on any node while the caller does not run.
+func (x *explaining) isMetadata(from *end, address netip.Addr) bool {
+	nodes := x.nodesOf(from)
+	return model.IsMetadata(address) || seq.Any(x.snap.Nodes(state.Range{}), func(n *model.Node) bool {
+		return (len(nodes) == 0 || nodes[n.ID]) && n.HasMetadataAt(address)
+	})
 }
 
 func (x *explaining) keep(c *policy.Connection) {
@@ -164,7 +173,9 @@ func (x *explaining) judge(own, other *end, d policy.Direction, c *policy.Connec
 	out.Policies = seq.Map(policies, func(p *policy.Policy) string { return p.Name })
 	out.Rule = lift(own, other, c)
 	for _, r := range rules {
-		if isDefault := r.Policy.CreateIndex == 0; isDefault && !r.Machines {
+		if r.Machines {
+			x.note("with a written policy, %s no longer admits the programs on the nodes, such as tasks on a machine's network. A cidr does", own.name)
+		} else if isDefault := r.Policy.CreateIndex == 0; isDefault {
 			out.Keep = append(out.Keep, r.Source)
 		}
 	}

@@ -68,7 +68,7 @@ func (v *View) entrances(at *end, port uint16) ([]entrance, error) {
 		}
 		inside := behindNodePort(a, port)
 		if inside == 0 && k.local {
-			inside = behindPublished(a, port, at.name)
+			inside = behindPublished(a, port)
 		}
 		if inside == 0 {
 			continue
@@ -94,14 +94,10 @@ func behindNodePort(a *model.Allocation, port uint16) uint16 {
 }
 
 // behindPublished returns the allocation's internal port that a port published on its node's address maps to, or 0.
-func behindPublished(a *model.Allocation, port uint16, address string) uint16 {
-	if a.AllocatedResources == nil {
-		return 0
-	}
-	for _, p := range a.AllocatedResources.Shared.Ports {
-		host, _ := netip.ParseAddr(p.HostIP)
-		if p.Value == int(port) && (!host.IsLoopback() || p.HostIP == address) {
-			return uint16(insidePort(model.Port{Value: p.Value, To: p.To}))
+func behindPublished(a *model.Allocation, port uint16) uint16 {
+	for _, p := range reach.Ports(a, a.Job) {
+		if p.Host == int(port) && p.Asks != reach.Machines {
+			return uint16(p.Inside)
 		}
 	}
 	return 0
@@ -125,7 +121,8 @@ func (x *explaining) addThrough(from, at *end, to entrance, asked policy.Ports) 
 	if i := slices.IndexFunc(to.target.Ports, func(p reach.Port) bool { return p.Host == int(asked.First) }); i >= 0 {
 		asks = to.target.Ports[i].Asks
 	}
-	if from.Instance != nil && asks != reach.Everybody && x.rules(to.namespace, to.alloc.NodeID).AdmitsMachines(to.self) { // the caller's node judges
+	rules := x.rules(to.namespace, to.alloc.NodeID)
+	if from.Instance != nil && asks != reach.Everybody && (rules.TakesShortcut(to.self) || rules.AdmitsMachines(to.self)) {
 		x.add(from, to.end, policy.Ports{Protocol: asked.Protocol, First: to.port})
 		return
 	}
