@@ -8,6 +8,7 @@
   import { bytes, readable, sentence } from '../../lib/format';
   import { query } from '../../lib/query.svelte';
   import Action from '../../ui/Action.svelte';
+  import Choice from '../../ui/Choice.svelte';
   import DryRun from '../../ui/DryRun.svelte';
   import Field from '../../ui/Field.svelte';
   import Notice from '../../ui/Notice.svelte';
@@ -69,9 +70,7 @@
       <input type="checkbox" bind:checked={request.KeepRelease} />
     </Field>
     {#each parts.length > 1 ? parts : [] as name (name)}
-      <Field label="Leave {labelOf(name)} as it is" inline>
-        <input type="checkbox" value={name} bind:group={request.Keep} />
-      </Field>
+      <Choice label="Leave {labelOf(name)} as it is" value={name} bind:chosen={request.Keep} />
     {/each}
     {#if request.Shared || plan.error?.status === 409}
       <Field label="Also restore data that other apps use" inline><input type="checkbox" bind:checked={request.Shared} /></Field>

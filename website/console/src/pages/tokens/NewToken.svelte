@@ -4,6 +4,7 @@
   import { put } from '../../api/client';
   import { query } from '../../lib/query.svelte';
   import Action from '../../ui/Action.svelte';
+  import Choice from '../../ui/Choice.svelte';
   import Field from '../../ui/Field.svelte';
   import Notice from '../../ui/Notice.svelte';
   import Secret from '../../ui/Secret.svelte';
@@ -46,12 +47,12 @@
   {#if isClient}
     <div class="stack tight" role="group" aria-label="Policies and roles">
       {#each policies as { Name } (Name)}
-        <Field label="Policy {Name}" inline><input type="checkbox" value={Name} bind:group={form.policies} /></Field>
+        <Choice label="Policy {Name}" value={Name} bind:chosen={form.policies} />
       {:else}
         <Notice>There are no policies yet. Make one on the tab Policies first.</Notice>
       {/each}
       {#each roles.data ?? [] as { ID, Name } (ID)}
-        <Field label="Role {Name}" inline><input type="checkbox" value={ID} bind:group={form.roles} /></Field>
+        <Choice label="Role {Name}" value={ID} bind:chosen={form.roles} />
       {/each}
     </div>
   {/if}
