@@ -6,6 +6,7 @@ package textfile
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"regexp"
@@ -110,11 +111,12 @@ func Explain(name string, src []byte, diags hcl.Diagnostics) hcl.Diagnostics {
 }
 
 func strayInJSON(name string, src []byte) hcl.Diagnostics {
-	var syntax *json.SyntaxError
-	if !errors.As(json.Unmarshal(src, new(json.RawMessage)), &syntax) || syntax.Offset < 1 {
+	_, err := jsontext.NewDecoder(bytes.NewReader(src), jsontext.AllowDuplicateNames(true)).ReadValue()
+	syntax, ok := errors.AsType[*jsontext.SyntacticError](err)
+	if !ok || int(syntax.ByteOffset) >= len(src) {
 		return nil
 	}
-	return stray(name, src, int(syntax.Offset)-1)
+	return stray(name, src, int(syntax.ByteOffset))
 }
 
 func strayInHCL(name string, src []byte) hcl.Diagnostics {

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -119,8 +120,11 @@ func TestRequestsLeaveRoomForOthers(t *testing.T) {
 			<-arrived
 		}
 	}
-	f.get("http://other/", strings.Split(strings.Repeat("A: b\n", 8000)+"A: b", "\n")...).want(503, "in flight")
-	hang("192.0.2.1", 5)
+	f.get("http://other/", slices.Repeat([]string{"A: b"}, http.DefaultMaxHeaderValueCount+1)...).want(431, "")
+	hang("192.0.2.1", 3)
+	large := slices.Repeat([]string{"A: " + strings.Repeat("b", 100)}, 490)
+	f.get("http://other/", append(large, "X-Forwarded-For: 192.0.2.1")...).want(503, "in flight")
+	hang("192.0.2.1", 2)
 	f.get("http://other/", "X-Forwarded-For: 192.0.2.1").want(503, "in flight", "Retry-After: 5")
 	hang("192.0.2.2", 3)
 	f.get("https://h/").want(503, "in flight")
