@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/reach"
@@ -182,8 +183,7 @@ func (s *shop) answering(caller string, node *Agent, addresses []string) ([]stri
 	if !inContainer {
 		return s.dialFrom(map[string]string{byMachine: node.Name, byOutsider: "hub"}[caller], addresses), nil
 	}
-	var all []*model.AllocListStub
-	err := s.get(s.nodes[0].URL()+"/v1/job/"+caller+"/allocations?namespace="+namespace, &all)
+	all, _, err := s.nodes[0].API.Jobs().Allocations(short(), caller, false, &api.Query{Namespace: namespace})
 	i := slices.IndexFunc(all, func(a *model.AllocListStub) bool {
 		return a.NodeName == node.Name && a.ClientStatus == model.ClientRunning
 	})
