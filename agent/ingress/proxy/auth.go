@@ -53,7 +53,9 @@ func (x *exchange) askAuthServer() bool {
 			}
 		},
 	}
-	reverse.ServeHTTP(x, x.request)
+	withoutBody := *x.request // ReverseProxy closes the body, which the application has yet to get
+	withoutBody.Body, withoutBody.ContentLength = nil, 0
+	reverse.ServeHTTP(x, &withoutBody)
 	return allowed
 }
 
@@ -63,8 +65,6 @@ func (x *exchange) describeToAuthServer(p *httputil.ProxyRequest) {
 	*out.URL = *x.route.authURL
 	out.Host = out.URL.Host
 	out.Method = http.MethodGet
-	out.Body = nil
-	out.ContentLength = 0
 	out.TransferEncoding = nil
 	out.Trailer = nil
 	for _, name := range []string{"Connection", "Upgrade", "Expect", "Content-Length"} {

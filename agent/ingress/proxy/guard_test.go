@@ -97,6 +97,8 @@ func TestForwardAuth(t *testing.T) {
 	f.get("http://h/").want(502, "authentication service")
 
 	f.instances("auth", auth)
+	f.do("POST", "http://h/", strings.NewReader(" body"), "Cookie: session=1").want(200, "app body")
+	<-asked
 	f.do("POST", "https://h/a/../b?c", strings.NewReader(" body"), "Cookie: session=1", "Remote-Groups: admin", "Remote_User: root", "X-Forwarded-Uri: /open").
 		want(200, "app body", "Set-Cookie: session=2", "Got-Remote-User: ann", "Got-Remote-Groups: ", "Got-Remote_user: ")
 	r := <-asked

@@ -121,10 +121,10 @@ func TestRequestsLeaveRoomForOthers(t *testing.T) {
 		}
 	}
 	f.get("http://other/", slices.Repeat([]string{"A: b"}, http.DefaultMaxHeaderValueCount+1)...).want(431, "")
-	hang("192.0.2.1", 3)
+	hang("192.0.2.1", 4)
 	large := slices.Repeat([]string{"A: " + strings.Repeat("b", 100)}, 490)
 	f.get("http://other/", append(large, "X-Forwarded-For: 192.0.2.1")...).want(503, "in flight")
-	hang("192.0.2.1", 2)
+	hang("192.0.2.1", 1)
 	f.get("http://other/", "X-Forwarded-For: 192.0.2.1").want(503, "in flight", "Retry-After: 5")
 	hang("192.0.2.2", 3)
 	f.get("https://h/").want(503, "in flight")
