@@ -22,6 +22,12 @@ async function backUpAndRestore() {
   await press(page, 'Turn on');
   const Key = await page.getByRole('dialog').locator('pre').innerText();
   await press(page, 'Close'); // this must not lose the key
+  await page.evaluate(() => {
+    history.pushState(null, '', '/ui/jobs');
+    history.pushState(null, '', '/ui/backups');
+  });
+  await page.goBack(); // nor must this
+  await page.goForward();
   await page.getByLabel('I have stored it').check();
   await confirm(page, 'Done');
   await press(page, 'Change');

@@ -5,6 +5,7 @@
   import { session } from '../lib/session.svelte';
   import { theme } from '../lib/theme.svelte';
   import Notice from '../ui/Notice.svelte';
+  import BackupKey from './BackupKey.svelte';
   import Frame from './Frame.svelte';
   import Invitation from './Invitation.svelte';
   import Login from './Login.svelte';
@@ -48,6 +49,7 @@
     <Notice tone="warn" title="Waiting for the cluster" alert>{session.problem} This page tries again by itself.</Notice>
   </main>
 {/if}
+<BackupKey />
 <Toasts />
 
 <style>

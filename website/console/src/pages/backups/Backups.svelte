@@ -50,7 +50,7 @@
 
 <Page title="Backups" lead="Encrypted copies of the cluster's state and volumes, from which anything can be brought back.">
   {#snippet actions()}
-    <SetUp offered={backups.data?.status.Config === null && session.management} />
+    {#if backups.data?.status.Config === null && session.management}<SetUp />{/if}
     {#if backups.data?.status.Config && session.mayOn('Operator', 'write')}
       {const { status, runs } = $derived(backups.data)}
       {#if runs.length > 0}
