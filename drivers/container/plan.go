@@ -138,6 +138,8 @@ func (p *planner) make(d *Driver) error {
 	layer := filepath.Join(tasks.TaskDir(p.c), tasks.KeptLayer)
 	if _, err := os.Lstat(layer); err == nil {
 		p.spec.Image.Changes, p.spec.Image.Kept = layer, true
+		_, err = os.Lstat(filepath.Join(layer, tasks.ResumedMark))
+		p.spec.Image.Resumed = err == nil
 	}
 	p.spec.Args = cnb.Launched(p.spec.Env, args)
 	oci.Network(cfg, p.network())

@@ -27,8 +27,9 @@ func (i *Image) featuresOff() []string {
 
 func (i *Image) changesDir() string { return cmp.Or(i.Changes, i.Dir) }
 
-// Mount mounts an overlay of the layers and a writable directory at root. The mount is volatile, which skips syncing, because
-// each container's end would otherwise wait for the whole disk. So a power cut may leave the writable layer incomplete.
+// Mount mounts an overlay of the layers and a writable directory at root. Unless that is resumed, the mount is volatile, which
+// skips syncing, because each container's end would otherwise wait for the whole disk. A power cut may then leave even the copy of a
+// file empty that has only got a new owner.
 func (i *Image) Mount(root string) error {
 	upper, work := filepath.Join(i.changesDir(), Upper), filepath.Join(i.changesDir(), "work")
 	if err := os.RemoveAll(work); err != nil { // a volatile mount leaves a mark there, which refuses the next one
@@ -63,11 +64,13 @@ func (i *Image) mountByNames(root string) error {
 	for _, feature := range i.featuresOff() {
 		options += "," + feature + "=off"
 	}
-	err := unix.Mount("overlay", root, "overlay", 0, options+",volatile")
-	if errors.Is(err, unix.EINVAL) {
-		err = unix.Mount("overlay", root, "overlay", 0, options)
+	if !i.Resumed {
+		err := unix.Mount("overlay", root, "overlay", 0, options+",volatile")
+		if !errors.Is(err, unix.EINVAL) { // kernels before 5.10 lack the option
+			return os.NewSyscallError("mount", err)
+		}
 	}
-	return os.NewSyscallError("mount", err)
+	return os.NewSyscallError("mount", unix.Mount("overlay", root, "overlay", 0, options))
 }
 
 // Try mounts the image as a launcher would, and calls use with its root. The mount is

@@ -27,6 +27,8 @@ type Image struct {
 	Changes string `json:",omitempty"`
 	// Kept is set if the writable layer is read afterwards, for example as a layer of an image.
 	Kept bool `json:",omitempty"`
+	// Resumed is set if a later run goes on with the writable layer, also after a power cut.
+	Resumed bool `json:",omitempty"`
 	// User is "name", "uid" or either with ":group"; empty = root.
 	User string
 	// NonRoot refuses a User with the ID 0.

@@ -74,7 +74,7 @@ func (i *Image) mountMapped(u *Users, users *os.File, scratch, root string) erro
 		}
 		dirs = append(dirs, s.At)
 	}
-	mapped := &Image{Dir: dirs[0], Layers: dirs[1:], Kept: i.Kept}
+	mapped := &Image{Dir: dirs[0], Layers: dirs[1:], Kept: i.Kept, Resumed: i.Resumed}
 	if err := u.asRoot(func() error { return mapped.Mount(root) }); err != nil {
 		return fmt.Errorf("the image cannot be mounted for a user namespace, which needs Linux 5.19 or later: %w", err)
 	}

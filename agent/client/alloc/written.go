@@ -51,7 +51,11 @@ func (w *writtenFiles) Install(ctx context.Context, p *startPlan) error {
 	if err == nil && earlier != "" && earlier != upper {
 		err = os.Rename(earlier, upper)
 	}
-	if err == nil && ran && !resumesLayer(p.assigned, p.task) {
+	resumes := resumesLayer(p.assigned, p.task)
+	if err == nil && resumes {
+		err = os.WriteFile(filepath.Join(kept, tasks.ResumedMark), nil, 0o600)
+	}
+	if err == nil && ran && !resumes {
 		p.say(w.keep())
 		err = os.RemoveAll(upper)
 	}

@@ -176,6 +176,9 @@ func newestRun(parent string) string {
 // outlasts the run.
 const KeptLayer = "private/layer"
 
+// ResumedMark is a file in the KeptLayer. If the agent has created it, the task's next run goes on with the same layer.
+const ResumedMark = "resumed"
+
 // WritableLayer returns the directory with the files that a task's container has written, or "" if it has none. Without a KeptLayer,
 // as under an earlier version, that is the newest run's.
 func WritableLayer(taskDir string) string {
