@@ -220,7 +220,7 @@ func (a *Agent) clientConfig() (client.Config, error) {
 		conf.ClusterAddr = advertised.Addr()
 	}
 	if cl.MaxKillTimeout != "" {
-		conf.MaxKillTimeout, conf.MaxPodKillTimeout = config.Duration(cl.MaxKillTimeout), 0
+		conf.MaxKillTimeout = config.Duration(cl.MaxKillTimeout)
 	}
 	conf.RestartGrace = config.Duration(cl.RestartGrace)
 	conf.GC.MaxAge = config.Duration(cl.GCMaxAge)

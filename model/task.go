@@ -207,3 +207,6 @@ func (t *Task) InPod() bool {
 	_, inPod := footprint.Handler(t.Driver, t.Config)
 	return inPod
 }
+
+// DefaultMaxKillTimeout is the longest kill_timeout that a node grants, unless its agent has a max_kill_timeout.
+const DefaultMaxKillTimeout = time.Hour

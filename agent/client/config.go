@@ -99,7 +99,6 @@ type Config struct {
 	MaxDynamicPort     int // default 32000
 	NodeMaxAllocs      int // 0 = no limit
 	MaxKillTimeout     time.Duration
-	MaxPodKillTimeout  time.Duration
 	RestartGrace       time.Duration // how long servers keep the allocations after a planned agent stop; 0 = not at all
 	GC                 GC
 	// PublishNode and PublishAllocs add metrics of the machine, and of each task, to Collector.
@@ -162,7 +161,7 @@ type GC struct {
 func DefaultConfig() Config {
 	return Config{
 		Region: model.DefaultRegion, Datacenter: "dc1", NodePool: model.DefaultNodePool,
-		MinDynamicPort: 20000, MaxDynamicPort: 32000, MaxKillTimeout: 30 * time.Second, MaxPodKillTimeout: time.Hour,
+		MinDynamicPort: 20000, MaxDynamicPort: 32000, MaxKillTimeout: model.DefaultMaxKillTimeout,
 		GC: GC{
 			Interval: time.Minute, MaxAllocs: 50, MaxAge: 24 * time.Hour, DiskPercent: 80, InodePercent: 70,
 			LogsMaxAge: 7 * 24 * time.Hour, LogsMaxBytes: 1 << 30,

@@ -17,7 +17,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -266,7 +265,7 @@ func mayEnter(ctx context.Context, a *msg.AssignedAlloc, task string, isolation 
 		shared := slices.ContainsFunc(all, func(t *model.Task) bool { return t.PIDTarget() != "" })
 		for _, t := range all {
 			if g.Name == a.Alloc.TaskGroup && (t.Name == task || shared) {
-				described := tenancy.FootprintTask(g, t)
+				described := g.FootprintOf(t)
 				if isolation == plugins.FSImage {
 					described.Driver = footprint.Container // treat any image-based driver like the built-in one: the settings match
 				}

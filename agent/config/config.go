@@ -272,7 +272,7 @@ type Client struct {
 	ReservableCores string `hcl:"reservable_cores,optional"`
 	MinDynamicPort  int    `hcl:"min_dynamic_port,optional"` // default 20000
 	MaxDynamicPort  int    `hcl:"max_dynamic_port,optional"` // default 32000
-	MaxKillTimeout  string `hcl:"max_kill_timeout,optional"` // default 30s, and 1h for Kubernetes pods
+	MaxKillTimeout  string `hcl:"max_kill_timeout,optional"` // default 1h
 	RestartGrace    string `hcl:"restart_grace,optional"`    // default 1m
 	NodeMaxAllocs   int    `hcl:"node_max_allocs,optional"`
 	GCInterval      string `hcl:"gc_interval,optional"`             // default 1m

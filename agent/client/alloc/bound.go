@@ -2,10 +2,8 @@ package alloc
 
 import (
 	"slices"
-	"time"
 
 	"github.com/steppe-project/steppe/agent/client/check"
-	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -43,14 +41,6 @@ func (all *services) probeStatus() string {
 		}
 	}
 	return model.CheckPassing
-}
-
-// maxKill returns the upper limit of the kill_timeout of an allocation's tasks.
-func (d *Deps) maxKill(a *msg.AssignedAlloc) time.Duration {
-	if a.Alloc.Pod != nil || groupOf(a).BindsLate() {
-		return max(d.MaxKillTimeout, d.MaxPodKillTimeout)
-	}
-	return d.MaxKillTimeout
 }
 
 // closedGates returns the pod's readiness gates that are not open yet.

@@ -60,8 +60,8 @@ type Deps struct {
 	HostEnv map[string]string
 	// Artifacts limits the downloads of artifact blocks.
 	Artifacts artifact.Config
-	// MaxKillTimeout is the upper limit of a task's kill_timeout. For a Kubernetes pod it is MaxPodKillTimeout, if that is longer.
-	MaxKillTimeout, MaxPodKillTimeout time.Duration
+	// MaxKillTimeout is the upper limit of a task's kill_timeout.
+	MaxKillTimeout time.Duration
 	// ParallelStarts is the number of a namespace's tasks that may be starting at the same time. All namespaces
 	// together may have twice as many.
 	ParallelStarts int

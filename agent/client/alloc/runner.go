@@ -135,7 +135,7 @@ func newRunner(deps *Deps, a *msg.AssignedAlloc, records map[string]*db.TaskReco
 	if err != nil {
 		return nil, err
 	}
-	core, err := NewCore(a, deps.maxKill(a))
+	core, err := NewCore(a, deps.MaxKillTimeout)
 	if err != nil {
 		return nil, err
 	}

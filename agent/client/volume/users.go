@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -96,7 +95,7 @@ func (c *Copier) uses(v *model.HostVolume, path string) (out []use) {
 				u.claimed = u.claimed || len(mounts) > 0 || unconfined
 				u.writes = u.writes || unconfined && !claim.ReadOnly || slices.ContainsFunc(mounts, func(m *plugins.Mount) bool { return !m.ReadOnly })
 			}
-			if !u.writes && !v.Managed() && footprint.Of(tenancy.FootprintTask(group, t)).Has(footprint.Paths, footprint.Machine) {
+			if !u.writes && !v.Managed() && footprint.Of(group.FootprintOf(t)).Has(footprint.Paths, footprint.Machine) {
 				reads, writes := where().accessOf(u.allocID(), t.Name)
 				u.writes, u.possible = writes, !reads && !u.claimed
 				out = append(out, u)

@@ -95,8 +95,8 @@ func (s *service) process() {
 	s.config.Set("entrypoint", entrypoint).Set("args", command).Set("work_dir", convert.Setting(s.WorkingDir))
 	s.p.scanAddresses(strings.Join(slices.Concat(s.Entrypoint, s.Command), " "))
 	s.task.Set("user", s.User).Set("kill_timeout", duration(s.StopGracePeriod, 10*time.Second)).Set("meta", eachValue(s.Annotations, convert.Literal))
-	if duration(s.StopGracePeriod, 0) > 30*time.Second {
-		s.note("stop_grace_period", differs, "a node waits at most 30s, unless its agent's client.max_kill_timeout is raised to %s", s.StopGracePeriod)
+	if duration(s.StopGracePeriod, 0) > model.DefaultMaxKillTimeout {
+		s.note("stop_grace_period", differs, "a node waits at most an hour, unless its agent's client.max_kill_timeout is raised to %s", s.StopGracePeriod)
 	}
 	if strings.Trim(s.StopSignal, "0123456789") == "" {
 		s.oneOf("stop_signal", s.StopSignal, "a name such as SIGTERM")

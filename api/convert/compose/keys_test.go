@@ -30,7 +30,7 @@ var mappedKeys = map[string][]keyCase{
 		{"working_dir: /app", `work_dir = "/app"`},
 		{"user: 1000:100", `user = "1000:100"`},
 		{"stop_grace_period: 20s", `kill_timeout = "20s"`},
-		{"stop_grace_period: 1m30s", "max_kill_timeout is raised to 1m30s"},
+		{"stop_grace_period: 1h30m", "max_kill_timeout is raised to 1h30m"},
 		{"stop_signal: quit", `kill_signal = "SIGQUIT"`},
 		{"stdin_open: true", "interactive = true"},
 		{"read_only: true", "readonly_rootfs = true"},

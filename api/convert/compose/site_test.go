@@ -149,12 +149,12 @@ func TestReportOfLimits(t *testing.T) {
 	inProject(t, nil)
 	const text = `
 services:
-  writer: {image: a, volumes: ["/srv/media:/m"], stop_grace_period: 45s}
+  writer: {image: a, volumes: ["/srv/media:/m"], stop_grace_period: 2h}
   reader: {image: a, volumes: ["/srv/media/tv:/m:ro"]}`
 	must(t, os.WriteFile("c.yaml", []byte(text), 0o600))
 	report := outcome(t, convert.Options{}, "c.yaml")
 	contains(t, report, "/srv/media/tv is a path of the node where the project writes to it")
-	contains(t, report, "at most 30s, unless its agent's client.max_kill_timeout is raised to 45s")
+	contains(t, report, "at most an hour, unless its agent's client.max_kill_timeout is raised to 2h")
 }
 
 func TestSharedNetwork(t *testing.T) {

@@ -58,7 +58,7 @@ var mappedFields = map[string][]fieldCase{
 		{inContainer("env: [{name: A, value: x}], args: ['$(A)', '$$(A)', '$(B)']"), `args = ["x", "$(A)", "$(B)"]`},
 		{inContainer("imagePullPolicy: Never"), "docker save redis | steppe image load -"},
 		{inPod("terminationGracePeriodSeconds: 10"), `kill_timeout = "10s"`},
-		{inPod("terminationGracePeriodSeconds: 60"), "a node waits at most for its max_kill_timeout"},
+		{inPod("terminationGracePeriodSeconds: 3601"), "a node waits at most for its max_kill_timeout"},
 		{inContainer("lifecycle: {preStop: {exec: {command: [sh, -c, sleep 5]}}}"), `shutdown_delay = "5s" kill_timeout = "25s"`},
 		{inContainer("lifecycle: {preStop: {sleep: {seconds: 5}}}"), `shutdown_delay = "5s" kill_timeout = "25s"`},
 		{inPod("initContainers: [{name: i, image: i}]"), `lifecycle { hook = "prestart" }`},

@@ -34,13 +34,9 @@ func (w *workload) always(restart *convert.Block) {
 // stopping converts the grace period and the preStop hook. A hook that sleeps does not count towards max_kill_timeout.
 func (t *task) stopping() {
 	grace := valueOr(t.pod.TerminationGracePeriodSeconds, defaultGraceSeconds)
-	limit := seconds(defaultGraceSeconds)
-	if t.late() {
-		limit = time.Hour
-	}
-	if seconds(grace) > limit {
+	if seconds(grace) > model.DefaultMaxKillTimeout {
 		t.note(t.pod.line("terminationGracePeriodSeconds"), differs,
-			"terminationGracePeriodSeconds: a node waits at most for its max_kill_timeout, by default %s", model.FormatDuration(limit))
+			"terminationGracePeriodSeconds: a node waits at most for its max_kill_timeout, by default an hour")
 	}
 	if h := t.c.Lifecycle.PreStop; h != nil {
 		delay := h.Sleep.Seconds

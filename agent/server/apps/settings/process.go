@@ -7,14 +7,11 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 )
 
-const (
-	maxStopTimeout = 24 * time.Hour
-	// usualStopLimit is the default of a node's max_kill_timeout.
-	usualStopLimit = 30 * time.Second
-)
+const maxStopTimeout = 24 * time.Hour
 
 // process changes how the first of the services starts and is checked, and how all of them stop.
 func (d *draft) process(units []apps.Unit, c *apps.Change) error {
@@ -125,8 +122,8 @@ func (d *draft) setStopTimeout(units []apps.Unit, limit time.Duration) error {
 		u.Set(apps.KindStopTimeout, limit.String())
 		d.markScope(u, apps.KindStopTimeout, "")
 	}
-	if limit > usualStopLimit {
-		d.warn("a node waits at most %s, unless its agent's client.max_kill_timeout is raised to %s", usualStopLimit, limit)
+	if limit > model.DefaultMaxKillTimeout {
+		d.warn("a node waits at most an hour, unless its agent's client.max_kill_timeout is raised to %s", limit)
 	}
 	d.because("%s to stop", limit)
 	return nil
