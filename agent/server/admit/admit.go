@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // Proposer is the part of consensus.Proposer that writes need.
@@ -136,10 +137,8 @@ func handle[Req, Resp any](
 func (h *Handlers) propose(ctx context.Context, requestID string, body fsm.Body, before ...fsm.Body) (fsm.Outcome, error) {
 	writer := h.writer()
 	if snap := h.cfg.Store.Snapshot(); !h.cfg.Rehearsal && !wasDone(snap, requestID) {
-		if namespaces := guardedBy(snap, body); len(namespaces) > 0 {
-			if err := checkRoutes(snap, writer.Rehearse(snap, body), body, namespaces); err != nil {
-				return fsm.Outcome{}, err
-			}
+		if err := checkEffects(writer, snap, body); err != nil {
+			return fsm.Outcome{}, err
 		}
 	}
 	out, err := writer.Propose(ctx, requestID, body, before...)
@@ -153,11 +152,22 @@ func (h *Handlers) writer() proposal.Writer {
 	return proposal.Writer{Store: h.cfg.Store, Proposer: h.cfg.Proposer}
 }
 
-func checkRoutes(before, after *state.Snapshot, body fsm.Body, namespaces []string) error {
-	if c, ok := body.(*fsm.DeregisterJob); ok && c.Purge {
-		return effects.CheckDeletion(before, after, c.Namespace, c.ID)
+// checkEffects rehearses a command if it may break a rule of package effects.
+func checkEffects(writer proposal.Writer, before *state.Snapshot, body fsm.Body) error {
+	namespaces := guardedBy(before, body)
+	c, deregisters := body.(*fsm.DeregisterJob)
+	if !deregisters || !c.Purge {
+		if len(namespaces) == 0 {
+			return nil
+		}
+		return effects.CheckRoutes(before, writer.Rehearse(before, body), namespaces...)
 	}
-	return effects.CheckRoutes(before, after, namespaces...)
+	job := before.Job(c.Namespace, c.ID)
+	if len(namespaces) == 0 && (job == nil || !verdict.IsDatabase(job)) {
+		return nil
+	}
+	after := writer.Rehearse(before, body)
+	return cmp.Or(effects.CheckDatabases(before, after), effects.CheckDeletion(before, after, c.Namespace, c.ID))
 }
 
 // guardedBy returns the namespaces with guarded addresses in which a command may change routes.

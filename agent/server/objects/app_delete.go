@@ -1,6 +1,7 @@
 package objects
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -56,7 +57,8 @@ func (h *Handlers) deleteApp(ctx context.Context, r *msg.AppDeleteRequest) (*app
 			return nil, err
 		}
 	}
-	if err := effects.CheckRoutes(snap, stage.machine.Store().Snapshot(), p.namespace); err != nil {
+	after := stage.machine.Store().Snapshot()
+	if err := cmp.Or(effects.CheckDatabases(snap, after), effects.CheckRoutes(snap, after, p.namespace)); err != nil {
 		return nil, err
 	}
 	p.Operation, err = h.driver.Start(ctx, operations.Request{

@@ -152,7 +152,7 @@ func (h *Handlers) judge(ctx context.Context, r *msg.ObjectsWriteRequest, before
 	for i := range r.Purge {
 		seq.AddOnce(&namespaces, r.Purge[i].RequestNamespace())
 	}
-	return effects.CheckRoutes(before, after, namespaces...)
+	return cmp.Or(effects.CheckDatabases(before, after), effects.CheckRoutes(before, after, namespaces...))
 }
 
 // items returns the Items of an effects.Write.

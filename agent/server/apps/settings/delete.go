@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -60,12 +59,10 @@ func (h *Handlers) deleteDatabase(ctx context.Context, r *msg.DatabaseDeleteRequ
 		d.purge(r.Name)
 		return d.deletePassword(ctx, r.Name)
 	})
-	if err != nil {
+	// The rehearsal finds the apps still attached, which it judges only after the rights.
+	endsWithDetaching := r.DetachApps && len(users) > 0 && model.CodeOf(err) == model.CodeConflict
+	if err != nil && !endsWithDetaching {
 		return nil, err
-	}
-	if len(users) > 0 && !r.DetachApps {
-		return nil, conflict("%s is attached to %s: give -detach-apps to release them without its URL first",
-			r.Name, strings.Join(seq.Abridge(users, 10), ", "))
 	}
 	for _, app := range users {
 		if err := h.detachApp(ctx, options, r.Name, app, r.Force, true); err != nil {
@@ -127,9 +124,6 @@ func (h *Handlers) detachApps(ctx context.Context, run *operations.Run, plan *de
 
 func (h *Handlers) trashJob(ctx context.Context, run *operations.Run) error {
 	return h.edit(ctx, run, func(d *draft) error {
-		if users := apps.UsersOf(d.snap.JobsAndWaiting(d.namespace), run.Subject); len(users) > 0 {
-			return fmt.Errorf("%s is not deleted, because %s was attached meanwhile", run.Subject, users[0])
-		}
 		if job := d.snap.Job(d.namespace, run.Subject); job != nil && job.CreateIndex < run.CreateIndex {
 			d.purge(job.ID)
 		}
