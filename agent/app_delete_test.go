@@ -22,6 +22,7 @@ func (f front) runApp(id string, volumes ...string) {
 	g.Name, g.Tasks, job.TaskGroups = id, []*model.Task{task}, []*model.TaskGroup{g}
 	mounts := seq.Map(volumes, func(name string) any { return name + ":/" + name })
 	task.Name, task.Driver, task.Config = id, "docker", map[string]any{"image": "nginx", "volumes": mounts}
+	seq.Put(&job.Meta, apps.MetaSharesVolumes, "true")
 	bodies := []fsm.Body{&fsm.RegisterNode{Node: &model.Node{ID: "n", SecretID: "s", Status: model.NodeStatusDown}}}
 	for _, name := range volumes {
 		if f.srv.store.Snapshot().Volume(name) == nil {

@@ -17,6 +17,7 @@
 package apply
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -102,6 +103,9 @@ func (s *Set) Plan(ctx context.Context) ([]*Step, error) {
 		return nil, err
 	}
 	if err := s.compare(ctx, s.bundle); err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(s.checkStrangers(), s.checkPrune()); err != nil {
 		return nil, err
 	}
 	if err := s.addDeploy(); err != nil {

@@ -34,6 +34,7 @@ type Bundle struct {
 	images  *ImageIndex
 	network *networkIndex
 	storage *storageIndex
+	skipped []string // files of a directory that are of no known kind
 }
 
 // Parsed returns the jobs, which the caller may change until they are planned.
@@ -238,6 +239,7 @@ func (b *Bundle) add(o *Session, files *FileOptions, path string, named bool) er
 		return model.Errorf(model.CodeInvalid, "%s: %s", path, other)
 	}
 	o.note("%s: skipped: %s", path, other)
+	b.skipped = append(b.skipped, path)
 	return nil
 }
 

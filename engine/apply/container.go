@@ -18,7 +18,6 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/apps"
@@ -148,6 +147,9 @@ func (c *Container) meta(ports []port) map[string]cty.Value {
 	}
 	if dynamic := seq.Select(ports, func(p port) bool { return p.host == 0 && p.network == "" }); len(dynamic) > 0 {
 		meta[reach.MetaPublished] = cty.StringVal(strings.Join(seq.Map(dynamic, func(p port) string { return p.label }), ","))
+	}
+	if slices.ContainsFunc(c.Volumes, func(v string) bool { return !strings.HasPrefix(v, "/") }) {
+		meta[apps.MetaSharesVolumes] = cty.StringVal("true")
 	}
 	if c.networkMode() != c.Network {
 		meta[reach.MetaJoins] = cty.StringVal(literal(c.Network))
@@ -401,12 +403,9 @@ func (c *Container) readEnv() (plain, secrets map[string]string, err error) {
 func (c *Container) parseEnv() (values map[string]string, declared map[string]bool, err error) {
 	lines := slices.Clone(c.Secrets)
 	for _, file := range c.EnvFiles {
-		data, err := os.ReadFile(file)
-		if err == nil {
-			data, err = textfile.Decode(file, data)
-		}
+		data, err := ReadEnvFile(file)
 		if err != nil {
-			return nil, nil, model.Errorf(model.CodeInvalid, "%w", err)
+			return nil, nil, err
 		}
 		for line := range strings.Lines(string(data)) {
 			if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {

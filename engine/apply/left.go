@@ -39,6 +39,9 @@ func (s *Set) leftJobs(ctx context.Context, b *Bundle, gone []string) error {
 			s.purge(j)
 		}
 		member := j.Meta[setMeta] == s.name() || j.Meta[setMeta] == "" && unmarked[keyOf(j.Namespace, j.ID)]
+		if member && j.ParentID == "" {
+			s.members = append(s.members, keyOf(j.Namespace, j.ID))
+		}
 		if !member || j.ParentID != "" || wanted[keyOf(j.Namespace, j.ID)] {
 			continue
 		}

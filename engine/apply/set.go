@@ -77,6 +77,7 @@ type Set struct {
 	o       *Session
 	steps   []*Step
 	purged  []model.NamespacedID // the jobs that the steps remove
+	members []string             // the keys of the jobs that earlier applies of this set have made
 	created []string             // the namespaces that are missing
 	// The field listed has the keys of the variables that earlier applies of this set stored. The field wanted has
 	// those in the files.

@@ -19,7 +19,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/api"
-	"github.com/steppe-project/steppe/api/convert/compose"
 	"github.com/steppe-project/steppe/engine/git"
 	"github.com/steppe-project/steppe/engine/outcome"
 	"github.com/steppe-project/steppe/engine/poll"
@@ -98,8 +97,8 @@ func ServeCommit(log io.Writer) error {
 
 // conceal hides the repository's secret variables in a failure, which anybody who may see the app can read.
 func conceal(text string, env map[string]string, file string) string {
-	const leastSecret = 6                                          // a shorter value would match ordinary words and numbers
-	secrets, _ := compose.ReadEnv([]string{file}, func(string) {}) // there may be no such file
+	const leastSecret = 6            // a shorter value would match ordinary words and numbers
+	secrets, _ := readEnvFiles(file) // there may be no such file
 	values := slices.Collect(maps.Values(secrets))
 	for name, value := range env {
 		if apps.IsSecret(name, value) {

@@ -24,7 +24,6 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
-	"github.com/steppe-project/steppe/api/convert/compose"
 	"github.com/steppe-project/steppe/engine/apply"
 	"github.com/steppe-project/steppe/engine/build/remote"
 	"github.com/steppe-project/steppe/internal/lazy"
@@ -241,7 +240,7 @@ func (r *run) prepare(ctx context.Context) (err error) {
 			return invalid("%.40q is no kind of database: write one of %s", text, strings.Join(seq.SortedKeys(databaseSuffixes), ", "))
 		}
 	}
-	if r.fromFiles, err = compose.ReadEnv(r.EnvFiles, r.warn); err != nil {
+	if r.fromFiles, err = readEnvFiles(r.EnvFiles...); err != nil {
 		return err
 	}
 	given := r.Env

@@ -39,7 +39,7 @@ func TestPaths(t *testing.T) {
 func TestDeploysReadThroughThisPackage(t *testing.T) {
 	direct := regexp.MustCompile(`\bos\.(Open|OpenFile|OpenRoot|ReadFile|DirFS|Environ|ExpandEnv)\(`)
 	// These have checked the path, or serve only other commands.
-	known := map[string]int{"api/convert/compose/load.go": 1, "engine/apply/container.go": 1}
+	known := map[string]int{"api/convert/compose/load.go": 1}
 	packages := "api/convert api/convert/compose api/convert/kubernetes api/jobspec engine/apply engine/deploy " +
 		"engine/build/remote engine/build/detect engine/build/platform"
 	for dir := range strings.FieldsSeq(packages) {

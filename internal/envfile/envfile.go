@@ -17,11 +17,15 @@ import (
 // MaxGrowth bounds the bytes that ${NAME} adds to a file. Nested references can double a value with each line.
 const MaxGrowth = 16 << 20
 
-// These limit what ParseAlone reads, because servers call it.
 const (
-	MaxBytes   = 256 << 10
+	// MaxBytes limits every env file.
+	MaxBytes = 256 << 10
+	// maxDollars limits what ParseAlone reads, because servers call it.
 	maxDollars = 500
 )
+
+// ErrEmpty says that a file sets nothing.
+var ErrEmpty = errors.New("as a whole: it has none of the lines NAME=value")
 
 // ErrGrowth says that a file has passed MaxGrowth.
 var ErrGrowth = fmt.Errorf("${...} adds more than %d MiB of text: look for values that are built from one another", MaxGrowth>>20)
@@ -111,7 +115,7 @@ func ParseAlone(data []byte) (map[string]string, error) {
 	case fault != nil:
 		return nil, fault
 	case err == nil && len(values) == 0:
-		return nil, errors.New("as a whole: it has none of the lines NAME=value")
+		return nil, ErrEmpty
 	}
 	return values, err
 }

@@ -87,3 +87,6 @@ func FirstVolumes(job *model.Job) (names []string) {
 	}
 	return names
 }
+
+// MetaSharesVolumes is "true" in a job of steppe run, where the name of a volume means the same one as in other jobs.
+const MetaSharesVolumes = "steppe.shares_volumes"

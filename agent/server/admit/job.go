@@ -78,7 +78,7 @@ func (h *Handlers) register(ctx context.Context, snap *state.Snapshot, r *msg.Jo
 	}
 	notes, err := h.settle(ctx, snap, r, job)
 	if err == nil {
-		err = cmp.Or(checkDatabase(job, now), checkDomains(snap, job))
+		err = cmp.Or(checkDatabase(job, now), checkDomains(snap, job), checkSharing(snap, job, now))
 	}
 	if err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ func (h *Handlers) remarks(ctx context.Context, snap *state.Snapshot, submitted,
 	now := snap.Job(job.Namespace, job.ID)
 	warnings := jobWarnings(job, oversubscribes(snap, job))
 	warnings = slices.Concat(warnings, secretWarnings(snap, job, now), sizeWarnings(submitted, job, now), resizeWarnings(snap, job, now))
-	warnings = slices.Concat(warnings, confinementWarnings(h.cfg.Store.Snapshot(), job), sharingWarnings(snap, job, now))
+	warnings = slices.Concat(warnings, confinementWarnings(h.cfg.Store.Snapshot(), job))
 	if snap.SchedulerConfig().RestoreHold {
 		warnings = append(warnings, snap.HoldText())
 	}
@@ -310,31 +310,6 @@ func secretWarnings(snap *state.Snapshot, job, now *model.Job) []string {
 	names = seq.Abridge(slices.Compact(slices.Sorted(slices.Values(names))), 5)
 	return []string{fmt.Sprintf("these variables look secret, and everybody who may read job %q sees their values: %s. "+
 		"Move them to steppe env set -secret, a template or a Secret", job.ID, strings.Join(names, ", "))}
-}
-
-// sharingWarnings names the other apps that write to a volume which a job newly mounts by its plain name. In a file for Nomad, such a
-// name is a directory of the task's own.
-func sharingWarnings(snap *state.Snapshot, job, now *model.Job) (warnings []string) {
-	written := func(job *model.Job) (names []string) {
-		for _, u := range apps.Units(job) {
-			for _, r := range seq.Select(u.Task.NamedVolumes(), func(r *model.VolumeRequest) bool { return !r.ReadOnly }) {
-				seq.AddOnce(&names, r.Source)
-			}
-		}
-		return names
-	}
-	for _, name := range written(job) {
-		if now != nil && slices.Contains(written(now), name) {
-			continue
-		}
-		shares := func(other *model.Job) bool {
-			return apps.NameOf(other) != apps.NameOf(job) && slices.Contains(written(other), name)
-		}
-		if other := seq.Find(snap.JobsIn(job.Namespace), shares); other != nil {
-			warnings = append(warnings, fmt.Sprintf("%s is a volume to which job %q writes too: for data of its own, choose another name", name, other.ID))
-		}
-	}
-	return warnings
 }
 
 // warningsText joins warnings into the single string that responses carry.

@@ -46,7 +46,7 @@ func (p *project) readDotEnv() error {
 	}
 	p.env = shell.Clone()
 	for _, name := range files {
-		data, err := readFile(name, maxCarried)
+		data, err := readFile(name, envfile.MaxBytes)
 		if err != nil {
 			return fmt.Errorf("env file %s: %w", name, err)
 		}
@@ -58,17 +58,6 @@ func (p *project) readDotEnv() error {
 		maps.Copy(p.env, shell)
 	}
 	return nil
-}
-
-// ReadEnv reads env files as Compose does, without the shell's variables. Later files take precedence.
-func ReadEnv(files []string, warn func(text string)) (map[string]string, error) {
-	p := &project{options: convert.Options{EnvFiles: append([]string{os.DevNull}, files...)}, noted: map[convert.Note]bool{}}
-	defer p.catchWarnings()()
-	err := p.readDotEnv()
-	for _, n := range p.result.Notes {
-		warn(n.Place.String() + ": " + n.Text)
-	}
-	return p.env, err
 }
 
 // Files returns the files that COMPOSE_FILE lists, as set in the shell or in dir's env files, or nil if it is
@@ -126,7 +115,7 @@ func (s *service) environment() error {
 	all := types.Mapping{}
 	plain := map[string]string{}
 	for _, file := range s.EnvFiles {
-		data, err := readFile(file.Path, maxCarried)
+		data, err := readFile(file.Path, envfile.MaxBytes)
 		if err != nil && (bool(file.Required) || !errors.Is(err, fs.ErrNotExist)) {
 			s.note("env_file", refused, "%s: %v: create it, or write required: false", s.p.shown(file.Path), err)
 		}
