@@ -65,7 +65,12 @@ func (c *DeploymentStatus) apply(x *tx) (result, error) {
 		stable := x.rollbackTarget(next, c.RevertID)
 		x.putDeployment(next)
 		if stable != nil {
-			x.rollBack(x.Job(next.Namespace, next.JobID), stable, c.RevertID)
+			now := x.Job(next.Namespace, next.JobID)
+			origins := x.origins(now)
+			reverted := x.rollBack(now, stable, c.RevertID)
+			if x.keepsCounts(next, now, stable) {
+				x.putOrigins(reverted, origins)
+			}
 			out.Reverted, out.RevertedTo = true, stable.Version
 		}
 		return out, x.putDeploymentEval(next, eval, out)
@@ -139,6 +144,9 @@ func (x *tx) rollbackTarget(d *model.Deployment, revertID string) *model.Job {
 		d.StatusDescription += ": there is no stable version to go back to"
 		return nil
 	}
+	if x.keepsCounts(d, job, stable) {
+		stable = withCountsOf(stable, job)
+	}
 	version := number(stable.Version)
 	stable, err := x.withLogins(stable, job)
 	if err != nil {
@@ -162,6 +170,11 @@ func (x *tx) rollbackTarget(d *model.Deployment, revertID string) *model.Job {
 	}
 	d.StatusDescription += ": the job goes back to version " + version
 	return stable
+}
+
+// keepsCounts reports whether auto_revert leaves a job its present counts, as a revert by hand does.
+func (x *tx) keepsCounts(d *model.Deployment, now, stable *model.Job) bool {
+	return x.follows(autoRevertKeepsCounts) && !d.CountsAwaitPromotion(now, stable)
 }
 
 // supersede cancels the active deployments of a job that has a new version.

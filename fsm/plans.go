@@ -105,6 +105,7 @@ func (p *planApply) putDeployment() {
 		if now.Active() {
 			p.deploy = now.ID
 			model.ResizeDeployment(now, d, p.job, p.tally.row)
+			p.skipCanaries(now)
 		}
 		return
 	}
@@ -121,6 +122,18 @@ func (p *planApply) putDeployment() {
 	d.CreateTime = cmp.Or(d.CreateTime, p.tx.time)
 	p.tx.Put(d)
 	p.deploy = d.ID
+}
+
+// skipCanaries takes those canaries out of a deployment that the plan does without.
+func (p *planApply) skipCanaries(now *model.Deployment) {
+	if p.job.Type != model.JobTypeService || !p.tx.follows(plansSkipCanaries) {
+		return
+	}
+	for _, group := range now.UnpromotedGroups() {
+		if planned := p.plan.Deployment.TaskGroups[group]; planned != nil && planned.DesiredCanaries == 0 {
+			p.tally.row(now.ID).SkipCanaries(group)
+		}
+	}
 }
 
 // group applies the placements and in-place updates of one group. To save memory, its allocations share the job,

@@ -277,8 +277,8 @@ func (c *SkipCanaries) apply(x *tx) (result, error) {
 	if s == nil || !s.NeedsPromotion() {
 		return nil, model.Errorf(model.CodeInvalid, "group %q of deployment %s waits for no canaries", c.Group, c.ID)
 	}
-	s.DesiredCanaries = 0
-	next.StatusDescription, next.HealthIndex = next.Describe(), x.index
+	next.SkipCanaries(c.Group)
+	next.HealthIndex = x.index
 	x.putDeployment(next)
 	x.invalidatePendingEvals(next)
 	return nil, x.putDeploymentEval(next, c.Eval, &DeploymentResult{})

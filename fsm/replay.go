@@ -1,8 +1,13 @@
 package fsm
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
 // rule is a behaviour of the state machine that came with a feature level. A server that starts on the log of an earlier release
@@ -79,6 +84,9 @@ const (
 	oldVersionsReturnConfined
 	stoppedJobsKeepGuards
 	loginsAllowDynamicPorts
+	overlapsShareNothing
+	plansSkipCanaries
+	autoRevertKeepsCounts
 )
 
 // since has the level from which each rule holds. Up to 0.4.0 a release had several levels, and an operator could stop at any.
@@ -152,8 +160,28 @@ var since = [...]feature.Level{
 	oldVersionsReturnConfined:     57,
 	stoppedJobsKeepGuards:         57,
 	loginsAllowDynamicPorts:       57,
+	overlapsShareNothing:          57,
+	plansSkipCanaries:             57,
+	autoRevertKeepsCounts:         57,
 }
 
 func follows(snap *state.Snapshot, r rule) bool { return snap.FeatureLevel() >= since[r] }
 
 func (x *tx) follows(r rule) bool { return follows(&x.Snapshot, r) }
+
+// settleOrder is Job.SettleOrder. Before overlapsShareNothing, only the host's network and a path under volumes kept two instances apart.
+func (x *tx) settleOrder(job *model.Job) {
+	if x.follows(overlapsShareNothing) {
+		job.SettleOrder()
+		return
+	}
+	job.SettleOrderBy(func(t footprint.Task) bool {
+		mounts, _ := t.Config["volumes"].([]any)
+		return t.Config["network_mode"] != "host" && !slices.ContainsFunc(mounts, func(mount any) bool {
+			text, _ := mount.(string)
+			parts := strings.Split(text, ":")
+			readOnly := len(parts) > 2 && slices.Contains(strings.Split(parts[2], ","), "ro")
+			return strings.HasPrefix(text, "/") && len(parts) > 1 && !readOnly
+		})
+	})
+}

@@ -56,7 +56,7 @@ func (c *RevertJob) apply(x *tx) (result, error) {
 	}
 	if c.OnlyCode {
 		to = apps.RolledBack(to, now)
-		to.SettleOrder()
+		x.settleOrder(to)
 	}
 	if c.KeepCounts {
 		to = withCountsOf(to, now)

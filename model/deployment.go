@@ -165,6 +165,24 @@ func (d *Deployment) UnpromotedGroups() []string {
 	return slices.DeleteFunc(d.GroupNames(), func(g string) bool { return !d.TaskGroups[g].NeedsPromotion() })
 }
 
+// EvalDescStopsFirst describes an evaluation that has found no room for the canary of an automatic order.
+const EvalDescStopsFirst = "no room for a second instance: the old one stops first, if the new one then fits"
+
+// SkipCanaries lets a group's instances be replaced without canaries.
+func (d *Deployment) SkipCanaries(group string) {
+	d.TaskGroups[group].DesiredCanaries = 0
+	d.StatusDescription = d.Describe()
+}
+
+// CountsAwaitPromotion reports whether the deployment's version of a job has lowered a count of an earlier one, which has not taken
+// effect, because its canaries are not promoted. d may be nil.
+func (d *Deployment) CountsAwaitPromotion(job, earlier *Job) bool {
+	return d != nil && slices.ContainsFunc(job.TaskGroups, func(g *TaskGroup) bool {
+		was := earlier.Group(g.Name)
+		return was != nil && g.Count < was.Count && d.TaskGroups[g.Name].NeedsPromotion()
+	})
+}
+
 // Describe returns the StatusDescription of an active deployment.
 func (d *Deployment) Describe() string {
 	switch {

@@ -2,7 +2,8 @@ package model
 
 import (
 	"slices"
-	"strings"
+
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
 // Values of UpdateStrategy.Order. With either, an updated instance is healthy only once the ports of its routes are open.
@@ -21,14 +22,17 @@ func (g *TaskGroup) Order() string {
 }
 
 // SettleOrder gives each group with OrderAuto one canary that promotes itself, or none.
-func (j *Job) SettleOrder() {
+func (j *Job) SettleOrder() { j.SettleOrderBy(footprint.SharesNothing) }
+
+// SettleOrderBy is SettleOrder with the rule for tasks as an argument, so that old logs replay under the rule of their time.
+func (j *Job) SettleOrderBy(sharesNothing func(footprint.Task) bool) {
 	for _, g := range j.TaskGroups {
 		if g.Order() != OrderAuto {
 			continue
 		}
 		g.Update.Canary = 0
 		// A worker does not start first, because two versions would take from one queue.
-		g.Update.AutoPromote = g.HasRoutes() && j.allowsTwo(g)
+		g.Update.AutoPromote = g.HasRoutes() && j.allowsTwo(g, sharesNothing)
 		if g.Update.AutoPromote {
 			g.Update.Canary = 1
 		}
@@ -39,19 +43,19 @@ func (j *Job) SettleOrder() {
 // OrderAuto, and also holds for a group that has canaries. A pod needs those, because its workload may forbid a second one.
 func (a *Allocation) MovesStartFirst(j *Job) bool {
 	g := j.Group(a.TaskGroup)
-	if g == nil || g.Order() == OrderStopFirst || !j.allowsTwo(g) {
+	if g == nil || g.Order() == OrderStopFirst || !j.allowsTwo(g, footprint.SharesNothing) {
 		return false
 	}
 	return g.Update.Canary > 0 || a.Pod == nil && g.HasRoutes()
 }
 
-// allowsTwo reports whether the group is a service with rolling updates, and has no port or data that only one instance may use.
-func (j *Job) allowsTwo(g *TaskGroup) bool {
+// allowsTwo reports whether the group is a service with rolling updates, and holds nothing that only one instance may use.
+func (j *Job) allowsTwo(g *TaskGroup, sharesNothing func(footprint.Task) bool) bool {
 	if j.Type != JobTypeService || g.Update == nil || g.Update.MaxParallel <= 0 {
 		return false
 	}
 	fixedPort := func(n *NetworkResource) bool { return n != nil && len(n.ReservedPorts) > 0 }
-	usesNode := func(t *Task) bool { return t == nil || t.Config["network_mode"] == "host" || writesOutside(t) }
+	usesNode := func(t *Task) bool { return t == nil || !sharesNothing(g.FootprintOf(t)) }
 	keepsDisk := g.EphemeralDisk != nil && (g.EphemeralDisk.Sticky || g.EphemeralDisk.Migrate)
 	if g.Stateful != nil || g.Gang != nil || keepsDisk || slices.ContainsFunc(g.Networks, fixedPort) || slices.ContainsFunc(g.Tasks, usesNode) {
 		return false
@@ -59,13 +63,11 @@ func (j *Job) allowsTwo(g *TaskGroup) bool {
 	return !slices.ContainsFunc(g.VolumeRequests(), func(r *VolumeRequest) bool { return !j.sharesVolume(g, r) })
 }
 
-// writesOutside reports whether a container mounts a path of its machine for writing.
-func writesOutside(t *Task) bool {
-	mounts, _ := t.Config["volumes"].([]any)
-	return slices.ContainsFunc(mounts, func(mount any) bool {
-		text, _ := mount.(string)
-		parts := strings.Split(text, ":")
-		readOnly := len(parts) > 2 && slices.Contains(strings.Split(parts[2], ","), "ro")
-		return strings.HasPrefix(text, "/") && len(parts) > 1 && !readOnly
-	})
+// FootprintOf describes one of the group's tasks to package footprint.
+func (g *TaskGroup) FootprintOf(t *Task) footprint.Task {
+	task := footprint.Task{Driver: t.Driver, Config: t.Config, User: t.User}
+	if len(g.Networks) > 0 && g.Networks[0] != nil {
+		task.Network = g.Networks[0].Mode
+	}
+	return task
 }

@@ -20,7 +20,7 @@ func (p *process) attachDeployment(out *reconcile.Output) {
 	if p.deployment == nil {
 		return
 	}
-	adds := p.sizeDeployment(out) || out.NewDeployment
+	adds := p.sizeDeployment(out) || out.NewDeployment || len(p.stopFirst) > 0
 	if out.NewDeployment && p.deployment.HasNoNodes() {
 		p.deployment, p.eval.DeploymentID = nil, "" // the deployment is created later, with its first instance
 		return
@@ -99,4 +99,11 @@ func (p *process) placeOldVersions(g *reconcile.Group) *reconcile.Group {
 		}
 	}
 	return &rest
+}
+
+// noteCramped takes a placement that has failed. If it is the first canary of an automatic order, the old instance may make room.
+func (p *process) noteCramped(want *reconcile.Place, g *model.TaskGroup) {
+	if want.Canary && g.Order() == model.OrderAuto && p.deployment.TaskGroups[g.Name].PlacedAllocs == 0 {
+		p.cramped = append(p.cramped, g.Name)
+	}
 }

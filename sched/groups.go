@@ -107,6 +107,7 @@ func (p *process) placeAnywhere(g *reconcile.Group, a *ask, out *model.PlanGroup
 			}
 		case want.SpareAfter > 0 || want.Optional: // the old instance keeps running, so this is not reported as a failure
 		default:
+			p.noteCramped(want, g.Group)
 			failures++
 			if failures == 1 {
 				failed = want.Index

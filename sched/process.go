@@ -16,6 +16,16 @@ import (
 // evaluation, as its status, failed groups and queued counts. The state is not modified, and the caller owns the
 // plan.
 func Process(state State, eval *model.Evaluation, env Env) Result {
+	result, cramped := attempt(state, eval, env, nil)
+	if len(cramped) > 0 && env.SkipsCanaries {
+		result, _ = attempt(state, eval, env, cramped)
+	}
+	return result
+}
+
+// attempt is Process, with the groups in stopFirst updated without canaries. It also returns the groups whose order is automatic,
+// and whose first canary has no room beside the old instances.
+func attempt(state State, eval *model.Evaluation, env Env, stopFirst []string) (result Result, cramped []string) {
 	done := *eval
 	done.Status, done.StatusDescription = model.EvalComplete, ""
 	done.FailedTGAllocs, done.QueuedAllocations = nil, map[string]int{}
@@ -27,7 +37,7 @@ func Process(state State, eval *model.Evaluation, env Env) Result {
 		state: state, env: env, eval: &done, ids: newIDSource(env.Seed, eval, state.Index()),
 		job: state.Job(eval.Namespace, eval.JobID).WithoutIdle(), allocs: state.AllocsByJob(eval.Namespace, eval.JobID),
 		budgets: disruption.NewLedger(state, env.Now), asks: map[askKey]*ask{}, filled: map[string]bool{},
-		sparesUsed: map[string]uint64{}, evicted: map[string]bool{}, displaced: map[[2]string]bool{},
+		sparesUsed: map[string]uint64{}, evicted: map[string]bool{}, displaced: map[[2]string]bool{}, stopFirst: stopFirst,
 	}
 	p.plan = &model.Plan{
 		EvalID: eval.ID, Namespace: eval.Namespace, JobID: eval.JobID, Priority: eval.Priority,
@@ -35,23 +45,23 @@ func Process(state State, eval *model.Evaluation, env Env) Result {
 	}
 	if p.job != nil && !known(p.job.Type) {
 		done.Status, done.StatusDescription = model.EvalFailed, "no scheduler for jobs of type "+p.job.Type
-		return Result{Plan: p.plan}
+		return Result{Plan: p.plan}, nil
 	}
 	if p.job != nil && !p.job.Stop {
 		if err := checkSize(p.job, state); err != nil {
 			done.Status = model.EvalFailed
 			done.StatusDescription = err.Error()
-			return Result{Plan: p.plan}
+			return Result{Plan: p.plan}, nil
 		}
 	}
 	if p.job.IsChild() && !p.job.Stop && p.job.ChildIsOver(p.allocs, state.EvalsByJob(eval.Namespace, eval.JobID)) {
 		done.StatusDescription = "this launch is over, and nothing of it runs again: launch job " + p.job.ParentID + " anew"
 		p.plan.JobVersion = p.job.Version
 		p.annotate(&reconcile.Output{})
-		return Result{Plan: p.plan}
+		return Result{Plan: p.plan}, nil
 	}
 	p.decide()
-	return Result{Plan: p.plan, Waits: p.ordinalWaits}
+	return Result{Plan: p.plan, Waits: p.ordinalWaits}, p.cramped
 }
 
 // maxSystemInstances limits the number of groups times the number of nodes for a system job, since the scheduler
@@ -102,6 +112,8 @@ type process struct {
 	displaced map[[2]string]bool
 	// deployment is the one that placements of the current job version join, or nil.
 	deployment *model.Deployment
+	// stopFirst is the argument of attempt, and cramped its result.
+	stopFirst, cramped []string
 	// waits holds the groups that are waiting for their dependencies.
 	waits        map[string]*readiness.Wait
 	deferred     bool     // a change is deferred by a dependency or a disruption budget
@@ -142,6 +154,7 @@ func (p *process) decide() {
 		InPlace: p.stillFeasible, Targets: p.targets, Rate: p.rate, Free: p.board.Free, Waits: readiness.Kinds(p.waits),
 		Deployment: p.env.Deployment, NewID: p.ids.next, Pulls: p.env.Pulls, Tied: p.tied,
 		LacksPermission: p.lacksPermission, ChecksImages: p.env.ChecksImages, Dependents: p.env.Dependents, Resizes: p.resizes,
+		StopFirst: p.stopFirst,
 	})
 	p.bookResizes(out)
 	p.setDeployment(out)
@@ -159,6 +172,9 @@ func (p *process) decide() {
 	p.block()
 	p.describeOrdinalWaits(out)
 	p.annotate(out)
+	if len(p.stopFirst) > 0 && p.eval.StatusDescription == "" {
+		p.eval.StatusDescription = model.EvalDescStopsFirst
+	}
 	p.warn()
 }
 

@@ -566,7 +566,7 @@ func buildJob(id string, args map[string]string, input string) *model.Job {
 	}
 	if has(args, "max_parallel") {
 		g.Update = &model.UpdateStrategy{MaxParallel: number(args, "max_parallel", 1), MinHealthyTime: wait(args, "min_healthy"),
-			Canary: number(args, "canary", 0), Stagger: wait(args, "stagger"), OnDelete: has(args, "on_delete")}
+			Canary: number(args, "canary", 0), Stagger: wait(args, "stagger"), OnDelete: has(args, "on_delete"), Order: args["order"]}
 	}
 	if has(args, "stop_on_client_after") {
 		g.Disconnect = model.NewDisconnectStrategy()

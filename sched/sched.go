@@ -72,6 +72,8 @@ type Env struct {
 	Deployment *model.Deployment
 	// Pulls makes an update wait until nodes have pulled its images. Dry runs leave it unset, to show what happens after the pull.
 	Pulls bool
+	// SkipsCanaries is set if a plan can take the canaries out of a deployment, which needs the newest feature level.
+	SkipsCanaries bool
 	// Memory holds buffers for reuse by successive calls, never by two at once. If it is nil, new ones are
 	// allocated. It does not affect the result.
 	Memory *rank.Pool

@@ -166,6 +166,7 @@ func (w *world) newEval(jobID, trigger string) *model.Evaluation {
 func (w *world) process(e *model.Evaluation) *model.Plan {
 	return sched.Process(w, e, sched.Env{
 		Now: w.now, Restored: w.restored, Seed: w.seed, Config: w.config, Deployment: w.deployed[e.JobID], Memory: w.memory,
+		SkipsCanaries: true,
 	}).Plan
 }
 

@@ -48,7 +48,9 @@ func containerNode(name string) *model.Node {
 	address := model.NodeNetworkAddress{Family: "ipv4", Alias: "default", Address: "127.0.0.1"}
 	n.NodeResources.NodeNetworks = []*model.NodeNetworkResource{{Mode: "host", Addresses: []model.NodeNetworkAddress{address}}}
 	n.NodeResources.MinDynamicPort, n.NodeResources.MaxDynamicPort = 20000, 21000
-	n.Drivers["docker"] = &model.DriverInfo{Detected: true, Healthy: true}
+	for _, driver := range []string{"docker", "exec"} {
+		n.Drivers[driver] = &model.DriverInfo{Detected: true, Healthy: true}
+	}
 	return n
 }
 
@@ -85,7 +87,7 @@ func web(code string) *model.Job {
 	j := worker("web", code)
 	g, template := j.TaskGroups[0], model.NewTemplate()
 	template.DestPath, template.EmbeddedTmpl = "secrets/env", `{{ with nomadVar "`+secretPath+`" }}{{ .key }}{{ end }}`
-	g.Tasks[0].Templates = []*model.Template{template}
+	g.Tasks[0].Driver, g.Tasks[0].Templates = "exec", []*model.Template{template}
 	g.Networks = []*model.NetworkResource{{DynamicPorts: []model.Port{{Label: "http"}}}}
 	g.Services = []*model.Service{{Name: "web", PortLabel: "http", Routes: []*model.Route{{Hosts: []string{"shop.localhost"}, Path: "/"}}}}
 	return j

@@ -14,16 +14,7 @@ import (
 
 // Footprint returns what a task needs access to on its node, such as the host network, devices, paths and capabilities.
 func Footprint(g *model.TaskGroup, t *model.Task) footprint.Footprint {
-	return footprint.Of(FootprintTask(g, t))
-}
-
-// FootprintTask converts a task to the input of footprint.Of, which determines the host access that the task needs.
-func FootprintTask(g *model.TaskGroup, t *model.Task) footprint.Task {
-	task := footprint.Task{Driver: t.Driver, Config: t.Config, User: t.User}
-	if len(g.Networks) > 0 && g.Networks[0] != nil {
-		task.Network = g.Networks[0].Mode
-	}
-	return task
+	return footprint.Of(g.FootprintOf(t))
 }
 
 // admitsTasks checks the namespace's driver and network restrictions against the drivers and networks that the tasks effectively use.

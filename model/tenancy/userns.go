@@ -41,7 +41,7 @@ func UserNamespaceProblem(g *model.TaskGroup, t *model.Task) string {
 	if t.InPod() {
 		return "a task in a pod of another runtime cannot have a user namespace: remove runtime (runtimeClassName)"
 	}
-	conflicts := footprint.UserNamespaceConflicts(FootprintTask(g, t))
+	conflicts := footprint.UserNamespaceConflicts(g.FootprintOf(t))
 	for _, id := range slices.Concat(strings.Split(t.User, ":"), footprint.Texts(t.Config["group_add"]), footprint.Texts(t.Config["fs_group"])) {
 		if n, _ := strconv.ParseFloat(id, 64); n > maxMappedID { // a number from JSON may have an exponent
 			conflicts = append(conflicts, fmt.Sprintf("the user or group %.0f, because its IDs end at %d", n, maxMappedID))

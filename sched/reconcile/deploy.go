@@ -36,6 +36,10 @@ func (r *reconciler) deploy(byGroup map[string][]*model.Allocation) {
 			r.awaitImages(byGroup)
 		}
 	}
+	for _, group := range r.in.StopFirst {
+		r.deployment = r.deployment.Copy()
+		r.deployment.SkipCanaries(group)
+	}
 	if r.deployment.Active() {
 		r.out.Deployment = r.deployment
 	}

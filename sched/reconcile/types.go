@@ -62,6 +62,8 @@ type Input struct {
 	// Deployment is the job's newest one, or nil. NewID returns the id for a new deployment.
 	Deployment *model.Deployment
 	NewID      func() string
+	// StopFirst names the groups that do without the canaries of their deployment.
+	StopFirst []string
 	// Pulls makes an update wait until nodes have pulled its images.
 	Pulls bool
 	// ChecksImages extends that to images whose names stay the same, because nodes check them against rules of the namespace.

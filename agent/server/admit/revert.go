@@ -18,7 +18,9 @@ import (
 
 // revertCode makes a revert do for one job what a rollback does for an app. It returns warnings about what it cannot do.
 func revertCode(ctx context.Context, snap *state.Snapshot, c *fsm.RevertJob, target *model.Job) (warnings []string) {
-	c.KeepCounts = !countsAwaitPromotion(snap, target)
+	job := snap.Job(target.Namespace, target.ID)
+	d := seq.Find(snap.DeploymentsByJob(job.Namespace, job.ID), func(d *model.Deployment) bool { return d.IsOf(job) })
+	c.KeepCounts = !d.CountsAwaitPromotion(job, target)
 	return revertValues(ctx, snap, c, target)
 }
 
@@ -76,14 +78,4 @@ func checkRevert(snap *state.Snapshot, c *fsm.RevertJob, now, target *model.Job,
 	}
 	text := fmt.Sprintf("version %d lacks the setting of %s", target.Version, strings.Join(seq.Map(lost, apps.Describe), ", "))
 	return []string{text + ": set it again with steppe domain or steppe db attach"}, nil
-}
-
-// countsAwaitPromotion reports whether the present version has a lower count than an earlier one, which has not taken effect.
-func countsAwaitPromotion(snap *state.Snapshot, earlier *model.Job) bool {
-	job := snap.Job(earlier.Namespace, earlier.ID)
-	d := seq.Find(snap.DeploymentsByJob(job.Namespace, job.ID), func(d *model.Deployment) bool { return d.IsOf(job) })
-	return d != nil && slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool {
-		was := earlier.Group(g.Name)
-		return was != nil && g.Count < was.Count && d.TaskGroups[g.Name].NeedsPromotion()
-	})
 }

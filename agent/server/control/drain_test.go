@@ -45,7 +45,7 @@ func (s *drainStage) node(i int, memory int64) {
 	s.Must(&fsm.RegisterNode{Node: &model.Node{
 		ID: testID(i), Name: fmt.Sprint("n", i), Datacenter: "dc1", NodePool: model.DefaultNodePool, Status: model.NodeStatusReady,
 		Attributes: map[string]string{"driver.mock_driver": "1"},
-		Drivers:    map[string]*model.DriverInfo{"mock_driver": {Detected: true, Healthy: true}},
+		Drivers:    map[string]*model.DriverInfo{"mock_driver": {Detected: true, Healthy: true}, "exec": {Detected: true, Healthy: true}},
 		NodeResources: &model.NodeResources{
 			Cpu: model.NodeCpuResources{CpuShares: 100_000}, Memory: model.NodeMemoryResources{MemoryMB: memory},
 			Disk: model.NodeDiskResources{DiskMB: 1 << 20},

@@ -18,7 +18,7 @@ func newSite(t *testing.T, change func(*model.TaskGroup)) *drainStage {
 	g.Name, g.Count, g.Migrate.MinHealthyTime = "g", 1, 5*time.Second
 	g.Services = []*model.Service{{Name: "site", Provider: "nomad", Routes: []*model.Route{{Hosts: []string{"site.test"}}}}}
 	task := model.NewTask(g)
-	task.Name, task.Driver, task.Resources.CPU, task.Resources.MemoryMB = "t", "mock_driver", 10, 100
+	task.Name, task.Driver, task.Resources.CPU, task.Resources.MemoryMB = "t", "exec", 10, 100
 	g.Tasks, j.TaskGroups = append(g.Tasks, task), append(j.TaskGroups, g)
 	if change != nil {
 		change(g)

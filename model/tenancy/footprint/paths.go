@@ -21,20 +21,28 @@ func IsSystemPath(name string) bool {
 
 // DataPaths returns the host paths that a container mounts for writing, apart from system paths. They may contain ${...}.
 func DataPaths(t Task) []string {
+	return slices.DeleteFunc(writtenSources(t), func(source string) bool { return !IsNodePath(source) || IsSystemPath(source) })
+}
+
+// writtenSources returns the sources of a container's mounts, except those that are read-only or of a type that has no path.
+func writtenSources(t Task) (sources []string) {
 	if Driver(t.Driver) != Container {
 		return nil
 	}
-	var sources []string
 	for _, volume := range Texts(t.Config["volumes"]) {
 		parts := strings.Split(volume, ":")
-		if len(parts) == 2 || len(parts) > 2 && !slices.Contains(strings.Split(parts[2], ","), "ro") {
+		hasSource := len(parts) > 1 || strings.HasPrefix(volume, "${")
+		readOnly := len(parts) > 2 && slices.Contains(strings.Split(parts[2], ","), "ro")
+		if hasSource && !readOnly {
 			sources = append(sources, path.Clean(parts[0]))
 		}
 	}
 	for _, item := range slices.Concat(items(t.Config["mount"]), items(t.Config["mounts"])) {
-		if block, _ := asBlock(item); text(block["type"]) == "bind" && block["readonly"] != true {
+		block, _ := asBlock(item)
+		kind := text(block["type"])
+		if mayBind := kind == "bind" || strings.Contains(kind, "${"); mayBind && text(block["readonly"]) != "true" {
 			sources = append(sources, path.Clean(text(block["source"])))
 		}
 	}
-	return slices.DeleteFunc(sources, func(source string) bool { return !IsNodePath(source) || IsSystemPath(source) })
+	return sources
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
-	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/model/verdict"
 )
@@ -75,7 +74,7 @@ func (c *Change) reachesFurther() string {
 func machineAccess(job *model.Job) (settings []string) {
 	for _, g := range job.TaskGroups {
 		for _, t := range g.Tasks {
-			for _, take := range footprint.Of(tenancy.FootprintTask(g, t)).Takes {
+			for _, take := range footprint.Of(g.FootprintOf(t)).Takes {
 				if !take.Implied && slices.Contains([]footprint.Kind{footprint.Machine, footprint.Paths, footprint.Devices, footprint.Processes}, take.Kind) {
 					settings = append(settings, take.Setting)
 				}

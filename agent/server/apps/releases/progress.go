@@ -159,6 +159,9 @@ func (p *pass) judge(id string) (bool, *failure) {
 	if p.Status == apps.TakingBack && len(kept) == 0 && !seq.Any(p.snap.AllocsByJob(job.Namespace, job.ID), serves) {
 		p.say("%s is down until its earlier version has started again", id)
 	}
+	if p.stopsFirst(job) {
+		p.say("%s: %s", id, model.EvalDescStopsFirst)
+	}
 	d, listens := deploymentOf(p.snap, job), p.listening(job, live)
 	if d != nil && d.Status == model.DeploymentSuccessful {
 		f := p.crashWhileWaiting(job, current, live)
@@ -326,6 +329,13 @@ func (p *pass) evaluating(job *model.Job) bool {
 	})
 }
 
+// stopsFirst reports whether the scheduler has found no room for a canary of the job's present version, and does without.
+func (p *pass) stopsFirst(job *model.Job) bool {
+	return seq.Any(p.snap.EvalsByJob(job.Namespace, job.ID), func(e *model.Evaluation) bool {
+		return e.ModifyIndex > job.JobModifyIndex && e.StatusDescription == model.EvalDescStopsFirst
+	})
+}
+
 // unplaced returns the groups for which the scheduler's last word is that it has no node, and since when that is so.
 func (p *pass) unplaced(job *model.Job) (missing map[string]*model.AllocationMetric, since int64) {
 	last := &model.Evaluation{ModifyIndex: job.JobModifyIndex}
@@ -342,18 +352,17 @@ func (p *pass) unplaced(job *model.Job) (missing map[string]*model.AllocationMet
 	return missing, last.CreateTime
 }
 
-// placement handles a group that has no new instance for lack of a node. If its order is automatic, the old instance makes room.
-// The scheduler stops that one only if the new one then fits.
+// placement handles a group that has no new instance for lack of a node. A release that is taken back does not wait for room
+// for canaries, also if its file asks for them.
 func (p *pass) placement(job *model.Job, live []*model.Allocation) *failure {
 	missing, since := p.unplaced(job)
 	for _, group := range seq.SortedKeys(missing) {
 		if hasGroup(live, group) {
 			continue
 		}
-		d, u := deploymentOf(p.snap, job), job.DeploymentStrategy(job.Group(group))
-		if d.Active() && slices.Contains(d.UnpromotedGroups(), group) && (u.Order == model.OrderAuto || p.Status == apps.TakingBack) {
+		if d := deploymentOf(p.snap, job); p.Status == apps.TakingBack && d.Active() && slices.Contains(d.UnpromotedGroups(), group) {
 			p.add(&fsm.SkipCanaries{ID: d.ID, Group: group, Eval: p.eval(job, model.TriggerDeployment)})
-			p.say("no room for a second instance of %s: the old one stops first, if the new one then fits", job.ID)
+			p.say("%s: %s", job.ID, model.EvalDescStopsFirst)
 			continue
 		}
 		settled := p.now.Add(-placementGrace).UnixNano()

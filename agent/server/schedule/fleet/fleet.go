@@ -32,6 +32,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/place"
@@ -90,6 +91,7 @@ func (b *Basis) Env(eval *model.Evaluation, now time.Time) sched.Env {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%s/%d", eval.ID, b.Snapshot.Index())
 	env := sched.Env{Now: now, Seed: h.Sum64(), Config: b.Snapshot.SchedulerConfig()}
+	env.SkipsCanaries = b.Snapshot.FeatureLevel() >= feature.Newest
 	env.Dependents = b.StoppingDependents(eval.Namespace, eval.JobID)
 	if job := b.Snapshot.Job(eval.Namespace, eval.JobID); job != nil {
 		env.Overrides = tenancy.Overrides(b.Snapshot.Namespace(job.Namespace), b.Snapshot.NodePool(job.NodePool))

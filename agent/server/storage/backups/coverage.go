@@ -22,7 +22,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/model/verdict"
 )
@@ -60,7 +59,7 @@ func running(snap *state.Snapshot) iter.Seq2[*model.Allocation, *model.TaskGroup
 
 func dataPaths(g *model.TaskGroup) (out []string) {
 	for _, t := range g.Tasks {
-		out = append(out, footprint.DataPaths(tenancy.FootprintTask(g, t))...)
+		out = append(out, footprint.DataPaths(g.FootprintOf(t))...)
 	}
 	return out
 }
