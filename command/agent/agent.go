@@ -158,17 +158,18 @@ func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
 	for _, w := range append(ignored, warnings...) {
 		logs.Logger().Warn(w)
 	}
-	a, err := agent.New(cfg, logs)
-	if err != nil {
-		return err
-	}
-	o.Say("Steppe v%s agent: region %s, datacenter %s, roles %s", version.Number, cfg.Region, cfg.Datacenter, roles(cfg))
+	// A signal before this only ends ctx, which takes a moment. So there must be time between here and the look at ctx in serve.
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 	if upgrade.OnTrial() {
 		signal.Notify(signals, upgrade.StopSignal)
 	}
 	defer signal.Stop(signals)
+	a, err := agent.New(cfg, logs)
+	if err != nil {
+		return err
+	}
+	o.Say("Steppe v%s agent: region %s, datacenter %s, roles %s", version.Number, cfg.Region, cfg.Datacenter, roles(cfg))
 	p := &process{run: r, cfg: cfg, logs: logs, out: out, signals: signals, hangups: hangups}
 	return p.serve(ctx, a)
 }
