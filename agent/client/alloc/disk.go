@@ -2,6 +2,7 @@ package alloc
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -67,12 +68,18 @@ func (p *startPlan) takeDisk(ctx context.Context, from *model.DiskSource) error 
 	r.post(event{task: p.index, note: task.SetupEvent(time.Now(), words)})
 	for ctx.Err() == nil {
 		err := r.deps.FetchDisk(ctx, r.id, from.AllocID, func(in io.Reader) error { return volume.ReadDisk(in, r.dir.Path(), g) })
-		if model.CodeOf(err) != model.CodeUnavailable {
+		if !isAway(err) {
 			return err
 		}
 		wake.Sleep(ctx, retryPause) // retry until the disk's node answers or is removed
 	}
 	return ctx.Err()
+}
+
+// isAway reports whether a transfer has failed because the other node could not be reached, or has lost its server meanwhile.
+// It then cancels what it was sending.
+func isAway(err error) bool {
+	return model.CodeOf(err) == model.CodeUnavailable || errors.Is(err, context.Canceled)
 }
 
 // WriteDisk waits for the allocation to end, and then streams its ephemeral disk to w for another node.

@@ -105,12 +105,12 @@ func (p *startPlan) take(ctx context.Context, target written.Target, patient boo
 	began, told := time.Now(), false
 	for {
 		err := p.takeOnce(ctx, ask, target)
-		isInUse, isAway := model.CodeOf(err) == model.CodeConflict, model.CodeOf(err) == model.CodeUnavailable
+		isInUse := model.CodeOf(err) == model.CodeConflict
 		isLate := time.Since(began) > waitNotice
 		switch {
-		case !isInUse && !isAway:
+		case ctx.Err() != nil || !isInUse && !isAway(err):
 			return err
-		case isAway && isLate && !ask.Patient:
+		case isAway(err) && isLate && !ask.Patient:
 			p.say(fmt.Sprintf("Starting without what earlier instances may have written to %s: %v", target.Path, err))
 			return nil
 		case isLate && !told:

@@ -32,7 +32,8 @@ func TestMovingDiskWaitsForItsNode(t *testing.T) {
 	awaitStarts := func(want int) {
 		s.Await(fmt.Sprintf("the disk has %d starts", want), Patience, func() error {
 			if text, _ := os.ReadFile(seen); strings.Count(string(text), "start") != want {
-				return fmt.Errorf("it has %q", text)
+				status, _ := server.CLI("job", "status", "cache")
+				return fmt.Errorf("it has %q:\n%s", text, status)
 			}
 			return nil
 		})
