@@ -54,8 +54,15 @@ func (v *view) editDeclarers(job *msg.CatalogJob, edit func([]*msg.CatalogJob) [
 func (n *nameView) addTo(u *msg.CatalogUpdate) { u.Jobs = slices.Collect(maps.Values(n.jobs)) }
 
 // networksOf returns those on which a service's bare name resolves, or nil for all.
-func (v *view) networksOf(name plugins.ServiceName) []string {
+func (v *view) networksOf(name plugins.ServiceName, s *service) []string {
 	jobs := v.names.declarers[name]
+	if len(jobs) == 0 { // a name with a ${...} is known only from its instances
+		for _, id := range seq.SortedKeys(s.endpoints) {
+			if job := v.names.jobs[model.NamespacedID{Namespace: name.Namespace, ID: s.endpoints[id].JobID}]; job != nil && job.Networks != nil {
+				seq.AddOnce(&jobs, job)
+			}
+		}
+	}
 	switch {
 	case v.policy.boundaries == nil, slices.ContainsFunc(jobs, func(job *msg.CatalogJob) bool { return job.Networks == nil }):
 		return nil

@@ -25,6 +25,8 @@ func TestNamesFollowTheirJobs(t *testing.T) {
 	expect(&msg.CatalogUpdate{Addresses: address}, "[]")
 	expect(&msg.CatalogUpdate{Addresses: address, Boundaries: &reach.Boundaries{Open: []string{"Shop"}, Domains: []reach.Domain{{Namespace: "Shop"}}}}, "[*]")
 	expect(&msg.CatalogUpdate{Jobs: jobs("shop_default")}, "[shop_default]")
+	ofInstance := []*msg.CatalogEndpoint{{Namespace: "shop", Name: "api-2", ID: "a", JobID: "api"}}
+	expect(&msg.CatalogUpdate{Endpoints: ofInstance}, "[shop_default]")
 	expect(&msg.CatalogUpdate{Jobs: jobs()}, "[]")
 	if zones := v.update(true, time.Now()).Zones; len(zones) != 1 || zones[0].Name != "shop" || !zones[0].Open {
 		t.Errorf("got the zones %+v", zones)

@@ -207,7 +207,7 @@ func (v *view) endpoints(name plugins.ServiceName, s *service) map[string]*msg.C
 func (v *view) describe(name plugins.ServiceName, s *service) *plugins.Service {
 	out := &plugins.Service{ServiceName: name, Address: s.addresses[""], Instances: maps.Clone(s.addresses), Unused: s.unused}
 	delete(out.Instances, "")
-	out.Networks = v.networksOf(name)
+	out.Networks = v.networksOf(name, s)
 	endpoints := v.endpoints(name, s)
 	best := v.bestRanks(endpoints)
 	for _, id := range seq.SortedKeys(endpoints) {
