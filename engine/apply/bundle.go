@@ -34,7 +34,7 @@ type Bundle struct {
 	images  *ImageIndex
 	network *networkIndex
 	storage *storageIndex
-	skipped []string // files of a directory that are of no known kind
+	skipped []convert.Source // files of a directory that are of no known kind
 }
 
 // Parsed returns the jobs, which the caller may change until they are planned.
@@ -239,7 +239,7 @@ func (b *Bundle) add(o *Session, files *FileOptions, path string, named bool) er
 		return model.Errorf(model.CodeInvalid, "%s: %s", path, other)
 	}
 	o.note("%s: skipped: %s", path, other)
-	b.skipped = append(b.skipped, path)
+	b.skipped = append(b.skipped, source)
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/steppe-project/steppe/internal/seq"
@@ -37,15 +38,28 @@ func (s *Set) checkPrune() error {
 		mentioned[st.namespace] = mentioned[st.namespace] || st.Verb != VerbRemove && st.Verb != VerbKeep
 	}
 	for _, st := range s.steps {
-		switch {
-		case st.Verb != VerbRemove || st.hidden:
-		case len(s.bundle.skipped) > 0 && !s.options.Force:
+		if st.Verb != VerbRemove || st.hidden {
+			continue
+		}
+		switch doubtful := s.bundle.skippedWith(st.name); {
+		case doubtful != "" && !s.options.Force:
 			return model.Errorf(model.CodeConflict, "-prune would remove the %s, which may be in %s, a file that could not be read. "+
-				"Mend that file or move it away, or give -force. %s", st.What, s.bundle.skipped[0], NothingChanged)
-		case s.isNamedAfterDirectory() && st.namespace != "" && !mentioned[st.namespace]:
+				"Mend that file or move it away, or give -force. %s", st.What, doubtful, NothingChanged)
+		case s.isNamedAfterDirectory() && st.kind == "job" && !mentioned[st.namespace]:
 			return model.Errorf(model.CodeConflict, "-prune would remove the %s, a namespace that these files do not mention, and it may come from "+
 				"another directory of this name. If it was theirs, give -set %s. %s", st.What, s.options.Set, NothingChanged)
 		}
 	}
 	return nil
+}
+
+// skippedWith returns a skipped file that may have been meant to describe an object, or "". Other programs' YAML and JSON often
+// lie beside the jobs, so such a file counts only if it is empty or has the object's name.
+func (b *Bundle) skippedWith(name string) string {
+	for _, file := range b.skipped {
+		if hasEnding(file.Name, ".hcl") || len(bytes.TrimSpace(file.Data)) == 0 || bytes.Contains(file.Data, []byte(name)) {
+			return file.Name
+		}
+	}
+	return ""
 }

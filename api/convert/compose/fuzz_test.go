@@ -47,7 +47,7 @@ func TestGrowthIsRefused(t *testing.T) {
 	}
 	inProject(t, map[string]string{
 		"doubling.env": doubling,
-		"large.env":    "A=" + strings.Repeat("x", 500_000) + "\n",
+		"large.env":    "A=" + strings.Repeat("x", 200_000) + "\n",
 		"c.yaml":       "services:\n  a:\n    image: x\n    command: " + strings.Repeat("$A", 5000) + "\n",
 	})
 	contains(t, outcome(t, convert.Options{EnvFiles: []string{"doubling.env"}}, "c.yaml"), "error doubling.env:", "adds more than 16 MiB")
