@@ -19,7 +19,7 @@ func Node(dice *rand.Rand, i int, id, secret string) *model.Node {
 	}
 	n := &model.Node{
 		ID: id, SecretID: secret, Name: "n" + strconv.Itoa(i), Datacenter: "dc1", NodePool: pool,
-		Attributes: map[string]string{"kernel.name": "linux", "driver.raw_exec": "1"},
+		Attributes: map[string]string{"kernel.name": "linux", "driver.exec": "1"},
 		Meta:       map[string]string{"color": []string{"red", "blue"}[dice.IntN(2)]},
 		NodeResources: &model.NodeResources{
 			Cpu:            model.NodeCpuResources{CpuShares: 1500 + 500*dice.Int64N(6), TotalCpuCores: 4},
@@ -30,7 +30,7 @@ func Node(dice *rand.Rand, i int, id, secret string) *model.Node {
 				{Family: "ipv4", Alias: "default", Address: "10.0.0." + strconv.Itoa(i)},
 			}}},
 		},
-		Drivers: map[string]*model.DriverInfo{"raw_exec": {Detected: true, Healthy: true}},
+		Drivers: map[string]*model.DriverInfo{"exec": {Detected: true, Healthy: true}},
 	}
 	maps.Copy(n.Attributes, model.ReleaseAttributes())
 	return n

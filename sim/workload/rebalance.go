@@ -68,7 +68,7 @@ func wide(c *model.RebalanceConfig, at time.Time) *fsm.RegisterJob {
 	g.Migrate.MaxParallel, g.Migrate.MinHealthyTime = 1+c.MaxMoves%2, 2*time.Second
 	t := model.NewTask(g)
 	t.Name = "t0"
-	t.Driver = "raw_exec"
+	t.Driver = "exec"
 	t.KillTimeout = time.Second
 	t.Config = map[string]any{"command": "/bin/sleep"}
 	t.Resources.CPU, t.Resources.MemoryMB = 50, 16

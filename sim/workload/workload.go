@@ -128,7 +128,7 @@ func group(dice *rand.Rand, j *model.Job, name string) *model.TaskGroup {
 	g.RestartPolicy = &model.RestartPolicy{Attempts: 2, Interval: time.Minute, Delay: time.Second, Mode: model.RestartModeFail}
 	for i := range 1 + dice.IntN(2) {
 		t := model.NewTask(g)
-		t.Name, t.Driver = "t"+strconv.Itoa(i), "raw_exec"
+		t.Name, t.Driver = "t"+strconv.Itoa(i), "exec"
 		t.Config = map[string]any{"command": "/bin/sleep"}
 		t.KillTimeout = between(dice, 0, 3*time.Second)
 		t.Resources.CPU, t.Resources.MemoryMB = 100+100*dice.IntN(10), 64+64*dice.IntN(12)

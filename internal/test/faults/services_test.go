@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -309,12 +310,21 @@ func (s *shop) underLoad(work func()) {
 func (s *shop) sicken() time.Duration {
 	all, err := s.instances(s.nodes[0])
 	s.must(err)
-	url := "http://" + net.JoinHostPort(all[0].Address, fmt.Sprint(all[0].Port))
-	s.must(s.get(url+"/sick", nil))
+	tell := func(path string) { // only the nodes reach a dynamic port
+		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: s.dialerIn("n1")}}
+		s.must(must(client.Get("http://" + net.JoinHostPort(all[0].Address, fmt.Sprint(all[0].Port)) + path)).Body.Close())
+	}
+	tell("/sick")
 	took := s.agreed(s.nodes, 1)
-	s.must(s.get(url+"/well", nil))
+	tell("/well")
 	s.agreed(s.nodes, 2)
 	return took
+}
+
+func (s *shop) dialerIn(space string) func(context.Context, string, string) (net.Conn, error) {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		return inSpace("/run/netns/"+s.space(space), func() (net.Conn, error) { return new(net.Dialer).DialContext(ctx, network, address) })
+	}
 }
 
 // flush removes a machine's rules, and measures until they are back.
