@@ -11,8 +11,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/kubeapi/translate"
@@ -100,7 +100,7 @@ func nodeMetaChanges(next, current *corev1.Node) (map[string]*string, error) {
 }
 
 func labelProblem(key, value string) string {
-	if problems := append(validation.IsQualifiedName(key), validation.IsValidLabelValue(value)...); len(problems) > 0 {
+	if problems := append(content.IsLabelKey(key), content.IsLabelValue(value)...); len(problems) > 0 {
 		return fmt.Sprintf("%.80q: %s", key, problems[0])
 	}
 	return ""

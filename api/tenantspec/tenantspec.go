@@ -170,7 +170,9 @@ func namespaceOf(name string, src []byte) (*tenancy.Namespace, error) {
 	if err := decode(name, src, &f); err != nil {
 		return nil, err
 	}
-	n := &tenancy.Namespace{Name: f.Name, Description: f.Description, Quota: f.Quota, ReachesAll: f.ReachesAll, CloudMetadata: f.Metadata, PublicNames: f.PublicNames}
+	n := &tenancy.Namespace{
+		Name: f.Name, Description: f.Description, Quota: f.Quota, ReachesAll: f.ReachesAll, CloudMetadata: f.Metadata, PublicNames: f.PublicNames,
+	}
 	if f.Closed != nil {
 		n.Closed, n.Open = *f.Closed, !*f.Closed
 	}

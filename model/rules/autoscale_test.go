@@ -37,8 +37,8 @@ func scaledJob(t *testing.T, body string) *model.Job {
 
 func TestAutoscaling(t *testing.T) {
 	for body, want := range map[string]string{
-		`cpu = 70; memory = 150`:                                                               "",
-		`cpu = 70; metric "cpu" {task = "t"; average = 200}`:                                   "",
+		`cpu = 70; memory = 150`:                             "",
+		`cpu = 70; metric "cpu" {task = "t"; average = 200}`: "",
 		`metric "jobs:open" {port = "http"; path = "/m?a=b"; labels {q = "a"}; average = 0.5}`: "",
 		`min = 0; metric "queue" {query = "sum(q)"; value = 30}`:                               "",
 		`min = 0; schedule {days = ["fri-Mon"]; from = "22:00"; to = "6:00"; min = 2}`:         "",

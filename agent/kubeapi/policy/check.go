@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	registrationv1 "k8s.io/api/admissionregistration/v1"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -53,7 +54,7 @@ func (p *Policy) Check() field.ErrorList {
 		c.want(valid, spec.Child("paramKind"), k.APIVersion+" "+k.Kind, "must have an apiVersion and a kind")
 	}
 	for i, m := range s.MatchConditions {
-		c.want(len(validation.IsQualifiedName(m.Name)) == 0, spec.Child("matchConditions").Index(i).Child("name"), m.Name, "must be a qualified name")
+		c.want(len(content.IsLabelKey(m.Name)) == 0, spec.Child("matchConditions").Index(i).Child("name"), m.Name, "must be a qualified name")
 		compiles(spec.Child("matchConditions").Index(i).Child("expression"), m.Expression)
 	}
 	for i, v := range s.Variables {
@@ -61,7 +62,7 @@ func (p *Policy) Check() field.ErrorList {
 		compiles(spec.Child("variables").Index(i).Child("expression"), v.Expression)
 	}
 	for i, a := range s.AuditAnnotations {
-		c.want(len(validation.IsQualifiedName(a.Key)) == 0, spec.Child("auditAnnotations").Index(i).Child("key"), a.Key, "must be a qualified name")
+		c.want(len(content.IsLabelKey(a.Key)) == 0, spec.Child("auditAnnotations").Index(i).Child("key"), a.Key, "must be a qualified name")
 		compiles(spec.Child("auditAnnotations").Index(i).Child("valueExpression"), a.ValueExpression)
 	}
 	for i, v := range s.Validations {

@@ -83,7 +83,6 @@ func NewUsage(q *corev1.ResourceQuota) *Usage {
 
 func (u *Usage) add(name corev1.ResourceName, amount resource.Quantity, times int) {
 	if sum, limited := u.Used[name]; limited {
-		amount = amount.DeepCopy()
 		amount.Mul(int64(times))
 		sum.Add(amount)
 		u.Used[name] = sum
@@ -216,7 +215,7 @@ func totalOf(pod *corev1.PodSpec) corev1.ResourceRequirements {
 		lasting, most := corev1.ResourceList{}, corev1.ResourceList{}
 		for i, c := range slices.Concat(pod.InitContainers, pod.Containers) {
 			for name, amount := range of(c.Resources) {
-				sum := lasting[name].DeepCopy()
+				sum := lasting[name]
 				sum.Add(amount)
 				if i >= len(pod.InitContainers) || c.RestartPolicy != nil {
 					lasting[name] = sum

@@ -46,6 +46,7 @@ func (r *Reader) setPodStatus(pod *corev1.Pod, o *origin, a *model.Allocation) {
 		s.Message = r.causeOf(a)
 		s.Reason = choose(a.Overran(), "DeadlineExceeded", "")
 	case model.ClientUnknown:
+		//lint:ignore SA1019 No other phase is true of a pod whose node does not answer.
 		s.Phase, s.Reason = corev1.PodUnknown, "NodeLost"
 		s.Message = r.causeOf(a)
 	default:

@@ -5,9 +5,9 @@ import (
 	"maps"
 	"time"
 
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/model/kube"
@@ -128,7 +128,7 @@ func validLabels(metas ...map[string]string) map[string]string {
 	out := map[string]string{}
 	for _, meta := range metas {
 		for key, value := range meta {
-			if len(validation.IsQualifiedName(key)) == 0 && len(validation.IsValidLabelValue(value)) == 0 {
+			if len(content.IsLabelKey(key)) == 0 && len(content.IsLabelValue(value)) == 0 {
 				out[key] = value
 			}
 		}

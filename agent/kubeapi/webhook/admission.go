@@ -15,6 +15,7 @@ import (
 	registrationv1 "k8s.io/api/admissionregistration/v1"
 	authenticationv1 "k8s.io/api/authentication/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
@@ -93,7 +94,7 @@ func (h *Hook) Check(path *field.Path) field.ErrorList {
 		return append(errs, field.TooMany(path.Child("matchConditions"), len(h.conditions), maxConditions))
 	}
 	for i, compile := range h.conditions {
-		if name := h.MatchConditions[i].Name; len(validation.IsQualifiedName(name)) > 0 {
+		if name := h.MatchConditions[i].Name; len(content.IsLabelKey(name)) > 0 {
 			errs = append(errs, field.Invalid(path.Child("matchConditions").Index(i).Child("name"), name, "must be a qualified name"))
 		}
 		if _, err := compile(); err != nil {

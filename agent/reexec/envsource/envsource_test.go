@@ -24,17 +24,17 @@ func TestReadsEnvFilesAndJSON(t *testing.T) {
 func TestFailuresSayWhyAndShowNoValue(t *testing.T) {
 	t.Setenv("EARLIER", "planted-before")
 	for script, want := range map[string]string{
-		`true`:                               "none of the lines NAME=value",
-		`echo '# nothing'`:                   "none of the lines NAME=value",
-		`echo A=1; echo 'planted value'`:     "line 2",
-		`echo '{}'`:                          "printed no variable",
-		`echo A=1; echo 'B="planted'`:        "a quote before it is not closed",
-		`echo 'A=x$planted'`:                 "line 1",
-		`echo '{"A": planted}'`:              "not one JSON object",
-		`echo '{"data": {"A": "planted"}}'`:  `member "data"`,
-		`yes A=planted | head -c 100000000`:  "more than 256 KiB",
-		`set -x; KEY=planted-new; exit 3`:    "exit status 3",
-		`echo "denied: $EARLIER" >&2; false`: "denied: (hidden)",
+		`true`:                                                    "none of the lines NAME=value",
+		`echo '# nothing'`:                                        "none of the lines NAME=value",
+		`echo A=1; echo 'planted value'`:                          "line 2",
+		`echo '{}'`:                                               "printed no variable",
+		`echo A=1; echo 'B="planted'`:                             "a quote before it is not closed",
+		`echo 'A=x$planted'`:                                      "line 1",
+		`echo '{"A": planted}'`:                                   "not one JSON object",
+		`echo '{"data": {"A": "planted"}}'`:                       `member "data"`,
+		`yes A=planted | head -c 100000000`:                       "more than 256 KiB",
+		`set -x; KEY=planted-new; exit 3`:                         "exit status 3",
+		`echo "denied: $EARLIER" >&2; false`:                      "denied: (hidden)",
 		`echo A=planted-new; echo no planted-new here >&2; false`: "no (hidden) here",
 	} {
 		var log strings.Builder

@@ -41,7 +41,8 @@ func (q *Queries) routeList(ctx context.Context, r *msg.RouteQuery) (*msg.RouteL
 				list.Authority = string(authority.Certificate)
 			}
 			owners := sync.OnceValue(func() *routing.Owners { return ownersOf(snap) })
-			marked := seq.Map(slices.Collect(permitted(ctx, readJob, snap.Routes())), func(e *routing.Entry) *routing.Entry { return apps.MarkGenerated(snap, e) })
+			readable := slices.Collect(permitted(ctx, readJob, snap.Routes()))
+			marked := seq.Map(readable, func(e *routing.Entry) *routing.Entry { return apps.MarkGenerated(snap, e) })
 			for _, e := range routing.TakeGuards(marked) {
 				if visible(&r.QueryOptions, e.Namespace) && (r.JobID == "" || r.JobID == e.JobID) {
 					list.Routes = append(list.Routes, routeStatus(snap, e, &list.Nodes, owners))

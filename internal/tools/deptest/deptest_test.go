@@ -71,7 +71,7 @@ var rules = []rule{
 			"internal/peercred", "internal/sockpath", "drivers/shim", "drivers/entry", "drivers/oci", "drivers/container/image", "drivers/network/firewall",
 			"drivers/network/vip", "drivers/network/tunnel", "drivers/network/dns", "drivers/network/nat64",
 			"drivers/network/resolvconf", "drivers/storage/tree", "drivers/storage/untar", "internal/idrange", "internal/thread", "internal/wake",
-			"internal/cnb", "internal/compressed", "model/images"},
+			"internal/cnb", "internal/compressed", "internal/topdomain", "model/images"},
 		why: "drivers know their contract and the OS, not the house and not one another"},
 	{pkgs: "api/...", only: []string{"model", "api", "internal/textfile", "internal/hclmeter", "internal/hcltree", "internal/dockerfile", "internal/envfile",
 		"internal/confine"},

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"go/ast"
 	"go/build"
@@ -16,6 +17,9 @@ import (
 )
 
 const module = "github.com/steppe-project/steppe/"
+
+// moved has the present place of packages that the last release imported from elsewhere.
+var moved = map[string]string{"github.com/go-json-experiment/json": "encoding/json/v2"}
 
 // tree type-checks the declarations of one source tree. That takes a second, while compiling a release takes minutes.
 type tree struct {
@@ -52,7 +56,7 @@ func (t *tree) at(dir string) *tree {
 func (t *tree) Import(path string) (*types.Package, error) {
 	name, ours := strings.CutPrefix(path, module)
 	if !ours {
-		return t.others.Import(path)
+		return t.others.Import(cmp.Or(moved[path], path))
 	}
 	if p := t.packages[path]; p != nil {
 		return p, nil

@@ -1,5 +1,7 @@
 package defaults
 
+//lint:file-ignore SA1019 Clients still read and write serviceAccount.
+
 import corev1 "k8s.io/api/core/v1"
 
 const fileMode = 0o644

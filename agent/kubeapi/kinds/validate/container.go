@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/steppe-project/steppe/internal/optional"
@@ -106,7 +107,7 @@ func (c checker) fieldRef(ref *corev1.ObjectFieldSelector, more ...string) {
 	oneOf(c.at("apiVersion"), ref.APIVersion, "v1")
 	for _, prefix := range []string{"metadata.labels['", "metadata.annotations['"} {
 		if rest, ok := strings.CutPrefix(ref.FieldPath, prefix); ok && strings.HasSuffix(rest, "']") {
-			c.at("fieldPath").text(strings.ToLower(strings.TrimSuffix(rest, "']")), validation.IsQualifiedName)
+			c.at("fieldPath").text(strings.ToLower(strings.TrimSuffix(rest, "']")), content.IsLabelKey)
 			return
 		}
 	}
@@ -163,7 +164,7 @@ func isDevice(name corev1.ResourceName) bool {
 func (c checker) quantities(list corev1.ResourceList) {
 	for _, name := range seq.SortedKeys(list) {
 		c, amount := c.key(string(name)), list[name]
-		c.text(string(name), validation.IsQualifiedName)
+		c.text(string(name), content.IsLabelKey)
 		c.want(isOwnResource(name) || strings.Contains(string(name), "/"), name, "must be a standard resource for containers, or have a domain")
 		c.want(amount.Sign() >= 0, amount.String(), "must be greater than or equal to 0")
 		c.want(!isDevice(name) || amount.MilliValue()%1000 == 0, amount.String(), "must be an integer")

@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/validation"
 
@@ -45,7 +46,7 @@ func (c checker) service(s *corev1.ServiceSpec) {
 		c.at("port").port(p.Port)
 		c.at("protocol").protocol(p.Protocol)
 		c.at("targetPort").namedPort(p.TargetPort)
-		c.at("appProtocol").optional(optional.Value(p.AppProtocol), validation.IsQualifiedName)
+		c.at("appProtocol").optional(optional.Value(p.AppProtocol), content.IsLabelKey)
 	})
 	c.at("clusterIPs").each(len(s.ClusterIPs), func(c checker, i int) {
 		if s.ClusterIPs[i] != corev1.ClusterIPNone {
@@ -100,7 +101,7 @@ func (c checker) endpoints(o *corev1.Endpoints) {
 func (c checker) endpointPort(name string, protocol corev1.Protocol, application *string) {
 	c.at("name").optional(name, validation.IsDNS1123Label)
 	c.at("protocol").protocol(protocol)
-	c.at("appProtocol").optional(optional.Value(application), validation.IsQualifiedName)
+	c.at("appProtocol").optional(optional.Value(application), content.IsLabelKey)
 }
 
 func (c checker) endpointSlice(o *discoveryv1.EndpointSlice) {
@@ -116,7 +117,7 @@ func (c checker) endpointSlice(o *discoveryv1.EndpointSlice) {
 		c.at("hostname").optional(optional.Value(e.Hostname), validation.IsDNS1123Label)
 		c.at("nodeName").optional(optional.Value(e.NodeName), validation.IsDNS1123Subdomain)
 		hints := optional.Value(e.Hints)
-		c.at("hints", "forZones").each(len(hints.ForZones), func(c checker, i int) { c.optional(hints.ForZones[i].Name, validation.IsValidLabelValue) })
+		c.at("hints", "forZones").each(len(hints.ForZones), func(c checker, i int) { c.optional(hints.ForZones[i].Name, content.IsLabelValue) })
 		c.at("hints", "forNodes").each(len(hints.ForNodes), func(c checker, i int) { c.text(hints.ForNodes[i].Name, validation.IsDNS1123Subdomain) })
 	})
 	c.at("ports").each(len(o.Ports), func(c checker, i int) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/steppe-project/steppe/internal/lazy"
@@ -43,9 +44,9 @@ func (c checker) pod(s *corev1.PodSpec, claims []corev1.PersistentVolumeClaim) {
 	c.at("shareProcessNamespace").forbid(s.HostPID && optional.Value(s.ShareProcessNamespace), "it does not go with hostPID")
 	c.at("hostUsers").forbid(s.HostUsers != nil && !*s.HostUsers && (s.HostNetwork || s.HostPID || s.HostIPC), "false does not go with the host's namespaces")
 	c.at("readinessGates").each(len(s.ReadinessGates), func(c checker, i int) {
-		c.at("conditionType").text(string(s.ReadinessGates[i].ConditionType), validation.IsQualifiedName)
+		c.at("conditionType").text(string(s.ReadinessGates[i].ConditionType), content.IsLabelKey)
 	})
-	c.at("schedulingGates").each(len(s.SchedulingGates), func(c checker, i int) { c.text(s.SchedulingGates[i].Name, validation.IsQualifiedName) })
+	c.at("schedulingGates").each(len(s.SchedulingGates), func(c checker, i int) { c.text(s.SchedulingGates[i].Name, content.IsLabelKey) })
 	if s.Resources != nil {
 		c.at("resources").resources(s.Resources)
 	}
@@ -135,8 +136,8 @@ func (c checker) placement(s *corev1.PodSpec) {
 }
 
 func (c checker) toleration(t *corev1.Toleration) {
-	c.at("key").optional(t.Key, validation.IsQualifiedName)
-	c.at("value").optional(t.Value, validation.IsValidLabelValue)
+	c.at("key").optional(t.Key, content.IsLabelKey)
+	c.at("value").optional(t.Value, content.IsLabelValue)
 	oneOf(c.at("operator"), t.Operator, "", corev1.TolerationOpEqual, corev1.TolerationOpExists)
 	oneOf(c.at("effect"), t.Effect, "", corev1.TaintEffectNoSchedule, corev1.TaintEffectPreferNoSchedule, corev1.TaintEffectNoExecute)
 	c.at("operator").want(t.Key != "" || t.Operator == corev1.TolerationOpExists, t.Operator, "must be Exists if there is no key")
@@ -195,7 +196,7 @@ func (c checker) nodeTerm(t *corev1.NodeSelectorTerm, required bool) {
 			c.at("operator").want(false, r.Operator, "must be In, NotIn, Exists, DoesNotExist, Gt or Lt")
 		}
 		if required {
-			c.at("values").each(len(r.Values), func(c checker, i int) { c.optional(r.Values[i], validation.IsValidLabelValue) })
+			c.at("values").each(len(r.Values), func(c checker, i int) { c.optional(r.Values[i], content.IsLabelValue) })
 		}
 	})
 	c.at("matchFields").each(len(t.MatchFields), func(c checker, i int) {
@@ -217,7 +218,7 @@ func (c checker) podAffinity(a corev1.PodAffinity) {
 }
 
 func (c checker) podTerm(t *corev1.PodAffinityTerm) {
-	c.at("topologyKey").text(t.TopologyKey, validation.IsQualifiedName)
+	c.at("topologyKey").text(t.TopologyKey, content.IsLabelKey)
 	c.at("labelSelector").selector(t.LabelSelector)
 	c.at("namespaceSelector").selector(t.NamespaceSelector)
 	c.at("namespaces").each(len(t.Namespaces), func(c checker, i int) { c.text(t.Namespaces[i], validation.IsDNS1123Label) })

@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/steppe-project/steppe/internal/optional"
@@ -131,7 +132,7 @@ func (c checker) claim(s *corev1.PersistentVolumeClaimSpec) {
 }
 
 func (c checker) storageClass(o *storagev1.StorageClass) {
-	c.at("provisioner").text(strings.ToLower(o.Provisioner), validation.IsQualifiedName)
+	c.at("provisioner").text(strings.ToLower(o.Provisioner), content.IsLabelKey)
 	oneOf(c.at("reclaimPolicy"), optional.Value(o.ReclaimPolicy), corev1.PersistentVolumeReclaimDelete, corev1.PersistentVolumeReclaimRetain)
 	oneOf(c.at("volumeBindingMode"), optional.Value(o.VolumeBindingMode), storagev1.VolumeBindingImmediate, storagev1.VolumeBindingWaitForFirstConsumer)
 	c.at("allowedTopologies").each(len(o.AllowedTopologies), func(c checker, i int) {

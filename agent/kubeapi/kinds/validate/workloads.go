@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -132,7 +133,7 @@ func (c checker) failureRule(r *batchv1.PodFailurePolicyRule, pod *corev1.PodSpe
 			optional.Value(codes.ContainerName), "the pod has no such container")
 	}
 	c.at("onPodConditions").each(len(r.OnPodConditions), func(c checker, i int) {
-		c.at("type").text(string(r.OnPodConditions[i].Type), validation.IsQualifiedName)
+		c.at("type").text(string(r.OnPodConditions[i].Type), content.IsLabelKey)
 		oneOf(c.at("status"), r.OnPodConditions[i].Status, corev1.ConditionTrue, corev1.ConditionFalse, corev1.ConditionUnknown)
 	})
 }
