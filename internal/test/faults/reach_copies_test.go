@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/steppe-project/steppe/internal/test/tier"
@@ -34,7 +35,7 @@ func TestWhoReachesCopies(t *testing.T) {
 	}
 	targets := []closedTarget{
 		{"default", "shop-db", "5432", reach.App},
-		{"fork-copy--shop", "shop-db", "5432", reach.App},
+		{"fork-copy--shop", "shop-db", "5432", reach.Closed},
 		{"fork-copy--shop", "web", "80", reach.App},
 		{"preview-fix--site", "site", "80", reach.Closed},
 	}
@@ -42,7 +43,7 @@ func TestWhoReachesCopies(t *testing.T) {
 		f.answers("https://shop.apps.test", "3")
 		f.answers(fork, "3")
 		for _, target := range targets {
-			f.Await(target.namespace+"/"+target.job+" is closed", 3*Patience, func() error { return f.isClosedToAll(target) })
+			f.Await(target.namespace+"/"+target.job+" is closed", Patience, func() error { return f.isClosedToAll(target) })
 		}
 	}
 	check()
@@ -109,7 +110,7 @@ func (f *forked) isClosedToAll(target closedTarget) error {
 	if err != nil {
 		return err
 	}
-	if got := reach.Text(said); got != string(target.scope) {
+	if got, _, _ := strings.Cut(reach.Text(said), ";"); got != string(target.scope) { // its hosts follow
 		return fmt.Errorf("ps says %q, want %q", got, target.scope)
 	}
 	own := net.JoinHostPort(a.NetworkStatus.OwnAddresses()[0], target.port)
