@@ -84,7 +84,8 @@ func (s *stop) Run(ctx context.Context, o *base.IO, args []string) error {
 	})
 }
 
-// dependentsFirst moves each job behind those that depend on it. The scheduler lets a job wait only for dependents that are stopped already.
+// dependentsFirst moves each job behind those that depend on it. The scheduler lets a job wait only for dependents that are stopped already,
+// and a database can be deleted only after its apps.
 func dependentsFirst(jobs []*model.Job) (ordered []*model.Job) {
 	seen := map[*model.Job]bool{}
 	var add func(job *model.Job)
@@ -94,7 +95,8 @@ func dependentsFirst(jobs []*model.Job) (ordered []*model.Job) {
 		}
 		seen[job] = true
 		for i, other := range jobs {
-			if len(job.Dependents(slices.Values(jobs[i:i+1]), 1)) > 0 {
+			isAttached := other.Namespace == job.Namespace && slices.Contains(apps.DatabasesOf(other), job.ID)
+			if isAttached || len(job.Dependents(slices.Values(jobs[i:i+1]), 1)) > 0 {
 				add(other)
 			}
 		}

@@ -1,0 +1,15 @@
+package job
+
+import (
+	"testing"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+func TestDatabaseGoesAfterItsApp(t *testing.T) {
+	database := &model.Job{ID: "shop-db"}
+	app := &model.Job{ID: "shop", Settings: []*model.Setting{{Database: "shop-db"}}}
+	if got := dependentsFirst([]*model.Job{database, app}); got[0] != app || got[1] != database {
+		t.Errorf("%s goes before %s", got[0].ID, got[1].ID)
+	}
+}
