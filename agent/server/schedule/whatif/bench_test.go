@@ -51,9 +51,9 @@ func machine(i int) *model.Node {
 	return &model.Node{
 		ID: uuid.NewSHA1(uuid.Nil, []byte(fmt.Sprint(i))).String(), SecretID: uuid.NewSHA1(uuid.Nil, []byte(fmt.Sprint("s", i))).String(),
 		Name: fmt.Sprint("n", i), Datacenter: fmt.Sprint("dc", i%3), NodePool: model.DefaultNodePool, Status: model.NodeStatusReady,
-		SchedulingEligibility: model.NodeEligible, Attributes: map[string]string{"driver.raw_exec": "1"},
+		SchedulingEligibility: model.NodeEligible, Attributes: map[string]string{"driver.exec": "1"},
 		Meta:          map[string]string{"rack": fmt.Sprint("r", i/100)},
-		Drivers:       map[string]*model.DriverInfo{"raw_exec": {Detected: true, Healthy: true}},
+		Drivers:       map[string]*model.DriverInfo{"exec": {Detected: true, Healthy: true}},
 		ComputedClass: fmt.Sprint("v1:", i%3, "/", i/100),
 		NodeResources: &model.NodeResources{
 			Cpu: model.NodeCpuResources{CpuShares: 4000}, Memory: model.NodeMemoryResources{MemoryMB: 3000}, Disk: model.NodeDiskResources{DiskMB: 100_000},
@@ -71,7 +71,7 @@ func service(id string, count, memory int) *model.Job {
 	g.Spreads = nil
 	task := model.NewTask(g)
 	task.Name = "t"
-	task.Driver = "raw_exec"
+	task.Driver = "exec"
 	task.Config = map[string]any{"command": "/bin/true"}
 	task.Resources.CPU, task.Resources.MemoryMB = 100, memory
 	g.Tasks = append(g.Tasks, task)

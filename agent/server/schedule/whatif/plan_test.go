@@ -48,8 +48,8 @@ func (s *forecastStage) node(i int, memory int64) {
 	n := &model.Node{
 		ID: uuid.NewSHA1(uuid.Nil, []byte(fmt.Sprint(i))).String(), SecretID: uuid.NewSHA1(uuid.Nil, []byte(fmt.Sprint("s", i))).String(),
 		Name: fmt.Sprint("n", i), Datacenter: "dc1", NodePool: model.DefaultNodePool, Status: model.NodeStatusReady,
-		SchedulingEligibility: model.NodeEligible, Attributes: map[string]string{"driver.raw_exec": "1"},
-		Drivers: map[string]*model.DriverInfo{"raw_exec": {Detected: true, Healthy: true}},
+		SchedulingEligibility: model.NodeEligible, Attributes: map[string]string{"driver.exec": "1"},
+		Drivers: map[string]*model.DriverInfo{"exec": {Detected: true, Healthy: true}},
 		NodeResources: &model.NodeResources{
 			Cpu: model.NodeCpuResources{CpuShares: 4000}, Memory: model.NodeMemoryResources{MemoryMB: memory}, Disk: model.NodeDiskResources{DiskMB: 100_000},
 		},
@@ -69,7 +69,7 @@ func web(count, memory int, version string) *model.Job {
 	g.Update = nil
 	task := model.NewTask(g)
 	task.Name = "t"
-	task.Driver = "raw_exec"
+	task.Driver = "exec"
 	task.Config = map[string]any{"command": "/bin/true"}
 	task.Env = map[string]string{"V": version}
 	task.Resources.MemoryMB = memory
