@@ -130,7 +130,8 @@ func (x *explaining) noteName(from, to *end) {
 func (x *explaining) judgeMetadata(from, to *end, c *policy.Connection) {
 	const dnsPort = 53
 	b := x.boundaries()
-	if from.Instance == nil || b == nil || c.Port == dnsPort || slices.Contains(b.Metadata, from.namespace) || !x.isMetadata(from, to.Address) {
+	isKeptOut := from.Instance != nil && b != nil && !slices.Contains(b.Metadata, from.namespace)
+	if !isKeptOut || c.Port == dnsPort || !x.isMetadata(from, to.Address) {
 		return
 	}
 	c.From = policy.Verdict{Namespace: from.namespace, Name: from.name, Shut: fmt.Sprintf(
