@@ -107,7 +107,8 @@ func TestSeeds(t *testing.T) {
 		t.Errorf("%v were begun, updated, stopped in the order of dependencies: the check is idle", total.After)
 	}
 	for _, what := range []string{model.DeploymentSuccessful, model.DeploymentFailed, model.DeploymentCancelled, watch.NodeByNode,
-		"promoted", "reverted", "overran", "gangs", "disbanded", "budgets", "rebalanced", watch.Unknown, watch.Heard, watch.GivenUp} {
+		"promoted", "reverted", "overran", "gangs", "disbanded", "budgets", "rebalanced", watch.Unknown, watch.Heard, watch.GivenUp,
+		watch.RunAwaited} {
 		if n >= 60 && failures == 0 && total.Counts[what] < n/20 {
 			t.Errorf("only %d were %s: the check is idle", total.Counts[what], what)
 		}

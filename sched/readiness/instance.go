@@ -34,6 +34,19 @@ func (r *reader) meets(a *model.Allocation, job *model.Job, g *model.TaskGroup, 
 	return true, time.Time{}
 }
 
+// isOwed reports whether a sysbatch job's work on a node is in doubt, or was cut short. No other node does that work, so it counts
+// until the node has done it, or is deleted.
+func (r *reader) isOwed(a *model.Allocation, job *model.Job) bool {
+	if job.Type != model.JobTypeSysbatch || r.confirmed != nil || r.state.Node(a.NodeID) == nil {
+		return false
+	}
+	if !a.Terminal() {
+		return a.ClientStatus == model.ClientUnknown
+	}
+	cutShort := a.ClientStatus == model.ClientLost || a.DesiredStatus == model.DesiredEvict || a.DesiredDescription == reconcile.DescMigrating
+	return cutShort && a.JobVersion == job.Version
+}
+
 // outdated reports whether an instance would be replaced to run the job's present version.
 func outdated(a *model.Allocation, job *model.Job) bool {
 	return a.JobVersion != job.Version && reconcile.Changed(a.Job, job, a.TaskGroup)

@@ -13,7 +13,7 @@
 //   - Nothing is ever stopped because of a dependency.
 //   - The result is a pure function of the state and a time. If a dependency will be met just by time passing,
 //     Wait.At says when. In all other cases the result only changes when the job, a job it depends on, or their
-//     allocations change.
+//     allocations change, or a node is deleted.
 //
 // Example:
 //
@@ -42,6 +42,7 @@ type State interface {
 	Job(namespace, id string) *model.Job
 	// AllocsByJob returns all allocations of a job, each with its Job set.
 	AllocsByJob(namespace, id string) []*model.Allocation
+	Node(id string) *model.Node
 	// MayServe is false for the replica of a database.
 	MayServe(*model.Allocation) bool
 }
@@ -233,6 +234,9 @@ func (r *reader) count(job *model.Job, g *model.TaskGroup, condition string, pre
 	}
 	names := make(map[string]bool)
 	for _, a := range r.groupAllocs(job, g.Name) {
+		if condition == model.ConditionCompleted && r.isOwed(a, job) {
+			names[a.NodeID] = names[a.NodeID] || false
+		}
 		if a.ServerTerminal() || !system && a.Index() >= g.Count || !r.state.MayServe(a) {
 			continue
 		}

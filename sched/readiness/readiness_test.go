@@ -19,6 +19,7 @@ type world struct {
 }
 
 func (w *world) Job(_, id string) *model.Job                  { return w.jobs[id] }
+func (w *world) Node(id string) *model.Node                   { return &model.Node{ID: id} }
 func (w *world) MayServe(*model.Allocation) bool              { return true }
 func (w *world) AllocsByJob(_, id string) []*model.Allocation { return w.allocs[id] }
 func (w *world) add(a *model.Allocation) *model.Allocation {

@@ -30,11 +30,12 @@ func (r *reconciler) disconnected(g *model.TaskGroup, a *model.Allocation) bool 
 // irreplaceable reports whether an instance can only run on its current node. Marking it lost would gain nothing, and would
 // restart it when the node returns, or repeat work that it has finished meanwhile. What runs at most once is never repeated.
 func (r *reconciler) irreplaceable(g *model.TaskGroup, a *model.Allocation) bool {
-	hasOwnRule := r.in.Job.OnEveryNode() || apps.AtMostOnce(r.in.Job) || g.Gang != nil
-	if r.in.Tied == nil || hasOwnRule || a.NextAllocation != "" {
+	hasOwnRule := r.in.Job.Type == model.JobTypeSystem || apps.AtMostOnce(r.in.Job) || g.Gang != nil
+	stopsByItself := g.StopAfter() > 0 || groupOf(a, g).StopAfter() > 0
+	if hasOwnRule || stopsByItself || a.NextAllocation != "" {
 		return false
 	}
-	return g.StopAfter() == 0 && groupOf(a, g).StopAfter() == 0 && r.in.Tied(a, r.in.Job, g)
+	return r.in.Job.Type == model.JobTypeSysbatch || r.in.Tied != nil && r.in.Tied(a, r.in.Job, g)
 }
 
 // runsOn reports whether a stateful instance is presumed to run although its node is down, or has not reported since it

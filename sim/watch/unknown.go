@@ -15,6 +15,8 @@ const (
 	Unknown = "unknown"
 	Heard   = "heard again"
 	GivenUp = "given up in time"
+	// RunAwaited counts the sysbatch runs that became unknown without a disconnect block.
+	RunAwaited = "sysbatch awaited"
 )
 
 // unknowns holds the history of disconnected instances that the state does not record.
@@ -39,7 +41,8 @@ func (c *Watch) downs(before, after *model.Node) {
 }
 
 // unknown checks an allocation that enters or leaves the status unknown. It may enter it only if its node is down
-// and its group asks for that, or a volume ties it to that node. Such an allocation is not marked lost before lost_after has passed.
+// and its group asks for that, or a volume or its work ties it to that node.
+// Such an allocation is not marked lost before lost_after has passed.
 func (c *Watch) unknown(before, after *model.Allocation) {
 	if before == nil || before.ClientStatus == after.ClientStatus {
 		return
@@ -53,6 +56,8 @@ func (c *Watch) unknown(before, after *model.Allocation) {
 		}
 		switch {
 		case c.since(c.basis(after), func(s *state.Snapshot) bool { return policy(s, after).Keeps() }):
+		case after.Job.Type == model.JobTypeSysbatch:
+			c.unknowns.Seen[RunAwaited]++
 		case len(after.Volumes) > 0 && !after.Job.OnEveryNode():
 			c.seen[WriterAwaited]++
 		default:
@@ -76,7 +81,10 @@ func (c *Watch) givenUp(before, after *model.Allocation) {
 	}
 	since, down := c.unknowns.down[n.ID]
 	early := func(s *state.Snapshot) bool { // reports whether the policy still required waiting for the allocation
-		p := policy(s, after)
+		p, g := policy(s, after), s.Job(after.Namespace, after.JobID).Group(after.TaskGroup)
+		if after.Job.Type == model.JobTypeSysbatch && !p.Keeps() {
+			return g.StopAfter() == 0 && after.Job.Group(after.TaskGroup).StopAfter() == 0
+		}
 		return p.Keeps() && (p.LostAfter <= 0 || time.Duration(c.time-since) < p.LostAfter-time.Second)
 	}
 	free := func(s *state.Snapshot) bool { return !wanted(s, after) || !early(s) }

@@ -60,7 +60,7 @@ func (w *Dependencies) Name() string { return "dependents" }
 
 // Reads implements loop.Component.
 func (w *Dependencies) Reads() []state.Table {
-	return []state.Table{state.TableEvals, state.TableJobs, state.TableAllocs, state.TablePairs}
+	return []state.Table{state.TableEvals, state.TableJobs, state.TableAllocs, state.TablePairs, state.TableNodes}
 }
 
 // Reset implements loop.Component.
@@ -86,6 +86,12 @@ func (w *Dependencies) Observe(changes []state.Change) {
 			w.touch(jobKey{ID: row.JobID, Namespace: row.Namespace})
 		case *replica.Pair:
 			w.touch(jobKey{ID: row.Name, Namespace: row.Namespace})
+		case *model.Node:
+			if changes[i].After == nil { // a sysbatch job may have owed work there
+				for k := range w.byJob {
+					w.dirty[k] = true
+				}
+			}
 		}
 	}
 }
