@@ -261,7 +261,7 @@ func (x *tx) cancelReleaseCommands() {
 }
 
 // SkipCanaries lets a deployment replace a group's instances without starting canaries first. It fails with not_found or
-// invalid. No value.
+// invalid. No value. Only old logs have it: now the scheduler's plan does that.
 type SkipCanaries struct {
 	ID, Group string
 	Eval      *model.Evaluation

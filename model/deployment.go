@@ -165,7 +165,7 @@ func (d *Deployment) UnpromotedGroups() []string {
 	return slices.DeleteFunc(d.GroupNames(), func(g string) bool { return !d.TaskGroups[g].NeedsPromotion() })
 }
 
-// EvalDescStopsFirst describes an evaluation that has found no room for the canary of an automatic order.
+// EvalDescStopsFirst describes an evaluation that has found no room for a canary, and does without.
 const EvalDescStopsFirst = "no room for a second instance: the old one stops first, if the new one then fits"
 
 // SkipCanaries lets a group's instances be replaced without canaries.

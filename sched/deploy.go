@@ -101,9 +101,11 @@ func (p *process) placeOldVersions(g *reconcile.Group) *reconcile.Group {
 	return &rest
 }
 
-// noteCramped takes a placement that has failed. If it is the first canary of an automatic order, the old instance may make room.
+// noteCramped takes a placement that has failed. If it is the first canary of an automatic order, or of a release that is
+// taken back, the old instance may make room.
 func (p *process) noteCramped(want *reconcile.Place, g *model.TaskGroup) {
-	if want.Canary && g.Order() == model.OrderAuto && p.deployment.TaskGroups[g.Name].PlacedAllocs == 0 {
+	mayStopFirst := g.Order() == model.OrderAuto || p.env.TakingBack
+	if want.Canary && mayStopFirst && p.deployment.TaskGroups[g.Name].PlacedAllocs == 0 {
 		p.cramped = append(p.cramped, g.Name)
 	}
 }

@@ -23,7 +23,7 @@ func Process(state State, eval *model.Evaluation, env Env) Result {
 	return result
 }
 
-// attempt is Process, with the groups in stopFirst updated without canaries. It also returns the groups whose order is automatic,
+// attempt is Process, with the groups in stopFirst updated without canaries. It also returns the groups that may stop first,
 // and whose first canary has no room beside the old instances.
 func attempt(state State, eval *model.Evaluation, env Env, stopFirst []string) (result Result, cramped []string) {
 	done := *eval

@@ -74,6 +74,9 @@ type Env struct {
 	Pulls bool
 	// SkipsCanaries is set if a plan can take the canaries out of a deployment, which needs the newest feature level.
 	SkipsCanaries bool
+	// TakingBack is set while the job returns to its version from before a failed release. That does not wait for room for canaries,
+	// also if its file asks for them.
+	TakingBack bool
 	// Memory holds buffers for reuse by successive calls, never by two at once. If it is nil, new ones are
 	// allocated. It does not affect the result.
 	Memory *rank.Pool

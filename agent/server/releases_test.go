@@ -360,6 +360,26 @@ func testReleaseWithoutRoom(t *testing.T) {
 	s.instance("web", "b")
 }
 
+func TestTakeBackDoesWithoutTheCanariesOfItsFile(t *testing.T) {
+	bubble(t, testTakeBackDoesWithoutTheCanariesOfItsFile)
+}
+
+func testTakeBackDoesWithoutTheCanariesOfItsFile(t *testing.T) {
+	s := newShop(t, 1)
+	earlier, next := web("a"), web("b")
+	earlier.TaskGroups[0].Tasks[0].Resources.MemoryMB, next.TaskGroups[0].Tasks[0].Resources.MemoryMB = 5000, 5000
+	update := earlier.TaskGroups[0].Update
+	update.Order, update.Canary, update.AutoPromote = "", 1, true
+	s.await(s.begin(deploy("one", earlier)), apps.Live)
+	s.fate["web b"] = "wait"
+	number := s.begin(deploy("one", next))
+	s.instance("web", "b")
+	s.must(s.rollBack(0))
+	cancelled := s.await(number, apps.Cancelled)
+	s.want("the release that serves", cancelled.Serving, 1)
+	s.instance("web", "a")
+}
+
 func TestSupersededReleaseIsTakenBackToo(t *testing.T) {
 	bubble(t, testSupersededReleaseIsTakenBackToo)
 }

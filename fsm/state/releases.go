@@ -79,6 +79,13 @@ func (s *Snapshot) ReleasePromotes(job *model.Job) bool {
 	})
 }
 
+// IsTakenBack reports whether a failed release is waiting for the job's earlier version to run again.
+func (s *Snapshot) IsTakenBack(job *model.Job) bool {
+	return slices.ContainsFunc(s.Releases(job.Namespace, apps.NameOf(job)), func(r *apps.Record) bool {
+		return r.Status == apps.TakingBack && slices.Contains(r.Work.Awaited, job.ID)
+	})
+}
+
 // WithSource returns a job version with its source text.
 func (s *Snapshot) WithSource(job *model.Job) trash.JobVersion {
 	version := trash.JobVersion{Job: job}

@@ -352,17 +352,11 @@ func (p *pass) unplaced(job *model.Job) (missing map[string]*model.AllocationMet
 	return missing, last.CreateTime
 }
 
-// placement handles a group that has no new instance for lack of a node. A release that is taken back does not wait for room
-// for canaries, also if its file asks for them.
+// placement handles a group that has no new instance for lack of a node.
 func (p *pass) placement(job *model.Job, live []*model.Allocation) *failure {
 	missing, since := p.unplaced(job)
 	for _, group := range seq.SortedKeys(missing) {
 		if hasGroup(live, group) {
-			continue
-		}
-		if d := deploymentOf(p.snap, job); p.Status == apps.TakingBack && d.Active() && slices.Contains(d.UnpromotedGroups(), group) {
-			p.add(&fsm.SkipCanaries{ID: d.ID, Group: group, Eval: p.eval(job, model.TriggerDeployment)})
-			p.say("%s: %s", job.ID, model.EvalDescStopsFirst)
 			continue
 		}
 		settled := p.now.Add(-placementGrace).UnixNano()

@@ -96,6 +96,7 @@ func (b *Basis) Env(eval *model.Evaluation, now time.Time) sched.Env {
 	if job := b.Snapshot.Job(eval.Namespace, eval.JobID); job != nil {
 		env.Overrides = tenancy.Overrides(b.Snapshot.Namespace(job.Namespace), b.Snapshot.NodePool(job.NodePool))
 		env.ChecksImages = b.Snapshot.Namespace(job.Namespace).RestrictsContainers()
+		env.TakingBack = b.Snapshot.IsTakenBack(job)
 		env.MapsUsers = b.Snapshot.Namespace(job.Namespace).MapsUsers(job)
 		for d := range b.Snapshot.DeploymentsByJob(eval.Namespace, eval.JobID) {
 			env.Deployment = d
