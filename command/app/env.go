@@ -55,7 +55,7 @@ func (e *envSetting) readFile(o *base.IO, name string) error {
 	if name == "-" {
 		name = "standard input"
 	}
-	if _, err := envfile.ParseAlone([]byte(text)); err != nil {
+	if _, err := envfile.Parse([]byte(text), envfile.Strict, nil); err != nil {
 		return model.Errorf(model.CodeInvalid, "%s, %v. Nothing was changed", name, err)
 	}
 	e.change.EnvFile, e.change.Secret = text, e.secret

@@ -20,13 +20,14 @@ import (
 	"github.com/steppe-project/steppe/engine/build/remote"
 	"github.com/steppe-project/steppe/engine/deploy"
 	"github.com/steppe-project/steppe/engine/git"
+	"github.com/steppe-project/steppe/internal/envfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/repos"
 )
 
 const (
-	maxFileBytes = 32 << 10
+	maxTokenBytes = 32 << 10
 	// logInterval is how often the log of a commit is read.
 	logInterval = 500 * time.Millisecond
 )
@@ -104,17 +105,15 @@ func (r *repository) read(o *base.IO, in *deploy.Options) error {
 	} else if r.previews || base.Given(r.fs, "max-previews") {
 		q.MaxPreviews = &r.most
 	}
-	for _, name := range in.EnvFiles {
-		text, err := o.ReadText(name, maxFileBytes)
-		if err != nil {
-			return err
-		}
-		q.EnvFile = append(append(q.EnvFile, text...), '\n')
+	files, err := envfile.ReadFiles(in.EnvFiles, envfile.Strict, nil)
+	if err != nil {
+		return model.Errorf(model.CodeInvalid, "%w", err)
 	}
+	q.EnvFile = files.Text
 	if r.tokenFile == "" {
 		return nil
 	}
-	text, err := o.ReadText(r.tokenFile, maxFileBytes)
+	text, err := o.ReadText(r.tokenFile, maxTokenBytes)
 	q.Token = strings.Trim(text, " \t\r\n\"'")
 	if err == nil && len(strings.Fields(q.Token)) != 1 {
 		err = model.Errorf(model.CodeInvalid, "%s must have one line: TOKEN or USER:TOKEN", r.tokenFile)

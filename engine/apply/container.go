@@ -10,12 +10,14 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/dustin/go-humanize"
 	"github.com/hashicorp/hcl/v2/hclwrite"
 	"github.com/zclconf/go-cty/cty"
 	"golang.org/x/text/unicode/norm"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/envfile"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -401,23 +403,20 @@ func (c *Container) readEnv() (plain, secrets map[string]string, err error) {
 // parseEnv reads Secrets, -env-file and -e; later values win. An entry is KEY=value, or KEY to copy the value from this
 // process's environment. declared has the names of Secrets.
 func (c *Container) parseEnv() (values map[string]string, declared map[string]bool, err error) {
+	environment := types.NewMapping(os.Environ())
+	file, err := envfile.ReadFiles(c.EnvFiles, envfile.Literal, environment)
+	if err != nil {
+		return nil, nil, model.Errorf(model.CodeInvalid, "%w", err)
+	}
 	lines := slices.Clone(c.Secrets)
-	for _, file := range c.EnvFiles {
-		data, err := ReadEnvFile(file)
-		if err != nil {
-			return nil, nil, err
-		}
-		for line := range strings.Lines(string(data)) {
-			if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
-				lines = append(lines, line)
-			}
-		}
+	for name, value := range file.Values {
+		lines = append(lines, name+"="+value)
 	}
 	values, declared = map[string]string{}, map[string]bool{}
 	for i, kv := range slices.Concat(lines, c.Env) {
 		key, value, set := strings.Cut(kv, "=")
 		if !set {
-			if value, set = os.LookupEnv(key); !set {
+			if value, set = environment[key]; !set {
 				continue
 			}
 		}

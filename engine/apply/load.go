@@ -18,7 +18,6 @@ import (
 	"github.com/steppe-project/steppe/api/jobspec"
 	"github.com/steppe-project/steppe/engine/apply/workload"
 	"github.com/steppe-project/steppe/internal/confine"
-	"github.com/steppe-project/steppe/internal/envfile"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
@@ -141,14 +140,6 @@ func ReadSource(in io.Reader, path string, limit int64) ([]byte, error) {
 		return src, model.Errorf(model.CodeInvalid, "%w", err) // the text may still show the file's kind
 	}
 	return src, nil
-}
-
-// ReadEnvFile returns the text of a file that an option -env-file names.
-func ReadEnvFile(path string) ([]byte, error) {
-	if path == "-" {
-		return nil, model.Errorf(model.CodeInvalid, "-env-file needs the name of a file: for standard input, write /dev/stdin")
-	}
-	return ReadSource(nil, path, envfile.MaxBytes)
 }
 
 // isAPIJSON reports whether src is a job in the API's JSON rather than in HCL-JSON, which has a top-level "job"

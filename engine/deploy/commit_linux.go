@@ -22,6 +22,7 @@ import (
 	"github.com/steppe-project/steppe/engine/git"
 	"github.com/steppe-project/steppe/engine/outcome"
 	"github.com/steppe-project/steppe/engine/poll"
+	"github.com/steppe-project/steppe/internal/envfile"
 	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -97,9 +98,11 @@ func ServeCommit(log io.Writer) error {
 
 // conceal hides the repository's secret variables in a failure, which anybody who may see the app can read.
 func conceal(text string, env map[string]string, file string) string {
-	const leastSecret = 6            // a shorter value would match ordinary words and numbers
-	secrets, _ := readEnvFiles(file) // there may be no such file
-	values := slices.Collect(maps.Values(secrets))
+	const leastSecret = 6 // a shorter value would match ordinary words and numbers
+	var values []string
+	if secrets, err := envfile.ReadFiles([]string{file}, envfile.Strict, nil); err == nil { // there may be no such file
+		values = slices.Collect(maps.Values(secrets.Values))
+	}
 	for name, value := range env {
 		if apps.IsSecret(name, value) {
 			values = append(values, value)

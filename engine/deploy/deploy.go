@@ -26,6 +26,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/engine/apply"
 	"github.com/steppe-project/steppe/engine/build/remote"
+	"github.com/steppe-project/steppe/internal/envfile"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -240,9 +241,11 @@ func (r *run) prepare(ctx context.Context) (err error) {
 			return invalid("%.40q is no kind of database: write one of %s", text, strings.Join(seq.SortedKeys(databaseSuffixes), ", "))
 		}
 	}
-	if r.fromFiles, err = readEnvFiles(r.EnvFiles...); err != nil {
-		return err
+	files, err := envfile.ReadFiles(r.EnvFiles, envfile.Strict, nil)
+	if err != nil {
+		return invalid("%w", err)
 	}
+	r.fromFiles = files.Values
 	given := r.Env
 	r.Env = maps.Clone(r.fromFiles)
 	maps.Copy(r.Env, given)

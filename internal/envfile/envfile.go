@@ -1,8 +1,7 @@
-// Package envfile reads .env files as Compose does. Its errors never quote a file, which may hold secrets.
+// Package envfile is the one reader of env files. Its errors never quote a file, which may hold secrets.
 package envfile
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -20,11 +19,35 @@ const MaxGrowth = 16 << 20
 const (
 	// MaxBytes limits every env file.
 	MaxBytes = 256 << 10
-	// maxDollars limits what ParseAlone reads, because servers call it.
+	// maxDollars bounds the time that the dialect Strict takes, because servers read it.
 	maxDollars = 500
 )
 
-// ErrEmpty says that a file sets nothing.
+// Dialect says what the lines of a file mean.
+type Dialect int
+
+const (
+	// Strict is for Steppe's own options. It has Compose's syntax, but a file may refer only to its own earlier lines, and what
+	// Compose would leave out or cut at a dollar sign is refused.
+	Strict Dialect = iota
+	// Compose is for the files of a Compose project, in which a $NAME that is not set is empty.
+	Compose
+	// Literal is the format of docker run and of Compose's format: raw. A value is the rest of its line, and a name alone takes
+	// its known value.
+	Literal
+)
+
+// File is an env file that has been read.
+type File struct {
+	Text   []byte
+	Values map[string]string
+	// Unset has the numbers of the lines with a $NAME that is not set. Only the dialect Compose has any.
+	Unset []int
+}
+
+var errTooLarge = fmt.Errorf("as a whole: it has more than %d KiB, the limit of env files", MaxBytes>>10)
+
+// ErrEmpty says that a file of the dialect Strict sets nothing.
 var ErrEmpty = errors.New("as a whole: it has none of the lines NAME=value")
 
 // ErrGrowth says that a file has passed MaxGrowth.
@@ -46,8 +69,32 @@ type Error struct {
 // Error implements error.
 func (e *Error) Error() string { return fmt.Sprintf("line %d: %s", e.Line, e.Text) }
 
-// Lines decodes a file, and refuses one that is not text.
-func Lines(data []byte) ([]string, error) {
+// Parse reads a file. known has the variables that are set outside of it.
+func Parse(data []byte, dialect Dialect, known map[string]string) (*File, error) {
+	if len(data) > MaxBytes {
+		return nil, errTooLarge
+	}
+	lines, err := linesOf(data)
+	if err != nil {
+		return nil, err
+	}
+	file := &File{Text: data}
+	switch dialect {
+	case Strict:
+		file.Values, err = parseStrict(lines)
+	case Compose:
+		file.Values, file.Unset, err = parseCompose(lines, known)
+	case Literal:
+		file.Values = parseLiteral(lines, known)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return file, nil
+}
+
+// linesOf decodes a file, and refuses one that is not text.
+func linesOf(data []byte) ([]string, error) {
 	text, err := textfile.Decode("", data)
 	if bad, ok := errors.AsType[*textfile.Error](err); ok {
 		return nil, &Error{bad.Line, bad.Text}
@@ -61,8 +108,19 @@ func Lines(data []byte) ([]string, error) {
 	return lines, nil
 }
 
-// Parse returns the values of a file that may refer to the known ones, and the numbers of the lines with a $NAME that is not set.
-func Parse(lines []string, known map[string]string) (values map[string]string, unset []int, err error) {
+func parseLiteral(lines []string, known map[string]string) map[string]string {
+	values := map[string]string{}
+	for _, line := range lines {
+		if key, value, ok := strings.Cut(strings.TrimLeft(line, " \t"), "="); ok && !strings.HasPrefix(key, "#") {
+			values[key] = value
+		} else if value, ok := known[key]; ok {
+			values[key] = value
+		}
+	}
+	return values
+}
+
+func parseCompose(lines []string, known map[string]string) (values map[string]string, unset []int, err error) {
 	missing := map[string]bool{}
 	values, err = parse(lines, known, func(name string) (string, bool) {
 		value, ok := known[name]
@@ -78,14 +136,9 @@ func Parse(lines []string, known map[string]string) (values map[string]string, u
 	return values, unset, err
 }
 
-// ParseAlone reads a file that may refer only to its own earlier lines. It refuses what Compose would leave out or take for empty.
-func ParseAlone(data []byte) (map[string]string, error) {
-	if len(data) > MaxBytes || bytes.Count(data, []byte("$")) > maxDollars {
-		return nil, fmt.Errorf("as a whole: it has more than %d KiB or %d dollar signs, so divide it", MaxBytes>>10, maxDollars)
-	}
-	lines, err := Lines(data)
-	if err != nil {
-		return nil, err
+func parseStrict(lines []string) (map[string]string, error) {
+	if strings.Count(strings.Join(lines, ""), "$") > maxDollars {
+		return nil, fmt.Errorf("as a whole: it has more than %d dollar signs, so divide it", maxDollars)
 	}
 	assigned, bare := map[string]int{}, map[string]int{} // the first line of each name
 	for i, line := range slices.Backward(lines) {

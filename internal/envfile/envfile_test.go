@@ -2,18 +2,20 @@ package envfile
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
 
-func TestParseAlone(t *testing.T) {
+func TestStrict(t *testing.T) {
 	for text, want := range map[string]string{
 		"\ufeffA=1\r\nexport B = \"x y\" # why\r\n": "map[A:1 B:x y]",
 		"A=1\nB=${A}2\nC='$planted'\nD=${E:-x}":     "map[A:1 B:12 C:$planted D:x]",
 		"KEY=\"first\nsecond\nthird\"\nA=":          "map[A: KEY:first\nsecond\nthird]",
 		"# $A comes first\nA=1\nB=$A":               "map[A:1 B:1]",
 	} {
-		if got, err := ParseAlone([]byte(text)); err != nil || fmt.Sprint(got) != want {
+		if got, err := Parse([]byte(text), Strict, nil); err != nil || fmt.Sprint(got.Values) != want {
 			t.Errorf("%q: got %v, %v, want %s", text, got, err, want)
 		}
 	}
@@ -32,8 +34,41 @@ func TestLinesThatCannotBeRead(t *testing.T) {
 		"# planted":                 "has none",
 		strings.Repeat("${", 9999):  "has more",
 	} {
-		if _, err := ParseAlone([]byte(text)); !strings.Contains(fmt.Sprint(err), want) || strings.Contains(fmt.Sprint(err), "planted") {
+		if _, err := Parse([]byte(text), Strict, nil); !strings.Contains(fmt.Sprint(err), want) || strings.Contains(fmt.Sprint(err), "planted") {
 			t.Errorf("%.40q: got %v, want %q and nothing of the file", text, err, want)
 		}
+	}
+}
+
+func TestDialects(t *testing.T) {
+	const text = "A='x$y'\nB=pa$s\nHOME\n"
+	for dialect, want := range map[Dialect]string{Compose: "map[A:x$y B:pa HOME:/root] [2]", Literal: "map[A:'x$y' B:pa$s HOME:/root] []"} {
+		got, err := Parse([]byte(text), dialect, map[string]string{"HOME": "/root"})
+		if err != nil || fmt.Sprint(got.Values, got.Unset) != want {
+			t.Errorf("dialect %d: got %v, %v, want %s", dialect, got, err, want)
+		}
+	}
+}
+
+func TestFilesHaveOneLimit(t *testing.T) {
+	write := func(text string) string {
+		name := filepath.Join(t.TempDir(), "env")
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return name
+	}
+	full := write("A=" + strings.Repeat("x", MaxBytes-2))
+	for _, dialect := range []Dialect{Strict, Compose, Literal} {
+		if got, err := ReadFiles([]string{full}, dialect, nil); err != nil || len(got.Values["A"]) != MaxBytes-2 {
+			t.Errorf("dialect %d: a file at the limit is not read whole: %v", dialect, err)
+		}
+		if _, err := ReadFiles([]string{full, write("B=1")}, dialect, nil); !strings.Contains(fmt.Sprint(err), "more than 256 KiB") {
+			t.Errorf("dialect %d: got %v, want the limit", dialect, err)
+		}
+	}
+	got, err := ReadFiles([]string{write("# nothing"), write("A=1"), write("B=${A}2")}, Strict, nil)
+	if err != nil || fmt.Sprint(got.Values) != "map[A:1 B:12]" {
+		t.Errorf("got %v, %v, want the values of all files", got, err)
 	}
 }

@@ -30,7 +30,7 @@ func parse(output []byte) (values map[string]string, err error) {
 	if textfile.IsJSON(text) {
 		values, err = parseJSON(bytes.TrimSpace(text))
 	} else {
-		values, err = envfile.ParseAlone(output)
+		values, err = parseEnvFile(output)
 	}
 	switch {
 	case err != nil:
@@ -39,6 +39,14 @@ func parse(output []byte) (values map[string]string, err error) {
 		return nil, errors.New("the command has printed no variable: it must write NAME=value lines, or a JSON object, to standard output")
 	}
 	return values, nil
+}
+
+func parseEnvFile(text []byte) (map[string]string, error) {
+	file, err := envfile.Parse(text, envfile.Strict, nil)
+	if err != nil {
+		return nil, err
+	}
+	return file.Values, nil
 }
 
 func parseJSON(text []byte) (map[string]string, error) {

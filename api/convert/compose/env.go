@@ -82,33 +82,21 @@ func Files(dir string, o convert.Options) ([]string, error) {
 }
 
 // parseEnv parses an env file.
-func (p *project) parseEnv(name string, data []byte, format string, known types.Mapping) (values map[string]string, err error) {
-	var unset []int
-	lines, err := envfile.Lines(data)
+func (p *project) parseEnv(name string, data []byte, format string, known types.Mapping) (map[string]string, error) {
+	dialect := envfile.Compose
 	if format == "raw" {
-		values = rawEnv(lines, known)
-	} else if err == nil {
-		values, unset, err = envfile.Parse(lines, known)
+		dialect = envfile.Literal
 	}
+	file, err := envfile.Parse(data, dialect, known)
 	if at, ok := errors.AsType[*envfile.Error](err); ok {
 		return nil, fault(convert.Place{File: name, Line: at.Line}, "%s", at.Text)
+	} else if err != nil {
+		return nil, err
 	}
-	for _, line := range unset {
+	for _, line := range file.Unset {
 		p.note(convert.Place{File: name, Line: line}, differs, "a $NAME in this line is not set, and is empty: put a literal value in single quotes")
 	}
-	return values, err
-}
-
-func rawEnv(lines []string, known types.Mapping) map[string]string {
-	values := map[string]string{}
-	for _, line := range lines {
-		if key, value, ok := strings.Cut(strings.TrimLeft(line, " \t"), "="); ok && !strings.HasPrefix(key, "#") {
-			values[key] = value
-		} else if value, ok := known[key]; ok {
-			values[key] = value
-		}
-	}
-	return values
+	return file.Values, nil
 }
 
 func (s *service) environment() error {
@@ -124,7 +112,7 @@ func (s *service) environment() error {
 		if err != nil {
 			return err
 		}
-		if lines, _ := envfile.Lines(data); s.p.stack && !maps.Equal(values, rawEnv(lines, s.p.env)) {
+		if literal, err := envfile.Parse(data, envfile.Literal, s.p.env); err == nil && s.p.stack && !maps.Equal(values, literal.Values) {
 			s.note("env_file", differs, "Swarm takes the quotes, $ and # in %s literally, and Compose does not. "+
 				"For Swarm's values, write {path: %[1]s, format: raw}", s.p.shown(file.Path))
 		}

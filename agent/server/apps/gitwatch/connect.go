@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/security/auth"
 	"github.com/steppe-project/steppe/engine/git"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/envfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
@@ -133,7 +134,12 @@ func checkRequest(snap *state.Snapshot, s *repos.Source, r *repos.Request) error
 	if _, err := r.Access.Rules(""); err != nil {
 		return err
 	}
-	return checkSize(r)
+	if _, err := envfile.Parse(r.EnvFile, envfile.Strict, nil); err != nil && !errors.Is(err, envfile.ErrEmpty) {
+		return invalid("the file of variables, %v", err)
+	}
+	options := *r
+	options.EnvFile = nil // it has the limit of all env files
+	return checkSize(options)
 }
 
 func checkSize(v any) error {
@@ -200,7 +206,9 @@ func (h *Handlers) credentials(ctx context.Context, s *repos.Source, r *repos.Re
 	if len(r.EnvFile) > 0 {
 		login.EnvFile = r.EnvFile
 	}
-	return login, checkSize(login)
+	options := login
+	options.EnvFile = nil
+	return login, checkSize(options)
 }
 
 func (h *Handlers) named(ctx context.Context, r *msg.GitRequest) (*repos.Source, error) {

@@ -21,12 +21,12 @@ func withEnvFile(c apps.Change) (*apps.Change, error) {
 	if c.EnvFile == "" {
 		return &c, nil
 	}
-	values, err := envfile.ParseAlone([]byte(c.EnvFile))
+	file, err := envfile.Parse([]byte(c.EnvFile), envfile.Strict, nil)
 	if err != nil {
 		return nil, invalid("the file of variables, %v", err)
 	}
 	plain, secret := map[string]string{}, map[string]string{}
-	for name, value := range values {
+	for name, value := range file.Values {
 		_, inEnv := c.Env[name]
 		_, inSecrets := c.Secrets[name]
 		switch {
