@@ -32,6 +32,8 @@ type Register struct {
 	// KeepSettings keeps what commands such as `steppe env set` have set, unless the file has changed the same value.
 	// KeepScaled implies it.
 	KeepSettings *model.KeepSettings `json:",omitempty"`
+	// Force lets the job go on without the data that it has in a volume.
+	Force bool `json:",omitempty"`
 }
 
 // Registered is the response to a write that created an evaluation.

@@ -198,21 +198,49 @@ func (g *TaskGroup) VolumeRequests() []*VolumeRequest {
 
 // NamedVolumes returns the Docker-style named volumes in a container's config.
 func (t *Task) NamedVolumes() []*VolumeRequest {
+	var out []*VolumeRequest
+	for _, m := range t.namedMounts() {
+		out = append(out, m.Volume)
+	}
+	return out
+}
+
+// Mount is a volume at a clean, absolute path of a task. The volume is read-only if the mount is.
+type Mount struct {
+	Path   string
+	Volume *VolumeRequest
+}
+
+// Mounts returns the volumes that one of the group's tasks mounts, by blocks or by their plain names.
+func (g *TaskGroup) Mounts(t *Task) []Mount {
+	mounts := t.namedMounts()
+	for _, m := range t.VolumeMounts {
+		if r := g.Volumes[m.Volume]; r != nil {
+			mounted := *r
+			mounted.Name, mounted.ReadOnly = m.Volume, r.ReadOnly || m.ReadOnly
+			mounts = append(mounts, Mount{path.Join("/", m.Destination), &mounted})
+		}
+	}
+	return mounts
+}
+
+func (t *Task) namedMounts() []Mount {
 	if t == nil || footprint.Driver(t.Driver) != footprint.Container {
 		return nil
 	}
-	var out []*VolumeRequest
+	var out []Mount
 	for _, text := range seq.Flatten[string](t.Config["volumes"]) {
 		if parts := strings.Split(text, ":"); len(parts) > 1 && IsVolumeName(parts[0]) && !t.hasFile(parts[0]) {
 			readOnly := len(parts) > 2 && slices.Contains(strings.Split(parts[2], ","), "ro")
-			out = append(out, &VolumeRequest{Source: parts[0], ReadOnly: readOnly, Create: true})
+			out = append(out, Mount{path.Join("/", parts[1]), &VolumeRequest{Source: parts[0], ReadOnly: readOnly, Create: true}})
 		}
 	}
 	for _, key := range []string{"mount", "mounts"} {
 		for _, m := range seq.Flatten[map[string]any](t.Config[key]) {
 			kind, _ := m["type"].(string)
+			target, _ := m["target"].(string)
 			if source, _ := m["source"].(string); cmp.Or(kind, "volume") == "volume" && IsVolumeName(source) {
-				out = append(out, &VolumeRequest{Source: source, ReadOnly: m["readonly"] == true, Create: true})
+				out = append(out, Mount{path.Join("/", target), &VolumeRequest{Source: source, ReadOnly: m["readonly"] == true, Create: true}})
 			}
 		}
 	}

@@ -91,7 +91,11 @@ type registerBody struct {
 	EvalPriority      int
 	Region            string
 	Namespace         string
+	// Force lets the job go on without the data of a volume. Nomad's clients can say that only with PolicyOverride.
+	Force, PolicyOverride bool
 }
+
+func (b *registerBody) forces() bool { return b.Force || b.PolicyOverride }
 
 // job reads the job of a request, and finds the region that the request is for.
 func (q *request) job(body registerBody) (*model.Job, []string, error) {
@@ -140,7 +144,7 @@ func (s *Server) registerJob(q *request) (any, error) {
 		WriteOptions: q.writeOptions(), Job: job, Submission: body.Submission,
 		EnforceIndex: body.EnforceIndex, JobModifyIndex: body.JobModifyIndex,
 		PreserveCounts: body.PreserveCounts, PreserveResources: body.PreserveResources, KeepScaled: body.KeepScaled, EvalPriority: body.EvalPriority,
-		KeepSettings: body.KeepSettings,
+		KeepSettings: body.KeepSettings, Force: body.forces(),
 	}
 	req.Namespace = job.Namespace
 	out, err := callWrite(q, &msg.JobRegister, req)
@@ -167,8 +171,7 @@ func jobFault(job *model.Job, err error) error {
 func (s *Server) planJob(q *request) (any, error) {
 	var body struct {
 		registerBody
-		Diff           bool
-		PolicyOverride bool
+		Diff bool
 	}
 	if err := q.body(&body, false); err != nil {
 		return nil, asBadRequest(err)

@@ -54,6 +54,7 @@ type objectsBody struct {
 	Namespaces     []*tenancy.Namespace
 	Custom         []kube.Custom
 	Set            *sets.Change
+	Guess          *sets.Guess
 	Release        *apps.Intent
 	DryRun         bool
 }
@@ -94,7 +95,9 @@ func (q *request) objectsRequest(body *objectsBody) (req *msg.ObjectsWriteReques
 	if slices.Contains(body.Namespaces, nil) {
 		return nil, nil, bad("one of Namespaces is null")
 	}
-	req = &msg.ObjectsWriteRequest{Op: "apply", Plan: true, Bases: body.Bases, Namespaces: body.Namespaces, Set: body.Set, DryRun: body.DryRun}
+	req = &msg.ObjectsWriteRequest{
+		Op: "apply", Plan: true, Bases: body.Bases, Namespaces: body.Namespaces, Set: body.Set, Guess: body.Guess, DryRun: body.DryRun,
+	}
 	if body.Release != nil {
 		req.Release = body.Release
 		req.Release.Namespace = q.partNamespace(body.Release.Namespace)
@@ -136,7 +139,7 @@ func (q *request) addJobs(req *msg.ObjectsWriteRequest, jobs []registerBody) (wa
 			WriteOptions: msg.WriteOptions{Namespace: job.Namespace}, Job: job, Submission: one.Submission,
 			EnforceIndex: one.EnforceIndex, JobModifyIndex: one.JobModifyIndex,
 			PreserveCounts: one.PreserveCounts, PreserveResources: one.PreserveResources, KeepScaled: one.KeepScaled, EvalPriority: one.EvalPriority,
-			KeepSettings: one.KeepSettings,
+			KeepSettings: one.KeepSettings, Force: one.forces(),
 		})
 	}
 	return warnings, nil

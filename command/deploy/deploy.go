@@ -21,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/command/route"
 	"github.com/steppe-project/steppe/engine/apply"
 	"github.com/steppe-project/steppe/engine/deploy"
+	"github.com/steppe-project/steppe/engine/git"
 	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -133,6 +134,9 @@ func (d *deployer) readRehearsal() error {
 func (d *deployer) release(ctx context.Context, o *base.IO, spread *apply.Spread) (out outcome, err error) {
 	options := d.options
 	options.Spread, options.Log, options.Commit = spread, o.Err, headOf(ctx, options.Path)
+	if options.Commit != "" {
+		options.Repository = originOf(ctx, options.Path)
+	}
 	options.Say = func(text string) { o.Say("%s", base.Clean(text)) }
 	if out.ApplyResult, err = deploy.Run(ctx, o.Client, options); err == nil && !spread.Rehearsing() && !options.RehearseOnly {
 		err = d.follow(ctx, o, &out)
@@ -156,6 +160,15 @@ func headOf(ctx context.Context, dir string) string {
 		return ""
 	}
 	return strings.TrimSpace(commit)
+}
+
+// originOf identifies a directory of a checkout by the remote origin. It returns "" if there is none.
+func originOf(ctx context.Context, dir string) string {
+	ask := func(args ...string) string {
+		out, _ := exec.CommandContext(ctx, "git", append([]string{"-C", dir}, args...)...).Output()
+		return strings.TrimSpace(string(out))
+	}
+	return git.Identify(ask("remote", "get-url", "origin"), ask("rev-parse", "--show-prefix"))
 }
 
 // spread deploys in one region after the other.

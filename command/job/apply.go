@@ -63,8 +63,9 @@ func (a *applier) Flags(fs *flag.FlagSet) {
 	fs.Lookup("detach").Usage = "Return once everything is registered."
 	conversionFlags(fs, &a.options)
 	fs.Lookup("force").
-		Usage += " It also allows three things: taking over jobs and network policies of another set (except when applying a Compose project), " +
-		"replacing or removing containers whose data is not in a volume, and, with -prune, removing jobs that may belong to another project."
+		Usage += " It also allows these things: taking over jobs and network policies of another set (except when applying a Compose project), " +
+		"replacing or removing containers whose data is not in a volume, letting a job go on without the data of a volume, " +
+		"and, with -prune, removing jobs that may belong to another project."
 	a.file.Register(fs)
 	a.keep.register(fs)
 	a.regions.Flag(fs)

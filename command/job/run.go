@@ -49,6 +49,7 @@ func (r *run) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&r.output, "output", false, "Print the job as the API's JSON and register nothing.")
 	r.keep.register(fs)
 	forceFlag(fs, &r.bundle)
+	fs.Lookup("force").Usage += " It also lets a job go on without the data of a volume."
 	r.regions.Flag(fs)
 	fs.StringVar(&r.checkIndex, "check-index", "", "Register only if the job's modify `index` is still this; 0: only if there is no such job.")
 	fs.IntVar(&r.evalPriority, "eval-priority", 0, "The evaluation's `priority`, 1 to 100. Default: the job's.")
@@ -66,7 +67,7 @@ func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	req.EvalPriority = r.evalPriority
+	req.EvalPriority, req.Force = r.evalPriority, r.bundle.Force
 	if r.checkIndex != "" {
 		index, err := strconv.ParseUint(r.checkIndex, 10, 64)
 		if err != nil {

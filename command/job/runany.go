@@ -283,6 +283,8 @@ func (r *runAny) register(ctx context.Context, o *base.IO, l *apply.JobFile) (*a
 		}
 		req.JobModifyIndex = have.JobModifyIndex
 	}
+	takesNameOver := known && r.Name == "" // the ended job was another container
+	req.Force = r.bundle.Force || takesNameOver
 	updates := known && !apply.HasEnded(have)
 	if updates {
 		removed := seq.Map(apply.Removed(ctx, session(o), have, l.Job), func(part string) string { return "this removes " + part })

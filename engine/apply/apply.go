@@ -17,7 +17,6 @@
 package apply
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -39,8 +38,6 @@ type Options struct {
 	Set                  string
 	Prune, DryRun, Force bool
 	Files                FileOptions
-	// KeepMounts refuses an update that drops a volume, unless Force is set.
-	KeepMounts bool
 	// Profiles, EnvFiles and Project are for Compose files.
 	Profiles, EnvFiles []string
 	Project            string
@@ -49,6 +46,8 @@ type Options struct {
 	Copied bool
 	// Register holds the registration options, which say which settings of running jobs to preserve.
 	Register api.Register
+	// Repository is the git repository of source code, with the code's directory in it, if that is known.
+	Repository string
 	// Reason describes the release.
 	Reason string
 	// Deploy is set by steppe deploy, which completes it before Plan.
@@ -105,7 +104,7 @@ func (s *Set) Plan(ctx context.Context) ([]*Step, error) {
 	if err := s.compare(ctx, s.bundle); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(s.checkStrangers(), s.checkPrune()); err != nil {
+	if err := s.checkPrune(); err != nil {
 		return nil, err
 	}
 	if err := s.addDeploy(); err != nil {

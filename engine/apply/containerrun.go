@@ -190,7 +190,9 @@ var templateKey = lazy.Regexp(`(?m)^([\w.-]+)=`)
 func partsOfTask(t *model.Task) (parts []string) {
 	mounts, _ := t.Config["volumes"].([]any)
 	for _, mount := range mounts {
-		parts = append(parts, fmt.Sprint("the volume ", mount))
+		if source, _, _ := strings.Cut(fmt.Sprint(mount), ":"); !model.IsVolumeName(source) { // the servers guard named volumes
+			parts = append(parts, fmt.Sprint("the volume ", mount))
+		}
 	}
 	for key := range t.Env {
 		parts = append(parts, partVariable+key)

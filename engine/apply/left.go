@@ -39,9 +39,6 @@ func (s *Set) leftJobs(ctx context.Context, b *Bundle, gone []string) error {
 			s.purge(j)
 		}
 		member := j.Meta[setMeta] == s.name() || j.Meta[setMeta] == "" && unmarked[keyOf(j.Namespace, j.ID)]
-		if member && j.ParentID == "" {
-			s.members = append(s.members, keyOf(j.Namespace, j.ID))
-		}
 		if !member || j.ParentID != "" || wanted[keyOf(j.Namespace, j.ID)] {
 			continue
 		}
@@ -82,7 +79,6 @@ func (s *Set) leftOfProject(ctx context.Context, b *Bundle, j *model.JobListStub
 	switch host := b.hostOf(job); {
 	case own && host != nil: // the old job would run the service twice, and hold its volumes
 		s.purge(j).What += ": its service becomes a task of job " + host.ID
-		s.noteDetached(job, host)
 		return s.noteEnding(ctx, job, host)
 	case own:
 		s.leftJob(j)

@@ -3,7 +3,6 @@ package apply
 import (
 	"context"
 	"fmt"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/api/convert/compose"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -72,54 +70,6 @@ func (s *Set) unkept(have, next *model.Job) []string {
 	return found
 }
 
-// noteDetached records the anonymous volumes of the running job (have) that its replacement (next) still needs, but
-// would not mount.
-func (s *Set) noteDetached(have, next *model.Job) {
-	for _, t := range have.TaskGroups[0].Tasks {
-		successor, kept := taskNamed(next, t.Name), compose.AnonymousPaths(t)
-		if successor == nil || len(kept) == 0 {
-			continue
-		}
-		for _, dir := range s.ephemeralPaths(successor, kept) {
-			if slices.Contains(kept, dir) {
-				s.detached = append(s.detached, pathOfJob(dir, have))
-			}
-		}
-	}
-}
-
-// noteUnmounted records the paths at which the running job (have) writes to a volume that its replacement (next) drops, with nothing
-// in its place. The application may well go on writing there. A release that is let through warns of them itself.
-func (s *Set) noteUnmounted(have, next *model.Job) {
-	if s.options.Force || !s.options.KeepMounts {
-		return
-	}
-	for _, t := range have.TaskGroups[0].Tasks {
-		successor := taskNamed(next, t.Name)
-		if successor == nil {
-			continue
-		}
-		for _, m := range t.VolumeMounts {
-			moved := slices.ContainsFunc(successor.VolumeMounts, func(other *model.VolumeMount) bool { return other.Volume == m.Volume })
-			where := pathOfJob(m.Destination, have)
-			kept := apps.Unit{Job: have, Group: have.TaskGroups[0], Task: t}.Setting(apps.KindVolume, m.Destination) != nil
-			if !m.ReadOnly && !moved && !kept && !isMounted(successor, m.Destination) && !slices.Contains(s.detached, where) {
-				s.unmounted = append(s.unmounted, where)
-			}
-		}
-	}
-}
-
-// isMounted reports whether a task mounts something at a directory, or above it.
-func isMounted(t *model.Task, dir string) bool {
-	for dir = path.Join("/", dir); dir != "/"; dir = path.Dir(dir) {
-		if !slices.Contains(images.AnonymousPaths(t, []string{dir}), dir) {
-			return true
-		}
-	}
-	return false
-}
-
 // reads reports whether a template of the job names a variable.
 func reads(job *model.Job, variable string) bool {
 	return job.TemplatesContain(strconv.Quote(variable))
@@ -143,25 +93,13 @@ func (s *Set) noteEnding(ctx context.Context, have, next *model.Job) error {
 	return err
 }
 
-// checkData refuses updates that would lose data, or leave it behind.
+// checkData refuses updates that would lose data that is in no volume.
 func (s *Set) checkData() error {
-	var losses, remedies []string
-	if len(s.endangered) > 0 {
-		losses = append(losses, "loses the data in "+strings.Join(s.endangered, ", ")+", because the running container has no lasting volume there")
-		remedies = append(remedies, "Save what you need, as with "+HowToSave+", and apply with -force")
-	}
-	if len(s.detached) > 0 {
-		losses = append(losses, "detaches the data in "+strings.Join(s.detached, ", ")+", because with order: start-first a volume without a name starts empty")
-		remedies = append(remedies, "Leave out start-first, or apply with -force: the data then stays in a volume that nothing mounts")
-	}
-	if len(s.unmounted) > 0 {
-		losses = append(losses, "drops the volume at "+strings.Join(s.unmounted, ", ")+", so what is written there would end with each instance")
-		remedies = append(remedies, "Put the VOLUME line or the mount back, or if that is meant, give -force: the volume keeps its earlier data")
-	}
-	if len(losses) == 0 {
+	if len(s.endangered) == 0 {
 		return nil
 	}
-	text := "the update " + strings.Join(losses, ", and ")
+	text := "the update loses the data in " + strings.Join(s.endangered, ", ") + ", because the running container has no lasting volume there"
+	remedies := []string{"Save what you need, as with " + HowToSave + ", and apply with -force"}
 	if s.options.Force || s.options.DryRun {
 		s.o.warn("%s", text)
 		return nil

@@ -30,15 +30,16 @@ const parallelReads = 8
 // projectRecord is the stored description of a Compose project. It is kept in a variable rather than in the jobs'
 // meta, because changing that would restart them.
 type projectRecord struct {
-	prefix   string // unique in the namespace; see compose.Site.Prefix
-	set      string
-	name     string // the name used in its volumes' names
-	declared string // the name by Compose's rules, which other projects may have too
-	host     string // machine that the project was last applied from, in dir
-	dir      string
-	chosen   string // the Compose file that its last deploy has named, unless its directory means the same
-	exported string // see compose.ExportField
-	stack    string // the last value of -stack, if any
+	prefix     string // unique in the namespace; see compose.Site.Prefix
+	set        string
+	name       string // the name used in its volumes' names
+	declared   string // the name by Compose's rules, which other projects may have too
+	host       string // machine that the project was last applied from, in dir
+	dir        string
+	repository string // see Options.Repository
+	chosen     string // the Compose file that its last deploy has named, unless its directory means the same
+	exported   string // see compose.ExportField
+	stack      string // the last value of -stack, if any
 	// jobs maps each of the project's jobs to its DNS search domains. They are kept here because a job that is
 	// unchanged since version 0.1 applied it does not have them in its meta.
 	jobs map[string]string
@@ -57,6 +58,9 @@ func (r *projectRecord) items() map[string]string {
 	if len(r.files) > 0 {
 		items["files"] = strings.Join(r.files, "\n")
 	}
+	if r.repository != "" {
+		items["repository"] = r.repository
+	}
 	if r.stack != "" {
 		items["stack"] = r.stack
 	}
@@ -70,9 +74,10 @@ func (r *projectRecord) items() map[string]string {
 }
 
 func readProjectRecord(v *model.Variable) *projectRecord {
+	origin := sets.OriginOf(v.Items)
 	r := &projectRecord{
 		prefix: path.Base(v.Path), set: v.Items["set"], name: v.Items["name"], declared: v.Items["declared"],
-		host: v.Items["host"], dir: v.Items["directory"], chosen: v.Items["chosen"], exported: v.Items["exported"],
+		host: origin.Host, dir: origin.Directory, repository: origin.Repository, chosen: v.Items["chosen"], exported: v.Items["exported"],
 		stack: v.Items["stack"], jobs: map[string]string{},
 		files: strings.FieldsFunc(v.Items["files"], func(r rune) bool { return r == '\n' }),
 	}
@@ -140,7 +145,7 @@ func (s *Set) project(ctx context.Context, sources []convert.Source, o convert.O
 		if err := cmp.Or(s.checkExport(c), s.checkChosen(sources)); err != nil {
 			return site, err
 		}
-		s.place.exported = outline.Exported
+		s.place.exported, s.place.repository = outline.Exported, s.options.Repository
 		if s.options.Deploy != nil {
 			s.place.chosen = s.chosenFile()
 		}

@@ -6,48 +6,40 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/sets"
 )
 
-// isNamedAfterDirectory reports whether only a directory's name ties the files to their set. A Compose project has a record of its own.
-func (s *Set) isNamedAfterDirectory() bool {
-	return s.options.whole && !s.options.setGiven && s.place == nil
-}
-
-// checkStrangers refuses files that have nothing in common with the set of their directory's name. Once they had joined it, nothing
-// would tell them from its own, and a prune of either would remove the other's jobs.
-func (s *Set) checkStrangers() error {
-	if !s.isNamedAfterDirectory() || len(s.members) == 0 {
+// guess describes the files for the servers' check that they are not strangers to their set. It returns nil unless only a directory's
+// name ties them to it. A Compose project has a record of its own.
+func (s *Set) guess() *sets.Guess {
+	if !s.options.whole || s.options.setGiven || s.place != nil {
 		return nil
 	}
-	isMember := func(job *model.Job) bool { return slices.Contains(s.members, keyOf(job.Namespace, job.ID)) }
-	isListed := func(key string) bool { return s.listed[key] != "" }
-	if slices.ContainsFunc(s.bundle.Parsed(), isMember) || slices.ContainsFunc(seq.SortedKeys(s.wanted), isListed) {
-		return nil
+	g := &sets.Guess{Namespace: namespaceOf(s.o), Name: s.options.Set}
+	g.SharesObjects = slices.ContainsFunc(seq.SortedKeys(s.wanted), func(key string) bool { return s.listed[key] != "" })
+	for _, job := range s.bundle.Parsed() {
+		g.Jobs = append(g.Jobs, model.NamespacedID{Namespace: job.Namespace, ID: job.ID})
 	}
-	return model.Errorf(model.CodeConflict, "the set %q has the job %s, and nothing in common with these files but their directory's name. "+
-		"Give them a name of their own with -set NAME, or if it is their set, give -set %[1]s. %[3]s", s.options.Set, s.members[0], NothingChanged)
-}
-
-// checkPrune refuses to remove what the files may still mean to have, or what may never have been theirs.
-func (s *Set) checkPrune() error {
-	if !s.options.Prune {
-		return nil
-	}
-	mentioned := map[string]bool{namespaceOf(s.o): true}
 	for _, st := range s.steps {
-		mentioned[st.namespace] = mentioned[st.namespace] || st.Verb != VerbRemove && st.Verb != VerbKeep
+		if st.Verb != VerbRemove && st.Verb != VerbKeep && st.namespace != "" {
+			seq.AddOnce(&g.Mentioned, st.namespace)
+		}
+	}
+	return g
+}
+
+// checkPrune refuses to remove what a file that could not be read may still mean to have.
+func (s *Set) checkPrune() error {
+	if !s.options.Prune || s.options.Force {
+		return nil
 	}
 	for _, st := range s.steps {
 		if st.Verb != VerbRemove || st.hidden {
 			continue
 		}
-		switch doubtful := s.bundle.skippedWith(st.name); {
-		case doubtful != "" && !s.options.Force:
+		if doubtful := s.bundle.skippedWith(st.name); doubtful != "" {
 			return model.Errorf(model.CodeConflict, "-prune would remove the %s, which may be in %s, a file that could not be read. "+
 				"Mend that file or move it away, or give -force. %s", st.What, doubtful, NothingChanged)
-		case s.isNamedAfterDirectory() && st.kind == "job" && !mentioned[st.namespace]:
-			return model.Errorf(model.CodeConflict, "-prune would remove the %s, a namespace that these files do not mention, and it may come from "+
-				"another directory of this name. If it was theirs, give -set %s. %s", st.What, s.options.Set, NothingChanged)
 		}
 	}
 	return nil

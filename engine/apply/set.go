@@ -77,7 +77,6 @@ type Set struct {
 	o       *Session
 	steps   []*Step
 	purged  []model.NamespacedID // the jobs that the steps remove
-	members []string             // the keys of the jobs that earlier applies of this set have made
 	created []string             // the namespaces that are missing
 	// The field listed has the keys of the variables that earlier applies of this set stored. The field wanted has
 	// those in the files.
@@ -97,8 +96,6 @@ type Set struct {
 
 	place      *projectPlace     // the Compose project, if the files have one
 	endangered []string          // paths at which an update would lose data
-	detached   []string          // paths at which an update would detach an anonymous volume
-	unmounted  []string          // paths at which an update would mount no volume any more
 	rewritten  []*model.Variable // variables whose items change
 	replaced   []*model.Variable // the same variables as the cluster has them
 }
@@ -307,7 +304,7 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 		st.Plan, st.index = plan, plan.JobModifyIndex
 		req.JobModifyIndex = plan.JobModifyIndex
 	}
-	req.EnforceIndex = true
+	req.EnforceIndex, req.Force = true, s.options.Force
 	req.Submission = l.Submission
 	st.Job = job
 	st.request = req

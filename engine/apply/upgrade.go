@@ -24,7 +24,7 @@ type upgrade struct {
 	runs  bool
 }
 
-// protect records the data that the next job would lose or leave behind. A job that version 0.1 generated is kept on its nodes.
+// protect records the data that the next job would lose. A job that version 0.1 generated is kept on its nodes.
 func (u *upgrade) protect(ctx context.Context, next *model.Job) error {
 	if err := u.findNodes(ctx); err != nil {
 		return err
@@ -32,12 +32,7 @@ func (u *upgrade) protect(ctx context.Context, next *model.Job) error {
 	if !verdict.IsCompose(u.have) {
 		u.placeMarkers(next)
 	}
-	if !verdict.IsCompose(next) {
-		return nil
-	}
-	u.set.noteDetached(u.have, next)
-	u.set.noteUnmounted(u.have, next)
-	if u.runs {
+	if verdict.IsCompose(next) && u.runs {
 		u.set.endangered = append(u.set.endangered, u.set.unkept(u.have, next)...)
 	}
 	return nil

@@ -44,7 +44,7 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := r.chooseName(filepath.Base(dir)); err != nil {
+	if err := r.nameCode(dir); err != nil {
 		return nil, err
 	}
 	processes := r.code.App.Processes

@@ -179,7 +179,7 @@ func (c *commitRun) deploy(ctx context.Context) (err error) {
 	o := Options{
 		Path: cmp.Or(s.Dir, "."), Top: checkoutDir, Name: s.App, Domains: s.Domains, Databases: s.Databases, Env: c.Credentials.Env, Prune: s.Prune,
 		Dockerfile: s.Dockerfile, Start: c.Credentials.Start, Volumes: c.Credentials.Volumes,
-		Say: c.say, Log: c.log, preview: c.Branch.Namespace != s.Namespace,
+		Repository: git.Identify(s.Repository, s.Dir), Say: c.say, Log: c.log, preview: c.Branch.Namespace != s.Namespace,
 	}
 	o.Build.Input.Target, o.Build.Request.MemoryMB, o.Rehearse = s.Target, s.MemoryMB, s.Rehearse
 	if o.Reason, err = c.fetch(ctx); err != nil {

@@ -43,8 +43,8 @@ type Options struct {
 	Path string
 	// Name is the app's. The default is that of the Compose project, the directory or the URL's file.
 	Name, Reason string
-	// Commit is the git commit of the files, if that is known.
-	Commit string
+	// Commit is the git commit of the files, and Repository what git.Identify makes of their place, if that is known.
+	Commit, Repository string
 	// Databases are written as apps.ParseDatabase reads them.
 	Domains, Databases []string
 	// Env and EnvFiles have settings for source code, and the values of a Compose file's variables.

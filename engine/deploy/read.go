@@ -114,8 +114,8 @@ func (r *run) newSet(conversion func(*convert.Options)) {
 func (r *run) setOptions(conversion func(*convert.Options)) apply.Options {
 	return apply.Options{
 		Set: r.Name, Project: r.Name, Reason: r.Reason, Prune: r.Prune || r.code != nil, Force: r.Force, EnvFiles: r.EnvFiles,
-		Register: api.Register{KeepScaled: true}, Build: r.Build, Conversion: conversion, KeepMounts: !r.preview, Deploy: &r.asked,
-		Stack: r.Stack, Copied: r.awaitTurn != nil,
+		Register: api.Register{KeepScaled: true}, Build: r.Build, Conversion: conversion, Deploy: &r.asked,
+		Stack: r.Stack, Copied: r.awaitTurn != nil, Repository: r.Repository,
 	}
 }
 

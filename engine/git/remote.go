@@ -14,6 +14,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -71,6 +72,21 @@ func Parse(address string) (*Remote, error) {
 		return nil, model.Errorf(model.CodeInvalid, "others can read a repository's address: leave the login out of it, and give -git-token-file")
 	}
 	return &Remote{URL: u}, nil
+}
+
+// Identify returns a name for a directory of a repository that is the same over HTTPS and SSH, and has no login. It is "" if the
+// address cannot be read.
+func Identify(address, dir string) string {
+	if u, err := url.Parse(address); err == nil && strings.HasPrefix(u.Scheme, "http") {
+		u.User = nil
+		address = u.String()
+	}
+	remote, err := Parse(address)
+	if err != nil {
+		return ""
+	}
+	repository := strings.TrimSuffix(path.Join(remote.URL.Hostname(), remote.URL.Path), ".git")
+	return path.Join(strings.ToLower(repository), dir)
 }
 
 // PublicKey returns the deploy key of a seed, as a line of authorized_keys.

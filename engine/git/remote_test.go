@@ -59,3 +59,17 @@ func TestServerMayAddAHostKey(t *testing.T) {
 		t.Errorf("without the pinned key, got %v", err)
 	}
 }
+
+func TestIdentify(t *testing.T) {
+	for address, want := range map[string]string{
+		"git@Example.com:team/shop.git":                "example.com/team/shop/api",
+		"ssh://git@example.com:2222/team/shop":         "example.com/team/shop/api",
+		"https://ci:planted@example.com/team/shop.git": "example.com/team/shop/api",
+		"https://example.com/others/shop/":             "example.com/others/shop/api",
+		"/srv/shop.git":                                "",
+	} {
+		if got := Identify(address, "api/"); got != want {
+			t.Errorf("%s: got %q, want %q", address, got, want)
+		}
+	}
+}

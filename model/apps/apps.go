@@ -14,6 +14,7 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/sets"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -66,6 +67,8 @@ type App struct {
 	Waiting bool `json:",omitempty"`
 	// PreviewVariables are what previews get, instead of the app's variables.
 	PreviewVariables []Variable `json:",omitempty"`
+	// Origin is set for source code.
+	Origin *sets.Origin `json:",omitempty" msg:",omitempty"`
 }
 
 // Service is the main task of one of an app's groups.

@@ -5,6 +5,8 @@ package sets
 import (
 	"maps"
 	"strings"
+
+	"github.com/steppe-project/steppe/model"
 )
 
 // Lists is the path prefix of the variables that list the objects managed by each `steppe apply` set. Each has one item,
@@ -13,6 +15,14 @@ const Lists = "steppe/sets/"
 
 // Projects is the path prefix of the variables that record a namespace's Compose projects. Each is named after its project's prefix.
 const Projects = "steppe/projects/"
+
+// Origin says where a project was last applied from. Repository is known only for a deploy from a git checkout.
+type Origin struct{ Host, Directory, Repository string }
+
+// OriginOf reads the items of a project's record.
+func OriginOf(items map[string]string) Origin {
+	return Origin{Host: items["host"], Directory: items["directory"], Repository: items["repository"]}
+}
 
 // ProjectDomain follows a Compose project's prefix in the first search domain of its jobs.
 const ProjectDomain = "_default"
@@ -40,4 +50,14 @@ func (c *Change) Apply(items map[string]string) map[string]string {
 		delete(next, key)
 	}
 	return next
+}
+
+// Guess describes files whose set is only named after their directory. Other directories may have that name too.
+type Guess struct {
+	Namespace, Name string
+	// Jobs are those of the files, also the unchanged ones, and Mentioned has the namespaces of all that the files describe.
+	Jobs      []model.NamespacedID
+	Mentioned []string
+	// SharesObjects is set if the set's list has one of the files' variables or Kubernetes objects.
+	SharesObjects bool
 }

@@ -21,6 +21,8 @@ type JobRegisterRequest struct {
 	KeepSettings      *model.KeepSettings `msg:",omitempty"`
 	// Settled takes the job's Settings and ActsFor as they are. The leader sets it for the jobs that it has made itself.
 	Settled bool `msg:",omitempty"`
+	// Force lets the job go on without the data of a volume.
+	Force bool `msg:",omitempty"`
 }
 
 // JobRegisterResponse has the ID of the evaluation that was created for the job, or "" if it needs none. Warnings holds all

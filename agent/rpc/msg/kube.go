@@ -103,6 +103,8 @@ type ObjectsWriteRequest struct {
 	// The leader expands these two fields: Custom into entries of Put and Delete, and Set into an entry of Variables.
 	Custom []kube.Custom `msg:",omitempty"`
 	Set    *sets.Change  `msg:",omitempty"`
+	// Guess is set if nobody has named the set of the files.
+	Guess *sets.Guess `msg:",omitempty"`
 	// Release makes the write a release of an app.
 	Release *apps.Intent `msg:",omitempty"`
 	// App is the new record of an app. Only the leader sets it.

@@ -68,6 +68,8 @@ func (r *ObjectsWriteRequest) Lasting() string {
 		return "a write of a database's job, or of one that is no part of the release,"
 	case r.Release != nil && r.Release.Deploy != nil && r.Release.Deploy.Force:
 		return losesData
+	case slices.ContainsFunc(r.Jobs, func(job JobRegisterRequest) bool { return job.Force }):
+		return losesData
 	}
 	return r.WriteOptions.Lasting()
 }

@@ -167,7 +167,17 @@ func checkEffects(writer proposal.Writer, before *state.Snapshot, body fsm.Body)
 		return nil
 	}
 	after := writer.Rehearse(before, body)
-	return cmp.Or(effects.CheckDatabases(before, after), effects.CheckDeletion(before, after, c.Namespace, c.ID))
+	return cmp.Or(effects.CheckDatabases(before, after, model.NamespacedID{Namespace: c.Namespace, ID: c.ID}),
+		effects.CheckDeletion(before, after, c.Namespace, c.ID))
+}
+
+// checkVolumes rehearses a registration if it may leave the data of a volume behind.
+func (h *Handlers) checkVolumes(before *state.Snapshot, r *msg.JobRegisterRequest, c *fsm.RegisterJob) error {
+	id := model.NamespacedID{Namespace: c.Job.Namespace, ID: c.Job.ID}
+	if r.Force || h.cfg.Rehearsal || wasDone(before, r.RequestID) || !effects.KeepsData(before, before.Job(id.Namespace, id.ID)) {
+		return nil
+	}
+	return effects.CheckVolumes(before, h.writer().Rehearse(before, c), []model.NamespacedID{id}, nil)
 }
 
 // guardedBy returns the namespaces with guarded addresses in which a command may change routes.

@@ -109,24 +109,38 @@ func (h *Handlers) register(ctx context.Context, snap *state.Snapshot, r *msg.Jo
 	job.Stop = staysStopped
 	job = withoutNeedlessRun(job, now)
 	job.SubmitTime = h.cfg.Now().UnixNano()
-	out, err := h.propose(ctx, r.RequestID, &fsm.RegisterJob{
+	return h.commitJob(ctx, snap, r, notes, &fsm.RegisterJob{
 		Job: job, EnforceIndex: r.EnforceIndex, JobModifyIndex: r.JobModifyIndex,
 		Eval: h.eval(job, model.TriggerJobRegister, r.EvalPriority, r.RequestID), Submission: r.Submission,
 		KeepScaled: keep,
 	})
+}
+
+// commitJob proposes a registration that has passed admission, and puts notes before those of the response.
+func (h *Handlers) commitJob(ctx context.Context, snap *state.Snapshot, r *msg.JobRegisterRequest, notes []string,
+	c *fsm.RegisterJob) (*msg.JobRegisterResponse, error) {
+	var warnings []string
+	if err := h.checkVolumes(snap, r, c); err != nil {
+		if !h.cfg.Forecast {
+			return nil, err
+		}
+		// A plan still shows the change, which may be a part of a larger one that mends this.
+		warnings = append(warnings, "this change will be refused: "+err.Error())
+	}
+	out, err := h.propose(ctx, r.RequestID, c)
 	if err != nil {
 		return nil, err
 	}
 	resp := registered(out)
-	resp.Warnings, resp.Notes = h.remarks(ctx, snap, r.Job, job)
+	resp.Warnings, resp.Notes = h.remarks(ctx, snap, r.Job, c.Job, warnings)
 	resp.Notes = append(notes, resp.Notes...)
 	return resp, nil
 }
 
 // remarks returns the warnings and notes for a job that was registered since snap, as it was submitted and as it is stored.
-func (h *Handlers) remarks(ctx context.Context, snap *state.Snapshot, submitted, job *model.Job) (string, []string) {
+func (h *Handlers) remarks(ctx context.Context, snap *state.Snapshot, submitted, job *model.Job, warnings []string) (string, []string) {
 	now := snap.Job(job.Namespace, job.ID)
-	warnings := jobWarnings(job, oversubscribes(snap, job))
+	warnings = append(warnings, jobWarnings(job, oversubscribes(snap, job))...)
 	warnings = slices.Concat(warnings, secretWarnings(snap, job, now), sizeWarnings(submitted, job, now), resizeWarnings(snap, job, now))
 	warnings = slices.Concat(warnings, confinementWarnings(h.cfg.Store.Snapshot(), job))
 	if snap.SchedulerConfig().RestoreHold {

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/effects"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -164,6 +165,9 @@ func (h *Handlers) VolumeDelete(ctx context.Context, r *msg.VolumeDeleteRequest)
 		return nil, model.Errorf(model.CodeNotFound, "volume not found")
 	}
 	if err := snap.BackupConfig().CheckOwnsVolumes(); err != nil {
+		return nil, err
+	}
+	if err := effects.CheckVolumeDeletion(snap, v); err != nil && !r.Force {
 		return nil, err
 	}
 	if s := snap.VolumeCopies(v.ID).Standby; s != nil && s.At != 0 && r.Force && abandoned(snap, snap.Node(v.NodeID)) {

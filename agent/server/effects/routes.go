@@ -1,6 +1,3 @@
-// Package effects judges a write by comparing the state before and after it, so that no method has to know what its options do.
-// It has three rules: no guarded address admits more people unless the request says so, no app loses a database that is attached to
-// it, and a token that may do only what can be undone removes or overwrites only what a release or the trash keeps.
 package effects
 
 import (

@@ -1,14 +1,12 @@
 package objects
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
-	"github.com/steppe-project/steppe/agent/server/effects"
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
@@ -49,7 +47,8 @@ func (h *Handlers) deleteApp(ctx context.Context, r *msg.AppDeleteRequest) (*app
 		return nil, err
 	}
 	stage, admission := h.stage(snap)
-	if _, err := admission.WriteParts(ctx, &msg.ObjectsWriteRequest{Purge: p.purges()}); err != nil {
+	write := &msg.ObjectsWriteRequest{Purge: p.purges()}
+	if _, err := admission.WriteParts(ctx, write); err != nil {
 		return nil, err
 	}
 	for _, path := range p.variables {
@@ -57,8 +56,7 @@ func (h *Handlers) deleteApp(ctx context.Context, r *msg.AppDeleteRequest) (*app
 			return nil, err
 		}
 	}
-	after := stage.machine.Store().Snapshot()
-	if err := cmp.Or(effects.CheckDatabases(snap, after), effects.CheckRoutes(snap, after, p.namespace)); err != nil {
+	if err := checkEffects(rpc.PrincipalOf(ctx), write, snap, stage.machine.Store().Snapshot()); err != nil {
 		return nil, err
 	}
 	p.Operation, err = h.driver.Start(ctx, operations.Request{

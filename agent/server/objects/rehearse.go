@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -143,16 +144,32 @@ func (h *Handlers) judge(ctx context.Context, r *msg.ObjectsWriteRequest, before
 			return rpc.Irreversible(what)
 		}
 	}
+	return checkEffects(rpc.PrincipalOf(ctx), r, before, after)
+}
+
+// checkEffects applies those rules of package effects that hold for every token.
+func checkEffects(who *acl.Principal, r *msg.ObjectsWriteRequest, before, after *state.Snapshot) error {
 	var namespaces []string
+	var unforced, purged []model.NamespacedID
 	for _, part := range r.Jobs {
-		if part.Job != nil {
-			seq.AddOnce(&namespaces, cmp.Or(part.Job.Namespace, model.DefaultNamespace))
+		if part.Job == nil {
+			continue
+		}
+		id := model.NamespacedID{Namespace: cmp.Or(part.Job.Namespace, model.DefaultNamespace), ID: cmp.Or(part.Job.ID, part.Job.Name)}
+		seq.AddOnce(&namespaces, id.Namespace)
+		// Unless files are applied, the leader drops a mount only for a request that names it, or a release without it.
+		isAskedFor := part.Settled && !r.Plan
+		if !part.Force && !isAskedFor {
+			unforced = append(unforced, id)
 		}
 	}
 	for i := range r.Purge {
+		purged = append(purged, model.NamespacedID{Namespace: r.Purge[i].RequestNamespace(), ID: r.Purge[i].JobID})
 		seq.AddOnce(&namespaces, r.Purge[i].RequestNamespace())
 	}
-	return cmp.Or(effects.CheckDatabases(before, after), effects.CheckRoutes(before, after, namespaces...))
+	mayRead := func(namespace string) bool { return who.May(acl.Namespace, namespace, acl.ListJobs) }
+	return cmp.Or(effects.CheckSet(before, r.Guess, purged, mayRead), effects.CheckDatabases(before, after, purged...),
+		effects.CheckVolumes(before, after, unforced, purged), effects.CheckRoutes(before, after, namespaces...))
 }
 
 // items returns the Items of an effects.Write.

@@ -24,6 +24,7 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/rollout"
 	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // State is the cluster's current state of a Kubernetes workload. Row and Job may be nil.
@@ -74,6 +75,7 @@ func Decide(w *kubernetes.Workload, now State, edit *Edit) (d Decision, err erro
 				d.File = file
 			}
 		}
+	case now.Job != nil && verdict.IsDatabase(now.Job): // admission refuses that, as for any other job
 	case now.Row == nil && now.Job != nil && !now.Job.Stop && !isOrphan(now.Job, w.Kind):
 		err = model.Errorf(model.CodeConflict, "a job %q exists that is no %s: choose another name, or remove it with steppe job delete",
 			now.Job.ID, w.Kind)

@@ -292,6 +292,8 @@ var core = []mutant{
 		"return !g.DisconnectPolicy().Replace || n != nil", "return n != nil", tests("./sched")},
 	{"what is unknown is lost too early", "sched/reconcile/disconnect.go", "return at.IsZero() || at.After(r.in.Now)",
 		"return at.IsZero() || at.Add(-4*time.Second).After(r.in.Now)", simulator},
+	{"a sysbatch run is lost with its node, and runs twice", "sched/reconcile/disconnect.go",
+		"return r.in.Job.Type == model.JobTypeSysbatch || r.in.Tied", "return r.in.Tied", simulator},
 	{"what is unknown takes its room with it", "sched/budget.go", "if !s.MarksUnknown() && !s.Freed {", "if !s.Freed {", tests("./sched")},
 	{"what is back is made unknown by a plan that comes late", "fsm/plans.go", " && s.StillHolds(now, p.tx.Node(now.NodeID)) {", " {", tests("./fsm")},
 	{"what was unknown and runs counts as replaced", "model/disconnect.go", "	if !next.ClientTerminal() {\n",

@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/routing"
+	"github.com/steppe-project/steppe/model/sets"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
 )
@@ -70,6 +71,7 @@ func View(snap *state.Snapshot, keys *secrets.Handlers, namespace, name string) 
 		})
 	}
 	addRecord(snap, app, waits(t))
+	app.Origin = originOf(snap, keys, app)
 	for _, job := range t.Crons {
 		app.Crons = append(app.Crons, cronView(snap, t, job))
 	}
@@ -81,6 +83,19 @@ func View(snap *state.Snapshot, keys *secrets.Handlers, namespace, name string) 
 		}
 	}
 	return app, nil
+}
+
+// originOf returns where an app's source code is from, or nil. A token that may deploy may not be able to read that record itself.
+func originOf(snap *state.Snapshot, keys *secrets.Handlers, app *apps.App) *sets.Origin {
+	sealed := snap.Variable(app.Namespace, sets.Projects+app.Name)
+	if sealed == nil || !slices.ContainsFunc(app.Services, func(s apps.Service) bool { return s.Process != "" }) {
+		return nil
+	}
+	record, err := keys.OpenLocal(sealed)
+	if err != nil {
+		return nil
+	}
+	return new(sets.OriginOf(record.Items))
 }
 
 // addRecord adds what an app's record knows to its description.
