@@ -226,6 +226,33 @@ func TestStarts(t *testing.T) {
 	}
 }
 
+func TestDeletedNodeOwesNoRun(t *testing.T) {
+	s := newDependencyScene(t)
+	other := *s.Store.Snapshot().Node(dependencyNode)
+	other.ID, other.Name = "22222222-2222-2222-2222-222222222222", "n2"
+	s.Must(&fsm.RegisterNode{Node: &other})
+	tidy := model.NewJob(model.JobTypeSysbatch)
+	g := model.NewTaskGroup(tidy)
+	task := model.NewTask(g)
+	task.Name, task.Driver = "t", "mock_driver"
+	g.Name, g.Tasks = "g", []*model.Task{task}
+	g.Disconnect = &model.DisconnectStrategy{LostAfter: time.Nanosecond, Replace: true}
+	tidy.ID, tidy.TaskGroups = "tidy", []*model.TaskGroup{g}
+	tidy.Canonicalize()
+	s.Must(&fsm.RegisterJob{Job: tidy, Eval: s.eval(tidy, model.TriggerJobRegister)})
+	s.job("web", &model.Dependency{Name: "tidy", Job: "tidy", Condition: model.ConditionCompleted}, "web")
+	s.decide()
+	s.Must(&fsm.NodeStatus{Updates: []fsm.NodeStatusUpdate{{NodeID: other.ID, Status: model.NodeStatusDown}}})
+	s.now = s.now.Add(time.Minute)
+	s.Must(&fsm.UpsertEvals{Evals: []*model.Evaluation{s.eval(tidy, model.TriggerNodeUpdate)}})
+	s.decide()
+	s.report("tidy", "g", model.ClientComplete)
+	s.expect("the run on the other node is lost")
+	s.Must(&fsm.DeregisterNodes{NodeIDs: []string{other.ID}})
+	s.expect("that node is deleted", "web")
+	s.live("web", "web")
+}
+
 func TestDependencyPurged(t *testing.T) {
 	s := newDependencyScene(t)
 	s.job("web", &model.Dependency{Name: "pg", Job: "postgres", Condition: model.ConditionStarted}, "web")

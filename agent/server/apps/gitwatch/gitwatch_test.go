@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/engine/git"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/envfile"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -340,4 +341,16 @@ func TestPreviewWaitsOnlyForBackupsThatItCopies(t *testing.T) {
 	if err != nil || !slices.Equal(asked, []string{"web"}) {
 		t.Errorf("it waits for %q (%v), want only web", asked, err)
 	}
+}
+
+func TestARepositoryTakesAnyEnvFile(t *testing.T) {
+	h, _, c := newChange()
+	r := &repos.Request{Repository: "https://git.invalid/shop", EnvFile: []byte("A=" + strings.Repeat("x", envfile.MaxBytes-2))}
+	wantError(t, checkRequest(c.snap, c.Source, r), "")
+	_, err := h.credentials(t.Context(), c.Source, r)
+	wantError(t, err, "")
+	r.EnvFile = append(r.EnvFile, 'x')
+	wantError(t, checkRequest(c.snap, c.Source, r), "more than 256 KiB")
+	r.EnvFile = []byte("PASSWORD=Xk9$qLm2vT")
+	wantError(t, checkRequest(c.snap, c.Source, r), "line 1: it has a $NAME")
 }
