@@ -236,4 +236,5 @@ var kinds = map[Kind]kind{
 	421: {new(ConfineJobs), nil, Frees},
 	422: {new(WriteOpenness), nil, Frees},
 	423: {new(DropOpenness), nil, Frees},
+	430: {new(DropAnonymousVolumes), nil, Frees},
 }

@@ -215,6 +215,8 @@ type TaskState struct {
 	TemplateProblem string `msg:",omitempty" json:",omitempty"`
 	// Warming is set while a running task has yet to pass its post_start hook or its startup_check.
 	Warming bool `msg:",omitempty" json:",omitempty"`
+	// AnonymousVolumes are the paths in its container whose data passes to the instance's successor: an image's VOLUME, or / for its layer.
+	AnonymousVolumes []string `msg:",omitempty" json:",omitempty"`
 }
 
 // Successful reports whether the task ended without failure.

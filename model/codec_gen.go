@@ -35762,8 +35762,8 @@ func (z TaskScheduleCron) Msgsize() (s int) {
 func (z *TaskState) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(12)
-	var zb0001Mask uint16 /* 12 bits */
+	zb0001Len := uint32(13)
+	var zb0001Mask uint16 /* 13 bits */
 	_ = zb0001Mask
 	if z.Overran == false {
 		zb0001Len--
@@ -35784,6 +35784,10 @@ func (z *TaskState) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Warming == false {
 		zb0001Len--
 		zb0001Mask |= 0x800
+	}
+	if z.AnonymousVolumes == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -35883,6 +35887,14 @@ func (z *TaskState) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Warming"
 			o = append(o, 0xa7, 0x57, 0x61, 0x72, 0x6d, 0x69, 0x6e, 0x67)
 			o = msgp.AppendBool(o, z.Warming)
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "AnonymousVolumes"
+			o = append(o, 0xb0, 0x41, 0x6e, 0x6f, 0x6e, 0x79, 0x6d, 0x6f, 0x75, 0x73, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.AnonymousVolumes)))
+			for za0003 := range z.AnonymousVolumes {
+				o = msgp.AppendString(o, z.AnonymousVolumes[za0003])
+			}
 		}
 	}
 	return
@@ -36090,6 +36102,25 @@ func (z *TaskState) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Warming")
 				return
 			}
+		case "AnonymousVolumes":
+			var zb0006 uint32
+			zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AnonymousVolumes")
+				return
+			}
+			if cap(z.AnonymousVolumes) >= int(zb0006) {
+				z.AnonymousVolumes = (z.AnonymousVolumes)[:zb0006]
+			} else {
+				z.AnonymousVolumes = make([]string, zb0006)
+			}
+			for za0003 := range z.AnonymousVolumes {
+				z.AnonymousVolumes[za0003], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "AnonymousVolumes", za0003)
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -36122,7 +36153,10 @@ func (z *TaskState) Msgsize() (s int) {
 		}
 		s += 8 + msgp.StringPrefixSize + len(z.TemplateChange.Failure)
 	}
-	s += 16 + msgp.StringPrefixSize + len(z.TemplateProblem) + 8 + msgp.BoolSize
+	s += 16 + msgp.StringPrefixSize + len(z.TemplateProblem) + 8 + msgp.BoolSize + 17 + msgp.ArrayHeaderSize
+	for za0003 := range z.AnonymousVolumes {
+		s += msgp.StringPrefixSize + len(z.AnonymousVolumes[za0003])
+	}
 	return
 }
 

@@ -43,8 +43,11 @@ func (g *TaskGroup) IsEnvSource() bool {
 // SettingVolume is the kind of a setting that mounts a volume, which all instances of an app share. Its name is the path.
 const SettingVolume = "volume"
 
-// sharesVolume reports whether a setting has mounted one of a group's volumes.
+// sharesVolume reports whether a setting has mounted one of a group's volumes for all instances.
 func (j *Job) sharesVolume(g *TaskGroup, r *VolumeRequest) bool {
+	if r.AccessMode == AccessSingleWriter {
+		return false
+	}
 	for _, t := range g.Tasks {
 		for _, m := range t.VolumeMounts {
 			mounts := func(s *Setting) bool {

@@ -43,7 +43,7 @@ func (j *Job) SettleOrderBy(sharesNothing func(footprint.Task) bool) {
 // OrderAuto, and also holds for a group that has canaries. A pod needs those, because its workload may forbid a second one.
 func (a *Allocation) MovesStartFirst(j *Job) bool {
 	g := j.Group(a.TaskGroup)
-	if g == nil || g.Order() == OrderStopFirst || !j.allowsTwo(g, footprint.SharesNothing) {
+	if g == nil || g.Order() == OrderStopFirst || a.HasAnonymousVolumes() || !j.allowsTwo(g, footprint.SharesNothing) {
 		return false
 	}
 	return g.Update.Canary > 0 || a.Pod == nil && g.HasRoutes()

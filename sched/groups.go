@@ -129,8 +129,10 @@ func (p *process) setPreference(want *reconcile.Place, g *model.TaskGroup) {
 	if p.isMove(want) && want.Previous.DesiredTransition.Pull != nil {
 		want.Prefer = want.Previous.DesiredTransition.Pull.NodeID
 	}
-	hasData := want.Previous != nil && (g.KeepsDisk() || slices.ContainsFunc(want.Previous.Volumes, writesLocally))
-	if want.Prefer == "" && hasData {
+	if want.Prefer != "" || want.Previous == nil {
+		return
+	}
+	if g.KeepsDisk() || want.Previous.HasAnonymousVolumes() || slices.ContainsFunc(want.Previous.Volumes, writesLocally) {
 		want.Prefer, want.Avoid = want.Previous.NodeID, nil
 	}
 }

@@ -43,7 +43,7 @@ func (c *Client) watchOrphanedLayers(ctx context.Context) error {
 			c.log.Debug("cannot ask for the files of erased jobs", "error", err)
 			continue
 		}
-		c.written.Orphan(orphans.Layers)
+		c.written.Orphan(orphans)
 	}
 	return nil
 }
@@ -51,8 +51,10 @@ func (c *Client) watchOrphanedLayers(ctx context.Context) error {
 // listWritten looks at the running containers first, so that one that ends meanwhile is not missed.
 func (c *Client) listWritten(_ context.Context, q *msg.LayersRequest) (*apps.Written, error) {
 	out := &apps.Written{}
-	for _, r := range c.allocs.All() {
-		out.Layers = append(out.Layers, r.Layers(q)...)
+	if !q.Ended {
+		for _, r := range c.allocs.All() {
+			out.Layers = append(out.Layers, r.Layers(q)...)
+		}
 	}
 	out.Layers = append(out.Layers, c.written.List(q)...)
 	return out, nil
@@ -78,12 +80,21 @@ type writtenSource struct{ c *Client }
 
 // Find implements written.Source.
 func (s writtenSource) Find(ctx context.Context, q msg.WrittenRequest) (*apps.Written, error) {
+	return s.ask(ctx, msg.WrittenFind, q)
+}
+
+// Inherit implements written.Source.
+func (s writtenSource) Inherit(ctx context.Context, q msg.WrittenRequest) (*apps.Written, error) {
+	return s.ask(ctx, msg.WrittenInherit, q)
+}
+
+func (s writtenSource) ask(ctx context.Context, method rpc.Method[msg.WrittenRequest, apps.Written], q msg.WrittenRequest) (*apps.Written, error) {
 	server := s.c.server()
 	if server == nil {
 		return nil, model.Errorf(model.CodeUnavailable, "no server is known")
 	}
 	q.NodeProof = s.c.proof()
-	return msg.WrittenFind.Call(ctx, server, &q)
+	return method.Call(ctx, server, &q)
 }
 
 // Fetch implements written.Source.

@@ -42,6 +42,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/admit"
 	"github.com/steppe-project/steppe/agent/server/apps/forks"
 	"github.com/steppe-project/steppe/agent/server/apps/gitwatch"
+	"github.com/steppe-project/steppe/agent/server/apps/releases"
 	"github.com/steppe-project/steppe/agent/server/apps/replicas"
 	"github.com/steppe-project/steppe/agent/server/apps/settings"
 	"github.com/steppe-project/steppe/agent/server/apps/timerestore"
@@ -290,7 +291,8 @@ func (s *Server) registerObjects(admission admit.Config) {
 		Derive: func(ctx context.Context, r *msg.ObjectsWriteRequest, write msg.ObjectsWriter) (*msg.ObjectsWriteResponse, error) {
 			return s.settings.Derive(ctx, r, write)
 		},
-		Caller: d.RPC.Caller(), Answers: s.usage.Answers,
+		KeepData: func(ctx context.Context, c *releases.Change) ([]string, error) { return s.settings.KeepData(ctx, c) },
+		Caller:   d.RPC.Caller(), Answers: s.usage.Answers,
 	})
 	s.objects.Register(d.RPC)
 	s.objects.AddOperations(s.operations)

@@ -53,6 +53,8 @@ func showFiles(ctx context.Context, o *base.IO, args []string, data base.DataOpt
 
 func whereabouts(l *apps.Layer, f apps.Folder) string {
 	switch {
+	case l.ID == "" && f.Volume:
+		return "in use, as a VOLUME of the image"
 	case l.ID == "":
 		return "in use"
 	case l.Erased != "":

@@ -40,7 +40,7 @@ type changing struct {
 func (c *changing) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&c.detach, "detach", false, "Return once the release has begun.")
 	fs.BoolVar(&c.change.DryRun, "dry-run", false, "Check the change, and do not make it.")
-	fs.BoolVar(&c.change.Force, "force", false, "Replace instances even if they have data in no named volume, or in a database's unlogged tables.")
+	fs.BoolVar(&c.change.Force, "force", false, "Go on even if a new volume hides or lacks files, or a database loses its unlogged tables.")
 	fs.StringVar(&c.change.Reason, "reason", "", "The `text` that steppe releases shows. Default: what has changed.")
 }
 
@@ -76,7 +76,7 @@ func services(ctx context.Context, o *base.IO, name string) ([]apps.Service, err
 
 var setCommand = &base.Command{
 	Name: "set", Synopsis: "Change an app's size, volumes, commands, health path or image", Args: "APP", MinArgs: 1, MaxArgs: 1,
-	Long: "Changes only what you name. -image, -volume and -stop-timeout also go to the app's other services that run the same image. " +
+	Long: "Changes only what you name. -image, -volume, -disposable and -stop-timeout also go to the app's other services that run the same image. " +
 		"-image lasts until the next run of the files. " +
 		"Without such options, it shows the present values." + aboutSettings,
 	Example: "steppe set shop -volume /app/media -health /up -start 'node dist/main.js'\n" +
@@ -116,17 +116,19 @@ func (s *setting) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&s.change.Health, "health", "", "A `path`, such as /up, that an instance must answer without an error to get requests.")
 	fs.IntVar(&s.change.Port, "port", 0, "The `port` at which the service listens. Its routes, checks and PORT follow.")
 	fs.DurationVar(&s.change.StopTimeout, "stop-timeout", 0, "The `time` that an instance has to stop before it is killed, such as 25s.")
-	fs.Var((*base.Strings)(&s.change.AddVolumes), "volume", "Keep this `directory` in a volume that all instances and cron jobs share. May be repeated.")
+	fs.Var((*base.Strings)(&s.change.AddVolumes), "volume",
+		"Keep this `directory`, or SQLite file, in a volume that all instances and cron jobs share. May be repeated.")
+	fs.Var((*base.Strings)(&s.change.Disposable), "disposable", "Let the files at this `path` end with each instance. May be repeated.")
 	fs.Var((*base.Strings)(&s.change.RemoveVolumes), "remove-volume", "Stop mounting the volume at this `directory`. It keeps its files. May be repeated.")
 	fs.Var((*base.Strings)(&s.change.Unset), "unset",
 		"Go back to the file's value of a `setting`: image, memory, cpu, cpu-limit, count, autoscale, release, start, build, output, builder, "+
-			"health, port or stop-timeout. May be repeated.")
+			"health, port, stop-timeout or disposable. May be repeated.")
 }
 
 func (s *setting) Run(ctx context.Context, o *base.IO, args []string) (err error) {
 	options := []string{
 		"image", "memory", "cpu", "count", "release", "start", "build", "output", "builder", "health", "port", "stop-timeout",
-		"reserve-memory", "cpu-limit", "volume", "remove-volume", "unset", "replica", "no-replica",
+		"reserve-memory", "cpu-limit", "volume", "remove-volume", "disposable", "unset", "replica", "no-replica",
 	}
 	given := seq.Select(options, func(name string) bool { return base.Given(s.flags, name) })
 	if len(given) == 0 {
@@ -210,6 +212,7 @@ func showServices(ctx context.Context, o *base.IO, name string) error {
 	for _, s := range list {
 		values := map[string]string{
 			apps.KindStart: s.Start, apps.KindHealth: s.Health, apps.KindPort: strconv.Itoa(s.Port), apps.KindStopTimeout: s.StopTimeout.String(),
+			apps.KindDisposable: strings.Join(s.Disposable, ", "),
 		}
 		for _, kind := range seq.Select(s.Set, func(kind string) bool { return values[kind] != "" }) {
 			rows = append(rows, []string{s.Name, kind, values[kind]})

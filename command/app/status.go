@@ -118,7 +118,7 @@ func showStatus(ctx context.Context, o *base.IO, args []string, data base.DataOp
 		o.Say("Warning: %s", base.Clean(stale))
 	}
 	if written, err := o.Client.Apps().Written(ctx, s.Name, nil); err == nil { // the status is of use without it
-		for _, line := range outcome.Unkept(s.Namespace, s.Name, written) {
+		for _, line := range outcome.Unkept(s.Namespace, s.Name, s.Settings.Services, written) {
 			o.Say("%s", base.Clean(line))
 		}
 	}

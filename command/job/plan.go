@@ -120,9 +120,6 @@ func (p *plan) ask(ctx context.Context, o *base.IO, job *model.Job, req *api.Reg
 		return nil, err
 	}
 	warn(o, out.Warnings)
-	if len(out.DataLoss) == 0 {
-		apply.NoteAnonymous(ctx, session(o), job)
-	}
 	return out, nil
 }
 

@@ -206,11 +206,7 @@ func (r *runAny) start(ctx context.Context, o *base.IO, images *apply.ImageIndex
 		if _, err := r.Parse(session(o), name); err != nil { // validate before the image pull, which may take long
 			return err
 		}
-		losses, err := r.KeepVolumes(ctx, session(o), images, name)
-		if err != nil {
-			return err
-		}
-		if err := r.accept(ctx, o, losses, "To save the data: "+apply.HowToSave); err != nil {
+		if err := r.KeepVolumes(ctx, session(o), images, name); err != nil {
 			return err
 		}
 		l, err := r.load(o, name)

@@ -20,7 +20,7 @@ type kind int
 const (
 	kindBind      kind = iota
 	kindVolume         // a named volume on this machine
-	kindAnonymous      // an anonymous volume, removed with the allocation
+	kindAnonymous      // an anonymous volume, in the task's directory
 	kindTmpfs
 	kindPart // a path inside a volume of the group
 	kindScratch

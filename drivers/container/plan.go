@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -135,16 +134,11 @@ func (p *planner) make(d *Driver) error {
 			Volumes: map[string]string{}, Anonymous: map[string]entry.Anonymous{},
 		},
 	}
-	layer := filepath.Join(tasks.TaskDir(p.c), tasks.KeptLayer)
-	if _, err := os.Lstat(layer); err == nil {
-		p.spec.Image.Changes, p.spec.Image.Kept = layer, true
-		_, err = os.Lstat(filepath.Join(layer, tasks.ResumedMark))
-		p.spec.Image.Resumed = err == nil
-	}
 	p.spec.Args = cnb.Launched(p.spec.Env, args)
 	oci.Network(cfg, p.network())
 	for _, step := range []func() error{
-		p.setPrivileges, p.setAppArmor, p.files, p.terminationLog, p.joinGroupIPC, p.joinProcesses, p.mount, p.fsGroup, p.ulimits, p.mapUsers,
+		p.keepLayer, p.setPrivileges, p.setAppArmor, p.files, p.terminationLog, p.joinGroupIPC, p.joinProcesses,
+		p.mount, p.fsGroup, p.ulimits, p.mapUsers,
 	} {
 		if err := step(); err != nil {
 			return err

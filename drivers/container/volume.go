@@ -1,7 +1,6 @@
 package container
 
 import (
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -16,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/entry"
 	"github.com/steppe-project/steppe/drivers/oci"
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/plugins"
@@ -91,6 +91,9 @@ func (p *planner) volumeMounts() ([]*configs.Mount, error) {
 		if m.Seed {
 			p.spec.Image.Volumes[m.TaskPath] = m.HostPath
 		}
+		if file, isFile := footprint.KeptPath(m.TaskPath); isFile {
+			p.spec.Image.Links = append(p.spec.Image.Links, entry.Link{Path: file, MountPoint: m.TaskPath, Dir: m.HostPath})
+		}
 		if m.PropagationMode == "bidirectional" {
 			volumes[n].Source = p.source(entry.Source{Path: m.HostPath, Shared: true})
 			p.spec.Config.RootPropagation = unix.MS_SHARED | unix.MS_REC
@@ -116,7 +119,7 @@ func (p *planner) imageVolumes(asked []*configs.Mount) (out []*configs.Mount) {
 			return m.IsBind() && !anonymous && subpath.Below(path, m.Destination)
 		})
 		if above >= 0 {
-			p.warn("the image's VOLUME %s is not a part of the volume at %s, and its data ends with this allocation: mount the volume at %[1]s to keep it",
+			p.warn("the image's VOLUME %s is not a part of the volume at %s, and so in no backup: mount the volume at %[1]s",
 				path, asked[above].Destination)
 		}
 	}
@@ -132,11 +135,9 @@ func (p *planner) source(s entry.Source) string {
 	return s.At
 }
 
-// anonymousVolume returns the mount of an anonymous volume. Its directory is in the task's directory, has the same name
-// after a restart, and is removed with the allocation.
+// anonymousVolume returns the mount of an anonymous volume. The agent may have put an earlier instance's there.
 func (p *planner) anonymousVolume(m mount) *configs.Mount {
-	sum := sha256.Sum256([]byte(m.target))
-	dir := private(p.c, "volumes", fmt.Sprintf("%.32s-%x", strings.TrimLeft(filepath.Base(m.target), "."), sum[:8]))
+	dir := tasks.AnonymousVolume(tasks.TaskDir(p.c), m.target)
 	p.spec.Image.Anonymous[m.target] = entry.Anonymous{Dir: dir, NoCopy: m.noCopy}
 	return oci.Bind(dir, m.target, m.readOnly())
 }
@@ -322,4 +323,15 @@ func makeInside(base, path string) error {
 		return err
 	}
 	return root.Chmod(path, 0o777) // the umask would deny access to the image's user
+}
+
+// keepLayer puts the writable layer where the agent has asked for it, and tells the agent what lies below it.
+func (p *planner) keepLayer() error {
+	layer := filepath.Join(tasks.TaskDir(p.c), tasks.KeptLayer)
+	if !durable.Exists(layer) {
+		return nil
+	}
+	i := p.spec.Image
+	i.Changes, i.Kept, i.Resumed = layer, true, durable.Exists(filepath.Join(layer, tasks.ResumedMark))
+	return os.WriteFile(filepath.Join(layer, tasks.ImageLayers), []byte(strings.Join(i.Layers, "\n")), 0o600)
 }

@@ -39,6 +39,8 @@ type Image struct {
 	Volumes map[string]string
 	// Anonymous are the task's own volumes, by their paths in the container.
 	Anonymous map[string]Anonymous
+	// Links are the files that lie in volumes of their own.
+	Links []Link `json:",omitempty"`
 	// Local, if set, describes a mounted directory into which the image's files at the same path are merged.
 	Local *Merge
 	// Hidden lists mount points for which to warn if the mount hides files of the image.
@@ -84,6 +86,9 @@ func (s *Spec) enter(i *Image, warn func(string)) error {
 		}
 	}
 	if err := i.fill(fd, s.UID); err != nil {
+		return err
+	}
+	if err := s.link(root); err != nil {
 		return err
 	}
 	if err := i.applyFSGroup(s.Users); err != nil {

@@ -62,7 +62,8 @@ func fillVolume(root int, path, dir string, finish func(draft string) error) err
 	return moveIn(whole, dir)
 }
 
-// unseeded is the suffix of a file beside a volume that has got files, but not yet those of the image.
+// unseeded is the suffix of a file beside a volume that has got files, but not yet those of the image. It lists those that are not
+// wanted, each followed by a zero byte.
 const unseeded = ".unseeded"
 
 // besideVolume returns the common beginning of the names that lie next to a volume, out of its tasks' reach.
@@ -74,29 +75,66 @@ func LockVolume(dir string) (*os.File, error) {
 }
 
 // SeedLater reports whether a volume is new. If so, its first container adds the image's files to those that the caller is about to
-// put there. The caller holds the lock.
-func SeedLater(dir string) (bool, error) {
-	if empty, err := isNew(dir); !empty {
+// put there, except for the deleted ones. The caller holds the lock.
+func SeedLater(dir string, deleted []string) (bool, error) {
+	mark := besideVolume(dir) + unseeded
+	empty, err := isNew(dir)
+	if err != nil || !empty && !durable.Exists(mark) {
 		return false, err
 	}
-	return true, os.WriteFile(besideVolume(dir)+unseeded, nil, 0o600)
+	list, err := durable.ReadFile(mark)
+	if err != nil {
+		return false, err
+	}
+	for _, name := range deleted {
+		list = append(list, name+"\x00"...)
+	}
+	return empty, os.WriteFile(mark, list, 0o600)
 }
 
-// completeVolume adds those of the image's files at path that the volume lacks.
+// completeVolume adds those of the image's files at path that the volume lacks, and that were not deleted.
 func completeVolume(root int, path, dir, draft string) error {
+	mark := besideVolume(dir) + unseeded
 	from, err := openInRoot(root, path, unix.O_RDONLY|unix.O_DIRECTORY)
+	if errors.Is(err, fs.ErrNotExist) {
+		return os.Remove(mark)
+	}
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	err = copyTree(fmt.Sprintf("/proc/self/fd/%d", from.Fd()), draft)
 	if err == nil {
-		defer from.Close()
-		if err = copyTree(fmt.Sprintf("/proc/self/fd/%d", from.Fd()), draft); err == nil {
-			_, err = tree.AddMissing(draft, dir)
-		}
-	} else if errors.Is(err, fs.ErrNotExist) {
-		err = nil
+		err = removeListed(draft, mark)
+	}
+	if err == nil {
+		_, err = tree.AddMissing(draft, dir)
 	}
 	if err := errors.Join(err, os.RemoveAll(draft)); err != nil {
 		return err
 	}
-	return os.Remove(besideVolume(dir) + unseeded)
+	return os.Remove(mark)
+}
+
+func removeListed(dir, listFile string) error {
+	list, err := os.ReadFile(listFile)
+	if err != nil {
+		return err
+	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	for name := range strings.SplitSeq(string(list), "\x00") {
+		if _, err := root.Lstat(name); err != nil { // the list may be of another image
+			continue
+		}
+		if err := root.RemoveAll(name); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // finishEmpty calls finish for a volume that gets no files from the image, unless it is already world-writable. This is needed

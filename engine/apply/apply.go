@@ -110,9 +110,6 @@ func (s *Set) Plan(ctx context.Context) ([]*Step, error) {
 	if err := s.addDeploy(); err != nil {
 		return nil, err
 	}
-	if err := s.checkData(); err != nil {
-		return nil, err
-	}
 	if err := s.check(ctx); err != nil {
 		return nil, err
 	}

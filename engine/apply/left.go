@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // leftJobs adds the steps for jobs that an earlier apply of this set created, and that are no longer in the files.
@@ -79,7 +78,6 @@ func (s *Set) leftOfProject(ctx context.Context, b *Bundle, j *model.JobListStub
 	switch host := b.hostOf(job); {
 	case own && host != nil: // the old job would run the service twice, and hold its volumes
 		s.purge(j).What += ": its service becomes a task of job " + host.ID
-		return s.noteEnding(ctx, job, host)
 	case own:
 		s.leftJob(j)
 	case s.options.whole && !hasJob(s.place.foreign, job):
@@ -88,9 +86,6 @@ func (s *Set) leftOfProject(ctx context.Context, b *Bundle, j *model.JobListStub
 		if s.options.Prune {
 			st.What += "; if it is this one's, -force removes it"
 		}
-	}
-	if own && s.options.Prune || !verdict.IsCompose(job) && s.restartsForVariable(job) {
-		return s.noteEnding(ctx, job, nil)
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/api"
@@ -98,8 +99,8 @@ func (s *Set) keepRefused() {
 	}
 }
 
-// claimMember checks whether a variable or a Kubernetes object that is about to change belongs to another set. For an object
-// that is an error, unless this set lists it too. A plain variable only gets a warning, because the other set's jobs may be gone.
+// claimMember checks whether a variable or a Kubernetes object that is about to change belongs to another set.
+// That is an error, unless this set lists it too.
 func (s *Set) claimMember(ctx context.Context, namespace, variable string) error {
 	key, err := keyOf(namespace, variable), s.readOtherLists(ctx)
 	other := s.elsewhere[key]
@@ -115,7 +116,7 @@ func (s *Set) claimMember(ctx context.Context, namespace, variable string) error
 	if object, is := kube.KeyOfVariable(namespace, variable); is {
 		kind, name = object.Kind, object.Name
 	}
-	if kind != "variable" && s.listed[key] == "" && !s.options.Force {
+	if s.listed[key] == "" && !s.options.Force {
 		if other == s.options.Set {
 			return model.Errorf(model.CodeConflict, "the %s %q belongs to a set %q of another namespace: rename it, update it with that -namespace, "+
 				"or overwrite it with -force", strings.TrimSuffix(kind, "."), name, other)
@@ -158,4 +159,14 @@ func (s *Set) warnOfReaders(ctx context.Context) (err error) {
 // stepOf returns the step for an object, or nil.
 func (s *Set) stepOf(kind, namespace, name string) *Step {
 	return seq.Find(slices.Values(s.steps), func(st *Step) bool { return st.kind == kind && st.namespace == namespace && st.name == name })
+}
+
+// reads reports whether a template of the job names a variable.
+func reads(job *model.Job, variable string) bool {
+	return job.TemplatesContain(strconv.Quote(variable))
+}
+
+// restartsForVariable reports whether the job reads a variable that gets a new value.
+func (s *Set) restartsForVariable(job *model.Job) bool {
+	return slices.ContainsFunc(s.rewritten, func(v *model.Variable) bool { return v.Namespace == job.Namespace && reads(job, v.Path) })
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/api/convert/compose"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/verdict"
 )
@@ -353,7 +354,7 @@ func runsAlike(t *model.Task, service compose.Container) bool {
 		last, _, _ := strings.Cut(path.Base(name), ":")
 		return path.Join(path.Dir(name), last)
 	}
-	image, args := fmt.Sprint(t.Config["image"]), configTexts(t, "args")
+	image, args := fmt.Sprint(t.Config["image"]), seq.Flatten[string](t.Config["args"])
 	// names of built images include the project's, which may differ
 	built := strings.HasPrefix(image, "localhost/") && strings.HasPrefix(service.Image, "localhost/")
 	concealed := strings.Contains(strings.Join(args, ""), "${")

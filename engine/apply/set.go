@@ -94,10 +94,9 @@ type Set struct {
 	recorded        map[string]map[string]string // the items of those records as stored in the cluster
 	decided         map[string]decision          // planned change for each Kubernetes workload, by job key
 
-	place      *projectPlace     // the Compose project, if the files have one
-	endangered []string          // paths at which an update would lose data
-	rewritten  []*model.Variable // variables whose items change
-	replaced   []*model.Variable // the same variables as the cluster has them
+	place     *projectPlace     // the Compose project, if the files have one
+	rewritten []*model.Variable // variables whose items change
+	replaced  []*model.Variable // the same variables as the cluster has them
 }
 
 func notFound(err error) bool { return model.CodeOf(err) == model.CodeNotFound }
@@ -295,7 +294,7 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 			s.noteSettings(have, plan)
 			return s.unchanged(ctx, st, have)
 		}
-		if !verdict.IsCompose(job) { // for Compose projects, checkData reports data loss
+		if !verdict.IsCompose(job) { // the report of a Compose project says the same
 			s.o.warn("%s", strings.Join(plan.DataLoss, "\n"))
 		}
 		s.o.Spread.Differs(have)

@@ -21,20 +21,17 @@ type upgrade struct {
 
 	// nodes are the nodes of the running instances or, if none runs, the node of the last one.
 	nodes []string
-	runs  bool
 }
 
-// protect records the data that the next job would lose. A job that version 0.1 generated is kept on its nodes.
+// protect keeps a job that version 0.1 generated on its nodes.
 func (u *upgrade) protect(ctx context.Context, next *model.Job) error {
+	if verdict.IsCompose(u.have) {
+		return nil
+	}
 	if err := u.findNodes(ctx); err != nil {
 		return err
 	}
-	if !verdict.IsCompose(u.have) {
-		u.placeMarkers(next)
-	}
-	if verdict.IsCompose(next) && u.runs {
-		u.set.endangered = append(u.set.endangered, u.set.unkept(u.have, next)...)
-	}
+	u.placeMarkers(next)
 	return nil
 }
 
@@ -47,7 +44,6 @@ func (u *upgrade) findNodes(ctx context.Context) error {
 	for _, a := range allocs {
 		if standing.Live(a) {
 			u.nodes = append(u.nodes, a.NodeID)
-			u.runs = u.runs || a.ClientStatus == model.ClientRunning
 		}
 	}
 	if len(u.nodes) == 0 {

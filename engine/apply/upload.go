@@ -147,7 +147,7 @@ func (s *Set) readImage(ctx context.Context) error {
 		if name, err = s.nameContainer(ctx, r); err != nil {
 			return err
 		}
-		if _, err := r.KeepVolumes(ctx, s.o, b.images, name); err != nil { // data loss is reported later, when the job is planned
+		if err := r.KeepVolumes(ctx, s.o, b.images, name); err != nil {
 			return err
 		}
 	} else {

@@ -77,19 +77,20 @@ func (r *run) meetNeeds(ctx context.Context) error {
 	} else if missing := r.missing(slices.Concat(app.Platform.Generated, app.Platform.Required)); missing != "" {
 		r.say("Warning: %s asks for %s, which the app lacks: see steppe env set", app.Platform.File, missing)
 	}
-	r.warnOfSQLite()
+	r.noteSQLite()
 	r.chooseMigration()
 	return nil
 }
 
-func (r *run) warnOfSQLite() {
-	const warning = "Warning: it seems to keep data in SQLite, which ends with each release. %s, or keep the file in a volume: add -volume DIRECTORY"
+// noteSQLite tells of the other choice, before a release ties the app to the node of its SQLite file.
+func (r *run) noteSQLite() {
+	const note = "It seems to keep data in SQLite, which its next release moves into a volume on one node. %s"
 	switch app := r.code.App; {
 	case !app.UsesSQLite || len(r.web().Volumes)+len(r.asked.Volumes) > 0:
 	case app.OnlySQLite && !r.has("DB_HOST"):
-		r.say(warning, "Its code does not seem to use DATABASE_URL, so -db is not enough: change that")
+		r.say(note, "For PostgreSQL, its code would have to use DATABASE_URL.")
 	case !r.hasDatabase(apps.NewDatabase{}):
-		r.say(warning, "Add -db")
+		r.say(note, "For PostgreSQL, add -db.")
 	}
 }
 

@@ -69,7 +69,7 @@ func TestOnlyANewAppIsEquipped(t *testing.T) {
 	}
 }
 
-func TestDataInSQLiteGetsAWarning(t *testing.T) {
+func TestDataInSQLiteGetsANote(t *testing.T) {
 	for variable, want := range map[string]bool{"MODE": true, "DATABASE_URL": false} {
 		r, said := runOn(t, "Gemfile=gem 'sqlite3'|bin/rails|Dockerfile=FROM x"), ""
 		r.Env[variable], r.Say = "set", func(text string) { said += text }

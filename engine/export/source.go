@@ -148,6 +148,9 @@ func (r *recipe) addSettings(target string, s apps.Service) {
 	for _, kind := range seq.Select(s.Set, func(kind string) bool { return values[kind] != "" }) {
 		options = append(options, "-"+kind, values[kind])
 	}
+	for _, path := range s.Disposable {
+		options = append(options, "-disposable", path)
+	}
 	if len(options) > 0 {
 		r.run(append([]string{"set", target}, options...)...)
 	}

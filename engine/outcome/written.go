@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model/apps"
 )
 
@@ -30,41 +31,53 @@ func Files(ctx context.Context, client *api.Client, r *apps.Release) (lines []st
 		if l.StartTime < r.CreateTime && (l.Stopping || l.EndTime >= r.CreateTime) {
 			replaced = append(replaced, l)
 		}
-		if l.TakeTime < r.CreateTime || l.IsTaken("/") { // then they are back in a container
-			continue
+		if l.TakeTime >= r.CreateTime && !l.IsTaken("/") { // otherwise they are back in a container
+			lines = append(lines, describeMoves(r, l)...)
 		}
-		lines = append(lines, describeMove(r, l))
 	}
-	if text := describeFolders(r.Namespace, r.App, replaced); text != "" {
-		lines = append(lines, "Warning: the new instances lack what the old ones have written outside any volume, which stays in the trash for a week: "+text)
+	if !slices.ContainsFunc(replaced, func(l *apps.Layer) bool { return len(l.WaitingData()) > 0 }) {
+		return lines
+	}
+	app, _, err := client.Apps().Get(ctx, r.App, &api.Query{Namespace: r.Namespace})
+	if err != nil {
+		return lines
+	}
+	if data := dataIn(replaced, app.Services); len(data) > 0 {
+		lines = append(lines, "Warning: the new instances lack the data that the old ones had outside of any volume. "+inTrash(r.Namespace, r.App, data))
 	}
 	return lines
 }
 
-// describeMove says what a release has moved from a layer into a volume.
-func describeMove(r *apps.Release, l *apps.Layer) string {
-	dir, app := l.Taken[len(l.Taken)-1], hint.InNamespace(r.Namespace, r.App)
-	text := fmt.Sprintf("The files that instance %.8s has written to %s are in the volume.", l.AllocID, dir)
-	if len(l.Left) > 0 {
-		text = fmt.Sprintf("Warning: the volume has other files in place of %s of instance %.8s. To use only that instance's files: "+
-			"steppe app files %s %s %s | steppe volume import -yes %s", strings.Join(seq.Abridge(l.Left, namedFolders), ", "), l.AllocID,
-			app, l.ID, hint.Word(dir), hint.InNamespace(r.Namespace, hint.Word(apps.VolumeName(r.App, dir))))
+// describeMoves says what a release has moved from a layer into volumes. That anonymous volumes pass on is no news.
+func describeMoves(r *apps.Release, l *apps.Layer) (lines []string) {
+	app := hint.InNamespace(r.Namespace, r.App)
+	for _, dir := range l.Taken {
+		left := seq.Select(l.Left, func(name string) bool { return subpath.Within(name, dir) })
+		switch {
+		case len(left) > 0:
+			lines = append(lines, fmt.Sprintf("Warning: the volume has other files in place of %s of instance %.8s. To use only that instance's files: "+
+				"steppe app files %s %s %s | steppe volume import -yes %s", strings.Join(seq.Abridge(left, namedFolders), ", "), l.AllocID,
+				app, l.ID, hint.Word(dir), hint.InNamespace(r.Namespace, hint.Word(apps.VolumeName(r.App, dir)))))
+		case !slices.ContainsFunc(l.Folders, func(f apps.Folder) bool { return f.Volume && f.Path == dir }):
+			lines = append(lines, fmt.Sprintf("What instance %.8s has written to %s is in the volume.", l.AllocID, dir))
+		}
 	}
-	if !r.WasLive() {
-		text += fmt.Sprintf(" (To mount the volume again: steppe set %s -volume %s)", app, hint.Word(dir))
+	if len(lines) > 0 && !r.WasLive() {
+		lines = append(lines, fmt.Sprintf("If it is no longer mounted: steppe set %s -volume %s", app, hint.Word(l.Taken[len(l.Taken)-1])))
 	}
-	return text
+	return lines
 }
 
-// Unkept returns the lines of an app's status about its files outside of volumes.
-func Unkept(namespace, app string, written *apps.Written) (lines []string) {
+// Unkept returns the lines of an app's status about its data outside of volumes.
+func Unkept(namespace, app string, services []apps.Service, written *apps.Written) (lines []string) {
 	running := seq.Select(written.Layers, func(l *apps.Layer) bool { return l.ID == "" })
-	if text := describeFolders(namespace, app, running); text != "" {
-		lines = append(lines, "Warning: it has files outside any volume, which the next release moves to the trash: "+text)
+	if data := dataIn(running, services); len(data) > 0 {
+		lines = append(lines, fmt.Sprintf("It has data outside of any volume, and so in no backup: %s. Its next release keeps that, or asks you. %s",
+			pathsOf(data), howToKeep(namespace, app, data)))
 	}
 	trashed := seq.Select(written.Layers, func(l *apps.Layer) bool { return l.ID != "" })
-	if text := describeFolders(namespace, app, trashed); text != "" {
-		lines = append(lines, "The trash has files of its earlier instances: "+text)
+	if data := dataIn(trashed, services); len(data) > 0 {
+		lines = append(lines, "Earlier instances had data outside of any volume. "+inTrash(namespace, app, data))
 	}
 	for _, l := range trashed {
 		if l.Erased != "" && len(l.Waiting()) > 0 {
@@ -78,35 +91,36 @@ func Unkept(namespace, app string, written *apps.Written) (lines []string) {
 	return lines
 }
 
-// describeFolders names the folders that wait in some layers, and the command that keeps them. It returns "" if there are none.
-func describeFolders(namespace, app string, layers []*apps.Layer) string {
-	var all []apps.Folder
-	for _, l := range seq.Select(layers, func(l *apps.Layer) bool { return l.Erased == "" }) {
-		for _, f := range l.Waiting() {
-			if i := slices.IndexFunc(all, func(other apps.Folder) bool { return other.Path == f.Path }); i >= 0 {
-				all[i].Files += f.Files
-				all[i].Bytes += f.Bytes
-				all[i].More = all[i].More || f.More
-			} else {
-				all = append(all, f)
+// dataIn returns the data that waits in some layers, except for what their services call disposable.
+func dataIn(layers []*apps.Layer, services []apps.Service) (all []apps.Data) {
+	for _, l := range layers {
+		for _, data := range l.WaitingData() {
+			disposes := func(s apps.Service) bool {
+				return s.Job == l.JobID && s.Task == l.Task && apps.IsAmong(data.Path, s.Disposable)
+			}
+			if !slices.ContainsFunc(services, disposes) {
+				seq.AddOnce(&all, data)
 			}
 		}
 	}
-	if len(all) == 0 {
-		return ""
-	}
-	names := seq.Map(all, func(f apps.Folder) string { return fmt.Sprintf("%s (%s)", f.Path, Size(f)) })
-	text, target := strings.Join(seq.Abridge(names, namedFolders), ", ")+".", hint.InNamespace(namespace, app)
-	var options []string
-	for _, f := range all[:min(len(all), namedFolders)] {
-		if !f.HoldsCode {
-			options = append(options, "-volume "+hint.Word(f.Path))
-		}
-	}
+	return all
+}
+
+func pathsOf(data []apps.Data) string {
+	return strings.Join(seq.Abridge(seq.Map(data, func(d apps.Data) string { return d.Path }), namedFolders), ", ")
+}
+
+func inTrash(namespace, app string, data []apps.Data) string {
+	return fmt.Sprintf("It stays in the trash for a week: %s. %s", pathsOf(data), howToKeep(namespace, app, data))
+}
+
+func howToKeep(namespace, app string, data []apps.Data) string {
+	target := hint.InNamespace(namespace, app)
+	options := seq.Map(seq.Select(data, apps.Data.CanBeVolume), func(d apps.Data) string { return "-volume " + hint.Word(d.Path) })
 	if len(options) == 0 {
-		return text + " To keep such files, have the app write them to a directory of their own. See: steppe app files " + target
+		return "To keep such files, have the app write them to a directory of their own. See: steppe app files " + target
 	}
-	return fmt.Sprintf("%s To keep them: steppe set %s %s", text, target, strings.Join(options, " "))
+	return fmt.Sprintf("To keep it now: steppe set %s %s", target, strings.Join(options, " "))
 }
 
 // Size describes how much a folder holds.

@@ -91,8 +91,10 @@ type Service struct {
 	Start, Health string        `json:",omitempty"`
 	Port          int           `json:",omitempty"`
 	StopTimeout   time.Duration `json:",omitempty"`
-	// Set lists those of "image", "count", "cpu", "cpu-limit", "memory", "autoscale", "release", "start", "health", "port" and
-	// "stop-timeout" that are settings.
+	// Disposable has the paths whose files may end with each instance.
+	Disposable []string `json:",omitempty" msg:",omitempty"`
+	// Set lists those of "image", "count", "cpu", "cpu-limit", "memory", "autoscale", "release", "start", "health", "port",
+	// "stop-timeout" and "disposable" that are settings.
 	Set       []string
 	Variables []Variable
 	Domains   []Domain
@@ -191,6 +193,8 @@ type Change struct {
 	StopTimeout   time.Duration `json:",omitempty" msg:",omitempty"`
 	// AddVolumes and RemoveVolumes are paths in the containers. A volume that is removed keeps its data.
 	AddVolumes, RemoveVolumes []string `json:",omitempty" msg:",omitempty"`
+	// Disposable adds paths whose files may end with each instance, so that a release neither keeps them nor stops for them.
+	Disposable []string `json:",omitempty" msg:",omitempty"`
 	// Unset lists names as in Service.Set, whose values return to those of the file.
 	Unset []string
 
@@ -205,6 +209,6 @@ type Change struct {
 	// Reason replaces the description of the change in the list of releases.
 	Reason string
 	DryRun bool
-	// Force replaces instances even if they have data in no named volume.
+	// Force makes the change even if a check finds that data may be lost or hidden.
 	Force bool
 }

@@ -35,6 +35,7 @@ const (
 	KindTeam        = "login" // only teammates are served
 	KindCompress    = "compression"
 	KindCPULimit    = "cpu-limit"
+	KindDisposable  = "disposable"
 )
 
 // MaxSettings limits the settings of a job.
@@ -94,6 +95,8 @@ func (u Unit) get(s *model.Setting) string {
 		return ReleaseCommand(u.Job)
 	case KindVolume:
 		return u.getVolume(s.Name)
+	case KindDisposable:
+		return u.Task.Meta[MetaDisposable]
 	case KindStart:
 		return u.getStart()
 	case KindHealth:
@@ -167,6 +170,8 @@ func (u Unit) put(s *model.Setting, value string) {
 		putIf(&u.Job.Meta, MetaRelease, value, value != "")
 	case KindVolume:
 		u.putVolume(s.Name, value)
+	case KindDisposable:
+		putIf(&u.Task.Meta, MetaDisposable, value, value != "")
 	case KindStart:
 		u.putStart(value)
 	case KindHealth:
@@ -260,6 +265,8 @@ func Describe(s *model.Setting) string {
 		return s.Kind + " command"
 	case s.Kind == KindHealth:
 		return "health path"
+	case s.Kind == KindDisposable:
+		return "disposable paths"
 	case IsRule(s.Kind):
 		return s.Kind + " of " + s.Name
 	}

@@ -1,6 +1,7 @@
 package apps
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"hash/crc32"
@@ -11,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
 var (
@@ -52,8 +54,31 @@ func (u Unit) VolumeAt(dir string) *model.VolumeRequest {
 
 // Mount mounts a host volume that other instances use too, and that is made on first use. sizeMB may be 0.
 func (u Unit) Mount(dir, volume string, sizeMB int) {
-	r := &model.VolumeRequest{Name: VolumeName("shared", dir), Type: model.VolumeTypeHost, Source: volume, Create: true, SizeMB: sizeMB}
-	u.put(u.Mark(KindVolume, dir), jsonText(r))
+	u.put(u.Mark(KindVolume, dir), jsonText(newRequest(VolumeName("shared", dir), volume, sizeMB)))
+}
+
+// keptLabel begins the label of a volume that a release has added by itself.
+const keptLabel = "kept"
+
+// Keep is Mount for the data of this service alone, which nobody has asked for.
+func (u Unit) Keep(data Data, volume string, sizeMB int) {
+	r := newRequest(VolumeName(keptLabel, data.Path), volume, sizeMB)
+	if data.Kind == DataExclusive {
+		r.AccessMode = model.AccessSingleWriter
+	}
+	s := u.Mark(KindVolume, data.MountPoint())
+	s.Own = true
+	u.put(s, jsonText(r))
+}
+
+// Keeps reports whether Keep has given the unit a volume for a path.
+func (u Unit) Keeps(name string) bool {
+	r := cmp.Or(u.VolumeAt(name), u.VolumeAt(footprint.KeptFiles+name))
+	return r != nil && strings.HasPrefix(r.Name, keptLabel)
+}
+
+func newRequest(label, volume string, sizeMB int) *model.VolumeRequest {
+	return &model.VolumeRequest{Name: label, Type: model.VolumeTypeHost, Source: volume, Create: true, SizeMB: sizeMB}
 }
 
 func (u Unit) getVolume(dir string) string {

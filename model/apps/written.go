@@ -3,11 +3,14 @@ package apps
 import (
 	"fmt"
 	"hash/crc32"
+	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
 // WrittenRetention is how long a node keeps the files of a container that has ended.
@@ -16,9 +19,10 @@ const WrittenRetention = 7 * 24 * time.Hour
 // AttrWritten has the WrittenKey of each job whose files a node keeps in its trash, separated by spaces.
 const AttrWritten = "unique.steppe.written"
 
-// WrittenKey stands for a job in AttrWritten. Several jobs may share one, which only costs a needless call.
-func WrittenKey(namespace, jobID string) string {
-	return fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(namespace+"/"+jobID)))
+// WrittenKey stands in AttrWritten for a job, or for an instance that has left anonymous volumes. Several may share one, which only
+// costs a needless call.
+func WrittenKey(namespace, name string) string {
+	return fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(namespace+"/"+name)))
 }
 
 // Written lists what an app's containers have written outside of their volumes.
@@ -29,7 +33,7 @@ type Written struct {
 	Silent []string `json:",omitempty"`
 }
 
-// Layer is the writable layer of one container.
+// Layer is the writable layer of one container. In the trash, it also has the container's anonymous volumes.
 type Layer struct {
 	// ID is empty while the container runs.
 	ID               string `json:",omitempty"`
@@ -40,12 +44,16 @@ type Layer struct {
 	// JobIndex is the CreateIndex of the job, and Image the container's image as the job names it.
 	JobIndex uint64
 	Image    string
+	// VersionIndex is the JobModifyIndex of the job's version.
+	VersionIndex uint64 `json:",omitempty"`
 	// Times are in unix nanoseconds. EndTime is 0 while the container runs.
 	StartTime, EndTime int64
 	// Stopping is set if the container still runs, and has been told to stop.
 	Stopping bool `json:",omitempty"`
 	// Folders are the largest first.
 	Folders []Folder
+	// Data has the uploads and databases among the files, other than those in anonymous volumes.
+	Data []Data `json:",omitempty"`
 	// Taken has the paths whose files have moved into a volume. It has "/" if all are back in a container.
 	Taken []string `json:",omitempty"`
 	// TakeTime is when files were last taken. Left names some that stayed behind, because another file had their name.
@@ -66,16 +74,88 @@ type Folder struct {
 	More bool `json:",omitempty"`
 	// HoldsCode is set if a volume at Path would probably hide the app's program.
 	HoldsCode bool `json:",omitempty"`
+	// Volume is set for an anonymous volume, which passes to the instance's successor.
+	Volume bool `json:",omitempty"`
+}
+
+// Data is a place where a container has written uploads or a database.
+type Data struct {
+	Path string
+	Kind DataKind
+}
+
+// DataKind says how Data can be kept.
+type DataKind string
+
+// The kinds of Data.
+const (
+	// DataFolder can be a volume that instances share.
+	DataFolder DataKind = "folder"
+	// DataExclusive can be a volume, but has a database that only one process may open.
+	DataExclusive DataKind = "exclusive"
+	// DataSQLite is a file beside the code. See footprint.KeptFiles.
+	DataSQLite DataKind = "sqlite"
+	// DataAmongCode is a folder in which a volume would hide files of the image.
+	DataAmongCode DataKind = "among-code"
+)
+
+// MountPoint returns where a container has the volume for the data.
+func (d Data) MountPoint() string {
+	if d.Kind == DataSQLite {
+		return footprint.KeptFiles + d.Path
+	}
+	return d.Path
+}
+
+// CanBeVolume reports whether a volume for the data would leave the app its program.
+func (d Data) CanBeVolume() bool { return d.Kind != DataAmongCode || !HoldsCode(d.Path) }
+
+// HoldsCode reports whether images usually have their program in or below a directory, so that a volume there would hide it.
+func HoldsCode(dir string) bool {
+	usual := []string{"/", "/code", "/etc", "/home", "/opt", "/srv", "/usr", "/var", "/var/lib", "/var/www", "/var/www/html", "/workspace"}
+	return path.Base(dir) == "app" || slices.Contains(usual, dir)
+}
+
+// MetaDisposable is the key in a task's meta that lists, with commas, the paths whose files may end with each instance.
+const MetaDisposable = "steppe.disposable"
+
+// DisposablePaths returns the paths of a task's MetaDisposable.
+func DisposablePaths(t *model.Task) (paths []string) {
+	for text := range strings.SplitSeq(t.Meta[MetaDisposable], ",") {
+		if text = strings.TrimSpace(text); text != "" {
+			paths = append(paths, path.Join("/", text))
+		}
+	}
+	return paths
+}
+
+// IsAmong reports whether a path is, or lies below, one of some others.
+func IsAmong(name string, dirs []string) bool {
+	return slices.ContainsFunc(dirs, func(dir string) bool { return dir == "/" || subpath.Within(name, dir) })
 }
 
 // IsTaken reports whether the files in a directory have been moved out of the layer.
-func (l *Layer) IsTaken(dir string) bool {
-	return slices.ContainsFunc(l.Taken, func(taken string) bool { return taken == "/" || subpath.Within(dir, taken) })
-}
+func (l *Layer) IsTaken(dir string) bool { return IsAmong(dir, l.Taken) }
 
 // Waiting returns the folders that no volume or container has taken.
 func (l *Layer) Waiting() []Folder {
 	return slices.DeleteFunc(slices.Clone(l.Folders), func(f Folder) bool { return l.IsTaken(f.Path) })
+}
+
+// WaitingData returns the Data that no volume or container has taken.
+func (l *Layer) WaitingData() []Data {
+	return slices.DeleteFunc(slices.Clone(l.Data), func(d Data) bool { return l.Erased != "" || l.IsTaken(d.Path) })
+}
+
+// HasVolumes reports whether the layer has anonymous volumes that nothing has taken.
+func (l *Layer) HasVolumes() bool {
+	return slices.ContainsFunc(l.Waiting(), func(f Folder) bool { return f.Volume })
+}
+
+// Offers reports whether the layer may have files that a volume at a path would take.
+func (l *Layer) Offers(dir string) bool {
+	overlaps := func(f Folder) bool { return subpath.Within(f.Path, dir) || subpath.Within(dir, f.Path) }
+	return l.Erased == "" && !l.IsTaken(dir) && slices.ContainsFunc(l.Waiting(), overlaps)
 }
 
 // KeepsWritten reports whether nodes keep what a task writes outside of its volumes.
@@ -83,6 +163,14 @@ func KeepsWritten(a *model.Allocation, job *model.Job, t *model.Task) bool {
 	isLasting := job.Type == model.JobTypeService || job.Type == model.JobTypeSystem
 	hasImage := Unit{Job: job, Task: t}.Image() != ""
 	return isLasting && hasImage && a.Pod == nil && job.Meta[MetaDatabase] == ""
+}
+
+// KeepsWrittenFiles reports whether KeepsWritten holds for a task of an allocation.
+func KeepsWrittenFiles(a *model.Allocation) bool {
+	if a.Job == nil || a.Job.Group(a.TaskGroup) == nil {
+		return false
+	}
+	return slices.ContainsFunc(a.Job.Group(a.TaskGroup).Tasks, func(t *model.Task) bool { return KeepsWritten(a, a.Job, t) })
 }
 
 // SharedPaths returns the paths at which a setting has given a task a volume.

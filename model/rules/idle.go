@@ -73,7 +73,4 @@ func (c *checker) idleLosses(p model.Path, g *model.TaskGroup) {
 				"other traffic neither starts the group nor keeps it running", s.Name, g.Name)
 		}
 	})
-	if g.KeepsDisk() {
-		c.warn(p.Attr("ephemeral_disk"), "group %q loses its ephemeral disk whenever it becomes idle: keep lasting data in a volume", g.Name)
-	}
 }

@@ -22,7 +22,6 @@ func TestIdle(t *testing.T) {
 		{routes: idle, job: `type = "batch"`, want: "this is a batch job"},
 		{routes: idle, group: `service {name = "inner"; port = "81"}`, want: `service "inner" is unreachable while`},
 		{routes: idle, group: `scaling {min = 0; max = 2; metric "q" {query = "q"; value = 1}}`, want: "scaling.min: no request starts a group"},
-		{routes: idle, group: `ephemeral_disk {sticky = true}`, want: "loses its ephemeral disk"},
 	} {
 		text := fmt.Sprintf(`job "j" {%s; group "g" {network {mode = "bridge"} %s; service {name = "s"; port = "80"; %s} task "t" {driver = "exec"}}}`,
 			c.job, c.group, c.routes)

@@ -138,6 +138,9 @@ func (s *Search) candidates(job *model.Job, g *model.TaskGroup, allocs []*model.
 		if a.TaskGroup != g.Name || a.Terminal() || a.JobVersion != job.Version || a.Migrating() || a.IsCanary() || a.Unhealthy() {
 			continue
 		}
+		if a.HasAnonymousVolumes() { // it would be down while they are copied
+			continue
+		}
 		since, ok := verdict.PassingSince(a, policy.HealthCheck)
 		if n := s.state.Node(a.NodeID); ok && !since.Add(policy.MinHealthyTime).After(s.now) && n != nil && n.Ready() && !s.budgets.Protects(a) {
 			out = append(out, a)

@@ -25,7 +25,7 @@ func (r *reconciler) deploy(byGroup map[string][]*model.Allocation) {
 		r.deployment = r.in.Deployment
 	} else if r.needsDeployment(byGroup) {
 		r.deployment = model.NewDeployment(r.in.NewID(), r.in.Job, r.in.Now, func(g *model.TaskGroup) bool {
-			if g.Order() == model.OrderAuto && slices.ContainsFunc(byGroup[g.Name], r.handsOverFiles) {
+			if r.handsOverFiles(g, byGroup) {
 				return false
 			}
 			return slices.ContainsFunc(byGroup[g.Name], r.needsReplacing) || r.mayBeRenamed(g.Name)
@@ -45,9 +45,21 @@ func (r *reconciler) deploy(byGroup map[string][]*model.Allocation) {
 	}
 }
 
-// handsOverFiles reports whether an instance must end before its successor starts, because its files move into a new volume.
-func (r *reconciler) handsOverFiles(a *model.Allocation) bool {
-	return !a.Terminal() && apps.LacksVolumeOf(a, r.in.Job)
+// handsOverFiles reports whether a group does without canaries, because its instances must end before their successors start. That
+// is so if their files move into a new volume, or if they have anonymous volumes and the job leaves the order to Steppe.
+func (r *reconciler) handsOverFiles(g *model.TaskGroup, byGroup map[string][]*model.Allocation) bool {
+	allocs := byGroup[g.Name]
+	fillsVolume := func(a *model.Allocation) bool { return !a.Terminal() && apps.LacksVolumeOf(a, r.in.Job) }
+	if slices.ContainsFunc(allocs, fillsVolume) {
+		return true
+	}
+	if g.Order() != model.OrderAuto || !slices.ContainsFunc(allocs, (*model.Allocation).HasAnonymousVolumes) {
+		return false
+	}
+	return slices.ContainsFunc(allocs, func(a *model.Allocation) bool {
+		mayInherit := a.ClientStatus == model.ClientPending
+		return !a.Terminal() && (a.HasAnonymousVolumes() || mayInherit)
+	})
 }
 
 // needsDeployment reports whether there is something to deploy, in at least one group that is not waiting for its

@@ -108,6 +108,11 @@ func (r *Runner) diskSize() int64 {
 }
 
 func (r *Runner) evict(ctx context.Context, used allocdir.Usage) {
+	// Its end would free nothing, and its successor would fill the next disk.
+	const hold = "its image's VOLUME fills the node's disk. It starts again when there is room, or with steppe alloc restart"
+	if r.anonymousBytes(ctx) > used.Bytes/2 && r.HoldForDisk(hold) {
+		return
+	}
 	amount := humanize.IBytes(uint64(used.Bytes))
 	if used.Bytes <= r.diskSize() {
 		amount = fmt.Sprintf("%s files, which count as %s each,", humanize.Comma(used.Inodes), humanize.IBytes(inodeBytes))

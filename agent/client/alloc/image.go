@@ -55,7 +55,7 @@ func (imagePull) Install(ctx context.Context, p *startPlan) error {
 	if trust != nil && !image.Trusted {
 		return p.unchecked()
 	}
-	p.config.ImageDigest, p.imageHealth = image.Digest, image.Health
+	p.config.ImageDigest, p.imageHealth, p.imageVolumes = image.Digest, image.Health, image.Volumes
 	p.r.setDigest(p.task.Name, image.Digest)
 	if told {
 		words := fmt.Sprintf("%s in %v", humanize.IBytes(uint64(image.Size)), time.Since(began).Round(100*time.Millisecond))

@@ -36,13 +36,14 @@ type Runner struct {
 	quit   chan struct{} // closed when the loop has returned
 	ended  chan struct{} // closed when all tasks have ended and have been destroyed in their drivers
 
-	mu       sync.Mutex
-	assigned *msg.AssignedAlloc // the latest assignment; immutable
-	hard     bool               // stop at once, because the agent is leaving the cluster
-	last     *model.AllocUpdate // the latest status report; immutable
-	endedAt  time.Time
-	digests  map[string]string // image digests, by task name
-	debug    []*debugRun       // only the loop changes it, and so reads it without mu
+	mu        sync.Mutex
+	assigned  *msg.AssignedAlloc // the latest assignment; immutable
+	hard      bool               // stop at once, because the agent is leaving the cluster
+	last      *model.AllocUpdate // the latest status report; immutable
+	endedAt   time.Time
+	digests   map[string]string   // image digests, by task name
+	anonymous map[string][]string // paths of the anonymous volumes that outlast the allocation, by task name
+	debug     []*debugRun         // only the loop changes it, and so reads it without mu
 
 	// saved is closed when the assignment has been written to disk, or writing it has failed with saveErr.
 	saved   chan struct{}
@@ -95,6 +96,7 @@ type taskRun struct {
 	recorder    recorder
 	network     *plugins.NetworkOverride // the network that its driver has created, if any
 	imageHealth *plugins.ImageHealth     // of the image that it has last started with
+	hasData     bool                     // its writable layer has uploads or a database
 	preparers   []preparer               // set once, like identities and templates
 	identities  *identities              // nil if the task has none
 	templates   *template.Set            // nil if the task has none
@@ -155,6 +157,7 @@ func newRunner(deps *Deps, a *msg.AssignedAlloc, records map[string]*db.TaskReco
 			tr.history, tr.network, tr.imageHealth = rec.Events, rec.Network, rec.ImageHealth
 			tr.trial.change, tr.trial.rejected = rec.Change, rec.Rejected
 			tr.recorder.record = *rec
+			r.loadAnonymousVolumes(t.Name)
 			if h := rec.Handle; h != nil && h.Config.ImageDigest != "" {
 				r.setDigest(t.Name, h.Config.ImageDigest)
 			}
@@ -251,10 +254,10 @@ func (r *Runner) update(a *msg.AssignedAlloc) {
 	}})
 }
 
-// forgottenByServers reports whether the servers believe that an ended allocation is still running. That happens
-// after they are restored from an older snapshot.
-func (r *Runner) forgottenByServers(as *msg.AssignedAlloc) bool {
-	return !r.EndedAt().IsZero() && !as.Alloc.Terminal()
+// lacksAtServers reports whether the servers have to be told again: that an allocation has ended, after they were restored from an
+// older snapshot, or of its anonymous volumes, which they do not store at the previous feature level.
+func (r *Runner) lacksAtServers(as *msg.AssignedAlloc) bool {
+	return !as.Alloc.Terminal() && (!r.EndedAt().IsZero() || r.hasReportedVolumes())
 }
 
 // reportAgain resends the unchanged status, because the servers have lost it. For an ended allocation it does so from the

@@ -162,7 +162,7 @@ func (s *Set) apply(ctx context.Context, a *msg.NodeAssign) {
 			s.refuse(as, err)
 			continue
 		}
-		if r := s.runners[as.Alloc.ID]; r != nil && (Asks(as) || a.Full && r.forgottenByServers(as)) {
+		if r := s.runners[as.Alloc.ID]; r != nil && (Asks(as) || a.Full && r.lacksAtServers(as)) {
 			r.reportAgain() // after admit, so that the report reflects the new assignment
 		}
 		if changed {

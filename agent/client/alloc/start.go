@@ -34,16 +34,17 @@ type startPlan struct {
 	ran      bool // the task has started before
 
 	// These are filled in as the start proceeds.
-	attached    *attach.Result
-	volumes     *attach.Task      // its CSI volumes; nil if the allocation has none
-	plugin      *attach.Task      // mounts and environment of a CSI plugin task; nil for other tasks
-	tokenEnv    map[string]string // identity tokens, by environment variable
-	links       []kube.Link       // the Services that a pod is told of
-	laid        *hook.Build       // the cached result of layOut, which creates the task's directory
-	driver      *driverset.Driver
-	config      *plugins.TaskConfig
-	release     func()               // frees this task's slot in the limit on concurrent starts
-	imageHealth *plugins.ImageHealth // known once the image is pulled
+	attached     *attach.Result
+	volumes      *attach.Task      // its CSI volumes; nil if the allocation has none
+	plugin       *attach.Task      // mounts and environment of a CSI plugin task; nil for other tasks
+	tokenEnv     map[string]string // identity tokens, by environment variable
+	links        []kube.Link       // the Services that a pod is told of
+	laid         *hook.Build       // the cached result of layOut, which creates the task's directory
+	driver       *driverset.Driver
+	config       *plugins.TaskConfig
+	release      func()               // frees this task's slot in the limit on concurrent starts
+	imageHealth  *plugins.ImageHealth // known once the image is pulled
+	imageVolumes []string             // likewise
 }
 
 // build is the part of an assignment that is needed to start a task.

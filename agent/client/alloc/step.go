@@ -80,6 +80,7 @@ func (r *Runner) report(urgent bool) {
 	for _, t := range r.tasks {
 		state := t.status.State(t.history)
 		state.Image = r.digest(t.task.Name)
+		state.AnonymousVolumes = r.passesOn(t)
 		state.TemplateChange = t.trial.change
 		if t.status.Phase != task.Dead {
 			state.TemplateProblem = cmp.Or(t.templateProblem, t.trial.waiting)

@@ -18,11 +18,12 @@ import (
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/model/verdict"
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// writtenFiles looks after a container's writable layer. It implements preparer.
+// writtenFiles looks after a container's writable layer and anonymous volumes. It implements preparer.
 type writtenFiles struct {
 	noSteps
 	r *Runner
@@ -42,10 +43,9 @@ func resumesLayer(b build, t *model.Task) bool {
 
 // Install implements preparer.
 func (w *writtenFiles) Install(ctx context.Context, p *startPlan) error {
-	dir := w.r.dir.TaskPath(p.task.Name)
-	kept := filepath.Join(dir, tasks.KeptLayer)
-	upper := filepath.Join(kept, entry.Upper)
-	earlier := tasks.WritableLayer(dir)
+	c := written.Container{TaskDir: w.r.dir.TaskPath(p.task.Name)}
+	kept, upper := filepath.Dir(c.Upper()), c.Upper()
+	earlier := tasks.WritableLayer(c.TaskDir)
 	ran := p.ran || earlier != ""
 	err := os.MkdirAll(kept, 0o700)
 	if err == nil && earlier != "" && earlier != upper {
@@ -56,66 +56,104 @@ func (w *writtenFiles) Install(ctx context.Context, p *startPlan) error {
 		err = os.WriteFile(filepath.Join(kept, tasks.ResumedMark), nil, 0o600)
 	}
 	if err == nil && ran && !resumes {
-		p.say(w.keep())
+		p.say(w.keep(c))
 		err = os.RemoveAll(upper)
+	}
+	if err == nil {
+		err = w.noteVolumes(p.task, p.config, p.imageVolumes)
 	}
 	if err != nil || ran {
 		return plugins.Recoverable(err)
 	}
-	stage := filepath.Join(w.r.dir.PrivatePath(p.task.Name), "incoming")
-	for _, path := range apps.SharedPaths(p.assigned.job, p.assigned.group.Name, p.task.Name) {
-		if err := p.fillVolume(ctx, path, stage); err != nil {
+	shared := apps.SharedPaths(p.assigned.job, p.assigned.group.Name, p.task.Name)
+	for _, path := range shared {
+		if err := p.fillShared(ctx, path); err != nil {
 			return plugins.Recoverable(fmt.Errorf("move the files that earlier instances have written to %s into its volume: %w", path, err))
 		}
 	}
-	if p.assigned.job.Version == 0 { // for a later version, only the servers know whether it takes a release back
+	if err := p.inheritVolumes(ctx, shared); err != nil {
+		return plugins.Recoverable(fmt.Errorf("take over the data of the instance's predecessor: %w", err))
+	}
+	replaces := resumes && p.assigned.alloc.PreviousAllocation != ""
+	if p.assigned.job.Version == 0 && !replaces { // otherwise only the servers know whether the instance has files to get back
 		return nil
 	}
-	begin := func() (bool, error) { return true, os.MkdirAll(upper, 0o755) }
-	if err := p.take(ctx, written.Target{Path: "/", Dir: upper, Stage: stage, Begin: begin}, apps.IsUndeleted(p.assigned.job)); err != nil {
+	if err := p.take(ctx, c.Layer(p.stage()), replaces || apps.IsUndeleted(p.assigned.job)); err != nil {
 		return plugins.Recoverable(fmt.Errorf("bring back the instance's earlier files: %w", err))
 	}
 	return nil
 }
 
-// fillVolume moves what the task's earlier containers have written to a path into the volume that it now has there.
-func (p *startPlan) fillVolume(ctx context.Context, path, stage string) error {
-	i := slices.IndexFunc(p.config.Mounts, func(m *plugins.Mount) bool { return m.TaskPath == path && m.Seed })
+// stage returns the directory in which files arrive.
+func (p *startPlan) stage() string {
+	return filepath.Join(p.r.dir.PrivatePath(p.task.Name), "incoming")
+}
+
+// fillShared moves what the task's earlier containers have written to a path into the shared volume that it now has for that.
+func (p *startPlan) fillShared(ctx context.Context, mountPoint string) error {
+	i := slices.IndexFunc(p.config.Mounts, func(m *plugins.Mount) bool { return m.TaskPath == mountPoint && m.Seed })
 	if i < 0 {
 		return nil
 	}
-	dir := p.config.Mounts[i].HostPath
+	path, _ := footprint.KeptPath(mountPoint)
+	target, done := p.volumeTarget(path, p.config.Mounts[i].HostPath, true)
+	defer done()
+	return p.take(ctx, target, isEmpty(target.Dir))
+}
+
+// volumeTarget returns the target for a volume, and a function that ends its use. With seeds, a new volume also gets the image's files.
+func (p *startPlan) volumeTarget(path, dir string, seeds bool) (target written.Target, done func()) {
 	unlock := func() error { return nil }
-	defer func() { _ = unlock() }() // closing a directory cannot lose anything
-	return p.take(ctx, written.Target{Path: path, Dir: dir, Stage: stage, Begin: func() (bool, error) {
-		_ = unlock()
+	done = func() { _ = unlock() } // closing a directory cannot lose anything
+	return written.Target{Path: path, Dir: dir, Stage: p.stage(), Begin: func(deleted []string) (bool, error) {
+		done()
 		lock, err := entry.LockVolume(dir)
 		if err != nil {
 			return false, err
 		}
 		unlock = lock.Close
-		return entry.SeedLater(dir)
-	}}, isEmpty(dir))
+		if !seeds {
+			return isEmpty(dir), nil
+		}
+		return entry.SeedLater(dir, deleted)
+	}}, done
 }
 
-// take adds the files of the layers that the servers name. It waits while one of them is in use. If patient, it also waits long
-// for a server or a node, because the task would otherwise make files of its own that hide the earlier ones.
+// take adds the files of the layers that the servers name.
 func (p *startPlan) take(ctx context.Context, target written.Target, patient bool) error {
 	ask := msg.WrittenRequest{AllocID: p.r.id, Task: p.task.Name, Path: target.Path, Patient: patient}
+	return p.untilTaken(ctx, target.Path, patient, func() error {
+		found, err := p.r.deps.WrittenSource.Find(ctx, ask)
+		if err != nil {
+			return err
+		}
+		for _, l := range found.Layers {
+			if err := p.fetch(ctx, l, target); err != nil {
+				return err
+			}
+		}
+		p.sayMissing(target.Path, found)
+		return nil
+	})
+}
+
+// untilTaken repeats an attempt while a layer is in use. If patient, it also waits long for a server or a node, because the task would
+// otherwise make files of its own that hide the earlier ones.
+func (p *startPlan) untilTaken(ctx context.Context, path string, patient bool, attempt func() error) error {
 	began, told := time.Now(), false
 	for {
-		err := p.takeOnce(ctx, ask, target)
+		err := attempt()
 		isInUse := model.CodeOf(err) == model.CodeConflict
 		isLate := time.Since(began) > waitNotice
 		switch {
 		case ctx.Err() != nil || !isInUse && !isAway(err):
 			return err
-		case isAway(err) && isLate && !ask.Patient:
-			p.say(fmt.Sprintf("Starting without what earlier instances may have written to %s: %v", target.Path, err))
+		case isAway(err) && isLate && !patient:
+			p.say(fmt.Sprintf("Starting without what earlier instances may have written to %s: %v", path, err))
 			return nil
 		case isLate && !told:
 			told = true
-			p.say(fmt.Sprintf("Waiting for the files in %s: %v", target.Path, err))
+			p.say(fmt.Sprintf("Waiting for the files in %s: %v", path, err))
 		}
 		if !wake.Sleep(ctx, takePause) {
 			return ctx.Err()
@@ -136,23 +174,16 @@ func isEmpty(dir string) bool {
 // takePause is short, because visitors may be waiting.
 const takePause = 100 * time.Millisecond
 
-func (p *startPlan) takeOnce(ctx context.Context, ask msg.WrittenRequest, target written.Target) error {
-	found, err := p.r.deps.WrittenSource.Find(ctx, ask)
-	if err != nil {
-		return err
-	}
-	for _, l := range found.Layers {
-		ask.FromNode, ask.ID = l.NodeID, l.ID
-		p.say(fmt.Sprintf("Copying what allocation %.8s has written to %s, from node %s", l.AllocID, target.Path, l.NodeName))
-		if err := p.r.deps.WrittenSource.Fetch(ctx, ask, target.Store); err != nil {
-			return err
-		}
-	}
+func (p *startPlan) fetch(ctx context.Context, l *apps.Layer, target written.Target) error {
+	p.say(fmt.Sprintf("Copying what allocation %.8s has written to %s, from node %s", l.AllocID, target.Path, l.NodeName))
+	ask := msg.WrittenRequest{AllocID: p.r.id, Task: p.task.Name, Path: target.Path, FromNode: l.NodeID, ID: l.ID}
+	return p.r.deps.WrittenSource.Fetch(ctx, ask, target.Store)
+}
+
+func (p *startPlan) sayMissing(path string, found *apps.Written) {
 	if len(found.Silent) > 0 {
-		p.say(fmt.Sprintf("Starting without what instances on %s may have written to %s",
-			strings.Join(seq.Abridge(found.Silent, 3), ", "), target.Path))
+		p.say(fmt.Sprintf("Starting without what instances on %s may have written to %s", strings.Join(seq.Abridge(found.Silent, 3), ", "), path))
 	}
-	return nil
 }
 
 // say adds an event to the task's history, unless the words are empty.
@@ -162,37 +193,80 @@ func (p *startPlan) say(words string) {
 	}
 }
 
+// Follow implements preparer.
+func (w *writtenFiles) Follow(in *instance) {
+	w.findVolumes(in)
+	if !w.t.hasData && resumesLayer(buildOf(w.r.Assigned()), w.t.task) {
+		w.r.wg.Go(func() { w.awaitData(in) })
+	}
+}
+
+const (
+	// The layer of a running container is searched for data after firstSearch, and then ever less often.
+	firstSearch, lastSearch = time.Second, 15 * time.Second
+	// searchShare keeps the search of a layer with many files below a thousandth of a core.
+	searchShare = 1000
+)
+
+// awaitData reports it once a container has uploads or a database in its layer. From then on, a restart or a move does not start a
+// second instance beside it, but hands the layer on.
+func (w *writtenFiles) awaitData(in *instance) {
+	t := w.t.task
+	isLasting := func(d apps.Data) bool { return !apps.IsAmong(d.Path, apps.DisposablePaths(t)) }
+	for pause := firstSearch; ; {
+		select {
+		case <-w.r.ctx.Done():
+			return
+		case <-in.ended:
+			return
+		case <-time.After(pause):
+		}
+		began := time.Now()
+		if slices.ContainsFunc(w.r.containerOf(t.Name).Data(), isLasting) {
+			w.r.post(event{task: -1, apply: func() {
+				w.t.hasData = true
+				w.r.report(true)
+			}})
+			return
+		}
+		pause = max(min(pause+firstSearch, lastSearch), searchShare*time.Since(began))
+	}
+}
+
 // Undo implements preparer.
 func (w *writtenFiles) Undo() {
-	if words := w.keep(); words != "" {
+	if words := w.keep(w.r.containerOf(w.t.task.Name)); words != "" {
 		w.t.note(task.SetupEvent(time.Now(), words))
 	}
 }
 
-// keep moves the layer to the trash. It returns words for an event if that fails.
-func (w *writtenFiles) keep() string {
-	record, layer := w.r.layerOf(w.t.task.Name)
-	if layer == "" {
+// keep moves a container's files to the trash, unless they have no data. It returns words for an event if that fails.
+func (w *writtenFiles) keep(c written.Container) string {
+	record := w.r.recordOf(w.t.task.Name)
+	c.Survey(&record.Layer)
+	if len(record.Folders) == 0 {
 		return ""
 	}
 	record.EndTime = time.Now().UnixNano()
-	folders, err := w.r.deps.Written.Keep(layer, record)
+	layer, err := c.Gather(record.Folders)
+	if err == nil {
+		err = w.r.deps.Written.Keep(layer, record)
+	}
 	if err == nil {
 		return ""
 	}
 	w.r.log.Error("cannot keep the files that a container has written", "task", w.t.task.Name, "error", err)
-	return fmt.Sprintf("The files in %s are lost, because they cannot be moved to the trash: %v", folders[0].Path, err)
+	return fmt.Sprintf("The files in %s are lost, because they cannot be moved to the trash: %v", record.Folders[0].Path, err)
 }
 
-// layerOf describes a task's writable layer, and returns its directory, which is "" if it has none.
-func (r *Runner) layerOf(name string) (written.Record, string) {
+// recordOf describes the container of a task, without its files.
+func (r *Runner) recordOf(name string) written.Record {
 	a := r.Assigned()
 	u, _ := apps.UnitOf(a.Job, a.Alloc.TaskGroup, name)
-	record := written.Record{Namespace: a.Alloc.Namespace, NamespaceID: a.NamespaceID, Layer: apps.Layer{
-		JobID: a.Alloc.JobID, Task: name, AllocID: r.id, Instance: a.Alloc.Name, JobIndex: a.Job.CreateIndex, Image: u.Image(),
-		StartTime: a.Alloc.CreateTime,
+	return written.Record{Namespace: a.Alloc.Namespace, NamespaceID: a.NamespaceID, Layer: apps.Layer{
+		JobID: a.Alloc.JobID, Task: name, AllocID: r.id, Instance: a.Alloc.Name, JobIndex: a.Job.CreateIndex, VersionIndex: a.Job.JobModifyIndex,
+		Image: u.Image(), StartTime: a.Alloc.CreateTime,
 	}}
-	return record, tasks.WritableLayer(r.dir.TaskPath(name))
 }
 
 // Layers returns the writable layers that the allocation's containers still have, if a request selects them.
@@ -202,9 +276,10 @@ func (r *Runner) Layers(q *msg.LayersRequest) (layers []*apps.Layer) {
 		return nil
 	}
 	for _, t := range groupOf(a).Tasks {
-		record, layer := r.layerOf(t.Name)
-		if layer != "" && record.Matches(q) && apps.KeepsWritten(a.Alloc, a.Job, t) {
-			record.Stopping, record.Folders = a.Alloc.ServerTerminal(), written.Survey(layer, "")
+		record, c := r.recordOf(t.Name), r.containerOf(t.Name)
+		if tasks.WritableLayer(c.TaskDir) != "" && record.Matches(q) && apps.KeepsWritten(a.Alloc, a.Job, t) {
+			record.Stopping = a.Alloc.ServerTerminal()
+			c.Survey(&record.Layer)
 			layers = append(layers, &record.Layer)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"syscall"
@@ -66,16 +67,17 @@ func WriteDisk(w io.Writer, dir string, g *model.TaskGroup) error {
 	defer root.Close()
 	sum := sha256.New()
 	parts := slices.DeleteFunc(diskParts(g), func(part string) bool { return !hasPart(dir, part) })
-	if err := Pack(io.MultiWriter(w, sum), root, parts...); err != nil {
+	if err := Pack(io.MultiWriter(w, sum), root, func(string) bool { return true }, parts...); err != nil {
 		return err
 	}
 	_, err = w.Write(sum.Sum(nil))
 	return err
 }
 
-// Pack writes directories that have no writer as a tar archive. Sockets, pipes and devices hold no data and are left out.
-func Pack(w io.Writer, root *os.Root, parts ...string) error {
-	p := packer{root: root, out: tar.NewWriter(w), names: map[uint64]string{}}
+// Pack writes directories that have no writer as a tar archive. It leaves out the paths in them that are not wanted, and sockets,
+// pipes and devices, which hold no data.
+func Pack(w io.Writer, root *os.Root, wanted func(name string) bool, parts ...string) error {
+	p := packer{root: root, wanted: wanted, out: tar.NewWriter(w), names: map[uint64]string{}}
 	for _, part := range parts {
 		if err := p.add(part); err != nil {
 			return err
@@ -85,9 +87,10 @@ func Pack(w io.Writer, root *os.Root, parts ...string) error {
 }
 
 type packer struct {
-	root  *os.Root
-	out   *tar.Writer
-	names map[uint64]string // first name of each hard-linked file, by inode
+	root   *os.Root
+	wanted func(name string) bool
+	out    *tar.Writer
+	names  map[uint64]string // first name of each hard-linked file, by inode
 }
 
 // add writes a file, or a directory with all below it.
@@ -130,7 +133,9 @@ func (p *packer) add(name string) error {
 	}
 	children, err := f.Readdirnames(-1)
 	for i := 0; err == nil && i < len(children); i++ {
-		err = p.add(name + "/" + children[i])
+		if child := name + "/" + children[i]; p.wanted(path.Clean(child)) {
+			err = p.add(child)
+		}
 	}
 	return err
 }

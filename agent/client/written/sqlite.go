@@ -2,12 +2,14 @@ package written
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"io"
 	"os"
-	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/storage/tree"
 )
 
 // The layouts are those of https://www.sqlite.org/fileformat.html.
@@ -15,25 +17,33 @@ const (
 	sqliteMagic                      = "SQLite format 3\x00"
 	sqliteHeaderBytes                = 100
 	logHeaderBytes, frameHeaderBytes = 32, 24
+	smallestPage                     = 512
 	// maxWeighed is the size above which a file is no empty database.
 	maxWeighed = 16 << 20
 )
 
+// isSQLite reports whether a file of some size is a SQLite database.
+func isSQLite(root *os.Root, name string, size int64) bool {
+	return size%smallestPage == 0 && bytes.HasPrefix(readStart(root, name, sqliteHeaderBytes), []byte(sqliteMagic))
+}
+
+// databaseOf returns the name of the database whose journal a file would be, or else the file's own.
+func databaseOf(name string) string { return cmp.Or(tree.DatabaseOf(name), name) }
+
 // dataBytes returns how much data a file has, to choose among the copies of a folder. That is its size, except for SQLite: there an
 // empty database with its log is often larger than one with rows, so only the bytes count that are set in its tables.
 func dataBytes(root *os.Root, name string, size int64) int64 {
-	for _, suffix := range []string{"-wal", "-shm", "-journal"} {
-		database, isJournal := strings.CutSuffix(name, suffix)
-		if isJournal && size <= maxWeighed && bytes.HasPrefix(readStart(root, database, sqliteHeaderBytes), []byte(sqliteMagic)) {
-			return 0
-		}
+	if size > maxWeighed {
+		return size
 	}
-	const smallestPage = 512
-	if size > maxWeighed || size%smallestPage != 0 {
+	if database := databaseOf(name); database != name && isSQLite(root, database, smallestPage) {
+		return 0
+	}
+	if !isSQLite(root, name, size) {
 		return size
 	}
 	header := readStart(root, name, sqliteHeaderBytes)
-	if len(header) < sqliteHeaderBytes || !bytes.HasPrefix(header, []byte(sqliteMagic)) {
+	if len(header) < sqliteHeaderBytes {
 		return size
 	}
 	pageBytes := int(binary.BigEndian.Uint16(header[16:]))

@@ -1,12 +1,14 @@
 // Package written is a node's trash for the files that containers have written outside of their volumes. It takes a container's
-// writable layer by renaming it, so the end of an instance costs the same however much it has written.
+// writable layer and anonymous volumes by renaming them, so the end of an instance costs the same however much
+// it has written.
 //
 // Invariants:
 //
 //   - A layer is found only under the ID of its namespace, and only root can reach its files.
 //   - A layer that is being read is never removed.
 //   - A layer that is removed before its time leaves a record with the reason.
-//   - Nothing is synced, as the container's own writes were not. A power cut may leave a layer incomplete.
+//   - Anonymous volumes that an instance may yet take are removed only when their job is erased.
+//   - Only the record of a layer with such volumes is synced. A power cut may leave another layer incomplete.
 package written
 
 import (
@@ -14,21 +16,17 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
-	"io"
 	"io/fs"
 	"log/slog"
 	"os"
-	"path"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
-	"github.com/steppe-project/steppe/agent/client/volume"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model/apps"
 )
 
@@ -68,6 +66,17 @@ type entry struct {
 	pruning sync.Once
 	// orphaned is set once its job has been erased.
 	orphaned bool
+	// superseded is set while no instance is going to take its anonymous volumes.
+	superseded bool
+}
+
+// isAwaited reports whether the layer has the data of an instance that is to start again.
+func (e *entry) isAwaited() bool {
+	return e.Erased == "" && e.HasVolumes() && !e.superseded && !e.orphaned
+}
+
+func (r *Record) isInVolume(name string) bool {
+	return slices.ContainsFunc(r.Folders, func(f apps.Folder) bool { return f.Volume && subpath.Within(name, f.Path) })
 }
 
 // Open loads the layers that an earlier run of the agent has kept.
@@ -99,6 +108,9 @@ func (s *Store) save(r *Record) error {
 	if err != nil {
 		return err
 	}
+	if slices.ContainsFunc(r.Folders, func(f apps.Folder) bool { return f.Volume }) {
+		return durable.WriteFile(s.recordPath(r.ID), data, 0o600)
+	}
 	draft := s.recordPath(r.ID) + ".draft"
 	if err := os.WriteFile(draft, data, 0o600); err != nil {
 		return err
@@ -106,34 +118,40 @@ func (s *Store) save(r *Record) error {
 	return os.Rename(draft, s.recordPath(r.ID))
 }
 
-// Keep takes the writable layer of a container that has ended, and returns its folders. It leaves one that has no data where it is.
-func (s *Store) Keep(layer string, r Record) ([]apps.Folder, error) {
-	if r.Folders = Survey(layer, ""); len(r.Folders) == 0 {
-		return nil, nil
-	}
+// Keep takes the writable layer of a container that has ended, whose Folders the record has.
+func (s *Store) Keep(layer string, r Record) error {
 	r.ID = strings.ToLower(rand.Text()[:8])
 	home := filepath.Join(s.cfg.Dir, r.ID)
 	if err := os.MkdirAll(home, 0o700); err != nil {
-		return r.Folders, err
+		return err
 	}
 	err := s.save(&r)
 	if err == nil {
 		err = os.Rename(layer, s.filesPath(r.ID))
 	}
 	if err != nil {
-		return r.Folders, errors.Join(err, os.RemoveAll(home))
+		return errors.Join(err, os.RemoveAll(home))
 	}
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.entries = append(s.entries, &entry{Record: r})
-	return r.Folders, nil
+	s.mu.Unlock()
+	if !r.HasVolumes() {
+		return nil
+	}
+	return errors.Join(durable.SyncDir(home), durable.SyncDir(s.cfg.Dir))
 }
 
 // Keys returns the value of apps.AttrWritten.
 func (s *Store) Keys() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	keys := seq.Map(s.entries, func(e *entry) string { return apps.WrittenKey(e.Namespace, e.JobID) })
+	var keys []string
+	for _, e := range s.entries {
+		keys = append(keys, apps.WrittenKey(e.Namespace, e.JobID))
+		if e.HasVolumes() || len(e.WaitingData()) > 0 {
+			keys = append(keys, apps.WrittenKey(e.Namespace, e.Instance))
+		}
+	}
 	slices.Sort(keys)
 	return strings.Join(slices.Compact(keys), " ")
 }
@@ -155,60 +173,7 @@ func (s *Store) List(q *msg.LayersRequest) (layers []*apps.Layer) {
 	return layers
 }
 
-// Read writes a directory of a layer as volume.Pack does. It then calls stored, which waits for the receiver. If that returns a
-// request, the files count as taken.
-func (s *Store) Read(q *msg.LayersRequest, w io.Writer, stored func() *msg.LayersRequest) error {
-	e, err := s.hold(q)
-	if err != nil {
-		return err
-	}
-	defer s.release(e)
-	s.prune(e)
-	top, err := os.OpenRoot(s.filesPath(q.ID))
-	if err != nil {
-		return err
-	}
-	defer top.Close()
-	root, err := top.OpenRoot("." + path.Clean("/"+q.Path))
-	if err != nil {
-		return model.Errorf(model.CodeNotFound, "the files %s have no directory %.200q", q.ID, q.Path)
-	}
-	defer root.Close()
-	if err := volume.Pack(w, root, "."); err != nil {
-		return err
-	}
-	receipt := stored()
-	if receipt == nil {
-		return nil
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	e.Taken, e.Left, e.TakeTime = append(slices.Clip(e.Taken), q.Path), slices.Concat(e.Left, receipt.Left), time.Now().UnixNano()
-	return s.save(&e.Record)
-}
-
-func (s *Store) hold(q *msg.LayersRequest) (*entry, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	i := slices.IndexFunc(s.entries, func(e *entry) bool { return e.ID == q.ID && e.Matches(q) })
-	if i < 0 {
-		return nil, model.Errorf(model.CodeNotFound, "the files %.20q are not in the trash", q.ID)
-	}
-	e := s.entries[i]
-	if e.Erased != "" {
-		return nil, model.Errorf(model.CodeNotFound, "the files %s were erased, because %s", e.ID, e.Erased)
-	}
-	e.readers++
-	return e, nil
-}
-
-func (s *Store) release(e *entry) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	e.readers--
-}
-
-// prune removes a layer's temporary files, and measures the rest. A second caller waits for the first.
+// prune removes a layer's temporary files, and measures the rest. Anonymous volumes stay whole. A second caller waits for the first.
 func (s *Store) prune(e *entry) {
 	e.pruning.Do(func() {
 		const blockBytes = 4 << 10
@@ -217,7 +182,8 @@ func (s *Store) prune(e *entry) {
 			if err != nil {
 				return nil
 			}
-			if isTemporary(strings.TrimPrefix(name, top)) && os.RemoveAll(name) == nil {
+			at := strings.TrimPrefix(name, top)
+			if isTemporary(at) && !e.isInVolume(at) && os.RemoveAll(name) == nil {
 				if file.IsDir() {
 					return fs.SkipDir
 				}

@@ -49,7 +49,11 @@ func layerWith(t *testing.T, size int, names ...string) string {
 func (n *node) end(job string, size int, names ...string) {
 	n.now = n.now.Add(time.Second)
 	record := Record{Namespace: "team", NamespaceID: "id", Layer: apps.Layer{JobID: job, Instance: job + "[0]", EndTime: n.now.UnixNano()}}
-	if _, err := n.Keep(layerWith(n.t, size, names...), record); err != nil {
+	layer := layerWith(n.t, size, names...)
+	if record.Folders = Survey(layer, ""); len(record.Folders) == 0 {
+		return
+	}
+	if err := n.Keep(layer, record); err != nil {
 		n.t.Fatal(err)
 	}
 	n.Trim(n.now)
@@ -87,7 +91,7 @@ func TestFilesMoveOnceAndOnlyWithinTheirNamespace(t *testing.T) {
 	}
 
 	var archive bytes.Buffer
-	target := Target{Path: "/data", Dir: t.TempDir(), Stage: t.TempDir(), Begin: func() (bool, error) { return true, nil }}
+	target := Target{Path: "/data", Dir: t.TempDir(), Stage: t.TempDir(), Begin: func([]string) (bool, error) { return true, nil }}
 	err := n.Read(q, &archive, func() *msg.LayersRequest {
 		if _, err := target.Store(&archive); err != nil {
 			t.Error(err)
@@ -163,7 +167,7 @@ func TestOrphansLeaveTheDisk(t *testing.T) {
 	n := newNode(t)
 	n.end("erased", 3, "/data/cat")
 	n.end("shop", 3, "/data/dog")
-	n.Orphan(n.Kept()[:1])
+	n.Orphan(&msg.KeptLayers{Layers: n.Kept()[:1]})
 	n.Trim(n.now)
 	onDisk, _ := os.ReadDir(n.cfg.Dir)
 	if kept := n.Kept(); len(kept) != 1 || kept[0].JobID != "shop" || len(onDisk) != 1 || onDisk[0].Name() != kept[0].ID {

@@ -22,27 +22,7 @@ const (
 	maxDepth       = 100
 )
 
-var (
-	temporaryPaths = []string{"/dev", "/proc", "/run", "/sys", "/tmp", "/var/cache", "/var/lib/apt", "/var/lib/nginx", "/var/lock", "/var/run", "/var/tmp"}
-	cacheEndings   = []string{
-		"/.cache", "/.npm", "/__pycache__", "/node_modules", "/.next/cache", "/bootstrap/cache", "/storage/framework/cache",
-		"/storage/framework/views", "/tmp/cache", "/tmp/pids", "/tmp/sockets",
-	}
-	// incidentalPaths have what images write by themselves at every start.
-	incidentalPaths = []string{"/etc/nginx", "/etc/ssl", "/var/log"}
-)
-
-// isTemporary reports whether a path in a container is that of a temporary file or a known cache, which is not kept.
-func isTemporary(name string) bool {
-	return slices.Contains(temporaryPaths, name) || slices.ContainsFunc(cacheEndings, func(end string) bool { return strings.HasSuffix(name, end) })
-}
-
-// isIncidental reports whether a path is kept with the other files, but is no reason to keep a layer or to tell its owner.
-func isIncidental(name string) bool {
-	return slices.Contains(incidentalPaths, name) || slices.Contains([]string{".log", ".pid", ".pyc"}, path.Ext(name))
-}
-
-// Survey returns the folders with data in a writable layer. With only set, it counts just that folder, all of it, and by dataBytes.
+// Survey returns the folders with data in a writable layer. With only set, it counts just that folder or file, all of it, and by dataBytes.
 // The container may be running, so what cannot be read is passed over.
 func Survey(layer, only string) []apps.Folder {
 	root, err := os.OpenRoot(layer)
@@ -51,6 +31,10 @@ func Survey(layer, only string) []apps.Folder {
 	}
 	defer root.Close()
 	s := &survey{root: root, folders: map[string]*apps.Folder{}, whole: only != ""}
+	if isFile(root, only) {
+		info, _ := root.Lstat("." + only)
+		s.count(only, fs.FileInfoToDirEntry(info), only, s.folder(only))
+	}
 	s.walk(cmp.Or(only, "/"), only)
 	return s.result()
 }
@@ -69,9 +53,9 @@ func (s *survey) walk(dir, folder string) {
 		return
 	}
 	defer f.Close()
-	if folder == "" && !holdsCode(dir) && !isFromImage(f) {
+	if folder == "" && !apps.HoldsCode(dir) && !isFromImage(f) {
 		folder = dir
-		if isShard(path.Base(dir)) && !holdsCode(path.Dir(dir)) {
+		if isShard(path.Base(dir)) && !apps.HoldsCode(path.Dir(dir)) {
 			folder = path.Dir(dir)
 		}
 	}
@@ -120,7 +104,7 @@ func (s *survey) count(name string, e fs.DirEntry, folder string, counted *apps.
 
 func (s *survey) folder(dir string) *apps.Folder {
 	if s.folders[dir] == nil {
-		s.folders[dir] = &apps.Folder{Path: dir, HoldsCode: holdsCode(dir)}
+		s.folders[dir] = &apps.Folder{Path: dir, HoldsCode: apps.HoldsCode(dir)}
 	}
 	return s.folders[dir]
 }
@@ -151,19 +135,8 @@ func (s *survey) result() (list []apps.Folder) {
 	return merged[:min(len(merged), maxFolders)]
 }
 
-// holdsCode reports whether images usually have their program in or below a directory, so that a volume there would hide it.
-func holdsCode(dir string) bool {
-	usual := []string{"/", "/code", "/etc", "/home", "/opt", "/srv", "/usr", "/var", "/var/lib", "/var/www", "/var/www/html", "/workspace"}
-	return path.Base(dir) == "app" || slices.Contains(usual, dir)
-}
-
 // isFromImage reports whether overlayfs has copied a directory up, as opposed to the container having made it.
 func isFromImage(dir *os.File) bool {
 	_, err := unix.Fgetxattr(int(dir.Fd()), "trusted.overlay.origin", nil)
 	return err == nil
-}
-
-// isShard reports whether a directory's name is a number or part of a hash, as in uploads/2027 or storage/3f.
-func isShard(name string) bool {
-	return strings.Trim(name, "0123456789") == "" || len(name) == 2 && name != "db"
 }

@@ -2,7 +2,9 @@ package written
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path"
@@ -19,6 +21,8 @@ import (
 type Source interface {
 	// Find answers as msg.WrittenFind does.
 	Find(ctx context.Context, q msg.WrittenRequest) (*apps.Written, error)
+	// Inherit answers as msg.WrittenInherit does.
+	Inherit(ctx context.Context, q msg.WrittenRequest) (*apps.Written, error)
 	// Fetch hands a layer's archive to store. If that succeeds, the layer's node records the files as taken.
 	Fetch(ctx context.Context, q msg.WrittenRequest, store func(io.Reader) (left []string, err error)) error
 }
@@ -29,7 +33,15 @@ type Target struct {
 	// Stage is a directory that no task can reach.
 	Stage string
 	// Begin is called before files are added, and reports whether Dir is new. Dir then gets the owner and mode that Path had.
-	Begin func() (isNew bool, err error)
+	// deleted has the image's files that the container has deleted, relative to Path.
+	Begin func(deleted []string) (isNew bool, err error)
+}
+
+// Layer returns the target that gives a container its earlier files, with its deletions.
+func (c Container) Layer(stage string) Target {
+	return Target{Path: "/", Dir: c.Upper(), Stage: stage, Begin: func(deleted []string) (bool, error) {
+		return true, errors.Join(markDeleted(stage, deleted), os.MkdirAll(c.Upper(), 0o755))
+	}}
 }
 
 // Store adds the files of an archive that the directory lacks, and returns some of the others.
@@ -38,14 +50,21 @@ func (t Target) Store(archive io.Reader) (left []string, err error) {
 	if err := volume.Unpack(archive, t.Stage); err != nil {
 		return nil, err
 	}
-	if _, err := io.Copy(io.Discard, archive); err != nil { // only the end of the stream shows that the archive is whole
+	rest, err := io.ReadAll(archive) // only the end of the stream shows that the archive is whole
+	if err != nil {
 		return nil, err
+	}
+	var deleted []string
+	if len(rest) > 0 {
+		if err := json.Unmarshal(rest, &deleted); err != nil {
+			return nil, fmt.Errorf("the list of deleted files: %w", err)
+		}
 	}
 	top, err := os.Lstat(t.Stage)
 	if err != nil {
 		return nil, err
 	}
-	isNew, err := t.Begin()
+	isNew, err := t.Begin(deleted)
 	if isNew && err == nil {
 		owner := top.Sys().(*syscall.Stat_t)
 		err = errors.Join(os.Chown(t.Dir, int(owner.Uid), int(owner.Gid)), os.Chmod(t.Dir, top.Mode()))

@@ -26,7 +26,7 @@ const (
 // Only one goroutine may call it.
 func (s *Store) Trim(now time.Time) {
 	s.mu.Lock()
-	unmeasured := slices.DeleteFunc(slices.Clone(s.entries), func(e *entry) bool { return e.Bytes > 0 })
+	unmeasured := slices.DeleteFunc(slices.Clone(s.entries), func(e *entry) bool { return e.Bytes > 0 || e.isAwaited() })
 	s.mu.Unlock()
 	for _, e := range unmeasured {
 		s.prune(e)
@@ -47,16 +47,21 @@ func (s *Store) Kept() []msg.KeptLayer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return seq.Map(s.entries, func(e *entry) msg.KeptLayer {
-		return msg.KeptLayer{ID: e.ID, Namespace: e.Namespace, JobID: e.JobID, JobIndex: e.JobIndex}
+		kept := msg.KeptLayer{ID: e.ID, Namespace: e.Namespace, JobID: e.JobID, JobIndex: e.JobIndex}
+		if e.HasVolumes() {
+			kept.Instance, kept.AllocID = e.Instance, e.AllocID
+		}
+		return kept
 	})
 }
 
-// Orphan has the next Trim remove some layers.
-func (s *Store) Orphan(layers []msg.KeptLayer) {
+// Orphan takes the servers' answer about the layers. The next Trim acts on it.
+func (s *Store) Orphan(answer *msg.KeptLayers) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, e := range s.entries {
-		e.orphaned = slices.ContainsFunc(layers, func(l msg.KeptLayer) bool { return l.ID == e.ID })
+		e.orphaned = slices.ContainsFunc(answer.Layers, func(l msg.KeptLayer) bool { return l.ID == e.ID })
+		e.superseded = slices.Contains(answer.Superseded, e.ID)
 	}
 }
 
@@ -86,7 +91,7 @@ func (s *Store) dropOne(now time.Time) string {
 func (s *Store) outdated(now time.Time) int {
 	erased := map[[2]string]bool{}
 	for i, e := range slices.Backward(s.entries) {
-		expired := e.orphaned || now.Sub(time.Unix(0, e.EndTime)) > apps.WrittenRetention
+		expired := e.orphaned || !e.isAwaited() && now.Sub(time.Unix(0, e.EndTime)) > apps.WrittenRetention
 		if expired && e.readers == 0 || e.Erased != "" && erased[e.job()] {
 			return i
 		}
@@ -107,9 +112,9 @@ func (s *Store) victim(now time.Time) (chosen *entry, why string) {
 	room, hasLater := map[[2]string]int64{}, map[[3]string]bool{}
 	for _, e := range slices.Backward(s.entries) {
 		instance := [3]string{e.Namespace, e.Instance, e.Task}
-		awaited := !hasLater[instance] && now.Sub(time.Unix(0, e.EndTime)) < handoverTime
+		isFresh := !hasLater[instance] && now.Sub(time.Unix(0, e.EndTime)) < handoverTime
 		hasLater[instance] = true
-		if e.Erased != "" || awaited && !full {
+		if e.Erased != "" || e.isAwaited() || isFresh && !full {
 			continue
 		}
 		bytes := max(e.Bytes, bound/maxLayers)

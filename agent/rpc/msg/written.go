@@ -18,8 +18,10 @@ var (
 	AppWrittenExport = rpc.StreamMethod[WrittenExportRequest, DiskPart]{Name: "App.WrittenExport", Forward: rpc.Leader, Needs: named(acl.SubmitJob)}
 
 	// WrittenFind lists the layers whose files a starting task takes, in that order. CodeConflict means that one is still in use.
-	WrittenFind  = rpc.Method[WrittenRequest, apps.Written]{Name: "Written.Find", Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
-	WrittenFetch = rpc.StreamMethod[WrittenRequest, DiskPart]{Name: "Written.Fetch", Inside: true, Needs: rpc.NodeOnly}
+	WrittenFind = rpc.Method[WrittenRequest, apps.Written]{Name: "Written.Find", Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
+	// WrittenInherit is like WrittenFind, but lists the layers of the instance's predecessors. Each path takes the first that has it.
+	WrittenInherit = rpc.Method[WrittenRequest, apps.Written]{Name: "Written.Inherit", Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
+	WrittenFetch   = rpc.StreamMethod[WrittenRequest, DiskPart]{Name: "Written.Fetch", Inside: true, Needs: rpc.NodeOnly}
 	// WrittenOrphans returns those of a node's layers whose job has been erased.
 	WrittenOrphans = rpc.Method[KeptLayers, KeptLayers]{Name: "Written.Orphans", Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
 
@@ -37,6 +39,8 @@ type WrittenExportRequest struct {
 type WrittenRequest struct {
 	NodeProof
 	AllocID, Task, Path string
+	// Paths are those that WrittenInherit is to fill.
+	Paths []string
 	// Patient is set while Path is empty. The task then waits for each node that should answer.
 	Patient bool
 	// FromNode and ID name the layer to fetch. Left is as in apps.Layer.
@@ -48,12 +52,16 @@ type WrittenRequest struct {
 type KeptLayers struct {
 	NodeProof
 	Layers []KeptLayer
+	// Superseded has, in the answer, the IDs of the layers whose anonymous volumes no instance will take any more.
+	Superseded []string
 }
 
 // KeptLayer names a layer and its job, as apps.Layer does.
 type KeptLayer struct {
 	ID, Namespace, JobID string
 	JobIndex             uint64
+	// Instance and AllocID are set if it has anonymous volumes.
+	Instance, AllocID string
 }
 
 // LayersRequest selects layers of a node.
@@ -63,6 +71,10 @@ type LayersRequest struct {
 	// ID and Path say what to read. In a list, Path has each layer count just that folder, and all of it. Left is as in apps.Layer.
 	ID, Path string
 	Left     []string
+	// Ended leaves the running containers out of a list.
+	Ended bool
+	// ForTask leaves out of an archive what has been taken, and has it followed by a JSON list of the paths that were deleted.
+	ForTask bool
 }
 
 // ArchiveReader reads the parts of one of these streams up to the empty one. A stream that ends before it is broken.

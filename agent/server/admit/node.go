@@ -226,6 +226,10 @@ func (h *Handlers) updateAllocs(snap *state.Snapshot, r *msg.NodeUpdateAllocsReq
 		if a == nil || a.NodeID != r.NodeID || !a.NewReport(up, node) {
 			continue // skip it: the allocation is gone, on another node, or unchanged
 		}
+		if up.HasAnonymousVolumes() && fsm.RequireNewest(snap) != nil { // the node reports them again when the level rises
+			up = new(*up)
+			up.TaskStates = model.WithoutAnonymousVolumes(up.TaskStates)
+		}
 		cmd.Updates = append(cmd.Updates, boundServices(up))
 		job := snap.Job(a.Namespace, a.JobID)
 		if key := [2]string{a.Namespace, a.JobID}; !asked[key] && callsForReplacement(a, up, job) {

@@ -5,6 +5,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/model/transfer"
 )
 
@@ -23,7 +24,7 @@ func Back(snap *state.Snapshot) (*Return, error) {
 			return nil, model.Errorf(model.CodeConflict, "%s is under way in namespace %q: wait for its end", op.Name(), op.Namespace)
 		}
 	}
-	bodies := []fsm.Body{&fsm.DropOpenness{}, &fsm.LowerLevel{Level: feature.Previous}}
+	bodies := []fsm.Body{&fsm.DropOpenness{}, &fsm.DropAnonymousVolumes{}, &fsm.LowerLevel{Level: feature.Previous}}
 	if c := snap.BackupConfig(); c != nil && !c.Follows() { // so that the newest backup is one that the previous release can restore
 		next := *c
 		next.Saving.Requested++
@@ -35,6 +36,8 @@ func Back(snap *state.Snapshot) (*Return, error) {
 		Drops: []string{
 			feature.PreviousRelease + " cannot restore the cluster from the snapshots and backups since the upgrade; if backups are on, a new one begins",
 			"namespaces lose the settings reaches_all, cloud_metadata and public_names, and a later upgrade opens all that lack closed = true",
+			"an update empties an image's VOLUME that has no named volume",
+			"an app no longer finds a SQLite file that is kept below " + footprint.KeptFiles + ": first point it to that path",
 			"a job with templates that was written since the upgrade restarts once at its next run or apply",
 		},
 		Opens: []string{

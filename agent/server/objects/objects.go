@@ -20,6 +20,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
+	"github.com/steppe-project/steppe/agent/server/apps/releases"
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
@@ -50,6 +51,8 @@ type Config struct {
 	CheckSignatures func(context.Context, *model.Job) error
 	// Derive, if set, adds an app's settings to a release of its files, and then writes that.
 	Derive func(context.Context, *msg.ObjectsWriteRequest, msg.ObjectsWriter) (*msg.ObjectsWriteResponse, error)
+	// KeepData, if set, fills in a release's Kept and returns notes on that, or refuses the release.
+	KeepData func(context.Context, *releases.Change) (notes []string, err error)
 	// Caller reaches this server's other handlers, and Answers has the ingress's counts for a route. Only releases need them.
 	Caller  rpc.Caller
 	Answers func(*routing.Entry) []usage.Answers

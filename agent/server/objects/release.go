@@ -60,12 +60,18 @@ func (h *Handlers) rehearseRelease(ctx context.Context, snap *state.Snapshot, r 
 	if err != nil {
 		return nil, nil, err
 	}
-	if len(renewed)+len(commands) > 0 {
-		r.Jobs = withRenewals(r.Jobs, c, renewed, commands)
-		if write, out, err = h.compare(ctx, r, c); err != nil || out.Stale {
-			return write, out, err
+	var notes []string
+	if h.cfg.KeepData != nil { // after the commands, which would find the new volumes empty
+		if notes, err = h.cfg.KeepData(ctx, c); err != nil {
+			return nil, nil, err
 		}
-		out.Jobs = out.Jobs[len(out.Jobs)-sent:]
+	}
+	if len(renewed)+len(commands)+len(c.Kept) > 0 {
+		r.Jobs = withKept(withRenewals(r.Jobs, c, renewed, commands), c)
+		if write, out, err = h.compare(ctx, r, c); err != nil || out.Stale {
+			return write, out, c.ExplainKept(err)
+		}
+		out.Jobs, out.Notes = out.Jobs[len(out.Jobs)-sent:], append(out.Notes, notes...)
 	}
 	if what := c.Lasting(h.items(ctx)); what != "" {
 		return nil, nil, rpc.Irreversible(what)
@@ -108,6 +114,23 @@ func withRenewals(sent []msg.JobRegisterRequest, c *releases.Change, renewed, co
 		}
 		all[i].Job = all[i].Job.Copy()
 		apps.SetRevision(all[i].Job, c.Revision)
+	}
+	return all
+}
+
+// withKept mounts the release's new volumes. A file's job is replaced by its admitted version, which has its other settings too.
+func withKept(all []msg.JobRegisterRequest, c *releases.Change) []msg.JobRegisterRequest {
+	for i, r := range all {
+		admitted := c.After.Job(r.Job.Namespace, r.Job.ID)
+		if admitted == nil {
+			continue
+		}
+		if job := c.WithKept(admitted); job != admitted {
+			if r.Job.Meta[apps.MetaRevision] == c.Revision {
+				apps.SetRevision(job, c.Revision)
+			}
+			all[i].Job, all[i].Settled = job, true
+		}
 	}
 	return all
 }

@@ -74,7 +74,7 @@ func (p *project) noteUnasked() {
 	if len(p.uninspected) > most {
 		names += fmt.Sprintf(" and %d more", len(p.uninspected)-most)
 	}
-	p.note(p.at("services"), differs, "no node could be asked for the image of %s: data in a VOLUME of it is lost at an update, "+
+	p.note(p.at("services"), differs, "no node could be asked for the image of %s: a VOLUME of it gets no named volume, and so no backup, "+
 		"unless an earlier apply could ask or volumes lists the path", names)
 }
 

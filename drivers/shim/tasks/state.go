@@ -176,13 +176,28 @@ func newestRun(parent string) string {
 // outlasts the run.
 const KeptLayer = "private/layer"
 
+// KeptUpper is that layer.
+const KeptUpper = KeptLayer + "/upper"
+
 // ResumedMark is a file in the KeptLayer. If the agent has created it, the task's next run goes on with the same layer.
 const ResumedMark = "resumed"
+
+// ImageLayers is a file in the KeptLayer that names the directories of the image's layers, one on each line and the topmost first.
+const ImageLayers = "image"
+
+// AnonymousVolume returns the directory of a container's anonymous volume at a path. It has the same name after a restart.
+func AnonymousVolume(taskDir, target string) string {
+	sum := sha256.Sum256([]byte(target))
+	return filepath.Join(taskDir, AnonymousVolumes, fmt.Sprintf("%.32s-%x", strings.TrimLeft(filepath.Base(target), "."), sum[:8]))
+}
+
+// AnonymousVolumes is the directory of those, relative to a task's.
+const AnonymousVolumes = "private/volumes"
 
 // WritableLayer returns the directory with the files that a task's container has written, or "" if it has none. Without a KeptLayer,
 // as under an earlier version, that is the newest run's.
 func WritableLayer(taskDir string) string {
-	dirs := []string{filepath.Join(taskDir, KeptLayer, "upper")}
+	dirs := []string{filepath.Join(taskDir, KeptUpper)}
 	if run := newestRun(filepath.Join(taskDir, "private", "shim")); run != "" {
 		dirs = append(dirs, filepath.Join(run, "fs", "upper"))
 	}

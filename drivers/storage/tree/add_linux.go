@@ -57,8 +57,8 @@ func (a *addition) undo(dir string) error {
 	return err
 }
 
-// databaseOf returns the SQLite database whose journal a file would be, or "". The journal of one copy would damage another.
-func databaseOf(name string) string {
+// DatabaseOf returns the SQLite database whose journal a file would be, or "". The journal of one copy would damage another.
+func DatabaseOf(name string) string {
 	for _, suffix := range []string{"-wal", "-shm", "-journal"} {
 		if database, found := strings.CutSuffix(name, suffix); found {
 			return database
@@ -73,7 +73,7 @@ func (a *addition) addMissing(from, to *os.File, at string) error {
 		return err
 	}
 	// Journals come first, while the target shows whether it has a database of its own.
-	slices.SortStableFunc(names, func(x, y string) int { return len(databaseOf(y)) - len(databaseOf(x)) })
+	slices.SortStableFunc(names, func(x, y string) int { return len(DatabaseOf(y)) - len(DatabaseOf(x)) })
 	for _, name := range names {
 		var own, other unix.Stat_t
 		if err := unix.Fstatat(int(from.Fd()), name, &own, unix.AT_SYMLINK_NOFOLLOW); err != nil {
@@ -84,7 +84,7 @@ func (a *addition) addMissing(from, to *os.File, at string) error {
 		}
 		isDir := own.Mode&unix.S_IFMT == unix.S_IFDIR
 		switch {
-		case !exists(name) && (isDir || !exists(databaseOf(name))):
+		case !exists(name) && (isDir || !exists(DatabaseOf(name))):
 			if err = moveOver(from, to, name, &own); err == nil && !isDir {
 				a.added[path.Join(at, name)] = own
 			}

@@ -46,3 +46,15 @@ func writtenSources(t Task) (sources []string) {
 	}
 	return sources
 }
+
+// KeptFiles is where a container has the volumes of single files. With a volume at /.kept/app/shop.db, the path /app/shop.db is a
+// symbolic link to the file shop.db in that volume. So it hides no code, and SQLite keeps its journals there too.
+const KeptFiles = "/.kept"
+
+// KeptPath returns the path whose data a volume has, and whether that is a single file.
+func KeptPath(mountPoint string) (path string, isFile bool) {
+	if !strings.HasPrefix(mountPoint, KeptFiles+"/") {
+		return mountPoint, false
+	}
+	return strings.TrimPrefix(mountPoint, KeptFiles), true
+}

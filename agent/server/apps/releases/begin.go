@@ -35,6 +35,8 @@ type Change struct {
 	Deployed []string
 	// Target is the release that a rollback returns to.
 	Target *apps.Record
+	// Kept are the volumes that the release adds, for data which the instances have outside of any.
+	Kept []Kept
 
 	jobs   []*model.Job // of the app, after the write
 	priors []apps.Prior
@@ -72,6 +74,7 @@ func (c *Change) priorOf(change state.Change) (prior apps.Prior, matters bool) {
 		prior.Namespace, prior.Name, prior.Counts = row.Namespace, row.ID, after.Counts()
 		if change.Before != nil {
 			prior.Job = new(c.Before.WithSource(row))
+			prior.Job.Job = c.WithKept(prior.Job.Job) // a release that is taken back may have moved the data already
 		}
 		return prior, (after == nil || c.writes(after)) && !c.ofObject(row.Namespace, row.ID)
 	case *model.SealedVariable:

@@ -11,7 +11,60 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/sched/reconcile"
 )
+
+// Kept is a new volume for data of a task.
+type Kept struct {
+	apps.Data
+	Job, Group, Task string
+	Volume           string
+	SizeMB           int
+}
+
+// WithKept returns a version of a job with the volumes that the release adds to it.
+func (c *Change) WithKept(job *model.Job) *model.Job {
+	own := seq.Select(c.Kept, func(k Kept) bool { return job.Namespace == c.Namespace && k.Job == job.ID })
+	if len(own) == 0 {
+		return job
+	}
+	job = job.Copy()
+	for _, k := range own {
+		if u, found := apps.UnitOf(job, k.Group, k.Task); found {
+			u.Keep(k.Data, k.Volume, k.SizeMB)
+		}
+	}
+	apps.Finish(job)
+	job.SettleOrder()
+	return job
+}
+
+// ExplainKept adds to a refusal of the write with its Kept volumes why it has those.
+func (c *Change) ExplainKept(err error) error {
+	if err == nil || len(c.Kept) == 0 {
+		return err
+	}
+	k := c.Kept[0]
+	return model.Errorf(model.CodeOf(err), "%s needs a volume for its data in %s, but: %w. If those files may end with each instance: "+
+		"steppe set %s -disposable %s", k.Job, k.Path, err, hint.InNamespace(c.Namespace, c.App), hint.Word(k.Path))
+}
+
+// Ending returns the running instances that the release replaces.
+func (c *Change) Ending() (allocs []*model.Allocation) {
+	renewed := c.Renewed()
+	for _, job := range c.jobs {
+		if job.Stop || c.was(job) == nil || !c.writes(job) && !slices.Contains(renewed, job) {
+			continue
+		}
+		for a := range c.Before.AllocsByJob(job.Namespace, job.ID) {
+			isRunning := !a.Terminal() && a.ClientStatus == model.ClientRunning && job.Group(a.TaskGroup) != nil
+			if isRunning && (slices.Contains(renewed, job) || reconcile.Changed(a.Job, job, a.TaskGroup)) {
+				allocs = append(allocs, a)
+			}
+		}
+	}
+	return allocs
+}
 
 // Unmounted returns a warning for each volume that a job of the app mounts before the write, and not after it.
 func (c *Change) Unmounted() (warnings []string) {

@@ -35,20 +35,22 @@ func variableNames(c *apps.Change) []string {
 
 func variables(c *apps.Change) int { return len(variableNames(c)) }
 
+func paths(c *apps.Change) int { return len(c.AddVolumes) + len(c.RemoveVolumes) + len(c.Disposable) }
+
 // setsOne reports whether a change has a setting that is for a single service.
 func setsOne(c *apps.Change) bool {
 	return len(c.AddDomains)+len(c.RemoveDomains) > 0 || c.DomainRules != nil || c.Start+c.Health != "" || c.Port != 0 || resizes(c) ||
-		c.Count != nil || slices.ContainsFunc(c.Unset, func(kind string) bool { return kind != apps.KindStopTimeout })
+		c.Count != nil || slices.ContainsFunc(c.Unset, func(kind string) bool { return !isShared(kind) })
 }
 
 // setsMore reports whether a change has other settings than variables.
 func setsMore(c *apps.Change) bool {
-	return setsOne(c) || len(c.AddVolumes)+len(c.RemoveVolumes)+len(c.Unset) > 0 || c.Image+c.ReleaseCommand != "" || c.StopTimeout != 0 || c.Renew ||
+	return setsOne(c) || paths(c)+len(c.Unset) > 0 || c.Image+c.ReleaseCommand != "" || c.StopTimeout != 0 || c.Renew ||
 		c.Replica != nil
 }
 
 func checkSize(c *apps.Change) error {
-	switch listed := variables(c) + len(c.AddDomains) + len(c.RemoveDomains) + len(c.AddVolumes) + len(c.RemoveVolumes) + len(c.Unset); {
+	switch listed := variables(c) + len(c.AddDomains) + len(c.RemoveDomains) + paths(c) + len(c.Unset); {
 	case listed > apps.MaxSettings:
 		return invalid("the change has %d settings, and the limit is %d", listed, apps.MaxSettings)
 	case valueBytes(c.Env)+valueBytes(c.Secrets) > maxChangeBytes:
@@ -153,7 +155,7 @@ func (d *draft) buildAgain(ctx context.Context) {
 
 func hasLongName(c *apps.Change) bool {
 	names := slices.Concat([]string{c.Service, c.Image, c.RemoveCron, cmp.Or(c.AddCron, &apps.Cron{}).Name},
-		variableNames(c), c.AddDomains, c.RemoveDomains, c.AddVolumes, c.RemoveVolumes, c.Unset)
+		variableNames(c), c.AddDomains, c.RemoveDomains, c.AddVolumes, c.RemoveVolumes, c.Disposable, c.Unset)
 	return slices.ContainsFunc(names, func(name string) bool { return len(name) > maxNameBytes })
 }
 

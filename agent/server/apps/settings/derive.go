@@ -57,7 +57,7 @@ func (h *Handlers) Derive(ctx context.Context, r *msg.ObjectsWriteRequest, write
 		return out, err
 	}
 	out.Jobs = out.Jobs[len(out.Jobs)-len(r.Jobs):]
-	out.Warnings, out.Notes = append(out.Warnings, v.result.Warnings...), v.result.Notes
+	out.Warnings, out.Notes = append(out.Warnings, v.result.Warnings...), append(out.Notes, v.result.Notes...)
 	return out, nil
 }
 
@@ -240,7 +240,7 @@ func (v *derivation) keepAsked(ctx context.Context) (wrote bool, err error) {
 // registerEdited puts the jobs whose settings have changed into the write. Those that it lacks come first, as its answer is cut there.
 func (v *derivation) registerEdited(ctx context.Context) error {
 	for _, job := range v.app.Jobs {
-		changed, newSecrets, err := v.settle(ctx, job, v.plain[job.ID])
+		changed, err := v.settle(ctx, job, v.plain[job.ID])
 		if err != nil {
 			return err
 		}
@@ -257,9 +257,6 @@ func (v *derivation) registerEdited(ctx context.Context) error {
 			}
 			r.Job, r.Settled, v.result.Notes = job, true, append(v.result.Notes, v.notes[job.ID]...)
 			continue
-		}
-		if err := v.checkData(ctx, job, newSecrets); err != nil {
-			return err
 		}
 		v.write.Jobs = slices.Insert(v.write.Jobs, 0, v.registration(job))
 	}

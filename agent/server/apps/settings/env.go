@@ -172,12 +172,9 @@ func (d *draft) editVariable(ctx context.Context, u apps.Unit, name string, c *a
 	case isPort && (plain || hidden): // the routes show it anyway, and must follow it
 		u.SetEnv(name, secret+value)
 	case hidden || plain && !c.Plain && u.Variable(name).IsSecretWith(value): // forgetting -secret must not publish a new password
-		// A whole file is refused, because a warning about one of its lines is easily missed.
-		mayBeText := plain && !before.Secret && c.EnvFile == ""
-		if err := canHaveSecrets(ctx, u, u.SecretsPath(false)); err != nil && mayBeText {
-			d.warn("%s looks like a secret, but is stored as text, which everybody who may read the job sees. It cannot be encrypted: %v", name, err)
-			u.SetEnv(name, value)
-			break
+		if err := canHaveSecrets(ctx, u, u.SecretsPath(false)); err != nil && plain && !before.Secret {
+			return model.Errorf(model.CodeOf(err), "%s looks like a secret, and cannot be encrypted: %w. "+
+				"To store it as text, which everybody who may read the job sees, give -plain", name, err)
 		}
 		u.SetSecret(name, "")
 		d.secretsOf(u, false)[name] = secret + value

@@ -15,7 +15,7 @@ import (
 
 // isShared reports whether a kind of setting goes to all the services that run an app's image, and not only to the main one.
 func isShared(kind string) bool {
-	return kind == apps.KindEnv || kind == apps.KindVolume || kind == apps.KindStopTimeout
+	return kind == apps.KindEnv || kind == apps.KindVolume || kind == apps.KindStopTimeout || kind == apps.KindDisposable
 }
 
 // markScope records whether a shared setting was made for one service alone.

@@ -24,7 +24,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
 // Handlers answers the calls of this package.
@@ -34,7 +33,7 @@ type Handlers struct {
 	ReadIndex func(context.Context) (uint64, error)
 	Secrets   *secrets.Handlers
 	Write     msg.ObjectsWriter
-	// Images knows which instances have data that ends with them. It may be nil.
+	// Images has the images that were built or pushed. It may be nil.
 	Images *imagestore.Store
 	// Written finds the files that instances have written outside of their volumes. It may be nil.
 	Written *written.Handlers
@@ -91,7 +90,7 @@ type draft struct {
 	write   msg.ObjectsWriteRequest
 	intent  apps.Intent
 	reasons []string
-	force   bool // data in anonymous volumes may be lost
+	force   bool // as in apps.Change
 	result  apps.Result
 	// opened has the items of the variables that secrets were copied from.
 	opened map[*model.SealedVariable]map[string]string
@@ -232,15 +231,16 @@ func (d *draft) registration(job *model.Job) msg.JobRegisterRequest {
 }
 
 // settle completes a job that may have been edited since it was like before, and adds its new secrets to the write.
-func (d *draft) settle(ctx context.Context, job, before *model.Job) (changed, newSecrets bool, err error) {
-	if newSecrets, err = d.storeSecretsOf(ctx, job); err != nil {
-		return false, false, err
+func (d *draft) settle(ctx context.Context, job, before *model.Job) (changed bool, err error) {
+	newSecrets, err := d.storeSecretsOf(ctx, job)
+	if err != nil {
+		return false, err
 	}
 	same, err := message.SameSpec(job, before)
 	if !same {
 		apps.Finish(job)
 	}
-	return !same || newSecrets, newSecrets, err
+	return !same || newSecrets, err
 }
 
 func (d *draft) reason() string { return strings.Join(seq.Abridge(d.reasons, 5), ", ") }
@@ -252,7 +252,7 @@ func (d *draft) release(ctx context.Context, reason string) error {
 	}
 	for _, job := range d.app.Jobs {
 		now := d.snap.Job(d.namespace, job.ID)
-		changed, newSecrets, err := d.settle(ctx, job, now)
+		changed, err := d.settle(ctx, job, now)
 		if err != nil {
 			return err
 		}
@@ -261,9 +261,6 @@ func (d *draft) release(ctx context.Context, reason string) error {
 				delete(d.intent.Commands, job.ID)
 			}
 			continue
-		}
-		if err := d.checkData(ctx, job, newSecrets); err != nil {
-			return err
 		}
 		d.register(job)
 		if job.Stop {
@@ -274,24 +271,6 @@ func (d *draft) release(ctx context.Context, reason string) error {
 	}
 	d.intent.Reason = cmp.Or(reason, d.reason())
 	d.write.Release = &d.intent
-	return nil
-}
-
-// checkData refuses to replace an instance whose data is in no named volume. New secrets replace all instances.
-func (d *draft) checkData(ctx context.Context, job *model.Job, newSecrets bool) error {
-	if d.Images == nil || d.force {
-		return nil
-	}
-	ending := seq.Filter(d.snap.AllocsByJob(d.namespace, job.ID), func(a *model.Allocation) bool {
-		return !a.Terminal() && (newSecrets || reconcile.Changed(a.Job, job, a.TaskGroup))
-	})
-	for _, v := range d.Images.AnonymousVolumes(ctx, slices.Collect(ending)) {
-		if v.Path != "" {
-			return conflict("this would lose the data in %s of task %q, a VOLUME that ends with its instance: "+
-				"save it and mount a named volume there, or give -force", v.Path, v.Task)
-		}
-		d.warn("the node of task %q did not say whether its image has a VOLUME, whose data would be lost", v.Task)
-	}
 	return nil
 }
 

@@ -55,13 +55,9 @@ func (d *draft) lookUpTags(ctx context.Context, units []apps.Unit) {
 		}
 	}
 	for _, job := range d.app.Jobs {
-		for _, name := range releases.MovedTags(d.snap, d.snap.Job(d.namespace, job.ID), d.intent.Digests) {
-			if err := d.checkData(ctx, job, true); err != nil {
-				d.warn("%s has a newer image, which is NOT used: %v", name, err)
-				delete(d.intent.Digests, name)
-			} else if job.Type == model.JobTypeService {
-				d.intent.Commands[job.ID] = apps.ReleaseCommand(job)
-			}
+		moved := releases.MovedTags(d.snap, d.snap.Job(d.namespace, job.ID), d.intent.Digests)
+		if len(moved) > 0 && job.Type == model.JobTypeService {
+			d.intent.Commands[job.ID] = apps.ReleaseCommand(job)
 		}
 	}
 }

@@ -67,7 +67,7 @@ func View(snap *state.Snapshot, keys *secrets.Handlers, namespace, name string) 
 			Image: u.Image(), Count: u.Group.Count, CPU: u.Task.Resources.CPU, MemoryMB: u.Task.Resources.MemoryMB, ReleaseCommand: apps.ReleaseCommand(u.Job),
 			Set: kindsSet(snap, u), Variables: u.Variables(), Domains: domainsOf(snap, u), Volumes: volumesOf(u),
 			Process: u.Process(), Start: u.Start(), Health: u.Health(), Port: u.Port(), StopTimeout: u.Task.KillTimeout,
-			CPULimit: u.Task.Resources.CPULimit, MemoryLimitMB: otherMemoryLimit(u),
+			CPULimit: u.Task.Resources.CPULimit, MemoryLimitMB: otherMemoryLimit(u), Disposable: apps.DisposablePaths(u.Task),
 		})
 	}
 	addRecord(snap, app, waits(t))
@@ -152,7 +152,7 @@ func scaled(snap *state.Snapshot, u apps.Unit) bool {
 func kindsSet(snap *state.Snapshot, u apps.Unit) []string {
 	kinds := []string{
 		apps.KindImage, apps.KindCount, apps.KindCPU, apps.KindCPULimit, apps.KindMemory, apps.KindAutoscale, apps.KindRelease,
-		apps.KindStart, apps.KindHealth, apps.KindPort, apps.KindStopTimeout,
+		apps.KindStart, apps.KindHealth, apps.KindPort, apps.KindStopTimeout, apps.KindDisposable,
 	}
 	return seq.Select(kinds, func(kind string) bool {
 		return u.Setting(kind, "") != nil || kind == apps.KindCount && scaled(snap, u) ||

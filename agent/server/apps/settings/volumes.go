@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
 // reservedPaths are mounted by the container's runtime or by Steppe.
@@ -29,7 +30,12 @@ func (d *draft) volumes(ctx context.Context, units []apps.Unit, c *apps.Change) 
 		if path.Clean(dir) == "/app" && units[0].Process() != "" && !d.force { // a deploy checks the paths of a Dockerfile
 			return conflict("a volume at /app would hide the code of later releases: keep the data in a directory such as /app/data, or give -force")
 		}
-		if err := d.addVolume(ctx, units, path.Clean(dir)); err != nil {
+		if err := d.addVolume(ctx, units, d.mountPointFor(ctx, units, path.Clean(dir))); err != nil {
+			return err
+		}
+	}
+	for _, dir := range c.Disposable {
+		if err := d.dispose(units, dir); err != nil {
 			return err
 		}
 	}
@@ -44,11 +50,13 @@ func (d *draft) volumes(ctx context.Context, units []apps.Unit, c *apps.Change) 
 	return nil
 }
 
+// isUnusual reports whether a character would not stay text in a mount's path.
+func isUnusual(r rune) bool {
+	return !unicode.IsPrint(r) || r == unicode.ReplacementChar || strings.ContainsRune(":$", r)
+}
+
 func checkMountPath(dir string) error {
-	unusual := func(r rune) bool {
-		return !unicode.IsPrint(r) || r == unicode.ReplacementChar || strings.ContainsRune(":$", r)
-	}
-	if !path.IsAbs(dir) || path.Clean(dir) == "/" || strings.ContainsFunc(dir, unusual) {
+	if !path.IsAbs(dir) || path.Clean(dir) == "/" || strings.ContainsFunc(dir, isUnusual) {
 		return invalid("%.80q is not the path of a volume: write a directory in the container, such as /app/media", dir)
 	}
 	for _, reserved := range reservedPaths {
@@ -60,6 +68,9 @@ func checkMountPath(dir string) error {
 }
 
 func (d *draft) removeVolume(units []apps.Unit, dir string) error {
+	if mountsFile(units, dir) {
+		dir = footprint.KeptFiles + dir
+	}
 	mounting := seq.Select(units, func(u apps.Unit) bool { return u.Setting(apps.KindVolume, dir) != nil })
 	if len(mounting) == 0 {
 		return model.Errorf(model.CodeNotFound, "no command has mounted a volume at %.80q in %s: see steppe set %s", dir, units[0].Name(), d.app.App)
@@ -119,7 +130,8 @@ func (d *draft) chooseVolume(units []apps.Unit, dir string) (name string, sizeMB
 			return has.Source, has.SizeMB
 		}
 	}
-	name = apps.VolumeName(d.app.App, dir)
+	kept, _ := footprint.KeptPath(dir)
+	name = apps.VolumeName(d.app.App, kept)
 	if has := units[0].VolumeAt(dir); apps.IsImageVolume(has) && len(d.snap.VolumesNamed(d.namespace, has.SourceFor(0))) > 0 {
 		name = has.SourceFor(0)
 	}

@@ -7,8 +7,8 @@ import (
 
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
@@ -39,12 +39,30 @@ func (d *draft) checkWritten(ctx context.Context, u apps.Unit, dir string) error
 	return nil
 }
 
-// hasFiles reports whether a layer has files that a volume at a path would take.
-func hasFiles(found *apps.Written, dir string) bool {
-	overlaps := func(f apps.Folder) bool { return subpath.Within(f.Path, dir) || subpath.Within(dir, f.Path) }
-	return slices.ContainsFunc(found.Layers, func(l *apps.Layer) bool {
-		return l.Erased == "" && !l.IsTaken(dir) && slices.ContainsFunc(l.Waiting(), overlaps)
-	})
+// hasFiles reports whether a layer has files that a volume would take.
+func hasFiles(found *apps.Written, mountPoint string) bool {
+	name, _ := footprint.KeptPath(mountPoint)
+	return slices.ContainsFunc(found.Layers, func(l *apps.Layer) bool { return l.Offers(name) })
+}
+
+func mountsFile(units []apps.Unit, name string) bool {
+	return slices.ContainsFunc(units, func(u apps.Unit) bool { return u.Setting(apps.KindVolume, footprint.KeptFiles+name) != nil })
+}
+
+// mountPointFor returns where the volume for a path belongs. That is the path itself, unless the instances have a SQLite file there.
+func (d *draft) mountPointFor(ctx context.Context, units []apps.Unit, name string) string {
+	file := apps.Data{Path: name, Kind: apps.DataSQLite}
+	if mountsFile(units, name) {
+		return file.MountPoint()
+	}
+	job := d.snap.Job(d.namespace, units[0].Job.ID)
+	if d.Written == nil || job == nil || units[0].VolumeAt(name) != nil {
+		return name
+	}
+	if slices.ContainsFunc(d.Written.List(ctx, d.snap, job).Layers, func(l *apps.Layer) bool { return slices.Contains(l.Data, file) }) {
+		return file.MountPoint()
+	}
+	return name
 }
 
 // takeLateFiles replaces the instances of a service that has a volume already, if the trash has files for that. Only a new instance

@@ -9,7 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model/trash"
 )
 
-// orphans returns the layers whose job neither exists nor is in the trash.
+// orphans returns the layers whose job neither exists nor is in the trash, and names those whose anonymous volumes are superseded.
 func (h *Handlers) orphans(_ context.Context, r *msg.KeptLayers) (*msg.KeptLayers, error) {
 	snap := h.Store.Snapshot()
 	if node := snap.Node(r.NodeID); node == nil || !node.HasSecret(r.SecretID) {
@@ -23,7 +23,13 @@ func (h *Handlers) orphans(_ context.Context, r *msg.KeptLayers) (*msg.KeptLayer
 		isItsJob := func(item *trash.Item) bool {
 			return item.Name == l.JobID && wasCreatedAt(seq.Map(item.Jobs, func(v trash.JobVersion) *model.Job { return v.Job }), l.JobIndex)
 		}
-		return !isBehind && !belongs(snap, l.Namespace, l.JobID, l.JobIndex) && !seq.Any(snap.Trash(l.Namespace), isItsJob)
+		return !isBehind && !mayBelong(snap, l.Namespace, l.JobID, l.JobIndex) && !seq.Any(snap.Trash(l.Namespace), isItsJob)
 	}
-	return &msg.KeptLayers{Layers: seq.Select(r.Layers, isOrphan)}, nil
+	answer := &msg.KeptLayers{Layers: seq.Select(r.Layers, isOrphan)}
+	for _, l := range r.Layers {
+		if isSuperseded(snap, l, r.NodeID) {
+			answer.Superseded = append(answer.Superseded, l.ID)
+		}
+	}
+	return answer, nil
 }

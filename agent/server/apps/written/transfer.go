@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -13,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
 // taker returns the allocation that a request is for, if its node may have the files.
@@ -37,18 +39,15 @@ func (h *Handlers) find(ctx context.Context, r *msg.WrittenRequest) (*apps.Writt
 	if r.Path == "/" && returns == nil {
 		return &apps.Written{}, nil
 	}
-	for other := range snap.AllocsByJob(a.Namespace, a.JobID) {
-		n := snap.Node(other.NodeID)
-		isStopping := n != nil && n.Status == model.NodeStatusReady && other.ServerTerminal() && !other.ClientTerminal()
-		if isStopping && handsOver(other, a, r.Path) {
-			return nil, model.Errorf(model.CodeConflict, "allocation %.8s on node %s has not ended yet", other.ID, other.NodeName)
-		}
+	givers := seq.Filter(snap.AllocsByJob(a.Namespace, a.JobID), func(other *model.Allocation) bool { return handsOver(other, a, r.Path) })
+	if err := checkEnded(snap, slices.Collect(givers)); err != nil {
+		return nil, err
 	}
 	limit := countTime
 	if r.Patient {
 		limit = patientTime
 	}
-	found, err := h.ask(ctx, snap, []*model.Job{a.Job}, r.Path, limit)
+	found, err := h.askFor(ctx, snap, []*model.Job{a.Job}, r.Path, limit)
 	if err != nil && r.Patient {
 		return nil, err
 	}
@@ -57,8 +56,23 @@ func (h *Handlers) find(ctx context.Context, r *msg.WrittenRequest) (*apps.Writt
 		found.Layers = ownLayer(a, seq.Select(found.Layers, returns))
 	}
 	found.Layers = seq.Select(found.Layers, func(l *apps.Layer) bool { return len(l.Folders) > 0 && !l.IsTaken(r.Path) && l.Erased == "" })
-	slices.SortStableFunc(found.Layers, byWorth)
+	order := byWorth
+	if u, found := apps.UnitOf(a.Job, a.TaskGroup, r.Task); found && u.Keeps(r.Path) {
+		order = lastEndedFirst // in a volume that nobody has asked for, the app must find the files that it has just had
+	}
+	slices.SortStableFunc(found.Layers, order)
 	return found, nil
+}
+
+// checkEnded returns CodeConflict while one of some allocations is stopping, and its node can be expected to finish that.
+func checkEnded(snap *state.Snapshot, allocs []*model.Allocation) error {
+	for _, a := range allocs {
+		n := snap.Node(a.NodeID)
+		if isUp := n != nil && n.Status == model.NodeStatusReady; isUp && a.ServerTerminal() && !a.ClientTerminal() {
+			return model.Errorf(model.CodeConflict, "allocation %.8s on node %s has not ended yet", a.ID, a.NodeName)
+		}
+	}
+	return nil
 }
 
 // handsOver reports whether an allocation's files in a path are for another one.
@@ -70,7 +84,8 @@ func handsOver(old, next *model.Allocation, path string) bool {
 }
 
 // returning returns nil unless an allocation takes the place of one that should not have ended: its job has come out of the trash,
-// or its release is being taken back. The result reports whether a layer has ended by that.
+// its release is being taken back, or the instance has data and has only been stopped or moved. The result reports whether a layer
+// has ended by that.
 func returning(snap *state.Snapshot, a *model.Allocation) func(*apps.Layer) bool {
 	for _, r := range snap.Releases(a.Namespace, apps.NameOf(a.Job)) {
 		if r.Status == apps.TakingBack {
@@ -80,7 +95,24 @@ func returning(snap *state.Snapshot, a *model.Allocation) func(*apps.Layer) bool
 	if apps.IsUndeleted(a.Job) {
 		return func(l *apps.Layer) bool { return l.JobIndex != a.Job.CreateIndex }
 	}
-	return nil
+	if !hasLeftData(snap, a) {
+		return nil
+	}
+	return func(l *apps.Layer) bool {
+		ran := seq.Find(snap.JobVersions(a.Namespace, a.JobID), func(v *model.Job) bool { return v.JobModifyIndex == l.VersionIndex })
+		isUnchanged := ran != nil && !reconcile.Changed(ran, a.Job, a.TaskGroup)
+		return len(l.Data) > 0 && isUnchanged && succeeds(a, l.Instance, l.NodeID)
+	}
+}
+
+// hasLeftData reports whether an earlier allocation of an instance may have left uploads or a database in its layer.
+func hasLeftData(snap *state.Snapshot, a *model.Allocation) bool {
+	key := apps.WrittenKey(a.Namespace, a.Name)
+	hadData := func(other *model.Allocation) bool {
+		return other.Name == a.Name && other.Terminal() && other.HasAnonymousVolume("/")
+	}
+	announces := func(n *model.Node) bool { return strings.Contains(n.Attributes[apps.AttrWritten], key) }
+	return seq.Any(snap.AllocsByJob(a.Namespace, a.JobID), hadData) || seq.Any(snap.Nodes(state.Range{}), announces)
 }
 
 // ownLayer returns the last of an instance's layers, unless it is of another image, whose files would hide those of the present one.
@@ -102,6 +134,8 @@ func byWorth(a, b *apps.Layer) int {
 	return cmp.Or(cmp.Compare(y.Bytes, x.Bytes), cmp.Compare(y.ChangeTime-b.StartTime, x.ChangeTime-a.StartTime))
 }
 
+func lastEndedFirst(a, b *apps.Layer) int { return cmp.Compare(b.EndTime, a.EndTime) }
+
 func (h *Handlers) fetch(ctx context.Context, down *rpc.Stream[msg.DiskPart, msg.WrittenRequest]) error {
 	r, err := down.Recv()
 	if err != nil {
@@ -112,9 +146,9 @@ func (h *Handlers) fetch(ctx context.Context, down *rpc.Stream[msg.DiskPart, msg
 	if err != nil {
 		return err
 	}
-	q := requestFor(snap, r.FromNode, r.Path, a.Job)
-	q.ID = r.ID
-	return h.pass(ctx, q, down.Send, func() (*msg.LayersRequest, error) {
+	q := requestFor(snap, r.Path, a.Job)
+	q.NodeID, q.ID, q.ForTask = r.FromNode, r.ID, true
+	return h.pass(ctx, &q, down.Send, func() (*msg.LayersRequest, error) {
 		receipt, err := down.Recv()
 		if err != nil {
 			return nil, err
@@ -133,14 +167,14 @@ func (h *Handlers) export(ctx context.Context, down *rpc.Stream[msg.DiskPart, ms
 	if err != nil {
 		return err
 	}
-	all, err := h.ask(ctx, snap, app.Jobs, "", countTime)
+	all, err := h.askFor(ctx, snap, app.Jobs, "", countTime)
 	l := seq.Find(slices.Values(all.Layers), func(l *apps.Layer) bool { return l.ID == r.ID && l.ID != "" })
 	if l == nil {
 		return cmp.Or(err, error(model.Errorf(model.CodeNotFound, "%s has no files %.20q in the trash: see steppe app files %[1]s", app.App, r.ID)))
 	}
-	q := requestFor(snap, l.NodeID, cmp.Or(r.Path, "/"), app.Jobs...)
-	q.ID = l.ID
-	return h.pass(ctx, q, down.Send, nil)
+	q := requestFor(snap, cmp.Or(r.Path, "/"), app.Jobs...)
+	q.NodeID, q.ID = l.NodeID, l.ID
+	return h.pass(ctx, &q, down.Send, nil)
 }
 
 // pass sends the archive of a layer on. If receipt is set, it then gives its result to the layer's node.

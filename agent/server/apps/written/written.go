@@ -37,6 +37,7 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.AppWritten, h.ofApp)
 	rpc.HandleStream(srv, msg.AppWrittenExport, h.export)
 	rpc.Handle(srv, msg.WrittenFind, h.find)
+	rpc.Handle(srv, msg.WrittenInherit, h.inherit)
 	rpc.HandleStream(srv, msg.WrittenFetch, h.fetch)
 	rpc.Handle(srv, msg.WrittenOrphans, h.orphans)
 }
@@ -52,24 +53,47 @@ func (h *Handlers) ofApp(ctx context.Context, r *msg.IDQuery) (*apps.Written, er
 
 // List asks the nodes for the layers of some jobs of one namespace.
 func (h *Handlers) List(ctx context.Context, snap *state.Snapshot, jobs ...*model.Job) *apps.Written {
-	out, _ := h.ask(ctx, snap, jobs, "", listTime)
+	out, _ := h.askFor(ctx, snap, jobs, "", listTime)
 	return out
 }
 
-// ask is List, with the Path of msg.LayersRequest. It also returns the error of a node that should have answered.
-func (h *Handlers) ask(ctx context.Context, snap *state.Snapshot, jobs []*model.Job, path string, limit time.Duration) (*apps.Written, error) {
+// Running asks the nodes of some allocations of one namespace what their containers have written. It returns the error of a node
+// that should have answered.
+func (h *Handlers) Running(ctx context.Context, snap *state.Snapshot, allocs []*model.Allocation) (*apps.Written, error) {
+	var jobs []*model.Job
+	var nodes []*model.Node
+	for _, a := range allocs {
+		if n := snap.Node(a.NodeID); n != nil {
+			seq.AddOnce(&nodes, n)
+			seq.AddOnce(&jobs, a.Job)
+		}
+	}
+	if len(nodes) == 0 {
+		return &apps.Written{}, nil
+	}
+	out, err := h.ask(ctx, snap, nodes, requestFor(snap, "", jobs...), countTime)
+	out.Layers = seq.Select(out.Layers, func(l *apps.Layer) bool { return l.ID == "" })
+	return out, err
+}
+
+// askFor is List, with the Path of msg.LayersRequest. It also returns the error of a node that should have answered.
+func (h *Handlers) askFor(ctx context.Context, snap *state.Snapshot, jobs []*model.Job, path string, limit time.Duration) (*apps.Written, error) {
+	return h.ask(ctx, snap, nodesOf(snap, jobs), requestFor(snap, path, jobs...), limit)
+}
+
+func (h *Handlers) ask(ctx context.Context, snap *state.Snapshot, nodes []*model.Node, q msg.LayersRequest, limit time.Duration) (*apps.Written, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	out := &apps.Written{Layers: []*apps.Layer{}}
 	var mu sync.Mutex
 	var asking errgroup.Group
 	asking.SetLimit(nodesAtOnce)
-	for _, n := range nodesOf(snap, jobs) {
+	for _, n := range nodes {
 		asking.Go(func() error {
-			layers, err := h.askNode(ctx, n, requestFor(snap, n.ID, path, jobs...))
+			layers, err := h.askNode(ctx, n, q)
 			mu.Lock()
 			defer mu.Unlock()
-			out.Layers = append(out.Layers, seq.Select(layers, func(l *apps.Layer) bool { return belongs(snap, jobs[0].Namespace, l.JobID, l.JobIndex) })...)
+			out.Layers = append(out.Layers, seq.Select(layers, func(l *apps.Layer) bool { return belongs(snap, q.Namespace, l) })...)
 			if err != nil {
 				out.Silent = append(out.Silent, n.Name)
 			}
@@ -88,11 +112,12 @@ func (h *Handlers) ask(ctx context.Context, snap *state.Snapshot, jobs []*model.
 	return out, err
 }
 
-func (h *Handlers) askNode(ctx context.Context, n *model.Node, q *msg.LayersRequest) ([]*apps.Layer, error) {
+func (h *Handlers) askNode(ctx context.Context, n *model.Node, q msg.LayersRequest) ([]*apps.Layer, error) {
 	if n.Status != model.NodeStatusReady {
 		return nil, model.Errorf(model.CodeUnavailable, "it is %s", n.Status)
 	}
-	answer, err := msg.ClientWritten.Call(ctx, h.Node(n.ID), q)
+	q.NodeID = n.ID
+	answer, err := msg.ClientWritten.Call(ctx, h.Node(n.ID), &q)
 	if err != nil {
 		return nil, err
 	}
@@ -102,10 +127,10 @@ func (h *Handlers) askNode(ctx context.Context, n *model.Node, q *msg.LayersRequ
 	return answer.Layers, nil
 }
 
-func requestFor(snap *state.Snapshot, nodeID, path string, jobs ...*model.Job) *msg.LayersRequest {
+func requestFor(snap *state.Snapshot, path string, jobs ...*model.Job) msg.LayersRequest {
 	namespace := jobs[0].Namespace
-	return &msg.LayersRequest{
-		NodeID: nodeID, Namespace: namespace, NamespaceID: snap.NamespaceID(namespace), Path: path,
+	return msg.LayersRequest{
+		Namespace: namespace, NamespaceID: snap.NamespaceID(namespace), Path: path,
 		Jobs: seq.Map(jobs, func(job *model.Job) string { return job.ID }),
 	}
 }
@@ -121,44 +146,11 @@ func nodesOf(snap *state.Snapshot, jobs []*model.Job) []*model.Node {
 		keys = append(keys, apps.WrittenKey(job.Namespace, job.ID))
 		for a := range snap.AllocsByJob(job.Namespace, job.ID) {
 			isRecent := !a.ClientTerminal() || a.ClientStatus == model.ClientLost || time.Since(time.Unix(0, a.ModifyTime)) < announceTime
-			active[a.NodeID] = active[a.NodeID] || isRecent && keepsWritten(a)
+			active[a.NodeID] = active[a.NodeID] || isRecent && apps.KeepsWrittenFiles(a)
 		}
 	}
 	return slices.Collect(seq.Filter(snap.Nodes(state.Range{}), func(n *model.Node) bool {
 		announced := n.Attributes[apps.AttrWritten]
 		return active[n.ID] || announced != "" && slices.ContainsFunc(keys, func(key string) bool { return strings.Contains(announced, key) })
 	}))
-}
-
-func keepsWritten(a *model.Allocation) bool {
-	if a.Job == nil || a.Job.Group(a.TaskGroup) == nil {
-		return false
-	}
-	return slices.ContainsFunc(a.Job.Group(a.TaskGroup).Tasks, func(t *model.Task) bool { return apps.KeepsWritten(a, a.Job, t) })
-}
-
-// belongs reports whether a layer is of the present job of its name, and not of a deleted one.
-func belongs(snap *state.Snapshot, namespace, jobID string, jobIndex uint64) bool {
-	job := snap.Job(namespace, jobID)
-	if job == nil || job.CreateIndex == jobIndex {
-		return job != nil
-	}
-	for _, r := range snap.Releases(namespace, apps.NameOf(job)) { // they reach further back than versions, and keep their CreateIndex
-		if first := r.Job(jobID); first != nil {
-			if jobIndex < first.CreateIndex && first.CreateIndex < job.CreateIndex {
-				return false
-			}
-			break
-		}
-	}
-	return wasCreatedAt(slices.Collect(snap.JobVersions(namespace, jobID)), jobIndex)
-}
-
-// wasCreatedAt reports whether an index is the CreateIndex of a job, or may have been before the job came out of the trash. It then
-// has versions from before its own creation.
-func wasCreatedAt(versions []*model.Job, index uint64) bool {
-	beganLater := func(v *model.Job) bool { return v.Version == 0 && index < v.JobModifyIndex }
-	return !slices.ContainsFunc(versions, beganLater) && slices.ContainsFunc(versions, func(v *model.Job) bool {
-		return index == v.CreateIndex || index <= v.JobModifyIndex && v.JobModifyIndex < v.CreateIndex
-	})
 }

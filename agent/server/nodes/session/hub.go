@@ -83,7 +83,7 @@ type Hub struct {
 
 // New makes a hub without sessions.
 func New(cfg Config) *Hub {
-	_, sub := cfg.Store.Subscribe(state.TableAllocs, state.TableNamespaces, state.TableImages)
+	_, sub := cfg.Store.Subscribe(followedTables...)
 	if cfg.Withdrawn == nil {
 		cfg.Withdrawn = func() error { return nil }
 	}
@@ -152,7 +152,7 @@ func (h *Hub) distribute(ctx context.Context) error {
 			level = slog.LevelDebug
 		}
 		h.cfg.Logger.Log(ctx, level, "assignments lagged behind the state; all connected nodes get full sets", "reason", err)
-		_, h.sub = h.cfg.Store.Subscribe(state.TableAllocs, state.TableNamespaces, state.TableImages)
+		_, h.sub = h.cfg.Store.Subscribe(followedTables...)
 		h.resync(restored)
 	}
 }
@@ -167,12 +167,20 @@ func (h *Hub) follow(ctx context.Context, sub *state.Subscription) error {
 	}
 }
 
+// followedTables are those whose changes can alter what a node is sent.
+var followedTables = []state.Table{state.TableAllocs, state.TableNamespaces, state.TableImages, state.TableConfig}
+
 // route adds each change to the outbox of the session that it concerns.
 func (h *Hub) route(changes []state.Change) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	for i := range changes {
 		c := &changes[i]
+		if c.Table == state.TableConfig && c.Key == state.KeyFeature { // nodes answer with what the earlier level could not store
+			for _, s := range h.sessions {
+				s.wantFull()
+			}
+		}
 		if c.Table != state.TableAllocs {
 			h.resendTrust(c)
 			continue

@@ -20,7 +20,6 @@ const maxImageWarnings = 20
 // Images is the part of imagestore.Store that explanations and plans use.
 type Images interface {
 	Explain(snap *state.Snapshot, job *model.Job) []string
-	AnonymousVolumes(ctx context.Context, allocs []*model.Allocation) []imagestore.Anonymous
 }
 
 func (h *Handlers) checkSignatures(ctx context.Context, job *model.Job) error {
@@ -64,24 +63,19 @@ func (s *simulation) warnOfImages(end *state.Snapshot) {
 	s.answer.Warnings = append(s.answer.Warnings, warnings...)
 }
 
-// warnOfLostData adds warnings to a plan about data that is lost when the plan stops or replaces instances.
-func (h *Handlers) warnOfLostData(ctx context.Context, snap *state.Snapshot, resp *msg.JobPlanResponse) {
-	if h.cfg.Images == nil {
-		return
-	}
-	var ending []*model.Allocation
-	for _, stop := range slices.Concat(resp.Stops, resp.Replaced) {
-		if a := snap.Alloc(stop.ID); a != nil {
-			ending = append(ending, a)
+// warnOfCanaries tells whoever has asked for canaries that these start without the data of the instances that they run beside.
+func warnOfCanaries(snap *state.Snapshot, job *model.Job, resp *msg.JobPlanResponse) {
+	for a := range snap.AllocsByJob(job.Namespace, job.ID) {
+		planned := resp.Annotations.DesiredTGUpdates[a.TaskGroup]
+		if a.Terminal() || planned == nil || planned.Canary == 0 {
+			continue
 		}
-	}
-	for _, v := range h.cfg.Images.AnonymousVolumes(ctx, ending) {
-		text := fmt.Sprintf("this update loses the data in %s of task %q, a VOLUME that ends with its instance: "+
-			"save what you need first, and mount a named volume there", v.Path, v.Task)
-		if v.Path == "" {
-			text = fmt.Sprintf("the node of task %q did not say whether its image has a VOLUME, whose data this update would lose", v.Task)
+		for _, task := range seq.SortedKeys(a.TaskStates) {
+			for _, dir := range seq.Select(a.TaskStates[task].AnonymousVolumes, func(dir string) bool { return dir != "/" }) {
+				seq.AddOnce(&resp.DataLoss, fmt.Sprintf("a canary starts without the data in the VOLUME %s of task %q, which goes to the trash "+
+					"when it is promoted: do without canaries, or mount a named volume there", dir, task))
+			}
 		}
-		resp.DataLoss = append(resp.DataLoss, text)
 	}
 	if len(resp.DataLoss) > 0 {
 		resp.Warnings = strings.TrimSpace(resp.Warnings + "\n" + strings.Join(resp.DataLoss, "\n"))

@@ -57,7 +57,7 @@ func (h *Handlers) jobPlan(ctx context.Context, r *msg.JobPlanRequest) (*msg.Job
 	}
 	h.describePlan(resp, w.Store.Snapshot(), plan)
 	resp.Replaced = replacedAllocs(before, job, plan)
-	h.warnOfLostData(ctx, before, resp)
+	warnOfCanaries(before, job, resp)
 	return resp, w.addStuck(ctx, job, resp)
 }
 

@@ -22,7 +22,6 @@ import (
 // Images is the part of imagestore.Store that backups use.
 type Images interface {
 	ReadBlob(ctx context.Context, img *images.Image, blob images.Blob, consume func(io.Reader) error) error
-	AnonymousVolumes(ctx context.Context, allocs []*model.Allocation) []imagestore.Anonymous
 }
 
 // OpenBlob reads, from the backups, a blob of an image that a user loaded into the cluster. The reader works until ctx ends.
@@ -170,16 +169,29 @@ func (h *Handlers) uncoveredOfImages(ctx context.Context, snap *state.Snapshot) 
 			add(job.Namespace, ref, "image of single nodes", load)
 		}
 	}
-	if h.cfg.Images == nil {
-		return out
-	}
-	for _, v := range h.cfg.Images.AnonymousVolumes(ctx, slices.Collect(snap.Allocs(state.Range{}))) {
-		task := v.JobID + "." + v.Task
-		if v.Path == "" {
-			add(v.Namespace, task, "image not checked", "its node did not say whether the image has a VOLUME: ask again later")
+	for _, v := range anonymousVolumes(snap) {
+		if v.path == "/" {
+			add(v.namespace, v.task, "data outside of volumes", "see steppe app status")
 		} else {
-			add(v.Namespace, task+":"+v.Path, "image's VOLUME", "mount a named volume at "+v.Path)
+			add(v.namespace, v.task+":"+v.path, "image's VOLUME", "mount a named volume at "+v.path)
 		}
 	}
 	return out
+}
+
+type anonymousVolume struct{ namespace, task, path string }
+
+// anonymousVolumes returns those of all running instances, sorted and without repetitions.
+func anonymousVolumes(snap *state.Snapshot) []anonymousVolume {
+	found := map[string]anonymousVolume{}
+	for a := range seq.Filter(snap.Allocs(state.Range{}), (*model.Allocation).HasAnonymousVolumes) {
+		for name, t := range a.TaskStates {
+			for _, path := range t.AnonymousVolumes {
+				if v := (anonymousVolume{a.Namespace, a.JobID + "." + name, path}); !a.Terminal() {
+					found[fmt.Sprint(v)] = v
+				}
+			}
+		}
+	}
+	return seq.Map(seq.SortedKeys(found), func(key string) anonymousVolume { return found[key] })
 }

@@ -87,7 +87,6 @@ type Store struct {
 	surveys sync.Map
 	// unprepared says, by images.JobKey, why a node that has a standby copy of a job's volume lacks one of the job's images.
 	unprepared atomic.Pointer[map[string]string]
-	declared   declaredVolumes
 	layers     *tracker
 }
 

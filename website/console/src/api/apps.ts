@@ -54,7 +54,10 @@ export interface Fork {
 export interface Layer {
   ID?: string;
   JobID: string;
-  Folders: { Path: string; Files: number; Bytes: number; More?: boolean; HoldsCode?: boolean }[] | null;
+  Task: string;
+  Folders: { Path: string; HoldsCode?: boolean }[] | null;
+  /** Data has the places with uploads or a database. */
+  Data?: { Path: string }[];
   Taken?: string[];
   Erased?: string;
 }
@@ -81,6 +84,7 @@ export interface Service {
   Health?: string;
   Port?: number;
   StopTimeout?: number;
+  Disposable?: string[];
   Set: string[] | null;
   Variables: EnvVariable[] | null;
   Domains: Domain[] | null;
@@ -239,6 +243,7 @@ export interface Change {
   MemoryMB?: number;
   Count?: number;
   Replica?: boolean;
+  Disposable?: string[];
   Unset?: string[];
   AddCron?: Partial<Cron>;
   RemoveCron?: string;

@@ -27,6 +27,7 @@
       ['CPU', known('cpu', megahertz(service.CPU))],
       ['Most cores', service.CPULimit],
       ['Time to stop', known('stop-timeout', service.StopTimeout ? `${service.StopTimeout / second} s` : '')],
+      ['Disposable files', service.Disposable?.join(', ')],
     ];
   }
 </script>

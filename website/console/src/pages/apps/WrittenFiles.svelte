@@ -1,7 +1,6 @@
-<!-- @component What an app has written outside of its volumes, with a button that keeps each folder. -->
+<!-- @component The uploads and databases that an app has outside of its volumes, with the two choices for each. -->
 <script lang="ts">
   import { appURL, type App, type Written } from '../../api/apps';
-  import { bytes, count } from '../../lib/format';
   import { query } from '../../lib/query.svelte';
   import Action from '../../ui/Action.svelte';
   import Notice from '../../ui/Notice.svelte';
@@ -11,34 +10,24 @@
   const read = query<Written>(() => !app.Waiting && appURL(app, 'files'), { minor: true });
   const shown = 3;
 
-  const folders = $derived.by(() => {
-    const all: Record<
-      string,
-      { path: string; job: string; files: number; size: number; more: boolean; inUse: boolean; holdsCode: boolean }
-    > = {};
-    for (const { ID, JobID, Folders, Taken, Erased } of read.data?.Layers ?? []) {
-      for (const { Path, Files, Bytes, More, HoldsCode } of Erased ? [] : (Folders ?? [])) {
-        if (!Taken?.some((taken) => taken === '/' || `${Path}/`.startsWith(`${taken}/`))) {
-          const sum = (all[Path] ??= {
-            path: Path,
-            job: JobID,
-            files: 0,
-            size: 0,
-            more: false,
-            inUse: false,
-            holdsCode: Boolean(HoldsCode),
-          });
-          sum.files += Files;
-          sum.size += Bytes;
-          sum.more ||= Boolean(More);
-          sum.inUse ||= !ID;
+  const isAmong = (path: string, dirs: string[] = []) => dirs.some((dir) => dir === '/' || `${path}/`.startsWith(`${dir}/`));
+
+  const places = $derived.by(() => {
+    const all: Record<string, { path: string; job: string; inUse: boolean; holdsCode: boolean }> = {};
+    for (const { ID, JobID, Task, Data, Folders, Taken, Erased } of read.data?.Layers ?? []) {
+      const service = app.Services?.find((s) => s.Job === JobID && s.Task === Task);
+      for (const { Path } of Erased ? [] : (Data ?? [])) {
+        if (!isAmong(Path, Taken) && !isAmong(Path, service?.Disposable)) {
+          const holdsCode = Boolean(Folders?.find((folder) => folder.Path === Path)?.HoldsCode);
+          const place = (all[Path] ??= { path: Path, job: JobID, inUse: false, holdsCode });
+          place.inUse ||= !ID;
         }
       }
     }
-    return Object.values(all).sort((a, b) => b.size - a.size);
+    return Object.values(all);
   });
 
-  // Without a name, the volume goes to the main service and to all that run its image.
+  // Without a name, the setting goes to the main service and to all that run its image.
   function serviceOf(job: string): string {
     const services = app.Services ?? [];
     const own = services.find(({ Job }) => Job === job);
@@ -46,12 +35,11 @@
   }
 </script>
 
-{#each folders.slice(0, shown) as { path, job, files, size, more, inUse, holdsCode } (path)}
+{#each places.slice(0, shown) as { path, job, inUse, holdsCode } (path)}
   <Notice tone="warn" title="{path} is in no volume">
-    It has {more ? 'at least ' : ''}{count(files, 'file')} ({bytes(size)}).
     {inUse
-      ? 'The next release moves them to the trash, for a week.'
-      : 'They are in the trash, for a week after their instance has ended.'}
+      ? 'It has uploads or a database, and is in no backup. The next release keeps it in a volume, or stops until you have chosen.'
+      : 'Its uploads or database are in the trash, for a week after their instance has ended.'}
     {#if holdsCode}To keep such files, have the app write them to a directory of their own.{/if}
     {#snippet actions()}
       {#if mayChange(app) && !holdsCode}
@@ -62,8 +50,18 @@
           run={() => change(app, { Service: serviceOf(job), AddVolumes: [path] })}
         >
           <p>
-            <span class="mono">{path}</span> becomes a volume, and the files move into it. The app's instances then run on its node.
+            <span class="mono">{path}</span> gets a volume, and the files move into it. The app's instances then run on its node.
           </p>
+        </Action>
+      {/if}
+      {#if mayChange(app)}
+        <Action
+          label="They are disposable"
+          small
+          confirm={saveLabel(app)}
+          run={() => change(app, { Service: serviceOf(job), Disposable: [path] })}
+        >
+          <p>From this release on, the files in <span class="mono">{path}</span> go to the trash with each instance.</p>
         </Action>
       {/if}
     {/snippet}
