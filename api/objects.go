@@ -80,6 +80,8 @@ type ObjectsWrite struct {
 	// Custom objects are merged as by a server-side apply. A definition must precede the objects of its kind.
 	Custom []kube.Custom `json:",omitempty"`
 	Set    *sets.Change  `json:",omitempty"`
+	// Unpruned are the jobs that the files no longer have, and that stay. The servers check that no new job leaves their data behind.
+	Unpruned []model.NamespacedID `json:",omitempty"`
 	// Guess has the servers check that the files are not strangers to the set that is named after their directory.
 	Guess *sets.Guess `json:",omitempty"`
 	// Release makes the write a release of an app. It needs ObjectList.Releases.

@@ -54,6 +54,7 @@ type objectsBody struct {
 	Namespaces     []*tenancy.Namespace
 	Custom         []kube.Custom
 	Set            *sets.Change
+	Unpruned       []model.NamespacedID
 	Guess          *sets.Guess
 	Release        *apps.Intent
 	DryRun         bool
@@ -96,7 +97,8 @@ func (q *request) objectsRequest(body *objectsBody) (req *msg.ObjectsWriteReques
 		return nil, nil, bad("one of Namespaces is null")
 	}
 	req = &msg.ObjectsWriteRequest{
-		Op: "apply", Plan: true, Bases: body.Bases, Namespaces: body.Namespaces, Set: body.Set, Guess: body.Guess, DryRun: body.DryRun,
+		Op: "apply", Plan: true, Bases: body.Bases, Namespaces: body.Namespaces, Set: body.Set, DryRun: body.DryRun,
+		Unpruned: body.Unpruned, Guess: body.Guess,
 	}
 	if body.Release != nil {
 		req.Release = body.Release

@@ -15,7 +15,7 @@ import (
 func (s *Set) Writes() api.ObjectsWrite {
 	steps := seq.Select(s.steps, s.joins)
 	w := requestOf(steps)
-	w.Release, w.Guess = s.intent(steps), s.guess()
+	w.Release, w.Unpruned, w.Guess = s.intent(steps), s.unpruned, s.guess()
 	if s.conversion != nil {
 		w.Bases = s.objects.bases()
 	}

@@ -114,7 +114,7 @@ func (j *joint) write(ctx context.Context, steps []*Step) error {
 		j.set.o.warn("%d steps are written apart from the others, so they are no release, and a failure does not take them back", len(steps))
 		w.Release = nil
 	}
-	w.Guess = j.set.guess()
+	w.Unpruned, w.Guess = j.set.unpruned, j.set.guess()
 	out, err := j.send(ctx, &w)
 	if half := len(steps) / 2; half > 0 && tooLarge(err) {
 		if err := j.write(ctx, steps[:half]); err != nil {

@@ -54,8 +54,11 @@ func (s *Set) leftJobs(ctx context.Context, b *Bundle, gone []string) error {
 func (s *Set) leftJob(j *model.JobListStub) {
 	if s.options.Prune {
 		s.purge(j)
-	} else {
-		s.left("job", j.Namespace, j.ID, true, nil)
+		return
+	}
+	s.left("job", j.Namespace, j.ID, true, nil)
+	if s.options.whole && s.options.file == "" { // another file may still have it
+		s.unpruned = append(s.unpruned, model.NamespacedID{Namespace: j.Namespace, ID: j.ID})
 	}
 }
 

@@ -69,15 +69,16 @@ type Step struct {
 // Set plans and carries out the steps of `steppe apply`, which bring the cluster's jobs and variables in line with
 // the files.
 type Set struct {
-	options *Options
-	bundle  *Bundle
-	shown   []*Step // the steps that users see, once the plan is complete
-	applied bool
-	release *apps.Release
-	o       *Session
-	steps   []*Step
-	purged  []model.NamespacedID // the jobs that the steps remove
-	created []string             // the namespaces that are missing
+	options  *Options
+	bundle   *Bundle
+	shown    []*Step // the steps that users see, once the plan is complete
+	applied  bool
+	release  *apps.Release
+	o        *Session
+	steps    []*Step
+	purged   []model.NamespacedID // the jobs that the steps remove
+	unpruned []model.NamespacedID // the jobs that a directory no longer has, and that stay
+	created  []string             // the namespaces that are missing
 	// The field listed has the keys of the variables that earlier applies of this set stored. The field wanted has
 	// those in the files.
 	listed, wanted map[string]string

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/kube"
@@ -103,6 +104,8 @@ type ObjectsWriteRequest struct {
 	// The leader expands these two fields: Custom into entries of Put and Delete, and Set into an entry of Variables.
 	Custom []kube.Custom `msg:",omitempty"`
 	Set    *sets.Change  `msg:",omitempty"`
+	// Unpruned are the jobs that the files no longer have, and that stay. A new job may be one of them under another name.
+	Unpruned []model.NamespacedID `msg:",omitempty"`
 	// Guess is set if nobody has named the set of the files.
 	Guess *sets.Guess `msg:",omitempty"`
 	// Release makes the write a release of an app.

@@ -18,8 +18,9 @@ import (
 
 // CheckVolumes refuses a write after which a task goes on without the data that it has in a volume: it no longer mounts the volume,
 // or a new name or namespace gives it an empty one. A task that ends for good is no such case, and its volumes stay.
-// registered are the jobs whose authors have not said that they mean it, and purged those that the write deletes.
-func CheckVolumes(before, after *state.Snapshot, registered, purged []model.NamespacedID) error {
+// registered are the jobs whose authors have not said that they mean it, and givenUp those that the write deletes, or that
+// its files no longer have.
+func CheckVolumes(before, after *state.Snapshot, registered, givenUp []model.NamespacedID) error {
 	var arrived []apps.Unit
 	for _, u := range tasksOf(after, registered) {
 		if _, existed := sameTask(before, u); !existed {
@@ -27,16 +28,15 @@ func CheckVolumes(before, after *state.Snapshot, registered, purged []model.Name
 		}
 	}
 	var left []leftVolume
-	for _, was := range tasksOf(before, slices.Concat(registered, purged)) {
+	for _, was := range tasksOf(before, slices.Concat(registered, givenUp)) {
 		if !KeepsData(before, was.Job) || followsKubernetes(before, after.Job(was.Job.Namespace, was.Job.ID)) {
 			continue
 		}
-		now, stays := sameTask(after, was)
-		switch {
-		case !stays:
-			left = append(left, leftByRenaming(before, was, arrived)...)
-		case slices.Contains(registered, model.NamespacedID{Namespace: now.Job.Namespace, ID: now.Job.ID}):
+		isRegistered := slices.Contains(registered, model.NamespacedID{Namespace: was.Job.Namespace, ID: was.Job.ID})
+		if now, stays := sameTask(after, was); stays && isRegistered {
 			left = append(left, leftBehind(before, was, now)...)
+		} else {
+			left = append(left, leftByRenaming(before, was, arrived)...)
 		}
 	}
 	if len(left) == 0 {

@@ -120,11 +120,13 @@ func (s *scene) fill(text string) string {
 	return strings.NewReplacer("NS", s.namespace, "VOLUME", s.volume).Replace(text)
 }
 
-// jobs describes the versions of the namespace's jobs.
+// jobs describes the versions of the jobs in the namespace, and in those that are named after it.
 func (s *scene) jobs() (text string) {
-	stubs, _, err := s.client.Jobs().List(s.t.Context(), nil)
+	stubs, _, err := s.client.Jobs().List(s.t.Context(), &api.Query{Namespace: model.AllNamespaces})
 	for _, job := range succeed(stubs, err) {
-		text += fmt.Sprintf("%s@%d ", job.ID, job.JobModifyIndex)
+		if strings.HasPrefix(job.Namespace+"-", s.namespace+"-") {
+			text += fmt.Sprintf("%s@%d ", job.ID, job.JobModifyIndex)
+		}
 	}
 	return text
 }

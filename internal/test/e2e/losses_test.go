@@ -54,8 +54,8 @@ var losses = []loss{{
 }, {
 	name: "rename a job and its volume", given: withData, files: map[string]string{"site.json": storingJob("site", "site-data")},
 	refusal: "would leave the volume NS/data behind", forcible: true,
-	command: "deploy -prune -name shop shop", nomad: cannot, apply: "apply -prune -set shop shop", kubectl: cannot,
-	console: "PUT /v1/apply Prune", mcp: cannot,
+	command: "deploy -prune -name shop shop", nomad: cannot, apply: "apply -prune -set shop shop; apply -set shop shop", kubectl: cannot,
+	console: "PUT /v1/apply Prune; PUT /v1/apply", mcp: cannot,
 }, {
 	name: "rename a job that keeps its volume", given: withData, files: map[string]string{"site.json": storingJob("site", "data")},
 	command: "deploy -prune -name shop shop", nomad: cannot, apply: "apply -prune -set shop shop", kubectl: cannot,
@@ -64,8 +64,8 @@ var losses = []loss{{
 	name: "move a job with a volume to another namespace", given: withData,
 	files:   map[string]string{"web.json": movedTo("NS-new", storingJob("web", "data"))},
 	refusal: "job NS-new/web would leave the volume NS/data behind", forcible: true,
-	command: "deploy -prune -name shop shop", nomad: cannot, apply: "apply -prune -set shop shop", kubectl: cannot,
-	console: "PUT /v1/apply Prune", mcp: cannot,
+	command: "deploy -prune -name shop shop", nomad: cannot, apply: "apply -prune -set shop shop; apply -set shop shop", kubectl: cannot,
+	console: "PUT /v1/apply Prune; PUT /v1/apply", mcp: cannot,
 }, {
 	name: "delete or prune a job, and not its volume", given: withData, files: map[string]string{"other.json": storingJob("other", "")},
 	command: "job delete web; job stop web", nomad: "DELETE /v1/job/web?purge=true", apply: "apply -prune -set shop shop", kubectl: cannot,
