@@ -12,7 +12,8 @@ import (
 )
 
 // PutBackupConfig stores the backup configuration. It fails with conflict if ModifyIndex is stale. A CreateIndex of 0 means
-// that the backup destination is new, so the records of the old destination are removed. No value.
+// that the backup destination is new, so the records of the old destination are removed. Local copies stay, except in a
+// restored cluster. No value.
 type PutBackupConfig struct{ Config backup.Config }
 
 func (c *PutBackupConfig) apart() string { return "backup config" }
@@ -31,7 +32,11 @@ func (c *PutBackupConfig) apply(x *tx) (result, error) {
 			x.Delete(r)
 		}
 		for _, v := range slices.Collect(x.BackupVolumes()) {
-			x.Delete(v)
+			if v.Local == nil || next.Recovery != nil {
+				x.Delete(v)
+				continue
+			}
+			x.Put(&backup.Volume{ID: v.ID, Namespace: v.Namespace, NamespaceID: v.NamespaceID, Name: v.Name, NodeName: v.NodeName, Local: v.Local})
 		}
 		deleteAll(x.Txn, x.BackupLogs())
 	}
@@ -55,9 +60,9 @@ func (x *tx) wantBackups(volumes []string) {
 	x.Put(&next)
 }
 
-// RecordBackups writes and removes the records of backup runs and volume backups. It does not change restores, and keeps a
-// record that has a pending restore. It fails with conflict if the backup destination has changed, that is, if ConfigIndex is
-// not the configuration's CreateIndex. No value.
+// RecordBackups writes and removes the records of backup runs and volume backups. It does not change restores and local
+// copies, and keeps a record that has those or a pending restore. It fails with conflict if the backup destination has changed,
+// that is, if ConfigIndex is not the configuration's CreateIndex. No value.
 type RecordBackups struct {
 	ConfigIndex               uint64
 	Runs                      []backup.Run    `msg:",omitempty"`
@@ -76,9 +81,9 @@ func (c *RecordBackups) apply(x *tx) (result, error) {
 		x.Delete(&backup.Run{ID: id})
 	}
 	for _, v := range c.Volumes {
-		v.Restore, v.NamespaceID = nil, ""
+		v.Restore, v.Local, v.NamespaceID = nil, nil, ""
 		if now := x.BackupVolume(v.ID); now != nil {
-			v.Restore, v.NamespaceID = now.Restore, now.NamespaceID
+			v.Restore, v.Local, v.NamespaceID = now.Restore, now.Local, now.NamespaceID
 		}
 		if x.Volume(v.ID) != nil {
 			v.NamespaceID = x.NamespaceID(v.Namespace)
@@ -86,7 +91,7 @@ func (c *RecordBackups) apply(x *tx) (result, error) {
 		x.Put(&v)
 	}
 	for _, id := range c.RemoveVolumes {
-		if now := x.BackupVolume(id); now != nil && !now.Restore.Pending() {
+		if now := x.BackupVolume(id); now != nil && !now.Restore.Pending() && now.Local == nil {
 			x.Delete(now)
 		}
 	}
@@ -106,7 +111,7 @@ func (c *BeginRestore) apply(x *tx) (result, error) {
 	v, n := c.Volume, x.Node(c.NodeID)
 	now, saved := x.Volume(v.ID), x.BackupVolume(v.ID)
 	switch {
-	case n == nil || x.BackupConfig() == nil || c.Restore.ID == "":
+	case n == nil || x.BackupConfig() == nil && !c.Restore.Point.Local || c.Restore.ID == "":
 		return nil, model.Errorf(model.CodeInvalid, "a restore needs an id, a node and backups")
 	case now == nil:
 		v = v.MovedTo(n)
@@ -150,6 +155,13 @@ func (c *BeginRestores) apply(x *tx) (result, error) {
 
 // putRestore stores a restore in a volume's backup record. Either the volume or that record must exist.
 func (x *tx) putRestore(volumeID string, r *backup.Restore) {
+	row := x.backupRow(volumeID)
+	row.Restore = r
+	x.Put(&row)
+}
+
+// backupRow returns a copy of a volume's backup record, or a new one, with the volume's present definition.
+func (x *tx) backupRow(volumeID string) backup.Volume {
 	row := backup.Volume{ID: volumeID}
 	if now := x.BackupVolume(volumeID); now != nil {
 		row = *now
@@ -158,8 +170,7 @@ func (x *tx) putRestore(volumeID string, r *backup.Restore) {
 		row.Namespace, row.Name, row.NodeName, row.Record = v.Namespace, v.Name, v.NodeName, new(*v)
 		row.NamespaceID = x.NamespaceID(v.Namespace)
 	}
-	row.Restore = r
-	x.Put(&row)
+	return row
 }
 
 // AdvanceRestore updates a pending restore. If NodeID is set, the closed volume is first assigned to that node. The phases

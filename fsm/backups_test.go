@@ -23,6 +23,8 @@ func (d draw) backingUp() fsm.Body {
 		&fsm.RecordBackups{ConfigIndex: config.CreateIndex, Runs: []backup.Run{{ID: d.of("r", "s")}},
 			Volumes: []backup.Volume{{ID: v.ID, Problem: d.of("", "down")}}},
 		&fsm.RecordBackups{ConfigIndex: config.CreateIndex, RemoveRuns: []string{"r"}, RemoveVolumes: []string{v.ID}},
+		&fsm.RecordLocalCopies{Put: []backup.Local{{VolumeID: v.ID, NodeID: v.NodeID, Points: []backup.Point{{ID: "p", Local: true}}}}},
+		&fsm.RecordLocalCopies{Remove: []string{v.ID}},
 		&fsm.BeginRestore{Volume: v, NodeID: nodeID, Restore: backup.Restore{ID: "r"}},
 		&fsm.BeginRestores{Restores: []fsm.BeginRestore{
 			{Volume: v, NodeID: nodeID, Restore: backup.Restore{ID: "r", Job: "j"}},

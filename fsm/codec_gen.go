@@ -9561,6 +9561,131 @@ func (z *RecordBackups) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *RecordLocalCopies) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(2)
+	var zb0001Mask uint8 /* 2 bits */
+	_ = zb0001Mask
+	if z.Put == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1
+	}
+	if z.Remove == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		if (zb0001Mask & 0x1) == 0 { // if not omitted
+			// string "Put"
+			o = append(o, 0xa3, 0x50, 0x75, 0x74)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Put)))
+			for za0001 := range z.Put {
+				o, err = z.Put[za0001].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Put", za0001)
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Remove"
+			o = append(o, 0xa6, 0x52, 0x65, 0x6d, 0x6f, 0x76, 0x65)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Remove)))
+			for za0002 := range z.Remove {
+				o = msgp.AppendString(o, z.Remove[za0002])
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *RecordLocalCopies) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Put":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Put")
+				return
+			}
+			if cap(z.Put) >= int(zb0002) {
+				z.Put = (z.Put)[:zb0002]
+			} else {
+				z.Put = make([]backup.Local, zb0002)
+			}
+			for za0001 := range z.Put {
+				bts, err = z.Put[za0001].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Put", za0001)
+					return
+				}
+			}
+		case "Remove":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Remove")
+				return
+			}
+			if cap(z.Remove) >= int(zb0003) {
+				z.Remove = (z.Remove)[:zb0003]
+			} else {
+				z.Remove = make([]string, zb0003)
+			}
+			for za0002 := range z.Remove {
+				z.Remove[za0002], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Remove", za0002)
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *RecordLocalCopies) Msgsize() (s int) {
+	s = 1 + 4 + msgp.ArrayHeaderSize
+	for za0001 := range z.Put {
+		s += z.Put[za0001].Msgsize()
+	}
+	s += 7 + msgp.ArrayHeaderSize
+	for za0002 := range z.Remove {
+		s += msgp.StringPrefixSize + len(z.Remove[za0002])
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *RecordLogs) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields

@@ -185,6 +185,7 @@ var kinds = map[Kind]kind{
 	203: {new(AdvanceRestore), nil, Tracks},
 	204: {new(BeginRecovery), nil, Tracks},
 	205: {new(EndRecovery), nil, Tracks},
+	206: {new(RecordLocalCopies), nil, Tracks},
 
 	210: {new(SetMesh), new(mesh.Config), Tracks},
 	211: {new(JoinMesh), nil, Tracks},

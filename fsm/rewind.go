@@ -238,7 +238,7 @@ func (r *rewinder) keepAddressBlocks() {
 // keepVolumes keeps the running cluster's volume records, with the namespaces and nodes that they refer to.
 func (r *rewinder) keepVolumes() error {
 	r.carry(state.TableVolumes, state.TableVolumeCopies, state.TableCSIVolumes, state.TableAttachments, state.TablePairs)
-	if r.past && r.Live.BackupConfig() != nil {
+	if r.past && (r.Live.BackupConfig() != nil || r.saved.BackupConfig() == nil) { // local copies need no configuration
 		r.carry(state.TableBackupConfig, state.TableBackupRuns, state.TableBackupVolumes, state.TableBackupLogs)
 	}
 	for v := range r.Live.Volumes(state.Range{}) {

@@ -90,6 +90,11 @@ func (v *HostVolume) BackedUp() bool {
 	return v.Managed()
 }
 
+// Excluded reports whether a user has asked for no backups of the volume.
+func (v *HostVolume) Excluded() bool {
+	return v.Policy != nil && v.Policy.Backup != nil && !*v.Policy.Backup
+}
+
 // PathIn returns the data directory of a Steppe-created volume on a node whose volumes are in volumesDir. For a disk-image
 // volume it is a subdirectory of the mount point, so that it is missing rather than empty while the image is not mounted.
 func (v *HostVolume) PathIn(volumesDir string) string {

@@ -25,8 +25,11 @@ const (
 	checkTime = 2 * time.Second
 )
 
-// brokenCode is that of an app that crashes.
-const brokenCode = "broken"
+// brokenCode is that of an app that crashes. The release command of droppingCode drops the rows of db, and then fails.
+const (
+	brokenCode   = "broken"
+	droppingCode = "dropping"
+)
 
 // fakeMachine has a real session and tunnel, and pretends to run its allocations. It reads those and their variables from the leader's state.
 type fakeMachine struct {
@@ -45,6 +48,8 @@ type fakeMachine struct {
 	crashes   bool
 	// frozen is set while its directory of backups does not answer.
 	frozen bool
+	// localLimit is the room for its local copies, if that is scarce.
+	localLimit int64
 	// needsReboot is set until its next boot. A reboot takes bootTime.
 	needsReboot bool
 	bootTime    time.Duration
@@ -169,6 +174,9 @@ func (m *fakeMachine) follow(a *model.Allocation) *model.AllocUpdate {
 			m.startPostgres(p)
 		} else if apps.RunsOnce(a.Job) && a.Namespace == model.DefaultNamespace {
 			m.site.migrations[a.ID] = true
+			if codeOf(a.Job) == droppingCode {
+				m.site.diskOf(m.site.volume()).commit(func(rows map[string]string) { delete(rows, "app") })
+			}
 		}
 	}
 	news := fmt.Sprint(p.works(), p.passes(), time.Since(p.began) >= startTime, a.AllocModifyIndex)
@@ -196,6 +204,8 @@ func (p *fakeProcess) report() *model.AllocUpdate {
 	task := &model.TaskState{State: model.TaskRunning, StartedAt: p.began, Restarts: p.restarts, Warming: p.disk != nil && !p.works()}
 	update, status := taskUpdate(a, model.ClientRunning, task), model.CheckPending
 	switch started := now.Sub(p.began) >= startTime; {
+	case started && codeOf(a.Job) == droppingCode:
+		update.ClientStatus, task.State, task.FinishedAt, task.Failed = model.ClientFailed, model.TaskDead, now, true
 	case started && apps.RunsOnce(a.Job):
 		update.ClientStatus, task.State, task.FinishedAt = model.ClientComplete, model.TaskDead, now
 	case started && !p.works():

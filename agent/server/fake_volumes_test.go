@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"testing/fstest"
 	"time"
 
@@ -18,8 +19,10 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	engine "github.com/steppe-project/steppe/drivers/storage/backup"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/postgres"
 	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
 )
 
 // disk is the content of a database's volume. Copies and backups have the exported fields.
@@ -116,10 +119,15 @@ func (m *fakeMachine) copy(ctx context.Context, stream *rpc.Stream[msg.CopyMessa
 	var present disk
 	m.site.locked(func() { present = *cmp.Or(m.disks[id], newDisk()) })
 	switch start.Op {
-	case msg.CopyBackup:
+	case msg.CopyBackup, msg.CopyLocalBackup:
 		err = m.backUp(ctx, conn, start, &present, result)
-	case msg.CopyRestore:
+		if start.Op == msg.CopyLocalBackup && errors.Is(err, syscall.ENOSPC) {
+			err = model.Errorf(model.CodeConflict, "%s: %w", errtext.NoRoomForCopy, err)
+		}
+	case msg.CopyRestore, msg.CopyLocalRestore:
 		err = m.restore(ctx, conn, start, result)
+	case msg.CopyLocalPrune:
+		result.Kept, err = m.local().Prune(ctx, id, start.Keep, start.Resume)
 	case msg.CopySend:
 		err = json.NewEncoder(conn).Encode(present)
 	case msg.CopyReceive:
@@ -140,10 +148,20 @@ func (m *fakeMachine) copy(ctx context.Context, stream *rpc.Stream[msg.CopyMessa
 	return conn.Send(&msg.CopyMessage{Result: result})
 }
 
-func openRepository(conn *msg.CopyConn, start *msg.CopyStart) (engine.Store, *engine.Repository) {
+// local returns the machine's local copies.
+func (m *fakeMachine) local() (l engine.Local) {
+	m.site.locked(func() { l = engine.Local{Dir: filepath.Join(m.site.dir, m.Name), Limit: cmp.Or(m.localLimit, 1<<30)} })
+	return l
+}
+
+func (m *fakeMachine) openRepository(ctx context.Context, conn *msg.CopyConn, start *msg.CopyStart) (engine.Store, *engine.Repository, error) {
+	if start.Key == nil {
+		repository, err := m.local().Open(ctx, cmp.Or(start.Source, start.Volume.ID))
+		return nil, repository, err
+	}
 	store := engine.Remote(struct{ io.ReadWriter }{conn})
 	key, _ := engine.KeyFrom(start.Key) // a wrong one reads nothing
-	return store, engine.NewRepository(store, key)
+	return store, engine.NewRepository(store, key), nil
 }
 
 func (m *fakeMachine) backUp(ctx context.Context, conn *msg.CopyConn, start *msg.CopyStart, d *disk, result *msg.CopyResult) error {
@@ -152,7 +170,10 @@ func (m *fakeMachine) backUp(ctx context.Context, conn *msg.CopyConn, start *msg
 	if err := os.CopyFS(dir, fstest.MapFS{"disk": {Data: content}}); err != nil {
 		return err
 	}
-	_, repository := openRepository(conn, start)
+	_, repository, err := m.openRepository(ctx, conn, start)
+	if err != nil {
+		return err
+	}
 	info, err := repository.SaveDir(ctx, dir)
 	if err != nil {
 		return err
@@ -166,7 +187,10 @@ func (m *fakeMachine) backUp(ctx context.Context, conn *msg.CopyConn, start *msg
 
 func (m *fakeMachine) restore(ctx context.Context, conn *msg.CopyConn, start *msg.CopyStart, result *msg.CopyResult) error {
 	dir, restored := filepath.Join(m.site.dir, proposal.RandomID()), newDisk()
-	store, repository := openRepository(conn, start)
+	store, repository, err := m.openRepository(ctx, conn, start)
+	if err != nil {
+		return err
+	}
 	if err := repository.Restore(ctx, start.BackupID, dir, nil); err != nil {
 		return err
 	}

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 )
@@ -29,6 +31,29 @@ func testDroppedVolumeIsNamedAndComesBack(t *testing.T) {
 	s.await(out.Release.Number, apps.Live)
 	s.must(s.rollBack(0))
 	s.want("the volumes", len(s.job("web").TaskGroups[0].Volumes), 1)
+}
+
+func TestReleaseCommandOnAVolumeThatCannotBeCopied(t *testing.T) {
+	bubble(t, testReleaseCommandOnAVolumeThatCannotBeCopied)
+}
+
+func testReleaseCommandOnAVolumeThatCannotBeCopied(t *testing.T) {
+	s := newShop(t, 1)
+	s.await(s.begin(deploy("one", web("a"))), apps.Live)
+	files := model.CSIVolume{Namespace: model.DefaultNamespace, ID: "files", PluginID: model.NFSPlugin, State: model.VolumeReady}
+	s.must(s.host.Propose(t.Context(), proposal.Of(&fsm.PutCSIVolume{Volume: files})))
+	write := func(backup *bool) (*msg.ObjectsWriteResponse, error) {
+		site := web("b")
+		site.TaskGroups[0].Volumes = map[string]*model.VolumeRequest{"files": {
+			Name: "files", Type: model.VolumeTypeCSI, Source: "files", AccessMode: "multi-node-multi-writer", AttachmentMode: "file-system", Backup: backup,
+		}}
+		return msg.ObjectsWrite.Call(t.Context(), s.call, withCommand(deploy("one", site)))
+	}
+	_, err := write(nil)
+	s.wantText(err, "may change the CSI or NFS volume files")
+	out, err := write(new(false))
+	s.must(out, err)
+	s.wantText(strings.Join(out.Release.Steps, "\n"), "excluded from backups")
 }
 
 func TestNoServiceHidesADatabase(t *testing.T) { bubble(t, testNoServiceHidesADatabase) }

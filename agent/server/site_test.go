@@ -102,8 +102,14 @@ func (c *cluster) serveReboots() {
 	c.tasks = append(c.tasks, reboots.LeaderTask())
 }
 
-// open fills the site. The app runs on app1, and the database on db1, because the other machines come later.
+// open fills the site, and sets up its backups.
 func (s *site) open(replicated bool) {
+	s.fill(replicated)
+	s.setUpBackups()
+}
+
+// fill adds the machines and jobs. The app runs on app1, and the database on db1, because the other machines come later.
+func (s *site) fill(replicated bool) {
 	s.openNetwork()
 	s.addMachine("app1", "apps", 500)
 	s.addMachine("db1", "data", 8000)
@@ -118,6 +124,9 @@ func (s *site) open(replicated bool) {
 	s.addMachine("app2", "apps", 500)
 	s.addMachine("db3", "data", 8000)
 	s.write("old")
+}
+
+func (s *site) setUpBackups() {
 	ask(s, msg.BackupSetup, &msg.BackupSetupRequest{Setup: backup.Setup{Address: filepath.Join(s.dir, "backups"), Machine: "app2"}})
 	s.until("the database has a backup", func() bool { return len(s.state().RestoreWindows(model.DefaultNamespace, "db")) > 0 })
 }

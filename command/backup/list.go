@@ -21,6 +21,7 @@ var listCommand = &base.Command{
 	Name: "backup list", Synopsis: "List the backups of the cluster, or of one volume", Args: "[VOLUME]", MaxArgs: 1,
 	Long: "A time or an ID from the list is what -at takes in steppe job restore, steppe volume restore and steppe init -restore. The " +
 		"volume may have been deleted, and an included path may be given as NODE:/PATH. " +
+		"A volume's list includes the local copies on its own machine. " +
 		"A partial backup, as around a release, has saved only some volumes, and has older data of the others.",
 	Example: "steppe backup list\nsteppe backup list pgdata\nsteppe backup list -volumes\nsteppe backup list -run 20261226T030000Z-2aaeebd6",
 	New:     func() base.Runner { return &list{} },
@@ -61,16 +62,23 @@ func (l *list) Run(ctx context.Context, o *base.IO, args []string) error {
 			last := cmp.Or(v.Last(), &backup.Point{})
 			return []string{base.ShortID(v.ID, false), o.Name(v.Namespace, v.Name), v.NodeName, strconv.Itoa(len(v.Points)), base.Ago(last.At), standing(v)}
 		}))
+		showLocal(o, volumes)
 		return nil
 	}
 	for _, v := range volumes {
 		o.Say("Volume %s (%s) on node %s: %s", base.Clean(v.Name), base.ShortID(v.ID, false), base.Clean(v.NodeName), base.Clean(standing(v)))
+		if v.Local != nil && v.Local.Problem != "" {
+			o.Say("Its last local copy has failed: %s", base.Clean(v.Local.Problem))
+		}
+		points := slices.Concat(v.Points, v.LocalPoints())
+		slices.SortStableFunc(points, func(a, b backup.Point) int { return cmp.Compare(b.At, a.At) })
 		showBackups(o, "No backups.", []string{"ID", "Time", "Age", "Files", "Size", "Stored", "Pause", "Note"},
-			base.Rows(v.Points, func(p backup.Point) []string {
-				return []string{
-					p.ID, stamp(p.At), base.Ago(p.At), strconv.FormatInt(p.Files, 10), base.Bytes(p.Size), base.Bytes(p.Stored),
-					pause(p), note(p.OtherCluster, p.Damaged),
+			base.Rows(points, func(p backup.Point) []string {
+				text := note(p.OtherCluster, p.Damaged)
+				if p.Local {
+					text = "only on its own machine"
 				}
+				return []string{p.ID, stamp(p.At), base.Ago(p.At), strconv.FormatInt(p.Files, 10), base.Bytes(p.Size), base.Bytes(p.Stored), pause(p), text}
 			}))
 	}
 	return nil

@@ -43,6 +43,7 @@ var statusCommand = &base.Command{
 		}
 		if s.Config == nil {
 			o.Print(notSetUp)
+			showLocal(o, s.Volumes)
 			return nil
 		}
 		if s.Config.Follows() {
@@ -52,6 +53,7 @@ var statusCommand = &base.Command{
 			o.Fields(slices.Concat(settingFields(s.Config), outcomeFields(s))...)
 		}
 		showVolumes(o, s.Volumes)
+		showLocal(o, s.Volumes)
 		showUncovered(o, s)
 		return problem(s)
 	}),
@@ -103,7 +105,10 @@ func isOverdue(s *backup.Status) bool {
 
 // isRecent reports whether a volume has a finished restore to show. That is so until its next backup.
 func isRecent(v *backup.Volume) bool {
-	return v.Restore != nil && v.Restore.Ended != 0 && (v.Last() == nil || v.Restore.Ended > v.Last().At)
+	if v.Restore == nil || v.Restore.Ended == 0 {
+		return false
+	}
+	return v.Restore.Ended > max(cmp.Or(v.Points...).At, cmp.Or(v.LocalPoints()...).At)
 }
 
 // standbyProblem returns an error for a standby cluster that is not current.
@@ -222,6 +227,8 @@ func standing(v *backup.Volume) string {
 		return "deleted"
 	case v.Deleted:
 		return "deleted, and " + damaged(v)
+	case v.Last() == nil && len(v.LocalPoints()) > 0:
+		return "not backed up: its copies are on its own machine"
 	case v.Last() == nil:
 		return "not saved yet"
 	case v.Last().Damaged:
@@ -274,6 +281,23 @@ func showVolumes(o *base.IO, volumes []*backup.Volume) {
 		last := cmp.Or(v.Last(), &backup.Point{})
 		return []string{o.Name(v.Namespace, v.Name), v.NodeName, base.Ago(last.At), base.Bytes(last.Size), pause(*last), standing(v)}
 	}))
+}
+
+// showLocal lists the volumes that have copies on their own machines.
+func showLocal(o *base.IO, volumes []*backup.Volume) {
+	copied := seq.Select(volumes, func(v *backup.Volume) bool {
+		return v.Local != nil && (len(v.Local.Points) > 0 || v.Local.Problem != "")
+	})
+	o.Section("Local copies, which are lost with their machine", []string{"Name", "Node", "Last Copy", "Size", "Status"},
+		base.Rows(copied, func(v *backup.Volume) []string {
+			last, status := cmp.Or(v.Local.Points...), "copied"
+			if v.Restore.Pending() {
+				status = standing(v)
+			} else if v.Local.Problem != "" {
+				status = "not copied: " + v.Local.Problem
+			}
+			return []string{o.Name(v.Namespace, v.Name), v.NodeName, base.Ago(last.At), base.Bytes(last.Size), status}
+		}))
 }
 
 func showUncovered(o *base.IO, s *backup.Status) {

@@ -800,11 +800,153 @@ func (z *Following) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *Local) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
+	_ = zb0001Mask
+	if z.Points == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	if z.Problem == "" {
+		zb0001Len--
+		zb0001Mask |= 0x20
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "VolumeID"
+		o = append(o, 0xa8, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x49, 0x44)
+		o = msgp.AppendString(o, z.VolumeID)
+		// string "NodeID"
+		o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+		o = msgp.AppendString(o, z.NodeID)
+		// string "Epoch"
+		o = append(o, 0xa5, 0x45, 0x70, 0x6f, 0x63, 0x68)
+		o = msgp.AppendUint64(o, z.Epoch)
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Points"
+			o = append(o, 0xa6, 0x50, 0x6f, 0x69, 0x6e, 0x74, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Points)))
+			for za0001 := range z.Points {
+				o, err = z.Points[za0001].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Points", za0001)
+					return
+				}
+			}
+		}
+		// string "Tried"
+		o = append(o, 0xa5, 0x54, 0x72, 0x69, 0x65, 0x64)
+		o = msgp.AppendInt64(o, z.Tried)
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "Problem"
+			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
+			o = msgp.AppendString(o, z.Problem)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Local) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "VolumeID":
+			z.VolumeID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "VolumeID")
+				return
+			}
+		case "NodeID":
+			z.NodeID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeID")
+				return
+			}
+		case "Epoch":
+			z.Epoch, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Epoch")
+				return
+			}
+		case "Points":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Points")
+				return
+			}
+			if cap(z.Points) >= int(zb0002) {
+				z.Points = (z.Points)[:zb0002]
+			} else {
+				z.Points = make([]Point, zb0002)
+			}
+			for za0001 := range z.Points {
+				bts, err = z.Points[za0001].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Points", za0001)
+					return
+				}
+			}
+		case "Tried":
+			z.Tried, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Tried")
+				return
+			}
+		case "Problem":
+			z.Problem, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Problem")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Local) Msgsize() (s int) {
+	s = 1 + 9 + msgp.StringPrefixSize + len(z.VolumeID) + 7 + msgp.StringPrefixSize + len(z.NodeID) + 6 + msgp.Uint64Size + 7 + msgp.ArrayHeaderSize
+	for za0001 := range z.Points {
+		s += z.Points[za0001].Msgsize()
+	}
+	s += 6 + msgp.Int64Size + 8 + msgp.StringPrefixSize + len(z.Problem)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *Point) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(12)
-	var zb0001Mask uint16 /* 12 bits */
+	zb0001Len := uint32(13)
+	var zb0001Mask uint16 /* 13 bits */
 	_ = zb0001Mask
 	if z.Set == "" {
 		zb0001Len--
@@ -833,6 +975,10 @@ func (z *Point) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Base == nil {
 		zb0001Len--
 		zb0001Mask |= 0x800
+	}
+	if z.Local == false {
+		zb0001Len--
+		zb0001Mask |= 0x1000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -896,6 +1042,11 @@ func (z *Point) MarshalMsg(b []byte) (o []byte, err error) {
 					return
 				}
 			}
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "Local"
+			o = append(o, 0xa5, 0x4c, 0x6f, 0x63, 0x61, 0x6c)
+			o = msgp.AppendBool(o, z.Local)
 		}
 	}
 	return
@@ -1002,6 +1153,12 @@ func (z *Point) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Local":
+			z.Local, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Local")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1022,6 +1179,7 @@ func (z *Point) Msgsize() (s int) {
 	} else {
 		s += z.Base.Msgsize()
 	}
+	s += 6 + msgp.BoolSize
 	return
 }
 
@@ -1926,8 +2084,8 @@ func (z *Settings) Msgsize() (s int) {
 func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(16)
-	var zb0001Mask uint16 /* 16 bits */
+	zb0001Len := uint32(17)
+	var zb0001Mask uint32 /* 17 bits */
 	_ = zb0001Mask
 	if z.NamespaceID == "" {
 		zb0001Len--
@@ -1949,33 +2107,37 @@ func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
-	if z.Restore == nil {
+	if z.Local == nil {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.Record == nil {
+	if z.Restore == nil {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.Deleted == false {
+	if z.Record == nil {
 		zb0001Len--
 		zb0001Mask |= 0x800
 	}
-	if z.Progress == nil {
+	if z.Deleted == false {
 		zb0001Len--
 		zb0001Mask |= 0x1000
 	}
-	if z.DamagedPoints == nil {
+	if z.Progress == nil {
 		zb0001Len--
 		zb0001Mask |= 0x2000
 	}
-	if z.Unsaved == "" {
+	if z.DamagedPoints == nil {
 		zb0001Len--
 		zb0001Mask |= 0x4000
 	}
-	if z.UntiedJobs == nil {
+	if z.Unsaved == "" {
 		zb0001Len--
 		zb0001Mask |= 0x8000
+	}
+	if z.UntiedJobs == nil {
+		zb0001Len--
+		zb0001Mask |= 0x10000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -2030,6 +2192,19 @@ func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendString(o, z.Damage)
 		}
 		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "Local"
+			o = append(o, 0xa5, 0x4c, 0x6f, 0x63, 0x61, 0x6c)
+			if z.Local == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Local.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Local")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "Restore"
 			o = append(o, 0xa7, 0x52, 0x65, 0x73, 0x74, 0x6f, 0x72, 0x65)
 			if z.Restore == nil {
@@ -2042,7 +2217,7 @@ func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x400) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "Record"
 			o = append(o, 0xa6, 0x52, 0x65, 0x63, 0x6f, 0x72, 0x64)
 			if z.Record == nil {
@@ -2055,12 +2230,12 @@ func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "Deleted"
 			o = append(o, 0xa7, 0x44, 0x65, 0x6c, 0x65, 0x74, 0x65, 0x64)
 			o = msgp.AppendBool(o, z.Deleted)
 		}
-		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "Progress"
 			o = append(o, 0xa8, 0x50, 0x72, 0x6f, 0x67, 0x72, 0x65, 0x73, 0x73)
 			if z.Progress == nil {
@@ -2078,7 +2253,7 @@ func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendInt64(o, z.Progress.Size)
 			}
 		}
-		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
 			// string "DamagedPoints"
 			o = append(o, 0xad, 0x44, 0x61, 0x6d, 0x61, 0x67, 0x65, 0x64, 0x50, 0x6f, 0x69, 0x6e, 0x74, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.DamagedPoints)))
@@ -2090,12 +2265,12 @@ func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
 			// string "Unsaved"
 			o = append(o, 0xa7, 0x55, 0x6e, 0x73, 0x61, 0x76, 0x65, 0x64)
 			o = msgp.AppendString(o, z.Unsaved)
 		}
-		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
 			// string "UntiedJobs"
 			o = append(o, 0xaa, 0x55, 0x6e, 0x74, 0x69, 0x65, 0x64, 0x4a, 0x6f, 0x62, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.UntiedJobs)))
@@ -2204,6 +2379,23 @@ func (z *Volume) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			if err != nil {
 				err = msgp.WrapError(err, "Damage")
 				return
+			}
+		case "Local":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Local = nil
+			} else {
+				if z.Local == nil {
+					z.Local = new(Local)
+				}
+				bts, err = z.Local.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Local")
+					return
+				}
 			}
 		case "Restore":
 			if msgp.IsNil(bts) {
@@ -2363,7 +2555,13 @@ func (z *Volume) Msgsize() (s int) {
 	for za0002 := range z.Warnings {
 		s += msgp.StringPrefixSize + len(z.Warnings[za0002])
 	}
-	s += 7 + msgp.StringPrefixSize + len(z.Damage) + 8
+	s += 7 + msgp.StringPrefixSize + len(z.Damage) + 6
+	if z.Local == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Local.Msgsize()
+	}
+	s += 8
 	if z.Restore == nil {
 		s += msgp.NilSize
 	} else {

@@ -165,6 +165,22 @@ type Point struct {
 	Content string `msg:",omitempty" json:"-"`
 	// Base is set for a backup of PostgreSQL that its log continues.
 	Base *LogBase `msg:",omitempty" json:"-"`
+	// Local is set for a copy on the volume's own node.
+	Local bool `msg:",omitempty" json:",omitempty"`
+}
+
+// Local lists the copies that a volume's node keeps on its own disk, for a volume that backups do not cover. They take back a
+// mistake, but are lost with the machine, so they never count as backups.
+type Local struct {
+	VolumeID string `json:"-"`
+	// NodeID and Epoch are those that the volume had. The copies do not follow it to another node.
+	NodeID string `json:"-"`
+	Epoch  uint64 `json:"-"`
+	// Points are the copies, the newest first.
+	Points []Point `msg:",omitempty" json:",omitempty"`
+	// Tried is when the last attempt began, and Problem why it has failed.
+	Tried   int64
+	Problem string `msg:",omitempty" json:",omitempty"`
 }
 
 // Volume lists the backups of a volume. After the volume is deleted, this record stays for as long as its backups are kept.
@@ -180,6 +196,8 @@ type Volume struct {
 	// Damage describes what the last verification found wrong with the newest backup. It is set only if a new backup can
 	// replace the damaged one.
 	Damage string `msg:",omitempty" json:",omitempty"`
+	// Local has the copies on the volume's own node, which are not among Points.
+	Local *Local `msg:",omitempty" json:",omitempty"`
 	// Restore is the newest restore into this volume.
 	Restore *Restore `msg:",omitempty" json:",omitempty"`
 	// Record is the volume's last known definition, used to recreate it. It is nil for a volume of another cluster.

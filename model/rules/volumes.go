@@ -65,6 +65,7 @@ func (c *checker) volume(p model.Path, g *model.TaskGroup, v *model.VolumeReques
 	const settings = "backup, before_backup, max_pause, standby, standby_interval and auto_promote"
 	switch {
 	case v.Policy("") == nil:
+	case v.IsCSI() && v.Policy("").Equal(&model.VolumePolicy{Backup: new(false)}): // it lets release commands run without a copy
 	case v.IsCSI():
 		c.add(p, settings+" are for host volumes", "copy a CSI or NFS volume with the means of its storage system")
 	case v.ReadOnly || v.AccessMode == model.AccessReader:

@@ -18,6 +18,7 @@ const (
 	NotSavedYet   Code = "not_saved_yet"
 	BackupOverdue Code = "backup_overdue"
 	OneMachine    Code = "one_machine"
+	LocalFailed   Code = "local_copy_failed"
 	LogStuck      Code = "log_stuck"
 	LogBaseless   Code = "log_baseless"
 	TrialFailed   Code = "trial_failed"
@@ -41,6 +42,10 @@ func Exposure(s Storage, v *model.HostVolume, now time.Time) (found []Finding) {
 	}
 	if elsewhere := func(id string) bool { return id != v.NodeID }; saved.Exists() && !Best(s, []*model.HostVolume{v}, elsewhere).Exists() {
 		found = append(found, Finding{OneMachine, "its backups are ON ITS OWN MACHINE, and would be lost with that", "see steppe backup init -help"})
+	}
+	if local := s.BackupVolume(v.ID).LocalOf(v); local.Problem != "" && !config.Covers(v) {
+		remedy := "see steppe backup list " + hint.InNamespace(v.Namespace, v.Name)
+		found = append(found, Finding{LocalFailed, "its last copy on its own machine FAILED", remedy})
 	}
 	if config != nil && database != nil {
 		found = append(found, ofLog(s, database, now)...)

@@ -36,12 +36,13 @@ func repositoryIn(store backup.Store, start *msg.CopyStart) (*backup.Repository,
 
 // backUp handles msg.CopyBackup.
 func (c *Copier) backUp(ctx context.Context, start *msg.CopyStart, conn *msg.CopyConn) (*msg.CopyResult, error) {
+	return c.save(ctx, start, conn, func() (*backup.Repository, error) { return repositoryIn(storeOn(conn), start) })
+}
+
+// save backs a volume up into the repository that open returns.
+func (c *Copier) save(ctx context.Context, start *msg.CopyStart, conn *msg.CopyConn, open func() (*backup.Repository, error)) (*msg.CopyResult, error) {
 	defer debug.FreeOSMemory() // free the buffers now; an idle agent would keep them for minutes
 	v := &start.Volume
-	repository, err := repositoryIn(storeOn(conn), start)
-	if err != nil {
-		return nil, err
-	}
 	path, err := c.find(ctx, v)
 	if err != nil {
 		return nil, err
@@ -55,6 +56,10 @@ func (c *Copier) backUp(ctx context.Context, start *msg.CopyStart, conn *msg.Cop
 		return nil, err
 	}
 	if err := durable.MkdirAll(c.Dir, 0o711); err != nil {
+		return nil, err
+	}
+	repository, err := open()
+	if err != nil {
 		return nil, err
 	}
 	var result *msg.CopyResult
@@ -113,14 +118,20 @@ func (c *Copier) closeInstant(instant *Instant) {
 	}
 }
 
-// restore handles msg.CopyRestore. If the backup is damaged, the volume's data is left unchanged.
+// restore handles msg.CopyRestore.
 func (c *Copier) restore(ctx context.Context, start *msg.CopyStart, conn *msg.CopyConn) (*msg.CopyResult, error) {
-	defer debug.FreeOSMemory()
 	store := storeOn(conn)
 	repository, err := repositoryIn(store, start)
 	if err != nil {
 		return nil, err
 	}
+	return c.restoreFrom(ctx, start, conn, repository, store)
+}
+
+// restoreFrom gives a volume a backup. If that is damaged, the volume's data is left unchanged. store has the log, if one is asked for.
+func (c *Copier) restoreFrom(ctx context.Context, start *msg.CopyStart, conn *msg.CopyConn, repository *backup.Repository, store backup.Store,
+) (*msg.CopyResult, error) {
+	defer debug.FreeOSMemory()
 	restored := &backup.Restored{Info: backup.Info{ID: start.BackupID}}
 	r := &replacement{Copier: c, volume: &start.Volume, backupID: start.BackupID, set: c.setOf(start), resumable: true, disposable: start.Disposable}
 	if start.Log != nil { // what an attempt has left fits only the same request

@@ -77,6 +77,12 @@ func (c *Copier) operation(op string) operation {
 		return c.backUp
 	case msg.CopyRestore:
 		return c.restore
+	case msg.CopyLocalBackup:
+		return c.backUpLocally
+	case msg.CopyLocalRestore:
+		return c.restoreLocally
+	case msg.CopyLocalPrune:
+		return c.pruneLocally
 	case msg.CopyDiscard:
 		return c.discard
 	case msg.CopyExport:
@@ -98,7 +104,7 @@ const opDelete = "delete"
 // backup, and a standby's promotion must not wait for a transfer from a node that has lost power.
 func interrupts(start *msg.CopyStart, running string) bool {
 	switch running {
-	case msg.CopySend, msg.CopyReceive, msg.CopyBackup, msg.CopyExport:
+	case msg.CopySend, msg.CopyReceive, msg.CopyBackup, msg.CopyLocalBackup, msg.CopyExport:
 	default:
 		return false
 	}

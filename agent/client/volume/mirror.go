@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/drivers/storage/backup"
 	"github.com/steppe-project/steppe/drivers/storage/mirror"
 	"github.com/steppe-project/steppe/drivers/storage/tree"
 	"github.com/steppe-project/steppe/internal/durable"
@@ -250,6 +251,7 @@ func (c *Copier) retire(_ context.Context, start *msg.CopyStart, _ *msg.CopyConn
 		for _, name := range []string{sentName, epochName, ownerFile} {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(home.dir, name)))
 		}
+		err = errors.Join(err, backup.Local{Dir: c.Dir}.Remove(v.ID))
 	}
 	if !start.KeepCopy {
 		// Invalidate the copy first, so that after a crash a half-deleted copy is not mistaken for a complete one.

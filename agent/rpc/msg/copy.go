@@ -27,6 +27,10 @@ const (
 	// this stream. A restore calls CopyConn.AwaitConsent before it replaces anything.
 	CopyBackup  = "backup"
 	CopyRestore = "restore"
+	// CopyLocalBackup and CopyLocalRestore do the same with the local copies on the node's own disk. CopyLocalPrune removes some.
+	CopyLocalBackup  = "local backup"
+	CopyLocalRestore = "local restore"
+	CopyLocalPrune   = "local prune"
 	// CopyDiscard removes the partial data that an interrupted CopyRestore has kept for a retry.
 	CopyDiscard = "discard"
 	// CopyExport sends the volume as a tar archive. CopyImport replaces it with one.
@@ -78,6 +82,11 @@ type CopyStart struct {
 	// Key decrypts the backup repository of one volume. BackupID names a backup in that repository.
 	Key      []byte `msg:",omitempty"`
 	BackupID string `msg:",omitempty"`
+	// Source is the ID of the volume whose copy CopyLocalRestore reads.
+	Source string `msg:",omitempty"`
+	// Keep names the copies that CopyLocalPrune leaves. With Resume it also leaves what a failed copy has stored.
+	Keep   []string `msg:",omitempty"`
+	Resume bool     `msg:",omitempty"`
 	// Disposable tells CopyRestore that the volume's data is only an earlier backup, which is removed instead of set aside.
 	Disposable bool `msg:",omitempty"`
 	// Strip is how many leading elements CopyImport removes from each name.
@@ -119,6 +128,8 @@ type CopyResult struct {
 	SetAside string `msg:",omitempty"`
 	// Earlier has the paths that CopyEarlier lists, the oldest first.
 	Earlier []string `msg:",omitempty"`
+	// Kept names the copies that the volume has after CopyLocalPrune.
+	Kept []string `msg:",omitempty"`
 	// LogEnd and Timeline are set for a backup of a CopyServer that was not paused. They say where the backup's log ends.
 	LogEnd   uint64 `msg:",omitempty"`
 	Timeline uint32 `msg:",omitempty"`

@@ -400,8 +400,8 @@ func (z CopyProgress) Msgsize() (s int) {
 func (z *CopyResult) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(12)
-	var zb0001Mask uint16 /* 12 bits */
+	zb0001Len := uint32(13)
+	var zb0001Mask uint16 /* 13 bits */
 	_ = zb0001Mask
 	if z.At == 0 {
 		zb0001Len--
@@ -427,17 +427,21 @@ func (z *CopyResult) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
-	if z.LogEnd == 0 {
+	if z.Kept == nil {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.Timeline == 0 {
+	if z.LogEnd == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.Warnings == nil {
+	if z.Timeline == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x800
+	}
+	if z.Warnings == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -487,21 +491,29 @@ func (z *CopyResult) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "Kept"
+			o = append(o, 0xa4, 0x4b, 0x65, 0x70, 0x74)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Kept)))
+			for za0002 := range z.Kept {
+				o = msgp.AppendString(o, z.Kept[za0002])
+			}
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "LogEnd"
 			o = append(o, 0xa6, 0x4c, 0x6f, 0x67, 0x45, 0x6e, 0x64)
 			o = msgp.AppendUint64(o, z.LogEnd)
 		}
-		if (zb0001Mask & 0x400) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "Timeline"
 			o = append(o, 0xa8, 0x54, 0x69, 0x6d, 0x65, 0x6c, 0x69, 0x6e, 0x65)
 			o = msgp.AppendUint32(o, z.Timeline)
 		}
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "Warnings"
 			o = append(o, 0xa8, 0x57, 0x61, 0x72, 0x6e, 0x69, 0x6e, 0x67, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Warnings)))
-			for za0002 := range z.Warnings {
-				o = msgp.AppendString(o, z.Warnings[za0002])
+			for za0003 := range z.Warnings {
+				o = msgp.AppendString(o, z.Warnings[za0003])
 			}
 		}
 	}
@@ -593,6 +605,25 @@ func (z *CopyResult) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Kept":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Kept")
+				return
+			}
+			if cap(z.Kept) >= int(zb0003) {
+				z.Kept = (z.Kept)[:zb0003]
+			} else {
+				z.Kept = make([]string, zb0003)
+			}
+			for za0002 := range z.Kept {
+				z.Kept[za0002], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Kept", za0002)
+					return
+				}
+			}
 		case "LogEnd":
 			z.LogEnd, bts, err = msgp.ReadUint64Bytes(bts)
 			if err != nil {
@@ -606,21 +637,21 @@ func (z *CopyResult) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		case "Warnings":
-			var zb0003 uint32
-			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Warnings")
 				return
 			}
-			if cap(z.Warnings) >= int(zb0003) {
-				z.Warnings = (z.Warnings)[:zb0003]
+			if cap(z.Warnings) >= int(zb0004) {
+				z.Warnings = (z.Warnings)[:zb0004]
 			} else {
-				z.Warnings = make([]string, zb0003)
+				z.Warnings = make([]string, zb0004)
 			}
-			for za0002 := range z.Warnings {
-				z.Warnings[za0002], bts, err = msgp.ReadStringBytes(bts)
+			for za0003 := range z.Warnings {
+				z.Warnings[za0003], bts, err = msgp.ReadStringBytes(bts)
 				if err != nil {
-					err = msgp.WrapError(err, "Warnings", za0002)
+					err = msgp.WrapError(err, "Warnings", za0003)
 					return
 				}
 			}
@@ -642,9 +673,13 @@ func (z *CopyResult) Msgsize() (s int) {
 	for za0001 := range z.Earlier {
 		s += msgp.StringPrefixSize + len(z.Earlier[za0001])
 	}
+	s += 5 + msgp.ArrayHeaderSize
+	for za0002 := range z.Kept {
+		s += msgp.StringPrefixSize + len(z.Kept[za0002])
+	}
 	s += 7 + msgp.Uint64Size + 9 + msgp.Uint32Size + 9 + msgp.ArrayHeaderSize
-	for za0002 := range z.Warnings {
-		s += msgp.StringPrefixSize + len(z.Warnings[za0002])
+	for za0003 := range z.Warnings {
+		s += msgp.StringPrefixSize + len(z.Warnings[za0003])
 	}
 	return
 }
@@ -723,8 +758,8 @@ func (z CopyServer) Msgsize() (s int) {
 func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(16)
-	var zb0001Mask uint16 /* 16 bits */
+	zb0001Len := uint32(19)
+	var zb0001Mask uint32 /* 19 bits */
 	_ = zb0001Mask
 	if z.Set == "" {
 		zb0001Len--
@@ -754,29 +789,41 @@ func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.Disposable == false {
+	if z.Source == "" {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.Strip == 0 {
+	if z.Keep == nil {
 		zb0001Len--
 		zb0001Mask |= 0x800
 	}
-	if z.Tag == "" {
+	if z.Resume == false {
 		zb0001Len--
 		zb0001Mask |= 0x1000
 	}
-	if z.Earlier == "" {
+	if z.Disposable == false {
 		zb0001Len--
 		zb0001Mask |= 0x2000
 	}
-	if z.Server == nil {
+	if z.Strip == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x4000
 	}
-	if z.Log == nil {
+	if z.Tag == "" {
 		zb0001Len--
 		zb0001Mask |= 0x8000
+	}
+	if z.Earlier == "" {
+		zb0001Len--
+		zb0001Mask |= 0x10000
+	}
+	if z.Server == nil {
+		zb0001Len--
+		zb0001Mask |= 0x20000
+	}
+	if z.Log == nil {
+		zb0001Len--
+		zb0001Mask |= 0x40000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -832,26 +879,44 @@ func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendString(o, z.BackupID)
 		}
 		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "Source"
+			o = append(o, 0xa6, 0x53, 0x6f, 0x75, 0x72, 0x63, 0x65)
+			o = msgp.AppendString(o, z.Source)
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "Keep"
+			o = append(o, 0xa4, 0x4b, 0x65, 0x65, 0x70)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Keep)))
+			for za0001 := range z.Keep {
+				o = msgp.AppendString(o, z.Keep[za0001])
+			}
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "Resume"
+			o = append(o, 0xa6, 0x52, 0x65, 0x73, 0x75, 0x6d, 0x65)
+			o = msgp.AppendBool(o, z.Resume)
+		}
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "Disposable"
 			o = append(o, 0xaa, 0x44, 0x69, 0x73, 0x70, 0x6f, 0x73, 0x61, 0x62, 0x6c, 0x65)
 			o = msgp.AppendBool(o, z.Disposable)
 		}
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
 			// string "Strip"
 			o = append(o, 0xa5, 0x53, 0x74, 0x72, 0x69, 0x70)
 			o = msgp.AppendInt(o, z.Strip)
 		}
-		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
 			// string "Tag"
 			o = append(o, 0xa3, 0x54, 0x61, 0x67)
 			o = msgp.AppendString(o, z.Tag)
 		}
-		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
 			// string "Earlier"
 			o = append(o, 0xa7, 0x45, 0x61, 0x72, 0x6c, 0x69, 0x65, 0x72)
 			o = msgp.AppendString(o, z.Earlier)
 		}
-		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+		if (zb0001Mask & 0x20000) == 0 { // if not omitted
 			// string "Server"
 			o = append(o, 0xa6, 0x53, 0x65, 0x72, 0x76, 0x65, 0x72)
 			if z.Server == nil {
@@ -869,7 +934,7 @@ func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, z.Server.Dir)
 			}
 		}
-		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+		if (zb0001Mask & 0x40000) == 0 { // if not omitted
 			// string "Log"
 			o = append(o, 0xa3, 0x4c, 0x6f, 0x67)
 			if z.Log == nil {
@@ -964,6 +1029,37 @@ func (z *CopyStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "BackupID")
 				return
 			}
+		case "Source":
+			z.Source, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Source")
+				return
+			}
+		case "Keep":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Keep")
+				return
+			}
+			if cap(z.Keep) >= int(zb0002) {
+				z.Keep = (z.Keep)[:zb0002]
+			} else {
+				z.Keep = make([]string, zb0002)
+			}
+			for za0001 := range z.Keep {
+				z.Keep[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Keep", za0001)
+					return
+				}
+			}
+		case "Resume":
+			z.Resume, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Resume")
+				return
+			}
 		case "Disposable":
 			z.Disposable, bts, err = msgp.ReadBoolBytes(bts)
 			if err != nil {
@@ -999,14 +1095,14 @@ func (z *CopyStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if z.Server == nil {
 					z.Server = new(CopyServer)
 				}
-				var zb0002 uint32
-				zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+				var zb0003 uint32
+				zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Server")
 					return
 				}
-				for zb0002 > 0 {
-					zb0002--
+				for zb0003 > 0 {
+					zb0003--
 					field, bts, err = msgp.ReadMapKeyZC(bts)
 					if err != nil {
 						err = msgp.WrapError(err, "Server")
@@ -1071,7 +1167,11 @@ func (z *CopyStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *CopyStart) Msgsize() (s int) {
-	s = 3 + 7 + msgp.StringPrefixSize + len(z.NodeID) + 3 + msgp.StringPrefixSize + len(z.Op) + 7 + z.Volume.Msgsize() + 4 + msgp.StringPrefixSize + len(z.Set) + 8 + msgp.IntSize + 5 + msgp.StringPrefixSize + len(z.Mode) + 9 + msgp.BoolSize + 9 + msgp.BoolSize + 4 + msgp.BytesPrefixSize + len(z.Key) + 9 + msgp.StringPrefixSize + len(z.BackupID) + 11 + msgp.BoolSize + 6 + msgp.IntSize + 4 + msgp.StringPrefixSize + len(z.Tag) + 8 + msgp.StringPrefixSize + len(z.Earlier) + 7
+	s = 3 + 7 + msgp.StringPrefixSize + len(z.NodeID) + 3 + msgp.StringPrefixSize + len(z.Op) + 7 + z.Volume.Msgsize() + 4 + msgp.StringPrefixSize + len(z.Set) + 8 + msgp.IntSize + 5 + msgp.StringPrefixSize + len(z.Mode) + 9 + msgp.BoolSize + 9 + msgp.BoolSize + 4 + msgp.BytesPrefixSize + len(z.Key) + 9 + msgp.StringPrefixSize + len(z.BackupID) + 7 + msgp.StringPrefixSize + len(z.Source) + 5 + msgp.ArrayHeaderSize
+	for za0001 := range z.Keep {
+		s += msgp.StringPrefixSize + len(z.Keep[za0001])
+	}
+	s += 7 + msgp.BoolSize + 11 + msgp.BoolSize + 6 + msgp.IntSize + 4 + msgp.StringPrefixSize + len(z.Tag) + 8 + msgp.StringPrefixSize + len(z.Earlier) + 7
 	if z.Server == nil {
 		s += msgp.NilSize
 	} else {

@@ -3,7 +3,9 @@ package migrate
 import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/model/transfer"
@@ -24,7 +26,14 @@ func Back(snap *state.Snapshot) (*Return, error) {
 			return nil, model.Errorf(model.CodeConflict, "%s is under way in namespace %q: wait for its end", op.Name(), op.Namespace)
 		}
 	}
-	bodies := []fsm.Body{&fsm.DropOpenness{}, &fsm.DropAnonymousVolumes{}, &fsm.LowerLevel{Level: feature.Previous}}
+	local := &fsm.RecordLocalCopies{}
+	for v := range seq.Filter(snap.BackupVolumes(), (*backup.Volume).NamesLocal) {
+		if v.Restore.Pending() && v.Restore.Point.Local {
+			return nil, model.Errorf(model.CodeConflict, "volume %q of namespace %q is being restored from a local copy: wait for its end", v.Name, v.Namespace)
+		}
+		local.Remove = append(local.Remove, v.ID)
+	}
+	bodies := []fsm.Body{local, &fsm.DropOpenness{}, &fsm.DropAnonymousVolumes{}, &fsm.LowerLevel{Level: feature.Previous}}
 	if c := snap.BackupConfig(); c != nil && !c.Follows() { // so that the newest backup is one that the previous release can restore
 		next := *c
 		next.Saving.Requested++
@@ -35,6 +44,7 @@ func Back(snap *state.Snapshot) (*Return, error) {
 		Commands: cmds,
 		Drops: []string{
 			feature.PreviousRelease + " cannot restore the cluster from the snapshots and backups since the upgrade; if backups are on, a new one begins",
+			"the local copies of volumes cannot be restored any more; to free their space, delete */local-copies in each node's host_volumes_dir",
 			"namespaces lose the settings reaches_all, cloud_metadata and public_names, and a later upgrade opens all that lack closed = true",
 			"an update empties an image's VOLUME that has no named volume",
 			"an app no longer finds a SQLite file that is kept below " + footprint.KeptFiles + ": first point it to that path",
@@ -43,6 +53,7 @@ func Back(snap *state.Snapshot) (*Return, error) {
 		Opens: []string{
 			"all namespaces without closed = true, and the clouds' metadata addresses",
 			"Compose projects; one with several or internal networks gets its policies again when " + feature.PreviousRelease + " applies it",
+			"a release command runs on data that has no backups, without a copy",
 			"dynamic ports, at all addresses of their nodes",
 			"an agent starts without access control on an address that other machines can reach",
 			"a node takes some errors of a server to mean that access control is off, or that exec -u is allowed",

@@ -225,7 +225,7 @@ func (p *removal) chooseVolumes() {
 		default:
 			p.goes("volume", v.Name, "on node "+v.NodeName)
 			p.data.VolumeIDs = append(p.data.VolumeIDs, v.ID)
-			backedUp = backedUp || p.snap.BackupVolume(v.ID) != nil
+			backedUp = backedUp || p.snap.BackupVolume(v.ID).Last() != nil
 		}
 	}
 	for v := range p.snap.CSIVolumes(state.Range{Namespace: p.namespace}) {

@@ -42,8 +42,9 @@ type Change struct {
 	priors []apps.Prior
 	paths  []string // of the changed variables that the app reads
 	first  bool     // none of the app's jobs exists yet
-	// unsaved names a volume that a release command may change without a backup.
-	unsaved string
+	// Of the volumes that a release command may change, unsaved names one that is excluded from backups, and uncopied one that
+	// Steppe cannot copy.
+	unsaved, uncopied string
 }
 
 // Compare notes what the write changes.

@@ -15,7 +15,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/backup"
 )
 
 // StageLimit is how long a backup, a release command or any other stage may take. A deployment that is under way has its own deadline.
@@ -201,36 +200,6 @@ func (p *pass) willCompare(job *model.Job) bool {
 	awaited := func(other *model.Job) bool { return slices.Contains(p.Work.Awaited, other.ID) }
 	return (p.evaluating(job) || d.Active() && slices.ContainsFunc(d.UnpromotedGroups(), automatic)) &&
 		p.snap.ReleasePromotes(job) && !slices.ContainsFunc(dependencies(p.snap, job), awaited)
-}
-
-// backedUp reports whether the backup that package backups makes for the release has succeeded.
-func (p *pass) backedUp(late bool) (bool, *failure) {
-	c := p.snap.BackupConfig()
-	if c == nil || c.Settings.Disabled {
-		p.say("backups were turned off, so none is made")
-		return true, nil
-	}
-	for _, id := range seq.SortedKeys(p.Work.Volumes) {
-		v, saved := p.snap.Volume(id), cmp.Or(p.snap.BackupVolume(id), &backup.Volume{})
-		switch ended := c.Saving.Started >= p.CreateTime; {
-		case v == nil || !v.BackedUp() || p.snap.IsSpare(v):
-		case ended && saved.Problem == "" && lastBackup(p.snap, id) != p.Work.Volumes[id]:
-			if last := saved.Last(); last != nil {
-				p.say("to go back to this data: steppe volume restore -namespace %s -at %s %s", v.Namespace, last.RunID, v.Name)
-			}
-		case ended || late:
-			why := cmp.Or(c.Saving.Problem, saved.Problem, "it was not saved in time")
-			return false, failed("", "the backup of volume %s failed, so nothing was changed: %.600s; see steppe backup status. "+
-				"To release without a backup, add -no-backup to the command, or %s to the first line of a commit's message", v.Name, why, apps.NoBackupTag)
-		default:
-			return false, nil
-		}
-	}
-	return true, nil
-}
-
-func lastBackup(snap *state.Snapshot, volume string) string {
-	return cmp.Or(snap.BackupVolume(volume).Last(), &backup.Point{}).ID
 }
 
 func (p *pass) nextStage() {

@@ -6,12 +6,10 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/server/effects"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -25,14 +23,6 @@ func (c *Change) Lasting(items func(*model.SealedVariable) map[string]string) st
 	}
 	write := &effects.Write{Before: c.Before, After: c.After, Namespace: c.Namespace, App: c.App, Paths: c.paths, Items: items}
 	return cmp.Or(write.Lasting(), c.reachesFurther(), c.changesAccess(), c.opensOthers())
-}
-
-// checkBackedUp refuses an agent's release command whose data no backup would bring back, except in a fork.
-func (c *Change) checkBackedUp() error {
-	if !c.ByAgent || c.unsaved == "" || repos.IsFork(c.Before.Namespace(c.Namespace)) {
-		return nil
-	}
-	return rpc.Irreversible("a release command on the volume " + c.unsaved + ", which has no backups,")
 }
 
 // reachesFurther looks for what the app's code could not reach before: other volumes, its machine, and more of the network.

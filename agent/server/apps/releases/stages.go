@@ -177,59 +177,6 @@ func jobOf(step fsm.Step) string {
 	return ""
 }
 
-// askForBackup has the release wait for a backup of what its commands may change: the app's databases, the commands' own
-// volumes, and those of the jobs that they depend on. Of a first release, only the databases can have data.
-func (o *order) askForBackup(p *pass) {
-	if len(o.commands) == 0 {
-		return
-	}
-	ids := seq.Select(apps.DatabasesOf(o.jobs...), func(id string) bool { return !o.first || !o.isEmpty(id) })
-	if !o.first {
-		ids = append(ids, seq.SortedKeys(o.rank)...)
-	}
-	c := o.Before.BackupConfig()
-	p.Work.Volumes = map[string]string{}
-	skip := func(volume string) {
-		p.say("volume %s is not backed up first: see steppe backup status", volume)
-		o.unsaved = volume
-	}
-	for _, id := range ids {
-		for _, name := range VolumeNames(cmp.Or(o.After.Job(o.Namespace, id), &model.Job{})) {
-			if o.Before.CSIVolume(o.Namespace, name) != nil {
-				skip(name)
-			}
-			for _, v := range slices.DeleteFunc(slices.Clone(o.Before.VolumesNamed(o.Namespace, name)), o.Before.IsSpare) {
-				if c == nil || c.Settings.Disabled || !v.BackedUp() || v.State != model.VolumeReady {
-					skip(name)
-					continue
-				}
-				p.Work.Volumes[v.ID] = lastBackup(o.Before, v.ID)
-				if o.NoBackup {
-					p.NoBackup = true
-					p.say("volume %s is not backed up first, as the release's author has asked", name)
-					continue
-				}
-				p.Status = apps.BackingUp
-				p.say("backing up volume %s", name)
-			}
-		}
-	}
-}
-
-// isEmpty reports whether a database is still starting, and has taken over no earlier volume.
-func (o *order) isEmpty(id string) bool {
-	job := o.Before.Job(o.Namespace, id)
-	if job == nil {
-		return true
-	}
-	for _, name := range VolumeNames(job) {
-		if slices.ContainsFunc(o.Before.VolumesNamed(o.Namespace, name), func(v *model.HostVolume) bool { return v.CreateIndex < job.CreateIndex }) {
-			return false
-		}
-	}
-	return o.isStarting(job)
-}
-
 // VolumeNames returns the names of the volumes that a job can write to.
 func VolumeNames(job *model.Job) (names []string) {
 	for _, g := range job.TaskGroups {

@@ -19,6 +19,8 @@
 //     their earlier data until the new data is whole, and open with it only after an operator has agreed.
 //   - A backup of PostgreSQL names a log only once that log is stored past the backup's end, without a break.
 //   - A node only swaps data once the state says so. A restore that has ended before that has replaced nothing.
+//   - A volume that backups do not cover gets local copies, which its node keeps: before a release command, and daily if it is a
+//     database's. They are listed apart from its backups, and only a restore that a user asks for takes one.
 //
 // Example:
 //
@@ -107,6 +109,9 @@ type Handlers struct {
 	shipping      keylock.Set[model.NamespacedID]
 	recordingLogs keylock.Set[string]
 	shipments     *keylock.Pool
+
+	// copying has a lock for the local copies of each node.
+	copying keylock.Set[string]
 
 	// unsureUntil is set from the start of a term until the leader knows who owns the destination.
 	unsureUntil atomic.Pointer[time.Time]

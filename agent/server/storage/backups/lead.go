@@ -1,11 +1,13 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/backup"
 )
 
@@ -18,7 +20,7 @@ type step func(ctx context.Context, snap *state.Snapshot, c *backup.Config) (aga
 // LeaderTasks returns the tasks that restore, save, verify and follow backups during one term of leadership.
 func (h *Handlers) LeaderTasks() []loop.Task {
 	r := newRestorer(h)
-	restoring := h.task(r.step, "cannot go on with the restore of volumes")
+	restoring := h.taskIf(hasRestores, r.step, "cannot go on with the restore of volumes")
 	restoring.Tables = append(restoring.Tables, state.TableBackupVolumes)
 	restoring.Wake = r.wake
 	restoring.Close = r.running.Wait
@@ -31,24 +33,37 @@ func (h *Handlers) LeaderTasks() []loop.Task {
 		h.shippingTask(),
 		restoring,
 		saving,
+		h.releaseTask(),
+		h.dailyTask(),
 		h.task(h.verifyIfDue, "cannot record the outcome of a verification of backups"),
 		h.task(h.follower(), "cannot record the state of the standby cluster"),
 		h.ownerTask(),
 	}
 }
 
+// task returns a task that runs once backups are set up.
 func (h *Handlers) task(do step, failure string) loop.Task {
+	return h.taskIf(func(snap *state.Snapshot) bool { return snap.BackupConfig() != nil }, do, failure)
+}
+
+// hasRestores reports whether the restorer may have work. Local copies are restored without a configuration.
+func hasRestores(snap *state.Snapshot) bool {
+	return snap.BackupConfig() != nil || seq.Any(snap.BackupVolumes(), func(v *backup.Volume) bool { return v.Restore != nil })
+}
+
+// taskIf returns a task that runs if it is needed. Its step gets an empty configuration if there is none.
+func (h *Handlers) taskIf(needed func(*state.Snapshot) bool, do step, failure string) loop.Task {
 	var next time.Time
 	run := func(ctx context.Context) error {
 		next = time.Time{}
-		if h.cfg.Store.Snapshot().BackupConfig() == nil {
+		if !needed(h.cfg.Store.Snapshot()) {
 			return nil
 		}
-		snap, c, err := h.configured(ctx)
+		snap, err := h.current(ctx)
 		if err != nil {
 			return err
 		}
-		again, err := do(ctx, snap, c)
+		again, err := do(ctx, snap, cmp.Or(snap.BackupConfig(), &backup.Config{}))
 		if again > 0 {
 			next = time.Now().Add(min(again, longestSleep))
 		}

@@ -15,24 +15,31 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
 )
+
+// serverOn returns the PostgreSQL server that runs on a volume and can be saved without a pause, or nil.
+func serverOn(snap *state.Snapshot, v *model.HostVolume) *msg.CopyServer {
+	job := snap.DatabaseOn(v)
+	if !isKnownPostgres(job) {
+		return nil
+	}
+	a := snap.DatabaseServer(job.Namespace, job.ID)
+	if a == nil || a.NodeID != v.NodeID || !apps.IsPostgres(a.Job) {
+		return nil
+	}
+	return &msg.CopyServer{AllocID: a.ID, Task: apps.MainTask(a.Job.TaskGroups[0]).Name, Dir: apps.DataDir(a.Job)}
+}
 
 // prepareBase has a database's volume saved without a pause, if its server runs. It returns the ID of the log that is to continue
 // the backup, or "".
 func (h *Handlers) prepareBase(ctx context.Context, p *part) (logID string) {
 	snap, v := h.cfg.Store.Snapshot(), &p.start.Volume
 	job := snap.DatabaseOn(v)
-	if !hasLog(snap, job) {
-		return ""
-	}
-	a := snap.DatabaseServer(job.Namespace, job.ID)
-	if a == nil || a.NodeID != v.NodeID || !apps.IsPostgres(a.Job) {
-		return ""
-	}
-	p.start.Server = &msg.CopyServer{AllocID: a.ID, Task: apps.MainTask(a.Job.TaskGroups[0]).Name, Dir: apps.DataDir(a.Job)}
-	if h.ShipLog(ctx, job.Namespace, job.ID) != nil { // the backup is whole without a log
+	p.start.Server = serverOn(snap, v)
+	if p.start.Server == nil || h.ShipLog(ctx, job.Namespace, job.ID) != nil { // the backup is whole without a log
 		return ""
 	}
 	return cmp.Or(h.cfg.Store.Snapshot().OpenLog(job.Namespace, job.ID), &backup.Log{}).ID

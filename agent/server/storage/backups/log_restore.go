@@ -2,6 +2,7 @@ package backups
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -38,8 +39,7 @@ func (h *Handlers) catchUp(ctx context.Context, wanted func(*backup.Log) bool) {
 // stateFor returns the state in which to plan a restore to a time. If that is recent, the namespace's logs are shipped first.
 func (h *Handlers) stateFor(ctx context.Context, namespace string, at int64) (*state.Snapshot, error) {
 	h.catchUp(ctx, func(l *backup.Log) bool { return l.Namespace == namespace && l.Through < at })
-	snap, _, err := h.configured(ctx)
-	return snap, err
+	return h.current(ctx)
 }
 
 // noteTime notes which time of a database's log the request means, if any. A time that lists show for a backup means that backup.
@@ -98,7 +98,10 @@ func logRequest(snap *state.Snapshot, s *site, r *backup.Restore) *msg.CopyLog {
 
 // CheckTime refuses a time to which a database cannot be restored. For a recent one, it first ships the log.
 func (h *Handlers) CheckTime(ctx context.Context, job *model.Job, at int64) error {
-	if _, _, err := h.configured(ctx); err != nil {
+	if _, _, err := h.configured(ctx); errors.Is(err, errNotSetUp) {
+		return conflict("%v. Until then, %s has no log, and only goes back to a copy on its own machine: see %s, and %s",
+			err, job.ID, command("backup list", job.Namespace, job.ID+apps.DataSuffix), command("job restore", job.Namespace, "-at", "ID", job.ID))
+	} else if err != nil {
 		return err
 	}
 	if at > h.cfg.Now().UnixNano() {

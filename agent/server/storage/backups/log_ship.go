@@ -44,7 +44,12 @@ func shippedVolume(snap *state.Snapshot, job *model.Job) *model.HostVolume {
 
 // hasLog reports whether a job, which may be nil, is a database whose log could be shipped.
 func hasLog(snap *state.Snapshot, job *model.Job) bool {
-	return snap.BackupConfig() != nil && apps.IsPostgres(job) && postgres.Supported(job.Meta[apps.MetaVersion]) && apps.DataDir(job) != ""
+	return snap.BackupConfig() != nil && isKnownPostgres(job)
+}
+
+// isKnownPostgres reports whether a job, which may be nil, is a PostgreSQL database whose files and log Steppe can read.
+func isKnownPostgres(job *model.Job) bool {
+	return apps.IsPostgres(job) && postgres.Supported(job.Meta[apps.MetaVersion]) && apps.DataDir(job) != ""
 }
 
 // shipment is one round of shipping for a database.

@@ -23,7 +23,8 @@ const silenceLimit = 65 * time.Minute
 
 // part is the work on one volume within an operation.
 type part struct {
-	start      *msg.CopyStart
+	start *msg.CopyStart
+	// repository is empty for a local copy.
 	repository string
 	// logID names the log that a restore applies. base is set if a log continues a backup.
 	logID  string
@@ -34,6 +35,7 @@ type part struct {
 // operation has nodes back up or restore some volumes at the same time. It fails as a whole.
 type operation struct {
 	*Handlers
+	// site is nil if all parts are of local copies.
 	site  *site
 	doing string
 	parts []*part
@@ -117,7 +119,10 @@ func (o *operation) runPart(ctx context.Context, p *part, consent func() error) 
 	o.progress.Store(v.ID, &backup.Progress{Doing: o.doing})
 	defer o.progress.Delete(v.ID)
 
-	p.start.NodeID, p.start.Key = v.NodeID, o.site.KeyOf(p.repository).Bytes()
+	p.start.NodeID = v.NodeID
+	if p.repository != "" {
+		p.start.Key = o.site.KeyOf(p.repository).Bytes()
+	}
 	conn, err := msg.OpenCopy(ctx, o.cfg.Node(v.NodeID), p.start)
 	if err != nil {
 		return nil, plainly(v.NodeName, err)
@@ -127,11 +132,7 @@ func (o *operation) runPart(ctx context.Context, p *part, consent func() error) 
 		o.silence.Reset(silenceLimit)
 		o.progress.Store(v.ID, &backup.Progress{Doing: o.doing, Done: p.Done, Size: p.Size})
 	}
-	store := o.site.StoreOf(p.repository)
-	if p.logID != "" {
-		store = o.site.StoreWithLog(p.repository, p.logID)
-	}
-	err = engine.Serve(ctx, servedStore{store, o}, conn)
+	err = o.serve(ctx, p, conn)
 	if err == nil && o.consent != nil {
 		if err := consent(); err != nil {
 			return nil, err
@@ -144,6 +145,29 @@ func (o *operation) runPart(ctx context.Context, p *part, consent func() error) 
 	}
 	result, err := conn.Result()
 	return result, plainly(v.NodeName, err)
+}
+
+// serve answers a node's calls until it has saved or fetched all data.
+func (o *operation) serve(ctx context.Context, p *part, conn *msg.CopyConn) error {
+	if p.repository == "" {
+		_, err := io.Copy(io.Discard, conn)
+		return err
+	}
+	store := o.site.StoreOf(p.repository)
+	if p.logID != "" {
+		store = o.site.StoreWithLog(p.repository, p.logID)
+	}
+	return engine.Serve(ctx, servedStore{store, o}, conn)
+}
+
+// orderNode has a node do an operation that exchanges no data.
+func (h *Handlers) orderNode(ctx context.Context, start *msg.CopyStart) (*msg.CopyResult, error) {
+	conn, err := msg.OpenCopy(ctx, h.cfg.Node(start.NodeID), start)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	return conn.Result()
 }
 
 // servedStore wraps the store that a node uses, and reports each call to the operation.

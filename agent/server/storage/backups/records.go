@@ -42,7 +42,7 @@ func (h *Handlers) recordRuns(ctx context.Context, c *backup.Config, runs []*eng
 	var changed []backup.Volume
 	for _, id := range seq.SortedKeys(rows) {
 		row := rows[id]
-		switch useless := len(row.Points) == 0 && row.Problem == "" && (row.Restore == nil || snap.Volume(id) == nil); {
+		switch useless := len(row.Points) == 0 && row.Local == nil && row.Problem == "" && (row.Restore == nil || snap.Volume(id) == nil); {
 		case useless && !row.Restore.Pending():
 			last.RemoveVolumes = append(last.RemoveVolumes, id)
 		case !reflect.DeepEqual(row, snap.BackupVolume(id)):
@@ -57,6 +57,9 @@ func (h *Handlers) recordRuns(ctx context.Context, c *backup.Config, runs []*eng
 }
 
 func (h *Handlers) putVolumes(ctx context.Context, c *backup.Config, rows []backup.Volume) error {
+	for i := range rows {
+		rows[i].Local = nil // the command leaves them as they are
+	}
 	for some := range slices.Chunk(rows, volumesPerCommand) {
 		if _, err := h.writer.Propose(ctx, "", &fsm.RecordBackups{ConfigIndex: c.CreateIndex, Volumes: some}); err != nil {
 			return err

@@ -42,6 +42,8 @@ type restoreRequest struct {
 	// instant is the time up to which a database's log is to be applied, if any. newest is set if the request names no backup or time.
 	instant int64
 	newest  bool
+	// withLocal admits the local copies of the existing volume.
+	withLocal bool
 }
 
 // requestRestore records a restore, which the leader's restorer then carries out.
@@ -50,7 +52,7 @@ func (h *Handlers) requestRestore(ctx context.Context, r *msg.BackupRestoreReque
 	if err != nil {
 		return nil, err
 	}
-	q := &restoreRequest{RestoreRequest: r.Restore, who: rpc.PrincipalOf(ctx), snap: snap, namespace: r.RequestNamespace()}
+	q := &restoreRequest{RestoreRequest: r.Restore, who: rpc.PrincipalOf(ctx), snap: snap, namespace: r.RequestNamespace(), withLocal: true}
 	if err := q.find(); err != nil {
 		return nil, err
 	}
@@ -153,13 +155,7 @@ func (h *Handlers) discard(ctx context.Context, snap *state.Snapshot, rows []*ba
 		if v == nil {
 			continue
 		}
-		calls.Go(func() {
-			conn, err := msg.OpenCopy(ctx, h.cfg.Node(v.NodeID), &msg.CopyStart{NodeID: v.NodeID, Op: msg.CopyDiscard, Volume: *v})
-			if err == nil {
-				defer conn.Close()
-				_, _ = conn.Result()
-			}
-		})
+		calls.Go(func() { _, _ = h.orderNode(ctx, &msg.CopyStart{NodeID: v.NodeID, Op: msg.CopyDiscard, Volume: *v}) })
 	}
 }
 
@@ -212,8 +208,22 @@ func (q *restoreRequest) find() error {
 		q.live = q.snap.Volume(live[0].ID)
 	}
 	q.sources = append(slices.Clip(q.sources), deleted...)
+	q.addLocal()
 	q.noteTime()
 	return nil
+}
+
+// addLocal lists the local copies of the existing volume among its backups, if the request may have them and their node runs.
+func (q *restoreRequest) addLocal() {
+	if !q.withLocal || q.live == nil || unavailable(q.snap, q.live) != nil {
+		return
+	}
+	if i := slices.IndexFunc(q.sources, func(v *backup.Volume) bool { return v.ID == q.live.ID }); i >= 0 {
+		own := *q.sources[i]
+		own.Points = slices.Concat(own.Points, own.LocalOf(q.live).Points)
+		slices.SortStableFunc(own.Points, func(a, b backup.Point) int { return cmp.Compare(b.At, a.At) })
+		q.sources[i] = &own
+	}
 }
 
 // admission returns a predicate for the backups that match the request. An ID or time from the list of runs selects that run's
@@ -255,6 +265,8 @@ func (q *restoreRequest) choose() (source *backup.Volume, point backup.Point, er
 	case oldest == 0 && q.live != nil && q.live.Closed == model.VolumeRestoring:
 		return nil, point, model.Errorf(model.CodeNotFound, "volume %q has no backup: put its data in place or do without, then run %s",
 			name, skipCommand(q.snap, q.live))
+	case oldest == 0 && q.snap.BackupConfig() == nil:
+		return nil, point, model.Errorf(model.CodeNotFound, "volume %q has no local copy that can be read now, and %v", name, errNotSetUp)
 	case oldest == 0:
 		return nil, point, model.Errorf(model.CodeNotFound, "volume %q has no backup: see steppe backup status. "+
 			"If backups went to another address before, steppe backup init -replace -key-file goes back to it", name)
@@ -288,6 +300,10 @@ func (h *Handlers) planRestore(q *restoreRequest, plan *backup.RestorePlan) (fsm
 	plan.Volume = new(v.MovedTo(n))
 	plan.Restore = backup.Restore{ID: proposal.RandomID(), Phase: backup.Waiting, Source: source.ID, Point: point}
 	q.addLog(plan)
+	if plan.Restore.Point.Local && n.ID != q.live.NodeID {
+		return nil, conflict("the copy of volume %q of %s is only on node %s: restore it there with -node, and then use steppe volume move",
+			source.Name, day(point.At), q.live.NodeName)
+	}
 	return &fsm.BeginRestore{Volume: v, NodeID: n.ID, Restore: plan.Restore}, nil
 }
 

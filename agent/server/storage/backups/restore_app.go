@@ -15,7 +15,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
-	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // appRestore is a request to restore an app, together with the volumes that it resolves to.
@@ -115,7 +114,7 @@ func (a *appRestore) findData() error {
 
 // nameOf returns the database whose data a volume has, or else the volume's name.
 func (a *appRestore) nameOf(volume string) string {
-	if job := a.snap.Job(a.namespace, strings.TrimSuffix(volume, apps.DataSuffix)); job != nil && verdict.IsDatabase(job) {
+	if job := databaseOf(a.snap, a.namespace, volume); job != nil {
 		return job.ID
 	}
 	return volume

@@ -141,7 +141,7 @@ func (j *jobRestore) findWrittenBy(jobs ...*model.Job) error {
 		}
 	}
 	for _, text := range wanted {
-		q := &restoreRequest{who: j.who, snap: j.snap, namespace: j.namespace}
+		q := &restoreRequest{who: j.who, snap: j.snap, namespace: j.namespace, withLocal: true}
 		q.Volume, q.PointID, q.At = text, j.PointID, j.At
 		if err := q.find(); err != nil {
 			return err
@@ -214,7 +214,7 @@ func (j *jobRestore) chooseRun() {
 	for _, q := range j.volumes {
 		for _, v := range q.sources {
 			for _, p := range v.Points {
-				if p.ID == j.PointID || j.PointID == "" && backup.IsListedAs(p.At, j.At) {
+				if p.ID == j.PointID || p.Local && p.RunID == j.PointID || j.PointID == "" && backup.IsListedAs(p.At, j.At) {
 					runID = max(runID, p.RunID)
 				}
 			}

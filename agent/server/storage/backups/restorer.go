@@ -261,8 +261,10 @@ func (r *restorer) restore(ctx context.Context, c *backup.Config, targets []*tar
 	for _, parts := range inUse {
 		join(parts)
 	}
-	if op.site, err = r.openToRead(ctx, c); err != nil {
-		return err
+	if slices.ContainsFunc(op.parts, func(p *part) bool { return p.repository != "" }) {
+		if op.site, err = r.openToRead(ctx, c); err != nil {
+			return err
+		}
 	}
 	for _, t := range seq.Select(targets, func(t *target) bool { return t.row.Restore.Until != 0 }) {
 		t.logID, t.start.Log = t.row.Restore.Point.Base.LogID, logRequest(r.cfg.Store.Snapshot(), op.site, t.row.Restore)
@@ -288,7 +290,11 @@ func (r *restorer) prepare(ctx context.Context, c *backup.Config, t *target) err
 		return model.Errorf(model.CodeUnavailable, "its node %s does not answer", v.NodeName)
 	}
 	t.start = &msg.CopyStart{Op: msg.CopyRestore, Volume: withPresentPath(snap, *v), BackupID: restore.Point.ID}
-	t.repository = engine.VolumeRepository(restore.Source)
+	if restore.Point.Local {
+		t.start.Op, t.start.Source = msg.CopyLocalRestore, restore.Source
+	} else {
+		t.repository = engine.VolumeRepository(restore.Source)
+	}
 	// A path that was empty and then got files from a backup is not on storage that the original uses.
 	t.start.Disposable = restore.EarlierNodeID == v.NodeID && (v.Managed() || restore.Earlier.Size > 0)
 	_, ofRun := engine.TimeOf(restore.ID) // a restore that an operator has asked for has a random ID

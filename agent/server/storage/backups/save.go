@@ -97,7 +97,8 @@ func owed(snap *state.Snapshot, v *model.HostVolume) bool {
 func awaiting(snap *state.Snapshot) iter.Seq[*apps.Record] {
 	c := snap.BackupConfig()
 	return seq.Filter(snap.ActiveReleases(), func(r *apps.Record) bool {
-		return c != nil && r.Status == apps.BackingUp && r.CreateTime > c.Saving.Started
+		isCovered := func(id string) bool { return snap.Volume(id) != nil && c.Covers(snap.Volume(id)) }
+		return c != nil && r.Status == apps.BackingUp && r.CreateTime > c.Saving.Started && seq.Any(maps.Keys(r.Work.Volumes), isCovered)
 	})
 }
 

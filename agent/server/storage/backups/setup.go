@@ -80,11 +80,13 @@ func mayReplace(snap *state.Snapshot, in *backup.Setup) error {
 	switch {
 	case snap.SchedulerConfig().RestoreHold:
 		return onHold(snap)
-	case now == nil:
-		return nil
-	case !in.Replace:
+	case now != nil && !in.Replace:
 		return conflict("backups go to %s already. To change the schedule or the credentials, use steppe backup set. To give that address up, add -replace",
 			now.Destination)
+	case seq.Any(snap.BackupVolumes(), func(v *backup.Volume) bool { return v.Restore.Pending() && v.Restore.Point.Local }):
+		return conflict("a volume is being restored from a local copy: wait for that, which steppe backup status shows")
+	case now == nil:
+		return nil
 	case seq.Any(snap.BackupVolumes(), func(v *backup.Volume) bool { return v.Restore.Pending() }):
 		return conflict("volumes are still to be restored from %s: see steppe backup status", now.Destination)
 	}

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -105,7 +106,7 @@ func (h *Handlers) standbyWarnings(snap *state.Snapshot) (out []string) {
 
 // opensAsIs reports whether the operator has agreed that a volume starts with the earlier backup that a node has.
 func opensAsIs(snap *state.Snapshot, row *backup.Volume) bool {
-	r := snap.BackupConfig().Recovery
+	r := cmp.Or(snap.BackupConfig(), &backup.Config{}).Recovery
 	return r != nil && r.Following != nil && r.Following.AsIs && row.Restore.Phase != backup.Missing && snap.Node(row.Restore.EarlierNodeID) != nil
 }
 

@@ -38,6 +38,9 @@ func (h *Handlers) view(snap *state.Snapshot, v backup.Volume) *backup.Volume {
 	if now != nil {
 		v.NodeName = now.NodeName
 	}
+	if now == nil || v.LocalOf(now).Tried == 0 {
+		v.Local = nil
+	}
 	if i := slices.IndexFunc(v.Warnings, postgres.LacksData); i >= 0 {
 		v.Unsaved = v.Warnings[i]
 	}
@@ -107,6 +110,10 @@ func (h *Handlers) status(ctx context.Context, _ *msg.StatusRequest) (*msg.Backu
 		}
 		shown := h.view(snap, *v)
 		shown.Points, shown.Problem = shown.Points[:min(len(shown.Points), 1)], cmp.Or(shown.Problem, absent)
+		if shown.Local != nil {
+			shown.Local = new(*shown.Local)
+			shown.Local.Points = shown.Local.Points[:min(len(shown.Local.Points), 1)]
+		}
 		out.Volumes = append(out.Volumes, shown)
 	}
 	slices.SortFunc(out.Volumes, byName)

@@ -136,8 +136,17 @@ func (w *world) copy(ctx context.Context, stream *rpc.Stream[msg.CopyMessage, ms
 		}
 	}
 	conn, dir := msg.NewCopyConn(stream), filepath.Dir(w.file(&start.Volume))
-	repository := engine.NewRepository(engine.Remote(conn), must(engine.KeyFrom(start.Key)))
-	result := &msg.CopyResult{}
+	local, result := engine.Local{Dir: filepath.Join(w.dir, start.NodeID, "local"), Limit: 1 << 20}, &msg.CopyResult{}
+	var repository *engine.Repository
+	switch start.Op {
+	case msg.CopyLocalPrune:
+		result.Kept = must(local.Prune(ctx, start.Volume.ID, start.Keep, start.Resume))
+		return conn.Send(&msg.CopyMessage{Result: result})
+	case msg.CopyLocalBackup:
+		repository = must(local.Open(ctx, start.Volume.ID))
+	default:
+		repository = engine.NewRepository(engine.Remote(conn), must(engine.KeyFrom(start.Key)))
+	}
 	if start.Op == msg.CopyRestore {
 		draft := filepath.Join(w.t.TempDir(), "draft")
 		if err := repository.Restore(ctx, start.BackupID, draft, nil); err != nil {

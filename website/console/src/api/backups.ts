@@ -84,6 +84,8 @@ export interface Point {
   Files: number;
   Size: number;
   Stored: number;
+  /** Local is set for a copy on the volume's own machine. */
+  Local?: boolean;
 }
 
 export interface Restore {
@@ -104,12 +106,19 @@ export interface SavedVolume {
   Name: string;
   NodeName: string;
   Points?: Point[];
+  /** Local has the copies on the volume's own machine, which count as no backups. */
+  Local?: { Points?: Point[]; Problem?: string };
   Problem?: string;
   Warnings?: string[];
   Damage?: string;
   Restore?: Restore;
   Deleted?: boolean;
   Progress?: { Doing: string; Done: number; Size: number };
+}
+
+/** restorable returns a volume's backups and local copies, the newest first. */
+export function restorable({ Points = [], Local }: SavedVolume): Point[] {
+  return [...Points, ...(Local?.Points ?? [])].sort((a, b) => b.At - a.At);
 }
 
 export interface RestorePlan {

@@ -2,7 +2,7 @@
 <script lang="ts">
   import { History } from 'lucide';
   import { appURL, type App } from '../../api/apps';
-  import type { AppRestorePlan, SavedVolume } from '../../api/backups';
+  import { restorable, type AppRestorePlan, type SavedVolume } from '../../api/backups';
   import { put, url } from '../../api/client';
   import { dryRun } from '../../lib/dryrun';
   import { bytes, readable, sentence } from '../../lib/format';
@@ -26,7 +26,7 @@
   const parts = $derived([...new Map(volumes.map((name) => [sourceOf(name), name])).values()]);
   const backups = $derived.by(() => {
     const own = (saved.data ?? []).filter(({ Name }) => parts.some((name) => sourceOf(name) === sourceOf(Name)));
-    const points = own.flatMap(({ Points = [] }) => Points).filter(({ RunID }) => RunID);
+    const points = own.flatMap(restorable).filter(({ RunID }) => RunID);
     return [...new Map(points.map((point) => [point.RunID, point])).values()].sort((a, b) => b.At - a.At);
   });
 

@@ -28,6 +28,9 @@
 {#if detail}
   <Notice {tone} title={sentence(word)} actions={isStuck && host && mayReplaceData(host) ? open : undefined}>{detail}</Notice>
 {/if}
+{#if saved.Local?.Problem}
+  <Notice tone="warn" title="Its last copy on its own machine has failed">{sentence(saved.Local.Problem)}</Notice>
+{/if}
 {#if host?.BackupProblem && ![saved.Problem, saved.Damage].includes(host.BackupProblem)}
   <Notice tone="warn">{sentence(host.BackupProblem)}</Notice>
 {/if}

@@ -1,7 +1,7 @@
 <!-- @component The backups of a host volume, which may have been deleted. -->
 <script lang="ts">
   import { Archive } from 'lucide';
-  import type { Point, SavedVolume } from '../../api/backups';
+  import { restorable, type Point, type SavedVolume } from '../../api/backups';
   import { put, url } from '../../api/client';
   import type { HostVolume } from '../../api/volumes';
   import { whole } from '../../lib/format';
@@ -54,10 +54,14 @@
   {/snippet}
   <Table
     label="Backups of the volume"
-    rows={saved.Points ?? []}
+    rows={restorable(saved)}
     key={(point) => point.ID}
     columns={[
-      { title: 'Time', value: (point) => point.At, text: (point) => stamp(point.At) },
+      {
+        title: 'Time',
+        value: (point) => point.At,
+        text: (point) => stamp(point.At) + (point.Local ? ', only on its own machine' : ''),
+      },
       { title: 'Age', value: (point) => -point.At, cell: age, width: 130, wide: true },
       { title: 'Files', value: (point) => point.Files, text: (point) => whole(point.Files), width: 100, right: true, wide: true },
       {
