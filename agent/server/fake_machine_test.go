@@ -55,6 +55,9 @@ type fakeMachine struct {
 	bootTime    time.Duration
 
 	ignoresCatalog bool
+	// Its processes have anonymous volumes at these paths, and data in their layers.
+	anonymous []string
+	data      []apps.Data
 }
 
 // fakeProcess is one start of an allocation's task.
@@ -184,7 +187,11 @@ func (m *fakeMachine) follow(a *model.Allocation) *model.AllocUpdate {
 		return nil
 	}
 	p.alloc, p.reported = a, news
-	return p.report()
+	update := p.report()
+	for _, task := range update.TaskStates {
+		task.AnonymousVolumes = m.anonymous
+	}
+	return update
 }
 
 // stop ends an allocation's process in good order.
@@ -254,6 +261,14 @@ func (m *fakeMachine) handlers() *rpc.Server {
 	rpc.HandleStream(srv, msg.ClientCopy, m.copy)
 	rpc.HandleStream(srv, msg.ClientBackupDir, unlessFrozen(m, backups.ServeDirectory))
 	answer(s, srv, msg.ClientPullAhead, func(_ *msg.PullAheadRequest, out *msg.PullAheadResponse) { out.Error = m.pullError })
+	answer(s, srv, msg.ClientWritten, func(_ *msg.LayersRequest, out *apps.Written) {
+		for id, p := range m.processes {
+			job := p.alloc.Job
+			out.Layers = append(out.Layers, &apps.Layer{
+				JobID: job.ID, JobIndex: job.CreateIndex, AllocID: id, Task: apps.Units(job)[0].Task.Name, Data: m.data,
+			})
+		}
+	})
 	answer(s, srv, msg.ClientStats, func(_ *msg.NodeStatsRequest, out *msg.HostStatsResponse) { out.Stats = &msg.HostStats{} })
 	answer(s, srv, msg.ClientAllocRestart, func(r *msg.AllocRestartRequest, _ *msg.WriteMeta) {
 		m.restarts[r.AllocID]++
