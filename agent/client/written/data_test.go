@@ -47,14 +47,22 @@ func TestWhatCountsAsData(t *testing.T) {
 			"/rails/storage/.keep /rails/db/schema.rb", "+/rails/storage/production.sqlite3 /rails/storage/ab/cd/abcdef /rails/log/production.log",
 			"/rails/storage folder",
 		},
-		"SQLite beside migrations": {"/app/db/migrate/1.rb /app/prisma/schema.prisma", "+/app/db/app.db +/app/prisma/dev.db", "/app/db/app.db sqlite, /app/prisma/dev.db sqlite"},
+		"SQLite beside migrations": {
+			"/app/db/migrate/1.rb /app/prisma/schema.prisma", "+/app/db/app.db +/app/prisma/dev.db", "/app/db/app.db sqlite, /app/prisma/dev.db sqlite",
+		},
 		"Laravel without uploads": {
 			"/app/storage/.gitignore", "/app/storage/logs/laravel.log /app/storage/framework/sessions/abc /app/storage/framework/views/1.php", "",
 		},
-		"a build at the start":      {"/app/index.js", "/app/dist/main.js /app/build/static/media/logo.png /app/.next/server/page.html", ""},
-		"uploads in a build":        {"/app/index.js", "/app/dist/main.js /app/dist/uploads/cat.png +/app/.tmp/data.db", "/app/.tmp/data.db sqlite, /app/dist/uploads folder"},
-		"logs, caches and settings": {"/app/index.js", "/app/out.log.1 /app/cache/1.png +/app/cache.db /app/env.js /etc/app/app.conf /app/run/state.json /app/starts", ""},
-		"the state of tools":        {"/usr/bin/caddy", "/data/caddy/instance.uuid /config/caddy/autosave.json +/root/.pki/nssdb/cert9.db /root/.foo/notes.txt", ""},
+		"a build at the start": {"/app/index.js", "/app/dist/main.js /app/build/static/media/logo.png /app/.next/server/page.html", ""},
+		"uploads in a build": {
+			"/app/index.js", "/app/dist/main.js /app/dist/uploads/cat.png +/app/.tmp/data.db", "/app/.tmp/data.db sqlite, /app/dist/uploads folder",
+		},
+		"logs, caches and settings": {
+			"/app/index.js", "/app/out.log.1 /app/cache/1.png +/app/cache.db /app/env.js /etc/app/app.conf /app/run/state.json /app/starts", "",
+		},
+		"the state of tools": {
+			"/usr/bin/caddy", "/data/caddy/instance.uuid /config/caddy/autosave.json +/root/.pki/nssdb/cert9.db /root/.foo/notes.txt", "",
+		},
 		"a folder of its own":       {"/app/index.js", "/app/notes/2027/1.md", "/app/notes folder"},
 		"a sample upload":           {"/app/uploads/sample.png", "/app/uploads/cat", "/app/uploads folder"},
 		"another database":          {"/app/index.js", "/data/dump.rdb /app/data/todos.json", "/app/data exclusive, /data exclusive"},

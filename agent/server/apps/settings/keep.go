@@ -123,7 +123,8 @@ func (d *draft) errUnkept(u apps.Unit, data []apps.Data, why string) error {
 		keep = "To keep them, move them to a directory of their own, have the app use that, and mount a volume there"
 	}
 	paths := seq.Map(data, func(each apps.Data) string { return each.Path })
-	return conflict("nothing was changed, because %s has uploads or a database in %s, outside of any volume, and %s.\n%s\nIf they may end with each instance: %s",
+	return conflict("nothing was changed, because %s has uploads or a database in %s, outside of any volume, and %s.\n"+
+		"%s\nIf they may end with each instance: %s",
 		target, strings.Join(paths, ", "), why, keep, command("-disposable"))
 }
 

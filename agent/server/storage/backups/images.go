@@ -184,12 +184,14 @@ type anonymousVolume struct{ namespace, task, path string }
 // anonymousVolumes returns those of all running instances, sorted and without repetitions.
 func anonymousVolumes(snap *state.Snapshot) []anonymousVolume {
 	found := map[string]anonymousVolume{}
-	for a := range seq.Filter(snap.Allocs(state.Range{}), (*model.Allocation).HasAnonymousVolumes) {
+	for a := range snap.Allocs(state.Range{}) {
+		if a.Terminal() {
+			continue
+		}
 		for name, t := range a.TaskStates {
 			for _, path := range t.AnonymousVolumes {
-				if v := (anonymousVolume{a.Namespace, a.JobID + "." + name, path}); !a.Terminal() {
-					found[fmt.Sprint(v)] = v
-				}
+				v := anonymousVolume{a.Namespace, a.JobID + "." + name, path}
+				found[fmt.Sprint(v)] = v
 			}
 		}
 	}
