@@ -125,6 +125,7 @@ func TestAStoppedProcessFollowsItsApp(t *testing.T) { bubble(t, testAStoppedProc
 
 func testAStoppedProcessFollowsItsApp(t *testing.T) {
 	s := newShop(t, 2)
+	s.answerForContainers()
 	main, mail := web("a"), worker("mail", "a")
 	for process, job := range map[string]*model.Job{"web": main, "mail": mail} {
 		task := job.TaskGroups[0].Tasks[0]

@@ -1,9 +1,13 @@
 package server_test
 
 import (
+	"context"
 	"fmt"
+	"log/slog"
+	"sync"
 	"testing"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -86,5 +90,16 @@ func TestAReleaseKeepsDataOrStops(t *testing.T) {
 	withVisitors(t, "uploads among the code", webFile("a", 1), func(v *visited) {
 		v.everywhere(has(apps.Data{Path: "/app", Kind: apps.DataAmongCode}))
 		v.says(fmt.Sprint(v.change(apps.Change{Env: map[string]string{"MODE": "new"}})), "move them to a directory of their own")
+	})
+}
+
+// answerForContainers has the shop's node say that its containers have written nothing.
+func (s *shop) answerForContainers() {
+	node := rpc.NewServer(rpc.Config{Logger: slog.New(slog.DiscardHandler)})
+	rpc.Handle(node, msg.ClientWritten, func(context.Context, *msg.LayersRequest) (*apps.Written, error) { return &apps.Written{}, nil })
+	var serving sync.WaitGroup
+	s.t.Cleanup(serving.Wait)
+	serving.Go(func() {
+		_ = rpc.ServeTunnel(s.t.Context(), s.call, rpc.NodeHello{NodeID: s.node.ID, Secret: s.node.SecretID}, node) // it ends with the test
 	})
 }

@@ -3,6 +3,7 @@ package faults
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -100,6 +101,18 @@ func (y *year) drain(*app) {
 	y.deleteSite()
 	y.switchOff(spare)
 	y.eventually("node", "lost", "-yes", spare.Name)
+}
+
+// moveAnonymousVolume has an instance take its data to another machine.
+func (y *year) moveAnonymousVolume(*app) {
+	file, image := y.render("scratch.hcl", 1), filepath.Join(y.dir, "scratch.tar")
+	y.must(WriteImage(image, "localhost/scratch:1", buildProgram(y.t, sharedGuest), "/data"))
+	y.cli("image", "load", image)
+	y.cli("job", "run", "-var", "node="+y.nodes[0].Name, file)
+	y.cli("exec", "scratch", "guest", "write", "/data/order", "4711")
+	y.cli("job", "run", "-var", "node="+y.nodes[1].Name, file)
+	y.prints(true, "exec scratch guest read /data/order", "4711")
+	y.cli("job", "delete", "-yes", "scratch")
 }
 
 // upgrade installs another build of the binary under test.

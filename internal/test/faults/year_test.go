@@ -24,6 +24,7 @@ var weekly = []event{
 	{"restore", (*year).restoreJob},
 	{"broken-site", (*year).breakSite},
 	{"vanished-volume", (*year).removeVolume},
+	{"anonymous-volume", (*year).moveAnonymousVolume},
 	{"asynchronous-commits", (*year).commitAsynchronously},
 	{"unshipped-log", (*year).refuseLog},
 	{"damaged-backup", (*year).damageBackup},
