@@ -91,7 +91,8 @@ func (p *planner) volumeMounts() ([]*configs.Mount, error) {
 		if m.Seed {
 			p.spec.Image.Volumes[m.TaskPath] = m.HostPath
 		}
-		if file, isFile := footprint.KeptPath(m.TaskPath); isFile {
+		// The launcher may put the image's file there, so this is only for a volume that the task could fill itself.
+		if file, isFile := footprint.KeptPath(m.TaskPath); isFile && m.Seed && !m.ReadOnly {
 			p.spec.Image.Links = append(p.spec.Image.Links, entry.Link{Path: file, MountPoint: m.TaskPath, Dir: m.HostPath})
 		}
 		if m.PropagationMode == "bidirectional" {

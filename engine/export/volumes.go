@@ -14,6 +14,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
 // volumeLoader is the Dockerfile of the service that fills a volume. Its mark makes it repeat a start that was interrupted.
@@ -34,6 +35,9 @@ func (s *service) addVolumes(ctx context.Context) error {
 	var mounts []mount
 	for _, m := range s.Task.VolumeMounts {
 		mounts = append(mounts, mount{VolumeRequest: s.Group.Volumes[m.Volume], target: m.Destination, readOnly: m.ReadOnly})
+		if file, isFile := footprint.KeptPath(m.Destination); isFile {
+			s.leave("the link from %s into the volume at %s: have %s open the file there", file, m.Destination, s.name)
+		}
 	}
 	for _, item := range s.list("volume_path") {
 		block, _ := item.(fields)

@@ -2,6 +2,7 @@ package images
 
 import (
 	"cmp"
+	"fmt"
 	"path"
 	"strings"
 
@@ -35,6 +36,9 @@ func Mounts(t *model.Task) map[string]Mount {
 		text := func(key string) string { return strings.Join(seq.Flatten[string](block[key]), "") }
 		isAnonymous := text("type") != "tmpfs" && text("source") == "" && text("volume") == ""
 		add(cmp.Or(text("target"), text("destination")), Mount{Source: text("source"), Anonymous: isAnonymous})
+	}
+	for _, block := range seq.Flatten[map[string]any](t.Config["scratch"]) {
+		add(fmt.Sprint(block["destination"]), Mount{})
 	}
 	for _, m := range t.VolumeMounts {
 		add(m.Destination, Mount{})

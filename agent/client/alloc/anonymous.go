@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/client/allocdir"
+	"github.com/steppe-project/steppe/agent/client/volume"
 	"github.com/steppe-project/steppe/agent/client/written"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/drivers/shim/settings"
@@ -144,7 +145,7 @@ func (r *Runner) declaredVolumes(ctx context.Context, driverName, digest string)
 }
 
 // emptyVolumes returns, by path in the container, the directories that may get a predecessor's data: the anonymous volumes, and the
-// host volumes without files. That leaves out the shared ones, which get the files of all instances.
+// host volumes that Steppe has made, and that have no files. It leaves out the shared ones, which get those of all instances.
 func (p *startPlan) emptyVolumes(shared []string) map[string]string {
 	dirs := map[string]string{}
 	c := p.r.containerOf(p.task.Name)
@@ -161,16 +162,12 @@ func (p *startPlan) emptyVolumes(shared []string) map[string]string {
 		if m == nil || m.ReadOnly || slices.Contains(shared, path) {
 			continue
 		}
-		isHostVolume := slices.ContainsFunc(p.assigned.alloc.Volumes, func(c *model.VolumeClaim) bool { return writesTo(c, m.HostPath) })
-		if isHostVolume && (isEmpty(m.HostPath) || durable.Exists(p.fillingMark())) {
+		isOurs := slices.ContainsFunc(p.assigned.alloc.Volumes, func(c *model.VolumeClaim) bool { return c.HostPath == m.HostPath && volume.IsOurs(c) })
+		if isOurs && (isEmpty(m.HostPath) || durable.Exists(p.fillingMark())) {
 			dirs[path] = m.HostPath
 		}
 	}
 	return dirs
-}
-
-func writesTo(c *model.VolumeClaim, dir string) bool {
-	return !c.IsCSI() && !c.ReadOnly && c.HostPath == dir
 }
 
 // fillingMark exists while files are being added to a volume, so that a restarted agent does not take a part of them for all.

@@ -197,7 +197,8 @@ func (p *startPlan) say(words string) {
 func (w *writtenFiles) Follow(in *instance) {
 	w.findVolumes(in)
 	if !w.t.hasData && resumesLayer(buildOf(w.r.Assigned()), w.t.task) {
-		w.r.wg.Go(func() { w.awaitData(in) })
+		t := w.t.task
+		w.r.wg.Go(func() { w.awaitData(t, in) })
 	}
 }
 
@@ -210,8 +211,7 @@ const (
 
 // awaitData reports it once a container has uploads or a database in its layer. From then on, a restart or a move does not start a
 // second instance beside it, but hands the layer on.
-func (w *writtenFiles) awaitData(in *instance) {
-	t := w.t.task
+func (w *writtenFiles) awaitData(t *model.Task, in *instance) {
 	isLasting := func(d apps.Data) bool { return !apps.IsAmong(d.Path, apps.DisposablePaths(t)) }
 	for pause := firstSearch; ; {
 		select {

@@ -160,9 +160,11 @@ func (h *Attacher) Lacks(v *model.HostVolume) bool {
 
 // LacksClaimed is Lacks for the claim of an allocation. It passes over paths that Steppe has not made, whose file server may hang.
 func (h *Attacher) LacksClaimed(c *model.VolumeClaim) bool {
-	return !c.IsCSI() && c.ID != "" && homeOf(c.ID, c.HostPath) != "" &&
-		h.Lacks(&model.HostVolume{ID: c.ID, HostPath: c.HostPath, SizeMB: c.SizeMB, OnFirstUse: c.Make, State: model.VolumeReady})
+	return IsOurs(c) && h.Lacks(&model.HostVolume{ID: c.ID, HostPath: c.HostPath, SizeMB: c.SizeMB, OnFirstUse: c.Make, State: model.VolumeReady})
 }
+
+// IsOurs reports whether a claim is of a host volume whose directory Steppe has made.
+func IsOurs(c *model.VolumeClaim) bool { return !c.IsCSI() && c.ID != "" && homeOf(c.ID, c.HostPath) != "" }
 
 // allowTraversal makes the parent directory of a plugin-created volume traversable, for a non-root task that uses
 // the host path.

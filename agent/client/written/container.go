@@ -83,6 +83,9 @@ func (c Container) openVolume(at string) (*os.Root, error) {
 		return nil, err
 	}
 	defer layer.Close()
+	if !isDir(layer, at) {
+		return nil, fs.ErrNotExist
+	}
 	return layer.OpenRoot("." + at)
 }
 

@@ -67,6 +67,18 @@ func TestAnAwaitedVolumeStaysWhole(t *testing.T) {
 	}
 }
 
+func TestALinkIsNeverHandedOnAsAVolume(t *testing.T) {
+	n := newNode(t)
+	c := containerWith(t, treeWith(t, "/etc/uploads/cat /srv/other"), t.TempDir())
+	must(t, os.Remove(tasks.AnonymousVolume(c.TaskDir, "/srv/db")))
+	must(t, os.Symlink("../etc", c.Upper()+"/srv/db"))
+	q := n.finish(c)
+	q.Path = "/srv/db"
+	if err := n.Move(q, filepath.Join(t.TempDir(), "volume")); err == nil || n.List(of("shop"))[0].HasVolumes() {
+		t.Errorf("the link counts as a volume: %v", err)
+	}
+}
+
 func TestASupersededVolumeExpires(t *testing.T) {
 	n := newNode(t)
 	q := n.finish(containerWith(t, t.TempDir(), layerWith(t, 1, "/rows")))

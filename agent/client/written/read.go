@@ -65,6 +65,14 @@ func (s *Store) Move(q *msg.LayersRequest, to string) error {
 		return err
 	}
 	defer s.release(e)
+	top, err := os.OpenRoot(s.filesPath(q.ID))
+	if err != nil {
+		return err
+	}
+	defer top.Close()
+	if !isDir(top, q.Path) { // a link would lead elsewhere once it is moved, and the container would get that mounted
+		return model.Errorf(model.CodeNotFound, "the files %s have no directory %.200q", q.ID, q.Path)
+	}
 	if err := durable.MkdirAll(path.Dir(to), 0o755); err != nil {
 		return err
 	}
@@ -109,4 +117,9 @@ func (s *Store) release(e *entry) {
 func isFile(root *os.Root, name string) bool {
 	info, err := root.Lstat("." + name)
 	return err == nil && info.Mode().IsRegular()
+}
+
+func isDir(root *os.Root, name string) bool {
+	info, err := root.Lstat("." + name)
+	return err == nil && info.IsDir()
 }
