@@ -84,7 +84,7 @@ func mountsOf(config *plugins.TaskConfig) *model.Task {
 	return t
 }
 
-// noteVolumes records and reports which anonymous volumes of a container outlast it. declared has its image's VOLUME paths.
+// noteVolumes records which anonymous volumes of a container outlast it. declared has its image's VOLUME paths.
 func (w *writtenFiles) noteVolumes(t *model.Task, config *plugins.TaskConfig, declared []string) error {
 	isHook := t.Lifecycle != nil && !t.Lifecycle.Sidecar
 	if isHook || t.Driver == footprint.CRI || footprint.Driver(t.Driver) != footprint.Container {
@@ -106,7 +106,6 @@ func (w *writtenFiles) noteVolumes(t *model.Task, config *plugins.TaskConfig, de
 		return err
 	}
 	w.r.setAnonymousVolumes(t.Name, c.Volumes)
-	w.r.reportAgain()
 	return nil
 }
 
@@ -122,7 +121,9 @@ func (w *writtenFiles) findVolumes(in *instance) {
 		if err == nil {
 			err = w.noteVolumes(t, config, declared)
 		}
-		if err != nil && w.r.ctx.Err() == nil {
+		if err == nil {
+			w.r.reportAgain()
+		} else if w.r.ctx.Err() == nil {
 			w.r.log.Error("cannot find a container's anonymous volumes, so an update empties them", "task", t.Name, "error", err)
 		}
 	})
@@ -202,6 +203,9 @@ func (p *startPlan) inheritVolumes(ctx context.Context, shared []string) error {
 }
 
 func (p *startPlan) inherit(ctx context.Context, l *apps.Layer, path, dir string) error {
+	if err := p.r.containerOf(p.task.Name).SyncVolumes(); err != nil {
+		return err
+	}
 	wasVolume := slices.ContainsFunc(l.Folders, func(f apps.Folder) bool { return f.Volume && f.Path == path })
 	if wasVolume && l.NodeID == p.assigned.alloc.NodeID && !durable.Exists(dir) {
 		record := p.r.recordOf(p.task.Name)

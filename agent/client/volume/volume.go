@@ -164,7 +164,9 @@ func (h *Attacher) LacksClaimed(c *model.VolumeClaim) bool {
 }
 
 // IsOurs reports whether a claim is of a host volume whose directory Steppe has made.
-func IsOurs(c *model.VolumeClaim) bool { return !c.IsCSI() && c.ID != "" && homeOf(c.ID, c.HostPath) != "" }
+func IsOurs(c *model.VolumeClaim) bool {
+	return !c.IsCSI() && c.ID != "" && homeOf(c.ID, c.HostPath) != ""
+}
 
 // allowTraversal makes the parent directory of a plugin-created volume traversable, for a non-root task that uses
 // the host path.

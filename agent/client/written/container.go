@@ -37,7 +37,16 @@ func (c Container) SaveVolumes() error {
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(filepath.Join(c.TaskDir, volumeList), data, 0o600)
+	return os.WriteFile(filepath.Join(c.TaskDir, volumeList), data, 0o600)
+}
+
+// SyncVolumes makes those paths outlast a power cut. A start waits for that only if it takes data over.
+func (c Container) SyncVolumes() error {
+	if len(c.Volumes) == 0 {
+		return nil
+	}
+	list := filepath.Join(c.TaskDir, volumeList)
+	return errors.Join(durable.Sync(list), durable.SyncDir(filepath.Dir(list)))
 }
 
 // Upper is where the container has its writable layer from its next start on.

@@ -67,8 +67,14 @@ func (h *Handlers) rehearseRelease(ctx context.Context, snap *state.Snapshot, r 
 		}
 	}
 	if len(renewed)+len(commands)+len(c.Kept) > 0 {
-		r.Jobs = withKept(withRenewals(r.Jobs, c, renewed, commands), c)
-		if write, out, err = h.compare(ctx, r, c); err != nil || out.Stale {
+		plain := withRenewals(r.Jobs, c, renewed, commands)
+		r.Jobs = withKept(plain, c)
+		write, out, err = h.compare(ctx, r, c)
+		if err != nil && len(c.Kept) > 0 && !c.MayStopForData() { // for example, its author may have no volumes
+			r.Jobs, c.Kept, notes = plain, nil, nil
+			write, out, err = h.compare(ctx, r, c)
+		}
+		if err != nil || out.Stale {
 			return write, out, c.ExplainKept(err)
 		}
 		out.Jobs, out.Notes = out.Jobs[len(out.Jobs)-sent:], append(out.Notes, notes...)
@@ -120,6 +126,7 @@ func withRenewals(sent []msg.JobRegisterRequest, c *releases.Change, renewed, co
 
 // withKept mounts the release's new volumes. A file's job is replaced by its admitted version, which has its other settings too.
 func withKept(all []msg.JobRegisterRequest, c *releases.Change) []msg.JobRegisterRequest {
+	all = slices.Clone(all)
 	for i, r := range all {
 		admitted := c.After.Job(r.Job.Namespace, r.Job.ID)
 		if admitted == nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/verdict"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -20,6 +21,12 @@ type Kept struct {
 	Job, Group, Task string
 	Volume           string
 	SizeMB           int
+}
+
+// MayStopForData reports whether the release is refused if it cannot keep its instances' data. A rollback and new values from outside
+// must not wait, and previews and forks are disposable as a whole.
+func (c *Change) MayStopForData() bool {
+	return c.Target == nil && !c.Sourced && !verdict.IsDisposable(c.Before.Namespace(c.Namespace))
 }
 
 // WithKept returns a version of a job with the volumes that the release adds to it.

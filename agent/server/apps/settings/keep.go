@@ -21,13 +21,13 @@ import (
 // maxAsked bounds the instances of one group that a release asks. They all run the same code.
 const maxAsked = 32
 
-// KeepData gives volumes to the data that a release's instances have outside of any. Where that takes a decision, it refuses the
-// release, unless that is a rollback or brings values from outside, which must not wait.
+// KeepData gives volumes to the data that a release's instances have outside of any. Where that takes a decision, it refuses a
+// release that may stop.
 func (h *Handlers) KeepData(ctx context.Context, c *releases.Change) (notes []string, err error) {
 	if h.Written == nil || fsm.RequireNewest(c.Before) != nil {
 		return nil, nil
 	}
-	mayStop := c.Target == nil && !c.Sourced
+	mayStop := c.MayStopForData()
 	asked := map[[2]string]int{}
 	ending := seq.Select(c.Ending(), func(a *model.Allocation) bool {
 		asked[[2]string{a.JobID, a.TaskGroup}]++
