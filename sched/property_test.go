@@ -379,7 +379,7 @@ func (s *story) settle() {
 	s.t.Fatalf("the evaluations never came to an end")
 }
 
-// checkUnknown verifies that an allocation only becomes unknown if its node is down and its policy asks for that.
+// checkUnknown verifies that an allocation only becomes unknown if its node is down, and it is a sysbatch run or its policy asks for that.
 // Under such a policy it only becomes lost once its time is up or it is no longer wanted.
 func (s *story) checkUnknown(plan *model.Plan) {
 	for _, st := range plan.Stops {
@@ -387,7 +387,8 @@ func (s *story) checkUnknown(plan *model.Plan) {
 		n, j := s.w.nodes[a.NodeID], s.w.jobs[plan.JobID]
 		switch {
 		case st.ClientStatus == model.ClientUnknown:
-			if n == nil || n.Status != model.NodeStatusDown || a.ServerTerminal() || !reconcile.Find(j, a.TaskGroup).DisconnectPolicy().Keeps() {
+			mayWait := j.Type == model.JobTypeSysbatch || reconcile.Find(j, a.TaskGroup).DisconnectPolicy().Keeps()
+			if n == nil || n.Status != model.NodeStatusDown || a.ServerTerminal() || !mayWait {
 				s.t.Fatalf("%s is unknown", a.Name)
 			}
 		case st.ClientStatus == model.ClientLost && !a.ServerTerminal() && j != nil && !j.Stop && n != nil:

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
-	"os"
 	"path"
 	"slices"
 	"strconv"
@@ -17,6 +16,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/envfile"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -403,7 +403,7 @@ func (c *Container) readEnv() (plain, secrets map[string]string, err error) {
 // parseEnv reads Secrets, -env-file and -e; later values win. An entry is KEY=value, or KEY to copy the value from this
 // process's environment. declared has the names of Secrets.
 func (c *Container) parseEnv() (values map[string]string, declared map[string]bool, err error) {
-	environment := types.NewMapping(os.Environ())
+	environment := types.NewMapping(confine.Environ())
 	file, err := envfile.ReadFiles(c.EnvFiles, envfile.Literal, environment)
 	if err != nil {
 		return nil, nil, model.Errorf(model.CodeInvalid, "%w", err)
