@@ -34,7 +34,7 @@ var rules = []rule{
 		deploy.mode deploy.replicas deploy.labels deploy.endpoint_mode deploy.placement deploy.resources.limits.memory deploy.resources.limits.pids
 		deploy.resources.reservations.cpus deploy.resources.reservations.memory deploy.resources.reservations.devices gpus
 		cpus cpu_quota cpu_period deploy.resources.limits.cpus
-		deploy.restart_policy.condition deploy.restart_policy.delay deploy.restart_policy.max_attempts
+		deploy.restart_policy.condition deploy.restart_policy.delay deploy.restart_policy.max_attempts deploy.restart_policy.window
 		deploy.update_config.parallelism deploy.update_config.delay deploy.update_config.monitor deploy.update_config.failure_action
 		deploy.update_config.order`, ""},
 
@@ -44,7 +44,6 @@ var rules = []rule{
 	{differs, "healthcheck.start_interval", "the node probes at its own short intervals until the first success"},
 	{differs, "deploy.rollback_config", "a rollback uses the settings of update_config"},
 	{differs, "deploy.update_config.max_failure_ratio", "the first failure halts an update"},
-	{differs, "deploy.restart_policy.window", "restarts are counted per day"},
 	{differs, "logging.options", "logs rotate as the job's logs block says"},
 	{differs, "volumes.*.bind.selinux", "nothing is relabelled: use chcon on nodes with SELinux"},
 	{differs, "external_links", "services of the namespace resolve by their own names only"},

@@ -96,6 +96,8 @@ var mappedKeys = map[string][]keyCase{
 		{"restart: unless-stopped", "restart { attempts = -1"},
 		{"restart: on-failure:3", "restart { attempts = 3"},
 		{"deploy: {restart_policy: {condition: on-failure, delay: 7s, max_attempts: 4}}", `restart { attempts = 4 delay = "7s"`},
+		{"deploy: {restart_policy: {condition: any, delay: 5s, max_attempts: 3, window: 2m}}", `restart { attempts = 3 delay = "5s" interval = "2m`},
+		{"deploy: {restart_policy: {condition: any, delay: 5s, max_attempts: 3, window: 10s}}", `restart { attempts = -1`},
 		{"restart: always\n    deploy: {restart_policy: {condition: none}}", "restart { attempts = 0 }"},
 		{"restart: always\n    deploy: {mode: replicated-job}", "a batch job restarts only after a failure"},
 	},

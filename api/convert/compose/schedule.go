@@ -171,11 +171,14 @@ func (s *service) onSuccess() string {
 	return "" // it has no restarts anyway
 }
 
+// shortestWindow is the least interval that a restart block may have.
+const shortestWindow = 5 * time.Second
+
 // restart writes the restart policy into a group or task, and returns its attempts.
 func (s *service) restart(into *convert.Block) int {
 	field := "restart"
 	delay := 2 * time.Second
-	attempts := model.UnlimitedAttempts
+	attempts, interval := model.UnlimitedAttempts, 24*time.Hour
 	policy := s.restartCondition()
 	if n, err := strconv.ParseUint(strings.TrimPrefix(policy, "on-failure:"), 10, 16); err == nil {
 		policy = "on-failure"
@@ -186,6 +189,12 @@ func (s *service) restart(into *convert.Block) int {
 		delay = duration(r.Delay, delay)
 		if r.MaxAttempts != nil {
 			attempts = cmp.Or(int(min(*r.MaxAttempts, 1<<16)), attempts)
+		}
+		if window := duration(r.Window, 0); window > 0 { // as under Swarm, only the attempts within it count
+			interval = max(window, shortestWindow)
+			if time.Duration(attempts)*delay > window {
+				attempts = model.UnlimitedAttempts
+			}
 		}
 	}
 	switch s.oneOf(field, policy, "always", "unless-stopped", "on-failure", "no", "any", "none") {
@@ -213,7 +222,7 @@ func (s *service) restart(into *convert.Block) int {
 	if attempts < 0 {
 		b.Set("mode", model.RestartModeDelay)
 	} else if attempts > 0 {
-		b.Set("interval", max(24*time.Hour, time.Duration(attempts)*delay))
+		b.Set("interval", max(interval, time.Duration(attempts)*delay))
 	}
 	return attempts
 }
