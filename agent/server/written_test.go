@@ -89,7 +89,7 @@ func TestAReleaseKeepsDataOrStops(t *testing.T) {
 	})
 	withVisitors(t, "uploads among the code", webFile("a", 1), func(v *visited) {
 		v.everywhere(has(apps.Data{Path: "/app", Kind: apps.DataAmongCode}))
-		v.says(fmt.Sprint(v.change(apps.Change{Env: map[string]string{"MODE": "new"}})), "move them to a directory of their own")
+		v.says(fmt.Sprint(v.change(apps.Change{Env: map[string]string{"MODE": "new"}})), "move them to a directory of their own with steppe exec")
 	})
 }
 
@@ -101,5 +101,32 @@ func (s *shop) answerForContainers() {
 	s.t.Cleanup(serving.Wait)
 	serving.Go(func() {
 		_ = rpc.ServeTunnel(s.t.Context(), s.call, rpc.NodeHello{NodeID: s.node.ID, Secret: s.node.SecretID}, node) // it ends with the test
+	})
+}
+
+func TestAJobWithAnAnonymousVolumeIsNotRenamed(t *testing.T) {
+	withVisitors(t, "by pruning", webFile("a", 1), func(v *visited) {
+		v.everywhere(func(m *fakeMachine) { m.anonymous = []string{"/data"} })
+		v.deploy(webFile("b", 1), model.DeploymentSuccessful)
+		renamed := webFile("b", 1)
+		renamed.ID, renamed.Name = "site", "site"
+		_, err := msg.ObjectsWrite.Call(v.ctx, v.call, &msg.ObjectsWriteRequest{
+			Jobs: []msg.JobRegisterRequest{{Job: renamed}}, Purge: []msg.JobDeregisterRequest{{JobID: "web", Purge: true}},
+		})
+		v.says(fmt.Sprint(err), "job site would start without the data that job web has in no named volume")
+	})
+}
+
+func TestAHandoverEndsWhenTheOldInstanceTurnsOutToHaveData(t *testing.T) {
+	withVisitors(t, "in a restart", webFile("a", 1), func(v *visited) {
+		old := v.live()[0]
+		plan := ask(v.site, msg.JobRestart, &msg.RestartRequest{Name: "web"}).Plan
+		v.until("the successor is placed", func() bool { return len(v.live()) == 2 })
+		v.everywhere(func(m *fakeMachine) { m.anonymous = []string{"/"} })
+		v.locked(func() { v.machines[old.NodeName].processes[old.ID].reported = "" })
+		v.until("the restart ends", func() bool { return !v.state().Operation(plan.Operation.ID).Status.Active() })
+		if op := v.state().Operation(plan.Operation.ID); op.Status != operation.Done || !v.state().Alloc(old.ID).Terminal() {
+			v.fail("the restart is %s, and the old instance is to %s", op.Status, v.state().Alloc(old.ID).DesiredStatus)
+		}
 	})
 }

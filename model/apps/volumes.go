@@ -63,7 +63,7 @@ const keptLabel = "kept"
 // Keep is Mount for the data of this service alone, which nobody has asked for.
 func (u Unit) Keep(data Data, volume string, sizeMB int) {
 	r := newRequest(VolumeName(keptLabel, data.Path), volume, sizeMB)
-	if data.Kind == DataExclusive {
+	if data.Kind == DataExclusive || data.Kind == DataFile {
 		r.AccessMode = model.AccessSingleWriter
 	}
 	s := u.Mark(KindVolume, data.MountPoint())
@@ -74,7 +74,12 @@ func (u Unit) Keep(data Data, volume string, sizeMB int) {
 // Keeps reports whether Keep has given the unit a volume for a path.
 func (u Unit) Keeps(name string) bool {
 	r := cmp.Or(u.VolumeAt(name), u.VolumeAt(footprint.KeptFiles+name))
-	return r != nil && strings.HasPrefix(r.Name, keptLabel)
+	return r != nil && IsKeptLabel(r.Name)
+}
+
+// IsKeptLabel reports whether Keep has made the volume block with a label.
+func IsKeptLabel(label string) bool {
+	return strings.HasPrefix(label, keptLabel+".") || strings.HasPrefix(label, keptLabel+"-")
 }
 
 func newRequest(label, volume string, sizeMB int) *model.VolumeRequest {

@@ -54,6 +54,8 @@ type Layer struct {
 	Folders []Folder
 	// Data has the uploads and databases among the files, other than those in anonymous volumes.
 	Data []Data `json:",omitempty"`
+	// OnlyData is set for a starting task that is to take nothing else, because its job has changed.
+	OnlyData bool `json:",omitempty"`
 	// Taken has the paths whose files have moved into a volume. It has "/" if all are back in a container.
 	Taken []string `json:",omitempty"`
 	// TakeTime is when files were last taken. Left names some that stayed behind, because another file had their name.
@@ -93,15 +95,16 @@ const (
 	DataFolder DataKind = "folder"
 	// DataExclusive can be a volume, but has a database that only one process may open.
 	DataExclusive DataKind = "exclusive"
-	// DataSQLite is a file beside the code. See footprint.KeptFiles.
+	// DataSQLite and DataFile are files beside the code: see footprint.KeptFiles. Only one process may open the latter.
 	DataSQLite DataKind = "sqlite"
+	DataFile   DataKind = "file"
 	// DataAmongCode is a folder in which a volume would hide files of the image.
 	DataAmongCode DataKind = "among-code"
 )
 
 // MountPoint returns where a container has the volume for the data.
 func (d Data) MountPoint() string {
-	if d.Kind == DataSQLite {
+	if d.Kind == DataSQLite || d.Kind == DataFile {
 		return footprint.KeptFiles + d.Path
 	}
 	return d.Path
@@ -127,6 +130,11 @@ func DisposablePaths(t *model.Task) (paths []string) {
 		}
 	}
 	return paths
+}
+
+// LastingData returns the layer's Data that a task does not call disposable.
+func (l *Layer) LastingData(t *model.Task) []Data {
+	return slices.DeleteFunc(slices.Clone(l.Data), func(d Data) bool { return IsAmong(d.Path, DisposablePaths(t)) })
 }
 
 // IsAmong reports whether a path is, or lies below, one of some others.

@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/model/verdict"
 	"github.com/steppe-project/steppe/plugins"
@@ -65,6 +66,11 @@ func (w *writtenFiles) Install(ctx context.Context, p *startPlan) error {
 	if err != nil || ran {
 		return plugins.Recoverable(err)
 	}
+	return p.takeEarlierFiles(ctx, c, resumes)
+}
+
+// takeEarlierFiles fills the volumes and the layer of a task before its first start.
+func (p *startPlan) takeEarlierFiles(ctx context.Context, c written.Container, resumes bool) error {
 	shared := apps.SharedPaths(p.assigned.job, p.assigned.group.Name, p.task.Name)
 	for _, path := range shared {
 		if err := p.fillShared(ctx, path); err != nil {
@@ -78,7 +84,13 @@ func (w *writtenFiles) Install(ctx context.Context, p *startPlan) error {
 	if p.assigned.job.Version == 0 && !replaces { // otherwise only the servers know whether the instance has files to get back
 		return nil
 	}
-	if err := p.take(ctx, c.Layer(p.stage()), replaces || apps.IsUndeleted(p.assigned.job)); err != nil {
+	target := c.Layer(p.stage())
+	for mountPoint := range images.Mounts(mountsOf(p.config)) {
+		path, _ := footprint.KeptPath(mountPoint)
+		target.Except = append(target.Except, path)
+	}
+	target.Except = append(target.Except, p.r.anonymousVolumes(p.task.Name)...)
+	if err := p.take(ctx, target, replaces || apps.IsUndeleted(p.assigned.job)); err != nil {
 		return plugins.Recoverable(fmt.Errorf("bring back the instance's earlier files: %w", err))
 	}
 	return nil
@@ -95,9 +107,10 @@ func (p *startPlan) fillShared(ctx context.Context, mountPoint string) error {
 	if i < 0 {
 		return nil
 	}
-	path, _ := footprint.KeptPath(mountPoint)
+	path, isFile := footprint.KeptPath(mountPoint)
 	target, done := p.volumeTarget(path, p.config.Mounts[i].HostPath, true)
 	defer done()
+	target.IsLinked = isFile && apps.Unit{Job: p.assigned.job, Group: p.assigned.group, Task: p.task}.Keeps(path)
 	return p.take(ctx, target, isEmpty(target.Dir))
 }
 
@@ -127,7 +140,9 @@ func (p *startPlan) take(ctx context.Context, target written.Target, patient boo
 		if err != nil {
 			return err
 		}
-		for _, l := range found.Layers {
+		for i, l := range found.Layers {
+			// If the last layer has a file for which there is a volume, the app has put that in the link's place.
+			target.Replaces = target.IsLinked && i == 0 && (l.AllocID == p.assigned.alloc.PreviousAllocation || target.IsOlderThan(l))
 			if err := p.fetch(ctx, l, target); err != nil {
 				return err
 			}
@@ -177,6 +192,10 @@ const takePause = 100 * time.Millisecond
 func (p *startPlan) fetch(ctx context.Context, l *apps.Layer, target written.Target) error {
 	p.say(fmt.Sprintf("Copying what allocation %.8s has written to %s, from node %s", l.AllocID, target.Path, l.NodeName))
 	ask := msg.WrittenRequest{AllocID: p.r.id, Task: p.task.Name, Path: target.Path, FromNode: l.NodeID, ID: l.ID}
+	ask.Except = target.Except
+	if l.OnlyData {
+		ask.Only = seq.Map(l.Data, func(d apps.Data) string { return d.Path })
+	}
 	return p.r.deps.WrittenSource.Fetch(ctx, ask, target.Store)
 }
 
@@ -212,7 +231,6 @@ const (
 // awaitData reports it once a container has uploads or a database in its layer. From then on, a restart or a move does not start a
 // second instance beside it, but hands the layer on.
 func (w *writtenFiles) awaitData(t *model.Task, in *instance) {
-	isLasting := func(d apps.Data) bool { return !apps.IsAmong(d.Path, apps.DisposablePaths(t)) }
 	for pause := firstSearch; ; {
 		select {
 		case <-w.r.ctx.Done():
@@ -222,15 +240,27 @@ func (w *writtenFiles) awaitData(t *model.Task, in *instance) {
 		case <-time.After(pause):
 		}
 		began := time.Now()
-		if slices.ContainsFunc(w.r.containerOf(t.Name).Data(), isLasting) {
-			w.r.post(event{task: -1, apply: func() {
-				w.t.hasData = true
-				w.r.report(true)
-			}})
+		if w.r.noteData(t, &apps.Layer{Data: w.r.containerOf(t.Name).Data()}) {
 			return
 		}
 		pause = max(min(pause+firstSearch, lastSearch), searchShare*time.Since(began))
 	}
+}
+
+// noteData reports it to the servers if a layer has data that passes on, and says whether it has.
+func (r *Runner) noteData(t *model.Task, l *apps.Layer) bool {
+	if len(l.LastingData(t)) == 0 || !resumesLayer(buildOf(r.Assigned()), t) {
+		return false
+	}
+	r.post(event{task: -1, apply: func() {
+		for _, run := range r.tasks {
+			if run.task.Name == t.Name && !run.hasData {
+				run.hasData = true
+				r.report(true)
+			}
+		}
+	}})
+	return true
 }
 
 // Undo implements preparer.
@@ -280,6 +310,7 @@ func (r *Runner) Layers(q *msg.LayersRequest) (layers []*apps.Layer) {
 		if tasks.WritableLayer(c.TaskDir) != "" && record.Matches(q) && apps.KeepsWritten(a.Alloc, a.Job, t) {
 			record.Stopping = a.Alloc.ServerTerminal()
 			c.Survey(&record.Layer)
+			r.noteData(t, &record.Layer)
 			layers = append(layers, &record.Layer)
 		}
 	}

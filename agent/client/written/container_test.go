@@ -113,7 +113,7 @@ func TestAVolumeWithOnlyTheImagesFilesHasNoData(t *testing.T) {
 // copyTo passes a path of a layer to a target, as to a task.
 func (n *node) copyTo(q *msg.LayersRequest, target Target) {
 	var archive bytes.Buffer
-	q.Path, q.ForTask = target.Path, true
+	q.Path, q.ForTask, q.Except = target.Path, true, target.Except
 	must(n.t, n.Read(q, &archive, func() *msg.LayersRequest {
 		_, err := target.Store(&archive)
 		must(n.t, err)
@@ -136,7 +136,9 @@ func TestALayerReturnsWithItsDeletionsAndWithoutWhatVolumesHave(t *testing.T) {
 	}
 
 	next := Container{TaskDir: t.TempDir()}
-	n.copyTo(q, next.Layer(t.TempDir()))
+	target := next.Layer(t.TempDir())
+	target.Except = []string{"/app/shop.db"}
+	n.copyTo(q, target)
 	root, err := os.OpenRoot(next.Upper())
 	must(t, err)
 	defer root.Close()

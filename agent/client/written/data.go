@@ -2,6 +2,7 @@ package written
 
 import (
 	"io/fs"
+	"net/http"
 	"os"
 	"path"
 	"slices"
@@ -17,7 +18,7 @@ import (
 // maxBuildDepth is how far into generated code the search for data goes.
 const maxBuildDepth = 2
 
-// findData returns the places in a writable layer that have uploads or a database. It goes by names, and by SQLite's header.
+// findData returns the places in a writable layer that have uploads or a database. It goes by names and first bytes.
 // Other files are no reason to tie an app to a node, or to stop its release.
 func findData(layer string, below image) (list []apps.Data) {
 	root, err := os.OpenRoot(layer)
@@ -93,8 +94,10 @@ func (s *search) enter(dir string, p place) place {
 		return place{home: dir, ofUploads: true}
 	case p.built > 0:
 		return place{built: p.built + 1}
-	case isAmong(buildDirs, base), isAmong(assetDirs, base) && s.hasWrittenCode(dir):
+	case isAmong(buildDirs, base), base == "static" && s.hasWrittenCode(dir):
 		return place{built: 1}
+	case isAmong(siteDirs, base):
+		return p
 	case p.home == "" && s.hidesNothing(dir, false) && !s.hasWrittenCode(dir):
 		return place{home: dir}
 	}
@@ -132,11 +135,10 @@ func (s *search) isFromImage(dir string) bool {
 
 // judge notes where a file is to be kept, if it is data.
 func (s *search) judge(name string, e fs.DirEntry, p place) {
-	if s.found[p.home] == apps.DataExclusive {
-		return
-	}
-	isOwnFormat := hasType(databaseTypes, name) || isAmong(databaseNames, e.Name()) || p.ofUploads && isState(name)
-	if s.found[p.home] != "" && !isOwnFormat {
+	isOneFile := hasType(databaseTypes, name) || isAmong(databaseNames, e.Name()) || isState(name)
+	isPart := hasType(databaseParts, name) || e.Name() == "PG_VERSION"
+	isDatabase := isPart || isOneFile && !(p.ofUploads && path.Ext(name) == ".csv")
+	if s.found[p.home] == apps.DataExclusive || s.found[p.home] != "" && !isDatabase {
 		return
 	}
 	info, err := e.Info()
@@ -145,15 +147,30 @@ func (s *search) judge(name string, e fs.DirEntry, p place) {
 	}
 	sqlite := isSQLite(s.root, name, info.Size())
 	switch {
-	case sqlite && p.home == "":
-		s.found[name] = apps.DataSQLite
-	case isOwnFormat && !sqlite && p.home != "":
+	case p.home != "" && isDatabase && !sqlite:
 		s.found[p.home] = apps.DataExclusive
-	case p.home != "" && (sqlite || p.hasAsUpload(name)):
+	case p.home != "" && (sqlite || p.hasAsUpload(name) || s.isMedia(name)):
 		s.found[p.home] = apps.DataFolder
-	case p.home == "" && p.built == 0 && (isOwnFormat || hasType(mediaTypes, name)):
+	case p.home != "":
+	case sqlite:
+		s.found[name] = apps.DataSQLite
+	case p.built > 0:
+	case isOneFile:
+		s.found[name] = apps.DataFile
+	case isPart || s.isMedia(name):
 		s.found[path.Dir(name)] = apps.DataAmongCode
 	}
+}
+
+// isMedia reports whether a file is a picture, a recording or a document. One whose name has no type is judged by its first bytes.
+func (s *search) isMedia(name string) bool {
+	if path.Ext(name) != "" {
+		return hasType(mediaTypes, name)
+	}
+	const sniffed = 512
+	kind := http.DetectContentType(readStart(s.root, name, sniffed))
+	class, _, _ := strings.Cut(kind, "/")
+	return kind == "application/pdf" || isAmong(" image audio video ", class)
 }
 
 // isState reports whether a file is JSON in a directory for data. Apps write such a file whole, so two of them would undo each other's changes.
@@ -163,9 +180,12 @@ func isState(name string) bool {
 
 // hasAsUpload reports whether a file in the place's home looks like one that a user has sent.
 func (p place) hasAsUpload(name string) bool {
-	if p.ofUploads || hasType(mediaTypes, name) {
+	if p.ofUploads {
 		return true
 	}
 	isOfTool := strings.Contains(name, "/.") || subpath.Below(name, "/etc")
-	return !isOfTool && path.Ext(name) != "" && !hasType(configTypes, name)
+	if path.Ext(name) == "" { // programs keep their own state in such files
+		return !isOfTool && !apps.IsAmong(name, []string{"/home", "/opt", "/root", "/usr/local", "/usr/share", "/var/lib", "/var/spool"})
+	}
+	return !isOfTool && !hasType(configTypes, name)
 }

@@ -63,13 +63,17 @@ func TestWhatCountsAsData(t *testing.T) {
 		"the state of tools": {
 			"/usr/bin/caddy", "/data/caddy/instance.uuid /config/caddy/autosave.json +/root/.pki/nssdb/cert9.db /root/.foo/notes.txt", "",
 		},
-		"a folder of its own":       {"/app/index.js", "/app/notes/2027/1.md", "/app/notes folder"},
-		"a sample upload":           {"/app/uploads/sample.png", "/app/uploads/cat", "/app/uploads folder"},
-		"another database":          {"/app/index.js", "/data/dump.rdb /app/data/todos.json", "/app/data exclusive, /data exclusive"},
-		"a committed JSON database": {"/app/data/db.json", "/app/data/db.json", "/app/data exclusive"},
-		"code in /data":             {"/data/main.py", "+/data/app.db /data/uploads/cat", "/data/app.db sqlite, /data/uploads folder"},
-		"uploads among the image's": {"/app/public/images/logo.png", "/app/public/images/cat.png", "/app/public/images among-code"},
-		"a database among the code": {"/app/index.js", "/app/db.json /app/uploads/cat", "/app among-code, /app/uploads folder"},
+		"a folder of its own":        {"/app/index.js", "/app/notes/2027/1.md", "/app/notes folder"},
+		"a sample upload":            {"/app/uploads/sample.png", "/app/uploads/cat", "/app/uploads folder"},
+		"another database":           {"/app/index.js", "/data/dump.rdb /app/data/todos.json", "/app/data exclusive, /data exclusive"},
+		"a committed JSON database":  {"/app/data/db.json", "/app/data/db.json", "/app/data exclusive"},
+		"code in /data":              {"/data/main.py", "+/data/app.db /data/uploads/cat", "/data/app.db sqlite, /data/uploads folder"},
+		"uploads among the image's":  {"/app/public/images/logo.png", "/app/public/images/cat.png", "/app/public/images among-code"},
+		"a database among the code":  {"/app/index.js", "/app/db.json /app/uploads/cat", "/app/db.json file, /app/uploads folder"},
+		"JSON beside the image's":    {"/app/data/cities.json", "/app/data/todos.json /app/users.csv", "/app/data/todos.json file, /app/users.csv file"},
+		"names without a type":       {"/app/index.js", "/app/pastes/3f9a /var/lib/tool/state", "/app/pastes folder"},
+		"uploads in a site's folder": {"/app/app.py", "/app/static/cat.png /app/public/images/cat.png", "/app/public/images folder, /app/static among-code"},
+		"generated pictures":         {"/app/index.js", "/app/public/assets/logo-abc123.png /app/public/build/a.png", ""},
 	} {
 		layers := openImage(treeWith(t, c.image))
 		found := findData(treeWith(t, c.written), layers)

@@ -32,16 +32,18 @@ const (
 	scratchDirs = " cache caches log logs session sessions coverage vendor venv site-packages deps caddy .bun .bundle .cargo .config .dotnet .gem .git " +
 		".gradle .m2 .mozilla .nuget .pki .pm2 .pnpm-store .rustup .venv .yarn "
 	// buildDirs have generated code, though some apps also put their uploads or their database there.
-	buildDirs = " dist build _build out target generated compiled staticfiles packs tmp .tmp temp .next .nuxt .output .svelte-kit .vite .astro .turbo "
-	// assetDirs are generated if the container has written code there.
-	assetDirs = " static assets "
+	buildDirs = " dist build _build out target generated compiled assets staticfiles packs tmp .tmp temp .next .nuxt .output .svelte-kit .vite .astro .turbo "
+	// siteDirs get files from later images, even if this one has none.
+	siteDirs = " static public www wwwroot web src "
 
 	codeTypes = " .js .mjs .cjs .jsx .ts .tsx .vue .svelte .css .scss .map .wasm .html .htm .php .py .rb .erb .ex .exs .beam .go .rs .java .class .jar " +
 		".dll .so .sh .sql .prisma .lua .pl "
-	configTypes   = " .json .yml .yaml .toml .ini .conf .cfg .cnf .xml .env .properties .pem .key .crt .lock .sock .tmp "
-	mediaTypes    = " .jpg .jpeg .png .gif .webp .avif .heic .pdf .mp3 .mp4 .mov .webm .wav .ogg .doc .docx .xls .xlsx .ppt .pptx .odt .ods "
-	databaseTypes = " .db .rdb .aof .duckdb .bolt .mdb .sst .ldb .ibd .wt "
-	databaseNames = " pg_version db.json database.json "
+	configTypes = " .json .yml .yaml .toml .ini .conf .cfg .cnf .xml .env .properties .pem .key .crt .lock .sock .tmp "
+	mediaTypes  = " .jpg .jpeg .png .gif .webp .avif .heic .pdf .mp3 .mp4 .mov .webm .wav .ogg .doc .docx .xls .xlsx .ppt .pptx .odt .ods "
+	// A database of these types or names is one file, and one with parts is a directory.
+	databaseTypes = " .db .rdb .aof .duckdb .bolt .mdb .csv "
+	databaseNames = " db.json database.json data.json "
+	databaseParts = " .sst .ldb .ibd .wt "
 )
 
 func isAmong(list, word string) bool {

@@ -11,13 +11,14 @@ import (
 	"github.com/steppe-project/steppe/agent/client/volume"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model"
 )
 
-// Read writes a directory of a layer as volume.Pack does, or a directory with only a SQLite file and its journals. It then calls stored,
+// Read writes a directory of a layer as volume.Pack does, or a directory with only a file and its journals. It then calls stored,
 // which waits for the receiver. If that returns a request, the files count as taken.
 func (s *Store) Read(q *msg.LayersRequest, w io.Writer, stored func() *msg.LayersRequest) error {
-	e, taken, err := s.hold(q)
+	e, err := s.hold(q)
 	if err != nil {
 		return err
 	}
@@ -29,7 +30,7 @@ func (s *Store) Read(q *msg.LayersRequest, w io.Writer, stored func() *msg.Layer
 	}
 	defer top.Close()
 	dir := path.Clean("/" + q.Path)
-	wanted := func(name string) bool { return !q.ForTask || !slices.Contains(taken, databaseOf(path.Join(dir, name))) }
+	wanted := func(name string) bool { return isChosen(q.Choice, databaseOf(path.Join(dir, name))) }
 	if isFile(top, dir) {
 		file := path.Base(dir)
 		dir, wanted = path.Dir(dir), func(name string) bool { return databaseOf(name) == file }
@@ -58,9 +59,15 @@ func (s *Store) Read(q *msg.LayersRequest, w io.Writer, stored func() *msg.Layer
 	return s.markTaken(e, q.Path, receipt.Left)
 }
 
+// isChosen reports whether a task takes a path, or something below it.
+func isChosen(c msg.Choice, name string) bool {
+	overlaps := func(dir string) bool { return subpath.Within(name, dir) || subpath.Below(dir, name) }
+	return !slices.Contains(c.Except, name) && (len(c.Only) == 0 || slices.ContainsFunc(c.Only, overlaps))
+}
+
 // Move hands an anonymous volume to a task on this node, at no cost. to must not exist.
 func (s *Store) Move(q *msg.LayersRequest, to string) error {
-	e, _, err := s.hold(q)
+	e, err := s.hold(q)
 	if err != nil {
 		return err
 	}
@@ -92,20 +99,20 @@ func (s *Store) markTaken(e *entry, dir string, left []string) error {
 	return s.save(&e.Record)
 }
 
-// hold keeps a layer from being removed, and returns its paths that are taken.
-func (s *Store) hold(q *msg.LayersRequest) (e *entry, taken []string, err error) {
+// hold keeps a layer from being removed.
+func (s *Store) hold(q *msg.LayersRequest) (*entry, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := slices.IndexFunc(s.entries, func(e *entry) bool { return e.ID == q.ID && e.Matches(q) })
 	if i < 0 {
-		return nil, nil, model.Errorf(model.CodeNotFound, "the files %.20q are not in the trash", q.ID)
+		return nil, model.Errorf(model.CodeNotFound, "the files %.20q are not in the trash", q.ID)
 	}
-	e = s.entries[i]
+	e := s.entries[i]
 	if e.Erased != "" {
-		return nil, nil, model.Errorf(model.CodeNotFound, "the files %s were erased, because %s", e.ID, e.Erased)
+		return nil, model.Errorf(model.CodeNotFound, "the files %s were erased, because %s", e.ID, e.Erased)
 	}
 	e.readers++
-	return e, e.Taken, nil
+	return e, nil
 }
 
 func (s *Store) release(e *entry) {

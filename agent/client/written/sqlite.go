@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"io"
 	"os"
+	"path/filepath"
 
 	"golang.org/x/sys/unix"
 
@@ -88,4 +90,15 @@ func readStart(root *os.Root, name string, limit int64) []byte {
 	}
 	data, _ := io.ReadAll(io.LimitReader(f, limit))
 	return data
+}
+
+// removeDatabase removes a file from a directory, with its journals.
+func removeDatabase(dir, file string) error {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if databaseOf(e.Name()) == file {
+			err = errors.Join(err, os.Remove(filepath.Join(dir, e.Name())))
+		}
+	}
+	return err
 }

@@ -30,6 +30,10 @@ type Source interface {
 // Target is a directory that gets the files which containers have written to Path.
 type Target struct {
 	Path, Dir string
+	// Except has the paths below Path that it does not get.
+	Except []string
+	// IsLinked is set if Path is a file that a release has given a volume. With Replaces, the archive's takes the place of the volume's.
+	IsLinked, Replaces bool
 	// Stage is a directory that no task can reach.
 	Stage string
 	// Begin is called before files are added, and reports whether Dir is new. Dir then gets the owner and mode that Path had.
@@ -42,6 +46,12 @@ func (c Container) Layer(stage string) Target {
 	return Target{Path: "/", Dir: c.Upper(), Stage: stage, Begin: func(deleted []string) (bool, error) {
 		return true, errors.Join(markDeleted(stage, deleted), os.MkdirAll(c.Upper(), 0o755))
 	}}
+}
+
+// IsOlderThan reports whether nothing in the directory has changed since a layer's files at Path.
+func (t Target) IsOlderThan(l *apps.Layer) bool {
+	own := Survey(t.Dir, "/")
+	return len(own) > 0 && own[0].ChangeTime < l.Folders[0].ChangeTime
 }
 
 // Store adds the files of an archive that the directory lacks, and returns some of the others.
@@ -68,6 +78,9 @@ func (t Target) Store(archive io.Reader) (left []string, err error) {
 	if isNew && err == nil {
 		owner := top.Sys().(*syscall.Stat_t)
 		err = errors.Join(os.Chown(t.Dir, int(owner.Uid), int(owner.Gid)), os.Chmod(t.Dir, top.Mode()))
+	}
+	if t.Replaces && err == nil {
+		err = removeDatabase(t.Dir, path.Base(t.Path))
 	}
 	if err != nil {
 		return nil, err

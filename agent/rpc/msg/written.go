@@ -46,6 +46,13 @@ type WrittenRequest struct {
 	// FromNode and ID name the layer to fetch. Left is as in apps.Layer.
 	FromNode, ID string
 	Left         []string
+	Choice
+}
+
+// Choice narrows what a task takes of a whole layer.
+type Choice struct {
+	// Except has the paths for which it has volumes. If Only has paths, it takes no others.
+	Except, Only []string
 }
 
 // KeptLayers lists layers in a node's trash.
@@ -73,8 +80,9 @@ type LayersRequest struct {
 	Left     []string
 	// Ended leaves the running containers out of a list.
 	Ended bool
-	// ForTask leaves out of an archive what has been taken, and has it followed by a JSON list of the paths that were deleted.
+	// ForTask has an archive followed by a JSON list of the paths that were deleted.
 	ForTask bool
+	Choice
 }
 
 // ArchiveReader reads the parts of one of these streams up to the empty one. A stream that ends before it is broken.

@@ -244,7 +244,7 @@ func (h *Handlers) updateAllocs(snap *state.Snapshot, r *msg.NodeUpdateAllocsReq
 	return cmd, nil
 }
 
-// callsForReplacement reports whether an allocation update needs an evaluation. There are three cases. The allocation has just
+// callsForReplacement reports whether an allocation update needs an evaluation. For example, the allocation has just
 // failed, and its reschedule policy allows attempts. Or its node stopped it after losing contact with the servers. Or its
 // status was unknown and its node has reconnected, so the scheduler must decide whether it keeps running.
 func callsForReplacement(a *model.Allocation, up *model.AllocUpdate, job *model.Job) bool {
@@ -253,6 +253,9 @@ func callsForReplacement(a *model.Allocation, up *model.AllocUpdate, job *model.
 	}
 	if a.Reconnects(up) {
 		return true
+	}
+	if a.Migrating() && up.HasAnonymousVolumes() && !a.HasAnonymousVolumes() {
+		return true // its successor may be waiting for its end
 	}
 	g := job.Group(a.TaskGroup)
 	if g != nil && g.Completion != nil && (up.ClientStatus == model.ClientComplete || up.ClientStatus == model.ClientFailed) {

@@ -39,6 +39,7 @@ func (h *Handlers) settle(ctx context.Context, snap *state.Snapshot, r *msg.JobR
 	if len(job.Settings) == 0 {
 		return notes, nil
 	}
+	job.SettleOrder() // a volume for one instance at a time allows no canary
 	if err := h.checkJob(ctx, snap, job); err != nil {
 		return nil, model.Errorf(model.CodeOf(err), "with what was set by command (see steppe set %s): %w", apps.NameOf(job), err)
 	}

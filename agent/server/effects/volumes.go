@@ -27,6 +27,9 @@ func CheckVolumes(before, after *state.Snapshot, registered, givenUp []model.Nam
 			arrived = append(arrived, u)
 		}
 	}
+	if err := checkAnonymous(before, tasksOf(before, givenUp), arrived); err != nil {
+		return err
+	}
 	var left []leftVolume
 	for _, was := range tasksOf(before, slices.Concat(registered, givenUp)) {
 		if !KeepsData(before, was.Job) || followsKubernetes(before, after.Job(was.Job.Namespace, was.Job.ID)) {
@@ -43,6 +46,26 @@ func CheckVolumes(before, after *state.Snapshot, registered, givenUp []model.Nam
 		return nil
 	}
 	return model.Errorf(model.CodeConflict, "%s", describeLeft(before, left))
+}
+
+// checkAnonymous refuses to rename the job of a task that has anonymous volumes, because those pass on only within a job.
+func checkAnonymous(before *state.Snapshot, leaving, arrived []apps.Unit) error {
+	for _, was := range leaving {
+		i := slices.IndexFunc(arrived, func(now apps.Unit) bool { return programOf(now.Task) == programOf(was.Task) })
+		if i < 0 || verdict.IsDisposable(before.Namespace(was.Job.Namespace)) {
+			continue
+		}
+		for a := range before.AllocsByJob(was.Job.Namespace, was.Job.ID) {
+			t := a.TaskStates[was.Task.Name]
+			if a.Terminal() || t == nil || len(t.AnonymousVolumes) == 0 {
+				continue
+			}
+			return model.Errorf(model.CodeConflict, "job %s would start without the data that job %s has in no named volume: see steppe app files. "+
+				"First mount one there under the old name, and the data moves in. If it is meant, give -force",
+				hint.Qualified(arrived[i].Job.Namespace, arrived[i].Job.ID), hint.Qualified(was.Job.Namespace, was.Job.ID))
+		}
+	}
+	return nil
 }
 
 // KeepsData reports whether a job, which may be nil, has volumes whose data its next version needs.

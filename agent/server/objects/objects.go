@@ -93,7 +93,7 @@ func (h *Handlers) Write(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.
 	if err := authorize(rpc.PrincipalOf(ctx), r); err != nil {
 		return nil, err
 	}
-	out, err := h.derive(ctx, r)
+	out, err := h.writeKeeping(ctx, r)
 	if err != nil || !r.DryRun || h.cfg.CheckSignatures == nil {
 		return out, err
 	}

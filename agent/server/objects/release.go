@@ -66,6 +66,9 @@ func (h *Handlers) rehearseRelease(ctx context.Context, snap *state.Snapshot, r 
 			return nil, nil, err
 		}
 	}
+	if len(commands) > 0 && len(c.Kept) > 0 && c.MayStopForData() && !r.DryRun {
+		return nil, nil, keepFirst{c}
+	}
 	if len(renewed)+len(commands)+len(c.Kept) > 0 {
 		plain := withRenewals(r.Jobs, c, renewed, commands)
 		r.Jobs = withKept(plain, c)
@@ -120,24 +123,6 @@ func withRenewals(sent []msg.JobRegisterRequest, c *releases.Change, renewed, co
 		}
 		all[i].Job = all[i].Job.Copy()
 		apps.SetRevision(all[i].Job, c.Revision)
-	}
-	return all
-}
-
-// withKept mounts the release's new volumes. A file's job is replaced by its admitted version, which has its other settings too.
-func withKept(all []msg.JobRegisterRequest, c *releases.Change) []msg.JobRegisterRequest {
-	all = slices.Clone(all)
-	for i, r := range all {
-		admitted := c.After.Job(r.Job.Namespace, r.Job.ID)
-		if admitted == nil {
-			continue
-		}
-		if job := c.WithKept(admitted); job != admitted {
-			if r.Job.Meta[apps.MetaRevision] == c.Revision {
-				apps.SetRevision(job, c.Revision)
-			}
-			all[i].Job, all[i].Settled = job, true
-		}
 	}
 	return all
 }

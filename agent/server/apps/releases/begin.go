@@ -182,7 +182,8 @@ func (c *Change) CommandJobs() (jobs []*model.Job, err error) {
 		if other := c.After.Job(c.Namespace, id); other != nil && other.Principal() != job.ID {
 			return nil, model.Errorf(model.CodeConflict, "the release command of %q runs as the job %q, and another job has that name: rename one", job.ID, id)
 		}
-		if unshared := apps.UnsharedVolumes(commandGroup(job)); len(unshared) > 0 && len(apps.DatabasesOf(job)) == 0 && !job.HasDependencies() {
+		unshared := slices.DeleteFunc(apps.UnsharedVolumes(commandGroup(job)), apps.IsKeptLabel) // the command has never had those
+		if len(unshared) > 0 && len(apps.DatabasesOf(job)) == 0 && !job.HasDependencies() {
 			return nil, model.Errorf(model.CodeInvalid, "the release command of %q would run without the volume %s, which only one instance may use: "+
 				"run it when the service starts instead", job.ID, listed(unshared))
 		}

@@ -56,7 +56,7 @@ func (c *Change) ExplainKept(err error) error {
 		"steppe set %s -disposable %s", k.Job, k.Path, err, hint.InNamespace(c.Namespace, c.App), hint.Word(k.Path))
 }
 
-// Ending returns the running instances that the release replaces.
+// Ending returns the running instances that the release replaces, and a single one beside which it starts others.
 func (c *Change) Ending() (allocs []*model.Allocation) {
 	renewed := c.Renewed()
 	for _, job := range c.jobs {
@@ -65,7 +65,11 @@ func (c *Change) Ending() (allocs []*model.Allocation) {
 		}
 		for a := range c.Before.AllocsByJob(job.Namespace, job.ID) {
 			isRunning := !a.Terminal() && a.ClientStatus == model.ClientRunning && job.Group(a.TaskGroup) != nil
-			if isRunning && (slices.Contains(renewed, job) || reconcile.Changed(a.Job, job, a.TaskGroup)) {
+			if !isRunning {
+				continue
+			}
+			getsCompany := c.was(job).Counts()[a.TaskGroup] == 1 && job.Group(a.TaskGroup).Count > 1
+			if getsCompany || slices.Contains(renewed, job) || reconcile.Changed(a.Job, job, a.TaskGroup) {
 				allocs = append(allocs, a)
 			}
 		}
@@ -82,13 +86,26 @@ func (c *Change) Unmounted() (warnings []string) {
 		}
 		kept := mounted(job)
 		for _, name := range mounted(was) {
-			if !slices.Contains(kept, name) {
+			if !slices.Contains(kept, name) && !isReplaced(was, job, name) {
 				warnings = append(warnings, fmt.Sprintf("%s no longer mounts the volume %s. Its data is kept, but what %[1]s now writes to that path "+
-					"ends with the instance, unless another volume is there. If that is a mistake: steppe %[3]s", job.ID, name, remount(was, name)))
+					"ends with the instance. If that is a mistake: steppe %[3]s", job.ID, name, remount(was, name)))
 			}
 		}
 	}
 	return seq.Abridge(warnings, 5)
+}
+
+// isReplaced reports whether a job has another volume where its earlier version had one.
+func isReplaced(was, job *model.Job, volume string) bool {
+	for _, old := range apps.Units(was) {
+		u, found := apps.UnitOf(job, old.Group.Name, old.Task.Name)
+		for _, m := range old.Group.Mounts(old.Task) {
+			if found && m.Volume.SourceFor(0) == volume && u.VolumeAt(m.Path) != nil {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // remount returns the command that mounts a volume of a job's earlier version again. A rollback leaves shared volumes as they are.

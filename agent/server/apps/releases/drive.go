@@ -246,7 +246,8 @@ func (p *pass) refresh(c *fsm.RegisterJob) error {
 		if prior.Inherited || prior.Job == nil || prior.Name != c.Job.ID || prior.Namespace != c.Job.Namespace || c.Job.ActsFor != nil {
 			continue
 		}
-		if now == nil || !message.SameButCounts(prior.Job.Job, now) {
+		// A prior has the volumes that the release adds, so only its index tells that nothing has changed.
+		if now == nil || now.JobModifyIndex != prior.Job.Job.JobModifyIndex && !message.SameButCounts(prior.Job.Job, now) {
 			return fmt.Errorf("%s was changed or stopped meanwhile", c.Job.ID)
 		}
 		if !c.KeepScaled {

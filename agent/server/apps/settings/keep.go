@@ -60,11 +60,7 @@ func unkept(u apps.Unit, ending []*model.Allocation, found *apps.Written) (list 
 		if i < 0 || l.JobID != u.Job.ID || ending[i].TaskGroup != u.Group.Name || l.Task != u.Task.Name {
 			continue
 		}
-		was, _ := apps.UnitOf(ending[i].Job, u.Group.Name, u.Task.Name)
 		for _, data := range l.Data {
-			if data.Kind == apps.DataSQLite && was.VolumeAt(data.MountPoint()) != nil { // the app has replaced the link by a file
-				data = apps.Data{Path: path.Dir(data.Path), Kind: apps.DataAmongCode}
-			}
 			if !apps.IsAmong(data.Path, provided) && !slices.Contains(provided, data.MountPoint()) {
 				seq.AddOnce(&list, data)
 			}
@@ -86,7 +82,7 @@ func (d *draft) whyNotKept(u apps.Unit, data []apps.Data) string {
 	hasOwnCanaries := u.Group.Order() != model.OrderAuto && u.Group.Update != nil && u.Group.Update.Canary > 0
 	switch {
 	case !isOne(u.Job) || !isOne(d.snap.Job(d.namespace, u.Job.ID)):
-		return "each of its instances has its own"
+		return "each of several instances has its own"
 	case hasOwnCanaries:
 		return "its canary would start without them"
 	case slices.ContainsFunc(data, func(each apps.Data) bool { return each.Kind == apps.DataAmongCode }):
@@ -119,8 +115,8 @@ func (d *draft) errUnkept(u apps.Unit, data []apps.Data, why string) error {
 		return "steppe set " + hint.InNamespace(d.namespace, target) + " " + strings.Join(words, " ")
 	}
 	keep := "To keep them in volumes: " + command("-volume")
-	if slices.ContainsFunc(data, func(each apps.Data) bool { return !each.CanBeVolume() }) {
-		keep = "To keep them, move them to a directory of their own, have the app use that, and mount a volume there"
+	if i := slices.IndexFunc(data, func(each apps.Data) bool { return !each.CanBeVolume() }); i >= 0 {
+		keep = fmt.Sprintf("To keep those in %s, move them to a directory of their own with steppe exec, and then deploy code that uses it", data[i].Path)
 	}
 	paths := seq.Map(data, func(each apps.Data) string { return each.Path })
 	return conflict("nothing was changed, because %s has uploads or a database in %s, outside of any volume, and %s.\n"+

@@ -49,18 +49,19 @@ func mountsFile(units []apps.Unit, name string) bool {
 	return slices.ContainsFunc(units, func(u apps.Unit) bool { return u.Setting(apps.KindVolume, footprint.KeptFiles+name) != nil })
 }
 
-// mountPointFor returns where the volume for a path belongs. That is the path itself, unless the instances have a SQLite file there.
+// mountPointFor returns where the volume for a path belongs. That is the path itself, unless the instances have a database file there.
 func (d *draft) mountPointFor(ctx context.Context, units []apps.Unit, name string) string {
-	file := apps.Data{Path: name, Kind: apps.DataSQLite}
 	if mountsFile(units, name) {
-		return file.MountPoint()
+		return footprint.KeptFiles + name
 	}
 	job := d.snap.Job(d.namespace, units[0].Job.ID)
 	if d.Written == nil || job == nil || units[0].VolumeAt(name) != nil {
 		return name
 	}
-	if slices.ContainsFunc(d.Written.List(ctx, d.snap, job).Layers, func(l *apps.Layer) bool { return slices.Contains(l.Data, file) }) {
-		return file.MountPoint()
+	for _, l := range d.Written.List(ctx, d.snap, job).Layers {
+		if i := slices.IndexFunc(l.Data, func(data apps.Data) bool { return data.Path == name }); i >= 0 {
+			return l.Data[i].MountPoint()
+		}
 	}
 	return name
 }

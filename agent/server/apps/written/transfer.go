@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -14,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
 // taker returns the allocation that a request is for, if its node may have the files.
@@ -35,12 +33,26 @@ func (h *Handlers) find(ctx context.Context, r *msg.WrittenRequest) (*apps.Writt
 	if err != nil {
 		return nil, err
 	}
+	u, _ := apps.UnitOf(a.Job, a.TaskGroup, r.Task)
+	if u.Task == nil {
+		return nil, model.Errorf(model.CodeNotFound, "allocation %.8s has no task %.80q", a.ID, r.Task)
+	}
 	returns := returning(snap, a)
 	if r.Path == "/" && returns == nil {
-		return &apps.Written{}, nil
+		if err := h.checkHandover(ctx, snap, a, u.Task, r); err != nil {
+			return nil, err
+		}
+		if !hasLeftData(snap, a) {
+			return &apps.Written{}, nil
+		}
 	}
-	givers := seq.Filter(snap.AllocsByJob(a.Namespace, a.JobID), func(other *model.Allocation) bool { return handsOver(other, a, r.Path) })
-	if err := checkEnded(snap, slices.Collect(givers)); err != nil {
+	isGiver := func(other *model.Allocation) bool {
+		if r.Path == "/" || u.Keeps(r.Path) {
+			return other.Name == a.Name
+		}
+		return apps.LacksVolumeOf(other, a.Job)
+	}
+	if err := checkEnded(snap, slices.Collect(seq.Filter(snap.AllocsByJob(a.Namespace, a.JobID), isGiver))); err != nil {
 		return nil, err
 	}
 	limit := countTime
@@ -52,12 +64,14 @@ func (h *Handlers) find(ctx context.Context, r *msg.WrittenRequest) (*apps.Writt
 		return nil, err
 	}
 	found.Layers = seq.Select(found.Layers, func(l *apps.Layer) bool { return l.Task == r.Task && l.ID != "" })
-	if r.Path == "/" {
+	if r.Path == "/" && returns == nil {
+		found.Layers = layerWithData(snap, a, u, found.Layers)
+	} else if r.Path == "/" {
 		found.Layers = ownLayer(a, seq.Select(found.Layers, returns))
 	}
 	found.Layers = seq.Select(found.Layers, func(l *apps.Layer) bool { return len(l.Folders) > 0 && !l.IsTaken(r.Path) && l.Erased == "" })
 	order := byWorth
-	if u, found := apps.UnitOf(a.Job, a.TaskGroup, r.Task); found && u.Keeps(r.Path) {
+	if u.Keeps(r.Path) {
 		order = lastEndedFirst // in a volume that nobody has asked for, the app must find the files that it has just had
 	}
 	slices.SortStableFunc(found.Layers, order)
@@ -75,17 +89,8 @@ func checkEnded(snap *state.Snapshot, allocs []*model.Allocation) error {
 	return nil
 }
 
-// handsOver reports whether an allocation's files in a path are for another one.
-func handsOver(old, next *model.Allocation, path string) bool {
-	if path == "/" {
-		return old.Name == next.Name
-	}
-	return apps.LacksVolumeOf(old, next.Job)
-}
-
 // returning returns nil unless an allocation takes the place of one that should not have ended: its job has come out of the trash,
-// its release is being taken back, or the instance has data and has only been stopped or moved. The result reports whether a layer
-// has ended by that.
+// or its release is being taken back. The result reports whether a layer has ended by that.
 func returning(snap *state.Snapshot, a *model.Allocation) func(*apps.Layer) bool {
 	for _, r := range snap.Releases(a.Namespace, apps.NameOf(a.Job)) {
 		if r.Status == apps.TakingBack {
@@ -95,24 +100,7 @@ func returning(snap *state.Snapshot, a *model.Allocation) func(*apps.Layer) bool
 	if apps.IsUndeleted(a.Job) {
 		return func(l *apps.Layer) bool { return l.JobIndex != a.Job.CreateIndex }
 	}
-	if !hasLeftData(snap, a) {
-		return nil
-	}
-	return func(l *apps.Layer) bool {
-		ran := seq.Find(snap.JobVersions(a.Namespace, a.JobID), func(v *model.Job) bool { return v.JobModifyIndex == l.VersionIndex })
-		isUnchanged := ran != nil && !reconcile.Changed(ran, a.Job, a.TaskGroup)
-		return len(l.Data) > 0 && isUnchanged && succeeds(a, l.Instance, l.NodeID)
-	}
-}
-
-// hasLeftData reports whether an earlier allocation of an instance may have left uploads or a database in its layer.
-func hasLeftData(snap *state.Snapshot, a *model.Allocation) bool {
-	key := apps.WrittenKey(a.Namespace, a.Name)
-	hadData := func(other *model.Allocation) bool {
-		return other.Name == a.Name && other.Terminal() && other.HasAnonymousVolume("/")
-	}
-	announces := func(n *model.Node) bool { return strings.Contains(n.Attributes[apps.AttrWritten], key) }
-	return seq.Any(snap.AllocsByJob(a.Namespace, a.JobID), hadData) || seq.Any(snap.Nodes(state.Range{}), announces)
+	return nil
 }
 
 // ownLayer returns the last of an instance's layers, unless it is of another image, whose files would hide those of the present one.
@@ -147,7 +135,7 @@ func (h *Handlers) fetch(ctx context.Context, down *rpc.Stream[msg.DiskPart, msg
 		return err
 	}
 	q := requestFor(snap, r.Path, a.Job)
-	q.NodeID, q.ID, q.ForTask = r.FromNode, r.ID, true
+	q.NodeID, q.ID, q.ForTask, q.Choice = r.FromNode, r.ID, true, r.Choice
 	return h.pass(ctx, &q, down.Send, func() (*msg.LayersRequest, error) {
 		receipt, err := down.Recv()
 		if err != nil {
