@@ -57,7 +57,7 @@ func (w *writtenFiles) Install(ctx context.Context, p *startPlan) error {
 		err = os.WriteFile(filepath.Join(kept, tasks.ResumedMark), nil, 0o600)
 	}
 	if err == nil && ran && !resumes {
-		p.say(w.keep(c))
+		p.say(w.keep(c, w.survey(c)))
 		err = os.RemoveAll(upper)
 	}
 	if err == nil {
@@ -247,9 +247,14 @@ func (w *writtenFiles) awaitData(t *model.Task, in *instance) {
 	}
 }
 
+// passesLayer reports whether a task's layer has data that goes to its successor.
+func (r *Runner) passesLayer(t *model.Task, l *apps.Layer) bool {
+	return len(l.LastingData(t)) > 0 && resumesLayer(buildOf(r.Assigned()), t)
+}
+
 // noteData reports it to the servers if a layer has data that passes on, and says whether it has.
 func (r *Runner) noteData(t *model.Task, l *apps.Layer) bool {
-	if len(l.LastingData(t)) == 0 || !resumesLayer(buildOf(r.Assigned()), t) {
+	if !r.passesLayer(t, l) {
 		return false
 	}
 	r.post(event{task: -1, apply: func() {
@@ -265,15 +270,22 @@ func (r *Runner) noteData(t *model.Task, l *apps.Layer) bool {
 
 // Undo implements preparer.
 func (w *writtenFiles) Undo() {
-	if words := w.keep(w.r.containerOf(w.t.task.Name)); words != "" {
+	c := w.r.containerOf(w.t.task.Name)
+	record := w.survey(c)
+	w.t.hasData = w.t.hasData || w.r.passesLayer(w.t.task, &record.Layer) // for its last report
+	if words := w.keep(c, record); words != "" {
 		w.t.note(task.SetupEvent(time.Now(), words))
 	}
 }
 
-// keep moves a container's files to the trash, unless they have no data. It returns words for an event if that fails.
-func (w *writtenFiles) keep(c written.Container) string {
+func (w *writtenFiles) survey(c written.Container) written.Record {
 	record := w.r.recordOf(w.t.task.Name)
 	c.Survey(&record.Layer)
+	return record
+}
+
+// keep moves a container's files to the trash, unless they have no data. It returns words for an event if that fails.
+func (w *writtenFiles) keep(c written.Container, record written.Record) string {
 	if len(record.Folders) == 0 {
 		return ""
 	}

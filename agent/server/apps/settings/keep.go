@@ -33,7 +33,8 @@ func (h *Handlers) KeepData(ctx context.Context, c *releases.Change) (notes []st
 		asked[[2]string{a.JobID, a.TaskGroup}]++
 		return apps.KeepsWrittenFiles(a) && asked[[2]string{a.JobID, a.TaskGroup}] <= maxAsked
 	})
-	found, err := h.Written.Running(ctx, c.Before, ending)
+	found, err := h.Written.OnNodesOf(ctx, c.Before, ending)
+	found.Layers = seq.Select(found.Layers, func(l *apps.Layer) bool { return l.ID == "" })
 	if err != nil && mayStop && len(found.Layers) == 0 {
 		return nil, model.Errorf(model.CodeUnavailable, "nothing was changed, because it is unknown whether %s has data outside of its volumes: %v. Try again",
 			c.App, err)

@@ -16,15 +16,15 @@ import (
 
 // This file passes the uploads and databases in an instance's layer on to its successor, for as long as they have no volume.
 
-// checkHandover returns CodeConflict while the instance beside which an allocation is to start has data. Its node reports that when
-// it is asked, and the scheduler then stops it.
-func (h *Handlers) checkHandover(ctx context.Context, snap *state.Snapshot, a *model.Allocation, t *model.Task, r *msg.WrittenRequest) error {
+// checkPredecessor returns CodeConflict while the allocation that another replaces has not ended, and has data. Its node reports that
+// when it is asked, and the scheduler then stops it even in a handover.
+func (h *Handlers) checkPredecessor(ctx context.Context, snap *state.Snapshot, a *model.Allocation, t *model.Task, r *msg.WrittenRequest) error {
 	old := snap.Alloc(a.PreviousAllocation)
-	runsOn := old != nil && !old.Terminal() && old.Migrating()
-	if !runsOn || !r.Patient || fsm.RequireNewest(snap) != nil {
+	isLeaving := old != nil && !old.ClientTerminal() && (old.ServerTerminal() || old.Migrating())
+	if !isLeaving || !r.Patient || fsm.RequireNewest(snap) != nil {
 		return nil
 	}
-	found, err := h.Running(ctx, snap, []*model.Allocation{old})
+	found, err := h.OnNodesOf(ctx, snap, []*model.Allocation{old})
 	hasData := func(l *apps.Layer) bool { return l.AllocID == old.ID && l.Task == t.Name && len(l.LastingData(t)) > 0 }
 	if slices.ContainsFunc(found.Layers, hasData) {
 		return model.Errorf(model.CodeConflict, "allocation %.8s on node %s has not ended yet", old.ID, old.NodeName)

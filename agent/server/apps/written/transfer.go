@@ -39,7 +39,7 @@ func (h *Handlers) find(ctx context.Context, r *msg.WrittenRequest) (*apps.Writt
 	}
 	returns := returning(snap, a)
 	if r.Path == "/" && returns == nil {
-		if err := h.checkHandover(ctx, snap, a, u.Task, r); err != nil {
+		if err := h.checkPredecessor(ctx, snap, a, u.Task, r); err != nil {
 			return nil, err
 		}
 		if !hasLeftData(snap, a) {

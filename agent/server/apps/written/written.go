@@ -57,9 +57,9 @@ func (h *Handlers) List(ctx context.Context, snap *state.Snapshot, jobs ...*mode
 	return out
 }
 
-// Running asks the nodes of some allocations of one namespace what their containers have written. It returns the error of a node
-// that should have answered.
-func (h *Handlers) Running(ctx context.Context, snap *state.Snapshot, allocs []*model.Allocation) (*apps.Written, error) {
+// OnNodesOf asks the nodes of some allocations of one namespace for the layers of their jobs. It returns the error of a node that
+// should have answered.
+func (h *Handlers) OnNodesOf(ctx context.Context, snap *state.Snapshot, allocs []*model.Allocation) (*apps.Written, error) {
 	var jobs []*model.Job
 	var nodes []*model.Node
 	for _, a := range allocs {
@@ -71,9 +71,7 @@ func (h *Handlers) Running(ctx context.Context, snap *state.Snapshot, allocs []*
 	if len(nodes) == 0 {
 		return &apps.Written{}, nil
 	}
-	out, err := h.ask(ctx, snap, nodes, requestFor(snap, "", jobs...), countTime)
-	out.Layers = seq.Select(out.Layers, func(l *apps.Layer) bool { return l.ID == "" })
-	return out, err
+	return h.ask(ctx, snap, nodes, requestFor(snap, "", jobs...), countTime)
 }
 
 // askFor is List, with the Path of msg.LayersRequest. It also returns the error of a node that should have answered.
