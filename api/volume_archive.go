@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"strconv"
+	"time"
 )
 
 // VolumeArchiveTrailer is the HTTP trailer of an export that has its VolumeArchive as JSON.
@@ -17,6 +18,8 @@ type VolumeArchive struct {
 	Files, Size int64
 	// SetAside is where on the volume's node an import has put the data that it replaced.
 	SetAside string `json:",omitempty"`
+	// At is the time of an export's data, or when an import had unpacked it, by the node's clock. Tasks that start later see it.
+	At time.Time `json:",omitzero"`
 	// Warnings names what was left out.
 	Warnings []string
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"strconv"
+	"time"
 
 	"github.com/klauspost/compress/gzhttp"
 
@@ -18,7 +19,7 @@ import (
 type archiveStream = rpc.Stream[msg.ArchivePart, msg.ArchiveAnswer]
 
 func archiveResult(r *msg.CopyResult) *api.VolumeArchive {
-	return &api.VolumeArchive{Files: r.Files, Size: r.Size, SetAside: r.SetAside, Warnings: orEmpty(r.Warnings)}
+	return &api.VolumeArchive{Files: r.Files, Size: r.Size, SetAside: r.SetAside, At: time.Unix(0, r.At).UTC(), Warnings: orEmpty(r.Warnings)}
 }
 
 // nextAnswer receives the stream's next message. It fails if the stream ends without a result.

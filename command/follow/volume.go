@@ -1,8 +1,10 @@
 package follow
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
@@ -57,15 +59,20 @@ func ServicesOn(ctx context.Context, o *base.IO, v *model.HostVolume, jobs []str
 
 // Users waits until an instance of each job serves on a volume that has moved, or has got other data.
 func Users(ctx context.Context, o *base.IO, v *model.HostVolume, jobs []string) error {
+	return UsersSince(ctx, o, v, jobs, time.Time{})
+}
+
+// UsersSince is Users for tasks that restart in place. A report is outdated unless a task has started after since, by its node's clock.
+func UsersSince(ctx context.Context, o *base.IO, v *model.HostVolume, jobs []string, since time.Time) error {
 	for _, job := range jobs {
-		if err := awaitUser(ctx, o, v, job); err != nil {
+		if err := awaitUser(ctx, o, v, job, since); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func awaitUser(ctx context.Context, o *base.IO, v *model.HostVolume, job string) error {
+func awaitUser(ctx context.Context, o *base.IO, v *model.HostVolume, job string, since time.Time) error {
 	name, began := base.Clean(job), time.Now()
 	looked := began
 	reads := base.Poll(o, usersPause, func(ctx context.Context) (*model.Allocation, error) { return userOn(ctx, o, v, job) })
@@ -77,11 +84,12 @@ func awaitUser(ctx context.Context, o *base.IO, v *model.HostVolume, job string)
 		patience, cause := startPatience, "it has no instance there"
 		if a != nil {
 			serving := verdict.Reported(a)
-			if serving.Reaches(verdict.Passing) {
+			isNews := seq.Any(maps.Values(a.TaskStates), func(t *model.TaskState) bool { return t.StartedAt.After(since) })
+			if serving.Reaches(verdict.Passing) && isNews {
 				o.Say("%s", o.Paint(base.Green, "Job "+name+" runs on node "+base.Clean(a.NodeName)))
 				return nil
 			}
-			cause = serving.Cause()
+			cause = cmp.Or(serving.Cause(), "it has not started again")
 			if serving.Reaches(verdict.Started) {
 				patience += verdict.Patience(a)
 			}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/follow"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -72,7 +73,11 @@ func (im *importer) Run(ctx context.Context, o *base.IO, args []string) error {
 	if result.SetAside != "" && !isNew {
 		o.Say("Its old data is set aside there in %s", base.Clean(result.SetAside))
 	}
-	return nil
+	users, err := follow.UsersOf(ctx, o, v)
+	if err != nil {
+		return err
+	}
+	return follow.UsersSince(ctx, o, v, follow.ServicesOn(ctx, o, v, users), result.At)
 }
 
 func openArchive(o *base.IO, file string) (io.ReadCloser, error) {
