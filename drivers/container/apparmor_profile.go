@@ -16,10 +16,17 @@ const (
 	appArmorState = "/sys/kernel/security/apparmor"
 )
 
+// deniedFamilies are kinds of sockets that the system call filter cannot refuse to 32-bit programs: those of the kernel's crypto
+// code (CVE-2026-31431), those to a virtual machine's host, and obsolete ones that nobody maintains.
+var deniedFamilies = []string{
+	"alg", "vsock",
+	"appletalk", "atmsvc", "ax25", "caif", "econet", "ipx", "irda", "isdn", "netrom", "rose", "wanpipe",
+}
+
 // profileText returns the default profile. files is appArmorFiles, and agent is the label of this process.
 //
 // Capabilities and the system call filter decide most of what a container may do. Like Docker's, the profile only adds that it
-// cannot mount, open crypto sockets, change the kernel through /proc and /sys, or reach processes with another label.
+// cannot mount, open some kinds of sockets, change the kernel through /proc and /sys, or reach processes with another label.
 func profileText(files fs.FS, agent string) string {
 	has := func(name string) bool {
 		_, err := fs.Stat(files, name)
@@ -46,7 +53,9 @@ func profileText(files fs.FS, agent string) string {
 		rule("signal (receive) peer=%q", supervisor)
 	}
 	rule("deny mount")
-	rule("deny network alg") // the system call filter cannot close the 32-bit way to the kernel's crypto sockets (CVE-2026-31431)
+	for _, family := range deniedFamilies {
+		rule("deny network %s", family)
+	}
 	// What stays writable belongs to the container: its processes, its limits of shared memory, and its control group.
 	rule("deny /proc/[^1-9s]** w")
 	rule("deny /proc/s%s w", anyBut("ys/kernel/shm"))

@@ -127,7 +127,7 @@ func TestAppArmorRules(t *testing.T) {
 		}
 		for _, rule := range []string{
 			`signal (send, receive) peer="steppe-default//&unconfined"`, `ptrace (read, readby, trace, tracedby) peer="steppe-default//&unconfined"`,
-			`signal (receive) peer="own agent"`, "unix", "deny mount", "deny network alg",
+			`signal (receive) peer="own agent"`, "unix", "deny mount", "deny network alg", "deny network vsock",
 		} {
 			if !strings.Contains(text, "  "+rule+",\n") {
 				t.Errorf("%s is missing:\n%s", rule, text)

@@ -130,7 +130,7 @@ func (p *planner) make(d *Driver) error {
 		OpenStdin: p.t.interactive, Terminal: p.t.tty,
 		Image: &entry.Image{
 			Layers: p.image.Layers, Unrecorded: seq.SortedKeys(p.c.Env), Dir: filepath.Join(p.plan.State.Dir, "fs"),
-			User: cmp.Or(p.c.User, p.image.Config.User), Groups: p.t.groups, NonRoot: p.t.nonRoot,
+			User: cmp.Or(p.c.User, p.image.Config.User), Groups: p.t.groups, NonRoot: p.t.nonRoot, Marked: true,
 			Volumes: map[string]string{}, Anonymous: map[string]entry.Anonymous{},
 		},
 	}
@@ -258,7 +258,7 @@ func (p *planner) setPrivileges() error {
 		return nil
 	}
 	if !p.t.unmasked {
-		cfg.MaskPaths, cfg.ReadonlyPaths = oci.MaskedPaths, oci.ReadOnlyPaths
+		cfg.MaskPaths, cfg.ReadonlyPaths = oci.MaskedPaths(), oci.ReadOnlyPaths
 	}
 	if p.t.unfiltered {
 		return nil

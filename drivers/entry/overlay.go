@@ -27,6 +27,21 @@ func (i *Image) featuresOff() []string {
 
 func (i *Image) changesDir() string { return cmp.Or(i.Changes, i.Dir) }
 
+// mark writes /.dockerenv into the writable layer, unless an earlier run has left or deleted it. It is no mount, because some images delete it.
+func (i *Image) mark() error {
+	if !i.Marked {
+		return nil
+	}
+	upper := filepath.Join(i.changesDir(), Upper)
+	if err := os.MkdirAll(upper, 0o755); err != nil {
+		return err
+	}
+	if err := unix.Mknod(filepath.Join(upper, ".dockerenv"), unix.S_IFREG|0o755, 0); err != nil && !errors.Is(err, unix.EEXIST) {
+		return os.NewSyscallError("mknod", err)
+	}
+	return nil
+}
+
 // Mount mounts an overlay of the layers and a writable directory at root. Unless that is resumed, the mount is volatile, which
 // skips syncing, because each container's end would otherwise wait for the whole disk. A power cut may then leave even the copy of a
 // file empty that has only got a new owner.

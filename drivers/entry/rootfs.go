@@ -29,6 +29,8 @@ type Image struct {
 	Kept bool `json:",omitempty"`
 	// Resumed is set if a later run goes on with the writable layer, also after a power cut.
 	Resumed bool `json:",omitempty"`
+	// Marked gives the container Docker's /.dockerenv, by which many programs tell that they run in one.
+	Marked bool `json:",omitempty"`
 	// User is "name", "uid" or either with ":group"; empty = root.
 	User string
 	// NonRoot refuses a User with the ID 0.
@@ -62,6 +64,9 @@ type Image struct {
 // enter mounts the image, resolves the task's user in it and seeds the volumes.
 func (s *Spec) enter(i *Image, warn func(string)) error {
 	if err := i.takeSources(); err != nil {
+		return err
+	}
+	if err := i.mark(); err != nil {
 		return err
 	}
 	root, plain := filepath.Join(i.Dir, "root"), i

@@ -51,7 +51,7 @@ func (p *planner) spec() (*entry.Spec, error) {
 	cfg := &configs.Config{
 		Rootfs: taskDir, NoPivotRoot: p.conf.noPivotRoot, NoNewPrivileges: true, NoNewKeyring: false,
 		Capabilities: caps.For(user.UID == 0), Seccomp: filter, Namespaces: p.namespaces(), Version: specs.Version,
-		MaskPaths: append(slices.Clone(oci.MaskedPaths), privateDir), ReadonlyPaths: oci.ReadOnlyPaths,
+		MaskPaths: append(slices.Clone(oci.MaskedPaths()), privateDir), ReadonlyPaths: oci.ReadOnlyPaths,
 	}
 	if p.conf.chroot == nil {
 		cfg.MaskPaths = append(cfg.MaskPaths, hiddenEtc...)

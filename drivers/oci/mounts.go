@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"sync"
 
 	"github.com/opencontainers/runc/libcontainer/configs"
@@ -13,16 +15,25 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// MaskedPaths and ReadOnlyPaths are the kernel interfaces that container engines hide or make read-only, because
-// they expose or modify the host.
-var (
-	MaskedPaths = []string{
+// MaskedPaths returns the kernel interfaces that container engines hide, because they expose the host. Callers must not change the list.
+var MaskedPaths = sync.OnceValue(func() []string { return maskedPaths(os.DirFS("/")) })
+
+// ReadOnlyPaths are the kernel interfaces that container engines make read-only, because they modify the host.
+var ReadOnlyPaths = []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"}
+
+func maskedPaths(root fs.FS) []string {
+	paths := []string{
 		"/proc/acpi", "/proc/asound", "/proc/interrupts", "/proc/kcore", "/proc/keys", "/proc/latency_stats",
 		"/proc/sched_debug", "/proc/scsi", "/proc/timer_list", "/proc/timer_stats",
 		"/sys/devices/virtual/powercap", "/sys/firmware",
 	}
-	ReadOnlyPaths = []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"}
-)
+	// Like /proc/interrupts, these counters tell what other containers compute (GHSA-6fw5-f8r9-fgfm).
+	throttles, _ := fs.Glob(root, "sys/devices/system/cpu/cpu[0-9]*/thermal_throttle") // the pattern is valid
+	for _, path := range throttles {
+		paths = append(paths, "/"+path)
+	}
+	return paths
+}
 
 // safe are the flags for mounts that must contain neither executables nor devices.
 const safe = unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC

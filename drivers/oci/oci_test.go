@@ -4,6 +4,7 @@ import (
 	"os"
 	"slices"
 	"testing"
+	"testing/fstest"
 
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -48,5 +49,16 @@ func TestDevicePermissionsInAnyOrder(t *testing.T) {
 		if got != want {
 			t.Errorf("permissions %q = %q, want %q", given, got, want)
 		}
+	}
+}
+
+func TestEachProcessorsThrottlingIsMasked(t *testing.T) {
+	const cpus = "sys/devices/system/cpu/"
+	got := maskedPaths(fstest.MapFS{
+		cpus + "cpu0/thermal_throttle/core_throttle_count": {}, cpus + "cpu12/thermal_throttle/core_throttle_count": {}, cpus + "cpu1/online": {},
+	})
+	want := append(maskedPaths(fstest.MapFS{}), "/"+cpus+"cpu0/thermal_throttle", "/"+cpus+"cpu12/thermal_throttle")
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
