@@ -21,6 +21,10 @@ const MetaSearch = "steppe.search"
 // if the job's id is not the name of its only service.
 const MetaServices = "steppe.services"
 
+// MetaOptional is a job meta key that lists labels of depends_on blocks, separated by commas. The job waits for such a dependency
+// only until that has failed, and not at all if it does not run.
+const MetaOptional = "steppe.optional"
+
 // AttrServicesProblem is the node attribute that describes why a node cannot balance connections to services.
 const AttrServicesProblem = "unique.steppe.services.problem"
 

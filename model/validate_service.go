@@ -50,6 +50,7 @@ func (v *validator) service(p Path, g *TaskGroup, t *Task, s *Service, labels ma
 	v.taskOf(p.Attr("task"), s.TaskName, g, t)
 	v.checkRestart(p.Attr("check_restart"), s.CheckRestart)
 	v.routes(p, g, t, s)
+	v.scheduleMeta(p.Attr("meta"), s.Meta)
 	for i, c := range s.Checks {
 		v.check(p.Index("check", i), g, t, s, c, labels)
 	}

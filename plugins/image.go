@@ -85,6 +85,7 @@ type ImageHealth struct {
 	Test                           []string
 	Interval, Timeout, StartPeriod time.Duration
 	Retries                        int
+	StartInterval                  time.Duration
 }
 
 // ImagePrune selects the images to remove.

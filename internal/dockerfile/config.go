@@ -76,8 +76,9 @@ func (s *scope) configure(command instructions.Command) error {
 	case *instructions.HealthCheckCommand:
 		h := c.Health
 		config.Healthcheck = &v1.HealthConfig{Test: h.Test, Interval: h.Interval, Timeout: h.Timeout, StartPeriod: h.StartPeriod, Retries: h.Retries}
+		s.startInterval = h.StartInterval
 		if h.StartInterval != 0 {
-			s.warn("--start-interval is not kept in the image")
+			s.warn("--start-interval counts for the app that is deployed from this Dockerfile, but is not kept in the image")
 		}
 	case *instructions.ExposeCommand:
 		return s.expose(c.Ports)

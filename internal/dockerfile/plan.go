@@ -4,6 +4,7 @@ package dockerfile
 
 import (
 	"fmt"
+	"time"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
@@ -40,9 +41,11 @@ type Plan struct {
 	// Stages refer only to earlier ones, and the last is the target. An image is a stage without steps.
 	Stages []*Stage
 	// Config is the new image's, without its layers, history and time.
-	Config   v1.ConfigFile
-	Warnings []string
-	Uses     []Use
+	Config v1.ConfigFile
+	// StartInterval is that of the HEALTHCHECK, for which Config has no field.
+	StartInterval time.Duration
+	Warnings      []string
+	Uses          []Use
 }
 
 // Stage is a root file system: an image, or steps on top of another stage or of an empty directory.

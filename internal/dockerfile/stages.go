@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/moby/buildkit/frontend/dockerfile/instructions"
@@ -53,9 +54,11 @@ type scope struct {
 	withheld map[string]int
 	// hiding has the names whose ARG came after their ENV. As in BuildKit, the later one counts, though not in the image.
 	hiding map[string]bool
-	ownCmd bool
-	line   int
-	text   string
+	// startInterval is that of the HEALTHCHECK, for which image has no field.
+	startInterval time.Duration
+	ownCmd        bool
+	line          int
+	text          string
 }
 
 // New plans the target of a Dockerfile. It leaves out the stages that the target does not need.
@@ -83,7 +86,7 @@ func New(text []byte, o Options) (*Plan, error) {
 	if err := target.checkWithheld(); err != nil {
 		return nil, err
 	}
-	p.plan.Config = target.image
+	p.plan.Config, p.plan.StartInterval = target.image, target.startInterval
 	for _, name := range slices.Sorted(maps.Keys(o.Args)) {
 		if !isProxy(name) && !p.declares(name) {
 			p.plan.Warnings = append(p.plan.Warnings, fmt.Sprintf("the build argument %s is not used: %s needs ARG %[1]s", name, f.name))
@@ -119,6 +122,7 @@ func (p *planner) planStage(i int) (*scope, error) {
 	s.image = v1.ConfigFile{OS: "linux", Architecture: p.options.Arch, Variant: base.image.Variant, Author: base.image.Author}
 	s.image.Config = *base.image.Config.DeepCopy()
 	s.image.Config.OnBuild = nil
+	s.startInterval = base.startInterval
 	if s.envIndex("PATH") < 0 {
 		s.setEnv("PATH", defaultPath)
 	}

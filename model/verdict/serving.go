@@ -115,7 +115,8 @@ func Successor(nodes Nodes, a *model.Allocation, now time.Time) Serving {
 
 // Patience returns how long an instance may take from its start until it is Passing.
 func Patience(a *model.Allocation) time.Duration {
-	return cmp.Or(cmp.Or(groupOf(a).Update, &model.UpdateStrategy{}).HealthyDeadline, model.NewUpdateStrategy().HealthyDeadline)
+	update := cmp.Or(groupOf(a).Update, &model.UpdateStrategy{})
+	return cmp.Or(update.HealthyDeadline, model.NewUpdateStrategy().HealthyDeadline) + a.StartAllowance()
 }
 
 func steadyAfter(nodes Nodes, a *model.Allocation, minHealthyTime time.Duration, now time.Time) Serving {
@@ -244,7 +245,11 @@ func (s Serving) Cause() string {
 	case PortClosed:
 		return fmt.Sprintf("service %q is not ready yet", s.service.Name)
 	case CheckPending:
-		return fmt.Sprintf("check %q of service %q has not passed yet", s.check.Name, s.service.Name)
+		text := fmt.Sprintf("check %q of service %q has not passed yet", s.check.Name, s.service.Name)
+		if s.check.Output != "" {
+			text += ": " + s.check.Output
+		}
+		return text
 	case CheckFails:
 		return s.alloc.FailingCheck()
 	case Unproven:

@@ -77,7 +77,7 @@ func toHealth(h *plugins.ImageHealth) *image.Health {
 		return nil
 	}
 	return &image.Health{
-		Test: h.Test, Retries: int32Of(h.Retries),
+		Test: h.Test, Retries: int32Of(h.Retries), StartInterval: durationpb.New(h.StartInterval),
 		Interval: durationpb.New(h.Interval), Timeout: durationpb.New(h.Timeout), StartPeriod: durationpb.New(h.StartPeriod),
 	}
 }
@@ -87,7 +87,7 @@ func fromHealth(p *image.Health) *plugins.ImageHealth {
 		return nil
 	}
 	return &plugins.ImageHealth{
-		Test: filled(p.Test), Retries: int(p.Retries),
+		Test: filled(p.Test), Retries: int(p.Retries), StartInterval: FromDuration(p.StartInterval),
 		Interval: FromDuration(p.Interval), Timeout: FromDuration(p.Timeout), StartPeriod: FromDuration(p.StartPeriod),
 	}
 }

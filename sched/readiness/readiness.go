@@ -25,6 +25,8 @@ package readiness
 import (
 	"fmt"
 	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/internal/seq"
@@ -185,13 +187,17 @@ func (r *reader) dependency(w *Wait, d *model.Dependency) {
 		why = message + ": write " + hint
 	}
 	until := "waits until " + name + " is " + d.Asks()
+	isOptional := d.Name != "" && slices.Contains(strings.Split(r.job.Meta[model.MetaOptional], ","), d.Name)
 	if why != "" {
-		if r.confirmed == nil {
+		if r.confirmed == nil && !isOptional {
 			w.add(until + ": " + why)
 		}
 		return
 	}
 	for _, g := range target.DependencyGroups(d) {
+		if isOptional && r.hasFailed(target, g) {
+			continue
+		}
 		c := r.count(target, g, d.Asks(), false)
 		if d.GroupName() == "" {
 			c.addUnmet(w, "waits until group "+g.Name+" of "+name+" is "+d.Asks())
@@ -199,6 +205,14 @@ func (r *reader) dependency(w *Wait, d *model.Dependency) {
 			c.addUnmet(w, until)
 		}
 	}
+}
+
+// hasFailed reports whether an instance of a group's present version has crashed, or fails a check.
+func (r *reader) hasFailed(job *model.Job, g *model.TaskGroup) bool {
+	return slices.ContainsFunc(r.groupAllocs(job, g.Name), func(a *model.Allocation) bool {
+		fails := a.ClientStatus == model.ClientFailed || verdict.Reported(a).Fails()
+		return fails && !a.ServerTerminal() && !outdated(a, job)
+	})
 }
 
 func (w *Wait) add(text string) {

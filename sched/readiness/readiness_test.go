@@ -308,3 +308,29 @@ func TestOnly(t *testing.T) {
 		}
 	}
 }
+
+func TestOptionalDependencyIsAwaitedUntilItFails(t *testing.T) {
+	checked := func(status string) func(*world, *model.Job) {
+		return func(w *world, db *model.Job) {
+			w.add(alloc(db, 0, "running")).Services = []*model.AllocService{{Status: status, Checks: []*model.CheckState{{Status: status, Unmet: true}}}}
+		}
+	}
+	for name, c := range map[string]struct {
+		edit  func(w *world, db *model.Job)
+		waits bool
+	}{
+		"starting":  {checked(model.CheckPending), true},
+		"unhealthy": {checked(model.CheckCritical), false},
+		"failed":    {func(w *world, db *model.Job) { w.add(alloc(db, 0, "failed")) }, false},
+		"stopped":   {func(_ *world, db *model.Job) { db.Stop = true }, false},
+	} {
+		for _, optional := range []string{"", "other,db"} {
+			w := newWorld()
+			c.edit(w, w.put(job("db", "service", 1, nil)))
+			w.put(job("web", "service", 1, &model.Dependency{Name: "db", Job: "db"})).Meta = map[string]string{model.MetaOptional: optional}
+			if got, want := w.wait("web", noon) != nil, c.waits || optional == ""; got != want {
+				t.Errorf("%s, optional %q: waits is %v", name, optional, got)
+			}
+		}
+	}
+}

@@ -191,7 +191,7 @@ func (r *rollout) stagger(u *model.UpdateStrategy) time.Duration {
 // if the instance was healthy before, from the end of that healthy run. enough is how long a task must have run to
 // count as healthy.
 func HealthyBy(a *model.Allocation, enough, deadline time.Duration) time.Time {
-	return verdict.Later(time.Unix(0, a.CreateTime), lastHealthyExit(a, enough)).UTC().Add(deadline)
+	return verdict.Later(time.Unix(0, a.CreateTime), lastHealthyExit(a, enough)).UTC().Add(deadline + a.StartAllowance())
 }
 
 // lastHealthyExit returns when a task of the instance last exited after running long enough to count as healthy, or

@@ -219,11 +219,11 @@ func (r *Runner) judgeTrial(t *taskRun, now time.Time) (wake time.Time) {
 	if t.trial.change.Failure != "" {
 		return wake
 	}
-	deadline := t.trial.since.Add(u.HealthyDeadline)
+	deadline := t.trial.since.Add(r.core.patience(u))
 	if crashed := r.crashed(t.trial.since); crashed != "" {
 		r.failTrial(t, crashed)
 	} else if !now.Before(deadline) {
-		r.failTrial(t, cmp.Or(r.core.unhealthyReason(u), fmt.Sprintf("Not healthy by healthy_deadline (%v)", u.HealthyDeadline)))
+		r.failTrial(t, cmp.Or(r.core.unhealthyReason(u), fmt.Sprintf("Not healthy by healthy_deadline (%v)", r.core.patience(u))))
 	} else {
 		wake = earlier(wake, deadline)
 	}

@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/check"
@@ -17,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/verdict"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -146,6 +148,9 @@ func (r *Runner) runChecks(s *service) {
 		state, known := s.Checks[c.id]
 		if !known {
 			state.CheckState = model.CheckState{Name: c.Name, Status: cmp.Or(c.InitialStatus, model.CheckPending), Since: time.Now().UnixNano()}
+			if schedule := s.spec.schedule; schedule != nil {
+				state.Output = fmt.Sprintf("as under Docker, it first runs %v after the start", schedule.Pause(&c.ServiceCheck, 0, true))
+			}
 			// A check that is added to a ready service starts with the service's status instead of pending. An in-place update
 			// reaches all instances at once, so otherwise no instance would be ready.
 			if s.ready() {
@@ -168,7 +173,6 @@ func (r *Runner) runChecks(s *service) {
 func (r *Runner) startCheck(s *service, c *checkSpec, from check.State) monitor {
 	ctx, stop := context.WithCancel(s.ctx)
 	m := check.NewMonitor(&c.ServiceCheck, r.masked(c.probe), from)
-	m.PassEndsGrace = s.spec.Meta[model.MetaSteers] == "true"
 	complained := false // only the runner's loop uses this variable
 	changed := func(state check.State) {
 		r.postWhile(ctx, func() {
@@ -198,12 +202,52 @@ func (r *Runner) startCheck(s *service, c *checkSpec, from check.State) monitor 
 		})
 	}
 	await := r.checkStart(cmp.Or(c.TaskName, s.Owner), c.InitialDelay)
+	schedule, started := s.spec.schedule, r.startedAt(cmp.Or(c.TaskName, s.Owner))
 	r.wg.Go(func() {
-		if await(ctx) {
+		switch {
+		case !await(ctx):
+		case schedule != nil:
+			m.RunAsDocker(ctx, *schedule, started, changed, restart)
+		default:
 			m.Run(ctx, changed, restart)
 		}
 	})
 	return monitor{m, stop}
+}
+
+// startedAt returns when the last of a service's tasks has started.
+func (r *Runner) startedAt(owner string) (at time.Time) {
+	for _, t := range r.tasks {
+		if t.owns(owner) {
+			at = verdict.Later(at, t.status.StartedAt)
+		}
+	}
+	return at
+}
+
+// passes reports whether a task runs, and the checks of its services pass.
+func (r *Runner) passes(t *taskRun) bool {
+	if r.services.stale || !t.status.Up() {
+		return false
+	}
+	for _, spec := range r.services.specs {
+		s := r.services.live[spec.ID]
+		isUnmet := func(c *checkSpec) bool { return s == nil || !c.met(s.Checks[c.id]) }
+		if t.owns(spec.owner) && slices.ContainsFunc(spec.checks, isUnmet) {
+			return false
+		}
+	}
+	return true
+}
+
+// markAwaiting tells the core which tasks wait for the checks of others.
+func (r *Runner) markAwaiting() {
+	for _, t := range r.tasks {
+		list := t.task.Meta[model.MetaAwaits]
+		t.awaits = list != "" && slices.ContainsFunc(r.tasks, func(other *taskRun) bool {
+			return slices.Contains(strings.Split(list, ","), other.task.Name) && !r.passes(other)
+		})
+	}
 }
 
 // describe names a check, its status and its last output.

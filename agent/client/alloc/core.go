@@ -25,6 +25,8 @@ type Core struct {
 	tasks   []*coreTask
 	health  health
 	checks  checkHealth
+	// allowance is what checks on Docker's schedule add to healthy_deadline.
+	allowance time.Duration
 	// resizing counts the tasks that are being brought to their sizes, and cannotGrow is why a volume has not got its own.
 	resizing   int
 	cannotGrow string
@@ -42,6 +44,7 @@ type coreTask struct {
 	unhealthy    string // the failed check that caused the last restart
 	failure      string // if set, the task is stopped and fails with this message
 	failureEvent string // the event type to record for failure; "" means a setup failure
+	awaits       bool   // the checks of a task in its model.MetaAwaits do not pass
 	routed       bool   // other nodes may still send new connections to its services
 }
 
@@ -232,7 +235,9 @@ func (c *Core) ClientStatus() (status, description string) {
 func (c *Core) taskSummaries() []taskSummary {
 	out := make([]taskSummary, len(c.tasks))
 	for i, t := range c.tasks {
-		out[i] = taskSummary{name: t.task.Name, role: t.role, leader: t.task.Leader, inTurn: t.inTurn(), failsAlone: t.task.FailsAlone, status: t.status}
+		out[i] = taskSummary{
+			name: t.task.Name, role: t.role, leader: t.task.Leader, inTurn: t.inTurn(), awaits: t.awaits, failsAlone: t.task.FailsAlone, status: t.status,
+		}
 	}
 	return out
 }

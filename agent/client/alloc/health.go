@@ -45,6 +45,11 @@ func (c *Core) checksFor(u *model.UpdateStrategy) checkHealth {
 	return c.checks
 }
 
+// patience returns how long the allocation may take to become healthy.
+func (c *Core) patience(u *model.UpdateStrategy) time.Duration {
+	return u.HealthyDeadline + c.allowance
+}
+
 // healthySince returns since when all tasks have been running with passing checks. It returns false if that is not
 // so now, or if they do not have their sizes yet.
 func (c *Core) healthySince(u *model.UpdateStrategy) (time.Time, bool) {
@@ -64,7 +69,7 @@ func (c *Core) unhealthyReason(u *model.UpdateStrategy) string {
 		return ""
 	}
 	why := cmp.Or(checks.failing, checks.closed, fmt.Sprintf("%s has passed for less than min_healthy_time (%v)", checks.newest, u.MinHealthyTime))
-	return fmt.Sprintf("Not healthy by healthy_deadline (%v): %s", u.HealthyDeadline, why)
+	return fmt.Sprintf("Not healthy by healthy_deadline (%v): %s", c.patience(u), why)
 }
 
 // Judge decides whether the allocation is healthy for its deployment, and reports whether it has just reached a
@@ -84,7 +89,7 @@ func (c *Core) Judge(o Order, now time.Time) bool {
 	}
 	healthy, failed := false, false
 	since, up := c.healthySince(u)
-	late := !now.Before(c.health.since.Add(u.HealthyDeadline))
+	late := !now.Before(c.health.since.Add(c.patience(u)))
 	for _, t := range c.tasks {
 		failed = failed || t.status.Phase == task.Dead && t.status.Failed
 	}
@@ -134,7 +139,7 @@ func (c *Core) judgeAt(o Order) time.Time {
 	if c.health.deployment == "" || c.health.word != nil || u == nil || u.HealthCheck == model.HealthCheckManual || o.Assigned.Alloc.Terminal() {
 		return time.Time{}
 	}
-	at := c.health.since.Add(u.HealthyDeadline)
+	at := c.health.since.Add(c.patience(u))
 	if since, up := c.healthySince(u); up && !c.checksFor(u).opening && since.Add(u.MinHealthyTime).Before(at) {
 		at = since.Add(u.MinHealthyTime)
 	}

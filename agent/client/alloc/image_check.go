@@ -14,8 +14,9 @@ const imageCheckName = "the image's HEALTHCHECK"
 
 var placeholder = lazy.Regexp(`\$\{[^}]*\}`)
 
-// imageService returns the service that runs an image's HEALTHCHECK, or nil if either argument is nil or the image turns it off.
-func imageService(block *model.ImageCheck, image *plugins.ImageHealth) *model.Service {
+// imageService returns the service that runs an image's HEALTHCHECK, or nil if the task or its image has none.
+func imageService(t *model.Task, image *plugins.ImageHealth) *model.Service {
+	block := t.ImageCheck
 	if block == nil || image == nil || model.HealthCommand(image.Test) == nil {
 		return nil
 	}
@@ -28,7 +29,7 @@ func imageService(block *model.ImageCheck, image *plugins.ImageHealth) *model.Se
 	}
 	// The container's shell fills in ${NAME}, and not the node.
 	command := seq.Map(model.HealthCommand(image.Test), func(word string) string { return placeholder().ReplaceAllString(word, "$$$0") })
-	s := merged.Service(model.ImageChecks, command)
+	s := merged.Service(model.ImageChecks, command, cmp.Or(model.MetaDuration(t.Meta, model.MetaStartInterval), image.StartInterval))
 	s.Checks[0].Name = imageCheckName
 	return s
 }
@@ -36,7 +37,7 @@ func imageService(block *model.ImageCheck, image *plugins.ImageHealth) *model.Se
 // imageServices resolves the health checks of the images that the tasks have last started with.
 func (v *resolver) imageServices() (specs []*serviceSpec) {
 	for _, t := range v.r.tasks {
-		if s := imageService(v.build(t.task.Name).Task.ImageCheck, t.imageHealth); s != nil {
+		if s := imageService(v.build(t.task.Name).Task, t.imageHealth); s != nil {
 			specs = append(specs, v.service(t.task.Name, s))
 		}
 	}

@@ -8,6 +8,7 @@ type taskSummary struct {
 	role       role
 	leader     bool
 	inTurn     bool // it waits for the tasks of its stage that precede it in the job file
+	awaits     bool // its first start waits for the checks of other tasks
 	failsAlone bool
 	status     task.Status
 }
@@ -53,7 +54,8 @@ func intents(members []taskSummary, stop, hard bool) []intent {
 			v.poststop(w)
 		default:
 			v.decideStop(w, m, stop)
-			w.start = w.stop == causeNone && v.mayStart(m.role)
+			isHeld := m.awaits && !m.status.Started
+			w.start = w.stop == causeNone && v.mayStart(m.role) && !isHeld
 			if w.start && m.inTurn {
 				earlier := summarize(members[:i])
 				w.start = earlier.prestartDone && (m.role != roleMain || earlier.mainsWarm)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/client/attach"
 	"github.com/steppe-project/steppe/agent/client/hook"
@@ -36,6 +37,9 @@ type serviceSpec struct {
 	// it.
 	port   *network.Target
 	checks []*checkSpec
+	// schedule is set if the checks are Docker's. They may then take timeToFail longer than healthy_deadline allows.
+	schedule   *model.DockerSchedule
+	timeToFail time.Duration
 	// mustOpen is set if the instance is not healthy until the port is open, however long that takes.
 	mustOpen bool
 	// watched is set if a route leads to the port, and no check would notice that it is closed.
@@ -180,6 +184,12 @@ func (v *resolver) service(in string, s *model.Service) *serviceSpec {
 	v.bind(out)
 	for _, c := range s.Checks {
 		out.checks = append(out.checks, v.check(out, need, c))
+	}
+	if out.schedule = model.DockerScheduleOf(out.Meta); out.schedule != nil {
+		for _, c := range s.Checks {
+			out.timeToFail = max(out.timeToFail, out.schedule.TimeToFail(c))
+		}
+		out.Meta[model.MetaTimeToFail] = out.timeToFail.String()
 	}
 	return out
 }

@@ -377,6 +377,7 @@ func (r *Runner) settle(ctx context.Context) time.Duration {
 	if r.syncServices(o) {
 		r.report(true)
 	}
+	r.markAwaiting()
 	r.retryCorrected()
 	r.resize(o.Assigned)
 	r.core.Settle(o, time.Now(), func(e Effect) { r.execute(ctx, e) })

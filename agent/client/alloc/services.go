@@ -187,7 +187,9 @@ func (r *Runner) resolveServices() {
 	}
 	all.specs = append(all.specs, v.imageServices()...)
 	steer(all.specs)
+	r.core.allowance = 0
 	for _, spec := range all.specs {
+		r.core.allowance += spec.timeToFail
 		if spec.err != nil {
 			r.addEventOnce(spec.owner, fmt.Sprintf("Service %q is not registered: %v", spec.Name, spec.err))
 			continue

@@ -355,3 +355,39 @@ func TestPortChangesInPlace(t *testing.T) {
 		t.Error("a running network was taken away")
 	}
 }
+
+func TestStartPeriodExtendsTheDeadline(t *testing.T) {
+	s := newSite(t, 200)
+	s.as.Alloc.DeploymentID = "d"
+	s.run(nil)
+	s.is("passing")
+	s.run(func(_ *model.TaskGroup, b *model.Service) {
+		b.Meta = map[string]string{model.MetaStartPeriod: "1h", model.MetaStartInterval: "100ms"}
+		b.Checks[0].Name = "slow"
+	})
+	s.eventually("the allowance is reported", func() bool {
+		return (&model.Allocation{Services: s.report().Services}).StartAllowance() == time.Hour+10*time.Millisecond
+	})
+	s.run(func(g *model.TaskGroup, _ *model.Service) {
+		g.Update = &model.UpdateStrategy{MaxParallel: 1, HealthCheck: "checks", MinHealthyTime: 200 * time.Millisecond, HealthyDeadline: time.Nanosecond}
+	})
+	s.eventually("a verdict", func() bool { return s.report().DeploymentStatus != nil })
+	if !*s.report().DeploymentStatus.Healthy {
+		t.Errorf("unhealthy within its start period: %s", words(s.report()))
+	}
+}
+
+func TestTaskAwaitsTheChecksOfAnother(t *testing.T) {
+	s := newSite(t, 503)
+	s.run(func(g *model.TaskGroup, _ *model.Service) {
+		guest := hooked("guest", model.HookPoststart, true)
+		guest.Meta = map[string]string{model.MetaAwaits: "web"}
+		g.Tasks = append(g.Tasks, guest)
+	})
+	s.is("critical")
+	if n := len(s.m.order()); n != 1 {
+		t.Fatalf("started while the check fails: %v", s.m.order())
+	}
+	s.code.Store(200)
+	s.eventually("the second task starts", func() bool { return len(s.m.order()) == 2 })
+}

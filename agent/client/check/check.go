@@ -6,6 +6,7 @@
 //
 //   - A probe is due every interval. Until the first success there are early probes in
 //     between. These can make an instance ready, and never count against it.
+//   - A check from a Compose file or an image has none of these: it keeps Docker's schedule.
 //   - Failures never make an instance ready, whatever failures_before_warning says.
 //   - Output is bounded and holds no value of a request header.
 package check
@@ -67,9 +68,6 @@ func Ready(status string) bool { return status == model.CheckPassing || status =
 
 // Monitor repeatedly runs one check of one instance.
 type Monitor struct {
-	// PassEndsGrace makes the first pass end the grace period of check_restart, as it ends Docker's start period. Set it before Run.
-	PassEndsGrace bool
-
 	spec  *model.ServiceCheck
 	probe Probe
 
@@ -79,7 +77,6 @@ type Monitor struct {
 	// Only Run uses the fields below. The counters count consecutive results.
 	state                        State
 	successes, failures, strikes int
-	hasPassed                    bool
 }
 
 // NewMonitor returns a monitor that resumes from the given state.
@@ -106,13 +103,10 @@ func (m *Monitor) Run(ctx context.Context, changed func(State), restart func()) 
 	}
 	for {
 		at := time.Now()
-		r := m.once(ctx)
-		if ctx.Err() != nil {
-			return // the result is that of the cancellation, and must not replace the last one
+		r, ok := m.once(ctx)
+		if !ok {
+			return
 		}
-		m.mu.Lock()
-		m.last = r
-		m.mu.Unlock()
 		counts := !at.Before(due) || r.Status == model.CheckPassing
 		// Of the warnings from rapid initial probes, count only the first, so that they cannot add up to success_before_passing.
 		if (counts || r.Status == model.CheckWarning && m.successes == 0) && m.take(r) {
@@ -120,7 +114,7 @@ func (m *Monitor) Run(ctx context.Context, changed func(State), restart func()) 
 		}
 		if counts {
 			due = at.Add(m.spec.Interval)
-			if m.strike(r, at.Sub(began)) {
+			if policy := m.spec.CheckRestart; policy != nil && at.Sub(began) >= policy.Grace && m.strike(r) {
 				restart()
 			}
 		}
@@ -134,6 +128,28 @@ func (m *Monitor) Run(ctx context.Context, changed func(State), restart func()) 
 	}
 }
 
+// RunAsDocker is Run on Docker's schedule, for a task that has started at the given time. The start period takes the place of
+// check_restart's grace.
+func (m *Monitor) RunAsDocker(ctx context.Context, schedule model.DockerSchedule, started time.Time, changed func(State), restart func()) {
+	wait := schedule.Pause(m.spec, 0, true) - time.Since(started)
+	for wake.Sleep(ctx, wait) {
+		isExcused := !m.state.Probed && time.Since(started) < schedule.StartPeriod
+		r, ok := m.once(ctx)
+		if !ok {
+			return
+		}
+		if !isExcused || r.Status == model.CheckPassing {
+			if m.take(r) {
+				changed(m.state)
+			}
+			if m.strike(r) {
+				restart()
+			}
+		}
+		wait = schedule.Pause(m.spec, time.Since(started), !m.state.Probed)
+	}
+}
+
 // pause returns the time until the next of the rapid probes that a new check starts with.
 func (m *Monitor) pause(age time.Duration) time.Duration {
 	if m.spec.Type == "script" {
@@ -142,16 +158,23 @@ func (m *Monitor) pause(age time.Duration) time.Duration {
 	return max(age/earlyShare, earlyPause)
 }
 
-func (m *Monitor) once(ctx context.Context) Result {
+// once probes, and keeps the result as the last. It returns false if ctx has ended, since the result is then that of the cancellation.
+func (m *Monitor) once(ctx context.Context) (Result, bool) {
 	deadline := time.Now().Add(m.spec.Timeout)
-	ctx, cancel := context.WithDeadline(ctx, deadline)
+	limited, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	r := m.probe(ctx)
+	r := m.probe(limited)
+	if ctx.Err() != nil {
+		return r, false
+	}
 	r.At, r.Output = time.Now(), clip(r.Output, maxOutput)
 	if r.Status == model.CheckCritical && r.Code == 0 && !r.At.Before(deadline) {
 		r.Output = fmt.Sprintf("no answer within the timeout of %v", m.spec.Timeout)
 	}
-	return r
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.last = r
+	return r, true
 }
 
 // take counts a result, and reports whether the state has changed.
@@ -188,11 +211,9 @@ func (m *Monitor) take(r Result) bool {
 }
 
 // strike counts a result towards check_restart, and reports whether its limit has been reached.
-func (m *Monitor) strike(r Result, age time.Duration) bool {
+func (m *Monitor) strike(r Result) bool {
 	policy := m.spec.CheckRestart
-	m.hasPassed = m.hasPassed || r.Status == model.CheckPassing
-	graceHasEnded := m.PassEndsGrace && m.hasPassed
-	if policy == nil || policy.Limit <= 0 || age < policy.Grace && !graceHasEnded {
+	if policy == nil || policy.Limit <= 0 {
 		return false
 	}
 	bad := func(status string) bool {

@@ -123,7 +123,7 @@ func TestNetworkProbes(t *testing.T) {
 			c.spec.Timeout = time.Minute
 		}
 		probe := Network(&c.spec, address, func(context.Context) (net.Conn, error) { return net.Dial("tcp", address) })
-		r := NewMonitor(&c.spec, probe, State{}).once(t.Context())
+		r, _ := NewMonitor(&c.spec, probe, State{}).once(t.Context())
 		if got := r.Status + " " + r.Line(); !strings.HasPrefix(got, c.want) || len(r.Output) > maxOutput+3 || len(r.Line()) > maxLine+3 {
 			t.Errorf("%s (%d bytes), want %s", got, len(r.Output), c.want)
 		}
@@ -159,15 +159,42 @@ func TestCancelledProbeIsNoResult(t *testing.T) {
 	}
 }
 
-func TestAPassEndsDockersStartPeriod(t *testing.T) {
-	for _, docker := range []bool{false, true} {
-		m := NewMonitor(&model.ServiceCheck{CheckRestart: &model.CheckRestart{Limit: 1, Grace: time.Hour}}, nil, State{})
-		m.PassEndsGrace = docker
-		for i, status := range []string{model.CheckCritical, model.CheckPassing, model.CheckCritical} {
-			m.take(Result{Status: status})
-			if got, want := m.strike(Result{Status: status}, time.Minute), docker && i == 2; got != want {
-				t.Errorf("as Docker: %v, result %d: restarts: %v", docker, i, got)
+// The times are those of the monitor in Docker's daemon. The check has an interval of 30 s, and three retries.
+func TestDockersSchedule(t *testing.T) {
+	const s = time.Second
+	for name, c := range map[string]struct {
+		schedule model.DockerSchedule
+		// age is the task's when the monitor begins, and the instance answers from up until down.
+		age, up, down time.Duration
+		want          string
+	}{
+		"the first probe waits an interval": {model.DockerSchedule{}, 0, 0, time.Hour, "30 60 90 120; passing at 30"},
+		"three failures":                    {model.DockerSchedule{}, 0, time.Hour, 0, "30 60 90 120; critical at 90, restart at 90, restart at 120"},
+		"a pass ends the start period": {model.DockerSchedule{StartPeriod: time.Hour, StartInterval: 5 * s}, 0, 12 * s, 20 * s,
+			"5 10 15 45 75 105; passing at 15, critical at 105, restart at 105"},
+		"the start period excuses": {model.DockerSchedule{StartPeriod: 50 * s, StartInterval: 20 * s}, 0, time.Hour, 0,
+			"20 40 50 80 110; critical at 110, restart at 110"},
+		"the agent has restarted": {model.DockerSchedule{}, 25 * s, 0, time.Hour, "30 60 90 120; passing at 30"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			started := time.Now().Add(-c.age)
+			ctx, cancel := context.WithDeadline(t.Context(), started.Add(125*s))
+			defer cancel()
+			var probes, events []string
+			note := func(what string) { events = append(events, fmt.Sprint(what, " at ", time.Since(started).Seconds())) }
+			probe := func(context.Context) Result {
+				age := time.Since(started)
+				probes = append(probes, fmt.Sprint(age.Seconds()))
+				if age >= c.up && age < c.down {
+					return Result{Status: model.CheckPassing}
+				}
+				return Result{Status: model.CheckCritical}
 			}
-		}
+			check := model.ImageCheck{StartPeriod: c.schedule.StartPeriod, Enforce: true}.Service("web", []string{"true"}, 0).Checks[0]
+			NewMonitor(check, probe, State{}).RunAsDocker(ctx, c.schedule, started, func(s State) { note(s.Status) }, func() { note("restart") })
+			if got := strings.Join(probes, " ") + "; " + strings.Join(events, ", "); got != c.want {
+				t.Errorf("%s: %s, want %s", name, got, c.want)
+			}
+		})
 	}
 }

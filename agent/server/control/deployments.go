@@ -227,7 +227,7 @@ func (p *deploymentPass) failure(d *model.Deployment, complete bool) string {
 		case s.Done() && complete && !d.NoneHealthy() || s.NeedsPromotion() && p.canariesHealthy(s):
 		case waits[name] != nil: // the deadline does not apply while the group waits for a dependency
 		case !p.now.Before(by):
-			if by = p.deadlineAfterLoss(d, name, s); !p.now.Before(by) {
+			if by = p.extendedDeadline(d, name, s); !p.now.Before(by) {
 				return deadlineText(s)
 			}
 			p.wakeAt(by)
@@ -278,16 +278,19 @@ func (p *deploymentPass) deadline(d *model.Deployment, name string, s *model.Dep
 	return s.RequireProgressBy
 }
 
-// deadlineAfterLoss returns the deadline of a group that has lost healthy instances. It counts from the
-// latest loss.
-func (p *deploymentPass) deadlineAfterLoss(d *model.Deployment, name string, s *model.DeploymentState) time.Time {
+// extendedDeadline returns the deadline of a group that has lost healthy instances, or whose new ones have a start allowance.
+// It counts from the latest loss, or from the end of that allowance.
+func (p *deploymentPass) extendedDeadline(d *model.Deployment, name string, s *model.DeploymentState) time.Time {
 	var last time.Time
 	for a := range p.snap.AllocsByDeployment(d.ID) {
-		if a.TaskGroup != name || !a.Healthy() || !a.Terminal() && a.ClientStatus != model.ClientUnknown {
-			continue
-		}
-		if at := time.Unix(0, a.ModifyTime).UTC(); at.After(last) {
-			last = at
+		isGone := a.Terminal() || a.ClientStatus == model.ClientUnknown
+		switch {
+		case a.TaskGroup != name || a.Unhealthy():
+		case a.Healthy() && isGone:
+			last = verdict.Later(last, time.Unix(0, a.ModifyTime).UTC())
+		case !a.Healthy() && !isGone && a.StartAllowance() > 0:
+			placed := verdict.Later(time.Unix(0, a.CreateTime).UTC(), s.RequireProgressBy.Add(-s.ProgressDeadline))
+			last = verdict.Later(last, placed.Add(a.StartAllowance()))
 		}
 	}
 	return last.Add(s.ProgressDeadline)

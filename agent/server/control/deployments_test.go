@@ -567,6 +567,21 @@ func TestNewerVersion(t *testing.T) {
 	}
 }
 
+func TestStartAllowanceExtendsTheProgressDeadline(t *testing.T) {
+	s := newDeploymentStage(t)
+	s.run("slow", 1, nil)
+	for a := range s.Store.Snapshot().AllocsByJob("default", "web") {
+		image := &model.AllocService{ID: "image", Name: model.ImageChecks, Meta: map[string]string{model.MetaTimeToFail: "2m"}}
+		s.Must(&fsm.UpdateAllocs{Updates: []*model.AllocUpdate{
+			{ID: a.ID, ClientStatus: a.ClientStatus, TaskStates: a.TaskStates, Services: []*model.AllocService{image}},
+		}})
+	}
+	s.pass(deadline + 2*time.Minute - time.Second)
+	s.want("running", "slow=1")
+	s.pass(2 * time.Second)
+	s.want("failed", "slow=1")
+}
+
 // Without a progress_deadline the first unhealthy instance is the end.
 func TestNoDeadline(t *testing.T) {
 	s := newDeploymentStage(t)

@@ -48,6 +48,7 @@ func Back(snap *state.Snapshot) (*Return, error) {
 			"namespaces lose the settings reaches_all, cloud_metadata and public_names, and a later upgrade opens all that lack closed = true",
 			"an update empties an image's VOLUME that has no named volume",
 			"an app no longer finds a SQLite file that is kept below " + footprint.KeptFiles + ": first point it to that path",
+			"the start period of a Compose file's health check extends no deadline, until " + feature.PreviousRelease + " has applied the file",
 			"a job with templates that was written since the upgrade restarts once at its next run or apply",
 		},
 		Opens: []string{

@@ -10,6 +10,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -54,7 +55,12 @@ func (s *service) imageVolumes() []string {
 			return paths
 		}
 	}
-	s.p.uninspected = append(s.p.uninspected, s.Name)
+	seq.AddOnce(&s.p.uninspected, s.Name)
+	return s.presentAnonymous()
+}
+
+// presentAnonymous returns the paths of the anonymous volumes that the service's job has now.
+func (s *service) presentAnonymous() []string {
 	if job := s.p.ownJobs[s.host.Name]; job != nil && job.Group(s.host.Name) != nil {
 		for _, t := range job.Group(s.host.Name).Tasks {
 			if t.Name == s.Name {
@@ -78,15 +84,39 @@ func (p *project) noteUnasked() {
 		"unless an earlier apply could ask or volumes lists the path", names)
 }
 
-// findAnonymous finds the paths whose anonymous volumes Compose preserves when it recreates a container.
-func (s *service) findAnonymous() {
-	mounted, listed := map[string]bool{}, map[string]bool{}
+// listImageVolumes adds the image's VOLUMEs to the service's volumes, for a taker with volumes_from. One that the service already
+// has for itself alone stays so, because a shared volume has another name, and would be empty.
+func (s *service) listImageVolumes(taker *service) {
+	own := s.presentAnonymous()
+	for _, dir := range s.imageVolumes() {
+		dir = path.Join("/", dir)
+		switch {
+		case s.mountPoints()[dir]:
+		case slices.Contains(own, dir):
+			taker.note("volumes_from", differs, "%s has data of its own in %s, which is not shared: import it into a named volume, and list that", s.Name, dir)
+		default:
+			s.Volumes = append(s.Volumes, types.ServiceVolumeConfig{Type: types.VolumeTypeVolume, Target: dir})
+		}
+	}
+}
+
+// mountPoints returns the paths at which the files mount something.
+func (s *service) mountPoints() map[string]bool {
+	mounted := map[string]bool{}
 	for _, text := range s.Tmpfs {
 		target, _, _ := strings.Cut(text, ":")
 		mounted[path.Clean(target)] = true
 	}
 	for _, v := range s.Volumes {
 		mounted[path.Clean(v.Target)] = true
+	}
+	return mounted
+}
+
+// findAnonymous finds the paths whose anonymous volumes Compose preserves when it recreates a container.
+func (s *service) findAnonymous() {
+	mounted, listed := s.mountPoints(), map[string]bool{}
+	for _, v := range s.Volumes {
 		if v.Type == types.VolumeTypeVolume && v.Source == "" && path.IsAbs(v.Target) {
 			listed[path.Clean(v.Target)] = true
 		}

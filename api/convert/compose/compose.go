@@ -22,6 +22,7 @@ package compose
 import (
 	"cmp"
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"strings"
 
@@ -96,6 +97,10 @@ type service struct {
 	anonymous                []string            // anonymous volumes, whose data outlives the container
 	markers                  []string            // volumes that tie the group to a node
 	catalog                  map[string][]string // for each of its DNS names, the names registered in the catalogue
+	awaits                   []string            // the tasks of its job that must be healthy before it starts
+	optional                 []string            // the labels of its job's dependencies that are not required
+	restartsWith             []*service          // the dependencies whose changes restart it
+	checksum                 string              // of its task
 	stage                    *stage
 	builtImage               string                // set if Options.Build has built it
 	binds                    map[string]*bindMount // by target
@@ -198,6 +203,7 @@ func (p *project) convert() (*convert.Result, error) {
 		}
 	}
 	for _, s := range services { // names and ports depend on the files and settings of all services
+		s.writeTaskMeta()
 		s.claimNames()
 		s.checkAliases(services)
 	}
@@ -274,7 +280,9 @@ func (s *service) write() error {
 	s.privileges()
 	s.resources()
 	s.storage()
-	return s.environment()
+	err := s.environment()
+	s.checksum = fmt.Sprintf("%08x", crc32.ChecksumIEEE(s.task.Bytes()))
+	return err
 }
 
 func (p *project) note(at convert.Place, v convert.Verdict, format string, args ...any) {
@@ -286,6 +294,12 @@ func (p *project) note(at convert.Place, v convert.Verdict, format string, args 
 
 func (s *service) path(field string) []string {
 	return append([]string{cmp.Or(s.section, "services"), s.Name}, strings.FieldsFunc(field, func(r rune) bool { return r == '.' })...)
+}
+
+// isWritten reports whether a file has a field of the service, as opposed to compose-go having added it.
+func (s *service) isWritten(field ...string) bool {
+	path := append(s.path(""), field...)
+	return s.p.spots(path)[0].depth == len(path)
 }
 
 func (s *service) at(field string) convert.Place { return s.p.at(s.path(field)...) }

@@ -94,7 +94,7 @@ func (s *service) process() {
 	}
 	s.config.Set("entrypoint", entrypoint).Set("args", command).Set("work_dir", convert.Setting(s.WorkingDir))
 	s.p.scanAddresses(strings.Join(slices.Concat(s.Entrypoint, s.Command), " "))
-	s.task.Set("user", s.User).Set("kill_timeout", duration(s.StopGracePeriod, 10*time.Second)).Set("meta", eachValue(s.Annotations, convert.Literal))
+	s.task.Set("user", s.User).Set("kill_timeout", duration(s.StopGracePeriod, 10*time.Second))
 	if duration(s.StopGracePeriod, 0) > model.DefaultMaxKillTimeout {
 		s.note("stop_grace_period", differs, "a node waits at most an hour, unless its agent's client.max_kill_timeout is raised to %s", s.StopGracePeriod)
 	}

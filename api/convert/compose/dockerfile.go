@@ -179,7 +179,7 @@ func readDockerfile(b *types.BuildConfig) *stage {
 	if h := plan.Config.Config.Healthcheck; h != nil && len(h.Test) > 1 {
 		s.health = &types.HealthCheckConfig{
 			Test: h.Test, Interval: new(types.Duration(h.Interval)), Timeout: new(types.Duration(h.Timeout)),
-			StartPeriod: new(types.Duration(h.StartPeriod)), Retries: new(uint64(max(0, h.Retries))),
+			StartPeriod: new(types.Duration(h.StartPeriod)), StartInterval: new(types.Duration(plan.StartInterval)), Retries: new(uint64(max(0, h.Retries))),
 		}
 	}
 	return s
@@ -191,6 +191,7 @@ func (s *service) inheritHealth() {
 	if h != nil && !own.Disable && len(own.Test) == 0 {
 		h.Interval, h.Timeout = cmp.Or(own.Interval, h.Interval), cmp.Or(own.Timeout, h.Timeout)
 		h.StartPeriod, h.Retries = cmp.Or(own.StartPeriod, h.StartPeriod), cmp.Or(own.Retries, h.Retries)
+		h.StartInterval = cmp.Or(own.StartInterval, h.StartInterval)
 		s.HealthCheck = h
 		s.note("build", mapped, "the Dockerfile's HEALTHCHECK is the health check")
 	}

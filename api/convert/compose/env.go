@@ -107,14 +107,15 @@ func (s *service) environment() error {
 		if err != nil && (bool(file.Required) || !errors.Is(err, fs.ErrNotExist)) {
 			s.note("env_file", refused, "%s: %v: create it, or write required: false", s.p.shown(file.Path), err)
 		}
-		values, err := s.p.parseEnv(s.p.shown(file.Path), data, s.oneOf("env_file", file.Format, "raw"),
-			s.p.env.Clone().Merge(s.Environment.ToMapping()).Merge(all))
+		format := s.oneOf("env_file", file.Format, "raw")
+		known := s.p.env.Clone().Merge(s.Environment.ToMapping()).Merge(all)
+		if s.p.stack {
+			s.noteLiteralValues(file, data, known)
+			format = "raw"
+		}
+		values, err := s.p.parseEnv(s.p.shown(file.Path), data, format, known)
 		if err != nil {
 			return err
-		}
-		if literal, err := envfile.Parse(data, envfile.Literal, s.p.env); err == nil && s.p.stack && !maps.Equal(values, literal.Values) {
-			s.note("env_file", differs, "Swarm takes the quotes, $ and # in %s literally, and Compose does not. "+
-				"For Swarm's values, write {path: %[1]s, format: raw}", s.p.shown(file.Path))
 		}
 		maps.Copy(all, values)
 	}
@@ -140,6 +141,19 @@ func (s *service) environment() error {
 	}
 	s.task.Set("env", plain)
 	return nil
+}
+
+// noteLiteralValues names the variables of a stack's env file to which Compose would give other values.
+func (s *service) noteLiteralValues(file types.EnvFile, data []byte, known types.Mapping) {
+	literal, swarmErr := envfile.Parse(data, envfile.Literal, known)
+	parsed, composeErr := envfile.Parse(data, envfile.Compose, known)
+	if file.Format != "" || swarmErr != nil || composeErr != nil {
+		return
+	}
+	names := seq.Select(keys(literal.Values), func(name string) bool { return literal.Values[name] != parsed.Values[name] })
+	if len(names) > 0 {
+		s.note("env_file", mapped, "as under Swarm, quotes, $ and # in %s are part of the values of %.200s", s.p.shown(file.Path), strings.Join(names, ", "))
+	}
 }
 
 // isSecret returns the mark of a variable. hasPassword says that interpolation has put a secret into its value.

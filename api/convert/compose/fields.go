@@ -27,8 +27,8 @@ var rules = []rule{
 		network_mode networks.*.aliases oom_score_adj pid pids_limit platform ports privileged profiles pull_policy read_only restart runtime scale
 		secrets security_opt shm_size stdin_open stop_grace_period stop_signal sysctls tmpfs tty ulimits user userns_mode uts working_dir
 		build.context build.dockerfile build.target build.args build.dockerfile_inline build.secrets build.no_cache build.additional_contexts
-		depends_on.*.condition depends_on.*.required
-		healthcheck.test healthcheck.interval healthcheck.timeout healthcheck.retries healthcheck.start_period healthcheck.disable
+		depends_on.*.condition depends_on.*.required depends_on.*.restart
+		healthcheck.test healthcheck.interval healthcheck.timeout healthcheck.retries healthcheck.start_period healthcheck.start_interval healthcheck.disable
 		volumes.*.type volumes.*.source volumes.*.target volumes.*.read_only volumes.*.tmpfs volumes.*.bind.create_host_path volumes.*.bind.propagation
 		volumes_from volumes.*.volume.subpath volumes.*.volume.nocopy .volumes.*.driver_opts networks.*.ipv4_address networks.*.ipv6_address
 		deploy.mode deploy.replicas deploy.labels deploy.endpoint_mode deploy.placement deploy.resources.limits.memory deploy.resources.limits.pids
@@ -40,8 +40,6 @@ var rules = []rule{
 
 	{differs, "build.*", "the build does without it; if it matters, build the image yourself, and load it"},
 	{differs, "memswap_limit mem_swappiness", "containers do not swap"},
-	{differs, "depends_on.*.restart", "an update of the dependency does not restart this service; its address stays"},
-	{differs, "healthcheck.start_interval", "the node probes at its own short intervals until the first success"},
 	{differs, "deploy.rollback_config", "a rollback uses the settings of update_config"},
 	{differs, "deploy.update_config.max_failure_ratio", "the first failure halts an update"},
 	{differs, "logging.options", "logs rotate as the job's logs block says"},
@@ -115,7 +113,6 @@ func (p *project) review(path []string, pattern string, value any) {
 			p.note(p.at(below...), refused, "%s: Steppe has nothing like it: delete it", field)
 		case r == nil:
 			p.review(below, key, children[name])
-		case name == "restart" && p.spots(below)[0].depth < len(below): // not in the file: compose-go adds this field for links
 		case r.verdict != mapped:
 			p.note(p.at(below...), r.verdict, "%s: %s", field, r.text)
 		}

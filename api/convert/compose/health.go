@@ -35,14 +35,8 @@ func (s *service) checkSettings() model.ImageCheck {
 	}
 }
 
-// timeToFail returns how long a new instance may take to pass the health check that the files describe.
-func (s *service) timeToFail() time.Duration {
-	settings := s.checkSettings()
-	if command := probe(s.HealthCheck); command != nil {
-		c := settings.Service("", command).Checks[0]
-		return settings.StartPeriod + time.Duration(c.FailuresBeforeCritical)*c.Interval
-	}
-	return settings.StartPeriod + time.Duration(settings.Retries)*settings.Interval
+func (s *service) startInterval() time.Duration {
+	return duration(cmp.Or(s.HealthCheck, &types.HealthCheckConfig{}).StartInterval, 0)
 }
 
 func (s *service) writeHealth() {
@@ -74,7 +68,7 @@ func (s *service) writeCheck(settings model.ImageCheck) {
 		words = []string{"/bin/sh", "-c", strings.Join(seq.Map(words, func(w string) string { return s.conceal(w, names, `"$%s"`, shellQuote) }), " ")}
 		s.note("healthcheck.test", differs, "the image's /bin/sh fills in %s, which stays out of the job file", strings.Join(names, ", "))
 	}
-	service := settings.Service(strings.ToLower(name)+"-healthcheck", words)
+	service := settings.Service(strings.ToLower(name)+"-healthcheck", words, s.startInterval())
 	c := service.Checks[0]
 	b := s.task.Add("service").Set("name", service.Name).Set("headless", true).Set("meta", service.Meta).Add("check")
 	b.Set("name", c.Name).Set("type", c.Type).Set("command", convert.Literal(c.Command)).Set("args", seq.Map(c.Args, convert.Literal))

@@ -107,12 +107,15 @@ var mappedKeys = map[string][]keyCase{
 		{"healthcheck: {test: [CMD-SHELL, up]}", `interval = "30s" timeout = "30s"`},
 		{"healthcheck: {test: up, interval: 5s, timeout: 2s}", `interval = "5s" timeout = "2s"`},
 		{"healthcheck: {test: up, retries: 7}", "failures_before_critical = 7"},
-		{"healthcheck: {test: up, start_period: 10m}", "healthy_deadline"},
+		{"healthcheck: {test: up, start_period: 10m, start_interval: 1s}", `"steppe.start_interval" = "1s" "steppe.start_period" = "10m0s"`},
+		{"healthcheck: {test: up}", `"steppe.start_period" = "0s"`},
+		{"healthcheck: {start_interval: 2s}", `meta = { "steppe.start_interval" = "2s" }`},
+		{"network_mode: service:db\n    depends_on: {db: {condition: service_healthy}}" + db + ", healthcheck: {test: up}}", `"steppe.awaits" = "db"`},
 		{"depends_on: [db]" + db + "}", `job = "db" condition = "started"`},
 		{"depends_on: {db: {condition: service_healthy}}" + db + ", healthcheck: {test: up}}", `job = "db" condition = "healthy"`},
 		{"depends_on: {db: {condition: service_completed_successfully}}" + db + "}", `job "db" { type = "batch"`},
 		{"depends_on: {db: {condition: service_started, required: false}}" + db + ", profiles: [x]}", "it is optional, and its profile is off"},
-		{"depends_on: {db: {condition: service_started, required: false}}" + db + "}", "waits for it, even if it fails"},
+		{"depends_on: {db: {condition: service_started, required: false}}" + db + "}", `"steppe.optional" = "db"`},
 	},
 	"resources": {
 		{"mem_limit: 512m", "memory_hard_limit = 512"},
@@ -304,6 +307,23 @@ func TestComposeFileVariable(t *testing.T) {
 		got, err := Files(".", convert.Options{Env: c.shell})
 		if err != nil || !slices.Equal(got, c.want) {
 			t.Errorf("%q and %q: got %q, %v; want %q", c.dotEnv, c.shell, got, err, c.want)
+		}
+	}
+}
+
+func TestChangedDependencyRestartsThoseThatAsk(t *testing.T) {
+	inProject(t, nil)
+	for yaml, restarts := range map[string]bool{
+		"depends_on: {db: {condition: service_started, restart: true}}": true,
+		"depends_on: [db]": false,
+		"links: [db]":      false,
+	} {
+		web := func(version string) string {
+			_, job, _ := strings.Cut(convertService(t, yaml+db+version+"}"), `job "web"`)
+			return job
+		}
+		if got := web("1") != web("2"); got != restarts || web("1") == "" {
+			t.Errorf("%s: the job changes with its dependency: %v", yaml, got)
 		}
 	}
 }

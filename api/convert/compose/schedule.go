@@ -14,6 +14,9 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
+// metaRestartsWith, followed by a service's name, is a key of a task's meta. Its value is the checksum of that service's task.
+const metaRestartsWith = "steppe.restarts_with."
+
 func (s *service) ends() bool       { return s.p.awaited[s.Name] || strings.HasSuffix(s.Deploy.Mode, "-job") }
 func (s *service) everywhere() bool { return strings.HasPrefix(s.Deploy.Mode, "global") }
 
@@ -93,7 +96,9 @@ func (s *service) dependencies() {
 			s.note("depends_on."+name, refused, "it is a task in the job of %s, which does not end: give it a network of its own", other.host.Name)
 			continue
 		case other.host == s.host:
-			if d.Condition != types.ServiceConditionStarted || other.isGuest() {
+			if d.Condition == types.ServiceConditionHealthy && s.isGuest() {
+				s.awaits = append(s.awaits, name)
+			} else if d.Condition != types.ServiceConditionStarted || other.isGuest() {
 				s.note("depends_on."+name, differs, "both are tasks of one job, and it starts as soon as %s runs", s.host.Name)
 			}
 			continue
@@ -115,14 +120,32 @@ func (s *service) dependencies() {
 				s.note("depends_on."+name, refused, "it has no health check: give %s a healthcheck with a test", name)
 			}
 		}
-		if !d.Required {
-			s.note("depends_on."+name+".required", differs, "the service waits for it, even if it fails")
+		if d.Restart && s.isWritten("depends_on", name, "restart") { // compose-go also sets it for links, whose addresses stay
+			s.restartsWith = append(s.restartsWith, other)
 		}
 		if s.isGuest() {
 			name = s.Name + "-" + name
 		}
+		if !d.Required {
+			s.host.optional = append(s.host.optional, name)
+		}
 		s.host.job.Add("depends_on", name).Set("job", other.host.id).Set("condition", condition)
 	}
+}
+
+// writeTaskMeta writes the annotations, and what a node needs to know about the task's start. The tasks of all services are written by then.
+func (s *service) writeTaskMeta() {
+	meta := eachValue(s.Annotations, convert.Literal)
+	if interval := s.startInterval(); interval > 0 && s.checksImage() {
+		meta[model.MetaStartInterval] = interval.String()
+	}
+	if len(s.awaits) > 0 {
+		meta[model.MetaAwaits] = strings.Join(s.awaits, ",")
+	}
+	for _, other := range s.restartsWith { // a task whose meta changes is replaced
+		meta[metaRestartsWith+other.Name] = other.checksum
+	}
+	s.task.Set("meta", meta)
 }
 
 // restartCondition returns when the service restarts, in the words of Compose or Swarm.
@@ -130,7 +153,7 @@ func (s *service) restartCondition() string {
 	switch {
 	case s.Deploy.RestartPolicy != nil:
 		return cmp.Or(s.Deploy.RestartPolicy.Condition, "any")
-	case s.Restart != "" || !s.p.stack:
+	case !s.p.stack:
 		return s.Restart
 	case s.ends():
 		return "on-failure"
@@ -209,8 +232,8 @@ func (s *service) restart(into *convert.Block) int {
 			s.note(field, differs, "a batch job restarts only after a failure")
 		}
 	}
-	if s.p.stack && s.Restart != "" && s.Deploy.RestartPolicy == nil && !s.restartsAlways() {
-		s.note(field, differs, "it counts, although Swarm ignores it and always restarts: delete it to get that")
+	if s.p.stack && s.Restart != "" && !slices.Contains([]string{"always", "unless-stopped", policy}, s.Restart) {
+		s.note("restart", dropped, "Swarm ignores it: write deploy.restart_policy")
 	}
 	b := into.Add("restart").Set("attempts", attempts)
 	if attempts != 0 {
@@ -243,7 +266,6 @@ func (s *service) update() {
 	if s.p.stack && s.everywhere() { // Swarm makes no pause between nodes besides the delay
 		b.Set("stagger", wait)
 	}
-	wait += s.timeToFail()
 	if wait > usualDeadline/2 { // leave time for the image pull, which counts towards the deadline
 		b.Set("healthy_deadline", wait+usualDeadline).Set("progress_deadline", wait+2*usualDeadline)
 	}

@@ -219,6 +219,9 @@ func (s *service) finish() *convert.Job {
 	if s.extension.Release != "" {
 		meta[apps.MetaRelease] = s.extension.Release
 	}
+	if len(s.optional) > 0 {
+		meta[model.MetaOptional] = strings.Join(s.optional, ",")
+	}
 	s.isolate(meta)
 	s.job.Set("meta", meta)
 	job := &convert.Job{Namespace: p.options.Namespace, ID: s.id, From: s.at("")}

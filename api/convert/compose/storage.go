@@ -61,10 +61,9 @@ func (s *service) gatherMounts() {
 
 func (s *service) takeMounts(from *service, readOnly bool) {
 	from.gatherMounts()
-	if len(from.Volumes) == 0 {
-		s.note("volumes_from", refused, "an image's own VOLUME is not shared: list its path under the volumes of %s", from.Name)
-	} else {
-		s.note("volumes_from", differs, "only the volumes that %s lists are shared, and not its image's own", from.Name)
+	from.listImageVolumes(s)
+	if len(from.Volumes) == 0 && slices.Contains(s.p.uninspected, from.Name) {
+		s.note("volumes_from", refused, "no node could be asked for the VOLUMEs of the image of %s: try again, or list their paths under its volumes", from.Name)
 	}
 	for i, v := range from.Volumes {
 		if v.Type == types.VolumeTypeTmpfs || slices.ContainsFunc(s.Volumes, func(o types.ServiceVolumeConfig) bool { return o.Target == v.Target }) {

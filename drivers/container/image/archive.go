@@ -337,11 +337,11 @@ func (a *archive) dockerContent(config string, layers []string, machine []platfo
 	if err != nil {
 		return nil, err
 	}
-	var file v1.ConfigFile
+	var file ConfigFile
 	if err := document.Decode(data, &file); err != nil {
 		return nil, fmt.Errorf("%s of the archive is damaged: %w", config, err)
 	}
-	if err := checkPlatform(&file, machine); err != nil {
+	if err := checkPlatform(&file.ConfigFile, machine); err != nil {
 		return nil, err
 	}
 	if len(layers) != len(file.RootFS.DiffIDs) || len(layers) == 0 {

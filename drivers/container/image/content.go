@@ -131,11 +131,11 @@ func (c *content) readManifest(ctx context.Context, src source, m *registry.Mani
 	if got := digestOf(data); got != manifest.Config.Digest.String() {
 		return fmt.Errorf("its configuration is damaged: it is %s in place of %s", got, manifest.Config.Digest)
 	}
-	var file v1.ConfigFile
+	var file ConfigFile
 	if err := document.Decode(data, &file); err != nil {
 		return fmt.Errorf("its configuration is damaged: %w", err)
 	}
-	if err := checkPlatform(&file, machine); err != nil {
+	if err := checkPlatform(&file.ConfigFile, machine); err != nil {
 		return err
 	}
 	c.created, c.config = file.Created.Time, configOf(&file.Config)
@@ -164,13 +164,25 @@ func (c *content) addLayers(src source, m *v1.Manifest, diffs []v1.Hash) error {
 	return nil
 }
 
-func configOf(c *v1.Config) Config {
+// ConfigFile is an image's configuration with all settings of its HEALTHCHECK. The library's type lacks the start interval.
+type ConfigFile struct {
+	v1.ConfigFile
+	Config RunConfig `json:"config"`
+}
+
+// RunConfig is the part of a ConfigFile that says how a container runs.
+type RunConfig struct {
+	v1.Config
+	Healthcheck *plugins.ImageHealth `json:",omitempty"`
+}
+
+func configOf(c *RunConfig) Config {
 	return Config{
 		Entrypoint: c.Entrypoint, Cmd: c.Cmd, Env: c.Env,
 		User: c.User, WorkingDir: c.WorkingDir, StopSignal: c.StopSignal,
 		Volumes:      sortedKeys(c.Volumes),
 		ExposedPorts: sortedKeys(c.ExposedPorts),
 		Labels:       c.Labels,
-		Health:       (*plugins.ImageHealth)(c.Healthcheck),
+		Health:       c.Healthcheck,
 	}
 }

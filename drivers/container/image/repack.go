@@ -52,13 +52,12 @@ func (h *Holder) Repack(img *Image, pack Packer) (*Staged, error) {
 	}
 	defer s.Close()
 	c := img.Config
-	config := v1.ConfigFile{
-		OS: "linux", Architecture: runnable()[0].arch, Created: v1.Time{Time: img.Created}, RootFS: v1.RootFS{Type: "layers"},
-		Config: v1.Config{
-			Entrypoint: c.Entrypoint, Cmd: c.Cmd, Env: c.Env, User: c.User, WorkingDir: c.WorkingDir, StopSignal: c.StopSignal,
-			Volumes: setOf(c.Volumes), ExposedPorts: setOf(c.ExposedPorts), Labels: c.Labels, Healthcheck: (*v1.HealthConfig)(c.Health),
-		},
-	}
+	var config ConfigFile
+	config.ConfigFile = v1.ConfigFile{OS: "linux", Architecture: runnable()[0].arch, Created: v1.Time{Time: img.Created}, RootFS: v1.RootFS{Type: "layers"}}
+	config.Config = RunConfig{Healthcheck: c.Health, Config: v1.Config{
+		Entrypoint: c.Entrypoint, Cmd: c.Cmd, Env: c.Env, User: c.User, WorkingDir: c.WorkingDir, StopSignal: c.StopSignal,
+		Volumes: setOf(c.Volumes), ExposedPorts: setOf(c.ExposedPorts), Labels: c.Labels,
+	}}
 	manifest := v1.Manifest{SchemaVersion: 2, MediaType: types.OCIManifestSchema1}
 	for i := len(img.Layers) - 1; i >= 0; i-- {
 		layer, err := s.create(types.OCIUncompressedLayer, func(w io.Writer) error { return PackLayer(img.Layers[i], pack, w) })

@@ -44,7 +44,8 @@ func TestAsDockerDid(t *testing.T) {
 	tier.CI(t, tier.Root)
 	t.Parallel()
 	s := newDockerSite(t)
-	runs := s.runsOf(false, "stack-update", "stack-failed-check", "crashes", "stop-order", "capabilities", "modes", "ports", "stack-names")
+	runs := s.runsOf(false, "stack-update", "stack-failed-check", "crashes", "stop-order", "capabilities", "modes", "ports", "stack-names",
+		"first-probe", "shared-network-order", "volumes-from", "stack-compose-fields")
 	s.play(runs, "")
 	judgeRuns(t, runs)
 }

@@ -431,6 +431,7 @@ type Health struct {
 	Timeout       *durationpb.Duration   `protobuf:"bytes,3,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	StartPeriod   *durationpb.Duration   `protobuf:"bytes,4,opt,name=start_period,json=startPeriod,proto3" json:"start_period,omitempty"`
 	Retries       int32                  `protobuf:"varint,5,opt,name=retries,proto3" json:"retries,omitempty"`
+	StartInterval *durationpb.Duration   `protobuf:"bytes,6,opt,name=start_interval,json=startInterval,proto3" json:"start_interval,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -498,6 +499,13 @@ func (x *Health) GetRetries() int32 {
 		return x.Retries
 	}
 	return 0
+}
+
+func (x *Health) GetStartInterval() *durationpb.Duration {
+	if x != nil {
+		return x.StartInterval
+	}
+	return nil
 }
 
 type LoadRequest struct {
@@ -809,13 +817,14 @@ const file_plugins_wire_image_image_proto_rawDesc = "" +
 	"\atrusted\x18\n" +
 	" \x01(\bR\atrusted\x12\x18\n" +
 	"\aprivate\x18\v \x01(\bR\aprivate\x127\n" +
-	"\x06health\x18\f \x01(\v2\x1f.steppe.plugins.image.v1.HealthR\x06health\"\xe0\x01\n" +
+	"\x06health\x18\f \x01(\v2\x1f.steppe.plugins.image.v1.HealthR\x06health\"\xa2\x02\n" +
 	"\x06Health\x12\x12\n" +
 	"\x04test\x18\x01 \x03(\tR\x04test\x125\n" +
 	"\binterval\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\binterval\x123\n" +
 	"\atimeout\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12<\n" +
 	"\fstart_period\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\vstartPeriod\x12\x18\n" +
-	"\aretries\x18\x05 \x01(\x05R\aretries\"!\n" +
+	"\aretries\x18\x05 \x01(\x05R\aretries\x12@\n" +
+	"\x0estart_interval\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\rstartInterval\"!\n" +
 	"\vLoadRequest\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"F\n" +
 	"\fLoadResponse\x126\n" +
@@ -877,23 +886,24 @@ var file_plugins_wire_image_image_proto_depIdxs = []int32{
 	14, // 7: steppe.plugins.image.v1.Health.interval:type_name -> google.protobuf.Duration
 	14, // 8: steppe.plugins.image.v1.Health.timeout:type_name -> google.protobuf.Duration
 	14, // 9: steppe.plugins.image.v1.Health.start_period:type_name -> google.protobuf.Duration
-	4,  // 10: steppe.plugins.image.v1.LoadResponse.images:type_name -> steppe.plugins.image.v1.Image
-	4,  // 11: steppe.plugins.image.v1.ListResponse.images:type_name -> steppe.plugins.image.v1.Image
-	14, // 12: steppe.plugins.image.v1.PruneRequest.unused_for:type_name -> google.protobuf.Duration
-	4,  // 13: steppe.plugins.image.v1.PruneResponse.images:type_name -> steppe.plugins.image.v1.Image
-	0,  // 14: steppe.plugins.image.v1.Images.Pull:input_type -> steppe.plugins.image.v1.PullRequest
-	6,  // 15: steppe.plugins.image.v1.Images.Load:input_type -> steppe.plugins.image.v1.LoadRequest
-	8,  // 16: steppe.plugins.image.v1.Images.List:input_type -> steppe.plugins.image.v1.ListRequest
-	10, // 17: steppe.plugins.image.v1.Images.Prune:input_type -> steppe.plugins.image.v1.PruneRequest
-	2,  // 18: steppe.plugins.image.v1.Images.Pull:output_type -> steppe.plugins.image.v1.PullResponse
-	7,  // 19: steppe.plugins.image.v1.Images.Load:output_type -> steppe.plugins.image.v1.LoadResponse
-	9,  // 20: steppe.plugins.image.v1.Images.List:output_type -> steppe.plugins.image.v1.ListResponse
-	11, // 21: steppe.plugins.image.v1.Images.Prune:output_type -> steppe.plugins.image.v1.PruneResponse
-	18, // [18:22] is the sub-list for method output_type
-	14, // [14:18] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	14, // 10: steppe.plugins.image.v1.Health.start_interval:type_name -> google.protobuf.Duration
+	4,  // 11: steppe.plugins.image.v1.LoadResponse.images:type_name -> steppe.plugins.image.v1.Image
+	4,  // 12: steppe.plugins.image.v1.ListResponse.images:type_name -> steppe.plugins.image.v1.Image
+	14, // 13: steppe.plugins.image.v1.PruneRequest.unused_for:type_name -> google.protobuf.Duration
+	4,  // 14: steppe.plugins.image.v1.PruneResponse.images:type_name -> steppe.plugins.image.v1.Image
+	0,  // 15: steppe.plugins.image.v1.Images.Pull:input_type -> steppe.plugins.image.v1.PullRequest
+	6,  // 16: steppe.plugins.image.v1.Images.Load:input_type -> steppe.plugins.image.v1.LoadRequest
+	8,  // 17: steppe.plugins.image.v1.Images.List:input_type -> steppe.plugins.image.v1.ListRequest
+	10, // 18: steppe.plugins.image.v1.Images.Prune:input_type -> steppe.plugins.image.v1.PruneRequest
+	2,  // 19: steppe.plugins.image.v1.Images.Pull:output_type -> steppe.plugins.image.v1.PullResponse
+	7,  // 20: steppe.plugins.image.v1.Images.Load:output_type -> steppe.plugins.image.v1.LoadResponse
+	9,  // 21: steppe.plugins.image.v1.Images.List:output_type -> steppe.plugins.image.v1.ListResponse
+	11, // 22: steppe.plugins.image.v1.Images.Prune:output_type -> steppe.plugins.image.v1.PruneResponse
+	19, // [19:23] is the sub-list for method output_type
+	15, // [15:19] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_plugins_wire_image_image_proto_init() }
