@@ -133,7 +133,7 @@ func TestComputedClass(t *testing.T) {
 		"attribute":  func(n *model.Node) { n.Attributes["x"] = "y" },
 		"meta":       func(n *model.Node) { n.Meta = map[string]string{"x": "y"} },
 		"driver":     func(n *model.Node) { n.Drivers = map[string]*model.DriverInfo{"exec": {Detected: true}} },
-		"network":    func(n *model.Node) { n.HostNetworks = map[string]*model.HostNetworkInfo{"private": {}} },
+		"network":    func(n *model.Node) { n.NodeResources.NodeNetworks[0].Addresses[0].Alias = "private" },
 		"volume":     func(n *model.Node) { n.HostVolumes = map[string]*model.HostVolumeInfo{"v": {}} },
 	} {
 		n := base()

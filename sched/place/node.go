@@ -64,37 +64,19 @@ func newNodeInfo(n *model.Node) *nodeInfo {
 	return info
 }
 
-// readNetworks collects the addresses of each host network.
+// readNetworks collects the addresses of each host network, and their reserved ports.
 func (info *nodeInfo) readNetworks(n *model.Node) {
-	info.networks = make(map[string][]string)
-	for _, family := range []bool{true, false} {
-		for _, net := range n.NodeResources.NodeNetworks {
-			for _, a := range net.Addresses {
-				if (a.Family != "ipv6") != family || a.Address == "" {
-					continue
-				}
-				alias := cmp.Or(a.Alias, DefaultHostNetwork)
-				info.addAddress(alias, a.Address)
-				info.reserve(a.Address, a.ReservedPorts)
-				if named := n.HostNetworks[alias]; named != nil {
-					info.reserve(a.Address, named.ReservedPorts)
-				}
+	info.networks = class.Networks(n)
+	for _, net := range n.NodeResources.NodeNetworks {
+		for _, a := range net.Addresses {
+			if a.Address == "" {
+				continue
+			}
+			info.reserve(a.Address, a.ReservedPorts)
+			if named := n.HostNetworks[cmp.Or(a.Alias, DefaultHostNetwork)]; named != nil {
+				info.reserve(a.Address, named.ReservedPorts)
 			}
 		}
-	}
-	if len(info.networks[DefaultHostNetwork]) > 0 {
-		return
-	}
-	for _, net := range n.NodeResources.Networks {
-		if net.IP != "" {
-			info.addAddress(DefaultHostNetwork, net.IP)
-		}
-	}
-}
-
-func (info *nodeInfo) addAddress(alias, ip string) {
-	if !slices.Contains(info.networks[alias], ip) {
-		info.networks[alias] = append(info.networks[alias], ip)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/sched/place/class"
 )
 
 func withPorts(job *model.Job, ports ...model.Port) *model.Job {
@@ -201,5 +202,28 @@ func TestDynamicPortsAvoidNodePorts(t *testing.T) {
 	}
 	if s.Next(nil) != nil || s.Checker.Metrics().DimensionExhausted[DimDynamicPorts] != 1 {
 		t.Error("the node should be out of dynamic ports")
+	}
+}
+
+// Verdicts are cached by class, and a waiting job is woken only by a class that it has not ruled out.
+func TestNetworkWithoutAnAddressIsAnotherClass(t *testing.T) {
+	job := withPorts(testJob(1), model.Port{Label: "http", HostNetwork: "vpn"})
+	node := func(i int, addresses ...model.NodeNetworkAddress) *model.Node {
+		n := testNode(i)
+		n.HostNetworks = map[string]*model.HostNetworkInfo{"vpn": {Name: "vpn", Interface: "wg0"}}
+		n.NodeResources.NodeNetworks = append(n.NodeResources.NodeNetworks, &model.NodeNetworkResource{Addresses: addresses})
+		n.ComputedClass = class.Computed(n)
+		return n
+	}
+	down, up := node(1), node(2, model.NodeNetworkAddress{Family: "ipv4", Alias: "vpn", Address: "10.8.0.2"})
+	f := NewFleet()
+	f.UpsertNode(down)
+	f.UpsertNode(up)
+	s := NewBoard(f, Settings{}).Select(NewAsk(job, job.TaskGroups[0]))
+	if choice := s.Next(nil); choice == nil || choice.Resources.Shared.Ports[0].HostIP != "10.8.0.2" {
+		t.Errorf("placed at %+v", choice)
+	}
+	if eligible, _ := s.Checker.ClassEligibility(); eligible[down.ComputedClass] || !eligible[up.ComputedClass] {
+		t.Errorf("eligible: %v", eligible)
 	}
 }

@@ -3,6 +3,7 @@
 package class
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
@@ -22,8 +23,8 @@ const DefaultHostNetwork = "default"
 const UniquePrefix = "unique."
 
 // Computed returns the class of a node. It is a hash of the datacenter, pool and node class, the attributes and
-// meta that do not begin with "unique.", the drivers and CSI plugins with their health, the names of host networks
-// and volumes, and the names and attributes of devices. Capacity is not part of it.
+// meta that do not begin with "unique.", the drivers and CSI plugins with their health, the names of host volumes
+// and of the host networks that have an address, and the names and attributes of devices. Capacity is not part of it.
 func Computed(n *model.Node) string {
 	w := &classWriter{h: sha256.New()}
 	w.text(n.Datacenter, n.NodePool, n.NodeClass)
@@ -37,7 +38,7 @@ func Computed(n *model.Node) string {
 			w.flag(d.Healthy)
 		}
 	}
-	w.names("host networks", networkNames(n))
+	w.names("host networks", seq.SortedKeys(Networks(n)))
 	w.names("host volumes", seq.SortedKeys(n.HostVolumes))
 	for _, id := range seq.SortedKeys(n.CSINodePlugins) {
 		w.section("CSI plugin", 1)
@@ -60,25 +61,33 @@ func Computed(n *model.Node) string {
 	return "v1:" + base64.RawURLEncoding.EncodeToString(sum[:12])
 }
 
-// networkNames returns the names of the node's host networks, sorted.
-func networkNames(n *model.Node) []string {
-	names := map[string]bool{}
-	for name := range n.HostNetworks {
-		names[name] = true
+// Networks returns the addresses of each host network that has any, IPv4 first. Placement reads them here too, so that the nodes of a
+// class agree on which networks they lack.
+func Networks(n *model.Node) map[string][]string {
+	all := map[string][]string{}
+	if n.NodeResources == nil {
+		return all
 	}
-	if n.NodeResources != nil {
+	add := func(name, ip string) {
+		if ip != "" && !slices.Contains(all[name], ip) {
+			all[name] = append(all[name], ip)
+		}
+	}
+	for _, ipv6 := range []bool{false, true} {
 		for _, net := range n.NodeResources.NodeNetworks {
 			for _, a := range net.Addresses {
-				names[a.Alias] = true
-			}
-		}
-		for _, net := range n.NodeResources.Networks {
-			if net.IP != "" {
-				names[DefaultHostNetwork] = true
+				if (a.Family == "ipv6") == ipv6 {
+					add(cmp.Or(a.Alias, DefaultHostNetwork), a.Address)
+				}
 			}
 		}
 	}
-	return seq.SortedKeys(names)
+	if len(all[DefaultHostNetwork]) == 0 {
+		for _, net := range n.NodeResources.Networks {
+			add(DefaultHostNetwork, net.IP)
+		}
+	}
+	return all
 }
 
 // classWriter writes values to a hash unambiguously, by preceding each string with its length.
