@@ -18,7 +18,7 @@ import (
 
 func dataFunctions() functions {
 	return functions{
-		"parseJSON": document("JSON", json.Unmarshal), "parseYAML": document("YAML", yaml.Unmarshal),
+		"parseJSON": document("JSON", decodeJSON), "parseYAML": document("YAML", decodeYAML),
 		"toJSON": toJSON("", true), "toJSONPretty": toJSON("  ", true), "toUnescapedJSON": toJSON("", false), "toUnescapedJSONPretty": toJSON("  ", false),
 		"toYAML": func(v any) (string, error) {
 			var out strings.Builder
@@ -57,30 +57,34 @@ func dataFunctions() functions {
 	}
 }
 
-func document(format string, unmarshal func([]byte, any) error) any {
-	return reading(format, func(text string) (v any, err error) {
+func document(format string, decode func(string) (any, error)) any {
+	return reading(format, func(text string) (any, error) {
 		if len(text) > maxParsed {
 			panic(fmt.Errorf("it reads at most %d KiB", maxParsed>>10))
 		}
-		err = unmarshal([]byte(text), &v)
-		return plain(v), err
+		return decode(text)
 	})
 }
 
 // plain converts the times and map keys in decoded YAML to strings. Templates must not get a time.Time, because calls of its
-// methods would bypass the resource limits of rendering.
-func plain(v any) any {
+// methods would bypass the resource limits of rendering. It also makes numbers exact: a float64 is an index into floats.
+func plain(v any, floats []any) any {
 	switch v := v.(type) {
+	case json.Number:
+		value, _ := v.Float64() // decodeJSON has checked it
+		return fromText(v.String(), value)
+	case float64:
+		return floats[int(v)]
 	case interface{ Format(string) string }:
 		return strings.TrimSuffix(v.Format("2006-01-02T15:04:05.999999999Z07:00"), "T00:00:00Z")
 	case []any:
 		for i := range v {
-			v[i] = plain(v[i])
+			v[i] = plain(v[i], floats)
 		}
 	case map[string]any, map[any]any:
 		out := map[string]any{}
 		for k, e := range reflect.ValueOf(v).Seq2() {
-			out[fmt.Sprint(plain(k.Interface()))] = plain(e.Interface())
+			out[fmt.Sprint(plain(k.Interface(), floats))] = plain(e.Interface(), floats)
 		}
 		return out
 	}
@@ -193,7 +197,7 @@ func numberFunctions() functions {
 		"parseBool":  reading("true or false", strconv.ParseBool),
 		"parseInt":   reading("a whole number", func(s string) (int64, error) { return strconv.ParseInt(strings.TrimSpace(s), 10, 64) }),
 		"parseUint":  reading("a whole number, 0 or more", func(s string) (uint64, error) { return strconv.ParseUint(strings.TrimSpace(s), 10, 64) }),
-		"parseFloat": reading("a number", func(s string) (float64, error) { return strconv.ParseFloat(strings.TrimSpace(s), 64) }),
+		"parseFloat": parseFloat,
 		"add":        arithmetic(func(a, b int) int { return a + b }, func(a, b float64) float64 { return a + b }),
 		"subtract":   arithmetic(func(a, b int) int { return a - b }, func(a, b float64) float64 { return a - b }),
 		"multiply":   arithmetic(func(a, b int) int { return a * b }, func(a, b float64) float64 { return a * b }),
@@ -205,30 +209,23 @@ func numberFunctions() functions {
 	}
 }
 
+func parseFloat(text string) (any, error) {
+	f, err := reading("a number", func(s string) (float64, error) { return strconv.ParseFloat(strings.TrimSpace(s), 64) })(text)
+	return fromFloat(f), err
+}
+
 // arithmetic builds a template function from an integer and a floating-point operation. The function takes its left
 // operand last, where a pipeline passes it.
 func arithmetic(whole func(a, b int) int, broken func(a, b float64) float64) any {
 	return func(b, a any) (any, error) {
-		switch x, y := reflect.ValueOf(a), reflect.ValueOf(b); {
-		case !numeric(x) || !numeric(y):
+		switch {
+		case !numeric(a) || !numeric(b):
 			return nil, fmt.Errorf("it takes numbers, not %T and %T: use parseInt to convert a string", b, a)
-		case x.CanFloat() || y.CanFloat():
-			return broken(float(a), float(b)), nil
+		case !isInteger(a) || !isInteger(b):
+			return fromFloat(broken(float(a), float(b))), nil
 		}
 		return whole(integer(a), integer(b)), nil
 	}
-}
-
-func numeric(v reflect.Value) bool { return v.CanInt() || v.CanUint() || v.CanFloat() }
-func float(v any) float64          { return reflect.ValueOf(v).Convert(reflect.TypeFor[float64]()).Float() }
-
-// integer converts v to an int, or returns 0 if it is not a number.
-func integer(v any) int {
-	if n := convert(v, reflect.TypeFor[int]()); n.IsValid() {
-		return int(n.Int())
-	}
-	n, _ := strconv.Atoi(fmt.Sprint(v))
-	return n
 }
 
 // loop returns the integers from 0, or from its first argument, up to but excluding its last.

@@ -140,6 +140,9 @@ func convert(arg any, want reflect.Type) reflect.Value {
 	if i, ok := arg.(*item); ok {
 		arg = i.Value()
 	}
+	if l, ok := arg.(literal); ok && (want.Kind() == reflect.Int || want.Kind() == reflect.Uint) {
+		arg = l.integer()
+	}
 	switch v := reflect.ValueOf(arg); {
 	case arg == nil:
 		return reflect.Zero(want)
@@ -147,7 +150,7 @@ func convert(arg any, want reflect.Type) reflect.Value {
 		return v
 	case (want.Kind() == reflect.Int || want.Kind() == reflect.Uint) && v.CanConvert(want):
 		return v.Convert(want)
-	case want.Kind() == reflect.String && (v.CanInt() || v.CanFloat() || v.Kind() == reflect.Bool):
+	case want.Kind() == reflect.String && (numeric(arg) || v.Kind() == reflect.Bool):
 		return reflect.ValueOf(fmt.Sprint(arg)).Convert(want)
 	case want.Kind() == reflect.Slice && v.Kind() == reflect.Slice:
 		list := reflect.MakeSlice(want, 0, v.Len())

@@ -225,7 +225,7 @@ func action(at parse.Pos, function string) parse.Node {
 }
 
 // builtins are the functions of text/template that allocate nothing, and so need no replacement that enforces memory limits.
-var builtins = []string{"and", "or", "not", "index", "slice", "lt", "le", "gt", "ge"}
+var builtins = []string{"and", "or", "not", "index", "slice"}
 
 // refused maps unsupported functions of other template tools to advice on what to use instead.
 var refused = map[string]string{

@@ -2,7 +2,6 @@ package render
 
 import (
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"path"
@@ -32,7 +31,7 @@ func (r *run) sprig() functions {
 		"repeat": repeat, "replace": replaceAll, "splitList": split, "join": join, "base": path.Base, "dir": path.Dir,
 		"indent": pad, "nindent": func(n int, s string) string { return "\n" + pad(n, s) },
 		"b64enc": encoder(base64.StdEncoding), "b64dec": decoder(base64.StdEncoding), "sha256sum": sha256Hex,
-		"toJson": toJSON("", true), "toPrettyJson": toJSON("  ", true), "toRawJson": toJSON("", false), "fromJson": document("JSON", json.Unmarshal),
+		"toJson": toJSON("", true), "toPrettyJson": toJSON("  ", true), "toRawJson": toJSON("", false), "fromJson": document("JSON", decodeJSON),
 
 		"int": integer, "int64": integer, "atoi": integer, "until": loop, "add1": func(v any) int { return integer(v) + 1 },
 		"add": fold(func(a, b int) int { return a + b }), "sub": fold(func(a, b int) int { return a - b }),

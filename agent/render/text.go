@@ -17,7 +17,7 @@ import (
 )
 
 // printers replaces built-in functions of text/template with versions that count against the resource limits, and that can
-// print the values of Steppe variables.
+// print the values of Steppe variables and compare parsed numbers.
 func printers() functions {
 	return functions{
 		"print": fmt.Sprint, "println": fmt.Sprintln, "printf": printf,
@@ -25,6 +25,7 @@ func printers() functions {
 		"eq":  func(a, b any, more ...any) bool { return contains(a, append(more, b)) },
 		"ne":  func(a, b any) bool { return !equal(a, b) },
 		"len": func(v any) int { return reflect.ValueOf(v).Len() },
+		"lt":  ordered(-1), "le": ordered(-1, 0), "gt": ordered(1), "ge": ordered(1, 0),
 	}
 }
 
@@ -162,18 +163,24 @@ func (r *run) regexReplaceAll(pattern, with, s string) string {
 
 // equal compares numbers by value, whatever their types.
 func equal(a, b any) bool {
-	x, y := reflect.ValueOf(a), reflect.ValueOf(b)
-	switch {
-	case x.CanInt() && y.CanInt():
-		return x.Int() == y.Int()
-	case numeric(x) && numeric(y):
-		return float(a) == float(b)
-	case numeric(x) && y.Kind() == reflect.String:
-		return fmt.Sprint(a) == y.String()
-	case numeric(y) && x.Kind() == reflect.String:
-		return fmt.Sprint(b) == x.String()
+	switch x, y := reflect.ValueOf(a), reflect.ValueOf(b); {
+	case numeric(a) && numeric(b):
+		order, ok := compare(a, b)
+		return ok && order == 0
+	case numeric(a) && y.Kind() == reflect.String:
+		return spells(y.String(), a)
+	case numeric(b) && x.Kind() == reflect.String:
+		return spells(x.String(), b)
 	}
 	return reflect.DeepEqual(a, b)
+}
+
+// spells reports whether a text is a number as it prints, or in its shortest form: "1.5" for 1.50.
+func spells(text string, number any) bool {
+	if l, ok := number.(literal); ok {
+		return text == l.text || text == fmt.Sprint(l.value)
+	}
+	return text == fmt.Sprint(number)
 }
 
 // contains reports whether a list contains an element, or a text contains a substring.
