@@ -158,7 +158,7 @@ func (m *Machine) status(ctx context.Context) (*msg.UpkeepStatus, error) {
 	s := &msg.UpkeepStatus{
 		Arch: runtime.GOARCH, Version: version.Short(), Digest: digest, OnTrial: OnTrial(), Packaged: packaged(), Refusal: m.Refusal(),
 		Phase: r.Phase, NextDigest: r.Digest, NextVersion: r.Version, Failure: r.Failure,
-		Boot: durable.BootID(), RebootRequired: durable.Exists("/run/reboot-required"),
+		Boot: durable.BootID(), RebootRequired: rebootRequired(),
 	}
 	p := m.previous(digest)
 	s.PreviousDigest, s.PreviousLevel = p.Digest, int(p.Level)

@@ -40,7 +40,7 @@ type rebootCmd struct {
 func (c *rebootCmd) Flags(fs *flag.FlagSet) {
 	c.fleet.Flags(fs)
 	fs.BoolVar(&c.all, "all", false, "Reboot all machines of the region.")
-	fs.BoolVar(&c.ifRequired, "if-required", false, "Only those that have the file /run/reboot-required.")
+	fs.BoolVar(&c.ifRequired, "if-required", false, "Only those that have a new kernel, or the file /run/reboot-required.")
 	fs.BoolVar(&c.yes, "yes", false, "Do not ask.")
 	fs.BoolVar(&c.force, "force", false, "Stop what has not left a machine within -timeout, even against its budget, "+
 		"and let a database switch that loses unlogged tables.")

@@ -19,8 +19,8 @@ import (
 var RebootWindow = &base.Command{
 	Name: "node reboot-window", Synopsis: "Set or show the weekly time in which machines that need a reboot get one",
 	Args: "[DAY FROM-UNTIL ZONE]", MaxArgs: 3,
-	Long: `In the window, the leader reboots the machines that have the file /run/reboot-required, one at a time, as steppe node reboot does. ` +
-		`It begins none during a critical alert, or if that would take down an app that you have not accepted.
+	Long: `In the window, the leader reboots the machines that have a new kernel or the file /run/reboot-required, one at a time, ` +
+		`as steppe node reboot does. It begins none during a critical alert, or if that would take down an app that you have not accepted.
 To set it, run the command as root on a server, with a management token. Without arguments, it shows the window and the machines that are due.`,
 	Example: "sudo steppe node reboot-window Sun 03:00-05:00 Europe/Berlin\nsudo steppe node reboot-window -accept wiki Sat 23:00-02:00 UTC\n" +
 		"steppe node reboot-window\nsudo steppe node reboot-window -off",

@@ -38,7 +38,7 @@ type RebootWindow struct {
 	Due []DueMachine `msg:",omitempty"`
 }
 
-// DueMachine is a machine that has the file /run/reboot-required.
+// DueMachine is a machine that needs a reboot.
 type DueMachine struct {
 	ID, Name string
 	Since    int64

@@ -91,8 +91,8 @@ third_boot() {
   grep -q 'Agent.Upkeep reboot' /var/lib/steppe/audit/audit.log
   eventually task
 
-  step "a reboot in the weekly window"
-  touch /run/reboot-required
+  step "a reboot in the weekly window, for a kernel that the boot loader will pass over"
+  cp "/boot/vmlinuz-$(uname -r)" /boot/vmlinuz-99.0.0-1-amd64
   echo "vm: going down"
   steppe node reboot-window -accept '*' "$(date -u +%a)" "$(date -u +%H:%M)-$(date -u -d '1 hour' +%H:%M)" UTC
   sleep 300

@@ -227,7 +227,7 @@ func (k *keeper) begin(ctx context.Context, w *operation.RebootWindow, m msg.Reb
 	switch op := operations.StartedBy(snap, requestID); {
 	case op == nil:
 	case op.Status == operation.Done:
-		return errors.New("it still had the file /run/reboot-required after its reboot")
+		return errors.New("it needed another reboot after its reboot")
 	default:
 		return fmt.Errorf("its reboot has failed: %s", op.Failure)
 	}
