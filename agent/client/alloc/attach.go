@@ -10,16 +10,20 @@ import (
 	"github.com/steppe-project/steppe/agent/client/attach"
 	"github.com/steppe-project/steppe/agent/client/network"
 	"github.com/steppe-project/steppe/agent/client/task"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/wake"
 )
 
 const (
 	// detachTries, detachPause and detachTime limit the attempts to detach an ended allocation's network and volumes. If all
-	// attempts fail, the allocation is reported as ended anyway.
+	// attempts fail, the allocation is reported as ended anyway, and the attempts go on at longer intervals.
 	detachTries = 5
 	detachPause = 200 * time.Millisecond
 	detachTime  = 10 * time.Second
 )
+
+// persistently repeats a release until it succeeds, because an address or a mount stays taken until then.
+var persistently = retry.Policy{First: detachPause, Max: 5 * time.Minute, If: func(error) bool { return true }}
 
 // attachments is the state of an allocation's network and volumes. Tasks start concurrently, and the first one
 // attaches them for all.
@@ -146,12 +150,19 @@ func (r *Runner) detach(ctx context.Context) {
 			return
 		}
 		if try == detachTries || time.Since(began) >= detachTime {
-			r.log.Error("cannot release the network and volumes of the allocation; this is tried again when its directory is removed", "error", err)
-			words := fmt.Sprintf("Failed to %v. This is tried again when the allocation is garbage collected", err)
+			r.log.Error("cannot release the network and volumes of the allocation; this is tried again until it works", "error", err)
+			words := fmt.Sprintf("Failed to %v. This is tried again until it works", err)
 			r.handle(ctx, event{task: 0, note: task.SetupEvent(time.Now(), words)})
 			return
 		}
 		wake.Sleep(ctx, detachPause)
+	}
+}
+
+// keepDetaching releases what detach could not, once the allocation has ended.
+func (r *Runner) keepDetaching(ctx context.Context) {
+	if wake.Closed(r.ended) && ctx.Err() == nil {
+		_ = persistently.Do(ctx, func() error { return r.detachOnce(ctx) }) // it fails only if the agent stops, and the next one goes on
 	}
 }
 
@@ -171,9 +182,21 @@ func (r *Runner) detachOnce(ctx context.Context) error {
 	return nil
 }
 
+// keepDetachingOrphans answers each signal of s.orphans, until ctx ends.
+func (s *Set) keepDetachingOrphans(ctx context.Context) {
+	for {
+		select {
+		case <-s.orphans:
+			_ = persistently.Do(ctx, func() error { return s.detachOrphans(ctx) }) // it logs its failures
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
 // detachOrphans releases the networks and volumes of allocations that this node does not know. They are left over
 // when an agent loses its state file.
-func (s *Set) detachOrphans(ctx context.Context) {
+func (s *Set) detachOrphans(ctx context.Context) error {
 	ids, err := s.deps.Attacher.Attached(ctx)
 	if err != nil {
 		s.deps.Logger.Warn("cannot list the networks and volumes of earlier allocations", "error", err)
@@ -181,11 +204,14 @@ func (s *Set) detachOrphans(ctx context.Context) {
 	s.mu.Lock()
 	ids = slices.DeleteFunc(ids, func(id string) bool { return s.runners[id] != nil || s.strays[id] != nil })
 	s.mu.Unlock()
+	var failed error
 	for _, id := range ids {
 		if err := s.deps.Attacher.Detach(ctx, id); err != nil {
+			failed = err
 			s.deps.Logger.Warn("cannot release the network and volumes of an earlier allocation", "alloc_id", id, "error", err)
 			continue
 		}
 		s.deps.Logger.Info("released the network and volumes of an allocation that is no longer on this node", "alloc_id", id)
 	}
+	return failed
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -21,6 +22,7 @@ type shelf struct {
 	held  map[string]int // how often it was taken
 	fail  error
 	given []string
+	stuck int // so many more calls of Detach fail
 }
 
 func (s *shelf) Attach(_ context.Context, a attach.Alloc) (*attach.Result, error) {
@@ -40,6 +42,10 @@ func (s *shelf) Attach(_ context.Context, a attach.Alloc) (*attach.Result, error
 func (s *shelf) Detach(_ context.Context, id string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.stuck > 0 {
+		s.stuck--
+		return errors.New("DEL has failed")
+	}
 	delete(s.held, id)
 	s.given = append(s.given, id)
 	return nil
@@ -103,12 +109,43 @@ func TestHoldFails(t *testing.T) {
 	}
 }
 
-// What an allocation holds that the node does not know any more is given back.
+// A release that fails is repeated after the allocation has ended, also by the next agent.
+func TestFailedReleaseIsRepeated(t *testing.T) {
+	for name, restart := range map[string]bool{"by the same agent": false, "after a restart": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a, s := held(t)
+			failNext := func(calls int) {
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				s.stuck = calls
+			}
+			failNext(math.MaxInt)
+			as := allocation(1, model.JobTypeBatch, plainTask("one"))
+			a.assign(as, nil)
+			a.eventually("it runs", func() bool { return a.m.count() == 1 })
+			a.m.end("one", plugins.ExitResult{})
+			if u := a.await(as.Alloc.ID, model.ClientComplete); !strings.Contains(words(u), "DEL has failed") {
+				t.Error(words(u))
+			}
+			if restart {
+				a.stop()
+				failNext(detachTries + 1)
+				a.start()
+			} else {
+				failNext(0)
+			}
+			a.eventually("it is given back", func() bool { return s.count(as.Alloc.ID) == 0 })
+		})
+	}
+}
+
+// What an allocation holds that the node does not know any more is given back, even if that fails at first.
 func TestHoldOfNobody(t *testing.T) {
 	a, s := held(t)
 	const lost = "00000000-0000-4000-8000-000000000099"
 	s.mu.Lock()
-	s.held[lost] = 1
+	s.held[lost], s.stuck = 1, 1
 	s.mu.Unlock()
 	a.index++
 	a.apply(&msg.NodeAssign{Index: a.index, Full: true})

@@ -294,6 +294,7 @@ func (r *Runner) run(ctx context.Context) {
 	r.wg.Wait()
 	cut.Stop()
 	r.eachPreparer(preparer.Close)
+	r.keepDetaching(ctx)
 }
 
 // eachPreparer calls f for the preparers of all tasks, in reverse order of their setup.

@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -24,6 +25,8 @@ type Set struct {
 	deps Deps
 	work chan func(context.Context) // functions for the goroutine of Run
 	done chan struct{}              // closed when Run has returned
+	// orphans is signalled when the servers have listed all allocations, so that what others hold can be released.
+	orphans chan struct{}
 
 	mu      sync.Mutex
 	runners map[string]*Runner
@@ -55,7 +58,7 @@ func NewSet(deps Deps) *Set {
 		deps.Attacher = attach.Set{}
 	}
 	s := &Set{
-		deps: deps, work: make(chan func(context.Context)), done: make(chan struct{}),
+		deps: deps, work: make(chan func(context.Context)), done: make(chan struct{}), orphans: make(chan struct{}, 1),
 		runners: map[string]*Runner{}, known: map[string]bool{}, strays: map[string]*stray{},
 	}
 	s.deps.digestOf = s.digestOf
@@ -101,6 +104,7 @@ func (s *Set) Run(ctx context.Context) error {
 	}
 	s.mu.Unlock()
 	s.wg.Go(func() { s.deps.Cgroups.Run(ctx) })
+	s.wg.Go(func() { s.keepDetachingOrphans(ctx) })
 	for ctx.Err() == nil {
 		select {
 		case f := <-s.work:
@@ -182,7 +186,7 @@ func (s *Set) apply(ctx context.Context, a *msg.NodeAssign) {
 			}
 		}
 		s.settleStrays(ctx, named)
-		s.wg.Go(func() { s.detachOrphans(ctx) })
+		wake.Signal(s.orphans)
 	}
 	for _, id := range a.Removed {
 		ops = append(ops, s.unassign(id)...)
