@@ -8,11 +8,16 @@ import (
 	"github.com/steppe-project/steppe/agent/config"
 )
 
-// AwaitMove blocks until the machine's address has changed, and then returns true. The caller then stops the agent and creates
-// a new one; tasks keep running. reread returns the configuration that the new agent would have. It returns false when ctx ends.
+// AwaitMove blocks until the machine's address has changed, or a configured network has a new one, and then returns true. The caller then
+// stops the agent and creates a new one; tasks keep running. reread returns the configuration that the new agent would have. It returns false
+// when ctx ends.
 func (a *Agent) AwaitMove(ctx context.Context, reread func() (*config.Config, error)) bool {
-	moved := address.AwaitMove(ctx, a.log, a.usedAddresses(), a.localAtStart, reread)
-	if moved {
+	w := address.Watch{Used: a.usedAddresses(), AtStart: a.localAtStart, Reread: reread, Log: a.log}
+	if a.cl != nil {
+		w.Unused = a.cl.client.UnusedAddress
+	}
+	lost, moved := w.AwaitMove(ctx)
+	if len(lost) > 0 {
 		a.vacate()
 	}
 	return moved

@@ -22,27 +22,33 @@ const (
 	addressPoll = 5 * time.Second
 )
 
-// AwaitMove blocks until the machine loses one of the used addresses and gains a replacement, and then returns true. atStart
-// is what Local returned when the agent started, and reread returns the configuration that a new agent would have. AwaitMove
-// returns false when ctx ends.
-func AwaitMove(ctx context.Context, log *slog.Logger, used, atStart []netip.Addr, reread func() (*config.Config, error)) bool {
+// Watch says which changes of the machine's addresses call for a new agent.
+type Watch struct {
+	// Used has the agent's addresses, and AtStart what Local returned when it started.
+	Used, AtStart []netip.Addr
+	// Unused, if set, returns an address that a new agent would use besides.
+	Unused func() (netip.Addr, bool)
+	// Reread returns the configuration that a new agent would have.
+	Reread func() (*config.Config, error)
+	Log    *slog.Logger
+}
+
+// AwaitMove blocks until the machine loses one of the used addresses and gains a replacement, or has an unused one. It then returns true,
+// with the used addresses that are gone. It returns false when ctx ends.
+func (w Watch) AwaitMove(ctx context.Context) (lost []netip.Addr, moved bool) {
 	notices := addressNotices(ctx)
-	used = slices.DeleteFunc(used, func(addr netip.Addr) bool { return !slices.Contains(atStart, addr) })
+	used := slices.DeleteFunc(w.Used, func(addr netip.Addr) bool { return !slices.Contains(w.AtStart, addr) })
 	for told := ""; ; {
 		now := Local()
 		lost := slices.DeleteFunc(slices.Clone(used), func(addr netip.Addr) bool { return slices.Contains(now, addr) })
-		var outward []netip.Addr
-		if len(lost) > 0 { // listing them takes a dump of all addresses for each link
-			outward = config.OutwardIPs()
-		}
-		if from, to, ok := successor(lost, atStart, outward); ok {
-			obstacle := moveObstacle(reread, lost)
+		if change, details := w.change(lost); change != "" {
+			obstacle := moveObstacle(w.Reread, lost)
 			if obstacle == "" {
-				log.Warn("the machine's address has changed: the agent is restarting, and its tasks keep running", "from", from, "to", to)
-				return true
+				w.Log.Warn(change+": the agent is restarting, and its tasks keep running", details...)
+				return lost, true
 			}
 			if obstacle != told {
-				log.Error("the machine's address has changed, and the agent cannot follow: "+obstacle, "from", from, "to", to)
+				w.Log.Error(change+", and the agent cannot follow: "+obstacle, details...)
 			}
 			told = obstacle
 		}
@@ -50,12 +56,27 @@ func AwaitMove(ctx context.Context, log *slog.Logger, used, atStart []netip.Addr
 		case <-notices:
 		case <-time.After(addressPoll):
 		case <-ctx.Done():
-			return false
+			return nil, false
 		}
 		if !wake.Sleep(ctx, addressSettle) {
-			return false
+			return nil, false
 		}
 	}
+}
+
+// change describes for the log what calls for a new agent, or returns "".
+func (w Watch) change(lost []netip.Addr) (change string, details []any) {
+	if len(lost) > 0 { // listing the outward addresses takes a dump of all addresses for each link
+		if from, to, ok := successor(lost, w.AtStart, config.OutwardIPs()); ok {
+			return "the machine's address has changed", []any{"from", from, "to", to}
+		}
+	}
+	if w.Unused != nil {
+		if addr, ok := w.Unused(); ok {
+			return "a configured network has a new address", []any{"address", addr}
+		}
+	}
+	return "", nil
 }
 
 // successor finds an address that the machine has lost, and a new one of the same IP family that replaces it. If an interface

@@ -1,6 +1,7 @@
 package address
 
 import (
+	"log/slog"
 	"net/netip"
 	"strings"
 	"testing"
@@ -33,5 +34,16 @@ func TestWhatCountsAsAMove(t *testing.T) {
 	cfg.BindAddr = "192.0.2.1"
 	if why := moveObstacle(func() (*config.Config, error) { return cfg, nil }, before); !strings.Contains(why, "names 192.0.2.1") {
 		t.Errorf("a fixed address: %q", why)
+	}
+}
+
+func TestUnusedAddressCallsForANewAgent(t *testing.T) {
+	w := Watch{
+		Unused: func() (netip.Addr, bool) { return netip.MustParseAddr("192.0.2.9"), true },
+		Reread: func() (*config.Config, error) { cfg := config.Default(); cfg.BindAddr = "127.0.0.1"; return cfg, nil },
+		Log:    slog.New(slog.DiscardHandler),
+	}
+	if lost, moved := w.AwaitMove(t.Context()); !moved || len(lost) > 0 {
+		t.Errorf("moved: %t, lost: %v", moved, lost)
 	}
 }

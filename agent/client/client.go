@@ -169,7 +169,7 @@ func (c *Client) warnIfUnusable(have *model.NodeResources) {
 		if !slices.ContainsFunc(have.NodeNetworks, func(n *model.NodeNetworkResource) bool {
 			return slices.ContainsFunc(n.Addresses, func(a model.NodeNetworkAddress) bool { return a.Alias == h.Name })
 		}) {
-			c.log.Warn("a host network has no address on this machine, and nothing that asks for it can run here: see client.host_network",
+			c.log.Warn("a host network has no address on this machine, and nothing that asks for it can run here until it has one: see client.host_network",
 				"host_network", h.Name, "interface", h.Interface, "cidr", h.CIDR)
 		}
 	}
@@ -187,12 +187,6 @@ func (c *Client) closeState() error {
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
 	return c.store.Run(ended)
-}
-
-func exposure(cfg *Config, facts *fingerprint.Facts) network.Exposure {
-	return network.Exposure{
-		Wildcard: cfg.BindWildcard, Cluster: cfg.ClusterAddr, Public: facts.Public, IPv6: network.ExposureIPv6(facts.Resources, cfg.NetworkInterface != ""),
-	}
 }
 
 // assemble creates the client's components.

@@ -3,10 +3,12 @@ package client
 import (
 	"context"
 	"maps"
+	"net/netip"
 	"path/filepath"
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/client/catalog"
+	"github.com/steppe-project/steppe/agent/client/fingerprint"
 	"github.com/steppe-project/steppe/agent/client/network"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/plugins"
@@ -58,4 +60,15 @@ func (c *Client) networksReady(ctx context.Context) <-chan struct{} {
 		}
 	}()
 	return ready
+}
+
+func exposure(cfg *Config, facts *fingerprint.Facts) network.Exposure {
+	return network.Exposure{
+		Wildcard: cfg.BindWildcard, Cluster: cfg.ClusterAddr, Public: facts.Public, IPv6: network.ExposureIPv6(facts.Resources, cfg.NetworkInterface != ""),
+	}
+}
+
+// UnusedAddress returns an address of a configured network that has appeared since the client was made.
+func (c *Client) UnusedAddress() (netip.Addr, bool) {
+	return fingerprint.UnusedAddress(c.machine, c.Node().NodeResources)
 }

@@ -36,18 +36,57 @@ type link struct {
 
 // network finds the machine's addresses.
 func (f *Facts) network(c Config) part {
-	interfaces, err := ipnet.Links()
+	links, err := usableLinks()
 	if err != nil {
 		return part{err: fmt.Errorf("list network interfaces: %w", err)}
 	}
-	var links []link
+	return f.describeLinks(c, links, cmp.Or(c.NetworkInterface, defaultInterface(c.Loopback)))
+}
+
+// usableLinks returns the interfaces that have addresses for tasks.
+func usableLinks() (links []link, err error) {
+	interfaces, err := ipnet.Links()
 	leaving := append(ipnet.Floating(), ipnet.Temporary()...)
 	for _, i := range interfaces {
 		if addrs := addresses(i, leaving); len(addrs) > 0 {
 			links = append(links, link{i.Interface, addrs})
 		}
 	}
-	return f.describeLinks(c, links, cmp.Or(c.NetworkInterface, defaultInterface(c.Loopback)))
+	return links, err
+}
+
+// UnusedAddress returns an address of the configured interface or of a host network that a node's resources lack, and that Collect
+// would now find.
+func UnusedAddress(c Config, have *model.NodeResources) (netip.Addr, bool) {
+	if c.NetworkInterface == "" && len(c.HostNetworks) == 0 {
+		return netip.Addr{}, false
+	}
+	links, _ := usableLinks() // the caller asks again
+	return unusedAddress(c, have, links)
+}
+
+func unusedAddress(c Config, have *model.NodeResources, links []link) (netip.Addr, bool) {
+	used := map[string]bool{}
+	for _, n := range have.NodeNetworks {
+		for _, a := range n.Addresses {
+			used[a.Address] = true
+		}
+	}
+	for _, l := range links {
+		var configured []netip.Prefix
+		if l.Name == c.NetworkInterface {
+			configured = slices.Clone(l.addrs)
+		}
+		for _, h := range c.HostNetworks {
+			configured = append(configured, matches(h, l.Name, l.addrs)...)
+		}
+		for _, p := range configured {
+			if !used[p.Addr().String()] {
+				return p.Addr(), true
+			}
+		}
+	}
+	return netip.Addr{}, false
 }
 
 // describeLinks sorts the addresses into host networks. name is the interface that was configured,

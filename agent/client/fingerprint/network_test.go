@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -36,6 +37,38 @@ func TestClusterNetwork(t *testing.T) {
 		public, _ := netip.ParseAddr(c.public)
 		if strings.Join(networks, " ") != c.networks+" loopback=127.0.0.1" || f.Public != public || found.attrs[model.AttrWithoutIPv4] != "" {
 			t.Errorf("%+v: %s, public %s, %v", c, networks, f.Public, found)
+		}
+	}
+}
+
+func TestAddressesThatAppearLater(t *testing.T) {
+	with := func(name string, addrs ...string) link {
+		return link{net.Interface{Name: name}, seq.Map(addrs, netip.MustParsePrefix)}
+	}
+	collect := func(c Config, links ...link) *model.NodeResources {
+		f := &Facts{Resources: &model.NodeResources{}}
+		f.describeLinks(c, links, "eth0")
+		return f.Resources
+	}
+	eth0 := with("eth0", "192.0.2.1/24")
+	named := Config{HostNetworks: []*model.HostNetworkInfo{{Name: "vpn", Interface: "wg0"}, {Name: "lan", CIDR: "10.1.0.0/16"}}}
+	for _, c := range []struct {
+		name   string
+		config Config
+		now    []link
+		want   string
+	}{
+		{"the interface of a host network", named, []link{eth0, with("wg0", "10.8.0.2/24")}, "10.8.0.2"},
+		{"the range of a host network", named, []link{with("eth0", "192.0.2.1/24", "10.1.0.7/16")}, "10.1.0.7"},
+		{"the configured interface", Config{NetworkInterface: "eth0"}, []link{with("eth0", "192.0.2.1/24", "2001:db8::1/64")}, "2001:db8::1"},
+		{"no configured network", named, []link{with("eth0", "192.0.2.1/24", "192.0.2.2/24"), with("br0", "172.17.0.1/16")}, ""},
+	} {
+		want, _ := netip.ParseAddr(c.want)
+		if got, found := unusedAddress(c.config, collect(c.config, eth0), c.now); got != want || found != want.IsValid() {
+			t.Errorf("%s: %v, want %v", c.name, got, want)
+		}
+		if got, found := unusedAddress(c.config, collect(c.config, c.now...), c.now); found {
+			t.Errorf("%s: the next agent would restart for %v again", c.name, got)
 		}
 	}
 }
