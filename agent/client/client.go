@@ -385,6 +385,7 @@ func (c *Client) Run(ctx context.Context) error {
 	talk.run(c.watchOrphanedLayers, stop)
 	talk.run(c.sampler.Run, stop)
 	talk.run(c.watchMemory, stop)
+	talk.run(c.keepReservations, stop)
 	talk.run(c.runSession, stop)
 	for _, run := range []func(context.Context) error{c.catalog.Run, c.peering.Run, c.peering.Watch, c.guard.Run, c.routes.Run, c.floating.Run, c.waker.Run} {
 		talk.run(run, stop)

@@ -10,11 +10,14 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/internal/wake"
 )
 
 const (
 	memoryInterval = 2 * time.Second
+	// reserveInterval is how long a new task's reservation may lack its full protection.
+	reserveInterval = 5 * time.Second
 	// A node is short of memory while less than a twentieth of it is available, and less than ampleMemory.
 	shortShare  = 20
 	ampleMemory = 256 << 20
@@ -67,6 +70,19 @@ func availableMemory(meminfo, arcstats string) (available, total uint64) {
 	cache := field(arcstats, "size", 2)
 	cache -= min(cache, field(arcstats, "c_min", 2))
 	return field(meminfo, "MemAvailable:", 1)<<10 + cache, field(meminfo, "MemTotal:", 1) << 10
+}
+
+// keepReservations has the kernel protect the memory that tasks have reserved, until ctx ends.
+func (c *Client) keepReservations(ctx context.Context) error {
+	tree, failing := cgroup.Detect(), false
+	wake.Every(ctx, reserveInterval, func() {
+		err := tree.ShareReservations()
+		if err != nil && !failing {
+			c.log.Warn("tasks with memory_max may lose the memory that they have reserved", "error", err)
+		}
+		failing = err != nil
+	})
+	return nil
 }
 
 // watchMemory keeps the node's description up to date on a shortage of memory, until ctx ends.

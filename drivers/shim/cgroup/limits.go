@@ -91,7 +91,7 @@ func (s *Scope) MemoryLimit() int64 {
 // limit, because the kernel would kill what does not fit.
 func (s *Scope) SetMemory(reserved, limit int64) error {
 	dir, now := s.dir("memory"), s.MemoryLimit()
-	files, none, low := []string{"memory.max"}, "max", "memory.low"
+	files, none, low := []string{"memory.max"}, "max", memoryLow
 	if s.version == V1 { // the limit that includes swap must never be the lower one
 		files, none, low = []string{"memory.memsw.limit_in_bytes", "memory.limit_in_bytes"}, "-1", softLimit
 	}

@@ -41,3 +41,39 @@ func TestStalled(t *testing.T) {
 		t.Error(got, stalled(nil))
 	}
 }
+
+func TestSlicesReserveWhatTheirTasksDo(t *testing.T) {
+	tree := fake(t, V2)
+	reserve := func(task string, hasCores bool, bytes string) *Scope {
+		s := tree.Scope("a", task, hasCores)
+		if err := s.Create(); err != nil {
+			t.Fatal(err)
+		}
+		write(t, s.dirs[""], map[string]string{memoryLow: bytes})
+		return s
+	}
+	reserve("web", false, "100")
+	reserve("db", true, "400")
+	ending := reserve("cron", false, "20")
+	expect := func(share, reserved, all int64) {
+		t.Helper()
+		parent := filepath.Join(tree.root, parentV2)
+		want := map[string]int64{filepath.Join(parent, shareSlice): share, filepath.Join(parent, reserveSlice): reserved, parent: all}
+		for dir := range want {
+			write(t, dir, map[string]string{memoryLow: "0"}) // as systemd does
+		}
+		if err := tree.ShareReservations(); err != nil {
+			t.Fatal(err)
+		}
+		for dir, bytes := range want {
+			if got := readNumber(dir, memoryLow); got != bytes {
+				t.Errorf("%s reserves %d, want %d", filepath.Base(dir), got, bytes)
+			}
+		}
+	}
+	expect(120, 400, 520)
+	if err := os.RemoveAll(ending.dirs[""]); err != nil {
+		t.Fatal(err)
+	}
+	expect(100, 400, 500)
+}

@@ -85,6 +85,9 @@ if fetch_as "$other"; then false; fi
 step "usage agrees with the control groups"
 . ./usage-guest.sh
 
+step "a reservation of memory is protected"
+. ./memory-guest.sh
+
 step "a route is served without privileges, also while the agent is down"
 steppe run -name site -domain site.test nginx
 eventually route_answers

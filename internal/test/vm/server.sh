@@ -8,5 +8,5 @@ debian_server server-guest.sh
 echo "vm: building the shop's images"
 ./internal/test/vm/shop-images.sh "$files/images.tar"
 
-cp internal/test/vm/usage-guest.sh "$files/"
+cp internal/test/vm/{usage,memory}-guest.sh "$files/"
 boot_server 1700
