@@ -39,14 +39,17 @@ func paths(c *apps.Change) int { return len(c.AddVolumes) + len(c.RemoveVolumes)
 
 // setsOne reports whether a change has a setting that is for a single service.
 func setsOne(c *apps.Change) bool {
-	return len(c.AddDomains)+len(c.RemoveDomains) > 0 || c.DomainRules != nil || c.Start+c.Health != "" || c.Port != 0 || resizes(c) ||
-		c.Count != nil || slices.ContainsFunc(c.Unset, func(kind string) bool { return !isShared(kind) })
+	setsDomains := len(c.AddDomains)+len(c.RemoveDomains) > 0 || c.DomainRules != nil
+	setsProcess := c.Start+c.Health != "" || c.Port != 0
+	scales := resizes(c) || c.Count != nil
+	return setsDomains || setsProcess || scales || slices.ContainsFunc(c.Unset, func(kind string) bool { return !isShared(kind) })
 }
 
 // setsMore reports whether a change has other settings than variables.
 func setsMore(c *apps.Change) bool {
-	return setsOne(c) || paths(c)+len(c.Unset) > 0 || c.Image+c.ReleaseCommand != "" || c.StopTimeout != 0 || c.Renew ||
-		c.Replica != nil
+	setsShared := paths(c)+len(c.Unset) > 0 || c.Image+c.ReleaseCommand != "" || c.StopTimeout != 0
+	setsDatabase := c.Renew || c.Replica != nil
+	return setsOne(c) || setsShared || setsDatabase
 }
 
 func checkSize(c *apps.Change) error {

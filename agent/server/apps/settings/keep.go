@@ -78,7 +78,11 @@ func (d *draft) whyNotKept(u apps.Unit, data []apps.Data) string {
 	}
 	isOne := func(job *model.Job) bool {
 		g := job.Group(u.Group.Name)
-		return g != nil && g.Count == 1 && !job.OnEveryNode() && !(g.Autoscaled() && g.Scaling.Max > 1)
+		if g == nil {
+			return false
+		}
+		mayGrow := g.Autoscaled() && g.Scaling.Max > 1
+		return g.Count == 1 && !job.OnEveryNode() && !mayGrow
 	}
 	hasOwnCanaries := u.Group.Order() != model.OrderAuto && u.Group.Update != nil && u.Group.Update.Canary > 0
 	switch {

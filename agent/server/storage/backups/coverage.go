@@ -85,7 +85,8 @@ func pins(job *model.Job, g *model.TaskGroup) []*model.Constraint {
 func untiedJobs(who *acl.Principal, snap *state.Snapshot, v *model.HostVolume) (out []string) {
 	for a := range snap.AllocsByNode(v.NodeID) {
 		g := a.Job.Group(a.TaskGroup)
-		if g != nil && !a.Terminal() && mountsLoosely(a, g, v) && len(pins(a.Job, g)) == 0 && who.May(acl.Namespace, a.Namespace, acl.ReadJob) {
+		isUntied := g != nil && mountsLoosely(a, g, v) && len(pins(a.Job, g)) == 0
+		if isUntied && !a.Terminal() && who.May(acl.Namespace, a.Namespace, acl.ReadJob) {
 			out = append(out, a.JobID)
 		}
 	}
@@ -99,7 +100,8 @@ func staticInUse(snap *state.Snapshot) (out []model.HostVolume) {
 	for a := range running(snap) {
 		for _, c := range a.Volumes {
 			n := snap.Node(a.NodeID)
-			if c.ID != "" || c.ReadOnly || n == nil || n.HostVolumes[c.Name] == nil || footprint.IsSystemPath(c.HostPath) {
+			isStatic := c.ID == "" && n != nil && n.HostVolumes[c.Name] != nil
+			if !isStatic || c.ReadOnly || footprint.IsSystemPath(c.HostPath) {
 				continue
 			}
 			v := staticRecord(a.Namespace, c.Name, n)

@@ -13,7 +13,9 @@ import (
 // checkInherited checks a plan that uses the backup of a deleted volume, which may have held anything. It returns a warning if another
 // volume has that name now.
 func (h *Handlers) checkInherited(ctx context.Context, q *restoreRequest, plan backup.RestorePlan) ([]string, error) {
-	if q.As != "" || q.live != nil && plan.Restore.Source == q.live.ID || q.ofPair() && plan.Restore.Point.Base != nil {
+	isOwn := q.live != nil && plan.Restore.Source == q.live.ID
+	isOfOtherMember := q.ofPair() && plan.Restore.Point.Base != nil
+	if q.As != "" || isOwn || isOfOtherMember {
 		return nil, nil
 	}
 	if err := h.checkDatabaseFiles(ctx, q, plan); err != nil || q.live == nil {

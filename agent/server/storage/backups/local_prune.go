@@ -47,7 +47,8 @@ func (h *Handlers) localToKeep(snap *state.Snapshot, row *backup.Volume) (keep [
 	inDoubt := h.cfg.TimeInDoubt != nil && h.cfg.TimeInDoubt()
 	for i, retained := range retention.Select(seq.Map(points, func(p backup.Point) int64 { return p.At }), time.UTC) {
 		isFresh := retained && points[i].At > horizon
-		if isFresh || inDoubt || i == 0 && isCopiedDaily(snap, v) || isBeingRestored(snap, row.ID, points[i]) {
+		isOnlyProtection := i == 0 && isCopiedDaily(snap, v)
+		if isFresh || inDoubt || isOnlyProtection || isBeingRestored(snap, row.ID, points[i]) {
 			keep = append(keep, points[i])
 		}
 	}

@@ -114,8 +114,10 @@ func (r *run) pruneLogs(ctx context.Context, kept []*engine.Run, keep backup.Ret
 	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
 		l, base := snap.BackupLog(id), oldestBase(kept, id, horizon.UnixNano())
 		began, _ := engine.TimeOf(id)
+		mayBeNeeded := l == nil && (base != nil || began.After(horizon))
+		awaitsBase := l != nil && l.Source != nil && base == nil
 		switch {
-		case l == nil && (base != nil || began.After(horizon)), l != nil && l.Source != nil && base == nil:
+		case mayBeNeeded, awaitsBase:
 		case base == nil:
 			err = errors.Join(err, r.removeLog(ctx, id))
 		case l.Source == nil && l.Through < horizon.UnixNano():

@@ -221,7 +221,9 @@ func (s *shipment) replacedSince(at int64) bool {
 	snap := s.cfg.Store.Snapshot()
 	restore, move := recordOf(snap, s.volume).Restore, snap.VolumeCopies(s.volume.ID).Move
 	isNew := s.volume.CreateTime > at && snap.Pair(s.volume.Namespace, s.server.alloc.JobID) == nil
-	return isNew || restore != nil && (restore.Pending() || restore.Ended > at) || move != nil && move.AsOf != 0 && move.EndedAt > at
+	wasRestored := restore != nil && (restore.Pending() || restore.Ended > at)
+	wasPromoted := move != nil && move.AsOf != 0 && move.EndedAt > at
+	return isNew || wasRestored || wasPromoted
 }
 
 func (s *shipment) shipPieces(ctx context.Context) error {

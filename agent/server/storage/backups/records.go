@@ -42,7 +42,8 @@ func (h *Handlers) recordRuns(ctx context.Context, c *backup.Config, runs []*eng
 	var changed []backup.Volume
 	for _, id := range seq.SortedKeys(rows) {
 		row := rows[id]
-		switch useless := len(row.Points) == 0 && row.Local == nil && row.Problem == "" && (row.Restore == nil || snap.Volume(id) == nil); {
+		isEmpty := len(row.Points) == 0 && row.Local == nil && row.Problem == ""
+		switch useless := isEmpty && (row.Restore == nil || snap.Volume(id) == nil); {
 		case useless && !row.Restore.Pending():
 			last.RemoveVolumes = append(last.RemoveVolumes, id)
 		case !reflect.DeepEqual(row, snap.BackupVolume(id)):

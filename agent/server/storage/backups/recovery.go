@@ -232,7 +232,8 @@ func (h *Handlers) releaseWarnings(snap *state.Snapshot) (out []string) {
 // savedAsFormerPrimary reports whether a restored cluster lacks a database's volume only because a replica had just taken over.
 func savedAsFormerPrimary(snap *state.Snapshot, row *backup.Volume) bool {
 	v := snap.Volume(row.ID)
-	if v == nil || row.Restore == nil || row.Restore.Phase != backup.Missing || row.Last() != nil || snap.DatabaseOn(v) == nil {
+	wasNeverSaved := row.Restore != nil && row.Restore.Phase == backup.Missing && row.Last() == nil
+	if v == nil || !wasNeverSaved || snap.DatabaseOn(v) == nil {
 		return false
 	}
 	return slices.ContainsFunc(snap.BackupsOfDatabase(v.Namespace, snap.DatabaseOn(v).ID), func(former *backup.Volume) bool { return former.Last() != nil })

@@ -413,8 +413,9 @@ func (q *restoreRequest) pending() *backup.Restore {
 
 // planCancel cancels an in-place restore, so that the node is not allowed to swap in the restored data.
 func planCancel(q *restoreRequest, plan *backup.RestorePlan) (fsm.Body, error) {
+	namesPoint, namesTarget := q.At != 0 || q.PointID != "", q.As != "" || q.NodeID != ""
 	switch {
-	case q.Skip || q.As != "" || q.At != 0 || q.PointID != "" || q.NodeID != "":
+	case q.Skip || namesPoint || namesTarget:
 		return nil, invalid("-cancel takes only the volume")
 	case q.pending() == nil:
 		return nil, conflict("volume %.128q is not being restored", q.Volume)

@@ -214,7 +214,8 @@ func (j *jobRestore) chooseRun() {
 	for _, q := range j.volumes {
 		for _, v := range q.sources {
 			for _, p := range v.Points {
-				if p.ID == j.PointID || p.Local && p.RunID == j.PointID || j.PointID == "" && backup.IsListedAs(p.At, j.At) {
+				isNamed := p.ID == j.PointID || p.Local && p.RunID == j.PointID
+				if isNamed || j.PointID == "" && backup.IsListedAs(p.At, j.At) {
 					runID = max(runID, p.RunID)
 				}
 			}

@@ -169,8 +169,11 @@ func (r *restorer) tidy(snap *state.Snapshot) int {
 // advance proposes a change of the restore in row, unless it would change nothing. A restore that has ended or been
 // replaced meanwhile is no error.
 func (h *Handlers) advance(ctx context.Context, row *backup.Volume, v *model.HostVolume, c fsm.AdvanceRestore) error {
-	if now := h.cfg.Store.Snapshot().BackupVolume(row.ID); now == nil || now.Restore == nil || now.Restore.ID != row.Restore.ID || !now.Restore.Pending() ||
-		c.NodeID == "" && c.Phase == now.Restore.Phase && c.Problem == now.Restore.Problem {
+	now := h.cfg.Store.Snapshot().BackupVolume(row.ID)
+	if now == nil || !now.Restore.Pending() || now.Restore.ID != row.Restore.ID {
+		return nil
+	}
+	if changesNothing := c.NodeID == "" && c.Phase == now.Restore.Phase && c.Problem == now.Restore.Problem; changesNothing {
 		return nil
 	}
 	c.Volume, c.RestoreID = fsm.EpochOf(v), row.Restore.ID
@@ -298,7 +301,8 @@ func (r *restorer) prepare(ctx context.Context, c *backup.Config, t *target) err
 	// A path that was empty and then got files from a backup is not on storage that the original uses.
 	t.start.Disposable = restore.EarlierNodeID == v.NodeID && (v.Managed() || restore.Earlier.Size > 0)
 	_, ofRun := engine.TimeOf(restore.ID) // a restore that an operator has asked for has a random ID
-	if drill := c.Recovering() && c.Recovery.ReleasedAt == 0; drill && ofRun && !v.Managed() && !t.start.Disposable {
+	drill := c.Recovering() && c.Recovery.ReleasedAt == 0
+	if drill && ofRun && !v.Managed() && !t.start.Disposable {
 		if err := r.checkUnused(ctx, t.start.Volume); err != nil {
 			return err
 		}

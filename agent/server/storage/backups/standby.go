@@ -107,7 +107,8 @@ func (h *Handlers) standbyWarnings(snap *state.Snapshot) (out []string) {
 // opensAsIs reports whether the operator has agreed that a volume starts with the earlier backup that a node has.
 func opensAsIs(snap *state.Snapshot, row *backup.Volume) bool {
 	r := cmp.Or(snap.BackupConfig(), &backup.Config{}).Recovery
-	return r != nil && r.Following != nil && r.Following.AsIs && row.Restore.Phase != backup.Missing && snap.Node(row.Restore.EarlierNodeID) != nil
+	hasAgreed := r != nil && r.Following != nil && r.Following.AsIs
+	return hasAgreed && row.Restore.Phase != backup.Missing && snap.Node(row.Restore.EarlierNodeID) != nil
 }
 
 // openAsIs gives up a volume's restore, and opens it on the node that has its earlier backup.
