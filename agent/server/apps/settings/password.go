@@ -30,7 +30,7 @@ import (
 
 const (
 	kindPassword = "db password"
-	// restartLimit is how long the apps may take to restart with their new URLs.
+	// restartLimit is how long the database may take to accept its new password, and then the apps to restart with their new URLs.
 	restartLimit = 15 * time.Minute
 )
 
@@ -43,7 +43,7 @@ func (h *Handlers) AddOperations(driver *operations.Driver) {
 	}
 	driver.Add(operations.Kind{Name: kindPassword, StartsTasks: true, Needs: msg.DatabasePassword.Needs, Portable: true, Steps: []operations.Step{
 		{Name: "generate", Run: operations.Decoded(h.generatePassword), Final: true},
-		{Name: "restart", Run: ofSubject(h.AwaitLogin)}, // it has no limit, because the apps must get the password whenever the database returns
+		{Name: "restart", Run: h.awaitPassword},
 		{Name: "apps", Run: ofSubject(h.UpdateApps), Limit: restartLimit},
 	}})
 }
@@ -110,6 +110,20 @@ func (h *Handlers) generatePassword(ctx context.Context, run *operations.Run, ch
 		}
 	}
 	return run.Say(ctx, "%s has a new password, and ends its sessions.", run.Subject)
+}
+
+// awaitPassword waits until the database accepts its new password. If it gives up, the apps get that all the same, because the
+// database takes it whenever it returns.
+func (h *Handlers) awaitPassword(ctx context.Context, run *operations.Run) error {
+	waiting := h.AwaitLogin(ctx, run, run.Subject)
+	if !retry.Transient(waiting) || time.Since(run.Began) < restartLimit {
+		return waiting
+	}
+	if err := h.edit(ctx, run, func(d *draft) error { return d.updateURLs(ctx, run.Subject) }); err != nil {
+		return err
+	}
+	return fmt.Errorf("%s has not accepted its new password within %v. It takes it at its next start, and its apps have the new URL already. It was %s",
+		run.Subject, restartLimit, waiting.Error())
 }
 
 // copiesOf names the variables of a database's apps into which users have copied a part of its URL, or returns "".
