@@ -162,11 +162,20 @@ func (n Nodes) SetEligibility(ctx context.Context, id string, eligible bool) err
 	return n.c.write(ctx, "/v1/node/"+esc(id)+"/eligibility", nil, map[string]string{"NodeID": id, "Eligibility": e})
 }
 
-// Drain starts draining a node. A nil spec cancels the drain, and markEligible then makes the node eligible for
-// new work. meta is stored with the drain.
-func (n Nodes) Drain(ctx context.Context, id string, spec *model.DrainSpec, markEligible bool, meta map[string]string) error {
-	in := map[string]any{"NodeID": id, "DrainSpec": spec, "MarkEligible": markEligible, "Meta": meta}
-	return n.c.write(ctx, "/v1/node/"+esc(id)+"/drain", nil, in)
+// DrainOptions say how a node is drained.
+type DrainOptions struct {
+	// DrainSpec is nil to cancel a drain. MarkEligible then makes the node eligible for new work.
+	DrainSpec    *model.DrainSpec
+	MarkEligible bool
+	// Meta is stored with the drain.
+	Meta map[string]string
+	// AcceptLoss goes on although a database loses unlogged tables or logical slots in the switch to its replica.
+	AcceptLoss bool `json:",omitempty"`
+}
+
+// Drain starts or cancels the drain of a node.
+func (n Nodes) Drain(ctx context.Context, id string, o DrainOptions) error {
+	return n.c.write(ctx, "/v1/node/"+esc(id)+"/drain", nil, o)
 }
 
 // NodeUsage is a machine's resource usage: bytes, and percent of each core.

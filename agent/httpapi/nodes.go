@@ -15,7 +15,8 @@ func (s *Server) nodeRoutes() []Route {
 		get("/v1/node/{id}", "Read a node.", s.getNode),
 		get("/v1/node/{id}/allocations", "List a node's allocations, whole.", s.nodeAllocs),
 		put("/v1/node/{id}/eligibility", "Open or close a node for new work.", s.nodeEligibility),
-		put("/v1/node/{id}/drain", "Drain a node, or cancel a drain.", s.nodeDrain),
+		put("/v1/node/{id}/drain", "Drain a node, or cancel a drain. If a database would lose unlogged tables or logical slots in the switch "+
+			"to its replica, a drain that is not forced needs `AcceptLoss`.", s.nodeDrain),
 		put("/v1/node/{id}/purge", "Forget a node.", s.purgeNode),
 		put("/v1/node/{id}/lost", "Start the operation that removes a dead machine and brings its data back, or only plan it. Its name will do.", s.loseNode),
 		put("/v1/node/{id}/evaluate", "Create evaluations for the jobs on a node.", s.evaluateNode),
@@ -142,6 +143,7 @@ func (s *Server) nodeDrain(q *request) (any, error) {
 		DrainSpec    *model.DrainSpec
 		MarkEligible bool
 		Meta         map[string]string
+		AcceptLoss   bool
 	}
 	if err := q.body(&body, false); err != nil {
 		return nil, err
@@ -150,7 +152,7 @@ func (s *Server) nodeDrain(q *request) (any, error) {
 		return nil, bad("Node ID does not match")
 	}
 	out, err := call(q, &msg.NodeDrain, &msg.NodeDrainRequest{
-		WriteOptions: q.writeOptions(), NodeID: id, Spec: body.DrainSpec, MarkEligible: body.MarkEligible, Meta: body.Meta,
+		WriteOptions: q.writeOptions(), NodeID: id, Spec: body.DrainSpec, MarkEligible: body.MarkEligible, Meta: body.Meta, AcceptLoss: body.AcceptLoss,
 	})
 	return q.nodeWritten(out, err)
 }

@@ -316,6 +316,7 @@ func (s *Server) register() {
 	s.registerObjects(admission)
 	admission.CheckScale = s.objects.CheckScale
 	admission.CheckCopies = s.federation.CheckCopiesAreEmpty
+	admission.CheckDrain = func(ctx context.Context, nodeID string) error { return s.replicas.CheckDrain(ctx, nodeID) } // serveData makes that
 	admit.New(admission).Register(srv)
 	s.serveSettings(srv)
 	s.serveData(srv)

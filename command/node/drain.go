@@ -98,7 +98,7 @@ func (d *drain) Run(ctx context.Context, o *base.IO, args []string) error {
 		o.Say("Node %s is not being drained; nothing is changed", name)
 		return nil
 	case d.disable:
-		if err := o.Client.Nodes().Drain(ctx, n.ID, nil, !d.keepIneligible, meta); err != nil {
+		if err := o.Client.Nodes().Drain(ctx, n.ID, api.DrainOptions{MarkEligible: !d.keepIneligible, Meta: meta}); err != nil {
 			return err
 		}
 		if n.DrainStrategy == nil {
@@ -108,10 +108,11 @@ func (d *drain) Run(ctx context.Context, o *base.IO, args []string) error {
 		o.Say("Drain of node %s is called off", name)
 		return nil
 	case d.enable:
-		if err := confirmSwitches(ctx, o, n, d.yes || d.force); err != nil {
+		accepted, err := confirmSwitches(ctx, o, n, d.yes || d.force)
+		if err != nil {
 			return err
 		}
-		if err := o.Client.Nodes().Drain(ctx, n.ID, spec, false, meta); err != nil {
+		if err := o.Client.Nodes().Drain(ctx, n.ID, api.DrainOptions{DrainSpec: spec, Meta: meta, AcceptLoss: accepted}); err != nil {
 			return err
 		}
 		o.Say("Node %s is being drained, %s", name, limit(spec))

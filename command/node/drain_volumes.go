@@ -68,8 +68,10 @@ func mentionVolumes(ctx context.Context, o *base.IO, n *model.Node) {
 	}
 }
 
-// confirmSwitches asks before a drain makes the primaries on a node hand over, if that loses something.
-func confirmSwitches(ctx context.Context, o *base.IO, n *model.Node, yes bool) error {
+// confirmSwitches asks before a drain makes the primaries on a node hand over, if that loses something. It reports
+// whether a loss is accepted.
+func confirmSwitches(ctx context.Context, o *base.IO, n *model.Node, yes bool) (accepted bool, err error) {
+	accepted = yes
 	all, _, _ := o.Client.Apps().Databases(ctx, &api.Query{Namespace: model.AllNamespaces}) // a token that may not read them sees none
 	for _, d := range all {
 		if d.Replication == nil || d.Replication.Primary != n.Name {
@@ -82,9 +84,10 @@ func confirmSwitches(ctx context.Context, o *base.IO, n *model.Node, yes bool) e
 				base.Clean(name), base.Clean(err.Error()))
 		} else if len(unreplicated) > 0 {
 			if err := o.ConfirmLoss(ctx, yes, apps.SwitchLoss(name, unreplicated)); err != nil {
-				return err
+				return false, err
 			}
+			accepted = true
 		}
 	}
-	return nil
+	return accepted, nil
 }

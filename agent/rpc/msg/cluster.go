@@ -141,6 +141,8 @@ type NodeDrainRequest struct {
 	Spec         *model.DrainSpec
 	MarkEligible bool
 	Meta         map[string]string
+	// AcceptLoss goes on although a database on the node loses something in the switch to its replica.
+	AcceptLoss bool
 }
 
 // NodeEligibilityRequest opens or closes a node for new work.

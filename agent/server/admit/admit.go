@@ -53,6 +53,8 @@ type Config struct {
 	CheckScale func(context.Context, *state.Snapshot, *fsm.ScaleJob) error
 	// CheckCopies, if set, refuses to delete a namespace that is in use in another region.
 	CheckCopies func(ctx context.Context, namespace string) error
+	// CheckDrain, if set, refuses to drain a node on which a database would lose something.
+	CheckDrain func(ctx context.Context, nodeID string) error
 	// Rehearsal is set if the writes are parts of a larger one, whose effects the caller judges as a whole.
 	Rehearsal bool
 }

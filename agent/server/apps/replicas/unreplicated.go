@@ -7,13 +7,14 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/model/replica/failover"
 )
 
-// surveyLimit bounds the search for what a switch would lose.
+// surveyLimit bounds the search for what a switch would lose, and a trial of the settings.
 const surveyLimit = 30 * time.Second
 
 func (k *Keeper) listUnreplicated(ctx context.Context, r *msg.IDQuery) (*msg.UnreplicatedResponse, error) {
@@ -58,6 +59,27 @@ func CheckLoss(ctx context.Context, servers rpc.Caller, namespace, name, option 
 	}
 	if len(out.Unreplicated) > 0 {
 		return model.Errorf(model.CodeConflict, "%s. To accept that, give %s", apps.SwitchLoss(name, out.Unreplicated), option)
+	}
+	return nil
+}
+
+// CheckDrain refuses to drain a node whose primaries are known to lose something in the switch. A primary that cannot be asked does
+// not count, because a node is often drained for being broken. Only somebody who could ask for them learns the names.
+func (k *Keeper) CheckDrain(ctx context.Context, nodeID string) error {
+	snap := k.cfg.Store.Snapshot()
+	for a := range snap.AllocsByNode(nodeID) {
+		if !apps.Replicated(a.Job) || snap.DatabaseServer(a.Namespace, a.JobID) != a {
+			continue
+		}
+		found, _ := k.unreplicated(ctx, snap, snap.Pair(a.Namespace, a.JobID)) // see above
+		if len(found) == 0 {
+			continue
+		}
+		loss := "a database on the node switches to its replica, which lacks its unlogged tables or logical slots"
+		if msg.DatabaseUnreplicated.Needs.Check(rpc.PrincipalOf(ctx), a.Namespace) == nil {
+			loss = apps.SwitchLoss(hint.Qualified(a.Namespace, a.JobID), found)
+		}
+		return model.Errorf(model.CodeConflict, "%s. To accept that, give -yes, or AcceptLoss in the API", loss)
 	}
 	return nil
 }

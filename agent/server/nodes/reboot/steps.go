@@ -172,7 +172,10 @@ func (t *turn) awaitGroup(s stoppedGroup) error {
 
 // setDrain starts a drain, or without a spec opens the node for work.
 func (t *turn) setDrain(ctx context.Context, spec *model.DrainSpec) error {
-	return t.Drain(ctx, &msg.NodeDrainRequest{NodeID: t.m.ID, Spec: spec, MarkEligible: spec == nil, Meta: map[string]string{"message": drainMessage}})
+	return t.Drain(ctx, &msg.NodeDrainRequest{
+		NodeID: t.m.ID, Spec: spec, MarkEligible: spec == nil, Meta: map[string]string{"message": drainMessage},
+		AcceptLoss: true, // the reboot has asked
+	})
 }
 
 // ensureDrain starts the present step's drain unless it has done so, and returns the node.

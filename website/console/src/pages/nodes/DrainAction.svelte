@@ -12,6 +12,7 @@
   let deadline = $state(hour);
   let keepSystem = $state(false);
   let moveVolumes = $state(false);
+  let acceptsLoss = $state(false);
   const spec = $derived({ Deadline: deadline, IgnoreSystemJobs: keepSystem });
   const deadlines: [number, string][] = [
     [-1, 'Now: stop everything at once'],
@@ -22,14 +23,15 @@
   ];
 
   async function drain(): Promise<string> {
-    await put(path`/v1/node/${row.ID}/drain`, { DrainSpec: { ...spec, MoveVolumes: moveVolumes } });
+    const DrainSpec = { ...spec, MoveVolumes: moveVolumes };
+    await put(path`/v1/node/${row.ID}/drain`, { DrainSpec, AcceptLoss: acceptsLoss });
     return `${row.Name} is being drained.`;
   }
 </script>
 
 <Action label="Drain" icon={LogOut} title="Drain {row.Name}?" confirm="Start drain" large run={drain}>
   <p class="muted">The node takes no new work, and its instances move away a few at a time.</p>
-  <DrainLosses node={row.Name} />
+  <DrainLosses node={row.Name} bind:shown={acceptsLoss} />
   <DrainForecast id={row.ID} {spec} {moveVolumes} />
   <Field label="Deadline" hint="What has not left by then is stopped.">
     <select bind:value={deadline}>

@@ -5,13 +5,17 @@
   import { query } from '../../lib/query.svelte';
   import Notice from '../../ui/Notice.svelte';
 
-  let { node }: { node: string } = $props();
+  let { node, shown = $bindable() }: { node: string; shown: boolean } = $props();
   const losses = query(() => url('/v1/databases', { namespace: '*' }), {
     async load(address) {
       const databases = await get<Database[]>(address);
       const texts = await Promise.all(databases.filter((each) => each.Replication?.Primary === node).map(lossOf));
       return texts.filter(Boolean);
     },
+  });
+
+  $effect(() => {
+    shown = (losses.data ?? []).length > 0;
   });
 
   async function lossOf({ Name, Namespace }: Database): Promise<string> {
