@@ -111,3 +111,28 @@ func TestNoPlannedSwitchLosesUnloggedTablesUnasked(t *testing.T) {
 		s.servesOn(standby)
 	})
 }
+
+func TestADrainAsksAboutUnloggedTables(t *testing.T) {
+	withPair(t, "", func(s *site) {
+		primary, standby := s.members()
+		s.locked(func() { s.diskOf(s.volume()).unreplicated = []string{"the rows of the unlogged table app.sessions"} })
+		drain := &msg.NodeDrainRequest{NodeID: primary.ID, Spec: &model.DrainSpec{}}
+		if _, err := msg.NodeDrain.Call(s.ctx, s.call, drain); err == nil || !strings.Contains(err.Error(), "app.sessions") {
+			s.fail("the drain does not name the table: %v", err)
+		}
+		ask(s, msg.NodeDrain, &msg.NodeDrainRequest{NodeID: primary.ID, Spec: drain.Spec, AcceptLoss: true})
+		s.until("the replica has taken over", func() bool { return s.volume().NodeID == standby.ID })
+	})
+}
+
+func TestCommitsWaitThroughoutASwitch(t *testing.T) {
+	withPair(t, "", func(s *site) {
+		ask(s, msg.DatabaseSwitch, &msg.SwitchRequest{Name: "db"})
+		for ; s.last("db switch").Status.Active(); time.Sleep(time.Millisecond) {
+			if !s.pair().Waits() {
+				s.fail("a commit could be on the new primary alone: %+v", s.pair())
+			}
+		}
+		s.complete("db switch")
+	})
+}

@@ -23,10 +23,15 @@ lacks() { [ -z "$2" ] || echo "The dump lacks $1: $2. steppe db dump -all includ
 
 var engines = map[string]scripts{
 	"postgres": {
-		login: `export PGUSER=postgres PGDATABASE=postgres PGPASSWORD="$POSTGRES_PASSWORD"` + "\n" + postgres.FindHost,
-		shell: `[ "$user" = postgres ] || PGHOST=127.0.0.1 PGUSER=$user PGPASSWORD=$APP_PASSWORD
+		login: `export PGUSER=postgres PGDATABASE=postgres PGPASSWORD="$POSTGRES_PASSWORD"` + "\n" + postgres.ExportSettings() + postgres.FindHost,
+		shell: `unset PGOPTIONS PGCLIENTENCODING
+[ "$user" = postgres ] || PGHOST=127.0.0.1 PGUSER=$user PGPASSWORD=$APP_PASSWORD
 PGDATABASE=$database exec psql "$@"`,
-		adminShell: `PGDATABASE=$database exec psql "$@"`,
+		// It has the database's defaults, unless those would keep it from mending them.
+		adminShell: `export PGDATABASE="$database"
+if (unset PGOPTIONS && psql -Xw -c 'SELECT pg_sleep(0.01)') >/dev/null 2>&1; then unset PGOPTIONS; fi
+unset PGCLIENTENCODING
+exec psql "$@"`,
 		// A database that a restore has set aside, or still loads, admits no connections.
 		dump: `export PGDATABASE="$database"
 list() { psql -XAt -c "SELECT string_agg($1, ', ' ORDER BY $1) FROM $2"; }
@@ -36,8 +41,8 @@ if [ "$database" != postgres ] && [ -n "$(PGDATABASE=postgres list relname pg_st
 fi
 lacks "these databases" "$databases"
 lacks "the passwords, attributes and memberships of these roles" "$(list rolname "pg_roles WHERE rolname !~ '^pg_' AND rolname NOT IN ('postgres', '$user')")"
-exec pg_dump --format=custom`,
-		dumpAll: `exec pg_dumpall --exclude-database='steppe_load_*'`, exportsAll: true,
+` + postgres.DumpEncoding + `exec pg_dump --format=custom`,
+		dumpAll: postgres.DumpEncoding + `exec pg_dumpall --exclude-database='steppe_load_*'`, exportsAll: true,
 	},
 	"mariadb": {
 		login: `export MYSQL_PWD="$MARIADB_PASSWORD"

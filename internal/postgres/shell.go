@@ -1,18 +1,18 @@
 package postgres
 
-// Login begins a shell script in a database's container. After it, `sql` runs psql as the superuser, on the server's socket.
+// Login returns the beginning of a shell script in a database's container. After it, `sql` runs psql as the superuser, on the server's socket.
 //
 // Its commits do not wait for a replica. A script that may be cancelled ends with `exec $psql` instead, because a server that is
 // process 1 takes a killed orphan for a crash of its own.
-const Login = `set -e
-export PGUSER=postgres PGDATABASE=postgres PGPASSWORD="$POSTGRES_PASSWORD" PGAPPNAME=steppe PGCLIENTENCODING=UTF8
-export PGOPTIONS='-c statement_timeout=0 -c default_transaction_read_only=off -c client_min_messages=error -c log_statement=none
-  -c log_min_duration_statement=-1 -c synchronous_commit=local -c search_path=pg_catalog'
-psql='psql -XqwAt -v ON_ERROR_STOP=1 -v VERBOSITY=terse'
+func Login() string {
+	return `set -e
+export PGUSER=postgres PGDATABASE=postgres PGPASSWORD="$POSTGRES_PASSWORD" PGAPPNAME=steppe
+` + ExportSettings("synchronous_commit=local") + `psql='psql -XqwAt -v ON_ERROR_STOP=1 -v VERBOSITY=terse'
 find_socket() { { read -r _; read -r _; read -r _; read -r _; read -r PGHOST; } 2>/dev/null <"$PGDATA/postmaster.pid" && export PGHOST; }
 sql() { find_socket && $psql "$@"; }
 find_socket || true
 `
+}
 
 // Port and Socket are those of every server that Steppe makes.
 const (
@@ -41,10 +41,6 @@ const SlotLimit = `greatest(128, least(:size / 10 >> 20, :free / 2 >> 20, nullif
 // LimitSlots is for psql, and follows MeasureDisk. Unless a user has set a limit, it keeps replication slots from filling the disk.
 const LimitSlots = `SELECT format('ALTER SYSTEM SET max_slot_wal_keep_size = %s', ` + SlotLimit + `),
   'DO $$BEGIN PERFORM pg_reload_conf(); END$$' WHERE current_setting('max_slot_wal_keep_size') = '-1' \gexec
-`
-
-// KeepSession is for psql. It keeps a server from ending a session that is idle for long.
-const KeepSession = `SELECT 'SET idle_session_timeout = 0' FROM pg_settings WHERE name = 'idle_session_timeout' \gexec
 `
 
 // OwnSession is a condition on pg_stat_activity. It holds for Steppe's sessions, which come from within the container.

@@ -64,6 +64,7 @@ const (
 	TrashFull        = "trash_full"
 	ReleaseFailed    = "release_failed"
 	RebootDue        = "reboot_due"
+	SettingsRejected = "settings_rejected"
 )
 
 // Kinds lists the kinds of alert.
@@ -72,7 +73,7 @@ var Kinds = []string{
 	CertificateEnds, BackupFailed, BackupOverdue, BackupUnverified, StandbyBehind, StandbyPromoted,
 	InstanceDown, RouteErrors, NoCertificate, RenewalFailed, LogsStuck, LogsLost, CommitFailed, RepositoryDown, HostDown, DNSFailing, FloatingDown,
 	CopiesStale, TrashFull, ReleaseFailed, ReplicaMissing, ReplicaPromoted, DatabaseLogGap, TrialFailed, VolumeBroken, NodePortClosed, IngressClosed,
-	RebootDue,
+	RebootDue, SettingsRejected,
 }
 
 // A node has the attribute AttrLogsStuck while its log destination is not accepting some logs, and AttrLogsLost for a few

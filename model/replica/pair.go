@@ -6,7 +6,7 @@
 //  1. Every commit waits for the replica. So promoting the replica fences the former primary, even if nobody can reach that.
 //  2. The primary commits alone only after the record says so. So a planned switch can be taken back while it is Promoting.
 //  3. The record says InSync only after the primary waits again, and the replica has passed the position that the primary had then.
-//     Other data in either volume ends that.
+//     Other data in either volume ends that. After a planned switch, commits go on waiting while the former primary comes back.
 //  4. Only a replica that is InSync is promoted. Every change replaces one version of the record, so of two decisions one wins.
 //
 // An Order may arrive late, or come from a former leader. So it names one start of a container and one version of the record, and
@@ -53,11 +53,12 @@ type Pair struct {
 	// Switching is set while the primary is being stopped for a planned switch. Promoting is set from the choice of a new primary
 	// until that takes writes, and the service leads nowhere meanwhile.
 	Switching, Promoting bool `msg:",omitempty"`
-	// Asynchronous is set while synchronous_commit is off or local for the server, a database or a role. Rule 1 fails for their commits.
+	// Asynchronous is set while synchronous_commit is off or local for the server, a database, a role or a subscription. Rule 1 fails
+	// for their commits.
 	Asynchronous bool `msg:",omitempty"`
 	// Since is when the pair was last InSync, or came to be.
 	Since int64
-	// Problem says why it is not InSync.
+	// Problem says why it is not InSync, or why nothing would take over although it is.
 	Problem string `msg:",omitempty"`
 	// Retired has the volumes of former members until they are deleted.
 	Retired []Retired `msg:",omitempty"`
@@ -125,6 +126,10 @@ func (p *Pair) Fallbacks() (copies []Member) {
 	}
 	return copies
 }
+
+// CanTakeOver reports whether the replica has every commit, and nothing is known to stand in the way of its promotion. Only such a
+// pair is shown as in sync. p may be nil.
+func (p *Pair) CanTakeOver() bool { return p != nil && p.Mode == InSync && p.Problem == "" }
 
 // Waits reports whether the primary's commits are to wait for the replica.
 func (p *Pair) Waits() bool { return p.Mode != Alone || p.CanTakeBack() }

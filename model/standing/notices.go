@@ -2,6 +2,7 @@ package standing
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/steppe-project/steppe/internal/seq"
@@ -19,6 +20,8 @@ const (
 	Unmapped = "unmapped"
 	// Unenforced says which of the task's limits do not hold, and why.
 	Unenforced = "unenforced"
+	// SettingsRejected says with which settings the server of a database could not start.
+	SettingsRejected = "settings_rejected"
 	// DiskHold is why the node keeps the task stopped. Unlike the others, it is about a task that does not run.
 	DiskHold = "disk_hold"
 )
@@ -49,7 +52,7 @@ func AllocNotice(a *model.AllocListStub, kind string) string {
 
 // Notices returns a warning for each kind of notice that the instances of a job have.
 func Notices(allocs []*model.AllocListStub) (warnings []string) {
-	for _, kind := range []string{CannotStop, CannotStart, Unmapped, Unenforced} {
+	for _, kind := range []string{CannotStop, CannotStart, Unmapped, Unenforced, SettingsRejected} {
 		list := seq.Select(allocs, func(a *model.AllocListStub) bool { return Live(a) && AllocNotice(a, kind) != "" })
 		if len(list) == 0 {
 			continue
@@ -61,4 +64,14 @@ func Notices(allocs []*model.AllocListStub) (warnings []string) {
 		warnings = append(warnings, fmt.Sprintf("in %s, %s", where, AllocNotice(list[0], kind)))
 	}
 	return warnings
+}
+
+// RejectedSettings returns the notice SettingsRejected of a database's instances, or "".
+func RejectedSettings(allocs iter.Seq[*model.Allocation]) string {
+	for a := range allocs {
+		if text := AllocNotice(Stub(a), SettingsRejected); text != "" && !a.Terminal() {
+			return "on node " + a.NodeName + ", " + text
+		}
+	}
+	return ""
 }

@@ -91,6 +91,7 @@ func (d *database) Follow(in *instance) {
 		d.current.Store(tended)
 		defer d.current.CompareAndSwap(tended, nil)
 		r.wg.Go(func() { tended.Run(ctx) })
+		r.wg.Go(func() { d.confirmSettings(tended, in, given.Task(d.t.task.Name)) })
 		d.reportWrites(ctx, tended.Server)
 	})
 }
@@ -117,20 +118,19 @@ func (d *database) config(b build, given *attach.Task) tend.Config {
 			return network.DialSocket(ctx, r.deps.Processes(r.id, t.Name), postgres.Socket)
 		},
 		Password: func(context.Context) (string, error) { return d.t.templates.Env()["POSTGRES_PASSWORD"], nil },
-		Free:     func() (int64, error) { return freeBytes(given, t.Env["PGDATA"]) },
+		Free:     func() (int64, error) { return d.freeBytes(given) },
 	}
 }
 
-// freeBytes measures the volume that has a directory of the task, without the blocks that are reserved for root.
-func freeBytes(given *attach.Task, dir string) (int64, error) {
-	for _, m := range given.Mounts {
-		if m.TaskPath != "" && strings.HasPrefix(dir+"/", m.TaskPath+"/") {
-			var fs unix.Statfs_t
-			err := unix.Statfs(m.HostPath, &fs)
-			return int64(fs.Bavail) * fs.Bsize, err
-		}
+// freeBytes measures the volume that has the data, without the blocks that are reserved for root.
+func (d *database) freeBytes(given *attach.Task) (int64, error) {
+	data, err := d.dataOf(given)
+	if err != nil {
+		return 0, err
 	}
-	return 0, errors.New("the data is in no volume")
+	var fs unix.Statfs_t
+	err = unix.Statfs(data.Volume, &fs)
+	return int64(fs.Bavail) * fs.Bsize, err
 }
 
 func (d *database) run(ctx context.Context, command []string, input []byte) ([]byte, error) {

@@ -102,18 +102,25 @@ func (r *Runner) checkImage(ctx context.Context, t *model.Task, in *instance, ma
 	return err
 }
 
-// checkRestart refuses to stop a task whose image could not start again.
+// checkRestart refuses to stop a task that could not start again with its image or, as a database, with its settings.
 func (r *Runner) checkRestart(ctx context.Context, name string) error {
+	if why := r.database.whyNotRestart(ctx, name); why != "" {
+		return r.errLeftRunning(r.database.t.task.Name, why)
+	}
 	if r.Assigned().Trust == nil {
 		return nil
 	}
 	running, err := r.Live(ctx, name)
 	for _, l := range running {
 		if err := r.checkImage(ctx, l.spec, l.instance, false); err != nil {
-			return model.Errorf(model.CodeConflict, "task %q is left running, because it would not start again: %s", l.Task, r.mask(err.Error()))
+			return r.errLeftRunning(l.Task, err.Error())
 		}
 	}
 	return err
+}
+
+func (r *Runner) errLeftRunning(task, why string) error {
+	return model.Errorf(model.CodeConflict, "task %q is left running, because it would not start again: %s", task, r.mask(why))
 }
 
 // notify gives a running task a notice of a kind, unless it has that already. An empty text withdraws the notice.

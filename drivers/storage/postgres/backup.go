@@ -57,7 +57,7 @@ type Backup struct {
 }
 
 // The temporary slot keeps the log until it is read. If the slot passes its limit, the server ends the session.
-const beginScript = pg.KeepSession + `SELECT current_setting('server_version_num')::int >= 150000 AS renamed \gset
+const beginScript = `SELECT current_setting('server_version_num')::int >= 150000 AS renamed \gset
 SELECT pg_is_in_recovery() FROM pg_create_physical_replication_slot('steppe_backup_' || pg_backend_pid(), true, true);
 \if :renamed
 SELECT pg_backup_start('steppe', true) \g /dev/null

@@ -48,6 +48,9 @@ func (r *Replay) Apply(ctx context.Context, volume string) (reached int64, err e
 		return 0, err
 	}
 	defer d.close()
+	if err := d.readLabel(); err != nil {
+		return 0, err
+	}
 	pieces, err := r.Log.Pieces(ctx)
 	if err != nil {
 		return 0, err
@@ -189,7 +192,7 @@ func (f *fetcher) explain(err error) error {
 	return fmt.Errorf("%w. It is whole until about %s", err, time.Unix(0, f.through).UTC().Format("2006-01-02 15:04:05 UTC"))
 }
 
-// dataDir is a restored data directory. Its content is a tenant's, so no link may lead out of it.
+// dataDir is a data directory. Its content is a tenant's, so no link may lead out of it.
 type dataDir struct {
 	root     *os.Root
 	uid, gid int
@@ -209,11 +212,12 @@ func openData(volume, dir string) (*dataDir, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &dataDir{root: root, fetched: map[uint64]string{}}
-	if err := d.readLabel(); err != nil {
+	info, err := root.Stat(".")
+	if err != nil {
 		return nil, errors.Join(err, root.Close())
 	}
-	return d, nil
+	owner := info.Sys().(*syscall.Stat_t)
+	return &dataDir{root: root, uid: int(owner.Uid), gid: int(owner.Gid), fetched: map[uint64]string{}}, nil
 }
 
 func (d *dataDir) readLabel() error {
@@ -222,12 +226,6 @@ func (d *dataDir) readLabel() error {
 		return err
 	}
 	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	owner := info.Sys().(*syscall.Stat_t)
-	d.uid, d.gid = int(owner.Uid), int(owner.Gid)
 	label, err := io.ReadAll(io.LimitReader(f, 4<<10))
 	if err == nil {
 		_, d.timeline, err = parseLabel(string(label))
@@ -238,9 +236,9 @@ func (d *dataDir) readLabel() error {
 // open opens a regular file. One that it creates belongs to the server's user.
 func (d *dataDir) open(name string, flags int) (*os.File, error) {
 	if info, err := d.root.Lstat(name); err == nil && !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("%s in the backup is no regular file", name)
+		return nil, fmt.Errorf("%s in the data is no regular file", name)
 	}
-	f, err := d.root.OpenFile(name, flags, 0o600)
+	f, err := d.root.OpenFile(name, flags|syscall.O_NONBLOCK, 0o600) // a running server may have put a pipe there since
 	if err == nil && flags&os.O_CREATE != 0 {
 		if err := f.Chown(d.uid, d.gid); err != nil {
 			return nil, errors.Join(err, f.Close())
@@ -318,7 +316,7 @@ func (d *dataDir) finish(h pg.History, cut, segmentBytes uint64) error {
 	if err := d.removeOthers(wanted, pg.SegmentName(d.timeline, cut-1, segmentBytes)); err != nil {
 		return err
 	}
-	if err := errors.Join(d.put("postgresql.auto.conf", os.O_APPEND, recoverySettings), d.put("recovery.signal", os.O_TRUNC, "")); err != nil {
+	if err := errors.Join(d.put(pg.SettingsFile, os.O_APPEND, recoverySettings), d.put("recovery.signal", os.O_TRUNC, "")); err != nil {
 		return err
 	}
 	return errors.Join(d.sync(logDir), d.sync("."))

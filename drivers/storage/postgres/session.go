@@ -30,7 +30,7 @@ func startSession(exec Exec) *session {
 	ctx, s.cancel = context.WithCancel(context.Background()) // the session outlasts the reading of the files
 	s.running.Go(func() {
 		defer context.AfterFunc(ctx, func() { out.CloseWithError(ctx.Err()) })()
-		err := exec(ctx, []string{"/bin/sh", "-c", pg.Login + "exec $psql"}, stdin, stdout)
+		err := exec(ctx, []string{"/bin/sh", "-c", pg.Login() + "exec $psql"}, stdin, stdout)
 		if err == nil {
 			err = errors.New("psql has ended")
 		}

@@ -7,17 +7,21 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/steppe-project/steppe/internal/postgres"
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
 const (
 	// loginLimit only ends a login whose way to the server has broken.
 	loginLimit = time.Minute
+	// trialLimit is longer than the time that trial.sh gives a server.
+	trialLimit = 25 * time.Second
 	// maxMessageBytes and maxRows bound an answer.
 	maxMessageBytes = 8 << 10
 	maxRows         = 1000
@@ -31,11 +35,15 @@ const (
 	codeReadOnly       = "25006"
 )
 
-// sessionSettings keep the defaults of a server, a database or a role from disturbing a session, and the session out of the server's log.
-var sessionSettings = map[string]string{
-	"application_name": "steppe", "client_encoding": "UTF8", "search_path": "pg_catalog", "statement_timeout": "0", "lock_timeout": "0",
-	"default_transaction_read_only": "off", "client_min_messages": "error", "log_statement": "none", "log_min_duration_statement": "-1",
-	"log_duration": "off",
+// sessionSettings returns the settings of a session in a major version.
+func sessionSettings(major int32) map[string]string {
+	values := map[string]string{"application_name": "steppe", "client_encoding": "UTF8"}
+	for _, s := range postgres.SessionSettings() {
+		if s.Since <= max(int(major), postgres.MinVersion) {
+			values[s.Name] = s.Value
+		}
+	}
+	return values
 }
 
 // connect logs in once the server's port is open. The server with which an image sets a new database up listens only on its socket.
@@ -46,6 +54,17 @@ func (s *Server) connect(ctx context.Context) (*pgconn.PgConn, error) {
 	}
 	_ = port.Close() // nothing was sent
 	return s.logIn(ctx, "postgres")
+}
+
+// version returns the server's major version, or 0 while its container does not tell.
+func (s *Server) version(ctx context.Context) int32 {
+	if s.major.Load() == 0 {
+		out, _ := s.shell(ctx, postgres.FindVersion+`printf %s "$major"`, nil) // the next login asks again
+		if major, err := strconv.ParseInt(string(out), 10, 32); err == nil {
+			s.major.Store(int32(major))
+		}
+	}
+	return s.major.Load()
 }
 
 // logIn opens a session as the superuser.
@@ -61,7 +80,8 @@ func (s *Server) logIn(ctx context.Context, database string) (*pgconn.PgConn, er
 	if err != nil {
 		return nil, err
 	}
-	config.Database, config.Password, config.RuntimeParams, config.MaxProtocolMessageBodyLen = database, password, sessionSettings, maxMessageBytes
+	config.Database, config.Password = database, password
+	config.RuntimeParams, config.MaxProtocolMessageBodyLen = sessionSettings(s.version(ctx)), maxMessageBytes
 	over := func(dial Dial) (*pgconn.PgConn, error) {
 		config.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }
 		return pgconn.ConnectConfig(ctx, config.Copy())

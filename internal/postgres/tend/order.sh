@@ -46,6 +46,7 @@ case $action in
     mkdir "$PGDATA/steppe-settings"
     cd "$PGDATA/steppe-settings"
     tar xf - postgresql.auto.conf pg_hba.conf
+    touch postgresql.auto.conf # its time tells the node whether the server has started with it
     sync postgresql.auto.conf pg_hba.conf
     mv postgresql.auto.conf pg_hba.conf ..
     cd ..

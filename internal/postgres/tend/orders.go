@@ -42,6 +42,8 @@ func (s *Server) Obey(ctx context.Context, r *failover.Request) (out *failover.A
 		out.Files, err = s.shell(ctx, exportScript, nil)
 	case failover.Survey:
 		out.Unreplicated, err = s.survey(ctx)
+	case failover.Try:
+		out.Failure = s.TrySettings(ctx)
 	default:
 		defer s.noteOrder()
 		err = s.obey(ctx, r)
@@ -63,6 +65,7 @@ func (s *Server) obey(ctx context.Context, r *failover.Request) error {
 	case err != nil:
 		return err
 	case o.Action == failover.Stop: // this shortens the checkpoint at the stop, during which nobody writes
+		s.mustStop.Store(true)
 		return s.inSession(ctx, o, func(conn *pgconn.PgConn) error { return run(ctx, conn, "CHECKPOINT") })
 	case len(disk) == 0 && o.Action != failover.Join, o.Action == failover.Prepare: // the script has done all
 		return nil

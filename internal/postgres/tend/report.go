@@ -50,6 +50,10 @@ const (
 	roleColumns = `standby, CASE WHEN standby THEN greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) ELSE pg_current_wal_flush_lsn() END`
 	singleQuery = `SELECT ` + roleColumns + ` FROM pg_is_in_recovery() AS standby`
 
+	// unconfirmed matches the values of synchronous_commit with which a commit does not wait for the replica. A subscription has one by
+	// default, and its publisher does not send again what the primary has flushed.
+	unconfirmed = `(off|local|false|no|0)$`
+
 	// The digests and the comment are those that member.sh announces.
 	pairQuery = `SELECT ` + roleColumns + `,
   (pg_stat_file('` + postgres.RunDir + `/ready', true)).size IS NOT NULL,
@@ -63,7 +67,8 @@ const (
   CASE WHEN standby THEN pg_is_wal_replay_paused() END,
   CASE WHEN standby THEN substring(shobj_description(1664, 'pg_tablespace') FROM '^steppe ([0-9a-f]{16} [0-9a-f]{16})$') END,
   current_setting('synchronous_commit') IN ('off', 'local') OR
-    EXISTS (SELECT FROM pg_db_role_setting, unnest(setconfig) AS c WHERE c ~* '^synchronous_commit=(off|local|false|no|0)$'),
+    EXISTS (SELECT FROM pg_db_role_setting, unnest(setconfig) AS c WHERE c ~* '^synchronous_commit=` + unconfirmed + `') OR
+    EXISTS (SELECT FROM pg_subscription WHERE subenabled AND subsynccommit ~* '^` + unconfirmed + `'),
   current_setting('synchronous_standby_names')
 FROM pg_is_in_recovery() AS standby, (SELECT string_agg(slot_name, ',') AS names, bool_or(wal_status = 'lost') AS lost
   FROM pg_replication_slots WHERE slot_name ~ '^` + replica.SlotPrefix + `') AS slots`

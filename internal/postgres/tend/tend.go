@@ -21,6 +21,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -73,6 +74,9 @@ type Server struct {
 	cfg Config
 	// ordered ends a pause, because an order may have changed something.
 	ordered chan struct{}
+	// major is the server's version, or 0 before the first login. mustStop is set by an order to stop.
+	major    atomic.Int32
+	mustStop atomic.Bool
 
 	mu     sync.Mutex
 	report failover.Report

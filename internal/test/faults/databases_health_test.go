@@ -92,13 +92,7 @@ func TestTendedPair(t *testing.T) {
 	tier.Accept(t, tier.Root)
 	t.Parallel()
 	j := newPairedOn(t, func(*paired, *Agent) {})
-	admin := func(statements ...string) string {
-		args := []string{"db", "shell", "-admin", "shop-db", "--", "-XqAt", "-v", "ON_ERROR_STOP=1"}
-		for _, sql := range statements {
-			args = append(args, "-c", sql)
-		}
-		return strings.TrimSpace(j.cli(args...))
-	}
+	admin := func(statements ...string) string { return j.admin("shop-db", statements...) }
 
 	// The server itself logs its running transactions once more within 15 seconds of a write. A probe is due every ten.
 	const position = "SELECT pg_current_wal_insert_lsn() FROM pg_sleep(%d)"

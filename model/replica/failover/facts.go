@@ -129,10 +129,11 @@ const (
 	// Mirror gives a standby the primary's settings.
 	Mirror Action = "mirror"
 
-	// These change nothing, and need no more than their name. Export asks for the settings that Mirror gives, and Survey for what a
-	// planned switch would lose.
+	// These change nothing, and need no more than their name. Export asks for the settings that Mirror gives, Survey for what a
+	// planned switch would lose, and Try whether the server would start again.
 	Export Action = "export"
 	Survey Action = "survey"
+	Try    Action = "try"
 )
 
 // Order is a command for a member, or none if Action is empty. It must be sent only if the record still had Version after the
@@ -153,11 +154,13 @@ type Request struct {
 	Files   []byte
 }
 
-// Answer is the result of Export or Survey.
+// Answer is the result of Export, Survey or Try.
 type Answer struct {
 	Files []byte
 	// Unreplicated describes the unlogged tables that have rows, and the logical slots.
 	Unreplicated []string
+	// Failure says why the server would not start again.
+	Failure string
 }
 
 // Decision is the outcome of a step. Either the record changes, or the rest holds.

@@ -14,6 +14,7 @@ const (
 	// doubtLimit is how long something that two reports may show by chance must last.
 	doubtLimit = 2 * time.Second
 	// restartLimit is how long a primary that was told to restart may take for that. Replacing it would cost a new copy.
+	// After a switch, commits wait as long for the former primary.
 	restartLimit = 30 * time.Second
 	// hungLimit is for a primary that still sends its log, but fails its health check.
 	hungLimit = 30 * time.Second
@@ -161,6 +162,8 @@ func (s *step) identify() *replica.Pair {
 		next = *p.WithoutReplica(false)
 	case s.Replica.State != Silent && s.Replica.Data != p.Replica.Data:
 		next.Replica.Data, next.Mode, next.Switching = s.Replica.Data, replica.Alone, false
+	case p.CanTakeBack() && s.leads() && s.Wanted && s.mayFollow():
+		next.Promoting, next.Mode = false, replica.Joining // so that no commit is on the new primary alone
 	case p.Promoting && (s.leads() || !s.Wanted):
 		next.Promoting = false
 	default:
@@ -201,7 +204,7 @@ func (s *step) takeOver() *replica.Pair {
 		t.Cause += repeatSettings
 	}
 	if s.pair.Asynchronous {
-		t.Cause += ". The newest commits may be lost, because synchronous_commit was off or local"
+		t.Cause += ". The newest commits may be lost, because synchronous_commit was off or local for some"
 	}
 	return s.pair.Promoted(t).WithoutReplica(true)
 }
@@ -227,13 +230,30 @@ func (s *step) goAlone() *replica.Pair {
 	p := s.pair
 	ignores := p.Mode == replica.InSync && s.Primary.WaitsFor != p.Slot // a superuser has changed the setting
 	leaves := s.Replica.Stopping && !s.Stopped && !s.Primary.Stopping
-	lacks := s.leads() && !s.replicaIsAhead() && (ignores || leaves || s.stalled.held >= silenceLimit)
+	isGone := leaves || s.stalled.held >= silenceLimit
+	if s.awaitsFormer() {
+		isGone = !s.mayFollow() || s.stalled.held >= restartLimit
+	}
+	lacks := s.leads() && !s.replicaIsAhead() && (ignores || isGone)
 	if p.Mode == replica.Alone || !lacks && !s.Restoring && s.otherRules.held < silenceLimit {
 		return nil
 	}
 	next := *p
 	next.Mode, next.Switching = replica.Alone, false
 	return &next
+}
+
+// awaitsFormer reports whether commits wait for a replica that does not stream yet after a planned switch.
+func (s *step) awaitsFormer() bool {
+	t := s.pair.Takeover
+	return s.pair.Mode == replica.Joining && t != nil && t.Cause == "" && s.Primary.Confirmed == 0
+}
+
+// mayFollow reports whether a former primary can be expected back as the replica. One on a node that is drained is replaced instead.
+func (s *step) mayFollow() bool {
+	r := &s.Replica
+	hasDiverged := r.State == Primary || r.State == Waiting && !s.canFollow()
+	return !r.Lost && !r.Draining && !hasDiverged
 }
 
 // retire gives up a replica that can never follow the primary. There is no rewinding: its data is set aside, and copied afresh.
@@ -303,7 +323,7 @@ func (s *step) describe() *replica.Pair {
 		return nil
 	case s.leads() && s.Primary.Asynchronous != next.Asynchronous:
 		next.Asynchronous = s.Primary.Asynchronous
-	case s.problem != next.Problem && s.sameProblem.held >= doubtLimit:
+	case s.problem != next.Problem && (s.problem == "" || s.sameProblem.held >= doubtLimit):
 		next.Problem = s.problem
 	default:
 		return nil
@@ -330,7 +350,7 @@ func (s *step) diagnose() string {
 		return "the primary on node " + s.Primary.Node + " does not answer"
 	case r.isUnwell():
 		return "the replica " + r.ailment()
-	case p.Mode == replica.InSync:
+	case p.Mode == replica.InSync && r.State == Standby:
 		return ""
 	case s.Restoring:
 		return "the database is being restored"

@@ -174,3 +174,43 @@ func TestAnUnfinishedCopyEndsWithItsPrimary(t *testing.T) {
 		}
 	}
 }
+
+func TestAReplicaThatItsNodeCannotAskIsNotShownInSync(t *testing.T) {
+	for name, standby := range map[string]Report{"locked out": {State: Starting, Health: CannotLogIn}, "silent": {}} {
+		if p := run(10, func(_ int, f *Facts) { f.Replica.Report = standby }); p.CanTakeOver() || !p.Waits() {
+			t.Errorf("%s: commits must go on waiting for a replica that streams, which cannot take over: %+v", name, p)
+		}
+	}
+}
+
+func TestCommitsWaitForTheFormerPrimaryAfterASwitch(t *testing.T) {
+	for name, c := range map[string]struct {
+		former Side
+		// alone is after how many seconds commits stop waiting.
+		alone int
+	}{
+		"it restarts slowly":  {Side{Stopping: true}, 31},
+		"it waits to follow":  {Side{Report: Report{State: Waiting, Data: "a", Position: 8}}, 31},
+		"it cannot follow":    {Side{Report: Report{State: Waiting, Data: "a"}}, 0},
+		"its node is lost":    {Side{Lost: true}, 0},
+		"its node is drained": {Side{Draining: true}, 0},
+	} {
+		before := replica.Pair{Mode: replica.InSync, Primary: replica.Member{VolumeID: "a", Data: "a"}, Replica: replica.Member{VolumeID: "b"}}
+		p := before.Promoted(replica.Takeover{})
+		f := &Facts{Wanted: true, Replica: c.former}
+		f.Primary.Report = Report{State: Primary, Ready: true, Slot: p.Slot, WaitsFor: p.Slot, Position: 10, Fork: 9}
+		var loop Loop
+		second := -1
+		for now := time.Now(); p.Waits() && second < 60; now = now.Add(time.Second) {
+			d := loop.Step(now, p, f)
+			if d.Next == nil && c.former.State == Waiting && d.Replica.Action != Follow {
+				t.Errorf("%s: the orders are %+v", name, d)
+			}
+			p = cmp.Or(d.Next, p)
+			second++
+		}
+		if second < c.alone-1 || second > c.alone {
+			t.Errorf("%s: commits wait for %d seconds, want %d", name, second, c.alone)
+		}
+	}
+}

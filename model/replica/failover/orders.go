@@ -23,7 +23,7 @@ func (s *step) orderPrimary() Order {
 		return s.order(Lead, m)
 	case m.State != Primary:
 		return Order{}
-	case p.Mode == replica.Joining && s.Joined != p.ModifyIndex:
+	case p.Mode == replica.Joining && s.Joined != p.ModifyIndex && !s.awaitsFormer(): // that finds the primary only once it is Ready
 		return s.order(Join, m)
 	case m.WaitsFor != waitsFor || m.Slot != p.Slot:
 		return s.order(Lead, m)
@@ -42,7 +42,7 @@ func (s *step) mirrored() bool {
 
 func (s *step) orderReplica() Order {
 	p, m := s.pair, &s.Replica
-	expected := p.Mode == replica.Alone && s.leads() && s.Primary.Slot == p.Slot
+	expected := (p.Mode == replica.Alone || s.awaitsFormer()) && s.leads() && s.Primary.Slot == p.Slot
 	switch {
 	case m.State == Waiting && expected && m.Data == "" && s.Primary.Ready && (m.Failure == "" || s.waiting.held >= copyPause):
 		return s.order(Copy, m)

@@ -23,7 +23,7 @@ import (
 // stopped by a read-only default, and the comparison finds whatever overrides that.
 
 // editFence defines edit, which puts marked lines before and after those of a file in the data directory, in place of earlier ones.
-const editFence = postgresLogin + `cd "$PGDATA"
+const editFence = `cd "$PGDATA"
 mark='` + pg.ClosedMark + `'
 edit() {
   cp -p "$1" "$1.steppe"
@@ -96,7 +96,7 @@ func (r *restore) awaitReplica() error {
 
 // close returns once nothing but the container's own superuser can reach the data.
 func (r *restore) close(ctx context.Context) error {
-	if err := r.eachServer(ctx, raiseFence); err != nil {
+	if err := r.eachServer(ctx, postgresLogin+raiseFence); err != nil {
 		return err
 	}
 	rows, err := r.sql(ctx, endSessions)
@@ -122,7 +122,7 @@ func (r *restore) open(ctx context.Context) error {
 	if pair := r.op.Snapshot().Pair(r.job.Namespace, r.job.ID); pair != nil && pair.Replica.VolumeID != "" {
 		pending = r.awaitReplica()
 	}
-	if err := r.eachServer(ctx, lowerFence); err != nil {
+	if err := r.eachServer(ctx, postgresLogin+lowerFence); err != nil {
 		return err
 	}
 	if err := r.op.Say(ctx, "%s is open again.", r.job.ID); err != nil {

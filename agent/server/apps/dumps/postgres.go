@@ -17,12 +17,9 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 )
 
-// postgresLogin enters template1, because every other database may have to be renamed. Its options override a user's settings.
-const postgresLogin = `export PGUSER=postgres PGDATABASE=template1 PGPASSWORD="$POSTGRES_PASSWORD"
-export PGAPPNAME='steppe db restore' PGCLIENTENCODING=UTF8
-export PGOPTIONS='-c statement_timeout=0 -c default_transaction_read_only=off -c client_min_messages=error -c log_statement=none
-  -c log_min_error_statement=panic -c synchronous_commit=on -c search_path=pg_catalog'
-` + pg.FindHost
+// postgresLogin enters template1, because every other database may have to be renamed.
+var postgresLogin = `export PGUSER=postgres PGDATABASE=template1 PGPASSWORD="$POSTGRES_PASSWORD" PGAPPNAME='steppe db restore'
+` + pg.ExportSettings("synchronous_commit=on") + pg.FindHost
 
 const psql = `exec psql -XqAt -v ON_ERROR_STOP=1 -v VERBOSITY=terse`
 
@@ -186,8 +183,8 @@ func loadPostgres(ctx context.Context, r *restore) error {
 		return err
 	}
 	// The commits of the load need not wait for the disk, because the last one below does.
-	const unhurried = postgresLogin + `PGOPTIONS="$PGOPTIONS -c synchronous_commit=off -c search_path=public"; cd "$work"; `
-	const script = unhurried + psql + ` -o /dev/null -f names.sql "$@"`
+	unhurried := postgresLogin + `PGOPTIONS="$PGOPTIONS -c synchronous_commit=off -c search_path=public"; cd "$work"; `
+	script := unhurried + psql + ` -o /dev/null -f names.sql "$@"`
 	commands := []command{{script: script, args: []string{"-f", "dump"}}}
 	if r.Archive {
 		rows := command{script: unhurried + `[ ! -s rows ] || exec pg_restore --exit-on-error --no-owner --no-privileges --use-list rows --dbname "$1" dump`}

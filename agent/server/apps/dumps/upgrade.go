@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
+	pg "github.com/steppe-project/steppe/internal/postgres"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/operation"
@@ -266,7 +267,7 @@ func (u *upgrade) dump(ctx context.Context) error {
 		defer in.Close()
 		defer cancel()
 		dumping.Go(func() {
-			const script = postgresLogin + `unset PGCLIENTENCODING; exec pg_dumpall --clean --if-exists --exclude-database='` + loadPrefix + `*'`
+			script := postgresLogin + pg.DumpEncoding + `exec pg_dumpall --clean --if-exists --exclude-database='` + loadPrefix + `*'`
 			err := u.old.run(ctx, command{script: script, out: out})
 			if err != nil && ctx.Err() == nil && u.old.awaitServer(ctx) != nil {
 				err = u.old.away(err)

@@ -21,7 +21,7 @@ import (
 // surveys has a script for each engine. It defines survey, which prints each table of the database $1 as a line of JSON. Counting a
 // table of more than 256 MB would take long. The others were just restored, so counting hardly warms the cache for the migration.
 var surveys = map[string]string{
-	"postgres": postgres.Login + `kept=$PGDATA/steppe-survey
+	"postgres": postgres.Login() + `kept=$PGDATA/steppe-survey
 survey() { sql -d "$1" <<'END'
 SELECT format('SELECT json_build_object(''ID'', %L, ''Name'', %L, ''File'', %L, ''Rows'', %s, ''Columns'', array_to_json(ARRAY[%s]::json[])) %s',
   c.oid, c.oid::regclass, c.relfilenode, CASE WHEN small THEN 'count(*)' ELSE '-1' END,

@@ -20,7 +20,7 @@ import (
 
 // sampleLocks prints ten times a second which tables of the database $1 have locks that make others wait, as a lockSample. A table
 // that the migration has made itself is not visible to it. Locks of rows are not listed, but their transaction has an ID.
-const sampleLocks = postgres.Login + `sql -d "$1" <<'END'
+const sampleLocks = `sql -d "$1" <<'END'
 SELECT json_build_object('At', extract(epoch FROM clock_timestamp()), 'Tables', (
   SELECT json_object_agg(name, strength) FROM (
     SELECT c.oid::regclass::text AS name, max(CASE WHEN l.mode = 'AccessExclusiveLock' THEN 2 WHEN l.mode LIKE 'Row%' THEN 0 ELSE 1 END) AS strength
@@ -186,7 +186,7 @@ func (h *Handlers) watchLocks(ctx context.Context, p *plan) (*lockWatch, error) 
 		log, ended := newLockLog(name), make(chan error, 1)
 		w.logs = append(w.logs, log)
 		_, database := apps.LoginOf(a.Job)
-		command := remoteexec.Command{Task: apps.MainTask(a.Job.TaskGroups[0]).Name, Args: remoteexec.Shell(sampleLocks, database), Out: log}
+		command := remoteexec.Command{Task: apps.MainTask(a.Job.TaskGroups[0]).Name, Args: remoteexec.Shell(postgres.Login()+sampleLocks, database), Out: log}
 		w.running.Go(func() {
 			err := remoteexec.Run(ctx, h.Node(a.NodeID), a, command)
 			log.broken = ctx.Err() == nil

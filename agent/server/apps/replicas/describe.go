@@ -16,12 +16,12 @@ func Describe(snap *state.Snapshot, job *model.Job) *apps.Replication {
 	}
 	p := cmp.Or(snap.Pair(job.Namespace, job.ID), &replica.Pair{})
 	nodeOf := func(m replica.Member) string { return cmp.Or(snap.Volume(m.VolumeID), &model.HostVolume{}).NodeName }
-	r := &apps.Replication{Primary: nodeOf(p.Primary), Replica: nodeOf(p.Replica), InSync: p.Mode == replica.InSync, Problem: p.Problem, Takeover: p.Takeover}
+	r := &apps.Replication{Primary: nodeOf(p.Primary), Replica: nodeOf(p.Replica), InSync: p.CanTakeOver(), Problem: p.Problem, Takeover: p.Takeover}
 	r.Asynchronous = p.Asynchronous
 	if !r.InSync {
 		r.Problem = cmp.Or(r.Problem, "the replica is not in sync yet")
 	} else if r.Asynchronous {
-		r.Problem = cmp.Or(r.Problem, "a takeover CAN LOSE COMMITS, because synchronous_commit is off or local for the server, a database or a role")
+		r.Problem = "a takeover CAN LOSE COMMITS, because synchronous_commit is off or local for the server, a database, a role or a subscription"
 	}
 	return r
 }

@@ -52,9 +52,19 @@ func Enable(job *model.Job) {
 		labels[footprint.KeepsEntrypoint], t.Config["labels"] = "true", labels
 	}
 	script := model.NewTemplate()
-	script.DestPath, script.EmbeddedTmpl = scriptPath, "log_in() {\n"+postgres.Login+"}\n"+memberScript
+	script.DestPath = scriptPath
 	t.Templates = append(t.Templates, script)
+	RenewScript(job)
 	editChecks(t, func(command string) string { return readyCheck + command })
+}
+
+// RenewScript gives the job of a pair this version's member.sh. It does nothing for a single server.
+func RenewScript(job *model.Job) {
+	for _, f := range apps.MainTask(job.TaskGroups[0]).Templates {
+		if f.DestPath == scriptPath {
+			f.EmbeddedTmpl = "log_in() {\n" + postgres.Login() + "}\n" + memberScript
+		}
+	}
 }
 
 // Disable undoes Enable.

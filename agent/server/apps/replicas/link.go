@@ -40,6 +40,18 @@ func (l link) Obey(ctx context.Context, r *failover.Request) (*failover.Answer, 
 	return msg.ClientDatabaseOrder.Call(ctx, l.node, &msg.ServerRequest{NodeID: l.alloc.NodeID, AllocID: l.alloc.ID, Request: *r})
 }
 
+// TrySettings says why the server of an allocation would not start again with its present settings. It returns "" if it would, or if
+// its node cannot tell.
+func TrySettings(ctx context.Context, node rpc.Caller, a *model.Allocation) string {
+	ctx, cancel := context.WithTimeout(rpc.AsLeader(ctx, "steppe"), surveyLimit)
+	defer cancel()
+	out, err := link{node: node, alloc: a}.Obey(ctx, &failover.Request{Order: failover.Order{Action: failover.Try}})
+	if err != nil {
+		return ""
+	}
+	return out.Failure
+}
+
 // isRefusal reports whether an order has reached its member, and has failed there.
 func isRefusal(err error) bool {
 	return err != nil && model.CodeOf(err) != model.CodeUnavailable && !errors.Is(err, context.DeadlineExceeded)

@@ -27,7 +27,7 @@ mark() { echo "$2" >"$1/standby.new" && sync "$1/standby.new" && mv "$1/standby.
 
 copy() {
   rm -rf "$PGDATA.copy" && mkdir -p "$PGDATA.copy" && chmod 700 "$PGDATA.copy" &&
-    pg_basebackup -w -d "$primary" -D "$PGDATA.copy" --slot "$1" --checkpoint fast --no-manifest && mark "$PGDATA.copy" "$1" &&
+    (log_in && exec pg_basebackup -w -d "$primary" -D "$PGDATA.copy" --slot "$1" --checkpoint fast --no-manifest) && mark "$PGDATA.copy" "$1" &&
     { [ ! -d "$PGDATA" ] || rmdir "$PGDATA"; } && mv "$PGDATA.copy" "$PGDATA" && sync "$PGDATA/.."
 }
 
@@ -46,7 +46,6 @@ announce_settings() {
   set +e
   while [ -d /proc/$$ ]; do
     serves && sql <<'SQL'
-SELECT 'SET idle_session_timeout = 0' FROM pg_settings WHERE name = 'idle_session_timeout' \gexec
 DO $$DECLARE digests text := concat_ws(' ', 'steppe',
   left(encode(sha256(pg_read_binary_file('postgresql.auto.conf')), 'hex'), 16), left(encode(sha256(pg_read_binary_file('pg_hba.conf')), 'hex'), 16));
 BEGIN

@@ -149,10 +149,13 @@ func (k *Keeper) awaitSwitch(ctx context.Context, run *operations.Run, s *switch
 
 // awaitReplica waits until the former primary follows. After a forced switch a new replica is made, which may take long.
 func awaitReplica(ctx context.Context, run *operations.Run, s *switching) error {
-	switch p := run.Snapshot().Pair(run.Namespace, run.Subject); {
+	snap := run.Snapshot()
+	switch p, a := snap.Pair(run.Namespace, run.Subject), snap.DatabaseServer(run.Namespace, run.Subject); {
 	case p == nil:
 		return errDissolved
-	case p.Mode == replica.InSync:
+	case p.CanTakeOver() && (a == nil || !verdict.Reported(a).Reaches(verdict.Passing)): // it may have restarted meanwhile
+		return operations.Wait("waiting for the primary to pass its health check")
+	case p.CanTakeOver():
 		return run.Say(ctx, "Its replica is in sync.")
 	case s.Forced || p.Replica.VolumeID != s.From:
 		return run.Say(ctx, "It has one copy until a new replica is in sync: see steppe db list.")

@@ -27,9 +27,8 @@ var extensionName = lazy.Regexp(`^\w[\w-]{0,62}$`)
 
 // extensionScript adds the extension $2, if that is not empty, to the database $1, and lists all. The owner can change that
 // database's search path and role, so the session sets its own.
-const extensionScript = `export PGUSER=postgres PGPASSWORD="$POSTGRES_PASSWORD"
-` + postgres.FindHost + `PGOPTIONS='-c search_path=public -c role=postgres -c client_min_messages=error' \
-exec psql -XqwAt -d "$1" -v ON_ERROR_STOP=1 -v name="$2" <<'END'
+var extensionScript = `export PGUSER=postgres PGPASSWORD="$POSTGRES_PASSWORD"
+` + postgres.ExportSettings("search_path=public") + postgres.FindHost + `exec psql -XqwAt -d "$1" -v ON_ERROR_STOP=1 -v name="$2" <<'END'
 SELECT :'name' OPERATOR(pg_catalog.<>) '' AS adds \gset
 \if :adds
 CREATE EXTENSION IF NOT EXISTS :"name" CASCADE;

@@ -13,7 +13,9 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/server/apps/replicas"
+	"github.com/steppe-project/steppe/internal/postgres"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 // preparePostgres mounts the volume where the image declares one, which changed with version 18. PGDATA keeps the data there in any image.
@@ -44,11 +46,9 @@ ssl_key_file = '/secrets/server.key'
 // postgresLogin waits for the server, and defines sql. It asks over TCP, on which the entrypoint's temporary server does not
 // listen. The official image trusts the socket, and other data gets that rule, because its password may be any. Its commits do not
 // wait for a replica, which may need the new password in order to connect.
-const postgresLogin = `set -e
+var postgresLogin = `set -e
 until pg_isready -q -h 127.0.0.1 -U postgres || [ $? = 127 ]; do sleep 0.2; done
-export PGOPTIONS='-c log_statement=none -c log_min_error_statement=panic -c log_min_duration_statement=-1
-  -c track_activities=off -c pg_stat_statements.track_utility=off -c default_transaction_read_only=off -c client_min_messages=error
-  -c synchronous_commit=local'
+` + postgres.ExportSettings("track_activities=off", "pg_stat_statements.track_utility=off", "synchronous_commit=local") + `
 { read -r server; read -r _; read -r _; read -r _; read -r socket; } <"$PGDATA/postmaster.pid"
 sql() { psql -XqwAt -h "$socket" -U postgres -d postgres -v ON_ERROR_STOP=1 -v VERBOSITY=terse "$@"; }
 if ! sql -c '' 2>/dev/null; then
@@ -78,7 +78,7 @@ const postgresOwner = `if [ "$(sql -c "SELECT count(*) FROM pg_roles WHERE rolna
   fi
   sync "$PGDATA/pg_hba.conf" || true
   for name in $APP_EXTENSIONS; do
-    echo 'CREATE EXTENSION IF NOT EXISTS :"name" CASCADE' | sql -d app -v name="$name"
+    echo 'SET search_path = public; CREATE EXTENSION IF NOT EXISTS :"name" CASCADE' | sql -d app -v name="$name"
   done
   sql -d app -1 -f - <<'END'
 CREATE ROLE app LOGIN CREATEDB CREATEROLE IN ROLE pg_read_all_stats;
@@ -105,6 +105,14 @@ func postgresHook(job *model.Job) *model.TaskHook {
 	return &model.TaskHook{Command: "/bin/sh", Args: []string{"-c", script + replicas.HookCleanup}}
 }
 
+// renewScripts gives the job of a tuned PostgreSQL database the scripts of this version. It does nothing for another engine.
+func renewScripts(job *model.Job) {
+	if apps.IsPostgres(job) {
+		serverOf(job).Task.PostStart = postgresHook(job)
+		replicas.RenewScript(job)
+	}
+}
+
 func tunePostgres(job *model.Job, t *model.Task) {
 	if t.Env == nil {
 		t.Env = map[string]string{}
@@ -122,7 +130,6 @@ func tunePostgres(job *model.Job, t *model.Task) {
 	addArgs(t, "postgres", "-c", "config_file=/secrets/postgresql.conf")
 	mounts, _ := t.Config["tmpfs"].([]any)
 	t.Config["tmpfs"] = append(mounts, "/var/run/postgresql:size=1m,mode=1777") // not every image has the socket's directory
-	t.PostStart = postgresHook(job)
 
 	g := job.TaskGroups[0] // previews had a task that set the password
 	g.Tasks = slices.DeleteFunc(g.Tasks, func(other *model.Task) bool { return other.Name == "password" && other.Lifecycle != nil })

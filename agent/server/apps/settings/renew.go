@@ -79,6 +79,7 @@ func (d *draft) renew(e engine, job *model.Job) {
 			f.Splay = 0 // a new password must not wait
 		}
 	}
+	renewScripts(job)
 	ns := d.snap.Namespace(d.namespace)
 	if ns == nil || len(ns.Violations(job)) == 0 {
 		return

@@ -34,7 +34,6 @@ func (d *draft) setReplica(job *model.Job, wanted bool) error {
 	if err := d.checkReplica(job); err != nil {
 		return err
 	}
-	serverOf(job).Task.PostStart = postgresHook(job)
 	replicas.Enable(job)
 	d.because("with a replica")
 	if d.Servers != nil && d.Servers() < 3 {
@@ -44,19 +43,29 @@ func (d *draft) setReplica(job *model.Job, wanted bool) error {
 	return nil
 }
 
-// checkRollout refuses a change of a pair during a takeover, or if the switch that it causes would lose something unasked.
+// checkRollout refuses a change of a PostgreSQL database whose server would not start again, and one of a pair during a takeover, or
+// if the switch that it causes would lose something unasked.
 func (d *draft) checkRollout(ctx context.Context, job *model.Job) error {
 	p, now := d.snap.Pair(d.namespace, job.ID), d.snap.Job(d.namespace, job.ID)
-	if p == nil || !apps.Replicated(now) {
+	if !apps.IsPostgres(now) {
 		return nil
 	}
+	isPair := p != nil && apps.Replicated(now)
 	same, err := message.SameSpec(now, job)
 	switch {
 	case err != nil || same:
 		return err
-	case p.Promoting:
+	case isPair && p.Promoting:
 		return conflict("the replica of %s is taking over: wait until it serves", job.ID)
-	case d.force || !apps.Replicated(job):
+	case d.force:
+		return nil
+	}
+	if a := d.snap.DatabaseServer(d.namespace, job.ID); a != nil {
+		if why := replicas.TrySettings(ctx, d.Node(a.NodeID), a); why != "" {
+			return conflict("%s is left running, because it would not start again: %s. To go on anyway, give -force", job.ID, why)
+		}
+	}
+	if !isPair || !apps.Replicated(job) {
 		return nil
 	}
 	return replicas.CheckLoss(ctx, d.Caller, d.namespace, job.ID, "-force")

@@ -303,6 +303,9 @@ func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) 
 	if a := snap.Alloc(d.AllocID); a != nil && verdict.Writing(a).Code != "" {
 		d.Warnings = append(d.Warnings, verdict.Writing(a).String())
 	}
+	if text := standing.RejectedSettings(snap.AllocsByJob(job.Namespace, job.ID)); text != "" {
+		d.Warnings = append(d.Warnings, text)
+	}
 	if verdict.IsDisposable(snap.Namespace(job.Namespace)) { // its namespace is closed too
 		return d
 	}

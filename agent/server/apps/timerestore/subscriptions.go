@@ -16,7 +16,7 @@ import (
 // take rows that the rightful subscriber then never gets. So every copy starts without a network, and gets one when they are disabled.
 
 // disableSubscriptions prints a line for each one.
-const disableSubscriptions = postgres.Login + `databases=$(sql -c 'SELECT DISTINCT subdbid FROM pg_subscription WHERE subenabled')
+const disableSubscriptions = `databases=$(sql -c 'SELECT DISTINCT subdbid FROM pg_subscription WHERE subenabled')
 for oid in $databases; do
   PGDATABASE=$(sql -d postgres -c "SELECT datname FROM pg_database WHERE oid = $oid")
   sql -v oid="$oid" <<'END'
@@ -46,7 +46,7 @@ func (h *Handlers) unsubscribe(ctx context.Context, run *operations.Run, p *prog
 	if err != nil {
 		return err
 	}
-	disabled, err := h.run(ctx, a, disableSubscriptions)
+	disabled, err := h.run(ctx, a, postgres.Login()+disableSubscriptions)
 	if err != nil || disabled == "" {
 		return err
 	}

@@ -34,7 +34,7 @@ const (
 
 // checkScript reads all tables and indexes. Before version 14 there is no pg_amcheck, and a dump reads at least the tables.
 // The findings stay in the container, because they may quote rows.
-const checkScript = postgres.Login + `if command -v pg_amcheck >/dev/null; then
+const checkScript = `if command -v pg_amcheck >/dev/null; then
   exec pg_amcheck --all --install-missing --no-password >/dev/null
 fi
 exec pg_dumpall --no-password >/dev/null`
@@ -109,7 +109,7 @@ func (h *Handlers) check(ctx context.Context, run *operations.Run, p *progress) 
 		return err
 	}
 	run.Progress("checking all tables and indexes")
-	_, err = h.run(ctx, a, checkScript)
+	_, err = h.run(ctx, a, postgres.Login()+checkScript)
 	if errors.As(err, new(*remoteexec.ExitError)) {
 		return fmt.Errorf("the data of %s as of %s is damaged, or could not be checked (%v). To look into it, restore that time with steppe db restore -at",
 			p.From, p.instant(), err)

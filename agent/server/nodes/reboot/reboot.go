@@ -259,7 +259,7 @@ func promising(snap *state.Snapshot, g group, now time.Time) int {
 
 func inSync(snap *state.Snapshot, g group) bool {
 	pair := snap.Pair(g.Namespace, g.Job)
-	return pair != nil && verdict.Replica(snap, cmp.Or(snap.Volume(pair.Primary.VolumeID), &model.HostVolume{})).Current
+	return pair.CanTakeOver() && verdict.Replica(snap, cmp.Or(snap.Volume(pair.Primary.VolumeID), &model.HostVolume{})).Current
 }
 
 // dataWork names a release command or an operation that is at work on the data of an instance, or returns "".

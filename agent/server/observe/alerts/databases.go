@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/replica"
+	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
@@ -27,7 +28,14 @@ const (
 	gapFor = 24 * time.Hour
 )
 
-// database checks the alert rules for a database's replica and log.
+// touchDatabase schedules a check of a job, which may be nil, if that is a PostgreSQL database.
+func (r *Rules) touchDatabase(job *model.Job) {
+	if apps.IsPostgres(job) {
+		r.touch(databaseKey + job.Namespace + "/" + job.ID)
+	}
+}
+
+// database checks the alert rules for a database's settings, replica and log.
 func (p *pass) database(key string) report {
 	namespace, name, _ := strings.Cut(key, "/")
 	job := p.snap.Job(namespace, name)
@@ -38,6 +46,9 @@ func (p *pass) database(key string) report {
 	add := func(f finding) {
 		f.next = strings.TrimSpace("steppe db list " + hint.InNamespace(hint.Word(namespace), ""))
 		rep.findings = append(rep.findings, f)
+	}
+	if text := standing.RejectedSettings(p.snap.AllocsByJob(namespace, name)); text != "" {
+		add(finding{kind: alert.SettingsRejected, severity: alert.Warning, cause: text})
 	}
 	if pair := p.snap.Pair(namespace, name); pair != nil && apps.Replicated(job) {
 		p.replica(pair, add)
@@ -50,7 +61,7 @@ func (p *pass) database(key string) report {
 }
 
 func (p *pass) replica(pair *replica.Pair, add func(finding)) {
-	if pair.Mode != replica.InSync {
+	if !pair.CanTakeOver() {
 		cause := "its replica cannot take over: " + pair.Problem
 		add(finding{kind: alert.ReplicaMissing, severity: alert.Warning, after: aloneAfter, cause: strings.TrimSuffix(cause, ": ")})
 	}

@@ -244,8 +244,10 @@ func (r *Rules) note(row any) {
 	switch row := row.(type) {
 	case *model.Job:
 		r.touch(jobKey + state.JobKey(row.Namespace, cmp.Or(row.ParentID, row.ID)))
+		r.touchDatabase(row)
 	case *model.Allocation:
 		r.touch(jobKey + state.JobKey(row.Namespace, row.JobID))
+		r.touchDatabase(row.Job)
 	case *model.Evaluation:
 		r.touch(jobKey + state.JobKey(row.Namespace, row.JobID))
 	case *model.Deployment:

@@ -46,16 +46,17 @@ func (m *machine) assessSet(set *copies.Set) {
 		names = []string{"volume " + v.Name}
 	}
 	best := verdict.Best(m.snap, set.Volumes, m.outlives)
+	takesOver := best.Current && pair.CanTakeOver()
 	switch {
 	case pair.IsSpare(v.ID) && !(m.leaderless && pair.Mode != replica.Alone):
 		return
-	case best.Current && !m.leaderless:
+	case takesOver && !m.leaderless:
 		if best.Asynchronous {
 			r := loss.Risk{Harm: loss.Recent, Volumes: set.Names(), CopiedAt: best.At, Cure: "set synchronous_commit to on"}
 			m.add(v.Namespace, names, r, "loses its newest commits to "+pair.Name+", which do not wait for the replica")
 		}
 		return
-	case best.Current || pair.IsSpare(v.ID):
+	case takesOver || pair.IsSpare(v.ID):
 		m.add(v.Namespace, names, loss.Risk{Harm: loss.NoLeader, Down: true}, "is down until you act, because the database "+pair.Name+" needs a leader")
 		return
 	}

@@ -88,7 +88,7 @@ func (s logServer) run(ctx context.Context, script string, in string, out io.Wri
 // sql runs a script of psql, in which shipped is the position up to which the log is no longer needed.
 func (s logServer) sql(ctx context.Context, script string, shipped uint64, quotaMB int) (string, error) {
 	out := &remoteexec.Output{Limit: 1 << 20}
-	err := s.run(ctx, postgres.Login+`exec $psql -v shipped="$1" -v quota="$2"`, script, out, postgres.FormatPosition(shipped), strconv.Itoa(quotaMB))
+	err := s.run(ctx, postgres.Login()+`exec $psql -v shipped="$1" -v quota="$2"`, script, out, postgres.FormatPosition(shipped), strconv.Itoa(quotaMB))
 	if exit, failed := errors.AsType[*remoteexec.ExitError](err); failed && exit.Code == 2 {
 		return "", fmt.Errorf("%w: %v", errNotServing, err)
 	}

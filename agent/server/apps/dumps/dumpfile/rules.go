@@ -49,6 +49,7 @@ var rules = []rule{
 		p.split.escapes = strings.Contains(strings.ToLower(s.text), "off")
 		return s.text, nil
 	}},
+	// Older versions lack transaction_timeout, which the session of a restore has turned off.
 	// With row_security off, a materialized view could not be filled from a table whose policies are forced.
 	{`SET (transaction_timeout|default_tablespace|row_security)\b`, drop},
 	{`(RESET (SESSION AUTHORIZATION|ROLE|ALL)|SET SESSION AUTHORIZATION DEFAULT)\b`, func(_ *Postgres, s *statement) (string, error) {
