@@ -8,7 +8,7 @@ import (
 // Setting is a value that Steppe's own sessions have, whatever the defaults of the server, the database and the role are.
 type Setting struct {
 	Name, Value string
-	// Since is the first major version that has the setting, if that is 10 or later. An earlier one refuses a login that names it.
+	// Since is the first major version that gets the setting, if that is 10 or later. One that lacks it refuses a login that names it.
 	Since int
 }
 
@@ -53,6 +53,8 @@ func SessionSettings() []Setting {
 		{"default_table_access_method", "heap", 12},
 		{"client_min_messages", "error", 0},
 		{"lc_messages", "C", 0},
+		// From version 14 on, the image's rules admit no password that is stored as MD5. Earlier ones admit both kinds.
+		{"password_encryption", "scram-sha-256", 14},
 
 		// Statements stay out of the server's log, because some have passwords, and some are repeated four times a second.
 		{"log_statement", "none", 0},

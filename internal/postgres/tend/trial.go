@@ -27,7 +27,7 @@ func (s *Server) TrySettings(ctx context.Context) string {
 		return ""
 	}
 	failure, settings, _ := strings.Cut(string(out), "\n")
-	if err := postgres.CheckReachable(postgres.ParseSettings(settings)); err != nil {
+	if err := postgres.CheckReachable(postgres.ParseSettings(settings), s.cfg.Paired); err != nil {
 		failure = err.Error()
 	}
 	if failure = line(strings.TrimSpace(failure)); failure == "" {

@@ -26,6 +26,7 @@ var intrusiveSettings = []string{
 	"default_transaction_isolation = serializable", "default_transaction_read_only = on", "statement_timeout = 1", "lock_timeout = 1",
 	"idle_session_timeout = 1", "idle_in_transaction_session_timeout = 1", "session_preload_libraries = missing", "temp_file_limit = 0",
 	"standard_conforming_strings = off", "default_tablespace = pg_global", "client_encoding = LATIN1", "search_path = missing",
+	"password_encryption = md5", "recovery_min_apply_delay = '1h'", "recovery_target = immediate",
 }
 
 // TestPairWithIntrusiveSettings has a pair dump, restore, switch and take over, although no other session could do anything.

@@ -88,7 +88,8 @@ func checkList(t *testing.T, s *server) {
 	all := s.settings()
 	for _, own := range postgres.SessionSettings() {
 		has := own.Name == "role" || slices.ContainsFunc(all, func(s setting) bool { return s.name == own.Name }) // pg_settings hides the role
-		if isLate := own.Name == cameLate && has; has != (own.Since <= major) && !isLate {
+		isWithheld := has && (own.Name == cameLate || own.Name == "password_encryption")
+		if has != (own.Since <= major) && !isWithheld {
 			t.Errorf("the list says that %s exists since version %d. Whether version %d has it: %v", own.Name, own.Since, major, has)
 		}
 	}
