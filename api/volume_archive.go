@@ -6,7 +6,8 @@ import (
 	"io"
 	"net/http"
 	"strconv"
-	"time"
+
+	"github.com/steppe-project/steppe/model/operation"
 )
 
 // VolumeArchiveTrailer is the HTTP trailer of an export that has its VolumeArchive as JSON.
@@ -18,10 +19,10 @@ type VolumeArchive struct {
 	Files, Size int64
 	// SetAside is where on the volume's node an import has put the data that it replaced.
 	SetAside string `json:",omitempty"`
-	// At is the time of an export's data, or when an import had unpacked it, by the node's clock. Tasks that start later see it.
-	At time.Time `json:",omitzero"`
 	// Warnings names what was left out.
 	Warnings []string
+	// Operation follows an import, and ends when the volume's services serve again. It is nil if no job mounts the volume.
+	Operation *operation.Operation `json:",omitempty"`
 }
 
 // VolumeExport is a streaming tar archive. Read fails if the transfer breaks. The caller must close it.

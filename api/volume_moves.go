@@ -5,6 +5,7 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/copies"
+	"github.com/steppe-project/steppe/model/operation"
 )
 
 // Set changes how a volume is copied, or grows it.
@@ -15,9 +16,21 @@ func (v Volumes) Set(ctx context.Context, namespace, id string, change copies.Ch
 // Move begins to move a volume to a node, or to the best one if nodeID is "". It returns all volumes that move
 // together. Their Move fields show the progress when they are read again.
 func (v Volumes) Move(ctx context.Context, namespace, id, nodeID string) ([]*model.HostVolume, error) {
-	var out struct{ Volumes []*model.HostVolume }
-	_, err := v.c.Put(ctx, "/v1/volume/host/"+esc(id)+"/move", &Query{Namespace: namespace}, map[string]string{"NodeID": nodeID}, &out)
+	out, err := v.BeginMove(ctx, namespace, id, nodeID)
 	return out.Volumes, err
+}
+
+// VolumeMove is a move that has begun.
+type VolumeMove struct {
+	Volumes []*model.HostVolume
+	// Operation ends when the volumes have moved, and their services serve. It is nil for the move of a drain, and during an upgrade.
+	Operation *operation.Operation
+}
+
+// BeginMove is Move, and also returns the operation that follows the move.
+func (v Volumes) BeginMove(ctx context.Context, namespace, id, nodeID string) (out VolumeMove, err error) {
+	_, err = v.c.Put(ctx, "/v1/volume/host/"+esc(id)+"/move", &Query{Namespace: namespace}, map[string]string{"NodeID": nodeID}, &out)
+	return out, err
 }
 
 // CancelMove ends a move. The volume stays where it is, and its tasks run again.

@@ -5845,31 +5845,49 @@ func (z *JoinMesh) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *LaunchJob) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 6
-	// string "Namespace"
-	o = append(o, 0x86, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
-	o = msgp.AppendString(o, z.Namespace)
-	// string "ParentID"
-	o = append(o, 0xa8, 0x50, 0x61, 0x72, 0x65, 0x6e, 0x74, 0x49, 0x44)
-	o = msgp.AppendString(o, z.ParentID)
-	// string "ID"
-	o = append(o, 0xa2, 0x49, 0x44)
-	o = msgp.AppendString(o, z.ID)
-	// string "Schedule"
-	o = append(o, 0xa8, 0x53, 0x63, 0x68, 0x65, 0x64, 0x75, 0x6c, 0x65)
-	o = msgp.AppendUint64(o, z.Schedule)
-	// string "Slot"
-	o = append(o, 0xa4, 0x53, 0x6c, 0x6f, 0x74)
-	o = msgp.AppendInt64(o, z.Slot)
-	// string "Eval"
-	o = append(o, 0xa4, 0x45, 0x76, 0x61, 0x6c)
-	if z.Eval == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.Eval.MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Eval")
-			return
+	// check for omitted fields
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
+	_ = zb0001Mask
+	if z.Exclusive == false {
+		zb0001Len--
+		zb0001Mask |= 0x40
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Namespace"
+		o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+		o = msgp.AppendString(o, z.Namespace)
+		// string "ParentID"
+		o = append(o, 0xa8, 0x50, 0x61, 0x72, 0x65, 0x6e, 0x74, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ParentID)
+		// string "ID"
+		o = append(o, 0xa2, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ID)
+		// string "Schedule"
+		o = append(o, 0xa8, 0x53, 0x63, 0x68, 0x65, 0x64, 0x75, 0x6c, 0x65)
+		o = msgp.AppendUint64(o, z.Schedule)
+		// string "Slot"
+		o = append(o, 0xa4, 0x53, 0x6c, 0x6f, 0x74)
+		o = msgp.AppendInt64(o, z.Slot)
+		// string "Eval"
+		o = append(o, 0xa4, 0x45, 0x76, 0x61, 0x6c)
+		if z.Eval == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Eval.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Eval")
+				return
+			}
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "Exclusive"
+			o = append(o, 0xa9, 0x45, 0x78, 0x63, 0x6c, 0x75, 0x73, 0x69, 0x76, 0x65)
+			o = msgp.AppendBool(o, z.Exclusive)
 		}
 	}
 	return
@@ -5940,6 +5958,12 @@ func (z *LaunchJob) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Exclusive":
+			z.Exclusive, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Exclusive")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -5960,6 +5984,7 @@ func (z *LaunchJob) Msgsize() (s int) {
 	} else {
 		s += z.Eval.Msgsize()
 	}
+	s += 10 + msgp.BoolSize
 	return
 }
 

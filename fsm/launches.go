@@ -64,8 +64,8 @@ func (c *DispatchJob) apply(x *tx) (result, error) {
 //
 // Each slot is handled once: a slot that is not newer than the last, or that belongs to an outdated schedule,
 // fails with conflict. A slot is skipped if prohibit_overlap is set and a child is alive, or if the namespace or
-// its quota does not admit the child. An operator's launch uses no slot and ignores prohibit_overlap; it fails
-// with conflict if a child was already launched in the same second. The command also fails with not_found, and
+// its quota does not admit the child. An operator's launch uses no slot; it fails with conflict if a child
+// was already launched in the same second, or if it is Exclusive and would overlap. The command also fails with not_found, and
 // with invalid if the job is not periodic or is stopped, or the slot is in the future.
 type LaunchJob struct {
 	Namespace string
@@ -74,6 +74,16 @@ type LaunchJob struct {
 	Schedule  uint64            // the slot's schedule (state.Launches.Schedule); 0 for an operator's launch
 	Slot      int64             // scheduled launch time, in Unix seconds
 	Eval      *model.Evaluation // apply fills in the child
+	// Exclusive makes prohibit_overlap hold for an operator's launch too.
+	Exclusive bool `msg:",omitempty"`
+}
+
+func (c *LaunchJob) needsNewestLevel() bool { return c.Exclusive }
+
+// wouldOverlap reports whether a periodic job has a run that keeps the next from beginning.
+func (x *tx) wouldOverlap(parent *model.Job) bool {
+	children := x.JobSummary(parent.Namespace, parent.ID).Children
+	return parent.Periodic.ProhibitOverlap && children.Pending+children.Running > 0
 }
 
 func (c *LaunchJob) apply(x *tx) (result, error) {
@@ -90,6 +100,9 @@ func (c *LaunchJob) apply(x *tx) (result, error) {
 	if c.Schedule == 0 {
 		if existing != nil {
 			return nil, model.Errorf(model.CodeConflict, "job %q was launched in this second already", c.ParentID)
+		}
+		if c.Exclusive && x.wouldOverlap(parent) {
+			return nil, model.Errorf(model.CodeConflict, "job %q has a run that has not ended, and prohibit_overlap: wait for that run, or stop it", c.ParentID)
 		}
 		return x.launch(x.awaitingDatabases(parent.PeriodicChild(c.ID)), c.Eval)
 	}
@@ -119,9 +132,8 @@ func (x *tx) recordSlot(parent *model.Job, c *LaunchJob, fresh bool) (skip bool,
 	}
 	next := *row
 	next.Slot, next.ModifyIndex = c.Slot, x.index
-	children := x.JobSummary(c.Namespace, c.ParentID).Children
 	why := ""
-	if parent.Periodic.ProhibitOverlap && children.Pending+children.Running > 0 {
+	if x.wouldOverlap(parent) {
 		why = "a child is alive, and overlap is prohibited"
 	} else if fresh {
 		if err := x.admit(parent.PeriodicChild(c.ID), nil); err != nil {

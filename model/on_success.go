@@ -34,6 +34,15 @@ func (s *TaskState) Rests() bool {
 	return false
 }
 
+// RunsToCompletion reports whether the job's instances are meant to end.
+func (j *Job) RunsToCompletion() bool { return j.Type == JobTypeBatch || j.Type == JobTypeSysbatch }
+
+// AwaitsEnd reports whether an instance is healthy only once a task of it has succeeded, although its main tasks run meanwhile. A Compose
+// service on another's network has the same lifecycle block, and may keep running.
+func (j *Job) AwaitsEnd(t *Task) bool {
+	return t.Lifecycle != nil && t.Lifecycle.Hook == HookPoststart && !t.Lifecycle.Sidecar && j.Meta[MetaSearch] == ""
+}
+
 // CompletedBy reports whether the tasks of an instance have ended as SuccessCompletes allows. g may be nil.
 func (g *TaskGroup) CompletedBy(states map[string]*TaskState) bool {
 	return g != nil && g.OnSuccess == SuccessCompletes && slices.ContainsFunc(g.Tasks, func(t *Task) bool {

@@ -42,6 +42,8 @@ type State interface {
 	Node(id string) *model.Node
 	// MayServe is false for the replica of a database.
 	MayServe(*model.Allocation) bool
+	// LastRun returns the newest child of a periodic job, or nil.
+	LastRun(parent *model.Job) *model.Job
 	// Fleet returns the columnar index of all nodes and their resource use, at exactly the same log index. The scheduler makes
 	// a private copy of it before placing anything.
 	Fleet() *place.Fleet

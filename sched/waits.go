@@ -2,13 +2,14 @@ package sched
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/rollout"
+	"github.com/steppe-project/steppe/sched/readiness"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -127,7 +128,7 @@ func (p *process) followFailed(list []reconcile.Followup) {
 // They would keep the finished job pending.
 func (p *process) cancelDisconnectTimers() {
 	isUnknown := func(a *model.Allocation) bool { return a.ClientStatus == model.ClientUnknown }
-	if p.job == nil || !rollout.IsBatch(p.job) || slices.ContainsFunc(p.allocs, isUnknown) {
+	if p.job == nil || !p.job.RunsToCompletion() || slices.ContainsFunc(p.allocs, isUnknown) {
 		return
 	}
 	timers := map[string]*model.Evaluation{}
@@ -172,6 +173,10 @@ func (p *process) block() {
 	if len(p.failed) == 0 && !p.deferred {
 		return
 	}
+	if p.isStuck() {
+		p.endRun()
+		return
+	}
 	blocked := p.blocked()
 	blocked.Status = model.EvalBlocked
 	// The job may have changed since the evaluation was blocked. Use its current priority, which decides what it
@@ -199,6 +204,27 @@ func (p *process) block() {
 		}
 		blocked.EscapedComputedClass = blocked.EscapedComputedClass || escaped
 	}
+}
+
+// isStuck reports whether the remaining groups of a batch job can never start: each waits for another of the job, and nothing runs,
+// or will be tried again.
+func (p *process) isStuck() bool {
+	isPending := func(e *model.Evaluation) bool { return e.Status == model.EvalPending }
+	goesOn := len(p.plan.Groups) > 0 || len(p.failed) > 0 || slices.ContainsFunc(p.plan.NewEvals, isPending)
+	if goesOn || !readiness.Stalled(p.job, p.allocs, p.waits) || len(p.delayedEvals()) > 0 {
+		return false
+	}
+	return !seq.Any(maps.Keys(p.eval.FailedTGAllocs), func(group string) bool { return p.waits[group] == nil || !p.waits[group].OnOwnJob })
+}
+
+// endRun leaves nothing waiting for a job that is stuck, which makes it dead. A forced reschedule of its failed group takes it up again.
+func (p *process) endRun() {
+	groups := strings.Join(seq.Abridge(seq.SortedKeys(p.eval.FailedTGAllocs), maxReasons), ", ")
+	p.eval.StatusDescription = "the run has failed, and these groups do not start: " + groups
+	for name := range p.eval.FailedTGAllocs {
+		p.eval.QueuedAllocations[name] = 0
+	}
+	p.eval.FailedTGAllocs = nil
 }
 
 // blockedFor returns the status description of a blocked evaluation.

@@ -52,6 +52,7 @@ func (w *world) Index() uint64                     { return w.index }
 func (w *world) Job(_, id string) *model.Job       { return w.jobs[id] }
 func (w *world) Node(id string) *model.Node        { return w.nodes[id] }
 func (w *world) Alloc(id string) *model.Allocation { return w.allocs[id] }
+func (w *world) LastRun(*model.Job) *model.Job     { return nil }
 func (w *world) MayServe(*model.Allocation) bool   { return true }
 func (w *world) Leaving(string) bool               { return false }
 func (w *world) Fleet() *place.Fleet               { return w.fleet.Fork() }

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"strconv"
-	"time"
 
 	"github.com/klauspost/compress/gzhttp"
 
@@ -19,7 +18,7 @@ import (
 type archiveStream = rpc.Stream[msg.ArchivePart, msg.ArchiveAnswer]
 
 func archiveResult(r *msg.CopyResult) *api.VolumeArchive {
-	return &api.VolumeArchive{Files: r.Files, Size: r.Size, SetAside: r.SetAside, At: time.Unix(0, r.At).UTC(), Warnings: orEmpty(r.Warnings)}
+	return &api.VolumeArchive{Files: r.Files, Size: r.Size, SetAside: r.SetAside, Warnings: orEmpty(r.Warnings)}
 }
 
 // nextAnswer receives the stream's next message. It fails if the stream ends without a result.
@@ -92,15 +91,17 @@ func (s *Server) importVolume(q *request) (any, error) {
 		return nil, err
 	}
 	defer st.Close()
-	result, err := q.sendBody(st, first)
+	answer, err := q.sendBody(st, first)
 	if err != nil {
 		return nil, err
 	}
-	return archiveResult(result), nil
+	out := archiveResult(answer.Result)
+	out.Operation = answer.Operation
+	return out, nil
 }
 
-// sendBody sends first and then the request's body, and returns the result.
-func (q *request) sendBody(st *archiveStream, first *msg.ArchivePart) (*msg.CopyResult, error) {
+// sendBody sends first and then the request's body, and returns the answer.
+func (q *request) sendBody(st *archiveStream, first *msg.ArchivePart) (*msg.ArchiveAnswer, error) {
 	err := st.Send(first)
 	for end := false; err == nil && !end; {
 		part := make([]byte, archivePartBytes) // a new buffer each time, because in-process messages are not copied
@@ -115,11 +116,7 @@ func (q *request) sendBody(st *archiveStream, first *msg.ArchivePart) (*msg.Copy
 	if err := ended(err); err != nil {
 		return nil, err
 	}
-	answer, err := nextAnswer(st)
-	if err != nil {
-		return nil, err
-	}
-	return answer.Result, nil
+	return nextAnswer(st)
 }
 
 // fill is like io.ReadFull, but returns the reader's own error, so that callers can tell a complete body from a truncated one.

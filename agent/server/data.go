@@ -21,7 +21,7 @@ func (s *Server) serveSettings(srv *rpc.Server) {
 	files.Register(srv)
 	changes := &settings.Handlers{
 		Store: d.Store, ReadIndex: d.Host.ReadIndex, Secrets: s.secrets, Write: s.objects.Write, Images: s.images, Caller: srv.Caller(),
-		Region: s.cfg.Region, Node: srv.Node, AwaitNodes: s.awaitNodes, Written: files, Servers: func() int { return len(s.otherServers()) + 1 },
+		Region: s.cfg.Region, Node: srv.Node, Written: files, Servers: func() int { return len(s.otherServers()) + 1 },
 	}
 	changes.Register(srv)
 	changes.AddOperations(s.operations)

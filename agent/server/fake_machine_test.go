@@ -40,6 +40,7 @@ type fakeMachine struct {
 	cut       context.CancelFunc // nil while the machine is off
 	boots     int
 	processes map[string]*fakeProcess // by allocation
+	actors    map[string]*actor       // by allocation; they take the place of processes while the site has a play
 	disks     map[string]*disk        // by volume
 	standbys  map[string]*disk
 	restarts  map[string]uint64 // by allocation
@@ -90,6 +91,7 @@ func (s *site) addMachine(name, class string, memoryMB int64) {
 	maps.Copy(n.Attributes, map[string]string{model.AttrNetwork: "1", mesh.AttrSupported: "1", model.AttrVolumesDir: "/volumes"})
 	m := &fakeMachine{
 		Node: n, site: s, processes: map[string]*fakeProcess{}, disks: map[string]*disk{}, standbys: map[string]*disk{}, restarts: map[string]uint64{},
+		actors: map[string]*actor{},
 	}
 	s.region.set(gossip.Member{ID: n.ID, Meta: gossip.Meta{Name: name}})
 	s.locked(func() {
@@ -128,6 +130,9 @@ func (m *fakeMachine) powerOff() {
 	}
 	m.cut = nil
 	clear(m.processes)
+	for _, c := range m.actors {
+		c.vanish()
+	}
 	m.site.region.fail(m.ID, true)
 }
 
@@ -161,6 +166,8 @@ func (m *fakeMachine) follow(a *model.Allocation) *model.AllocUpdate {
 	switch {
 	case a.ClientTerminal():
 		return nil
+	case m.site.play != nil:
+		return m.actorOf(a.ID).act(a)
 	case a.ServerTerminal():
 		m.stop(a.ID)
 		return taskUpdate(a, model.ClientComplete, &model.TaskState{State: model.TaskDead})
@@ -196,10 +203,20 @@ func (m *fakeMachine) follow(a *model.Allocation) *model.AllocUpdate {
 
 // stop ends an allocation's process in good order.
 func (m *fakeMachine) stop(allocID string) {
+	if c := m.actors[allocID]; c != nil {
+		c.restart("")
+	}
 	if p := m.processes[allocID]; p != nil && p.role == failover.Primary {
 		p.disk.shutDown = true
 	}
 	delete(m.processes, allocID)
+}
+
+// crashEvents are those of a task that has crashed, and waits to restart.
+func crashEvents(at time.Time) []*model.TaskEvent {
+	return []*model.TaskEvent{
+		{Type: model.EventTerminated, Time: at.UnixNano(), ExitCode: 3, DisplayMessage: "Exit Code: 3"}, {Type: model.EventRestarting, Time: at.UnixNano()},
+	}
 }
 
 func taskUpdate(a *model.Allocation, status string, task *model.TaskState) *model.AllocUpdate {
@@ -217,7 +234,7 @@ func (p *fakeProcess) report() *model.AllocUpdate {
 		update.ClientStatus, task.State, task.FinishedAt = model.ClientComplete, model.TaskDead, now
 	case started && !p.works():
 		task.State = model.TaskPending
-		task.Events = []*model.TaskEvent{{Type: model.EventTerminated, DisplayMessage: "Exit Code: 3"}, {Type: model.EventRestarting, Time: now.UnixNano()}}
+		task.Events = crashEvents(now)
 	case p.passes():
 		status = model.CheckPassing
 		update.DeploymentStatus = &model.AllocDeploymentStatus{Healthy: new(true), Timestamp: now, ModifyIndex: a.AllocModifyIndex}

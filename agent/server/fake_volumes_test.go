@@ -137,6 +137,9 @@ func (m *fakeMachine) copy(ctx context.Context, stream *rpc.Stream[msg.CopyMessa
 		}
 	case msg.CopyActivate:
 		m.site.locked(func() { m.disks[id], m.standbys[id] = cmp.Or(m.standbys[id], m.disks[id]), nil })
+	case msg.CopyImport:
+		m.site.locked(func() { m.replace(id, m.disks[id]) })
+		m.awaitReport(ctx)
 	case msg.CopyRetire:
 		m.site.locked(func() { delete(m.disks, id) })
 	default:
@@ -207,9 +210,19 @@ func (m *fakeMachine) restore(ctx context.Context, conn *msg.CopyConn, start *ms
 	if err := conn.AwaitConsent(); err != nil {
 		return err
 	}
-	m.site.locked(func() {
-		maps.DeleteFunc(m.processes, func(_ string, p *fakeProcess) bool { return p.disk != nil && p.disk == m.disks[start.Volume.ID] })
-		m.disks[start.Volume.ID] = restored
-	})
+	m.site.locked(func() { m.replace(start.Volume.ID, restored) })
+	m.awaitReport(ctx)
 	return nil
 }
+
+// replace gives a volume other data, and restarts its tasks. The caller has the lock.
+func (m *fakeMachine) replace(volumeID string, data *disk) {
+	maps.DeleteFunc(m.processes, func(_ string, p *fakeProcess) bool { return p.disk != nil && p.disk == m.disks[volumeID] })
+	m.disks[volumeID] = data
+	for _, c := range m.actors {
+		c.restart("")
+	}
+}
+
+// awaitReport waits as a node does after it has restarted the tasks of a volume.
+func (m *fakeMachine) awaitReport(ctx context.Context) { wake.Sleep(ctx, copyTime) }

@@ -17,7 +17,7 @@ func TestPasswordChangeWarnsOnlyOfStuckNodes(t *testing.T) {
 		changeWarns := func() bool {
 			ask(s, msg.DatabasePassword, &msg.NameRequest{Name: "db"})
 			s.complete("db password")
-			return strings.Contains(describe(s.last("db password")), "some nodes have not confirmed that db is back")
+			return strings.Contains(describe(s.last("db password")), "some nodes have not confirmed that the services are back")
 		}
 		if changeWarns() {
 			s.fail("it warns although all nodes follow the catalogue")

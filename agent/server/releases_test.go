@@ -139,7 +139,7 @@ func (s *shop) work() {
 			task.Events = cmp.Or(a.TaskStates["main"], task).Events
 		case fate == "crash":
 			task.State = model.TaskPending
-			task.Events = []*model.TaskEvent{{Type: model.EventTerminated, DisplayMessage: "Exit Code: 3"}, {Type: model.EventRestarting, Time: 1}}
+			task.Events = crashEvents(time.Unix(0, 1))
 			if apps.RunsOnce(a.Job) {
 				up.ClientStatus = model.ClientFailed
 			}

@@ -191,6 +191,11 @@ var scenarios = []scenario{
 		},
 	},
 	{
+		kind: "volume move", victim: called("db3"), mayFail: []string{"move"},
+		prepare: func(s *site) func() { return request(msg.VolumeMove, msg.VolumeMoveRequest{ID: s.volume().ID})(s) },
+	},
+	{kind: "volume import", victim: called("db1"), prepare: func(s *site) func() { return func() { s.importInto(s.volume()) } }},
+	{
 		kind: "node lost", victim: called("db3"),
 		prepare: request(msg.NodeLost, msg.NodeLostRequest{Machine: "db1"}, func(s *site) {
 			s.addMachine("db4", "data", 8000)

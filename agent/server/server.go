@@ -262,7 +262,7 @@ func (s *Server) watchLeases() {
 }
 
 func (s *Server) serveOperations() {
-	s.operations = operations.New(operations.Config{Store: s.deps.Store, Host: s.deps.Host, Logger: s.deps.Logger})
+	s.operations = operations.New(operations.Config{Store: s.deps.Store, Host: s.deps.Host, Logger: s.deps.Logger, AwaitNodes: s.awaitNodes})
 	s.restores = restores.New(s.operations, proposal.Writer{Store: s.deps.Store, Proposer: s.deps.Host})
 	s.operations.Register(s.deps.RPC)
 	restarts.New(restarts.Config{
@@ -285,7 +285,7 @@ func (s *Server) serveTasks() {
 
 func (s *Server) registerObjects(admission admit.Config) {
 	d := s.deps
-	s.relay = noderelay.New(noderelay.Config{Store: d.Store, Server: d.RPC, Tunnels: d.Tunnels, Login: s.logins.Login})
+	s.relay = noderelay.New(noderelay.Config{Store: d.Store, Server: d.RPC, Tunnels: d.Tunnels, Login: s.logins.Login, Imported: s.restores.Imported})
 	s.objects = objects.New(objects.Config{
 		Store: d.Store, Host: d.Host, Secrets: s.secrets, Admission: admission, Now: d.Now, Front: d.Front, CheckSignatures: s.relay.CheckSignatures,
 		Derive: func(ctx context.Context, r *msg.ObjectsWriteRequest, write msg.ObjectsWriter) (*msg.ObjectsWriteResponse, error) {

@@ -48,6 +48,8 @@ type site struct {
 	// lock guards the fields below, and all fakes. Unlike a mutex, it lets virtual time pass.
 	lock     chan struct{}
 	machines map[string]*fakeMachine
+	// play, if set, is what all tasks do.
+	play *play
 	// migrations has the allocations that have run a release command. verified has the rows that a trial restore has checked.
 	migrations map[string]bool
 	verified   string

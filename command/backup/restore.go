@@ -85,7 +85,7 @@ func (r *restore) Run(ctx context.Context, o *base.IO, args []string) error {
 	defer stop()
 	if plan, err = o.Client.Backups().Restore(asking, &r.RestoreRequest, nil); err == nil && !r.detach {
 		if err = awaitRestore(ctx, o, plan); err == nil {
-			return finishRestore(ctx, o, []backup.RestorePlan{*plan}, nil, warned)
+			return following.Aftermath(ctx, o, plan.Operation, warned...)
 		}
 	}
 	if ctx.Err() == nil || err == nil || r.Skip {
@@ -309,32 +309,6 @@ func awaitRecovery(ctx context.Context, o *base.IO, warned bool) error {
 		o.Say("All volumes are back, except for any that a warning above names.")
 	} else {
 		o.Say("All volumes are back.")
-	}
-	return nil
-}
-
-// finishRestore follows the operation of restores that were begun together, and waits until the volumes' users serve. Those of jobs
-// count even if they have no instance yet.
-func finishRestore(ctx context.Context, o *base.IO, plans []backup.RestorePlan, jobs, warned []string) error {
-	op := plans[0].Operation
-	if err := following.Aftermath(ctx, o, op, warned...); err != nil || op == nil { // without one, no job may start
-		return err
-	}
-	var awaited []string
-	for _, p := range plans {
-		users, err := following.UsersOf(ctx, o, p.Volume)
-		if err != nil && model.CodeOf(err) != model.CodeDenied {
-			return err
-		}
-		for _, job := range append(users, following.ServicesOn(ctx, o, p.Volume, jobs)...) {
-			if slices.Contains(awaited, job) {
-				continue
-			}
-			awaited = append(awaited, job)
-			if err := following.Users(ctx, o, p.Volume, []string{job}); err != nil {
-				return err
-			}
-		}
 	}
 	return nil
 }

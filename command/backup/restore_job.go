@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/backup/source"
 	"github.com/steppe-project/steppe/command/base"
+	following "github.com/steppe-project/steppe/command/follow"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
@@ -79,7 +80,7 @@ func (r *jobRestore) Run(ctx context.Context, o *base.IO, args []string) error {
 			plan.Volumes[i].Operation = plan.Operation
 		}
 		if err = awaitJobRestore(ctx, o, plan.Volumes); err == nil {
-			return finishRestore(ctx, o, plan.Volumes, args[:1], warned)
+			return following.Aftermath(ctx, o, plan.Volumes[0].Operation, warned...)
 		}
 	}
 	if ctx.Err() == nil || err == nil {

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
 )
@@ -23,54 +24,59 @@ func (o *IO) JobStanding(ctx context.Context, namespace, id string) (standing.St
 	return standing.OfJob(job, allocs), err
 }
 
-const (
-	// maxInspected is the most running allocations that a job list reads to detect restarts, which job summaries
-	// do not count.
-	maxInspected  = 200
-	parallelReads = 8
-)
+// parallelReads bounds the requests of one list.
+const parallelReads = 8
 
-// JobStandings returns the overall status of each job of a list. It reads allocations only where the job's summary is
-// not enough.
+// JobStandings returns the overall status of each job of a list. It asks once for each namespace and parent that has a job
+// whose summary is not enough.
 func (o *IO) JobStandings(ctx context.Context, jobs []*model.JobListStub) ([]standing.Standing, error) {
-	out := make([]standing.Standing, len(jobs))
-	var reads errgroup.Group
-	reads.SetLimit(parallelReads)
-	budget := maxInspected
+	type family struct{ namespace, parent string }
+	out, open := make([]standing.Standing, len(jobs)), map[family]map[string]int{}
 	for i, j := range jobs {
 		out[i].Word = standing.JobWord(j.Type, j.Status, j.Stop)
 		if j.Idle {
 			out[i].Word = standing.Idle
-			continue
-		}
-		live, ended := 0, 0
-		for _, g := range cmp.Or(j.JobSummary, &model.JobSummary{}).Summary {
-			live, ended = live+g.Running+g.Starting, ended+g.Failed+g.Lost+g.Unknown
-		}
-		mayHaveCompleted := j.Type == model.JobTypeService && j.Status == model.JobStatusDead
-		if j.Stop || live+ended == 0 && !mayHaveCompleted || live > budget {
-			continue
-		}
-		budget -= live
-		reads.Go(func() error {
+		} else if mayHaveCause(j) && o.OnlyLocal { // a machine's own socket has no rows, and few jobs
 			s, err := o.JobStanding(ctx, j.Namespace, j.ID)
-			if err == nil && s.Word == model.JobStatusRunning && (j.Type == model.JobTypeService || j.Type == model.JobTypeSystem) && !o.OnlyLocal {
-				s, err = o.withDeployment(ctx, j, s)
+			if err != nil && model.CodeOf(err) != model.CodeNotFound {
+				return nil, err
 			}
-			if model.CodeOf(err) == model.CodeNotFound {
-				return nil // purged meanwhile
+			out[i] = cmp.Or(s, out[i])
+		} else if mayHaveCause(j) {
+			key := family{j.Namespace, j.ParentID}
+			positions := open[key]
+			seq.Put(&positions, j.ID, i)
+			open[key] = positions
+		}
+	}
+	var reads errgroup.Group
+	reads.SetLimit(parallelReads)
+	for key, positions := range open {
+		filter := api.JobFilter{ParentID: key.parent}
+		if len(positions) == 1 {
+			filter = api.JobFilter{JobID: seq.SortedKeys(positions)[0]}
+		}
+		reads.Go(func() error {
+			rows, _, err := o.Client.Standings().Jobs(ctx, filter, &api.Query{Namespace: key.namespace})
+			for _, row := range rows {
+				if i, isListed := positions[row.ID]; isListed {
+					out[i] = row.Standing
+				}
 			}
-			out[i] = s
 			return err
 		})
 	}
 	return out, reads.Wait()
 }
 
-// withDeployment adds a note to a running job's status if the deployment of its current version has failed.
-func (o *IO) withDeployment(ctx context.Context, j *model.JobListStub, s standing.Standing) (standing.Standing, error) {
-	d, _, err := o.Client.Jobs().Deployment(ctx, j.ID, &api.Query{Namespace: j.Namespace})
-	return s.WithDeployment(d, j.JobModifyIndex), err
+// mayHaveCause reports whether a job's status may depend on its allocations.
+func mayHaveCause(j *model.JobListStub) bool {
+	count := 0
+	for _, g := range cmp.Or(j.JobSummary, &model.JobSummary{}).Summary {
+		count += g.Running + g.Starting + g.Failed + g.Lost + g.Unknown
+	}
+	mayHaveCompleted := j.Type == model.JobTypeService && j.Status == model.JobStatusDead
+	return !j.Stop && (count > 0 || mayHaveCompleted)
 }
 
 // CauseTable prints a table, with a last column of causes if any row has one.

@@ -17,6 +17,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/verdict"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 )
 
 var switchOver = &base.Command{
@@ -110,11 +112,10 @@ func awaitStart(ctx context.Context, o *base.IO, d *apps.Database) error {
 
 // checkServers returns the instances of a new database. If one keeps failing, it prints its last lines and fails.
 func checkServers(ctx context.Context, o *base.IO, d *apps.Database) ([]*model.AllocListStub, error) {
-	const enough = 2
 	servers, _, _ := o.Client.Jobs().Allocations(ctx, d.Name, false, &api.Query{Namespace: d.Namespace}) // the next look may succeed
 	for _, a := range seq.Select(servers, func(a *model.AllocListStub) bool { return a.DesiredStatus == model.DesiredRun }) {
 		for name, task := range a.TaskStates {
-			keepsFailing := task.Failed || task.Restarts >= enough && task.State != model.TaskRunning
+			keepsFailing := task.Failed || exits.FailuresSince(task, 0) >= verdict.LoopFailures
 			if !keepsFailing || standing.LastCrash(task) == "" {
 				continue
 			}

@@ -14,7 +14,7 @@ import (
 	"github.com/steppe-project/steppe/engine/outcome"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/rollout"
+	"github.com/steppe-project/steppe/model/verdict/rollout"
 )
 
 const (
@@ -92,7 +92,7 @@ func (f *Follower) conclude(ctx context.Context, v *rollout.View, p *rollout.Pro
 
 // services prints the addresses of the job's services and routes, and why any instance gets no traffic.
 func (f *Follower) services(ctx context.Context, job *model.Job, p *rollout.Progress) {
-	if rollout.IsBatch(job) || p.Desired == 0 {
+	if job.RunsToCompletion() || p.Desired == 0 {
 		return
 	}
 	list := service.OfJob(ctx, f.o, job)
@@ -130,7 +130,7 @@ func success(job *model.Job, p *rollout.Progress) string {
 		return fmt.Sprintf("Job %q%s is idle: its next request starts it", id, version)
 	case p.Desired == 0:
 		return fmt.Sprintf("Job %q%s has no instances: its groups have count 0", id, version)
-	case rollout.IsBatch(job):
+	case job.RunsToCompletion():
 		return fmt.Sprintf("Job %q%s has completed: %d of %d", id, version, min(n[rollout.Completed], p.Desired), p.Desired)
 	case n[rollout.Outdated] > 0:
 		return fmt.Sprintf("Job %q runs: %d of %d%s; %d of an older version on nodes that take no new work",

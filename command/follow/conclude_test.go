@@ -7,7 +7,7 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/why"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/rollout"
+	"github.com/steppe-project/steppe/model/verdict/rollout"
 )
 
 func TestExplanations(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/deployment"
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/model/rollout"
 	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/verdict/rollout"
 )
 
 const (

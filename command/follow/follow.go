@@ -25,15 +25,12 @@ import (
 	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/rollout"
+	"github.com/steppe-project/steppe/model/verdict/rollout"
 )
 
 const (
 	// followWait is the timeout of a blocking query. It can be long, because any change ends the wait.
 	followWait = 60 * time.Second
-	// Settle is how long new instances must keep running to count as a success. It catches tasks that crash right
-	// after starting.
-	Settle = time.Second
 	// quietAfter is how long the follower stays silent, without a terminal, before it says what it is waiting for.
 	quietAfter = 15 * time.Second
 	// redraw is how often the elapsed time is redrawn on a terminal.
@@ -153,15 +150,12 @@ func closedPort(p *rollout.Progress) (why string) {
 // settling returns how much longer new instances, and those that have crashed, must keep running to count as a success.
 func (f *Follower) settling(p *rollout.Progress, v *rollout.View) time.Duration {
 	n := rollout.TotalRestarts(v.Allocs)
-	if p.Outcome != rollout.Reached || rollout.IsBatch(v.Job) {
+	if p.Outcome != rollout.Reached || v.Job.RunsToCompletion() {
 		f.since = time.Time{}
 		return 0
 	}
 	if f.since.IsZero() || n != f.total {
 		f.since, f.total, f.needed = time.Now(), n, p.Probation(v.Job, time.Now())
-		if p.Fresh {
-			f.needed = max(f.needed, Settle)
-		}
 	}
 	return max(f.needed-time.Since(f.since), 0)
 }

@@ -18,7 +18,8 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/rollout"
+	"github.com/steppe-project/steppe/model/verdict"
+	"github.com/steppe-project/steppe/model/verdict/rollout"
 )
 
 // stage is a server whose state a test changes.
@@ -145,7 +146,7 @@ func TestFollowingANewService(t *testing.T) {
 	if err := result(t, done); err != nil {
 		t.Fatal(err)
 	}
-	if time.Since(began) < Settle {
+	if time.Since(began) < verdict.LeastHealthyTime {
 		t.Error("new instances were not given time to fail")
 	}
 	for _, want := range []string{

@@ -18,7 +18,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/jobdiff"
-	"github.com/steppe-project/steppe/model/rollout"
+	"github.com/steppe-project/steppe/model/verdict/rollout"
 )
 
 // Exit codes of job plan, which existing scripts rely on.

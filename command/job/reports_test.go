@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/operation"
 	"github.com/steppe-project/steppe/model/restart"
+	"github.com/steppe-project/steppe/model/standing"
 )
 
 // answers is an agent without a leader that has a fixed answer for each path.
@@ -56,11 +57,12 @@ func TestAfterFailedUpdate(t *testing.T) {
 	job := webVersion(1, "busybox:nope")
 	allocs := []*model.AllocListStub{webInstance("aa", 0, model.ClientRunning, &model.TaskState{State: model.TaskRunning})}
 	summary := &model.JobSummary{Summary: map[string]model.TaskGroupSummary{"g": {Running: 1}}}
+	failed := &model.Deployment{JobVersion: 1, Status: model.DeploymentFailed, StatusDescription: "no such image"}
 	agent := httptest.NewServer(answers{
 		"/v1/jobs": []*model.JobListStub{job.Stub(summary, false)}, "/v1/job/web": job,
 		"/v1/allocations": allocs, "/v1/job/web/allocations": allocs, "/v1/namespaces": nil,
 		"/v1/allocation/aa":      &model.Allocation{ID: "aa", Job: webVersion(0, "busybox:1")},
-		"/v1/job/web/deployment": &model.Deployment{JobVersion: 1, Status: model.DeploymentFailed, StatusDescription: "no such image"},
+		"/v1/job/web/deployment": failed, "/v1/standing/jobs": []standing.JobRow{standing.NewJobRow(job, allocs, summary, failed)},
 	})
 	defer agent.Close()
 	expectOutput(t, PS, []string{"-address", agent.URL}, "busybox:1")

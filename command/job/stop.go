@@ -159,7 +159,11 @@ func (s *stop) stop(ctx context.Context, o *base.IO, job *model.Job) (*api.Regis
 		s.SayTrashed(ctx, o, trash.Ref{Namespace: job.Namespace, Kind: trash.Job, Name: job.ID})
 	}
 	if job.IsTemplate() {
-		o.Say("Job %q launches nothing any more. Its children go on; stop them one by one: steppe job status %s", base.Clean(job.ID), base.Clean(job.ID))
+		rest := "Its children go on; stop them one by one: steppe job status " + base.Clean(job.ID)
+		if s.purge {
+			rest = "Its waiting runs are stopped, and those that have begun go on."
+		}
+		o.Say("Job %q launches nothing any more. %s", base.Clean(job.ID), rest)
 		return nil, nil
 	}
 	return out, nil

@@ -13,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/rollout"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
@@ -331,7 +330,7 @@ func (w *drainWatch) state(a *model.Allocation) string {
 		return looks + spare
 	case a.Migrating():
 		return looks
-	case a.Job != nil && rollout.IsBatch(a.Job):
+	case a.Job != nil && a.Job.RunsToCompletion():
 		return runsOut
 	case system:
 		return "stops after all other allocations have left"

@@ -18,8 +18,8 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/rollout"
 	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/verdict/rollout"
 )
 
 // awaitPace is how often a region is looked at while its job is not settled.
@@ -223,7 +223,7 @@ func await(ctx context.Context, o *base.IO, id model.NamespacedID, number int) e
 			return model.Errorf(model.CodeConflict, "job %q has failed: %s", id.ID, c.Detail)
 		case c.Job.IsTemplate() || c.Word == standing.Complete || c.Word == standing.Idle || c.Word == standing.Stopped:
 			return nil
-		case c.Word == model.JobStatusRunning && !rollout.IsBatch(c.Job), rollout.IsPerNode(c.Job) && c.deployment == nil && len(c.allocs) == 0:
+		case c.Word == model.JobStatusRunning && !c.Job.RunsToCompletion(), rollout.IsPerNode(c.Job) && c.deployment == nil && len(c.allocs) == 0:
 			return nil
 		}
 		if text := strings.TrimSuffix(c.Word+": "+c.Detail, ": "); text != said {

@@ -73,11 +73,7 @@ func (im *importer) Run(ctx context.Context, o *base.IO, args []string) error {
 	if result.SetAside != "" && !isNew {
 		o.Say("Its old data is set aside there in %s", base.Clean(result.SetAside))
 	}
-	users, err := follow.UsersOf(ctx, o, v)
-	if err != nil {
-		return err
-	}
-	return follow.UsersSince(ctx, o, v, follow.ServicesOn(ctx, o, v, users), result.At)
+	return follow.Aftermath(ctx, o, result.Operation)
 }
 
 func openArchive(o *base.IO, file string) (io.ReadCloser, error) {

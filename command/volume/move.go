@@ -61,14 +61,11 @@ func (m *move) Run(ctx context.Context, o *base.IO, args []string) error {
 		}
 		nodeID = n.ID
 	}
-	users, err := follow.UsersOf(ctx, o, v)
+	begun, err := o.Client.Volumes().BeginMove(ctx, v.Namespace, v.ID, nodeID)
 	if err != nil {
 		return err
 	}
-	all, err := o.Client.Volumes().Move(ctx, v.Namespace, v.ID, nodeID)
-	if err != nil {
-		return err
-	}
+	all := begun.Volumes
 	if len(all) > 1 {
 		names := seq.Map(all, func(v *model.HostVolume) string { return v.Name })
 		o.Say("These volumes move together, because they are used together: %s", base.Clean(strings.Join(names, ", ")))
@@ -77,7 +74,10 @@ func (m *move) Run(ctx context.Context, o *base.IO, args []string) error {
 		o.Say("The move has begun. See: %s", commandFor("status", v))
 		return nil
 	}
-	return followMove(ctx, o, v, all[0].Move.NodeID, users)
+	if err := followMove(ctx, o, v, all[0].Move.NodeID); err != nil {
+		return err
+	}
+	return follow.Aftermath(ctx, o, begun.Operation)
 }
 
 // watch returns a poller for a volume with its allocations.
@@ -88,8 +88,8 @@ func watch(o *base.IO, v *model.HostVolume) *poll.Poller[*model.HostVolume] {
 	})
 }
 
-// followMove prints the progress of a volume's move to a node until it has ended, and the given jobs run again.
-func followMove(ctx context.Context, o *base.IO, v *model.HostVolume, nodeID string, jobs []string) error {
+// followMove prints the progress of a volume's move to a node until it has ended.
+func followMove(ctx context.Context, o *base.IO, v *model.HostVolume, nodeID string) error {
 	said, reads := "", watch(o, v)
 	for {
 		now, err := reads.Next(ctx)
@@ -110,7 +110,7 @@ func followMove(ctx context.Context, o *base.IO, v *model.HostVolume, nodeID str
 			o.Say("%s", text)
 		}
 		if now.Move.Phase == model.MoveDone {
-			return follow.Users(ctx, o, now, jobs)
+			return nil
 		}
 	}
 }

@@ -74,17 +74,14 @@ func (p *promote) Run(ctx context.Context, o *base.IO, args []string) error {
 	case p.detach:
 		return nil
 	case done.Lossless || done.Forced:
-		err = followMove(ctx, o, v, done.NodeID, nil)
+		err = followMove(ctx, o, v, done.NodeID)
 	case done.Operation == nil:
 		o.Say("Volume %s is on node %s", base.Clean(strings.Join(done.Volumes, ", ")), base.Clean(done.NodeName))
-	}
-	if err == nil {
-		err = follow.Aftermath(ctx, o, done.Operation)
 	}
 	if err != nil {
 		return err
 	}
-	return follow.Users(ctx, o, v, follow.ServicesOn(ctx, o, v, done.Jobs))
+	return follow.Aftermath(ctx, o, done.Operation)
 }
 
 // plan asks the servers what failing over to the volume's standby copy would do. It waits until they have marked the old node as down.

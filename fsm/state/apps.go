@@ -43,6 +43,16 @@ func (s *Snapshot) JobsAndWaiting(namespace string) iter.Seq[*model.Job] {
 	}
 }
 
+// LastRun returns the newest child of a periodic job, or nil.
+func (s *Snapshot) LastRun(parent *model.Job) (last *model.Job) {
+	for run := range s.JobsByParent(parent.Namespace, parent.ID) {
+		if run.CreateIndex >= parent.CreateIndex && (last == nil || run.CreateIndex > last.CreateIndex) {
+			last = run
+		}
+	}
+	return last
+}
+
 // NewestRuns returns the last runs of a cron job, newest first.
 func (s *Snapshot) NewestRuns(parent *model.Job) []*model.Job {
 	own := seq.Filter(s.JobsByParent(parent.Namespace, parent.ID), func(run *model.Job) bool { return run.CreateIndex >= parent.CreateIndex })

@@ -11,14 +11,13 @@ package standing
 import (
 	"cmp"
 	"fmt"
-	"iter"
 	"maps"
 	"slices"
 	"strings"
 
-	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 )
 
 // The status words, in addition to pending, running and unknown. The API's own status fields keep
@@ -53,7 +52,8 @@ func (s Standing) WithDeployment(d *model.Deployment, jobModifyIndex uint64) Sta
 // OfTask returns the user-facing status of one task of an allocation.
 func OfTask(a *model.AllocListStub, task string) Standing {
 	st := cmp.Or(a.TaskStates[task], &model.TaskState{State: model.TaskPending})
-	cause, told := lastEnd(st)
+	last, cause := exits.Last(st), LastCrash(st)
+	isStopped := last.Kind != 0 && last.Kind != exits.Finished || st.StartedAt.IsZero()
 	switch dead := st.State == model.TaskDead; {
 	case !dead && (a.ClientStatus == model.ClientLost || a.ClientStatus == model.ClientUnknown):
 		return Standing{Word: a.ClientStatus}
@@ -61,7 +61,7 @@ func OfTask(a *model.AllocListStub, task string) Standing {
 		return Standing{Failed, "it ran for longer than max_run_duration"}
 	case dead && st.Failed:
 		return Standing{Failed, cause}
-	case dead && (told || st.StartedAt.IsZero()):
+	case dead && isStopped:
 		return Standing{Word: Stopped}
 	case dead:
 		return Standing{Word: Complete}
@@ -71,75 +71,39 @@ func OfTask(a *model.AllocListStub, task string) Standing {
 	return Standing{Word: st.State}
 }
 
-// lastEnd determines from a task's events how its last run ended. The result cause is the reason if the task exited by itself.
-// The result told is true if it was killed, or was stopped while waiting to restart.
-func lastEnd(st *model.TaskState) (cause string, told bool) {
-	killing, unhealthy := false, ""
-	for _, e := range st.Events {
-		switch e.Type {
-		case model.EventStarted:
-			killing, unhealthy = false, ""
-		case model.EventRestartSignal:
-			unhealthy = e.RestartReason
-		case model.EventKilling:
-			killing = true
-		case model.EventKilled, model.EventRestarting:
-			told = true
-			if e.Repeats() {
-				cause = ""
-			}
-		case model.EventDriverFailure, model.EventSetupFailure, model.EventFailedValidation:
-			cause = e.DisplayMessage
-			told = false
-		case model.EventTerminated:
-			cause, told = unhealthy, killing
-			if !killing {
-				cause = exitText(e)
-			}
-		}
-	}
-	return cause, told
-}
-
-// Failures yields the events in which a task has failed, the oldest first. A task that is restarted for a failing check
-// has failed; one that a user restarts has not.
-func Failures(st *model.TaskState) iter.Seq[*model.TaskEvent] {
-	return func(yield func(*model.TaskEvent) bool) {
-		asked := false
-		for i, e := range st.Events {
-			failed := false
-			switch e.Type {
-			case model.EventStarted:
-				asked = false
-			case model.EventKilling:
-				asked = true
-			case model.EventRestartSignal:
-				asked, failed = true, e.RestartReason != ""
-			case model.EventDriverFailure, model.EventSetupFailure, model.EventFailedValidation:
-				failed = true
-			case model.EventTerminated: // a service that keeps exiting with 0 fails too
-				restarts := i+1 < len(st.Events) && (st.Events[i+1].Type == model.EventRestarting || st.Events[i+1].Type == model.EventNotRestarting)
-				restarts = restarts && !st.Events[i+1].Repeats()
-				// If the event history is full, do not count its first event as a failure: a preceding stop request may have been dropped.
-				failed = !asked && (i > 0 || len(st.Events) < model.MaxTaskEvents) && (e.ExitCode != 0 || e.Signal != 0 || restarts)
-			}
-			if failed && !yield(e) {
-				return
-			}
-		}
-	}
-}
-
-// Crashes is Failures without those in which the task only went down with its machine.
-func Crashes(st *model.TaskState) iter.Seq[*model.TaskEvent] {
-	return seq.Filter(Failures(st), func(e *model.TaskEvent) bool { return !errtext.MachineBooted.InText(e.Message) })
-}
-
-// LastCrash returns why a restarted task's previous run ended, or "" if it was asked to stop.
+// LastCrash returns why a task's last run has ended, or "" if it was meant to.
 func LastCrash(st *model.TaskState) string {
-	cause, _ := lastEnd(st)
-	return cause
+	if last := exits.Last(st); last.IsUnwanted() {
+		return OfExit(last)
+	}
+	return ""
 }
+
+// OfExit describes how a run has ended.
+func OfExit(e exits.Exit) string {
+	switch e.Type {
+	case model.EventTerminated:
+		return exitText(e.TaskEvent)
+	case model.EventRestartSignal:
+		return e.RestartReason
+	}
+	return e.DisplayMessage
+}
+
+// Unhealthy returns the event with which a node has declared an allocation unhealthy or failed without an exit, and its task.
+func Unhealthy(tasks map[string]*model.TaskState) (task, why string) {
+	for _, name := range seq.SortedKeys(tasks) {
+		for _, e := range slices.Backward(cmp.Or(tasks[name], &model.TaskState{}).Events) {
+			if e.Type == model.EventUnhealthy || e.FailsTask {
+				return name, e.DisplayMessage
+			}
+		}
+	}
+	return "", ""
+}
+
+// InTask adds the name of a task to a cause.
+func InTask(task, cause string) string { return fmt.Sprintf("task %q: %s", task, cause) }
 
 // DetailOutput is the key of the last lines of a crashed task in the details of its event.
 const DetailOutput = "stderr"
@@ -177,7 +141,7 @@ func OfAlloc(a *model.AllocListStub) Standing {
 	for _, task := range seq.SortedKeys(a.TaskStates) {
 		s := OfTask(a, task)
 		if s.Cause != "" && len(a.TaskStates) > 1 {
-			s.Cause = fmt.Sprintf("task %q: %s", task, s.Cause)
+			s.Cause = InTask(task, s.Cause)
 		}
 		causes[s.Word] = cmp.Or(causes[s.Word], s.Cause)
 	}

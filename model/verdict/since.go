@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 )
 
 // StartedAt returns the time since which all of an allocation's tasks that should run have been running, or false if one is
@@ -54,15 +55,9 @@ func Relapsed(a *model.Allocation, now time.Time) bool {
 	}
 	var longest time.Duration
 	for _, t := range a.TaskStates {
-		started, asked := int64(0), false
-		for _, e := range t.Events {
-			switch {
-			case e.Type == model.EventStarted:
-				started, asked = e.Time, false
-			case e.Type == model.EventRestartSignal:
-				asked = e.RestartReason == ""
-			case e.Type == model.EventRestarting && !asked && !e.Repeats() && e.Time > a.DeploymentStatus.Timestamp.UnixNano():
-				longest = max(longest, min(time.Duration(e.Time-started), maxRecovery/2))
+		for e := range exits.Of(t) {
+			if e.IsFailure() && e.Kind != exits.Lost && e.Time > a.DeploymentStatus.Timestamp.UnixNano() {
+				longest = max(longest, min(time.Duration(e.Time-e.Began), maxRecovery/2))
 			}
 		}
 	}

@@ -1,6 +1,7 @@
-// Package verdict answers three questions from the state and a time, so that all commands, statuses and control loops agree:
+// Package verdict answers four questions from the state and a time, so that all commands, statuses and control loops agree:
 //
 //   - Serving: does an instance, a group or a job serve its clients, and if not, why?
+//   - Goal: has a change reached its end, is it still open, or has it failed? Package exits judges the events of tasks for that.
 //   - Protection: which copies does a volume's data have, and which is the best if a machine is lost?
 //   - Role: what kind of thing is a job, and may its data be thrown away?
 //

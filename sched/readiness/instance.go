@@ -54,15 +54,10 @@ func outdated(a *model.Allocation, job *model.Job) bool {
 
 // finished reports whether an instance of a batch job has completed successfully.
 func finished(a *model.Allocation, job *model.Job) bool {
-	if !isBatch(job) || a.ClientStatus != model.ClientComplete {
+	if !job.RunsToCompletion() || a.ClientStatus != model.ClientComplete {
 		return false
 	}
 	return !seq.Any(maps.Values(a.TaskStates), func(t *model.TaskState) bool { return t != nil && t.Failed })
-}
-
-// isBatch reports whether the instances of a job are meant to run to completion.
-func isBatch(job *model.Job) bool {
-	return job.Type == model.JobTypeBatch || job.Type == model.JobTypeSysbatch
 }
 
 // HealthyAt returns when an instance became healthy, or will if nothing changes. It returns false if that is

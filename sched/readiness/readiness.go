@@ -44,6 +44,8 @@ type State interface {
 	Job(namespace, id string) *model.Job
 	// AllocsByJob returns all allocations of a job, each with its Job set.
 	AllocsByJob(namespace, id string) []*model.Allocation
+	// LastRun returns the newest child of a periodic job, or nil.
+	LastRun(parent *model.Job) *model.Job
 	Node(id string) *model.Node
 	// MayServe is false for the replica of a database.
 	MayServe(*model.Allocation) bool
@@ -54,6 +56,8 @@ type Wait struct {
 	Kind reconcile.Wait
 	For  []string  // descriptions for users; at least one
 	At   time.Time // when a dependency may be met just by time passing; zero for never
+	// OnOwnJob is set if one of the unmet dependencies is a group of the same job.
+	OnOwnJob bool
 }
 
 // WaitingGroups returns the groups of a job that are waiting, by name, or nil if there are none.
@@ -69,6 +73,13 @@ func WaitingGroups(s State, job *model.Job, now time.Time) map[string]*Wait {
 		}
 	}
 	return out
+}
+
+// Stalled reports whether nothing of a batch job runs, while some of its groups wait for others of its own.
+func Stalled(job *model.Job, allocs []*model.Allocation, waits map[string]*Wait) bool {
+	isLive := func(a *model.Allocation) bool { return !a.ClientTerminal() }
+	waitsForOwn := seq.Any(maps.Values(waits), func(w *Wait) bool { return w.OnOwnJob })
+	return waitsForOwn && job.Type == model.JobTypeBatch && !slices.ContainsFunc(allocs, isLive)
 }
 
 // Kinds reduces each group's dependency wait to just its kind, which is the form that reconcile.Input takes.
@@ -135,7 +146,7 @@ func (r *reader) group(g *model.TaskGroup) *Wait {
 func (r *reader) released(g *model.TaskGroup, d *model.Dependency) bool {
 	id := r.job.DependencyTarget(d)
 	gate := r.state.Job(id.Namespace, id.ID)
-	return gate != nil && gate.Meta[apps.MetaRevision] != "" && isBatch(gate) && !isBatch(r.job) && apps.NameOf(gate) == apps.NameOf(r.job) &&
+	return gate != nil && gate.Meta[apps.MetaRevision] != "" && gate.RunsToCompletion() && !r.job.RunsToCompletion() && apps.NameOf(gate) == apps.NameOf(r.job) &&
 		(r.job.Stable || len(r.groupAllocs(r.job, g.Name)) > 0)
 }
 
@@ -174,17 +185,13 @@ func (r *reader) dependency(w *Wait, d *model.Dependency) {
 	if !own {
 		target = r.state.Job(id.Namespace, id.ID)
 	}
-	why := ""
-	if target == nil {
-		why = "there is no such job yet"
-	} else if target.Stop {
-		why = "the job is stopped"
-	} else if target.IsTemplate() {
-		why = "the job only launches others, and has no instances of its own"
-	} else if len(target.DependencyGroups(d)) == 0 {
-		why = "the job has no such group"
-	} else if message, hint := target.ConditionProblem(d.Asks()); message != "" {
-		why = message + ": write " + hint
+	isPeriodic := !own && target != nil && target.Periodic != nil && !target.IsParameterized()
+	if isPeriodic {
+		target, name = r.state.LastRun(target), "the last run of "+name
+	}
+	why := "it has not run yet"
+	if target != nil || !isPeriodic {
+		why = obstacle(target, d)
 	}
 	until := "waits until " + name + " is " + d.Asks()
 	isOptional := d.Name != "" && slices.Contains(strings.Split(r.job.Meta[model.MetaOptional], ","), d.Name)
@@ -199,12 +206,31 @@ func (r *reader) dependency(w *Wait, d *model.Dependency) {
 			continue
 		}
 		c := r.count(target, g, d.Asks(), false)
+		w.OnOwnJob = w.OnOwnJob || own && c.have < c.want
 		if d.GroupName() == "" {
 			c.addUnmet(w, "waits until group "+g.Name+" of "+name+" is "+d.Asks())
 		} else {
 			c.addUnmet(w, until)
 		}
 	}
+}
+
+// obstacle says why a job, which may be nil, cannot meet a dependency as it is, or returns "".
+func obstacle(target *model.Job, d *model.Dependency) string {
+	switch {
+	case target == nil:
+		return "there is no such job yet"
+	case target.Stop:
+		return "the job is stopped"
+	case target.IsTemplate():
+		return "the job only launches others, and has no instances of its own"
+	case len(target.DependencyGroups(d)) == 0:
+		return "the job has no such group"
+	}
+	if message, hint := target.ConditionProblem(d.Asks()); message != "" {
+		return message + ": write " + hint
+	}
+	return ""
 }
 
 // hasFailed reports whether an instance of a group's present version has crashed, or fails a check.
@@ -276,7 +302,7 @@ func (r *reader) count(job *model.Job, g *model.TaskGroup, condition string, pre
 	if system && g.Count > 0 {
 		c.want = max(1, len(names))
 	}
-	if r.confirmed != nil && isBatch(job) {
+	if r.confirmed != nil && job.RunsToCompletion() {
 		c.want = len(names) // garbage-collected instances have already finished
 	}
 	return c

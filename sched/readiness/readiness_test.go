@@ -20,6 +20,7 @@ type world struct {
 
 func (w *world) Job(_, id string) *model.Job                  { return w.jobs[id] }
 func (w *world) Node(id string) *model.Node                   { return &model.Node{ID: id} }
+func (w *world) LastRun(j *model.Job) *model.Job              { return w.jobs[j.ID+"/last"] }
 func (w *world) MayServe(*model.Allocation) bool              { return true }
 func (w *world) AllocsByJob(_, id string) []*model.Allocation { return w.allocs[id] }
 func (w *world) add(a *model.Allocation) *model.Allocation {
@@ -84,8 +85,11 @@ func TestWords(t *testing.T) {
 		{"stopped", "service", model.Dependency{Group: "g"}, func(_ *world, o *model.Job) { o.Stop = true },
 			0, "waits until group g of job pg is healthy: the job is stopped"},
 		{"a template", "batch", model.Dependency{Condition: "completed"}, func(_ *world, o *model.Job) {
-			o.Periodic = &model.PeriodicConfig{}
+			o.ParameterizedJob = &model.ParameterizedJobConfig{}
 		}, 0, "only launches others"},
+		{"no run yet", "batch", model.Dependency{Condition: "completed"}, lastRun(""), 0, "the last run of job pg is completed: it has not run yet"},
+		{"its last run has failed", "batch", model.Dependency{Condition: "completed"}, lastRun("failed"), 0, "the last run of job pg is completed: 0 of 1"},
+		{"its last run has completed", "batch", model.Dependency{Condition: "completed"}, lastRun("complete"), 0, ""},
 		{"unfit", "batch", model.Dependency{}, nil, 0, "nothing of a batch job is ever called healthy"},
 		{"one runs", "service", model.Dependency{Condition: "started"}, func(w *world, o *model.Job) {
 			w.add(alloc(o, 0, "running"))
@@ -158,6 +162,14 @@ func TestWords(t *testing.T) {
 				t.Errorf("%q, want %q", got, tt.want)
 			}
 		})
+	}
+}
+
+func lastRun(status string) func(*world, *model.Job) {
+	return func(w *world, parent *model.Job) {
+		if parent.Periodic = new(model.PeriodicConfig); status != "" {
+			w.add(alloc(w.put(job(parent.ID+"/last", "batch", 1, nil)), 0, status))
+		}
 	}
 }
 

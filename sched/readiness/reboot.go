@@ -42,7 +42,7 @@ func WaitAfterReboot(s Nodes, job *model.Job, group string, heard func(nodeID st
 // runsAgain reports whether an instance meets a dependency condition after a reboot. Unlike meets, it ignores the health that a
 // deployment recorded before the reboot, and requires the tasks to have run for min_healthy_time.
 func (r *reader) runsAgain(a *model.Allocation, job *model.Job, g *model.TaskGroup, condition string) (bool, time.Time) {
-	if isBatch(job) && a.ClientTerminal() || a.Completed() {
+	if job.RunsToCompletion() && a.ClientTerminal() || a.Completed() {
 		return true, time.Time{} // it did start, which is all that the condition requires
 	}
 	since, runs, u := runsSince(a, job, g)

@@ -38,6 +38,7 @@ type coreTask struct {
 	index        int
 	task         *model.Task
 	role         role
+	mustEnd      bool // see model.Job.AwaitsEnd
 	status       task.Status
 	nonce        uint64 // counts the restarts that were requested
 	revive       bool
@@ -89,7 +90,7 @@ func NewCore(a *msg.AssignedAlloc, maxKill time.Duration) (*Core, error) {
 	}
 	c := &Core{id: a.Alloc.ID, maxKill: maxKill, group: group}
 	for i, t := range group.Tasks {
-		c.tasks = append(c.tasks, &coreTask{index: i, task: t, role: roleOf(t)})
+		c.tasks = append(c.tasks, &coreTask{index: i, task: t, role: roleOf(t), mustEnd: a.Job.AwaitsEnd(t)})
 		if ran := a.Alloc.TaskStates[t.Name]; apps.AtMostOnce(a.Job) && ran != nil && !ran.StartedAt.IsZero() {
 			// Resume replaces this, unless the node has lost its records.
 			c.tasks[i].status = task.Status{Phase: task.Dead, Started: true, Failed: true, Lost: true, StartedAt: ran.StartedAt, FinishedAt: ran.StartedAt}
@@ -120,7 +121,7 @@ func (c *Core) Adopt(a *msg.AssignedAlloc) {
 	for _, t := range c.tasks {
 		for _, next := range group.Tasks {
 			if next.Name == t.task.Name {
-				t.task, t.role = next, roleOf(next)
+				t.task, t.role, t.mustEnd = next, roleOf(next), a.Job.AwaitsEnd(next)
 			}
 		}
 	}
@@ -136,7 +137,7 @@ func (c *Core) Observe(o Order, i int, seen task.Observed, now time.Time, carry 
 // task's change can start or stop others.
 func (c *Core) Settle(o Order, now time.Time, carry func(Effect)) {
 	stop := o.stop() && c.delayOver(o, now)
-	c.suspend(o)
+	c.suspend(o, now)
 	for range maxFixpoint {
 		moved := false
 		for i, w := range c.intents(o, stop, now) {

@@ -58,17 +58,29 @@ func (c *Core) healthySince(u *model.UpdateStrategy) (time.Time, bool) {
 	if checks.since.After(since) {
 		since = checks.since
 	}
-	return since, up && c.resizing == 0 && cmp.Or(checks.failing, checks.closed) == ""
+	return since, up && c.resizing == 0 && cmp.Or(checks.failing, checks.closed, c.unfinished()) == ""
+}
+
+// unfinished names a task that must succeed before the allocation is healthy, and has not; "" if there is none. Its failure would
+// end the allocation.
+func (c *Core) unfinished() string {
+	for _, t := range c.tasks {
+		if t.mustEnd && !t.status.Succeeded() {
+			return fmt.Sprintf("task %q has not ended: if it is meant to keep running, write sidecar = true", t.task.Name)
+		}
+	}
+	return ""
 }
 
 // unhealthyReason names the check that kept the running tasks from becoming healthy by the deadline; "" if no
 // check did.
 func (c *Core) unhealthyReason(u *model.UpdateStrategy) string {
 	checks := c.checksFor(u)
-	if _, up := c.upSince(); !up || cmp.Or(checks.failing, checks.closed, checks.newest) == "" {
+	if _, up := c.upSince(); !up || cmp.Or(checks.failing, checks.closed, c.unfinished(), checks.newest) == "" {
 		return ""
 	}
-	why := cmp.Or(checks.failing, checks.closed, fmt.Sprintf("%s has passed for less than min_healthy_time (%v)", checks.newest, u.MinHealthyTime))
+	brief := fmt.Sprintf("%s has passed for less than min_healthy_time (%v)", checks.newest, u.MinHealthyTime)
+	why := cmp.Or(checks.failing, checks.closed, c.unfinished(), brief)
 	return fmt.Sprintf("Not healthy by healthy_deadline (%v): %s", c.patience(u), why)
 }
 

@@ -136,3 +136,19 @@ func TestHealthInAnotherDeployment(t *testing.T) {
 		t.Errorf("in the next deployment: %+v", core.Health())
 	}
 }
+
+func TestHealthAwaitsATaskThatEndsByDesign(t *testing.T) {
+	begin := time.Unix(1000, 0)
+	up := task.Status{Phase: task.Running, Started: true, StartedAt: begin}
+	for register, healthy := range map[task.Status]bool{up: false, {Phase: task.Dead, Started: true}: true} {
+		c, o := patient(t, nil)
+		groupOf(o.Assigned).Tasks[0].Lifecycle.Hook = model.HookPoststart
+		c.Adopt(o.Assigned)
+		c.Resume(0, register)
+		c.Resume(1, up)
+		c.Judge(o, begin)
+		if got := c.Judge(o, begin.Add(30*time.Second)); got != healthy {
+			t.Errorf("with a poststart task in phase %d, it is judged: %v", register.Phase, got)
+		}
+	}
+}

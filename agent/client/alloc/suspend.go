@@ -20,13 +20,18 @@ import (
 // haltPoll is how often a caller that waits for a suspension checks whether the tasks have stopped.
 const haltPoll = 5 * time.Millisecond
 
+// reportPatience bounds the wait for servers that may be away.
+const reportPatience = 5 * time.Second
+
 // suspend stops the running tasks of a suspended allocation by requesting a restart. Core.desired then keeps them from starting again.
-func (c *Core) suspend(o Order) {
+// A task that waits after a crash gets that request too, so that it starts as soon as it has the new data.
+func (c *Core) suspend(o Order, now time.Time) {
 	if !o.Suspended || o.stop() {
 		return
 	}
 	for _, t := range c.tasks {
-		if t.role != rolePoststop && t.status.Phase == task.Running && !t.restarting() {
+		hasCrashed := t.status.Phase == task.Delaying && !t.status.Repeats && t.status.WakeAt.After(now)
+		if t.role != rolePoststop && (t.status.Phase == task.Running || hasCrashed) && !t.restarting() {
 			t.nonce++
 			t.revive = false
 			t.unhealthy = ""
@@ -84,6 +89,17 @@ func (r *Runner) Suspend(ctx context.Context, reason string) (resume func(), err
 		return nil, err
 	}
 	return resume, nil
+}
+
+// AwaitReport returns once the servers have the allocation's status, or after reportPatience. They then know that its tasks were stopped.
+func (r *Runner) AwaitReport(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, reportPatience)
+	defer cancel()
+	if r.ask(ctx, func() { r.report(true) }) != nil {
+		return
+	}
+	for r.deps.Reports.Has(r.id) && wake.Sleep(ctx, haltPoll) {
+	}
 }
 
 // Suspended reports whether the servers have suspended the allocation, and none of its tasks runs.

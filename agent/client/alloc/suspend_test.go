@@ -83,3 +83,16 @@ func TestACopyWaitsForThePoststopTaskOfAnEndingAllocation(t *testing.T) {
 		t.Errorf("only %v had started", started)
 	}
 }
+
+func TestSuspensionEndsTheDelayAfterACrash(t *testing.T) {
+	c, o := patient(t, nil)
+	now := time.Unix(1000, 0)
+	c.Resume(0, task.Status{Phase: task.Dead, Started: true})
+	c.Resume(1, task.Status{Phase: task.Delaying, Started: true, WakeAt: now.Add(time.Hour)})
+	for _, o.Suspended = range []bool{true, true, false} {
+		c.Settle(o, now, func(Effect) {})
+		if _, status := c.Task(1); (status.Phase == task.Starting) == o.Suspended {
+			t.Errorf("suspended: %v, phase %d", o.Suspended, status.Phase)
+		}
+	}
+}

@@ -107,6 +107,13 @@ func (q *Queue) note(urgent bool) {
 	}
 }
 
+// Has reports whether the servers have yet to confirm an allocation's newest status.
+func (q *Queue) Has(id string) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.entries[id] != nil
+}
+
 // Drop forgets an allocation: the servers do not know it any more.
 func (q *Queue) Drop(id string) {
 	q.mu.Lock()

@@ -234,6 +234,9 @@ func (m *machine) wantRestarted(asked bool) {
 // wantBack restarts a task once its delay has passed and the tasks that must start before it have started.
 func (m *machine) wantBack(asked bool) {
 	if asked {
+		if !m.s.Restarting {
+			m.event(restartSignalEvent(m.now, ""))
+		}
 		m.s.Restarting = true
 		m.restartNow()
 	}
@@ -258,7 +261,6 @@ func (m *machine) wantRevived(restart bool) {
 	if !restart || !m.d.Revive || m.s.StopSeen {
 		return
 	}
-	m.event(restartSignalEvent(m.now, ""))
 	m.s.Failed = false
 	m.wantBack(true)
 }

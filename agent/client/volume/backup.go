@@ -210,10 +210,8 @@ func (c *Copier) importArchive(ctx context.Context, start *msg.CopyStart, conn *
 		return nil, err
 	}
 	var sum archive.Summary
-	var unpacked time.Time
 	result, err := c.Replace(ctx, &start.Volume, "", func(dir string) (err error) {
 		sum, err = archive.Import(ctx, conn, dir, archive.Options{Strip: start.Strip, Top: top, Room: roomFor(&start.Volume, dir)})
-		unpacked = time.Now()
 		return explainFull(err)
 	})
 	if errors.As(err, new(archive.InvalidError)) {
@@ -222,7 +220,7 @@ func (c *Copier) importArchive(ctx context.Context, start *msg.CopyStart, conn *
 	if err != nil {
 		return nil, err
 	}
-	result.Files, result.Size, result.Warnings, result.At = sum.Files, sum.Size, sum.Warnings, unpacked.UnixNano()
+	result.Files, result.Size, result.Warnings = sum.Files, sum.Size, sum.Warnings
 	return result, nil
 }
 

@@ -26,6 +26,7 @@ type Allocation interface {
 	EndedAt() time.Time
 	Suspend(ctx context.Context, reason string) (resume func(), err error)
 	Suspended() bool
+	AwaitReport(ctx context.Context)
 }
 
 // Copier implements the node's side of volume backups, moves and standby copies. It keeps no state between operations.

@@ -58,6 +58,8 @@ func (a *fakeAlloc) EndedAt() (at time.Time) {
 	return at
 }
 
+func (a *fakeAlloc) AwaitReport(context.Context) {}
+
 func (a *fakeAlloc) Suspend(context.Context, string) (func(), error) {
 	a.stops.Add(1)
 	a.suspended.Store(true)

@@ -196,6 +196,9 @@ func (c *Copier) suspend(ctx context.Context, v *model.HostVolume, path string) 
 				r()
 			}
 		}
+		for _, a := range users { // or the servers would take the status from before for a sign that the tasks are back
+			a.AwaitReport(ctx)
+		}
 	}
 	if err != nil {
 		resume()

@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/podname"
-	"github.com/steppe-project/steppe/model/rollout"
 )
 
 // origin holds the data that is shared by all allocations of one group of one job version.
@@ -93,7 +92,7 @@ func (o *origin) shows(a *model.Allocation) bool {
 		return true
 	case o.present == nil || a.Migrating() && !o.is("Pod"):
 		return false
-	case rollout.IsBatch(o.job):
+	case o.job.RunsToCompletion():
 		return failed || succeeded(a)
 	case !failed || a.ServerTerminal() || a.NextAllocation != "" || o.present.Stop:
 		return false

@@ -18,8 +18,8 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/podname"
-	"github.com/steppe-project/steppe/model/rollout"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
+	"github.com/steppe-project/steppe/model/verdict/rollout"
 )
 
 // The labels and annotations for pods that represent ordinary Steppe jobs rather than Kubernetes workloads.
@@ -125,7 +125,7 @@ func runsAfter(t *model.Task) bool {
 // specOf builds a pod spec from a task group. It leaves out environment variables, which may hold secrets.
 func specOf(o *origin) corev1.PodSpec {
 	spec := corev1.PodSpec{
-		RestartPolicy: choose(rollout.IsBatch(o.job), corev1.RestartPolicyOnFailure, corev1.RestartPolicyAlways),
+		RestartPolicy: choose(o.job.RunsToCompletion(), corev1.RestartPolicyOnFailure, corev1.RestartPolicyAlways),
 		DNSPolicy:     corev1.DNSClusterFirst, SchedulerName: corev1.DefaultSchedulerName, SecurityContext: &corev1.PodSecurityContext{},
 		TerminationGracePeriodSeconds: new(int64(o.group.StopDuration().Seconds())),
 	}

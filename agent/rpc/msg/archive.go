@@ -3,6 +3,7 @@ package msg
 import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/operation"
 )
 
 // These methods give as much access as mounting the volume in a job, so the leader also requires the permission to mount it.
@@ -26,4 +27,6 @@ type ArchivePart struct {
 type ArchiveAnswer struct {
 	Data   []byte      `json:",omitempty"`
 	Result *CopyResult `json:",omitempty"`
+	// Operation comes with the result of an import.
+	Operation *operation.Operation `json:",omitempty"`
 }

@@ -5,6 +5,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/copies"
+	"github.com/steppe-project/steppe/model/operation"
 )
 
 // The methods that change where a host volume and its copies are.
@@ -39,6 +40,8 @@ type VolumeMoveRequest struct {
 type VolumeMoveResponse struct {
 	WriteMeta
 	Volumes []*model.HostVolume
+	// Operation ends when the volumes have moved, and their services serve. A drain's move has none.
+	Operation *operation.Operation `json:",omitempty"`
 }
 
 // VolumePromoteRequest promotes the standby copy of a volume, and of the volumes that must stay on the same node. DryRun only

@@ -358,6 +358,9 @@ func (h *Handlers) jobDeregister(ctx context.Context, r *msg.JobDeregisterReques
 		rpc.SetCommand(ctx, msg.JobDeregister.Name, msg.JobStopAgain)
 	}
 	var before []fsm.Body
+	if r.Purge {
+		before = h.stopWaitingRuns(snap, job)
+	}
 	if r.NoShutdownDelay {
 		var list []fsm.AllocTransition
 		for a := range snap.AllocsByJob(ns, r.JobID) {
@@ -384,6 +387,16 @@ func (h *Handlers) jobDeregister(ctx context.Context, r *msg.JobDeregisterReques
 	resp := registered(out)
 	resp.Warnings = warningsText(append(dependentsOf(ctx, snap, job), effects.Warnings(snap, h.cfg.Store.Snapshot(), ns, r.JobID)...))
 	return resp, nil
+}
+
+// stopWaitingRuns returns the commands that stop the children of a job that have not begun.
+func (h *Handlers) stopWaitingRuns(snap *state.Snapshot, parent *model.Job) (stops []fsm.Body) {
+	for run := range snap.JobsByParent(parent.Namespace, parent.ID) {
+		if verdict.IsUnbegun(snap, run) {
+			stops = append(stops, &fsm.DeregisterJob{Namespace: run.Namespace, ID: run.ID, Eval: h.eval(run, model.TriggerJobDeregister, 0, "")})
+		}
+	}
+	return stops
 }
 
 // maxDependents bounds the groups that a warning names.

@@ -44,7 +44,7 @@ func (h *Handlers) jobForce(ctx context.Context, r *msg.JobForceRequest) (*msg.J
 	}
 	id := model.PeriodicID(r.JobID, h.cfg.Now().Unix())
 	return h.launched(h.propose(ctx, r.RequestID, &fsm.LaunchJob{
-		Namespace: r.RequestNamespace(), ParentID: r.JobID, ID: id,
+		Namespace: r.RequestNamespace(), ParentID: r.JobID, ID: id, Exclusive: fsm.RequireNewest(h.cfg.Store.Snapshot()) == nil,
 		Eval: h.launchEval(r.RequestNamespace(), id, model.TriggerPeriodicJob),
 	}))
 }

@@ -3,7 +3,6 @@ package admit
 import (
 	"cmp"
 	"context"
-	"slices"
 	"strings"
 	"unicode"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 	"github.com/steppe-project/steppe/sched/place/class"
 )
 
@@ -277,7 +277,7 @@ func callsForReplacement(a *model.Allocation, up *model.AllocUpdate, job *model.
 // the servers stopped it and were then restored from an older snapshot.
 func wasKilled(up *model.AllocUpdate) bool {
 	for _, s := range up.TaskStates {
-		if slices.ContainsFunc(s.Events, func(e *model.TaskEvent) bool { return e.Type == model.EventKilled }) {
+		if exits.WasStopped(s) {
 			return true
 		}
 	}

@@ -3,13 +3,12 @@ package admit
 import (
 	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/rollout"
 )
 
 // withoutNeedlessRun keeps error_on_missing_key = false in a job that runs once, if leaving it out is the only change. A new version
 // would run the job again, and it may be a migration.
 func withoutNeedlessRun(job, now *model.Job) *model.Job {
-	if now == nil || !rollout.IsBatch(job) || job.Periodic != nil || job.ParameterizedJob != nil {
+	if now == nil || !job.RunsToCompletion() || job.Periodic != nil || job.ParameterizedJob != nil {
 		return job
 	}
 	kept := job.Copy()

@@ -82,8 +82,10 @@ func (w *Dependencies) Observe(changes []state.Change) {
 			w.note(changes[i].Key, after)
 		case *model.Job:
 			w.touch(jobKey{ID: row.ID, Namespace: row.Namespace})
+			w.touchParent(row)
 		case *model.Allocation:
 			w.touch(jobKey{ID: row.JobID, Namespace: row.Namespace})
+			w.touchParent(row.Job)
 		case *replica.Pair:
 			w.touch(jobKey{ID: row.Name, Namespace: row.Namespace})
 		case *model.Node:
@@ -162,6 +164,13 @@ func (w *Dependencies) touch(k jobKey) {
 	}
 }
 
+// touchParent is touch for those that wait for the last run of a periodic job. run may be nil.
+func (w *Dependencies) touchParent(run *model.Job) {
+	if run != nil && run.ParentID != "" {
+		w.touch(jobKey{ID: run.ParentID, Namespace: run.Namespace})
+	}
+}
+
 // findTargets finds the jobs that a waiting job waits for. They always include the job itself.
 func (w *Dependencies) findTargets(k jobKey, job *model.Job, snap *state.Snapshot) {
 	w.forget(k)
@@ -230,12 +239,14 @@ func (w *Dependencies) wakeEvals(k jobKey, now time.Time, snap *state.Snapshot) 
 	delete(w.due, k)
 	basis := &fleet.Basis{Snapshot: snap}
 	waits, budgets := readiness.WaitingGroups(basis, job, now), disruption.NewLedger(basis, now)
+	stalledAt := stalledSince(basis, job, waits)
 	var out []*model.Evaluation
 	for _, id := range seq.SortedKeys(w.byJob[k]) {
 		e := snap.Eval(id)
 		switch {
 		case e == nil:
 		case e.Status == model.EvalBlocked && (dependenciesMet(e, waits) || w.budgetChanged(k, e, budgets, snap)),
+			e.Status == model.EvalBlocked && stalledAt > e.SnapshotIndex,
 			e.Status == model.EvalPending && e.WaitUntil.After(now) && groupEndedUnseen(basis, k):
 			c := *e
 			c.Status = model.EvalPending
@@ -249,6 +260,20 @@ func (w *Dependencies) wakeEvals(k jobKey, now time.Time, snap *state.Snapshot) 
 		w.dueAt(k, wait.At)
 	}
 	return out
+}
+
+// stalledSince returns the index at which the last instance of a stalled batch job has ended, or 0. The scheduler then decides whether
+// the run has failed.
+func stalledSince(basis *fleet.Basis, job *model.Job, waits map[string]*readiness.Wait) (index uint64) {
+	if len(waits) == 0 || job.Type != model.JobTypeBatch {
+		return 0
+	}
+	if allocs := basis.AllocsByJob(job.Namespace, job.ID); readiness.Stalled(job, allocs, waits) {
+		for _, a := range allocs {
+			index = max(index, a.ModifyIndex)
+		}
+	}
+	return index
 }
 
 // dueAt schedules a check of the job no later than at. Zero schedules none.

@@ -181,7 +181,7 @@ func (s *deploymentStage) nodes() {
 			yes := true
 			up.DeploymentStatus = &model.AllocDeploymentStatus{Healthy: &yes, Timestamp: s.now, ModifyIndex: a.AllocModifyIndex}
 		case allocVersion(a) == "frail" && runs && !s.now.Before(started.Add(healthyAfter+2*time.Second)):
-			events := []*model.TaskEvent{{Type: model.EventStarted, Time: started.UnixNano()}, {Type: model.EventRestarting, Time: s.now.UnixNano()}}
+			events := []*model.TaskEvent{{Type: model.EventStarted, Time: started.UnixNano()}, {Type: model.EventTerminated, Time: s.now.UnixNano(), ExitCode: 1}}
 			up.TaskStates = map[string]*model.TaskState{"t": {State: model.TaskRunning, StartedAt: s.now, Events: events}}
 		default:
 			continue

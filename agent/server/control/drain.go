@@ -13,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/copies"
-	"github.com/steppe-project/steppe/model/rollout"
 	"github.com/steppe-project/steppe/model/verdict"
 	"github.com/steppe-project/steppe/sched/disruption"
 	"github.com/steppe-project/steppe/sched/reconcile"
@@ -189,7 +188,7 @@ func (p *drainPass) awaitsVolumes(n *model.Node, users []*model.Allocation) bool
 
 func isSystemAlloc(a *model.Allocation) bool { return a.Job != nil && a.Job.OnEveryNode() }
 
-func runsToCompletion(a *model.Allocation) bool { return a.Job != nil && rollout.IsBatch(a.Job) }
+func runsToCompletion(a *model.Allocation) bool { return a.Job != nil && a.Job.RunsToCompletion() }
 
 // alloc decides whether to move an allocation of a service, batch or sysbatch job off its draining node.
 func (p *drainPass) alloc(a *model.Allocation, forced bool) {

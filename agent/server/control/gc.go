@@ -168,7 +168,10 @@ func (s *gcPass) jobs() {
 				shown[run] = true
 			}
 		}
-		batch := job.Type == model.JobTypeBatch || job.Type == model.JobTypeSysbatch
+		if job.Periodic != nil && awaited[model.NamespacedID{Namespace: job.Namespace, ID: job.ID}] {
+			shown[s.snap.LastRun(job)] = true
+		}
+		batch := job.RunsToCompletion()
 		switch {
 		case job.Status != model.JobStatusDead, shown[job]:
 		case job.IsChild():

@@ -22,7 +22,7 @@ import (
 // AddOperations adds the deletion of apps to a driver. The jobs go in the log entry that begins it, and the data once they have stopped.
 func (h *Handlers) AddOperations(driver *operations.Driver) {
 	h.driver = driver
-	driver.Add(operations.Kind{Name: apps.OperationDelete, Needs: msg.AppDelete.Needs, Steps: []operations.Step{
+	driver.Add(operations.Kind{Name: apps.OperationDelete, Needs: msg.AppDelete.Needs, NoGoal: "it starts nothing", Steps: []operations.Step{
 		{Name: "data", Run: operations.Decoded(h.trashAppData), Final: true},
 	}})
 }

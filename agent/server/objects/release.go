@@ -28,7 +28,7 @@ const (
 	maxReasonBytes = 300
 	// The leader looks at the releases every quickLook while one has begun a stage within the last minute, and else every slowLook.
 	quickLook = 40 * time.Millisecond
-	slowLook  = time.Second
+	slowLook  = 200 * time.Millisecond
 	// watchLook is the pace for releases that are live and watched.
 	watchLook = 250 * time.Millisecond
 )

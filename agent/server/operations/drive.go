@@ -90,8 +90,14 @@ func (d *Driver) advance(ctx context.Context, op *operation.Operation) error {
 	if next != "" {
 		at = slices.IndexFunc(kind.Steps, func(s Step) bool { return s.Name == next }) - 1
 	}
+	var missed error
+	if failure == nil && at+1 == len(kind.Steps) && kind.Goal != nil {
+		_, missed = d.repeat(ctx, op, goalStep(kind))
+	}
 	return d.conclude(ctx, op, func(o *operation.Operation) {
 		switch {
+		case missed != nil:
+			o.Status, o.Failure = operation.Failed, alert.Line(missed.Error(), maxLineBytes)
 		case failure != nil:
 			o.Status, o.Failure = operation.Undoing, alert.Line(failure.Error(), maxLineBytes)
 			_, o.Cancelled = errors.AsType[Cancellation](failure)
@@ -154,6 +160,7 @@ func (d *Driver) repeat(ctx context.Context, op *operation.Operation, step Step)
 	began := time.Now()
 	for ctx.Err() == nil {
 		run := &Run{Operation: *cmp.Or(d.cfg.Store.Snapshot().Operation(op.ID), op), Began: began, driver: d, progress: progress}
+		called := time.Now()
 		err := step.Run(ctx, run)
 		if !retry.Transient(err) {
 			return run.next, err
@@ -166,7 +173,7 @@ func (d *Driver) repeat(ctx context.Context, op *operation.Operation, step Step)
 			err = fmt.Errorf("%w. To end without cleaning up: steppe operation cancel -force", err)
 		}
 		run.Progress(err.Error())
-		wake.Sleep(ctx, min(max(time.Since(began)/10, leastPause), longestPause))
+		wake.Sleep(ctx, run.pause(time.Since(called)))
 	}
 	return "", ctx.Err()
 }

@@ -6,7 +6,8 @@
 //   - A step runs until it succeeds, and again after a change of leader, so it must be safe to repeat.
 //   - An error with the code unavailable, as from Wait or an absent node, means that the step is tried again. Any other error
 //     fails the operation.
-//   - After a failure or a cancellation the step's context ends, and Undo runs once the step has returned.
+//   - After the last step the driver awaits the kind's Goal, and that the nodes know of it. A missed goal fails the operation, and undoes nothing.
+//   - After another failure or a cancellation the step's context ends, and Undo runs once the step has returned.
 //   - Steps have the rights of a management token. The handler that starts an operation checks its author's permissions.
 //   - A cluster that was restored from another's backup undoes that cluster's operations, unless their kind is Portable.
 //
@@ -36,6 +37,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/operation"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // Kind describes the operations of one name.
@@ -44,6 +46,9 @@ type Kind struct {
 	// Needs is the permission to cancel, in the operation's namespace. Without it, only a management token may.
 	Needs rpc.Needs
 	Steps []Step
+	// Goal returns what must serve before the operation is done. A kind without one says why in NoGoal.
+	Goal   func(*Run) (verdict.Goal, error)
+	NoGoal string
 	// Undo, if set, cleans up after a failure or a cancellation at any step. Like a step, it must be safe to repeat.
 	Undo func(context.Context, *Run) error
 	// Leftovers, if set, says what stays if the operation is abandoned or replaced, when Undo does not run. Each sentence names a command.
@@ -71,6 +76,8 @@ type Config struct {
 	Store  *state.Store
 	Host   loop.Host
 	Logger *slog.Logger
+	// AwaitNodes, if set, waits until the nodes have the catalogue of a log index.
+	AwaitNodes func(ctx context.Context, index uint64) error
 }
 
 // Driver starts operations, and on the leader runs their steps.

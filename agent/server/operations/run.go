@@ -31,6 +31,9 @@ type Run struct {
 	driver   *Driver
 	progress *atomic.Value
 	next     string
+	// watches and wakeAt are set by Watch.
+	watches bool
+	wakeAt  time.Time
 }
 
 // Wait returns the error with which a step asks to be called again soon. The text says what it waits for.

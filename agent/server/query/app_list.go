@@ -195,7 +195,7 @@ func processRow(snap *state.Snapshot, job *model.Job) standing.JobRow {
 	if row.Deployment != nil {
 		row.Deployment.AwaitsPromotion = slices.ContainsFunc(d.UnpromotedGroups(), func(g string) bool { return !d.TaskGroups[g].AutoPromote })
 	}
-	if cause := repeatedCrash(allocs, time.Now().Add(-crashWindow)); cause != "" && row.Standing.Word == model.JobStatusRunning {
+	if cause := crashLoop(allocs, time.Now()); cause != "" && row.Standing.Word == model.JobStatusRunning {
 		row.Standing = standing.Standing{Word: overview.Degraded, Cause: "it keeps crashing: " + cause}
 	}
 	if apps.Replicated(job) && !job.Stop && row.Deployment == nil {
@@ -215,18 +215,14 @@ func pairStanding(snap *state.Snapshot, job *model.Job, row standing.JobRow) sta
 	return row.Standing
 }
 
-// crashWindow is how long crashes count against an instance that runs again.
-const crashWindow = 5 * time.Minute
-
-// repeatedCrash returns the last cause of a running task that has crashed more than once since a time, or "".
-func repeatedCrash(allocs []*model.AllocListStub, since time.Time) string {
-	recent := func(e *model.TaskEvent) bool { return e.Time > since.UnixNano() }
+// crashLoop returns the last cause of a task that is in a crash loop, or "".
+func crashLoop(allocs []*model.AllocListStub, now time.Time) string {
 	for _, a := range allocs {
 		if !standing.Live(a) || a.DesiredStatus != model.DesiredRun {
 			continue
 		}
 		for _, task := range a.TaskStates {
-			if task != nil && task.Restarts > 1 && len(slices.Collect(seq.Filter(standing.Crashes(task), recent))) > 1 {
+			if verdict.Loops(task, now) {
 				return standing.LastCrash(task)
 			}
 		}

@@ -127,15 +127,15 @@ func TestGoodRolloutIsNoTrouble(t *testing.T) {
 	}
 }
 
-func TestRepeatedCrash(t *testing.T) {
-	task := &model.TaskState{State: model.TaskRunning, Restarts: 2}
-	for _, at := range []int64{10, 20} {
+func TestCrashLoop(t *testing.T) {
+	task := &model.TaskState{State: model.TaskRunning, Restarts: 3}
+	for _, at := range []int64{10, 20, 30} {
 		task.Events = append(task.Events, &model.TaskEvent{Type: model.EventTerminated, ExitCode: 3, Time: at}, &model.TaskEvent{Type: model.EventStarted})
 	}
 	allocs := []*model.AllocListStub{{ClientStatus: model.ClientRunning, DesiredStatus: model.DesiredRun, TaskStates: map[string]*model.TaskState{"t": task}}}
-	for since, want := range map[int64]string{5: "exit code 3", 15: ""} {
-		if got := repeatedCrash(allocs, time.Unix(0, since)); got != want {
-			t.Errorf("since %d: got %q, want %q", since, got, want)
+	for later, want := range map[time.Duration]string{time.Minute: "exit code 3", 6 * time.Minute: ""} {
+		if got := crashLoop(allocs, time.Unix(0, 0).Add(later)); got != want {
+			t.Errorf("%v later: got %q, want %q", later, got, want)
 		}
 	}
 }

@@ -57,7 +57,8 @@ type Handlers struct{ cfg Config }
 // New makes the handlers, and adds their kind of operation to the driver.
 func New(cfg Config) *Handlers {
 	h := &Handlers{cfg: cfg}
-	cfg.Driver.Add(operations.Kind{Name: Kind, Needs: msg.JobRestart.Needs, Undo: operations.Decoded(h.undo), Steps: []operations.Step{
+	const noGoal = "each batch has its own"
+	cfg.Driver.Add(operations.Kind{Name: Kind, Needs: msg.JobRestart.Needs, Undo: operations.Decoded(h.undo), NoGoal: noGoal, Steps: []operations.Step{
 		{Name: stepChoose, Run: operations.Decoded(h.choose)},
 		{Name: stepRestart, Run: operations.Decoded(h.restart)},
 		{Name: stepAwait, Run: operations.Decoded(h.await)},
@@ -122,7 +123,8 @@ func jobsOf(snap *state.Snapshot, r *msg.RestartRequest) ([]*model.Job, error) {
 }
 
 func errNothingRuns(snap *state.Snapshot, name string, job *model.Job) error {
-	return model.Errorf(model.CodeInvalid, "no such task of %q runs now. It is %s", name, standing.OfJob(job, stubsOf(snap, job)))
+	status, _ := standing.CutOutput(standing.OfJob(job, stubsOf(snap, job)).String()) // no mask takes a task's output out of an error
+	return model.Errorf(model.CodeInvalid, "no such task of %q runs now. It is %s", name, status)
 }
 
 func stubsOf(snap *state.Snapshot, job *model.Job) []*model.AllocListStub {

@@ -27,8 +27,6 @@ const (
 	nodesAtOnce = 64
 	// nodePatience is how long a node may not answer the order to restart.
 	nodePatience = 30 * time.Second
-	// settle is added to an instance's min_healthy_time, which may be shorter than the report of an immediate crash takes.
-	settle = time.Second
 )
 
 var errNoRoom = errors.New("no node has room for a successor")
@@ -145,7 +143,7 @@ func (h *Handlers) transition(ctx context.Context, snap *state.Snapshot, transit
 
 // await waits until the present batch is back.
 func (h *Handlers) await(ctx context.Context, run *operations.Run, p *progress) error {
-	w := &watch{snap: run.Snapshot(), now: h.cfg.Now(), waited: time.Since(run.Began)}
+	w := &watch{run: run, snap: run.Snapshot(), now: h.cfg.Now(), waited: time.Since(run.Began)}
 	var waiting, failure error
 	var back []string
 	var cramped []*turn
@@ -169,6 +167,9 @@ func (h *Handlers) await(ctx context.Context, run *operations.Run, p *progress) 
 		return waiting
 	case len(cramped) > 0:
 		return h.stopFirst(ctx, run, p, cramped[0])
+	}
+	if err := run.AwaitNodes(ctx); err != nil { // the next batch must not stop before connections lead to this one
+		return err
 	}
 	var news []string
 	if len(back) > 0 {

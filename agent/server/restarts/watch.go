@@ -3,6 +3,8 @@ package restarts
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/server/operations"
@@ -10,13 +12,13 @@ import (
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/rollout"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // watch judges the turns of a batch at one moment.
 type watch struct {
+	run    *operations.Run
 	snap   *state.Snapshot
 	now    time.Time
 	waited time.Duration
@@ -93,42 +95,23 @@ func (w *watch) whyNoSuccessor(t *turn, old *model.Allocation) error {
 	return operations.Wait("%s has no replacement yet", describe(old))
 }
 
-// comesBack waits until an allocation is steady. restarts is nil for a new one, and otherwise has the counts from before the
-// restart. Any further restart is a crash.
+// comesBack waits until an allocation has reached the goal. restarts is nil for a new one, and otherwise has the counts from before
+// the restart.
 func (w *watch) comesBack(a *model.Allocation, restarts map[string]uint64) error {
-	failed := func(cause string) error { return fmt.Errorf("%s did not come back: %s", describe(a), cause) }
-	status := standing.OfAlloc(standing.Stub(a))
-	switch {
-	case status.Word == standing.Complete && (rollout.IsBatch(a.Job) || a.Completed()):
-		return nil
-	case status.Cause != "" || a.Terminal():
-		return failed(status.String())
+	goal := w.run.Starts()
+	if goal.Asked = (time.Time{}); restarts == nil {
+		goal.Since = time.Time{}
 	}
-	restarted := true
-	for task := range a.TaskStates {
-		want, asked := restarts[task]
-		if asked {
-			want++
-		}
-		now, watched := stateOf(a, task), asked || restarts == nil
-		if watched && now.Restarts > want && standing.LastCrash(now) != "" {
-			return failed("crashed: " + standing.LastCrash(now))
-		}
-		restarted = restarted && now.Restarts >= want
+	hasNotEnded := func(task string) bool { return stateOf(a, task).Restarts <= restarts[task] }
+	p := goal.Instance(w.snap, a, w.now)
+	if seq.Any(maps.Keys(restarts), hasNotEnded) && !a.Terminal() { // the status is that from before
+		p = verdict.Progress{Failed: w.waited > verdict.Patience(a)}
+		p.Finding = verdict.Finding{Code: verdict.Restarting, Cause: a.Name + ": its tasks have not ended"}
 	}
-	serving := verdict.Instance(w.snap, a, w.now.Add(-settle))
-	cause := serving.Cause()
-	if !restarted {
-		cause = "its tasks have not ended"
+	if p.Failed {
+		return fmt.Errorf("%s did not come back: %s", describe(a), strings.TrimPrefix(strings.TrimPrefix(p.Cause, a.Name+": "), a.Name+" has "))
 	}
-	onlyNeedsTime := restarted && serving.Code == verdict.Unproven
-	switch {
-	case cause == "":
-		return nil
-	case w.waited > verdict.Patience(a) && !onlyNeedsTime:
-		return failed(cause)
-	}
-	return operations.Wait("%s: %s", describe(a), cause)
+	return w.run.Pending(p)
 }
 
 func explain(a *model.Allocation) string {

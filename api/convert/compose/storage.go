@@ -63,7 +63,7 @@ func (s *service) takeMounts(from *service, readOnly bool) {
 	from.gatherMounts()
 	from.listImageVolumes(s)
 	if len(from.Volumes) == 0 && slices.Contains(s.p.uninspected, from.Name) {
-		s.note("volumes_from", refused, "no node could be asked for the VOLUMEs of the image of %s: try again, or list their paths under its volumes", from.Name)
+		s.note("volumes_from", refused, "no node could be asked for the VOLUMEs of %s: try again, or list their paths under its volumes", from.Name)
 	}
 	for i, v := range from.Volumes {
 		if v.Type == types.VolumeTypeTmpfs || slices.ContainsFunc(s.Volumes, func(o types.ServiceVolumeConfig) bool { return o.Target == v.Target }) {

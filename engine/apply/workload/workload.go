@@ -22,7 +22,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
-	"github.com/steppe-project/steppe/model/rollout"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
 )
@@ -88,7 +87,7 @@ func Decide(w *kubernetes.Workload, now State, edit *Edit) (d Decision, err erro
 // isOrphan reports whether a job without a workload was left behind by one of a kind. Only the converter writes the late form.
 func isOrphan(job *model.Job, kind string) bool {
 	g := job.Group(job.ID)
-	if !g.BindsLate() || rollout.IsBatch(job) || kind == "Pod" || strings.HasSuffix(kind, "Job") {
+	if !g.BindsLate() || job.RunsToCompletion() || kind == "Pod" || strings.HasSuffix(kind, "Job") {
 		return false
 	}
 	return (g.Stateful != nil) == (kind == "StatefulSet") && (job.Type == model.JobTypeSystem) == (kind == "DaemonSet")
@@ -150,7 +149,7 @@ func successor(w *kubernetes.Workload, now State, keepsSettings bool) []byte {
 
 // Finished reports whether a batch job has run to completion. A suspended job has no instances, but is not finished.
 func Finished(job *model.Job) bool {
-	return rollout.IsBatch(job) && job.Status == model.JobStatusDead &&
+	return job.RunsToCompletion() && job.Status == model.JobStatusDead &&
 		slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return g.Count > 0 })
 }
 

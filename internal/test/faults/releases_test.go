@@ -15,9 +15,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 )
 
 const siteImage = "localhost/site:1"
@@ -191,7 +192,7 @@ func TestWatchedReleases(t *testing.T) {
 	s.must(err)
 	crashed, _, err := s.nodes[0].API.Allocations().Get(short(), list[0].FailedAlloc, nil)
 	s.must(err)
-	first := slices.Collect(standing.Failures(crashed.TaskStates[list[0].FailedTask]))[0]
+	first := slices.Collect(seq.Filter(exits.Of(crashed.TaskStates[list[0].FailedTask]), exits.Exit.IsFailure))[0]
 	took := time.Duration(list[0].EndTime - first.Time)
 	t.Log("from the crash until the old code is healthy:", took)
 	if took > 5*time.Second {

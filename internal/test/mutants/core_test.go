@@ -25,8 +25,8 @@ var core = []mutant{
 		tests("./agent/server/control")},
 	{"a drain is complete before its replacements serve", "agent/server/control/drain.go", "(forced || !p.awaitsReplacements(n))", "true",
 		tests("./agent/server/control")},
-	{"node lost is done before a job passes its check", "agent/server/nodes/lost/steps.go", "verdict.Passing", "verdict.Started",
-		tests("./agent/server/nodes/lost")},
+	{"node lost is done before a job passes its check", "agent/server/nodes/lost/steps.go", "!progress.Reached() {", "false {",
+		test("./agent/server", "TestEveryChangeEndsAlike/never-passes/node_lost")},
 	// Preemption.
 	{"neighbours in priority displace one another", "sched/preempt.go", "priority+PreemptionDistance <= of", "priority <= of", tests("./sched/...")},
 	{"an instance of an older version matters as much as the newest", "sched/preempt.go",

@@ -21,7 +21,7 @@ var inVirtualTime = []mutant{
 		"p.checkServing()", "",
 		test("./agent/server", "TestAFailedReleaseClaimsNoServiceThatIsGone")},
 	{"virtual: a restart goes on before its instance listens", "agent/server/restarts/watch.go",
-		`case cause == "":`, "case restarted:",
+		"return w.run.Pending(p)", "return nil",
 		test("./agent/server", "TestRestart$")},
 	{"virtual: a drain stops an instance whose image is gone", "sched/groups.go",
 		"pullsFirst := choice != nil &&", "pullsFirst := false &&",

@@ -66,6 +66,25 @@ func TestOnlyTheVerdictsJudge(t *testing.T) {
 	}
 }
 
+// exitNames are those by which code can tell for itself why a task has ended.
+var exitNames = []string{"EventRestarting", "EventNotRestarting", "EventKilling", "EventKilled", "EventDriverFailure", "EventSetupFailure"}
+
+// exitOwners produce those events, judge or word them, or translate them for Kubernetes. The scheduler reads them for its own decisions.
+var exitOwners = []string{"model", "agent/client", "agent/kubeapi", "drivers", "plugins", "sched", "sim"}
+
+func TestOnlyOneJudgeReadsExits(t *testing.T) {
+	for _, f := range productFiles(t) {
+		if f.within(exitOwners...) {
+			continue
+		}
+		for n := range ast.Preorder(f.File) {
+			if s, ok := n.(*ast.SelectorExpr); ok && slices.Contains(exitNames, s.Sel.Name) {
+				t.Errorf("%s judges the events of a task by itself: ask package model/verdict/exits", f.at(n))
+			}
+		}
+	}
+}
+
 // asksRole reports whether an expression tests for the meta key of a database or a Compose service.
 func asksRole(e *ast.BinaryExpr) bool {
 	index, isIndex := e.X.(*ast.IndexExpr)

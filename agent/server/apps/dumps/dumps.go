@@ -67,17 +67,17 @@ func New(cfg Config) *Handlers {
 	needs := msg.DatabaseRestore.Needs
 	swap := operations.Step{Name: "swap", Run: h.step((*restore).swap), Final: true}
 	finish := operations.Step{Name: "finish", Run: h.step((*restore).finish), Limit: startLimit}
-	cfg.Driver.Add(operations.Kind{Name: kindRestore, Needs: needs, Undo: h.undo, Steps: []operations.Step{
+	cfg.Driver.Add(operations.Kind{Name: kindRestore, Needs: needs, Undo: h.undo, Goal: operations.SubjectServes, Steps: []operations.Step{
 		{Name: "prepare", Run: h.step((*restore).prepare), Limit: prepareLimit},
 		{Name: "upload", Run: h.step((*restore).upload)},
 		{Name: "load", Run: h.step((*restore).load)},
 		{Name: "check", Run: h.step((*restore).check)},
 		swap, finish,
 	}})
-	cfg.Driver.Add(operations.Kind{Name: kindUndo, Needs: needs, Undo: h.undo, Steps: []operations.Step{
+	cfg.Driver.Add(operations.Kind{Name: kindUndo, Needs: needs, Undo: h.undo, Goal: operations.SubjectServes, Steps: []operations.Step{
 		{Name: "find", Run: h.step((*restore).findEarlier), Limit: prepareLimit}, swap, finish,
 	}})
-	cfg.Driver.Add(operations.Kind{Name: kindDiscard, Needs: needs, Steps: []operations.Step{
+	cfg.Driver.Add(operations.Kind{Name: kindDiscard, Needs: needs, NoGoal: "it starts nothing", Steps: []operations.Step{
 		{Name: "discard", Run: h.step((*restore).discard), Limit: prepareLimit},
 	}})
 	cfg.Driver.Add(h.upgradeKind())

@@ -133,10 +133,14 @@ func (r *restore) open(ctx context.Context) error {
 
 func (h *Handlers) reopenKind() operations.Kind {
 	start := func(ctx context.Context, op *operations.Run) error { return h.cfg.Settings.Retire(ctx, op, "") }
-	return operations.Kind{Name: transfer.KindReopen, StartsTasks: true, Needs: msg.DatabaseReopen.Needs, Steps: []operations.Step{
-		{Name: "start", Run: start},
-		{Name: "open", Run: h.step((*restore).open), Limit: startLimit},
-	}}
+	return operations.Kind{
+		Name: transfer.KindReopen, StartsTasks: true, Needs: msg.DatabaseReopen.Needs,
+		Goal: operations.SubjectServes,
+		Steps: []operations.Step{
+			{Name: "start", Run: start},
+			{Name: "open", Run: h.step((*restore).open), Limit: startLimit},
+		},
+	}
 }
 
 func (h *Handlers) startReopen(ctx context.Context, req *msg.NameRequest) (*msg.OperationResponse, error) {

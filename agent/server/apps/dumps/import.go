@@ -45,16 +45,20 @@ func (h *Handlers) importKind() operations.Kind {
 		}
 		return h.undo(ctx, op)
 	}
-	return operations.Kind{Name: transfer.KindImport, Needs: msg.DatabaseImport.Needs, Undo: undo, Leftovers: leftSource, Steps: []operations.Step{
-		{Name: "prepare", Run: h.step((*restore).prepare), Limit: prepareLimit},
-		{Name: "dump", Run: h.step((*restore).dumpSource)},
-		{Name: "load", Run: h.step((*restore).load)},
-		{Name: "check", Run: h.step((*restore).check)},
-		{Name: "compare", Run: h.step((*restore).compareSource)},
-		{Name: "forget", Run: forget},
-		{Name: "swap", Run: h.step((*restore).swap), Final: true},
-		{Name: "finish", Run: h.step((*restore).finish), Limit: startLimit},
-	}}
+	return operations.Kind{
+		Name: transfer.KindImport, Needs: msg.DatabaseImport.Needs, Undo: undo, Leftovers: leftSource,
+		Goal: operations.SubjectServes,
+		Steps: []operations.Step{
+			{Name: "prepare", Run: h.step((*restore).prepare), Limit: prepareLimit},
+			{Name: "dump", Run: h.step((*restore).dumpSource)},
+			{Name: "load", Run: h.step((*restore).load)},
+			{Name: "check", Run: h.step((*restore).check)},
+			{Name: "compare", Run: h.step((*restore).compareSource)},
+			{Name: "forget", Run: forget},
+			{Name: "swap", Run: h.step((*restore).swap), Final: true},
+			{Name: "finish", Run: h.step((*restore).finish), Limit: startLimit},
+		},
+	}
 }
 
 func leftSource(snap *state.Snapshot, op *operation.Operation) []string {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/server/operations"
-	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 )
 
 // maxCrashes is how often a server may fail with its new data. A single failure may have another cause.
@@ -23,11 +23,9 @@ func hasCrashed(earlier string) bool { return strings.Contains(path.Base(earlier
 // crashes returns the times at which the server has ended with an error, in order.
 func (r *restore) crashes() (times []int64) {
 	for a := range r.op.Snapshot().AllocsByJob(r.job.Namespace, r.job.ID) {
-		if task := a.TaskStates[r.task.Name]; task != nil {
-			for _, e := range task.Events {
-				if e.Type == model.EventTerminated && e.ExitCode > 0 {
-					times = append(times, e.Time)
-				}
+		for e := range exits.Of(a.TaskStates[r.task.Name]) {
+			if e.IsFailure() && e.ExitCode > 0 {
+				times = append(times, e.Time)
 			}
 		}
 	}

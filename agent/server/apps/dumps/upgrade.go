@@ -59,19 +59,23 @@ func (h *Handlers) upgradeKind() operations.Kind {
 		return switchApps(ctx, op)
 	}
 	undo, left := operations.Decoded(h.undoUpgrade), operations.LeftoversOf(leftOfUpgrade)
-	return operations.Kind{Name: transfer.KindUpgrade, Needs: msg.DatabaseUpgrade.Needs, Undo: undo, Leftovers: left, Steps: []operations.Step{
-		{Name: "create", Run: operations.Decoded(create), Limit: startLimit},
-		{Name: "inspect", Run: step((*upgrade).inspect), Limit: startLimit},
-		{Name: "close", Run: step((*upgrade).closeOld), Limit: prepareLimit},
-		{Name: "dump", Run: patient(step((*upgrade).dump))},
-		{Name: "load", Run: patient(h.step((*restore).load))},
-		{Name: "check", Run: patient(h.step((*restore).check))},
-		{Name: "swap", Run: patient(h.step((*restore).swap))},
-		{Name: "compare", Run: patient(step((*upgrade).compareServers))},
-		{Name: "switch", Run: switchOnceUp},
-		{Name: "retire", Run: h.step((*restore).retire), Final: true},
-		{Name: "apps", Run: h.step(awaitApps), Limit: startLimit},
-	}}
+	return operations.Kind{
+		Name: transfer.KindUpgrade, Needs: msg.DatabaseUpgrade.Needs, Undo: undo, Leftovers: left,
+		NoGoal: "it retires its subject, and releases bring the apps to the successor",
+		Steps: []operations.Step{
+			{Name: "create", Run: operations.Decoded(create), Limit: startLimit},
+			{Name: "inspect", Run: step((*upgrade).inspect), Limit: startLimit},
+			{Name: "close", Run: step((*upgrade).closeOld), Limit: prepareLimit},
+			{Name: "dump", Run: patient(step((*upgrade).dump))},
+			{Name: "load", Run: patient(h.step((*restore).load))},
+			{Name: "check", Run: patient(h.step((*restore).check))},
+			{Name: "swap", Run: patient(h.step((*restore).swap))},
+			{Name: "compare", Run: patient(step((*upgrade).compareServers))},
+			{Name: "switch", Run: switchOnceUp},
+			{Name: "retire", Run: h.step((*restore).retire), Final: true},
+			{Name: "apps", Run: h.step(awaitApps), Limit: startLimit},
+		},
+	}
 }
 
 // awayLimit is how long the old database stays closed for a server that is away.

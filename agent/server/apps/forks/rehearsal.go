@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -96,7 +98,7 @@ func (h *Handlers) clear(ctx context.Context, next *repos.Fork) error {
 
 func (h *Handlers) rehearsalKind() operations.Kind {
 	end := func(ctx context.Context, _ *operations.Run, p *plan) error { return h.expire(ctx, &p.Fork, 0) }
-	return operations.Kind{Name: kindRehearsal, StartsTasks: true, Needs: msg.ForkDelete.Needs, Undo: h.undo(keepFailed), Steps: append(h.dataSteps(),
+	return operations.Kind{Name: kindRehearsal, StartsTasks: true, Needs: msg.ForkDelete.Needs, Undo: h.undo(keepFailed), NoGoal: byRelease, Steps: append(h.dataSteps(),
 		operations.Step{Name: stepStart, Run: h.step(h.startOld)},
 		operations.Step{Name: "migrate", Run: h.step(h.migrate), Limit: 2 * releases.StageLimit},
 		operations.Step{Name: "old code", Run: h.step(h.askOld), Limit: 10 * time.Minute},
@@ -176,18 +178,16 @@ func (h *Handlers) startNew(ctx context.Context, run *operations.Run, p *plan) e
 	return h.judgeData(ctx, run, p) // only now, because many apps migrate when they start
 }
 
-// watchNew fails if one of the new services crashes soon after its start.
+// watchNew judges the new services as the watch of a release does.
 func (h *Handlers) watchNew(ctx context.Context, p *plan) error {
 	for began := time.Now(); time.Since(began) < watchTime; {
 		snap := h.Store.Snapshot()
 		for _, wanted := range seq.Select(p.New.Jobs, func(job *model.Job) bool { return !apps.RunsOnce(job) }) {
 			job := cmp.Or(snap.Job(p.Fork.Namespace, wanted.ID), wanted)
-			for a := range snap.AllocsByJob(p.Fork.Namespace, job.ID) {
-				for _, task := range a.TaskStates {
-					if a.JobVersion == job.Version && (task.Failed || task.LastRestart.After(began.Add(-watchTime))) {
-						return fmt.Errorf("the new code has crashed: %s. %s", cmp.Or(standing.LastCrash(task), job.ID+" has ended"), lookAt(&p.Fork, a.ID))
-					}
-				}
+			fresh := slices.Collect(seq.Filter(snap.AllocsByJob(p.Fork.Namespace, job.ID), func(a *model.Allocation) bool { return a.JobVersion == job.Version }))
+			live := seq.Select(fresh, func(a *model.Allocation) bool { return !a.Terminal() })
+			if f := verdict.ExceededWhileWatched(verdict.Failures(fresh, began.Add(-watchTime).UnixNano(), math.MaxInt64), len(live)); f != nil {
+				return fmt.Errorf("the new code has crashed: %s. %s", standing.OfExit(f.Exit), lookAt(&p.Fork, f.Alloc.ID))
 			}
 		}
 		if !wake.Sleep(ctx, look) {

@@ -83,10 +83,13 @@ func (h *Handlers) forkKind() operations.Kind {
 			p.Fork.Name, p.Fork.Release, p.Fork.DataText(timeText), p.Fork.Namespace)
 	}
 	return operations.Kind{
-		Name: kindFork, StartsTasks: true, Needs: msg.ForkDelete.Needs, Undo: h.undo(repos.MaxForkTTL),
+		Name: kindFork, StartsTasks: true, Needs: msg.ForkDelete.Needs, Undo: h.undo(repos.MaxForkTTL), NoGoal: byRelease,
 		Steps: append(h.dataSteps(), operations.Step{Name: stepStart, Run: h.step(start)}),
 	}
 }
+
+// byRelease is why forks and rehearsals have no goal of their own.
+const byRelease = "a release starts its services"
 
 // undo deletes a fork. One in which the app's code has run stays for some time, so that its logs can be read.
 func (h *Handlers) undo(keep time.Duration) func(context.Context, *operations.Run) error {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -15,7 +16,9 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 	"github.com/steppe-project/steppe/sched/readiness"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
@@ -106,35 +109,34 @@ func completion(snap *state.Snapshot, job *model.Job) (bool, *failure) {
 	return false, f
 }
 
-// crash describes a failure of an allocation, or returns nil. Restarts up to the time since, and those that somebody asked for, do not count.
-func crash(a *model.Allocation, since int64) (f *failure) {
-	for _, name := range seq.SortedKeys(a.TaskStates) {
-		cause, sick, asked := "", "", false
-		for _, e := range a.TaskStates[name].Events {
-			switch e.Type {
-			case model.EventRestartSignal, model.EventStarted:
-				cause, sick, asked = "", e.RestartReason, e.Type == model.EventRestartSignal && e.RestartReason == ""
-			case model.EventTerminated:
-				cause = endedWith(e)
-				if sick != "" {
-					cause = "is not healthy: " + sick
-				}
-			case model.EventDriverFailure, model.EventSetupFailure:
-				cause = "could not start: " + e.DisplayMessage
-			}
-			restartsUnasked := e.Type == model.EventRestarting && !asked && !e.Repeats()
-			if e.FailsTask || e.Type == model.EventUnhealthy || restartsUnasked && e.Time > since {
-				f = failed(a.JobID, "%s %s", a.JobID, cmp.Or(cause, "is not healthy: "+e.DisplayMessage))
-				f.alloc, f.task = a.ID, name
-				return f
-			}
-		}
+// crash describes a failure of a new version's allocation, or returns nil. Those up to the time since do not count, unless they are its last.
+func crash(a *model.Allocation, since int64) *failure {
+	if a.ClientStatus == model.ClientFailed {
+		since = 0
+	}
+	if f := verdict.NewVersion.Exceeded(verdict.Failures([]*model.Allocation{a}, since, math.MaxInt64)); f != nil {
+		return failed(a.JobID, "%s %s", a.JobID, endedWith(f.Exit)).blaming(a, f.Task)
+	}
+	if task, why := standing.Unhealthy(a.TaskStates); why != "" {
+		return failed(a.JobID, "%s is not healthy: %s", a.JobID, why).blaming(a, task)
 	}
 	if a.ClientStatus == model.ClientFailed || a.Unhealthy() && !a.Terminal() {
-		f = failed(a.JobID, "%s has failed on node %s", a.JobID, a.NodeName)
+		f := failed(a.JobID, "%s has failed on node %s", a.JobID, a.NodeName)
 		f.alloc = a.ID
+		return f
 	}
-	return f
+	return nil
+}
+
+// endedWith describes an exit without the task's last lines, which not every reader of a release may see.
+func endedWith(e exits.Exit) string {
+	switch e.Type {
+	case model.EventTerminated:
+		return "ended with " + strings.Replace(e.DisplayMessage, "Exit Code:", "exit code", 1)
+	case model.EventRestartSignal:
+		return "is not healthy: " + e.RestartReason
+	}
+	return "could not start: " + e.DisplayMessage
 }
 
 // judge reports whether an awaited job has reached its goal, or else why it will not. It may add commands that help it on.

@@ -4,15 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
-	"syscall"
 	"time"
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
@@ -20,8 +17,6 @@ import (
 const WatchTime = time.Minute
 
 const (
-	// crashLoop is the number of ends that are too many, whatever their kind and the number of instances.
-	crashLoop = 3
 	// crashMemory is how long before a release the crashes of a service excuse those after it.
 	crashMemory = 10 * time.Minute
 	// An interrupted watch begins again up to maxRepeats times. After maxOutage, as in a restored cluster, too much else may have changed.
@@ -145,58 +140,24 @@ func (p *pass) fault(id string) *failure {
 	return p.brokenFront(job, fresh)
 }
 
-// exit is an end of a task that nobody has asked for.
-type exit struct {
-	*model.TaskEvent
-	alloc *model.Allocation
-	task  string
-}
-
-// exitsOf lists the exits within a span of time. A task that is lost with its driver has no exit code, and is left out.
-func exitsOf(allocs []*model.Allocation, from, until int64) (exits []exit) {
-	for _, a := range allocs {
-		for _, task := range seq.SortedKeys(a.TaskStates) {
-			for e := range standing.Failures(a.TaskStates[task]) {
-				if e.Type == model.EventTerminated && e.ExitCode >= 0 && from < e.Time && e.Time <= until {
-					exits = append(exits, exit{e, a, task})
-				}
-			}
-		}
-	}
-	return exits
-}
-
-// isCrash is false for a task that was ended from outside or with its machine, and for a worker that ends itself after some work.
-func (e exit) isCrash() bool {
-	signal := syscall.Signal(cmp.Or(e.Signal, e.ExitCode-128))
-	if signal == syscall.SIGKILL || signal == syscall.SIGTERM {
-		return e.Details["oom_killed"] == "true"
-	}
-	return e.ExitCode != 0 || e.Signal != 0 || e.alloc.Job.Group(e.alloc.TaskGroup).HasRoutes()
-}
-
-// crashes fails a job once half of its instances have crashed. Waiting for a lone instance to crash again would only keep the site down.
+// crashes fails a job whose new instances fail more than is tolerated, unless the old ones did so too.
 func (p *pass) crashes(job *model.Job, fresh, old []*model.Allocation) *failure {
-	before := seq.Select(exitsOf(old, p.CreateTime-int64(crashMemory), p.CreateTime), func(e exit) bool {
-		return !e.alloc.Healthy() || e.Time > e.alloc.DeploymentStatus.Timestamp.UnixNano() // not while it waited for its database to start
+	before := seq.Select(verdict.Failures(old, p.CreateTime-int64(crashMemory), p.CreateTime), func(f verdict.Failure) bool {
+		return !f.Alloc.Healthy() || f.Time > f.Alloc.DeploymentStatus.Timestamp.UnixNano() // not while it waited for its database to start
 	})
-	if slices.ContainsFunc(before, exit.isCrash) {
+	if slices.ContainsFunc(before, verdict.Failure.IsCrash) {
 		return nil
 	}
-	exits := exitsOf(fresh, p.Work.Began, p.WatchedUntil)
-	crashed := seq.Select(exits, exit.isCrash)
-	for _, e := range exits {
-		loops := len(seq.Select(exits, func(other exit) bool { return other.alloc.Name == e.alloc.Name && other.task == e.task })) >= crashLoop
-		if loops && len(before) == 0 || e.isCrash() && 2*len(crashed) >= desired(job) {
-			after := time.Duration(e.Time - cmp.Or(p.EndTime, p.Work.Began)).Round(time.Second)
-			return failed(job.ID, "%s %s, %v after v%d went live", job.ID, endedWith(e.TaskEvent), after, p.Number).blaming(e.alloc, e.task)
-		}
+	failures := verdict.Failures(fresh, p.Work.Began, p.WatchedUntil)
+	if len(before) > 0 {
+		failures = seq.Select(failures, verdict.Failure.IsCrash)
 	}
-	return nil
-}
-
-func endedWith(e *model.TaskEvent) string {
-	return "ended with " + strings.Replace(e.DisplayMessage, "Exit Code:", "exit code", 1)
+	f := verdict.ExceededWhileWatched(failures, desired(job))
+	if f == nil {
+		return nil
+	}
+	after := time.Duration(f.Time - cmp.Or(p.EndTime, p.Work.Began)).Round(time.Second)
+	return failed(job.ID, "%s %s, %v after v%d went live", job.ID, endedWith(f.Exit), after, p.Number).blaming(f.Alloc, f.Task)
 }
 
 // failingChecks fails a job whose instances were all healthy, and have failed a check for some time. The ingress answers in their

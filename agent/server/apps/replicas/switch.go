@@ -33,7 +33,7 @@ type switching struct {
 
 func (k *Keeper) switchKind() operations.Kind {
 	const limit = 10 * time.Minute
-	return operations.Kind{Name: kindSwitch, Needs: msg.DatabaseSwitch.Needs, Steps: []operations.Step{
+	return operations.Kind{Name: kindSwitch, Needs: msg.DatabaseSwitch.Needs, Goal: operations.SubjectServes, Steps: []operations.Step{
 		{Name: "switch", Run: operations.Decoded(k.awaitSwitch), Final: true, Limit: limit},
 		{Name: "follow", Run: operations.Decoded(awaitReplica), Limit: limit},
 	}}

@@ -22,6 +22,7 @@ import (
 	"github.com/steppe-project/steppe/model/operation"
 	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/model/replica/failover"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 )
 
 const (
@@ -172,8 +173,8 @@ func (t *tender) side(ctx context.Context, snap *state.Snapshot, volumeID string
 
 // lastRestart returns when a task, which may be nil, was last told to restart, other than for a failing health check.
 func lastRestart(task *model.TaskState) (at int64) {
-	for _, e := range cmp.Or(task, &model.TaskState{}).Events {
-		if e.Type == model.EventRestartSignal && e.RestartReason == "" {
+	for e := range exits.Of(task) {
+		if e.Kind == exits.Requested && e.Type == model.EventRestartSignal {
 			at = e.Time
 		}
 	}

@@ -20,7 +20,7 @@ const kindDelete = "db delete"
 
 // deletionKind deletes the volume only after the job, because it is in use until the server has stopped.
 func (h *Handlers) deletionKind() operations.Kind {
-	return operations.Kind{Name: kindDelete, Needs: msg.DatabaseDelete.Needs, Steps: []operations.Step{
+	return operations.Kind{Name: kindDelete, Needs: msg.DatabaseDelete.Needs, NoGoal: "it starts nothing", Steps: []operations.Step{
 		{Name: "detach", Run: operations.Decoded(h.detachApps)},
 		{Name: "job", Run: h.trashJob, Final: true},
 		{Name: "data", Run: h.trashData},

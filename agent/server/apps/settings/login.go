@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -14,12 +15,8 @@ import (
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
-const (
-	// loginPatience bounds one attempt to log in.
-	loginPatience = 20 * time.Second
-	// nodePatience is how long nodes may take to learn that a server is back.
-	nodePatience = 3 * time.Second
-)
+// loginPatience bounds one attempt to log in.
+const loginPatience = 20 * time.Second
 
 // logins has for each engine a script that logs in as the user $1 to the database $2, with $password.
 var logins = map[string]string{
@@ -53,7 +50,7 @@ func (h *Handlers) AwaitLogin(ctx context.Context, run *operations.Run, name str
 		return isServing(snap, a) && a.Job.Meta[apps.MetaTuned] != ""
 	})
 	if a == nil {
-		return operations.Wait("waiting for %s to start: %s", name, explain)
+		return cmp.Or(run.Crash(name), operations.Wait("waiting for %s to start: %s", name, explain))
 	}
 	if err := h.logIn(ctx, a, password); err != nil {
 		return operations.Wait("waiting for %s to accept its password (%v): %s", name, err, explain)
@@ -65,16 +62,11 @@ func (h *Handlers) AwaitLogin(ctx context.Context, run *operations.Run, name str
 }
 
 // AwaitReachable is for a step of an operation. A database's name leads nowhere until its check has passed and the nodes know of that.
-func (h *Handlers) AwaitReachable(ctx context.Context, run *operations.Run, a *model.Allocation) error {
+func (*Handlers) AwaitReachable(ctx context.Context, run *operations.Run, a *model.Allocation) error {
 	if !verdict.Reported(a).Reaches(verdict.Passing) {
 		return operations.Wait("waiting for %s to pass its health check", a.JobID)
 	}
-	limited, cancel := context.WithTimeout(ctx, nodePatience)
-	defer cancel()
-	if h.AwaitNodes(limited, run.Snapshot().TableIndex(state.TableRegistrations)) != nil { // a stuck node must not hold up all apps
-		return run.Say(ctx, "Warning: some nodes have not confirmed that %s is back. Their apps reach it once they have.", a.JobID)
-	}
-	return nil
+	return run.AwaitNodes(ctx)
 }
 
 // isServing reports whether apps may reach an instance of a database, and its server has started. Its check may need the login.

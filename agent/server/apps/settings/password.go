@@ -41,11 +41,15 @@ func (h *Handlers) AddOperations(driver *operations.Driver) {
 	ofSubject := func(do func(context.Context, *operations.Run, string) error) func(context.Context, *operations.Run) error {
 		return func(ctx context.Context, run *operations.Run) error { return do(ctx, run, run.Subject) }
 	}
-	driver.Add(operations.Kind{Name: kindPassword, StartsTasks: true, Needs: msg.DatabasePassword.Needs, Portable: true, Steps: []operations.Step{
-		{Name: "generate", Run: operations.Decoded(h.generatePassword), Final: true},
-		{Name: "restart", Run: h.awaitPassword},
-		{Name: "apps", Run: ofSubject(h.UpdateApps), Limit: restartLimit},
-	}})
+	driver.Add(operations.Kind{
+		Name: kindPassword, StartsTasks: true, Needs: msg.DatabasePassword.Needs, Portable: true,
+		Goal: operations.SubjectServes,
+		Steps: []operations.Step{
+			{Name: "generate", Run: operations.Decoded(h.generatePassword), Final: true},
+			{Name: "restart", Run: h.awaitPassword},
+			{Name: "apps", Run: ofSubject(h.UpdateApps), Limit: restartLimit},
+		},
+	})
 }
 
 // passwordChange is the data of the operation.
@@ -116,11 +120,14 @@ func (h *Handlers) generatePassword(ctx context.Context, run *operations.Run, ch
 // database takes it whenever it returns.
 func (h *Handlers) awaitPassword(ctx context.Context, run *operations.Run) error {
 	waiting := h.AwaitLogin(ctx, run, run.Subject)
-	if !retry.Transient(waiting) || time.Since(run.Began) < restartLimit {
+	if waiting == nil || retry.Transient(waiting) && time.Since(run.Began) < restartLimit {
 		return waiting
 	}
 	if err := h.edit(ctx, run, func(d *draft) error { return d.updateURLs(ctx, run.Subject) }); err != nil {
 		return err
+	}
+	if !retry.Transient(waiting) {
+		return fmt.Errorf("%s takes its new password at its next start, and its apps have the new URL already. %s", run.Subject, waiting.Error())
 	}
 	return fmt.Errorf("%s has not accepted its new password within %v. It takes it at its next start, and its apps have the new URL already. It was %s",
 		run.Subject, restartLimit, waiting.Error())

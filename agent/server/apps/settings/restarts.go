@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/model/operation"
 	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/model/verdict"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 )
 
 // lookForOutdated is how often the leader looks for outdated databases. An undo or a rollback can bring one back.
@@ -120,7 +121,7 @@ func (r *renewer) due(snap *state.Snapshot, job *model.Job) bool {
 			r.started[id] = task.StartedAt
 		}
 		_, healthy := verdict.PassingSince(a, model.HealthCheckChecks)
-		crashed := len(task.Events) > 0 && task.Events[len(task.Events)-1].Type == model.EventRestarting
+		crashed := task.State == model.TaskPending && exits.Last(task).IsFailure()
 		hasRestarted := healthy && !task.StartedAt.Equal(r.started[id])
 		due = due && (crashed || hasRestarted)
 	}

@@ -41,8 +41,6 @@ type Handlers struct {
 	Caller rpc.Caller
 	// Node returns a caller for a node.
 	Node func(id string) rpc.Caller
-	// AwaitNodes waits until the nodes have the catalogue of a log index.
-	AwaitNodes func(ctx context.Context, index uint64) error
 	// Servers counts the cluster's servers. It may be nil.
 	Servers func() int
 	// Redeploy starts at once the deploys that an app's settings call for. The leader would find them by itself.

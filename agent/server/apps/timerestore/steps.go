@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/operation"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 const kindRestore = "db restore -at"
@@ -75,13 +76,19 @@ func (h *Handlers) restoreKind() operations.Kind {
 	}
 	return operations.Kind{
 		Name: kindRestore, StartsTasks: true, Needs: msg.DatabaseRestoreAt.Needs,
-		Undo: operations.Decoded(h.erase), Leftovers: operations.LeftoversOf(leftCopy),
+		Undo: operations.Decoded(h.erase), Leftovers: operations.LeftoversOf(leftCopy), Goal: copyServes,
 		Steps: append(h.copySteps(),
 			operations.Step{Name: "unsubscribe", Run: onCopy(h.unsubscribe), Limit: 10 * time.Minute},
 			operations.Step{Name: "open", Run: onCopy(h.open), Limit: 10 * time.Minute},
 			operations.Step{Name: "report", Run: operations.Decoded(report), Final: true},
 		),
 	}
+}
+
+func copyServes(run *operations.Run) (verdict.Goal, error) {
+	var p progress
+	err := run.Data(&p)
+	return run.Starts(p.Name), err
 }
 
 // awaitData fails at the first problem, although the restorer would try again, because nothing waits for the new volume.

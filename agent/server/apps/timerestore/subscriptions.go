@@ -1,6 +1,7 @@
 package timerestore
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -28,7 +29,7 @@ done`
 func (h *Handlers) readyServer(ctx context.Context, run *operations.Run, p *progress) (*model.Allocation, error) {
 	a := run.Snapshot().DatabaseServer(run.Namespace, p.Name)
 	if a == nil {
-		return nil, operations.Wait("waiting for %s to start", p.Name)
+		return nil, cmp.Or(run.Crash(p.Name), operations.Wait("waiting for %s to start", p.Name))
 	}
 	return a, h.cfg.Databases.AwaitLogin(ctx, run, p.Name)
 }

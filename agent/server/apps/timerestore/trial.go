@@ -50,6 +50,7 @@ func (h *Handlers) trialKind() operations.Kind {
 	}
 	return operations.Kind{
 		Name: kindTrial, StartsTasks: true, Needs: msg.DatabaseVerify.Needs, Undo: operations.Decoded(undo), Leftovers: operations.LeftoversOf(leftCopy),
+		NoGoal: "it erases what it has started",
 		Steps: append(h.copySteps(),
 			operations.Step{Name: "check", Run: onCopy(h.check), Limit: 12 * time.Hour},
 			operations.Step{Name: "erase", Run: operations.Decoded(h.erase), Final: true},

@@ -71,7 +71,7 @@ type Handlers struct{ cfg Config }
 // New makes the handlers, and adds their kind of operation to the driver.
 func New(cfg Config) *Handlers {
 	h := &Handlers{cfg: cfg}
-	cfg.Driver.Add(operations.Kind{Name: kind, Steps: []operations.Step{
+	cfg.Driver.Add(operations.Kind{Name: kind, NoGoal: "it awaits one before its report, which names each service that has missed it", Steps: []operations.Step{
 		{Name: "remove", Run: operations.Decoded(h.remove), Limit: 10 * time.Minute},
 		{Name: "begin", Run: operations.Decoded(h.begin)},
 		{Name: "data", Run: operations.Decoded(awaitData)},

@@ -23,8 +23,8 @@ import (
 const (
 	// beginPatience is how long a promotion or a restore may fail to begin for a passing cause, such as an election.
 	beginPatience = time.Minute
-	// startPatience is how long the jobs may take to run once they have their data.
-	startPatience = 3 * time.Minute
+	// takeoverPatience is how long a replica may take to take over.
+	takeoverPatience = 3 * time.Minute
 	// mostOutcomes keeps the report within what an operation's log holds. The plan has named all volumes.
 	mostOutcomes = 140
 )
@@ -120,19 +120,26 @@ func childOf(run *operations.Run, d loss.Data) (newest *operation.Operation) {
 	return newest
 }
 
-func awaitData(ctx context.Context, run *operations.Run, p *loss.Plan) (waiting error) {
+// awaitData waits until the data is in place. The operations that bring it go on until their services serve.
+func awaitData(ctx context.Context, run *operations.Run, p *loss.Plan) error {
+	return awaitChildren(ctx, run, p, func(child *operation.Operation) bool { return child.Final })
+}
+
+// awaitChildren waits until the operations that bring the data back have ended, or are far enough. It records their problems.
+func awaitChildren(ctx context.Context, run *operations.Run, p *loss.Plan, isFarEnough func(*operation.Operation) bool) (waiting error) {
+	run.Watch(time.Time{})
 	for i, d := range p.Data {
 		switch child := childOf(run, d); {
-		case d.Problem != "":
+		case d.Problem != "", child != nil && child.Status == operation.Running && isFarEnough(child):
 			continue
 		case child != nil && child.Status.Active():
 			waiting = operations.Wait("%s: %s", child.Name(), child.Progress)
 			continue
-		case child != nil && child.Status != operation.Done:
+		case child != nil && child.Status != operation.Done && !operations.HasMissedGoal(child):
 			p.Data[i].Problem = child.Name() + " has ended: " + child.Failure
 		case !remains(run.Snapshot(), p, d):
 			continue
-		case time.Since(run.Began) < startPatience:
+		case time.Since(run.Began) < takeoverPatience:
 			waiting = operations.Wait("waiting for the replica of %s to take over", volumeNames(d))
 			continue
 		default:
@@ -145,8 +152,10 @@ func awaitData(ctx context.Context, run *operations.Run, p *loss.Plan) (waiting 
 	return waiting
 }
 
-// notRunning returns the services that have got their data, and still lack an instance that works.
-func notRunning(snap *state.Snapshot, p *loss.Plan) (jobs []*model.Job) {
+// servicesServe is the goal that the services which have got their data serve.
+func servicesServe(run *operations.Run, p *loss.Plan) verdict.Goal {
+	snap, goal := run.Snapshot(), run.Starts()
+	goal.Since = goal.Asked // their instances are new
 	blocked := map[model.NamespacedID]bool{}
 	for _, d := range seq.Select(p.Data, func(d loss.Data) bool { return d.Problem != "" }) {
 		for _, id := range d.Jobs {
@@ -155,26 +164,26 @@ func notRunning(snap *state.Snapshot, p *loss.Plan) (jobs []*model.Job) {
 	}
 	for _, d := range p.Data {
 		for _, id := range d.Jobs {
-			job := snap.Job(d.Namespace, id)
-			awaited := job != nil && !blocked[model.NamespacedID{Namespace: d.Namespace, ID: id}] && !verdict.IsDisposable(snap.Namespace(d.Namespace))
-			if awaited && whyNotServing(snap, job, p).Code != "" {
-				seq.AddOnce(&jobs, job)
+			key := model.NamespacedID{Namespace: d.Namespace, ID: id}
+			if !blocked[key] && !verdict.IsDisposable(snap.Namespace(d.Namespace)) {
+				seq.AddOnce(&goal.Jobs, key)
 			}
 		}
 	}
-	return jobs
+	return goal
 }
 
-// whyNotServing says why a job lacks an instance that works on another node than the lost one.
-func whyNotServing(snap *state.Snapshot, job *model.Job, p *loss.Plan) verdict.Finding {
-	return verdict.Job(snap, job, verdict.Passing, p.NodeID, time.Now())
-}
-
-func awaitApps(_ context.Context, run *operations.Run, p *loss.Plan) error {
-	if jobs := notRunning(run.Snapshot(), p); len(jobs) > 0 && time.Since(run.Began) < startPatience {
-		return operations.Wait("waiting for %s to start", hint.Qualified(jobs[0].Namespace, jobs[0].ID))
+// awaitApps waits until each service serves or has failed to. The report names those.
+func awaitApps(ctx context.Context, run *operations.Run, p *loss.Plan) error {
+	if err := awaitChildren(ctx, run, p, func(*operation.Operation) bool { return false }); err != nil {
+		return err
 	}
-	return nil
+	for _, progress := range servicesServe(run, p).OfEach(run.Snapshot(), time.Now()) {
+		if !progress.Reached() && !progress.Failed {
+			return run.Pending(progress)
+		}
+	}
+	return run.AwaitNodes(ctx)
 }
 
 // gravity puts the worst outcomes first.
@@ -201,9 +210,12 @@ func (h *Handlers) report(ctx context.Context, run *operations.Run, p *loss.Plan
 			left = append(left, volumeNames(d))
 		}
 	}
-	stuck, others := notRunning(snap, p), slices.Concat(perNode(p), attachments(snap, p))
-	for _, job := range stuck {
-		others = append(others, fmt.Sprintf("%s has its data, but does not run: %s", hint.Qualified(job.Namespace, job.ID), whyNotServing(snap, job, p)))
+	stuck, others, goal := 0, slices.Concat(perNode(p), attachments(snap, p)), servicesServe(run, p)
+	for i, progress := range goal.OfEach(snap, time.Now()) {
+		if id := goal.Jobs[i]; !progress.Reached() {
+			stuck++
+			others = append(others, fmt.Sprintf("%s has its data, but does not run: %s", hint.Qualified(id.Namespace, id.ID), progress.Finding))
+		}
 	}
 	for _, line := range slices.Concat(seq.Abridge(lines, mostOutcomes), seq.Abridge(others, mostOutcomes/4), h.seatAdvice(p)) {
 		if err := run.Say(ctx, "%s", line); err != nil {
@@ -214,8 +226,8 @@ func (h *Handlers) report(ctx context.Context, run *operations.Run, p *loss.Plan
 	case len(left) > 0:
 		return fmt.Errorf("some data is not back: %s. Remove the causes, and run steppe node lost %s again",
 			strings.Join(seq.Abridge(left, 5), "; "), p.NodeName)
-	case len(stuck) > 0:
-		return fmt.Errorf("the data is back, but %d of its jobs do not run", len(stuck))
+	case stuck > 0:
+		return fmt.Errorf("the data is back, but %d of its jobs do not run", stuck)
 	}
 	return nil
 }

@@ -113,6 +113,7 @@ func (t *Routes) exportVolume(ctx context.Context, down *archiveStream) error {
 func (t *Routes) importVolume(ctx context.Context, down *archiveStream) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	began := time.Now()
 	conn, v, err := t.beginArchive(ctx, down, msg.CopyImport)
 	if err != nil {
 		return err
@@ -127,7 +128,11 @@ func (t *Routes) importVolume(ctx context.Context, down *archiveStream) error {
 	if now := t.cfg.Store.Snapshot().Volume(v.ID); now == nil || now.NodeID != v.NodeID || now.Epoch != v.Epoch {
 		return model.Errorf(model.CodeConflict, "volume %q was moved or deleted during the import; import it again", v.Name)
 	}
-	return down.Send(&msg.ArchiveAnswer{Result: result})
+	op, err := t.cfg.Imported(ctx, v, began)
+	if err != nil {
+		return model.Errorf(model.CodeOf(err), "the data is imported, but its services cannot be watched: %w", err)
+	}
+	return down.Send(&msg.ArchiveAnswer{Result: result, Operation: op})
 }
 
 // feedArchive forwards an uploaded archive to the node. It tells the node that the archive is complete only if the caller has marked its end.

@@ -16,11 +16,13 @@ package noderelay
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/operation"
 )
 
 // Config is what Routes need. All fields are required.
@@ -32,6 +34,8 @@ type Config struct {
 	Tunnels *rpc.Tunnels
 	// Login finds the cluster's login for the registry of an image.
 	Login func(ctx context.Context, image string) (*msg.RegistryLogin, error)
+	// Imported starts the operation that follows an import, which has begun at the given time. That may be nil.
+	Imported func(ctx context.Context, v *model.HostVolume, began time.Time) (*operation.Operation, error)
 }
 
 // Routes holds the handlers.

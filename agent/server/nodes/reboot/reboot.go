@@ -69,7 +69,8 @@ type Handlers struct {
 // New makes the handlers, and adds their kind of operation to the driver.
 func New(cfg Config) *Handlers {
 	h := &Handlers{cfg: cfg}
-	cfg.Driver.Add(operations.Kind{Name: Kind, Undo: h.step((*turn).undo), Steps: []operations.Step{
+	const noGoal = "each machine has its own: as many instances serve as before its reboot"
+	cfg.Driver.Add(operations.Kind{Name: Kind, Undo: h.step((*turn).undo), NoGoal: noGoal, Steps: []operations.Step{
 		{Name: "check", Run: h.step((*turn).check)},
 		{Name: "drain", Run: h.step((*turn).drain)},
 		{Name: "stop", Run: h.step((*turn).stop)},

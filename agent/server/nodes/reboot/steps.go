@@ -162,6 +162,13 @@ func (t *turn) awaitGroup(s stoppedGroup) error {
 		return nil
 	}
 	if err := t.has(s.Group, "", min(s.Count, g.Count)); err != nil {
+		goal := t.run.Starts()
+		goal.Jobs, goal.Tolerance = []model.NamespacedID{{Namespace: job.Namespace, ID: job.ID}}, verdict.RunningApp
+		p := goal.Progress(snap, t.Now())
+		if p.Code == verdict.Crashed {
+			return t.run.Pending(p)
+		}
+		t.run.Watch(p.At)
 		return err
 	}
 	if s.InSync && apps.Replicated(job) && !inSync(snap, s.Group) {
@@ -310,6 +317,9 @@ func (t *turn) reopen(ctx context.Context) error {
 		if err := t.awaitGroup(s); err != nil && !(s.Moves && t.Force) {
 			return err
 		}
+	}
+	if err := t.run.AwaitNodes(ctx); err != nil {
+		return err
 	}
 	if err := t.run.Say(ctx, "%s is back", t.m.Name); err != nil {
 		return err

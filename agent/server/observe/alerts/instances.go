@@ -6,18 +6,16 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/errtext"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 )
 
 const (
-	// An instance is in a crash loop once it has failed loopCrashes times within loopWindow. The loop is over when it has run for loopCalm.
-	loopCrashes = 3
-	loopWindow  = 10 * time.Minute
-	loopCalm    = 5 * time.Minute
 	// steadyAfter is how long a task must run after a crash before its instance counts as available again.
 	steadyAfter = 5 * time.Second
 	// Before it counts as unavailable, an instance that has not failed gets pullTime to start its tasks, and bootTime to pass its checks.
@@ -99,7 +97,7 @@ func instanceOf(job *model.Job, a *model.Allocation) instance {
 
 // crashes sums up the failures in the events of an allocation's tasks.
 type crashes struct {
-	// recent is the most failures that one task has had within loopWindow.
+	// recent is the most failures that one task has had within verdict.LoopWindow.
 	recent int
 	// last is the time of the newest failure, and task the task that had it.
 	last int64
@@ -123,15 +121,11 @@ func (p *pass) crashesOf(a *model.Allocation) crashes {
 		if st == nil {
 			continue
 		}
-		recent := 0
-		for e := range standing.Crashes(st) {
-			if p.within(e.Time, loopWindow) {
-				recent++
-			}
+		for e := range seq.Filter(exits.Of(st), exits.Exit.IsFailure) {
 			if e.Time > c.last || e.Time == c.last && task < c.task {
 				c.last, c.task = e.Time, task
 			}
-			if e.Details["oom_killed"] == "true" {
+			if e.IsOutOfMemory() {
 				c.noteKill(task, e.Time, e.Message)
 			}
 		}
@@ -140,12 +134,7 @@ func (p *pass) crashesOf(a *model.Allocation) crashes {
 				c.noteKill(task, e.Time, e.DisplayMessage)
 			}
 		}
-		// A task keeps only a few events, and downloads or hooks add some on each start, so recent failures may have been
-		// dropped from the list.
-		if recent > 0 && len(st.Events) >= model.MaxTaskEvents && st.Restarts > uint64(recent) && p.within(st.Events[0].Time, loopWindow) {
-			recent++
-		}
-		c.recent = max(c.recent, recent)
+		c.recent = max(c.recent, exits.FailuresSince(st, p.now.Add(-verdict.LoopWindow).UnixNano()))
 	}
 	return c
 }
@@ -211,7 +200,7 @@ func (l *jobLook) loop(job *model.Job, a *model.Allocation) {
 	var worst crashes
 	var culprit *model.Allocation
 	count := 0
-	for at, i := a, 0; at != nil && at.JobVersion == a.JobVersion && i <= loopCrashes; at, i = l.snap.Alloc(at.PreviousAllocation), i+1 {
+	for at, i := a, 0; at != nil && at.JobVersion == a.JobVersion && i <= verdict.LoopFailures; at, i = l.snap.Alloc(at.PreviousAllocation), i+1 {
 		c := l.crashesOf(at)
 		count += c.recent
 		if c.last > worst.last {
@@ -219,14 +208,14 @@ func (l *jobLook) loop(job *model.Job, a *model.Allocation) {
 		}
 	}
 	down := a.ClientStatus == model.ClientFailed || standing.OfAlloc(standing.Stub(a)).Word == standing.Restarting
-	if culprit == nil || !down && !l.within(worst.last, loopCalm) {
+	if culprit == nil || !down && !l.within(worst.last, verdict.LoopCalm) {
 		return
 	}
 	if worst.killed == worst.last { // keep the OOM alert: the restart delay may exceed eventMemory
 		l.add(finding{kind: alert.OutOfMemory, holdsOnly: true})
 	}
 	l.add(finding{
-		kind: alert.CrashLoop, holdsOnly: count < loopCrashes, past: !down && !l.within(worst.last, outageAfter),
+		kind: alert.CrashLoop, holdsOnly: count < verdict.LoopFailures, past: !down && !l.within(worst.last, outageAfter),
 		cause: fmt.Sprintf("task %q of %s keeps failing: %s", worst.task, a.Name, standing.LastCrash(culprit.TaskStates[worst.task])),
 		next:  allocStatus(culprit),
 	})
@@ -251,7 +240,7 @@ func (l *jobLook) weigh(g *groupState, a *model.Allocation, c crashes) {
 			up = false
 		}
 	}
-	unspoilt := !l.within(c.last, loopWindow)
+	unspoilt := !l.within(c.last, verdict.LoopWindow)
 	// An instance that has passed its checks since its last start has finished booting.
 	booted := l.passed[a.ID] == started || a.Healthy() && a.DeploymentStatus.Timestamp.After(time.Unix(0, started))
 	// Count an allocation on a lost node as unavailable, whatever its status. A stateful one is still shown as running until
@@ -263,7 +252,7 @@ func (l *jobLook) weigh(g *groupState, a *model.Allocation, c crashes) {
 	case up, a.Completed():
 		g.available = true
 	case unspoilt && a.ClientStatus == model.ClientPending && l.within(max(a.CreateTime, a.ModifyTime), pullTime),
-		unspoilt && !booted && a.ClientStatus == model.ClientRunning && l.within(started, bootTime):
+		unspoilt && !booted && a.ClientStatus == model.ClientRunning && l.within(started, bootTime+a.StartAllowance()):
 		g.starting = true
 	case g.troubled == nil || a.CreateIndex > g.troubled.CreateIndex:
 		g.troubled = a

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 )
 
 // How long a job's problem must last before it raises an alert.
@@ -214,10 +215,10 @@ func trouble(a *model.Allocation, since int64) string {
 	var failure, unhealthy string
 	for _, task := range seq.SortedKeys(a.TaskStates) {
 		st := cmp.Or(a.TaskStates[task], &model.TaskState{})
-		for e := range standing.Failures(st) {
+		for e := range seq.Filter(exits.Of(st), exits.Exit.IsUnwanted) {
 			if e.Time >= since {
 				since = e.Time
-				failure = fmt.Sprintf("task %q: %s", task, cmp.Or(standing.LastCrash(&model.TaskState{Events: []*model.TaskEvent{e}}), e.RestartReason))
+				failure = standing.InTask(task, standing.OfExit(e))
 			}
 		}
 		for _, e := range st.Events {

@@ -7,10 +7,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 )
 
 // releaseMemory is how long the alert for a failed release fires, unless a later one goes live.
@@ -79,8 +81,8 @@ func (p *pass) whyReleaseFailed(r *apps.Record) string {
 	}
 	text += ": " + r.Failure
 	task := cmp.Or(p.snap.Alloc(r.FailedAlloc), &model.Allocation{}).TaskStates[r.FailedTask]
-	for e := range standing.Failures(cmp.Or(task, &model.TaskState{})) {
-		crash := standing.LastCrash(&model.TaskState{Events: []*model.TaskEvent{e}})
+	for e := range seq.Filter(exits.Of(task), exits.Exit.IsFailure) {
+		crash := standing.OfExit(e)
 		if words, output := standing.CutOutput(crash); output != "" {
 			return text + strings.TrimPrefix(crash, words) // with its mark, by which it is kept from those who may not read logs
 		}

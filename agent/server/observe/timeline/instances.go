@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/timeline"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -136,11 +137,11 @@ func (d *deriver) task(a *model.Allocation, task string, before *model.TaskState
 	if len(a.TaskStates) > 1 {
 		inTask = " in task " + task
 	}
-	for failure := range standing.Failures(after) {
-		if !known(failure) {
+	for failure := range seq.Filter(exits.Of(after), exits.Exit.IsUnwanted) {
+		if !known(failure.TaskEvent) {
 			e := ofInstance(timeline.Crash, a)
 			e.Task, e.Output = task, failure.Details["stderr"]
-			d.problem(e, failureText(a, task, inTask, failure))
+			d.problem(e, failureText(a, task, inTask, failure.TaskEvent))
 		}
 	}
 	for _, e := range after.Events {

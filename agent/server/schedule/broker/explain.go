@@ -52,7 +52,12 @@ func ExplainTurn(snap *state.Snapshot, namespace, jobID string, now time.Time, m
 		notes = append(notes, fmt.Sprintf("this namespace uses %s, so free room goes first to %s",
 			use(f.lanes[namespace]), strings.Join(seq.Abridge(slices.Compact(ahead), 5), "; ")))
 	}
-	if h := longestHold(f.held[namespace], own); h.larger != nil {
+	switch h := longestHold(f.held[namespace], own); {
+	case h.larger == nil:
+	case h.larger.Namespace == namespace:
+		notes = append(notes, fmt.Sprintf("for up to %v it takes no free room, so that enough gathers for %s, which has a higher priority",
+			h.until.Sub(now).Round(time.Second), h.larger.JobID))
+	default:
 		notes = append(notes, fmt.Sprintf("for up to %v it takes no free room while its namespace has the larger share, so that enough gathers for a job of %s",
 			h.until.Sub(now).Round(time.Second), name(h.larger.Namespace)))
 	}

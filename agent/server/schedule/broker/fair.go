@@ -2,9 +2,11 @@ package broker
 
 import (
 	"cmp"
+	"maps"
 	"time"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -23,14 +25,17 @@ type lane struct {
 	weight    float64
 	// waiting has the evaluations that have found no room, also while they are tried again.
 	waiting map[*entry]struct{}
-	ready   entryHeap
-	running int
+	// priorities counts those by their priority. lowest is the lowest priority of the batch work that the lane has seen, or 0.
+	priorities map[int]int
+	lowest     int
+	ready      entryHeap
+	running    int
 	// waking is the highest priority of the blocked evaluations that are about to become ready, or 0.
 	waking   int
 	lastTurn uint64
 }
 
-// fairness orders the work of namespaces that compete for room. It does nothing while at most one has to wait.
+// fairness orders the work of namespaces that compete for room. It does nothing while at most one has to wait, and that at one priority.
 type fairness struct {
 	shares
 	lanes map[string]*lane
@@ -61,10 +66,23 @@ func (f *fairness) track(e *entry) {
 	}
 	l := f.lanes[e.eval.Namespace]
 	if l == nil {
-		l = &lane{namespace: e.eval.Namespace, weight: 1, waiting: map[*entry]struct{}{}, ready: entryHeap{less: f.less}}
+		l = &lane{namespace: e.eval.Namespace, weight: 1, waiting: map[*entry]struct{}{}, priorities: map[int]int{}, ready: entryHeap{less: f.less}}
 		f.lanes[l.namespace] = l
 	}
 	l.waiting[e] = struct{}{}
+	l.priorities[e.eval.Priority]++
+	l.see(e.eval)
+}
+
+func (l *lane) see(eval *model.Evaluation) {
+	if eval.Type == model.JobTypeBatch {
+		l.lowest = min(cmp.Or(l.lowest, eval.Priority), eval.Priority)
+	}
+}
+
+// hasUrgent reports whether work waits that is more urgent than some batch work of the same namespace.
+func (l *lane) hasUrgent() bool {
+	return l.lowest > 0 && seq.Any(maps.Keys(l.priorities), func(priority int) bool { return priority > l.lowest })
 }
 
 // forget is for an entry that is in no heap any more.
@@ -77,10 +95,17 @@ func (f *fairness) forget(e *entry) {
 		l.running--
 		f.running--
 	}
+	if _, waits := l.waiting[e]; waits {
+		if l.priorities[e.eval.Priority]--; l.priorities[e.eval.Priority] == 0 {
+			delete(l.priorities, e.eval.Priority)
+		}
+	}
 	delete(l.waiting, e)
 }
 
-func (f *fairness) isContended() bool { return len(f.lanes) > 1 }
+func (f *fairness) isContended() bool {
+	return len(f.lanes) > 1 || seq.Any(maps.Values(f.lanes), (*lane).hasUrgent)
+}
 
 // refresh must come before any decision of a step.
 func (f *fairness) refresh(now time.Time, snap *state.Snapshot) {
@@ -101,7 +126,10 @@ func (f *fairness) refresh(now time.Time, snap *state.Snapshot) {
 // competes too, and so does all its batch work, whose next instances are placed when earlier ones end. Repairs of services never do.
 func (f *fairness) admit(e *entry) bool {
 	l := f.lanes[e.eval.Namespace]
-	if l == nil || !f.isContended() {
+	if l == nil {
+		return false
+	}
+	if l.see(e.eval); !f.isContended() {
 		return false
 	}
 	_, waits := l.waiting[e]

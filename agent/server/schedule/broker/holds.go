@@ -11,7 +11,8 @@ import (
 	placing "github.com/steppe-project/steppe/sched/place"
 )
 
-// hold keeps a namespace's batch work from the room that becomes free, so that enough gathers for larger work of another.
+// hold keeps a namespace's batch work from the room that becomes free, so that enough gathers for larger work of another, or for
+// more urgent work of its own.
 type hold struct {
 	// larger is the evaluation that the room is for.
 	larger *model.Evaluation
@@ -19,15 +20,19 @@ type hold struct {
 }
 
 func (h hold) applies(eval *model.Evaluation) bool {
-	return eval.Type == model.JobTypeBatch && eval.Priority <= h.larger.Priority
+	yields := eval.Priority < h.larger.Priority || eval.Priority == h.larger.Priority && eval.Namespace != h.larger.Namespace
+	return eval.Type == model.JobTypeBatch && yields
 }
 
+// firstHold is how long work waits before room is first held for it against other namespaces, and how long that lasts.
+const firstHold = time.Minute
+
 // holdEnd returns until when room is held for an evaluation, or zero. That is so for a third of the time, because it may never
-// fit, and in spans that grow to an hour, because running work may take long to end.
-func holdEnd(eval *model.Evaluation, now time.Time) time.Time {
-	const cycle = 256 * time.Minute
-	waited := now.Sub(time.Unix(0, eval.CreateTime)) % cycle
-	for span := time.Minute; span < cycle; span *= 4 {
+// fit, and in spans that grow to an hour, because running work may take long to end. It begins earlier by headStart.
+func holdEnd(eval *model.Evaluation, now time.Time, headStart time.Duration) time.Time {
+	const cycle = 256 * firstHold
+	waited := (now.Sub(time.Unix(0, eval.CreateTime)) + headStart) % cycle
+	for span := firstHold; span < cycle; span *= 4 {
 		if span <= waited && waited < 2*span {
 			return now.Add(2*span - waited)
 		}
@@ -35,8 +40,8 @@ func holdEnd(eval *model.Evaluation, now time.Time) time.Time {
 	return time.Time{}
 }
 
-// holds returns what applies to each namespace: the holds for those with a smaller share, or with the same and larger work. Room is held
-// only while such namespaces have batch work that will end.
+// holds returns what applies to each namespace: the holds for those with a smaller share, or with the same and larger work, and
+// for its own most urgent work. Room is held only while such namespaces have batch work that will end.
 func (f *fairness) holds(now time.Time, snap *state.Snapshot) map[string][]hold {
 	size := func(eval *model.Evaluation) float64 { return f.sizeOf(snap.Job(eval.Namespace, eval.JobID), eval) }
 	type standing struct {
@@ -54,7 +59,14 @@ func (f *fairness) holds(now time.Time, snap *state.Snapshot) map[string][]hold 
 	held, names := map[string][]hold{}, seq.SortedKeys(all)
 	for _, waiter := range names {
 		w := all[waiter]
-		if w.first == nil || holdEnd(w.first.eval, now).IsZero() {
+		if w.first == nil {
+			continue
+		}
+		if until := holdEnd(w.first.eval, now, firstHold); !until.IsZero() && f.lanes[waiter].hasUrgent() && f.used[waiter].batch > 0 {
+			held[waiter] = append(held[waiter], hold{w.first.eval, until})
+		}
+		until := holdEnd(w.first.eval, now, 0)
+		if until.IsZero() {
 			continue
 		}
 		yielding := seq.Select(names, func(name string) bool {
@@ -64,7 +76,7 @@ func (f *fairness) holds(now time.Time, snap *state.Snapshot) map[string][]hold 
 			continue
 		}
 		for _, name := range yielding {
-			held[name] = append(held[name], hold{w.first.eval, holdEnd(w.first.eval, now)})
+			held[name] = append(held[name], hold{w.first.eval, until})
 		}
 	}
 	return held

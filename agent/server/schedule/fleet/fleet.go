@@ -67,6 +67,9 @@ func (b *Basis) Alloc(id string) *model.Allocation { return b.Snapshot.Alloc(id)
 // MayServe is false for the replica of a database.
 func (b *Basis) MayServe(a *model.Allocation) bool { return b.Snapshot.MayServe(a) }
 
+// LastRun implements sched.State.
+func (b *Basis) LastRun(parent *model.Job) *model.Job { return b.Snapshot.LastRun(parent) }
+
 // HoldText explains why scheduling is on hold.
 func (b *Basis) HoldText() string { return b.Snapshot.HoldText() }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/agent/server/storage/restores"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
@@ -34,18 +35,24 @@ func (m *Mover) handleMove(ctx context.Context, r *msg.VolumeMoveRequest) (*msg.
 	case r.Cancel:
 		return m.cancelMove(ctx, snap, v)
 	case move.Active() && cmp.Or(r.NodeID, move.NodeID) == move.NodeID: // the caller may be repeating its request
-		return moveResponse(snap.Index(), snap, movingVolumes(snap, move.ID)), nil
+		out := moveResponse(snap.Index(), snap, movingVolumes(snap, move.ID))
+		out.Operation = restores.Watching(snap, v.Namespace, move.ID)
+		return out, nil
 	}
 	set := copies.Together(snap, v)
 	begin, err := m.planMove(ctx, set, r.NodeID)
 	if err != nil {
 		return nil, err
 	}
-	index, err := m.propose(ctx, begin)
+	volumes := seq.Map(set.Volumes, func(v *model.HostVolume) restores.Volume { return restores.Of(v, 0) })
+	op, err := m.cfg.Restores.Begin(ctx, restores.Change{Kind: restores.Move, Subject: v.Name, ID: begin.ID, Volumes: volumes, Command: begin})
 	if err != nil {
 		return nil, err
 	}
-	return moveResponse(index, m.cfg.Store.Snapshot(), set.Volumes), nil
+	snap = m.cfg.Store.Snapshot()
+	out := moveResponse(snap.Index(), snap, set.Volumes)
+	out.Operation = op
+	return out, nil
 }
 
 func moveResponse(index uint64, snap *state.Snapshot, volumes []*model.HostVolume) *msg.VolumeMoveResponse {

@@ -35,12 +35,12 @@ type AppChange struct {
 
 func (s *Starter) appKind() operations.Kind {
 	return operations.Kind{
-		Name: apps.OperationRestore, Needs: rpc.Can(acl.Namespace, acl.HostVolumeDelete), Cancel: s.cancelAppRestore,
+		Name: apps.OperationRestore, Needs: rpc.Can(acl.Namespace, acl.HostVolumeDelete), Cancel: s.cancelAppRestore, Goal: appServes,
 		Undo: operations.Decoded(s.undoAppRestore), Leftovers: operations.LeftoversOf(leftStopped),
 		Steps: []operations.Step{
 			{Name: "stop", Run: operations.Decoded(s.stopApp), Limit: startLimit},
 			{Name: "restore", Run: operations.Decoded(s.restoreData)},
-			{Name: "start", Run: s.eachDatabase(Logins.AwaitLogin), Limit: startLimit, Final: true},
+			{Name: "start", Run: operations.Decoded(s.start), Limit: startLimit, Final: true},
 			{Name: "release", Run: operations.Decoded(s.rollBack)},
 			{Name: "apps", Run: s.eachDatabase(Logins.UpdateApps), Limit: startLimit},
 		},

@@ -1,6 +1,6 @@
-// Package restores makes an operation of each restore or promotion of volumes. Packages backups and mover replace the data. The
+// Package restores makes an operation of each restore, promotion, move or import of volumes. Packages backups and mover replace the data. The
 // operation watches that, and then does what must follow: a database and its apps agree on the password, and the releases that the
-// data has missed are named.
+// data has missed are named. Its goal is that the services on the volumes serve.
 //
 // Contract: the operation is committed together with the command that begins the replacement, so neither exists without the other.
 // Only the restore of an app commits that command in a step, because it may have to stop the app first.
@@ -22,6 +22,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/operation"
 )
 
@@ -30,6 +31,8 @@ const (
 	JobRestore    = "job restore"
 	VolumeRestore = "volume restore"
 	Promotion     = "volume promote"
+	Move          = "volume move"
+	Import        = "volume import"
 )
 
 // startLimit is how long a database and its apps may take to start on the new data.
@@ -57,18 +60,26 @@ type Starter struct {
 func New(driver *operations.Driver, writer proposal.Writer) *Starter {
 	s := &Starter{driver: driver, writer: writer}
 	after := []operations.Step{
-		{Name: "start", Run: s.eachDatabase(Logins.AwaitLogin), Limit: startLimit, Final: true},
+		{Name: "start", Run: operations.Decoded(s.start), Limit: startLimit, Final: true},
 		{Name: "apps", Run: s.eachDatabase(Logins.UpdateApps), Limit: startLimit},
 	}
 	for _, name := range []string{JobRestore, VolumeRestore} {
 		driver.Add(operations.Kind{
-			Name: name, Needs: rpc.Can(acl.Namespace, acl.HostVolumeDelete), Cancel: s.cancelRestore,
+			Name: name, Needs: rpc.Can(acl.Namespace, acl.HostVolumeDelete), Cancel: s.cancelRestore, Goal: usersServe,
 			Steps: append([]operations.Step{{Name: "restore", Run: operations.Decoded(awaitRestore)}}, after...),
 		})
 	}
 	driver.Add(operations.Kind{
-		Name: Promotion, Needs: msg.VolumePromote.Needs, Cancel: s.cancelMove,
+		Name: Promotion, Needs: msg.VolumePromote.Needs, Cancel: s.cancelMove, Goal: usersServe,
 		Steps: append([]operations.Step{{Name: "promote", Run: operations.Decoded(awaitPromotion)}}, after...),
+	})
+	driver.Add(operations.Kind{
+		Name: Move, Needs: msg.VolumeMove.Needs, Cancel: s.cancelMove, Goal: usersServe,
+		Steps: []operations.Step{{Name: "move", Run: operations.Decoded(awaitPromotion)}},
+	})
+	driver.Add(operations.Kind{ // the upload is over when it begins
+		Name: Import, Needs: msg.VolumeImport.Needs, Goal: usersServe,
+		Steps: []operations.Step{{Name: "start", Run: operations.Decoded(s.retryFailed), Final: true}},
 	})
 	driver.Add(s.appKind())
 	return s
@@ -83,6 +94,8 @@ type Change struct {
 	// Abandons is set if the data that the volumes have now is out of reach, so that no operation on it can end.
 	Abandons bool
 	App      AppChange `json:",omitzero"`
+	// Began is set for an import, to the time at which its upload began.
+	Began time.Time `json:",omitzero"`
 	// Command begins the change. A dry run may have none.
 	Command fsm.Body `json:"-"`
 	DryRun  bool     `json:"-"`
@@ -101,7 +114,7 @@ func Of(v *model.HostVolume, at int64) Volume {
 }
 
 // Begin commits a change, or in a dry run only checks it. The operation is nil in a dry run, and while
-// the cluster is on hold, when no job runs.
+// the cluster is on hold, when no job runs. A move or an import has none during an upgrade either.
 func (s *Starter) Begin(ctx context.Context, c Change) (*operation.Operation, error) {
 	snap := s.writer.Store.Snapshot()
 	if c.DryRun && c.Command != nil {
@@ -109,8 +122,9 @@ func (s *Starter) Begin(ctx context.Context, c Change) (*operation.Operation, er
 			return nil, err
 		}
 	}
-	if snap.SchedulerConfig().RestoreHold {
-		if c.DryRun {
+	isUnknownToOthers := onlyWatches(c.Kind) && fsm.RequireNewest(snap) != nil
+	if snap.SchedulerConfig().RestoreHold || isUnknownToOthers {
+		if c.DryRun || c.Command == nil {
 			return nil, nil
 		}
 		_, err := s.writer.Propose(ctx, "", c.Command)
@@ -119,8 +133,22 @@ func (s *Starter) Begin(ctx context.Context, c Change) (*operation.Operation, er
 	return s.driver.Start(ctx, requestFor(snap, c))
 }
 
+// Imported starts the operation that waits for the services on a volume after an import. It returns nil if no job mounts the volume.
+func (s *Starter) Imported(ctx context.Context, v *model.HostVolume, began time.Time) (*operation.Operation, error) {
+	if len(mounting(s.writer.Store.Snapshot(), v.Namespace, v.Name)) == 0 {
+		return nil, nil
+	}
+	return s.Begin(ctx, Change{Kind: Import, Subject: v.Name, Volumes: []Volume{Of(v, 0)}, Began: began})
+}
+
+// onlyWatches reports whether the operations of a kind do nothing but wait, and so are in nobody's way.
+func onlyWatches(kind string) bool { return kind == Move || kind == Import }
+
 func requestFor(snap *state.Snapshot, c Change) operations.Request {
 	r := operations.Request{Kind: c.Kind, Namespace: c.Volumes[0].Namespace, Subject: c.Subject, Data: c, With: operations.With(c.Command), DryRun: c.DryRun}
+	if onlyWatches(c.Kind) {
+		return r
+	}
 	for _, v := range c.Volumes {
 		r.Holds = append(r.Holds, operation.HoldVolume(v.ID))
 	}
@@ -135,6 +163,37 @@ func requestFor(snap *state.Snapshot, c Change) operations.Request {
 		return c.Abandons || slices.Contains([]string{JobRestore, VolumeRestore, Promotion}, other.Kind)
 	}
 	return r
+}
+
+// start waits until the databases accept their passwords.
+func (s *Starter) start(ctx context.Context, run *operations.Run, c *Change) error {
+	if err := s.retryFailed(ctx, run, c); err != nil {
+		return err
+	}
+	return s.eachDatabase(Logins.AwaitLogin)(ctx, run)
+}
+
+// retryFailed replaces the instances that had failed before they got the new data. They could otherwise wait for an hour, or for ever.
+func (s *Starter) retryFailed(ctx context.Context, run *operations.Run, c *Change) error {
+	snap := run.Snapshot()
+	jobs := mounting(snap, run.Namespace, c.volumeNames()...)
+	if c.Kind == apps.OperationRestore {
+		jobs = append(jobs, jobsOfApp(snap, run.Namespace, c.Subject)...)
+	}
+	isLeftFailed := func(a *model.Allocation) bool {
+		isWanted := a.NextAllocation == "" && !a.ServerTerminal() && a.DesiredTransition.ForceReschedule == nil
+		return isWanted && a.ClientStatus == model.ClientFailed && a.CreateTime < run.StepTime
+	}
+	for _, id := range jobs {
+		if job := snap.Job(run.Namespace, id); job.Type != model.JobTypeService || !seq.Any(snap.AllocsByJob(run.Namespace, id), isLeftFailed) {
+			continue
+		}
+		again := &msg.JobEvaluateRequest{WriteOptions: msg.WriteOptions{Namespace: run.Namespace}, JobID: id, ForceReschedule: true}
+		if _, err := msg.JobEvaluate.Call(ctx, s.Caller, again); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (s *Starter) eachDatabase(do func(Logins, context.Context, *operations.Run, string) error) func(context.Context, *operations.Run) error {

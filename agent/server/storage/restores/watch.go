@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/operation"
@@ -111,4 +112,12 @@ func (s *Starter) cancelMove(ctx context.Context, op *operation.Operation) error
 	}
 	_, err := s.writer.Propose(ctx, "", &fsm.AdvanceMove{ID: c.ID, Phase: model.MoveFailed, Problem: "an operator cancelled it"})
 	return err
+}
+
+// Watching returns the operation that follows a move, or nil.
+func Watching(snap *state.Snapshot, namespace, moveID string) *operation.Operation {
+	return seq.Find(snap.OperationsIn(namespace), func(op *operation.Operation) bool {
+		var c Change
+		return op.Status.Active() && (op.Kind == Move || op.Kind == Promotion) && operations.DataOf(op, &c) == nil && c.ID == moveID
+	})
 }

@@ -24,14 +24,8 @@ import (
 	"github.com/steppe-project/steppe/model/standing"
 )
 
-// These limits keep a rollout from waiting for ever.
-const (
-	// maxRetryDelay is the longest wait for a replacement. An instance that is
-	// retried later than that counts as failed.
-	maxRetryDelay = 10 * time.Second
-	// maxTries is how often one instance may fail or restart during a rollout.
-	maxTries = 3
-)
+// maxRetryDelay is the longest wait for a replacement. An instance that is retried later than that counts as failed.
+const maxRetryDelay = 10 * time.Second
 
 // View is the state of a job at one moment.
 type View struct {
@@ -94,8 +88,6 @@ type Progress struct {
 	Desired   int
 	Instances []Instance
 	Count     map[Phase]int
-	// Fresh is set if a running instance was created during the rollout. It may still crash soon.
-	Fresh bool
 	// Missing holds the groups that could not be placed completely.
 	Missing     map[string]*model.AllocationMetric
 	BlockedEval string // the id of the evaluation that waits to place them
@@ -109,7 +101,6 @@ func Measure(v *View) *Progress {
 	p.collect(v)
 	for _, i := range p.Instances {
 		p.Count[i.Phase]++
-		p.Fresh = p.Fresh || i.Phase == Running && i.CreateIndex >= v.Eval.CreateIndex
 	}
 	p.Missing, p.BlockedEval = Missing(v)
 	p.Outcome = p.withDeployment(p.judge(v))
@@ -188,7 +179,7 @@ func (p *Progress) judge(v *View) Outcome {
 		return Unplaced
 	case n[Stopping] > 0:
 		return Waiting
-	case IsBatch(v.Job):
+	case v.Job.RunsToCompletion():
 		if n[Completed] >= p.Desired {
 			return Reached
 		}
@@ -225,11 +216,6 @@ func waitsForOwnGroups(job *model.Job, missing map[string]*model.AllocationMetri
 // scheduled tells whether the scheduler will look at the job again.
 func scheduled(v *View) bool {
 	return slices.ContainsFunc(v.Evals, func(e *model.Evaluation) bool { return !e.Terminal() })
-}
-
-// IsBatch reports whether the job's tasks are meant to complete.
-func IsBatch(j *model.Job) bool {
-	return j.Type == model.JobTypeBatch || j.Type == model.JobTypeSysbatch
 }
 
 // IsPerNode reports whether the job has one instance on each suitable node.

@@ -8,6 +8,8 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/verdict"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 )
 
 // expected reports whether the job's current version still wants an instance with the allocation's group and
@@ -37,7 +39,7 @@ func classify(v *View, a *model.AllocListStub, tries int) Instance {
 		i.Phase, i.State = Failed, "stopped before its end: "+a.DesiredDescription
 		return i
 	}
-	isBatch := v.Job != nil && IsBatch(v.Job)
+	isBatch := v.Job != nil && v.Job.RunsToCompletion()
 	if ended := a.ClientStatus == model.ClientFailed || a.ClientStatus == model.ClientComplete; ended && !isBatch && v.Job != nil &&
 		a.JobVersion < v.Job.Version && v.Deployment.Active() {
 		// An allocation of an older version that has ended does not count as a failure of this version: it may be
@@ -48,15 +50,15 @@ func classify(v *View, a *model.AllocListStub, tries int) Instance {
 	switch a.ClientStatus {
 	case model.ClientRunning:
 		i.Phase = Running
-		task, st := UnreadyTask(v.Job, a)
+		_, st := UnreadyTask(v.Job, a)
 		switch {
 		case v.Job != nil && !isBatch && a.JobVersion < v.Job.Version:
 			i.Phase, i.State = Outdated, fmt.Sprintf("running version %d", a.JobVersion)
 			if model.AllocIndex(a.Name) < v.Job.Stateful(a.TaskGroup).FirstUpdated() {
 				i.Phase = Partitioned
 			}
-		case st != nil && st.Restarts >= v.Restarts[a.ID+"/"+task]+maxTries:
-			i.Phase, i.State = Failed, fmt.Sprintf("restarted %d times", st.Restarts)+trouble(a)
+		case loops(v, a):
+			i.Phase, i.State = Failed, "keeps failing"+trouble(a)
 		case st != nil:
 			i.Phase, i.State = Starting, "starting"+trouble(a)
 			if !st.StartedAt.IsZero() {
@@ -69,6 +71,9 @@ func classify(v *View, a *model.AllocListStub, tries int) Instance {
 		}
 	case model.ClientPending:
 		i.Phase, i.State = Starting, standing.OfAlloc(a).Word+trouble(a)
+		if loops(v, a) && (v.Job == nil || a.JobVersion == v.Job.Version) {
+			i.Phase, i.State = Failed, "keeps failing"+trouble(a)
+		}
 	case model.ClientComplete:
 		i.Phase = Completed
 		if !isBatch && !standing.Completed(v.Job, a) {
@@ -83,6 +88,20 @@ func classify(v *View, a *model.AllocListStub, tries int) Instance {
 	return i
 }
 
+// loops reports whether a task of a service waits to restart after the last failure that verdict.RunningApp tolerates. It goes by the
+// counts of restarts, because a command does not have the cluster's clock. A batch job may use the three attempts that it has by default.
+func loops(v *View, a *model.AllocListStub) bool {
+	task, st := UnreadyTask(v.Job, a)
+	if st == nil || !exits.Last(st).IsFailure() {
+		return false
+	}
+	failures := st.Restarts - min(st.Restarts, v.Restarts[a.ID+"/"+task])
+	if !v.Job.RunsToCompletion() {
+		failures++ // no restart has followed the last yet
+	}
+	return failures >= verdict.LoopFailures
+}
+
 // classifyEnded sets the phase of an instance that has ended, by whether and when it is replaced.
 func classifyEnded(v *View, i *Instance, tries int) {
 	i.Phase = Failed
@@ -92,11 +111,11 @@ func classifyEnded(v *View, i *Instance, tries int) {
 		}
 		if i.RetryDelay = delay(e); i.RetryDelay > maxRetryDelay {
 			i.Phase = RetriedLater
-		} else if tries < maxTries {
+		} else if tries < verdict.LoopFailures {
 			i.Phase = Starting
 		}
 	}
-	if i.NextAllocation != "" && tries < maxTries {
+	if i.NextAllocation != "" && tries < verdict.LoopFailures {
 		i.Phase = Starting // its replacement is about to appear
 	}
 }
@@ -171,7 +190,8 @@ func TotalRestarts(allocs []*model.AllocListStub) uint64 {
 	return n
 }
 
-// Probation returns how much longer the tasks that were restarted after a crash must run, by their groups' min_healthy_time.
+// Probation returns how much longer the instances must run. A task that was restarted after a crash needs its group's min_healthy_time,
+// and a new instance what its deployment has left of verdict.LeastHealthyTime.
 func (p *Progress) Probation(job *model.Job, now time.Time) (rest time.Duration) {
 	for _, i := range p.Instances {
 		g := job.Group(i.TaskGroup)
@@ -179,6 +199,11 @@ func (p *Progress) Probation(job *model.Job, now time.Time) (rest time.Duration)
 			continue
 		}
 		needed := cmp.Or(g.Update, model.NewUpdateStrategy()).MinHealthyTime
+		if status := i.DeploymentStatus; i.CreateIndex >= p.Since && status != nil && status.Healthy != nil {
+			rest = max(rest, verdict.LeastHealthyTime-needed)
+		} else if i.CreateIndex >= p.Since {
+			rest = max(rest, verdict.LeastHealthyTime)
+		}
 		for _, st := range i.TaskStates {
 			if st != nil && st.State == model.TaskRunning && standing.LastCrash(st) != "" {
 				rest = max(rest, needed-max(now.Sub(st.StartedAt), 0))

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 var created = time.Unix(1700000000, 0)
@@ -158,8 +159,7 @@ func TestOutcomes(t *testing.T) {
 	}
 	restarts := func(n uint64) func(*model.AllocListStub) {
 		return func(a *model.AllocListStub) {
-			a.TaskStates["t"] = &model.TaskState{State: model.TaskPending, Restarts: n, StartedAt: created, Events: []*model.TaskEvent{
-				{Type: model.EventRestarting, DisplayMessage: "Task restarting in 15s"}}}
+			a.TaskStates["t"] = &model.TaskState{State: model.TaskPending, Restarts: n, StartedAt: created, Events: crash}
 		}
 	}
 	run := model.ClientRunning
@@ -182,7 +182,7 @@ func TestOutcomes(t *testing.T) {
 		{"an older one has ended", serviceJob().alloc(0, run, nil).alloc(1, run, nil).alloc(1, end, func(a *model.AllocListStub) { old(a); leaving(a) }),
 			Reached},
 		{"a task restarts", serviceJob().alloc(0, run, nil).alloc(1, run, restarts(1)), Waiting},
-		{"a task restarts all the time", serviceJob().alloc(0, run, nil).alloc(1, run, restarts(maxTries)), TasksFailed},
+		{"a task restarts all the time", serviceJob().alloc(0, run, nil).alloc(1, run, restarts(verdict.LoopFailures-1)), TasksFailed},
 		{"a task has yet to start", serviceJob().alloc(0, run, nil).alloc(1, run, restarts(0)), Waiting},
 		{"one failed for good", serviceJob().alloc(0, run, nil).alloc(1, fail, nil), TasksFailed},
 		{"one failed, another starts", serviceJob().alloc(0, pend, nil).alloc(1, fail, nil), Waiting},
@@ -260,17 +260,19 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
+var crash = []*model.TaskEvent{{Type: model.EventTerminated, ExitCode: 1}, {Type: model.EventRestarting}}
+
 // Restarts that a task had before it was followed are not held against it.
 func TestEarlierRestartsDoNotCount(t *testing.T) {
 	s := serviceJob().alloc(0, model.ClientRunning, nil).alloc(1, model.ClientRunning, func(a *model.AllocListStub) {
 		a.CreateIndex = 5
-		a.TaskStates["t"] = &model.TaskState{State: model.TaskPending, Restarts: 7, StartedAt: created}
+		a.TaskStates["t"] = &model.TaskState{State: model.TaskPending, Restarts: 7, StartedAt: created, Events: crash}
 	})
 	s.Restarts = RestartCounts(s.Allocs, s.Eval.CreateIndex)
 	if p := Measure(&s.View); p.Outcome != Waiting || !strings.HasPrefix(p.Instances[1].State, "restarting") {
 		t.Errorf("outcome %d, %q", p.Outcome, p.Instances[1].State)
 	}
-	s.Restarts["00000001/t"] = 7 - maxTries
+	s.Restarts["00000001/t"] = 7 - verdict.LoopFailures
 	if p := Measure(&s.View); p.Outcome != TasksFailed {
 		t.Errorf("outcome %d", p.Outcome)
 	}
@@ -336,8 +338,14 @@ func TestWaitsAreCurrent(t *testing.T) {
 
 func TestACrashedTaskIsOnProbation(t *testing.T) {
 	s := serviceJob().alloc(0, model.ClientRunning, nil).alloc(1, model.ClientRunning, nil)
+	if rest := Measure(&s.View).Probation(s.Job, created); rest != verdict.LeastHealthyTime {
+		t.Errorf("without a deployment: %v", rest)
+	}
+	for _, a := range s.Allocs {
+		a.DeploymentStatus = &model.AllocDeploymentStatus{Healthy: new(true)}
+	}
 	if rest := Measure(&s.View).Probation(s.Job, created); rest != 0 {
-		t.Errorf("without a crash: %v", rest)
+		t.Errorf("once healthy: %v", rest)
 	}
 	task := s.Allocs[1].TaskStates["t"]
 	task.Restarts, task.StartedAt = 1, created
