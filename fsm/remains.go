@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/sets"
-	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
@@ -79,7 +78,7 @@ func (x *tx) dropRemains(changes []state.Change) {
 
 // projectOf returns the prefix of a job's Compose project, or "". Source code is deployed as such a project.
 func projectOf(job *model.Job) string {
-	if job.Meta[standing.SetMeta] == "" || len(job.SearchDomains()) == 0 {
+	if job.Meta[model.MetaSet] == "" || len(job.SearchDomains()) == 0 {
 		return ""
 	}
 	if prefix, ok := strings.CutSuffix(job.SearchDomains()[0], sets.ProjectDomain); ok {
@@ -161,7 +160,7 @@ func (x *tx) dropProjects(namespace string, gone *departure, kept []*model.Job) 
 	labels := map[string]bool{}
 	for _, job := range kept {
 		delete(ended, projectOf(job))
-		labels[job.Meta[standing.SetMeta]] = true
+		labels[job.Meta[model.MetaSet]] = true
 		if projectOf(job) == "" { // version 0.1 gave its jobs no search domain
 			delete(ended, apps.NameOf(job))
 		}
@@ -172,7 +171,7 @@ func (x *tx) dropProjects(namespace string, gone *departure, kept []*model.Job) 
 		}
 	}
 	for _, job := range gone.jobs {
-		if label := job.Meta[standing.SetMeta]; !labels[label] {
+		if label := job.Meta[model.MetaSet]; !labels[label] {
 			erase(sets.Lists + path.Base(label))
 		}
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/builds"
 	"github.com/steppe-project/steppe/model/images"
-	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
@@ -31,7 +30,7 @@ func newShop(t *testing.T) *machine {
 	}
 	for _, id := range []string{"shop", "shop-mail"} {
 		job := shopJob(id)
-		job.Meta = map[string]string{standing.SetMeta: "shop", model.MetaSearch: "shop_default"}
+		job.Meta = map[string]string{model.MetaSet: "shop", model.MetaSearch: "shop_default"}
 		m.must(&fsm.RegisterJob{Job: job})
 	}
 	return m

@@ -17,6 +17,9 @@ const AttrServicesSearch = "steppe.services.search"
 // looks up NAME, the first existing service NAME.DOMAIN takes precedence over the service NAME.
 const MetaSearch = "steppe.search"
 
+// MetaSet is the job meta key that names a job's set: the jobs and variables that one `steppe apply` manages.
+const MetaSet = "steppe.set"
+
 // MetaServices is a job meta key that lists the Compose services the job runs, separated by commas. It is only set
 // if the job's id is not the name of its only service.
 const MetaServices = "steppe.services"
@@ -38,6 +41,11 @@ const (
 	CheckCritical = "critical"
 	CheckPending  = "pending" // no result yet
 )
+
+// CheckStatuses returns all statuses of a check.
+func CheckStatuses() []string {
+	return []string{CheckPassing, CheckWarning, CheckCritical, CheckPending}
+}
 
 // AllocService is a service block as the node runs it, with everything interpolated. A node
 // reports it from the start of its tasks until they are about to stop.

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/standing"
 )
 
 func (s *Server) clientRoutes() []Route {
@@ -337,14 +338,13 @@ func (s *Server) allocChecks(q *request) (any, error) {
 		*msg.CheckResult
 		Mode, Status, Health string
 	}
-	words := map[string]string{model.CheckPassing: "success", model.CheckWarning: "success", model.CheckCritical: "failure", model.CheckPending: "pending"}
 	out := map[string]result{}
 	for _, c := range resp.Checks {
 		mode := "healthiness"
 		if c.OnUpdate == "ignore" {
 			mode = "readiness"
 		}
-		out[c.ID] = result{c, mode, words[c.Status], c.Status}
+		out[c.ID] = result{c, mode, standing.OfCheck(c.Status), c.Status}
 	}
 	return out, nil
 }

@@ -74,7 +74,7 @@ func (r *run) service(query, usual string) ([]instance, error) {
 	tag, name := name[:max(dot, 0)], name[dot+1:]
 	statuses := strings.Fields(strings.ReplaceAll(cmp.Or(filter, usual), ",", " "))
 	for _, s := range statuses {
-		if !slices.Contains([]string{"any", "maintenance", model.CheckPassing, model.CheckWarning, model.CheckCritical, model.CheckPending}, s) {
+		if !slices.Contains(append(model.CheckStatuses(), "any", "maintenance"), s) {
 			return nil, fmt.Errorf("%q is not a status: write any, passing, warning, critical or pending", s)
 		}
 	}

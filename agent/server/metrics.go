@@ -199,7 +199,7 @@ func (c catalogFigures) Collect(ch chan<- prometheus.Metric) {
 	}
 	gauge(servicesDesc, len(all))
 	gauge(unreadyDesc, len(all)-len(ready))
-	for _, status := range []string{model.CheckPassing, model.CheckWarning, model.CheckCritical, model.CheckPending} {
+	for _, status := range model.CheckStatuses() {
 		gauge(instancesDesc, instances[status], status)
 	}
 	gauge(usedDesc, snap.Count(state.TableServiceAddresses))

@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/standing"
 )
 
 func (s *shop) history() string {
@@ -130,7 +129,7 @@ func testAStoppedProcessFollowsItsApp(t *testing.T) {
 	for process, job := range map[string]*model.Job{"web": main, "mail": mail} {
 		task := job.TaskGroups[0].Tasks[0]
 		task.Driver, task.Config = "docker", map[string]any{"image": "shop:1"}
-		job.Meta = map[string]string{standing.SetMeta: "default/shop", apps.MetaProcess: process}
+		job.Meta = map[string]string{model.MetaSet: "default/shop", apps.MetaProcess: process}
 	}
 	first := s.await(s.begin(deploy("one", main, mail)), apps.Live).Number
 	s.must(msg.JobDeregister.Call(t.Context(), s.call, &msg.JobDeregisterRequest{JobID: "mail"}))

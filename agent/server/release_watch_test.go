@@ -57,7 +57,7 @@ func (s *shop) change(change apps.Change) {
 
 // visits stands in for the ingress and for the leader's own requests.
 type visits struct {
-	releases.Senses
+	releases.Probes
 	old, fresh usage.Answers
 	confirmed  bool
 }
@@ -71,7 +71,7 @@ func (v *visits) Confirm(probe.Page, string) probe.Outcome {
 }
 
 // judged returns what the leader would make of a watched release, some time after it went live.
-func (s *shop) judged(number int, after time.Duration, v releases.Senses) apps.Release {
+func (s *shop) judged(number int, after time.Duration, v releases.Probes) apps.Release {
 	r := s.release(number)
 	s.want("the release is watched", r.WatchedUntil != 0, true)
 	commands := releases.Next(s.store.Snapshot(), r, time.Unix(0, r.Work.Began).Add(after), "", v, func([]fsm.Body) error { return nil })

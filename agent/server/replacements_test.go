@@ -13,9 +13,9 @@ import (
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/apps/overview"
 	"github.com/steppe-project/steppe/model/operation"
 	"github.com/steppe-project/steppe/model/restart"
+	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
@@ -302,7 +302,7 @@ func TestStatusOfAPairNamesItsServer(t *testing.T) {
 		says := func(want string) {
 			s.until("the status says "+want, func() bool {
 				got := ask(s, msg.AppStatus, &msg.IDQuery{ID: "db"}).Status.Standing
-				return got.Word == overview.Degraded && strings.Contains(got.Cause, want)
+				return got.Word == standing.Degraded && strings.Contains(got.Cause, want)
 			})
 		}
 		for _, m := range seq.Select([]string{"db1", "db2", "db3"}, func(name string) bool { return name != ofThePrimary(s) }) {

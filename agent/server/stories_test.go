@@ -276,6 +276,49 @@ func TestNewDataStartsWhatHasCrashed(t *testing.T) {
 	}
 }
 
+// A worker that ends itself after some work is none the worse for it, in a rehearsal as in the minute after a release.
+func TestARehearsalJudgesAsTheWatchDoes(t *testing.T) {
+	for code, passes := range []bool{true, false} {
+		runBubble(t, fmt.Sprint("exit ", code), func(t *testing.T) {
+			s := newNotesSite(t, notesWith("a"))
+			good, ending := taskRun{passes: time.Second}, readRun(fmt.Sprint("pass 1s, exit ", code, " 10s"))
+			s.locked(func() { s.play = &play{runs: []taskRun{good, ending, good}} }) // the fork first runs the old code
+			ask(s, msg.ForkRehearse, &msg.RehearseRequest{Write: *notesWith("b")})
+			s.until("the rehearsal has ended", func() bool { return !s.last("rehearsal").Status.Active() })
+			if op := s.last("rehearsal"); (op.Status == operation.Done) != passes || len(s.play.failures) != 1 {
+				t.Errorf("after the exits %v: %s", s.play.failures, describe(op))
+			}
+
+			s.locked(func() { s.play = &play{runs: []taskRun{ending, good}} })
+			number := ask(s, msg.ObjectsWrite, notesWith("b")).Release.Number
+			time.Sleep(2 * releases.WatchTime)
+			if r := s.state().Release(model.DefaultNamespace, "shop", number); (r.Status == apps.Live) != passes {
+				t.Errorf("the release is %s: %s", r.Status, r.Failure)
+			}
+		})
+	}
+}
+
+func TestAChangeWaitsUntilTheNodesKnowOfIt(t *testing.T) {
+	for _, v := range seq.Select(verbs, func(v verb) bool { return v.tolerance == "same version" && v.name != "node lost" }) {
+		runBubble(t, v.name, func(t *testing.T) {
+			s := newNotesSite(t, notesWith("a"))
+			s.addMachine("stuck", "others", 500)
+			s.locked(func() {
+				stuck := s.machines["stuck"]
+				stuck.powerOff()
+				stuck.ignoresCatalog = true
+				stuck.powerOn()
+			})
+			look := v.start(s)
+			s.complete(v.name)
+			if !strings.Contains(strings.Join(look().Log, " "), "some nodes have not confirmed") {
+				t.Error(describe(look()))
+			}
+		})
+	}
+}
+
 func TestEveryKindHasAGoal(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		newSite(t, 1, func(_ *cluster, kind *operations.Kind) {

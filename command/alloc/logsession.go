@@ -1,6 +1,7 @@
 package alloc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/logsearch"
 	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 )
 
 const (
@@ -121,9 +123,7 @@ func (s *logSession) notStarted(src *source, a *model.AllocListStub) {
 		return
 	}
 	src.said = key
-	if st := a.TaskStates[src.task]; cause == "" && st != nil && len(st.Events) > 0 {
-		cause = st.Events[len(st.Events)-1].DisplayMessage
-	}
+	cause = cmp.Or(cause, exits.Newest(a.TaskStates[src.task]).DisplayMessage)
 	s.printer.note("%s %s", src, standing.Standing{Word: text, Cause: cause})
 }
 

@@ -6,14 +6,13 @@ import (
 	"flag"
 	"fmt"
 	"net"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
-	"github.com/steppe-project/steppe/command/deployment"
+	"github.com/steppe-project/steppe/command/follow"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
@@ -80,7 +79,7 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 		fields = append(fields, "Follow-up Eval", id(a.FollowupEvalID))
 	}
 	if a.DeploymentID != "" {
-		fields = append(fields, "Deployment ID", base.ShortID(a.DeploymentID, s.Verbose), "Deployment Health", deployment.Health(a.DeploymentStatus))
+		fields = append(fields, "Deployment ID", base.ShortID(a.DeploymentID, s.Verbose), "Deployment Health", standing.Health(a.DeploymentStatus))
 	}
 	o.Fields(append(fields, refused(ctx, o, a)...)...)
 	ports(o, a)
@@ -199,19 +198,7 @@ func (s *status) tasks(ctx context.Context, o *base.IO, a *model.Allocation) err
 			r := a.AllocatedResources.Tasks[name]
 			o.Print("Granted: %d MHz, %d MB%s", r.Cpu.CpuShares, r.Memory.MemoryMB, usage(used, name))
 		}
-		o.Print("Started: %s   Finished: %s   Restarts: %d", base.Time(st.StartedAt), base.Time(st.FinishedAt), st.Restarts)
-		if s.short || len(st.Events) == 0 {
-			continue
-		}
-		var rows [][]string
-		for _, e := range slices.Backward(st.Events) {
-			rows = append(rows, []string{base.Time(time.Unix(0, e.Time)), e.Type, e.DisplayMessage})
-			for line := range strings.Lines(e.Details["stderr"]) {
-				rows = append(rows, []string{"", "", "| " + strings.TrimSpace(line)})
-			}
-		}
-		o.Print("Recent Events:")
-		o.Table([]string{"Time", "Type", "Description"}, rows)
+		follow.PrintTask(o, st, !s.short)
 	}
 	return nil
 }

@@ -80,7 +80,7 @@ func showStatus(ctx context.Context, o *base.IO, args []string, data base.DataOp
 	if err != nil {
 		return err
 	}
-	if overview.Troubled(s.Standing) {
+	if s.Standing.Troubled() {
 		o.NoteTrouble(s.Standing.String())
 	}
 	o.NoteTrouble(s.Outage)

@@ -9,11 +9,10 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/standing"
 )
 
 // SetMeta is the meta key that names a job's set: the group of jobs and variables that one `steppe apply` manages.
-const SetMeta = standing.SetMeta
+const SetMeta = model.MetaSet
 
 // ComposeServices returns the names of the Compose services that a job runs under a different job id. Each is a
 // task with the service's name.

@@ -79,9 +79,9 @@ func (c *creating) Run(ctx context.Context, o *base.IO, args []string) (err erro
 	d := &out.Database
 	o.Result("Databases", d)
 	o.Say("%s is %s %s, with its data in the volume %s.", d.Name, d.Engine, d.Version, d.Volume)
-	defer func() { warn(o, d) }()                        // last, where it is read
-	if !c.detach && (out.Release != nil || out.Stored) { // the app would go on waiting for it
-		if err := awaitStart(ctx, o, d); err != nil {
+	defer func() { warn(o, d) }() // last, where it is read
+	if !c.detach {
+		if err := follow.Job(ctx, o, d.Name, d.Namespace, out.EvalID, false); err != nil {
 			return err
 		}
 	}
@@ -94,10 +94,7 @@ func (c *creating) Run(ctx context.Context, o *base.IO, args []string) (err erro
 		d = cmp.Or(now, d)
 		return err
 	}
-	if out.Release != nil || out.Stored || c.detach { // the app's release waits for the database
-		return nil
-	}
-	return follow.Job(ctx, o, d.Name, d.Namespace, out.EvalID, false)
+	return nil
 }
 
 // here returns the arguments of a suggested command for the namespace in which this one runs.

@@ -4,21 +4,13 @@ import (
 	"cmp"
 	"context"
 	"flag"
-	"fmt"
-	"slices"
 	"time"
 
-	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/follow"
-	"github.com/steppe-project/steppe/engine/outcome"
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/standing"
-	"github.com/steppe-project/steppe/model/verdict"
-	"github.com/steppe-project/steppe/model/verdict/exits"
 )
 
 var switchOver = &base.Command{
@@ -84,9 +76,6 @@ func awaitReplica(ctx context.Context, o *base.IO, name string) (*apps.Database,
 			o.Say("Its primary is on node %s, and its replica on node %s is in sync.", base.Clean(r.Primary), base.Clean(r.Replica))
 			return d, nil
 		}
-		if _, err := checkServers(ctx, o, d); err != nil {
-			return d, err
-		}
 		if time.Since(began) > patience {
 			return d, model.Errorf(model.CodeConflict, "the replica of %s is not in sync yet: see steppe explain %s", name, here(o, name))
 		}
@@ -94,39 +83,6 @@ func awaitReplica(ctx context.Context, o *base.IO, name string) (*apps.Database,
 			return d, ctx.Err()
 		}
 	}
-}
-
-// awaitStart returns once a new database has a server that is ready, or none that is starting. It fails if one cannot start.
-func awaitStart(ctx context.Context, o *base.IO, d *apps.Database) error {
-	const placeTime, startTime = 2 * time.Second, 2 * time.Minute
-	for began := time.Now(); time.Since(began) < startTime && wake.Sleep(ctx, 250*time.Millisecond); {
-		servers, err := checkServers(ctx, o, d)
-		isReady := slices.ContainsFunc(servers, func(a *model.AllocListStub) bool { return standing.OfAlloc(a).Word == model.ClientRunning })
-		isUnplaced := len(servers) == 0 && time.Since(began) > placeTime
-		if err != nil || isReady || isUnplaced {
-			return err
-		}
-	}
-	return ctx.Err()
-}
-
-// checkServers returns the instances of a new database. If one keeps failing, it prints its last lines and fails.
-func checkServers(ctx context.Context, o *base.IO, d *apps.Database) ([]*model.AllocListStub, error) {
-	servers, _, _ := o.Client.Jobs().Allocations(ctx, d.Name, false, &api.Query{Namespace: d.Namespace}) // the next look may succeed
-	for _, a := range seq.Select(servers, func(a *model.AllocListStub) bool { return a.DesiredStatus == model.DesiredRun }) {
-		for name, task := range a.TaskStates {
-			keepsFailing := task.Failed || exits.FailuresSince(task, 0) >= verdict.LoopFailures
-			if !keepsFailing || standing.LastCrash(task) == "" {
-				continue
-			}
-			for _, line := range outcome.LastLines(ctx, o.Client, a.ID, name, true) {
-				o.Say("  | %s", base.Clean(line))
-			}
-			return nil, fmt.Errorf("the server of %s on node %s cannot start: %s. See steppe logs %s",
-				d.Name, base.Clean(a.NodeName), base.Clean(standing.LastCrash(task)), here(o, d.Name))
-		}
-	}
-	return servers, nil
 }
 
 func replicaColumn(r *apps.Replication) string {

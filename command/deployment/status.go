@@ -54,7 +54,7 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	var rows [][]string
 	for _, a := range allocs {
 		rows = append(rows, []string{base.ShortID(a.ID, s.Verbose), a.NodeName, a.TaskGroup, a.DesiredStatus,
-			standing.OfAlloc(a).Word, Health(a.DeploymentStatus), base.Ago(a.CreateTime)})
+			standing.OfAlloc(a).Word, standing.Health(a.DeploymentStatus), base.Ago(a.CreateTime)})
 	}
 	o.Table([]string{"ID", "Node", "Task Group", "Desired", "Status", "Health", "Created"}, rows)
 	return nil
@@ -79,23 +79,6 @@ func waits(ctx context.Context, o *base.IO, d *model.Deployment) error {
 		}
 	}
 	return nil
-}
-
-// Health describes an allocation's deployment health.
-func Health(s *model.AllocDeploymentStatus) string {
-	text := "-"
-	switch {
-	case s == nil:
-		return text
-	case s.Healthy != nil && *s.Healthy:
-		text = "healthy"
-	case s.Healthy != nil:
-		text = "unhealthy"
-	}
-	if s.Canary {
-		text += " (canary)"
-	}
-	return text
 }
 
 // followWait is the timeout of one blocking query.

@@ -15,9 +15,11 @@ package follow
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
@@ -35,9 +37,11 @@ const (
 	quietAfter = 15 * time.Second
 	// redraw is how often the elapsed time is redrawn on a terminal.
 	redraw = time.Second
-	// pace is the least time between two blocking queries of the same list, so
-	// that a job of a thousand instances is not read for every one of them.
+	// pace is the least time between two blocking queries of the same list.
 	pace = 30 * time.Millisecond
+	// The list of a large job's instances is read less often, so that following it does not slow the servers down. Its end is
+	// still seen at once, from its deployment.
+	pacePerInstance, slowestPace = time.Millisecond, 20 * time.Second
 	// silence is the delay before a blocking query is retried after an error.
 	silence = 2 * time.Second
 	// maxReads limits the attempts to get a consistent snapshot of the job.
@@ -70,6 +74,8 @@ type Follower struct {
 	display                  *Display
 	closedPorts              bool // a closed port ends the following, with a warning
 
+	instances atomic.Int64 // how many the job has or wants
+
 	restarts map[string]uint64 // restart counts of tasks that were already running
 	since    time.Time         // when all instances were first seen running
 	needed   time.Duration     // how long they must run from then on
@@ -82,9 +88,9 @@ func (f *Follower) run(ctx context.Context) error {
 	defer group.Wait()
 	defer stop()
 	changed := make(chan struct{}, 1)
-	for _, list := range []string{"allocations", "evaluations", "deployments"} {
-		group.Go(func() { f.watch(watched, changed, list) })
-	}
+	group.Go(func() { watch(watched, changed, f.blocking("evaluations"), func() time.Duration { return pace }) })
+	group.Go(func() { watch(watched, changed, f.blockingDeployments, func() time.Duration { return pace }) })
+	group.Go(func() { watch(watched, changed, f.blocking("allocations"), f.instancePace) })
 	err := f.loop(ctx, changed)
 	if errors.Is(err, context.Canceled) {
 		f.o.Say("No longer following; the job continues. See: steppe job status %s", base.InNamespace(f.namespace, f.jobID))
@@ -110,6 +116,7 @@ func (f *Follower) loop(ctx context.Context, changed <-chan struct{}) error {
 			v, readAt = next, time.Now()
 		}
 		p := rollout.Measure(v)
+		f.instances.Store(int64(max(p.Desired, len(v.Allocs))))
 		rest := f.settling(p, v)
 		if rest > 0 {
 			p.Outcome = rollout.Waiting
@@ -188,24 +195,51 @@ func (f *Follower) deployment(ctx context.Context, e *model.Evaluation) (*model.
 	return nil, nil
 }
 
-// watch runs blocking queries on one of the job's lists, and wakes the main loop when the list changes. It also wakes the loop
-// on an error, so that the loop's own read hits and handles that error.
-func (f *Follower) watch(ctx context.Context, changed chan<- struct{}, list string) {
-	var index uint64
-	for ctx.Err() == nil {
-		q := f.query()
-		q.Index, q.Wait = index, followWait
-		meta, err := f.o.Client.Get(ctx, "/v1/job/"+url.PathEscape(f.jobID)+"/"+list, q, nil)
-		wait := pace
-		if err != nil {
-			meta.Index = 0
-			wait = silence
+// A blockingQuery waits until a list has changed since an index. It returns the new index, and a summary that differs if the change matters.
+type blockingQuery func(ctx context.Context, since uint64) (index uint64, summary string, err error)
+
+// blocking returns the query for one of the job's lists, of which every change matters.
+func (f *Follower) blocking(list string) blockingQuery {
+	return func(ctx context.Context, since uint64) (uint64, string, error) {
+		meta, err := f.o.Client.Get(ctx, "/v1/job/"+url.PathEscape(f.jobID)+"/"+list, f.queryAfter(since), nil)
+		return meta.Index, fmt.Sprint(meta.Index), err
+	}
+}
+
+// blockingDeployments leaves the counts of instances out, which change with the list of those.
+func (f *Follower) blockingDeployments(ctx context.Context, since uint64) (uint64, string, error) {
+	list, meta, err := f.o.Client.Jobs().Deployments(ctx, f.jobID, false, f.queryAfter(since))
+	summary := "deployments"
+	for _, d := range list {
+		if d != nil {
+			summary += d.ID + d.Status + d.StatusDescription
 		}
-		if err != nil || meta.Index != index {
+	}
+	return meta.Index, summary, err
+}
+
+func (f *Follower) queryAfter(index uint64) *api.Query {
+	return &api.Query{Namespace: f.namespace, Index: index, Wait: followWait}
+}
+
+func (f *Follower) instancePace() time.Duration {
+	return min(max(pace, time.Duration(f.instances.Load())*pacePerInstance), slowestPace)
+}
+
+// watch wakes the main loop when a list changes. It also wakes the loop on an error, so that the loop's own read hits and handles that.
+func watch(ctx context.Context, changed chan<- struct{}, query blockingQuery, pause func() time.Duration) {
+	var since uint64
+	for known := ""; ctx.Err() == nil; {
+		index, summary, err := query(ctx, since)
+		if err != nil || summary != known {
 			wake.Signal(changed)
 		}
-		index = meta.Index
-		wake.Sleep(ctx, wait)
+		if since, known = index, summary; err != nil {
+			since, known = 0, ""
+			wake.Sleep(ctx, silence)
+		} else {
+			wake.Sleep(ctx, pause())
+		}
 	}
 }
 

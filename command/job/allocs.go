@@ -60,7 +60,7 @@ func AllocTable(o *base.IO, list []*model.AllocListStub, verbose bool) {
 		for _, task := range seq.SortedKeys(a.TaskStates) {
 			if crash := standing.LastCrash(a.TaskStates[task]); s.Cause == "" && standing.Live(a) &&
 				crash != "" && a.TaskStates[task].State == model.TaskRunning {
-				s.Cause = fmt.Sprintf("restarted %s after %s", base.Ago(a.TaskStates[task].LastRestart.UnixNano()), crash)
+				s.Cause = fmt.Sprintf("restarted %s after %s", base.Ago(a.TaskStates[task].StartedAt.UnixNano()), crash)
 			}
 		}
 		standings = append(standings, s)

@@ -154,20 +154,32 @@ func (a *applier) carryOut(ctx context.Context, o *base.IO, set *apply.Set, b *a
 		}
 		steps = seq.Select(steps, func(s *apply.Step) bool { return !waitsForRelease(s) && s.Verb != apply.VerbUpdate })
 	}
-	if err = a.follow(ctx, o, steps); err != nil && release != nil {
-		sayIfWithdrawn(ctx, o, release)
+	err = a.follow(ctx, o, steps)
+	if err == nil || release == nil {
+		return err
+	}
+	switch now := present(ctx, o, release); {
+	case now.Unplaced:
+		o.Say("v%d has failed: %s", now.Number, base.Clean(now.Failure))
+	case guarded && now.Status == apps.Starting && isTaskFailure(err):
+		o.Say("\nv%d goes on, because a service may crash until those that it depends on have started.", now.Number)
+		if err := follow.Release(ctx, o, now); err != nil {
+			return err
+		}
+		return a.follow(ctx, o, steps)
 	}
 	return err
 }
 
-// sayIfWithdrawn gives the cause if a release has failed, and has stopped its jobs for that.
-func sayIfWithdrawn(ctx context.Context, o *base.IO, begun *apps.Release) {
+// present returns a release as it is now, or an empty one.
+func present(ctx context.Context, o *base.IO, begun *apps.Release) *apps.Release {
 	all, _, _ := o.Client.Apps().Releases(ctx, begun.App, &api.Query{Namespace: begun.Namespace}) // the command has failed anyway
-	for _, r := range all {
-		if r.Number == begun.Number && r.Unplaced {
-			o.Say("v%d has failed: %s", r.Number, base.Clean(r.Failure))
-		}
-	}
+	return cmp.Or(seq.Find(slices.Values(all), func(r *apps.Release) bool { return r.Number == begun.Number }), &apps.Release{})
+}
+
+func isTaskFailure(err error) bool {
+	exit, ok := errors.AsType[*base.Exit](err)
+	return ok && exit.Code == base.ExitError
 }
 
 func waitsForRelease(s *apply.Step) bool {

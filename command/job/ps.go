@@ -21,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps/overview"
 	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 )
 
 // PS is "ps".
@@ -183,10 +184,9 @@ func upFor(a *model.AllocListStub, task string) string {
 		return "Up " + strings.TrimSpace(humanize.RelTime(s.StartedAt, base.Now(), "", ""))
 	}
 	text := word
-	for _, e := range s.Events {
-		if e.Type == model.EventTerminated && (word == standing.Failed || word == standing.Restarting) {
-			text = fmt.Sprintf("%s (%d)", word, e.ExitCode)
-		}
+	hasEnded := word == standing.Failed || word == standing.Restarting
+	if last := exits.Last(s); last.Kind != 0 && last.Type == model.EventTerminated && hasEnded {
+		text = fmt.Sprintf("%s (%d)", word, last.ExitCode)
 	}
 	if s.State == model.TaskDead && !s.FinishedAt.IsZero() {
 		text += " " + humanize.RelTime(s.FinishedAt, base.Now(), "ago", "from now")

@@ -61,7 +61,7 @@ func TestAfterFailedUpdate(t *testing.T) {
 	agent := httptest.NewServer(answers{
 		"/v1/jobs": []*model.JobListStub{job.Stub(summary, false)}, "/v1/job/web": job,
 		"/v1/allocations": allocs, "/v1/job/web/allocations": allocs, "/v1/namespaces": nil,
-		"/v1/allocation/aa":      &model.Allocation{ID: "aa", Job: webVersion(0, "busybox:1")},
+		"/v1/allocation/aa":      &model.Allocation{ID: "aa", TaskGroup: "g", Job: webVersion(0, "busybox:1")},
 		"/v1/job/web/deployment": failed, "/v1/standing/jobs": []standing.JobRow{standing.NewJobRow(job, allocs, summary, failed)},
 	})
 	defer agent.Close()

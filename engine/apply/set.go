@@ -23,7 +23,7 @@ import (
 )
 
 // setMeta is the job meta key that records which set (group of files applied together) a job came from.
-const setMeta = standing.SetMeta
+const setMeta = model.MetaSet
 
 // Verb says what a step does.
 type Verb string

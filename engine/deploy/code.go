@@ -22,7 +22,6 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
-	"github.com/steppe-project/steppe/model/standing"
 )
 
 const (
@@ -170,7 +169,7 @@ func (r *run) checkName(ctx context.Context, processes map[string]string) error 
 	}
 	jobs, _, err := r.client.Jobs().List(ctx, &api.Query{Params: map[string]string{"meta": "true"}})
 	for _, j := range jobs {
-		own := j.Meta[standing.SetMeta] != "" && apps.NameOf(&model.Job{Meta: j.Meta}) == r.Name
+		own := j.Meta[model.MetaSet] != "" && apps.NameOf(&model.Job{Meta: j.Meta}) == r.Name
 		if own && j.Meta[apps.MetaProcess] == "" && !r.Force {
 			return conflict("the app %q comes from files, and this is source code: choose another -name, or replace all its jobs with -force. "+
 				"The code would then have none of the variables, volumes and databases in those files", r.Name)

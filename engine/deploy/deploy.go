@@ -31,9 +31,9 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/apps/overview"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
+	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -141,7 +141,7 @@ func Run(ctx context.Context, client *api.Client, o Options) (*api.ApplyResult, 
 		list, _, _ := client.Apps().Releases(ctx, result.Set, nil) // files need not make an app
 		if len(list) > 0 && (list[0].Status.Active() || list[0].Status == apps.Failed && list[0].Serving == 0) {
 			result.Release = list[0]
-		} else if app, _, err := client.Apps().Status(ctx, result.Set, nil); err == nil && app.Standing.Word == overview.Degraded {
+		} else if app, _, err := client.Apps().Status(ctx, result.Set, nil); err == nil && app.Standing.Word == standing.Degraded {
 			r.say("Warning: %s is degraded: %s", result.Set, app.Standing.Cause)
 		}
 	default:

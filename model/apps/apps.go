@@ -15,7 +15,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/sets"
-	"github.com/steppe-project/steppe/model/standing"
 )
 
 // Meta keys of jobs.
@@ -33,8 +32,8 @@ func NameOf(job *model.Job) string {
 	switch {
 	case job.Meta[MetaApp] != "":
 		return job.Meta[MetaApp]
-	case job.Meta[standing.SetMeta] != "":
-		return path.Base(job.Meta[standing.SetMeta])
+	case job.Meta[model.MetaSet] != "":
+		return path.Base(job.Meta[model.MetaSet])
 	case job.ParentID != "":
 		return job.ParentID
 	}

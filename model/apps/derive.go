@@ -7,7 +7,6 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/standing"
 )
 
 // MetaRelease is the meta key of a job's release command.
@@ -28,7 +27,7 @@ func Derive(job *model.Job, group, task, id string, command []string) *model.Job
 	out.Datacenters, out.NodePool, out.Constraints = from.Job.Datacenters, job.NodePool, from.Job.Constraints
 	out.Meta = map[string]string{MetaApp: NameOf(job)}
 	maps.Copy(out.Meta, job.Meta)
-	for _, key := range []string{standing.SetMeta, model.MetaServices, MetaRelease, MetaDatabase} {
+	for _, key := range []string{model.MetaSet, model.MetaServices, MetaRelease, MetaDatabase} {
 		delete(out.Meta, key)
 	}
 	out.ActsFor = &model.ActsFor{Job: job.ID}

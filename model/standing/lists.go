@@ -6,13 +6,10 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// SetMeta is the meta key that names a job's set: the jobs and variables that one `steppe apply` manages.
-const SetMeta = "steppe.set"
-
 // NewJobRow returns a job's entry for listings. summary and d, the job's newest deployment, may be nil.
 func NewJobRow(job *model.Job, allocs []*model.AllocListStub, summary *model.JobSummary, d *model.Deployment) JobRow {
 	row := JobRow{
-		ID: job.ID, Namespace: job.Namespace, Name: job.Name, Type: job.Type, ParentID: job.ParentID, Set: job.Meta[SetMeta],
+		ID: job.ID, Namespace: job.Namespace, Name: job.Name, Type: job.Type, ParentID: job.ParentID, Set: job.Meta[model.MetaSet],
 		Images: images(job), Version: job.Version, SubmitTime: job.SubmitTime,
 		Stop: job.Stop, Periodic: job.Periodic != nil, Parameterized: job.IsParameterized(),
 		Standing: OfJob(job, allocs).WithDeployment(d, job.JobModifyIndex),
@@ -64,15 +61,21 @@ func NewAllocRow(a *model.AllocListStub) AllocRow {
 		NodeID: a.NodeID, NodeName: a.NodeName, ClientStatus: a.ClientStatus, DesiredStatus: a.DesiredStatus,
 		CreateTime: a.CreateTime, ModifyTime: a.ModifyTime, Standing: OfAlloc(a),
 	}
-	if d := a.DeploymentStatus; d != nil {
-		row.Canary, row.Healthy = d.Canary, d.Healthy
-	}
+	row.Canary, row.Healthy = Marks(a.DeploymentStatus)
 	for _, st := range a.TaskStates {
 		if st != nil {
 			row.Restarts += int(st.Restarts)
 		}
 	}
 	return row
+}
+
+// Marks returns what listings show of an allocation's deployment status, which may be nil. healthy is nil until it has been judged.
+func Marks(s *model.AllocDeploymentStatus) (isCanary bool, healthy *bool) {
+	if s == nil {
+		return false, nil
+	}
+	return s.Canary, s.Healthy
 }
 
 // Unreplaced returns the ids of a job's failed and lost allocations that have no replacement, although the job still needs those instances.

@@ -26,10 +26,6 @@ const (
 	DiskHold = "disk_hold"
 )
 
-// DetailOOMKills is the key of an event's detail that counts the processes which a run of a task has lost for lack of memory,
-// and outlived.
-const DetailOOMKills = "oom_kills"
-
 // Notice returns the notice of a kind that a task's events hold, or "".
 func Notice(events []*model.TaskEvent, kind string) string {
 	for _, e := range slices.Backward(events) {

@@ -3,6 +3,7 @@ package standing
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -71,4 +72,11 @@ func Nodes(n int) string {
 		return "1 node"
 	}
 	return fmt.Sprintf("%d nodes", n)
+}
+
+// Shortfall is PlacementReasons in a few words.
+func Shortfall(m *model.AllocationMetric) string {
+	exhausted := seq.Map(seq.SortedKeys(m.DimensionExhausted), func(what string) string { return "exhausted: " + what })
+	quotas := seq.Map(m.QuotaExhausted, func(what string) string { return "quota: " + what })
+	return cmp.Or(strings.Join(slices.Concat(exhausted, quotas, seq.SortedKeys(m.ConstraintFiltered), m.Remedies), "; "), "none is ready")
 }

@@ -331,10 +331,10 @@ func runningStanding(job *model.Job, allocs []*model.AllocListStub, s Standing) 
 func awaitedVolume(a *model.AllocListStub) string {
 	for _, task := range seq.SortedKeys(a.TaskStates) {
 		st := a.TaskStates[task]
-		if st == nil || st.State != model.TaskPending || len(st.Events) == 0 {
+		if st == nil || st.State != model.TaskPending {
 			continue
 		}
-		if last := st.Events[len(st.Events)-1].DisplayMessage; strings.HasPrefix(last, model.WaitingForVolume) {
+		if last := exits.Newest(st).DisplayMessage; strings.HasPrefix(last, model.WaitingForVolume) {
 			return last
 		}
 	}

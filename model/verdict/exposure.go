@@ -82,6 +82,11 @@ func Overdue(config *backup.Config, now time.Time) bool {
 	return !config.Settings.Disabled && now.UnixNano() >= config.OverdueAt
 }
 
+// OverdueIn returns how long it is until Overdue turns true, if no backup succeeds.
+func OverdueIn(config *backup.Config, now time.Time) time.Duration {
+	return time.Duration(config.OverdueAt - now.UnixNano())
+}
+
 func ofLog(s Storage, database *model.Job, now time.Time) (found []Finding) {
 	l := s.OpenLog(database.Namespace, database.ID)
 	if l == nil {

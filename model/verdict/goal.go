@@ -8,8 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/verdict/exits"
+	"github.com/steppe-project/steppe/model/standing"
 )
 
 const (
@@ -23,9 +22,11 @@ const (
 const (
 	Crashed    Code = "crashed"
 	Unfinished Code = "unfinished"
+	Unhealthy  Code = "unhealthy"
+	CutShort   Code = "cut_short"
 )
 
-// Goal is what a change must have reached before it is done: the instances of some services are steady. Other jobs, and those
+// Goal is what a change must have reached before it is done: the instances of some jobs are steady. Batch jobs, and those
 // that are stopped or gone, add nothing to it.
 type Goal struct {
 	Jobs []model.NamespacedID
@@ -45,6 +46,8 @@ type Progress struct {
 	// task's last lines.
 	Finding
 	Failed bool
+	// Culprit has the instance that has failed the goal, if one has, and its task and exit as far as those are known.
+	Culprit Failure
 	// At is when an open goal is reached if nothing changes, or zero if that takes news.
 	At time.Time
 }
@@ -62,7 +65,7 @@ func (p Progress) and(other Progress) Progress {
 }
 
 // Progress judges the goal.
-func (g Goal) Progress(s Jobs, now time.Time) (all Progress) {
+func (g Goal) Progress(s State, now time.Time) (all Progress) {
 	for _, p := range g.OfEach(s, now) {
 		all = all.and(p)
 	}
@@ -70,11 +73,11 @@ func (g Goal) Progress(s Jobs, now time.Time) (all Progress) {
 }
 
 // OfEach judges the goal for each of its jobs.
-func (g Goal) OfEach(s Jobs, now time.Time) []Progress {
+func (g Goal) OfEach(s State, now time.Time) []Progress {
 	j := &judge{Goal: g, state: s, now: now, steadySince: g.Began}
 	each, missing := make([]Progress, len(g.Jobs)), make([]Finding, len(g.Jobs))
 	for i, id := range g.Jobs {
-		if job := s.Job(id.Namespace, id.ID); job != nil && job.Type == model.JobTypeService {
+		if job := s.Job(id.Namespace, id.ID); job != nil && !job.RunsToCompletion() {
 			for _, group := range job.TaskGroups {
 				placed, lacks := j.group(job, group)
 				each[i], missing[i] = each[i].and(placed), cmp.Or(missing[i], lacks)
@@ -90,14 +93,72 @@ func (g Goal) OfEach(s Jobs, now time.Time) []Progress {
 }
 
 // Instance judges the goal for one instance, of any job.
-func (g Goal) Instance(s Jobs, a *model.Allocation, now time.Time) Progress {
+func (g Goal) Instance(s State, a *model.Allocation, now time.Time) Progress {
 	return (&judge{Goal: g, state: s, now: now}).instance(a)
+}
+
+// Fault returns the failed Progress of the first of some instances that ends the goal whatever the others do. Otherwise it returns zero.
+// It is for a change whose deployment decides when the instances are healthy, and how long that may take.
+func (g Goal) Fault(s State, allocs []*model.Allocation, now time.Time) Progress {
+	j := &judge{Goal: g, state: s, now: now}
+	for _, a := range allocs {
+		if p := j.crash(a); p.Failed {
+			return p
+		}
+		if p := givenUp(a); p.Failed && !j.excusedUntil(a.Job).After(now) {
+			return p
+		}
+	}
+	return Progress{}
+}
+
+// Completion judges the instances of the present version of a job that runs once. Each may fail as often as it likes, while its node
+// tries it again.
+func Completion(s State, job *model.Job, allocs []*model.Allocation) Progress {
+	open := Progress{Finding: Finding{Code: Unfinished, Cause: job.ID + " has not ended"}}
+	cutShort := func(a *model.Allocation, how string) Progress {
+		cause := fmt.Sprintf("%s %s on node %s, and may have done a part of its work", job.ID, how, a.NodeName)
+		return Progress{Failed: true, Finding: Finding{Code: CutShort, Cause: cause}, Culprit: Failure{Alloc: a}}
+	}
+	succeeded := 0
+	for _, a := range allocs {
+		switch {
+		case a.ClientStatus == model.ClientComplete && !a.ServerTerminal():
+			succeeded++
+		case a.ClientStatus == model.ClientFailed:
+			open = Goal{Tolerance: NewVersion}.Fault(s, []*model.Allocation{a}, time.Time{})
+		case a.ClientStatus == model.ClientLost || a.ClientStatus == model.ClientUnknown:
+			open = cutShort(a, "was lost: it was cut off")
+		case a.Terminal():
+			open = cutShort(a, "was stopped")
+		}
+	}
+	// A sysbatch job's count is for each node, and no node's run stands in for another's.
+	lacksNodes := job.OnEveryNode() && succeeded < len(allocs)
+	if succeeded >= Desired(job) && !lacksNodes {
+		return Progress{}
+	}
+	return open
+}
+
+// givenUp fails an instance that its node has called unhealthy or failed.
+func givenUp(a *model.Allocation) Progress {
+	task, why := standing.Unhealthy(a.TaskStates)
+	cause := a.JobID + " is not healthy: " + why
+	switch {
+	case why != "":
+	case a.ClientStatus == model.ClientFailed || IsRejected(a):
+		cause = a.JobID + " has failed on node " + a.NodeName
+	default:
+		return Progress{}
+	}
+	return Progress{Failed: true, Finding: Finding{Code: Unhealthy, Cause: cause}, Culprit: Failure{Alloc: a, Task: task}}
 }
 
 // judge is one look at a goal.
 type judge struct {
 	Goal
-	state Jobs
+	state State
 	now   time.Time
 	// steadySince is when the last of the instances so far became steady.
 	steadySince time.Time
@@ -137,13 +198,17 @@ func (j *judge) group(job *model.Job, g *model.TaskGroup) (all Progress, missing
 		if a.TaskGroup != g.Name || a.ServerTerminal() || !counts(a.Index()) || !j.state.MayServe(a) {
 			continue
 		}
+		name := a.Name
+		if job.OnEveryNode() {
+			name += "@" + a.NodeID
+		}
 		switch p := j.instance(a); {
 		case p.Reached():
-			steady[a.Name] = true
+			steady[name] = true
 		case p.Code == Ended || p.Code == NodeDown:
 			ended = a
 		default:
-			short[a.Name] = short[a.Name].and(p)
+			short[name] = short[name].and(p)
 		}
 	}
 	placed := len(steady)
@@ -153,18 +218,18 @@ func (j *judge) group(job *model.Job, g *model.TaskGroup) (all Progress, missing
 		}
 	}
 	switch {
-	case placed >= wanted:
+	case placed >= wanted, job.OnEveryNode(): // the latter has as many as there are nodes for it
 	case ended != nil && !steady[ended.Name]:
 		missing = Instance(j.state, ended, j.now).Finding()
 	default:
-		missing = Finding{Code: Missing, Cause: fmt.Sprintf("an instance of %s is not placed", job.ID), Cure: explain(job.Namespace, job.ID)}
+		missing = cmp.Or(PlacementOf(j.state, job, j.now).Of(g.Name), notPlaced(job))
 	}
 	return all, missing
 }
 
 func (j *judge) instance(a *model.Allocation) Progress {
-	if f := j.tooMany(a); f != nil {
-		return Progress{Failed: true, Finding: Finding{Code: Crashed, Cause: a.Name + " has crashed: " + f.Cause()}}
+	if p := j.crash(a); p.Failed {
+		return p
 	}
 	if a.Completed() || a.ClientStatus == model.ClientComplete && a.Job.RunsToCompletion() && !a.ServerTerminal() {
 		return Progress{}
@@ -197,101 +262,9 @@ func (j *judge) steadiness(a *model.Allocation) Progress {
 
 func (j *judge) serving(a *model.Allocation) Serving {
 	update := cmp.Or(groupOf(a).Update, &model.UpdateStrategy{})
-	return steadyAfter(j.state, a, max(update.MinHealthyTime, LeastHealthyTime), j.now)
-}
-
-// tooMany returns the failure of an instance that the goal does not tolerate, or nil. Failures are excused while a service that
-// the instance may need is starting, unless they are its last.
-func (j *judge) tooMany(a *model.Allocation) *Failure {
-	failures := j.failures(a)
-	if len(failures) == 0 {
-		return nil
+	s := steadyAfter(j.state, a, max(update.MinHealthyTime, LeastHealthyTime), j.now)
+	if report := Deaf(a); s.Reaches(Passing) && report != nil && MayStillListen(report, j.now) && IsCalled(j.state, a.Job) {
+		return Serving{Level: Started, Code: PortClosed, alloc: a, service: a.Services[0]}
 	}
-	if a.ClientStatus == model.ClientFailed && a.FollowupEvalID == "" && a.NextAllocation == "" {
-		return &failures[len(failures)-1]
-	}
-	excused := j.excusedUntil(a.Job).Add(nodeAhead(a)).UnixNano()
-	return j.Tolerance.Exceeded(seq.Select(failures, func(f Failure) bool { return f.Time > excused }))
-}
-
-// failures returns those of an instance since the change.
-func (j *judge) failures(a *model.Allocation) (list []Failure) {
-	for name, task := range a.TaskStates {
-		if task == nil || task.Restarts == 0 && task.State == model.TaskRunning { // the usual case, without reading events
-			continue
-		}
-		list = append(list, j.failuresOf(a, name)...)
-	}
-	slices.SortFunc(list, func(x, y Failure) int { return cmp.Or(cmp.Compare(x.Time, y.Time), cmp.Compare(x.Task, y.Task)) })
-	return list
-}
-
-func (j *judge) failuresOf(a *model.Allocation, task string) (list []Failure) {
-	state, ahead := a.TaskStates[task], nodeAhead(a)
-	since, asked := j.Since.Add(ahead), j.Asked.Add(ahead)
-	from := since
-	for e := range exits.Of(state) {
-		switch at := time.Unix(0, e.Time); {
-		case e.Kind == exits.Requested && at.After(asked): // only the last such request is the change's own
-			from = slices.MinFunc([]time.Time{at, since}, time.Time.Compare)
-			list = seq.Select(list, func(f Failure) bool { return !time.Unix(0, f.Time).Before(since) })
-		case e.IsFailure() && !at.Before(from):
-			list = append(list, Failure{e, a, task})
-		}
-	}
-	if len(list) > 0 && exits.FailuresSince(state, from.UnixNano()) > len(list) {
-		list = append(list, list[0]) // it stands in for one that the task's events no longer have
-	}
-	return list
-}
-
-// nodeAhead returns by how much the clock of an instance's node is known to be ahead of the servers'. Its old crashes must not pass for new.
-func nodeAhead(a *model.Allocation) time.Duration {
-	newest := a.ModifyTime
-	for _, task := range a.TaskStates {
-		if task != nil && len(task.Events) > 0 {
-			newest = max(newest, task.Events[len(task.Events)-1].Time)
-		}
-	}
-	return time.Duration(newest - a.ModifyTime)
-}
-
-// excusedUntil returns when the services that a job may need were all steady. Those are its databases and dependencies, and the
-// goal's other jobs. One of the latter that fails too is no excuse, or two would excuse each other for ever.
-func (j *judge) excusedUntil(job *model.Job) (until time.Time) {
-	own := model.NamespacedID{Namespace: job.Namespace, ID: job.ID}
-	if known, ok := j.excuses[own]; ok {
-		return known
-	}
-	var needed []model.NamespacedID
-	for _, name := range apps.DatabasesOf(job) {
-		needed = append(needed, model.NamespacedID{Namespace: job.Namespace, ID: name})
-	}
-	for _, g := range job.TaskGroups {
-		needed = append(needed, seq.Map(job.DependenciesOf(g), job.DependencyTarget)...)
-	}
-	for _, id := range slices.Concat(needed, j.Jobs) {
-		if other := j.state.Job(id.Namespace, id.ID); id != own && other != nil && other.Type == model.JobTypeService && !other.Stop {
-			until = Later(until, j.startingUntil(other, slices.Contains(needed, id)))
-		}
-	}
-	seq.Put(&j.excuses, own, until)
-	return until
-}
-
-// startingUntil returns when a job's instances that are starting, or have started since the change, are steady. That is far off while
-// one does not pass its checks.
-func (j *judge) startingUntil(job *model.Job, evenIfItFails bool) (until time.Time) {
-	for a := range j.state.AllocsByJob(job.Namespace, job.ID) {
-		if a.Terminal() || !j.state.MayServe(a) || !evenIfItFails && len(j.failures(a)) > 0 {
-			continue
-		}
-		switch serving := j.serving(a); {
-		case serving.Reaches(Passing):
-			until = Later(until, serving.SteadyAt)
-		case serving.Reaches(Placed):
-			return j.now.Add(time.Hour)
-		}
-	}
-	return until
+	return s
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps/listening"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
@@ -25,6 +26,48 @@ func goalOf(jobs ...*model.Job) verdict.Goal {
 		goal.Jobs = append(goal.Jobs, model.NamespacedID{Namespace: job.Namespace, ID: job.ID})
 	}
 	return goal
+}
+
+func TestAGoalAwaitsEachInstanceOfASystemJob(t *testing.T) {
+	agent := newService("agent")
+	agent.Type = model.JobTypeSystem
+	snap := storeOf(agent, newNode("n1"), newNode("n2"), newInstance(agent, "a", "n1"), crashed(newInstance(agent, "b", "n2"), time.Second, 0)).Snapshot()
+	if p := goalOf(agent).Progress(snap, now); !p.Failed || p.Culprit.Alloc.ID != "b" {
+		t.Errorf("%+v", p)
+	}
+}
+
+func TestAGoalAwaitsTheSlowPortOfABackend(t *testing.T) {
+	for _, c := range []struct {
+		isCalled bool
+		deafFor  time.Duration
+		reached  bool
+	}{{true, 20 * time.Second, false}, {true, 2 * time.Minute, true}, {false, 20 * time.Second, true}} {
+		web, db := newService("web"), newService("db")
+		web.TaskGroups[0].Services[0].NodePort = 8080
+		if c.isCalled {
+			web.TaskGroups[0].DependsOn = []*model.Dependency{{Job: "db"}}
+		}
+		a := newInstance(db, "d", "n1")
+		a.Services[0].Checks = []*model.CheckState{{Name: listening.PortCheck, Status: model.CheckPending, Ignored: true, Since: ago(c.deafFor)}}
+		if p := goalOf(db).Progress(storeOf(web, db, newNode("n1"), a).Snapshot(), now); p.Reached() != c.reached || p.Failed {
+			t.Errorf("%+v: %+v", c, p)
+		}
+	}
+}
+
+func TestAGoalSaysWhyThereIsNoRoom(t *testing.T) {
+	web := newService("web")
+	full := &model.Evaluation{
+		ID: "e", Namespace: web.Namespace, JobID: web.ID, Status: model.EvalBlocked, ModifyIndex: 9, CreateTime: ago(time.Minute),
+		FailedTGAllocs: map[string]*model.AllocationMetric{"g": {DimensionExhausted: map[string]int{"memory": 1}}},
+	}
+	snap := storeOf(web, full).Snapshot()
+	for waited, fails := range map[time.Duration]bool{time.Second: false, 2 * time.Minute: true} {
+		if p := goalOf(web).Progress(snap, now.Add(waited)); p.Failed != fails || p.Cause != "no node can run web: exhausted: memory" {
+			t.Errorf("after %v: %+v", waited, p)
+		}
+	}
 }
 
 func TestWhichCrashesEndAGoal(t *testing.T) {

@@ -34,6 +34,16 @@ func Wanted(job *model.Job, g *model.TaskGroup) int {
 	return g.Count
 }
 
+// Desired returns how many instances of a job should run.
+func Desired(job *model.Job) (count int) {
+	for _, g := range job.TaskGroups {
+		if !job.Stop && !job.IsTemplate() && !job.IsIdle(g.Name) {
+			count += g.Count
+		}
+	}
+	return count
+}
+
 // Job says why a service job lacks an instance at a level, not counting those on one node. Other jobs lack none.
 func Job(s Jobs, job *model.Job, level Level, exceptNode string, now time.Time) Finding {
 	return ofGroups(s, job, math.MaxInt, level, exceptNode, now)
@@ -148,5 +158,9 @@ func lacks(s Jobs, job *model.Job, want int, level Level, now time.Time, counts 
 	if blamed.alloc != nil {
 		return blamed.Finding()
 	}
+	return notPlaced(job)
+}
+
+func notPlaced(job *model.Job) Finding {
 	return Finding{Code: Missing, Cause: fmt.Sprintf("an instance of %s is not placed", job.ID), Cure: explain(job.Namespace, job.ID)}
 }

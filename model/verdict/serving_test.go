@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/apps/listening"
-	"github.com/steppe-project/steppe/model/apps/overview"
 	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -116,7 +115,7 @@ func TestAllAgreeOnWhatServes(t *testing.T) {
 			if serves != (row.Standing.Word == "running") || strings.Contains(row.Standing.Word, "unhealthy") != (got.Code == verdict.CheckFails) {
 				t.Errorf("the job's status is %s", row.Standing)
 			}
-			if status := (overview.Facts{Jobs: []standing.JobRow{row}}).Standing(); serves != (status.Word == "running") {
+			if status := (standing.AppFacts{Jobs: []standing.JobRow{row}}).Standing(); serves != (status.Word == "running") {
 				t.Errorf("the app's status is %s", status)
 			}
 			if waits := readiness.WaitingGroups(&fleet.Basis{Snapshot: snap}, dependentOn(job), now); got.Reaches(verdict.Steady) != (waits == nil) {

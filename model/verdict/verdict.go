@@ -8,7 +8,7 @@
 // Contract and invariants:
 //
 //   - What is unknown or stale is never ok.
-//   - Other packages do not read the states of checks or the points of backups to decide this. internal/tools/tidy lists the exceptions.
+//   - Other packages do not read events, restarts, health, checks or damaged backups to decide this. internal/tools/vet sees to that.
 //
 // Example:
 //

@@ -9,7 +9,6 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/verdict"
-	"github.com/steppe-project/steppe/sched/readiness"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -122,7 +121,7 @@ func healthyAt(a *model.Allocation) (time.Time, bool) {
 	if g == nil {
 		return time.Time{}, false
 	}
-	if at, ok := readiness.HealthyAt(a, a.Job, g); ok {
+	if at, ok := verdict.HealthyAt(a, a.Job, g); ok {
 		return at, true
 	}
 	since, runs := verdict.StartedAt(a)

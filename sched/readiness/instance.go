@@ -1,7 +1,6 @@
 package readiness
 
 import (
-	"cmp"
 	"maps"
 	"time"
 
@@ -27,7 +26,7 @@ func (r *reader) meets(a *model.Allocation, job *model.Job, g *model.TaskGroup, 
 	case model.ConditionCompleted:
 		return finished(a, job), time.Time{}
 	}
-	at, ok := HealthyAt(a, job, g)
+	at, ok := verdict.HealthyAt(a, job, g)
 	if !ok || at.After(r.now) {
 		return false, at
 	}
@@ -58,36 +57,4 @@ func finished(a *model.Allocation, job *model.Job) bool {
 		return false
 	}
 	return !seq.Any(maps.Values(a.TaskStates), func(t *model.TaskState) bool { return t != nil && t.Failed })
-}
-
-// HealthyAt returns when an instance became healthy, or will if nothing changes. It returns false if that is
-// unknown or the instance is unhealthy. If its deployment recorded a verdict, that is used. If it has no deployment
-// or no verdict, health follows from how long all of its tasks have been running.
-func HealthyAt(a *model.Allocation, job *model.Job, g *model.TaskGroup) (time.Time, bool) {
-	since, runs, u := runsSince(a, job, g)
-	switch {
-	case !runs || a.Unhealthy():
-		return time.Time{}, false
-	case a.Healthy():
-		return time.Time{}, true
-	case a.DeploymentID == "":
-		return since.Add(u.MinHealthyTime), true
-	case u.HealthCheck == model.HealthCheckManual:
-		return time.Time{}, false
-	}
-	return since.Add(max(u.MinHealthyTime, u.HealthyDeadline)), true
-}
-
-// runsSince returns since when all tasks of an instance have been running and passing their checks, or false if one
-// is not. It also returns the update strategy that defines health for the instance.
-func runsSince(a *model.Allocation, job *model.Job, g *model.TaskGroup) (time.Time, bool, *model.UpdateStrategy) {
-	if own := reconcile.Find(a.Job, g.Name); own != nil {
-		g = own
-	}
-	u := cmp.Or(g.Update, job.Update)
-	if u == nil {
-		u = model.NewUpdateStrategy()
-	}
-	since, runs := verdict.PassingSince(a, u.HealthCheck)
-	return since, runs, u
 }

@@ -45,7 +45,8 @@ func (r *reader) runsAgain(a *model.Allocation, job *model.Job, g *model.TaskGro
 	if job.RunsToCompletion() && a.ClientTerminal() || a.Completed() {
 		return true, time.Time{} // it did start, which is all that the condition requires
 	}
-	since, runs, u := runsSince(a, job, g)
+	u := verdict.UpdateOf(a, job, g)
+	since, runs := verdict.PassingSince(a, u.HealthCheck)
 	if condition == model.ConditionStarted {
 		_, runs = verdict.StartedAt(a)
 	}

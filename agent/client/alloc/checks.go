@@ -245,7 +245,7 @@ func (r *Runner) markAwaiting() {
 	for _, t := range r.tasks {
 		list := t.task.Meta[model.MetaAwaits]
 		t.awaits = list != "" && slices.ContainsFunc(r.tasks, func(other *taskRun) bool {
-			return slices.Contains(strings.Split(list, ","), other.task.Name) && !r.passes(other)
+			return slices.Contains(strings.Split(list, ","), other.task.Name) && (other.restarting() || !r.passes(other))
 		})
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/replica/failover"
 	"github.com/steppe-project/steppe/model/standing"
 )
@@ -20,7 +21,7 @@ import (
 func (d *database) dataOf(given *attach.Task) (pgdata.Settings, error) {
 	for _, m := range given.Mounts {
 		if dir, within := strings.CutPrefix(d.t.task.Env["PGDATA"]+"/", m.TaskPath+"/"); within && m.TaskPath != "" {
-			return pgdata.Settings{Volume: m.HostPath, Dir: "./" + dir}, nil
+			return pgdata.Settings{Volume: m.HostPath, Dir: "./" + dir, HasReplica: apps.Replicated(d.r.Assigned().Alloc.Job)}, nil
 		}
 	}
 	return pgdata.Settings{}, errors.New("the data is in no volume")

@@ -8,7 +8,7 @@ type taskSummary struct {
 	role       role
 	leader     bool
 	inTurn     bool // it waits for the tasks of its stage that precede it in the job file
-	awaits     bool // its first start waits for the checks of other tasks
+	awaits     bool // its first start, and a restart on request, wait for the checks of other tasks
 	failsAlone bool
 	status     task.Status
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 )
 
 // A driver starts a task with its CPU and memory. Everything after that is the agent's work: the limits for disks and network, and each
@@ -216,10 +217,10 @@ func (r *Runner) NoteKills(name string, count int64) {
 		if i < 0 || scope == nil || r.tasks[i].running == nil {
 			return
 		}
-		if standing.Notice(r.tasks[i].history, standing.DetailOOMKills) == total { // an earlier run of the agent has told it
+		if standing.Notice(r.tasks[i].history, exits.DetailOOMKills) == total { // an earlier run of the agent has told it
 			return
 		}
-		e := task.DriverEvent(time.Now(), tasks.OutlivedKills(scope), map[string]string{standing.DetailOOMKills: total})
+		e := task.DriverEvent(time.Now(), tasks.OutlivedKills(scope), map[string]string{exits.DetailOOMKills: total})
 		r.handle(r.ctx, event{task: i, note: e})
 	}})
 }

@@ -9,6 +9,7 @@ func (c *Core) restartTurn(t *coreTask) (stayUp, stayDown bool) {
 	if !t.restarting() {
 		return false, false
 	}
+	stayDown = t.awaits
 	for _, other := range c.tasks {
 		s := other.status
 		if other != t && other.restarting() && s.Up() {
@@ -16,7 +17,9 @@ func (c *Core) restartTurn(t *coreTask) (stayUp, stayDown bool) {
 			stayDown = stayDown || other.role != t.role || t.task.Leader
 		}
 		if other.role.startRank() < t.role.startRank() || t.inTurn() && other.index < t.index && other.role.startRank() == 0 {
-			stayDown = stayDown || other.restarting() || s.Phase == task.Starting || other.role == rolePrestart && t.role != rolePoststop && !s.Succeeded()
+			isStarting := other.restarting() || s.Phase == task.Starting || s.Up() && s.Warming
+			hasWorkLeft := other.role == rolePrestart && t.role != rolePoststop && !s.Succeeded()
+			stayDown = stayDown || isStarting || hasWorkLeft
 		}
 	}
 	return stayUp, stayDown

@@ -63,3 +63,15 @@ func TestRestartKeepsDelaysAndOrder(t *testing.T) {
 		}
 	}
 }
+
+func TestARestartWaitsForWhatAStartWaitsFor(t *testing.T) {
+	core, _ := NewCore(allocation(1, model.JobTypeService, hooked("proxy", model.HookPrestart, true), plainTask("main")), 0)
+	proxy, main := core.tasks[0], core.tasks[1]
+	main.status = task.Status{Phase: task.Delaying, Started: true, Restarting: true}
+	for _, c := range []struct{ warms, awaits bool }{{true, false}, {false, true}, {false, false}} {
+		proxy.status, main.awaits = task.Status{Phase: task.Running, Started: true, Warming: c.warms}, c.awaits
+		if _, staysDown := core.restartTurn(main); staysDown != (c.warms || c.awaits) {
+			t.Errorf("%+v: it stays down: %v", c, staysDown)
+		}
+	}
+}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -47,7 +47,7 @@ func PullEvent(now time.Time, ref, progress string) *model.TaskEvent {
 
 // Follows reports whether b can replace a, because both tell the progress of one pull, or count the kills in one run.
 func Follows(a, b *model.TaskEvent) bool {
-	if a.Details[standing.DetailOOMKills] != "" && b.Details[standing.DetailOOMKills] != "" {
+	if a.Details[exits.DetailOOMKills] != "" && b.Details[exits.DetailOOMKills] != "" {
 		return true
 	}
 	return a.Type == model.EventDriver && b.Type == a.Type && b.Details["progress"] != "" &&

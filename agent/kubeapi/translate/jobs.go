@@ -16,7 +16,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
-	"github.com/steppe-project/steppe/model/standing"
 )
 
 // workload adds the writes for one workload of the namespace to the request.
@@ -114,7 +113,7 @@ func (t *translation) register(d workload.Decision, have *model.Job, holds ...*m
 		r.KeepScaled = !t.Rescales && slices.ContainsFunc(job.TaskGroups, (*model.TaskGroup).Autoscaled)
 	}
 	if old := t.Revived; old != nil && old.ID == job.ID {
-		workload.JoinSet(job, old.Meta[standing.SetMeta])
+		workload.JoinSet(job, old.Meta[model.MetaSet])
 		for _, g := range job.TaskGroups {
 			if was := old.Group(g.Name); was != nil && t.Key.Scalable() {
 				g.Count = g.ClampCount(was.Count)

@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/trash"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
@@ -207,7 +206,7 @@ func (s *gcPass) lifetime(job *model.Job) (age time.Duration, expires bool) {
 	}
 	o := s.snap.ObjectOfJob(job.Namespace, job.ID)
 	if o == nil {
-		return s.cfg.Job, job.Meta[standing.SetMeta] == ""
+		return s.cfg.Job, job.Meta[model.MetaSet] == ""
 	}
 	var manifest struct {
 		Spec struct{ TTLSecondsAfterFinished json.Number }

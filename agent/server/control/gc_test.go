@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
-	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -245,7 +244,7 @@ func TestCollectorKeepsWhatUsersMade(t *testing.T) {
 	for _, id := range []string{"applied", "awaited", "object", "plain", "tagged", "ttl"} {
 		job := w.job(id, model.JobTypeBatch).Copy()
 		if id == "applied" {
-			job.Meta = map[string]string{standing.SetMeta: "shop"}
+			job.Meta = map[string]string{model.MetaSet: "shop"}
 			w.Must(&fsm.RegisterJob{Job: job})
 		}
 		w.place(w.Store.Snapshot().Job(ns, id), id)

@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/sets"
-	"github.com/steppe-project/steppe/model/standing"
 )
 
 // CheckSet refuses a write whose files may be from another directory of their set's name. guess may be nil, and purged are the jobs
@@ -19,7 +18,7 @@ func CheckSet(before *state.Snapshot, guess *sets.Guess, purged []model.Namespac
 	}
 	label := hint.Qualified(guess.Namespace, guess.Name)
 	isMember := func(job *model.Job) bool {
-		return job != nil && job.ParentID == "" && job.Meta[standing.SetMeta] == label && mayRead(job.Namespace)
+		return job != nil && job.ParentID == "" && job.Meta[model.MetaSet] == label && mayRead(job.Namespace)
 	}
 	hasMember := slices.ContainsFunc(guess.Jobs, func(id model.NamespacedID) bool { return isMember(before.Job(id.Namespace, id.ID)) })
 	// Once strangers had joined the set, nothing would tell them from its own, and a prune of either would remove the other's jobs.

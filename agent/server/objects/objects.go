@@ -64,13 +64,13 @@ type Handlers struct {
 	turns keylock.Set[string]
 	// driven has the namespaces in which a step of a release waits for the turn.
 	driven sync.Map
-	senses senses
+	probes probes
 	driver *operations.Driver
 }
 
 // New makes the handlers.
 func New(cfg Config) *Handlers {
-	return &Handlers{cfg: cfg, turns: keylock.Set[string]{Sharers: maxSharers}, senses: newSenses(cfg)}
+	return &Handlers{cfg: cfg, turns: keylock.Set[string]{Sharers: maxSharers}, probes: newProbes(cfg)}
 }
 
 // Register adds the handlers to srv.

@@ -157,7 +157,7 @@ func (h *Handlers) ReleaseTask() loop.Task {
 				err = errors.Join(err, h.drive(ctx, r))
 			}
 		}
-		h.senses.Start(ctx)
+		h.probes.Start(ctx)
 		due = time.Time{}
 		if pause > 0 {
 			due = time.Now().Add(max(pause, min(10*time.Since(began), slowLook))) // many releases must not keep a core busy
@@ -165,7 +165,7 @@ func (h *Handlers) ReleaseTask() loop.Task {
 		return err
 	}
 	return loop.Task{
-		Run: run, Close: h.senses.Close, Tables: []state.Table{state.TableReleases}, Due: func() time.Time { return due },
+		Run: run, Close: h.probes.Close, Tables: []state.Table{state.TableReleases}, Due: func() time.Time { return due },
 		Failure: "cannot go on with a release",
 	}
 }
@@ -209,7 +209,7 @@ func (h *Handlers) catchUp(ctx context.Context, namespace, app string) error {
 }
 
 func (h *Handlers) next(ctx context.Context, snap *state.Snapshot, r *apps.Record, cancel string) []fsm.Body {
-	return releases.Next(snap, r, h.cfg.Now(), cancel, h.senses, func(commands []fsm.Body) error {
+	return releases.Next(snap, r, h.cfg.Now(), cancel, h.probes, func(commands []fsm.Body) error {
 		steps, err := fsm.Steps(commands)
 		if err != nil {
 			return err

@@ -17,7 +17,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/standing"
 )
 
 // settingsWorld has the projects shop and blog, each with a service web, and a workload of Helm.
@@ -36,7 +35,7 @@ func settingsWorld(t *testing.T) (*world, rpc.Caller) {
 	r := &msg.ObjectsWriteRequest{Put: []msg.ObjectPut{chart}, Jobs: []msg.JobRegisterRequest{job("chart")}}
 	for _, name := range []string{"shop", "blog"} {
 		web := job(name + "-web")
-		web.Job.Meta = map[string]string{standing.SetMeta: name, model.MetaServices: "web"}
+		web.Job.Meta = map[string]string{model.MetaSet: name, model.MetaServices: "web"}
 		task := web.Job.TaskGroups[0].Tasks[0]
 		task.Name, task.Driver, task.Config = "web", "docker", map[string]any{"image": name}
 		task.Services = []*model.Service{{Name: name, PortLabel: "80", Routes: []*model.Route{{Hosts: []string{name + ".test"}, Weight: 100}}}}

@@ -45,6 +45,9 @@ func (r *Run) Pending(p verdict.Progress) error {
 		return errors.New(p.Finding.String())
 	}
 	r.Watch(p.At)
+	if !p.At.IsZero() { // it only needs time
+		p.Cure = ""
+	}
 	return Wait("waiting for %s", p.Finding)
 }
 
@@ -95,6 +98,7 @@ func (r *Run) AwaitNodes(ctx context.Context) error {
 // repeats the last step, and then this.
 func goalStep(kind *Kind) Step {
 	var goal *verdict.Goal
+	hasWaited := false
 	return Step{Run: func(ctx context.Context, run *Run) error {
 		if goal == nil {
 			first, err := kind.Goal(run)
@@ -105,8 +109,12 @@ func goalStep(kind *Kind) Step {
 		}
 		p := goal.Progress(run.Snapshot(), time.Now())
 		if p.Reached() {
-			return run.AwaitNodes(ctx)
+			if err := run.AwaitNodes(ctx); err != nil || !hasWaited {
+				return err
+			}
+			return run.Say(ctx, "The services are back.")
 		}
+		hasWaited = true
 		if err := run.MakeFinal(ctx); err != nil { // cancelling would undo the work
 			return err
 		}

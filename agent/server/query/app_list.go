@@ -125,7 +125,7 @@ func (p *appParts) kind() overview.Kind {
 		return ""
 	case has(apps.MetaProcess):
 		return overview.Code
-	case has(standing.SetMeta):
+	case has(model.MetaSet):
 		return overview.Files
 	case has(apps.MetaDatabase):
 		return overview.Database
@@ -184,19 +184,13 @@ func newestRelease(h *releases.History) *apps.Release {
 // instances whose checks do not pass yet. A process that keeps crashing is in trouble also between its crashes.
 func processRow(snap *state.Snapshot, job *model.Job) standing.JobRow {
 	allocs, d := stubsOf(snap, job), newestDeployment(snap, job)
-	if d != nil && d.Active() {
-		for _, a := range allocs {
-			if a.CreateIndex >= d.CreateIndex && (a.DeploymentStatus == nil || a.DeploymentStatus.Healthy == nil) {
-				a.FailingCheck, a.Starting = "", ""
-			}
-		}
-	}
+	standing.HideStarts(allocs, d)
 	row := standing.NewJobRow(job, allocs, snap.JobSummary(job.Namespace, job.ID), d)
 	if row.Deployment != nil {
 		row.Deployment.AwaitsPromotion = slices.ContainsFunc(d.UnpromotedGroups(), func(g string) bool { return !d.TaskGroups[g].AutoPromote })
 	}
 	if cause := crashLoop(allocs, time.Now()); cause != "" && row.Standing.Word == model.JobStatusRunning {
-		row.Standing = standing.Standing{Word: overview.Degraded, Cause: "it keeps crashing: " + cause}
+		row.Standing = standing.Standing{Word: standing.Degraded, Cause: "it keeps crashing: " + cause}
 	}
 	if apps.Replicated(job) && !job.Stop && row.Deployment == nil {
 		row.Standing = pairStanding(snap, job, row)
@@ -207,10 +201,10 @@ func processRow(snap *state.Snapshot, job *model.Job) standing.JobRow {
 // pairStanding says which of a database's two servers is in trouble, because its clients depend on the primary alone.
 func pairStanding(snap *state.Snapshot, job *model.Job, row standing.JobRow) standing.Standing {
 	if f := verdict.Job(snap, job, verdict.Passing, "", time.Now()); f.Code != "" {
-		return standing.Standing{Word: overview.Degraded, Cause: "it has no primary that serves: " + f.Cause}
+		return standing.Standing{Word: standing.Degraded, Cause: "it has no primary that serves: " + f.Cause}
 	}
-	if s := overview.OfJob(row); overview.Troubled(s) || s.Word == standing.Starting {
-		return standing.Standing{Word: overview.Degraded, Cause: "its primary serves without a replica: " + cmp.Or(s.Cause, s.Word)}
+	if s := standing.OfProcess(row); s.Troubled() || s.Word == standing.Starting {
+		return standing.Standing{Word: standing.Degraded, Cause: "its primary serves without a replica: " + cmp.Or(s.Cause, s.Word)}
 	}
 	return row.Standing
 }
@@ -232,7 +226,7 @@ func crashLoop(allocs []*model.AllocListStub, now time.Time) string {
 
 func (p *appParts) summary(snap *state.Snapshot, keys *secrets.Handlers, history *releases.History, nodes *routing.Nodes) *overview.Summary {
 	s := &overview.Summary{Namespace: p.namespace, Name: p.name, Kind: p.kind(), Databases: p.databases(), URLs: urlsOf(snap, p.jobs, nodes)}
-	facts := overview.Facts{Release: newestRelease(history), Build: p.build, Repository: p.source}
+	facts := standing.AppFacts{Release: newestRelease(history), Build: p.build, Repository: p.source}
 	var names []string
 	for _, job := range p.jobs {
 		row := processRow(snap, job)

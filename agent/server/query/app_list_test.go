@@ -36,10 +36,10 @@ func manyApps() *state.Snapshot {
 	txn := state.New().Begin(10)
 	database := map[string]string{apps.MetaDatabase: "postgres"}
 	for _, namespace := range []string{ns, previewNamespace} {
-		web := appJob(namespace, "shop", map[string]string{standing.SetMeta: "shop", apps.MetaProcess: "web"})
+		web := appJob(namespace, "shop", map[string]string{model.MetaSet: "shop", apps.MetaProcess: "web"})
 		web.Settings = []*model.Setting{{Database: "shop-db"}}
 		txn.Put(web)
-		txn.Put(appJob(namespace, "shop-worker", map[string]string{standing.SetMeta: "shop", apps.MetaProcess: "worker"}))
+		txn.Put(appJob(namespace, "shop-worker", map[string]string{model.MetaSet: "shop", apps.MetaProcess: "worker"}))
 		txn.Put(appJob(namespace, "shop-db", database))
 	}
 	command, launch := appJob(ns, "shop-release", map[string]string{apps.MetaApp: "shop"}), appJob(ns, "gone/periodic-1", nil)
@@ -109,7 +109,7 @@ func TestGoodRolloutIsNoTrouble(t *testing.T) {
 	for want, c := range map[string]struct {
 		automatic bool
 		placedAt  uint64
-	}{overview.Releasing: {true, 5}, overview.Canary: {false, 5}, overview.Degraded: {true, 4}} {
+	}{standing.Releasing: {true, 5}, standing.Canary: {false, 5}, standing.Degraded: {true, 4}} {
 		txn, job := state.New().Begin(10), appJob(model.DefaultNamespace, "web", nil)
 		txn.Put(job)
 		txn.Put(&model.Deployment{
@@ -121,7 +121,7 @@ func TestGoodRolloutIsNoTrouble(t *testing.T) {
 			DesiredStatus: model.DesiredRun, ClientStatus: model.ClientRunning,
 			Services: []*model.AllocService{{Checks: []*model.CheckState{{Status: model.CheckCritical}}}},
 		})
-		if got := overview.OfJob(processRow(&txn.Snapshot, job)); got.Word != want {
+		if got := standing.OfProcess(processRow(&txn.Snapshot, job)); got.Word != want {
 			t.Errorf("%+v: got %s, want %s", c, got, want)
 		}
 	}

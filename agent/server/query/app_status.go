@@ -70,7 +70,7 @@ func (q *Queries) statusOfApp(snap *state.Snapshot, namespace, name string) (*ov
 	}
 	for _, database := range s.Databases {
 		if job := snap.Job(namespace, database); job != nil {
-			s.DatabaseStandings[database] = overview.OfJob(processRow(snap, job))
+			s.DatabaseStandings[database] = standing.OfProcess(processRow(snap, job))
 			s.Outage = cmp.Or(s.Outage, verdict.Outage(snap, job, time.Now()).Cause)
 		}
 	}
@@ -90,7 +90,7 @@ func processesOf(snap *state.Snapshot, app *appParts) (processes []overview.Proc
 		slices.SortFunc(allocs, standing.CompareInstances)
 		for _, g := range job.TaskGroups {
 			service := target.Label(apps.Unit{Job: job, Group: g, Task: apps.MainTask(g)})
-			p := overview.Process{Name: cmp.Or(job.Meta[apps.MetaProcess], service), Service: service, Job: row, Group: g.Name, Standing: overview.OfJob(row)}
+			p := overview.Process{Name: cmp.Or(job.Meta[apps.MetaProcess], service), Service: service, Job: row, Group: g.Name, Standing: standing.OfProcess(row)}
 			var own []*model.AllocListStub
 			for _, a := range allocs {
 				if a.TaskGroup == g.Name && current(snap.Alloc(a.ID)) {

@@ -6,6 +6,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // jobScaleInfo returns the counts of a job's groups and its recent scaling events.
@@ -53,12 +54,10 @@ func scaleStatus(snap *state.Snapshot, job *model.Job) *msg.JobScaleStatus {
 		if a.ClientStatus == model.ClientRunning {
 			g.Running++
 		}
-		if d := a.DeploymentStatus; d != nil && d.Healthy != nil {
-			if *d.Healthy {
-				g.Healthy++
-			} else {
-				g.Unhealthy++
-			}
+		if verdict.IsProven(a) {
+			g.Healthy++
+		} else if verdict.IsRejected(a) {
+			g.Unhealthy++
 		}
 		s.TaskGroups[a.TaskGroup] = g
 	}

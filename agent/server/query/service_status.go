@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/model/routing"
+	"github.com/steppe-project/steppe/model/standing"
 )
 
 // maxServiceProblems bounds the problems listed for a service. Even a thousand instances fail for only a few
@@ -344,9 +345,9 @@ func failing(s *insight.Service, a *model.Allocation, reported *model.AllocServi
 	}
 	for _, c := range checks {
 		switch {
-		case c == nil || c.Status == model.CheckPassing || c.Status == model.CheckWarning:
+		case c == nil || standing.OfCheck(c.Status) == standing.CheckSucceeded:
 			continue
-		case c.Status == model.CheckPending && c.Output == "":
+		case standing.OfCheck(c.Status) == standing.CheckUnderWay && c.Output == "":
 			note(s, problem("wait", "check %q of %s on node %s has not passed yet", c.Name, a.Name, a.NodeName))
 		default:
 			note(s, problem(fmt.Sprintf("fix the task or the check; see steppe alloc checks %.8s", a.ID),

@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/standing"
 )
 
 func (q *Queries) jobStatuses(ctx context.Context, r *msg.JobStatusesRequest) (*msg.JobStatusesResponse, error) {
@@ -87,9 +88,7 @@ func jobStatus(snap *state.Snapshot, j *model.Job) *msg.JobStatus {
 		row := msg.JobStatusAlloc{
 			ID: a.ID, Group: a.TaskGroup, ClientStatus: a.ClientStatus, NodeID: a.NodeID, JobVersion: a.JobVersion, FollowupEvalID: a.FollowupEvalID,
 		}
-		if d := a.DeploymentStatus; d != nil {
-			row.DeploymentStatus.Canary, row.DeploymentStatus.Healthy = d.Canary, d.Healthy
-		}
+		row.DeploymentStatus.Canary, row.DeploymentStatus.Healthy = standing.Marks(a.DeploymentStatus)
 		s.Allocs = append(s.Allocs, row)
 	}
 	for d := range snap.DeploymentsByJob(j.Namespace, j.ID) {

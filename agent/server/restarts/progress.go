@@ -12,10 +12,11 @@ import (
 	"github.com/steppe-project/steppe/model/restart"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
-// maxTroubled bounds the instances that go first. Any further ones take their usual turn.
+// maxTroubled bounds the instances that go first. Any further ones keep their usual place.
 const maxTroubled = 100
 
 // progress is the operation's data.
@@ -29,10 +30,10 @@ type progress struct {
 	// Troubled are the allocations that did not serve at the start.
 	Troubled []string
 
-	// Turns is the present batch, and Last the position of its last instance. Begun counts the instances of all batches so far.
-	Turns []turn
-	Last  *position
-	Begun int
+	// Attempts are the present batch, and Last the position of its last instance. Begun counts the instances of all batches so far.
+	Attempts []attempt `json:"Turns"`
+	Last     *position
+	Begun    int
 }
 
 // method is the way in which one instance restarts.
@@ -44,13 +45,13 @@ const (
 	replace  method = "replace"   // it stops first
 )
 
-// turn is the restart of one instance.
-type turn struct {
+// attempt is the restart of one instance.
+type attempt struct {
 	AllocID string
 	Method  method
 	// Restarts has, for a restart in place, how often each task had restarted before.
-	Restarts map[string]uint64 `json:",omitempty"`
-	// Since is the log index at which the turn began. Asked is set once the node or the scheduler has got the order.
+	Restarts exits.Counts `json:",omitempty"`
+	// Since is the log index at which the attempt began. Asked is set once the node or the scheduler has got the order.
 	Since uint64
 	Asked bool
 }
@@ -87,7 +88,7 @@ func (p *progress) noteTroubled(snap *state.Snapshot, namespace string, now time
 	}
 }
 
-// remaining returns the allocations that have not had their turn, in order.
+// remaining returns the allocations that have not been restarted, in order.
 func (p *progress) remaining(snap *state.Snapshot, namespace string) (allocs []*model.Allocation) {
 	positions := map[*model.Allocation]position{}
 	for _, id := range p.Jobs {
@@ -145,13 +146,10 @@ func (p *progress) stopFirst() method {
 	return inPlace
 }
 
-func (p *progress) turnOf(snap *state.Snapshot, a *model.Allocation, how method) turn {
-	t := turn{AllocID: a.ID, Method: how, Since: snap.Index()}
+func (p *progress) attemptFor(snap *state.Snapshot, a *model.Allocation, how method) attempt {
+	t := attempt{AllocID: a.ID, Method: how, Since: snap.Index()}
 	if how == inPlace {
-		t.Restarts = map[string]uint64{}
-		for _, task := range p.tasksOf(a) {
-			t.Restarts[task] = stateOf(a, task).Restarts
-		}
+		t.Restarts = exits.Count(a, p.tasksOf(a))
 	}
 	return t
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"strconv"
 	"strings"
 	"time"
@@ -33,7 +32,7 @@ var errNoRoom = errors.New("no node has room for a successor")
 
 // choose records the next batch.
 func (h *Handlers) choose(ctx context.Context, run *operations.Run, p *progress) error {
-	if len(p.Turns) > 0 && !p.Turns[0].Asked {
+	if len(p.Attempts) > 0 && !p.Attempts[0].Asked {
 		return nil // an earlier call has recorded it
 	}
 	if p.Begun > 0 && time.Since(run.Began) < p.BatchWait {
@@ -41,11 +40,11 @@ func (h *Handlers) choose(ctx context.Context, run *operations.Run, p *progress)
 	}
 	snap := run.Snapshot()
 	allocs := p.remaining(snap, run.Namespace)
-	p.Turns = nil
+	p.Attempts = nil
 	for _, a := range allocs[:min(len(allocs), p.Size)] {
-		p.Turns, p.Last = append(p.Turns, p.turnOf(snap, a, p.methodFor(snap, a))), new(p.positionOf(a))
+		p.Attempts, p.Last = append(p.Attempts, p.attemptFor(snap, a, p.methodFor(snap, a))), new(p.positionOf(a))
 	}
-	p.Begun += len(p.Turns)
+	p.Begun += len(p.Attempts)
 	return run.Save(ctx, p)
 }
 
@@ -55,8 +54,8 @@ func (h *Handlers) restart(ctx context.Context, run *operations.Run, p *progress
 	var moves []fsm.AllocTransition
 	var calls errgroup.Group
 	calls.SetLimit(nodesAtOnce)
-	for i := range p.Turns {
-		t, a := &p.Turns[i], snap.Alloc(p.Turns[i].AllocID)
+	for i := range p.Attempts {
+		t, a := &p.Attempts[i], snap.Alloc(p.Attempts[i].AllocID)
 		switch {
 		case t.Asked:
 		case a == nil || a.Terminal() || t.hasBegun(a):
@@ -75,8 +74,8 @@ func (h *Handlers) restart(ctx context.Context, run *operations.Run, p *progress
 	if err == nil {
 		err = h.transition(ctx, snap, moves)
 	}
-	for i := range p.Turns {
-		p.Turns[i].Asked = p.Turns[i].Asked || err == nil
+	for i := range p.Attempts {
+		p.Attempts[i].Asked = p.Attempts[i].Asked || err == nil
 	}
 	if err := run.Save(ctx, p); err != nil {
 		return err
@@ -84,21 +83,21 @@ func (h *Handlers) restart(ctx context.Context, run *operations.Run, p *progress
 	if err == nil || retry.Transient(err) && time.Since(run.Began) < nodePatience {
 		return err
 	}
-	return p.failure(p.Begun-len(p.Turns), err)
+	return p.failure(p.Begun-len(p.Attempts), err)
 }
 
 // hasBegun reports whether a former leader's order has taken effect.
-func (t *turn) hasBegun(a *model.Allocation) bool {
+func (t *attempt) hasBegun(a *model.Allocation) bool {
 	switch t.Method {
 	case inPlace:
-		return seq.Any(maps.Keys(t.Restarts), func(task string) bool { return stateOf(a, task).Restarts > t.Restarts[task] })
+		return t.Restarts.Restarted(a) > 0
 	case handOver:
 		return a.Migrating()
 	}
 	return false
 }
 
-func (h *Handlers) restartInPlace(ctx context.Context, p *progress, t *turn, a *model.Allocation) error {
+func (h *Handlers) restartInPlace(ctx context.Context, p *progress, t *attempt, a *model.Allocation) error {
 	tasks := []string{""} // all in one call, so that the node keeps their order
 	if len(p.Tasks) > 0 {
 		tasks = seq.SortedKeys(t.Restarts)
@@ -113,7 +112,7 @@ func (h *Handlers) restartInPlace(ctx context.Context, p *progress, t *turn, a *
 	return nil
 }
 
-func (p *progress) transitionOf(t *turn) model.DesiredTransition {
+func (p *progress) transitionOf(t *attempt) model.DesiredTransition {
 	transition := model.DesiredTransition{Migrate: new(true)}
 	if t.Method == handOver {
 		transition.Handover = new(true)
@@ -146,9 +145,9 @@ func (h *Handlers) await(ctx context.Context, run *operations.Run, p *progress) 
 	w := &watch{run: run, snap: run.Snapshot(), now: h.cfg.Now(), waited: time.Since(run.Began)}
 	var waiting, failure error
 	var back []string
-	var cramped []*turn
-	for i := range p.Turns {
-		t := &p.Turns[i]
+	var cramped []*attempt
+	for i := range p.Attempts {
+		t := &p.Attempts[i]
 		switch a, err := w.outcome(t); {
 		case err == nil:
 			back = append(back, describe(a))
@@ -162,7 +161,7 @@ func (h *Handlers) await(ctx context.Context, run *operations.Run, p *progress) 
 	}
 	switch {
 	case failure != nil:
-		return p.failure(p.Begun-len(p.Turns)+len(back), failure)
+		return p.failure(p.Begun-len(p.Attempts)+len(back), failure)
 	case waiting != nil:
 		return waiting
 	case len(cramped) > 0:
@@ -178,34 +177,34 @@ func (h *Handlers) await(ctx context.Context, run *operations.Run, p *progress) 
 	if len(p.remaining(w.snap, run.Namespace)) > 0 {
 		run.Continue(stepChoose)
 	} else if p.Begun < p.Total {
-		news = append(news, fmt.Sprintf("%d of %d had ended or were replaced before their turn.", p.Total-p.Begun, p.Total))
+		news = append(news, fmt.Sprintf("%d of %d had ended or were replaced before they were due.", p.Total-p.Begun, p.Total))
 	}
 	return run.SayAll(ctx, news...)
 }
 
 // stopFirst changes the method of an instance beside which no successor fits. It takes one at a time, so that the others serve.
-func (h *Handlers) stopFirst(ctx context.Context, run *operations.Run, p *progress, t *turn) error {
+func (h *Handlers) stopFirst(ctx context.Context, run *operations.Run, p *progress, t *attempt) error {
 	snap := run.Snapshot()
 	a := snap.Alloc(t.AllocID)
 	if err := run.Say(ctx, "No successor fits beside %s, so it stops first.", describe(a)); err != nil {
 		return err
 	}
-	if err := h.callOff(ctx, snap, []turn{*t}); err != nil {
+	if err := h.callOff(ctx, snap, []attempt{*t}); err != nil {
 		return err
 	}
-	*t = p.turnOf(snap, a, p.stopFirst())
+	*t = p.attemptFor(snap, a, p.stopFirst())
 	run.Continue(stepRestart)
 	return run.Save(ctx, p)
 }
 
 func (h *Handlers) undo(ctx context.Context, run *operations.Run, p *progress) error {
-	return h.callOff(ctx, run.Snapshot(), p.Turns)
+	return h.callOff(ctx, run.Snapshot(), p.Attempts)
 }
 
 // callOff lets the instances stay that still wait for a successor. The scheduler then stops that.
-func (h *Handlers) callOff(ctx context.Context, snap *state.Snapshot, turns []turn) error {
+func (h *Handlers) callOff(ctx context.Context, snap *state.Snapshot, attempts []attempt) error {
 	var stays []fsm.AllocTransition
-	for _, t := range turns {
+	for _, t := range attempts {
 		if a := snap.Alloc(t.AllocID); a != nil && !a.Terminal() && a.HandingOver() {
 			stays = append(stays, fsm.AllocTransition{ID: a.ID, Transition: model.DesiredTransition{Migrate: new(false)}})
 		}

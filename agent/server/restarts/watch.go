@@ -3,7 +3,6 @@ package restarts
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"strings"
 	"time"
 
@@ -14,9 +13,10 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 )
 
-// watch judges the turns of a batch at one moment.
+// watch judges the attempts of a batch at one moment.
 type watch struct {
 	run    *operations.Run
 	snap   *state.Snapshot
@@ -28,7 +28,7 @@ type watch struct {
 
 // outcome returns the allocation with which an instance is back. Otherwise it returns the error of operations.Wait, errNoRoom, or
 // the failure.
-func (w *watch) outcome(t *turn) (*model.Allocation, error) {
+func (w *watch) outcome(t *attempt) (*model.Allocation, error) {
 	old := w.snap.Alloc(t.AllocID)
 	if old == nil {
 		return nil, errors.New("an instance was removed meanwhile")
@@ -76,16 +76,13 @@ func (w *watch) successorOf(old *model.Allocation, since uint64) (next *model.Al
 	return next
 }
 
-func (w *watch) whyNoSuccessor(t *turn, old *model.Allocation) error {
-	hasEval := func(status string) bool {
-		return seq.Any(w.snap.EvalsByJob(old.Namespace, old.JobID), func(e *model.Evaluation) bool {
-			return e.Status == status && !e.WaitUntil.After(w.now)
-		})
-	}
-	decided := !hasEval(model.EvalPending)
-	unplaceable := decided && old.ClientTerminal() && hasEval(model.EvalBlocked)
+func (w *watch) whyNoSuccessor(t *attempt, old *model.Allocation) error {
+	job := w.snap.Job(old.Namespace, old.JobID)
+	isBlocked := func(e *model.Evaluation) bool { return e.Status == model.EvalBlocked }
+	decided := !verdict.Evaluating(w.snap, job, w.now)
+	unplaceable := decided && old.ClientTerminal() && seq.Any(w.snap.EvalsByJob(old.Namespace, old.JobID), isBlocked)
 	switch {
-	case !standing.Wanted(w.snap.Job(old.Namespace, old.JobID), standing.Stub(old)) && old.Terminal():
+	case !standing.Wanted(job, standing.Stub(old)) && old.Terminal():
 		return nil
 	case decided && t.Method == handOver && !old.Terminal():
 		return errNoRoom
@@ -97,14 +94,13 @@ func (w *watch) whyNoSuccessor(t *turn, old *model.Allocation) error {
 
 // comesBack waits until an allocation has reached the goal. restarts is nil for a new one, and otherwise has the counts from before
 // the restart.
-func (w *watch) comesBack(a *model.Allocation, restarts map[string]uint64) error {
+func (w *watch) comesBack(a *model.Allocation, restarts exits.Counts) error {
 	goal := w.run.Starts()
 	if goal.Asked = (time.Time{}); restarts == nil {
 		goal.Since = time.Time{}
 	}
-	hasNotEnded := func(task string) bool { return stateOf(a, task).Restarts <= restarts[task] }
 	p := goal.Instance(w.snap, a, w.now)
-	if seq.Any(maps.Keys(restarts), hasNotEnded) && !a.Terminal() { // the status is that from before
+	if restarts.Restarted(a) < len(restarts) && !a.Terminal() { // the status is that from before
 		p = verdict.Progress{Failed: w.waited > verdict.Patience(a)}
 		p.Finding = verdict.Finding{Code: verdict.Restarting, Cause: a.Name + ": its tasks have not ended"}
 	}

@@ -25,6 +25,7 @@ const (
 type Settings struct {
 	// Dir is the data directory within the volume.
 	Volume, Dir string
+	HasReplica  bool
 }
 
 // settingsFile is the content of a file, and when it was written. Both are empty if there is none.
@@ -63,7 +64,7 @@ func (s Settings) Prepare(crashed time.Time) error {
 			good += recoverySettings
 		}
 		hasFailed := f.present.written.Before(crashed) && len(differences(f.present.text, good)) > 0
-		if !hasFailed && pg.CheckReachable(pg.ParseSettings(f.present.text)) == nil {
+		if !hasFailed && pg.CheckReachable(pg.ParseSettings(f.present.text), s.HasReplica) == nil {
 			return nil
 		}
 		if err := d.replace(RejectedFile, f.present.text); err != nil {

@@ -22,7 +22,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
-	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
@@ -61,9 +60,9 @@ func Decide(w *kubernetes.Workload, now State, edit *Edit) (d Decision, err erro
 	}
 	d = Decision{File: w.After.HCL, Waiting: w.Waiting}
 	if now.Job != nil {
-		d.Set = now.Job.Meta[standing.SetMeta]
+		d.Set = now.Job.Meta[model.MetaSet]
 	} else if now.Row != nil {
-		d.Set = now.Row.Memo[standing.SetMeta]
+		d.Set = now.Row.Memo[model.MetaSet]
 	}
 	switch {
 	case edit == nil:
@@ -165,5 +164,5 @@ func JoinSet(job *model.Job, label string) {
 	if label == "" {
 		return
 	}
-	seq.Put(&job.Meta, standing.SetMeta, label)
+	seq.Put(&job.Meta, model.MetaSet, label)
 }

@@ -19,7 +19,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/sets"
-	"github.com/steppe-project/steppe/model/standing"
 )
 
 const houseSecret = "5ec2e700-0000-4000-8000-000000000001"
@@ -228,7 +227,7 @@ func (s *scene) addJob(text string, edit func(*model.Job)) {
 	var body struct{ Job json.RawMessage }
 	succeed(0, json.Unmarshal([]byte(s.fill(text)), &body))
 	job, _, err := model.DecodeJob(body.Job)
-	succeed(job, err).Meta = map[string]string{standing.SetMeta: s.namespace + "/shop"}
+	succeed(job, err).Meta = map[string]string{model.MetaSet: s.namespace + "/shop"}
 	if edit != nil {
 		edit(job)
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/internal/test/faults"
 	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/standing"
 )
 
 // shopObjects are the paths and manifests of an application. The Deployment lacks a Secret, and the Ingress a port.
@@ -47,7 +46,7 @@ func jobDefinitions(t *testing.T, client *api.Client) map[string]string {
 		var job map[string]any
 		succeed(client.Get(t.Context(), "/v1/job/"+stub.ID, nil, &job))
 		if meta, _ := job["Meta"].(map[string]any); meta != nil {
-			delete(meta, standing.SetMeta)
+			delete(meta, model.MetaSet)
 			if len(meta) == 0 {
 				job["Meta"] = nil
 			}

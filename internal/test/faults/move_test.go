@@ -132,7 +132,7 @@ func TestMove(t *testing.T) {
 	s.server.Register(s.job(model.VolumeRequest{}))
 	from := s.awaitRows()
 	to := s.other(from)
-	s.says("Job writer runs on node "+to.Name, "volume", "move", "data", to.Name)
+	s.says("The services are back.", "volume", "move", "data", to.Name)
 	if on := s.awaitRows(from); on != to || s.volume("extra").NodeName != to.Name {
 		t.Fatalf("the writer is on %s and its second volume on %s, want %s", on.Name, s.volume("extra").NodeName, to.Name)
 	}

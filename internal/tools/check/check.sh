@@ -28,7 +28,7 @@ generated() {
 }
 
 # Under go vet, the results for unchanged packages come from the cache.
-error_chains() { go build -o bin/errchain ./internal/tools/errchain && go vet -vettool="$PWD/bin/errchain" ./...; }
+own_vet() { go build -o bin/vet ./internal/tools/vet && go vet -vettool="$PWD/bin/vet" ./...; }
 
 # Files that other scripts include have no first line that names their shell (SC2148).
 shell_scripts() {
@@ -41,7 +41,7 @@ step gofmt formatted
 step "go vet" go vet -cgocall=false ./...
 step "the command line for Windows" env GOOS=windows CGO_ENABLED=0 go build -gcflags='all=-N -l -dwarf=false' -o /dev/null .
 step staticcheck go tool staticcheck -checks 'all,-ST1000,-ST1003,-ST1005,-ST1016,-ST1020,-ST1021,-ST1022,-ST1023' ./...
-step "steps in cmp.Or" error_chains
+step "steps in cmp.Or, and who judges" own_vet
 step "go mod tidy" go mod tidy -diff
 step "import and style rules" go test -vet=off -count=1 ./internal/tools/deptest ./internal/tools/tidy
 step "the promise to released programs" go run ./internal/tools/promises

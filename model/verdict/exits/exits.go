@@ -12,11 +12,13 @@
 package exits
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"syscall"
 
 	"github.com/steppe-project/steppe/internal/errtext"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -57,7 +59,7 @@ func (e Exit) IsOutOfMemory() bool { return e.Kind == Crashed && e.Details["oom_
 // even of a task that is only waiting for its next attempt.
 func Of(task *model.TaskState) iter.Seq[Exit] {
 	return func(yield func(Exit) bool) {
-		if task == nil {
+		if task == nil || slices.Contains(task.Events, nil) {
 			return
 		}
 		began, isTold := int64(0), false // isTold says that the present run has its exit already
@@ -149,4 +151,49 @@ func FailuresSince(task *model.TaskState, since int64) (count int) {
 		count++
 	}
 	return count
+}
+
+// DetailOOMKills is the key of an event's detail that counts the processes which a run of a task has lost for lack of memory,
+// and outlived.
+const DetailOOMKills = "oom_kills"
+
+// LostProcesses returns the events of a task that have DetailOOMKills.
+func LostProcesses(task *model.TaskState) []*model.TaskEvent {
+	return seq.Select(task.Events, func(e *model.TaskEvent) bool { return e != nil && e.Details[DetailOOMKills] != "" })
+}
+
+// Newest returns the last event of a task, which may be nil, or an empty event.
+func Newest(task *model.TaskState) *model.TaskEvent {
+	if task == nil || len(task.Events) == 0 {
+		return &model.TaskEvent{}
+	}
+	return cmp.Or(task.Events[len(task.Events)-1], &model.TaskEvent{})
+}
+
+// Has reports whether an earlier state of a task, which may be nil, had an event already.
+func Has(earlier *model.TaskState, e *model.TaskEvent) bool {
+	isSame := func(other *model.TaskEvent) bool { return other != nil && other.Time == e.Time && other.Type == e.Type }
+	return earlier != nil && slices.ContainsFunc(earlier.Events, isSame)
+}
+
+// Counts says how often some tasks of an instance had been restarted at one moment.
+type Counts map[string]uint64
+
+// Count returns the Counts of some tasks.
+func Count(a *model.Allocation, tasks []string) Counts {
+	counts := Counts{}
+	for _, task := range tasks {
+		counts[task] = cmp.Or(a.TaskStates[task], &model.TaskState{}).Restarts
+	}
+	return counts
+}
+
+// Restarted returns how many of the counted tasks have been restarted since.
+func (c Counts) Restarted(a *model.Allocation) (tasks int) {
+	for task, before := range c {
+		if state := a.TaskStates[task]; state != nil && state.Restarts > before {
+			tasks++
+		}
+	}
+	return tasks
 }

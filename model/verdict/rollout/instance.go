@@ -138,19 +138,12 @@ func UnreadyTask(job *model.Job, a *model.AllocListStub) (string, *model.TaskSta
 	return "", nil
 }
 
-func lastEvent(st *model.TaskState) *model.TaskEvent {
-	if len(st.Events) == 0 {
-		return nil
-	}
-	return st.Events[len(st.Events)-1]
-}
-
 // trouble returns a suffix for Instance.State that says why a task ended and when it restarts. If that does not apply, it gives
 // the newest task event.
 func trouble(a *model.AllocListStub) string {
 	newest := &model.TaskEvent{}
 	for _, st := range a.TaskStates {
-		if e := lastEvent(st); e != nil && e.Time >= newest.Time {
+		if e := exits.Newest(st); e.Type != "" && e.Time >= newest.Time {
 			newest = e
 		}
 	}
@@ -216,7 +209,7 @@ func (p *Progress) Probation(job *model.Job, now time.Time) (rest time.Duration)
 // serviceTrouble is a suffix for Instance.State: the node's last message about the instance's services.
 func serviceTrouble(a *model.AllocListStub) string {
 	for _, name := range seq.SortedKeys(a.TaskStates) {
-		if e := lastEvent(a.TaskStates[name]); e != nil && (e.Type == model.EventService || e.Type == model.EventUnhealthy) {
+		if e := exits.Newest(a.TaskStates[name]); e.Type == model.EventService || e.Type == model.EventUnhealthy {
 			return ": " + e.DisplayMessage
 		}
 	}

@@ -109,7 +109,7 @@ func (h *Handlers) awaitEnd(ctx context.Context, p *plan, id string) (*model.All
 		}
 		own := slices.Collect(seq.Filter(snap.AllocsByJob(job.Namespace, id), func(a *model.Allocation) bool { return a.JobVersion == job.Version }))
 		if len(own) == 0 {
-			if err := checkStarting(snap, job.Namespace, id, began); err != nil {
+			if err := checkRoom(snap, job, began); err != nil {
 				return nil, fmt.Errorf("%s does not start: %w", id, err)
 			}
 		}

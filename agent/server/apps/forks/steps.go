@@ -20,7 +20,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/repos"
-	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 const (
@@ -237,10 +237,10 @@ func (h *Handlers) startDatabases(ctx context.Context, run *operations.Run, p *p
 			return err
 		}
 	}
-	inFork := *run
+	inFork, snap := *run, run.Snapshot()
 	inFork.Namespace = p.Fork.Namespace
 	for _, name := range p.Databases {
-		if err := checkStarting(run.Snapshot(), p.Fork.Namespace, name, run.Began); err != nil {
+		if err := cmp.Or(inFork.Crash(name), checkRoom(snap, snap.Job(inFork.Namespace, name), run.Began)); err != nil {
 			return fmt.Errorf("the copy of %s does not start: %w", name, err)
 		}
 		if err := h.Settings.AwaitLogin(ctx, &inFork, name); err != nil {
@@ -250,21 +250,13 @@ func (h *Handlers) startDatabases(ctx context.Context, run *operations.Run, p *p
 	return nil
 }
 
-// checkStarting returns why a job that was written at some time will not start, or nil if it still may.
-func checkStarting(snap *state.Snapshot, namespace, id string, since time.Time) error {
-	for a := range snap.AllocsByJob(namespace, id) {
-		for _, task := range a.TaskStates {
-			if task.Failed && a.JobVersion == cmp.Or(snap.Job(namespace, id), a.Job).Version {
-				return errors.New(cmp.Or(standing.LastCrash(task), "its task has failed"))
-			}
-		}
+// checkRoom fails if no node can run a job that was written at some time.
+func checkRoom(snap *state.Snapshot, job *model.Job, since time.Time) error {
+	if job == nil || time.Since(since) <= placeLimit {
+		return nil
 	}
-	for e := range snap.BlockedEvals(namespace, id) {
-		for _, m := range e.FailedTGAllocs {
-			if time.Since(since) > placeLimit {
-				return errors.New("no node has room for it: " + strings.Join(standing.PlacementReasons(m), " "))
-			}
-		}
+	if why := verdict.PlacementOf(snap, job, time.Now()).Of(job.TaskGroups[0].Name); why.Code != "" {
+		return errors.New(why.Cause)
 	}
 	return nil
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
-// Senses tell what the state does not: how instances answer. No method blocks; see probe.Prober.
-type Senses interface {
+// Probes tell what the state does not: how instances answer. No method blocks; see probe.Prober.
+type Probes interface {
 	Compare(fresh, old probe.Page) probe.Outcome
 	Worked(page probe.Page) bool
 	Confirm(page probe.Page, occasion string) probe.Outcome
@@ -73,7 +73,7 @@ func (p *pass) compare(job *model.Job, d *model.Deployment, group string) (passe
 	running := seq.Filter(p.snap.AllocsByJob(job.Namespace, job.ID), func(a *model.Allocation) bool {
 		return a.TaskGroup == group && !a.Terminal() && a.ClientStatus == model.ClientRunning
 	})
-	canary := seq.Find(running, func(a *model.Allocation) bool { return a.DeploymentID == d.ID && a.IsCanary() && a.Healthy() })
+	canary := seq.Find(running, func(a *model.Allocation) bool { return a.DeploymentID == d.ID && a.IsCanary() && verdict.IsProven(a) })
 	old := seq.Find(running, func(a *model.Allocation) bool {
 		return a.DeploymentID != d.ID && !a.IsCanary() && verdict.Reported(a).Reaches(verdict.Passing)
 	})
@@ -89,7 +89,7 @@ func (p *pass) compare(job *model.Job, d *model.Deployment, group string) (passe
 			continue
 		}
 		asked[fresh.Port+fresh.Path] = true
-		switch outcome := p.senses.Compare(fresh, before); {
+		switch outcome := p.probes.Compare(fresh, before); {
 		case !outcome.Done:
 			passed = false
 			if p.now.Sub(canary.DeploymentStatus.Timestamp) > checkGrace {
@@ -112,7 +112,7 @@ func (p *pass) triedFirstPage() bool {
 	if !p.Work.Watch || len(p.Work.Working) > 0 || job == nil || job.Meta[apps.MetaProcess] == "" {
 		return true
 	}
-	a := seq.Find(p.snap.AllocsByJob(job.Namespace, job.ID), func(a *model.Allocation) bool { return a.Healthy() && !a.Terminal() })
+	a := seq.Find(p.snap.AllocsByJob(job.Namespace, job.ID), verdict.IsProven)
 	if a == nil {
 		return true
 	}
@@ -138,8 +138,8 @@ func (p *pass) triedFirstPage() bool {
 // firstAnswer asks for a page until the app itself answers, and returns the last outcome. A server such as gunicorn opens its
 // port before it loads the app, which may take long, or end it.
 func (p *pass) firstAnswer(page probe.Page, waited time.Duration) (last probe.Outcome, answered bool) {
-	for turn := 0; !answered && turn <= max(0, int(waited/firstPagePause)); turn++ {
-		outcome := p.senses.Confirm(page, fmt.Sprint("first ", turn))
+	for attempt := 0; !answered && attempt <= max(0, int(waited/firstPagePause)); attempt++ {
+		outcome := p.probes.Confirm(page, fmt.Sprint("first ", attempt))
 		if !outcome.Done {
 			break
 		}
@@ -174,7 +174,7 @@ func (p *pass) errorJump(job *model.Job, fresh, old []*model.Allocation) *failur
 		var worst usage.Answers
 		var culprit *model.Allocation
 		wasDown := false
-		for _, counts := range p.senses.Answers(e) {
+		for _, counts := range p.probes.Answers(e) {
 			gave := func(a *model.Allocation) bool { return strings.Contains(counts.Instance, a.ID) }
 			if a := seq.Find(slices.Values(fresh), gave); a != nil {
 				after.add(counts.All, counts.Errors)
@@ -204,12 +204,12 @@ func (p *pass) errorJump(job *model.Job, fresh, old []*model.Allocation) *failur
 func (p *pass) firstPageBroke(e *routing.Entry, fresh []*model.Allocation) bool {
 	return slices.ContainsFunc(fresh, func(a *model.Allocation) bool {
 		page, found := PageOf(e, a)
-		return found && p.senses.Worked(page) && p.confirms(page)
+		return found && p.probes.Worked(page) && p.confirms(page)
 	})
 }
 
 // confirms reports whether the leader's own requests for a page fail. It asks anew in each third of the watch.
 func (p *pass) confirms(page probe.Page) bool {
-	outcome := p.senses.Confirm(page, fmt.Sprint((p.now.UnixNano()-p.Work.Began)/int64(WatchTime/3)))
+	outcome := p.probes.Confirm(page, fmt.Sprint((p.now.UnixNano()-p.Work.Began)/int64(WatchTime/3)))
 	return outcome.Done && outcome.Failed
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // Change is a rehearsed write that is to become a release.
@@ -262,7 +263,7 @@ func (c *Change) Begin(steps []fsm.Step, now time.Time) (*apps.Release, []fsm.St
 
 // takeOver ends the release that is in progress, if it may, and notes what the new one has to fall back on.
 func (c *Change) takeOver(h *History, p *pass) error {
-	running := func(job *model.Job) bool { return job != nil && works(c.Before, job) }
+	running := func(job *model.Job) bool { return job != nil && verdict.Works(c.Before, job) }
 	switch active := h.Active(); {
 	case active == nil:
 	case active.Status == apps.TakingBack:

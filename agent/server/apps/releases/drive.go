@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // StageLimit is how long a backup, a release command or any other stage may take. A deployment that is under way has its own deadline.
@@ -28,7 +29,7 @@ type pass struct {
 	apps.Record
 	snap   *state.Snapshot
 	now    time.Time
-	senses Senses
+	probes Probes
 	// try returns the error that commands would fail with.
 	try      func([]fsm.Body) error
 	commands []fsm.Body
@@ -38,8 +39,8 @@ type pass struct {
 
 // Next returns the commands that take a release a step further, to be committed together, or none if it has to wait. With a
 // reason to cancel, they end it. try rehearses commands on the snapshot.
-func Next(snap *state.Snapshot, r *apps.Record, now time.Time, cancel string, senses Senses, try func([]fsm.Body) error) []fsm.Body {
-	p := &pass{Record: *r, snap: snap, now: now, senses: senses, try: try}
+func Next(snap *state.Snapshot, r *apps.Record, now time.Time, cancel string, probes Probes, try func([]fsm.Body) error) []fsm.Body {
+	p := &pass{Record: *r, snap: snap, now: now, probes: probes, try: try}
 	p.Work = new(*r.Work)
 	p.Work.Cancel = cmp.Or(p.Work.Cancel, cancel)
 	switch {
@@ -86,7 +87,7 @@ func (p *pass) step() {
 	if p.Status == apps.Starting && p.overtaken() {
 		return
 	}
-	p.askFronts()
+	p.askCallers()
 	done, f := p.progress()
 	switch {
 	case f != nil && p.Status == apps.TakingBack:
@@ -198,7 +199,7 @@ func (p *pass) willCompare(job *model.Job) bool {
 	d := deploymentOf(p.snap, job)
 	automatic := func(group string) bool { return d.TaskGroups[group].AutoPromote }
 	awaited := func(other *model.Job) bool { return slices.Contains(p.Work.Awaited, other.ID) }
-	return (p.evaluating(job) || d.Active() && slices.ContainsFunc(d.UnpromotedGroups(), automatic)) &&
+	return (verdict.Evaluating(p.snap, job, p.now) || d.Active() && slices.ContainsFunc(d.UnpromotedGroups(), automatic)) &&
 		p.snap.ReleasePromotes(job) && !slices.ContainsFunc(dependencies(p.snap, job), awaited)
 }
 

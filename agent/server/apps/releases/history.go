@@ -11,6 +11,7 @@
 package releases
 
 import (
+	"math"
 	"cmp"
 	"slices"
 	"time"
@@ -22,6 +23,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/trash"
+	"github.com/steppe-project/steppe/model/verdict"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -67,7 +69,9 @@ func (h *History) findPresent(snap *state.Snapshot, namespace, app string) {
 		if h.matches(snap, r) {
 			h.Present = r
 			whole := len(r.Jobs) == len(r.Parts) && !slices.ContainsFunc(r.Jobs, func(v trash.JobVersion) bool { return v.Job.Stop })
-			runs := func(job *model.Job) bool { return works(snap, job) && (job.Stable || deploymentOf(snap, job) == nil) }
+			runs := func(job *model.Job) bool {
+				return verdict.Works(snap, job) && (job.Stable || deploymentOf(snap, job) == nil)
+			}
 			if whole && h.all(runs) && !crashedWhenHealthy(snap, r) {
 				r.Steps = append(slices.Clip(r.Steps), "it runs now, after: "+r.Failure)
 				h.makeLive(r)
@@ -92,9 +96,13 @@ func (h *History) findPresent(snap *state.Snapshot, namespace, app string) {
 // is then stable, although it may run only between two crashes. It has recovered once it has run for as long as a release is watched.
 func crashedWhenHealthy(snap *state.Snapshot, r *apps.Record) bool {
 	a := snap.Alloc(r.FailedAlloc)
-	return a != nil && !a.Terminal() && a.Healthy() && a.DeploymentStatus.Timestamp.UnixNano() < r.EndTime &&
-		crash(a, a.DeploymentStatus.Timestamp.UnixNano()) != nil &&
-		(!runsSince(a, time.Now().Add(-WatchTime).UnixNano()) || failsCheck(a))
+	if a == nil || !verdict.IsProven(a) {
+		return false
+	}
+	provenAt, _ := verdict.ProvenAt(a)
+	hasCrashed := verdict.NewVersion.Exceeded(verdict.Failures([]*model.Allocation{a}, provenAt.UnixNano(), math.MaxInt64)) != nil
+	hasRecovered := verdict.RunsSince(a, time.Now().Add(-WatchTime).UnixNano()) && !failsCheck(a)
+	return provenAt.UnixNano() < r.EndTime && hasCrashed && !hasRecovered
 }
 
 func (h *History) makeLive(r *apps.Record) {
@@ -107,7 +115,7 @@ func (h *History) makeLive(r *apps.Record) {
 
 // all reports whether the app has jobs that are meant to keep running, and all of them pass a test.
 func (h *History) all(passes func(*model.Job) bool) bool {
-	wanted := seq.Select(h.Jobs, func(job *model.Job) bool { return !apps.RunsOnce(job) && desired(job) > 0 })
+	wanted := seq.Select(h.Jobs, func(job *model.Job) bool { return !apps.RunsOnce(job) && verdict.Desired(job) > 0 })
 	return len(wanted) > 0 && len(seq.Select(wanted, passes)) == len(wanted)
 }
 

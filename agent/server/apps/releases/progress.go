@@ -3,8 +3,6 @@ package releases
 import (
 	"cmp"
 	"fmt"
-	"maps"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -18,13 +16,8 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
-	"github.com/steppe-project/steppe/model/verdict/exits"
-	"github.com/steppe-project/steppe/sched/readiness"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
-
-// placementGrace is how long an instance may lack a node before its release fails. What its predecessor held is freed within it.
-const placementGrace = 2 * time.Second
 
 // checkGrace is how long a new instance may fail a check before its release mentions that.
 const checkGrace = 10 * time.Second
@@ -39,23 +32,17 @@ func failed(job, format string, args ...any) *failure {
 	return &failure{job: job, text: fmt.Sprintf("%.1000s", fmt.Sprintf(format, args...))}
 }
 
-// desired returns how many instances of a job should run.
-func desired(job *model.Job) (count int) {
-	for _, g := range job.TaskGroups {
-		if !job.Stop && !job.IsTemplate() && !job.IsIdle(g.Name) {
-			count += g.Count
-		}
+// failureOf words a failed goal, without the task's last lines, which not every reader of a release may see. It returns nil for any other.
+func failureOf(job *model.Job, p verdict.Progress) *failure {
+	if !p.Failed {
+		return nil
 	}
-	return count
-}
-
-// works reports whether a service has an instance that runs, or would start one for a request.
-func works(snap *state.Snapshot, job *model.Job) bool {
-	runs := func(a *model.Allocation) bool {
-		_, started := verdict.StartedAt(a)
-		return started && !a.Terminal() && !a.Unhealthy()
+	f := failed(job.ID, "%s", p.Cause)
+	if p.Culprit.Kind != 0 {
+		f = failed(job.ID, "%s %s", job.ID, standing.EndedWith(p.Culprit.Exit))
 	}
-	return !job.Stop && !apps.RunsOnce(job) && (job.AllIdle() || seq.Any(snap.AllocsByJob(job.Namespace, job.ID), runs))
+	f.alloc, f.task = p.Culprit.Alloc.ID, p.Culprit.Task
+	return f
 }
 
 func deploymentOf(snap *state.Snapshot, job *model.Job) *model.Deployment {
@@ -85,58 +72,13 @@ func completion(snap *state.Snapshot, job *model.Job) (bool, *failure) {
 		return false, failed(job.ID, "%s was stopped", job.ID)
 	}
 	current, _ := instances(snap, job)
-	succeeded := 0
-	var f *failure
-	for _, a := range current {
-		switch {
-		case a.ClientStatus == model.ClientComplete && !a.ServerTerminal():
-			succeeded++
-		case a.ClientStatus == model.ClientFailed:
-			f = crash(a, 0)
-		case a.ClientStatus == model.ClientLost || a.ClientStatus == model.ClientUnknown:
-			f = failed(job.ID, "%s was lost: it was cut off on node %s, and may have done a part of its work", job.ID, a.NodeName)
-			f.alloc = a.ID
-		case a.Terminal():
-			f = failed(job.ID, "%s was stopped on node %s, and may have done a part of its work", job.ID, a.NodeName)
-			f.alloc = a.ID
-		}
-	}
-	// A sysbatch job's count is for each node, and no node's run stands in for another's.
-	lacksNodes := job.OnEveryNode() && succeeded < len(current)
-	if succeeded >= desired(job) && !lacksNodes {
-		return true, nil
-	}
-	return false, f
+	p := verdict.Completion(snap, job, current)
+	return p.Reached(), failureOf(job, p)
 }
 
-// crash describes a failure of a new version's allocation, or returns nil. Those up to the time since do not count, unless they are its last.
-func crash(a *model.Allocation, since int64) *failure {
-	if a.ClientStatus == model.ClientFailed {
-		since = 0
-	}
-	if f := verdict.NewVersion.Exceeded(verdict.Failures([]*model.Allocation{a}, since, math.MaxInt64)); f != nil {
-		return failed(a.JobID, "%s %s", a.JobID, endedWith(f.Exit)).blaming(a, f.Task)
-	}
-	if task, why := standing.Unhealthy(a.TaskStates); why != "" {
-		return failed(a.JobID, "%s is not healthy: %s", a.JobID, why).blaming(a, task)
-	}
-	if a.ClientStatus == model.ClientFailed || a.Unhealthy() && !a.Terminal() {
-		f := failed(a.JobID, "%s has failed on node %s", a.JobID, a.NodeName)
-		f.alloc = a.ID
-		return f
-	}
-	return nil
-}
-
-// endedWith describes an exit without the task's last lines, which not every reader of a release may see.
-func endedWith(e exits.Exit) string {
-	switch e.Type {
-	case model.EventTerminated:
-		return "ended with " + strings.Replace(e.DisplayMessage, "Exit Code:", "exit code", 1)
-	case model.EventRestartSignal:
-		return "is not healthy: " + e.RestartReason
-	}
-	return "could not start: " + e.DisplayMessage
+// goal is that of a new version whose failures count from a time on.
+func goal(since time.Time) verdict.Goal {
+	return verdict.Goal{Tolerance: verdict.NewVersion, Since: since, Asked: since}
 }
 
 // judge reports whether an awaited job has reached its goal, or else why it will not. It may add commands that help it on.
@@ -154,11 +96,10 @@ func (p *pass) judge(id string) (bool, *failure) {
 		return false, p.placement(job, live)
 	}
 	kept := seq.Select(live, func(a *model.Allocation) bool { return a.CreateIndex <= p.Work.Since })
-	if desired(job) == 0 || p.Status == apps.TakingBack && !outdated && len(kept) >= desired(job) {
+	if verdict.Desired(job) == 0 || p.Status == apps.TakingBack && !outdated && len(kept) >= verdict.Desired(job) {
 		return true, nil
 	}
-	serves := func(a *model.Allocation) bool { return a.Healthy() && !a.Terminal() }
-	if p.Status == apps.TakingBack && len(kept) == 0 && !seq.Any(p.snap.AllocsByJob(job.Namespace, job.ID), serves) {
+	if p.Status == apps.TakingBack && len(kept) == 0 && !seq.Any(p.snap.AllocsByJob(job.Namespace, job.ID), verdict.IsProven) {
 		p.say("%s is down until its earlier version has started again", id)
 	}
 	if p.stopsFirst(job) {
@@ -185,18 +126,18 @@ func (p *pass) judge(id string) (bool, *failure) {
 	if f := p.promoteCompared(job, d); f != nil {
 		return false, f
 	}
-	ready := listens && !outdated && !p.evaluating(job) && !slices.ContainsFunc(live, func(a *model.Allocation) bool {
-		at, healthy := readiness.HealthyAt(a, job, job.Group(a.TaskGroup))
+	ready := listens && !outdated && !verdict.Evaluating(p.snap, job, p.now) && !slices.ContainsFunc(live, func(a *model.Allocation) bool {
+		at, healthy := verdict.HealthyAt(a, job, job.Group(a.TaskGroup))
 		return !healthy || at.After(p.now)
 	})
 	if f := p.placement(job, live); f != nil || !ready {
 		return false, f
 	}
-	if missing, _ := p.unplaced(job); len(live) > 0 && len(missing) > 0 && hasAllGroups(job, live) {
+	if len(live) > 0 && len(verdict.PlacementOf(p.snap, job, p.now).Unplaced) > 0 && hasAllGroups(job, live) {
 		p.say("%s has room for only %d of its instances: see steppe explain %[1]s", id, len(live))
 		return true, nil
 	}
-	return !d.Active() && (len(live) >= desired(job) || job.Type == model.JobTypeSystem), nil
+	return !d.Active() && (len(live) >= verdict.Desired(job) || job.Type == model.JobTypeSystem), nil
 }
 
 func failsCheck(a *model.Allocation) bool { return verdict.Reported(a).Code == verdict.CheckFails }
@@ -221,26 +162,22 @@ func hasGroup(list []*model.Allocation, group string) bool {
 // firstCrash returns the failure of a new instance of a guarded release. Restarts are excused while the release also replaces a
 // service that the job depends on.
 func (p *pass) firstCrash(job *model.Job, current []*model.Allocation) *failure {
-	since := int64(0)
-	for _, other := range dependencies(p.snap, job) {
-		if d := deploymentOf(p.snap, other); d != nil && slices.Contains(p.Work.Awaited, other.ID) {
-			if d.Active() {
-				p.mentionCrash(current)
-				return nil
-			}
-			since = max(since, d.ModifyTime)
-		}
+	g, isForeign := goal(time.Time{}), p.isForeign(job.ID)
+	if isForeign {
+		g = goal(time.Unix(0, p.CreateTime))
 	}
-	if p.isForeign(job.ID) {
-		since = max(since, p.CreateTime)
+	g.Jobs = seq.Map(p.Work.Awaited, func(id string) model.NamespacedID { return model.NamespacedID{Namespace: p.Namespace, ID: id} })
+	counting := seq.Select(current, func(a *model.Allocation) bool {
+		return a.CreateIndex > p.Work.Since || isForeign && a.NextAllocation == "" && !a.ServerTerminal()
+	})
+	f := failureOf(job, g.Fault(p.snap, counting, p.now))
+	if f == nil && !isForeign {
+		p.mentionCrash(job, current)
 	}
-	for _, a := range current {
-		counts := a.CreateIndex > p.Work.Since || p.isForeign(job.ID) && a.NextAllocation == "" && !a.ServerTerminal()
-		if f := crash(a, since); f != nil && p.Work.Guarded && counts {
-			return f
-		}
+	if !p.Work.Guarded {
+		return nil
 	}
-	return nil
+	return f
 }
 
 // lateCrash returns the failure of a process that has been healthy for a moment, in a release that replaces nothing, and so will not
@@ -251,18 +188,16 @@ func (p *pass) lateCrash(job *model.Job, live []*model.Allocation) *failure {
 	case job.Meta[apps.MetaProcess] != "":
 		return p.firstCrash(job, live)
 	default:
-		p.mentionCrash(live)
+		p.mentionCrash(job, live)
 	}
 	return nil
 }
 
 // mentionCrash tells of an excused crash, whose cause may also be what keeps the release waiting.
-func (p *pass) mentionCrash(list []*model.Allocation) {
-	for _, a := range list {
-		if f := crash(a, 0); f != nil && a.CreateIndex > p.Work.Since {
-			p.say("meanwhile, %s: see steppe logs %s", f.text, hint.InNamespace(p.Namespace, f.job))
-			return
-		}
+func (p *pass) mentionCrash(job *model.Job, list []*model.Allocation) {
+	fresh := seq.Select(list, func(a *model.Allocation) bool { return a.CreateIndex > p.Work.Since })
+	if f := failureOf(job, goal(time.Time{}).Fault(p.snap, fresh, p.now)); f != nil {
+		p.say("meanwhile, %s: see steppe logs %s", f.text, hint.InNamespace(p.Namespace, f.job))
 	}
 }
 
@@ -324,13 +259,6 @@ func (p *pass) promoteCompared(job *model.Job, d *model.Deployment) *failure {
 	return nil
 }
 
-// evaluating reports whether the scheduler has yet to look at a job.
-func (p *pass) evaluating(job *model.Job) bool {
-	return seq.Any(p.snap.EvalsByJob(job.Namespace, job.ID), func(e *model.Evaluation) bool {
-		return e.Status == model.EvalPending && !e.WaitUntil.After(p.now)
-	})
-}
-
 // stopsFirst reports whether the scheduler has found no room for a canary of the job's present version, and does without.
 func (p *pass) stopsFirst(job *model.Job) bool {
 	return seq.Any(p.snap.EvalsByJob(job.Namespace, job.ID), func(e *model.Evaluation) bool {
@@ -338,46 +266,17 @@ func (p *pass) stopsFirst(job *model.Job) bool {
 	})
 }
 
-// unplaced returns the groups for which the scheduler's last word is that it has no node, and since when that is so.
-func (p *pass) unplaced(job *model.Job) (missing map[string]*model.AllocationMetric, since int64) {
-	last := &model.Evaluation{ModifyIndex: job.JobModifyIndex}
-	for e := range p.snap.EvalsByJob(job.Namespace, job.ID) {
-		if e.ModifyIndex > last.ModifyIndex && (e.Status == model.EvalComplete || e.Status == model.EvalBlocked && len(e.FailedTGAllocs) > 0) {
-			last = e
-		}
-	}
-	if p.evaluating(job) {
-		return nil, 0
-	}
-	missing = maps.Clone(last.FailedTGAllocs)
-	maps.DeleteFunc(missing, func(group string, m *model.AllocationMetric) bool { return len(m.Waits) > 0 || job.Group(group) == nil })
-	return missing, last.CreateTime
-}
-
-// placement handles a group that has no new instance for lack of a node.
+// placement fails a guarded release if a group has no new instance for lack of a node.
 func (p *pass) placement(job *model.Job, live []*model.Allocation) *failure {
-	missing, since := p.unplaced(job)
-	for _, group := range seq.SortedKeys(missing) {
-		if hasGroup(live, group) {
-			continue
-		}
-		settled := p.now.Add(-placementGrace).UnixNano()
-		leaving := func(a *model.Allocation) bool {
-			return a.ServerTerminal() && (!a.ClientTerminal() || a.ModifyTime > settled)
-		}
-		if p.Work.Guarded && since <= settled && !seq.Any(p.snap.AllocsByJob(job.Namespace, job.ID), leaving) {
-			f := failed(job.ID, "no node can run %s: %s", job.ID, shortfall(missing[group]))
+	placement := verdict.PlacementOf(p.snap, job, p.now)
+	for _, group := range seq.SortedKeys(placement.Unplaced) {
+		if why := placement.Of(group); why.Code != "" && p.Work.Guarded && !hasGroup(live, group) {
+			f := failed(job.ID, "%s", why.Cause)
 			f.unplaced = true
 			return f
 		}
 	}
 	return nil
-}
-
-func shortfall(m *model.AllocationMetric) string {
-	exhausted := seq.Map(seq.SortedKeys(m.DimensionExhausted), func(what string) string { return "exhausted: " + what })
-	quotas := seq.Map(m.QuotaExhausted, func(what string) string { return "quota: " + what })
-	return cmp.Or(strings.Join(slices.Concat(exhausted, quotas, seq.SortedKeys(m.ConstraintFiltered), m.Remedies), "; "), "none is ready")
 }
 
 // dependencies returns the other jobs of its namespace that a job depends on.

@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // order has the jobs that come before the rest of a release. Each has a higher rank than those that it depends on.
@@ -75,9 +76,9 @@ func (o *order) isStarting(job *model.Job) bool {
 	d := deploymentOf(o.After, job)
 	// A version that has just been written, for example to admit the app, has no deployment yet.
 	unjudged := func(a *model.Allocation) bool {
-		return d == nil && !a.Terminal() && a.DeploymentID != "" && !a.Healthy()
+		return d == nil && !a.Terminal() && a.DeploymentID != "" && !verdict.IsProven(a)
 	}
-	return !apps.RunsOnce(job) && (!works(o.After, job) || d.Active() || seq.Any(o.After.AllocsByJob(job.Namespace, job.ID), unjudged))
+	return !apps.RunsOnce(job) && (!verdict.Works(o.After, job) || d.Active() || seq.Any(o.After.AllocsByJob(job.Namespace, job.ID), unjudged))
 }
 
 // schedule divides the steps of a write into stages, and returns those that are committed at once.
@@ -151,7 +152,7 @@ func (o *order) waits(step fsm.Step, ranked bool) bool {
 // is nobody to protect, and nothing would be taken back.
 func (o *order) holdsBack(namespace, path string) bool {
 	_, ofObject := kube.KeyOfVariable(namespace, path)
-	running := func(job *model.Job) bool { return o.was(job) != nil && works(o.Before, o.was(job)) }
+	running := func(job *model.Job) bool { return o.was(job) != nil && verdict.Works(o.Before, o.was(job)) }
 	return o.Guarded && !ofObject && slices.ContainsFunc(o.jobs, running)
 }
 

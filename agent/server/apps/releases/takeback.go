@@ -9,10 +9,10 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/model/trash"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // fail ends a release, and takes back what it has changed if that brings back something that worked.
@@ -62,7 +62,7 @@ func (p *pass) fail(f *failure) {
 func (p *pass) checkServing() {
 	stillWorks := func(id string) bool {
 		job := p.snap.Job(p.Namespace, id)
-		return job != nil && works(p.snap, job)
+		return job != nil && verdict.Works(p.snap, job)
 	}
 	if p.Status == apps.Failed && p.Serving > 0 && !p.Withdrawn && !slices.ContainsFunc(p.Work.Working, stillWorks) {
 		p.say("v%d stays live, but none of its instances runs", p.Serving)
@@ -107,7 +107,7 @@ func (p *pass) closePorts() {
 		return
 	}
 	services := seq.Select(apps.Of(p.snap.JobsIn(p.Namespace), p.App).Jobs, func(job *model.Job) bool {
-		return !job.Stop && !apps.RunsOnce(job) && job.Meta[standing.SetMeta] != ""
+		return !job.Stop && !apps.RunsOnce(job) && job.Meta[model.MetaSet] != ""
 	})
 	if !slices.ContainsFunc(services, opensPorts) {
 		return

@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
@@ -90,7 +91,7 @@ func (p *pass) judgeLive() bool {
 	var chain []*apps.Record
 	for r := &p.Record; r != nil && r.WatchedUntil != 0; r = p.snap.Release(p.Namespace, p.App, r.Work.Previous) {
 		chain = append(chain, r)
-		its := &pass{Record: *r, snap: p.snap, now: p.now, senses: p.senses}
+		its := &pass{Record: *r, snap: p.snap, now: p.now, probes: p.probes}
 		for _, id := range r.Work.Watched {
 			f := its.fault(id)
 			if f == nil {
@@ -110,8 +111,8 @@ func (p *pass) judgeLive() bool {
 // wasInterrupted reports whether a watched job has no instance that has run all the time.
 func (p *pass) wasInterrupted(id string) bool {
 	job := p.snap.Job(p.Namespace, id)
-	steady := func(a *model.Allocation) bool { return runsSince(a, p.Work.Began) }
-	return job != nil && desired(job) > 0 && !seq.Any(p.snap.AllocsByJob(p.Namespace, id), steady)
+	steady := func(a *model.Allocation) bool { return verdict.RunsSince(a, p.Work.Began) }
+	return job != nil && verdict.Desired(job) > 0 && !seq.Any(p.snap.AllocsByJob(p.Namespace, id), steady)
 }
 
 func (p *pass) endWatch(format string, args ...any) {
@@ -137,13 +138,14 @@ func (p *pass) fault(id string) *failure {
 	if f := p.errorJump(job, fresh, old); f != nil {
 		return f
 	}
-	return p.brokenFront(job, fresh)
+	return p.brokenCaller(job, fresh)
 }
 
 // crashes fails a job whose new instances fail more than is tolerated, unless the old ones did so too.
 func (p *pass) crashes(job *model.Job, fresh, old []*model.Allocation) *failure {
 	before := seq.Select(verdict.Failures(old, p.CreateTime-int64(crashMemory), p.CreateTime), func(f verdict.Failure) bool {
-		return !f.Alloc.Healthy() || f.Time > f.Alloc.DeploymentStatus.Timestamp.UnixNano() // not while it waited for its database to start
+		provenAt, isProven := verdict.ProvenAt(f.Alloc)
+		return !isProven || f.Time > provenAt.UnixNano() // not while it waited for its database to start
 	})
 	if slices.ContainsFunc(before, verdict.Failure.IsCrash) {
 		return nil
@@ -152,12 +154,12 @@ func (p *pass) crashes(job *model.Job, fresh, old []*model.Allocation) *failure 
 	if len(before) > 0 {
 		failures = seq.Select(failures, verdict.Failure.IsCrash)
 	}
-	f := verdict.ExceededWhileWatched(failures, desired(job))
+	f := verdict.ExceededWhileWatched(failures, verdict.Desired(job))
 	if f == nil {
 		return nil
 	}
 	after := time.Duration(f.Time - cmp.Or(p.EndTime, p.Work.Began)).Round(time.Second)
-	return failed(job.ID, "%s %s, %v after v%d went live", job.ID, endedWith(f.Exit), after, p.Number).blaming(f.Alloc, f.Task)
+	return failed(job.ID, "%s %s, %v after v%d went live", job.ID, standing.EndedWith(f.Exit), after, p.Number).blaming(f.Alloc, f.Task)
 }
 
 // failingChecks fails a job whose instances were all healthy, and have failed a check for some time. The ingress answers in their
@@ -166,22 +168,12 @@ func (p *pass) failingChecks(job *model.Job, fresh []*model.Allocation) *failure
 	latest := min(p.now.Add(-checkGrace).UnixNano(), p.WatchedUntil)
 	live := seq.Select(fresh, func(a *model.Allocation) bool { return !a.Terminal() })
 	sick := seq.Select(live, func(a *model.Allocation) bool {
-		return runsSince(a, p.Work.Began) && failsCheck(a) && verdict.Reported(a).FailsSince().UnixNano() < latest
+		return verdict.RunsSince(a, p.Work.Began) && failsCheck(a) && verdict.Reported(a).FailsSince().UnixNano() < latest
 	})
 	if len(sick) == 0 || len(sick) < len(live) {
 		return nil
 	}
 	return failed(job.ID, "%s is no longer healthy: %s", job.ID, verdict.Reported(sick[0]).Cause()).blaming(sick[0], "")
-}
-
-// runsSince reports whether an instance has run without a break since a time.
-func runsSince(a *model.Allocation, since int64) bool {
-	for _, task := range a.TaskStates {
-		if task.State == model.TaskPending && !task.StartedAt.IsZero() || task.StartedAt.After(time.Unix(0, since)) {
-			return false
-		}
-	}
-	return !a.Terminal() && a.ClientStatus == model.ClientRunning
 }
 
 // excuse names something other than the release r that would explain a failure. known is false while nodes are being asked.
@@ -200,7 +192,7 @@ func (p *pass) excuse(f *failure, r *apps.Record) (excuse string, known bool) {
 	known = true
 	for _, other := range seq.Select(p.backing(job), func(other *model.Job) bool { return !slices.Contains(r.Work.Watched, other.ID) }) {
 		steady := seq.Find(p.snap.AllocsByJob(other.Namespace, other.ID), func(a *model.Allocation) bool {
-			return verdict.Instance(p.snap, a, p.now).Reaches(verdict.Passing) && runsSince(a, r.Work.Began)
+			return verdict.Instance(p.snap, a, p.now).Reaches(verdict.Passing) && verdict.RunsSince(a, r.Work.Began)
 		})
 		if steady == nil {
 			return other.ID + " was down too", true
@@ -208,7 +200,7 @@ func (p *pass) excuse(f *failure, r *apps.Record) (excuse string, known bool) {
 		if steady.NodeID == p.snap.Alloc(f.alloc).NodeID { // it has just reported the failure
 			continue
 		}
-		outcome := p.senses.Reach(steady.ID, fmt.Sprint(p.App, p.Number))
+		outcome := p.probes.Reach(steady.ID, fmt.Sprint(p.App, p.Number))
 		if outcome.Done && outcome.Failed {
 			return "the node of " + other.ID + " does not answer", true
 		}
@@ -225,7 +217,7 @@ func (p *pass) backing(job *model.Job) []*model.Job {
 	}
 	own := seq.SortedKeys(imagesOf(job, nil))
 	for _, id := range p.Work.Working {
-		if other := p.snap.Job(p.Namespace, id); other != nil && desired(other) > 0 && !slices.Equal(own, seq.SortedKeys(imagesOf(other, nil))) {
+		if other := p.snap.Job(p.Namespace, id); other != nil && verdict.Desired(other) > 0 && !slices.Equal(own, seq.SortedKeys(imagesOf(other, nil))) {
 			list = append(list, other)
 		}
 	}

@@ -89,6 +89,9 @@ wal_receiver_timeout = 6s
 wal_retrieve_retry_interval = 250ms
 END
   set -- "$@" -c hot_standby=on # a restore turns it off, which the primary needs in order to replay a log whatever its limits are
+  # A replica that lags on purpose, or ends its recovery, could not take over.
+  set -- "$@" -c recovery_min_apply_delay=0 -c recovery_target_timeline=latest
+  for target in '' _lsn _name _time _xid; do set -- "$@" -c "recovery_target$target="; done
   # A standby does not start with lower limits than its primary runs with, which has not restarted yet if they were just lowered.
   control=$(LC_ALL=C pg_controldata "$PGDATA") || true
   for names in max_connections max_worker_processes max_wal_senders \

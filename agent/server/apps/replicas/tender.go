@@ -22,6 +22,7 @@ import (
 	"github.com/steppe-project/steppe/model/operation"
 	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/model/replica/failover"
+	"github.com/steppe-project/steppe/model/verdict"
 	"github.com/steppe-project/steppe/model/verdict/exits"
 )
 
@@ -167,7 +168,7 @@ func (t *tender) side(ctx context.Context, snap *state.Snapshot, volumeID string
 	}
 	s.Report, s.Refusal = m.last()
 	s.Stopping, s.Restart = a.ServerTerminal(), lastRestart(a.TaskStates[apps.MainTask(a.Job.TaskGroups[0]).Name])
-	s.Unhealthy = slices.ContainsFunc(a.Services, func(service *model.AllocService) bool { return service.Status == model.CheckCritical })
+	s.Unhealthy = verdict.HasCriticalService(a)
 	return s
 }
 

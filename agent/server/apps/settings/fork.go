@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/repos"
-	"github.com/steppe-project/steppe/model/standing"
 )
 
 // This file writes the jobs of a fork. Package forks decides which, and when. Its steps have all rights.
@@ -97,7 +96,7 @@ func (d *draft) forkedJob(f *repos.Fork, original *model.Job) *model.Job {
 	// The hosts are replaced, so their rules stay as if the file had them.
 	job.Settings = slices.DeleteFunc(job.Settings, func(s *model.Setting) bool { return s.Kind == apps.KindDomain || apps.IsRule(s.Kind) })
 	if setOf(job) != "" {
-		job.Meta[standing.SetMeta] = f.Namespace + "/" + f.App
+		job.Meta[model.MetaSet] = f.Namespace + "/" + f.App
 	}
 	apps.SetRevision(job, "")
 	job.Namespace, job.Stop, job.Stable, job.Version, job.Multiregion = f.Namespace, false, false, 0, nil

@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/routing"
-	"github.com/steppe-project/steppe/model/standing"
 )
 
 // This file gives the target of a promotion the jobs that it lacks. They are written like those of a deploy, so Derive adds the
@@ -77,7 +76,7 @@ func (p *promotion) addCopy(ctx context.Context, from apps.Unit) error {
 		s.Routes = p.routesOfCopy(u, s.Routes)
 	}
 	if setOf(job) != "" {
-		job.Meta[standing.SetMeta] = strings.TrimPrefix(p.namespace+"/"+p.app.App, model.DefaultNamespace+"/")
+		job.Meta[model.MetaSet] = strings.TrimPrefix(p.namespace+"/"+p.app.App, model.DefaultNamespace+"/")
 	}
 	apps.SetRevision(job, "")
 	job.Namespace, job.Stop, job.Stable, job.Version = p.namespace, false, false, 0

@@ -36,7 +36,7 @@ func find(snap *state.Snapshot, namespace, name string) (*apps.Target, error) {
 	}
 }
 
-func setOf(job *model.Job) string { return job.Meta[standing.SetMeta] }
+func setOf(job *model.Job) string { return job.Meta[model.MetaSet] }
 
 // locked says why none of the jobs takes settings, or returns "".
 func locked(snap *state.Snapshot, jobs ...*model.Job) (why string) {

@@ -137,7 +137,7 @@ func awaitChildren(ctx context.Context, run *operations.Run, p *loss.Plan, isFar
 			continue
 		case child != nil && child.Status != operation.Done && !operations.HasMissedGoal(child):
 			p.Data[i].Problem = child.Name() + " has ended: " + child.Failure
-		case !remains(run.Snapshot(), p, d):
+		case !remains(run.Snapshot(), p, d), isAutomatic(d) && isStopped(run.Snapshot(), d):
 			continue
 		case time.Since(run.Began) < takeoverPatience:
 			waiting = operations.Wait("waiting for the replica of %s to take over", volumeNames(d))
@@ -150,6 +150,12 @@ func awaitChildren(ctx context.Context, run *operations.Run, p *loss.Plan, isFar
 		}
 	}
 	return waiting
+}
+
+// isStopped reports whether the job of a database is. Its replica then takes over when it is started.
+func isStopped(snap *state.Snapshot, d loss.Data) bool {
+	job := snap.Job(d.Namespace, d.Jobs[0])
+	return job != nil && job.Stop
 }
 
 // servicesServe is the goal that the services which have got their data serve.

@@ -250,8 +250,7 @@ func available(snap *state.Snapshot, g group, exceptNode string, now time.Time) 
 func promising(snap *state.Snapshot, g group, now time.Time) int {
 	names := map[string]bool{}
 	for a := range snap.AllocsByJob(g.Namespace, g.Job) {
-		serving := verdict.Instance(snap, a, now)
-		if a.TaskGroup == g.Name && serving.Reaches(verdict.Placed) && !serving.Fails() && !a.Unhealthy() {
+		if a.TaskGroup == g.Name && verdict.IsPromising(snap, a, now) {
 			names[a.Name] = true
 		}
 	}

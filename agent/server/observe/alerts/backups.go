@@ -47,7 +47,7 @@ func (p *pass) backups(namespace string, firing []*alert.Alert) report {
 	}
 	switch {
 	case !verdict.Overdue(c, p.now):
-		rep.again = time.Duration(c.OverdueAt - p.now.UnixNano())
+		rep.again = verdict.OverdueIn(c, p.now)
 	case c.Saving.Succeeded == 0:
 		add(alert.BackupOverdue, alert.Critical, "no backup has saved everything yet")
 	default:

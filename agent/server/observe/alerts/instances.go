@@ -129,10 +129,8 @@ func (p *pass) crashesOf(a *model.Allocation) crashes {
 				c.noteKill(task, e.Time, e.Message)
 			}
 		}
-		for _, e := range st.Events {
-			if e.Details[standing.DetailOOMKills] != "" {
-				c.noteKill(task, e.Time, e.DisplayMessage)
-			}
+		for _, e := range exits.LostProcesses(st) {
+			c.noteKill(task, e.Time, e.DisplayMessage)
 		}
 		c.recent = max(c.recent, exits.FailuresSince(st, p.now.Add(-verdict.LoopWindow).UnixNano()))
 	}
@@ -242,7 +240,8 @@ func (l *jobLook) weigh(g *groupState, a *model.Allocation, c crashes) {
 	}
 	unspoilt := !l.within(c.last, verdict.LoopWindow)
 	// An instance that has passed its checks since its last start has finished booting.
-	booted := l.passed[a.ID] == started || a.Healthy() && a.DeploymentStatus.Timestamp.After(time.Unix(0, started))
+	provenAt, _ := verdict.ProvenAt(a)
+	booted := l.passed[a.ID] == started || provenAt.After(time.Unix(0, started))
 	// Count an allocation on a lost node as unavailable, whatever its status. A stateful one is still shown as running until
 	// its node has certainly stopped it.
 	if isLost(l.snap.Node(a.NodeID)) {

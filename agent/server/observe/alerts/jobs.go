@@ -7,11 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/standing"
-	"github.com/steppe-project/steppe/model/verdict/exits"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // How long a job's problem must last before it raises an alert.
@@ -189,43 +188,11 @@ func (l *jobLook) deployments(job *model.Job) {
 
 // whyFailed says what went wrong with the instances of a failed deployment, or returns "".
 func (l *jobLook) whyFailed(job *model.Job, d *model.Deployment) string {
-	var culprit *model.Allocation
-	var cause string
-	for a := range l.snap.AllocsByDeployment(d.ID) {
-		// Prefer an allocation that was marked unhealthy: it explains the failure better than one that has only just started.
-		if a.Healthy() || culprit != nil && (culprit.Unhealthy() || !a.Unhealthy()) {
-			continue
-		}
-		if why := trouble(a, d.CreateTime); why != "" {
-			culprit, cause = a, why
-		}
-	}
-	if culprit != nil {
+	if culprit, cause := verdict.Culprit(l.snap.AllocsByDeployment(d.ID), d); culprit != nil {
 		return fmt.Sprintf(": %s: %s", culprit.Name, cause)
 	}
 	if f := l.find(alert.Unplaced); f != nil && d.IsOf(job) {
 		return ": " + f.cause
 	}
 	return ""
-}
-
-// trouble returns an allocation's newest failure since the given time, or else why it is not healthy. It reads the task events,
-// because they still show the failure after a revert has stopped the allocation.
-func trouble(a *model.Allocation, since int64) string {
-	var failure, unhealthy string
-	for _, task := range seq.SortedKeys(a.TaskStates) {
-		st := cmp.Or(a.TaskStates[task], &model.TaskState{})
-		for e := range seq.Filter(exits.Of(st), exits.Exit.IsUnwanted) {
-			if e.Time >= since {
-				since = e.Time
-				failure = standing.InTask(task, standing.OfExit(e))
-			}
-		}
-		for _, e := range st.Events {
-			if e.Type == model.EventUnhealthy {
-				unhealthy = e.DisplayMessage
-			}
-		}
-	}
-	return cmp.Or(failure, a.FailingCheck(), unhealthy)
 }

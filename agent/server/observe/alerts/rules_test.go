@@ -15,7 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/routing"
-	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/verdict/exits"
 )
 
 func story(t *testing.T, name string, tell func(w *world)) {
@@ -86,7 +86,7 @@ func TestCrashes(t *testing.T) {
 		job := newJob("web", model.JobTypeService, 1)
 		w.put(job)
 		killed := event(model.EventDriver)
-		killed.Details = map[string]string{standing.DetailOOMKills: "1"}
+		killed.Details = map[string]string{exits.DetailOOMKills: "1"}
 		w.put(newAlloc(job, 0, event(model.EventStarted), killed))
 		w.after(time.Minute, "warning out_of_memory job web")
 		w.after(eventMemory + clearAfter)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -79,7 +78,7 @@ func (d *deriver) alloc(before, after *model.Allocation) {
 	case after.ClientStatus == model.ClientUnknown && before.ClientStatus != model.ClientUnknown:
 		d.problem(ofInstance(timeline.Crash, after), "lost contact with the cluster")
 	case after.ClientStatus == model.ClientFailed:
-		d.problem(ofInstance(timeline.Crash, after), because("failed for good", limitExceeded(after)))
+		d.problem(ofInstance(timeline.Crash, after), because("failed for good", standing.LimitExceeded(after)))
 	case after.ClientStatus == model.ClientComplete:
 		d.add(ofInstance(timeline.Instance, after), "completed")
 	case after.DesiredStatus == model.DesiredEvict:
@@ -98,7 +97,7 @@ func (d *deriver) repeats(a *model.Allocation) bool {
 		return false
 	}
 	for _, st := range a.TaskStates {
-		if st != nil && slices.ContainsFunc(st.Events, func(e *model.TaskEvent) bool { return e != nil && e.Time > d.told }) {
+		if exits.Newest(st).Time > d.told {
 			return false
 		}
 	}
@@ -110,47 +109,30 @@ func started(a *model.Allocation) bool {
 	return seq.Any(maps.Values(a.TaskStates), func(st *model.TaskState) bool { return st != nil && !st.StartedAt.IsZero() })
 }
 
-func limitExceeded(a *model.Allocation) string {
-	for _, st := range a.TaskStates {
-		switch {
-		case st == nil:
-		case st.Overran:
-			return "max_run_duration is over"
-		case slices.ContainsFunc(st.Events, func(e *model.TaskEvent) bool { return e != nil && e.Type == model.EventDiskExceeded }):
-			return "the ephemeral disk is full"
-		}
-	}
-	return ""
-}
-
 // task reports the failures and restarts that a task's earlier state does not have.
 func (d *deriver) task(a *model.Allocation, task string, before *model.TaskState) {
 	after := a.TaskStates[task]
-	if after == nil || after == before || slices.Contains(after.Events, nil) {
+	if after == nil || after == before {
 		return
 	}
-	known := func(e *model.TaskEvent) bool {
-		same := func(o *model.TaskEvent) bool { return o != nil && o.Time == e.Time && o.Type == e.Type }
-		return e.Time < d.told || before != nil && slices.ContainsFunc(before.Events, same)
-	}
+	isNews := func(e *model.TaskEvent) bool { return e.Time >= d.told && !exits.Has(before, e) }
 	inTask := ""
 	if len(a.TaskStates) > 1 {
 		inTask = " in task " + task
 	}
-	for failure := range seq.Filter(exits.Of(after), exits.Exit.IsUnwanted) {
-		if !known(failure.TaskEvent) {
+	for exit := range exits.Of(after) {
+		switch {
+		case !isNews(exit.TaskEvent):
+		case exit.IsUnwanted():
 			e := ofInstance(timeline.Crash, a)
-			e.Task, e.Output = task, failure.Details["stderr"]
-			d.problem(e, failureText(a, task, inTask, failure.TaskEvent))
+			e.Task, e.Output = task, exit.Details[standing.DetailOutput]
+			d.problem(e, failureText(a, task, inTask, exit.TaskEvent))
+		case exit.Type == model.EventRestartSignal:
+			d.add(ofInstance(timeline.Instance, a), because("restarted"+inTask, strings.TrimPrefix(exit.DisplayMessage, "Task signaled to restart")))
 		}
 	}
-	for _, e := range after.Events {
-		switch {
-		case e.Type == model.EventRestartSignal && e.RestartReason == "" && !known(e):
-			d.add(ofInstance(timeline.Instance, a), because("restarted"+inTask, strings.TrimPrefix(e.DisplayMessage, "Task signaled to restart")))
-		case e.Details[standing.DetailOOMKills] != "" && !known(e):
-			d.problem(ofInstance(timeline.Crash, a), because("lost a process"+inTask, e.DisplayMessage))
-		}
+	for _, e := range seq.Select(exits.LostProcesses(after), isNews) {
+		d.problem(ofInstance(timeline.Crash, a), because("lost a process"+inTask, e.DisplayMessage))
 	}
 }
 

@@ -44,7 +44,7 @@ func (p *pass) instance(a *model.Allocation) instance {
 	started, runs := verdict.StartedAt(a)
 	passing, ready := verdict.PassingSince(a, model.HealthCheckChecks)
 	in := instance{alloc: a, state: autoscale.Measured, ready: ready}
-	proven := runs && (a.Healthy() || p.now.Sub(started) >= startup)
+	proven := runs && (verdict.IsProven(a) || p.now.Sub(started) >= startup)
 	switch {
 	case a.ClientStatus == model.ClientUnknown: // the instance may still be serving requests
 		in.state = autoscale.Missing

@@ -5,7 +5,6 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/standing"
 )
 
 // StoppingDependents returns the allocations of the stopped or purged jobs that depend on such a job of their app, directly or not.
@@ -19,12 +18,12 @@ func (b *Basis) StoppingDependents(namespace, id string) (dependents []*model.Al
 		return nil
 	}
 	running := seq.Find(b.Snapshot.AllocsByJob(namespace, id), func(a *model.Allocation) bool { return !a.Terminal() && a.Job != nil })
-	if running == nil || running.Job.Meta[standing.SetMeta] == "" {
+	if running == nil || running.Job.Meta[model.MetaSet] == "" {
 		return nil
 	}
 	byTarget := map[string][]*model.Allocation{}
 	for a := range b.Snapshot.AllocsIn(namespace) {
-		sameApp := a.Job != nil && a.Job.Meta[standing.SetMeta] == running.Job.Meta[standing.SetMeta]
+		sameApp := a.Job != nil && a.Job.Meta[model.MetaSet] == running.Job.Meta[model.MetaSet]
 		if !sameApp || a.Job.Group(a.TaskGroup) == nil || !isStopped(a.JobID) {
 			continue
 		}

@@ -185,7 +185,7 @@ func (s *Starter) retryFailed(ctx context.Context, run *operations.Run, c *Chang
 		return isWanted && a.ClientStatus == model.ClientFailed && a.CreateTime < run.StepTime
 	}
 	for _, id := range jobs {
-		if job := snap.Job(run.Namespace, id); job.Type != model.JobTypeService || !seq.Any(snap.AllocsByJob(run.Namespace, id), isLeftFailed) {
+		if job := snap.Job(run.Namespace, id); job.RunsToCompletion() || !seq.Any(snap.AllocsByJob(run.Namespace, id), isLeftFailed) {
 			continue
 		}
 		again := &msg.JobEvaluateRequest{WriteOptions: msg.WriteOptions{Namespace: run.Namespace}, JobID: id, ForceReschedule: true}

@@ -10,14 +10,14 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// This file judges a service without a route by the pages of those in front of it, such as the app's own nginx.
+// This file judges a service without a route by the pages of those that call it, such as the app's own nginx.
 
-// frontDelay is how long after a release its services may take to start behind a front, which no health check may tell.
-const frontDelay = WatchTime / 2
+// callerDelay is how long after a release its services may take to answer their callers, which no health check may tell.
+const callerDelay = WatchTime / 2
 
-// goodFronts returns the first pages of the app's unchanged services that worked when the release began. The first call asks for them.
+// workingPages returns the first pages of the app's unchanged services that worked when the release began. The first call asks for them.
 // A new leader asks again, and then finds none that the release has broken.
-func (p *pass) goodFronts() (pages []probe.Page) {
+func (p *pass) workingPages() (pages []probe.Page) {
 	asked := map[string]bool{}
 	for _, id := range p.Work.Working {
 		a := seq.Find(p.snap.AllocsByJob(p.Namespace, id), func(a *model.Allocation) bool {
@@ -30,7 +30,7 @@ func (p *pass) goodFronts() (pages []probe.Page) {
 			page, serves := PageOf(e, a)
 			if key := id + page.Port + page.Path; serves && !asked[key] && len(asked) < maxPages {
 				asked[key] = true
-				if outcome := p.senses.Confirm(page, fmt.Sprint("before ", p.Number)); outcome.Done && outcome.Text == "" {
+				if outcome := p.probes.Confirm(page, fmt.Sprint("before ", p.Number)); outcome.Done && outcome.Text == "" {
 					pages = append(pages, page)
 				}
 			}
@@ -39,27 +39,27 @@ func (p *pass) goodFronts() (pages []probe.Page) {
 	return pages
 }
 
-// askFronts has the fronts asked before a release replaces a service that has no route.
-func (p *pass) askFronts() {
+// askCallers has those pages asked for before a release replaces a service that has no route.
+func (p *pass) askCallers() {
 	isBehind := func(id string) bool {
 		job, prior := p.snap.Job(p.Namespace, id), p.priorJob(id)
 		return job != nil && prior != nil && Replaces(prior.Job, job) && !job.HasRoutes()
 	}
 	if p.Work.Watch && !p.Work.Rollback && slices.ContainsFunc(p.Work.Working, isBehind) {
-		p.goodFronts()
+		p.workingPages()
 	}
 }
 
-// brokenFront fails a job without a route if a page in front of it has worked before the release, and now keeps failing.
-func (p *pass) brokenFront(job *model.Job, fresh []*model.Allocation) *failure {
+// brokenCaller fails a job without a route if a page of its callers has worked before the release, and now keeps failing.
+func (p *pass) brokenCaller(job *model.Job, fresh []*model.Allocation) *failure {
 	if job.HasRoutes() || len(fresh) == 0 {
 		return nil
 	}
-	for _, page := range p.goodFronts() {
-		if p.now.Before(time.Unix(0, p.Work.Began).Add(frontDelay)) {
+	for _, page := range p.workingPages() {
+		if p.now.Before(time.Unix(0, p.Work.Began).Add(callerDelay)) {
 			continue
 		}
-		if outcome := p.senses.Confirm(page, fmt.Sprint("after ", p.Number)); outcome.Done && outcome.Failed && !outcome.Starting {
+		if outcome := p.probes.Confirm(page, fmt.Sprint("after ", p.Number)); outcome.Done && outcome.Failed && !outcome.Starting {
 			return failed(job.ID, "at GET %s, %s %s since %s was changed", page.Path, page.Host, outcome.Text, job.ID).blaming(fresh[0], "")
 		}
 	}

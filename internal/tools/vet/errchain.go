@@ -1,7 +1,3 @@
-// Command errchain fails on a cmp.Or over errors whose later arguments take steps. Such a call reads like "stop at the first
-// error", but Go evaluates every argument. Run it in the module's root:
-//
-//	go run ./internal/tools/errchain ./...
 package main
 
 import (
@@ -10,18 +6,15 @@ import (
 	"regexp"
 
 	"golang.org/x/tools/go/analysis"
-	"golang.org/x/tools/go/analysis/singlechecker"
 	"golang.org/x/tools/go/types/typeutil"
 )
-
-func main() {
-	singlechecker.Main(&analysis.Analyzer{Name: "errchain", Doc: "report steps in cmp.Or that also run after a failure", Run: run})
-}
 
 // harmless matches the names of functions that only check something or make an error, and Close, which must run in any case.
 var harmless = regexp.MustCompile(`^([cC]heck|[vV]alidate|may[A-Z]|need)|^(Gate|Err|Errorf|Cause|Denied|NotFound|NewSyscallError|Close)$|(Error|Absent)$`)
 
-func run(pass *analysis.Pass) (any, error) {
+// checkChains fails on a cmp.Or over errors whose later arguments take steps. Such a call reads like "stop at the first error", but
+// Go evaluates every argument.
+func checkChains(pass *analysis.Pass) (any, error) {
 	for _, file := range pass.Files {
 		for _, step := range steps(pass.TypesInfo, file) {
 			pass.Reportf(step.Pos(), "%s also runs after an earlier error: use if, or errors.Join if that is meant", types.ExprString(step.Fun))

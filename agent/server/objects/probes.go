@@ -12,14 +12,14 @@ import (
 	"github.com/steppe-project/steppe/model/usage"
 )
 
-// senses implements releases.Senses.
-type senses struct {
+// probes implements releases.Probes.
+type probes struct {
 	*probe.Prober
 	answers func(*routing.Entry) []usage.Answers
 }
 
-func newSenses(cfg Config) senses {
-	return senses{answers: cfg.Answers, Prober: probe.New(probe.Config{
+func newProbes(cfg Config) probes {
+	return probes{answers: cfg.Answers, Prober: probe.New(probe.Config{
 		Dial: func(ctx context.Context, start *msg.ForwardStart) (net.Conn, error) {
 			return allocport.Dial(ctx, cfg.Caller, start)
 		},
@@ -37,5 +37,5 @@ func newSenses(cfg Config) senses {
 	})}
 }
 
-// Answers implements releases.Senses.
-func (s senses) Answers(e *routing.Entry) []usage.Answers { return s.answers(e) }
+// Answers implements releases.Probes.
+func (p probes) Answers(e *routing.Entry) []usage.Answers { return p.answers(e) }

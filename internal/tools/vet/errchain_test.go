@@ -13,14 +13,18 @@ import (
 	"testing"
 )
 
-func TestOnlyLaterStepsAreReported(t *testing.T) {
-	imports := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) {
+func newImporter() types.Importer {
+	return importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) {
 		file, err := exec.Command("go", "list", "-export", "-f", "{{.Export}}", path).Output()
 		if err != nil {
 			return nil, err
 		}
 		return os.Open(strings.TrimSpace(string(file)))
 	})
+}
+
+func TestOnlyLaterStepsAreReported(t *testing.T) {
+	imports := newImporter()
 	for chain, want := range map[string]int{
 		"cmp.Or(verify(), chmod())":                                1,
 		"cmp.Or(err, chmod(), checkSize(), verify())":              2,
