@@ -224,6 +224,8 @@ func (p *deploymentPass) failure(d *model.Deployment, complete bool) string {
 			if s.UnhealthyAllocs > 0 {
 				return model.DeploymentDescUnhealthy
 			}
+		case p.onlyCrashes(d, name) && proposal.WouldRevert(p.snap, d): // to wait for the deadline would only delay the way back
+			return model.DeploymentDescUnhealthy
 		case s.Done() && complete && !d.NoneHealthy() || s.NeedsPromotion() && p.canariesHealthy(s):
 		case waits[name] != nil: // the deadline does not apply while the group waits for a dependency
 		case !p.now.Before(by):
@@ -236,6 +238,13 @@ func (p *deploymentPass) failure(d *model.Deployment, complete bool) string {
 		}
 	}
 	return ""
+}
+
+// onlyCrashes reports whether a new instance of a group has used up its restarts, and none has been healthy.
+func (p *deploymentPass) onlyCrashes(d *model.Deployment, group string) bool {
+	hasFailed := func(a *model.Allocation) bool { return a.TaskGroup == group && a.ClientStatus == model.ClientFailed }
+	s := d.TaskGroups[group]
+	return s.UnhealthyAllocs > 0 && s.HealthyAllocs == 0 && seq.Any(p.snap.AllocsByDeployment(d.ID), hasFailed)
 }
 
 func deadlineText(s *model.DeploymentState) string {

@@ -181,7 +181,9 @@ func (s *deploymentStage) nodes() {
 			yes := true
 			up.DeploymentStatus = &model.AllocDeploymentStatus{Healthy: &yes, Timestamp: s.now, ModifyIndex: a.AllocModifyIndex}
 		case allocVersion(a) == "frail" && runs && !s.now.Before(started.Add(healthyAfter+2*time.Second)):
-			events := []*model.TaskEvent{{Type: model.EventStarted, Time: started.UnixNano()}, {Type: model.EventTerminated, Time: s.now.UnixNano(), ExitCode: 1}}
+			events := []*model.TaskEvent{
+				{Type: model.EventStarted, Time: started.UnixNano()}, {Type: model.EventTerminated, Time: s.now.UnixNano(), ExitCode: 1},
+			}
 			up.TaskStates = map[string]*model.TaskState{"t": {State: model.TaskRunning, StartedAt: s.now, Events: events}}
 		default:
 			continue
@@ -341,7 +343,7 @@ func TestAutoRevert(t *testing.T) {
 	s.pass(6 * time.Second)
 	s.least = 3
 	s.run("bad", 3, revert)
-	s.pass(deadline + time.Second)
+	s.pass(time.Second) // it does not wait for its deadline
 	d := s.newest()
 	if d.JobVersion != 2 || d.TaskGroups["g"].DesiredCanaries != 0 {
 		t.Fatalf("%+v", d)
@@ -355,7 +357,7 @@ func TestAutoRevert(t *testing.T) {
 	for d := range s.Store.Snapshot().DeploymentsByJob("default", "web") {
 		if d.Status == model.DeploymentFailed {
 			failed++
-			if d.StatusDescription != model.DeploymentDescDeadline+": the job goes back to version 0" {
+			if d.StatusDescription != model.DeploymentDescUnhealthy+": the job goes back to version 0" {
 				t.Error(d.StatusDescription)
 			}
 		}
@@ -393,7 +395,7 @@ func TestRevertsNeverLoop(t *testing.T) {
 	}
 	want := []string{
 		"2 failed: " + model.DeploymentDescDeadline + ": the newest stable version asks for the same, so there is nothing to go back to",
-		"1 failed: " + model.DeploymentDescDeadline + ": the job goes back to version 0",
+		"1 failed: " + model.DeploymentDescUnhealthy + ": the job goes back to version 0",
 		"0 cancelled: " + model.DeploymentDescNewer,
 	}
 	if fmt.Sprint(got) != fmt.Sprint(want) {

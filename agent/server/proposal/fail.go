@@ -22,6 +22,13 @@ func Fail(snap *state.Snapshot, d *model.Deployment, why string, eval *model.Eva
 	return c
 }
 
+// WouldRevert reports whether the failure of a deployment would bring another version of its job back.
+func WouldRevert(snap *state.Snapshot, d *model.Deployment) bool {
+	job := snap.Job(d.Namespace, d.JobID)
+	stable := job.StableBefore(snap.JobVersions(job.Namespace, job.ID))
+	return d.AutoReverts() && stable != nil && !provenAndAutoscaled(job) && !message.SameButCounts(stable, job)
+}
+
 // provenAndAutoscaled reports whether a job has an autoscaled group and its version is already marked stable. A stable version
 // can be deployed again: when it scales up from zero after its earlier allocations and deployment were garbage collected.
 func provenAndAutoscaled(job *model.Job) bool {

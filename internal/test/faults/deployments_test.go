@@ -2,6 +2,7 @@ package faults
 
 import (
 	"fmt"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -130,8 +131,8 @@ func TestDeployments(t *testing.T) {
 
 	servers[0].Register(s.service("exit 1", func(u *model.UpdateStrategy) { u.AutoRevert = true }))
 	s.Await("an instance has crashed", Patience, func() error {
-		d, _, err := servers[0].API.Jobs().Deployment(short(), "rolls", nil)
-		if err == nil && d.TaskGroups["g"].UnhealthyAllocs == 0 {
+		all, _, err := servers[0].API.Jobs().Deployments(short(), "rolls", false, nil)
+		if err == nil && !slices.ContainsFunc(all, func(d *model.Deployment) bool { return d.JobVersion == 3 && d.TaskGroups["g"].UnhealthyAllocs > 0 }) {
 			err = fmt.Errorf("nothing is unhealthy")
 		}
 		return err
