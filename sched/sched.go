@@ -27,6 +27,8 @@ type Allocations interface {
 	// Leaving reports whether a plan that is not committed yet stops this allocation. It is only tracked for groups
 	// with a disruption budget.
 	Leaving(id string) bool
+	// MayServe is false for the replica of a database.
+	MayServe(*model.Allocation) bool
 }
 
 // State is the immutable view of the cluster that the scheduler reads. Getters return nil for objects that do not
@@ -40,8 +42,6 @@ type State interface {
 	// evaluation instead of creating another.
 	EvalsByJob(namespace, id string) []*model.Evaluation
 	Node(id string) *model.Node
-	// MayServe is false for the replica of a database.
-	MayServe(*model.Allocation) bool
 	// LastRun returns the newest child of a periodic job, or nil.
 	LastRun(parent *model.Job) *model.Job
 	// Fleet returns the columnar index of all nodes and their resource use, at exactly the same log index. The scheduler makes

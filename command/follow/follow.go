@@ -234,7 +234,8 @@ func watch(ctx context.Context, changed chan<- struct{}, query blockingQuery, pa
 		if err != nil || summary != known {
 			wake.Signal(changed)
 		}
-		if since, known = index, summary; err != nil {
+		since, known = index, summary
+		if err != nil {
 			since, known = 0, ""
 			wake.Sleep(ctx, silence)
 		} else {

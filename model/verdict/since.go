@@ -44,6 +44,16 @@ func StartedAt(a *model.Allocation) (time.Time, bool) {
 	return since, true
 }
 
+// StartedTask returns the state of one task of a live instance, if that runs and its start hooks have ended. Otherwise it returns nil.
+func StartedTask(a *model.Allocation, name string) *model.TaskState {
+	task := a.TaskStates[name]
+	isLive := !a.Terminal() && a.ClientStatus == model.ClientRunning
+	if !isLive || task == nil || task.State != model.TaskRunning || task.Warming {
+		return nil
+	}
+	return task
+}
+
 // maxRecovery is the longest that an instance must run after a crash in order to count as healthy again.
 const maxRecovery = time.Minute
 

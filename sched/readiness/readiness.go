@@ -146,8 +146,8 @@ func (r *reader) group(g *model.TaskGroup) *Wait {
 func (r *reader) released(g *model.TaskGroup, d *model.Dependency) bool {
 	id := r.job.DependencyTarget(d)
 	gate := r.state.Job(id.Namespace, id.ID)
-	return gate != nil && gate.Meta[apps.MetaRevision] != "" && gate.RunsToCompletion() && !r.job.RunsToCompletion() && apps.NameOf(gate) == apps.NameOf(r.job) &&
-		(r.job.Stable || len(r.groupAllocs(r.job, g.Name)) > 0)
+	isOwnGate := gate != nil && gate.Meta[apps.MetaRevision] != "" && gate.RunsToCompletion() && apps.NameOf(gate) == apps.NameOf(r.job)
+	return isOwnGate && !r.job.RunsToCompletion() && (r.job.Stable || len(r.groupAllocs(r.job, g.Name)) > 0)
 }
 
 // updates adds to w the groups of the same job that must be updated before g.

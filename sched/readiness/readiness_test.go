@@ -167,7 +167,8 @@ func TestWords(t *testing.T) {
 
 func lastRun(status string) func(*world, *model.Job) {
 	return func(w *world, parent *model.Job) {
-		if parent.Periodic = new(model.PeriodicConfig); status != "" {
+		parent.Periodic = new(model.PeriodicConfig)
+		if status != "" {
 			w.add(alloc(w.put(job(parent.ID+"/last", "batch", 1, nil)), 0, status))
 		}
 	}

@@ -61,6 +61,14 @@ func (r *Run) Crash(job string) error {
 	return nil
 }
 
+// WaitForStart is Wait for a step that waits for a job to start. It returns the result of Crash instead, if there is one.
+func (r *Run) WaitForStart(job, format string, args ...any) error {
+	if err := r.Crash(job); err != nil {
+		return err
+	}
+	return Wait(format, args...)
+}
+
 // Watch says that a step only reads the state while it waits, so that it may be called often, and at a time unless that is zero.
 func (r *Run) Watch(at time.Time) {
 	r.watches = true

@@ -90,7 +90,9 @@ func processesOf(snap *state.Snapshot, app *appParts) (processes []overview.Proc
 		slices.SortFunc(allocs, standing.CompareInstances)
 		for _, g := range job.TaskGroups {
 			service := target.Label(apps.Unit{Job: job, Group: g, Task: apps.MainTask(g)})
-			p := overview.Process{Name: cmp.Or(job.Meta[apps.MetaProcess], service), Service: service, Job: row, Group: g.Name, Standing: standing.OfProcess(row)}
+			p := overview.Process{
+				Name: cmp.Or(job.Meta[apps.MetaProcess], service), Service: service, Job: row, Group: g.Name, Standing: standing.OfProcess(row),
+			}
 			var own []*model.AllocListStub
 			for _, a := range allocs {
 				if a.TaskGroup == g.Name && current(snap.Alloc(a.ID)) {

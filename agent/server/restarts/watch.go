@@ -96,7 +96,8 @@ func (w *watch) whyNoSuccessor(t *attempt, old *model.Allocation) error {
 // the restart.
 func (w *watch) comesBack(a *model.Allocation, restarts exits.Counts) error {
 	goal := w.run.Starts()
-	if goal.Asked = (time.Time{}); restarts == nil {
+	goal.Asked = time.Time{}
+	if restarts == nil {
 		goal.Since = time.Time{}
 	}
 	p := goal.Instance(w.snap, a, w.now)

@@ -21,6 +21,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -173,7 +174,7 @@ func (p *Progress) judge(v *View) Outcome {
 		return Waiting
 	case n[Failed]+n[RetriedLater] > 0:
 		return TasksFailed
-	case len(p.Missing) > 0 && waitsForOwnGroups(v.Job, p.Missing):
+	case len(p.Missing) > 0 && (waitsForOwnGroups(v.Job, p.Missing) || p.awaitsReplica(v.Job)):
 		return Waiting
 	case len(p.Missing) > 0:
 		return Unplaced
@@ -196,6 +197,11 @@ func (p *Progress) judge(v *View) Outcome {
 		return Reached // nodes that accept no new work keep their outdated instances
 	}
 	return Stalled
+}
+
+// awaitsReplica reports whether a database's primary runs. The leader gives its replica a volume, and so a node, only after that.
+func (p *Progress) awaitsReplica(job *model.Job) bool {
+	return apps.Replicated(job) && p.Count[Running] > 0 && p.Deployment.Active()
 }
 
 // waitsForOwnGroups reports whether the missing instances wait only for other groups of the same job.

@@ -98,13 +98,14 @@ func (h *Handlers) clear(ctx context.Context, next *repos.Fork) error {
 
 func (h *Handlers) rehearsalKind() operations.Kind {
 	end := func(ctx context.Context, _ *operations.Run, p *plan) error { return h.expire(ctx, &p.Fork, 0) }
-	return operations.Kind{Name: kindRehearsal, StartsTasks: true, Needs: msg.ForkDelete.Needs, Undo: h.undo(keepFailed), NoGoal: byRelease, Steps: append(h.dataSteps(),
+	steps := append(h.dataSteps(),
 		operations.Step{Name: stepStart, Run: h.step(h.startOld)},
 		operations.Step{Name: "migrate", Run: h.step(h.migrate), Limit: 2 * releases.StageLimit},
 		operations.Step{Name: "old code", Run: h.step(h.askOld), Limit: 10 * time.Minute},
 		operations.Step{Name: "new code", Run: h.step(h.startNew)},
 		operations.Step{Name: "end", Run: operations.Decoded(end), Final: true},
-	)}
+	)
+	return operations.Kind{Name: kindRehearsal, StartsTasks: true, Needs: msg.ForkDelete.Needs, Undo: h.undo(keepFailed), NoGoal: byRelease, Steps: steps}
 }
 
 // startOld goes on if the old code does not start, because the deploy may be what mends it.
@@ -184,7 +185,8 @@ func (h *Handlers) watchNew(ctx context.Context, p *plan) error {
 		snap := h.Store.Snapshot()
 		for _, wanted := range seq.Select(p.New.Jobs, func(job *model.Job) bool { return !apps.RunsOnce(job) }) {
 			job := cmp.Or(snap.Job(p.Fork.Namespace, wanted.ID), wanted)
-			fresh := slices.Collect(seq.Filter(snap.AllocsByJob(p.Fork.Namespace, job.ID), func(a *model.Allocation) bool { return a.JobVersion == job.Version }))
+			isFresh := func(a *model.Allocation) bool { return a.JobVersion == job.Version }
+			fresh := slices.Collect(seq.Filter(snap.AllocsByJob(p.Fork.Namespace, job.ID), isFresh))
 			live := seq.Select(fresh, func(a *model.Allocation) bool { return !a.Terminal() })
 			if f := verdict.ExceededWhileWatched(verdict.Failures(fresh, began.Add(-watchTime).UnixNano(), math.MaxInt64), len(live)); f != nil {
 				return fmt.Errorf("the new code has crashed: %s. %s", standing.OfExit(f.Exit), lookAt(&p.Fork, f.Alloc.ID))

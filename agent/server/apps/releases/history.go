@@ -11,8 +11,8 @@
 package releases
 
 import (
-	"math"
 	"cmp"
+	"math"
 	"slices"
 	"time"
 

@@ -1,7 +1,6 @@
 package settings
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -50,7 +49,7 @@ func (h *Handlers) AwaitLogin(ctx context.Context, run *operations.Run, name str
 		return isServing(snap, a) && a.Job.Meta[apps.MetaTuned] != ""
 	})
 	if a == nil {
-		return cmp.Or(run.Crash(name), operations.Wait("waiting for %s to start: %s", name, explain))
+		return run.WaitForStart(name, "waiting for %s to start: %s", name, explain)
 	}
 	if err := h.logIn(ctx, a, password); err != nil {
 		return operations.Wait("waiting for %s to accept its password (%v): %s", name, err, explain)

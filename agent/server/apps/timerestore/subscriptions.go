@@ -1,7 +1,6 @@
 package timerestore
 
 import (
-	"cmp"
 	"context"
 	"strings"
 
@@ -29,7 +28,7 @@ done`
 func (h *Handlers) readyServer(ctx context.Context, run *operations.Run, p *progress) (*model.Allocation, error) {
 	a := run.Snapshot().DatabaseServer(run.Namespace, p.Name)
 	if a == nil {
-		return nil, cmp.Or(run.Crash(p.Name), operations.Wait("waiting for %s to start", p.Name))
+		return nil, run.WaitForStart(p.Name, "waiting for %s to start", p.Name)
 	}
 	return a, h.cfg.Databases.AwaitLogin(ctx, run, p.Name)
 }

@@ -218,7 +218,8 @@ func (h *Handlers) report(ctx context.Context, run *operations.Run, p *loss.Plan
 	}
 	stuck, others, goal := 0, slices.Concat(perNode(p), attachments(snap, p)), servicesServe(run, p)
 	for i, progress := range goal.OfEach(snap, time.Now()) {
-		if id := goal.Jobs[i]; !progress.Reached() {
+		if !progress.Reached() {
+			id := goal.Jobs[i]
 			stuck++
 			others = append(others, fmt.Sprintf("%s has its data, but does not run: %s", hint.Qualified(id.Namespace, id.ID), progress.Finding))
 		}

@@ -96,7 +96,8 @@ func (f *fairness) forget(e *entry) {
 		f.running--
 	}
 	if _, waits := l.waiting[e]; waits {
-		if l.priorities[e.eval.Priority]--; l.priorities[e.eval.Priority] == 0 {
+		l.priorities[e.eval.Priority]--
+		if l.priorities[e.eval.Priority] == 0 {
 			delete(l.priorities, e.eval.Priority)
 		}
 	}
@@ -129,7 +130,8 @@ func (f *fairness) admit(e *entry) bool {
 	if l == nil {
 		return false
 	}
-	if l.see(e.eval); !f.isContended() {
+	l.see(e.eval)
+	if !f.isContended() {
 		return false
 	}
 	_, waits := l.waiting[e]

@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 const (
@@ -106,13 +107,10 @@ func describeServers(snap *state.Snapshot, id model.NamespacedID, shipped bool) 
 
 // runningServer returns the state of an instance's server if that has started, and else nil.
 func runningServer(a *model.Allocation) *model.TaskState {
-	if a.Terminal() || a.ClientStatus != model.ClientRunning || !apps.IsPostgres(a.Job) {
+	if !apps.IsPostgres(a.Job) {
 		return nil
 	}
-	if task := a.TaskStates[apps.MainTask(a.Job.TaskGroups[0]).Name]; task != nil && task.State == model.TaskRunning && !task.Warming {
-		return task
-	}
-	return nil
+	return verdict.StartedTask(a, apps.MainTask(a.Job.TaskGroups[0]).Name)
 }
 
 func (s *shipper) round(ctx context.Context, snap *state.Snapshot, job *model.Job, volume *model.HostVolume) {
