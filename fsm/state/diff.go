@@ -1,23 +1,39 @@
 package state
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/steppe-project/steppe/fsm/state/tree"
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
-// Diff returns the changes that would turn a table of one state into that of another, deletions first. The states may
-// be of different stores.
-func Diff(from, to *Snapshot, t Table) (changes []Change) {
-	before, after := from.RowsOf(t), to.RowsOf(t)
-	for _, key := range seq.SortedKeys(before) {
-		if after[key] == nil {
-			changes = append(changes, Change{Table: t, Key: key, Before: before[key]})
+// Diff returns the changes that would turn a table of one state into that of another, deletions first, and each part by key. The
+// states may be of different stores. If one descends from the other, it takes time only for what has changed.
+func Diff(from, to *Snapshot, t Table) []Change {
+	var changes []Change
+	for _, sec := range sections {
+		if sec.table == t {
+			changes = append(changes, sec.diff(from, to)...)
 		}
 	}
-	for _, key := range seq.SortedKeys(after) {
-		if old, row := before[key], after[key]; old == nil || old != row && digestOf(old) != digestOf(row) {
-			changes = append(changes, Change{Table: t, Key: key, Before: old, After: row})
+	slices.SortFunc(changes, func(a, b Change) int { return strings.Compare(a.Key, b.Key) })
+	isDeletion := func(c Change) bool { return c.After == nil }
+	deletions := seq.Select(changes, isDeletion)
+	return append(deletions, slices.DeleteFunc(changes, isDeletion)...)
+}
+
+func (sc *schema[T]) diff(from, to *Snapshot) (changes []Change) {
+	for before, after := range tree.Diff(sc.tree(from, byKey), sc.tree(to, byKey), sc.indexes[byKey].by()) {
+		switch {
+		case after == nil:
+			changes = append(changes, Change{Table: sc.name, Key: sc.key(before), Before: before})
+		case before == nil:
+			changes = append(changes, Change{Table: sc.name, Key: sc.key(after), After: after})
+		case digestOf(before) != digestOf(after):
+			changes = append(changes, Change{Table: sc.name, Key: sc.key(after), Before: before, After: after})
 		}
 	}
 	return changes

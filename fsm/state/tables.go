@@ -116,6 +116,7 @@ type section struct {
 	noun   string
 	number byte
 	row    reflect.Type // a pointer to its rows
+	diff   func(from, to *Snapshot) []Change
 }
 
 // declare adds a table to the store. The table then automatically supports Put, Delete, rollback, Count, watches, the change
@@ -128,7 +129,7 @@ func declare[T any, P interface {
 	if !sc.secondary && byRowType[rowType] != nil {
 		panic(fmt.Sprintf("state: table %s needs a row type of its own", sc.name))
 	}
-	addSection(&section{anySchema: &sc, table: sc.name, name: string(sc.name), noun: sc.noun, number: sc.section, row: rowType}, sc.part)
+	addSection(&section{anySchema: &sc, table: sc.name, name: string(sc.name), noun: sc.noun, number: sc.section, row: rowType, diff: sc.diff}, sc.part)
 	if !sc.secondary {
 		byRowType[rowType] = &sc
 	}
