@@ -43,15 +43,15 @@ func abandoned(snap *state.Snapshot, n *model.Node) bool {
 // also those in the trash, and purges the old nodes. A node whose agent still responds is never replaced.
 func (h *Handlers) nodeReplace(ctx context.Context, r *msg.NodeReplaceRequest) (*join.Returned, error) {
 	snap := h.cfg.Store.Snapshot()
-	heir := snap.Joined(r.AgentID)
-	if heir == nil {
+	target := snap.Joined(r.AgentID)
+	if target == nil {
 		return nil, model.Errorf(model.CodeNotFound, "agent %s has not joined", r.AgentID)
 	}
 	out := new(join.Returned)
-	earlier := h.earlierNodes(ctx, snap, heir, r)
+	earlier := h.earlierNodes(ctx, snap, target, r)
 	claim := func(v *model.HostVolume) (inherited, hasData bool) {
 		hasData, owner := slices.Contains(r.Return.Volumes, v.ID), snap.Node(v.NodeID)
-		if owner == nil && v.NodeName == heir.Name && (heir.Node.Pool == "" || heir.Node.Pool == v.NodePool) {
+		if owner == nil && v.NodeName == target.Name && (target.Node.Pool == "" || target.Node.Pool == v.NodePool) {
 			return hasData || v.NodeID == r.Return.NodeID, hasData
 		}
 		return slices.Contains(earlier, owner), hasData
@@ -59,10 +59,10 @@ func (h *Handlers) nodeReplace(ctx context.Context, r *msg.NodeReplaceRequest) (
 	for v := range snap.Volumes(state.Range{}) {
 		inherited, hasData := claim(v)
 		switch {
-		case v.NodeID == heir.ID:
+		case v.NodeID == target.ID:
 		case v.Closed == model.VolumeRestoring: // skip it: its data is being restored from a backup
 		case inherited && (hasData || v.PluginID != model.VolumePlugin):
-			moved := movedTo(*v, heir.ID, heir.Name, r.Return.VolumesDir)
+			moved := movedTo(*v, target.ID, target.Name, r.Return.VolumesDir)
 			if _, err := h.propose(ctx, "", &fsm.PutVolume{Volume: moved}); err != nil {
 				return nil, err
 			}
@@ -78,8 +78,8 @@ func (h *Handlers) nodeReplace(ctx context.Context, r *msg.NodeReplaceRequest) (
 		if !inherited || !hasData && v.Volume.PluginID == model.VolumePlugin {
 			continue
 		}
-		moved := movedTo(v.Volume, heir.ID, heir.Name, r.Return.VolumesDir)
-		if _, err := h.propose(ctx, "", &fsm.MoveTrashedVolume{ID: moved.ID, NodeID: heir.ID, NodeName: heir.Name, HostPath: moved.HostPath}); err != nil {
+		moved := movedTo(v.Volume, target.ID, target.Name, r.Return.VolumesDir)
+		if _, err := h.propose(ctx, "", &fsm.MoveTrashedVolume{ID: moved.ID, NodeID: target.ID, NodeName: target.Name, HostPath: moved.HostPath}); err != nil {
 			return nil, err
 		}
 	}
@@ -95,7 +95,7 @@ func (h *Handlers) nodeReplace(ctx context.Context, r *msg.NodeReplaceRequest) (
 // earlierNodes returns the nodes that a joining machine was registered as before. The old node's secret is sufficient proof. A
 // matching name is not, because machines can share a name: the machine must also have the same address, or the data of one of
 // the node's volumes.
-func (h *Handlers) earlierNodes(ctx context.Context, snap *state.Snapshot, heir *join.Agent, r *msg.NodeReplaceRequest) []*model.Node {
+func (h *Handlers) earlierNodes(ctx context.Context, snap *state.Snapshot, target *join.Agent, r *msg.NodeReplaceRequest) []*model.Node {
 	hasDataOf := map[string]bool{}
 	for _, id := range r.Return.Volumes {
 		if v := snap.Volume(id); v != nil {
@@ -106,12 +106,12 @@ func (h *Handlers) earlierNodes(ctx context.Context, snap *state.Snapshot, heir 
 	}
 	var out []*model.Node
 	for n := range snap.Nodes(state.Range{}) {
-		if n.ID == heir.ID || heir.Node.Pool != "" && heir.Node.Pool != n.NodePool {
+		if n.ID == target.ID || target.Node.Pool != "" && target.Node.Pool != n.NodePool {
 			continue
 		}
 		host, _, _ := net.SplitHostPort(n.HTTPAddr)
 		proven := n.ID == r.Return.NodeID && n.HasSecret(r.Return.Secret)
-		recognized := n.Name == heir.Name && (host == r.From || hasDataOf[n.ID] && abandoned(snap, n))
+		recognized := n.Name == target.Name && (host == r.From || hasDataOf[n.ID] && abandoned(snap, n))
 		if (proven || recognized) && !rpc.Answers(ctx, h.cfg.Node(n.ID)) {
 			out = append(out, n)
 		}
@@ -135,7 +135,7 @@ func (h *Handlers) volumeAdopt(ctx context.Context, r *msg.VolumeRequest) (*msg.
 	if snap.VolumeCopies(v.ID).Move.Active() {
 		return nil, model.Errorf(model.CodeConflict, "volume %q is being moved: wait, or run steppe volume move -cancel %[1]s", v.Name)
 	}
-	heir, err := h.nodeWithData(ctx, snap, v, r.Volume.NodeID)
+	target, err := h.nodeWithData(ctx, snap, v, r.Volume.NodeID)
 	if err != nil {
 		return nil, err
 	}
@@ -145,12 +145,12 @@ func (h *Handlers) volumeAdopt(ctx context.Context, r *msg.VolumeRequest) (*msg.
 	}
 	warning := ""
 	if !r.Force {
-		if warning, err = h.checkCopy(ctx, snap, v, heir, reachable); err != nil {
+		if warning, err = h.checkCopy(ctx, snap, v, target, reachable); err != nil {
 			return nil, err
 		}
 	}
-	moved := movedTo(*v, heir.ID, heir.Name, heir.Attributes[model.AttrVolumesDir])
-	moved.NodePool, moved.State = heir.NodePool, model.VolumeReady
+	moved := movedTo(*v, target.ID, target.Name, target.Attributes[model.AttrVolumesDir])
+	moved.NodePool, moved.State = target.NodePool, model.VolumeReady
 	if answers || !abandoned(snap, owner) {
 		// Use the first step of a deletion to close the volume, so that no new task can use the old copy. That step fails if a
 		// task is still using it.
@@ -164,9 +164,8 @@ func (h *Handlers) volumeAdopt(ctx context.Context, r *msg.VolumeRequest) (*msg.
 	if err != nil {
 		return nil, err
 	}
-	_, _ = h.askAbout(ctx, &moved, heir, msg.ClientVolumeRequest{Own: true}) // best effort: the first task to use the copy also records its new owner
-	_, err = h.nodeEvaluate(ctx, &msg.NodeWriteRequest{NodeID: heir.ID})     // system jobs that need this volume may now run on the node
-	return &msg.VolumeResponse{WriteMeta: msg.WriteMeta{Index: out.Index}, Volume: &moved, Warnings: warning}, err
+	_, _ = h.askAbout(ctx, &moved, target, msg.ClientVolumeRequest{Own: true}) // best effort: the first task to use the copy also records its new owner
+	return &msg.VolumeResponse{WriteMeta: msg.WriteMeta{Index: out.Index}, Volume: &moved, Warnings: warning}, h.evaluateUsers(ctx, &moved)
 }
 
 // nodeWithData finds the single node that has a copy of a volume's data. It checks only the named node if one is given, and

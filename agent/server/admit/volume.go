@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/claims"
 	"github.com/steppe-project/steppe/model/copies"
+	"github.com/steppe-project/steppe/model/verdict"
 	"github.com/steppe-project/steppe/sched/place"
 )
 
@@ -82,8 +83,7 @@ func (h *Handlers) putVolume(ctx context.Context, o *msg.WriteOptions, asked *mo
 	if max(v.RequestedCapacityMinBytes, v.RequestedCapacityMaxBytes, v.CapacityBytes) > 0 && v.SizeMB == 0 {
 		resp.Warnings = "capacity is neither reserved nor enforced: a volume may fill its node's disk"
 	}
-	_, err = h.nodeEvaluate(ctx, &msg.NodeWriteRequest{NodeID: v.NodeID}) // system jobs that need this volume may now run on the node
-	return resp, err
+	return resp, h.evaluateUsers(ctx, &v)
 }
 
 // volumeRecord returns the existing volume that a request updates, or a new one on a suitable node.
@@ -232,4 +232,21 @@ func checkCanaries(snap *state.Snapshot, job *model.Job) error {
 		}
 	}
 	return nil
+}
+
+// evaluateUsers evaluates the system jobs that mount a volume, because they may now run on its node. Other jobs that wait for it are
+// woken by its row.
+func (h *Handlers) evaluateUsers(ctx context.Context, v *model.HostVolume) error {
+	mounts := func(g *model.TaskGroup) bool { return verdict.Mounting(g, []string{v.Name}) > 0 }
+	var evals []*model.Evaluation
+	for job := range h.cfg.Store.Snapshot().JobsIn(v.Namespace) {
+		if job.OnEveryNode() && !job.Stop && !job.IsFinishedChild() && slices.ContainsFunc(job.TaskGroups, mounts) {
+			evals = append(evals, h.eval(job, model.TriggerNodeUpdate, 0, ""))
+		}
+	}
+	if len(evals) == 0 {
+		return nil
+	}
+	_, err := h.propose(ctx, "", &fsm.UpsertEvals{Evals: evals})
+	return err
 }
