@@ -47,18 +47,21 @@ type leader struct {
 	missing   map[string]time.Time // since when each encryption key has been missing
 	directory *directory
 	workers   workers
+	// unwatch ends the watch over the variables that hold certificates.
+	unwatch func()
 }
 
 func (h *Handlers) newLeader() *leader {
 	l := &leader{Handlers: h, wake: make(chan struct{}, 1), parsed: map[*model.SealedVariable]parsed{}, missing: map[string]time.Time{}}
 	l.timer = time.AfterFunc(longestSleep, func() { wake.Signal(l.wake) })
-	l.workers.byHost = map[string]*worker{}
+	l.workers.byHost, l.unwatch = map[string]*worker{}, func() {}
 	return l
 }
 
 // close waits for the workers, whose context must have ended.
 func (l *leader) close() {
 	l.timer.Stop()
+	l.unwatch()
 	l.workers.running.Wait()
 	l.directory.close()
 }
@@ -69,7 +72,7 @@ func (h *Handlers) LeaderTask() loop.Task {
 	return loop.Task{
 		Run: l.tend,
 		Tables: []state.Table{state.TableRoutes, state.TableIngressSettings, state.TableCertificates,
-			state.TableVariables, state.TableVariableKey, state.TableConfig, state.TableZones, state.TableNamespaces},
+			state.TableVariableKey, state.TableConfig, state.TableZones, state.TableNamespaces},
 		Wake:       l.wake,
 		MaxBackoff: keyPatience / 2,
 		Failure:    "cannot update the certificates of the ingress; retrying",
@@ -109,6 +112,7 @@ func (l *leader) tend(ctx context.Context) error {
 	p.next = p.now.Add(longestSleep).UnixNano()
 	maps.DeleteFunc(l.parsed, func(v *model.SealedVariable, _ parsed) bool { return snap.Variable(v.Namespace, v.Path) != v })
 	wanted := wishes(snap, p.now)
+	l.watchVariables(ctx, snap, wanted)
 	if err := p.settleAll(ctx, wanted); err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
@@ -199,5 +200,26 @@ func TestARenewalByARIDoesNotWaitForTheAccountsLimit(t *testing.T) {
 		if got := orderAt(&routing.Certificate{Source: routing.SourceACME, RenewAt: 10, CheckAt: checkAt}, 20); got != want {
 			t.Errorf("with CheckAt %d: ordered at %d, want %d", checkAt, got, want)
 		}
+	}
+}
+
+func TestOnlyACertificatesVariableCausesAPass(t *testing.T) {
+	c := newCluster(t)
+	c.route(model.DefaultNamespace, model.Route{Certificate: "tls"}, shop)
+	c.stop()
+	l := c.handlers.newLeader()
+	defer l.close()
+	if err := c.once(l); err != nil {
+		t.Fatal(err)
+	}
+	c.putVariable("db", map[string]string{"a": "b"})
+	if len(l.wake) > 0 || slices.Contains(c.handlers.LeaderTask().Tables, state.TableVariables) {
+		t.Error("another variable causes a pass")
+	}
+	c.putVariable("tls", map[string]string{"a": "b"})
+	select {
+	case <-l.wake:
+	case <-time.After(time.Minute):
+		t.Error("its own variable causes none")
 	}
 }

@@ -9,8 +9,13 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing"
 )
@@ -137,4 +142,29 @@ func (p *pass) checkPair(found *pair, host string) error {
 		return fmt.Errorf("the certificate expired on %s", moment(unixNano(leaf.NotAfter)))
 	}
 	return nil
+}
+
+// watchVariables has another pass follow a change of a variable that holds a wanted certificate. Other variables cause none.
+func (l *leader) watchVariables(ctx context.Context, snap *state.Snapshot, wanted map[string]wish) {
+	l.unwatch()
+	named := seq.Select(slices.Collect(maps.Values(wanted)), func(w wish) bool { return w.variable != "" })
+	if len(named) == 0 {
+		return
+	}
+	changes := l.cfg.Store.Watch(seq.Map(named, func(w wish) state.Topic { return state.TopicVariable(w.keeper, w.variable) })...)
+	present := l.cfg.Store.Snapshot()
+	if slices.ContainsFunc(named, func(w wish) bool {
+		return present.Variable(w.keeper, w.variable) != snap.Variable(w.keeper, w.variable)
+	}) {
+		wake.Signal(l.wake)
+	}
+	ctx, l.unwatch = context.WithCancel(ctx)
+	go func() {
+		defer changes.Close()
+		select {
+		case <-changes.C():
+			wake.Signal(l.wake)
+		case <-ctx.Done():
+		}
+	}()
 }
