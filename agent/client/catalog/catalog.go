@@ -33,6 +33,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/peering"
 	"github.com/steppe-project/steppe/agent/client/routes"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/plugins"
@@ -89,6 +90,7 @@ type Catalog struct {
 	unservedChanged chan struct{}
 
 	unsaved    chan struct{}
+	file       durable.Journal
 	saveFailed bool // only one goroutine saves at a time
 
 	mu       sync.Mutex
@@ -99,6 +101,9 @@ type Catalog struct {
 	draining []string
 	advanced chan struct{} // closed and replaced after each sync, and when draining changes
 	problem  string
+	// changes are the updates that the file lacks. They do not suffice if isReplaced is set.
+	changes    []*msg.CatalogUpdate
+	isReplaced bool
 }
 
 // New returns an empty Catalog.
@@ -106,6 +111,7 @@ func New(cfg Config) *Catalog {
 	c := &Catalog{
 		cfg: cfg, updated: make(chan struct{}, 1), unsaved: make(chan struct{}, 1), advanced: make(chan struct{}), unservedChanged: make(chan struct{}, 1),
 	}
+	c.file.Path = cfg.File
 	if cfg.Booted {
 		c.unserved.Store(allUnserved)
 	}
@@ -141,11 +147,12 @@ func (c *Catalog) apply(u *msg.CatalogUpdate) (replaced bool) {
 			c.view.apply(part, time.Now())
 		}
 	}
-	c.parts = nil
-	wake.Signal(c.updated)
 	if c.view != nil && !c.view.restored {
+		c.changes, c.isReplaced = append(c.changes, c.parts...), c.isReplaced || replaced
 		wake.Signal(c.unsaved)
 	}
+	c.parts = nil
+	wake.Signal(c.updated)
 	return replaced
 }
 
@@ -192,8 +199,8 @@ func (c *Catalog) Run(ctx context.Context) error {
 	keeping.Go(func() { c.saveLoop(ctx) })
 	defer func() {
 		keeping.Wait()
-		if len(c.unsaved) > 0 {
-			c.save()
+		if len(c.unsaved) > 0 || c.file.HasChanges() { // an earlier release reads only the first update
+			c.save(true)
 		}
 	}()
 	patience := time.NewTimer(serversPatience)
@@ -337,7 +344,7 @@ func (c *Catalog) finishSync(index uint64, problem string) {
 
 // Clear removes all services from the machine. Call it after Run has returned, when the node leaves the cluster permanently.
 func (c *Catalog) Clear(ctx context.Context) error {
-	if err := c.forget(); err != nil {
+	if err := c.file.Remove(); err != nil {
 		c.cfg.Logger.Warn("cannot remove the last catalogue", "error", err)
 	}
 	c.mu.Lock()

@@ -217,3 +217,28 @@ func TestPortsClosedToVisitorsAreOnlyAWarning(t *testing.T) {
 		}
 	})
 }
+
+func TestANewCertificateIsAppended(t *testing.T) {
+	s := newSecrets(Config{File: filepath.Join(t.TempDir(), "certificates"), Logger: slog.New(slog.DiscardHandler)})
+	saved := func(hosts ...string) string {
+		announced, answer := map[string]uint64{}, map[string]*routing.KeyPair{}
+		for _, host := range hosts {
+			announced[host], answer[host] = 1, &routing.KeyPair{Source: routing.SourceACME, Index: 1}
+		}
+		s.unsaved = s.keyPairs.announce(announced)
+		s.add(&msg.IngressSecretsResponse{KeyPairs: answer})
+		s.save()
+		if read, err := readKeyPairs(s.cfg.File); err != nil || len(read) != len(hosts) {
+			t.Errorf("%v are read as %v, %v", hosts, read, err)
+		}
+		data, _ := os.ReadFile(s.cfg.File)
+		return string(data)
+	}
+	first := saved("a.com", "b.com")
+	if added, kept := strings.CutPrefix(saved("a.com", "b.com", "c.com"), first); !kept || strings.Contains(added, "a.com") {
+		t.Errorf("the file was written anew: %s", added)
+	}
+	if text := saved("a.com", "c.com"); strings.Contains(text, "b.com") {
+		t.Errorf("a key has outstayed its route: %s", text)
+	}
+}

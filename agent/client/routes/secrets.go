@@ -1,6 +1,7 @@
 package routes
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -85,6 +86,10 @@ type secrets struct {
 	keyPairs versions[routing.KeyPair]
 	users    versions[routing.Users]
 	unsaved  bool
+
+	// The file has a JSON object of certificates by their hosts, and one more for each change. saved is their sum. Only run uses these.
+	file  durable.Journal
+	saved map[string]*routing.KeyPair
 }
 
 func newSecrets(cfg Config) *secrets {
@@ -94,16 +99,28 @@ func newSecrets(cfg Config) *secrets {
 		keyPairs: versions[routing.KeyPair]{fetched: map[string]*routing.KeyPair{}, index: func(p *routing.KeyPair) uint64 { return p.Index }},
 		users:    versions[routing.Users]{fetched: map[string]*routing.Users{}, index: func(u *routing.Users) uint64 { return u.Index }},
 	}
-	var saved map[string]*routing.KeyPair
-	data, err := os.ReadFile(cfg.File)
-	if err == nil {
-		err = json.Unmarshal(data, &saved)
-	}
+	s.file.Path = cfg.File
+	saved, err := readKeyPairs(cfg.File)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		cfg.Logger.Warn("HTTPS waits for the servers: the saved certificates cannot be read", "file", cfg.File, "error", err)
 	}
 	maps.Copy(s.keyPairs.fetched, saved)
 	return s
+}
+
+// readKeyPairs reads the file. It leaves out a last change that a crash has torn.
+func readKeyPairs(path string) (saved map[string]*routing.KeyPair, err error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	objects := json.NewDecoder(bytes.NewReader(data))
+	if err := objects.Decode(&saved); err != nil {
+		return nil, err
+	}
+	for objects.Decode(&saved) == nil { // each adds to the map
+	}
+	return saved, nil
 }
 
 // want tells the run goroutine to fetch the secrets that a catalogue's routes need.
@@ -149,6 +166,9 @@ func (s *secrets) run(ctx context.Context, fetched func()) {
 		case <-s.wanted:
 		case <-again:
 		case <-ctx.Done():
+			if s.file.HasChanges() { // an earlier release reads only one object
+				s.write(s.file.Replace, s.saved)
+			}
 			return
 		}
 		complete, err := s.fetch(ctx, fetched)
@@ -213,9 +233,27 @@ func (s *secrets) save() {
 	saved := maps.Clone(s.keyPairs.fetched)
 	s.mu.Unlock()
 	maps.DeleteFunc(saved, func(_ string, p *routing.KeyPair) bool { return p == nil || p.Source == routing.SourceVariable })
-	data, err := json.Marshal(saved)
+	changes, removes := map[string]*routing.KeyPair{}, false
+	for host, pair := range saved {
+		if pair != s.saved[host] {
+			changes[host] = pair
+		}
+	}
+	for host := range s.saved {
+		removes = removes || saved[host] == nil
+	}
+	s.saved = saved
+	if removes || s.file.NeedsWhole() { // a private key does not outstay its route
+		s.write(s.file.Replace, saved)
+	} else if len(changes) > 0 {
+		s.write(s.file.Append, changes)
+	}
+}
+
+func (s *secrets) write(to func([]byte) error, pairs map[string]*routing.KeyPair) {
+	data, err := json.Marshal(pairs)
 	if err == nil {
-		err = durable.WriteFile(s.cfg.File, data, 0o600)
+		err = to(data)
 	}
 	if err != nil {
 		s.cfg.Logger.Warn("cannot save the ingress's certificates, which are needed to boot without servers", "error", err)
