@@ -375,8 +375,8 @@ func (z *AllocDeploymentStatus) Msgsize() (s int) {
 func (z *AllocListStub) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(33)
-	var zb0001Mask uint64 /* 33 bits */
+	zb0001Len := uint32(34)
+	var zb0001Mask uint64 /* 34 bits */
 	_ = zb0001Mask
 	if z.NetworkStatus == nil {
 		zb0001Len--
@@ -401,6 +401,10 @@ func (z *AllocListStub) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Reach == nil {
 		zb0001Len--
 		zb0001Mask |= 0x100000000
+	}
+	if z.Programs == nil {
+		zb0001Len--
+		zb0001Mask |= 0x200000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -613,6 +617,15 @@ func (z *AllocListStub) MarshalMsg(b []byte) (o []byte, err error) {
 					o = append(o, 0xa3, 0x57, 0x68, 0x6f)
 					o = msgp.AppendString(o, z.Reach[za0005].Who)
 				}
+			}
+		}
+		if (zb0001Mask & 0x200000000) == 0 { // if not omitted
+			// string "Programs"
+			o = append(o, 0xa8, 0x50, 0x72, 0x6f, 0x67, 0x72, 0x61, 0x6d, 0x73)
+			o = msgp.AppendMapHeader(o, uint32(len(z.Programs)))
+			for za0006, za0007 := range z.Programs {
+				o = msgp.AppendString(o, za0006)
+				o = msgp.AppendString(o, za0007)
 			}
 		}
 	}
@@ -1026,6 +1039,34 @@ func (z *AllocListStub) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "Programs":
+			var zb0008 uint32
+			zb0008, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Programs")
+				return
+			}
+			if z.Programs == nil {
+				z.Programs = make(map[string]string, zb0008)
+			} else if len(z.Programs) > 0 {
+				clear(z.Programs)
+			}
+			for zb0008 > 0 {
+				var za0007 string
+				zb0008--
+				var za0006 string
+				za0006, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Programs")
+					return
+				}
+				za0007, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Programs", za0006)
+					return
+				}
+				z.Programs[za0006] = za0007
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1091,6 +1132,13 @@ func (z *AllocListStub) Msgsize() (s int) {
 	s += 22 + msgp.StringPrefixSize + len(z.PreemptedByAllocation) + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 11 + msgp.Int64Size + 11 + msgp.Int64Size + 13 + msgp.Int64Size + 13 + msgp.StringPrefixSize + len(z.FailingCheck) + 9 + msgp.StringPrefixSize + len(z.Starting) + 6 + msgp.BoolSize + 6 + msgp.ArrayHeaderSize
 	for za0005 := range z.Reach {
 		s += 1 + 5 + msgp.StringPrefixSize + len(z.Reach[za0005].Task) + 3 + msgp.StringPrefixSize + len(z.Reach[za0005].At) + 4 + msgp.StringPrefixSize + len(z.Reach[za0005].Who)
+	}
+	s += 9 + msgp.MapHeaderSize
+	if z.Programs != nil {
+		for za0006, za0007 := range z.Programs {
+			_ = za0007
+			s += msgp.StringPrefixSize + len(za0006) + msgp.StringPrefixSize + len(za0007)
+		}
 	}
 	return
 }
@@ -15252,12 +15300,16 @@ func (z JobChildrenSummary) Msgsize() (s int) {
 func (z *JobListStub) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(21)
-	var zb0001Mask uint32 /* 21 bits */
+	zb0001Len := uint32(22)
+	var zb0001Mask uint32 /* 22 bits */
 	_ = zb0001Mask
 	if z.Idle == false {
 		zb0001Len--
 		zb0001Mask |= 0x100000
+	}
+	if z.Spec == nil {
+		zb0001Len--
+		zb0001Mask |= 0x200000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -15351,6 +15403,19 @@ func (z *JobListStub) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Idle"
 			o = append(o, 0xa4, 0x49, 0x64, 0x6c, 0x65)
 			o = msgp.AppendBool(o, z.Idle)
+		}
+		if (zb0001Mask & 0x200000) == 0 { // if not omitted
+			// string "Spec"
+			o = append(o, 0xa4, 0x53, 0x70, 0x65, 0x63)
+			if z.Spec == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Spec.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Spec")
+					return
+				}
+			}
 		}
 	}
 	return
@@ -15557,6 +15622,23 @@ func (z *JobListStub) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Idle")
 				return
 			}
+		case "Spec":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Spec = nil
+			} else {
+				if z.Spec == nil {
+					z.Spec = new(Job)
+				}
+				bts, err = z.Spec.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Spec")
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -15594,7 +15676,12 @@ func (z *JobListStub) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(za0002) + msgp.StringPrefixSize + len(za0003)
 		}
 	}
-	s += 5 + msgp.BoolSize
+	s += 5 + msgp.BoolSize + 5
+	if z.Spec == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Spec.Msgsize()
+	}
 	return
 }
 

@@ -1,6 +1,11 @@
 package model
 
-import "github.com/steppe-project/steppe/internal/seq"
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/steppe-project/steppe/internal/seq"
+)
 
 // JobListStub is a job in a list.
 type JobListStub struct {
@@ -26,6 +31,8 @@ type JobListStub struct {
 	Meta              map[string]string `json:",omitempty"`
 	// Idle is set if all of the job's groups are scaled to zero until a request arrives.
 	Idle bool `msg:",omitempty" json:",omitempty"`
+	// Spec is the whole job. It is set if the list was asked for it, and the caller may read it.
+	Spec *Job `msg:",omitempty" json:",omitempty"`
 }
 
 // Stub returns the job as lists show it. Meta is included on request only.
@@ -83,6 +90,8 @@ type AllocListStub struct {
 	Spare bool `msg:",omitempty" json:",omitempty"`
 	// Reach is set if the list was asked for it.
 	Reach []Reach `msg:",omitempty" json:",omitempty"`
+	// Programs is the result of Allocation.Programs, if the list was asked for it.
+	Programs map[string]string `msg:",omitempty" json:",omitempty"`
 }
 
 // Reach says who can connect to an allocation.
@@ -196,4 +205,18 @@ func (e *Evaluation) Stub() *EvaluationStub {
 		WaitUntil: e.WaitUntil, NextEval: e.NextEval, PreviousEval: e.PreviousEval, BlockedEval: e.BlockedEval,
 		CreateIndex: e.CreateIndex, ModifyIndex: e.ModifyIndex, CreateTime: e.CreateTime, ModifyTime: e.ModifyTime,
 	}
+}
+
+// Programs returns for each task its image, or else its command, or else its driver.
+func (a *Allocation) Programs() map[string]string {
+	programs := map[string]string{}
+	for _, t := range cmp.Or(a.Job.Group(a.TaskGroup), &TaskGroup{}).Tasks {
+		programs[t.Name] = t.Driver
+		for _, key := range []string{"command", "image"} {
+			if value, has := t.Config[key]; has {
+				programs[t.Name] = fmt.Sprint(value)
+			}
+		}
+	}
+	return programs
 }

@@ -9,7 +9,7 @@ import (
 
 func (s *Server) allocRoutes() []Route {
 	return []Route{
-		get("/v1/allocations", "List allocations.", s.listAllocs),
+		get("/v1/allocations", "List allocations. With `programs`, each has the images or commands of its tasks.", s.listAllocs),
 		get("/v1/allocation/{id}", "Read an allocation with its job.", s.getAlloc),
 		put("/v1/allocation/{id}/stop", "Stop an allocation; another is placed.", s.stopAlloc),
 	}
@@ -27,6 +27,10 @@ func (s *Server) listAllocs(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	programs, err := q.flag("programs")
+	if err != nil {
+		return nil, err
+	}
 	states := true
 	if q.r.URL.Query().Has("task_states") {
 		if states, err = q.flag("task_states"); err != nil {
@@ -34,7 +38,7 @@ func (s *Server) listAllocs(q *request) (any, error) {
 		}
 	}
 	out, err := callList(q, &msg.AllocList, &msg.AllocListRequest{
-		QueryOptions: q.query, Resources: resources, TaskStates: states, Reach: reach,
+		QueryOptions: q.query, Resources: resources, TaskStates: states, Reach: reach, Programs: programs,
 	})
 	return orEmpty(out.Allocs), err
 }

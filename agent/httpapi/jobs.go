@@ -18,7 +18,8 @@ import (
 
 func (s *Server) jobRoutes() []Route {
 	return []Route{
-		get("/v1/jobs", "List jobs, or register one.", s.listJobs).with(http.MethodPut, s.registerJob).faults(http.StatusInternalServerError),
+		get("/v1/jobs", "List jobs, or register one. With `spec`, each has its whole specification.", s.listJobs).
+			with(http.MethodPut, s.registerJob).faults(http.StatusInternalServerError),
 		get("/v1/jobs/statuses", "List jobs with their instances and newest deployment, the last changed first; a body names the Jobs.", s.jobStatuses).
 			with(http.MethodPut, s.jobStatuses),
 		put("/v1/jobs/check", "Tell which of the Jobs would be refused if they were registered in turn, "+
@@ -56,7 +57,11 @@ func (s *Server) listJobs(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := callRead(q, &msg.JobList, &msg.JobListRequest{QueryOptions: q.query, WithMeta: meta})
+	spec, err := q.flag("spec")
+	if err != nil {
+		return nil, err
+	}
+	out, err := callRead(q, &msg.JobList, &msg.JobListRequest{QueryOptions: q.query, WithMeta: meta, WithSpec: spec})
 	return orEmpty(out.Jobs), err
 }
 

@@ -14,7 +14,7 @@ import (
 
 func (s *Server) variableRoutes() []Route {
 	return []Route{
-		get("/v1/vars", "List variables, without their items.", s.listVariables),
+		get("/v1/vars", "List variables, without their items. With `projects`, the records of Compose projects have theirs.", s.listVariables),
 		// Clients parse the body of every 409 on this route as a variable, so other conflicts return 400.
 		get("/v1/var/{path...}", "Read, write or delete a variable. With a `cas` that is not its ModifyIndex, the answer is 409 and the present variable. "+
 			"`lock-acquire`, `lock-renew` and `lock-release` act on its lock.", s.getVariable).
@@ -34,7 +34,11 @@ func (s *Server) variableRoutes() []Route {
 }
 
 func (s *Server) listVariables(q *request) (any, error) {
-	out, err := call(q, &msg.VariableList, &msg.IDQuery{QueryOptions: q.query})
+	projects, err := q.flag("projects")
+	if err != nil {
+		return nil, err
+	}
+	out, err := call(q, &msg.VariableList, &msg.VariableListRequest{QueryOptions: q.query, Projects: projects})
 	if err != nil {
 		return nil, err
 	}

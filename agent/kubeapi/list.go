@@ -55,6 +55,11 @@ func (q *request) seek() (*state.Snapshot, view.Name, error) {
 	return nil, p.Next, expired
 }
 
+// isPaged reports whether a collection of some size is sent in pages. Events are not: finding their names means building them all.
+func (q *request) isPaged(size int) bool {
+	return size <= maxPaged && view.Tables(q.res) != nil && q.res.Kind != "Event"
+}
+
 // list responds with a collection, or a page of it.
 func (q *request) list() error {
 	s, err := q.selection()
@@ -77,7 +82,7 @@ func (q *request) list() error {
 		return err
 	}
 	room, _ := strconv.Atoi(q.param("limit"))
-	if room <= 0 || len(names) > maxPaged || q.param("resourceVersion") == "0" || view.Tables(q.res) == nil {
+	if room <= 0 || q.param("resourceVersion") == "0" || !q.isPaged(len(names)) {
 		room = len(names)
 	}
 	names = slices.DeleteFunc(names, func(n view.Name) bool {

@@ -61,7 +61,7 @@ func (p *ps) Run(ctx context.Context, o *base.IO, args []string) error {
 	if p.quiet && (p.JSON || p.Template != "") {
 		return model.Errorf(model.CodeInvalid, "-q excludes -json and -t")
 	}
-	q := &api.Query{Params: map[string]string{"resources": "true", "task_states": "true"}}
+	q := &api.Query{Params: map[string]string{"resources": "true", "task_states": "true", "programs": "true"}}
 	if o.Client.Config().At.IsZero() { // the history lacks the policies of that time
 		q.Params["reach"] = "true"
 	}
@@ -119,32 +119,21 @@ func (p *ps) Run(ctx context.Context, o *base.IO, args []string) error {
 
 // rows returns the tasks of allocations, the newest first.
 func (p *ps) rows(ctx context.Context, o *base.IO, allocs []*model.AllocListStub) ([]psRow, error) {
-	type version struct {
-		namespace, job string
-		number         uint64
-	}
-	jobs := map[version]*model.Job{}
 	rows := []psRow{}
 	for _, a := range allocs {
-		if !p.all && (a.ClientStatus != model.ClientRunning && a.ClientStatus != model.ClientPending) {
+		if !p.all && !standing.Live(a) {
 			continue
 		}
-		id := version{a.Namespace, a.JobID, a.JobVersion}
-		if jobs[id] == nil {
-			// Read the job from the allocation, because it may run an older version than the job's newest.
-			whole, _, err := o.Client.Allocations().Get(ctx, a.ID, &api.Query{Namespace: a.Namespace})
-			if err == nil {
-				jobs[id] = whole.Job
-			} else if model.CodeOf(err) != model.CodeNotFound {
-				return nil, err
-			}
+		programs, err := programsOf(ctx, o, a)
+		if err != nil {
+			return nil, err
 		}
 		for name, state := range a.TaskStates {
 			if !p.all && state.State == model.TaskDead {
 				continue
 			}
 			rows = append(rows, psRow{
-				ID: base.ShortID(a.ID, p.Verbose), Job: a.JobID, Task: name, Runs: runs(jobs[id], a.TaskGroup, name), Status: upFor(a, name),
+				ID: base.ShortID(a.ID, p.Verbose), Job: a.JobID, Task: name, Runs: base.Clean(programs[name]), Status: upFor(a, name),
 				Node: a.NodeName, Ports: taskPorts(a, name), Since: state.StartedAt,
 				Reach: seq.Select(a.Reach, func(r model.Reach) bool { return r.Task == "" || r.Task == name }),
 			})
@@ -156,25 +145,18 @@ func (p *ps) rows(ctx context.Context, o *base.IO, allocs []*model.AllocListStub
 	return rows, nil
 }
 
-// runs returns the image or the command of a task.
-func runs(job *model.Job, group, task string) string {
-	if job == nil {
-		return ""
+// programsOf returns what an allocation's tasks run. The list lacks that on a machine's own socket, and during an upgrade.
+func programsOf(ctx context.Context, o *base.IO, a *model.AllocListStub) (map[string]string, error) {
+	if a.Programs != nil {
+		return a.Programs, nil
 	}
-	for _, g := range job.TaskGroups {
-		for _, t := range g.Tasks {
-			if g.Name != group || t.Name != task {
-				continue
-			}
-			for _, key := range []string{"image", "command"} {
-				if v, ok := t.Config[key]; ok {
-					return base.Clean(fmt.Sprint(v))
-				}
-			}
-			return t.Driver
-		}
+	whole, _, err := o.Client.Allocations().Get(ctx, a.ID, &api.Query{Namespace: a.Namespace})
+	if model.CodeOf(err) == model.CodeNotFound {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
 	}
-	return ""
+	return whole.Programs(), nil
 }
 
 // upFor describes how long a task has been in its state, in the style of docker ps.

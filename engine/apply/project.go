@@ -11,8 +11,6 @@ import (
 	"strconv"
 	"strings"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/api/convert/compose"
@@ -23,9 +21,6 @@ import (
 	"github.com/steppe-project/steppe/model/sets"
 	"github.com/steppe-project/steppe/model/verdict"
 )
-
-// parallelReads bounds the jobs that are read at once.
-const parallelReads = 8
 
 // projectRecord is the stored description of a Compose project. It is kept in a variable rather than in the jobs'
 // meta, because changing that would restart them.
@@ -266,39 +261,36 @@ func (s *Set) recordProject(b *Bundle) {
 }
 
 func (c *projectFinder) readRecords(ctx context.Context, client *api.Client) error {
-	q := &api.Query{Namespace: c.namespace}
-	list, _, err := client.Variables().List(ctx, &api.Query{Namespace: c.namespace, Prefix: sets.Projects})
-	for _, stub := range list {
-		v, _, err := client.Variables().Get(ctx, stub.Path, q)
-		if err == nil {
-			c.records = append(c.records, readProjectRecord(v))
-		} else if unlessAbsent(err) != nil {
-			return err
+	list, _, err := client.Variables().List(ctx, &api.Query{Namespace: c.namespace, Prefix: sets.Projects, Params: map[string]string{"projects": "true"}})
+	for _, v := range list {
+		if v.Items == nil { // the token may not read it, or the leader has yet to be upgraded
+			if v, _, err = client.Variables().Get(ctx, v.Path, &api.Query{Namespace: c.namespace}); unlessAbsent(err) != nil {
+				return err
+			} else if err != nil {
+				continue
+			}
 		}
+		c.records = append(c.records, readProjectRecord(v))
 	}
 	return unlessAbsent(err)
 }
 
 // readJobs returns the jobs of a namespace, excluding the children of periodic and parameterized jobs.
-func readJobs(ctx context.Context, client *api.Client, namespace string) ([]*model.Job, error) {
-	q := &api.Query{Namespace: namespace}
-	stubs, _, err := client.Jobs().List(ctx, q)
+func readJobs(ctx context.Context, client *api.Client, namespace string) (jobs []*model.Job, err error) {
+	stubs, _, err := client.Jobs().List(ctx, &api.Query{Namespace: namespace, Params: map[string]string{"spec": "true"}})
 	if err != nil {
 		return nil, err
 	}
-	stubs = slices.DeleteFunc(stubs, func(j *model.JobListStub) bool { return j.ParentID != "" })
-	jobs := make([]*model.Job, len(stubs))
-	var group errgroup.Group
-	group.SetLimit(parallelReads)
-	for i, stub := range stubs {
-		group.Go(func() (err error) {
-			jobs[i], _, err = client.Jobs().Get(ctx, stub.ID, q)
-			if notFound(err) {
-				jobs[i], err = nil, nil
+	for _, stub := range seq.Select(stubs, func(j *model.JobListStub) bool { return j.ParentID == "" }) {
+		job := stub.Spec
+		if job == nil { // as in readRecords
+			if job, _, err = client.Jobs().Get(ctx, stub.ID, &api.Query{Namespace: namespace}); notFound(err) {
+				continue
+			} else if err != nil {
+				return nil, err
 			}
-			return err
-		})
+		}
+		jobs = append(jobs, job)
 	}
-	err = group.Wait()
-	return slices.DeleteFunc(jobs, func(j *model.Job) bool { return j == nil }), err
+	return jobs, nil
 }

@@ -3,6 +3,7 @@ package msg
 import (
 	"slices"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/trash"
 )
@@ -18,6 +19,7 @@ type AllocListRequest struct {
 	Resources  bool
 	TaskStates bool
 	Reach      bool
+	Programs   bool
 
 	DeploymentID string
 }
@@ -40,6 +42,21 @@ type IDQuery struct {
 	QueryOptions
 	ID      string
 	Related bool
+}
+
+// VariableListRequest lists variables.
+type VariableListRequest struct {
+	QueryOptions
+	// Projects adds the items of the records of Compose projects, as far as the caller may read those.
+	Projects bool
+}
+
+// Needs implements rpc.Varying: the audit log records who has read any value.
+func (r *VariableListRequest) Needs(usual rpc.Needs) rpc.Needs {
+	if r.Projects {
+		return usual.Audited()
+	}
+	return usual
 }
 
 // AllocResponse carries an allocation or nil.

@@ -162,6 +162,8 @@ type JobResponse struct {
 type JobListRequest struct {
 	QueryOptions
 	WithMeta bool
+	// WithSpec adds the whole job to each stub, other than those of launches.
+	WithSpec bool
 }
 
 // JobListResponse is one page of jobs.

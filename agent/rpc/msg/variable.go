@@ -13,7 +13,7 @@ var readsSecret = rpc.HandlerDecides.Audited()
 // Methods that users call.
 var (
 	VariableGet     = rpc.Method[IDQuery, VariablesResponse]{Name: "Variables.Read", Forward: rpc.LeaderOrStale, Needs: readsSecret}
-	VariableList    = rpc.Method[IDQuery, VariablesResponse]{Name: "Variables.List", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
+	VariableList    = rpc.Method[VariableListRequest, VariablesResponse]{Name: "Variables.List", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
 	VariableHistory = rpc.Method[IDQuery, VariablesResponse]{Name: "Variables.History", Forward: rpc.LeaderOrStale, Needs: readsSecret}
 	VariablePut     = rpc.Method[VariableRequest, VariableResponse]{Name: "Variables.Put",
 		Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides.Undoable()}

@@ -43,6 +43,9 @@ func (q *Queries) allocList(ctx context.Context, r *msg.AllocListRequest) (*msg.
 				if r.Reach {
 					stub.Reach = network.Reach(snap.Alloc(a.ID)) // without the mask, which may hide a task's network_mode
 				}
+				if r.Programs {
+					stub.Programs = a.Programs()
+				}
 				resp.Allocs = append(resp.Allocs, stub)
 			}
 			return result[msg.AllocListResponse]{resp, index, next}, err

@@ -42,7 +42,11 @@ func (q *Queries) jobList(ctx context.Context, r *msg.JobListRequest) (*msg.JobL
 				func(j *model.Job) string { return j.Namespace + "." + j.ID })
 			resp := &msg.JobListResponse{Jobs: make([]*model.JobListStub, 0, len(jobs))}
 			for _, j := range jobs {
-				resp.Jobs = append(resp.Jobs, j.Stub(snap.JobSummary(j.Namespace, j.ID), r.WithMeta))
+				stub := j.Stub(snap.JobSummary(j.Namespace, j.ID), r.WithMeta)
+				if r.WithSpec && j.ParentID == "" && msg.JobGet.Needs.Allows(rpc.PrincipalOf(ctx), j.Namespace) {
+					stub.Spec = withPolicies(snap, j)
+				}
+				resp.Jobs = append(resp.Jobs, stub)
 			}
 			index := max(snap.TableIndex(state.TableJobs), snap.TableIndex(state.TableJobSummary))
 			return result[msg.JobListResponse]{resp, index, next}, err

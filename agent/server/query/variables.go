@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/sets"
 )
 
 func (q *Queries) variableGet(ctx context.Context, r *msg.IDQuery) (*msg.VariablesResponse, error) {
@@ -56,7 +57,7 @@ func (q *Queries) openVariable(ctx context.Context, r *msg.IDQuery,
 		})
 }
 
-func (q *Queries) variableList(ctx context.Context, r *msg.IDQuery) (*msg.VariablesResponse, error) {
+func (q *Queries) variableList(ctx context.Context, r *msg.VariableListRequest) (*msg.VariablesResponse, error) {
 	if err := hasRules(ctx, "variables:list"); err != nil && rpc.PrincipalOf(ctx).Workload == nil {
 		return nil, err
 	}
@@ -74,6 +75,9 @@ func (q *Queries) variableList(ctx context.Context, r *msg.IDQuery) (*msg.Variab
 			part := state.Range{Namespace: namespaceOf(&r.QueryOptions), Prefix: r.Prefix, From: from, Reverse: r.Reverse}
 			rows := listable(ctx, snap, part)
 			list, next, err := page(rows, &r.QueryOptions, nil, func(v *model.Variable) string { return v.Namespace + "." + v.Path })
+			if err == nil && r.Projects {
+				err = q.openProjects(ctx, snap, list)
+			}
 			return result[msg.VariablesResponse]{&msg.VariablesResponse{Variables: list}, snap.TableIndex(state.TableVariables), next}, err
 		})
 }
@@ -101,4 +105,19 @@ func (f *finding) variables(snap *state.Snapshot, r state.Range, fuzzy bool) ite
 	}
 	rows := listable(f.ctx, snap, state.Range{Namespace: r.Namespace})
 	return named(f.text, rows, func(v *model.Variable) (string, []string) { return v.Path, []string{v.Namespace, v.Path} })
+}
+
+// openProjects gives the records of Compose projects in a list their items.
+func (q *Queries) openProjects(ctx context.Context, snap *state.Snapshot, list []*model.Variable) error {
+	for _, v := range list {
+		if !strings.HasPrefix(v.Path, sets.Projects) || secrets.Authorize(ctx, v.Namespace, v.Path, acl.Read) != nil {
+			continue
+		}
+		opened, err := q.cfg.Secrets.Open(ctx, snap.Variable(v.Namespace, v.Path))
+		if err != nil {
+			return err
+		}
+		v.Items = opened.Items
+	}
+	return nil
 }

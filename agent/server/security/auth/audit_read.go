@@ -2,6 +2,7 @@ package auth
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -132,7 +133,7 @@ func (r *auditReader) file(ctx context.Context, file *os.File) {
 	}
 }
 
-// line looks at the time of a line before it decodes that, which takes most of the time.
+// line looks at the time and the words of a line before it decodes that, which takes most of the time.
 func (r *auditReader) line(line []byte) {
 	at, number := auditlog.Head(line)
 	if at.IsZero() {
@@ -144,7 +145,8 @@ func (r *auditReader) line(line []byte) {
 	}
 	r.oldest = cmp.Or(r.oldest, at)
 	q := r.q
-	if at.UnixNano() < q.Since || at.UnixNano() > q.Until {
+	isInSpan := q.Since <= at.UnixNano() && at.UnixNano() <= q.Until
+	if !isInSpan || !mayHave(line, q.Object) || !mayHave(line, q.Who) {
 		return
 	}
 	var e entry
@@ -173,6 +175,12 @@ func (r *auditReader) line(line []byte) {
 	if len(r.out.Records) > 2*q.Limit {
 		r.trim()
 	}
+}
+
+// mayHave reports whether a field of a line may contain a text. Of a text that JSON might escape, or that might span two fields, it cannot tell.
+func mayHave(line []byte, text string) bool {
+	isUnsure := func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune(`"\<>&()`, r) }
+	return strings.ContainsFunc(text, isUnsure) || bytes.Contains(line, []byte(text))
 }
 
 func jobOf(r timeline.Record) string {
