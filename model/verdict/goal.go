@@ -58,7 +58,8 @@ func (p Progress) Reached() bool { return p.Code == "" }
 // and returns the progress of two goals together.
 func (p Progress) and(other Progress) Progress {
 	isFurtherOff := !p.At.IsZero() && (other.At.IsZero() || other.At.After(p.At))
-	if !p.Failed && !other.Reached() && (p.Reached() || other.Failed || isFurtherOff) {
+	isWorse := !other.Reached() && (p.Reached() || other.Failed || isFurtherOff)
+	if !p.Failed && isWorse {
 		return other
 	}
 	return p

@@ -118,6 +118,7 @@ func (s *Starter) cancelMove(ctx context.Context, op *operation.Operation) error
 func Watching(snap *state.Snapshot, namespace, moveID string) *operation.Operation {
 	return seq.Find(snap.OperationsIn(namespace), func(op *operation.Operation) bool {
 		var c Change
-		return op.Status.Active() && (op.Kind == Move || op.Kind == Promotion) && operations.DataOf(op, &c) == nil && c.ID == moveID
+		movesVolumes := op.Kind == Move || op.Kind == Promotion
+		return op.Status.Active() && movesVolumes && operations.DataOf(op, &c) == nil && c.ID == moveID
 	})
 }
