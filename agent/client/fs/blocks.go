@@ -36,6 +36,8 @@ type Blocks struct {
 	Begins int64
 	// Missed is set if a file was removed before it was read.
 	Missed bool
+	// Size is that of the whole stream.
+	Size int64
 
 	track *track
 	since int64
@@ -48,6 +50,9 @@ func OpenBlocks(root *os.Root, task, kind string, since, maxBytes int64) (*Block
 		return nil, err
 	}
 	b := &Blocks{track: t, since: since}
+	for _, e := range t.extents {
+		b.Size += e.size
+	}
 	t.seekBytes(maxBytes)
 	t.extents = slices.DeleteFunc(t.extents, func(e extent) bool { return e.number < t.at.number })
 	if len(t.extents) == 0 || t.extents[0].number == 0 && t.at.offset == 0 {

@@ -18,6 +18,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model/logsearch"
 )
@@ -170,6 +171,22 @@ func TestSearchEqualsReadingEveryLine(t *testing.T) {
 			}
 			if got, notes := n.ask(msg.NodeLogSearchRequest{Namespace: "default", Query: q}, live...); !slices.Equal(got, want) || notes != "" {
 				t.Fatalf("seed %d, %+v: %d lines, want %d; %s", seed, q, len(got), len(want), notes)
+			}
+		}
+	}
+}
+
+func TestLastLinesOfALongLog(t *testing.T) {
+	n := newNode(t, 1<<30)
+	lines := noise(rand.New(rand.NewPCG(1, 0)), 40_000)
+	live := n.instance("default", "web", 100_001, lines...)
+	for _, pattern := range []string{"", "^a", "^abc", "00$"} {
+		all := seq.Select(seq.Map(lines, func(l line) string { return l.text }), regexp.MustCompile(pattern).MatchString)
+		for _, last := range []int{1, 30, 496, 497, 3000, 50_000} { // 496 lines and a part of one are the shortest tail
+			q := logsearch.Query{Name: "web", Grep: pattern, Last: int64(last)}
+			got, notes := n.ask(msg.NodeLogSearchRequest{Namespace: "default", Query: q}, live)
+			if want := all[max(0, len(all)-last):]; !slices.Equal(got, want) || notes != "" {
+				t.Errorf("%+v: %d lines, want %d; %s", q, len(got), len(want), notes)
 			}
 		}
 	}

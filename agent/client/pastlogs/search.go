@@ -194,7 +194,15 @@ func (x *search) addFiles(l Live, s stream) {
 	}
 	x.closers = append(x.closers, blocks.Close)
 	s.Begins = blocks.Begins
-	x.addRun(&l.Instance, s, 0, func() bool {
+	from := x.sourceOf(&l.Instance, s)
+	if lines := x.tail(l, s, from, blocks.Size); lines != nil {
+		x.runs[l.AllocID] = append(x.runs[l.AllocID], &logsearch.Run{Next: func() (all []logsearch.Entry) {
+			all, lines = lines, nil
+			return all
+		}})
+		return
+	}
+	x.addRun(from, s, 0, func() bool {
 		if err := blocks.Next(&x.block); err != nil {
 			unreadable(err)
 			return false
@@ -204,6 +212,28 @@ func (x *search) addFiles(l Live, s stream) {
 		}
 		return len(x.block.Text) > 0
 	})
+}
+
+// tail looks for a query's last lines ever further back in a stream, as long as that costs much less than reading all of it. It returns
+// nil if it has not found enough.
+func (x *search) tail(l Live, s stream, from *logsearch.Source, size int64) []logsearch.Entry {
+	const shortest, longest, growth = 16 << 10, 8 << 20, 8
+	for bytes := int64(shortest); x.Query.Last > 0 && bytes <= min(size/growth, longest); bytes *= growth {
+		blocks, err := fs.OpenBlocks(l.Root, s.Task, s.Kind, x.Query.Since, bytes)
+		if err != nil { // reading all of it reports that
+			return nil
+		}
+		var found []logsearch.Entry
+		for err = blocks.Next(&x.block); err == nil && len(x.block.Text) > 0 && x.goesOn(); err = blocks.Next(&x.block) {
+			found = append(found, x.lines(from, s.Kind == "stderr")...)
+		}
+		blocks.Close()
+		surplus := int64(len(found)) - x.Query.Last
+		if err == nil && !blocks.Missed && surplus > 0 { // the first may be only the end of a line
+			return slices.Clone(found[surplus:])
+		}
+	}
+	return nil
 }
 
 func (x *search) addArchive(a *archive, path string) {
@@ -221,7 +251,7 @@ func (x *search) addArchive(a *archive, path string) {
 	}
 	delete(x.runs, a.AllocID)
 	for _, s := range seq.Select(end.Streams, x.wants) {
-		x.addRun(&a.Instance, s, a.From, func() bool {
+		x.addRun(x.sourceOf(&a.Instance, s), s, a.From, func() bool {
 			more, err := x.readArchive(path, &s)
 			if err != nil {
 				lost(err)
@@ -250,16 +280,20 @@ func (x *search) readArchive(path string, s *stream) (more bool, err error) {
 	return true, x.reader.text(f, s, frameBytes, &x.block)
 }
 
-// addRun adds a stream to the merge. next reads its next block into x.block, and returns false at the end.
-func (x *search) addRun(in *Instance, s stream, start int64, next func() bool) {
+// sourceOf describes a stream, and notes it if it begins later than the query.
+func (x *search) sourceOf(in *Instance, s stream) *logsearch.Source {
 	if s.Begins > 0 && x.Query.Overlaps(in.Created, s.Begins-1) {
 		x.note(logsearch.Rotated, "the %s of task %s of %s begins at %s, because it wrote more than its logs block or client.logs_max_mb keeps",
 			s.Kind, s.Task, in, clock(s.Begins))
 	}
-	from := &logsearch.Source{
+	return &logsearch.Source{
 		AllocID: in.AllocID, Name: in.Name, JobID: in.JobID, JobType: in.JobType, Group: in.Group, Task: s.Task, Node: x.Node, Tasks: len(in.Tasks),
 	}
-	x.runs[in.AllocID] = append(x.runs[in.AllocID], &logsearch.Run{Start: start, Next: func() (lines []logsearch.Entry) {
+}
+
+// addRun adds a stream to the merge. next reads its next block into x.block, and returns false at the end.
+func (x *search) addRun(from *logsearch.Source, s stream, start int64, next func() bool) {
+	x.runs[from.AllocID] = append(x.runs[from.AllocID], &logsearch.Run{Start: start, Next: func() (lines []logsearch.Entry) {
 		for len(lines) == 0 && x.goesOn() && next() {
 			lines = x.lines(from, s.Kind == "stderr")
 		}
