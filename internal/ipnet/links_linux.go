@@ -10,13 +10,9 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
-// Links returns the machine's interfaces and their addresses, in the kernel's order. Interface.Addrs would list all links again for
-// each one, and every container has a link.
+// Links returns the machine's interfaces that have an address, in the kernel's order. It does not list the others, because every
+// container has one.
 func Links() ([]Link, error) {
-	interfaces, err := net.Interfaces()
-	if err != nil {
-		return nil, err
-	}
 	list, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		return nil, err
@@ -27,6 +23,17 @@ func Links() ([]Link, error) {
 			addrs[a.LinkIndex] = append(addrs[a.LinkIndex], p)
 		}
 	}
-	links := seq.Map(interfaces, func(l net.Interface) Link { return Link{Interface: l, Prefixes: addrs[l.Index]} })
+	var links []Link
+	for _, index := range seq.SortedKeys(addrs) {
+		link, err := netlink.LinkByIndex(index)
+		if errors.As(err, &netlink.LinkNotFoundError{}) {
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		a := link.Attrs()
+		described := net.Interface{Index: index, MTU: a.MTU, Name: a.Name, HardwareAddr: a.HardwareAddr, Flags: a.Flags}
+		links = append(links, Link{Interface: described, Prefixes: addrs[index]})
+	}
 	return links, nil
 }

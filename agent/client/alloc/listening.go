@@ -84,9 +84,10 @@ func (r *Runner) awaitPort(ctx context.Context, s *service, spec *serviceSpec) b
 // watchPort reports a route's port that has closed while its task runs on, which takes the instance out of the route. A port that need
 // not open, and never has, is only reported.
 func (r *Runner) watchPort(ctx context.Context, s *service, spec *serviceSpec, wasOpen bool) {
-	hasOpened := spec.mustOpen
+	hasOpened, watch := spec.mustOpen, network.Watch{Target: spec.port}
+	defer watch.Close()
 	for ctx.Err() == nil {
-		open := accepts(ctx, spec.port)
+		open := watch.Listens() || accepts(ctx, spec.port)
 		hasJustClosed := !open && wasOpen && hasOpened
 		if hasJustClosed && wake.Sleep(ctx, time.Second) { // a program may close its port briefly in order to reload
 			open = accepts(ctx, spec.port)
@@ -105,7 +106,7 @@ func (r *Runner) watchPort(ctx context.Context, s *service, spec *serviceSpec, w
 			r.postWhile(ctx, func() { s.silent, r.services.dirty = portRemark(spec.port), true })
 		}
 		wasOpen, hasOpened = open, hasOpened || open
-		pause := watchPause
+		pause := time.Until(time.Now().Truncate(watchPause).Add(watchPause)) // all ports at once, so that an idle agent wakes rarely
 		if !open {
 			pause = time.Second
 		}

@@ -19,9 +19,29 @@ var protocols = map[string]uint8{policy.TCP: unix.IPPROTO_TCP, policy.UDP: unix.
 
 // memo is what one compilation keeps for the next.
 type memo struct {
-	targets map[*msg.AssignedAlloc]*reach.Target
+	targets map[*msg.AssignedAlloc]*target
 	// sets has the position of each address set, by its key. A set keeps its position, so that a change touches only its own rules.
 	sets map[string]int
+	// filtered has the result of rules.For by target and direction.
+	rules    reach.Rules
+	filtered map[side]restriction
+}
+
+// target is an allocation as the rules see it. Those that are outside of the bridge have no filters.
+type target struct {
+	*reach.Target
+	isOutside bool
+}
+
+// side is one direction of a target.
+type side struct {
+	target    *reach.Target
+	direction policy.Direction
+}
+
+type restriction struct {
+	applies bool
+	rules   []*policy.Rule
 }
 
 // compiler builds one policy update for the network plugin.
@@ -35,6 +55,8 @@ type compiler struct {
 	byNamespace map[string][]*policy.Instance
 	was, sets   map[string]int
 	taken       map[int]bool
+	// wasFiltered and filtered are memo.filtered of the last compilation and of this one.
+	wasFiltered, filtered map[side]restriction
 }
 
 // compile returns the filters of a node's allocations.
@@ -44,15 +66,18 @@ func compile(catalog *Catalog, self string, allocs []*msg.AssignedAlloc, routed 
 		byNamespace: map[string][]*policy.Instance{}, was: m.sets, sets: map[string]int{}, taken: map[int]bool{},
 	}
 	slices.SortFunc(allocs, func(a, b *msg.AssignedAlloc) int { return strings.Compare(a.Alloc.ID, b.Alloc.ID) })
-	known := m.targets
-	*m = memo{targets: map[*msg.AssignedAlloc]*reach.Target{}, sets: c.sets}
+	last, known := *m, m.targets
+	c.filtered = make(map[side]restriction, len(last.filtered))
+	*m = memo{targets: make(map[*msg.AssignedAlloc]*target, len(allocs)), sets: c.sets, filtered: c.filtered}
 	for _, a := range allocs {
-		m.targets[a] = known[a]
-		if known[a] == nil {
-			m.targets[a] = reach.TargetOf(a.Alloc, a.Job)
+		t := known[a]
+		if t == nil {
+			_, isOutside := reach.Outside(a.Job.Group(a.Alloc.TaskGroup))
+			t = &target{reach.TargetOf(a.Alloc, a.Job), isOutside}
 		}
-		if _, isOutside := reach.Outside(a.Job.Group(a.Alloc.TaskGroup)); !isOutside {
-			c.locals = append(c.locals, m.targets[a])
+		m.targets[a] = t
+		if !t.isOutside {
+			c.locals = append(c.locals, t.Target)
 		}
 	}
 	if c.Policies == nil {
@@ -61,16 +86,21 @@ func compile(catalog *Catalog, self string, allocs []*msg.AssignedAlloc, routed 
 	if c.Peers[self] == nil { // outside of the cluster's network, it cannot tell its callers apart
 		c.rules.Boundaries = nil
 	}
+	m.rules = c.rules
+	if last.rules == c.rules {
+		c.wasFiltered = last.filtered
+	}
 	for _, i := range c.Instances {
 		c.byNamespace[i.Namespace] = append(c.byNamespace[i.Namespace], i)
 	}
 	for _, position := range c.was {
 		c.taken[position] = true
 	}
+	routedOf := routed.finder()
 	for _, own := range c.locals {
 		g := plugins.Guard{ID: own.AllocID, Inbound: c.filter(own, policy.Inbound), Outbound: c.filter(own, policy.Outbound)}
 		if g.Inbound != nil {
-			g.Routed = routed.of(g.ID)
+			g.Routed = routedOf(g.ID)
 		}
 		if g.Inbound != nil || g.Outbound != nil {
 			c.update.Guards = append(c.update.Guards, g)
@@ -82,12 +112,17 @@ func compile(catalog *Catalog, self string, allocs []*msg.AssignedAlloc, routed 
 }
 
 func (c *compiler) filter(own *reach.Target, d policy.Direction) *plugins.Filter {
-	policies, rules := c.rules.For(own, d)
-	if len(policies) == 0 {
+	found, known := c.wasFiltered[side{own, d}]
+	if !known {
+		policies, rules := c.rules.For(own, d)
+		found = restriction{len(policies) > 0, rules}
+	}
+	c.filtered[side{own, d}] = found
+	if !found.applies {
 		return nil
 	}
 	f := &plugins.Filter{}
-	for _, r := range rules {
+	for _, r := range found.rules {
 		ports := portsOf(r)
 		switch {
 		case r.Machines:

@@ -24,6 +24,7 @@ func (c *compiler) guardPublished() {
 	}
 	taken := map[netip.AddrPort]bool{} // an instance that has ended may still be listed with the port of a new one
 	byNamespace := map[string][]netip.AddrPort{}
+	machines := c.machineAddresses()
 	for _, i := range c.Instances {
 		if i.NodeID == c.self || len(i.Private) == 0 {
 			continue
@@ -32,13 +33,14 @@ func (c *compiler) guardPublished() {
 		if !present[namespace] { // all that have no caller here share one guard
 			namespace = ""
 		}
-		isDirect := c.rules.TakesShortcut(i) && len(c.addresses(i)) == 1
-		for at, inside := range c.publishedAt(i) {
+		addresses := c.addresses(i)
+		isDirect := len(addresses) == 1 && c.rules.TakesShortcut(i)
+		for at, inside := range publishedAt(i, machines[i.NodeID]) {
 			switch {
 			case taken[at]:
 			case isDirect && at.Addr().Is4():
 				taken[at] = true
-				c.update.Shortcuts = append(c.update.Shortcuts, plugins.Shortcut{From: at, To: netip.AddrPortFrom(c.addresses(i)[0], inside)})
+				c.update.Shortcuts = append(c.update.Shortcuts, plugins.Shortcut{From: at, To: netip.AddrPortFrom(addresses[0], inside)})
 			case rules.AdmitsMachines(i):
 				taken[at] = true
 				byNamespace[namespace] = append(byNamespace[namespace], at)
@@ -53,14 +55,24 @@ func (c *compiler) guardPublished() {
 	}
 }
 
-// publishedAt yields an instance's private ports at all addresses of its node, each with the port inside.
-func (c *compiler) publishedAt(i *policy.Instance) iter.Seq2[netip.AddrPort, uint16] {
-	return func(yield func(netip.AddrPort, uint16) bool) {
-		for _, text := range c.Members[i.NodeID] {
+// machineAddresses returns the addresses at which this node reaches each other one.
+func (c *compiler) machineAddresses() map[string][]netip.Addr {
+	all := map[string][]netip.Addr{}
+	for id, texts := range c.Members {
+		for _, text := range texts {
 			address, _ := netip.ParseAddr(text)
-			if !address.IsGlobalUnicast() || slices.Contains(c.Members[c.self], text) { // machines behind two routers may share an address
-				continue
+			if address.IsGlobalUnicast() && !slices.Contains(c.Members[c.self], text) { // machines behind two routers may share an address
+				all[id] = append(all[id], address)
 			}
+		}
+	}
+	return all
+}
+
+// publishedAt yields an instance's private ports at the addresses of its node, each with the port inside.
+func publishedAt(i *policy.Instance, addresses []netip.Addr) iter.Seq2[netip.AddrPort, uint16] {
+	return func(yield func(netip.AddrPort, uint16) bool) {
+		for _, address := range addresses {
 			for _, port := range i.Private {
 				if !yield(netip.AddrPortFrom(address, port.Host), port.Inside) {
 					return

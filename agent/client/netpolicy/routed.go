@@ -38,15 +38,16 @@ func (r routedPorts) follow(current []Routed, now time.Time) (left bool) {
 	return left
 }
 
-// of returns the sorted ports of an allocation.
-func (r routedPorts) of(allocID string) []uint16 {
-	var ports []uint16
-	prefix := "_nomad-task-" + allocID + "-"
-	for p := range r {
-		if strings.HasPrefix(p.EndpointID, prefix) {
-			ports = append(ports, p.Port)
+// finder returns a function that lists the sorted ports of an allocation.
+func (r routedPorts) finder() func(allocID string) []uint16 {
+	all := slices.SortedFunc(maps.Keys(r), func(a, b Routed) int { return strings.Compare(a.EndpointID, b.EndpointID) })
+	return func(allocID string) (ports []uint16) {
+		prefix := "_nomad-task-" + allocID + "-"
+		at, _ := slices.BinarySearchFunc(all, prefix, func(p Routed, prefix string) int { return strings.Compare(p.EndpointID, prefix) })
+		for ; at < len(all) && strings.HasPrefix(all[at].EndpointID, prefix); at++ {
+			ports = append(ports, all[at].Port)
 		}
+		slices.Sort(ports)
+		return slices.Compact(ports)
 	}
-	slices.Sort(ports)
-	return slices.Compact(ports)
 }

@@ -3,6 +3,7 @@ package network
 import (
 	"net"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -42,6 +43,41 @@ func TestOpen(t *testing.T) {
 	defer udp.Close()
 	if !(&Target{Hosts: []string{host}, Port: udp.LocalAddr().(*net.UDPAddr).Port}).Open() {
 		t.Error("a UDP port at all addresses is not open")
+	}
+}
+
+func TestWatchFindsOnlyAListener(t *testing.T) {
+	const host = "127.0.24.3"
+	for _, address := range []string{host, "0.0.0.0", "::"} {
+		listener, err := net.Listen("tcp", net.JoinHostPort(address, "0"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		port := listener.Addr().(*net.TCPAddr).Port
+		watch := Watch{Target: &Target{Hosts: []string{host}, Port: port}}
+		defer watch.Close()
+		if !watch.Listens() {
+			t.Errorf("a listener at %s is not found", address)
+		}
+		elsewhere := Watch{Target: &Target{Hosts: []string{"127.0.24.4"}, Port: port}}
+		defer elsewhere.Close()
+		if got, want := elsewhere.Listens(), address != host; got != want {
+			t.Errorf("a listener at %s is found at another address: %v, want %v", address, got, want)
+		}
+		conn, err := net.Dial("tcp", net.JoinHostPort(host, strconv.Itoa(port)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		accepted, err := listener.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer accepted.Close()
+		listener.Close()
+		if watch.Listens() {
+			t.Errorf("a connection that outlives its listener at %s counts as one", address)
+		}
 	}
 }
 

@@ -111,7 +111,9 @@ func New(dir string) *Driver {
 			standIns: map[netip.Addr]netip.Addr{},
 		},
 	}
-	d.services.balancer = vip.New(dir, log, d.clients)
+	d.services.balancer = vip.New(dir, rules, log, d.clients)
+	d.policy.table, d.policy.table6 = rules.NewPolicy(), rules.NewPolicy()
+	d.services.file.Path = d.files.services()
 	return d
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -32,9 +33,31 @@ type policy struct {
 	// mu is taken after network.mu and before Driver.base.
 	mu        sync.Mutex
 	update    plugins.PolicyUpdate
-	table     firewall.Policy
-	table6    firewall.Policy // in use once its field IPv6 is set
+	table     *firewall.Policy
+	table6    *firewall.Policy // in use once its field IPv6 is set
 	lastError string
+	// synced is what the tables were last built from, besides the update. It is nil after an error.
+	synced *policyInput
+}
+
+// policyInput is the part of the driver's state that the rules of policies depend on.
+type policyInput struct {
+	bridge, tunnel string
+	hasWork        bool
+	networks       map[string]*record
+}
+
+func (d *Driver) policyInput() *policyInput {
+	in := &policyInput{bridge: cmp.Or(d.used().Bridge, d.settings().bridge), hasWork: d.hasWork(), networks: d.addressed()}
+	if d.lease().Peers {
+		in.tunnel = d.mesh.tunnel.Name()
+	}
+	return in
+}
+
+func (in *policyInput) equal(other *policyInput) bool {
+	hasSameLinks := other != nil && in.bridge == other.bridge && in.tunnel == other.tunnel
+	return hasSameLinks && in.hasWork == other.hasWork && maps.Equal(in.networks, other.networks)
 }
 
 var _ plugins.PolicyEnforcer = (*Driver)(nil)
@@ -42,7 +65,7 @@ var _ plugins.PolicyEnforcer = (*Driver)(nil)
 // set takes an update, and returns the new value of strict.
 func (p *policy) set(u *plugins.PolicyUpdate) (strict bool) {
 	strict = slices.ContainsFunc(u.Guards, func(g plugins.Guard) bool { return g.IsLocal() })
-	p.update = *u
+	p.update, p.synced = *u, nil
 	p.inUse.Store(!isEmpty(u))
 	p.strict.Store(strict)
 	return strict
@@ -93,8 +116,7 @@ func checkPolicy(u *plugins.PolicyUpdate) error {
 		return errors.New("a shortcut has an address that is not IPv4")
 	}
 	for _, g := range u.Guards {
-		rules := slices.Concat(cmp.Or(g.Inbound, &plugins.Filter{}).Rules, cmp.Or(g.Outbound, &plugins.Filter{}).Rules)
-		if !validID(g.ID) || slices.ContainsFunc(rules, isInvalid) {
+		if !validID(g.ID) || slices.ContainsFunc(filterRulesOf(g), isInvalid) {
 			return fmt.Errorf("guard %q has an invalid ID, or a rule with neither a known set nor ranges of one family", g.ID)
 		}
 	}
@@ -108,6 +130,14 @@ func isForIPv6(r plugins.FilterRule) bool { return r.Set == 0 && r.Range.Addr().
 type storedPolicy struct {
 	plugins.PolicyUpdate
 	WithIPv6 []plugins.Guard `json:",omitempty"`
+}
+
+func hasIPv6Rule(g plugins.Guard) bool {
+	return slices.ContainsFunc(filterRulesOf(g), isForIPv6)
+}
+
+func filterRulesOf(g plugins.Guard) []plugins.FilterRule {
+	return slices.Concat(cmp.Or(g.Inbound, &plugins.Filter{}).Rules, cmp.Or(g.Outbound, &plugins.Filter{}).Rules)
 }
 
 func withoutIPv6(g plugins.Guard) plugins.Guard {
@@ -126,8 +156,10 @@ func (d *Driver) savePolicy(u *plugins.PolicyUpdate) error {
 	if err := d.files.prepare(); err != nil {
 		return err
 	}
-	stored := storedPolicy{*u, u.Guards}
-	stored.Guards = seq.Map(u.Guards, withoutIPv6)
+	stored := storedPolicy{PolicyUpdate: *u}
+	if slices.ContainsFunc(u.Guards, hasIPv6Rule) {
+		stored.Guards, stored.WithIPv6 = seq.Map(u.Guards, withoutIPv6), u.Guards
+	}
 	return d.files.write(d.files.policy(), stored)
 }
 
@@ -176,7 +208,7 @@ func (d *Driver) enforceIPv6() error {
 	p := &d.policy
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.table6.IPv6 = true
+	p.table6.IPv6, p.synced = true, nil
 	err := d.syncTable()
 	p.table6.IPv6 = err == nil
 	return err
@@ -185,19 +217,29 @@ func (d *Driver) enforceIPv6() error {
 // tables returns those that are in use. The caller holds policy.mu.
 func (p *policy) tables() []*firewall.Policy {
 	if p.table6.IPv6 {
-		return []*firewall.Policy{&p.table6, &p.table} // the second relies on the first
+		return []*firewall.Policy{p.table6, p.table} // the second relies on the first
 	}
-	return []*firewall.Policy{&p.table}
+	return []*firewall.Policy{p.table}
 }
 
 // syncTable installs the policy rules (guards) that apply to an existing network. The caller holds policy.mu.
 func (d *Driver) syncTable() error {
-	config := firewall.PolicyConfig{Bridge: cmp.Or(d.used().Bridge, d.settings().bridge), Translated: d.policy.table6.IPv6}
-	if d.lease().Peers {
-		config.Tunnel = d.mesh.tunnel.Name()
+	in := d.policyInput()
+	if in.equal(d.policy.synced) {
+		return nil
 	}
+	d.policy.synced = nil
+	if err := d.buildTables(in); err != nil {
+		return err
+	}
+	d.policy.synced = in
+	return nil
+}
+
+func (d *Driver) buildTables(in *policyInput) error {
+	config := firewall.PolicyConfig{Bridge: in.bridge, Tunnel: in.tunnel, Translated: d.policy.table6.IPv6}
 	u := &d.policy.update
-	if d.hasWork() {
+	if in.hasWork {
 		config.Metadata = u.Metadata
 	}
 	if config.Tunnel != "" {
@@ -205,7 +247,7 @@ func (d *Driver) syncTable() error {
 	}
 	addresses := map[string][]netip.Addr{}
 	var withMetadata []netip.Addr
-	for id, r := range d.addressed() {
+	for id, r := range in.networks {
 		guard, _, _ := strings.Cut(id, ".")
 		addresses[guard] = append(addresses[guard], r.Address)
 		if slices.Contains(u.MetadataNamespaces, r.Namespace) {
@@ -214,7 +256,7 @@ func (d *Driver) syncTable() error {
 	}
 	for _, g := range u.Guards {
 		switch own := addresses[g.ID]; {
-		case len(g.Remote) > 0 && config.Tunnel != "", len(g.Published) > 0 && d.hasWork():
+		case len(g.Remote) > 0 && config.Tunnel != "", len(g.Published) > 0 && in.hasWork:
 			config.Guards = append(config.Guards, firewall.Guarded{Guard: g, Addresses: g.Remote})
 		case len(own) > 0:
 			config.Guards = append(config.Guards, firewall.Guarded{Guard: g, Addresses: sorted(own)})
@@ -273,6 +315,9 @@ func (d *Driver) repairPolicy() (repaired []string) {
 		if changed, err = t.Reconcile(); changed {
 			repaired = []string{"the rules of network policies are gone or were changed"}
 		}
+	}
+	if err != nil {
+		p.synced = nil
 	}
 	if err != nil && err.Error() != p.lastError {
 		d.log.Error("cannot repair the rules of network policies", "error", err)

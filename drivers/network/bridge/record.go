@@ -81,7 +81,7 @@ func (c sharedState) gateway() netip.Addr { return c.Subnet.Addr().Next() }
 // files is the plugin's folder.
 //
 //	common.json      the bridge in use
-//	services.json    the last catalogue
+//	services.json    a catalogue, and its later changes
 //	lease.json       the machine's part of the cluster's network
 //	policy.json      the last guards
 //	records/<id>     one record a network

@@ -10,12 +10,12 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/steppe-project/steppe/drivers/network/dns"
 	"github.com/steppe-project/steppe/drivers/network/firewall"
 	"github.com/steppe-project/steppe/drivers/network/nat64"
 	"github.com/steppe-project/steppe/drivers/network/vip"
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -26,7 +26,8 @@ type services struct {
 	balancer *vip.Balancer
 	names    *dns.Names
 	unsaved  chan struct{}
-	saving   sync.Mutex // taken before mu
+	saving   sync.Mutex // taken before mu; guards file
+	file     durable.Journal
 	// ranges is read by the name server, which must not wait for mu.
 	ranges atomic.Pointer[[]netip.Prefix]
 
@@ -40,6 +41,8 @@ type services struct {
 	present   bool                    // the balancer's link or rules may exist in the kernel
 	lastError string
 	standIns  map[netip.Addr]netip.Addr // by the IPv6 address of a target
+	// changes are the updates that the file lacks.
+	changes []*plugins.ServiceUpdate
 
 	nodePorts  map[int]*nodePort
 	forwards   atomic.Bool // true while there are open node ports or stand-ins, which need the bridge
@@ -67,6 +70,7 @@ func (d *Driver) SyncServices(_ context.Context, u *plugins.ServiceUpdate) error
 		}
 	}
 	err := d.update(u)
+	s.changes = append(s.changes, u)
 	if err == nil && refusal == nil {
 		err = s.closedNodePorts()
 	}
@@ -74,7 +78,7 @@ func (d *Driver) SyncServices(_ context.Context, u *plugins.ServiceUpdate) error
 	s.mu.Unlock()
 	d.followUpstreams()
 	if empty {
-		return errors.Join(refusal, err, d.save())
+		return errors.Join(refusal, err, d.save(true))
 	}
 	wake.Signal(s.unsaved)
 	return errors.Join(refusal, err)
@@ -215,61 +219,4 @@ func (d *Driver) repairServices() (repaired []string) {
 	}
 	s.lastError = fmt.Sprint(err)
 	return repaired
-}
-
-// loadServices serves the catalogue that an earlier process saved. If there is none, it removes that process's
-// leftovers.
-func (d *Driver) loadServices() {
-	if !isRoot() {
-		return
-	}
-	s := &d.services
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	u := &plugins.ServiceUpdate{}
-	if !d.files.read(d.files.services(), u) || slices.Contains(u.Services, nil) {
-		u = &plugins.ServiceUpdate{}
-	}
-	s.present = s.balancer.Present()
-	if err := d.update(u); err != nil {
-		d.log.Error("cannot serve the services of an earlier process", "error", err)
-	}
-}
-
-// savePause is the least time between two writes of the catalogue.
-const savePause = 50 * time.Millisecond
-
-// saveLoop writes the catalogue after changes, until ctx ends.
-func (d *Driver) saveLoop(ctx context.Context) {
-	for ctx.Err() == nil || len(d.services.unsaved) > 0 {
-		select {
-		case <-d.services.unsaved:
-		case <-ctx.Done():
-			continue
-		}
-		began := time.Now()
-		if err := d.save(); err != nil {
-			d.log.Warn("cannot save the services for the plugin's next start", "error", err)
-		}
-		select {
-		case <-time.After(max(savePause, 10*time.Since(began))): // spend at most a tenth of a core on a large catalogue
-		case <-ctx.Done():
-		}
-	}
-}
-
-func (d *Driver) save() error {
-	s := &d.services
-	s.saving.Lock()
-	defer s.saving.Unlock()
-	s.mu.Lock()
-	u := &plugins.ServiceUpdate{Full: true, Range: s.addresses, Members: s.members, Zones: s.names.Zones(), Services: slices.Collect(maps.Values(s.all))}
-	s.mu.Unlock()
-	if len(u.Services) == 0 {
-		return remove(d.files.services())
-	}
-	if err := d.files.prepare(); err != nil {
-		return err
-	}
-	return d.files.write(d.files.services(), u)
 }

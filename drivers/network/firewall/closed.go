@@ -48,7 +48,7 @@ func (s *Services) SetClosed(ports map[Port]bool, now bool) error {
 	if !now || len(changes) == 0 {
 		return nil
 	}
-	return s.commit(func(c *nftables.Conn) error {
+	return s.run(func(c *nftables.Conn) error {
 		return errors.Join(chunked(c.SetDeleteElements, s.closedSet(), closedElements(changes, false)),
 			chunked(c.SetAddElements, s.closedSet(), closedElements(changes, true)))
 	})

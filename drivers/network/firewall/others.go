@@ -191,7 +191,7 @@ func (s *socket) others() (out []foreignChain, err error) {
 func (f *Table) Digest() (string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	now, err := f.generation()
+	now, err := f.foreignGeneration()
 	if err != nil {
 		return "", err
 	}

@@ -1,8 +1,7 @@
 package firewall
 
 import (
-	"crypto/sha256"
-	"encoding/json"
+	"crypto/rand"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -63,12 +62,15 @@ type Policy struct {
 	sets   [][]netip.Addr
 	// installed is false before the first Sync and after an error: the table is then replaced.
 	installed bool
-	// stamp is a hash of config, stored in the comment of one rule. It distinguishes the current table from an older one
+	// stamp is new with each config, and stored in the comment of one rule. It distinguishes the current table from an older one
 	// restored from a saved ruleset.
 	stamp    string
 	handles  handles
 	verified uint32
 }
+
+// NewPolicy returns the table of network policies. Sync creates it in the kernel.
+func (f *Table) NewPolicy() *Policy { return &Policy{socket: socket{own: f.own}} }
 
 // Close closes the netlink connection. The rules stay in the kernel.
 func (p *Policy) Close() error { return p.disconnect() }
@@ -98,6 +100,7 @@ func (p *Policy) Sync(config PolicyConfig, sets [][]netip.Addr) error {
 	was, wereSets := p.config, p.sets
 	if !p.installed || !was.sameFrame(&config) {
 		p.config, p.sets = config, sets
+		p.restamp()
 		return p.replace()
 	}
 	for len(sets) < len(wereSets) { // an empty set costs less than its removal
@@ -110,15 +113,11 @@ func (p *Policy) Sync(config PolicyConfig, sets [][]netip.Addr) error {
 	return p.replace()
 }
 
-func (p *Policy) restamp() {
-	described, _ := json.Marshal(p.config) // these types always encode successfully
-	p.stamp = fmt.Sprintf("%x", sha256.Sum256(described))
-}
+func (p *Policy) restamp() { p.stamp = rand.Text() }
 
 // replace swaps the whole table, and carries the counters over.
 func (p *Policy) replace() error {
 	p.installed = false
-	p.restamp()
 	counts := map[string]uint64{}
 	for _, g := range p.config.Guards {
 		counts[inboundChain(g.ID)], counts[outboundChain(g.ID)] = p.Refused(g.ID)
@@ -174,7 +173,7 @@ func (p *Policy) Reconcile() (repaired bool, err error) {
 	if p.config.Bridge == "" {
 		return false, nil
 	}
-	now, err := p.generation()
+	now, err := p.foreignGeneration()
 	if err != nil || p.installed && now == p.verified {
 		return false, err
 	}

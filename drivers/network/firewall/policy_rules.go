@@ -16,7 +16,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// stampChain is the name of a chain whose only rule stores the hash of the configuration (Policy.stamp) in its comment.
+// stampChain is the name of a chain whose only rule stores Policy.stamp in its comment.
 const stampChain = "stamp"
 
 const metadataChain = "metadata"

@@ -41,7 +41,8 @@ func isolated(t *testing.T) func(step func() error) {
 func TestReplacementHasNoGap(t *testing.T) {
 	tier.CI(t)
 	shielded, elsewhere := netip.MustParseAddrPort("127.0.0.2:80"), netip.MustParseAddrPort("127.0.0.3:80")
-	ports, services := New(), NewServices("0")
+	ports := New()
+	services := ports.NewServices("0")
 	defer ports.Close()
 	defer services.Close()
 	ports.Know(map[Port]Target{{unix.IPPROTO_UDP, shielded.Addr(), 80}: {Addr: elsewhere.Addr(), Port: 80}})

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
@@ -72,13 +71,22 @@ type Services struct {
 	closed                map[Port]bool // see SetClosed
 	// chains holds the installed chains as read back from the kernel, for comparison.
 	chains map[string]string
-	// verified is the nftables ruleset generation in which the table was last found intact.
+	// verified is the foreign generation in which the table was last found intact.
 	verified uint32
+	// ports has the published ports, and portChanges is the count of its changes when they were last read.
+	ports       *Table
+	portChanges uint32
+	// othersPorts are those of other agents, as of a foreign generation and the name of this agent's table.
+	othersPorts  map[netip.AddrPort]netip.AddrPort
+	othersReadAt uint32
+	skippedTable string
 }
 
 // NewServices returns the table for the link ServicesLink+id. Install creates it in the kernel.
-func NewServices(id string) *Services {
-	return servicesIn(&nftables.Table{Family: nftables.TableFamilyIPv4, Name: servicesPrefix + id})
+func (f *Table) NewServices(id string) *Services {
+	s := servicesIn(&nftables.Table{Family: nftables.TableFamilyIPv4, Name: servicesPrefix + id})
+	s.own, s.ports = f.own, f
+	return s
 }
 
 func servicesIn(t *nftables.Table) *Services {
@@ -109,10 +117,9 @@ func (s *Services) Remove() error {
 func (s *Services) Install(config ServicesConfig, slots Slots) error {
 	s.config, s.chains = config, map[string]string{}
 	var err error
-	if s.verified, err = s.generation(); err != nil {
+	if s.verified, err = s.foreignGeneration(); err != nil {
 		return err
 	}
-	before := s.commits
 	err = s.replaceTable(s.table, func(c *nftables.Conn, t *nftables.Table) error {
 		next := servicesIn(t)
 		next.config, next.Sticky, next.Sources, next.closed = config, s.Sticky, s.Sources, s.closed
@@ -121,7 +128,7 @@ func (s *Services) Install(config ServicesConfig, slots Slots) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.stayVerified(s.commits-before), s.noteChains())
+	return s.noteChains()
 }
 
 // fill adds everything to an empty table.
@@ -144,7 +151,7 @@ func (s *Services) fill(c *nftables.Conn, slots Slots) error {
 func (s *Services) Change(was, next Slots) error {
 	// Add new chains in an earlier transaction: a packet in flight during the commit would see them empty.
 	if missing := s.missingPicks(next); len(missing) > 0 {
-		err := s.commit(func(c *nftables.Conn) error {
+		err := s.run(func(c *nftables.Conn) error {
 			for _, n := range missing {
 				s.addPick(c, n)
 			}
@@ -154,36 +161,19 @@ func (s *Services) Change(was, next Slots) error {
 			return err
 		}
 	}
-	return s.commit(func(c *nftables.Conn) error { return s.changeElements(c, was, next) })
+	return s.run(func(c *nftables.Conn) error { return s.changeElements(c, was, next) })
 }
 
 // Lead gives this table precedence over other agents' tables for the host's own connections. It recreates the
 // chain, because the kernel runs the newest of the chains with equal priority first.
 func (s *Services) Lead() error {
-	return s.commit(func(c *nftables.Conn) error {
+	return s.run(func(c *nftables.Conn) error {
 		local := &nftables.Chain{Table: s.table, Name: "local"}
 		c.FlushChain(local)
 		c.DelChain(local)
 		s.addLocal(c)
 		return nil
 	})
-}
-
-// commit runs a transaction.
-func (s *Services) commit(build func(c *nftables.Conn) error) error {
-	if err := s.run(build); err != nil {
-		return err
-	}
-	return s.stayVerified(1)
-}
-
-// stayVerified keeps the table verified after a number of its own transactions, if no other happened in between.
-func (s *Services) stayVerified(transactions uint32) error {
-	now, err := s.generation()
-	if now == s.verified+transactions {
-		s.verified = now
-	}
-	return err
 }
 
 func (s *Services) missingPicks(slots Slots) []pick {
@@ -390,28 +380,4 @@ func repeated(slots, some Slots) (nodePorts, otherPorts []nftables.SetElement) {
 		}
 	}
 	return nodePorts, otherPorts
-}
-
-// Published returns the targets of the ports that any agent on this machine has published.
-func (s *Services) Published() (map[netip.AddrPort]netip.AddrPort, error) {
-	out := map[netip.AddrPort]netip.AddrPort{}
-	err := s.withConn(func(c *nftables.Conn) error {
-		chains, err := c.ListChainsOfTableFamily(s.table.Family)
-		for _, ch := range chains {
-			if !strings.HasPrefix(ch.Table.Name, tablePrefix) || inStandIn(ch) || ch.Name != publishChain && ch.Name != membersChain {
-				continue
-			}
-			elements, err := c.GetSetElements(portMap(ch.Table, ch.Name == membersChain))
-			if err != nil {
-				return err
-			}
-			for _, e := range elements {
-				if k, v, ok := parseElement(e); ok {
-					out[netip.AddrPortFrom(k.Addr, k.Port)] = netip.AddrPortFrom(v.Addr, v.Port)
-				}
-			}
-		}
-		return err
-	})
-	return out, err
 }

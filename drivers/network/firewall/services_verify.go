@@ -44,9 +44,9 @@ func (s *Services) readChains(c *nftables.Conn, into map[string]string) error {
 	return nil
 }
 
-// Untouched reports, with one netlink request, whether nobody else has changed any rule since the last check.
+// Untouched reports, with one netlink request, whether no other program has changed any rule since the last check.
 func (s *Services) Untouched() bool {
-	now, err := s.generation()
+	now, err := s.foreignGeneration()
 	return err == nil && now == s.verified
 }
 
@@ -54,7 +54,7 @@ func (s *Services) Untouched() bool {
 func (s *Services) Has(slots Slots) bool {
 	// A dump can miss elements while the kernel resizes a map, so a difference must be seen twice.
 	for range 2 {
-		now, err := s.generation()
+		now, err := s.foreignGeneration()
 		if err == nil && s.withConn(func(c *nftables.Conn) error { return s.compare(c, slots) }) == nil {
 			s.verified = now
 			return true

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
+	"sync/atomic"
 
 	"github.com/google/nftables"
 	"github.com/mdlayher/netlink"
@@ -17,8 +19,17 @@ import (
 type socket struct {
 	conn *nftables.Conn
 	raw  *netlink.Conn // underlies conn; for requests that the library lacks
-	// commits counts the transactions of run, each of which raises the ruleset's generation.
-	commits uint32
+	// own is shared by the tables of one agent. It is nil for a socket that verifies nothing.
+	own *commits
+	// changes counts the calls of run.
+	changes atomic.Uint32
+}
+
+// commits counts the transactions by which an agent's tables have raised the ruleset's generation. Those give no reason to read
+// a table back, which costs as much as the machine has containers or the cluster has services.
+type commits struct {
+	mu    sync.Mutex // held during a transaction, and while the generation is read
+	count uint32
 }
 
 // maxTransaction bounds the bytes of a transaction, which is one datagram, and of its answers.
@@ -64,9 +75,37 @@ func (s *socket) run(build func(c *nftables.Conn) error) error {
 		if err := build(c); err != nil {
 			return err
 		}
-		s.commits++
-		return c.Flush()
+		defer s.changes.Add(1)
+		if s.own == nil {
+			return c.Flush()
+		}
+		return s.commitCounted(c)
 	})
+}
+
+func (s *socket) commitCounted(c *nftables.Conn) error {
+	s.own.mu.Lock()
+	defer s.own.mu.Unlock()
+	before, err := s.generation()
+	if err == nil {
+		err = c.Flush()
+	}
+	if err != nil {
+		return err
+	}
+	after, err := s.generation()
+	if after == before+1 {
+		s.own.count++
+	}
+	return err
+}
+
+// foreignGeneration returns a number that increases with every change of the ruleset that the agent's tables have not made. It is never 0.
+func (s *socket) foreignGeneration() (uint32, error) {
+	s.own.mu.Lock()
+	defer s.own.mu.Unlock()
+	now, err := s.generation()
+	return now - s.own.count, err
 }
 
 // runIn is like run, but the kernel refuses the transaction with ERESTART if the ruleset has changed since the

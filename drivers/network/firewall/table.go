@@ -78,7 +78,7 @@ type Target struct {
 
 // New returns a table for this process's network namespace. Install creates it in the kernel.
 func New() *Table {
-	return &Table{ports: map[Port]Target{}, handles: map[nftables.TableFamily]handles{}}
+	return &Table{ports: map[Port]Target{}, handles: map[nftables.TableFamily]handles{}, socket: socket{own: &commits{}}}
 }
 
 func (k Port) bytes() []byte {

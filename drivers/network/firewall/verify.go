@@ -22,7 +22,7 @@ type handles map[string][]uint64
 func (f *Table) Differences() ([]string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	now, err := f.generation()
+	now, err := f.foreignGeneration()
 	if err != nil || now == f.verified {
 		return nil, err
 	}

@@ -1,7 +1,7 @@
 // Package vip balances the virtual addresses of services in the kernel, for the machine and
 // for the containers on one bridge.
 //
-//	b := vip.New(dir, log, clients)
+//	b := vip.New(dir, rules, log, clients)
 //	err := b.Sync(config, changed, removed)
 //	repaired, err := b.Reconcile() // every second
 //
@@ -67,10 +67,10 @@ type Balancer struct {
 }
 
 // New returns the balancer for the agent whose networks are kept in dir, and are listed by clients. It does not change the kernel's state.
-func New(dir string, log *slog.Logger, clients func() []Client) *Balancer {
+func New(dir string, rules *firewall.Table, log *slog.Logger, clients func() []Client) *Balancer {
 	id := fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(dir)))
 	return &Balancer{
-		log: log, link: firewall.ServicesLink + id, table: firewall.NewServices(id), sticky: map[plugins.ServiceName]bool{},
+		log: log, link: firewall.ServicesLink + id, table: rules.NewServices(id), sticky: map[plugins.ServiceName]bool{},
 		sources: map[plugins.ServiceName]map[uint16][]netip.Prefix{}, clients: clients, sole: map[plugins.ServiceName]soleInstance{},
 		planned: map[plugins.ServiceName]firewall.Slots{}, slots: firewall.Slots{}, owners: map[netip.AddrPort]plugins.ServiceName{},
 		closed: map[plugins.ServiceName]map[firewall.Port]bool{},
@@ -211,11 +211,13 @@ func (b *Balancer) apply(touched map[netip.AddrPort]bool) ([]string, error) {
 		repaired = nil
 		err = errors.Join(err, b.dropOldRoutes())
 	}
-	if !b.installed || !b.table.Untouched() || b.machine.unread {
-		if b.installed && !b.table.Has(b.slots) {
-			b.installed = false
-			repaired = append(repaired, "the rules of services are gone or were changed")
-		}
+	isTouched := !b.installed || !b.table.Untouched()
+	if isTouched && b.installed && !b.table.Has(b.slots) {
+		b.installed = false
+		repaired = append(repaired, "the rules of services are gone or were changed")
+	}
+	hasNewPorts := b.config.Range.IsValid() && b.table.HasNewPorts()
+	if isTouched || hasNewPorts || b.machine.unread {
 		b.machine.read(b)
 		for key := range b.owners {
 			touched[key] = true
