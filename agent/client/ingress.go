@@ -93,10 +93,10 @@ func (c *Client) unfitToFloat() string {
 }
 
 // publishRoutes lets the node compete for the floating address once its proxy has the routes.
-func (c *Client) publishRoutes(ctx context.Context, all *routes.Catalog) {
-	c.routes.Publish(ctx, all)
+func (c *Client) publishRoutes(ctx context.Context, u *routes.Update) {
+	c.routes.Publish(ctx, u)
 	if c.cfg.Ingress.HTTPPort+c.cfg.Ingress.HTTPSPort != 0 {
-		c.floating.Want(all.Settings.FloatingAddress)
+		c.floating.Want(u.Settings.FloatingAddress)
 	}
 }
 

@@ -45,7 +45,7 @@ type server struct {
 	startup
 	log      *slog.Logger
 	proxy    *proxy.Proxy
-	table    *numbered
+	table    received
 	ports    map[listener]openPort
 	retiring bool
 	began    time.Time
@@ -85,7 +85,7 @@ func run() error {
 	own, access := openLog("proxy.log"), openLog("access.log")
 	defer own.Close()
 	defer access.Close()
-	s := &server{startup: *first.Start, began: time.Now(), table: &numbered{}, ports: map[listener]openPort{}, ending: make(chan struct{}, 2)}
+	s := &server{startup: *first.Start, began: time.Now(), ports: map[listener]openPort{}, ending: make(chan struct{}, 2)}
 	s.log = slog.New(slog.NewTextHandler(own, nil)).With("pid", os.Getpid())
 	s.proxy = proxy.New(s.log, access)
 	fitMachine(s.proxy)
@@ -219,8 +219,7 @@ func (s *server) do(req request, received *os.File) (syscall.Conn, error) {
 	switch {
 	case req.Op == opWatch, req.Op == opStatus, req.Op == opMetrics:
 	case req.Op == opUpdate && req.Update != nil:
-		s.table = s.table.apply(req.Update)
-		s.proxy.Update(&s.table.Table)
+		s.proxy.Update(s.table.apply(req.Update))
 		s.serving.Store(true)
 	case req.Op == opListen && !open && !s.retiring:
 		return nil, s.listen(req.Listener, received)

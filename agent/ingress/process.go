@@ -37,7 +37,9 @@ type process struct {
 
 	// The Runner's mutex guards these.
 	state reply
-	table *numbered
+	sent  sent
+	// isCurrent is set while the proxy is known to have the table of the last Sync.
+	isCurrent bool
 }
 
 func newProcess(dir string, pid int) *process {
@@ -96,14 +98,15 @@ func (p *process) call(ctx context.Context, req request, socket syscall.Conn) er
 	return nil
 }
 
-func (p *process) update(ctx context.Context, t *routing.Table) error {
-	u, next := p.table.updateTo(t)
-	p.table = nil // if the call fails, the proxy's table is unknown
-	if err := p.call(ctx, request{Op: opUpdate, Update: u}, nil); err != nil {
-		return err
+// update passes on the changes of a table. A proxy that may lack earlier ones gets all of it, and so does one of another build than
+// the given one, which may not understand them.
+func (p *process) update(ctx context.Context, t *routing.Table, changes *routing.Changes, build string) error {
+	if !p.isCurrent || p.state.Build != build {
+		changes = nil
 	}
-	p.table = next
-	return nil
+	err := p.call(ctx, request{Op: opUpdate, Update: p.sent.update(t, changes)}, nil)
+	p.isCurrent = err == nil
+	return err
 }
 
 // await calls want for each group that the proxy asks to wake, until the process exits or the watch connection closes. child is

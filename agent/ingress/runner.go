@@ -87,8 +87,8 @@ func New(c Config) *Runner {
 // Sync makes the proxy serve the routing table t, and returns once it does. It starts the proxy when the first route appears,
 // and lets it exit when t is empty. It adopts a proxy left by an earlier agent run. A proxy from a different binary is replaced
 // once t has all its secrets. yield lists the ports that the proxy must release because jobs use them, each with a phrase such
-// as `job "traefik"`.
-func (r *Runner) Sync(ctx context.Context, t *routing.Table, yield map[int]string) (Status, error) {
+// as `job "traefik"`. The changes are those since the last call, and must be nil after one that has failed. t is not kept.
+func (r *Runner) Sync(ctx context.Context, t *routing.Table, changes *routing.Changes, yield map[int]string) (Status, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed {
@@ -100,25 +100,25 @@ func (r *Runner) Sync(ctx context.Context, t *routing.Table, yield map[int]strin
 	r.yield = yield
 	r.handoverProblem = ""
 	unopened := r.serveRegistry(r.config.Registry != nil && slices.ContainsFunc(t.Entries, (*routing.Entry).LeadsToAgent))
-	err := r.serve(ctx, t)
+	err := r.serve(ctx, t, changes)
 	if err == nil && unopened != nil {
 		err = fmt.Errorf("open the socket of the registry and the login page: %w", unopened)
 	}
 	// Also update the old proxies that are shutting down. They need the table for their last requests, and to tell which
 	// instances are draining.
-	r.eachPredecessor(ctx, func(p *process) error { return p.update(ctx, t) })
+	r.eachPredecessor(ctx, func(p *process) error { return p.update(ctx, t, changes, r.build) })
 	r.counted.Store(new(slices.Clone(r.all())))
 	return r.status(), cmp.Or(err, ctx.Err())
 }
 
-func (r *Runner) serve(ctx context.Context, t *routing.Table) error {
+func (r *Runner) serve(ctx context.Context, t *routing.Table, changes *routing.Changes) error {
 	if len(t.Entries) == 0 {
 		r.retireCurrent()
 		return nil
 	}
 	p := r.current.Load()
 	if p != nil {
-		err := p.update(ctx, t)
+		err := p.update(ctx, t, changes, r.build)
 		if err != nil && !p.awaitEnd(ctx, time.Second) {
 			return err
 		}
@@ -146,7 +146,7 @@ func (r *Runner) replace(ctx context.Context, old *process, t *routing.Table) er
 	if err != nil {
 		return err
 	}
-	err = p.update(ctx, t)
+	err = p.update(ctx, t, nil, r.build)
 	if err == nil && old != nil {
 		err = passSockets(ctx, old, p)
 	}
@@ -188,6 +188,7 @@ func (r *Runner) retireCurrent() {
 // it would leave the process accepting connections.
 func (r *Runner) retire(p *process) {
 	p.expected.Store(true)
+	p.isCurrent = false // it may have got this Sync's changes already
 	r.predecessors = append(r.predecessors, p)
 	if err := p.call(context.Background(), request{Op: opRetire}, nil); err != nil {
 		p.kill()

@@ -118,7 +118,7 @@ func (n *node) restart(build string) {
 
 func (n *node) sync() Status {
 	n.t.Helper()
-	status, err := n.Sync(n.t.Context(), n.table, nil)
+	status, err := n.Sync(n.t.Context(), n.table, nil, nil)
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -175,7 +175,7 @@ func runs(pid int) bool {
 
 func TestProxyRunsOnlyWithRoutes(t *testing.T) {
 	n := newNode(t)
-	must(n.Sync(t.Context(), &routing.Table{}, nil))
+	must(n.Sync(t.Context(), &routing.Table{}, nil, nil))
 	if _, err := os.Stat(n.config.Dir); n.Ended() != nil || err == nil {
 		t.Error("something was started without a route")
 	}
@@ -331,7 +331,7 @@ func TestPortsOfOthers(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 	n.want(200)
-	must(n.Sync(t.Context(), n.table, map[int]string{n.config.HTTPPort: `job "traefik"`}))
+	must(n.Sync(t.Context(), n.table, nil, map[int]string{n.config.HTTPPort: `job "traefik"`}))
 	if got := must(n.Status(t.Context())).Problem; !strings.Contains(got, `in use by job "traefik"`) {
 		t.Errorf("got %q", got)
 	}
@@ -436,13 +436,22 @@ func TestHandoverUnderLoad(t *testing.T) {
 func TestOnlyChangesAreSent(t *testing.T) {
 	a, b, c := &routing.Entry{Host: "a"}, &routing.Entry{Host: "b"}, &routing.Entry{Host: "c"}
 	kept := &routing.Service{}
-	first, sent := (*numbered)(nil).updateTo(&routing.Table{Entries: []*routing.Entry{a, b}, Services: map[string]*routing.Service{"kept": kept, "gone": {}}})
-	second, _ := sent.updateTo(&routing.Table{Entries: []*routing.Entry{c, b}, Services: map[string]*routing.Service{"kept": kept}})
+	var agent sent
+	first := agent.update(&routing.Table{
+		Entries: []*routing.Entry{a, b}, Services: map[string]*routing.Service{"kept": kept, "gone": {}}, Redirecting: map[string]bool{"b": true},
+	}, nil)
+	second := agent.update(&routing.Table{Entries: []*routing.Entry{c, b}, Services: map[string]*routing.Service{"kept": kept}},
+		&routing.Changes{Added: []*routing.Entry{c}, Removed: []*routing.Entry{a}, Services: []string{"gone"}})
 	if len(second.Entries.Set) != 1 || len(second.Services.Set) != 0 {
 		t.Errorf("got %+v", second)
 	}
-	stale := &numbered{entries: map[int]*routing.Entry{7: {Host: "stale"}}}
-	if got := stale.apply(first).apply(second); !slices.Equal(got.Entries, []*routing.Entry{b, c}) || len(got.Services) != 1 {
+	proxy := received{entries: map[int]*routing.Entry{7: {Host: "stale"}}}
+	proxy.apply(first)
+	got, changes := proxy.apply(second)
+	if !slices.Equal(got.Entries, []*routing.Entry{b, c}) || len(got.Services) != 1 || !got.Redirecting["b"] {
 		t.Errorf("got %+v", got)
+	}
+	if !slices.Equal(changes.Removed, []*routing.Entry{a}) || !slices.Equal(changes.Services, []string{"gone"}) {
+		t.Errorf("got %+v", changes)
 	}
 }

@@ -1,9 +1,9 @@
 package ingress
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
-	"reflect"
 	"slices"
 
 	"github.com/steppe-project/steppe/internal/seq"
@@ -20,15 +20,16 @@ type update struct {
 	KeyPairs       changes[string, routing.KeyPair]
 	Challenges     changes[string, routing.Challenge]
 	Users          changes[string, routing.Users]
-	Redirecting    map[string]bool `json:",omitempty"`
 	TrustedProxies []netip.Prefix
 	AccessLog      bool
 	// Owners replaces the proxy's table of address owners, unless KeepOwners is set.
 	Owners     *routing.Owners `json:",omitempty"`
 	KeepOwners bool            `json:",omitempty"`
-	// Logins is replaced in the same way.
-	Logins     *routing.Logins `json:",omitempty"`
-	KeepLogins bool            `json:",omitempty"`
+	// Logins and Redirecting are replaced in the same way.
+	Logins          *routing.Logins `json:",omitempty"`
+	KeepLogins      bool            `json:",omitempty"`
+	Redirecting     map[string]bool `json:",omitempty"`
+	KeepRedirecting bool            `json:",omitempty"`
 }
 
 // changes is the difference between two maps. A nil value keeps what the proxy has.
@@ -37,112 +38,126 @@ type changes[K comparable, V any] struct {
 	Removed []K      `json:",omitempty"`
 }
 
-func compare[K comparable, V any](old, next map[K]*V) changes[K, V] {
-	c := changes[K, V]{Set: map[K]*V{}}
-	for key, value := range next {
-		if value != old[key] || value == nil {
+// changesOf returns the changes that give some keys the values that a map has.
+func changesOf[V any](all map[string]*V, keys []string) changes[string, V] {
+	c := changes[string, V]{Set: map[string]*V{}}
+	for _, key := range keys {
+		if value, listed := all[key]; listed {
 			c.Set[key] = value
-		}
-	}
-	for key := range old {
-		if _, kept := next[key]; !kept {
+		} else {
 			c.Removed = append(c.Removed, key)
 		}
 	}
 	return c
 }
 
+func (c changes[K, V]) keys() []K { return slices.AppendSeq(slices.Clone(c.Removed), maps.Keys(c.Set)) }
+
 func (c changes[K, V]) apply(old map[K]*V, whole bool) map[K]*V {
-	next := map[K]*V{}
+	if !whole && len(c.Set)+len(c.Removed) == 0 {
+		return old
+	}
+	var next map[K]*V
 	if !whole {
-		maps.Copy(next, old)
+		next = maps.Clone(old)
 	}
 	for _, key := range c.Removed {
 		delete(next, key)
 	}
 	for key, value := range c.Set {
-		if value == nil {
-			value = old[key]
-		}
-		if value != nil {
-			next[key] = value
+		if value = cmp.Or(value, old[key]); value != nil {
+			seq.Put(&next, key, value)
 		}
 	}
 	return next
 }
 
-// numbered is a routing table with a number for each entry. The agent and the proxy both keep one, so that updates can refer to
-// entries by number.
-type numbered struct {
-	routing.Table
-	entries map[int]*routing.Entry
+// sent is what the agent remembers of a proxy's table. Updates refer to entries by their numbers.
+type sent struct {
+	numbers map[*routing.Entry]int
 	last    int
+	owners  *routing.Owners
+	logins  *routing.Logins
 }
 
-// updateTo returns the update that turns n into the given table, and the resulting state. n is nil if the proxy's current table is unknown.
-func (n *numbered) updateTo(t *routing.Table) (*update, *numbered) {
-	u := &update{Whole: n == nil, Redirecting: t.Redirecting, TrustedProxies: t.TrustedProxies, AccessLog: t.AccessLog}
-	if n == nil {
-		n = &numbered{}
+// update returns the message that brings the proxy to a table.
+func (s *sent) update(t *routing.Table, c *routing.Changes) *update {
+	u := &update{Whole: c == nil, TrustedProxies: t.TrustedProxies, AccessLog: t.AccessLog}
+	if u.Whole {
+		*s = sent{}
+		c = &routing.Changes{
+			Added: t.Entries, Services: slices.Collect(maps.Keys(t.Services)), Users: slices.Collect(maps.Keys(t.Users)),
+			Hosts: slices.AppendSeq(slices.Collect(maps.Keys(t.KeyPairs)), maps.Keys(t.Challenges)), Redirecting: true,
+		}
 	}
-	next := &numbered{Table: *t, entries: n.entries, last: n.last}
-	if !slices.Equal(n.Entries, t.Entries) {
-		next.renumber()
-		u.Entries = compare(n.entries, next.entries)
+	for _, e := range c.Removed {
+		u.Entries.Removed = append(u.Entries.Removed, s.numbers[e])
+		delete(s.numbers, e)
 	}
-	u.Services = compare(n.Services, t.Services)
-	u.KeyPairs = compare(n.KeyPairs, t.KeyPairs)
-	u.Challenges = compare(n.Challenges, t.Challenges)
-	u.Users = compare(n.Users, t.Users)
-	u.KeepOwners = t.Owners != nil && reflect.DeepEqual(n.Owners, t.Owners)
+	for _, e := range c.Added {
+		s.last++
+		seq.Put(&s.numbers, e, s.last)
+		seq.Put(&u.Entries.Set, s.last, e)
+	}
+	u.Services, u.Users = changesOf(t.Services, c.Services), changesOf(t.Users, c.Users)
+	u.KeyPairs, u.Challenges = changesOf(t.KeyPairs, c.Hosts), changesOf(t.Challenges, c.Hosts)
+	u.KeepRedirecting, u.KeepOwners, u.KeepLogins = !c.Redirecting, !u.Whole && t.Owners == s.owners, !u.Whole && t.Logins == s.logins
+	if !u.KeepRedirecting {
+		u.Redirecting = t.Redirecting
+	}
 	if !u.KeepOwners {
 		u.Owners = t.Owners
 	}
-	u.KeepLogins = t.Logins != nil && t.Logins == n.Logins
 	if !u.KeepLogins {
 		u.Logins = t.Logins
 	}
-	return u, next
+	s.owners, s.logins = t.Owners, t.Logins
+	return u
 }
 
-// renumber rebuilds the numbered entries from the table's Entries. An entry that was already present keeps its number.
-func (n *numbered) renumber() {
-	numbers := make(map[*routing.Entry]int, len(n.entries))
-	for number, e := range n.entries {
-		numbers[e] = number
-	}
-	n.entries = make(map[int]*routing.Entry, len(n.Entries))
-	for _, e := range n.Entries {
-		if numbers[e] == 0 {
-			n.last++
-			numbers[e] = n.last
-		}
-		n.entries[numbers[e]] = e
-	}
+// received is a proxy's table, with its entries by their numbers.
+type received struct {
+	table   routing.Table
+	entries map[int]*routing.Entry
 }
 
-// apply returns the state after an update.
-func (n *numbered) apply(u *update) *numbered {
-	next := &numbered{entries: u.Entries.apply(n.entries, u.Whole)}
-	for _, number := range seq.SortedKeys(next.entries) {
-		next.Entries = append(next.Entries, next.entries[number])
+// apply returns the table after an update, and how it differs from the one before.
+func (r *received) apply(u *update) (*routing.Table, *routing.Changes) {
+	t := &r.table
+	c := &routing.Changes{Services: u.Services.keys(), Users: u.Users.keys(), Hosts: u.KeyPairs.keys()}
+	if u.Whole {
+		t.Entries, r.entries = nil, nil
 	}
-	next.Services = u.Services.apply(n.Services, u.Whole)
-	next.KeyPairs = u.KeyPairs.apply(n.KeyPairs, u.Whole)
-	next.Challenges = u.Challenges.apply(n.Challenges, u.Whole)
-	next.Users = u.Users.apply(n.Users, u.Whole)
-	next.Redirecting = u.Redirecting
-	next.TrustedProxies = u.TrustedProxies
-	next.AccessLog = u.AccessLog
-	next.Owners = u.Owners
-	if u.KeepOwners {
-		next.Owners = n.Owners
+	removed := map[*routing.Entry]bool{}
+	for _, number := range u.Entries.Removed {
+		c.Removed, removed[r.entries[number]] = append(c.Removed, r.entries[number]), true
+		delete(r.entries, number)
 	}
-	next.Logins = u.Logins
-	if u.KeepLogins {
-		next.Logins = n.Logins
+	for _, number := range seq.SortedKeys(u.Entries.Set) {
+		c.Added = append(c.Added, u.Entries.Set[number])
+		seq.Put(&r.entries, number, u.Entries.Set[number])
 	}
-	return next
+	if len(c.Added)+len(c.Removed) > 0 {
+		t.Entries = append(seq.Select(t.Entries, func(e *routing.Entry) bool { return !removed[e] }), c.Added...)
+	}
+	t.Services = u.Services.apply(t.Services, u.Whole)
+	t.KeyPairs = u.KeyPairs.apply(t.KeyPairs, u.Whole)
+	t.Challenges = u.Challenges.apply(t.Challenges, u.Whole)
+	t.Users = u.Users.apply(t.Users, u.Whole)
+	t.TrustedProxies, t.AccessLog = u.TrustedProxies, u.AccessLog
+	if !u.KeepRedirecting {
+		t.Redirecting = u.Redirecting
+	}
+	if !u.KeepOwners {
+		t.Owners = u.Owners
+	}
+	if !u.KeepLogins {
+		t.Logins = u.Logins
+	}
+	if u.Whole {
+		c = nil
+	}
+	return new(*t), c
 }
 
 // lacksSecrets reports whether a table is missing secrets, which the running proxy may still have but a new one would not.

@@ -142,7 +142,7 @@ func (b *bench) startSteppe(ctx context.Context, s subject, t *routing.Table) (p
 		Attached: true, Program: b.program, Logger: slog.New(slog.DiscardHandler),
 	})
 	b.stops = append(b.stops, runner.Close)
-	status, err := runner.Sync(ctx, t, nil)
+	status, err := runner.Sync(ctx, t, nil, nil)
 	if err == nil && status.Problem != "" {
 		err = errors.New(status.Problem)
 	}

@@ -3,6 +3,7 @@ package routing
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 
@@ -55,20 +56,42 @@ type variant struct {
 
 // NewMatcher builds a Matcher for the active routes, as returned by InForce.
 func NewMatcher(entries []*Entry) *Matcher {
-	m := &Matcher{names: map[string]*site{}, wildcards: map[string]*site{}, deep: map[string]*site{}}
-	for _, e := range entries {
-		parent, wildcard := strings.CutPrefix(e.Host, "*.")
-		if !wildcard {
-			addToSite(m.names, e.Host, e)
-			continue
+	none := &Matcher{names: map[string]*site{}, wildcards: map[string]*site{}, deep: map[string]*site{}}
+	return none.With(entries, entries)
+}
+
+// With returns a Matcher for other routes, which differ from those of m only at the hosts of the changed ones.
+func (m *Matcher) With(entries, changed []*Entry) *Matcher {
+	m = &Matcher{names: maps.Clone(m.names), wildcards: maps.Clone(m.wildcards), deep: maps.Clone(m.deep)}
+	hosts := map[string]bool{}
+	for _, e := range changed {
+		hosts[e.Host] = true
+		if parent, wildcard := strings.CutPrefix(e.Host, "*."); wildcard {
+			delete(m.wildcards, parent)
+			delete(m.deep, parent)
+		} else {
+			delete(m.names, e.Host)
 		}
-		addToSite(m.wildcards, parent, e)
-		if e.Gateway != nil {
-			addToSite(m.deep, parent, e)
+	}
+	for _, e := range entries {
+		if hosts[e.Host] {
+			m.add(e)
 		}
 	}
 	m.anyHost = m.names[model.AnyHost]
 	return m
+}
+
+func (m *Matcher) add(e *Entry) {
+	parent, wildcard := strings.CutPrefix(e.Host, "*.")
+	if !wildcard {
+		addToSite(m.names, e.Host, e)
+		return
+	}
+	addToSite(m.wildcards, parent, e)
+	if e.Gateway != nil {
+		addToSite(m.deep, parent, e)
+	}
 }
 
 func addToSite(sites map[string]*site, key string, e *Entry) {

@@ -11,8 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Table is everything that a node's proxy serves. It is immutable, and a part that has not changed keeps its pointer
-// from one table to the next.
+// Table is everything that a node's proxy serves. The values in it are immutable.
 type Table struct {
 	// Entries are the routes that are in force; see InForce.
 	Entries []*Entry
@@ -35,6 +34,14 @@ type Table struct {
 
 	TrustedProxies []netip.Prefix
 	AccessLog      bool
+}
+
+// Changes names what differs between two tables, so that taking one over costs what has changed. A nil *Changes stands for everything.
+type Changes struct {
+	Added, Removed []*Entry
+	// Services and Users are keys of the Table's maps of those names. Hosts are keys of KeyPairs and Challenges.
+	Services, Users, Hosts []string
+	Redirecting            bool
 }
 
 // Key identifies a service or variable in a Table.

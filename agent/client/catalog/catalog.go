@@ -65,8 +65,8 @@ type Config struct {
 	Peer func(nodeID string) (alive bool, unserved uint64)
 	// Plugin waits for the network plugin; done closes when its process has ended.
 	Plugin func(context.Context) (n plugins.Network, done <-chan struct{}, err error)
-	// Routes passes the routing part of the catalogue to the ingress, and returns once the ingress uses it.
-	Routes func(context.Context, *routes.Catalog)
+	// Routes passes changes in the routing part of the catalogue to the ingress, and returns once the ingress uses it.
+	Routes func(context.Context, *routes.Update)
 	// Mesh passes peer changes to the node's end of the cluster's network, and returns once they are applied.
 	Mesh func(context.Context, *peering.Change)
 	// Guard passes the network policies to the node's netpolicy.Guard, without waiting for them to be applied.
@@ -270,7 +270,7 @@ func (c *Catalog) sync(ctx context.Context, told <-chan struct{}) (process <-cha
 		return nil, 0
 	}
 	u := v.update(c.full || process != told, time.Now())
-	routed, guarded := v.routes(u), v.guarded()
+	routed, guarded := v.routes(), v.guarded()
 	peers := v.mesh.take(c.full || process != told)
 	index, used := v.index, len(v.services) > 0
 	c.full = false

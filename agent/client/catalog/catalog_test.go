@@ -56,7 +56,7 @@ func TestPluginFollows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &plugin{done: make(chan struct{})}
 		c := New(Config{
-			NodeID: "1", Marker: filepath.Join(t.TempDir(), "marker"), Routes: func(context.Context, *routes.Catalog) {},
+			NodeID: "1", Marker: filepath.Join(t.TempDir(), "marker"), Routes: func(context.Context, *routes.Update) {},
 			Mesh: func(context.Context, *peering.Change) {}, Guard: func(*netpolicy.Catalog) {}, Replaced: func() {},
 			ProblemChanged: func() {}, Logger: slog.New(slog.DiscardHandler),
 			File: filepath.Join(t.TempDir(), "catalog"), Led: func() bool { return true },
@@ -126,7 +126,7 @@ func TestWithoutLeader(t *testing.T) {
 		start := func(booted bool) (*Catalog, func()) {
 			c := New(Config{
 				NodeID: "1", Marker: filepath.Join(dir, "marker"), File: filepath.Join(dir, "catalog"), Booted: booted,
-				Routes: func(context.Context, *routes.Catalog) {}, Mesh: func(context.Context, *peering.Change) {}, Guard: func(*netpolicy.Catalog) {},
+				Routes: func(context.Context, *routes.Update) {}, Mesh: func(context.Context, *peering.Change) {}, Guard: func(*netpolicy.Catalog) {},
 				Replaced: func() {}, ProblemChanged: func() {}, Foreign: func() bool { return false }, Logger: slog.New(slog.DiscardHandler),
 				Plugin: func(context.Context) (plugins.Network, <-chan struct{}, error) { return p, p.done, nil },
 				Led:    func() (is bool) { p.set(func() { is = led }); return is },

@@ -12,10 +12,7 @@ import (
 // to. If they have changed, it marks the services with node ports as changed.
 func (v *view) findLoginPorts() {
 	found := map[netip.AddrPort]bool{}
-	for _, entry := range v.ingress.entries {
-		if entry.Route.Login == nil {
-			continue
-		}
+	for entry := range v.ingress.withLogin {
 		for _, name := range entry.Services() {
 			key := plugins.ServiceName{Namespace: entry.Namespace, Name: name}
 			if s := v.services[key]; s != nil {

@@ -5,22 +5,11 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/steppe-project/steppe/agent/client/routes"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/plugins"
 )
-
-// namesAddresses reports whether any route leads to an address that is set explicitly in a job.
-func namesAddresses(c *routes.Catalog) bool {
-	for _, s := range c.Services {
-		if slices.ContainsFunc(s.Instances, func(i routing.Instance) bool { return i.Claimed }) {
-			return true
-		}
-	}
-	return slices.ContainsFunc(c.Entries, (*routing.Entry).AsksOutside)
-}
 
 // claimed returns the servers' result of routing.Claimed for an endpoint. It computes the result locally for an endpoint that
 // this node added while the servers were unreachable.

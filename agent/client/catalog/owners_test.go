@@ -34,7 +34,7 @@ func TestOwnersOfAddresses(t *testing.T) {
 	ownersWith := func(namespace, service string) *routing.Owners {
 		entry := &routing.Entry{Namespace: namespace, Service: service, Host: service, Route: &model.Route{}}
 		v.apply(&msg.CatalogUpdate{Routes: []*msg.CatalogRoute{{Key: service, Entry: entry}}}, time.Now())
-		return v.routes(nil).Owners
+		return v.routes().Owners
 	}
 	if got := ownersWith("b", "web"); got != nil {
 		t.Errorf("got %v, want no owners while no route names an address", got)

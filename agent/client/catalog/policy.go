@@ -6,13 +6,13 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/steppe-project/steppe/agent/client/netpolicy"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/reach"
+	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -25,13 +25,15 @@ type policyView struct {
 
 	parsed  *policy.Set // nil after a change to policies
 	changed bool        // there are changes that netpolicy.Guard has not received
-	// routed lists the ports that were last passed to netpolicy.Guard. registered is set if an endpoint has changed since then.
-	routed     []netpolicy.Routed
-	registered bool
+	// routed has the ports on this node that are targets of routes, including those of instances that are not ready.
+	routed map[plugins.ServiceName][]netpolicy.Routed
 }
 
 func newPolicyView() policyView {
-	return policyView{policies: map[string]*policy.Policy{}, instances: map[string]*policy.Instance{}, changed: true}
+	return policyView{
+		policies: map[string]*policy.Policy{}, instances: map[string]*policy.Instance{}, changed: true,
+		routed: map[plugins.ServiceName][]netpolicy.Routed{},
+	}
 }
 
 func (p *policyView) apply(u *msg.CatalogUpdate) {
@@ -49,8 +51,7 @@ func (p *policyView) apply(u *msg.CatalogUpdate) {
 			delete(p.instances, i.AllocID)
 		}
 	}
-	p.registered = p.registered || len(u.Endpoints) > 0
-	p.changed = p.changed || u.PolicyIndex != 0 || len(u.Policies)+len(u.Instances) > 0 || p.filters() && len(u.Peers)+len(u.Routes)+len(u.Nodes) > 0
+	p.changed = p.changed || u.PolicyIndex != 0 || len(u.Policies)+len(u.Instances) > 0 || p.filters() && len(u.Peers)+len(u.Nodes) > 0
 }
 
 // filters reports whether any instance may have rules.
@@ -67,19 +68,10 @@ func (p *policyView) addTo(u *msg.CatalogUpdate) {
 // guarded returns a new catalogue for the node's netpolicy.Guard, or nil if nothing has changed.
 func (v *view) guarded() *netpolicy.Catalog {
 	p := &v.policy
-	if !p.changed && !p.registered {
+	if !p.changed {
 		return nil
 	}
-	var routed []netpolicy.Routed
-	if p.filters() {
-		routed = v.routedPorts()
-	}
-	same := !p.changed && slices.Equal(routed, p.routed)
-	p.changed, p.registered = false, false
-	p.routed = routed
-	if same {
-		return nil
-	}
+	p.changed = false
 	if !p.filters() {
 		return &netpolicy.Catalog{Index: p.index, Boundaries: p.boundaries}
 	}
@@ -88,34 +80,39 @@ func (v *view) guarded() *netpolicy.Catalog {
 		p.parsed = policy.NewSet(slices.Values(all))
 	}
 	return &netpolicy.Catalog{Index: p.index, Boundaries: p.boundaries, Policies: p.parsed, Instances: slices.Collect(maps.Values(p.instances)),
-		Peers: maps.Clone(v.mesh.peers), Members: maps.Clone(v.members), Routed: routed}
+		Peers: maps.Clone(v.mesh.peers), Members: maps.Clone(v.members),
+		Routed: slices.Concat(slices.Collect(maps.Values(p.routed))...)}
 }
 
-// routedPorts lists the ports on this node that are targets of routes, including those of instances that are not ready.
-func (v *view) routedPorts() (routed []netpolicy.Routed) {
-	add := func(namespace, name string, serves func(*msg.CatalogEndpoint) bool) {
-		s := v.services[plugins.ServiceName{Namespace: namespace, Name: name}]
-		if s == nil {
-			return
-		}
-		for _, e := range s.endpoints {
-			if e.NodeID != v.self || !serves(e) {
-				continue
-			}
-			if local, _ := netip.ParseAddrPort(e.Route.Local); local.Port() != 0 {
-				routed = append(routed, netpolicy.Routed{EndpointID: e.ID, Port: local.Port()})
-			}
+// followRoutedPorts updates the ports of a service in policyView.routed.
+func (v *view) followRoutedPorts(name plugins.ServiceName) {
+	var routed []netpolicy.Routed
+	endpoints := cmp.Or(v.services[name], &service{}).endpoints
+	for _, id := range seq.SortedKeys(endpoints) {
+		e := endpoints[id]
+		local, _ := netip.ParseAddrPort(e.Route.Local)
+		isTarget := func(entry *routing.Entry) bool { return leadsTo(entry, e) }
+		if e.NodeID == v.self && local.Port() != 0 && slices.ContainsFunc(v.ingress.leadingTo[name], isTarget) {
+			routed = append(routed, netpolicy.Routed{EndpointID: e.ID, Port: local.Port()})
 		}
 	}
-	for _, entry := range v.ingress.entries {
-		for _, name := range entry.Services() {
-			add(entry.Namespace, name, func(e *msg.CatalogEndpoint) bool { return entry.Selects(e.ID, e.JobID) })
-		}
-		if auth := entry.Route.ForwardAuth; auth != nil {
-			name, port := auth.Service()
-			add(entry.Namespace, name, func(e *msg.CatalogEndpoint) bool { return port == "" || port == strconv.Itoa(e.Route.VirtualPort) })
+	p := &v.policy
+	p.changed = p.changed || p.filters() && !slices.Equal(routed, p.routed[name])
+	p.routed[name] = routed
+	if len(routed) == 0 {
+		delete(p.routed, name)
+	}
+}
+
+// leadsTo reports whether a route sends requests or forward authentication to an endpoint of its own namespace.
+func leadsTo(entry *routing.Entry, e *msg.CatalogEndpoint) bool {
+	if entry.Namespace != e.Namespace {
+		return false
+	}
+	if auth := entry.Route.ForwardAuth; auth != nil {
+		if name, port := auth.Service(); name == e.Name && (port == "" || port == strconv.Itoa(e.Route.VirtualPort)) {
+			return true
 		}
 	}
-	slices.SortFunc(routed, func(a, b netpolicy.Routed) int { return strings.Compare(a.EndpointID, b.EndpointID) })
-	return slices.Compact(routed)
+	return slices.Contains(entry.Services(), e.Name) && entry.Selects(e.ID, e.JobID)
 }

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/netip"
 	"reflect"
+	"slices"
 
 	"github.com/steppe-project/steppe/agent/client/routes"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -16,27 +17,90 @@ import (
 // ingressView is the part of the node's service catalogue that the ingress proxy needs.
 type ingressView struct {
 	entries      map[string]*routing.Entry
+	keys         []string // of entries, sorted
 	certificates map[string]*msg.CatalogCertificate
 	settings     msg.CatalogIngress
 	logins       *routing.Logins // replaced at each change; nil if no route has a login
+	// leadingTo has the entries by the services that they name. withLogin has those with a login.
+	leadingTo map[plugins.ServiceName][]*routing.Entry
+	withLogin map[*routing.Entry]bool
 
-	changed   bool            // a field above has changed, so the published copy must be rebuilt
-	published *routes.Catalog // the catalogue last passed to the ingress, or nil
+	// These have changed since the last update of the ingress.
+	hasNewEntries, hasNewSettings bool
+	changedHosts                  map[string]bool
+	changedServices               map[plugins.ServiceName]bool
+
+	// published is that update, or nil. The other fields sum up all so far: the entries in force, the services that lead to an address
+	// that a job has set, and the services of the node ports.
+	published *routes.Update
+	inForce   map[*routing.Entry]bool
+	claiming  map[plugins.ServiceName]bool
+	nodePorts map[plugins.ServiceName][]int
 }
 
 func newIngressView() ingressView {
-	return ingressView{entries: map[string]*routing.Entry{}, certificates: map[string]*msg.CatalogCertificate{}}
+	return ingressView{
+		entries: map[string]*routing.Entry{}, certificates: map[string]*msg.CatalogCertificate{},
+		leadingTo: map[plugins.ServiceName][]*routing.Entry{}, withLogin: map[*routing.Entry]bool{},
+		changedHosts: map[string]bool{}, changedServices: map[plugins.ServiceName]bool{},
+		inForce: map[*routing.Entry]bool{}, claiming: map[plugins.ServiceName]bool{}, nodePorts: map[plugins.ServiceName][]int{},
+	}
+}
+
+// servicesOf returns the services that an entry names, for requests or for forward authentication.
+func servicesOf(e *routing.Entry) []plugins.ServiceName {
+	names := seq.Map(e.Services(), func(name string) plugins.ServiceName {
+		return plugins.ServiceName{Namespace: e.ServiceNamespace(), Name: name}
+	})
+	if auth := e.Route.ForwardAuth; auth != nil {
+		if name, _ := auth.Service(); name != "" {
+			seq.AddOnce(&names, plugins.ServiceName{Namespace: e.Namespace, Name: name})
+		}
+	}
+	return names
+}
+
+func (v *ingressView) removeEntry(key string) {
+	e := v.entries[key]
+	if e == nil {
+		return
+	}
+	at, _ := slices.BinarySearch(v.keys, key)
+	v.keys = slices.Delete(v.keys, at, at+1)
+	delete(v.entries, key)
+	delete(v.withLogin, e)
+	for _, name := range servicesOf(e) {
+		v.changedServices[name] = true
+		v.leadingTo[name] = slices.DeleteFunc(v.leadingTo[name], func(other *routing.Entry) bool { return other == e })
+		if len(v.leadingTo[name]) == 0 {
+			delete(v.leadingTo, name)
+		}
+	}
+}
+
+func (v *ingressView) addEntry(key string, e *routing.Entry) {
+	at, _ := slices.BinarySearch(v.keys, key)
+	v.keys = slices.Insert(v.keys, at, key)
+	v.entries[key] = e
+	if e.Route.Login != nil {
+		v.withLogin[e] = true
+	}
+	for _, name := range servicesOf(e) {
+		v.changedServices[name] = true
+		v.leadingTo[name] = append(v.leadingTo[name], e)
+	}
 }
 
 func (v *ingressView) apply(u *msg.CatalogUpdate) {
 	for _, r := range u.Routes {
-		v.entries[r.Key] = r.Entry
-		if r.Entry == nil || r.Entry.Route == nil {
-			delete(v.entries, r.Key)
+		v.hasNewEntries = true
+		v.removeEntry(r.Key)
+		if r.Entry != nil && r.Entry.Route != nil {
+			v.addEntry(r.Key, r.Entry)
 		}
 	}
 	for _, c := range u.Certificates {
-		v.certificates[c.Host] = c
+		v.certificates[c.Host], v.changedHosts[c.Host] = c, true
 		if c.KeyIndex == 0 && c.Challenge == nil {
 			delete(v.certificates, c.Host)
 		}
@@ -47,7 +111,7 @@ func (v *ingressView) apply(u *msg.CatalogUpdate) {
 	if u.Logins != nil {
 		v.logins = changedLogins(cmp.Or(v.logins, &routing.Logins{}), u.Logins)
 	}
-	v.changed = v.changed || len(u.Routes)+len(u.Certificates) > 0 || u.Ingress != nil || u.Logins != nil
+	v.hasNewSettings = v.hasNewSettings || u.Ingress != nil || u.Logins != nil
 }
 
 func changedLogins(before *routing.Logins, change *msg.CatalogLogins) *routing.Logins {
@@ -75,84 +139,80 @@ func (v *ingressView) addTo(u *msg.CatalogUpdate) {
 	}
 }
 
-// routes returns a new catalogue for the ingress, or nil if nothing has changed. update is the plugin's next update, which
-// lists the changed services; it may be nil.
-func (v *view) routes(update *plugins.ServiceUpdate) *routes.Catalog {
-	last := v.ingress.published
-	if last != nil && !v.ingress.changed && (update == nil || len(last.Entries) == 0) {
-		return nil
+// routes returns the next update of the ingress, or nil if nothing has changed for it. It follows a call of update.
+func (v *view) routes() *routes.Update {
+	in := &v.ingress
+	last := cmp.Or(in.published, &routes.Update{})
+	u := &routes.Update{Full: in.published == nil, Entries: last.Entries, Settings: in.settings, Logins: in.logins}
+	if in.hasNewEntries {
+		in.followEntries(u)
 	}
-	next := &routes.Catalog{}
-	if last != nil {
-		*next = *last
+	for host := range in.changedHosts {
+		seq.Put(&u.Certificates, host, in.certificates[host])
 	}
-	if last == nil || v.ingress.changed {
-		next.Entries = nil
-		for _, key := range seq.SortedKeys(v.ingress.entries) {
-			next.Entries = append(next.Entries, v.ingress.entries[key])
+	for name := range in.changedServices {
+		v.followService(name, u)
+	}
+	for name, ports := range in.nodePorts {
+		for _, port := range ports {
+			seq.Put(&u.NodePorts, port, name.Name)
 		}
-		next.Entries = routing.InForce(next.Entries)
-		next.Certificates = maps.Clone(v.ingress.certificates)
-		next.Settings, next.Logins = v.ingress.settings, v.ingress.logins
 	}
-	next.Services = v.routedServices(next.Entries, unchanged(next.Services, update))
-	if len(next.Entries) > 0 {
-		next.NodePorts = v.nodePorts()
+	if len(in.claiming) > 0 || slices.ContainsFunc(u.Entries, (*routing.Entry).AsksOutside) {
+		u.Owners, u.Machine = v.owners()
 	}
-	next.Owners = nil
-	if namesAddresses(next) {
-		next.Owners, next.Machine = v.owners()
-	}
-	same := last != nil && !v.ingress.changed && maps.Equal(last.Services, next.Services) && maps.Equal(last.NodePorts, next.NodePorts)
-	if same && reflect.DeepEqual(last.Owners, next.Owners) {
+	hasNewRows := len(u.Added)+len(u.Removed)+len(u.Services)+len(u.Certificates) > 0
+	hasNewAddresses := !maps.Equal(last.NodePorts, u.NodePorts) || !reflect.DeepEqual(last.Owners, u.Owners)
+	isNew := u.Full || in.hasNewSettings || hasNewRows || hasNewAddresses
+	in.hasNewEntries, in.hasNewSettings = false, false
+	in.changedHosts, in.changedServices = map[string]bool{}, map[plugins.ServiceName]bool{}
+	if !isNew {
 		return nil
 	}
-	v.ingress.changed = false
-	v.ingress.published = next
-	return next
+	in.published = u
+	return u
 }
 
-// unchanged returns the services that an update leaves as they are.
-func unchanged(services map[string]*routing.Service, update *plugins.ServiceUpdate) map[string]*routing.Service {
-	if update == nil {
-		return services
+// followEntries finds the entries that are in force. It looks at all, because a route can guard or block others.
+func (v *ingressView) followEntries(u *routes.Update) {
+	before := u.Entries
+	u.Entries = routing.InForce(seq.Map(v.keys, func(key string) *routing.Entry { return v.entries[key] }))
+	for _, e := range before {
+		v.inForce[e] = false
 	}
-	if update.Full {
-		return nil
+	for _, e := range u.Entries {
+		if _, had := v.inForce[e]; !had {
+			u.Added = append(u.Added, e)
+		}
+		v.inForce[e] = true
 	}
-	services = maps.Clone(services)
-	for _, s := range update.Services {
-		delete(services, routing.Key(s.Namespace, s.Name))
+	for _, e := range seq.Select(before, func(e *routing.Entry) bool { return !v.inForce[e] }) {
+		u.Removed = append(u.Removed, e)
+		delete(v.inForce, e)
 	}
-	for _, name := range update.Removed {
-		delete(services, routing.Key(name.Namespace, name.Name))
-	}
-	return services
 }
 
-// routedServices returns the services that the route entries refer to. Services that are in known are reused.
-func (v *view) routedServices(entries []*routing.Entry, known map[string]*routing.Service) map[string]*routing.Service {
-	out := map[string]*routing.Service{}
-	add := func(namespace, name string) {
-		key := routing.Key(namespace, name)
-		if out[key] == nil {
-			out[key] = known[key]
-		}
-		if out[key] == nil {
-			out[key] = v.instances(plugins.ServiceName{Namespace: namespace, Name: name})
+// followService adds to an update what a change of a service, or of the routes to it, means for the ingress.
+func (v *view) followService(name plugins.ServiceName, u *routes.Update) {
+	in := &v.ingress
+	delete(in.nodePorts, name)
+	for _, e := range cmp.Or(v.services[name], &service{}).endpoints {
+		if e.Route.NodePort != 0 {
+			in.nodePorts[name] = append(in.nodePorts[name], e.Route.NodePort)
 		}
 	}
-	for _, e := range entries {
-		for _, name := range e.Services() {
-			add(e.ServiceNamespace(), name)
-		}
-		if auth := e.Route.ForwardAuth; auth != nil {
-			if name, _ := auth.Service(); name != "" {
-				add(e.Namespace, name)
-			}
+	delete(in.claiming, name)
+	var routed *routing.Service
+	if len(in.leadingTo[name]) > 0 {
+		routed = v.instances(name)
+		if slices.ContainsFunc(routed.Instances, func(i routing.Instance) bool { return i.Claimed }) {
+			in.claiming[name] = true
 		}
 	}
-	return out
+	if routed != nil || in.hasNewEntries { // otherwise no route has led to it before either
+		seq.Put(&u.Services, routing.Key(name.Namespace, name.Name), routed)
+	}
+	v.followRoutedPorts(name)
 }
 
 // instances lists the ready instances of a service that this node can reach.
@@ -189,16 +249,4 @@ func (v *view) target(e *msg.CatalogEndpoint) netip.AddrPort {
 	}
 	address, _ := netip.ParseAddrPort(text)
 	return address
-}
-
-func (v *view) nodePorts() map[int]string {
-	ports := map[int]string{}
-	for name, s := range v.services {
-		for _, e := range s.endpoints {
-			if e.Route.NodePort != 0 {
-				ports[e.Route.NodePort] = name.Name
-			}
-		}
-	}
-	return ports
 }

@@ -141,6 +141,7 @@ func (v *view) update(full bool, now time.Time) *plugins.ServiceUpdate {
 		}
 	}
 	v.findLoginPorts()
+	maps.Copy(v.ingress.changedServices, v.changed)
 	if !full && !v.membersChanged && len(v.changed) == 0 {
 		return nil
 	}
@@ -148,6 +149,9 @@ func (v *view) update(full bool, now time.Time) *plugins.ServiceUpdate {
 	names := maps.Keys(v.changed)
 	if u.Full {
 		names, u.Zones = maps.Keys(v.services), v.zones()
+		for name := range names {
+			v.ingress.changedServices[name] = true
+		}
 	}
 	for name := range names {
 		if s := v.services[name]; s != nil {

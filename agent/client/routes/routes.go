@@ -11,7 +11,7 @@
 //
 //	m := routes.New(routes.Config{Proxy: runner, ...})
 //	go m.Run(ctx)
-//	m.Publish(ctx, catalog)
+//	m.Publish(ctx, update)
 package routes
 
 import (
@@ -46,7 +46,7 @@ const (
 
 // Proxy is the node's ingress process; see ingress.Runner.
 type Proxy interface {
-	Sync(ctx context.Context, t *routing.Table, yield map[int]string) (ingress.Status, error)
+	Sync(ctx context.Context, t *routing.Table, changes *routing.Changes, yield map[int]string) (ingress.Status, error)
 	Status(ctx context.Context) (ingress.Status, error)
 	Ended() <-chan struct{}
 }
@@ -77,13 +77,19 @@ type Config struct {
 // TaskPort identifies the job that uses a port of the node.
 type TaskPort struct{ Namespace, JobID string }
 
-// Catalog is the part of the service catalogue that the ingress proxy needs. It is immutable.
-type Catalog struct {
-	Entries      []*routing.Entry
-	Services     map[string]*routing.Service // as in routing.Table
+// Update is a change in the part of the service catalogue that the ingress proxy needs. It is immutable.
+type Update struct {
+	// Full is set if the update replaces all earlier ones.
+	Full bool
+	// Entries are all that are in force. Added and Removed are their difference to those of the last update, unless Full is set.
+	Entries, Added, Removed []*routing.Entry
+	// Services, as in routing.Table, and Certificates have only what has changed. What is gone is nil.
+	Services     map[string]*routing.Service
 	Certificates map[string]*msg.CatalogCertificate
-	Settings     msg.CatalogIngress
-	Logins       *routing.Logins
+
+	// The remaining fields are always whole.
+	Settings msg.CatalogIngress
+	Logins   *routing.Logins
 	// NodePorts maps the node ports of all services to their names.
 	NodePorts map[int]string
 	// Owners records who owns each address. It is nil unless a route leads to an address that is set explicitly in a job.
@@ -99,14 +105,14 @@ type Manager struct {
 	recheck chan struct{}
 
 	syncing        sync.Mutex // held during calls to the proxy; guards the fields below
-	catalog        *Catalog   // nil before the first Publish
+	catalog        *Update    // the last one; nil before the first Publish
+	table          *table
 	yielded        map[int]string
-	tasks          map[int]TaskPort // the task ports from which the last table was built
-	stale          bool             // the proxy may lack the newest table
-	proxy          ingress.Status   // the status that the proxy last reported
-	askedAt        time.Time        // when the proxy was last asked for its status
-	firewall       string           // the last result of Config.Firewall for all machines
-	publicFirewall string           // and that for the internet
+	stale          bool           // the proxy may lack the newest table
+	proxy          ingress.Status // the status that the proxy last reported
+	askedAt        time.Time      // when the proxy was last asked for its status
+	firewall       string         // the last result of Config.Firewall for all machines
+	publicFirewall string         // and that for the internet
 	firewallAt     time.Time
 
 	mu      sync.Mutex
@@ -122,15 +128,19 @@ func New(cfg Config) *Manager {
 	return m
 }
 
-// Publish hands a catalogue to the proxy, and returns once the proxy uses it or has failed to.
-func (m *Manager) Publish(ctx context.Context, c *Catalog) {
+// Publish hands an update to the proxy, and returns once the proxy uses it or has failed to. The first one must be full.
+func (m *Manager) Publish(ctx context.Context, u *Update) {
 	if len(m.cfg.Ports) == 0 {
-		c = &Catalog{} // an empty catalogue stops a proxy left from before the ingress was disabled
+		u = &Update{Full: true} // an empty catalogue stops a proxy left from before the ingress was disabled
 	}
-	m.secrets.want(c)
 	m.syncing.Lock()
 	defer m.syncing.Unlock()
-	m.catalog = c
+	if u.Full {
+		m.table = newTable(m.cfg)
+	}
+	m.catalog = u
+	m.table.apply(u)
+	m.secrets.want(u)
 	m.stale = true
 	m.sync(ctx)
 	m.Recheck() // wake Run: there may be a new proxy process to watch, or requests to drain
@@ -209,15 +219,17 @@ func (m *Manager) sync(ctx context.Context) {
 		tasks = m.cfg.TaskPorts()
 	}
 	yield := m.takenPorts(tasks)
+	m.secrets.handTo(m.table)
+	hasNews := m.table.followPorts(m.catalog, tasks)
 	status, err := m.proxy, error(nil)
 	switch {
-	case m.stale || !maps.Equal(yield, m.yielded) || m.catalog.Owners != nil && !maps.Equal(tasks, m.tasks):
-		status, err = m.cfg.Proxy.Sync(limited, m.table(tasks), yield)
+	case m.stale || hasNews || !maps.Equal(yield, m.yielded):
+		status, err = m.cfg.Proxy.Sync(limited, &m.table.Table, m.table.unsent(), yield)
+		m.table.markSent(err == nil)
 	case len(status.Draining) > 0 || status.Problem != "" || time.Since(m.askedAt) >= statusPoll:
 		status, err = m.askStatus(limited)
 	}
 	m.yielded = yield
-	m.tasks = tasks
 	m.stale = err != nil
 	if err != nil {
 		status = ingress.Status{Problem: err.Error()}
@@ -276,7 +288,8 @@ func (m *Manager) recordClosed() {
 	if proxied {
 		closed = m.firewall
 	}
-	if !slices.ContainsFunc(m.catalog.Entries, func(e *routing.Entry) bool { return e.Served() && reach.OfHost(e.Host) == reach.Everybody }) {
+	isPublic := func(e *routing.Entry) bool { return e.Served() && reach.OfHost(e.Host) == reach.Everybody }
+	if closed != "" && !slices.ContainsFunc(m.catalog.Entries, isPublic) {
 		closed = ""
 	}
 	m.mu.Lock()

@@ -41,7 +41,7 @@ func (n *node) with(f func()) {
 	f()
 }
 
-func (n *node) Sync(_ context.Context, t *routing.Table, yield map[int]string) (ingress.Status, error) {
+func (n *node) Sync(_ context.Context, t *routing.Table, _ *routing.Changes, yield map[int]string) (ingress.Status, error) {
 	n.Lock()
 	defer n.Unlock()
 	n.table, n.yield = t, yield
@@ -91,7 +91,8 @@ func (n *node) start(t *testing.T, file string) *Manager {
 func TestSecretsFollowTheRoutes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "certificates")
-		catalog := &Catalog{
+		catalog := &Update{
+			Full: true,
 			Entries: []*routing.Entry{
 				{Namespace: "ns", Host: "acme.com", Route: &model.Route{BasicAuth: &model.RouteBasicAuth{Variable: "users"}}, UsersIndex: 3},
 				{Namespace: "ns", Host: "own.com", Route: &model.Route{}},
@@ -133,7 +134,7 @@ func TestPortsThatAreTakenOrClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &node{tasks: map[int]TaskPort{80: {"ns", "traefik"}}, status: ingress.Status{Problem: "port 80"}}
 		m := n.start(t, filepath.Join(t.TempDir(), "certificates"))
-		m.Publish(t.Context(), &Catalog{Entries: []*routing.Entry{{Route: &model.Route{}}}, NodePorts: map[int]string{443: "edge"}})
+		m.Publish(t.Context(), &Update{Full: true, Entries: []*routing.Entry{{Route: &model.Route{}}}, NodePorts: map[int]string{443: "edge"}})
 		n.with(func() {
 			if got := fmt.Sprint(n.yield); got != `map[80:job "traefik" 443:the node port of service "edge"]` || m.Status().Problem == "" {
 				t.Errorf("yielded %s, status %+v", got, m.Status())
@@ -155,28 +156,30 @@ func TestPortsThatAreTakenOrClosed(t *testing.T) {
 }
 
 func TestPrivateAddressesAreNotPublished(t *testing.T) {
-	m := &Manager{}
-	tasks := map[int]TaskPort{20000: {Namespace: "ours"}, 20001: {Namespace: "theirs"}}
+	table := newTable(Config{})
+	table.tasks = map[int]TaskPort{20000: {Namespace: "ours"}, 20001: {Namespace: "theirs"}}
 	for address, want := range map[string]int{
 		"10.0.0.1:4646": 1, "127.0.0.1:20000": 1, "127.0.0.1:20001": 0, "127.0.0.1:4646": 0,
 		"[::ffff:127.0.0.1]:4646": 0, "0.0.0.0:4646": 0, "169.254.1.1:20000": 0,
 	} {
 		s := &routing.Service{Instances: []routing.Instance{{Address: netip.MustParseAddrPort(address)}}}
-		if got := len(m.withoutPrivate(s, "ours", tasks, nil).Instances); got != want {
+		if got := len(table.withoutPrivate(s, "ours", nil).Instances); got != want {
 			t.Errorf("%s: %d instances, want %d", address, got, want)
 		}
 	}
 }
 
 func TestClaimedAddressesOfOthersAreNotPublished(t *testing.T) {
-	c := &Catalog{Owners: routing.NewOwners()}
+	c := &Update{Owners: routing.NewOwners()}
 	c.Machine = c.Owners.AddMachine([]string{"192.0.2.1"})
-	m := &Manager{catalog: c, secrets: &secrets{}, cfg: Config{Bridge: netip.MustParsePrefix("198.51.100.0/24")}}
+	table := newTable(Config{Bridge: netip.MustParsePrefix("198.51.100.0/24")})
 	tasks := map[int]TaskPort{20000: {Namespace: "ours"}, 20001: {Namespace: "theirs"}}
 	for address, want := range map[string]int{"192.0.2.1:20000": 2, "192.0.2.1:9090": 2, "192.0.2.1:20001": 1, "198.51.100.7:80": 1} {
 		at := netip.MustParseAddrPort(address)
 		c.Services = map[string]*routing.Service{"ours/s": {Instances: []routing.Instance{{Address: at}, {Address: at, Claimed: true}}}}
-		if got := len(m.table(tasks).Services["ours/s"].Instances); got != want {
+		table.apply(c)
+		table.followPorts(c, tasks)
+		if got := len(table.Services["ours/s"].Instances); got != want {
 			t.Errorf("%s: %d instances, want %d", address, got, want)
 		}
 	}
@@ -186,7 +189,7 @@ func TestProxyThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &node{hangs: make(chan struct{})}
 		m := n.start(t, filepath.Join(t.TempDir(), "certificates"))
-		m.Publish(t.Context(), &Catalog{Entries: []*routing.Entry{{Route: &model.Route{}}}})
+		m.Publish(t.Context(), &Update{Full: true, Entries: []*routing.Entry{{Route: &model.Route{}}}})
 		time.Sleep(statusPoll + answerPatience)
 		synctest.Wait()
 		if got := m.Status().Problem; !strings.Contains(got, "does not answer") {
@@ -210,7 +213,7 @@ func TestPortsClosedToVisitorsAreOnlyAWarning(t *testing.T) {
 			proxies    []string
 		}{{"web.localhost", "", nil}, {"shop.example", n.firewall, nil}, {"shop.example", "", []string{"10.0.0.5"}}} {
 			entries := []*routing.Entry{{Host: tc.host, Route: &model.Route{}}}
-			m.Publish(t.Context(), &Catalog{Entries: entries, Settings: msg.CatalogIngress{TrustedProxies: tc.proxies}})
+			m.Publish(t.Context(), &Update{Full: true, Entries: entries, Settings: msg.CatalogIngress{TrustedProxies: tc.proxies}})
 			if m.Closed() != tc.want || m.Status().Problem != "" {
 				t.Errorf("%+v: closed %q, status %+v", tc, m.Closed(), m.Status())
 			}
@@ -221,11 +224,12 @@ func TestPortsClosedToVisitorsAreOnlyAWarning(t *testing.T) {
 func TestANewCertificateIsAppended(t *testing.T) {
 	s := newSecrets(Config{File: filepath.Join(t.TempDir(), "certificates"), Logger: slog.New(slog.DiscardHandler)})
 	saved := func(hosts ...string) string {
-		announced, answer := map[string]uint64{}, map[string]*routing.KeyPair{}
+		u, answer := &Update{Full: true, Certificates: map[string]*msg.CatalogCertificate{}}, map[string]*routing.KeyPair{}
 		for _, host := range hosts {
-			announced[host], answer[host] = 1, &routing.KeyPair{Source: routing.SourceACME, Index: 1}
+			u.Entries = append(u.Entries, &routing.Entry{Host: host, Route: &model.Route{}})
+			u.Certificates[host], answer[host] = &msg.CatalogCertificate{KeyIndex: 1}, &routing.KeyPair{Source: routing.SourceACME, Index: 1}
 		}
-		s.unsaved = s.keyPairs.announce(announced)
+		s.want(u)
 		s.add(&msg.IngressSecretsResponse{KeyPairs: answer})
 		s.save()
 		if read, err := readKeyPairs(s.cfg.File); err != nil || len(read) != len(hosts) {

@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/retry"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing"
@@ -30,30 +31,37 @@ const (
 
 // versions tracks one kind of secret: the version that the catalogue announces, and the one that was fetched.
 type versions[T any] struct {
+	index     func(*T) uint64
 	announced map[string]uint64
 	fetched   map[string]*T
-	index     func(*T) uint64
+	// missing has the names whose fetched version differs from the announced one. A lower version counts too, because restoring a
+	// snapshot can move versions back. changed has those that the table lacks, and unsaved those that the file may lack.
+	missing, changed, unsaved map[string]bool
 }
 
-// announce replaces the announced versions, and drops fetched secrets that are no longer announced. It reports whether it dropped any.
-func (v *versions[T]) announce(announced map[string]uint64) (forgot bool) {
-	v.announced = announced
-	before := len(v.fetched)
-	maps.DeleteFunc(v.fetched, func(name string, _ *T) bool { return announced[name] == 0 })
-	return len(v.fetched) < before
+func newVersions[T any](index func(*T) uint64) versions[T] {
+	return versions[T]{index, map[string]uint64{}, map[string]*T{}, map[string]bool{}, map[string]bool{}, map[string]bool{}}
 }
 
-// missing lists the secrets whose fetched version differs from the one in the catalogue. A lower version counts too, because
-// restoring a snapshot can move versions back.
-func (v *versions[T]) missing() []string {
-	var names []string
-	for name, index := range v.announced {
-		if have := v.fetched[name]; have == nil || v.index(have) != index {
-			names = append(names, name)
+// announce sets the version that is wanted of a secret. With 0, the secret is dropped.
+func (v *versions[T]) announce(name string, index uint64) {
+	v.changed[name] = true
+	v.announced[name] = index
+	if index == 0 {
+		if v.fetched[name] != nil {
+			v.unsaved[name] = true
 		}
+		delete(v.announced, name)
+		delete(v.fetched, name)
 	}
-	slices.Sort(names)
-	return names
+	v.noteMissing(name)
+}
+
+func (v *versions[T]) noteMissing(name string) {
+	delete(v.missing, name)
+	if wanted, have := v.announced[name], v.fetched[name]; wanted != 0 && (have == nil || v.index(have) != wanted) {
+		v.missing[name] = true
+	}
 }
 
 // add stores a server's answer, and reports whether it had anything new.
@@ -61,20 +69,30 @@ func (v *versions[T]) add(answer map[string]*T) (news bool) {
 	for name, secret := range answer {
 		have := v.fetched[name]
 		if secret != nil && v.announced[name] != 0 && (have == nil || v.index(have) != v.index(secret)) {
-			v.fetched[name] = secret
+			v.fetched[name], v.changed[name], v.unsaved[name] = secret, true, true
+			v.noteMissing(name)
 			news = true
 		}
 	}
 	return news
 }
 
-// held returns every secret that the catalogue lists. The value is nil if no version of the secret has been fetched yet.
-func (v *versions[T]) held() map[string]*T {
-	out := make(map[string]*T, len(v.announced))
-	for name := range v.announced {
-		out[name] = v.fetched[name]
+// names returns those that are announced or fetched.
+func (v *versions[T]) names() []string {
+	return slices.AppendSeq(slices.Collect(maps.Keys(v.announced)), maps.Keys(v.fetched))
+}
+
+// handTo updates a map of every announced secret, in which one that has not been fetched is nil. It returns the names that have changed.
+func (v *versions[T]) handTo(held map[string]*T) (names []string) {
+	for name := range v.changed {
+		names = append(names, name)
+		held[name] = v.fetched[name]
+		if v.announced[name] == 0 {
+			delete(held, name)
+		}
 	}
-	return out
+	v.changed = map[string]bool{}
+	return names
 }
 
 // secrets holds the TLS certificates and user credentials that the catalogue lists for the ingress.
@@ -85,7 +103,9 @@ type secrets struct {
 	mu       sync.Mutex
 	keyPairs versions[routing.KeyPair]
 	users    versions[routing.Users]
-	unsaved  bool
+	// keyIndexes has the catalogue's version of each certificate. hosts and variables count the routes that need a certificate or users.
+	keyIndexes       map[string]uint64
+	hosts, variables map[string]int
 
 	// The file has a JSON object of certificates by their hosts, and one more for each change. saved is their sum. Only run uses these.
 	file  durable.Journal
@@ -96,8 +116,8 @@ func newSecrets(cfg Config) *secrets {
 	s := &secrets{
 		cfg:      cfg,
 		wanted:   make(chan struct{}, 1),
-		keyPairs: versions[routing.KeyPair]{fetched: map[string]*routing.KeyPair{}, index: func(p *routing.KeyPair) uint64 { return p.Index }},
-		users:    versions[routing.Users]{fetched: map[string]*routing.Users{}, index: func(u *routing.Users) uint64 { return u.Index }},
+		keyPairs: newVersions(func(p *routing.KeyPair) uint64 { return p.Index }),
+		users:    newVersions(func(u *routing.Users) uint64 { return u.Index }),
 	}
 	s.file.Path = cfg.File
 	saved, err := readKeyPairs(cfg.File)
@@ -105,6 +125,7 @@ func newSecrets(cfg Config) *secrets {
 		cfg.Logger.Warn("HTTPS waits for the servers: the saved certificates cannot be read", "file", cfg.File, "error", err)
 	}
 	maps.Copy(s.keyPairs.fetched, saved)
+	s.saved = maps.Clone(s.keyPairs.fetched)
 	return s
 }
 
@@ -123,38 +144,65 @@ func readKeyPairs(path string) (saved map[string]*routing.KeyPair, err error) {
 	return saved, nil
 }
 
-// want tells the run goroutine to fetch the secrets that a catalogue's routes need.
-func (s *secrets) want(c *Catalog) {
-	keyPairs := map[string]uint64{}
-	users := map[string]uint64{}
-	wantHost := func(host string) {
-		if certificate := c.Certificates[host]; certificate != nil && certificate.KeyIndex != 0 {
-			keyPairs[host] = certificate.KeyIndex
-		}
-	}
-	for _, e := range c.Entries {
-		if !e.Served() {
-			continue
-		}
-		if e.Route.HTTPS != model.HTTPSOff {
-			wantHost(e.Host)
-			wantHost(model.AnyHost)
-		}
-		if e.UsersIndex != 0 {
-			users[routing.Key(e.Namespace, e.UsersVariable())] = e.UsersIndex
-		}
-	}
+// want tells the run goroutine to fetch the secrets that the routes need after an update.
+func (s *secrets) want(u *Update) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.unsaved = s.keyPairs.announce(keyPairs) || s.unsaved
-	s.users.announce(users)
+	added, removed := u.Added, u.Removed
+	var hosts, variables []string
+	if u.Full {
+		added, removed, hosts, variables = u.Entries, nil, s.keyPairs.names(), s.users.names()
+		s.keyIndexes, s.hosts, s.variables = map[string]uint64{}, map[string]int{}, map[string]int{}
+	}
+	for host, certificate := range u.Certificates {
+		hosts = append(hosts, host)
+		delete(s.keyIndexes, host)
+		if certificate != nil {
+			s.keyIndexes[host] = certificate.KeyIndex
+		}
+	}
+	count := func(e *routing.Entry, by int) {
+		if e.Route.HTTPS != model.HTTPSOff {
+			hosts = append(hosts, e.Host, model.AnyHost)
+			s.hosts[e.Host] += by
+			s.hosts[model.AnyHost] += by
+		}
+		if e.UsersIndex != 0 {
+			key := routing.Key(e.Namespace, e.UsersVariable())
+			variables = append(variables, key)
+			s.variables[key] += by
+			if by > 0 {
+				s.users.announce(key, e.UsersIndex)
+			}
+		}
+	}
+	for _, e := range seq.Select(removed, (*routing.Entry).Served) {
+		count(e, -1)
+	}
+	for _, e := range seq.Select(added, (*routing.Entry).Served) {
+		count(e, 1)
+	}
+	for _, host := range hosts {
+		index := s.keyIndexes[host]
+		if s.hosts[host] == 0 {
+			delete(s.hosts, host)
+			index = 0
+		}
+		s.keyPairs.announce(host, index)
+	}
+	for _, key := range seq.Select(variables, func(key string) bool { return s.variables[key] == 0 }) {
+		delete(s.variables, key)
+		s.users.announce(key, 0)
+	}
 	wake.Signal(s.wanted)
 }
 
-func (s *secrets) held() (map[string]*routing.KeyPair, map[string]*routing.Users) {
+// handTo brings the secrets of a table up to date.
+func (s *secrets) handTo(t *table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.keyPairs.held(), s.users.held()
+	t.changes.Hosts = append(t.changes.Hosts, s.keyPairs.handTo(t.KeyPairs)...)
+	t.changes.Users = append(t.changes.Users, s.users.handTo(t.Users)...)
 }
 
 // run fetches missing secrets until ctx ends, and calls fetched whenever new ones have arrived.
@@ -191,10 +239,10 @@ func (s *secrets) run(ctx context.Context, fetched func()) {
 func (s *secrets) fetch(ctx context.Context, fetched func()) (complete bool, err error) {
 	var requests []*msg.IngressSecretsRequest
 	s.mu.Lock()
-	for names := range slices.Chunk(s.users.missing(), msg.MaxIngressSecrets) {
+	for names := range slices.Chunk(seq.SortedKeys(s.users.missing), msg.MaxIngressSecrets) {
 		requests = append(requests, &msg.IngressSecretsRequest{Variables: names})
 	}
-	for names := range slices.Chunk(s.keyPairs.missing(), msg.MaxIngressSecrets) {
+	for names := range slices.Chunk(seq.SortedKeys(s.keyPairs.missing), msg.MaxIngressSecrets) {
 		requests = append(requests, &msg.IngressSecretsRequest{Hosts: names})
 	}
 	s.mu.Unlock()
@@ -211,41 +259,34 @@ func (s *secrets) fetch(ctx context.Context, fetched func()) (complete bool, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.users.missing())+len(s.keyPairs.missing()) == 0, nil
+	return len(s.users.missing)+len(s.keyPairs.missing) == 0, nil
 }
 
 func (s *secrets) add(resp *msg.IngressSecretsResponse) (news bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	news = s.keyPairs.add(resp.KeyPairs)
-	s.unsaved = s.unsaved || news
 	return s.users.add(resp.Users) || news
 }
 
 // save writes the certificates that do not come from a variable, if they have changed.
 func (s *secrets) save() {
-	s.mu.Lock()
-	if !s.unsaved {
-		s.mu.Unlock()
-		return
-	}
-	s.unsaved = false
-	saved := maps.Clone(s.keyPairs.fetched)
-	s.mu.Unlock()
-	maps.DeleteFunc(saved, func(_ string, p *routing.KeyPair) bool { return p == nil || p.Source == routing.SourceVariable })
 	changes, removes := map[string]*routing.KeyPair{}, false
-	for host, pair := range saved {
-		if pair != s.saved[host] {
-			changes[host] = pair
+	s.mu.Lock()
+	for host := range s.keyPairs.unsaved {
+		if pair := s.keyPairs.fetched[host]; pair != nil && pair.Source != routing.SourceVariable {
+			changes[host], s.saved[host] = pair, pair
+		} else if s.saved[host] != nil {
+			delete(s.saved, host)
+			removes = true
 		}
 	}
-	for host := range s.saved {
-		removes = removes || saved[host] == nil
-	}
-	s.saved = saved
-	if removes || s.file.NeedsWhole() { // a private key does not outstay its route
-		s.write(s.file.Replace, saved)
-	} else if len(changes) > 0 {
+	s.keyPairs.unsaved = map[string]bool{}
+	s.mu.Unlock()
+	switch {
+	case removes, len(changes) > 0 && s.file.NeedsWhole(): // a private key does not outstay its route
+		s.write(s.file.Replace, s.saved)
+	case len(changes) > 0:
 		s.write(s.file.Append, changes)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -26,15 +27,21 @@ type certificate struct {
 	pair *routing.KeyPair
 }
 
-// parseCertificates parses the table's certificates. A host keeps its old one if the new one has not arrived or is unusable.
-func (p *Proxy) parseCertificates(old map[string]*certificate, pairs map[string]*routing.KeyPair) map[string]*certificate {
-	next := make(map[string]*certificate, len(pairs))
-	for host, pair := range pairs {
-		c := old[host]
-		if pair != nil && (c == nil || c.pair != pair) {
-			c = cmp.Or(p.parseCertificate(host, pair), c)
+// parseCertificates updates the certificates of some hosts. A host keeps its old one if the new one has not arrived or is unusable.
+func (p *Proxy) parseCertificates(old map[string]*certificate, pairs map[string]*routing.KeyPair, hosts []string) map[string]*certificate {
+	if len(hosts) == 0 {
+		return old
+	}
+	next := maps.Clone(old)
+	for _, host := range hosts {
+		pair, listed := pairs[host]
+		if !listed {
+			delete(next, host)
 		}
-		if c != nil {
+		if pair == nil || next[host] != nil && next[host].pair == pair {
+			continue
+		}
+		if c := p.parseCertificate(host, pair); c != nil {
 			next[host] = c
 		}
 	}

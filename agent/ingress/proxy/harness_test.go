@@ -14,16 +14,19 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing"
 )
@@ -95,9 +98,21 @@ func newFront(t *testing.T, options ...func(*Proxy)) *front {
 
 // change serves a changed copy of the table.
 func (f *front) change(edit func(*routing.Table)) {
+	before := f.table.Load().Table
 	edit(&f.next)
 	t := f.next
-	f.Update(&t)
+	t.Entries, t.Services, t.Users, t.KeyPairs = slices.Clone(t.Entries), maps.Clone(t.Services), maps.Clone(t.Users), maps.Clone(t.KeyPairs)
+	f.Update(&t, &routing.Changes{
+		Added:    seq.Select(t.Entries, func(e *routing.Entry) bool { return !slices.Contains(before.Entries, e) }),
+		Removed:  seq.Select(before.Entries, func(e *routing.Entry) bool { return !slices.Contains(t.Entries, e) }),
+		Services: changedKeys(before.Services, t.Services), Users: changedKeys(before.Users, t.Users), Hosts: changedKeys(before.KeyPairs, t.KeyPairs),
+	})
+}
+
+func changedKeys[V any](before, after map[string]*V) []string {
+	return seq.Select(slices.Concat(seq.SortedKeys(before), seq.SortedKeys(after)), func(key string) bool {
+		return before[key] != after[key] || after[key] == nil
+	})
 }
 
 // route adds a route with a service of its own, and returns the service's name.

@@ -4,6 +4,7 @@ import (
 	"io"
 	"log"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -48,7 +49,11 @@ type Proxy struct {
 	maxHeldByRoute int64
 	wanted         chan routing.Group
 
-	mu sync.Mutex // serializes updates, and guards leaving
+	mu        sync.Mutex // serializes updates, and guards the fields below
+	meters    shared[Labels, *meter]
+	endpoints shared[target, *endpoint]
+	accounts  shared[*routing.Users, accounts]
+	readers   map[source]map[*routing.Entry]bool
 	// leaving are the instances that have left a route and may still have requests.
 	leaving []*member
 }
@@ -61,10 +66,15 @@ func New(logger *slog.Logger, access io.Writer) *Proxy {
 		conns: connPool{name: "connections"}, headers: connPool{name: "bytes of unfinished headers"},
 		byClient: shares[netip.Addr]{greed: clientGreed}, byNamespace: shares[string]{greed: namespaceGreed},
 		held: shares[string]{limit: maxHeld, greed: namespaceGreed}, maxHeldByRoute: maxHeldByRoute, wanted: make(chan routing.Group, wantedBuffer),
+		meters: shared[Labels, *meter]{}, endpoints: shared[target, *endpoint]{}, accounts: shared[*routing.Users, accounts]{},
+		readers: map[source]map[*routing.Entry]bool{},
 	}
 	p.Fit(1<<30, filesPerGiB)
 	p.errors = log.New(libraryLog{p}, "", 0)
-	p.table.Store(&table{Table: &routing.Table{}, matcher: routing.NewMatcher(nil), replaced: make(chan struct{})})
+	p.table.Store(&table{
+		Table: &routing.Table{}, matcher: routing.NewMatcher(nil), routes: map[*routing.Entry]*route{}, byKey: map[string]*route{},
+		certificates: map[string]*certificate{}, replaced: make(chan struct{}),
+	})
 	return p
 }
 
@@ -85,24 +95,24 @@ func (l libraryLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// Update replaces the table, which must not be changed afterwards.
-func (p *Proxy) Update(t *routing.Table) {
+// Update replaces the table, which must not be changed afterwards. It builds only the routes that the changes concern.
+func (p *Proxy) Update(t *routing.Table, changes *routing.Changes) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	old := p.table.Load()
-	next := p.compile(old, t)
+	if changes == nil {
+		hosts := slices.AppendSeq(slices.Collect(maps.Keys(old.KeyPairs)), maps.Keys(t.KeyPairs))
+		changes = &routing.Changes{Added: t.Entries, Removed: old.Entries, Hosts: hosts}
+	}
+	next, stale := p.compile(old, t, changes)
 	p.table.Store(next)
 	close(old.replaced)
 	// Empty the old routes only after publishing the new table, so that a request that finds its route empty can retry with the new table.
-	for key, r := range old.byKey {
-		if next.byKey[key] == nil {
+	for _, r := range stale {
+		if next.byKey[r.key] == nil {
 			p.leaving = slices.Concat(p.leaving, r.instances.set(nil), r.authServers.set(nil))
 		}
-	}
-	for key, e := range old.endpoints {
-		if next.endpoints[key] == nil {
-			e.close()
-		}
+		p.release(r)
 	}
 	p.forgetDrained()
 }
@@ -128,9 +138,11 @@ func (p *Proxy) Draining() []string {
 
 // Metrics returns the counts of the routes that have had a request.
 func (p *Proxy) Metrics() []Metrics {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	list := []Metrics{p.unrouted.read()}
-	for _, m := range p.table.Load().meters {
-		list = append(list, m.read())
+	for _, m := range p.meters {
+		list = append(list, m.value.read())
 	}
 	return slices.DeleteFunc(list, func(m Metrics) bool { return m.InFlight == 0 && m.Requests == Metrics{}.Requests })
 }
@@ -138,7 +150,9 @@ func (p *Proxy) Metrics() []Metrics {
 // Wait returns when every port has been closed and has finished its requests and websockets.
 func (p *Proxy) Wait() {
 	p.ports.Wait()
-	for _, e := range p.table.Load().endpoints {
-		e.close()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, e := range p.endpoints {
+		e.value.close()
 	}
 }
