@@ -183,9 +183,9 @@ func (x *tx) dropOutlivedReleases(changes []state.Change) {
 // dropUnusedReleases trashes an app's releases unless it has a job. With derived, the job of a release command counts, because
 // a first release has no other until that has succeeded.
 func (x *tx) dropUnusedReleases(namespace, app string, derived bool) {
-	belongs := func(job *model.Job) bool { return apps.NameOf(job) == app && (derived || job.Principal() == "") }
+	belongs := func(job *model.Job) bool { return derived || job.Principal() == "" }
 	history := x.Releases(namespace, app)
-	if len(history) == 0 || seq.Any(x.JobsIn(namespace), belongs) {
+	if len(history) == 0 || seq.Any(x.JobsOfApp(namespace, app), belongs) {
 		return
 	}
 	x.moveReleases(history, x.index)
@@ -229,9 +229,8 @@ func (x *tx) moveReleases(history []*apps.Record, deleted uint64) {
 
 // eraseFromReleases removes the copies of a job or variable that is erased for good.
 func (x *tx) eraseFromReleases(namespace, kind, name string) {
-	for _, r := range slices.Collect(x.AllReleases()) {
+	for _, r := range slices.Collect(x.ReleasesIn(namespace)) {
 		switch next := *r; {
-		case r.Namespace != namespace:
 		case kind == trash.Job && r.Job(name) != nil:
 			next.Jobs = slices.Collect(seq.Filter(slices.Values(r.Jobs), func(v trash.JobVersion) bool { return v.Job.ID != name }))
 			x.putRelease(next)

@@ -98,7 +98,7 @@ func (x *tx) keptJobs(namespace string) (kept []*model.Job) {
 	for item := range x.Trash(namespace) {
 		add(item.Jobs)
 	}
-	for r := range seq.Filter(x.AllReleases(), func(r *apps.Record) bool { return r.Namespace == namespace }) {
+	for r := range x.ReleasesIn(namespace) {
 		add(r.Jobs)
 		for i := 0; r.Work != nil && i < len(r.Work.Stages); i++ {
 			for _, encoded := range r.Work.Stages[i].Commands {

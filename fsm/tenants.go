@@ -109,7 +109,7 @@ func (c *DeleteNamespace) apply(x *tx) (result, error) {
 	if err := x.discardVolumes(c.Name); err != nil {
 		return nil, err
 	}
-	for v := range x.Volumes(state.Range{Namespace: c.Name}) {
+	for v := range x.VolumesIn(c.Name) {
 		return nil, model.Errorf(model.CodeConflict, "namespace %q has volumes, such as %q: delete them first", c.Name, v.Name)
 	}
 	for v := range x.CSIVolumes(state.Range{Namespace: c.Name}) {
@@ -124,7 +124,7 @@ func (c *DeleteNamespace) apply(x *tx) (result, error) {
 	for range x.Variables(state.Range{Namespace: c.Name}) {
 		return nil, model.Errorf(model.CodeConflict, "namespace %q has variables: purge them first (steppe var list -namespace %[1]s)", c.Name)
 	}
-	for a := range x.Allocs(state.Range{Namespace: c.Name}) {
+	for a := range x.AllocsIn(c.Name) {
 		if !a.ClientTerminal() {
 			// Terraform's provider for Nomad tries again only after these words.
 			return nil, model.Errorf(model.CodeConflict, "namespace %q has non-terminal allocations, such as %s", c.Name, a.ID)

@@ -47,7 +47,7 @@ func (c *DeleteApp) apply(x *tx) (result, error) {
 		}
 	}
 	inUse := func(part trash.Ref) bool {
-		return part.Kind == trash.Job && len(apps.UsersOf(x.JobsAndWaiting(c.Namespace), part.Name)) > 0
+		return part.Kind == trash.Job && len(x.UsersAndWaiting(c.Namespace, part.Name)) > 0
 	}
 	if hasOwnJob(&x.Snapshot, c.Namespace, c.Name) || slices.ContainsFunc(item.Parts, inUse) {
 		return nil, changedMeanwhile("the app " + c.Name)
@@ -91,7 +91,7 @@ func resized(item trash.Item) *trash.Item {
 func isOwn(job *model.Job) bool { return job.ParentID == "" && job.ActsFor == nil }
 
 func hasOwnJob(snap *state.Snapshot, namespace, app string) bool {
-	return seq.Any(snap.JobsIn(namespace), func(job *model.Job) bool { return isOwn(job) && apps.NameOf(job) == app })
+	return seq.Any(snap.JobsOfApp(namespace, app), isOwn)
 }
 
 // appOf returns the app that an item stands for or has an own job of, or "".
@@ -188,7 +188,7 @@ func takenByApp(snap *state.Snapshot, item *trash.Item) bool {
 		return !slices.Contains(item.Parts, part) || snap.Trashed(part) != nil
 	}
 	return snap.App(item.Namespace, item.Name) != nil || snap.Source(item.Namespace, item.Name) != nil && item.Source != nil ||
-		slices.ContainsFunc(apps.Of(snap.JobsIn(item.Namespace), item.Name).Jobs, isNew)
+		slices.ContainsFunc(snap.Target(item.Namespace, item.Name).Jobs, isNew)
 }
 
 // reviveApp brings back what an app's item holds itself. Its previews are made anew from their branches.

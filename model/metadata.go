@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // MetadataRanges returns the ranges at which clouds hand out a machine's credentials.
@@ -24,8 +26,10 @@ func MetadataRanges() []string {
 
 // IsMetadata reports whether an address is in MetadataRanges.
 func IsMetadata(address netip.Addr) bool {
-	return slices.ContainsFunc(MetadataRanges(), func(text string) bool { return netip.MustParsePrefix(text).Contains(address.WithZone("")) })
+	return slices.ContainsFunc(metadataPrefixes, func(p netip.Prefix) bool { return p.Contains(address.WithZone("")) })
 }
+
+var metadataPrefixes = seq.Map(MetadataRanges(), netip.MustParsePrefix)
 
 // AttrMetadataRanges is the node attribute with the further ranges of its agent's configuration, separated by spaces.
 const AttrMetadataRanges = "network.metadata_ranges"

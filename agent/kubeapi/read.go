@@ -61,7 +61,7 @@ func (s selection) matches(o kinds.Object) bool {
 func (q *request) names(reader *view.Reader, s selection) (names []view.Name, err error) {
 	err = q.viewing(func() error {
 		defer reader.Trim()
-		names = reader.Names(q.res, view.Query{Namespace: q.namespace, Fields: s.fields, Visible: q.visible})
+		names = reader.Names(q.res, view.Query{Namespace: q.namespace, Fields: s.fields, Labels: s.labels, Visible: q.visible})
 		return nil
 	})
 	return names, err

@@ -26,14 +26,20 @@ const Hidden = apps.Hidden
 
 // Answer returns a value as a principal may see it. present is the current state, also for an answer about the past.
 func Answer[T any](present *state.Snapshot, who *acl.Principal, namespace string, value T) T {
+	value, _ = Changed(present, who, namespace, value)
+	return value
+}
+
+// Changed is like Answer, and also reports whether it has taken anything out.
+func Changed[T any](present *state.Snapshot, who *acl.Principal, namespace string, value T) (T, bool) {
 	if who.Management || who.Kind == acl.KindNode || who.Kind == acl.KindServer {
-		return value
+		return value, false
 	}
 	m := &masker{present: present, who: who}
 	if out, changed := m.value(reflect.ValueOf(value), namespace); changed {
-		return out.Interface().(T)
+		return out.Interface().(T), true
 	}
-	return value
+	return value, false
 }
 
 // For returns the Mask of an rpc.Config.

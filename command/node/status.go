@@ -207,28 +207,38 @@ func usage(ctx context.Context, o *base.IO, id string) error {
 
 // work prints the node's allocated resources and its allocations.
 func (s *status) work(ctx context.Context, o *base.IO, n *model.Node) error {
-	all, _, err := o.Client.Nodes().Allocations(ctx, n.ID, &api.Query{Namespace: model.AllNamespaces})
+	everywhere := &api.Query{Namespace: model.AllNamespaces}
+	all, _, err := o.Client.Standings().Allocations(ctx, api.AllocFilter{NodeID: n.ID, All: true}, everywhere)
 	if err != nil {
 		return err
 	}
-	slices.SortStableFunc(all, func(a, b *model.Allocation) int { return cmp.Compare(b.CreateIndex, a.CreateIndex) })
+	slices.SortStableFunc(all, func(a, b *standing.AllocRow) int { return cmp.Compare(b.CreateTime, a.CreateTime) })
 	var rows [][]string
 	for _, a := range all {
 		rows = append(rows, []string{
 			base.ShortID(a.ID, s.Verbose), o.Name(a.Namespace, a.JobID), a.TaskGroup, fmt.Sprint(a.JobVersion),
-			a.DesiredStatus, standing.OfAlloc(standing.Stub(a)).Word,
-			base.Ago(a.CreateTime), base.Ago(a.ModifyTime),
+			a.DesiredStatus, a.Standing.Word, base.Ago(a.CreateTime), base.Ago(a.ModifyTime),
 		})
 	}
-	if n.NodeResources != nil {
-		r := standing.NewNodeRow(n, slices.Values(all))
+	sums, _, err := o.Client.Standings().Nodes(ctx, n.ID, nil)
+	if err != nil {
+		return err
+	}
+	if n.NodeResources != nil && len(sums) > 0 {
+		r := sums[0]
 		o.Title("Allocated Resources")
 		o.Table([]string{"CPU", "Memory", "Disk"}, [][]string{{
 			fmt.Sprintf("%d/%d MHz", r.CPU.Reserved, r.CPU.Total), fmt.Sprintf("%d/%d MB", r.Memory.Reserved, r.Memory.Total),
 			fmt.Sprintf("%d/%d MB", r.Disk.Reserved, r.Disk.Total),
 		}})
 	}
-	s.devices(o, n, all)
+	var holders []*model.Allocation // whole allocations are many times larger than rows
+	if len(sums) > 0 && sums[0].Devices > 0 {
+		if holders, _, err = o.Client.Nodes().Allocations(ctx, n.ID, everywhere); err != nil {
+			return err
+		}
+	}
+	s.devices(o, n, holders)
 	o.Title("Allocations")
 	o.TableOr("No allocations", []string{"ID", "Job ID", "Task Group", "Version", "Desired", "Status", "Created", "Modified"}, rows)
 	return nil

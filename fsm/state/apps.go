@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"iter"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -27,20 +28,79 @@ func (s *Snapshot) Apps(r Range) iter.Seq[*apps.Definition] {
 	return scanNamespaced(appSchema.tree(s, byKey), appKey, r)
 }
 
-// JobsAndWaiting yields the jobs of a namespace, and then those that hold the settings of its apps that have had no release.
-func (s *Snapshot) JobsAndWaiting(namespace string) iter.Seq[*model.Job] {
-	return func(yield func(*model.Job) bool) {
-		for job := range s.JobsIn(namespace) {
-			if !yield(job) {
-				return
-			}
-		}
-		for record := range s.Apps(Range{Namespace: namespace}) {
-			if record.Waiting != nil && !yield(record.Waiting) {
-				return
-			}
+// addAppLinks names the links that lead to a job from its app, its process and its databases.
+func addAppLinks(job *model.Job, add func(linkKind, ...string)) {
+	add(linkApp, apps.NameOf(job))
+	if job.ParentID == "" {
+		add(linkUnit, apps.ServiceSelectors(job)...)
+	}
+	for _, database := range apps.DatabasesOf(job) {
+		add(linkDatabase, database)
+		add(linkTrait, string(DatabaseUser))
+	}
+	if job.Meta[apps.MetaDatabase] != "" {
+		add(linkTrait, string(Database))
+	}
+}
+
+// JobsOfApp yields all jobs for which apps.NameOf returns a name.
+func (s *Snapshot) JobsOfApp(namespace, app string) iter.Seq[*model.Job] {
+	return s.linked(linkApp, app, namespace)
+}
+
+// JobsUsing yields the jobs to which a database is attached.
+func (s *Snapshot) JobsUsing(namespace, database string) iter.Seq[*model.Job] {
+	return s.linked(linkDatabase, database, namespace)
+}
+
+// Target returns the jobs of an app.
+func (s *Snapshot) Target(namespace, app string) *apps.Target {
+	return apps.Of(s.JobsOfApp(namespace, app), app)
+}
+
+// FindTarget is apps.Find among the jobs of a namespace.
+func (s *Snapshot) FindTarget(namespace, name string) (*apps.Target, error) {
+	app, _, _ := strings.Cut(name, "/")
+	candidates := []string{name}
+	seq.AddOnce(&candidates, app)
+	for job := range s.linked(linkUnit, name, namespace) {
+		seq.AddOnce(&candidates, apps.NameOf(job))
+	}
+	var jobs []*model.Job
+	for _, app := range candidates {
+		jobs = slices.AppendSeq(jobs, s.JobsOfApp(namespace, app))
+	}
+	return apps.Find(slices.Values(jobs), name)
+}
+
+// UsersOf names the apps that have the URL of a database.
+func (s *Snapshot) UsersOf(namespace, database string) []string {
+	return apps.UsersOf(s.JobsUsing(namespace, database), database)
+}
+
+// JobsOrWaiting returns the jobs of an app, with the one that holds its settings if it has had no release.
+func (s *Snapshot) JobsOrWaiting(namespace, app string) []*model.Job {
+	jobs := slices.Collect(s.JobsOfApp(namespace, app))
+	if record := s.App(namespace, app); record != nil && record.Waiting != nil {
+		jobs = append(jobs, record.Waiting)
+	}
+	return apps.Of(slices.Values(jobs), app).Jobs
+}
+
+// UsersAndWaiting is like UsersOf, but also names the apps that have had no release.
+func (s *Snapshot) UsersAndWaiting(namespace, database string) []string {
+	jobs := append(slices.Collect(s.JobsUsing(namespace, database)), s.WaitingJobs(namespace)...)
+	return apps.UsersOf(slices.Values(jobs), database)
+}
+
+// WaitingJobs returns the jobs that hold the settings of a namespace's apps that have had no release.
+func (s *Snapshot) WaitingJobs(namespace string) (jobs []*model.Job) {
+	for record := range s.Apps(Range{Namespace: namespace}) {
+		if record.Waiting != nil {
+			jobs = append(jobs, record.Waiting)
 		}
 	}
+	return jobs
 }
 
 // LastRun returns the newest child of a periodic job, or nil.

@@ -1,7 +1,9 @@
 package state
 
 import (
+	"cmp"
 	"iter"
+	"strings"
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/backup"
@@ -20,9 +22,21 @@ const backupConfigKey = "config"
 var (
 	backupConfigSchema = declare(keyed(TableBackupConfig, 67, func(*backup.Config) string { return backupConfigKey }).called("backups"))
 	backupRunSchema    = declare(keyed(TableBackupRuns, 68, func(r *backup.Run) string { return r.ID }))
-	backupVolumeSchema = declare(keyed(TableBackupVolumes, 69, func(v *backup.Volume) string { return v.ID }))
 	backupLogSchema    = declare(keyed(TableBackupLogs, 95, func(l *backup.Log) string { return l.ID }))
 )
+
+const backupVolumesByName = 1
+
+var backupVolumeSchema = declare(schema[backup.Volume]{
+	name: TableBackupVolumes, section: 69,
+	key: func(v *backup.Volume) string { return v.ID },
+	indexes: []index[backup.Volume]{
+		{order: func(a, b *backup.Volume) int { return strings.Compare(a.ID, b.ID) }},
+		{order: func(a, b *backup.Volume) int {
+			return cmp.Or(comparePair(a.Namespace, a.Name, b.Namespace, b.Name), strings.Compare(a.ID, b.ID))
+		}},
+	},
+})
 
 // BackupConfig returns the configuration of backups, or nil if they are not set up.
 func (s *Snapshot) BackupConfig() *backup.Config { return backupConfigSchema.get(s, backupConfigKey) }

@@ -65,10 +65,8 @@ func (s *Snapshot) DatabaseOn(v *model.HostVolume) *model.Job {
 
 // BackupsOfDatabase returns the records of the backups of all volumes that a database has had.
 func (s *Snapshot) BackupsOfDatabase(namespace, name string) []*backup.Volume {
-	return slices.Collect(seq.Filter(s.BackupVolumes(), func(v *backup.Volume) bool {
-		if v.Namespace != namespace || v.Name != name+apps.DataSuffix {
-			return false
-		}
+	named := func(v *backup.Volume) int { return comparePair(v.Namespace, v.Name, namespace, name+apps.DataSuffix) }
+	return slices.Collect(seq.Filter(backupVolumeSchema.tree(s, backupVolumesByName).Scan(named, nil, false), func(v *backup.Volume) bool {
 		return s.Volume(v.ID) != nil || v.Record != nil && s.Namespace(namespace).Owns(v.NamespaceID, v.Record.CreateIndex)
 	}))
 }

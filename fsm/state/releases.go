@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -58,6 +59,11 @@ func (s *Snapshot) Release(namespace, app string, number int) *apps.Record {
 
 // AllReleases yields the releases of all apps.
 func (s *Snapshot) AllReleases() iter.Seq[*apps.Record] { return releaseSchema.all(s) }
+
+// ReleasesIn yields the releases of a namespace, also those of deleted apps.
+func (s *Snapshot) ReleasesIn(namespace string) iter.Seq[*apps.Record] {
+	return releaseSchema.tree(s, byKey).Scan(func(r *apps.Record) int { return strings.Compare(r.Namespace, namespace) }, nil, false)
+}
 
 // ActiveReleases yields the releases that are in progress.
 func (s *Snapshot) ActiveReleases() iter.Seq[*apps.Record] {

@@ -22,6 +22,8 @@ const (
 	routesByVariable = 2
 	routesInConflict = 3
 	routesWithLogin  = 4
+	routesGuarded    = 5
+	routesWithIdling = 6
 )
 
 var routeSchema = declare(schema[routing.Entry]{
@@ -41,6 +43,8 @@ var routeSchema = declare(schema[routing.Entry]{
 		},
 		{order: compareRoutes, has: func(e *routing.Entry) bool { return e.Conflict }},
 		{order: compareRoutes, has: func(e *routing.Entry) bool { return e.Served() && e.Route.Login != nil }},
+		{order: compareRoutes, has: func(e *routing.Entry) bool { return e.Route.Guarded() }},
+		{order: compareRoutes, has: func(e *routing.Entry) bool { return e.Served() && e.IdleGroup != "" }},
 	},
 })
 
@@ -81,6 +85,25 @@ func (s *Snapshot) ConflictingRoutes() iter.Seq[*routing.Entry] {
 // LoginRoutes yields the served routes of a namespace that have a login.
 func (s *Snapshot) LoginRoutes(namespace string) iter.Seq[*routing.Entry] {
 	return routeSchema.tree(s, routesWithLogin).Scan(func(e *routing.Entry) int { return strings.Compare(e.Namespace, namespace) }, nil, false)
+}
+
+// GuardedRoutes yields the routes that have a guard, served or not, by namespace and job. The namespace "" means all.
+func (s *Snapshot) GuardedRoutes(namespace string) iter.Seq[*routing.Entry] {
+	within := func(e *routing.Entry) int { return strings.Compare(e.Namespace, cmp.Or(namespace, e.Namespace)) }
+	return routeSchema.tree(s, routesGuarded).Scan(within, nil, false)
+}
+
+// HasGuardedRoutes reports whether a namespace has a route with a guard.
+func (s *Snapshot) HasGuardedRoutes(namespace string) bool {
+	for range s.GuardedRoutes(namespace) {
+		return true
+	}
+	return false
+}
+
+// IdlingRoutes yields the served routes whose groups may be stopped while there is no request.
+func (s *Snapshot) IdlingRoutes() iter.Seq[*routing.Entry] {
+	return routeSchema.tree(s, routesWithIdling).All()
 }
 
 // HasLogins reports whether a served route has a login.
@@ -133,8 +156,8 @@ func (s *Snapshot) IngressSettings() *routing.Settings {
 // Middlewares returns the Traefik middlewares that the running jobs of a namespace define.
 func (s *Snapshot) Middlewares(namespace string) *tags.Definitions {
 	var jobs []*model.Job
-	for job := range s.Jobs(Range{Namespace: namespace}) {
-		if routing.Publishes(job) && tags.Uses(job) {
+	for job := range s.JobsWith(Tagged, namespace) {
+		if routing.Publishes(job) {
 			jobs = append(jobs, job)
 		}
 	}

@@ -20,6 +20,7 @@ type Snapshot struct {
 	changed [maxSections]uint64 // index of the last change, by ordinal of the table
 	tables  [maxSections]any    // a *table[T] by section number
 	stored  storedSums
+	links   tree.Tree[jobLink]
 }
 
 // Index returns the index of the last log entry that the snapshot includes.

@@ -126,6 +126,7 @@ func (x *Txn) countEval(e *model.Evaluation, by int) {
 }
 
 func (x *Txn) tallyJob(before, after *model.Job) {
+	x.linkJob(before, after)
 	if before != nil {
 		x.countJob(before, -1)
 	}

@@ -13,7 +13,10 @@ import (
 // TableVolumes holds the host volumes.
 const TableVolumes Table = "volumes"
 
-const volumesByName = 1
+const (
+	volumesByName = 1
+	volumesByNode = 2
+)
 
 var volumeSchema = declare(schema[model.HostVolume]{
 	name: TableVolumes, section: 50, noun: "volume", after: countStored[model.HostVolume],
@@ -23,6 +26,7 @@ var volumeSchema = declare(schema[model.HostVolume]{
 		{order: func(a, b *model.HostVolume) int {
 			return cmp.Or(comparePair(a.Namespace, a.Name, b.Namespace, b.Name), strings.Compare(a.ID, b.ID))
 		}},
+		{order: func(a, b *model.HostVolume) int { return comparePair(a.NodeID, a.ID, b.NodeID, b.ID) }},
 	},
 })
 
@@ -41,6 +45,16 @@ func (s *Snapshot) Volumes(r Range) iter.Seq[*model.HostVolume] {
 func (s *Snapshot) VolumesNamed(namespace, name string) []*model.HostVolume {
 	in := func(v *model.HostVolume) int { return comparePair(v.Namespace, v.Name, namespace, name) }
 	return slices.Collect(volumeSchema.tree(s, volumesByName).Scan(in, nil, false))
+}
+
+// VolumesOn yields the volumes of a node by id.
+func (s *Snapshot) VolumesOn(nodeID string) iter.Seq[*model.HostVolume] {
+	return volumeSchema.tree(s, volumesByNode).Scan(func(v *model.HostVolume) int { return strings.Compare(v.NodeID, nodeID) }, nil, false)
+}
+
+// VolumesIn yields the volumes of a namespace by name.
+func (s *Snapshot) VolumesIn(namespace string) iter.Seq[*model.HostVolume] {
+	return volumeSchema.tree(s, volumesByName).Scan(func(v *model.HostVolume) int { return strings.Compare(v.Namespace, namespace) }, nil, false)
 }
 
 // VolumesPerNode counts the volumes of each node, by its ID.

@@ -137,6 +137,15 @@ func named(units []Unit, name string) []Unit {
 	return seq.Select(units, func(u Unit) bool { return u.Job.ID == name })
 }
 
+// ServiceSelectors returns the names by which Find selects a service of a job.
+func ServiceSelectors(job *model.Job) []string {
+	names := []string{job.ID}
+	for _, u := range Units(job) {
+		names = append(names, u.Name(), u.fullName())
+	}
+	return names
+}
+
 // Label returns a name that selects only this service of the app.
 func (t *Target) Label(u Unit) string {
 	if len(named(Units(t.Jobs...), u.Name())) > 1 {

@@ -11,7 +11,7 @@ import (
 // Census is a State that also lets a Ledger spread new volumes.
 type Census interface {
 	VolumesPerNode() map[string]int
-	JobsIn(namespace string) iter.Seq[*model.Job]
+	JobsWithVolumes(namespace string) iter.Seq[*model.Job]
 }
 
 // Crowding returns the number of volumes on each node, by its ID, if an instance makes a new volume. It returns nil if another group
@@ -40,7 +40,7 @@ func (l *Ledger) Crowding(in *Instance) map[string]int {
 // sharedVolumes returns the sources that one group of a job's namespace needs together with others, and that another group needs too.
 func sharedVolumes(census Census, of *model.Job) map[string]bool {
 	users, combined := map[string]int{}, map[string]bool{}
-	for job := range census.JobsIn(of.Namespace) {
+	for job := range census.JobsWithVolumes(of.Namespace) {
 		for _, g := range job.TaskGroups {
 			requests := g.VolumeRequests()
 			for _, r := range requests {

@@ -20,7 +20,7 @@ const MarkerPrefix = "node.path"
 
 // State is the cluster state that this package reads.
 type State interface {
-	JobsIn(namespace string) iter.Seq[*model.Job]
+	JobsWithVolumes(namespace string) iter.Seq[*model.Job]
 	AllocsByNode(id string) iter.Seq[*model.Allocation]
 	VolumesNamed(namespace, name string) []*model.HostVolume
 	Namespace(name string) *tenancy.Namespace
@@ -60,7 +60,7 @@ func uses(s State, v *model.HostVolume) map[string][]*use {
 			}
 		}
 	}
-	for job := range s.JobsIn(v.Namespace) {
+	for job := range s.JobsWithVolumes(v.Namespace) {
 		if job.ParentID != "" {
 			continue // a child job requests the same volumes as its parent
 		}

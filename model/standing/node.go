@@ -105,6 +105,9 @@ func NewNodeRow(n *model.Node, allocs iter.Seq[*model.Allocation]) NodeRow {
 		for _, t := range a.AllocatedResources.Tasks {
 			row.CPU.Reserved += t.Cpu.CpuShares
 			row.Memory.Reserved += t.Memory.MemoryMB
+			for _, g := range t.Devices {
+				row.Devices += len(g.DeviceIDs)
+			}
 		}
 		row.Disk.Reserved += a.AllocatedResources.Shared.DiskMB
 	}

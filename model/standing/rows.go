@@ -55,6 +55,8 @@ type NodeRow struct {
 	Allocs int
 	// CPU is in MHz, Memory and Disk are in MB.
 	CPU, Memory, Disk Capacity
+	// Devices counts those that its allocations hold.
+	Devices int `json:",omitempty"`
 }
 
 // Capacity is how much of a resource a node offers to tasks, and how much of that its allocations have reserved.

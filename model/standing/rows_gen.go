@@ -698,9 +698,9 @@ func (z *JobRow) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *NodeRow) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 15
+	// map header, size 16
 	// string "ID"
-	o = append(o, 0x8f, 0xa2, 0x49, 0x44)
+	o = append(o, 0xde, 0x0, 0x10, 0xa2, 0x49, 0x44)
 	o = msgp.AppendString(o, z.ID)
 	// string "Name"
 	o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
@@ -768,6 +768,9 @@ func (z *NodeRow) MarshalMsg(b []byte) (o []byte, err error) {
 	// string "Reserved"
 	o = append(o, 0xa8, 0x52, 0x65, 0x73, 0x65, 0x72, 0x76, 0x65, 0x64)
 	o = msgp.AppendInt64(o, z.Disk.Reserved)
+	// string "Devices"
+	o = append(o, 0xa7, 0x44, 0x65, 0x76, 0x69, 0x63, 0x65, 0x73)
+	o = msgp.AppendInt(o, z.Devices)
 	return
 }
 
@@ -995,6 +998,12 @@ func (z *NodeRow) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "Devices":
+			z.Devices, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Devices")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1009,7 +1018,7 @@ func (z *NodeRow) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *NodeRow) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 5 + msgp.StringPrefixSize + len(z.Name) + 8 + msgp.StringPrefixSize + len(z.Address) + 11 + msgp.StringPrefixSize + len(z.Datacenter) + 9 + msgp.StringPrefixSize + len(z.NodePool) + 10 + msgp.StringPrefixSize + len(z.NodeClass) + 8 + msgp.StringPrefixSize + len(z.Version) + 7 + msgp.StringPrefixSize + len(z.Status) + 22 + msgp.StringPrefixSize + len(z.SchedulingEligibility) + 6 + msgp.BoolSize + 9 + 1 + 5 + msgp.StringPrefixSize + len(z.Standing.Word) + 6 + msgp.StringPrefixSize + len(z.Standing.Cause) + 7 + msgp.IntSize + 4 + 1 + 6 + msgp.Int64Size + 9 + msgp.Int64Size + 7 + 1 + 6 + msgp.Int64Size + 9 + msgp.Int64Size + 5 + 1 + 6 + msgp.Int64Size + 9 + msgp.Int64Size
+	s = 3 + 3 + msgp.StringPrefixSize + len(z.ID) + 5 + msgp.StringPrefixSize + len(z.Name) + 8 + msgp.StringPrefixSize + len(z.Address) + 11 + msgp.StringPrefixSize + len(z.Datacenter) + 9 + msgp.StringPrefixSize + len(z.NodePool) + 10 + msgp.StringPrefixSize + len(z.NodeClass) + 8 + msgp.StringPrefixSize + len(z.Version) + 7 + msgp.StringPrefixSize + len(z.Status) + 22 + msgp.StringPrefixSize + len(z.SchedulingEligibility) + 6 + msgp.BoolSize + 9 + 1 + 5 + msgp.StringPrefixSize + len(z.Standing.Word) + 6 + msgp.StringPrefixSize + len(z.Standing.Cause) + 7 + msgp.IntSize + 4 + 1 + 6 + msgp.Int64Size + 9 + msgp.Int64Size + 7 + 1 + 6 + msgp.Int64Size + 9 + msgp.Int64Size + 5 + 1 + 6 + msgp.Int64Size + 9 + msgp.Int64Size + 8 + msgp.IntSize
 	return
 }
 

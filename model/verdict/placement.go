@@ -20,7 +20,7 @@ const placementGrace = 2 * time.Second
 // State is the part of the state that a Goal needs.
 type State interface {
 	Jobs
-	JobsIn(namespace string) iter.Seq[*model.Job]
+	DependentJobs(namespace string) iter.Seq[*model.Job]
 	EvalsByJob(namespace, id string) iter.Seq[*model.Evaluation]
 }
 

@@ -43,7 +43,7 @@ func IsCalled(s State, job *model.Job) bool { return isPublished(job) || IsBacke
 // IsBackend reports whether a published service of a job's set, such as the app's own nginx, depends on it.
 func IsBackend(s State, job *model.Job) bool {
 	own := model.NamespacedID{Namespace: job.Namespace, ID: job.ID}
-	return seq.Any(s.JobsIn(job.Namespace), func(caller *model.Job) bool {
+	return seq.Any(s.DependentJobs(job.Namespace), func(caller *model.Job) bool {
 		isSibling := caller.ID != job.ID && caller.Meta[model.MetaSet] == job.Meta[model.MetaSet]
 		return isSibling && isPublished(caller) && slices.Contains(dependenciesOf(caller), own)
 	})

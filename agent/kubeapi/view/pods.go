@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
@@ -199,10 +200,21 @@ func (r *Reader) listPods(q Query, names *nameSet) {
 		allocs = r.snap.AllocsByNode(node.ID)
 	}
 	for a := range allocs {
-		if o := r.origin(a); o.shows(a) {
+		if a.Pod != nil && q.Labels != nil && !q.Labels.Matches(labels.Set(a.Pod.Labels)) {
+			continue
+		}
+		if o := r.origin(a); o.shows(a) && (a.Pod != nil || r.mayHaveLabels(o, q.Labels)) {
 			names.add(a.Namespace, o.podName(a))
 		}
 	}
+}
+
+// mayHaveLabels reports whether a selector, which may be nil, may match a pod that has no labels of its own.
+func (r *Reader) mayHaveLabels(o *origin, selector labels.Selector) bool {
+	if selector == nil || selector.Empty() || o.owner != nil { // a workload may add labels to each pod
+		return true
+	}
+	return selector.Matches(labels.Set(r.basePod(o).Labels))
 }
 
 func touchedPods(e *entry, names *nameSet) {

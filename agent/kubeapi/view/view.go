@@ -25,6 +25,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -192,8 +193,9 @@ func (r *Reader) Get(res *kinds.Resource, name Name) (kinds.Object, error) {
 type Query struct {
 	// Namespace is "" for all.
 	Namespace string
-	// Fields is only a hint that saves work: the caller must still apply it. It may be nil.
+	// Fields and Labels are only hints that save work: the caller must still apply them. They may be nil.
 	Fields fields.Selector
+	Labels labels.Selector
 	// Visible filters names before their objects are built. It may be nil.
 	Visible func(Name) bool
 }

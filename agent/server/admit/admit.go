@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -199,7 +198,10 @@ func guardedBy(snap *state.Snapshot, body fsm.Body) []string {
 	default:
 		return nil
 	}
-	return seq.Select(effects.Guarded(snap), func(name string) bool { return name == namespace })
+	if !snap.HasGuardedRoutes(namespace) {
+		return nil
+	}
+	return []string{namespace}
 }
 
 // wasDone tells whether a request of that id was applied before.

@@ -404,7 +404,7 @@ const maxDependents = 10
 
 // dependentsOf returns a warning that names the groups of other jobs that depend on a job being stopped.
 func dependentsOf(ctx context.Context, snap *state.Snapshot, job *model.Job) []string {
-	list := job.Dependents(readableJobs(ctx, snap), maxDependents)
+	list := job.Dependents(readable(ctx, snap.JobsWith(state.Dependent, "")), maxDependents)
 	if len(list) == 0 {
 		return nil
 	}

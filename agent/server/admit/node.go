@@ -380,8 +380,8 @@ func (h *Handlers) evalsOfNode(snap *state.Snapshot, n *model.Node, requestID st
 			add(a.Job)
 		}
 	}
-	for job := range snap.Jobs(state.Range{}) {
-		if (job.Type == model.JobTypeSystem || job.Type == model.JobTypeSysbatch) && !job.Stop && !job.IsFinishedChild() {
+	for job := range snap.JobsWith(state.OnEveryNode, "") {
+		if !job.Stop && !job.IsFinishedChild() {
 			add(job)
 		}
 	}

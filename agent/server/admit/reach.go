@@ -65,8 +65,8 @@ func checkVolume(who *acl.Principal, namespace string, v *model.VolumeRequest) e
 	return needs.Check(who, v.Source)
 }
 
-// readableJobs returns the jobs that the caller may read.
-func readableJobs(ctx context.Context, snap *state.Snapshot) iter.Seq[*model.Job] {
+// readable returns those of some jobs that the caller may read.
+func readable(ctx context.Context, jobs iter.Seq[*model.Job]) iter.Seq[*model.Job] {
 	who := rpc.PrincipalOf(ctx)
-	return seq.Filter(snap.Jobs(state.Range{}), func(j *model.Job) bool { return who.May(acl.Namespace, j.Namespace, acl.ReadJob) })
+	return seq.Filter(jobs, func(j *model.Job) bool { return who.May(acl.Namespace, j.Namespace, acl.ReadJob) })
 }

@@ -174,7 +174,7 @@ func heldPaths(snap *state.Snapshot, job *model.Job) (warnings []string) {
 	if !job.HasRoutes() {
 		return nil
 	}
-	holders := seq.Select(apps.MarkedRoutes(snap, job.Namespace), func(e *routing.Entry) bool { return e.Closes() && e.JobID != job.ID })
+	holders := slices.Collect(seq.Filter(snap.GuardedRoutes(job.Namespace), func(e *routing.Entry) bool { return e.Closes() && e.JobID != job.ID }))
 	for e := range snap.RoutesOfJob(job.Namespace, job.ID) {
 		holder := seq.Find(slices.Values(holders), func(other *routing.Entry) bool { return other.Host == e.Host && other.Collides(e) })
 		if holder != nil && !e.Route.Guarded() {

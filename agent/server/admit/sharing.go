@@ -24,7 +24,7 @@ func checkSharing(snap *state.Snapshot, job, now *model.Job) error {
 		shares := func(other *model.Job) bool {
 			return originOf(other) != originOf(job) && writesTo(other, name)
 		}
-		if other := seq.Find(snap.JobsIn(job.Namespace), shares); other != nil {
+		if other := seq.Find(snap.JobsMounting(job.Namespace, name), shares); other != nil {
 			return model.Errorf(model.CodeConflict, "job %q writes to the volume %q already: for data of its own, give job %q another name for it. "+
 				"To share it, mount it with a volume block", other.ID, name, job.ID)
 		}

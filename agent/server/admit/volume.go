@@ -116,11 +116,9 @@ func (h *Handlers) volumeNode(snap *state.Snapshot, v *model.HostVolume) (best *
 	if ns == nil {
 		return nil, model.Errorf(model.CodeInvalid, "volume %q is in nonexistent namespace %q", v.Name, v.Namespace)
 	}
-	count := map[string]int{}
-	has := map[string]bool{}
-	for o := range snap.Volumes(state.Range{}) {
-		count[o.NodeID]++
-		has[o.NodeID] = has[o.NodeID] || o.Namespace == v.Namespace && o.Name == v.Name
+	count, has := snap.VolumesPerNode(), map[string]bool{}
+	for _, namesake := range snap.VolumesNamed(v.Namespace, v.Name) {
+		has[namesake.NodeID] = true
 	}
 	pool, why := cmp.Or(v.NodePool, model.AllNodePool), "there is no node "+v.NodeID
 	if v.NodeID == "" {
@@ -239,7 +237,7 @@ func checkCanaries(snap *state.Snapshot, job *model.Job) error {
 func (h *Handlers) evaluateUsers(ctx context.Context, v *model.HostVolume) error {
 	mounts := func(g *model.TaskGroup) bool { return verdict.Mounting(g, []string{v.Name}) > 0 }
 	var evals []*model.Evaluation
-	for job := range h.cfg.Store.Snapshot().JobsIn(v.Namespace) {
+	for job := range h.cfg.Store.Snapshot().JobsMounting(v.Namespace, v.Name) {
 		if job.OnEveryNode() && !job.Stop && !job.IsFinishedChild() && slices.ContainsFunc(job.TaskGroups, mounts) {
 			evals = append(evals, h.eval(job, model.TriggerNodeUpdate, 0, ""))
 		}

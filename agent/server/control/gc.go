@@ -186,7 +186,7 @@ func (s *gcPass) jobs() {
 // awaitedJobs returns the jobs that other jobs depend on. Collecting them would keep their dependents from starting again.
 func awaitedJobs(snap *state.Snapshot) map[model.NamespacedID]bool {
 	awaited := map[model.NamespacedID]bool{}
-	for job := range seq.Filter(snap.Jobs(state.Range{}), (*model.Job).HasDependencies) {
+	for job := range snap.JobsWith(state.Dependent, "") {
 		for _, g := range job.TaskGroups {
 			for _, d := range job.DependenciesOf(g) {
 				if !job.IsLocalDependency(d) {

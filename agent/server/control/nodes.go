@@ -114,8 +114,8 @@ func (c *NodeEvals) forPools(now time.Time, snap *state.Snapshot) []*model.Evalu
 		return nil
 	}
 	var evals []*model.Evaluation
-	for job := range snap.Jobs(state.Range{}) {
-		if job.Type != model.JobTypeSystem && job.Type != model.JobTypeSysbatch || job.Stop || job.IsFinishedChild() {
+	for job := range snap.JobsWith(state.OnEveryNode, "") {
+		if job.Stop || job.IsFinishedChild() {
 			continue
 		}
 		if at := c.changedFor(job); at > 0 && !evaluatedSince(snap, job, at) {

@@ -40,7 +40,7 @@ func CheckVolumeDeletion(before *state.Snapshot, v *model.HostVolume) error {
 }
 
 func checkUnattached(snap *state.Snapshot, database *model.Job) error {
-	users := apps.UsersOf(snap.JobsAndWaiting(database.Namespace), database.ID)
+	users := snap.UsersAndWaiting(database.Namespace, database.ID)
 	if len(users) == 0 {
 		return nil
 	}

@@ -115,7 +115,7 @@ func (w *Write) keepsVariable(was *model.SealedVariable) bool {
 
 // belongsToApp reports whether a variable is one of a job of the app, with which it may go to the trash.
 func (w *Write) belongsToApp(v *model.SealedVariable) bool {
-	return v.Namespace == w.Namespace && slices.ContainsFunc(apps.Of(w.Before.JobsIn(w.Namespace), w.App).Jobs, func(job *model.Job) bool {
+	return v.Namespace == w.Namespace && slices.ContainsFunc(w.Before.Target(w.Namespace, w.App).Jobs, func(job *model.Job) bool {
 		return w.After.Job(job.Namespace, job.ID) == nil && strings.HasPrefix(v.Path, acl.OwnedVariables(job.ID))
 	})
 }

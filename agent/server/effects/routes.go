@@ -19,19 +19,17 @@ const maxNamed = 10
 
 // Guarded returns the namespaces in which a write could open an address.
 func Guarded(snap *state.Snapshot) (namespaces []string) {
-	for e := range snap.Routes() {
-		if e.Route.Guarded() {
-			seq.AddOnce(&namespaces, e.Namespace)
-		}
+	for e := range snap.GuardedRoutes("") {
+		namespaces = append(namespaces, e.Namespace)
 	}
-	return namespaces
+	return slices.Compact(namespaces)
 }
 
 // mayDiffer reports whether a write may have changed a route. Rows are immutable, but those of tags follow their job later.
 func mayDiffer(before, after *state.Snapshot) bool {
 	usesTags := before.IngressSettings().Tags || after.IngressSettings().Tags
 	newDomain := before.IngressSettings().Domain != after.IngressSettings().Domain
-	return usesTags || newDomain || !slices.Equal(slices.Collect(before.Routes()), slices.Collect(after.Routes()))
+	return usesTags || newDomain || len(state.Diff(before, after, state.TableRoutes)) > 0
 }
 
 // Openings returns the addresses of some namespaces that admit more people after a write.
@@ -136,7 +134,7 @@ func hasUnit(job *model.Job, s *model.Setting) bool {
 // Guards returns for each address of an app a text that stands for whom it admits, which is "" for everybody.
 func Guards(snap *state.Snapshot, namespace, app string) map[string]string {
 	all := map[string]string{}
-	for _, job := range apps.Of(snap.JobsIn(namespace), app).Jobs {
+	for _, job := range snap.Target(namespace, app).Jobs {
 		for e := range snap.RoutesOfJob(job.Namespace, job.ID) {
 			var text []byte
 			if r := e.Route; r.Guarded() {
@@ -153,7 +151,7 @@ func Warnings(before, after *state.Snapshot, namespace, jobID string) (warnings 
 	usesTags := func(job *model.Job) bool { return job != nil && before.IngressSettings().Tags && tags.Uses(job) }
 	hadTags := usesTags(before.Job(namespace, jobID))
 	hasNewRows := !slices.Equal(slices.Collect(before.RoutesOfJob(namespace, jobID)), slices.Collect(after.RoutesOfJob(namespace, jobID)))
-	if (hasNewRows || hadTags || usesTags(after.Job(namespace, jobID))) && slices.Contains(Guarded(before), namespace) {
+	if (hasNewRows || hadTags || usesTags(after.Job(namespace, jobID))) && before.HasGuardedRoutes(namespace) {
 		warnings = seq.Map(Openings(before, after, namespace), routing.Opening.String)
 	}
 	if hadTags {
@@ -179,8 +177,8 @@ func expectedRoutes(snap *state.Snapshot, namespace string) []*routing.Entry {
 		return entries
 	}
 	shared := snap.Middlewares(namespace)
-	for job := range snap.Jobs(state.Range{Namespace: namespace}) {
-		if !routing.Publishes(job) || !tags.Uses(job) {
+	for job := range snap.JobsWith(state.Tagged, namespace) {
+		if !routing.Publishes(job) {
 			continue
 		}
 		tagged, _ := tags.Entries(job, shared)

@@ -22,9 +22,8 @@ func CheckSet(before *state.Snapshot, guess *sets.Guess, purged []model.Namespac
 	}
 	hasMember := slices.ContainsFunc(guess.Jobs, func(id model.NamespacedID) bool { return isMember(before.Job(id.Namespace, id.ID)) })
 	// Once strangers had joined the set, nothing would tell them from its own, and a prune of either would remove the other's jobs.
-	// Only the first write of some files gets as far as reading all jobs.
 	if !hasMember && !guess.SharesObjects {
-		if job := seq.Find(before.Jobs(state.Range{}), isMember); job != nil {
+		if job := seq.Find(before.JobsOfSet(label), isMember); job != nil {
 			return model.Errorf(model.CodeConflict, "the set %q has the job %s, and nothing in common with these files but their directory's name. "+
 				"Give them a name of their own with -set NAME, or if it is their set, give -set %[1]s. For steppe deploy, that option is -name",
 				guess.Name, hint.Qualified(job.Namespace, job.ID))

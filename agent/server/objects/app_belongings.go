@@ -46,7 +46,7 @@ func (p *removal) stays(kind, name, why string) {
 // planRemoval finds what goes with an app. It takes only the app's exact name, and not that of a service.
 func planRemoval(snap *state.Snapshot, who *acl.Principal, r *msg.AppDeleteRequest) (*removal, error) {
 	p := &removal{snap: snap, namespace: r.RequestNamespace(), app: r.Name, keepData: r.Removal.KeepData}
-	for job := range snap.JobsAndWaiting(p.namespace) {
+	for _, job := range append(slices.Collect(snap.JobsIn(p.namespace)), snap.WaitingJobs(p.namespace)...) {
 		if apps.NameOf(job) == p.app {
 			p.going = append(p.going, job)
 		} else {
@@ -115,7 +115,7 @@ func checkWholeApp(who *acl.Principal, repository *repos.Source) error {
 }
 
 func (p *removal) listJobs() {
-	own := apps.Of(p.snap.JobsIn(p.namespace), p.app)
+	own := p.snap.Target(p.namespace, p.app)
 	for _, job := range own.Jobs {
 		p.goes("process", job.ID, "")
 		p.Expect = append(p.Expect, job.ID)

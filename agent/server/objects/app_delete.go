@@ -112,7 +112,7 @@ func (h *Handlers) trashAppVolume(ctx context.Context, run *operations.Run, id s
 	if v == nil {
 		return nil
 	}
-	if user := seq.Find(snap.JobsIn(run.Namespace), func(job *model.Job) bool { return len(requestsFor(v.Name, job)) > 0 }); user != nil {
+	if user := seq.Find(snap.JobsMounting(run.Namespace, v.Name), func(job *model.Job) bool { return len(requestsFor(v.Name, job)) > 0 }); user != nil {
 		return run.Say(ctx, "Warning: volume %s stays, because %s has begun to use it.", v.Name, user.ID)
 	}
 	for a := range snap.Claimants(v) {

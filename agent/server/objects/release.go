@@ -143,10 +143,17 @@ func (h *Handlers) begun(intent *apps.Intent, result *fsm.ReleaseResult) *apps.R
 // ReleaseTask returns the leader's task that drives releases to their end.
 func (h *Handlers) ReleaseTask() loop.Task {
 	var due time.Time
+	var last *state.Snapshot
 	run := func(ctx context.Context) (err error) {
 		began, pause := time.Now(), time.Duration(0)
 		snap := h.cfg.Store.Snapshot()
-		for _, r := range slices.AppendSeq(slices.Collect(snap.ActiveReleases()), snap.WatchedReleases()) {
+		open := slices.AppendSeq(slices.Collect(snap.ActiveReleases()), snap.WatchedReleases())
+		isEarly := began.Before(due)
+		if isEarly { // a release has changed, and the others wait for their time
+			open = changedReleases(last, snap)
+		}
+		last = snap
+		for _, r := range open {
 			pause = cmp.Or(pause, slowLook)
 			if !r.Status.Active() {
 				pause = min(pause, watchLook)
@@ -158,9 +165,12 @@ func (h *Handlers) ReleaseTask() loop.Task {
 			}
 		}
 		h.probes.Start(ctx)
-		due = time.Time{}
-		if pause > 0 {
-			due = time.Now().Add(max(pause, min(10*time.Since(began), slowLook))) // many releases must not keep a core busy
+		next := time.Now().Add(max(pause, min(10*time.Since(began), slowLook))) // many releases must not keep a core busy
+		switch {
+		case pause == 0 && !isEarly:
+			due, last = time.Time{}, nil
+		case pause > 0 && (!isEarly || next.Before(due)):
+			due = next
 		}
 		return err
 	}
@@ -168,6 +178,16 @@ func (h *Handlers) ReleaseTask() loop.Task {
 		Run: run, Close: h.probes.Close, Tables: []state.Table{state.TableReleases}, Due: func() time.Time { return due },
 		Failure: "cannot go on with a release",
 	}
+}
+
+// changedReleases returns the releases in progress or under watch that differ between two states.
+func changedReleases(before, after *state.Snapshot) (changed []*apps.Record) {
+	for _, c := range state.Diff(before, after, state.TableReleases) {
+		if _, r := state.Rows[apps.Record](&c); r != nil && (r.Status.Active() || r.WatchedUntil != 0) {
+			changed = append(changed, r)
+		}
+	}
+	return changed
 }
 
 // drive takes the next step of a release. If its namespace's turn is long in coming, it leaves the step to wait by itself, because

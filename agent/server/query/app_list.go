@@ -52,9 +52,13 @@ func (index appIndex) add(namespace, name string) *appParts {
 	return index[id]
 }
 
-// indexApps finds the apps of a namespace, or with "" of all, in one pass over each table.
-func indexApps(snap *state.Snapshot, namespace string) appIndex {
+// indexApps finds the apps of a namespace, or with "" of all, in one pass over each table. With a name, it is complete only for that app.
+func indexApps(snap *state.Snapshot, namespace, name string) appIndex {
 	index, scope := appIndex{}, state.Range{Namespace: namespace}
+	jobs, records, releases := snap.Jobs(scope), snap.Apps(state.Range{Namespace: namespace, Prefix: name}), snap.AllReleases()
+	if name != "" {
+		jobs, releases = snap.JobsOfApp(namespace, name), slices.Values(snap.Releases(namespace, name))
+	}
 	helpers := map[model.NamespacedID]bool{} // the jobs that fetch and build code
 	for s := range snap.Sources(scope) {
 		index.add(s.Namespace, s.App).source = s
@@ -65,16 +69,16 @@ func indexApps(snap *state.Snapshot, namespace string) appIndex {
 	for b := range snap.Builds(scope) {
 		helpers[model.NamespacedID{Namespace: b.Namespace, ID: b.JobID()}] = true
 	}
-	for job := range snap.Jobs(scope) {
+	for job := range jobs {
 		if job.ParentID == "" && job.ActsFor == nil && !helpers[model.NamespacedID{Namespace: job.Namespace, ID: job.ID}] {
 			app := index.add(job.Namespace, apps.NameOf(job))
 			app.jobs = append(app.jobs, job)
 		}
 	}
-	for d := range snap.Apps(scope) {
+	for d := range records {
 		index.add(d.Namespace, d.Name).record = d
 	}
-	for r := range snap.AllReleases() {
+	for r := range releases {
 		if r.Deleted == 0 && (namespace == "" || r.Namespace == namespace) {
 			index.add(r.Namespace, r.App).released = true
 		}
@@ -144,7 +148,7 @@ func (q *Queries) appList(ctx context.Context, r *msg.StatusRequest) (*msg.AppLi
 
 // listApps returns the apps that the caller may read, in no order.
 func (q *Queries) listApps(ctx context.Context, snap *state.Snapshot, namespace, prefix string) (rows []*overview.Summary) {
-	index, who, nodes := indexApps(snap, namespace), rpc.PrincipalOf(ctx), ingressNodes(snap, false)
+	index, who, nodes := indexApps(snap, namespace, ""), rpc.PrincipalOf(ctx), ingressNodes(snap, false)
 	attached := map[model.NamespacedID]bool{}
 	for _, app := range index {
 		for _, name := range app.databases() {

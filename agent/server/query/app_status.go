@@ -30,11 +30,11 @@ func findApp(snap *state.Snapshot, namespace, name string) (*appParts, error) {
 	if namespace == model.AllNamespaces {
 		return nil, model.Errorf(model.CodeInvalid, `the app %q needs one namespace, not "*"`, name)
 	}
-	index, id := indexApps(snap, namespace), model.NamespacedID{Namespace: namespace, ID: name}
+	index, id := indexApps(snap, namespace, name), model.NamespacedID{Namespace: namespace, ID: name}
 	if index[id] == nil {
-		target, err := apps.Find(snap.JobsIn(namespace), name)
+		target, err := snap.FindTarget(namespace, name)
 		if err == nil {
-			id.ID = target.App
+			index, id.ID = indexApps(snap, namespace, target.App), target.App
 		} else if model.CodeOf(err) != model.CodeNotFound {
 			return nil, err
 		}

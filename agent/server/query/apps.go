@@ -7,9 +7,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/settings"
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/verdict"
 )
 
 var appTables = []state.Table{state.TableApps, state.TableJobs, state.TableVariables, state.TableVolumes, state.TableBackupConfig, state.TableBackupVolumes}
@@ -30,14 +28,10 @@ func (q *Queries) appGet(ctx context.Context, r *msg.IDQuery) (*msg.AppResponse,
 }
 
 func (q *Queries) databaseList(ctx context.Context, r *msg.StatusRequest) (*msg.DatabasesResponse, error) {
-	var scope state.Range
-	if r.RequestNamespace() != model.AllNamespaces {
-		scope.Namespace = r.RequestNamespace()
-	}
 	return run(ctx, q, &r.QueryOptions, table(appTables...), func(snap *state.Snapshot) (result[msg.DatabasesResponse], error) {
 		resp := &msg.DatabasesResponse{}
-		for job := range snap.Jobs(scope) {
-			if verdict.IsDatabase(job) && rpc.PrincipalOf(ctx).May(acl.Namespace, job.Namespace, acl.ReadJob) {
+		for job := range snap.JobsWith(state.Database, r.RequestNamespace()) {
+			if rpc.PrincipalOf(ctx).May(acl.Namespace, job.Namespace, acl.ReadJob) {
 				resp.Databases = append(resp.Databases, settings.DatabaseView(snap, q.cfg.Secrets, job))
 			}
 		}

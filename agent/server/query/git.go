@@ -34,7 +34,7 @@ func sourceView(snap *state.Snapshot, stored *repos.Source) *repos.Source {
 
 // sinceDeploy says what has become of a branch's deployed commit, or returns "" if it runs.
 func sinceDeploy(snap *state.Snapshot, s *repos.Source, b *repos.Branch) string {
-	jobs := apps.Of(snap.JobsIn(b.Namespace), s.App).Jobs
+	jobs := snap.Target(b.Namespace, s.App).Jobs
 	live := seq.Find(slices.Values(snap.Releases(b.Namespace, s.App)), func(r *apps.Record) bool { return r.Status == apps.Live })
 	withdrawn := seq.Find(slices.Values(snap.Releases(b.Namespace, s.App)), func(r *apps.Record) bool {
 		return r.Withdrawn && live != nil && r.Number > live.Number && r.CreateTime > b.StartTime && strings.HasPrefix(r.Reason, fmt.Sprintf("%.7s", b.Commit))

@@ -32,7 +32,7 @@ func (q *Queries) scalingList(ctx context.Context, r *msg.ScalingListRequest) (*
 // Policies of Steppe's built-in autoscaler are left out, because nomad-autoscaler would act on every policy listed.
 func listed(snap *state.Snapshot, r *msg.ScalingListRequest) []*model.ScalingPolicy {
 	var out []*model.ScalingPolicy
-	for j := range snap.Jobs(state.Range{Namespace: namespaceOf(&r.QueryOptions), Prefix: r.JobID}) {
+	for j := range snap.JobsWith(state.Scalable, namespaceOf(&r.QueryOptions)) {
 		if r.JobID != "" && j.ID != r.JobID {
 			continue
 		}
@@ -81,7 +81,7 @@ func (q *Queries) scalingGet(ctx context.Context, r *msg.IDQuery) (*msg.ScalingR
 
 // scaledBy returns the job that has the scaling policy with this ID, or nil.
 func scaledBy(snap *state.Snapshot, id string) *model.Job {
-	for j := range snap.Jobs(state.Range{}) {
+	for j := range snap.JobsWith(state.Scalable, "") {
 		for _, g := range j.TaskGroups {
 			if g.Scaling != nil && policyID(j, g.Name) == id {
 				return j

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -41,10 +42,10 @@ func (q *Queries) routeList(ctx context.Context, r *msg.RouteQuery) (*msg.RouteL
 				list.Authority = string(authority.Certificate)
 			}
 			owners := sync.OnceValue(func() *routing.Owners { return ownersOf(snap) })
-			readable := slices.Collect(permitted(ctx, readJob, snap.Routes()))
+			readable := slices.Collect(permitted(ctx, readJob, routesAround(snap, namespaceOf(&r.QueryOptions), r.JobID)))
 			marked := seq.Map(readable, func(e *routing.Entry) *routing.Entry { return apps.MarkGenerated(snap, e) })
 			for _, e := range routing.TakeGuards(marked) {
-				if visible(&r.QueryOptions, e.Namespace) && (r.JobID == "" || r.JobID == e.JobID) {
+				if r.JobID == "" || r.JobID == e.JobID {
 					list.Routes = append(list.Routes, routeStatus(snap, e, &list.Nodes, owners))
 				}
 			}
@@ -56,6 +57,17 @@ func (q *Queries) routeList(ctx context.Context, r *msg.RouteQuery) (*msg.RouteL
 			res.index = tableIndex(snap, tables...)
 			return res, err
 		})
+}
+
+// routesAround returns the routes of a namespace or of all. With a job, it may leave out those that the job's cannot take guards from.
+func routesAround(snap *state.Snapshot, namespace, jobID string) iter.Seq[*routing.Entry] {
+	switch {
+	case namespace == "":
+		return snap.Routes()
+	case jobID != "" && !snap.HasGuardedRoutes(namespace):
+		return snap.RoutesOfJob(namespace, jobID)
+	}
+	return snap.RoutesIn(namespace)
 }
 
 func routeStatus(snap *state.Snapshot, e *routing.Entry, nodes *routing.Nodes, owners func() *routing.Owners) *routing.Status {

@@ -23,7 +23,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/restart"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -113,8 +112,8 @@ func jobsOf(snap *state.Snapshot, r *msg.RestartRequest) ([]*model.Job, error) {
 		}
 		return []*model.Job{job}, nil
 	}
-	jobs := slices.Collect(seq.Filter(snap.JobsIn(r.RequestNamespace()), func(job *model.Job) bool {
-		return apps.NameOf(job) == r.Name && (job.Type == model.JobTypeService || job.Type == model.JobTypeSystem)
+	jobs := slices.Collect(seq.Filter(snap.JobsOfApp(r.RequestNamespace(), r.Name), func(job *model.Job) bool {
+		return job.Type == model.JobTypeService || job.Type == model.JobTypeSystem
 	}))
 	if len(jobs) == 0 {
 		return nil, model.Errorf(model.CodeNotFound, "there is no app %.100q with a process: see steppe app list", r.Name)

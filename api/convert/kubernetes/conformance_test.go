@@ -78,7 +78,7 @@ func startReplicas(t *testing.T, s *model.Service, count int) *routing.Service {
 // serve returns a client whose every connection goes to a proxy for the manifests.
 func serve(t *testing.T, manifests string, roots *x509.CertPool) *http.Client {
 	p := proxy.New(slog.New(slog.DiscardHandler), io.Discard)
-	p.Update(tableOf(t, manifests))
+	p.Update(tableOf(t, manifests), nil)
 	t.Cleanup(p.Wait)
 	listen := func(secure bool) string {
 		l, err := net.Listen("tcp", "127.0.0.1:0")

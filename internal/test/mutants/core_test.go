@@ -95,7 +95,7 @@ var core = []mutant{
 		"overlapping = x.RoutesOfHost(e.Host)", tests("./fsm")},
 	{"a route keeps waiting for a host that is free", "fsm/routes.go", "jobsOf(slices.Collect(x.ConflictingRoutes()))", "jobsOf(nil)", tests("./fsm")},
 	{"an instance is stopped under its requests", "agent/server/traffic/catalog/withdrawn.go",
-		"!restarting && !sum.Draining", "!restarting", tests("./agent/server/traffic/catalog")},
+		"!sum.Draining && sum.Count", "sum.Count", tests("./agent/server/traffic/catalog")},
 	// Volumes and service addresses.
 	{"a volume is given to a second writer", "model/claims/claims.go", "if a := l.conflicting(in, c, n.ID); a != nil {",
 		"if a := l.conflicting(in, c, n.ID); a != nil && false {", simulator},

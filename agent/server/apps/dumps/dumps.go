@@ -24,7 +24,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/operation"
 )
 
@@ -114,7 +113,7 @@ func (h *Handlers) start(ctx context.Context, req *msg.DatabaseRestoreRequest) (
 	}
 	var users []string
 	if kind != kindDiscard {
-		users = append(apps.UsersOf(snap.JobsIn(c.job.Namespace), c.job.ID), c.job.ID)
+		users = append(snap.UsersOf(c.job.Namespace, c.job.ID), c.job.ID)
 	}
 	op, err := h.cfg.Driver.Start(ctx, operations.Request{
 		Kind: kind, Namespace: c.job.Namespace, Subject: c.job.ID, RequestID: req.RequestID, Apps: users,

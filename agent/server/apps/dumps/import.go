@@ -206,7 +206,7 @@ func (h *Handlers) startImport(ctx context.Context, req *msg.ImportDatabaseReque
 	if err != nil {
 		return nil, err
 	}
-	plan.Apps = apps.UsersOf(snap.JobsIn(r.job.Namespace), req.Name)
+	plan.Apps = snap.UsersOf(r.job.Namespace, req.Name)
 	plan.Operation, err = h.cfg.Driver.Start(ctx, operations.Request{
 		Kind: transfer.KindImport, Namespace: r.job.Namespace, Subject: req.Name, RequestID: req.RequestID, DryRun: req.Import.DryRun,
 		Holds: []string{operation.HoldJob(req.Name), operation.HoldVolume(r.volume.ID)}, Apps: append([]string{req.Name}, plan.Apps...),

@@ -147,7 +147,7 @@ func (h *Handlers) startUpgrade(ctx context.Context, req *msg.UpgradeDatabaseReq
 		return nil, conflict("the replica of %s is not in sync, so it cannot be closed with its primary: wait for it, or run steppe set -no-replica %s",
 			req.Name, old.here())
 	}
-	plan := &transfer.Plan{Apps: apps.UsersOf(snap.JobsAndWaiting(namespace), req.Name)}
+	plan := &transfer.Plan{Apps: snap.UsersAndWaiting(namespace, req.Name)}
 	start := operations.Request{
 		Kind: transfer.KindUpgrade, Namespace: namespace, Subject: req.Name, RequestID: req.RequestID, DryRun: true,
 		Holds: []string{operation.HoldJob(req.Name), operation.HoldVolume(old.volume.ID)}, Apps: append([]string{req.Name}, plan.Apps...),
@@ -336,7 +336,7 @@ func (u *upgrade) compareServers(ctx context.Context) error {
 
 func (u *upgrade) switchApps(ctx context.Context) error {
 	snap := u.op.Snapshot()
-	for _, app := range apps.UsersOf(snap.JobsAndWaiting(u.job.Namespace), u.old.job.ID) {
+	for _, app := range snap.UsersAndWaiting(u.job.Namespace, u.old.job.ID) {
 		for _, r := range snap.Releases(u.job.Namespace, app) {
 			if r.Status.Active() { // if it were taken back, its jobs would name the old database again
 				return operations.Wait("waiting for v%d of %s to end: steppe rollback %s ends it", r.Number, app, hint.InNamespace(u.job.Namespace, app))
@@ -370,7 +370,7 @@ func (r *restore) retire(ctx context.Context) error {
 
 // hasSwitched reports whether an app may have written to an upgrade's new database.
 func hasSwitched(snap *state.Snapshot, op *operation.Operation, p *progress) bool {
-	return op.Final && (op.Step != "switch" || len(apps.UsersOf(snap.JobsAndWaiting(op.Namespace), p.Upgrade.Name)) > 0)
+	return op.Final && (op.Step != "switch" || len(snap.UsersAndWaiting(op.Namespace, p.Upgrade.Name)) > 0)
 }
 
 func leftOfUpgrade(snap *state.Snapshot, op *operation.Operation, p *progress) (left []string) {

@@ -254,7 +254,7 @@ func (h *Handlers) statusOf(snap *state.Snapshot, f *repos.Fork) string {
 
 // hasDataOn reports whether one of a fork's volumes is on a node of some kind. The node is nil if it was removed.
 func hasDataOn(snap *state.Snapshot, f *repos.Fork, is func(*model.Node) bool) bool {
-	return seq.Any(snap.Volumes(state.Range{Namespace: f.Namespace}), func(v *model.HostVolume) bool { return v.NodeID != "" && is(snap.Node(v.NodeID)) })
+	return seq.Any(snap.VolumesIn(f.Namespace), func(v *model.HostVolume) bool { return v.NodeID != "" && is(snap.Node(v.NodeID)) })
 }
 
 func isDown(n *model.Node) bool {

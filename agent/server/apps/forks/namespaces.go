@@ -109,10 +109,10 @@ func (h *Handlers) erase(ctx context.Context, snap *state.Snapshot, namespace st
 			return err
 		}
 	}
-	if now := h.Store.Snapshot(); seq.Any(now.Allocs(all), func(a *model.Allocation) bool { return !a.ClientTerminal() }) {
+	if now := h.Store.Snapshot(); seq.Any(now.AllocsIn(namespace), func(a *model.Allocation) bool { return !a.ClientTerminal() }) {
 		return errStopping
 	}
-	for v := range snap.Volumes(all) {
+	for v := range snap.VolumesIn(namespace) {
 		request := &msg.VolumeDeleteRequest{WriteOptions: msg.WriteOptions{Namespace: namespace}, ID: v.ID, Force: snap.Node(v.NodeID) == nil, Forever: true}
 		_, failure := h.DeleteVolume(ctx, request)
 		err = cmp.Or(err, failure)

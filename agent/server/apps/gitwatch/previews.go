@@ -86,7 +86,7 @@ func databasesOf(snap *state.Snapshot, s *repos.Source) []*model.Job {
 }
 
 func jobsOf(snap *state.Snapshot, s *repos.Source) []*model.Job {
-	return apps.Of(snap.JobsAndWaiting(s.Namespace), s.App).Jobs
+	return snap.JobsOrWaiting(s.Namespace, s.App)
 }
 
 // databaseOption returns the -db with which a preview gets its own database in the same variables as the app.

@@ -90,7 +90,7 @@ func (c *change) stoppedReason() string {
 
 // checkDeleted keeps a deleted app from being made anew, without its settings and in the way of an undo.
 func (c *change) checkDeleted() error {
-	if c.Main.Deployed == "" || len(apps.Of(c.snap.JobsIn(c.Namespace), c.App).Jobs) > 0 {
+	if c.Main.Deployed == "" || len(c.snap.Target(c.Namespace, c.App).Jobs) > 0 {
 		return nil
 	}
 	for item := range c.snap.Trash(c.Namespace) {
@@ -103,7 +103,7 @@ func (c *change) checkDeleted() error {
 }
 
 func (c *change) appRuns() bool {
-	return slices.ContainsFunc(apps.Of(c.snap.JobsIn(c.Namespace), c.App).Jobs, func(job *model.Job) bool { return !job.Stop })
+	return slices.ContainsFunc(c.snap.Target(c.Namespace, c.App).Jobs, func(job *model.Job) bool { return !job.Stop })
 }
 
 // obstacle says what a commit waits for, or returns "".

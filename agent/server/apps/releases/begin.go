@@ -51,8 +51,8 @@ type Change struct {
 // Compare notes what the write changes.
 func (c *Change) Compare(before, after *state.Snapshot) {
 	c.Before, c.After, c.priors, c.paths = before, after, nil, nil
-	c.jobs = apps.Of(after.JobsIn(c.Namespace), c.App).Jobs
-	c.first = len(apps.Of(before.JobsIn(c.Namespace), c.App).Jobs) == 0 && !slices.ContainsFunc(c.jobs, func(j *model.Job) bool { return c.was(j) != nil })
+	c.jobs = after.Target(c.Namespace, c.App).Jobs
+	c.first = len(before.Target(c.Namespace, c.App).Jobs) == 0 && !slices.ContainsFunc(c.jobs, func(j *model.Job) bool { return c.was(j) != nil })
 	for _, table := range []state.Table{state.TableVariables, state.TableJobs, state.TableNetworkPolicies} {
 		for _, change := range state.Diff(before, after, table) {
 			if prior, matters := c.priorOf(change); matters {

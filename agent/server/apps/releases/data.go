@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
@@ -148,22 +147,12 @@ func (c *Change) CheckDatabaseNames() error {
 
 // hidings finds the services that a job's search domains put before its databases.
 func hidings(snap *state.Snapshot, namespace string) (found []hiding) {
-	qualified := map[string][]hiding{}
-	for job := range snap.JobsIn(namespace) {
+	for job := range snap.JobsWith(state.DatabaseUser, namespace) {
 		for _, database := range apps.DatabasesOf(job) {
 			for _, domain := range job.SearchDomains() {
-				qualified[database+"."+domain] = append(qualified[database+"."+domain], hiding{database: database, user: cmp.Or(job.Principal(), job.ID)})
-			}
-		}
-	}
-	if len(qualified) == 0 {
-		return nil
-	}
-	for job := range snap.JobsIn(namespace) {
-		for _, name := range job.ServiceNames() {
-			for _, h := range qualified[strings.ToLower(name)] {
-				h.by = job.ID
-				found = append(found, h)
+				for other := range snap.JobsWithService(namespace, database+"."+domain) {
+					found = append(found, hiding{database: database, user: cmp.Or(job.Principal(), job.ID), by: other.ID})
+				}
 			}
 		}
 	}

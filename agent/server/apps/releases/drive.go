@@ -108,7 +108,7 @@ func (p *pass) step() {
 		p.nextStage()
 	}
 	if p.Withdrawn && !p.Status.Active() { // they had followed it when it went live
-		p.updateCrons(apps.Of(p.snap.JobsIn(p.Namespace), p.App))
+		p.updateCrons(p.snap.Target(p.Namespace, p.App))
 	}
 }
 
@@ -278,7 +278,7 @@ func (p *pass) goLive() {
 			p.add(replaced)
 		}
 	}
-	app := apps.Of(p.snap.JobsIn(p.Namespace), p.App)
+	app := p.snap.Target(p.Namespace, p.App)
 	previous := p.snap.Release(p.Namespace, p.App, p.Serving)
 	p.Status, p.Serving, p.Parts = apps.Live, 0, partsOf(p.snap, app.Jobs, &p.Record)
 	p.beginWatch(previous)

@@ -41,7 +41,7 @@ type History struct {
 
 // HistoryOf reads the history of an app.
 func HistoryOf(snap *state.Snapshot, namespace, app string) *History {
-	return HistoryOfJobs(snap, namespace, app, apps.Of(snap.JobsIn(namespace), app).Jobs)
+	return HistoryOfJobs(snap, namespace, app, snap.Target(namespace, app).Jobs)
 }
 
 // HistoryOfJobs is HistoryOf for a caller that has the app's own jobs. It reads no others, so a list may call it for each app.
@@ -242,7 +242,7 @@ func Find(snap *state.Snapshot, namespace, name string) (app string, err error) 
 	if namespace == model.AllNamespaces {
 		return "", model.Errorf(model.CodeInvalid, `the app %q needs one namespace, not "*"`, name)
 	}
-	target, err := apps.Find(snap.JobsIn(namespace), name)
+	target, err := snap.FindTarget(namespace, name)
 	if err != nil {
 		return "", err
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/agent/server/effects"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -96,7 +95,7 @@ func (c *Change) changesAccess() string {
 
 // opensOthers looks for a new route to the service, or at the host, of another app that admits only some.
 func (c *Change) opensOthers() string {
-	own := apps.Of(c.After.JobsIn(c.Namespace), c.App).Jobs
+	own := c.After.Target(c.Namespace, c.App).Jobs
 	guarded := slices.Collect(seq.Filter(c.After.ServedRoutes(), func(e *routing.Entry) bool {
 		return e.Namespace == c.Namespace && e.Route.Guarded() && !slices.ContainsFunc(own, func(job *model.Job) bool { return job.ID == e.JobID })
 	}))

@@ -106,7 +106,7 @@ func (p *pass) closePorts() {
 	if !p.Work.Guarded || !neverLive(p.snap, p.Namespace, p.App) {
 		return
 	}
-	services := seq.Select(apps.Of(p.snap.JobsIn(p.Namespace), p.App).Jobs, func(job *model.Job) bool {
+	services := seq.Select(p.snap.Target(p.Namespace, p.App).Jobs, func(job *model.Job) bool {
 		return !job.Stop && !apps.RunsOnce(job) && job.Meta[model.MetaSet] != ""
 	})
 	if !slices.ContainsFunc(services, opensPorts) {

@@ -27,7 +27,7 @@ func (d *draft) admit(database *model.Job, jobs []*model.Job) {
 	g.NetworkPolicy = cmp.Or(g.NetworkPolicy, &model.NetworkPolicy{})
 	if g.NetworkPolicy.Inbound == nil { // it is new, or the network was off when its apps were attached
 		g.NetworkPolicy.Inbound = &model.NetworkRules{Allow: []*model.NetworkRule{{Job: database.ID}}}
-		jobs = append(slices.Collect(d.snap.JobsIn(d.namespace)), jobs...)
+		jobs = append(slices.Collect(d.snap.JobsUsing(d.namespace, database.ID)), jobs...)
 	}
 	rules := g.NetworkPolicy.Inbound
 	for _, job := range jobs {

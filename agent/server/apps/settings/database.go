@@ -153,10 +153,9 @@ func (h *Handlers) writeDatabase(ctx context.Context, o msg.WriteOptions, r *app
 
 // checkName checks that a new database's name is free.
 func (d *draft) checkName(name string) error {
-	for job := range d.snap.JobsIn(d.namespace) {
-		if job.ID == name || apps.NameOf(job) == name || slices.Contains(job.ServiceNames(), name) {
-			return conflict("job %q already uses the name %s: choose another -name", job.ID, name)
-		}
+	namesakes := slices.AppendSeq(slices.Collect(d.snap.JobsOfApp(d.namespace, name)), d.snap.JobsWithService(d.namespace, name))
+	if job := cmp.Or(append(namesakes, d.snap.Job(d.namespace, name))...); job != nil {
+		return conflict("job %q already uses the name %s: choose another -name", job.ID, name)
 	}
 	if d.snap.App(d.namespace, name) != nil {
 		return conflict("an app already has the name %s: choose another -name", name)

@@ -51,7 +51,7 @@ func (h *Handlers) deleteDatabase(ctx context.Context, r *msg.DatabaseDeleteRequ
 		if job == nil || !verdict.IsDatabase(job) {
 			return errNoDatabase(r.Name)
 		}
-		d.write.DryRun, users = true, apps.UsersOf(d.snap.JobsAndWaiting(d.namespace), r.Name)
+		d.write.DryRun, users = true, d.snap.UsersAndWaiting(d.namespace, r.Name)
 		start.Holds = []string{operation.HoldJob(r.Name)}
 		for _, v := range d.snap.VolumesNamed(d.namespace, volumeName(r.Name)) {
 			start.Holds = append(start.Holds, operation.HoldVolume(v.ID))
@@ -103,7 +103,7 @@ func (h *Handlers) detachApps(ctx context.Context, run *operations.Run, plan *de
 	for _, app := range plan.Users {
 		snap := run.Snapshot()
 		own := seq.Select(snap.Releases(run.Namespace, app), func(r *apps.Record) bool { return r.CreateTime >= run.CreateTime })
-		switch attached := slices.Contains(apps.UsersOf(snap.JobsAndWaiting(run.Namespace), run.Subject), app); {
+		switch attached := slices.Contains(snap.UsersAndWaiting(run.Namespace, run.Subject), app); {
 		case slices.ContainsFunc(own, func(r *apps.Record) bool { return r.Status.Active() }):
 			return operations.Wait("waiting for the release of %s without the URL", app)
 		case attached && len(own) > 0:

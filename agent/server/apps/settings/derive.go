@@ -136,7 +136,7 @@ func changeOf(asked *apps.Deploy) *apps.Change {
 
 // gather fills the draft with the jobs that the app has after the write, each with the settings that it keeps.
 func (v *derivation) gather() error {
-	v.present, v.app = apps.Of(v.snap.JobsIn(v.namespace), v.intent.App), &apps.Target{App: v.intent.App}
+	v.present, v.app = v.snap.Target(v.namespace, v.intent.App), &apps.Target{App: v.intent.App}
 	for _, r := range v.write.Jobs {
 		if r.Job == nil || r.Job.Namespace != v.namespace || apps.NameOf(r.Job) != v.app.App || r.Job.Principal() != "" || v.ofObject(r.Job.ID) {
 			continue

@@ -39,7 +39,7 @@ func (h *Handlers) KeepData(ctx context.Context, c *releases.Change) (notes []st
 		return nil, model.Errorf(model.CodeUnavailable, "nothing was changed, because it is unknown whether %s has data outside of its volumes: %v. Try again",
 			c.App, err)
 	}
-	d := &draft{Handlers: h, snap: c.Before, namespace: c.Namespace, app: apps.Of(c.After.JobsIn(c.Namespace), c.App)}
+	d := &draft{Handlers: h, snap: c.Before, namespace: c.Namespace, app: c.After.Target(c.Namespace, c.App)}
 	for _, u := range apps.Units(d.app.Jobs...) {
 		data := unkept(u, ending, found)
 		why := d.whyNotKept(u, data)

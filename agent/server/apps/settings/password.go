@@ -82,7 +82,7 @@ func (h *Handlers) changePassword(ctx context.Context, r *msg.NameRequest) (*msg
 	}
 	op, err := h.driver.Start(ctx, operations.Request{
 		Kind: kindPassword, Namespace: namespace, Subject: job.ID, RequestID: r.RequestID, Data: passwordChange{Index: v.ModifyIndex},
-		Holds: []string{operation.HoldJob(job.ID)}, Apps: append(apps.UsersOf(snap.JobsIn(namespace), job.ID), job.ID),
+		Holds: []string{operation.HoldJob(job.ID)}, Apps: append(snap.UsersOf(namespace, job.ID), job.ID),
 	})
 	return &msg.OperationResponse{Operation: op}, err
 }
@@ -136,8 +136,8 @@ func (h *Handlers) awaitPassword(ctx context.Context, run *operations.Run) error
 // copiesOf names the variables of a database's apps into which users have copied a part of its URL, or returns "".
 func (d *draft) copiesOf(ctx context.Context, database string, isCopy func(value string) bool) string {
 	var names []string
-	for _, u := range apps.Units(slices.Collect(d.snap.JobsIn(d.namespace))...) {
-		if u.Job.Principal() != "" || !slices.Contains(apps.DatabasesOf(u.Job), database) {
+	for _, u := range apps.Units(slices.Collect(d.snap.JobsUsing(d.namespace, database))...) {
+		if u.Job.Principal() != "" {
 			continue
 		}
 		values := map[string]string{}
@@ -183,7 +183,8 @@ type databaseURL struct {
 
 // urlsOf lists the URLs of a database. Cron jobs and release commands read those of their service.
 func urlsOf(snap *state.Snapshot, database *model.Job) (urls []databaseURL) {
-	for job := range seq.Filter(snap.JobsIn(database.Namespace), func(job *model.Job) bool { return job.Principal() == "" && job.ParentID == "" }) {
+	isService := func(job *model.Job) bool { return job.Principal() == "" && job.ParentID == "" }
+	for job := range seq.Filter(snap.JobsUsing(database.Namespace, database.ID), isService) {
 		for _, u := range apps.Units(job) {
 			for _, s := range seq.Select(u.EnvSettings(), func(s *model.Setting) bool { return s.Database == database.ID }) {
 				urls = append(urls, databaseURL{job, u.SecretsPath(true), s.Name, s.Part})

@@ -20,7 +20,7 @@ type inheritance struct {
 // inheritances returns what a preview gets from its app: the variables for previews, and the settings without which its code would not run.
 func (d *draft) inheritances() (list []inheritance) {
 	parent := parentOf(d.snap, d.namespace, d.app.App)
-	if lead, err := apps.Of(d.snap.JobsIn(parent), d.app.App).Lead(); err == nil {
+	if lead, err := d.snap.Target(parent, d.app.App).Lead(); err == nil {
 		needed := []string{apps.KindStart, apps.KindHealth, apps.KindPort, apps.KindStopTimeout, apps.KindVolume, apps.KindDisposable, apps.KindRelease}
 		for _, s := range lead.Settings() {
 			if slices.Contains(needed, s.Kind) || s.Kind == apps.KindEnv && (s.Name == apps.EnvPort || apps.IsBuildSetting(s.Name)) && !s.Secret {
@@ -39,7 +39,7 @@ func (d *draft) inheritances() (list []inheritance) {
 
 // inheritedLogins gives a preview's hosts the password of an app that is open nowhere.
 func (d *draft) inheritedLogins(parent string) (list []inheritance) {
-	app, err := apps.Of(d.snap.JobsIn(parent), d.app.App).Lead()
+	app, err := d.snap.Target(parent, d.app.App).Lead()
 	if err != nil || isOpen(d.snap, app) {
 		return nil
 	}
@@ -105,7 +105,7 @@ func (d *draft) inherit(ctx context.Context, wanted []inheritance) error {
 // ProtectPreview releases a preview with its app's password, unless it has that. It needs no build, which could fail or take long.
 func (h *Handlers) ProtectPreview(ctx context.Context, namespace, app string) error {
 	look := &draft{snap: h.Store.Snapshot(), namespace: namespace}
-	look.app = apps.Of(look.snap.JobsIn(namespace), app)
+	look.app = look.snap.Target(namespace, app)
 	if len(look.missingLogins()) == 0 {
 		return nil
 	}

@@ -34,7 +34,7 @@ func waitingJob(snap *state.Snapshot, namespace, app string) *model.Job {
 	}
 	source := snap.Source(namespace, app)
 	exists := record != nil || source != nil && source.Main.Deployed == "" || len(snap.Releases(namespace, app)) > 0 || parentOf(snap, namespace, app) != ""
-	if !exists || len(apps.Of(snap.JobsIn(namespace), app).Jobs) > 0 {
+	if !exists || len(snap.Target(namespace, app).Jobs) > 0 {
 		return nil
 	}
 	return apps.StandIn(namespace, app, roleWaiting)

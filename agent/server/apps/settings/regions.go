@@ -14,7 +14,7 @@ func (d *draft) withRegions() apps.Result {
 	if d.write.Release != nil {
 		app = d.write.Release.App
 	}
-	for _, job := range apps.Of(d.snap.JobsIn(d.namespace), app).Jobs {
+	for _, job := range d.snap.Target(d.namespace, app).Jobs {
 		for _, name := range job.Multiregion.Names() {
 			if name != job.Region {
 				seq.AddOnce(&result.OtherRegions, name)

@@ -44,7 +44,7 @@ func (h *Handlers) RenewalTask() loop.Task {
 }
 
 func outdated(snap *state.Snapshot) []*model.Job {
-	return slices.Collect(seq.Filter(snap.Jobs(state.Range{}), apps.Outdated))
+	return slices.Collect(seq.Filter(snap.JobsWith(state.Database, ""), apps.Outdated))
 }
 
 // run returns when no database is outdated.

@@ -232,8 +232,8 @@ func (h *Handlers) SwitchApps(ctx context.Context, run *operations.Run, name str
 
 // moveJobs leads the jobs that use a database to another. Cron jobs and release commands read the URLs of their service.
 func (d *draft) moveJobs(ctx context.Context, from string, to *model.Job, password string) error {
-	for job := range d.snap.JobsIn(d.namespace) {
-		if job.Principal() != "" || job.ParentID != "" || !slices.Contains(apps.DatabasesOf(job), from) {
+	for job := range d.snap.JobsUsing(d.namespace, from) {
+		if job.Principal() != "" || job.ParentID != "" {
 			continue
 		}
 		job = job.Copy()

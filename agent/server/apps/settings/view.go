@@ -28,7 +28,7 @@ func find(snap *state.Snapshot, namespace, name string) (*apps.Target, error) {
 	app, _, named := strings.Cut(name, "/")
 	switch job := waitingJob(snap, namespace, app); {
 	case job == nil:
-		return apps.Find(snap.JobsIn(namespace), name)
+		return snap.FindTarget(namespace, name)
 	case named:
 		return nil, errNoServices(app)
 	default:
@@ -129,7 +129,7 @@ func addRecord(snap *state.Snapshot, app *apps.App, waiting bool) {
 		s.StopTimeout = 0
 	}
 	if parent := parentOf(snap, app.Namespace, app.Name); parent != "" && s.Start == "" { // its first build needs to know
-		if lead, err := apps.Of(snap.JobsIn(parent), app.Name).Lead(); err == nil {
+		if lead, err := snap.Target(parent, app.Name).Lead(); err == nil {
 			s.Start = lead.Start()
 		}
 	}
@@ -289,16 +289,9 @@ func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) 
 		d.Volume = r.Source
 	}
 	d.AllocID, d.Replication = cmp.Or(snap.DatabaseServer(job.Namespace, job.ID), &model.Allocation{}).ID, replicas.Describe(snap, job)
-	for other := range snap.JobsIn(job.Namespace) {
-		if slices.Contains(apps.DatabasesOf(other), job.ID) {
-			seq.AddOnce(&d.Apps, apps.NameOf(other))
-			d.Warnings = append(d.Warnings, Obstacles(snap, keys, job, other)...)
-		}
-	}
-	for record := range snap.Apps(state.Range{Namespace: job.Namespace}) {
-		if slices.Contains(apps.DatabasesOf(record.WaitingJobs()...), job.ID) {
-			seq.AddOnce(&d.Apps, record.Name)
-		}
+	d.Apps = snap.UsersAndWaiting(job.Namespace, job.ID)
+	for user := range snap.JobsUsing(job.Namespace, job.ID) {
+		d.Warnings = append(d.Warnings, Obstacles(snap, keys, job, user)...)
 	}
 	if a := snap.Alloc(d.AllocID); a != nil && verdict.Writing(a).Code != "" {
 		d.Warnings = append(d.Warnings, verdict.Writing(a).String())

@@ -115,7 +115,7 @@ func (h *Handlers) restoreAt(ctx context.Context, r *msg.TimeRestoreRequest) (*a
 // beginningOf returns the time at which a release of one of a database's apps began, which is before its release command.
 func beginningOf(snap *state.Snapshot, job *model.Job, release string) (int64, error) {
 	app, version, named := strings.Cut(release, "/")
-	if users := apps.UsersOf(snap.JobsIn(job.Namespace), job.ID); !named && len(users) == 1 {
+	if users := snap.UsersOf(job.Namespace, job.ID); !named && len(users) == 1 {
 		app, version = users[0], release
 	} else if !named {
 		return 0, model.Errorf(model.CodeInvalid, "%s has %d apps, so name the release with its app, as in shop/v12", job.ID, len(users))

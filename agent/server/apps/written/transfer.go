@@ -151,7 +151,7 @@ func (h *Handlers) export(ctx context.Context, down *rpc.Stream[msg.DiskPart, ms
 		return err
 	}
 	snap := h.Store.Snapshot()
-	app, err := apps.Find(snap.JobsIn(r.RequestNamespace()), r.Name)
+	app, err := snap.FindTarget(r.RequestNamespace(), r.Name)
 	if err != nil {
 		return err
 	}

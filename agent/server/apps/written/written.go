@@ -44,7 +44,10 @@ func (h *Handlers) Register(srv *rpc.Server) {
 
 func (h *Handlers) ofApp(ctx context.Context, r *msg.IDQuery) (*apps.Written, error) {
 	snap := h.Store.Snapshot()
-	app, err := apps.Find(snap.JobsAndWaiting(r.RequestNamespace()), r.ID)
+	app, err := snap.FindTarget(r.RequestNamespace(), r.ID)
+	if model.CodeOf(err) == model.CodeNotFound {
+		app, err = apps.Find(slices.Values(snap.WaitingJobs(r.RequestNamespace())), r.ID)
+	}
 	if err != nil {
 		return nil, err
 	}

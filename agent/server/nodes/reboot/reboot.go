@@ -268,7 +268,7 @@ func dataWork(snap *state.Snapshot, a *model.Allocation) string {
 		if r.Namespace != a.Namespace || r.Status != apps.BackingUp && r.Status != apps.Migrating {
 			continue
 		}
-		if r.App == apps.NameOf(a.Job) || slices.Contains(apps.UsersOf(snap.JobsIn(a.Namespace), a.JobID), r.App) {
+		if r.App == apps.NameOf(a.Job) || slices.Contains(snap.UsersOf(a.Namespace, a.JobID), r.App) {
 			return fmt.Sprintf("v%d of %s is %s", r.Number, hint.Qualified(r.Namespace, r.App), r.Status)
 		}
 	}

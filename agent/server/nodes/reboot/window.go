@@ -19,7 +19,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
-	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/operation"
 )
 
@@ -90,7 +89,7 @@ func isKnown(snap *state.Snapshot, name string) bool {
 	if !found {
 		namespace, app = model.DefaultNamespace, name
 	}
-	return name == operation.AnyOutage || name == operation.IngressOutage || len(apps.Of(snap.JobsIn(namespace), app).Jobs) > 0
+	return name == operation.AnyOutage || name == operation.IngressOutage || len(snap.Target(namespace, app).Jobs) > 0
 }
 
 // keeper is what one leader knows of the window. The operations in the state say which machines have had their turn.

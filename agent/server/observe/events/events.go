@@ -20,7 +20,6 @@ package events
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -65,7 +64,10 @@ type Config struct {
 }
 
 // Streams holds the handler.
-type Streams struct{ cfg Config }
+type Streams struct {
+	cfg     Config
+	encoded encodedEvents
+}
 
 // New makes the handler.
 func New(cfg Config) *Streams { return &Streams{cfg: cfg} }
@@ -118,7 +120,7 @@ func (s *Streams) serve(ctx context.Context, stream *rpc.Stream[msg.EventBatch, 
 		if err != nil {
 			return err
 		}
-		if err := send(ctx, stream, f, s.cfg.Store.Snapshot(), changes); err != nil {
+		if err := s.send(ctx, stream, f, s.cfg.Store.Snapshot(), changes); err != nil {
 			return err
 		}
 		if len(changes) > 0 {
@@ -137,10 +139,12 @@ func (s *Streams) serve(ctx context.Context, stream *rpc.Stream[msg.EventBatch, 
 }
 
 // send sends the events that the subscriber wants and may read. A message holds events of one index only.
-func send(ctx context.Context, stream *rpc.Stream[msg.EventBatch, msg.EventStreamRequest], f *filter, snap *state.Snapshot, changes []state.Change) error {
+func (s *Streams) send(ctx context.Context, stream *rpc.Stream[msg.EventBatch, msg.EventStreamRequest], f *filter, snap *state.Snapshot,
+	changes []state.Change,
+) error {
 	who, memory := rpc.PrincipalOf(ctx), answers.Memory()
 	party := answers.Party(who, f.namespace) + answers.Streams
-	var batch []model.Event
+	var batch []shownEvent
 	write := func(data []byte) error {
 		if err := stream.Send(&msg.EventBatch{Index: batch[0].Index, JSON: data}); err != nil {
 			return err
@@ -149,7 +153,7 @@ func send(ctx context.Context, stream *rpc.Stream[msg.EventBatch, msg.EventStrea
 		return nil
 	}
 	encode := func() (answers.Answer, error) {
-		data, err := f.encode(batch)
+		data, err := s.encoded.batch(batch)
 		if err != nil {
 			return answers.Answer{}, model.Errorf(model.CodeInternal, "encode events: %w", err)
 		}
@@ -173,36 +177,13 @@ func send(ctx context.Context, stream *rpc.Stream[msg.EventBatch, msg.EventStrea
 				return err
 			}
 		}
-		batch = append(batch, mask.Answer(snap, who, e.Namespace, e))
+		shown := shownEvent{Event: e, key: eventKey{changes[i], f.noPayload}}
+		if !f.noPayload {
+			shown.Event, shown.isMasked = mask.Changed(snap, who, e.Namespace, e)
+		}
+		batch = append(batch, shown)
 	}
 	return flush()
-}
-
-// envelope is the JSON form of a batch.
-type envelope struct {
-	Index  uint64
-	Events []model.Event
-}
-
-// bareEvent is an event without its payload.
-type bareEvent struct {
-	*model.Event
-	Payload *struct{} `json:",omitempty"` // shadows Event.Payload
-}
-
-// encode returns the JSON of a batch, in the form that the subscriber asked for.
-func (f *filter) encode(batch []model.Event) ([]byte, error) {
-	if !f.noPayload {
-		return json.Marshal(envelope{Index: batch[0].Index, Events: batch})
-	}
-	bare := make([]bareEvent, len(batch))
-	for i := range batch {
-		bare[i].Event = &batch[i]
-	}
-	return json.Marshal(struct {
-		Index  uint64
-		Events []bareEvent
-	}{batch[0].Index, bare})
 }
 
 // filter decides which events a subscriber wants.

@@ -193,22 +193,22 @@ func (s *selection) findApp() {
 	if launch := s.snap.Job(s.namespace, s.App); launch != nil {
 		s.App = cmp.Or(launch.ParentID, s.App)
 	}
-	all := s.snap.JobsIn(s.namespace)
-	selects := func(job *model.Job) bool { return job.ParentID == "" && (job.ID == s.App || apps.NameOf(job) == s.App) }
-	if !seq.Any(all, selects) {
-		if t, err := apps.Find(all, s.App); err == nil { // the name of a service
-			s.App = t.App
-		}
+	s.jobs = s.jobsNamed(s.App)
+	if t, err := s.snap.FindTarget(s.namespace, s.App); len(s.jobs) == 0 && err == nil { // the name of a service
+		s.App, s.jobs = t.App, s.jobsNamed(t.App)
 	}
 	s.hitAs[s.namespace+"/"+s.App] = true
-	for job := range all {
-		s.appNames[apps.NameOf(job)] = true
-		if selects(job) {
-			s.jobs = append(s.jobs, job)
-			s.hitAs[s.namespace+"/"+apps.NameOf(job)] = true
-			s.appFound = true
-		}
+	for _, job := range s.jobs {
+		s.hitAs[s.namespace+"/"+apps.NameOf(job)] = true
 	}
+	s.appFound = len(s.jobs) > 0
+}
+
+// jobsNamed returns the job and the jobs of the app that have a name.
+func (s *selection) jobsNamed(name string) []*model.Job {
+	jobs := slices.Collect(s.snap.JobsOfApp(s.namespace, name))
+	seq.AddOnce(&jobs, s.snap.Job(s.namespace, name))
+	return seq.Select(jobs, func(job *model.Job) bool { return job != nil && job.ParentID == "" })
 }
 
 func (s *selection) wants(e *timeline.Event) bool {
@@ -312,6 +312,9 @@ func (s *selection) unknown(span timeline.Range) error {
 	case !s.namespaceFound && s.namespace != model.AllNamespaces && s.snap.Namespace(s.namespace) == nil:
 		what, names = fmt.Sprintf("no namespace is named %.80q", s.namespace), nil
 	case !s.appFound:
+		for job := range s.snap.JobsIn(s.namespace) {
+			s.appNames[apps.NameOf(job)] = true
+		}
 		what, names = fmt.Sprintf("no app, job or service in namespace %q is named %.80q", s.namespace, s.App), s.appNames
 	case s.nodeFound:
 		return nil

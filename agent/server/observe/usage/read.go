@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/usage"
 )
 
@@ -87,7 +86,7 @@ func queriedJobs(snap *state.Snapshot, q *msg.UsageQuery) (jobs []*model.Job, er
 		return nil, model.Errorf(model.CodeInvalid, "a job is in one namespace: name it in place of %q", namespace)
 	}
 	if q.App {
-		jobs = slices.Collect(seq.Filter(snap.JobsIn(namespace), func(j *model.Job) bool { return j.ID != q.ID && j.ParentID == "" && apps.NameOf(j) == q.ID }))
+		jobs = slices.Collect(seq.Filter(snap.JobsOfApp(namespace, q.ID), func(j *model.Job) bool { return j.ID != q.ID && j.ParentID == "" }))
 	}
 	if job := snap.Job(namespace, q.ID); job != nil {
 		jobs = append(jobs, job)

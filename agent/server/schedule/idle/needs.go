@@ -14,10 +14,8 @@ import (
 // candidates returns the groups that are allowed to become idle, or already are.
 func candidates(snap *state.Snapshot) map[routing.Group]*model.TaskGroup {
 	out := map[routing.Group]*model.TaskGroup{}
-	for e := range snap.Routes() {
-		if e.IdleGroup != "" && e.Served() {
-			out[routing.Group{Namespace: e.Namespace, JobID: e.JobID, Name: e.IdleGroup}] = snap.Job(e.Namespace, e.JobID).Group(e.IdleGroup)
-		}
+	for e := range snap.IdlingRoutes() {
+		out[routing.Group{Namespace: e.Namespace, JobID: e.JobID, Name: e.IdleGroup}] = snap.Job(e.Namespace, e.JobID).Group(e.IdleGroup)
 	}
 	return out
 }

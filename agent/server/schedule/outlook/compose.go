@@ -70,7 +70,7 @@ func newCluster(snap *state.Snapshot, voters []Server, now time.Time) *cluster {
 			c.doors++
 		}
 	}
-	for job := range snap.Jobs(state.Range{}) {
+	for job := range snap.JobsWith(state.DatabaseUser, "") {
 		for _, database := range apps.DatabasesOf(job) {
 			id := model.NamespacedID{Namespace: job.Namespace, ID: database}
 			c.users[id] = append(c.users[id], apps.NameOf(job))

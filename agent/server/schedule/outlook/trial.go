@@ -45,8 +45,8 @@ func (k *Keeper) try(ctx context.Context, nodeID string) (*trial, error) {
 	for i := range t.groups {
 		_, t.groups[i].after = t.groups[i].count(end, nodeID)
 	}
-	for v := range snap.Volumes(state.Range{}) {
-		if v.NodeID != nodeID || !v.Managed() || snap.PairOn(v) != nil {
+	for v := range snap.VolumesOn(nodeID) {
+		if !v.Managed() || snap.PairOn(v) != nil {
 			continue
 		}
 		if _, t.homeless[v.ID], err = k.cfg.Place(ctx, v); err != nil {

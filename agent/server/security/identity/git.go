@@ -87,6 +87,6 @@ func InApp(snap *state.Snapshot, app string, job *model.Job) bool {
 	if !verdict.IsDatabase(job) || apps.NameOf(job) != job.ID {
 		return apps.NameOf(job) == app
 	}
-	own := apps.Of(snap.JobsAndWaiting(job.Namespace), app).Jobs
+	own := snap.JobsOrWaiting(job.Namespace, app)
 	return slices.Contains(append(apps.DatabasesOf(own...), app+"-db", app+"-cache"), job.ID)
 }

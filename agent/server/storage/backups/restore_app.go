@@ -66,7 +66,7 @@ func (a *appRestore) check() error {
 
 // findData resolves the volumes of the app and of its databases. It refuses those of other apps too, unless the request decides.
 func (a *appRestore) findData() error {
-	jobs := apps.Of(a.snap.JobsIn(a.namespace), a.Job).Jobs
+	jobs := a.snap.Target(a.namespace, a.Job).Jobs
 	if len(jobs) == 0 {
 		return model.Errorf(model.CodeNotFound, "no app named %.100q has had a release: see steppe app list, or for a deleted one, steppe undo", a.Job)
 	}

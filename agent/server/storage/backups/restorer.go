@@ -340,7 +340,7 @@ func (r *restorer) checkUnused(ctx context.Context, v model.HostVolume) error {
 
 // systemEvals returns evaluations for the system jobs that may be waiting for a volume. Other jobs already have a blocked evaluation.
 func (h *Handlers) systemEvals(snap *state.Snapshot, v *model.HostVolume) (out []*model.Evaluation) {
-	for j := range snap.Jobs(state.Range{Namespace: v.Namespace}) {
+	for j := range snap.JobsMounting(v.Namespace, v.Name) {
 		uses := func(g *model.TaskGroup) bool {
 			return slices.ContainsFunc(g.VolumeRequests(), func(r *model.VolumeRequest) bool { return r.SourceFor(0) == v.Name })
 		}

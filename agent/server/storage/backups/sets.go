@@ -52,7 +52,7 @@ func writersOf(snap *state.Snapshot, volumes []*model.HostVolume) (out []writer)
 		byNode[v.NodeID] = append(byNode[v.NodeID], v)
 		byName[name] = append(byName[name], v)
 	}
-	for job := range snap.Jobs(state.Range{}) {
+	for job := range snap.JobsWithVolumes("") {
 		for names := range writtenNames(job) {
 			named := map[string][]*model.HostVolume{} // by node
 			for _, name := range names {

@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
@@ -26,7 +25,7 @@ func usersServe(run *operations.Run) (verdict.Goal, error) {
 
 // mounting names the jobs that mount one of some volumes.
 func mounting(snap *state.Snapshot, namespace string, volumes ...string) (jobs []string) {
-	for job := range snap.JobsIn(namespace) {
+	for job := range snap.JobsWithVolumes(namespace) {
 		if slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return verdict.Mounting(g, volumes) > 0 }) {
 			jobs = append(jobs, job.ID)
 		}
@@ -45,7 +44,7 @@ func appServes(run *operations.Run) (verdict.Goal, error) {
 }
 
 func jobsOfApp(snap *state.Snapshot, namespace, app string) []string {
-	return seq.Map(apps.Of(snap.JobsIn(namespace), app).Jobs, func(job *model.Job) string { return job.ID })
+	return seq.Map(snap.Target(namespace, app).Jobs, func(job *model.Job) string { return job.ID })
 }
 
 func (c *Change) volumeNames() []string {

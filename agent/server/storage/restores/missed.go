@@ -16,7 +16,7 @@ import (
 
 // writersOf returns the jobs that can write to a volume.
 func writersOf(snap *state.Snapshot, v Volume) []*model.Job {
-	return slices.Collect(seq.Filter(snap.JobsIn(v.Namespace), func(job *model.Job) bool {
+	return slices.Collect(seq.Filter(snap.JobsMounting(v.Namespace, v.Name), func(job *model.Job) bool {
 		return job.ParentID == "" && slices.Contains(releases.VolumeNames(job), v.Name)
 	}))
 }
@@ -37,7 +37,7 @@ func databasesOn(snap *state.Snapshot, volumes []Volume) (names []string) {
 func appsOn(snap *state.Snapshot, volumes ...Volume) (names []string) {
 	for _, v := range volumes {
 		for _, job := range writersOf(snap, v) {
-			names = append(append(names, apps.NameOf(job)), apps.UsersOf(snap.JobsIn(v.Namespace), job.ID)...)
+			names = append(append(names, apps.NameOf(job)), snap.UsersOf(v.Namespace, job.ID)...)
 		}
 	}
 	slices.Sort(names)
@@ -47,7 +47,7 @@ func appsOn(snap *state.Snapshot, volumes ...Volume) (names []string) {
 // UsersOf names the apps that keep data in a volume, or only read it.
 func UsersOf(snap *state.Snapshot, namespace, volume string) []string {
 	names := appsOn(snap, Volume{Namespace: namespace, Name: volume})
-	for job := range snap.JobsIn(namespace) {
+	for job := range snap.JobsMounting(namespace, volume) {
 		for _, g := range job.TaskGroups {
 			if slices.ContainsFunc(g.VolumeRequests(), func(r *model.VolumeRequest) bool { return r.Source == volume }) {
 				names = append(names, apps.NameOf(job))
@@ -86,7 +86,7 @@ func (c *Change) missed(snap *state.Snapshot) (warnings []string) {
 }
 
 func missedBy(snap *state.Snapshot, namespace, app string, at int64) string {
-	jobs := apps.Of(snap.JobsIn(namespace), app).Jobs
+	jobs := snap.Target(namespace, app).Jobs
 	if slices.ContainsFunc(jobs, verdict.IsDatabase) {
 		return "" // its settings do not depend on its data
 	}
@@ -101,8 +101,8 @@ func missedBy(snap *state.Snapshot, namespace, app string, at int64) string {
 		migrating = migrating || r.Status == apps.Migrating
 	}
 	// A command's own time covers releases from before Migrated was recorded, and commands that were started again by hand.
-	commands := slices.Collect(seq.Filter(snap.JobsIn(namespace), func(job *model.Job) bool {
-		return apps.NameOf(job) == app && isMigration(snap, job) && !job.Stop && (migrated || job.SubmitTime > at)
+	commands := slices.Collect(seq.Filter(snap.JobsOfApp(namespace, app), func(job *model.Job) bool {
+		return isMigration(snap, job) && !job.Stop && (migrated || job.SubmitTime > at)
 	}))
 	if len(numbers) == 0 && len(commands) == 0 {
 		return ""

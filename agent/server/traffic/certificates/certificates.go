@@ -139,8 +139,8 @@ func (h *Handlers) retry(ctx context.Context, r *msg.NameRequest) (*msg.WriteMet
 		return nil, model.Errorf(model.CodeNotFound, "namespace %q serves no route for %.255q: see steppe route list -namespace '*'",
 			r.RequestNamespace(), host)
 	}
-	wanted := wishes(snap, h.cfg.Now())
-	if wanted[host].shared {
+	wanted := newWisher(snap, h.cfg.Now())
+	if w, _ := wanted.of(host); w.shared {
 		host = routing.Wildcard(host)
 	}
 	if why := whyNoOrders(snap.IngressSettings(), wanted, host); why != "" {

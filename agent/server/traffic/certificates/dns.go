@@ -5,10 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
-	"github.com/steppe-project/steppe/agent/server/traffic/frontdoor"
-	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -22,30 +19,6 @@ type Zones interface {
 }
 
 var errNoRecord = errors.New("the dns-01 challenge cannot be answered")
-
-// useZones notes which hosts may use the dns-01 challenge, and which share the wildcard of the cluster's domain.
-func useZones(snap *state.Snapshot, all map[string]wish, now time.Time) {
-	names := frontdoor.NamesOf(snap)
-	settings := snap.IngressSettings()
-	shares := settings.Email != "" && orderable(settings, names.Wildcard) && all[names.Wildcard].variable == ""
-	failing := false
-	if row := snap.Certificate(names.Wildcard); row != nil && row.Progress.Failures >= sharedAttempts {
-		failing = row.Source != routing.SourceACME || now.UnixNano() > row.NotAfter-(row.NotAfter-row.NotBefore)/6
-	}
-	needed := false
-	for host, w := range all {
-		if !names.Covered(host) || host == names.Wildcard {
-			w.dns = snap.ZoneOf(host) != nil && names.Refusal(w.namespace, host) == ""
-		} else if shares && w.variable == "" {
-			needed = true
-			w.shared = !failing
-		}
-		all[host] = w
-	}
-	if _, routed := all[names.Wildcard]; needed && !routed {
-		all[names.Wildcard] = wish{dns: true}
-	}
-}
 
 // share copies the wildcard's certificate into a host's row, so that nodes, statuses and alerts need not know of the sharing.
 func (p *pass) share(ctx context.Context, row *routing.Certificate) error {

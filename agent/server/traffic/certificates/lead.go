@@ -22,8 +22,7 @@ import (
 )
 
 const (
-	// batchSize and batchBytes limit the rows and the bytes of certificate chains in one command. The limits are high because
-	// every command makes each node rebuild its routing table.
+	// batchSize and batchBytes limit the rows and the bytes of certificate chains in one command.
 	batchSize  = 2048
 	batchBytes = 4 << 20
 	// longestSleep bounds the wait for the next due time, because the cluster's clock can jump.
@@ -47,13 +46,21 @@ type leader struct {
 	missing   map[string]time.Time // since when each encryption key has been missing
 	directory *directory
 	workers   workers
-	// unwatch ends the watch over the variables that hold certificates.
+	// named has the wishes that name a variable, by host. unwatch ends the watch over those variables.
+	named   map[string]wish
 	unwatch func()
+	// settled is the state of the last pass, if that has succeeded. limit is the end of a rate limit on the whole account, and next is
+	// when all certificates must be checked again.
+	settled     *state.Snapshot
+	limit, next int64
+	// waiting has the hosts whose orders were due, but have found no worker.
+	waiting []string
 }
 
 func (h *Handlers) newLeader() *leader {
 	l := &leader{Handlers: h, wake: make(chan struct{}, 1), parsed: map[*model.SealedVariable]parsed{}, missing: map[string]time.Time{}}
 	l.timer = time.AfterFunc(longestSleep, func() { wake.Signal(l.wake) })
+	l.named = map[string]wish{}
 	l.workers.byHost, l.unwatch = map[string]*worker{}, func() {}
 	return l
 }
@@ -70,9 +77,8 @@ func (l *leader) close() {
 func (h *Handlers) LeaderTask() loop.Task {
 	l := h.newLeader()
 	return loop.Task{
-		Run: l.tend,
-		Tables: []state.Table{state.TableRoutes, state.TableIngressSettings, state.TableCertificates,
-			state.TableVariableKey, state.TableConfig, state.TableZones, state.TableNamespaces},
+		Run:        l.tend,
+		Tables:     append([]state.Table{state.TableRoutes, state.TableCertificates, state.TableNamespaces, state.TableConfig}, commonTables...),
 		Wake:       l.wake,
 		MaxBackoff: keyPatience / 2,
 		Failure:    "cannot update the certificates of the ingress; retrying",
@@ -80,7 +86,7 @@ func (h *Handlers) LeaderTask() loop.Task {
 	}
 }
 
-// pass is one comparison of the certificates with the routes. For a row that needs no change, it does no
+// pass is one comparison of certificates with the routes. For a row that needs no change, it does no
 // cryptography and no I/O.
 type pass struct {
 	*leader
@@ -89,8 +95,6 @@ type pass struct {
 	digest   string // digest of the ACME settings
 	now      time.Time
 	keys     *keyring
-	limit    int64 // the end of a rate limit on the whole account
-	next     int64 // when the certificates must be checked again
 	batch    fsm.PutCertificates
 	chains   int // the bytes of the chains in batch
 }
@@ -107,16 +111,27 @@ func (l *leader) tend(ctx context.Context) error {
 		l.caughtUp = true
 	}
 	snap := l.cfg.Store.Snapshot()
-	p := &pass{leader: l, snap: snap, settings: snap.IngressSettings(), now: l.cfg.Now(), keys: l.newKeyring(), limit: accountLimit(snap)}
-	p.digest = digestOf(snap)
-	p.next = p.now.Add(longestSleep).UnixNano()
+	p := &pass{leader: l, snap: snap, settings: snap.IngressSettings(), digest: digestOf(snap), now: l.cfg.Now(), keys: l.newKeyring()}
 	maps.DeleteFunc(l.parsed, func(v *model.SealedVariable, _ parsed) bool { return snap.Variable(v.Namespace, v.Path) != v })
-	wanted := wishes(snap, p.now)
-	l.watchVariables(ctx, snap, wanted)
-	if err := p.settleAll(ctx, wanted); err != nil {
+	wishes, wanted := newWisher(snap, p.now), map[string]wish{}
+	hosts := p.dueHosts(wishes.names.Wildcard)
+	for _, host := range hosts {
+		w, needed := wishes.of(host)
+		delete(l.named, host)
+		if needed {
+			wanted[host] = w
+		}
+		if needed && w.variable != "" {
+			l.named[host] = w
+		}
+	}
+	l.watchVariables(ctx, snap)
+	l.settled = nil
+	if err := p.settleAll(ctx, hosts, wanted); err != nil {
 		return err
 	}
-	p.dispatch(ctx, wanted)
+	l.settled = snap
+	p.dispatch(ctx, hosts, wanted)
 	if len(wanted) > 0 || snap.Count(state.TableCertificates) > 0 {
 		l.timer.Reset(time.Duration(p.next - l.cfg.Now().UnixNano()))
 	}
@@ -136,8 +151,9 @@ func (p *pass) reached(at int64) bool {
 	return at <= p.now.UnixNano()
 }
 
-func (p *pass) settleAll(ctx context.Context, wanted map[string]wish) error {
-	for row := range p.snap.Certificates() {
+func (p *pass) settleAll(ctx context.Context, hosts []string, wanted map[string]wish) error {
+	rows := certificatesOf(p.snap, hosts)
+	for _, row := range rows {
 		if _, needed := wanted[row.Host]; !needed {
 			if err := p.retire(ctx, row); err != nil {
 				return err
@@ -147,7 +163,7 @@ func (p *pass) settleAll(ctx context.Context, wanted map[string]wish) error {
 	if err := p.flush(ctx, 1); err != nil || len(wanted) == 0 {
 		return err
 	}
-	if err := p.awaitKeys(ctx); err != nil {
+	if err := p.awaitKeys(ctx, rows); err != nil {
 		return err
 	}
 	if err := p.loadAuthority(ctx); err != nil {
@@ -173,12 +189,12 @@ func (p *pass) settleAll(ctx context.Context, wanted map[string]wish) error {
 }
 
 // awaitKeys returns an error while the key that encrypted a stored row is missing but may still become available.
-func (p *pass) awaitKeys(ctx context.Context) error {
+func (p *pass) awaitKeys(ctx context.Context, rows []*routing.Certificate) error {
 	ids := map[string]bool{}
 	if a := p.snap.IngressAuthority(); a != nil {
 		ids[secrets.SealedWith(a.Key)] = true
 	}
-	for row := range p.snap.Certificates() {
+	for _, row := range rows {
 		ids[secrets.SealedWith(row.Key)] = true
 	}
 	var err error

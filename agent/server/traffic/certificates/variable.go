@@ -145,9 +145,9 @@ func (p *pass) checkPair(found *pair, host string) error {
 }
 
 // watchVariables has another pass follow a change of a variable that holds a wanted certificate. Other variables cause none.
-func (l *leader) watchVariables(ctx context.Context, snap *state.Snapshot, wanted map[string]wish) {
+func (l *leader) watchVariables(ctx context.Context, snap *state.Snapshot) {
 	l.unwatch()
-	named := seq.Select(slices.Collect(maps.Values(wanted)), func(w wish) bool { return w.variable != "" })
+	named := slices.Collect(maps.Values(l.named))
 	if len(named) == 0 {
 		return
 	}

@@ -6,7 +6,9 @@ import (
 
 	"golang.org/x/net/publicsuffix"
 
+	"github.com/steppe-project/steppe/agent/server/traffic/frontdoor"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/model/routing"
@@ -23,33 +25,68 @@ type wish struct {
 	dns, shared bool
 }
 
-// wishes returns the hosts that need a certificate.
-func wishes(snap *state.Snapshot, now time.Time) map[string]wish {
-	all := map[string]wish{}
-	for e := range snap.ServedRoutes() {
-		if e.Route.HTTPS == model.HTTPSOff {
-			continue
-		}
-		w := all[e.Host]
-		w.namespace = e.Namespace
+// wisher says which certificates the routes of one state ask for.
+type wisher struct {
+	snap  *state.Snapshot
+	names *frontdoor.Names
+	// mayShare is set if the hosts of the cluster's domain may get the certificate of its wildcard, and isFailing if that cannot be had.
+	mayShare, isFailing bool
+}
+
+func newWisher(snap *state.Snapshot, now time.Time) *wisher {
+	x := &wisher{snap: snap, names: frontdoor.NamesOf(snap)}
+	settings := snap.IngressSettings()
+	ofWildcard, _ := x.ofRoutes(x.names.Wildcard)
+	x.mayShare = settings.Email != "" && orderable(settings, x.names.Wildcard) && ofWildcard.variable == ""
+	if row := snap.Certificate(x.names.Wildcard); row != nil && row.Progress.Failures >= sharedAttempts {
+		x.isFailing = row.Source != routing.SourceACME || now.UnixNano() > row.NotAfter-(row.NotAfter-row.NotBefore)/6
+	}
+	return x
+}
+
+func hasHTTPS(e *routing.Entry) bool { return e.Route.HTTPS != model.HTTPSOff }
+
+func (x *wisher) ofRoutes(host string) (w wish, routed bool) {
+	for e := range seq.Filter(x.snap.RoutesOfHost(host), hasHTTPS) {
+		w.namespace, routed = e.Namespace, true
 		named := e.Route.Certificate
 		if w.variable == "" {
 			w.variable, w.keeper = named, e.CertificateNamespace()
 		} else if named != "" && named != w.variable {
 			w.ignored = named
 		}
-		all[e.Host] = w
 	}
-	if _, routed := all[model.AnyHost]; !routed && len(all) > 0 {
-		all[model.AnyHost] = wish{}
+	return w, routed
+}
+
+// sharesWildcard reports whether a host is one for whose sake the domain's wildcard is ordered.
+func (x *wisher) sharesWildcard(host string) bool {
+	if !x.mayShare || !x.names.Covered(host) || host == x.names.Wildcard {
+		return false
 	}
-	useZones(snap, all, now)
-	return all
+	w, routed := x.ofRoutes(host)
+	return routed && w.variable == ""
+}
+
+// of returns the wish of a host, if it needs a certificate.
+func (x *wisher) of(host string) (w wish, needed bool) {
+	w, needed = x.ofRoutes(host)
+	switch {
+	case !needed && host == model.AnyHost:
+		return w, seq.Any(x.snap.ServedRoutes(), hasHTTPS)
+	case !needed && host == x.names.Wildcard && x.mayShare:
+		return wish{dns: true}, seq.Any(x.snap.RoutesBelow(host), func(e *routing.Entry) bool { return x.sharesWildcard(e.Host) })
+	case !x.names.Covered(host) || host == x.names.Wildcard:
+		w.dns = x.snap.ZoneOf(host) != nil && x.names.Refusal(w.namespace, host) == ""
+	default:
+		w.shared = x.sharesWildcard(host) && !x.isFailing
+	}
+	return w, needed
 }
 
 // whyNoOrders says why a host's certificate does not come from the ACME directory, or returns "" if it does.
-func whyNoOrders(settings *routing.Settings, wanted map[string]wish, host string) string {
-	w, needed := wanted[host]
+func whyNoOrders(settings *routing.Settings, wishes *wisher, host string) string {
+	w, needed := wishes.of(host)
 	switch {
 	case !needed:
 		return `its routes have https = "off"`

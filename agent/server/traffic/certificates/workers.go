@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model/routing"
 )
@@ -34,7 +35,7 @@ type workers struct {
 }
 
 // dispatch stops the work that is no longer wanted, and starts what is due.
-func (p *pass) dispatch(ctx context.Context, wanted map[string]wish) {
+func (p *pass) dispatch(ctx context.Context, hosts []string, wanted map[string]wish) {
 	snap := p.cfg.Store.Snapshot() // a fresh snapshot, which includes this pass's writes
 	busy := 0
 	for host, w := range p.workers.byHost {
@@ -52,7 +53,7 @@ func (p *pass) dispatch(ctx context.Context, wanted map[string]wish) {
 		return // a restored copy would use up the original's rate limits and finish its orders
 	}
 	var due []*routing.Certificate
-	for row := range snap.Certificates() {
+	for _, row := range certificatesOf(snap, hosts) {
 		if row.Progress.Settings != p.digest || row.UnusedSince != 0 || p.workers.byHost[row.Host] != nil {
 			continue
 		}
@@ -61,9 +62,11 @@ func (p *pass) dispatch(ctx context.Context, wanted map[string]wish) {
 		}
 	}
 	slices.SortStableFunc(due, func(a, b *routing.Certificate) int { return cmp.Compare(urgency(a), urgency(b)) })
-	for _, row := range due[:max(0, min(len(due), maxBusy-busy, maxWorkers-len(p.workers.byHost)))] {
+	room := max(0, min(len(due), maxBusy-busy, maxWorkers-len(p.workers.byHost)))
+	for _, row := range due[:room] {
 		p.start(ctx, row.Host, wanted[row.Host].dns)
 	}
+	p.waiting = seq.Map(due[room:], func(row *routing.Certificate) string { return row.Host })
 }
 
 // current reports whether a row's certificate was issued by the currently configured ACME server.

@@ -83,11 +83,14 @@ func noteGone(snap *state.Snapshot, gone map[string]bool) {
 
 func (d *Door) deadHosts(ctx context.Context, snap *state.Snapshot, gone map[string]bool) map[string]string {
 	dead := map[string]string{}
+	if len(gone) == 0 {
+		return dead
+	}
 	var lookups errgroup.Group
 	lookups.SetLimit(maxLookups)
 	previous := ""
 	for e := range snap.ServedRoutes() {
-		if len(gone) == 0 || e.Host == previous || e.Host == model.AnyHost || repos.OwnerOf(snap.Namespace(e.Namespace)) != "" {
+		if e.Host == previous || e.Host == model.AnyHost || repos.OwnerOf(snap.Namespace(e.Namespace)) != "" {
 			continue
 		}
 		previous = e.Host
