@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"sync/atomic"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/gossip"
@@ -56,6 +57,9 @@ type fakeMachine struct {
 	bootTime    time.Duration
 
 	ignoresCatalog bool
+	// While rests is set, it reports nothing. receivedBytes counts what it was sent about allocations and the catalogue.
+	rests         bool
+	receivedBytes atomic.Int64
 	// Its processes have anonymous volumes at these paths, and data in their layers.
 	anonymous []string
 	data      []apps.Data
@@ -109,6 +113,11 @@ func (m *fakeMachine) powerOn() {
 	m.needsReboot = false
 	s.region.fail(m.ID, false)
 	session := &node{Node: m.Node, c: &cluster{call: s.call}, hold: true, ignoresCatalog: m.ignoresCatalog, allocs: map[string]*model.Allocation{}}
+	session.received = func(down *msg.NodeDown) {
+		if down.Assign != nil || down.Catalog != nil {
+			m.receivedBytes.Add(int64(down.Msgsize()))
+		}
+	}
 	for _, work := range []func() error{
 		func() error { return session.run(ctx, make(chan struct{})) },
 		func() error {
@@ -140,7 +149,7 @@ func (m *fakeMachine) powerOff() {
 func (m *fakeMachine) tend(ctx context.Context) error {
 	request := &msg.NodeUpdateAllocsRequest{NodeID: m.ID, SecretID: m.SecretID}
 	m.site.locked(func() {
-		if ctx.Err() != nil {
+		if ctx.Err() != nil || m.rests {
 			return
 		}
 		snap := m.site.state()

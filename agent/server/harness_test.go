@@ -20,17 +20,21 @@ import (
 
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/gossip"
+	"github.com/steppe-project/steppe/agent/kubeapi"
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/agent/server"
+	"github.com/steppe-project/steppe/agent/server/objects"
 	"github.com/steppe-project/steppe/agent/server/observe/history"
 	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/agent/server/security/auth"
 	"github.com/steppe-project/steppe/agent/server/timekeeper"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/feature"
 )
 
@@ -51,6 +55,7 @@ type cluster struct {
 	region *region
 	dir    string
 	server *server.Server
+	front  *kubeapi.Front
 	stop   func() // ends it as a crash does: nobody is told
 }
 
@@ -216,7 +221,7 @@ func launchIn(t testing.TB, r *region, cfg server.Config, dir string) *cluster {
 	}
 	pool := rpc.NewPool(r.security, log)
 	tunnels := rpc.NewTunnels(rpc.TunnelsConfig{Authorize: server.AuthorizeTunnel(c.store), Logger: log})
-	c.rpc = rpc.NewServer(rpc.Config{Router: router{c}, Pool: pool, Tunnels: tunnels, Logger: log})
+	c.rpc = rpc.NewServer(rpc.Config{Router: router{c}, Pool: pool, Tunnels: tunnels, Guard: openGuard{}, Logger: log})
 	c.call = c.rpc.Caller()
 	cfg.Addr = c.addr
 	if cfg.Past == (history.Limits{}) {
@@ -225,11 +230,13 @@ func launchIn(t testing.TB, r *region, cfg server.Config, dir string) *cluster {
 	srv, err := server.New(cfg, server.Deps{
 		Store: c.store, Host: c.host, RPC: c.rpc, Tunnels: tunnels, Pool: pool, Members: r.list, Forget: r.leave, Dismiss: r.leave, Logger: log,
 		Metrics: prometheus.NewPedanticRegistry(), Wall: timekeeper.OpenWall(r.clock, ""), LeaderTasks: func() []loop.Task { return c.tasks },
+		Front: func() objects.Front { return c.front }, ReadAudit: new(auth.Guard).ReadAudit,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.server = srv
+	c.front = kubeapi.New(kubeapi.Config{Accounts: srv.Signer(), Store: c.store, Servers: c.call, Guard: openGuard{}, Secrets: srv.Secrets(), Logger: log})
 	if r.prepare != nil {
 		r.prepare(c)
 	}
@@ -252,6 +259,17 @@ func launchIn(t testing.TB, r *region, cfg server.Config, dir string) *cluster {
 	t.Cleanup(c.stop)
 	return c
 }
+
+// openGuard allows everything.
+type openGuard struct{}
+
+func (openGuard) Resolve(context.Context, string) (*acl.Principal, error) {
+	return &acl.Principal{Kind: acl.KindAnonymous, Management: true}, nil
+}
+
+func (openGuard) Judge(context.Context, *acl.Principal, rpc.Needs, any) error { return nil }
+
+func (openGuard) Record(context.Context, *acl.Principal, string, any, error) {}
 
 // until polls for a condition.
 func (c *cluster) until(what string, ok func() bool) {
@@ -301,6 +319,8 @@ type node struct {
 	renewed uint64
 
 	ignoresCatalog bool
+	// received, if set, gets each message of the servers.
+	received func(*msg.NodeDown)
 }
 
 func newNode(name string) *model.Node {
@@ -374,6 +394,9 @@ func (s *node) run(ctx context.Context, ready chan struct{}) error {
 		down, err := st.Recv()
 		if err != nil {
 			return err
+		}
+		if s.received != nil {
+			s.received(down)
 		}
 		switch {
 		case down.Registered != nil:

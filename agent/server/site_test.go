@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server"
@@ -20,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/nodes/reboot"
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/agent/server/security/access"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -70,7 +72,7 @@ func newSite(t *testing.T, servers int, intercept func(*cluster, *operations.Kin
 			intercept(c, kind)
 		}
 	}
-	s.servers = s.region.start(t, servers, server.Config{Past: noHistory})
+	s.servers = s.region.start(t, servers, server.Config{Past: noHistory, ACL: access.Config{Parse: config.ParsePolicy}})
 	pool := rpc.NewPool(s.region.security, slog.New(slog.DiscardHandler))
 	s.call = pool.Servers(func() []string { return seq.Map(s.servers, func(c *cluster) string { return c.addr }) })
 	t.Cleanup(pool.Close)

@@ -106,11 +106,16 @@ const MCPTokenVariable = "STEPPE_MCP_TOKEN"
 
 // Run parses the arguments and runs the command; it returns the exit code.
 func (c *Command) Run(args []string, in io.Reader, out, errOut io.Writer) int {
+	return c.RunWith(api.FromEnv(), args, in, out, errOut)
+}
+
+// RunWith is like Run, with the settings of the client given instead of read from the environment.
+func (c *Command) RunWith(client api.Config, args []string, in io.Reader, out, errOut io.Writer) int {
 	out, flushOut := guard(out)
 	defer flushOut()
 	errOut, flushErr := guard(errOut)
 	defer flushErr()
-	o := &IO{In: in, Out: out, Err: errOut, client: api.FromEnv()}
+	o := &IO{In: in, Out: out, Err: errOut, client: client}
 	defer o.disconnect()
 	r := c.New()
 	fs := flag.NewFlagSet(c.Name, flag.ContinueOnError)

@@ -30,6 +30,9 @@ const maxRows = 30
 // from, a neighbour after a removal.
 const minRows = maxRows / 3
 
+// OnRead, if set, is called with each row that any tree returns. Only a test that counts reads sets it, while nothing else runs.
+var OnRead func(row any)
+
 // Order is the order of an index.
 type Order[T any] struct {
 	// Compare compares two rows: negative, zero or positive.
@@ -66,6 +69,14 @@ type node[T any] struct {
 type entry[T any] struct {
 	row  *T
 	mark uint32
+}
+
+// read returns a row to a caller of the tree.
+func (n *node[T]) read(i int) *T {
+	if OnRead != nil {
+		OnRead(n.items[i])
+	}
+	return n.items[i]
 }
 
 func (n *node[T]) entry(i int) entry[T] { return entry[T]{n.items[i], n.marks[i]} }
@@ -138,7 +149,7 @@ func (t *Tree[T]) Get(at func(row *T) int) *T {
 	for n := t.root; n != nil; {
 		i, ok := n.search(at)
 		if ok {
-			return n.items[i]
+			return n.read(i)
 		}
 		if n.kids == nil {
 			return nil
@@ -153,7 +164,7 @@ func (t *Tree[T]) Marked(mark uint32, at func(row *T) int) *T {
 	for n := t.root; n != nil; {
 		i, ok := n.find(mark, at)
 		if ok {
-			return n.items[i]
+			return n.read(i)
 		}
 		if n.kids == nil {
 			return nil
@@ -404,7 +415,7 @@ func (n *node[T]) ascend(within func(row *T) bool, yield func(*T) bool) bool {
 			return false
 		}
 		within = nil // all rows further right satisfy the predicate
-		if i < n.n && !yield(n.items[i]) {
+		if i < n.n && !yield(n.read(i)) {
 			return false
 		}
 	}
@@ -430,7 +441,7 @@ func (n *node[T]) descend(beyond func(row *T) bool, yield func(*T) bool) bool {
 		if i < 0 {
 			return true
 		}
-		if !yield(n.items[i]) {
+		if !yield(n.read(i)) {
 			return false
 		}
 	}
