@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"strconv"
+	"strings"
 
 	"github.com/steppe-project/steppe/model/routing"
 )
@@ -18,6 +19,18 @@ func (c *Client) Ingress() Ingress { return Ingress{c} }
 // Routes lists the routes of a job, or those of all jobs if job is empty.
 func (i Ingress) Routes(ctx context.Context, job string, q *Query) (*routing.List, Meta, error) {
 	return getObject[routing.List](ctx, i.c, "/v1/routes", with(q, "job", job))
+}
+
+// RoutesOfHosts lists the routes that have one of some hosts, as these are written in them.
+func (i Ingress) RoutesOfHosts(ctx context.Context, hosts []string, q *Query) (*routing.List, error) {
+	list, _, err := getObject[routing.List](ctx, i.c, "/v1/routes", with(q, "hosts", strings.Join(hosts, ",")))
+	return list, err
+}
+
+// Summary returns what a list of routes says of the ingress itself.
+func (i Ingress) Summary(ctx context.Context) (*routing.List, error) {
+	list, _, err := getObject[routing.List](ctx, i.c, "/v1/routes", with(nil, "summary", "true"))
+	return list, err
 }
 
 // Retry has the certificate of a host ordered again, without the pause that follows a failure.

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"net/http"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
@@ -10,7 +11,8 @@ import (
 
 func (s *Server) ingressRoutes() []Route {
 	return []Route{
-		get("/v1/routes", "List routes with their URL, instances and certificate, and sum up the nodes that serve them; `job` selects.", s.listRoutes),
+		get("/v1/routes", "List routes with their URL, instances and certificate, and sum up the nodes that serve them. "+
+			"`job` and `hosts`, which has commas, select; `summary` leaves the routes out.", s.listRoutes),
 		put("/v1/routes/retry", "Order the certificate of `host` again now, unless the authority has asked for a pause.", s.retryCertificate),
 		get("/v1/operator/ingress/configuration", "Read the settings of the ingress; PUT replaces them, and takes `cas`.", s.ingressSettings).
 			with(http.MethodPut, s.setIngressSettings),
@@ -21,7 +23,12 @@ func (s *Server) ingressRoutes() []Route {
 }
 
 func (s *Server) listRoutes(q *request) (any, error) {
-	out, err := callRead(q, &msg.RouteList, &msg.RouteQuery{QueryOptions: q.query, JobID: q.param("job")})
+	summary, err := q.flag("summary")
+	if err != nil {
+		return nil, err
+	}
+	hosts := strings.FieldsFunc(q.param("hosts"), func(r rune) bool { return r == ',' })
+	out, err := callRead(q, &msg.RouteList, &msg.RouteQuery{QueryOptions: q.query, JobID: q.param("job"), Hosts: hosts, Summary: summary})
 	if err != nil {
 		return nil, err
 	}

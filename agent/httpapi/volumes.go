@@ -12,7 +12,7 @@ import (
 
 func (s *Server) volumeRoutes() []Route {
 	return []Route{
-		get("/v1/volumes", "List host volumes, or with type=csi CSI and NFS volumes. Register CSI volumes.", s.listVolumes).
+		get("/v1/volumes", "List host volumes, of which `name` selects, or with type=csi CSI and NFS volumes. Register CSI volumes.", s.listVolumes).
 			with(http.MethodPut, putCSIVolumes(msg.CSIVolumeRegister)),
 		put("/v1/volume/host/create", "Make a host volume, or change one.", putVolume(msg.VolumeCreate)),
 		put("/v1/volume/host/register", "Offer a path of a node as a host volume.", putVolume(msg.VolumeRegister)),
@@ -33,7 +33,7 @@ func (s *Server) listVolumes(q *request) (any, error) {
 		return s.listCSIVolumes(q)
 	}
 	out, err := call(q, &msg.VolumeList,
-		&msg.VolumeQuery{QueryOptions: q.query, NodeID: q.param("node_id"), NodePool: q.param("node_pool")})
+		&msg.VolumeQuery{QueryOptions: q.query, NodeID: q.param("node_id"), NodePool: q.param("node_pool"), Name: q.param("name")})
 	if err != nil {
 		return nil, err
 	}

@@ -241,7 +241,7 @@ func (d *deployer) follow(ctx context.Context, o *base.IO, out *outcome) (err er
 
 // commentOnURLs says how URLs get HTTPS, and why they may not answer. A release does not notice that, because it asks its instances directly.
 func commentOnURLs(ctx context.Context, o *base.IO, urls []string) error {
-	all, _, err := o.Client.Ingress().Routes(ctx, "", nil)
+	all, err := o.Client.Ingress().RoutesOfHosts(ctx, seq.Map(urls, route.HostOf), nil)
 	if err != nil {
 		return err
 	}

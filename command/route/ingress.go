@@ -239,7 +239,7 @@ var authorityCommand = &base.Command{
 }
 
 func authority(ctx context.Context, o *base.IO, _ []string) error {
-	all, _, err := o.Client.Ingress().Routes(ctx, "", &api.Query{PerPage: 1})
+	all, err := o.Client.Ingress().Summary(ctx)
 	if err != nil {
 		return err
 	}

@@ -91,10 +91,11 @@ func find(ctx context.Context, o *base.IO, name string) (*routing.List, error) {
 	if name != "" && err == nil && len(all.Routes) > 0 {
 		return all, nil
 	}
-	if all, _, err = o.Client.Ingress().Routes(ctx, "", &api.Query{Namespace: model.AllNamespaces}); err != nil {
+	hosts := []string{HostOf(name), routing.Wildcard(HostOf(name))}
+	if all, err = o.Client.Ingress().RoutesOfHosts(ctx, hosts, &api.Query{Namespace: model.AllNamespaces}); err != nil {
 		return nil, err
 	}
-	for _, host := range []string{hostOf(name), routing.Wildcard(hostOf(name))} {
+	for _, host := range hosts {
 		if found := seq.Select(all.Routes, func(s *routing.Status) bool { return s.Host == host }); host != "" && len(found) > 0 {
 			all.Routes = found
 			return all, nil
@@ -103,8 +104,8 @@ func find(ctx context.Context, o *base.IO, name string) (*routing.List, error) {
 	return nil, model.Errorf(model.CodeNotFound, "no route has the host or job %q. See: steppe route list -namespace '*'", name)
 }
 
-// hostOf returns the canonical host of a name or a URL.
-func hostOf(text string) string {
+// HostOf returns the canonical host of a name or a URL.
+func HostOf(text string) string {
 	if u, err := parseURL(text); err == nil {
 		return model.CanonicalHost(u.Hostname())
 	}
@@ -120,7 +121,7 @@ var retryCommand = &base.Command{
 }
 
 func retry(ctx context.Context, o *base.IO, args []string) error {
-	host := hostOf(args[0])
+	host := HostOf(args[0])
 	q := &api.Query{}
 	if all, err := find(ctx, o, host); err == nil { // on an error, carry on and let the servers report what is wrong
 		q.Namespace = cmp.Or(seq.Find(slices.Values(all.Routes), (*routing.Status).Served), all.Routes[0]).Namespace

@@ -58,11 +58,15 @@ func (all volumes) where(match func(name string) bool) volumes {
 // find resolves one volume by name, or else a host volume by id prefix. Unless exact is set, it also accepts a short
 // prefix, a Compose volume's name without its project, and the prefix of a CSI volume's id.
 func find(ctx context.Context, o *base.IO, kind, text string, exact bool) (volumes, error) {
-	all, err := listVolumes(ctx, o, kind, nil)
+	isText := func(name string) bool { return name == text }
+	all, err := listVolumes(ctx, o, kind, &api.Query{Params: map[string]string{"name": text}})
+	if err == nil && all.where(isText).count() == 0 {
+		all, err = listVolumes(ctx, o, kind, nil)
+	}
 	if err != nil {
 		return volumes{}, err
 	}
-	found := all.where(func(name string) bool { return name == text })
+	found := all.where(isText)
 	if found.count() == 0 && !exact {
 		found = all.where(func(name string) bool { return strings.HasSuffix(name, "_"+text) })
 	}

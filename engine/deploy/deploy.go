@@ -257,7 +257,7 @@ func (r *run) prepare(ctx context.Context) (err error) {
 	if _, _, err := r.client.Apps().Databases(ctx, nil); notFound(err) {
 		return invalid("this cluster cannot deploy yet: upgrade its agents, or use steppe apply")
 	}
-	r.routes, _, err = r.client.Ingress().Routes(ctx, "", &api.Query{PerPage: 1})
+	r.routes, err = r.client.Ingress().Summary(ctx)
 	return err
 }
 
@@ -306,16 +306,22 @@ func (r *run) variable(ctx context.Context, path string) (*model.Variable, error
 	return v, nil
 }
 
-// URLs returns the addresses at which the jobs of a deploy are served.
+// URLs returns the addresses at which the jobs of a deploy are served, by host.
 func URLs(ctx context.Context, client *api.Client, r *api.ApplyResult) (urls []string, err error) {
-	all, _, err := client.Ingress().Routes(ctx, "", nil)
-	if err != nil {
-		return nil, err
+	var routes []*routing.Status
+	for _, job := range r.Jobs {
+		own, _, err := client.Ingress().Routes(ctx, job.ID, &api.Query{Namespace: job.Namespace})
+		if err != nil {
+			return nil, err
+		}
+		routes = append(routes, own.Routes...)
 	}
-	for _, route := range all.Routes {
-		own := slices.ContainsFunc(r.Jobs, func(j api.JobFile) bool { return j.ID == route.JobID && j.Namespace == route.Namespace })
-		if url := strings.TrimSuffix(route.URL, "/"); own && route.Served() && route.PartOf == "" && !slices.Contains(urls, url) {
-			urls = append(urls, url)
+	slices.SortStableFunc(routes, func(a, b *routing.Status) int {
+		return cmp.Or(strings.Compare(a.Host, b.Host), strings.Compare(a.Route.Path, b.Route.Path))
+	})
+	for _, route := range routes {
+		if route.Served() && route.PartOf == "" {
+			seq.AddOnce(&urls, strings.TrimSuffix(route.URL, "/"))
 		}
 	}
 	return urls, nil

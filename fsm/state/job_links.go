@@ -42,6 +42,8 @@ const (
 	Dependent    Trait = "dependent"
 	OnEveryNode  Trait = "on every node"
 	Scalable     Trait = "scalable"
+	// NamesLate is that of jobs with services whose names only a node or a Kubernetes Service can give.
+	NamesLate Trait = "names late"
 	// Tagged jobs have tags for Traefik or Fabio.
 	Tagged     Trait = "tagged"
 	VolumeUser Trait = "volume user"
@@ -79,6 +81,10 @@ func linksOf(job *model.Job) (links []jobLink) {
 		add(linkVolume, volumes...)
 		addTrait(VolumeUser, len(volumes) > 0)
 		addTrait(Scalable, g.Scaling != nil)
+		for t, s := range g.EachService {
+			name, final := job.ServiceName(g, t, s)
+			addTrait(NamesLate, !final || model.IsPodChecks(name))
+		}
 	}
 	slices.SortFunc(links, func(a, b jobLink) int { return compareLinks(&a, &b) })
 	return slices.Compact(links)

@@ -24,6 +24,7 @@ const (
 	routesWithLogin  = 4
 	routesGuarded    = 5
 	routesWithIdling = 6
+	routesUnserved   = 7
 )
 
 var routeSchema = declare(schema[routing.Entry]{
@@ -45,6 +46,7 @@ var routeSchema = declare(schema[routing.Entry]{
 		{order: compareRoutes, has: func(e *routing.Entry) bool { return e.Served() && e.Route.Login != nil }},
 		{order: compareRoutes, has: func(e *routing.Entry) bool { return e.Route.Guarded() }},
 		{order: compareRoutes, has: func(e *routing.Entry) bool { return e.Served() && e.IdleGroup != "" }},
+		{order: compareRoutes, has: func(e *routing.Entry) bool { return !e.Served() }},
 	},
 })
 
@@ -75,6 +77,11 @@ func (s *Snapshot) RoutesOfJob(namespace, id string) iter.Seq[*routing.Entry] {
 // ServedRoutes yields the routes that nodes serve, grouped by host.
 func (s *Snapshot) ServedRoutes() iter.Seq[*routing.Entry] {
 	return routeSchema.tree(s, routesByHost).Scan(nil, nil, false)
+}
+
+// UnservedRoutes yields the routes that ServedRoutes leaves out.
+func (s *Snapshot) UnservedRoutes() iter.Seq[*routing.Entry] {
+	return routeSchema.tree(s, routesUnserved).All()
 }
 
 // ConflictingRoutes yields, by namespace and job, the routes that are not served because they conflict with another route.

@@ -15,7 +15,7 @@ import (
 
 const (
 	// maxIndexes is the largest number of indexes that a table has.
-	maxIndexes = 7
+	maxIndexes = 8
 	// maxSections bounds section numbers and ordinals. No stored format depends on it, so it can be raised, but every log entry
 	// copies 24 bytes per section. A tableSet has room for 128.
 	maxSections = 100

@@ -14,8 +14,9 @@ import (
 const TableVolumes Table = "volumes"
 
 const (
-	volumesByName = 1
-	volumesByNode = 2
+	volumesByName         = 1
+	volumesByNode         = 2
+	volumesWantingStandby = 3
 )
 
 var volumeSchema = declare(schema[model.HostVolume]{
@@ -27,6 +28,10 @@ var volumeSchema = declare(schema[model.HostVolume]{
 			return cmp.Or(comparePair(a.Namespace, a.Name, b.Namespace, b.Name), strings.Compare(a.ID, b.ID))
 		}},
 		{order: func(a, b *model.HostVolume) int { return comparePair(a.NodeID, a.ID, b.NodeID, b.ID) }},
+		{
+			order: func(a, b *model.HostVolume) int { return strings.Compare(a.ID, b.ID) },
+			has:   func(v *model.HostVolume) bool { return v.Policy.StandbyEvery() > 0 },
+		},
 	},
 })
 
@@ -50,6 +55,11 @@ func (s *Snapshot) VolumesNamed(namespace, name string) []*model.HostVolume {
 // VolumesOn yields the volumes of a node by id.
 func (s *Snapshot) VolumesOn(nodeID string) iter.Seq[*model.HostVolume] {
 	return volumeSchema.tree(s, volumesByNode).Scan(func(v *model.HostVolume) int { return strings.Compare(v.NodeID, nodeID) }, nil, false)
+}
+
+// VolumesWantingStandby yields the volumes whose policy asks for a standby copy.
+func (s *Snapshot) VolumesWantingStandby() iter.Seq[*model.HostVolume] {
+	return volumeSchema.tree(s, volumesWantingStandby).All()
 }
 
 // VolumesIn yields the volumes of a namespace by name.

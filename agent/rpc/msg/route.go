@@ -17,6 +17,9 @@ var (
 type RouteQuery struct {
 	QueryOptions
 	JobID string
+	Hosts []string
+	// Summary leaves the routes out.
+	Summary bool
 }
 
 // RouteListResponse lists routes by host and path.

@@ -31,7 +31,7 @@ var (
 // VolumeQuery selects volumes. Empty fields select all.
 type VolumeQuery struct {
 	QueryOptions
-	ID, NodeID, NodePool string
+	ID, Name, NodeID, NodePool string
 }
 
 // VolumesResponse lists volumes. A volume that was requested by id includes its allocations.

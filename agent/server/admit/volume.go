@@ -116,13 +116,14 @@ func (h *Handlers) volumeNode(snap *state.Snapshot, v *model.HostVolume) (best *
 	if ns == nil {
 		return nil, model.Errorf(model.CodeInvalid, "volume %q is in nonexistent namespace %q", v.Name, v.Namespace)
 	}
-	count, has := snap.VolumesPerNode(), map[string]bool{}
+	var count map[string]int
+	has := map[string]bool{}
 	for _, namesake := range snap.VolumesNamed(v.Namespace, v.Name) {
 		has[namesake.NodeID] = true
 	}
 	pool, why := cmp.Or(v.NodePool, model.AllNodePool), "there is no node "+v.NodeID
 	if v.NodeID == "" {
-		pool = cmp.Or(v.NodePool, ns.Pool())
+		pool, count = cmp.Or(v.NodePool, ns.Pool()), snap.VolumesPerNode()
 		why = fmt.Sprintf("node pool %q has no nodes", pool)
 	}
 	for n := range snap.Nodes(state.Range{Prefix: v.NodeID}) {

@@ -42,10 +42,10 @@ func (q *Queries) routeList(ctx context.Context, r *msg.RouteQuery) (*msg.RouteL
 				list.Authority = string(authority.Certificate)
 			}
 			owners := sync.OnceValue(func() *routing.Owners { return ownersOf(snap) })
-			readable := slices.Collect(permitted(ctx, readJob, routesAround(snap, namespaceOf(&r.QueryOptions), r.JobID)))
+			readable := slices.Collect(permitted(ctx, readJob, routesAround(snap, r)))
 			marked := seq.Map(readable, func(e *routing.Entry) *routing.Entry { return apps.MarkGenerated(snap, e) })
 			for _, e := range routing.TakeGuards(marked) {
-				if r.JobID == "" || r.JobID == e.JobID {
+				if cmp.Or(r.JobID, e.JobID) == e.JobID && (len(r.Hosts) == 0 || slices.Contains(r.Hosts, e.Host)) {
 					list.Routes = append(list.Routes, routeStatus(snap, e, &list.Nodes, owners))
 				}
 			}
@@ -59,15 +59,38 @@ func (q *Queries) routeList(ctx context.Context, r *msg.RouteQuery) (*msg.RouteL
 		})
 }
 
-// routesAround returns the routes of a namespace or of all. With a job, it may leave out those that the job's cannot take guards from.
-func routesAround(snap *state.Snapshot, namespace, jobID string) iter.Seq[*routing.Entry] {
+// routesAround returns the routes that a query asks for, and at least those that they may take guards from.
+func routesAround(snap *state.Snapshot, r *msg.RouteQuery) iter.Seq[*routing.Entry] {
+	namespace := namespaceOf(&r.QueryOptions)
+	var asked []*routing.Entry
+	isNarrow := true
 	switch {
+	case r.Summary:
+	case len(r.Hosts) > 0:
+		asked = seq.Select(routesOfHosts(snap, r.Hosts), func(e *routing.Entry) bool { return visible(&r.QueryOptions, e.Namespace) })
+	case r.JobID != "" && namespace != "":
+		asked = slices.Collect(snap.RoutesOfJob(namespace, r.JobID))
+	default:
+		isNarrow = false
+	}
+	mayTakeGuards := func(e *routing.Entry) bool { return snap.HasGuardedRoutes(e.Namespace) }
+	switch {
+	case isNarrow && !slices.ContainsFunc(asked, mayTakeGuards):
+		return slices.Values(asked)
 	case namespace == "":
 		return snap.Routes()
-	case jobID != "" && !snap.HasGuardedRoutes(namespace):
-		return snap.RoutesOfJob(namespace, jobID)
 	}
 	return snap.RoutesIn(namespace)
+}
+
+// routesOfHosts returns the routes that have one of some hosts, served or not.
+func routesOfHosts(snap *state.Snapshot, hosts []string) []*routing.Entry {
+	hosts = slices.Compact(slices.Sorted(slices.Values(hosts)))
+	found := slices.Collect(seq.Filter(snap.UnservedRoutes(), func(e *routing.Entry) bool { return slices.Contains(hosts, e.Host) }))
+	for _, host := range hosts {
+		found = slices.AppendSeq(found, snap.RoutesOfHost(host))
+	}
+	return found
 }
 
 func routeStatus(snap *state.Snapshot, e *routing.Entry, nodes *routing.Nodes, owners func() *routing.Owners) *routing.Status {

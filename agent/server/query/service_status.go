@@ -27,7 +27,7 @@ const maxServiceProblems = 8
 // means all. With a job, only that job's instances count.
 func Services(snap *state.Snapshot, namespace, jobID, name string) []*insight.Service {
 	d := &describer{snap: snap, name: name, found: map[model.NamespacedID]*insight.Service{}}
-	for j := range snap.Jobs(state.Range{Namespace: namespace, Prefix: jobID}) {
+	for _, j := range d.candidates(namespace, jobID) {
 		if j.ID == jobID || jobID == "" && !j.IsFinishedChild() && d.mayDeclare(j) {
 			d.job(j)
 		}
@@ -51,6 +51,18 @@ func Services(snap *state.Snapshot, namespace, jobID, name string) []*insight.Se
 		}
 	}
 	return out
+}
+
+// candidates returns at least the jobs that may have the service, by namespace and ID.
+func (d *describer) candidates(namespace, jobID string) []*model.Job {
+	if jobID != "" || d.name == "" {
+		return slices.Collect(d.snap.Jobs(state.Range{Namespace: namespace, Prefix: jobID}))
+	}
+	jobs := slices.AppendSeq(slices.Collect(d.snap.JobsWithService(namespace, d.name)), d.snap.JobsWith(state.NamesLate, namespace))
+	slices.SortFunc(jobs, func(a, b *model.Job) int {
+		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.ID, b.ID))
+	})
+	return slices.Compact(jobs)
 }
 
 // nodePortsClosed is the text with which a node reports that its node ports are closed. It equals plugins.NodePortsClosed.
@@ -186,7 +198,11 @@ func (d *describer) unoffered(j *model.Job, name string, s *model.Service) *insi
 // undeclared adds the services that no current job declares: instances of older job versions, and addresses that
 // are still reserved.
 func (d *describer) undeclared(namespace string) {
-	for r := range d.snap.AllRegistrations() {
+	registrations := d.snap.AllRegistrations()
+	if namespace != "" && d.name != "" {
+		registrations = d.snap.Registrations(namespace, d.name)
+	}
+	for r := range registrations {
 		if namespace != "" && r.Namespace != namespace || d.name != "" && r.ServiceName != d.name {
 			continue
 		}

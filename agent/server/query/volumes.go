@@ -3,6 +3,8 @@ package query
 import (
 	"cmp"
 	"context"
+	"iter"
+	"slices"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -13,11 +15,10 @@ import (
 func (q *Queries) volumes(ctx context.Context, r *msg.VolumeQuery) (*msg.VolumesResponse, error) {
 	return run(ctx, q, &r.QueryOptions, table(state.TableVolumes, state.TableVolumeCopies),
 		func(snap *state.Snapshot) (result[msg.VolumesResponse], error) {
-			span := state.Range{Namespace: namespaceOf(&r.QueryOptions), Prefix: cmp.Or(r.ID, r.Prefix), From: state.Key{ID: r.NextToken}, Reverse: r.Reverse}
 			rows := func(yield func(*model.HostVolume) bool) {
-				for v := range permitted(ctx, msg.VolumeList.Needs, snap.Volumes(span)) {
+				for v := range permitted(ctx, msg.VolumeList.Needs, volumesAround(snap, r)) {
 					asked := cmp.Or(r.ID, v.ID) == v.ID && cmp.Or(r.NodeID, v.NodeID) == v.NodeID && cmp.Or(r.NodePool, v.NodePool) == v.NodePool
-					if asked && !yield(volumeView(snap, *v, r.ID != "")) {
+					if asked && cmp.Or(r.Name, v.Name) == v.Name && !yield(volumeView(snap, *v, r.ID != "")) {
 						return
 					}
 				}
@@ -25,6 +26,16 @@ func (q *Queries) volumes(ctx context.Context, r *msg.VolumeQuery) (*msg.Volumes
 			list, next, err := page(rows, &r.QueryOptions, nil, func(v *model.HostVolume) string { return v.ID })
 			return result[msg.VolumesResponse]{&msg.VolumesResponse{Volumes: list}, tableIndex(snap, state.TableVolumes, state.TableVolumeCopies), next}, err
 		})
+}
+
+// volumesAround yields at least the volumes that a query asks for, from its token on.
+func volumesAround(snap *state.Snapshot, r *msg.VolumeQuery) iter.Seq[*model.HostVolume] {
+	span := state.Range{Namespace: namespaceOf(&r.QueryOptions), Prefix: cmp.Or(r.ID, r.Prefix), From: state.Key{ID: r.NextToken}, Reverse: r.Reverse}
+	isWholeNamespace := span.Namespace != "" && span == state.Range{Namespace: span.Namespace}
+	if r.Name != "" && isWholeNamespace {
+		return slices.Values(snap.VolumesNamed(span.Namespace, r.Name))
+	}
+	return snap.Volumes(span)
 }
 
 // volumeView returns the volume with its state derived from its node and, if claims is set, with the allocations

@@ -93,6 +93,12 @@ func owed(snap *state.Snapshot, v *model.HostVolume) bool {
 	})
 }
 
+// awaitsNodes reports whether some volumes are owed a backup, and none of them can have it now.
+func awaitsNodes(snap *state.Snapshot) bool {
+	waiting := seq.Select(included(snap), func(v *model.HostVolume) bool { return owed(snap, v) })
+	return len(waiting) > 0 && !anyAvailable(snap, waiting)
+}
+
 // awaiting yields the releases that wait for a backup, and are newer than the last run.
 func awaiting(snap *state.Snapshot) iter.Seq[*apps.Record] {
 	c := snap.BackupConfig()
@@ -109,14 +115,14 @@ func (h *Handlers) saveIfDue(ctx context.Context, snap *state.Snapshot, c *backu
 	}
 	now, last := h.cfg.Now().UnixNano(), c.Saving
 	scheduled := last.Requested > last.Served || now >= last.Next
-	switch waiting := seq.Select(included(snap), func(v *model.HostVolume) bool { return owed(snap, v) }); {
+	switch {
 	case scheduled, c.Wanted != nil, len(slices.Collect(awaiting(snap))) > 0:
 	case exposed(snap, c) && last.Problem == "": // the run fails at once, and so raises the alert before the next one is due
 	case last.OK() || last.Canceled:
 		return time.Duration(last.Next - now), nil
 	case now < retryAt(last):
 		return time.Duration(min(last.Next, retryAt(last)) - now), nil
-	case last.Problem == "" && len(waiting) > 0 && !anyAvailable(snap, waiting):
+	case last.Problem == "" && awaitsNodes(snap):
 		return min(nodeLook, time.Duration(last.Next-now)), nil
 	}
 	h.saving.Store(true)

@@ -3,11 +3,13 @@ package mover
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
@@ -61,7 +63,7 @@ func (l *leader) look(ctx context.Context) {
 			l.startRetire(ctx, row)
 		}
 	}
-	for v := range l.snap.Volumes(state.Range{}) {
+	for _, v := range l.candidates() {
 		row := l.snap.VolumeCopies(v.ID)
 		if row.Move.Active() || v.State != model.VolumeReady || claims.InTransit(v) {
 			continue
@@ -74,6 +76,21 @@ func (l *leader) look(ctx context.Context) {
 		}
 	}
 	l.tasks.forget(func(id string) bool { return l.snap.Volume(id) == nil && l.snap.VolumeCopies(id).ModifyIndex == 0 })
+}
+
+// candidates returns the volumes that are on a draining node, or have or want a standby copy, by id.
+func (l *leader) candidates() []*model.HostVolume {
+	found := slices.Collect(l.snap.VolumesWantingStandby())
+	for n := range seq.Filter(l.snap.Nodes(state.Range{}), movesVolumes) {
+		found = slices.AppendSeq(found, l.snap.VolumesOn(n.ID))
+	}
+	for row := range l.snap.AllVolumeCopies() {
+		if v := l.snap.Volume(row.VolumeID); v != nil && row.Standby != nil {
+			found = append(found, v)
+		}
+	}
+	slices.SortFunc(found, func(a, b *model.HostVolume) int { return strings.Compare(a.ID, b.ID) })
+	return slices.Compact(found)
 }
 
 // movesVolumes reports whether a node is being drained of its volumes. n may be nil.
