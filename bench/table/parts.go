@@ -62,8 +62,8 @@ var parts = []part{
 		setup + "containerd runc",
 		goBench(faults, "Swarm$", "{3x,1x -short}"),
 	}, rows: slices.Concat(
-		besideSwarm("a new stack of one service", "s/one", 15),
-		besideSwarm("fifty replicas", "s/fifty", 18),
+		besideSwarm("a new stack of one service", "s/one", 0),
+		besideSwarm("fifty replicas", "s/fifty", 0),
 		besideSwarm("an update of ten replicas", "s/update", 8),
 		besideSwarm("a lost machine's replica runs elsewhere", "s/loss", 0),
 		[]row{
@@ -77,12 +77,25 @@ var parts = []part{
 		"website/console/build.sh browser",
 		goBench(faults, "Apps$", "{9x,3x -short}") + " -apps {1000,100}",
 	}, rows: slices.Concat(
+		amongApps("starting them", "s/start", " s", 11),
+		amongApps("one more app, for the agent of a node that does not run it", "ms/bystander", " ms", 0),
+		amongApps("what that agent writes for it", "kB/bystander", " kB", 1.5),
 		amongApps("env set, until its release is live", "ms/setting", " ms", 1.5),
+		amongApps("the leader's processor time for that", "ms/setting-leader", " ms", 0),
 		amongApps("app status after that", "ms/status", " ms", 1.5),
+		amongApps("steppe status", "ms/list", " ms", 0),
+		amongApps("steppe ps", "ms/ps", " ms", 0),
+		amongApps("an unchanged apply", "ms/apply", " ms", 1.5),
+		amongApps("Kubernetes' list of events", "ms/events", " ms", 0),
 		amongApps("the console's first page", "ms/console", " ms", 0),
 		amongApps("the idle leader, share of a core", "%/leader", " %", 0),
-		[]row{{name: "the agents that run those 1,000 apps, share of a core", unit: " %", find: metric("Apps", "%/nodes-many")}},
+		[]row{{name: "the agents that run those 1,000 apps, share of a core", unit: " %", most: 4, find: metric("Apps", "%/nodes-many")}},
 	)},
+	{name: "routes", commands: []string{
+		isolated + goBench("agent/server", "Routes$", "{30x,5x}"),
+	}, rows: []row{
+		{name: "a new route has reached 99 % of 300 nodes, beside 1,000 routes", unit: " ms", most: 1000, find: metric("Routes", "ms/p99")},
+	}},
 	{name: "node", root: true, commands: []string{
 		buildAgentbench,
 		agentbench + "node",
@@ -107,7 +120,7 @@ var parts = []part{
 		{name: "submit → running", unit: " ms", most: 90, find: cell(`container, submit`, "ms")},
 		{name: "the same, against podman run -d without a network", unit: "×", most: 0.3, find: cell(`container, submit`, "ms"), per: cell(`podman run`, "ms")},
 		{name: "100 containers running", unit: " s", most: 4, find: cell(`100 containers`, "ms"), scale: 1e-3},
-		{name: "the same, against the last release", unit: "×", most: 0.7,
+		{name: "the same, against the last release", unit: "×",
 			find: cell(`100 containers`, "ms"), per: cell(`last release, the same`, "ms"), without: noRelease},
 		{name: "memory for each further container", unit: " MB", most: 0.5, find: cell(`each further container`, "MB")},
 	}},

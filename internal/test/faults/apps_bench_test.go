@@ -1,16 +1,20 @@
 package faults
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/bench/proc"
@@ -59,6 +63,7 @@ func agentPID(a *Agent) (pid int) {
 // appCluster is a leader that runs no instance, and two nodes with a container and a domain for each app.
 type appCluster struct {
 	*repairs
+	apps    int
 	figures map[string][]float64
 }
 
@@ -76,10 +81,16 @@ func BenchmarkApps(b *testing.B) {
 		step(few)
 		step(many)
 	}
+	inTurn((*appCluster).measureBystander)
+	inTurn((*appCluster).addVariables)
 	for turn := 0; b.Loop(); turn++ {
 		app := fmt.Sprint("app-", turn)
-		inTurn(func(c *appCluster) { c.timeCommand("ms/setting", "env", "set", app, "LEVEL=debug") })
+		inTurn(func(c *appCluster) { c.timeSetting(app) })
 		inTurn(func(c *appCluster) { c.timeCommand("ms/status", "app", "status", app) })
+		inTurn(func(c *appCluster) { c.timeCommand("ms/list", "status") })
+		inTurn(func(c *appCluster) { c.timeCommand("ms/ps", "ps") })
+		inTurn(func(c *appCluster) { c.timeCommand("ms/apply", "apply", c.project()) })
+		inTurn((*appCluster).timeEvents)
 		inTurn((*appCluster).timeConsole)
 	}
 	for name, c := range map[string]*appCluster{"few": few, "many": many} {
@@ -91,7 +102,7 @@ func BenchmarkApps(b *testing.B) {
 }
 
 func newAppCluster(b *testing.B, image string, apps int) *appCluster {
-	c := &appCluster{repairs: newInitialized(b, roomyNodes), figures: map[string][]float64{}}
+	c := &appCluster{repairs: newInitialized(b, roomyNodes), apps: apps, figures: map[string][]float64{}}
 	for _, name := range []string{"m2", "m3"} {
 		c.machine = c.Agent(name, "")
 		c.join(join.Client)
@@ -105,11 +116,8 @@ func newAppCluster(b *testing.B, image string, apps int) *appCluster {
 	for first := range users {
 		running.Go(func() {
 			for i := first; i < apps && !b.Failed(); i += users {
-				name := fmt.Sprint("app-", i)
-				out, err := c.server.CLI("run", "-detach", "-name", name, "-domain", name+".test", "-domain-port", "80", "-m", "32m",
-					"-e", Mark+"="+c.tag, webImage, "web", "80")
-				if err != nil {
-					b.Errorf("%s: %v: %s", name, err, out)
+				if out, err := c.server.CLI(c.runApp(i, "-detach")...); err != nil {
+					b.Errorf("app %d: %v: %s", i, err, out)
 				}
 			}
 		})
@@ -120,30 +128,107 @@ func newAppCluster(b *testing.B, image string, apps int) *appCluster {
 		up := seq.Select(jobs, func(j *standing.JobRow) bool { return j.Running > 0 })
 		return errorIf(len(up) < apps, fmt.Sprintf("%d of %d do: %v", len(up), apps, err))
 	})
-	b.Logf("%d apps have started in %s", apps, time.Since(began).Round(time.Second))
+	c.note("s/start", time.Since(began).Seconds())
+	must(0, os.Mkdir(c.project(), 0o700))
+	compose := "services:\n  queue:\n    image: " + webImage + "\n    deploy: {replicas: 0}\n"
+	must(0, os.WriteFile(filepath.Join(c.project(), "compose.yaml"), []byte(compose), 0o600))
+	c.server.succeeds("apply", c.project())
 	return c
+}
+
+func (c *appCluster) project() string { return filepath.Join(c.dir, "shop") }
+
+func (c *appCluster) note(unit string, figure float64) {
+	c.figures[unit] = append(c.figures[unit], figure)
+}
+
+// runApp returns the command that starts an app.
+func (c *appCluster) runApp(number int, options ...string) []string {
+	name := fmt.Sprint("app-", number)
+	own := []string{"-name", name, "-domain", name + ".test", "-domain-port", "80", "-m", "32m", "-e", Mark + "=" + c.tag, webImage, "web", "80"}
+	return slices.Concat([]string{"run"}, options, own)
+}
+
+// processorTime returns what some agents have used so far.
+func processorTime(agents ...*Agent) (sum time.Duration) {
+	for _, a := range agents {
+		_, own, err := proc.Cost(fmt.Sprint("/proc/", agentPID(a)))
+		sum += must(own, err)
+	}
+	return sum
+}
+
+// writtenBytes returns what an agent has written to its disk so far.
+func writtenBytes(a *Agent) (n float64) {
+	_, rest, _ := strings.Cut(string(must(os.ReadFile(fmt.Sprint("/proc/", agentPID(a), "/io")))), "\nwrite_bytes:")
+	must(fmt.Sscan(rest, &n))
+	return n
+}
+
+// measureBystander notes what one more app costs the agent of a node that runs nothing.
+func (c *appCluster) measureBystander() {
+	const further = 20
+	c.machine = c.Agent("m4", "")
+	c.join(join.Client)
+	c.awaitNodes(len(c.agents))
+	c.server.succeeds("node", "eligibility", "-disable", c.machine.Name)
+	time.Sleep(10 * time.Second) // it starts its proxy, and fetches the certificates
+	used, written := processorTime(c.machine), writtenBytes(c.machine)
+	for i := range further {
+		c.server.succeeds(c.runApp(c.apps+i, "-detach")...)
+		time.Sleep(400 * time.Millisecond) // so that no two share an update
+	}
+	c.note("ms/bystander", (processorTime(c.machine)-used).Seconds()*1000/further)
+	c.note("kB/bystander", (writtenBytes(c.machine)-written)/1000/further)
+}
+
+// addVariables adds ten for each app.
+func (c *appCluster) addVariables() {
+	var writers errgroup.Group
+	writers.SetLimit(8)
+	for i := range 10 * c.apps {
+		writers.Go(func() error {
+			answer, err := c.server.API.Do(short(), "PUT", fmt.Sprint("/v1/var/other/", i), nil, strings.NewReader(`{"Items":{"key":"value"}}`))
+			if err == nil {
+				err = answer.Body.Close()
+			}
+			return err
+		})
+	}
+	must(0, writers.Wait())
+}
+
+func (c *appCluster) timeSetting(app string) {
+	used := processorTime(c.server)
+	c.timeCommand("ms/setting", "env", "set", app, "LEVEL=debug")
+	c.note("ms/setting-leader", (processorTime(c.server)-used).Seconds()*1000)
+}
+
+// timeEvents lists the events in pages, as kubectl does.
+func (c *appCluster) timeEvents() {
+	began := time.Now()
+	for token, isFirst := "", true; isFirst || token != ""; isFirst = false {
+		var page struct{ Metadata struct{ Continue string } }
+		query := &api.Query{Params: map[string]string{"limit": "500", "continue": token}}
+		must(c.server.API.Get(context.Background(), "/api/v1/namespaces/default/events", query, &page))
+		token = page.Metadata.Continue
+	}
+	c.note("ms/events", time.Since(began).Seconds()*1000)
 }
 
 // measureRest notes the share of a core that the leader takes, and that the agents of the nodes take together.
 func (c *appCluster) measureRest() {
 	const rest = 30 * time.Second
-	used := func(agents ...*Agent) (sum time.Duration) {
-		for _, a := range agents {
-			_, own, err := proc.Cost(fmt.Sprint("/proc/", agentPID(a)))
-			sum += must(own, err)
-		}
-		return sum
-	}
-	leader, nodes := used(c.server), used(c.agents[1:]...)
+	leader, nodes := processorTime(c.server), processorTime(c.agents[1:]...)
 	time.Sleep(rest)
-	c.figures["%/leader"] = []float64{100 * (used(c.server) - leader).Seconds() / rest.Seconds()}
-	c.figures["%/nodes"] = []float64{100 * (used(c.agents[1:]...) - nodes).Seconds() / rest.Seconds()}
+	c.figures["%/leader"] = []float64{100 * (processorTime(c.server) - leader).Seconds() / rest.Seconds()}
+	c.figures["%/nodes"] = []float64{100 * (processorTime(c.agents[1:]...) - nodes).Seconds() / rest.Seconds()}
 }
 
 func (c *appCluster) timeCommand(unit string, args ...string) {
 	began := time.Now()
 	c.server.succeeds(args...)
-	c.figures[unit] = append(c.figures[unit], time.Since(began).Seconds()*1000)
+	c.note(unit, time.Since(began).Seconds()*1000)
 }
 
 func (c *appCluster) timeConsole() {
