@@ -15300,8 +15300,8 @@ func (z JobChildrenSummary) Msgsize() (s int) {
 func (z *JobListStub) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(22)
-	var zb0001Mask uint32 /* 22 bits */
+	zb0001Len := uint32(23)
+	var zb0001Mask uint32 /* 23 bits */
 	_ = zb0001Mask
 	if z.Idle == false {
 		zb0001Len--
@@ -15310,6 +15310,10 @@ func (z *JobListStub) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Spec == nil {
 		zb0001Len--
 		zb0001Mask |= 0x200000
+	}
+	if z.Outline == nil {
+		zb0001Len--
+		zb0001Mask |= 0x400000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -15413,6 +15417,19 @@ func (z *JobListStub) MarshalMsg(b []byte) (o []byte, err error) {
 				o, err = z.Spec.MarshalMsg(o)
 				if err != nil {
 					err = msgp.WrapError(err, "Spec")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x400000) == 0 { // if not omitted
+			// string "Outline"
+			o = append(o, 0xa7, 0x4f, 0x75, 0x74, 0x6c, 0x69, 0x6e, 0x65)
+			if z.Outline == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Outline.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Outline")
 					return
 				}
 			}
@@ -15639,6 +15656,23 @@ func (z *JobListStub) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Outline":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Outline = nil
+			} else {
+				if z.Outline == nil {
+					z.Outline = new(JobOutline)
+				}
+				bts, err = z.Outline.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Outline")
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -15681,6 +15715,261 @@ func (z *JobListStub) Msgsize() (s int) {
 		s += msgp.NilSize
 	} else {
 		s += z.Spec.Msgsize()
+	}
+	s += 8
+	if z.Outline == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Outline.Msgsize()
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *JobOutline) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
+	_ = zb0001Mask
+	if z.Meta == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	if z.Services == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.Routes == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	if z.Volumes == nil {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "ID"
+		o = append(o, 0xa2, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ID)
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Meta"
+			o = append(o, 0xa4, 0x4d, 0x65, 0x74, 0x61)
+			o = msgp.AppendMapHeader(o, uint32(len(z.Meta)))
+			for za0001, za0002 := range z.Meta {
+				o = msgp.AppendString(o, za0001)
+				o = msgp.AppendString(o, za0002)
+			}
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Services"
+			o = append(o, 0xa8, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Services)))
+			for za0003 := range z.Services {
+				o = msgp.AppendString(o, z.Services[za0003])
+			}
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Routes"
+			o = append(o, 0xa6, 0x52, 0x6f, 0x75, 0x74, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Routes)))
+			for za0004 := range z.Routes {
+				if z.Routes[za0004] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = z.Routes[za0004].MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Routes", za0004)
+						return
+					}
+				}
+			}
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Volumes"
+			o = append(o, 0xa7, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
+			o = msgp.AppendMapHeader(o, uint32(len(z.Volumes)))
+			for za0005, za0006 := range z.Volumes {
+				o = msgp.AppendString(o, za0005)
+				o = msgp.AppendString(o, za0006)
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *JobOutline) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "ID":
+			z.ID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ID")
+				return
+			}
+		case "Meta":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Meta")
+				return
+			}
+			if z.Meta == nil {
+				z.Meta = make(map[string]string, zb0002)
+			} else if len(z.Meta) > 0 {
+				clear(z.Meta)
+			}
+			for zb0002 > 0 {
+				var za0002 string
+				zb0002--
+				var za0001 string
+				za0001, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Meta")
+					return
+				}
+				za0002, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Meta", za0001)
+					return
+				}
+				z.Meta[za0001] = za0002
+			}
+		case "Services":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Services")
+				return
+			}
+			if cap(z.Services) >= int(zb0003) {
+				z.Services = (z.Services)[:zb0003]
+			} else {
+				z.Services = make([]string, zb0003)
+			}
+			for za0003 := range z.Services {
+				z.Services[za0003], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Services", za0003)
+					return
+				}
+			}
+		case "Routes":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Routes")
+				return
+			}
+			if cap(z.Routes) >= int(zb0004) {
+				z.Routes = (z.Routes)[:zb0004]
+			} else {
+				z.Routes = make([]*Route, zb0004)
+			}
+			for za0004 := range z.Routes {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Routes[za0004] = nil
+				} else {
+					if z.Routes[za0004] == nil {
+						z.Routes[za0004] = new(Route)
+					}
+					bts, err = z.Routes[za0004].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Routes", za0004)
+						return
+					}
+				}
+			}
+		case "Volumes":
+			var zb0005 uint32
+			zb0005, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Volumes")
+				return
+			}
+			if z.Volumes == nil {
+				z.Volumes = make(map[string]string, zb0005)
+			} else if len(z.Volumes) > 0 {
+				clear(z.Volumes)
+			}
+			for zb0005 > 0 {
+				var za0006 string
+				zb0005--
+				var za0005 string
+				za0005, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Volumes")
+					return
+				}
+				za0006, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Volumes", za0005)
+					return
+				}
+				z.Volumes[za0005] = za0006
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *JobOutline) Msgsize() (s int) {
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 5 + msgp.MapHeaderSize
+	if z.Meta != nil {
+		for za0001, za0002 := range z.Meta {
+			_ = za0002
+			s += msgp.StringPrefixSize + len(za0001) + msgp.StringPrefixSize + len(za0002)
+		}
+	}
+	s += 9 + msgp.ArrayHeaderSize
+	for za0003 := range z.Services {
+		s += msgp.StringPrefixSize + len(z.Services[za0003])
+	}
+	s += 7 + msgp.ArrayHeaderSize
+	for za0004 := range z.Routes {
+		if z.Routes[za0004] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Routes[za0004].Msgsize()
+		}
+	}
+	s += 8 + msgp.MapHeaderSize
+	if z.Volumes != nil {
+		for za0005, za0006 := range z.Volumes {
+			_ = za0006
+			s += msgp.StringPrefixSize + len(za0005) + msgp.StringPrefixSize + len(za0006)
+		}
 	}
 	return
 }

@@ -31,8 +31,9 @@ type JobListStub struct {
 	Meta              map[string]string `json:",omitempty"`
 	// Idle is set if all of the job's groups are scaled to zero until a request arrives.
 	Idle bool `msg:",omitempty" json:",omitempty"`
-	// Spec is the whole job. It is set if the list was asked for it, and the caller may read it.
-	Spec *Job `msg:",omitempty" json:",omitempty"`
+	// Spec, which is the whole job, and Outline are each set if the list was asked for them, and the caller may read the job.
+	Spec    *Job        `msg:",omitempty" json:",omitempty"`
+	Outline *JobOutline `msg:",omitempty" json:",omitempty"`
 }
 
 // Stub returns the job as lists show it. Meta is included on request only.

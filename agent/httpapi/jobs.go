@@ -18,7 +18,7 @@ import (
 
 func (s *Server) jobRoutes() []Route {
 	return []Route{
-		get("/v1/jobs", "List jobs, or register one. With `spec`, each has its whole specification.", s.listJobs).
+		get("/v1/jobs", "List jobs, or register one. With `spec`, each has its whole specification, and with `outline` the names that it takes.", s.listJobs).
 			with(http.MethodPut, s.registerJob).faults(http.StatusInternalServerError),
 		get("/v1/jobs/statuses", "List jobs with their instances and newest deployment, the last changed first; a body names the Jobs.", s.jobStatuses).
 			with(http.MethodPut, s.jobStatuses),
@@ -61,7 +61,11 @@ func (s *Server) listJobs(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := callRead(q, &msg.JobList, &msg.JobListRequest{QueryOptions: q.query, WithMeta: meta, WithSpec: spec})
+	outline, err := q.flag("outline")
+	if err != nil {
+		return nil, err
+	}
+	out, err := callRead(q, &msg.JobList, &msg.JobListRequest{QueryOptions: q.query, WithMeta: meta, WithSpec: spec, WithOutline: outline})
 	return orEmpty(out.Jobs), err
 }
 

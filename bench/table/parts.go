@@ -81,7 +81,7 @@ var parts = []part{
 		amongApps("one more app, for the agent of a node that does not run it", "ms/bystander", " ms", 0),
 		amongApps("what that agent writes for it", "kB/bystander", " kB", 1.5),
 		amongApps("env set, until its release is live", "ms/setting", " ms", 1.5),
-		amongApps("the leader's processor time for that", "ms/setting-leader", " ms", 0),
+		amongApps("the leader's processor time for that, above its rest", "ms/setting-leader", " ms", 0),
 		amongApps("app status after that", "ms/status", " ms", 1.5),
 		amongApps("steppe status", "ms/list", " ms", 0),
 		amongApps("steppe ps", "ms/ps", " ms", 0),

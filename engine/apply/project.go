@@ -130,11 +130,7 @@ func (s *Set) project(ctx context.Context, sources []convert.Source, o convert.O
 	}
 	r, err := compose.Apply(sources, o, func(outline compose.Outline) (site compose.Site, err error) {
 		c.outline = outline
-		c.jobs, err = readJobs(ctx, s.o.Client, c.namespace)
-		if err := cmp.Or(c.readRecords(ctx, s.o.Client), err); err != nil {
-			return site, err
-		}
-		if s.place, err = c.locate(); err != nil {
+		if s.place, err = c.locateIn(ctx, s.o.Client); err != nil {
 			return site, err
 		}
 		if err := cmp.Or(s.checkExport(c), s.checkChosen(sources)); err != nil {
@@ -169,7 +165,7 @@ func (s *Set) project(ctx context.Context, sources []convert.Source, o convert.O
 // join or replace the app's, and only those of its volumes that are new would get its data.
 func (s *Set) checkExport(c *projectFinder) error {
 	exported, name := c.outline.Exported, s.place.name
-	exists := slices.ContainsFunc(c.jobs, func(job *model.Job) bool { return apps.NameOf(job) == name })
+	exists := slices.ContainsFunc(c.jobs, func(o *model.JobOutline) bool { return apps.NameOf(o.Header()) == name })
 	if exported == "" || exported == s.place.exported || !exists || s.options.Force {
 		return nil
 	}
@@ -219,10 +215,10 @@ func kubernetesNames(ctx context.Context, o *Session, namespace string) (names [
 func (c *projectFinder) site(p *projectPlace) compose.Site {
 	site := compose.Site{Name: p.name, Prefix: p.prefix, Own: p.own}
 	for _, job := range c.jobs {
-		if slices.Contains(p.own, job) {
+		if slices.Contains(p.own, c.whole[job.ID]) {
 			continue
 		}
-		if r := c.owner(job); r != nil && !verdict.IsCompose(job) {
+		if r := c.owner(job.Header()); r != nil && !verdict.IsCompose(job.Header()) {
 			job.Meta[model.MetaSearch] = r.jobs[job.ID]
 		}
 		site.Others = append(site.Others, job)
@@ -258,6 +254,43 @@ func (s *Set) recordProject(b *Bundle) {
 	st := s.add(VerbUpdate, "project", "", s.place.name, variableWrite(namespaceOf(s.o), sets.Projects+s.place.prefix, s.place.items(), nil))
 	st.excuse = model.CodeDenied // a token without rights to variables can still apply jobs
 	st.hidden = true
+}
+
+// locateIn reads a cluster's records and the outlines of its jobs, and locates the project among them.
+func (c *projectFinder) locateIn(ctx context.Context, client *api.Client) (*projectPlace, error) {
+	if err := c.readRecords(ctx, client); err != nil {
+		return nil, err
+	}
+	var unread error
+	c.fetch = func(id string) *model.Job {
+		job, _, err := client.Jobs().Get(ctx, id, &api.Query{Namespace: c.namespace})
+		if err == nil {
+			return job
+		}
+		if !notFound(err) {
+			unread = err
+		}
+		return nil
+	}
+	stubs, _, err := client.Jobs().List(ctx, &api.Query{Namespace: c.namespace, Params: map[string]string{"outline": "true"}})
+	if err != nil {
+		return nil, err
+	}
+	for _, stub := range seq.Select(stubs, func(j *model.JobListStub) bool { return j.ParentID == "" }) {
+		if stub.Outline != nil {
+			c.jobs = append(c.jobs, stub.Outline)
+		} else if job := c.fetch(stub.ID); job != nil { // as in readRecords
+			c.add(job)
+		}
+		if unread != nil {
+			return nil, unread
+		}
+	}
+	place, err := c.locate()
+	if unread != nil { // what was located without that job may be another project
+		return nil, unread
+	}
+	return place, err
 }
 
 func (c *projectFinder) readRecords(ctx context.Context, client *api.Client) error {

@@ -30,7 +30,29 @@ type projectFinder struct {
 	takesAll        bool            // assume that the set's jobs belong to the project unless they show otherwise
 
 	records []*projectRecord
-	jobs    []*model.Job
+	// jobs are all of the namespace. whole has those of them that were needed, by ID, and fetch returns a further one, or nil if it is gone.
+	jobs  []*model.JobOutline
+	whole map[string]*model.Job
+	fetch func(id string) *model.Job
+}
+
+// add takes a job whose specification is known.
+func (c *projectFinder) add(job *model.Job) {
+	c.jobs = append(c.jobs, job.Outline())
+	seq.Put(&c.whole, job.ID, job)
+}
+
+// where returns the whole jobs whose outlines meet a condition.
+func (c *projectFinder) where(keep func(*model.JobOutline) bool) (jobs []*model.Job) {
+	for _, o := range seq.Select(c.jobs, keep) {
+		if _, isKnown := c.whole[o.ID]; !isKnown {
+			seq.Put(&c.whole, o.ID, c.fetch(o.ID))
+		}
+		if job := c.whole[o.ID]; job != nil {
+			jobs = append(jobs, job)
+		}
+	}
+	return jobs
 }
 
 // likeness says whether a group of jobs was created from the same project as the files.
@@ -66,10 +88,8 @@ func (c *projectFinder) locate() (*projectPlace, error) {
 			p.doubtful = append(p.doubtful, job)
 		}
 	}
-	for _, job := range c.jobs { // adopt jobs without a set that use the project's volumes
-		if job.Meta[setMeta] == "" && c.hasOurVolume(job) && c.isService(job) && p.name == c.outline.Name {
-			p.own = append(p.own, job)
-		}
+	if p.name == c.outline.Name { // adopt jobs without a set that use the project's volumes
+		p.own = append(p.own, c.where(func(o *model.JobOutline) bool { return o.Meta[setMeta] == "" && c.hasOurVolume(o) && c.isService(o.ID) })...)
 	}
 	return p, nil
 }
@@ -81,11 +101,13 @@ func (c *projectFinder) belongsTo(job *model.Job, p *projectPlace) bool {
 	if domains := job.SearchDomains(); len(domains) > 0 && domains[0] == compose.Domain(p.prefix) {
 		return true
 	}
-	return c.isService(job) || c.files[job.ID] || slices.Contains(p.files, keyOf(c.namespace, job.ID)) || c.outline.Named && c.hasOurVolume(job)
+	isListed := c.files[job.ID] || slices.Contains(p.files, keyOf(c.namespace, job.ID))
+	return c.isService(job.ID) || isListed || c.outline.Named && c.hasOurVolume(job.Outline())
 }
 
 func (c *projectFinder) inSet(set string) []*model.Job {
-	return slices.DeleteFunc(slices.Clone(c.jobs), func(j *model.Job) bool { return j.Meta[setMeta] != setLabel(c.namespace, set) })
+	label := setLabel(c.namespace, set)
+	return c.where(func(o *model.JobOutline) bool { return o.Meta[setMeta] == label })
 }
 
 // owner returns the record that lists a job, or nil.
@@ -289,7 +311,7 @@ func (c *projectFinder) isSetUsed(name string) bool {
 
 // isNameUsed reports whether another project may have volumes under the name.
 func (c *projectFinder) isNameUsed(name string) bool {
-	return c.isSetUsed(name) || slices.ContainsFunc(c.jobs, func(j *model.Job) bool { return j.Meta[setMeta] != "" && c.hasOurVolume(j) })
+	return c.isSetUsed(name) || slices.ContainsFunc(c.jobs, func(o *model.JobOutline) bool { return o.Meta[setMeta] != "" && c.hasOurVolume(o) })
 }
 
 func (c *projectFinder) freeName(name string) string {
@@ -311,7 +333,7 @@ func isProjectDir(dir string) bool {
 func (c *projectFinder) compare(jobs []*model.Job) likeness {
 	tasks, common, alike := 0, 0, 0
 	for _, job := range jobs {
-		if c.files[job.ID] || c.outline.Named && c.hasOurVolume(job) {
+		if c.files[job.ID] || c.outline.Named && c.hasOurVolume(job.Outline()) {
 			return same
 		}
 		for _, t := range job.TaskGroups[0].Tasks {
@@ -342,8 +364,8 @@ func (c *projectFinder) isNamesake(jobs []*model.Job) bool {
 	return len(jobs) > 0 && (setOfDir(c.outline.Dir) == c.outline.Name || slices.ContainsFunc(jobs, verdict.IsCompose))
 }
 
-func (c *projectFinder) isService(job *model.Job) bool {
-	_, is := c.outline.Services[job.ID]
+func (c *projectFinder) isService(jobID string) bool {
+	_, is := c.outline.Services[jobID]
 	return is
 }
 
@@ -362,17 +384,17 @@ func runsAlike(t *model.Task, service compose.Container) bool {
 }
 
 // ownVolumes yields the volumes of a converted job that are named PROJECT_LABEL, each with its PROJECT part.
-func ownVolumes(job *model.Job) iter.Seq2[string, string] {
+func ownVolumes(job *model.JobOutline) iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {
-		for label, v := range job.TaskGroups[0].Volumes {
-			if project, ok := strings.CutSuffix(v.Source, "_"+label); ok && v.Create && !yield(v.Source, project) {
+		for label, source := range job.Volumes {
+			if project, ok := strings.CutSuffix(source, "_"+label); ok && !yield(source, project) {
 				return
 			}
 		}
 	}
 }
 
-func (c *projectFinder) hasOurVolume(job *model.Job) bool {
+func (c *projectFinder) hasOurVolume(job *model.JobOutline) bool {
 	for _, project := range ownVolumes(job) {
 		if project == c.outline.Name {
 			return true
@@ -384,7 +406,7 @@ func (c *projectFinder) hasOurVolume(job *model.Job) bool {
 // isOfOtherProject reports whether a job's volumes are named after a Compose project other than the given one.
 func (c *projectFinder) isOfOtherProject(job *model.Job, name string) bool {
 	other := false
-	for volume, project := range ownVolumes(job) {
+	for volume, project := range ownVolumes(job.Outline()) {
 		if project == name || !c.outline.Named && project == c.besideName() {
 			return false
 		}

@@ -58,7 +58,8 @@ func TestWhichProject(t *testing.T) {
 		record := &projectRecord{prefix: "docker", set: "docker", name: "docker", declared: "docker", dir: c.recordedIn, jobs: map[string]string{}}
 		for text := range strings.FieldsSeq(c.jobs) {
 			job := jobOfSet("docker", text)
-			projectFinder.jobs, record.jobs[job.ID] = append(projectFinder.jobs, job), "docker_default"
+			projectFinder.add(job)
+			record.jobs[job.ID] = "docker_default"
 		}
 		if c.recordedIn != "" {
 			projectFinder.records = []*projectRecord{record}
@@ -83,7 +84,7 @@ func TestMovedProject(t *testing.T) {
 	for name, dir := range map[string]string{"docker": "/gone/a/docker", "b-docker": "/gone/b/docker"} {
 		job := jobOfSet(name, "db=postgres="+name+"_data")
 		job.ID = name + "-db"
-		c.jobs = append(c.jobs, job)
+		c.add(job)
 		c.records = append(c.records, &projectRecord{prefix: name, set: name, name: name, declared: "docker", dir: dir, jobs: map[string]string{job.ID: "x"}})
 	}
 	from := func(dir string) string {
@@ -114,7 +115,8 @@ func TestMovedProject(t *testing.T) {
 func TestProjectWithoutRecord(t *testing.T) {
 	job := jobOfSet("other", "db=postgres=other_data")
 	job.Meta[model.MetaSearch] = "other_default"
-	c := &projectFinder{namespace: model.DefaultNamespace, set: "other", jobs: []*model.Job{job}, outline: compose.Outline{Name: "docker", Dir: "/wiki/docker"}}
+	c := &projectFinder{namespace: model.DefaultNamespace, set: "other", outline: compose.Outline{Name: "docker", Dir: "/wiki/docker"}}
+	c.add(job)
 	if p, err := c.locate(); err != nil || p.name != "other" || len(p.own) != 1 {
 		t.Errorf("%+v, %v", p, err)
 	}

@@ -2,6 +2,7 @@ package alloc
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/plugins"
 )
 
 const (
@@ -73,6 +75,8 @@ func (r *Runner) attachLocked(of attach.Alloc) error {
 		h.result = given
 		h.mayExist = given.NeedsDetach
 		h.needs = network.WishesOf(of)
+	} else if errors.Is(call.Err(), context.DeadlineExceeded) { // as in a burst of starts on a busy machine
+		return plugins.Recoverable(fmt.Errorf("its network and volumes were not ready within %v: %w", callTimeout, err))
 	}
 	return err
 }

@@ -26,6 +26,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -96,8 +97,10 @@ type Guard struct {
 	marked  bool
 	routed  routedPorts
 	memo    memo
-	// sentIndex is the Catalog.Index of sent.
-	sentIndex uint64
+	// sentIndex is the Catalog.Index of sent, and sentRound the number of the update that made it.
+	sentIndex, sentRound uint64
+	// rounds counts the updates that have begun.
+	rounds atomic.Uint64
 }
 
 // New returns a guard that knows no policy yet.
@@ -138,6 +141,7 @@ func (g *Guard) Problem() string {
 func (g *Guard) Admit(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+	earlier := g.rounds.Load()
 	for {
 		g.mu.Lock()
 		c, applied := g.catalog, g.applied
@@ -146,10 +150,10 @@ func (g *Guard) Admit(ctx context.Context) error {
 		current := c != nil && c.Index >= required
 		g.mu.Unlock()
 		switch {
-		case unused, current && (c.isEmpty() || g.covers(required)):
+		case unused, current && c.isEmpty():
 			return nil
 		case current:
-			return plugins.Recoverable(g.sync(ctx))
+			return plugins.Recoverable(g.cover(ctx, required, earlier))
 		}
 		select {
 		case <-applied:
@@ -159,12 +163,17 @@ func (g *Guard) Admit(ctx context.Context) error {
 	}
 }
 
-// covers reports whether the plugin has the filters of all allocations already, from a catalogue that is not older than index.
-func (g *Guard) covers(index uint64) bool {
+// cover makes sure that the plugin has the filters of the allocations that the node had after a round, from a catalogue that is not older
+// than index. In a burst of starts, one update serves all that have waited for it.
+func (g *Guard) cover(ctx context.Context, index, round uint64) error {
 	g.syncing.Lock()
 	defer g.syncing.Unlock()
 	isNew := func(a *msg.AssignedAlloc) bool { return g.memo.targets[a] == nil }
-	return g.sent != nil && g.sentIndex >= index && !slices.ContainsFunc(g.cfg.Allocs(), isNew)
+	isCurrent := g.sent != nil && g.sentIndex >= index
+	if isCurrent && (g.sentRound > round || !slices.ContainsFunc(g.cfg.Allocs(), isNew)) {
+		return nil
+	}
+	return g.syncLocked(ctx)
 }
 
 // Run passes changes on to the plugin until ctx ends.
@@ -189,6 +198,10 @@ func (g *Guard) Run(ctx context.Context) error {
 func (g *Guard) sync(ctx context.Context) error {
 	g.syncing.Lock()
 	defer g.syncing.Unlock()
+	return g.syncLocked(ctx)
+}
+
+func (g *Guard) syncLocked(ctx context.Context) error {
 	g.mu.Lock()
 	c := g.catalog
 	g.mu.Unlock()
@@ -217,6 +230,7 @@ func (g *Guard) send(ctx context.Context, c *Catalog) error {
 	if g.routed.follow(c.Routed, time.Now()) {
 		time.AfterFunc(routedGrace, g.Wake)
 	}
+	round := g.rounds.Add(1)
 	u := compile(c, g.cfg.NodeID, g.cfg.Allocs(), g.routed, &g.memo)
 	if c.Boundaries != nil {
 		u.Metadata, u.MetadataNamespaces = g.cfg.Metadata, c.Boundaries.Metadata
@@ -234,7 +248,7 @@ func (g *Guard) send(ctx context.Context, c *Catalog) error {
 		}
 		g.sent = u
 	}
-	g.sentIndex = c.Index
+	g.sentIndex, g.sentRound = c.Index, round
 	if !c.isEmpty() {
 		return nil
 	}

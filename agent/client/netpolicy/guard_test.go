@@ -139,6 +139,27 @@ func TestNothingStartsUnguarded(t *testing.T) {
 	})
 }
 
+func TestOneUpdateServesTheStartsThatWaitedForIt(t *testing.T) {
+	p, allocs := &plugin{}, assigned("db")
+	g := New(Config{
+		NodeID: "1", Marker: filepath.Join(t.TempDir(), "marker"), ProblemChanged: func() {}, Logger: slog.New(slog.DiscardHandler),
+		Plugin: func(context.Context) (plugins.Network, error) { return p, nil }, Allocs: func() []*msg.AssignedAlloc { return allocs },
+	})
+	g.Apply(catalogue(1))
+	waitsSince := g.rounds.Load()
+	if err := g.Admit(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	allocs = append(allocs, assigned("db")...)
+	allocs[1].Alloc.ID = "later"
+	if err := g.cover(t.Context(), 1, waitsSince); err != nil || !slices.Equal(p.guards, []int{1}) {
+		t.Errorf("a start that has waited through an update: %v, and the plugin got %v guards", err, p.guards)
+	}
+	if err := g.Admit(t.Context()); err != nil || !slices.Equal(p.guards, []int{1, 2}) {
+		t.Errorf("a later start: %v, and the plugin got %v guards", err, p.guards)
+	}
+}
+
 func TestANodeJudgesTheClientsOfInstancesThatAdmitIt(t *testing.T) {
 	guarded := func(job, cidr string) *policy.Policy {
 		rules := &model.NetworkRules{Allow: []*model.NetworkRule{{Job: "web"}, {CIDR: cidr}}}

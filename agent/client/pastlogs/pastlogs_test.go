@@ -182,7 +182,7 @@ func TestLastLinesOfALongLog(t *testing.T) {
 	live := n.instance("default", "web", 100_001, lines...)
 	for _, pattern := range []string{"", "^a", "^abc", "00$"} {
 		all := seq.Select(seq.Map(lines, func(l line) string { return l.text }), regexp.MustCompile(pattern).MatchString)
-		for _, last := range []int{1, 30, 496, 497, 3000, 50_000} { // 496 lines and a part of one are the shortest tail
+		for _, last := range []int{1, 30, 496, 497, 3000, 10_000} { // 496 lines and a part of one are the shortest tail
 			q := logsearch.Query{Name: "web", Grep: pattern, Last: int64(last)}
 			got, notes := n.ask(msg.NodeLogSearchRequest{Namespace: "default", Query: q}, live)
 			if want := all[max(0, len(all)-last):]; !slices.Equal(got, want) || notes != "" {

@@ -162,8 +162,8 @@ type JobResponse struct {
 type JobListRequest struct {
 	QueryOptions
 	WithMeta bool
-	// WithSpec adds the whole job to each stub, other than those of launches.
-	WithSpec bool
+	// WithSpec adds the whole job to each stub, other than those of launches, and WithOutline its outline.
+	WithSpec, WithOutline bool
 }
 
 // JobListResponse is one page of jobs.

@@ -43,8 +43,12 @@ func (q *Queries) jobList(ctx context.Context, r *msg.JobListRequest) (*msg.JobL
 			resp := &msg.JobListResponse{Jobs: make([]*model.JobListStub, 0, len(jobs))}
 			for _, j := range jobs {
 				stub := j.Stub(snap.JobSummary(j.Namespace, j.ID), r.WithMeta)
-				if r.WithSpec && j.ParentID == "" && msg.JobGet.Needs.Allows(rpc.PrincipalOf(ctx), j.Namespace) {
+				hasDetails := (r.WithSpec || r.WithOutline) && j.ParentID == "" && msg.JobGet.Needs.Allows(rpc.PrincipalOf(ctx), j.Namespace)
+				if hasDetails && r.WithSpec {
 					stub.Spec = withPolicies(snap, j)
+				}
+				if hasDetails && r.WithOutline {
+					stub.Outline = j.Outline()
 				}
 				resp.Jobs = append(resp.Jobs, stub)
 			}

@@ -132,12 +132,13 @@ func (s *service) collision() *tags.Refusal {
 type claims map[string][]*routing.Entry
 
 // claimsOf returns the route blocks that jobs serve.
-func claimsOf(jobs []*model.Job) claims {
+func claimsOf(jobs []*model.JobOutline) claims {
 	c := claims{}
-	for _, job := range seq.Select(jobs, routing.Publishes) {
-		for _, e := range seq.Select(routing.Blocks(job), (*routing.Entry).Served) {
-			e.Service = "job " + job.ID
-			c[e.Host] = append(c[e.Host], e)
+	for _, job := range jobs {
+		for _, r := range job.Routes {
+			for _, host := range r.Hosts {
+				c[host] = append(c[host], &routing.Entry{Service: "job " + job.ID, Route: r})
+			}
 		}
 	}
 	return c

@@ -181,7 +181,7 @@ func TestForwardAuthFollowsRenaming(t *testing.T) {
 	const text = "services:" + webService + usesGuard + guard + "forwardauth.address=http://sso:9091/verify\n  auth: {image: auth, container_name: sso}\n"
 	var others []*model.Job
 	for _, c := range [][2]string{{"blog", "auth"}, {"wiki", "wiki-auth"}} {
-		jobs := applied(t, Site{Name: c[0], Others: others}, convert.Options{}, strings.Replace(text, "shop.test", c[0]+".test", 1))
+		jobs := applied(t, Site{Name: c[0], Others: seq.Map(others, (*model.Job).Outline)}, convert.Options{}, strings.Replace(text, "shop.test", c[0]+".test", 1))
 		others = listOf(jobs)
 		asked, offered := "", false
 		for _, job := range others {
@@ -206,8 +206,8 @@ func TestRoutesBesideExistingJobs(t *testing.T) {
 		services, want string
 		refusals       int
 	}{
-		{Site{Others: serving}, webService, "already a route of job web", 1},
-		{Site{Others: closed}, webService, "leads to port", 0},
+		{Site{Others: seq.Map(serving, (*model.Job).Outline)}, webService, "already a route of job web", 1},
+		{Site{Others: seq.Map(closed, (*model.Job).Outline)}, webService, "leads to port", 0},
 		{Site{Own: closed}, webService + usesGuard, "no route leads here", 0},
 		{Site{Own: serving}, strings.Replace(webService, "web:", "next:", 1), "apply with -prune", 0},
 		{Site{Own: serving}, strings.Replace(webService, "web:", "next:", 1) + "  web: {image: app}", "leads to port", 0},

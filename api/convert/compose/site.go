@@ -51,7 +51,8 @@ type Site struct {
 	// Prefix is unique among the projects of the namespace. The default is Name.
 	Prefix string
 	// Own are the jobs that the project has already, and Others the rest of the namespace.
-	Own, Others []*model.Job
+	Own    []*model.Job
+	Others []*model.JobOutline
 	// Services are the names of the namespace's Kubernetes Services and workloads, which are in no job.
 	Services []string
 	// Stack is the last Options.Stack that was given for the project, if any.
@@ -83,8 +84,8 @@ func (p *project) settle(site Site) {
 	}
 	for _, job := range site.Others {
 		p.takenJobs[job.ID] = true
-		for _, name := range job.ServiceNames() {
-			p.taken[strings.ToLower(name)] = job.SearchDomains()
+		for _, name := range job.Services {
+			p.taken[strings.ToLower(name)] = job.Header().SearchDomains()
 		}
 	}
 	p.ownJobs, p.ownNames = map[string]*model.Job{}, map[string]bool{}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/api/jobspec"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -25,6 +26,10 @@ func applied(t *testing.T, site Site, o convert.Options, text string) map[string
 		jobs[j.ID] = f.Job
 	}
 	return jobs
+}
+
+func outlinesOf(jobs map[string]*model.Job) []*model.JobOutline {
+	return seq.Map(listOf(jobs), (*model.Job).Outline)
 }
 
 func listOf(projects ...map[string]*model.Job) (all []*model.Job) {
@@ -67,7 +72,7 @@ networks: {back: {name: back, external: true}}`
 	wantEach(t, blog, names, "app[app] db[database database.blog_default db db.blog_default]")
 
 	// Only this db is on the shared network. There, app stays the first project's.
-	wiki := applied(t, Site{Name: "wiki", Others: listOf(blog)}, none, fmt.Sprintf(text, "back"))
+	wiki := applied(t, Site{Name: "wiki", Others: outlinesOf(blog)}, none, fmt.Sprintf(text, "back"))
 	const moved = "wiki-app[app.wiki_default] wiki-db[database.back database.wiki_default db.back db.wiki_default]"
 	wantEach(t, wiki, names, moved)
 	wantEach(t, wiki, (*model.Job).SearchDomains, "wiki-app[wiki_default back] wiki-db[wiki_default back]")
@@ -76,7 +81,7 @@ networks: {back: {name: back, external: true}}`
 	}
 
 	// The first does not change for the second, and the second keeps its names when the first is gone.
-	again := applied(t, Site{Name: "blog", Own: listOf(blog), Others: listOf(wiki)}, none, fmt.Sprintf(text, "default"))
+	again := applied(t, Site{Name: "blog", Own: listOf(blog), Others: outlinesOf(wiki)}, none, fmt.Sprintf(text, "default"))
 	wantEach(t, again, names, "app[app] db[database database.blog_default db db.blog_default]")
 	wantEach(t, applied(t, Site{Name: "wiki", Own: listOf(wiki)}, none, fmt.Sprintf(text, "back")), names, strings.Replace(moved, "[app.", "[app.back app.", 1))
 
@@ -85,7 +90,7 @@ networks: {back: {name: back, external: true}}`
 	wantEach(t, applied(t, Site{Name: "p", Own: []*model.Job{backup}}, none, "services: {db: {image: db}}"), names, "db[db]")
 
 	// An alias can collide without a job.
-	shop := applied(t, Site{Name: "shop", Others: listOf(blog)}, none, "services: {pg: {image: db, container_name: database}}")
+	shop := applied(t, Site{Name: "shop", Others: outlinesOf(blog)}, none, "services: {pg: {image: db, container_name: database}}")
 	wantEach(t, shop, names, "pg[database.shop_default pg]")
 }
 
@@ -93,7 +98,7 @@ networks: {back: {name: back, external: true}}`
 func TestSharedNameSettles(t *testing.T) {
 	const text = "{services: {api: {image: a, networks: [shared]}}, networks: {shared: {external: true}}}"
 	apply := func(name string, own, other map[string]*model.Job) map[string]*model.Job {
-		return applied(t, Site{Name: name, Own: listOf(own), Others: listOf(other)}, convert.Options{}, text)
+		return applied(t, Site{Name: name, Own: listOf(own), Others: outlinesOf(other)}, convert.Options{}, text)
 	}
 	y := apply("y", apply("y", nil, apply("x", nil, nil)), nil)
 	x := apply("x", nil, y)

@@ -73,7 +73,7 @@ func (s *service) holdsWebPort() bool {
 func (p *project) replaceTraefik() {
 	p.proxy = proxy{leftOut: map[string]*service{}, entryPoints: map[string]tags.EntryPoint{}, placed: claims{}, foreign: claimsOf(p.site.Others)}
 	gone := seq.Select(keys(p.ownJobs), func(name string) bool { return p.services[name] == nil })
-	p.proxy.former = claimsOf(seq.Map(gone, func(name string) *model.Job { return p.ownJobs[name] }))
+	p.proxy.former = claimsOf(seq.Map(gone, func(name string) *model.JobOutline { return p.ownJobs[name].Outline() }))
 	found := map[string]*staticConfig{}
 	for _, name := range keys(p.services) {
 		s := p.services[name]

@@ -38,6 +38,9 @@ type policy struct {
 	lastError string
 	// synced is what the tables were last built from, besides the update. It is nil after an error.
 	synced *policyInput
+	// rounds counts the readings of that input, and syncedRound is the number of the last that synced stands for.
+	rounds      atomic.Uint64
+	syncedRound uint64
 }
 
 // policyInput is the part of the driver's state that the rules of policies depend on.
@@ -198,8 +201,12 @@ func (d *Driver) enforce() error {
 	if !d.policy.inUse.Load() {
 		return nil
 	}
+	earlier := d.policy.rounds.Load()
 	d.policy.mu.Lock()
 	defer d.policy.mu.Unlock()
+	if d.policy.synced != nil && d.policy.syncedRound > earlier { // in a burst of starts, one change of the rules serves all that have waited
+		return nil
+	}
 	return d.syncTable()
 }
 
@@ -224,15 +231,15 @@ func (p *policy) tables() []*firewall.Policy {
 
 // syncTable installs the policy rules (guards) that apply to an existing network. The caller holds policy.mu.
 func (d *Driver) syncTable() error {
+	round := d.policy.rounds.Add(1)
 	in := d.policyInput()
-	if in.equal(d.policy.synced) {
-		return nil
+	if !in.equal(d.policy.synced) {
+		d.policy.synced = nil
+		if err := d.buildTables(in); err != nil {
+			return err
+		}
 	}
-	d.policy.synced = nil
-	if err := d.buildTables(in); err != nil {
-		return err
-	}
-	d.policy.synced = in
+	d.policy.synced, d.policy.syncedRound = in, round
 	return nil
 }
 

@@ -1,10 +1,10 @@
 package bridge
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -155,7 +155,16 @@ func (d *Driver) reserveFreePort(p plugins.PublishedPort, others []plugins.Publi
 	d.mu.Lock()
 	c, turn := d.config, d.portTurn
 	d.portTurn++
+	taken := map[int]bool{} // to find these out by binding takes five system calls each
+	for _, n := range d.networks {
+		for _, port := range cmp.Or(n.record, &record{}).Chosen {
+			taken[port] = true
+		}
+	}
 	d.mu.Unlock()
+	for _, other := range others {
+		taken[other.HostPort] = true
+	}
 	for i := range 65535 {
 		if i < portWindow {
 			i = (i + turn) % portWindow
@@ -163,7 +172,7 @@ func (d *Driver) reserveFreePort(p plugins.PublishedPort, others []plugins.Publi
 		if p.HostPort = c.maxPort + 1 + i; p.HostPort > 65535 {
 			p.HostPort = c.minPort - (p.HostPort - 65535)
 		}
-		if p.HostPort < 1024 || slices.ContainsFunc(others, func(o plugins.PublishedPort) bool { return o.HostPort == p.HostPort }) {
+		if p.HostPort < 1024 || taken[p.HostPort] {
 			continue
 		}
 		h, proto, err := bindBoth(p)

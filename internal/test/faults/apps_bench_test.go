@@ -199,9 +199,10 @@ func (c *appCluster) addVariables() {
 }
 
 func (c *appCluster) timeSetting(app string) {
-	used := processorTime(c.server)
+	used, began := processorTime(c.server), time.Now()
 	c.timeCommand("ms/setting", "env", "set", app, "LEVEL=debug")
-	c.note("ms/setting-leader", (processorTime(c.server)-used).Seconds()*1000)
+	atRest := c.figures["%/leader"][0] / 100 * time.Since(began).Seconds()
+	c.note("ms/setting-leader", ((processorTime(c.server)-used).Seconds()-atRest)*1000)
 }
 
 // timeEvents lists the events in pages, as kubectl does.
