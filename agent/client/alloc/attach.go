@@ -1,6 +1,7 @@
 package alloc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,7 +76,7 @@ func (r *Runner) attachLocked(of attach.Alloc) error {
 		h.result = given
 		h.mayExist = given.NeedsDetach
 		h.needs = network.WishesOf(of)
-	} else if errors.Is(call.Err(), context.DeadlineExceeded) { // as in a burst of starts on a busy machine
+	} else if errors.Is(cmp.Or(call.Err(), err), context.DeadlineExceeded) { // as in a burst of starts on a busy machine
 		return plugins.Recoverable(fmt.Errorf("its network and volumes were not ready within %v: %w", callTimeout, err))
 	}
 	return err

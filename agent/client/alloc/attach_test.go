@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/client/attach"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -107,6 +108,23 @@ func TestHoldFails(t *testing.T) {
 	if u := a.await(as.Alloc.ID, model.ClientFailed); !strings.Contains(words(u), "port 80 is taken") {
 		t.Error(words(u))
 	}
+}
+
+func TestHoldThatTimesOutIsRepeated(t *testing.T) {
+	a, s := held(t)
+	setFailure := func(err error) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.fail = err
+	}
+	setFailure(context.DeadlineExceeded)
+	task := plainTask("one")
+	task.RestartPolicy = &model.RestartPolicy{Attempts: 1000, Interval: time.Hour, Delay: 10 * time.Millisecond, Mode: "fail"}
+	as := allocation(1, model.JobTypeService, task)
+	a.assign(as, nil)
+	a.eventually("it says so", func() bool { return strings.Contains(words(a.status(as.Alloc.ID)), "were not ready within") })
+	setFailure(nil)
+	a.eventually("it runs", func() bool { return a.m.count() == 1 })
 }
 
 // A release that fails is repeated after the allocation has ended, also by the next agent.
