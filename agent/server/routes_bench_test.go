@@ -50,7 +50,12 @@ func BenchmarkRoutes(b *testing.B) {
 	}
 	awaitAll := func(began time.Time) (took []time.Duration) {
 		for range nodes {
-			took = append(took, (<-arrivals).Sub(began))
+			select {
+			case at := <-arrivals:
+				took = append(took, at.Sub(began))
+			case <-time.After(time.Minute):
+				b.Fatalf("the routes have reached only %d of %d nodes", len(took), nodes)
+			}
 		}
 		time.Sleep(time.Second) // its certificate follows
 		return took
@@ -85,8 +90,15 @@ func followRoutes(b *testing.B, c *cluster, n *model.Node, publish func(*routes.
 		}
 	}
 	var running sync.WaitGroup
-	running.Go(func() { _ = own.Run(b.Context()) }) // both end with the benchmark
-	running.Go(func() { _ = session.run(b.Context(), make(chan struct{})) })
+	running.Go(func() { _ = own.Run(b.Context()) }) // it ends with the benchmark
+	running.Go(func() {
+		for b.Context().Err() == nil {
+			if err := session.run(b.Context(), make(chan struct{})); b.Context().Err() == nil {
+				b.Logf("%s connects again: %v", n.Name, err)
+				time.Sleep(100 * time.Millisecond)
+			}
+		}
+	})
 	b.Cleanup(pool.Close)
 	b.Cleanup(running.Wait)
 }
