@@ -97,6 +97,11 @@ func (i Images) Loaded(ctx context.Context) ([]*images.Status, error) {
 	return withoutMeta(get[[]*images.Status](ctx, i.c, "/v1/images", nil))
 }
 
+// LoadedBriefly is like Loaded, but may leave out the jobs that use each image.
+func (i Images) LoadedBriefly(ctx context.Context) ([]*images.Status, error) {
+	return withoutMeta(get[[]*images.Status](ctx, i.c, "/v1/images", with(nil, "brief", "true")))
+}
+
 // Remove removes a name, or all names of a digest, from a loaded image. It fails with CodeConflict if a job uses the name, and
 // the image is kept while an earlier job version needs it. force overrides both.
 func (i Images) Remove(ctx context.Context, name string, force bool) (*images.Removal, error) {

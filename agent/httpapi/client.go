@@ -40,7 +40,7 @@ func (s *Server) clientRoutes() []Route {
 		put("/v1/client/images/inspect", "Read the ports and volumes of an image that the namespace may run; null if no node has it.", s.imageInspect),
 		put("/v1/client/images/prune", "Remove images of a node that no task uses.", s.imagePrune),
 		put("/v1/client/images/load", "Bring an archive of images to a node, and have the cluster hold them.", s.imageLoad),
-		get("/v1/images", "List the loaded images that the cluster holds.", s.loadedImages),
+		get("/v1/images", "List the loaded images that the cluster holds. With `brief`, their jobs may be left out.", s.loadedImages),
 		get("/v1/images/blob", "Read the manifest of an image that the cluster holds, or with a digest its configuration or a layer.", s.imageBlob).download(),
 		put("/v1/images/remove", "Remove a loaded image, or one of its names.", s.imageRemove),
 		put("/v1/images/copy", "Take a built or loaded image from another region.", s.imageCopy),

@@ -189,7 +189,11 @@ func (q *request) loadIntoCluster(nodeID string) (*loadStream, error) {
 }
 
 func (s *Server) loadedImages(q *request) (any, error) {
-	out, err := call(q, &msg.ImageList, &msg.StatusRequest{QueryOptions: q.query})
+	brief, err := q.flag("brief")
+	if err != nil {
+		return nil, err
+	}
+	out, err := call(q, &msg.ImageList, &msg.ImageListRequest{QueryOptions: q.query, Brief: brief})
 	return orEmpty(out.Images), err
 }
 

@@ -47,7 +47,7 @@ func (x *ImageIndex) list() {
 		x.denied = err
 	}
 	if err == nil {
-		x.loaded, _ = x.o.Client.Images().Loaded(ctx) // without them, only the nodes' images are known
+		x.loaded, _ = x.o.Client.Images().LoadedBriefly(ctx) // without them, only the nodes' images are known
 	}
 	for _, n := range all {
 		if d := n.Drivers["docker"]; n.Status == model.NodeStatusReady && d != nil && d.Healthy && len(x.nodes) < askedNodes {

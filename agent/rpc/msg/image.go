@@ -16,7 +16,7 @@ var (
 	// first message with an empty one. It fails with CodeUnavailable if the cluster or the node cannot store images yet.
 	ImageLoad = rpc.StreamMethod[ImageLoadPart, ImagesResponse]{Name: "Image.Load", Forward: rpc.Leader, Needs: nodeWrite.Audited()}
 	// ImageList and ImageRemove need the permission for nodes, except for the images that a namespace has built.
-	ImageList   = rpc.Method[StatusRequest, ImageListResponse]{Name: "Image.List", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
+	ImageList   = rpc.Method[ImageListRequest, ImageListResponse]{Name: "Image.List", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
 	ImageRemove = rpc.Method[ImageRemoveRequest, ImageRemoveResponse]{Name: "Image.Remove", Forward: rpc.Leader, Needs: rpc.HandlerDecides}
 
 	// ImageCopy has a region take an image from another one, whose leader it asks with ImageOffered and ImageExport in the user's name.
@@ -60,6 +60,13 @@ type ImageExportRequest struct {
 
 // ImagesOffered has the images of a name, which are several if architectures differ.
 type ImagesOffered struct{ Images []*images.Image }
+
+// ImageListRequest asks for the loaded images.
+type ImageListRequest struct {
+	QueryOptions
+	// Brief allows an answer without the jobs that use each image. To find those means reading all versions of all jobs.
+	Brief bool
+}
 
 // ImageListResponse lists the loaded images.
 type ImageListResponse struct {

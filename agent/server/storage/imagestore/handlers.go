@@ -157,7 +157,7 @@ func reach(who *acl.Principal, namespace string, onNodes, inNamespace acl.Capabi
 	}, nil
 }
 
-func (s *Store) list(ctx context.Context, r *msg.StatusRequest) (*msg.ImageListResponse, error) {
+func (s *Store) list(ctx context.Context, r *msg.ImageListRequest) (*msg.ImageListResponse, error) {
 	visible, err := reach(rpc.PrincipalOf(ctx), r.RequestNamespace(), acl.Read, acl.ReadJob)
 	if err != nil {
 		return nil, err
@@ -174,12 +174,16 @@ func (s *Store) list(ctx context.Context, r *msg.StatusRequest) (*msg.ImageListR
 		return out, nil
 	}
 	slices.SortFunc(all, func(a, b *images.Image) int { return strings.Compare(a.String(), b.String()) })
-	used := users(snap)
 	who := rpc.PrincipalOf(ctx)
+	// A loaded image belongs to no namespace. It counts as another team's while only their jobs use it.
+	mayBeOfOthers := func(img *images.Image) bool { return img.Namespace == "" && !who.May(acl.Node, "", acl.Write) }
+	var used map[string]map[model.NamespacedID]bool
+	if !r.Brief || slices.ContainsFunc(all, mayBeOfOthers) {
+		used = users(snap)
+	}
 	for _, img := range all {
 		st := status(who, snap, img, used[img.Key()])
-		// A loaded image belongs to no namespace. It counts as another team's while only their jobs use it.
-		if img.Namespace != "" || len(st.Jobs) > 0 || st.HiddenJobs == 0 || who.May(acl.Node, "", acl.Write) {
+		if !mayBeOfOthers(img) || len(st.Jobs) > 0 || st.HiddenJobs == 0 {
 			out.Images = append(out.Images, st)
 		}
 	}
