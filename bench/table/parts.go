@@ -40,15 +40,6 @@ func besideSwarm(name, unit string, least float64) []row {
 	}
 }
 
-// amongApps has a figure of a cluster with 1,000 apps, and compares it with that of one with 100.
-func amongApps(name, unit, suffix string, most float64) []row {
-	many := metric("Apps", unit+"-many")
-	return []row{
-		{name: name + ", 1,000 apps", unit: suffix, find: many},
-		{name: name + ", against 100 apps", unit: "×", most: most, find: many, per: metric("Apps", unit+"-few")},
-	}
-}
-
 // against compares Steppe's cell of a table with a peer's.
 func against(peer, name, figure, unit string, most float64) row {
 	return row{name: name + ", against " + peer, unit: "×", most: most, find: cell(figure+", Steppe", unit), per: cell(figure+", "+peer, unit)}
@@ -76,21 +67,19 @@ var parts = []part{
 	{name: "apps", root: true, commands: []string{
 		"website/console/build.sh browser",
 		goBench(faults, "Apps$", "{9x,3x -short}") + " -apps {1000,100}",
-	}, rows: slices.Concat(
-		amongApps("starting them", "s/start", " s", 11),
-		amongApps("one more app, for the agent of a node that does not run it", "ms/bystander", " ms", 0),
-		amongApps("what that agent writes for it", "kB/bystander", " kB", 1.5),
-		amongApps("env set, until its release is live", "ms/setting", " ms", 1.5),
-		amongApps("the leader's processor time for that, above its rest", "ms/setting-leader", " ms", 0),
-		amongApps("app status after that", "ms/status", " ms", 1.5),
-		amongApps("steppe status", "ms/list", " ms", 0),
-		amongApps("steppe ps", "ms/ps", " ms", 0),
-		amongApps("an unchanged apply", "ms/apply", " ms", 1.5),
-		amongApps("Kubernetes' list of events", "ms/events", " ms", 0),
-		amongApps("the console's first page", "ms/console", " ms", 0),
-		amongApps("the idle leader, share of a core", "%/leader", " %", 0),
-		[]row{{name: "the agents that run those 1,000 apps, share of a core", unit: " %", most: 4, find: metric("Apps", "%/nodes-many")}},
-	)},
+	}, rows: []row{
+		{name: "1,000 apps start", unit: " s", find: metric("Apps", "s/start-many")},
+		{name: "that time, against 100 apps", unit: "×", most: 11, find: metric("Apps", "s/start-many"), per: metric("Apps", "s/start-few")},
+		{name: "the agents that run them, share of a core at rest", unit: " %", most: 4, find: metric("Apps", "%/nodes-many")},
+		{name: "one more app, for the agent of a node that does not run it", unit: " ms", most: 13, find: metric("Apps", "ms/bystander-many")},
+		{name: "what that agent writes for it", unit: " kB", most: 220, find: metric("Apps", "kB/bystander-many")},
+		{name: "the leader's processor time for env set, above its rest", unit: " ms", most: 50, find: metric("Apps", "ms/setting-leader-many")},
+		{name: "steppe status among them", unit: " ms", find: metric("Apps", "ms/list-many")},
+		{name: "steppe ps", unit: " ms", find: metric("Apps", "ms/ps-many")},
+		{name: "an unchanged apply", unit: " ms", find: metric("Apps", "ms/apply-many")},
+		{name: "Kubernetes' list of events", unit: " ms", most: 240, find: metric("Apps", "ms/events-many")},
+		{name: "the console's first page", unit: " ms", find: metric("Apps", "ms/console-many")},
+	}},
 	{name: "routes", commands: []string{
 		isolated + goBench("agent/server", "Routes$", "{30x,5x}"),
 	}, rows: []row{

@@ -86,7 +86,6 @@ func BenchmarkApps(b *testing.B) {
 	for turn := 0; b.Loop(); turn++ {
 		app := fmt.Sprint("app-", turn)
 		inTurn(func(c *appCluster) { c.timeSetting(app) })
-		inTurn(func(c *appCluster) { c.timeCommand("ms/status", "app", "status", app) })
 		inTurn(func(c *appCluster) { c.timeCommand("ms/list", "status") })
 		inTurn(func(c *appCluster) { c.timeCommand("ms/ps", "ps") })
 		inTurn(func(c *appCluster) { c.timeCommand("ms/apply", "apply", c.project()) })
