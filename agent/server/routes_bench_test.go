@@ -93,7 +93,8 @@ func followRoutes(b *testing.B, c *cluster, n *model.Node, publish func(*routes.
 	running.Go(func() { _ = own.Run(b.Context()) }) // it ends with the benchmark
 	running.Go(func() {
 		for b.Context().Err() == nil {
-			if err := session.run(b.Context(), make(chan struct{})); b.Context().Err() == nil {
+			err := session.run(b.Context(), make(chan struct{}))
+			if b.Context().Err() == nil {
 				b.Logf("%s connects again: %v", n.Name, err)
 				time.Sleep(100 * time.Millisecond)
 			}

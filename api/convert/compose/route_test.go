@@ -181,7 +181,8 @@ func TestForwardAuthFollowsRenaming(t *testing.T) {
 	const text = "services:" + webService + usesGuard + guard + "forwardauth.address=http://sso:9091/verify\n  auth: {image: auth, container_name: sso}\n"
 	var others []*model.Job
 	for _, c := range [][2]string{{"blog", "auth"}, {"wiki", "wiki-auth"}} {
-		jobs := applied(t, Site{Name: c[0], Others: seq.Map(others, (*model.Job).Outline)}, convert.Options{}, strings.Replace(text, "shop.test", c[0]+".test", 1))
+		site := Site{Name: c[0], Others: seq.Map(others, (*model.Job).Outline)}
+		jobs := applied(t, site, convert.Options{}, strings.Replace(text, "shop.test", c[0]+".test", 1))
 		others = listOf(jobs)
 		asked, offered := "", false
 		for _, job := range others {
