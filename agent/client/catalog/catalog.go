@@ -93,6 +93,8 @@ type Catalog struct {
 	file       durable.Journal
 	saveFailed bool // only one goroutine saves at a time
 
+	routes routeQueue
+
 	mu       sync.Mutex
 	parts    []*msg.CatalogUpdate // the parts received so far of a multi-part update
 	view     *view                // nil before the first whole catalogue
@@ -199,6 +201,7 @@ func (c *Catalog) Run(ctx context.Context) error {
 	keeping.Go(func() { c.saveLoop(ctx) })
 	defer func() {
 		keeping.Wait()
+		c.routes.finish()
 		if len(c.unsaved) > 0 || c.file.HasChanges() { // an earlier release reads only the first update
 			c.save(true)
 		}
@@ -285,7 +288,10 @@ func (c *Catalog) sync(ctx context.Context, told <-chan struct{}) (process <-cha
 		c.cfg.Mesh(ctx, peers)
 	}
 	if routed != nil {
-		c.cfg.Routes(ctx, routed)
+		c.routes.add(func() { c.cfg.Routes(ctx, routed) })
+	}
+	if !c.routes.await() { // the index is acknowledged once the ingress has caught up
+		index, pause = c.acknowledged(), pollInterval
 	}
 	if err == nil && u != nil {
 		err = c.updatePlugin(limited, plugin, u, used)
@@ -323,6 +329,12 @@ func (c *Catalog) updatePlugin(ctx context.Context, plugin plugins.Network, u *p
 		c.cfg.Logger.Warn("cannot record whether the network plugin has services", "error", err)
 	}
 	return problem
+}
+
+func (c *Catalog) acknowledged() uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.synced
 }
 
 // finishSync records the result of a sync. It acknowledges the catalogue index even after an error, because tasks on other

@@ -115,6 +115,43 @@ func TestPluginFollows(t *testing.T) {
 	})
 }
 
+func TestAHungIngressHoldsUpNothingButTheAcknowledgement(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, thawed := &plugin{done: make(chan struct{})}, make(chan struct{})
+		var hosts []string
+		guards := 0
+		c := New(Config{
+			NodeID: "1", Marker: filepath.Join(t.TempDir(), "marker"), File: filepath.Join(t.TempDir(), "catalog"), Logger: slog.New(slog.DiscardHandler),
+			Mesh: func(context.Context, *peering.Change) {}, Replaced: func() {}, ProblemChanged: func() {},
+			Led: func() bool { return true }, Foreign: func() bool { return false },
+			Plugin: func(context.Context) (plugins.Network, <-chan struct{}, error) { return p, p.done, nil },
+			Guard:  func(*netpolicy.Catalog) { p.set(func() { guards++ }) },
+			Routes: func(_ context.Context, u *routes.Update) {
+				<-thawed
+				p.set(func() { hosts = append(hosts, u.Added[0].Host) })
+			},
+		})
+		go c.Run(t.Context())
+		for i, host := range []string{"a", "b", "c"} {
+			index := uint64(i + 1)
+			c.Apply(&msg.CatalogUpdate{Full: i == 0, Index: index, PolicyIndex: index, Routes: []*msg.CatalogRoute{routeRow(host, host, host)}})
+			time.Sleep(2 * ingressPatience)
+		}
+		p.set(func() {
+			if guards != 3 || len(p.told) == 0 || c.acknowledged() != 0 {
+				t.Errorf("while it hangs: %d of 3 changes of filters, services %q, and index %d acknowledged", guards, p.told, c.acknowledged())
+			}
+		})
+		close(thawed)
+		time.Sleep(2 * pollInterval)
+		p.set(func() {
+			if got := strings.Join(hosts, ""); got != "abc" || c.acknowledged() != 3 {
+				t.Errorf("afterwards: routes %q, and index %d acknowledged", got, c.acknowledged())
+			}
+		})
+	})
+}
+
 // TestWithoutLeader runs two agents on one machine, with a boot between them.
 func TestWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
