@@ -141,7 +141,11 @@ func Removed(ctx context.Context, o *Session, have, next *model.Job) []string {
 			kept = append(kept, settingsOf(s)...)
 		}
 	}
-	return seq.Select(partsOf(have), func(part string) bool { return !slices.Contains(kept, part) })
+	removed := seq.Select(partsOf(have), func(part string) bool { return !slices.Contains(kept, part) })
+	if have.Meta[setMeta] != "" {
+		removed = append(removed, fmt.Sprintf("the job %s from the app %s, whose files have made it", have.ID, apps.NameOf(have)))
+	}
+	return removed
 }
 
 const (

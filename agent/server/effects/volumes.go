@@ -36,7 +36,7 @@ func CheckVolumes(before, after *state.Snapshot, registered, givenUp []model.Nam
 			continue
 		}
 		isRegistered := slices.Contains(registered, model.NamespacedID{Namespace: was.Job.Namespace, ID: was.Job.ID})
-		if now, stays := sameTask(after, was); stays && isRegistered {
+		if now, stays := successorOf(after, was); stays && isRegistered {
 			left = append(left, leftBehind(before, was, now)...)
 		} else {
 			left = append(left, leftByRenaming(before, was, arrived)...)
@@ -107,6 +107,16 @@ func sameTask(snap *state.Snapshot, u apps.Unit) (apps.Unit, bool) {
 		}
 	}
 	return apps.Unit{}, false
+}
+
+// successorOf is like sameTask, but the only task of a job may also get another name.
+func successorOf(snap *state.Snapshot, u apps.Unit) (apps.Unit, bool) {
+	now := tasksOf(snap, []model.NamespacedID{{Namespace: u.Job.Namespace, ID: u.Job.ID}})
+	wasAlone := len(u.Job.TaskGroups) == 1 && len(u.Group.Tasks) == 1
+	if wasAlone && len(now) == 1 {
+		return now[0], true
+	}
+	return sameTask(snap, u)
 }
 
 // leftByRenaming looks among the new tasks for one that was under another name. Nothing says that a write renames, so that is a task

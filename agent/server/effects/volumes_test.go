@@ -34,10 +34,17 @@ func TestNoTaskGoesOnWithoutItsData(t *testing.T) {
 	const dropped, emptied = "no longer mount the volume data at /srv/up", "export -node m1 data | steppe volume import -node m1 new"
 	before, old := stateWith(container("web", "shop:1", "data:/srv/up fonts:/fonts:ro unused:/cache"))
 	web := func(volumes string) []*model.Job { return []*model.Job{container("web", "shop:2", volumes)} }
+	otherTask := func(volumes string) []*model.Job {
+		job := container("other", "nginx:1", volumes)
+		job.ID = "web"
+		return []*model.Job{job}
+	}
 	for name, c := range map[string]struct {
 		next []*model.Job
 		want string
 	}{
+		"another task in its job":     {otherTask(""), dropped},
+		"another task that has it":    {next: otherTask("data:/srv/up")},
 		"dropped":                     {web(""), dropped},
 		"another beside it":           {web("prepared:/srv/uploads"), dropped},
 		"another below it":            {web("prepared:/srv/up/a"), dropped},
