@@ -6,10 +6,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// UsualWeight is the weight of a converted route that does not split traffic. Jobs are updated one at a time, so a route that
-// gains a canary or moves to another service is briefly in two jobs. Without weights, the two would conflict.
-const UsualWeight = 100
-
 // AddRoute appends a route block to a service block.
 func (b *Block) AddRoute(r *model.Route) {
 	route := b.Add("route")

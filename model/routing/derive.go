@@ -9,6 +9,10 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
+// UsualWeight is the weight of a converted route that does not split traffic. Jobs are updated one at a time, so a route that
+// gains a canary or moves to another service is briefly in two jobs. Without weights, the two would conflict.
+const UsualWeight = 100
+
 // Publishes reports whether a job's routes are served. A child of a periodic or parameterized job uses its parent's routes.
 func Publishes(j *model.Job) bool { return j != nil && !j.Stop && j.ParentID == "" }
 

@@ -141,6 +141,9 @@ func (h *Handlers) propose(ctx context.Context, requestID string, body fsm.Body,
 		if err := checkEffects(writer, snap, body); err != nil {
 			return fsm.Outcome{}, err
 		}
+		if err := checkReturn(writer, snap, body); err != nil {
+			return fsm.Outcome{}, err
+		}
 	}
 	out, err := writer.Propose(ctx, requestID, body, before...)
 	if out.Err != nil {
@@ -170,6 +173,24 @@ func checkEffects(writer proposal.Writer, before *state.Snapshot, body fsm.Body)
 	after := writer.Rehearse(before, body)
 	return cmp.Or(effects.CheckDatabases(before, after, model.NamespacedID{Namespace: c.Namespace, ID: c.ID}),
 		effects.CheckDeletion(before, after, c.Namespace, c.ID))
+}
+
+// checkReturn rehearses a command that may bring a Compose service back.
+func checkReturn(writer proposal.Writer, before *state.Snapshot, body fsm.Body) error {
+	isStoppedService := func(job *model.Job) bool { return job != nil && job.Stop && verdict.IsCompose(job) }
+	mayReturn := false
+	switch c := body.(type) {
+	case *fsm.RegisterJob:
+		mayReturn = isStoppedService(before.Job(c.Job.Namespace, c.Job.ID))
+	case *fsm.RevertJob:
+		mayReturn = isStoppedService(before.Job(c.Namespace, c.ID))
+	case *fsm.Undelete:
+		mayReturn = len(c.Item.Jobs)+len(c.Item.Parts) > 0
+	}
+	if !mayReturn {
+		return nil
+	}
+	return effects.CheckSharing(before, writer.Rehearse(before, body))
 }
 
 // checkVolumes rehearses a registration if it may leave the data of a volume behind.

@@ -2,6 +2,7 @@
 // Its rules:
 //
 //   - No guarded address admits more people unless the request says so.
+//   - A Compose service that comes back does not share its address with another project.
 //   - No app loses a database that is attached to it.
 //   - No task goes on without the data that it has in a volume, unless the request says so.
 //   - Files do not join or prune a set with which they share only their directory's name.

@@ -170,7 +170,8 @@ func checkEffects(who *acl.Principal, r *msg.ObjectsWriteRequest, before, after 
 	mayRead := func(namespace string) bool { return who.May(acl.Namespace, namespace, acl.ListJobs) }
 	unpruned := seq.Select(r.Unpruned, func(id model.NamespacedID) bool { return who.May(acl.Namespace, id.Namespace, acl.ReadJob) })
 	return cmp.Or(effects.CheckSet(before, r.Guess, purged, mayRead), effects.CheckDatabases(before, after, purged...),
-		effects.CheckVolumes(before, after, unforced, slices.Concat(purged, unpruned)), effects.CheckRoutes(before, after, namespaces...))
+		effects.CheckVolumes(before, after, unforced, slices.Concat(purged, unpruned)), effects.CheckRoutes(before, after, namespaces...),
+		effects.CheckSharing(before, after))
 }
 
 // items returns the Items of an effects.Write.

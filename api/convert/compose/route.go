@@ -183,7 +183,7 @@ func (s *service) addRoute(r tags.Route) {
 		s.note(field, differs, "%s, which is no longer in the project, shares the requests for %s until it is stopped: apply with -prune",
 			other, convert.DescribeRoute(r.Route))
 	}
-	r.Weight = cmp.Or(r.Weight, convert.UsualWeight)
+	r.Weight = cmp.Or(r.Weight, routing.UsualWeight)
 	for _, host := range r.Hosts {
 		s.p.proxy.placed[host] = append(s.p.proxy.placed[host], &routing.Entry{Service: "service " + s.Name, Route: r.Route})
 	}

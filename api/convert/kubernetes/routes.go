@@ -243,7 +243,7 @@ func (r *route) place() {
 		return
 	}
 	port := s.Ports[i]
-	r.Weight = cmp.Or(r.Weight, convert.UsualWeight)
+	r.Weight = cmp.Or(r.Weight, routing.UsualWeight)
 	if r.Protocol == "" && child(port.node, "appProtocol").Value == "kubernetes.io/h2c" {
 		r.Protocol = model.RouteH2C
 	}
