@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -69,6 +70,11 @@ func (s *Server) version(ctx context.Context) int32 {
 
 // logIn opens a session as the superuser.
 func (s *Server) logIn(ctx context.Context, database string) (*pgconn.PgConn, error) {
+	return s.logInWith(ctx, database, nil)
+}
+
+// logInWith is like logIn, with some settings in the place of Steppe's own.
+func (s *Server) logInWith(ctx context.Context, database string, settings map[string]string) (*pgconn.PgConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, loginLimit)
 	defer cancel()
 	password, err := s.cfg.Password(ctx)
@@ -82,6 +88,7 @@ func (s *Server) logIn(ctx context.Context, database string) (*pgconn.PgConn, er
 	}
 	config.Database, config.Password = database, password
 	config.RuntimeParams, config.MaxProtocolMessageBodyLen = sessionSettings(s.version(ctx)), maxMessageBytes
+	maps.Copy(config.RuntimeParams, settings)
 	over := func(dial Dial) (*pgconn.PgConn, error) {
 		config.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }
 		return pgconn.ConnectConfig(ctx, config.Copy())

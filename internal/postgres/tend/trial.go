@@ -27,11 +27,36 @@ func (s *Server) TrySettings(ctx context.Context) string {
 		return ""
 	}
 	failure, settings, _ := strings.Cut(string(out), "\n")
-	if err := postgres.CheckReachable(postgres.ParseSettings(settings), s.cfg.Paired); err != nil {
+	values := postgres.ParseSettings(settings)
+	if err := postgres.CheckReachable(values, s.cfg.Paired); err != nil {
 		failure = err.Error()
+	}
+	if strings.TrimSpace(failure) == "" {
+		failure = s.trySessionLibraries(ctx, values)
 	}
 	if failure = line(strings.TrimSpace(failure)); failure == "" {
 		return ""
 	}
 	return "a trial of its settings has failed (" + failure + "). Mend them with ALTER SYSTEM, in steppe db shell -admin"
+}
+
+// trySessionLibraries says why no app could log in with the libraries that each session is to load, or returns "". A server starts
+// without looking for those, and the node's own sessions load none.
+func (s *Server) trySessionLibraries(ctx context.Context, values map[string]string) string {
+	try := func(settings map[string]string) error {
+		conn, err := s.logInWith(ctx, "postgres", settings)
+		if err == nil {
+			hangUp(conn)
+		}
+		return err
+	}
+	for _, name := range []string{"session_preload_libraries", "local_preload_libraries"} {
+		if values[name] == "" {
+			continue
+		}
+		if err := try(map[string]string{name: values[name]}); isRefusal(err) && try(nil) == nil {
+			return name + ": " + causeOf(err)
+		}
+	}
+	return ""
 }

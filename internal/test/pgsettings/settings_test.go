@@ -152,6 +152,27 @@ func TestAServerStartsWithItsLastGoodSettings(t *testing.T) {
 	restart("shared_preload_libraries", "pg_stat_statements")
 }
 
+func TestATrialLoadsTheLibrariesOfSessions(t *testing.T) {
+	tier.CI(t, "postgresql")
+	t.Parallel()
+	s := newServer(t, debian(t), "initdb --no-sync -U postgres -A trust")
+	for _, c := range []struct {
+		name, value string
+		fails       bool
+	}{
+		{"session_preload_libraries", "missing", true},
+		{"session_preload_libraries", "auto_explain", false},
+		{"local_preload_libraries", "missing", true},
+	} {
+		if err := s.set(c.name, c.value); err != nil {
+			t.Fatal(err)
+		}
+		if failure := s.trySettings(); strings.Contains(failure, c.name) != c.fails || !c.fails && failure != "" {
+			t.Errorf("the trial of %s = %s says %q", c.name, c.value, failure)
+		}
+	}
+}
+
 func TestASubscriptionIsAsynchronous(t *testing.T) {
 	tier.CI(t, "postgresql")
 	t.Parallel()
