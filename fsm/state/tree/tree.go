@@ -33,6 +33,14 @@ const minRows = maxRows / 3
 // OnRead, if set, is called with each row that any tree returns. Only a test that counts reads sets it, while nothing else runs.
 var OnRead func(row any)
 
+// read returns a row to a caller of the tree.
+func read[T any](row *T) *T {
+	if OnRead != nil {
+		OnRead(row)
+	}
+	return row
+}
+
 // Order is the order of an index.
 type Order[T any] struct {
 	// Compare compares two rows: negative, zero or positive.
@@ -69,14 +77,6 @@ type node[T any] struct {
 type entry[T any] struct {
 	row  *T
 	mark uint32
-}
-
-// read returns a row to a caller of the tree.
-func (n *node[T]) read(i int) *T {
-	if OnRead != nil {
-		OnRead(n.items[i])
-	}
-	return n.items[i]
 }
 
 func (n *node[T]) entry(i int) entry[T] { return entry[T]{n.items[i], n.marks[i]} }
@@ -149,7 +149,7 @@ func (t *Tree[T]) Get(at func(row *T) int) *T {
 	for n := t.root; n != nil; {
 		i, ok := n.search(at)
 		if ok {
-			return n.read(i)
+			return read(n.items[i])
 		}
 		if n.kids == nil {
 			return nil
@@ -164,7 +164,7 @@ func (t *Tree[T]) Marked(mark uint32, at func(row *T) int) *T {
 	for n := t.root; n != nil; {
 		i, ok := n.find(mark, at)
 		if ok {
-			return n.read(i)
+			return read(n.items[i])
 		}
 		if n.kids == nil {
 			return nil
@@ -415,7 +415,7 @@ func (n *node[T]) ascend(within func(row *T) bool, yield func(*T) bool) bool {
 			return false
 		}
 		within = nil // all rows further right satisfy the predicate
-		if i < n.n && !yield(n.read(i)) {
+		if i < n.n && !yield(n.items[i]) {
 			return false
 		}
 	}
@@ -441,7 +441,7 @@ func (n *node[T]) descend(beyond func(row *T) bool, yield func(*T) bool) bool {
 		if i < 0 {
 			return true
 		}
-		if !yield(n.read(i)) {
+		if !yield(n.items[i]) {
 			return false
 		}
 	}
@@ -453,7 +453,9 @@ func (t *Tree[T]) Size() int { return t.size }
 // All yields every row in order.
 func (t *Tree[T]) All() iter.Seq[*T] {
 	root := t.root
-	return func(yield func(*T) bool) { root.ascend(nil, yield) }
+	return func(yield func(*T) bool) {
+		root.ascend(nil, func(row *T) bool { return yield(read(row)) })
+	}
 }
 
 // Scan yields the rows in a range, in either direction. The function in defines the range (nil for all rows), and
@@ -463,7 +465,7 @@ func (t *Tree[T]) All() iter.Seq[*T] {
 func (t *Tree[T]) Scan(in, from func(*T) int, reverse bool) iter.Seq[*T] {
 	root := t.root
 	return func(yield func(*T) bool) {
-		inside := func(row *T) bool { return (in == nil || in(row) == 0) && yield(row) }
+		inside := func(row *T) bool { return (in == nil || in(row) == 0) && yield(read(row)) }
 		if reverse {
 			root.descend(func(row *T) bool {
 				return in != nil && in(row) > 0 || from != nil && from(row) > 0
