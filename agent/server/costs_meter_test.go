@@ -28,8 +28,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// bystander is the machine that runs what no action is about.
-const bystander = "crowded"
+// bystander is the machine that runs what no action is about, and emptyMachine one that runs nothing.
+const bystander, emptyMachine = "crowded", "empty"
 
 // cost is what an action and its consequences took.
 type cost struct {
@@ -48,6 +48,7 @@ type metered struct {
 	mu        sync.Mutex
 	unrelated map[any]bool
 	counted   cost
+	asked     map[string]bool // the requests that were counted
 	called    map[string]bool // methods with the patterns of their routes
 	readers   map[[readerDepth]uintptr]string
 }
@@ -67,9 +68,7 @@ func newMetered(s *site) *metered {
 	}
 	listener := &pipes{conns: make(chan net.Conn), closed: make(chan struct{})}
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		m.mu.Lock()
-		m.counted.requests++
-		m.mu.Unlock()
+		m.countRequest(r)
 		// Commands ask for the outlook only to warn. It is about all apps, and has a budget of its own.
 		if r.URL.Path == "/v1/whatif/losses" && r.UserAgent() != ownAgent {
 			http.NotFound(w, r)
@@ -82,6 +81,16 @@ func newMetered(s *site) *metered {
 	m.client = api.Config{Address: "http://server.test", Dial: listener.dial}
 	tree.OnRead = m.countRead
 	return m
+}
+
+// countRequest counts a repeated request once, because how often a command asks while it waits depends on the order of goroutines.
+func (m *metered) countRequest(r *http.Request) {
+	query := r.URL.Query()
+	query.Del("index")
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	seq.Put(&m.asked, r.Method+" "+r.URL.Path+"?"+query.Encode(), true)
+	m.counted.requests = len(m.asked)
 }
 
 // pipes is a listener in memory. Unlike those of the bubble's network, its connections have the exact deadlines that net/http needs.
@@ -212,7 +221,7 @@ func (m *metered) measure(action func()) cost {
 	before, began := m.state(), time.Now()
 	sent := m.machines[bystander].receivedBytes.Load()
 	m.mu.Lock()
-	m.counted = cost{}
+	m.counted, m.asked = cost{}, nil
 	m.mu.Unlock()
 	action()
 	synctest.Wait()

@@ -220,7 +220,8 @@ func (m *metered) crowd(apps int) {
 	}
 	others := slices.Sorted(maps.Keys(m.machines))
 	m.addMachine(bystander, "", 8000)
-	setEligible("-disable", others...)
+	m.addMachine(emptyMachine, "", 8000)
+	setEligible("-disable", append(others, emptyMachine)...)
 	before := m.state()
 	for i := range apps {
 		for _, line := range []string{
@@ -284,7 +285,8 @@ var pathParameter = regexp.MustCompile(`([\w-]+)/\{[\w.]+\}`)
 // uncalled returns a request for each route that no line has reached, with the names of the site's own rows. Most of those that write are refused.
 func (m *metered) uncalled(leftOut map[string]bool) (requests []string) {
 	names := map[string]string{
-		"app": "shop", "database": "db", "node": "${node:db3}", "allocation": "${alloc:web}", "evaluation": "${evals}", "deployment": "${deployment}",
+		"app": "shop", "database": "db", "allocation": "${alloc:web}", "evaluation": "${evals}", "deployment": "${deployment}",
+		"node": "${node:" + emptyMachine + "}", // what the others run is up to chance
 	}
 	for _, method := range []string{http.MethodGet, http.MethodPut, http.MethodDelete} {
 		for _, route := range m.routes {
