@@ -79,7 +79,7 @@ func newMetered(s *site) *metered {
 	go server.Serve(listener)
 	s.t.Cleanup(func() { server.Close() })
 	m.client = api.Config{Address: "http://server.test", Dial: listener.dial}
-	tree.OnRead = m.countRead
+	tree.OnRead.Store(new(m.countRead))
 	return m
 }
 

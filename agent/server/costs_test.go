@@ -69,7 +69,7 @@ func TestCosts(t *testing.T) {
 	signal.Stop(signals)
 	t.Setenv("HOME", t.TempDir())
 	t.Setenv("XDG_CONFIG_HOME", "")
-	defer func() { tree.OnRead = nil }()
+	defer tree.OnRead.Store(nil)
 	few, _ := costsBeside(t, fewApps, plan)
 	many, atRest := costsBeside(t, manyApps, plan)
 	if len(few) != len(many) {

@@ -19,6 +19,7 @@ package tree
 import (
 	"cmp"
 	"iter"
+	"sync/atomic"
 )
 
 // maxRows is the number of rows in a full tree node. 30 makes a leaf exactly
@@ -30,13 +31,13 @@ const maxRows = 30
 // from, a neighbour after a removal.
 const minRows = maxRows / 3
 
-// OnRead, if set, is called with each row that any tree returns. Only a test that counts reads sets it, while nothing else runs.
-var OnRead func(row any)
+// OnRead, if set, is called with each row that any tree returns. Only a test that counts reads sets it.
+var OnRead atomic.Pointer[func(row any)]
 
 // read returns a row to a caller of the tree.
 func read[T any](row *T) *T {
-	if OnRead != nil {
-		OnRead(row)
+	if count := OnRead.Load(); count != nil {
+		(*count)(row)
 	}
 	return row
 }
