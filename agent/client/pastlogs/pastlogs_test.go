@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
@@ -130,6 +131,10 @@ func noise(dice *rand.Rand, n int) (lines []line) {
 
 func TestSearchEqualsReadingEveryLine(t *testing.T) {
 	tier.CI(t)
+	synctest.Test(t, testSearchEqualsReadingEveryLine) // the clock stands still, so that no pattern is refused for a slow machine
+}
+
+func testSearchEqualsReadingEveryLine(t *testing.T) {
 	words := []string{"timeout", "TimeOut", "ok", "", "status=500", "status=200", "o\u212a", "é", "É", "\xff", strings.Repeat("long", 5000)}
 	patterns := []string{
 		"", "timeout", "(?i)timeout", "(?i)OK", "(?i)é", "^ok", "ok$", "^$",
