@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/jobdiff"
+	"github.com/steppe-project/steppe/model/kinds"
 	"github.com/steppe-project/steppe/model/policy"
 )
 
@@ -67,6 +69,10 @@ type ApplyResult struct {
 	Applied bool
 	// Release is the release that applying has begun, if any.
 	Release *apps.Release `json:",omitempty"`
+	// Releases are those of files with blocks, which may have many apps.
+	Releases []*apps.Release `json:",omitempty"`
+	// Effects are what follows from a plan.
+	Effects *kinds.Effects `json:",omitempty"`
 }
 
 // FileMessage is a problem or a warning. Unknown parts of its location are left empty.
@@ -88,7 +94,7 @@ type JobFile struct{ Namespace, ID, HCL string }
 
 // ApplyStep is what happens to one object.
 type ApplyStep struct {
-	// Verb is create, update, start, remove or unchanged.
+	// Verb is create, update, start, remove, unchanged, or differs for an object that stays unlike its file.
 	Verb                  string
 	Kind, Namespace, Name string
 	// Note is a remark on the step.
@@ -97,7 +103,10 @@ type ApplyStep struct {
 	Keys string
 	// Plan is the scheduler's dry run for a job that the step registers. It is set only when planning, and only if the job's namespace exists.
 	Plan *JobPlan
-	Done bool
+	// Fields and Job are the differences of an object that the servers have compared.
+	Fields []kinds.Field `json:",omitempty"`
+	Job    *jobdiff.Job  `json:",omitempty"`
+	Done   bool
 }
 
 // Uploads is the API that converts, plans and applies files. Mistakes in the files are reported in the result's Problems, not as Go errors.

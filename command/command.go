@@ -26,6 +26,7 @@ import (
 	"github.com/steppe-project/steppe/command/deployment"
 	"github.com/steppe-project/steppe/command/eval"
 	"github.com/steppe-project/steppe/command/explain"
+	"github.com/steppe-project/steppe/command/files"
 	"github.com/steppe-project/steppe/command/image"
 	"github.com/steppe-project/steppe/command/job"
 	"github.com/steppe-project/steppe/command/kubeconfig"
@@ -87,7 +88,7 @@ func Tree() []*base.Command {
 		operator.KeyList, operator.KeyInstall, operator.KeyUse, operator.KeyRemove,
 		operator.SigningKeyList, operator.SigningKeyRotate, operator.SigningKeyRemove, operator.ClockStatus, operator.ClockReset,
 		undo.Command, ui.UI, kubeconfig.Command, system.GC, system.Monitor, system.EventStream, system.Version, system.Status, stats.Stats, top.Top,
-		system.Debug, job.RunAny, job.Apply, job.Convert, job.PS, short("plan", job.Plan), short("stop", job.Stop),
+		system.Debug, job.RunAny, job.Apply, job.Convert, job.PS, job.PlanFiles, files.Export, files.Seal, short("stop", job.Stop),
 		short("start", job.Start), short("validate", job.Validate),
 		short("logs", alloc.Logs), short("exec", alloc.Exec), short("action", alloc.Action),
 	}

@@ -26,7 +26,8 @@ var commonCommands = []struct{ name, summary string }{
 // subjects have the first words of all other commands.
 var subjects = []struct{ title, names string }{
 	{"Apps", "app cron domain fork git preview promote releases"},
-	{"Jobs", "action alloc apply convert deployment eval job plan scaling start status stop validate"},
+	{"Jobs", "action alloc convert deployment eval job scaling start status stop validate"},
+	{"Files", "apply export plan seal"},
 	{"Images", "build image registry"},
 	{"Data", "backup db plugin undo var volume"},
 	{"Traffic", "dns ingress network route service"},

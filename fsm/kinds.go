@@ -238,4 +238,8 @@ var kinds = map[Kind]kind{
 	422: {new(WriteOpenness), nil, Frees},
 	423: {new(DropOpenness), nil, Frees},
 	430: {new(DropAnonymousVolumes), nil, Frees},
+
+	440: {new(Declare), nil, Adds},
+	441: {new(DropDeclared), nil, Frees},
+	442: {new(AddFormerKeys), nil, Tracks},
 }

@@ -23,6 +23,7 @@ func (x *tx) dropLeftovers(namespace string) {
 	x.dropNamespaceBuilds(namespace)
 	deleteAll(x.Txn, x.OperationsIn(namespace))
 	x.dropDatabaseRecords(namespace)
+	x.forgetDeclared(namespace)
 	if !x.follows(namespaceTakesLeftovers) {
 		return
 	}

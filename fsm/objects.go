@@ -118,8 +118,7 @@ func Steps(commands []Body) (steps []Step, err error) {
 
 // Decode returns the step's command.
 func (s Step) Decode() (Body, error) {
-	sample := kinds[Kind(s.Kind)].command
-	switch sample.(type) {
+	switch kinds[Kind(s.Kind)].command.(type) {
 	case *RegisterJob, *DeregisterJob, *PutVariable, *DeleteVariable, *PutNetworkPolicy, *DeleteNetworkPolicy, *UpsertNamespace:
 	case *PutApp, *PutRelease, *SkipCanaries, *PromoteDeployment, *DeploymentStatus:
 	case *BeginRestore, *BeginRestores, *BeginMove, *SwitchVolumes, *DeleteApp, *PutPair: // these begin operations
@@ -127,7 +126,11 @@ func (s Step) Decode() (Body, error) {
 	default:
 		return nil, model.Errorf(model.CodeInternal, "a command of kind %d cannot be written with objects", s.Kind)
 	}
-	cmd := blank(sample)
+	return s.decode()
+}
+
+func (s Step) decode() (Body, error) {
+	cmd := blank(kinds[Kind(s.Kind)].command)
 	if err := decodeBody(cmd, s.Body); err != nil {
 		return nil, err
 	}
@@ -139,6 +142,11 @@ func (x *tx) step(s Step) (result, error) {
 	if err != nil {
 		return nil, err
 	}
+	return x.runInner(body)
+}
+
+// runInner applies a command within another.
+func (x *tx) runInner(body Body) (result, error) {
 	cmd := body.(command)
 	if err := CheckLevel(&x.Snapshot, cmd); err != nil {
 		return nil, err

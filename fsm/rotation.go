@@ -137,7 +137,8 @@ func (r *rewinder) keepRotation() {
 		r.carryRows(state.Diff(&r.tx.Snapshot, r.Live, t))
 	}
 	former := r.Live.FormerKeys()
-	if len(former.IDs) == 0 {
+	if len(former.Roots) == 0 { // there was no rotation, so any former keys are imported
+		r.tx.addFormerKeys(former.IDs)
 		return
 	}
 	for _, id := range append(slices.Clip(r.saved.FormerKeys().IDs), r.saved.VariableKeyID()) {

@@ -149,7 +149,7 @@ func (s *Server) table() []Route {
 		s.operatorRoutes(), s.keyringRoutes(), s.signingRoutes(), s.whatIfRoutes(), s.deploymentRoutes(), s.serviceRoutes(),
 		s.ingressRoutes(), s.networkRoutes(), s.networkPolicyRoutes(), s.usageRoutes(), s.alertRoutes(), s.backupRoutes(),
 		s.timelineRoutes(),
-		s.standingRoutes(), s.applyRoutes(), s.objectRoutes(), s.statusRoutes(), s.absentRoutes(),
+		s.standingRoutes(), s.applyRoutes(), s.objectRoutes(), s.declareRoutes(), s.statusRoutes(), s.absentRoutes(),
 	} {
 		all = append(all, part...)
 	}

@@ -12,12 +12,12 @@ import (
 // serveForecasts sets up what predicts the effects of changes and losses.
 func (s *Server) serveForecasts(srv *rpc.Server) {
 	d := s.deps
-	forecasts := whatif.New(whatif.Config{
+	s.forecasts = whatif.New(whatif.Config{
 		Source: s.worlds, Proposer: d.Host, Now: d.Now, Admit: s.admitIn, Region: s.cfg.Region, LeaseTTL: s.cfg.LeaseTTL, Contact: s.contact,
 		Autoscaling: s.scaler.Explain, Usage: s.usage.Latest, Images: s.images, CheckSignatures: s.relay.CheckSignatures,
 	})
-	forecasts.Register(srv)
-	s.outlook = outlook.New(outlook.Config{Store: d.Store, Without: forecasts.Without, Place: s.mover.OtherNode, Voters: s.voters, Now: d.Now})
+	s.forecasts.Register(srv)
+	s.outlook = outlook.New(outlook.Config{Store: d.Store, Without: s.forecasts.Without, Place: s.mover.OtherNode, Voters: s.voters, Now: d.Now})
 	s.outlook.Register(srv)
 }
 

@@ -10,12 +10,12 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-func (s *Server) newDoor() *frontdoor.Door {
-	return frontdoor.New(frontdoor.Config{
+func (s *Server) doorConfig() frontdoor.Config {
+	return frontdoor.Config{
 		Store: s.deps.Store, Host: s.deps.Host, Secrets: s.secrets, Resolver: net.DefaultResolver, Node: s.deps.RPC.ReadyNode, Logger: s.deps.Logger,
 		Cloudflare: provider.CloudflareAPI, Command: s.cfg.DNSCommand, ServerName: port.ServerName(s.cfg.Region), Servers: s.serverAddrs,
 		Unsure: s.backups.Unsure,
-	})
+	}
 }
 
 // prepareIngress does the part of admitting the ingress's settings that needs the nodes or the key.

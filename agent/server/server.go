@@ -171,6 +171,7 @@ type Server struct {
 	queries   *autoscaler.Prometheus
 	scaler    *autoscaler.Autoscaler
 	worlds    *whatif.Source
+	forecasts *whatif.Handlers
 	outlook   *outlook.Keeper
 	metrics   *metrics
 
@@ -225,7 +226,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 		Now: deps.Now, TimeInDoubt: s.clocks.InDoubt, Logger: deps.Logger,
 	})
 	s.setUpScaling()
-	s.door, s.federation = s.newDoor(), s.newFederation()
+	s.door, s.federation = frontdoor.New(s.doorConfig()), s.newFederation()
 	s.access = access.New(cfg.ACL, access.Deps{
 		Store: deps.Store, Proposer: deps.Host, Secrets: s.secrets, Now: deps.Now, Logger: deps.Logger,
 		TimeInDoubt: s.clocks.InDoubt, Unconfirmed: s.federation.Unconfirmed,
@@ -328,6 +329,7 @@ func (s *Server) register() {
 	s.git.Register(srv)
 	s.settings.Redeploy = s.git.Redeploy
 	s.serveForecasts(srv)
+	s.serveFiles(srv, admission)
 	query.New(query.Config{
 		Store: d.Store, Consensus: reader{d.Host}, Secrets: s.secrets, Leaderless: s.Leaderless, TrashRetention: s.cfg.GC.Trash, PartsOf: objects.PartsOf,
 	}).Register(srv)

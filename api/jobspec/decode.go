@@ -2,6 +2,7 @@ package jobspec
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 
@@ -84,6 +85,9 @@ func (d *decoder) argument(tree map[string]any, a *hclsyntax.Attribute, s *block
 		return
 	}
 	plain, err := plainValue(v, f)
+	if err != nil && f.secret && f.kind.isMap() {
+		err = errors.New("must be a map of strings") // the usual message has the value
+	}
 	if err != nil {
 		d.diags.add(a.Expr.Range(), unitHint(v, f), "%s %v", a.Name, err)
 		return
@@ -268,9 +272,13 @@ func (d *decoder) instances(blocks hclsyntax.Blocks, ctx *hcl.EvalContext) []ins
 			out = append(out, d.dynamic(b, ctx)...)
 			continue
 		}
-		out = append(out, instance{typ: b.Type, labels: b.Labels, body: b.Body, ctx: ctx, at: header(b), typeAt: b.TypeRange})
+		out = append(out, instanceOf(b, ctx))
 	}
 	return out
+}
+
+func instanceOf(b *hclsyntax.Block, ctx *hcl.EvalContext) instance {
+	return instance{typ: b.Type, labels: b.Labels, body: b.Body, ctx: ctx, at: header(b), typeAt: b.TypeRange}
 }
 
 func header(b *hclsyntax.Block) hcl.Range {

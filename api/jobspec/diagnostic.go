@@ -70,15 +70,22 @@ func (d *diagnostics) err(s *sources) error {
 }
 
 // sources are the texts that ranges point into, by file name.
-type sources struct{ text map[string][]byte }
+type sources struct {
+	text map[string][]byte
+	// unquoted leaves the source lines out of errors.
+	unquoted bool
+}
 
 // render formats a diagnostic as file:line:col: message, followed by the source line and a marker.
 func (s *sources) render(at hcl.Range, message, hint string) string {
 	message = printable(message)
 	line, ok := s.line(at)
-	if !ok {
+	if !ok || s.unquoted {
 		if hint != "" {
-			message += " (" + hint + ")"
+			message += " (" + printable(hint) + ")"
+		}
+		if ok {
+			return fmt.Sprintf("%s:%d:%d: %s", printable(at.Filename), at.Start.Line, at.Start.Column, message)
 		}
 		if at.Filename == "" {
 			return message

@@ -4,6 +4,8 @@
 // same as HCL-JSON when it starts with "{". References to anything but var and local (attr, node, meta, env,
 // NOMAD_*) stay in the job as the text ${...}, for the node to fill in.
 //
+// ParseBlocks reads files with several jobs and the other kinds of package kinds. WriteJob and WriteObject write such files.
+//
 // Invariants: the same bytes and options give the same job; nothing is silently ignored (an unknown argument
 // is an error, with line, column and a suggestion); all errors of a file are reported at once where possible;
 // no input makes it panic or take more than a bounded time and memory.

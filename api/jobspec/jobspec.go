@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/hcl/v2"
@@ -16,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kinds"
 )
 
 // Options of Parse.
@@ -60,33 +62,28 @@ type File struct {
 // is the base for relative paths. No file is read unless opts.AllowFS is set.
 func Parse(filename string, src []byte, opts Options) (*File, error) {
 	filename = cmp.Or(filename, "input")
-	s := &sources{text: map[string][]byte{}}
-	e := &evaluator{diags: &diagnostics{}, meter: hclmeter.New()}
-	e.meter.Calling = opts.Calling
-	vars := &variables{
-		evaluator: e, sources: s, byName: map[string]*variable{}, functions: functions(opts.AllowFS, filepath.Dir(filename)),
-	}
-	body, ok := vars.parse(Source{filename, src}, fileShape)
+	p := newParser(filename, opts)
+	body, ok := p.parse(Source{filename, src}, fileShape)
 	if !ok {
-		return nil, e.diags.err(s)
+		return nil, p.diags.err(p.sources)
 	}
-	p := &parser{
-		variables: vars,
-		locals:    &locals{variables: vars, exprs: map[string]*hclsyntax.Attribute{}, values: map[string]cty.Value{}},
+	jobs := p.top(body, []string{kinds.KindJob})
+	for _, b := range jobs[min(1, len(jobs)):] {
+		p.diags.add(header(b), "steppe apply takes several", "a file holds one job; the first is in line %d", jobs[0].TypeRange.Start.Line)
 	}
-	job := p.top(body)
-	vars.given(opts)
-	p.locals.vars = vars.check()
-	ctx := p.locals.evaluate()
-	if job == nil {
-		return nil, e.diags.err(s)
+	if len(jobs) == 0 && !p.diags.failed() {
+		p.diags.add(body.EndRange, `write job "name" { ... }`, "the file holds no job block")
 	}
-	d := &decoder{evaluator: e, positions: Positions{ranges: map[string]hcl.Range{}, aliases: map[string]hcl.Range{}, sources: s}}
-	built := p.job(d, job, ctx)
-	if e.diags.failed() {
-		return nil, e.diags.err(s)
+	ctx := p.context(opts)
+	if len(jobs) == 0 {
+		return nil, p.diags.err(p.sources)
 	}
-	return &File{Job: built, Positions: d.positions, Warnings: e.warnings}, nil
+	d := p.newDecoder()
+	built := p.job(d, instanceOf(jobs[0], ctx))
+	if p.diags.failed() {
+		return nil, p.diags.err(p.sources)
+	}
+	return &File{Job: built, Positions: d.positions, Warnings: p.warnings}, nil
 }
 
 // parse makes the syntax tree of a text.
@@ -124,46 +121,59 @@ func (v *variables) parse(src Source, shape *jsonShape) (*hclsyntax.Body, bool) 
 
 // parser reads the top-level blocks of a file.
 type parser struct {
-	variables *variables
-	locals    *locals
+	*variables
+	locals *locals
 }
 
-// top processes the variable and locals blocks, and returns the job block.
-func (p *parser) top(body *hclsyntax.Body) *hclsyntax.Block {
-	diags := p.variables.diags
-	known := []string{"job", "variable", "variables", "locals"}
+func newParser(filename string, opts Options) *parser {
+	e := &evaluator{diags: &diagnostics{}, meter: hclmeter.New()}
+	e.meter.Calling = opts.Calling
+	vars := &variables{
+		evaluator: e, sources: &sources{text: map[string][]byte{}}, byName: map[string]*variable{},
+		functions: functions(opts.AllowFS, filepath.Dir(filename)),
+	}
+	return &parser{vars, &locals{variables: vars, exprs: map[string]*hclsyntax.Attribute{}, values: map[string]cty.Value{}}}
+}
+
+func (p *parser) newDecoder() *decoder {
+	return &decoder{evaluator: p.evaluator, positions: Positions{ranges: map[string]hcl.Range{}, aliases: map[string]hcl.Range{}, sources: p.sources}}
+}
+
+// top processes the variable and locals blocks, and returns those of the given types.
+func (p *parser) top(body *hclsyntax.Body, types []string) (blocks hclsyntax.Blocks) {
+	known := append(slices.Clone(types), "variable", "variables", "locals")
 	for _, name := range sortedByPosition(body.Attributes) {
 		a := body.Attributes[name]
-		diags.add(a.NameRange, "at the top there are "+strings.Join(known, ", ")+" blocks only", "unknown argument %q", name)
+		p.diags.add(a.NameRange, "at the top there are "+strings.Join(known, ", ")+" blocks only", "unknown argument %q", name)
 	}
-	var job *hclsyntax.Block
 	for _, b := range body.Blocks {
-		switch b.Type {
-		case "variable":
-			p.variables.declare(b)
-		case "variables":
-			p.variables.declareAll(b)
-		case "locals":
+		switch {
+		case b.Type == "variable":
+			p.declare(b)
+		case b.Type == "variables":
+			p.declareAll(b)
+		case b.Type == "locals":
 			p.locals.collect(b)
-		case "job":
-			if job != nil {
-				diags.add(header(b), "", "a file holds one job; the first is in line %d", job.TypeRange.Start.Line)
-				continue
-			}
-			job = b
+		case slices.Contains(types, b.Type):
+			blocks = append(blocks, b)
+		case kinds.Named(b.Type) != nil:
+			p.diags.add(b.TypeRange, "steppe apply reads it", "the block %q is no part of a job file", b.Type)
 		default:
-			diags.add(b.TypeRange, suggestion(b.Type, known), "unknown block %q", b.Type)
+			p.diags.add(b.TypeRange, suggestion(b.Type, known), "unknown block %q", b.Type)
 		}
 	}
-	if job == nil && !diags.failed() {
-		diags.add(body.EndRange, `write job "name" { ... }`, "the file holds no job block")
-	}
-	return job
+	return blocks
 }
 
-// job decodes the job block and builds the model from it.
-func (p *parser) job(d *decoder, b *hclsyntax.Block, ctx *hcl.EvalContext) *model.Job {
-	in := instance{typ: b.Type, labels: b.Labels, body: b.Body, ctx: ctx, at: header(b), typeAt: b.TypeRange}
+// context returns the values of the variables and locals that top has found.
+func (p *parser) context(opts Options) *hcl.EvalContext {
+	p.given(opts)
+	p.locals.vars = p.check()
+	return p.locals.evaluate()
+}
+
+// job decodes a job block and builds the model from it.
+func (p *parser) job(d *decoder, in instance) *model.Job {
 	if !d.labelsFit(in, jobBlock()) {
 		return nil
 	}

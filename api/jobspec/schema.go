@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -44,6 +45,8 @@ type field struct {
 	percent bool
 	// filled makes an empty value an error. It is for fields in which empty would silently mean "any".
 	filled bool
+	// secret keeps the value out of errors.
+	secret bool
 	bits   int    // size of an integer
 	block  *block // schema of the body, for the block kinds
 }
@@ -51,7 +54,8 @@ type field struct {
 // block is the schema of a block.
 type block struct {
 	fields   map[string]*field
-	label    string // key that the block's label sets; "" = no label
+	order    []string // the fields that are written, as a file should have them
+	label    string   // key that the block's label sets; "" = no label
 	required []string
 	finish   func(tree map[string]any) // post-processes a decoded block
 }
@@ -126,6 +130,7 @@ func (b *builder) of(t reflect.Type) *block {
 			continue
 		}
 		s.fields[name] = b.field(f)
+		seq.AddOnce(&s.order, name)
 	}
 	return s
 }
@@ -232,7 +237,7 @@ func splitPorts(tree map[string]any) {
 	delete(tree, keyPorts)
 	for _, p := range ports {
 		list := "DynamicPorts"
-		if n, ok := p.(map[string]any)["Value"].(int64); ok && n != 0 {
+		if value := p.(map[string]any)["Value"]; value != nil && value != int64(0) {
 			list = "ReservedPorts"
 		}
 		have, _ := tree[list].([]any)

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/follow"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/repos"
 )
@@ -97,7 +98,7 @@ func sourceLogs(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	var unread error
-	err = followCommit(ctx, o, s, append(args, "")[1], o.Out, func(err error) { unread = err })
+	err = follow.CommitLog(ctx, o, s, append(args, "")[1], o.Out, func(err error) { unread = err })
 	return errors.Join(err, unread)
 }
 
@@ -115,7 +116,7 @@ func (c *syncer) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	if !c.detach {
-		err = followCommit(ctx, o, s, branch, o.Err, warner(o))
+		err = follow.Commit(ctx, o, s, branch)
 	}
 	return printURLs(o, c.json, s, s.Branch(branch), err)
 }

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/command/base"
@@ -27,18 +29,17 @@ import (
 
 // Apply is "apply".
 var Apply = &base.Command{
-	Name: "apply", Synopsis: "Run the jobs that the files in a directory describe", Args: "DIR|FILE|- ...", MinArgs: 1, MaxArgs: -1,
-	Long: `Reads job files, variables (*.nv.hcl, *.nv.json), network policies (*.network-policy.json), Kubernetes manifests and Compose files, ` +
-		`including those in subdirectories. Nothing is written unless all files are valid and all jobs together fit their namespaces' rules and ` +
-		`quotas. The command then creates missing namespaces, writes the network policies and variables, ` +
-		`submits the jobs in the order of their dependencies, and follows the jobs that changed. Applying the same files again changes nothing.
-The jobs, variables and network policies form a set, which is named after the Compose project or the directory. ` +
-		`Each job records its set in the meta key steppe.set, and the variable steppe/sets/NAME lists the set's variables. ` +
-		`-prune lists and then removes the members of the set that are no longer in the files. Volumes and namespaces are never pruned.
+	Name: "apply", Synopsis: "Make the cluster as the files in a directory describe it", Args: "DIR|FILE|- ...", MinArgs: 1, MaxArgs: -1,
+	Long: `Reads HCL files with jobs, apps, databases, teams and settings, variables (*.nv.hcl, *.nv.json), network policies ` +
+		`(*.network-policy.json), Kubernetes manifests and Compose files, including those in subdirectories. Their order does not matter. ` +
+		`Nothing is written unless all of it is valid and fits the namespaces' rules and quotas. The command then waits for what has changed. ` +
+		`Applying the same files again changes nothing.
+The files form a set, which is named by a set block, or else after the Compose project or the directory. ` +
+		`-prune lists and then removes the members of the set that are no longer in the files. Volumes, databases and namespaces are never pruned.
 Several Compose projects can run side by side. If a job with a service's name already exists, the new job is called PROJECT-SERVICE, ` +
 		`and the project's containers still reach it by the plain name.
 The exit codes are those of job run.`,
-	Example: "steppe apply shop/\nsteppe apply -dry-run -prune shop/\nsteppe apply compose.yaml compose.prod.yaml\n" +
+	Example: "steppe apply cluster/\nsteppe apply -prune shop/\nsteppe apply compose.yaml compose.prod.yaml\n" +
 		"helm template shop | steppe apply -set shop -\nsteppe apply -regions eu,us shop/",
 	New: func() base.Runner { return &applier{} },
 
@@ -51,31 +52,39 @@ type applier struct {
 	file      File
 	keep      keepOptions
 	yes, json bool
+	digest    string
 	regions   region.Names
 
 	// These are set by Run.
-	changed, rehearses bool
-	input              []byte // standard input, which each region reads again
+	changed, differs, rehearses bool
+	input                       []byte // standard input, which each region reads again
 }
 
 func (a *applier) Flags(fs *flag.FlagSet) {
 	a.following.Flags(fs)
 	fs.Lookup("detach").Usage = "Return once everything is registered."
-	conversionFlags(fs, &a.options)
-	fs.Lookup("force").
-		Usage += " It also allows these things: taking over jobs and network policies of another set (except when applying a Compose project), " +
-		"replacing or removing containers whose data is not in a volume, letting a job go on without the data of a volume, " +
-		"and, with -prune, removing jobs that may belong to another project."
+	setFlags(fs, &a.options)
 	a.file.Register(fs)
 	a.keep.register(fs)
 	a.regions.Flag(fs)
-	fs.StringVar(&a.options.Set, "set", "", "The set's `name`. Default: that of the Compose project, or of the first argument's directory.")
-	fs.BoolVar(&a.options.Prune, "prune", false, "Remove the set's jobs, variables and network policies that the files do not have.")
+	fs.StringVar(&a.digest, "plan", "", "Change nothing unless the plan still has this `digest`, which steppe plan has printed.")
 	fs.BoolVar(&a.options.DryRun, "dry-run", false, "Show the difference, and change nothing.")
 	fs.BoolVar(&a.json, "json", false, "Print the report, the steps and any problems as JSON.")
 	fs.StringVar(&a.options.Reason, "reason", "", "A `text` for the list of releases.")
 	fs.Bool("f", false, base.Unlisted) // kubectl's: the file that follows is an ordinary argument
 	fs.BoolVar(&a.yes, "yes", false, "Prune without asking at a terminal.")
+}
+
+// setFlags adds the options that plan and apply share.
+func setFlags(fs *flag.FlagSet, options *apply.Options) {
+	conversionFlags(fs, options)
+	fs.Lookup("force").
+		Usage += " It also allows these things: taking over the objects of another set (except when applying a Compose project), " +
+		"replacing or removing containers whose data is not in a volume, letting a job go on without the data of a volume, " +
+		"and, with -prune, removing jobs that may belong to another project."
+	fs.StringVar(&options.Set, "set", "", "The set's `name`. Default: that of the set block, the Compose project, or the first argument's directory.")
+	fs.BoolVar(&options.Prune, "prune", false, "Remove the set's members that the files do not have.")
+	fs.BoolVar(&options.Reset, "reset", false, "Drop what commands have set for the apps that have no app block.")
 }
 
 func (a *applier) Run(ctx context.Context, o *base.IO, args []string) error {
@@ -109,10 +118,29 @@ func (a *applier) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err == nil {
 		err = a.carryOut(ctx, &text, set, b)
 	}
+	if begun := set.Begun(); err == nil && begun != nil && begun.Unfinished {
+		err = a.finish(ctx, &text, args)
+	}
 	if a.json {
 		return errors.Join(err, o.PrintJSON(set.Result(err)))
 	}
 	return err
+}
+
+// finish applies the files once more, for the settings that have waited for the first release of their app.
+func (a *applier) finish(ctx context.Context, o *base.IO, paths []string) error {
+	if a.detach {
+		o.Say("Some settings wait for the first release of their app. Apply the files again after that.")
+		return nil
+	}
+	o.Say("\nNow the settings that have waited for a first release:")
+	a.digest = ""
+	set := apply.NewSet(a.session(o), a.options)
+	b, err := set.Read(ctx, paths)
+	if err != nil {
+		return err
+	}
+	return a.carryOut(ctx, o, set, b)
 }
 
 func (a *applier) session(o *base.IO) *apply.Session {
@@ -131,7 +159,11 @@ func (a *applier) carryOut(ctx context.Context, o *base.IO, set *apply.Set, b *a
 	if err != nil {
 		return err
 	}
+	if a.digest != "" && a.digest != set.Digest() {
+		return model.Errorf(model.CodeConflict, "the files, the options or the cluster are not as they were in the plan: plan again. %s", apply.NothingChanged)
+	}
 	a.show(o, steps)
+	printEffects(o, set.Effects())
 	if a.options.DryRun || a.rehearses {
 		a.conclude(o, set)
 		return nil
@@ -145,6 +177,11 @@ func (a *applier) carryOut(ctx context.Context, o *base.IO, set *apply.Set, b *a
 	a.conclude(o, set)
 	if a.detach {
 		return nil
+	}
+	if begun := set.Begun(); begun != nil {
+		if err := a.awaitGoals(ctx, o, begun); err != nil {
+			return err
+		}
 	}
 	// A first release is followed job by job, which says more about a start, unless a job waits for its release command.
 	release, guarded := set.Release()
@@ -189,23 +226,34 @@ func waitsForRelease(s *apply.Step) bool {
 var stepColors = map[apply.Verb]string{apply.VerbCreate: base.Green, apply.VerbStart: base.Green, apply.VerbUpdate: base.Yellow, apply.VerbRemove: base.Red}
 
 func (a *applier) show(o *base.IO, steps []*apply.Step) {
+	unchanged := 0
 	for _, s := range steps {
+		if s.Declared && s.Verb == apply.VerbUnchanged { // a cluster has too many to list
+			unchanged++
+			continue
+		}
+		a.differs = a.differs || s.Verb == apply.VerbDiffers
 		word := fmt.Sprintf("%-10s", s.Verb)
 		if color, changes := stepColors[s.Verb]; changes {
 			word = o.Paint(color, word)
 			a.changed = true
 		}
 		o.Print("%s %s", word, base.Clean(s.What))
-		if !a.options.DryRun {
+		if !a.options.DryRun && s.Verb != apply.VerbDiffers {
 			continue
 		}
 		for line := range strings.Lines(s.Diff) {
 			o.Print("    %s", base.Clean(strings.TrimSpace(line)))
 		}
+		if s.JobDiff != nil {
+			o.Print("    %s", strings.ReplaceAll(strings.TrimSpace(diffText(o, s.JobDiff, false)), "\n", "\n    "))
+		}
 		if s.Plan != nil {
-			o.Print("    %s", strings.ReplaceAll(strings.TrimSpace(diffText(o, s.Plan.Diff, false)), "\n", "\n    "))
 			note(func(format string, args ...any) { o.Print("    "+format, args...) }, s.Plan.Note)
 		}
+	}
+	if unchanged > 0 {
+		o.Print("%-10s %s", apply.VerbUnchanged, english.Plural(unchanged, "object", ""))
 	}
 }
 
@@ -213,6 +261,8 @@ func (a *applier) show(o *base.IO, steps []*apply.Step) {
 func (a *applier) conclude(o *base.IO, set *apply.Set) {
 	release, _ := set.Release()
 	switch {
+	case a.changed && a.options.Forecast && a.regions == nil:
+		o.Say("Nothing was changed. To make just these changes, give steppe apply the same options and: -plan %s", set.Digest())
 	case a.changed && a.options.DryRun:
 		o.Say("Nothing was changed: this is a dry run.")
 	case a.changed || release != nil:

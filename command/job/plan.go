@@ -66,7 +66,7 @@ func (p *plan) Flags(fs *flag.FlagSet) {
 
 func (p *plan) Run(ctx context.Context, o *base.IO, args []string) error {
 	if apply.IsBundle(&o.In, args[0]) {
-		return p.bundle(ctx, o, args)
+		return p.bundle(ctx, o, apply.Options{}, args)
 	}
 	req, err := p.keep.request()
 	if err != nil {
@@ -124,16 +124,17 @@ func (p *plan) ask(ctx context.Context, o *base.IO, job *model.Job, req *api.Reg
 }
 
 // bundle runs the equivalent of steppe apply -dry-run, but with the exit codes of job plan.
-func (p *plan) bundle(ctx context.Context, o *base.IO, args []string) error {
+func (p *plan) bundle(ctx context.Context, o *base.IO, options apply.Options, args []string) error {
 	if p.data.Template != "" {
 		return model.Errorf(model.CodeInvalid, "-t works only with a single job file: steppe convert writes job files")
 	}
-	a := &applier{file: File{p.file}, keep: p.keep, options: apply.Options{DryRun: true}, json: p.file.JSON || p.data.JSON, regions: p.regions}
+	options.DryRun = true
+	a := &applier{file: File{p.file}, keep: p.keep, options: options, json: p.file.JSON || p.data.JSON, regions: p.regions}
 	a.file.options.JSON = false
 	if err := a.Run(ctx, o, args); err != nil {
 		return &base.Exit{Code: planError, Text: err.Error()}
 	}
-	if a.changed {
+	if a.changed || a.differs && options.Forecast { // job plan counts only what would be written
 		return &base.Exit{Code: planChanges}
 	}
 	return nil

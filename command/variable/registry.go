@@ -10,7 +10,6 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
-	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -37,22 +36,9 @@ var loginsCommand = &base.Command{
 	New:     base.WithData(listLogins),
 }
 
-var registryAddress = lazy.Regexp(`^(?:https?://)?((?:[a-z0-9][a-z0-9.-]*|\[[0-9a-f:.]+\])(?::[0-9]{1,5})?)(?:/v[12])?/?$`)
-
-// registryHost reads a registry as docker login takes it.
+// registryHost reads the optional argument.
 func registryHost(args []string) (string, error) {
-	const hub = "docker.io"
-	if len(args) == 0 {
-		return hub, nil
-	}
-	m := registryAddress().FindStringSubmatch(strings.ToLower(strings.TrimSpace(args[0])))
-	switch {
-	case m == nil || !strings.ContainsAny(m[1], ".:") && m[1] != "localhost":
-		return "", invalid("give the registry's host, which is the part of an image's name before the first slash, such as registry.example.com:5000")
-	case m[1] == "index."+hub:
-		return hub, nil
-	}
-	return m[1], nil
+	return model.RegistryHost(append(args, model.DockerHub)[0])
 }
 
 type login struct {
@@ -88,10 +74,7 @@ func (l *login) Run(ctx context.Context, o *base.IO, args []string) error {
 	if l.user == "" || l.password == "" {
 		return invalid("the user's name or the password is empty")
 	}
-	_, _, err = o.Client.Variables().Put(ctx, &model.Variable{
-		Namespace: model.DefaultNamespace, Path: model.RegistryLoginPath(host),
-		Items: map[string]string{"registry": host, "username": l.user, "password": l.password},
-	}, nil, nil)
+	_, _, err = o.Client.Variables().Put(ctx, model.RegistryLogin(host, l.user, l.password), nil, nil)
 	if err == nil {
 		o.Say("Stored the login for %s. Try it with: steppe image pull %[1]s/IMAGE", host)
 	}

@@ -248,9 +248,9 @@ func exportKey(ctx context.Context, o *base.IO, args []string) error {
 }
 
 var importCommand = &base.Command{
-	Name: "var key import", Synopsis: "Give the key of the variables back to the servers", Args: "FILE", MinArgs: 1, MaxArgs: 1,
-	Long: "You only need this if no server has the key, as after snapshot restore -without-key. " +
-		"A key other than the one that encrypted the variables is refused. FILE may be - for standard input.",
+	Name: "var key import", Synopsis: "Give the servers a key of variables", Args: "FILE", MinArgs: 1, MaxArgs: 1,
+	Long: "The key of another cluster lets this one open the sealed values in that cluster's files. " +
+		"If no server has the cluster's own key, as after snapshot restore -without-key, only that one is accepted. FILE may be - for standard input.",
 	Example: "steppe var key import variables.key",
 	New:     base.Plain(importKey),
 }

@@ -28,14 +28,18 @@ func (s *Set) rehearse(ctx context.Context, w api.ObjectsWrite) (*api.ObjectsWri
 	return s.o.Client.Objects().Commit(ctx, &w)
 }
 
-// check sends the plan to the leader as a dry run, after dropping the optional steps that the leader would reject.
-func (s *Set) check(ctx context.Context) error {
+// dropRefused drops the optional steps that the leader would reject.
+func (s *Set) dropRefused(ctx context.Context) {
 	for _, st := range s.steps {
 		if st.excuse != "" && st.part != nil {
 			_, err := s.rehearse(ctx, *st.part)
-			s.excused(st, err) // any other error is reported by the full check below
+			s.excused(st, err) // any other error is reported by the full check
 		}
 	}
+}
+
+// check sends the plan to the leader as a dry run.
+func (s *Set) check(ctx context.Context) error {
 	var refusal error
 	if slices.ContainsFunc(s.steps, s.joins) {
 		_, refusal = s.rehearse(ctx, s.Writes())

@@ -7,6 +7,7 @@
 //   - It reaches the cluster only through the HTTP API, with the rights of the files' author.
 //   - It opens any path that a file names, so an agent runs it only in the process of package upload.
 //   - Read and Plan write nothing. The plan's writes are an api.ObjectsWrite, which the leader admits and commits as a whole.
+//   - Blocks of the table of kinds are planned by the leader, and those writes are then one part of an api.Change.
 //
 // Example:
 //
@@ -37,7 +38,9 @@ type Options struct {
 	// Compose project or of the directory.
 	Set                  string
 	Prune, DryRun, Force bool
-	Files                FileOptions
+	// Reset drops the settings of apps without a block. Forecast adds to the plan what follows from it.
+	Reset, Forecast bool
+	Files           FileOptions
 	// Profiles, EnvFiles and Project are for Compose files.
 	Profiles, EnvFiles []string
 	Project            string
@@ -95,26 +98,43 @@ func (s *Set) ReadCompose(ctx context.Context, file convert.Source) (*Bundle, er
 
 // Plan computes the steps that would make the cluster match the files, and has the servers validate them. It changes nothing.
 func (s *Set) Plan(ctx context.Context) ([]*Step, error) {
-	if _, err := s.objects.list(ctx, namespaceOf(s.o)); unlessAbsent(err) != nil {
-		return nil, err
+	if s.hasOwnSteps() {
+		if err := s.planOwn(ctx); err != nil {
+			return nil, err
+		}
 	}
-	if err := s.checkOwner(ctx); err != nil {
-		return nil, err
-	}
-	if err := s.compare(ctx, s.bundle); err != nil {
-		return nil, err
+	if s.isDeclared() {
+		if err := s.planDeclared(ctx); err != nil {
+			return nil, err
+		}
 	}
 	if err := s.checkPrune(); err != nil {
 		return nil, err
 	}
-	if err := s.addDeploy(); err != nil {
-		return nil, err
-	}
-	if err := s.check(ctx); err != nil {
-		return nil, err
+	if !s.isDeclared() {
+		if err := s.check(ctx); err != nil {
+			return nil, err
+		}
+		s.addDifferences(ctx)
 	}
 	s.shown = seq.Select(s.steps, func(st *Step) bool { return !st.hidden })
+	s.digest = s.computeDigest()
 	return s.shown, nil
+}
+
+// planOwn adds the steps for all but the blocks.
+func (s *Set) planOwn(ctx context.Context) error {
+	if _, err := s.objects.list(ctx, namespaceOf(s.o)); unlessAbsent(err) != nil {
+		return err
+	}
+	if err := s.checkOwner(ctx); err != nil {
+		return err
+	}
+	if err := s.compare(ctx, s.bundle); err != nil {
+		return err
+	}
+	s.dropRefused(ctx)
+	return s.addDeploy()
 }
 
 // Name returns the set's name, which is settled once its files are read.

@@ -17,17 +17,26 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/api/jobspec"
 	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/internal/varfile"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kinds"
 )
 
 // Bundle holds the jobs, variables and network policies read from a set of files, in any format.
 type Bundle struct {
 	convert.Result
+	// Objects are the blocks other than jobs and the set's.
+	Objects []kinds.Object
+	// set is the set's block, or nil. With one, the job files are in declared, and jobs has only the converted ones.
+	set      *kinds.Object
+	declared []*JobFile
+	// isCode is set for a repository or a project that is deployed. Its blocks are for whoever applies the directory.
+	isCode  bool
 	o       *Session
 	jobs    []*JobFile
 	Sources map[convert.Format][]convert.Source
@@ -60,6 +69,19 @@ func IsBundle(input *io.Reader, path string) bool {
 		data, _ = ReadSource(nil, path, convert.MaxSourceBytes)
 	}
 	return convert.Recognize(data) != "" || hasEnding(path, ".yaml", ".yml") && !IsJobFile(data)
+}
+
+// HasBlocks reports whether a file has several jobs, or objects of other kinds. If it reads standard input, it puts the data back.
+func HasBlocks(input *io.Reader, path string) bool {
+	if info, err := confine.Stat(path); path != "-" && (err != nil || !info.Mode().IsRegular()) {
+		return false
+	}
+	var data bytes.Buffer
+	text, _ := ReadSource(io.TeeReader(*input, &data), path, jobspec.MaxSourceBytes) // the next read reports an error
+	if path == "-" {
+		*input = io.MultiReader(&data, *input)
+	}
+	return jobspec.HasBlocks(text)
 }
 
 var jobKey = lazy.Regexp(`(?m)^\s*job[ "][^:]*\{|"(job|Job|TaskGroups)"\s*:\s*[{\[]`)
@@ -144,7 +166,7 @@ func (b *Bundle) addDir(o *Session, files *FileOptions, dir string, options *con
 // read reads files and directories, converting any Compose and Kubernetes files.
 func (s *Set) read(ctx context.Context, paths []string, composed ...convert.Source) (*Bundle, error) {
 	o, b, files := s.o, s.options, s.options.Files
-	all := &Bundle{Sources: map[convert.Format][]convert.Source{}, images: o.Images(ctx, !b.DryRun), o: o}
+	all := &Bundle{Sources: map[convert.Format][]convert.Source{}, images: o.Images(ctx, !b.DryRun), o: o, isCode: b.Deploy != nil}
 	s.bundle = all
 	all.network = newNetworkIndex(ctx, o)
 	options := convert.Options{
@@ -178,6 +200,13 @@ func (s *Set) read(ctx context.Context, paths []string, composed ...convert.Sour
 			return nil, err
 		}
 	}
+	isRenamed, err := s.takeSet()
+	if err != nil {
+		return nil, err
+	}
+	if isRenamed {
+		s.readList(ctx)
+	}
 	defer debug.SetGCPercent(debug.SetGCPercent(400))                             // parsing YAML and HCL makes mostly garbage
 	if err := all.convert(ctx, convert.Compose, s.project, options); err != nil { // Compose first, because the set is named after the project
 		return nil, err
@@ -191,12 +220,26 @@ func (s *Set) read(ctx context.Context, paths []string, composed ...convert.Sour
 	if err := all.parse(o); err != nil {
 		return nil, err
 	}
-	if len(all.jobs)+len(all.Variables)+len(all.Policies)+len(all.Notes) == 0 && !(b.prunesAll() && b.setGiven) {
-		return nil, model.Errorf(model.CodeInvalid,
-			"%s holds no job file, Kubernetes manifest or Compose file; to empty a set, apply with -set NAME -prune -force", strings.Join(paths, ", "))
+	if err := s.checkEmpty(paths); err != nil {
+		return nil, err
 	}
 	slices.SortStableFunc(all.Notes, func(x, y convert.Note) int { return cmp.Or(cmp.Compare(x.File, y.File), cmp.Compare(x.Line, y.Line)) })
 	return all, all.order()
+}
+
+// checkEmpty refuses files that describe nothing, which is more often a wrong path than a wish to remove everything.
+func (s *Set) checkEmpty(paths []string) error {
+	b, options := s.bundle, s.options
+	isEmpty := len(b.jobs)+len(b.declared)+len(b.Objects)+len(b.Variables)+len(b.Policies)+len(b.Notes) == 0
+	isMeant := options.prunesAll() && options.setGiven
+	if b.set != nil { // the export of an empty cluster
+		isMeant = options.Force || !options.Prune
+	}
+	if !isEmpty || isMeant {
+		return nil
+	}
+	return model.Errorf(model.CodeInvalid,
+		"%s holds no job file, Kubernetes manifest or Compose file; to empty a set, apply with -set NAME -prune -force", strings.Join(paths, ", "))
 }
 
 // add reads one file. A file that was found in a directory, rather than named, may be of an unrelated kind.
@@ -222,12 +265,13 @@ func (b *Bundle) add(o *Session, files *FileOptions, path string, named bool) er
 	case format != "":
 		b.Sources[format] = append(b.Sources[format], source)
 		return nil
+	case !b.isCode && !hasEnding(path, ".yaml", ".yml") && jobspec.HasBlocks(data):
+		return b.addBlocks(files, source)
 	case IsJobFile(data) || hasEnding(path, ".nomad", ".nomad.hcl", ".steppe.hcl") || named && hasEnding(path, ".hcl"):
 		l, err := files.decode(path, source.Data)
 		if err == nil {
-			l.inNamespace(o)
 			l.from = path
-			b.jobs = append(b.jobs, l)
+			b.addJob(l)
 		}
 		return err
 	}
@@ -358,7 +402,7 @@ func (b *Bundle) order() error {
 
 // CheckJobFiles validates the jobs that were not converted.
 func (b *Bundle) CheckJobFiles() error {
-	for _, l := range b.jobs {
+	for _, l := range slices.Concat(b.jobs, b.declared) {
 		if l.converted {
 			continue
 		}

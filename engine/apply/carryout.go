@@ -24,13 +24,11 @@ func (s *Set) Writes() api.ObjectsWrite {
 
 // CarryOut executes the plan's steps, in one transaction if their size allows it.
 func (s *Set) CarryOut(ctx context.Context) (err error) {
-	together := &joint{set: s, bases: s.Writes().Bases}
-	for _, st := range s.steps {
-		if err := together.take(ctx, st); err != nil {
-			return err
-		}
+	write := s.writeOwn
+	if s.isDeclared() {
+		write = s.applyDeclared
 	}
-	if err := together.flush(ctx); err != nil {
+	if err := write(ctx); err != nil {
 		return err
 	}
 	for _, st := range s.steps {
@@ -43,6 +41,16 @@ func (s *Set) CarryOut(ctx context.Context) (err error) {
 	}
 	s.applied = true
 	return nil
+}
+
+func (s *Set) writeOwn(ctx context.Context) error {
+	together := &joint{set: s, bases: s.Writes().Bases}
+	for _, st := range s.steps {
+		if err := together.take(ctx, st); err != nil {
+			return err
+		}
+	}
+	return together.flush(ctx)
 }
 
 func interrupted(what string, err error) error {

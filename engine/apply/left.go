@@ -3,12 +3,14 @@ package apply
 import (
 	"cmp"
 	"context"
+	"path"
 	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/kinds"
 )
 
 // leftJobs adds the steps for jobs that an earlier apply of this set created, and that are no longer in the files.
@@ -38,7 +40,7 @@ func (s *Set) leftJobs(ctx context.Context, b *Bundle, gone []string) error {
 			s.purge(j)
 		}
 		member := j.Meta[setMeta] == s.name() || j.Meta[setMeta] == "" && unmarked[keyOf(j.Namespace, j.ID)]
-		if !member || j.ParentID != "" || wanted[keyOf(j.Namespace, j.ID)] {
+		if !member || b.isOfBlock(j) || j.ParentID != "" || wanted[keyOf(j.Namespace, j.ID)] {
 			continue
 		}
 		if s.place == nil || slices.Contains(s.place.files, keyOf(j.Namespace, j.ID)) {
@@ -48,6 +50,13 @@ func (s *Set) leftJobs(ctx context.Context, b *Bundle, gone []string) error {
 		}
 	}
 	return nil
+}
+
+// isOfBlock reports whether a job comes from a block, although it has the label of the converted files.
+func (b *Bundle) isOfBlock(j *model.JobListStub) bool {
+	isGenerated := j.Meta[apps.MetaImageApp] != "" || j.Meta[apps.MetaProcess] != ""
+	return b.declares(kinds.Key{Kind: kinds.KindJob, Namespace: j.Namespace, Name: j.ID}) ||
+		isGenerated && b.declares(kinds.Key{Kind: kinds.KindApp, Namespace: j.Namespace, Name: path.Base(j.Meta[setMeta])})
 }
 
 // leftJob adds the step for one job that is no longer in the files.

@@ -41,6 +41,7 @@ type JobFile struct {
 	Region      string // the region named in the file, or ""
 	from        string // its source location within a bundle
 	converted   bool   // it was converted, so its problems are in the bundle's report
+	isInDefault bool   // it names the default namespace
 	followsTags bool   // see convert.Job
 }
 
@@ -82,19 +83,27 @@ func (f *FileOptions) decode(name string, src []byte) (*JobFile, error) {
 	return f.parse(name, src)
 }
 
-// parse reads a text in the job language.
-func (f *FileOptions) parse(name string, src []byte) (*JobFile, error) {
-	opts := jobspec.Options{Vars: f.Vars, Env: confine.Environ(), AllowFS: true, Strict: f.Strict}
-	var texts []string
+// parseOptions also returns the texts of the variable files.
+func (f *FileOptions) parseOptions() (opts jobspec.Options, texts []string, err error) {
+	opts = jobspec.Options{Vars: f.Vars, Env: confine.Environ(), AllowFS: true, Strict: f.Strict}
 	for _, v := range f.VarFiles {
 		data, err := ReadSource(nil, v, jobspec.MaxSourceBytes)
 		if err != nil {
-			return nil, err
+			return opts, nil, err
 		}
 		opts.VarFiles = append(opts.VarFiles, jobspec.Source{Name: v, Data: data})
 		texts = append(texts, string(data))
 	}
-	parsed, err := parseJobFile(name, src, opts)
+	return opts, texts, nil
+}
+
+// parse reads a text in the job language.
+func (f *FileOptions) parse(name string, src []byte) (*JobFile, error) {
+	opts, texts, err := f.parseOptions()
+	if err != nil {
+		return nil, err
+	}
+	parsed, err := parseWatched(jobspec.Parse, name, src, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -103,15 +112,18 @@ func (f *FileOptions) parse(name string, src []byte) (*JobFile, error) {
 		k, val, _ := strings.Cut(v, "=")
 		flags[k] = val
 	}
-	region := ""
+	l := jobFileOf(parsed)
+	l.Submission = &model.JobSubmission{Source: string(src), Format: "hcl2", VariableFlags: flags, Variables: strings.Join(texts, "\n")}
+	return l, nil
+}
+
+func jobFileOf(parsed *jobspec.File) *JobFile {
+	l := &JobFile{Job: parsed.Job, Parsed: parsed, warnings: parsed.Warnings}
 	if parsed.Positions.Has(string(model.JobPath.Attr("region"))) {
-		region = parsed.Job.Region
+		l.Region = parsed.Job.Region
 	}
-	workload.Canonicalize(parsed.Job)
-	return &JobFile{
-		Job: parsed.Job, Parsed: parsed, warnings: parsed.Warnings, Region: region,
-		Submission: &model.JobSubmission{Source: string(src), Format: "hcl2", VariableFlags: flags, Variables: strings.Join(texts, "\n")},
-	}, nil
+	workload.Canonicalize(l.Job)
+	return l
 }
 
 // ReadSource reads a file, or standard input for "-", and stops at a size limit.

@@ -56,7 +56,7 @@ func (s *Set) readOtherLists(ctx context.Context) error {
 	vars, found := s.o.Client.Variables(), map[string]string{}
 	lists, _, err := vars.List(ctx, &api.Query{Namespace: model.AllNamespaces, Prefix: sets.Lists})
 	for _, list := range lists {
-		if label := setLabel(list.Namespace, path.Base(list.Path)); label != s.name() {
+		if label := sets.Label(list.Namespace, path.Base(list.Path)); label != s.name() {
 			if list, _, err = vars.Get(ctx, list.Path, &api.Query{Namespace: list.Namespace}); err != nil {
 				return err
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kinds"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -186,7 +187,8 @@ func (s *Set) leftPolicies(b *Bundle) error {
 	addsJob := slices.ContainsFunc(s.steps, func(st *Step) bool { return st.Verb == VerbCreate && st.Job != nil })
 	for _, p := range stored {
 		own := p.Owner == s.name()
-		if wanted[p.Key()] || !own && !p.OfService() || b.network.state() == convert.NetworkOff {
+		isWanted := wanted[p.Key()] || b.declares(kinds.Key{Kind: kinds.KindNetworkPolicy, Namespace: p.Namespace, Name: p.Name})
+		if isWanted || !own && !p.OfService() || b.network.state() == convert.NetworkOff {
 			continue
 		}
 		remove := &api.ObjectsWrite{DeletePolicies: []model.NamespacedID{{Namespace: p.Namespace, ID: p.Name}}}

@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/sets"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
@@ -106,14 +107,14 @@ func (c *projectFinder) belongsTo(job *model.Job, p *projectPlace) bool {
 }
 
 func (c *projectFinder) inSet(set string) []*model.Job {
-	label := setLabel(c.namespace, set)
+	label := sets.Label(c.namespace, set)
 	return c.where(func(o *model.JobOutline) bool { return o.Meta[setMeta] == label })
 }
 
 // owner returns the record that lists a job, or nil.
 func (c *projectFinder) owner(job *model.Job) *projectRecord {
 	return c.record(func(r *projectRecord) bool {
-		return job.Meta[setMeta] == setLabel(c.namespace, r.set) && r.jobs[job.ID] != ""
+		return job.Meta[setMeta] == sets.Label(c.namespace, r.set) && r.jobs[job.ID] != ""
 	})
 }
 

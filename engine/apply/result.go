@@ -1,13 +1,16 @@
 package apply
 
 import (
+	"cmp"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
 )
 
 // Result describes the work so far. failure is the error that has ended it, or nil.
@@ -26,14 +29,17 @@ func (s *Set) Result(failure error) *api.ApplyResult {
 	if failure != nil {
 		r.Problems = append(r.Problems, s.messages(failure.Error())...)
 	}
-	for _, l := range s.bundle.jobs {
-		r.Jobs = append(r.Jobs, api.JobFile{Namespace: l.Job.Namespace, ID: l.Job.ID, HCL: l.Submission.Source})
+	for _, l := range slices.Concat(s.bundle.jobs, s.bundle.declared) {
+		r.Jobs = append(r.Jobs, api.JobFile{Namespace: l.Job.Namespace, ID: l.Job.ID, HCL: cmp.Or(l.Submission, &model.JobSubmission{}).Source})
 	}
 	for _, p := range s.bundle.Policies {
 		r.Policies = append(r.Policies, &p.Policy)
 	}
 	for _, st := range s.shown {
 		out := api.ApplyStep{Verb: string(st.Verb), Kind: st.kind, Namespace: st.namespace, Name: st.name, Note: st.note(), Keys: st.Diff, Done: st.done}
+		if st.Declared {
+			out.Fields, out.Job = st.fields, st.JobDiff
+		}
 		if st.Verb == VerbKeep {
 			out.Verb = string(VerbUnchanged)
 		}
@@ -41,6 +47,10 @@ func (s *Set) Result(failure error) *api.ApplyResult {
 			out.Plan = st.Plan
 		}
 		r.Steps = append(r.Steps, out)
+	}
+	r.Effects, r.Digest = s.Effects(), s.digest
+	if s.begun != nil {
+		r.Releases = s.begun.Releases
 	}
 	return r
 }

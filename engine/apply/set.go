@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/jobdiff"
+	"github.com/steppe-project/steppe/model/kinds"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/sets"
 	"github.com/steppe-project/steppe/model/standing"
@@ -36,16 +37,22 @@ const (
 	VerbRemove    Verb = "remove"
 	VerbUnchanged Verb = "unchanged"
 	VerbKeep      Verb = "keep"
+	VerbDiffers   Verb = "differs"
 )
 
 // Step is the planned action for one object.
 type Step struct {
 	Verb       Verb
 	What, Diff string
-	unguards   bool // the step removes an access-restricted route
-	migrates   bool // its job has a release command so far, which may be a setting
-	hidden     bool
-	done       bool
+	// Declared is set if the servers have planned the step.
+	Declared bool
+	JobDiff  *jobdiff.Job // what changes in a job, or nil
+	fields   []kinds.Field
+
+	unguards bool // the step removes an access-restricted route
+	migrates bool // its job has a release command so far, which may be a setting
+	hidden   bool
+	done     bool
 
 	part  *api.ObjectsWrite           // this step's share of the write request, or nil
 	first func(context.Context) error // runs before the write, for calls that cannot be in a transaction
@@ -69,16 +76,20 @@ type Step struct {
 // Set plans and carries out the steps of `steppe apply`, which bring the cluster's jobs and variables in line with
 // the files.
 type Set struct {
-	options  *Options
-	bundle   *Bundle
-	shown    []*Step // the steps that users see, once the plan is complete
-	applied  bool
-	release  *apps.Release
-	o        *Session
-	steps    []*Step
-	purged   []model.NamespacedID // the jobs that the steps remove
-	unpruned []model.NamespacedID // the jobs that a directory no longer has, and that stay
-	created  []string             // the namespaces that are missing
+	options *Options
+	bundle  *Bundle
+	shown   []*Step // the steps that users see, once the plan is complete
+	digest  string
+	applied bool
+	release *apps.Release
+	// planned and begun are the servers' answers for the whole change, or nil.
+	planned, begun *kinds.Result
+	hasSettings    bool // commands have changed one of the jobs
+	o              *Session
+	steps          []*Step
+	purged         []model.NamespacedID // the jobs that the steps remove
+	unpruned       []model.NamespacedID // the jobs that a directory no longer has, and that stay
+	created        []string             // the namespaces that are missing
 	// The field listed has the keys of the variables that earlier applies of this set stored. The field wanted has
 	// those in the files.
 	listed, wanted map[string]string
@@ -113,7 +124,7 @@ func (s *Set) add(v Verb, kind, namespace, name string, part *api.ObjectsWrite) 
 
 // note returns the remark that follows the object's name in the field "what".
 func (st *Step) note() string {
-	_, note, _ := strings.Cut(strings.TrimPrefix(st.What, st.kind+" "+st.name), ": ")
+	_, note, _ := strings.Cut(strings.TrimPrefix(st.What, strings.TrimSpace(st.kind+" "+st.name)), ": ")
 	return note
 }
 
@@ -139,6 +150,11 @@ func (s *Set) compare(ctx context.Context, b *Bundle) error {
 	s.recordProject(b)
 	for _, v := range slices.Concat(b.Variables, s.records) {
 		s.wanted[keyOf(v.Namespace, v.Path)] = "variable"
+	}
+	for _, o := range seq.Select(b.Objects, func(o kinds.Object) bool { return o.Kind == kinds.KindVariable }) {
+		if key := keyOf(o.Namespace, o.Name); s.listed[key] != "" { // it has moved into a block
+			s.wanted[key] = "variable"
+		}
 	}
 	s.keepRefused()
 	s.changeList(sets.Change{Add: keysOnlyIn(s.wanted, s.listed)}, "the new variables and objects do not join the set, so -prune will not remove them")
@@ -194,6 +210,12 @@ func (s *Set) namespaces(ctx context.Context, b *Bundle) error {
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
 		labels := b.NamespaceLabels[name]
+		if b.declares(kinds.Key{Kind: kinds.KindNamespace, Name: name}) {
+			if len(labels) > 0 {
+				s.o.warn("namespace %q does not get the labels of its manifest, because its block says what its meta is", name)
+			}
+			continue
+		}
 		have, _, err := s.o.Client.Namespaces().Get(ctx, name, nil)
 		switch {
 		case notFound(err):
@@ -280,6 +302,7 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 	st := s.add(VerbCreate, "job", job.Namespace, job.ID, nil)
 	st.Client, st.source = client, l
 	if have != nil {
+		s.hasSettings = s.hasSettings || len(have.Settings) > 0
 		req.KeepSettings = apps.KeepUnchanged(job, s.replaced, s.rewritten)
 		s.retryRelease(ctx, client, job, have)
 		plan, err := jobs.PlanWith(ctx, job, req, true, nil)
@@ -301,7 +324,7 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 		s.o.Spread.Differs(have)
 		st.Verb = VerbUpdate
 		st.unguards, st.migrates = unguards(have, job), apps.ReleaseCommand(have) != ""
-		st.Plan, st.index = plan, plan.JobModifyIndex
+		st.Plan, st.JobDiff, st.index = plan, plan.Diff, plan.JobModifyIndex
 		req.JobModifyIndex = plan.JobModifyIndex
 	}
 	req.EnforceIndex, req.Force = true, s.options.Force
@@ -394,11 +417,7 @@ func (s *Set) left(kind, namespace, name string, shown bool, remove *api.Objects
 
 // name returns the set's label. It includes the command's namespace, so that a directory forms a separate set in
 // each namespace.
-func (s *Set) name() string { return setLabel(namespaceOf(s.o), s.options.Set) }
-
-func setLabel(namespace, set string) string {
-	return strings.TrimPrefix(keyOf(namespace, set), model.DefaultNamespace+"/")
-}
+func (s *Set) name() string { return sets.Label(namespaceOf(s.o), s.options.Set) }
 
 // keysDiff lists the keys that are removed, added or changed, each after -, + or +/-. It never shows a value.
 func keysDiff[V comparable](before, after map[string]V) string {

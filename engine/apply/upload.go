@@ -3,9 +3,6 @@ package apply
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/json"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -30,7 +27,7 @@ func runUpload(client *api.Client, r *upload.Request) (*api.ApplyResult, error) 
 	in := &r.Upload
 	s := NewSet(&Session{Client: client}, Options{
 		Set: in.Set, Prune: in.Prune, Force: in.Force, DryRun: r.Mode != upload.Apply, Register: api.Register{KeepScaled: true},
-		converts: r.Mode == upload.Convert, upload: in,
+		Forecast: r.Mode == upload.Plan, converts: r.Mode == upload.Convert, upload: in,
 	})
 	ctx := context.Background() // no cancellation needed: the agent kills this process
 	digest, err := s.planUpload(ctx)
@@ -46,9 +43,7 @@ func runUpload(client *api.Client, r *upload.Request) (*api.ApplyResult, error) 
 	default:
 		err = s.CarryOut(ctx)
 	}
-	result := s.Result(err)
-	result.Digest = digest
-	return result, nil
+	return s.Result(err), nil
 }
 
 // planUpload reads the upload, and returns the digest of its plan. An upload that is refused or only converted has none.
@@ -67,7 +62,7 @@ func (s *Set) planUpload(ctx context.Context) (string, error) {
 	if _, err := s.Plan(ctx); err != nil {
 		return "", err
 	}
-	return s.digest(), nil
+	return s.Digest(), nil
 }
 
 // readFiles reads the files. It leaves the set without a name only for a single job file.
@@ -88,11 +83,13 @@ func (s *Set) readFiles(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, l := range b.jobs {
+	for _, l := range slices.Concat(b.jobs, b.declared) {
 		// A value that is meant for a Compose file may be a password, which must not be stored with a job file.
-		maps.DeleteFunc(l.Submission.VariableFlags, func(name, _ string) bool { return !strings.Contains(l.Submission.Source, name) })
+		if text := l.Submission; text != nil {
+			maps.DeleteFunc(text.VariableFlags, func(name, _ string) bool { return !strings.Contains(text.Source, name) })
+		}
 	}
-	alone := len(b.Sources) == 0 && len(b.jobs) == 1 && len(b.Variables)+len(b.Policies) == 0
+	alone := len(b.Sources) == 0 && len(b.jobs) == 1 && len(b.Variables)+len(b.Policies) == 0 && !b.hasBlocks()
 	if a.Set == "" && !a.converts && !alone {
 		a.Set = defaultSet(b)
 		s.readList(ctx)
@@ -196,18 +193,4 @@ func (s *Set) planJobs(ctx context.Context) {
 		}
 		st.Plan = plan
 	}
-}
-
-// digest hashes the upload and the existing objects that it affects, but not the converted jobs. Those may differ between plan
-// and apply, because apply pulls images to read their ports and volumes.
-func (s *Set) digest() string {
-	in := *s.options.upload
-	in.Digest = ""
-	sum := sha256.New()
-	_ = json.NewEncoder(sum).Encode(in) // neither encoding nor hashing can fail
-	fmt.Fprintf(sum, "%q %q\n", namespaceOf(s.o), s.options.Set)
-	for _, st := range s.shown {
-		fmt.Fprintf(sum, "%s %s %q %q %d\n", st.Verb, st.kind, st.namespace, st.name, st.index)
-	}
-	return fmt.Sprintf("%x", sum.Sum(nil))
 }

@@ -10,10 +10,10 @@ import (
 // The parsers enforce the limits that they can. These wrappers add a watchdog for time and memory spent inside
 // their libraries.
 
-func parseJobFile(name string, src []byte, opts jobspec.Options) (*jobspec.File, error) {
-	return watchdog.Run(name, watchdog.JobFileTime(len(src)), func(clock *watchdog.Clock) (*jobspec.File, error) {
+func parseWatched[T any](parse func(string, []byte, jobspec.Options) (T, error), name string, src []byte, opts jobspec.Options) (T, error) {
+	return watchdog.Run(name, watchdog.JobFileTime(len(src)), func(clock *watchdog.Clock) (T, error) {
 		opts.Calling = clock.At
-		return jobspec.Parse(name, src, opts)
+		return parse(name, src, opts)
 	})
 }
 

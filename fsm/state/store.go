@@ -55,7 +55,7 @@ func New() *Store {
 // seedRows are the rows of an empty cluster.
 func seedRows() []any {
 	return []any{
-		&tenancy.Namespace{Name: model.DefaultNamespace, Description: "Default shared namespace", CreateIndex: SeedIndex, ModifyIndex: SeedIndex},
+		&tenancy.Namespace{Name: model.DefaultNamespace, Description: DefaultDescription, CreateIndex: SeedIndex, ModifyIndex: SeedIndex},
 		&model.NodePool{Name: model.DefaultNodePool, Description: "Default node pool.", CreateIndex: SeedIndex, ModifyIndex: SeedIndex},
 		&model.NodePool{Name: model.AllNodePool, Description: "Node pool with all nodes in the cluster.", CreateIndex: SeedIndex, ModifyIndex: SeedIndex},
 		&model.SchedulerConfiguration{
@@ -159,3 +159,6 @@ func (w *indexWaiters) reached(index uint64) {
 		}
 	}
 }
+
+// DefaultDescription is that of the default namespace in a new cluster.
+const DefaultDescription = "Default shared namespace"

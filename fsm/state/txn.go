@@ -137,3 +137,7 @@ func revert[T any](x *Txn, sc *schema[T], c Change) {
 	before, after := Rows[T](&c)
 	set(x, sc, after, before, byKey)
 }
+
+// Forget takes an empty table out of the hash and of snapshots, as if it had never been written. An earlier release refuses a
+// snapshot that names a table which it does not know.
+func (x *Txn) Forget(t Table) { x.changed[ordinals[t]] = 0 }

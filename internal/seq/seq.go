@@ -67,6 +67,11 @@ func Map[T, U any](list []T, convert func(T) U) []U {
 // SortedKeys returns the keys of a map in ascending order.
 func SortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
+// SortedKeysFunc returns the keys of a map in the order that compare gives.
+func SortedKeysFunc[K comparable, V any](m map[K]V, compare func(a, b K) int) []K {
+	return slices.SortedFunc(maps.Keys(m), compare)
+}
+
 // Abridge returns at most limit texts, followed by "and N more" if there are others.
 func Abridge(texts []string, limit int) []string {
 	if len(texts) <= limit {

@@ -54,6 +54,11 @@ func (u Unit) SecretsPath(databases bool) string {
 	return fmt.Sprintf("%s%s-%08x", acl.OwnedVariables(u.Job.ID), name, crc32.ChecksumIEEE([]byte(u.Group.Name+"/"+u.Task.Name)))
 }
 
+// HoldsSettings reports whether a variable is one that SecretsPath names.
+func HoldsSettings(path string) bool {
+	return strings.Contains(path, "/~secrets-") || HoldsDatabaseURLs(path)
+}
+
 // HoldsDatabaseURLs reports whether a variable is one that a rollback leaves as it is.
 func HoldsDatabaseURLs(path string) bool { return strings.Contains(path, "/~databases-") }
 

@@ -240,6 +240,9 @@ func (u Unit) Unset(s *model.Setting) {
 	u.Job.Settings = slices.DeleteFunc(u.Job.Settings, func(other *model.Setting) bool { return other == s })
 }
 
+// IsAsInFile reports whether a setting has the value that the file has too.
+func (u Unit) IsAsInFile(s *model.Setting) bool { return u.get(s) == s.File }
+
 // TakeFromFile gives the unit the value that the file of another has for a setting without a name, as a new version of its own file
 // would. If the unit has that setting, its value stays.
 func (u Unit) TakeFromFile(from Unit, kind string) {

@@ -84,3 +84,6 @@ type APIAddresses struct {
 func PublicAddress(a netip.Addr) bool {
 	return a.IsGlobalUnicast() && !a.IsPrivate() && !netip.MustParsePrefix("100.64.0.0/10").Contains(a)
 }
+
+// DefaultAlgorithm is that of a TSIG key whose zone names none.
+const DefaultAlgorithm = "hmac-sha256"

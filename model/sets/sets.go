@@ -61,3 +61,8 @@ type Guess struct {
 	// SharesObjects is set if the set's list has one of the files' variables or Kubernetes objects.
 	SharesObjects bool
 }
+
+// Label returns what the jobs of a set have in their meta. It has the namespace, so that a directory is another set in each.
+func Label(namespace, set string) string {
+	return strings.TrimPrefix(namespace+"/"+set, model.DefaultNamespace+"/")
+}

@@ -96,6 +96,7 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	handle(h, srv, msg.SigningKeyDelete, h.signingKeyDelete)
 	handle(h, srv, msg.ServiceDelete, h.serviceDelete)
 	handle(h, srv, msg.ServiceRenumber, h.serviceRenumber)
+	handle(h, srv, msg.SchedulerSet, h.schedulerSet)
 	handle(h, srv, msg.IngressSet, h.ingressSet)
 	handle(h, srv, msg.AllocStop, h.allocStop)
 	handle(h, srv, msg.AllocDebug, h.allocDebug)

@@ -65,23 +65,44 @@ func (h *Handlers) register(ctx context.Context, snap *state.Snapshot, r *msg.Jo
 	if snap.SchedulerConfig().RejectJobRegistration {
 		return nil, errRegistration
 	}
-	if err := checkPriority(r.EvalPriority); err != nil {
+	c, notes, err := h.registration(ctx, snap, r)
+	if err != nil {
 		return nil, err
+	}
+	if now := snap.Job(c.Job.Namespace, c.Job.ID); now != nil && now.Stop && !r.Job.Stop {
+		rpc.SetCommand(ctx, msg.JobRegister.Name, msg.JobStart)
+	}
+	return h.commitJob(ctx, snap, r, notes, c)
+}
+
+// NextVersion returns the job that a registration would store.
+func (h *Handlers) NextVersion(ctx context.Context, r *msg.JobRegisterRequest) (*model.Job, error) {
+	snap := h.cfg.Store.Snapshot()
+	c, _, err := h.registration(ctx, snap, r)
+	if err != nil {
+		return nil, err
+	}
+	scaled := cmp.Or(snap.ScalingEvents(c.Job.Namespace, c.Job.ID), &state.ScalingEvents{})
+	job, _ := model.SettleCounts(c.Job, snap.Job(c.Job.Namespace, c.Job.ID), scaled.Origins, c.KeepScaled)
+	return job, nil
+}
+
+// registration admits a job, and returns its command with notes for its author.
+func (h *Handlers) registration(ctx context.Context, snap *state.Snapshot, r *msg.JobRegisterRequest) (*fsm.RegisterJob, []string, error) {
+	if err := checkPriority(r.EvalPriority); err != nil {
+		return nil, nil, err
 	}
 	job := r.Job.Copy()
 	if err := h.checkJob(ctx, snap, job); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	now := snap.Job(job.Namespace, job.ID)
-	if now != nil && now.Stop && !job.Stop {
-		rpc.SetCommand(ctx, msg.JobRegister.Name, msg.JobStart)
-	}
 	notes, err := h.settle(ctx, snap, r, job)
 	if err == nil {
 		err = cmp.Or(checkDatabase(job, now), checkDomains(snap, job), checkSharing(snap, job, now))
 	}
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if r.PreserveCounts {
 		preserveCounts(job, now)
@@ -89,7 +110,7 @@ func (h *Handlers) register(ctx context.Context, snap *state.Snapshot, r *msg.Jo
 	if r.PreserveResources && now != nil {
 		preserveResources(job, now)
 		if err := h.checkJob(ctx, snap, job); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
 	// If the job carries the current modify index, the sender read it from the servers and has seen the scaled counts. So use
@@ -109,11 +130,11 @@ func (h *Handlers) register(ctx context.Context, snap *state.Snapshot, r *msg.Jo
 	job.Stop = staysStopped
 	job = withoutNeedlessRun(job, now)
 	job.SubmitTime = h.cfg.Now().UnixNano()
-	return h.commitJob(ctx, snap, r, notes, &fsm.RegisterJob{
+	return &fsm.RegisterJob{
 		Job: job, EnforceIndex: r.EnforceIndex, JobModifyIndex: r.JobModifyIndex,
 		Eval: h.eval(job, model.TriggerJobRegister, r.EvalPriority, r.RequestID), Submission: r.Submission,
 		KeepScaled: keep,
-	})
+	}, notes, nil
 }
 
 // commitJob proposes a registration that has passed admission, and puts notes before those of the response.

@@ -21,7 +21,7 @@ func (h *Handlers) WriteNamespaces(ctx context.Context, r *msg.ObjectsWriteReque
 		if _, err := h.namespaceUpsert(ctx, &msg.NamespaceUpsertRequest{Tenant: n}); err != nil {
 			return nil, err
 		}
-		warnings = append(warnings, storedViolations(h.cfg.Store.Snapshot(), n)...)
+		warnings = append(warnings, StoredViolations(h.cfg.Store.Snapshot(), n)...)
 	}
 	return warnings, nil
 }

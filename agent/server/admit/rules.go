@@ -69,8 +69,8 @@ func uncheckedUpdates(ns *tenancy.Namespace, job *model.Job) (list []string) {
 	return list
 }
 
-// storedViolations checks a namespace's existing jobs against its new rules, and returns one violation for each job that breaks them.
-func storedViolations(snap *state.Snapshot, ns *tenancy.Namespace) (list []string) {
+// StoredViolations checks a namespace's existing jobs against its new rules, and returns one violation for each job that breaks them.
+func StoredViolations(snap *state.Snapshot, ns *tenancy.Namespace) (list []string) {
 	for job := range snap.JobsIn(ns.Name) {
 		if job.ParentID == "" && len(ns.Violations(job)) > 0 {
 			list = append(list, ns.Warnings(job)[0])

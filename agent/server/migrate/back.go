@@ -33,7 +33,7 @@ func Back(snap *state.Snapshot) (*Return, error) {
 		}
 		local.Remove = append(local.Remove, v.ID)
 	}
-	bodies := []fsm.Body{local, &fsm.DropOpenness{}, &fsm.DropAnonymousVolumes{}, &fsm.LowerLevel{Level: feature.Previous}}
+	bodies := []fsm.Body{local, &fsm.DropOpenness{}, &fsm.DropAnonymousVolumes{}, &fsm.DropDeclared{}, &fsm.LowerLevel{Level: feature.Previous}}
 	if c := snap.BackupConfig(); c != nil && !c.Follows() { // so that the newest backup is one that the previous release can restore
 		next := *c
 		next.Saving.Requested++
@@ -46,6 +46,7 @@ func Back(snap *state.Snapshot) (*Return, error) {
 			feature.PreviousRelease + " cannot restore the cluster from the snapshots and backups since the upgrade; if backups are on, a new one begins",
 			"the local copies of volumes cannot be restored any more; to free their space, delete */local-copies in each node's host_volumes_dir",
 			"namespaces lose the settings reaches_all, cloud_metadata and public_names, and a later upgrade opens all that lack closed = true",
+			"the cluster forgets which set has applied an object, so -prune removes it only after it has been applied again",
 			"an update empties an image's VOLUME that has no named volume",
 			"an app no longer finds a SQLite file that is kept below " + footprint.KeptFiles + ": first point it to that path",
 			"the start period of a Compose file's health check extends no deadline, until " + feature.PreviousRelease + " has applied the file",

@@ -46,7 +46,21 @@ func (h *Handlers) deleteApp(ctx context.Context, r *msg.AppDeleteRequest) (*app
 	if err := p.checkData(ctx); err != nil {
 		return nil, err
 	}
-	stage, admission := h.stage(snap)
+	command, err := h.rehearseRemoval(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	p.Operation, err = h.driver.Start(ctx, operations.Request{
+		Kind: apps.OperationDelete, Namespace: p.namespace, Subject: p.app, RequestID: r.RequestID, DryRun: r.Removal.DryRun, Data: p.data,
+		Holds: slices.Concat([]string{apps.Hold(p.app)}, seq.Map(p.data.Databases, operation.HoldJob), seq.Map(p.data.VolumeIDs, operation.HoldVolume)),
+		With:  operations.With(command),
+	})
+	return &p.RemovalPlan, err
+}
+
+// rehearseRemoval returns the command that moves an app to the trash, without its data.
+func (h *Handlers) rehearseRemoval(ctx context.Context, p *removal) (*fsm.DeleteApp, error) {
+	stage, admission := h.stage(p.snap)
 	write := &msg.ObjectsWriteRequest{Purge: p.purges()}
 	if _, err := admission.WriteParts(ctx, write); err != nil {
 		return nil, err
@@ -56,15 +70,27 @@ func (h *Handlers) deleteApp(ctx context.Context, r *msg.AppDeleteRequest) (*app
 			return nil, err
 		}
 	}
-	if err := checkEffects(rpc.PrincipalOf(ctx), write, snap, stage.machine.Store().Snapshot()); err != nil {
+	if err := checkEffects(rpc.PrincipalOf(ctx), write, p.snap, stage.machine.Store().Snapshot()); err != nil {
 		return nil, err
 	}
-	p.Operation, err = h.driver.Start(ctx, operations.Request{
-		Kind: apps.OperationDelete, Namespace: p.namespace, Subject: p.app, RequestID: r.RequestID, DryRun: r.Removal.DryRun, Data: p.data,
-		Holds: slices.Concat([]string{apps.Hold(p.app)}, seq.Map(p.data.Databases, operation.HoldJob), seq.Map(p.data.VolumeIDs, operation.HoldVolume)),
-		With:  operations.With(&fsm.DeleteApp{Namespace: p.namespace, Name: p.app, Steps: stage.steps, Volumes: p.data.VolumeIDs}),
-	})
-	return &p.RemovalPlan, err
+	return &fsm.DeleteApp{Namespace: p.namespace, Name: p.app, Steps: stage.steps, Volumes: p.data.VolumeIDs}, nil
+}
+
+// RemoveKeepingData moves an app to the trash, and leaves its databases and volumes. That takes one step, and so no operation.
+func (h *Handlers) RemoveKeepingData(ctx context.Context, namespace, app string) error {
+	r := &msg.AppDeleteRequest{WriteOptions: msg.WriteOptions{Namespace: namespace}, Name: app, Removal: apps.Removal{KeepData: true}}
+	if err := msg.AppDelete.Needs.Check(rpc.PrincipalOf(ctx), namespace); err != nil {
+		return err
+	}
+	p, err := planRemoval(h.cfg.Store.Snapshot(), rpc.PrincipalOf(ctx), r)
+	if err != nil {
+		return err
+	}
+	command, err := h.rehearseRemoval(ctx, p)
+	if err == nil {
+		_, err = proposal.Writer{Store: h.cfg.Store, Proposer: h.cfg.Host}.Propose(ctx, "", command)
+	}
+	return err
 }
 
 // checkData refuses what trashAppData could not do, or would do with more rights than its author has.

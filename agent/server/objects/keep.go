@@ -49,6 +49,10 @@ func (h *Handlers) writeKeeping(ctx context.Context, r *msg.ObjectsWriteRequest)
 	if !isNeeded {
 		return out, err
 	}
+	if h.cfg.Base != 0 { // nothing runs on a fork
+		return nil, model.Errorf(model.CodeConflict, "%s has data outside of its volumes, which its release command would not find. "+
+			"First release it without a new image, which moves the data: see steppe app files %[1]s", first.App)
+	}
 	moved, err := h.route(ctx, first.write())
 	if err != nil || moved.Stale || moved.Release == nil {
 		return moved, err

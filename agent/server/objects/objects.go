@@ -56,6 +56,9 @@ type Config struct {
 	// Caller reaches this server's other handlers, and Answers has the ingress's counts for a route. Only releases need them.
 	Caller  rpc.Caller
 	Answers func(*routing.Entry) []usage.Answers
+	// Base is set if Store is a fork whose writes are committed together later. It is the index at which the fork began, because
+	// the later ones will mean other entries in the real log.
+	Base uint64
 }
 
 // Handlers answers the calls of this package.

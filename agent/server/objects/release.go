@@ -40,7 +40,8 @@ func (h *Handlers) rehearseRelease(ctx context.Context, snap *state.Snapshot, r 
 		return h.rehearse(ctx, snap, r)
 	}
 	who := rpc.PrincipalOf(ctx)
-	c := &releases.Change{Intent: *r.Release, Author: who.Label(), NoBackup: r.NoBackup, Target: target, Revision: strconv.FormatUint(snap.Index(), 10)}
+	c := &releases.Change{Intent: *r.Release, Author: who.Label(), NoBackup: r.NoBackup, Target: target, Base: h.cfg.Base}
+	c.Revision = strconv.FormatUint(cmp.Or(h.cfg.Base, snap.Index()), 10)
 	c.NoWatch, c.ByAgent = r.NoWatch, who.UndoableOnly()
 	c.Reason = strings.ToValidUTF8(c.Reason[:min(len(c.Reason), maxReasonBytes)], "")
 	if err := h.catchUp(ctx, c.Namespace, c.App); err != nil {

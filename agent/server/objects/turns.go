@@ -121,3 +121,8 @@ func namespacesOf(r *msg.ObjectsWriteRequest) (all []string) {
 	slices.Sort(all)
 	return slices.Compact(all)
 }
+
+// Turn waits until no other write is under way in some namespaces, or in any if none is given, and keeps them out until end is called.
+func (h *Handlers) Turn(ctx context.Context, namespaces ...string) (snap *state.Snapshot, end func(), err error) {
+	return h.begin(ctx, namespaces...)
+}

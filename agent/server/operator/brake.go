@@ -37,16 +37,3 @@ func (h *Handlers) release(ctx context.Context, requestID string, config model.S
 func holds(snap *state.Snapshot) bool {
 	return seq.Any(snap.Nodes(state.Range{}), func(n *model.Node) bool { return n.Status == model.NodeStatusDisconnected })
 }
-
-// checkMassLoss validates the settings that slow rescheduling when many nodes are lost at once.
-func checkMassLoss(m model.MassLossConfig) error {
-	switch {
-	case m.Threshold < 0 || m.Threshold > 1:
-		return model.Errorf(model.CodeInvalid, "invalid MassLoss.Threshold %v: it is a share of the nodes, from 0 (the default) to 1", m.Threshold)
-	case m.MinNodes < 0:
-		return model.Errorf(model.CodeInvalid, "invalid MassLoss.MinNodes %d: 0 means the default", m.MinNodes)
-	case m.Rate > 60_000:
-		return model.Errorf(model.CodeInvalid, "invalid MassLoss.Rate %d: at most 60000 nodes a minute", m.Rate)
-	}
-	return nil
-}

@@ -84,7 +84,6 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.RaftConfiguration, h.raftConfiguration)
 	rpc.Handle(srv, msg.RaftRemovePeer, h.raftRemovePeer)
 	rpc.Handle(srv, msg.RaftTransfer, h.raftTransfer)
-	rpc.Handle(srv, msg.SchedulerSet, h.schedulerSet)
 	rpc.Handle(srv, msg.BrakeRelease, h.brakeRelease)
 	rpc.Handle(srv, msg.SnapshotRelease, h.snapshotRelease)
 	rpc.Handle(srv, msg.AutopilotSet, h.autopilotSet)
@@ -214,23 +213,6 @@ func (h *Handlers) peer(r *msg.RaftPeerRequest) (string, error) {
 
 func (h *Handlers) written() *msg.WriteMeta {
 	return &msg.WriteMeta{Index: h.cfg.Store.Snapshot().Index()}
-}
-
-func (h *Handlers) schedulerSet(ctx context.Context, r *msg.SchedulerConfigRequest) (*msg.CASResponse, error) {
-	config := r.Config
-	config.RestoreHold = h.cfg.Store.Snapshot().SchedulerConfig().RestoreHold // not a user setting; only snapshotRelease clears it
-	config.SchedulerAlgorithm = cmp.Or(config.SchedulerAlgorithm, model.AlgorithmBinpack)
-	if a := config.SchedulerAlgorithm; a != model.AlgorithmBinpack && a != model.AlgorithmSpread {
-		return nil, model.Errorf(model.CodeInvalid, "invalid scheduler algorithm: %q; use %q or %q", a,
-			model.AlgorithmBinpack, model.AlgorithmSpread)
-	}
-	if err := checkMassLoss(config.MassLoss); err != nil {
-		return nil, err
-	}
-	if err := config.Rebalance.Check(); err != nil {
-		return nil, err
-	}
-	return h.set(ctx, r.RequestID, &fsm.SchedulerConfig{Config: &config, CAS: r.CAS, Index: r.Config.ModifyIndex})
 }
 
 // set proposes a command that changes a configuration, and returns whether it was updated.

@@ -41,7 +41,7 @@ func (h *Handlers) pollTask() loop.Task {
 	var watchers sync.WaitGroup
 	return loop.Task{Tables: []state.Table{state.TableSources}, Interval: pollInterval, Close: watchers.Wait, Run: func(ctx context.Context) error {
 		for s := range h.Store.Snapshot().Sources(state.Range{}) {
-			if _, running := h.hooks.Load(s.Key()); s.Watch && !running {
+			if _, running := h.hooks.Load(s.Key()); isPolled(s) && !running {
 				hooked := make(chan struct{}, 1)
 				h.hooks.Store(s.Key(), hooked)
 				watchers.Go(func() { h.watch(ctx, s, hooked) })
@@ -51,9 +51,12 @@ func (h *Handlers) pollTask() loop.Task {
 	}}
 }
 
+// isPolled reports whether the leader looks for a source's commits. One that is not watched needs its first.
+func isPolled(s *repos.Source) bool { return s.Watch || s.Main.Commit == "" }
+
 func (h *Handlers) watch(ctx context.Context, s *repos.Source, hooked <-chan struct{}) {
 	defer h.hooks.Delete(s.Key())
-	for ; s != nil && s.Watch && ctx.Err() == nil; s = h.Store.Snapshot().Source(s.Namespace, s.App) {
+	for ; s != nil && isPolled(s) && ctx.Err() == nil; s = h.Store.Snapshot().Source(s.Namespace, s.App) {
 		if !h.Store.Snapshot().SchedulerConfig().RestoreHold {
 			_, _ = h.poll(ctx, s, func(c *change, found listing) error { // a write that fails is repeated by the next check
 				c.record(found)

@@ -32,6 +32,8 @@ type Change struct {
 	Revision string
 	// Before and After are the states around the whole write.
 	Before, After *state.Snapshot
+	// Base is the last index of the real log in Before, if that is a fork with further writes.
+	Base uint64
 	// Deployed are the jobs whose image names are looked up anew. The others keep their digests.
 	Deployed []string
 	// Target is the release that a rollback returns to.
@@ -214,7 +216,7 @@ func (c *Change) Begin(steps []fsm.Step, now time.Time) (*apps.Release, []fsm.St
 	p := &pass{Record: apps.Record{
 		Release: apps.Release{Namespace: c.Namespace, App: c.App, Number: h.next(), Author: c.Author, ByAgent: c.ByAgent,
 			Reason: cmp.Or(c.Reason, c.summary()), CreateTime: now.UnixNano()},
-		Work: &apps.Work{Guarded: c.Guarded, Rollback: c.Target != nil, Revision: c.Revision, Since: c.Before.Index(), Began: now.UnixNano()},
+		Work: &apps.Work{Guarded: c.Guarded, Rollback: c.Target != nil, Revision: c.Revision, Since: cmp.Or(c.Base, c.Before.Index()), Began: now.UnixNano()},
 	}}
 	p.Work.Watch = c.Guarded && !c.NoWatch
 	if c.Target != nil {

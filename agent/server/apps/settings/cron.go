@@ -21,6 +21,8 @@ const (
 	maxScheduleBytes = 1000
 )
 
+const defaultZone = "UTC"
+
 func cronName(job *model.Job) string {
 	return strings.TrimPrefix(job.ID, apps.CronID(job.ActsFor.Job, ""))
 }
@@ -60,7 +62,7 @@ func (d *draft) addCron(ctx context.Context, c *apps.Cron) error {
 		return err
 	}
 	u, name := units[0], c.Name
-	periodic := &model.PeriodicConfig{Enabled: true, Spec: c.Schedule, TimeZone: cmp.Or(c.TimeZone, "UTC"), ProhibitOverlap: true}
+	periodic := &model.PeriodicConfig{Enabled: true, Spec: c.Schedule, TimeZone: cmp.Or(c.TimeZone, defaultZone), ProhibitOverlap: true}
 	for _, job := range d.app.Crons { // a script that is run again must not double the work
 		sameTime := job.Periodic.Spec == periodic.Spec && job.Periodic.TimeZone == periodic.TimeZone
 		if name == "" && len(d.write.Purge) == 0 && sameTime && job.ActsFor.Job == u.Job.ID && slices.Equal(apps.CommandOf(job), c.Command) {

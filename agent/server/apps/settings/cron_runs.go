@@ -36,12 +36,15 @@ func CronStatuses(snap *state.Snapshot, t *apps.Target, now time.Time) []apps.Cr
 	})
 }
 
-func cronView(snap *state.Snapshot, t *apps.Target, job *model.Job) apps.Cron {
-	g := job.TaskGroups[0]
-	c := apps.Cron{
-		Name: cronName(job), Schedule: job.Periodic.Spec, TimeZone: job.Periodic.TimeZone, Command: apps.CommandOf(job), Timeout: g.MaxRunDuration,
-		Job: job.ID, Stopped: job.Stop, Source: apps.EnvSourceOf(job),
+func cronOf(job *model.Job) apps.Cron {
+	return apps.Cron{
+		Name: cronName(job), Schedule: job.Periodic.Spec, TimeZone: job.Periodic.TimeZone, Command: apps.CommandOf(job),
+		Timeout: job.TaskGroups[0].MaxRunDuration, Job: job.ID, Stopped: job.Stop, Source: apps.EnvSourceOf(job),
 	}
+}
+
+func cronView(snap *state.Snapshot, t *apps.Target, job *model.Job) apps.Cron {
+	c, g := cronOf(job), job.TaskGroups[0]
 	if u, found := apps.UnitOf(snap.Job(job.Namespace, job.ActsFor.Job), g.Name, g.Tasks[0].Name); found {
 		c.Service = t.Label(u)
 	}

@@ -35,6 +35,18 @@ func errDatabaseName(name string) error {
 
 func (h *Handlers) createDatabase(ctx context.Context, r *msg.DatabaseRequest) (*msg.DatabaseResponse, error) {
 	want := r.Database
+	if err := completeNewDatabase(&want); err != nil {
+		return nil, err
+	}
+	isRetry := r.RequestID != "" && h.Store.Snapshot().Request(proposal.ID(databaseStep, r.RequestID)) != nil
+	if !isRetry && h.Store.Snapshot().Job(r.RequestNamespace(), want.Name) != nil {
+		return nil, conflict("a job named %q exists: choose another -name, or if it is the database, use steppe db attach", want.Name)
+	}
+	return h.writeDatabase(ctx, r.WriteOptions, &want, func(d *draft) (*model.Job, error) { return d.newDatabase(ctx, want) })
+}
+
+// completeNewDatabase checks what is asked for, and fills in the version and the name.
+func completeNewDatabase(want *apps.NewDatabase) error {
 	e, known := engines[want.Engine]
 	want.Version = cmp.Or(want.Version, imageVersion(want.Engine, want.Image), e.version)
 	if want.Name == "" && want.For != "" {
@@ -43,39 +55,39 @@ func (h *Handlers) createDatabase(ctx context.Context, r *msg.DatabaseRequest) (
 	}
 	switch {
 	case !known:
-		return nil, invalid("%.40q is no kind of database: write one of %s", want.Engine, strings.Join(seq.SortedKeys(engines), ", "))
+		return invalid("%.40q is no kind of database: write one of %s", want.Engine, strings.Join(seq.SortedKeys(engines), ", "))
 	case want.Name == "" || want.Detach || want.For == "" && (want.Variable != "" || want.Parts):
-		return nil, invalid("say which app the database is for, with -for, or only give it a -name")
+		return invalid("say which app the database is for, with -for, or only give it a -name")
 	case !plainName().MatchString(want.Name):
-		return nil, errDatabaseName(want.Name)
+		return errDatabaseName(want.Name)
 	case !versionNumber().MatchString(want.Version):
-		return nil, invalid("%.40q is not a version such as %s: a tag that moves would one day start a server that cannot read the data",
+		return invalid("%.40q is not a version such as %s: a tag that moves would one day start a server that cannot read the data",
 			want.Version, e.version)
 	case want.SizeMB < 0:
-		return nil, invalid("the size of a database cannot be negative")
+		return invalid("the size of a database cannot be negative")
 	case want.Image != "" && !imageName().MatchString(want.Image):
-		return nil, invalid("%.80q is not the name of an image", want.Image)
-	case r.RequestID == "" || h.Store.Snapshot().Request(proposal.ID(databaseStep, r.RequestID)) == nil:
-		if h.Store.Snapshot().Job(r.RequestNamespace(), want.Name) != nil {
-			return nil, conflict("a job named %q exists: choose another -name, or if it is the database, use steppe db attach", want.Name)
-		}
+		return invalid("%.80q is not the name of an image", want.Image)
 	}
-	return h.writeDatabase(ctx, r.WriteOptions, &want, func(d *draft) (*model.Job, error) {
-		job, err := d.claim(ctx, e, want)
-		if err != nil {
+	return nil
+}
+
+// newDatabase returns the job of a new database, and adds its passwords to the write.
+func (d *draft) newDatabase(ctx context.Context, want apps.NewDatabase) (*model.Job, error) {
+	e := engines[want.Engine]
+	job, err := d.claim(ctx, e, want)
+	if err != nil {
+		return nil, err
+	}
+	d.renew(e, job)
+	if want.Replica {
+		if err := d.setReplica(job, true); err != nil {
 			return nil, err
 		}
-		d.renew(e, job)
-		if want.Replica {
-			if err := d.setReplica(job, true); err != nil {
-				return nil, err
-			}
-		}
-		if err := d.pinImage(ctx, serverOf(job), false); err != nil { // before a volume is tied to the version
-			return nil, invalid("no database was made, because %v", err)
-		}
-		return job, nil
-	})
+	}
+	if err := d.pinImage(ctx, serverOf(job), false); err != nil { // before a volume is tied to the version
+		return nil, invalid("no database was made, because %v", err)
+	}
+	return job, nil
 }
 
 func (h *Handlers) attachDatabase(ctx context.Context, r *msg.DatabaseRequest) (*msg.DatabaseResponse, error) {

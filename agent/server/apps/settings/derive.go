@@ -27,6 +27,8 @@ type derivation struct {
 	// plain has each job as it would be without the derivation, and notes what its file has done to its settings.
 	plain map[string]*model.Job
 	notes map[string][]string
+	// detached has the databases that the app no longer uses.
+	detached []string
 }
 
 // Derive completes a user's write of a release, and hands it to write. It is the one place where jobs get the settings that they
@@ -47,10 +49,7 @@ func (h *Handlers) Derive(ctx context.Context, r *msg.ObjectsWriteRequest, write
 		if err := v.openDatabases(ctx); err != nil {
 			return nil, err
 		}
-		followsTags := func(job *model.Job) bool { return r.Release.Deploy != nil || slices.Contains(r.Release.LookUp, job.ID) }
-		if jobs := seq.Select(v.app.Jobs, followsTags); len(jobs) > 0 {
-			v.lookUpTags(ctx, apps.Units(jobs...))
-		}
+		v.followTags(ctx)
 	}
 	out, err := write(ctx, &v.write)
 	if err != nil || out.Stale {
@@ -62,6 +61,15 @@ func (h *Handlers) Derive(ctx context.Context, r *msg.ObjectsWriteRequest, write
 }
 
 func (h *Handlers) derive(ctx context.Context, r *msg.ObjectsWriteRequest) (*derivation, error) {
+	v, err := h.inherit(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	return v, v.registerEdited(ctx)
+}
+
+// inherit returns the app's next jobs with all the settings that they get, but has not put them into the write yet.
+func (h *Handlers) inherit(ctx context.Context, r *msg.ObjectsWriteRequest) (*derivation, error) {
 	d, err := h.newDraft(ctx, msg.WriteOptions{Namespace: r.Release.Namespace})
 	if err != nil {
 		return nil, err
@@ -100,7 +108,14 @@ func (h *Handlers) derive(ctx context.Context, r *msg.ObjectsWriteRequest) (*der
 	if record.Waiting != nil || r.Release.Deploy != nil && !slices.Equal(record.BuildArgs, v.asked.BuildArgs) {
 		record.Waiting, record.BuildArgs, d.write.App = nil, v.asked.BuildArgs, record
 	}
-	return v, v.registerEdited(ctx)
+	return v, nil
+}
+
+func (v *derivation) followTags(ctx context.Context) {
+	followsTags := func(job *model.Job) bool { return v.intent.Deploy != nil || slices.Contains(v.intent.LookUp, job.ID) }
+	if jobs := seq.Select(v.app.Jobs, followsTags); len(jobs) > 0 {
+		v.lookUpTags(ctx, apps.Units(jobs...))
+	}
 }
 
 // warnOfLosses names the settings that go with a process.
@@ -266,14 +281,17 @@ func (v *derivation) registerEdited(ctx context.Context) error {
 // openDatabases has the databases that the release awaits admit its jobs. That is a write of its own, because a release command needs it.
 func (v *derivation) openDatabases(ctx context.Context) error {
 	_, err := v.commit(ctx, msg.WriteOptions{Namespace: v.namespace}, "", func(d *draft) error {
-		for _, id := range apps.DatabasesOf(v.app.Jobs...) {
+		for _, id := range slices.Concat(apps.DatabasesOf(v.app.Jobs...), v.detached) {
 			now := d.snap.Job(d.namespace, id)
 			isLiveDatabase := now != nil && !now.Stop && verdict.IsDatabase(now)
-			if !isLiveDatabase || !slices.Contains(v.intent.Gates, id) {
+			if !isLiveDatabase || !slices.Contains(v.intent.Gates, id) && !slices.Contains(v.detached, id) {
 				continue
 			}
 			job := now.Copy()
-			d.admit(job, seq.Select(v.app.Jobs, func(user *model.Job) bool { return slices.Contains(apps.DatabasesOf(user), id) }))
+			concerns := func(user *model.Job) bool {
+				return slices.Contains(v.detached, id) || slices.Contains(apps.DatabasesOf(user), id)
+			}
+			d.admit(job, seq.Select(v.app.Jobs, concerns))
 			same, err := message.SameSpec(job, now)
 			if err != nil {
 				return err

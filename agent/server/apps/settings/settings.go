@@ -46,6 +46,9 @@ type Handlers struct {
 	// Redeploy starts at once the deploys that an app's settings call for. The leader would find them by itself.
 	Redeploy func(ctx context.Context, namespace, app string) error
 
+	// Planning is set if nothing is to come of the writes, so that no node pulls an image for them.
+	Planning bool
+
 	driver *operations.Driver
 }
 
@@ -202,6 +205,11 @@ func (d *draft) services() ([]apps.Unit, error) {
 	case main.Job.Stop:
 		return nil, errStopped(main.Job)
 	}
+	return d.withSameImage(main), nil
+}
+
+// withSameImage returns a service, followed by those that share its settings.
+func (d *draft) withSameImage(main apps.Unit) []apps.Unit {
 	units := []apps.Unit{main}
 	for _, u := range apps.Units(d.app.Jobs...) {
 		switch {
@@ -211,7 +219,7 @@ func (d *draft) services() ([]apps.Unit, error) {
 			units = append(units, u)
 		}
 	}
-	return units, nil
+	return units
 }
 
 func (d *draft) register(job *model.Job) { d.write.Jobs = append(d.write.Jobs, d.registration(job)) }

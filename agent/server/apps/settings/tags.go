@@ -33,6 +33,9 @@ type tag struct {
 
 // lookUpTags has the release run what the tags of some services' images mean now.
 func (d *draft) lookUpTags(ctx context.Context, units []apps.Unit) {
+	if d.Planning {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, tagPatience)
 	defer cancel()
 	tags := d.tagsOf(units)

@@ -42,15 +42,8 @@ func (h *Handlers) setWindow(ctx context.Context, r *msg.RebootRequest) (*msg.Re
 		return nil, model.Errorf(model.CodeNotFound, "there is no window for reboots")
 	}
 	if w != nil {
-		if err := w.Check(); err != nil {
+		if err := AdmitWindow(w, before, r.Author, h.cfg.Now()); err != nil {
 			return nil, err
-		}
-		if len(w.Accept) > maxAccepted {
-			return nil, model.Errorf(model.CodeInvalid, "a window accepts up to %d outages, or all with -accept '*'", maxAccepted)
-		}
-		w.Author, w.SetTime, w.Due = r.Author, h.cfg.Now().UnixNano(), nil
-		if before != nil {
-			w.Due = before.Due
 		}
 		for _, name := range seq.Select(w.Accept, func(name string) bool { return !isKnown(snap, name) }) {
 			out.Notes = append(out.Notes, fmt.Sprintf("-accept %.80q has no effect so far: there is no such app.", name))
@@ -64,6 +57,21 @@ func (h *Handlers) setWindow(ctx context.Context, r *msg.RebootRequest) (*msg.Re
 	}
 	_, err := h.cfg.Writer.Propose(ctx, "", &fsm.PutRebootWindow{Window: w})
 	return out, err
+}
+
+// AdmitWindow checks a window, and completes it as the successor of another, which may be nil.
+func AdmitWindow(w, before *operation.RebootWindow, author string, now time.Time) error {
+	if err := w.Check(); err != nil {
+		return err
+	}
+	if len(w.Accept) > maxAccepted {
+		return model.Errorf(model.CodeInvalid, "a window accepts up to %d outages, or all with -accept '*'", maxAccepted)
+	}
+	w.Author, w.SetTime, w.Due = author, now.UnixNano(), nil
+	if before != nil {
+		w.Due = before.Due
+	}
+	return nil
 }
 
 // unaccepted refuses a machine whose reboot would cause an outage that the window does not accept.

@@ -59,6 +59,11 @@ func (s *simulation) begin(ctx context.Context) error {
 			return err
 		}
 	}
+	for _, cmd := range s.Change {
+		if err := s.propose(ctx, cmd); err != nil {
+			return err
+		}
+	}
 	if err := s.write(ctx); err != nil {
 		return err
 	}

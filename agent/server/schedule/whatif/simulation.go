@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/server/components"
 	"github.com/steppe-project/steppe/agent/server/nodes/liveness"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/schedule/broker"
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
 	"github.com/steppe-project/steppe/fsm"
@@ -146,7 +147,7 @@ func (s *simulation) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if moved {
+		if moved || s.Change != nil && s.promote(ctx) {
 			continue
 		}
 		next := s.next()
@@ -157,6 +158,23 @@ func (s *simulation) run(ctx context.Context) error {
 	}
 	s.answer.Unended = fmt.Sprintf("more than %d steps: what comes after is not part of the answer", maxSteps)
 	return nil
+}
+
+// promote stands in for the release or the person that promotes the healthy canaries of the change. It reports whether it has.
+func (s *simulation) promote(ctx context.Context) (promoted bool) {
+	snap := s.w.Store.Snapshot()
+	for _, c := range state.Diff(s.before.Snapshot, snap, state.TableDeployments) {
+		before, d := state.Rows[model.Deployment](&c)
+		if before != nil || !d.Active() || len(d.UnpromotedGroups()) == 0 {
+			continue
+		}
+		id := model.NamespacedID{Namespace: d.Namespace, ID: d.JobID}
+		eval := proposal.Eval(proposal.ID("what if: a promotion", d.ID), model.TriggerDeployment, id, snap.Job(d.Namespace, d.JobID), s.w.Now())
+		if s.propose(ctx, proposal.Of(&fsm.PromoteDeployment{ID: d.ID, Eval: eval})) == nil { // it is refused until they are healthy
+			promoted = true
+		}
+	}
+	return promoted
 }
 
 // move runs everything that is due at the current time. It returns false if there was nothing to do.

@@ -27,6 +27,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/nodes/liveness"
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
@@ -148,6 +149,18 @@ func (h *Handlers) Without(ctx context.Context, nodeID string, after time.Durati
 	return w.Store.Snapshot(), err
 }
 
+// Follow returns what becomes of the instances after some commands, and the state at the end.
+func (h *Handlers) Follow(ctx context.Context, change []fsm.Command) (*insight.Answer, *state.Snapshot, error) {
+	w, err := h.world(ctx, true)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer w.Close()
+	params := Params{Admit: h.cfg.Admit(w), Region: h.cfg.Region, LeaseTTL: h.cfg.LeaseTTL, Brief: true, Change: change}
+	answer, err := Ask(ctx, w, params, &insight.Question{})
+	return answer, w.Store.Snapshot(), err
+}
+
 // checkQuestion refuses a what-if request that is empty or exceeds the size limits.
 func checkQuestion(q *insight.Question) error {
 	if q == nil {
@@ -195,11 +208,13 @@ type Params struct {
 	LeaseTTL  time.Duration // 0 means the same default as in a real cluster
 	// Brief leaves out the advice and the warnings about images, which take longest.
 	Brief bool
+	// Change, if set, is applied in place of a question. Its canaries are promoted, so that the answer shows where it ends.
+	Change []fsm.Command
 }
 
 // Ask applies the changes of a what-if request to a private copy of the state, and reports their consequences.
 func Ask(ctx context.Context, w *World, p Params, q *insight.Question) (*insight.Answer, error) {
-	if err := checkQuestion(q); err != nil {
+	if err := checkQuestion(q); err != nil && p.Change == nil {
 		return nil, err
 	}
 	p.LeaseTTL = cmp.Or(p.LeaseTTL, liveness.DefaultTTL)

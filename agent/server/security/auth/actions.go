@@ -13,6 +13,7 @@ import (
 // commands has the calls that users know by other words than those of their names.
 var commands = map[string]string{
 	"Job.Register": "job run", "Job.Deregister": "job stop", "Job.Evaluate": "job eval", "Objects.Write": "apply",
+	"Declare.Apply": "apply", "Declare.Export": "export",
 	"App.Create": "app create", "App.Values": "app variables",
 	"App.Change": "app change", "App.Rollback": "rollback", "Database.Create": "db create", "Database.Attach": "db attach",
 	"Database.Extend": "db extension add", "Database.Delete": "db delete",

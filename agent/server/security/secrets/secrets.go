@@ -66,7 +66,9 @@ type Config struct {
 type Handlers struct {
 	cfg    Config
 	writer proposal.Writer
-	keys   keyFiles
+	keys   *keyFiles
+	// borrowed is set in a rehearsal, which must not make a key of its own.
+	borrowed func() (*key, error)
 
 	imported  chan struct{} // wakes LeaderTask
 	resealing sync.Mutex    // keeps two passes from doing the same work
@@ -80,7 +82,7 @@ type Handlers struct {
 
 // New makes the handlers.
 func New(cfg Config) *Handlers {
-	return &Handlers{cfg: cfg, writer: proposal.Writer{Store: cfg.Store, Proposer: cfg.Host}, imported: make(chan struct{}, 1), keys: keyFiles{dir: cfg.Dir}}
+	return &Handlers{cfg: cfg, writer: proposal.Writer{Store: cfg.Store, Proposer: cfg.Host}, imported: make(chan struct{}, 1), keys: &keyFiles{dir: cfg.Dir}}
 }
 
 // Register adds the handlers to srv. Package query answers reads.

@@ -109,6 +109,9 @@ func (h *Handlers) spread(ctx context.Context, k *key) error {
 // encrypted with it, the leader creates a new one. If variables are encrypted with the missing key, sealingKey fails, or with
 // orSpare set returns a temporary key that is not recorded in the state.
 func (h *Handlers) sealingKey(ctx context.Context, orSpare bool) (*key, error) {
+	if h.borrowed != nil {
+		return h.borrowed()
+	}
 	if _, err := h.cfg.Host.ReadIndex(ctx); err != nil {
 		return nil, err
 	}
@@ -168,6 +171,10 @@ func (h *Handlers) importKey(ctx context.Context, r *msg.VariableKeyRequest) (*m
 			err = errors.Join(err, h.spread(ctx, k))
 			out.ID = cmp.Or(keys[snap.VariableKeyID()], k).id
 		}
+	}
+	lacksOwn := snap.VariableKeyID() != "" && h.fetch(ctx, snap.VariableKeyID()) == nil
+	if out.ID == "" && !lacksOwn && len(keys) > 0 {
+		return &msg.VariableKeyResponse{ID: seq.SortedKeys(keys)[0]}, h.adoptKeys(ctx, keys)
 	}
 	if out.ID == "" {
 		return nil, model.Errorf(model.CodeInvalid, "this is key %q, and the cluster's is %q; a snapshot's key goes to steppe operator snapshot restore -key",

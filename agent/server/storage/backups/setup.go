@@ -256,13 +256,7 @@ func (h *Handlers) change(ctx context.Context, r *msg.BackupChangeRequest) (*msg
 	}
 	return h.update(ctx, now, func(c *backup.Config) {
 		before := c.Settings
-		c.Settings = in.Apply(before)
-		if before.Schedule != c.Settings.Schedule || before.TimeZone != c.Settings.TimeZone || before.Disabled != c.Settings.Disabled {
-			scheduleRuns(c, h.cfg.Now())
-		}
-		if before.VerifyEvery != c.Settings.VerifyEvery {
-			scheduleVerification(c, h.cfg.Now())
-		}
+		resettle(c, in.Apply(before), h.cfg.Now())
 		if in.TakeOver {
 			c.Yielded, c.Displaced = "", false
 		}
@@ -329,4 +323,22 @@ func (h *Handlers) requestVerification(ctx context.Context, _ *msg.BackupStartRe
 		return nil, err
 	}
 	return h.update(ctx, now, func(c *backup.Config) { c.Verifying.Requested++ })
+}
+
+// resettle gives a configuration other settings, and moves its next runs if they depend on the difference.
+func resettle(c *backup.Config, next backup.Settings, now time.Time) {
+	before := c.Settings
+	c.Settings = next
+	if before.Schedule != next.Schedule || before.TimeZone != next.TimeZone || before.Disabled != next.Disabled {
+		scheduleRuns(c, now)
+	}
+	if before.VerifyEvery != next.VerifyEvery {
+		scheduleVerification(c, now)
+	}
+}
+
+// WithSettings returns the command that gives a configuration other settings.
+func WithSettings(c backup.Config, next backup.Settings, now time.Time) (*fsm.PutBackupConfig, error) {
+	resettle(&c, next, now)
+	return &fsm.PutBackupConfig{Config: c}, checkSettings(next, now)
 }

@@ -70,7 +70,7 @@ func complete(z *routing.Zone) error {
 	if _, _, err := net.SplitHostPort(z.Server); err != nil {
 		z.Server = net.JoinHostPort(z.Server, "53")
 	}
-	z.Algorithm = cmp.Or(strings.ToLower(z.Algorithm), "hmac-sha256")
+	z.Algorithm = cmp.Or(strings.ToLower(z.Algorithm), routing.DefaultAlgorithm)
 	if !slices.Contains([]string{dns.HmacSHA1, dns.HmacSHA224, dns.HmacSHA256, dns.HmacSHA384, dns.HmacSHA512}, dns.Fqdn(z.Algorithm)) {
 		return fmt.Errorf("the algorithm %.40q is not supported: make a key with hmac-sha256", z.Algorithm)
 	}
@@ -86,7 +86,7 @@ func (d *Door) try(ctx context.Context, z *routing.Zone) error {
 	if err != nil {
 		return err
 	}
-	if _, err := p.List(ctx); err != nil {
+	if _, err := p.List(ctx); err != nil || d.cfg.Planning {
 		return err
 	}
 	ctx = context.WithoutCancel(ctx) // leave no record behind; providers bound their calls

@@ -58,6 +58,9 @@ type Resolver interface {
 
 // Config is what a Door needs. Only Command and Unsure may be empty.
 type Config struct {
+	// Planning is set if nothing is to come of the writes, so that none reaches a zone.
+	Planning bool
+
 	Store    *state.Store
 	Host     Host
 	Secrets  Secrets

@@ -1,0 +1,114 @@
+package httpapi
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/kinds"
+)
+
+func (s *Server) declareRoutes() []Route {
+	return []Route{
+		put("/v1/declared/plan", "Say what applying objects of any kinds would change, and with `Forecast` what would follow. It writes nothing.",
+			s.serveChange(&msg.DeclarePlan)),
+		put("/v1/declared/apply", "Apply objects of any kinds: all of them, or none. Each needs the permission of its own command.",
+			s.serveChange(&msg.DeclareApply)),
+		put("/v1/declared/export", "List all that was set up and that the token may read, with its secrets sealed.", s.export),
+		get("/v1/declared/key", "Read the public key with which values are sealed for this cluster.", s.sealingKey),
+	}
+}
+
+// changeBody is an api.Change whose jobs are not yet decoded.
+type changeBody struct {
+	Options kinds.Options
+	Objects []kinds.Object
+	Jobs    []struct {
+		registerBody
+		From string
+	}
+	Converted *objectsBody
+}
+
+func (s *Server) serveChange(method *rpc.Method[msg.DeclareRequest, msg.DeclareResponse]) func(*request) (any, error) {
+	return func(q *request) (any, error) {
+		var body changeBody
+		if err := q.body(&body, false); err != nil {
+			return nil, err
+		}
+		req, warnings, err := q.declareRequest(&body)
+		if err != nil {
+			return nil, err
+		}
+		out, err := callWrite(q, method, req)
+		if err != nil {
+			return nil, err
+		}
+		result := &out.Result
+		result.Steps, result.Warnings = orEmpty(result.Steps), append(result.Warnings, warnings...)
+		for _, r := range result.Releases {
+			fillRelease(r)
+		}
+		return result, nil
+	}
+}
+
+// declareRequest converts a body. It also returns the warnings from decoding its jobs.
+func (q *request) declareRequest(body *changeBody) (req *msg.DeclareRequest, warnings []string, err error) {
+	req = &msg.DeclareRequest{Options: body.Options, Objects: body.Objects}
+	var names []string
+	for i, o := range req.Objects {
+		if kind := kinds.Named(o.Kind); kind != nil && kind.Scope == kinds.Namespaced {
+			req.Objects[i].Namespace = q.partNamespace(o.Namespace)
+		}
+		names = append(names, req.Objects[i].Key.String())
+	}
+	var jobs msg.ObjectsWriteRequest
+	bodies := make([]registerBody, len(body.Jobs))
+	for i, j := range body.Jobs {
+		bodies[i] = j.registerBody
+	}
+	doubts, err := q.addJobs(&jobs, bodies)
+	if err != nil {
+		return nil, nil, err
+	}
+	for i, r := range jobs.Jobs {
+		req.Jobs = append(req.Jobs, msg.DeclaredJob{Register: r, From: body.Jobs[i].From})
+		names = append(names, kinds.Key{Kind: kinds.KindJob, Namespace: r.Namespace, Name: r.Job.ID}.String())
+		warnings = append(warnings, doubts[i]...)
+	}
+	if body.Converted != nil {
+		if req.Converted, _, err = q.objectsRequest(body.Converted); err != nil {
+			return nil, nil, err
+		}
+		nameForAudit(req.Converted)
+		names = append(names, req.Converted.Name)
+	}
+	req.WriteOptions = q.writeOptions() // after the jobs, which may name the region
+	req.Namespace = cmp.Or(req.Options.Set.Namespace, req.Namespace)
+	req.Name = strings.Join(seq.Abridge(names, maxAuditedNames), ",")
+	return req, warnings, nil
+}
+
+// maxAuditedNames is more than an entry of the audit log shows.
+const maxAuditedNames = 100
+
+func (s *Server) export(q *request) (any, error) {
+	out, err := call(q, &msg.DeclareExport, &msg.ExportRequest{WriteOptions: q.writeOptions()})
+	if err != nil {
+		return nil, err
+	}
+	out.Objects, out.Jobs = orEmpty(out.Objects), orEmpty(out.Jobs)
+	return out, nil
+}
+
+func (s *Server) sealingKey(q *request) (any, error) {
+	out, err := call(q, &msg.DeclareKey, &msg.Empty{})
+	if err != nil {
+		return nil, err
+	}
+	return api.SealingKey{PublicKey: out.PublicKey}, nil
+}

@@ -1,0 +1,45 @@
+package msg
+
+import (
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model/kinds"
+)
+
+// The methods for objects of the table of kinds. Each object needs the rights of its own command.
+var (
+	DeclarePlan   = rpc.Method[DeclareRequest, DeclareResponse]{Name: "Declare.Plan", Forward: rpc.Leader, Idempotent: true, Needs: rpc.HandlerDecides.Unaudited()}
+	DeclareApply  = rpc.Method[DeclareRequest, DeclareResponse]{Name: "Declare.Apply", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
+	DeclareExport = rpc.Method[ExportRequest, kinds.Export]{Name: "Declare.Export", Forward: rpc.Leader, Idempotent: true, Needs: rpc.AnyToken}
+	DeclareKey    = rpc.Method[Empty, SealingKeyResponse]{Name: "Declare.Key", Forward: rpc.Leader, Idempotent: true, Needs: rpc.AnyToken.Unaudited()}
+)
+
+// DeclareRequest has all that some files describe.
+type DeclareRequest struct {
+	WriteOptions
+	// Name lists the objects for the audit log.
+	Name    string
+	Options kinds.Options
+	Objects []kinds.Object
+	Jobs    []DeclaredJob
+	// Converted is the plan that the sender has made for the files that it converts, or nil.
+	Converted *ObjectsWriteRequest
+}
+
+// DeclaredJob is a job block.
+type DeclaredJob struct {
+	Register JobRegisterRequest
+	// From is its file and line.
+	From string
+}
+
+// DeclareResponse describes a change.
+type DeclareResponse struct {
+	WriteMeta
+	Result kinds.Result
+}
+
+// ExportRequest asks for the objects of one namespace, or for all if it names "*".
+type ExportRequest struct{ WriteOptions }
+
+// SealingKeyResponse has the key with which values are sealed for the cluster.
+type SealingKeyResponse struct{ PublicKey string }

@@ -1,0 +1,169 @@
+package declare
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/steppe-project/steppe/agent/server/effects"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/insight"
+	"github.com/steppe-project/steppe/model/kinds"
+)
+
+// changedJobs returns the jobs that have another version in after, and those that are gone.
+func changedJobs(before, after *state.Snapshot) (written, purged []model.NamespacedID) {
+	for _, c := range state.Diff(before, after, state.TableJobs) {
+		switch was, now := state.Rows[model.Job](&c); {
+		case now == nil:
+			purged = append(purged, model.NamespacedID{Namespace: was.Namespace, ID: was.ID})
+		case was == nil || was.JobModifyIndex != now.JobModifyIndex:
+			written = append(written, model.NamespacedID{Namespace: now.Namespace, ID: now.ID})
+		}
+	}
+	return written, purged
+}
+
+// listStarted adds the jobs that the change registers at once to the result.
+func (c *change) listStarted() {
+	for _, step := range c.steps {
+		steps := []fsm.Body{step}
+		if write, isNested := step.(*fsm.WriteObjects); isNested {
+			steps = seq.Map(write.Steps, func(s fsm.Step) fsm.Body {
+				body, _ := s.Decode() // the fork has applied it
+				return body
+			})
+		}
+		for _, body := range steps {
+			if r, registers := body.(*fsm.RegisterJob); registers && r.Job.ActsFor == nil && !r.Job.IsTemplate() {
+				c.result.Jobs = append(c.result.Jobs, kinds.Started{Namespace: r.Job.Namespace, App: apps.NameOf(r.Job), ID: r.Job.ID, EvalID: r.Eval.ID})
+			}
+		}
+	}
+}
+
+// laterCommands returns what the change's releases commit once their databases run and their release commands have succeeded.
+func (c *change) laterCommands() (commands []fsm.Command, err error) {
+	for _, body := range c.steps {
+		steps := []fsm.Body{body}
+		if write, isNested := body.(*fsm.WriteObjects); isNested && len(write.Steps) > 0 { // a release's record comes last
+			last, _ := write.Steps[len(write.Steps)-1].Decode() // the fork has applied it
+			steps = []fsm.Body{last}
+		}
+		put, isRelease := steps[0].(*fsm.PutRelease)
+		if !isRelease || put.Work == nil || !put.Release.Status.Active() {
+			continue
+		}
+		for _, stage := range put.Work.Stages {
+			cmd, err := fsm.NewCommand(&fsm.WriteObjects{Steps: seq.Map(stage.Commands, func(c apps.Command) fsm.Step { return fsm.Step(c) })})
+			if err != nil {
+				return nil, err
+			}
+			commands = append(commands, cmd)
+		}
+	}
+	return commands, nil
+}
+
+// outcome returns the state once all releases have written their jobs.
+func (c *change) outcome() (*state.Snapshot, error) {
+	later, err := c.laterCommands()
+	if err != nil || len(later) == 0 {
+		return c.snapshot(), err
+	}
+	fork := &recorder{machine: fsm.NewAt(c.machine.Store().Fork(c.snapshot()), c.machine.Store().MaxLevel()), now: c.now}
+	for _, cmd := range later {
+		if err := fork.try(cmd); err != nil {
+			return nil, fmt.Errorf("the releases of this change are in each other's way: %w", proposal.Conceal(c.who, err))
+		}
+	}
+	return fork.snapshot(), nil
+}
+
+// checkWhole applies the gates that look at several apps at once. A renamed job is removed by one step, and added by another.
+func (c *change) checkWhole() error {
+	after, err := c.outcome()
+	if err != nil || c.Force {
+		return err
+	}
+	written, purged := changedJobs(c.base, after)
+	for _, step := range c.result.Steps {
+		if step.Kind == kinds.KindJob && step.Verb == kinds.Keep {
+			purged = append(purged, model.NamespacedID{Namespace: step.Namespace, ID: step.Name})
+		}
+	}
+	isNew := func(id model.NamespacedID) bool { return c.base.Job(id.Namespace, id.ID) == nil }
+	return effects.CheckVolumes(c.base, after, seq.Select(written, isNew), purged)
+}
+
+// forecast says what follows from the change, as far as its author may know.
+func (c *change) forecast(ctx context.Context) (*kinds.Effects, error) {
+	after, err := c.outcome()
+	if err != nil {
+		return nil, err
+	}
+	written, purged := changedJobs(c.base, after)
+	changed := seq.Select(slices.Concat(written, purged), func(id model.NamespacedID) bool { return c.mayReadJobs(id.Namespace) })
+	out := &kinds.Effects{Rereads: c.rereads(after, changed)}
+	for _, id := range changed {
+		of := func(what string) string { return fmt.Sprintf("%s (job %s in %s)", what, id.ID, id.Namespace) }
+		out.Opens = append(out.Opens, seq.Map(effects.Opened(c.base, after, id), of)...)
+		out.Left = append(out.Left, seq.Map(effects.LeftBehind(c.base, after, id), of)...)
+	}
+	whole, err := fsm.NewCommand(c.command())
+	if err != nil {
+		return nil, err
+	}
+	later, _ := c.laterCommands() // outcome has encoded them
+	answer, end, err := c.cfg.Follow(ctx, append([]fsm.Command{whole}, later...))
+	if err != nil {
+		out.Incomplete = "the instances were not simulated: " + proposal.Conceal(c.who, err).Error()
+		return out, ctx.Err()
+	}
+	out.Incomplete = answer.Unended
+	c.addInstances(out, answer, end, changed)
+	return out, nil
+}
+
+// addInstances takes the part of a simulation that the change has caused: all about its own jobs, and the evictions of others.
+func (c *change) addInstances(out *kinds.Effects, answer *insight.Answer, end *state.Snapshot, changed []model.NamespacedID) {
+	concerned := map[model.NamespacedID]bool{}
+	for _, id := range changed {
+		concerned[id] = true
+	}
+	for _, fate := range answer.Allocs {
+		if a := end.Alloc(fate.AllocID); a == nil || a.PreemptedByAllocation == "" {
+			continue
+		}
+		if !c.mayReadJobs(fate.Namespace) {
+			out.Evicted++
+			continue
+		}
+		fate.Reason, concerned[model.NamespacedID{Namespace: fate.Namespace, ID: fate.JobID}] = kinds.Evicted, true
+	}
+	out.Instances = seq.Select(answer.Allocs, func(f *insight.Fate) bool { return concerned[model.NamespacedID{Namespace: f.Namespace, ID: f.JobID}] })
+	out.Groups = seq.Select(answer.Groups, func(g *insight.Outcome) bool {
+		return concerned[model.NamespacedID{Namespace: g.Namespace, ID: g.JobID}]
+	})
+}
+
+// rereads names the jobs that stay as they are, and whose templates read a variable that the files change or remove.
+func (c *change) rereads(after *state.Snapshot, changed []model.NamespacedID) (list []string) {
+	for _, step := range c.result.Steps {
+		if step.Kind != kinds.KindVariable || step.Verb != kinds.Update && step.Verb != kinds.Remove || !c.mayReadJobs(step.Namespace) {
+			continue
+		}
+		for job := range after.JobsIn(step.Namespace) {
+			isReplaced := step.Verb == kinds.Update && slices.Contains(changed, model.NamespacedID{Namespace: job.Namespace, ID: job.ID})
+			if !job.Stop && job.ParentID == "" && !isReplaced && apps.Reads(job, step.Name) {
+				list = append(list, fmt.Sprintf("job %s in %s reads the variable %s", job.ID, job.Namespace, step.Name))
+			}
+		}
+	}
+	return list
+}

@@ -1,0 +1,73 @@
+package declare
+
+import (
+	"context"
+	"slices"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model/kinds"
+)
+
+// removals returns the tasks for the members of the set that no file has. Jobs and apps go early, because their successors may
+// want their hosts and ports. The others go last, when nothing uses them any more.
+func (c *change) removals() (early, late []*task) {
+	if c.Set == (kinds.Key{}) {
+		return nil, nil
+	}
+	members := slices.SortedFunc(c.base.Members(c.Set), func(a, b *kinds.Record) int { return kinds.Compare(b.Key, a.Key) })
+	for _, r := range members {
+		d := c.declared[r.Key]
+		if d != nil && d.spec != nil || rows[r.Key.Kind].reads(c.who, r.Key) != nil {
+			continue
+		}
+		t := &task{about: &declaration{Key: r.Key}, run: func(ctx context.Context) error { return c.remove(ctx, r.Key) }}
+		if r.Key.Kind == kinds.KindApp || r.Key.Kind == kinds.KindJob {
+			early = append(early, t)
+		} else {
+			late = append(late, t)
+		}
+	}
+	return early, late
+}
+
+func (c *change) remove(ctx context.Context, key kinds.Key) error {
+	row := rows[key.Kind]
+	have, err := row.read(ctx, c.stage, key)
+	if err != nil {
+		return err
+	}
+	isInOtherFile := c.declared[key] != nil || c.apps[key] != nil
+	step := kinds.Step{Key: key, Verb: kinds.Keep}
+	switch {
+	case have == nil || isInOtherFile || key.Kind == kinds.KindApp && !c.isOfItsBlock(key):
+		c.release(key)
+		return nil
+	case row.remove == nil:
+		step.Note = "no file has it, and " + row.stays
+	case !c.Prune:
+		step.Note = "no file has it, and -prune removes it"
+	default:
+		if err := row.writes(c.who, key); err != nil {
+			return err
+		}
+		err := row.remove(ctx, c.stage, key)
+		if manual, is := err.(byCommand); is {
+			step.Note = "no file has it, but " + string(manual)
+			break
+		}
+		if err != nil {
+			return err
+		}
+		step.Verb = kinds.Remove
+		c.release(key)
+	}
+	c.result.Steps = append(c.result.Steps, step)
+	return nil
+}
+
+// release takes an object out of the set.
+func (c *change) release(key kinds.Key) {
+	if rows[key.Kind].writes(c.who, key) == nil && msg.JobRegister.Needs.Allows(c.who, c.Set.Namespace) {
+		c.forget = append(c.forget, key)
+	}
+}

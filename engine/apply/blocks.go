@@ -1,0 +1,105 @@
+package apply
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/api/jobspec"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kinds"
+)
+
+// addBlocks reads a file with objects of any kinds.
+func (b *Bundle) addBlocks(files *FileOptions, source convert.Source) error {
+	opts, _, err := files.parseOptions()
+	if err != nil {
+		return err
+	}
+	blocks, err := parseWatched(jobspec.ParseBlocks, source.Name, source.Data, opts)
+	if err != nil {
+		return err
+	}
+	for _, text := range blocks.Warnings {
+		b.o.warn("%s", text)
+	}
+	for _, o := range blocks.Objects {
+		if kinds.Named(o.Kind).Scope == kinds.Namespaced {
+			o.Namespace = cmp.Or(o.Namespace, namespaceOf(b.o))
+		}
+		switch {
+		case o.Kind != kinds.KindSet:
+			b.Objects = append(b.Objects, o)
+		case b.set != nil:
+			return model.Errorf(model.CodeInvalid, "%s: %s has named the set already: apply the two sets apart, or remove one block", o.From, b.set.From)
+		default:
+			b.set = &o
+		}
+	}
+	for _, parsed := range blocks.Jobs {
+		l := jobFileOf(parsed) // its file is not stored with it, because the other blocks may have secrets
+		at, _ := parsed.Positions.Find(string(model.JobPath))
+		l.from = fmt.Sprintf("%s:%d", at.Filename, at.Line)
+		b.addJob(l)
+	}
+	return nil
+}
+
+func (b *Bundle) addJob(l *JobFile) {
+	l.isInDefault = l.Job.Namespace == model.DefaultNamespace && l.Parsed != nil && l.Parsed.Positions.Has(string(model.JobPath.Attr("namespace")))
+	l.inNamespace(b.o)
+	b.jobs = append(b.jobs, l)
+}
+
+// takeSet makes the files' set block count. The servers then plan the job files too, and keep the list of the set's members.
+// It reports whether the name has changed under which the converted files are tracked.
+func (s *Set) takeSet() (isRenamed bool, err error) {
+	b, options := s.bundle, s.options
+	if b.set == nil || options.converts {
+		return false, nil
+	}
+	if err := checkSetName(b.set.Name); err != nil {
+		return false, fmt.Errorf("%s: %w", b.set.From, err)
+	}
+	if options.setGiven && options.Set != b.set.Name {
+		return false, model.Errorf(model.CodeInvalid, "%s: the files name their set %q, and -set names %q: leave the option out", b.set.From, b.set.Name, options.Set)
+	}
+	b.declared, b.jobs = b.jobs, nil
+	for _, l := range b.declared {
+		if l.isInDefault {
+			l.Job.Namespace = model.DefaultNamespace
+		}
+	}
+	if len(b.Sources[convert.Compose]) > 0 || options.Set == b.set.Name { // a project keeps its name, which its volumes have
+		return false, nil
+	}
+	options.Set, options.setGiven = b.set.Name, true
+	return true, nil
+}
+
+// hasBlocks reports whether the files have something that only the servers can plan.
+func (b *Bundle) hasBlocks() bool { return b.set != nil || len(b.Objects) > 0 }
+
+// declares reports whether the files have a block for an object.
+func (b *Bundle) declares(key kinds.Key) bool {
+	if key.Kind == kinds.KindJob {
+		return slices.ContainsFunc(b.declared, func(l *JobFile) bool { return l.Job.ID == key.Name && l.Job.Namespace == key.Namespace })
+	}
+	return slices.ContainsFunc(b.Objects, func(o kinds.Object) bool { return o.Key == key })
+}
+
+// checkOneRegion refuses jobs that one commit cannot reach.
+func (s *Set) checkOneRegion() error {
+	if s.o.Spread != nil {
+		return model.Errorf(model.CodeInvalid, "blocks other than jobs, and -reset, are for one region: apply the files to each with -region")
+	}
+	for _, l := range slices.Concat(s.bundle.jobs, s.bundle.declared) {
+		isElsewhere := l.Region != "" && l.Region != cmp.Or(s.o.Client.Config().Region, model.DefaultRegion)
+		if l.Job.Multiregion != nil || isElsewhere {
+			return model.Errorf(model.CodeInvalid, "%s: the job %q names its regions, and these files are committed at once in one: "+
+				"apply the job by itself, or give its region with -region", l.from, l.Job.ID)
+		}
+	}
+	return nil
+}

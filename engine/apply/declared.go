@@ -1,0 +1,175 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kinds"
+)
+
+// inNoNamespace keeps the command's namespace from the objects of a change, which all have their own.
+var inNoNamespace = &api.Query{Namespace: model.DefaultNamespace}
+
+// isDeclared reports whether the servers make the change as a whole, with the steps for the converted files as one part of it.
+func (s *Set) isDeclared() bool { return s.bundle.hasBlocks() || s.options.Reset }
+
+// hasOwnSteps reports whether the files have, or had, something that this package compares with the cluster.
+func (s *Set) hasOwnSteps() bool {
+	b := s.bundle
+	return !b.hasBlocks() || len(b.jobs)+len(b.Variables)+len(b.Policies)+len(b.Sources)+len(s.listed) > 0
+}
+
+// change returns the request for the files.
+func (s *Set) change() *api.Change {
+	b, options := s.bundle, s.options
+	c := &api.Change{Objects: b.Objects, Options: kinds.Options{Prune: options.Prune, Reset: options.Reset, Force: options.Force, Reason: options.Reason}}
+	if b.set != nil {
+		c.Options.Set = b.set.Key
+	}
+	for _, l := range b.declared {
+		register := options.Register
+		register.Submission = l.Submission
+		c.Jobs = append(c.Jobs, api.DeclaredJob{ObjectJob: api.ObjectJob{Job: l.Job, Register: register}, From: l.from})
+	}
+	for _, job := range b.Parsed() {
+		c.Options.Converted = append(c.Options.Converted, kinds.Key{Kind: kinds.KindJob, Namespace: job.Namespace, Name: job.ID})
+	}
+	for _, v := range b.Variables {
+		c.Options.Converted = append(c.Options.Converted, kinds.Key{Kind: kinds.KindVariable, Namespace: v.Namespace, Name: v.Path})
+	}
+	for _, p := range b.Policies {
+		c.Options.Converted = append(c.Options.Converted, kinds.Key{Kind: kinds.KindNetworkPolicy, Namespace: p.Namespace, Name: p.Name})
+	}
+	if slices.ContainsFunc(s.steps, s.joins) {
+		c.Converted = new(s.Writes())
+	}
+	return c
+}
+
+// planDeclared has the servers plan the whole change.
+func (s *Set) planDeclared(ctx context.Context) error {
+	if err := s.checkOneRegion(); err != nil {
+		return err
+	}
+	if s.options.Prune && s.bundle.set == nil && len(s.bundle.Objects) > 0 {
+		s.o.note("-prune removes no block's object, because no file has a set block. Those that are applied with one are its members.")
+	}
+	err := s.askPlan(ctx)
+	if notFound(err) && !s.isServed(ctx) {
+		err = model.Errorf(model.CodeInvalid, "these files need newer agents: upgrade the cluster, and run steppe operator feature activate")
+	}
+	if err != nil {
+		return fmt.Errorf("%w\n%s", err, NothingChanged)
+	}
+	for _, text := range s.planned.Warnings {
+		s.o.warn("%s", text)
+	}
+	return nil
+}
+
+// isServed tells an agent of the last release from an object that is missing.
+func (s *Set) isServed(ctx context.Context) bool {
+	_, err := s.o.Client.Declared().Key(ctx)
+	return !notFound(err)
+}
+
+// addDifferences asks what commands have changed in the apps of files without blocks, and what follows from the steps. The files
+// have been checked, and are applied without the answer.
+func (s *Set) addDifferences(ctx context.Context) {
+	isWanted := s.options.DryRun || s.hasSettings
+	if !isWanted || s.options.Deploy != nil || s.o.Spread != nil || s.options.Set == "" {
+		return
+	}
+	if slices.ContainsFunc(s.steps, s.inOtherRegion) {
+		return
+	}
+	if err := s.askPlan(ctx); unlessAbsent(err) != nil {
+		s.o.note("The plan lacks the settings that differ from the files, and what follows from it: %v", err)
+	}
+}
+
+func (s *Set) askPlan(ctx context.Context) (err error) {
+	c := s.change()
+	c.Options.Forecast = s.options.Forecast
+	if s.planned, err = s.o.Client.Declared().Plan(ctx, c, inNoNamespace); err != nil {
+		return err
+	}
+	for _, step := range s.planned.Steps {
+		st := s.add(Verb(step.Verb), step.Kind, step.Namespace, step.Name, nil)
+		if st.What = strings.TrimSpace(st.What); step.Note != "" {
+			st.What += ": " + step.Note
+		}
+		st.Diff, st.fields, st.JobDiff = strings.Join(seq.Map(step.Fields, kinds.Field.String), "\n"), step.Fields, step.Job
+		st.Declared = true
+	}
+	return nil
+}
+
+// applyDeclared commits what planDeclared has planned.
+func (s *Set) applyDeclared(ctx context.Context) (err error) {
+	for _, st := range seq.Select(s.steps, func(st *Step) bool { return st.first != nil }) {
+		if err := st.first(ctx); err != nil {
+			return interrupted(st.What, err)
+		}
+	}
+	if s.begun = s.planned; !s.planned.Writes {
+		return nil
+	}
+	c := s.change()
+	c.Options.Digest = s.planned.Digest
+	if s.begun, err = s.o.Client.Declared().Apply(ctx, c, inNoNamespace); err != nil {
+		return err
+	}
+	for _, text := range s.begun.Warnings {
+		if !slices.Contains(s.planned.Warnings, text) {
+			s.o.warn("%s", text)
+		}
+	}
+	return nil
+}
+
+// Effects returns what follows from the plan, or nil if that is nothing or was not asked for.
+func (s *Set) Effects() *kinds.Effects { return cmp.Or(s.planned, &kinds.Result{}).Effects }
+
+// Begun returns what CarryOut has begun, if the files have blocks. Otherwise it returns nil, and the steps say it.
+func (s *Set) Begun() *kinds.Result { return s.begun }
+
+// Digest identifies the finished plan.
+func (s *Set) Digest() string { return s.digest }
+
+// computeDigest hashes the files, and the versions of the objects that they change. It has no converted jobs,
+// which may differ between a plan and its apply, because that pulls images to read their ports and volumes.
+func (s *Set) computeDigest() string {
+	sum := sha256.New()
+	encoder := json.NewEncoder(sum) // neither encoding nor hashing can fail
+	if in := s.options.upload; in != nil {
+		files := *in
+		files.Digest = ""
+		_ = encoder.Encode(files)
+	} else {
+		for _, source := range slices.Concat(s.bundle.Sources[convert.Compose], s.bundle.Sources[convert.Kubernetes]) {
+			_ = encoder.Encode(source.Data)
+		}
+		for _, l := range seq.Select(s.bundle.jobs, func(l *JobFile) bool { return !l.converted }) {
+			_ = encoder.Encode(l.Job)
+		}
+		_ = encoder.Encode(seq.Map(s.bundle.Policies, func(p *convert.Policy) any { return p.Policy }))
+	}
+	fmt.Fprintf(sum, "%q %q\n", namespaceOf(s.o), s.options.Set)
+	for _, st := range seq.Select(s.shown, func(st *Step) bool { return !st.Declared }) {
+		fmt.Fprintf(sum, "%s %s %q %q %d %q\n", st.Verb, st.kind, st.namespace, st.name, st.index, st.Diff)
+	}
+	if s.isDeclared() {
+		fmt.Fprintln(sum, s.planned.Digest)
+	}
+	return fmt.Sprintf("%.12x", sum.Sum(nil))
+}

@@ -1,0 +1,30 @@
+package kinds
+
+import "strings"
+
+//go:generate go tool msgp -file record.go -tests=false -io=false
+
+// Key identifies an object.
+type Key struct {
+	Kind      string
+	Namespace string `json:",omitempty" msg:",omitempty"`
+	Name      string `json:",omitempty" msg:",omitempty"`
+}
+
+// String names the object in a message.
+func (k Key) String() string {
+	text := strings.TrimSpace(k.Kind + " " + k.Name)
+	if k.Namespace != "" {
+		text += " in " + k.Namespace
+	}
+	return text
+}
+
+// Record is what the cluster remembers of an object's file. The object itself is in its own table.
+type Record struct {
+	Key Key
+	// Set is the set that has applied the object, if its files have named one.
+	Set Key
+	// Sealed has the object's secrets as files have had them. Each encryption gives another text, so export repeats these.
+	Sealed []string `msg:",omitempty"`
+}
