@@ -58,7 +58,7 @@ func (s *Server) servicesOn(ctx context.Context, admission admit.Config, fork *s
 
 	out.Settings = new(*s.settings)
 	out.Settings.Store, out.Settings.ReadIndex, out.Settings.Secrets, out.Settings.Write = fork, host.ReadIndex, keys, out.Objects.Write
-	out.Settings.Planning = planning
+	out.Settings.SkipsPulls = func(namespace string) bool { return planning || d.Store.Snapshot().Namespace(namespace) == nil }
 
 	git := s.git.Config
 	git.Store, git.Host, git.Secrets = fork, host, keys

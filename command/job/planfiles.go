@@ -67,7 +67,7 @@ func printEffects(o *base.IO, e *kinds.Effects) {
 		format string
 		names  []string
 	}{
-		{"%s reads a variable that changes, and restarts if its template says so", e.Rereads},
+		{"%s, and restarts if its template says so", e.Rereads},
 		{"%s becomes reachable", e.Opens},
 		{"%s keeps its data, and nothing mounts it any more", e.Left},
 	} {

@@ -126,8 +126,15 @@ func (s *Set) applyDeclared(ctx context.Context) (err error) {
 	}
 	c := s.change()
 	c.Options.Digest = s.planned.Digest
-	if s.begun, err = s.o.Client.Declared().Apply(ctx, c, inNoNamespace); err != nil {
-		return err
+	s.begun, err = s.o.Client.Declared().Apply(ctx, c, inNoNamespace)
+	if slices.Contains([]model.Code{model.CodeInvalid, model.CodeConflict, model.CodeDenied}, model.CodeOf(err)) {
+		return fmt.Errorf("%w\n%s", err, NothingChanged)
+	}
+	if err != nil {
+		return fmt.Errorf("%w; either all of the change is made or none: run the command again", err)
+	}
+	for _, text := range s.begun.Notes {
+		s.o.note("%s", text)
 	}
 	for _, text := range s.begun.Warnings {
 		if !slices.Contains(s.planned.Warnings, text) {

@@ -84,6 +84,8 @@ type Result struct {
 	Steps    []Step
 	Effects  *Effects `json:",omitempty"`
 	Warnings []string `json:",omitempty"`
+	// Notes are what the commands for the same steps would say once they are done.
+	Notes []string `json:",omitempty"`
 	// Writes is set if there is anything to store, even if that is only which set an object belongs to.
 	Writes bool
 	// The remaining fields say what a change that was made has begun. Jobs are those that it registers at once, and Deploys

@@ -203,8 +203,16 @@ func (b *Block) replaceSecrets(body reflect.Value, replace func(string) (string,
 // Copy gives the fields of to the values of the fields of from that have their names. It leads from a kind's type to the row that
 // stores it, and back. Both arguments point to structs.
 func Copy[T any](to *T, from any) *T {
-	assign(reflect.ValueOf(to).Elem(), reflect.ValueOf(from).Elem())
+	assignFields(reflect.ValueOf(to).Elem(), reflect.ValueOf(from).Elem())
 	return to
+}
+
+func assignFields(to, from reflect.Value) {
+	for _, f := range reflect.VisibleFields(to.Type()) {
+		if source := from.FieldByName(f.Name); source.IsValid() && !f.Anonymous {
+			assign(to.FieldByIndex(f.Index), source)
+		}
+	}
 }
 
 func assign(to, from reflect.Value) {
@@ -217,11 +225,7 @@ func assign(to, from reflect.Value) {
 	case from.Kind() == reflect.Pointer:
 		assign(to, from.Elem())
 	case to.Kind() == reflect.Struct:
-		for _, f := range reflect.VisibleFields(to.Type()) {
-			if source := from.FieldByName(f.Name); source.IsValid() && !f.Anonymous {
-				assign(to.FieldByIndex(f.Index), source)
-			}
-		}
+		assignFields(to, from)
 	case to.Kind() == reflect.Slice:
 		to.Set(reflect.MakeSlice(to.Type(), from.Len(), from.Len()))
 		for i := range from.Len() {

@@ -132,16 +132,14 @@ func (b *Block) flatten(into map[string]leaf, prefix string, tree Tree) {
 		switch value := tree[a.Name].(type) {
 		case nil:
 		case Tree:
-			into[path] = leaf{text: present}
-			a.Block.flatten(into, path+".", value)
+			a.Block.flattenInner(into, path, value)
 		case []Tree:
 			for i, inner := range value {
 				name := fmt.Sprintf("%s[%d]", path, i)
 				if label := a.Block.Label; label != nil {
 					name = path + " " + strconv.Quote(inner[label.Name].(string))
 				}
-				into[name] = leaf{text: present}
-				a.Block.flatten(into, name+".", inner)
+				a.Block.flattenInner(into, name, inner)
 			}
 		case map[string]string:
 			for key, text := range value {
@@ -152,6 +150,14 @@ func (b *Block) flatten(into map[string]leaf, prefix string, tree Tree) {
 				into[path] = leaf{literal(value), a.Secret}
 			}
 		}
+	}
+}
+
+// flattenInner adds a block within an object. One without attributes is a value itself.
+func (b *Block) flattenInner(into map[string]leaf, path string, tree Tree) {
+	before := len(into)
+	if b.flatten(into, path+".", tree); len(into) == before {
+		into[path] = leaf{text: present}
 	}
 }
 

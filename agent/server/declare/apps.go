@@ -201,10 +201,10 @@ func (c *change) writeApp(ctx context.Context, f *appFiles) error {
 		return err
 	}
 	if len(c.steps) > mark {
-		c.warnings = slices.Concat(c.warnings, out.Warnings, out.Notes)
+		c.remark(out.Warnings, out.Notes)
 	}
-	if own, isChanged := jobSteps[kinds.Key{Kind: kinds.KindJob, Namespace: key.Namespace, Name: key.Name}]; isChanged && len(f.jobs) == 0 &&
-		step.Verb == kinds.Unchanged && f.converted == nil {
+	own, isChanged := jobSteps[kinds.Key{Kind: kinds.KindJob, Namespace: key.Namespace, Name: key.Name}]
+	if isOfBlock := len(f.jobs) == 0 && f.converted == nil; isChanged && isOfBlock && step.Verb == kinds.Unchanged {
 		step.Verb, step.Note, step.Job = kinds.Update, own.Note, own.Job
 	}
 	return c.concludeApp(f, step, jobSteps)

@@ -192,9 +192,10 @@ func (c *change) runAll(ctx context.Context, tasks []*task) error {
 			if _, isFinal := t.err.(final); isFinal || model.CodeOf(t.err) == model.CodeDenied {
 				continue
 			}
-			c.warnings = nil
+			c.warnings, c.notes = nil, nil
 			if t.err = t.run(ctx); t.err == nil {
 				c.result.Warnings = append(c.result.Warnings, seq.Map(c.warnings, t.about.say)...)
+				c.result.Notes = append(c.result.Notes, seq.Map(c.notes, t.about.say)...)
 			}
 		}
 		tasks = seq.Select(tasks, func(t *task) bool { return t.err != nil })

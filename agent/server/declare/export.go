@@ -274,7 +274,8 @@ func (e *export) addSet() {
 	mayApply := func(namespace string) bool { return msg.JobRegister.Needs.Allows(e.who, namespace) }
 	set := kinds.Key{Kind: kinds.KindSet, Namespace: cmp.Or(e.only, model.DefaultNamespace), Name: "cluster"}
 	for n := range e.base.Namespaces(everything) {
-		if e.only == "" && !e.mayReadJobs(set.Namespace) && e.mayReadJobs(n.Name) || !mayApply(set.Namespace) && mayApply(n.Name) && e.only == "" {
+		isBetter := !e.mayReadJobs(set.Namespace) && e.mayReadJobs(n.Name) || !mayApply(set.Namespace) && mayApply(n.Name)
+		if e.only == "" && isBetter {
 			set.Namespace = n.Name
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"iter"
-	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -168,7 +167,7 @@ func (s *stage) writeObjects(ctx context.Context, r *msg.ObjectsWriteRequest) er
 	if out.Stale {
 		return conflict("somebody else has changed these jobs, variables or Kubernetes objects meanwhile")
 	}
-	s.warnings = slices.Concat(s.warnings, out.Warnings, out.Notes)
+	s.remark(out.Warnings, out.Notes)
 	for _, job := range out.Jobs {
 		s.warnings = append(s.warnings, strings.Split(job.Warnings, "\n* ")[1:]...)
 	}
@@ -213,7 +212,7 @@ var databases = rules[kinds.Database]{
 	write: func(ctx context.Context, s *stage, key kinds.Key, want, have *kinds.Database) error {
 		out, err := s.Settings.DeclareDatabase(ctx, key.Namespace, key.Name, want, have)
 		if err == nil {
-			s.warnings = slices.Concat(s.warnings, out.Warnings, out.Notes)
+			s.remark(out.Warnings, out.Notes)
 		}
 		return err
 	},

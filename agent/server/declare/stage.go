@@ -38,8 +38,8 @@ type stage struct {
 	base *state.Snapshot
 	who  *acl.Principal
 	keys func() ([]*sealing.Key, error)
-	// warnings are those of the object that is being written.
-	warnings []string
+	// warnings and notes are those of the object that is being written.
+	warnings, notes []string
 }
 
 func (h *Handlers) newStage(ctx context.Context, planning bool) (*stage, error) {
@@ -51,6 +51,10 @@ func (h *Handlers) newStage(ctx context.Context, planning bool) (*stage, error) 
 	s.Services = h.cfg.Stage(ctx, s.machine.Store(), s.recorder, planning)
 	s.keys = sync.OnceValues(func() ([]*sealing.Key, error) { return h.cfg.Keys(ctx) })
 	return s, nil
+}
+
+func (s *stage) remark(warnings, notes []string) {
+	s.warnings, s.notes = append(s.warnings, warnings...), append(s.notes, notes...)
 }
 
 func (s *stage) mayReadJobs(namespace string) bool {

@@ -135,7 +135,7 @@ func (d *draft) pinImage(ctx context.Context, u apps.Unit, fresh bool) error {
 // pull has a node get an image, and returns its digest. That is "" if the pull is slow, or if no node can be asked.
 func (d *draft) pull(ctx context.Context, image string, fresh bool) (digest string, err error) {
 	const patience = 40 * time.Second
-	if d.Planning {
+	if d.skipsPulls() {
 		return "", nil
 	}
 	began := time.Now()

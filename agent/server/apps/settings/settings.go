@@ -46,8 +46,8 @@ type Handlers struct {
 	// Redeploy starts at once the deploys that an app's settings call for. The leader would find them by itself.
 	Redeploy func(ctx context.Context, namespace, app string) error
 
-	// Planning is set if nothing is to come of the writes, so that no node pulls an image for them.
-	Planning bool
+	// SkipsPulls, if set, reports whether no node may be asked for an image: in a plan, and for a namespace that is yet to be committed.
+	SkipsPulls func(namespace string) bool
 
 	driver *operations.Driver
 }

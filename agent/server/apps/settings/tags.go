@@ -33,7 +33,7 @@ type tag struct {
 
 // lookUpTags has the release run what the tags of some services' images mean now.
 func (d *draft) lookUpTags(ctx context.Context, units []apps.Unit) {
-	if d.Planning {
+	if d.skipsPulls() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, tagPatience)
@@ -109,3 +109,5 @@ func (d *draft) lookUp(ctx context.Context, t *tag) (string, error) {
 	}
 	return out.Images[0].Digest, nil
 }
+
+func (d *draft) skipsPulls() bool { return d.SkipsPulls != nil && d.SkipsPulls(d.namespace) }
