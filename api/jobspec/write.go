@@ -66,7 +66,8 @@ func (w *writer) block(name string, tree map[string]any, s *block) {
 			w.items(name, tree[f.json].(map[string]any))
 		}
 	}
-	for _, name := range s.order {
+	isLong := func(name string) bool { return name == "group" || name == "task" }
+	for _, name := range slices.Concat(slices.DeleteFunc(slices.Clone(s.order), isLong), seq.Select(s.order, isLong)) {
 		if f := s.fields[name]; f.kind.isBlock() {
 			for _, inner := range bodiesOf(tree[f.json], f.kind) {
 				w.block(name, inner, f.block)

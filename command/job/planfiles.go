@@ -112,7 +112,6 @@ func outcomeText(g *insight.Outcome, all []*insight.Fate) string {
 	add(counts[insight.FateMoves], "moves", "move")
 	add(counts[insight.FateStops], "stops", "stop")
 	add(counts[kinds.Evicted], "is evicted", "are evicted")
-	add(g.Update, "is updated in place", "are updated in place")
 	add(g.Pending, "does not fit", "do not fit")
 	if g.Pending > 0 && g.Why != nil {
 		return strings.Join(parts, ", ") + ": " + follow.Shortfall(g.Why)

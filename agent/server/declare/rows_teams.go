@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
+	"github.com/steppe-project/steppe/agent/server/apps/settings"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -206,9 +207,7 @@ var databases = rules[kinds.Database]{
 	read: func(ctx context.Context, s *stage, key kinds.Key) (*kinds.Database, error) {
 		return s.Settings.DatabaseBlock(ctx, key.Namespace, key.Name)
 	},
-	complete: func(want, have *kinds.Database) {
-		want.Version, want.SizeMB = cmp.Or(want.Version, have.Version), cmp.Or(want.SizeMB, have.SizeMB)
-	},
+	complete: settings.CompleteDatabase,
 	write: func(ctx context.Context, s *stage, key kinds.Key, want, have *kinds.Database) error {
 		out, err := s.Settings.DeclareDatabase(ctx, key.Namespace, key.Name, want, have)
 		if err == nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 
 	"github.com/steppe-project/steppe/agent/config"
+	"github.com/steppe-project/steppe/api/jobspec"
 	"github.com/steppe-project/steppe/api/tenantspec"
 	"github.com/steppe-project/steppe/command"
 )
@@ -69,6 +70,8 @@ func checkExample(dir, src string) error {
 	switch word := firstWord.FindStringSubmatch(src)[1]; word {
 	case "client", "http_api_response_headers", "server", "plugin", "autopilot", "allow_upgrade", "data_dir", "history", "audit_log":
 		err = checkAgentFile(dir, src)
+	case "set":
+		_, err = jobspec.ParseBlocks("example.hcl", []byte(src), jobspec.Options{})
 	case "namespace":
 		_, err = config.ParsePolicy("example.hcl", []byte(src))
 	case "type":

@@ -70,7 +70,7 @@ const generated = "<!-- Written by internal/tools/manual from the code: change t
 
 // pages are all reference pages by their path below website/docs.
 func pages() map[string]string {
-	all := map[string]string{"api.md": routes(), "cli/index.md": index(), "cli/spellings.md": spellings()}
+	all := map[string]string{"api.md": routes(), "blocks.md": blocks(), "cli/index.md": index(), "cli/spellings.md": spellings()}
 	for _, c := range command.Tree() {
 		if c.Alias != "" {
 			continue

@@ -43,6 +43,18 @@ func (h *Handlers) DatabaseBlock(ctx context.Context, namespace, name string) (*
 	return block, nil
 }
 
+// CompleteDatabase gives a block the values that stay if it leaves them out, and spells its defaults as DatabaseBlock does.
+func CompleteDatabase(want, have *kinds.Database) {
+	e := engines[have.Engine]
+	want.Version, want.SizeMB = cmp.Or(want.Version, have.Version), cmp.Or(want.SizeMB, have.SizeMB)
+	if want.Image == e.image+":"+want.Version {
+		want.Image = ""
+	}
+	if want.MemoryMB == e.memoryMB {
+		want.MemoryMB = 0
+	}
+}
+
 // DeclareDatabase makes a database, or changes the one that have describes.
 func (h *Handlers) DeclareDatabase(ctx context.Context, namespace, name string, want, have *kinds.Database) (*apps.Result, error) {
 	out, err := h.commit(ctx, msg.WriteOptions{Namespace: namespace}, name, func(d *draft) error {
