@@ -98,7 +98,8 @@ func (c *AddFormerKeys) apply(x *tx) (result, error) {
 
 func (x *tx) addFormerKeys(ids []string) {
 	for _, id := range ids {
-		if former := x.FormerKeys(); !x.knowsKey(id) {
+		if !x.knowsKey(id) {
+			former := x.FormerKeys()
 			former.IDs = append(slices.Clip(former.IDs), id)
 			x.Put(&former)
 		}

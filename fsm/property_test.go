@@ -493,6 +493,7 @@ var areas = map[string]func(draw) fsm.Body{
 	"config":       draw.settings,
 	"copies":       func(d draw) fsm.Body { return d.copies("v1") },
 	"databases":    draw.replicating,
+	"declared":     draw.declaring,
 	"deployments":  draw.rollout,
 	"images":       draw.imaging,
 	"jobs":         draw.body,

@@ -16,7 +16,8 @@ func RegistryHost(text string) (string, error) {
 	m := registryAddress().FindStringSubmatch(strings.ToLower(strings.TrimSpace(text)))
 	switch {
 	case m == nil || !strings.ContainsAny(m[1], ".:") && m[1] != "localhost":
-		return "", Errorf(CodeInvalid, "give the registry's host, which is the part of an image's name before the first slash, such as registry.example.com:5000")
+		return "", Errorf(CodeInvalid, "give the registry's host, which is the part of an image's name before the first slash, "+
+			"such as registry.example.com:5000")
 	case m[1] == "index."+DockerHub:
 		return DockerHub, nil
 	}

@@ -54,6 +54,13 @@ type metered struct {
 }
 
 func newMetered(s *site) *metered {
+	m := newServed(s)
+	tree.OnRead.Store(new(m.countRead))
+	return m
+}
+
+// newServed does not count the rows that are read, which is a hook of the whole process.
+func newServed(s *site) *metered {
 	m := &metered{site: s, called: map[string]bool{}, readers: map[[readerDepth]uintptr]string{}}
 	c := s.leader()
 	web := httpapi.New(httpapi.Config{
@@ -79,7 +86,6 @@ func newMetered(s *site) *metered {
 	go server.Serve(listener)
 	s.t.Cleanup(func() { server.Close() })
 	m.client = api.Config{Address: "http://server.test", Dial: listener.dial}
-	tree.OnRead.Store(new(m.countRead))
 	return m
 }
 

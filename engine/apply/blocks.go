@@ -63,7 +63,8 @@ func (s *Set) takeSet() (isRenamed bool, err error) {
 		return false, fmt.Errorf("%s: %w", b.set.From, err)
 	}
 	if options.setGiven && options.Set != b.set.Name {
-		return false, model.Errorf(model.CodeInvalid, "%s: the files name their set %q, and -set names %q: leave the option out", b.set.From, b.set.Name, options.Set)
+		return false, model.Errorf(model.CodeInvalid, "%s: the files name their set %q, and -set names %q: leave the option out",
+			b.set.From, b.set.Name, options.Set)
 	}
 	b.declared, b.jobs = b.jobs, nil
 	for _, l := range b.declared {

@@ -105,7 +105,8 @@ func (s *Set) askPlan(ctx context.Context) (err error) {
 	}
 	for _, step := range s.planned.Steps {
 		st := s.add(Verb(step.Verb), step.Kind, step.Namespace, step.Name, nil)
-		if st.What = strings.TrimSpace(st.What); step.Note != "" {
+		st.What = strings.TrimSpace(st.What)
+		if step.Note != "" {
 			st.What += ": " + step.Note
 		}
 		st.Diff, st.fields, st.JobDiff = strings.Join(seq.Map(step.Fields, kinds.Field.String), "\n"), step.Fields, step.Job
@@ -121,7 +122,8 @@ func (s *Set) applyDeclared(ctx context.Context) (err error) {
 			return interrupted(st.What, err)
 		}
 	}
-	if s.begun = s.planned; !s.planned.Writes {
+	if !s.planned.Writes {
+		s.begun = s.planned
 		return nil
 	}
 	c := s.change()

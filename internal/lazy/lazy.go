@@ -10,3 +10,6 @@ import (
 func Regexp(expr string) func() *regexp.Regexp {
 	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expr) })
 }
+
+// Value returns a function that computes a constant at its first call.
+func Value[T any](compute func() T) func() T { return sync.OnceValue(compute) }

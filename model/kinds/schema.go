@@ -5,8 +5,8 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"sync"
 
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model/acl"
 )
 
@@ -51,15 +51,19 @@ type Block struct {
 	Label *Attribute
 }
 
-var blocks sync.Map // *Block, by reflect.Type
+// blocks has the description of each kind, by its name.
+var blocks = lazy.Value(func() map[string]*Block {
+	all := map[string]*Block{}
+	for _, k := range All {
+		all[k.Name] = blockOf(reflect.TypeOf(k.New()).Elem())
+	}
+	return all
+})
 
 // Block describes the kind's attributes.
-func (k *Kind) Block() *Block { return blockOf(reflect.TypeOf(k.New()).Elem()) }
+func (k *Kind) Block() *Block { return blocks()[k.Name] }
 
 func blockOf(t reflect.Type) *Block {
-	if known, ok := blocks.Load(t); ok {
-		return known.(*Block)
-	}
 	b := &Block{}
 	for _, f := range reflect.VisibleFields(t) {
 		if f.Anonymous {
@@ -73,7 +77,6 @@ func blockOf(t reflect.Type) *Block {
 			b.Label = a
 		}
 	}
-	blocks.Store(t, b)
 	return b
 }
 

@@ -156,7 +156,8 @@ func (b *Block) flatten(into map[string]leaf, prefix string, tree Tree) {
 // flattenInner adds a block within an object. One without attributes is a value itself.
 func (b *Block) flattenInner(into map[string]leaf, path string, tree Tree) {
 	before := len(into)
-	if b.flatten(into, path+".", tree); len(into) == before {
+	b.flatten(into, path+".", tree)
+	if len(into) == before {
 		into[path] = leaf{text: present}
 	}
 }

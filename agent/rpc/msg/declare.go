@@ -7,7 +7,9 @@ import (
 
 // The methods for objects of the table of kinds. Each object needs the rights of its own command.
 var (
-	DeclarePlan   = rpc.Method[DeclareRequest, DeclareResponse]{Name: "Declare.Plan", Forward: rpc.Leader, Idempotent: true, Needs: rpc.HandlerDecides.Unaudited()}
+	DeclarePlan = rpc.Method[DeclareRequest, DeclareResponse]{
+		Name: "Declare.Plan", Forward: rpc.Leader, Idempotent: true, Needs: rpc.HandlerDecides.Unaudited(),
+	}
 	DeclareApply  = rpc.Method[DeclareRequest, DeclareResponse]{Name: "Declare.Apply", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
 	DeclareExport = rpc.Method[ExportRequest, kinds.Export]{Name: "Declare.Export", Forward: rpc.Leader, Idempotent: true, Needs: rpc.AnyToken}
 	DeclareKey    = rpc.Method[Empty, SealingKeyResponse]{Name: "Declare.Key", Forward: rpc.Leader, Idempotent: true, Needs: rpc.AnyToken.Unaudited()}

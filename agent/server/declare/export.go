@@ -92,7 +92,8 @@ func (e *export) warn(format string, args ...any) {
 func (e *export) collect(ctx context.Context) error {
 	for _, kind := range kinds.All[1:] { // the set comes from its members
 		for key := range rows[kind.Name].list(e.stage) {
-			if key.Kind = kind.Name; !e.wants(key) {
+			key.Kind = kind.Name
+			if !e.wants(key) {
 				continue
 			}
 			spec, err := rows[kind.Name].read(ctx, e.stage, key)

@@ -71,7 +71,8 @@ var ingress = rules[kinds.Ingress]{
 	write: func(ctx context.Context, s *stage, _ kinds.Key, want, _ *kinds.Ingress) error {
 		next := kinds.Copy(&routing.Settings{ModifyIndex: s.snapshot().IngressSettings().ModifyIndex}, want)
 		// The API keeps what a request leaves out, and removes what it has as empty.
-		next.FloatingAddress, next.Registry, next.Login, next.Classes = &want.FloatingAddress, &want.Registry, &want.Login, new(append([]string{}, want.Classes...))
+		next.FloatingAddress, next.Registry, next.Login = &want.FloatingAddress, &want.Registry, &want.Login
+		next.Classes = new(append([]string{}, want.Classes...))
 		next.Binding = &routing.Binding{ID: want.BindingID, Key: string(want.BindingKey)}
 		out, err := msg.IngressSet.Call(ctx, s.Caller, &msg.IngressSettingsRequest{Settings: *next, CAS: true})
 		if err == nil && !out.Updated {

@@ -20,6 +20,7 @@ import (
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/sets"
 	"github.com/steppe-project/steppe/model/tenancy"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 var quotas = rules[kinds.Quota]{
@@ -201,7 +202,7 @@ var databases = rules[kinds.Database]{
 	reads: readsJobs, writes: writesJobs, stays: "it has data: steppe db delete removes it",
 	list: func(s *stage) iter.Seq[kinds.Key] {
 		return keysOf(s.base.Jobs(everything), func(job *model.Job) (string, string, bool) {
-			return job.Namespace, job.ID, job.Meta[apps.MetaDatabase] != "" && job.ParentID == "" && job.ActsFor == nil && !job.Stop
+			return job.Namespace, job.ID, verdict.IsDatabase(job) && job.ParentID == "" && job.ActsFor == nil && !job.Stop
 		})
 	},
 	read: func(ctx context.Context, s *stage, key kinds.Key) (*kinds.Database, error) {

@@ -221,7 +221,8 @@ func (d *draft) wishes(block *kinds.App) (map[apps.Unit]*wish, error) {
 	if err != nil && !isEmpty(&block.Settings) {
 		return nil, model.Errorf(model.CodeInvalid, "%w, each as a service block", err)
 	}
-	if top := &block.Settings; err == nil {
+	if err == nil {
+		top := &block.Settings
 		for _, u := range d.withSameImage(lead) {
 			all[u].Settings = kinds.Settings{
 				Image: top.Image, StopTimeout: top.StopTimeout, Volumes: top.Volumes, Disposable: top.Disposable,

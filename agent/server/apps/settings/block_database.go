@@ -111,7 +111,8 @@ func (d *draft) changeDatabase(ctx context.Context, name string, want, have *kin
 		return conflict("it has the data of version %s: first run steppe db upgrade -version %s %s",
 			have.Version, hint.Word(want.Version), hint.InNamespace(d.namespace, name))
 	case want.SizeMB != have.SizeMB:
-		return conflict("its volume has %d MB: first run steppe volume set -size %dm %s", have.SizeMB, want.SizeMB, hint.InNamespace(d.namespace, volumeName(name)))
+		return conflict("its volume has %d MB: first run steppe volume set -size %dm %s",
+			have.SizeMB, want.SizeMB, hint.InNamespace(d.namespace, volumeName(name)))
 	}
 	if err := d.open(name, ""); err != nil {
 		return err

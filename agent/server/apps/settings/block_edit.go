@@ -20,6 +20,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/kinds"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // grantAll gives the services of a job their wishes. If that changes no setting, the caller should go on with the job as it was,
@@ -191,7 +192,7 @@ func (d *draft) grantUses(ctx context.Context, u apps.Unit, w *wish) error {
 	wanted := map[string]link{}
 	for _, use := range w.Uses {
 		job := d.snap.Job(d.namespace, use.Name)
-		if job == nil || job.Meta[apps.MetaDatabase] == "" {
+		if job == nil || !verdict.IsDatabase(job) {
 			return model.Errorf(model.CodeNotFound, "uses %.70q: the namespace has no such database: add a database block", use.Name)
 		}
 		parts := map[string]string{cmp.Or(use.Variable, UsualVariable(job)): ""}

@@ -1,0 +1,295 @@
+package server_test
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io/fs"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/tools/txtar"
+
+	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/test/tier"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/insight"
+	"github.com/steppe-project/steppe/model/kinds"
+)
+
+var changeCount = flag.Int("changes", 100, "how many random changes TestPlansComeTrue makes")
+
+// withCommands runs a test in virtual time, in a directory of its own.
+func withCommands(t *testing.T, test func(*testing.T)) {
+	signals := make(chan os.Signal, 1) // the runtime's goroutines for signals must start outside of a bubble
+	signal.Notify(signals, os.Interrupt)
+	signal.Stop(signals)
+	t.Setenv("HOME", t.TempDir())
+	t.Setenv("XDG_CONFIG_HOME", "")
+	t.Chdir(t.TempDir())
+	inVirtualTime(t, test)
+}
+
+// emptyCluster has machines, and nothing that a user has set up.
+func emptyCluster(t *testing.T, servers int, memoryMB ...int64) *metered {
+	m := newServed(newSite(t, servers, func(*cluster, *operations.Kind) {}))
+	m.openNetwork()
+	for i, size := range memoryMB {
+		m.addMachine(fmt.Sprint("m", i+1), "", size)
+	}
+	return m
+}
+
+// exits runs a command, and returns its standard output.
+func (m *metered) exits(want int, line string) string {
+	m.t.Helper()
+	c, args := commandOf(strings.Fields(line)[1:])
+	var out, messages lockedText
+	if code := c.RunWith(m.client, args, strings.NewReader(""), &out, &messages); code != want && want >= 0 {
+		m.t.Fatalf("%s: exit code %d, want %d:\n%s%s", line, code, want, &out.text, &messages.text)
+	}
+	if strings.Contains(out.text.String()+messages.text.String(), "planted") {
+		m.t.Errorf("%s shows a secret:\n%s%s", line, &out.text, &messages.text)
+	}
+	return out.text.String()
+}
+
+func (m *metered) liveAllocs() map[string]*model.Allocation {
+	live := map[string]*model.Allocation{}
+	for a := range seq.Filter(m.state().Allocs(state.Range{}), func(a *model.Allocation) bool { return !a.Terminal() && a.Job.Type == model.JobTypeService }) {
+		live[a.ID] = a
+	}
+	return live
+}
+
+func writeFile(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// textOf returns all files of a directory.
+func textOf(t *testing.T, dir string) string {
+	var all txtar.Archive
+	err := fs.WalkDir(os.DirFS(dir), ".", func(path string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		data, err := os.ReadFile(filepath.Join(dir, path))
+		all.Files = append(all.Files, txtar.File{Name: path, Data: data})
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(txtar.Format(&all))
+}
+
+func TestExportAndApply(t *testing.T) {
+	tier.CI(t)
+	script, err := txtar.ParseFile("testdata/files.txtar")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for seed := range uint64(4) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			withCommands(t, func(t *testing.T) { testExportAndApply(t, script, seed) })
+		})
+	}
+}
+
+func testExportAndApply(t *testing.T, script *txtar.Archive, seed uint64) {
+	for _, f := range script.Files {
+		writeFile(t, f.Name, string(f.Data))
+	}
+	old, random := emptyCluster(t, 1, 8000), rand.New(rand.NewPCG(seed, 0))
+	for line := range strings.Lines(string(script.Comment)) {
+		line, isOptional := strings.CutPrefix(strings.TrimSpace(line), "? ")
+		isLeftOut := isOptional && seed > 0 && random.IntN(2) == 0
+		if line != "" && line[0] != '#' && !isLeftOut {
+			old.succeed(line)
+		}
+	}
+	time.Sleep(2 * time.Minute)
+	running := seq.SortedKeys(old.liveAllocs())
+	old.exits(0, "steppe export first")
+	first := textOf(t, "first")
+	if strings.Contains(first, "planted") {
+		t.Errorf("a secret is exported in clear:\n%s", first)
+	}
+	for _, kind := range kinds.All {
+		needsAnotherHost := kind.Name == kinds.KindZone || kind.Name == kinds.KindBackup
+		if !needsAnotherHost && !strings.Contains(first, "\n"+kind.Name+" ") {
+			t.Errorf("the export has no %s block: add its command to testdata/files.txtar", kind.Name)
+		}
+	}
+	old.exits(0, "steppe plan first")
+	old.exits(0, "steppe apply -prune first")
+	time.Sleep(time.Minute)
+	if now := seq.SortedKeys(old.liveAllocs()); !slices.Equal(now, running) {
+		t.Errorf("adopting has changed the instances from %v to %v", running, now)
+	}
+	old.exits(0, "steppe export again")
+	old.exits(0, "steppe var key export variables.key")
+
+	fresh := emptyCluster(t, 1, 8000)
+	fresh.exits(255, "steppe plan first")
+	fresh.exits(0, "steppe var key import variables.key")
+	fresh.exits(1, "steppe plan first")
+	fresh.exits(0, "steppe apply first")
+	fresh.exits(0, "steppe plan first")
+	fresh.exits(0, "steppe export second")
+	for _, dir := range []string{"again", "second"} {
+		if text := textOf(t, dir); text != first {
+			t.Errorf("the export %q differs:\n%s\nThe first was:\n%s", dir, text, first)
+		}
+	}
+	if have := len(fresh.liveAllocs()); have != len(running) {
+		t.Errorf("the new cluster runs %d instances, want %d", have, len(running))
+	}
+	if got := fresh.exits(0, "steppe var get -namespace crew -template {{len(.Items.password)}} shared/smtp"); strings.TrimSpace(got) != "16" {
+		t.Errorf("the secret has the length %s, want 16", got)
+	}
+}
+
+func TestTheGuideToFiles(t *testing.T) {
+	page, err := os.ReadFile("../../website/docs/files.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	example := regexp.MustCompile("(?s)```hcl\n(.*?)```").FindStringSubmatch(string(page))[1]
+	withCommands(t, func(t *testing.T) {
+		m := emptyCluster(t, 1, 8000)
+		writeFile(t, "cluster/all.hcl", example)
+		m.exits(1, "steppe plan cluster")
+		m.exits(0, "steppe apply cluster")
+		if running := len(m.liveAllocs()); running != 3 {
+			t.Errorf("%d instances run, want 3", running)
+		}
+		writeFile(t, "windows/all.hcl", "\ufeff"+strings.ReplaceAll(example, "\n", "\r\n"))
+		m.exits(0, "steppe plan windows")
+
+		m.succeed("steppe env set -namespace shop web MODE=maintenance")
+		if plan := m.exits(1, "steppe plan cluster"); !strings.Contains(plan, `+/- env.MODE = "maintenance" => "normal"`) {
+			t.Errorf("the plan lacks the setting:\n%s", plan)
+		}
+		m.exits(0, "steppe apply cluster")
+		m.exits(0, "steppe plan cluster")
+
+		writeFile(t, "cluster/all.hcl", example[:strings.Index(example, "role ")])
+		m.exits(0, "steppe apply -prune cluster")
+		if snap := m.state(); snap.Job("shop", "web") != nil || snap.ACLRoleNamed("shop") != nil || snap.Job("shop", "orders") == nil {
+			t.Error("want the app and the role pruned, and the database kept")
+		}
+	})
+}
+
+func appBlock(name string, count, memoryMB int, code string) string {
+	return fmt.Sprintf("app %q {\n image = \"app:1\"\n count = %d\n memory = %d\n env { CODE = %q }\n}\n", name, count, memoryMB, code)
+}
+
+func TestARefusedChangeWritesNothing(t *testing.T) {
+	withCommands(t, func(t *testing.T) {
+		m := emptyCluster(t, 1, 8000)
+		good := "set \"all\" {}\nnamespace \"a\" {}\nvar \"v\" {\n items { k = \"planted\" }\n}\n" + appBlock("first", 1, 32, "a")
+		for _, bad := range []string{
+			`role "r" { policies = [] }`,
+			`namespace "z" { quota = "missing" }`,
+			"app \"z\" {\n image = \"app:1\"\n uses \"missing\" {}\n}",
+			"app \"z\" {\n image = \"app:1\"\n secrets { A = \"sealed:planted\" }\n}",
+			"app \"z\" {\n image = \"app:1\"\n secrets = \"planted\"\n}",
+			"app \"y\" {\n image = \"app:1\"\n domain \"z.test\" {}\n}\napp \"z\" {\n image = \"app:1\"\n domain \"z.test\" {}\n}",
+			"quota \"q\" {\n limit {\n region_limit { count = 1 }\n }\n}\nnamespace \"default\" { quota = \"q\" }\n" + appBlock("z", 1, 32, "a"),
+			appBlock("first", 2, 32, "a"),
+		} {
+			writeFile(t, "cluster/all.hcl", good+bad+"\n")
+			m.exits(255, "steppe plan cluster")
+			m.exits(1, "steppe apply cluster")
+			if snap := m.state(); snap.Namespace("a") != nil || snap.Job("default", "first") != nil || snap.Variable("default", "v") != nil {
+				t.Fatalf("a part is written beside:\n%s", bad)
+			}
+		}
+		writeFile(t, "cluster/all.hcl", good)
+		digest := m.plan("cluster").Digest
+		m.succeed("steppe namespace apply -description other a")
+		m.exits(1, "steppe apply -plan "+digest+" cluster")
+		m.exits(0, "steppe apply -plan "+m.plan("cluster").Digest+" cluster")
+	})
+}
+
+func (m *metered) plan(args string) (result api.ApplyResult) {
+	if err := json.Unmarshal([]byte(m.exits(-1, "steppe plan -json "+args)), &result); err != nil || len(result.Problems) > 0 {
+		m.t.Fatalf("plan %s: %v %v", args, err, result.Problems)
+	}
+	return result
+}
+
+func TestPlansComeTrue(t *testing.T) {
+	tier.CI(t)
+	withCommands(t, func(t *testing.T) {
+		m, random := emptyCluster(t, 1, 4000, 4000, 4000), rand.New(rand.NewPCG(1, 2))
+		blocks := map[string]string{"fixed": appBlock("fixed", 1, 32, "a")}
+		for change := range *changeCount {
+			for range 1 + random.IntN(3) {
+				name := fmt.Sprint("app", random.IntN(5))
+				blocks[name] = appBlock(name, 1+random.IntN(4), 32<<random.IntN(2), fmt.Sprint(random.IntN(2)))
+				if random.IntN(5) == 0 {
+					delete(blocks, name)
+				}
+			}
+			writeFile(t, "cluster/all.hcl", "set \"all\" {}\n"+strings.Join(slices.Collect(maps.Values(blocks)), ""))
+			before, plan := m.liveAllocs(), m.plan("-prune cluster")
+			m.exits(0, "steppe apply -prune -plan "+plan.Digest+" cluster")
+			time.Sleep(2 * time.Minute)
+			if said, seen := foretold(plan.Effects), happened(before, m.liveAllocs()); !slices.Equal(said, seen) {
+				t.Fatalf("change %d: the plan has said\n%v\nand this has happened:\n%v", change, said, seen)
+			}
+		}
+	})
+}
+
+func foretold(effects *kinds.Effects) (events []string) {
+	if effects == nil {
+		return nil
+	}
+	for _, f := range effects.Instances {
+		if f.AllocID != "" {
+			events = append(events, "end of "+f.Name)
+		}
+		if f.What != insight.FateStops && f.What != insight.FatePending {
+			events = append(events, "start of "+f.Name)
+		}
+	}
+	slices.Sort(events)
+	return events
+}
+
+func happened(before, after map[string]*model.Allocation) (events []string) {
+	for id, a := range before {
+		if after[id] == nil {
+			events = append(events, "end of "+a.Name)
+		}
+	}
+	for id, a := range after {
+		if before[id] == nil {
+			events = append(events, "start of "+a.Name)
+		}
+	}
+	slices.Sort(events)
+	return events
+}
