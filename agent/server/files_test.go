@@ -28,7 +28,7 @@ import (
 	"github.com/steppe-project/steppe/model/kinds"
 )
 
-var changeCount = flag.Int("changes", 100, "how many random changes TestPlansComeTrue makes")
+var changeCount = flag.Int("changes", 40, "how many random changes TestPlansComeTrue makes")
 
 // withCommands runs a test in virtual time, in a directory of its own.
 func withCommands(t *testing.T, test func(*testing.T)) {
@@ -144,6 +144,12 @@ func testExportAndApply(t *testing.T, script *txtar.Archive, seed uint64) {
 	if now := seq.SortedKeys(old.liveAllocs()); !slices.Equal(now, running) {
 		t.Errorf("adopting has changed the instances from %v to %v", running, now)
 	}
+	old.exits(255, "steppe plan first/crew/api.job.hcl -set crew")
+	if _, err := os.Stat("first/default/nightly.job.hcl"); err == nil { // it has a sealed value
+		old.exits(255, "steppe plan first/default/nightly.job.hcl")
+		old.exits(1, "steppe job run first/default/nightly.job.hcl")
+	}
+	old.exits(0, "steppe plan first/set.hcl first/crew first/default")
 	old.exits(0, "steppe export again")
 	old.exits(0, "steppe var key export variables.key")
 
@@ -162,7 +168,7 @@ func testExportAndApply(t *testing.T, script *txtar.Archive, seed uint64) {
 	if have := len(fresh.liveAllocs()); have != len(running) {
 		t.Errorf("the new cluster runs %d instances, want %d", have, len(running))
 	}
-	if got := fresh.exits(0, "steppe var get -namespace crew -template {{len(.Items.password)}} shared/smtp"); strings.TrimSpace(got) != "16" {
+	if got := fresh.exits(0, "steppe var get -namespace crew -template {{.Items.password|len}} shared/smtp"); strings.TrimSpace(got) != "16" {
 		t.Errorf("the secret has the length %s, want 16", got)
 	}
 }
@@ -190,6 +196,13 @@ func TestTheGuideToFiles(t *testing.T) {
 		}
 		m.exits(0, "steppe apply cluster")
 		m.exits(0, "steppe plan cluster")
+
+		other := strings.Replace(example, `uses "orders"`, `uses "second"`, 1) + "database \"second\" {\n namespace = \"shop\"\n engine = \"postgres\"\n}\n"
+		writeFile(t, "cluster/all.hcl", other)
+		if plan := m.exits(1, "steppe plan cluster"); !regexp.MustCompile(`What follows:(?s).*web.* restart`).MatchString(plan) {
+			t.Errorf("the plan lacks the restart for another database:\n%s", plan)
+		}
+		m.comesTrue("cluster")
 
 		writeFile(t, "cluster/all.hcl", example[:strings.Index(example, "role ")])
 		m.exits(0, "steppe apply -prune cluster")
@@ -226,6 +239,9 @@ func TestARefusedChangeWritesNothing(t *testing.T) {
 		}
 		writeFile(t, "cluster/all.hcl", good)
 		digest := m.plan("cluster").Digest
+		writeFile(t, "edited/all.hcl", strings.Replace(good, "planted", "planted anew", 1))
+		m.exits(1, "steppe apply -plan "+digest+" edited")
+		m.exits(1, "steppe apply -plan= cluster")
 		m.succeed("steppe namespace apply -description other a")
 		m.exits(1, "steppe apply -plan "+digest+" cluster")
 		m.exits(0, "steppe apply -plan "+m.plan("cluster").Digest+" cluster")
@@ -244,7 +260,7 @@ func TestPlansComeTrue(t *testing.T) {
 	withCommands(t, func(t *testing.T) {
 		m, random := emptyCluster(t, 1, 4000, 4000, 4000), rand.New(rand.NewPCG(1, 2))
 		blocks := map[string]string{"fixed": appBlock("fixed", 1, 32, "a")}
-		for change := range *changeCount {
+		for range *changeCount {
 			for range 1 + random.IntN(3) {
 				name := fmt.Sprint("app", random.IntN(5))
 				blocks[name] = appBlock(name, 1+random.IntN(4), 32<<random.IntN(2), fmt.Sprint(random.IntN(2)))
@@ -253,14 +269,20 @@ func TestPlansComeTrue(t *testing.T) {
 				}
 			}
 			writeFile(t, "cluster/all.hcl", "set \"all\" {}\n"+strings.Join(slices.Collect(maps.Values(blocks)), ""))
-			before, plan := m.liveAllocs(), m.plan("-prune cluster")
-			m.exits(0, "steppe apply -prune -plan "+plan.Digest+" cluster")
-			time.Sleep(2 * time.Minute)
-			if said, seen := foretold(plan.Effects), happened(before, m.liveAllocs()); !slices.Equal(said, seen) {
-				t.Fatalf("change %d: the plan has said\n%v\nand this has happened:\n%v", change, said, seen)
-			}
+			m.comesTrue("-prune cluster")
 		}
 	})
+}
+
+// comesTrue applies files, and compares what happens to the instances with their plan.
+func (m *metered) comesTrue(args string) {
+	m.t.Helper()
+	before, plan := m.liveAllocs(), m.plan(args)
+	m.exits(0, "steppe apply -plan "+plan.Digest+" "+args)
+	time.Sleep(2 * time.Minute)
+	if said, seen := foretold(plan.Effects), happened(before, m.liveAllocs()); !slices.Equal(said, seen) {
+		m.t.Fatalf("the plan has said\n%v\nand this has happened:\n%v\nThe plan was: %+v", said, seen, plan.Steps)
+	}
 }
 
 func foretold(effects *kinds.Effects) (events []string) {

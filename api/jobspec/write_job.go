@@ -120,9 +120,9 @@ func bodiesIn(part map[string]any, f *field) []map[string]any {
 }
 
 // isSame compares plain values, of which an empty one equals none.
-func isSame(a, b any) bool { return reflect.DeepEqual(a, b) || isEmpty(a) && isEmpty(b) }
+func isSame(a, b any) bool { return reflect.DeepEqual(a, b) || hasNothing(a) && hasNothing(b) }
 
-func isEmpty(value any) bool {
+func hasNothing(value any) bool {
 	switch value := value.(type) {
 	case []any:
 		return len(value) == 0

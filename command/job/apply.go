@@ -52,7 +52,6 @@ type applier struct {
 	file      File
 	keep      keepOptions
 	yes, json bool
-	digest    string
 	regions   region.Names
 
 	// These are set by Run.
@@ -67,7 +66,13 @@ func (a *applier) Flags(fs *flag.FlagSet) {
 	a.file.Register(fs)
 	a.keep.register(fs)
 	a.regions.Flag(fs)
-	fs.StringVar(&a.digest, "plan", "", "Change nothing unless the plan still has this `digest`, which steppe plan has printed.")
+	fs.Func("plan", "Change nothing unless the plan still has this `digest`, which steppe plan has printed.", func(digest string) error {
+		if digest == "" { // a variable of a pipeline that is not set
+			return errors.New("the digest is empty")
+		}
+		a.options.Digest = digest
+		return nil
+	})
 	fs.BoolVar(&a.options.DryRun, "dry-run", false, "Show the difference, and change nothing.")
 	fs.BoolVar(&a.json, "json", false, "Print the report, the steps and any problems as JSON.")
 	fs.StringVar(&a.options.Reason, "reason", "", "A `text` for the list of releases.")
@@ -134,7 +139,7 @@ func (a *applier) finish(ctx context.Context, o *base.IO, paths []string) error 
 		return nil
 	}
 	o.Say("\nNow the settings that have waited for a first release:")
-	a.digest = ""
+	a.options.Digest = ""
 	set := apply.NewSet(a.session(o), a.options)
 	b, err := set.Read(ctx, paths)
 	if err != nil {
@@ -158,9 +163,6 @@ func (a *applier) carryOut(ctx context.Context, o *base.IO, set *apply.Set, b *a
 	steps, err := set.Plan(ctx)
 	if err != nil {
 		return err
-	}
-	if a.digest != "" && a.digest != set.Digest() {
-		return model.Errorf(model.CodeConflict, "the files, the options or the cluster are not as they were in the plan: plan again. %s", apply.NothingChanged)
 	}
 	a.show(o, steps)
 	printEffects(o, set.Effects())

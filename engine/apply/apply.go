@@ -40,6 +40,8 @@ type Options struct {
 	Prune, DryRun, Force bool
 	// Reset drops the settings of apps without a block. Forecast adds to the plan what follows from it.
 	Reset, Forecast bool
+	// Digest, if set, is the one that the plan must have.
+	Digest string
 	Files           FileOptions
 	// Profiles, EnvFiles and Project are for Compose files.
 	Profiles, EnvFiles []string
@@ -115,10 +117,15 @@ func (s *Set) Plan(ctx context.Context) ([]*Step, error) {
 		if err := s.check(ctx); err != nil {
 			return nil, err
 		}
-		s.addDifferences(ctx)
+		if err := s.addDifferences(ctx); err != nil {
+			return nil, err
+		}
 	}
 	s.shown = seq.Select(s.steps, func(st *Step) bool { return !st.hidden })
 	s.digest = s.computeDigest()
+	if s.options.Digest != "" && s.options.Digest != s.digest {
+		return nil, model.Errorf(model.CodeConflict, "the files, the options or the cluster are not as they were in the plan: plan again. %s", NothingChanged)
+	}
 	return s.shown, nil
 }
 

@@ -82,19 +82,21 @@ func (s *Set) isServed(ctx context.Context) bool {
 	return !notFound(err)
 }
 
-// addDifferences asks what commands have changed in the apps of files without blocks, and what follows from the steps. The files
-// have been checked, and are applied without the answer.
-func (s *Set) addDifferences(ctx context.Context) {
-	isWanted := s.options.DryRun || s.hasSettings
-	if !isWanted || s.options.Deploy != nil || s.o.Spread != nil || s.options.Set == "" {
-		return
+// addDifferences is for files without blocks. It asks what commands have changed in their apps, what follows from their steps, and
+// whether they take a job from files with blocks. They have been checked, so only the last stops them.
+func (s *Set) addDifferences(ctx context.Context) error {
+	isWanted := s.options.DryRun || s.options.Digest != "" || s.mayDiffer
+	isOfOneRegion := s.o.Spread == nil && !slices.ContainsFunc(s.steps, s.inOtherRegion)
+	if !isWanted || !isOfOneRegion || s.options.Deploy != nil || s.options.Set == "" {
+		return nil
 	}
-	if slices.ContainsFunc(s.steps, s.inOtherRegion) {
-		return
-	}
-	if err := s.askPlan(ctx); unlessAbsent(err) != nil {
+	switch err := unlessAbsent(s.askPlan(ctx)); {
+	case model.CodeOf(err) == model.CodeConflict:
+		return fmt.Errorf("%w\n%s", err, NothingChanged)
+	case err != nil:
 		s.o.note("The plan lacks the settings that differ from the files, and what follows from it: %v", err)
 	}
+	return nil
 }
 
 func (s *Set) askPlan(ctx context.Context) (err error) {
@@ -177,7 +179,7 @@ func (s *Set) computeDigest() string {
 	for _, st := range seq.Select(s.shown, func(st *Step) bool { return !st.Declared }) {
 		fmt.Fprintf(sum, "%s %s %q %q %d %q\n", st.Verb, st.kind, st.namespace, st.name, st.index, st.Diff)
 	}
-	if s.isDeclared() {
+	if s.planned != nil && (s.isDeclared() || s.options.upload == nil) { // it stands for the values of secrets, which an upload has itself
 		fmt.Fprintln(sum, s.planned.Digest)
 	}
 	return fmt.Sprintf("%.12x", sum.Sum(nil))

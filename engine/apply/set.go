@@ -84,7 +84,7 @@ type Set struct {
 	release *apps.Release
 	// planned and begun are the servers' answers for the whole change, or nil.
 	planned, begun *kinds.Result
-	hasSettings    bool // commands have changed one of the jobs
+	mayDiffer      bool // commands have changed one of the jobs, or it is new in the set
 	o              *Session
 	steps          []*Step
 	purged         []model.NamespacedID // the jobs that the steps remove
@@ -302,7 +302,7 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 	st := s.add(VerbCreate, "job", job.Namespace, job.ID, nil)
 	st.Client, st.source = client, l
 	if have != nil {
-		s.hasSettings = s.hasSettings || len(have.Settings) > 0
+		s.mayDiffer = s.mayDiffer || len(have.Settings) > 0 || have.Meta[setMeta] != job.Meta[setMeta]
 		req.KeepSettings = apps.KeepUnchanged(job, s.replaced, s.rewritten)
 		s.retryRelease(ctx, client, job, have)
 		plan, err := jobs.PlanWith(ctx, job, req, true, nil)

@@ -10,6 +10,8 @@ package sealing
 import (
 	"bytes"
 	"crypto/ed25519"
+	"crypto/hmac"
+	"crypto/sha256"
 	"encoding/base64"
 	"errors"
 	"io"
@@ -31,6 +33,7 @@ const SeedBytes = ed25519.SeedSize
 type Key struct {
 	identity age.Identity
 	public   string
+	seed     []byte
 }
 
 // NewKey returns the key that a seed determines.
@@ -44,11 +47,18 @@ func NewKey(seed []byte) (*Key, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Key{identity: identity, public: strings.TrimSpace(string(ssh.MarshalAuthorizedKey(public)))}, nil
+	return &Key{identity: identity, public: strings.TrimSpace(string(ssh.MarshalAuthorizedKey(public))), seed: seed}, nil
 }
 
 // Public returns the text with which anybody can seal.
 func (k *Key) Public() string { return k.public }
+
+// Sum returns a checksum of secrets, from which nobody can guess them without the key.
+func (k *Key) Sum(secrets []byte) []byte {
+	mac := hmac.New(sha256.New, k.seed)
+	mac.Write(secrets)
+	return mac.Sum(nil)
+}
 
 // binding precedes the value within the encryption.
 func binding(object kinds.Key) string {

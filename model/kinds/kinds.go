@@ -20,6 +20,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -117,6 +118,23 @@ const SealedPrefix = "sealed:"
 
 // IsSealed reports whether a text is an encrypted value.
 func IsSealed(text string) bool { return strings.HasPrefix(text, SealedPrefix) }
+
+// sealedStart is SealedPrefix with the header of age, which no other text has by chance.
+const sealedStart = SealedPrefix + "YWdlLWVuY3J5cHRpb24"
+
+// CheckOpened refuses a job whose tasks would get an encrypted text in the place of its value.
+func CheckOpened(job *model.Job) error {
+	for _, g := range job.TaskGroups {
+		for _, t := range g.Tasks {
+			templates := seq.Map(t.Templates, func(t *model.Template) string { return t.EmbeddedTmpl })
+			if strings.Contains(fmt.Sprint(t.Env, t.Config, templates), sealedStart) {
+				return model.Errorf(model.CodeInvalid, "the task %q has a sealed value. That is opened only as a whole value in env or config, "+
+					"and only by steppe plan and apply, if the file with the set block is among theirs", t.Name)
+			}
+		}
+	}
+	return nil
+}
 
 // Object is one block of a file.
 type Object struct {

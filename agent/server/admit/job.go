@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/kinds"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/rules"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -201,7 +202,7 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	if err := model.ProblemsError(rules.Problems(job)); err != nil {
 		return err
 	}
-	if err := cmp.Or(h.checkRegions(snap, job), checkApp(ctx, snap, job)); err != nil {
+	if err := cmp.Or(h.checkRegions(snap, job), checkApp(ctx, snap, job), kinds.CheckOpened(job)); err != nil {
 		return err
 	}
 	if err := fitPreview(snap, job); err != nil {

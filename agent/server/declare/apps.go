@@ -90,7 +90,7 @@ func (c *change) readJobs() error {
 		}
 		b := &jobBlock{request: sent.Register}
 		b.request.Job = sent.Register.Job.Copy()
-		b.declaration = &declaration{Key: jobKey(b.request.Job), from: sent.From, spec: b.request.Job}
+		b.declaration = &declaration{Key: jobKey(b.request.Job), from: sent.From, spec: b.request.Job, sent: sent.Register.Job}
 		if err := c.add(b.declaration); err != nil {
 			return err
 		}
@@ -119,6 +119,22 @@ func (c *change) readJobs() error {
 	}
 	if w := c.request.Converted; w != nil && w.Release != nil {
 		c.app(appKey(w.Release.Namespace, w.Release.App)).converted = w
+	}
+	return c.checkConverted()
+}
+
+// checkConverted keeps files without a set block from moving a set's job into an app of theirs.
+func (c *change) checkConverted() error {
+	for _, r := range cmp.Or(c.request.Converted, &msg.ObjectsWriteRequest{}).Jobs {
+		if r.Job == nil || c.Force || !c.mayReadJobs(r.Job.Namespace) {
+			continue
+		}
+		d := &declaration{Key: jobKey(r.Job)}
+		stored, set := c.base.Job(d.Namespace, d.Name), cmp.Or(c.base.Declared(d.Key), &kinds.Record{}).Set
+		isOfOtherSet := stored != nil && set != kinds.Key{} && set != c.Set
+		if isOfOtherSet && stored.Meta[model.MetaSet] != r.Job.Meta[model.MetaSet] {
+			return d.explain(c.ownedBy(set))
+		}
 	}
 	return nil
 }

@@ -38,8 +38,8 @@ type change struct {
 type declaration struct {
 	kinds.Key
 	from string
-	// spec is of the kind's type, or a job.
-	spec any
+	// spec is of the kind's type, or a job. sent is the same as the request has it, which nothing changes.
+	spec, sent any
 	// secrets has the text of each secret in the file, by its value. It is nil until they are opened.
 	secrets map[string]string
 }
@@ -74,7 +74,7 @@ func (h *Handlers) read(ctx context.Context, r *msg.DeclareRequest, planning boo
 		c.declared[key] = &declaration{Key: key, from: "a Compose, Kubernetes or variable file"}
 	}
 	for _, o := range r.Objects {
-		d := &declaration{Key: o.Key, from: o.From}
+		d := &declaration{Key: o.Key, from: o.From, sent: o.Spec}
 		if d.spec, err = decode(o); err != nil {
 			return nil, d.explain(err)
 		}
@@ -174,8 +174,9 @@ func (h *Handlers) rehearse(ctx context.Context, r *msg.DeclareRequest, planning
 		return nil, err
 	}
 	slices.SortStableFunc(c.result.Steps, func(a, b kinds.Step) int { return kinds.Compare(a.Key, b.Key) })
-	c.result.Digest, c.result.Writes = c.digest(), len(c.steps)+len(c.put)+len(c.forget) > 0
-	return c, nil
+	c.result.Writes = len(c.steps)+len(c.put)+len(c.forget) > 0
+	c.result.Digest, err = c.digest()
+	return c, err
 }
 
 const (
@@ -290,10 +291,8 @@ func (c *change) conclude(d *declaration, step kinds.Step) error {
 	next := kinds.Record{Key: d.Key, Set: have.Set, Sealed: c.sealedTexts(d, have)}
 	isForeign := have.Set != kinds.Key{} && have.Set != c.Set && step.Verb != kinds.Create
 	switch {
-	case isForeign && step.Verb.Changes() && !c.Force && c.mayReadJobs(have.Set.Namespace):
-		return final{conflict("it belongs to the %s: change it in those files, or take it over with -force", have.Set)}
 	case isForeign && step.Verb.Changes() && !c.Force:
-		return final{conflict("it belongs to another set: change it in those files, or take it over with -force")}
+		return final{c.ownedBy(have.Set)}
 	case isForeign && !c.Force:
 		next.Sealed = have.Sealed
 	case msg.JobRegister.Needs.Allows(c.who, c.Set.Namespace) || step.Verb.Changes():
@@ -307,19 +306,32 @@ func (c *change) conclude(d *declaration, step kinds.Step) error {
 	return nil
 }
 
-// digest identifies the plan. It has no secret that a file has in clear, which could be guessed from it.
-func (c *change) digest() string {
-	sum := sha256.New()
-	encoder := json.NewEncoder(sum)
-	for _, step := range seq.Select(c.result.Steps, func(s kinds.Step) bool { return s.Verb.Changes() }) {
-		parts := []any{step}
-		if d := c.declared[step.Key]; d != nil {
-			parts = append(parts, d.sealed())
-			if job, isJob := d.spec.(*model.Job); isJob {
-				parts = append(parts, hidden(job, d, nil))
-			}
-		}
-		_ = encoder.Encode(parts) // all of it has come as JSON
+func (c *change) ownedBy(set kinds.Key) error {
+	name := "another set"
+	if c.mayReadJobs(set.Namespace) {
+		name = "the " + set.String()
 	}
-	return fmt.Sprintf("%.8x", sum.Sum(nil))
+	return conflict("it belongs to %s: apply it together with the file that has that set block, or take it over with -force", name)
+}
+
+// digest identifies the plan, with the values of its secrets.
+func (c *change) digest() (string, error) {
+	var parts []any
+	hasSecrets := false
+	for _, step := range seq.Select(c.result.Steps, func(s kinds.Step) bool { return s.Verb.Changes() }) {
+		d := cmp.Or(c.declared[step.Key], &declaration{})
+		parts, hasSecrets = append(parts, step, d.sent), hasSecrets || len(d.secrets) > 0 || step.Kind == kinds.KindJob
+	}
+	for _, v := range cmp.Or(c.request.Converted, &msg.ObjectsWriteRequest{}).Variables {
+		parts, hasSecrets = append(parts, v.Items), true
+	}
+	text, _ := json.Marshal(parts) // all of it has come as JSON
+	if !hasSecrets {
+		return fmt.Sprintf("%.8x", sha256.Sum256(text)), nil
+	}
+	keys, err := c.keys()
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%.8x", keys[0].Sum(text)), nil
 }

@@ -164,6 +164,10 @@ func (e *export) addJobs(key kinds.Key, block *kinds.App) (isWhole bool, err err
 		return false, nil
 	}
 	if block.Git != nil {
+		source := e.base.Source(key.Namespace, key.Name)
+		if waiting := slices.Concat(source.Domains, source.Databases); len(waiting) > 0 {
+			e.warn("The %s lacks what it gets with its next deploy: %s. Export it again after that.", key, strings.Join(waiting, ", "))
+		}
 		return true, nil
 	}
 	for _, u := range apps.Units(jobs...) {

@@ -109,7 +109,7 @@ func (c *change) forecast(ctx context.Context) (*kinds.Effects, error) {
 	}
 	written, purged := changedJobs(c.base, after)
 	changed := seq.Select(slices.Concat(written, purged), func(id model.NamespacedID) bool { return c.mayReadJobs(id.Namespace) })
-	out := &kinds.Effects{Rereads: c.rereads(after, changed)}
+	out := &kinds.Effects{}
 	for _, id := range changed {
 		of := func(what string) string { return fmt.Sprintf("%s (job %s in %s)", what, id.ID, id.Namespace) }
 		out.Opens = append(out.Opens, seq.Map(effects.Opened(c.base, after, id), of)...)
@@ -127,6 +127,7 @@ func (c *change) forecast(ctx context.Context) (*kinds.Effects, error) {
 	}
 	out.Incomplete = answer.Unended
 	c.addInstances(out, answer, end, changed)
+	out.Rereads = c.rereads(after, out.Instances)
 	return out, nil
 }
 
@@ -152,16 +153,22 @@ func (c *change) addInstances(out *kinds.Effects, answer *insight.Answer, end *s
 	})
 }
 
-// rereads names the jobs that stay as they are, and whose templates read a variable that the files change or remove.
-func (c *change) rereads(after *state.Snapshot, changed []model.NamespacedID) (list []string) {
-	for _, step := range c.result.Steps {
-		if step.Kind != kinds.KindVariable || step.Verb != kinds.Update && step.Verb != kinds.Remove || !c.mayReadJobs(step.Namespace) {
+// rereads names the jobs whose instances stay, and whose templates read a variable that the change rewrites or removes.
+func (c *change) rereads(after *state.Snapshot, fates []*insight.Fate) (list []string) {
+	replaced := map[model.NamespacedID]bool{}
+	for _, f := range seq.Select(fates, func(f *insight.Fate) bool { return f.What == insight.FateUpdates }) {
+		replaced[model.NamespacedID{Namespace: f.Namespace, ID: f.JobID}] = true
+	}
+	for _, change := range state.Diff(c.base, after, state.TableVariables) {
+		was, now := state.Rows[model.SealedVariable](&change)
+		if was == nil || !c.mayReadJobs(was.Namespace) {
 			continue
 		}
-		for job := range after.JobsIn(step.Namespace) {
-			isReplaced := step.Verb == kinds.Update && slices.Contains(changed, model.NamespacedID{Namespace: job.Namespace, ID: job.ID})
-			if !job.Stop && job.ParentID == "" && !isReplaced && apps.Reads(job, step.Name) {
-				list = append(list, fmt.Sprintf("job %s in %s reads the variable %s", job.ID, job.Namespace, step.Name))
+		for job := range after.JobsIn(was.Namespace) {
+			isReplaced := now != nil && replaced[model.NamespacedID{Namespace: job.Namespace, ID: job.ID}]
+			runs := !job.Stop && job.ParentID == "" && !job.IsTemplate()
+			if runs && !isReplaced && apps.Reads(job, was.Path) {
+				list = append(list, fmt.Sprintf("job %s in %s reads the variable %s", job.ID, job.Namespace, was.Path))
 			}
 		}
 	}

@@ -134,8 +134,8 @@ func writeAuthMethod(ctx context.Context, s *stage, key kinds.Key, want, _ *kind
 			return r.BindType == acl.BindManagement && r.Selector == stored.Selector
 		}
 		if stored.BindType == acl.BindManagement && s.loginMethod() == key.Name && !slices.ContainsFunc(want.Rules, staysAdministrator) {
-			return conflict("your next login may need the binding rule for management that this removes: " +
-				"first add its successor beside it, log in again, and then run steppe acl binding-rule delete " + stored.ID)
+			return conflict("your next login may need the binding rule for management that this removes: "+
+				"first add its successor beside it, log in again, and then run steppe acl binding-rule delete %s", stored.ID)
 		}
 		if err := s.deleteACL(ctx, acl.BindingRules, stored.ID); err != nil {
 			return err
