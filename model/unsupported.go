@@ -174,13 +174,17 @@ func (w *refuser) walk(v reflect.Value, p Path) {
 	}
 	t := v.Type()
 	for i := range t.NumField() {
-		f, fv := t.Field(i), v.Field(i)
+		fv := v.Field(i)
+		if fv.IsZero() { // most are, and their names take longer than all the rest
+			continue
+		}
+		f := t.Field(i)
+		if w.inherited(t, f, fv) {
+			continue
+		}
 		name := AttributeName(t, f)
 		if name == "" {
 			name = snakeCase(f.Name)
-		}
-		if fv.IsZero() || w.inherited(t, f, fv) {
-			continue
 		}
 		r, isRefused := refused[t.Name()+"."+f.Name]
 		switch {

@@ -171,6 +171,35 @@ func testExportAndApply(t *testing.T, script *txtar.Archive, seed uint64) {
 	if got := fresh.exits(0, "steppe var get -namespace crew -template {{.Items.password|len}} shared/smtp"); strings.TrimSpace(got) != "16" {
 		t.Errorf("the secret has the length %s, want 16", got)
 	}
+	checkSecondDay(fresh)
+}
+
+// checkSecondDay changes the cluster of testdata/files.txtar through a copy of its export.
+func checkSecondDay(m *metered) {
+	if err := os.CopyFS("day2", os.DirFS("first")); err != nil {
+		m.t.Fatal(err)
+	}
+	// A new secret for an app with a job file is a release.
+	text, _ := os.ReadFile("day2/crew/blog.hcl")
+	writeFile(m.t, "day2/crew/blog.hcl", regexp.MustCompile(`"sealed:.*"`).ReplaceAllString(string(text), `"planted-anew"`))
+	if effects := m.plan("day2").Effects; len(foretold(effects)) == 0 {
+		m.t.Errorf("a new secret replaces no instance: %+v", effects)
+	}
+	m.comesTrue("day2")
+
+	// A Compose file does not hide the folders beside it.
+	writeFile(m.t, "day2/compose.yaml", "services: {extra: {image: 'extra:1', mem_limit: 16m}}\n")
+	if plan := m.exits(1, "steppe plan -prune day2"); strings.Contains(plan, "remove") {
+		m.t.Errorf("the plan removes something:\n%s", plan)
+	}
+	m.comesTrue("-prune day2")
+
+	m.succeed("steppe job stop -namespace crew blog")
+	m.exits(0, "steppe export stopped")
+	m.exits(0, "steppe apply -prune stopped")
+	if m.state().Job("crew", "blog") == nil {
+		m.t.Error("an export has pruned the stopped app that it leaves out")
+	}
 }
 
 func TestTheGuideToFiles(t *testing.T) {

@@ -20,7 +20,8 @@ import (
 var Export = &base.Command{
 	Name: "export", Synopsis: "Write everything that was set up as files", Args: "DIR", MinArgs: 1, MaxArgs: 1,
 	Long: `Writes the apps, databases, jobs, teams and settings that the token may read into a directory, with one folder for each namespace. ` +
-		`With -namespace, it writes only that one. Secrets are sealed, so the files may go into git. Tokens, data and history are not exported.
+		`With -namespace, it writes only that one. Secrets are sealed, and other texts that look like one get a warning. ` +
+		`Tokens, data and history are not exported.
 A file that somebody has changed is never overwritten. The command names it, writes the others, and exits with 1.`,
 	Example: "steppe export cluster/\nsteppe export -namespace shop shop/",
 	New:     func() base.Runner { return &exporter{} },
@@ -42,6 +43,7 @@ func (e *exporter) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
+	exported.Warnings = append(exported.Warnings, layout.Suspects(args[0], files)...)
 	report, err := layout.Write(args[0], files)
 	if err != nil {
 		return fmt.Errorf("writing into %s: %w", args[0], err)

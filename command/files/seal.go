@@ -65,7 +65,7 @@ func (s *sealer) Run(ctx context.Context, o *base.IO, args []string) error {
 
 func (s *sealer) publicKey(ctx context.Context, o *base.IO) (string, error) {
 	if s.keyFile != "" {
-		return o.ReadKey(s.keyFile)
+		return o.ReadText(s.keyFile, maxValueBytes)
 	}
 	key, err := o.Client.Declared().Key(ctx)
 	if err != nil {

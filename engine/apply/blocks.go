@@ -3,10 +3,13 @@ package apply
 import (
 	"cmp"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/api/jobspec"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kinds"
 )
@@ -44,6 +47,33 @@ func (b *Bundle) addBlocks(files *FileOptions, source convert.Source) error {
 		b.addJob(l)
 	}
 	return nil
+}
+
+// addFoldersOfSet reads the subdirectories beside a Compose file. Otherwise -prune would take all that they have for removed.
+func (b *Bundle) addFoldersOfSet(files *FileOptions) error {
+	if b.set == nil {
+		return nil
+	}
+	for _, dir := range b.projectDirs {
+		entries, err := os.ReadDir(dir)
+		if err != nil {
+			return err
+		}
+		for _, folder := range seq.Select(entries, func(e os.DirEntry) bool { return e.IsDir() && e.Name()[0] != '.' }) {
+			path := filepath.Join(dir, folder.Name())
+			if len(ComposeFiles(path)) > 0 {
+				return errOwnProject(path)
+			}
+			if err := b.addDir(b.o, files, path, &convert.Options{}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func errOwnProject(dir string) error {
+	return model.Errorf(model.CodeInvalid, "%s is a Compose project: apply it by itself", dir)
 }
 
 func (b *Bundle) addJob(l *JobFile) {

@@ -35,6 +35,8 @@ type Bundle struct {
 	// set is the set's block, or nil. With one, the job files are in declared, and jobs has only the converted ones.
 	set      *kinds.Object
 	declared []*JobFile
+	// projectDirs are the directories with a Compose project, whose subdirectories only count with a set block.
+	projectDirs []string
 	// isCode is set for a repository or a project that is deployed. Its blocks are for whoever applies the directory.
 	isCode  bool
 	o       *Session
@@ -120,7 +122,7 @@ func filesIn(o *Session, dir string, chosen []string) ([]string, error) {
 		case d.IsDir() && (project || d.Name()[0] == '.'):
 			return fs.SkipDir
 		case d.IsDir() && len(ComposeFiles(path)) > 0:
-			return model.Errorf(model.CodeInvalid, "%s is a Compose project: apply it by itself", path)
+			return errOwnProject(path)
 		case d.IsDir() || d.Name()[0] == '.':
 		case hasEnding(path, ".hcl", ".nomad", ".nv.json", PolicyEnding), !project && hasEnding(path, ".yaml", ".yml", ".json"):
 			files = append(files, path)
@@ -154,6 +156,9 @@ func (b *Bundle) addDir(o *Session, files *FileOptions, dir string, options *con
 	found, err := filesIn(o, dir, chosen)
 	if err != nil {
 		return err
+	}
+	if len(chosen) > 0 || len(ComposeFiles(dir)) > 0 {
+		b.projectDirs = append(b.projectDirs, dir)
 	}
 	for _, file := range found[len(chosen):] {
 		if err := b.add(o, files, file, false); err != nil {
@@ -199,6 +204,9 @@ func (s *Set) read(ctx context.Context, paths []string, composed ...convert.Sour
 		if err != nil {
 			return nil, err
 		}
+	}
+	if err := all.addFoldersOfSet(&files); err != nil {
+		return nil, err
 	}
 	isRenamed, err := s.takeSet()
 	if err != nil {

@@ -261,7 +261,7 @@ func (c *change) releaseOf(f *appFiles) (*msg.ObjectsWriteRequest, error) {
 		part.EnforceIndex, part.JobModifyIndex = true, cmp.Or(c.snapshot().Job(job.Namespace, job.ID), &model.Job{}).JobModifyIndex
 		part.KeepSettings, part.Force = &model.KeepSettings{}, c.Force
 		r.Jobs = append(r.Jobs, part)
-		intent.Guarded = intent.Guarded && verdict.IsCompose(job) // a job file says itself what happens after a failure
+		intent.Guarded = intent.Guarded && verdict.IsCompose(job) // a job file alone says itself what happens after a failure
 		if job.Type == model.JobTypeService {
 			seq.Put(&intent.Commands, job.ID, apps.ReleaseCommand(job))
 		}
@@ -269,6 +269,8 @@ func (c *change) releaseOf(f *appFiles) (*msg.ObjectsWriteRequest, error) {
 			intent.Gates = append(intent.Gates, job.ID)
 		}
 	}
+	// Settings are released as their commands do it. Only such a release replaces the instances for a new secret.
+	intent.Guarded = intent.Guarded || f.block.spec != nil || c.Reset
 	return r, nil
 }
 

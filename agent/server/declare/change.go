@@ -41,7 +41,8 @@ type declaration struct {
 	// spec is of the kind's type, or a job. sent is the same as the request has it, which nothing changes.
 	spec, sent any
 	// secrets has the text of each secret in the file, by its value. It is nil until they are opened.
-	secrets map[string]string
+	secrets  map[string]string
+	unopened error
 }
 
 // task is a part of a change. One that fails is tried again after the others, which may be what it needs.
@@ -156,6 +157,7 @@ func (h *Handlers) rehearse(ctx context.Context, r *msg.DeclareRequest, planning
 	if err != nil {
 		return nil, err
 	}
+	c.openAll()
 	early, late := c.removals()
 	var writes []*task
 	for _, key := range seq.SortedKeysFunc(c.declared, kinds.Compare) {

@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/kinds"
 )
 
@@ -44,6 +46,8 @@ func (c *change) remove(ctx context.Context, key kinds.Key) error {
 		return nil
 	case row.remove == nil:
 		step.Note = "no file has it, and " + row.stays
+	case c.isStopped(key):
+		step.Note = "no file has it, but export leaves out what is stopped: steppe app delete removes it"
 	case !c.Prune:
 		step.Note = "no file has it, and -prune removes it"
 	default:
@@ -70,4 +74,13 @@ func (c *change) release(key kinds.Key) {
 	if rows[key.Kind].writes(c.who, key) == nil && msg.JobRegister.Needs.Allows(c.who, c.Set.Namespace) {
 		c.forget = append(c.forget, key)
 	}
+}
+
+// isStopped reports whether an object is an app with a stopped job, or a job of such an app.
+func (c *change) isStopped(key kinds.Key) bool {
+	if job := c.base.Job(key.Namespace, key.Name); key.Kind == kinds.KindJob && job != nil {
+		key = appKey(key.Namespace, apps.NameOf(job))
+	}
+	isStopped := func(job *model.Job) bool { return job.Stop && c.isSetUp(job) }
+	return key.Kind == kinds.KindApp && slices.ContainsFunc(c.base.Target(key.Namespace, key.Name).Jobs, isStopped)
 }

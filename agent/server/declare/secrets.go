@@ -2,9 +2,12 @@ package declare
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/steppe-project/steppe/internal/sealing"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -13,10 +16,23 @@ import (
 	"github.com/steppe-project/steppe/model/kinds"
 )
 
+// openAll opens the blocks on all cores, because each value takes an exchange of keys. Their tasks report what fails, to those who
+// may know it.
+func (c *change) openAll() {
+	var group errgroup.Group
+	group.SetLimit(runtime.GOMAXPROCS(0))
+	for _, d := range c.declared {
+		if d.spec != nil && rows[d.Kind].reads(c.who, d.Key) == nil {
+			group.Go(func() error { return c.open(d) })
+		}
+	}
+	_ = group.Wait()
+}
+
 // open decrypts the sealed values of a block, once.
 func (c *change) open(d *declaration) error {
-	if d.secrets != nil {
-		return nil
+	if d.secrets != nil || d.unopened != nil {
+		return d.unopened
 	}
 	texts := map[string]string{}
 	open := func(text string) (value string, err error) {
@@ -40,9 +56,7 @@ func (c *change) open(d *declaration) error {
 	} else {
 		err = kinds.Named(d.Kind).ReplaceSecrets(d.spec, open)
 	}
-	if err == nil {
-		d.secrets = texts
-	}
+	d.secrets, d.unopened = texts, err
 	return err
 }
 
