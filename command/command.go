@@ -233,8 +233,9 @@ const ExitCodes = `Exit codes:
   127  No such command.
   130  Interrupted. A job that the command was following keeps running.
 
-Two commands differ. job plan exits with 1 if instances would start or stop, and with 255
-after an error. exec exits with the code of the command that it ran.
+These commands differ. plan exits with 1 if the cluster differs from the files, job plan if
+instances would start or stop, and both with 255 after an error. exec exits with the code of
+the command that it ran.
 `
 
 // unknown reports that there is no such command, and suggests the closest one.

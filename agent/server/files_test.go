@@ -187,12 +187,25 @@ func checkSecondDay(m *metered) {
 	}
 	m.comesTrue("day2")
 
+	writeFile(m.t, "day2/typo.hcl", `ap "typo" {}`)
+	m.exits(255, "steppe plan day2")
+	os.Remove("day2/typo.hcl")
+
 	// A Compose file does not hide the folders beside it.
 	writeFile(m.t, "day2/compose.yaml", "services: {extra: {image: 'extra:1', mem_limit: 16m}}\n")
 	if plan := m.exits(1, "steppe plan -prune day2"); strings.Contains(plan, "remove") {
 		m.t.Errorf("the plan removes something:\n%s", plan)
 	}
 	m.comesTrue("-prune day2")
+
+	// Kubernetes objects belong to the named set, down to the last one.
+	writeFile(m.t, "own/set.hcl", "set \"own\" {}\nvar \"own\" {\n items { k = \"v\" }\n}\n")
+	writeFile(m.t, "own/map.yaml", "{apiVersion: v1, kind: ConfigMap, metadata: {name: own}, data: {k: v}}\n")
+	m.exits(0, "steppe apply own")
+	os.Remove("own/map.yaml")
+	if steps := m.exits(0, "steppe apply -prune own"); !strings.Contains(steps, "remove") {
+		m.t.Errorf("the last manifest's object stays:\n%s", steps)
+	}
 
 	m.succeed("steppe job stop -namespace crew blog")
 	m.exits(0, "steppe export stopped")

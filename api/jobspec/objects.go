@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
+	"github.com/steppe-project/steppe/internal/typo"
 	"github.com/steppe-project/steppe/model/kinds"
 )
 
@@ -151,6 +152,12 @@ func HasBlocks(src []byte) bool {
 		beginsLine = t.Type == hclsyntax.TokenNewline || t.Type == hclsyntax.TokenComment || t.Type == hclsyntax.TokenOBrace
 	}
 	return areObjects(types)
+}
+
+// HasMisspeltBlock reports whether the first block of a text is nearly one of a kind. ParseBlocks then says which.
+func HasMisspeltBlock(src []byte) bool {
+	first := blockHeader().FindSubmatch(textfile.Unchecked(src))
+	return first != nil && kinds.Named(string(first[1])) == nil && typo.Closest(string(first[1]), kindNames(), 1) != ""
 }
 
 func areObjects(types []string) bool {

@@ -19,7 +19,7 @@ var Seal = &base.Command{
 	Long: `Reads a value from standard input, or asks for it, and prints a text that takes its place in the block of this kind and name. ` +
 		`Only the cluster can read it, and only for that object in that namespace. The line end after a single line is no part of the value.
 With -key, it needs neither a token nor the cluster. -print-key prints that key, which is no secret.`,
-	Example: "steppe seal -namespace shop app web\nsteppe seal -print-key > cluster/seal.pub\nsteppe seal -key cluster/seal.pub var shared/smtp < password.txt",
+	Example: "steppe seal -namespace shop app web\nsteppe seal -print-key > cluster/seal.pub\nsteppe seal -key cluster/seal.pub var shared/smtp",
 	New:     func() base.Runner { return &sealer{} },
 }
 

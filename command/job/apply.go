@@ -228,10 +228,8 @@ func waitsForRelease(s *apply.Step) bool {
 var stepColors = map[apply.Verb]string{apply.VerbCreate: base.Green, apply.VerbStart: base.Green, apply.VerbUpdate: base.Yellow, apply.VerbRemove: base.Red}
 
 func (a *applier) show(o *base.IO, steps []*apply.Step) {
-	unchanged := 0
 	for _, s := range steps {
-		if s.Declared && s.Verb == apply.VerbUnchanged { // a cluster has too many to list
-			unchanged++
+		if isOnlyCounted(s) {
 			continue
 		}
 		a.differs = a.differs || s.Verb == apply.VerbDiffers
@@ -254,10 +252,18 @@ func (a *applier) show(o *base.IO, steps []*apply.Step) {
 			note(func(format string, args ...any) { o.Print("    "+format, args...) }, s.Plan.Note)
 		}
 	}
-	if unchanged > 0 {
-		o.Print("%-10s %s", apply.VerbUnchanged, english.Plural(unchanged, "object", ""))
+	unchanged := seq.Select(steps, isOnlyCounted)
+	if joining := seq.Select(unchanged, func(s *apply.Step) bool { return s.Joins }); len(joining) > 0 {
+		names := seq.Abridge(seq.Map(joining, func(s *apply.Step) string { return base.Clean(s.What) }), 10)
+		o.Print("%-10s %s: as members of the set, -prune may remove them", "adopt", strings.Join(names, ", "))
+	}
+	if len(unchanged) > 0 {
+		o.Print("%-10s %s", apply.VerbUnchanged, english.Plural(len(unchanged), "object", ""))
 	}
 }
+
+// isOnlyCounted is true of the unchanged objects of blocks, of which a cluster has too many to list.
+func isOnlyCounted(s *apply.Step) bool { return s.Declared && s.Verb == apply.VerbUnchanged }
 
 // conclude says so if nothing has changed. Only the leader knows whether a tag has moved, so that must follow the write.
 func (a *applier) conclude(o *base.IO, set *apply.Set) {
@@ -268,6 +274,8 @@ func (a *applier) conclude(o *base.IO, set *apply.Set) {
 	case a.changed && a.options.DryRun:
 		o.Say("Nothing was changed: this is a dry run.")
 	case a.changed || release != nil:
+	case a.differs:
+		o.Say("Nothing to change in the set %q, but not all is as its files say.", set.Name())
 	case a.options.DryRun && set.FollowsTags():
 		o.Say("Nothing to change in the set %q, unless the tag of an image has moved.", set.Name())
 	default:

@@ -42,7 +42,7 @@ type Options struct {
 	Reset, Forecast bool
 	// Digest, if set, is the one that the plan must have.
 	Digest string
-	Files           FileOptions
+	Files  FileOptions
 	// Profiles, EnvFiles and Project are for Compose files.
 	Profiles, EnvFiles []string
 	Project            string

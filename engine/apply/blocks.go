@@ -96,17 +96,23 @@ func (s *Set) takeSet() (isRenamed bool, err error) {
 		return false, model.Errorf(model.CodeInvalid, "%s: the files name their set %q, and -set names %q: leave the option out",
 			b.set.From, b.set.Name, options.Set)
 	}
+	for _, file := range seq.Select(b.skipped, func(file convert.Source) bool { return jobspec.HasMisspeltBlock(file.Data) }) {
+		if err := b.addBlocks(&options.Files, file); err != nil {
+			return false, err
+		}
+	}
 	b.declared, b.jobs = b.jobs, nil
 	for _, l := range b.declared {
 		if l.isInDefault {
 			l.Job.Namespace = model.DefaultNamespace
 		}
 	}
-	if len(b.Sources[convert.Compose]) > 0 || options.Set == b.set.Name { // a project keeps its name, which its volumes have
+	if len(b.Sources[convert.Compose]) > 0 { // a project keeps its name, which its volumes have
 		return false, nil
 	}
+	isRenamed = options.Set != b.set.Name
 	options.Set, options.setGiven = b.set.Name, true
-	return true, nil
+	return isRenamed, nil
 }
 
 // hasBlocks reports whether the files have something that only the servers can plan.

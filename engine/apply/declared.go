@@ -112,7 +112,7 @@ func (s *Set) askPlan(ctx context.Context) (err error) {
 			st.What += ": " + step.Note
 		}
 		st.Diff, st.fields, st.JobDiff = strings.Join(seq.Map(step.Fields, kinds.Field.String), "\n"), step.Fields, step.Job
-		st.Declared = true
+		st.Declared, st.Joins = true, step.Joins
 	}
 	return nil
 }

@@ -46,6 +46,7 @@ type Step struct {
 	What, Diff string
 	// Declared is set if the servers have planned the step.
 	Declared bool
+	Joins    bool         // the object becomes a member of the set
 	JobDiff  *jobdiff.Job // what changes in a job, or nil
 	fields   []kinds.Field
 

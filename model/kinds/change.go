@@ -49,7 +49,9 @@ func (v Verb) Changes() bool { return v == Create || v == Update || v == Remove 
 // Step is what a change does to one object.
 type Step struct {
 	Key
-	Verb   Verb
+	Verb Verb
+	// Joins is set if the object becomes a member of the set, so that a later -prune may remove it.
+	Joins  bool         `json:",omitempty"`
 	Note   string       `json:",omitempty"`
 	Fields []Field      `json:",omitempty"`
 	Job    *jobdiff.Job `json:",omitempty"`

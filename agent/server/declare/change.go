@@ -302,7 +302,7 @@ func (c *change) conclude(d *declaration, step kinds.Step) error {
 	}
 	isSame := next.Set == have.Set && slices.Equal(next.Sealed, have.Sealed)
 	if !isSame && rows[d.Kind].writes(c.who, d.Key) == nil {
-		c.put = append(c.put, next)
+		c.put, step.Joins = append(c.put, next), next.Set != have.Set && c.Set != kinds.Key{}
 	}
 	c.result.Steps = append(c.result.Steps, step)
 	return nil

@@ -284,10 +284,9 @@ func (e *export) addSet() {
 			set.Namespace = n.Name
 		}
 	}
-	most := 0
-	for _, other := range seq.SortedKeysFunc(e.sets, kinds.Compare) {
-		if other.Namespace == set.Namespace && e.sets[other] > most {
-			set, most = other, e.sets[other]
+	for other, members := range e.sets {
+		if other.Namespace == set.Namespace && 2*members > len(e.out.Objects)+len(e.out.Jobs) {
+			set = other
 		}
 	}
 	e.out.Objects = slices.Insert(e.out.Objects, 0, kinds.Object{Key: set, Spec: []byte("{}")})
