@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kinds"
@@ -91,9 +92,10 @@ func (s *Set) addDifferences(ctx context.Context) error {
 		return nil
 	}
 	switch err := unlessAbsent(s.askPlan(ctx)); {
-	case model.CodeOf(err) == model.CodeConflict:
+	case err == nil:
+	case errtext.OfAnotherSet.In(err):
 		return fmt.Errorf("%w\n%s", err, NothingChanged)
-	case err != nil:
+	case s.options.Forecast:
 		s.o.note("The plan lacks the settings that differ from the files, and what follows from it: %v", err)
 	}
 	return nil

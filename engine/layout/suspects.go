@@ -35,6 +35,9 @@ func Suspects(dir string, files map[string][]byte) (warnings []string) {
 func assignsSecret(text string) bool {
 	return slices.ContainsFunc(assignment().FindAllStringSubmatch(text, -1), func(match []string) bool {
 		name, value := match[1], match[2]
+		if name == "repository" || name == "host_key" { // a git block's, which has its secrets elsewhere
+			return false
+		}
 		if kinds.IsSealed(value) || strings.Contains(value, "${") || strings.Contains(value, "{{") {
 			return false
 		}

@@ -46,6 +46,7 @@ func TestSuspects(t *testing.T) {
 		`URL = "postgres://me:hunter2@db/shop"`:       1,
 		`API_KEY = "sealed:YWdlLWVuY3J5cHRpb24ub3Jn"`: 0,
 		`PASSWORD={{.password}}`:                      0,
+		`repository = "ssh://git@example.com:2222/a"`: 0,
 		`max_token_ttl = "1h30m"`:                     0,
 		`image = "nginx:1.29"`:                        0,
 	} {

@@ -25,6 +25,7 @@ const (
 	BodyTooLarge     Phrase = "request body is"
 	Token            Phrase = "ACL token"
 	NoRegion         Phrase = "No path to region"
+	OfAnotherSet     Phrase = "apply it together with the file that has that set block"
 	NoRoomForCopy    Phrase = "there is no room for a local copy"
 	PortClosed       Phrase = "nothing listens on 0.0.0.0" // in the output of a service's check
 )

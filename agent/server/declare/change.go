@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -313,7 +314,7 @@ func (c *change) ownedBy(set kinds.Key) error {
 	if c.mayReadJobs(set.Namespace) {
 		name = "the " + set.String()
 	}
-	return conflict("it belongs to %s: apply it together with the file that has that set block, or take it over with -force", name)
+	return conflict("it belongs to %s: %s, or take it over with -force", name, errtext.OfAnotherSet)
 }
 
 // digest identifies the plan, with the values of its secrets.

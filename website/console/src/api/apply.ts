@@ -43,7 +43,7 @@ export interface Problem {
 }
 
 export interface ApplyStep {
-  Verb: 'create' | 'update' | 'start' | 'remove' | 'unchanged';
+  Verb: 'create' | 'update' | 'start' | 'remove' | 'unchanged' | 'differs';
   Kind: string;
   Namespace: string;
   Name: string;

@@ -45,7 +45,7 @@
   const body = $derived(asked.body);
   const result = $derived(body ? planned?.result : undefined);
   const isCurrent = $derived(body !== undefined && planned?.body === body);
-  const changes = $derived((result?.Steps ?? []).filter((step) => step.Verb !== 'unchanged'));
+  const changes = $derived((result?.Steps ?? []).filter((step) => !['unchanged', 'differs'].includes(step.Verb)));
   const ready = $derived(isCurrent && !result?.Problems?.length && changes.length > 0);
   const removals = $derived(changes.filter((step) => step.Verb === 'remove'));
 
