@@ -39,8 +39,12 @@ var optionGroups = map[string][]optionGroup{
 	},
 	"apply": {
 		{"The files", "set project-name profile env-file stack var var-file"},
-		{"An update", "dry-run prune yes preserve-counts preserve-resources reset-counts regions"},
+		{"An update", "dry-run plan prune reset yes preserve-counts preserve-resources reset-counts regions"},
 		{"The release", releaseOptions},
+	},
+	"plan": {
+		{"The files", "set project-name profile env-file stack var var-file"},
+		{"An update", "prune reset force preserve-counts preserve-resources reset-counts regions"},
 	},
 	"set": {
 		{"Size and data", "count memory cpu volume remove-volume replica no-replica"},
