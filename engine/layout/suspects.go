@@ -24,8 +24,8 @@ func Suspects(dir string, files map[string][]byte) (warnings []string) {
 	for _, name := range seq.SortedKeys(files) {
 		for i, line := range strings.Split(string(files[name]), "\n") {
 			if userOption().MatchString(line) || assignsSecret(line) {
-				warnings = append(warnings, fmt.Sprintf("%s:%d may have a secret in clear. Move it into an app's secrets or a var block before you share the file.",
-					filepath.Join(dir, name), i+1))
+				warnings = append(warnings, fmt.Sprintf("%s:%d may have a secret in clear. "+
+					"Move it into an app's secrets or a var block before you share the file.", filepath.Join(dir, name), i+1))
 			}
 		}
 	}
