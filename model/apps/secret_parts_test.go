@@ -1,0 +1,41 @@
+package apps
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestSecretParts(t *testing.T) {
+	for text, want := range map[string]string{
+		"serve --password=hunter2 --port=80":                               "hunter2",
+		"serve|--db-password|two words|--verbose":                          "two words",
+		"serve --api-key hunter2 -v":                                       "hunter2",
+		"A=1\nAPI_TOKEN=hunter2\nTOKEN_TTL=3600\n":                         "hunter2",
+		`{"user":"ann","password":"two words"}`:                            "two words",
+		"db:\n  password: hunter2\n":                                       "hunter2",
+		"requirepass hunter2\n":                                            "hunter2",
+		"curl -u me:hunter2 https://example.com":                           "hunter2",
+		"curl|-H|Authorization: Bearer abc123def456":                       "abc123def456",
+		"pg_dump postgres://ann:hunter2@db/shop":                           "hunter2",
+		"mysqldump -uroot -phunter shop":                                   "hunter",
+		"-uroot|-pq8Zr2kT0":                                                "q8Zr2kT0",
+		"redis-cli -h db -a hunter2 SAVE":                                  "hunter2",
+		"curl https://hooks.test/T0/B0/q8Zr2kT0xw91LmPb7Vc3":               "q8Zr2kT0xw91LmPb7Vc3",
+		"-----BEGIN PRIVATE KEY-----\nAA\n-----END PRIVATE KEY-----\n":     "-----BEGIN PRIVATE KEY-----\nAA\n-----END PRIVATE KEY-----",
+		"PASSWORD={{ .password }}\nTOKEN=${TOKEN}\nKEY=$KEY":               "",
+		"--password-file=/run/secrets/db --tls-key /etc/tls.key --auth=no": "",
+		"proxy_pass http://backend;\nfastcgi_pass 127.0.0.1:9000;":         "",
+		"registry.test/token-service:1.25":                                 "",
+		"docker run -u 1000:1000 -p8080:80 --no-password --verbose":        "",
+	} {
+		text = strings.ReplaceAll(text, "|", WordBreak)
+		var found []string
+		for _, part := range SecretParts("", text) {
+			found = append(found, text[part.Start:part.End])
+		}
+		if got := strings.Join(slices.Compact(found), "|"); got != want {
+			t.Errorf("%q has the secrets %q, want %q", text, got, want)
+		}
+	}
+}
