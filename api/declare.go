@@ -17,6 +17,8 @@ type Change struct {
 	Options kinds.Options
 	Objects []kinds.Object `json:",omitempty"`
 	Jobs    []DeclaredJob  `json:",omitempty"`
+	// Files are those that have the blocks, which export is to write again.
+	Files []kinds.File `json:",omitempty"`
 	// Converted is the plan for the Compose and Kubernetes files among them.
 	Converted *ObjectsWrite `json:",omitempty"`
 }

@@ -3,6 +3,8 @@
 package fsm
 
 import (
+	"github.com/tinylib/msgp/msgp"
+
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/alert"
@@ -17,7 +19,6 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/trash"
-	"github.com/tinylib/msgp/msgp"
 )
 
 // MarshalMsg implements msgp.Marshaler
@@ -2514,6 +2515,67 @@ func (z *Collected) Msgsize() (s int) {
 	for za0001 := range z.Kept {
 		s += msgp.StringPrefixSize + len(z.Kept[za0001])
 	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z CommitParts) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "Change"
+	o = append(o, 0x82, 0xa6, 0x43, 0x68, 0x61, 0x6e, 0x67, 0x65)
+	o = msgp.AppendString(o, z.Change)
+	// string "Parts"
+	o = append(o, 0xa5, 0x50, 0x61, 0x72, 0x74, 0x73)
+	o = msgp.AppendInt(o, z.Parts)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CommitParts) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Change":
+			z.Change, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Change")
+				return
+			}
+		case "Parts":
+			z.Parts, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Parts")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z CommitParts) Msgsize() (s int) {
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.Change) + 6 + msgp.IntSize
 	return
 }
 
@@ -5110,6 +5172,51 @@ func (z DropOpenness) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z DropParts) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 0
+	_ = z
+	o = append(o, 0x80)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *DropParts) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z DropParts) Msgsize() (s int) {
+	s = 1
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *EnableACL) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 2
@@ -5560,6 +5667,62 @@ func (z *FeatureLevel) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *FeatureLevel) Msgsize() (s int) {
 	s = 1 + 6 + z.Level.Msgsize()
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *ForgetLabels) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 1
+	// string "Labels"
+	o = append(o, 0x81, 0xa6, 0x4c, 0x61, 0x62, 0x65, 0x6c, 0x73)
+	o, err = z.Labels.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Labels")
+		return
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *ForgetLabels) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Labels":
+			bts, err = z.Labels.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Labels")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *ForgetLabels) Msgsize() (s int) {
+	s = 1 + 7 + z.Labels.Msgsize()
 	return
 }
 
@@ -6128,6 +6291,71 @@ func (z *JoinMesh) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *JoinMesh) Msgsize() (s int) {
 	s = 1 + 5 + z.Peer.Msgsize() + 7 + msgp.IntSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *LabelNode) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "Labels"
+	o = append(o, 0x82, 0xa6, 0x4c, 0x61, 0x62, 0x65, 0x6c, 0x73)
+	o, err = z.Labels.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Labels")
+		return
+	}
+	// string "Class"
+	o = append(o, 0xa5, 0x43, 0x6c, 0x61, 0x73, 0x73)
+	o = msgp.AppendString(o, z.Class)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *LabelNode) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Labels":
+			bts, err = z.Labels.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Labels")
+				return
+			}
+		case "Class":
+			z.Class, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Class")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *LabelNode) Msgsize() (s int) {
+	s = 1 + 7 + z.Labels.Msgsize() + 6 + msgp.StringPrefixSize + len(z.Class)
 	return
 }
 
@@ -12488,6 +12716,62 @@ func (z *Skipped) Msgsize() (s int) {
 	for za0001 := range z.IDs {
 		s += msgp.StringPrefixSize + len(z.IDs[za0001])
 	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *StagePart) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 1
+	// string "Part"
+	o = append(o, 0x81, 0xa4, 0x50, 0x61, 0x72, 0x74)
+	o, err = z.Part.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Part")
+		return
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *StagePart) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Part":
+			bts, err = z.Part.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Part")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *StagePart) Msgsize() (s int) {
+	s = 1 + 5 + z.Part.Msgsize()
 	return
 }
 

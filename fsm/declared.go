@@ -63,6 +63,7 @@ func (s Step) DecodeDeclared() (Body, error) {
 	switch kinds[Kind(s.Kind)].command.(type) {
 	case *WriteObjects, *UpsertQuota, *DeleteQuota, *UpsertNodePool, *DeleteNodePool, *PutACL, *DeleteACL, *SchedulerConfig, *IngressSettings:
 	case *PutZone, *DeleteZone, *PutReceiver, *DeleteReceiver, *PutBackupConfig, *PutRebootWindow, *PutSource:
+	case *PutVolume, *PutCSIVolume, *UpsertEvals, *LabelNode:
 	default:
 		return s.Decode()
 	}
@@ -81,8 +82,10 @@ type DropDeclared struct{}
 func (*DropDeclared) needsNewestLevel() bool { return true }
 
 func (*DropDeclared) apply(x *tx) (result, error) {
-	x.clear(state.TableDeclared)
-	x.Forget(state.TableDeclared)
+	for _, table := range []state.Table{state.TableDeclared, state.TableLabels, state.TableParts} {
+		x.clear(table)
+		x.Forget(table)
+	}
 	return nil, nil
 }
 

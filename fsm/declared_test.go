@@ -8,7 +8,19 @@ import (
 
 func (d draw) declaring() fsm.Body {
 	key := func(kind string) kinds.Key { return kinds.Key{Kind: kind, Namespace: d.namespace(), Name: d.job()} }
-	switch d.count(9) {
+	labels := kinds.Labels{NodeID: d.node(), Pool: d.of("default", "other"), Meta: map[string]string{"rack": d.one("r", 2)}}
+	switch d.count(14) {
+	case 3:
+		return &fsm.LabelNode{Labels: labels}
+	case 4:
+		return &fsm.ForgetLabels{Labels: labels}
+	case 5:
+		whole, _ := fsm.NewCommand(&fsm.Declare{Put: []kinds.Record{{Key: key(kinds.KindApp)}}})
+		return &fsm.StagePart{Part: kinds.Part{Change: "change", Data: whole.Body}}
+	case 6:
+		return &fsm.CommitParts{Change: "change", Parts: 1}
+	case 7:
+		return &fsm.DropParts{}
 	case 0:
 		return &fsm.DropDeclared{}
 	case 1:

@@ -242,4 +242,9 @@ var kinds = map[Kind]kind{
 	440: {new(Declare), nil, Adds},
 	441: {new(DropDeclared), nil, Frees},
 	442: {new(AddFormerKeys), nil, Tracks},
+	443: {new(StagePart), nil, Adds},
+	444: {new(CommitParts), nil, Adds},
+	445: {new(DropParts), nil, Frees},
+	446: {new(LabelNode), nil, Tracks},
+	447: {new(ForgetLabels), nil, Frees},
 }

@@ -40,9 +40,7 @@ func (c *RegisterNode) apply(x *tx) (result, error) {
 		next.CSINodePlugins = nil
 	}
 	next.NodePool = cmp.Or(next.NodePool, model.DefaultNodePool)
-	if x.NodePool(next.NodePool) == nil {
-		x.Put(&model.NodePool{Name: next.NodePool, CreateIndex: x.index, ModifyIndex: x.index})
-	}
+	x.addPool(next.NodePool)
 	message := "Node registered"
 	if now := x.Node(next.ID); now != nil {
 		if now.SecretID != "" && now.SecretID != next.SecretID {
@@ -205,6 +203,9 @@ func (c *DeregisterNodes) apply(x *tx) (result, error) {
 			continue
 		}
 		x.Delete(node)
+		if labels := x.Labels(id); labels != nil {
+			x.Delete(labels)
+		}
 		leaveMesh(x.Txn, id)
 		x.revoke(id)
 	}

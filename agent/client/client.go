@@ -219,6 +219,7 @@ func (c *Client) assemble(ctx context.Context) error {
 	c.warnIfUnusable(facts.Resources)
 	c.checkDisks()
 	c.description.setMeta(c.store.Contents().Meta)
+	c.description.setPool(c.store.Contents().Pool)
 	if err := c.assembleDrivers(ctx, facts.Topology); err != nil {
 		return err
 	}

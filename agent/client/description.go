@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"sync"
 
+	"github.com/steppe-project/steppe/agent/client/db"
 	"github.com/steppe-project/steppe/agent/client/fingerprint"
 	"github.com/steppe-project/steppe/agent/client/volume"
 	"github.com/steppe-project/steppe/internal/wake"
@@ -131,6 +132,17 @@ func (b *nodeDescription) setMeta(dynamic map[string]*string) {
 	next := *b.node
 	next.Meta, b.dynamic = mergedMeta(b.base.Meta, dynamic), dynamic
 	if !maps.Equal(next.Meta, b.node.Meta) {
+		b.replace(&next)
+	}
+}
+
+// setPool moves the node to the pool that the servers have assigned, unless the configuration has been given another since.
+// Even if it stays, the node registers again, which confirms its labels.
+func (b *nodeDescription) setPool(r *db.PoolRecord) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if next := *b.node; r != nil && r.Configured == b.base.NodePool {
+		next.NodePool = r.Assigned
 		b.replace(&next)
 	}
 }

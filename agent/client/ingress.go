@@ -116,6 +116,11 @@ func (c *Client) taskPorts() map[int]routes.TaskPort {
 
 // applyAssignment applies the servers' assignment, which may give one of the ingress's ports to a task.
 func (c *Client) applyAssignment(ctx context.Context, a *msg.NodeAssign) error {
+	if a.Labels != nil { // first, because tasks read them
+		if err := c.takeLabels(ctx, a.Labels); err != nil {
+			c.log.Warn("cannot store the labels that the servers have sent", "error", err)
+		}
+	}
 	c.guard.Require(a.PolicyIndex)
 	defer c.guard.Wake()
 	defer c.routes.Recheck()

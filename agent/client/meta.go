@@ -3,18 +3,11 @@ package client
 import (
 	"context"
 	"maps"
-	"strings"
-	"unicode"
 
 	"github.com/steppe-project/steppe/agent/client/db"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
-)
-
-// Limits on the node metadata that is set at run time. They are needed because every server stores the metadata of every node.
-const (
-	maxMetaKey   = 128
-	maxMetaBytes = 16 << 10
+	"github.com/steppe-project/steppe/model/kinds"
 )
 
 // nodeMeta applies the requested changes, if any, and returns the node's metadata. Changes survive a restart of
@@ -34,13 +27,26 @@ func (c *Client) setMeta(ctx context.Context, change map[string]*string) error {
 	defer c.naming.Unlock()
 	_, now, static := c.description.meta()
 	next := changedMeta(now, static, change)
-	if err := checkMeta(next); err != nil {
+	if err := model.CheckNodeMeta(next); err != nil {
 		return err
 	}
 	if err := c.store.Write(ctx, db.PutMeta(next)); err != nil {
 		return err
 	}
 	c.description.setMeta(next)
+	return nil
+}
+
+// takeLabels stores the pool and the meta that the servers have given the node, and tells them so.
+func (c *Client) takeLabels(ctx context.Context, labels *kinds.Labels) error {
+	if err := c.setMeta(ctx, model.MetaChanges(c.description.current().Meta, labels.Meta)); err != nil {
+		return err
+	}
+	record := &db.PoolRecord{Configured: c.cfg.NodePool, Assigned: labels.Pool}
+	if err := c.store.Write(ctx, db.PutPool(record)); err != nil {
+		return err
+	}
+	c.description.setPool(record)
 	return nil
 }
 
@@ -56,25 +62,6 @@ func changedMeta(now map[string]*string, static map[string]string, change map[st
 		next[k] = v
 	}
 	return next
-}
-
-func checkMeta(m map[string]*string) error {
-	size := 0
-	for k, v := range m {
-		if k == "" || len(k) > maxMetaKey || strings.ContainsFunc(k, func(r rune) bool {
-			return unicode.IsSpace(r) || unicode.IsControl(r) || strings.ContainsRune(`=${}"`, r)
-		}) {
-			return model.Errorf(model.CodeInvalid, "metadata key %q: a key has 1 to %d characters, without spaces and without any of =${}\"", k, maxMetaKey)
-		}
-		size += len(k)
-		if v != nil {
-			size += len(*v)
-		}
-	}
-	if size > maxMetaBytes {
-		return model.Errorf(model.CodeInvalid, "the metadata set on this node would have %d bytes; %d is the limit", size, maxMetaBytes)
-	}
-	return nil
 }
 
 // mergedMeta returns the configured metadata, overridden by the values that were set at run time.

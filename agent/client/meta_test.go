@@ -40,8 +40,8 @@ func TestMeta(t *testing.T) {
 	}
 	want := map[string]string{"rack": "r2", "ssd": "yes"}
 	is("set", a.Node(), want)
-	for _, bad := range []map[string]*string{{"": word("x")}, {"a b": word("x")}, {"a": word(strings.Repeat("x", maxMetaBytes))},
-		{strings.Repeat("k", maxMetaKey+1): word("")}} {
+	for _, bad := range []map[string]*string{{"": word("x")}, {"a b": word("x")}, {"a": word(strings.Repeat("x", 16<<10))},
+		{strings.Repeat("k", 128+1): word("")}} {
 		if err := set(bad); model.CodeOf(err) != model.CodeInvalid {
 			t.Errorf("%.20v: %v", bad, err)
 		}

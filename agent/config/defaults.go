@@ -5,7 +5,9 @@ import (
 	"net"
 
 	"github.com/hashicorp/hcl/v2"
+
 	"github.com/steppe-project/steppe/internal/hcltree"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -33,14 +35,9 @@ func (c *Config) WantsSerfPort() bool {
 	return c.Server.Enabled || c.written("ports.serf") || c.Ports.Serf != DefaultSerfPort || noPort == nil
 }
 
-// NodeMeta returns the configured metadata, merged over the default keys that existing jobs and API clients read.
+// NodeMeta returns the configured metadata, merged over the default keys.
 func (c *Client) NodeMeta() map[string]string {
-	meta := map[string]string{
-		"connect.log_level":                               "info",
-		"connect.proxy_concurrency":                       "1",
-		"connect.transparent_proxy.default_uid":           "101",
-		"connect.transparent_proxy.default_outbound_port": "15001",
-	}
+	meta := model.DefaultNodeMeta()
 	maps.Copy(meta, c.MetaMap)
 	return meta
 }

@@ -106,7 +106,7 @@ func ownPermissions(q *request) (any, error) {
 
 func (q *request) putACL(row acl.Row) (any, error) {
 	head := row.Head()
-	raw, err := q.textBody()
+	raw, err := q.textBody(MaxBodyBytes)
 	if err == nil && len(raw) > 0 { // for an empty body, the servers report the missing fields
 		err = decode(raw, head.Value)
 	}

@@ -30,13 +30,17 @@ type changeBody struct {
 		registerBody
 		From string
 	}
+	Files     []kinds.File
 	Converted *objectsBody
 }
+
+// maxChangeBytes leaves room in a message to the leader.
+const maxChangeBytes = 40 << 20
 
 func (s *Server) serveChange(method *rpc.Method[msg.DeclareRequest, msg.DeclareResponse]) func(*request) (any, error) {
 	return func(q *request) (any, error) {
 		var body changeBody
-		if err := q.body(&body, false); err != nil {
+		if err := q.bodyWithin(&body, false, maxChangeBytes); err != nil {
 			return nil, err
 		}
 		req, warnings, err := q.declareRequest(&body)
@@ -58,7 +62,7 @@ func (s *Server) serveChange(method *rpc.Method[msg.DeclareRequest, msg.DeclareR
 
 // declareRequest converts a body. It also returns the warnings from decoding its jobs.
 func (q *request) declareRequest(body *changeBody) (req *msg.DeclareRequest, warnings []string, err error) {
-	req = &msg.DeclareRequest{Options: body.Options, Objects: body.Objects}
+	req = &msg.DeclareRequest{Options: body.Options, Objects: body.Objects, Files: body.Files}
 	var names []string
 	for i, o := range req.Objects {
 		if kind := kinds.Named(o.Kind); kind != nil && kind.Scope == kinds.Namespaced {

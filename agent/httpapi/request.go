@@ -175,8 +175,8 @@ func (q *request) writeOptions() msg.WriteOptions {
 }
 
 // textBody returns the body as UTF-8, because curl sends a file in whatever encoding it was saved in.
-func (q *request) textBody() ([]byte, error) {
-	raw, err := q.rawBody(MaxBodyBytes)
+func (q *request) textBody(limit int64) ([]byte, error) {
+	raw, err := q.rawBody(limit)
 	if err != nil {
 		return nil, err
 	}
@@ -187,8 +187,10 @@ func (q *request) textBody() ([]byte, error) {
 }
 
 // body decodes the request's JSON into v. Empty is an error unless optional.
-func (q *request) body(v any, optional bool) error {
-	raw, err := q.textBody()
+func (q *request) body(v any, optional bool) error { return q.bodyWithin(v, optional, MaxBodyBytes) }
+
+func (q *request) bodyWithin(v any, optional bool, limit int64) error {
+	raw, err := q.textBody(limit)
 	if err != nil {
 		return err
 	}

@@ -86,17 +86,7 @@ func nodeMetaChanges(next, current *corev1.Node) (map[string]*string, error) {
 			return nil, translate.Unsupported{{Field: "spec.taints", Text: cmp.Or(problem, "the effect must be NoSchedule or NoExecute")}}
 		}
 	}
-	changes, had := map[string]*string{}, view.NodeMeta(current)
-	for key := range had {
-		changes[key] = nil
-	}
-	for key, value := range view.NodeMeta(next) {
-		changes[key] = &value
-		if old, ok := had[key]; ok && old == value {
-			delete(changes, key)
-		}
-	}
-	return changes, nil
+	return model.MetaChanges(view.NodeMeta(current), view.NodeMeta(next)), nil
 }
 
 func labelProblem(key, value string) string {

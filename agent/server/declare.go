@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"log/slog"
 
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/loop"
@@ -13,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/objects"
 	"github.com/steppe-project/steppe/agent/server/observe/alerts"
 	"github.com/steppe-project/steppe/agent/server/security/access"
+	"github.com/steppe-project/steppe/agent/server/storage/csi"
 	"github.com/steppe-project/steppe/agent/server/traffic/frontdoor"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model/acl"
@@ -21,13 +23,14 @@ import (
 // serveFiles sets up the plans, applies and exports of files.
 func (s *Server) serveFiles(srv *rpc.Server, admission admit.Config) {
 	d := s.deps
-	declare.New(declare.Config{
+	s.files = declare.New(declare.Config{
 		Store: d.Store, Host: d.Host, Region: s.cfg.Region, Now: d.Now, Keys: s.secrets.FileKeys,
-		Turn: s.objects.Turn, HoldSources: s.git.Hold, Follow: s.forecasts.Follow,
+		Turn: s.objects.Turn, HoldSources: s.git.Hold, Follow: s.forecasts.Follow, Outlook: s.outlookOf,
 		Stage: func(ctx context.Context, fork *state.Store, host loop.Host, planning bool) *declare.Services {
 			return s.servicesOn(ctx, admission, fork, host, planning)
 		},
-	}).Register(srv)
+	})
+	s.files.Register(srv)
 }
 
 // servicesOn returns the handlers of the commands once more, for one author on a fork of the state.
@@ -39,11 +42,15 @@ func (s *Server) servicesOn(ctx context.Context, admission admit.Config, fork *s
 	}
 	srv := rpc.NewServer(config)
 	admission.Store, admission.Proposer = fork, host
+	if planning {
+		admission.Node = dryNodes(admission.Node, d.Logger)
+	}
 	out := &declare.Services{Caller: srv.Caller(), Secrets: keys, Admission: admit.New(admission)}
 	out.Admission.Register(srv)
 
 	access.New(s.cfg.ACL, access.Deps{Store: fork, Proposer: host, Secrets: keys, Now: d.Now, Logger: d.Logger}).Register(srv)
 	alerts.New(alerts.Config{Region: s.cfg.Region, Store: fork, Host: host, Secrets: keys, Now: d.Now, Logger: d.Logger}).Register(srv)
+	csi.New(csi.Config{Store: fork, Host: host, Secrets: keys, Now: d.Now, Logger: d.Logger, OnlyRecords: true}).Register(srv)
 	door := s.doorConfig()
 	door.Store, door.Host, door.Secrets, door.Planning = fork, forkHost{host, d.Host}, keys, planning
 	frontdoor.New(door).Register(srv)
@@ -64,6 +71,20 @@ func (s *Server) servicesOn(ctx context.Context, admission admit.Config, fork *s
 	git.Store, git.Host, git.Secrets = fork, host, keys
 	out.Git = gitwatch.New(git)
 	return out
+}
+
+// dryNodes returns callers for nodes that answer questions about volumes, and make none.
+func dryNodes(node func(id string) rpc.Caller, logger *slog.Logger) func(id string) rpc.Caller {
+	return func(id string) rpc.Caller {
+		srv := rpc.NewServer(rpc.Config{Logger: logger})
+		rpc.Handle(srv, msg.ClientVolume, func(ctx context.Context, r *msg.ClientVolumeRequest) (*msg.VolumeResponse, error) {
+			if r.CheckSize {
+				return msg.ClientVolume.Call(ctx, node(id), r)
+			}
+			return &msg.VolumeResponse{}, nil
+		})
+		return srv.Caller()
+	}
 }
 
 // authorGuard judges the parts of a change as their author's own calls. The audit log has the change as a whole.

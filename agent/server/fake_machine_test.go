@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -116,6 +117,11 @@ func (m *fakeMachine) powerOn() {
 	session.received = func(down *msg.NodeDown) {
 		if down.Assign != nil || down.Catalog != nil {
 			m.receivedBytes.Add(int64(down.Msgsize()))
+		}
+		if down.Assign != nil && down.Assign.Labels != nil {
+			labelled := *m.Node
+			labelled.NodePool, labelled.Meta = down.Assign.Labels.Pool, down.Assign.Labels.Meta
+			_, _ = msg.NodeRegisterAt.Call(ctx, s.call, &msg.NodeRegisterRequest{Node: &labelled}) // the apply reports a failure
 		}
 	}
 	for _, work := range []func() error{
@@ -307,6 +313,7 @@ func (m *fakeMachine) handlers() *rpc.Server {
 	})
 	answer(s, srv, msg.ClientVolume, func(r *msg.ClientVolumeRequest, out *msg.VolumeResponse) {
 		out.Volume = &r.Volume
+		out.Volume.HostPath = cmp.Or(r.Volume.HostPath, r.Volume.PathIn("/volumes"))
 		if r.Delete {
 			delete(m.disks, r.Volume.ID)
 		}

@@ -2,10 +2,8 @@ package server_test
 
 import (
 	"encoding/json"
-	"flag"
 	"fmt"
 	"io/fs"
-	"maps"
 	"math/rand/v2"
 	"os"
 	"os/signal"
@@ -24,11 +22,8 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/model/kinds"
 )
-
-var changeCount = flag.Int("changes", 40, "how many random changes TestPlansComeTrue makes")
 
 // withCommands runs a test in virtual time, in a directory of its own.
 func withCommands(t *testing.T, test func(*testing.T)) {
@@ -41,9 +36,22 @@ func withCommands(t *testing.T, test func(*testing.T)) {
 	inVirtualTime(t, test)
 }
 
+// dnsProvider is a dns_command that keeps each record as a file beside itself.
+const dnsProvider = `#!/bin/sh
+mkdir -p "$0.d" && cd "$0.d"
+case $1 in
+list) ls ;;
+add) touch "$3 $4 $5" ;;
+remove) rm "$3 $4 $5" ;;
+esac
+`
+
 // emptyCluster has machines, and nothing that a user has set up.
 func emptyCluster(t *testing.T, servers int, memoryMB ...int64) *metered {
 	m := newServed(newSite(t, servers, func(*cluster, *operations.Kind) {}))
+	if err := os.WriteFile(filepath.Join(m.dir, "dns"), []byte(dnsProvider), 0o755); err != nil {
+		t.Fatal(err)
+	}
 	m.openNetwork()
 	for i, size := range memoryMB {
 		m.addMachine(fmt.Sprint("m", i+1), "", size)
@@ -54,9 +62,15 @@ func emptyCluster(t *testing.T, servers int, memoryMB ...int64) *metered {
 // exits runs a command, and returns its standard output.
 func (m *metered) exits(want int, line string) string {
 	m.t.Helper()
+	return m.exitsAfter("", want, line)
+}
+
+// exitsAfter is exits with a text on standard input.
+func (m *metered) exitsAfter(input string, want int, line string) string {
+	m.t.Helper()
 	c, args := commandOf(strings.Fields(line)[1:])
 	var out, messages lockedText
-	if code := c.RunWith(m.client, args, strings.NewReader(""), &out, &messages); code != want && want >= 0 {
+	if code := c.RunWith(m.client, args, strings.NewReader(input), &out, &messages); code != want && want >= 0 {
 		m.t.Fatalf("%s: exit code %d, want %d:\n%s%s", line, code, want, &out.text, &messages.text)
 	}
 	if strings.Contains(out.text.String()+messages.text.String(), "planted") {
@@ -125,6 +139,9 @@ func testExportAndApply(t *testing.T, script *txtar.Archive, seed uint64) {
 			old.succeed(line)
 		}
 	}
+	backups := filepath.Join(old.dir, "backups")
+	backupKey := regexp.MustCompile(`STEPPE-[\w-]+`).FindString(old.exits(0, "steppe backup init -node m1 "+backups))
+	old.succeed("steppe backup set -keep-daily 3")
 	time.Sleep(2 * time.Minute)
 	running := seq.SortedKeys(old.liveAllocs())
 	old.exits(0, "steppe export first")
@@ -133,8 +150,7 @@ func testExportAndApply(t *testing.T, script *txtar.Archive, seed uint64) {
 		t.Errorf("a secret is exported in clear:\n%s", first)
 	}
 	for _, kind := range kinds.All {
-		needsAnotherHost := kind.Name == kinds.KindZone || kind.Name == kinds.KindBackup
-		if !needsAnotherHost && !strings.Contains(first, "\n"+kind.Name+" ") {
+		if !strings.Contains(first, "\n"+kind.Name+" ") {
 			t.Errorf("the export has no %s block: add its command to testdata/files.txtar", kind.Name)
 		}
 	}
@@ -157,6 +173,8 @@ func testExportAndApply(t *testing.T, script *txtar.Archive, seed uint64) {
 	fresh.exits(255, "steppe plan first")
 	fresh.exits(0, "steppe var key import variables.key")
 	fresh.exits(1, "steppe plan first")
+	fresh.exits(1, "steppe apply first") // only a command may take the backups from the old cluster
+	fresh.exitsAfter(backupKey, 0, "steppe backup init -key-file - -take-over -node m1 "+backups)
 	fresh.exits(0, "steppe apply first")
 	fresh.exits(0, "steppe plan first")
 	fresh.exits(0, "steppe export second")
@@ -211,7 +229,7 @@ func checkSecondDay(m *metered) {
 	m.exits(0, "steppe export stopped")
 	m.exits(0, "steppe apply -prune stopped")
 	if m.state().Job("crew", "blog") == nil {
-		m.t.Error("an export has pruned the stopped app that it leaves out")
+		m.t.Error("an export has pruned a stopped app")
 	}
 }
 
@@ -271,6 +289,10 @@ func TestARefusedChangeWritesNothing(t *testing.T) {
 			"app \"y\" {\n image = \"app:1\"\n domain \"z.test\" {}\n}\napp \"z\" {\n image = \"app:1\"\n domain \"z.test\" {}\n}",
 			"quota \"q\" {\n limit {\n region_limit { count = 1 }\n }\n}\nnamespace \"default\" { quota = \"q\" }\n" + appBlock("z", 1, 32, "a"),
 			appBlock("first", 2, 32, "a"),
+			"app \"z\" {\n image = \"app:1\"\n env { DB_PASSWORD = \"planted\" }\n}",
+			`volume "z" { nodes = ["missing"] }`,
+			"volume \"z\" {\n nfs = \"nas:/z\"\n standby = true\n}",
+			`node "m1" { node_pool = "all" }`,
 		} {
 			writeFile(t, "cluster/all.hcl", good+bad+"\n")
 			m.exits(255, "steppe plan cluster")
@@ -278,6 +300,10 @@ func TestARefusedChangeWritesNothing(t *testing.T) {
 			if snap := m.state(); snap.Namespace("a") != nil || snap.Job("default", "first") != nil || snap.Variable("default", "v") != nil {
 				t.Fatalf("a part is written beside:\n%s", bad)
 			}
+		}
+		writeFile(t, "cluster/all.hcl", "database \"d\" { engine = \"none\" }\napp \"z\" {\n image = \"app:1\"\n uses \"d\" {}\n}")
+		if refusal := m.exits(255, "steppe plan -json cluster"); strings.Contains(refusal, "app z") {
+			t.Errorf("a refused database gives a second error:\n%s", refusal)
 		}
 		writeFile(t, "cluster/all.hcl", good)
 		digest := m.plan("cluster").Digest
@@ -295,65 +321,4 @@ func (m *metered) plan(args string) (result api.ApplyResult) {
 		m.t.Fatalf("plan %s: %v %v", args, err, result.Problems)
 	}
 	return result
-}
-
-func TestPlansComeTrue(t *testing.T) {
-	tier.CI(t)
-	withCommands(t, func(t *testing.T) {
-		m, random := emptyCluster(t, 1, 4000, 4000, 4000), rand.New(rand.NewPCG(1, 2))
-		blocks := map[string]string{"fixed": appBlock("fixed", 1, 32, "a")}
-		for range *changeCount {
-			for range 1 + random.IntN(3) {
-				name := fmt.Sprint("app", random.IntN(5))
-				blocks[name] = appBlock(name, 1+random.IntN(4), 32<<random.IntN(2), fmt.Sprint(random.IntN(2)))
-				if random.IntN(5) == 0 {
-					delete(blocks, name)
-				}
-			}
-			writeFile(t, "cluster/all.hcl", "set \"all\" {}\n"+strings.Join(slices.Collect(maps.Values(blocks)), ""))
-			m.comesTrue("-prune cluster")
-		}
-	})
-}
-
-// comesTrue applies files, and compares what happens to the instances with their plan.
-func (m *metered) comesTrue(args string) {
-	m.t.Helper()
-	before, plan := m.liveAllocs(), m.plan(args)
-	m.exits(0, "steppe apply -plan "+plan.Digest+" "+args)
-	time.Sleep(2 * time.Minute)
-	if said, seen := foretold(plan.Effects), happened(before, m.liveAllocs()); !slices.Equal(said, seen) {
-		m.t.Fatalf("the plan has said\n%v\nand this has happened:\n%v\nThe plan was: %+v", said, seen, plan.Steps)
-	}
-}
-
-func foretold(effects *kinds.Effects) (events []string) {
-	if effects == nil {
-		return nil
-	}
-	for _, f := range effects.Instances {
-		if f.AllocID != "" {
-			events = append(events, "end of "+f.Name)
-		}
-		if f.What != insight.FateStops && f.What != insight.FatePending {
-			events = append(events, "start of "+f.Name)
-		}
-	}
-	slices.Sort(events)
-	return events
-}
-
-func happened(before, after map[string]*model.Allocation) (events []string) {
-	for id, a := range before {
-		if after[id] == nil {
-			events = append(events, "end of "+a.Name)
-		}
-	}
-	for id, a := range after {
-		if before[id] == nil {
-			events = append(events, "start of "+a.Name)
-		}
-	}
-	slices.Sort(events)
-	return events
 }

@@ -1,12 +1,16 @@
 package server
 
 import (
+	"context"
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/server/schedule/outlook"
 	"github.com/steppe-project/steppe/agent/server/schedule/whatif"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/loss"
 )
 
 // serveForecasts sets up what predicts the effects of changes and losses.
@@ -19,6 +23,18 @@ func (s *Server) serveForecasts(srv *rpc.Server) {
 	s.forecasts.Register(srv)
 	s.outlook = outlook.New(outlook.Config{Store: d.Store, Without: s.forecasts.Without, Place: s.mover.OtherNode, Voters: s.voters, Now: d.Now})
 	s.outlook.Register(srv)
+}
+
+// outlookOf says what the loss of each machine would cost in a fork of a small cluster. For a large one, it returns nil.
+func (s *Server) outlookOf(ctx context.Context, fork *state.Store) *loss.Outlook {
+	if !outlook.IsSmall(fork.Snapshot()) {
+		return nil
+	}
+	worlds := whatif.NewSource(fork)
+	defer worlds.Close()
+	forecasts := whatif.New(whatif.Config{Source: worlds, Now: s.deps.Now, Admit: s.admitIn, Region: s.cfg.Region, LeaseTTL: s.cfg.LeaseTTL})
+	anywhere := func(context.Context, *model.HostVolume) (*model.Node, string, error) { return nil, "", nil } // it only words the cure
+	return outlook.New(outlook.Config{Store: fork, Without: forecasts.Without, Place: anywhere, Voters: s.voters, Now: s.deps.Now}).Current(ctx)
 }
 
 func (s *Server) voters() (voters []outlook.Server) {

@@ -47,6 +47,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/apps/settings"
 	"github.com/steppe-project/steppe/agent/server/apps/timerestore"
 	"github.com/steppe-project/steppe/agent/server/control"
+	"github.com/steppe-project/steppe/agent/server/declare"
 	"github.com/steppe-project/steppe/agent/server/features"
 	"github.com/steppe-project/steppe/agent/server/federation"
 	"github.com/steppe-project/steppe/agent/server/nodes/coldstart"
@@ -172,6 +173,7 @@ type Server struct {
 	scaler    *autoscaler.Autoscaler
 	worlds    *whatif.Source
 	forecasts *whatif.Handlers
+	files     *declare.Handlers
 	outlook   *outlook.Keeper
 	metrics   *metrics
 

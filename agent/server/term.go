@@ -93,6 +93,7 @@ func (s *Server) newImageStore() *imagestore.Store {
 func (s *Server) leaderTasks() []loop.Task {
 	tasks := slices.Concat(s.access.LeaderTasks(), s.backups.LeaderTasks(), s.images.LeaderTasks(), s.git.LeaderTasks(), s.door.LeaderTasks())
 	tasks = slices.Concat(tasks, s.forks.LeaderTasks(), []loop.Task{
+		s.files.LeaderTask(),
 		s.secrets.LeaderTask(),
 		s.rotations.LeaderTask(),
 		s.idle.LeaderTask(),

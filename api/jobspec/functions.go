@@ -2,14 +2,17 @@ package jobspec
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/hashicorp/go-cty-funcs/cidr"
 	"github.com/hashicorp/go-cty-funcs/crypto"
 	"github.com/hashicorp/go-cty-funcs/encoding"
 	"github.com/hashicorp/go-cty-funcs/filesystem"
 	"github.com/hashicorp/go-cty-funcs/uuid"
+	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/ext/tryfunc"
 	"github.com/hashicorp/hcl/v2/ext/typeexpr"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
 	ctyyaml "github.com/zclconf/go-cty-yaml"
 	"github.com/zclconf/go-cty/cty"
 	"github.com/zclconf/go-cty/cty/function"
@@ -58,7 +61,7 @@ func functions(fs bool, baseDir string) map[string]function.Function {
 		}
 	}
 	if !fs {
-		for _, name := range []string{"abspath", "file", "filebase64", "fileexists", "fileset", "pathexpand"} {
+		for _, name := range fileFunctions {
 			all[name] = hclmeter.Guard(all[name], func([]cty.Value) error {
 				return fmt.Errorf("the function %s reads the machine's files, which is not allowed here", name)
 			})
@@ -68,4 +71,17 @@ func functions(fs bool, baseDir string) map[string]function.Function {
 		all[name] = convertingLists(f)
 	}
 	return hclmeter.GuardNumbers(all)
+}
+
+// fileFunctions read the machine's files.
+var fileFunctions = []string{"abspath", "file", "filebase64", "fileexists", "fileset", "pathexpand"}
+
+func (p *parser) checkPure(body *hclsyntax.Body) {
+	impure := append([]string{"bcrypt", "uuidv4"}, fileFunctions...)
+	_ = hclsyntax.VisitAll(body, func(node hclsyntax.Node) hcl.Diagnostics { // it has no diagnostics of its own
+		if call, isCall := node.(*hclsyntax.FunctionCallExpr); isCall && slices.Contains(impure, call.Name) {
+			p.diags.add(call.NameRange, "", "the function %s is not allowed here", call.Name)
+		}
+		return nil
+	})
 }

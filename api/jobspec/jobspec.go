@@ -34,6 +34,8 @@ type Options struct {
 	// AllowFS lets file() and its like read files, relative to the job file's
 	// directory. Never for a file that came over the network.
 	AllowFS bool
+	// Pure refuses the functions that may give another value elsewhere, even where they are not called.
+	Pure bool
 	// Strict makes it an error, instead of a warning, to give a value for an undeclared variable. Such values in Env are always ignored.
 	Strict bool
 	// Calling, if set, receives the function call being evaluated, such as "join() at web.hcl:4:9", and "" between
@@ -123,6 +125,7 @@ func (v *variables) parse(src Source, shape *jsonShape) (*hclsyntax.Body, bool) 
 type parser struct {
 	*variables
 	locals *locals
+	isPure bool
 }
 
 func newParser(filename string, opts Options) *parser {
@@ -132,7 +135,7 @@ func newParser(filename string, opts Options) *parser {
 		evaluator: e, sources: &sources{text: map[string][]byte{}}, byName: map[string]*variable{},
 		functions: functions(opts.AllowFS, filepath.Dir(filename)),
 	}
-	return &parser{vars, &locals{variables: vars, exprs: map[string]*hclsyntax.Attribute{}, values: map[string]cty.Value{}}}
+	return &parser{vars, &locals{variables: vars, exprs: map[string]*hclsyntax.Attribute{}, values: map[string]cty.Value{}}, opts.Pure}
 }
 
 func (p *parser) newDecoder() *decoder {
@@ -141,6 +144,9 @@ func (p *parser) newDecoder() *decoder {
 
 // top processes the variable and locals blocks, and returns those of the given types.
 func (p *parser) top(body *hclsyntax.Body, types []string) (blocks hclsyntax.Blocks) {
+	if p.isPure {
+		p.checkPure(body)
+	}
 	known := append(slices.Clone(types), "variable", "variables", "locals")
 	for _, name := range sortedByPosition(body.Attributes) {
 		a := body.Attributes[name]

@@ -56,6 +56,38 @@ func ParseBlocks(filename string, src []byte, opts Options) (*Blocks, error) {
 	return out, nil
 }
 
+// ParseObject reads a file with one object of a kind, as the kind's own command takes it: its block, or with flat only the body of
+// that, with a name argument.
+func ParseObject(kind *kinds.Kind, flat bool, filename string, src []byte) (name string, spec any, err error) {
+	schema, p := schemaOf(kind.Block()), newParser(filename, Options{})
+	d, file := p.newDecoder(), &block{fields: map[string]*field{}}
+	if flat {
+		file, schema.fields["name"] = schema, &field{json: keyLabel}
+		file.order, file.required = append(file.order, "name"), []string{"name"}
+	} else {
+		schema.label, file.fields[kind.Name] = keyLabel, &field{json: kind.Name, kind: kindBlock, block: schema}
+		file.order, file.required = []string{kind.Name}, []string{kind.Name}
+	}
+	body, ok := p.parse(Source{filename, src}, shapeOf(file))
+	if !ok {
+		return "", nil, p.diags.err(p.sources)
+	}
+	tree := d.block(instance{body: body, ctx: p.context(Options{}), at: body.SrcRange}, file, "")
+	if p.diags.failed() {
+		return "", nil, p.diags.err(p.sources)
+	}
+	if !flat {
+		tree = tree[kind.Name].(map[string]any)
+	}
+	name = tree[keyLabel].(string)
+	delete(tree, keyLabel)
+	data, _ := json.Marshal(tree) // it has only plain values
+	if spec, err = kind.Decode(data); err != nil {
+		return "", nil, fmt.Errorf("%s: %w", filename, err)
+	}
+	return name, spec, nil
+}
+
 func kindNames() []string {
 	return seq.Map(kinds.All, func(k *kinds.Kind) string { return k.Name })
 }

@@ -39,14 +39,14 @@ func TestHasBlocks(t *testing.T) {
 
 func TestErrorsOfBlocks(t *testing.T) {
 	for text, want := range map[string]string{
-		"app \"a\" {\n cuont = 2\n}":                                `x.hcl:2:2: unknown argument "cuont" (did you mean "count"?)`,
-		"set \"a\" {}\ndatabse \"a\" {}":                            `x.hcl:2:1: unknown block "databse" (did you mean "database"?)`,
-		"database \"a\" {}":                                         "x.hcl:1:1: engine is required",
-		"app {}":                                                    "needs a label",
-		"app \"a\" {\n secrets = \"hunter2\"\n}":                    "secrets must be a map of strings",
-		"app \"a\" {\n secrets { A = \"hunter2\n}":                  "x.hcl:2:",
-		"app \"a\" {\n env { A = \"sealed:x\" }\n}":                 "has a sealed value, but is stored as text",
-		"app \"a\" {" + strings.Repeat("service \"a\" {\n", 10_000): "nest",
+		"app \"a\" {\n cuont = 2\n}":                                  `x.hcl:2:2: unknown argument "cuont" (did you mean "count"?)`,
+		"set \"a\" {}\ndatabse \"a\" {}":                              `x.hcl:2:1: unknown block "databse" (did you mean "database"?)`,
+		"database \"a\" {}":                                           "x.hcl:1:1: engine is required",
+		"app {}":                                                      "needs a label",
+		"app \"a\" {\n secrets = \"hunter2\"\n}":                      "secrets must be a map of strings",
+		"app \"a\" {\n secrets { A = \"hunter2\n}":                    "x.hcl:2:",
+		"app \"a\" {\n env { A = \"sealed:YWdlLWVuY3J5cHRpb24\" }\n}": "has a sealed value, but is stored as text",
+		"app \"a\" {" + strings.Repeat("service \"a\" {\n", 10_000):   "nest",
 	} {
 		_, err := jobspec.ParseBlocks("x.hcl", []byte(text), jobspec.Options{})
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {

@@ -18,9 +18,11 @@ import (
 	"github.com/hashicorp/hcl/v2/gohcl"
 	hcljson "github.com/hashicorp/hcl/v2/json"
 
+	"github.com/steppe-project/steppe/api/jobspec"
 	"github.com/steppe-project/steppe/internal/hclmeter"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kinds"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -120,162 +122,28 @@ func (m *metaBlock) values(name string) (map[string]string, error) {
 	return out, nil
 }
 
-type schedulerBlock struct {
-	Algorithm     string   `hcl:"scheduler_algorithm,optional"`
-	Oversubscribe *bool    `hcl:"memory_oversubscription_enabled,optional"`
-	MaxPriority   int      `hcl:"max_priority,optional"`
-	Weight        *float64 `hcl:"weight,optional"`
+// object reads a file with one object of the table of kinds, whose type is S, and returns the row that stores it.
+func object[S, R any](kind string, flat bool, row func(*S, string) *R) func(string, []byte) (*R, error) {
+	return func(file string, src []byte) (*R, error) {
+		name, spec, err := jobspec.ParseObject(kinds.Named(kind), flat, file, src)
+		if err != nil {
+			return nil, err
+		}
+		return row(spec.(*S), name), nil
+	}
 }
 
 // Namespace reads a namespace.
 func Namespace(name string, src []byte) (*tenancy.Namespace, error) {
-	return read(name, src, namespaceOf)
-}
-
-func namespaceOf(name string, src []byte) (*tenancy.Namespace, error) {
-	var f struct {
-		Name         string     `hcl:"name"`
-		Description  string     `hcl:"description,optional"`
-		Quota        string     `hcl:"quota,optional"`
-		Closed       *bool      `hcl:"closed,optional"`
-		ReachesAll   bool       `hcl:"reaches_all,optional"`
-		Metadata     bool       `hcl:"cloud_metadata,optional"`
-		PublicNames  []string   `hcl:"public_names,optional"`
-		Meta         *metaBlock `hcl:"meta,block"`
-		Capabilities *struct {
-			EnabledDrivers  []string `hcl:"enabled_task_drivers,optional"`
-			DisabledDrivers []string `hcl:"disabled_task_drivers,optional"`
-			EnabledModes    []string `hcl:"enabled_network_modes,optional"`
-			DisabledModes   []string `hcl:"disabled_network_modes,optional"`
-			StaticPorts     string   `hcl:"static_ports,optional"`
-			NodePorts       string   `hcl:"node_ports,optional"`
-			RouteHosts      []string `hcl:"route_hosts,optional"`
-			OutsideBackends []string `hcl:"outside_backends,optional"`
-			Registries      []string `hcl:"registries,optional"`
-			NFSExports      []string `hcl:"nfs_exports,optional"`
-			NoRoot          bool     `hcl:"no_root,optional"`
-			UserNamespaces  bool     `hcl:"user_namespaces,optional"`
-			SignedImages    *struct {
-				Keys        []string `hcl:"keys,optional"`
-				TrustBuilds bool     `hcl:"trust_builds,optional"`
-			} `hcl:"signed_images,block"`
-		} `hcl:"capabilities,block"`
-		Pools *struct {
-			Default string   `hcl:"default,optional"`
-			Allowed []string `hcl:"allowed,optional"`
-			Denied  []string `hcl:"denied,optional"`
-		} `hcl:"node_pool_config,block"`
-		Scheduler *schedulerBlock `hcl:"scheduler_config,block"`
-	}
-	if err := decode(name, src, &f); err != nil {
-		return nil, err
-	}
-	n := &tenancy.Namespace{
-		Name: f.Name, Description: f.Description, Quota: f.Quota, ReachesAll: f.ReachesAll, CloudMetadata: f.Metadata, PublicNames: f.PublicNames,
-	}
-	if f.Closed != nil {
-		n.Closed, n.Open = *f.Closed, !*f.Closed
-	}
-	if c := f.Capabilities; c != nil {
-		n.Capabilities = &tenancy.Capabilities{
-			EnabledTaskDrivers: c.EnabledDrivers, DisabledTaskDrivers: c.DisabledDrivers,
-			EnabledNetworkModes: c.EnabledModes, DisabledNetworkModes: c.DisabledModes,
-			StaticPorts: c.StaticPorts, NodePorts: c.NodePorts, NoRoot: c.NoRoot, UserNamespaces: c.UserNamespaces,
-			RouteHosts: allowList(c.RouteHosts), OutsideBackends: allowList(c.OutsideBackends),
-			Registries: allowList(c.Registries), NFSExports: allowList(c.NFSExports),
-			SignedImages: (*tenancy.SignedImages)(c.SignedImages),
-		}
-	}
-	if p := f.Pools; p != nil {
-		n.NodePoolConfiguration = &tenancy.NodePoolRules{Default: p.Default, Allowed: p.Allowed, Denied: p.Denied}
-	}
-	if s := f.Scheduler; s != nil {
-		n.SchedulerConfiguration = &tenancy.SchedulingRules{
-			SchedulerAlgorithm: s.Algorithm, MemoryOversubscriptionEnabled: s.Oversubscribe, MaxPriority: s.MaxPriority, Weight: s.Weight,
-		}
-	}
-	var err error
-	n.Meta, err = f.Meta.values(name)
-	return n, err
-}
-
-// allowList converts a list so that an explicit [] in the file allows nothing. That needs special handling, because the API
-// takes an empty list to mean no restriction.
-func allowList(list []string) []string {
-	if list != nil && len(list) == 0 {
-		return []string{"none"}
-	}
-	return list
+	return read(name, src, object(kinds.KindNamespace, true, (*kinds.Namespace).Row))
 }
 
 // NodePool reads a node pool.
 func NodePool(name string, src []byte) (*model.NodePool, error) {
-	return read(name, src, nodePoolOf)
-}
-
-func nodePoolOf(name string, src []byte) (*model.NodePool, error) {
-	var f struct {
-		Pool struct {
-			Name        string     `hcl:"name,label"`
-			Description string     `hcl:"description,optional"`
-			Meta        *metaBlock `hcl:"meta,block"`
-			Scheduler   *struct {
-				Algorithm     string `hcl:"scheduler_algorithm,optional"`
-				Oversubscribe *bool  `hcl:"memory_oversubscription_enabled,optional"`
-			} `hcl:"scheduler_config,block"`
-		} `hcl:"node_pool,block"`
-	}
-	if err := decode(name, src, &f); err != nil {
-		return nil, err
-	}
-	p := &model.NodePool{Name: f.Pool.Name, Description: f.Pool.Description}
-	if s := f.Pool.Scheduler; s != nil {
-		p.SchedulerConfiguration = &model.NodePoolSchedulerConfiguration{
-			SchedulerAlgorithm: s.Algorithm, MemoryOversubscriptionEnabled: s.Oversubscribe,
-		}
-	}
-	var err error
-	p.Meta, err = f.Pool.Meta.values(name)
-	return p, err
+	return read(name, src, object(kinds.KindNodePool, false, (*kinds.NodePool).Row))
 }
 
 // Quota reads a quota. A limit that names no region applies to the region of the servers that receive it.
 func Quota(name string, src []byte) (*tenancy.Quota, error) {
-	return read(name, src, quotaOf)
-}
-
-func quotaOf(name string, src []byte) (*tenancy.Quota, error) {
-	var f struct {
-		Name        string `hcl:"name"`
-		Description string `hcl:"description,optional"`
-		Limits      []struct {
-			Region string `hcl:"region,optional"`
-			Limit  struct {
-				CPU        int `hcl:"cpu,optional"`
-				Cores      int `hcl:"cores,optional"`
-				Memory     int `hcl:"memory,optional"`
-				MemoryMax  int `hcl:"memory_max,optional"`
-				Disk       int `hcl:"disk,optional"`
-				Count      int `hcl:"count,optional"`
-				Objects    int `hcl:"objects,optional"`
-				Variables  int `hcl:"variables,optional"`
-				Volumes    int `hcl:"volumes,optional"`
-				VolumeSize int `hcl:"volume_size,optional"`
-				State      int `hcl:"state,optional"`
-				Images     int `hcl:"images,optional"`
-			} `hcl:"region_limit,block"`
-		} `hcl:"limit,block"`
-	}
-	if err := decode(name, src, &f); err != nil {
-		return nil, err
-	}
-	q := &tenancy.Quota{Name: f.Name, Description: f.Description}
-	for _, l := range f.Limits {
-		q.Limits = append(q.Limits, &tenancy.Limit{Region: l.Region, RegionLimit: &tenancy.Resources{
-			CPU: l.Limit.CPU, Cores: l.Limit.Cores, MemoryMB: l.Limit.Memory, MemoryMaxMB: l.Limit.MemoryMax, DiskMB: l.Limit.Disk, Count: l.Limit.Count,
-			Objects: l.Limit.Objects, Variables: l.Limit.Variables, Volumes: l.Limit.Volumes, VolumeSizeMB: l.Limit.VolumeSize, StateMB: l.Limit.State,
-			ImagesMB: l.Limit.Images,
-		}})
-	}
-	return q, nil
+	return read(name, src, object(kinds.KindQuota, true, (*kinds.Quota).Row))
 }

@@ -64,23 +64,22 @@ scheduler_config {
 // What is not known is named with its place.
 func TestRefuses(t *testing.T) {
 	for src, want := range map[string]string{
-		"name = \"n\"\n\nquotta = \"x\"\n":       `n.hcl:3: Unsupported argument; An argument named "quotta" is not expected here. Did you mean "quota"?`,
-		"name = \"n\"\nvault {}\n":               `n.hcl:2: Unsupported block type; Blocks of type "vault" are not expected here`,
-		"description = \"d\"\n":                  `n.hcl:1: Missing required argument; The argument "name" is required`,
-		"name = \"n\"\nname = \"m\"\n":           `n.hcl:2: Attribute redefined`,
+		"name = \"n\"\n\nquotta = \"x\"\n":       `n.hcl:3:1: unknown argument "quotta"`,
+		"name = \"n\"\nvault {}\n":               `n.hcl:2:1: unknown block "vault"`,
+		"description = \"d\"\n":                  `n.hcl:1:1: the argument "name" is required`,
+		"name = \"n\"\nname = \"m\"\n":           `n.hcl:2:1: Attribute redefined`,
 		`{"Name":"n","VaultConfiguration":{}}`:   `n.hcl: json: unknown field "VaultConfiguration"`,
-		"name = \"n\"\nmeta {\n  k = [1]\n}\n":   `n.hcl:3: meta k:`,
-		"name = " + strings.Repeat("(", 2000000): "larger than the limit",
+		"name = \"n\"\nmeta {\n  k = [1]\n}\n":   `n.hcl:3:7: k must be a string`,
+		"name = " + strings.Repeat("(", 2000000): "at most 1048576 are accepted",
 	} {
 		if _, err := Namespace("n.hcl", []byte(src)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.60s: %v, want %s", src, err, want)
 		}
 	}
 	for src, want := range map[string]string{
-		"name = \"q\"\nlimit {\n  region_limit {\n    device \"gpu\" {}\n  }\n}\n": `q.hcl:4: Unsupported block type; ` +
-			`Blocks of type "device" are not expected here`,
+		"name = \"q\"\nlimit {\n  region_limit {\n    device \"gpu\" {}\n  }\n}\n": `q.hcl:4:5: unknown block "device"`,
 		"name = \"q\"\nlimit {\n  region = \"global\"\n}\n":                        "region_limit",
-		"name = \"q\"\nlimit {\n  variables_limit = 5\n  region_limit {\n  }\n}\n": `"variables_limit" is not expected here`,
+		"name = \"q\"\nlimit {\n  variables_limit = 5\n  region_limit {\n  }\n}\n": `unknown argument "variables_limit"`,
 	} {
 		if _, err := Quota("q.hcl", []byte(src)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s", src, err, want)

@@ -75,10 +75,14 @@ var parts = []part{
 		{name: "what that agent writes for it", unit: " kB", most: 220, find: metric("Apps", "kB/bystander-many")},
 		{name: "the leader's processor time for env set, above its rest", unit: " ms", most: 50, find: metric("Apps", "ms/setting-leader-many")},
 		{name: "steppe status among them", unit: " ms", find: metric("Apps", "ms/list-many")},
-		{name: "steppe ps", unit: " ms", find: metric("Apps", "ms/ps-many")},
 		{name: "an unchanged apply", unit: " ms", find: metric("Apps", "ms/apply-many")},
 		{name: "Kubernetes' list of events", unit: " ms", most: 240, find: metric("Apps", "ms/events-many")},
 		{name: "the console's first page", unit: " ms", find: metric("Apps", "ms/console-many")},
+	}},
+	{name: "files", root: true, commands: []string{
+		goBench(faults, "Files$", "{9x,3x -short}") + " -apps {1000,100}",
+	}, rows: []row{
+		{name: "an empty plan of 1,000 apps", unit: " ms", most: 2000, find: metric("Files", "ms/plan")},
 	}},
 	{name: "routes", commands: []string{
 		isolated + goBench("agent/server", "Routes$", "{30x,5x}"),

@@ -14,14 +14,15 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/engine/layout"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kinds"
 )
 
 // Export is "export".
 var Export = &base.Command{
 	Name: "export", Synopsis: "Write everything that was set up as files", Args: "DIR", MinArgs: 1, MaxArgs: 1,
 	Long: `Writes the apps, databases, jobs, teams and settings that the token may read into a directory, with one folder for each namespace. ` +
-		`With -namespace, it writes only that one. Secrets are sealed, and other texts that look like one get a warning. ` +
-		`Tokens, data and history are not exported.
+		`With -namespace, it writes only that one. Secrets are sealed, and so is what looks like one in a command or a template. ` +
+		`Files that were applied come back as they were written, if they still describe the cluster. Tokens, data and history are not exported.
 A file that somebody has changed is never overwritten. The command names it, writes the others, and exits with 1.`,
 	Example: "steppe export cluster/\nsteppe export -namespace shop shop/",
 	New:     func() base.Runner { return &exporter{} },
@@ -39,11 +40,17 @@ func (e *exporter) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	files, err := layout.Files(exported)
+	cluster := layout.Cluster{Namespace: namespace}
+	if namespace == model.AllNamespaces {
+		cluster.Namespace = model.DefaultNamespace
+	}
+	cluster.Plan = func(c *api.Change) (*kinds.Result, error) {
+		return o.Client.Declared().Plan(ctx, c, &api.Query{Namespace: model.DefaultNamespace})
+	}
+	files, err := layout.Files(exported, cluster)
 	if err != nil {
 		return err
 	}
-	exported.Warnings = append(exported.Warnings, layout.Suspects(args[0], files)...)
 	report, err := layout.Write(args[0], files)
 	if err != nil {
 		return fmt.Errorf("writing into %s: %w", args[0], err)

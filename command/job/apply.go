@@ -127,7 +127,10 @@ func (a *applier) Run(ctx context.Context, o *base.IO, args []string) error {
 		err = a.finish(ctx, &text, args)
 	}
 	if a.json {
-		return errors.Join(err, o.PrintJSON(set.Result(err)))
+		err = errors.Join(err, o.PrintJSON(set.Result(err)))
+	}
+	if begun := set.Begun(); err == nil && begun != nil && len(begun.Unmet) > 0 {
+		return &base.Exit{Code: base.ExitError, Text: "The files are applied, but for this:\n" + strings.Join(seq.Map(begun.Unmet, base.Clean), "\n")}
 	}
 	return err
 }

@@ -21,7 +21,7 @@ var PlanFiles = &base.Command{
 	Name: "plan", Synopsis: "Show what applying files would change, and what would follow", Args: "DIR|FILE|- ...", MinArgs: 1, MaxArgs: -1,
 	Long: `Makes the whole change of steppe apply on a copy of the cluster's state, and prints each difference. Then it runs the real scheduler ` +
 		`on that copy, and prints which instances would start, restart, stop or not fit, which hosts and ports would open, ` +
-		`and which data would be left. It changes nothing, and shows no secret.
+		`which data would be left, and which apps would no longer survive the loss of a machine. It changes nothing, and shows no secret.
 For a single job file, it is the same as steppe job plan.
 Exit codes: 0 the cluster is as the files say; 1 it differs; 255 an error occurred.`,
 	Example: "steppe plan cluster/\nsteppe plan -prune -json cluster/\nsteppe plan web.hcl",
@@ -69,6 +69,7 @@ func printEffects(o *base.IO, e *kinds.Effects) {
 	}{
 		{"%s, and restarts if its template says so", e.Rereads},
 		{"%s becomes reachable", e.Opens},
+		{"%s; so far it survives the loss of any machine", e.AtRisk},
 		{"%s keeps its data, and nothing mounts it any more", e.Left},
 	} {
 		lines = append(lines, seq.Map(part.names, func(name string) string { return fmt.Sprintf(part.format, name) })...)

@@ -2,6 +2,7 @@ package apply
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -51,7 +52,7 @@ func (s *Set) check(ctx context.Context) error {
 	if err := s.checkAdmission(ctx, s.bundle); err != nil || refusal == nil {
 		return err
 	}
-	if tooLarge(refusal) || s.options.DryRun && model.CodeOf(refusal) == model.CodeDenied {
+	if s.options.DryRun && model.CodeOf(refusal) == model.CodeDenied {
 		s.o.note("The steps are not checked as a whole: %v", refusal)
 		return nil
 	}
@@ -123,4 +124,19 @@ func (b *Bundle) portAdvice(refusal string) string {
 		return "; " + advice
 	}
 	return ""
+}
+
+// split divides steps into batches of at most limit encoded bytes. A step that is larger than that gets its own batch.
+func split(steps []*Step, limit int) (batches [][]*Step) {
+	room := 0
+	for _, st := range steps {
+		encoded, _ := json.Marshal(st.part) // any encoding error is reported when the step is sent
+		if len(encoded) > room {
+			batches = append(batches, nil)
+			room = limit
+		}
+		room -= len(encoded)
+		batches[len(batches)-1] = append(batches[len(batches)-1], st)
+	}
+	return batches
 }

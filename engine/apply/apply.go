@@ -104,6 +104,7 @@ func (s *Set) Plan(ctx context.Context) ([]*Step, error) {
 		if err := s.planOwn(ctx); err != nil {
 			return nil, err
 		}
+		s.isLarge = s.needsStaging()
 	}
 	if s.isDeclared() {
 		if err := s.planDeclared(ctx); err != nil {

@@ -24,6 +24,7 @@ func (b *Bundle) addBlocks(files *FileOptions, source convert.Source) error {
 	if err != nil {
 		return err
 	}
+	b.files = append(b.files, kinds.File{From: source.Name, Text: string(source.Data)})
 	for _, text := range blocks.Warnings {
 		b.o.warn("%s", text)
 	}
@@ -41,7 +42,7 @@ func (b *Bundle) addBlocks(files *FileOptions, source convert.Source) error {
 		}
 	}
 	for _, parsed := range blocks.Jobs {
-		l := jobFileOf(parsed) // its file is not stored with it, because the other blocks may have secrets
+		l := jobFileOf(parsed)
 		at, _ := parsed.Positions.Find(string(model.JobPath))
 		l.from = fmt.Sprintf("%s:%d", at.Filename, at.Line)
 		b.addJob(l)
@@ -113,6 +114,26 @@ func (s *Set) takeSet() (isRenamed bool, err error) {
 	isRenamed = options.Set != b.set.Name
 	options.Set, options.setGiven = b.set.Name, true
 	return isRenamed, nil
+}
+
+// namedFiles returns the files of the blocks and jobs, each with its path from the folder of the set's block. Without a set, files have
+// only their own names.
+func (b *Bundle) namedFiles() []kinds.File {
+	all := slices.Clone(b.files)
+	for _, l := range seq.Select(b.declared, func(l *JobFile) bool { return l.Submission != nil }) {
+		all = append(all, kinds.File{From: l.from})
+	}
+	for i, f := range all {
+		root := filepath.Dir(f.From)
+		if b.set != nil {
+			root = filepath.Dir(b.set.From)
+		}
+		root, _ = filepath.Abs(root) // without a working directory, the file is left out
+		path, _ := filepath.Abs(f.From)
+		name, _ := filepath.Rel(root, path)
+		all[i].Name = filepath.ToSlash(name)
+	}
+	return seq.Select(all, func(f kinds.File) bool { return filepath.IsLocal(f.Name) && len(f.Name) <= kinds.MaxFileName })
 }
 
 // hasBlocks reports whether the files have something that only the servers can plan.

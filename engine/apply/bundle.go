@@ -35,6 +35,8 @@ type Bundle struct {
 	// set is the set's block, or nil. With one, the job files are in declared, and jobs has only the converted ones.
 	set      *kinds.Object
 	declared []*JobFile
+	// files are those with blocks.
+	files []kinds.File
 	// projectDirs are the directories with a Compose project, whose subdirectories only count with a set block.
 	projectDirs []string
 	// isCode is set for a repository or a project that is deployed. Its blocks are for whoever applies the directory.

@@ -22,7 +22,7 @@ func (s *Set) Writes() api.ObjectsWrite {
 	return w
 }
 
-// CarryOut executes the plan's steps, in one transaction if their size allows it.
+// CarryOut executes the plan's steps, those of one region in one transaction.
 func (s *Set) CarryOut(ctx context.Context) (err error) {
 	write := s.writeOwn
 	if s.isDeclared() {

@@ -21,7 +21,17 @@ import (
 var inNoNamespace = &api.Query{Namespace: model.DefaultNamespace}
 
 // isDeclared reports whether the servers make the change as a whole, with the steps for the converted files as one part of it.
-func (s *Set) isDeclared() bool { return s.bundle.hasBlocks() || s.options.Reset }
+func (s *Set) isDeclared() bool { return s.bundle.hasBlocks() || s.options.Reset || s.isLarge }
+
+// needsStaging reports whether the steps are too large for an ordinary write. Only those of one region can be staged, and no deploy's.
+func (s *Set) needsStaging() bool {
+	encoded, _ := json.Marshal(s.Writes()) // any encoding error is reported when it is sent
+	return len(encoded) > maxJointBytes && s.isOfOneRegion() && s.options.Deploy == nil
+}
+
+func (s *Set) isOfOneRegion() bool {
+	return s.o.Spread == nil && !slices.ContainsFunc(s.steps, s.inOtherRegion)
+}
 
 // hasOwnSteps reports whether the files have, or had, something that this package compares with the cluster.
 func (s *Set) hasOwnSteps() bool {
@@ -33,8 +43,8 @@ func (s *Set) hasOwnSteps() bool {
 func (s *Set) change() *api.Change {
 	b, options := s.bundle, s.options
 	c := &api.Change{Objects: b.Objects, Options: kinds.Options{Prune: options.Prune, Reset: options.Reset, Force: options.Force, Reason: options.Reason}}
-	if b.set != nil {
-		c.Options.Set = b.set.Key
+	if c.Files = b.namedFiles(); b.set != nil {
+		c.Options.Set, c.Options.SetFrom = b.set.Key, b.set.From
 	}
 	for _, l := range b.declared {
 		register := options.Register
@@ -68,6 +78,9 @@ func (s *Set) planDeclared(ctx context.Context) error {
 	if notFound(err) && !s.isServed(ctx) {
 		err = model.Errorf(model.CodeInvalid, "these files need newer agents: upgrade the cluster, and run steppe operator feature activate")
 	}
+	if tooLarge(err) {
+		err = fmt.Errorf("%w: apply some of the directories first", err)
+	}
 	if err != nil {
 		return fmt.Errorf("%w\n%s", err, NothingChanged)
 	}
@@ -87,8 +100,7 @@ func (s *Set) isServed(ctx context.Context) bool {
 // whether they take a job from files with blocks. They have been checked, so only the last stops them.
 func (s *Set) addDifferences(ctx context.Context) error {
 	isWanted := s.options.DryRun || s.options.Digest != "" || s.mayDiffer
-	isOfOneRegion := s.o.Spread == nil && !slices.ContainsFunc(s.steps, s.inOtherRegion)
-	if !isWanted || !isOfOneRegion || s.options.Deploy != nil || s.options.Set == "" {
+	if !isWanted || !s.isOfOneRegion() || s.options.Deploy != nil || s.options.Set == "" {
 		return nil
 	}
 	switch err := unlessAbsent(s.askPlan(ctx)); {

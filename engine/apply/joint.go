@@ -3,26 +3,23 @@ package apply
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
-	"slices"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
 const (
-	// maxJointBytes keeps a write within the size limits of a request.
+	// maxJointBytes is the size above which the leader stages a write.
 	maxJointBytes = 4 << 20
 	// maxJointAttempts bounds how often a write is sent again because others have written in its namespaces.
 	maxJointAttempts = 20
 )
 
-// joint batches the steps whose part field is set, and writes as many as possible in one transaction.
+// joint batches the steps whose part field is set, and writes those of one region in one transaction.
 type joint struct {
 	set     *Set
 	bases   []kube.Basis
@@ -53,32 +50,6 @@ func (j *joint) take(ctx context.Context, st *Step) error {
 	return nil
 }
 
-// flush writes the pending steps, in as few requests as their size allows.
-func (j *joint) flush(ctx context.Context) error {
-	for _, steps := range split(j.pending, maxJointBytes) {
-		if err := j.write(ctx, steps); err != nil {
-			return err
-		}
-	}
-	j.pending = nil
-	return nil
-}
-
-// split divides steps into batches of at most limit encoded bytes. A step that is larger than that gets its own batch.
-func split(steps []*Step, limit int) (batches [][]*Step) {
-	room := 0
-	for _, st := range steps {
-		encoded, _ := json.Marshal(st.part) // any encoding error is reported when the step is sent
-		if len(encoded) > room {
-			batches = append(batches, nil)
-			room = limit
-		}
-		room -= len(encoded)
-		batches[len(batches)-1] = append(batches[len(batches)-1], st)
-	}
-	return batches
-}
-
 func requestOf(steps []*Step) (w api.ObjectsWrite) {
 	for _, st := range steps {
 		p := st.part
@@ -99,29 +70,16 @@ func requestOf(steps []*Step) (w api.ObjectsWrite) {
 	return w
 }
 
-// write sends the steps in one request, or splits them if the agent's request size limit is lower than usual.
-func (j *joint) write(ctx context.Context, steps []*Step) error {
-	w := requestOf(steps)
-	if w.Release = j.set.intent(steps); w.Release != nil && len(steps) < len(seq.Select(j.set.steps, j.set.joins)) {
-		hasCommand := func(l *JobFile) bool { return apps.ReleaseCommand(l.Job) != "" }
-		migrates := slices.ContainsFunc(j.set.steps, func(st *Step) bool { return st.migrates })
-		if migrates || len(w.Release.Gates) > 0 || slices.ContainsFunc(j.set.bundle.jobs, hasCommand) {
-			return model.Errorf(model.CodeInvalid, "the project has a migration, and is too large for one release: move large files into an image")
-		}
-		if j.set.options.Deploy.HasSettings() {
-			return model.Errorf(model.CodeInvalid, "the project is too large for one release: deploy it without -db and -domain, and add them by command")
-		}
-		j.set.o.warn("%d steps are written apart from the others, so they are no release, and a failure does not take them back", len(steps))
-		w.Release = nil
+// flush writes the pending steps.
+func (j *joint) flush(ctx context.Context) error {
+	steps := j.pending
+	if j.pending = nil; len(steps) == 0 {
+		return nil
 	}
+	w := requestOf(steps)
+	w.Release = j.set.intent(steps)
 	w.Unpruned, w.Guess = j.set.unpruned, j.set.guess()
 	out, err := j.send(ctx, &w)
-	if half := len(steps) / 2; half > 0 && tooLarge(err) {
-		if err := j.write(ctx, steps[:half]); err != nil {
-			return err
-		}
-		return j.write(ctx, steps[half:])
-	}
 	if err != nil {
 		return fmt.Errorf("a transaction of %d steps failed: %w; run the command again to see what is left", len(steps), err)
 	}

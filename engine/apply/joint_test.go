@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strings"
 	"testing"
 
@@ -18,7 +17,6 @@ import (
 
 // objectServer has only the routes of objects.
 type objectServer struct {
-	limit   int // for a request's bytes
 	index   uint64
 	objects []api.StoredObject
 	writes  []int // the numbers of objects
@@ -35,8 +33,6 @@ func (f *objectServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 	case r.Method == http.MethodGet:
 		_ = json.NewEncoder(w).Encode(api.ObjectList{Basis: &basis, Objects: f.objects})
-	case len(body) > f.limit:
-		http.Error(w, "request body is larger than the limit", http.StatusRequestEntityTooLarge)
 	case json.Unmarshal(body, &write) != nil || write.Bases[0] != basis:
 		fmt.Fprint(w, `{"Stale":true}`)
 	default:
@@ -66,29 +62,13 @@ func planned(t *testing.T, agent http.Handler, manifests string) *Set {
 	return s
 }
 
-func TestWritesAreSplitOnlyAtALimit(t *testing.T) {
-	for _, c := range []struct {
-		each, limit int
-		want        []int
-	}{{10, 1 << 20, []int{4}}, {1000, 3000, []int{2, 2}}, {maxJointBytes/3 - 1000, 10 << 20, []int{3, 1}}} {
-		manifests := ""
-		for i := range 4 {
-			manifests += fmt.Sprintf("{kind: ServiceAccount, metadata: {name: a%d, annotations: {a: %s}}}\n---\n", i, strings.Repeat("x", c.each))
-		}
-		f := &objectServer{limit: c.limit}
-		if err := planned(t, f, manifests).CarryOut(t.Context()); err != nil || !slices.Equal(f.writes, c.want) {
-			t.Errorf("%+v: got %v, %v", c, f.writes, err)
-		}
-	}
-}
-
 func TestAStaleWriteIsRepeatedIfItsConversionHolds(t *testing.T) {
 	const waiting = `{"kind":"Pod","metadata":{"name":"p"},"spec":{"containers":[{"name":"c","image":"redis"}]}}`
 	for want, other := range map[model.Code]api.StoredObject{
 		"":                 {Object: api.Object{Kind: "ServiceAccount", Name: "b", Manifest: `{"kind":"ServiceAccount","metadata":{"name":"b"}}`}},
 		model.CodeConflict: {Object: api.Object{Kind: "Pod", Name: "p", Manifest: waiting, Job: "p"}, Waiting: "it waits"},
 	} {
-		f := &objectServer{limit: 1 << 20}
+		f := &objectServer{}
 		s := planned(t, f, "{kind: ServiceAccount, metadata: {name: a}}")
 		other.Namespace = "default"
 		f.index, f.objects = 7, []api.StoredObject{other}
@@ -118,15 +98,5 @@ func TestUnreadStorageClassesEndTheApply(t *testing.T) {
 	_, err = NewSet(&Session{Client: client}, Options{}).manifests(t.Context(), []convert.Source{claim}, convert.Options{})
 	if err == nil || !strings.Contains(err.Error(), "storageclasses") {
 		t.Errorf("got %v, want the failed lookup", err)
-	}
-}
-
-func TestSplitWriteSkipsNoMigration(t *testing.T) {
-	s := planned(t, &objectServer{limit: 1 << 20}, "{kind: ServiceAccount, metadata: {name: a}}")
-	step := func() *Step { return &Step{kind: "job", part: &api.ObjectsWrite{}, migrates: true} }
-	s.conversion = nil
-	s.bundle, s.steps = &Bundle{jobs: []*JobFile{{Job: &model.Job{ID: "web"}}}}, []*Step{step(), step()}
-	if err := (&joint{set: s}).write(t.Context(), s.steps[:1]); err == nil || !strings.Contains(err.Error(), "has a migration") {
-		t.Errorf("got %v, want a refusal", err)
 	}
 }

@@ -50,7 +50,7 @@ func (s *Set) Result(failure error) *api.ApplyResult {
 	}
 	r.Effects, r.Digest = s.Effects(), s.digest
 	if s.begun != nil {
-		r.Releases = s.begun.Releases
+		r.Releases, r.Problems = s.begun.Releases, append(r.Problems, s.messages(strings.Join(s.begun.Unmet, "\n"))...)
 	}
 	return r
 }

@@ -51,7 +51,6 @@ type Step struct {
 	fields   []kinds.Field
 
 	unguards bool // the step removes an access-restricted route
-	migrates bool // its job has a release command so far, which may be a setting
 	hidden   bool
 	done     bool
 
@@ -86,6 +85,7 @@ type Set struct {
 	// planned and begun are the servers' answers for the whole change, or nil.
 	planned, begun *kinds.Result
 	mayDiffer      bool // commands have changed one of the jobs, or it is new in the set
+	isLarge        bool // the leader has to stage the steps
 	o              *Session
 	steps          []*Step
 	purged         []model.NamespacedID // the jobs that the steps remove
@@ -324,7 +324,7 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 		}
 		s.o.Spread.Differs(have)
 		st.Verb = VerbUpdate
-		st.unguards, st.migrates = unguards(have, job), apps.ReleaseCommand(have) != ""
+		st.unguards = unguards(have, job)
 		st.Plan, st.JobDiff, st.index = plan, plan.Diff, plan.JobModifyIndex
 		req.JobModifyIndex = plan.JobModifyIndex
 	}

@@ -36,22 +36,3 @@ func TestOnlyItsOwnFilesAreOverwritten(t *testing.T) {
 		t.Errorf("the edited file has %q", text)
 	}
 }
-
-func TestSuspects(t *testing.T) {
-	for line, want := range map[string]int{
-		`args = ["--password=hunter2"]`:               1,
-		`data = "API_TOKEN=abcd1234"`:                 1,
-		`API_TOKEN=abcd1234`:                          1,
-		`command = ["curl", "-u", "me:hunter2"]`:      1,
-		`URL = "postgres://me:hunter2@db/shop"`:       1,
-		`API_KEY = "sealed:YWdlLWVuY3J5cHRpb24ub3Jn"`: 0,
-		`PASSWORD={{.password}}`:                      0,
-		`repository = "ssh://git@example.com:2222/a"`: 0,
-		`max_token_ttl = "1h30m"`:                     0,
-		`image = "nginx:1.29"`:                        0,
-	} {
-		if got := layout.Suspects("", map[string][]byte{"a.hcl": []byte(line)}); len(got) != want {
-			t.Errorf("%s: got %v", line, got)
-		}
-	}
-}

@@ -3,13 +3,20 @@ package state
 import (
 	"cmp"
 	"iter"
+	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/model/kinds"
 )
 
-// TableDeclared has what the cluster remembers of the files of objects.
-const TableDeclared Table = "declared"
+const (
+	// TableDeclared has what the cluster remembers of the files of objects.
+	TableDeclared Table = "declared"
+	// TableLabels has the labels that nodes have yet to store.
+	TableLabels Table = "labels"
+	// TableParts has the pieces of a large change that is being staged.
+	TableParts Table = "parts"
+)
 
 const declaredBySet = 1
 
@@ -20,7 +27,7 @@ func compareKeys(a, b kinds.Key) int {
 }
 
 var declaredSchema = declare(schema[kinds.Record]{
-	name: TableDeclared, section: 98,
+	name: TableDeclared, section: 98, after: countStored[kinds.Record],
 	key: func(r *kinds.Record) string { return declaredKey(r.Key) },
 	indexes: []index[kinds.Record]{
 		{order: func(a, b *kinds.Record) int { return compareKeys(a.Key, b.Key) }},
@@ -49,4 +56,18 @@ func (s *Snapshot) Members(set kinds.Key) iter.Seq[*kinds.Record] {
 // MembersIn yields the records of the objects that belong to any set of a namespace.
 func (s *Snapshot) MembersIn(namespace string) iter.Seq[*kinds.Record] {
 	return declaredSchema.tree(s, declaredBySet).Scan(func(r *kinds.Record) int { return strings.Compare(r.Set.Namespace, namespace) }, nil, false)
+}
+
+var labelsSchema = declare(keyed(TableLabels, 99, func(l *kinds.Labels) string { return l.NodeID }))
+
+// Labels returns those that a node has yet to store, or nil.
+func (s *Snapshot) Labels(nodeID string) *kinds.Labels { return labelsSchema.get(s, nodeID) }
+
+func partKey(change string, number int) string { return change + "/" + strconv.Itoa(number) }
+
+var partsSchema = declare(keyed(TableParts, 100, func(p *kinds.Part) string { return partKey(p.Change, p.Number) }))
+
+// Part returns a piece of a staged change, or nil.
+func (s *Snapshot) Part(change string, number int) *kinds.Part {
+	return partsSchema.get(s, partKey(change, number))
 }

@@ -181,7 +181,7 @@ func TestRestoreRefuses(t *testing.T) {
 		return b
 	}
 	first := frame{blockHeader, header(&snapshotHeader{Index: 5})}
-	refuse("newer section", withBlocks(first, frame{99, []byte{1}}), ErrSnapshotNewer)
+	refuse("newer section", withBlocks(first, frame{maxSections, []byte{1}}), ErrSnapshotNewer)
 	refuse("newer table", withBlocks(frame{blockHeader, header(&snapshotHeader{Changed: map[string]uint64{"new": 1}})}), ErrSnapshotNewer)
 	refuse("no header", withBlocks(frame{nodeSchema.section, nil}), ErrSnapshotDamaged)
 	refuse("long row", withBlocks(first, frame{nodeSchema.section, []byte{200, 1}}), ErrSnapshotDamaged)

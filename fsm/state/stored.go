@@ -7,6 +7,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/kinds"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -101,6 +102,8 @@ func weigh(row any) storedIn {
 			return storedIn{}
 		}
 		return storedIn{namespace: r.Namespace, Stored: tenancy.Stored{Bytes: r.Msgsize()}}
+	case *kinds.Record:
+		return storedIn{namespace: r.Key.Namespace, Stored: tenancy.Stored{Bytes: r.Msgsize()}}
 	case *Submission:
 		return storedIn{namespace: r.Namespace, Stored: tenancy.Stored{Bytes: r.Msgsize()}}
 	}

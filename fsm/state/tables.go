@@ -18,7 +18,7 @@ const (
 	maxIndexes = 8
 	// maxSections bounds section numbers and ordinals. No stored format depends on it, so it can be raised, but every log entry
 	// copies 24 bytes per section. A tableSet has room for 128.
-	maxSections = 100
+	maxSections = 101
 	// lastBaseSection is the highest snapshot section number that all server versions know. Later sections are left out of the
 	// state hash and snapshots until they are used, so that older servers compute the same hash.
 	lastBaseSection = 25

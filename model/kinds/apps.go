@@ -3,12 +3,14 @@ package kinds
 // App is the type of KindApp.
 type App struct {
 	Jobs    []string `json:"jobs" doc:"The job blocks of other files that form this app. A job with the app's name needs no mention."`
-	Command []string `json:"command" doc:"For an app that only has an image: what runs instead of the image's command."`
+	Stopped bool     `json:"stopped" doc:"Stops it. Its other attributes and its jobs count again once this is taken out."`
+	Command []string `json:"command" is:"mixed" doc:"For an app that only has an image: what runs instead of the image's command."`
 	Git     *Git     `json:"git" doc:"Builds and deploys a repository."`
 	Settings
-	PreviewEnv     map[string]string `json:"preview_env" doc:"The variables that previews get instead."`
-	PreviewSecrets map[string]Secret `json:"preview_secrets" doc:"The same for secrets."`
-	Services       []*Service        `json:"service" doc:"The settings of one service or process, from image to cron."`
+	PreviewEnv      map[string]string `json:"preview_env" doc:"The variables that previews get instead."`
+	PreviewSecrets  map[string]Secret `json:"preview_secrets" doc:"The same for secrets."`
+	PlainPreviewEnv map[string]Secret `json:"plain_preview_env" doc:"The same for plain_env."`
+	Services        []*Service        `json:"service" doc:"The settings of one service or process, from image to cron."`
 }
 
 // Service is a block of an App.
@@ -26,14 +28,15 @@ type Settings struct {
 	CPULimit         float64           `json:"cpu_limit" doc:"The most cores."`
 	MemoryMB         int               `json:"memory" doc:"MB, reserved and as the limit."`
 	ReservedMemoryMB int               `json:"reserve_memory" doc:"Reserved MB, if that is to be less."`
-	Start            string            `json:"start" doc:"A shell command that starts it."`
-	Release          string            `json:"release" doc:"A shell command that runs before each release, such as a migration."`
-	Health           string            `json:"health" doc:"The path of its HTTP check."`
+	Start            string            `json:"start" is:"mixed" doc:"A shell command that starts it."`
+	Release          string            `json:"release" is:"mixed" doc:"A shell command that runs before each release, such as a migration."`
+	Health           string            `json:"health" is:"mixed" doc:"The path of its HTTP check."`
 	StopTimeout      Duration          `json:"stop_timeout" doc:"The time that it has to stop."`
 	Volumes          []string          `json:"volumes" doc:"Directories whose files all instances share and keep."`
 	Disposable       []string          `json:"disposable" doc:"Paths whose files may end with each instance."`
 	Env              map[string]string `json:"env" doc:"Variables."`
 	Secrets          map[string]Secret `json:"secrets" doc:"Variables that are stored encrypted."`
+	PlainEnv         map[string]Secret `json:"plain_env" doc:"Variables that look secret, and are stored as text all the same."`
 	BuildEnv         []string          `json:"build_env" doc:"The names of the variables that builds get too."`
 	UnsetEnv         []string          `json:"unset_env" doc:"Variables of its other files that it does not get."`
 	UnsetDomains     []string          `json:"unset_domains" doc:"Hosts of its other files that are not served."`
@@ -78,7 +81,7 @@ type Cron struct {
 	Name     string     `json:"name" is:"label" doc:"The cron job."`
 	Schedule string     `json:"schedule" is:"required" doc:"A cron expression."`
 	TimeZone string     `json:"time_zone" doc:"Its zone, if that is not UTC."`
-	Command  []string   `json:"command" is:"required" doc:"The program and its arguments."`
+	Command  []string   `json:"command" is:"required,mixed" doc:"The program and its arguments."`
 	Timeout  Duration   `json:"timeout" doc:"Ends a run that takes longer."`
 	Source   *EnvSource `json:"env_source" doc:"Makes what the command prints the app's secrets, as steppe env source does."`
 }
@@ -127,4 +130,5 @@ type Database struct {
 	Replica  bool              `json:"replica" doc:"Keeps a second PostgreSQL server on another machine."`
 	Env      map[string]string `json:"env" doc:"Variables of its server."`
 	Secrets  map[string]Secret `json:"secrets" doc:"Variables that are stored encrypted."`
+	PlainEnv map[string]Secret `json:"plain_env" doc:"Variables that look secret, and are stored as text all the same."`
 }

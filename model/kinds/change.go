@@ -7,13 +7,19 @@ import (
 	"github.com/steppe-project/steppe/model/jobdiff"
 )
 
-// MaxObjects limits the objects and jobs of one change.
-const MaxObjects = 10_000
+const (
+	// MaxObjects limits the objects and jobs of one change.
+	MaxObjects = 10_000
+	// MaxFileName limits the bytes in the Name of a File.
+	MaxFileName = 1024
+)
 
 // Options say how objects are applied.
 type Options struct {
 	// Set is the set that the files name, if any.
 	Set Key `json:",omitzero"`
+	// SetFrom is the file and line of its block.
+	SetFrom string `json:",omitempty"`
 	// Converted are the jobs, variables and network policies of the files that the sender has planned itself.
 	Converted []Key `json:",omitempty"`
 	// Prune removes the set's objects that are not among these. Reset drops the settings of the apps that have no block.
@@ -72,6 +78,8 @@ type Effects struct {
 	// Opens has the hosts and ports that become reachable, and Left the volumes that no job mounts any more.
 	Opens []string `json:",omitempty"`
 	Left  []string `json:",omitempty"`
+	// AtRisk says which apps would no longer survive the loss of a machine.
+	AtRisk []string `json:",omitempty"`
 	// Incomplete says why the forecast has stopped early.
 	Incomplete string `json:",omitempty"`
 }
@@ -88,6 +96,8 @@ type Result struct {
 	Warnings []string `json:",omitempty"`
 	// Notes are what the commands for the same steps would say once they are done.
 	Notes []string `json:",omitempty"`
+	// Unmet says what the files ask for that the change cannot bring about.
+	Unmet []string `json:",omitempty"`
 	// Writes is set if there is anything to store, even if that is only which set an object belongs to.
 	Writes bool
 	// The remaining fields say what a change that was made has begun. Jobs are those that it registers at once, and Deploys
@@ -104,12 +114,16 @@ type ExportedJob struct {
 	Job *model.Job
 	// Source is the text that it was submitted with, if the caller may read that.
 	Source string `json:",omitempty"`
+	// From is as in an Object.
+	From string `json:",omitempty"`
 }
 
 // Export is all that a caller may read of what was set up. Its secrets are sealed.
 type Export struct {
 	Objects []Object
 	Jobs    []ExportedJob
+	// Files are those that were applied, if all of their blocks are among the above. They may be out of date.
+	Files []File `json:",omitempty"`
 	// Warnings name what is left out, or would not work in another cluster.
 	Warnings []string `json:",omitempty"`
 }

@@ -5,7 +5,7 @@
 //
 //   - An attribute is a field with a json tag, whose name is that of the command's option, and a doc tag.
 //   - An attribute that is left out has its default, which is its value in Kind.New. A Tree has no defaults.
-//   - Only a Secret may be sealed, and no Field has its value.
+//   - Only a Secret and a Mixed attribute may have sealed values, and no Field has the value of a Secret.
 //
 // Package declare has each kind's rights and admission.
 //
@@ -20,7 +20,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -62,6 +61,7 @@ const (
 	KindSet           = "set"
 	KindQuota         = "quota"
 	KindNodePool      = "node_pool"
+	KindNode          = "node"
 	KindNamespace     = "namespace"
 	KindPolicy        = "policy"
 	KindRole          = "role"
@@ -76,6 +76,7 @@ const (
 	KindVariable      = "var"
 	KindNetworkPolicy = "network_policy"
 	KindDatabase      = "database"
+	KindVolume        = "volume"
 	KindApp           = "app"
 	KindJob           = "job"
 )
@@ -85,6 +86,7 @@ var All = []*Kind{
 	{KindSet, Namespaced, "Names the files of a directory. What they have declared before, and no longer do, is what -prune removes.", "set", zero[Set]},
 	{KindQuota, Cluster, "Limits what the namespaces with this quota may ask for together.", "quotas", zero[Quota]},
 	{KindNodePool, Cluster, "Gives a group of nodes its own settings.", "node-pools", zero[NodePool]},
+	{KindNode, Cluster, "Gives the machine of this name its pool and its labels.", "nodes", zero[Node]},
 	{KindNamespace, Cluster, "Keeps a team's apps apart from others, and sets the rules for them.", "namespace", zero[Namespace]},
 	{KindPolicy, Cluster, "A set of rights, for tokens, roles or tasks.", "access", zero[Policy]},
 	{KindRole, Cluster, "A set of policies.", "access", zero[Role]},
@@ -99,6 +101,7 @@ var All = []*Kind{
 	{KindVariable, Namespaced, "Encrypted values for templates. Its name is the path.", "variables", zero[Variable]},
 	{KindNetworkPolicy, Namespaced, "Says who may connect to some instances, and to whom they may.", "network-policies", zero[NetworkPolicy]},
 	{KindDatabase, Namespaced, "A database with its volume and password.", "databases", zero[Database]},
+	{KindVolume, Namespaced, "A volume that no job creates, or the settings of one that a job does.", "volumes", zero[Volume]},
 	{KindApp, Namespaced, "An app with all of its settings. It runs an image, a repository's code, or jobs of other files.", "", zero[App]},
 }
 
@@ -110,39 +113,23 @@ func Named(name string) *Kind {
 // Set has no attributes but its name and namespace.
 type Set struct{}
 
-// Secret is a value that is sealed in exported files, and that no plan shows.
-type Secret string
-
-// SealedPrefix begins a Secret that only the cluster can read.
-const SealedPrefix = "sealed:"
-
-// IsSealed reports whether a text is an encrypted value.
-func IsSealed(text string) bool { return strings.HasPrefix(text, SealedPrefix) }
-
-// sealedStart is SealedPrefix with the header of age, which no other text has by chance.
-const sealedStart = SealedPrefix + "YWdlLWVuY3J5cHRpb24"
-
-// CheckOpened refuses a job whose tasks would get an encrypted text in the place of its value.
-func CheckOpened(job *model.Job) error {
-	for _, g := range job.TaskGroups {
-		for _, t := range g.Tasks {
-			templates := seq.Map(t.Templates, func(t *model.Template) string { return t.EmbeddedTmpl })
-			if strings.Contains(fmt.Sprint(t.Env, t.Config, templates), sealedStart) {
-				return model.Errorf(model.CodeInvalid, "the task %q has a sealed value. That is opened only as a whole value in env or config, "+
-					"and only by steppe plan and apply, if the file with the set block is among theirs", t.Name)
-			}
-		}
-	}
-	return nil
-}
-
 // Object is one block of a file.
 type Object struct {
 	Key
 	// Spec is the JSON of its attributes.
 	Spec json.RawMessage
-	// From is the file and line of the block, with which errors begin.
+	// From is the file and line of the block, with which errors begin. In an export, it is the Name of the File that has had it.
 	From string `json:",omitempty"`
+}
+
+// File is the text of a file with blocks.
+type File struct {
+	// Name is its path from the folder of its set's block, with slashes. Without a set, it is the last part of that.
+	Name string
+	// From is the path with which the From of its blocks begins.
+	From string `json:",omitempty"`
+	// Text is empty for a job's own file, which is stored with the job.
+	Text string `json:",omitempty"`
 }
 
 // Compare orders keys as a change takes them.
@@ -185,6 +172,9 @@ func (k *Kind) Decode(data []byte) (any, error) {
 		return nil, model.Errorf(model.CodeInvalid, "%s", strings.TrimPrefix(err.Error(), "json: "))
 	}
 	if err := k.Block().check(reflect.ValueOf(spec).Elem()); err != nil {
+		return nil, model.Errorf(model.CodeInvalid, "%w", err)
+	}
+	if err := checkVariables(spec); err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "%w", err)
 	}
 	return spec, nil

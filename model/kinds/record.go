@@ -27,4 +27,22 @@ type Record struct {
 	Set Key
 	// Sealed has the object's secrets as files have had them. Each encryption gives another text, so export repeats these.
 	Sealed []string `msg:",omitempty"`
+	// File is the Name of its File. The record of that file's first block has its Text, with sealed secrets, and all of its Blocks.
+	File   string `msg:",omitempty"`
+	Text   string `msg:",omitempty"`
+	Blocks []Key  `msg:",omitempty"`
+}
+
+// Labels are a node's pool and meta as a block has set them, until the node has stored them.
+type Labels struct {
+	NodeID string
+	Pool   string
+	Meta   map[string]string
+}
+
+// Part is a piece of a change that is too large for one log entry, until that is committed.
+type Part struct {
+	Change string
+	Number int
+	Data   []byte
 }

@@ -2,11 +2,13 @@ package kinds
 
 import (
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/acl"
 )
 
@@ -34,7 +36,9 @@ type Attribute struct {
 	Name, Doc string
 	Type      Type
 	// Secret is set for a Secret, and for a map of them.
-	Secret   bool
+	Secret bool
+	// Mixed is set for a text that may have secrets within it, such as a command.
+	Mixed    bool
 	Required bool
 	// Filled makes an empty value an error, because the attribute's absence allows anything.
 	Filled bool
@@ -69,11 +73,12 @@ func blockOf(t reflect.Type) *Block {
 		if f.Anonymous {
 			continue
 		}
-		is := f.Tag.Get("is")
-		a := &Attribute{Name: f.Tag.Get("json"), Doc: f.Tag.Get("doc"), Required: is == "required" || is == "label", Filled: is == "filled", index: f.Index}
+		is := func(word string) bool { return slices.Contains(strings.Split(f.Tag.Get("is"), ","), word) }
+		a := &Attribute{Name: f.Tag.Get("json"), Doc: f.Tag.Get("doc"), index: f.Index}
+		a.Required, a.Filled, a.Mixed = is("required") || is("label"), is("filled"), is("mixed")
 		a.describe(f.Type)
 		b.Attributes = append(b.Attributes, a)
-		if is == "label" {
+		if is("label") {
 			b.Label = a
 		}
 	}
@@ -127,7 +132,7 @@ func (b *Block) check(body reflect.Value) error {
 		if a.Required && field.IsZero() {
 			return fmt.Errorf("%s is required", a.Name)
 		}
-		if !a.Secret && holdsSealed(field) {
+		if !a.Secret && !a.Mixed && holdsSealed(field) {
 			return fmt.Errorf("%s has a sealed value, but is stored as text: move the value to an attribute for secrets", a.Name)
 		}
 		labels := map[string]bool{}
@@ -154,53 +159,13 @@ func (b *Block) check(body reflect.Value) error {
 func holdsSealed(field reflect.Value) bool {
 	switch value := field.Interface().(type) {
 	case string:
-		return IsSealed(value)
+		return HasSealed(value)
 	case []string:
-		return slices.ContainsFunc(value, IsSealed)
+		return slices.ContainsFunc(value, HasSealed)
 	case map[string]string:
-		for _, text := range value {
-			if IsSealed(text) {
-				return true
-			}
-		}
+		return seq.Any(maps.Values(value), HasSealed)
 	}
 	return false
-}
-
-// ReplaceSecrets puts what replace returns in the place of each secret of an object. Errors name the attribute.
-func (k *Kind) ReplaceSecrets(spec any, replace func(string) (string, error)) error {
-	return k.Block().replaceSecrets(reflect.ValueOf(spec).Elem(), replace)
-}
-
-func (b *Block) replaceSecrets(body reflect.Value, replace func(string) (string, error)) error {
-	for _, a := range b.Attributes {
-		field := body.FieldByIndex(a.index)
-		switch value := field.Interface().(type) {
-		case Secret:
-			if value == "" {
-				continue
-			}
-			text, err := replace(string(value))
-			if err != nil {
-				return fmt.Errorf("%s: %w", a.Name, err)
-			}
-			field.SetString(text)
-		case map[string]Secret:
-			for name, secret := range value {
-				text, err := replace(string(secret))
-				if err != nil {
-					return fmt.Errorf("%s.%s: %w", a.Name, name, err)
-				}
-				value[name] = Secret(text)
-			}
-		}
-		for _, inner := range a.bodies(field) {
-			if err := a.Block.replaceSecrets(inner, replace); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }
 
 // Copy gives the fields of to the values of the fields of from that have their names. It leads from a kind's type to the row that

@@ -115,13 +115,23 @@ func (k *Kind) leaves(spec any) map[string]leaf {
 
 // leaf is one value of an object.
 type leaf struct {
-	text   string
-	secret bool
+	text string
+	// name is its key in a map, and attribute what it is the value of. That is nil for a block.
+	name      string
+	attribute *Attribute
 }
 
 func (l leaf) shown() string {
-	if l.secret {
+	switch {
+	case l.attribute == nil:
+	case l.attribute.Secret:
 		return Hidden
+	case l.attribute.Mixed:
+		var value any
+		_ = json.Unmarshal([]byte(l.text), &value) // it has just been encoded
+		mask := func(v Value) (string, error) { return v.Masked(nil), nil }
+		_ = replaceTexts(reflect.ValueOf(&value), Value{Name: l.name}, mask) // that does not fail
+		return literal(value)
 	}
 	return l.text
 }
@@ -143,11 +153,11 @@ func (b *Block) flatten(into map[string]leaf, prefix string, tree Tree) {
 			}
 		case map[string]string:
 			for key, text := range value {
-				into[path+"."+key] = leaf{literal(text), a.Secret}
+				into[path+"."+key] = leaf{literal(text), key, a}
 			}
 		default:
 			if a != b.Label {
-				into[path] = leaf{literal(value), a.Secret}
+				into[path] = leaf{text: literal(value), attribute: a}
 			}
 		}
 	}

@@ -199,7 +199,7 @@ func loadSingles(tx *bolt.Tx, c *Contents, unseal func(key, value []byte) ([]byt
 	for _, one := range []struct {
 		key  []byte
 		into any
-	}{{keyLease, &c.Lease}, {keyBoot, &c.Boot}, {keyMeta, &c.Meta}, {keyCluster, &c.Cluster}} {
+	}{{keyLease, &c.Lease}, {keyBoot, &c.Boot}, {keyMeta, &c.Meta}, {keyPool, &c.Pool}, {keyCluster, &c.Cluster}} {
 		v := tx.Bucket(bucketMeta).Get(one.key)
 		if v == nil {
 			continue

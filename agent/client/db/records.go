@@ -83,7 +83,11 @@ type Contents struct {
 	Boot    *BootRecord                       // nil if no boot record was saved
 	Cluster string                            // the cluster that assigned the allocations; "" if it had no name
 	Meta    map[string]*string                // node metadata set at run time; a nil value hides the configured one
+	Pool    *PoolRecord                       // nil if the servers have assigned no pool
 }
+
+// PoolRecord is the pool that the servers have given the node, and the one that its configuration had then.
+type PoolRecord struct{ Configured, Assigned string }
 
 // Op is one change of a record.
 type Op struct {
@@ -112,6 +116,7 @@ func putJSON(bucket, key []byte, v any) Op {
 var (
 	keyLease   = []byte("lease")
 	keyBoot    = []byte("boot")
+	keyPool    = []byte("node pool")
 	keyMeta    = []byte("node metadata")
 	keyCluster = []byte("cluster")
 )
@@ -124,6 +129,9 @@ func PutBoot(r *BootRecord) Op { return putJSON(bucketMeta, keyBoot, r) }
 
 // PutMeta stores the node metadata that was set at run time; see Contents.
 func PutMeta(m map[string]*string) Op { return putJSON(bucketMeta, keyMeta, m) }
+
+// PutPool stores the pool that the servers have given the node.
+func PutPool(r *PoolRecord) Op { return putJSON(bucketMeta, keyPool, r) }
 
 // PutCluster stores the name of the cluster that the node takes its assignments from.
 func PutCluster(name string) Op { return putJSON(bucketMeta, keyCluster, name) }

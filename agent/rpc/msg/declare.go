@@ -23,6 +23,7 @@ type DeclareRequest struct {
 	Options kinds.Options
 	Objects []kinds.Object
 	Jobs    []DeclaredJob
+	Files   []kinds.File
 	// Converted is the plan that the sender has made for the files that it converts, or nil.
 	Converted *ObjectsWriteRequest
 }

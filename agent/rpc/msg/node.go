@@ -5,6 +5,7 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/kinds"
 )
 
 //go:generate go tool msgp -file node.go -tests=false -io=false
@@ -67,6 +68,8 @@ type NodeAssign struct {
 	// PolicyIndex is the CatalogUpdate.PolicyIndex that the node needs before it starts these allocations. It is 0 while
 	// there is no policy.
 	PolicyIndex uint64 `msg:",omitempty"`
+	// Labels are the pool and the meta that the node is to have before that. They are repeated until it has registered with them.
+	Labels *kinds.Labels `msg:",omitempty"`
 }
 
 // AssignedAlloc is an allocation with the job version that it runs.

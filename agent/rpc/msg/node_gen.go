@@ -5,6 +5,7 @@ package msg
 import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/kinds"
 	"github.com/tinylib/msgp/msgp"
 )
 
@@ -488,8 +489,8 @@ func (z HasNodeRequest) Msgsize() (s int) {
 func (z *NodeAssign) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(6)
-	var zb0001Mask uint8 /* 6 bits */
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
 	_ = zb0001Mask
 	if z.Cluster == "" {
 		zb0001Len--
@@ -498,6 +499,10 @@ func (z *NodeAssign) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.PolicyIndex == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x20
+	}
+	if z.Labels == nil {
+		zb0001Len--
+		zb0001Mask |= 0x40
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -539,6 +544,19 @@ func (z *NodeAssign) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "PolicyIndex"
 			o = append(o, 0xab, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
 			o = msgp.AppendUint64(o, z.PolicyIndex)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "Labels"
+			o = append(o, 0xa6, 0x4c, 0x61, 0x62, 0x65, 0x6c, 0x73)
+			if z.Labels == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Labels.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Labels")
+					return
+				}
+			}
 		}
 	}
 	return
@@ -635,6 +653,23 @@ func (z *NodeAssign) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "PolicyIndex")
 				return
 			}
+		case "Labels":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Labels = nil
+			} else {
+				if z.Labels == nil {
+					z.Labels = new(kinds.Labels)
+				}
+				bts, err = z.Labels.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Labels")
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -661,7 +696,12 @@ func (z *NodeAssign) Msgsize() (s int) {
 	for za0002 := range z.Removed {
 		s += msgp.StringPrefixSize + len(z.Removed[za0002])
 	}
-	s += 8 + msgp.StringPrefixSize + len(z.Cluster) + 12 + msgp.Uint64Size
+	s += 8 + msgp.StringPrefixSize + len(z.Cluster) + 12 + msgp.Uint64Size + 7
+	if z.Labels == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Labels.Msgsize()
+	}
 	return
 }
 

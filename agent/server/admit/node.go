@@ -3,6 +3,7 @@ package admit
 import (
 	"cmp"
 	"context"
+	"maps"
 	"strings"
 	"unicode"
 
@@ -12,15 +13,13 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kinds"
 	"github.com/steppe-project/steppe/model/verdict/exits"
 	"github.com/steppe-project/steppe/sched/place/class"
 )
 
 // maxNodeText bounds a node's names and addresses.
 const maxNodeText = 256
-
-// maxPoolName bounds a node pool's name.
-const maxPoolName = 128
 
 // isUUID reports whether s is a UUID in its usual form.
 func isUUID(s string) bool { return len(s) == uuidLength && uuid.Validate(s) == nil }
@@ -55,6 +54,9 @@ func (h *Handlers) nodeRegister(ctx context.Context, r *msg.NodeRegisterRequest)
 			return nil, err
 		}
 	}
+	if err := h.applyLabels(ctx, &node, snap.Labels(node.ID)); err != nil {
+		return nil, err
+	}
 	node.Status, node.StatusDescription = model.NodeStatusReady, ""
 	if node.SchedulingEligibility == model.NodeIneligible { // a node registers as ineligible only when it is leaving the cluster
 		node.Status, node.StatusDescription = model.NodeStatusInit, "the node leaves the cluster"
@@ -80,6 +82,18 @@ func (h *Handlers) nodeRegister(ctx context.Context, r *msg.NodeRegisterRequest)
 	return &msg.NodeWriteResponse{WriteMeta: msg.WriteMeta{Index: out.Index}, NodeModifyIndex: out.Index}, nil
 }
 
+// applyLabels gives a node the labels that it has yet to hear of, which may be nil. If it has them, the servers can forget them.
+func (h *Handlers) applyLabels(ctx context.Context, n *model.Node, labels *kinds.Labels) (err error) {
+	switch {
+	case labels == nil:
+	case n.NodePool == labels.Pool && maps.Equal(n.Meta, labels.Meta):
+		_, err = h.propose(ctx, "", &fsm.ForgetLabels{Labels: *labels})
+	default:
+		n.NodePool, n.Meta = labels.Pool, labels.Meta
+	}
+	return err
+}
+
 // checkNode refuses a node whose identity, names or resources are missing or invalid.
 func checkNode(n *model.Node) error {
 	switch {
@@ -93,12 +107,11 @@ func checkNode(n *model.Node) error {
 		return model.Errorf(model.CodeInvalid, "node %s: missing datacenter for client registration", n.ID)
 	case n.Name == "":
 		return model.Errorf(model.CodeInvalid, "node %s: missing node name for client registration", n.ID)
-	case n.NodePool == model.AllNodePool:
-		return model.Errorf(model.CodeInvalid, "node %s: the node pool %q holds every node and cannot be joined", n.ID, n.NodePool)
-	case n.NodePool != "" && !model.PlainName(n.NodePool, maxPoolName, "_-"):
-		return model.Errorf(model.CodeInvalid, "node %s: invalid node pool name %q", n.ID, n.NodePool)
 	case n.NodeResources == nil:
 		return model.Errorf(model.CodeInvalid, "node %s: missing resources for client registration", n.ID)
+	}
+	if err := model.CheckPoolOfNode(cmp.Or(n.NodePool, model.DefaultNodePool)); err != nil {
+		return model.Errorf(model.CodeInvalid, "node %s: %w", n.ID, err)
 	}
 	for _, text := range []string{n.Datacenter, n.Name, n.NodeClass, n.HTTPAddr} {
 		if len(text) > maxNodeText {

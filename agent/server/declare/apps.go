@@ -67,6 +67,9 @@ type appFiles struct {
 	// before is the app as the first pass has found it.
 	before *kinds.App
 	isRead bool
+	// isUnchanged is set if findUnchanged has found nothing to write. steps are then the app's.
+	isUnchanged bool
+	steps       []kinds.Step
 }
 
 type jobBlock struct {
@@ -171,6 +174,7 @@ func (c *change) appTasks() (tasks []*task) {
 	if w := c.request.Converted; w != nil && w.Release == nil {
 		tasks = append(tasks, &task{about: &declaration{}, run: func(ctx context.Context) error { return c.writeObjects(ctx, new(*w)) }})
 	}
+	tasks = append(tasks, &task{about: &declaration{}, run: c.findUnchanged})
 	for _, key := range seq.SortedKeysFunc(c.apps, kinds.Compare) {
 		files := c.apps[key]
 		about := files.block
@@ -185,6 +189,10 @@ func (c *change) appTasks() (tasks []*task) {
 // writeApp makes one release of an app's jobs and its block, if either differs.
 func (c *change) writeApp(ctx context.Context, f *appFiles) error {
 	key := f.block.Key
+	if f.isUnchanged {
+		c.result.Steps = append(c.result.Steps, f.steps...)
+		return nil
+	}
 	if err := readsJobs(c.who, key); err != nil {
 		return err
 	}
@@ -198,12 +206,15 @@ func (c *change) writeApp(ctx context.Context, f *appFiles) error {
 		if err := c.open(f.block); err != nil {
 			return err
 		}
-		block = new(*f.block.spec.(*kinds.App))
+		if block = new(*f.block.spec.(*kinds.App)); block.Stopped {
+			return c.stopApp(ctx, f)
+		}
 	case c.Reset:
 		block = &kinds.App{}
 	}
-	mark, jobSteps := len(c.steps), map[kinds.Key]kinds.Step{}
+	mark, jobSteps, starts := len(c.steps), map[kinds.Key]kinds.Step{}, false
 	out, err := c.Settings.Declare(ctx, r, block, c.Force, func(ctx context.Context, r *msg.ObjectsWriteRequest) error {
+		starts = f.block.spec != nil && c.startApp(r, key, block)
 		return c.writeChanged(ctx, f, r, jobSteps)
 	})
 	if err != nil {
@@ -211,6 +222,9 @@ func (c *change) writeApp(ctx context.Context, f *appFiles) error {
 	}
 	if !f.isRead {
 		f.before, f.isRead = out.Before, true
+	}
+	if starts && f.before != nil {
+		f.before.Stopped = true
 	}
 	step, err := c.appStep(ctx, f, block, out)
 	if err != nil {
@@ -291,13 +305,16 @@ func (c *change) writeChanged(ctx context.Context, f *appFiles, r *msg.ObjectsWr
 	if r.Jobs = changed; f.converted == nil && len(r.Jobs)+len(r.Variables)+len(r.Purge) == 0 && r.App == nil {
 		return nil
 	}
+	if c.isFrozen {
+		return errDiffers
+	}
 	return c.writeObjects(ctx, r)
 }
 
 // jobStep compares a registration with the stored job. It makes that of a service which has failed for good a new version.
 func (c *change) jobStep(ctx context.Context, part *msg.JobRegisterRequest) (kinds.Step, error) {
 	snap, key := c.snapshot(), jobKey(part.Job)
-	step, stored, d := kinds.Step{Key: key, Verb: kinds.Update}, snap.Job(key.Namespace, key.Name), cmp.Or(c.declared[key], &declaration{})
+	step, stored, d := kinds.Step{Key: key, Verb: kinds.Update}, snap.Job(key.Namespace, key.Name), cmp.Or(c.declared[key], &declaration{Key: key})
 	if stored == nil {
 		step.Verb, step.Fields = kinds.Create, outline(part.Job)
 		return step, nil
@@ -315,8 +332,12 @@ func (c *change) jobStep(ctx context.Context, part *msg.JobRegisterRequest) (kin
 	case same:
 		step.Verb = kinds.Unchanged
 	default:
-		before, after := settings.FileJob(snap, stored), settings.FileJob(snap, next)
-		if diff := jobdiff.Of(hidden(before, d, nil), hidden(after, d, before), false); diff.Type != jobdiff.None {
+		known := c.secretsOf(d)
+		if app := c.declared[appKey(key.Namespace, apps.NameOf(stored))]; app != nil {
+			known = append(known, c.secretsOf(app)...)
+		}
+		before, after := hiddenJobs(settings.FileJob(snap, stored), settings.FileJob(snap, next), known)
+		if diff := jobdiff.Of(before, after, false); diff.Type != jobdiff.None {
 			step.Job = diff
 		}
 	}
@@ -348,7 +369,7 @@ func (c *change) appStep(ctx context.Context, f *appFiles, block *kinds.App, out
 	kind, before, after := kinds.Named(kinds.KindApp), new(*cmp.Or(f.before, &kinds.App{})), out.After
 	step = kinds.Step{Key: f.block.Key, Verb: kinds.Unchanged}
 	if block == nil {
-		if step.Fields = c.shown(step.Namespace, kind.Diff(nil, after)); len(step.Fields) > 0 {
+		if step.Fields = c.shown(f.block, kind.Diff(nil, after)); len(step.Fields) > 0 {
 			step.Verb, step.Note = kinds.Differs, "commands have set these, and no file has them: write them into an app block, or drop them with -reset"
 		}
 		return step, nil
@@ -358,7 +379,9 @@ func (c *change) appStep(ctx context.Context, f *appFiles, block *kinds.App, out
 			return step, err
 		}
 	}
-	switch step.Fields = c.shown(step.Namespace, kind.Diff(before, after)); {
+	switch step.Fields = c.shown(f.block, kind.Diff(before, after)); {
+	case f.before == nil && len(f.jobs) == 0 && len(c.base.Target(step.Namespace, step.Name).Jobs) > 0:
+		step.Verb, step.Note = kinds.Update, "its jobs are removed, and its block's settings wait for new ones"
 	case f.before == nil && f.block.spec != nil && (len(step.Fields) > 0 || len(f.jobs) == 0):
 		step.Verb = kinds.Create
 	case len(step.Fields) > 0:
@@ -373,11 +396,11 @@ func (c *change) appStep(ctx context.Context, f *appFiles, block *kinds.App, out
 }
 
 // shown hides the values of variables from a reader who is not shown former secrets, because a rollback may have brought one back.
-func (c *change) shown(namespace string, fields []kinds.Field) []kinds.Field {
-	if mask.SeesFormerSecrets(c.who, namespace) {
-		return hideValues(fields, apps.LooksSecret)
+func (c *change) shown(d *declaration, fields []kinds.Field) []kinds.Field {
+	if mask.SeesFormerSecrets(c.who, d.Namespace) {
+		return c.hideValues(d, fields, apps.LooksSecret)
 	}
-	return hideValues(fields, func(string, string) bool { return true })
+	return c.hideValues(d, fields, func(string, string) bool { return true })
 }
 
 // writeRepository connects, changes or disconnects an app's repository, and adds it to the descriptions of the app.
@@ -438,6 +461,8 @@ func readApp(ctx context.Context, s *stage, key kinds.Key) (*kinds.App, error) {
 	if err != nil {
 		return nil, err
 	}
+	stopped, all := s.stoppedOf(key)
+	block.Stopped = stopped > 0 && stopped == all
 	if block.Git, err = s.Git.Block(ctx, key.Namespace, key.Name); block.Git != nil {
 		block.Image = "" // the next commit replaces it
 		if !s.who.Management {

@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
-	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -43,7 +42,11 @@ type declaration struct {
 	spec, sent any
 	// secrets has the text of each secret in the file, by its value. It is nil until they are opened.
 	secrets  map[string]string
+	inClear  []string
 	unopened error
+	// record is what the cluster is to remember of it, or nil if that stays. changes is set if its object does.
+	record  *kinds.Record
+	changes bool
 }
 
 // task is a part of a change. One that fails is tried again after the others, which may be what it needs.
@@ -63,6 +66,9 @@ func (f final) Unwrap() error { return f.error }
 func (h *Handlers) read(ctx context.Context, r *msg.DeclareRequest, planning bool) (*change, error) {
 	if count := len(r.Objects) + len(r.Jobs) + len(r.Options.Converted); count > kinds.MaxObjects {
 		return nil, invalid("the files have %d objects, and the limit is %d: apply each team's directory as a set of its own", count, kinds.MaxObjects)
+	}
+	if slices.ContainsFunc(r.Files, func(f kinds.File) bool { return len(f.Name) > kinds.MaxFileName }) {
+		return nil, invalid("the path of a file has at most %d bytes", kinds.MaxFileName)
 	}
 	s, err := h.newStage(ctx, planning)
 	if err != nil {
@@ -138,12 +144,7 @@ func (d *declaration) explain(err error) error {
 }
 
 func (d *declaration) say(text string) string {
-	const shortest = 4 // replacing less would garble the text, and thereby show the value
-	for value := range d.secrets {
-		if len(value) >= shortest {
-			text = strings.ReplaceAll(text, value, kinds.Hidden)
-		}
-	}
+	text = without(text, seq.SortedKeys(d.secrets))
 	for _, prefix := range []string{d.Key.String(), d.from} {
 		if prefix != "" {
 			text = fmt.Sprintf("%.600s: %s", prefix, text)
@@ -158,15 +159,15 @@ func (h *Handlers) rehearse(ctx context.Context, r *msg.DeclareRequest, planning
 	if err != nil {
 		return nil, err
 	}
-	c.openAll()
-	early, late := c.removals()
-	var writes []*task
-	for _, key := range seq.SortedKeysFunc(c.declared, kinds.Compare) {
-		if d := c.declared[key]; d.spec != nil && rows[key.Kind].write != nil {
-			writes = append(writes, c.objectTask(d))
-		}
+	if err := c.openAll(); err != nil {
+		return nil, err
 	}
+	early, late := c.removals()
+	writes := seq.Map(seq.Select(c.blocks(), func(d *declaration) bool { return rows[d.Kind].write != nil }), c.objectTask)
 	if err := c.runAll(ctx, slices.Concat(early, writes, c.appTasks(), late)); err != nil {
+		return nil, err
+	}
+	if err := c.addRecords(); err != nil {
 		return nil, err
 	}
 	if c.encoded, err = fsm.Steps(c.steps); err != nil {
@@ -210,11 +211,38 @@ func (c *change) runAll(ctx context.Context, tasks []*task) error {
 			break
 		}
 	}
+	return refusal(tasks)
+}
+
+// refusal lists the errors of tasks, but for those that only follow from another.
+func refusal(tasks []*task) error {
+	refused := map[kinds.Key]bool{}
+	for _, t := range tasks {
+		refused[t.about.Key] = true
+	}
+	tasks = seq.Select(tasks, func(t *task) bool {
+		return !slices.ContainsFunc(t.about.needs(), func(key kinds.Key) bool { return refused[key] })
+	})
 	lines := seq.Map(tasks[:min(len(tasks), maxErrors)], func(t *task) string { return t.about.say(t.err.Error()) })
 	if more := len(tasks) - len(lines); more > 0 {
 		lines = append(lines, fmt.Sprintf("%d more objects are refused.", more))
 	}
 	return model.Errorf(model.CodeOf(tasks[0].err), "%s", strings.Join(lines, "\n"))
+}
+
+// needs returns the namespace and the databases without which a block is refused.
+func (d *declaration) needs() []kinds.Key {
+	keys := []kinds.Key{{Kind: kinds.KindNamespace, Name: d.Namespace}}
+	if app, isApp := d.spec.(*kinds.App); isApp {
+		uses := slices.Clone(app.Uses)
+		for _, service := range app.Services {
+			uses = append(uses, service.Uses...)
+		}
+		for _, use := range uses {
+			keys = append(keys, kinds.Key{Kind: kinds.KindDatabase, Namespace: d.Namespace, Name: use.Name})
+		}
+	}
+	return keys
 }
 
 func (c *change) command() *fsm.Declare {
@@ -263,7 +291,7 @@ func (c *change) write(ctx context.Context, d *declaration, have any, mayRead bo
 	}
 	err := row.write(ctx, c.stage, d.Key, d.spec, have)
 	if manual, is := err.(byCommand); is {
-		c.warnings = append(c.warnings, string(manual))
+		c.result.Unmet = append(c.result.Unmet, d.say(string(manual)))
 		return kinds.Step{Key: d.Key, Verb: kinds.Differs, Note: string(manual)}, nil
 	}
 	if err != nil || !mayRead {
@@ -271,7 +299,7 @@ func (c *change) write(ctx context.Context, d *declaration, have any, mayRead bo
 		return step, err
 	}
 	now, err := row.read(ctx, c.stage, d.Key)
-	switch step.Fields = hideValues(kinds.Named(d.Kind).Diff(have, now), apps.LooksSecret); {
+	switch step.Fields = c.hideValues(d, kinds.Named(d.Kind).Diff(have, now), apps.LooksSecret); {
 	case have == nil:
 		step.Verb = kinds.Create
 	case len(step.Fields) == 0 && row.isAlone:
@@ -287,35 +315,6 @@ type byCommand string
 
 // Error implements error.
 func (b byCommand) Error() string { return string(b) }
-
-// conclude adds an object's step, and its record.
-func (c *change) conclude(d *declaration, step kinds.Step) error {
-	have := cmp.Or(c.base.Declared(d.Key), &kinds.Record{Key: d.Key})
-	next := kinds.Record{Key: d.Key, Set: have.Set, Sealed: c.sealedTexts(d, have)}
-	isForeign := have.Set != kinds.Key{} && have.Set != c.Set && step.Verb != kinds.Create
-	switch {
-	case isForeign && step.Verb.Changes() && !c.Force:
-		return final{c.ownedBy(have.Set)}
-	case isForeign && !c.Force:
-		next.Sealed = have.Sealed
-	case msg.JobRegister.Needs.Allows(c.who, c.Set.Namespace) || step.Verb.Changes():
-		next.Set = c.Set
-	}
-	isSame := next.Set == have.Set && slices.Equal(next.Sealed, have.Sealed)
-	if !isSame && rows[d.Kind].writes(c.who, d.Key) == nil {
-		c.put, step.Joins = append(c.put, next), next.Set != have.Set && c.Set != kinds.Key{}
-	}
-	c.result.Steps = append(c.result.Steps, step)
-	return nil
-}
-
-func (c *change) ownedBy(set kinds.Key) error {
-	name := "another set"
-	if c.mayReadJobs(set.Namespace) {
-		name = "the " + set.String()
-	}
-	return conflict("it belongs to %s: %s, or take it over with -force", name, errtext.OfAnotherSet)
-}
 
 // digest identifies the plan, with the values of its secrets.
 func (c *change) digest() (string, error) {

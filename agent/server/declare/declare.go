@@ -1,11 +1,12 @@
 // Package declare plans, applies and exports the objects of the table of kinds.
 //
 // A change is first made on one fork of the state. Each object that differs goes through the handler of its own command, with
-// the author's rights. The commands that those handlers propose are collected, and committed in one log entry.
+// the author's rights. The commands that those handlers propose are collected, and committed by one log entry.
 //
 // Contract and invariants:
 //
-//   - A plan and an apply are the same rehearsal. A plan writes nothing, neither to the state nor elsewhere.
+//   - A plan and an apply are the same rehearsal. A plan writes nothing, neither to the state nor elsewhere. An apply has the
+//     nodes make the directories of new volumes before its commit, as the command does.
 //   - An object is compared only for a caller who may read it, and joins a set only for one who may write it.
 //   - No answer has the value of a secret.
 //
@@ -26,11 +27,13 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/internal/sealing"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/model/kinds"
+	"github.com/steppe-project/steppe/model/loss"
 	"github.com/steppe-project/steppe/model/repos"
 )
 
@@ -48,20 +51,44 @@ type Config struct {
 	Turn        func(ctx context.Context, namespaces ...string) (snap *state.Snapshot, end func(), err error)
 	HoldSources func(ctx context.Context, keys []string) (release func(), err error)
 	// Follow simulates what becomes of the instances after some commands.
-	Follow func(context.Context, []fsm.Command) (*insight.Answer, *state.Snapshot, error)
+	Follow func(context.Context, []fsm.Command) (*insight.Answer, *state.Store, error)
+	// Outlook says what the loss of each machine would cost in a fork, or returns nil if that takes too long to tell.
+	Outlook func(context.Context, *state.Store) *loss.Outlook
 }
 
 // Handlers answers the calls of this package.
-type Handlers struct{ cfg Config }
+type Handlers struct {
+	cfg    Config
+	writer proposal.Writer
+	// room bounds the plans and exports under way, and staging has one change at a time staged.
+	room, staging *keylock.Pool
+}
+
+// maxReaders is small, because each plan and export takes all cores and a fork of the state.
+const maxReaders = 3
 
 // New makes the handlers.
-func New(cfg Config) *Handlers { return &Handlers{cfg} }
+func New(cfg Config) *Handlers {
+	return &Handlers{cfg: cfg, writer: proposal.Writer{Store: cfg.Store, Proposer: cfg.Host}, room: keylock.NewPool(maxReaders), staging: keylock.NewPool(1)}
+}
+
+// inTurn makes a handler wait for room, which callers share fairly.
+func inTurn[Req, Resp any](h *Handlers, handle func(context.Context, *Req) (*Resp, error)) func(context.Context, *Req) (*Resp, error) {
+	return func(ctx context.Context, r *Req) (*Resp, error) {
+		leave, err := h.room.Acquire(ctx, rpc.Party(rpc.PrincipalOf(ctx)))
+		if err != nil {
+			return nil, err
+		}
+		defer leave()
+		return handle(ctx, r)
+	}
+}
 
 // Register adds the handlers to srv.
 func (h *Handlers) Register(srv *rpc.Server) {
-	rpc.Handle(srv, msg.DeclarePlan, h.plan)
+	rpc.Handle(srv, msg.DeclarePlan, inTurn(h, h.plan))
 	rpc.Handle(srv, msg.DeclareApply, h.apply)
-	rpc.Handle(srv, msg.DeclareExport, h.export)
+	rpc.Handle(srv, msg.DeclareExport, inTurn(h, h.export))
 	rpc.Handle(srv, msg.DeclareKey, h.publicKey)
 }
 
@@ -130,6 +157,7 @@ func (h *Handlers) apply(ctx context.Context, r *msg.DeclareRequest) (*msg.Decla
 			}
 		}
 		if committed {
+			c.awaitLabels(ctx)
 			c.addPending(h.cfg.Store.Snapshot())
 			return &msg.DeclareResponse{WriteMeta: msg.WriteMeta{Index: h.cfg.Store.Snapshot().Index()}, Result: c.result}, nil
 		}
@@ -143,14 +171,11 @@ func (h *Handlers) check(ctx context.Context, snap *state.Snapshot, body *fsm.De
 	if err != nil {
 		return cmd, err
 	}
-	if len(cmd.Body) > maxCommandBytes {
-		return cmd, invalid("the change has %d MiB, and the limit is %d: apply some of the directories first", len(cmd.Body)>>20, maxCommandBytes>>20)
+	if len(cmd.Body) > maxChangeBytes {
+		return cmd, invalid("the change has %d MiB, and the limit is %d: apply some of the directories first", len(cmd.Body)>>20, maxChangeBytes>>20)
 	}
-	return cmd, proposal.Conceal(rpc.PrincipalOf(ctx), h.newRecorder(snap).try(cmd))
+	return cmd, proposal.Conceal(rpc.PrincipalOf(ctx), newRecorder(h.cfg.Store, snap, h.cfg.Now()).try(cmd))
 }
-
-// maxCommandBytes is what one log entry takes.
-const maxCommandBytes = 30 << 20
 
 // commit proposes what a stage has collected. It reports false if the state is no longer the one that this was made for.
 func (h *Handlers) commit(ctx context.Context, s *stage, body *fsm.Declare, requestID string) (committed bool, err error) {
@@ -172,24 +197,27 @@ func (h *Handlers) commit(ctx context.Context, s *stage, body *fsm.Declare, requ
 	if s.overlaps(now, body) {
 		return false, nil
 	}
-	if _, err := h.check(ctx, now, body); err != nil {
+	cmd, err := h.check(ctx, now, body)
+	if err != nil {
 		_, isOwnFault := h.check(ctx, s.base, body)
 		return false, isOwnFault
 	}
-	writer := proposal.Writer{Store: h.cfg.Store, Proposer: h.cfg.Host}
-	if err := writer.CheckRoom(body, namespaces...); err != nil {
+	if err := h.writer.CheckRoom(body, append(seq.Map(body.Put, func(r kinds.Record) string { return r.Key.Namespace }), namespaces...)...); err != nil {
 		return false, err
 	}
-	out, err := writer.Propose(ctx, requestID, body)
+	out, err := h.propose(ctx, requestID, body, cmd.Body)
 	if out.Err != nil { // a write has come between, and the next rehearsal says what is in the way
 		return false, nil
 	}
 	return err == nil, err
 }
 
-// touched returns the namespaces in which the stage has changed jobs or variables, and the keys of the sources that it has changed.
+// touched returns the namespaces in which the stage has changed what is stored, and the keys of the sources that it has changed.
 func (s *stage) touched() (namespaces, sources []string) {
-	for _, table := range []state.Table{state.TableJobs, state.TableVariables, state.TableApps, state.TableReleases, state.TableObjects, state.TableSources} {
+	for _, table := range []state.Table{
+		state.TableJobs, state.TableVariables, state.TableApps, state.TableReleases, state.TableObjects, state.TableSources,
+		state.TableVolumes, state.TableCSIVolumes,
+	} {
 		for _, c := range state.Diff(s.base, s.snapshot(), table) {
 			for _, row := range []any{c.Before, c.After} {
 				if namespace := namespaceOf(row); namespace != "" {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"path"
 	"slices"
 	"strings"
 
@@ -12,16 +14,15 @@ import (
 	"github.com/steppe-project/steppe/agent/server/apps/settings"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/internal/sealing"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/kinds"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // export is one pass over all that a caller may read.
@@ -111,6 +112,7 @@ func (e *export) collect(ctx context.Context) error {
 	}
 	e.warnOfOthers()
 	e.addSet()
+	e.addFiles()
 	return ctx.Err()
 }
 
@@ -122,44 +124,31 @@ func (e *export) add(kind *kinds.Kind, key kinds.Key, spec any) error {
 	}
 	isBare := len(kind.Tree(spec)) == 0
 	hasJobs := key.Kind == kinds.KindApp && len(e.base.Target(key.Namespace, key.Name).Jobs) > 0
-	if isBare && (kind.Scope == kinds.Single || hasJobs) {
+	if isBare && (kind.Scope == kinds.Single || hasJobs) && e.base.Declared(key) == nil {
 		return nil
 	}
-	err := e.seal(key, func(seal func(string) (string, error)) error { return kind.ReplaceSecrets(spec, seal) })
+	kinds.SplitVariables(spec)
+	_, err := e.seal(key, spec, nil)
 	e.out.Objects = append(e.out.Objects, kinds.Object{Key: key, Spec: kind.Encode(spec)})
 	return err
 }
 
-// seal has visit pass an object's secrets to a function that returns their sealed texts. Those that are new are remembered.
-func (e *export) seal(key kinds.Key, visit func(seal func(string) (string, error)) error) error {
-	have := cmp.Or(e.base.Declared(key), &kinds.Record{Key: key})
-	e.sets[have.Set]++
-	texts, used, isNew := e.remembered(have), []string(nil), false
-	err := visit(func(value string) (string, error) {
-		if texts[value] == "" {
-			keys, err := e.keys()
-			if err != nil {
-				return "", err
-			}
-			if texts[value], err = sealing.Seal(keys[0].Public(), key, value); err != nil {
-				return "", err
-			}
-			isNew = true
-		}
-		seq.AddOnce(&used, texts[value])
-		return texts[value], nil
-	})
-	if isNew {
-		slices.Sort(used)
-		e.put = append(e.put, kinds.Record{Key: key, Set: have.Set, Sealed: used})
+// seal seals the secrets of a job or a block, and remembers the texts that are new.
+func (e *export) seal(key kinds.Key, spec any, known []string) (*sealer, error) {
+	record, s := *e.record(key), e.newSealer(key, e.remembered(key))
+	e.sets[record.Set]++
+	err := s.sealAll(spec, known)
+	if s.isNew {
+		record.Sealed = slices.Sorted(maps.Values(s.used))
+		e.put = append(e.put, record)
 	}
-	return err
+	return s, err
 }
 
 // addJobs adds the jobs of an app that no block or repository makes. It reports false if the app has to be left out.
 func (e *export) addJobs(key kinds.Key, block *kinds.App) (isWhole bool, err error) {
 	jobs := seq.Select(e.base.Target(key.Namespace, key.Name).Jobs, e.isSetUp)
-	if why := e.obstacle(jobs); why != "" {
+	if why := e.obstacle(jobs, block); why != "" {
 		e.warn("The %s is left out: %s.", key, why)
 		return false, nil
 	}
@@ -180,26 +169,27 @@ func (e *export) addJobs(key kinds.Key, block *kinds.App) (isWhole bool, err err
 		return true, nil
 	}
 	for _, stored := range jobs {
-		out := kinds.ExportedJob{Job: settings.FileJob(e.base, stored), Source: e.sourceOf(stored)}
+		file := settings.FileJob(e.base, stored)
 		if stored.Meta[model.MetaSet] != "" {
 			block.Jobs = append(block.Jobs, stored.ID)
 		}
-		e.clearDefaults(out.Job)
-		if err := e.seal(jobKey(stored), func(seal func(string) (string, error)) error { return sealJob(out.Job, stored, seal) }); err != nil {
+		e.clearDefaults(file)
+		s, err := e.seal(jobKey(stored), file, secretsOfApp(block, file, stored))
+		if err != nil {
 			return false, err
 		}
-		e.out.Jobs = append(e.out.Jobs, out)
+		e.out.Jobs = append(e.out.Jobs, kinds.ExportedJob{Job: file, Source: e.sourceOf(stored, s)})
 	}
 	return true, nil
 }
 
 // obstacle says why files cannot describe an app's jobs for this caller, or returns "".
-func (e *export) obstacle(jobs []*model.Job) string {
+func (e *export) obstacle(jobs []*model.Job, block *kinds.App) string {
 	for _, job := range jobs {
 		_, isMasked := mask.Changed(e.base, e.who, job.Namespace, job)
 		switch {
-		case job.Stop:
-			return fmt.Sprintf("its job %s is stopped, and a file would start it", job.ID)
+		case job.Stop && !block.Stopped:
+			return fmt.Sprintf("only its job %s is stopped, and a file would start that", job.ID)
 		case job.Multiregion != nil:
 			return fmt.Sprintf("its job %s runs in several regions, so keep its own file", job.ID)
 		case isMasked:
@@ -209,13 +199,18 @@ func (e *export) obstacle(jobs []*model.Job) string {
 	return ""
 }
 
-// sourceOf returns the file of a job if that needs nothing else, and the caller may read it.
-func (e *export) sourceOf(job *model.Job) string {
+// sourceOf returns the file of a job with its secrets sealed, if that needs nothing else and the caller may read it.
+func (e *export) sourceOf(job *model.Job, sealed *sealer) string {
 	s := cmp.Or(e.base.Submission(job.Namespace, job.ID, job.Version), &state.Submission{}).Text
 	if s == nil || len(s.VariableFlags) > 0 || s.Variables != "" || !mask.SeesFormerSecrets(e.who, job.Namespace) {
 		return ""
 	}
-	return s.Source
+	inClear := seq.Select(seq.SortedKeys(sealed.used), func(value string) bool { return !strings.Contains(s.Source, sealed.used[value]) })
+	lines := strings.SplitAfter(s.Source, "\n")
+	if !sealed.sealLines(lines, inClear) || sealed.err != nil {
+		return ""
+	}
+	return cleaned(strings.Join(lines, ""), seq.SortedKeys(sealed.texts))
 }
 
 // clearDefaults takes out of a job what admission fills in, and what its app's block says.
@@ -224,23 +219,45 @@ func (e *export) clearDefaults(job *model.Job) {
 	if job.NodePool == e.base.Namespace(job.Namespace).Pool() {
 		job.NodePool = ""
 	}
-	job.Region = model.DefaultRegion
+	job.Region, job.Stop = model.DefaultRegion, false
 }
 
-// sealJob seals the values in a job's file that look secret, or that a command has since made secrets.
-func sealJob(file, stored *model.Job, seal func(string) (string, error)) error {
-	former := map[string]bool{}
+// secretsOfApp returns an app's secrets, and the values in a job's file that a command has since made secrets.
+func secretsOfApp(block *kinds.App, file, stored *model.Job) (values []string) {
+	for _, secret := range block.Secrets {
+		values = append(values, string(secret))
+	}
+	values = seq.Select(values, func(value string) bool { return len(value) >= kinds.ShortestKnown })
 	for _, u := range apps.Units(file) {
-		for _, name := range apps.SecretNames(stored) {
-			former[u.Task.Env[name]] = true
+		values = append(values, seq.Map(apps.SecretNames(stored), func(name string) string { return u.Task.Env[name] })...)
+	}
+	return values
+}
+
+// addFiles says in which files the objects were, and adds the texts of those.
+func (e *export) addFiles() {
+	set, exported := e.out.Objects[0].Key, map[kinds.Key]bool{}
+	note := func(key kinds.Key) (file string) {
+		exported[key] = true
+		if r := e.record(key); r.Set == set || key == set {
+			return r.File
+		}
+		return ""
+	}
+	for i, o := range e.out.Objects {
+		e.out.Objects[i].From = note(o.Key)
+	}
+	for i, j := range e.out.Jobs {
+		e.out.Jobs[i].From = note(jobKey(j.Job))
+	}
+	isWithheld := func(key kinds.Key) bool { // the text may have secrets that have been replaced since
+		return !exported[key] || key.Namespace != "" && key != set && !mask.SeesFormerSecrets(e.who, key.Namespace)
+	}
+	for _, key := range seq.SortedKeysFunc(exported, kinds.Compare) {
+		if r := e.record(key); r.Text != "" && !slices.ContainsFunc(r.Blocks, isWithheld) {
+			e.out.Files = append(e.out.Files, kinds.File{Name: cmp.Or(note(key), path.Join(key.Namespace, path.Base(r.File))), Text: r.Text})
 		}
 	}
-	return replaceInJob(file, func(text string, looksSecret bool) (string, error) {
-		if text == "" || !looksSecret && !former[text] {
-			return text, nil
-		}
-		return seal(text)
-	})
 }
 
 // warnOfOthers names what was set up, and has no kind yet.
@@ -252,26 +269,10 @@ func (e *export) warnOfOthers() {
 		if count := seq.Count(e.base.ObjectsIn(n.Name), func(o *kube.Object) bool { return o.Key.Kind != "Event" }); count > 0 {
 			e.warn("The %d Kubernetes objects in %s are left out: put their manifests into the directory, or install their charts again.", count, n.Name)
 		}
-		if names := e.volumesByCommand(n.Name); len(names) > 0 && e.who.May(acl.Namespace, n.Name, acl.HostVolumeRead) {
-			e.warn("These volumes in %s are left out, and no job creates them: %s. A backup has them, or steppe volume create makes them.",
-				n.Name, strings.Join(seq.Abridge(names, 10), ", "))
+		for job := range seq.Filter(e.base.JobsIn(n.Name), func(job *model.Job) bool { return job.Stop && verdict.IsDatabase(job) }) {
+			e.warn("The database %s in %s is left out: it is stopped, and a block would start it.", job.ID, n.Name)
 		}
 	}
-}
-
-// volumesByCommand names the volumes that a job mounts without creating them.
-func (e *export) volumesByCommand(namespace string) (names []string) {
-	for job := range seq.Filter(e.base.JobsIn(namespace), e.isSetUp) {
-		for _, g := range job.TaskGroups {
-			for _, r := range g.Volumes {
-				if !r.Create && r.NFS == "" {
-					seq.AddOnce(&names, r.Source)
-				}
-			}
-		}
-	}
-	slices.Sort(names)
-	return names
 }
 
 // addSet names the files after the set that most of their objects are in, if the caller may apply that.

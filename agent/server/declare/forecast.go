@@ -1,6 +1,7 @@
 package declare
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -14,6 +15,8 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/model/kinds"
+	"github.com/steppe-project/steppe/model/loss"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // changedJobs returns the jobs that have another version in after, and those that are gone.
@@ -76,7 +79,7 @@ func (c *change) outcome() (*state.Snapshot, error) {
 	if err != nil || len(later) == 0 {
 		return c.snapshot(), err
 	}
-	fork := &recorder{machine: fsm.NewAt(c.machine.Store().Fork(c.snapshot()), c.machine.Store().MaxLevel()), now: c.now}
+	fork := c.fork()
 	for _, cmd := range later {
 		if err := fork.try(cmd); err != nil {
 			return nil, fmt.Errorf("the releases of this change are in each other's way: %w", proposal.Conceal(c.who, err))
@@ -126,9 +129,38 @@ func (c *change) forecast(ctx context.Context) (*kinds.Effects, error) {
 		return out, ctx.Err()
 	}
 	out.Incomplete = answer.Unended
-	c.addInstances(out, answer, end, changed)
-	out.Rereads = c.rereads(after, out.Instances)
+	c.addInstances(out, answer, end.Snapshot(), changed)
+	out.Rereads, out.AtRisk = c.rereads(after, out.Instances), c.atRisk(ctx, end)
 	return out, nil
+}
+
+// atRisk names the apps that survive the loss of any one machine now, and would not in the state after the change.
+func (c *change) atRisk(ctx context.Context, end *state.Store) (list []string) {
+	after := c.downWithLoss(ctx, end)
+	if len(after) == 0 {
+		return nil
+	}
+	before := c.downWithLoss(ctx, c.cfg.Store.Fork(c.base))
+	for _, key := range seq.SortedKeysFunc(after, kinds.Compare) {
+		runs := func(job *model.Job) bool { return !job.Stop && verdict.Works(c.base, job) }
+		if before[key] == "" && slices.ContainsFunc(c.base.Target(key.Namespace, key.Name).Jobs, runs) {
+			list = append(list, after[key])
+		}
+	}
+	return list
+}
+
+// downWithLoss says of each app that the author may read, and that a machine's loss would take down, how that is.
+func (c *change) downWithLoss(ctx context.Context, fork *state.Store) map[kinds.Key]string {
+	down := map[kinds.Key]string{}
+	for _, m := range cmp.Or(c.cfg.Outlook(ctx, fork), &loss.Outlook{}).Machines {
+		for _, r := range m.Risks {
+			if key := appKey(r.Namespace, r.App); r.Down && r.App != "" && down[key] == "" && c.mayReadJobs(r.Namespace) {
+				down[key] = fmt.Sprintf("if %s is lost, %s", m.Name, r.Text)
+			}
+		}
+	}
+	return down
 }
 
 // addInstances takes the part of a simulation that the change has caused: all about its own jobs, and the evictions of others.

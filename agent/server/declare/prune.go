@@ -4,8 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/kinds"
 )
@@ -46,8 +44,8 @@ func (c *change) remove(ctx context.Context, key kinds.Key) error {
 		return nil
 	case row.remove == nil:
 		step.Note = "no file has it, and " + row.stays
-	case c.isStopped(key):
-		step.Note = "no file has it, but export leaves out what is stopped: steppe app delete removes it"
+	case c.isStoppedInPart(key):
+		step.Note = "no file has it, but export leaves out an app that is stopped in part: steppe app delete removes it"
 	case !c.Prune:
 		step.Note = "no file has it, and -prune removes it"
 	default:
@@ -71,16 +69,16 @@ func (c *change) remove(ctx context.Context, key kinds.Key) error {
 
 // release takes an object out of the set.
 func (c *change) release(key kinds.Key) {
-	if rows[key.Kind].writes(c.who, key) == nil && msg.JobRegister.Needs.Allows(c.who, c.Set.Namespace) {
+	if rows[key.Kind].writes(c.who, key) == nil && c.mayApplySet() {
 		c.forget = append(c.forget, key)
 	}
 }
 
-// isStopped reports whether an object is an app with a stopped job, or a job of such an app.
-func (c *change) isStopped(key kinds.Key) bool {
+// isStoppedInPart reports whether an object is an app of which only some processes are stopped, or a job of such an app.
+func (c *change) isStoppedInPart(key kinds.Key) bool {
 	if job := c.base.Job(key.Namespace, key.Name); key.Kind == kinds.KindJob && job != nil {
 		key = appKey(key.Namespace, apps.NameOf(job))
 	}
-	isStopped := func(job *model.Job) bool { return job.Stop && c.isSetUp(job) }
-	return key.Kind == kinds.KindApp && slices.ContainsFunc(c.base.Target(key.Namespace, key.Name).Jobs, isStopped)
+	stopped, all := c.stoppedOf(key)
+	return key.Kind == kinds.KindApp && stopped > 0 && stopped < all
 }

@@ -78,6 +78,7 @@ func (r rules[T]) row() row {
 var rows = map[string]row{
 	kinds.KindQuota:         quotas.row(),
 	kinds.KindNodePool:      nodePools.row(),
+	kinds.KindNode:          nodes.row(),
 	kinds.KindNamespace:     namespaces.row(),
 	kinds.KindPolicy:        policies.row(),
 	kinds.KindRole:          roles.row(),
@@ -92,6 +93,7 @@ var rows = map[string]row{
 	kinds.KindVariable:      variables.row(),
 	kinds.KindNetworkPolicy: networkPolicies.row(),
 	kinds.KindDatabase:      databases.row(),
+	kinds.KindVolume:        volumes.row(),
 	kinds.KindApp:           appRules.row(),
 	kinds.KindJob:           jobRules.row(),
 }

@@ -169,7 +169,7 @@ var backupSettings = rules[kinds.Backup]{
 	},
 	write: func(ctx context.Context, s *stage, _ kinds.Key, want, have *kinds.Backup) error {
 		if have == nil {
-			return byCommand("NO BACKUPS ARE MADE until you connect the address: steppe backup init " + hint.Word(want.Address))
+			return byCommand("no backups are made until you connect the address, and keep its key: steppe backup init " + hint.Word(want.Address))
 		}
 		if have.Address != strings.TrimSpace(want.Address) {
 			return conflict("they go to %s. For another address, first run steppe backup init -replace %s", have.Address, hint.Word(want.Address))

@@ -1,63 +1,55 @@
 package declare
 
 import (
-	"fmt"
-	"runtime"
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/steppe-project/steppe/internal/sealing"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/kinds"
 )
 
 // openAll opens the blocks on all cores, because each value takes an exchange of keys. Their tasks report what fails, to those who
 // may know it.
-func (c *change) openAll() {
-	var group errgroup.Group
-	group.SetLimit(runtime.GOMAXPROCS(0))
-	for _, d := range c.declared {
-		if d.spec != nil && rows[d.Kind].reads(c.who, d.Key) == nil {
-			group.Go(func() error { return c.open(d) })
-		}
-	}
-	_ = group.Wait()
+func (c *change) openAll() error {
+	readable := seq.Select(c.blocks(), func(d *declaration) bool { return rows[d.Kind].reads(c.who, d.Key) == nil })
+	return inParallel(readable, func(d *declaration) error {
+		_ = c.open(d)
+		return nil
+	})
 }
 
-// open decrypts the sealed values of a block, once.
+// open decrypts the sealed values of a block and notes its secrets, once.
 func (c *change) open(d *declaration) error {
-	if d.secrets != nil || d.unopened != nil {
+	if d.secrets != nil {
 		return d.unopened
 	}
-	texts := map[string]string{}
-	open := func(text string) (value string, err error) {
-		value = text
-		if kinds.IsSealed(text) {
-			if value, err = c.unseal(d.Key, text); err != nil {
-				return "", err
-			}
+	d.secrets = map[string]string{}
+	d.unopened = kinds.ReplaceValues(d.Kind, d.spec, func(v kinds.Value) (text string, err error) {
+		open := func(sealed string) string {
+			value, failure := c.unseal(d.Key, sealed)
+			d.secrets[value], err = sealed, cmp.Or(err, failure)
+			return value
 		}
-		texts[value] = text
-		return value, nil
-	}
-	var err error
-	if job, isJob := d.spec.(*model.Job); isJob {
-		err = replaceInJob(job, func(text string, _ bool) (string, error) {
-			if !kinds.IsSealed(text) {
-				return text, nil
-			}
-			return open(text)
+		if v.IsSecret && kinds.IsSealed(v.Text) { // also a damaged one, or one with the line end of its file
+			text = open(strings.TrimSpace(v.Text))
+			return text, err
+		}
+		v.ReplaceSecrets(nil, func(secret string) string {
+			d.secrets[secret], d.inClear = cmp.Or(d.secrets[secret], secret), append(d.inClear, secret)
+			return secret
 		})
-	} else {
-		err = kinds.Named(d.Kind).ReplaceSecrets(d.spec, open)
-	}
-	d.secrets, d.unopened = texts, err
-	return err
+		if !kinds.HasSealed(v.Text) {
+			return v.Text, nil
+		}
+		text = kinds.SealedValues().ReplaceAllStringFunc(v.Text, open)
+		return text, err
+	})
+	kinds.JoinVariables(d.spec)
+	return d.unopened
 }
 
 func (s *stage) unseal(key kinds.Key, text string) (string, error) {
@@ -68,110 +60,111 @@ func (s *stage) unseal(key kinds.Key, text string) (string, error) {
 	return sealing.Open(keys, key, text)
 }
 
-// sealed returns the secrets that the block has in sealed form.
-func (d *declaration) sealed() (texts []string) {
-	for _, text := range d.secrets {
-		if kinds.IsSealed(text) {
-			texts = append(texts, text)
-		}
-	}
-	slices.Sort(texts)
-	return texts
-}
-
-// sealedTexts returns the texts that export is to use: those of the block, and the earlier ones of values that it has in clear.
-func (c *change) sealedTexts(d *declaration, have *kinds.Record) []string {
-	texts := d.sealed()
-	if len(texts) == len(d.secrets) {
-		return texts
-	}
-	for value, text := range c.remembered(have) {
-		if d.secrets[value] == value {
-			texts = append(texts, text)
-		}
-	}
-	slices.Sort(texts)
-	return texts
-}
-
-// remembered returns the sealed texts of a record by their values.
-func (s *stage) remembered(r *kinds.Record) map[string]string {
+// remembered returns the sealed texts of an object's record by their values.
+func (s *stage) remembered(key kinds.Key) map[string]string {
 	texts := map[string]string{}
-	for _, text := range r.Sealed {
-		if value, err := s.unseal(r.Key, text); err == nil { // otherwise its key is lost, and the value is sealed anew
+	for _, text := range s.record(key).Sealed {
+		if value, err := s.unseal(key, text); err == nil { // otherwise its key is lost, and the value is sealed anew
 			texts[value] = text
 		}
 	}
 	return texts
 }
 
-// replaceInJob puts what replace returns in the place of each text in the variables and the configuration of a job's tasks.
-func replaceInJob(job *model.Job, replace func(text string, looksSecret bool) (string, error)) (err error) {
-	for _, g := range job.TaskGroups {
-		for _, t := range g.Tasks {
-			suspects := apps.PlainSecrets(t)
-			for name, text := range t.Env {
-				if t.Env[name], err = replace(text, slices.Contains(suspects, name)); err != nil {
-					return fmt.Errorf("env.%s: %w", name, err)
-				}
-			}
-			if _, err := replaceInConfig(t.Config, "", replace); err != nil {
-				return fmt.Errorf("config: %w", err)
-			}
-		}
-	}
-	return nil
+// sealer seals the secrets of one object, with the texts that they have had.
+type sealer struct {
+	*stage
+	key kinds.Key
+	// texts has the sealed texts by their values, and used those that seal has returned.
+	texts, used map[string]string
+	isNew       bool
+	err         error
 }
 
-func replaceInConfig(value any, name string, replace func(string, bool) (string, error)) (_ any, err error) {
-	switch value := value.(type) {
-	case string:
-		return replace(value, name == "password" && value != "" && !strings.Contains(value, "${"))
-	case []any:
-		for i := 0; i < len(value) && err == nil; i++ {
-			value[i], err = replaceInConfig(value[i], name, replace)
-		}
-	case map[string]any:
-		for _, key := range seq.SortedKeys(value) {
-			if value[key], err = replaceInConfig(value[key], key, replace); err != nil {
-				break
-			}
-		}
-	}
-	return value, err
+func (s *stage) newSealer(key kinds.Key, texts map[string]string) *sealer {
+	return &sealer{stage: s, key: key, texts: texts, used: map[string]string{}}
 }
 
-// hidden returns a copy of a job without its secrets. Those that before lacks are marked as new, unless that is nil.
-func hidden(job *model.Job, d *declaration, before *model.Job) *model.Job {
-	known := map[string]bool{}
-	if before != nil {
-		_ = replaceInJob(before.Copy(), func(text string, _ bool) (string, error) { // it does not fail
-			known[text] = true
-			return text, nil
-		})
-	}
-	job = job.Copy()
-	_ = replaceInJob(job, func(text string, looksSecret bool) (string, error) { // likewise
-		switch _, isSecret := d.secrets[text]; {
-		case !isSecret && !looksSecret:
-			return text, nil
-		case before != nil && !known[text]:
-			return "(new secret)", nil
+// seal returns the sealed text of a value. It leaves a failure in err.
+func (s *sealer) seal(value string) string {
+	if s.texts[value] == "" && s.err == nil {
+		var keys []*sealing.Key
+		if keys, s.err = s.keys(); s.err == nil {
+			s.texts[value], s.err = sealing.Seal(keys[0].Public(), s.key, value)
 		}
-		return kinds.Hidden, nil
+		s.isNew = true
+	}
+	s.used[value] = s.texts[value]
+	return s.texts[value]
+}
+
+// sealAll seals the secrets of a job or a block, and the copies of those and of other known ones within its texts.
+func (s *sealer) sealAll(spec any, known []string) error {
+	known = append(slices.Clip(known), seq.SortedKeys(s.texts)...)
+	_ = kinds.ReplaceValues(s.key.Kind, spec, func(v kinds.Value) (string, error) { // it changes nothing
+		if v.IsSecret {
+			known = append(known, v.Text)
+		}
+		return v.Text, nil
 	})
-	return job
+	return kinds.ReplaceValues(s.key.Kind, spec, func(v kinds.Value) (string, error) {
+		text := v.ReplaceSecrets(known, s.seal)
+		return text, s.err
+	})
 }
 
-// hideValues takes out of fields the plain variables that look secret, because plans end up in the logs of pipelines.
-func hideValues(fields []kinds.Field, looksSecret func(name, value string) bool) []kinds.Field {
+// secretsOf returns the values that a block has as secrets, and those that earlier versions of it have had.
+func (c *change) secretsOf(d *declaration) []string {
+	return append(seq.SortedKeys(d.secrets), seq.SortedKeys(c.remembered(d.Key))...)
+}
+
+// hiddenJobs returns copies of two versions of a job without their secrets. Those that only the second has are marked as new.
+func hiddenJobs(before, after *model.Job, known []string) (_, _ *model.Job) {
+	had := map[string]bool{}
+	hide := func(job *model.Job, replace func(string) string) *model.Job {
+		job = job.Copy()
+		_ = kinds.ReplaceValues(kinds.KindJob, job, func(v kinds.Value) (string, error) { return v.ReplaceSecrets(known, replace), nil }) // it does not fail
+		return job
+	}
+	before = hide(before, func(secret string) string {
+		had[secret] = true
+		return kinds.Hidden
+	})
+	return before, hide(after, func(secret string) string {
+		if had[secret] {
+			return kinds.Hidden
+		}
+		return "(new secret)"
+	})
+}
+
+// hideValues takes out of fields the known secrets and the variables that look secret, because plans end up in the logs of pipelines.
+func (c *change) hideValues(d *declaration, fields []kinds.Field, looksSecret func(name, value string) bool) []kinds.Field {
+	if len(fields) == 0 {
+		return nil
+	}
+	known := c.secretsOf(d)
 	for i, f := range fields {
 		_, name, isVariable := strings.Cut(f.Path, "env.")
 		for _, value := range []*string{&fields[i].Old, &fields[i].New} {
 			if text, err := strconv.Unquote(*value); err == nil && isVariable && looksSecret(name, text) {
 				*value = kinds.Hidden
 			}
+			if *value != kinds.Hidden {
+				*value = without(*value, known)
+			}
 		}
 	}
 	return fields
+}
+
+// without takes secrets out of a text, also in the form that they have between quotes.
+func without(text string, secrets []string) string {
+	for _, value := range secrets {
+		if len(value) >= kinds.ShortestKnown {
+			quoted := strconv.Quote(value)
+			text = strings.NewReplacer(value, kinds.Hidden, quoted[1:len(quoted)-1], kinds.Hidden).Replace(text)
+		}
+	}
+	return text
 }

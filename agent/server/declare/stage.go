@@ -38,6 +38,8 @@ type stage struct {
 	base *state.Snapshot
 	who  *acl.Principal
 	keys func() ([]*sealing.Key, error)
+	// nodeIDs lists the nodes by their names.
+	nodeIDs func() map[string][]string
 	// warnings and notes are those of the object that is being written.
 	warnings, notes []string
 }
@@ -47,10 +49,19 @@ func (h *Handlers) newStage(ctx context.Context, planning bool) (*stage, error) 
 		return nil, err
 	}
 	s := &stage{cfg: h.cfg, base: h.cfg.Store.Snapshot(), who: rpc.PrincipalOf(ctx)}
-	s.recorder = h.newRecorder(s.base)
+	s.recorder = newRecorder(h.cfg.Store, s.base, h.cfg.Now())
 	s.Services = h.cfg.Stage(ctx, s.machine.Store(), s.recorder, planning)
 	s.keys = sync.OnceValues(func() ([]*sealing.Key, error) { return h.cfg.Keys(ctx) })
+	s.nodeIDs = sync.OnceValue(func() map[string][]string { return nodeIDsByName(s.base) })
 	return s, nil
+}
+
+// frozen returns a copy of the stage as it is now, which refuses all writes and may thus be used concurrently.
+func (s *stage) frozen(ctx context.Context) *stage {
+	own := *s
+	own.recorder = s.fork()
+	own.Services, own.isFrozen, own.warnings, own.notes = s.cfg.Stage(ctx, own.machine.Store(), own.recorder, true), true, nil, nil
+	return &own
 }
 
 func (s *stage) remark(warnings, notes []string) {
@@ -69,9 +80,10 @@ func (s *stage) propose(ctx context.Context, body fsm.Body) error {
 
 // recorder applies commands to a fork, and collects those that succeed.
 type recorder struct {
-	machine *fsm.FSM
-	now     time.Time
-	steps   []fsm.Body
+	machine  *fsm.FSM
+	now      time.Time
+	steps    []fsm.Body
+	isFrozen bool
 	// first has the place in steps of the write of a job, a variable or an app's record.
 	first map[rowKey]int
 }
@@ -81,9 +93,12 @@ type rowKey struct {
 	namespace, name string
 }
 
-func (h *Handlers) newRecorder(snap *state.Snapshot) *recorder {
-	return &recorder{machine: fsm.NewAt(h.cfg.Store.Fork(snap), h.cfg.Store.MaxLevel()), now: h.cfg.Now(), first: map[rowKey]int{}}
+// newRecorder forks a snapshot, which must be of the store.
+func newRecorder(store *state.Store, snap *state.Snapshot, now time.Time) *recorder {
+	return &recorder{machine: fsm.NewAt(store.Fork(snap), store.MaxLevel()), now: now, first: map[rowKey]int{}}
 }
+
+func (r *recorder) fork() *recorder { return newRecorder(r.machine.Store(), r.snapshot(), r.now) }
 
 func (r *recorder) snapshot() *state.Snapshot { return r.machine.Store().Snapshot() }
 
@@ -101,6 +116,9 @@ func (r *recorder) try(cmd fsm.Command) error { return r.run(cmd)[0].Err }
 func (r *recorder) Propose(ctx context.Context, cmds ...fsm.Command) ([]fsm.Outcome, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
+	}
+	if r.isFrozen {
+		return nil, errDiffers
 	}
 	outcomes := r.run(cmds...)
 	for i, out := range outcomes {

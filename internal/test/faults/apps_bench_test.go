@@ -87,7 +87,6 @@ func BenchmarkApps(b *testing.B) {
 		app := fmt.Sprint("app-", turn)
 		inTurn(func(c *appCluster) { c.timeSetting(app) })
 		inTurn(func(c *appCluster) { c.timeCommand("ms/list", "status") })
-		inTurn(func(c *appCluster) { c.timeCommand("ms/ps", "ps") })
 		inTurn(func(c *appCluster) { c.timeCommand("ms/apply", "apply", c.project()) })
 		inTurn((*appCluster).timeEvents)
 		inTurn((*appCluster).timeConsole)

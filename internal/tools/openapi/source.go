@@ -144,7 +144,7 @@ func (s *source) readRequest(h *handler, body *ast.BlockStmt, seen map[*ast.Bloc
 			if p := s.text(call.Args[0]); p != "" && (h.parameters[p] == "" || name != "param") {
 				h.parameters[p] = parameterTypes[name]
 			}
-		case name == "body":
+		case name == "body" || name == "bodyWithin":
 			h.body = s.TypesInfo.TypeOf(call.Args[0])
 			h.unclearBody = isUnclear(h.body)
 		case name == "rawBody":

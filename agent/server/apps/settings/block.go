@@ -283,8 +283,11 @@ func (w *wish) takeGuards(u, lead apps.Unit, domains []*kinds.Domain) {
 		host := model.CanonicalHost(domain.Host)
 		hasOwn := slices.ContainsFunc(w.Domains, func(own *kinds.Domain) bool { return model.CanonicalHost(own.Host) == host })
 		fileGuards := func(kind string) bool { return u.Rule(kind, host) != "" && u.Setting(kind, host) == nil }
-		servesPath := u.Group != lead.Group && u.Task == apps.MainTask(u.Group) && slices.Contains(u.Hosts(), host) && lead.ServesRoot(host)
-		if !servesPath || hasOwn || u.Setting(apps.KindDomain, host) != nil || fileGuards(apps.KindLogin) || fileGuards(apps.KindTeam) {
+		leadsOtherGroup := u.Group != lead.Group && u.Task == apps.MainTask(u.Group)
+		servesPath := leadsOtherGroup && slices.Contains(u.Hosts(), host) && lead.ServesRoot(host)
+		isSetByItself := hasOwn || u.Setting(apps.KindDomain, host) != nil
+		isGuardedByFile := fileGuards(apps.KindLogin) || fileGuards(apps.KindTeam)
+		if !servesPath || isSetByItself || isGuardedByFile {
 			continue
 		}
 		w.Domains = append(slices.Clip(w.Domains), &kinds.Domain{Host: host, User: domain.User, Login: domain.Login, Roles: domain.Roles, Open: domain.Open})

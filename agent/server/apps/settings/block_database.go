@@ -110,6 +110,8 @@ func (d *draft) changeDatabase(ctx context.Context, name string, want, have *kin
 	case want.Version != have.Version:
 		return conflict("it has the data of version %s: first run steppe db upgrade -version %s %s",
 			have.Version, hint.Word(want.Version), hint.InNamespace(d.namespace, name))
+	case want.SizeMB != have.SizeMB && have.SizeMB == 0:
+		return conflict("its volume is a directory, and only a new database can have a size: take size out")
 	case want.SizeMB != have.SizeMB:
 		return conflict("its volume has %d MB: first run steppe volume set -size %dm %s",
 			have.SizeMB, want.SizeMB, hint.InNamespace(d.namespace, volumeName(name)))

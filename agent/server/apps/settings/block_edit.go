@@ -13,6 +13,8 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -119,7 +121,9 @@ func (w *wish) owns(s *model.Setting) bool {
 	}
 	_, isPlain := w.own.Env[s.Name]
 	_, isSecret := w.own.Secrets[s.Name]
-	return isPlain || isSecret || s.Sourced && s.Own || slices.ContainsFunc(w.own.Uses, func(use *kinds.Use) bool { return use.Name == s.Database })
+	isOfOwnSource := s.Sourced && s.Own
+	isOfOwnDatabase := slices.ContainsFunc(w.own.Uses, func(use *kinds.Use) bool { return use.Name == s.Database })
+	return isPlain || isSecret || isOfOwnSource || isOfOwnDatabase
 }
 
 func grantAutoscale(u apps.Unit, want *kinds.Autoscale, running int) {
@@ -138,9 +142,10 @@ func (d *draft) grantVariables(ctx context.Context, u apps.Unit, w *wish) error 
 	have := d.settingsOf(ctx, u)
 	lead, _ := d.app.Lead() // without one, no service is that
 	change := w.change()
-	// This comes first, or the plan would tell whether a guessed value is the present one.
+	// The plan tells whether a guessed value is the present one. So its author must be able to read it, or to have a task print it.
 	if len(w.Secrets) > 0 && secrets.Authorize(ctx, d.namespace, u.SecretsPath(false), acl.Read) != nil {
-		if err := canHaveSecrets(ctx, u, u.SecretsPath(false)); err != nil {
+		mayRunTasks := msg.JobRegister.Needs.Check(rpc.PrincipalOf(ctx), d.namespace)
+		if err := cmp.Or(canHaveSecrets(ctx, u, u.SecretsPath(false)), mayRunTasks); err != nil {
 			return err
 		}
 	}
@@ -157,9 +162,6 @@ func (d *draft) grantVariables(ctx context.Context, u apps.Unit, w *wish) error 
 		}
 		if err := apps.CheckEnv(name, w.Env[name]+change.Secrets[name]); err != nil {
 			return err
-		}
-		if apps.LooksSecret(name, w.Env[name]) {
-			d.warn("%s looks like a secret, and everybody who may read the app sees it: move it from env to secrets", name)
 		}
 		if u == lead {
 			if err := d.noteBuild(u, name, forBuilds); err != nil {

@@ -168,7 +168,7 @@ func (h *Hub) follow(ctx context.Context, sub *state.Subscription) error {
 }
 
 // followedTables are those whose changes can alter what a node is sent.
-var followedTables = []state.Table{state.TableAllocs, state.TableNamespaces, state.TableImages, state.TableConfig}
+var followedTables = []state.Table{state.TableAllocs, state.TableNamespaces, state.TableImages, state.TableConfig, state.TableLabels}
 
 // route adds each change to the outbox of the session that it concerns.
 func (h *Hub) route(changes []state.Change) {
@@ -180,6 +180,9 @@ func (h *Hub) route(changes []state.Change) {
 			for _, s := range h.sessions {
 				s.wantFull()
 			}
+		}
+		if s := h.sessions[c.Key]; c.Table == state.TableLabels && c.After != nil && s != nil {
+			s.wantFull()
 		}
 		if c.Table != state.TableAllocs {
 			h.resendTrust(c)

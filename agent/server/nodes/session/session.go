@@ -307,7 +307,7 @@ func (s *session) policyIndex(snap *state.Snapshot) uint64 {
 
 // FullSet returns all allocations assigned to a node.
 func FullSet(snap *state.Snapshot, node string) *msg.NodeAssign {
-	set := &msg.NodeAssign{Index: snap.Index(), Full: true}
+	set := &msg.NodeAssign{Index: snap.Index(), Full: true, Labels: snap.Labels(node)}
 	for a := range snap.AllocsByNode(node) {
 		if assigned(a) {
 			set.Allocs = append(set.Allocs, assignment(snap, a))
@@ -320,7 +320,7 @@ func FullSet(snap *state.Snapshot, node string) *msg.NodeAssign {
 func (s *session) takeDeltas() []msg.NodeDown {
 	var out []msg.NodeDown
 	snap := s.hub.cfg.Store.Snapshot()
-	set := &msg.NodeAssign{PolicyIndex: s.policyIndex(snap)}
+	set := &msg.NodeAssign{PolicyIndex: s.policyIndex(snap), Labels: snap.Labels(s.id)}
 	for id, d := range s.deltas {
 		if d.index <= s.fullAt {
 			continue

@@ -77,14 +77,15 @@ func New(cfg Config) *Keeper { return &Keeper{cfg: cfg, trials: map[string]*tria
 // Register adds the handler to srv.
 func (k *Keeper) Register(srv *rpc.Server) { rpc.Handle(srv, msg.LossOutlook, k.answer) }
 
-func isSmall(snap *state.Snapshot) bool {
+// IsSmall reports whether a cluster is simulated when somebody asks.
+func IsSmall(snap *state.Snapshot) bool {
 	return snap.Count(state.TableNodes) <= smallNodes && snap.Count(state.TableJobs) <= smallJobs
 }
 
 // LeaderTask keeps the simulations of a large cluster current.
 func (k *Keeper) LeaderTask() loop.Task {
 	task := loop.Continuous(func(ctx context.Context) {
-		if snap := k.cfg.Store.Snapshot(); !isSmall(snap) {
+		if snap := k.cfg.Store.Snapshot(); !IsSmall(snap) {
 			k.refresh(ctx, snap, func(took time.Duration) bool { return wake.Sleep(ctx, max(restFactor*took, 10*time.Millisecond)) })
 		}
 	}, tables...)
@@ -130,7 +131,7 @@ func (k *Keeper) Current(ctx context.Context) *loss.Outlook {
 	k.composing.Lock()
 	defer k.composing.Unlock()
 	snap, began := k.cfg.Store.Snapshot(), time.Now()
-	if isSmall(snap) {
+	if IsSmall(snap) {
 		k.refresh(ctx, snap, func(time.Duration) bool { return time.Since(began) < requestBudget })
 	} else if began.Before(k.restUntil) {
 		return k.last
@@ -139,7 +140,7 @@ func (k *Keeper) Current(ctx context.Context) *loss.Outlook {
 	trials := maps.Clone(k.trials)
 	k.mu.Unlock()
 	out := compose(snap, trials, k.cfg.Voters(), k.cfg.Now())
-	if !isSmall(snap) {
+	if !IsSmall(snap) {
 		k.last, k.restUntil = out, time.Now().Add(restFactor*time.Since(began))
 	}
 	return out

@@ -149,8 +149,8 @@ func (h *Handlers) Without(ctx context.Context, nodeID string, after time.Durati
 	return w.Store.Snapshot(), err
 }
 
-// Follow returns what becomes of the instances after some commands, and the state at the end.
-func (h *Handlers) Follow(ctx context.Context, change []fsm.Command) (*insight.Answer, *state.Snapshot, error) {
+// Follow returns what becomes of the instances after some commands, and a fork with the state at the end.
+func (h *Handlers) Follow(ctx context.Context, change []fsm.Command) (*insight.Answer, *state.Store, error) {
 	w, err := h.world(ctx, true)
 	if err != nil {
 		return nil, nil, err
@@ -158,7 +158,7 @@ func (h *Handlers) Follow(ctx context.Context, change []fsm.Command) (*insight.A
 	defer w.Close()
 	params := Params{Admit: h.cfg.Admit(w), Region: h.cfg.Region, LeaseTTL: h.cfg.LeaseTTL, Brief: true, Change: change}
 	answer, err := Ask(ctx, w, params, &insight.Question{})
-	return answer, w.Store.Snapshot(), err
+	return answer, w.Store, err
 }
 
 // checkQuestion refuses a what-if request that is empty or exceeds the size limits.

@@ -49,6 +49,9 @@ type Config struct {
 	// Now returns the cluster's time.
 	Now    func() time.Time
 	Logger *slog.Logger
+	// OnlyRecords has volumes written without a call of their plugin, which need not run yet, and then Node is not required.
+	// The leader makes and expands them when a job needs that.
+	OnlyRecords bool
 }
 
 // Handlers answer the calls about CSI volumes that write or reach a plugin.

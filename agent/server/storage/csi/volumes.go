@@ -127,6 +127,10 @@ func (h *Handlers) createNew(ctx context.Context, v *model.CSIVolume) error {
 		return model.Errorf(model.CodeUnavailable, "the cluster has no ID yet")
 	}
 	name := diskName(cluster.ClusterID, v)
+	if h.cfg.OnlyRecords {
+		v.Name, v.State = name, model.VolumePending
+		return nil
+	}
 	if source := snap.CSIVolume(v.Namespace, v.CloneID); source != nil && source.PluginID == v.PluginID {
 		v.CloneID = source.ExternalID
 		return h.provisionCopy(ctx, v, source, name)
@@ -161,7 +165,7 @@ func (h *Handlers) registerNew(ctx context.Context, v *model.CSIVolume) error {
 	case v.ExternalID == "":
 		return model.Errorf(model.CodeInvalid, "volume %q needs the external_id by which its storage system knows it; steppe volume create makes a new one",
 			v.ID)
-	case v.PluginID != model.NFSPlugin && !pluginExists(h.cfg.Store.Snapshot(), v.PluginID):
+	case v.PluginID != model.NFSPlugin && !h.cfg.OnlyRecords && !pluginExists(h.cfg.Store.Snapshot(), v.PluginID):
 		return model.Errorf(model.CodeInvalid, "volume %q: no node has plugin %q: run its job first; steppe plugin status lists the plugins", v.ID, v.PluginID)
 	}
 	v.State = model.VolumeReady
@@ -175,7 +179,7 @@ func (h *Handlers) registerNew(ctx context.Context, v *model.CSIVolume) error {
 // controller; the check is then skipped.
 func (h *Handlers) validate(ctx context.Context, v *model.CSIVolume) error {
 	c, _ := findController(h.cfg.Store.Snapshot(), v.PluginID, v, "")
-	if c == nil {
+	if c == nil || h.cfg.OnlyRecords {
 		return nil
 	}
 	v.NeedsAttach = v.NeedsAttach || c.can.SupportsAttachDetach
@@ -212,6 +216,9 @@ func (h *Handlers) update(ctx context.Context, now, asked *model.CSIVolume) (*mo
 		v.Parameters = asked.Parameters
 		return v, nil
 	}
+	if h.cfg.OnlyRecords {
+		return v, checkKnownSize(now, v)
+	}
 	if err := h.validate(ctx, v); err != nil {
 		return nil, err
 	}
@@ -220,6 +227,14 @@ func (h *Handlers) update(ctx context.Context, now, asked *model.CSIVolume) (*mo
 		return v, h.expand(ctx, v)
 	}
 	return v, nil
+}
+
+// checkKnownSize refuses to record a larger size for a volume that the leader would not expand.
+func checkKnownSize(now, next *model.CSIVolume) error {
+	if now.Capacity == 0 && now.RequestedCapacityMin > 0 && next.RequestedCapacityMin > now.RequestedCapacityMin {
+		return model.Errorf(model.CodeConflict, "the size of the registered volume %q is not known: expand it with steppe volume register", now.ID)
+	}
+	return nil
 }
 
 // checkUpdate refuses a change that would point the volume's record at different storage, or that no plugin can carry out.
