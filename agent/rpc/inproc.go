@@ -17,7 +17,8 @@ type inproc struct{ srv *Server }
 func (s *Server) Caller() Caller { return inproc{s} }
 
 // Invoke implements Caller.
-func (c inproc) Invoke(ctx context.Context, spec Spec, req Message, resp func() Message) (Message, error) {
+func (c inproc) Invoke(ctx context.Context, spec Spec, req Message, resp func() Message) (_ Message, err error) {
+	defer c.srv.contain(spec.Name, &err)
 	h, err := c.srv.lookup(spec.Name)
 	if err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -73,6 +74,11 @@ func TestPlansOfAFullCluster(t *testing.T) {
 			t.Errorf("the plan lacks what is evicted or does not fit:\n%s", plan)
 		}
 		m.comesTrue("-detach cluster")
+
+		writeFile(t, "cluster/node.hcl", `node "m1" { meta = { "steppe.taints" = "repair:NoExecute" } }`)
+		if plan := m.exits(1, "steppe plan cluster"); !regexp.MustCompile(`high, group g: .*(stops|does not fit|do not fit)`).MatchString(plan) {
+			t.Errorf("the plan lacks what a taint evicts:\n%s", plan)
+		}
 	})
 }
 

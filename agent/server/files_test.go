@@ -199,6 +199,7 @@ func checkSecondDay(m *metered) {
 	}
 	// A new secret for an app with a job file is a release.
 	text, _ := os.ReadFile("day2/crew/blog.hcl")
+	text = regexp.MustCompile(`stopped += true`).ReplaceAll(text, nil)
 	writeFile(m.t, "day2/crew/blog.hcl", regexp.MustCompile(`"sealed:.*"`).ReplaceAllString(string(text), `"planted-anew"`))
 	if effects := m.plan("day2").Effects; len(foretold(effects)) == 0 {
 		m.t.Errorf("a new secret replaces no instance: %+v", effects)

@@ -82,17 +82,33 @@ func TestFilesComeBackAsWritten(t *testing.T) {
 		}
 		isStopped := func(want bool) {
 			t.Helper()
-			app := m.state().Target("default", "web")
-			if app.Jobs[0].Stop != want || app.Crons[0].Stop != want {
-				t.Errorf("the app is stopped: %v, and its cron job: %v, want %v", app.Jobs[0].Stop, app.Crons[0].Stop, want)
+			if got := m.state().Job("default", "web").Stop; got != want {
+				t.Errorf("the app is stopped: %v, want %v", got, want)
 			}
 		}
-		m.exits(0, "steppe apply -prune stopped")
+		m.exits(0, "steppe plan -prune stopped")
 		isStopped(true)
 		m.comesTrue("first")
 		isStopped(false)
 		m.comesTrue("stopped")
 		isStopped(true)
+	})
+}
+
+func TestFilesComeBackWithTheirNamespace(t *testing.T) {
+	withCommands(t, func(t *testing.T) {
+		m := emptyCluster(t, 1, 8000)
+		m.succeed("steppe namespace apply crew")
+		writeFile(t, "team/web.hcl", "# Ours.\n"+appBlock("site", 1, 32, "a"))
+		m.exits(0, "steppe apply -namespace crew team")
+		m.exits(0, "steppe export -namespace crew out")
+		if text := textOf(t, "out"); !strings.Contains(text, "# Ours.") {
+			t.Errorf("the file is made anew:\n%s", text)
+		}
+		m.exits(0, "steppe plan out")
+		m.succeed("steppe env set -namespace crew site CODE=b")
+		m.exits(0, "steppe export -namespace crew out")
+		m.exits(0, "steppe plan out")
 	})
 }
 

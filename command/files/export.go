@@ -40,14 +40,9 @@ func (e *exporter) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	cluster := layout.Cluster{Namespace: namespace}
-	if namespace == model.AllNamespaces {
-		cluster.Namespace = model.DefaultNamespace
-	}
-	cluster.Plan = func(c *api.Change) (*kinds.Result, error) {
+	files, err := layout.Files(exported, func(c *api.Change) (*kinds.Result, error) {
 		return o.Client.Declared().Plan(ctx, c, &api.Query{Namespace: model.DefaultNamespace})
-	}
-	files, err := layout.Files(exported, cluster)
+	})
 	if err != nil {
 		return err
 	}

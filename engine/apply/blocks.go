@@ -24,7 +24,7 @@ func (b *Bundle) addBlocks(files *FileOptions, source convert.Source) error {
 	if err != nil {
 		return err
 	}
-	b.files = append(b.files, kinds.File{From: source.Name, Text: string(source.Data)})
+	b.files = append(b.files, kinds.File{From: source.Name, Text: string(jobspec.WithoutOtherSecrets(source.Data))})
 	for _, text := range blocks.Warnings {
 		b.o.warn("%s", text)
 	}

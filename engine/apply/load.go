@@ -21,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kinds"
 	"github.com/steppe-project/steppe/model/rules"
 )
 
@@ -253,7 +254,7 @@ func (l *JobFile) offered(o *Session) func(driver string) bool {
 }
 
 func (l *JobFile) problems(offered func(driver string) bool) (problems, cautions []model.Problem) {
-	job := *l.Job
+	job := *kinds.WithoutSealed(l.Job)
 	job.NodePool = cmp.Or(job.NodePool, model.DefaultNodePool)
 	drivers := jobcheck.Drivers(&job, offered)
 	problems = append(rules.Problems(&job), drivers.Problems...)

@@ -8,7 +8,7 @@
 //
 // Example:
 //
-//	files, err := layout.Files(exported, layout.Cluster{Namespace: "default", Plan: plan})
+//	files, err := layout.Files(exported, plan)
 //	report, err := layout.Write("cluster", files)
 package layout
 
@@ -34,9 +34,9 @@ import (
 )
 
 // Files returns the texts of the files by their paths. What no file has had goes into one folder for each namespace.
-func Files(exported *kinds.Export, c Cluster) (map[string][]byte, error) {
+func Files(exported *kinds.Export, plan Planner) (map[string][]byte, error) {
 	files, isWritten := map[string][]byte{}, map[kinds.Key]bool{}
-	for _, w := range currentFiles(exported, c) {
+	for _, w := range currentFiles(exported, plan) {
 		files[w.Name] = []byte(w.Text)
 		for _, key := range w.keys {
 			isWritten[key] = true
@@ -112,7 +112,7 @@ func addJobs(files map[string][]byte, jobs []kinds.ExportedJob) error {
 		return err
 	}
 	for i, j := range jobs {
-		fitsItsFile := files[j.From] == nil || string(texts[i]) != j.Source // the variables of a source might be another block's too
+		fitsItsFile := files[j.From] == nil || j.Source == "" // the variables of a source might be another block's too
 		if isSafePath(j.From) && endings[i] == jobEnding && fitsItsFile {
 			files[j.From] = joined(files[j.From], texts[i])
 			continue
@@ -129,7 +129,7 @@ func addJobs(files map[string][]byte, jobs []kinds.ExportedJob) error {
 
 // jobFile returns the job's own file if that still describes it. Otherwise it makes one.
 func jobFile(j kinds.ExportedJob) (text []byte, ending string, err error) {
-	if text = []byte(j.Source); j.Source != "" && describes(text, j.Job) {
+	if text = jobspec.WithoutOtherSecrets(inNamespace([]byte(j.Source), j.Job.Namespace)); len(text) > 0 && describes(text, j.Job) {
 		return text, jobEnding, nil
 	}
 	if text = jobspec.WriteJob(j.Job, workload.Canonicalize); describes(text, j.Job) {

@@ -18,12 +18,8 @@ import (
 	"github.com/steppe-project/steppe/model/kinds"
 )
 
-// Cluster is what Files needs to know beside the export.
-type Cluster struct {
-	// Namespace is that of the blocks that name none.
-	Namespace string
-	Plan      func(*api.Change) (*kinds.Result, error)
-}
+// Planner has the servers plan a change.
+type Planner func(*api.Change) (*kinds.Result, error)
 
 // written is a file as somebody has applied it.
 type written struct {
@@ -47,7 +43,7 @@ func jobKey(job *model.Job) kinds.Key {
 }
 
 // currentFiles returns the stored files that would change nothing. No two have the same path, or the same object.
-func currentFiles(exported *kinds.Export, c Cluster) []*written {
+func currentFiles(exported *kinds.Export, plan Planner) []*written {
 	specs := map[kinds.Key][]byte{}
 	for _, o := range exported.Objects {
 		specs[o.Key] = o.Spec
@@ -57,7 +53,7 @@ func currentFiles(exported *kinds.Export, c Cluster) []*written {
 	}
 	all := make([]*written, len(exported.Files))
 	_ = onAllCores(len(all), func(i int) error { // a file that cannot be read is left out
-		if w := parse(exported.Files[i], c.Namespace); w != nil && w.covers(specs) {
+		if w := parse(exported.Files[i]); w != nil && w.covers(specs) {
 			all[i] = w
 		}
 		return nil
@@ -73,36 +69,42 @@ func currentFiles(exported *kinds.Export, c Cluster) []*written {
 		}
 		return true
 	})
-	stale := staleFiles(seq.Select(all, func(w *written) bool { return !w.isAsExported }), exported, c)
+	stale := staleFiles(seq.Select(all, func(w *written) bool { return !w.isAsExported }), exported, plan)
 	return seq.Select(all, func(w *written) bool { return !stale[w] })
 }
 
 // parse reads a stored file as apply would, or returns nil. Another team may have written it, so it must not do more on the machine
 // of whoever applies it than it does here.
-func parse(f kinds.File, namespace string) *written {
+func parse(f kinds.File) *written {
 	text := []byte(f.Text)
 	if !isSafePath(f.Name) || convert.Recognize(text) != "" || !jobspec.HasBlocks(text) {
 		return nil
 	}
+	text = inNamespace(text, f.Namespace)
 	blocks, err := jobspec.ParseBlocks(f.Name, text, jobspec.Options{Pure: true})
-	if err != nil {
+	if f.Text = string(text); err != nil {
 		return nil
 	}
 	w := &written{File: f}
 	for _, o := range blocks.Objects {
 		if kinds.Named(o.Kind).Scope == kinds.Namespaced {
-			o.Namespace = cmp.Or(o.Namespace, namespace)
+			o.Namespace = cmp.Or(o.Namespace, model.DefaultNamespace)
 		}
 		w.objects, w.keys = append(w.objects, o), append(w.keys, o.Key)
 	}
 	for _, parsed := range blocks.Jobs {
 		workload.Canonicalize(parsed.Job)
-		if !parsed.Positions.Has(string(model.JobPath.Attr("namespace"))) {
-			parsed.Job.Namespace = namespace
-		}
 		w.jobs, w.keys = append(w.jobs, parsed.Job), append(w.keys, jobKey(parsed.Job))
 	}
 	return w
+}
+
+// inNamespace writes the namespace into a file that was applied with -namespace, since its export may be applied without.
+func inNamespace(text []byte, namespace string) []byte {
+	if cmp.Or(namespace, model.DefaultNamespace) == model.DefaultNamespace {
+		return text
+	}
+	return jobspec.InNamespace(text, namespace)
 }
 
 // covers reports whether all blocks of the file are exported, and it has all their secrets. The cluster may have made some itself.
@@ -129,13 +131,13 @@ func (w *written) covers(specs map[kinds.Key][]byte) bool {
 const maxPlans = 5
 
 // staleFiles has the servers say which files would change something. A file may say the same as the export in other words.
-func staleFiles(doubtful []*written, exported *kinds.Export, c Cluster) map[*written]bool {
+func staleFiles(doubtful []*written, exported *kinds.Export, plan Planner) map[*written]bool {
 	stale := map[*written]bool{}
 	for _, w := range doubtful {
 		stale[w] = true
 	}
 	for i := 0; i < maxPlans && len(doubtful) > 0; i++ {
-		result, err := c.Plan(changeOf(doubtful, exported))
+		result, err := plan(changeOf(doubtful, exported))
 		if err != nil {
 			refusal := "\n" + err.Error()
 			doubtful = seq.Select(doubtful, func(w *written) bool { return !strings.Contains(refusal, "\n"+w.Name+":") })

@@ -128,6 +128,8 @@ type File struct {
 	Name string
 	// From is the path with which the From of its blocks begins.
 	From string `json:",omitempty"`
+	// Namespace, in an export, is that of the blocks which name none.
+	Namespace string `json:",omitempty"`
 	// Text is empty for a job's own file, which is stored with the job.
 	Text string `json:",omitempty"`
 }

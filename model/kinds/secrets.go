@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/lazy"
@@ -33,12 +34,26 @@ var SealedValues = lazy.Regexp(sealedStart + `[\w-]*`)
 // HasSealed reports whether an encrypted value is anywhere in a text.
 func HasSealed(text string) bool { return strings.Contains(text, sealedStart) }
 
+func hasSealedValues(job *model.Job) bool {
+	encoded, _ := job.MarshalMsg(nil) // proposing it reports an error
+	return bytes.Contains(encoded, []byte(sealedStart))
+}
+
+// WithoutSealed returns a job with a short word in the place of each sealed value, so that it can be checked before it is opened.
+func WithoutSealed(job *model.Job) *model.Job {
+	if !hasSealedValues(job) {
+		return job
+	}
+	job = job.Copy()
+	_ = ReplaceValues(KindJob, job, func(v Value) (string, error) { return SealedValues().ReplaceAllString(v.Text, "sealed"), nil }) // it does not fail
+	return job
+}
+
 // CheckOpened refuses a job whose tasks would get an encrypted text in the place of its value.
 func CheckOpened(job *model.Job) error {
-	encoded, _ := job.MarshalMsg(nil) // proposing it reports an error
-	if bytes.Contains(encoded, []byte(sealedStart)) {
-		return model.Errorf(model.CodeInvalid, "the job has a sealed value. "+
-			"Only steppe plan and apply open that, if the file with the set block is among theirs")
+	if hasSealedValues(job) {
+		return model.Errorf(model.CodeInvalid, "the job has a sealed value. Only steppe plan and apply open that, "+
+			"if the file with the set block is among theirs, and only in variables, commands, templates, tags, meta and the like")
 	}
 	return nil
 }
@@ -80,6 +95,22 @@ func (b *Block) replaceValues(body reflect.Value, replace Replacer) error {
 	return nil
 }
 
+// freeTexts are the fields of a job that may have secrets. The others name things, or refer to them.
+var freeTexts = strings.Fields("Env Config Meta CanaryMeta Tags CanaryTags Command Args Path Header Body EmbeddedTmpl " +
+	"GetterSource GetterOptions GetterHeaders MatchHeaders RequestHeaders Users BeforeBackup Parameters")
+
+// identifies reports whether the key of a map in a job has a value that is read before the job is opened.
+func identifies(key string) bool {
+	return key == "image" || strings.HasPrefix(key, "steppe.") && key != apps.MetaRelease
+}
+
+func holdsStructs(t reflect.Type) bool {
+	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice || t.Kind() == reflect.Map {
+		t = t.Elem()
+	}
+	return t.Kind() == reflect.Struct
+}
+
 // replaceTexts passes all texts within v through replace, as values like the given one.
 func replaceTexts(v reflect.Value, like Value, replace Replacer) (err error) {
 	if v.IsZero() {
@@ -101,7 +132,9 @@ func replaceTexts(v reflect.Value, like Value, replace Replacer) (err error) {
 		return replaceInList(v, like, replace)
 	case reflect.Map:
 		for key, element := range v.Seq2() {
-			like.Name = key.String()
+			if like.Name = key.String(); !like.IsSecret && identifies(like.Name) {
+				continue
+			}
 			if element, err = replacedCopy(element, like, replace); err != nil {
 				return fmt.Errorf("%s: %w", like.Name, err)
 			}
@@ -109,7 +142,7 @@ func replaceTexts(v reflect.Value, like Value, replace Replacer) (err error) {
 		}
 	case reflect.Struct:
 		for field, inner := range v.Fields() {
-			if field.IsExported() && err == nil {
+			if err == nil && (slices.Contains(freeTexts, field.Name) || field.IsExported() && holdsStructs(field.Type)) {
 				err = replaceTexts(inner, Value{IsVariable: field.Name == "Env"}, replace)
 			}
 		}

@@ -18,17 +18,37 @@ const ShortestKnown = 4
 // ReplaceSecrets returns the text with what replace returns in the place of each secret that is not sealed. Beside what looks
 // like one, those are the known values.
 func (v Value) ReplaceSecrets(known []string, replace func(secret string) string) string {
-	isSecretVariable := v.IsVariable && !strings.Contains(v.Text, "${") && apps.IsSecret(v.Name, v.Text)
+	isReference := strings.Contains(v.Text, "${") || isPath().MatchString(v.Text)
+	isSecretVariable := v.IsVariable && !isReference && apps.IsSecret(v.Name, v.Text)
 	if v.IsSecret || isSecretVariable || slices.Contains(known, v.Text) {
 		return ReplaceSpans(v.Text, []apps.Span{{End: len(v.Text)}}, replace)
 	}
 	spans := apps.SecretParts(v.Name, v.Text)
 	for _, value := range known {
 		if len(value) >= ShortestKnown {
-			spans = append(spans, SpansOf(v.Text, value)...)
+			spans = append(spans, Copies(v.Text, value)...)
 		}
 	}
 	return ReplaceSpans(v.Text, spans, replace)
+}
+
+var isPath = lazy.Regexp(`^(/[a-z0-9._-]+)+/?$`)
+
+// Copies returns the places at which a text has a secret. An ordinary word counts only by itself, and not as a template's field.
+func Copies(text, secret string) []apps.Span {
+	spans := SpansOf(text, secret)
+	if len(spans) == 0 || apps.IsSecret("", secret) {
+		return spans
+	}
+	return slices.DeleteFunc(spans, func(s apps.Span) bool {
+		isEnd := s.Start > 0 && (isWordByte(text[s.Start-1]) || text[s.Start-1] == '.')
+		return isEnd || s.End < len(text) && isWordByte(text[s.End])
+	})
+}
+
+// isWordByte reports whether a byte may be part of a sealed value.
+func isWordByte(b byte) bool {
+	return b == '_' || b == '-' || '0' <= b && b <= '9' || 'a' <= b && b <= 'z' || 'A' <= b && b <= 'Z'
 }
 
 // Masked returns the text without its secrets.
@@ -47,8 +67,6 @@ func SpansOf(text, part string) (spans []apps.Span) {
 	}
 }
 
-var restOfWord = lazy.Regexp(`^[\w-]*`)
-
 // ReplaceSpans puts what replace returns in the place of some parts of a text. It leaves out those that touch a sealed value, joins
 // those that overlap, and extends each to the end of its word, where a sealed value ends.
 func ReplaceSpans(text string, spans []apps.Span, replace func(string) string) string {
@@ -58,15 +76,21 @@ func ReplaceSpans(text string, spans []apps.Span, replace func(string) string) s
 	sealed := SealedValues().FindAllStringIndex(text, -1)
 	slices.SortFunc(spans, func(a, b apps.Span) int { return cmp.Compare(a.Start, b.Start) })
 	var joined []apps.Span
+	reached := 0
 	for _, s := range spans {
-		s.End += len(restOfWord().FindString(text[s.End:]))
+		if s.Start < reached {
+			s.End = max(s.End, reached)
+		}
+		for s.End < len(text) && isWordByte(text[s.End]) {
+			s.End++
+		}
 		next, _ := slices.BinarySearchFunc(sealed, s.Start+1, func(other []int, end int) int { return cmp.Compare(other[1], end) })
 		switch last := len(joined) - 1; {
 		case s.Start == s.End, next < len(sealed) && sealed[next][0] < s.End:
 		case last >= 0 && s.Start <= joined[last].End:
-			joined[last].End = max(joined[last].End, s.End)
+			joined[last].End, reached = s.End, s.End
 		default:
-			joined = append(joined, s)
+			joined, reached = append(joined, s), s.End
 		}
 	}
 	var out strings.Builder

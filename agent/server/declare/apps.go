@@ -206,14 +206,18 @@ func (c *change) writeApp(ctx context.Context, f *appFiles) error {
 		if err := c.open(f.block); err != nil {
 			return err
 		}
-		if block = new(*f.block.spec.(*kinds.App)); block.Stopped {
-			return c.stopApp(ctx, f)
+		block = new(*f.block.spec.(*kinds.App))
+		if block.Stopped && !c.canBeginStopped(f, block) {
+			return c.stopApp(ctx, f, block)
 		}
 	case c.Reset:
 		block = &kinds.App{}
 	}
 	mark, jobSteps, starts := len(c.steps), map[kinds.Key]kinds.Step{}, false
 	out, err := c.Settings.Declare(ctx, r, block, c.Force, func(ctx context.Context, r *msg.ObjectsWriteRequest) error {
+		if block != nil && block.Stopped {
+			return c.writeStopped(ctx, f, r, jobSteps)
+		}
 		starts = f.block.spec != nil && c.startApp(r, key, block)
 		return c.writeChanged(ctx, f, r, jobSteps)
 	})
@@ -223,6 +227,7 @@ func (c *change) writeApp(ctx context.Context, f *appFiles) error {
 	if !f.isRead {
 		f.before, f.isRead = out.Before, true
 	}
+	out.After.Stopped = block != nil && block.Stopped
 	if starts && f.before != nil {
 		f.before.Stopped = true
 	}

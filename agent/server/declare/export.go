@@ -239,10 +239,11 @@ func (e *export) addFiles() {
 	set, exported := e.out.Objects[0].Key, map[kinds.Key]bool{}
 	note := func(key kinds.Key) (file string) {
 		exported[key] = true
-		if r := e.record(key); r.Set == set || key == set {
+		r := e.record(key)
+		if r.File == "" || r.Set == set || key == set {
 			return r.File
 		}
-		return ""
+		return path.Join(key.Namespace, path.Base(r.File)) // the paths of other sets may be any team's
 	}
 	for i, o := range e.out.Objects {
 		e.out.Objects[i].From = note(o.Key)
@@ -255,7 +256,8 @@ func (e *export) addFiles() {
 	}
 	for _, key := range seq.SortedKeysFunc(exported, kinds.Compare) {
 		if r := e.record(key); r.Text != "" && !slices.ContainsFunc(r.Blocks, isWithheld) {
-			e.out.Files = append(e.out.Files, kinds.File{Name: cmp.Or(note(key), path.Join(key.Namespace, path.Base(r.File))), Text: r.Text})
+			namespaces := seq.Map(r.Blocks, func(key kinds.Key) string { return key.Namespace })
+			e.out.Files = append(e.out.Files, kinds.File{Name: note(key), Namespace: cmp.Or(namespaces...), Text: r.Text})
 		}
 	}
 }

@@ -43,11 +43,16 @@ func (c *change) listStarted() {
 			})
 		}
 		for _, body := range steps {
-			if r, registers := body.(*fsm.RegisterJob); registers && r.Job.ActsFor == nil && !r.Job.IsTemplate() {
+			if r, registers := body.(*fsm.RegisterJob); registers && c.starts(r.Job) {
 				c.result.Jobs = append(c.result.Jobs, kinds.Started{Namespace: r.Job.Namespace, App: apps.NameOf(r.Job), ID: r.Job.ID, EvalID: r.Eval.ID})
 			}
 		}
 	}
+}
+
+func (c *change) starts(job *model.Job) bool {
+	now := c.snapshot().Job(job.Namespace, job.ID)
+	return job.ActsFor == nil && !job.IsTemplate() && now != nil && !now.Stop
 }
 
 // laterCommands returns what the change's releases commit once their databases run and their release commands have succeeded.
@@ -123,12 +128,21 @@ func (c *change) forecast(ctx context.Context) (*kinds.Effects, error) {
 		return nil, err
 	}
 	later, _ := c.laterCommands() // outcome has encoded them
-	answer, end, err := c.cfg.Follow(ctx, append([]fsm.Command{whole}, later...))
+	evictions, err := c.evictions(after)
+	if err != nil {
+		return nil, err
+	}
+	answer, end, err := c.cfg.Follow(ctx, slices.Concat([]fsm.Command{whole}, later, evictions))
 	if err != nil {
 		out.Incomplete = "the instances were not simulated: " + proposal.Conceal(c.who, err).Error()
 		return out, ctx.Err()
 	}
 	out.Incomplete = answer.Unended
+	if len(c.changedNodes()) > 0 { // labels and pools bear on all jobs
+		for _, fate := range seq.Select(answer.Allocs, func(f *insight.Fate) bool { return c.mayReadJobs(f.Namespace) }) {
+			changed = append(changed, model.NamespacedID{Namespace: fate.Namespace, ID: fate.JobID})
+		}
+	}
 	c.addInstances(out, answer, end.Snapshot(), changed)
 	out.Rereads, out.AtRisk = c.rereads(after, out.Instances), c.atRisk(ctx, end)
 	return out, nil
@@ -143,7 +157,9 @@ func (c *change) atRisk(ctx context.Context, end *state.Store) (list []string) {
 	before := c.downWithLoss(ctx, c.cfg.Store.Fork(c.base))
 	for _, key := range seq.SortedKeysFunc(after, kinds.Compare) {
 		runs := func(job *model.Job) bool { return !job.Stop && verdict.Works(c.base, job) }
-		if before[key] == "" && slices.ContainsFunc(c.base.Target(key.Namespace, key.Name).Jobs, runs) {
+		users := append(c.base.UsersOf(key.Namespace, key.Name), key.Name) // a database's risks are those of its apps
+		wasAtRisk := slices.ContainsFunc(users, func(app string) bool { return before[appKey(key.Namespace, app)] != "" })
+		if !wasAtRisk && slices.ContainsFunc(c.base.Target(key.Namespace, key.Name).Jobs, runs) {
 			list = append(list, after[key])
 		}
 	}

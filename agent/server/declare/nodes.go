@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -102,6 +103,39 @@ func (s *stage) checkPool(n *model.Node) error {
 	return nil
 }
 
+// changedNodes returns the nodes that get other labels, as they then are.
+func (c *change) changedNodes() (list []*model.Node) {
+	for _, step := range c.steps {
+		if label, is := step.(*fsm.LabelNode); is {
+			list = append(list, c.snapshot().Node(label.Labels.NodeID))
+		}
+	}
+	return list
+}
+
+// evictions returns the command, if any, with which the leader will move the instances that do not tolerate a node's new taints.
+func (c *change) evictions(after *state.Snapshot) ([]fsm.Command, error) {
+	var move fsm.TransitionAllocs
+	for _, n := range c.changedNodes() {
+		for a := range seq.Filter(after.AllocsByNode(n.ID), func(a *model.Allocation) bool { return !a.Terminal() }) {
+			evicts := func(taint model.Taint) bool {
+				t := a.Job.Group(a.TaskGroup).Toleration(taint)
+				return taint.Effect == model.TaintNoExecute && (t == nil || t.EvictAfter > 0)
+			}
+			if a.Job.Group(a.TaskGroup) != nil && slices.ContainsFunc(n.Taints(), evicts) {
+				job := model.NamespacedID{Namespace: a.Namespace, ID: a.JobID}
+				move.Transitions = append(move.Transitions, fsm.AllocTransition{ID: a.ID, Transition: model.DesiredTransition{Migrate: new(true)}})
+				move.Evals = append(move.Evals, proposal.Eval(proposal.ID("eviction", a.ID), model.TriggerAllocStop, job, a.Job, c.now))
+			}
+		}
+	}
+	if len(move.Transitions) == 0 {
+		return nil, nil
+	}
+	cmd, err := fsm.NewCommand(&move)
+	return []fsm.Command{cmd}, err
+}
+
 // awaitLabels waits until the nodes of the files have stored their labels. Those that are not up get them when they return.
 func (c *change) awaitLabels(ctx context.Context) {
 	const patience = 10 * time.Second
@@ -109,11 +143,10 @@ func (c *change) awaitLabels(ctx context.Context) {
 	defer cancel()
 	changes := c.cfg.Store.Watch(state.TopicTable(state.TableLabels))
 	defer changes.Close()
-	for _, step := range seq.Select(c.result.Steps, func(s kinds.Step) bool { return s.Kind == kinds.KindNode && s.Verb.Changes() }) {
-		n, _ := c.node(step.Name) // it has just been written
+	for _, n := range c.changedNodes() {
 		for n.Status == model.NodeStatusReady && c.cfg.Store.Snapshot().Labels(n.ID) != nil {
 			if changes.Wait(ctx) != nil {
-				c.result.Unmet = append(c.result.Unmet, step.String()+": its labels count for placement, but its agent has not confirmed them: see its log")
+				c.result.Unmet = append(c.result.Unmet, "node "+n.Name+": its labels count for placement, but its agent has not confirmed them: see its log")
 				break
 			}
 		}

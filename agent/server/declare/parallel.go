@@ -48,8 +48,9 @@ func (c *change) findUnchanged(ctx context.Context) error {
 	frozen := c.frozen(ctx)
 	return inParallel(existing, func(f *appFiles) error {
 		trial := &change{stage: new(*frozen), request: c.request, Options: c.Options, declared: c.declared}
-		changes := func(s kinds.Step) bool { return s.Verb.Changes() }
-		if trial.writeApp(ctx, f) == nil && !trial.result.Unfinished && !slices.ContainsFunc(trial.result.Steps, changes) {
+		err := trial.writeApp(ctx, f)
+		isReached := !trial.result.Unfinished && trial.result.Unmet == nil
+		if err == nil && isReached && !slices.ContainsFunc(trial.result.Steps, func(s kinds.Step) bool { return s.Verb.Changes() }) {
 			f.isUnchanged, f.steps = true, trial.result.Steps
 		}
 		return nil

@@ -162,7 +162,7 @@ func (s *sealer) sealLines(lines, secrets []string) (isSealed bool) {
 // literals returns the places of a value in a line. A short one counts only as all that an attribute has.
 func literals(line, value string) (spans []apps.Span) {
 	if len(value) >= kinds.ShortestKnown {
-		return kinds.SpansOf(line, value)
+		return kinds.Copies(line, value)
 	}
 	for _, s := range kinds.SpansOf(line, `"`+value+`"`) {
 		if strings.HasSuffix(strings.TrimSpace(line[:s.Start]), "=") {
@@ -172,7 +172,8 @@ func literals(line, value string) (spans []apps.Span) {
 	return spans
 }
 
-var comments = lazy.Regexp(`(?m)^[ \t]*(#|//).*`)
+// comments matches those that are no prose, such as a line that was commented out.
+var comments = lazy.Regexp(`(?m)^[ \t]*(#|//).*(=|://).*`)
 
 // cleaned returns the text of a file without the secrets in its comments, or "" if one of the given ones is anywhere else.
 func cleaned(text string, secrets []string) string {

@@ -102,10 +102,10 @@ func (s *sealer) seal(value string) string {
 func (s *sealer) sealAll(spec any, known []string) error {
 	known = append(slices.Clip(known), seq.SortedKeys(s.texts)...)
 	_ = kinds.ReplaceValues(s.key.Kind, spec, func(v kinds.Value) (string, error) { // it changes nothing
-		if v.IsSecret {
-			known = append(known, v.Text)
-		}
-		return v.Text, nil
+		return v.ReplaceSecrets(nil, func(secret string) string {
+			known = append(known, secret)
+			return secret
+		}), nil
 	})
 	return kinds.ReplaceValues(s.key.Kind, spec, func(v kinds.Value) (string, error) {
 		text := v.ReplaceSecrets(known, s.seal)

@@ -13,7 +13,7 @@ import (
 	"github.com/steppe-project/steppe/model/kinds"
 )
 
-// processes returns the jobs of an app that steppe app stop is for: all but its cron jobs and those that run once.
+// processes returns the jobs of an app that steppe app stop is for: all but those that run once. Its cron jobs rest with them.
 func (s *stage) processes(key kinds.Key) []*model.Job {
 	return seq.Select(s.base.Target(key.Namespace, key.Name).Jobs, func(job *model.Job) bool {
 		return s.isSetUp(job) && (job.Stop || job.IsTemplate() || !apps.RunsOnce(job))
@@ -28,30 +28,59 @@ func (s *stage) stoppedOf(key kinds.Key) (stopped, all int) {
 	return seq.Count(slices.Values(jobs), isStopped), len(jobs)
 }
 
-// stopApp stops what runs of an app. It creates none that is missing, and leaves its settings and its jobs as they are.
-func (c *change) stopApp(ctx context.Context, f *appFiles) error {
+// canBeginStopped reports whether an app is new, and its files have all of its jobs.
+func (c *change) canBeginStopped(f *appFiles, block *kinds.App) bool {
+	return len(c.base.Target(f.block.Namespace, f.block.Name).Jobs) == 0 && block.Git == nil && f.converted == nil
+}
+
+// writeStopped stores the jobs of a new app, and stops them in the same commit. That is no release, so no release command runs.
+func (c *change) writeStopped(ctx context.Context, f *appFiles, r *msg.ObjectsWriteRequest, steps map[kinds.Key]kinds.Step) error {
+	r.Release = nil
+	if err := c.writeChanged(ctx, f, r, steps); err != nil {
+		return err
+	}
+	for _, part := range seq.Select(r.Jobs, func(part msg.JobRegisterRequest) bool { return part.Job.ActsFor == nil }) {
+		if err := c.stopJob(ctx, part.Job); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *change) stopJob(ctx context.Context, job *model.Job) error {
+	return call(ctx, c.stage, &msg.JobDeregister, &msg.JobDeregisterRequest{WriteOptions: in(jobKey(job)), JobID: job.ID})
+}
+
+// stopApp stops what runs of an app, and leaves its settings and its jobs as they are.
+func (c *change) stopApp(ctx context.Context, f *appFiles, block *kinds.App) error {
 	key := f.block.Key
 	step := kinds.Step{Key: key, Verb: kinds.Unchanged}
-	for _, job := range slices.Concat(c.processes(key), c.base.Target(key.Namespace, key.Name).Crons) {
+	if f.converted != nil {
+		return invalid("its Compose file would start it again: take stopped out, and run steppe app stop %s", key.Name)
+	}
+	if block.Git != nil && len(c.base.Target(key.Namespace, key.Name).Jobs) == 0 {
+		step.Verb, step.Note = kinds.Differs, "the cluster does not have it, and building it would start it: keep its file, or take stopped out"
+		c.result.Unmet = append(c.result.Unmet, f.block.say(step.Note))
+	}
+	for _, job := range c.processes(key) {
 		if job.Stop {
 			continue
 		}
 		step.Verb, step.Fields = kinds.Update, []kinds.Field{{Path: "stopped", New: "true"}}
-		if err := call(ctx, c.stage, &msg.JobDeregister, &msg.JobDeregisterRequest{WriteOptions: in(key), JobID: job.ID}); err != nil {
+		if err := c.stopJob(ctx, job); err != nil {
 			return err
 		}
 	}
 	return c.concludeApp(f, step, nil)
 }
 
-// startApp adds to an app's release the stopped jobs that no file has, and reports whether anything of the app starts.
+// startApp adds to an app's release the stopped jobs of its repository, and reports whether anything of the app starts.
 func (c *change) startApp(r *msg.ObjectsWriteRequest, key kinds.Key, block *kinds.App) (starts bool) {
-	stored := c.snapshot().Target(key.Namespace, key.Name)
-	jobs := stored.Crons
+	var built []*model.Job
 	if block.Git != nil {
-		jobs = slices.Concat(stored.Jobs, jobs)
+		built = c.snapshot().Target(key.Namespace, key.Name).Jobs
 	}
-	for _, job := range seq.Select(jobs, isStopped) {
+	for _, job := range seq.Select(built, isStopped) {
 		isSent := slices.ContainsFunc(r.Jobs, func(part msg.JobRegisterRequest) bool { return part.Job.ID == job.ID })
 		isPurged := slices.ContainsFunc(r.Purge, func(part msg.JobDeregisterRequest) bool { return part.JobID == job.ID })
 		if !isSent && !isPurged {
@@ -61,7 +90,7 @@ func (c *change) startApp(r *msg.ObjectsWriteRequest, key kinds.Key, block *kind
 	}
 	for _, part := range r.Jobs {
 		now := c.snapshot().Job(key.Namespace, part.Job.ID)
-		if now != nil && now.Stop {
+		if now != nil && now.Stop && now.ActsFor == nil {
 			part.Job.Stop, starts = false, true
 		}
 	}

@@ -185,7 +185,10 @@ func checkVolume(v *kinds.Volume, isShared bool) error {
 }
 
 func createHostVolume(ctx context.Context, s *stage, key kinds.Key, want *kinds.Volume, nodeID string) error {
-	v := kinds.Copy(&model.HostVolume{Name: key.Name, NodeID: nodeID, Policy: described[model.VolumePolicy](want)}, want)
+	v := &model.HostVolume{
+		Name: key.Name, NodeID: nodeID, PluginID: want.PluginID, HostPath: want.HostPath, SizeMB: want.SizeMB, Parameters: want.Parameters,
+		Policy: described[model.VolumePolicy](want),
+	}
 	v.RequestedCapabilities = seq.Map(want.Capabilities, described[model.HostVolumeCapability, kinds.VolumeCapability])
 	method := &msg.VolumeCreate
 	if want.HostPath != "" {
