@@ -179,14 +179,15 @@ func (w *refuser) walk(v reflect.Value, p Path) {
 			continue
 		}
 		f := t.Field(i)
-		if w.inherited(t, f, fv) {
+		r, isRefused := refused[t.Name()+"."+f.Name]
+		hasBlocks := fv.Kind() == reflect.Pointer || holdsBlocks(f.Type)
+		if !isRefused && !hasBlocks || w.inherited(t, f, fv) {
 			continue
 		}
 		name := AttributeName(t, f)
 		if name == "" {
 			name = snakeCase(f.Name)
 		}
-		r, isRefused := refused[t.Name()+"."+f.Name]
 		switch {
 		case !isRefused:
 			w.descend(fv, p, name)

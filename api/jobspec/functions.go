@@ -2,7 +2,9 @@ package jobspec
 
 import (
 	"fmt"
+	"maps"
 	"slices"
+	"sync"
 
 	"github.com/hashicorp/go-cty-funcs/cidr"
 	"github.com/hashicorp/go-cty-funcs/crypto"
@@ -22,8 +24,8 @@ import (
 	"github.com/steppe-project/steppe/internal/hclmeter"
 )
 
-// functions returns the functions of the job language. They read files, relative to baseDir, only if fs is true.
-func functions(fs bool, baseDir string) map[string]function.Function {
+// commonFunctions are the same for all files.
+var commonFunctions = sync.OnceValue(func() map[string]function.Function {
 	all := map[string]function.Function{
 		"abs": stdlib.AbsoluteFunc, "base64decode": encoding.Base64DecodeFunc, "base64encode": encoding.Base64EncodeFunc,
 		"basename": filesystem.BasenameFunc, "bcrypt": hclmeter.Guard(crypto.BcryptFunc, checkBcrypt), "can": tryfunc.CanFunc,
@@ -50,7 +52,20 @@ func functions(fs bool, baseDir string) map[string]function.Function {
 		"trimsuffix": stdlib.TrimSuffixFunc, "try": tryfunc.TryFunc, "upper": stdlib.UpperFunc,
 		"urlencode": encoding.URLEncodeFunc, "uuidv4": uuid.V4Func, "uuidv5": uuid.V5Func, "values": stdlib.ValuesFunc,
 		"yamldecode": hclmeter.Guard(ctyyaml.YAMLDecodeFunc, checkYAML), "yamlencode": ctyyaml.YAMLEncodeFunc, "zipmap": stdlib.ZipmapFunc,
+	}
+	return guarded(all)
+})
 
+func guarded(all map[string]function.Function) map[string]function.Function {
+	for name, f := range all {
+		all[name] = convertingLists(f)
+	}
+	return hclmeter.GuardNumbers(all)
+}
+
+// functions returns the functions of the job language. They read files, relative to baseDir, only if fs is true.
+func functions(fs bool, baseDir string) map[string]function.Function {
+	all := map[string]function.Function{
 		"abspath": filesystem.AbsPathFunc, "file": hclmeter.Guard(filesystem.MakeFileFunc(baseDir, false), checkFile(baseDir)),
 		"filebase64": hclmeter.Guard(filesystem.MakeFileFunc(baseDir, true), checkFile(baseDir)), "fileexists": filesystem.MakeFileExistsFunc(baseDir),
 		"fileset": filesystem.MakeFileSetFunc(baseDir), "pathexpand": filesystem.PathExpandFunc,
@@ -67,10 +82,8 @@ func functions(fs bool, baseDir string) map[string]function.Function {
 			})
 		}
 	}
-	for name, f := range all {
-		all[name] = convertingLists(f)
-	}
-	return hclmeter.GuardNumbers(all)
+	maps.Copy(guarded(all), commonFunctions())
+	return all
 }
 
 // fileFunctions read the machine's files.

@@ -5,7 +5,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/api/jobspec"
@@ -14,17 +17,64 @@ import (
 	"github.com/steppe-project/steppe/model/kinds"
 )
 
-// addBlocks reads a file with objects of any kinds.
-func (b *Bundle) addBlocks(files *FileOptions, source convert.Source) error {
+// blockFile is a parsed file with objects of any kinds.
+type blockFile struct {
+	*jobspec.Blocks
+	// stored is what the cluster keeps of its text. It is empty in a dry run.
+	stored kinds.File
+}
+
+func (b *Bundle) hasBlocksIn(source convert.Source) bool {
+	isOther := hasEnding(source.Name, ".yaml", ".yml", ".nv.hcl", ".nv.json", PolicyEnding)
+	return !b.isCode && !isOther && jobspec.HasBlocks(source.Data) && convert.Recognize(source.Data) == ""
+}
+
+func (b *Bundle) parseBlocks(files *FileOptions, source convert.Source) (f *blockFile, err error) {
 	opts, _, err := files.parseOptions()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	blocks, err := parseWatched(jobspec.ParseBlocks, source.Name, source.Data, opts)
+	f = &blockFile{stored: kinds.File{From: source.Name}}
+	if f.Blocks, err = parseWatched(jobspec.ParseBlocks, source.Name, source.Data, opts); err == nil && !b.isDryRun {
+		f.stored.Text = string(jobspec.WithoutOtherSecrets(source.Data))
+	}
+	return f, err
+}
+
+// parseAhead parses the files with blocks on all cores. It leaves nil for the others, and for those whose errors add is to report.
+func (b *Bundle) parseAhead(files *FileOptions, paths []string) []*blockFile {
+	parsed := make([]*blockFile, len(paths))
+	var group errgroup.Group
+	group.SetLimit(runtime.GOMAXPROCS(0))
+	for i, path := range paths {
+		group.Go(func() error {
+			if !hasEnding(path, ".hcl") {
+				return nil
+			}
+			data, err := ReadSource(nil, path, jobspec.MaxSourceBytes)
+			if source := (convert.Source{Name: path, Data: data}); err == nil && b.hasBlocksIn(source) {
+				if f, err := b.parseBlocks(files, source); err == nil {
+					parsed[i] = f
+				}
+			}
+			return nil
+		})
+	}
+	_ = group.Wait() // none fails
+	return parsed
+}
+
+// addBlocks reads a file with objects of any kinds.
+func (b *Bundle) addBlocks(files *FileOptions, source convert.Source) error {
+	f, err := b.parseBlocks(files, source)
 	if err != nil {
 		return err
 	}
-	b.files = append(b.files, kinds.File{From: source.Name, Text: string(jobspec.WithoutOtherSecrets(source.Data))})
+	return b.addParsed(f)
+}
+
+func (b *Bundle) addParsed(blocks *blockFile) error {
+	b.files = append(b.files, blocks.stored)
 	for _, text := range blocks.Warnings {
 		b.o.warn("%s", text)
 	}

@@ -40,14 +40,15 @@ type Bundle struct {
 	// projectDirs are the directories with a Compose project, whose subdirectories only count with a set block.
 	projectDirs []string
 	// isCode is set for a repository or a project that is deployed. Its blocks are for whoever applies the directory.
-	isCode  bool
-	o       *Session
-	jobs    []*JobFile
-	Sources map[convert.Format][]convert.Source
-	images  *ImageIndex
-	network *networkIndex
-	storage *storageIndex
-	skipped []convert.Source // files of a directory that are of no known kind
+	isCode   bool
+	isDryRun bool
+	o        *Session
+	jobs     []*JobFile
+	Sources  map[convert.Format][]convert.Source
+	images   *ImageIndex
+	network  *networkIndex
+	storage  *storageIndex
+	skipped  []convert.Source // files of a directory that are of no known kind
 }
 
 // Parsed returns the jobs, which the caller may change until they are planned.
@@ -162,8 +163,14 @@ func (b *Bundle) addDir(o *Session, files *FileOptions, dir string, options *con
 	if len(chosen) > 0 || len(ComposeFiles(dir)) > 0 {
 		b.projectDirs = append(b.projectDirs, dir)
 	}
-	for _, file := range found[len(chosen):] {
-		if err := b.add(o, files, file, false); err != nil {
+	found = found[len(chosen):]
+	for i, parsed := range b.parseAhead(files, found) {
+		if parsed != nil {
+			err = b.addParsed(parsed)
+		} else {
+			err = b.add(o, files, found[i], false)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -173,7 +180,7 @@ func (b *Bundle) addDir(o *Session, files *FileOptions, dir string, options *con
 // read reads files and directories, converting any Compose and Kubernetes files.
 func (s *Set) read(ctx context.Context, paths []string, composed ...convert.Source) (*Bundle, error) {
 	o, b, files := s.o, s.options, s.options.Files
-	all := &Bundle{Sources: map[convert.Format][]convert.Source{}, images: o.Images(ctx, !b.DryRun), o: o, isCode: b.Deploy != nil}
+	all := &Bundle{Sources: map[convert.Format][]convert.Source{}, images: o.Images(ctx, !b.DryRun), o: o, isCode: b.Deploy != nil, isDryRun: b.DryRun}
 	s.bundle = all
 	all.network = newNetworkIndex(ctx, o)
 	options := convert.Options{
@@ -195,7 +202,8 @@ func (s *Set) read(ctx context.Context, paths []string, composed ...convert.Sour
 	if composed != nil {
 		all.Sources[convert.Compose] = composed
 	}
-	files.Strict = false // a -var may apply to only some of the files
+	defer debug.SetGCPercent(debug.SetGCPercent(400)) // parsing YAML and HCL makes mostly garbage
+	files.Strict = false                              // a -var may apply to only some of the files
 	for _, path := range paths {
 		info, err := confine.Stat(path)
 		if err == nil && info.IsDir() {
@@ -217,7 +225,6 @@ func (s *Set) read(ctx context.Context, paths []string, composed ...convert.Sour
 	if isRenamed {
 		s.readList(ctx)
 	}
-	defer debug.SetGCPercent(debug.SetGCPercent(400))                             // parsing YAML and HCL makes mostly garbage
 	if err := all.convert(ctx, convert.Compose, s.project, options); err != nil { // Compose first, because the set is named after the project
 		return nil, err
 	}
@@ -275,7 +282,7 @@ func (b *Bundle) add(o *Session, files *FileOptions, path string, named bool) er
 	case format != "":
 		b.Sources[format] = append(b.Sources[format], source)
 		return nil
-	case !b.isCode && !hasEnding(path, ".yaml", ".yml") && jobspec.HasBlocks(data):
+	case b.hasBlocksIn(source):
 		return b.addBlocks(files, source)
 	case IsJobFile(data) || hasEnding(path, ".nomad", ".nomad.hcl", ".steppe.hcl") || named && hasEnding(path, ".hcl"):
 		l, err := files.decode(path, source.Data)

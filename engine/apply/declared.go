@@ -43,9 +43,10 @@ func (s *Set) hasOwnSteps() bool {
 func (s *Set) change() *api.Change {
 	b, options := s.bundle, s.options
 	c := &api.Change{Objects: b.Objects, Options: kinds.Options{Prune: options.Prune, Reset: options.Reset, Force: options.Force, Reason: options.Reason}}
-	if c.Files = b.namedFiles(); b.set != nil {
+	if b.set != nil {
 		c.Options.Set, c.Options.SetFrom = b.set.Key, b.set.From
 	}
+	c.Files = b.namedFiles()
 	for _, l := range b.declared {
 		register := options.Register
 		register.Submission = l.Submission

@@ -94,6 +94,9 @@ func assigned(value string) string {
 
 // Diff returns the attributes in which two objects of the kind differ. nil stands for the defaults.
 func (k *Kind) Diff(before, after any) (fields []Field) {
+	if reflect.DeepEqual(before, after) { // most are
+		return nil
+	}
 	was, now := k.leaves(before), k.leaves(after)
 	paths := slices.Concat(seq.SortedKeys(was), seq.SortedKeys(now))
 	slices.Sort(paths)

@@ -62,6 +62,7 @@ type Handlers struct {
 	writer proposal.Writer
 	// room bounds the plans and exports under way, and staging has one change at a time staged.
 	room, staging *keylock.Pool
+	opened        sealing.Cache
 }
 
 // maxReaders is small, because each plan and export takes all cores and a fork of the state.

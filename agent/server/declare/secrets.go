@@ -57,7 +57,7 @@ func (s *stage) unseal(key kinds.Key, text string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return sealing.Open(keys, key, text)
+	return s.opened.Open(keys, key, text)
 }
 
 // remembered returns the sealed texts of an object's record by their values.

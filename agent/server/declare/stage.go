@@ -34,10 +34,11 @@ type Services struct {
 type stage struct {
 	*Services
 	*recorder
-	cfg  Config
-	base *state.Snapshot
-	who  *acl.Principal
-	keys func() ([]*sealing.Key, error)
+	cfg    Config
+	base   *state.Snapshot
+	who    *acl.Principal
+	keys   func() ([]*sealing.Key, error)
+	opened *sealing.Cache
 	// nodeIDs lists the nodes by their names.
 	nodeIDs func() map[string][]string
 	// warnings and notes are those of the object that is being written.
@@ -48,7 +49,7 @@ func (h *Handlers) newStage(ctx context.Context, planning bool) (*stage, error) 
 	if _, err := h.cfg.Host.ReadIndex(ctx); err != nil {
 		return nil, err
 	}
-	s := &stage{cfg: h.cfg, base: h.cfg.Store.Snapshot(), who: rpc.PrincipalOf(ctx)}
+	s := &stage{cfg: h.cfg, base: h.cfg.Store.Snapshot(), who: rpc.PrincipalOf(ctx), opened: &h.opened}
 	s.recorder = newRecorder(h.cfg.Store, s.base, h.cfg.Now())
 	s.Services = h.cfg.Stage(ctx, s.machine.Store(), s.recorder, planning)
 	s.keys = sync.OnceValues(func() ([]*sealing.Key, error) { return h.cfg.Keys(ctx) })

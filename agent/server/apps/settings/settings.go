@@ -9,6 +9,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -241,6 +242,9 @@ func (d *draft) settle(ctx context.Context, job, before *model.Job) (changed boo
 	newSecrets, err := d.storeSecretsOf(ctx, job)
 	if err != nil {
 		return false, err
+	}
+	if reflect.DeepEqual(job, before) { // the common case needs no digests
+		return newSecrets, nil
 	}
 	same, err := message.SameSpec(job, before)
 	if !same {
