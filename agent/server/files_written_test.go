@@ -92,6 +92,14 @@ func TestFilesComeBackAsWritten(t *testing.T) {
 		isStopped(false)
 		m.comesTrue("stopped")
 		isStopped(true)
+
+		text, _ := os.ReadFile("stopped/apps/shop.hcl")
+		writeFile(t, "stopped/apps/shop.hcl", strings.Replace(string(text), "@daily", "@hourly", 1))
+		if plan := m.exits(1, "steppe plan stopped"); !strings.Contains(plan, "wait until stopped is taken out") {
+			t.Errorf("the plan is silent about a stopped app's change:\n%s", plan)
+		}
+		m.exits(0, "steppe apply stopped")
+		isStopped(true)
 	})
 }
 

@@ -208,7 +208,7 @@ func (c *change) writeApp(ctx context.Context, f *appFiles) error {
 		}
 		block = new(*f.block.spec.(*kinds.App))
 		if block.Stopped && !c.canBeginStopped(f, block) {
-			return c.stopApp(ctx, f, block)
+			return c.stopApp(ctx, f, r, block)
 		}
 	case c.Reset:
 		block = &kinds.App{}
@@ -239,7 +239,8 @@ func (c *change) writeApp(ctx context.Context, f *appFiles) error {
 		c.remark(out.Warnings, out.Notes)
 	}
 	own, isChanged := jobSteps[kinds.Key{Kind: kinds.KindJob, Namespace: key.Namespace, Name: key.Name}]
-	if isOfBlock := len(f.jobs) == 0 && f.converted == nil; isChanged && isOfBlock && step.Verb == kinds.Unchanged {
+	isOfBlock := len(f.jobs) == 0 && f.converted == nil
+	if isChanged && isOfBlock && step.Verb == kinds.Unchanged {
 		step.Verb, step.Note, step.Job = kinds.Update, own.Note, own.Job
 	}
 	return c.concludeApp(f, step, jobSteps)
@@ -307,13 +308,18 @@ func (c *change) writeChanged(ctx context.Context, f *appFiles, r *msg.ObjectsWr
 			steps[key], changed = step, append(changed, part)
 		}
 	}
-	if r.Jobs = changed; f.converted == nil && len(r.Jobs)+len(r.Variables)+len(r.Purge) == 0 && r.App == nil {
+	r.Jobs = changed
+	if f.converted == nil && len(changed) == 0 && !writesBesideJobs(r) {
 		return nil
 	}
 	if c.isFrozen {
 		return errDiffers
 	}
 	return c.writeObjects(ctx, r)
+}
+
+func writesBesideJobs(r *msg.ObjectsWriteRequest) bool {
+	return len(r.Variables)+len(r.Purge) > 0 || r.App != nil
 }
 
 // jobStep compares a registration with the stored job. It makes that of a service which has failed for good a new version.

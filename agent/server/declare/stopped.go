@@ -3,10 +3,13 @@ package declare
 // This file stops the apps whose blocks say so, and starts them again.
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -51,8 +54,8 @@ func (c *change) stopJob(ctx context.Context, job *model.Job) error {
 	return call(ctx, c.stage, &msg.JobDeregister, &msg.JobDeregisterRequest{WriteOptions: in(jobKey(job)), JobID: job.ID})
 }
 
-// stopApp stops what runs of an app, and leaves its settings and its jobs as they are.
-func (c *change) stopApp(ctx context.Context, f *appFiles, block *kinds.App) error {
+// stopApp stops what runs of an app, and leaves its settings and its jobs as they are. r is the release that would change them.
+func (c *change) stopApp(ctx context.Context, f *appFiles, r *msg.ObjectsWriteRequest, block *kinds.App) error {
 	key := f.block.Key
 	step := kinds.Step{Key: key, Verb: kinds.Unchanged}
 	if f.converted != nil {
@@ -61,6 +64,13 @@ func (c *change) stopApp(ctx context.Context, f *appFiles, block *kinds.App) err
 	if block.Git != nil && len(c.base.Target(key.Namespace, key.Name).Jobs) == 0 {
 		step.Verb, step.Note = kinds.Differs, "the cluster does not have it, and building it would start it: keep its file, or take stopped out"
 		c.result.Unmet = append(c.result.Unmet, f.block.say(step.Note))
+		return c.concludeApp(f, step, nil)
+	}
+	switch err := c.compareStopped(ctx, r, block); {
+	case errors.Is(err, errDiffers):
+		step.Verb, step.Note = kinds.Differs, "its files have changes that wait until stopped is taken out"
+	case err != nil:
+		return err
 	}
 	for _, job := range c.processes(key) {
 		if job.Stop {
@@ -72,6 +82,32 @@ func (c *change) stopApp(ctx context.Context, f *appFiles, block *kinds.App) err
 		}
 	}
 	return c.concludeApp(f, step, nil)
+}
+
+// compareStopped returns errDiffers if an app's files change more than whether it runs.
+func (c *change) compareStopped(ctx context.Context, r *msg.ObjectsWriteRequest, block *kinds.App) error {
+	trial := c.frozen(ctx)
+	out, err := trial.Settings.Declare(ctx, r, block, c.Force, func(ctx context.Context, r *msg.ObjectsWriteRequest) error {
+		if writesBesideJobs(r) {
+			return errDiffers
+		}
+		for _, part := range r.Jobs {
+			next, err := trial.Admission.NextVersion(ctx, &part)
+			stored := trial.snapshot().Job(part.Job.Namespace, part.Job.ID)
+			if err != nil || stored == nil {
+				return cmp.Or(err, errDiffers)
+			}
+			next.Stop = stored.Stop
+			if same, err := message.SameSpec(stored, next); !same {
+				return cmp.Or(err, errDiffers)
+			}
+		}
+		return nil
+	})
+	if err == nil && len(kinds.Named(kinds.KindApp).Diff(out.Before, out.After)) > 0 {
+		return errDiffers
+	}
+	return err
 }
 
 // startApp adds to an app's release the stopped jobs of its repository, and reports whether anything of the app starts.
