@@ -141,7 +141,8 @@ func (b *nodeDescription) setMeta(dynamic map[string]*string) {
 func (b *nodeDescription) setPool(r *db.PoolRecord) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if next := *b.node; r != nil && r.Configured == b.base.NodePool {
+	if r != nil && r.Configured == b.base.NodePool {
+		next := *b.node
 		next.NodePool = r.Assigned
 		b.replace(&next)
 	}

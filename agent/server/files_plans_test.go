@@ -70,7 +70,8 @@ func TestPlansOfAFullCluster(t *testing.T) {
 		m.comesTrue("cluster")
 
 		writeFile(t, "cluster/all.hcl", files+jobBlock("high", 90, 3, 600))
-		if plan := m.exits(1, "steppe plan cluster"); !strings.Contains(plan, "1 is evicted") || !strings.Contains(plan, "high, group g: 2 start, 1 does not fit") {
+		plan := m.exits(1, "steppe plan cluster")
+		if !strings.Contains(plan, "1 is evicted") || !strings.Contains(plan, "high, group g: 2 start, 1 does not fit") {
 			t.Errorf("the plan lacks what is evicted or does not fit:\n%s", plan)
 		}
 		m.comesTrue("-detach cluster")
@@ -139,7 +140,8 @@ func happened(before, after map[string]*model.Allocation) (events []string) {
 func largeChange() (objects []kinds.Object) {
 	spec := fmt.Appendf(nil, `{"items": {"k": %q}}`, strings.Repeat("x", 60_000))
 	for i := range 80 {
-		objects = append(objects, kinds.Object{Key: kinds.Key{Kind: kinds.KindVariable, Namespace: model.DefaultNamespace, Name: fmt.Sprint("v", i)}, Spec: spec})
+		key := kinds.Key{Kind: kinds.KindVariable, Namespace: model.DefaultNamespace, Name: fmt.Sprint("v", i)}
+		objects = append(objects, kinds.Object{Key: key, Spec: spec})
 	}
 	return objects
 }
@@ -194,7 +196,8 @@ func TestLargeFilesAreAppliedAsAWhole(t *testing.T) {
 	withCommands(t, func(t *testing.T) {
 		m := emptyCluster(t, 1, 8000)
 		for i := range 8 {
-			writeFile(t, fmt.Sprint("big/", i, ".yaml"), fmt.Sprintf("{kind: ConfigMap, metadata: {name: m%d}, data: {k: %s}}", i, strings.Repeat("x", 600_000)))
+			manifest := fmt.Sprintf("{kind: ConfigMap, metadata: {name: m%d}, data: {k: %s}}", i, strings.Repeat("x", 600_000))
+			writeFile(t, fmt.Sprint("big/", i, ".yaml"), manifest)
 		}
 		writeFile(t, "big/last.hcl", strings.Replace(jobBlock("last", 50, 1, 16), "priority", "node_pool = \"missing\"\npriority", 1))
 		m.exits(1, "steppe apply big")

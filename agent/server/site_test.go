@@ -72,7 +72,8 @@ func newSite(t *testing.T, servers int, intercept func(*cluster, *operations.Kin
 			intercept(c, kind)
 		}
 	}
-	s.servers = s.region.start(t, servers, server.Config{Past: noHistory, DNSCommand: filepath.Join(s.dir, "dns"), ACL: access.Config{Parse: config.ParsePolicy}})
+	cfg := server.Config{Past: noHistory, DNSCommand: filepath.Join(s.dir, "dns"), ACL: access.Config{Parse: config.ParsePolicy}}
+	s.servers = s.region.start(t, servers, cfg)
 	pool := rpc.NewPool(s.region.security, slog.New(slog.DiscardHandler))
 	s.call = pool.Servers(func() []string { return seq.Map(s.servers, func(c *cluster) string { return c.addr }) })
 	t.Cleanup(pool.Close)

@@ -59,7 +59,8 @@ var secretNames = sync.OnceValue(func() map[string]bool {
 	var add func(*kinds.Block)
 	add = func(b *kinds.Block) {
 		for _, a := range b.Attributes {
-			if names[a.Name] = names[a.Name] || a.Secret; a.Block != nil {
+			names[a.Name] = names[a.Name] || a.Secret
+			if a.Block != nil {
 				add(a.Block)
 			}
 		}
@@ -81,7 +82,8 @@ func WithoutOtherSecrets(src []byte) []byte {
 	isComputed := false
 	check := func(expr hclsyntax.Expression, place hcl.Range) {
 		texts, areLiteral := literalsOf(expr)
-		if isComputed = isComputed || !areLiteral; slices.ContainsFunc(texts, func(text string) bool { return !kinds.IsSealed(text) }) {
+		isComputed = isComputed || !areLiteral
+		if slices.ContainsFunc(texts, func(text string) bool { return !kinds.IsSealed(text) }) {
 			places = append(places, place)
 		}
 	}

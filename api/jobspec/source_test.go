@@ -17,7 +17,7 @@ func TestInNamespace(t *testing.T) {
 func TestWithoutOtherSecrets(t *testing.T) {
 	for src, want := range map[string]string{
 		"# Ours.\nvar \"v\" {\n items {\n  # a = \"old\"\n  a = \"new\" # was old\n }\n}\n": "# Ours.\nvar \"v\" {\n items {\n\n  a = \"new\"\n }\n}\n",
-		"var \"v\" {\n items {\n  a = \"sealed:x\" # from the bank\n }\n}\n":                "var \"v\" {\n items {\n  a = \"sealed:x\" # from the bank\n }\n}\n",
+		"var \"v\" {\n items {\n  a = \"sealed:x\" # ours\n }\n}\n":                         "var \"v\" {\n items {\n  a = \"sealed:x\" # ours\n }\n}\n",
 		"var \"v\" {\n items = { a = var.prod ? \"one\" : \"other\" }\n}\n":                 "",
 		"job \"j\" {\n env { PASSWORD = coalesce(\"one\", \"other\") }\n}\n":                "",
 	} {
@@ -33,7 +33,8 @@ func TestPure(t *testing.T) {
 		`variable "a" { default = true ? "none" : uuidv4() }`,
 		"app \"a\" {\n start = <<EOT\n%{ if false }${abspath(\".\")}%{ endif }\nEOT\n}",
 	} {
-		if _, err := ParseBlocks("a.hcl", []byte("set \"s\" {}\n"+text), Options{Pure: true}); err == nil || !strings.Contains(err.Error(), "is not allowed here") {
+		_, err := ParseBlocks("a.hcl", []byte("set \"s\" {}\n"+text), Options{Pure: true})
+		if err == nil || !strings.Contains(err.Error(), "is not allowed here") {
 			t.Errorf("%s: got %v", text, err)
 		}
 	}

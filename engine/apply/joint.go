@@ -73,7 +73,8 @@ func requestOf(steps []*Step) (w api.ObjectsWrite) {
 // flush writes the pending steps.
 func (j *joint) flush(ctx context.Context) error {
 	steps := j.pending
-	if j.pending = nil; len(steps) == 0 {
+	j.pending = nil
+	if len(steps) == 0 {
 		return nil
 	}
 	w := requestOf(steps)

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/api/jobspec"
 	"github.com/steppe-project/steppe/engine/apply/workload"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -82,9 +83,10 @@ func parse(f kinds.File) *written {
 	}
 	text = inNamespace(text, f.Namespace)
 	blocks, err := jobspec.ParseBlocks(f.Name, text, jobspec.Options{Pure: true})
-	if f.Text = string(text); err != nil {
+	if err != nil {
 		return nil
 	}
+	f.Text = string(text)
 	w := &written{File: f}
 	for _, o := range blocks.Objects {
 		if kinds.Named(o.Kind).Scope == kinds.Namespaced {
@@ -139,8 +141,7 @@ func staleFiles(doubtful []*written, exported *kinds.Export, plan Planner) map[*
 	for i := 0; i < maxPlans && len(doubtful) > 0; i++ {
 		result, err := plan(changeOf(doubtful, exported))
 		if err != nil {
-			refusal := "\n" + err.Error()
-			doubtful = seq.Select(doubtful, func(w *written) bool { return !strings.Contains(refusal, "\n"+w.Name+":") })
+			doubtful = seq.Select(doubtful, func(w *written) bool { return !errtext.IsAboutFile(err, w.Name) })
 			continue
 		}
 		differs := map[kinds.Key]bool{}

@@ -86,6 +86,11 @@ func (p Phrase) Ends(err error) bool { return err != nil && strings.HasSuffix(er
 // Groups returns the match in the text of err and then its groups, or nil.
 func (p Pattern) Groups(err error) []string { return p().FindStringSubmatch(err.Error()) }
 
+// IsAboutFile reports whether a line of err begins with the name of a file, as those of a refused plan do.
+func IsAboutFile(err error, name string) bool {
+	return strings.Contains("\n"+err.Error(), "\n"+name+":")
+}
+
 // UnknownToMirror reports whether a registry mirror answered that the image does not exist, or had no valid signature. On a node that can reach
 // only the mirror, retrying will not help.
 func UnknownToMirror(err error) bool {

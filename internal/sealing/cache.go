@@ -33,7 +33,8 @@ func (c *Cache) Open(keys []*Key, object kinds.Key, text string) (string, error)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.bytes += len(text); c.bytes > maxCacheBytes {
+	c.bytes += len(text)
+	if c.bytes > maxCacheBytes {
 		c.values, c.bytes = nil, len(text)
 	}
 	seq.Put(&c.values, id, value)

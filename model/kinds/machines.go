@@ -21,7 +21,7 @@ type Volume struct {
 	NFS             string              `json:"nfs" doc:"The export that it is, as server:/path."`
 	MountFlags      []string            `json:"mount_flags" is:"mixed" doc:"Mount options for NFS and CSI."`
 	PluginID        string              `json:"plugin_id" doc:"The CSI or storage plugin that makes it."`
-	ExternalID      string              `json:"external_id" doc:"The ID of storage that exists. Without it, the CSI plugin makes the volume when a job needs it."`
+	ExternalID      string              `json:"external_id" doc:"The ID of storage that exists. Without it, the CSI plugin makes some when a job needs it."`
 	FSType          string              `json:"fs_type" doc:"For CSI: its file system."`
 	Parameters      map[string]string   `json:"parameters" is:"mixed" doc:"What its plugin gets when it makes it."`
 	Context         map[string]string   `json:"context" is:"mixed" doc:"What a CSI plugin gets when it mounts it."`

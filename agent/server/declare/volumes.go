@@ -155,8 +155,11 @@ func writeVolume(ctx context.Context, s *stage, key kinds.Key, want, have *kinds
 	}
 	for _, name := range missing[:min(len(missing), max(len(want.Nodes)-len(existing), 0))] {
 		n, err := s.node(name)
+		if err != nil {
+			return err
+		}
 		if n == nil {
-			return cmp.Or(err, invalid("no node is named %.80q: write another into nodes, or leave that out", name))
+			return invalid("no node is named %.80q: write another into nodes, or leave that out", name)
 		}
 		if err := createHostVolume(ctx, s, key, want, n.ID); err != nil {
 			return err
