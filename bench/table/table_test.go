@@ -23,6 +23,7 @@ func TestSampleOutput(t *testing.T) {
 	want := map[string]string{
 		"swarm":      "0.125 s; 10.2×; 1.39 s; 10.5×; 5.02 s; 4.3×; 2.11 s; 8.35×; 128 MB; 1.09×; 204 MB; 0.668×",
 		"apps":       "181 s; 19.7×; 4.53 %; 21.5 ms; 10.8 kB; 135 ms; 139 ms; 237 ms; 68.5 ms; 1,429 ms",
+		"files":      "2,739 ms",
 		"routes":     "332 ms",
 		"node":       "59.2 MB; 25.2 MB",
 		"command":    "28.4 ms; 1.01×",
