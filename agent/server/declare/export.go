@@ -243,6 +243,9 @@ func (e *export) addFiles() {
 		if r.File == "" || r.Set == set || key == set {
 			return r.File
 		}
+		if key.Namespace == "" && !e.who.Management { // the file is the operator's
+			return ""
+		}
 		return path.Join(key.Namespace, path.Base(r.File)) // the paths of other sets may be any team's
 	}
 	for i, o := range e.out.Objects {
@@ -255,7 +258,8 @@ func (e *export) addFiles() {
 		return !exported[key] || key.Namespace != "" && key != set && !mask.SeesFormerSecrets(e.who, key.Namespace)
 	}
 	for _, key := range seq.SortedKeysFunc(exported, kinds.Compare) {
-		if r := e.record(key); r.Text != "" && !slices.ContainsFunc(r.Blocks, isWithheld) {
+		r := e.record(key)
+		if r.Text != "" && note(key) != "" && !slices.ContainsFunc(r.Blocks, isWithheld) {
 			namespaces := seq.Map(r.Blocks, func(key kinds.Key) string { return key.Namespace })
 			e.out.Files = append(e.out.Files, kinds.File{Name: note(key), Namespace: cmp.Or(namespaces...), Text: r.Text})
 		}
