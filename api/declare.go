@@ -19,8 +19,9 @@ type Change struct {
 	Jobs    []DeclaredJob  `json:",omitempty"`
 	// Files are those that have the blocks, which export is to write again.
 	Files []kinds.File `json:",omitempty"`
-	// Converted is the plan for the Compose and Kubernetes files among them.
-	Converted *ObjectsWrite `json:",omitempty"`
+	// Converted are the plans for the Compose and Kubernetes files among them, and Sources what export needs of those files.
+	Converted []ObjectsWrite `json:",omitempty"`
+	Sources   []kinds.Source `json:",omitempty"`
 }
 
 // DeclaredJob is a job block.
@@ -32,6 +33,15 @@ type DeclaredJob struct {
 
 // SealingKey has the key with which anybody can seal values for a cluster.
 type SealingKey struct{ PublicKey string }
+
+// SealedValue is a sealed text of a Compose project or a Kubernetes object.
+type SealedValue struct {
+	Key    kinds.Key
+	Sealed string
+}
+
+// OpenedValue is a SealedValue in clear.
+type OpenedValue struct{ Value []byte }
 
 // Plan says what Apply would do. It writes nothing.
 func (d Declared) Plan(ctx context.Context, change *Change, q *Query) (*kinds.Result, error) {
@@ -53,4 +63,9 @@ func (d Declared) Export(ctx context.Context, q *Query) (*kinds.Export, error) {
 func (d Declared) Key(ctx context.Context) (*SealingKey, error) {
 	key, _, err := getObject[SealingKey](ctx, d.c, "/v1/declared/key", nil)
 	return key, err
+}
+
+// Open returns a value in clear, if the token may apply its object and read that back.
+func (d Declared) Open(ctx context.Context, value *SealedValue) (*OpenedValue, error) {
+	return put[OpenedValue](ctx, d.c, "/v1/declared/open", nil, value)
 }

@@ -18,6 +18,7 @@ func (s *Server) declareRoutes() []Route {
 		put("/v1/declared/apply", "Apply objects of any kinds: all of them, or none. Each needs the permission of its own command.",
 			s.serveChange(&msg.DeclareApply)),
 		put("/v1/declared/export", "List all that was set up and that the token may read, with its secrets sealed.", s.export),
+		put("/v1/declared/open", "Open a sealed value of a Compose or Kubernetes file, for a token that may apply it and read it back.", s.openValue),
 		get("/v1/declared/key", "Read the public key with which values are sealed for this cluster.", s.sealingKey),
 	}
 }
@@ -31,7 +32,8 @@ type changeBody struct {
 		From string
 	}
 	Files     []kinds.File
-	Converted *objectsBody
+	Converted []objectsBody
+	Sources   []kinds.Source
 }
 
 // maxChangeBytes leaves room in a message to the leader.
@@ -62,7 +64,7 @@ func (s *Server) serveChange(method *rpc.Method[msg.DeclareRequest, msg.DeclareR
 
 // declareRequest converts a body. It also returns the warnings from decoding its jobs.
 func (q *request) declareRequest(body *changeBody) (req *msg.DeclareRequest, warnings []string, err error) {
-	req = &msg.DeclareRequest{Options: body.Options, Objects: body.Objects, Files: body.Files}
+	req = &msg.DeclareRequest{Options: body.Options, Objects: body.Objects, Files: body.Files, Sources: body.Sources}
 	var names []string
 	for i, o := range req.Objects {
 		if kind := kinds.Named(o.Kind); kind != nil && kind.Scope == kinds.Namespaced {
@@ -84,13 +86,15 @@ func (q *request) declareRequest(body *changeBody) (req *msg.DeclareRequest, war
 		names = append(names, kinds.Key{Kind: kinds.KindJob, Namespace: r.Namespace, Name: r.Job.ID}.String())
 		warnings = append(warnings, doubts[i]...)
 	}
-	if body.Converted != nil {
-		if req.Converted, _, err = q.objectsRequest(body.Converted); err != nil {
+	for i := range body.Converted {
+		w, _, err := q.objectsRequest(&body.Converted[i])
+		if err != nil {
 			return nil, nil, err
 		}
-		nameForAudit(req.Converted)
-		names = append(names, req.Converted.Name)
+		nameForAudit(w)
+		req.Converted, names = append(req.Converted, w), append(names, w.Name)
 	}
+	names = append(names, seq.Map(req.Sources, kinds.Source.String)...)
 	req.WriteOptions = q.writeOptions() // after the jobs, which may name the region
 	req.Namespace = cmp.Or(req.Options.Set.Namespace, req.Namespace)
 	req.Name = strings.Join(seq.Abridge(names, maxAuditedNames), ",")
@@ -107,6 +111,20 @@ func (s *Server) export(q *request) (any, error) {
 	}
 	out.Objects, out.Jobs = orEmpty(out.Objects), orEmpty(out.Jobs)
 	return out, nil
+}
+
+func (s *Server) openValue(q *request) (any, error) {
+	var body api.SealedValue
+	if err := q.bodyWithin(&body, false, maxChangeBytes); err != nil {
+		return nil, err
+	}
+	req := &msg.OpenRequest{WriteOptions: q.writeOptions(), Name: body.Key.String(), Key: body.Key, Sealed: body.Sealed}
+	req.Namespace = cmp.Or(body.Key.Namespace, req.Namespace)
+	out, err := call(q, &msg.DeclareOpen, req)
+	if err != nil {
+		return nil, err
+	}
+	return api.OpenedValue{Value: out.Value}, nil
 }
 
 func (s *Server) sealingKey(q *request) (any, error) {

@@ -94,6 +94,7 @@ func (s *Server) leaderTasks() []loop.Task {
 	tasks := slices.Concat(s.access.LeaderTasks(), s.backups.LeaderTasks(), s.images.LeaderTasks(), s.git.LeaderTasks(), s.door.LeaderTasks())
 	tasks = slices.Concat(tasks, s.forks.LeaderTasks(), []loop.Task{
 		s.files.LeaderTask(),
+		s.files.SweepTask(),
 		s.secrets.LeaderTask(),
 		s.rotations.LeaderTask(),
 		s.idle.LeaderTask(),

@@ -25,6 +25,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kinds"
 )
 
 // Source is an input file. Relative paths in it are resolved against the directory of Name.
@@ -80,6 +81,8 @@ type Options struct {
 	SharesNamespace bool
 	// Copied is set if the files come from an upload or a commit, so that their modes and owners are not the user's.
 	Copied bool
+	// Open, if set, returns the value of a sealed text in the files of a Compose project or a Kubernetes object.
+	Open func(key kinds.Key, sealed string) (string, error)
 }
 
 // CPULimit returns the cpu_limit for so many thousandths of a core, within the bounds of a job.
@@ -136,6 +139,8 @@ type Result struct {
 	// NodePortAdvice explains, for each node port that the files do not declare explicitly, where it comes from
 	// and how to change it. It is shown if the servers refuse the port.
 	NodePortAdvice map[int]string
+	// Sources are the project or the objects as their files have them, with the paths by which those were read.
+	Sources []kinds.Source
 }
 
 // AdviseOnNodePort adds to NodePortAdvice.

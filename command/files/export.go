@@ -12,6 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/engine/apply"
 	"github.com/steppe-project/steppe/engine/layout"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kinds"
@@ -40,8 +41,14 @@ func (e *exporter) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	files, err := layout.Files(exported, func(c *api.Change) (*kinds.Result, error) {
-		return o.Client.Declared().Plan(ctx, c, &api.Query{Namespace: model.DefaultNamespace})
+	checker := apply.NewChecker(o.Client)
+	files, err := layout.Files(exported, layout.Cluster{
+		Plan: func(c *api.Change) (*kinds.Result, error) {
+			return o.Client.Declared().Plan(ctx, c, &api.Query{Namespace: model.DefaultNamespace})
+		},
+		Check: func(project kinds.Source, folder string) (*apply.Project, error) {
+			return checker.Check(ctx, project, folder)
+		},
 	})
 	if err != nil {
 		return err

@@ -17,10 +17,12 @@ import (
 var Seal = &base.Command{
 	Name: "seal", Synopsis: "Encrypt a secret for a file", Args: "KIND [NAME]", MaxArgs: 2,
 	Long: `Reads a value from standard input, or asks for it, and prints a text that takes its place in the block of this kind and name. ` +
+		`For the files of a Compose project, the kind is compose, and for a Kubernetes object its own. ` +
 		`Only the cluster can read it, and only for that object in that namespace. The line end after a single line is no part of the value.
 With -key, it needs neither a token nor the cluster. -print-key prints that key, which is no secret.`,
-	Example: "steppe seal -namespace shop app web\nsteppe seal -print-key > cluster/seal.pub\nsteppe seal -key cluster/seal.pub var shared/smtp",
-	New:     func() base.Runner { return &sealer{} },
+	Example: "steppe seal -namespace shop app web\nsteppe seal compose wiki\nsteppe seal Secret smtp\nsteppe seal -print-key > cluster/seal.pub\n" +
+		"steppe seal -key cluster/seal.pub var shared/smtp",
+	New: func() base.Runner { return &sealer{} },
 }
 
 type sealer struct {
@@ -76,12 +78,13 @@ func (s *sealer) publicKey(ctx context.Context, o *base.IO) (string, error) {
 
 func objectOf(o *base.IO, args []string) (kinds.Key, error) {
 	key, kind := kinds.Key{Kind: args[0], Name: strings.Join(args[1:], "")}, kinds.Named(args[0])
-	if key.Kind == kinds.KindJob {
+	if key.Kind == kinds.KindJob || key.Kind == kinds.KindCompose || key.IsManifest() {
 		kind = &kinds.Kind{Name: key.Kind, Scope: kinds.Namespaced}
 	}
 	if kind == nil {
 		names := seq.Map(kinds.All, func(k *kinds.Kind) string { return k.Name })
-		return key, model.Errorf(model.CodeInvalid, "%.80q is no kind of block. The kinds are: %s, job", key.Kind, strings.Join(names, ", "))
+		return key, model.Errorf(model.CodeInvalid, "%.80q is no kind of block. The kinds are: %s, job, compose, and those of Kubernetes, such as Secret",
+			key.Kind, strings.Join(names, ", "))
 	}
 	if kind.Scope == kinds.Namespaced {
 		key.Namespace = cmp.Or(o.Client.Config().Namespace, model.DefaultNamespace)

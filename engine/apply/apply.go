@@ -8,6 +8,7 @@
 //   - It opens any path that a file names, so an agent runs it only in the process of package upload.
 //   - Read and Plan write nothing. The plan's writes are an api.ObjectsWrite, which the leader admits and commits as a whole.
 //   - Blocks of the table of kinds are planned by the leader, and those writes are then one part of an api.Change.
+//   - The leader opens the sealed values of Compose and Kubernetes files for it. No step, message or error shows one.
 //
 // Example:
 //
@@ -73,7 +74,7 @@ type Options struct {
 func NewSet(o *Session, options Options) *Set {
 	return &Set{
 		options: &options, o: o, bundle: &Bundle{}, wanted: map[string]string{}, decided: map[string]decision{}, objects: newObjectIndex(o),
-		clusterWide: map[string]bool{},
+		clusterWide: map[string]bool{}, survey: &survey{},
 	}
 }
 
@@ -100,11 +101,20 @@ func (s *Set) ReadCompose(ctx context.Context, file convert.Source) (*Bundle, er
 
 // Plan computes the steps that would make the cluster match the files, and has the servers validate them. It changes nothing.
 func (s *Set) Plan(ctx context.Context) ([]*Step, error) {
+	steps, err := s.plan(ctx)
+	s.hideSecrets(steps)
+	return steps, s.o.maskedError(err)
+}
+
+func (s *Set) plan(ctx context.Context) ([]*Step, error) {
 	if s.hasOwnSteps() {
 		if err := s.planOwn(ctx); err != nil {
 			return nil, err
 		}
 		s.isLarge = s.needsStaging()
+	}
+	if err := s.planFolders(ctx); err != nil {
+		return nil, err
 	}
 	if s.isDeclared() {
 		if err := s.planDeclared(ctx); err != nil {
@@ -122,7 +132,7 @@ func (s *Set) Plan(ctx context.Context) ([]*Step, error) {
 			return nil, err
 		}
 	}
-	s.shown = seq.Select(s.steps, func(st *Step) bool { return !st.hidden })
+	s.shown = seq.Select(s.allSteps(), func(st *Step) bool { return !st.hidden })
 	s.digest = s.computeDigest()
 	if s.options.Digest != "" && s.options.Digest != s.digest {
 		return nil, model.Errorf(model.CodeConflict, "the files, the options or the cluster are not as they were in the plan: plan again. %s", NothingChanged)

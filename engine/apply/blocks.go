@@ -112,10 +112,7 @@ func (b *Bundle) addFoldersOfSet(files *FileOptions) error {
 		}
 		for _, folder := range seq.Select(entries, func(e os.DirEntry) bool { return e.IsDir() && e.Name()[0] != '.' }) {
 			path := filepath.Join(dir, folder.Name())
-			if len(ComposeFiles(path)) > 0 {
-				return errOwnProject(path)
-			}
-			if err := b.addDir(b.o, files, path, &convert.Options{}); err != nil {
+			if err := b.addSubdirectory(files, path); err != nil {
 				return err
 			}
 		}
@@ -123,8 +120,15 @@ func (b *Bundle) addFoldersOfSet(files *FileOptions) error {
 	return nil
 }
 
-func errOwnProject(dir string) error {
-	return model.Errorf(model.CodeInvalid, "%s is a Compose project: apply it by itself", dir)
+func (b *Bundle) addSubdirectory(files *FileOptions, dir string) error {
+	if len(ComposeFiles(dir)) == 0 {
+		return b.addDir(b.o, files, dir, &convert.Options{})
+	}
+	beside, err := b.addFolder(dir)
+	if err != nil {
+		return err
+	}
+	return b.addFound(files, beside)
 }
 
 func (b *Bundle) addJob(l *JobFile) {
@@ -166,24 +170,34 @@ func (s *Set) takeSet() (isRenamed bool, err error) {
 	return isRenamed, nil
 }
 
-// namedFiles returns the files of the blocks and jobs, each with its path from the folder of the set's block. Without a set, files have
-// only their own names.
+// namedFiles returns the files of the blocks and jobs.
 func (b *Bundle) namedFiles() []kinds.File {
 	all := slices.Clone(b.files)
 	for _, l := range seq.Select(b.declared, func(l *JobFile) bool { return l.Submission != nil }) {
 		all = append(all, kinds.File{From: l.from})
 	}
 	for i, f := range all {
-		root := filepath.Dir(f.From)
-		if b.set != nil {
-			root = filepath.Dir(b.set.From)
-		}
-		root, _ = filepath.Abs(root) // without a working directory, the file is left out
-		path, _ := filepath.Abs(f.From)
-		name, _ := filepath.Rel(root, path)
-		all[i].Name = filepath.ToSlash(name)
+		all[i].Name = b.nameOf(f.From, true)
 	}
-	return seq.Select(all, func(f kinds.File) bool { return filepath.IsLocal(f.Name) && len(f.Name) <= kinds.MaxFileName })
+	return seq.Select(all, func(f kinds.File) bool { return f.Name != "" })
+}
+
+// nameOf returns a path from the folder of the set's block, or "" if it is outside. Without a set, a file has only its own name, and
+// a folder none.
+func (b *Bundle) nameOf(path string, isFile bool) string {
+	root := filepath.Dir(path)
+	if b.set != nil {
+		root = filepath.Dir(b.set.From)
+	} else if !isFile {
+		return ""
+	}
+	root, _ = filepath.Abs(root) // without a working directory, the file is left out
+	path, _ = filepath.Abs(path)
+	name, _ := filepath.Rel(root, path)
+	if !filepath.IsLocal(name) || len(name) > kinds.MaxFileName {
+		return ""
+	}
+	return filepath.ToSlash(name)
 }
 
 // hasBlocks reports whether the files have something that only the servers can plan.
@@ -191,6 +205,9 @@ func (b *Bundle) hasBlocks() bool { return b.set != nil || len(b.Objects) > 0 }
 
 // declares reports whether the files have a block for an object.
 func (b *Bundle) declares(key kinds.Key) bool {
+	if b.whole != nil {
+		return b.whole.declares(key)
+	}
 	if key.Kind == kinds.KindJob {
 		return slices.ContainsFunc(b.declared, func(l *JobFile) bool { return l.Job.ID == key.Name && l.Job.Namespace == key.Namespace })
 	}

@@ -6,10 +6,10 @@ import (
 	"context"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"runtime"
-	"runtime/debug"
 	"slices"
 	"strings"
 
@@ -39,16 +39,21 @@ type Bundle struct {
 	files []kinds.File
 	// projectDirs are the directories with a Compose project, whose subdirectories only count with a set block.
 	projectDirs []string
+	// folders are the subdirectories with a Compose project. whole, in the bundle of such a project, is that of all files.
+	folders []string
+	whole   *Bundle
 	// isCode is set for a repository or a project that is deployed. Its blocks are for whoever applies the directory.
 	isCode   bool
 	isDryRun bool
-	o        *Session
-	jobs     []*JobFile
-	Sources  map[convert.Format][]convert.Source
-	images   *ImageIndex
-	network  *networkIndex
-	storage  *storageIndex
-	skipped  []convert.Source // files of a directory that are of no known kind
+	// isConversion is set if nothing is to be applied.
+	isConversion bool
+	o            *Session
+	jobs         []*JobFile
+	Sources      map[convert.Format][]convert.Source
+	images       *ImageIndex
+	network      *networkIndex
+	storage      *storageIndex
+	skipped      []convert.Source // files of a directory that are of no known kind
 }
 
 // Parsed returns the jobs, which the caller may change until they are planned.
@@ -111,8 +116,8 @@ func ComposeFiles(dir string) []string {
 
 // filesIn lists the files to read from a directory. A Compose project's directory also contains its source code
 // and settings, so only job files and variable files are read along with it.
-func filesIn(o *Session, dir string, chosen []string) ([]string, error) {
-	files := chosen
+func (b *Bundle) filesIn(dir string, chosen []string) ([]string, error) {
+	o, files := b.o, chosen
 	if len(files) == 0 {
 		files = ComposeFiles(dir)
 	}
@@ -125,7 +130,9 @@ func filesIn(o *Session, dir string, chosen []string) ([]string, error) {
 		case d.IsDir() && (project || d.Name()[0] == '.'):
 			return fs.SkipDir
 		case d.IsDir() && len(ComposeFiles(path)) > 0:
-			return errOwnProject(path)
+			beside, err := b.addFolder(path)
+			files = append(files, beside...)
+			return cmp.Or(err, fs.SkipDir)
 		case d.IsDir() || d.Name()[0] == '.':
 		case hasEnding(path, ".hcl", ".nomad", ".nv.json", PolicyEnding), !project && hasEnding(path, ".yaml", ".yml", ".json"):
 			files = append(files, path)
@@ -156,19 +163,23 @@ func (b *Bundle) addDir(o *Session, files *FileOptions, dir string, options *con
 		b.Sources[convert.Compose] = append(b.Sources[convert.Compose], convert.Source{Name: file, Data: data})
 		options.EnvDir = dir
 	}
-	found, err := filesIn(o, dir, chosen)
+	found, err := b.filesIn(dir, chosen)
 	if err != nil {
 		return err
 	}
 	if len(chosen) > 0 || len(ComposeFiles(dir)) > 0 {
 		b.projectDirs = append(b.projectDirs, dir)
 	}
-	found = found[len(chosen):]
+	return b.addFound(files, found[len(chosen):])
+}
+
+// addFound reads the files of a directory.
+func (b *Bundle) addFound(files *FileOptions, found []string) (err error) {
 	for i, parsed := range b.parseAhead(files, found) {
 		if parsed != nil {
 			err = b.addParsed(parsed)
 		} else {
-			err = b.add(o, files, found[i], false)
+			err = b.add(b.o, files, found[i], false)
 		}
 		if err != nil {
 			return err
@@ -177,77 +188,10 @@ func (b *Bundle) addDir(o *Session, files *FileOptions, dir string, options *con
 	return nil
 }
 
-// read reads files and directories, converting any Compose and Kubernetes files.
-func (s *Set) read(ctx context.Context, paths []string, composed ...convert.Source) (*Bundle, error) {
-	o, b, files := s.o, s.options, s.options.Files
-	all := &Bundle{Sources: map[convert.Format][]convert.Source{}, images: o.Images(ctx, !b.DryRun), o: o, isCode: b.Deploy != nil, isDryRun: b.DryRun}
-	s.bundle = all
-	all.network = newNetworkIndex(ctx, o)
-	options := convert.Options{
-		Namespace: namespaceOf(o), Exposed: all.images.Ports, ExposedTCP: all.images.TCPPorts, Volumes: all.images.volumes, Network: all.network.state,
-		Env: confine.Environ(), EnvFiles: b.EnvFiles, Profiles: b.Profiles, Project: b.Project, Stack: b.Stack, Copied: b.Copied || b.upload != nil,
-	}
-	if b.upload != nil { // use the upload's values instead of this process's environment
-		options.Env = files.Vars
-	}
-	storage := &storageIndex{ctx: ctx, o: o}
-	storage.offer(&options)
-	all.storage = storage
-	if !b.converts {
-		options.Build = func(b convert.Build) (convert.Built, error) { return s.buildService(ctx, b) }
-	}
-	if b.Conversion != nil {
-		b.Conversion(&options)
-	}
-	if composed != nil {
-		all.Sources[convert.Compose] = composed
-	}
-	defer debug.SetGCPercent(debug.SetGCPercent(400)) // parsing YAML and HCL makes mostly garbage
-	files.Strict = false                              // a -var may apply to only some of the files
-	for _, path := range paths {
-		info, err := confine.Stat(path)
-		if err == nil && info.IsDir() {
-			err = all.addDir(o, &files, path, &options)
-		} else {
-			err = all.add(o, &files, path, true)
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	if err := all.addFoldersOfSet(&files); err != nil {
-		return nil, err
-	}
-	isRenamed, err := s.takeSet()
-	if err != nil {
-		return nil, err
-	}
-	if isRenamed {
-		s.readList(ctx)
-	}
-	if err := all.convert(ctx, convert.Compose, s.project, options); err != nil { // Compose first, because the set is named after the project
-		return nil, err
-	}
-	if err := all.convert(ctx, convert.Kubernetes, s.manifests, options); err != nil {
-		return nil, err
-	}
-	if err := storage.failure(!b.converts); err != nil {
-		return nil, err
-	}
-	if err := all.parse(o); err != nil {
-		return nil, err
-	}
-	if err := s.checkEmpty(paths); err != nil {
-		return nil, err
-	}
-	slices.SortStableFunc(all.Notes, func(x, y convert.Note) int { return cmp.Or(cmp.Compare(x.File, y.File), cmp.Compare(x.Line, y.Line)) })
-	return all, all.order()
-}
-
 // checkEmpty refuses files that describe nothing, which is more often a wrong path than a wish to remove everything.
 func (s *Set) checkEmpty(paths []string) error {
 	b, options := s.bundle, s.options
-	isEmpty := len(b.jobs)+len(b.declared)+len(b.Objects)+len(b.Variables)+len(b.Policies)+len(b.Notes) == 0
+	isEmpty := len(b.jobs)+len(b.declared)+len(b.Objects)+len(b.Variables)+len(b.Policies)+len(b.Notes)+len(b.folders) == 0
 	isMeant := options.prunesAll() && options.setGiven
 	if b.set != nil { // the export of an empty cluster
 		isMeant = options.Force || !options.Prune
@@ -315,6 +259,7 @@ func (b *Bundle) convert(ctx context.Context, format convert.Format, by converte
 		b.Namespaces, b.Variables = append(b.Namespaces, r.Namespaces...), append(b.Variables, r.Variables...)
 		b.Jobs, b.Notes = append(b.Jobs, r.Jobs...), append(b.Notes, r.Notes...)
 		b.Policies, b.Dormant = append(b.Policies, r.Policies...), append(b.Dormant, r.Dormant...)
+		b.Result.Sources = append(b.Result.Sources, r.Sources...)
 		if r.NamespaceLabels != nil { // only Kubernetes manifests have namespace labels
 			b.NamespaceLabels = r.NamespaceLabels
 		}
@@ -386,6 +331,9 @@ func (b *Bundle) order() error {
 	for _, v := range b.Variables {
 		if err := v.Validate(); err != nil {
 			return err
+		}
+		if !b.isConversion && seq.Any(maps.Values(v.Items), kinds.HasSealed) {
+			return model.Errorf(model.CodeInvalid, "the variable %q would be stored with a sealed value unopened: write it as a var block", v.Path)
 		}
 		if paths[keyOf(v.Namespace, v.Path)] {
 			return model.Errorf(model.CodeInvalid, "two files have the variable %q: rename one", v.Path)

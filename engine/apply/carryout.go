@@ -29,9 +29,9 @@ func (s *Set) CarryOut(ctx context.Context) (err error) {
 		write = s.applyDeclared
 	}
 	if err := write(ctx); err != nil {
-		return err
+		return s.o.maskedError(err)
 	}
-	for _, st := range s.steps {
+	for _, st := range s.allSteps() {
 		if st.Verb == VerbStart { // restart last: the job may have failed because a variable was missing
 			if st.Registered, err = StartAgain(ctx, st.Client, st.Job); err != nil {
 				return interrupted(st.What, err)
@@ -50,7 +50,11 @@ func (s *Set) writeOwn(ctx context.Context) error {
 			return err
 		}
 	}
-	return together.flush(ctx)
+	if err := together.flush(ctx); err != nil {
+		return err
+	}
+	s.storeSources(ctx)
+	return nil
 }
 
 func interrupted(what string, err error) error {

@@ -11,7 +11,9 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kinds"
 	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/tenancy"
 )
 
 // isDefined reports whether the cluster's API serves a Kubernetes kind.
@@ -97,6 +99,11 @@ func (s *Set) addCustom(ctx context.Context) error {
 	s.dropNamespaces()
 	check := requestOf(seq.Select(s.steps, func(st *Step) bool { return st.Verb == VerbCreate })) // include the new namespaces that the objects may be in
 	check.Custom = s.custom
+	for _, o := range seq.Select(s.bundle.Objects, func(o kinds.Object) bool { return o.Kind == kinds.KindNamespace }) {
+		if _, _, err := s.o.Client.Namespaces().Get(ctx, o.Name, nil); notFound(err) {
+			check.Namespaces = append(check.Namespaces, &tenancy.Namespace{Name: o.Name})
+		}
+	}
 	out, err := s.rehearse(ctx, check)
 	for i, o := range s.custom {
 		record := kube.Records + o.Kind + "/" + o.Name

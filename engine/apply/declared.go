@@ -52,19 +52,30 @@ func (s *Set) change() *api.Change {
 		register.Submission = l.Submission
 		c.Jobs = append(c.Jobs, api.DeclaredJob{ObjectJob: api.ObjectJob{Job: l.Job, Register: register}, From: l.from})
 	}
-	for _, job := range b.Parsed() {
-		c.Options.Converted = append(c.Options.Converted, kinds.Key{Kind: kinds.KindJob, Namespace: job.Namespace, Name: job.ID})
+	for _, part := range s.parts() {
+		c.Options.Converted = append(c.Options.Converted, part.convertedKeys()...)
+		if slices.ContainsFunc(part.steps, part.joins) {
+			c.Converted = append(c.Converted, part.Writes())
+		}
 	}
-	for _, v := range b.Variables {
-		c.Options.Converted = append(c.Options.Converted, kinds.Key{Kind: kinds.KindVariable, Namespace: v.Namespace, Name: v.Path})
-	}
-	for _, p := range b.Policies {
-		c.Options.Converted = append(c.Options.Converted, kinds.Key{Kind: kinds.KindNetworkPolicy, Namespace: p.Namespace, Name: p.Name})
-	}
-	if slices.ContainsFunc(s.steps, s.joins) {
-		c.Converted = new(s.Writes())
+	if s.isDeclared() {
+		c.Sources = s.sources()
 	}
 	return c
+}
+
+// convertedKeys returns the jobs, variables and network policies that this package plans.
+func (s *Set) convertedKeys() (keys []kinds.Key) {
+	for _, job := range s.bundle.Parsed() {
+		keys = append(keys, kinds.Key{Kind: kinds.KindJob, Namespace: job.Namespace, Name: job.ID})
+	}
+	for _, v := range s.bundle.Variables {
+		keys = append(keys, kinds.Key{Kind: kinds.KindVariable, Namespace: v.Namespace, Name: v.Path})
+	}
+	for _, p := range s.bundle.Policies {
+		keys = append(keys, kinds.Key{Kind: kinds.KindNetworkPolicy, Namespace: p.Namespace, Name: p.Name})
+	}
+	return keys
 }
 
 // planDeclared has the servers plan the whole change.
@@ -134,7 +145,7 @@ func (s *Set) askPlan(ctx context.Context) (err error) {
 
 // applyDeclared commits what planDeclared has planned.
 func (s *Set) applyDeclared(ctx context.Context) (err error) {
-	for _, st := range seq.Select(s.steps, func(st *Step) bool { return st.first != nil }) {
+	for _, st := range seq.Select(s.allSteps(), func(st *Step) bool { return st.first != nil }) {
 		if err := st.first(ctx); err != nil {
 			return interrupted(st.What, err)
 		}
@@ -182,8 +193,10 @@ func (s *Set) computeDigest() string {
 		files.Digest = ""
 		_ = encoder.Encode(files)
 	} else {
-		for _, source := range slices.Concat(s.bundle.Sources[convert.Compose], s.bundle.Sources[convert.Kubernetes]) {
-			_ = encoder.Encode(source.Data)
+		for _, part := range s.parts() {
+			for _, source := range slices.Concat(part.bundle.Sources[convert.Compose], part.bundle.Sources[convert.Kubernetes]) {
+				_ = encoder.Encode(source.Data)
+			}
 		}
 		for _, l := range seq.Select(s.bundle.jobs, func(l *JobFile) bool { return !l.converted }) {
 			_ = encoder.Encode(l.Job)

@@ -29,7 +29,7 @@ func (s *Set) leftJobs(ctx context.Context, b *Bundle, gone []string) error {
 	for _, job := range b.Dormant {
 		wanted[keyOf(job.Namespace, job.ID)] = true
 	}
-	all, _, err := s.o.Client.Jobs().List(ctx, &api.Query{Namespace: model.AllNamespaces, Params: map[string]string{"meta": "true"}})
+	all, err := s.survey.allJobs(ctx, s.o.Client)
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,8 @@ func (s *Set) leftJobs(ctx context.Context, b *Bundle, gone []string) error {
 			slices.Contains(s.purged, model.NamespacedID{Namespace: j.Namespace, ID: service}) {
 			s.purge(j)
 		}
-		member := j.Meta[setMeta] == s.name() || j.Meta[setMeta] == "" && unmarked[keyOf(j.Namespace, j.ID)]
+		mayBeAdopted := j.Meta[setMeta] == "" || b.set != nil
+		member := j.Meta[setMeta] == s.name() || mayBeAdopted && unmarked[keyOf(j.Namespace, j.ID)]
 		if !member || b.isOfBlock(j) || j.ParentID != "" || wanted[keyOf(j.Namespace, j.ID)] {
 			continue
 		}

@@ -2,6 +2,7 @@ package apply
 
 import (
 	"context"
+	"fmt"
 	"path"
 	"slices"
 	"strconv"
@@ -80,6 +81,20 @@ func (s *Set) unwanted(ctx context.Context) ([]string, error) {
 	}
 	err := s.readOtherLists(ctx)
 	return seq.Select(gone, func(key string) bool { return s.elsewhere[key] == "" }), err
+}
+
+// leftToOthers names the Kubernetes objects that a set block has adopted and no longer has. They stay with the set that made them.
+func (s *Set) leftToOthers() {
+	if s.bundle.set == nil {
+		return
+	}
+	for _, key := range keysOnlyIn(s.listed, s.wanted) {
+		namespace, path, _ := strings.Cut(key, "/")
+		if other := s.elsewhere[key]; other != "" && strings.HasPrefix(path, kube.Records) {
+			kind, name, _ := recordName(path)
+			s.add(VerbKeep, kind, namespace, name, nil).What += fmt.Sprintf(": no file has it, but the set %q does: kubectl delete removes it", other)
+		}
+	}
 }
 
 // keepRefused marks the listed objects that the files still have, although the report refuses them. -force goes on without

@@ -117,7 +117,7 @@ func (s *Set) project(ctx context.Context, sources []convert.Source, o convert.O
 		}
 		return convertWatched(compose.Convert, sources, o)
 	}
-	c := &projectFinder{namespace: namespaceOf(s.o), files: map[string]bool{}, takesAll: s.options.prunesAll()}
+	c := &projectFinder{namespace: namespaceOf(s.o), survey: s.survey, files: map[string]bool{}, takesAll: s.options.prunesAll()}
 	for _, l := range s.bundle.jobs { // the job files that are applied along with it
 		c.files[l.Job.ID] = true
 	}
@@ -130,6 +130,7 @@ func (s *Set) project(ctx context.Context, sources []convert.Source, o convert.O
 	}
 	r, err := compose.Apply(sources, o, func(outline compose.Outline) (site compose.Site, err error) {
 		c.outline = outline
+		c.outline.Named = outline.Named || s.parent != nil // a set is applied from many machines, so its folders prove nothing
 		if s.place, err = c.locateIn(ctx, s.o.Client); err != nil {
 			return site, err
 		}
@@ -153,7 +154,7 @@ func (s *Set) project(ctx context.Context, sources []convert.Source, o convert.O
 	if err != nil {
 		return nil, err
 	}
-	if s.place.remark != "" {
+	if s.place.remark != "" && s.parent == nil {
 		s.o.note("%s", s.place.remark)
 	}
 	s.options.Set = s.place.set
@@ -213,7 +214,7 @@ func kubernetesNames(ctx context.Context, o *Session, namespace string) (names [
 
 // site tells the Compose converter the project's name and prefix, and the jobs that already exist in the namespace.
 func (c *projectFinder) site(p *projectPlace) compose.Site {
-	site := compose.Site{Name: p.name, Prefix: p.prefix, Own: p.own}
+	site := compose.Site{Name: p.name, App: p.set, Prefix: p.prefix, Own: p.own, Others: c.survey.planned(c.namespace)}
 	for _, job := range c.jobs {
 		if slices.Contains(p.own, c.whole[job.ID]) {
 			continue
@@ -256,11 +257,8 @@ func (s *Set) recordProject(b *Bundle) {
 	st.hidden = true
 }
 
-// locateIn reads a cluster's records and the outlines of its jobs, and locates the project among them.
+// locateIn locates the project among the records and the jobs of a cluster.
 func (c *projectFinder) locateIn(ctx context.Context, client *api.Client) (*projectPlace, error) {
-	if err := c.readRecords(ctx, client); err != nil {
-		return nil, err
-	}
 	var unread error
 	c.fetch = func(id string) *model.Job {
 		job, _, err := client.Jobs().Get(ctx, id, &api.Query{Namespace: c.namespace})
@@ -272,25 +270,32 @@ func (c *projectFinder) locateIn(ctx context.Context, client *api.Client) (*proj
 		}
 		return nil
 	}
-	stubs, _, err := client.Jobs().List(ctx, &api.Query{Namespace: c.namespace, Params: map[string]string{"outline": "true"}})
-	if err != nil {
-		return nil, err
+	if c.survey.neighbours[c.namespace] == nil {
+		c.whole = map[string]*model.Job{}
+		if err := cmp.Or(c.readRecords(ctx, client), c.readOutlines(ctx, client), unread); err != nil {
+			return nil, err
+		}
+		seq.Put(&c.survey.neighbours, c.namespace, new(c.neighbours))
 	}
+	c.neighbours = *c.survey.neighbours[c.namespace]
+	c.records = slices.Concat(c.records, c.survey.reservedIn(c.namespace).records)
+	place, err := c.locate()
+	if unread != nil { // what was located without that job may be another project
+		return nil, unread
+	}
+	return place, err
+}
+
+func (c *projectFinder) readOutlines(ctx context.Context, client *api.Client) error {
+	stubs, _, err := client.Jobs().List(ctx, &api.Query{Namespace: c.namespace, Params: map[string]string{"outline": "true"}})
 	for _, stub := range seq.Select(stubs, func(j *model.JobListStub) bool { return j.ParentID == "" }) {
 		if stub.Outline != nil {
 			c.jobs = append(c.jobs, stub.Outline)
 		} else if job := c.fetch(stub.ID); job != nil { // as in readRecords
 			c.add(job)
 		}
-		if unread != nil {
-			return nil, unread
-		}
 	}
-	place, err := c.locate()
-	if unread != nil { // what was located without that job may be another project
-		return nil, unread
-	}
-	return place, err
+	return err
 }
 
 func (c *projectFinder) readRecords(ctx context.Context, client *api.Client) error {

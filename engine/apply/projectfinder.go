@@ -30,10 +30,9 @@ type projectFinder struct {
 	files           map[string]bool // ids of the job files that come with the project
 	takesAll        bool            // assume that the set's jobs belong to the project unless they show otherwise
 
-	records []*projectRecord
-	// jobs are all of the namespace. whole has those of them that were needed, by ID, and fetch returns a further one, or nil if it is gone.
-	jobs  []*model.JobOutline
-	whole map[string]*model.Job
+	survey *survey
+	neighbours
+	// fetch returns a whole job, or nil if it is gone.
 	fetch func(id string) *model.Job
 }
 

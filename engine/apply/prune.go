@@ -33,7 +33,7 @@ func (s *Set) checkPrune() error {
 	if !s.options.Prune || s.options.Force {
 		return nil
 	}
-	for _, st := range s.steps {
+	for _, st := range s.allSteps() {
 		if st.Verb != VerbRemove || st.hidden {
 			continue
 		}

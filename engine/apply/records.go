@@ -10,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert/kubernetes"
+	"github.com/steppe-project/steppe/api/convert/manifest"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -27,7 +28,7 @@ func (s *Set) addRecords(ctx context.Context) error {
 			return err
 		}
 		stored := s.recorded[keyOf(v.Namespace, v.Path)]
-		if _, _, shown := recordName(v.Path); shown && stored != nil && !kube.SameManifest([]byte(stored[kube.RecordManifest]), o.Manifest) {
+		if _, _, shown := recordName(v.Path); shown && stored != nil && !sameObject(stored, v.Items) {
 			if err := s.claimMember(ctx, v.Namespace, v.Path); err != nil { // the others are claimed through their job, variable or policy
 				return err
 			}
@@ -63,8 +64,15 @@ func (s *Set) record(v *model.Variable, waiting string) *Step {
 	st.Verb = VerbUpdate
 	if s.recorded[key] == nil {
 		st.Verb = VerbCreate
+	} else if waiting == "" && sameObject(s.recorded[key], v.Items) {
+		st.hidden = true
 	}
 	return st
+}
+
+// sameObject reports whether two records have the same manifest, whether or not it names its namespace.
+func sameObject(stored, next map[string]string) bool {
+	return manifest.Same([]byte(stored[kube.RecordManifest]), []byte(next[kube.RecordManifest]))
 }
 
 // sameRecord reports whether storing a record's items would change nothing. stored may be nil.
@@ -134,8 +142,8 @@ func (s *Set) removeObject(st *Step, o *api.StoredObject) {
 	st.part.Delete = []api.ObjectRef{{Namespace: o.Namespace, Kind: o.Kind, Name: o.Name, ModifyIndex: o.ModifyIndex}}
 }
 
-// leftWorkloads reads the listed objects that are no longer in the files. It returns the keys of their jobs that were created
-// through kubectl, because such jobs carry no set label.
+// leftWorkloads reads the listed objects that are no longer in the files. It returns the keys of their jobs that lack the set's label,
+// because they were created through kubectl or adopted by a set block.
 func (s *Set) leftWorkloads(ctx context.Context, gone []string) (map[string]bool, error) {
 	jobs := map[string]bool{}
 	for _, key := range gone {
@@ -146,7 +154,7 @@ func (s *Set) leftWorkloads(ctx context.Context, gone []string) (map[string]bool
 		if _, err := s.objects.list(ctx, namespace); err != nil {
 			return nil, err
 		}
-		if o := s.objects.find(namespace, path); o != nil && o.Managed && o.Job != "" {
+		if o := s.objects.find(namespace, path); o != nil && o.Job != "" && (o.Managed || s.bundle.set != nil) {
 			jobs[keyOf(namespace, o.Job)] = true
 		}
 	}

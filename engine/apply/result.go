@@ -1,7 +1,6 @@
 package apply
 
 import (
-	"cmp"
 	"regexp"
 	"slices"
 	"strconv"
@@ -10,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/model"
 )
 
 // Result describes the work so far. failure is the error that has ended it, or nil.
@@ -29,11 +27,13 @@ func (s *Set) Result(failure error) *api.ApplyResult {
 	if failure != nil {
 		r.Problems = append(r.Problems, s.messages(failure.Error())...)
 	}
-	for _, l := range slices.Concat(s.bundle.jobs, s.bundle.declared) {
-		r.Jobs = append(r.Jobs, api.JobFile{Namespace: l.Job.Namespace, ID: l.Job.ID, HCL: cmp.Or(l.Submission, &model.JobSubmission{}).Source})
-	}
-	for _, p := range s.bundle.Policies {
-		r.Policies = append(r.Policies, &p.Policy)
+	for _, part := range s.parts() {
+		for _, l := range slices.Concat(part.bundle.jobs, part.bundle.declared) {
+			r.Jobs = append(r.Jobs, api.JobFile{Namespace: l.Job.Namespace, ID: l.Job.ID, HCL: s.shownSource(l)})
+		}
+		for _, p := range part.bundle.Policies {
+			r.Policies = append(r.Policies, &p.Policy)
+		}
 	}
 	for _, st := range s.shown {
 		out := api.ApplyStep{Verb: string(st.Verb), Kind: st.kind, Namespace: st.namespace, Name: st.name, Note: st.note(), Keys: st.Diff, Done: st.done}

@@ -107,6 +107,12 @@ type Set struct {
 	recorded        map[string]map[string]string // the items of those records as stored in the cluster
 	decided         map[string]decision          // planned change for each Kubernetes workload, by job key
 
+	// projects are those in the folders of a set, which is their parent.
+	projects []*Set
+	parent   *Set
+	survey   *survey
+	isMadeUp bool // no user has written the Compose file
+
 	place     *projectPlace     // the Compose project, if the files have one
 	rewritten []*model.Variable // variables whose items change
 	replaced  []*model.Variable // the same variables as the cluster has them
@@ -116,7 +122,7 @@ func notFound(err error) bool { return model.CodeOf(err) == model.CodeNotFound }
 
 func (s *Set) add(v Verb, kind, namespace, name string, part *api.ObjectsWrite) *Step {
 	st := &Step{Verb: v, What: kind + " " + name, kind: kind, namespace: namespace, name: name, part: part}
-	if namespace != "" && namespace != namespaceOf(s.o) {
+	if namespace != "" && namespace != namespaceOf(s.root().o) {
 		st.What += " in " + namespace
 	}
 	s.steps = append(s.steps, st)
@@ -190,6 +196,7 @@ func (s *Set) compare(ctx context.Context, b *Bundle) error {
 		return err
 	}
 	s.leftVariables(gone)
+	s.leftToOthers()
 	if s.options.Prune {
 		s.changeList(sets.Change{Remove: keysOnlyIn(s.listed, s.wanted)}, "the set's list keeps the names of what is removed")
 	}
@@ -197,6 +204,9 @@ func (s *Set) compare(ctx context.Context, b *Bundle) error {
 }
 
 func (s *Set) namespaces(ctx context.Context, b *Bundle) error {
+	if s.parent != nil { // a set says which there are
+		return nil
+	}
 	names := append([]string{namespaceOf(s.o)}, b.Namespaces...)
 	for _, v := range b.Variables {
 		names = append(names, v.Namespace)
@@ -366,6 +376,10 @@ func (s *Set) claim(l *JobFile, have *model.Job) error {
 	other := have.Meta[setMeta]
 	// Adding the set's meta key would replace the instances of a job created through kubectl. The set's list tracks the workload instead.
 	if other == "" && l.converted && !verdict.IsCompose(job) && s.objects.managed(have) {
+		return nil
+	}
+	if isAdopted := other != "" && s.bundle.set != nil && l.converted && !verdict.IsCompose(job); isAdopted { // the same goes for another label
+		workload.JoinSet(job, other)
 		return nil
 	}
 	workload.JoinSet(job, s.name())

@@ -8,7 +8,7 @@
 //
 // Example:
 //
-//	files, err := layout.Files(exported, plan)
+//	files, err := layout.Files(exported, cluster)
 //	report, err := layout.Write("cluster", files)
 package layout
 
@@ -25,6 +25,7 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/api/jobspec"
+	"github.com/steppe-project/steppe/engine/apply"
 	"github.com/steppe-project/steppe/engine/apply/workload"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -33,10 +34,26 @@ import (
 	"github.com/steppe-project/steppe/model/kinds"
 )
 
+// Cluster says whether stored files would change anything.
+type Cluster struct {
+	Plan Planner
+	// Check is that of an apply.Checker.
+	Check func(project kinds.Source, folder string) (*apply.Project, error)
+}
+
 // Files returns the texts of the files by their paths. What no file has had goes into one folder for each namespace.
-func Files(exported *kinds.Export, plan Planner) (map[string][]byte, error) {
+// It changes the export.
+func Files(exported *kinds.Export, cluster Cluster) (map[string][]byte, error) {
 	files, isWritten := map[string][]byte{}, map[kinds.Key]bool{}
-	for _, w := range currentFiles(exported, plan) {
+	folders, err := addProjects(files, exported, cluster)
+	if err != nil {
+		return nil, err
+	}
+	outsideOf(folders, exported)
+	if err := addManifests(files, exported); err != nil {
+		return nil, err
+	}
+	for _, w := range currentFiles(exported, cluster.Plan) {
 		files[w.Name] = []byte(w.Text)
 		for _, key := range w.keys {
 			isWritten[key] = true

@@ -2,7 +2,7 @@
 //
 // Contract and invariants:
 //
-//   - A process is confined if Variable is set. Otherwise the functions do the same as those of package os.
+//   - A process is confined if Variable is set, and during To. Otherwise the functions do the same as those of package os.
 //   - Whatever opens a path that a deployed file can name, or gives such a file the environment, goes through this package.
 //   - A path is judged after its links are followed, and one outside is refused whether or not it exists.
 //   - It is no sandbox against another process that changes links meanwhile. Uploads have the kernel's, which macOS and Windows lack.
@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 )
 
 // Variable is the environment variable that has the directory.
@@ -25,15 +26,31 @@ var ErrOutside = errors.New("it is outside the directory in which steppe mcp was
 // harmless are the files outside that Compose files commonly name.
 var harmless = []string{os.DevNull, "/etc/localtime", "/etc/timezone"}
 
+// narrowed is the directory of To, or nil.
+var narrowed atomic.Pointer[string]
+
+// To confines the whole process to a directory of its own while work runs.
+func To(dir string, work func()) {
+	defer narrowed.Store(narrowed.Swap(&dir))
+	work()
+}
+
+func directory() string {
+	if dir := narrowed.Load(); dir != nil {
+		return *dir
+	}
+	return os.Getenv(Variable)
+}
+
 // Active reports whether the process is confined.
-func Active() bool { return os.Getenv(Variable) != "" }
+func Active() bool { return directory() != "" }
 
 // Check returns an error if the process may not read a path.
 func Check(name string) error {
 	if !Active() || slices.Contains(harmless, name) {
 		return nil
 	}
-	return Within(os.Getenv(Variable), name)
+	return Within(directory(), name)
 }
 
 // Within returns an error unless a path is in a directory.

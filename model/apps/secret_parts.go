@@ -125,7 +125,8 @@ func randomWords(text string) (parts []Span) {
 				word := line[m[0]:m[1]]
 				isPathOrField := m[0] > 0 && strings.ContainsRune("/.$", rune(line[m[0]-1]))
 				isOption := strings.HasSuffix(line[:m[0]], " -") || strings.HasSuffix(line[:m[0]], "--")
-				if !isPathOrField && !isOption && isRandom().MatchString(word) && !isOrdinary("", word) && !isFunction(word) {
+				isSyntax := isPathOrField || isOption || isFunction(word)
+				if !isSyntax && isRandom().MatchString(word) && !isOrdinary("", word) {
 					parts = append(parts, Span{start + m[0], start + m[1]})
 				}
 			}

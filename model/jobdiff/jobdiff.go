@@ -197,3 +197,23 @@ func order(fields []*Field, objects []*Object) {
 
 // rank orders diff types so that a deleted item comes before the one added in its place.
 func rank(kind string) int { return slices.Index([]string{None, Edited, Deleted, Added}, kind) }
+
+// EachField passes all fields of the diff to visit.
+func (d *Job) EachField(visit func(*Field)) {
+	var within func([]*Field, []*Object)
+	within = func(fields []*Field, objects []*Object) {
+		for _, f := range fields {
+			visit(f)
+		}
+		for _, o := range objects {
+			within(o.Fields, o.Objects)
+		}
+	}
+	within(d.Fields, d.Objects)
+	for _, g := range d.TaskGroups {
+		within(g.Fields, g.Objects)
+		for _, t := range g.Tasks {
+			within(t.Fields, t.Objects)
+		}
+	}
+}

@@ -122,6 +122,10 @@ type ExportedJob struct {
 type Export struct {
 	Objects []Object
 	Jobs    []ExportedJob
+	// Manifests are the Kubernetes objects.
+	Manifests []Manifest `json:",omitempty"`
+	// Projects have the files of Compose projects, whose jobs and variables are among the above too. They may be out of date.
+	Projects []Source `json:",omitempty"`
 	// Files are those that were applied, if all of their blocks are among the above. They may be out of date.
 	Files []File `json:",omitempty"`
 	// Warnings name what is left out, or would not work in another cluster.

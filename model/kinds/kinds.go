@@ -26,6 +26,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 // Scope says what identifies an object of a kind.
@@ -132,6 +133,10 @@ type File struct {
 	Namespace string `json:",omitempty"`
 	// Text is empty for a job's own file, which is stored with the job.
 	Text string `json:",omitempty"`
+	// Secrets, in a Source, are the parts of the text that must be sealed.
+	Secrets []apps.Span `json:",omitempty"`
+	// Objects, in an export, are those of a Kubernetes file.
+	Objects []Key `json:",omitempty"`
 }
 
 // Compare orders keys as a change takes them.

@@ -31,7 +31,12 @@ type Record struct {
 	File   string `msg:",omitempty"`
 	Text   string `msg:",omitempty"`
 	Blocks []Key  `msg:",omitempty"`
+	// Texts are the files of a Compose project, whose folder is File.
+	Texts []SealedFile `msg:",omitempty"`
 }
+
+// SealedFile is a file with its secrets sealed.
+type SealedFile struct{ Name, Text string }
 
 // Labels are a node's pool and meta as a block has set them, until the node has stored them.
 type Labels struct {

@@ -273,8 +273,8 @@ func (z *Part) Msgsize() (s int) {
 func (z *Record) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(6)
-	var zb0001Mask uint8 /* 6 bits */
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
 	_ = zb0001Mask
 	if z.Sealed == nil {
 		zb0001Len--
@@ -291,6 +291,10 @@ func (z *Record) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Blocks == nil {
 		zb0001Len--
 		zb0001Mask |= 0x20
+	}
+	if z.Texts == nil {
+		zb0001Len--
+		zb0001Mask |= 0x40
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -417,6 +421,20 @@ func (z *Record) MarshalMsg(b []byte) (o []byte, err error) {
 						o = msgp.AppendString(o, z.Blocks[za0002].Name)
 					}
 				}
+			}
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "Texts"
+			o = append(o, 0xa5, 0x54, 0x65, 0x78, 0x74, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Texts)))
+			for za0003 := range z.Texts {
+				// map header, size 2
+				// string "Name"
+				o = append(o, 0x82, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+				o = msgp.AppendString(o, z.Texts[za0003].Name)
+				// string "Text"
+				o = append(o, 0xa4, 0x54, 0x65, 0x78, 0x74)
+				o = msgp.AppendString(o, z.Texts[za0003].Text)
 			}
 		}
 	}
@@ -608,6 +626,54 @@ func (z *Record) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "Texts":
+			var zb0007 uint32
+			zb0007, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Texts")
+				return
+			}
+			if cap(z.Texts) >= int(zb0007) {
+				z.Texts = (z.Texts)[:zb0007]
+			} else {
+				z.Texts = make([]SealedFile, zb0007)
+			}
+			for za0003 := range z.Texts {
+				var zb0008 uint32
+				zb0008, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Texts", za0003)
+					return
+				}
+				for zb0008 > 0 {
+					zb0008--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Texts", za0003)
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "Name":
+						z.Texts[za0003].Name, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Texts", za0003, "Name")
+							return
+						}
+					case "Text":
+						z.Texts[za0003].Text, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Texts", za0003, "Text")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Texts", za0003)
+							return
+						}
+					}
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -630,5 +696,70 @@ func (z *Record) Msgsize() (s int) {
 	for za0002 := range z.Blocks {
 		s += 1 + 5 + msgp.StringPrefixSize + len(z.Blocks[za0002].Kind) + 10 + msgp.StringPrefixSize + len(z.Blocks[za0002].Namespace) + 5 + msgp.StringPrefixSize + len(z.Blocks[za0002].Name)
 	}
+	s += 6 + msgp.ArrayHeaderSize
+	for za0003 := range z.Texts {
+		s += 1 + 5 + msgp.StringPrefixSize + len(z.Texts[za0003].Name) + 5 + msgp.StringPrefixSize + len(z.Texts[za0003].Text)
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z SealedFile) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "Name"
+	o = append(o, 0x82, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.Name)
+	// string "Text"
+	o = append(o, 0xa4, 0x54, 0x65, 0x78, 0x74)
+	o = msgp.AppendString(o, z.Text)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *SealedFile) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		case "Text":
+			z.Text, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Text")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z SealedFile) Msgsize() (s int) {
+	s = 1 + 5 + msgp.StringPrefixSize + len(z.Name) + 5 + msgp.StringPrefixSize + len(z.Text)
 	return
 }

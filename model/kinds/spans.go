@@ -5,6 +5,7 @@ package kinds
 import (
 	"cmp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/lazy"
@@ -48,7 +49,9 @@ func Copies(text, secret string) []apps.Span {
 
 // isWordByte reports whether a byte may be part of a sealed value.
 func isWordByte(b byte) bool {
-	return b == '_' || b == '-' || '0' <= b && b <= '9' || 'a' <= b && b <= 'z' || 'A' <= b && b <= 'Z'
+	isDigit := '0' <= b && b <= '9'
+	isLetter := 'a' <= b && b <= 'z' || 'A' <= b && b <= 'Z'
+	return isDigit || isLetter || b == '_' || b == '-'
 }
 
 // Masked returns the text without its secrets.
@@ -100,4 +103,15 @@ func ReplaceSpans(text string, spans []apps.Span, replace func(string) string) s
 		done = s.End
 	}
 	return out.String() + text[done:]
+}
+
+// Without takes secrets out of a text, also in the form that they have between quotes.
+func Without(text string, secrets []string) string {
+	for _, value := range secrets {
+		if len(value) >= ShortestKnown {
+			quoted := strconv.Quote(value)
+			text = strings.NewReplacer(value, Hidden, quoted[1:len(quoted)-1], Hidden).Replace(text)
+		}
+	}
+	return text
 }

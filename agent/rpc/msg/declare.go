@@ -12,6 +12,7 @@ var (
 	}
 	DeclareApply  = rpc.Method[DeclareRequest, DeclareResponse]{Name: "Declare.Apply", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
 	DeclareExport = rpc.Method[ExportRequest, kinds.Export]{Name: "Declare.Export", Forward: rpc.Leader, Idempotent: true, Needs: rpc.AnyToken}
+	DeclareOpen   = rpc.Method[OpenRequest, OpenResponse]{Name: "Declare.Open", Forward: rpc.Leader, Idempotent: true, Needs: rpc.HandlerDecides}
 	DeclareKey    = rpc.Method[Empty, SealingKeyResponse]{Name: "Declare.Key", Forward: rpc.Leader, Idempotent: true, Needs: rpc.AnyToken.Unaudited()}
 )
 
@@ -24,8 +25,9 @@ type DeclareRequest struct {
 	Objects []kinds.Object
 	Jobs    []DeclaredJob
 	Files   []kinds.File
-	// Converted is the plan that the sender has made for the files that it converts, or nil.
-	Converted *ObjectsWriteRequest
+	// Converted are the plans that the sender has made for the files that it converts, and Sources those files.
+	Converted []*ObjectsWriteRequest
+	Sources   []kinds.Source
 }
 
 // DeclaredJob is a job block.
@@ -46,3 +48,15 @@ type ExportRequest struct{ WriteOptions }
 
 // SealingKeyResponse has the key with which values are sealed for the cluster.
 type SealingKeyResponse struct{ PublicKey string }
+
+// OpenRequest asks for the value of a sealed text in a Compose or Kubernetes file.
+type OpenRequest struct {
+	WriteOptions
+	// Name describes the key for the audit log.
+	Name   string
+	Key    kinds.Key
+	Sealed string
+}
+
+// OpenResponse has a value in clear.
+type OpenResponse struct{ Value []byte }

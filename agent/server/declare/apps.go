@@ -120,15 +120,25 @@ func (c *change) readJobs() error {
 			c.app(appKey(job.Namespace, apps.NameOf(job)))
 		}
 	}
-	if w := c.request.Converted; w != nil && w.Release != nil {
-		c.app(appKey(w.Release.Namespace, w.Release.App)).converted = w
+	for _, w := range c.request.Converted {
+		if err := c.checkConverted(w); err != nil {
+			return err
+		}
+		if w.Release == nil {
+			continue
+		}
+		files := c.app(appKey(w.Release.Namespace, w.Release.App))
+		if files.converted != nil {
+			return files.block.explain(invalid("two of the converted plans release it"))
+		}
+		files.converted = w
 	}
-	return c.checkConverted()
+	return nil
 }
 
 // checkConverted keeps files without a set block from moving a set's job into an app of theirs.
-func (c *change) checkConverted() error {
-	for _, r := range cmp.Or(c.request.Converted, &msg.ObjectsWriteRequest{}).Jobs {
+func (c *change) checkConverted(w *msg.ObjectsWriteRequest) error {
+	for _, r := range w.Jobs {
 		if r.Job == nil || c.Force || !c.mayReadJobs(r.Job.Namespace) {
 			continue
 		}
@@ -171,7 +181,7 @@ func keepApp(job, stored *model.Job) {
 }
 
 func (c *change) appTasks() (tasks []*task) {
-	if w := c.request.Converted; w != nil && w.Release == nil {
+	for _, w := range seq.Select(c.request.Converted, func(w *msg.ObjectsWriteRequest) bool { return w.Release == nil }) {
 		tasks = append(tasks, &task{about: &declaration{}, run: func(ctx context.Context) error { return c.writeObjects(ctx, new(*w)) }})
 	}
 	tasks = append(tasks, &task{about: &declaration{}, run: c.findUnchanged})

@@ -26,6 +26,7 @@ type change struct {
 	// declared has all objects and jobs of the files.
 	declared map[kinds.Key]*declaration
 	apps     map[kinds.Key]*appFiles
+	sources  map[kinds.Key]*kinds.Source
 	// released are the apps and databases whose releases the author awaits.
 	released []kinds.Key
 	put      []kinds.Record
@@ -64,7 +65,7 @@ func (f final) Unwrap() error { return f.error }
 
 // read checks the form of a request, and decodes it.
 func (h *Handlers) read(ctx context.Context, r *msg.DeclareRequest, planning bool) (*change, error) {
-	if count := len(r.Objects) + len(r.Jobs) + len(r.Options.Converted); count > kinds.MaxObjects {
+	if count := len(r.Objects) + len(r.Jobs) + len(r.Options.Converted); max(count, len(r.Sources)) > kinds.MaxObjects {
 		return nil, invalid("the files have %d objects, and the limit is %d: apply each team's directory as a set of its own", count, kinds.MaxObjects)
 	}
 	if slices.ContainsFunc(r.Files, func(f kinds.File) bool { return len(f.Name) > kinds.MaxFileName }) {
@@ -74,8 +75,9 @@ func (h *Handlers) read(ctx context.Context, r *msg.DeclareRequest, planning boo
 	if err != nil {
 		return nil, err
 	}
-	c := &change{stage: s, request: r, Options: r.Options, declared: map[kinds.Key]*declaration{}, apps: map[kinds.Key]*appFiles{}}
-	if err := c.checkAuthor(); err != nil {
+	c := &change{stage: s, request: r, Options: r.Options}
+	c.declared, c.apps, c.sources = map[kinds.Key]*declaration{}, map[kinds.Key]*appFiles{}, map[kinds.Key]*kinds.Source{}
+	if err := cmp.Or(c.checkAuthor(), c.readSources()); err != nil {
 		return nil, err
 	}
 	for _, key := range c.Converted {
@@ -144,7 +146,7 @@ func (d *declaration) explain(err error) error {
 }
 
 func (d *declaration) say(text string) string {
-	text = without(text, seq.SortedKeys(d.secrets))
+	text = kinds.Without(text, seq.SortedKeys(d.secrets))
 	for _, prefix := range []string{d.Key.String(), d.from} {
 		if prefix != "" {
 			text = fmt.Sprintf("%.600s: %s", prefix, text)
@@ -167,7 +169,7 @@ func (h *Handlers) rehearse(ctx context.Context, r *msg.DeclareRequest, planning
 	if err := c.runAll(ctx, slices.Concat(early, writes, c.appTasks(), late)); err != nil {
 		return nil, err
 	}
-	if err := c.addRecords(); err != nil {
+	if err := cmp.Or(c.addRecords(), c.recordProjects(), c.recordManifests(ctx)); err != nil {
 		return nil, err
 	}
 	if c.encoded, err = fsm.Steps(c.steps); err != nil {
@@ -324,8 +326,10 @@ func (c *change) digest() (string, error) {
 		d := cmp.Or(c.declared[step.Key], &declaration{})
 		parts, hasSecrets = append(parts, step, d.sent), hasSecrets || len(d.secrets) > 0 || step.Kind == kinds.KindJob
 	}
-	for _, v := range cmp.Or(c.request.Converted, &msg.ObjectsWriteRequest{}).Variables {
-		parts, hasSecrets = append(parts, v.Items), true
+	for _, w := range c.request.Converted {
+		for _, v := range w.Variables {
+			parts, hasSecrets = append(parts, v.Items), true
+		}
 	}
 	text, _ := json.Marshal(parts) // all of it has come as JSON
 	if !hasSecrets {

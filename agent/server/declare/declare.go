@@ -8,7 +8,8 @@
 //   - A plan and an apply are the same rehearsal. A plan writes nothing, neither to the state nor elsewhere. An apply has the
 //     nodes make the directories of new volumes before its commit, as the command does.
 //   - An object is compared only for a caller who may read it, and joins a set only for one who may write it.
-//   - No answer has the value of a secret.
+//   - No plan, error or export has the value of a secret. Only those of Compose and Kubernetes files are opened for their sender,
+//     if that could read them once they are applied.
 //
 // Example:
 //
@@ -90,6 +91,7 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.DeclarePlan, inTurn(h, h.plan))
 	rpc.Handle(srv, msg.DeclareApply, h.apply)
 	rpc.Handle(srv, msg.DeclareExport, inTurn(h, h.export))
+	rpc.Handle(srv, msg.DeclareOpen, h.openValue)
 	rpc.Handle(srv, msg.DeclareKey, h.publicKey)
 }
 

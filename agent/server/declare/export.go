@@ -19,7 +19,6 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/kinds"
-	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -110,9 +109,13 @@ func (e *export) collect(ctx context.Context) error {
 			}
 		}
 	}
-	e.warnOfOthers()
+	if err := e.collectOthers(ctx); err != nil {
+		return err
+	}
 	e.addSet()
+	e.addProjects(ctx)
 	e.addFiles()
+	e.currentManifests()
 	return ctx.Err()
 }
 
@@ -133,16 +136,35 @@ func (e *export) add(kind *kinds.Kind, key kinds.Key, spec any) error {
 	return err
 }
 
-// seal seals the secrets of a job or a block, and remembers the texts that are new.
+// seal seals the secrets of a job or a block.
 func (e *export) seal(key kinds.Key, spec any, known []string) (*sealer, error) {
-	record, s := *e.record(key), e.newSealer(key, e.remembered(key))
-	e.sets[record.Set]++
+	s := e.newSealer(key, e.remembered(key))
 	err := s.sealAll(spec, known)
+	e.remember(s)
+	return s, err
+}
+
+// remember counts an exported object for its set, and keeps the texts that it has got.
+func (e *export) remember(s *sealer) {
+	record := *e.record(s.key)
+	if set := e.setOf(s.key); set != (kinds.Key{}) || s.key.Kind != kinds.KindVariable { // a variable without one may be a project's
+		e.sets[set]++
+	}
 	if s.isNew {
 		record.Sealed = slices.Sorted(maps.Values(s.used))
 		e.put = append(e.put, record)
 	}
-	return s, err
+}
+
+// setOf returns the set that has applied an object, or the Compose project of which it is a part.
+func (e *export) setOf(key kinds.Key) kinds.Key {
+	project := kinds.Key{Kind: kinds.KindCompose, Namespace: key.Namespace}
+	if job := e.base.Job(key.Namespace, key.Name); key.Kind == kinds.KindJob && job != nil {
+		project.Name = apps.NameOf(job)
+	} else if key.Kind == kinds.KindApp {
+		project.Name = key.Name
+	}
+	return cmp.Or(e.record(key).Set, e.record(project).Set)
 }
 
 // addJobs adds the jobs of an app that no block or repository makes. It reports false if the app has to be left out.
@@ -254,6 +276,9 @@ func (e *export) addFiles() {
 	for i, j := range e.out.Jobs {
 		e.out.Jobs[i].From = note(jobKey(j.Job))
 	}
+	for i, m := range e.out.Manifests {
+		e.out.Manifests[i].From = note(m.Key)
+	}
 	isWithheld := func(key kinds.Key) bool { // the text may have secrets that have been replaced since
 		return !exported[key] || key.Namespace != "" && key != set && !mask.SeesFormerSecrets(e.who, key.Namespace)
 	}
@@ -261,24 +286,31 @@ func (e *export) addFiles() {
 		r := e.record(key)
 		if r.Text != "" && note(key) != "" && !slices.ContainsFunc(r.Blocks, isWithheld) {
 			namespaces := seq.Map(r.Blocks, func(key kinds.Key) string { return key.Namespace })
-			e.out.Files = append(e.out.Files, kinds.File{Name: note(key), Namespace: cmp.Or(namespaces...), Text: r.Text})
+			objects := seq.Select(r.Blocks, kinds.Key.IsManifest)
+			e.out.Files = append(e.out.Files, kinds.File{Name: note(key), Namespace: cmp.Or(namespaces...), Text: r.Text, Objects: objects})
 		}
 	}
 }
 
-// warnOfOthers names what was set up, and has no kind yet.
-func (e *export) warnOfOthers() {
+// collectOthers adds the Kubernetes objects, and names the databases that no block can describe.
+func (e *export) collectOthers(ctx context.Context) error {
+	if e.only == "" && e.who.Management { // every token may read some of these, and few may write them
+		if err := e.addManifests(ctx, ""); err != nil {
+			return err
+		}
+	}
 	for n := range e.base.Namespaces(everything) {
 		if !e.wants(appKey(n.Name, "")) {
 			continue
 		}
-		if count := seq.Count(e.base.ObjectsIn(n.Name), func(o *kube.Object) bool { return o.Key.Kind != "Event" }); count > 0 {
-			e.warn("The %d Kubernetes objects in %s are left out: put their manifests into the directory, or install their charts again.", count, n.Name)
+		if err := e.addManifests(ctx, n.Name); err != nil {
+			return err
 		}
 		for job := range seq.Filter(e.base.JobsIn(n.Name), func(job *model.Job) bool { return job.Stop && verdict.IsDatabase(job) }) {
 			e.warn("The database %s in %s is left out: it is stopped, and a block would start it.", job.ID, n.Name)
 		}
 	}
+	return nil
 }
 
 // addSet names the files after the set that most of their objects are in, if the caller may apply that.
@@ -291,8 +323,12 @@ func (e *export) addSet() {
 			set.Namespace = n.Name
 		}
 	}
+	all := 0
+	for _, members := range e.sets {
+		all += members
+	}
 	for other, members := range e.sets {
-		if other.Namespace == set.Namespace && 2*members > len(e.out.Objects)+len(e.out.Jobs) {
+		if other.Namespace == set.Namespace && 2*members > all {
 			set = other
 		}
 	}

@@ -17,11 +17,12 @@ func (c *change) removals() (early, late []*task) {
 	members := slices.SortedFunc(c.base.Members(c.Set), func(a, b *kinds.Record) int { return kinds.Compare(b.Key, a.Key) })
 	for _, r := range members {
 		d := c.declared[r.Key]
-		if d != nil && d.spec != nil || rows[r.Key.Kind].reads(c.who, r.Key) != nil {
+		isInFiles := d != nil && d.spec != nil || c.sources[r.Key] != nil
+		if isInFiles || r.Key.IsManifest() || rows[r.Key.Kind].reads(c.who, r.Key) != nil { // the sender prunes Kubernetes objects
 			continue
 		}
 		t := &task{about: &declaration{Key: r.Key}, run: func(ctx context.Context) error { return c.remove(ctx, r.Key) }}
-		if r.Key.Kind == kinds.KindApp || r.Key.Kind == kinds.KindJob {
+		if slices.Contains([]string{kinds.KindApp, kinds.KindJob, kinds.KindCompose}, r.Key.Kind) {
 			early = append(early, t)
 		} else {
 			late = append(late, t)
@@ -37,6 +38,9 @@ func (c *change) remove(ctx context.Context, key kinds.Key) error {
 		return err
 	}
 	isInOtherFile := c.declared[key] != nil || c.apps[key] != nil
+	if f := c.apps[appKey(key.Namespace, key.Name)]; key.Kind == kinds.KindCompose && f != nil {
+		isInOtherFile = len(f.jobs) > 0 || f.converted != nil
+	}
 	step := kinds.Step{Key: key, Verb: kinds.Keep}
 	switch {
 	case have == nil || isInOtherFile || key.Kind == kinds.KindApp && !c.isOfItsBlock(key):
@@ -78,6 +82,8 @@ func (c *change) release(key kinds.Key) {
 func (c *change) isStoppedInPart(key kinds.Key) bool {
 	if job := c.base.Job(key.Namespace, key.Name); key.Kind == kinds.KindJob && job != nil {
 		key = appKey(key.Namespace, apps.NameOf(job))
+	} else if key.Kind == kinds.KindCompose {
+		key.Kind = kinds.KindApp
 	}
 	stopped, all := c.stoppedOf(key)
 	return key.Kind == kinds.KindApp && stopped > 0 && stopped < all

@@ -83,11 +83,18 @@ func (c *change) addRecords() error {
 		return err
 	}
 	for _, d := range all {
-		if d.record != nil && !reflect.DeepEqual(d.record, c.record(d.Key)) {
-			c.put = append(c.put, *d.record)
+		if d.record != nil {
+			c.keep(d.record)
 		}
 	}
 	return nil
+}
+
+// keep adds a record to the change, unless the cluster has it.
+func (c *change) keep(record *kinds.Record) {
+	if !reflect.DeepEqual(record, c.record(record.Key)) {
+		c.put = append(c.put, *record)
+	}
 }
 
 // recordFile completes the records of one file's blocks. The file is empty if the request lacks it.

@@ -74,7 +74,7 @@ func (r rules[T]) row() row {
 	return out
 }
 
-// rows has all kinds. Apps and jobs have no write, because an app's jobs and its block make one release.
+// rows has all kinds. Apps, jobs and Compose projects have no write, because an app's jobs and its block make one release.
 var rows = map[string]row{
 	kinds.KindQuota:         quotas.row(),
 	kinds.KindNodePool:      nodePools.row(),
@@ -96,6 +96,7 @@ var rows = map[string]row{
 	kinds.KindVolume:        volumes.row(),
 	kinds.KindApp:           appRules.row(),
 	kinds.KindJob:           jobRules.row(),
+	kinds.KindCompose:       projects.row(),
 }
 
 // needs returns the access that a method's guard gives.

@@ -17,7 +17,7 @@ func TestEveryKindHasARow(t *testing.T) {
 		}
 		checkDocs(t, kind.Name, kind.Block())
 	}
-	if len(rows) != len(kinds.All) { // jobs have a row, and sets have none
+	if len(rows) != len(kinds.All)+1 { // jobs and Compose projects have a row, and sets have none
 		t.Errorf("there are %d rows for %d kinds", len(rows), len(kinds.All))
 	}
 }

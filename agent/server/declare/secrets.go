@@ -62,8 +62,12 @@ func (s *stage) unseal(key kinds.Key, text string) (string, error) {
 
 // remembered returns the sealed texts of an object's record by their values.
 func (s *stage) remembered(key kinds.Key) map[string]string {
+	return s.valuesOf(key, s.record(key).Sealed)
+}
+
+func (s *stage) valuesOf(key kinds.Key, sealed []string) map[string]string {
 	texts := map[string]string{}
-	for _, text := range s.record(key).Sealed {
+	for _, text := range sealed {
 		if value, err := s.unseal(key, text); err == nil { // otherwise its key is lost, and the value is sealed anew
 			texts[value] = text
 		}
@@ -151,20 +155,9 @@ func (c *change) hideValues(d *declaration, fields []kinds.Field, looksSecret fu
 				*value = kinds.Hidden
 			}
 			if *value != kinds.Hidden {
-				*value = without(*value, known)
+				*value = kinds.Without(*value, known)
 			}
 		}
 	}
 	return fields
-}
-
-// without takes secrets out of a text, also in the form that they have between quotes.
-func without(text string, secrets []string) string {
-	for _, value := range secrets {
-		if len(value) >= kinds.ShortestKnown {
-			quoted := strconv.Quote(value)
-			text = strings.NewReplacer(value, kinds.Hidden, quoted[1:len(quoted)-1], kinds.Hidden).Replace(text)
-		}
-	}
-	return text
 }

@@ -44,7 +44,9 @@ func listVolumes(s *stage) iter.Seq[kinds.Key] {
 		key := kinds.Key{Kind: kinds.KindVolume, Namespace: namespace, Name: name}
 		isClaim := s.base.Object(kube.Key{Namespace: namespace, Kind: "PersistentVolumeClaim", Name: name}) != nil
 		isMounted, isCreated := s.mountsOf(key)
-		if hasSettings || s.base.Declared(key) != nil || !isClaim && !isCreated && (isByCommand || isMounted) {
+		isMadeByOthers := isClaim || isCreated
+		needsBlock := !isMadeByOthers && (isByCommand || isMounted)
+		if hasSettings || needsBlock || s.base.Declared(key) != nil {
 			all[key] = true
 		}
 	}

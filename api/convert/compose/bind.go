@@ -89,6 +89,8 @@ func (s *service) readBind(v types.ServiceVolumeConfig) *bindMount {
 		b.missing = true
 	} else if b.files, b.err = readTree(v.Source); errors.Is(b.err, fs.ErrNotExist) {
 		b.missing, b.err = true, nil
+	} else if b.err == nil && !isTimeZone(v.Source) {
+		s.p.openTree(b)
 	}
 	if content, given := cmp.Or(s.p.coolify, &coolify{}).contents[v.Source]; given && b.missing {
 		b.files = map[string]string{".": content}

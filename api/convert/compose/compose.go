@@ -70,6 +70,11 @@ type project struct {
 
 	filledWith map[string][]string // for each interpolated text, the names of the passwords in it
 
+	app         string            // see Site.App
+	hasUnopened bool              // a value was sealed before the app was known
+	opened      map[string]string // the values of the sealed texts
+	read        []*readText       // the files that it has read
+
 	coolify  *coolify // nil unless the files are a template
 	proxy    proxy
 	services map[string]*service
@@ -128,7 +133,7 @@ func Apply(sources []convert.Source, o convert.Options, locate func(Outline) (Si
 		return &convert.Result{}, nil
 	}
 	o.Namespace = cmp.Or(o.Namespace, model.DefaultNamespace)
-	p, err := open(sources, o)
+	p, err := open(sources, o, "")
 	if err != nil {
 		return nil, err
 	}
@@ -137,20 +142,24 @@ func Apply(sources []convert.Source, o convert.Options, locate func(Outline) (Si
 		return nil, err
 	}
 	// The name is part of volume and network names, the files may interpolate it, and a template's values are kept under it.
-	if site.Name != p.Name || p.coolify != nil && site.Name != p.coolify.Project {
+	isRenamed := site.Name != p.Name || p.coolify != nil && site.Name != p.coolify.Project
+	if isRenamed {
 		o.Project = site.Name
-		if p, err = open(sources, o); err != nil {
+	}
+	if isRenamed || p.hasUnopened {
+		if p, err = open(sources, o, site.App); err != nil {
 			return nil, err
 		}
 	}
+	p.app = site.App
 	p.settle(site)
 	return p.convert()
 }
 
-// open loads a project.
-func open(sources []convert.Source, o convert.Options) (*project, error) {
+// open loads a project. Without the name of its app, sealed values stay as they are.
+func open(sources []convert.Source, o convert.Options, app string) (*project, error) {
 	p := &project{
-		options: o, noted: map[convert.Note]bool{}, passwords: map[string]string{}, awaited: map[string]bool{},
+		app: app, options: o, noted: map[convert.Note]bool{}, passwords: map[string]string{}, awaited: map[string]bool{},
 		links: map[string][]string{}, called: map[string][]int{}, built: map[string]string{}, writers: map[string]int{}, stored: map[string]bool{},
 		services: map[string]*service{}, above: map[string]bool{}, filledWith: map[string][]string{},
 	}
@@ -225,6 +234,7 @@ func (p *project) convert() (*convert.Result, error) {
 	slices.SortStableFunc(p.result.Notes, func(a, b convert.Note) int {
 		return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line), cmp.Compare(a.Text, b.Text))
 	})
+	p.describeSource(services)
 	return &p.result, nil
 }
 

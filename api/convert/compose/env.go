@@ -54,6 +54,7 @@ func (p *project) readDotEnv() error {
 		if err != nil {
 			return err
 		}
+		p.noteRead(name, data, asVariables).values = values
 		maps.Copy(p.env, values)
 		maps.Copy(p.env, shell)
 	}
@@ -96,6 +97,11 @@ func (p *project) parseEnv(name string, data []byte, format string, known types.
 	for _, line := range file.Unset {
 		p.note(convert.Place{File: name, Line: line}, differs, "a $NAME in this line is not set, and is empty: put a literal value in single quotes")
 	}
+	for key, value := range file.Values {
+		if file.Values[key], err = p.open(value); err != nil {
+			return nil, fmt.Errorf("%s: %s: %w", name, key, err)
+		}
+	}
 	return file.Values, nil
 }
 
@@ -106,6 +112,9 @@ func (s *service) environment() error {
 		data, err := readFile(file.Path, envfile.MaxBytes)
 		if err != nil && (bool(file.Required) || !errors.Is(err, fs.ErrNotExist)) {
 			s.note("env_file", refused, "%s: %v: create it, or write required: false", s.p.shown(file.Path), err)
+		}
+		if err == nil {
+			s.p.noteRead(file.Path, data, asSettings)
 		}
 		format := s.oneOf("env_file", file.Format, "raw")
 		known := s.p.env.Clone().Merge(s.Environment.ToMapping()).Merge(all)
@@ -127,7 +136,7 @@ func (s *service) environment() error {
 		}
 	}
 	for name, value := range all {
-		hasPassword := len(s.p.filledWith[value])+len(s.p.filledWith[name+"="+value]) > 0
+		hasPassword := len(s.p.filledWith[value])+len(s.p.filledWith[name+"="+value]) > 0 || s.p.hasOpened(value)
 		value = s.fillService("environment."+name, value)
 		s.p.scanAddresses(value)
 		if stem, _, ok := strings.Cut(name, "HOST"); ok {

@@ -146,6 +146,9 @@ func (p *project) substitute(text string, lookup template.Mapping) (string, erro
 	if source, _, _ := strings.Cut(result, ":"); strings.HasPrefix(source, "..") {
 		p.above[filepath.Join(p.WorkingDir, source)] = true
 	}
+	if err == nil {
+		result, err = p.open(result)
+	}
 	if filled {
 		p.filledWith[result] = append(p.filledWith[result], passwords...)
 	}
@@ -160,6 +163,7 @@ var (
 // inspect parses a file and those that it includes, with size limits, before compose-go parses them without any.
 func (p *project) inspect(source convert.Source, dir string, seen map[string]bool) ([]*yaml.Node, error) {
 	docs, err := convert.Documents(source)
+	p.noteRead(source.Name, source.Data, asSettings)
 	for _, root := range docs {
 		if p.options.Standalone {
 			if err := checkStandalone(source.Name, root); err != nil {

@@ -48,6 +48,8 @@ type Container struct {
 type Site struct {
 	// Name is the project's name, which may differ from Outline.Name.
 	Name string
+	// App is the name of the project's app, for which its values are sealed.
+	App string
 	// Prefix is unique among the projects of the namespace. The default is Name.
 	Prefix string
 	// Own are the jobs that the project has already, and Others the rest of the namespace.

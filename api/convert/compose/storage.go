@@ -222,7 +222,9 @@ func (s *service) object(kind, dir string, ref types.FileReferenceConfig, o type
 	decode := ""
 	if o.File != "" {
 		data, err := readFile(o.File, maxCarried)
-		o.Content = string(data)
+		if err == nil {
+			o.Content, err = s.p.content(o.File, string(data), kind == "secrets")
+		}
 		if err != nil {
 			s.p.note(s.p.at(kind, ref.Source, "file"), refused, "file: %s: %v: put the file there, or write external: true", s.p.shown(o.File), err)
 			return

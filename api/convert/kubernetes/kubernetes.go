@@ -141,6 +141,9 @@ func (c *converter) load(sources []convert.Source) error {
 		if err != nil {
 			return err
 		}
+		if err := c.open(s, roots); err != nil {
+			return err
+		}
 		for _, root := range roots {
 			c.collect(s.Name, root, "")
 		}

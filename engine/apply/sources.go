@@ -1,0 +1,134 @@
+package apply
+
+// This file opens the sealed values of Compose and Kubernetes files, and has the cluster keep those files for export.
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/confine"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/jobdiff"
+	"github.com/steppe-project/steppe/model/kinds"
+)
+
+// opener returns the function for convert.Options.Open.
+func (s *Set) opener(ctx context.Context) func(kinds.Key, string) (string, error) {
+	known := map[api.SealedValue]string{}
+	return func(key kinds.Key, sealed string) (string, error) {
+		asked := api.SealedValue{Key: key, Sealed: sealed}
+		if value, isKnown := known[asked]; isKnown {
+			return value, nil
+		}
+		opened, err := s.o.Client.Declared().Open(ctx, &asked)
+		if err != nil {
+			return "", model.Errorf(model.CodeOf(err), "a sealed value cannot be opened: %w", err)
+		}
+		known[asked] = string(opened.Value)
+		s.o.hide(known[asked])
+		return known[asked], nil
+	}
+}
+
+// hideSecrets takes what looks secret out of the differences of jobs. Of a job that has an opened value as text, they show no value,
+// since its last version has had another.
+func (s *Set) hideSecrets(steps []*Step) {
+	for _, st := range seq.Select(steps, func(st *Step) bool { return st.JobDiff != nil && !st.Declared }) {
+		hidesAll := s.o.showsHidden(st.Job)
+		st.JobDiff.EachField(func(f *jobdiff.Field) {
+			f.Old = kinds.Value{Text: f.Old, IsSecret: hidesAll}.Masked(nil)
+			f.New = kinds.Value{Text: f.New, IsSecret: hidesAll}.Masked(nil)
+		})
+	}
+}
+
+// shownSource returns a job's file for a result. That of a command may end in the log of a pipeline, and an upload's in an editor.
+func (s *Set) shownSource(l *JobFile) string {
+	switch {
+	case l.Submission == nil || s.o.showsHidden(l.Job):
+		return ""
+	case s.options.upload != nil:
+		return l.Submission.Source
+	}
+	return kinds.Value{Text: l.Submission.Source}.Masked(nil)
+}
+
+// sources returns what the cluster is to keep of the converted files. A dry run sends no text.
+func (s *Set) sources() (all []kinds.Source) {
+	for _, part := range s.parts() {
+		for _, source := range part.bundle.Result.Sources {
+			source.Path = s.bundle.nameOf(source.Path, source.IsManifest())
+			if s.options.DryRun {
+				source.Files = nil
+			}
+			all = append(all, source)
+		}
+	}
+	return all
+}
+
+// storeSources is for files without blocks, after their own write. Export makes them anew if this fails, as it does with the agents
+// of the last release.
+func (s *Set) storeSources(ctx context.Context) {
+	hasChanged := slices.ContainsFunc(s.steps, func(st *Step) bool { return st.part != nil })
+	sources := seq.Select(s.sources(), func(source kinds.Source) bool { return hasChanged || len(source.Files) > 0 && !source.IsManifest() })
+	if len(sources) > 0 && !s.isMadeUp {
+		_, _ = s.o.Client.Declared().Apply(ctx, &api.Change{Sources: sources}, inNoNamespace)
+	}
+}
+
+// Project is what the stored files of a Compose project describe.
+type Project struct {
+	// Objects are its jobs and variables.
+	Objects []kinds.Key
+	// IsNamed is set if the files give the project the name of its app.
+	IsNamed bool
+}
+
+var errNotAsStored = errors.New("the project is not as its stored files say")
+
+// Checker tries stored files against one reading of the cluster.
+type Checker struct{ root *Set }
+
+// NewChecker returns a Checker.
+func NewChecker(client *api.Client) Checker {
+	refuseBuilds := func(o *convert.Options) {
+		o.Build = func(convert.Build) (convert.Built, error) { return convert.Built{}, errNotAsStored }
+	}
+	return Checker{NewSet(&Session{Client: client}, Options{DryRun: true, Register: api.Register{KeepScaled: true}, Conversion: refuseBuilds})}
+}
+
+// Check returns nil unless applying a project's files in a folder of some name would change nothing. Another team may have written
+// them, so they must need nothing outside of that folder.
+func (c Checker) Check(ctx context.Context, source kinds.Source, folder string) (*Project, error) {
+	top, err := os.MkdirTemp("", "steppe-export")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(top)
+	dir := filepath.Join(top, folder)
+	for _, f := range source.Files {
+		name := filepath.Join(dir, filepath.FromSlash(f.Name))
+		if errors.Join(os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, []byte(f.Text), 0o644)) != nil { //nolint:gosec // as export writes it
+			return nil, nil
+		}
+	}
+	s := c.root.newProject(source.Namespace, source.Name)
+	confine.To(dir, func() { err = s.readProject(ctx, dir) })
+	if err == nil && s.place != nil && s.bundle.Count(convert.Refused) == 0 {
+		err = s.planOwn(ctx)
+	} else {
+		return nil, ctx.Err()
+	}
+	differs := func(st *Step) bool { return !st.hidden && st.Verb != VerbUnchanged && st.Verb != VerbStart }
+	if err != nil || slices.ContainsFunc(s.steps, differs) {
+		return nil, ctx.Err()
+	}
+	return &Project{Objects: s.convertedKeys(), IsNamed: s.place.declared == source.Name && s.place.name == source.Name}, nil
+}
