@@ -115,6 +115,16 @@ func TestProjectsInFolders(t *testing.T) {
 		edit(t, "home/shop/till/app.hcl", `"missing"`, `"shop"`)
 		m.comesTrue("home")
 
+		// Another set changes neither a project nor a Kubernetes object of this one.
+		for _, name := range []string{"shop/api.yaml", "stacks/blog/docker-compose.yml"} {
+			os.RemoveAll("rival")
+			writeFile(t, "rival/set.hcl", `set "rival" {}`)
+			writeFile(t, "rival/"+name, strings.Replace(readFile(t, "home/"+name), ":1", ":2", 1))
+			if refusal := m.exits(255, "steppe plan -json rival"); !strings.Contains(refusal, "belongs to the set home") {
+				t.Errorf("%s is refused with:\n%s", name, refusal)
+			}
+		}
+
 		writeFile(t, "home/other/blog/compose.yaml", "services: {web: {image: 'blog:2'}}\n")
 		m.exits(255, "steppe plan home")
 		os.RemoveAll("home/other")

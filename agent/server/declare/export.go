@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/apps/settings"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -191,7 +192,7 @@ func (e *export) addJobs(key kinds.Key, block *kinds.App) (isWhole bool, err err
 		return true, nil
 	}
 	for _, stored := range jobs {
-		file := settings.FileJob(e.base, stored)
+		file := message.Spec(settings.FileJob(e.base, stored))
 		if stored.Meta[model.MetaSet] != "" {
 			block.Jobs = append(block.Jobs, stored.ID)
 		}

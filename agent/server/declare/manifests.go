@@ -139,13 +139,27 @@ func (c *change) recordManifests(ctx context.Context) error {
 	return nil
 }
 
+// hasChanged reports whether the change has written an object of its fork, or its values.
+func (c *change) hasChanged(o *kube.Object) bool {
+	before, path := c.base.Object(o.Key), o.Key.VariablePath()
+	if msg.CheckObject(c.who, o.Key, acl.Read) != nil {
+		return false
+	}
+	hasNewValues := path != "" && c.base.Variable(o.Key.Namespace, path) != c.snapshot().Variable(o.Key.Namespace, path)
+	return hasNewValues || !manifest.Same(before.Manifest, o.Manifest)
+}
+
 // recordManifestFile keeps the text only if it says what an export would, so that it has no secret in clear.
 func (c *change) recordManifestFile(ctx context.Context, sources []*kinds.Source, objects map[kinds.Key]*kube.Object) error {
 	var records []*kinds.Record
 	exported := map[kinds.Key][]byte{}
 	for _, source := range sources {
 		o, had := objects[source.Key], c.record(source.Key)
-		isForeign := had.Set != kinds.Key{} && had.Set != c.Set && !c.Force
+		existed := o != nil && c.base.Object(o.Key) != nil
+		isForeign := existed && had.Set != kinds.Key{} && had.Set != c.Set && !c.Force
+		if isForeign && c.hasChanged(o) {
+			return (&declaration{Key: source.Key, from: source.Path}).explain(c.ownedBy(had.Set))
+		}
 		if o == nil || isForeign || opensManifest(c.who, source.Key) != nil {
 			continue
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/kinds"
+	"github.com/steppe-project/steppe/model/sets"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
@@ -109,14 +110,13 @@ func (c *change) recordProjects() error {
 		if err := readsJobs(c.who, key); err != nil {
 			return d.explain(err)
 		}
-		step := kinds.Step{Key: key, Verb: kinds.Unchanged}
-		if f := c.apps[appKey(key.Namespace, key.Name)]; f != nil && f.converted != nil && c.Set != (kinds.Key{}) {
+		step, files := kinds.Step{Key: key, Verb: kinds.Unchanged}, c.apps[appKey(key.Namespace, key.Name)]
+		switch isChanged := files != nil && changesProject(files.converted); {
+		case isChanged && c.isProject(key):
 			step.Verb = kinds.Update
-			if !c.isProject(key) {
-				step.Verb = kinds.Create
-			}
-		}
-		if step.Verb == kinds.Unchanged && !c.isProject(key) && c.apps[appKey(key.Namespace, key.Name)] == nil {
+		case isChanged:
+			step.Verb = kinds.Create
+		case !c.isProject(key):
 			continue
 		}
 		if err := c.conclude(d, step); err != nil {
@@ -130,6 +130,12 @@ func (c *change) recordProjects() error {
 		}
 	}
 	return nil
+}
+
+// changesProject reports whether a plan, which may be nil, does more than look up tags and note where its files were.
+func changesProject(w *msg.ObjectsWriteRequest) bool {
+	isOwn := func(v msg.VariableRequest) bool { return !sets.IsRecord(v.Path) }
+	return w != nil && (len(w.Jobs)+len(w.Purge) > 0 || slices.ContainsFunc(w.Variables, isOwn))
 }
 
 func (c *change) recordProject(record *kinds.Record, source *kinds.Source) error {

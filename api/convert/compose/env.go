@@ -136,7 +136,7 @@ func (s *service) environment() error {
 		}
 	}
 	for name, value := range all {
-		hasPassword := len(s.p.filledWith[value])+len(s.p.filledWith[name+"="+value]) > 0 || s.p.hasOpened(value)
+		hasPassword := len(s.p.filledWith[value])+len(s.p.filledWith[name+"="+value]) > 0 || s.p.wasSealed(name, value)
 		value = s.fillService("environment."+name, value)
 		s.p.scanAddresses(value)
 		if stem, _, ok := strings.Cut(name, "HOST"); ok {

@@ -133,6 +133,8 @@ func (p *project) substitute(text string, lookup template.Mapping) (string, erro
 		filled = filled || value != ""
 		if LooksSecret(name, value) {
 			p.passwords[name] = value
+		}
+		if LooksSecret(name, value) || p.wasSealed(name, value) {
 			passwords = append(passwords, name)
 		}
 		return value, ok

@@ -1,11 +1,12 @@
 package compose
 
 import (
-	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/kinds"
 )
 
@@ -31,11 +32,26 @@ func (p *project) open(text string) (string, error) {
 	})
 }
 
-// hasOpened reports whether a value that was sealed is within a text.
-func (p *project) hasOpened(text string) bool {
-	return seq.Any(maps.Values(p.opened), func(value string) bool {
-		return value == text || len(value) >= kinds.ShortestKnown && strings.Contains(text, value)
-	})
+// wasSealed reports whether a file has sealed a variable's value, or a part of it. Another variable may have the same in clear, as
+// if a database's user is also its password.
+func (p *project) wasSealed(name, value string) bool {
+	for sealed, opened := range p.opened {
+		if !strings.Contains(value, opened) {
+			continue
+		}
+		for _, f := range p.read {
+			if slices.ContainsFunc(kinds.SpansOf(f.Text, sealed), func(at apps.Span) bool { return followsName(f.Text, at, name) }) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// followsName reports whether a part of a text is the value of a variable, on the line of its name or on the next.
+func followsName(text string, at apps.Span, name string) bool {
+	before := strings.TrimRight(text[:at.Start], " \t\r\n")
+	return strings.Contains(before[strings.LastIndexByte(before, '\n')+1:], name)
 }
 
 // content returns what a container gets of a file.

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model/apps"
@@ -80,7 +81,10 @@ func (p *project) localFiles() (files []kinds.File) {
 func (p *project) dropUnusedVariables() bool {
 	for _, f := range seq.Select(p.read, func(f *readText) bool { return f.use == asVariables }) {
 		used := seq.Select(keys(f.values), p.mentions)
-		if len(used) == len(f.values) {
+		isUnused := func(name string) bool {
+			return !slices.Contains(used, name) && !strings.Contains(f.Text, "${"+name+"}")
+		}
+		if !slices.ContainsFunc(keys(f.values), isUnused) {
 			continue
 		}
 		var text strings.Builder
@@ -98,10 +102,9 @@ func (p *project) dropUnusedVariables() bool {
 }
 
 func (p *project) mentions(name string) bool {
-	inSettings, inVariables := regexp.MustCompile(`\b`+regexp.QuoteMeta(name)+`\b`), regexp.MustCompile(`\$\{?`+regexp.QuoteMeta(name)+`\b`)
-	return strings.HasPrefix(name, "COMPOSE_") || slices.ContainsFunc(p.read, func(f *readText) bool {
-		return f.use == asSettings && inSettings.MatchString(f.Text) || f.use == asVariables && inVariables.MatchString(f.Text)
-	})
+	word := regexp.MustCompile(`\b` + regexp.QuoteMeta(name) + `\b`)
+	hasWord := func(f *readText) bool { return f.use == asSettings && word.MatchString(f.Text) }
+	return strings.HasPrefix(name, "COMPOSE_") || slices.ContainsFunc(p.read, hasWord)
 }
 
 // findSecrets marks the secrets in the files. It reports false if one is not written out in any, as if it has escapes.
@@ -124,6 +127,11 @@ func (p *project) findSecrets(services []*service) bool {
 				return false
 			}
 		}
+		for _, m := range withDefault().FindAllStringSubmatchIndex(f.Text, -1) {
+			if f.use <= asSettings && LooksSecret(f.Text[m[2]:m[3]], f.Text[m[4]:m[5]]) { // also if the variable is set
+				f.Secrets = append(f.Secrets, apps.Span{Start: m[4], End: m[5]})
+			}
+		}
 		isOneValue := !strings.Contains(strings.TrimSpace(f.Text), "\n")
 		isDoubtful := f.use == asContent && (isOneValue || kinds.MayBeSecret(filepath.Base(f.Name), f.Text))
 		if (f.use == asSecret || isDoubtful) && !kinds.HasSealed(f.Text) {
@@ -131,6 +139,13 @@ func (p *project) findSecrets(services []*service) bool {
 		}
 	}
 	return true
+}
+
+// withDefault matches ${NAME:-default}.
+var withDefault = lazy.Regexp(`\$\{(\w+):?-([^}$\n]+)\}`)
+
+func defaultsIn(text string) []apps.Span {
+	return seq.Map(withDefault().FindAllStringSubmatchIndex(text, -1), func(m []int) apps.Span { return apps.Span{Start: m[4], End: m[5]} })
 }
 
 // isSecretContent reports whether a variable is the content of one of the project's secrets.
@@ -150,12 +165,12 @@ func (p *project) mark(name, value string) (isFound bool) {
 	}
 	isDistinct := len(value) >= kinds.ShortestKnown && apps.IsSecret("", value)
 	for _, f := range p.read {
-		for _, at := range kinds.Copies(f.Text, value) {
-			before := f.Text[strings.LastIndexByte(f.Text[:at.Start], '\n')+1 : at.Start]
-			if followsName := strings.Contains(before, name); followsName || isDistinct {
+		defaults := seq.Select(defaultsIn(f.Text), func(at apps.Span) bool { return f.Text[at.Start:at.End] == value })
+		for _, at := range append(kinds.Copies(f.Text, value), defaults...) {
+			if isDistinct || followsName(f.Text, at, name) {
 				f.Secrets, isFound = append(f.Secrets, at), true
 			}
 		}
 	}
-	return isFound || p.hasOpened(value)
+	return isFound || p.wasSealed(name, value)
 }

@@ -12,7 +12,8 @@ func SameSpec(a, b *model.Job) (bool, error) {
 	return x == y, err
 }
 
-func specDigest(j *model.Job) ([32]byte, error) {
+// Spec returns a shallow copy of a job without the fields that the servers set.
+func Spec(j *model.Job) *model.Job {
 	spec := *j
 	spec.NomadTokenID, spec.Status, spec.StatusDescription = "", "", ""
 	spec.Stable = false
@@ -22,7 +23,11 @@ func specDigest(j *model.Job) ([32]byte, error) {
 	spec.Idle = nil
 	spec.Confined = false
 	spec.CreateIndex, spec.ModifyIndex, spec.JobModifyIndex = 0, 0, 0
-	b, err := spec.MarshalMsg(nil)
+	return &spec
+}
+
+func specDigest(j *model.Job) ([32]byte, error) {
+	b, err := Spec(j).MarshalMsg(nil)
 	if err != nil {
 		return [32]byte{}, model.Errorf(model.CodeInternal, "job %q cannot be compared: %w", j.ID, err)
 	}
