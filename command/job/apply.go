@@ -266,7 +266,7 @@ func (a *applier) show(o *base.IO, steps []*apply.Step) {
 }
 
 // isOnlyCounted is true of the unchanged objects of blocks, of which a cluster has too many to list.
-func isOnlyCounted(s *apply.Step) bool { return s.Declared && s.Verb == apply.VerbUnchanged }
+func isOnlyCounted(s *apply.Step) bool { return s.OfMany && s.Verb == apply.VerbUnchanged }
 
 // conclude says so if nothing has changed. Only the leader knows whether a tag has moved, so that must follow the write.
 func (a *applier) conclude(o *base.IO, set *apply.Set) {

@@ -133,6 +133,9 @@ func (s *Set) plan(ctx context.Context) ([]*Step, error) {
 		}
 	}
 	s.shown = seq.Select(s.allSteps(), func(st *Step) bool { return !st.hidden })
+	for _, st := range s.shown {
+		st.OfMany = st.Declared || s.bundle.set != nil
+	}
 	s.digest = s.computeDigest()
 	if s.options.Digest != "" && s.options.Digest != s.digest {
 		return nil, model.Errorf(model.CodeConflict, "the files, the options or the cluster are not as they were in the plan: plan again. %s", NothingChanged)

@@ -56,10 +56,12 @@ func (s *Set) readFolders(ctx context.Context) error {
 			return model.Errorf(model.CodeInvalid, "%s: the Compose project is called %q, as %s is: give one of them another name", dir, project.Name(), other)
 		}
 		places[project.name()] = dir
-		s.projects, b.Notes = append(s.projects, project), append(b.Notes, project.bundle.Notes...)
+		s.projects, b.Notes = append(s.projects, project), append(b.Notes, seq.Select(project.bundle.Notes, isRefusal)...)
 	}
 	return nil
 }
+
+func isRefusal(n convert.Note) bool { return n.Verdict == convert.Refused }
 
 // newProject returns the Set of a folder. Without a name, that is the project's own.
 func (s *Set) newProject(namespace, name string) *Set {
@@ -137,11 +139,17 @@ func runsByItself(app kinds.Object) bool {
 	return err == nil && (spec.(*kinds.App).Image != "" || spec.(*kinds.App).Git != nil)
 }
 
-// planFolders adds the steps of the projects.
+// planFolders adds the steps of the projects. Of those that change, it says how they behave differently than under Compose.
 func (s *Set) planFolders(ctx context.Context) error {
 	for _, project := range s.projects {
 		if err := project.planOwn(ctx); err != nil {
 			return err
+		}
+		if !slices.ContainsFunc(project.steps, (*Step).changes) {
+			continue
+		}
+		for _, n := range seq.Select(project.bundle.Notes, func(n convert.Note) bool { return n.Verdict != convert.Mapped && !isRefusal(n) }) {
+			s.o.note("%-10s %s: %s", n.Verdict, n.Place, n.Text)
 		}
 	}
 	return nil

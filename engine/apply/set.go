@@ -46,6 +46,7 @@ type Step struct {
 	What, Diff string
 	// Declared is set if the servers have planned the step.
 	Declared bool
+	OfMany   bool         // it belongs to a set with so many that the unchanged ones are only counted
 	Joins    bool         // the object becomes a member of the set
 	JobDiff  *jobdiff.Job // what changes in a job, or nil
 	fields   []kinds.Field
@@ -128,6 +129,9 @@ func (s *Set) add(v Verb, kind, namespace, name string, part *api.ObjectsWrite) 
 	s.steps = append(s.steps, st)
 	return st
 }
+
+// changes reports whether a step writes something that users are shown.
+func (st *Step) changes() bool { return !st.hidden && kinds.Verb(st.Verb).Changes() }
 
 // note returns the remark that follows the object's name in the field "what".
 func (st *Step) note() string {
@@ -348,6 +352,9 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 
 // noteSettings says which values of an unchanged job are not those of its file.
 func (s *Set) noteSettings(job *model.Job, plan *api.JobPlan) {
+	if s.bundle.declares(kinds.Key{Kind: kinds.KindApp, Namespace: job.Namespace, Name: apps.NameOf(job)}) {
+		return
+	}
 	if first, _, _ := strings.Cut(plan.Note, "\n"); len(job.Settings) > 0 && job.Meta[apps.MetaProcess] == "" && first != "" {
 		s.o.note("%s", first)
 	}
