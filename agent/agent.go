@@ -69,8 +69,9 @@ type Agent struct {
 	srv         *serverRole // nil unless the agent is a server
 	cl          *clientRole // nil unless the agent is a client
 	httpLn      net.Listener
-	httpTLSConf *tls.Config      // nil without TLS
-	kubelet     *httpapi.Kubelet // nil unless client.kubelet_metrics is set
+	web         atomic.Pointer[httpapi.Server] // nil until it serves
+	httpTLSConf *tls.Config                    // nil without TLS
+	kubelet     *httpapi.Kubelet               // nil unless client.kubelet_metrics is set
 
 	leave      chan struct{} // closed when the agent is to leave for good
 	leaving    atomic.Bool
@@ -296,7 +297,9 @@ func (a *Agent) httpPart() *lifecycle.Part {
 		if a.cl != nil {
 			conf.Local, conf.TaskConns, conf.RegistryConns = a.cl, a.cl.conns, a.cl.registry
 		}
-		return httpapi.New(conf).Run(ctx, a.httpLn)
+		web := httpapi.New(conf)
+		a.web.Store(web)
+		return web.Run(ctx, a.httpLn)
 	}}
 }
 

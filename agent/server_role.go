@@ -34,6 +34,8 @@ import (
 	"github.com/steppe-project/steppe/agent/server/timekeeper"
 	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/agent/upgrade"
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/engine/upload"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/failpoint"
@@ -134,7 +136,7 @@ func (a *Agent) newServer() error {
 	}
 	s.tunnels = rpc.NewTunnels(rpc.TunnelsConfig{Authorize: server.AuthorizeTunnel(s.store), Logger: a.log.With("component", "tunnel")})
 	s.rpc = rpc.NewServer(rpc.Config{Router: router{a}, Pool: a.pool, Regions: regions{a}, Guard: a.guard, Mask: mask.For(s.store),
-		Tunnels: s.tunnels, Logger: a.log.With("component", "rpc")})
+		Tunnels: s.tunnels, Logger: a.log.With("component", "rpc"), Notice: func(ctx context.Context) func() string { return s.server.Notice(ctx) }})
 	var front *kubeapi.Front // declared first, because it and the server refer to each other
 	s.server, err = server.New(a.serverConfig(), server.Deps{
 		Store: s.store, Host: s.host, RPC: s.rpc, Tunnels: s.tunnels, Pool: a.pool, Members: a.members, Federated: a.federated, Forget: a.forget,
@@ -144,7 +146,7 @@ func (a *Agent) newServer() error {
 			return []loop.Task{front.CollectorTask(root), front.TaintTask(root), front.AutoscalerTask(root), front.ClassTask(root), s.reboots.LeaderTask()}
 		},
 		PlanRestore: restorer.Plan, Wall: wall, Keeper: &a.cert, Dismiss: func(id string) { a.gossip.Dismiss(id, true) },
-		Front: func() objects.Front { return front }, ReadAudit: a.guard.ReadAudit,
+		Front: func() objects.Front { return front }, ReadAudit: a.guard.ReadAudit, Upload: a.runWatched,
 	})
 	if err != nil {
 		return err
@@ -162,6 +164,15 @@ func (a *Agent) newServer() error {
 	rpc.Handle(s.rpc, msg.AgentFollow, a.cert.Follow)
 	rpc.HandleStream(s.rpc, msg.KubernetesRelay, a.serveRelayed)
 	return metrics.RegisterServer(a.registry, s.store, s.host, s.rpc)
+}
+
+// runWatched lends the server the HTTP API, which starts after it.
+func (a *Agent) runWatched(ctx context.Context, token string, r *upload.Request) (*api.ApplyResult, error) {
+	web := a.web.Load()
+	if web == nil {
+		return nil, model.Errorf(model.CodeUnavailable, "the agent is starting")
+	}
+	return web.RunWatched(ctx, token, r)
 }
 
 func (a *Agent) restorer() *operator.Restorer {

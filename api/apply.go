@@ -1,8 +1,11 @@
 package api
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/jobdiff"
 	"github.com/steppe-project/steppe/model/kinds"
@@ -73,6 +76,13 @@ type ApplyResult struct {
 	Releases []*apps.Release `json:",omitempty"`
 	// Effects are what follows from a plan.
 	Effects *kinds.Effects `json:",omitempty"`
+	// SetBlock is the set that the files name.
+	SetBlock kinds.Key `json:",omitzero"`
+	// Deploys are the apps whose repositories are fetched. Unfinished is set if some of their settings need a second apply after that.
+	Deploys    []model.NamespacedID `json:",omitempty"`
+	Unfinished bool                 `json:",omitempty"`
+	// Held says why a watch would not apply the files without a person's approval.
+	Held string `json:",omitempty"`
 }
 
 // FileMessage is a problem or a warning. Unknown parts of its location are left empty.
@@ -80,6 +90,17 @@ type FileMessage struct {
 	File         string
 	Line, Column int
 	Message      string
+}
+
+// String returns the message after its place.
+func (m FileMessage) String() string {
+	switch {
+	case m.File == "":
+		return m.Message
+	case m.Line == 0:
+		return m.File + ": " + m.Message
+	}
+	return fmt.Sprintf("%s:%d: %s", m.File, m.Line, m.Message)
 }
 
 // ReportLine says what became of a part of a Compose or Kubernetes file.
@@ -103,11 +124,20 @@ type ApplyStep struct {
 	Keys string
 	// Plan is the scheduler's dry run for a job that the step registers. It is set only when planning, and only if the job's namespace exists.
 	Plan *JobPlan
-	// Fields and Job are the differences of an object that the servers have compared.
+	// Fields are the differences of a block, and Job those of a job.
 	Fields []kinds.Field `json:",omitempty"`
 	Job    *jobdiff.Job  `json:",omitempty"`
 	Done   bool
 }
+
+// Key returns the step's object, with the kind that its block has.
+func (s ApplyStep) Key() kinds.Key {
+	kind := map[string]string{"variable": kinds.KindVariable, "network policy": kinds.KindNetworkPolicy}[s.Kind]
+	return kinds.Key{Kind: cmp.Or(kind, s.Kind), Namespace: s.Namespace, Name: s.Name}
+}
+
+// Object names the step's object.
+func (s ApplyStep) Object() string { return s.Key().String() }
 
 // Uploads is the API that converts, plans and applies files. Mistakes in the files are reported in the result's Problems, not as Go errors.
 type Uploads struct{ c *Client }

@@ -98,6 +98,8 @@ type Client struct {
 	cfg  Config
 	base *url.URL
 	http *http.Client
+	// notice, if set, gets the remarks of the servers on writes.
+	notice func(string)
 }
 
 // New checks the configuration; nothing is contacted yet.
@@ -150,6 +152,13 @@ func (c *Client) WithRegion(region string) *Client {
 func (c *Client) WithNamespace(namespace string) *Client {
 	other := *c
 	other.cfg.Namespace = namespace
+	return &other
+}
+
+// WithNotices returns a client that passes on the remarks of the servers on its writes, such as that a file owns an object.
+func (c *Client) WithNotices(notice func(text string)) *Client {
+	other := *c
+	other.notice = notice
 	return &other
 }
 
@@ -219,6 +228,9 @@ const WarningHeader = "X-Steppe-Warning"
 
 // ReasonHeader carries Config.Reason, percent-encoded.
 const ReasonHeader = "X-Steppe-Reason"
+
+// NoticeHeader carries a remark on a write, percent-encoded.
+const NoticeHeader = "X-Steppe-Notice"
 
 // AtHeader is in every response to a request for the past. An agent that omits it has answered for the present.
 const AtHeader = "X-Steppe-At"
@@ -293,6 +305,9 @@ func (c *Client) send(ctx context.Context, method, path string, q *Query, body i
 	resp, err := c.http.Do(req)
 	if err != nil {
 		return nil, c.noAnswer(ctx, err)
+	}
+	if text, _ := url.PathUnescape(resp.Header.Get(NoticeHeader)); text != "" && c.notice != nil {
+		c.notice(text)
 	}
 	if past && resp.Header.Get(AtHeader) == "" && (resp.StatusCode < http.StatusBadRequest || resp.StatusCode == http.StatusNotFound) {
 		_ = resp.Body.Close()

@@ -33,6 +33,19 @@ func (g Git) Sync(ctx context.Context, app, branch string) (*repos.Source, error
 	return put[repos.Source](ctx, g.c, appPath(app)+"/git/sync", &Query{Params: map[string]string{"branch": branch}}, nil)
 }
 
+// Approve lets the commit of a watch go on that waits for a person. commit has at least its first seven digits.
+func (g Git) Approve(ctx context.Context, watch, commit string) (*repos.Source, error) {
+	return put[repos.Source](ctx, g.c, appPath(watch)+"/git/sync", &Query{Params: map[string]string{"approve": commit}}, nil)
+}
+
+// WatchedFiles are those of a watch's directory, by their paths in it.
+type WatchedFiles struct{ Files []UploadedFile }
+
+// Plan says what a watch would do if its directory had these files.
+func (g Git) Plan(ctx context.Context, watch string, files []UploadedFile) (*ApplyResult, error) {
+	return put[ApplyResult](ctx, g.c, appPath(watch)+"/git/plan", nil, &WatchedFiles{files})
+}
+
 // Delete forgets an app's repository and deletes its previews. With a branch, it deletes only that preview, until the next commit.
 func (g Git) Delete(ctx context.Context, app, branch string) error {
 	resp, err := g.c.Do(ctx, http.MethodDelete, appPath(app)+"/git", &Query{Params: map[string]string{"branch": branch}}, nil)

@@ -4,8 +4,10 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	declared "github.com/steppe-project/steppe/model/kinds"
+	"github.com/steppe-project/steppe/model/repos"
 )
 
 // Declare changes objects of any kinds in one transaction. If a step fails, the command fails with that step's error. No value.
@@ -76,7 +78,7 @@ func (x *tx) forgetDeclared(namespace string) {
 	deleteAll(x.Txn, x.MembersIn(namespace))
 }
 
-// DropDeclared removes all records of files, for the way back to the previous release. No value.
+// DropDeclared removes all records and watches of files, for the way back to the previous release. No value.
 type DropDeclared struct{}
 
 func (*DropDeclared) needsNewestLevel() bool { return true }
@@ -86,6 +88,7 @@ func (*DropDeclared) apply(x *tx) (result, error) {
 		x.clear(table)
 		x.Forget(table)
 	}
+	deleteAll(x.Txn, seq.Filter(x.Sources(state.Range{}), func(s *repos.Source) bool { return s.Files != nil }))
 	return nil, nil
 }
 

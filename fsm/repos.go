@@ -16,6 +16,8 @@ type PutSource struct {
 	Steps  []Step
 }
 
+func (c *PutSource) needsNewestLevel() bool { return c.Source.Files != nil }
+
 func (c *PutSource) apart() string { return "source " + c.Source.Key() }
 
 func (c *PutSource) apply(x *tx) (result, error) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -17,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/engine/upload"
+	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
@@ -60,10 +62,7 @@ func (s *Server) serveUpload(mode upload.Mode) Handler {
 		if !canStartParser {
 			return nil, &statusError{http.StatusNotImplemented, "this program embeds the API without its helper processes, and reads no uploads"}
 		}
-		turns, lifetime := s.previews, parserLifetime
-		if mode == upload.Apply {
-			turns, lifetime = s.applies, applyLifetime
-		}
+		turns, lifetime := s.turnsFor(mode)
 		release, err := q.takeTurn(turns, parseWait, "uploads")
 		if err != nil {
 			return nil, err
@@ -72,12 +71,45 @@ func (s *Server) serveUpload(mode upload.Mode) Handler {
 		q.releaseLargeBody() // the process may need the large-body slot itself, to submit a large job
 		ctx, cancel := context.WithTimeout(q.r.Context(), lifetime)
 		defer cancel()
-		return q.runUpload(ctx, r)
+		header := http.Header{"X-Nomad-Token": {q.query.AuthToken}}
+		for _, name := range []string{api.ReasonHeader, api.NoBackupHeader, api.NoWatchHeader} {
+			header[name] = q.r.Header[name]
+		}
+		return s.runUpload(ctx, r, header, q.r.RemoteAddr)
 	}
 }
 
+func (s *Server) turnsFor(mode upload.Mode) (turns *keylock.Pool, lifetime time.Duration) {
+	if mode == upload.Apply {
+		return s.applies, applyLifetime
+	}
+	return s.previews, parserLifetime
+}
+
+// RunWatched plans or applies the files of a watched repository for the leader, with the rights of a token.
+func (s *Server) RunWatched(ctx context.Context, token string, r *upload.Request) (*api.ApplyResult, error) {
+	if !canStartParser {
+		return nil, errors.New("this program embeds the servers without their helper processes")
+	}
+	turns, _ := s.turnsFor(r.Mode)
+	release, err := turns.Acquire(ctx, "watches of "+r.Namespace)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	ctx, cancel := context.WithTimeout(ctx, applyLifetime)
+	defer cancel()
+	encoded, err := s.runUpload(ctx, r, http.Header{"X-Nomad-Token": {token}, api.ReasonHeader: {url.PathEscape(r.Watch.Reason)}}, "")
+	if err != nil {
+		return nil, err
+	}
+	var result api.ApplyResult
+	return &result, json.Unmarshal(encoded, &result)
+}
+
 // runUpload starts a child process that handles the uploaded files, and serves that process's API calls until it exits.
-func (q *request) runUpload(ctx context.Context, r *upload.Request) (json.RawMessage, error) {
+// Those get the header and the address of whoever has sent the files, and so their permissions.
+func (s *Server) runUpload(ctx context.Context, r *upload.Request, header http.Header, from string) (json.RawMessage, error) {
 	private, err := os.MkdirTemp("/dev/shm", "steppe-upload-") // in memory, because files may have secrets
 	if err != nil {
 		private, err = os.MkdirTemp("", "steppe-upload-")
@@ -96,7 +128,11 @@ func (q *request) runUpload(ctx context.Context, r *upload.Request) (json.RawMes
 	}
 	serving, stop := context.WithCancel(ctx)
 	var server errgroup.Group
-	server.Go(func() error { return Serve(serving, l, http.HandlerFunc(q.serveAsCaller), q.s.cfg.Logger) })
+	asCaller := func(w http.ResponseWriter, call *http.Request) {
+		call.Header, call.RemoteAddr = header.Clone(), from
+		s.handler.ServeHTTP(w, call)
+	}
+	server.Go(func() error { return Serve(serving, l, http.HandlerFunc(asCaller), s.cfg.Logger) })
 	cmd := childCommand(ctx, upload.Program)
 	cmd.Dir = root
 	if len(r.Upload.Files) > 0 {
@@ -118,14 +154,4 @@ func (q *request) runUpload(ctx context.Context, r *upload.Request) (json.RawMes
 		return nil, model.Errorf(outcome.Code, "%s", outcome.Error)
 	}
 	return outcome.Result, nil
-}
-
-// serveAsCaller serves an API call from the child process that handles an upload. The call has the permissions of the user who
-// sent the upload.
-func (q *request) serveAsCaller(w http.ResponseWriter, r *http.Request) {
-	r.Header = http.Header{"X-Nomad-Token": {q.query.AuthToken}, api.ReasonHeader: q.r.Header[api.ReasonHeader]}
-	r.Header[api.NoBackupHeader] = q.r.Header[api.NoBackupHeader]
-	r.Header[api.NoWatchHeader] = q.r.Header[api.NoWatchHeader]
-	r.RemoteAddr = q.r.RemoteAddr
-	q.s.handler.ServeHTTP(w, r)
 }

@@ -3,6 +3,8 @@ package httpapi
 import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/api"
+	"net/url"
 )
 
 // readResponse is the response to a read, and writeResponse that to a write.
@@ -22,6 +24,9 @@ func call[Req, Resp any](q *request, m *rpc.Method[Req, Resp], req *Req) (*Resp,
 	out, err := m.Call(q.r.Context(), q.servers(), req)
 	if err != nil {
 		return new(Resp), err
+	}
+	if write, isWrite := any(out).(interface{ WriteNotice() string }); isWrite && write.WriteNotice() != "" {
+		q.w.Header().Set(api.NoticeHeader, url.PathEscape(write.WriteNotice()))
 	}
 	return out, nil
 }

@@ -17,7 +17,8 @@ func (s *Server) declareRoutes() []Route {
 			s.serveChange(&msg.DeclarePlan)),
 		put("/v1/declared/apply", "Apply objects of any kinds: all of them, or none. Each needs the permission of its own command.",
 			s.serveChange(&msg.DeclareApply)),
-		put("/v1/declared/export", "List all that was set up and that the token may read, with its secrets sealed.", s.export),
+		put("/v1/declared/export", "List all that was set up and that the token may read, with its secrets sealed. `set=NAMESPACE/NAME` names their set.",
+			s.export),
 		put("/v1/declared/open", "Open a sealed value of a Compose or Kubernetes file, for a token that may apply it and read it back.", s.openValue),
 		get("/v1/declared/key", "Read the public key with which values are sealed for this cluster.", s.sealingKey),
 	}
@@ -105,7 +106,9 @@ func (q *request) declareRequest(body *changeBody) (req *msg.DeclareRequest, war
 const maxAuditedNames = 100
 
 func (s *Server) export(q *request) (any, error) {
-	out, err := call(q, &msg.DeclareExport, &msg.ExportRequest{WriteOptions: q.writeOptions()})
+	namespace, name, _ := strings.Cut(q.param("set"), "/")
+	set := kinds.Key{Kind: kinds.KindSet, Namespace: namespace, Name: name}
+	out, err := call(q, &msg.DeclareExport, &msg.ExportRequest{WriteOptions: q.writeOptions(), Set: set})
 	if err != nil {
 		return nil, err
 	}

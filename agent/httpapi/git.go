@@ -2,10 +2,12 @@ package httpapi
 
 import (
 	"cmp"
+	"encoding/json"
 	"net/http"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model/repos"
 )
 
@@ -14,10 +16,12 @@ const maxHookBytes = 1 << 20
 
 func (s *Server) gitRoutes() []Route {
 	return []Route{
-		get("/v1/git", "List the git repositories of apps, with their previews.", s.listSources),
+		get("/v1/git", "List the git repositories of apps, with their previews, and the watches of files, whose names end in .set.", s.listSources),
 		get("/v1/app/{name}/git", "Read an app's repository, connect and deploy one, or forget it. With branch, delete only that preview.", s.getSource).
 			with(http.MethodPut, s.connectSource).with(http.MethodDelete, s.deleteSource),
-		put("/v1/app/{name}/git/sync", "Check the repository now, and deploy the head of the app's branch, or of a preview's, again.", s.syncSource),
+		put("/v1/app/{name}/git/sync", "Check the repository now, and deploy the head of the app's branch, or of a preview's, again. "+
+			"With approve, the commit of that ID goes on if it waits for a person.", s.syncSource),
+		put("/v1/app/{name}/git/plan", "Plan files in the place of a watch's directory, with that watch's rights. It writes nothing.", s.planSource),
 		put("/v1/app/{name}/git/hook", "The webhook for GitHub, GitLab and Gitea. With a valid signature, it has the repository checked now.", s.gitHook),
 		put("/v1/git/order", "For Steppe's own task that deploys a commit: what to deploy.", s.gitOrder),
 		put("/v1/git/outcome", "For that task: report its outcome.", s.gitOutcome),
@@ -36,10 +40,30 @@ func (s *Server) getSource(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(out.Sources) == 0 || out.Sources[0].App != r.Prefix {
-		return nil, repos.NotFound(r.Prefix)
+	for _, source := range out.Sources { // an app comes before the watch of its name
+		if source.App == r.Prefix || source.Name() == r.Prefix {
+			return source, nil
+		}
 	}
-	return out.Sources[0], nil
+	return nil, repos.NotFound(r.Prefix)
+}
+
+func (s *Server) planSource(q *request) (any, error) {
+	var body api.WatchedFiles
+	if err := q.bodyWithin(&body, false, maxChangeBytes); err != nil {
+		return nil, err
+	}
+	r := &msg.GitPlanRequest{WriteOptions: q.writeOptions(), Name: strings.TrimSuffix(q.r.PathValue("name"), repos.FilesSuffix)}
+	for _, f := range body.Files {
+		r.Files = append(r.Files, msg.File{Name: f.Name, Data: append(f.Base64, f.Content...), Executable: f.Executable})
+	}
+	q.releaseLargeBody() // the plan may need that itself
+	out, err := call(q, &msg.GitPlan, r)
+	if err != nil {
+		return nil, err
+	}
+	var result api.ApplyResult
+	return &result, json.Unmarshal(out.Result, &result)
 }
 
 func (s *Server) connectSource(q *request) (any, error) {
@@ -59,7 +83,9 @@ func (s *Server) deleteSource(q *request) (any, error) {
 }
 
 func (s *Server) syncSource(q *request) (any, error) {
-	out, err := call(q, &msg.GitSync, q.branchRequest())
+	r := q.branchRequest()
+	r.Approve = q.param("approve")
+	out, err := call(q, &msg.GitSync, r)
 	return out.Source, err
 }
 

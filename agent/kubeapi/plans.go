@@ -157,10 +157,21 @@ func (q *request) applyCustom(manifest string) error {
 	if err == nil {
 		err = q.checkIdentity(next, current)
 	}
-	if err == nil {
+	if err == nil && !differsOnlyInManagers(next, current) {
 		_, err = q.save(verb, next, current)
 	}
 	return err
+}
+
+// differsOnlyInManagers is true of an object that kubectl has made, and that a file repeats. current may be nil.
+func differsOnlyInManagers(next, current kinds.Object) bool {
+	if current == nil {
+		return false
+	}
+	next, current = kinds.Copy(next), kinds.Copy(current)
+	next.SetManagedFields(nil)
+	current.SetManagedFields(nil)
+	return equality.Semantic.DeepEqual(next, current)
 }
 
 // LaterJobs takes a stored workload that is waiting for something, such as a missing ConfigMap. It returns the jobs that will

@@ -76,7 +76,7 @@ func AuthorOf(ctx context.Context) string {
 	switch {
 	case who == nobody, who.Kind != acl.KindWorkload && c == Credential{}:
 		return ""
-	case who.Kind == acl.KindAnonymous:
+	case who.Kind == acl.KindAnonymous && who.Name == "":
 		return string(acl.KindAnonymous)
 	case who.Name == "" && who.ID != "":
 		return fmt.Sprintf("%s %.8s", who.Kind, who.ID)

@@ -211,6 +211,15 @@ func (s *Server) guardCall(ctx context.Context, spec Spec, req Message, bare fun
 			}
 		}()
 	}
+	if p.needs.audited && s.cfg.Notice != nil {
+		done := s.cfg.Notice(p)
+		defer func() {
+			text := done()
+			if r, takesOne := out.(interface{ SetNotice(string) }); takesOne && err == nil && text != "" {
+				r.SetNotice(text)
+			}
+		}()
+	}
 	if r, ok := req.(Blocking); !ok || !r.Blocks() {
 		return bare(p, req)
 	}

@@ -37,6 +37,8 @@ type Config struct {
 	Guard Guard
 	// Mask, if set, returns an answer without what its caller may not see. namespace is that of the request.
 	Mask func(who *acl.Principal, namespace string, answer Message) Message
+	// Notice, if set, is called before a write. What it returns is called afterwards, and returns a remark for the caller, or "".
+	Notice func(context.Context) (done func() string)
 	// Logger gets broken connections and panics; required.
 	Logger *slog.Logger
 }

@@ -117,3 +117,6 @@ func (f dryFront) PlanCustom(ctx context.Context, snap *state.Snapshot, r *msg.O
 	defer func() { r.DryRun = false }()
 	return f.Front.PlanCustom(ctx, snap, r)
 }
+
+// Notice is that of an rpc.Config.
+func (s *Server) Notice(ctx context.Context) (done func() string) { return s.git.Notice(ctx) }

@@ -129,6 +129,17 @@ func TestProjectsInFolders(t *testing.T) {
 		m.exits(255, "steppe plan home")
 		os.RemoveAll("home/other")
 
+		writeFile(t, "home/other/docker-compose-prod.yml", "services: {web: {image: 'other:1'}}\n")
+		m.exits(255, "steppe plan home")
+		os.RemoveAll("home/other")
+
+		// A project that is moved into another's folder is not pruned, and one whose folder is renamed keeps its namespace.
+		for from, to := range map[string]string{"home/stacks/blog": "home/stacks/wiki/blog", "home/shop/till": "home/shop/till2"} {
+			os.Rename(from, to)
+			m.exits(255, "steppe plan -prune home")
+			os.Rename(to, from)
+		}
+
 		os.RemoveAll("home/stacks/blog")
 		if plan := m.exits(0, "steppe plan home"); !strings.Contains(plan, "compose blog") {
 			t.Errorf("the plan lacks the project that no file has:\n%s", plan)
@@ -177,6 +188,15 @@ func TestConvertedFilesComeBack(t *testing.T) {
 			t.Errorf("want the reverted project as jobs:\n%s", later)
 		}
 		m.exits(0, "steppe plan later")
+		m.exits(1, "steppe export first") // it would have the project twice
+		if text := textOf(t, "first"); strings.Contains(text, ".job.hcl") {
+			t.Errorf("a refused export has written:\n%s", text)
+		}
+
+		// The block of a stopped app is made anew, or it would start that.
+		m.succeed("steppe app stop -namespace shop till")
+		m.exits(0, "steppe export stopped")
+		m.exits(0, "steppe plan stopped")
 	})
 }
 
@@ -186,6 +206,7 @@ func TestFilesWithoutASetComeBack(t *testing.T) {
 		m.succeed("steppe env set wiki/web EXTRA=1")
 		m.exits(0, "steppe apply -set api home/shop/api.yaml home/shop/secret.yaml")
 		m.exits(0, "steppe apply -namespace shop home/stacks/blog")
+		m.exits(255, "steppe plan -json "+writeSecret(t))
 		writeFile(t, "more/all.yaml", "{apiVersion: v1, kind: ConfigMap, metadata: {name: c}, data: {port: '80', password: planted-six}}\n---\n"+
 			"{apiVersion: v1, kind: ServiceAccount, metadata: {name: robot}}\n")
 		m.exits(0, "steppe apply -namespace shop more")
@@ -196,6 +217,11 @@ func TestFilesWithoutASetComeBack(t *testing.T) {
 			}
 		}
 	})
+}
+
+func writeSecret(t *testing.T) string {
+	writeFile(t, "alias/secret.yaml", "apiVersion: v1\nkind: Secret\nmetadata: {name: s}\nstringData:\n  key: *planted\n")
+	return "alias"
 }
 
 // A team writes what the cluster keeps of its files, and an operator applies their export.

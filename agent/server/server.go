@@ -133,6 +133,8 @@ type Deps struct {
 	Dismiss func(id string)
 	// ReadAudit reads this agent's audit log.
 	ReadAudit timeline.AuditReader
+	// Upload plans or applies the files of a watched repository.
+	Upload gitwatch.Uploader
 }
 
 // Server is the server role of an agent.
@@ -327,6 +329,7 @@ func (s *Server) register() {
 	s.git = gitwatch.New(gitwatch.Config{
 		Store: d.Store, Host: d.Host, Secrets: s.secrets, Region: s.cfg.Region, Now: d.Now, ProtectPreview: s.settings.ProtectPreview,
 		EnsureBackup: s.backups.EnsureBackup, CopyVolume: s.backups.CopyVolume, CopyDatabase: s.settings.CopyDatabase, Servers: s.serverHosts,
+		Upload: d.Upload, Signer: s.signer,
 	})
 	s.git.Register(srv)
 	s.settings.Redeploy = s.git.Redeploy

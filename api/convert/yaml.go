@@ -203,12 +203,19 @@ func (s Source) inspect(n *yaml.Node, depth int, added *expansion) error {
 	return nil
 }
 
-var yamlError = lazy.Regexp(`(?s)^(?:yaml: )?(?:line (\d+): )?(.*)`)
+var (
+	yamlError     = lazy.Regexp(`(?s)^(?:yaml: )?(?:line (\d+): )?(.*)`)
+	unknownAnchor = lazy.Regexp(`unknown anchor '(.*)' referenced`)
+)
 
 // explain names the likely cause of a syntax error. It quotes no line, which may be a secret.
 func (s Source) explain(err error) error {
 	m := yamlError().FindStringSubmatch(err.Error())
 	at, _ := strconv.Atoi(cmp.Or(m[1], "1"))
+	if alias := unknownAnchor().FindStringSubmatch(m[2]); alias != nil { // it may be a password
+		before, _, _ := bytes.Cut(s.Data, []byte("*"+alias[1]))
+		return s.fault(1+bytes.Count(before, []byte("\n")), "a value begins with *, and no anchor has its name: define that above, or put the value in quotes")
+	}
 	number := 0
 	for line := range strings.Lines(string(s.Data)) {
 		number++

@@ -26,6 +26,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -165,8 +166,13 @@ func (o *IO) connect(fs *flag.FlagSet) (err error) {
 	if !meansThisAgent(fs) {
 		cfg = o.failOver(cfg)
 	}
-	o.Client, err = api.New(cfg)
-	return err
+	client, err := api.New(cfg)
+	if err != nil {
+		return err
+	}
+	var once sync.Once // a command may write an object in several steps
+	o.Client = client.WithNotices(func(text string) { once.Do(func() { o.Say("Note: %s", Clean(text)) }) })
+	return nil
 }
 
 func (c *Command) execute(fs *flag.FlagSet, r Runner, o *IO, args []string) error {

@@ -8,8 +8,11 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/follow"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/repos"
 )
@@ -17,13 +20,13 @@ import (
 // The commands for the repositories of apps, and for their previews.
 var (
 	GitList = &base.Command{
-		Name: "git list", Synopsis: "List the apps that are deployed from repositories",
-		Long:    "Shows the newest commit of each branch, and why it waits or has failed. steppe deploy REPOSITORY adds one.",
+		Name: "git list", Synopsis: "List the apps and the files that follow repositories",
+		Long:    "Shows the newest commit of each branch, and why it waits or has failed. steppe deploy REPOSITORY adds an app, and steppe apply -watch files, as NAME.set.",
 		Example: "steppe git list", New: base.WithData(listSources),
 	}
 	GitStatus = &base.Command{
-		Name: "git status", Synopsis: "Show an app's repository, commit and deploy key", Args: "APP", MinArgs: 1, MaxArgs: 1,
-		Long:    "The last deployed commit stays the same after a rollback: steppe releases shows what is live.",
+		Name: "git status", Synopsis: "Show the repository, commit and deploy key of an app or a watch", Args: "APP", MinArgs: 1, MaxArgs: 1,
+		Long:    "The last deployed commit stays the same after a rollback: steppe releases shows what is live. For a watch, it lists what differs from that commit.",
 		Example: "steppe git status shop", New: base.WithData(showSource),
 	}
 	GitLogs = &base.Command{
@@ -66,9 +69,16 @@ func listSources(ctx context.Context, o *base.IO, _ []string, data base.DataOpti
 	o.TableOr("No repositories", []string{"App", "Repository", "Branch", "Watched", "Commit", "Status", "Note"}, base.Rows(all, func(s *repos.Source) []string {
 		b := s.Main
 		return []string{o.Name(s.Namespace, s.App), s.Repository, base.Dash(b.Name), base.YesNo(s.Watch),
-			short(b.Commit), b.Status, cmp.Or(s.Problem, b.Reason, "-")}
+			short(b.Commit), b.Status, cmp.Or(s.Problem, b.Reason, driftNote(s), "-")}
 	}))
 	return nil
+}
+
+func driftNote(s *repos.Source) string {
+	if s.Files == nil || len(s.Files.Drift) == 0 {
+		return ""
+	}
+	return english.Plural(len(s.Files.Drift)+s.Files.MoreDrift, "object differs", "objects differ")
 }
 
 func showSource(ctx context.Context, o *base.IO, args []string, data base.DataOptions) error {
@@ -80,14 +90,28 @@ func showSource(ctx context.Context, o *base.IO, args []string, data base.DataOp
 		return err
 	}
 	b := s.Main
-	o.Fields("Repository", s.Repository, "Branch", base.Dash(b.Name), "Directory", cmp.Or(s.Dir, "."), "Watched", base.YesNo(s.Watch),
+	fields := []string{
+		"Repository", s.Repository, "Branch", base.Dash(b.Name), "Directory", cmp.Or(s.Dir, "."), "Watched", base.YesNo(s.Watch),
 		"Connected by", base.Dash(s.Author), "Problem", base.Dash(s.Problem), "Commit", short(b.Commit), "Seen", base.Ago(b.SeenTime),
 		"Status", strings.TrimSuffix(b.Status+": "+b.Reason, ": "), "Last deployed", short(b.Deployed),
-		"Previews", fmt.Sprintf("%d of at most %d", len(s.Previews), s.MaxPreviews), "Preview data", base.YesNo(s.CopyData),
-		"Public previews", base.YesNo(s.PublicPreviews), "Rehearsals", base.YesNo(s.Rehearse != nil),
-		"Deploy key", base.Dash(s.DeployKey), "Host key", base.Dash(s.HostKey))
-	if b.Status == repos.Failed {
+	}
+	if f := s.Files; f != nil {
+		fields = append(fields, "Subject", base.Dash(f.Subject), "Author", base.Dash(f.Author), "Set", base.Dash(f.SetName),
+			"Whole cluster", base.YesNo(f.WholeCluster), "Prunes", base.YesNo(s.Prune), "Heals", base.YesNo(f.Heal))
+	} else {
+		fields = append(fields, "Previews", fmt.Sprintf("%d of at most %d", len(s.Previews), s.MaxPreviews), "Preview data", base.YesNo(s.CopyData),
+			"Public previews", base.YesNo(s.PublicPreviews), "Rehearsals", base.YesNo(s.Rehearse != nil))
+	}
+	o.Fields(append(fields, "Deploy key", base.Dash(s.DeployKey), "Host key", base.Dash(s.HostKey))...)
+	if driftNote(s) != "" {
+		o.Print("\nDiffers from the commit:\n  %s", strings.Join(seq.Map(s.Files.DriftLines(), base.Clean), "\n  "))
+		o.Say("Change the files to match, or take these back with steppe git sync %s", s.App)
+	}
+	switch b.Status {
+	case repos.Failed:
 		o.Say("See its log with steppe git logs %s, and try it again with steppe git sync %[1]s", s.App)
+	case repos.Held:
+		o.Say("To go on: %s", follow.Approval(s))
 	}
 	return nil
 }
@@ -102,16 +126,25 @@ func sourceLogs(ctx context.Context, o *base.IO, args []string) error {
 	return errors.Join(err, unread)
 }
 
-type syncer struct{ detach, json bool }
+type syncer struct {
+	detach, json bool
+	approve      string
+}
 
 func (c *syncer) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&c.detach, "detach", false, "Return once the commit is known.")
+	fs.StringVar(&c.approve, "approve", "", "Let this `commit` of a watch go on, which waits for a person because of what it removes.")
 	fs.BoolVar(&c.json, "json", false, "Print the repository's state as JSON.")
 }
 
-func (c *syncer) Run(ctx context.Context, o *base.IO, args []string) error {
+func (c *syncer) Run(ctx context.Context, o *base.IO, args []string) (err error) {
+	var s *repos.Source
 	branch := append(args, "")[1]
-	s, err := o.Client.Git().Sync(ctx, args[0], branch)
+	if c.approve != "" {
+		s, err = o.Client.Git().Approve(ctx, args[0], c.approve)
+	} else {
+		s, err = o.Client.Git().Sync(ctx, args[0], branch)
+	}
 	if err != nil {
 		return err
 	}

@@ -5,9 +5,6 @@ import (
 	"context"
 	"errors"
 	"flag"
-	"fmt"
-	"net"
-	"net/url"
 	"path"
 	"slices"
 	"strings"
@@ -21,10 +18,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/repos"
-)
-
-const (
-	maxTokenBytes = 32 << 10
 )
 
 // repository has the options that only a repository takes.
@@ -105,14 +98,7 @@ func (r *repository) read(o *base.IO, in *deploy.Options) error {
 		return model.Errorf(model.CodeInvalid, "%w", err)
 	}
 	q.EnvFile = files.Text
-	if r.tokenFile == "" {
-		return nil
-	}
-	text, err := o.ReadText(r.tokenFile, maxTokenBytes)
-	q.Token = strings.Trim(text, " \t\r\n\"'")
-	if err == nil && len(strings.Fields(q.Token)) != 1 {
-		err = model.Errorf(model.CodeInvalid, "%s must have one line: TOKEN or USER:TOKEN", r.tokenFile)
-	}
+	q.Token, err = follow.GitToken(o, r.tokenFile)
 	return err
 }
 
@@ -135,22 +121,9 @@ func (d *deployer) connect(ctx context.Context, o *base.IO) error {
 		return err
 	}
 	s := out.Source
-	if s.Watch {
-		address := o.Client.Config().Address
-		u, err := url.Parse(address)
-		if err != nil || o.Tunnel != nil || cmp.Or(u.Hostname(), "localhost") == "localhost" || net.ParseIP(u.Hostname()).IsLoopback() {
-			address = "on any agent that the git server can reach, at the path "
-		}
-		o.Say("Checking every minute. For instant releases, add a webhook with the secret %s:\n  %s%s", out.HookSecret, address, out.HookPath)
-	}
 	sayDeleted(o, before, s)
 	sayLeftOut(o, s)
-	if s.Problem != "" {
-		o.Say("The server's host key is now pinned: %s\nAdd this read-only key to the repository:\n  %s", s.HostKey, s.DeployKey)
-		err = fmt.Errorf("%s. Once it has the key, run this command again", s.Problem)
-	} else if !d.detach {
-		err = follow.Commit(ctx, o, s, "")
-	}
+	err = follow.Connected(ctx, o, out, d.detach)
 	if err == nil && s.Main.Status == repos.Deployed && len(s.Main.URLs) > 0 {
 		err = commentOnURLs(ctx, o, s.Main.URLs)
 	}

@@ -1,4 +1,4 @@
-// Package files has the commands that make files for steppe apply: export and seal.
+// Package files has the commands that make files for steppe apply, export and seal, and what apply and plan do for a watched repository.
 package files
 
 import (
@@ -6,6 +6,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"path"
 	"path/filepath"
 
 	"github.com/dustin/go-humanize/english"
@@ -37,7 +38,8 @@ func (e *exporter) Flags(fs *flag.FlagSet) {
 
 func (e *exporter) Run(ctx context.Context, o *base.IO, args []string) error {
 	namespace := cmp.Or(o.Client.Config().Namespace, model.AllNamespaces)
-	exported, err := o.Client.Declared().Export(ctx, &api.Query{Namespace: namespace})
+	set := layout.SetIn(args[0])
+	exported, err := o.Client.Declared().Export(ctx, &api.Query{Namespace: namespace, Params: map[string]string{"set": path.Join(set.Namespace, set.Name)}})
 	if err != nil {
 		return err
 	}
@@ -46,9 +48,10 @@ func (e *exporter) Run(ctx context.Context, o *base.IO, args []string) error {
 		Plan: func(c *api.Change) (*kinds.Result, error) {
 			return o.Client.Declared().Plan(ctx, c, &api.Query{Namespace: model.DefaultNamespace})
 		},
-		Check: func(project kinds.Source, folder string) (*apply.Project, error) {
+		Check: func(project kinds.Source, folder string) (apply.Project, error) {
 			return checker.Check(ctx, project, folder)
 		},
+		HasProject: func(folder string) bool { return len(apply.ComposeFiles(filepath.Join(args[0], folder))) > 0 },
 	})
 	if err != nil {
 		return err

@@ -5,11 +5,15 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
+	"net/url"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/engine/build/remote"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/repos"
 )
@@ -29,6 +33,47 @@ func awaitCommitWatch(ctx context.Context, o *base.IO, s *repos.Source, b *repos
 		}
 	}
 	return err
+}
+
+const maxTokenBytes = 32 << 10
+
+// GitToken reads the file of -git-token-file. It returns "" if none is named.
+func GitToken(o *base.IO, file string) (string, error) {
+	if file == "" {
+		return "", nil
+	}
+	text, err := o.ReadText(file, maxTokenBytes)
+	token := strings.Trim(text, " \t\r\n\"'")
+	if err == nil && len(strings.Fields(token)) != 1 {
+		err = model.Errorf(model.CodeInvalid, "%s must have one line: TOKEN or USER:TOKEN", file)
+	}
+	return token, err
+}
+
+// Connected says what the git server needs of a repository that has just been connected, and follows its first commit.
+func Connected(ctx context.Context, o *base.IO, c *repos.Connected, detach bool) error {
+	s := c.Source
+	if s.Watch {
+		address := o.Client.Config().Address
+		u, err := url.Parse(address)
+		if err != nil || o.Tunnel != nil || cmp.Or(u.Hostname(), "localhost") == "localhost" || net.ParseIP(u.Hostname()).IsLoopback() {
+			address = "on any agent that the git server can reach, at the path "
+		}
+		o.Say("Checking every minute. For instant releases, add a webhook with the secret %s:\n  %s%s", c.HookSecret, address, c.HookPath)
+	}
+	if s.Problem != "" {
+		o.Say("The server's host key is now pinned: %s\nAdd this read-only key to the repository:\n  %s", s.HostKey, s.DeployKey)
+		return fmt.Errorf("%s. Once it has the key, run this command again", s.Problem)
+	}
+	if detach {
+		return nil
+	}
+	return Commit(ctx, o, s, "")
+}
+
+// Approval returns the command that lets a held commit go on.
+func Approval(s *repos.Source) string {
+	return fmt.Sprintf("steppe git sync %s", hint.InNamespace(s.Namespace, fmt.Sprintf("-approve %.7s %s", s.Main.Commit, s.App)))
 }
 
 // Commit says the log of a branch's commit until that is deployed or has failed, and keeps *s up to date.
@@ -56,11 +101,21 @@ func CommitLog(ctx context.Context, o *base.IO, s *repos.Source, branch string, 
 				unread(remote.Unread(err))
 			}
 		}
+		if s.Files != nil && b.Ended() {
+			for _, line := range s.Files.Log {
+				fmt.Fprintln(log, base.Clean(line))
+			}
+		}
 		switch {
 		case b.Commit == "":
 			return fmt.Errorf("%s: %s", s.Repository, s.Problem)
 		case b.Status == repos.Failed:
 			return fmt.Errorf("commit %.7s was not deployed: %s", b.Commit, b.Reason)
+		case b.Status == repos.Held:
+			return fmt.Errorf("commit %.7s waits for a person, because %s. To go on: %s", b.Commit, b.Reason, Approval(s))
+		case b.Ended() && s.Files != nil:
+			o.Say("Commit %.7s is applied: %s", b.Commit, base.Clean(s.Files.Subject))
+			return nil
 		case b.Ended():
 			return awaitCommitWatch(ctx, o, s, b)
 		case s.Main.Deployed == "" && s.Main.Status == repos.Failed:

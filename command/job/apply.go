@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/files"
 	"github.com/steppe-project/steppe/command/follow"
 	"github.com/steppe-project/steppe/command/region"
 	"github.com/steppe-project/steppe/engine/apply"
@@ -29,7 +30,7 @@ import (
 
 // Apply is "apply".
 var Apply = &base.Command{
-	Name: "apply", Synopsis: "Make the cluster as the files in a directory describe it", Args: "DIR|FILE|- ...", MinArgs: 1, MaxArgs: -1,
+	Name: "apply", Synopsis: "Make the cluster as the files in a directory describe it", Args: "[DIR|FILE|- ...]", MaxArgs: -1,
 	Long: `Reads HCL files with jobs, apps, databases, teams and settings, variables (*.nv.hcl, *.nv.json), network policies ` +
 		`(*.network-policy.json), Kubernetes manifests and Compose files, including those in subdirectories. Their order does not matter. ` +
 		`Nothing is written unless all of it is valid and fits the namespaces' rules and quotas. The command then waits for what has changed. ` +
@@ -38,9 +39,11 @@ The files form a set, which is named by a set block, or else after the Compose p
 		`-prune lists and then removes the members of the set that are no longer in the files. Volumes, databases and namespaces are never pruned.
 Several Compose projects can run side by side. If a job with a service's name already exists, the new job is called PROJECT-SERVICE, ` +
 		`and the project's containers still reach it by the plain name.
+With -watch, the leader applies each commit of a repository instead, and raises an alert if the cluster differs from it. ` +
+		`That has your rights, within the namespace. With a management token and no -namespace, it may change the whole cluster.
 The exit codes are those of job run.`,
 	Example: "steppe apply cluster/\nsteppe apply -prune shop/\nsteppe apply compose.yaml compose.prod.yaml\n" +
-		"helm template shop | steppe apply -set shop -\nsteppe apply -regions eu,us shop/",
+		"helm template shop | steppe apply -set shop -\nsteppe apply -regions eu,us shop/\nsteppe apply -watch git@example.com:ops/cluster.git -path prod",
 	New: func() base.Runner { return &applier{} },
 
 	WarnsOfRisks: true,
@@ -53,6 +56,8 @@ type applier struct {
 	keep      keepOptions
 	yes, json bool
 	regions   region.Names
+	watch     files.Watch
+	markdown  bool
 
 	// These are set by Run.
 	changed, differs, rehearses bool
@@ -66,6 +71,7 @@ func (a *applier) Flags(fs *flag.FlagSet) {
 	a.file.Register(fs)
 	a.keep.register(fs)
 	a.regions.Flag(fs)
+	a.watch.Flags(fs)
 	fs.Func("plan", "Change nothing unless the plan still has this `digest`, which steppe plan has printed.", func(digest string) error {
 		if digest == "" { // a variable of a pipeline that is not set
 			return errors.New("the digest is empty")
@@ -94,8 +100,12 @@ func setFlags(fs *flag.FlagSet, options *apply.Options) {
 
 func (a *applier) Run(ctx context.Context, o *base.IO, args []string) error {
 	register, err := a.keep.request()
-	if err != nil {
+	watches, misfit := a.watch.Chosen(args)
+	if err := cmp.Or(err, misfit); err != nil {
 		return err
+	}
+	if watches {
+		return a.watch.Connect(ctx, o, a.options.Set, a.options.Prune, a.detach, a.json)
 	}
 	a.options.Files, a.options.Register = a.file.options, *register
 	o.AwaitAgent(ctx)
@@ -108,7 +118,7 @@ func (a *applier) Run(ctx context.Context, o *base.IO, args []string) error {
 		return a.spread(ctx, o, nil, args)
 	}
 	text := *o
-	if a.json {
+	if a.json || a.markdown {
 		text.Out = o.Err // keep standard output free for the result
 	}
 	set := apply.NewSet(a.session(&text), a.options)
@@ -128,6 +138,8 @@ func (a *applier) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	if a.json {
 		err = errors.Join(err, o.PrintJSON(set.Result(err)))
+	} else if a.markdown {
+		o.Print("%s", files.Markdown(o, set.Result(err)))
 	}
 	if begun := set.Begun(); err == nil && begun != nil && len(begun.Unmet) > 0 {
 		return &base.Exit{Code: base.ExitError, Text: "The files are applied, but for this:\n" + strings.Join(seq.Map(begun.Unmet, base.Clean), "\n")}
@@ -168,7 +180,9 @@ func (a *applier) carryOut(ctx context.Context, o *base.IO, set *apply.Set, b *a
 		return err
 	}
 	a.show(o, steps)
-	printEffects(o, set.Effects())
+	if lines := files.EffectLines(o, set.Effects()); len(lines) > 0 {
+		o.Print("\nWhat follows:\n  %s\n", strings.Join(seq.Map(lines, base.Clean), "\n  "))
+	}
 	if a.options.DryRun || a.rehearses {
 		a.conclude(o, set)
 		return nil

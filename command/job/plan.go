@@ -45,12 +45,13 @@ Exit codes: 0 no instance would be stopped or placed; 1 some would, ` +
 }
 
 type plan struct {
-	file    apply.FileOptions
-	diff    bool
-	verbose bool
-	keep    keepOptions
-	data    base.DataOptions
-	regions region.Names
+	markdown bool
+	file     apply.FileOptions
+	diff     bool
+	verbose  bool
+	keep     keepOptions
+	data     base.DataOptions
+	regions  region.Names
 }
 
 func (p *plan) Flags(fs *flag.FlagSet) {
@@ -130,7 +131,7 @@ func (p *plan) bundle(ctx context.Context, o *base.IO, options apply.Options, ar
 	}
 	options.DryRun = true
 	a := &applier{file: File{p.file}, keep: p.keep, options: options, json: p.file.JSON || p.data.JSON, regions: p.regions}
-	a.file.options.JSON = false
+	a.file.options.JSON, a.markdown = false, p.markdown
 	if err := a.Run(ctx, o, args); err != nil {
 		return &base.Exit{Code: planError, Text: err.Error()}
 	}

@@ -27,6 +27,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/engine/build/remote"
+	"github.com/steppe-project/steppe/engine/upload"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -64,10 +65,12 @@ type Options struct {
 	Conversion func(*convert.Options)
 
 	file     string      // the first path, unless that is a directory
+	compares bool        // only ask whether the files describe the cluster, so that what has failed is no difference
 	converts bool        // only convert the files, ignoring objects already in the cluster
 	setGiven bool        // the user specified Set explicitly
 	whole    bool        // the paths name all files of the set
 	upload   *api.Upload // set if the files came over HTTP
+	watch    *upload.Watch
 }
 
 // NewSet returns a Set, which plans and carries out one apply of a group of files.

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
@@ -151,7 +152,7 @@ func (s *Set) takeSet() (isRenamed bool, err error) {
 		return false, model.Errorf(model.CodeInvalid, "%s: the files name their set %q, and -set names %q: leave the option out",
 			b.set.From, b.set.Name, options.Set)
 	}
-	for _, file := range seq.Select(b.skipped, func(file convert.Source) bool { return jobspec.HasMisspeltBlock(file.Data) }) {
+	for _, file := range seq.Select(b.skipped, b.hasMisspeltBlock) {
 		if err := b.addBlocks(&options.Files, file); err != nil {
 			return false, err
 		}
@@ -165,9 +166,16 @@ func (s *Set) takeSet() (isRenamed bool, err error) {
 	if len(b.Sources[convert.Compose]) > 0 { // a project keeps its name, which its volumes have
 		return false, nil
 	}
-	isRenamed = options.Set != b.set.Name
+	isRenamed = options.Set != b.set.Name || b.set.Namespace != namespaceOf(s.o)
 	options.Set, options.setGiven = b.set.Name, true
 	return isRenamed, nil
+}
+
+func (b *Bundle) hasMisspeltBlock(file convert.Source) bool {
+	isOfProject := func(folder string) bool {
+		return strings.HasPrefix(filepath.Dir(file.Name), folder+string(filepath.Separator))
+	}
+	return jobspec.HasMisspeltBlock(file.Data) && !slices.ContainsFunc(b.folders, isOfProject)
 }
 
 // namedFiles returns the files of the blocks and jobs.

@@ -39,6 +39,8 @@ type Bundle struct {
 	files []kinds.File
 	// projectDirs are the directories with a Compose project, whose subdirectories only count with a set block.
 	projectDirs []string
+	// foundCompose are the Compose files that were found in directories, and not named.
+	foundCompose []string
 	// folders are the subdirectories with a Compose project. whole, in the bundle of such a project, is that of all files.
 	folders []string
 	whole   *Bundle
@@ -225,6 +227,9 @@ func (b *Bundle) add(o *Session, files *FileOptions, path string, named bool) er
 		return b.addPolicy(o, source)
 	case format != "":
 		b.Sources[format] = append(b.Sources[format], source)
+		if format == convert.Compose && !named {
+			b.foundCompose = append(b.foundCompose, path)
+		}
 		return nil
 	case b.hasBlocksIn(source):
 		return b.addBlocks(files, source)

@@ -6,10 +6,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"slices"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/api/jobspec"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kinds"
@@ -22,7 +24,44 @@ func (b *Bundle) addFolder(dir string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return found[len(ComposeFiles(dir)):], nil
+	return found[len(ComposeFiles(dir)):], b.noteUnread(dir, found)
+}
+
+// noteUnread names what looks like objects in a project's folder, and is not applied. That keeps -prune from removing them.
+func (b *Bundle) noteUnread(dir string, read []string) error {
+	return filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil: // a container's data may be another user's
+			return nil
+		case d.IsDir() && path != dir && (d.Name()[0] == '.' || d.Name() == "node_modules"):
+			return fs.SkipDir
+		case !d.Type().IsRegular() || slices.Contains(read, path) || !hasEnding(path, ".yaml", ".yml", ".hcl"):
+			return nil
+		}
+		data, _ := ReadSource(nil, path, convert.MaxSourceBytes) // what cannot be read has no objects
+		isCompose := slices.Contains(ComposeFiles(filepath.Dir(path)), path)
+		if isCompose || convert.Recognize(data) == convert.Kubernetes || jobspec.HasBlocks(data) || IsJobFile(data) {
+			if filepath.Dir(path) != dir { // filesIn has named the others
+				b.o.warn("%s is not applied, because it is within the folder of the Compose project %s: move it out", path, dir)
+			}
+			b.skipped = append(b.skipped, convert.Source{Name: path, Data: append(data, path...)}) // a folder names its project
+		}
+		return nil
+	})
+}
+
+// checkOneProject refuses Compose files of several folders, which would be merged as one project.
+func (b *Bundle) checkOneProject() error {
+	for _, name := range b.foundCompose {
+		top := filepath.Dir(b.foundCompose[0])
+		if b.set != nil {
+			top = filepath.Dir(b.set.From)
+		}
+		if dir := filepath.Dir(name); dir != top && !slices.Contains(seq.Map(b.projectDirs, filepath.Clean), dir) {
+			return model.Errorf(model.CodeInvalid, "%s is a Compose file in a folder of its own: name it compose.yaml to make that a project, or move it away", name)
+		}
+	}
+	return nil
 }
 
 // appsIn returns the app blocks of a folder's own files.
@@ -49,7 +88,7 @@ func (s *Set) readFolders(ctx context.Context) error {
 			namespace, name = app.Namespace, app.Name
 		}
 		project := s.newProject(namespace, name)
-		if err := project.readProject(ctx, dir); err != nil {
+		if err := project.readReviewed(ctx, dir); err != nil {
 			return err
 		}
 		if other, isTaken := places[project.name()]; isTaken && !s.options.converts {
@@ -72,7 +111,7 @@ func (s *Set) newProject(namespace, name string) *Set {
 	o := s.options
 	project := NewSet(session, Options{
 		Set: name, Prune: o.Prune, DryRun: o.DryRun, Force: o.Force, Copied: o.Copied || o.upload != nil, Register: o.Register, Reason: o.Reason,
-		Build: o.Build, Conversion: o.Conversion, converts: o.converts, setGiven: name != "", whole: true,
+		Build: o.Build, Conversion: o.Conversion, compares: o.compares, converts: o.converts, setGiven: name != "", whole: true,
 	})
 	project.parent, project.survey = s, s.survey
 	return project
@@ -103,7 +142,15 @@ func (s *Set) readProject(ctx context.Context, dir string) error {
 		return err
 	}
 	s.survey.reserve(s)
-	return s.checkAppBlock(s.parent.bundle.appsIn(dir), fmt.Sprintf("name the folder %s after it", dir))
+	beside := s.parent.bundle.appsIn(dir)
+	for _, app := range beside {
+		hasJobs := runsByItself(app) || s.bundle.declares(kinds.Key{Kind: kinds.KindJob, Namespace: app.Namespace, Name: app.Name})
+		if app.Name != s.Name() && !hasJobs && len(appOf(app).Jobs) == 0 {
+			return model.Errorf(model.CodeInvalid, "%s: the Compose project beside the app %q is called %q: give the block and the folder the same name",
+				app.From, app.Name, s.Name())
+		}
+	}
+	return s.checkAppBlock(beside, fmt.Sprintf("name the folder %s after it", dir))
 }
 
 // checkAppBlock refuses a project that would run in another namespace than the block of its app beside it says.
@@ -134,9 +181,16 @@ func (s *Set) reserveNames() {
 	}
 }
 
-func runsByItself(app kinds.Object) bool {
-	spec, err := kinds.Named(app.Kind).Decode(app.Spec)
-	return err == nil && (spec.(*kinds.App).Image != "" || spec.(*kinds.App).Git != nil)
+// appOf returns the attributes of an app's block, which the parser has checked.
+func appOf(block kinds.Object) *kinds.App {
+	spec, _ := kinds.Named(block.Kind).Decode(block.Spec)
+	app, _ := spec.(*kinds.App)
+	return cmp.Or(app, &kinds.App{})
+}
+
+func runsByItself(block kinds.Object) bool {
+	app := appOf(block)
+	return app.Image != "" || app.Git != nil
 }
 
 // planFolders adds the steps of the projects. Of those that change, it says how they behave differently than under Compose.

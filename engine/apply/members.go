@@ -24,7 +24,7 @@ func (s *Set) readList(ctx context.Context) (index uint64) {
 	if s.options.Set == "" { // an upload's set may be named after its files are read
 		return 0
 	}
-	if list, _, err := s.o.Client.Variables().Get(ctx, sets.Lists+s.options.Set, &api.Query{Namespace: namespaceOf(s.o)}); err == nil {
+	if list, _, err := s.o.Client.Variables().Get(ctx, sets.Lists+s.options.Set, &api.Query{Namespace: s.home()}); err == nil {
 		s.listed, index = list.Items, list.ModifyIndex
 	} else if !notFound(err) {
 		s.unlisted = err
@@ -42,7 +42,7 @@ func (s *Set) changeList(c sets.Change, without string) {
 	if len(c.Add)+len(c.Remove) == 0 {
 		return
 	}
-	c.Namespace, c.Name = namespaceOf(s.o), s.options.Set
+	c.Namespace, c.Name = s.home(), s.options.Set
 	st := s.add(VerbUpdate, "set", "", c.Name, &api.ObjectsWrite{Set: &c})
 	st.hidden = true
 	st.excuse, st.without = model.CodeDenied, without

@@ -130,7 +130,7 @@ func (s *Set) project(ctx context.Context, sources []convert.Source, o convert.O
 	}
 	r, err := compose.Apply(sources, o, func(outline compose.Outline) (site compose.Site, err error) {
 		c.outline = outline
-		c.outline.Named = outline.Named || s.parent != nil // a set is applied from many machines, so its folders prove nothing
+		c.outline.Named = outline.Named || s.parent != nil || s.options.watch != nil // a set is applied from many machines, so its folders prove nothing
 		if s.place, err = c.locateIn(ctx, s.o.Client); err != nil {
 			return site, err
 		}
@@ -154,7 +154,7 @@ func (s *Set) project(ctx context.Context, sources []convert.Source, o convert.O
 	if err != nil {
 		return nil, err
 	}
-	if s.place.remark != "" && s.parent == nil {
+	if s.place.remark != "" && s.parent == nil && s.options.watch == nil {
 		s.o.note("%s", s.place.remark)
 	}
 	s.options.Set = s.place.set

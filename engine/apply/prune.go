@@ -15,7 +15,7 @@ func (s *Set) guess() *sets.Guess {
 	if !s.options.whole || s.options.setGiven || s.place != nil {
 		return nil
 	}
-	g := &sets.Guess{Namespace: namespaceOf(s.o), Name: s.options.Set}
+	g := &sets.Guess{Namespace: s.home(), Name: s.options.Set}
 	g.SharesObjects = slices.ContainsFunc(seq.SortedKeys(s.wanted), func(key string) bool { return s.listed[key] != "" })
 	for _, job := range s.bundle.Parsed() {
 		g.Jobs = append(g.Jobs, model.NamespacedID{Namespace: job.Namespace, ID: job.ID})

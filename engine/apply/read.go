@@ -74,16 +74,23 @@ func (s *Set) readPaths(ctx context.Context, paths []string, options convert.Opt
 			return err
 		}
 	}
+	if err := s.adoptSet(); err != nil {
+		return err
+	}
 	if err := b.addFoldersOfSet(&files); err != nil {
+		return err
+	}
+	if err := b.checkOneProject(); err != nil {
 		return err
 	}
 	isRenamed, err := s.takeSet()
 	if err != nil {
 		return err
 	}
-	if isRenamed {
+	if isRenamed || s.options.watch != nil {
 		s.readList(ctx)
 	}
+	s.hideUnreviewed()
 	if err := s.convertAll(ctx, options); err != nil {
 		return err
 	}

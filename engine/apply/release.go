@@ -24,7 +24,7 @@ func (s *Set) guarded() bool {
 // retryRelease gives a failed service a new revision if it has routes or none of its app's releases serves, so that even an unchanged
 // file makes a release, which is awaited. Other services are only started, so that a dead worker does not fail every deploy.
 func (s *Set) retryRelease(ctx context.Context, client *api.Client, job, have *model.Job) {
-	if have.Type != model.JobTypeService || have.Stop || !s.guarded() {
+	if have.Type != model.JobTypeService || have.Stop || !s.guarded() || s.options.compares {
 		return
 	}
 	q := &api.Query{Namespace: have.Namespace}

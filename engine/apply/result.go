@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -37,9 +38,7 @@ func (s *Set) Result(failure error) *api.ApplyResult {
 	}
 	for _, st := range s.shown {
 		out := api.ApplyStep{Verb: string(st.Verb), Kind: st.kind, Namespace: st.namespace, Name: st.name, Note: st.note(), Keys: st.Diff, Done: st.done}
-		if st.Declared {
-			out.Fields, out.Job = st.fields, st.JobDiff
-		}
+		out.Fields, out.Job = st.fields, st.JobDiff
 		if st.Verb == VerbKeep {
 			out.Verb = string(VerbUnchanged)
 		}
@@ -48,8 +47,12 @@ func (s *Set) Result(failure error) *api.ApplyResult {
 		}
 		r.Steps = append(r.Steps, out)
 	}
-	r.Effects, r.Digest = s.Effects(), s.digest
+	r.Effects, r.Digest, r.Held = s.Effects(), s.digest, s.needsPerson()
+	if s.bundle.set != nil {
+		r.SetBlock = s.bundle.set.Key
+	}
 	if s.begun != nil {
+		r.Deploys, r.Unfinished = s.begun.Deploys, s.begun.Unfinished
 		r.Releases, r.Problems = s.begun.Releases, append(r.Problems, s.messages(strings.Join(s.begun.Unmet, "\n"))...)
 	}
 	return r
@@ -60,7 +63,8 @@ func (s *Set) relative(text string) string {
 	if s.options.upload == nil {
 		return text
 	}
-	return strings.ReplaceAll(text, uploadDir(s.options.upload.Set)+"/", "")
+	dir, _ := os.Getwd() // the process of an upload has one
+	return strings.ReplaceAll(text, dir+"/", "")
 }
 
 // messages splits parser output into messages with their source positions. Each message begins with FILE:LINE:COLUMN, and may
@@ -68,7 +72,7 @@ func (s *Set) relative(text string) string {
 func (s *Set) messages(text string) []api.FileMessage {
 	in := s.options.upload
 	names := []string{`[^\s:]+\.\w+`}
-	if in != nil {
+	if in != nil && s.options.watch == nil { // that may have too many for a pattern
 		names = seq.Map(in.Files, func(f api.UploadedFile) string { return regexp.QuoteMeta(f.Name) })
 	}
 	place := regexp.MustCompile(`^(` + strings.Join(names, "|") + `)(?::(\d+))?(?:[:,](\d+)[-,\d]*)?: `)

@@ -113,6 +113,8 @@ type Set struct {
 	parent   *Set
 	survey   *survey
 	isMadeUp bool // no user has written the Compose file
+	// opensNothing puts a stand-in in the place of sealed values.
+	opensNothing bool
 
 	place     *projectPlace     // the Compose project, if the files have one
 	rewritten []*model.Variable // variables whose items change
@@ -211,7 +213,7 @@ func (s *Set) namespaces(ctx context.Context, b *Bundle) error {
 	if s.parent != nil { // a set says which there are
 		return nil
 	}
-	names := append([]string{namespaceOf(s.o)}, b.Namespaces...)
+	names := append([]string{s.home()}, b.Namespaces...)
 	for _, v := range b.Variables {
 		names = append(names, v.Namespace)
 	}
@@ -406,8 +408,10 @@ func (s *Set) claim(l *JobFile, have *model.Job) error {
 // unchanged handles a job whose file has not changed. A service that has failed permanently is started again,
 // since its image may be available by now. A batch job is not, because it may be unsafe to repeat.
 func (s *Set) unchanged(ctx context.Context, st *Step, job *model.Job) error {
+	if st.Verb = VerbUnchanged; s.options.compares {
+		return nil
+	}
 	allocs, _, err := st.Client.Jobs().Allocations(ctx, job.ID, false, &api.Query{Namespace: job.Namespace})
-	st.Verb = VerbUnchanged
 	switch {
 	case err != nil || standing.OfJob(job, allocs).Word != standing.Failed:
 	case job.Type == model.JobTypeService:
@@ -437,9 +441,16 @@ func (s *Set) left(kind, namespace, name string, shown bool, remove *api.Objects
 	return st
 }
 
-// name returns the set's label. It includes the command's namespace, so that a directory forms a separate set in
-// each namespace.
-func (s *Set) name() string { return sets.Label(namespaceOf(s.o), s.options.Set) }
+// name returns the set's label. It includes a namespace, so that a directory forms a separate set in each.
+func (s *Set) name() string { return sets.Label(s.home(), s.options.Set) }
+
+// home returns the namespace of the set's block, or else the command's. A Compose project is always in that.
+func (s *Set) home() string {
+	if b := s.bundle; b.set != nil && len(b.Sources[convert.Compose]) == 0 {
+		return b.set.Namespace
+	}
+	return namespaceOf(s.o)
+}
 
 // keysDiff lists the keys that are removed, added or changed, each after -, + or +/-. It never shows a value.
 func keysDiff[V comparable](before, after map[string]V) string {

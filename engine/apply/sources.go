@@ -4,14 +4,9 @@ package apply
 
 import (
 	"context"
-	"errors"
-	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/steppe-project/steppe/api"
-	"github.com/steppe-project/steppe/api/convert"
-	"github.com/steppe-project/steppe/internal/confine"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/jobdiff"
@@ -22,6 +17,9 @@ import (
 func (s *Set) opener(ctx context.Context) func(kinds.Key, string) (string, error) {
 	known := map[api.SealedValue]string{}
 	return func(key kinds.Key, sealed string) (string, error) {
+		if s.opensNothing || s.parent == nil && s.mayBeUnreviewed(key, sealed) {
+			return standIn, nil
+		}
 		asked := api.SealedValue{Key: key, Sealed: sealed}
 		if value, isKnown := known[asked]; isKnown {
 			return value, nil
@@ -81,54 +79,4 @@ func (s *Set) storeSources(ctx context.Context) {
 	if len(sources) > 0 && !s.isMadeUp {
 		_, _ = s.o.Client.Declared().Apply(ctx, &api.Change{Sources: sources}, inNoNamespace)
 	}
-}
-
-// Project is what the stored files of a Compose project describe.
-type Project struct {
-	// Objects are its jobs and variables.
-	Objects []kinds.Key
-	// IsNamed is set if the files give the project the name of its app.
-	IsNamed bool
-}
-
-var errNotAsStored = errors.New("the project is not as its stored files say")
-
-// Checker tries stored files against one reading of the cluster.
-type Checker struct{ root *Set }
-
-// NewChecker returns a Checker.
-func NewChecker(client *api.Client) Checker {
-	refuseBuilds := func(o *convert.Options) {
-		o.Build = func(convert.Build) (convert.Built, error) { return convert.Built{}, errNotAsStored }
-	}
-	return Checker{NewSet(&Session{Client: client}, Options{DryRun: true, Register: api.Register{KeepScaled: true}, Conversion: refuseBuilds})}
-}
-
-// Check returns nil unless applying a project's files in a folder of some name would change nothing. Another team may have written
-// them, so they must need nothing outside of that folder.
-func (c Checker) Check(ctx context.Context, source kinds.Source, folder string) (*Project, error) {
-	top, err := os.MkdirTemp("", "steppe-export")
-	if err != nil {
-		return nil, err
-	}
-	defer os.RemoveAll(top)
-	dir := filepath.Join(top, folder)
-	for _, f := range source.Files {
-		name := filepath.Join(dir, filepath.FromSlash(f.Name))
-		if errors.Join(os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, []byte(f.Text), 0o644)) != nil { //nolint:gosec // as export writes it
-			return nil, nil
-		}
-	}
-	s := c.root.newProject(source.Namespace, source.Name)
-	confine.To(dir, func() { err = s.readProject(ctx, dir) })
-	if err == nil && s.place != nil && s.bundle.Count(convert.Refused) == 0 {
-		err = s.planOwn(ctx)
-	} else {
-		return nil, ctx.Err()
-	}
-	differs := func(st *Step) bool { return !st.hidden && st.Verb != VerbUnchanged && st.Verb != VerbStart }
-	if err != nil || slices.ContainsFunc(s.steps, differs) {
-		return nil, ctx.Err()
-	}
-	return &Project{Objects: s.convertedKeys(), IsNamed: s.place.declared == source.Name && s.place.name == source.Name}, nil
 }

@@ -29,12 +29,16 @@ func runUpload(client *api.Client, r *upload.Request) (*api.ApplyResult, error) 
 		Set: in.Set, Prune: in.Prune, Force: in.Force, DryRun: r.Mode != upload.Apply, Register: api.Register{KeepScaled: true},
 		Forecast: r.Mode == upload.Plan, converts: r.Mode == upload.Convert, upload: in,
 	})
+	if w := r.Watch; w != nil {
+		s.options.watch, s.options.Reason, s.options.Reset, s.options.Forecast = w, w.Reason, w.Reset, w.Forecast
+		s.options.compares = r.Mode == upload.Plan && w.Unreviewed == nil
+	}
 	ctx := context.Background() // no cancellation needed: the agent kills this process
 	digest, err := s.planUpload(ctx)
 	switch {
 	case retry.Transient(err):
 		return nil, err
-	case digest == "":
+	case digest == "" || s.needsPerson() != "" || r.Watch != nil && r.Mode == upload.Plan:
 	case r.Mode == upload.Plan:
 		s.planJobs(ctx)
 	case in.Digest != "" && in.Digest != digest:
@@ -42,6 +46,9 @@ func runUpload(client *api.Client, r *upload.Request) (*api.ApplyResult, error) 
 			"the files, or the jobs and variables that they change, are not as they were in the plan. Nothing was changed: plan again")
 	default:
 		err = s.CarryOut(ctx)
+	}
+	if isStale := model.CodeOf(err) == model.CodeConflict; digest != "" && r.Watch != nil && (isStale || retry.Transient(err)) { // its plan was good
+		return nil, model.Errorf(model.CodeUnavailable, "%w", err)
 	}
 	return s.Result(err), nil
 }
@@ -51,6 +58,8 @@ func (s *Set) planUpload(ctx context.Context) (string, error) {
 	read := s.readFiles
 	if s.options.upload.Image != nil {
 		read = s.readImage
+	} else if s.options.watch != nil {
+		read = s.readWatched
 	}
 	if err := read(ctx); err != nil {
 		return "", err

@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"encoding/json"
 	"io"
 	"os"
@@ -56,7 +57,7 @@ func serveUpload(in io.Reader, deploy Deployer) (*api.ApplyResult, error) {
 	}
 	if len(r.Upload.Files) > 0 { // an upload that only runs an image has no files
 		socket = "/" + upload.Socket
-		if err := upload.Confine(uploadDir(r.Upload.Set), r.Upload.Files); err != nil {
+		if err := upload.Confine(uploadDir(cmp.Or(r.Upload.Set, cmp.Or(r.Watch, &upload.Watch{}).Name)), r.Upload.Files); err != nil {
 			return nil, err
 		}
 	}

@@ -48,7 +48,11 @@ type Checkout struct {
 }
 
 // Commit is what a checkout has found.
-type Commit struct{ ID, Subject string }
+type Commit struct {
+	ID, Subject string
+	// Author is a name with an address, as the commit claims it.
+	Author string
+}
 
 // object is a part of the spool file.
 type object struct {
@@ -113,8 +117,14 @@ func (r *Remote) Fetch(ctx context.Context, c Checkout) (commit Commit, err erro
 	if err != nil {
 		return commit, err
 	}
-	if commit.Subject, err = f.writeCommit(r, "", plumbing.NewHash(commit.ID)); err != nil {
+	text, err := f.writeCommit(r, "", plumbing.NewHash(commit.ID))
+	if err != nil {
 		return commit, err
+	}
+	header, message, _ := strings.Cut(text, "\n\n")
+	commit.Subject, _, _ = strings.Cut(message, "\n")
+	if _, rest, found := strings.Cut(header, "\nauthor "); found {
+		commit.Author = rest[:strings.IndexByte(rest, '>')+1]
 	}
 	if err := f.fetchParts(ctx, true, time.Until(deadline)); err != nil {
 		return commit, err
@@ -307,15 +317,13 @@ func (f *fetch) measure(tree object, known map[object]extent) (extent, error) {
 	return sum, err
 }
 
-// writeCommit writes the files that a commit itself has, and postpones the others.
-func (f *fetch) writeCommit(from *Remote, dir string, id plumbing.Hash) (subject string, err error) {
+// writeCommit writes the files that a commit itself has, and postpones the others. It returns the commit's own text.
+func (f *fetch) writeCommit(from *Remote, dir string, id plumbing.Hash) (string, error) {
 	text, err := f.read(f.objects[id])
 	if err != nil {
 		return "", err
 	}
 	tree, _, _ := strings.Cut(strings.TrimPrefix(string(text), "tree "), "\n")
-	_, message, _ := strings.Cut(string(text), "\n\n")
-	subject, _, _ = strings.Cut(message, "\n")
 	m := &module{fetch: f, remote: from, dir: dir, tree: f.objects[plumbing.NewHash(tree)], pointers: map[bool][]lfsFile{}}
 	size, err := f.measure(m.tree, map[object]extent{})
 	if err != nil {
@@ -326,7 +334,7 @@ func (f *fetch) writeCommit(from *Remote, dir string, id plumbing.Hash) (subject
 		return "", err
 	}
 	m.postponeLFS()
-	return subject, nil
+	return string(text), nil
 }
 
 // config reads a file at the module's top, if it has one. It takes that from the commit, and so follows no link.

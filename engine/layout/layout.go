@@ -38,7 +38,9 @@ import (
 type Cluster struct {
 	Plan Planner
 	// Check is that of an apply.Checker.
-	Check func(project kinds.Source, folder string) (*apply.Project, error)
+	Check func(project kinds.Source, folder string) (apply.Project, error)
+	// HasProject reports whether the directory that is written has a Compose project in a folder.
+	HasProject func(folder string) bool
 }
 
 // Files returns the texts of the files by their paths. What no file has had goes into one folder for each namespace.

@@ -4,6 +4,7 @@ package layout
 
 import (
 	"cmp"
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -30,33 +31,61 @@ func isSafeMember(f kinds.File) bool {
 // addProjects adds the projects whose stored files are current, and takes their jobs and variables out of the export.
 func addProjects(files map[string][]byte, exported *kinds.Export, cluster Cluster) (folders []string, err error) {
 	for _, source := range exported.Projects {
-		if len(seq.Select(source.Files, isSafeMember)) < len(source.Files) {
-			continue
+		folder, project, err := place(source, folders, exported, cluster)
+		if err != nil {
+			return nil, err
 		}
-		for _, folder := range []string{source.Path, path.Join(plainName(source.Namespace), source.Name)} {
-			if !isFree(folder, source, folders, exported) {
-				continue
-			}
-			project, err := cluster.Check(source, path.Base(folder))
-			if err != nil {
+		if project.Stale != "" {
+			if err := checkAbsent(source, project.Stale, cluster); err != nil {
 				return nil, err
 			}
-			if project == nil {
-				break
-			}
-			needsBlock := source.Namespace != model.DefaultNamespace || !project.IsNamed
-			if needsBlock && path.Base(folder) != source.Name {
-				continue
-			}
-			for _, f := range source.Files {
-				files[path.Join(folder, f.Name)] = []byte(f.Text)
-			}
-			folders = append(folders, folder)
-			replace(exported, source, project, folder, needsBlock)
-			break
+			exported.Warnings = append(exported.Warnings, fmt.Sprintf("The %s is written as jobs, and not as its files: %s.", source.Key, project.Stale))
+			continue
 		}
+		for _, f := range source.Files {
+			files[path.Join(folder, f.Name)] = []byte(f.Text)
+		}
+		folders = append(folders, folder)
+		replace(exported, source, project, folder)
 	}
 	return folders, nil
+}
+
+// foldersFor returns the folder that a project has had in the set, which may be "", and the one that it gets otherwise.
+func foldersFor(source kinds.Source) []string {
+	return []string{source.Path, path.Join(plainName(source.Namespace), source.Name)}
+}
+
+// needsBlock reports whether a project would get another name or namespace without the block of its app beside it.
+func needsBlock(source kinds.Source, project apply.Project) bool {
+	return source.Namespace != model.DefaultNamespace || !project.IsNamed
+}
+
+// place chooses the folder of a project, and checks its files there.
+func place(source kinds.Source, taken []string, exported *kinds.Export, cluster Cluster) (string, apply.Project, error) {
+	if len(source.Files) == 0 {
+		return "", apply.Project{Stale: "it builds, has binary or large files or some outside its folder, or a secret that is written with escapes"}, nil
+	}
+	if i := slices.IndexFunc(source.Files, func(f kinds.File) bool { return !isSafeMember(f) }); i >= 0 {
+		return "", apply.Project{Stale: fmt.Sprintf("a file may not have the name %.80q there", source.Files[i].Name)}, nil
+	}
+	for _, folder := range seq.Select(foldersFor(source), func(folder string) bool { return isFree(folder, source, taken, exported) }) {
+		project, err := cluster.Check(source, path.Base(folder))
+		if fits := path.Base(folder) == source.Name || !needsBlock(source, project); fits || project.Stale != "" || err != nil {
+			return folder, project, err
+		}
+	}
+	return "", apply.Project{Stale: "its folder would be within another's"}, nil
+}
+
+// checkAbsent refuses to write a project's jobs into a directory that has its files, since that would then have them twice.
+func checkAbsent(source kinds.Source, why string, cluster Cluster) error {
+	present := seq.Select(foldersFor(source), func(folder string) bool { return folder != "" && cluster.HasProject(folder) })
+	if len(present) == 0 {
+		return nil
+	}
+	return model.Errorf(model.CodeConflict, "the directory has the Compose project %s, which export can only write as jobs: %s. "+
+		"Export into another directory. Nothing was written", present[0], why)
 }
 
 // isWithin compares paths as the file systems do that disregard case.
@@ -75,8 +104,8 @@ func isFree(folder string, source kinds.Source, taken []string, exported *kinds.
 		!slices.ContainsFunc(exported.Manifests, func(m kinds.Manifest) bool { return isOfNamespace(m.Key) })
 }
 
-// replace takes out of the export what a project's files describe. With needsBlock, the block of its app has to be in its folder.
-func replace(exported *kinds.Export, source kinds.Source, project *apply.Project, folder string, needsBlock bool) {
+// replace takes out of the export what a project's files describe.
+func replace(exported *kinds.Export, source kinds.Source, project apply.Project, folder string) {
 	exported.Jobs = slices.DeleteFunc(exported.Jobs, func(j kinds.ExportedJob) bool { return slices.Contains(project.Objects, jobKey(j.Job)) })
 	exported.Objects = slices.DeleteFunc(exported.Objects, func(o kinds.Object) bool { return slices.Contains(project.Objects, o.Key) })
 
@@ -93,9 +122,9 @@ func replace(exported *kinds.Export, source kinds.Source, project *apply.Project
 	})
 	block.Spec = kind.Encode(app)
 	switch isBare := len(kind.Tree(app)) == 0; {
-	case block.From == "" && isBare && !needsBlock:
+	case block.From == "" && isBare && !needsBlock(source, project):
 		exported.Objects = slices.Delete(exported.Objects, i, i+1)
-	case needsBlock && path.Dir(block.From) != folder:
+	case (needsBlock(source, project) || source.Path == "") && path.Dir(block.From) != folder:
 		exported.Files = slices.DeleteFunc(exported.Files, func(f kinds.File) bool { return f.Name == block.From })
 		block.From = path.Join(folder, "app.hcl")
 	default:

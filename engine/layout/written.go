@@ -5,12 +5,17 @@ package layout
 import (
 	"cmp"
 	"encoding/json"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/api/jobspec"
+	"github.com/steppe-project/steppe/engine/apply"
 	"github.com/steppe-project/steppe/engine/apply/workload"
 	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/lazy"
@@ -120,6 +125,9 @@ func (w *written) covers(specs map[kinds.Key][]byte) bool {
 			return false
 		}
 	}
+	if slices.ContainsFunc(w.objects, func(o kinds.Object) bool { return o.Kind == kinds.KindApp && !hasSameJobs(o, specs[o.Key]) }) {
+		return false
+	}
 	w.isAsExported = len(w.jobs) == 0 && !slices.ContainsFunc(w.objects, func(o kinds.Object) bool {
 		kind := kinds.Named(o.Kind)
 		own, _ := kind.Decode(o.Spec) // the parser has done that
@@ -127,6 +135,18 @@ func (w *written) covers(specs map[kinds.Key][]byte) bool {
 		return err != nil || len(kind.Diff(own, theirs)) > 0
 	})
 	return true
+}
+
+// hasSameJobs reports whether an app's block has the jobs of the exported one, and stops them if that does. A plan of the block by
+// itself would not tell.
+func hasSameJobs(block kinds.Object, exported []byte) bool {
+	describe := func(spec []byte) []string {
+		app, _ := kinds.Named(kinds.KindApp).Decode(spec) // the parser or the servers have checked it
+		own, _ := app.(*kinds.App)
+		own = cmp.Or(own, &kinds.App{})
+		return append(slices.Compact(slices.Sorted(slices.Values(append(own.Jobs, block.Name)))), strconv.FormatBool(own.Stopped))
+	}
+	return slices.Equal(describe(block.Spec), describe(exported))
 }
 
 // maxPlans bounds the search for the files that a plan refuses, since its error names only the first ones.
@@ -181,4 +201,19 @@ func changeOf(files []*written, exported *kinds.Export) *api.Change {
 		addJob(j.Job, "")
 	}
 	return change
+}
+
+// SetIn returns the set that a directory's own files name, if any. An export into it must be of that set, or it would lay the
+// same objects out a second time.
+func SetIn(dir string) kinds.Key {
+	names, _ := fs.Glob(os.DirFS(dir), "*.hcl") // the pattern is valid
+	for _, name := range names {
+		text, err := apply.ReadSource(nil, filepath.Join(dir, name), jobspec.MaxSourceBytes)
+		if w := parse(kinds.File{Name: name, Text: string(text)}); err == nil && w != nil {
+			if i := slices.IndexFunc(w.keys, func(key kinds.Key) bool { return key.Kind == kinds.KindSet }); i >= 0 {
+				return w.keys[i]
+			}
+		}
+	}
+	return kinds.Key{}
 }

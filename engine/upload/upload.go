@@ -51,6 +51,8 @@ type Request struct {
 	Mode              Mode
 	Region, Namespace string
 	Upload            api.Upload
+	// Watch is set for the files of a watched repository.
+	Watch *Watch
 }
 
 // Outcome has either an api.ApplyResult or an error.
@@ -83,23 +85,28 @@ func Check(u *api.Upload) error {
 			return invalid("%.100q cannot name one of Vars: a name is not empty, and has no =", name)
 		}
 	}
-	return checkFiles(u.Files)
+	size, err := checkFiles(u.Files)
+	if size > MaxBytes {
+		return invalid("the files have %d KiB together, and the limit is %d MiB: put large files into an image, or download them with an artifact block",
+			size>>10, MaxBytes>>20)
+	}
+	return err
 }
 
-func checkFiles(files []api.UploadedFile) error {
-	size := 0
+// checkFiles checks the names of files, and returns their size.
+func checkFiles(files []api.UploadedFile) (size int, err error) {
 	names := map[string]bool{}
 	for _, f := range files {
 		odd := strings.ContainsFunc(f.Name, func(r rune) bool { return r == '\\' || unicode.IsControl(r) })
 		switch {
 		case len(f.Name) > MaxNameBytes:
-			return invalid("the file name %.60q... is longer than the limit of %d bytes", f.Name, MaxNameBytes)
+			return 0, invalid("the file name %.60q... is longer than the limit of %d bytes", f.Name, MaxNameBytes)
 		case odd || !fs.ValidPath(f.Name) || f.Name == "." || f.Name == "-":
-			return invalid("%q cannot name a file: write a relative path such as conf/app.yaml, with slashes and without . or ..", f.Name)
+			return 0, invalid("%q cannot name a file: write a relative path such as conf/app.yaml, with slashes and without . or ..", f.Name)
 		case names[f.Name]:
-			return invalid("two files are called %q", f.Name)
+			return 0, invalid("two files are called %q", f.Name)
 		case f.Content != "" && len(f.Base64) > 0:
-			return invalid("the file %q has both Content and Base64: give one", f.Name)
+			return 0, invalid("the file %q has both Content and Base64: give one", f.Name)
 		}
 		names[f.Name] = true
 		size += len(f.Content) + len(f.Base64)
@@ -107,13 +114,9 @@ func checkFiles(files []api.UploadedFile) error {
 	for _, f := range files {
 		for dir := path.Dir(f.Name); dir != "."; dir = path.Dir(dir) {
 			if names[dir] {
-				return invalid("%q is both a file and the directory of %q", dir, f.Name)
+				return 0, invalid("%q is both a file and the directory of %q", dir, f.Name)
 			}
 		}
 	}
-	if size > MaxBytes {
-		return invalid("the files have %d KiB together, and the limit is %d MiB: put large files into an image, or download them with an artifact block",
-			size>>10, MaxBytes>>20)
-	}
-	return nil
+	return size, nil
 }

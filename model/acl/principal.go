@@ -24,6 +24,9 @@ const (
 	KindServer    Kind = "server"
 )
 
+// RootID stands for the accessor of a token if root of the machine calls.
+const RootID = "local"
+
 // Principal is a caller with its rights. The zero value may do nothing.
 type Principal struct {
 	Kind Kind

@@ -54,6 +54,8 @@ const (
 	LogsStuck        = "logs_stuck"
 	LogsLost         = "logs_lost"
 	CommitFailed     = "commit_failed"
+	CommitHeld       = "commit_held"
+	Drift            = "drift"
 	RepositoryDown   = "repository_unreadable"
 	HostDown         = "host_down"
 	NodePortClosed   = "node_port_closed"
@@ -73,7 +75,7 @@ var Kinds = []string{
 	CertificateEnds, BackupFailed, BackupOverdue, BackupUnverified, StandbyBehind, StandbyPromoted,
 	InstanceDown, RouteErrors, NoCertificate, RenewalFailed, LogsStuck, LogsLost, CommitFailed, RepositoryDown, HostDown, DNSFailing, FloatingDown,
 	CopiesStale, TrashFull, ReleaseFailed, ReplicaMissing, ReplicaPromoted, DatabaseLogGap, TrialFailed, VolumeBroken, NodePortClosed, IngressClosed,
-	RebootDue, SettingsRejected,
+	RebootDue, SettingsRejected, CommitHeld, Drift,
 }
 
 // A node has the attribute AttrLogsStuck while its log destination is not accepting some logs, and AttrLogsLost for a few

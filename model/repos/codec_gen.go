@@ -359,8 +359,8 @@ func (z *ForkAccess) Msgsize() (s int) {
 func (z *Source) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(27)
-	var zb0001Mask uint32 /* 27 bits */
+	zb0001Len := uint32(28)
+	var zb0001Mask uint32 /* 28 bits */
 	_ = zb0001Mask
 	if z.PublicPreviews == false {
 		zb0001Len--
@@ -369,6 +369,10 @@ func (z *Source) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Rehearse == nil {
 		zb0001Len--
 		zb0001Mask |= 0x10000
+	}
+	if z.Files == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -483,6 +487,19 @@ func (z *Source) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "Sealed"
 		o = append(o, 0xa6, 0x53, 0x65, 0x61, 0x6c, 0x65, 0x64)
 		o = msgp.AppendString(o, z.Sealed)
+		if (zb0001Mask & 0x2000000) == 0 { // if not omitted
+			// string "Files"
+			o = append(o, 0xa5, 0x46, 0x69, 0x6c, 0x65, 0x73)
+			if z.Files == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Files.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Files")
+					return
+				}
+			}
+		}
 		// string "Problem"
 		o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
 		o = msgp.AppendString(o, z.Problem)
@@ -733,6 +750,23 @@ func (z *Source) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Sealed")
 				return
 			}
+		case "Files":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Files = nil
+			} else {
+				if z.Files == nil {
+					z.Files = new(Files)
+				}
+				bts, err = z.Files.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Files")
+					return
+				}
+			}
 		case "Problem":
 			z.Problem, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -784,6 +818,12 @@ func (z *Source) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(za0004) + msgp.StringPrefixSize + len(za0005)
 		}
 	}
-	s += 7 + msgp.StringPrefixSize + len(z.Author) + 9 + msgp.StringPrefixSize + len(z.Accessor) + 8 + msgp.BoolSize + 10 + msgp.StringPrefixSize + len(z.DeployKey) + 8 + msgp.StringPrefixSize + len(z.HostKey) + 7 + msgp.StringPrefixSize + len(z.Sealed) + 8 + msgp.StringPrefixSize + len(z.Problem) + 12 + msgp.Uint64Size
+	s += 7 + msgp.StringPrefixSize + len(z.Author) + 9 + msgp.StringPrefixSize + len(z.Accessor) + 8 + msgp.BoolSize + 10 + msgp.StringPrefixSize + len(z.DeployKey) + 8 + msgp.StringPrefixSize + len(z.HostKey) + 7 + msgp.StringPrefixSize + len(z.Sealed) + 6
+	if z.Files == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Files.Msgsize()
+	}
+	s += 8 + msgp.StringPrefixSize + len(z.Problem) + 12 + msgp.Uint64Size
 	return
 }

@@ -19,6 +19,8 @@ const (
 	Deploying = "deploying"
 	Deployed  = "deployed"
 	Failed    = "failed"
+	// Held is for a commit of files that waits for a person.
+	Held = "held"
 )
 
 const (
@@ -31,7 +33,7 @@ const (
 	MaxPreviews     = 50
 )
 
-// Source connects an app to a repository.
+// Source connects an app, or a set of files, to a repository.
 type Source struct {
 	Namespace, App string
 	// Repository is its address, and Dir the app's directory in it.
@@ -68,6 +70,9 @@ type Source struct {
 	DeployKey, HostKey string
 	// Sealed has the encrypted Credentials.
 	Sealed string `json:"-"`
+
+	// Files is set if its commits are applied as steppe apply does it, and are no app's.
+	Files *Files `msg:",omitempty" json:",omitempty"`
 
 	// Problem says why the last check of the repository failed.
 	Problem     string
@@ -112,13 +117,16 @@ func (b *Branch) Ended() bool { return b.Status != Waiting && b.Status != Deploy
 func (s *Source) ACLScope() string { return s.Namespace }
 
 // Actor is the author of the source's builds and releases.
-func (s *Source) Actor() string { return "git:" + s.App }
+func (s *Source) Actor() string { return "git:" + s.Name() }
 
 // Copy returns a source whose branches can be changed.
 func (s *Source) Copy() *Source {
 	out := *s
 	out.Previews = slices.Clone(s.Previews)
 	out.Dismissed = maps.Clone(s.Dismissed)
+	if s.Files != nil {
+		out.Files = new(*s.Files)
+	}
 	return &out
 }
 
@@ -162,6 +170,8 @@ type Request struct {
 	// Rehearse turns rehearsals on or off, and Access is what their forks get.
 	Rehearse *bool      `json:",omitempty"`
 	Access   ForkAccess `json:",omitzero"`
+	// Files asks for a watch of files, whose name must end in FilesSuffix.
+	Files *FilesRequest `json:",omitempty"`
 }
 
 // Connected answers a Request. If the source has a Problem, the repository does not accept its DeployKey yet.

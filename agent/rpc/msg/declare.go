@@ -44,7 +44,11 @@ type DeclareResponse struct {
 }
 
 // ExportRequest asks for the objects of one namespace, or for all if it names "*".
-type ExportRequest struct{ WriteOptions }
+type ExportRequest struct {
+	WriteOptions
+	// Set, if it has a name, is the one that the files are to name.
+	Set kinds.Key
+}
 
 // SealingKeyResponse has the key with which values are sealed for the cluster.
 type SealingKeyResponse struct{ PublicKey string }

@@ -13,6 +13,8 @@ var (
 	GitConnect = rpc.Method[GitRequest, repos.Connected]{Name: "Git.Connect", Forward: rpc.Leader, Needs: named(acl.SubmitJob)}
 	GitSync    = rpc.Method[GitRequest, repos.Connected]{Name: "Git.Sync", Forward: rpc.Leader, Needs: named(acl.SubmitJob)}
 	GitDelete  = rpc.Method[GitRequest, Empty]{Name: "Git.Delete", Forward: rpc.Leader, Needs: named(acl.SubmitJob)}
+	// GitPlan needs more for a watch of the whole cluster.
+	GitPlan = rpc.Method[GitPlanRequest, GitPlanResponse]{Name: "Git.Plan", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.SubmitJob, acl.PlanJob)}
 	// GitHook is authorized by its signature.
 	GitHook = rpc.Method[GitHookRequest, Empty]{Name: "Git.Hook", Forward: rpc.Leader, Idempotent: true, Needs: rpc.Public.Unaudited()}
 
@@ -27,7 +29,26 @@ type GitRequest struct {
 	Name, Branch string
 	Connect      repos.Request
 	Outcome      repos.Outcome
+	// Approve, in a sync, begins the ID of the commit that waits for a person.
+	Approve string
 }
+
+// GitPlanRequest has the files that are to take the place of a watch's directory.
+type GitPlanRequest struct {
+	WriteOptions
+	Name  string
+	Files []File
+}
+
+// File is a file with its path.
+type File struct {
+	Name       string
+	Data       []byte
+	Executable bool
+}
+
+// GitPlanResponse has the JSON of an api.ApplyResult.
+type GitPlanResponse struct{ Result []byte }
 
 // GitListResponse lists repositories.
 type GitListResponse struct {

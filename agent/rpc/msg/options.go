@@ -69,7 +69,15 @@ func (o *WriteOptions) RequestKey() string { return o.RequestID }
 // WriteMeta comes back with every write.
 type WriteMeta struct {
 	Index uint64
+	// Notice is a remark on what was written.
+	Notice string `msg:",omitempty" json:"-"`
 }
+
+// SetNotice sets the Notice of the response that embeds it.
+func (m *WriteMeta) SetNotice(text string) { m.Notice = text }
+
+// WriteNotice returns that.
+func (m *WriteMeta) WriteNotice() string { return m.Notice }
 
 // WriteIndex returns the Index of the response that embeds it.
 func (m *WriteMeta) WriteIndex() uint64 { return m.Index }

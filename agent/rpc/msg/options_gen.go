@@ -284,10 +284,28 @@ func (z *QueryOptions) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z WriteMeta) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 1
-	// string "Index"
-	o = append(o, 0x81, 0xa5, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.Index)
+	// check for omitted fields
+	zb0001Len := uint32(2)
+	var zb0001Mask uint8 /* 2 bits */
+	_ = zb0001Mask
+	if z.Notice == "" {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Index"
+		o = append(o, 0xa5, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.Index)
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Notice"
+			o = append(o, 0xa6, 0x4e, 0x6f, 0x74, 0x69, 0x63, 0x65)
+			o = msgp.AppendString(o, z.Notice)
+		}
+	}
 	return
 }
 
@@ -315,6 +333,12 @@ func (z *WriteMeta) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Index")
 				return
 			}
+		case "Notice":
+			z.Notice, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Notice")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -329,7 +353,7 @@ func (z *WriteMeta) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z WriteMeta) Msgsize() (s int) {
-	s = 1 + 6 + msgp.Uint64Size
+	s = 1 + 6 + msgp.Uint64Size + 7 + msgp.StringPrefixSize + len(z.Notice)
 	return
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/jobdiff"
 	"github.com/steppe-project/steppe/model/kinds"
+	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/sets"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -457,7 +458,7 @@ func listApps(s *stage) iter.Seq[kinds.Key] {
 	for job := range seq.Filter(s.base.Jobs(everything), s.isSetUp) {
 		all[appKey(job.Namespace, apps.NameOf(job))] = true
 	}
-	for source := range s.base.Sources(everything) {
+	for source := range seq.Filter(s.base.Sources(everything), func(source *repos.Source) bool { return source.Files == nil }) {
 		all[appKey(source.Namespace, source.App)] = true
 	}
 	for record := range seq.Filter(s.base.Apps(everything), func(d *apps.Definition) bool { return d.Waiting != nil }) {

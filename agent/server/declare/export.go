@@ -30,7 +30,9 @@ type export struct {
 	*stage
 	// only is the one namespace to export, or "".
 	only string
-	out  kinds.Export
+	// named is the set that the caller asks for, if it has a name.
+	named kinds.Key
+	out   kinds.Export
 	// put has the records with newly sealed texts.
 	put  []kinds.Record
 	sets map[kinds.Key]int
@@ -42,7 +44,7 @@ func (h *Handlers) export(ctx context.Context, r *msg.ExportRequest) (*kinds.Exp
 		if err != nil {
 			return nil, err
 		}
-		e := &export{stage: s, sets: map[kinds.Key]int{}}
+		e := &export{stage: s, named: r.Set, sets: map[kinds.Key]int{}}
 		if r.Namespace != model.AllNamespaces {
 			e.only = r.Namespace
 		}
@@ -314,7 +316,7 @@ func (e *export) collectOthers(ctx context.Context) error {
 	return nil
 }
 
-// addSet names the files after the set that most of their objects are in, if the caller may apply that.
+// addSet names the files after the set that the caller names, or that most of their objects are in if the caller may apply that.
 func (e *export) addSet() {
 	mayApply := func(namespace string) bool { return msg.JobRegister.Needs.Allows(e.who, namespace) }
 	set := kinds.Key{Kind: kinds.KindSet, Namespace: cmp.Or(e.only, model.DefaultNamespace), Name: "cluster"}
@@ -332,6 +334,9 @@ func (e *export) addSet() {
 		if other.Namespace == set.Namespace && 2*members > all {
 			set = other
 		}
+	}
+	if e.named.Name != "" && e.mayReadJobs(e.named.Namespace) {
+		set = e.named
 	}
 	e.out.Objects = slices.Insert(e.out.Objects, 0, kinds.Object{Key: set, Spec: []byte("{}")})
 }

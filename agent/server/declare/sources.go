@@ -159,7 +159,7 @@ func (e *export) addProjects(ctx context.Context) {
 	set := e.out.Objects[0].Key
 	for key := range projects.list(e.stage) {
 		key.Kind = kinds.KindCompose
-		if !e.wants(key) || len(e.record(key).Texts) == 0 {
+		if !e.wants(key) || e.base.Declared(key) == nil {
 			continue
 		}
 		if source, _ := projects.read(ctx, e.stage, key); source != nil { // it does not fail

@@ -47,6 +47,7 @@ func Back(snap *state.Snapshot) (*Return, error) {
 			"the local copies of volumes cannot be restored any more; to free their space, delete */local-copies in each node's host_volumes_dir",
 			"namespaces lose the settings reaches_all, cloud_metadata and public_names, and a later upgrade opens all that lack closed = true",
 			"the cluster forgets which set has applied an object, so -prune removes it only after it has been applied again",
+			"the watches of steppe apply -watch end, with their deploy keys; what they have applied stays",
 			"an update empties an image's VOLUME that has no named volume",
 			"an app no longer finds a SQLite file that is kept below " + footprint.KeptFiles + ": first point it to that path",
 			"the start period of a Compose file's health check extends no deadline, until " + feature.PreviousRelease + " has applied the file",

@@ -60,7 +60,7 @@ func indexApps(snap *state.Snapshot, namespace, name string) appIndex {
 		jobs, releases = snap.JobsOfApp(namespace, name), slices.Values(snap.Releases(namespace, name))
 	}
 	helpers := map[model.NamespacedID]bool{} // the jobs that fetch and build code
-	for s := range snap.Sources(scope) {
+	for s := range seq.Filter(snap.Sources(scope), func(s *repos.Source) bool { return s.Files == nil }) {
 		index.add(s.Namespace, s.App).source = s
 		for _, b := range s.Branches() {
 			helpers[model.NamespacedID{Namespace: s.Namespace, ID: b.Job}] = true

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -18,6 +19,7 @@ func (q *Queries) gitList(ctx context.Context, r *msg.StatusRequest) (*msg.GitLi
 	tables := []state.Table{state.TableSources, state.TableReleases}
 	return run(ctx, q, &r.QueryOptions, table(tables...), func(snap *state.Snapshot) (result[msg.GitListResponse], error) {
 		rows := permitted(ctx, msg.GitList.Needs, snap.Sources(state.Range{Namespace: r.RequestNamespace(), Prefix: r.Prefix}))
+		rows = seq.Filter(rows, func(s *repos.Source) bool { return !s.IsOfCluster() || rpc.PrincipalOf(ctx).Management })
 		sources := seq.Map(slices.Collect(rows), func(s *repos.Source) *repos.Source { return sourceView(snap, s) })
 		return result[msg.GitListResponse]{&msg.GitListResponse{Sources: sources}, tableIndex(snap, tables...), ""}, nil
 	})
@@ -26,7 +28,7 @@ func (q *Queries) gitList(ctx context.Context, r *msg.StatusRequest) (*msg.GitLi
 // sourceView returns a source as the API shows it.
 func sourceView(snap *state.Snapshot, stored *repos.Source) *repos.Source {
 	s := stored.Copy()
-	for _, b := range seq.Select(s.Branches(), func(b *repos.Branch) bool { return b.Status == repos.Deployed }) {
+	for _, b := range seq.Select(s.Branches(), func(b *repos.Branch) bool { return b.Status == repos.Deployed && s.Files == nil }) {
 		b.Reason = sinceDeploy(snap, s, b)
 	}
 	return s

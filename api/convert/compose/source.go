@@ -10,6 +10,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
@@ -120,6 +122,9 @@ func (p *project) findSecrets(services []*service) bool {
 			}
 		}
 	}
+	if slices.ContainsFunc(p.documents, func(d document) bool { return !p.markCommands(d.root) }) {
+		return false
+	}
 	for _, f := range p.read {
 		for name, value := range f.values {
 			isSecret := apps.IsSecret(name, value) || slices.Contains(hidden, value) || p.isSecretContent(name)
@@ -139,6 +144,26 @@ func (p *project) findSecrets(services []*service) bool {
 		}
 	}
 	return true
+}
+
+// markCommands marks the secrets in the lists of words below a node, where an option says what the next word is.
+func (p *project) markCommands(n *yaml.Node) (areFound bool) {
+	if n.Kind == yaml.SequenceNode {
+		text := strings.Join(seq.Map(n.Content, func(word *yaml.Node) string { return word.Value }), apps.WordBreak)
+		for _, at := range apps.SecretParts("", text) {
+			if value := text[at.Start:at.End]; !kinds.HasSealed(value) && !p.markWord(value, text[:at.Start]) {
+				return false
+			}
+		}
+	}
+	return !slices.ContainsFunc(n.Content, func(inner *yaml.Node) bool { return !p.markCommands(inner) })
+}
+
+// markWord marks a secret of a command by what precedes it there: the rest of its word, or else the word before.
+func (p *project) markWord(value, before string) bool {
+	before = strings.TrimRight(before, apps.WordBreak)
+	lead := before[strings.LastIndexAny(before, apps.WordBreak+" \n")+1:]
+	return p.mark(lead, value)
 }
 
 // withDefault matches ${NAME:-default}.
@@ -166,7 +191,8 @@ func (p *project) mark(name, value string) (isFound bool) {
 	isDistinct := len(value) >= kinds.ShortestKnown && apps.IsSecret("", value)
 	for _, f := range p.read {
 		defaults := seq.Select(defaultsIn(f.Text), func(at apps.Span) bool { return f.Text[at.Start:at.End] == value })
-		for _, at := range append(kinds.Copies(f.Text, value), defaults...) {
+		attached := seq.Map(kinds.SpansOf(f.Text, name+value), func(at apps.Span) apps.Span { return apps.Span{Start: at.Start + len(name), End: at.End} })
+		for _, at := range slices.Concat(kinds.Copies(f.Text, value), defaults, attached) {
 			if isDistinct || followsName(f.Text, at, name) {
 				f.Secrets, isFound = append(f.Secrets, at), true
 			}

@@ -11,11 +11,12 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/security/auth"
 	"github.com/steppe-project/steppe/engine/git"
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/envfile"
 	"github.com/steppe-project/steppe/model"
@@ -105,8 +106,14 @@ func merge(s *repos.Source, r *repos.Request, who *acl.Principal) {
 	if r.NewHostKey {
 		s.HostKey = ""
 	}
+	if f := r.Files; f != nil {
+		s.Files = &repos.Files{WholeCluster: who.Management && !f.OnlyNamespace, Heal: f.Heal}
+		if !who.Management {
+			s.Files.Rights = who.Rules
+		}
+	}
 	s.Author, s.Accessor, s.Managed = who.Name, who.ID, who.Management && who.Kind == acl.KindToken
-	if s.Managed && who.ID == auth.RootID { // root of a server has no token that could be revoked
+	if s.Managed && who.ID == acl.RootID { // root of a server has no token that could be revoked
 		s.Accessor = ""
 	}
 }
@@ -117,6 +124,10 @@ func checkRequest(snap *state.Snapshot, s *repos.Source, r *repos.Request) error
 		return model.Errorf(model.CodeNotFound, "namespace %q not found", s.Namespace)
 	case repos.OwnerOf(snap.Namespace(s.Namespace)) != "":
 		return invalid("namespace %q is a preview's or a fork's, and goes with that: choose another", s.Namespace)
+	case s.Repository == "" && len(slices.Collect(snap.Sources(state.Range{Namespace: s.Namespace}))) >= maxSources:
+		return conflict("namespace %q has %d repositories: remove one with steppe git delete", s.Namespace, maxSources)
+	case r.Files != nil:
+		return checkFilesRequest(snap, s, r)
 	case apps.CheckName(s.App) != nil:
 		return invalid("%.60q cannot name an app: give a -name of up to %d lower-case letters, digits and single hyphens", s.App, apps.MaxName)
 	case !fs.ValidPath(path.Clean(r.Dir)) || !fs.ValidPath(path.Clean(r.Dockerfile)):
@@ -125,8 +136,6 @@ func checkRequest(snap *state.Snapshot, s *repos.Source, r *repos.Request) error
 		return conflict("the app %q is connected to %s: choose another -name, or first run steppe git delete %[1]s", s.App, s.Repository)
 	case s.Watch && !r.Watch && cmp.Or(r.Branch, s.Main.Name) != s.Main.Name:
 		return conflict("the app %q follows the branch %s: to follow another, give it with -watch", s.App, s.Main.Name)
-	case s.Repository == "" && len(slices.Collect(snap.Sources(state.Range{Namespace: s.Namespace}))) >= maxSources:
-		return conflict("namespace %q has %d repositories: remove one with steppe git delete", s.Namespace, maxSources)
 	}
 	if r.PublicPreviews != nil && *r.PublicPreviews != s.PublicPreviews && len(s.Previews) > 0 {
 		return conflict("-public-previews changes only while %s has no previews: first delete them with steppe preview delete", s.App)
@@ -142,6 +151,23 @@ func checkRequest(snap *state.Snapshot, s *repos.Source, r *repos.Request) error
 	return checkSize(options)
 }
 
+func checkFilesRequest(snap *state.Snapshot, s *repos.Source, r *repos.Request) error {
+	hasBuildOptions := r.Dockerfile+r.Target+r.Start != "" || r.MemoryMB != 0 || r.Rehearse != nil
+	hasSettings := len(r.Env)+len(r.EnvFile)+len(r.Volumes)+len(r.Databases)+len(r.Domains) > 0
+	hasPreviews := r.MaxPreviews != nil || r.CopyData != nil || r.PublicPreviews != nil
+	switch {
+	case !strings.HasSuffix(s.App, repos.FilesSuffix) || apps.CheckName(s.Name()) != nil:
+		return invalid("%.60q cannot name a watch: give -set up to %d lower-case letters, digits and single hyphens", s.Name(), apps.MaxName)
+	case !r.Watch || hasBuildOptions || hasSettings || hasPreviews:
+		return invalid("a watch of files needs Watch, and takes no option of an app")
+	case !fs.ValidPath(path.Clean(r.Dir)):
+		return invalid("-path is a directory from the top of the repository, such as clusters/prod")
+	case s.Repository != "" && cmp.Or(r.Repository, s.Repository) != s.Repository:
+		return conflict("the watch %q follows another repository: choose another -set, or first run steppe git delete %s", s.Name(), s.App)
+	}
+	return cmp.Or(fsm.RequireNewest(snap), checkSize(r))
+}
+
 func checkSize(v any) error {
 	if text, _ := json.Marshal(v); len(text) > maxRequestBytes {
 		return invalid("the options and variables of a repository must stay below %d KiB", maxRequestBytes>>10)
@@ -153,6 +179,8 @@ func checkAuthor(who *acl.Principal, before, s *repos.Source) error {
 	switch {
 	case who.Management && who.Kind == acl.KindAnonymous: // access control is off
 		return nil
+	case !who.Management && before.IsOfCluster():
+		return rpc.Denied(who, "a management token, because this watch is one of the whole cluster")
 	case !who.Management && (before.MaxPreviews > 0 || s.MaxPreviews != 0 || s.CopyData):
 		return rpc.Denied(who, "a management token, because with previews anybody who can push a branch runs code in the cluster")
 	case who.Kind != acl.KindToken:
@@ -213,10 +241,11 @@ func (h *Handlers) credentials(ctx context.Context, s *repos.Source, r *repos.Re
 
 func (h *Handlers) named(ctx context.Context, r *msg.GitRequest) (*repos.Source, error) {
 	snap, err := h.current(ctx)
-	if s := snap.Source(r.RequestNamespace(), r.Name); s != nil {
-		return s, err
+	s := cmp.Or(snap.Source(r.RequestNamespace(), r.Name), snap.Source(r.RequestNamespace(), r.Name+repos.FilesSuffix))
+	if s == nil || s.IsOfCluster() && !rpc.PrincipalOf(ctx).Management {
+		return nil, cmp.Or(err, repos.NotFound(r.Name))
 	}
-	return nil, cmp.Or(err, repos.NotFound(r.Name))
+	return s, err
 }
 
 func noPreview(s *repos.Source, branch string) error {
@@ -244,6 +273,11 @@ func (h *Handlers) sync(ctx context.Context, r *msg.GitRequest) (*repos.Connecte
 		}
 		if err := c.checkDeleted(); err != nil && b == &c.Main {
 			return err
+		}
+		if r.Approve != "" {
+			if err := c.approve(r.Approve); err != nil {
+				return err
+			}
 		}
 		if b.Ended() {
 			c.want(b, b.Commit)

@@ -1,7 +1,8 @@
-// Package gitwatch keeps apps, and their previews, at the heads of git branches.
+// Package gitwatch keeps apps, their previews, and sets of files at the heads of git branches.
 //
 // Invariants:
-//   - A server only lists branches. A batch job fetches and deploys a commit, with the rights of identity.Deployer.
+//   - For an app, a server only lists branches. A batch job fetches and deploys a commit, with the rights of identity.Deployer.
+//   - The leader fetches a set's commit itself. The process of an upload applies it, with the rights of identity.Watcher.
 //   - A branch has at most one such job, which is written in the same log entry as its record.
 //   - A commit is deployed once, and again only for new variables of builds or previews. So a rollback holds until the next.
 //   - Package forks deletes a preview's namespace that no source lists. Only a complete list of branches ends a preview.
@@ -21,7 +22,10 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
 	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/engine/upload"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/keylock"
@@ -47,7 +51,13 @@ type Config struct {
 	CopyDatabase func(ctx context.Context, like *model.Job, namespace, app string, restore func(from, to string) error) error
 	// ProtectPreview gives a preview the password of its app.
 	ProtectPreview func(ctx context.Context, namespace, app string) error
+	// Upload reads the files of a watch, and Signer makes the token for that.
+	Upload Uploader
+	Signer *identity.Signer
 }
+
+// Uploader plans or applies files with the rights of a token.
+type Uploader func(ctx context.Context, token string, r *upload.Request) (*api.ApplyResult, error)
 
 // Handlers answers the calls about repositories.
 type Handlers struct {
@@ -56,14 +66,17 @@ type Handlers struct {
 	// listing keeps an older list of branches from being recorded after a newer one.
 	listing keylock.Set[string]
 	slots   *keylock.Pool
+	fetches *keylock.Pool
 	hooks   sync.Map // by source, the channel that wakes its watcher
+	// followers has a *follower for each source of files.
+	followers sync.Map
 	// termIndex is the index of the state when this server became the leader.
 	termIndex atomic.Uint64
 }
 
 // New makes the handlers.
 func New(cfg Config) *Handlers {
-	return &Handlers{Config: cfg, slots: keylock.NewPool(parallelLists)}
+	return &Handlers{Config: cfg, slots: keylock.NewPool(parallelLists), fetches: keylock.NewPool(parallelFetches)}
 }
 
 // Register adds the handlers to srv. Package query answers reads.
@@ -71,6 +84,7 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.GitConnect, h.connect)
 	rpc.Handle(srv, msg.GitSync, h.sync)
 	rpc.Handle(srv, msg.GitDelete, h.delete)
+	rpc.Handle(srv, msg.GitPlan, h.planFiles)
 	rpc.Handle(srv, msg.GitHook, h.hook)
 	rpc.Handle(srv, msg.GitOrder, h.order)
 	rpc.Handle(srv, msg.GitReport, h.report)
@@ -78,7 +92,7 @@ func (h *Handlers) Register(srv *rpc.Server) {
 
 // LeaderTasks returns the tasks of one term.
 func (h *Handlers) LeaderTasks() []loop.Task {
-	return []loop.Task{h.pollTask(), h.driveTask(), {
+	return []loop.Task{h.pollTask(), h.driveTask(), h.followTask(), loop.Continuous(h.observe, state.TableSources), {
 		Run: h.protectPreviews, Tables: []state.Table{state.TableReleases}, Interval: pollInterval, MaxBackoff: 10 * time.Second,
 		Failure: "a preview does not have the password of its app yet",
 	}, {
@@ -88,6 +102,10 @@ func (h *Handlers) LeaderTasks() []loop.Task {
 
 func invalid(format string, args ...any) error {
 	return model.Errorf(model.CodeInvalid, format, args...)
+}
+
+func notFound(format string, args ...any) error {
+	return model.Errorf(model.CodeNotFound, format, args...)
 }
 
 func conflict(format string, args ...any) error {

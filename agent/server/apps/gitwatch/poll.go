@@ -149,8 +149,26 @@ func (h *Handlers) poll(ctx context.Context, of *repos.Source, edit func(*change
 	})
 }
 
-func (h *Handlers) list(ctx context.Context, s *repos.Source, login repos.Credentials) listing {
+// remoteOf returns a source's repository, with its login and the limits on its addresses.
+func (h *Handlers) remoteOf(s *repos.Source, login repos.Credentials) (*git.Remote, error) {
 	remote, err := git.Parse(s.Repository)
+	if err != nil {
+		return nil, err
+	}
+	snap := h.Store.Snapshot()
+	trusted := s.Managed || snap.ACLSettings() == nil
+	if ns := snap.Namespace(s.Namespace); ns != nil && !trusted && ns.BackendViolation(remote.URL.Hostname()) != "" {
+		return nil, errors.New(ns.BackendViolation(remote.URL.Hostname()))
+	}
+	remote.Login, remote.HostKey = login, s.HostKey
+	remote.Dialer.Control = func(_, address string, _ syscall.RawConn) error {
+		return checkAddress(snap, h.Servers(), address, trusted)
+	}
+	return remote, nil
+}
+
+func (h *Handlers) list(ctx context.Context, s *repos.Source, login repos.Credentials) listing {
+	remote, err := h.remoteOf(s, login)
 	if err != nil {
 		return listing{err: err}
 	}
@@ -159,18 +177,8 @@ func (h *Handlers) list(ctx context.Context, s *repos.Source, login repos.Creden
 		return listing{err: err}
 	}
 	defer release()
-	snap := h.Store.Snapshot()
-	_, followsTags := git.ParseTagChoice(s.Main.Name)
-	trusted := s.Managed || snap.ACLSettings() == nil
-	if ns := snap.Namespace(s.Namespace); ns != nil && !trusted && ns.BackendViolation(remote.URL.Hostname()) != "" {
-		return listing{err: errors.New(ns.BackendViolation(remote.URL.Hostname()))}
-	}
-	remote.Login, remote.HostKey = login, s.HostKey
-	remote.Dialer.Control = func(_, address string, _ syscall.RawConn) error {
-		return checkAddress(snap, h.Servers(), address, trusted)
-	}
 	refs, err := remote.List(ctx)
-	if err == nil && !followsTags {
+	if _, followsTags := git.ParseTagChoice(s.Main.Name); err == nil && !followsTags {
 		_, err = refs.Head(cmp.Or(s.Main.Name, refs.Default))
 	}
 	return listing{refs, remote.HostKey, err}
@@ -217,6 +225,7 @@ func checkAddress(snap *state.Snapshot, servers []string, address string, truste
 
 // record brings a source in line with its repository's branches.
 func (c *change) record(found listing) {
+	wasDown := c.Problem != ""
 	c.HostKey, c.Problem = cmp.Or(c.HostKey, found.hostKey), ""
 	if found.err != nil {
 		c.Problem = alert.Line(found.err.Error(), maxReason)
@@ -235,8 +244,9 @@ func (c *change) record(found listing) {
 			c.Problem = alert.Line(held.Error(), maxReason)
 			continue
 		}
-		lost := b.Status == repos.Deployed && c.snap.Namespace(b.Namespace) == nil // a restore can take a preview away
-		if lost || b.Reason == c.stoppedReason() && c.appRuns() || b.Commit != heads[b.Name] {
+		lost := b.Status == repos.Deployed && c.snap.Namespace(b.Namespace) == nil                   // a restore can take a preview away
+		isBack := c.Files != nil && b.Status == repos.Failed && b.Attempts >= maxAttempts && wasDown // its server, for all attempts
+		if lost || isBack || b.Reason == c.stoppedReason() && c.appRuns() || b.Commit != heads[b.Name] {
 			c.want(b, heads[b.Name])
 		}
 	}

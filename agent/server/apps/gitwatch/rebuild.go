@@ -17,7 +17,7 @@ import (
 
 // redeployAll finds the changes of variables that no deploy has followed yet.
 func (h *Handlers) redeployAll(ctx context.Context) (err error) {
-	for s := range h.Store.Snapshot().Sources(state.Range{}) {
+	for s := range seq.Filter(h.Store.Snapshot().Sources(state.Range{}), isOfApp) {
 		err = errors.Join(err, h.redeploy(ctx, s))
 	}
 	return err

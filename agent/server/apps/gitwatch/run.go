@@ -48,7 +48,7 @@ func (h *Handlers) driveTask() loop.Task {
 	h.termIndex.Store(h.Store.Snapshot().Index())
 	run := func(ctx context.Context) (err error) {
 		due = time.Time{}
-		for s := range h.Store.Snapshot().Sources(state.Range{}) {
+		for s := range seq.Filter(h.Store.Snapshot().Sources(state.Range{}), isOfApp) {
 			for _, b := range seq.Select(s.Branches(), func(b *repos.Branch) bool { return !b.Ended() && b.Commit != "" }) {
 				due = time.Now().Add(lookInterval)
 				err = errors.Join(err, h.drive(ctx, s, b))
@@ -109,7 +109,7 @@ func (c *change) appRuns() bool {
 // obstacle says what a commit waits for, or returns "".
 func (c *change) obstacle(b *repos.Branch) string {
 	running, previews := 0, 0
-	for s := range c.snap.Sources(state.Range{Namespace: c.Namespace}) {
+	for s := range seq.Filter(c.snap.Sources(state.Range{Namespace: c.Namespace}), isOfApp) {
 		for i, other := range s.Branches() {
 			if other.Status == repos.Deploying {
 				running++

@@ -35,7 +35,9 @@ func (h *Handlers) remnants(ctx context.Context, snap *state.Snapshot, t *acl.To
 		}
 	}
 	for s := range snap.Sources(state.Range{}) {
-		if s.Accessor == t.AccessorID {
+		if s.Accessor == t.AccessorID && s.Files != nil {
+			add(s.Command(), "The watch %s in namespace %s applies no more commits, until somebody connects it again.", s.Name(), s.Namespace)
+		} else if s.Accessor == t.AccessorID {
 			add(fmt.Sprintf("steppe deploy %s", hint.InNamespace(s.Namespace, "-name "+s.App+" "+s.Repository)),
 				"The app %s in namespace %s is no longer deployed from its repository, until somebody connects that again.", s.App, s.Namespace)
 		}

@@ -6,13 +6,10 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// RootID stands for the accessor of a token if root of the machine calls.
-const RootID = "local"
-
 type rootKey struct{}
 
 // root is the machine's administrator, under the name that the audit log shows.
-var root = &acl.Principal{Kind: acl.KindToken, ID: RootID, Name: "root of the machine", Management: true}
+var root = &acl.Principal{Kind: acl.KindToken, ID: acl.RootID, Name: "root of the machine", Management: true}
 
 // AsRoot marks a request as coming from the machine's administrator, who needs no token. The mark is not passed on when the
 // request is forwarded to another agent.

@@ -32,13 +32,43 @@ var forDeploys = []acl.Capability{
 	acl.CSIListVolume, acl.CSIReadVolume, acl.CSIWriteVolume, acl.CSIMountVolume,
 }
 
-// Deployer returns the rights with which a source is deployed into a namespace: those that a deploy needs, as far as the
-// source's author has them now.
-func Deployer(snap *state.Snapshot, s *repos.Source, namespace string) *acl.Principal {
-	author := &acl.Principal{Management: s.Managed && s.Accessor == ""}
+// authorOf returns the rights that whoever has connected a source has now.
+func authorOf(snap *state.Snapshot, s *repos.Source) *acl.Principal {
+	author := &acl.Principal{Management: s.Managed && s.Accessor == "" || s.Accessor == acl.RootID}
 	if t := snap.ACLToken(s.Accessor); t != nil {
 		author.Management, author.Rules = t.Type == acl.TokenManagement, RulesOf(snap, t)
 	}
+	return author
+}
+
+// Watcher returns the rights with which a watch applies files: those that it was given, as far as its author still has them. It
+// stands for that author's token, so that the repositories which it connects end with that too.
+func Watcher(snap *state.Snapshot, s *repos.Source) *acl.Principal {
+	author, isOpen := authorOf(snap, s), snap.ACLSettings() == nil
+	who := &acl.Principal{Kind: acl.KindToken, ID: s.Accessor, Name: s.Actor()}
+	if s.Managed && s.Accessor == "" {
+		who.ID = acl.RootID
+	}
+	if s.IsOfCluster() {
+		if who.Management = author.Management || isOpen; isOpen { // so that what it connects is no administrator's later
+			who.Kind = acl.KindAnonymous
+		}
+		return who
+	}
+	who.Rules = slices.DeleteFunc(acl.Within(s.Namespace).Limits[0], func(r acl.Rule) bool { return r.Resource == acl.Quota })
+	for _, resource := range []acl.Resource{acl.Node, acl.Plugin} { // as for a deploy
+		who.Rules = append(who.Rules, acl.Rule{Resource: resource, Capabilities: []acl.Capability{acl.List, acl.Read}})
+	}
+	if !author.Management && !isOpen {
+		who.Limits = []acl.Rules{s.Files.Rights, author.Rules}
+	}
+	return who
+}
+
+// Deployer returns the rights with which a source is deployed into a namespace: those that a deploy needs, as far as the
+// source's author has them now.
+func Deployer(snap *state.Snapshot, s *repos.Source, namespace string) *acl.Principal {
+	author := authorOf(snap, s)
 	who := &acl.Principal{Kind: acl.KindWorkload, Name: s.Actor(), App: s.App, Workload: &acl.Workload{Namespace: namespace}}
 	grant := func(resource acl.Resource, name, path string, list ...acl.Capability) {
 		who.Rules = append(who.Rules, acl.Rule{Resource: resource, Name: name, Path: path, Capabilities: list})
@@ -61,11 +91,14 @@ func Deployer(snap *state.Snapshot, s *repos.Source, namespace string) *acl.Prin
 
 // CheckAuthor fails if a source can no longer be deployed, for lack of rights.
 func CheckAuthor(snap *state.Snapshot, s *repos.Source) error {
-	if snap.ACLSettings() == nil || Deployer(snap, s, s.Namespace).May(acl.Namespace, s.Namespace, acl.SubmitJob) {
+	who := Deployer(snap, s, s.Namespace)
+	if s.Files != nil {
+		who = Watcher(snap, s)
+	}
+	if snap.ACLSettings() == nil || who.May(acl.Namespace, s.Namespace, acl.SubmitJob) {
 		return nil
 	}
-	return model.Errorf(model.CodeConflict, "the token that connected it is gone, or may no longer submit jobs: run steppe deploy -namespace %s -name %s %s",
-		s.Namespace, s.App, s.Repository)
+	return model.Errorf(model.CodeConflict, "the token that connected it is gone, or may no longer submit jobs: run %s", s.Command())
 }
 
 // CheckApp refuses a principal that is limited to an app, if any job of another app in the namespace uses what it would write.
