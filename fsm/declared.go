@@ -4,10 +4,8 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	declared "github.com/steppe-project/steppe/model/kinds"
-	"github.com/steppe-project/steppe/model/repos"
 )
 
 // Declare changes objects of any kinds in one transaction. If a step fails, the command fails with that step's error. No value.
@@ -88,7 +86,7 @@ func (*DropDeclared) apply(x *tx) (result, error) {
 		x.clear(table)
 		x.Forget(table)
 	}
-	deleteAll(x.Txn, seq.Filter(x.Sources(state.Range{}), func(s *repos.Source) bool { return s.Files != nil }))
+	deleteAll(x.Txn, x.Watches(state.Range{}))
 	return nil, nil
 }
 

@@ -25,7 +25,7 @@ func (c *PutSource) apply(x *tx) (result, error) {
 	if next.App == "" || x.Txn.Namespace(next.Namespace) == nil {
 		return nil, model.Errorf(model.CodeInvalid, "a repository needs an app and a namespace")
 	}
-	if cmp.Or(x.Source(next.Namespace, next.App), &repos.Source{}).ModifyIndex != next.ModifyIndex {
+	if cmp.Or(x.SourceOrWatch(next.Namespace, next.App), &repos.Source{}).ModifyIndex != next.ModifyIndex {
 		return nil, changedMeanwhile("the repository of " + next.App)
 	}
 	for _, step := range c.Steps {

@@ -40,12 +40,10 @@ func (s *Server) getSource(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, source := range out.Sources { // an app comes before the watch of its name
-		if source.App == r.Prefix || source.Name() == r.Prefix {
-			return source, nil
-		}
+	if len(out.Sources) == 0 || out.Sources[0].App != r.Prefix {
+		return nil, repos.NotFound(r.Prefix)
 	}
-	return nil, repos.NotFound(r.Prefix)
+	return out.Sources[0], nil
 }
 
 func (s *Server) planSource(q *request) (any, error) {
@@ -57,6 +55,11 @@ func (s *Server) planSource(q *request) (any, error) {
 	for _, f := range body.Files {
 		r.Files = append(r.Files, msg.File{Name: f.Name, Data: append(f.Base64, f.Content...), Executable: f.Executable})
 	}
+	release, err := q.takeTurn(s.watchPlans, parseWait, "plans")
+	if err != nil {
+		return nil, err
+	}
+	defer release()
 	q.releaseLargeBody() // the plan may need that itself
 	out, err := call(q, &msg.GitPlan, r)
 	if err != nil {

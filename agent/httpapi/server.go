@@ -101,7 +101,7 @@ type Server struct {
 	routes  []Route
 	sockets sync.WaitGroup // websockets, which net/http does not wait for
 	// These pools limit how many large bodies, job files and uploads are processed at once.
-	largeBodies, parses, previews, applies *keylock.Pool
+	largeBodies, parses, previews, applies, watchPlans *keylock.Pool
 	// memory limits the answers that are being sent, and reads those that are being fetched, by team and object.
 	memory *answers.Budget
 	reads  keylock.Set[[2]string]
@@ -109,7 +109,7 @@ type Server struct {
 
 // New builds the routes.
 func New(cfg Config) *Server {
-	s := &Server{cfg: cfg, largeBodies: keylock.NewPool(maxLargeBodies), parses: keylock.NewPool(maxParses)}
+	s := &Server{cfg: cfg, largeBodies: keylock.NewPool(maxLargeBodies), parses: keylock.NewPool(maxParses), watchPlans: keylock.NewPool(maxUploads)}
 	s.previews, s.applies = keylock.NewPool(maxUploads), keylock.NewPool(maxUploads)
 	s.memory, s.reads.Sharers = answers.Memory(), maxSameReads
 	s.routes = s.table()

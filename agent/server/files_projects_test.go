@@ -211,7 +211,9 @@ func TestFilesWithoutASetComeBack(t *testing.T) {
 			"{apiVersion: v1, kind: ServiceAccount, metadata: {name: robot}}\n")
 		m.exits(0, "steppe apply -namespace shop more")
 		first := m.rebuilds()
-		for _, want := range []string{"-- default/wiki/compose.yaml --\n# The wiki.", "-- shop/blog/app.hcl --", "-- shop/api.yaml --\n# The API.", `port: "80"`} {
+		for _, want := range []string{
+			"-- default/wiki/compose.yaml --\n# The wiki.", "-- shop/blog/app.hcl --", "-- shop/api.yaml --\n# The API.", `port: "80"`,
+		} {
 			if !strings.Contains(first, want) {
 				t.Errorf("the export lacks %q:\n%s", want, first)
 			}

@@ -21,12 +21,14 @@ import (
 var (
 	GitList = &base.Command{
 		Name: "git list", Synopsis: "List the apps and the files that follow repositories",
-		Long:    "Shows the newest commit of each branch, and why it waits or has failed. steppe deploy REPOSITORY adds an app, and steppe apply -watch files, as NAME.set.",
+		Long: "Shows the newest commit of each branch, and why it waits or has failed. " +
+			"steppe deploy REPOSITORY adds an app, and steppe apply -watch files, as NAME.set.",
 		Example: "steppe git list", New: base.WithData(listSources),
 	}
 	GitStatus = &base.Command{
 		Name: "git status", Synopsis: "Show the repository, commit and deploy key of an app or a watch", Args: "APP", MinArgs: 1, MaxArgs: 1,
-		Long:    "The last deployed commit stays the same after a rollback: steppe releases shows what is live. For a watch, it lists what differs from that commit.",
+		Long: "The last deployed commit stays the same after a rollback: steppe releases shows what is live. " +
+			"For a watch, it lists what differs from that commit.",
 		Example: "steppe git status shop", New: base.WithData(showSource),
 	}
 	GitLogs = &base.Command{
@@ -81,8 +83,27 @@ func driftNote(s *repos.Source) string {
 	return english.Plural(len(s.Files.Drift)+s.Files.MoreDrift, "object differs", "objects differ")
 }
 
+// findSource returns the repository of an app, or else the watch of that name.
+func findSource(ctx context.Context, o *base.IO, name string) (*repos.Source, error) {
+	s, _, err := o.Client.Git().Get(ctx, name, nil)
+	if model.CodeOf(err) == model.CodeNotFound {
+		if watch, _, err := o.Client.Git().Get(ctx, name+repos.FilesSuffix, nil); err == nil {
+			return watch, nil
+		}
+	}
+	return s, err
+}
+
+// sourceName returns the full name of a source. A token that may not read it has to give that.
+func sourceName(ctx context.Context, o *base.IO, name string) string {
+	if s, err := findSource(ctx, o, name); err == nil {
+		return s.App
+	}
+	return name
+}
+
 func showSource(ctx context.Context, o *base.IO, args []string, data base.DataOptions) error {
-	s, _, err := o.Client.Git().Get(ctx, args[0], nil)
+	s, err := findSource(ctx, o, args[0])
 	if err != nil {
 		return err
 	}
@@ -117,7 +138,7 @@ func showSource(ctx context.Context, o *base.IO, args []string, data base.DataOp
 }
 
 func sourceLogs(ctx context.Context, o *base.IO, args []string) error {
-	s, _, err := o.Client.Git().Get(ctx, args[0], nil)
+	s, err := findSource(ctx, o, args[0])
 	if err != nil {
 		return err
 	}
@@ -139,11 +160,11 @@ func (c *syncer) Flags(fs *flag.FlagSet) {
 
 func (c *syncer) Run(ctx context.Context, o *base.IO, args []string) (err error) {
 	var s *repos.Source
-	branch := append(args, "")[1]
+	name, branch := sourceName(ctx, o, args[0]), append(args, "")[1]
 	if c.approve != "" {
-		s, err = o.Client.Git().Approve(ctx, args[0], c.approve)
+		s, err = o.Client.Git().Approve(ctx, name, c.approve)
 	} else {
-		s, err = o.Client.Git().Sync(ctx, args[0], branch)
+		s, err = o.Client.Git().Sync(ctx, name, branch)
 	}
 	if err != nil {
 		return err
@@ -159,13 +180,19 @@ func deleteSource(ctx context.Context, o *base.IO, args []string) error {
 	if len(args) > 1 && branch == "" {
 		return model.Errorf(model.CodeInvalid, "the name of the branch is empty")
 	}
-	err := o.Client.Git().Delete(ctx, args[0], branch)
-	if err == nil && branch != "" {
-		o.Say("The preview of %s is being deleted.", base.Clean(branch))
-	} else if err == nil {
-		o.Say("%s runs on without its repository. Any previews are being deleted.", args[0])
+	name := sourceName(ctx, o, args[0])
+	if err := o.Client.Git().Delete(ctx, name, branch); err != nil {
+		return err
 	}
-	return err
+	switch {
+	case branch != "":
+		o.Say("The preview of %s is being deleted.", base.Clean(branch))
+	case strings.HasSuffix(name, repos.FilesSuffix):
+		o.Say("The repository is no longer watched. What it has applied stays.")
+	default:
+		o.Say("%s runs on without its repository. Any previews are being deleted.", name)
+	}
+	return nil
 }
 
 func listPreviews(ctx context.Context, o *base.IO, _ []string, data base.DataOptions) error {

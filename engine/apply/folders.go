@@ -58,7 +58,8 @@ func (b *Bundle) checkOneProject() error {
 			top = filepath.Dir(b.set.From)
 		}
 		if dir := filepath.Dir(name); dir != top && !slices.Contains(seq.Map(b.projectDirs, filepath.Clean), dir) {
-			return model.Errorf(model.CodeInvalid, "%s is a Compose file in a folder of its own: name it compose.yaml to make that a project, or move it away", name)
+			return model.Errorf(model.CodeInvalid,
+				"%s is a Compose file in a folder of its own: name it compose.yaml to make that a project, or move it away", name)
 		}
 	}
 	return nil

@@ -38,7 +38,8 @@ func (s *Set) begin(ctx context.Context) convert.Options {
 		Sources: map[convert.Format][]convert.Source{}, o: o, isCode: own.Deploy != nil, isDryRun: own.DryRun, isConversion: own.converts,
 		images: s.survey.imagesFor(ctx, o, !own.DryRun), network: s.survey.network, storage: &storageIndex{ctx: ctx, o: o},
 	}
-	if s.bundle = b; s.parent != nil {
+	s.bundle = b
+	if s.parent != nil {
 		b.whole = s.parent.bundle
 	}
 	options := convert.Options{

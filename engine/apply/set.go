@@ -408,7 +408,8 @@ func (s *Set) claim(l *JobFile, have *model.Job) error {
 // unchanged handles a job whose file has not changed. A service that has failed permanently is started again,
 // since its image may be available by now. A batch job is not, because it may be unsafe to repeat.
 func (s *Set) unchanged(ctx context.Context, st *Step, job *model.Job) error {
-	if st.Verb = VerbUnchanged; s.options.compares {
+	st.Verb = VerbUnchanged
+	if s.options.compares {
 		return nil
 	}
 	allocs, _, err := st.Client.Jobs().Allocations(ctx, job.ID, false, &api.Query{Namespace: job.Namespace})

@@ -38,12 +38,26 @@ func (s *Set) opener(ctx context.Context) func(kinds.Key, string) (string, error
 // since its last version has had another.
 func (s *Set) hideSecrets(steps []*Step) {
 	for _, st := range seq.Select(steps, func(st *Step) bool { return st.JobDiff != nil && !st.Declared }) {
-		hidesAll := s.o.showsHidden(st.Job)
+		hidesAll, known := s.o.showsHidden(st.Job), secretsOf(st.Job)
 		st.JobDiff.EachField(func(f *jobdiff.Field) {
-			f.Old = kinds.Value{Text: f.Old, IsSecret: hidesAll}.Masked(nil)
-			f.New = kinds.Value{Text: f.New, IsSecret: hidesAll}.Masked(nil)
+			shown := kinds.Value{Text: f.New, IsSecret: hidesAll}.Masked(known)
+			f.Old = kinds.Value{Text: f.Old, IsSecret: hidesAll || shown != f.New}.Masked(known)
+			f.New = shown
 		})
 	}
+}
+
+// secretsOf returns what looks secret in a job. A word of a command shows that only beside the others.
+func secretsOf(job *model.Job) (secrets []string) {
+	note := func(secret string) string {
+		secrets = append(secrets, secret)
+		return secret
+	}
+	_ = kinds.ReplaceValues(kinds.KindJob, job, func(v kinds.Value) (string, error) { // it does not fail
+		v.ReplaceSecrets(nil, note)
+		return v.Text, nil
+	})
+	return secrets
 }
 
 // shownSource returns a job's file for a result. That of a command may end in the log of a pipeline, and an upload's in an editor.
@@ -54,7 +68,7 @@ func (s *Set) shownSource(l *JobFile) string {
 	case s.options.upload != nil:
 		return l.Submission.Source
 	}
-	return kinds.Value{Text: l.Submission.Source}.Masked(nil)
+	return kinds.Value{Text: l.Submission.Source}.Masked(secretsOf(l.Job))
 }
 
 // sources returns what the cluster is to keep of the converted files. A dry run sends no text.

@@ -44,7 +44,8 @@ func Collect(all fs.FS, dir string) (files []api.UploadedFile, err error) {
 		if err != nil || !info.Mode().IsRegular() {
 			return invalid("%s is a link to no file of the repository: put the files in its place", name)
 		}
-		if size += info.Size(); size > MaxWatchedBytes || len(files) == MaxWatchedFiles {
+		size += info.Size()
+		if size > MaxWatchedBytes || len(files) == MaxWatchedFiles {
 			return errTooLarge()
 		}
 		data, err := fs.ReadFile(all, name)

@@ -51,8 +51,8 @@ func (p *project) wasSealed(name, value string) bool {
 // followsName reports whether a part of a text is the value of a variable, on the line of its name or on the next.
 func followsName(text string, at apps.Span, name string) bool {
 	before := strings.TrimRight(text[:at.Start], " \t\r\n\"'")
-	if item := strings.TrimSuffix(before, " -"); !strings.Contains(name, "=") && strings.HasPrefix(name, "-") { // of a list
-		before = strings.TrimRight(item, " \t\r\n")
+	if !strings.Contains(name, "=") && strings.HasPrefix(name, "-") { // an option may be the item before it in a list
+		before = strings.TrimRight(strings.TrimSuffix(before, " -"), " \t\r\n")
 	}
 	return strings.Contains(before[strings.LastIndexByte(before, '\n')+1:], name)
 }

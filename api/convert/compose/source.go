@@ -44,7 +44,8 @@ func (p *project) noteRead(name string, data []byte, as use) *readText {
 		f = &readText{File: kinds.File{Name: name, Text: string(textfile.Unchecked(data))}}
 		p.read = append(p.read, f)
 	}
-	if f.use = max(f.use, as); as >= asContent {
+	f.use = max(f.use, as)
+	if as >= asContent {
 		f.Text = string(data)
 	}
 	return f
@@ -117,7 +118,8 @@ func (p *project) findSecrets(services []*service) bool {
 			_, isFilled := p.filledWith[value]
 			_, isFilledInList := p.filledWith[name+"="+value]
 			isLiteral := !isFilled && !isFilledInList && !strings.HasPrefix(name, "COMPOSE_")
-			if hidden = append(hidden, value); isLiteral && !p.mark(name, value) {
+			hidden = append(hidden, value)
+			if isLiteral && !p.mark(name, value) {
 				return false
 			}
 		}

@@ -45,7 +45,7 @@ var "smtp" {
   items { host = "mail" }
 }
 receiver "pager" {
-  kind = "webhook"
+  kind = "slack"
   url  = "https://pager.test/hook"
 }
 scheduler { scheduler_algorithm = "spread" }
@@ -96,7 +96,7 @@ func (s watched) reaches(commit, status string) *repos.Source {
 	s.callHook("X-Gitlab-Token", s.hook.HookSecret, http.StatusOK)
 	var source *repos.Source
 	s.Await("the commit has ended", Patience, func() (err error) {
-		source, _, err = s.nodes[0].API.WithNamespace(s.hook.Source.Namespace).Git().Get(short(), "web", nil)
+		source, _, err = s.nodes[0].API.WithNamespace(s.hook.Source.Namespace).Git().Get(short(), "web.set", nil)
 		if err == nil && (source.Main.Commit != commit || !source.Main.Ended()) {
 			return fmt.Errorf("%+v", source.Main)
 		}
@@ -151,7 +151,7 @@ func TestWatch(t *testing.T) {
 	s.fails("the commit that waits is", "git", "sync", "-approve", second, "web")
 	s.cli("app", "status", "web")
 	s.has(s.cli("git", "sync", "-approve", held[:7], "web"), "remove     app web")
-	s.fails("not found", "job", "inspect", "wiki")
+	s.fails("no job", "job", "inspect", "wiki")
 
 	s.write("prod/teams.hcl", `set "other" {}`+"\nvar \"v\" {\n items { k = \"v\" }\n}\n")
 	s.has(s.reaches(s.push(), repos.Failed).Main.Reason, "this watch applies the set cluster")
@@ -206,6 +206,11 @@ func (s watched) teamWatch(address string) {
 	token := strings.TrimSpace(s.cli("acl", "token", "create", "-policy", "shop", "-t", "{{.SecretID}}"))
 	s.fails("", "git", "status", "-token", token, "web")
 	const own = "var \"own\" {\n items { k = \"v\" }\n}\n"
+	const named = "job \"web.set\" {\n group \"g\" {\n count = 0\n task \"t\" {\n driver = \"docker\"\n config { image = %q }\n}\n}\n}\n"
+	s.write("../named.hcl", fmt.Sprintf(named, siteImage))
+	s.cli("job", "run", "-detach", s.repo+"/named.hcl")
+	_, _ = s.nodes[0].CLI("app", "delete", "-yes", "web.set") // whatever becomes of the job
+	s.has(s.cli("git", "list"), "web.set")
 	s.write("shop/all.hcl", own)
 	s.push()
 	for _, author := range [][]string{{"-token", token}, nil} { // also if an administrator sets it up for them

@@ -27,6 +27,7 @@ import (
 
 const (
 	maxSources      = 100 // of a namespace
+	maxWatches      = 10  // of a namespace; the leader keeps the files of each in memory
 	maxRequestBytes = 64 << 10
 )
 
@@ -43,7 +44,7 @@ func (h *Handlers) connect(ctx context.Context, req *msg.GitRequest) (*repos.Con
 	if err != nil {
 		return nil, err
 	}
-	s = cmp.Or(snap.Source(s.Namespace, s.App), s)
+	s = cmp.Or(snap.SourceOrWatch(s.Namespace, s.App), s)
 	trial := s.Copy()
 	merge(trial, r, who)
 	if err := cmp.Or(checkRequest(snap, s, r), checkAuthor(who, s, trial), checkPreviews(snap, trial)); err != nil {
@@ -155,7 +156,10 @@ func checkFilesRequest(snap *state.Snapshot, s *repos.Source, r *repos.Request) 
 	hasBuildOptions := r.Dockerfile+r.Target+r.Start != "" || r.MemoryMB != 0 || r.Rehearse != nil
 	hasSettings := len(r.Env)+len(r.EnvFile)+len(r.Volumes)+len(r.Databases)+len(r.Domains) > 0
 	hasPreviews := r.MaxPreviews != nil || r.CopyData != nil || r.PublicPreviews != nil
+	watches := slices.Collect(snap.Watches(state.Range{Namespace: s.Namespace}))
 	switch {
+	case s.Repository == "" && len(watches) >= maxWatches:
+		return conflict("namespace %q has %d watches: remove one with steppe git delete, or put the files of several in one set", s.Namespace, maxWatches)
 	case !strings.HasSuffix(s.App, repos.FilesSuffix) || apps.CheckName(s.Name()) != nil:
 		return invalid("%.60q cannot name a watch: give -set up to %d lower-case letters, digits and single hyphens", s.Name(), apps.MaxName)
 	case !r.Watch || hasBuildOptions || hasSettings || hasPreviews:
@@ -241,7 +245,7 @@ func (h *Handlers) credentials(ctx context.Context, s *repos.Source, r *repos.Re
 
 func (h *Handlers) named(ctx context.Context, r *msg.GitRequest) (*repos.Source, error) {
 	snap, err := h.current(ctx)
-	s := cmp.Or(snap.Source(r.RequestNamespace(), r.Name), snap.Source(r.RequestNamespace(), r.Name+repos.FilesSuffix))
+	s := snap.SourceOrWatch(r.RequestNamespace(), r.Name)
 	if s == nil || s.IsOfCluster() && !rpc.PrincipalOf(ctx).Management {
 		return nil, cmp.Or(err, repos.NotFound(r.Name))
 	}

@@ -37,7 +37,8 @@ type driftCheck struct {
 
 // step compares if that is due, and returns the time until it may be again.
 func (d *driftCheck) step(ctx context.Context, h *Handlers, s *repos.Source, f *follower) time.Duration {
-	if f.commit() == nil && s.Main.Deployed != "" && s.Main.Deployed == s.Main.Commit && s.Problem == "" && time.Since(d.last) >= pollInterval {
+	isHeadApplied := s.Main.Deployed != "" && s.Main.Deployed == s.Main.Commit && s.Problem == ""
+	if f.commit() == nil && isHeadApplied && time.Since(d.last) >= pollInterval {
 		d.last = time.Now() // an earlier leader has applied it
 		if head, err := h.fetch(ctx, s); err == nil && head.ID == s.Main.Deployed {
 			f.setCommit(head)

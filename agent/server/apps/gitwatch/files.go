@@ -44,7 +44,7 @@ func isOfApp(s *repos.Source) bool   { return s.Files == nil }
 // request returns the request for a watch's files.
 func (h *Handlers) request(s *repos.Source, mode upload.Mode, files []api.UploadedFile) *upload.Request {
 	w := &upload.Watch{Path: cmp.Or(s.Dir, "."), Name: s.Name(), Set: setOf(s), Reset: s.Files.Heal}
-	for other := range seq.Filter(h.Store.Snapshot().Sources(state.Range{}), isOfFiles) {
+	for other := range h.Store.Snapshot().Watches(state.Range{}) {
 		if other.Key() != s.Key() {
 			w.Taken = append(w.Taken, setOf(other))
 		}
@@ -137,6 +137,9 @@ func (h *Handlers) applyHead(ctx context.Context, s *repos.Source) (applied *che
 }
 
 func (a *attempt) run(ctx context.Context) (err error) {
+	if a.source.Main.Attempts >= 2*maxAttempts { // it may be what ends them
+		return fmt.Errorf("%d attempts have not ended, since the leader was lost each time", a.source.Main.Attempts)
+	}
 	if a.checkout, err = a.fetch(ctx, a.source); err != nil {
 		return err
 	}
@@ -199,7 +202,8 @@ func (a *attempt) awaitGoals(ctx context.Context) error {
 	}
 	for began := a.Now(); ; {
 		snap := a.Store.Snapshot()
-		if now := snap.Source(a.source.Namespace, a.source.App); now == nil || now.Main.SeenTime != a.source.Main.SeenTime {
+		now := snap.SourceOrWatch(a.source.Namespace, a.source.App)
+		if now == nil || now.Main.SeenTime != a.source.Main.SeenTime {
 			return errOvertaken
 		}
 		pending, failures := goalsOf(snap, releases, cmp.Or(a.result, &api.ApplyResult{}).Deploys)

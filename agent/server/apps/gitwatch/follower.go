@@ -61,7 +61,7 @@ func (h *Handlers) followTask() loop.Task {
 	var running sync.WaitGroup
 	tables := []state.Table{state.TableSources, state.TableConfig} // a restored cluster is resumed in the second
 	return loop.Task{Tables: tables, Interval: pollInterval, Close: running.Wait, Run: func(ctx context.Context) error {
-		for s := range seq.Filter(h.Store.Snapshot().Sources(state.Range{}), isOfFiles) {
+		for s := range h.Store.Snapshot().Watches(state.Range{}) {
 			if h.followerOf(s) == nil {
 				f := &follower{wake: make(chan struct{}, 1), origins: map[kinds.Key]state.Origin{}}
 				h.followers.Store(s.Key(), f)
@@ -79,13 +79,16 @@ func (h *Handlers) followTask() loop.Task {
 func (h *Handlers) followFiles(ctx context.Context, s *repos.Source, f *follower) {
 	defer h.followers.Delete(s.Key())
 	var drift driftCheck
-	for ; s != nil && ctx.Err() == nil; s = h.Store.Snapshot().Source(s.Namespace, s.App) {
+	for before := s; s != nil && ctx.Err() == nil; before, s = s, h.Store.Snapshot().SourceOrWatch(s.Namespace, s.App) {
+		if s.Repository != before.Repository || s.Dir != before.Dir {
+			f.setCommit(nil)
+		}
 		wait := pause(h.Store.Snapshot(), &s.Main, h.Now())
 		switch {
 		case wait > 0:
 		case !s.Main.Ended() && s.Main.Commit != "":
 			applied, isTouched, err := h.applyHead(ctx, s)
-			if isTouched {
+			if isTouched || applied != nil {
 				f.setCommit(applied)
 			}
 			if err != nil && !errors.Is(err, errOvertaken) {
@@ -109,7 +112,7 @@ func owner(snap *state.Snapshot, keys []kinds.Key) (*repos.Source, *kinds.Record
 		if r == nil || r.Set == (kinds.Key{}) {
 			continue
 		}
-		for s := range seq.Filter(snap.Sources(state.Range{}), isOfFiles) {
+		for s := range snap.Watches(state.Range{}) {
 			if setOf(s) == r.Set {
 				return s, r
 			}
@@ -120,33 +123,39 @@ func owner(snap *state.Snapshot, keys []kinds.Key) (*repos.Source, *kinds.Record
 
 // observe notes who changes the objects of the watches. It returns when there are none.
 func (h *Handlers) observe(ctx context.Context) {
+	for h.observeChanges(ctx) != nil && ctx.Err() == nil {
+		h.followers.Range(func(_, f any) bool {
+			f.(*follower).touch(nil, state.Origin{})
+			return true
+		})
+	}
+}
+
+// observeChanges fails if it has missed some.
+func (h *Handlers) observeChanges(ctx context.Context) error {
 	snap, changes := h.Store.Subscribe(touched.Tables...)
 	defer changes.Close()
 	for seq.Any(snap.Sources(state.Range{}), isOfFiles) {
 		batch, err := changes.Next(ctx)
-		if ctx.Err() != nil {
-			return
+		if err != nil {
+			return err
 		}
 		snap = h.Store.Snapshot()
-		if err != nil { // it has missed some
-			h.followers.Range(func(_, f any) bool {
-				f.(*follower).touch(nil, state.Origin{})
-				return true
-			})
-			h.observe(ctx)
-			return
-		}
 		for i := range batch {
 			keys := touched.Keys(snap, &batch[i])
-			if s, _ := owner(snap, keys); s != nil && h.followerOf(s) != nil && !isOwn(s, batch[i].Origin) {
-				h.followerOf(s).touch(keys, *cmp.Or(batch[i].Origin, &state.Origin{}))
+			s, _ := owner(snap, keys)
+			if s == nil || isOwn(s, batch[i].Origin) {
+				continue
+			}
+			if f := h.followerOf(s); f != nil {
+				f.touch(keys, *cmp.Or(batch[i].Origin, &state.Origin{}))
 			}
 		}
 	}
+	return nil
 }
 
 func isOwn(s *repos.Source, o *state.Origin) bool {
-
 	return o != nil && strings.HasPrefix(o.Author, s.Actor()+"@")
 }
 
@@ -212,7 +221,7 @@ func (h *Handlers) planFiles(ctx context.Context, r *msg.GitPlanRequest) (*msg.G
 	if err != nil {
 		return nil, err
 	}
-	s := snap.Source(r.RequestNamespace(), r.Name+repos.FilesSuffix)
+	s := snap.SourceOrWatch(r.RequestNamespace(), r.Name+repos.FilesSuffix)
 	if s == nil || !mayPlan(snap, rpc.PrincipalOf(ctx), s) {
 		return nil, notFound("there is no watch %.60q that this token may plan. One of the whole cluster needs plan-job in all namespaces, "+
 			`and operator { policy = "read" }`, r.Name)

@@ -140,7 +140,7 @@ func (h *Handlers) update(ctx context.Context, of *repos.Source, edit func(*chan
 	}
 	defer unlock()
 	snap := h.Store.Snapshot()
-	before := snap.Source(of.Namespace, of.App)
+	before := snap.SourceOrWatch(of.Namespace, of.App)
 	if before == nil && of.ModifyIndex != 0 {
 		return nil, repos.NotFound(of.App)
 	}
@@ -164,7 +164,7 @@ func (h *Handlers) update(ctx context.Context, of *repos.Source, edit func(*chan
 			}
 		}
 	}
-	return h.Store.Snapshot().Source(of.Namespace, of.App), nil
+	return h.Store.Snapshot().SourceOrWatch(of.Namespace, of.App), nil
 }
 
 // stop ends a branch's job, and with it the job's rights. Its allocation keeps the log.

@@ -56,7 +56,7 @@ func isPolled(s *repos.Source) bool { return s.Watch || s.Main.Commit == "" }
 
 func (h *Handlers) watch(ctx context.Context, s *repos.Source, hooked <-chan struct{}) {
 	defer h.hooks.Delete(s.Key())
-	for ; s != nil && isPolled(s) && ctx.Err() == nil; s = h.Store.Snapshot().Source(s.Namespace, s.App) {
+	for ; s != nil && isPolled(s) && ctx.Err() == nil; s = h.Store.Snapshot().SourceOrWatch(s.Namespace, s.App) {
 		if !h.Store.Snapshot().SchedulerConfig().RestoreHold {
 			_, _ = h.poll(ctx, s, func(c *change, found listing) error { // a write that fails is repeated by the next check
 				c.record(found)
@@ -76,7 +76,7 @@ func (h *Handlers) watch(ctx context.Context, s *repos.Source, hooked <-chan str
 func (h *Handlers) hook(ctx context.Context, r *msg.GitHookRequest) (*msg.Empty, error) {
 	refusal := model.Errorf(model.CodeDenied,
 		"the webhook's signature is wrong, or the app is not watched: use the address and secret that steppe deploy -watch prints")
-	s := h.Store.Snapshot().Source(r.RequestNamespace(), r.Name)
+	s := h.Store.Snapshot().SourceOrWatch(r.RequestNamespace(), r.Name)
 	if s == nil || !s.Watch {
 		return nil, refusal
 	}
@@ -132,7 +132,7 @@ func (h *Handlers) poll(ctx context.Context, of *repos.Source, edit func(*change
 		return nil, err
 	}
 	defer unlock()
-	s := h.Store.Snapshot().Source(of.Namespace, of.App)
+	s := h.Store.Snapshot().SourceOrWatch(of.Namespace, of.App)
 	if s == nil {
 		return nil, repos.NotFound(of.App)
 	}

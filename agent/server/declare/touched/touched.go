@@ -66,7 +66,8 @@ func Keys(snap *state.Snapshot, c *state.Change) []kinds.Key {
 	case *model.CSIVolume:
 		return one(kinds.KindVolume, row.Namespace, row.ID)
 	case *model.Node:
-		if before, after := state.Rows[model.Node](c); before == nil || after == nil || before.NodePool != after.NodePool || !maps.Equal(before.Meta, after.Meta) {
+		before, after := state.Rows[model.Node](c)
+		if before == nil || after == nil || before.NodePool != after.NodePool || !maps.Equal(before.Meta, after.Meta) {
 			return one(kinds.KindNode, "", row.Name)
 		}
 	default:

@@ -16,7 +16,7 @@ const unreadableAfter = 10 * time.Minute
 // source checks a watched repository. Previews raise no alerts.
 func (p *pass) source(key string) report {
 	namespace, app, _ := strings.Cut(key, "/")
-	s := p.snap.Source(namespace, app)
+	s := p.snap.SourceOrWatch(namespace, app)
 	if s == nil || !s.Watch {
 		return report{gone: "the repository is no longer watched"}
 	}

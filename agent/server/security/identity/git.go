@@ -50,7 +50,8 @@ func Watcher(snap *state.Snapshot, s *repos.Source) *acl.Principal {
 		who.ID = acl.RootID
 	}
 	if s.IsOfCluster() {
-		if who.Management = author.Management || isOpen; isOpen { // so that what it connects is no administrator's later
+		who.Management = author.Management || isOpen
+		if isOpen { // so that what it connects is no administrator's later
 			who.Kind = acl.KindAnonymous
 		}
 		return who
